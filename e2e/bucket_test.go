@@ -47,11 +47,11 @@ func startBucket(ctx context.Context) *bucket {
 	b := &bucket{address: freeport.On(host)}
 	ca, err := pki.NewCA("bucket", time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
-	created, err := pki.Issue(ca, pki.Request{
-		CommonName: bucketName, Names: []string{host}, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	created, err := pki.IssueCertificate(ca, pki.CertRequest{
+		CommonName: bucketName, SubjectAltNames: []string{host}, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}, time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
-	b.ca = created.CA
+	b.ca = created.CABundle
 	dir := GinkgoT().TempDir()
 	cert, key, objects, sidecar := filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"), filepath.Join(dir, "objects"), filepath.Join(dir, "sidecar")
 	Expect(os.WriteFile(cert, created.Cert, 0o600)).To(Succeed())

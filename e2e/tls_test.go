@@ -283,16 +283,16 @@ func (c *cluster) restarts(ctx context.Context) map[string]int32 {
 
 // writeCertificate writes a Secret in cert-manager's format with a new certificate from a user-provided CA,
 // and returns the certificate's serial number.
-func (c *cluster) writeCertificate(ctx context.Context, name string, issuer pki.Pair) *big.Int {
+func (c *cluster) writeCertificate(ctx context.Context, name string, issuer pki.KeyPair) *big.Int {
 	GinkgoHelper()
-	created, err := pki.Issue(issuer, pki.Request{
-		CommonName: name, Names: []string{"*." + c.key.Name + "-peers." + c.key.Namespace + ".svc", c.serviceHost()},
+	created, err := pki.IssueCertificate(issuer, pki.CertRequest{
+		CommonName: name, SubjectAltNames: []string{"*." + c.key.Name + "-peers." + c.key.Namespace + ".svc", c.serviceHost()},
 		Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
 	secret := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.key.Namespace, Name: name}, Type: corev1.SecretTypeTLS,
-		Data: map[string][]byte{"ca.crt": created.CA, corev1.TLSCertKey: created.Cert, corev1.TLSPrivateKeyKey: created.Key},
+		Data: map[string][]byte{"ca.crt": created.CABundle, corev1.TLSCertKey: created.Cert, corev1.TLSPrivateKeyKey: created.Key},
 	}
 	err = env.client.Create(ctx, secret)
 	if apierrors.IsAlreadyExists(err) {

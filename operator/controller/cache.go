@@ -18,11 +18,11 @@ import (
 // objects with the operator's labels are cached, and metadata that the operator does not read is stripped
 // from all objects. namespace is the namespace to watch, or empty for all.
 func CacheOptions(namespace string) cache.Options {
-	members := cache.ByObject{Label: componentSelector(resources.ComponentMember)}
-	jobs := cache.ByObject{Label: componentSelector(resources.ComponentBackup)}
-	o := cache.Options{DefaultTransform: kube.StripMetadata, ByObject: map[client.Object]cache.ByObject{
+	members := cache.ByObject{Label: componentLabelSelector(resources.ComponentMember)}
+	jobs := cache.ByObject{Label: componentLabelSelector(resources.ComponentBackup)}
+	o := cache.Options{DefaultTransform: kube.StripUnusedMetadata, ByObject: map[client.Object]cache.ByObject{
 		&appsv1.StatefulSet{}:           members,
-		&corev1.Pod{}:                   {Label: componentSelector(resources.ComponentMember, resources.ComponentBackup, resources.ComponentArchiver)},
+		&corev1.Pod{}:                   {Label: componentLabelSelector(resources.ComponentMember, resources.ComponentBackup, resources.ComponentArchiver)},
 		&batchv1.Job{}:                  jobs,
 		&corev1.PersistentVolumeClaim{}: members,
 		&corev1.ConfigMap{}:             members,
@@ -36,7 +36,7 @@ func CacheOptions(namespace string) cache.Options {
 }
 
 // componentLabelSelector selects the objects that the operator has created for any of the given components.
-func componentSelector(names ...string) labels.Selector {
+func componentLabelSelector(names ...string) labels.Selector {
 	common := resources.SelectorLabels("")
 	delete(common, kube.LabelInstance)
 	delete(common, kube.LabelComponent)

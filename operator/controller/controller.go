@@ -20,7 +20,7 @@ import (
 
 type (
 	// ClusterReconciler reconciles MetaStoreClusters.
-	Reconciler = cluster.Reconciler
+	ClusterReconciler = cluster.Reconciler
 	// BackupReconciler reconciles MetaStoreBackups.
 	BackupReconciler = backup.Reconciler
 	// ScheduleReconciler reconciles MetaStoreBackupSchedules.
@@ -36,8 +36,8 @@ type (
 // DefaultRequeueIntervals returns the intervals used in production.
 func DefaultRequeueIntervals() RequeueIntervals {
 	return RequeueIntervals{
-		AfterStep: 50 * time.Millisecond, Waiting: 2 * time.Second, Idle: 15 * time.Second,
-		Retry: 100 * time.Millisecond, MaxRetry: 15 * time.Second,
+		AfterStep: 50 * time.Millisecond, WhileWaiting: 2 * time.Second, WhileIdle: 15 * time.Second,
+		InitialErrorBackoff: 100 * time.Millisecond, MaxErrorBackoff: 15 * time.Second,
 	}
 }
 
@@ -45,6 +45,6 @@ func DefaultRequeueIntervals() RequeueIntervals {
 // be thousands of keyspaces.
 func KeyspaceRequeueIntervals() RequeueIntervals {
 	p := DefaultRequeueIntervals()
-	p.Waiting, p.Idle = 15*time.Second, 5*time.Minute
+	p.WhileWaiting, p.WhileIdle = 15*time.Second, 5*time.Minute
 	return p
 }

@@ -12,8 +12,8 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 )
 
-// root is the name of the superuser and of its role.
-const root = "root"
+// rootUserName is the name of the superuser and of its role.
+const rootUserName = "root"
 
 // AuthAdmin enables and disables authentication, and sets the password of root, the only user that the
 // operator manages.
@@ -27,44 +27,44 @@ type AuthAdmin interface {
 	ChangePassword(ctx context.Context, endpoints []string, password string) error
 }
 
-// Auth is the state of authentication, as members report it.
-type Auth struct {
+// AuthState is the state of authentication, as members report it.
+type AuthState struct {
 	// IsKnown is true if any member has reported whether authentication is enabled. Enabled is valid only
 	// then.
-	Known, Enabled bool
-	// Password is the entry of Credentials.RootPasswords that the members accept. It is empty if they need
+	IsKnown, Enabled bool
+	// AcceptedRootPassword is the entry of Credentials.RootPasswords that the members accept. It is empty if they need
 	// none or accept none.
-	Password string
+	AcceptedRootPassword string
 }
 
-// sessionCache caches the auth token for each cluster. Checking a token is much cheaper for a member than
+// authSessionCache caches the auth token for each cluster. Checking a token is much cheaper for a member than
 // checking a password, and works without a quorum.
-type sessionCache struct {
+type authSessionCache struct {
 	mu sync.Mutex
-	// byCluster is guarded by mu.
-	byCluster map[string]session
+	// sessionByCluster is guarded by mu.
+	sessionByCluster map[string]authSession
 }
 
-type session struct{ password, token string }
+type authSession struct{ password, token string }
 
-func (s *sessionCache) get(c Credentials) session {
+func (s *authSessionCache) get(c Credentials) authSession {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.byCluster[c.Cluster]
+	return s.sessionByCluster[c.TokenCacheKey]
 }
 
-func (s *sessionCache) put(c Credentials, n session) {
+func (s *authSessionCache) put(c Credentials, n authSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n == (session{}) {
-		delete(s.byCluster, c.Cluster)
+	if n == (authSession{}) {
+		delete(s.sessionByCluster, c.TokenCacheKey)
 		return
 	}
-	s.byCluster[c.Cluster] = n
+	s.sessionByCluster[c.TokenCacheKey] = n
 }
 
 // attachToken adds the auth token to the outgoing gRPC metadata.
-func (n session) attachToken(ctx context.Context) context.Context {
+func (n authSession) attachToken(ctx context.Context) context.Context {
 	if n.token == "" {
 		return ctx
 	}
@@ -88,14 +88,14 @@ func needsLogin(err error) bool {
 	return false
 }
 
-// mergeAuth combines the authentication state that the members report. login is true if any member requires a
+// mergeAuthStates combines the authentication state that the members report. login is true if any member requires a
 // new token.
-func mergeAuth(results []endpointResult) (a Auth, login bool) {
+func mergeAuthStates(results []endpointResult) (a AuthState, login bool) {
 	for _, result := range results {
-		loginRequired := needsLogin(result.statusErr) || needsLogin(result.listErr) || needsLogin(result.authErr)
+		loginRequired := needsLogin(result.statusErr) || needsLogin(result.memberListErr) || needsLogin(result.authStatusErr)
 		login = login || loginRequired
-		if result.authErr == nil || loginRequired {
-			a.Known, a.Enabled = true, a.Enabled || result.auth || loginRequired
+		if result.authStatusErr == nil || loginRequired {
+			a.IsKnown, a.Enabled = true, a.Enabled || result.authEnabled || loginRequired
 		}
 	}
 	return a, login
@@ -105,7 +105,7 @@ func mergeAuth(results []endpointResult) (a Auth, login bool) {
 func loginEndpoints(endpoints []string, results []endpointResult) []string {
 	var out []string
 	for i, result := range results {
-		if result.authErr == nil || needsLogin(result.authErr) || needsLogin(result.listErr) {
+		if result.authStatusErr == nil || needsLogin(result.authStatusErr) || needsLogin(result.memberListErr) {
 			out = append(out, endpoints[i])
 		}
 	}
@@ -114,25 +114,25 @@ func loginEndpoints(endpoints []string, results []endpointResult) []string {
 
 // login tries each root password in turn to get a token. It returns an empty session if the members accept
 // none, or if authentication is disabled.
-func (e *EtcdClient) login(ctx context.Context, endpoints []string) session {
+func (e *EtcdClient) login(ctx context.Context, endpoints []string) authSession {
 	c, err := e.dial(ctx, endpoints...)
 	if err != nil {
-		return session{}
+		return authSession{}
 	}
 	defer c.Close()
 	for _, password := range e.credentials.RootPasswords {
-		r, err := c.Authenticate(ctx, root, password)
+		r, err := c.Authenticate(ctx, rootUserName, password)
 		switch {
 		case err == nil:
-			return session{password: password, token: r.Token}
+			return authSession{password: password, token: r.Token}
 		case !errors.Is(err, rpctypes.ErrAuthFailed):
-			return session{}
+			return authSession{}
 		}
 	}
-	return session{}
+	return authSession{}
 }
 
-func authStatus(ctx context.Context, c *clientv3.Client) (enabled bool, err error) {
+func fetchAuthEnabled(ctx context.Context, c *clientv3.Client) (enabled bool, err error) {
 	r, err := c.AuthStatus(ctx)
 	if err != nil {
 		return false, fmt.Errorf("auth status: %w", err)
@@ -142,18 +142,18 @@ func authStatus(ctx context.Context, c *clientv3.Client) (enabled bool, err erro
 
 // EnableAuth implements AuthAdmin.
 func (e *EtcdClient) EnableAuth(ctx context.Context, endpoints []string, password string) error {
-	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
-		_, err := c.UserAdd(ctx, root, password)
+	err := e.runAdminRequest(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+		_, err := c.UserAdd(ctx, rootUserName, password)
 		if errors.Is(err, rpctypes.ErrUserAlreadyExist) {
-			_, err = c.UserChangePassword(ctx, root, password)
+			_, err = c.UserChangePassword(ctx, rootUserName, password)
 		}
 		if err != nil {
 			return fmt.Errorf("create the root user: %w", err)
 		}
-		if _, err := c.RoleAdd(ctx, root); err != nil && !errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
+		if _, err := c.RoleAdd(ctx, rootUserName); err != nil && !errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
 			return fmt.Errorf("create the root role: %w", err)
 		}
-		if _, err := c.UserGrantRole(ctx, root, root); err != nil {
+		if _, err := c.UserGrantRole(ctx, rootUserName, rootUserName); err != nil {
 			return fmt.Errorf("grant the root role: %w", err)
 		}
 		_, err = c.AuthEnable(ctx)
@@ -167,7 +167,7 @@ func (e *EtcdClient) EnableAuth(ctx context.Context, endpoints []string, passwor
 
 // DisableAuth implements AuthAdmin.
 func (e *EtcdClient) DisableAuth(ctx context.Context, endpoints []string) error {
-	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+	err := e.runAdminRequest(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.AuthDisable(ctx)
 		return err
 	})
@@ -179,13 +179,13 @@ func (e *EtcdClient) DisableAuth(ctx context.Context, endpoints []string) error 
 
 // ChangePassword implements AuthAdmin.
 func (e *EtcdClient) ChangePassword(ctx context.Context, endpoints []string, password string) error {
-	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
-		_, err := c.UserChangePassword(ctx, root, password)
+	err := e.runAdminRequest(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+		_, err := c.UserChangePassword(ctx, rootUserName, password)
 		return err
 	})
 	if err != nil {
 		return fmt.Errorf("change root's password: %w", err)
 	}
-	e.sessions.put(e.credentials, session{}) // the next Observe finds out which password is valid
+	e.authSessions.put(e.credentials, authSession{}) // the next Observe finds out which password is valid
 	return nil
 }

@@ -100,24 +100,24 @@ func TestAuthAdmin(t *testing.T) {
 	g := &authServer{server: server{status: statusResponse(1, 10), members: []*pb.Member{{ID: 1}}}, password: "old"}
 	endpoint := []string{serveWith(t, g, grpc.NewServer(grpc.UnaryInterceptor(g.intercept)))}
 	all := NewEtcdClient(Options{})
-	look := func(passwords ...string) View {
-		return all.WithCredentials(Credentials{Cluster: "c", RootPasswords: passwords}).Observe(t.Context(), endpoint)
+	look := func(passwords ...string) ClusterView {
+		return all.WithCredentials(Credentials{TokenCacheKey: "c", RootPasswords: passwords}).Observe(t.Context(), endpoint)
 	}
-	if v := look("new"); v.ListErr != nil || v.Auth != (Auth{Known: true}) {
+	if v := look("new"); v.MemberListErr != nil || v.Auth != (AuthState{IsKnown: true}) {
 		t.Fatalf("open: %+v", v)
 	}
-	e := all.WithCredentials(Credentials{Cluster: "c", RootPasswords: []string{"new", "old"}})
+	e := all.WithCredentials(Credentials{TokenCacheKey: "c", RootPasswords: []string{"new", "old"}})
 	if err := e.EnableAuth(t.Context(), endpoint, "old"); err != nil {
 		t.Fatal(err)
 	}
-	if v := all.Observe(t.Context(), endpoint); v.ListErr == nil || v.Auth != (Auth{Known: true, Enabled: true}) {
+	if v := all.Observe(t.Context(), endpoint); v.MemberListErr == nil || v.Auth != (AuthState{IsKnown: true, Enabled: true}) {
 		t.Errorf("without a password: %+v", v)
 	}
-	if v := look("wrong"); v.ListErr == nil || v.Auth != (Auth{Known: true, Enabled: true}) {
+	if v := look("wrong"); v.MemberListErr == nil || v.Auth != (AuthState{IsKnown: true, Enabled: true}) {
 		t.Errorf("with a wrong one: %+v", v)
 	}
 	for range 3 {
-		if v := look("new", "old"); v.ListErr != nil || len(v.Status) != 1 || v.Auth.Password != "old" {
+		if v := look("new", "old"); v.MemberListErr != nil || len(v.StatusByEndpoint) != 1 || v.Auth.AcceptedRootPassword != "old" {
 			t.Fatalf("with the right one: %+v", v)
 		}
 	}
@@ -127,17 +127,17 @@ func TestAuthAdmin(t *testing.T) {
 	if err := e.ChangePassword(t.Context(), endpoint, "new"); err != nil {
 		t.Fatal(err)
 	}
-	if v := look("new", "old"); v.ListErr != nil || v.Auth.Password != "new" {
+	if v := look("new", "old"); v.MemberListErr != nil || v.Auth.AcceptedRootPassword != "new" {
 		t.Errorf("with the changed one: %+v", v)
 	}
 	g.set(true, "old") // another client changes the password, which invalidates the token
-	if v := look("new", "old"); v.ListErr != nil || v.Auth.Password != "old" {
+	if v := look("new", "old"); v.MemberListErr != nil || v.Auth.AcceptedRootPassword != "old" {
 		t.Errorf("with the one of before: %+v", v)
 	}
 	if err := e.DisableAuth(t.Context(), endpoint); err != nil {
 		t.Fatal(err)
 	}
-	if v := look("new", "old"); v.ListErr != nil || v.Auth != (Auth{Known: true}) {
+	if v := look("new", "old"); v.MemberListErr != nil || v.Auth != (AuthState{IsKnown: true}) {
 		t.Errorf("open again: %+v", v)
 	}
 }

@@ -23,17 +23,17 @@ import (
 type Options struct {
 	// ObserveTimeout bounds one call to Observe. The default is 2 seconds.
 	ObserveTimeout time.Duration
-	// ChangeTimeout bounds one membership change or other administrative request. The default is 5 seconds.
-	ChangeTimeout time.Duration
+	// AdminRequestTimeout bounds one membership change or other administrative request. The default is 5 seconds.
+	AdminRequestTimeout time.Duration
 }
 
 // EtcdClient implements Client with the etcd API. It dials a new connection for each call, so it finds
 // members at new addresses immediately, and leaks no connections to deleted clusters. At a few calls per
 // minute, the cost of dialing is negligible.
 type EtcdClient struct {
-	options     Options
-	credentials Credentials
-	sessions    *sessionCache
+	options      Options
+	credentials  Credentials
+	authSessions *authSessionCache
 }
 
 var _ Client = (*EtcdClient)(nil)
@@ -43,47 +43,47 @@ func NewEtcdClient(o Options) *EtcdClient {
 	if o.ObserveTimeout == 0 {
 		o.ObserveTimeout = 2 * time.Second
 	}
-	if o.ChangeTimeout == 0 {
-		o.ChangeTimeout = 5 * time.Second
+	if o.AdminRequestTimeout == 0 {
+		o.AdminRequestTimeout = 5 * time.Second
 	}
-	return &EtcdClient{options: o, sessions: &sessionCache{byCluster: map[string]session{}}}
+	return &EtcdClient{options: o, authSessions: &authSessionCache{sessionByCluster: map[string]authSession{}}}
 }
 
 // WithCredentials returns a client that authenticates with c. It shares the token cache with e.
 func (e *EtcdClient) WithCredentials(c Credentials) *EtcdClient {
-	return &EtcdClient{options: e.options, credentials: c, sessions: e.sessions}
+	return &EtcdClient{options: e.options, credentials: c, authSessions: e.authSessions}
 }
 
 // Observe implements Client.
-func (e *EtcdClient) Observe(ctx context.Context, endpoints []string) View {
+func (e *EtcdClient) Observe(ctx context.Context, endpoints []string) ClusterView {
 	ctx, cancel := context.WithTimeout(ctx, e.options.ObserveTimeout)
 	defer cancel()
-	current := e.sessions.get(e.credentials)
+	current := e.authSessions.get(e.credentials)
 	if !slices.Contains(e.credentials.RootPasswords, current.password) {
-		current = session{}
+		current = authSession{}
 	}
-	results := e.queryAll(current.attachToken(ctx), endpoints)
-	auth, loginRequired := mergeAuth(results)
+	results := e.queryAllEndpoints(current.attachToken(ctx), endpoints)
+	auth, loginRequired := mergeAuthStates(results)
 	tokenValid := current.token != "" && !loginRequired
 	if auth.Enabled && !tokenValid && len(e.credentials.RootPasswords) > 0 {
 		next := e.login(ctx, loginEndpoints(endpoints, results))
 		if tokenValid = next.token != ""; tokenValid {
-			current, results = next, e.queryAll(next.attachToken(ctx), endpoints)
+			current, results = next, e.queryAllEndpoints(next.attachToken(ctx), endpoints)
 		}
 	}
-	e.sessions.put(e.credentials, current)
-	v := mergeResults(endpoints, results)
+	e.authSessions.put(e.credentials, current)
+	v := mergeEndpointResults(endpoints, results)
 	if v.Auth = auth; auth.Enabled && tokenValid {
-		v.Auth.Password = current.password
+		v.Auth.AcceptedRootPassword = current.password
 	}
 	return v
 }
 
-func (e *EtcdClient) queryAll(ctx context.Context, endpoints []string) []endpointResult {
+func (e *EtcdClient) queryAllEndpoints(ctx context.Context, endpoints []string) []endpointResult {
 	results := make([]endpointResult, len(endpoints))
 	var wg sync.WaitGroup
 	for i, endpoint := range endpoints {
-		wg.Go(func() { results[i] = e.query(ctx, endpoint) })
+		wg.Go(func() { results[i] = e.queryEndpoint(ctx, endpoint) })
 	}
 	wg.Wait()
 	return results
@@ -92,54 +92,54 @@ func (e *EtcdClient) queryAll(ctx context.Context, endpoints []string) []endpoin
 // endpointResult holds the responses of one endpoint. Each request can fail independently: a learner, for
 // example, serves its status but not the member list.
 type endpointResult struct {
-	auth      bool
-	authErr   error
-	status    Status
-	statusErr error
-	members   []Member
-	cluster   uint64
-	listErr   error
+	authEnabled   bool
+	authStatusErr error
+	status        Status
+	statusErr     error
+	members       []Member
+	clusterID     uint64
+	memberListErr error
 }
 
-func (e *EtcdClient) query(ctx context.Context, endpoint string) endpointResult {
+func (e *EtcdClient) queryEndpoint(ctx context.Context, endpoint string) endpointResult {
 	c, err := e.dial(ctx, endpoint)
 	if err != nil {
-		return endpointResult{statusErr: err, listErr: err, authErr: err}
+		return endpointResult{statusErr: err, memberListErr: err, authStatusErr: err}
 	}
 	defer c.Close()
 	var a endpointResult
 	var wg sync.WaitGroup
 	wg.Go(func() { a.status, a.statusErr = getStatus(ctx, c) })
-	wg.Go(func() { a.members, a.cluster, a.listErr = listMembers(ctx, c) })
-	wg.Go(func() { a.auth, a.authErr = authStatus(ctx, c) })
+	wg.Go(func() { a.members, a.clusterID, a.memberListErr = listMembers(ctx, c) })
+	wg.Go(func() { a.authEnabled, a.authStatusErr = fetchAuthEnabled(ctx, c) })
 	wg.Wait()
 	return a
 }
 
 // mergeEndpointResults builds a ClusterView with the member list of the member that has the highest applied
 // index. Each list is linearizable at the time of its own read, so the latest one wins.
-func mergeResults(endpoints []string, results []endpointResult) View {
-	v := View{Status: map[string]Status{}, Errs: map[string]error{}}
+func mergeEndpointResults(endpoints []string, results []endpointResult) ClusterView {
+	v := ClusterView{StatusByEndpoint: map[string]Status{}, ErrByEndpoint: map[string]error{}}
 	var best *endpointResult
 	for i := range results {
 		a := &results[i]
 		if a.statusErr != nil {
-			v.Errs[endpoints[i]] = a.statusErr
+			v.ErrByEndpoint[endpoints[i]] = a.statusErr
 		} else {
-			v.Status[endpoints[i]] = a.status
+			v.StatusByEndpoint[endpoints[i]] = a.status
 		}
-		if a.listErr == nil && (best == nil || a.status.AppliedIndex > best.status.AppliedIndex) {
+		if a.memberListErr == nil && (best == nil || a.status.AppliedIndex > best.status.AppliedIndex) {
 			best = a
 		}
 	}
 	if best != nil {
-		v.Members, v.ClusterID = best.members, best.cluster
+		v.Members, v.ClusterID = best.members, best.clusterID
 		return v
 	}
-	v.ListErr = errors.New("no member confirmed the membership list with a quorum")
+	v.MemberListErr = errors.New("no member confirmed the membership list with a quorum")
 	for i := range results {
-		if results[i].listErr != nil {
-			v.ListErr = fmt.Errorf("%w; %s: %w", v.ListErr, endpoints[i], results[i].listErr)
+		if results[i].memberListErr != nil {
+			v.MemberListErr = fmt.Errorf("%w; %s: %w", v.MemberListErr, endpoints[i], results[i].memberListErr)
 			break
 		}
 	}
@@ -149,7 +149,7 @@ func mergeResults(endpoints []string, results []endpointResult) View {
 // AddLearner implements Client.
 func (e *EtcdClient) AddLearner(ctx context.Context, endpoints []string, peerURL string) (ID, error) {
 	var id ID
-	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+	err := e.runAdminRequest(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		r, err := c.MemberAddAsLearner(ctx, []string{peerURL})
 		if err == nil {
 			id = ID(r.Member.GetID())
@@ -164,7 +164,7 @@ func (e *EtcdClient) AddLearner(ctx context.Context, endpoints []string, peerURL
 
 // UpdatePeerURL implements Client.
 func (e *EtcdClient) UpdatePeerURL(ctx context.Context, endpoints []string, id ID, peerURL string) error {
-	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+	err := e.runAdminRequest(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MemberUpdate(ctx, uint64(id), []string{peerURL})
 		return err
 	})
@@ -174,9 +174,9 @@ func (e *EtcdClient) UpdatePeerURL(ctx context.Context, endpoints []string, id I
 	return nil
 }
 
-// Promote implements Client.
-func (e *EtcdClient) Promote(ctx context.Context, endpoints []string, id ID) error {
-	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+// PromoteLearner implements Client.
+func (e *EtcdClient) PromoteLearner(ctx context.Context, endpoints []string, id ID) error {
+	err := e.runAdminRequest(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MemberPromote(ctx, uint64(id))
 		return err
 	})
@@ -186,9 +186,9 @@ func (e *EtcdClient) Promote(ctx context.Context, endpoints []string, id ID) err
 	return nil
 }
 
-// Remove implements Client.
-func (e *EtcdClient) Remove(ctx context.Context, endpoints []string, id ID) error {
-	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+// RemoveMember implements Client.
+func (e *EtcdClient) RemoveMember(ctx context.Context, endpoints []string, id ID) error {
+	err := e.runAdminRequest(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MemberRemove(ctx, uint64(id))
 		return err
 	})
@@ -200,7 +200,7 @@ func (e *EtcdClient) Remove(ctx context.Context, endpoints []string, id ID) erro
 
 // MoveLeader implements Client.
 func (e *EtcdClient) MoveLeader(ctx context.Context, leaderEndpoint string, to ID) error {
-	err := e.mutate(ctx, []string{leaderEndpoint}, func(ctx context.Context, c *clientv3.Client) error {
+	err := e.runAdminRequest(ctx, []string{leaderEndpoint}, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MoveLeader(ctx, uint64(to))
 		return err
 	})
@@ -210,17 +210,17 @@ func (e *EtcdClient) MoveLeader(ctx context.Context, leaderEndpoint string, to I
 	return nil
 }
 
-// mutate runs fn with a client that balances over the endpoints. It does not retry, because the next
+// runAdminRequest runs fn with a client that balances over the endpoints. It does not retry, because the next
 // reconcile observes the cluster before it tries again.
-func (e *EtcdClient) mutate(ctx context.Context, endpoints []string, fn func(context.Context, *clientv3.Client) error) error {
-	ctx, cancel := context.WithTimeout(ctx, e.options.ChangeTimeout)
+func (e *EtcdClient) runAdminRequest(ctx context.Context, endpoints []string, fn func(context.Context, *clientv3.Client) error) error {
+	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout)
 	defer cancel()
 	c, err := e.dial(ctx, endpoints...)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	return translateError(fn(e.sessions.get(e.credentials).attachToken(ctx), c))
+	return translateError(fn(e.authSessions.get(e.credentials).attachToken(ctx), c))
 }
 
 // maxResponseBytes replaces gRPC's default of 4 MiB. Lists grow with the number of keyspaces, and
@@ -248,13 +248,13 @@ func (e *EtcdClient) dial(ctx context.Context, endpoints ...string) (*clientv3.C
 
 // gRPC response headers with which a member extends etcd's Status response.
 const (
-	headerCluster          = "metastore-cluster"
-	headerMember           = "metastore-member"
+	headerClusterID        = "metastore-cluster"
+	headerMemberID         = "metastore-member"
 	headerVersion          = "metastore-version"
-	headerCommitted        = "metastore-committed"
-	headerLogIndex         = "metastore-log-index"
-	headerLogTerm          = "metastore-log-term"
-	headerGroupLogs        = "metastore-other-logs"
+	headerCommitIndex      = "metastore-committed"
+	headerLastLogIndex     = "metastore-log-index"
+	headerLastLogTerm      = "metastore-log-term"
+	headerGroupLogEnds     = "metastore-other-logs"
 	headerSettings         = "metastore-settings"
 	headerWriteFingerprint = "metastore-written"
 )
@@ -263,51 +263,51 @@ func getStatus(ctx context.Context, c *clientv3.Client) (Status, error) {
 	var header metadata.MD
 	r, err := pb.NewMaintenanceClient(c.ActiveConnection()).Status(ctx, &pb.StatusRequest{}, grpc.Header(&header))
 	if err != nil {
-		if s, ok := leaderlessStatus(header); ok {
+		if s, ok := statusFromHeaders(header); ok {
 			return s, nil
 		}
 		return Status{}, fmt.Errorf("status: %w", err)
 	}
 	s := Status{
-		ID:               ID(r.Header.GetMemberId()),
-		ClusterID:        r.Header.GetClusterId(),
-		Leader:           ID(r.Leader),
-		Learner:          r.IsLearner,
-		Version:          strings.Join(header.Get(headerVersion), ""),
-		RaftIndex:        r.RaftIndex,
-		AppliedIndex:     r.RaftAppliedIndex,
-		RaftTerm:         r.RaftTerm,
-		LogTerm:          uintHeader(header, headerLogTerm),
-		LogIndex:         uintHeader(header, headerLogIndex),
-		GroupLogs:        parseGroupLogs(header),
-		Settings:         strings.Join(header.Get(headerSettings), ""),
-		DBSizeBytes:      r.DbSize,
-		DBUsedBytes:      r.DbSizeInUse,
-		QuotaBytes:       r.DbSizeQuota,
-		Revision:         r.Header.GetRevision(),
-		WriteFingerprint: strings.Join(header.Get(headerWriteFingerprint), ""),
-		Alarms:           parseAlarms(r.Errors),
-		Errors:           r.Errors,
+		ID:                  ID(r.Header.GetMemberId()),
+		ClusterID:           r.Header.GetClusterId(),
+		LeaderID:            ID(r.Leader),
+		IsLearner:           r.IsLearner,
+		Version:             strings.Join(header.Get(headerVersion), ""),
+		RaftIndex:           r.RaftIndex,
+		AppliedIndex:        r.RaftAppliedIndex,
+		RaftTerm:            r.RaftTerm,
+		LastLogTerm:         parseUintHeader(header, headerLastLogTerm),
+		LastLogIndex:        parseUintHeader(header, headerLastLogIndex),
+		LogEndByGroup:       parseGroupLogEnds(header),
+		EffectiveTuningJSON: strings.Join(header.Get(headerSettings), ""),
+		DBSizeBytes:         r.DbSize,
+		DBUsedBytes:         r.DbSizeInUse,
+		QuotaBytes:          r.DbSizeQuota,
+		Revision:            r.Header.GetRevision(),
+		WriteFingerprint:    strings.Join(header.Get(headerWriteFingerprint), ""),
+		Alarms:              parseAlarms(r.Errors),
+		Errors:              r.Errors,
 	}
-	s.Compacted = isFullyCompacted(ctx, c, s)
+	s.IsFullyCompacted = isFullyCompacted(ctx, c, s)
 	return s, nil
 }
 
-// leaderlessStatus builds the status of a member that has started but has no leader. Such a member fails the
+// statusFromHeaders builds the status of a member that has started but has no leader. Such a member fails the
 // Status RPC, because its state may be stale, but its response headers still report where its Raft log ends.
-func leaderlessStatus(header metadata.MD) (s Status, ok bool) {
+func statusFromHeaders(header metadata.MD) (s Status, ok bool) {
 	s = Status{
-		ID: ID(uintHeader(header, headerMember)), ClusterID: uintHeader(header, headerCluster),
-		Version:   strings.Join(header.Get(headerVersion), ""),
-		RaftIndex: uintHeader(header, headerCommitted),
-		LogTerm:   uintHeader(header, headerLogTerm), LogIndex: uintHeader(header, headerLogIndex), GroupLogs: parseGroupLogs(header),
-		Settings: strings.Join(header.Get(headerSettings), ""),
-		Errors:   []string{rpctypes.ErrNoLeader.Error()},
+		ID: ID(parseUintHeader(header, headerMemberID)), ClusterID: parseUintHeader(header, headerClusterID),
+		Version:     strings.Join(header.Get(headerVersion), ""),
+		RaftIndex:   parseUintHeader(header, headerCommitIndex),
+		LastLogTerm: parseUintHeader(header, headerLastLogTerm), LastLogIndex: parseUintHeader(header, headerLastLogIndex), LogEndByGroup: parseGroupLogEnds(header),
+		EffectiveTuningJSON: strings.Join(header.Get(headerSettings), ""),
+		Errors:              []string{rpctypes.ErrNoLeader.Error()},
 	}
 	return s, s.ID != 0
 }
 
-func uintHeader(header metadata.MD, name string) uint64 {
+func parseUintHeader(header metadata.MD, name string) uint64 {
 	for _, text := range header.Get(name) {
 		if n, err := strconv.ParseUint(text, 10, 64); err == nil {
 			return n
@@ -316,14 +316,14 @@ func uintHeader(header metadata.MD, name string) uint64 {
 	return 0
 }
 
-// parseGroupLogs parses a header such as "2:7/31 3:6/40", which means that the log of group 2 ends at term 7,
+// parseGroupLogEnds parses a header such as "2:7/31 3:6/40", which means that the log of group 2 ends at term 7,
 // index 31. Older members do not send the header.
-func parseGroupLogs(header metadata.MD) map[int]LogEnd {
-	if len(header.Get(headerGroupLogs)) == 0 {
+func parseGroupLogEnds(header metadata.MD) map[int]LogEnd {
+	if len(header.Get(headerGroupLogEnds)) == 0 {
 		return nil
 	}
 	logs := map[int]LogEnd{}
-	for _, text := range strings.Fields(strings.Join(header.Get(headerGroupLogs), " ")) {
+	for _, text := range strings.Fields(strings.Join(header.Get(headerGroupLogEnds), " ")) {
 		var group int
 		var end LogEnd
 		if _, err := fmt.Sscanf(text, "%d:%d/%d", &group, &end.Term, &end.Index); err == nil {
@@ -343,19 +343,19 @@ func listMembers(ctx context.Context, c *clientv3.Client) (members []Member, clu
 	}
 	members = make([]Member, 0, len(r.Members))
 	for _, m := range r.Members {
-		members = append(members, fromWire(m))
+		members = append(members, memberFromProto(m))
 	}
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 	return members, r.Header.GetClusterId(), nil
 }
 
-func fromWire(m *pb.Member) Member {
+func memberFromProto(m *pb.Member) Member {
 	return Member{
 		ID:         ID(m.GetID()),
 		Name:       m.GetName(),
 		PeerURLs:   m.GetPeerURLs(),
 		ClientURLs: m.GetClientURLs(),
-		Learner:    m.GetIsLearner(),
+		IsLearner:  m.GetIsLearner(),
 	}
 }
 
@@ -366,7 +366,7 @@ func translateError(err error) error {
 		return ErrNotFound
 	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady), errors.Is(err, rpctypes.ErrUnhealthy), errors.Is(err, rpctypes.ErrMemberNotEnoughStarted),
 		errors.Is(err, rpctypes.ErrNoLeader), errors.Is(err, rpctypes.ErrNotLeader):
-		return fmt.Errorf("%w: %w", ErrNotReady, err)
+		return fmt.Errorf("%w: %w", ErrNotReadyForChange, err)
 	default:
 		return err
 	}

@@ -36,7 +36,7 @@ func (s *server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return s.status, grpc.SetHeader(ctx, metadata.Pairs(headerVersion, "0.2.0", headerLogIndex, "31", headerLogTerm, "3", headerGroupLogs, "2:3/7 4:2/9", headerSettings, "{}", headerWriteFingerprint, "7f"))
+	return s.status, grpc.SetHeader(ctx, metadata.Pairs(headerVersion, "0.2.0", headerLastLogIndex, "31", headerLastLogTerm, "3", headerGroupLogEnds, "2:3/7 4:2/9", headerSettings, "{}", headerWriteFingerprint, "7f"))
 }
 
 func (s *server) MemberList(_ context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
@@ -106,22 +106,22 @@ func TestObserveUsesTheNewestMemberList(t *testing.T) {
 	ahead := serve(t, &server{status: statusResponse(2, 20), members: []*pb.Member{{ID: 2, IsLearner: true}, {ID: 1, Name: "x-0"}}})
 	cut := serve(t, &server{status: statusResponse(3, 30)})
 	v := NewEtcdClient(Options{}).Observe(t.Context(), []string{old, ahead, cut})
-	if v.ListErr != nil || len(v.Members) != 2 || v.Members[0].ID != 1 || !v.Members[1].Learner {
-		t.Fatalf("members %+v, %v", v.Members, v.ListErr)
+	if v.MemberListErr != nil || len(v.Members) != 2 || v.Members[0].ID != 1 || !v.Members[1].IsLearner {
+		t.Fatalf("members %+v, %v", v.Members, v.MemberListErr)
 	}
-	if logs := v.Status[cut].GroupLogs; !maps.Equal(logs, map[int]LogEnd{2: {Term: 3, Index: 7}, 4: {Term: 2, Index: 9}}) {
+	if logs := v.StatusByEndpoint[cut].LogEndByGroup; !maps.Equal(logs, map[int]LogEnd{2: {Term: 3, Index: 7}, 4: {Term: 2, Index: 9}}) {
 		t.Errorf("the logs of the other groups end with %v", logs)
 	}
-	if len(v.Status) != 3 || v.Status[cut].ID != 3 || v.Status[cut].AppliedIndex != 30 || v.Status[cut].ClusterID != 0xc || v.Status[cut].LogIndex != 31 || v.Status[cut].LogTerm != 3 ||
-		v.Status[cut].Version != "0.2.0" || v.Status[cut].WriteFingerprint != "7f" {
-		t.Fatalf("status %+v, errors %v", v.Status, v.Errs)
+	if len(v.StatusByEndpoint) != 3 || v.StatusByEndpoint[cut].ID != 3 || v.StatusByEndpoint[cut].AppliedIndex != 30 || v.StatusByEndpoint[cut].ClusterID != 0xc || v.StatusByEndpoint[cut].LastLogIndex != 31 || v.StatusByEndpoint[cut].LastLogTerm != 3 ||
+		v.StatusByEndpoint[cut].Version != "0.2.0" || v.StatusByEndpoint[cut].WriteFingerprint != "7f" {
+		t.Fatalf("status %+v, errors %v", v.StatusByEndpoint, v.ErrByEndpoint)
 	}
 }
 
 func TestObserveWithoutQuorumHasNoList(t *testing.T) {
 	cut := serve(t, &server{status: statusResponse(3, 30)})
 	v := NewEtcdClient(Options{}).Observe(t.Context(), []string{cut})
-	if v.ListErr == nil || len(v.Members) != 0 || v.Status[cut].ID != 3 {
+	if v.MemberListErr == nil || len(v.Members) != 0 || v.StatusByEndpoint[cut].ID != 3 {
 		t.Fatalf("%+v", v)
 	}
 }
@@ -137,7 +137,7 @@ func TestObserveCostsOneTimeoutHoweverManyMembersHang(t *testing.T) {
 	if spent := time.Since(began); spent > 8*time.Second { // five sequential timeouts would take 10 s
 		t.Errorf("took %v", spent)
 	}
-	if len(v.Errs) != 6 || v.Status[alive].ID != 1 || v.ListErr != nil {
+	if len(v.ErrByEndpoint) != 6 || v.StatusByEndpoint[alive].ID != 1 || v.MemberListErr != nil {
 		t.Errorf("%+v", v)
 	}
 }
@@ -146,10 +146,10 @@ func TestMembershipErrorsAreTranslated(t *testing.T) {
 	s := &server{promote: rpctypes.ErrGRPCLearnerNotReady, added: make(chan *pb.MemberAddRequest, 1)}
 	endpoint := serve(t, s)
 	e := NewEtcdClient(Options{})
-	if err := e.Promote(t.Context(), []string{endpoint}, 1); !errors.Is(err, ErrNotReady) {
+	if err := e.PromoteLearner(t.Context(), []string{endpoint}, 1); !errors.Is(err, ErrNotReadyForChange) {
 		t.Errorf("promote: %v", err)
 	}
-	if err := e.Remove(t.Context(), []string{endpoint}, 1); !errors.Is(err, ErrNotFound) {
+	if err := e.RemoveMember(t.Context(), []string{endpoint}, 1); !errors.Is(err, ErrNotFound) {
 		t.Errorf("remove: %v", err)
 	}
 	id, err := e.AddLearner(t.Context(), []string{endpoint}, "http://x-1.x-peers.ns.svc:2380")
@@ -162,20 +162,20 @@ func TestMembershipErrorsAreTranslated(t *testing.T) {
 }
 
 func TestNoEndpointIsAnError(t *testing.T) {
-	if err := NewEtcdClient(Options{}).Promote(t.Context(), nil, 1); err == nil {
+	if err := NewEtcdClient(Options{}).PromoteLearner(t.Context(), nil, 1); err == nil {
 		t.Error("promoted without an endpoint")
 	}
-	if v := NewEtcdClient(Options{}).Observe(t.Context(), nil); v.ListErr == nil {
+	if v := NewEtcdClient(Options{}).Observe(t.Context(), nil); v.MemberListErr == nil {
 		t.Error("a list from nobody")
 	}
 }
 
 // An older member does not report the logs of other groups, which is not the same as having none.
 func TestGroupLogsOfOlderMembers(t *testing.T) {
-	if logs := parseGroupLogs(metadata.Pairs(headerLogIndex, "31")); logs != nil {
+	if logs := parseGroupLogEnds(metadata.Pairs(headerLastLogIndex, "31")); logs != nil {
 		t.Errorf("an older member has %v", logs)
 	}
-	if logs := parseGroupLogs(metadata.Pairs(headerGroupLogs, "")); logs == nil || len(logs) > 0 {
+	if logs := parseGroupLogEnds(metadata.Pairs(headerGroupLogEnds, "")); logs == nil || len(logs) > 0 {
 		t.Errorf("a member without other groups has %#v", logs)
 	}
 }
@@ -185,8 +185,8 @@ func TestOnlyTransientErrorsAreErrNotReady(t *testing.T) {
 		rpctypes.ErrGRPCUnhealthy: true, rpctypes.ErrGRPCMemberNotEnoughStarted: true, rpctypes.ErrGRPCNoLeader: true, rpctypes.ErrGRPCNotLeader: true,
 		rpctypes.ErrGRPCTimeout: false, rpctypes.ErrGRPCMemberNotLearner: false,
 	} {
-		err := NewEtcdClient(Options{}).Promote(t.Context(), []string{serve(t, &server{promote: refusal})}, 1)
-		if errors.Is(err, ErrNotReady) != want || !errors.Is(err, rpctypes.Error(refusal)) {
+		err := NewEtcdClient(Options{}).PromoteLearner(t.Context(), []string{serve(t, &server{promote: refusal})}, 1)
+		if errors.Is(err, ErrNotReadyForChange) != want || !errors.Is(err, rpctypes.Error(refusal)) {
 			t.Errorf("%v became %v", refusal, err)
 		}
 	}

@@ -20,55 +20,55 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// FirstGroup is the Raft group that every cluster has. It contains the default keyspace.
-const FirstGroup = 1
+// FirstGroupID is the Raft group that every cluster has. It contains the default keyspace.
+const FirstGroupID = 1
 
 var (
-	// ErrMoving is returned by MoveKeyspace while the move is in progress.
-	ErrMoving = errors.New("the keyspace is still moving")
-	// ErrMoveStarted wraps ErrMoving if this call started the move. If an earlier call had also started a
+	// ErrKeyspaceMoving is returned by MoveKeyspace while the move is in progress.
+	ErrKeyspaceMoving = errors.New("the keyspace is still moving")
+	// ErrKeyspaceMoveStarted wraps ErrKeyspaceMoving if this call started the move. If an earlier call had also started a
 	// move, that move has failed.
-	ErrMoveStarted = fmt.Errorf("%w: this request started the move", ErrMoving)
+	ErrKeyspaceMoveStarted = fmt.Errorf("%w: this request started the move", ErrKeyspaceMoving)
 )
 
-// Groups manages the Raft groups of a cluster, as the administrator of the default keyspace.
-type Groups interface {
-	// Load returns the cumulative load of all members since they started. endpoints has one entry per member.
-	Load(ctx context.Context, endpoints map[ID]string) (Load, error)
+// RaftGroupAdmin manages the Raft groups of a cluster, as the administrator of the default keyspace.
+type RaftGroupAdmin interface {
+	// FetchLoad returns the cumulative load of all members since they started. endpoints has one entry per member.
+	FetchLoad(ctx context.Context, endpoints map[ID]string) (ClusterLoad, error)
 	// AddGroup creates a Raft group, and returns its ID once the group is usable. The group may exist even if
 	// an error is returned.
 	AddGroup(ctx context.Context, endpoints []string) (uint32, error)
-	// MoveKeyspace moves a keyspace to a group. It returns ErrMoveStarted if the move outlasts the request,
-	// and ErrMoving if the keyspace was already moving. The move continues in the background, and a later
+	// MoveKeyspace moves a keyspace to a group. It returns ErrKeyspaceMoveStarted if the move outlasts the request,
+	// and ErrKeyspaceMoving if the keyspace was already moving. The move continues in the background, and a later
 	// call reports its progress.
 	MoveKeyspace(ctx context.Context, endpoints []string, name string, to uint32) error
 }
 
-// Load is the placement of a cluster's keyspaces, and the cumulative load on its members since they started.
-type Load struct {
-	Groups []Group
+// ClusterLoad is the placement of a cluster's keyspaces, and the cumulative load on its members since they started.
+type ClusterLoad struct {
+	Groups []RaftGroup
 	// Keyspaces excludes the default keyspace.
-	Keyspaces []PlacedKeyspace
-	// CPU is the CPU usage of each member.
-	CPU map[ID]CPUUsage
-	// Upgraded is true if the cluster runs at the newest feature level of all its members, so that no upgrade
+	Keyspaces []KeyspacePlacement
+	// CPUUsageByMember is the CPU usage of each member.
+	CPUUsageByMember map[ID]CPUUsage
+	// AtNewestFeatureLevel is true if the cluster runs at the newest feature level of all its members, so that no upgrade
 	// is pending.
-	Upgraded bool
+	AtNewestFeatureLevel bool
 }
 
-// Group is a Raft group.
-type Group struct {
+// RaftGroup is a Raft group.
+type RaftGroup struct {
 	ID uint32
-	// Leader is 0 while the group has no leader.
-	Leader ID
+	// LeaderID is 0 while the group has no leader.
+	LeaderID ID
 }
 
-// PlacedKeyspace is a keyspace together with the Raft group that hosts it.
-type PlacedKeyspace struct {
+// KeyspacePlacement is a keyspace together with the Raft group that hosts it.
+type KeyspacePlacement struct {
 	Name string
 	// ID changes when the keyspace is restored, moved or recreated.
 	ID        uint32
-	Group     uint32
+	GroupID   uint32
 	Revision  int64
 	SizeBytes int64
 }
@@ -77,12 +77,12 @@ type PlacedKeyspace struct {
 type CPUUsage struct {
 	// TotalSeconds is the CPU time that the process has used, and AvailableCPUs is the number of CPUs that it
 	// may use (GOMAXPROCS).
-	Seconds, Count float64
+	TotalSeconds, AvailableCPUs float64
 }
 
 // FetchLoad implements RaftGroupAdmin.
-func (e *EtcdClient) Load(ctx context.Context, endpoints map[ID]string) (Load, error) {
-	var out Load
+func (e *EtcdClient) FetchLoad(ctx context.Context, endpoints map[ID]string) (ClusterLoad, error) {
+	var out ClusterLoad
 	err := e.callAsAdmin(ctx, slices.Sorted(maps.Values(endpoints)), func(ctx context.Context, c grpc.ClientConnInterface) error {
 		groups, err := metastorepb.NewGroupsClient(c).List(ctx, &metastorepb.GroupListRequest{})
 		if err != nil {
@@ -96,28 +96,28 @@ func (e *EtcdClient) Load(ctx context.Context, endpoints map[ID]string) (Load, e
 		if err != nil {
 			return err
 		}
-		out = Load{Upgraded: isUpgraded(levels)}
+		out = ClusterLoad{AtNewestFeatureLevel: isAtNewestFeatureLevel(levels)}
 		for _, g := range groups.GetGroups() {
-			out.Groups = append(out.Groups, Group{ID: g.GetId(), Leader: ID(g.GetLeader())})
+			out.Groups = append(out.Groups, RaftGroup{ID: g.GetId(), LeaderID: ID(g.GetLeader())})
 		}
 		for _, k := range keyspaces.GetKeyspaces() {
 			if !k.GetImporting() {
-				out.Keyspaces = append(out.Keyspaces, PlacedKeyspace{Name: k.GetName(), ID: k.GetId(), Group: k.GetGroup(), Revision: k.GetRevision(), SizeBytes: k.GetSizeBytes()})
+				out.Keyspaces = append(out.Keyspaces, KeyspacePlacement{Name: k.GetName(), ID: k.GetId(), GroupID: k.GetGroup(), Revision: k.GetRevision(), SizeBytes: k.GetSizeBytes()})
 			}
 		}
 		return nil
 	})
 	if err == nil {
-		out.CPU, err = e.cpuUsage(ctx, endpoints)
+		out.CPUUsageByMember, err = e.scrapeAllCPUUsage(ctx, endpoints)
 	}
 	if err != nil {
-		return Load{}, fmt.Errorf("get the load of the Raft groups: %w", err)
+		return ClusterLoad{}, fmt.Errorf("get the load of the Raft groups: %w", err)
 	}
 	return out, nil
 }
 
-// isUpgraded reports whether the cluster runs at the newest feature level, and all members report that level.
-func isUpgraded(r *metastorepb.UpgradeStatusResponse) bool {
+// isAtNewestFeatureLevel reports whether the cluster runs at the newest feature level, and all members report that level.
+func isAtNewestFeatureLevel(r *metastorepb.UpgradeStatusResponse) bool {
 	return len(r.GetMembers()) > 0 && r.GetLevel() == r.GetNewestLevel() &&
 		!slices.ContainsFunc(r.GetMembers(), func(m *metastorepb.MemberLevel) bool { return m.GetLevel() != r.GetLevel() })
 }
@@ -146,11 +146,11 @@ func (e *EtcdClient) MoveKeyspace(ctx context.Context, endpoints []string, name 
 	case codes.OK:
 		return nil
 	case codes.DeadlineExceeded:
-		return fmt.Errorf("%w: %w", ErrMoveStarted, err)
+		return fmt.Errorf("%w: %w", ErrKeyspaceMoveStarted, err)
 	// FailedPrecondition means that the keyspace is already moving, and Unavailable that the outcome is
 	// unknown.
 	case codes.FailedPrecondition, codes.Unavailable:
-		return fmt.Errorf("%w: %w", ErrMoving, err)
+		return fmt.Errorf("%w: %w", ErrKeyspaceMoving, err)
 	}
 	return fmt.Errorf("move keyspace %s to Raft group %d: %w", name, to, err)
 }
@@ -163,9 +163,9 @@ const (
 	maxMetricsBytes = 16 << 20
 )
 
-// cpuUsage scrapes all members concurrently.
-func (e *EtcdClient) cpuUsage(ctx context.Context, endpoints map[ID]string) (map[ID]CPUUsage, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.options.ChangeTimeout) // a busy member may respond slowly
+// scrapeAllCPUUsage scrapes all members concurrently.
+func (e *EtcdClient) scrapeAllCPUUsage(ctx context.Context, endpoints map[ID]string) (map[ID]CPUUsage, error) {
+	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout) // a busy member may respond slowly
 	defer cancel()
 	transport := &http.Transport{TLSClientConfig: e.credentials.TLS.Clone(), DisableKeepAlives: true}
 	defer transport.CloseIdleConnections()
@@ -210,5 +210,5 @@ func scrapeCPUUsage(ctx context.Context, transport http.RoundTripper, endpoint s
 	if len(values) < 2 {
 		return CPUUsage{}, fmt.Errorf("%s responded with %s and no CPU metrics", endpoint, resp.Status)
 	}
-	return CPUUsage{Seconds: values[metricCPUSeconds], Count: values[metricGOMAXPROCS]}, nil
+	return CPUUsage{TotalSeconds: values[metricCPUSeconds], AvailableCPUs: values[metricGOMAXPROCS]}, nil
 }

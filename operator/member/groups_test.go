@@ -84,20 +84,20 @@ go_sched_gomaxprocs_threads 4
 func TestLoad(t *testing.T) {
 	s := &multiGroupServer{newest: 4, metrics: someMetrics}
 	endpoint, e := s.serve(t), NewEtcdClient(Options{})
-	got, err := e.Load(t.Context(), map[ID]string{7: endpoint})
-	want := Load{
-		Upgraded: true, Groups: []Group{{ID: 1, Leader: 7}, {ID: 2}}, Keyspaces: []PlacedKeyspace{{Name: "a", ID: 3, Group: 2, Revision: 5, SizeBytes: 6}},
-		CPU: map[ID]CPUUsage{7: {Seconds: 12.5, Count: 4}},
+	got, err := e.FetchLoad(t.Context(), map[ID]string{7: endpoint})
+	want := ClusterLoad{
+		AtNewestFeatureLevel: true, Groups: []RaftGroup{{ID: 1, LeaderID: 7}, {ID: 2}}, Keyspaces: []KeyspacePlacement{{Name: "a", ID: 3, GroupID: 2, Revision: 5, SizeBytes: 6}},
+		CPUUsageByMember: map[ID]CPUUsage{7: {TotalSeconds: 12.5, AvailableCPUs: 4}},
 	}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	s.newest = 5
-	if got, err := e.Load(t.Context(), map[ID]string{7: endpoint}); err != nil || got.Upgraded {
+	if got, err := e.FetchLoad(t.Context(), map[ID]string{7: endpoint}); err != nil || got.AtNewestFeatureLevel {
 		t.Errorf("before the upgrade is finished: %+v, %v", got, err)
 	}
 	s.metrics = "process_cpu_seconds_total 12.5\n"
-	if _, err := e.Load(t.Context(), map[ID]string{7: endpoint}); err == nil {
+	if _, err := e.FetchLoad(t.Context(), map[ID]string{7: endpoint}); err == nil {
 		t.Error("a member that does not tell its processors counts as one that does")
 	}
 }
@@ -110,8 +110,8 @@ func TestGroupsChange(t *testing.T) {
 	}
 	for code, moving := range map[codes.Code]bool{codes.OK: false, codes.DeadlineExceeded: true, codes.FailedPrecondition: true, codes.Unavailable: true, codes.Unknown: false} {
 		s.move = grpcstatus.Error(code, "as the server says")
-		if err := e.MoveKeyspace(t.Context(), endpoints, "a", 2); errors.Is(err, ErrMoving) != moving || (err == nil) != (code == codes.OK) ||
-			errors.Is(err, ErrMoveStarted) != (code == codes.DeadlineExceeded) {
+		if err := e.MoveKeyspace(t.Context(), endpoints, "a", 2); errors.Is(err, ErrKeyspaceMoving) != moving || (err == nil) != (code == codes.OK) ||
+			errors.Is(err, ErrKeyspaceMoveStarted) != (code == codes.DeadlineExceeded) {
 			t.Errorf("%s: got %v", code, err)
 		}
 	}

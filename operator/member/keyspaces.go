@@ -27,20 +27,20 @@ var ErrKeyspacesUnsupported = errors.New("this version does not support keyspace
 // MaxClientCABytes is the size limit of KeyspaceSettings.ClientCA.
 const MaxClientCABytes = metastorepb.MaxClientCABytes
 
-// Keyspaces manages the keyspaces of a cluster, as the administrator of the default keyspace. All methods are
+// KeyspaceAdmin manages the keyspaces of a cluster, as the administrator of the default keyspace. All methods are
 // safe for concurrent use.
-type Keyspaces interface {
-	// Keyspace returns the named keyspace, or else ErrKeyspaceNotFound or ErrKeyspaceDeleted. It requires a
+type KeyspaceAdmin interface {
+	// GetKeyspace returns the named keyspace, or else ErrKeyspaceNotFound or ErrKeyspaceDeleted. It requires a
 	// quorum.
-	Keyspace(ctx context.Context, endpoints []string, name string) (Keyspace, error)
+	GetKeyspace(ctx context.Context, endpoints []string, name string) (Keyspace, error)
 	// CreateKeyspace returns once the keyspace is usable. If the keyspace already exists, it succeeds and
 	// leaves the settings unchanged.
 	CreateKeyspace(ctx context.Context, endpoints []string, name string, s KeyspaceSettings) error
-	// SetKeyspace changes the settings that differ between from and to.
-	SetKeyspace(ctx context.Context, endpoints []string, name string, from, to KeyspaceSettings) error
-	// DisarmKeyspace clears the alarms of a keyspace, so that it accepts puts again. If it is still over its
+	// UpdateKeyspaceSettings changes the settings that differ between from and to.
+	UpdateKeyspaceSettings(ctx context.Context, endpoints []string, name string, from, to KeyspaceSettings) error
+	// DisarmKeyspaceAlarms clears the alarms of a keyspace, so that it accepts puts again. If it is still over its
 	// quota, the next put raises the alarm again.
-	DisarmKeyspace(ctx context.Context, endpoints []string, name string) error
+	DisarmKeyspaceAlarms(ctx context.Context, endpoints []string, name string) error
 	// DeleteKeyspace deletes a keyspace and its data. It succeeds if the keyspace does not exist.
 	DeleteKeyspace(ctx context.Context, endpoints []string, name string) error
 }
@@ -48,24 +48,24 @@ type Keyspaces interface {
 // Keyspace is the state of one keyspace, as the members report it.
 type Keyspace struct {
 	Settings KeyspaceSettings
-	// Importing is true while the keyspace's initial contents are being imported. It is unusable until then.
-	Importing bool
+	// IsImporting is true while the keyspace's initial contents are being imported. It is unusable until then.
+	IsImporting bool
 	// Revision is the current revision, which is 1 if nothing was ever written.
 	Revision int64
-	// UsersRevision changes with every change to users or roles. Older members report 0.
-	UsersRevision uint64
-	// Keys is the number of keys.
-	Keys      int64
+	// AuthRevision changes with every change to users or roles. Older members report 0.
+	AuthRevision uint64
+	// KeyCount is the number of keys.
+	KeyCount  int64
 	SizeBytes int64
 	// QuotaBytes is the effective quota, after defaulting. It is negative if there is no quota.
 	QuotaBytes int64
 	// HasNoSpaceAlarm and HasCorruptAlarm report the keyspace's own NOSPACE and CORRUPT alarms.
-	Full, Corrupt bool
+	HasNoSpaceAlarm, HasCorruptAlarm bool
 }
 
 // KeyspaceSettings holds the limits and the access control of a keyspace. A limit of 0 selects the default.
 type KeyspaceSettings struct {
-	QuotaBytes, RequestsPerSecond, Watchers, HistorySeconds int64
+	QuotaBytes, RequestsPerSecond, MaxWatchers, HistoryRetentionSeconds int64
 	// ClientCA is the PEM bundle of the CAs that sign the keyspace's client certificates. If it is empty,
 	// anyone who can connect to the members can use the keyspace.
 	ClientCA []byte
@@ -74,12 +74,12 @@ type KeyspaceSettings struct {
 // Equal reports whether two settings are the same.
 func (s KeyspaceSettings) Equal(o KeyspaceSettings) bool {
 	return bytes.Equal(s.ClientCA, o.ClientCA) && s.QuotaBytes == o.QuotaBytes && s.RequestsPerSecond == o.RequestsPerSecond &&
-		s.Watchers == o.Watchers && s.HistorySeconds == o.HistorySeconds
+		s.MaxWatchers == o.MaxWatchers && s.HistoryRetentionSeconds == o.HistoryRetentionSeconds
 }
 
-// diff returns a request with only the settings that differ from the given ones. Older members reject
+// changedSettingsProto returns a request with only the settings that differ from the given ones. Older members reject
 // settings that they do not know, even unchanged ones.
-func (s KeyspaceSettings) diff(from KeyspaceSettings) *metastorepb.KeyspaceSettings {
+func (s KeyspaceSettings) changedSettingsProto(from KeyspaceSettings) *metastorepb.KeyspaceSettings {
 	differing := func(from, to int64) *int64 {
 		if from == to {
 			return nil
@@ -89,8 +89,8 @@ func (s KeyspaceSettings) diff(from KeyspaceSettings) *metastorepb.KeyspaceSetti
 	out := &metastorepb.KeyspaceSettings{
 		QuotaBytes:        differing(from.QuotaBytes, s.QuotaBytes),
 		RequestsPerSecond: differing(from.RequestsPerSecond, s.RequestsPerSecond),
-		Watchers:          differing(from.Watchers, s.Watchers),
-		HistorySeconds:    differing(from.HistorySeconds, s.HistorySeconds),
+		Watchers:          differing(from.MaxWatchers, s.MaxWatchers),
+		HistorySeconds:    differing(from.HistoryRetentionSeconds, s.HistoryRetentionSeconds),
 	}
 	if !bytes.Equal(from.ClientCA, s.ClientCA) {
 		out.ClientCa = append([]byte{}, s.ClientCA...) // empty but non-nil, to remove all CAs
@@ -98,15 +98,15 @@ func (s KeyspaceSettings) diff(from KeyspaceSettings) *metastorepb.KeyspaceSetti
 	return out
 }
 
-var _ Keyspaces = (*EtcdClient)(nil)
+var _ KeyspaceAdmin = (*EtcdClient)(nil)
 
 // GetKeyspace implements KeyspaceAdmin.
-func (e *EtcdClient) Keyspace(ctx context.Context, endpoints []string, name string) (Keyspace, error) {
+func (e *EtcdClient) GetKeyspace(ctx context.Context, endpoints []string, name string) (Keyspace, error) {
 	var out Keyspace
-	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+	err := e.callKeyspacesService(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		r, err := c.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: name})
 		if grpcstatus.Code(err) == codes.NotFound {
-			return cmp.Or(checkDeleted(ctx, c, name), err)
+			return cmp.Or(checkNotSoftDeleted(ctx, c, name), err)
 		}
 		if err != nil {
 			return err
@@ -115,13 +115,13 @@ func (e *EtcdClient) Keyspace(ctx context.Context, endpoints []string, name stri
 		s := k.GetSettings()
 		out = Keyspace{
 			Settings: KeyspaceSettings{
-				QuotaBytes: s.GetQuotaBytes(), RequestsPerSecond: s.GetRequestsPerSecond(), Watchers: s.GetWatchers(),
-				HistorySeconds: s.GetHistorySeconds(), ClientCA: s.GetClientCa(),
+				QuotaBytes: s.GetQuotaBytes(), RequestsPerSecond: s.GetRequestsPerSecond(), MaxWatchers: s.GetWatchers(),
+				HistoryRetentionSeconds: s.GetHistorySeconds(), ClientCA: s.GetClientCa(),
 			},
-			Importing: k.GetImporting(), Revision: k.GetRevision(), UsersRevision: k.GetUsersRevision(), Keys: k.GetKeys(), SizeBytes: k.GetSizeBytes(), QuotaBytes: k.GetQuotaBytes(),
+			IsImporting: k.GetImporting(), Revision: k.GetRevision(), AuthRevision: k.GetUsersRevision(), KeyCount: k.GetKeys(), SizeBytes: k.GetSizeBytes(), QuotaBytes: k.GetQuotaBytes(),
 		}
 		for _, alarm := range k.GetAlarms() {
-			out.Full, out.Corrupt = out.Full || alarm == NoSpace, out.Corrupt || alarm == Corrupt
+			out.HasNoSpaceAlarm, out.HasCorruptAlarm = out.HasNoSpaceAlarm || alarm == AlarmNoSpace, out.HasCorruptAlarm || alarm == AlarmCorrupt
 		}
 		return nil
 	})
@@ -134,7 +134,7 @@ func (e *EtcdClient) Keyspace(ctx context.Context, endpoints []string, name stri
 // HighestKeyspaceRevision returns the highest revision of any non-default keyspace, or 0 if there is none. It
 // does not require a quorum.
 func (e *EtcdClient) HighestKeyspaceRevision(ctx context.Context, endpoints []string) (highest int64, err error) {
-	err = e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+	err = e.callKeyspacesService(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		r, err := c.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
 		for _, k := range r.GetKeyspaces() {
 			highest = max(highest, k.GetRevision())
@@ -147,9 +147,9 @@ func (e *EtcdClient) HighestKeyspaceRevision(ctx context.Context, endpoints []st
 	return highest, nil
 }
 
-// checkDeleted returns ErrKeyspaceDeleted if a deleted keyspace with this name is recoverable, and nil
+// checkNotSoftDeleted returns ErrKeyspaceDeleted if a deleted keyspace with this name is recoverable, and nil
 // only if the members confirm that none is.
-func checkDeleted(ctx context.Context, c metastorepb.KeyspacesClient, name string) error {
+func checkNotSoftDeleted(ctx context.Context, c metastorepb.KeyspacesClient, name string) error {
 	r, err := c.List(ctx, &metastorepb.KeyspaceListRequest{Deleted: true})
 	if err != nil {
 		return fmt.Errorf("list deleted keyspaces: %w", err)
@@ -162,8 +162,8 @@ func checkDeleted(ctx context.Context, c metastorepb.KeyspacesClient, name strin
 
 // CreateKeyspace implements KeyspaceAdmin.
 func (e *EtcdClient) CreateKeyspace(ctx context.Context, endpoints []string, name string, s KeyspaceSettings) error {
-	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
-		_, err := c.Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: name, Settings: s.diff(KeyspaceSettings{})})
+	err := e.callKeyspacesService(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+		_, err := c.Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: name, Settings: s.changedSettingsProto(KeyspaceSettings{})})
 		return err
 	})
 	if err != nil && grpcstatus.Code(err) != codes.AlreadyExists {
@@ -173,9 +173,9 @@ func (e *EtcdClient) CreateKeyspace(ctx context.Context, endpoints []string, nam
 }
 
 // UpdateKeyspaceSettings implements KeyspaceAdmin.
-func (e *EtcdClient) SetKeyspace(ctx context.Context, endpoints []string, name string, from, to KeyspaceSettings) error {
-	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
-		_, err := c.Set(ctx, &metastorepb.KeyspaceSetRequest{Name: name, Settings: to.diff(from)})
+func (e *EtcdClient) UpdateKeyspaceSettings(ctx context.Context, endpoints []string, name string, from, to KeyspaceSettings) error {
+	err := e.callKeyspacesService(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+		_, err := c.Set(ctx, &metastorepb.KeyspaceSetRequest{Name: name, Settings: to.changedSettingsProto(from)})
 		return err
 	})
 	if err != nil {
@@ -185,8 +185,8 @@ func (e *EtcdClient) SetKeyspace(ctx context.Context, endpoints []string, name s
 }
 
 // DisarmKeyspaceAlarms implements KeyspaceAdmin.
-func (e *EtcdClient) DisarmKeyspace(ctx context.Context, endpoints []string, name string) error {
-	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+func (e *EtcdClient) DisarmKeyspaceAlarms(ctx context.Context, endpoints []string, name string) error {
+	err := e.callKeyspacesService(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		_, err := c.Disarm(ctx, &metastorepb.KeyspaceDisarmRequest{Name: name})
 		return err
 	})
@@ -198,7 +198,7 @@ func (e *EtcdClient) DisarmKeyspace(ctx context.Context, endpoints []string, nam
 
 // DeleteKeyspace implements KeyspaceAdmin.
 func (e *EtcdClient) DeleteKeyspace(ctx context.Context, endpoints []string, name string) error {
-	err := e.callKeyspaces(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+	err := e.callKeyspacesService(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		_, err := c.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: name})
 		return err
 	})
@@ -208,8 +208,8 @@ func (e *EtcdClient) DeleteKeyspace(ctx context.Context, endpoints []string, nam
 	return nil
 }
 
-// callKeyspaces calls the members' Keyspaces service.
-func (e *EtcdClient) callKeyspaces(ctx context.Context, endpoints []string, call func(context.Context, metastorepb.KeyspacesClient) error) error {
+// callKeyspacesService calls the members' Keyspaces service.
+func (e *EtcdClient) callKeyspacesService(ctx context.Context, endpoints []string, call func(context.Context, metastorepb.KeyspacesClient) error) error {
 	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
 		return call(ctx, metastorepb.NewKeyspacesClient(c))
 	})
@@ -222,20 +222,20 @@ func (e *EtcdClient) callKeyspaces(ctx context.Context, endpoints []string, call
 // callAsAdmin calls MetaStore's own gRPC services. If authentication is enabled and there is no valid cached
 // token, it logs in and retries.
 func (e *EtcdClient) callAsAdmin(ctx context.Context, endpoints []string, call func(context.Context, grpc.ClientConnInterface) error) error {
-	ctx, cancel := context.WithTimeout(ctx, e.options.ChangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout)
 	defer cancel()
 	c, err := e.dial(ctx, endpoints...)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	err = call(e.sessions.get(e.credentials).attachToken(ctx), c.ActiveConnection())
+	err = call(e.authSessions.get(e.credentials).attachToken(ctx), c.ActiveConnection())
 	if needsLogin(err) && len(e.credentials.RootPasswords) > 0 {
 		next := e.login(ctx, endpoints)
 		if next.token == "" {
 			return err
 		}
-		e.sessions.put(e.credentials, next)
+		e.authSessions.put(e.credentials, next)
 		err = call(next.attachToken(ctx), c.ActiveConnection())
 	}
 	if grpcstatus.Code(err) == codes.Unimplemented {

@@ -95,7 +95,7 @@ func TestMissingKeyspaceMayBeRecoverable(t *testing.T) {
 	} {
 		server := grpc.NewServer()
 		metastorepb.RegisterKeyspacesServer(server, c.member)
-		_, err := NewEtcdClient(Options{}).Keyspace(t.Context(), []string{serveWith(t, &authServer{}, server)}, "a")
+		_, err := NewEtcdClient(Options{}).GetKeyspace(t.Context(), []string{serveWith(t, &authServer{}, server)}, "a")
 		if err == nil || errors.Is(err, ErrKeyspaceNotFound) != c.missing || errors.Is(err, ErrKeyspaceDeleted) != c.deleted {
 			t.Errorf("%s: got %v", name, err)
 		}
@@ -111,7 +111,7 @@ func TestHighestRevisionOfThousandsOfKeyspaces(t *testing.T) {
 	g := &authServer{enabled: true, password: "root"}
 	server := grpc.NewServer(grpc.UnaryInterceptor(g.intercept))
 	metastorepb.RegisterKeyspacesServer(server, h)
-	e := NewEtcdClient(Options{}).WithCredentials(Credentials{Cluster: "c", RootPasswords: []string{"root"}})
+	e := NewEtcdClient(Options{}).WithCredentials(Credentials{TokenCacheKey: "c", RootPasswords: []string{"root"}})
 	if got, err := e.HighestKeyspaceRevision(t.Context(), []string{serveWith(t, g, server)}); got != 5000 || err != nil {
 		t.Errorf("got %d, %v", got, err)
 	}
@@ -123,9 +123,9 @@ func TestKeyspaces(t *testing.T) {
 	server := grpc.NewServer(grpc.UnaryInterceptor(g.intercept))
 	metastorepb.RegisterKeyspacesServer(server, h)
 	endpoint := []string{serveWith(t, g, server)}
-	e := NewEtcdClient(Options{}).WithCredentials(Credentials{Cluster: "c", RootPasswords: []string{"new", "old"}})
+	e := NewEtcdClient(Options{}).WithCredentials(Credentials{TokenCacheKey: "c", RootPasswords: []string{"new", "old"}})
 
-	if _, err := e.Keyspace(t.Context(), endpoint, "a"); !errors.Is(err, ErrKeyspaceNotFound) {
+	if _, err := e.GetKeyspace(t.Context(), endpoint, "a"); !errors.Is(err, ErrKeyspaceNotFound) {
 		t.Errorf("before it is there: %v", err)
 	}
 	settings := KeyspaceSettings{QuotaBytes: 100, ClientCA: []byte("authority")}
@@ -134,17 +134,17 @@ func TestKeyspaces(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	k, err := e.Keyspace(t.Context(), endpoint, "a")
-	if err != nil || !k.Settings.Equal(settings) || !k.Full || k.Revision != 3 || k.SizeBytes != 7 || k.QuotaBytes != 100 {
+	k, err := e.GetKeyspace(t.Context(), endpoint, "a")
+	if err != nil || !k.Settings.Equal(settings) || !k.HasNoSpaceAlarm || k.Revision != 3 || k.SizeBytes != 7 || k.QuotaBytes != 100 {
 		t.Errorf("got %+v, %v", k, err)
 	}
-	if err := e.DisarmKeyspace(t.Context(), endpoint, "a"); err != nil {
+	if err := e.DisarmKeyspaceAlarms(t.Context(), endpoint, "a"); err != nil {
 		t.Fatal(err)
 	}
-	if k, err := e.Keyspace(t.Context(), endpoint, "a"); err != nil || k.Full {
+	if k, err := e.GetKeyspace(t.Context(), endpoint, "a"); err != nil || k.HasNoSpaceAlarm {
 		t.Errorf("after its alarms were ended: %+v, %v", k, err)
 	}
-	if err := e.SetKeyspace(t.Context(), endpoint, "a", settings, KeyspaceSettings{QuotaBytes: 100, Watchers: 5}); err != nil {
+	if err := e.UpdateKeyspaceSettings(t.Context(), endpoint, "a", settings, KeyspaceSettings{QuotaBytes: 100, MaxWatchers: 5}); err != nil {
 		t.Fatal(err)
 	}
 	five, hundred := int64(5), int64(100)
@@ -168,7 +168,7 @@ func TestKeyspaces(t *testing.T) {
 
 func TestMembersWithoutKeyspaces(t *testing.T) {
 	endpoint := serve(t, &server{})
-	if _, err := NewEtcdClient(Options{}).Keyspace(t.Context(), []string{endpoint}, "a"); !errors.Is(err, ErrKeyspacesUnsupported) {
+	if _, err := NewEtcdClient(Options{}).GetKeyspace(t.Context(), []string{endpoint}, "a"); !errors.Is(err, ErrKeyspacesUnsupported) {
 		t.Errorf("got %v", err)
 	}
 	if got, err := NewEtcdClient(Options{}).HighestKeyspaceRevision(t.Context(), []string{endpoint}); got != 0 || err != nil {

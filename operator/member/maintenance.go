@@ -21,7 +21,7 @@ func parseAlarms(texts []string) []Alarm {
 	for _, text := range texts {
 		var a pb.AlarmMember
 		if err := prototext.Unmarshal([]byte(text), &a); err == nil && a.Alarm != pb.AlarmType_NONE {
-			out = append(out, Alarm{Type: a.Alarm.String(), Member: ID(a.MemberID)})
+			out = append(out, Alarm{Type: a.Alarm.String(), MemberID: ID(a.MemberID)})
 		}
 	}
 	return out
@@ -30,7 +30,7 @@ func parseAlarms(texts []string) []Alarm {
 // isFullyCompacted reports whether the revision before the current one is compacted. It checks only during a
 // NOSPACE alarm. An inconclusive response counts as false, because another compaction is harmless.
 func isFullyCompacted(ctx context.Context, c *clientv3.Client, s Status) bool {
-	if !slices.ContainsFunc(s.Alarms, func(a Alarm) bool { return a.Type == NoSpace }) || s.Revision < 2 {
+	if !slices.ContainsFunc(s.Alarms, func(a Alarm) bool { return a.Type == AlarmNoSpace }) || s.Revision < 2 {
 		return false
 	}
 	_, err := c.Get(ctx, "\x00", clientv3.WithRev(s.Revision-1), clientv3.WithSerializable(), clientv3.WithCountOnly())
@@ -47,9 +47,9 @@ func continuesInBackground(ctx context.Context, c *clientv3.Client, err error) b
 	return timedOut && (responded || c.ActiveConnection().GetState() == connectivity.Ready)
 }
 
-// Compact implements Client. It waits for the physical compaction, for at most ChangeTimeout.
+// Compact implements Client. It waits for the physical compaction, for at most AdminRequestTimeout.
 func (e *EtcdClient) Compact(ctx context.Context, endpoints []string, revision int64) error {
-	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+	err := e.runAdminRequest(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.Compact(ctx, revision, clientv3.WithCompactPhysical())
 		if continuesInBackground(ctx, c, err) || errors.Is(err, rpctypes.ErrCompacted) {
 			return nil
@@ -65,7 +65,7 @@ func (e *EtcdClient) Compact(ctx context.Context, endpoints []string, revision i
 // Defragment implements Client. It calls the RPC on the existing connection, because clientv3's own method
 // would dial another one.
 func (e *EtcdClient) Defragment(ctx context.Context, endpoint string) error {
-	err := e.mutate(ctx, []string{endpoint}, func(ctx context.Context, c *clientv3.Client) error {
+	err := e.runAdminRequest(ctx, []string{endpoint}, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := pb.NewMaintenanceClient(c.ActiveConnection()).Defragment(ctx, &pb.DefragmentRequest{})
 		err = clientv3.ContextError(ctx, err)
 		switch {
@@ -82,14 +82,14 @@ func (e *EtcdClient) Defragment(ctx context.Context, endpoint string) error {
 	return nil
 }
 
-// Disarm implements Client.
-func (e *EtcdClient) Disarm(ctx context.Context, endpoints []string, a Alarm) error {
-	err := e.mutate(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
-		_, err := c.AlarmDisarm(ctx, &clientv3.AlarmMember{MemberID: uint64(a.Member), Alarm: pb.AlarmType(pb.AlarmType_value[a.Type])})
+// DisarmAlarm implements Client.
+func (e *EtcdClient) DisarmAlarm(ctx context.Context, endpoints []string, a Alarm) error {
+	err := e.runAdminRequest(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
+		_, err := c.AlarmDisarm(ctx, &clientv3.AlarmMember{MemberID: uint64(a.MemberID), Alarm: pb.AlarmType(pb.AlarmType_value[a.Type])})
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("disarm %s of member %x: %w", a.Type, uint64(a.Member), err)
+		return fmt.Errorf("disarm %s of member %x: %w", a.Type, uint64(a.MemberID), err)
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ func TestMaintenanceTimeouts(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = l.Close() })
 	busy, silent := serve(t, &server{}), "http://"+l.Addr().String()
-	e := NewEtcdClient(Options{ChangeTimeout: 2 * time.Second})
+	e := NewEtcdClient(Options{AdminRequestTimeout: 2 * time.Second})
 	for name, c := range map[string]struct {
 		call func(context.Context) error
 		ok   bool

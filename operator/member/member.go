@@ -22,9 +22,9 @@ import (
 // that ID. The caller of RemoveMember may treat it as success.
 var ErrNotFound = errors.New("member not found")
 
-// ErrNotReady means that the cluster rejected a change for a transient reason: a learner has not caught up, a
+// ErrNotReadyForChange means that the cluster rejected a change for a transient reason: a learner has not caught up, a
 // voter has only just connected, or the leader is changing. Nothing was changed, and the caller should retry.
-var ErrNotReady = errors.New("not ready")
+var ErrNotReadyForChange = errors.New("not ready")
 
 // ErrVolumeFull is returned by Defragment if the member's volume has too little free space.
 var ErrVolumeFull = errors.New("the volume is too full")
@@ -39,16 +39,16 @@ type Member struct {
 	Name       string
 	PeerURLs   []string
 	ClientURLs []string
-	Learner    bool
+	IsLearner  bool
 }
 
 // Status is a member's report about itself.
 type Status struct {
 	ID        ID
 	ClusterID uint64
-	// Leader is the current leader according to this member, or 0 if it knows none.
-	Leader  ID
-	Learner bool
+	// LeaderID is the current leader according to this member, or 0 if it knows none.
+	LeaderID  ID
+	IsLearner bool
 	// Version is the MetaStore version, or empty if the server does not report it.
 	Version string
 	// RaftIndex is the highest committed index that the member knows.
@@ -56,16 +56,16 @@ type Status struct {
 	// AppliedIndex never exceeds RaftIndex.
 	AppliedIndex uint64
 	RaftTerm     uint64
-	// LogTerm and LogIndex identify the last entry of the member's Raft log. They are 0 if the server does
+	// LastLogTerm and LastLogIndex identify the last entry of the member's Raft log. They are 0 if the server does
 	// not report them.
-	LogTerm, LogIndex uint64
-	// GroupLogs holds the last log entry of each additional Raft group, by group ID. It is nil if the server
+	LastLogTerm, LastLogIndex uint64
+	// LogEndByGroup holds the last log entry of each additional Raft group, by group ID. It is nil if the server
 	// does not report them.
-	GroupLogs map[int]LogEnd
-	// Settings is the member's effective configuration as JSON: goMemLimitBytes and rocksdb, with the field
+	LogEndByGroup map[int]LogEnd
+	// EffectiveTuningJSON is the member's effective configuration as JSON: goMemLimitBytes and rocksdb, with the field
 	// names of EffectiveTuning. It is empty if the server does not report it.
-	Settings    string
-	DBSizeBytes int64
+	EffectiveTuningJSON string
+	DBSizeBytes         int64
 	// DBUsedBytes is the part of DBSizeBytes that is in use.
 	DBUsedBytes int64
 	// QuotaBytes is the backend quota.
@@ -77,9 +77,9 @@ type Status struct {
 	WriteFingerprint string
 	// Alarms are the whole cluster's alarms, as this member knows them.
 	Alarms []Alarm
-	// Compacted is true if all history before the current revision has been compacted. It is checked only
+	// IsFullyCompacted is true if all history before the current revision has been compacted. It is checked only
 	// while there is a NOSPACE alarm.
-	Compacted bool
+	IsFullyCompacted bool
 	// Errors are the alarms and other errors that the member reports.
 	Errors []string
 }
@@ -89,30 +89,30 @@ type LogEnd struct{ Term, Index uint64 }
 
 // The types of alarms, as etcd names them.
 const (
-	NoSpace = "NOSPACE"
-	Corrupt = "CORRUPT"
+	AlarmNoSpace = "NOSPACE"
+	AlarmCorrupt = "CORRUPT"
 )
 
 // Alarm is an alarm of a member. MemberID is 0 if the alarm concerns the whole cluster.
 type Alarm struct {
-	Type   string
-	Member ID
+	Type     string
+	MemberID ID
 }
 
-// View is the result of observing a cluster once.
-type View struct {
+// ClusterView is the result of observing a cluster once.
+type ClusterView struct {
 	// Members is the linearizable membership list, sorted by ID; empty exactly
-	// when ListErr is set.
+	// when MemberListErr is set.
 	Members []Member
 	// ClusterID is the ID of the cluster that Members belong to.
 	ClusterID uint64
-	// ListErr is set if no member could confirm the member list with a quorum in time.
-	ListErr error
-	// Status has an entry for each endpoint that responded.
-	Status map[string]Status
-	// Errs has an entry for each endpoint that did not respond.
-	Errs map[string]error
-	Auth Auth
+	// MemberListErr is set if no member could confirm the member list with a quorum in time.
+	MemberListErr error
+	// StatusByEndpoint has an entry for each endpoint that responded.
+	StatusByEndpoint map[string]Status
+	// ErrByEndpoint has an entry for each endpoint that did not respond.
+	ErrByEndpoint map[string]error
+	Auth          AuthState
 }
 
 // Credentials authenticate the operator to the members. The zero value is for clusters without TLS and
@@ -120,30 +120,30 @@ type View struct {
 type Credentials struct {
 	// TLS is used for https endpoints. If it is nil, the system's root CAs are used.
 	TLS *tls.Config
-	// Cluster is the key for cached tokens. It must be unique to the cluster.
-	Cluster string
+	// TokenCacheKey is the key for cached tokens. It must be unique to the cluster.
+	TokenCacheKey string
 	// RootPasswords lists the candidate passwords of the root user. They are tried in order.
 	RootPasswords []string
 }
 
 // Alarms returns the sorted union of the alarms that the responding members report.
-func (v View) Alarms() []Alarm {
+func (v ClusterView) Alarms() []Alarm {
 	var out []Alarm
-	for _, s := range v.Status {
+	for _, s := range v.StatusByEndpoint {
 		for _, a := range s.Alarms {
 			if !slices.Contains(out, a) {
 				out = append(out, a)
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b Alarm) int { return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Member, b.Member)) })
+	slices.SortFunc(out, func(a, b Alarm) int { return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.MemberID, b.MemberID)) })
 	return out
 }
 
-// Revision returns the highest revision that any responding member reports.
-func (v View) Revision() int64 {
+// HighestRevision returns the highest revision that any responding member reports.
+func (v ClusterView) HighestRevision() int64 {
 	var newest int64
-	for _, s := range v.Status {
+	for _, s := range v.StatusByEndpoint {
 		newest = max(newest, s.Revision)
 	}
 	return newest
@@ -151,9 +151,9 @@ func (v View) Revision() int64 {
 
 // WriteFingerprint combines the Status.WriteFingerprint values of the responding members. It changes with
 // every write that does not raise HighestRevision, and also if a member is lagging.
-func (v View) WriteFingerprint() string {
+func (v ClusterView) WriteFingerprint() string {
 	var all []string
-	for _, s := range v.Status {
+	for _, s := range v.StatusByEndpoint {
 		all = append(all, s.WriteFingerprint)
 	}
 	slices.Sort(all)
@@ -164,18 +164,18 @@ func (v View) WriteFingerprint() string {
 // Endpoints are client URLs. A call that changes the cluster tries them in turn until a member accepts it.
 type Client interface {
 	AuthAdmin
-	Groups
-	Upgrades
+	RaftGroupAdmin
+	UpgradeAdmin
 	// Observe queries all endpoints concurrently.
-	Observe(ctx context.Context, endpoints []string) View
+	Observe(ctx context.Context, endpoints []string) ClusterView
 	// AddLearner returns when the change is committed.
 	AddLearner(ctx context.Context, endpoints []string, peerURL string) (ID, error)
 	// UpdatePeerURL changes the peer URL of a member.
 	UpdatePeerURL(ctx context.Context, endpoints []string, id ID, peerURL string) error
-	// Promote promotes a learner to a voter. It returns ErrNotReady while the learner is lagging.
-	Promote(ctx context.Context, endpoints []string, id ID) error
-	// Remove permanently removes a member from the cluster.
-	Remove(ctx context.Context, endpoints []string, id ID) error
+	// PromoteLearner promotes a learner to a voter. It returns ErrNotReadyForChange while the learner is lagging.
+	PromoteLearner(ctx context.Context, endpoints []string, id ID) error
+	// RemoveMember permanently removes a member from the cluster.
+	RemoveMember(ctx context.Context, endpoints []string, id ID) error
 	// MoveLeader transfers leadership. It must be sent to the leader's own endpoint.
 	MoveLeader(ctx context.Context, leaderEndpoint string, to ID) error
 	// Compact discards the history before a revision. It succeeds if that history is already compacted.
@@ -184,6 +184,6 @@ type Client interface {
 	// counts as success, because the defragmentation continues in the background. It returns ErrVolumeFull if
 	// the volume has too little free space.
 	Defragment(ctx context.Context, endpoint string) error
-	// Disarm clears an alarm.
-	Disarm(ctx context.Context, endpoints []string, a Alarm) error
+	// DisarmAlarm clears an alarm.
+	DisarmAlarm(ctx context.Context, endpoints []string, a Alarm) error
 }

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// RestoreRecords remembers completed restores in the cluster's data. Unlike annotations, the records are
+// RestoreRecorder remembers completed restores in the cluster's data. Unlike annotations, the records are
 // part of every cluster backup, so they survive the loss of all Kubernetes objects and PVCs. All methods may
 // run concurrently.
 //
@@ -20,10 +20,10 @@ import (
 //
 //	key    /metastore.io/v1/restores/KEYSPACE   ("default" for restores of the whole cluster)
 //	value  request IDs, oldest first, each followed by "\n"
-type RestoreRecords interface {
+type RestoreRecorder interface {
 	// IsRestoreRecorded reports whether the restore with the given request ID is recorded as completed for a
 	// keyspace. The read is linearizable.
-	HasRestore(ctx context.Context, endpoints []string, keyspace, request string) (bool, error)
+	IsRestoreRecorded(ctx context.Context, endpoints []string, keyspace, request string) (bool, error)
 	// RecordRestore records that the restore with the given request ID has completed. It writes nothing if
 	// that ID is recorded already.
 	RecordRestore(ctx context.Context, endpoints []string, keyspace, request string) error
@@ -35,12 +35,12 @@ const (
 	maxRestoreRecords = 100
 )
 
-var _ RestoreRecords = (*EtcdClient)(nil)
+var _ RestoreRecorder = (*EtcdClient)(nil)
 
-// HasRestore implements RestoreRecords.
-func (e *EtcdClient) HasRestore(ctx context.Context, endpoints []string, keyspace, request string) (found bool, err error) {
+// IsRestoreRecorded implements RestoreRecorder.
+func (e *EtcdClient) IsRestoreRecorded(ctx context.Context, endpoints []string, keyspace, request string) (found bool, err error) {
 	err = e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
-		requests, _, err := readRestores(ctx, pb.NewKVClient(c), []byte(restoreRecordPrefix+keyspace))
+		requests, _, err := readRestoreRecord(ctx, pb.NewKVClient(c), []byte(restoreRecordPrefix+keyspace))
 		found = slices.Contains(requests, request)
 		return err
 	})
@@ -50,11 +50,11 @@ func (e *EtcdClient) HasRestore(ctx context.Context, endpoints []string, keyspac
 	return found, nil
 }
 
-// RecordRestore implements RestoreRecords.
+// RecordRestore implements RestoreRecorder.
 func (e *EtcdClient) RecordRestore(ctx context.Context, endpoints []string, keyspace, request string) error {
 	err := e.callAsAdmin(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
 		kv, key := pb.NewKVClient(c), []byte(restoreRecordPrefix+keyspace)
-		requests, revision, err := readRestores(ctx, kv, key)
+		requests, revision, err := readRestoreRecord(ctx, kv, key)
 		if err != nil || slices.Contains(requests, request) {
 			return err
 		}
@@ -77,7 +77,7 @@ func (e *EtcdClient) RecordRestore(ctx context.Context, endpoints []string, keys
 
 // readRestoreRecord returns the request IDs stored under key, and the key's mod revision, which is 0 if the
 // key does not exist.
-func readRestores(ctx context.Context, kv pb.KVClient, key []byte) (requests []string, revision int64, err error) {
+func readRestoreRecord(ctx context.Context, kv pb.KVClient, key []byte) (requests []string, revision int64, err error) {
 	r, err := kv.Range(ctx, &pb.RangeRequest{Key: key})
 	if err != nil || len(r.Kvs) == 0 {
 		return nil, 0, err

@@ -49,7 +49,7 @@ func TestRestoreRecords(t *testing.T) {
 	}
 	expect := func(keyspace, request string, want bool) {
 		t.Helper()
-		if got, err := e.HasRestore(t.Context(), endpoints, keyspace, request); got != want || err != nil {
+		if got, err := e.IsRestoreRecorded(t.Context(), endpoints, keyspace, request); got != want || err != nil {
 			t.Errorf("%s of %s: got %t, %v, want %t", request, keyspace, got, err, want)
 		}
 	}
@@ -68,7 +68,7 @@ func TestRestoreRecords(t *testing.T) {
 	expect("blue", oldest, false)
 	expect("blue", newest, true)
 
-	if _, err := e.HasRestore(t.Context(), []string{serve(t, &server{})}, "blue", newest); err == nil {
+	if _, err := e.IsRestoreRecorded(t.Context(), []string{serve(t, &server{})}, "blue", newest); err == nil {
 		t.Error("a failed read counts as no record")
 	}
 }

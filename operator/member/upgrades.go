@@ -10,12 +10,12 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// firstLevel is the feature level of the first release, which has no Upgrades service.
-const firstLevel = 1
+// firstFeatureLevel is the feature level of the first release, which has no Upgrades service.
+const firstFeatureLevel = 1
 
-// Upgrades reads and raises the feature level of a cluster, as the administrator of the default
+// UpgradeAdmin reads and raises the feature level of a cluster, as the administrator of the default
 // keyspace.
-type Upgrades interface {
+type UpgradeAdmin interface {
 	// FeatureLevels returns the cluster's feature level and the newest one that its members support. It fails
 	// unless every member responds.
 	FeatureLevels(ctx context.Context, endpoints []string) (FeatureLevels, error)
@@ -28,7 +28,7 @@ type Upgrades interface {
 type FeatureLevels struct {
 	// ClusterLevel is the feature level that the cluster runs at, and MaxSupportedLevel the newest level that
 	// any member supports.
-	Used, Supported uint32
+	ClusterLevel, MaxSupportedLevel uint32
 }
 
 // FeatureLevels implements UpgradeAdmin.
@@ -39,7 +39,7 @@ func (e *EtcdClient) FeatureLevels(ctx context.Context, endpoints []string) (Fea
 		return err
 	})
 	if errors.Is(err, ErrKeyspacesUnsupported) { // callAsAdmin returns this for any unimplemented service
-		return FeatureLevels{Used: firstLevel, Supported: firstLevel}, nil
+		return FeatureLevels{ClusterLevel: firstFeatureLevel, MaxSupportedLevel: firstFeatureLevel}, nil
 	}
 	if err != nil {
 		return FeatureLevels{}, fmt.Errorf("get the feature level: %w", err)
@@ -49,7 +49,7 @@ func (e *EtcdClient) FeatureLevels(ctx context.Context, endpoints []string) (Fea
 			return FeatureLevels{}, fmt.Errorf("get the feature level of member %s: %s", m.GetName(), m.GetError())
 		}
 	}
-	return FeatureLevels{Used: r.GetLevel(), Supported: r.GetNewestLevel()}, nil
+	return FeatureLevels{ClusterLevel: r.GetLevel(), MaxSupportedLevel: r.GetNewestLevel()}, nil
 }
 
 // FinishUpgrade implements UpgradeAdmin.

@@ -25,8 +25,8 @@ func TestFeatureLevels(t *testing.T) {
 		status *metastorepb.UpgradeStatusResponse
 		want   FeatureLevels // zero for an error
 	}{
-		"first release":      {nil, FeatureLevels{Used: 1, Supported: 1}},
-		"unfinished upgrade": {&metastorepb.UpgradeStatusResponse{Level: 1, NewestLevel: 9}, FeatureLevels{Used: 1, Supported: 9}},
+		"first release":      {nil, FeatureLevels{ClusterLevel: 1, MaxSupportedLevel: 1}},
+		"unfinished upgrade": {&metastorepb.UpgradeStatusResponse{Level: 1, NewestLevel: 9}, FeatureLevels{ClusterLevel: 1, MaxSupportedLevel: 9}},
 		"silent member":      {&metastorepb.UpgradeStatusResponse{Level: 9, NewestLevel: 9, Members: []*metastorepb.MemberLevel{{Error: "timeout"}}}, FeatureLevels{}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -13,11 +13,11 @@ import (
 
 var (
 	now       = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
-	lifetimes = Lifetimes{CA: 1000 * time.Hour, Certificate: 90 * time.Hour, PropagationDelay: time.Minute}
+	lifetimes = Lifetimes{CA: 1000 * time.Hour, LeafCertificate: 90 * time.Hour, SecretPropagationDelay: time.Minute}
 	both      = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 )
 
-func newTestCA(t *testing.T, name string) Pair {
+func newTestCA(t *testing.T, name string) KeyPair {
 	t.Helper()
 	p, err := NewCA(name, lifetimes.CA, now)
 	if err != nil {
@@ -26,9 +26,9 @@ func newTestCA(t *testing.T, name string) Pair {
 	return p
 }
 
-func issue(t *testing.T, ca Pair, usages []x509.ExtKeyUsage, names ...string) Pair {
+func issue(t *testing.T, ca KeyPair, usages []x509.ExtKeyUsage, names ...string) KeyPair {
 	t.Helper()
-	p, err := Issue(ca, Request{CommonName: "x", Names: names, Usages: usages}, lifetimes.Certificate, now)
+	p, err := IssueCertificate(ca, CertRequest{CommonName: "x", SubjectAltNames: names, Usages: usages}, lifetimes.LeafCertificate, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func issue(t *testing.T, ca Pair, usages []x509.ExtKeyUsage, names ...string) Pa
 
 func TestIssuedCertificatesAreValid(t *testing.T) {
 	p := issue(t, newTestCA(t, "a"), both, "*.x-peers.ns.svc", "localhost", "127.0.0.1")
-	if err := Validate(p, []string{"x-0.x-peers.ns.svc", "x-11.x-peers.ns.svc", "localhost", "127.0.0.1"}, both, now); err != nil {
+	if err := ValidateKeyPair(p, []string{"x-0.x-peers.ns.svc", "x-11.x-peers.ns.svc", "localhost", "127.0.0.1"}, both, now); err != nil {
 		t.Error(err)
 	}
 	if NeedsRenewal(p.Cert, now, "localhost", "127.0.0.1") {
@@ -56,7 +56,7 @@ func TestIssuedCertificatesAreValid(t *testing.T) {
 		t.Error("no certificate is not due")
 	}
 	ca := newTestCA(t, "short")
-	long, err := Issue(ca, Request{}, 2*lifetimes.CA, now)
+	long, err := IssueCertificate(ca, CertRequest{}, 2*lifetimes.CA, now)
 	if err != nil || NotAfter(long.Cert).After(NotAfter(ca.Cert)) {
 		t.Errorf("a certificate outlives its authority: %v", err)
 	}
@@ -71,31 +71,31 @@ func TestBadPairsAreExplained(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		change func(*Pair)
+		change func(*KeyPair)
 		at     time.Duration
 		want   string
 	}{
-		{"good", func(*Pair) {}, 0, ""},
-		{"no authority", func(p *Pair) { p.CA = nil }, 0, "has no ca.crt"},
-		{"no certificate", func(p *Pair) { p.Cert = nil }, 0, "has no tls.crt"},
-		{"no key", func(p *Pair) { p.Key = nil }, 0, "has no tls.key; add the key"},
-		{"another's key", func(p *Pair) { p.Key = other.Key }, 0, "do not match"},
-		{"text", func(p *Pair) { p.Cert = []byte("hello") }, 0, "do not match"},
-		{"cut off", func(p *Pair) { p.Cert = p.Cert[:len(p.Cert)/2] }, 0, "do not match"},
-		{"no authority in it", func(p *Pair) { p.CA = []byte("hello") }, 0, "has a ca.crt that contains no PEM certificate"},
-		{"another's authority", func(p *Pair) { p.CA = b.Cert }, 0, "does not verify"},
-		{"ended", func(*Pair) {}, 91 * time.Hour, "expired at 2030-01-05T06:00:00Z; renew it"},
-		{"not begun", func(*Pair) {}, -time.Hour, "not valid before"},
-		{"authority out of its time", func(p *Pair) { *p = issue(t, late, both, "host") }, 0, `has a CA "late" that is valid only from 2030-`},
-		{"slow clock", func(*Pair) {}, -8 * time.Minute, ""},
-		{"for clients only", func(p *Pair) { *p = issue(t, a, both[1:], "host") }, 0, "as a server certificate (usage server auth)"},
-		{"for servers only", func(p *Pair) { *p = issue(t, a, both[:1], "host") }, 0, "as a client certificate (usage client auth)"},
-		{"another name", func(p *Pair) { *p = issue(t, a, both, "elsewhere") }, 0, "is not valid for host; reissue it"},
+		{"good", func(*KeyPair) {}, 0, ""},
+		{"no authority", func(p *KeyPair) { p.CABundle = nil }, 0, "has no ca.crt"},
+		{"no certificate", func(p *KeyPair) { p.Cert = nil }, 0, "has no tls.crt"},
+		{"no key", func(p *KeyPair) { p.Key = nil }, 0, "has no tls.key; add the key"},
+		{"another's key", func(p *KeyPair) { p.Key = other.Key }, 0, "do not match"},
+		{"text", func(p *KeyPair) { p.Cert = []byte("hello") }, 0, "do not match"},
+		{"cut off", func(p *KeyPair) { p.Cert = p.Cert[:len(p.Cert)/2] }, 0, "do not match"},
+		{"no authority in it", func(p *KeyPair) { p.CABundle = []byte("hello") }, 0, "has a ca.crt that contains no PEM certificate"},
+		{"another's authority", func(p *KeyPair) { p.CABundle = b.Cert }, 0, "does not verify"},
+		{"ended", func(*KeyPair) {}, 91 * time.Hour, "expired at 2030-01-05T06:00:00Z; renew it"},
+		{"not begun", func(*KeyPair) {}, -time.Hour, "not valid before"},
+		{"authority out of its time", func(p *KeyPair) { *p = issue(t, late, both, "host") }, 0, `has a CA "late" that is valid only from 2030-`},
+		{"slow clock", func(*KeyPair) {}, -8 * time.Minute, ""},
+		{"for clients only", func(p *KeyPair) { *p = issue(t, a, both[1:], "host") }, 0, "as a server certificate (usage server auth)"},
+		{"for servers only", func(p *KeyPair) { *p = issue(t, a, both[:1], "host") }, 0, "as a client certificate (usage client auth)"},
+		{"another name", func(p *KeyPair) { *p = issue(t, a, both, "elsewhere") }, 0, "is not valid for host; reissue it"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := good
 			c.change(&p)
-			err := Validate(p, []string{"host"}, both, now.Add(c.at))
+			err := ValidateKeyPair(p, []string{"host"}, both, now.Add(c.at))
 			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
@@ -103,30 +103,30 @@ func TestBadPairsAreExplained(t *testing.T) {
 	}
 }
 
-// rotationSteps calls Publish until nothing changes, with slightly more than PropagationDelay between calls.
+// rotationSteps calls Publish until nothing changes, with slightly more than SecretPropagationDelay between calls.
 // It returns a description of the members' certificates after each step.
-func rotationSteps(t *testing.T, p Published, source Pair, at time.Time, names map[string]string) []string {
+func rotationSteps(t *testing.T, p PublishedKeyPair, source KeyPair, at time.Time, names map[string]string) []string {
 	t.Helper()
 	var out []string
 	for range 10 {
-		next, changed := Publish(p, source, lifetimes, at)
+		next, changed := NextRotationStep(p, source, lifetimes, at)
 		if !changed {
 			return out
 		}
-		if again, soon := Publish(next, source, lifetimes, at.Add(time.Second)); soon && !bytes.Equal(again.CA, next.CA) && len(subtract(next.CA, again.CA)) > 0 {
+		if again, soon := NextRotationStep(next, source, lifetimes, at.Add(time.Second)); soon && !bytes.Equal(again.CABundle, next.CABundle) && len(subtractBundle(next.CABundle, again.CABundle)) > 0 {
 			t.Error("an authority is forgotten before all can know")
 		}
 		p = next
 		out = append(out, describe(p, names))
-		at = at.Add(lifetimes.PropagationDelay + time.Second)
+		at = at.Add(lifetimes.SecretPropagationDelay + time.Second)
 	}
 	t.Fatal("it never ends")
 	return nil
 }
 
-func describe(p Published, names map[string]string) string {
+func describe(p PublishedKeyPair, names map[string]string) string {
 	var trusts []string
-	for _, text := range strings.SplitAfter(string(p.CA), "-----END CERTIFICATE-----\n") {
+	for _, text := range strings.SplitAfter(string(p.CABundle), "-----END CERTIFICATE-----\n") {
 		if text != "" {
 			trusts = append(trusts, names[text])
 		}
@@ -143,16 +143,16 @@ func TestCARotationTakesThreeSteps(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		from   Published
-		source Pair
+		from   PublishedKeyPair
+		source KeyPair
 		want   []string
 	}{
-		{"at first", Published{}, first, []string{"trusts a, shows a1"}},
-		{"no change", Published{Pair: first}, first, nil},
-		{"renewal", Published{Pair: first, ChangedAt: now}, renewed, []string{"trusts a, shows a2"}},
-		{"another authority", Published{Pair: first}, second, []string{"trusts a+b, shows a1", "trusts a+b, shows b1", "trusts b, shows b1"}},
+		{"at first", PublishedKeyPair{}, first, []string{"trusts a, shows a1"}},
+		{"no change", PublishedKeyPair{KeyPair: first}, first, nil},
+		{"renewal", PublishedKeyPair{KeyPair: first, ChangedAt: now}, renewed, []string{"trusts a, shows a2"}},
+		{"another authority", PublishedKeyPair{KeyPair: first}, second, []string{"trusts a+b, shows a1", "trusts a+b, shows b1", "trusts b, shows b1"}},
 		{
-			"and back in the midst of it", Published{Pair: Pair{CA: Bundle(a.Cert, b.Cert), Cert: first.Cert, Key: first.Key}}, first,
+			"and back in the midst of it", PublishedKeyPair{KeyPair: KeyPair{CABundle: MergeBundles(a.Cert, b.Cert), Cert: first.Cert, Key: first.Key}}, first,
 			[]string{"trusts a, shows a1"},
 		},
 	} {
@@ -164,11 +164,11 @@ func TestCARotationTakesThreeSteps(t *testing.T) {
 		})
 	}
 	// The steps that could lock out a peer must wait.
-	trusting, _ := Publish(Published{Pair: first}, second, lifetimes, now)
-	if _, changed := Publish(trusting, second, lifetimes, now.Add(59*time.Second)); changed {
+	trusting, _ := NextRotationStep(PublishedKeyPair{KeyPair: first}, second, lifetimes, now)
+	if _, changed := NextRotationStep(trusting, second, lifetimes, now.Add(59*time.Second)); changed {
 		t.Error("a certificate is shown that not all can trust yet")
 	}
-	if !SignedBy(first.Cert, trusting.CA) || !SignedBy(second.Cert, trusting.CA) || SignedBy(second.Cert, a.Cert) {
+	if !IsSignedBy(first.Cert, trusting.CABundle) || !IsSignedBy(second.Cert, trusting.CABundle) || IsSignedBy(second.Cert, a.Cert) {
 		t.Error("SignedBy is wrong")
 	}
 }
@@ -207,17 +207,17 @@ func TestBundleToleratesMissingNewlines(t *testing.T) {
 	a, b := newTestCA(t, "a"), newTestCA(t, "b")
 	cut := bytes.TrimSpace(a.Cert)
 	want := string(a.Cert) + string(b.Cert)
-	if got := string(Bundle(cut, b.Cert, cut)); got != want {
+	if got := string(MergeBundles(cut, b.Cert, cut)); got != want {
 		t.Errorf("joined:\n%s", got)
 	}
-	if got := string(Bundle([]byte("damaged"), a.Cert, nil, b.Cert)); got != want {
+	if got := string(MergeBundles([]byte("damaged"), a.Cert, nil, b.Cert)); got != want {
 		t.Errorf("joined with rubbish:\n%s", got)
 	}
 	first, second := issue(t, a, both), issue(t, b, both)
-	first.CA = cut
-	next, changed := Publish(Published{Pair: first}, second, lifetimes, now)
-	if !changed || string(next.CA) != want {
-		t.Errorf("members are to trust:\n%s", next.CA)
+	first.CABundle = cut
+	next, changed := NextRotationStep(PublishedKeyPair{KeyPair: first}, second, lifetimes, now)
+	if !changed || string(next.CABundle) != want {
+		t.Errorf("members are to trust:\n%s", next.CABundle)
 	}
 }
 
@@ -226,25 +226,25 @@ func TestValidateFollowsIntermediates(t *testing.T) {
 	root := newChainCA(t, nil)
 	between := newChainCA(t, &root)
 	leaf := issue(t, between, both, "host")
-	chain := Pair{CA: root.Cert, Cert: append(bytes.Clone(leaf.Cert), between.Cert...), Key: leaf.Key}
-	if err := Validate(chain, []string{"host"}, both, now); err != nil {
+	chain := KeyPair{CABundle: root.Cert, Cert: append(bytes.Clone(leaf.Cert), between.Cert...), Key: leaf.Key}
+	if err := ValidateKeyPair(chain, []string{"host"}, both, now); err != nil {
 		t.Error(err)
 	}
 	chain.Cert = leaf.Cert
-	if err := Validate(chain, []string{"host"}, both, now); err == nil {
+	if err := ValidateKeyPair(chain, []string{"host"}, both, now); err == nil {
 		t.Error("a link is missing, and nobody minds")
 	}
 }
 
 // newChainCA creates a CA that may sign other CAs. It is signed by the given CA, or self-signed.
-func newChainCA(t *testing.T, by *Pair) Pair {
+func newChainCA(t *testing.T, by *KeyPair) KeyPair {
 	t.Helper()
-	key, serial, err := newKey()
+	key, serial, err := newKeyAndSerial()
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: serial.String()}, NotBefore: now.Add(-clockSkew), NotAfter: now.Add(lifetimes.CA),
+		SerialNumber: serial, Subject: pkix.Name{CommonName: serial.String()}, NotBefore: now.Add(-maxClockSkew), NotAfter: now.Add(lifetimes.CA),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	parent, signer := c, crypto.Signer(key)
@@ -255,7 +255,7 @@ func newChainCA(t *testing.T, by *Pair) Pair {
 		}
 		parent, signer = pair.Leaf, pair.PrivateKey.(crypto.Signer)
 	}
-	p, err := encode(c, parent, key, signer)
+	p, err := signAndEncode(c, parent, key, signer)
 	if err != nil {
 		t.Fatal(err)
 	}

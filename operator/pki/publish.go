@@ -9,9 +9,9 @@ import (
 	"k8s.io/client-go/util/cert"
 )
 
-// Published is the certificate and CA bundle that the members currently have for one port.
-type Published struct {
-	Pair
+// PublishedKeyPair is the certificate and CA bundle that the members currently have for one port.
+type PublishedKeyPair struct {
+	KeyPair
 	// ChangedAt is when the KeyPair was last written to the members' Secret.
 	ChangedAt time.Time
 }
@@ -21,15 +21,15 @@ type Published struct {
 // all members trust both CAs, then all present the new certificate, then all drop the old CA. A new
 // certificate from a CA that is already trusted is used immediately. changed is false if nothing has to be
 // written now.
-func Publish(p Published, source Pair, l Lifetimes, now time.Time) (next Published, changed bool) {
-	next = Published{Pair: p.Pair, ChangedAt: now}
-	missing, extra := subtract(source.CA, p.CA), subtract(p.CA, source.CA)
-	propagated := !now.Before(p.ChangedAt.Add(l.PropagationDelay))
+func NextRotationStep(p PublishedKeyPair, source KeyPair, l Lifetimes, now time.Time) (next PublishedKeyPair, changed bool) {
+	next = PublishedKeyPair{KeyPair: p.KeyPair, ChangedAt: now}
+	missing, extra := subtractBundle(source.CABundle, p.CABundle), subtractBundle(p.CABundle, source.CABundle)
+	propagated := !now.Before(p.ChangedAt.Add(l.SecretPropagationDelay))
 	switch {
-	case p.Empty():
-		next.Pair = source
+	case p.IsEmpty():
+		next.KeyPair = source
 	case len(missing) > 0:
-		next.CA = Bundle(p.CA, missing)
+		next.CABundle = MergeBundles(p.CABundle, missing)
 	case !bytes.Equal(p.Cert, source.Cert) || !bytes.Equal(p.Key, source.Key):
 		if len(extra) > 0 && !propagated {
 			return p, false
@@ -39,16 +39,16 @@ func Publish(p Published, source Pair, l Lifetimes, now time.Time) (next Publish
 		if !propagated {
 			return p, false
 		}
-		next.CA = source.CA
+		next.CABundle = source.CABundle
 	default:
 		return p, false
 	}
 	return next, true
 }
 
-// subtract returns the certificates of bundle that are not in other. Each is re-encoded, because a
+// subtractBundle returns the certificates of bundle that are not in other. Each is re-encoded, because a
 // handwritten bundle may lack the final newline.
-func subtract(bundle, other []byte) []byte {
+func subtractBundle(bundle, other []byte) []byte {
 	have, err := cert.ParseCertsPEM(other)
 	if err != nil {
 		have = nil
@@ -71,11 +71,11 @@ func subtract(bundle, other []byte) []byte {
 	return out
 }
 
-// Bundle concatenates bundles and drops duplicates.
-func Bundle(bundles ...[]byte) []byte {
+// MergeBundles concatenates bundles and drops duplicates.
+func MergeBundles(bundles ...[]byte) []byte {
 	var out []byte
 	for _, b := range bundles {
-		out = append(out, subtract(b, out)...)
+		out = append(out, subtractBundle(b, out)...)
 	}
 	return out
 }
@@ -93,8 +93,8 @@ func FirstCert(bundle []byte) []byte {
 	return text
 }
 
-// Unexpired returns the certificates of a bundle that have not expired.
-func Unexpired(bundle []byte, now time.Time) []byte {
+// DropExpiredCerts returns the certificates of a bundle that have not expired.
+func DropExpiredCerts(bundle []byte, now time.Time) []byte {
 	all, err := cert.ParseCertsPEM(bundle)
 	if err != nil {
 		return nil
@@ -106,8 +106,8 @@ func Unexpired(bundle []byte, now time.Time) []byte {
 	return text
 }
 
-// SignedBy reports whether a CA in the bundle has signed a certificate.
-func SignedBy(certificate, bundle []byte) bool {
+// IsSignedBy reports whether a CA in the bundle has signed a certificate.
+func IsSignedBy(certificate, bundle []byte) bool {
 	leaf, err := parseFirstCert(certificate)
 	if err != nil {
 		return false

@@ -17,59 +17,59 @@ import (
 	"metastore.io/metastore/operator/plugin/kubeapi"
 )
 
-const backupLong = `Create a MetaStoreBackup and wait for it to complete. Retention policies do not delete it.
+const backupLongHelp = `Create a MetaStoreBackup and wait for it to complete. Retention policies do not delete it.
 
 By default, the backup uses the destination and encryption settings of the cluster's schedule, or
 of its latest backup. To use a new bucket, create a MetaStoreBackup or a schedule yourself.`
 
 type backupFlags struct {
 	waitFlags
-	keyspace, schedule, pvcName string
-	pvcSize                     sizeFlag
+	keyspaceName, scheduleName, pvcName string
+	pvcSize                             sizeFlag
 }
 
-func (s *session) backupCommand() *cobra.Command {
+func (s *cliSession) newBackupCommand() *cobra.Command {
 	var o backupFlags
-	cmd := s.command("backup", "Back up a cluster or a keyspace now", func(ctx context.Context, name string) error {
-		target, err := s.findTarget(ctx, name, o.keyspace)
+	cmd := s.newSubcommand("backup", "Back up a cluster or a keyspace now", func(ctx context.Context, name string) error {
+		target, err := s.findBackupTarget(ctx, name, o.keyspaceName)
 		if err != nil {
 			return err
 		}
-		settings, err := s.backupSettings(ctx, target, &o)
+		settings, err := s.resolveBackupSettings(ctx, target, &o)
 		if err != nil {
 			return err
 		}
-		return s.backUp(ctx, o.waitFlags, target, settings)
+		return s.createBackup(ctx, o.waitFlags, target, settings)
 	})
-	cmd.Long = backupLong
+	cmd.Long = backupLongHelp
 	fs := cmd.Flags()
-	fs.StringVar(&o.keyspace, "keyspace", "", "Back up only this MetaStoreKeyspace.")
-	fs.StringVar(&o.schedule, "schedule", "", "Use the destination and encryption settings of this MetaStoreBackupSchedule.")
+	fs.StringVar(&o.keyspaceName, "keyspace", "", "Back up only this MetaStoreKeyspace.")
+	fs.StringVar(&o.scheduleName, "schedule", "", "Use the destination and encryption settings of this MetaStoreBackupSchedule.")
 	fs.StringVar(&o.pvcName, "claim", "", "Store the backup unencrypted in this PersistentVolumeClaim.")
 	fs.Var(&o.pvcSize, "claim-size", "If the PVC does not exist, create it with this size, such as 20Gi.")
-	o.register(fs)
+	o.addToFlagSet(fs)
 	cmd.MarkFlagsMutuallyExclusive("schedule", "claim")
 	return cmd
 }
 
-// findTarget returns the keyspace if one is named, and otherwise the cluster. It fails if the object does not
+// findBackupTarget returns the keyspace if one is named, and otherwise the cluster. It fails if the object does not
 // exist.
-func (s *session) findTarget(ctx context.Context, cluster, keyspace string) (backupTarget, error) {
+func (s *cliSession) findBackupTarget(ctx context.Context, cluster, keyspace string) (backupTarget, error) {
 	if keyspace != "" {
 		_, err := s.findKeyspace(ctx, cluster, keyspace)
-		return backupTarget{keyspace: keyspace}, err
+		return backupTarget{keyspaceName: keyspace}, err
 	}
 	c, err := s.findCluster(ctx, cluster)
 	if err != nil {
 		return backupTarget{}, err
 	}
-	return backupTarget{cluster: c.Name}, nil
+	return backupTarget{clusterName: c.Name}, nil
 }
 
 // findKeyspace returns the named MetaStoreKeyspace. It does not read the cluster, because a tenant may lack
 // the permission to do so.
-func (s *session) findKeyspace(ctx context.Context, cluster, name string) (*v1alpha1.MetaStoreKeyspace, error) {
-	k, err := kubeapi.Keyspaces.Get(ctx, s.api, s.namespace, name)
+func (s *cliSession) findKeyspace(ctx context.Context, cluster, name string) (*v1alpha1.MetaStoreKeyspace, error) {
+	k, err := kubeapi.Keyspaces.Get(ctx, s.kubeClient, s.namespace, name)
 	if err != nil {
 		return nil, fmt.Errorf("%w; check the MetaStoreKeyspace name (--keyspace) and its namespace (-n)", err)
 	}
@@ -79,7 +79,7 @@ func (s *session) findKeyspace(ctx context.Context, cluster, name string) (*v1al
 	return k, nil
 }
 
-func (s *session) backupSettings(ctx context.Context, target backupTarget, o *backupFlags) (settings v1alpha1.BackupSettings, err error) {
+func (s *cliSession) resolveBackupSettings(ctx context.Context, target backupTarget, o *backupFlags) (settings v1alpha1.BackupSettings, err error) {
 	switch {
 	case o.pvcName != "":
 		settings.Destination.PVC = &v1alpha1.PVCDestination{ClaimName: o.pvcName}
@@ -89,8 +89,8 @@ func (s *session) backupSettings(ctx context.Context, target backupTarget, o *ba
 		return settings, nil
 	case o.pvcSize.quantity != nil:
 		return settings, errors.New("--claim-size requires --claim")
-	case o.schedule != "":
-		schedule, err := kubeapi.Schedules.Get(ctx, s.api, s.namespace, o.schedule)
+	case o.scheduleName != "":
+		schedule, err := kubeapi.Schedules.Get(ctx, s.kubeClient, s.namespace, o.scheduleName)
 		if err != nil {
 			return settings, err
 		}
@@ -117,39 +117,39 @@ func (s *session) backupSettings(ctx context.Context, target backupTarget, o *ba
 }
 
 // newObjectMeta returns the metadata for a new object, whose generated name includes the current time.
-func (s *session) newObjectMeta(kind, prefix string) (metav1.TypeMeta, metav1.ObjectMeta) {
+func (s *cliSession) newObjectMeta(kind, prefix string) (metav1.TypeMeta, metav1.ObjectMeta) {
 	const maxPrefix = 28 // MetaStoreRestore names are limited to 50 characters
 	prefix = strings.TrimRight(prefix[:min(len(prefix), maxPrefix)], "-.")
 	return metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion.String(), Kind: kind},
 		metav1.ObjectMeta{Namespace: s.namespace, GenerateName: prefix + time.Now().UTC().Format("-20060102-1504-")}
 }
 
-func (s *session) backUp(ctx context.Context, w waitFlags, target backupTarget, settings v1alpha1.BackupSettings) error {
-	b := &v1alpha1.MetaStoreBackup{Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: target.cluster}, BackupSettings: settings}}
-	if target.keyspace != "" {
-		b.Spec.KeyspaceRef = &v1alpha1.KeyspaceRef{Name: target.keyspace}
+func (s *cliSession) createBackup(ctx context.Context, w waitFlags, target backupTarget, settings v1alpha1.BackupSettings) error {
+	b := &v1alpha1.MetaStoreBackup{Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: target.clusterName}, BackupSettings: settings}}
+	if target.keyspaceName != "" {
+		b.Spec.KeyspaceRef = &v1alpha1.KeyspaceRef{Name: target.keyspaceName}
 	}
 	b.TypeMeta, b.ObjectMeta = s.newObjectMeta(v1alpha1.KindMetaStoreBackup, target.name())
-	b, err := kubeapi.Backups.Create(ctx, s.api, b)
+	b, err := kubeapi.Backups.Create(ctx, s.kubeClient, b)
 	if err != nil {
 		return err
 	}
 	name := b.Name
-	if !w.wait {
+	if !w.shouldWait {
 		return printResult(s.Out, "Backup %s was requested.", name)
 	}
 	s.logf("Creating backup %s of %s.", name, target)
-	err = s.waitFor(ctx, w, waitTarget{
-		name: "backup " + name, inspectCommand: s.commandLine(s.namespace, "describe", "metastorebackup", name), conditionType: v1alpha1.ConditionComplete,
+	err = s.waitForCondition(ctx, w, waitTarget{
+		displayName: "backup " + name, inspectCommand: s.formatKubectlCommand(s.namespace, "describe", "metastorebackup", name), conditionType: v1alpha1.ConditionComplete,
 		readConditions: func(ctx context.Context) (_ []metav1.Condition, err error) {
-			if b, err = kubeapi.Backups.Get(ctx, s.api, s.namespace, name); err != nil {
+			if b, err = kubeapi.Backups.Get(ctx, s.kubeClient, s.namespace, name); err != nil {
 				return nil, err
 			}
 			return b.Status.Conditions, nil
 		},
 	})
 	if err != nil {
-		return withDescribeHint(err, s.commandLine(s.namespace, "describe", "metastorebackup", name))
+		return withDescribeHint(err, s.formatKubectlCommand(s.namespace, "describe", "metastorebackup", name))
 	}
 	if m := b.Status.Manifest; m != nil {
 		return printResult(s.Out, "Backup %s is complete: revision %d, %s, in %s.", name, m.Revision, formatSize(m.StoredBytes), b.Status.Location)

@@ -20,7 +20,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-const ctlLong = `Run an etcdctl command in a member's container, using the member's endpoint and certificates.
+const ctlLongHelp = `Run an etcdctl command in a member's container, using the member's endpoint and certificates.
 
 If authentication is enabled, the command runs as root unless you pass --user=NAME:PASSWORD.
 File paths refer to the container. A long-running command, such as watch or lock, may keep
@@ -30,27 +30,27 @@ const ctlExample = `  kubectl metastore ctl -- member list --write-out=table
   kubectl metastore ctl store -- get /registry --prefix --keys-only --limit=10
   kubectl metastore ctl store --stdin -- put settings < settings.json`
 
-// queryTimeout limits each command that the plugin runs in a member to collect information.
-const queryTimeout = 45 * time.Second
+// memberQueryTimeout limits each command that the plugin runs in a member to collect information.
+const memberQueryTimeout = 45 * time.Second
 
-func (s *session) ctlCommand() *cobra.Command {
+func (s *cliSession) newCtlCommand() *cobra.Command {
 	var member string
 	var stdin bool
 	var args []string
-	cmd := s.command("ctl", "Run an etcdctl command in a member's container", func(ctx context.Context, name string) error {
+	cmd := s.newSubcommand("ctl", "Run an etcdctl command in a member's container", func(ctx context.Context, name string) error {
 		c, err := s.findCluster(ctx, name)
 		if err != nil {
 			return err
 		}
 		f := &advice.Facts{Cluster: c}
-		if f.Pods, err = s.memberPods(ctx, c); err != nil {
+		if f.MemberPods, err = s.listMemberPods(ctx, c); err != nil {
 			return err
 		}
-		streams := s.Streams
+		streams := s.IOStreams
 		if !stdin {
 			streams.In = nil
 		}
-		return s.runAsRoot(ctx, f, member, streams, "ctl", args...)
+		return s.execInMemberAsRoot(ctx, f, member, streams, "ctl", args...)
 	})
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, all []string) error {
@@ -61,19 +61,19 @@ func (s *session) ctlCommand() *cobra.Command {
 		args = all[dash:]
 		return run(cmd, all[:dash])
 	}
-	cmd.Use, cmd.Long, cmd.Example, cmd.DisableFlagsInUseLine = "ctl [CLUSTER] [flags] -- COMMAND", ctlLong, ctlExample, true
+	cmd.Use, cmd.Long, cmd.Example, cmd.DisableFlagsInUseLine = "ctl [CLUSTER] [flags] -- COMMAND", ctlLongHelp, ctlExample, true
 	cmd.Flags().StringVar(&member, "member", "", "Pod to run the command in (default: a healthy member).")
 	cmd.Flags().BoolVarP(&stdin, "stdin", "i", false, "Pass stdin to the command.")
 	return cmd
 }
 
-// queryMember runs a metastore subcommand in a member's container and returns its stdout. If member is empty,
+// captureMemberCommand runs a metastore subcommand in a member's container and returns its stdout. If member is empty,
 // a healthy one is chosen.
-func (s *session) queryMember(ctx context.Context, f *advice.Facts, member, subcommand string, args ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+func (s *cliSession) captureMemberCommand(ctx context.Context, f *advice.Facts, member, subcommand string, args ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, memberQueryTimeout)
 	defer cancel()
 	var out, stderr bytes.Buffer
-	if err := s.runAsRoot(ctx, f, member, kubeapi.Streams{Out: &out, Err: &stderr}, subcommand, args...); err != nil {
+	if err := s.execInMemberAsRoot(ctx, f, member, kubeapi.IOStreams{Out: &out, Err: &stderr}, subcommand, args...); err != nil {
 		if ctx.Err() != nil { // Exec may still be writing to the buffers
 			return nil, fmt.Errorf("metastore %s: %s", subcommand, err)
 		}
@@ -82,10 +82,10 @@ func (s *session) queryMember(ctx context.Context, f *advice.Facts, member, subc
 	return out.Bytes(), nil
 }
 
-// runAsRoot runs a metastore subcommand in a member's container. The root password is passed on stdin,
+// execInMemberAsRoot runs a metastore subcommand in a member's container. The root password is passed on stdin,
 // because the API server logs the command's arguments.
-func (s *session) runAsRoot(ctx context.Context, f *advice.Facts, member string, streams kubeapi.Streams, subcommand string, args ...string) error {
-	pod, err := s.choosePod(f, member)
+func (s *cliSession) execInMemberAsRoot(ctx context.Context, f *advice.Facts, member string, streams kubeapi.IOStreams, subcommand string, args ...string) error {
+	pod, err := s.chooseMemberPod(f, member)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (s *session) runAsRoot(ctx context.Context, f *advice.Facts, member string,
 		command = append(command, "--dial-timeout=20s", "--command-timeout=20s")
 	}
 	if auth := f.Cluster.Status.Auth; auth != nil && auth.Enabled && !slices.ContainsFunc(args, isCredentialFlag) {
-		password, err := s.rootPassword(ctx, f.Cluster)
+		password, err := s.readRootPassword(ctx, f.Cluster)
 		if err != nil {
 			return fmt.Errorf("authentication is enabled, but the root password cannot be read: %w; alternatively, pass --user=NAME:PASSWORD to the command", err)
 		}
@@ -104,7 +104,7 @@ func (s *session) runAsRoot(ctx context.Context, f *advice.Facts, member string,
 		}
 		command, streams.In = append(command, "--user=root", "--password-stdin"), io.MultiReader(in...)
 	}
-	return s.api.Exec(ctx, pod, resources.Container, append(command, args...), streams)
+	return s.kubeClient.Exec(ctx, pod, resources.MemberContainerName, append(command, args...), streams)
 }
 
 func isCredentialFlag(arg string) bool {
@@ -112,16 +112,16 @@ func isCredentialFlag(arg string) bool {
 	return name == "--user" || name == "--auth-jwt-token"
 }
 
-// rootPassword returns the password of the root user. It prefers the operator's copy, which stays valid while
+// readRootPassword returns the password of the root user. It prefers the operator's copy, which stays valid while
 // a new password in the user's Secret has not been applied yet.
-func (s *session) rootPassword(ctx context.Context, c *v1alpha1.MetaStoreCluster) (password string, err error) {
-	names := []string{resources.CredentialsName(c.Name)}
+func (s *cliSession) readRootPassword(ctx context.Context, c *v1alpha1.MetaStoreCluster) (password string, err error) {
+	names := []string{resources.RootPasswordSecretName(c.Name)}
 	if c.Spec.Auth != nil {
 		names = append(names, c.Spec.Auth.RootCredentialsSecretRef.Name)
 	}
 	for i, name := range names {
 		var secret *corev1.Secret
-		if secret, err = kubeapi.Secrets.Get(ctx, s.api, c.Namespace, name); err != nil {
+		if secret, err = kubeapi.Secrets.Get(ctx, s.kubeClient, c.Namespace, name); err != nil {
 			continue
 		}
 		isUserSecret := i > 0
@@ -133,29 +133,31 @@ func (s *session) rootPassword(ctx context.Context, c *v1alpha1.MetaStoreCluster
 	return "", err
 }
 
-// choosePod returns the named pod, or the healthiest running pod if name is empty.
-func (s *session) choosePod(f *advice.Facts, name string) (*corev1.Pod, error) {
+// chooseMemberPod returns the named pod, or the healthiest running pod if name is empty.
+func (s *cliSession) chooseMemberPod(f *advice.Facts, name string) (*corev1.Pod, error) {
 	if name != "" {
-		if pod := podNamed(f.Pods, name); pod != nil {
+		if pod := findPodByName(f.MemberPods, name); pod != nil {
 			return pod, nil
 		}
-		return nil, fmt.Errorf("--member is %s; it must be one of the cluster's pods: %s", name, podNames(f.Pods))
+		return nil, fmt.Errorf("--member is %s; it must be one of the cluster's pods: %s", name, joinPodNames(f.MemberPods))
 	}
-	running := slices.DeleteFunc(slices.Clone(f.Pods), func(p corev1.Pod) bool { return advice.ServerStatus(&p).State.Running == nil })
+	running := slices.DeleteFunc(slices.Clone(f.MemberPods), func(p corev1.Pod) bool { return advice.ServerContainerStatus(&p).State.Running == nil })
 	if len(running) == 0 {
-		return nil, fmt.Errorf("no member is running; to find out why, run: %s", s.commandLine(s.namespace, "metastore", "status", f.Cluster.Name))
+		return nil, fmt.Errorf("no member is running; to find out why, run: %s", s.formatKubectlCommand(s.namespace, "metastore", "status", f.Cluster.Name))
 	}
-	pod := slices.MinFunc(running, func(a, b corev1.Pod) int { return cmp.Compare(podPenalty(f, &a), podPenalty(f, &b)) })
+	pod := slices.MinFunc(running, func(a, b corev1.Pod) int {
+		return cmp.Compare(podUnhealthinessScore(f, &a), podUnhealthinessScore(f, &b))
+	})
 	return &pod, nil
 }
 
 // podUnhealthinessScore counts the reasons to avoid running a command in a pod. Lower is better.
-func podPenalty(f *advice.Facts, pod *corev1.Pod) (n int) {
+func podUnhealthinessScore(f *advice.Facts, pod *corev1.Pod) (n int) {
 	status := &f.Cluster.Status
 	isVoter := slices.ContainsFunc(status.Members, func(m v1alpha1.MemberStatus) bool {
 		return m.Name == pod.Name && (m.Role == v1alpha1.RoleLeader || m.Role == v1alpha1.RoleFollower)
 	})
-	for _, problem := range []bool{!isVoter, !isReady(pod), pod.DeletionTimestamp != nil, status.Operation != nil && status.Operation.Member == pod.Name} {
+	for _, problem := range []bool{!isVoter, !isPodReady(pod), pod.DeletionTimestamp != nil, status.Operation != nil && status.Operation.Member == pod.Name} {
 		if problem {
 			n++
 		}
@@ -163,7 +165,7 @@ func podPenalty(f *advice.Facts, pod *corev1.Pod) (n int) {
 	return n
 }
 
-func podNames(pods []corev1.Pod) string {
+func joinPodNames(pods []corev1.Pod) string {
 	var names []string
 	for _, pod := range pods {
 		names = append(names, pod.Name)

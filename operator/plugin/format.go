@@ -15,29 +15,29 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 )
 
-// none is printed in place of an empty cell.
-const none = "-"
+// emptyCell is printed in place of an empty cell.
+const emptyCell = "-"
 
-// table holds rows of cells that are printed in aligned columns.
-type table [][]string
+// textTable holds rows of cells that are printed in aligned columns.
+type textTable [][]string
 
-func (t *table) add(cells ...string) { *t = append(*t, cells) }
+func (t *textTable) addRow(cells ...string) { *t = append(*t, cells) }
 
-func (t table) print(out io.Writer) error {
+func (t textTable) print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 3, ' ', 0)
 	for _, row := range t {
 		cells := make([]string, len(row))
 		for i, cell := range row {
-			cells[i] = printable(cell)
+			cells[i] = replaceControlChars(cell)
 		}
 		fmt.Fprintln(w, strings.Join(cells, "\t")) // Flush returns any write error
 	}
 	return w.Flush()
 }
 
-// printable replaces control characters with spaces. Messages can contain untrusted text, which must not
+// replaceControlChars replaces control characters with spaces. Messages can contain untrusted text, which must not
 // inject terminal escape sequences.
-func printable(text string) string {
+func replaceControlChars(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return ' '
@@ -46,7 +46,7 @@ func printable(text string) string {
 	}, text)
 }
 
-func orNone(text string) string { return cmp.Or(text, none) }
+func orEmptyCell(text string) string { return cmp.Or(text, emptyCell) }
 
 func formatSize(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
 
@@ -58,19 +58,19 @@ func formatUsage(bytes, quotaBytes int64) string {
 	return fmt.Sprintf("%s of %s (%.0f %%)", formatSize(bytes), formatSize(quotaBytes), 100*float64(bytes)/float64(quotaBytes))
 }
 
-// relativeTime formats t relative to now, such as "in 5m" or "2h ago".
-func relativeTime(t time.Time) string {
+// formatRelativeTime formats t relative to now, such as "in 5m" or "2h ago".
+func formatRelativeTime(t time.Time) string {
 	if left := time.Until(t); left > 0 {
 		return "in " + duration.HumanDuration(left)
 	}
 	return duration.HumanDuration(time.Since(t)) + " ago"
 }
 
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9_@%+=:,./-]+$`)
+var shellSafeWordPattern = regexp.MustCompile(`^[A-Za-z0-9_@%+=:,./-]+$`)
 
 // shellQuote quotes a word for the user's shell, if necessary.
 func shellQuote(word string) string {
-	if plainWord.MatchString(word) {
+	if shellSafeWordPattern.MatchString(word) {
 		return word
 	}
 	if runtime.GOOS == "windows" { // cmd.exe supports only double quotes

@@ -16,13 +16,13 @@ import (
 	"metastore.io/metastore/operator/plugin/advice"
 )
 
-func (s *session) keyspacesCommand() *cobra.Command {
-	return s.command("keyspaces", "List the keyspaces with their sizes and alarms", func(ctx context.Context, name string) error {
-		f, err := s.observe(ctx, name)
+func (s *cliSession) newKeyspacesCommand() *cobra.Command {
+	return s.newSubcommand("keyspaces", "List the keyspaces with their sizes and alarms", func(ctx context.Context, name string) error {
+		f, err := s.observeCluster(ctx, name)
 		if err != nil {
 			return err
 		}
-		live, err := s.liveKeyspaces(ctx, f)
+		live, err := s.fetchLiveKeyspaces(ctx, f)
 		if err != nil && len(f.Keyspaces) == 0 {
 			return err
 		}
@@ -32,24 +32,24 @@ func (s *session) keyspacesCommand() *cobra.Command {
 		if len(live)+len(f.Keyspaces) == 0 {
 			return printResult(s.Out, "The cluster has only the default keyspace.")
 		}
-		return keyspaceTable(f.Keyspaces, live).print(s.Out)
+		return buildKeyspaceTable(f.Keyspaces, live).print(s.Out)
 	})
 }
 
-// observeAlarms adds the live keyspace state from a member to f, if the cluster has keyspaces enabled and is
+// observeKeyspaceAlarms adds the live keyspace state from a member to f, if the cluster has keyspaces enabled and is
 // available.
-func (s *session) observeAlarms(ctx context.Context, f *advice.Facts) {
+func (s *cliSession) observeKeyspaceAlarms(ctx context.Context, f *advice.Facts) {
 	if f.Cluster.Spec.Keyspaces == nil || f.Condition(v1alpha1.ConditionAvailable).Status != metav1.ConditionTrue {
 		return
 	}
 	var err error
-	if f.LiveKeyspaces, err = s.liveKeyspaces(ctx, f); err != nil {
+	if f.LiveKeyspaces, err = s.fetchLiveKeyspaces(ctx, f); err != nil {
 		s.logf("Warning: cannot query any member, so the keyspace status may be up to five minutes old: %v", err)
 	}
 }
 
-func (s *session) liveKeyspaces(ctx context.Context, f *advice.Facts) (all []advice.LiveKeyspace, err error) {
-	out, err := s.queryMember(ctx, f, "", "keyspace", "list", "--json")
+func (s *cliSession) fetchLiveKeyspaces(ctx context.Context, f *advice.Facts) (all []advice.LiveKeyspace, err error) {
+	out, err := s.captureMemberCommand(ctx, f, "", "keyspace", "list", "--json")
 	if err != nil {
 		return nil, err
 	}
@@ -63,29 +63,29 @@ func (s *session) liveKeyspaces(ctx context.Context, f *advice.Facts) (all []adv
 	return all, nil
 }
 
-// keyspaceTable returns a row for each MetaStoreKeyspace, and for each keyspace that no MetaStoreKeyspace
+// buildKeyspaceTable returns a row for each MetaStoreKeyspace, and for each keyspace that no MetaStoreKeyspace
 // manages.
-func keyspaceTable(objects []v1alpha1.MetaStoreKeyspace, live []advice.LiveKeyspace) table {
-	t := table{{"OBJECT", "KEYSPACE", "GROUP", "KEYS", "REVISION", "SIZE", "STATE"}}
+func buildKeyspaceTable(objects []v1alpha1.MetaStoreKeyspace, live []advice.LiveKeyspace) textTable {
+	t := textTable{{"OBJECT", "KEYSPACE", "GROUP", "KEYS", "REVISION", "SIZE", "STATE"}}
 	add := func(object string, k advice.LiveKeyspace, state string) {
-		t.add(object, k.Name, fmt.Sprint(k.Group), fmt.Sprint(k.Keys), fmt.Sprint(k.Revision), formatUsage(k.SizeBytes, k.QuotaBytes), cmp.Or(strings.Join(k.Alarms, " "), state))
+		t.addRow(object, k.Name, fmt.Sprint(k.RaftGroupID), fmt.Sprint(k.KeyCount), fmt.Sprint(k.Revision), formatUsage(k.SizeBytes, k.QuotaBytes), cmp.Or(strings.Join(k.Alarms, " "), state))
 	}
 	for _, o := range objects {
-		ready := advice.Condition(o.Status.Conditions, v1alpha1.ConditionReady)
+		ready := advice.FindCondition(o.Status.Conditions, v1alpha1.ConditionReady)
 		object, state := o.Namespace+"/"+o.Name, cmp.Or(ready.Message, "not reported yet")
 		if ready.Status == metav1.ConditionTrue {
 			state = "Ready"
 		}
 		i := slices.IndexFunc(live, func(k advice.LiveKeyspace) bool { return k.Name == o.Status.Keyspace })
 		if i < 0 {
-			t.add(object, orNone(o.Status.Keyspace), none, none, fmt.Sprint(o.Status.Revision), formatUsage(o.Status.SizeBytes, o.Status.QuotaBytes), state)
+			t.addRow(object, orEmptyCell(o.Status.Keyspace), emptyCell, emptyCell, fmt.Sprint(o.Status.Revision), formatUsage(o.Status.SizeBytes, o.Status.QuotaBytes), state)
 			continue
 		}
 		add(object, live[i], state)
 		live = slices.Delete(live, i, i+1)
 	}
 	for _, k := range live {
-		add(none, k, "no alarm")
+		add(emptyCell, k, "no alarm")
 	}
 	return t
 }

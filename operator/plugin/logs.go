@@ -21,25 +21,25 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// followPollInterval is how often --follow checks for new pods and restarted containers.
-const followPollInterval = 2 * time.Second
+// logFollowPollInterval is how often --follow checks for new pods and restarted containers.
+const logFollowPollInterval = 2 * time.Second
 
 type logFlags struct {
-	member                              string
-	operator, backups, follow, previous bool
-	since                               time.Duration
-	tail                                int64
+	memberPodName                                              string
+	showOperatorLogs, showBackupLogs, follow, showPreviousLogs bool
+	maxAge                                                     time.Duration
+	tailLines                                                  int64
 }
 
 // logLine is one line of a pod's log, with the kubelet's timestamp.
 type logLine struct {
-	at        time.Time
-	pod, text string
+	timestamp     time.Time
+	podName, text string
 }
 
-func (s *session) logsCommand() *cobra.Command {
+func (s *cliSession) newLogsCommand() *cobra.Command {
 	var o logFlags
-	cmd := s.command("logs", "Print the logs of all members, merged by timestamp", func(ctx context.Context, name string) error {
+	cmd := s.newSubcommand("logs", "Print the logs of all members, merged by timestamp", func(ctx context.Context, name string) error {
 		c, err := s.findCluster(ctx, name)
 		if err != nil {
 			return err
@@ -48,60 +48,60 @@ func (s *session) logsCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		options := kubeapi.LogOptions{Previous: o.previous, TailLines: o.tail}
-		if o.since > 0 {
-			options.Since = time.Now().Add(-o.since)
+		options := kubeapi.LogOptions{Previous: o.showPreviousLogs, TailLines: o.tailLines}
+		if o.maxAge > 0 {
+			options.Since = time.Now().Add(-o.maxAge)
 		}
 		newest, err := s.printLogs(ctx, pods, options)
 		if !o.follow {
 			return err
 		}
-		s.warn(err)
+		s.warnIfError(err)
 		return s.followLogs(ctx, c, &o, newest)
 	})
 	fs := cmd.Flags()
 	cmd.PreRun = func(*cobra.Command, []string) {
 		if fs.Changed("since") && !fs.Changed("tail") {
-			o.tail = -1
+			o.tailLines = -1
 		}
 	}
-	fs.StringVar(&o.member, "member", "", "Print only the log of this pod.")
-	fs.BoolVar(&o.operator, "operator", false, "Print the operator's logs instead.")
-	fs.BoolVar(&o.backups, "backups", false, "Print the logs of backup, restore and archiver pods instead.")
+	fs.StringVar(&o.memberPodName, "member", "", "Print only the log of this pod.")
+	fs.BoolVar(&o.showOperatorLogs, "operator", false, "Print the operator's logs instead.")
+	fs.BoolVar(&o.showBackupLogs, "backups", false, "Print the logs of backup, restore and archiver pods instead.")
 	fs.BoolVarP(&o.follow, "follow", "f", false, "Stream new lines, across pod restarts.")
-	fs.BoolVarP(&o.previous, "previous", "p", false, "Print the logs of each container's previous instance.")
-	fs.DurationVar(&o.since, "since", 0, "Print only lines newer than this duration, such as 10m.")
-	fs.Int64Var(&o.tail, "tail", 100, "Number of recent lines per pod; -1 prints all, and is the default with --since.")
+	fs.BoolVarP(&o.showPreviousLogs, "previous", "p", false, "Print the logs of each container's previous instance.")
+	fs.DurationVar(&o.maxAge, "since", 0, "Print only lines newer than this duration, such as 10m.")
+	fs.Int64Var(&o.tailLines, "tail", 100, "Number of recent lines per pod; -1 prints all, and is the default with --since.")
 	cmd.MarkFlagsMutuallyExclusive("member", "operator", "backups")
 	cmd.MarkFlagsMutuallyExclusive("follow", "previous")
 	return cmd
 }
 
-func (s *session) selectLogPods(ctx context.Context, c *v1alpha1.MetaStoreCluster, o *logFlags) ([]corev1.Pod, error) {
-	if o.operator {
-		return s.operatorPods(ctx)
+func (s *cliSession) selectLogPods(ctx context.Context, c *v1alpha1.MetaStoreCluster, o *logFlags) ([]corev1.Pod, error) {
+	if o.showOperatorLogs {
+		return s.listOperatorPods(ctx)
 	}
-	all, err := kubeapi.Pods.List(ctx, s.api, c.Namespace, labels.FormatLabels(resources.InstanceLabels(c.Name)))
+	all, err := kubeapi.Pods.List(ctx, s.kubeClient, c.Namespace, labels.FormatLabels(resources.InstanceLabels(c.Name)))
 	if err != nil {
 		return nil, err
 	}
 	members := labels.SelectorFromSet(resources.SelectorLabels(c.Name))
-	pods := slices.DeleteFunc(all, func(p corev1.Pod) bool { return members.Matches(labels.Set(p.Labels)) == o.backups })
-	switch pod := podNamed(pods, o.member); {
+	pods := slices.DeleteFunc(all, func(p corev1.Pod) bool { return members.Matches(labels.Set(p.Labels)) == o.showBackupLogs })
+	switch pod := findPodByName(pods, o.memberPodName); {
 	case pod != nil:
 		return []corev1.Pod{*pod}, nil
-	case o.member != "":
-		return nil, fmt.Errorf("--member is %s; it must be one of the cluster's pods: %s", o.member, podNames(pods))
+	case o.memberPodName != "":
+		return nil, fmt.Errorf("--member is %s; it must be one of the cluster's pods: %s", o.memberPodName, joinPodNames(pods))
 	case len(pods) == 0 && !o.follow:
-		return nil, fmt.Errorf("the cluster currently has no matching pods; see: %s", s.commandLine(s.namespace, "metastore", "status", c.Name))
+		return nil, fmt.Errorf("the cluster currently has no matching pods; see: %s", s.formatKubectlCommand(s.namespace, "metastore", "status", c.Name))
 	}
 	return pods, nil
 }
 
-func (s *session) operatorPods(ctx context.Context) (pods []corev1.Pod, err error) {
-	operators, _ := s.operators(ctx)
+func (s *cliSession) listOperatorPods(ctx context.Context) (pods []corev1.Pod, err error) {
+	operators, _ := s.listOperatorDeployments(ctx)
 	for _, d := range operators {
-		some, err := kubeapi.Pods.List(ctx, s.api, d.Namespace, metav1.FormatLabelSelector(d.Spec.Selector))
+		some, err := kubeapi.Pods.List(ctx, s.kubeClient, d.Namespace, metav1.FormatLabelSelector(d.Spec.Selector))
 		if err != nil {
 			return nil, err
 		}
@@ -113,10 +113,10 @@ func (s *session) operatorPods(ctx context.Context) (pods []corev1.Pod, err erro
 	return pods, nil
 }
 
-// readLog calls handle for each log line of the pod's main container.
-func (s *session) readLog(ctx context.Context, pod *corev1.Pod, o kubeapi.LogOptions, handle func(logLine)) error {
-	o.Container = resources.MainContainer(&pod.Spec)
-	log, err := s.api.Log(ctx, pod, o)
+// readPodLog calls handle for each log line of the pod's main container.
+func (s *cliSession) readPodLog(ctx context.Context, pod *corev1.Pod, o kubeapi.LogOptions, handle func(logLine)) error {
+	o.Container = resources.MainContainerName(&pod.Spec)
+	log, err := s.kubeClient.OpenPodLog(ctx, pod, o)
 	if err != nil {
 		return err
 	}
@@ -124,10 +124,10 @@ func (s *session) readLog(ctx context.Context, pod *corev1.Pod, o kubeapi.LogOpt
 	for lines := bufio.NewReader(log); ; {
 		text, err := lines.ReadString('\n')
 		if text = strings.TrimRight(text, "\r\n"); text != "" {
-			line := logLine{pod: pod.Name, text: text} // error messages from the kubelet have no timestamp
+			line := logLine{podName: pod.Name, text: text} // error messages from the kubelet have no timestamp
 			stamp, rest, _ := strings.Cut(text, " ")
 			if at, err := time.Parse(time.RFC3339Nano, stamp); err == nil {
-				line.at, line.text = at, rest
+				line.timestamp, line.text = at, rest
 			}
 			handle(line)
 		}
@@ -142,22 +142,22 @@ func (s *session) readLog(ctx context.Context, pod *corev1.Pod, o kubeapi.LogOpt
 
 // printLogs prints the merged logs of the pods and returns the timestamp of each pod's newest line. An
 // unreadable log is only a warning, unless all of them are unreadable.
-func (s *session) printLogs(ctx context.Context, pods []corev1.Pod, o kubeapi.LogOptions) (newest map[string]time.Time, err error) {
+func (s *cliSession) printLogs(ctx context.Context, pods []corev1.Pod, o kubeapi.LogOptions) (newest map[string]time.Time, err error) {
 	var lines []logLine
 	newest, read := map[string]time.Time{}, 0
 	for _, pod := range pods {
 		start := time.Now()
-		if err := s.readLog(ctx, &pod, o, func(l logLine) { lines, newest[l.pod] = append(lines, l), l.at }); err != nil {
-			s.warn(err)
+		if err := s.readPodLog(ctx, &pod, o, func(l logLine) { lines, newest[l.podName] = append(lines, l), l.timestamp }); err != nil {
+			s.warnIfError(err)
 			continue
 		}
 		if read++; newest[pod.Name].IsZero() { // --follow must not print the lines that --since or --tail excluded
 			newest[pod.Name] = start
 		}
 	}
-	slices.SortStableFunc(lines, func(a, b logLine) int { return a.at.Compare(b.at) })
+	slices.SortStableFunc(lines, func(a, b logLine) int { return a.timestamp.Compare(b.timestamp) })
 	for _, l := range lines {
-		if err := s.printLine(l); err != nil {
+		if err := s.printLogLine(l); err != nil {
 			return newest, err
 		}
 	}
@@ -167,12 +167,12 @@ func (s *session) printLogs(ctx context.Context, pods []corev1.Pod, o kubeapi.Lo
 	return newest, nil
 }
 
-func (s *session) printLine(l logLine) error {
-	return printResult(s.Out, "%s %s", l.pod, strings.ReplaceAll(l.text, "\t", "    "))
+func (s *cliSession) printLogLine(l logLine) error {
+	return printResult(s.Out, "%s %s", l.podName, strings.ReplaceAll(l.text, "\t", "    "))
 }
 
 // followLogs prints new lines until ctx is canceled. It reopens a log after its container restarts.
-func (s *session) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluster, o *logFlags, newest map[string]time.Time) error {
+func (s *cliSession) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluster, o *logFlags, newest map[string]time.Time) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -187,11 +187,11 @@ func (s *session) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluster, 
 		case pod := <-ended:
 			delete(open, pod)
 		case l := <-lines:
-			if l.at.IsZero() {
+			if l.timestamp.IsZero() {
 				continue
 			}
-			newest[l.pod] = l.at
-			if err := s.printLine(l); err != nil {
+			newest[l.podName] = l.timestamp
+			if err := s.printLogLine(l); err != nil {
 				return err
 			}
 		case <-pollTimer.C:
@@ -199,20 +199,20 @@ func (s *session) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluster, 
 			for _, pod := range pods {
 				if since := newest[pod.Name]; !open[pod.Name] {
 					open[pod.Name] = true
-					readers.Go(func() { s.followLog(ctx, &pod, since, lines, ended) })
+					readers.Go(func() { s.followPodLog(ctx, &pod, since, lines, ended) })
 				}
 			}
-			pollTimer.Reset(followPollInterval)
+			pollTimer.Reset(logFollowPollInterval)
 		}
 	}
 }
 
-// followLog sends the pod's log lines that are newer than since. When the stream closes, it sends the pod's
+// followPodLog sends the pod's log lines that are newer than since. When the stream closes, it sends the pod's
 // name to ended.
-func (s *session) followLog(ctx context.Context, pod *corev1.Pod, since time.Time, lines chan<- logLine, ended chan<- string) {
+func (s *cliSession) followPodLog(ctx context.Context, pod *corev1.Pod, since time.Time, lines chan<- logLine, ended chan<- string) {
 	// Reading fails while the container is starting. The next poll retries.
-	_ = s.readLog(ctx, pod, kubeapi.LogOptions{Follow: true, Since: since, TailLines: -1}, func(l logLine) {
-		if l.at.After(since) { // the API truncates sinceTime to whole seconds
+	_ = s.readPodLog(ctx, pod, kubeapi.LogOptions{Follow: true, Since: since, TailLines: -1}, func(l logLine) {
+		if l.timestamp.After(since) { // the API truncates sinceTime to whole seconds
 			select {
 			case lines <- l:
 			case <-ctx.Done():

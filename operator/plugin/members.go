@@ -12,30 +12,30 @@ import (
 	"metastore.io/metastore/operator/plugin/advice"
 )
 
-func (s *session) membersCommand() *cobra.Command {
-	return s.command("members", "List the members with their role, lag, size and node", func(ctx context.Context, name string) error {
-		f, err := s.observe(ctx, name)
+func (s *cliSession) newMembersCommand() *cobra.Command {
+	return s.newSubcommand("members", "List the members with their role, lag, size and node", func(ctx context.Context, name string) error {
+		f, err := s.observeCluster(ctx, name)
 		if err != nil {
 			return err
 		}
-		t := memberTable(f, true)
+		t := buildMemberTable(f, true)
 		if len(t) == 0 {
-			return printResult(s.Out, "The cluster currently has no members. To find out why, run: %s", s.commandLine(s.namespace, "metastore", "status", f.Cluster.Name))
+			return printResult(s.Out, "The cluster currently has no members. To find out why, run: %s", s.formatKubectlCommand(s.namespace, "metastore", "status", f.Cluster.Name))
 		}
 		return t.print(s.Out)
 	})
 }
 
-// memberTable returns a row for each member and for each pod that is not a member yet. It returns nil if
+// buildMemberTable returns a row for each member and for each pod that is not a member yet. It returns nil if
 // there are no rows.
-func memberTable(f *advice.Facts, wide bool) table {
+func buildMemberTable(f *advice.Facts, wide bool) textTable {
 	members := slices.Clone(f.Cluster.Status.Members)
-	for _, pod := range f.Pods {
+	for _, pod := range f.MemberPods {
 		if !slices.ContainsFunc(members, func(m v1alpha1.MemberStatus) bool { return m.Name == pod.Name }) {
 			members = append(members, v1alpha1.MemberStatus{Name: pod.Name, Node: pod.Spec.NodeName})
 		}
 	}
-	for _, id := range f.ForeignMembers {
+	for _, id := range f.MemberIDsWithoutPod {
 		members = append(members, v1alpha1.MemberStatus{Name: id, ID: id})
 	}
 	if len(members) == 0 {
@@ -47,42 +47,42 @@ func memberTable(f *advice.Facts, wide bool) table {
 		}
 		return append(cells, last)
 	}
-	t := table{row([]string{"MEMBER", "ROLE", "LAG", "SIZE"}, []string{"ID", "VERSION", "NODE", "RESTARTS"}, "STATE")}
+	t := textTable{row([]string{"MEMBER", "ROLE", "LAG", "SIZE"}, []string{"ID", "VERSION", "NODE", "RESTARTS"}, "STATE")}
 	for _, m := range members {
-		lag, used, restarts := none, none, none
+		lag, used, restarts := emptyCell, emptyCell, emptyCell
 		if m.Version != "" { // the member has responded to the operator
 			lag, used = fmt.Sprint(m.Lag), formatSize(m.DBSizeBytes)
 		}
-		pod := podNamed(f.Pods, m.Name)
+		pod := findPodByName(f.MemberPods, m.Name)
 		if pod != nil {
-			restarts = fmt.Sprint(advice.ServerStatus(pod).RestartCount)
+			restarts = fmt.Sprint(advice.ServerContainerStatus(pod).RestartCount)
 		}
-		t.add(row([]string{orNone(m.Name), orNone(string(m.Role)), lag, used}, []string{orNone(m.ID), orNone(m.Version), orNone(m.Node), restarts}, memberState(&m, pod))...)
+		t.addRow(row([]string{orEmptyCell(m.Name), orEmptyCell(string(m.Role)), lag, used}, []string{orEmptyCell(m.ID), orEmptyCell(m.Version), orEmptyCell(m.Node), restarts}, describeMemberState(&m, pod))...)
 	}
 	return t
 }
 
-func podNamed(pods []corev1.Pod, name string) *corev1.Pod {
+func findPodByName(pods []corev1.Pod, name string) *corev1.Pod {
 	if i := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == name }); i >= 0 {
 		return &pods[i]
 	}
 	return nil
 }
 
-// memberState returns the STATE column of a member. It prefers the pod's status, which is more recent than
+// describeMemberState returns the STATE column of a member. It prefers the pod's status, which is more recent than
 // the operator's report. pod may be nil.
-func memberState(m *v1alpha1.MemberStatus, pod *corev1.Pod) string {
+func describeMemberState(m *v1alpha1.MemberStatus, pod *corev1.Pod) string {
 	ready := m.Ready
 	if pod != nil {
-		ready = isReady(pod)
+		ready = isPodReady(pod)
 	}
 	switch {
 	case pod == nil && m.Pod == "":
 		return "has no pod"
 	case pod != nil && pod.DeletionTimestamp != nil:
 		return "is terminating"
-	case pod != nil && advice.PodProblem(pod) != "":
-		return advice.PodProblem(pod)
+	case pod != nil && advice.DescribePodProblem(pod) != "":
+		return advice.DescribePodProblem(pod)
 	case !ready:
 		return "not ready"
 	case m.Health == v1alpha1.HealthUnknown && m.Version == "":
@@ -91,7 +91,7 @@ func memberState(m *v1alpha1.MemberStatus, pod *corev1.Pod) string {
 	return "ready"
 }
 
-func isReady(pod *corev1.Pod) bool {
+func isPodReady(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
 	})

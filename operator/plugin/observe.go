@@ -22,111 +22,111 @@ import (
 )
 
 const (
-	operatorSelector = "app.kubernetes.io/name=metastore-operator"
-	// operatorNamespace is the namespace in which the operator is installed by default.
-	operatorNamespace = "metastore-system"
+	operatorLabelSelector = "app.kubernetes.io/name=metastore-operator"
+	// defaultOperatorNamespace is the namespace in which the operator is installed by default.
+	defaultOperatorNamespace = "metastore-system"
 )
 
 // observeCluster reads a cluster and its related objects. Only the MetaStoreCluster must be readable: the
 // user may lack other permissions, so other failures only print a warning.
-func (s *session) observe(ctx context.Context, name string) (*advice.Facts, error) {
+func (s *cliSession) observeCluster(ctx context.Context, name string) (*advice.Facts, error) {
 	c, err := s.findCluster(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	f := &advice.Facts{Cluster: c}
-	f.Pods, err = s.memberPods(ctx, c)
-	s.warn(err)
-	f.PVCs, err = kubeapi.PVCs.List(ctx, s.api, c.Namespace, labels.FormatLabels(resources.SelectorLabels(c.Name)))
-	s.warn(err)
+	f.MemberPods, err = s.listMemberPods(ctx, c)
+	s.warnIfError(err)
+	f.MemberPVCs, err = kubeapi.PVCs.List(ctx, s.kubeClient, c.Namespace, labels.FormatLabels(resources.SelectorLabels(c.Name)))
+	s.warnIfError(err)
 	f.Keyspaces, err = s.listKeyspaces(ctx, c)
-	s.warn(err)
-	s.warn(s.observeBackups(ctx, f))
-	f.Operators, f.OperatorsKnown = s.operators(ctx)
-	if f.Condition(v1alpha1.ConditionStalled).Reason == plan.ReasonForeignMember {
-		f.ForeignMembers, err = s.foreignMembers(ctx, f)
-		s.warn(err)
+	s.warnIfError(err)
+	s.warnIfError(s.observeBackups(ctx, f))
+	f.OperatorDeployments, f.IsOperatorListComplete = s.listOperatorDeployments(ctx)
+	if f.Condition(v1alpha1.ConditionStalled).Reason == plan.ReasonUnmanagedMember {
+		f.MemberIDsWithoutPod, err = s.listMemberIDsWithoutPod(ctx, f)
+		s.warnIfError(err)
 	}
 	return f, ctx.Err()
 }
 
-func (s *session) warn(err error) {
+func (s *cliSession) warnIfError(err error) {
 	if err != nil && !errors.Is(err, context.Canceled) {
 		s.logf("Warning: %v", err)
 	}
 }
 
-func (s *session) memberPods(ctx context.Context, c *v1alpha1.MetaStoreCluster) ([]corev1.Pod, error) {
-	return kubeapi.Pods.List(ctx, s.api, c.Namespace, labels.FormatLabels(resources.SelectorLabels(c.Name)))
+func (s *cliSession) listMemberPods(ctx context.Context, c *v1alpha1.MetaStoreCluster) ([]corev1.Pod, error) {
+	return kubeapi.Pods.List(ctx, s.kubeClient, c.Namespace, labels.FormatLabels(resources.SelectorLabels(c.Name)))
 }
 
 // listKeyspaces returns the cluster's MetaStoreKeyspaces from all namespaces, or only from the cluster's
 // namespace if the user lacks permission for the others.
-func (s *session) listKeyspaces(ctx context.Context, c *v1alpha1.MetaStoreCluster) ([]v1alpha1.MetaStoreKeyspace, error) {
+func (s *cliSession) listKeyspaces(ctx context.Context, c *v1alpha1.MetaStoreCluster) ([]v1alpha1.MetaStoreKeyspace, error) {
 	if c.Spec.Keyspaces == nil {
 		return nil, nil
 	}
-	all, err := kubeapi.Keyspaces.List(ctx, s.api, "", "")
+	all, err := kubeapi.Keyspaces.List(ctx, s.kubeClient, "", "")
 	if apierrors.IsForbidden(err) {
 		if allowed := c.Spec.Keyspaces.AllowedNamespaces; allowed != nil && allowed.From != v1alpha1.NamespacesSame {
 			s.logf("Warning: you are not permitted to list MetaStoreKeyspaces in other namespaces, so they are not shown")
 		}
-		all, err = kubeapi.Keyspaces.List(ctx, s.api, c.Namespace, "")
+		all, err = kubeapi.Keyspaces.List(ctx, s.kubeClient, c.Namespace, "")
 	}
 	return slices.DeleteFunc(all, func(k v1alpha1.MetaStoreKeyspace) bool {
 		return k.Spec.ClusterRef.Name != c.Name || cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace) != c.Namespace
 	}), err
 }
 
-func (s *session) observeBackups(ctx context.Context, f *advice.Facts) (err error) {
-	whole := backupTarget{cluster: f.Cluster.Name}
-	if f.Backups, f.Schedules, err = s.listBackups(ctx, whole); err != nil {
+func (s *cliSession) observeBackups(ctx context.Context, f *advice.Facts) (err error) {
+	whole := backupTarget{clusterName: f.Cluster.Name}
+	if f.Backups, f.BackupSchedules, err = s.listBackups(ctx, whole); err != nil {
 		return err
 	}
-	restores, err := kubeapi.Restores.List(ctx, s.api, s.namespace, "")
-	f.Restores = slices.DeleteFunc(restores, func(r v1alpha1.MetaStoreRestore) bool { return r.Spec.ClusterName != whole.cluster })
+	restores, err := kubeapi.Restores.List(ctx, s.kubeClient, s.namespace, "")
+	f.Restores = slices.DeleteFunc(restores, func(r v1alpha1.MetaStoreRestore) bool { return r.Spec.ClusterName != whole.clusterName })
 	return err
 }
 
 // backupTarget identifies what a backup or restore applies to: a whole cluster or one MetaStoreKeyspace. Only
 // one of the names is set.
-type backupTarget struct{ cluster, keyspace string }
+type backupTarget struct{ clusterName, keyspaceName string }
 
-func targetFromSpec(spec *v1alpha1.MetaStoreBackupSpec) backupTarget {
+func backupTargetFromSpec(spec *v1alpha1.MetaStoreBackupSpec) backupTarget {
 	if spec.KeyspaceRef != nil {
-		return backupTarget{keyspace: spec.KeyspaceRef.Name}
+		return backupTarget{keyspaceName: spec.KeyspaceRef.Name}
 	}
-	return backupTarget{cluster: spec.ClusterRef.Name}
+	return backupTarget{clusterName: spec.ClusterRef.Name}
 }
 
-func (s backupTarget) name() string { return s.cluster + s.keyspace }
+func (s backupTarget) name() string { return s.clusterName + s.keyspaceName }
 
 func (s backupTarget) String() string {
-	if s.keyspace != "" {
-		return "keyspace " + s.keyspace
+	if s.keyspaceName != "" {
+		return "keyspace " + s.keyspaceName
 	}
-	return "cluster " + s.cluster
+	return "cluster " + s.clusterName
 }
 
-func (s *session) listBackups(ctx context.Context, target ...backupTarget) ([]v1alpha1.MetaStoreBackup, []v1alpha1.MetaStoreBackupSchedule, error) {
-	backups, err := kubeapi.Backups.List(ctx, s.api, s.namespace, "")
+func (s *cliSession) listBackups(ctx context.Context, target ...backupTarget) ([]v1alpha1.MetaStoreBackup, []v1alpha1.MetaStoreBackupSchedule, error) {
+	backups, err := kubeapi.Backups.List(ctx, s.kubeClient, s.namespace, "")
 	if err != nil {
 		return nil, nil, err
 	}
-	schedules, err := kubeapi.Schedules.List(ctx, s.api, s.namespace, "")
-	return slices.DeleteFunc(backups, func(b v1alpha1.MetaStoreBackup) bool { return !slices.Contains(target, targetFromSpec(&b.Spec)) }),
+	schedules, err := kubeapi.Schedules.List(ctx, s.kubeClient, s.namespace, "")
+	return slices.DeleteFunc(backups, func(b v1alpha1.MetaStoreBackup) bool { return !slices.Contains(target, backupTargetFromSpec(&b.Spec)) }),
 		slices.DeleteFunc(schedules, func(o v1alpha1.MetaStoreBackupSchedule) bool {
-			return !slices.Contains(target, targetFromSpec(&o.Spec.Template.Spec))
+			return !slices.Contains(target, backupTargetFromSpec(&o.Spec.Template.Spec))
 		}), err
 }
 
-// operators returns the operator Deployments that watch the session's namespace. complete reports whether all
+// listOperatorDeployments returns the operator Deployments that watch the session's namespace. complete reports whether all
 // namespaces could be searched.
-func (s *session) operators(ctx context.Context) (deployments []appsv1.Deployment, complete bool) {
-	deployments, err := kubeapi.Deployments.List(ctx, s.api, "", operatorSelector)
+func (s *cliSession) listOperatorDeployments(ctx context.Context) (deployments []appsv1.Deployment, complete bool) {
+	deployments, err := kubeapi.Deployments.List(ctx, s.kubeClient, "", operatorLabelSelector)
 	if complete = err == nil; !complete {
-		for _, namespace := range slices.Compact([]string{s.namespace, operatorNamespace}) {
-			some, _ := kubeapi.Deployments.List(ctx, s.api, namespace, operatorSelector) // tenants usually lack this permission
+		for _, namespace := range slices.Compact([]string{s.namespace, defaultOperatorNamespace}) {
+			some, _ := kubeapi.Deployments.List(ctx, s.kubeClient, namespace, operatorLabelSelector) // tenants usually lack this permission
 			deployments = append(deployments, some...)
 		}
 	}
@@ -138,10 +138,10 @@ func (s *session) operators(ctx context.Context) (deployments []appsv1.Deploymen
 	}), complete
 }
 
-// foreignMembers returns the IDs of the members that have no pod and are therefore missing from the cluster's
+// listMemberIDsWithoutPod returns the IDs of the members that have no pod and are therefore missing from the cluster's
 // status.
-func (s *session) foreignMembers(ctx context.Context, f *advice.Facts) (ids []string, err error) {
-	out, err := s.queryMember(ctx, f, "", "ctl", "member", "list", "--write-out=json")
+func (s *cliSession) listMemberIDsWithoutPod(ctx context.Context, f *advice.Facts) (ids []string, err error) {
+	out, err := s.captureMemberCommand(ctx, f, "", "ctl", "member", "list", "--write-out=json")
 	if err != nil {
 		return nil, err
 	}

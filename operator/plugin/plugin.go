@@ -26,31 +26,31 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-const rootLong = `Operate MetaStore clusters. Start with "kubectl metastore status", which reports what is wrong
+const rootLongHelp = `Operate MetaStore clusters. Start with "kubectl metastore status", which reports what is wrong
 and suggests a command to fix it.
 
 CLUSTER is the name of a MetaStoreCluster. You can omit it if the namespace has only one.`
 
-// version is the plugin's version. All binaries of a release share the tag of the server image.
-var _, version, _ = strings.Cut(resources.DefaultServerImage, ":")
+// pluginVersion is the plugin's version. All binaries of a release share the tag of the server image.
+var _, pluginVersion, _ = strings.Cut(resources.DefaultServerImage, ":")
 
-// session holds the state of one invocation of the plugin.
-type session struct {
-	kubeapi.Streams
+// cliSession holds the state of one invocation of the plugin.
+type cliSession struct {
+	kubeapi.IOStreams
 	kubeconfig clientcmd.ClientConfig
 	// connectionFlags holds the flags that select the Kubernetes cluster and the user.
 	connectionFlags *pflag.FlagSet
 	// initKubeClient sets the following fields before a command runs. kubeContextDescription names the
 	// kubeconfig context and its API server, for messages.
-	api                    *kubeapi.Client
-	namespace, kubeContext string
+	kubeClient                        *kubeapi.Client
+	namespace, kubeContextDescription string
 }
 
 // New returns the plugin's root command.
-func New(streams kubeapi.Streams) *cobra.Command {
+func New(streams kubeapi.IOStreams) *cobra.Command {
 	rules, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{}
-	s := &session{
-		Streams: streams, kubeconfig: clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides),
+	s := &cliSession{
+		IOStreams: streams, kubeconfig: clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides),
 		connectionFlags: pflag.NewFlagSet("connection", pflag.ContinueOnError),
 	}
 	s.connectionFlags.StringVar(&rules.ExplicitPath, "kubeconfig", "", "Path to the kubeconfig file.")
@@ -58,7 +58,7 @@ func New(streams kubeapi.Streams) *cobra.Command {
 	s.connectionFlags.StringVar(&overrides.AuthInfo.Impersonate, "as", "", "User to impersonate.")
 	s.connectionFlags.StringArrayVar(&overrides.AuthInfo.ImpersonateGroups, "as-group", nil, "Group to impersonate; can be repeated.")
 	root := &cobra.Command{
-		Use: "kubectl-metastore", Long: rootLong, Version: version, SilenceUsage: true, SilenceErrors: true,
+		Use: "kubectl-metastore", Long: rootLongHelp, Version: pluginVersion, SilenceUsage: true, SilenceErrors: true,
 		Annotations: map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl metastore"},
 	}
 	root.PersistentFlags().AddFlagSet(s.connectionFlags)
@@ -69,24 +69,24 @@ func New(streams kubeapi.Streams) *cobra.Command {
 		return fmt.Errorf("%w; run %s --help to list the flags", err, cmd.CommandPath())
 	})
 	root.CompletionOptions.DisableDefaultCmd = true
-	root.AddCommand(s.statusCommand(), s.membersCommand(), s.keyspacesCommand(), s.backupCommand(), s.restoreCommand(), s.recoverCommand(),
-		s.growCommand(), s.resumeCommand(), s.logsCommand(), s.ctlCommand(), s.bundleCommand())
+	root.AddCommand(s.newStatusCommand(), s.newMembersCommand(), s.newKeyspacesCommand(), s.newBackupCommand(), s.newRestoreCommand(), s.newRecoverCommand(),
+		s.newGrowCommand(), s.newResumeCommand(), s.newLogsCommand(), s.newCtlCommand(), s.newSupportBundleCommand())
 	return root
 }
 
-// command creates a subcommand that takes an optional cluster name. run receives an empty name if the
+// newSubcommand creates a subcommand that takes an optional cluster name. run receives an empty name if the
 // argument is omitted.
-func (s *session) command(name, short string, run func(ctx context.Context, cluster string) error) *cobra.Command {
+func (s *cliSession) newSubcommand(name, short string, run func(ctx context.Context, cluster string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: name + " [CLUSTER]", Short: short,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
 				return fmt.Errorf("too many arguments (%d); usage: %s", len(args), cmd.UseLine())
 			}
-			if err := checkNonEmpty(cmd.Flags(), args); err != nil {
+			if err := rejectEmptyArguments(cmd.Flags(), args); err != nil {
 				return err
 			}
-			if err := s.connect(); err != nil {
+			if err := s.initKubeClient(); err != nil {
 				return err
 			}
 			return run(cmd.Context(), strings.Join(args, ""))
@@ -94,10 +94,10 @@ func (s *session) command(name, short string, run func(ctx context.Context, clus
 	}
 }
 
-// checkNonEmpty rejects empty arguments and flag values. Otherwise an unset variable in a script could select
+// rejectEmptyArguments rejects empty arguments and flag values. Otherwise an unset variable in a script could select
 // the whole cluster instead of a keyspace, the wrong context, or the latest recovery point instead of a
 // target time.
-func checkNonEmpty(flags *pflag.FlagSet, args []string) (err error) {
+func rejectEmptyArguments(flags *pflag.FlagSet, args []string) (err error) {
 	if slices.Contains(args, "") {
 		return errors.New("the cluster name is empty; specify a name or omit the argument")
 	}
@@ -109,7 +109,7 @@ func checkNonEmpty(flags *pflag.FlagSet, args []string) (err error) {
 	return err
 }
 
-func (s *session) connect() error {
+func (s *cliSession) initKubeClient() error {
 	config, err := s.kubeconfig.ClientConfig()
 	if clientcmd.IsEmptyConfig(err) {
 		return errors.New("no Kubernetes cluster is configured; set KUBECONFIG, or pass --kubeconfig and --context")
@@ -121,34 +121,34 @@ func (s *session) connect() error {
 		return fmt.Errorf("read the kubeconfig: %w; run kubectl config get-contexts to list the contexts", err)
 	}
 	raw, _ := s.kubeconfig.RawConfig() // ClientConfig has already loaded it successfully
-	s.kubeContext = fmt.Sprintf("context %s (%s)", cmp.Or(s.connectionFlags.Lookup("context").Value.String(), raw.CurrentContext), config.Host)
-	config.UserAgent = "kubectl-metastore/" + version
-	s.api, err = kubeapi.New(config)
+	s.kubeContextDescription = fmt.Sprintf("context %s (%s)", cmp.Or(s.connectionFlags.Lookup("context").Value.String(), raw.CurrentContext), config.Host)
+	config.UserAgent = "kubectl-metastore/" + pluginVersion
+	s.kubeClient, err = kubeapi.New(config)
 	return err
 }
 
 // findCluster returns the named cluster, or the only cluster in the namespace if name is empty.
-func (s *session) findCluster(ctx context.Context, name string) (*v1alpha1.MetaStoreCluster, error) {
+func (s *cliSession) findCluster(ctx context.Context, name string) (*v1alpha1.MetaStoreCluster, error) {
 	if name != "" {
-		if c, err := kubeapi.Clusters.Get(ctx, s.api, s.namespace, name); !apierrors.IsNotFound(err) {
+		if c, err := kubeapi.Clusters.Get(ctx, s.kubeClient, s.namespace, name); !apierrors.IsNotFound(err) {
 			return c, err
 		}
 	}
-	inNamespace, err := kubeapi.Clusters.List(ctx, s.api, s.namespace, "")
+	inNamespace, err := kubeapi.Clusters.List(ctx, s.kubeClient, s.namespace, "")
 	switch {
 	case err != nil:
 		return nil, err
 	case name == "" && len(inNamespace) == 1:
 		return &inNamespace[0], nil
 	case name == "" && len(inNamespace) > 1:
-		return nil, fmt.Errorf("namespace %s has several clusters; specify one of: %s", s.namespace, clusterNames(inNamespace, false))
+		return nil, fmt.Errorf("namespace %s has several clusters; specify one of: %s", s.namespace, formatClusterNames(inNamespace, false))
 	}
 	missing := strings.TrimSpace(fmt.Sprintf("namespace %s has no MetaStoreCluster %s", s.namespace, name))
 	if len(inNamespace) > 0 {
-		return nil, fmt.Errorf("%s; available clusters: %s", missing, clusterNames(inNamespace, false))
+		return nil, fmt.Errorf("%s; available clusters: %s", missing, formatClusterNames(inNamespace, false))
 	}
-	if all, err := kubeapi.Clusters.List(ctx, s.api, "", ""); err == nil && len(all) > 0 {
-		return nil, fmt.Errorf("%s; clusters in other namespaces: %s", missing, clusterNames(all, true))
+	if all, err := kubeapi.Clusters.List(ctx, s.kubeClient, "", ""); err == nil && len(all) > 0 {
+		return nil, fmt.Errorf("%s; clusters in other namespaces: %s", missing, formatClusterNames(all, true))
 	}
 	return nil, fmt.Errorf("%s; choose another namespace with -n", missing)
 }
@@ -156,7 +156,7 @@ func (s *session) findCluster(ctx context.Context, name string) (*v1alpha1.MetaS
 // maxListedClusters limits the number of clusters that an error message suggests.
 const maxListedClusters = 20
 
-func clusterNames(all []v1alpha1.MetaStoreCluster, withNamespace bool) string {
+func formatClusterNames(all []v1alpha1.MetaStoreCluster, withNamespace bool) string {
 	var names []string
 	for _, c := range all[:min(len(all), maxListedClusters)] {
 		if withNamespace {
@@ -171,13 +171,13 @@ func clusterNames(all []v1alpha1.MetaStoreCluster, withNamespace bool) string {
 }
 
 // logf prints progress or a warning to stderr.
-func (s *session) logf(format string, args ...any) {
-	fmt.Fprintln(s.Err, printable(fmt.Sprintf(format, args...)))
+func (s *cliSession) logf(format string, args ...any) {
+	fmt.Fprintln(s.Err, replaceControlChars(fmt.Sprintf(format, args...)))
 }
 
-// confirm asks the user to type name before a destructive operation, unless confirmed is set.
-func (s *session) confirm(ctx context.Context, confirmed bool, name string) error {
-	s.logf("This affects namespace %s in %s.", s.namespace, s.kubeContext)
+// promptForConfirmation asks the user to type name before a destructive operation, unless confirmed is set.
+func (s *cliSession) promptForConfirmation(ctx context.Context, confirmed bool, name string) error {
+	s.logf("This affects namespace %s in %s.", s.namespace, s.kubeContextDescription)
 	if confirmed {
 		return nil
 	}
@@ -198,9 +198,9 @@ func (s *session) confirm(ctx context.Context, confirmed bool, name string) erro
 	return errors.New("aborted, nothing was changed; pass --yes to skip the confirmation")
 }
 
-// commandLine returns a shell-quoted kubectl command with this session's connection flags, so that the user
+// formatKubectlCommand returns a shell-quoted kubectl command with this session's connection flags, so that the user
 // can paste it.
-func (s *session) commandLine(namespace string, args ...string) string {
+func (s *cliSession) formatKubectlCommand(namespace string, args ...string) string {
 	flags := []string{"-n", namespace}
 	s.connectionFlags.VisitAll(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
@@ -229,6 +229,6 @@ func (s *session) commandLine(namespace string, args ...string) string {
 
 // printResult prints one line of a command's result.
 func printResult(out io.Writer, format string, args ...any) error {
-	_, err := fmt.Fprintln(out, printable(fmt.Sprintf(format, args...)))
+	_, err := fmt.Fprintln(out, replaceControlChars(fmt.Sprintf(format, args...)))
 	return err
 }

@@ -15,22 +15,22 @@ import (
 	"metastore.io/metastore/operator/plugin/advice"
 )
 
-// maxFindings limits the number of findings that the status command prints.
-const maxFindings = 5
+// maxPrintedFindings limits the number of findings that the status command prints.
+const maxPrintedFindings = 5
 
-func (s *session) statusCommand() *cobra.Command {
-	return s.command("status", "Show the health of a cluster and the recommended next step", func(ctx context.Context, name string) error {
-		f, err := s.observe(ctx, name)
+func (s *cliSession) newStatusCommand() *cobra.Command {
+	return s.newSubcommand("status", "Show the health of a cluster and the recommended next step", func(ctx context.Context, name string) error {
+		f, err := s.observeCluster(ctx, name)
 		if err != nil {
 			return err
 		}
-		s.observeAlarms(ctx, f)
+		s.observeKeyspaceAlarms(ctx, f)
 		return s.printStatus(s.Out, f)
 	})
 }
 
-func (s *session) printStatus(out io.Writer, f *advice.Facts) error {
-	for i, t := range []table{summaryTable(f), memberTable(f, false), s.findingTable(advice.Diagnose(f))} {
+func (s *cliSession) printStatus(out io.Writer, f *advice.Facts) error {
+	for i, t := range []textTable{buildStatusSummaryTable(f), buildMemberTable(f, false), s.buildFindingTable(advice.Diagnose(f))} {
 		if i > 0 && len(t) > 0 {
 			fmt.Fprintln(out) // the next write returns the same error
 		}
@@ -41,36 +41,36 @@ func (s *session) printStatus(out io.Writer, f *advice.Facts) error {
 	return nil
 }
 
-func summaryTable(f *advice.Facts) (t table) {
+func buildStatusSummaryTable(f *advice.Facts) (t textTable) {
 	c := f.Cluster
-	t.add("Cluster", fmt.Sprintf("%s in namespace %s, engine %s, version %s", c.Name, c.Namespace, c.Spec.Engine, cmp.Or(c.Status.Version, "unknown")))
-	t.add("State", describeState(f))
+	t.addRow("Cluster", fmt.Sprintf("%s in namespace %s, engine %s, version %s", c.Name, c.Namespace, c.Spec.Engine, cmp.Or(c.Status.Version, "unknown")))
+	t.addRow("State", describeClusterState(f))
 	if upgrade := f.Condition(v1alpha1.ConditionUpgradeFinished); upgrade.Status == metav1.ConditionFalse {
-		t.add("Upgrade", "not finished: "+upgrade.Message)
+		t.addRow("Upgrade", "not finished: "+upgrade.Message)
 	}
-	t.add("Leader", cmp.Or(c.Status.Leader, "none"))
+	t.addRow("Leader", cmp.Or(c.Status.Leader, "none"))
 	// Placement is not reported as a finding, because it cannot be fixed on a single-node development
 	// cluster.
 	if spread := f.Condition(v1alpha1.ConditionMembersSpread); spread.Status == metav1.ConditionFalse {
-		t.add("Placement", "AT RISK: "+spread.Message)
+		t.addRow("Placement", "AT RISK: "+spread.Message)
 	}
-	t.add("Data", describeData(&c.Status))
-	t.add("Alarms", describeAlarms(f))
-	t.add("Certificates", describeCertificates(c.Status.TLS))
-	t.add("Last backup", describeLastBackup(c.Status.LastBackup))
-	for _, schedule := range f.Schedules {
-		t.add("Schedule", describeSchedule(&schedule))
+	t.addRow("Data", describeDataSize(&c.Status))
+	t.addRow("Alarms", describeAlarms(f))
+	t.addRow("Certificates", describeCertificates(c.Status.TLS))
+	t.addRow("Last backup", describeLastBackup(c.Status.LastBackup))
+	for _, schedule := range f.BackupSchedules {
+		t.addRow("Schedule", describeSchedule(&schedule))
 	}
-	if len(f.Operators) == 0 && !f.OperatorsKnown {
-		t.add("Operator", "not visible to you; if it is not running, this status is stale")
+	if len(f.OperatorDeployments) == 0 && !f.IsOperatorListComplete {
+		t.addRow("Operator", "not visible to you; if it is not running, this status is stale")
 	}
 	if c.Spec.Keyspaces != nil {
-		t.add("Keyspaces", countKeyspaces(f))
+		t.addRow("Keyspaces", describeKeyspaceReadiness(f))
 	}
 	return t
 }
 
-func describeState(f *advice.Facts) string {
+func describeClusterState(f *advice.Facts) string {
 	ready := f.Condition(v1alpha1.ConditionReady)
 	switch available := f.Condition(v1alpha1.ConditionAvailable).Status; {
 	case ready.Status == "":
@@ -87,7 +87,7 @@ func describeState(f *advice.Facts) string {
 	return fmt.Sprintf("unknown (%s)", ready.Reason)
 }
 
-func describeData(status *v1alpha1.MetaStoreClusterStatus) string {
+func describeDataSize(status *v1alpha1.MetaStoreClusterStatus) string {
 	var largest, quota int64
 	for _, m := range status.Members {
 		largest = max(largest, m.DBSizeBytes)
@@ -127,7 +127,7 @@ func describeCertificates(tls *v1alpha1.TLSStatus) string {
 		if c.NotAfter.Time.Before(time.Now()) {
 			verb = "EXPIRED"
 		}
-		all = append(all, fmt.Sprintf("%s %s %s", c.Name, verb, relativeTime(c.NotAfter.Time)))
+		all = append(all, fmt.Sprintf("%s %s %s", c.Name, verb, formatRelativeTime(c.NotAfter.Time)))
 	}
 	return strings.Join(all, ", ")
 }
@@ -136,7 +136,7 @@ func describeLastBackup(b *v1alpha1.LastBackupStatus) string {
 	if b == nil {
 		return "none"
 	}
-	return fmt.Sprintf("%s, %s, revision %d, %s", b.Name, relativeTime(b.CompletedAt.Time), b.Revision, formatSize(b.StoredBytes))
+	return fmt.Sprintf("%s, %s, revision %d, %s", b.Name, formatRelativeTime(b.CompletedAt.Time), b.Revision, formatSize(b.StoredBytes))
 }
 
 func describeSchedule(s *v1alpha1.MetaStoreBackupSchedule) string {
@@ -144,15 +144,15 @@ func describeSchedule(s *v1alpha1.MetaStoreBackupSchedule) string {
 	if s.Spec.Suspend {
 		text += ", suspended"
 	} else if next := s.Status.NextScheduleTime; next != nil {
-		text += ", next backup " + relativeTime(next.Time)
+		text += ", next backup " + formatRelativeTime(next.Time)
 	}
 	if c := s.Status.Changes; c != nil && c.From != nil && c.Until != nil {
-		text += fmt.Sprintf(", recovery window from %s to %s", relativeTime(c.From.Time), relativeTime(c.Until.Time))
+		text += fmt.Sprintf(", recovery window from %s to %s", formatRelativeTime(c.From.Time), formatRelativeTime(c.Until.Time))
 	}
 	return text
 }
 
-func countKeyspaces(f *advice.Facts) string {
+func describeKeyspaceReadiness(f *advice.Facts) string {
 	ready := 0
 	for _, k := range f.Keyspaces {
 		if f.KeyspaceReadiness(&k).Status == metav1.ConditionTrue {
@@ -162,23 +162,23 @@ func countKeyspaces(f *advice.Facts) string {
 	return fmt.Sprintf("%d of %d are Ready", ready, len(f.Keyspaces))
 }
 
-// findingTable shows the remedy for the most urgent finding. For the other findings it shows only the cause,
+// buildFindingTable shows the remedy for the most urgent finding. For the other findings it shows only the cause,
 // because they are often consequences of the first.
-func (s *session) findingTable(all []advice.Finding) (t table) {
+func (s *cliSession) buildFindingTable(all []advice.Finding) (t textTable) {
 	if len(all) == 0 {
-		return table{{"Next step", "No action is needed."}}
+		return textTable{{"Next step", "No action is needed."}}
 	}
 	first := all[0]
-	t.add("Cause", first.Cause)
-	t.add("Next step", first.Remedy)
-	if first.Command != nil {
-		t.add("", s.commandLine(first.Namespace, first.Command...))
+	t.addRow("Cause", first.Cause)
+	t.addRow("Next step", first.Remedy)
+	if first.KubectlArgs != nil {
+		t.addRow("", s.formatKubectlCommand(first.Namespace, first.KubectlArgs...))
 	}
-	for _, other := range all[1:min(len(all), maxFindings)] {
-		t.add("Also", other.Cause)
+	for _, other := range all[1:min(len(all), maxPrintedFindings)] {
+		t.addRow("Also", other.Cause)
 	}
-	if len(all) > maxFindings {
-		t.add("Also", fmt.Sprintf("%d more", len(all)-maxFindings))
+	if len(all) > maxPrintedFindings {
+		t.addRow("Also", fmt.Sprintf("%d more", len(all)-maxPrintedFindings))
 	}
 	return t
 }

@@ -16,12 +16,12 @@ import (
 	"metastore.io/metastore/operator/plugin/bundle"
 )
 
-const bundleLong = `Write a zip file with diagnostic information: objects, events, logs, metrics, versions and
+const bundleLongHelp = `Write a zip file with diagnostic information: objects, events, logs, metrics, versions and
 settings. It contains no Secrets, and none of the stored keys or values. It does contain the
 names of namespaces, nodes, keyspaces, images and buckets.`
 
-// bundleQueries lists the commands whose output goes into a support bundle, with their file names.
-var bundleQueries = []struct {
+// supportBundleCommands lists the commands whose output goes into a support bundle, with their file names.
+var supportBundleCommands = []struct {
 	file    string
 	command []string
 }{
@@ -31,10 +31,10 @@ var bundleQueries = []struct {
 	{"keyspaces.txt", []string{"keyspace", "list"}},
 }
 
-func (s *session) bundleCommand() *cobra.Command {
+func (s *cliSession) newSupportBundleCommand() *cobra.Command {
 	var file string
-	cmd := s.command("support-bundle", "Collect diagnostics into a zip file, without Secrets, keys or values", func(ctx context.Context, name string) error {
-		f, err := s.observe(ctx, name)
+	cmd := s.newSubcommand("support-bundle", "Collect diagnostics into a zip file, without Secrets, keys or values", func(ctx context.Context, name string) error {
+		f, err := s.observeCluster(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -44,42 +44,42 @@ func (s *session) bundleCommand() *cobra.Command {
 			return fmt.Errorf("%w; choose another file with --output", err)
 		}
 		b := bundle.New(out)
-		s.fillBundle(ctx, b, f)
+		s.fillSupportBundle(ctx, b, f)
 		if err := errors.Join(ctx.Err(), b.Close(), out.Close()); err != nil {
 			return errors.Join(fmt.Errorf("write %s: %w", file, err), os.Remove(file))
 		}
-		if n := b.MissingCount(); n > 0 {
-			s.logf("%d items could not be collected. See %s in the bundle for the reasons.", n, bundle.MissingFile)
+		if n := b.MissingItemCount(); n > 0 {
+			s.logf("%d items could not be collected. See %s in the bundle for the reasons.", n, bundle.MissingItemsFileName)
 		}
 		return printResult(s.Out, "Wrote the support bundle to %s.", file)
 	})
-	cmd.Long = bundleLong
+	cmd.Long = bundleLongHelp
 	cmd.Flags().StringVarP(&file, "output", "o", "", "Output file, which must not exist (default: named after the cluster and the current time).")
 	return cmd
 }
 
-func (s *session) fillBundle(ctx context.Context, b *bundle.Bundle, f *advice.Facts) {
-	s.observeAlarms(ctx, f)
+func (s *cliSession) fillSupportBundle(ctx context.Context, b *bundle.Bundle, f *advice.Facts) {
+	s.observeKeyspaceAlarms(ctx, f)
 	var status bytes.Buffer
 	err := s.printStatus(&status, f)
-	b.Add("status.txt", status.Bytes(), err)
-	b.Add("versions/plugin.txt", fmt.Appendf(nil, "%s %s/%s\n", version, runtime.GOOS, runtime.GOARCH), nil)
-	kubernetes, err := s.api.Version(ctx)
-	b.Add("versions/kubernetes.json", kubernetes, err)
+	b.AddFile("status.txt", status.Bytes(), err)
+	b.AddFile("versions/plugin.txt", fmt.Appendf(nil, "%s %s/%s\n", pluginVersion, runtime.GOOS, runtime.GOARCH), nil)
+	kubernetes, err := s.kubeClient.ServerVersion(ctx)
+	b.AddFile("versions/kubernetes.json", kubernetes, err)
 
-	operators, err := s.operatorPods(ctx)
+	operators, err := s.listOperatorPods(ctx)
 	if err != nil {
-		b.Add("operator", nil, err)
+		b.AddFile("operator", nil, err)
 	}
-	(&bundle.Collector{API: s.api, Facts: f, OperatorPods: operators, Bundle: b, Progress: s.logf}).Collect(ctx)
+	(&bundle.Collector{KubeClient: s.kubeClient, ClusterFacts: f, OperatorPods: operators, Bundle: b, LogProgress: s.logf}).Collect(ctx)
 
 	s.logf("Querying the members.")
-	for _, pod := range f.Pods {
-		output, err := s.queryMember(ctx, f, pod.Name, "ctl", "endpoint", "status", "--write-out=fields")
-		b.Add("member/"+pod.Name+".txt", output, err)
+	for _, pod := range f.MemberPods {
+		output, err := s.captureMemberCommand(ctx, f, pod.Name, "ctl", "endpoint", "status", "--write-out=fields")
+		b.AddFile("member/"+pod.Name+".txt", output, err)
 	}
-	for _, q := range bundleQueries {
-		output, err := s.queryMember(ctx, f, "", q.command[0], q.command[1:]...)
-		b.Add("member/"+q.file, output, err)
+	for _, q := range supportBundleCommands {
+		output, err := s.captureMemberCommand(ctx, f, "", q.command[0], q.command[1:]...)
+		b.AddFile("member/"+q.file, output, err)
 	}
 }

@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// zoneLayouts are the time zone formats of RFC 3339, MetaStore's log, PostgreSQL, git and Go. An abbreviation
+// timeZoneLayouts are the time zone formats of RFC 3339, MetaStore's log, PostgreSQL, git and Go. An abbreviation
 // other than UTC must come with an offset, because abbreviations are ambiguous.
-var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " -0700 -0700", " UTC"}
+var timeZoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " -0700 -0700", " UTC"}
 
 // toRFC3339 converts a timestamp with a time zone, as logs print it, to the format of the API.
 func toRFC3339(timestamp string) (converted string, ok bool) {
 	for _, clock := range []string{"T15:04:05", " 15:04:05", "T15:04", " 15:04"} {
-		for _, zone := range zoneLayouts {
+		for _, zone := range timeZoneLayouts {
 			if t, err := time.Parse(time.DateOnly+clock+zone, strings.TrimSpace(timestamp)); err == nil {
 				return t.Format(time.RFC3339Nano), true
 			}

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	pollInterval = 500 * time.Millisecond
+	waitPollInterval = 500 * time.Millisecond
 	// progressRepeatInterval is how often an unchanged progress message is printed again.
 	progressRepeatInterval = 30 * time.Second
 	// stalledTimeout is how long an object may be Stalled before the command stops waiting.
@@ -25,53 +25,53 @@ const (
 
 // waitFlags holds the flags of the commands that wait for the operator.
 type waitFlags struct {
-	wait    bool
-	timeout time.Duration
+	shouldWait bool
+	timeout    time.Duration
 }
 
-func (w *waitFlags) register(fs *pflag.FlagSet) {
-	fs.BoolVar(&w.wait, "wait", true, "Wait for completion and show progress. With --wait=false, return immediately.")
+func (w *waitFlags) addToFlagSet(fs *pflag.FlagSet) {
+	fs.BoolVar(&w.shouldWait, "wait", true, "Wait for completion and show progress. With --wait=false, return immediately.")
 	fs.DurationVar(&w.timeout, "timeout", time.Hour, "How long to wait; 0 waits forever. The operation continues after a timeout.")
 }
 
 // waitTarget describes an object that a command waits for.
 type waitTarget struct {
-	// name identifies the object in messages, and inspectCommand is a kubectl command that shows it.
-	name, inspectCommand string
+	// displayName identifies the object in messages, and inspectCommand is a kubectl command that shows it.
+	displayName, inspectCommand string
 	// conditionType is the condition that must become True.
 	conditionType string
 	// readConditions returns the object's conditions, or nil while they predate its current generation.
 	readConditions func(context.Context) ([]metav1.Condition, error)
 }
 
-// failedError reports that a backup or restore has the Failed condition.
-type failedError struct {
-	name string
+// operationFailedError reports that a backup or restore has the Failed condition.
+type operationFailedError struct {
+	displayName string
 	metav1.Condition
 }
 
-func (f *failedError) Error() string {
-	return fmt.Sprintf("%s failed (%s): %s", f.name, f.Reason, f.Message)
+func (f *operationFailedError) Error() string {
+	return fmt.Sprintf("%s failed (%s): %s", f.displayName, f.Reason, f.Message)
 }
 
-// waitFor polls an object and prints its progress until the target condition is True. It retries after
+// waitForCondition polls an object and prints its progress until the target condition is True. It retries after
 // transient API server errors.
-func (s *session) waitFor(ctx context.Context, w waitFlags, a waitTarget) error {
+func (s *cliSession) waitForCondition(ctx context.Context, w waitFlags, a waitTarget) error {
 	start := time.Now()
 	lastMessage, lastPrintedAt, lastUnstalledAt := "", start, start
 	for {
 		conditions, err := a.readConditions(ctx)
-		message := advice.Condition(conditions, v1alpha1.ConditionReady).Message
-		failed, stalled := advice.Condition(conditions, v1alpha1.ConditionFailed), advice.Condition(conditions, v1alpha1.ConditionStalled)
+		message := advice.FindCondition(conditions, v1alpha1.ConditionReady).Message
+		failed, stalled := advice.FindCondition(conditions, v1alpha1.ConditionFailed), advice.FindCondition(conditions, v1alpha1.ConditionStalled)
 		switch {
-		case advice.Condition(conditions, a.conditionType).Status == metav1.ConditionTrue:
+		case advice.FindCondition(conditions, a.conditionType).Status == metav1.ConditionTrue:
 			return nil
 		case failed.Status == metav1.ConditionTrue:
-			return &failedError{a.name, failed}
+			return &operationFailedError{a.displayName, failed}
 		case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
 			return err
 		case ctx.Err() != nil, w.timeout > 0 && time.Since(start) > w.timeout:
-			return fmt.Errorf("stopped waiting for %s; the operation continues in the background, see: %s", a.name, a.inspectCommand)
+			return fmt.Errorf("stopped waiting for %s; the operation continues in the background, see: %s", a.displayName, a.inspectCommand)
 		case err != nil:
 			message = err.Error()
 		case message == "":
@@ -80,38 +80,38 @@ func (s *session) waitFor(ctx context.Context, w waitFlags, a waitTarget) error 
 		if stalled.Status != metav1.ConditionTrue {
 			lastUnstalledAt = time.Now()
 		} else if time.Since(lastUnstalledAt) > stalledTimeout {
-			return fmt.Errorf("%s is stalled, and will continue once you fix this: %s; see: %s", a.name, stalled.Message, a.inspectCommand)
+			return fmt.Errorf("%s is stalled, and will continue once you fix this: %s; see: %s", a.displayName, stalled.Message, a.inspectCommand)
 		}
 		if message != lastMessage || time.Since(lastPrintedAt) > progressRepeatInterval {
 			s.logf("%6s  %s", time.Since(start).Round(time.Second), message)
 			lastMessage, lastPrintedAt = message, time.Now()
 		}
 		select {
-		case <-time.After(pollInterval):
+		case <-time.After(waitPollInterval):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// currentConditions returns the conditions if the operator has observed the given generation, and otherwise
+// conditionsIfCurrent returns the conditions if the operator has observed the given generation, and otherwise
 // nil.
-func currentConditions(all []metav1.Condition, generation int64) []metav1.Condition {
-	if advice.Condition(all, v1alpha1.ConditionReady).ObservedGeneration < generation {
+func conditionsIfCurrent(all []metav1.Condition, generation int64) []metav1.Condition {
+	if advice.FindCondition(all, v1alpha1.ConditionReady).ObservedGeneration < generation {
 		return nil
 	}
 	return all
 }
 
 // waitForCluster waits until a cluster is Ready.
-func (s *session) waitForCluster(ctx context.Context, w waitFlags, name string) error {
-	err := s.waitFor(ctx, w, waitTarget{
-		name: "cluster " + name, inspectCommand: s.commandLine(s.namespace, "metastore", "status", name), conditionType: v1alpha1.ConditionReady,
+func (s *cliSession) waitForCluster(ctx context.Context, w waitFlags, name string) error {
+	err := s.waitForCondition(ctx, w, waitTarget{
+		displayName: "cluster " + name, inspectCommand: s.formatKubectlCommand(s.namespace, "metastore", "status", name), conditionType: v1alpha1.ConditionReady,
 		readConditions: func(ctx context.Context) ([]metav1.Condition, error) {
-			c, err := kubeapi.Clusters.Get(ctx, s.api, s.namespace, name)
+			c, err := kubeapi.Clusters.Get(ctx, s.kubeClient, s.namespace, name)
 			if err != nil {
 				return nil, err
 			}
-			return currentConditions(c.Status.Conditions, c.Generation), nil
+			return conditionsIfCurrent(c.Status.Conditions, c.Generation), nil
 		},
 	})
 	if err != nil {
@@ -122,7 +122,7 @@ func (s *session) waitForCluster(ctx context.Context, w waitFlags, name string) 
 
 // withDescribeHint extends the error of a failed backup or restore with the command that shows its events.
 func withDescribeHint(err error, command string) error {
-	if !errors.As(err, new(*failedError)) {
+	if !errors.As(err, new(*operationFailedError)) {
 		return err
 	}
 	return fmt.Errorf("%w; fix the cause and try again, or see: %s", err, command)

@@ -14,12 +14,12 @@ import (
 // absent if any architecture is allowed.
 const annotationArchitectures = "metastore.io/architectures"
 
-// Architectures returns the node architectures that the server image supports. In order of preference, these
+// ResolveNodeArchitectures returns the node architectures that the server image supports. In order of preference, these
 // are the ones configured by the operator's flag, the cluster's current ones, and the operator's own, since
 // both images are built for the same architectures. The operator's own comes last because it would change
 // whenever the operator moves to a node of another architecture. If the user selects the nodes, that fallback
 // is skipped and any architecture is allowed.
-func Architectures(configured, current []string, user *v1alpha1.PodTemplateOverlay) []string {
+func ResolveNodeArchitectures(configured, current []string, user *v1alpha1.PodTemplateOverlay) []string {
 	switch {
 	case len(configured) > 0:
 		return configured
@@ -34,14 +34,14 @@ func Architectures(configured, current []string, user *v1alpha1.PodTemplateOverl
 // JobNodeArchitectures returns the node architectures for a cluster's Jobs and archivers. An empty result
 // allows any. Once a cluster has served clients, its Jobs use the same architectures as its members. c is nil
 // if the cluster no longer exists.
-func JobArchitectures(c *v1alpha1.MetaStoreCluster, configured []string) []string {
+func JobNodeArchitectures(c *v1alpha1.MetaStoreCluster, configured []string) []string {
 	switch {
 	case c == nil:
-		return Architectures(configured, nil, nil)
+		return ResolveNodeArchitectures(configured, nil, nil)
 	case c.Status.ClusterID != "":
 		return c.Status.Architectures
 	}
-	return Architectures(configured, c.Status.Architectures, c.Spec.PodTemplate)
+	return ResolveNodeArchitectures(configured, c.Status.Architectures, c.Spec.PodTemplate)
 }
 
 // ArchitecturesFromAnnotations returns the architectures that WithArchitectures has recorded on a
@@ -56,13 +56,13 @@ func ArchitecturesFromAnnotations(annotations map[string]string) []string {
 // WithArchitectures returns a builder whose pods run only on nodes with these architectures. An empty list
 // allows any node.
 func (b Builder) WithArchitectures(architectures []string) Builder {
-	b.architectures = architectures
+	b.nodeArchitectures = architectures
 	return b
 }
 
-// requireArchitectures adds a required node affinity for the architectures. If the user already selects nodes
+// withArchitectureAffinity adds a required node affinity for the architectures. If the user already selects nodes
 // by architecture, the affinity is unchanged, because the user may run a different image.
-func requireArchitectures(architectures []string, user v1alpha1.PodSpecOverlay, affinity *corev1.Affinity) *corev1.Affinity {
+func withArchitectureAffinity(architectures []string, user v1alpha1.PodSpecOverlay, affinity *corev1.Affinity) *corev1.Affinity {
 	if len(architectures) == 0 || selectsArchitecture(user) {
 		return affinity
 	}

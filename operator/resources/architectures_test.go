@@ -22,7 +22,7 @@ func TestArchitecturesWithAnImage(t *testing.T) {
 		{nil, []string{"arm64"}, pool, []string{"arm64"}},
 		{[]string{"amd64", "arm64"}, []string{"arm64"}, pool, []string{"amd64", "arm64"}},
 	} {
-		if got := Architectures(c.configured, c.has, c.user); !slices.Equal(got, c.want) {
+		if got := ResolveNodeArchitectures(c.configured, c.has, c.user); !slices.Equal(got, c.want) {
 			t.Errorf("told %v, has %v, pods %v: got %v, want %v", c.configured, c.has, c.user, got, c.want)
 		}
 	}
@@ -32,10 +32,10 @@ func TestArchitecturesWithAnImage(t *testing.T) {
 func TestJobsUseTheMembersArchitectures(t *testing.T) {
 	c := one()
 	c.Status.ClusterID = "c1"
-	if got := JobArchitectures(c, []string{"amd64"}); len(got) > 0 {
+	if got := JobNodeArchitectures(c, []string{"amd64"}); len(got) > 0 {
 		t.Errorf("Jobs need %v, the members nothing", got)
 	}
-	if got := JobArchitectures(nil, nil); !slices.Equal(got, []string{runtime.GOARCH}) {
+	if got := JobNodeArchitectures(nil, nil); !slices.Equal(got, []string{runtime.GOARCH}) {
 		t.Errorf("without a cluster, Jobs need %v", got)
 	}
 }
@@ -73,10 +73,10 @@ func TestPodsRequireSupportedArchitectures(t *testing.T) {
 			cluster := one()
 			cluster.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &c.user}
 			b := builder(t, cluster).WithArchitectures([]string{"amd64"})
-			jobs := RestoreJobs{Builder: b, Restore: &v1alpha1.MetaStoreRestore{}}
+			jobs := RestoreJobBuilder{Builder: b, Restore: &v1alpha1.MetaStoreRestore{}}
 			for purpose, got := range map[string]*corev1.Affinity{
 				"the members":   b.StatefulSet(1).Spec.Template.Spec.Affinity,
-				"the first Job": jobs.RestoreVolume("fill", Source{}, RestoreOptions{}).Spec.Template.Spec.Affinity,
+				"the first Job": jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreOptions{}).Spec.Template.Spec.Affinity,
 			} {
 				if keys := requiredKeys(got); !slices.EqualFunc(keys, c.want, slices.Equal[[]string]) {
 					t.Errorf("%s: nodes need %v, want %v", purpose, keys, c.want)
@@ -92,7 +92,7 @@ func TestPodsRequireSupportedArchitectures(t *testing.T) {
 func TestBackupsRequireSupportedArchitectures(t *testing.T) {
 	b := &v1alpha1.MetaStoreBackup{Spec: v1alpha1.MetaStoreBackupSpec{BackupSettings: v1alpha1.BackupSettings{Destination: toVolume()}}}
 	for _, job := range []*corev1.PodSpec{
-		&BackupJob(b, full(), "image", OperatorAssignsUIDs, []string{"arm64"}, MemberConnection{}, 60).Spec.Template.Spec, &DeleteJob(b, nil, "image", OperatorAssignsUIDs, []string{"arm64"}, false).Spec.Template.Spec,
+		&NewBackupJob(b, full(), "image", OperatorAssignsUIDs, []string{"arm64"}, MemberConnection{}, 60).Spec.Template.Spec, &NewBackupDeletionJob(b, nil, "image", OperatorAssignsUIDs, []string{"arm64"}, false).Spec.Template.Spec,
 	} {
 		if keys := requiredKeys(job.Affinity); len(keys) != 1 || !slices.Equal(keys[0], []string{corev1.LabelArchStable}) {
 			t.Errorf("%v: nodes need %v", job.Containers[0].Args, keys)

@@ -16,14 +16,14 @@ import (
 const (
 	// ComponentArchiver is the component label of the pod that writes a schedule's change archive.
 	ComponentArchiver = "archiver"
-	// ArchiverPort serves the archiver's progress, health and metrics, without TLS.
-	ArchiverPort = 2381
+	// ArchiverStatusPort serves the archiver's progress, health and metrics, without TLS.
+	ArchiverStatusPort = 2381
 	// archiverPortName differs from the members' port names, so that the PodMonitor does not scrape the
 	// archiver as a member.
 	archiverPortName = "status"
 
-	// AnnotationArchive holds, on an archiver pod, the location of the archive that the pod writes.
-	AnnotationArchive = "metastore.io/archive"
+	// AnnotationArchiveURL holds, on an archiver pod, the location of the archive that the pod writes.
+	AnnotationArchiveURL = "metastore.io/archive"
 	// labelSharedPVC identifies, on a pod, a PVC that the pod shares with other pods on its node.
 	labelSharedPVC = "metastore.io/claim"
 
@@ -33,27 +33,27 @@ const (
 	lostNodeTolerationSeconds = int64(30)
 )
 
-// Archiver describes the pod that writes a schedule's change archive. It has the same pod settings as the
+// ArchiverBuilder describes the pod that writes a schedule's change archive. It has the same pod settings as the
 // schedule's backup Jobs.
-type Archiver struct {
+type ArchiverBuilder struct {
 	// Schedule must have spec.changes.
 	Schedule *v1alpha1.MetaStoreBackupSchedule
 	// Cluster is nil for a keyspace, whose cluster may be in another namespace.
-	Cluster       *v1alpha1.MetaStoreCluster
-	Image         string
-	UIDPolicy     UIDPolicy
-	Architectures []string
-	Members       MemberConnection
-	// PVC is the destination PVC, or nil for a bucket.
-	PVC *corev1.PersistentVolumeClaim
+	Cluster           *v1alpha1.MetaStoreCluster
+	Image             string
+	UIDPolicy         UIDPolicy
+	NodeArchitectures []string
+	MemberConnection  MemberConnection
+	// DestinationPVC is the destination PVC, or nil for a bucket.
+	DestinationPVC *corev1.PersistentVolumeClaim
 	// SecretsHash covers the Secrets that the archiver reads only at startup. A change restarts the pod.
 	SecretsHash string
-	// RecipientsHash identifies the age recipients; empty without encryption, or if their Secret is missing.
-	RecipientsHash string
+	// AgeRecipientsHash identifies the age recipients; empty without encryption, or if their Secret is missing.
+	AgeRecipientsHash string
 }
 
-// ArchiverName returns the name of a schedule's archiver Deployment.
-func ArchiverName(schedule string) string { return schedule + "-changes" }
+// ArchiverDeploymentName returns the name of a schedule's archiver Deployment.
+func ArchiverDeploymentName(schedule string) string { return schedule + "-changes" }
 
 // ArchiverLabels returns the selector labels for the pods of a schedule's archiver.
 func ArchiverLabels(schedule string) map[string]string {
@@ -65,38 +65,38 @@ func ArchiverLabels(schedule string) map[string]string {
 // destination.
 func ArchivePath(s *v1alpha1.MetaStoreBackupSchedule) string {
 	t := &s.Spec.Template.Spec
-	return Artifact(t.Destination, fmt.Sprintf("%s/%s/%s/%.8s", s.Namespace, sourceName(t), ArchiverName(s.Name), s.UID))
+	return PathInDestination(t.Destination, fmt.Sprintf("%s/%s/%s/%.8s", s.Namespace, backupSourceName(t), ArchiverDeploymentName(s.Name), s.UID))
 }
 
-// ArchiveLocation returns the URL of a schedule's change archive.
-func ArchiveLocation(s *v1alpha1.MetaStoreBackupSchedule) string {
-	return Location(s.Spec.Template.Spec.Destination, ArchivePath(s))
+// ArchiveURL returns the URL of a schedule's change archive.
+func ArchiveURL(s *v1alpha1.MetaStoreBackupSchedule) string {
+	return ArtifactURL(s.Spec.Template.Spec.Destination, ArchivePath(s))
 }
 
 // Deployment builds the archiver's Deployment. It uses the Recreate strategy, because the old and the new pod
 // may need the same volume.
-func (a Archiver) Deployment() *appsv1.Deployment {
+func (a ArchiverBuilder) Deployment() *appsv1.Deployment {
 	s, yes, one := a.Schedule, true, int32(1)
-	labels := mergeMaps(Labels(instanceLabel(s.Namespace, &s.Spec.Template.Spec)), ArchiverLabels(s.Name))
-	j := a.asJob()
+	labels := mergeMaps(CommonLabels(backupInstanceLabel(s.Namespace, &s.Spec.Template.Spec)), ArchiverLabels(s.Name))
+	j := a.toJobBuilder()
 	pod := corev1.PodTemplateSpec{
 		ObjectMeta: metav1.ObjectMeta{
-			Labels:      mergeMaps(j.metadata().Labels, labels),
-			Annotations: mergeMaps(j.metadata().Annotations, map[string]string{AnnotationArchive: ArchiveLocation(s), AnnotationConfigHash: a.SecretsHash}),
+			Labels:      mergeMaps(j.podMetadata().Labels, labels),
+			Annotations: mergeMaps(j.podMetadata().Annotations, map[string]string{AnnotationArchiveURL: ArchiveURL(s), AnnotationConfigHash: a.SecretsHash}),
 		},
 		Spec: longRunningPodSpec(j),
 	}
-	if IsSingleNodePVC(a.PVC) {
-		ColocateByPVC(&pod, a.PVC.Name)
+	if IsSingleNodePVC(a.DestinationPVC) {
+		ColocateByPVC(&pod, a.DestinationPVC.Name)
 	}
 	var annotations map[string]string
-	if a.RecipientsHash != "" {
-		annotations = map[string]string{annotationRecipients: a.RecipientsHash}
+	if a.AgeRecipientsHash != "" {
+		annotations = map[string]string{annotationRecipientsHash: a.AgeRecipientsHash}
 	}
 	return &appsv1.Deployment{
 		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"},
 		ObjectMeta: metav1.ObjectMeta{
-			Name: ArchiverName(s.Name), Namespace: s.Namespace, Labels: labels, Annotations: annotations,
+			Name: ArchiverDeploymentName(s.Name), Namespace: s.Namespace, Labels: labels, Annotations: annotations,
 			OwnerReferences: []metav1.OwnerReference{{
 				APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreBackupSchedule,
 				Name: s.Name, UID: s.UID, Controller: &yes, BlockOwnerDeletion: &yes,
@@ -112,38 +112,38 @@ func (a Archiver) Deployment() *appsv1.Deployment {
 }
 
 // toJobBuilder describes the archiver's pod as a Job's pod, so that both are built by the same rules.
-func (a Archiver) asJob() Job {
+func (a ArchiverBuilder) toJobBuilder() JobBuilder {
 	t, changes := &a.Schedule.Spec.Template.Spec, a.Schedule.Spec.Changes
 	everySeconds, keepDays := v1alpha1.DefaultChangesEverySeconds, v1alpha1.DefaultChangesKeepDays
 	overrideInt32(&everySeconds, changes.EverySeconds)
 	overrideInt32(&keepDays, changes.KeepDays)
-	options := JobParts{Args: []string{
-		compressionArg(t.Compression), fmt.Sprintf("--every=%ds", everySeconds), fmt.Sprintf("--keep=%dh", 24*keepDays), fmt.Sprintf("--listen=:%d", ArchiverPort),
+	options := PodFragment{Args: []string{
+		compressionArg(t.Compression), fmt.Sprintf("--every=%ds", everySeconds), fmt.Sprintf("--keep=%dh", 24*keepDays), fmt.Sprintf("--listen=:%d", ArchiverStatusPort),
 	}}
-	members := a.Members
+	members := a.MemberConnection
 	members.ClusterID = "" // a restore changes the cluster ID, but the archive continues
-	j := Job{
-		Image: a.Image, UIDPolicy: a.UIDPolicy, Architectures: a.Architectures, Resources: t.Resources,
-		Command: []string{"backup", "follow", ArchivePath(a.Schedule)},
-		Parts:   Destination(t.Destination, "--to", AccessWrite).Merge(members.Parts(t.ClusterRef.Name), options, Encryption(t.Encryption, true, false)),
+	j := JobBuilder{
+		Image: a.Image, UIDPolicy: a.UIDPolicy, NodeArchitectures: a.NodeArchitectures, Resources: t.Resources,
+		Command:     []string{"backup", "follow", ArchivePath(a.Schedule)},
+		PodFragment: DestinationFragment(t.Destination, "--to", AccessWrite).Merge(members.PodFragment(t.ClusterRef.Name), options, EncryptionFragment(t.Encryption, true, false)),
 	}
 	if a.Cluster != nil {
-		j.PullPolicy, j.Pod = a.Cluster.Spec.ImagePullPolicy, a.Cluster.Spec.PodTemplate
+		j.PullPolicy, j.PodOverlay = a.Cluster.Spec.ImagePullPolicy, a.Cluster.Spec.PodTemplate
 	}
 	return j
 }
 
 // longRunningPodSpec adapts a Job's pod to run indefinitely and report no result. The pod has no scratch
 // directory, because an emptyDir would keep kubectl drain and autoscalers from evicting it.
-func longRunningPodSpec(j Job) corev1.PodSpec {
+func longRunningPodSpec(j JobBuilder) corev1.PodSpec {
 	pod := j.podSpec()
 	pod.RestartPolicy = corev1.RestartPolicyAlways
 	pod.Tolerations = withLostNodeTolerations(pod.Tolerations)
 	c := &pod.Containers[0]
-	c.Args = slices.Concat(j.Command, j.Parts.Args)
-	pod.Volumes, c.VolumeMounts = j.Parts.Volumes, j.Parts.Mounts
-	c.Env = slices.DeleteFunc(c.Env, func(e corev1.EnvVar) bool { return e.Value == scratchDir })
-	c.Ports = []corev1.ContainerPort{{Name: archiverPortName, ContainerPort: ArchiverPort, Protocol: corev1.ProtocolTCP}}
+	c.Args = slices.Concat(j.Command, j.PodFragment.Args)
+	pod.Volumes, c.VolumeMounts = j.PodFragment.Volumes, j.PodFragment.VolumeMounts
+	c.Env = slices.DeleteFunc(c.Env, func(e corev1.EnvVar) bool { return e.Value == scratchMountPath })
+	c.Ports = []corev1.ContainerPort{{Name: archiverPortName, ContainerPort: ArchiverStatusPort, Protocol: corev1.ProtocolTCP}}
 	c.TerminationMessagePath, c.TerminationMessagePolicy = "", corev1.TerminationMessageFallbackToLogsOnError
 	c.LivenessProbe, c.ReadinessProbe = archiverProbe(), archiverProbe()
 	return pod
@@ -176,7 +176,7 @@ func IsSingleNodePVC(pvc *corev1.PersistentVolumeClaim) bool {
 // MountedDestinationPVC returns the name of the destination PVC that a pod mounts, or "".
 func MountedDestinationPVC(pod *corev1.PodSpec) string {
 	for _, v := range pod.Volumes {
-		if v.Name == backupVolume && v.PersistentVolumeClaim != nil {
+		if v.Name == backupVolumeName && v.PersistentVolumeClaim != nil {
 			return v.PersistentVolumeClaim.ClaimName
 		}
 	}

@@ -12,15 +12,15 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-func archiverOf(c *v1alpha1.MetaStoreCluster, to v1alpha1.BackupDestination, uidPolicy UIDPolicy) Archiver {
-	a := Archiver{Cluster: c, Image: "registry.test/metastore:1", UIDPolicy: uidPolicy, Schedule: &v1alpha1.MetaStoreBackupSchedule{
+func archiverOf(c *v1alpha1.MetaStoreCluster, to v1alpha1.BackupDestination, uidPolicy UIDPolicy) ArchiverBuilder {
+	a := ArchiverBuilder{Cluster: c, Image: "registry.test/metastore:1", UIDPolicy: uidPolicy, Schedule: &v1alpha1.MetaStoreBackupSchedule{
 		ObjectMeta: metav1.ObjectMeta{Name: "nightly", Namespace: "apps", UID: "5d0a7c1e-0000-4000-8000-000000000004"},
 		Spec: v1alpha1.MetaStoreBackupScheduleSpec{
 			Changes: &v1alpha1.ChangesSpec{}, Template: v1alpha1.BackupTemplate{Spec: backupOf(c.Name, "", v1alpha1.BackupSettings{Destination: to}).Spec},
 		},
 	}}
 	if to.PVC != nil {
-		a.PVC = DestinationPVC("apps", to.PVC)
+		a.DestinationPVC = NewDestinationPVC("apps", to.PVC)
 	}
 	return a
 }
@@ -28,44 +28,46 @@ func archiverOf(c *v1alpha1.MetaStoreCluster, to v1alpha1.BackupDestination, uid
 func TestGoldenArchiver(t *testing.T) {
 	cluster := archiverOf(full(), toVolume(), OperatorAssignsUIDs)
 	cluster.SecretsHash = "1a2b"
-	cluster.Members = MemberConnection{Endpoints: []string{"https://a:2379", "https://b:2379"}, CASecret: "full-tls", UseAdminCert: true, AuthEnabled: true, ClusterID: "c1"}
+	cluster.MemberConnection = MemberConnection{Endpoints: []string{"https://a:2379", "https://b:2379"}, CASecretName: "full-tls", UseAdminCert: true, AuthEnabled: true, ClusterID: "c1"}
 
 	keyspace := archiverOf(one(), toBucket(), OperatorAssignsUIDs)
 	spec := &keyspace.Schedule.Spec
 	keyspace.Cluster, spec.Template.Spec.ClusterRef, spec.Template.Spec.KeyspaceRef = nil, v1alpha1.ClusterRef{}, &v1alpha1.KeyspaceRef{Name: "blue"}
 	spec.Changes = &v1alpha1.ChangesSpec{EverySeconds: ptr[int32](1), KeepDays: ptr[int32](7)}
 	spec.Template.Spec.Encryption = &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}
-	keyspace.Members = MemberConnection{Endpoints: []string{"https://blue:2379"}, CASecret: "blue-keyspace", CAKey: "ca.crt", ClientSecret: "blue-keyspace"}
+	keyspace.MemberConnection = MemberConnection{Endpoints: []string{"https://blue:2379"}, CASecretName: "blue-keyspace", CACertDataKey: "ca.crt", ClientCertSecretName: "blue-keyspace"}
 	golden(t, "archiver.yaml", cluster.Deployment(), keyspace.Deployment())
 }
 
 func TestSameOutput(t *testing.T) {
 	type settings = v1alpha1.MetaStoreBackupSpec
 	for name, c := range map[string]struct {
-		change func(*Archiver, *settings)
+		change func(*ArchiverBuilder, *settings)
 		same   bool
 	}{
-		"inputs are missing":     {func(a *Archiver, _ *settings) { *a = Archiver{Schedule: a.Schedule} }, true},
-		"image":                  {func(a *Archiver, _ *settings) { a.Image = "other" }, true},
-		"credentials":            {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.CredentialsSecretRef.Name = "other" }, true},
-		"encryption":             {func(_ *Archiver, s *settings) { s.Encryption = nil }, false},
-		"recipients' Secret":     {func(_ *Archiver, s *settings) { s.Encryption.SecretRef.Name = "other" }, false},
-		"recipients":             {func(a *Archiver, _ *settings) { a.RecipientsHash = "other" }, false},
-		"endpoint":               {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.Endpoint = "https://other.example.org" }, false},
-		"prefix":                 {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.Prefix = "other" }, false},
-		"server-side encryption": {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.ServerSideEncryption = "AES256" }, false},
-		"PVC":                    {func(_ *Archiver, s *settings) { s.Destination = toVolume() }, false},
-		"retention":              {func(a *Archiver, _ *settings) { a.Schedule.Spec.Changes.KeepDays = ptr[int32](30) }, false},
-		"keyspace of the same name": {func(_ *Archiver, s *settings) {
+		"inputs are missing": {func(a *ArchiverBuilder, _ *settings) { *a = ArchiverBuilder{Schedule: a.Schedule} }, true},
+		"image":              {func(a *ArchiverBuilder, _ *settings) { a.Image = "other" }, true},
+		"credentials":        {func(_ *ArchiverBuilder, s *settings) { s.Destination.ObjectStore.CredentialsSecretRef.Name = "other" }, true},
+		"encryption":         {func(_ *ArchiverBuilder, s *settings) { s.Encryption = nil }, false},
+		"recipients' Secret": {func(_ *ArchiverBuilder, s *settings) { s.Encryption.SecretRef.Name = "other" }, false},
+		"recipients":         {func(a *ArchiverBuilder, _ *settings) { a.AgeRecipientsHash = "other" }, false},
+		"endpoint": {func(_ *ArchiverBuilder, s *settings) {
+			s.Destination.ObjectStore.Endpoint = "https://other.example.org"
+		}, false},
+		"prefix":                 {func(_ *ArchiverBuilder, s *settings) { s.Destination.ObjectStore.Prefix = "other" }, false},
+		"server-side encryption": {func(_ *ArchiverBuilder, s *settings) { s.Destination.ObjectStore.ServerSideEncryption = "AES256" }, false},
+		"PVC":                    {func(_ *ArchiverBuilder, s *settings) { s.Destination = toVolume() }, false},
+		"retention":              {func(a *ArchiverBuilder, _ *settings) { a.Schedule.Spec.Changes.KeepDays = ptr[int32](30) }, false},
+		"keyspace of the same name": {func(_ *ArchiverBuilder, s *settings) {
 			s.KeyspaceRef, s.ClusterRef = &v1alpha1.KeyspaceRef{Name: s.ClusterRef.Name}, v1alpha1.ClusterRef{}
 		}, false},
 	} {
 		a := archiverOf(one(), toBucket(), OperatorAssignsUIDs)
 		spec := &a.Schedule.Spec.Template.Spec
-		a.RecipientsHash, spec.Encryption = "1a2b", &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}
+		a.AgeRecipientsHash, spec.Encryption = "1a2b", &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}
 		live := a.Deployment()
 		c.change(&a, spec)
-		if got := a.SameOutput(live); got != c.same {
+		if got := a.WritesSameArchiveAs(live); got != c.same {
 			t.Errorf("%s: got %t, want %t", name, got, c.same)
 		}
 	}
@@ -83,9 +85,9 @@ func TestAnArchiverHasNoLocalStorage(t *testing.T) {
 func TestPodsThatShareAPVCShareANode(t *testing.T) {
 	a := archiverOf(one(), toVolume(), OperatorAssignsUIDs)
 	archiver := a.Deployment().Spec.Template
-	jobs := RestoreJobs{Builder: builder(t, full()), Restore: &v1alpha1.MetaStoreRestore{}}
-	before := jobs.RestoreVolume("fill", Source{Destination: toVolume()}, RestoreOptions{}).Spec.Template.DeepCopy()
-	job := jobs.RestoreVolume("fill", Source{Destination: toVolume()}, RestoreOptions{}).Spec.Template
+	jobs := RestoreJobBuilder{Builder: builder(t, full()), Restore: &v1alpha1.MetaStoreRestore{}}
+	before := jobs.RestoreVolumeJob("fill", RestoreSource{Destination: toVolume()}, RestoreOptions{}).Spec.Template.DeepCopy()
+	job := jobs.RestoreVolumeJob("fill", RestoreSource{Destination: toVolume()}, RestoreOptions{}).Spec.Template
 	ColocateByPVC(&job, MountedDestinationPVC(&job.Spec))
 	for _, pod := range []corev1.PodTemplateSpec{archiver, job} {
 		terms := pod.Spec.Affinity.PodAffinity.RequiredDuringSchedulingIgnoredDuringExecution
@@ -94,17 +96,17 @@ func TestPodsThatShareAPVCShareANode(t *testing.T) {
 			t.Errorf("a pod wants to be near %s, but the pods have %v and %v", wanted, archiver.Labels, job.Labels)
 		}
 	}
-	if after := jobs.RestoreVolume("fill", Source{Destination: toVolume()}, RestoreOptions{}).Spec.Template; !reflect.DeepEqual(*before, after) {
+	if after := jobs.RestoreVolumeJob("fill", RestoreSource{Destination: toVolume()}, RestoreOptions{}).Spec.Template; !reflect.DeepEqual(*before, after) {
 		t.Error("the affinity of the cluster was changed")
 	}
-	a.PVC.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany}
+	a.DestinationPVC.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany}
 	if affinity := a.Deployment().Spec.Template.Spec.Affinity; affinity != nil {
 		t.Errorf("all nodes can mount the claim, but the pod has %+v", affinity)
 	}
 }
 
 func TestRestoreJobsPassTheRecoveryTarget(t *testing.T) {
-	jobs := RestoreJobs{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}
+	jobs := RestoreJobBuilder{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}
 	for _, c := range []struct {
 		until v1alpha1.RestoreUntil
 		want  []string
@@ -113,9 +115,9 @@ func TestRestoreJobsPassTheRecoveryTarget(t *testing.T) {
 		{v1alpha1.RestoreUntil{Revision: ptr[int64](7), Keyspace: "blue"}, []string{"--until-revision=7", "--keyspace=blue"}},
 		{v1alpha1.RestoreUntil{Time: "2026-03-01T13:02:00Z", Revision: ptr[int64](7)}, []string{"--until=2026-03-01T13:02:00Z", "--until-revision=7"}},
 	} {
-		from := Source{Destination: toBucket(), Until: &c.until}
+		from := RestoreSource{Destination: toBucket(), RecoveryTarget: &c.until}
 		for _, pod := range []corev1.PodSpec{
-			jobs.Verify("verify", from).Spec.Template.Spec, jobs.RestoreVolume("fill", from, RestoreOptions{}).Spec.Template.Spec, jobs.Load("load", from, &corev1.Secret{}).Spec.Template.Spec,
+			jobs.VerifySourceJob("verify", from).Spec.Template.Spec, jobs.RestoreVolumeJob("fill", from, RestoreOptions{}).Spec.Template.Spec, jobs.KeyspaceRestoreJob("load", from, &corev1.Secret{}).Spec.Template.Spec,
 		} {
 			if args := pod.Containers[0].Args; slices.ContainsFunc(c.want, func(arg string) bool { return !slices.Contains(args, arg) }) {
 				t.Errorf("got %v, want %v among them", args, c.want)

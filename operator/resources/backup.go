@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	membersTLSVolume = "members"
-	membersTLSDir    = "/etc/metastore/members"
+	clientTLSVolumeName = "members"
+	clientTLSMountPath  = "/etc/metastore/members"
 
 	// Defaults for backups whose spec does not set these fields.
 	defaultBackupDeadlineSeconds = int64(3600)
 	defaultBackupBackoffLimit    = int32(3)
 	// The deadline and retry limit of the Job that deletes an artifact.
-	deletionDeadlineSeconds = int64(600)
-	deletionBackoffLimit    = int32(6)
+	deleteJobDeadlineSeconds = int64(600)
+	deleteJobBackoffLimit    = int32(6)
 )
 
 // MemberConnection describes how a Job connects to a cluster's members as a client.
@@ -31,61 +31,61 @@ type MemberConnection struct {
 	// CASecretName names the Secret with the CA of the members' serving certificates, and is empty if client
 	// TLS is disabled. ClientCertSecretName names the Secret with the client certificate to present, and is
 	// empty if there is none.
-	CASecret, ClientSecret string
+	CASecretName, ClientCertSecretName string
 	// UseAdminCert is true if the Job presents the admin certificate in CASecret. The Job needs it to read
 	// all keyspaces as soon as any member requires it. Members that do not trust it yet reject the Job, which
 	// then tries another member.
 	UseAdminCert bool
-	// CAKey is the data key of the CA certificate in CASecret. If it is empty, the key of a cluster's Secret
+	// CACertDataKey is the data key of the CA certificate in CASecret. If it is empty, the key of a cluster's Secret
 	// is used.
-	CAKey string
+	CACertDataKey string
 	// AuthEnabled is true if authentication is enabled, so that the Job logs in as root.
 	AuthEnabled bool
 	// ClusterID is the cluster ID in hexadecimal, or empty if unknown.
 	ClusterID string
 }
 
-// Parts returns the settings with which a container connects to the members of the named
+// PodFragment returns the settings with which a container connects to the members of the named
 // cluster.
-func (m MemberConnection) Parts(cluster string) JobParts {
-	parts := JobParts{Args: []string{"--endpoints=" + strings.Join(m.Endpoints, ",")}}
+func (m MemberConnection) PodFragment(cluster string) PodFragment {
+	parts := PodFragment{Args: []string{"--endpoints=" + strings.Join(m.Endpoints, ",")}}
 	if m.ClusterID != "" {
 		parts.Args = append(parts.Args, "--cluster-id="+m.ClusterID)
 	}
 	if m.AuthEnabled {
 		parts.Args = append(parts.Args, "--user=root")
-		parts.Env = append(parts.Env, secretEnv("METASTORE_PASSWORD", CredentialsName(cluster), corev1.BasicAuthPasswordKey, false))
+		parts.Env = append(parts.Env, envVarFromSecret("METASTORE_PASSWORD", RootPasswordSecretName(cluster), corev1.BasicAuthPasswordKey, false))
 	}
-	if m.CASecret != "" {
-		parts = parts.Merge(m.tls())
+	if m.CASecretName != "" {
+		parts = parts.Merge(m.tlsFragment())
 	}
 	return parts
 }
 
-func (m MemberConnection) tls() JobParts {
+func (m MemberConnection) tlsFragment() PodFragment {
 	mode := int32(0o440)
-	caKey := cmp.Or(m.CAKey, RoleClient.CACertKey())
-	sources := []corev1.VolumeProjection{projected(m.CASecret, caKey)}
-	args := []string{"--cacert=" + membersTLSDir + "/" + caKey}
+	caKey := cmp.Or(m.CACertDataKey, RoleClient.CACertDataKey())
+	sources := []corev1.VolumeProjection{secretProjection(m.CASecretName, caKey)}
+	args := []string{"--cacert=" + clientTLSMountPath + "/" + caKey}
 	switch {
 	case m.UseAdminCert:
-		cert, key := RoleAdmin.CertificateKey(), RoleAdmin.PrivateKey()
-		sources = append(sources, projected(m.CASecret, cert, key))
-		args = append(args, "--cert="+membersTLSDir+"/"+cert, "--key="+membersTLSDir+"/"+key)
-	case m.ClientSecret != "":
-		sources = append(sources, projected(m.ClientSecret, corev1.TLSCertKey, corev1.TLSPrivateKeyKey))
-		args = append(args, "--cert="+membersTLSDir+"/"+corev1.TLSCertKey, "--key="+membersTLSDir+"/"+corev1.TLSPrivateKeyKey)
+		cert, key := RoleAdmin.CertDataKey(), RoleAdmin.PrivateKeyDataKey()
+		sources = append(sources, secretProjection(m.CASecretName, cert, key))
+		args = append(args, "--cert="+clientTLSMountPath+"/"+cert, "--key="+clientTLSMountPath+"/"+key)
+	case m.ClientCertSecretName != "":
+		sources = append(sources, secretProjection(m.ClientCertSecretName, corev1.TLSCertKey, corev1.TLSPrivateKeyKey))
+		args = append(args, "--cert="+clientTLSMountPath+"/"+corev1.TLSCertKey, "--key="+clientTLSMountPath+"/"+corev1.TLSPrivateKeyKey)
 	}
-	return JobParts{
+	return PodFragment{
 		Args: args,
-		Volumes: []corev1.Volume{{Name: membersTLSVolume, VolumeSource: corev1.VolumeSource{
+		Volumes: []corev1.Volume{{Name: clientTLSVolumeName, VolumeSource: corev1.VolumeSource{
 			Projected: &corev1.ProjectedVolumeSource{Sources: sources, DefaultMode: &mode},
 		}}},
-		Mounts: []corev1.VolumeMount{{Name: membersTLSVolume, MountPath: membersTLSDir, ReadOnly: true}},
+		VolumeMounts: []corev1.VolumeMount{{Name: clientTLSVolumeName, MountPath: clientTLSMountPath, ReadOnly: true}},
 	}
 }
 
-func projected(secret string, keys ...string) corev1.VolumeProjection {
+func secretProjection(secret string, keys ...string) corev1.VolumeProjection {
 	p := &corev1.SecretProjection{LocalObjectReference: corev1.LocalObjectReference{Name: secret}}
 	for _, key := range keys {
 		p.Items = append(p.Items, corev1.KeyToPath{Key: key, Path: key})
@@ -93,18 +93,18 @@ func projected(secret string, keys ...string) corev1.VolumeProjection {
 	return corev1.VolumeProjection{Secret: p}
 }
 
-// BackupArtifact returns the path of a backup's artifact, relative to its destination. The path ends with a
+// BackupArtifactPath returns the path of a backup's artifact, relative to its destination. The path ends with a
 // prefix of the backup's UID, because another Kubernetes cluster may use the same names and the same
 // destination. Older operators omitted the UID, so a path in the status takes precedence.
-func BackupArtifact(b *v1alpha1.MetaStoreBackup) string {
+func BackupArtifactPath(b *v1alpha1.MetaStoreBackup) string {
 	if b.Status.Artifact != "" {
 		return b.Status.Artifact
 	}
-	return Artifact(b.Spec.Destination, fmt.Sprintf("%s/%s/%s/%.8s", b.Namespace, sourceName(&b.Spec), b.Name, b.UID))
+	return PathInDestination(b.Spec.Destination, fmt.Sprintf("%s/%s/%s/%.8s", b.Namespace, backupSourceName(&b.Spec), b.Name, b.UID))
 }
 
-// sourceName returns the name of the cluster or keyspace that is backed up.
-func sourceName(s *v1alpha1.MetaStoreBackupSpec) string {
+// backupSourceName returns the name of the cluster or keyspace that is backed up.
+func backupSourceName(s *v1alpha1.MetaStoreBackupSpec) string {
 	if s.KeyspaceRef != nil {
 		return s.KeyspaceRef.Name
 	}
@@ -114,62 +114,62 @@ func sourceName(s *v1alpha1.MetaStoreBackupSpec) string {
 // SameBackupSource reports whether two backups are of the same cluster, or of the same keyspace. A cluster
 // and a keyspace may have the same name.
 func SameBackupSource(a, b *v1alpha1.MetaStoreBackupSpec) bool {
-	return (a.KeyspaceRef == nil) == (b.KeyspaceRef == nil) && sourceName(a) == sourceName(b)
+	return (a.KeyspaceRef == nil) == (b.KeyspaceRef == nil) && backupSourceName(a) == backupSourceName(b)
 }
 
-// HasUniquePath reports whether the artifact path contains the backup's UID, so that no other backup can use
+// HasUniqueArtifactPath reports whether the artifact path contains the backup's UID, so that no other backup can use
 // it.
-func HasUniquePath(b *v1alpha1.MetaStoreBackup) bool {
-	return strings.HasSuffix(BackupArtifact(b), fmt.Sprintf("/%.8s", b.UID))
+func HasUniqueArtifactPath(b *v1alpha1.MetaStoreBackup) bool {
+	return strings.HasSuffix(BackupArtifactPath(b), fmt.Sprintf("/%.8s", b.UID))
 }
 
-// ArtifactFromJob returns the NAME argument of a Job that runs "backup take NAME", or "" if there is no Job.
-func ArtifactFromJob(job *batchv1.Job) string {
+// ArtifactPathFromJob returns the NAME argument of a Job that runs "backup take NAME", or "" if there is no Job.
+func ArtifactPathFromJob(job *batchv1.Job) string {
 	if job == nil || len(job.Spec.Template.Spec.Containers) == 0 || len(job.Spec.Template.Spec.Containers[0].Args) < 3 {
 		return ""
 	}
 	return job.Spec.Template.Spec.Containers[0].Args[2]
 }
 
-// BackupJobName returns the name of the Job that writes a backup's artifact, and DeleteJobName the name of
+// BackupJobName returns the name of the Job that writes a backup's artifact, and BackupDeletionJobName the name of
 // the Job that deletes it.
-func BackupJobName(backup string) string { return JobName(backup, "take") }
-func DeleteJobName(backup string) string { return JobName(backup, "delete") }
+func BackupJobName(backup string) string         { return JobName(backup, "take") }
+func BackupDeletionJobName(backup string) string { return JobName(backup, "delete") }
 
-// BackupJob builds the Job that takes a backup. cluster is nil for a keyspace, whose cluster may be in
+// NewBackupJob builds the Job that takes a backup. cluster is nil for a keyspace, whose cluster may be in
 // another namespace. deadlineSeconds is the time remaining until the backup's deadline.
-func BackupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string, m MemberConnection, deadlineSeconds int64) *batchv1.Job {
+func NewBackupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string, m MemberConnection, deadlineSeconds int64) *batchv1.Job {
 	s := b.Spec.BackupSettings
 	test := s.Verify == v1alpha1.VerifyRestoreTest
-	options := JobParts{Args: []string{compressionArg(s.Compression), "--verify=checksum", "--scratch=" + scratchDir}}
+	options := PodFragment{Args: []string{compressionArg(s.Compression), "--verify=checksum", "--scratch=" + scratchMountPath}}
 	if test {
 		options.Args[1] = "--verify=restore-test"
 	}
-	j := baseBackupJob(b, cluster, image, uidPolicy, architectures)
-	j.Name, j.Command = BackupJobName(b.Name), []string{"backup", "take", BackupArtifact(b)}
-	j.Parts = Destination(s.Destination, "--to", AccessWrite).Merge(m.Parts(b.Spec.ClusterRef.Name), options, Encryption(s.Encryption, true, test))
+	j := newBackupJobBuilder(b, cluster, image, uidPolicy, architectures)
+	j.Name, j.Command = BackupJobName(b.Name), []string{"backup", "take", BackupArtifactPath(b)}
+	j.PodFragment = DestinationFragment(s.Destination, "--to", AccessWrite).Merge(m.PodFragment(b.Spec.ClusterRef.Name), options, EncryptionFragment(s.Encryption, true, test))
 	j.Resources, j.DeadlineSeconds, j.BackoffLimit = s.Resources, deadlineSeconds, defaultBackupBackoffLimit
 	if s.BackoffLimit != nil {
 		j.BackoffLimit = *s.BackoffLimit
 	}
-	return j.Object()
+	return j.Build()
 }
 
-// DeleteJob builds the Job that deletes a backup's artifact. cluster is nil if it no longer exists. If the
+// NewBackupDeletionJob builds the Job that deletes a backup's artifact. cluster is nil if it no longer exists. If the
 // artifact's path is not unique, the Job deletes the artifact only if it came from this cluster. With
 // incompleteOnly, the Job keeps a complete backup.
-func DeleteJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string, incompleteOnly bool) *batchv1.Job {
-	j := baseBackupJob(b, cluster, image, uidPolicy, architectures)
-	j.Name, j.Command = DeleteJobName(b.Name), []string{"backup", "delete", BackupArtifact(b)}
-	j.Parts = Destination(b.Spec.Destination, "--from", AccessWrite)
-	if cluster != nil && !HasUniquePath(b) {
-		j.Parts = j.Parts.Merge(JobParts{Args: []string{"--cluster-id=" + cluster.Status.ClusterID}})
+func NewBackupDeletionJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string, incompleteOnly bool) *batchv1.Job {
+	j := newBackupJobBuilder(b, cluster, image, uidPolicy, architectures)
+	j.Name, j.Command = BackupDeletionJobName(b.Name), []string{"backup", "delete", BackupArtifactPath(b)}
+	j.PodFragment = DestinationFragment(b.Spec.Destination, "--from", AccessWrite)
+	if cluster != nil && !HasUniqueArtifactPath(b) {
+		j.PodFragment = j.PodFragment.Merge(PodFragment{Args: []string{"--cluster-id=" + cluster.Status.ClusterID}})
 	}
 	if incompleteOnly {
-		j.Parts = j.Parts.Merge(JobParts{Args: []string{"--incomplete"}})
+		j.PodFragment = j.PodFragment.Merge(PodFragment{Args: []string{"--incomplete"}})
 	}
-	j.Resources, j.DeadlineSeconds, j.BackoffLimit = b.Spec.Resources, deletionDeadlineSeconds, deletionBackoffLimit
-	return j.Object()
+	j.Resources, j.DeadlineSeconds, j.BackoffLimit = b.Spec.Resources, deleteJobDeadlineSeconds, deleteJobBackoffLimit
+	return j.Build()
 }
 
 func compressionArg(c v1alpha1.BackupCompression) string {
@@ -179,8 +179,8 @@ func compressionArg(c v1alpha1.BackupCompression) string {
 	return "--compression=zstd"
 }
 
-// instanceLabel returns the instance label for the pods that back up a cluster or a keyspace.
-func instanceLabel(namespace string, s *v1alpha1.MetaStoreBackupSpec) string {
+// backupInstanceLabel returns the instance label for the pods that back up a cluster or a keyspace.
+func backupInstanceLabel(namespace string, s *v1alpha1.MetaStoreBackupSpec) string {
 	if s.KeyspaceRef != nil {
 		return KeyspaceName(namespace, s.KeyspaceRef.Name) // the same as on the keyspace's Secret
 	}
@@ -193,20 +193,20 @@ func BackupImage(cluster *v1alpha1.MetaStoreCluster, serverImage string) string 
 	if cluster == nil {
 		return serverImage
 	}
-	return cmp.Or(cluster.Status.Image, Image(&cluster.Spec, serverImage))
+	return cmp.Or(cluster.Status.Image, MemberImage(&cluster.Spec, serverImage))
 }
 
-func baseBackupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string) Job {
+func newBackupJobBuilder(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string) JobBuilder {
 	yes := true
-	j := Job{
-		Namespace: b.Namespace, Cluster: instanceLabel(b.Namespace, &b.Spec), Component: ComponentBackup, Image: image, UIDPolicy: uidPolicy, Architectures: architectures,
+	j := JobBuilder{
+		Namespace: b.Namespace, InstanceName: backupInstanceLabel(b.Namespace, &b.Spec), ComponentLabel: ComponentBackup, Image: image, UIDPolicy: uidPolicy, NodeArchitectures: architectures,
 		Owner: metav1.OwnerReference{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreBackup,
 			Name: b.Name, UID: b.UID, Controller: &yes, BlockOwnerDeletion: &yes,
 		},
 	}
 	if cluster != nil {
-		j.PullPolicy, j.Pod = cluster.Spec.ImagePullPolicy, cluster.Spec.PodTemplate
+		j.PullPolicy, j.PodOverlay = cluster.Spec.ImagePullPolicy, cluster.Spec.PodTemplate
 	}
 	return j
 }

@@ -44,11 +44,11 @@ func TestGoldenBackup(t *testing.T) {
 		Destination: toBucket(), Encryption: &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}},
 	})
 	golden(t, "backup.yaml",
-		BackupJob(plain, one(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"http://one-0.one-peers.apps.svc:2379"}}, 3600),
-		BackupJob(encrypted, full(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379", "https://b:2379"}, CASecret: "full-tls", AuthEnabled: true, ClusterID: "c1"}, 600),
-		BackupJob(remote, secure(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379"}, CASecret: "secure-tls", ClientSecret: "secure-client-tls"}, 60),
-		DeleteJob(encrypted, full(), image, OperatorAssignsUIDs, nil, false), DeleteJob(remote, nil, image, OperatorAssignsUIDs, nil, false),
-		DestinationPVC("apps", encrypted.Spec.Destination.PVC))
+		NewBackupJob(plain, one(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"http://one-0.one-peers.apps.svc:2379"}}, 3600),
+		NewBackupJob(encrypted, full(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379", "https://b:2379"}, CASecretName: "full-tls", AuthEnabled: true, ClusterID: "c1"}, 600),
+		NewBackupJob(remote, secure(), image, OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379"}, CASecretName: "secure-tls", ClientCertSecretName: "secure-client-tls"}, 60),
+		NewBackupDeletionJob(encrypted, full(), image, OperatorAssignsUIDs, nil, false), NewBackupDeletionJob(remote, nil, image, OperatorAssignsUIDs, nil, false),
+		NewDestinationPVC("apps", encrypted.Spec.Destination.PVC))
 }
 
 func TestLocations(t *testing.T) {
@@ -60,8 +60,8 @@ func TestLocations(t *testing.T) {
 		{toBucket(), "apps/one/b/5d0a7c1e", "s3://backups/store/apps/one/b/5d0a7c1e"},
 		{v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{ClaimName: "c"}}, "apps/one/b/5d0a7c1e", "pvc://c/apps/one/b/5d0a7c1e"},
 	} {
-		artifact := BackupArtifact(backupOf("one", "b", v1alpha1.BackupSettings{Destination: tc.d}))
-		if location := Location(tc.d, artifact); artifact != tc.artifact || location != tc.location {
+		artifact := BackupArtifactPath(backupOf("one", "b", v1alpha1.BackupSettings{Destination: tc.d}))
+		if location := ArtifactURL(tc.d, artifact); artifact != tc.artifact || location != tc.location {
 			t.Errorf("got %s at %s, want %s at %s", artifact, location, tc.artifact, tc.location)
 		}
 	}
@@ -77,16 +77,16 @@ func TestBackupOfKeyspace(t *testing.T) {
 	if SameBackupSource(&cluster.Spec, &k.Spec) || SameBackupSource(&k.Spec, &other.Spec) || !SameBackupSource(&k.Spec, &k.DeepCopy().Spec) {
 		t.Error("backups of a cluster and of keyspaces are mixed up")
 	}
-	if got := BackupArtifact(k); got != "apps/one/b/5d0a7c1e" {
+	if got := BackupArtifactPath(k); got != "apps/one/b/5d0a7c1e" {
 		t.Errorf("got %s", got)
 	}
-	j := BackupJob(k, nil, "image", OperatorAssignsUIDs, nil, MemberConnection{
-		Endpoints: []string{"https://one.test:2379"}, CASecret: "one-keyspace", CAKey: "ca.crt", ClientSecret: "one-keyspace",
+	j := NewBackupJob(k, nil, "image", OperatorAssignsUIDs, nil, MemberConnection{
+		Endpoints: []string{"https://one.test:2379"}, CASecretName: "one-keyspace", CACertDataKey: "ca.crt", ClientCertSecretName: "one-keyspace",
 	}, 60)
 	if args := strings.Join(j.Spec.Template.Spec.Containers[0].Args, " "); !strings.Contains(args, "--cacert=/etc/metastore/members/ca.crt") {
 		t.Errorf("the Job runs %s", args)
 	}
-	if ofCluster := BackupJob(cluster, one(), "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60); ofCluster.Labels["app.kubernetes.io/instance"] == j.Labels["app.kubernetes.io/instance"] {
+	if ofCluster := NewBackupJob(cluster, one(), "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60); ofCluster.Labels["app.kubernetes.io/instance"] == j.Labels["app.kubernetes.io/instance"] {
 		t.Errorf("both Jobs have the labels %v", j.Labels)
 	}
 }
@@ -94,19 +94,19 @@ func TestBackupOfKeyspace(t *testing.T) {
 // An artifact keeps its path once the status or a Job has recorded it.
 func TestArtifactPathsAreStable(t *testing.T) {
 	b := backupOf("one", "b", v1alpha1.BackupSettings{Destination: toBucket()})
-	if got, want := ArtifactFromJob(BackupJob(b, one(), "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60)), BackupArtifact(b); got != want {
+	if got, want := ArtifactPathFromJob(NewBackupJob(b, one(), "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60)), BackupArtifactPath(b); got != want {
 		t.Errorf("the Job takes %s, want %s", got, want)
 	}
 	deletion := func() string {
 		c := one()
 		c.Status.ClusterID = "c1"
-		return strings.Join(DeleteJob(b, c, "image", OperatorAssignsUIDs, nil, false).Spec.Template.Spec.Containers[0].Args, " ")
+		return strings.Join(NewBackupDeletionJob(b, c, "image", OperatorAssignsUIDs, nil, false).Spec.Template.Spec.Containers[0].Args, " ")
 	}
 	if got := deletion(); strings.Contains(got, "--cluster-id") {
 		t.Errorf("the backup has a place of its own, but an older server may not know the flag: %s", got)
 	}
 	b.Status.Artifact = "apps/one/b"
-	if got := BackupArtifact(b); got != "apps/one/b" {
+	if got := BackupArtifactPath(b); got != "apps/one/b" {
 		t.Errorf("got %s", got)
 	}
 	if got := deletion(); !strings.Contains(got, "--cluster-id=c1") {
@@ -118,7 +118,7 @@ func TestJobNamesFitAndDiffer(t *testing.T) {
 	long := strings.Repeat("a", 100)
 	seen := map[string]bool{}
 	for _, owner := range []string{"b", long, long[:99] + "b"} {
-		for _, name := range []string{BackupJobName(owner), DeleteJobName(owner)} {
+		for _, name := range []string{BackupJobName(owner), BackupDeletionJobName(owner)} {
 			if len(name) > maxJobNameLength || seen[name] {
 				t.Errorf("the Job of %s is called %s, which is too long or another's", owner, name)
 			}
@@ -130,7 +130,7 @@ func TestJobNamesFitAndDiffer(t *testing.T) {
 func TestDerivedNamesAreValidWhereverTheOwnerHasADot(t *testing.T) {
 	for dot := 1; dot < 99; dot++ {
 		owner := strings.Repeat("a", dot) + "." + strings.Repeat("b", 99-dot)
-		for _, name := range []string{BackupJobName(owner), DeleteJobName(owner), RestoreJobName(owner, "verify"), KeyspaceName("apps", owner)} {
+		for _, name := range []string{BackupJobName(owner), BackupDeletionJobName(owner), RestoreJobName(owner, "verify"), KeyspaceName("apps", owner)} {
 			if errs := append(validation.IsDNS1123Subdomain(name), validation.IsValidLabelValue(name)...); len(errs) > 0 {
 				t.Errorf("%s, derived from %s: %v", name, owner, errs)
 			}

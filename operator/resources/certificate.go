@@ -7,16 +7,18 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// CertificateKind is the kind of cert-manager's Certificate. Unstructured objects avoid a dependency on
+// CertManagerCertificateGVK is the kind of cert-manager's Certificate. Unstructured objects avoid a dependency on
 // cert-manager's Go types.
-var CertificateKind = schema.GroupVersionKind{Group: "cert-manager.io", Version: "v1", Kind: "Certificate"}
+var CertManagerCertificateGVK = schema.GroupVersionKind{Group: "cert-manager.io", Version: "v1", Kind: "Certificate"}
 
-// CertificateName returns the name of the Certificate for a port or for the operator itself, which is also
+// CertManagerCertificateName returns the name of the Certificate for a port or for the operator itself, which is also
 // the name of the Secret that cert-manager writes.
-func CertificateName(cluster, purpose string) string { return cluster + "-" + purpose + "-cert" }
+func CertManagerCertificateName(cluster, purpose string) string {
+	return cluster + "-" + purpose + "-cert"
+}
 
-// Certificate builds a cert-manager Certificate. A client-only certificate needs no DNS names.
-func (b Builder) Certificate(purpose, commonName string, names []string, server, client bool, issuer v1alpha1.CertManagerIssuer) *unstructured.Unstructured {
+// CertManagerCertificate builds a cert-manager Certificate. A client-only certificate needs no DNS names.
+func (b Builder) CertManagerCertificate(purpose, commonName string, names []string, server, client bool, issuer v1alpha1.CertManagerIssuer) *unstructured.Unstructured {
 	usages := []any{"digital signature"}
 	if server {
 		usages = append(usages, "server auth")
@@ -31,7 +33,7 @@ func (b Builder) Certificate(purpose, commonName string, names []string, server,
 		}
 	}
 	spec := map[string]any{
-		"secretName": CertificateName(b.cluster.Name, purpose), "commonName": commonName, "usages": usages, "issuerRef": ref,
+		"secretName": CertManagerCertificateName(b.cluster.Name, purpose), "commonName": commonName, "usages": usages, "issuerRef": ref,
 		"privateKey": map[string]any{"algorithm": "ECDSA", "size": int64(256), "rotationPolicy": "Always"},
 	}
 	if len(names) > 0 {
@@ -42,8 +44,8 @@ func (b Builder) Certificate(purpose, commonName string, names []string, server,
 		spec["dnsNames"] = list
 	}
 	o := &unstructured.Unstructured{Object: map[string]any{"spec": spec}}
-	o.SetGroupVersionKind(CertificateKind)
-	meta := b.meta(CertificateName(b.cluster.Name, purpose))
+	o.SetGroupVersionKind(CertManagerCertificateGVK)
+	meta := b.objectMeta(CertManagerCertificateName(b.cluster.Name, purpose))
 	o.SetName(meta.Name)
 	o.SetNamespace(meta.Namespace)
 	o.SetLabels(meta.Labels)

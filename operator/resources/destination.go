@@ -13,33 +13,33 @@ import (
 )
 
 const (
-	// backupDir is where a Job mounts the volume of a PVCDestination.
-	backupDir    = "/backup"
-	backupVolume = "backup"
-	storeCADir   = "/etc/metastore/store"
-	encryptDir   = "/etc/metastore/age"
-	encryptName  = "age"
+	// backupMountPath is where a Job mounts the volume of a PVCDestination.
+	backupMountPath        = "/backup"
+	backupVolumeName       = "backup"
+	objectStoreCAMountPath = "/etc/metastore/store"
+	ageKeysMountPath       = "/etc/metastore/age"
+	ageKeysVolumeName      = "age"
 )
 
 // PodFragment holds the arguments, environment and volumes that one feature adds to a Job's pod. Fragments
 // are combined with Merge.
-type JobParts struct {
-	Args    []string
-	Env     []corev1.EnvVar
-	Volumes []corev1.Volume
-	Mounts  []corev1.VolumeMount
-	// ServiceAccount is the service account that the pod needs, or empty for the cluster's.
-	ServiceAccount string
-	// SharedPVC is true if other Jobs may mount one of the volumes concurrently.
-	SharedPVC bool
+type PodFragment struct {
+	Args         []string
+	Env          []corev1.EnvVar
+	Volumes      []corev1.Volume
+	VolumeMounts []corev1.VolumeMount
+	// ServiceAccountName is the service account that the pod needs, or empty for the cluster's.
+	ServiceAccountName string
+	// UsesSharedPVC is true if other Jobs may mount one of the volumes concurrently.
+	UsesSharedPVC bool
 }
 
 // Merge returns p combined with others.
-func (p JobParts) Merge(others ...JobParts) JobParts {
+func (p PodFragment) Merge(others ...PodFragment) PodFragment {
 	for _, o := range others {
 		p.Args, p.Env = append(p.Args, o.Args...), append(p.Env, o.Env...)
-		p.Volumes, p.Mounts = append(p.Volumes, o.Volumes...), append(p.Mounts, o.Mounts...)
-		p.ServiceAccount, p.SharedPVC = cmp.Or(p.ServiceAccount, o.ServiceAccount), p.SharedPVC || o.SharedPVC
+		p.Volumes, p.VolumeMounts = append(p.Volumes, o.Volumes...), append(p.VolumeMounts, o.VolumeMounts...)
+		p.ServiceAccountName, p.UsesSharedPVC = cmp.Or(p.ServiceAccountName, o.ServiceAccountName), p.UsesSharedPVC || o.UsesSharedPVC
 	}
 	return p
 }
@@ -58,31 +58,31 @@ const (
 	AccessReadOnlyVolume
 )
 
-// Destination returns the settings with which a Job accesses a destination. flag is --to or --from.
-func Destination(d v1alpha1.BackupDestination, flag string, access DestinationAccess) JobParts {
+// DestinationFragment returns the settings with which a Job accesses a destination. flag is --to or --from.
+func DestinationFragment(d v1alpha1.BackupDestination, flag string, access DestinationAccess) PodFragment {
 	if d.PVC != nil {
-		return JobParts{
-			SharedPVC: true,
-			Args:      []string{flag + "=" + backupDir},
-			Volumes: []corev1.Volume{{Name: backupVolume, VolumeSource: corev1.VolumeSource{
+		return PodFragment{
+			UsesSharedPVC: true,
+			Args:          []string{flag + "=" + backupMountPath},
+			Volumes: []corev1.Volume{{Name: backupVolumeName, VolumeSource: corev1.VolumeSource{
 				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: d.PVC.ClaimName, ReadOnly: access == AccessReadOnlyVolume},
 			}}},
-			Mounts: []corev1.VolumeMount{{Name: backupVolume, MountPath: backupDir, ReadOnly: access != AccessWrite}},
+			VolumeMounts: []corev1.VolumeMount{{Name: backupVolumeName, MountPath: backupMountPath, ReadOnly: access != AccessWrite}},
 		}
 	}
 	s := d.ObjectStore
 	if s == nil {
-		return JobParts{}
+		return PodFragment{}
 	}
-	parts := JobParts{
-		Args:           []string{flag + "=" + bucketURL(s), "--s3-endpoint=" + s.Endpoint},
-		ServiceAccount: s.ServiceAccountName,
+	parts := PodFragment{
+		Args:               []string{flag + "=" + bucketURL(s), "--s3-endpoint=" + s.Endpoint},
+		ServiceAccountName: s.ServiceAccountName,
 	}
 	if keys := s.CredentialsSecretRef; keys != nil {
 		parts.Env = []corev1.EnvVar{
-			secretEnv("AWS_ACCESS_KEY_ID", keys.Name, v1alpha1.StoreKeyAccessKeyID, false),
-			secretEnv("AWS_SECRET_ACCESS_KEY", keys.Name, v1alpha1.StoreKeySecretAccessKey, false),
-			secretEnv("AWS_SESSION_TOKEN", keys.Name, v1alpha1.StoreKeySessionToken, true),
+			envVarFromSecret("AWS_ACCESS_KEY_ID", keys.Name, v1alpha1.StoreKeyAccessKeyID, false),
+			envVarFromSecret("AWS_SECRET_ACCESS_KEY", keys.Name, v1alpha1.StoreKeySecretAccessKey, false),
+			envVarFromSecret("AWS_SESSION_TOKEN", keys.Name, v1alpha1.StoreKeySessionToken, true),
 		}
 	}
 	if s.Region != "" {
@@ -100,8 +100,8 @@ func Destination(d v1alpha1.BackupDestination, flag string, access DestinationAc
 	}
 	parts.Env = append(parts.Env, proxyEnv(s.Proxy)...)
 	if s.CASecretRef != nil {
-		ca := secretParts("store-ca", s.CASecretRef.Name, storeCADir)
-		ca.Args = []string{"--s3-ca-file=" + storeCADir + "/" + v1alpha1.StoreKeyCA}
+		ca := secretMountFragment("store-ca", s.CASecretRef.Name, objectStoreCAMountPath)
+		ca.Args = []string{"--s3-ca-file=" + objectStoreCAMountPath + "/" + v1alpha1.StoreKeyCA}
 		parts = parts.Merge(ca)
 	}
 	return parts
@@ -116,7 +116,7 @@ func proxyEnv(p *v1alpha1.ObjectStoreProxy) (env []corev1.EnvVar) {
 	for _, name := range []string{"HTTP_PROXY", "HTTPS_PROXY"} {
 		v := corev1.EnvVar{Name: name, Value: p.URL}
 		if p.URLSecretRef != nil {
-			v = secretEnv(name, p.URLSecretRef.Name, v1alpha1.StoreKeyProxyURL, false)
+			v = envVarFromSecret(name, p.URLSecretRef.Name, v1alpha1.StoreKeyProxyURL, false)
 		}
 		env = append(env, v)
 	}
@@ -124,15 +124,15 @@ func proxyEnv(p *v1alpha1.ObjectStoreProxy) (env []corev1.EnvVar) {
 }
 
 // PathInDestination returns the path of name relative to the root that DestinationFragment passes to a Job.
-func Artifact(d v1alpha1.BackupDestination, name string) string {
+func PathInDestination(d v1alpha1.BackupDestination, name string) string {
 	if d.PVC != nil {
 		return path.Join(d.PVC.SubPath, name)
 	}
 	return name
 }
 
-// Location returns the URL of an artifact, for display to users.
-func Location(d v1alpha1.BackupDestination, artifact string) string {
+// ArtifactURL returns the URL of an artifact, for display to users.
+func ArtifactURL(d v1alpha1.BackupDestination, artifact string) string {
 	switch {
 	case d.PVC != nil:
 		return "pvc://" + d.PVC.ClaimName + "/" + artifact
@@ -146,24 +146,24 @@ func bucketURL(s *v1alpha1.ObjectStoreDestination) string {
 	return "s3://" + path.Join(s.Bucket, s.Prefix)
 }
 
-// Encryption returns the settings with which a Job encrypts or decrypts.
-func Encryption(e *v1alpha1.BackupEncryption, encrypt, decrypt bool) JobParts {
+// EncryptionFragment returns the settings with which a Job encrypts or decrypts.
+func EncryptionFragment(e *v1alpha1.BackupEncryption, encrypt, decrypt bool) PodFragment {
 	if e == nil || !encrypt && !decrypt {
-		return JobParts{}
+		return PodFragment{}
 	}
-	parts := secretParts(encryptName, e.SecretRef.Name, encryptDir)
+	parts := secretMountFragment(ageKeysVolumeName, e.SecretRef.Name, ageKeysMountPath)
 	if encrypt {
-		parts.Args = append(parts.Args, "--age-recipients-file="+encryptDir+"/"+v1alpha1.EncryptionKeyRecipients)
+		parts.Args = append(parts.Args, "--age-recipients-file="+ageKeysMountPath+"/"+v1alpha1.EncryptionKeyRecipients)
 	}
 	if decrypt {
-		parts.Args = append(parts.Args, "--age-identity-file="+encryptDir+"/"+v1alpha1.EncryptionKeyIdentity)
+		parts.Args = append(parts.Args, "--age-identity-file="+ageKeysMountPath+"/"+v1alpha1.EncryptionKeyIdentity)
 	}
 	return parts
 }
 
-// DestinationPVC builds the PVC that a destination asks the operator to create. The PVC has no owner, because
+// NewDestinationPVC builds the PVC that a destination asks the operator to create. The PVC has no owner, because
 // backups outlive their cluster.
-func DestinationPVC(namespace string, d *v1alpha1.PVCDestination) *corev1.PersistentVolumeClaim {
+func NewDestinationPVC(namespace string, d *v1alpha1.PVCDestination) *corev1.PersistentVolumeClaim {
 	mode := corev1.PersistentVolumeFilesystem
 	return &corev1.PersistentVolumeClaim{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolumeClaim"},
@@ -181,7 +181,7 @@ func DestinationPVC(namespace string, d *v1alpha1.PVCDestination) *corev1.Persis
 	}
 }
 
-func secretEnv(name, secret, key string, optional bool) corev1.EnvVar {
+func envVarFromSecret(name, secret, key string, optional bool) corev1.EnvVar {
 	selector := &corev1.SecretKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: secret}, Key: key}
 	if optional {
 		selector.Optional = &optional
@@ -189,13 +189,13 @@ func secretEnv(name, secret, key string, optional bool) corev1.EnvVar {
 	return corev1.EnvVar{Name: name, ValueFrom: &corev1.EnvVarSource{SecretKeyRef: selector}}
 }
 
-// secretParts mounts a whole Secret.
-func secretParts(volume, secret, dir string) JobParts {
+// secretMountFragment mounts a whole Secret.
+func secretMountFragment(volume, secret, dir string) PodFragment {
 	mode := int32(0o440)
-	return JobParts{
+	return PodFragment{
 		Volumes: []corev1.Volume{{Name: volume, VolumeSource: corev1.VolumeSource{
 			Secret: &corev1.SecretVolumeSource{SecretName: secret, DefaultMode: &mode},
 		}}},
-		Mounts: []corev1.VolumeMount{{Name: volume, MountPath: dir, ReadOnly: true}},
+		VolumeMounts: []corev1.VolumeMount{{Name: volume, MountPath: dir, ReadOnly: true}},
 	}
 }

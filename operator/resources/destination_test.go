@@ -14,9 +14,9 @@ func TestObjectStoreOptions(t *testing.T) {
 	d := toBucket()
 	s := d.ObjectStore
 	s.CredentialsSecretRef, s.CASecretRef = nil, nil
-	plain := Destination(d, "--to", AccessWrite)
+	plain := DestinationFragment(d, "--to", AccessWrite)
 	s.AddressingStyle = "Auto"
-	if got := Destination(d, "--to", AccessWrite); !reflect.DeepEqual(got, plain) {
+	if got := DestinationFragment(d, "--to", AccessWrite); !reflect.DeepEqual(got, plain) {
 		t.Errorf("the default style adds something that older images refuse: %+v", got)
 	}
 
@@ -25,7 +25,7 @@ func TestObjectStoreOptions(t *testing.T) {
 		AccessWrite: {"--s3-addressing-style=virtual", "--s3-sse=aws:kms", "--s3-sse-kms-key-id=alias/backups"},
 		AccessRead:  {"--s3-addressing-style=virtual"},
 	} {
-		if got := Destination(d, "--to", access).Args[len(plain.Args):]; !slices.Equal(got, want) {
+		if got := DestinationFragment(d, "--to", access).Args[len(plain.Args):]; !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -34,11 +34,11 @@ func TestObjectStoreOptions(t *testing.T) {
 	for proxy, want := range map[*v1alpha1.ObjectStoreProxy][]corev1.EnvVar{
 		{URL: url, NoProxy: "10.0.0.0/8"}: {{Name: "HTTP_PROXY", Value: url}, {Name: "HTTPS_PROXY", Value: url}, {Name: "NO_PROXY", Value: ".svc,10.0.0.0/8"}},
 		{URLSecretRef: &v1alpha1.SecretRef{Name: "proxy"}}: {
-			secretEnv("HTTP_PROXY", "proxy", "proxy-url", false), secretEnv("HTTPS_PROXY", "proxy", "proxy-url", false), {Name: "NO_PROXY", Value: ".svc"},
+			envVarFromSecret("HTTP_PROXY", "proxy", "proxy-url", false), envVarFromSecret("HTTPS_PROXY", "proxy", "proxy-url", false), {Name: "NO_PROXY", Value: ".svc"},
 		},
 	} {
 		s.Proxy = proxy
-		if got := Destination(d, "--from", AccessRead).Env; !reflect.DeepEqual(got, want) {
+		if got := DestinationFragment(d, "--from", AccessRead).Env; !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}

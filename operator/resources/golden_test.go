@@ -112,8 +112,8 @@ func TestGoldenSecure(t *testing.T) {
 	required := v1alpha1.TLSModes{Client: v1alpha1.TLSRequired, Peer: v1alpha1.TLSRequired}
 	turning := v1alpha1.TLSModes{Client: v1alpha1.TLSPermissive, Peer: v1alpha1.TLSPermissive}
 	b := builder(t, secure())
-	members := []MemberConfig{{Ordinal: 1, Peers: []int{0, 1}, TLSPeers: []int{0, 1}}}
-	midway := []MemberConfig{{Ordinal: 0, Peers: []int{0, 1}, TLSPeers: []int{1}}}
+	members := []MemberConfig{{Ordinal: 1, PeerOrdinals: []int{0, 1}, TLSPeerOrdinals: []int{0, 1}}}
+	midway := []MemberConfig{{Ordinal: 0, PeerOrdinals: []int{0, 1}, TLSPeerOrdinals: []int{1}}}
 	golden(t, "secure.yaml",
 		b.WithTLSModes(required).StatefulSet(2), b.WithTLSModes(required).ConfigMap(members),
 		b.WithTLSModes(turning).ConfigMap(midway, v1alpha1.TLSModes{}, turning))
@@ -125,8 +125,8 @@ func TestGoldenAdministrators(t *testing.T) {
 	c.Name, c.Spec.Keyspaces = "tenants", &v1alpha1.KeyspacesSpec{}
 	b := builder(t, c).WithTLSModes(v1alpha1.TLSModes{Client: v1alpha1.TLSRequired, Peer: v1alpha1.TLSRequired})
 	backup := backupOf("tenants", "b", v1alpha1.BackupSettings{Destination: toBucket()})
-	golden(t, "administrators.yaml", b.ConfigMap([]MemberConfig{{Ordinal: 0, Peers: []int{0}, TLSPeers: []int{0}}}),
-		BackupJob(backup, c, "registry.test/metastore:1", OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379"}, CASecret: "tenants-tls", ClientSecret: "tenants-client-tls", UseAdminCert: true}, 60))
+	golden(t, "administrators.yaml", b.ConfigMap([]MemberConfig{{Ordinal: 0, PeerOrdinals: []int{0}, TLSPeerOrdinals: []int{0}}}),
+		NewBackupJob(backup, c, "registry.test/metastore:1", OperatorAssignsUIDs, nil, MemberConnection{Endpoints: []string{"https://a:2379"}, CASecretName: "tenants-tls", ClientCertSecretName: "tenants-client-tls", UseAdminCert: true}, 60))
 }
 
 func TestTLSModesRoundTrip(t *testing.T) {
@@ -155,7 +155,7 @@ func objects(t *testing.T, b Builder, replicas int, members []MemberConfig) []by
 	t.Helper()
 	all := []any{b.ClientService(), b.PeerService(), b.PodDisruptionBudget(replicas, false)}
 	if b.cluster.Spec.NetworkPolicy != nil {
-		all = append(all, b.PeerPolicy())
+		all = append(all, b.PeerNetworkPolicy())
 	}
 	return stream(t, append(all, b.ConfigMap(members), b.StatefulSet(replicas))...)
 }
@@ -180,9 +180,9 @@ func TestGolden(t *testing.T) {
 		replicas int
 		members  []MemberConfig
 	}{
-		{one(), 1, []MemberConfig{{Ordinal: 0, NewCluster: true, Peers: []int{0}}}},
-		{memory(), 2, []MemberConfig{{Ordinal: 0, Peers: []int{0, 1}}, {Ordinal: 1, Peers: []int{0, 1}}}},
-		{full(), 5, []MemberConfig{{Ordinal: 4, Peers: []int{0, 1, 2, 3, 4}}}},
+		{one(), 1, []MemberConfig{{Ordinal: 0, BootstrapsNewCluster: true, PeerOrdinals: []int{0}}}},
+		{memory(), 2, []MemberConfig{{Ordinal: 0, PeerOrdinals: []int{0, 1}}, {Ordinal: 1, PeerOrdinals: []int{0, 1}}}},
+		{full(), 5, []MemberConfig{{Ordinal: 4, PeerOrdinals: []int{0, 1, 2, 3, 4}}}},
 	} {
 		t.Run(tc.cluster.Name, func(t *testing.T) {
 			compare(t, tc.cluster.Name+".yaml", objects(t, builder(t, tc.cluster), tc.replicas, tc.members))

@@ -11,12 +11,12 @@ import (
 // DefaultServerImage is the members' image, unless the operator's flags or the spec override it.
 const DefaultServerImage = "metastore.io/metastore:0.2.0"
 
-// Image returns the image that members run. If spec.image has a tag or a digest, it is used unchanged.
+// MemberImage returns the image that members run. If spec.image has a tag or a digest, it is used unchanged.
 // Otherwise spec.version is the tag. Missing parts come from the operator's default image.
-func Image(spec *v1alpha1.MetaStoreClusterSpec, serverImage string) string {
-	repository, tag, pinned := splitImage(serverImage)
+func MemberImage(spec *v1alpha1.MetaStoreClusterSpec, serverImage string) string {
+	repository, tag, pinned := parseImageReference(serverImage)
 	if spec.Image != "" {
-		own, ownTag, ownPinned := splitImage(spec.Image)
+		own, ownTag, ownPinned := parseImageReference(spec.Image)
 		if ownPinned || ownTag != "" {
 			return spec.Image
 		}
@@ -34,10 +34,10 @@ func Image(spec *v1alpha1.MetaStoreClusterSpec, serverImage string) string {
 	return repository + ":" + tag
 }
 
-// ImageAtLeast returns image, retagged with the running version if its tag is an older version. A tag that is
+// ImageWithMinVersion returns image, retagged with the running version if its tag is an older version. A tag that is
 // not a semantic version is kept.
-func ImageAtLeast(image, running string) string {
-	repository, tag, _ := splitImage(image)
+func ImageWithMinVersion(image, running string) string {
+	repository, tag, _ := parseImageReference(image)
 	tagVersion, err := version.ParseSemantic(tag)
 	if err != nil {
 		return image
@@ -54,12 +54,12 @@ func ImageAtLeast(image, running string) string {
 
 // ImageTag returns the tag of an image, or "" if it has none.
 func ImageTag(image string) string {
-	_, tag, _ := splitImage(image)
+	_, tag, _ := parseImageReference(image)
 	return tag
 }
 
-// splitImage parses an image reference. pinned is true if the reference has a digest.
-func splitImage(reference string) (repository, tag string, pinned bool) {
+// parseImageReference parses an image reference. pinned is true if the reference has a digest.
+func parseImageReference(reference string) (repository, tag string, pinned bool) {
 	name, _, pinned := strings.Cut(reference, "@")
 	if colon := strings.LastIndexByte(name, ':'); colon > strings.LastIndexByte(name, '/') {
 		return name[:colon], name[colon+1:], pinned

@@ -19,38 +19,38 @@ const (
 	ComponentMember = "member"
 	ComponentBackup = "backup"
 
-	// resultFile is where a Job's command writes its result, which becomes the
+	// jobResultFilePath is where a Job's command writes its result, which becomes the
 	// termination message of the container.
-	resultFile    = "/dev/termination-log"
-	scratchDir    = "/scratch"
-	scratchVolume = "scratch"
-	// exitInvalidArguments is the exit code for invalid arguments, which a retry cannot fix.
-	exitInvalidArguments = int32(2)
+	jobResultFilePath = "/dev/termination-log"
+	scratchMountPath  = "/scratch"
+	scratchVolumeName = "scratch"
+	// exitCodeInvalidArguments is the exit code for invalid arguments, which a retry cannot fix.
+	exitCodeInvalidArguments = int32(2)
 	// maxJobNameLength keeps the names of Jobs and their pods within the Kubernetes limits. Pods also carry
 	// the Job's name as a label value.
 	maxJobNameLength = 52
-	// probeSeconds is the period of a Job's probes, and probeFailures is their failure threshold.
-	probeSeconds, probeFailures = int32(60), int32(30)
+	// jobProbePeriodSeconds is the period of a Job's probes, and jobProbeFailureThreshold is their failure threshold.
+	jobProbePeriodSeconds, jobProbeFailureThreshold = int32(60), int32(30)
 )
 
 // JobBuilder builds a Job that runs the server image. Like a member, the Job's pod runs as a non-root user
 // with a read-only root file system.
-type Job struct {
+type JobBuilder struct {
 	Name, Namespace string
 	// InstanceName is the name of the cluster or keyspace that the Job is for, and ComponentLabel the value
 	// of its app.kubernetes.io/component label.
-	Cluster, Component string
-	Owner              metav1.OwnerReference
-	Image              string
-	PullPolicy         corev1.PullPolicy
-	UIDPolicy          UIDPolicy
-	// Pod is the user's overlay for the members' pods, or nil.
-	Pod *v1alpha1.PodTemplateOverlay
-	// Architectures are the node architectures that the pod may run on. An empty list allows any.
-	Architectures []string
+	InstanceName, ComponentLabel string
+	Owner                        metav1.OwnerReference
+	Image                        string
+	PullPolicy                   corev1.PullPolicy
+	UIDPolicy                    UIDPolicy
+	// PodOverlay is the user's overlay for the members' pods, or nil.
+	PodOverlay *v1alpha1.PodTemplateOverlay
+	// NodeArchitectures are the node architectures that the pod may run on. An empty list allows any.
+	NodeArchitectures []string
 	// Command comes before the arguments of PodFragment, for example: backup take NAME.
 	Command         []string
-	Parts           JobParts
+	PodFragment     PodFragment
 	Resources       *v1alpha1.MemberResources
 	BackoffLimit    int32
 	DeadlineSeconds int64
@@ -69,9 +69,9 @@ func JobName(owner, purpose string) string {
 
 // Build returns the Job. An evicted pod does not count as a failure, and a replacement pod starts only after
 // the previous one has terminated.
-func (j Job) Object() *batchv1.Job {
-	labels := Labels(j.Cluster)
-	labels[labelComponent] = j.Component
+func (j JobBuilder) Build() *batchv1.Job {
+	labels := CommonLabels(j.InstanceName)
+	labels[labelComponent] = j.ComponentLabel
 	replacement := batchv1.Failed
 	return &batchv1.Job{
 		TypeMeta: metav1.TypeMeta{APIVersion: "batch/v1", Kind: "Job"},
@@ -82,20 +82,20 @@ func (j Job) Object() *batchv1.Job {
 			BackoffLimit:          &j.BackoffLimit,
 			ActiveDeadlineSeconds: &j.DeadlineSeconds,
 			PodReplacementPolicy:  &replacement,
-			PodFailurePolicy:      failurePolicy(),
+			PodFailurePolicy:      jobPodFailurePolicy(),
 			Template: corev1.PodTemplateSpec{
-				ObjectMeta: metav1.ObjectMeta{Labels: mergeMaps(j.metadata().Labels, labels), Annotations: j.metadata().Annotations},
+				ObjectMeta: metav1.ObjectMeta{Labels: mergeMaps(j.podMetadata().Labels, labels), Annotations: j.podMetadata().Annotations},
 				Spec:       j.podSpec(),
 			},
 		},
 	}
 }
 
-func failurePolicy() *batchv1.PodFailurePolicy {
-	container := Container
+func jobPodFailurePolicy() *batchv1.PodFailurePolicy {
+	container := MemberContainerName
 	return &batchv1.PodFailurePolicy{Rules: []batchv1.PodFailurePolicyRule{
 		{Action: batchv1.PodFailurePolicyActionFailJob, OnExitCodes: &batchv1.PodFailurePolicyOnExitCodesRequirement{
-			ContainerName: &container, Operator: batchv1.PodFailurePolicyOnExitCodesOpIn, Values: []int32{exitInvalidArguments},
+			ContainerName: &container, Operator: batchv1.PodFailurePolicyOnExitCodesOpIn, Values: []int32{exitCodeInvalidArguments},
 		}},
 		{Action: batchv1.PodFailurePolicyActionIgnore, OnPodConditions: []batchv1.PodFailurePolicyOnPodConditionsPattern{
 			{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue},
@@ -103,53 +103,53 @@ func failurePolicy() *batchv1.PodFailurePolicy {
 	}}
 }
 
-func (j Job) metadata() v1alpha1.PodMetadata {
-	if j.Pod == nil || j.Pod.Metadata == nil {
+func (j JobBuilder) podMetadata() v1alpha1.PodMetadata {
+	if j.PodOverlay == nil || j.PodOverlay.Metadata == nil {
 		return v1alpha1.PodMetadata{}
 	}
-	return *j.Pod.Metadata
+	return *j.PodOverlay.Metadata
 }
 
-func (j Job) podSpec() corev1.PodSpec {
+func (j JobBuilder) podSpec() corev1.PodSpec {
 	user := v1alpha1.PodSpecOverlay{}
-	if j.Pod != nil && j.Pod.Spec != nil {
-		user = *j.Pod.Spec
+	if j.PodOverlay != nil && j.PodOverlay.Spec != nil {
+		user = *j.PodOverlay.Spec
 	}
 	no, grace := false, terminationGraceSeconds
-	security := podSecurity(user.SecurityContext, j.UIDPolicy)
-	if j.Parts.SharedPVC && security.SELinuxOptions == nil && j.UIDPolicy == OperatorAssignsUIDs {
+	security := podSecurityContext(user.SecurityContext, j.UIDPolicy)
+	if j.PodFragment.UsesSharedPVC && security.SELinuxOptions == nil && j.UIDPolicy == OperatorAssignsUIDs {
 		security.SELinuxOptions = sharedSELinuxLabel()
 	}
-	scratch := corev1.Volume{Name: scratchVolume, VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}
+	scratch := corev1.Volume{Name: scratchVolumeName, VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}}
 	return corev1.PodSpec{
 		RestartPolicy:                 corev1.RestartPolicyNever,
 		Containers:                    []corev1.Container{j.container()},
-		Volumes:                       append([]corev1.Volume{scratch}, j.Parts.Volumes...),
+		Volumes:                       append([]corev1.Volume{scratch}, j.PodFragment.Volumes...),
 		TerminationGracePeriodSeconds: &grace,
 		SecurityContext:               security,
 		AutomountServiceAccountToken:  &no,
 		EnableServiceLinks:            &no,
 		NodeSelector:                  user.NodeSelector,
 		Tolerations:                   user.Tolerations,
-		Affinity:                      requireArchitectures(j.Architectures, user, nil),
+		Affinity:                      withArchitectureAffinity(j.NodeArchitectures, user, nil),
 		PriorityClassName:             user.PriorityClassName,
-		ServiceAccountName:            cmp.Or(j.Parts.ServiceAccount, user.ServiceAccountName),
+		ServiceAccountName:            cmp.Or(j.PodFragment.ServiceAccountName, user.ServiceAccountName),
 		ImagePullSecrets:              user.ImagePullSecrets,
 	}
 }
 
-func (j Job) container() corev1.Container {
-	args := append(append([]string(nil), j.Command...), j.Parts.Args...)
+func (j JobBuilder) container() corev1.Container {
+	args := append(append([]string(nil), j.Command...), j.PodFragment.Args...)
 	c := corev1.Container{
-		Name:                     Container,
+		Name:                     MemberContainerName,
 		Image:                    j.Image,
 		ImagePullPolicy:          j.PullPolicy,
 		Command:                  []string{"/metastore"},
-		Args:                     append(args, "--result-file="+resultFile),
-		Env:                      append([]corev1.EnvVar{{Name: "TMPDIR", Value: scratchDir}}, j.Parts.Env...),
-		VolumeMounts:             append([]corev1.VolumeMount{{Name: scratchVolume, MountPath: scratchDir}}, j.Parts.Mounts...),
-		SecurityContext:          containerSecurity(),
-		TerminationMessagePath:   resultFile,
+		Args:                     append(args, "--result-file="+jobResultFilePath),
+		Env:                      append([]corev1.EnvVar{{Name: "TMPDIR", Value: scratchMountPath}}, j.PodFragment.Env...),
+		VolumeMounts:             append([]corev1.VolumeMount{{Name: scratchVolumeName, MountPath: scratchMountPath}}, j.PodFragment.VolumeMounts...),
+		SecurityContext:          containerSecurityContext(),
+		TerminationMessagePath:   jobResultFilePath,
 		TerminationMessagePolicy: corev1.TerminationMessageReadFile,
 		LivenessProbe:            jobProbe(),
 		ReadinessProbe:           jobProbe(),
@@ -169,6 +169,6 @@ func (j Job) container() corev1.Container {
 func jobProbe() *corev1.Probe {
 	return &corev1.Probe{
 		ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"/metastore", "--version"}}},
-		PeriodSeconds: probeSeconds, TimeoutSeconds: probeSeconds / 2, FailureThreshold: probeFailures,
+		PeriodSeconds: jobProbePeriodSeconds, TimeoutSeconds: jobProbePeriodSeconds / 2, FailureThreshold: jobProbeFailureThreshold,
 	}
 }

@@ -9,10 +9,10 @@ import (
 
 // The keys of a keyspace's Secret that Jobs read.
 const (
-	KeyspaceKeyEndpoint = "endpoint"
-	KeyspaceKeyCABundle = "ca.crt"
+	KeyspaceSecretEndpointKey = "endpoint"
+	KeyspaceSecretCABundleKey = "ca.crt"
 
-	keyspaceEndpointEnv = "KEYSPACE"
+	keyspaceEndpointEnvVar = "KEYSPACE"
 )
 
 // KeyspaceSecretName returns the name of the Secret with a keyspace's client credentials.
@@ -27,21 +27,21 @@ func KeyspaceSecretName(k *v1alpha1.MetaStoreKeyspace) string {
 // their Secret only after that restore.
 func BootstrapSecretName(k *v1alpha1.MetaStoreKeyspace) string { return k.Name + "-keyspace-restore" }
 
-// Load builds the Job that replaces the contents of a keyspace with those of the source. The Job has no admin
+// KeyspaceRestoreJob builds the Job that replaces the contents of a keyspace with those of the source. The Job has no admin
 // access to the cluster: it connects with the keyspace's Secret, like any client.
-func (b RestoreJobs) Load(name string, s Source, secret *corev1.Secret) *batchv1.Job {
-	parts := s.parts()
+func (b RestoreJobBuilder) KeyspaceRestoreJob(name string, s RestoreSource, secret *corev1.Secret) *batchv1.Job {
+	parts := s.podFragment()
 	if s.Keyspace != "" {
 		parts.Args = append(parts.Args, "--keyspace="+s.Keyspace)
 	}
-	return b.withReducedRequests(b.job(name, []string{"load", s.nameArg()}, parts.Merge(keyspaceConnection(secret))))
+	return b.withReducedRequests(b.buildJob(name, []string{"load", s.escapedPathArg()}, parts.Merge(keyspaceConnectionFragment(secret))))
 }
 
-// keyspaceConnection returns the settings with which a container connects to a keyspace.
-func keyspaceConnection(secret *corev1.Secret) JobParts {
-	m := MemberConnection{Endpoints: []string{"$(" + keyspaceEndpointEnv + ")"}}
+// keyspaceConnectionFragment returns the settings with which a container connects to a keyspace.
+func keyspaceConnectionFragment(secret *corev1.Secret) PodFragment {
+	m := MemberConnection{Endpoints: []string{"$(" + keyspaceEndpointEnvVar + ")"}}
 	if len(secret.Data[corev1.TLSCertKey]) > 0 { // client TLS is enabled
-		m.CASecret, m.CAKey, m.ClientSecret = secret.Name, KeyspaceKeyCABundle, secret.Name
+		m.CASecretName, m.CACertDataKey, m.ClientCertSecretName = secret.Name, KeyspaceSecretCABundleKey, secret.Name
 	}
-	return m.Parts("").Merge(JobParts{Env: []corev1.EnvVar{secretEnv(keyspaceEndpointEnv, secret.Name, KeyspaceKeyEndpoint, false)}})
+	return m.PodFragment("").Merge(PodFragment{Env: []corev1.EnvVar{envVarFromSecret(keyspaceEndpointEnvVar, secret.Name, KeyspaceSecretEndpointKey, false)}})
 }

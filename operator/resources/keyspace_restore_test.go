@@ -11,8 +11,8 @@ import (
 
 func TestGoldenKeyspaceRestore(t *testing.T) {
 	restore := &v1alpha1.MetaStoreRestore{ObjectMeta: metav1.ObjectMeta{Name: "back", Namespace: "apps", UID: "5d0a7c1e-0000-4000-8000-000000000003"}}
-	jobs := func(c *v1alpha1.MetaStoreCluster) RestoreJobs {
-		return RestoreJobs{Builder: builder(t, c), Restore: restore, DeadlineSeconds: 600}
+	jobs := func(c *v1alpha1.MetaStoreCluster) RestoreJobBuilder {
+		return RestoreJobBuilder{Builder: builder(t, c), Restore: restore, DeadlineSeconds: 600}
 	}
 	secret := func(keys ...string) *corev1.Secret {
 		s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "blue-keyspace"}, Data: map[string][]byte{}}
@@ -21,13 +21,13 @@ func TestGoldenKeyspaceRestore(t *testing.T) {
 		}
 		return s
 	}
-	artifact := Source{
-		Destination: toBucket(), Name: "apps/full/nightly", Keyspace: "apps-blue",
+	artifact := RestoreSource{
+		Destination: toBucket(), Path: "apps/full/nightly", Keyspace: "apps-blue",
 		Encryption: &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}},
 	}
 	golden(t, "keyspacerestore.yaml",
-		jobs(full()).Load("back-load", artifact, secret("endpoint", "ca.crt", "tls.crt", "tls.key")),
-		jobs(one()).Load("back-load", Source{Destination: toVolume(), Name: "snapshot.db", EtcdSnapshot: true}, secret("endpoint")))
+		jobs(full()).KeyspaceRestoreJob("back-load", artifact, secret("endpoint", "ca.crt", "tls.crt", "tls.key")),
+		jobs(one()).KeyspaceRestoreJob("back-load", RestoreSource{Destination: toVolume(), Path: "snapshot.db", IsEtcdSnapshot: true}, secret("endpoint")))
 }
 
 func TestNamesOfKeyspaceSecrets(t *testing.T) {

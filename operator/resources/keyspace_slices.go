@@ -13,13 +13,13 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// keyspacesPerSlice is a tenth of the Kubernetes limit, so that adding a keyspace is a small update.
-const keyspacesPerSlice = 100
+// keyspacesPerEndpointSlice is a tenth of the Kubernetes limit, so that adding a keyspace is a small update.
+const keyspacesPerEndpointSlice = 100
 
 // KeyspacesService builds the Service that gives each keyspace a DNS name. It has no selector, because
-// Kubernetes would then publish one name per pod. KeyspaceSlices builds its endpoints.
+// Kubernetes would then publish one name per pod. KeyspaceEndpointSlices builds its endpoints.
 func (b Builder) KeyspacesService() *corev1.Service {
-	meta := b.meta(KeyspacesServiceName(b.cluster.Name))
+	meta := b.objectMeta(KeyspacesServiceName(b.cluster.Name))
 	meta.Labels[corev1.IsHeadlessService] = ""
 	return &corev1.Service{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Service"},
@@ -28,13 +28,13 @@ func (b Builder) KeyspacesService() *corev1.Service {
 	}
 }
 
-// KeyspaceSlices builds the EndpointSlices of KeyspacesService. They resolve each keyspace's name to the
+// KeyspaceEndpointSlices builds the EndpointSlices of KeyspacesService. They resolve each keyspace's name to the
 // client Service's addresses, one per IP family. Pod addresses are unsuitable, because they change while the
 // operator is down, and may then belong to a member of another cluster.
 //
 // Keyspaces stay in the slices that they occupy in existing, so that adding a keyspace changes only one
 // slice.
-func (b Builder) KeyspaceSlices(existing []discoveryv1.EndpointSlice, keyspaces, addresses []string) []*discoveryv1.EndpointSlice {
+func (b Builder) KeyspaceEndpointSlices(existing []discoveryv1.EndpointSlice, keyspaces, addresses []string) []*discoveryv1.EndpointSlice {
 	var out []*discoveryv1.EndpointSlice
 	for _, address := range addresses {
 		family := discoveryv1.AddressTypeIPv4
@@ -42,17 +42,17 @@ func (b Builder) KeyspaceSlices(existing []discoveryv1.EndpointSlice, keyspaces,
 			family = discoveryv1.AddressTypeIPv6
 		}
 		prefix := KeyspacesServiceName(b.cluster.Name) + "-" + strings.ToLower(string(family)) + "-"
-		assigned := assignToSlices(keyspacesBySlice(existing, prefix), keyspaces)
+		assigned := assignToEndpointSlices(keyspacesBySliceNumber(existing, prefix), keyspaces)
 		for _, i := range slices.Sorted(maps.Keys(assigned)) {
-			out = append(out, b.keyspaceSlice(prefix+strconv.Itoa(i), family, assigned[i], address))
+			out = append(out, b.keyspaceEndpointSlice(prefix+strconv.Itoa(i), family, assigned[i], address))
 		}
 	}
 	return out
 }
 
-func (b Builder) keyspaceSlice(name string, family discoveryv1.AddressType, keyspaces []string, address string) *discoveryv1.EndpointSlice {
-	meta := b.meta(name)
-	for label, value := range KeyspaceSliceLabels(b.cluster) {
+func (b Builder) keyspaceEndpointSlice(name string, family discoveryv1.AddressType, keyspaces []string, address string) *discoveryv1.EndpointSlice {
+	meta := b.objectMeta(name)
+	for label, value := range KeyspaceEndpointSliceLabels(b.cluster) {
 		meta.Labels[label] = value
 	}
 	// kube-proxy skips slices with this label. It cannot route one Service to the address of another.
@@ -72,16 +72,16 @@ func (b Builder) keyspaceSlice(name string, family discoveryv1.AddressType, keys
 	return s
 }
 
-// KeyspaceSliceLabels returns the selector labels for the operator's EndpointSlices of KeyspacesService.
-func KeyspaceSliceLabels(c *v1alpha1.MetaStoreCluster) map[string]string {
+// KeyspaceEndpointSliceLabels returns the selector labels for the operator's EndpointSlices of KeyspacesService.
+func KeyspaceEndpointSliceLabels(c *v1alpha1.MetaStoreCluster) map[string]string {
 	return map[string]string{
 		discoveryv1.LabelServiceName: KeyspacesServiceName(c.Name), discoveryv1.LabelManagedBy: FieldManager, labelManagedBy: FieldManager,
 	}
 }
 
-// keyspacesBySlice returns the keyspaces in the slices whose names start with prefix, keyed by the number
+// keyspacesBySliceNumber returns the keyspaces in the slices whose names start with prefix, keyed by the number
 // that follows it.
-func keyspacesBySlice(existing []discoveryv1.EndpointSlice, prefix string) map[int][]string {
+func keyspacesBySliceNumber(existing []discoveryv1.EndpointSlice, prefix string) map[int][]string {
 	out := map[int][]string{}
 	for i := range existing {
 		number, ours := strings.CutPrefix(existing[i].Name, prefix)
@@ -98,9 +98,9 @@ func keyspacesBySlice(existing []discoveryv1.EndpointSlice, prefix string) map[i
 	return out
 }
 
-// assignToSlices distributes keyspaces over numbered slices. Each keyspace stays in its current slice, and
+// assignToEndpointSlices distributes keyspaces over numbered slices. Each keyspace stays in its current slice, and
 // new ones go to the first slices that are not full.
-func assignToSlices(current map[int][]string, keyspaces []string) map[int][]string {
+func assignToEndpointSlices(current map[int][]string, keyspaces []string) map[int][]string {
 	unassigned := map[string]bool{}
 	for _, k := range keyspaces {
 		unassigned[k] = true
@@ -108,7 +108,7 @@ func assignToSlices(current map[int][]string, keyspaces []string) map[int][]stri
 	out := map[int][]string{}
 	for _, i := range slices.Sorted(maps.Keys(current)) {
 		for _, k := range current[i] {
-			if unassigned[k] && len(out[i]) < keyspacesPerSlice {
+			if unassigned[k] && len(out[i]) < keyspacesPerEndpointSlice {
 				out[i] = append(out[i], k)
 				delete(unassigned, k)
 			}
@@ -116,7 +116,7 @@ func assignToSlices(current map[int][]string, keyspaces []string) map[int][]stri
 	}
 	i := 0
 	for _, k := range slices.Sorted(maps.Keys(unassigned)) {
-		for len(out[i]) >= keyspacesPerSlice {
+		for len(out[i]) >= keyspacesPerEndpointSlice {
 			i++
 		}
 		out[i] = append(out[i], k)

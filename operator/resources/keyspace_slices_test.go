@@ -11,7 +11,7 @@ import (
 func TestGoldenKeyspaces(t *testing.T) {
 	b := builder(t, full())
 	all := []any{b.KeyspacesService()}
-	for _, s := range b.KeyspaceSlices(nil, []string{"blue", "amber"}, []string{"10.96.0.1", "fd00::1"}) {
+	for _, s := range b.KeyspaceEndpointSlices(nil, []string{"blue", "amber"}, []string{"10.96.0.1", "fd00::1"}) {
 		all = append(all, s)
 	}
 	golden(t, "keyspaces.yaml", all...)
@@ -19,7 +19,7 @@ func TestGoldenKeyspaces(t *testing.T) {
 
 func slicesOf(b Builder, existing []discoveryv1.EndpointSlice, keyspaces []string, addresses ...string) []discoveryv1.EndpointSlice {
 	var out []discoveryv1.EndpointSlice
-	for _, s := range b.KeyspaceSlices(existing, keyspaces, addresses) {
+	for _, s := range b.KeyspaceEndpointSlices(existing, keyspaces, addresses) {
 		out = append(out, *s)
 	}
 	return out

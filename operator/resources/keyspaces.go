@@ -11,27 +11,27 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// AnnotationKeyspaces marks a pod whose server is configured with the keyspace domains. Any other server
+// AnnotationServesKeyspaces marks a pod whose server is configured with the keyspace domains. Any other server
 // would route keyspace clients to the default keyspace.
-const AnnotationKeyspaces = "metastore.io/keyspaces"
+const AnnotationServesKeyspaces = "metastore.io/keyspaces"
 
 // KeyspacesServiceName returns the name of the headless Service that provides the DNS names of keyspaces.
 func KeyspacesServiceName(cluster string) string { return cluster + "-keyspaces" }
 
 const (
 	maxKeyspaceNameLength = 63
-	// hashLength is the number of base32 characters at the end of a keyspace's name. 80 bits make it
+	// keyspaceNameHashLength is the number of base32 characters at the end of a keyspace's name. 80 bits make it
 	// infeasible to find an object name that maps to another tenant's keyspace.
-	hashLength = 16
+	keyspaceNameHashLength = 16
 )
 
 // KeyspaceName returns the name that a MetaStoreKeyspace has in its cluster. The hash suffix keeps objects
 // such as a-b/c and a/b-c apart.
 func KeyspaceName(namespace, name string) string {
 	sum := sha256.Sum256([]byte(namespace + "/" + name))
-	hash := strings.ToLower(base32.StdEncoding.EncodeToString(sum[:]))[:hashLength]
+	hash := strings.ToLower(base32.StdEncoding.EncodeToString(sum[:]))[:keyspaceNameHashLength]
 	prefix := strings.ReplaceAll(namespace+"-"+name, ".", "-")
-	prefix = prefix[:min(len(prefix), maxKeyspaceNameLength-hashLength-1)]
+	prefix = prefix[:min(len(prefix), maxKeyspaceNameLength-keyspaceNameHashLength-1)]
 	return strings.TrimRight(prefix, "-") + "-" + hash
 }
 
@@ -50,35 +50,35 @@ func KeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) []string {
 	service := name + "." + c.Namespace
 	out := []string{service + ".svc", service + ".svc." + domain, service, name} // all of these resolve from a pod
 	for _, extraDomain := range c.Spec.Keyspaces.Domains {
-		if !slices.Contains(out, extraDomain) && !containsMemberNames(c, extraDomain, domain) {
+		if !slices.Contains(out, extraDomain) && !domainContainsMemberNames(c, extraDomain, domain) {
 			out = append(out, extraDomain)
 		}
 	}
 	return out
 }
 
-// UnusableDomains returns the entries of spec.keyspaces.domains that KeyspaceDomains omits. These domains
+// UnusableKeyspaceDomains returns the entries of spec.keyspaces.domains that KeyspaceDomains omits. These domains
 // contain the members' own DNS names, which would then be routed to keyspaces.
-func UnusableDomains(c *v1alpha1.MetaStoreCluster, domain string) (out []string) {
+func UnusableKeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) (out []string) {
 	if c.Spec.Keyspaces == nil {
 		return nil
 	}
 	for _, extraDomain := range c.Spec.Keyspaces.Domains {
-		if containsMemberNames(c, extraDomain, domain) {
+		if domainContainsMemberNames(c, extraDomain, domain) {
 			out = append(out, extraDomain)
 		}
 	}
 	return out
 }
 
-// containsMemberNames reports whether any DNS name of the cluster or its members is inside extraDomain.
-func containsMemberNames(c *v1alpha1.MetaStoreCluster, extraDomain, domain string) bool {
-	return slices.ContainsFunc(memberNames(c, RoleClient, domain), func(name string) bool { return strings.HasSuffix(name, "."+extraDomain) })
+// domainContainsMemberNames reports whether any DNS name of the cluster or its members is inside extraDomain.
+func domainContainsMemberNames(c *v1alpha1.MetaStoreCluster, extraDomain, domain string) bool {
+	return slices.ContainsFunc(memberDNSNames(c, RoleClient, domain), func(name string) bool { return strings.HasSuffix(name, "."+extraDomain) })
 }
 
-// LacksKeyspaces reports whether a server version predates keyspaces. Such a server refuses to start with
+// VersionPredatesKeyspaces reports whether a server version predates keyspaces. Such a server refuses to start with
 // keyspace settings.
-func LacksKeyspaces(release string) bool {
+func VersionPredatesKeyspaces(release string) bool {
 	v, err := version.ParseSemantic(release)
 	return err == nil && v.Major() == 0 && v.Minor() < 2
 }

@@ -34,7 +34,7 @@ func TestKeyspaceNamesDoNotCollide(t *testing.T) {
 
 func TestKeyspaceDomains(t *testing.T) {
 	c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "store", Namespace: "apps"}}
-	names := resources.ServerNames(c, resources.RoleClient, "kube.test")
+	names := resources.ServerCertDNSNames(c, resources.RoleClient, "kube.test")
 	if got := resources.KeyspaceDomains(c, "kube.test"); len(got) > 0 {
 		t.Errorf("without spec.keyspaces, the domains are %v", got)
 	}
@@ -46,16 +46,16 @@ func TestKeyspaceDomains(t *testing.T) {
 		t.Errorf("the domains are %v, want %v", got, want)
 	}
 	// With one of these domains, the operator's own requests would be routed to keyspaces instead of members.
-	if got, want := resources.UnusableDomains(c, "kube.test"), []string{"kube.test", "apps.svc", "store-peers.apps.svc.kube.test"}; !slices.Equal(got, want) {
+	if got, want := resources.UnusableKeyspaceDomains(c, "kube.test"), []string{"kube.test", "apps.svc", "store-peers.apps.svc.kube.test"}; !slices.Equal(got, want) {
 		t.Errorf("the unusable domains are %v, want %v", got, want)
 	}
 	for _, domain := range want {
 		names = append(names, "*."+domain)
 	}
-	if got := resources.ServerNames(c, resources.RoleClient, "kube.test"); !slices.Equal(got, names) {
+	if got := resources.ServerCertDNSNames(c, resources.RoleClient, "kube.test"); !slices.Equal(got, names) {
 		t.Errorf("the certificate for clients names %v, want %v", got, names)
 	}
-	for _, name := range resources.ServerNames(c, resources.RolePeer, "kube.test") {
+	for _, name := range resources.ServerCertDNSNames(c, resources.RolePeer, "kube.test") {
 		if strings.Contains(name, "keyspaces") {
 			t.Errorf("the certificate for members names %s", name)
 		}
@@ -64,7 +64,7 @@ func TestKeyspaceDomains(t *testing.T) {
 
 func TestVersionsWithoutKeyspaces(t *testing.T) {
 	for release, lacks := range map[string]bool{"0.1.0": true, "v0.1.7": true, "0.2.0-rc.1": false, "0.2.0": false, "1.0.0": false, "latest": false, "": false} {
-		if got := resources.LacksKeyspaces(release); got != lacks {
+		if got := resources.VersionPredatesKeyspaces(release); got != lacks {
 			t.Errorf("%q lacks keyspaces: %v", release, got)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// DataVolume is the name of a member's data volume and of its volume claim template.
-const DataVolume = "data"
+// DataVolumeName is the name of a member's data volume and of its volume claim template.
+const DataVolumeName = "data"
 
 // StatefulSetName returns the name of the members' StatefulSet.
 func StatefulSetName(cluster string) string { return cluster }
@@ -20,14 +20,14 @@ func ClientServiceName(cluster string) string { return cluster }
 // PeerServiceName returns the name of the headless Service that gives each member a DNS name.
 func PeerServiceName(cluster string) string { return cluster + "-peers" }
 
-// PeerPolicyName returns the name of the NetworkPolicy that protects the peer port.
-func PeerPolicyName(cluster string) string { return cluster + "-peers" }
+// PeerNetworkPolicyName returns the name of the NetworkPolicy that protects the peer port.
+func PeerNetworkPolicyName(cluster string) string { return cluster + "-peers" }
 
 // ConfigMapName returns the name of the ConfigMap with the members' configuration files.
 func ConfigMapName(cluster string) string { return cluster + "-members" }
 
-// CertificatesName returns the name of the Secret with the members' certificates.
-func CertificatesName(cluster string) string { return cluster + "-tls" }
+// MemberTLSSecretName returns the name of the Secret with the members' certificates.
+func MemberTLSSecretName(cluster string) string { return cluster + "-tls" }
 
 // ClientSecretName returns the name of the Secret with a client certificate and the CA of the members'
 // certificates.
@@ -44,8 +44,8 @@ func FallbackSecretName(cluster, name string) string {
 // CASecretName returns the name of the Secret with the keys of the operator-managed CAs.
 func CASecretName(cluster string) string { return cluster + "-ca" }
 
-// CredentialsName returns the name of the Secret with the operator's copy of the root password.
-func CredentialsName(cluster string) string { return cluster + "-auth" }
+// RootPasswordSecretName returns the name of the Secret with the operator's copy of the root password.
+func RootPasswordSecretName(cluster string) string { return cluster + "-auth" }
 
 // PDBName returns the name of the PodDisruptionBudget.
 func PDBName(cluster string) string { return cluster }
@@ -55,12 +55,12 @@ func PodName(cluster string, ordinal int) string { return cluster + "-" + strcon
 
 // PVCName returns the name of the PVC of the member at an ordinal.
 func PVCName(cluster string, ordinal int) string {
-	return DataVolume + "-" + PodName(cluster, ordinal)
+	return DataVolumeName + "-" + PodName(cluster, ordinal)
 }
 
-// Ordinal is the inverse of PodName; ok is false for a pod that does not belong to
+// ParsePodOrdinal is the inverse of PodName; ok is false for a pod that does not belong to
 // the cluster.
-func Ordinal(cluster, pod string) (ordinal int, ok bool) {
+func ParsePodOrdinal(cluster, pod string) (ordinal int, ok bool) {
 	digits, ours := strings.CutPrefix(pod, cluster+"-")
 	n, err := strconv.Atoi(digits)
 	if !ours || err != nil || n < 0 || strconv.Itoa(n) != digits {
@@ -71,12 +71,12 @@ func Ordinal(cluster, pod string) (ordinal int, ok bool) {
 
 // PeerURL returns the peer URL of the member at an ordinal.
 func PeerURL(c *v1alpha1.MetaStoreCluster, ordinal int, tls bool) string {
-	return url(MemberHost(c, ordinal), PeerPort, tls)
+	return formatURL(MemberHost(c, ordinal), PeerPort, tls)
 }
 
 // ClientURL returns the client URL of the member at an ordinal.
 func ClientURL(c *v1alpha1.MetaStoreCluster, ordinal int, tls bool) string {
-	return url(MemberHost(c, ordinal), ClientPort, tls)
+	return formatURL(MemberHost(c, ordinal), ClientPort, tls)
 }
 
 // MemberHost returns the DNS name of the member at an ordinal.
@@ -84,12 +84,12 @@ func MemberHost(c *v1alpha1.MetaStoreCluster, ordinal int) string {
 	return fmt.Sprintf("%s.%s.%s.svc", PodName(c.Name, ordinal), PeerServiceName(c.Name), c.Namespace)
 }
 
-// ClientHost returns the DNS name of the client Service.
-func ClientHost(c *v1alpha1.MetaStoreCluster) string {
+// ClientServiceHost returns the DNS name of the client Service.
+func ClientServiceHost(c *v1alpha1.MetaStoreCluster) string {
 	return fmt.Sprintf("%s.%s.svc", ClientServiceName(c.Name), c.Namespace)
 }
 
-func url(host string, port int, tls bool) string {
+func formatURL(host string, port int, tls bool) string {
 	if tls {
 		return fmt.Sprintf("https://%s:%d", host, port)
 	}

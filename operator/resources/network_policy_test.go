@@ -34,7 +34,7 @@ func TestOnlyMembersReachThePeerPort(t *testing.T) {
 		{stranger, corev1.ProtocolTCP, maxPort, false, true},
 		{stranger, corev1.ProtocolUDP, sidecar, false, true},
 	} {
-		p := builder(t, memory()).PeerPolicy()
+		p := builder(t, memory()).PeerNetworkPolicy()
 		for _, ranges := range []bool{false, true} {
 			want := tc.exact
 			if ranges {
@@ -48,7 +48,7 @@ func TestOnlyMembersReachThePeerPort(t *testing.T) {
 }
 
 func TestClientsFromReachAllOtherPorts(t *testing.T) {
-	p := builder(t, full()).PeerPolicy()
+	p := builder(t, full()).PeerNetworkPolicy()
 	named, stranger := map[string]string{"app": "web"}, map[string]string{"app": "other"}
 	for _, port := range []int32{ClientPort, HealthPort, 9100} {
 		if !allows(p, named, corev1.ProtocolTCP, port, true) || allows(p, stranger, corev1.ProtocolTCP, port, true) {
@@ -78,7 +78,7 @@ func allows(p *networkingv1.NetworkPolicy, from map[string]string, protocol core
 
 func TestThePeerPolicySelectsTheMembersAlone(t *testing.T) {
 	b := builder(t, full())
-	p := b.PeerPolicy()
+	p := b.PeerNetworkPolicy()
 	if pod := b.StatefulSet(1).Spec.Template.Labels; !labels.SelectorFromSet(p.Spec.PodSelector.MatchLabels).Matches(labels.Set(pod)) {
 		t.Errorf("a member's pod has the labels %v, and the policy selects %v", pod, p.Spec.PodSelector.MatchLabels)
 	}

@@ -20,19 +20,19 @@ import (
 func allPodSpecs(t *testing.T, c *v1alpha1.MetaStoreCluster, uidPolicy UIDPolicy, seed *corev1.PodSecurityContext) map[string]corev1.PodSpec {
 	t.Helper()
 	b := builder(t, c).WithUIDPolicy(uidPolicy)
-	jobs := RestoreJobs{Builder: b, Restore: &v1alpha1.MetaStoreRestore{}}
+	jobs := RestoreJobBuilder{Builder: b, Restore: &v1alpha1.MetaStoreRestore{}}
 	out := map[string]corev1.PodSpec{"member": b.StatefulSet(3).Spec.Template.Spec}
 	for place, to := range map[string]v1alpha1.BackupDestination{"volume": toVolume(), "bucket": toBucket()} {
-		from := Source{Destination: to, Name: "x"}
+		from := RestoreSource{Destination: to, Path: "x"}
 		backup := backupOf(c.Name, "b", v1alpha1.BackupSettings{Destination: to})
-		out["take to "+place] = BackupJob(backup, c, "image", uidPolicy, nil, MemberConnection{}, 60).Spec.Template.Spec
-		out["delete in "+place] = DeleteJob(backup, c, "image", uidPolicy, nil, false).Spec.Template.Spec
+		out["take to "+place] = NewBackupJob(backup, c, "image", uidPolicy, nil, MemberConnection{}, 60).Spec.Template.Spec
+		out["delete in "+place] = NewBackupDeletionJob(backup, c, "image", uidPolicy, nil, false).Spec.Template.Spec
 		out["archiver to "+place] = archiverOf(c, to, uidPolicy).Deployment().Spec.Template.Spec
-		out["verify in "+place] = jobs.Verify("verify", from).Spec.Template.Spec
-		out["fill from "+place] = jobs.RestoreVolume("fill", from, RestoreOptions{}).Spec.Template.Spec
+		out["verify in "+place] = jobs.VerifySourceJob("verify", from).Spec.Template.Spec
+		out["fill from "+place] = jobs.RestoreVolumeJob("fill", from, RestoreOptions{}).Spec.Template.Spec
 	}
-	out["undo"] = jobs.Undo("undo").Spec.Template.Spec
-	out["finish"] = jobs.Finish("finish", seed).Spec.Template.Spec
+	out["undo"] = jobs.UndoRestoreJob("undo").Spec.Template.Spec
+	out["finish"] = jobs.FinishRestoreJob("finish", seed).Spec.Template.Spec
 	return out
 }
 
@@ -97,7 +97,7 @@ func TestRunningMembersKeepTheirUIDs(t *testing.T) {
 		admitted := before.Spec.DeepCopy().SecurityContext
 		admitted.SELinuxOptions = openShift().SELinuxOptions
 		running := &corev1.Pod{Spec: corev1.PodSpec{SecurityContext: admitted}}
-		if got := builder(t, c).WithUIDPolicy(PlatformAssignsUIDs, running).StatefulSet(1).Spec.Template; !sameIDs(before.Spec.SecurityContext, got.Spec.SecurityContext) {
+		if got := builder(t, c).WithUIDPolicy(PlatformAssignsUIDs, running).StatefulSet(1).Spec.Template; !sameUserAndGroupIDs(before.Spec.SecurityContext, got.Spec.SecurityContext) {
 			t.Errorf("the member had %+v, and restarts with %+v", before.Spec.SecurityContext, got.Spec.SecurityContext)
 		}
 	}
@@ -150,10 +150,10 @@ func TestBucketAccessWithIAMRole(t *testing.T) {
 	to.ObjectStore.CredentialsSecretRef, to.ObjectStore.ServiceAccountName = nil, "backups"
 	c := full() // whose members have a service account of their own
 	backup := backupOf(c.Name, "b", v1alpha1.BackupSettings{Destination: to})
-	jobs := RestoreJobs{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
+	jobs := RestoreJobBuilder{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
 	for _, j := range []*batchv1.Job{
-		BackupJob(backup, c, "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60), DeleteJob(backup, c, "image", OperatorAssignsUIDs, nil, false),
-		jobs.Verify("verify", Source{Destination: to}), jobs.RestoreVolume("fill", Source{Destination: to}, RestoreOptions{}),
+		NewBackupJob(backup, c, "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60), NewBackupDeletionJob(backup, c, "image", OperatorAssignsUIDs, nil, false),
+		jobs.VerifySourceJob("verify", RestoreSource{Destination: to}), jobs.RestoreVolumeJob("fill", RestoreSource{Destination: to}, RestoreOptions{}),
 	} {
 		pod := j.Spec.Template.Spec
 		if pod.ServiceAccountName != "backups" {
@@ -170,7 +170,7 @@ func TestBucketAccessWithIAMRole(t *testing.T) {
 func TestJobsShareAPVCWithSELinux(t *testing.T) {
 	for name, pod := range allPodSpecs(t, one(), OperatorAssignsUIDs, nil) {
 		for _, v := range pod.Volumes {
-			if v.Name != backupVolume {
+			if v.Name != backupVolumeName {
 				continue
 			}
 			if label := pod.SecurityContext.SELinuxOptions; label == nil || *label != *sharedSELinuxLabel() {
@@ -184,9 +184,9 @@ func TestJobsShareAPVCWithSELinux(t *testing.T) {
 	if own := allPodSpecs(t, full(), OperatorAssignsUIDs, nil)["take to volume"].SecurityContext.SELinuxOptions; own.Level != "s0:c1,c2" {
 		t.Errorf("the spec's label is replaced by %+v", own)
 	}
-	from := Source{Destination: toVolume(), ReadOnly: true}
-	for _, v := range (RestoreJobs{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}).Verify("verify", from).Spec.Template.Spec.Volumes {
-		if v.Name == backupVolume && !v.PersistentVolumeClaim.ReadOnly {
+	from := RestoreSource{Destination: toVolume(), IsVolumeReadOnly: true}
+	for _, v := range (RestoreJobBuilder{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}).VerifySourceJob("verify", from).Spec.Template.Spec.Volumes {
+		if v.Name == backupVolumeName && !v.PersistentVolumeClaim.ReadOnly {
 			t.Error("a volume that can only be read is mounted to be written to")
 		}
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// nonRootID is the default user and group ID of members, unless the spec or the platform assigns others.
-	nonRootID = int64(65532)
+	// defaultNonRootUID is the default user and group ID of members, unless the spec or the platform assigns others.
+	defaultNonRootUID = int64(65532)
 	// terminationGraceSeconds is enough to transfer leadership and flush.
 	terminationGraceSeconds = int64(30)
 	// startupTimeoutSeconds is how long a member may take to replay its WAL before it is considered hung.
@@ -20,21 +20,21 @@ const (
 	// Services no longer route new connections to it.
 	preStopSleepSeconds = 2
 
-	settingsVolume = "members"
+	configVolumeName = "members"
 )
 
-// MainContainer returns the name of the MetaStore container in a member, Job or operator pod. An injected
+// MainContainerName returns the name of the MetaStore container in a member, Job or operator pod. An injected
 // sidecar may precede it.
-func MainContainer(pod *corev1.PodSpec) string {
+func MainContainerName(pod *corev1.PodSpec) string {
 	for _, c := range pod.Containers {
-		if c.Name == Container || c.Name == OperatorContainer {
+		if c.Name == MemberContainerName || c.Name == OperatorContainerName {
 			return c.Name
 		}
 	}
 	return pod.Containers[0].Name
 }
 
-func (b Builder) podSpec(replicas int) corev1.PodSpec {
+func (b Builder) memberPodSpec(replicas int) corev1.PodSpec {
 	user := v1alpha1.PodSpecOverlay{}
 	if t := b.cluster.Spec.PodTemplate; t != nil && t.Spec != nil {
 		user = *t.Spec
@@ -45,45 +45,45 @@ func (b Builder) podSpec(replicas int) corev1.PodSpec {
 		grace = *user.TerminationGracePeriodSeconds
 	}
 	return corev1.PodSpec{
-		Containers:                    []corev1.Container{b.container()},
-		Volumes:                       b.volumes(),
+		Containers:                    []corev1.Container{b.memberContainer()},
+		Volumes:                       b.memberVolumes(),
 		TerminationGracePeriodSeconds: &grace,
-		SecurityContext:               podSecurity(user.SecurityContext, b.uidPolicy),
+		SecurityContext:               podSecurityContext(user.SecurityContext, b.uidPolicy),
 		AutomountServiceAccountToken:  &no,
 		// A Service named etcd would otherwise inject ETCD_* variables, which the server reads.
 		EnableServiceLinks:        &no,
 		NodeSelector:              user.NodeSelector,
 		Tolerations:               user.Tolerations,
-		Affinity:                  requireArchitectures(b.architectures, user, b.affinity(user.Affinity)),
-		TopologySpreadConstraints: b.spread(user.TopologySpreadConstraints, replicas),
+		Affinity:                  withArchitectureAffinity(b.nodeArchitectures, user, b.memberAffinity(user.Affinity)),
+		TopologySpreadConstraints: b.topologySpreadConstraints(user.TopologySpreadConstraints, replicas),
 		PriorityClassName:         user.PriorityClassName,
 		ServiceAccountName:        user.ServiceAccountName,
 		ImagePullSecrets:          user.ImagePullSecrets,
 	}
 }
 
-func (b Builder) container() corev1.Container {
+func (b Builder) memberContainer() corev1.Container {
 	probes := v1alpha1.ProbesOverlay{}
 	if t := b.cluster.Spec.PodTemplate; t != nil && t.Probes != nil {
 		probes = *t.Probes
 	}
 	c := corev1.Container{
-		Name:            Container,
-		Image:           b.image,
+		Name:            MemberContainerName,
+		Image:           b.memberImage,
 		ImagePullPolicy: b.cluster.Spec.ImagePullPolicy,
-		Command:         []string{"/metastore", "--config-file=" + settingsDir + "/" + SettingsFile("$(POD_NAME)", b.modes)},
-		Env:             b.environment(),
-		Ports:           b.ports(),
-		VolumeMounts:    b.mounts(),
-		SecurityContext: containerSecurity(),
+		Command:         []string{"/metastore", "--config-file=" + configMountPath + "/" + ConfigFileName("$(POD_NAME)", b.tlsModes)},
+		Env:             b.memberEnvVars(),
+		Ports:           b.containerPorts(),
+		VolumeMounts:    b.memberVolumeMounts(),
+		SecurityContext: containerSecurityContext(),
 		Lifecycle: &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{
 			Sleep: &corev1.SleepAction{Seconds: preStopSleepSeconds},
 		}},
 		// /livez checks only the local member. A member that has lost quorum is unready, but a restart would
 		// not restore the quorum.
-		StartupProbe:   b.probe("/livez", 1, 5, startupTimeoutSeconds, probes.Startup),
-		LivenessProbe:  b.probe("/livez", 10, 5, 6, probes.Liveness),
-		ReadinessProbe: b.probe("/readyz", 2, 3, 3, probes.Readiness),
+		StartupProbe:   b.httpProbe("/livez", 1, 5, startupTimeoutSeconds, probes.Startup),
+		LivenessProbe:  b.httpProbe("/livez", 10, 5, 6, probes.Liveness),
+		ReadinessProbe: b.httpProbe("/readyz", 2, 3, 3, probes.Readiness),
 	}
 	if r := b.cluster.Spec.Resources; r != nil {
 		c.Resources = corev1.ResourceRequirements{Requests: r.Requests, Limits: r.Limits}
@@ -91,7 +91,7 @@ func (b Builder) container() corev1.Container {
 	return c
 }
 
-func (b Builder) environment() []corev1.EnvVar {
+func (b Builder) memberEnvVars() []corev1.EnvVar {
 	env := []corev1.EnvVar{{
 		Name:      "POD_NAME",
 		ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{APIVersion: "v1", FieldPath: "metadata.name"}},
@@ -105,12 +105,12 @@ func (b Builder) environment() []corev1.EnvVar {
 // configVolume mounts the configuration files of all members, so that all pods have the same spec, and a
 // membership change does not alter it.
 func (b Builder) configVolume() corev1.Volume {
-	return corev1.Volume{Name: settingsVolume, VolumeSource: corev1.VolumeSource{
+	return corev1.Volume{Name: configVolumeName, VolumeSource: corev1.VolumeSource{
 		ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: ConfigMapName(b.cluster.Name)}},
 	}}
 }
 
-func (b Builder) probe(path string, periodSeconds, timeoutSeconds, failures int32, user *v1alpha1.ProbeTiming) *corev1.Probe {
+func (b Builder) httpProbe(path string, periodSeconds, timeoutSeconds, failures int32, user *v1alpha1.ProbeTiming) *corev1.Probe {
 	if user != nil {
 		overrideInt32(&periodSeconds, user.PeriodSeconds)
 		overrideInt32(&timeoutSeconds, user.TimeoutSeconds)
@@ -118,14 +118,14 @@ func (b Builder) probe(path string, periodSeconds, timeoutSeconds, failures int3
 	}
 	return &corev1.Probe{
 		ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{
-			Path: path, Port: intstr.FromString(b.healthPort()), Scheme: corev1.URISchemeHTTP,
+			Path: path, Port: intstr.FromString(b.probePortName()), Scheme: corev1.URISchemeHTTP,
 		}},
 		PeriodSeconds: periodSeconds, TimeoutSeconds: timeoutSeconds, FailureThreshold: failures, SuccessThreshold: 1,
 	}
 }
 
-func podSecurity(user *v1alpha1.PodSecurityOverlay, uidPolicy UIDPolicy) *corev1.PodSecurityContext {
-	yes, runAsUser, runAsGroup, fsGroup := true, nonRootID, nonRootID, nonRootID
+func podSecurityContext(user *v1alpha1.PodSecurityOverlay, uidPolicy UIDPolicy) *corev1.PodSecurityContext {
+	yes, runAsUser, runAsGroup, fsGroup := true, defaultNonRootUID, defaultNonRootUID, defaultNonRootUID
 	// Changing the ownership of all files on every start would delay a member with a large volume by minutes.
 	change := corev1.FSGroupChangeOnRootMismatch
 	out := &corev1.PodSecurityContext{
@@ -158,7 +158,7 @@ func overridePointer[T any](to **T, with *T) {
 	}
 }
 
-func containerSecurity() *corev1.SecurityContext {
+func containerSecurityContext() *corev1.SecurityContext {
 	yes, no := true, false
 	return &corev1.SecurityContext{
 		AllowPrivilegeEscalation: &no,

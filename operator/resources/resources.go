@@ -23,10 +23,10 @@ const (
 	// FieldManager is the operator's field manager name for server-side apply.
 	FieldManager = "metastore-operator"
 
-	// Container is the name of the server's container in a member's pod.
-	Container = "metastore"
-	// OperatorContainer is the name of the container in the operator's pod.
-	OperatorContainer = "operator"
+	// MemberContainerName is the name of the server's container in a member's pod.
+	MemberContainerName = "metastore"
+	// OperatorContainerName is the name of the container in the operator's pod.
+	OperatorContainerName = "operator"
 	// ClientPort serves gRPC, the JSON gateway, health and metrics.
 	ClientPort = 2379
 	// PeerPort serves Raft traffic between members.
@@ -42,9 +42,9 @@ const (
 	// AnnotationAdminCA marks a pod whose server was started with the admin CA.
 	AnnotationAdminCA = "metastore.io/administrators"
 
-	// AnnotationToken holds, on a PVC, the cluster token that the data on it is marked with. A cluster's
+	// AnnotationClusterToken holds, on a PVC, the cluster token that the data on it is marked with. A cluster's
 	// initial token is its UID. Unlike the UID, the token outlives the MetaStoreCluster.
-	AnnotationToken = "metastore.io/cluster-token"
+	AnnotationClusterToken = "metastore.io/cluster-token"
 
 	labelName      = "app.kubernetes.io/name"
 	labelInstance  = "app.kubernetes.io/instance"
@@ -56,51 +56,51 @@ const (
 // Builder builds the objects of one cluster.
 type Builder struct {
 	// cluster is a deep copy, so that built objects never share memory with the caller's object.
-	cluster *v1alpha1.MetaStoreCluster
-	image   string
-	tuning  v1alpha1.EffectiveTuning
-	// modes are the TLS modes of the pod template. Invariant: none is empty.
-	modes v1alpha1.TLSModes
-	// token is the cluster token that marks the members' data directories. If it is empty, the token is
+	cluster     *v1alpha1.MetaStoreCluster
+	memberImage string
+	tuning      v1alpha1.EffectiveTuning
+	// tlsModes are the TLS modes of the pod template. Invariant: none is empty.
+	tlsModes v1alpha1.TLSModes
+	// clusterToken is the cluster token that marks the members' data directories. If it is empty, the token is
 	// unknown, and members do not check it.
-	token string
-	// certificates is the name of the Secret that members mount.
-	certificates string
-	uidPolicy    UIDPolicy
+	clusterToken string
+	// tlsSecretName is the name of the Secret that members mount.
+	tlsSecretName string
+	uidPolicy     UIDPolicy
 	// keyspaceDomains are the keyspace domains that members are configured with.
 	keyspaceDomains []string
 	// hasAdminCA is true if the Secret that members mount contains the CA for keyspace administrators.
 	hasAdminCA bool
-	// architectures are the node architectures that pods may run on. An empty list allows any.
-	architectures []string
+	// nodeArchitectures are the node architectures that pods may run on. An empty list allows any.
+	nodeArchitectures []string
 }
 
 // NewBuilder returns the builder for a cluster. serverImage is used if the spec names no image. tuning must
 // be the result of tuning.Derive for the same spec.
 func NewBuilder(cluster *v1alpha1.MetaStoreCluster, serverImage string, tuning v1alpha1.EffectiveTuning) Builder {
 	return Builder{
-		cluster: cluster.DeepCopy(), image: Image(&cluster.Spec, serverImage), tuning: tuning, modes: withDefaultModes(v1alpha1.TLSModes{}),
-		token: string(cluster.UID), certificates: CertificatesName(cluster.Name),
+		cluster: cluster.DeepCopy(), memberImage: MemberImage(&cluster.Spec, serverImage), tuning: tuning, tlsModes: withDefaultTLSModes(v1alpha1.TLSModes{}),
+		clusterToken: string(cluster.UID), tlsSecretName: MemberTLSSecretName(cluster.Name),
 	}
 }
 
 // WithTLSModes returns a builder whose pods use these TLS modes. During a migration, they differ from the
 // desired modes in the spec.
 func (b Builder) WithTLSModes(modes v1alpha1.TLSModes) Builder {
-	b.modes = withDefaultModes(modes)
+	b.tlsModes = withDefaultTLSModes(modes)
 	return b
 }
 
-// WithToken returns a builder that uses this cluster token instead of the cluster's UID.
-func (b Builder) WithToken(token string) Builder {
-	b.token = token
+// WithClusterToken returns a builder that uses this cluster token instead of the cluster's UID.
+func (b Builder) WithClusterToken(token string) Builder {
+	b.clusterToken = token
 	return b
 }
 
-// WithCertificates returns a builder whose pods mount this Secret instead of CertificatesName. An empty name
+// WithTLSSecretName returns a builder whose pods mount this Secret instead of MemberTLSSecretName. An empty name
 // changes nothing.
-func (b Builder) WithCertificates(secret string) Builder {
-	b.certificates = cmp.Or(secret, b.certificates)
+func (b Builder) WithTLSSecretName(secret string) Builder {
+	b.tlsSecretName = cmp.Or(secret, b.tlsSecretName)
 	return b
 }
 
@@ -130,18 +130,18 @@ func InstanceLabels(name string) map[string]string {
 	return map[string]string{labelName: "metastore", labelInstance: name}
 }
 
-// Labels returns the labels that every object of a cluster has.
-func Labels(cluster string) map[string]string {
+// CommonLabels returns the labels that every object of a cluster has.
+func CommonLabels(cluster string) map[string]string {
 	labels := SelectorLabels(cluster)
 	labels[labelManagedBy] = FieldManager
 	labels[labelPartOf] = "metastore"
 	return labels
 }
 
-func (b Builder) meta(name string) metav1.ObjectMeta {
+func (b Builder) objectMeta(name string) metav1.ObjectMeta {
 	yes := true
 	return metav1.ObjectMeta{
-		Name: name, Namespace: b.cluster.Namespace, Labels: Labels(b.cluster.Name),
+		Name: name, Namespace: b.cluster.Namespace, Labels: CommonLabels(b.cluster.Name),
 		OwnerReferences: []metav1.OwnerReference{{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreCluster,
 			Name: b.cluster.Name, UID: b.cluster.UID, Controller: &yes, BlockOwnerDeletion: &yes,

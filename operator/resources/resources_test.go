@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-var seed = []MemberConfig{{Ordinal: 0, NewCluster: true, Peers: []int{0}}}
+var seed = []MemberConfig{{Ordinal: 0, BootstrapsNewCluster: true, PeerOrdinals: []int{0}}}
 
 // planned lists the fields that the builder does not read directly: those for the planner, and TLS. (autoGrow
 // also affects the default quota.) The TLS modes are passed in, see TestGoldenSecure, and the controller
@@ -122,7 +122,7 @@ func TestOnlySettingsRestartMembers(t *testing.T) {
 
 func TestMemberSettings(t *testing.T) {
 	b := builder(t, memory())
-	got := b.ConfigMap([]MemberConfig{{Ordinal: 0, NewCluster: true, Peers: []int{0}}, {Ordinal: 2, Peers: []int{0, 2}}}).Data
+	got := b.ConfigMap([]MemberConfig{{Ordinal: 0, BootstrapsNewCluster: true, PeerOrdinals: []int{0}}, {Ordinal: 2, PeerOrdinals: []int{0, 2}}}).Data
 	for file, fragments := range map[string][]string{
 		"memory-0.yaml": {
 			"\ninitial-cluster: memory-0=http://memory-0.memory-peers.apps.svc:2380\n", "initial-cluster-state: new\n", "name: memory-0\n",
@@ -195,7 +195,7 @@ func TestImage(t *testing.T) {
 		{"r/m:x", "", "metastore.io/metastore:0.1.0", "r/m:x"},
 		{"r/m" + digest, "", "metastore.io/metastore:0.1.0", "r/m" + digest},
 	} {
-		if got := Image(&v1alpha1.MetaStoreClusterSpec{Image: tc.image, Version: tc.version}, tc.fallback); got != tc.want {
+		if got := MemberImage(&v1alpha1.MetaStoreClusterSpec{Image: tc.image, Version: tc.version}, tc.fallback); got != tc.want {
 			t.Errorf("image %q, version %q, default %q: got %q, want %q", tc.image, tc.version, tc.fallback, got, tc.want)
 		}
 	}
@@ -213,7 +213,7 @@ func TestImageAtLeast(t *testing.T) {
 		{"r/m:latest", "0.2.0", "r/m:latest"},
 		{"r/m" + digest, "0.2.0", "r/m" + digest},
 	} {
-		if got := ImageAtLeast(tc.image, tc.running); got != tc.want {
+		if got := ImageWithMinVersion(tc.image, tc.running); got != tc.want {
 			t.Errorf("image %q, running %q: got %q, want %q", tc.image, tc.running, got, tc.want)
 		}
 	}
@@ -221,25 +221,25 @@ func TestImageAtLeast(t *testing.T) {
 
 func TestOrdinal(t *testing.T) {
 	for n := range 12 {
-		if got, ok := Ordinal("a-b", PodName("a-b", n)); !ok || got != n {
+		if got, ok := ParsePodOrdinal("a-b", PodName("a-b", n)); !ok || got != n {
 			t.Errorf("ordinal of %s is %d, %v", PodName("a-b", n), got, ok)
 		}
 	}
 	for _, pod := range []string{"", "a-b", "a-b-", "a-b-x", "a-b--1", "a-b-01", "a-b-+1", "c-1", "a-b-1-0"} {
-		if n, ok := Ordinal("a-b", pod); ok {
+		if n, ok := ParsePodOrdinal("a-b", pod); ok {
 			t.Errorf("pod %q is taken for ordinal %d", pod, n)
 		}
 	}
 }
 
 func TestOnlyTheSurvivorForcesANewCluster(t *testing.T) {
-	settings := builder(t, one()).ConfigMap([]MemberConfig{{Ordinal: 2, Peers: []int{2}, RecoveryID: "word"}}).Data["one-2.yaml"]
+	settings := builder(t, one()).ConfigMap([]MemberConfig{{Ordinal: 2, PeerOrdinals: []int{2}, ForceNewClusterID: "word"}}).Data["one-2.yaml"]
 	for _, line := range []string{"force-new-cluster-once: word\n", "initial-cluster: one-2=http://one-2.", "initial-cluster-state: existing\n"} {
 		if !strings.Contains(settings, line) {
 			t.Errorf("the settings have no %q:\n%s", line, settings)
 		}
 	}
-	if other := builder(t, one()).ConfigMap([]MemberConfig{{Ordinal: 2, Peers: []int{2}}}).Data["one-2.yaml"]; strings.Contains(other, "force") {
+	if other := builder(t, one()).ConfigMap([]MemberConfig{{Ordinal: 2, PeerOrdinals: []int{2}}}).Data["one-2.yaml"]; strings.Contains(other, "force") {
 		t.Errorf("nothing is forced:\n%s", other)
 	}
 }

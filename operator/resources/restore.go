@@ -18,49 +18,49 @@ const (
 	// ComponentRestore is the component label of a restore's Jobs.
 	ComponentRestore = "restore"
 
-	// restoreBackoffLimit is how often a restore Job is retried.
-	restoreBackoffLimit = int32(1)
+	// restoreJobBackoffLimit is how often a restore Job is retried.
+	restoreJobBackoffLimit = int32(1)
 
-	// seedOrdinal is the ordinal of the first member, to whose volume a backup is restored.
-	seedOrdinal = 0
+	// seedMemberOrdinal is the ordinal of the first member, to whose volume a backup is restored.
+	seedMemberOrdinal = 0
 )
 
-// Source is the backup that a restore reads.
-type Source struct {
+// RestoreSource is the backup that a restore reads.
+type RestoreSource struct {
 	Destination v1alpha1.BackupDestination
-	// Name is the path of the artifact or file, relative to the destination.
-	Name string
-	// EtcdSnapshot is true if the source is an etcd snapshot file instead of an artifact.
-	EtcdSnapshot bool
-	Encryption   *v1alpha1.BackupEncryption
-	// ReadOnly is true if the destination's volume can only be mounted read-only.
-	ReadOnly bool
-	// ClusterID is the ID of the cluster that the backup must come from, in hexadecimal, or empty for any.
-	ClusterID string
+	// Path is the path of the artifact or file, relative to the destination.
+	Path string
+	// IsEtcdSnapshot is true if the source is an etcd snapshot file instead of an artifact.
+	IsEtcdSnapshot bool
+	Encryption     *v1alpha1.BackupEncryption
+	// IsVolumeReadOnly is true if the destination's volume can only be mounted read-only.
+	IsVolumeReadOnly bool
+	// ExpectedClusterID is the ID of the cluster that the backup must come from, in hexadecimal, or empty for any.
+	ExpectedClusterID string
 	// Keyspace selects the keyspace to load from the backup. If it is empty, the keyspace with the target's
 	// name is used, or else the backup's only keyspace.
 	Keyspace string
-	// Until is the target of a point-in-time recovery, or nil if the source is not a change archive.
-	Until *v1alpha1.RestoreUntil
+	// RecoveryTarget is the target of a point-in-time recovery, or nil if the source is not a change archive.
+	RecoveryTarget *v1alpha1.RestoreUntil
 }
 
 // RestoreOptions configures how the first member's data directory is created from a source.
 type RestoreOptions struct {
-	// Token is the restored cluster's token. PeerTLS is true if the member's peer URL uses TLS.
-	Token   string
-	PeerTLS bool
-	// Bump is added to the revision. 0 preserves the revision and the history.
-	Bump int64
+	// ClusterToken is the restored cluster's token. PeerTLS is true if the member's peer URL uses TLS.
+	ClusterToken string
+	UsesPeerTLS  bool
+	// RevisionBump is added to the revision. 0 preserves the revision and the history.
+	RevisionBump int64
 }
 
-// RestoreJobs builds the Jobs of one restore.
-type RestoreJobs struct {
+// RestoreJobBuilder builds the Jobs of one restore.
+type RestoreJobBuilder struct {
 	Builder
 	Restore         *v1alpha1.MetaStoreRestore
 	DeadlineSeconds int64
-	// UseMemberRequests gives every Job the resource requests of a member. It is set if a LimitRange or an
+	// UseMemberResourceRequests gives every Job the resource requests of a member. It is set if a LimitRange or an
 	// admission policy rejects smaller ones.
-	UseMemberRequests bool
+	UseMemberResourceRequests bool
 }
 
 // RestoreID identifies a restore on the volume that it writes.
@@ -68,7 +68,7 @@ func RestoreID(r *v1alpha1.MetaStoreRestore) string { return string(r.UID) }
 
 // ManualFinishRestoreCommand returns the command that a user can run in the first member's pod if the Job
 // from FinishRestoreJob has failed.
-func FinishCommand(r *v1alpha1.MetaStoreRestore) string {
+func ManualFinishRestoreCommand(r *v1alpha1.MetaStoreRestore) string {
 	return "metastore backup finish " + strings.Join(dataDirArgs(r), " ")
 }
 
@@ -81,35 +81,35 @@ func dataDirArgs(r *v1alpha1.MetaStoreRestore) []string {
 // RestoreJobName returns the name of a restore's Job for a purpose.
 func RestoreJobName(restore, purpose string) string { return JobName(restore, purpose) }
 
-// Verify builds the Job that reads and checks the whole source without changing anything.
-func (b RestoreJobs) Verify(name string, s Source) *batchv1.Job {
-	return b.withReducedRequests(b.job(name, []string{"verify", s.nameArg()}, s.parts()))
+// VerifySourceJob builds the Job that reads and checks the whole source without changing anything.
+func (b RestoreJobBuilder) VerifySourceJob(name string, s RestoreSource) *batchv1.Job {
+	return b.withReducedRequests(b.buildJob(name, []string{"verify", s.escapedPathArg()}, s.podFragment()))
 }
 
-// RestoreVolume builds the Job that creates the first member's data directory from the source, and keeps the
+// RestoreVolumeJob builds the Job that creates the first member's data directory from the source, and keeps the
 // previous directory next to it. A new volume may be provisioned in the topology of the first pod that uses
 // it, so this pod must be scheduled where the first member can run.
-func (b RestoreJobs) RestoreVolume(name string, s Source, f RestoreOptions) *batchv1.Job {
-	seed := PodName(b.cluster.Name, seedOrdinal)
-	peer := PeerURL(b.cluster, seedOrdinal, f.PeerTLS)
+func (b RestoreJobBuilder) RestoreVolumeJob(name string, s RestoreSource, f RestoreOptions) *batchv1.Job {
+	seed := PodName(b.cluster.Name, seedMemberOrdinal)
+	peer := PeerURL(b.cluster, seedMemberOrdinal, f.UsesPeerTLS)
 	args := []string{
 		"--name=" + seed, "--initial-cluster=" + seed + "=" + peer, "--initial-advertise-peer-urls=" + peer,
-		"--initial-cluster-token=" + f.Token, "--storage-engine=" + strings.ToLower(string(b.cluster.Spec.Engine)),
+		"--initial-cluster-token=" + f.ClusterToken, "--storage-engine=" + strings.ToLower(string(b.cluster.Spec.Engine)),
 	}
-	if f.Bump > 0 {
-		args = append(args, "--bump-revision="+strconv.FormatInt(f.Bump, 10), "--mark-compacted")
+	if f.RevisionBump > 0 {
+		args = append(args, "--bump-revision="+strconv.FormatInt(f.RevisionBump, 10), "--mark-compacted")
 	}
-	parts := JobParts{Args: args}
+	parts := PodFragment{Args: args}
 	if b.Restore.Spec.Mode == v1alpha1.RestoreInPlace {
 		// An in-place restore must not finish an upgrade, because that is irreversible. So an unknown feature
 		// level is treated as level 1. Older images ignore the variable.
 		level := max(b.cluster.Status.FeatureLevel, 1)
 		parts.Env = []corev1.EnvVar{{Name: "METASTORE_MAX_FEATURE_LEVEL", Value: strconv.Itoa(int(level))}}
 	}
-	job := b.job(name, []string{"restore", s.nameArg()}, s.parts().Merge(b.seedVolume(), parts))
+	job := b.buildJob(name, []string{"restore", s.escapedPathArg()}, s.podFragment().Merge(b.seedVolumeFragment(), parts))
 	if t := b.cluster.Spec.PodTemplate; t != nil && t.Spec != nil {
 		affinity := affinityForJob(t.Spec.Affinity, SelectorLabels(b.cluster.Name), job.Spec.Template.Labels)
-		job.Spec.Template.Spec.Affinity = requireArchitectures(b.architectures, *t.Spec, affinity)
+		job.Spec.Template.Spec.Affinity = withArchitectureAffinity(b.nodeArchitectures, *t.Spec, affinity)
 		if t.Spec.TopologySpreadConstraints != nil {
 			job.Spec.Template.Spec.TopologySpreadConstraints = *t.Spec.TopologySpreadConstraints
 		}
@@ -131,32 +131,32 @@ func affinityForJob(user *corev1.Affinity, member, other labels.Set) *corev1.Aff
 	return out
 }
 
-// Undo builds the Job that moves the previous data directory back. All members are stopped, so a Job with a
+// UndoRestoreJob builds the Job that moves the previous data directory back. All members are stopped, so a Job with a
 // member's resource requests can be scheduled.
-func (b RestoreJobs) Undo(name string) *batchv1.Job {
-	return b.job(name, []string{"undo"}, b.seedVolume())
+func (b RestoreJobBuilder) UndoRestoreJob(name string) *batchv1.Job {
+	return b.buildJob(name, []string{"undo"}, b.seedVolumeFragment())
 }
 
-// Finish builds the Job that deletes the previous data directory while the first member is running. Its pod
+// FinishRestoreJob builds the Job that deletes the previous data directory while the first member is running. Its pod
 // runs on the member's node, because other nodes may be unable to mount the volume. seed is the security
 // context of the member's pod.
-func (b RestoreJobs) Finish(name string, seed *corev1.PodSecurityContext) *batchv1.Job {
-	job := b.withReducedRequests(b.job(name, []string{"finish"}, b.seedVolume()))
-	shareVolume(job.Spec.Template.Spec.SecurityContext, seed)
+func (b RestoreJobBuilder) FinishRestoreJob(name string, seed *corev1.PodSecurityContext) *batchv1.Job {
+	job := b.withReducedRequests(b.buildJob(name, []string{"finish"}, b.seedVolumeFragment()))
+	matchVolumeSecurityContext(job.Spec.Template.Spec.SecurityContext, seed)
 	job.Spec.Template.Spec.Affinity = &corev1.Affinity{PodAffinity: &corev1.PodAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: []corev1.PodAffinityTerm{{
 			TopologyKey: corev1.LabelHostname,
 			LabelSelector: &metav1.LabelSelector{MatchLabels: mergeMaps(SelectorLabels(b.cluster.Name), map[string]string{
-				"statefulset.kubernetes.io/pod-name": PodName(b.cluster.Name, seedOrdinal),
+				"statefulset.kubernetes.io/pod-name": PodName(b.cluster.Name, seedMemberOrdinal),
 			})},
 		}},
 	}}
 	return job
 }
 
-// shareVolume lets a pod use the same volume as a running pod, by giving it the same user and group IDs and
+// matchVolumeSecurityContext lets a pod use the same volume as a running pod, by giving it the same user and group IDs and
 // the same SELinux label. If the running pod's label is unknown, the pod gets a label that works for both.
-func shareVolume(pod, running *corev1.PodSecurityContext) {
+func matchVolumeSecurityContext(pod, running *corev1.PodSecurityContext) {
 	if running != nil {
 		pod.RunAsUser, pod.RunAsGroup, pod.FSGroup = running.RunAsUser, running.RunAsGroup, running.FSGroup
 	}
@@ -168,36 +168,36 @@ func shareVolume(pod, running *corev1.PodSecurityContext) {
 	pod.SELinuxOptions, pod.SELinuxChangePolicy = sharedSELinuxLabel(), &recursive
 }
 
-// SeedPVC builds the first member's PVC as the StatefulSet would. It has the restore's annotations instead of
+// SeedMemberPVC builds the first member's PVC as the StatefulSet would. It has the restore's annotations instead of
 // the cluster token, because the restore assigns a new token.
-func (b Builder) SeedPVC(annotations map[string]string) *corev1.PersistentVolumeClaim {
+func (b Builder) SeedMemberPVC(annotations map[string]string) *corev1.PersistentVolumeClaim {
 	pvc := b.pvcTemplate()
-	pvc.Name, pvc.Namespace = PVCName(b.cluster.Name, seedOrdinal), b.cluster.Namespace
+	pvc.Name, pvc.Namespace = PVCName(b.cluster.Name, seedMemberOrdinal), b.cluster.Namespace
 	pvc.Annotations = mergeMaps(MissingArgoCDAnnotations(nil), annotations)
 	return &pvc
 }
 
 // escapedPathArg returns Path escaped for a container argument, in which the kubelet would expand
 // $(VARIABLE).
-func (s Source) nameArg() string { return strings.ReplaceAll(s.Name, "$", "$$") }
+func (s RestoreSource) escapedPathArg() string { return strings.ReplaceAll(s.Path, "$", "$$") }
 
-func (s Source) parts() JobParts {
+func (s RestoreSource) podFragment() PodFragment {
 	access := AccessRead
-	if s.ReadOnly {
+	if s.IsVolumeReadOnly {
 		access = AccessReadOnlyVolume
 	}
-	parts := Destination(s.Destination, "--from", access).Merge(Encryption(s.Encryption, false, true))
-	if s.EtcdSnapshot {
+	parts := DestinationFragment(s.Destination, "--from", access).Merge(EncryptionFragment(s.Encryption, false, true))
+	if s.IsEtcdSnapshot {
 		parts.Args = append(parts.Args, "--etcd-snapshot")
 	}
-	if s.ClusterID != "" {
-		parts.Args = append(parts.Args, "--cluster-id="+s.ClusterID)
+	if s.ExpectedClusterID != "" {
+		parts.Args = append(parts.Args, "--cluster-id="+s.ExpectedClusterID)
 	}
-	parts.Args = append(parts.Args, untilArgs(s.Until)...)
+	parts.Args = append(parts.Args, recoveryTargetArgs(s.RecoveryTarget)...)
 	return parts
 }
 
-func untilArgs(u *v1alpha1.RestoreUntil) (args []string) {
+func recoveryTargetArgs(u *v1alpha1.RestoreUntil) (args []string) {
 	if u == nil {
 		return nil
 	}
@@ -213,49 +213,49 @@ func untilArgs(u *v1alpha1.RestoreUntil) (args []string) {
 	return args
 }
 
-// seedVolume returns the settings that mount the first member's volume in a Job.
-func (b RestoreJobs) seedVolume() JobParts {
-	return JobParts{
+// seedVolumeFragment returns the settings that mount the first member's volume in a Job.
+func (b RestoreJobBuilder) seedVolumeFragment() PodFragment {
+	return PodFragment{
 		Args: dataDirArgs(b.Restore),
-		Volumes: []corev1.Volume{{Name: DataVolume, VolumeSource: corev1.VolumeSource{
-			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: PVCName(b.cluster.Name, seedOrdinal)},
+		Volumes: []corev1.Volume{{Name: DataVolumeName, VolumeSource: corev1.VolumeSource{
+			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: PVCName(b.cluster.Name, seedMemberOrdinal)},
 		}}},
-		Mounts: []corev1.VolumeMount{{Name: DataVolume, MountPath: volumeDir}},
+		VolumeMounts: []corev1.VolumeMount{{Name: DataVolumeName, MountPath: dataVolumeMountPath}},
 	}
 }
 
-func (b RestoreJobs) job(name string, command []string, parts JobParts) *batchv1.Job {
+func (b RestoreJobBuilder) buildJob(name string, command []string, parts PodFragment) *batchv1.Job {
 	yes := true
-	return Job{
-		Name: name, Namespace: b.Restore.Namespace, Cluster: b.cluster.Name, Component: ComponentRestore,
-		Image: b.image, PullPolicy: b.cluster.Spec.ImagePullPolicy, Pod: b.cluster.Spec.PodTemplate, UIDPolicy: b.uidPolicy, Architectures: b.architectures,
+	return JobBuilder{
+		Name: name, Namespace: b.Restore.Namespace, InstanceName: b.cluster.Name, ComponentLabel: ComponentRestore,
+		Image: b.memberImage, PullPolicy: b.cluster.Spec.ImagePullPolicy, PodOverlay: b.cluster.Spec.PodTemplate, UIDPolicy: b.uidPolicy, NodeArchitectures: b.nodeArchitectures,
 		Owner: metav1.OwnerReference{
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreRestore,
 			Name: b.Restore.Name, UID: b.Restore.UID, Controller: &yes, BlockOwnerDeletion: &yes,
 		},
-		Command: append([]string{"backup"}, command...), Parts: parts, Resources: b.cluster.Spec.Resources,
-		BackoffLimit: restoreBackoffLimit, DeadlineSeconds: b.DeadlineSeconds,
-	}.Object()
+		Command: append([]string{"backup"}, command...), PodFragment: parts, Resources: b.cluster.Spec.Resources,
+		BackoffLimit: restoreJobBackoffLimit, DeadlineSeconds: b.DeadlineSeconds,
+	}.Build()
 }
 
 // AnnotationReducedRequests marks a Job that requests fewer resources than a member.
 const AnnotationReducedRequests = "metastore.io/light"
 
-// reducedRequests are the maximum requests of Jobs that run concurrently with the members.
-var reducedRequests = corev1.ResourceList{
+// reducedResourceRequests are the maximum requests of Jobs that run concurrently with the members.
+var reducedResourceRequests = corev1.ResourceList{
 	corev1.ResourceCPU: resource.MustParse("10m"), corev1.ResourceMemory: resource.MustParse("64Mi"), corev1.ResourceEphemeralStorage: resource.MustParse("1Mi"),
 }
 
 // withReducedRequests lowers a Job's resource requests, so that the Job fits next to a member on a node that
 // is barely large enough for the member. The Job still requests a little of each resource that members
 // request, because a ResourceQuota may require it.
-func (b RestoreJobs) withReducedRequests(job *batchv1.Job) *batchv1.Job {
-	if b.UseMemberRequests {
+func (b RestoreJobBuilder) withReducedRequests(job *batchv1.Job) *batchv1.Job {
+	if b.UseMemberResourceRequests {
 		return job
 	}
 	r := &job.Spec.Template.Spec.Containers[0].Resources
 	requests, limits := corev1.ResourceList{}, corev1.ResourceList{}
-	for name, maxRequest := range reducedRequests {
+	for name, maxRequest := range reducedResourceRequests {
 		limit, limited := r.Limits[name]
 		if limited {
 			limits[name] = limit

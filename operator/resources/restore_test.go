@@ -13,20 +13,20 @@ import (
 
 func TestGoldenRestore(t *testing.T) {
 	restore := &v1alpha1.MetaStoreRestore{ObjectMeta: metav1.ObjectMeta{Name: "back", Namespace: "apps", UID: "5d0a7c1e-0000-4000-8000-000000000003"}}
-	jobs := func(c *v1alpha1.MetaStoreCluster) RestoreJobs {
-		return RestoreJobs{Builder: builder(t, c), Restore: restore, DeadlineSeconds: 600}
+	jobs := func(c *v1alpha1.MetaStoreCluster) RestoreJobBuilder {
+		return RestoreJobBuilder{Builder: builder(t, c), Restore: restore, DeadlineSeconds: 600}
 	}
-	artifact := Source{
-		Destination: toBucket(), Name: "apps/full/nightly", ClusterID: "c1",
+	artifact := RestoreSource{
+		Destination: toBucket(), Path: "apps/full/nightly", ExpectedClusterID: "c1",
 		Encryption: &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}},
 	}
-	file := Source{Destination: toVolume(), Name: "store/daily/snapshot.db", EtcdSnapshot: true}
+	file := RestoreSource{Destination: toVolume(), Path: "store/daily/snapshot.db", IsEtcdSnapshot: true}
 	full, one := jobs(full()), jobs(one())
 	golden(t, "restore.yaml",
-		full.Verify("back-verify", artifact), full.RestoreVolume("back-fill", artifact, RestoreOptions{Token: "a-b", PeerTLS: true, Bump: 1000}),
-		one.Verify("back-verify", file), one.RestoreVolume("back-fill", file, RestoreOptions{Token: "a-b"}),
-		one.Undo("back-undo"), one.Finish("back-finish", nil),
-		one.SeedPVC(map[string]string{"mark": "m"}))
+		full.VerifySourceJob("back-verify", artifact), full.RestoreVolumeJob("back-fill", artifact, RestoreOptions{ClusterToken: "a-b", UsesPeerTLS: true, RevisionBump: 1000}),
+		one.VerifySourceJob("back-verify", file), one.RestoreVolumeJob("back-fill", file, RestoreOptions{ClusterToken: "a-b"}),
+		one.UndoRestoreJob("back-undo"), one.FinishRestoreJob("back-finish", nil),
+		one.SeedMemberPVC(map[string]string{"mark": "m"}))
 }
 
 // The first member's node may have no spare capacity beyond that member.
@@ -36,8 +36,8 @@ func TestConcurrentJobsHaveReducedRequests(t *testing.T) {
 		Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("5m"), "hugepages-2Mi": resource.MustParse("4Mi")},
 		Limits:   corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("2Gi"), "hugepages-2Mi": resource.MustParse("4Mi")},
 	}
-	jobs := RestoreJobs{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
-	for _, job := range []*batchv1.Job{jobs.Verify("verify", Source{}), jobs.Finish("finish", nil)} {
+	jobs := RestoreJobBuilder{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
+	for _, job := range []*batchv1.Job{jobs.VerifySourceJob("verify", RestoreSource{}), jobs.FinishRestoreJob("finish", nil)} {
 		got := job.Spec.Template.Spec.Containers[0].Resources
 		if cpu, memory := got.Requests.Cpu().String(), got.Requests.Memory().String(); cpu != "5m" || memory != "64Mi" || len(got.Requests) != 2 {
 			t.Errorf("%s requests %+v", job.Name, got.Requests)
@@ -46,9 +46,9 @@ func TestConcurrentJobsHaveReducedRequests(t *testing.T) {
 			t.Errorf("%s has the limits %+v", job.Name, got.Limits)
 		}
 	}
-	large := []*batchv1.Job{jobs.RestoreVolume("fill", Source{}, RestoreOptions{}), jobs.Undo("undo")}
-	jobs.UseMemberRequests = true // smaller requests were rejected
-	for _, job := range append(large, jobs.Verify("verify", Source{}), jobs.Finish("finish", nil)) {
+	large := []*batchv1.Job{jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreOptions{}), jobs.UndoRestoreJob("undo")}
+	jobs.UseMemberResourceRequests = true // smaller requests were rejected
+	for _, job := range append(large, jobs.VerifySourceJob("verify", RestoreSource{}), jobs.FinishRestoreJob("finish", nil)) {
 		if got := job.Spec.Template.Spec.Containers[0].Resources; len(got.Requests) != 2 || len(got.Limits) != 2 {
 			t.Errorf("%s has %+v", job.Name, got)
 		}
@@ -56,10 +56,10 @@ func TestConcurrentJobsHaveReducedRequests(t *testing.T) {
 }
 
 func TestTheFirstMemberKeepsItsFilesWhileARestoreIsFinished(t *testing.T) {
-	jobs := RestoreJobs{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}
+	jobs := RestoreJobBuilder{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}
 	own := &corev1.PodSecurityContext{SELinuxOptions: &corev1.SELinuxOptions{Level: "s0:c26,c5"}}
 	for level, seed := range map[string]*corev1.PodSecurityContext{"s0": {}, "s0:c26,c5": own} {
-		got := jobs.Finish("finish", seed).Spec.Template.Spec.SecurityContext.SELinuxOptions
+		got := jobs.FinishRestoreJob("finish", seed).Spec.Template.Spec.SecurityContext.SELinuxOptions
 		if got == nil || got.Level != level {
 			t.Errorf("the seed has %+v, the Job %+v", seed, got)
 		}
@@ -80,8 +80,8 @@ func TestRestoredVolumeIsProvisionedWhereTheFirstMemberCanRun(t *testing.T) {
 			near(SelectorLabels(c.Name)), near(map[string]string{"app": "api"}),
 		}},
 	}}}
-	jobs := RestoreJobs{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
-	got := jobs.RestoreVolume("fill", Source{}, RestoreOptions{}).Spec.Template.Spec.Affinity
+	jobs := RestoreJobBuilder{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
+	got := jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreOptions{}).Spec.Template.Spec.Affinity
 	if got == nil || got.NodeAffinity == nil || got.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution == nil {
 		t.Fatalf("the Job may run anywhere: %+v", got)
 	}
@@ -92,10 +92,10 @@ func TestRestoredVolumeIsProvisionedWhereTheFirstMemberCanRun(t *testing.T) {
 }
 
 func TestTheKubeletDoesNotExpandAFileName(t *testing.T) {
-	jobs := RestoreJobs{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}
-	from := Source{Destination: toBucket(), Name: "14:03-$(HOME).db", EtcdSnapshot: true}
+	jobs := RestoreJobBuilder{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}
+	from := RestoreSource{Destination: toBucket(), Path: "14:03-$(HOME).db", IsEtcdSnapshot: true}
 	for _, pod := range []corev1.PodSpec{
-		jobs.Verify("verify", from).Spec.Template.Spec, jobs.RestoreVolume("fill", from, RestoreOptions{}).Spec.Template.Spec, jobs.Load("load", from, &corev1.Secret{}).Spec.Template.Spec,
+		jobs.VerifySourceJob("verify", from).Spec.Template.Spec, jobs.RestoreVolumeJob("fill", from, RestoreOptions{}).Spec.Template.Spec, jobs.KeyspaceRestoreJob("load", from, &corev1.Secret{}).Spec.Template.Spec,
 	} {
 		if args := pod.Containers[0].Args; args[2] != "14:03-$$(HOME).db" {
 			t.Errorf("got %q", args)
@@ -116,9 +116,9 @@ func TestRestoreKeepsFeatureLevel(t *testing.T) {
 	} {
 		c := one()
 		c.Status.FeatureLevel = tc.reported
-		jobs := RestoreJobs{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: tc.mode}}}
+		jobs := RestoreJobBuilder{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: tc.mode}}}
 		got := ""
-		for _, v := range jobs.RestoreVolume("fill", Source{}, RestoreOptions{}).Spec.Template.Spec.Containers[0].Env {
+		for _, v := range jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreOptions{}).Spec.Template.Spec.Containers[0].Env {
 			if v.Name == "METASTORE_MAX_FEATURE_LEVEL" {
 				got = v.Value
 			}

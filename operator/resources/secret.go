@@ -8,7 +8,7 @@ import (
 // Secret builds a Secret that the cluster owns. resourceVersion is the version of the
 // Secret that it replaces.
 func (b Builder) Secret(name string, kind corev1.SecretType, data map[string][]byte, resourceVersion string) *corev1.Secret {
-	meta := b.meta(name)
+	meta := b.objectMeta(name)
 	meta.ResourceVersion = resourceVersion
 	return &corev1.Secret{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"},

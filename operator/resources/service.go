@@ -11,7 +11,7 @@ import (
 func (b Builder) ClientService() *corev1.Service {
 	return &corev1.Service{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Service"},
-		ObjectMeta: b.meta(ClientServiceName(b.cluster.Name)),
+		ObjectMeta: b.objectMeta(ClientServiceName(b.cluster.Name)),
 		Spec: corev1.ServiceSpec{
 			Selector: SelectorLabels(b.cluster.Name),
 			Ports:    []corev1.ServicePort{servicePort("client", ClientPort)},
@@ -29,7 +29,7 @@ func (b Builder) PeerService() *corev1.Service {
 	delete(selector, labelName)
 	return &corev1.Service{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Service"},
-		ObjectMeta: b.meta(PeerServiceName(b.cluster.Name)),
+		ObjectMeta: b.objectMeta(PeerServiceName(b.cluster.Name)),
 		Spec: corev1.ServiceSpec{
 			ClusterIP:                corev1.ClusterIPNone,
 			PublishNotReadyAddresses: true,
@@ -62,7 +62,7 @@ func (b Builder) PodDisruptionBudget(voters int, dataAtRisk bool) *policyv1.PodD
 	policy := policyv1.IfHealthyBudget
 	return &policyv1.PodDisruptionBudget{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "policy/v1", Kind: "PodDisruptionBudget"},
-		ObjectMeta: b.meta(PDBName(b.cluster.Name)),
+		ObjectMeta: b.objectMeta(PDBName(b.cluster.Name)),
 		Spec: policyv1.PodDisruptionBudgetSpec{
 			MaxUnavailable:             &maxUnavailable,
 			Selector:                   &metav1.LabelSelector{MatchLabels: SelectorLabels(b.cluster.Name)},

@@ -14,24 +14,24 @@ import (
 )
 
 const (
-	settingsDir = "/etc/metastore/members"
-	volumeDir   = "/var/lib/metastore"
+	configMountPath     = "/etc/metastore/members"
+	dataVolumeMountPath = "/var/lib/metastore"
 	// dataDir is a subdirectory of the mount point, because a file system may put its own files in the mount
 	// point, and the server may not change its mode.
-	dataDir = volumeDir + "/data"
+	dataDir = dataVolumeMountPath + "/data"
 )
 
 // MemberConfig holds the planner's decisions about how a member starts; see plan.MemberConfig.
 type MemberConfig struct {
 	Ordinal int
-	// NewCluster is true if the member bootstraps a new cluster instead of joining the existing one.
-	NewCluster bool
-	// Peers are the ordinals in the member's initial cluster, including its own.
-	Peers []int
+	// BootstrapsNewCluster is true if the member bootstraps a new cluster instead of joining the existing one.
+	BootstrapsNewCluster bool
+	// PeerOrdinals are the ordinals in the member's initial cluster, including its own.
+	PeerOrdinals []int
 	// TLSPeerOrdinals are the PeerOrdinals whose peer URL uses TLS.
-	TLSPeers []int
+	TLSPeerOrdinals []int
 	// RecoveryID, if set, makes the member force a new cluster the first time that it starts with this value.
-	RecoveryID string
+	ForceNewClusterID string
 }
 
 // memberSettings is a member's config file. The keys are the server's flags.
@@ -88,44 +88,44 @@ type rocksdbSettings struct {
 // container starts.
 func (b Builder) ConfigMap(members []MemberConfig, inUse ...v1alpha1.TLSModes) *corev1.ConfigMap {
 	data := make(map[string]string, len(members))
-	for _, modes := range append(inUse, b.modes) {
+	for _, modes := range append(inUse, b.tlsModes) {
 		builder := b.WithTLSModes(modes)
 		for _, m := range members {
-			data[SettingsFile(PodName(b.cluster.Name, m.Ordinal), modes)] = render(builder.member(m))
+			data[ConfigFileName(PodName(b.cluster.Name, m.Ordinal), modes)] = renderSettingsYAML(builder.buildMemberSettings(m))
 		}
 	}
 	return &corev1.ConfigMap{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "ConfigMap"},
-		ObjectMeta: b.meta(ConfigMapName(b.cluster.Name)),
+		ObjectMeta: b.objectMeta(ConfigMapName(b.cluster.Name)),
 		Data:       data,
 	}
 }
 
-func (b Builder) member(m MemberConfig) memberSettings {
-	peers := make([]string, 0, len(m.Peers))
-	for _, p := range m.Peers {
-		peers = append(peers, PodName(b.cluster.Name, p)+"="+PeerURL(b.cluster, p, slices.Contains(m.TLSPeers, p)))
+func (b Builder) buildMemberSettings(m MemberConfig) memberSettings {
+	peers := make([]string, 0, len(m.PeerOrdinals))
+	for _, p := range m.PeerOrdinals {
+		peers = append(peers, PodName(b.cluster.Name, p)+"="+PeerURL(b.cluster, p, slices.Contains(m.TLSPeerOrdinals, p)))
 	}
 	state := "existing"
-	if m.NewCluster {
+	if m.BootstrapsNewCluster {
 		state = "new"
 	}
 	return memberSettings{
 		Name:                     PodName(b.cluster.Name, m.Ordinal),
-		ListenClientURLs:         urlsForMode(b.modes.Client, func(tls bool) string { return url("0.0.0.0", ClientPort, tls) }),
-		AdvertiseClientURLs:      urlsForMode(b.modes.Client, func(tls bool) string { return ClientURL(b.cluster, m.Ordinal, tls) }),
-		ListenPeerURLs:           urlsForMode(b.modes.Peer, func(tls bool) string { return url("0.0.0.0", PeerPort, tls) }),
-		InitialAdvertisePeerURLs: PeerURL(b.cluster, m.Ordinal, slices.Contains(m.TLSPeers, m.Ordinal)),
+		ListenClientURLs:         urlsForTLSMode(b.tlsModes.Client, func(tls bool) string { return formatURL("0.0.0.0", ClientPort, tls) }),
+		AdvertiseClientURLs:      urlsForTLSMode(b.tlsModes.Client, func(tls bool) string { return ClientURL(b.cluster, m.Ordinal, tls) }),
+		ListenPeerURLs:           urlsForTLSMode(b.tlsModes.Peer, func(tls bool) string { return formatURL("0.0.0.0", PeerPort, tls) }),
+		InitialAdvertisePeerURLs: PeerURL(b.cluster, m.Ordinal, slices.Contains(m.TLSPeerOrdinals, m.Ordinal)),
 		InitialCluster:           strings.Join(peers, ","),
 		InitialClusterState:      state,
-		InitialClusterToken:      b.token,
-		ForceNewClusterOnce:      m.RecoveryID,
-		sharedSettings:           b.shared(),
-		tlsSettings:              b.tls(),
+		InitialClusterToken:      b.clusterToken,
+		ForceNewClusterOnce:      m.ForceNewClusterID,
+		sharedSettings:           b.buildSharedSettings(),
+		tlsSettings:              b.buildTLSSettings(),
 	}
 }
 
-func (b Builder) shared() sharedSettings {
+func (b Builder) buildSharedSettings() sharedSettings {
 	s := sharedSettings{
 		DataDir:           dataDir,
 		StorageEngine:     strings.ToLower(string(b.cluster.Spec.Engine)),
@@ -141,12 +141,12 @@ func (b Builder) shared() sharedSettings {
 		}
 	}
 	if r := b.tuning.RocksDB; r != nil {
-		s.rocksdbSettings = rocksdbFlags(r)
+		s.rocksdbSettings = newRocksDBSettings(r)
 	}
 	return s
 }
 
-func rocksdbFlags(r *v1alpha1.EffectiveRocksDB) *rocksdbSettings {
+func newRocksDBSettings(r *v1alpha1.EffectiveRocksDB) *rocksdbSettings {
 	return &rocksdbSettings{
 		BlockCacheBytes: r.BlockCacheBytes, WriteBufferBytes: r.WriteBufferBytes,
 		MaxWriteBufferNumber: r.MaxWriteBufferNumber, MaxBackgroundJobs: r.MaxBackgroundJobs,
@@ -167,21 +167,21 @@ func QuotaIsExplicit(spec *v1alpha1.MetaStoreClusterSpec) bool {
 // configHash returns a hash that changes with every setting that requires a restart, and never with the
 // membership.
 func (b Builder) configHash() string {
-	shared := b.shared()
+	shared := b.buildSharedSettings()
 	shared.QuotaBackendBytes = 0
 	if QuotaIsExplicit(&b.cluster.Spec) { // use the spec's value, because the derived quota depends on the volume
 		shared.QuotaBackendBytes = b.cluster.Spec.Server.QuotaBackendBytes.Value()
 	}
-	sum := sha256.Sum256([]byte(render(struct {
+	sum := sha256.Sum256([]byte(renderSettingsYAML(struct {
 		sharedSettings
 		tlsSettings
-	}{shared, b.tls()})))
+	}{shared, b.buildTLSSettings()})))
 	return hex.EncodeToString(sum[:8])
 }
 
-// render encodes settings as YAML with sorted keys. This cannot fail, because they contain only scalar
+// renderSettingsYAML encodes settings as YAML with sorted keys. This cannot fail, because they contain only scalar
 // values.
-func render(settings any) string {
+func renderSettingsYAML(settings any) string {
 	out, err := yaml.Marshal(settings)
 	if err != nil {
 		panic("render settings: " + err.Error())

@@ -10,38 +10,38 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// affinity returns the user's affinity, or else one that prefers nodes without another member. By default,
+// memberAffinity returns the user's affinity, or else one that prefers nodes without another member. By default,
 // neither affinity nor spread is a hard requirement: a member on a shared node is better than one that cannot
 // be scheduled.
-func (b Builder) affinity(user *corev1.Affinity) *corev1.Affinity {
+func (b Builder) memberAffinity(user *corev1.Affinity) *corev1.Affinity {
 	if user != nil {
 		return user
 	}
 	return &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{
 		PreferredDuringSchedulingIgnoredDuringExecution: []corev1.WeightedPodAffinityTerm{{
 			Weight:          100,
-			PodAffinityTerm: corev1.PodAffinityTerm{TopologyKey: corev1.LabelHostname, LabelSelector: b.memberSelector()},
+			PodAffinityTerm: corev1.PodAffinityTerm{TopologyKey: corev1.LabelHostname, LabelSelector: b.memberLabelSelector()},
 		}},
 	}}
 }
 
 // topologySpreadConstraints returns the user's or the default constraints, and the one for
-// spec.requiredSpread.
-func (b Builder) spread(user *[]corev1.TopologySpreadConstraint, replicas int) []corev1.TopologySpreadConstraint {
+// spec.requiredSpreadConstraint.
+func (b Builder) topologySpreadConstraints(user *[]corev1.TopologySpreadConstraint, replicas int) []corev1.TopologySpreadConstraint {
 	var out []corev1.TopologySpreadConstraint
 	if user != nil {
 		out = slices.Clone(*user)
 	} else {
 		for _, key := range []string{corev1.LabelHostname, corev1.LabelTopologyZone} {
 			out = append(out, corev1.TopologySpreadConstraint{
-				MaxSkew: 1, TopologyKey: key, WhenUnsatisfiable: corev1.ScheduleAnyway, LabelSelector: b.memberSelector(),
+				MaxSkew: 1, TopologyKey: key, WhenUnsatisfiable: corev1.ScheduleAnyway, LabelSelector: b.memberLabelSelector(),
 			})
 		}
 	}
 	if b.cluster.Spec.RequiredSpread == "" {
 		return out
 	}
-	required := b.requiredSpread(replicas)
+	required := b.requiredSpreadConstraint(replicas)
 	// The API server accepts only one constraint for each topologyKey and whenUnsatisfiable.
 	out = slices.DeleteFunc(out, func(c corev1.TopologySpreadConstraint) bool {
 		return c.TopologyKey == required.TopologyKey && c.WhenUnsatisfiable == required.WhenUnsatisfiable
@@ -49,7 +49,7 @@ func (b Builder) spread(user *[]corev1.TopologySpreadConstraint, replicas int) [
 	return append(out, required)
 }
 
-// requiredSpread limits each node or zone to as many members as the cluster can lose. With fewer
+// requiredSpreadConstraint limits each node or zone to as many members as the cluster can lose. With fewer
 // domains than minDomains, the scheduler measures the skew from zero, which turns maxSkew into an
 // absolute limit: https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/
 //
@@ -58,7 +58,7 @@ func (b Builder) spread(user *[]corev1.TopologySpreadConstraint, replicas int) [
 // with another member, and that may cost the quorum.
 //
 // The members that a scale-in has yet to remove count too, or they would not fit after a restart.
-func (b Builder) requiredSpread(replicas int) corev1.TopologySpreadConstraint {
+func (b Builder) requiredSpreadConstraint(replicas int) corev1.TopologySpreadConstraint {
 	key := corev1.LabelHostname
 	if b.cluster.Spec.RequiredSpread == v1alpha1.SpreadZones {
 		key = corev1.LabelTopologyZone
@@ -66,10 +66,10 @@ func (b Builder) requiredSpread(replicas int) corev1.TopologySpreadConstraint {
 	members := max(b.cluster.Spec.Replicas, int32(replicas))
 	return corev1.TopologySpreadConstraint{
 		MaxSkew: max(1, members/2), MinDomains: new(int32(math.MaxInt32)),
-		TopologyKey: key, WhenUnsatisfiable: corev1.DoNotSchedule, LabelSelector: b.memberSelector(),
+		TopologyKey: key, WhenUnsatisfiable: corev1.DoNotSchedule, LabelSelector: b.memberLabelSelector(),
 	}
 }
 
-func (b Builder) memberSelector() *metav1.LabelSelector {
+func (b Builder) memberLabelSelector() *metav1.LabelSelector {
 	return &metav1.LabelSelector{MatchLabels: SelectorLabels(b.cluster.Name)}
 }

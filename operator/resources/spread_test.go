@@ -46,7 +46,7 @@ func TestRequiredSpreadAddsToTheUsersRules(t *testing.T) {
 	before, b := c.DeepCopy(), builder(t, c)
 
 	pod := b.StatefulSet(1).Spec.Template.Spec
-	if want := []corev1.TopologySpreadConstraint{rack, b.requiredSpread(1)}; !reflect.DeepEqual(pod.TopologySpreadConstraints, want) {
+	if want := []corev1.TopologySpreadConstraint{rack, b.requiredSpreadConstraint(1)}; !reflect.DeepEqual(pod.TopologySpreadConstraints, want) {
 		t.Errorf("got %+v, want %+v", pod.TopologySpreadConstraints, want)
 	}
 	if !reflect.DeepEqual(pod.Affinity, affinity) || !reflect.DeepEqual(c.Spec.PodTemplate, before.Spec.PodTemplate) {

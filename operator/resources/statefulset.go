@@ -16,9 +16,9 @@ import (
 // the leader.
 func (b Builder) StatefulSet(replicas int) *appsv1.StatefulSet {
 	n := int32(replicas)
-	meta := b.meta(StatefulSetName(b.cluster.Name))
-	if len(b.architectures) > 0 {
-		meta.Annotations = map[string]string{annotationArchitectures: strings.Join(b.architectures, ",")}
+	meta := b.objectMeta(StatefulSetName(b.cluster.Name))
+	if len(b.nodeArchitectures) > 0 {
+		meta.Annotations = map[string]string{annotationArchitectures: strings.Join(b.nodeArchitectures, ",")}
 	}
 	return &appsv1.StatefulSet{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"},
@@ -47,12 +47,12 @@ func (b Builder) StatefulSet(replicas int) *appsv1.StatefulSet {
 func (b Builder) pvcTemplate() corev1.PersistentVolumeClaim {
 	mode := corev1.PersistentVolumeFilesystem
 	annotations := MissingArgoCDAnnotations(nil)
-	if b.token != "" {
-		annotations[AnnotationToken] = b.token
+	if b.clusterToken != "" {
+		annotations[AnnotationClusterToken] = b.clusterToken
 	}
 	return corev1.PersistentVolumeClaim{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolumeClaim"},
-		ObjectMeta: metav1.ObjectMeta{Name: DataVolume, Labels: Labels(b.cluster.Name), Annotations: annotations},
+		ObjectMeta: metav1.ObjectMeta{Name: DataVolumeName, Labels: CommonLabels(b.cluster.Name), Annotations: annotations},
 		Spec: corev1.PersistentVolumeClaimSpec{
 			AccessModes:      []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 			VolumeMode:       &mode,
@@ -64,13 +64,13 @@ func (b Builder) pvcTemplate() corev1.PersistentVolumeClaim {
 	}
 }
 
-func (b Builder) annotations() map[string]string {
+func (b Builder) podAnnotations() map[string]string {
 	own := map[string]string{AnnotationConfigHash: b.configHash()}
 	if b.usesTLS() {
-		own[AnnotationTLSModes] = formatTLSModes(b.modes)
+		own[AnnotationTLSModes] = formatTLSModes(b.tlsModes)
 	}
 	if len(b.keyspaceDomains) > 0 {
-		own[AnnotationKeyspaces] = "true"
+		own[AnnotationServesKeyspaces] = "true"
 	}
 	if b.requiresAdminCert() {
 		own[AnnotationAdminCA] = "true"
@@ -85,9 +85,9 @@ func (b Builder) podTemplate(replicas int) corev1.PodTemplateSpec {
 	}
 	return corev1.PodTemplateSpec{
 		ObjectMeta: metav1.ObjectMeta{
-			Labels:      mergeMaps(user.Labels, Labels(b.cluster.Name)),
-			Annotations: mergeMaps(user.Annotations, b.annotations()),
+			Labels:      mergeMaps(user.Labels, CommonLabels(b.cluster.Name)),
+			Annotations: mergeMaps(user.Annotations, b.podAnnotations()),
 		},
-		Spec: b.podSpec(replicas),
+		Spec: b.memberPodSpec(replicas),
 	}
 }

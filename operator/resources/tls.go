@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	certificatesVolume = "tls"
-	certificatesDir    = "/etc/metastore/tls"
+	tlsVolumeName = "tls"
+	tlsMountPath  = "/etc/metastore/tls"
 )
 
 // CertRole is the purpose of a certificate and its CA: the client port, the peer port, or administration.
@@ -25,41 +25,41 @@ const (
 	RoleAdmin CertRole = "admin"
 )
 
-// CACertKey, CertificateKey and PrivateKey return a role's data keys in the Secret named by CertificatesName.
-func (e CertRole) CACertKey() string      { return string(e) + "-ca.crt" }
-func (e CertRole) CertificateKey() string { return string(e) + ".crt" }
-func (e CertRole) PrivateKey() string     { return string(e) + ".key" }
+// CACertKey, CertDataKey and PrivateKeyDataKey return a role's data keys in the Secret named by MemberTLSSecretName.
+func (e CertRole) CACertDataKey() string     { return string(e) + "-ca.crt" }
+func (e CertRole) CertDataKey() string       { return string(e) + ".crt" }
+func (e CertRole) PrivateKeyDataKey() string { return string(e) + ".key" }
 
-// ServerNames returns the DNS names that the members' certificate for a role must have. They cover all
+// ServerCertDNSNames returns the DNS names that the members' certificate for a role must have. They cover all
 // current and future members and, for the client port, also the Service and all keyspaces. Each is listed
 // with and without the DNS domain of the Kubernetes cluster.
-func ServerNames(c *v1alpha1.MetaStoreCluster, e CertRole, domain string) []string {
+func ServerCertDNSNames(c *v1alpha1.MetaStoreCluster, e CertRole, domain string) []string {
 	if e == RoleAdmin {
 		return nil
 	}
-	names := memberNames(c, e, domain)
+	names := memberDNSNames(c, e, domain)
 	if e == RoleClient {
-		names = append(names, KeyspaceWildcards(c, domain)...)
+		names = append(names, KeyspaceWildcardDNSNames(c, domain)...)
 	}
 	return names
 }
 
-// KeyspaceWildcards returns the wildcard DNS names with which the client port's certificate covers all
+// KeyspaceWildcardDNSNames returns the wildcard DNS names with which the client port's certificate covers all
 // keyspaces.
-func KeyspaceWildcards(c *v1alpha1.MetaStoreCluster, domain string) (names []string) {
+func KeyspaceWildcardDNSNames(c *v1alpha1.MetaStoreCluster, domain string) (names []string) {
 	for _, d := range KeyspaceDomains(c, domain) {
 		names = append(names, "*."+d)
 	}
 	return names
 }
 
-func memberNames(c *v1alpha1.MetaStoreCluster, e CertRole, domain string) []string {
+func memberDNSNames(c *v1alpha1.MetaStoreCluster, e CertRole, domain string) []string {
 	peers := PeerServiceName(c.Name) + "." + c.Namespace + ".svc"
 	names := []string{"*." + peers, "*." + peers + "." + domain}
 	if e == RolePeer {
 		return names
 	}
-	service := ClientHost(c)
+	service := ClientServiceHost(c)
 	return append(names, ClientServiceName(c.Name), ClientServiceName(c.Name)+"."+c.Namespace, service, service+"."+domain, "localhost")
 }
 
@@ -67,13 +67,13 @@ func memberNames(c *v1alpha1.MetaStoreCluster, e CertRole, domain string) []stri
 func TLSModesFromAnnotations(annotations map[string]string) v1alpha1.TLSModes {
 	client, peer, _ := strings.Cut(annotations[AnnotationTLSModes], ".peer-")
 	client = strings.TrimPrefix(client, "client-")
-	return withDefaultModes(v1alpha1.TLSModes{Client: v1alpha1.TLSMode(client), Peer: v1alpha1.TLSMode(peer)})
+	return withDefaultTLSModes(v1alpha1.TLSModes{Client: v1alpha1.TLSMode(client), Peer: v1alpha1.TLSMode(peer)})
 }
 
-// SettingsFile returns the key of a pod's configuration in the members' ConfigMap, which is also the name of
+// ConfigFileName returns the key of a pod's configuration in the members' ConfigMap, which is also the name of
 // the file that its server reads.
-func SettingsFile(pod string, modes v1alpha1.TLSModes) string {
-	if modes = withDefaultModes(modes); modes.Client == v1alpha1.TLSDisabled && modes.Peer == v1alpha1.TLSDisabled {
+func ConfigFileName(pod string, modes v1alpha1.TLSModes) string {
+	if modes = withDefaultTLSModes(modes); modes.Client == v1alpha1.TLSDisabled && modes.Peer == v1alpha1.TLSDisabled {
 		return pod + ".yaml"
 	}
 	return pod + "." + strings.ToLower(formatTLSModes(modes)) + ".yaml"
@@ -83,8 +83,8 @@ func formatTLSModes(m v1alpha1.TLSModes) string {
 	return fmt.Sprintf("client-%s.peer-%s", m.Client, m.Peer)
 }
 
-// withDefaultModes replaces empty modes with Disabled.
-func withDefaultModes(m v1alpha1.TLSModes) v1alpha1.TLSModes {
+// withDefaultTLSModes replaces empty modes with Disabled.
+func withDefaultTLSModes(m v1alpha1.TLSModes) v1alpha1.TLSModes {
 	for _, mode := range []*v1alpha1.TLSMode{&m.Client, &m.Peer} {
 		if *mode == "" {
 			*mode = v1alpha1.TLSDisabled
@@ -93,10 +93,10 @@ func withDefaultModes(m v1alpha1.TLSModes) v1alpha1.TLSModes {
 	return m
 }
 
-func (b Builder) usesTLS() bool { return b.modes != withDefaultModes(v1alpha1.TLSModes{}) }
+func (b Builder) usesTLS() bool { return b.tlsModes != withDefaultTLSModes(v1alpha1.TLSModes{}) }
 
-// urlsForMode returns a comma-separated list with one URL for each scheme that the mode accepts.
-func urlsForMode(m v1alpha1.TLSMode, url func(tls bool) string) string {
+// urlsForTLSMode returns a comma-separated list with one URL for each scheme that the mode accepts.
+func urlsForTLSMode(m v1alpha1.TLSMode, url func(tls bool) string) string {
 	switch m {
 	case v1alpha1.TLSPermissive:
 		return url(false) + "," + url(true)
@@ -126,76 +126,76 @@ type tlsSettings struct {
 	PeerKeyFile        string `json:"peer-key-file,omitempty"`
 	PeerTrustedCAFile  string `json:"peer-trusted-ca-file,omitempty"`
 	PeerClientCertAuth bool   `json:"peer-client-cert-auth,omitempty"`
-	// PeerSkipClientSAN is needed because a new pod's address is not in DNS yet when it first dials its
+	// PeerSkipClientSANVerify is needed because a new pod's address is not in DNS yet when it first dials its
 	// peers. The peer CA still admits only this cluster's members.
-	PeerSkipClientSAN bool `json:"peer-skip-client-san-verification,omitempty"`
+	PeerSkipClientSANVerify bool `json:"peer-skip-client-san-verification,omitempty"`
 }
 
 // requiresAdminCert reports whether members require the admin certificate to manage keyspaces. Older versions
 // support neither keyspaces nor this setting. While some members do not use TLS yet, the operator connects to
 // all of them in plaintext, and could not present the certificate.
 func (b Builder) requiresAdminCert() bool {
-	return b.hasAdminCA && len(b.keyspaceDomains) > 0 && b.modes.Client == v1alpha1.TLSRequired
+	return b.hasAdminCA && len(b.keyspaceDomains) > 0 && b.tlsModes.Client == v1alpha1.TLSRequired
 }
 
-func (b Builder) tls() tlsSettings {
+func (b Builder) buildTLSSettings() tlsSettings {
 	var s tlsSettings
-	file := func(key string) string { return certificatesDir + "/" + key }
-	if b.modes.Client != v1alpha1.TLSDisabled {
-		s.ListenMetricsURLs = url("0.0.0.0", HealthPort, false)
-		s.CertFile, s.KeyFile = file(RoleClient.CertificateKey()), file(RoleClient.PrivateKey())
+	file := func(key string) string { return tlsMountPath + "/" + key }
+	if b.tlsModes.Client != v1alpha1.TLSDisabled {
+		s.ListenMetricsURLs = formatURL("0.0.0.0", HealthPort, false)
+		s.CertFile, s.KeyFile = file(RoleClient.CertDataKey()), file(RoleClient.PrivateKeyDataKey())
 		if t := b.cluster.Spec.TLS; t != nil && t.Client != nil && t.Client.ClientCertificates == v1alpha1.ClientCertificatesRequired {
-			s.TrustedCAFile, s.ClientCertAuth = file(RoleClient.CACertKey()), true
+			s.TrustedCAFile, s.ClientCertAuth = file(RoleClient.CACertDataKey()), true
 		}
 		if b.requiresAdminCert() {
-			s.AdminTrustedCAFile = file(RoleAdmin.CACertKey())
-			s.ClientCertFile, s.ClientKeyFile = file(RoleAdmin.CertificateKey()), file(RoleAdmin.PrivateKey())
+			s.AdminTrustedCAFile = file(RoleAdmin.CACertDataKey())
+			s.ClientCertFile, s.ClientKeyFile = file(RoleAdmin.CertDataKey()), file(RoleAdmin.PrivateKeyDataKey())
 		}
 	}
-	if b.modes.Peer != v1alpha1.TLSDisabled {
-		s.PeerCertFile, s.PeerKeyFile = file(RolePeer.CertificateKey()), file(RolePeer.PrivateKey())
-		s.PeerTrustedCAFile, s.PeerClientCertAuth, s.PeerSkipClientSAN = file(RolePeer.CACertKey()), true, true
+	if b.tlsModes.Peer != v1alpha1.TLSDisabled {
+		s.PeerCertFile, s.PeerKeyFile = file(RolePeer.CertDataKey()), file(RolePeer.PrivateKeyDataKey())
+		s.PeerTrustedCAFile, s.PeerClientCertAuth, s.PeerSkipClientSANVerify = file(RolePeer.CACertDataKey()), true, true
 	}
 	return s
 }
 
-func (b Builder) volumes() []corev1.Volume {
+func (b Builder) memberVolumes() []corev1.Volume {
 	volumes := []corev1.Volume{b.configVolume()}
 	if !b.usesTLS() {
 		return volumes
 	}
 	mode := int32(0o440)
-	return append(volumes, corev1.Volume{Name: certificatesVolume, VolumeSource: corev1.VolumeSource{
-		Secret: &corev1.SecretVolumeSource{SecretName: b.certificates, DefaultMode: &mode},
+	return append(volumes, corev1.Volume{Name: tlsVolumeName, VolumeSource: corev1.VolumeSource{
+		Secret: &corev1.SecretVolumeSource{SecretName: b.tlsSecretName, DefaultMode: &mode},
 	}})
 }
 
-func (b Builder) mounts() []corev1.VolumeMount {
+func (b Builder) memberVolumeMounts() []corev1.VolumeMount {
 	mounts := []corev1.VolumeMount{
-		{Name: DataVolume, MountPath: volumeDir},
-		{Name: settingsVolume, MountPath: settingsDir, ReadOnly: true},
+		{Name: DataVolumeName, MountPath: dataVolumeMountPath},
+		{Name: configVolumeName, MountPath: configMountPath, ReadOnly: true},
 	}
 	if b.usesTLS() {
-		mounts = append(mounts, corev1.VolumeMount{Name: certificatesVolume, MountPath: certificatesDir, ReadOnly: true})
+		mounts = append(mounts, corev1.VolumeMount{Name: tlsVolumeName, MountPath: tlsMountPath, ReadOnly: true})
 	}
 	return mounts
 }
 
-// healthPort returns the name of the port for probes. The kubelet cannot present a client certificate, and
+// probePortName returns the name of the port for probes. The kubelet cannot present a client certificate, and
 // does not verify the server's.
-func (b Builder) healthPort() string {
-	if b.modes.Client != v1alpha1.TLSDisabled {
+func (b Builder) probePortName() string {
+	if b.tlsModes.Client != v1alpha1.TLSDisabled {
 		return "health"
 	}
 	return "client"
 }
 
-func (b Builder) ports() []corev1.ContainerPort {
+func (b Builder) containerPorts() []corev1.ContainerPort {
 	ports := []corev1.ContainerPort{
 		{Name: "client", ContainerPort: ClientPort, Protocol: corev1.ProtocolTCP},
 		{Name: "peer", ContainerPort: PeerPort, Protocol: corev1.ProtocolTCP},
 	}
-	if b.modes.Client != v1alpha1.TLSDisabled {
+	if b.tlsModes.Client != v1alpha1.TLSDisabled {
 		ports = append(ports, corev1.ContainerPort{Name: "health", ContainerPort: HealthPort, Protocol: corev1.ProtocolTCP})
 	}
 	return ports

@@ -25,14 +25,14 @@ const (
 // restart all members.
 func (b Builder) WithUIDPolicy(uidPolicy UIDPolicy, running ...*corev1.Pod) Builder {
 	b.uidPolicy = uidPolicy
-	own := podSecurity(b.securityOverlay(), OperatorAssignsUIDs)
-	if slices.ContainsFunc(running, func(p *corev1.Pod) bool { return sameIDs(own, p.Spec.SecurityContext) }) {
+	own := podSecurityContext(b.securityOverlay(), OperatorAssignsUIDs)
+	if slices.ContainsFunc(running, func(p *corev1.Pod) bool { return sameUserAndGroupIDs(own, p.Spec.SecurityContext) }) {
 		b.uidPolicy = OperatorAssignsUIDs
 	}
 	return b
 }
 
-func sameIDs(a, b *corev1.PodSecurityContext) bool {
+func sameUserAndGroupIDs(a, b *corev1.PodSecurityContext) bool {
 	ids := func(c *corev1.PodSecurityContext) []*int64 { return []*int64{c.RunAsUser, c.RunAsGroup, c.FSGroup} }
 	return b != nil && reflect.DeepEqual(ids(a), ids(b))
 }

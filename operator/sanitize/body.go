@@ -10,27 +10,27 @@ import (
 // list, which may be tens of megabytes, is never held in memory.
 type sanitizingBody struct {
 	io.Closer
-	decoder *json.Decoder
-	unread  bytes.Reader
+	decoder       *json.Decoder
+	pendingOutput bytes.Reader
 	// inListItems is true while the decoder is among the items of a list, and itemSeparator precedes the next
 	// item.
-	inList    bool
-	separator string
+	inListItems   bool
+	itemSeparator string
 }
 
 func (b *sanitizingBody) Read(p []byte) (int, error) {
-	if b.unread.Len() == 0 {
+	if b.pendingOutput.Len() == 0 {
 		next := b.nextDocument
-		if b.inList {
-			next = b.nextItem
+		if b.inListItems {
+			next = b.nextListItem
 		}
 		piece, err := next()
 		if err != nil {
 			return 0, err
 		}
-		b.unread.Reset(piece)
+		b.pendingOutput.Reset(piece)
 	}
-	return b.unread.Read(p)
+	return b.pendingOutput.Read(p)
 }
 
 // nextDocument returns an object, a watch event, or a list up to its first item.
@@ -39,16 +39,16 @@ func (b *sanitizingBody) nextDocument() ([]byte, error) {
 		return nil, err
 	}
 	document, err := b.appendFields([]byte("{"), "")
-	if err != nil || b.inList {
+	if err != nil || b.inListItems {
 		return document, err
 	}
 	document, _, err = sanitizeDocument(document)
 	return document, err
 }
 
-// nextItem returns an item of a list, or what follows the last item.
-func (b *sanitizingBody) nextItem() ([]byte, error) {
-	if b.inList = b.decoder.More(); !b.inList {
+// nextListItem returns an item of a list, or what follows the last item.
+func (b *sanitizingBody) nextListItem() ([]byte, error) {
+	if b.inListItems = b.decoder.More(); !b.inListItems {
 		if _, err := b.decoder.Token(); err != nil { // consume the closing "]"
 			return nil, err
 		}
@@ -59,8 +59,8 @@ func (b *sanitizingBody) nextItem() ([]byte, error) {
 		return nil, err
 	}
 	item, _, err := sanitizeDocument(item)
-	piece := append([]byte(b.separator), item...)
-	b.separator = ","
+	piece := append([]byte(b.itemSeparator), item...)
+	b.itemSeparator = ","
 	return piece, err
 }
 
@@ -80,7 +80,7 @@ func (b *sanitizingBody) appendFields(out []byte, separator string) ([]byte, err
 		if name == "items" {
 			first, err := b.decoder.Token()
 			if first == json.Delim('[') {
-				b.inList, b.separator = true, ""
+				b.inListItems, b.itemSeparator = true, ""
 				return append(out, '['), nil
 			}
 			if err != nil {

@@ -20,17 +20,17 @@ import (
 // annotationInvalidValue describes the values that were removed from the spec. It exists only in memory.
 const annotationInvalidValue = "metastore.io/invalid-value"
 
-// Err returns an error that describes the values that were removed from the spec of o, or nil if there were
+// InvalidValuesError returns an error that describes the values that were removed from the spec of o, or nil if there were
 // none.
-func Err(o metav1.Object) error {
+func InvalidValuesError(o metav1.Object) error {
 	if text := o.GetAnnotations()[annotationInvalidValue]; text != "" {
 		return errors.New(text)
 	}
 	return nil
 }
 
-// kinds maps the name of each kind to its Go type.
-var kinds = sync.OnceValue(func() map[string]reflect.Type {
+// goTypeByKind maps the name of each kind to its Go type.
+var goTypeByKind = sync.OnceValue(func() map[string]reflect.Type {
 	scheme := runtime.NewScheme()
 	utilruntime.Must(v1alpha1.AddToScheme(scheme))
 	return scheme.KnownTypes(v1alpha1.GroupVersion)
@@ -44,7 +44,7 @@ func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, e
 		Spec, Status any
 		Object       json.RawMessage // set only in a watch event
 	}
-	if err := decode(raw, &doc); err != nil {
+	if err := decodePreservingNumbers(raw, &doc); err != nil {
 		return nil, false, err
 	}
 	updates := map[string]any{}
@@ -55,27 +55,27 @@ func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, e
 			updates["object"] = doc.Object
 		}
 	}
-	var spec, status walker
-	if kind, ok := kinds()[doc.Kind]; ok {
-		if value, _ := spec.walk(doc.Spec, fieldTypes(kind)["spec"], "spec"); spec.changed {
+	var spec, status valueSanitizer
+	if kind, ok := goTypeByKind()[doc.Kind]; ok {
+		if value, _ := spec.sanitizeValue(doc.Spec, fieldTypesByJSONName(kind)["spec"], "spec"); spec.changedAnyValue {
 			updates["spec"] = value
 		}
 		// The operator rewrites the status, so a value that is removed from it need not be reported.
-		if value, _ := status.walk(doc.Status, fieldTypes(kind)["status"], "status"); status.changed {
+		if value, _ := status.sanitizeValue(doc.Status, fieldTypesByJSONName(kind)["status"], "status"); status.changedAnyValue {
 			updates["status"] = value
 		}
 	}
 	if len(updates) == 0 {
 		return raw, false, nil
 	}
-	out, err = rewrite(raw, updates, spec.removed)
+	out, err = replaceTopLevelFields(raw, updates, spec.removalMessages)
 	return out, true, err
 }
 
-// rewrite replaces top-level fields of a document, and records the removed values in the annotation.
-func rewrite(raw json.RawMessage, updates map[string]any, removed []string) (json.RawMessage, error) {
+// replaceTopLevelFields replaces top-level fields of a document, and records the removed values in the annotation.
+func replaceTopLevelFields(raw json.RawMessage, updates map[string]any, removed []string) (json.RawMessage, error) {
 	var doc map[string]any
-	if err := decode(raw, &doc); err != nil {
+	if err := decodePreservingNumbers(raw, &doc); err != nil {
 		return nil, err
 	}
 	maps.Copy(doc, updates)
@@ -91,8 +91,8 @@ func rewrite(raw json.RawMessage, updates map[string]any, removed []string) (jso
 	return json.Marshal(doc)
 }
 
-// decode keeps numbers as text, because float64 cannot represent every int64.
-func decode(raw json.RawMessage, into any) error {
+// decodePreservingNumbers keeps numbers as text, because float64 cannot represent every int64.
+func decodePreservingNumbers(raw json.RawMessage, into any) error {
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.UseNumber()
 	return d.Decode(into)

@@ -22,16 +22,16 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Config returns a copy of config whose clients receive sanitized custom resources.
-func Config(config *rest.Config) *rest.Config {
+// WrapRESTConfig returns a copy of config whose clients receive sanitized custom resources.
+func WrapRESTConfig(config *rest.Config) *rest.Config {
 	config = rest.CopyConfig(config)
-	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return transport{next} })
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return sanitizingTransport{next} })
 	return config
 }
 
-type transport struct{ next http.RoundTripper }
+type sanitizingTransport struct{ next http.RoundTripper }
 
-func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
+func (t sanitizingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := t.next.RoundTrip(req)
 	if err != nil || resp.StatusCode >= http.StatusMultipleChoices ||
 		!strings.Contains(req.URL.Path, "/apis/"+v1alpha1.GroupVersion.String()+"/") ||
@@ -45,4 +45,4 @@ func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // WrappedRoundTripper lets client-go reach the underlying transport, for example to cancel a request.
-func (t transport) WrappedRoundTripper() http.RoundTripper { return t.next }
+func (t sanitizingTransport) WrappedRoundTripper() http.RoundTripper { return t.next }

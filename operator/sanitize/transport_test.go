@@ -39,7 +39,7 @@ func clientOf(t *testing.T, handler http.HandlerFunc) client.WithWatch {
 		t.Fatal(err)
 	}
 	mapper.Add(v1alpha1.GroupVersion.WithKind("MetaStoreKeyspace"), meta.RESTScopeNamespace)
-	c, err := client.NewWithWatch(sanitize.Config(&rest.Config{Host: server.URL}), client.Options{Scheme: scheme, Mapper: mapper})
+	c, err := client.NewWithWatch(sanitize.WrapRESTConfig(&rest.Config{Host: server.URL}), client.Options{Scheme: scheme, Mapper: mapper})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func listWith(t *testing.T, spec, status string) *v1alpha1.MetaStoreKeyspace {
 	if err := c.List(t.Context(), list); err != nil {
 		t.Fatal(err)
 	}
-	if len(list.Items) != 3 || list.ResourceVersion != "7" || list.Items[2].Spec.Quota.Value() != 1<<30 || sanitize.Err(&list.Items[2]) != nil {
+	if len(list.Items) != 3 || list.ResourceVersion != "7" || list.Items[2].Spec.Quota.Value() != 1<<30 || sanitize.InvalidValuesError(&list.Items[2]) != nil {
 		t.Fatalf("the rest of the list has changed: %+v", list)
 	}
 	return &list.Items[1]
@@ -72,7 +72,7 @@ func TestInvalidValuesAreRemovedAndReported(t *testing.T) {
 			t.Errorf("%.40s: requests are %v and watchers %d; want only the CPU removed", value, requests, *k.Spec.Watchers)
 		}
 		want := fmt.Sprintf("spec.deletionBackup.resources.requests.cpu is %.40q, but must be a quantity such as 500m or 2Gi", value)
-		if err := sanitize.Err(k); err == nil || err.Error() != want {
+		if err := sanitize.InvalidValuesError(k); err == nil || err.Error() != want {
 			t.Errorf("Err = %v, want %s", err, want)
 		}
 	}
@@ -83,16 +83,16 @@ func TestQuantitiesAreCapped(t *testing.T) {
 		`"10000000000G"`: math.MaxInt64, `"1e999"`: math.MaxInt64, `"100Ei"`: math.MaxInt64, `"9223372036854775808"`: math.MaxInt64,
 		`"1e-999"`: 1, `"1.5Gi"`: 3 << 29, `"1E"`: 1e18, `"1e3"`: 1000, `1048576`: 1 << 20,
 	} {
-		if k := listWith(t, `"quota":`+value, ""); k.Spec.Quota.Value() != want || sanitize.Err(k) != nil {
-			t.Errorf("quota %s is %d (%v), want %d", value, k.Spec.Quota.Value(), sanitize.Err(k), want)
+		if k := listWith(t, `"quota":`+value, ""); k.Spec.Quota.Value() != want || sanitize.InvalidValuesError(k) != nil {
+			t.Errorf("quota %s is %d (%v), want %d", value, k.Spec.Quota.Value(), sanitize.InvalidValuesError(k), want)
 		}
 	}
 }
 
 func TestInvalidStatusValuesAreRemovedSilently(t *testing.T) {
 	k := listWith(t, `"fieldOfANewerCRD":{"size":"1e0.5"}`, `"revision":1e19,"sizeBytes":5,"conditions":[{"type":"Ready","lastTransitionTime":"2026-01-01t00:00:00z"}]`)
-	if s := k.Status; s.Revision != 0 || s.SizeBytes != 5 || len(s.Conditions) != 1 || sanitize.Err(k) != nil {
-		t.Errorf("status is %+v and Err %v", s, sanitize.Err(k))
+	if s := k.Status; s.Revision != 0 || s.SizeBytes != 5 || len(s.Conditions) != 1 || sanitize.InvalidValuesError(k) != nil {
+		t.Errorf("status is %+v and Err %v", s, sanitize.InvalidValuesError(k))
 	}
 }
 
@@ -104,7 +104,7 @@ func TestListsAreSanitizedOneItemAtATime(t *testing.T) {
 		fmt.Fprintf(w, `{"apiVersion":"metastore.io/v1alpha1","items":[%s,{"kind":`, keyspace("odd", `"quota":"1e999"`, ""))
 	}))
 	defer server.Close()
-	c, err := rest.HTTPClientFor(sanitize.Config(&rest.Config{Host: server.URL}))
+	c, err := rest.HTTPClientFor(sanitize.WrapRESTConfig(&rest.Config{Host: server.URL}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +149,7 @@ func TestWatchEventsArriveWhileTheResponseIsOpen(t *testing.T) {
 		events <- keyspace("blue", withCPU(cpu), "")
 		event := <-watch.ResultChan()
 		k, ok := event.Object.(*v1alpha1.MetaStoreKeyspace)
-		if !ok || (sanitize.Err(k) != nil) != (cpu == `"1e0.5"`) {
+		if !ok || (sanitize.InvalidValuesError(k) != nil) != (cpu == `"1e0.5"`) {
 			t.Fatalf("cpu %s: got the event %+v", cpu, event)
 		}
 	}

@@ -15,11 +15,11 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// walker compares generically decoded JSON with the Go type that it will be decoded into.
-type walker struct {
-	changed bool
-	// removed has a message for each value that was removed.
-	removed []string
+// valueSanitizer compares generically decoded JSON with the Go type that it will be decoded into.
+type valueSanitizer struct {
+	changedAnyValue bool
+	// removalMessages has a message for each value that was removed.
+	removalMessages []string
 }
 
 var (
@@ -27,9 +27,9 @@ var (
 	unmarshalerType = reflect.TypeFor[json.Unmarshaler]()
 )
 
-// walk returns the sanitized value, or false if the value has to be removed. It modifies maps and
+// sanitizeValue returns the sanitized value, or false if the value has to be removed. It modifies maps and
 // slices in place. t is nil for a field that only a newer CRD has.
-func (w *walker) walk(value any, t reflect.Type, path string) (_ any, keep bool) {
+func (w *valueSanitizer) sanitizeValue(value any, t reflect.Type, path string) (_ any, keep bool) {
 	if value == nil || t == nil {
 		return value, true
 	}
@@ -39,24 +39,24 @@ func (w *walker) walk(value any, t reflect.Type, path string) (_ any, keep bool)
 	switch v := value.(type) {
 	case map[string]any:
 		for name, child := range v {
-			if v[name], keep = w.walk(child, elementType(t, name), path+"."+name); !keep {
+			if v[name], keep = w.sanitizeValue(child, elementType(t, name), path+"."+name); !keep {
 				delete(v, name)
 			}
 		}
 		return v, true
 	case []any:
 		for i, child := range v {
-			v[i], _ = w.walk(child, elementType(t, ""), path+"["+strconv.Itoa(i)+"]")
+			v[i], _ = w.sanitizeValue(child, elementType(t, ""), path+"["+strconv.Itoa(i)+"]")
 		}
 		return slices.DeleteFunc(v, func(child any) bool { return child == nil }), true
 	}
 	if t == quantityType {
-		return w.quantity(value, path)
+		return w.sanitizeQuantity(value, path)
 	}
 	if _, isNumber := value.(json.Number); isNumber || reflect.PointerTo(t).Implements(unmarshalerType) {
 		text, err := json.Marshal(value)
 		if err != nil || json.Unmarshal(text, reflect.New(t).Interface()) != nil {
-			return w.remove(value, path, "a value of type "+t.Name())
+			return w.removeValue(value, path, "a value of type "+t.Name())
 		}
 	}
 	return value, true
@@ -66,25 +66,25 @@ func (w *walker) walk(value any, t reflect.Type, path string) (_ any, keep bool)
 // comparing take. `make generate` puts the same bounds into the CRDs.
 var quantityPattern = regexp.MustCompile(`^[+-]?[0-9]{0,64}(\.[0-9]{0,64})?([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$`)
 
-// quantity caps a quantity at the largest int64. Kubernetes documents this cap, but applies it
+// sanitizeQuantity caps a quantity at the largest int64. Kubernetes documents this cap, but applies it
 // only to binary suffixes; Quantity.Value overflows on the others.
-func (w *walker) quantity(value any, path string) (_ any, keep bool) {
+func (w *valueSanitizer) sanitizeQuantity(value any, path string) (_ any, keep bool) {
 	if text := fmt.Sprint(value); quantityPattern.MatchString(text) {
 		switch q, err := resource.ParseQuantity(text); {
 		case err != nil:
 		case q.CmpInt64(math.MaxInt64) > 0:
-			w.changed = true
+			w.changedAnyValue = true
 			return strconv.FormatInt(math.MaxInt64, 10), true
 		default:
 			return value, true
 		}
 	}
-	return w.remove(value, path, "a quantity such as 500m or 2Gi")
+	return w.removeValue(value, path, "a quantity such as 500m or 2Gi")
 }
 
-func (w *walker) remove(value any, path, allowed string) (_ any, keep bool) {
-	w.changed = true
-	w.removed = append(w.removed, fmt.Sprintf("%.200s is %.40q, but must be %s", path, fmt.Sprint(value), allowed))
+func (w *valueSanitizer) removeValue(value any, path, allowed string) (_ any, keep bool) {
+	w.changedAnyValue = true
+	w.removalMessages = append(w.removalMessages, fmt.Sprintf("%.200s is %.40q, but must be %s", path, fmt.Sprint(value), allowed))
 	return nil, false
 }
 
@@ -92,7 +92,7 @@ func (w *walker) remove(value any, path, allowed string) (_ any, keep bool) {
 func elementType(t reflect.Type, name string) reflect.Type {
 	switch t.Kind() {
 	case reflect.Struct:
-		return fieldTypes(t)[name]
+		return fieldTypesByJSONName(t)[name]
 	case reflect.Map, reflect.Slice:
 		return t.Elem()
 	default:
@@ -100,22 +100,22 @@ func elementType(t reflect.Type, name string) reflect.Type {
 	}
 }
 
-// fieldCache maps a struct type to the result of fieldTypes.
-var fieldCache sync.Map
+// fieldTypesCache maps a struct type to the result of fieldTypesByJSONName.
+var fieldTypesCache sync.Map
 
-// fieldTypes returns the types of a struct's fields by their JSON names, including inlined fields.
-func fieldTypes(t reflect.Type) map[string]reflect.Type {
-	if cached, ok := fieldCache.Load(t); ok {
+// fieldTypesByJSONName returns the types of a struct's fields by their JSON names, including inlined fields.
+func fieldTypesByJSONName(t reflect.Type) map[string]reflect.Type {
+	if cached, ok := fieldTypesCache.Load(t); ok {
 		return cached.(map[string]reflect.Type)
 	}
 	fields := map[string]reflect.Type{}
 	for field := range t.Fields() {
 		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name == "" && field.Anonymous {
-			maps.Copy(fields, fieldTypes(field.Type))
+			maps.Copy(fields, fieldTypesByJSONName(field.Type))
 		} else {
 			fields[name] = field.Type
 		}
 	}
-	fieldCache.Store(t, fields)
+	fieldTypesCache.Store(t, fields)
 	return fields
 }

@@ -2,20 +2,20 @@ package tuning
 
 import "k8s.io/apimachinery/pkg/api/resource"
 
-func setBytes(to *int64, from *resource.Quantity) {
+func overrideBytesIfSet(to *int64, from *resource.Quantity) {
 	if from != nil {
 		*to = from.Value()
 	}
 }
 
-func setInt(to *int32, from *int32) {
+func overrideIntIfSet(to *int32, from *int32) {
 	if from != nil {
 		*to = *from
 	}
 }
 
-// percent returns p percent of bytes. It divides first, so that large sizes do not overflow.
-func percent(bytes int64, p int64) int64 { return bytes/100*p + bytes%100*p/100 }
+// percentOfBytes returns p percent of bytes. It divides first, so that large sizes do not overflow.
+func percentOfBytes(bytes int64, p int64) int64 { return bytes/100*p + bytes%100*p/100 }
 
 func roundDownToMiB(bytes int64) int64 { return bytes / mib * mib }
 

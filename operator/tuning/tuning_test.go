@@ -69,7 +69,7 @@ func TestEverythingFitsBelowTheLimit(t *testing.T) {
 		if err != nil {
 			t.Fatalf("with %d MiB profile Auto is refused: %v", mebibytes, err)
 		}
-		if sum := nativeBytes(got.RocksDB) + got.GoMemLimitBytes; sum > percent(mebibytes*mib, 85) {
+		if sum := maxRocksDBMemoryBytes(got.RocksDB) + got.GoMemLimitBytes; sum > percentOfBytes(mebibytes*mib, 85) {
 			t.Errorf("with %d MiB RocksDB and the Go heap together may take %d bytes", mebibytes, sum)
 		}
 	}
@@ -171,7 +171,7 @@ func TestUpgradeDoesNotLowerQuota(t *testing.T) {
 		{"512Mi", "512Mi"}, // half of the volume, the former default
 		{"900Mi", "341Mi"}, // the spec used to set a quota
 	} {
-		if got := PreserveQuota(s, bytesOf(tc.had).Value(), bytesOf("341Mi").Value()); got != bytesOf(tc.want).Value() {
+		if got := PreserveLargerDefaultQuota(s, bytesOf(tc.had).Value(), bytesOf("341Mi").Value()); got != bytesOf(tc.want).Value() {
 			t.Errorf("had %s: %s, want %s", tc.had, formatBytes(got), tc.want)
 		}
 	}
@@ -217,7 +217,7 @@ func TestLargestQuantitiesDoNotOverflow(t *testing.T) {
 	const largest = "9223372036854775807"
 	s := spec(v1alpha1.EngineRocksDB, "4Ei", "1Gi", "")
 	s.Server = &v1alpha1.ServerSpec{QuotaBackendBytes: bytesOf(largest)}
-	if got, err := Derive(s); err != nil || got.QuotaBackendBytes != 4<<60-maxHeadroomBytes {
+	if got, err := Derive(s); err != nil || got.QuotaBackendBytes != 4<<60-maxVolumeHeadroomBytes {
 		t.Errorf("the quota on a volume of 4Ei is %d (%v), want 2Gi less than the volume", got.QuotaBackendBytes, err)
 	}
 	s.RocksDB = &v1alpha1.RocksDBSpec{Profile: v1alpha1.RocksDBCustom, BlockCacheSize: bytesOf(largest)}

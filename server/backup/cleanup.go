@@ -15,11 +15,11 @@ import (
 // The manifest may arrive at any time after that, so later attempts do not delete that process's objects.
 const commitMarkerFile = "completing"
 
-// cleanupTimeout limits how long the cleanup after a failed backup may take.
-const cleanupTimeout = 15 * time.Second
+// failedBackupCleanupTimeout limits how long the cleanup after a failed backup may take.
+const failedBackupCleanupTimeout = 15 * time.Second
 
 func (m *Manifest) commitMarkerName() string {
-	return path.Join(m.Name, m.withAttempt(commitMarkerFile))
+	return path.Join(m.Name, m.withAttemptSuffix(commitMarkerFile))
 }
 
 // deleteEarlierAttempts deletes the files left by earlier processes that tried to take this backup. before
@@ -29,20 +29,20 @@ func (m *Manifest) commitMarkerName() string {
 //
 // Some object stores return stale listings, so the commit markers are read by name. The manifest is read
 // last, because a process writes its manifest before it deletes its commit marker.
-func (t *backupWriter) deleteEarlierAttempts(ctx context.Context, before []string, own ownership) error {
-	if len(before) == 0 || !own.hasProof {
+func (t *backupWriter) deleteEarlierAttempts(ctx context.Context, before []string, own fileOwnership) error {
+	if len(before) == 0 || !own.hasManifestOrMarker {
 		return nil
 	}
-	if err := own.prove(ctx, t.dest, t.opts.Name, before); err != nil {
+	if err := own.confirmReservedObjects(ctx, t.dest, t.opts.BackupName, before); err != nil {
 		return err
 	}
-	keepAttempt := map[string]bool{t.manifest.Attempt: true}
+	keepAttempt := map[string]bool{t.manifest.AttemptID: true}
 	for _, file := range before {
-		attempt, ok := own.attemptOf(file)
+		attempt, ok := own.attemptIDForFile(file)
 		if _, known := keepAttempt[attempt]; !ok || known {
 			continue
 		}
-		m := Manifest{Name: t.opts.Name, Attempt: attempt}
+		m := Manifest{Name: t.opts.BackupName, AttemptID: attempt}
 		r, _, err := t.dest.Open(ctx, m.commitMarkerName())
 		if err == nil {
 			_ = r.Close() // nothing was read
@@ -51,33 +51,33 @@ func (t *backupWriter) deleteEarlierAttempts(ctx context.Context, before []strin
 		}
 		keepAttempt[attempt] = err == nil
 	}
-	if _, err := t.checkNotExists(ctx); err != nil {
+	if _, err := t.checkBackupAbsent(ctx); err != nil {
 		return err
 	}
-	return deleteObjects(ctx, t.dest, t.opts.Name, before, func(file string) bool {
-		attempt, ok := own.attemptOf(file)
+	return deleteMatchingObjects(ctx, t.dest, t.opts.BackupName, before, func(file string) bool {
+		attempt, ok := own.attemptIDForFile(file)
 		return ok && !keepAttempt[attempt]
 	})
 }
 
-// cleanUp deletes the incomplete backup after a failure. It keeps a complete backup, which another process of
+// deleteIncompleteBackup deletes the incomplete backup after a failure. It keeps a complete backup, which another process of
 // the same Job finished first. It deletes nothing if another process has taken over the name lock, or if the
 // manifest upload may have succeeded or may still arrive.
 //
 // The name lock is deleted last, because another cluster may use the name from then on. The lock is kept if
 // delayed requests could still modify objects, because the next process switches to different object names
 // only if the directory is not empty.
-func (t *backupWriter) cleanUp(ctx context.Context) error {
-	if t.lockName == "" || t.commitUncertain {
+func (t *backupWriter) deleteIncompleteBackup(ctx context.Context) error {
+	if t.nameLockPath == "" || t.manifestMayExist {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), failedBackupCleanupTimeout)
 	defer cancel()
-	if content, err := t.readLock(ctx); err != nil || content != "" && !t.holdsLock(content) {
+	if content, err := t.readNameLock(ctx); err != nil || content != "" && !t.holdsNameLock(content) {
 		return err
 	}
 	if t.uploadStarted {
-		_, err := readManifest(ctx, t.dest, t.opts.Name, "")
+		_, err := readManifest(ctx, t.dest, t.opts.BackupName, "")
 		if failure.ReasonOf(err) == failure.NotFound {
 			err = t.deleteOwnObjects(ctx)
 		}
@@ -92,22 +92,22 @@ func (t *backupWriter) cleanUp(ctx context.Context) error {
 }
 
 func (t *backupWriter) deleteOwnObjects(ctx context.Context) error {
-	files, err := t.dest.Files(ctx, t.opts.Name)
+	files, err := t.dest.ListBackupFiles(ctx, t.opts.BackupName)
 	if err != nil {
 		return err
 	}
-	own := ownership{proven: t.published}
-	own.addMarker(t.lockContent)
-	return deleteObjects(ctx, t.dest, t.opts.Name, files, func(file string) bool {
-		attempt, ok := own.attemptOf(file)
-		return ok && attempt == t.manifest.Attempt
+	own := fileOwnership{confirmedObjectNames: t.publishedObjectNames}
+	own.addNamesFromMarkerFile(t.nameLockContent)
+	return deleteMatchingObjects(ctx, t.dest, t.opts.BackupName, files, func(file string) bool {
+		attempt, ok := own.attemptIDForFile(file)
+		return ok && attempt == t.manifest.AttemptID
 	})
 }
 
-// deleteObjects deletes the files of a backup for which match returns true, and aborts their interrupted
+// deleteMatchingObjects deletes the files of a backup for which match returns true, and aborts their interrupted
 // uploads. files must be sorted. It is processed in reverse, so that a commit marker outlives the objects
 // that it lists.
-func deleteObjects(ctx context.Context, s destination.Store, name string, files []string, match func(file string) bool) error {
+func deleteMatchingObjects(ctx context.Context, s destination.Store, name string, files []string, match func(file string) bool) error {
 	for _, file := range slices.Backward(files) {
 		if match(file) {
 			if err := s.Delete(ctx, path.Join(name, file)); err != nil {
@@ -115,5 +115,5 @@ func deleteObjects(ctx context.Context, s destination.Store, name string, files 
 			}
 		}
 	}
-	return s.AbortUploads(ctx, name, func(file string) bool { return match(file + destination.PartInfix + "00000") }) // match an interrupted upload like a part file
+	return s.AbortUploads(ctx, name, func(file string) bool { return match(file + destination.TempFileInfix + "00000") }) // match an interrupted upload like a part file
 }

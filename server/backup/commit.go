@@ -12,53 +12,53 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// commitTimeout limits the commit step of a backup. Kubernetes waits more than five minutes before it
+// manifestCommitTimeout limits the commit step of a backup. Kubernetes waits more than five minutes before it
 // replaces a pod on an unresponsive node, so the old pod never starts uploading a manifest after its
 // replacement has started. An upload that started earlier may still arrive. An object store with conditional
 // writes rejects it. In other object stores, the objects that this manifest describes still exist; see
 // deleteEarlierAttempts.
-const commitTimeout = 2 * time.Minute
+const manifestCommitTimeout = 2 * time.Minute
 
 // commitManifest writes the manifest, which makes the backup visible. From then on, the backup may be the
 // only copy of the data. commitManifest therefore checks both before and after the write that all objects
 // exist, in case the backup is being deleted concurrently.
-func (t *backupWriter) commit(ctx context.Context) error {
-	t.manifest.Format = t.manifest.minFormat()
+func (t *backupWriter) commitManifest(ctx context.Context) error {
+	t.manifest.FormatVersion = t.manifest.minFormatVersion()
 	b, err := t.manifest.encode()
 	if err != nil {
 		return failure.WithReason(failure.Failed, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	ctx, cancel := context.WithTimeout(ctx, manifestCommitTimeout)
 	defer cancel()
-	if err := t.dest.Put(ctx, t.manifest.commitMarkerName(), bytes.NewReader([]byte(t.lockContent)), maxManifestBytes); err != nil {
+	if err := t.dest.Put(ctx, t.manifest.commitMarkerName(), bytes.NewReader([]byte(t.nameLockContent)), maxManifestBytes); err != nil {
 		return err
 	}
-	if err := t.checkLock(ctx); err != nil {
+	if err := t.checkNameLockHeld(ctx); err != nil {
 		return errors.Join(err, t.dest.Delete(ctx, t.manifest.commitMarkerName()))
 	}
-	if err := checkObjects(ctx, t.dest, &t.manifest); err != nil {
+	if err := checkObjectsExist(ctx, t.dest, &t.manifest); err != nil {
 		return fmt.Errorf("check the objects before writing the manifest: %w", err)
 	}
-	manifest := path.Join(t.opts.Name, manifestFile)
+	manifest := path.Join(t.opts.BackupName, manifestFile)
 	err = t.dest.Put(ctx, manifest, bytes.NewReader(b), int64(len(b)))
 	if err == nil {
-		if checkErr := checkObjects(ctx, t.dest, &t.manifest); failure.ReasonOf(checkErr) == failure.Corrupt {
+		if checkErr := checkObjectsExist(ctx, t.dest, &t.manifest); failure.ReasonOf(checkErr) == failure.Corrupt {
 			return errors.Join(failure.Errorf(failure.Failed, "the backup was deleted while it was being taken: %w", checkErr), t.dest.Delete(ctx, manifest))
 		}
 		return nil
 	}
-	t.commitUncertain = failure.ReasonOf(err) == failure.Unreachable || ctx.Err() != nil
+	t.manifestMayExist = failure.ReasonOf(err) == failure.Unreachable || ctx.Err() != nil
 	if failure.ReasonOf(err) == failure.AlreadyExists { // the manifest may be ours, if the response to an earlier request was lost
-		if m, _ := readManifest(ctx, t.dest, t.opts.Name, ""); m != nil && m.Sum == t.manifest.Sum {
+		if m, _ := readManifest(ctx, t.dest, t.opts.BackupName, ""); m != nil && m.ManifestSHA256 == t.manifest.ManifestSHA256 {
 			return nil
 		}
 	}
 	return err
 }
 
-// checkObjects returns an error if an object of a backup is missing or its size differs from the manifest.
-func checkObjects(ctx context.Context, s destination.Store, m *Manifest) error {
-	for _, o := range m.objects() {
+// checkObjectsExist returns an error if an object of a backup is missing or its size differs from the manifest.
+func checkObjectsExist(ctx context.Context, s destination.Store, m *Manifest) error {
+	for _, o := range m.dataObjects() {
 		r, err := openObject(ctx, s, m, o)
 		if err != nil {
 			return err

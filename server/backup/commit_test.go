@@ -17,7 +17,7 @@ import (
 // wantVerified verifies the whole backup "b".
 func wantVerified(t *testing.T, what, dest string) {
 	t.Helper()
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Errorf("%s: %v", what, err)
 	}
 }
@@ -52,8 +52,8 @@ func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 		late := recordingStore{rejectingStore{s, manifestFile}, map[string][]byte{}}
 		first.dest = late
 		if killed {
-			first.scratch = &scratchDir{dir: t.TempDir()}
-			err = first.take(t.Context())
+			first.scratch = &scratchDir{path: t.TempDir()}
+			err = first.takeBackup(t.Context())
 		} else {
 			_, err = first.run(t.Context())
 		}
@@ -67,8 +67,8 @@ func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 		wantReason(t, "a process that stores no object", err, failure.AccessDenied)
 
 		m := take(t, endpoint, "b", dest, nil)
-		if m.Format != attemptFormat || m.snapshotObject().name == first.manifest.snapshotObject().name {
-			t.Errorf("the second process stores %s in format %d", m.snapshotObject().name, m.Format)
+		if m.FormatVersion != formatWithAttemptID || m.snapshotObject().name == first.manifest.snapshotObject().name {
+			t.Errorf("the second process stores %s in format %d", m.snapshotObject().name, m.FormatVersion)
 		}
 		for name, b := range late.puts {
 			if path.Base(name) == manifestFile {
@@ -303,7 +303,7 @@ func TestExistingBackupFoundAfterTransientError(t *testing.T) {
 	_, err = k.run(t.Context())
 	wantReason(t, "while the storage does not answer", err, failure.Unreachable)
 	m, err := Take(t.Context(), takeOptions(t, endpoint, "b", dest))
-	if wantReason(t, "again", err, failure.AlreadyExists); m == nil || m.Sum != stored.Sum {
+	if wantReason(t, "again", err, failure.AlreadyExists); m == nil || m.ManifestSHA256 != stored.ManifestSHA256 {
 		t.Errorf("the next try reports %+v, stored is %+v", m, stored)
 	}
 }

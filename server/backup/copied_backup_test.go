@@ -12,18 +12,18 @@ import (
 func wantUsable(t *testing.T, name, dest string, etcdSnapshot bool, revision int64) {
 	t.Helper()
 	from := destination.Location{URL: dest}
-	m, err := Verify(t.Context(), VerifyOptions{Name: name, From: from, EtcdSnapshot: etcdSnapshot, Logger: discardLogger})
+	m, err := Verify(t.Context(), VerifyOptions{BackupName: name, Source: from, IsEtcdSnapshot: etcdSnapshot, Logger: discardLogger})
 	if err != nil || m.Name != name || m.Revision != revision {
 		t.Errorf("verify: %+v, %v", m, err)
 	}
 	o := restoreOptions(name, dest, filepath.Join(t.TempDir(), "data"))
-	o.EtcdSnapshot = etcdSnapshot
+	o.IsEtcdSnapshot = etcdSnapshot
 	if done, err := Restore(t.Context(), o); err != nil || done.Revision != revision {
 		t.Errorf("restore: %+v, %v", done, err)
 	}
-	l := &loader{
-		verifier: verifier{from: openDir(t, dest), scratch: &scratchDir{dir: t.TempDir()}, logger: discardLogger},
-		opts:     LoadOptions{Name: name, EtcdSnapshot: etcdSnapshot},
+	l := &keyspaceLoader{
+		backupVerifier: backupVerifier{sourceStore: openDir(t, dest), scratch: &scratchDir{path: t.TempDir()}, logger: discardLogger},
+		opts:           LoadOptions{BackupName: name, IsEtcdSnapshot: etcdSnapshot},
 	}
 	if _, err := l.prepareSnapshot(t.Context()); err != nil {
 		t.Errorf("read for a load: %v", err)
@@ -46,7 +46,7 @@ func TestCopiedBackup(t *testing.T) {
 	if err := Delete(t.Context(), name, destination.Location{URL: dest}, m.ClusterID); err != nil || len(listDir(t, dest)) != 1 {
 		t.Errorf("delete leaves %v: %v", listDir(t, dest), err)
 	}
-	if _, err := Verify(t.Context(), VerifyOptions{Name: m.Name, From: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{BackupName: m.Name, Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Errorf("the original, after the copy was deleted: %v", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // corruptibleBackup is a backup whose bytes a test modifies.
 type corruptibleBackup struct {
 	name, dest, artifact, archive, manifest string
-	keys                                    Codec
+	keys                                    CodecOptions
 }
 
 // backupsForAllCodecs returns small backups of the same data, one per combination of compression and
@@ -23,9 +23,9 @@ func backupsForAllCodecs(t *testing.T) []corruptibleBackup {
 	addKeyspace(t, endpoint, client, "tenant", 5)
 	recipients, identity := newAgeKey(t)
 	var all []corruptibleBackup
-	for _, codec := range []Codec{
+	for _, codec := range []CodecOptions{
 		{Compression: CompressionZstd},
-		{Compression: CompressionZstd, RecipientsFile: recipients, IdentityFile: identity},
+		{Compression: CompressionZstd, AgeRecipientsFile: recipients, AgeIdentityFile: identity},
 		{Compression: CompressionNone},
 	} {
 		dest := t.TempDir()
@@ -40,7 +40,7 @@ func backupsForAllCodecs(t *testing.T) []corruptibleBackup {
 }
 
 func (d corruptibleBackup) verify(t *testing.T) error {
-	_, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: d.dest}, Codec: d.keys, Logger: discardLogger})
+	_, err := Verify(t.Context(), VerifyOptions{BackupName: "b", Source: destination.Location{URL: d.dest}, Codec: d.keys, Logger: discardLogger})
 	return err
 }
 

@@ -16,16 +16,16 @@ import (
 
 // decompressSnapshotFile returns the path of an uncompressed version of a user-supplied snapshot file. If the
 // file is compressed, it writes an uncompressed copy to the directory that tempDir returns.
-func decompress(ctx context.Context, file string, tempDir func() (string, error)) (string, error) {
-	source, err := etcdsnap.OpenSource(file)
-	if errors.Is(err, etcdsnap.ErrBehindWAL) {
+func decompressSnapshotFile(ctx context.Context, file string, tempDir func() (string, error)) (string, error) {
+	source, err := etcdsnap.OpenDecompressingReader(file)
+	if errors.Is(err, etcdsnap.ErrDatabaseBehindWAL) {
 		return "", failure.WithReason(failure.InvalidArgument, err)
 	}
 	if err != nil {
-		return "", failure.SnapshotFile(err)
+		return "", failure.WrapSnapshotFileError(err)
 	}
 	defer func() { _ = source.Close() }() // read-only
-	if source.Compression == "" {
+	if source.CompressionFormat == "" {
 		return file, nil
 	}
 	dir, err := tempDir()
@@ -34,18 +34,18 @@ func decompress(ctx context.Context, file string, tempDir func() (string, error)
 	}
 	f, err := os.OpenFile(filepath.Join(dir, "decompressed.db"), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return "", failure.LocalIO("create file", err)
+		return "", failure.WrapLocalIOError("create file", err)
 	}
-	target := &targetWriter{w: f}
-	_, err = io.CopyBuffer(target, destination.NewSourceReader(ctx, source), make([]byte, codec.BufferBytes))
-	if err = failure.SnapshotFile(err); target.err != nil {
-		err = target.err
+	target := &errRecordingWriter{w: f}
+	_, err = io.CopyBuffer(target, destination.NewErrRecordingReader(ctx, source), make([]byte, codec.CopyBufferBytes))
+	if err = failure.WrapSnapshotFileError(err); target.writeErr != nil {
+		err = target.writeErr
 	}
 	return f.Name(), errors.Join(err, f.Close())
 }
 
-// replaceTempPath rewrites an error about a temporary copy so that it names the user's source instead.
-func replaceTempPath(err error, temp string, from destination.Store, name string) error {
+// replaceTempPathInError rewrites an error about a temporary copy so that it names the user's source instead.
+func replaceTempPathInError(err error, temp string, from destination.Store, name string) error {
 	if err == nil || !strings.Contains(err.Error(), temp+":") {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 // If clusterID is not empty, only a backup of that cluster is deleted. Files that MetaStore cannot identify
 // as its own are kept. Delete can be retried after an interruption.
 func Delete(ctx context.Context, name string, from destination.Location, clusterID string) error {
-	if err := errors.Join(checkSourceName(name), checkClusterID(clusterID)); err != nil {
+	if err := errors.Join(validateSourceName(name), validateClusterID(clusterID)); err != nil {
 		return err
 	}
 	s, err := from.Open()
@@ -25,7 +25,7 @@ func Delete(ctx context.Context, name string, from destination.Location, cluster
 		return err
 	}
 	if clusterID == "" { // a change archive can span several clusters
-		if err := s.Check(ctx, true); err != nil {
+		if err := s.CheckAccess(ctx, true); err != nil {
 			return err
 		}
 		if err := (pitr.Archive{Store: s, Name: name}).Delete(ctx); err != nil {
@@ -38,7 +38,7 @@ func Delete(ctx context.Context, name string, from destination.Location, cluster
 // DeleteIncomplete deletes the files of an incomplete backup. If the backup is complete, it is kept and
 // DeleteIncomplete fails with AlreadyExists.
 func DeleteIncomplete(ctx context.Context, name string, from destination.Location, clusterID string) error {
-	if err := errors.Join(checkSourceName(name), checkClusterID(clusterID)); err != nil {
+	if err := errors.Join(validateSourceName(name), validateClusterID(clusterID)); err != nil {
 		return err
 	}
 	s, err := from.Open()
@@ -59,21 +59,21 @@ func DeleteIncomplete(ctx context.Context, name string, from destination.Locatio
 // deleteBackup deletes the files of a backup that its manifest or name locks identify as written by
 // MetaStore. The manifest and the locks are deleted last, so that an interrupted deletion can be retried.
 func deleteBackup(ctx context.Context, s destination.Store, name, clusterID string) error {
-	if err := s.Check(ctx, true); err != nil {
+	if err := s.CheckAccess(ctx, true); err != nil {
 		return err
 	}
 	own, locks, err := beginDeletion(ctx, s, name, clusterID)
-	if err != nil || !own.hasProof {
+	if err != nil || !own.hasManifestOrMarker {
 		return err
 	}
-	files, err := s.Files(ctx, name)
+	files, err := s.ListBackupFiles(ctx, name)
 	if err != nil {
 		return err
 	}
-	if err := own.prove(ctx, s, name, files); err != nil {
+	if err := own.confirmReservedObjects(ctx, s, name, files); err != nil {
 		return err
 	}
-	if err := deleteObjects(ctx, s, name, files, own.owns); err != nil {
+	if err := deleteMatchingObjects(ctx, s, name, files, own.ownsFile); err != nil {
 		return err
 	}
 	for _, file := range append([]string{manifestFile}, locks...) { // another process may have written a manifest in the meantime
@@ -90,7 +90,7 @@ func deleteBackup(ctx context.Context, s destination.Store, name, clusterID stri
 // For a complete backup, beginDeletion replaces the manifest with a name lock, which hides the backup but
 // still lists its objects for a retry. If the destination rejects the lock, the manifest is kept for that
 // purpose.
-func beginDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own ownership, locks []string, err error) {
+func beginDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own fileOwnership, locks []string, err error) {
 	m, manifestErr := readManifest(ctx, s, name, clusterID)
 	switch reason := failure.ReasonOf(manifestErr); {
 	case reason == failure.Corrupt || reason == failure.NewerFormat:
@@ -101,25 +101,25 @@ func beginDeletion(ctx context.Context, s destination.Store, name, clusterID str
 	case manifestErr != nil && reason != failure.NotFound:
 		return own, nil, manifestErr
 	}
-	files, err := s.Files(ctx, name)
+	files, err := s.ListBackupFiles(ctx, name)
 	if err != nil {
 		return own, nil, err
 	}
-	own, locks, err = readOwnership(ctx, s, name, files)
+	own, locks, err = readFileOwnership(ctx, s, name, files)
 	switch {
 	case err != nil, manifestErr != nil && clusterID == "":
 		return own, locks, err
 	case manifestErr != nil && len(files) == 0:
 		return own, nil, manifestErr
 	case manifestErr != nil:
-		return own, locks, checkLockOwner(locks, clusterID)
+		return own, locks, checkNameLockOwner(locks, clusterID)
 	}
-	for _, o := range m.objects() {
-		own.reserve(o.name, sizeEntry(o.name, o.storedBytes))
-		own.proven = append(own.proven, path.Base(o.name))
+	for _, o := range m.dataObjects() {
+		own.reserveNames(o.name, formatNameSizeLine(o.name, o.storedBytes))
+		own.confirmedObjectNames = append(own.confirmedObjectNames, path.Base(o.name))
 	}
-	lockFileName := lockPrefix + m.ClusterID
-	content := own.marker("deleted", rand.Text()) // a new ID, so that a process started after an earlier deletion notices this one
+	lockFileName := nameLockFilePrefix + m.ClusterID
+	content := own.buildMarkerContent("deleted", rand.Text()) // a new ID, so that a process started after an earlier deletion notices this one
 	err = s.Put(ctx, path.Join(name, lockFileName), bytes.NewReader([]byte(content)), maxManifestBytes)
 	if reason := failure.ReasonOf(err); reason == failure.DestinationFull || reason == failure.AccessDenied {
 		return own, locks, nil

@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// dirSwap replaces a data directory with a restored one, and can undo the replacement. The new directory is
+// dataDirSwap replaces a data directory with a restored one, and can undo the replacement. The new directory is
 // built in a work directory, DIR.metastore-restore-ID, where ID is the value of --once. Each step is a single
 // rename, so the directories themselves show the progress:
 //
@@ -31,23 +31,23 @@ import (
 // Undo renames DIR to .written-ID, and .before-ID back to DIR. If no client has written to .written-ID, it is
 // renamed to .undone-ID and deleted; otherwise it is kept until finish deletes it. Finish renames .before-ID
 // to .old-ID before deleting it, so that an undo never brings back a partially deleted directory.
-type dirSwap struct {
-	fs             disk.FS
-	dir, restoreID string
-	// workDir contains newDir, the new data directory; snapshotPath, the decoded snapshot; and keyspacesDir,
+type dataDirSwap struct {
+	fs                 disk.FS
+	dataDir, restoreID string
+	// workDir contains newDataDir, the new data directory; snapshotPath, the decoded snapshot; and keyspacesDir,
 	// which holds the snapshots of the non-default keyspaces.
-	workDir, newDir, snapshotPath, keyspacesDir      string
-	previousDir, discardedDir, writtenDir, undoneDir string
-	// legacyNewDir is where older versions built the new data directory.
-	legacyNewDir string
+	workDir, newDataDir, snapshotPath, keyspacesDir                      string
+	previousDataDir, discardedDataDir, keptRestoredDir, undoneRestoreDir string
+	// legacyNewDataDir is where older versions built the new data directory.
+	legacyNewDataDir string
 }
 
-// lockFile is the file that package datadir locks while a member runs.
-const lockFile = "LOCK"
+// dataDirLockFile is the file that package datadir locks while a member runs.
+const dataDirLockFile = "LOCK"
 
 var restoreIDPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?$`)
 
-func newDirSwap(f disk.FS, dir, restoreID string) (*dirSwap, error) {
+func newDataDirSwap(f disk.FS, dir, restoreID string) (*dataDirSwap, error) {
 	if dir == "" {
 		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir is required")
 	}
@@ -58,34 +58,34 @@ func newDirSwap(f disk.FS, dir, restoreID string) (*dirSwap, error) {
 	if err != nil {
 		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir: %w", err)
 	}
-	s := &dirSwap{fs: f, dir: dir, restoreID: restoreID}
+	s := &dataDirSwap{fs: f, dataDir: dir, restoreID: restoreID}
 	suffix := ""
 	if restoreID != "" {
 		suffix = "-" + restoreID
 	}
-	s.workDir, s.legacyNewDir = dir+".metastore-restore"+suffix, dir+".new"+suffix
-	s.newDir, s.snapshotPath, s.keyspacesDir = filepath.Join(s.workDir, "data"), filepath.Join(s.workDir, snapshotFile), filepath.Join(s.workDir, "keyspaces")
-	s.previousDir, s.discardedDir, s.undoneDir = dir+".before"+suffix, dir+".old"+suffix, dir+".undone"+suffix
-	s.writtenDir = dir + ".written" + suffix
+	s.workDir, s.legacyNewDataDir = dir+".metastore-restore"+suffix, dir+".new"+suffix
+	s.newDataDir, s.snapshotPath, s.keyspacesDir = filepath.Join(s.workDir, "data"), filepath.Join(s.workDir, snapshotFile), filepath.Join(s.workDir, "keyspaces")
+	s.previousDataDir, s.discardedDataDir, s.undoneRestoreDir = dir+".before"+suffix, dir+".old"+suffix, dir+".undone"+suffix
+	s.keptRestoredDir = dir + ".written" + suffix
 	return s, nil
 }
 
-func (s *dirSwap) parent() string { return filepath.Dir(s.dir) }
+func (s *dataDirSwap) parentDir() string { return filepath.Dir(s.dataDir) }
 
-func (s *dirSwap) exists(dir string) (bool, error) {
+func (s *dataDirSwap) dirExists(dir string) (bool, error) {
 	_, err := s.fs.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
-		return false, failure.LocalIO("check for "+dir, err)
+		return false, failure.WrapLocalIOError("check for "+dir, err)
 	}
 	return true, nil
 }
 
-func (s *dirSwap) requireAbsent(dirs ...string) error {
+func (s *dataDirSwap) requireDirsAbsent(dirs ...string) error {
 	for _, dir := range dirs {
-		exists, err := s.exists(dir)
+		exists, err := s.dirExists(dir)
 		if err != nil {
 			return err
 		}
@@ -96,50 +96,50 @@ func (s *dirSwap) requireAbsent(dirs ...string) error {
 	return nil
 }
 
-func (s *dirSwap) existsError() error {
-	return failure.Errorf(failure.AlreadyExists, "data directory %s already exists; specify --once to replace it", s.dir)
+func (s *dataDirSwap) dataDirExistsError() error {
+	return failure.Errorf(failure.AlreadyExists, "data directory %s already exists; specify --once to replace it", s.dataDir)
 }
 
-// completedRestore returns the record of the restore with this ID if that restore has completed, and nil
+// findCompletedRestore returns the record of the restore with this ID if that restore has completed, and nil
 // otherwise. Without an ID, it fails if the data directory exists.
-func (s *dirSwap) completedRestore() (*restoreRecord, error) {
-	exists, err := s.exists(s.dir)
+func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
+	exists, err := s.dirExists(s.dataDir)
 	if err != nil {
 		return nil, err
 	}
 	if s.restoreID == "" {
 		if exists {
-			return nil, s.existsError()
+			return nil, s.dataDirExistsError()
 		}
 		return nil, nil
 	}
-	if record, err := s.readRecord(s.dir); err != nil || record != nil {
+	if record, err := s.readRestoreRecord(s.dataDir); err != nil || record != nil {
 		return record, err
 	}
-	if undone, err := s.readRecord(s.writtenDir); err != nil || undone == nil {
+	if undone, err := s.readRestoreRecord(s.keptRestoredDir); err != nil || undone == nil {
 		return nil, err
 	}
 	// This restore was undone and its data was kept. Refuse to run it again, because undo and finish could
 	// not distinguish the two runs.
 	next := "finish"
 	if !exists {
-		before, err := s.exists(s.previousDir)
+		before, err := s.dirExists(s.previousDataDir)
 		if err != nil {
 			return nil, err
 		}
 		if !before {
-			return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; use a different --once ID", s.restoreID, s.writtenDir)
+			return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; use a different --once ID", s.restoreID, s.keptRestoredDir)
 		}
 		next = "undo" // the undo was interrupted
 	}
 	return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; run metastore backup "+
 		"%s --data-dir=%s --once=%s first, or use a different --once ID",
-		s.restoreID, s.writtenDir, next, s.dir, s.restoreID)
+		s.restoreID, s.keptRestoredDir, next, s.dataDir, s.restoreID)
 }
 
-// prepare rolls back an interrupted attempt, creates an empty work directory, and returns the lock on that
+// prepareWorkDir rolls back an interrupted attempt, creates an empty work directory, and returns the lock on that
 // directory.
-func (s *dirSwap) prepare() (io.Closer, error) {
+func (s *dataDirSwap) prepareWorkDir() (io.Closer, error) {
 	if err := s.removeWorkDir(); err != nil {
 		return nil, err
 	}
@@ -147,7 +147,7 @@ func (s *dirSwap) prepare() (io.Closer, error) {
 		if err := s.rollBack(); err != nil {
 			return nil, err
 		}
-		if err := s.requireAbsent(s.discardedDir, s.writtenDir, s.undoneDir); err != nil { // undoing or finishing the restore needs these paths
+		if err := s.requireDirsAbsent(s.discardedDataDir, s.keptRestoredDir, s.undoneRestoreDir); err != nil { // undoing or finishing the restore needs these paths
 			return nil, err
 		}
 	}
@@ -156,106 +156,106 @@ func (s *dirSwap) prepare() (io.Closer, error) {
 
 // rollBack moves the replaced data directory back, if there is one. It then deletes the restored directories
 // that no client has written to.
-func (s *dirSwap) rollBack() error {
-	before, err := s.hasPrevious()
+func (s *dataDirSwap) rollBack() error {
+	before, err := s.hasPreviousDataDir()
 	if err == nil && before {
-		err = s.rename(s.previousDir, s.dir)
+		err = s.renameDir(s.previousDataDir, s.dataDir)
 	}
 	if err != nil {
 		return err
 	}
-	if err := s.unmarkReplaced(); err != nil {
+	if err := s.removeReplacedMarker(); err != nil {
 		return err
 	}
-	if record, err := s.readRecord(s.legacyNewDir); err != nil {
+	if record, err := s.readRestoreRecord(s.legacyNewDataDir); err != nil {
 		return err
 	} else if record != nil {
-		if err := s.removeIfMarked(s.legacyNewDir, restoreRecordFile); err != nil {
+		if err := s.removeDirIfMarked(s.legacyNewDataDir, restoreRecordFile); err != nil {
 			return err
 		}
 	}
-	return s.removeIfRestored(s.undoneDir)
+	return s.removeDirIfRestored(s.undoneRestoreDir)
 }
 
 // checkReplaceable returns an error unless the existing directory is empty or a MetaStore data directory. It
 // also rejects a directory that contains source, which is the local path of the backup, or empty.
-func (s *dirSwap) checkReplaceable(source string) error {
-	if exists, err := s.exists(s.dir); err != nil || !exists {
+func (s *dataDirSwap) checkReplaceable(source string) error {
+	if exists, err := s.dirExists(s.dataDir); err != nil || !exists {
 		return err
 	}
-	owned, foreign, err := s.classifyEntries(s.dir)
+	owned, foreign, err := s.splitEntriesByOwner(s.dataDir)
 	if err != nil {
-		return failure.LocalIO("list "+s.dir, err)
+		return failure.WrapLocalIOError("list "+s.dataDir, err)
 	}
 	if !datadir.IsEmptyOrDataDir(owned, foreign) {
 		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is not a MetaStore data directory: it contains %q; --once "+
 			"replaces only a data directory or an empty directory",
-			s.dir, append(foreign, owned...)[0])
+			s.dataDir, append(foreign, owned...)[0])
 	}
-	dir, dirErr := filepath.EvalSymlinks(s.dir)
+	dir, dirErr := filepath.EvalSymlinks(s.dataDir)
 	resolved, err := filepath.EvalSymlinks(source)
 	if rel, _ := filepath.Rel(dir, resolved); source != "" && dirErr == nil && err == nil && filepath.IsLocal(rel) {
-		return failure.Errorf(failure.InvalidArgument, "the source %s is inside --data-dir=%s, which the restore replaces; move the source elsewhere", source, s.dir)
+		return failure.Errorf(failure.InvalidArgument, "the source %s is inside --data-dir=%s, which the restore replaces; move the source elsewhere", source, s.dataDir)
 	}
 	return nil
 }
 
-// replace moves the completed new data directory into place.
-func (s *dirSwap) replace() error {
+// installNewDataDir moves the completed new data directory into place.
+func (s *dataDirSwap) installNewDataDir() error {
 	for _, unpacked := range []string{s.snapshotPath, s.keyspacesDir} { // delete these first, so that a crash after the renames does not leave them behind
 		if err := s.fs.RemoveAll(unpacked); err != nil {
-			return failure.LocalIO("remove "+unpacked, err)
+			return failure.WrapLocalIOError("remove "+unpacked, err)
 		}
 	}
-	exists, err := s.exists(s.dir)
+	exists, err := s.dirExists(s.dataDir)
 	if err != nil {
 		return err
 	}
 	if exists {
 		if s.restoreID == "" {
-			return s.existsError()
+			return s.dataDirExistsError()
 		}
-		lock, err := s.lock()
+		lock, err := s.lockDataDir()
 		if err != nil {
 			return err
 		}
 		defer func() { _ = lock.Close() }() // the lock is released on process exit at the latest
-		if err := s.createMarker(s.dir, s.replacedMarker()); err != nil {
+		if err := s.createMarkerFile(s.dataDir, s.replacedMarkerName()); err != nil {
 			return err
 		}
-		if err := s.rename(s.dir, s.previousDir); err != nil {
-			return errors.Join(err, s.unmarkReplaced())
+		if err := s.renameDir(s.dataDir, s.previousDataDir); err != nil {
+			return errors.Join(err, s.removeReplacedMarker())
 		}
 	}
-	return s.rename(s.newDir, s.dir)
+	return s.renameDir(s.newDataDir, s.dataDir)
 }
 
-// lock locks the data directory. It fails if a member is running on it.
-func (s *dirSwap) lock() (io.Closer, error) {
-	lock, err := s.fs.Lock(filepath.Join(s.dir, lockFile))
+// lockDataDir locks the data directory. It fails if a member is running on it.
+func (s *dataDirSwap) lockDataDir() (io.Closer, error) {
+	lock, err := s.fs.Lock(filepath.Join(s.dataDir, dataDirLockFile))
 	if errors.Is(err, disk.ErrLocked) {
-		return nil, failure.Errorf(failure.Failed, "data directory %s is in use by another process", s.dir)
+		return nil, failure.Errorf(failure.Failed, "data directory %s is in use by another process", s.dataDir)
 	}
 	if err != nil {
-		return nil, failure.LocalIO("lock the data directory", err)
+		return nil, failure.WrapLocalIOError("lock the data directory", err)
 	}
 	return lock, nil
 }
 
-// rename durably renames a directory. It fails if the target exists.
-func (s *dirSwap) rename(from, to string) error {
-	if err := s.requireAbsent(to); err != nil {
+// renameDir durably renames a directory. It fails if the target exists.
+func (s *dataDirSwap) renameDir(from, to string) error {
+	if err := s.requireDirsAbsent(to); err != nil {
 		return err
 	}
 	err := s.fs.Rename(from, to)
 	if err == nil {
-		err = s.fs.SyncDir(s.parent())
+		err = s.fs.SyncDir(s.parentDir())
 	}
 	if errors.Is(err, syscall.EBUSY) || errors.Is(err, syscall.EXDEV) {
-		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is a mount point; use a subdirectory of the volume: %w", s.dir, err)
+		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is a mount point; use a subdirectory of the volume: %w", s.dataDir, err)
 	}
 	if err != nil {
-		return failure.LocalIO(fmt.Sprintf("rename %s to %s", from, to), err)
+		return failure.WrapLocalIOError(fmt.Sprintf("rename %s to %s", from, to), err)
 	}
 	return nil
 }

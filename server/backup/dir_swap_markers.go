@@ -18,56 +18,56 @@ import (
 // deletes or moves such a directory only if it contains one of these marker files, or a restore record with
 // this restore's ID.
 const (
-	// workMarker marks the work directory. A running restore holds a lock on this file.
-	workMarker = "RESTORING"
-	// replacedPrefix, followed by the restore ID, marks the data directory that a restore replaces.
-	replacedPrefix = "REPLACED-"
+	// workDirMarkerFile marks the work directory. A running restore holds a lock on this file.
+	workDirMarkerFile = "RESTORING"
+	// replacedMarkerPrefix, followed by the restore ID, marks the data directory that a restore replaces.
+	replacedMarkerPrefix = "REPLACED-"
 )
 
-func (s *dirSwap) replacedMarker() string { return replacedPrefix + s.restoreID }
+func (s *dataDirSwap) replacedMarkerName() string { return replacedMarkerPrefix + s.restoreID }
 
 func foreignDirError(dir string) error {
 	return failure.Errorf(failure.AlreadyExists, "%s already exists and does not belong to this restore; move it elsewhere", dir)
 }
 
-// list returns the entries of dir. isDir is false if dir is missing or is a file.
-func (s *dirSwap) list(dir string) (names []string, isDir bool, err error) {
+// listDir returns the entries of dir. isDir is false if dir is missing or is a file.
+func (s *dataDirSwap) listDir(dir string) (names []string, isDir bool, err error) {
 	names, err = s.fs.List(dir)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, false, nil
 	}
 	if err != nil {
-		return nil, false, failure.LocalIO("list "+dir, err)
+		return nil, false, failure.WrapLocalIOError("list "+dir, err)
 	}
 	return names, true, nil
 }
 
-func (s *dirSwap) hasMarker(dir, marker string) (bool, error) {
-	names, _, err := s.list(dir)
+func (s *dataDirSwap) hasMarkerFile(dir, marker string) (bool, error) {
+	names, _, err := s.listDir(dir)
 	return slices.Contains(names, marker), err
 }
 
-// createMarker durably creates an empty marker file.
-func (s *dirSwap) createMarker(dir, marker string) error {
+// createMarkerFile durably creates an empty marker file.
+func (s *dataDirSwap) createMarkerFile(dir, marker string) error {
 	f, err := s.fs.Create(filepath.Join(dir, marker))
 	if err == nil {
 		err = errors.Join(f.Close(), s.fs.SyncDir(dir))
 	}
 	if err != nil {
-		return failure.LocalIO("create a marker file in "+dir, err)
+		return failure.WrapLocalIOError("create a marker file in "+dir, err)
 	}
 	return nil
 }
 
 // removeReplacedMarker removes the REPLACED-ID marker file from a data directory whose replacement was
 // abandoned or undone.
-func (s *dirSwap) unmarkReplaced() error {
-	marked, err := s.hasMarker(s.dir, s.replacedMarker())
+func (s *dataDirSwap) removeReplacedMarker() error {
+	marked, err := s.hasMarkerFile(s.dataDir, s.replacedMarkerName())
 	if err != nil || !marked {
 		return err
 	}
-	if err := s.fs.Remove(filepath.Join(s.dir, s.replacedMarker())); err != nil {
-		return failure.LocalIO("remove the marker file from "+s.dir, err)
+	if err := s.fs.Remove(filepath.Join(s.dataDir, s.replacedMarkerName())); err != nil {
+		return failure.WrapLocalIOError("remove the marker file from "+s.dataDir, err)
 	}
 	return nil
 }
@@ -75,53 +75,53 @@ func (s *dirSwap) unmarkReplaced() error {
 // hasPreviousDataDir reports whether the replaced data directory is at s.previousDataDir, and fails if
 // something else is there. Older versions put no marker file into that directory, so it is also accepted if
 // the restore record, wherever that is now, shows that such a version replaced a directory.
-func (s *dirSwap) hasPrevious() (bool, error) {
-	if exists, err := s.exists(s.previousDir); err != nil || !exists {
+func (s *dataDirSwap) hasPreviousDataDir() (bool, error) {
+	if exists, err := s.dirExists(s.previousDataDir); err != nil || !exists {
 		return false, err
 	}
-	if marked, err := s.hasMarker(s.previousDir, s.replacedMarker()); err != nil || marked {
+	if marked, err := s.hasMarkerFile(s.previousDataDir, s.replacedMarkerName()); err != nil || marked {
 		return marked, err
 	}
-	for _, dir := range []string{s.dir, s.legacyNewDir, s.writtenDir, s.undoneDir} {
-		record, err := s.readRecord(dir)
+	for _, dir := range []string{s.dataDir, s.legacyNewDataDir, s.keptRestoredDir, s.undoneRestoreDir} {
+		record, err := s.readRestoreRecord(dir)
 		if err != nil {
 			return false, err
 		}
-		if record != nil && record.Replaced && record.Args == nil {
+		if record != nil && record.ReplacedDataDir && record.Args == nil {
 			return true, nil
 		}
 	}
-	return false, foreignDirError(s.previousDir)
+	return false, foreignDirError(s.previousDataDir)
 }
 
 // createWorkDir creates and locks the work directory.
-func (s *dirSwap) createWorkDir() (io.Closer, error) {
-	if err := s.requireAbsent(s.workDir); err != nil {
+func (s *dataDirSwap) createWorkDir() (io.Closer, error) {
+	if err := s.requireDirsAbsent(s.workDir); err != nil {
 		return nil, err
 	}
 	if err := s.fs.MkdirAll(s.workDir); err != nil {
-		return nil, failure.LocalIO("create "+s.workDir, err)
+		return nil, failure.WrapLocalIOError("create "+s.workDir, err)
 	}
-	if err := s.createMarker(s.workDir, workMarker); err != nil {
+	if err := s.createMarkerFile(s.workDir, workDirMarkerFile); err != nil {
 		return nil, errors.Join(err, s.removeWorkDir())
 	}
 	return s.lockWorkDir()
 }
 
-func (s *dirSwap) lockWorkDir() (io.Closer, error) {
-	lock, err := s.fs.Lock(filepath.Join(s.workDir, workMarker))
+func (s *dataDirSwap) lockWorkDir() (io.Closer, error) {
+	lock, err := s.fs.Lock(filepath.Join(s.workDir, workDirMarkerFile))
 	if errors.Is(err, disk.ErrLocked) {
 		return nil, failure.Errorf(failure.Failed, "another restore is running in %s", s.workDir)
 	}
 	if err != nil {
-		return nil, failure.LocalIO("lock "+s.workDir, err)
+		return nil, failure.WrapLocalIOError("lock "+s.workDir, err)
 	}
 	return lock, nil
 }
 
 // removeWorkDir deletes the work directory. It fails if a running restore is using the directory.
-func (s *dirSwap) removeWorkDir() error {
-	marked, err := s.hasMarker(s.workDir, workMarker)
+func (s *dataDirSwap) removeWorkDir() error {
+	marked, err := s.hasMarkerFile(s.workDir, workDirMarkerFile)
 	if err != nil {
 		return err
 	}
@@ -130,48 +130,48 @@ func (s *dirSwap) removeWorkDir() error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(s.removeAllExcept(s.workDir, workMarker), lock.Close()); err != nil { // close the lock before deleting the locked marker file: NFS cannot unlink an open file
-			return failure.LocalIO("remove "+s.workDir, err)
+		if err := errors.Join(s.removeAllExceptMarker(s.workDir, workDirMarkerFile), lock.Close()); err != nil { // close the lock before deleting the locked marker file: NFS cannot unlink an open file
+			return failure.WrapLocalIOError("remove "+s.workDir, err)
 		}
 	}
-	return s.removeIfMarked(s.workDir, workMarker)
+	return s.removeDirIfMarked(s.workDir, workDirMarkerFile)
 }
 
-// removeIfRestored deletes dir if this restore created it.
-func (s *dirSwap) removeIfRestored(dir string) error {
-	record, err := s.readRecord(dir)
+// removeDirIfRestored deletes dir if this restore created it.
+func (s *dataDirSwap) removeDirIfRestored(dir string) error {
+	record, err := s.readRestoreRecord(dir)
 	if err != nil {
 		return err
 	}
 	if record == nil {
-		return s.removeIfMarked(dir, "")
+		return s.removeDirIfMarked(dir, "")
 	}
-	return s.removeIfMarked(dir, restoreRecordFile)
+	return s.removeDirIfMarked(dir, restoreRecordFile)
 }
 
 // removeDirIfMarked deletes dir if it contains the given marker file or is empty, and otherwise does nothing.
 // The marker file is deleted last, so that an interrupted deletion can be retried. Files that were created by
 // neither a member nor a restore are kept, and then so is the marker file.
-func (s *dirSwap) removeIfMarked(dir, marker string) error {
-	names, isDir, err := s.list(dir)
+func (s *dataDirSwap) removeDirIfMarked(dir, marker string) error {
+	names, isDir, err := s.listDir(dir)
 	if err != nil || !isDir || len(names) > 0 && !slices.Contains(names, marker) {
 		return err
 	}
 	// Remove handles an empty directory and a symbolic link, whose target must be kept.
 	if err = s.fs.Remove(dir); err != nil && len(names) > 0 {
-		err = s.removeOwned(dir, marker)
+		err = s.removeOwnedFiles(dir, marker)
 	}
 	if err == nil {
-		err = s.fs.SyncDir(s.parent())
+		err = s.fs.SyncDir(s.parentDir())
 	}
 	if err != nil {
-		return failure.LocalIO("remove "+dir, err)
+		return failure.WrapLocalIOError("remove "+dir, err)
 	}
 	return nil
 }
 
-func (s *dirSwap) removeOwned(dir, marker string) error {
-	owned, foreign, err := s.classifyEntries(dir)
+func (s *dataDirSwap) removeOwnedFiles(dir, marker string) error {
+	owned, foreign, err := s.splitEntriesByOwner(dir)
 	if err != nil {
 		return err
 	}
@@ -189,11 +189,11 @@ func (s *dirSwap) removeOwned(dir, marker string) error {
 	return s.fs.RemoveAll(dir)
 }
 
-// classifyEntries is like datadir.ClassifyEntries, but also treats the files written by a restore as owned.
-func (s *dirSwap) classifyEntries(dir string) (owned, foreign []string, err error) {
+// splitEntriesByOwner is like datadir.ClassifyEntries, but also treats the files written by a restore as owned.
+func (s *dataDirSwap) splitEntriesByOwner(dir string) (owned, foreign []string, err error) {
 	owned, others, err := datadir.ClassifyEntries(s.fs, dir)
 	for _, name := range others {
-		if name == restoreRecordFile || name == restoreRecordFile+".new" || name == workMarker || strings.HasPrefix(name, replacedPrefix) {
+		if name == restoreRecordFile || name == restoreRecordFile+".new" || name == workDirMarkerFile || strings.HasPrefix(name, replacedMarkerPrefix) {
 			owned = append(owned, name)
 		} else {
 			foreign = append(foreign, name)
@@ -203,7 +203,7 @@ func (s *dirSwap) classifyEntries(dir string) (owned, foreign []string, err erro
 }
 
 // removeAllExceptMarker durably deletes everything in dir except the given marker file.
-func (s *dirSwap) removeAllExcept(dir, marker string) error {
+func (s *dataDirSwap) removeAllExceptMarker(dir, marker string) error {
 	names, err := s.fs.List(dir)
 	if err != nil {
 		return err

@@ -17,7 +17,7 @@ func mustRename(t *testing.T, from, to string) {
 	}
 }
 
-func (k *swapFixture) mustRestore() *Result {
+func (k *swapFixture) mustRestore() *RestoreResult {
 	k.t.Helper()
 	done, err := k.restore(-1)
 	if err != nil {
@@ -30,12 +30,12 @@ func (k *swapFixture) mustRestore() *Result {
 // without arguments in the restore record.
 func (k *swapFixture) mustRestoreAsEarlierVersion() {
 	k.t.Helper()
-	b, err := json.Marshal(restoreRecord{Once: "w1", Replaced: true, Result: *k.mustRestore()})
+	b, err := json.Marshal(restoreRecord{RestoreID: "w1", ReplacedDataDir: true, Result: *k.mustRestore()})
 	if err != nil {
 		k.t.Fatal(err)
 	}
 	write(k.t, filepath.Join(k.dir, restoreRecordFile), b)
-	if err := os.Remove(filepath.Join(k.dir+".before-w1", replacedPrefix+"w1")); err != nil {
+	if err := os.Remove(filepath.Join(k.dir+".before-w1", replacedMarkerPrefix+"w1")); err != nil {
 		k.t.Fatal(err)
 	}
 }
@@ -50,13 +50,13 @@ func TestRestoreKeepsItsSourceAndNeighbors(t *testing.T) {
 		parent, source := filepath.Dir(k.dir), "data.snapshot"+suffix
 		intact := createUserFiles(t, parent, "data.new"+suffix+"/file", "data.keyspaces"+suffix, "data.old/file", "data.before/file")
 		write(t, filepath.Join(parent, source), read(t, filepath.Join(dest, m.snapshotObject().name)))
-		k.options.Name, k.options.From.URL, k.options.EtcdSnapshot, k.options.Once = source, parent, true, restoreID
+		k.options.BackupName, k.options.Source.URL, k.options.IsEtcdSnapshot, k.options.RestoreID = source, parent, true, restoreID
 		k.mustRestore()
 		if restoreID != "" {
-			if _, err := Undo(k.dir, restoreID); err != nil {
+			if _, err := UndoRestore(k.dir, restoreID); err != nil {
 				t.Error(err)
 			}
-			wantFiles(t, "undo", k.dir, append([]string{lockFile}, oldFiles...)...)
+			wantFiles(t, "undo", k.dir, append([]string{dataDirLockFile}, oldFiles...)...)
 			k.mustRestore()
 			if err := finish(k.dir, restoreID); err != nil {
 				t.Error(err)
@@ -90,7 +90,7 @@ func TestUnmarkedNeighborsAreKept(t *testing.T) {
 				intact("restore")
 				_ = finish(k.dir, "w1") // may fail
 				intact("finish")
-				notice, _ := Undo(k.dir, "w1") // may fail
+				notice, _ := UndoRestore(k.dir, "w1") // may fail
 				intact("undo")
 				if notice != "" || k.isNew(k.dir) != finished || k.isOld(k.dir) == finished {
 					t.Errorf("next to %s, the data directory has changed; undo reports %q", file, notice)
@@ -121,7 +121,7 @@ func TestConcurrentRestoreIsRefused(t *testing.T) {
 	t.Parallel()
 	k := newSwapFixture(t, t.TempDir(), true)
 	running := k.swap(-1)
-	lock, err := running.prepare()
+	lock, err := running.prepareWorkDir()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +170,7 @@ func TestResumeAfterEarlierVersion(t *testing.T) {
 		}
 		if c.undo {
 			k := interrupted()
-			if _, err := Undo(k.dir, "w1"); err != nil || !k.isOld(k.dir) {
+			if _, err := UndoRestore(k.dir, "w1"); err != nil || !k.isOld(k.dir) {
 				t.Errorf("undo after %s: %v", c.what, err)
 			}
 			k.wantOnly("undo after "+c.what, "")
@@ -200,7 +200,7 @@ func TestOnceReplacesOnlyDataDirs(t *testing.T) {
 	}
 	k := newSwapFixture(t, dest, true)
 	take(t, endpoint, "b", k.dir, nil)
-	k.options.From.URL = k.dir
+	k.options.Source.URL = k.dir
 	_, err := k.restore(-1)
 	wantReason(t, "a source inside the data directory", err, failure.InvalidArgument)
 }
@@ -210,9 +210,9 @@ func TestUndoAndFinishKeepUserFiles(t *testing.T) {
 	endpoint, _ := startMember(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
-	for suffix, command := range map[string]func(dir, restoreID string) (string, error){".old-w1": Finish, ".undone-w1": Undo} {
+	for suffix, command := range map[string]func(dir, restoreID string) (string, error){".old-w1": FinishRestore, ".undone-w1": UndoRestore} {
 		k := newSwapFixture(t, dest, true)
-		k.options.Member.EtcdSettingsOnly = true
+		k.options.MemberConfig.UsesOnlyEtcdSettings = true
 		files := []string{"my.db", "tmp/my.db"}
 		createUserFiles(t, k.dir, append(files, "tmp/snapshot-1.db")...)
 		k.mustRestore()

@@ -82,7 +82,7 @@ func (c *crashingFS) Lock(name string) (io.Closer, error) {
 var oldFiles = []string{"MARKER", "engine", "log"}
 
 func finish(dir, restoreID string) error {
-	_, err := Finish(dir, restoreID)
+	_, err := FinishRestore(dir, restoreID)
 	return err
 }
 
@@ -110,18 +110,18 @@ func newSwapFixture(t *testing.T, dest string, exists bool) *swapFixture {
 
 // restore runs a restore that crashes after the given number of file system changes, or never if the number
 // is negative.
-func (k *swapFixture) restore(left int) (*Result, error) {
+func (k *swapFixture) restore(left int) (*RestoreResult, error) {
 	k.t.Helper()
 	r, err := newRestorer(k.options)
 	if err != nil {
 		k.t.Fatal(err)
 	}
-	r.swap.fs = &crashingFS{FS: disk.OS(), left: left}
+	r.dirSwap.fs = &crashingFS{FS: disk.OS(), left: left}
 	return r.restore(k.t.Context())
 }
 
-func (k *swapFixture) swap(left int) *dirSwap {
-	s, err := newDirSwap(&crashingFS{FS: disk.OS(), left: left}, k.dir, "w1")
+func (k *swapFixture) swap(left int) *dataDirSwap {
+	s, err := newDataDirSwap(&crashingFS{FS: disk.OS(), left: left}, k.dir, "w1")
 	if err != nil {
 		k.t.Fatal(err)
 	}
@@ -139,7 +139,7 @@ func (k *swapFixture) isOld(dir string) bool {
 }
 
 func (k *swapFixture) isNew(dir string) bool {
-	found, err := k.swap(-1).readRecord(dir)
+	found, err := k.swap(-1).readRestoreRecord(dir)
 	return err == nil && found != nil
 }
 
@@ -173,7 +173,7 @@ func TestRestoreSurvivesEveryCrash(t *testing.T) {
 			if exists && !k.isOld(k.dir) && !k.isOld(k.dir+".before-w1") {
 				t.Fatalf("%s: the old data dir is gone", what)
 			}
-			if exists && !k.isOld(k.dir) && !k.isNew(k.dir) && !k.isNew(k.swap(-1).newDir) {
+			if exists && !k.isOld(k.dir) && !k.isNew(k.dir) && !k.isNew(k.swap(-1).newDataDir) {
 				t.Fatalf("%s: nothing is in place, and nothing whole waits for it", what)
 			}
 			for range 2 {
@@ -207,12 +207,12 @@ func TestSoakUndoSurvivesEveryCrash(t *testing.T) {
 			if _, err := k.restore(-1); err != nil {
 				t.Fatal(err)
 			}
-			if err = k.swap(crash).undo(); err != nil && !errors.Is(err, errCrash) {
+			if err = k.swap(crash).undoRestore(); err != nil && !errors.Is(err, errCrash) {
 				t.Fatal(err)
 			}
 			what := fmt.Sprintf("an undo that crashes before change %d", crash)
 			for range 2 {
-				if _, err := Undo(k.dir, "w1"); err != nil {
+				if _, err := UndoRestore(k.dir, "w1"); err != nil {
 					t.Fatalf("%s, and is repeated: %v", what, err)
 				}
 			}
@@ -237,12 +237,12 @@ func TestFinishSurvivesEveryCrash(t *testing.T) {
 		if _, err := k.restore(-1); err != nil {
 			t.Fatal(err)
 		}
-		if err = k.swap(crash).finish(); err != nil && !errors.Is(err, errCrash) {
+		if err = k.swap(crash).finishRestore(); err != nil && !errors.Is(err, errCrash) {
 			t.Fatal(err)
 		}
 		what := fmt.Sprintf("a finish that crashes before change %d", crash)
 		if !k.isOld(k.dir + ".before-w1") {
-			_, err := Undo(k.dir, "w1")
+			_, err := UndoRestore(k.dir, "w1")
 			wantReason(t, "undo after "+what, err, failure.Failed)
 		}
 		for range 2 {
@@ -264,7 +264,7 @@ func TestDataDirIsProtected(t *testing.T) {
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
 	k := newSwapFixture(t, dest, true)
-	lock, err := disk.OS().Lock(filepath.Join(k.dir, lockFile))
+	lock, err := disk.OS().Lock(filepath.Join(k.dir, dataDirLockFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -275,12 +275,12 @@ func TestDataDirIsProtected(t *testing.T) {
 	if err := lock.Close(); err != nil {
 		t.Fatal(err)
 	}
-	k.options.Once = ""
+	k.options.RestoreID = ""
 	_, err = k.restore(-1)
 	wantReason(t, "a data dir that exists", err, failure.AlreadyExists)
-	_, err = Undo(k.dir, "")
+	_, err = UndoRestore(k.dir, "")
 	wantReason(t, "undo without a word", err, failure.InvalidArgument)
-	k.options.Once = "a/b"
+	k.options.RestoreID = "a/b"
 	if _, err := newRestorer(k.options); failure.ReasonOf(err) != failure.InvalidArgument {
 		t.Errorf("a word with a slash: %v", err)
 	}

@@ -17,10 +17,10 @@ func TestShortNames(t *testing.T) {
 	second, _ := startMember(t, 2)
 	dest := t.TempDir()
 	verify := func(name, clusterID string) (*Manifest, error) {
-		return Verify(t.Context(), VerifyOptions{Name: name, From: destination.Location{URL: dest}, ClusterID: clusterID, Logger: discardLogger})
+		return Verify(t.Context(), VerifyOptions{BackupName: name, Source: destination.Location{URL: dest}, ExpectedClusterID: clusterID, Logger: discardLogger})
 	}
 	a := take(t, first, "apps/store/b/1", dest, nil)
-	a.Verified = VerifiedChecksum // set by Verify
+	a.VerificationMethod = VerifyByChecksum // set by Verify
 	if m, err := verify("apps/store/b", ""); err != nil || *m != *a {
 		t.Errorf("the only backup is %+v: %v", m, err)
 	}
@@ -36,7 +36,7 @@ func TestShortNames(t *testing.T) {
 		t.Errorf("the error does not name them: %v", err)
 	}
 	r := restoreOptions("apps/store/b", dest, filepath.Join(t.TempDir(), "data"))
-	r.ClusterID = b.ClusterID
+	r.ExpectedClusterID = b.ClusterID
 	if done, err := Restore(t.Context(), r); err != nil || done.Manifest.Name != b.Name {
 		t.Errorf("restored is %+v: %v", done, err)
 	}

@@ -121,8 +121,8 @@ func take(t *testing.T, endpoint, name, dest string, change func(*TakeOptions)) 
 
 func takeOptions(t *testing.T, endpoint, name, dest string) TakeOptions {
 	return TakeOptions{
-		Name: name, To: destination.Location{URL: dest}, Members: Members{Endpoints: []string{endpoint}},
-		Codec: Codec{Compression: CompressionZstd}, Scratch: t.TempDir(), Logger: discardLogger,
+		BackupName: name, Destination: destination.Location{URL: dest}, Connection: ClusterConnection{Endpoints: []string{endpoint}},
+		Codec: CodecOptions{Compression: CompressionZstd}, ScratchDir: t.TempDir(), Logger: discardLogger,
 	}
 }
 
@@ -171,8 +171,8 @@ func listDir(t *testing.T, dir string) (all []string) {
 
 // restoreOptions returns the options for restoring a single-member cluster.
 func restoreOptions(name, from, dir string) RestoreOptions {
-	o := RestoreOptions{Name: name, From: destination.Location{URL: from}, Member: config.Default(), Once: "w1", Logger: discardLogger}
-	o.Member.DataDir, o.Member.StorageEngine, o.Member.Logger = dir, config.EngineMemory, discardLogger
+	o := RestoreOptions{BackupName: name, Source: destination.Location{URL: from}, MemberConfig: config.Default(), RestoreID: "w1", Logger: discardLogger}
+	o.MemberConfig.DataDir, o.MemberConfig.StorageEngine, o.MemberConfig.Logger = dir, config.EngineMemory, discardLogger
 	return o
 }
 

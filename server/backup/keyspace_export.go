@@ -16,16 +16,16 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// takeKeyspaces uploads all non-default keyspaces, if there are any. If the member fails, it starts over with
+// backUpKeyspaces uploads all non-default keyspaces, if there are any. If the member fails, it starts over with
 // another member.
-func (t *backupWriter) takeKeyspaces(ctx context.Context) error {
+func (t *backupWriter) backUpKeyspaces(ctx context.Context) error {
 	for attempt := 1; ; attempt++ {
 		s, err := t.selector.selectForSnapshot(ctx)
 		if err != nil {
 			return err
 		}
-		if err = t.checkSource(s); err == nil {
-			err = t.takeKeyspacesFrom(ctx, s)
+		if err = t.checkMemberClusterID(s); err == nil {
+			err = t.backUpKeyspacesFrom(ctx, s)
 		}
 		_ = s.client.Close() // a close error does not affect the result
 		if err == nil {
@@ -37,51 +37,51 @@ func (t *backupWriter) takeKeyspaces(ctx context.Context) error {
 	}
 }
 
-func (t *backupWriter) takeKeyspacesFrom(ctx context.Context, s *sourceMember) error {
-	e := &exporter{backupWriter: t, client: metastorepb.NewKeyspacesClient(s.client.ActiveConnection()), hasLeader: s.status.Leader != 0}
-	all, err := e.list(ctx)
+func (t *backupWriter) backUpKeyspacesFrom(ctx context.Context, s *sourceMember) error {
+	e := &keyspaceExporter{backupWriter: t, client: metastorepb.NewKeyspacesClient(s.client.ActiveConnection()), memberHasLeader: s.status.Leader != 0}
+	all, err := e.listKeyspaces(ctx)
 	if err != nil || len(all) == 0 {
 		return err
 	}
 	maxBytes := int64(tarOverheadBytes)
 	for _, k := range all {
 		// Snapshot pages are at least half full, and JSON escaping can enlarge the CA bundle.
-		maxBytes += 2*k.SizeBytes + emptySnapshotBytes + tarOverheadBytes + 2*max(k.ClientCaBytes, int64(len(k.GetSettings().GetClientCa())))
+		maxBytes += 2*k.SizeBytes + maxEmptySnapshotBytes + tarOverheadBytes + 2*max(k.ClientCaBytes, int64(len(k.GetSettings().GetClientCa())))
 	}
 	receiving, stop := context.WithCancel(ctx)
 	archive := newProducerPipe(func(w io.Writer) error { return e.writeTar(receiving, w, all) })
-	o, err := t.upload(ctx, keyspacesFile, archive, maxBytes, stop)
+	o, err := t.uploadObject(ctx, keyspacesFile, archive, maxBytes, stop)
 	_ = archive.Close() // upload has consumed the pipe or failed
-	if errors.Is(err, errNoKeyspaces) {
+	if errors.Is(err, errAllKeyspacesDeleted) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	t.manifest.Keyspaces = Keyspaces{
-		Count: e.exportedCount, ArchiveBytes: o.bytes, StoredBytes: o.storedBytes, ArchiveSHA256: o.sha256, StoredSHA256: o.storedSHA256,
+	t.manifest.KeyspacesTar = KeyspacesTarInfo{
+		KeyspaceCount: e.exportedCount, TarBytes: o.plainBytes, StoredBytes: o.storedBytes, TarSHA256: o.plainSHA256, StoredSHA256: o.storedSHA256,
 	}
 	return nil
 }
 
-// errNoKeyspaces aborts the upload of an empty tar file.
-var errNoKeyspaces = errors.New("all keyspaces were deleted during the backup")
+// errAllKeyspacesDeleted aborts the upload of an empty tar file.
+var errAllKeyspacesDeleted = errors.New("all keyspaces were deleted during the backup")
 
-// emptySnapshotBytes is an upper bound for the snapshot size of an empty keyspace.
-const emptySnapshotBytes = 1 << 20
+// maxEmptySnapshotBytes is an upper bound for the snapshot size of an empty keyspace.
+const maxEmptySnapshotBytes = 1 << 20
 
-// exporter streams a member's keyspaces into a tar file.
-type exporter struct {
+// keyspaceExporter streams a member's keyspaces into a tar file.
+type keyspaceExporter struct {
 	*backupWriter
-	client        metastorepb.KeyspacesClient
-	hasLeader     bool
-	exportedCount int // number of keyspaces written
+	client          metastorepb.KeyspacesClient
+	memberHasLeader bool
+	exportedCount   int // number of keyspaces written
 }
 
-// list returns the keyspaces that can be exported.
-func (e *exporter) list(ctx context.Context) ([]*metastorepb.Keyspace, error) {
+// listKeyspaces returns the keyspaces that can be exported.
+func (e *keyspaceExporter) listKeyspaces(ctx context.Context) ([]*metastorepb.Keyspace, error) {
 	// A member without a leader cannot serve a linearizable list, so accept its local view.
-	r, err := e.client.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: !e.hasLeader, OmitClientCa: true})
+	r, err := e.client.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: !e.memberHasLeader, OmitClientCa: true})
 	if err != nil && !isKeyspaceAPIUnavailable(err) {
 		return nil, err
 	}
@@ -94,68 +94,70 @@ func (e *exporter) list(ctx context.Context) ([]*metastorepb.Keyspace, error) {
 }
 
 // writeTar exports the keyspaces and writes them to w as a tar file.
-func (e *exporter) writeTar(ctx context.Context, w io.Writer, all []*metastorepb.Keyspace) error {
+func (e *keyspaceExporter) writeTar(ctx context.Context, w io.Writer, all []*metastorepb.Keyspace) error {
 	archive := tar.NewWriter(w)
 	for _, k := range all {
 		var in *snapshotStream
-		settings, err := e.settings(ctx, k)
+		settings, err := e.fetchSettings(ctx, k)
 		if err == nil {
-			in, err = e.export(ctx, k.Name)
+			in, err = e.openSnapshotStream(ctx, k.Name)
 		}
 		if status.Code(err) == codes.NotFound {
 			e.opts.Logger.Info("skipping a keyspace that was deleted during the backup", "keyspace", k.Name)
 			continue
 		}
 		if err != nil {
-			return memberError{err}
+			return sourceMemberError{err}
 		}
-		if err := e.spoolIfNeeded(in, e.spoolPath(k.Name)); err != nil {
+		if err := e.spoolIfNeeded(in, e.spoolFilePath(k.Name)); err != nil {
 			return err
 		}
-		info := newKeyspaceEntry(k.Name, k.Id, settings)
-		info.Revision, info.CompactRevision = max(in.Revision, 1), max(in.Compaction.Scheduled, 0)
-		if err := errors.Join(info.writeTo(archive, in), in.close()); err != nil {
+		info := newKeyspaceTarEntry(k.Name, k.Id, settings)
+		info.Revision, info.CompactRevision = max(in.Revision, 1), max(in.Compaction.ScheduledRev, 0)
+		if err := errors.Join(info.writeToTar(archive, in), in.close()); err != nil {
 			return err
 		}
 		e.exportedCount++
 	}
 	if e.exportedCount == 0 {
-		return errNoKeyspaces
+		return errAllKeyspacesDeleted
 	}
 	return archive.Close()
 }
 
-// settings returns the settings of a listed keyspace, including the CA bundle that the list omits.
-func (e *exporter) settings(ctx context.Context, k *metastorepb.Keyspace) (*metastorepb.KeyspaceSettings, error) {
+// fetchSettings returns the settings of a listed keyspace, including the CA bundle that the list omits.
+func (e *keyspaceExporter) fetchSettings(ctx context.Context, k *metastorepb.Keyspace) (*metastorepb.KeyspaceSettings, error) {
 	if k.ClientCaBytes == 0 { // there is no CA bundle, or an older member included it in the list
 		return k.Settings, nil
 	}
-	r, err := e.client.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: k.Name, Serializable: !e.hasLeader})
+	r, err := e.client.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: k.Name, Serializable: !e.memberHasLeader})
 	return r.GetKeyspace().GetSettings(), err
 }
 
-func newKeyspaceEntry(name string, id uint32, s *metastorepb.KeyspaceSettings) keyspaceEntry {
-	return keyspaceEntry{
-		Name: name, ID: id, QuotaBytes: s.GetQuotaBytes(), RequestsPerSecond: s.GetRequestsPerSecond(),
-		Watchers: s.GetWatchers(), ClientCA: string(s.GetClientCa()), HistorySeconds: s.GetHistorySeconds(),
+func newKeyspaceTarEntry(name string, id uint32, s *metastorepb.KeyspaceSettings) keyspaceTarEntry {
+	return keyspaceTarEntry{
+		Name: name, ID: id, QuotaBytes: s.GetQuotaBytes(), MaxRequestsPerSecond: s.GetRequestsPerSecond(),
+		MaxWatchers: s.GetWatchers(), ClientCA: string(s.GetClientCa()), HistoryRetentionSeconds: s.GetHistorySeconds(),
 	}
 }
 
-// export starts receiving a keyspace's snapshot. If the member has a leader, the snapshot includes all writes
+// openSnapshotStream starts receiving a keyspace's snapshot. If the member has a leader, the snapshot includes all writes
 // acknowledged before the call.
-func (e *exporter) export(ctx context.Context, name string) (*snapshotStream, error) {
-	stream, err := e.client.Export(ctx, &metastorepb.KeyspaceExportRequest{Name: name, Linearizable: e.hasLeader})
+func (e *keyspaceExporter) openSnapshotStream(ctx context.Context, name string) (*snapshotStream, error) {
+	stream, err := e.client.Export(ctx, &metastorepb.KeyspaceExportRequest{Name: name, Linearizable: e.memberHasLeader})
 	if err != nil {
 		return nil, err
 	}
 	return receiveSnapshot(stream.Header, func() ([]byte, uint64, error) {
 		r, err := stream.Recv()
 		return r.GetBlob(), r.GetRemainingBytes(), err
-	}, e.spoolPath(name))
+	}, e.spoolFilePath(name))
 }
 
-// spoolPath returns the local path at which a keyspace's snapshot is spooled.
-func (e *exporter) spoolPath(name string) string { return filepath.Join(e.scratch.dir, name+".db") }
+// spoolFilePath returns the local path at which a keyspace's snapshot is spooled.
+func (e *keyspaceExporter) spoolFilePath(name string) string {
+	return filepath.Join(e.scratch.path, name+".db")
+}
 
 // isKeyspaceAPIUnavailable reports whether an error from List means that there are no other keyspaces to back
 // up: the member runs etcd or an older version, or the endpoint is the address of a single keyspace.
@@ -173,7 +175,7 @@ func isKeyspaceEndpointError(err error) bool {
 // isKeyspaceEndpoint reports whether the member's endpoint is the address of a single keyspace. It returns an
 // error if that cannot be determined.
 func (s *sourceMember) isKeyspaceEndpoint(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, memberStatusTimeout)
 	defer cancel()
 	_, err := metastorepb.NewKeyspacesClient(s.client.ActiveConnection()).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
 	switch {

@@ -26,7 +26,7 @@ func TestKeyspacesAreRestored(t *testing.T) {
 	t.Parallel()
 	endpoint, client := startMember(t, 3)
 	dest := t.TempDir()
-	if m := take(t, endpoint, "none", dest, nil); m.Format != firstFormat || len(listDir(t, filepath.Join(dest, "none"))) != 2 {
+	if m := take(t, endpoint, "none", dest, nil); m.FormatVersion != formatInitial || len(listDir(t, filepath.Join(dest, "none"))) != 2 {
 		t.Errorf("without other keyspaces the manifest is %+v, with %v", m, listDir(t, filepath.Join(dest, "none")))
 	}
 	for i, name := range []string{"a", "gone", "z"} {
@@ -38,29 +38,29 @@ func TestKeyspacesAreRestored(t *testing.T) {
 	if _, err := metastorepb.NewKeyspacesClient(client.ActiveConnection()).Delete(t.Context(), &metastorepb.KeyspaceDeleteRequest{Name: "gone"}); err != nil {
 		t.Fatal(err)
 	}
-	m := take(t, endpoint, "two", dest, func(o *TakeOptions) { o.Verify = VerifiedRestoreTest })
-	if m.Format != keyspacesFormat || m.Keyspaces.Count != 2 {
+	m := take(t, endpoint, "two", dest, func(o *TakeOptions) { o.VerificationMethod = VerifyByRestoreTest })
+	if m.FormatVersion != formatWithKeyspaces || m.KeyspacesTar.KeyspaceCount != 2 {
 		t.Errorf("the manifest is %+v", m)
 	}
 	var dirs []*check.Report
 	for _, bump := range []uint64{0, 1000} {
 		o := restoreOptions("two", dest, filepath.Join(t.TempDir(), "data"))
-		o.BumpRevision = bump
+		o.RevisionBump = bump
 		if _, err := Restore(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		if left := listDir(t, filepath.Dir(o.Member.DataDir)); !slices.Equal(left, []string{"data"}) {
+		if left := listDir(t, filepath.Dir(o.MemberConfig.DataDir)); !slices.Equal(left, []string{"data"}) {
 			t.Errorf("the restore leaves %v", left)
 		}
-		dirs = append(dirs, checkDataDir(t, o.Member.DataDir))
+		dirs = append(dirs, checkDataDir(t, o.MemberConfig.DataDir))
 	}
 	for i, name := range []string{"a", "z"} {
 		keys := int64(20*i + 4)
 		as, bumped := dirs[0].Keyspaces[i], dirs[1].Keyspaces[i]
-		if as.Name != name || as.Keys != keys || as.Revision != keys+1 || as.CompactRevision != 3 {
+		if as.Name != name || as.KeyCount != keys || as.Revision != keys+1 || as.CompactRevision != 3 {
 			t.Errorf("keyspace %s is restored as %+v", name, as)
 		}
-		if bumped.ID != as.ID || bumped.Keys != keys || bumped.Revision != keys+1001 || bumped.CompactRevision != keys+1001 {
+		if bumped.ID != as.ID || bumped.KeyCount != keys || bumped.Revision != keys+1001 || bumped.CompactRevision != keys+1001 {
 			t.Errorf("keyspace %s is restored with a bump as %+v", name, bumped)
 		}
 	}
@@ -75,19 +75,19 @@ func TestKeyspacesAreRestored(t *testing.T) {
 // testdata contains a backup of each format, written by the first version that supported it.
 func TestEveryFormatIsRestored(t *testing.T) {
 	t.Parallel()
-	for format, keyspaces := range map[int][]string{firstFormat: nil, keyspacesFormat: {"tenant-a 3", "tenant-b 0"}, attemptFormat: nil} {
+	for format, keyspaces := range map[int][]string{formatInitial: nil, formatWithKeyspaces: {"tenant-a 3", "tenant-b 0"}, formatWithAttemptID: nil} {
 		o := restoreOptions(fmt.Sprintf("format%d", format), "testdata", filepath.Join(t.TempDir(), "data"))
 		done, err := Restore(t.Context(), o)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m, r := done.Manifest, checkDataDir(t, o.Member.DataDir)
-		if m.Format != format || m.Keys == 0 || r.Keys != m.Keys || r.Revision != m.Revision || r.Hash != m.Hash {
+		m, r := done.Manifest, checkDataDir(t, o.MemberConfig.DataDir)
+		if m.FormatVersion != format || m.KeyCount == 0 || r.KeyCount != m.KeyCount || r.Revision != m.Revision || r.KVHash != m.KVHash {
 			t.Errorf("the backup %+v is restored as %+v", m, r)
 		}
 		var got []string
 		for _, k := range r.Keyspaces {
-			got = append(got, fmt.Sprint(k.Name, " ", k.Keys))
+			got = append(got, fmt.Sprint(k.Name, " ", k.KeyCount))
 		}
 		if !slices.Equal(got, keyspaces) {
 			t.Errorf("format %d is restored with the keyspaces %q, want %q", format, got, keyspaces)

@@ -30,25 +30,25 @@ const (
 	tarOverheadBytes = 8 << 10
 )
 
-// keyspaceEntry describes a keyspace in the tar file.
-type keyspaceEntry struct {
-	Name              string `json:"name"`
-	ID                uint32 `json:"id"`
-	QuotaBytes        int64  `json:"quotaBytes"`
-	RequestsPerSecond int64  `json:"requestsPerSecond"`
-	Watchers          int64  `json:"watchers"`
+// keyspaceTarEntry describes a keyspace in the tar file.
+type keyspaceTarEntry struct {
+	Name                 string `json:"name"`
+	ID                   uint32 `json:"id"`
+	QuotaBytes           int64  `json:"quotaBytes"`
+	MaxRequestsPerSecond int64  `json:"requestsPerSecond"`
+	MaxWatchers          int64  `json:"watchers"`
 	// ClientCA is a PEM-encoded CA bundle.
-	ClientCA        string `json:"clientCA"`
-	HistorySeconds  int64  `json:"historySeconds,omitempty"`
-	Revision        int64  `json:"revision"`
-	CompactRevision int64  `json:"compactRevision"`
+	ClientCA                string `json:"clientCA"`
+	HistoryRetentionSeconds int64  `json:"historySeconds,omitempty"`
+	Revision                int64  `json:"revision"`
+	CompactRevision         int64  `json:"compactRevision"`
 
-	// file is the local path of the extracted snapshot, or empty if it was not extracted.
-	file string
+	// snapshotPath is the local path of the extracted snapshot, or empty if it was not extracted.
+	snapshotPath string
 }
 
-// writeTo appends the keyspace's description and snapshot to a tar file.
-func (k *keyspaceEntry) writeTo(tw *tar.Writer, snapshot *snapshotStream) error {
+// writeToTar appends the keyspace's description and snapshot to a tar file.
+func (k *keyspaceTarEntry) writeToTar(tw *tar.Writer, snapshot *snapshotStream) error {
 	b, err := json.Marshal(k)
 	if err == nil {
 		err = tw.WriteHeader(&tar.Header{Name: k.Name + "/" + keyspaceInfoFile, Mode: 0o600, Size: int64(len(b))})
@@ -66,24 +66,24 @@ func (k *keyspaceEntry) writeTo(tw *tar.Writer, snapshot *snapshotStream) error 
 }
 
 // extractKeyspaces extracts all non-default keyspaces of a backup into a new directory.
-func extractKeyspaces(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string) (all []keyspaceEntry, err error) {
+func extractKeyspaces(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string) (all []keyspaceTarEntry, err error) {
 	return extractSelectedKeyspaces(ctx, s, m, keys, dir, func(string) bool { return true })
 }
 
 // extractSelectedKeyspaces reads and verifies all non-default keyspaces of a backup, and extracts those for
 // which wanted returns true.
-func extractSelectedKeyspaces(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string, wanted func(name string) bool) (all []keyspaceEntry, err error) {
-	if m.Keyspaces.Count == 0 {
+func extractSelectedKeyspaces(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string, wanted func(name string) bool) (all []keyspaceTarEntry, err error) {
+	if m.KeyspacesTar.KeyspaceCount == 0 {
 		return nil, nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, failure.LocalIO("create directory", err)
+		return nil, failure.WrapLocalIOError("create directory", err)
 	}
 	archive, w := io.Pipe()
 	done := make(chan error)
 	go func() {
 		var err error
-		all, err = extractTar(archive, dir, wanted)
+		all, err = extractKeyspacesTar(archive, dir, wanted)
 		// Drain the pipe, so that a checksum mismatch is detected and takes precedence over other errors.
 		_, _ = io.Copy(io.Discard, archive)
 		done <- err
@@ -96,17 +96,17 @@ func extractSelectedKeyspaces(ctx context.Context, s destination.Store, m *Manif
 	if err != nil {
 		return nil, err
 	}
-	if len(all) != m.Keyspaces.Count {
-		return nil, failure.Errorf(failure.Corrupt, "%s contains %d keyspaces, but the manifest lists %d", m.keyspacesObject().name, len(all), m.Keyspaces.Count)
+	if len(all) != m.KeyspacesTar.KeyspaceCount {
+		return nil, failure.Errorf(failure.Corrupt, "%s contains %d keyspaces, but the manifest lists %d", m.keyspacesObject().name, len(all), m.KeyspacesTar.KeyspaceCount)
 	}
 	return all, nil
 }
 
-// extractTar returns all keyspaces in a tar file, and writes the snapshots of the wanted ones to files in
+// extractKeyspacesTar returns all keyspaces in a tar file, and writes the snapshots of the wanted ones to files in
 // dir.
-func extractTar(r io.Reader, dir string, wanted func(name string) bool) (all []keyspaceEntry, err error) {
+func extractKeyspacesTar(r io.Reader, dir string, wanted func(name string) bool) (all []keyspaceTarEntry, err error) {
 	for archive := tar.NewReader(r); ; {
-		var k keyspaceEntry
+		var k keyspaceTarEntry
 		switch _, err := archive.Next(); {
 		case errors.Is(err, io.EOF):
 			return all, nil
@@ -126,14 +126,14 @@ func extractTar(r io.Reader, dir string, wanted func(name string) bool) (all []k
 			all = append(all, k)
 			continue
 		}
-		k.file = filepath.Join(dir, k.Name+".db")
-		f, err := os.OpenFile(k.file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		k.snapshotPath = filepath.Join(dir, k.Name+".db")
+		f, err := os.OpenFile(k.snapshotPath, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if err != nil {
-			return nil, failure.LocalIO("create file", err)
+			return nil, failure.WrapLocalIOError("create file", err)
 		}
 		_, err = io.Copy(f, archive)
 		if err := errors.Join(err, f.Close()); err != nil {
-			return nil, failure.LocalIO("write the snapshot of keyspace "+k.Name, err)
+			return nil, failure.WrapLocalIOError("write the snapshot of keyspace "+k.Name, err)
 		}
 		all = append(all, k)
 	}
@@ -144,13 +144,13 @@ func corruptTarError(err error) error {
 }
 
 // toRestoredKeyspaces converts tar entries to the input of storage.Restore.
-func toRestoredKeyspaces(all []keyspaceEntry) []storage.RestoredKeyspace {
+func toRestoredKeyspaces(all []keyspaceTarEntry) []storage.RestoredKeyspace {
 	out := make([]storage.RestoredKeyspace, len(all))
 	for i, k := range all {
-		out[i] = storage.RestoredKeyspace{File: k.file, Info: state.KeyspaceInfo{
+		out[i] = storage.RestoredKeyspace{SnapshotPath: k.snapshotPath, Info: state.KeyspaceInfo{
 			ID: state.KeyspaceID(k.ID), Name: k.Name,
 			Settings: state.KeyspaceSettings{
-				QuotaBytes: k.QuotaBytes, RequestsPerSecond: k.RequestsPerSecond, Watchers: k.Watchers, ClientCA: []byte(k.ClientCA), HistorySeconds: k.HistorySeconds,
+				QuotaBytes: k.QuotaBytes, RequestsPerSecond: k.MaxRequestsPerSecond, MaxWatchers: k.MaxWatchers, ClientCA: []byte(k.ClientCA), HistoryRetentionSeconds: k.HistoryRetentionSeconds,
 			},
 		}}
 	}

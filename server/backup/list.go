@@ -16,7 +16,7 @@ func List(ctx context.Context, from destination.Location, logger *slog.Logger) (
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Check(ctx, false); err != nil {
+	if err := s.CheckAccess(ctx, false); err != nil {
 		return nil, err
 	}
 	all := []*Manifest{}

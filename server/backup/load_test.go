@@ -59,8 +59,8 @@ func TestLoadWaitsForFreeSpace(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			to := &noSpaceClient{refusals: 3, refusal: c.refusal}
-			l := &loader{verifier: verifier{logger: slog.New(slog.DiscardHandler)}}
-			_, err := l.upload(t.Context(), to, strings.NewReader("all of it"), true)
+			l := &keyspaceLoader{backupVerifier: backupVerifier{logger: slog.New(slog.DiscardHandler)}}
+			_, err := l.uploadSnapshotWithRetry(t.Context(), to, strings.NewReader("all of it"), true)
 			if status.Code(err) != c.code || len(to.uploads) != c.uploads || to.uploads[c.uploads-1] != "all of it" {
 				t.Errorf("refused with %v: %v after the uploads %q", c.refusal, err, to.uploads)
 			}

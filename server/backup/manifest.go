@@ -23,10 +23,10 @@ const (
 	// The format versions of a backup and its manifest. Format 2 is used only if there are non-default
 	// keyspaces, and format 3 only if the backup has an AttemptID, so that older versions can restore all
 	// other backups.
-	firstFormat     = 1
-	keyspacesFormat = 2
-	attemptFormat   = 3
-	newestFormat    = attemptFormat
+	formatInitial        = 1
+	formatWithKeyspaces  = 2
+	formatWithAttemptID  = 3
+	newestManifestFormat = formatWithAttemptID
 
 	manifestFile     = destination.ManifestFile
 	snapshotFile     = destination.SnapshotFile
@@ -36,33 +36,33 @@ const (
 
 // Values of Manifest.Compression, Manifest.Encryption and Manifest.VerificationMethod.
 const (
-	CompressionZstd     = codec.Zstd
-	CompressionNone     = codec.None
-	EncryptionAge       = codec.Age
-	VerifiedChecksum    = "checksum"
-	VerifiedRestoreTest = "restore-test"
+	CompressionZstd     = codec.CompressionZstd
+	CompressionNone     = codec.CompressionNone
+	EncryptionAge       = codec.EncryptionAge
+	VerifyByChecksum    = "checksum"
+	VerifyByRestoreTest = "restore-test"
 )
 
 // Manifest describes a backup. IDs and checksums are hexadecimal.
 type Manifest struct {
-	Format    int       `json:"format"`
-	Name      string    `json:"name"`
-	CreatedAt time.Time `json:"createdAt"`
-	ClusterID string    `json:"clusterID"`
-	MemberID  string    `json:"memberID"`
-	// Version is the MetaStore version of the source member, or empty for etcd. EtcdVersion is the etcd API
+	FormatVersion int       `json:"format"`
+	Name          string    `json:"name"`
+	CreatedAt     time.Time `json:"createdAt"`
+	ClusterID     string    `json:"clusterID"`
+	MemberID      string    `json:"memberID"`
+	// MetaStoreVersion is the MetaStore version of the source member, or empty for etcd. EtcdVersion is the etcd API
 	// version.
-	Version     string `json:"version"`
-	EtcdVersion string `json:"etcdVersion"`
-	Revision    int64  `json:"revision"`
+	MetaStoreVersion string `json:"version"`
+	EtcdVersion      string `json:"etcdVersion"`
+	Revision         int64  `json:"revision"`
 	// CompactRevision is 0 if the keyspace was never compacted.
 	CompactRevision int64  `json:"compactRevision"`
 	RaftIndex       uint64 `json:"raftIndex"`
 	RaftTerm        uint64 `json:"raftTerm"`
 	// KeyCount is the number of keys at Revision, and KVHash is the result of HashKV at Revision. Both are 0
 	// if a compaction happened before the member could compute them.
-	Keys int64  `json:"keys"`
-	Hash uint32 `json:"hash"`
+	KeyCount int64  `json:"keys"`
+	KVHash   uint32 `json:"hash"`
 	// SnapshotBytes is the size of the database including its trailing SHA-256. StoredBytes is the size after
 	// compression and encryption.
 	SnapshotBytes  int64  `json:"snapshotBytes"`
@@ -72,67 +72,67 @@ type Manifest struct {
 	// Compression is "zstd" or "none". Encryption is "age" or empty.
 	Compression string `json:"compression"`
 	Encryption  string `json:"encryption"`
-	// Verified is "checksum", "restore-test" or empty.
-	Verified string `json:"verified"`
-	// Keyspaces describes the non-default keyspaces. It is the zero value if there are none.
-	Keyspaces Keyspaces `json:"keyspaces,omitzero"`
-	// Attempt is a random ID that is appended to the object names if an earlier process had started the same
+	// VerificationMethod is "checksum", "restore-test" or empty.
+	VerificationMethod string `json:"verified"`
+	// KeyspacesTar describes the non-default keyspaces. It is the zero value if there are none.
+	KeyspacesTar KeyspacesTarInfo `json:"keyspaces,omitzero"`
+	// AttemptID is a random ID that is appended to the object names if an earlier process had started the same
 	// backup. A delayed request from that process then cannot overwrite this backup's objects.
-	Attempt string `json:"attempt,omitempty"`
+	AttemptID string `json:"attempt,omitempty"`
 	// ManifestSHA256 is the SHA-256 of the encoded manifest, computed with this field empty.
-	Sum string `json:"sum"`
+	ManifestSHA256 string `json:"sum"`
 }
 
-// Keyspaces describes the tar file that holds the non-default keyspaces.
-type Keyspaces struct {
-	Count int `json:"count"`
-	// ArchiveBytes is the size of the tar file. StoredBytes is the size after compression and encryption.
-	ArchiveBytes  int64  `json:"archiveBytes"`
-	StoredBytes   int64  `json:"storedBytes"`
-	ArchiveSHA256 string `json:"archiveSHA256"`
-	StoredSHA256  string `json:"storedSHA256"`
+// KeyspacesTarInfo describes the tar file that holds the non-default keyspaces.
+type KeyspacesTarInfo struct {
+	KeyspaceCount int `json:"count"`
+	// TarBytes is the size of the tar file. StoredBytes is the size after compression and encryption.
+	TarBytes     int64  `json:"archiveBytes"`
+	StoredBytes  int64  `json:"storedBytes"`
+	TarSHA256    string `json:"archiveSHA256"`
+	StoredSHA256 string `json:"storedSHA256"`
 }
 
-// object describes one file of a backup: its name at the destination, and its size and SHA-256 before and
+// backupObject describes one file of a backup: its name at the destination, and its size and SHA-256 before and
 // after compression and encryption.
-type object struct {
-	name                 string
-	bytes, storedBytes   int64
-	sha256, storedSHA256 string
+type backupObject struct {
+	name                      string
+	plainBytes, storedBytes   int64
+	plainSHA256, storedSHA256 string
 }
 
 // snapshotObject returns the object that holds the default keyspace.
-func (m *Manifest) snapshotObject() object {
-	return object{m.objectName(snapshotFile), m.SnapshotBytes, m.StoredBytes, m.SnapshotSHA256, m.StoredSHA256}
+func (m *Manifest) snapshotObject() backupObject {
+	return backupObject{m.objectName(snapshotFile), m.SnapshotBytes, m.StoredBytes, m.SnapshotSHA256, m.StoredSHA256}
 }
 
 // keyspacesObject returns the object that holds the non-default keyspaces. It exists only if
 // KeyspacesTar.KeyspaceCount is not 0.
-func (m *Manifest) keyspacesObject() object {
-	k := &m.Keyspaces
-	return object{m.objectName(keyspacesFile), k.ArchiveBytes, k.StoredBytes, k.ArchiveSHA256, k.StoredSHA256}
+func (m *Manifest) keyspacesObject() backupObject {
+	k := &m.KeyspacesTar
+	return backupObject{m.objectName(keyspacesFile), k.TarBytes, k.StoredBytes, k.TarSHA256, k.StoredSHA256}
 }
 
-// objects returns all objects except the manifest.
-func (m *Manifest) objects() []object {
-	if m.Keyspaces.Count == 0 {
-		return []object{m.snapshotObject()}
+// dataObjects returns all objects except the manifest.
+func (m *Manifest) dataObjects() []backupObject {
+	if m.KeyspacesTar.KeyspaceCount == 0 {
+		return []backupObject{m.snapshotObject()}
 	}
-	return []object{m.snapshotObject(), m.keyspacesObject()}
+	return []backupObject{m.snapshotObject(), m.keyspacesObject()}
 }
 
-// withAttempt appends the attempt ID, if there is one, to a file name.
-func (m *Manifest) withAttempt(file string) string {
-	if m.Attempt == "" {
+// withAttemptSuffix appends the attempt ID, if there is one, to a file name.
+func (m *Manifest) withAttemptSuffix(file string) string {
+	if m.AttemptID == "" {
 		return file
 	}
-	return file + "-" + m.Attempt
+	return file + "-" + m.AttemptID
 }
 
 // objectName returns the name of a file at the destination, including the attempt ID and the codec
 // extensions.
 func (m *Manifest) objectName(file string) string {
-	file = m.withAttempt(file)
+	file = m.withAttemptSuffix(file)
 	if m.Compression == CompressionZstd {
 		file += ".zst"
 	}
@@ -142,26 +142,26 @@ func (m *Manifest) objectName(file string) string {
 	return path.Join(m.Name, file)
 }
 
-// minFormat returns the oldest format that can represent the backup.
-func (m *Manifest) minFormat() int {
+// minFormatVersion returns the oldest format that can represent the backup.
+func (m *Manifest) minFormatVersion() int {
 	switch {
-	case m.Attempt != "":
-		return attemptFormat
-	case m.Keyspaces.Count > 0:
-		return keyspacesFormat
+	case m.AttemptID != "":
+		return formatWithAttemptID
+	case m.KeyspacesTar.KeyspaceCount > 0:
+		return formatWithKeyspaces
 	}
-	return firstFormat
+	return formatInitial
 }
 
 // encode computes ManifestSHA256 and returns the serialized manifest.
 func (m *Manifest) encode() ([]byte, error) {
-	m.Sum = ""
+	m.ManifestSHA256 = ""
 	b, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return nil, err
 	}
 	sum := sha256.Sum256(b)
-	m.Sum = hex.EncodeToString(sum[:])
+	m.ManifestSHA256 = hex.EncodeToString(sum[:])
 	b, err = json.MarshalIndent(m, "", "  ")
 	return append(b, '\n'), err
 }
@@ -172,21 +172,21 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if err := json.Unmarshal(b, &m); err != nil {
 		return nil, failure.Errorf(failure.Corrupt, "cannot parse %s: %w", manifestFile, err)
 	}
-	if m.Format > newestFormat {
-		return nil, failure.Errorf(failure.NewerFormat, "the backup has format %d, but this version supports only up to %d; use a newer version", m.Format, newestFormat)
+	if m.FormatVersion > newestManifestFormat {
+		return nil, failure.Errorf(failure.NewerFormat, "the backup has format %d, but this version supports only up to %d; use a newer version", m.FormatVersion, newestManifestFormat)
 	}
 	same := m
 	if want, err := same.encode(); err != nil || !bytes.Equal(b, want) {
 		return nil, failure.Errorf(failure.Corrupt, "%s is corrupt: checksum mismatch", manifestFile)
 	}
-	if m.Attempt != "" && !attemptPattern.MatchString(m.Attempt) {
-		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid attempt ID %q", manifestFile, m.Attempt)
+	if m.AttemptID != "" && !attemptIDPattern.MatchString(m.AttemptID) {
+		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid attempt ID %q", manifestFile, m.AttemptID)
 	}
-	if !idPattern.MatchString(m.ClusterID) { // the ID becomes part of a file name
+	if !clusterIDPattern.MatchString(m.ClusterID) { // the ID becomes part of a file name
 		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid cluster ID %q", manifestFile, m.ClusterID)
 	}
-	if m.Format != m.minFormat() || m.Compression != CompressionZstd && m.Compression != CompressionNone || m.Encryption != "" && m.Encryption != EncryptionAge {
-		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid combination of format %d, compression %q and encryption %q", manifestFile, m.Format, m.Compression, m.Encryption)
+	if m.FormatVersion != m.minFormatVersion() || m.Compression != CompressionZstd && m.Compression != CompressionNone || m.Encryption != "" && m.Encryption != EncryptionAge {
+		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid combination of format %d, compression %q and encryption %q", manifestFile, m.FormatVersion, m.Compression, m.Encryption)
 	}
 	return &m, nil
 }
@@ -211,38 +211,38 @@ func readManifest(ctx context.Context, s destination.Store, name, clusterID stri
 		return nil, fmt.Errorf("backup %q: %w", name, err)
 	}
 	m.Name = name
-	return m, failure.CheckCluster(m.ClusterID, clusterID)
+	return m, failure.CheckClusterID(m.ClusterID, clusterID)
 }
 
 var (
-	namePattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?(/[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?)*$`)
-	idPattern   = regexp.MustCompile(`^[0-9a-fA-F]{1,16}$`)
-	// attemptPattern matches the output of rand.Text.
-	attemptPattern = regexp.MustCompile(`^[A-Z2-7]+$`)
+	backupNamePattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?(/[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?)*$`)
+	clusterIDPattern  = regexp.MustCompile(`^[0-9a-fA-F]{1,16}$`)
+	// attemptIDPattern matches the output of rand.Text.
+	attemptIDPattern = regexp.MustCompile(`^[A-Z2-7]+$`)
 )
 
-const maxNameBytes = 512
+const maxBackupNameBytes = 512
 
-// checkName validates the name of a new backup or change archive.
-func checkName(name string) error {
-	if len(name) > maxNameBytes || !namePattern.MatchString(name) || path.Base(name) == manifestFile {
+// validateNewName validates the name of a new backup or change archive.
+func validateNewName(name string) error {
+	if len(name) > maxBackupNameBytes || !backupNamePattern.MatchString(name) || path.Base(name) == manifestFile {
 		return failure.Errorf(failure.InvalidArgument, "invalid name %q: must consist of letters, digits, '.', '_' and '-', in path "+
-			"segments separated by '/', and be at most %d bytes long", name, maxNameBytes)
+			"segments separated by '/', and be at most %d bytes long", name, maxBackupNameBytes)
 	}
 	return nil
 }
 
-// checkSourceName validates the name of an existing backup or snapshot file. Users copy and rename these, so
+// validateSourceName validates the name of an existing backup or snapshot file. Users copy and rename these, so
 // any path inside the destination is accepted.
-func checkSourceName(name string) error {
+func validateSourceName(name string) error {
 	if !filepath.IsLocal(name) || path.Clean(name) == "." {
 		return failure.Errorf(failure.InvalidArgument, "invalid name %q: must be a relative path inside --from", name)
 	}
 	return nil
 }
 
-func checkClusterID(id string) error {
-	if id != "" && !idPattern.MatchString(id) {
+func validateClusterID(id string) error {
+	if id != "" && !clusterIDPattern.MatchString(id) {
 		return failure.Errorf(failure.InvalidArgument, "--cluster-id=%s is not valid: expected a hexadecimal cluster ID", id)
 	}
 	return nil

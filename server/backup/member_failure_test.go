@@ -31,11 +31,11 @@ func TestSnapshotIsSpooledAfterMemberFailure(t *testing.T) {
 	var copied []int // number of spool files before each upload
 	k.dest = hookStore{Store: k.dest, before: func(name string) {
 		if strings.HasPrefix(path.Base(name), snapshotFile) {
-			copied = append(copied, len(listDir(t, k.scratch.dir)))
+			copied = append(copied, len(listDir(t, k.scratch.path)))
 		}
 	}}
 	m, err := k.run(t.Context())
-	if err != nil || m.Keys != 50 || m.Keyspaces.Count != 1 {
+	if err != nil || m.KeyCount != 50 || m.KeyspacesTar.KeyspaceCount != 1 {
 		t.Fatalf("the manifest is %+v: %v", m, err)
 	}
 	if len(copied) != 2 || copied[0] != 0 || copied[1] != 1 {
@@ -64,7 +64,7 @@ func TestSpooledUploadWaitsForHash(t *testing.T) {
 			uploads++
 		}
 	}}
-	if m, err := k.run(t.Context()); err != nil || m.Hash == 0 || uploads != 1 || asked != 2 {
+	if m, err := k.run(t.Context()); err != nil || m.KVHash == 0 || uploads != 1 || asked != 2 {
 		t.Errorf("%d uploads, the hash was asked for %d times: %+v, %v", uploads, asked, m, err)
 	}
 }
@@ -73,7 +73,7 @@ func TestSpooledUploadWaitsForHash(t *testing.T) {
 type lockOnlyStore struct{ destination.Store }
 
 func (f lockOnlyStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
-	if strings.Contains(name, lockPrefix) {
+	if strings.Contains(name, nameLockFilePrefix) {
 		return f.Store.Put(ctx, name, r, maxBytes)
 	}
 	return failure.Errorf(failure.DestinationFull, "no room")

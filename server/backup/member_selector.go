@@ -28,8 +28,8 @@ import (
 )
 
 const (
-	// statusTimeout limits how long a member may take to respond to a Status request.
-	statusTimeout = 5 * time.Second
+	// memberStatusTimeout limits how long a member may take to respond to a Status request.
+	memberStatusTimeout = 5 * time.Second
 	// Connections are pinged every keepAliveTime, and closed if there is no response within keepAliveTimeout.
 	keepAliveTime, keepAliveTimeout = 10 * time.Second, 10 * time.Second
 	// leaderWaitTimeout is how long a backup waits for the cluster to elect a leader.
@@ -42,20 +42,20 @@ const (
 	versionHeader = "metastore-version"
 )
 
-// Members holds the endpoints and credentials for connecting to a cluster.
-type Members struct {
+// ClusterConnection holds the endpoints and credentials for connecting to a cluster.
+type ClusterConnection struct {
 	Endpoints []string
 	// TLS applies to https endpoints. Without a CA file, the system's CAs are used.
 	TLS            transport.TLSInfo
 	User, Password string
-	// NoProxy makes connections ignore HTTPS_PROXY.
-	NoProxy bool
+	// IgnoreProxy makes connections ignore HTTPS_PROXY.
+	IgnoreProxy bool
 
 	// dialOptions lets tests connect to names that are not in DNS.
 	dialOptions []grpc.DialOption
 }
 
-func (m Members) validate() error {
+func (m ClusterConnection) validate() error {
 	if len(m.Endpoints) == 0 {
 		return failure.Errorf(failure.InvalidArgument, "--endpoints is required: specify the client URLs of all members")
 	}
@@ -72,20 +72,20 @@ func (m Members) validate() error {
 
 // sourceMember is a connected member and its status.
 type sourceMember struct {
-	endpoint string
-	client   *clientv3.Client
-	status   *pb.StatusResponse
-	version  string
-	// caughtUpPeer identifies the connection on which catchUp succeeded. It is empty if catchUp was skipped.
-	caughtUpPeer string
+	endpoint         string
+	client           *clientv3.Client
+	status           *pb.StatusResponse
+	metaStoreVersion string
+	// caughtUpRemoteAddr identifies the connection on which waitUntilCaughtUp succeeded. It is empty if waitUntilCaughtUp was skipped.
+	caughtUpRemoteAddr string
 }
 
 func (s *sourceMember) clusterID() string { return strconv.FormatUint(s.status.Header.ClusterId, 16) }
 func (s *sourceMember) memberID() string  { return strconv.FormatUint(s.status.Header.MemberId, 16) }
 
-// rank orders members as snapshot sources, lowest first: a follower that has a leader, then the leader, then
+// preferenceRank orders members as snapshot sources, lowest first: a follower that has a leader, then the leader, then
 // a member without a leader.
-func (s *sourceMember) rank() int {
+func (s *sourceMember) preferenceRank() int {
 	switch {
 	case s.status.Leader == 0:
 		return 2
@@ -97,18 +97,18 @@ func (s *sourceMember) rank() int {
 
 // memberSelector connects to the members and selects the one to read from.
 type memberSelector struct {
-	members Members
-	tls     *tls.Config
-	logger  *slog.Logger
-	failed  map[string]bool // endpoints that failed since the last backoff
+	connection      ClusterConnection
+	tls             *tls.Config
+	logger          *slog.Logger
+	failedEndpoints map[string]bool // endpoints that failed since the last backoff
 	// allowLeaderless is set once the only endpoint has been accepted despite having no leader.
 	allowLeaderless bool
-	// timeout limits how long a member may take to accept a connection, and to return its status.
-	timeout time.Duration
+	// memberTimeout limits how long a member may take to accept a connection, and to return its status.
+	memberTimeout time.Duration
 }
 
-func newMemberSelector(m Members, logger *slog.Logger) (*memberSelector, error) {
-	c := &memberSelector{members: m, logger: logger, failed: map[string]bool{}, timeout: statusTimeout}
+func newMemberSelector(m ClusterConnection, logger *slog.Logger) (*memberSelector, error) {
+	c := &memberSelector{connection: m, logger: logger, failedEndpoints: map[string]bool{}, memberTimeout: memberStatusTimeout}
 	var err error
 	if c.tls, err = m.TLS.ClientConfig(); err != nil {
 		return nil, failure.Errorf(failure.InvalidArgument, "--cacert, --cert or --key: %w", err)
@@ -117,30 +117,30 @@ func newMemberSelector(m Members, logger *slog.Logger) (*memberSelector, error) 
 }
 
 func (c *memberSelector) connect(ctx context.Context, endpoint, user string) (*clientv3.Client, error) {
-	dial := append(slices.Clone(c.members.dialOptions), metastorepb.WithLargeResponses())
-	if c.members.NoProxy {
+	dial := append(slices.Clone(c.connection.dialOptions), metastorepb.WithLargeResponses())
+	if c.connection.IgnoreProxy {
 		dial = append(dial, grpc.WithNoProxy())
 	}
 	return clientv3.New(clientv3.Config{
-		Endpoints: []string{endpoint}, TLS: c.tls, Username: user, Password: c.members.Password,
-		DialTimeout: c.timeout, DialKeepAliveTime: keepAliveTime, DialKeepAliveTimeout: keepAliveTimeout,
+		Endpoints: []string{endpoint}, TLS: c.tls, Username: user, Password: c.connection.Password,
+		DialTimeout: c.memberTimeout, DialKeepAliveTime: keepAliveTime, DialKeepAliveTimeout: keepAliveTimeout,
 		Context: ctx, Logger: zap.NewNop(), MaxCallRecvMsgSize: 64 << 20,
 		DialOptions: dial,
 	})
 }
 
-// login connects to a member and authenticates as the configured user.
-func (c *memberSelector) login(ctx context.Context, endpoint string) (*clientv3.Client, error) {
-	client, err := c.connect(ctx, endpoint, c.members.User)
+// connectAndLogIn connects to a member and authenticates as the configured user.
+func (c *memberSelector) connectAndLogIn(ctx context.Context, endpoint string) (*clientv3.Client, error) {
+	client, err := c.connect(ctx, endpoint, c.connection.User)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = c.explainLoginTimeout(ctx, endpoint, err)
 	}
 	return client, err
 }
 
-// probe connects to a member and requests its status. It rejects learners and members with a CORRUPT alarm.
-func (c *memberSelector) probe(ctx context.Context, endpoint string) (*sourceMember, error) {
-	client, err := c.login(ctx, endpoint)
+// probeMember connects to a member and requests its status. It rejects learners and members with a CORRUPT alarm.
+func (c *memberSelector) probeMember(ctx context.Context, endpoint string) (*sourceMember, error) {
+	client, err := c.connectAndLogIn(ctx, endpoint)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (c *memberSelector) probe(ctx context.Context, endpoint string) (*sourceMem
 	if err == nil && st.IsLearner {
 		err = errors.New("the member is a learner")
 	}
-	if err == nil && slices.ContainsFunc(st.Errors, isCorruptAlarm(st.Header.MemberId)) {
+	if err == nil && slices.ContainsFunc(st.Errors, corruptAlarmMatcher(st.Header.MemberId)) {
 		err = errors.New("the member has a CORRUPT alarm")
 	}
 	if err != nil {
@@ -157,7 +157,7 @@ func (c *memberSelector) probe(ctx context.Context, endpoint string) (*sourceMem
 	}
 	s := &sourceMember{endpoint: endpoint, client: client, status: st}
 	if v := header.Get(versionHeader); len(v) > 0 {
-		s.version = v[0]
+		s.metaStoreVersion = v[0]
 	}
 	return s, nil
 }
@@ -174,13 +174,13 @@ func (c *memberSelector) explainLoginTimeout(ctx context.Context, endpoint strin
 }
 
 func (c *memberSelector) requestStatus(ctx context.Context, client *clientv3.Client, o ...grpc.CallOption) (*pb.StatusResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.memberTimeout)
 	defer cancel()
 	return pb.NewMaintenanceClient(client.ActiveConnection()).Status(ctx, &pb.StatusRequest{}, o...)
 }
 
-// isCorruptAlarm returns a predicate that matches the member's CORRUPT alarm in StatusResponse.Errors.
-func isCorruptAlarm(member uint64) func(string) bool {
+// corruptAlarmMatcher returns a predicate that matches the member's CORRUPT alarm in StatusResponse.Errors.
+func corruptAlarmMatcher(member uint64) func(string) bool {
 	a := &pb.AlarmMember{MemberID: member, Alarm: pb.AlarmType_CORRUPT}
 	return func(s string) bool { return s == a.String() }
 }
@@ -204,7 +204,7 @@ func (c *memberSelector) selectForSnapshot(ctx context.Context) (*sourceMember, 
 			if err != nil {
 				return nil, errors.Join(err, s.client.Close())
 			}
-			if c.allowLeaderless = len(c.members.Endpoints) == 1; c.allowLeaderless {
+			if c.allowLeaderless = len(c.connection.Endpoints) == 1; c.allowLeaderless {
 				c.logger.Warn("the member has no leader; the backup may miss writes that only other members have", "endpoint", s.endpoint)
 				return s, nil
 			}
@@ -213,7 +213,7 @@ func (c *memberSelector) selectForSnapshot(ctx context.Context) (*sourceMember, 
 			return nil, errors.Join(err, s.client.Close())
 		}
 		_ = s.client.Close() // the selection is repeated
-		if err := c.backOff(ctx); err != nil {
+		if err := c.backOffAndResetFailures(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -223,18 +223,18 @@ func (c *memberSelector) selectForSnapshot(ctx context.Context) (*sourceMember, 
 // members that failed earlier.
 func (c *memberSelector) selectWithRetry(ctx context.Context) (*sourceMember, error) {
 	s, err := c.selectBest(ctx)
-	if err == nil || len(c.failed) == 0 {
+	if err == nil || len(c.failedEndpoints) == 0 {
 		return s, err
 	}
-	if err := c.backOff(ctx); err != nil {
+	if err := c.backOffAndResetFailures(ctx); err != nil {
 		return nil, err
 	}
 	return c.selectBest(ctx)
 }
 
-// backOff waits for memberRetryDelay and makes all members eligible again.
-func (c *memberSelector) backOff(ctx context.Context) error {
-	clear(c.failed)
+// backOffAndResetFailures waits for memberRetryDelay and makes all members eligible again.
+func (c *memberSelector) backOffAndResetFailures(ctx context.Context) error {
+	clear(c.failedEndpoints)
 	select {
 	case <-time.After(memberRetryDelay):
 		return nil
@@ -244,14 +244,14 @@ func (c *memberSelector) backOff(ctx context.Context) error {
 }
 
 func (c *memberSelector) selectBest(ctx context.Context) (*sourceMember, error) {
-	candidates, errs := make([]*sourceMember, len(c.members.Endpoints)), make([]error, len(c.members.Endpoints))
+	candidates, errs := make([]*sourceMember, len(c.connection.Endpoints)), make([]error, len(c.connection.Endpoints))
 	var probes sync.WaitGroup
-	for i, e := range c.members.Endpoints {
-		if c.failed[e] {
+	for i, e := range c.connection.Endpoints {
+		if c.failedEndpoints[e] {
 			continue
 		}
 		probes.Go(func() {
-			if candidates[i], errs[i] = c.probe(ctx, e); errs[i] != nil {
+			if candidates[i], errs[i] = c.probeMember(ctx, e); errs[i] != nil {
 				errs[i] = fmt.Errorf("%s: %w", e, errs[i])
 			}
 		})
@@ -267,12 +267,12 @@ func (c *memberSelector) selectBest(ctx context.Context) (*sourceMember, error) 
 		}
 	}
 	if best == nil {
-		return nil, failure.Errorf(memberFailureReason(errs...), "no member is available: %w", orAllFailed(errors.Join(errs...)))
+		return nil, failure.Errorf(memberFailureReason(errs...), "no member is available: %w", errOrAllEndpointsFailed(errors.Join(errs...)))
 	}
 	return best, nil
 }
 
-func orAllFailed(err error) error {
+func errOrAllEndpointsFailed(err error) error {
 	if err == nil {
 		return errors.New("all endpoints have failed")
 	}
@@ -280,8 +280,8 @@ func orAllFailed(err error) error {
 }
 
 func isBetterSource(a, b *sourceMember) bool {
-	if a.rank() != b.rank() {
-		return a.rank() < b.rank()
+	if a.preferenceRank() != b.preferenceRank() {
+		return a.preferenceRank() < b.preferenceRank()
 	}
 	return a.status.RaftAppliedIndex > b.status.RaftAppliedIndex
 }
@@ -310,28 +310,28 @@ func isAccessDenied(err error) bool {
 	return code == codes.PermissionDenied || code == codes.Unauthenticated || code == codes.InvalidArgument
 }
 
-// catchUp waits until the member has applied all writes that were acknowledged before the call.
-func (s *sourceMember) catchUp(ctx context.Context) error {
+// waitUntilCaughtUp waits until the member has applied all writes that were acknowledged before the call.
+func (s *sourceMember) waitUntilCaughtUp(ctx context.Context) error {
 	if s.status.Leader == 0 {
 		return nil // selectForSnapshot accepted a member without a leader
 	}
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, memberStatusTimeout)
 	defer cancel()
 	var remote peer.Peer
 	_, err := clientv3.RetryKVClient(s.client).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, grpc.Peer(&remote)) // a linearizable read
 	if err != nil {
 		return fmt.Errorf("the member failed to catch up with the cluster: %w", err)
 	}
-	s.caughtUpPeer = remote.String()
+	s.caughtUpRemoteAddr = remote.String()
 	return nil
 }
 
-// snapshot starts receiving the member's snapshot. If ctx is canceled, reads fail with the cancellation
+// openSnapshotStream starts receiving the member's snapshot. If ctx is canceled, reads fail with the cancellation
 // cause.
 //
 // An endpoint can route to several members, as a keyspace's address does. The snapshot must therefore use the
-// same connection as catchUp; after a reconnect, it could come from a member that is behind.
-func (s *sourceMember) snapshot(ctx context.Context, file string) (*snapshotStream, error) {
+// same connection as waitUntilCaughtUp; after a reconnect, it could come from a member that is behind.
+func (s *sourceMember) openSnapshotStream(ctx context.Context, file string) (*snapshotStream, error) {
 	stream, err := pb.NewMaintenanceClient(s.client.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{})
 	if err != nil {
 		return nil, err
@@ -346,36 +346,36 @@ func (s *sourceMember) snapshot(ctx context.Context, file string) (*snapshotStre
 	if err != nil {
 		return nil, err
 	}
-	if remote, ok := peer.FromContext(stream.Context()); s.caughtUpPeer != "" && (!ok || remote.String() != s.caughtUpPeer) {
+	if remote, ok := peer.FromContext(stream.Context()); s.caughtUpRemoteAddr != "" && (!ok || remote.String() != s.caughtUpRemoteAddr) {
 		return nil, errors.Join(errors.New("the connection was lost before the snapshot started"), in.close())
 	}
 	return in, nil
 }
 
-// errCompacted indicates that a compaction happened after the member created its snapshot.
-var errCompacted = errors.New("the member compacted its history during the snapshot")
+// errCompactedDuringSnapshot indicates that a compaction happened after the member created its snapshot.
+var errCompactedDuringSnapshot = errors.New("the member compacted its history during the snapshot")
 
-// hashAndCount returns the member's HashKV and key count at a revision. It returns errCompacted if the
+// fetchHashAndKeyCount returns the member's HashKV and key count at a revision. It returns errCompactedDuringSnapshot if the
 // member's compact revision is no longer compactRev.
-func (s *sourceMember) hashAndCount(ctx context.Context, rev, compactRev int64) (hash uint32, keys int64, err error) {
+func (s *sourceMember) fetchHashAndKeyCount(ctx context.Context, rev, compactRev int64) (hash uint32, keys int64, err error) {
 	// clientv3's HashKV would open a new connection, possibly to a member that lacks the revision.
 	h, err := clientv3.RetryMaintenanceClient(s.client, s.client.ActiveConnection()).HashKV(ctx, &pb.HashKVRequest{Revision: rev})
 	if err == nil && max(h.CompactRevision, 0) != compactRev {
-		err = errCompacted
+		err = errCompactedDuringSnapshot
 	}
 	if err != nil {
-		return 0, 0, normalizeCompacted(err)
+		return 0, 0, translateCompactedError(err)
 	}
 	r, err := s.client.Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(rev), clientv3.WithSerializable())
 	if err != nil {
-		return 0, 0, normalizeCompacted(err)
+		return 0, 0, translateCompactedError(err)
 	}
 	return h.Hash, r.Count, nil
 }
 
-func normalizeCompacted(err error) error {
+func translateCompactedError(err error) error {
 	if errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted) {
-		return errCompacted
+		return errCompactedDuringSnapshot
 	}
 	return err
 }

@@ -111,7 +111,7 @@ func TestBackupHasWhatWasAcknowledged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := take(t, ahead, "b", t.TempDir(), func(o *TakeOptions) { o.Members.Endpoints = []string{lag.serve(t), ahead} })
+	m := take(t, ahead, "b", t.TempDir(), func(o *TakeOptions) { o.Connection.Endpoints = []string{lag.serve(t), ahead} })
 	if m.Revision < now.Header.Revision {
 		t.Errorf("the backup has revision %d, acknowledged was %d", m.Revision, now.Header.Revision)
 	}
@@ -126,7 +126,7 @@ func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
 	var first net.Conn
 	again := make(chan struct{})
 	dialsAgain := sync.OnceFunc(func() { close(again) })
-	c, err := newMemberSelector(Members{dialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (conn net.Conn, err error) {
+	c, err := newMemberSelector(ClusterConnection{dialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (conn net.Conn, err error) {
 		if first != nil {
 			dialsAgain()
 			return (&net.Dialer{}).DialContext(ctx, "tcp", strings.TrimPrefix(behindIt, "http://"))
@@ -137,17 +137,17 @@ func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := c.probe(t.Context(), "http://stores.test:2379")
+	s, err := c.probeMember(t.Context(), "http://stores.test:2379")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.client.Close() })
-	if err := s.catchUp(t.Context()); err != nil {
+	if err := s.waitUntilCaughtUp(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	_ = first.Close()
 	<-again // the client has noticed the loss
-	if _, err := s.snapshot(t.Context(), filepath.Join(t.TempDir(), "snapshot")); err == nil || !strings.Contains(err.Error(), "the connection was lost before the snapshot started") {
+	if _, err := s.openSnapshotStream(t.Context(), filepath.Join(t.TempDir(), "snapshot")); err == nil || !strings.Contains(err.Error(), "the connection was lost before the snapshot started") {
 		t.Errorf("the snapshot of a member that lags behind: %v", err)
 	}
 }
@@ -157,7 +157,7 @@ func TestBackupWithoutLeader(t *testing.T) {
 	t.Parallel()
 	_, _, lag := startLaggingPair(t, 0)
 	o := takeOptions(t, lag.serve(t), "b", t.TempDir())
-	o.Members.Endpoints = append(o.Members.Endpoints, lag.serve(t))
+	o.Connection.Endpoints = append(o.Connection.Endpoints, lag.serve(t))
 	_, err := Take(t.Context(), o)
 	wantReason(t, "a member without a leader beside another one", err, failure.Unreachable)
 	if m := take(t, lag.serve(t), "b", t.TempDir(), nil); m.Revision != 2 {

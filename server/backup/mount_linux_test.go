@@ -66,20 +66,20 @@ func TestNoSpace(t *testing.T) {
 	t.Parallel()
 	endpoint, client := startMember(t, 200)
 	o := takeOptions(t, endpoint, "b", t.TempDir())
-	o.Scratch = mountSmallFS(t, "24")
-	o.Members.Endpoints = []string{(&relay{to: client, omitHeader: true}).serve(t)} // only a snapshot without metadata is spooled
+	o.ScratchDir = mountSmallFS(t, "24")
+	o.Connection.Endpoints = []string{(&relay{to: client, omitHeader: true}).serve(t)} // only a snapshot without metadata is spooled
 	_, err := Take(t.Context(), o)
 	wantReason(t, "a full scratch folder", err, failure.NoSpace)
-	o.Members.Endpoints = []string{endpoint}
+	o.Connection.Endpoints = []string{endpoint}
 	if _, err := Take(t.Context(), o); err != nil {
 		t.Fatal(err)
 	}
 	volume := mountSmallFS(t, "512")
-	_, err = Restore(t.Context(), restoreOptions("b", o.To.URL, filepath.Join(volume, "data")))
+	_, err = Restore(t.Context(), restoreOptions("b", o.Destination.URL, filepath.Join(volume, "data")))
 	wantReason(t, "a full volume", err, failure.NoSpace)
 	if left := listDir(t, volume); len(left) > 0 {
 		t.Errorf("the full volume keeps %v", left)
 	}
-	_, err = Verify(t.Context(), VerifyOptions{Name: "b", From: o.To, RestoreTest: true, Scratch: volume, Logger: discardLogger})
+	_, err = Verify(t.Context(), VerifyOptions{BackupName: "b", Source: o.Destination, RunRestoreTest: true, ScratchDir: volume, Logger: discardLogger})
 	wantReason(t, "a restore test in it", err, failure.NoSpace)
 }

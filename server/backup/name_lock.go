@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// lockPrefix, followed by a cluster ID, is the file name of a name lock.
-const lockPrefix = "taking-"
+// nameLockFilePrefix, followed by a cluster ID, is the file name of a name lock.
+const nameLockFilePrefix = "taking-"
 
 // acquireNameLock reserves the backup's name, so that two clusters that use the same name concurrently do not
 // mix their objects.
@@ -34,39 +34,39 @@ const lockPrefix = "taking-"
 // and deletes nothing. Both processes may then finish, and the backup is that of one of them.
 func (t *backupWriter) acquireNameLock(ctx context.Context) error {
 	id := rand.Text()
-	earlier, err := t.dest.Files(ctx, t.opts.Name)
+	earlier, err := t.dest.ListBackupFiles(ctx, t.opts.BackupName)
 	if err != nil {
 		return err
 	}
-	t.lockName = path.Join(t.opts.Name, lockPrefix+t.manifest.ClusterID)
-	if t.previousLockContent, err = t.readLock(ctx); err != nil { // read the lock directly: the listing may be stale
+	t.nameLockPath = path.Join(t.opts.BackupName, nameLockFilePrefix+t.manifest.ClusterID)
+	if t.previousNameLockContent, err = t.readNameLock(ctx); err != nil { // read the lock directly: the listing may be stale
 		return err
 	}
-	t.requestsMayBeInFlight = t.previousLockContent != ""
-	var own ownership
-	own.addMarker(t.previousLockContent)
+	t.requestsMayBeInFlight = t.previousNameLockContent != ""
+	var own fileOwnership
+	own.addNamesFromMarkerFile(t.previousNameLockContent)
 	next := own // keep the old reservations, in case this process is killed before it deletes those files
 	if t.requestsMayBeInFlight || len(earlier) > 0 {
-		t.manifest.Attempt = id
+		t.manifest.AttemptID = id
 	} else {
-		next.reserve(t.manifest.snapshotObject().name, t.manifest.keyspacesObject().name, t.manifest.commitMarkerName())
+		next.reserveNames(t.manifest.snapshotObject().name, t.manifest.keyspacesObject().name, t.manifest.commitMarkerName())
 	}
-	t.lockContent = next.marker(t.manifest.ClusterID, id)
-	lockErr := t.writeLock(ctx)
+	t.nameLockContent = next.buildMarkerContent(t.manifest.ClusterID, id)
+	lockErr := t.writeNameLock(ctx)
 	if failure.ReasonOf(lockErr) == failure.DestinationFull {
-		if err := t.freeSpaceForLock(ctx, earlier, own); err != nil {
+		if err := t.freeSpaceForNameLock(ctx, earlier, own); err != nil {
 			return err
 		}
-		lockErr = t.writeLock(ctx)
+		lockErr = t.writeNameLock(ctx)
 	}
-	if lockErr != nil && (t.previousLockContent == "" || failure.ReasonOf(lockErr) == failure.Unreachable) {
+	if lockErr != nil && (t.previousNameLockContent == "" || failure.ReasonOf(lockErr) == failure.Unreachable) {
 		return lockErr
 	}
-	files, err := t.dest.Files(ctx, t.opts.Name)
+	files, err := t.dest.ListBackupFiles(ctx, t.opts.BackupName)
 	if err != nil {
 		return err
 	}
-	if err := t.checkNoConflict(files); err != nil {
+	if err := t.checkNoNameConflict(files); err != nil {
 		return err
 	}
 	if err = lockErr; err == nil {
@@ -78,70 +78,70 @@ func (t *backupWriter) acquireNameLock(ctx context.Context) error {
 	return nil
 }
 
-func (t *backupWriter) writeLock(ctx context.Context) error {
-	return t.dest.Put(ctx, t.lockName, bytes.NewReader([]byte(t.lockContent)), maxManifestBytes)
+func (t *backupWriter) writeNameLock(ctx context.Context) error {
+	return t.dest.Put(ctx, t.nameLockPath, bytes.NewReader([]byte(t.nameLockContent)), maxManifestBytes)
 }
 
-// freeSpaceForLock deletes the files of earlier attempts when the destination is too full to write the name
+// freeSpaceForNameLock deletes the files of earlier attempts when the destination is too full to write the name
 // lock. It deletes their lock first, so that an earlier process that is still running notices and aborts.
-func (t *backupWriter) freeSpaceForLock(ctx context.Context, earlier []string, own ownership) error {
-	if err := t.checkNoConflict(earlier); err != nil {
+func (t *backupWriter) freeSpaceForNameLock(ctx context.Context, earlier []string, own fileOwnership) error {
+	if err := t.checkNoNameConflict(earlier); err != nil {
 		return err
 	}
-	if err := t.dest.Delete(ctx, t.lockName); err != nil {
+	if err := t.dest.Delete(ctx, t.nameLockPath); err != nil {
 		return err
 	}
-	t.previousLockContent = ""
+	t.previousNameLockContent = ""
 	return t.deleteEarlierAttempts(ctx, earlier, own)
 }
 
-// checkNoConflict returns an error if files contains a manifest or another cluster's name lock.
-func (t *backupWriter) checkNoConflict(files []string) error {
+// checkNoNameConflict returns an error if files contains a manifest or another cluster's name lock.
+func (t *backupWriter) checkNoNameConflict(files []string) error {
 	for _, file := range files {
 		if file == manifestFile {
-			return failure.Errorf(failure.AlreadyExists, "backup %q was created in %s by another process in the meantime", t.opts.Name, t.dest)
+			return failure.Errorf(failure.AlreadyExists, "backup %q was created in %s by another process in the meantime", t.opts.BackupName, t.dest)
 		}
-		if other, ok := strings.CutPrefix(file, lockPrefix); ok && other != t.manifest.ClusterID && lockPattern.MatchString(file) {
+		if other, ok := strings.CutPrefix(file, nameLockFilePrefix); ok && other != t.manifest.ClusterID && nameLockFilePattern.MatchString(file) {
 			return failure.Errorf(failure.AlreadyExists, "cluster %s has already started backup %q in %s: use another name or prefix, "+
 				"or delete that backup if it is no longer running",
-				other, t.opts.Name, t.dest)
+				other, t.opts.BackupName, t.dest)
 		}
 	}
 	return nil
 }
 
-// readLock returns the content of the name lock, or "" if the lock does not exist.
-func (t *backupWriter) readLock(ctx context.Context) (string, error) {
-	return readMarker(ctx, t.dest, t.lockName)
+// readNameLock returns the content of the name lock, or "" if the lock does not exist.
+func (t *backupWriter) readNameLock(ctx context.Context) (string, error) {
+	return readMarkerFile(ctx, t.dest, t.nameLockPath)
 }
 
-// holdsLock reports whether this process may continue, given the content of the name lock. It may continue if
+// holdsNameLock reports whether this process may continue, given the content of the name lock. It may continue if
 // it wrote that content, or if that is the content it tried to replace: some object stores refuse to
 // overwrite an object, or return the old version for a while.
-func (t *backupWriter) holdsLock(content string) bool {
-	return content == t.lockContent || content != "" && content == t.previousLockContent
+func (t *backupWriter) holdsNameLock(content string) bool {
+	return content == t.nameLockContent || content != "" && content == t.previousNameLockContent
 }
 
-// checkLock returns an error if this process has lost the name lock, because another process is taking, has
+// checkNameLockHeld returns an error if this process has lost the name lock, because another process is taking, has
 // completed, or has deleted the backup.
-func (t *backupWriter) checkLock(ctx context.Context) error {
-	content, err := t.readLock(ctx)
-	if err != nil || t.holdsLock(content) {
+func (t *backupWriter) checkNameLockHeld(ctx context.Context) error {
+	content, err := t.readNameLock(ctx)
+	if err != nil || t.holdsNameLock(content) {
 		return err
 	}
-	if _, err := t.checkNotExists(ctx); err != nil {
+	if _, err := t.checkBackupAbsent(ctx); err != nil {
 		return err
 	}
-	return failure.Errorf(failure.Failed, "aborting because another process has started to take or delete backup %q in %s", t.opts.Name, t.dest)
+	return failure.Errorf(failure.Failed, "aborting because another process has started to take or delete backup %q in %s", t.opts.BackupName, t.dest)
 }
 
 // checkBeforePublish is called just before an object becomes visible. In addition to checking the lock, it
 // fails if a complete backup exists, whose objects must not be overwritten.
 func (t *backupWriter) checkBeforePublish(ctx context.Context) error {
-	if err := t.checkLock(ctx); err != nil {
+	if err := t.checkNameLockHeld(ctx); err != nil {
 		return err
 	}
-	if _, err := t.checkNotExists(ctx); err != nil {
+	if _, err := t.checkBackupAbsent(ctx); err != nil {
 		return err
 	}
 	t.requestsMayBeInFlight = true
@@ -150,26 +150,26 @@ func (t *backupWriter) checkBeforePublish(ctx context.Context) error {
 
 // writeChecksumFile records the SHA-256 of an object whose name has no attempt ID, before the object becomes
 // visible. A later cleanup uses it to tell the object from a user's file of the same name; see fileOwnership.
-func (t *backupWriter) writeReceipt(ctx context.Context, object, sha256 string) error {
-	receipt := path.Join(t.opts.Name, receiptPrefix+sha256)
-	if t.manifest.Attempt != "" || slices.Contains(t.receipts, receipt) {
+func (t *backupWriter) writeChecksumFile(ctx context.Context, object, sha256 string) error {
+	receipt := path.Join(t.opts.BackupName, checksumFilePrefix+sha256)
+	if t.manifest.AttemptID != "" || slices.Contains(t.checksumFileNames, receipt) {
 		return nil
 	}
-	t.receipts, t.published = append(t.receipts, receipt), append(t.published, path.Base(object))
-	return t.dest.Put(ctx, receipt, strings.NewReader(t.lockContent), maxManifestBytes)
+	t.checksumFileNames, t.publishedObjectNames = append(t.checksumFileNames, receipt), append(t.publishedObjectNames, path.Base(object))
+	return t.dest.Put(ctx, receipt, strings.NewReader(t.nameLockContent), maxManifestBytes)
 }
 
 // eofCheckingReader calls checkAtEOF when r reaches EOF, and returns that call's error instead of EOF. The
 // destination then discards the upload.
-type guardedReader struct {
-	r     io.Reader
-	check func() error
+type eofCheckingReader struct {
+	r          io.Reader
+	checkAtEOF func() error
 }
 
-func (g *guardedReader) Read(b []byte) (int, error) {
+func (g *eofCheckingReader) Read(b []byte) (int, error) {
 	n, err := g.r.Read(b)
 	if errors.Is(err, io.EOF) {
-		if err := g.check(); err != nil {
+		if err := g.checkAtEOF(); err != nil {
 			return n, err
 		}
 	}
@@ -179,32 +179,32 @@ func (g *guardedReader) Read(b []byte) (int, error) {
 // releaseNameLock deletes the name lock, unless a later deletion still needs the lock to identify files left
 // by an earlier process.
 func (t *backupWriter) releaseNameLock(ctx context.Context) error {
-	if t.lockName == "" {
+	if t.nameLockPath == "" {
 		return nil
 	}
-	if own := new(ownership); own.addMarker(t.previousLockContent) {
-		files, err := t.dest.Files(ctx, t.opts.Name)
+	if own := new(fileOwnership); own.addNamesFromMarkerFile(t.previousNameLockContent) {
+		files, err := t.dest.ListBackupFiles(ctx, t.opts.BackupName)
 		if err == nil {
-			err = own.prove(ctx, t.dest, t.opts.Name, files)
+			err = own.confirmReservedObjects(ctx, t.dest, t.opts.BackupName, files)
 		}
 		if err != nil || slices.ContainsFunc(files, func(file string) bool {
-			attempt, ok := own.attemptOf(file)
+			attempt, ok := own.attemptIDForFile(file)
 			return ok && attempt == ""
 		}) {
 			return err
 		}
 	}
-	return t.dest.Delete(ctx, t.lockName)
+	return t.dest.Delete(ctx, t.nameLockPath)
 }
 
-// checkLockOwner returns an error unless an incomplete backup has a name lock of the given cluster, and of no
+// checkNameLockOwner returns an error unless an incomplete backup has a name lock of the given cluster, and of no
 // other cluster.
-func checkLockOwner(locks []string, clusterID string) error {
+func checkNameLockOwner(locks []string, clusterID string) error {
 	if len(locks) == 0 {
 		return failure.Errorf(failure.WrongCluster, "cannot determine which cluster wrote these files: there is neither a manifest nor a name lock")
 	}
 	for _, file := range locks {
-		if err := failure.CheckCluster(strings.TrimPrefix(file, lockPrefix), clusterID); err != nil {
+		if err := failure.CheckClusterID(strings.TrimPrefix(file, nameLockFilePrefix), clusterID); err != nil {
 			return err
 		}
 	}

@@ -44,7 +44,7 @@ func TestTwoClustersWithOneName(t *testing.T) {
 			}
 			continue
 		}
-		got, err := Verify(t.Context(), VerifyOptions{Name: "ns/c/b", From: destination.Location{URL: dest}, Logger: discardLogger})
+		got, err := Verify(t.Context(), VerifyOptions{BackupName: "ns/c/b", Source: destination.Location{URL: dest}, Logger: discardLogger})
 		if err != nil || got.ClusterID != all[0].ClusterID {
 			t.Fatalf("the backup of cluster %s is done, stored is %+v: %v", all[0].ClusterID, got, err)
 		}
@@ -82,9 +82,9 @@ func takeAndKill(t *testing.T, endpoint, dest, at string) *backupWriter {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.scratch = &scratchDir{dir: t.TempDir()}
+	k.scratch = &scratchDir{path: t.TempDir()}
 	k.dest = &killingStore{Store: k.dest, at: at}
-	wantReason(t, "killed", k.take(t.Context()), failure.Failed)
+	wantReason(t, "killed", k.takeBackup(t.Context()), failure.Failed)
 	return k
 }
 
@@ -158,10 +158,10 @@ func TestSecondProcessIsFaster(t *testing.T) {
 	}}
 	m, err := k.run(t.Context())
 	wantReason(t, "the first process", err, failure.AlreadyExists)
-	if m == nil || stored == nil || m.Sum != stored.Sum {
+	if m == nil || stored == nil || m.ManifestSHA256 != stored.ManifestSHA256 {
 		t.Errorf("the first process returns %+v, stored is %+v", m, stored)
 	}
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Error(err)
 	}
 }
@@ -196,7 +196,7 @@ func TestSecondProcessStillRunning(t *testing.T) {
 		t.Errorf("the second process has stored %v, and %v is there", left, now)
 	}
 	take(t, endpoint, "b", dest, nil)
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Error(err)
 	}
 }
@@ -284,10 +284,10 @@ func TestCompleteBackupStays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.scratch = &scratchDir{dir: t.TempDir()}
+	k.scratch = &scratchDir{path: t.TempDir()}
 	k.dest = lostResponseStore{k.dest}
-	wantReason(t, "without an answer", k.take(t.Context()), failure.Unreachable)
-	if err := k.cleanUp(t.Context()); err != nil {
+	wantReason(t, "without an answer", k.takeBackup(t.Context()), failure.Unreachable)
+	if err := k.deleteIncompleteBackup(t.Context()); err != nil {
 		t.Error(err)
 	}
 	m, err := Take(t.Context(), takeOptions(t, endpoint, "b", dest))
@@ -295,7 +295,7 @@ func TestCompleteBackupStays(t *testing.T) {
 	if m == nil {
 		t.Error("the backup does not say that it is complete")
 	}
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{BackupName: "b", Source: destination.Location{URL: dest}, Logger: discardLogger}); err != nil {
 		t.Error(err)
 	}
 }

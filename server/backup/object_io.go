@@ -19,87 +19,87 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// Codec configures the compression and encryption of a backup or change archive.
-type Codec struct {
+// CodecOptions configures the compression and encryption of a backup or change archive.
+type CodecOptions struct {
 	// Compression is "zstd" or "none". Restores ignore it and use the manifest.
 	Compression string
-	// RecipientsFile lists the age recipients to encrypt to, one per line. IdentityFile contains the age
+	// AgeRecipientsFile lists the age recipients to encrypt to, one per line. AgeIdentityFile contains the age
 	// identities for decryption. Either may be empty.
-	RecipientsFile, IdentityFile string
+	AgeRecipientsFile, AgeIdentityFile string
 }
 
-func (c Codec) validate() error {
+func (c CodecOptions) validate() error {
 	if c.Compression != CompressionZstd && c.Compression != CompressionNone {
 		return failure.Errorf(failure.InvalidArgument, "--compression=%s is not valid: expected zstd or none", c.Compression)
 	}
 	return nil
 }
 
-func (c Codec) recipients() ([]age.Recipient, error) {
-	if c.RecipientsFile == "" {
+func (c CodecOptions) loadAgeRecipients() ([]age.Recipient, error) {
+	if c.AgeRecipientsFile == "" {
 		return nil, nil
 	}
-	b, err := os.ReadFile(c.RecipientsFile)
+	b, err := os.ReadFile(c.AgeRecipientsFile)
 	if err != nil {
 		return nil, failure.Errorf(failure.InvalidArgument, "--age-recipients-file: %w", err)
 	}
 	all, err := age.ParseRecipients(bytes.NewReader(b))
 	if err != nil {
-		return nil, failure.Errorf(failure.InvalidArgument, "--age-recipients-file=%s is not valid: %w", c.RecipientsFile, err)
+		return nil, failure.Errorf(failure.InvalidArgument, "--age-recipients-file=%s is not valid: %w", c.AgeRecipientsFile, err)
 	}
 	return all, nil
 }
 
-func (c Codec) identities() ([]age.Identity, error) {
-	if c.IdentityFile == "" {
+func (c CodecOptions) loadAgeIdentities() ([]age.Identity, error) {
+	if c.AgeIdentityFile == "" {
 		return nil, nil
 	}
-	b, err := os.ReadFile(c.IdentityFile)
+	b, err := os.ReadFile(c.AgeIdentityFile)
 	if err != nil {
 		return nil, failure.Errorf(failure.InvalidArgument, "--age-identity-file: %w", err)
 	}
 	all, err := age.ParseIdentities(bytes.NewReader(b))
 	if err != nil {
-		return nil, failure.Errorf(failure.InvalidArgument, "--age-identity-file=%s is not valid: %w", c.IdentityFile, err)
+		return nil, failure.Errorf(failure.InvalidArgument, "--age-identity-file=%s is not valid: %w", c.AgeIdentityFile, err)
 	}
 	return all, nil
 }
 
 // digestReader computes the length and SHA-256 of the data that is read through it.
 type digestReader struct {
-	r     io.Reader
-	sum   hash.Hash
-	bytes int64
+	r         io.Reader
+	hasher    hash.Hash
+	bytesRead int64
 }
 
-func newDigestReader(r io.Reader) *digestReader { return &digestReader{r: r, sum: sha256.New()} }
+func newDigestReader(r io.Reader) *digestReader { return &digestReader{r: r, hasher: sha256.New()} }
 
 func (d *digestReader) Read(b []byte) (int, error) {
 	n, err := d.r.Read(b)
-	d.sum.Write(b[:n]) // never fails
-	d.bytes += int64(n)
+	d.hasher.Write(b[:n]) // never fails
+	d.bytesRead += int64(n)
 	return n, err
 }
 
 const (
-	// digestReader.copyTo uses chunkBuffers buffers of chunkBytes each.
-	chunkBytes   = 1 << 20
-	chunkBuffers = 4
+	// digestReader.copyTo uses copyBufferCount buffers of copyChunkBytes each.
+	copyChunkBytes  = 1 << 20
+	copyBufferCount = 4
 )
 
 // copyTo copies the remaining data to w, while a separate goroutine hashes the chunks already written.
 // Multiple buffers keep the two from waiting for each other after every chunk.
 func (d *digestReader) copyTo(w io.Writer) error {
-	written, spare := make(chan []byte, chunkBuffers), make(chan []byte, chunkBuffers)
-	for range chunkBuffers {
-		spare <- make([]byte, chunkBytes)
+	written, spare := make(chan []byte, copyBufferCount), make(chan []byte, copyBufferCount)
+	for range copyBufferCount {
+		spare <- make([]byte, copyChunkBytes)
 	}
 	hashed := make(chan struct{})
 	go func() {
 		defer close(hashed)
 		for b := range written {
-			d.sum.Write(b) // never fails
-			spare <- b[:chunkBytes]
+			d.hasher.Write(b) // never fails
+			spare <- b[:copyChunkBytes]
 		}
 	}()
 	defer func() {
@@ -109,7 +109,7 @@ func (d *digestReader) copyTo(w io.Writer) error {
 	for {
 		b := <-spare
 		n, err := io.ReadFull(d.r, b)
-		d.bytes += int64(n)
+		d.bytesRead += int64(n)
 		if _, writeErr := w.Write(b[:n]); writeErr != nil {
 			return writeErr
 		}
@@ -123,28 +123,28 @@ func (d *digestReader) copyTo(w io.Writer) error {
 	}
 }
 
-func (d *digestReader) hex() string { return hex.EncodeToString(d.sum.Sum(nil)) }
+func (d *digestReader) sha256Hex() string { return hex.EncodeToString(d.hasher.Sum(nil)) }
 
 // producerPipe is the read end of a pipe that a goroutine writes to. Close stops the goroutine and waits for
 // it.
 type producerPipe struct {
 	*io.PipeReader
-	done chan struct{}
+	producerDone chan struct{}
 }
 
 func (p *producerPipe) Close() error {
 	err := p.PipeReader.Close()
-	<-p.done
+	<-p.producerDone
 	return err
 }
 
 // newProducerPipe runs write in a goroutine and returns a reader of its output.
 func newProducerPipe(write func(io.Writer) error) io.ReadCloser {
 	pr, pw := io.Pipe()
-	p := &producerPipe{PipeReader: pr, done: make(chan struct{})}
+	p := &producerPipe{PipeReader: pr, producerDone: make(chan struct{})}
 	go func() {
-		defer close(p.done)
-		buffer := bufio.NewWriterSize(pw, codec.BufferBytes)
+		defer close(p.producerDone)
+		buffer := bufio.NewWriterSize(pw, codec.CopyBufferBytes)
 		err := write(buffer)
 		if err == nil {
 			err = buffer.Flush()
@@ -154,13 +154,13 @@ func newProducerPipe(write func(io.Writer) error) io.ReadCloser {
 	return p
 }
 
-// encode returns a reader of the contents of r, compressed and then encrypted.
-func encode(r io.Reader, compression string, recipients []age.Recipient) io.ReadCloser {
+// newEncodingReader returns a reader of the contents of r, compressed and then encrypted.
+func newEncodingReader(r io.Reader, compression string, recipients []age.Recipient) io.ReadCloser {
 	return newProducerPipe(func(w io.Writer) error { return codec.Encode(w, r, compression, recipients) })
 }
 
-// checkIdentities returns an error if the backup is encrypted and no age identity was provided.
-func checkIdentities(m *Manifest, keys []age.Identity) error {
+// requireAgeIdentity returns an error if the backup is encrypted and no age identity was provided.
+func requireAgeIdentity(m *Manifest, keys []age.Identity) error {
 	if m.Encryption == EncryptionAge && len(keys) == 0 {
 		return failure.Errorf(failure.WrongKey, "backup %q is encrypted: specify --age-identity-file", m.Name)
 	}
@@ -169,19 +169,19 @@ func checkIdentities(m *Manifest, keys []age.Identity) error {
 
 // readObject downloads and decodes an object of a backup, and writes the result to w. A nil error means that
 // sizes and checksums match the manifest. After an error, the output must be discarded.
-func readObject(ctx context.Context, s destination.Store, m *Manifest, o object, keys []age.Identity, w io.Writer) error {
+func readObject(ctx context.Context, s destination.Store, m *Manifest, o backupObject, keys []age.Identity, w io.Writer) error {
 	r, err := openObject(ctx, s, m, o)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = r.Close() }() // read-only
-	source := destination.NewSourceReader(ctx, r)
+	source := destination.NewErrRecordingReader(ctx, r)
 	stored := newDigestReader(source)
-	target := &targetWriter{w: w}
-	plain, err := decodeAll(stored, m, o, keys, target)
+	target := &errRecordingWriter{w: w}
+	plain, err := decodeObjectTo(stored, m, o, keys, target)
 	switch {
-	case target.err != nil:
-		return target.err
+	case target.writeErr != nil:
+		return target.writeErr
 	case source.Err != nil:
 		return failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", o.name, source.Err))
 	}
@@ -190,7 +190,7 @@ func readObject(ctx context.Context, s destination.Store, m *Manifest, o object,
 	if _, drainErr := io.Copy(io.Discard, stored); drainErr != nil {
 		return failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", o.name, drainErr))
 	}
-	if sum := stored.hex(); stored.bytes != o.storedBytes || sum != o.storedSHA256 {
+	if sum := stored.sha256Hex(); stored.bytesRead != o.storedBytes || sum != o.storedSHA256 {
 		return failure.Errorf(failure.Corrupt, "%s is corrupt: its SHA-256 is %s, but the manifest has %s", o.name, sum, o.storedSHA256)
 	}
 	var noKey *age.NoIdentityMatchError
@@ -200,14 +200,14 @@ func readObject(ctx context.Context, s destination.Store, m *Manifest, o object,
 	if err != nil {
 		return failure.Errorf(failure.Corrupt, "cannot decode %s: %w", o.name, err)
 	}
-	if plain.bytes != o.bytes || plain.hex() != o.sha256 {
-		return failure.Errorf(failure.Corrupt, "%s is corrupt: its SHA-256 after decoding is %s, but the manifest has %s", o.name, plain.hex(), o.sha256)
+	if plain.bytesRead != o.plainBytes || plain.sha256Hex() != o.plainSHA256 {
+		return failure.Errorf(failure.Corrupt, "%s is corrupt: its SHA-256 after decoding is %s, but the manifest has %s", o.name, plain.sha256Hex(), o.plainSHA256)
 	}
 	return nil
 }
 
 // openObject opens an object of a backup and checks its size against the manifest.
-func openObject(ctx context.Context, s destination.Store, m *Manifest, o object) (io.ReadCloser, error) {
+func openObject(ctx context.Context, s destination.Store, m *Manifest, o backupObject) (io.ReadCloser, error) {
 	r, size, err := s.Open(ctx, o.name)
 	if failure.ReasonOf(err) == failure.NotFound {
 		return nil, failure.Errorf(failure.Corrupt, "backup %q is missing object %s", m.Name, o.name)
@@ -222,38 +222,38 @@ func openObject(ctx context.Context, s destination.Store, m *Manifest, o object)
 	return r, nil
 }
 
-func decodeAll(stored io.Reader, m *Manifest, o object, keys []age.Identity, w io.Writer) (*digestReader, error) {
-	r, err := codec.Decode(bufio.NewReaderSize(stored, codec.BufferBytes), m.Compression, m.Encryption, keys)
+func decodeObjectTo(stored io.Reader, m *Manifest, o backupObject, keys []age.Identity, w io.Writer) (*digestReader, error) {
+	r, err := codec.Decode(bufio.NewReaderSize(stored, codec.CopyBufferBytes), m.Compression, m.Encryption, keys)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = r.Close() }() // only releases the decoder
 	// Reading one byte more than the manifest lists is enough to detect excess data.
-	plain := newDigestReader(io.LimitReader(r, o.bytes+1))
+	plain := newDigestReader(io.LimitReader(r, o.plainBytes+1))
 	return plain, plain.copyTo(w)
 }
 
-// targetWriter records the error of the underlying writer, so that the caller can distinguish a write error
+// errRecordingWriter records the error of the underlying writer, so that the caller can distinguish a write error
 // from a read error.
-type targetWriter struct {
-	w   io.Writer
-	err error
+type errRecordingWriter struct {
+	w        io.Writer
+	writeErr error
 }
 
-func (t *targetWriter) Write(b []byte) (int, error) {
+func (t *errRecordingWriter) Write(b []byte) (int, error) {
 	n, err := t.w.Write(b)
 	if err != nil {
-		t.err = failure.LocalIO("write the snapshot", err)
+		t.writeErr = failure.WrapLocalIOError("write the snapshot", err)
 	}
 	return n, err
 }
 
-// copyRaw copies a raw snapshot file, which has no manifest, to w.
-func copyRaw(ctx context.Context, r io.Reader, w io.Writer) error {
-	source, target := destination.NewSourceReader(ctx, r), &targetWriter{w: w}
-	_, err := io.CopyBuffer(target, source, make([]byte, codec.BufferBytes))
-	if err != nil && target.err == nil {
+// copyRawSnapshot copies a raw snapshot file, which has no manifest, to w.
+func copyRawSnapshot(ctx context.Context, r io.Reader, w io.Writer) error {
+	source, target := destination.NewErrRecordingReader(ctx, r), &errRecordingWriter{w: w}
+	_, err := io.CopyBuffer(target, source, make([]byte, codec.CopyBufferBytes))
+	if err != nil && target.writeErr == nil {
 		return failure.WithReason(failure.Unreachable, fmt.Errorf("read the snapshot: %w", err))
 	}
-	return target.err
+	return target.writeErr
 }

@@ -66,7 +66,7 @@ func TestNameLockCannotBeOverwritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		next.dest = change(next.dest)
-		claim, _, err := next.dest.Open(t.Context(), killed.lockName) // staleReadStore returns this version from now on
+		claim, _, err := next.dest.Open(t.Context(), killed.nameLockPath) // staleReadStore returns this version from now on
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -87,7 +87,7 @@ func TestDeletionsDiffer(t *testing.T) {
 	own := take(t, endpoint, "b", dest, nil).ClusterID
 	deletion := func() string {
 		wantReason(t, "interrupted", deleteBackup(t.Context(), &failingDeleteStore{openDir(t, dest), 0}, "b", own), failure.Unreachable)
-		return string(read(t, filepath.Join(dest, "b", lockPrefix+own)))
+		return string(read(t, filepath.Join(dest, "b", nameLockFilePrefix+own)))
 	}
 	if first, second := deletion(), deletion(); first == second {
 		t.Errorf("both deletions write %q", first)
@@ -97,10 +97,10 @@ func TestDeletionsDiffer(t *testing.T) {
 // staleListStore omits the newest files from listings.
 type staleListStore struct{ destination.Store }
 
-func (u staleListStore) Files(ctx context.Context, name string) ([]string, error) {
-	files, err := u.Store.Files(ctx, name)
+func (u staleListStore) ListBackupFiles(ctx context.Context, name string) ([]string, error) {
+	files, err := u.Store.ListBackupFiles(ctx, name)
 	return slices.DeleteFunc(files, func(file string) bool {
-		return file == manifestFile || strings.HasPrefix(file, commitMarkerFile) || strings.HasPrefix(file, lockPrefix)
+		return file == manifestFile || strings.HasPrefix(file, commitMarkerFile) || strings.HasPrefix(file, nameLockFilePrefix)
 	}), err
 }
 
@@ -119,9 +119,9 @@ func TestLaggingLists(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			next.scratch = &scratchDir{dir: t.TempDir()}
+			next.scratch = &scratchDir{path: t.TempDir()}
 			next.dest = &killingStore{Store: staleListStore{next.dest}, at: snapshotFile}
-			wantReason(t, "the next process", next.take(t.Context()), failure.Failed)
+			wantReason(t, "the next process", next.takeBackup(t.Context()), failure.Failed)
 		}
 		k, err := newBackupWriter(takeOptions(t, endpoint, "b", dest))
 		if err != nil {

@@ -31,53 +31,53 @@ import (
 // that name after a failed backup. Before such an object becomes visible, its attempt therefore writes a
 // checksum file named checksum-SHA256. A deletion knows the sizes from the manifest, and adds NAME=SIZE lines
 // to its marker file instead.
-type ownership struct {
+type fileOwnership struct {
 	// hasManifestOrMarker is true if the directory contains a manifest, a name lock or a commit marker.
 	// Otherwise MetaStore owns none of its files.
-	hasProof bool
+	hasManifestOrMarker bool
 	// reservedNames holds the file names without an attempt ID that the manifest, a name lock or a commit
 	// marker lists.
-	reserved []string
+	reservedNames []string
 	// confirmedObjectNames lists the complete objects without an attempt ID that MetaStore is known to have
 	// written; see confirmReservedObjects.
-	proven []string
+	confirmedObjectNames []string
 }
 
 // checksumFilePrefix sorts before all object names, so that deleteMatchingObjects, which works in reverse
 // order, deletes checksum files last.
-const receiptPrefix = "checksum-"
+const checksumFilePrefix = "checksum-"
 
 var (
-	receiptPattern = regexp.MustCompile(`^` + receiptPrefix + `[0-9a-f]{64}$`)
-	markerPattern  = regexp.MustCompile(`^(?:[0-9a-f]{1,16}|deleted) [A-Z2-7]{26}$`)
-	lockPattern    = regexp.MustCompile(`^` + lockPrefix + `[0-9a-f]{1,16}$`)
-	// objectPattern matches the files of an attempt, other than its name lock and the manifest.
-	objectPattern = regexp.MustCompile(`^(?:snapshot\.db|keyspaces\.tar|completing)(?:-([A-Z2-7]{26}))?(?:\.zst)?(?:\.age)?$`)
-	// partPattern matches the suffix of a destination's temporary files, but not the shorter suffixes that
+	checksumFilePattern    = regexp.MustCompile(`^` + checksumFilePrefix + `[0-9a-f]{64}$`)
+	markerFirstLinePattern = regexp.MustCompile(`^(?:[0-9a-f]{1,16}|deleted) [A-Z2-7]{26}$`)
+	nameLockFilePattern    = regexp.MustCompile(`^` + nameLockFilePrefix + `[0-9a-f]{1,16}$`)
+	// attemptFilePattern matches the files of an attempt, other than its name lock and the manifest.
+	attemptFilePattern = regexp.MustCompile(`^(?:snapshot\.db|keyspaces\.tar|completing)(?:-([A-Z2-7]{26}))?(?:\.zst)?(?:\.age)?$`)
+	// tempFileSuffixPattern matches the suffix of a destination's temporary files, but not the shorter suffixes that
 	// split(1) creates.
-	partPattern = regexp.MustCompile(regexp.QuoteMeta(destination.PartInfix) + `[0-9]{5,}$`)
+	tempFileSuffixPattern = regexp.MustCompile(regexp.QuoteMeta(destination.TempFileInfix) + `[0-9]{5,}$`)
 )
 
 // legacyReservedNames lists the file names that a name lock or commit marker from an older version reserves
 // implicitly. Those versions wrote only the first line of such a file.
-var legacyReserved = []string{
+var legacyReservedNames = []string{
 	snapshotFile, snapshotFile + ".zst", snapshotFile + ".age", snapshotFile + ".zst.age",
 	keyspacesFile, keyspacesFile + ".zst", keyspacesFile + ".age", keyspacesFile + ".zst.age", commitMarkerFile,
 }
 
 // readFileOwnership reads the name locks and commit markers among a backup's files. It also returns the file
 // names of the name locks.
-func readOwnership(ctx context.Context, s destination.Store, name string, files []string) (own ownership, locks []string, err error) {
+func readFileOwnership(ctx context.Context, s destination.Store, name string, files []string) (own fileOwnership, locks []string, err error) {
 	for _, file := range files {
-		isLock := lockPattern.MatchString(file)
-		if !isLock && (!strings.HasPrefix(file, commitMarkerFile) || !objectPattern.MatchString(file)) {
+		isLock := nameLockFilePattern.MatchString(file)
+		if !isLock && (!strings.HasPrefix(file, commitMarkerFile) || !attemptFilePattern.MatchString(file)) {
 			continue
 		}
-		content, err := readMarker(ctx, s, path.Join(name, file))
+		content, err := readMarkerFile(ctx, s, path.Join(name, file))
 		if err != nil {
-			return ownership{}, nil, err
+			return fileOwnership{}, nil, err
 		}
-		if own.addMarker(content) && isLock {
+		if own.addNamesFromMarkerFile(content) && isLock {
 			locks = append(locks, file)
 		}
 	}
@@ -85,7 +85,7 @@ func readOwnership(ctx context.Context, s destination.Store, name string, files 
 }
 
 // readMarkerFile returns the content of a name lock or commit marker, or "" if the file does not exist.
-func readMarker(ctx context.Context, s destination.Store, name string) (string, error) {
+func readMarkerFile(ctx context.Context, s destination.Store, name string) (string, error) {
 	r, _, err := s.Open(ctx, name)
 	if failure.ReasonOf(err) == failure.NotFound {
 		return "", nil
@@ -102,34 +102,34 @@ func readMarker(ctx context.Context, s destination.Store, name string) (string, 
 
 // addNamesFromMarkerFile adds the file names that a name lock or commit marker reserves. It returns false if
 // content is malformed.
-func (o *ownership) addMarker(content string) bool {
+func (o *fileOwnership) addNamesFromMarkerFile(content string) bool {
 	first, names, hasNames := strings.Cut(content, "\n")
-	if !markerPattern.MatchString(first) {
+	if !markerFirstLinePattern.MatchString(first) {
 		return false
 	}
 	if hasNames {
-		o.reserve(strings.Fields(names)...)
+		o.reserveNames(strings.Fields(names)...)
 	} else {
-		o.reserve(legacyReserved...)
+		o.reserveNames(legacyReservedNames...)
 	}
 	return true
 }
 
 // reserveNames sets hasManifestOrMarker and adds the base names of the given paths to reservedNames.
-func (o *ownership) reserve(names ...string) {
-	o.hasProof = true
+func (o *fileOwnership) reserveNames(names ...string) {
+	o.hasManifestOrMarker = true
 	for _, name := range names {
-		if file := path.Base(name); !slices.Contains(o.reserved, file) {
-			o.reserved = append(o.reserved, file)
+		if file := path.Base(name); !slices.Contains(o.reservedNames, file) {
+			o.reservedNames = append(o.reservedNames, file)
 		}
 	}
 }
 
 // confirmReservedObjects adds to confirmedObjectNames the files with a reserved name whose size or SHA-256
 // matches what MetaStore recorded for them.
-func (o *ownership) prove(ctx context.Context, s destination.Store, name string, files []string) error {
+func (o *fileOwnership) confirmReservedObjects(ctx context.Context, s destination.Store, name string, files []string) error {
 	for _, file := range files {
-		if _, ok := o.attemptOf(file); ok || !slices.Contains(o.reserved, file) {
+		if _, ok := o.attemptIDForFile(file); ok || !slices.Contains(o.reservedNames, file) {
 			continue
 		}
 		r, size, err := s.Open(ctx, path.Join(name, file))
@@ -139,49 +139,51 @@ func (o *ownership) prove(ctx context.Context, s destination.Store, name string,
 		if err != nil {
 			return err
 		}
-		ours := slices.Contains(o.reserved, sizeEntry(file, size))
-		if !ours && slices.ContainsFunc(files, receiptPattern.MatchString) {
-			content := newDigestReader(destination.NewSourceReader(ctx, r))
+		ours := slices.Contains(o.reservedNames, formatNameSizeLine(file, size))
+		if !ours && slices.ContainsFunc(files, checksumFilePattern.MatchString) {
+			content := newDigestReader(destination.NewErrRecordingReader(ctx, r))
 			_, err = io.Copy(io.Discard, content)
-			ours = slices.Contains(files, receiptPrefix+content.hex())
+			ours = slices.Contains(files, checksumFilePrefix+content.sha256Hex())
 		}
 		if err := errors.Join(err, r.Close()); err != nil {
 			return failure.WithReason(failure.Failed, fmt.Errorf("read %s: %w", file, err))
 		}
 		if ours {
-			o.proven = append(o.proven, file)
+			o.confirmedObjectNames = append(o.confirmedObjectNames, file)
 		}
 	}
 	return nil
 }
 
-func sizeEntry(name string, sizeBytes int64) string { return fmt.Sprintf("%s=%d", name, sizeBytes) }
+func formatNameSizeLine(name string, sizeBytes int64) string {
+	return fmt.Sprintf("%s=%d", name, sizeBytes)
+}
 
 // buildMarkerContent returns the content of a new name lock or commit marker that carries over reservedNames.
-func (o *ownership) marker(owner, id string) string {
-	return owner + " " + id + "\n" + strings.Join(o.reserved, "\n") + "\n"
+func (o *fileOwnership) buildMarkerContent(owner, id string) string {
+	return owner + " " + id + "\n" + strings.Join(o.reservedNames, "\n") + "\n"
 }
 
 // attemptIDForFile returns the ID of the backup attempt that wrote a complete or partial file. ok is false
 // for a name lock, the manifest, and any file that may belong to the user.
-func (o *ownership) attemptOf(file string) (attempt string, ok bool) {
-	complete := partPattern.ReplaceAllString(file, "")
-	m := objectPattern.FindStringSubmatch(complete)
-	if m == nil || !o.hasProof {
-		return "", o.hasProof && receiptPattern.MatchString(complete)
+func (o *fileOwnership) attemptIDForFile(file string) (attempt string, ok bool) {
+	complete := tempFileSuffixPattern.ReplaceAllString(file, "")
+	m := attemptFilePattern.FindStringSubmatch(complete)
+	if m == nil || !o.hasManifestOrMarker {
+		return "", o.hasManifestOrMarker && checksumFilePattern.MatchString(complete)
 	}
 	if complete != file || file == commitMarkerFile {
-		return m[1], m[1] != "" || slices.Contains(o.reserved, complete)
+		return m[1], m[1] != "" || slices.Contains(o.reservedNames, complete)
 	}
-	return m[1], m[1] != "" || slices.Contains(o.proven, file)
+	return m[1], m[1] != "" || slices.Contains(o.confirmedObjectNames, file)
 }
 
 // ownsFile reports whether a file is known to have been written by MetaStore. It returns false for a complete
 // name lock or manifest, which the caller deletes last.
-func (o *ownership) owns(file string) bool {
-	if complete := partPattern.ReplaceAllString(file, ""); complete != file && (complete == manifestFile || lockPattern.MatchString(complete)) {
-		return o.hasProof
+func (o *fileOwnership) ownsFile(file string) bool {
+	if complete := tempFileSuffixPattern.ReplaceAllString(file, ""); complete != file && (complete == manifestFile || nameLockFilePattern.MatchString(complete)) {
+		return o.hasManifestOrMarker
 	}
-	_, ok := o.attemptOf(file)
+	_, ok := o.attemptIDForFile(file)
 	return ok
 }

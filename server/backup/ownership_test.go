@@ -129,7 +129,7 @@ func TestLeftoversOfEarlierVersion(t *testing.T) {
 		dest := t.TempDir()
 		dir := filepath.Join(dest, "b")
 		createUserFiles(t, dir, "snapshot.db", "snapshot.db.gz", "snapshot.db.zst", "snapshot.db.part-3735928559", "keyspaces.tar-"+attempt+".zst.part-3735928559")
-		write(t, filepath.Join(dir, lockPrefix+id), []byte(id+" "+attempt))
+		write(t, filepath.Join(dir, nameLockFilePrefix+id), []byte(id+" "+attempt))
 		if retry {
 			m := take(t, endpoint, "b", dest, nil)
 			wantFiles(t, "take", dir, manifestFile, "snapshot.db", filepath.Base(m.snapshotObject().name), "snapshot.db.gz", "snapshot.db.zst")
@@ -157,7 +157,7 @@ func TestProofIsDeletedLast(t *testing.T) {
 			t.Fatalf("%s: %v is left", what, listDir(t, filepath.Join(dest, "b")))
 		}
 	}
-	for _, from := range []destination.Store{s, rejectingStore{s, lockPrefix}} {
+	for _, from := range []destination.Store{s, rejectingStore{s, nameLockFilePrefix}} {
 		take(t, endpoint, "b", dest, nil)
 		wantReason(t, "interrupted", deleteBackup(t.Context(), &failingDeleteStore{from, 1}, "b", ""), failure.Unreachable)
 		wantDeletable("an interrupted deletion")

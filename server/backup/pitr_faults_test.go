@@ -26,17 +26,17 @@ func startArchivedMember(t *testing.T) archivedMember {
 	t.Helper()
 	endpoint, client := startMember(t, 0)
 	dest := t.TempDir()
-	return archivedMember{startArchiver(t, archiverOptions(dest, Members{Endpoints: []string{endpoint}})), client, dest}
+	return archivedMember{startArchiver(t, archiverOptions(dest, ClusterConnection{Endpoints: []string{endpoint}})), client, dest}
 }
 
 // put writes a value and archives a recovery point. It returns a function that checks that a target selects
 // this point.
-func (f archivedMember) put(value string) (moment time.Time, want func(pitr.Target)) {
+func (f archivedMember) put(value string) (moment time.Time, want func(pitr.RecoveryTarget)) {
 	f.t.Helper()
 	must(f.t)(f.client.Put(f.t.Context(), "k", value))
-	f.Until = time.Time{} // force a new point even if the clock went backwards
+	f.NewestPointTime = time.Time{} // force a new point even if the clock went backwards
 	moment, keys := f.flushedPoint(), currentKeys(f.t, f.client)
-	return moment, func(u pitr.Target) {
+	return moment, func(u pitr.RecoveryTarget) {
 		f.t.Helper()
 		wantPoint(f.t, f.dest, withTarget(u), moment, map[string]string{"": keys})
 	}
@@ -52,16 +52,16 @@ func TestClockThatWasAhead(t *testing.T) {
 			f.put("old")
 			f.clock = right.Add(ahead)
 			f.put("ahead")
-			_, _, err := restoreUntil(t, f.dest, withTarget(pitr.Target{Latest: true}), nil)
-			if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.Contains(err.Error(), "a clock is wrong") {
+			_, _, err := restoreUntil(t, f.dest, withTarget(pitr.RecoveryTarget{UseLatest: true}), nil)
+			if failure.ReasonOf(err) != failure.NoRecoveryPoint || !strings.Contains(err.Error(), "a clock is wrong") {
 				t.Errorf("the newest moment lies in the future: %v", err)
 			}
 			if f.clock = right.Add(time.Minute); restart {
 				f.start(f.o)
 			}
 			moment, want := f.put("new")
-			want(pitr.Target{Time: moment})
-			want(pitr.Target{Latest: true})
+			want(pitr.RecoveryTarget{Time: moment})
+			want(pitr.RecoveryTarget{UseLatest: true})
 		}
 	}
 }
@@ -78,8 +78,8 @@ func TestClockThatWasBehind(t *testing.T) {
 	f.put("behind")
 	f.clock = moment.Add(10 * time.Minute)
 	_, wantLast := f.put("last")
-	want(pitr.Target{Time: moment})
-	wantLast(pitr.Target{Latest: true})
+	want(pitr.RecoveryTarget{Time: moment})
+	wantLast(pitr.RecoveryTarget{UseLatest: true})
 }
 
 func TestBusyMemberIsPolledSooner(t *testing.T) {
@@ -102,7 +102,7 @@ func TestBusyMemberIsPolledSooner(t *testing.T) {
 func TestSecondArchiverHidesNoPoints(t *testing.T) {
 	t.Parallel()
 	f := startArchivedMember(t)
-	f.o.BaseInterval = 24 * time.Hour
+	f.o.BaseSnapshotInterval = 24 * time.Hour
 	f.start(f.o)
 	second := startArchiver(t, f.o)
 	f.put("old")
@@ -111,13 +111,13 @@ func TestSecondArchiverHidesNoPoints(t *testing.T) {
 	f.clock = f.clock.Add(2 * f.o.Retention)
 	moment, want := f.put("new")
 	must(t)(nil, f.Prune(t.Context()))
-	want(pitr.Target{Time: moment})
-	want(pitr.Target{Latest: true})
+	want(pitr.RecoveryTarget{Time: moment})
+	want(pitr.RecoveryTarget{UseLatest: true})
 
 	second.clock = f.clock.Add(10 * time.Minute) // the second archiver was paused
 	second.flushedPoint()
 	must(t)(nil, second.Prune(t.Context()))
-	want(pitr.Target{Time: moment})
+	want(pitr.RecoveryTarget{Time: moment})
 }
 
 func TestNewRecipientsTriggerBaseSnapshot(t *testing.T) {
@@ -125,11 +125,11 @@ func TestNewRecipientsTriggerBaseSnapshot(t *testing.T) {
 	f := startArchivedMember(t)
 	o, identity := f.o, ""
 	for _, value := range []string{"old", "new"} {
-		o.Codec.RecipientsFile, identity = newAgeKey(t)
+		o.Codec.AgeRecipientsFile, identity = newAgeKey(t)
 		f.start(o)
 		moment, _ := f.put(value)
-		wantPoint(t, f.dest, func(o *RestoreOptions) { o.Until.Latest, o.Codec.IdentityFile = true, identity }, moment, map[string]string{"": currentKeys(t, f.client)})
-		if f.start(o); f.BaseDue() {
+		wantPoint(t, f.dest, func(o *RestoreOptions) { o.RecoveryTarget.UseLatest, o.Codec.AgeIdentityFile = true, identity }, moment, map[string]string{"": currentKeys(t, f.client)})
+		if f.start(o); f.NeedsBaseSnapshot() {
 			t.Error("the same recipients get another copy")
 		}
 	}
@@ -139,18 +139,18 @@ func TestDeletedChangesAreAGap(t *testing.T) {
 	t.Parallel()
 	f := startArchivedMember(t)
 	_, want := f.put("old")
-	must(t)(nil, DeleteIncomplete(t.Context(), "all", f.o.To, ""))
-	want(pitr.Target{Latest: true})
+	must(t)(nil, DeleteIncomplete(t.Context(), "all", f.o.Destination, ""))
+	want(pitr.RecoveryTarget{UseLatest: true})
 
-	must(t)(nil, Delete(t.Context(), "all", f.o.To, ""))
+	must(t)(nil, Delete(t.Context(), "all", f.o.Destination, ""))
 	f.put("lost")
 	must(t)(nil, f.Prune(t.Context()))
 	_, want = f.put("new")
 	must(t)(nil, f.Prune(t.Context()))
-	if s := f.Status(); s.Gaps != 1 || f.BaseDue() {
+	if s := f.Status(); s.GapCount != 1 || f.NeedsBaseSnapshot() {
 		t.Errorf("the status is %+v, want one gap and no further copy", s)
 	}
-	want(pitr.Target{Latest: true})
+	want(pitr.RecoveryTarget{UseLatest: true})
 }
 
 func TestSegmentDeletedWhileArchiverStopped(t *testing.T) {
@@ -160,12 +160,12 @@ func TestSegmentDeletedWhileArchiverStopped(t *testing.T) {
 		for range 3 {
 			f.put("old")
 		}
-		all, err := f.config.Archive.Objects(t.Context())
+		all, err := f.config.Archive.ListObjectNames(t.Context())
 		must(t)(nil, err)
 		must(t)(nil, f.config.Archive.Store.Delete(t.Context(), all[gone]))
 		f.start(f.o)
 		_, want := f.put("new")
-		if want(pitr.Target{Latest: true}); f.Status().Gaps != 1 {
+		if want(pitr.RecoveryTarget{UseLatest: true}); f.Status().GapCount != 1 {
 			t.Errorf("without segment %d, the status is %+v", gone, f.Status())
 		}
 	}
@@ -176,13 +176,13 @@ func TestPointAtEndOfBaseSnapshot(t *testing.T) {
 	t.Parallel()
 	f := startArchivedMember(t)
 	f.put("old")
-	all, err := f.config.Archive.Objects(t.Context())
+	all, err := f.config.Archive.ListObjectNames(t.Context())
 	must(t)(nil, err)
-	f.BeginBase(t.Context())
+	f.BeginBaseSnapshot(t.Context())
 	moment, keys := f.nextPoint(), currentKeys(t, f.client)
 	f.put("later")
 	must(t)(nil, os.WriteFile(filepath.Join(f.dest, all[0]), []byte("damaged"), 0o600))
-	wantPoint(t, f.dest, withTarget(pitr.Target{Time: moment}), moment, map[string]string{"": keys})
+	wantPoint(t, f.dest, withTarget(pitr.RecoveryTarget{Time: moment}), moment, map[string]string{"": keys})
 }
 
 func TestTenantDoesNotGetTheDefaultKeyspace(t *testing.T) {
@@ -193,8 +193,8 @@ func TestTenantDoesNotGetTheDefaultKeyspace(t *testing.T) {
 	must(t)(keyspaces.Delete(t.Context(), &metastorepb.KeyspaceDeleteRequest{Name: "tenant"}))
 	gone := f.flushedPoint()
 	must(t)(keyspaces.Undelete(t.Context(), &metastorepb.KeyspaceUndeleteRequest{Name: "tenant"}))
-	_, err := Load(t.Context(), LoadOptions{Name: "all", From: f.o.To, Until: pitr.Target{Time: gone}, Members: l.asTenant("root"), Scratch: t.TempDir(), Logger: discardLogger})
-	wantReason(t, "a time at which the cluster had no other keyspace", err, failure.TargetUnreachable)
+	_, err := LoadIntoKeyspace(t.Context(), LoadOptions{BackupName: "all", Source: f.o.Destination, RecoveryTarget: pitr.RecoveryTarget{Time: gone}, Connection: l.asTenant("root"), ScratchDir: t.TempDir(), Logger: discardLogger})
+	wantReason(t, "a time at which the cluster had no other keyspace", err, failure.NoRecoveryPoint)
 }
 
 func TestRevisionAfterAKeyRotation(t *testing.T) {
@@ -203,15 +203,15 @@ func TestRevisionAfterAKeyRotation(t *testing.T) {
 	o, identity := f.o, ""
 	var last time.Time
 	for _, value := range []string{"old", "new"} {
-		o.Codec.RecipientsFile, identity = newAgeKey(t)
+		o.Codec.AgeRecipientsFile, identity = newAgeKey(t)
 		f.start(o)
 		last, _ = f.put(value)
 	}
-	_, _, err := restoreUntil(t, f.dest, func(o *RestoreOptions) { o.Until.Revision, o.Codec.IdentityFile = 3, identity }, nil)
-	if failure.ReasonOf(err) != failure.WrongKey || !strings.Contains(err.Error(), "add --until="+last.Format(pitr.TimeFormat)) {
+	_, _, err := restoreUntil(t, f.dest, func(o *RestoreOptions) { o.RecoveryTarget.Revision, o.Codec.AgeIdentityFile = 3, identity }, nil)
+	if failure.ReasonOf(err) != failure.WrongKey || !strings.Contains(err.Error(), "add --until="+last.Format(pitr.TargetTimeFormat)) {
 		t.Errorf("without the old key: %v", err)
 	}
 	wantPoint(t, f.dest, func(o *RestoreOptions) {
-		o.Until, o.Codec.IdentityFile = pitr.Target{Revision: 3, Time: last}, identity
+		o.RecoveryTarget, o.Codec.AgeIdentityFile = pitr.RecoveryTarget{Revision: 3, Time: last}, identity
 	}, last, map[string]string{"": currentKeys(t, f.client)})
 }

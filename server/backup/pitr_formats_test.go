@@ -29,7 +29,7 @@ func writeGoldenArchive(t *testing.T) {
 	must(t)(nil, os.Mkdir(goldenArchives[segmentFormat], 0o755))
 	endpoint, client := startMember(t, 2)
 	a := addKeyspace(t, endpoint, client, "a", 1)
-	f := startArchiver(t, archiverOptions(goldenArchives[segmentFormat], Members{Endpoints: []string{endpoint}}))
+	f := startArchiver(t, archiverOptions(goldenArchives[segmentFormat], ClusterConnection{Endpoints: []string{endpoint}}))
 	f.flushedPoint()
 	must(t)(client.Delete(t.Context(), "k0"))
 	f.ForceCheckpoint(2) // a pack with a checkpoint, and a recent segment
@@ -48,11 +48,11 @@ func TestArchiveOfEachFormat(t *testing.T) {
 		dir, first, last := goldenArchives[format], longAgo.Add(1001*time.Millisecond), longAgo.Add(length+time.Millisecond)
 		firstKeys := map[string]string{"": "revision 3: k0=value 0(2 2 1 0) k1=value 1(3 3 1 0)", "a": "revision 2: k0=a(2 2 1 0)"}
 		lastKeys := map[string]string{"": "revision 4: k1=value 1(3 3 1 0)", "a": "revision 3: k0=a(2 2 1 0) x=1(3 3 1 0) y=2(3 3 1 0)"}
-		wantPoint(t, dir, withTarget(pitr.Target{Time: first}), first, firstKeys)
-		wantPoint(t, dir, withTarget(pitr.Target{Revision: 3}), first, firstKeys)
-		wantPoint(t, dir, withTarget(pitr.Target{Latest: true}), last, lastKeys)
-		wantPoint(t, dir, withTarget(pitr.Target{Revision: 4}), last, lastKeys)
-		_, _, err := restoreUntil(t, dir, withTarget(pitr.Target{}), nil)
+		wantPoint(t, dir, withTarget(pitr.RecoveryTarget{Time: first}), first, firstKeys)
+		wantPoint(t, dir, withTarget(pitr.RecoveryTarget{Revision: 3}), first, firstKeys)
+		wantPoint(t, dir, withTarget(pitr.RecoveryTarget{UseLatest: true}), last, lastKeys)
+		wantPoint(t, dir, withTarget(pitr.RecoveryTarget{Revision: 4}), last, lastKeys)
+		_, _, err := restoreUntil(t, dir, withTarget(pitr.RecoveryTarget{}), nil)
 		if failure.ReasonOf(err) != failure.InvalidArgument || !strings.Contains(err.Error(), "specify --until") {
 			t.Errorf("format %d without a point: %v", format, err)
 		}
@@ -61,7 +61,7 @@ func TestArchiveOfEachFormat(t *testing.T) {
 
 // goldenObjects returns the paths of the objects in a change archive, oldest first.
 func goldenObjects(t testing.TB, dest string) (files []string) {
-	all, err := pitr.Archive{Store: openDir(t, dest), Name: "all"}.Objects(t.Context())
+	all, err := pitr.Archive{Store: openDir(t, dest), Name: "all"}.ListObjectNames(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,12 +97,12 @@ func TestCorruptArchive(t *testing.T) {
 			if write(t, files[1], b); b == nil {
 				must(t)(nil, os.Remove(files[1]))
 			}
-			_, err := VerifyArchive(t.Context(), VerifyOptions{Name: "all", From: destination.Location{URL: dest}, Logger: discardLogger})
+			_, err := VerifyArchive(t.Context(), VerifyOptions{BackupName: "all", Source: destination.Location{URL: dest}, Logger: discardLogger})
 			wantReason(t, "verify, "+name, err, c.verify)
-			for _, u := range []pitr.Target{{Latest: true}, {Time: longAgo.Add(5 * time.Second)}, {Revision: 4}} {
+			for _, u := range []pitr.RecoveryTarget{{UseLatest: true}, {Time: longAgo.Add(5 * time.Second)}, {Revision: 4}} {
 				_, _, err = restoreUntil(t, dest, withTarget(u), nil)
 				if u.Revision != 0 && b == nil {
-					wantReason(t, "restore a revision, "+name, err, failure.TargetUnreachable)
+					wantReason(t, "restore a revision, "+name, err, failure.NoRecoveryPoint)
 					continue
 				}
 				wantReason(t, "restore, "+name, err, c.verify)
@@ -119,7 +119,7 @@ func TestDeleteKeepsForeignFilesInAnArchive(t *testing.T) {
 	}
 	objects := goldenObjects(t, dest)
 	for _, object := range objects {
-		write(t, object+destination.PartInfix+"123", nil)
+		write(t, object+destination.TempFileInfix+"123", nil)
 		write(t, filepath.Join(filepath.Dir(object), "notes.changes"), nil)
 	}
 	must(t)(nil, Delete(t.Context(), "all", destination.Location{URL: dest}, ""))

@@ -22,17 +22,17 @@ var longAgo = time.Date(2020, 1, 2, 14, 0, 0, 0, time.UTC)
 
 // testArchiver is an archiver that a test drives step by step, on a fake clock.
 type testArchiver struct {
-	pitr.Stepper
+	pitr.ArchiverStepper
 	o      ArchiverOptions
-	config pitr.Config
+	config pitr.ArchiverConfig
 	t      *testing.T
 	clock  time.Time
 }
 
-func archiverOptions(dest string, m Members) ArchiverOptions {
+func archiverOptions(dest string, m ClusterConnection) ArchiverOptions {
 	return ArchiverOptions{
-		Name: "all", To: destination.Location{URL: dest}, Members: m, Codec: Codec{Compression: CompressionZstd},
-		FlushInterval: time.Second, Retention: time.Hour, BaseInterval: time.Hour, Logger: discardLogger,
+		ArchiveName: "all", Destination: destination.Location{URL: dest}, Connection: m, Codec: CodecOptions{Compression: CompressionZstd},
+		FlushInterval: time.Second, Retention: time.Hour, BaseSnapshotInterval: time.Hour, Logger: discardLogger,
 	}
 }
 
@@ -51,9 +51,9 @@ func (f *testArchiver) start(o ArchiverOptions) {
 		f.config.Source.Close()
 	}
 	var err error
-	f.config, err = o.config()
+	f.config, err = o.archiverConfig()
 	must(f.t)(nil, err)
-	f.o, f.Stepper = o, pitr.NewStepper(f.config, func() time.Time { return f.clock }, 3)
+	f.o, f.ArchiverStepper = o, pitr.NewArchiverStepper(f.config, func() time.Time { return f.clock }, 3)
 	must(f.t)(nil, f.Resume(f.t.Context()))
 }
 
@@ -64,15 +64,15 @@ func (f *testArchiver) nextPoint() time.Time {
 	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
 	defer cancel()
 	f.clock = f.clock.Add(time.Second)
-	for !f.Until.After(f.clock) || f.Copying() {
-		if f.BaseDue() {
-			f.BeginBase(ctx)
+	for !f.NewestPointTime.After(f.clock) || f.BaseSnapshotInProgress() {
+		if f.NeedsBaseSnapshot() {
+			f.BeginBaseSnapshot(ctx)
 		}
 		if _, err := f.Poll(ctx); ctx.Err() != nil {
 			f.t.Fatalf("there is no new moment: %v", err)
 		}
 	}
-	return f.Until
+	return f.NewestPointTime
 }
 
 // flushedPoint is like nextPoint, but also uploads the segment.
@@ -80,7 +80,7 @@ func (f *testArchiver) flushedPoint() time.Time {
 	f.t.Helper()
 	at := f.nextPoint()
 	must(f.t)(nil, f.Flush(f.t.Context()))
-	must(f.t)(nil, f.DeleteReplaced(f.t.Context()))
+	must(f.t)(nil, f.DeleteReplacedSegments(f.t.Context()))
 	return at
 }
 
@@ -113,7 +113,7 @@ func currentKeys(t *testing.T, c *clientv3.Client) string {
 
 // restoreUntil restores a recovery point and returns the formatted keys of each keyspace. If inspect is not
 // nil, it is called with the restored state.
-func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), inspect func(*state.Machine)) (map[string]string, *pitr.Point, error) {
+func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), inspect func(*state.Machine)) (map[string]string, *pitr.RecoveryPoint, error) {
 	t.Helper()
 	o := restoreOptions("all", dest, filepath.Join(t.TempDir(), "data"))
 	change(&o)
@@ -122,7 +122,7 @@ func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), inspe
 		return nil, nil, err
 	}
 	keys := map[string]string{}
-	must(t)(check.Run(check.Options{DataDir: o.Member.DataDir, Read: func(m *state.Machine) error {
+	must(t)(check.Run(check.Options{DataDir: o.MemberConfig.DataDir, OnStateVerified: func(m *state.Machine) error {
 		for _, k := range append(m.Keyspaces(), m.Keyspace) {
 			r, err := k.Range(allKeys)
 			must(t)(nil, err)
@@ -133,10 +133,12 @@ func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), inspe
 		}
 		return nil
 	}}))
-	return keys, done.Point, nil
+	return keys, done.RecoveryPoint, nil
 }
 
-func withTarget(u pitr.Target) func(*RestoreOptions) { return func(o *RestoreOptions) { o.Until = u } }
+func withTarget(u pitr.RecoveryTarget) func(*RestoreOptions) {
+	return func(o *RestoreOptions) { o.RecoveryTarget = u }
+}
 
 // wantPoint checks that a restore selects the given point and has the given keys. The default keyspace has
 // the empty name.

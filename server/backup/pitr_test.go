@@ -50,9 +50,9 @@ func TestEachPointIsRestored(t *testing.T) {
 	r, dest := rand.New(rand.NewPCG(seed, 1)), t.TempDir()
 	endpoint, client := startMember(t, 5)
 	clients := map[string]*clientv3.Client{"": client}
-	o := archiverOptions(dest, Members{Endpoints: []string{endpoint}})
+	o := archiverOptions(dest, ClusterConnection{Endpoints: []string{endpoint}})
 	recipients, identity := newAgeKey(t)
-	o.BaseInterval, o.Codec.RecipientsFile = 5*time.Second, recipients
+	o.BaseSnapshotInterval, o.Codec.AgeRecipientsFile = 5*time.Second, recipients
 	f := startArchiver(t, o)
 	want := map[time.Time]map[string]string{}
 	for i := range 16 {
@@ -81,20 +81,20 @@ func TestEachPointIsRestored(t *testing.T) {
 		}
 	}
 	must(t)(nil, f.Flush(t.Context()))
-	if s := f.Status(); s.Gaps != 0 || !s.BaseComplete {
+	if s := f.Status(); s.GapCount != 0 || !s.BaseSnapshotComplete {
 		t.Errorf("the status is %+v", s)
 	}
 	for moment, keys := range want {
 		wantPoint(t, dest, func(o *RestoreOptions) {
-			o.Until.Time, o.Codec.IdentityFile = moment.Add(500*time.Millisecond), identity
+			o.RecoveryTarget.Time, o.Codec.AgeIdentityFile = moment.Add(500*time.Millisecond), identity
 		}, moment, keys)
 	}
-	_, _, err := restoreUntil(t, dest, withTarget(pitr.Target{Latest: true}), nil)
+	_, _, err := restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{UseLatest: true}), nil)
 	wantReason(t, "without the key", err, failure.WrongKey)
 	for _, key := range []string{"", identity} {
-		done, err := VerifyArchive(t.Context(), VerifyOptions{Name: "all", From: o.To, Codec: Codec{IdentityFile: key}, Logger: discardLogger})
-		if err != nil || len(done.Windows) != 1 || !done.Windows[0].Until.Equal(f.Until) {
-			t.Errorf("with the key %q, verify says %+v, %v; want one span until %s", key, done, err, f.Until)
+		done, err := VerifyArchive(t.Context(), VerifyOptions{BackupName: "all", Source: o.Destination, Codec: CodecOptions{AgeIdentityFile: key}, Logger: discardLogger})
+		if err != nil || len(done.RecoveryWindows) != 1 || !done.RecoveryWindows[0].End.Equal(f.NewestPointTime) {
+			t.Errorf("with the key %q, verify says %+v, %v; want one span until %s", key, done, err, f.NewestPointTime)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func TestRestoreToARevision(t *testing.T) {
 	t.Parallel()
 	endpoint, client := startMember(t, 1)
 	a, dest := addKeyspace(t, endpoint, client, "a", 2), t.TempDir()
-	f := startArchiver(t, archiverOptions(dest, Members{Endpoints: []string{endpoint}}))
+	f := startArchiver(t, archiverOptions(dest, ClusterConnection{Endpoints: []string{endpoint}}))
 	first, before := f.flushedPoint(), currentKeys(t, client)
 	byRev := map[int64]string{3: currentKeys(t, a)}
 	for rev := int64(4); rev <= 6; rev++ {
@@ -113,7 +113,7 @@ func TestRestoreToARevision(t *testing.T) {
 	}
 	second := f.flushedPoint()
 	of := func(rev int64) func(*RestoreOptions) {
-		return func(o *RestoreOptions) { o.Until.Revision, o.Keyspace = rev, "a" }
+		return func(o *RestoreOptions) { o.RecoveryTarget.Revision, o.TargetRevisionKeyspace = rev, "a" }
 	}
 	for rev := int64(3); rev <= 5; rev++ {
 		wantPoint(t, dest, of(rev), first, map[string]string{"": before, "a": byRev[rev]})
@@ -121,7 +121,7 @@ func TestRestoreToARevision(t *testing.T) {
 	wantPoint(t, dest, of(6), second, map[string]string{"": currentKeys(t, client), "a": byRev[6]})
 	for rev, nearest := range map[int64]string{2: "nearest recovery points: revision 3", 7: "nearest recovery points: revision 6"} {
 		_, _, err := restoreUntil(t, dest, of(rev), nil)
-		if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.HasSuffix(err.Error(), nearest) {
+		if failure.ReasonOf(err) != failure.NoRecoveryPoint || !strings.HasSuffix(err.Error(), nearest) {
 			t.Errorf("revision %d: %v; want %q", rev, err, nearest)
 		}
 	}
@@ -133,28 +133,28 @@ func TestRevisionOfIdleKeyspace(t *testing.T) {
 	t.Parallel()
 	endpoint, client := startMember(t, 1)
 	a, dest := addKeyspace(t, endpoint, client, "a", 1), t.TempDir()
-	f := startArchiver(t, archiverOptions(dest, Members{Endpoints: []string{endpoint}}))
+	f := startArchiver(t, archiverOptions(dest, ClusterConnection{Endpoints: []string{endpoint}}))
 	step := func() (time.Time, map[string]string) {
 		must(t)(a.Put(t.Context(), "order", f.clock.String()))
 		return f.flushedPoint(), map[string]string{"": currentKeys(t, client), "a": currentKeys(t, a)}
 	}
 	step()
 	pinned, pinnedKeys := step()
-	wantPoint(t, dest, withTarget(pitr.Target{Revision: 2}), pinned, pinnedKeys)
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Revision: 2}), pinned, pinnedKeys)
 	last, lastKeys := step()
 	must(t)(client.Delete(t.Context(), "k0"))
 	step()
-	wantPoint(t, dest, withTarget(pitr.Target{Revision: 2}), last, lastKeys)
-	wantPoint(t, dest, withTarget(pitr.Target{Revision: 2, Time: pinned}), pinned, pinnedKeys)
-	_, _, err := restoreUntil(t, dest, withTarget(pitr.Target{Revision: 3, Time: pinned}), nil)
-	wantReason(t, "a revision that came long after the time", err, failure.TargetUnreachable)
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Revision: 2}), last, lastKeys)
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Revision: 2, Time: pinned}), pinned, pinnedKeys)
+	_, _, err := restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{Revision: 3, Time: pinned}), nil)
+	wantReason(t, "a revision that came long after the time", err, failure.NoRecoveryPoint)
 }
 
 func TestPointHasLeasesUsersAndSettings(t *testing.T) {
 	t.Parallel()
 	endpoint, client := startMember(t, 0)
 	a, dest := addKeyspace(t, endpoint, client, "a", 1), t.TempDir()
-	f := startArchiver(t, archiverOptions(dest, Members{Endpoints: []string{endpoint}}))
+	f := startArchiver(t, archiverOptions(dest, ClusterConnection{Endpoints: []string{endpoint}}))
 	f.nextPoint()
 	granted, err := a.Grant(t.Context(), 4000)
 	must(t)(nil, err)
@@ -165,8 +165,8 @@ func TestPointHasLeasesUsersAndSettings(t *testing.T) {
 	must(t)(a.RoleAdd(t.Context(), "later"))
 	f.flushedPoint()
 
-	_, _, err = restoreUntil(t, dest, withTarget(pitr.Target{Time: wanted}), func(m *state.Machine) {
-		k, id := m.Find("a"), lease.ID(granted.ID)
+	_, _, err = restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{Time: wanted}), func(m *state.Machine) {
+		k, id := m.KeyspaceByName("a"), lease.ID(granted.ID)
 		l, _ := k.Leases().Lookup(id)
 		got := fmt.Sprintf("%d %s %v %d", l.TTLSeconds, k.LeaseKeys(id), k.Auth().RoleNames(), k.Info().Settings.QuotaBytes>>30)
 		if want := "4000 [leased] [kept] 2"; got != want {
@@ -174,8 +174,8 @@ func TestPointHasLeasesUsersAndSettings(t *testing.T) {
 		}
 	})
 	must(t)(nil, err)
-	done, err := VerifyArchive(t.Context(), VerifyOptions{Name: "all", From: destination.Location{URL: dest}, RestoreTest: true, Scratch: t.TempDir(), Logger: discardLogger})
-	if err != nil || done.Manifest.Verified != VerifiedRestoreTest || done.Manifest.Keyspaces.Count != 1 {
+	done, err := VerifyArchive(t.Context(), VerifyOptions{BackupName: "all", Source: destination.Location{URL: dest}, RunRestoreTest: true, ScratchDir: t.TempDir(), Logger: discardLogger})
+	if err != nil || done.Manifest.VerificationMethod != VerifyByRestoreTest || done.Manifest.KeyspacesTar.KeyspaceCount != 1 {
 		t.Errorf("the restore test: %+v, %v", done, err)
 	}
 }
@@ -186,7 +186,7 @@ func TestGap(t *testing.T) {
 	t.Parallel()
 	endpoint, client := startMember(t, 3)
 	dest := t.TempDir()
-	o := archiverOptions(dest, Members{Endpoints: []string{endpoint}})
+	o := archiverOptions(dest, ClusterConnection{Endpoints: []string{endpoint}})
 	f := startArchiver(t, o)
 	before, oldKeys := f.flushedPoint(), currentKeys(t, client)
 	must(t)(client.Delete(t.Context(), "k0"))
@@ -199,19 +199,19 @@ func TestGap(t *testing.T) {
 	f.clock = f.clock.Add(time.Hour - time.Minute)
 	f.start(o)
 	after := f.flushedPoint()
-	if f.start(o); f.Status().Gaps != 1 {
+	if f.start(o); f.Status().GapCount != 1 {
 		t.Errorf("the status is %+v, want one gap", f.Status())
 	}
-	wantPoint(t, dest, withTarget(pitr.Target{Time: before.Add(pitr.MaxPointDistance)}), before, map[string]string{"": oldKeys})
-	wantPoint(t, dest, withTarget(pitr.Target{Latest: true}), after, map[string]string{"": currentKeys(t, client)})
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Time: before.Add(pitr.MaxRecoveryPointLag)}), before, map[string]string{"": oldKeys})
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{UseLatest: true}), after, map[string]string{"": currentKeys(t, client)})
 	berlin := time.FixedZone("", 3600)
 	for wanted, nearest := range map[time.Time]string{
-		longAgo.Add(-time.Minute):                      "nearest recovery points: 2020-01-02T14:00:01.001Z",
-		longAgo.Add(time.Minute).In(berlin):            "nearest recovery points: 2020-01-02T15:00:01.001+01:00 and 2020-01-02T15:59:03.001+01:00",
-		after.Add(pitr.MaxPointDistance + time.Second): "nearest recovery points: 2020-01-02T14:59:03.001Z",
+		longAgo.Add(-time.Minute):                         "nearest recovery points: 2020-01-02T14:00:01.001Z",
+		longAgo.Add(time.Minute).In(berlin):               "nearest recovery points: 2020-01-02T15:00:01.001+01:00 and 2020-01-02T15:59:03.001+01:00",
+		after.Add(pitr.MaxRecoveryPointLag + time.Second): "nearest recovery points: 2020-01-02T14:59:03.001Z",
 	} {
-		_, _, err := restoreUntil(t, dest, withTarget(pitr.Target{Time: wanted}), nil)
-		if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.HasSuffix(err.Error(), nearest) {
+		_, _, err := restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{Time: wanted}), nil)
+		if failure.ReasonOf(err) != failure.NoRecoveryPoint || !strings.HasSuffix(err.Error(), nearest) {
 			t.Errorf("%s: %v; want %q", wanted, err, nearest)
 		}
 	}
@@ -231,27 +231,27 @@ func TestTenantPointInTimeRestore(t *testing.T) {
 	bad, badKeys := owner.flushedPoint(), currentKeys(t, client)
 	tenant.flushedPoint()
 
-	load := func(from string, u pitr.Target) (value string, rev int64) {
+	load := func(from string, u pitr.RecoveryTarget) (value string, rev int64) {
 		t.Helper()
-		must(t)(Load(t.Context(), LoadOptions{Name: "all", From: destination.Location{URL: from}, Until: u, Members: l.asTenant("root"), Scratch: t.TempDir(), Logger: discardLogger}))
+		must(t)(LoadIntoKeyspace(t.Context(), LoadOptions{BackupName: "all", Source: destination.Location{URL: from}, RecoveryTarget: u, Connection: l.asTenant("root"), ScratchDir: t.TempDir(), Logger: discardLogger}))
 		r, err := client.Get(t.Context(), "k")
 		must(t)(nil, err)
 		return string(r.Kvs[0].Value), r.Header.Revision
 	}
-	if value, rev := load(ownDest, pitr.Target{Time: good}); value != "good" || rev <= 3 {
+	if value, rev := load(ownDest, pitr.RecoveryTarget{Time: good}); value != "good" || rev <= 3 {
 		t.Errorf("the keyspace has %s at revision %d; want good at a higher revision than before", value, rev)
 	}
-	if i := slices.Index(l.endpoints, owner.config.Source.(*changeSource).member.endpoint); i < len(l.nodes)-1 { // the tenant connects to the last member
+	if i := slices.Index(l.endpoints, owner.config.Source.(*memberChangeFeed).currentMember.endpoint); i < len(l.nodes)-1 { // the tenant connects to the last member
 		must(t)(nil, l.nodes[i].Stop(t.Context()))
 	}
 	after := owner.flushedPoint()
 	tenant.flushedPoint()
-	if owner.Status().Gaps+tenant.Status().Gaps != 0 {
+	if owner.Status().GapCount+tenant.Status().GapCount != 0 {
 		t.Errorf("there are gaps: %+v, %+v", owner.Status(), tenant.Status())
 	}
-	wantPoint(t, dest, withTarget(pitr.Target{Time: after}), after, map[string]string{"": "revision 1:", "tenant": currentKeys(t, client)})
-	wantPoint(t, dest, withTarget(pitr.Target{Time: bad}), bad, map[string]string{"": "revision 1:", "tenant": badKeys})
-	if value, _ := load(dest, pitr.Target{Revision: 3}); value != "bad" {
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Time: after}), after, map[string]string{"": "revision 1:", "tenant": currentKeys(t, client)})
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Time: bad}), bad, map[string]string{"": "revision 1:", "tenant": badKeys})
+	if value, _ := load(dest, pitr.RecoveryTarget{Revision: 3}); value != "bad" {
 		t.Errorf("revision 3 of the old history has %s", value)
 	}
 
@@ -265,15 +265,17 @@ func TestAnotherClusterBeginsANewHistory(t *testing.T) {
 	t.Parallel()
 	dest := t.TempDir()
 	first, oldClient := startMember(t, 3)
-	f := startArchiver(t, archiverOptions(dest, Members{Endpoints: []string{first}}))
+	f := startArchiver(t, archiverOptions(dest, ClusterConnection{Endpoints: []string{first}}))
 	before := f.flushedPoint()
 	second, newClient := startMember(t, 1)
-	f.start(archiverOptions(dest, Members{Endpoints: []string{second}}))
+	f.start(archiverOptions(dest, ClusterConnection{Endpoints: []string{second}}))
 	after := f.flushedPoint()
-	wantPoint(t, dest, withTarget(pitr.Target{Time: before}), before, map[string]string{"": currentKeys(t, oldClient)})
-	wantPoint(t, dest, withTarget(pitr.Target{Revision: 4, Time: after}), before, map[string]string{"": currentKeys(t, oldClient)})
-	wantPoint(t, dest, withTarget(pitr.Target{Latest: true}), after, map[string]string{"": currentKeys(t, newClient)})
-	_, _, err := restoreUntil(t, dest, func(o *RestoreOptions) { o.Until.Time, o.ClusterID = before, fmt.Sprintf("%x", f.ClusterID) }, nil)
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Time: before}), before, map[string]string{"": currentKeys(t, oldClient)})
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Revision: 4, Time: after}), before, map[string]string{"": currentKeys(t, oldClient)})
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{UseLatest: true}), after, map[string]string{"": currentKeys(t, newClient)})
+	_, _, err := restoreUntil(t, dest, func(o *RestoreOptions) {
+		o.RecoveryTarget.Time, o.ExpectedClusterID = before, fmt.Sprintf("%x", f.ClusterID)
+	}, nil)
 	wantReason(t, "a moment of the cluster before", err, failure.WrongCluster)
 
 	// The second cluster reaches a revision that the first cluster also had.
@@ -281,14 +283,16 @@ func TestAnotherClusterBeginsANewHistory(t *testing.T) {
 		must(t)(newClient.Put(t.Context(), "k", value))
 	}
 	again := f.flushedPoint()
-	_, _, err = restoreUntil(t, dest, withTarget(pitr.Target{Revision: 4}), nil)
+	_, _, err = restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{Revision: 4}), nil)
 	for _, choice := range []time.Time{before, again} {
-		if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.Contains(err.Error(), "--until="+choice.Format(pitr.TimeFormat)) {
+		if failure.ReasonOf(err) != failure.NoRecoveryPoint || !strings.Contains(err.Error(), "--until="+choice.Format(pitr.TargetTimeFormat)) {
 			t.Errorf("a revision of two histories: %v; want the choice %s", err, choice)
 		}
 	}
-	wantPoint(t, dest, withTarget(pitr.Target{Revision: 4, Time: before}), before, map[string]string{"": currentKeys(t, oldClient)})
-	wantPoint(t, dest, func(o *RestoreOptions) { o.Until.Revision, o.ClusterID = 4, fmt.Sprintf("%x", f.ClusterID) }, again, map[string]string{"": currentKeys(t, newClient)})
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Revision: 4, Time: before}), before, map[string]string{"": currentKeys(t, oldClient)})
+	wantPoint(t, dest, func(o *RestoreOptions) {
+		o.RecoveryTarget.Revision, o.ExpectedClusterID = 4, fmt.Sprintf("%x", f.ClusterID)
+	}, again, map[string]string{"": currentKeys(t, newClient)})
 }
 
 // The restored cluster keeps its ID, and has an identical change at the archiver's position.
@@ -300,13 +304,13 @@ func TestRestoreThatKeepsTheClusterID(t *testing.T) {
 		endpoint, client := startMember(t, 0, func(c *config.Config) { c.InitialClusterToken = "same" })
 		must(t)(client.Put(t.Context(), key, "v"))
 		must(t)(client.Put(t.Context(), "heartbeat", "1"))
-		if o := archiverOptions(dest, Members{Endpoints: []string{endpoint}}); f == nil {
+		if o := archiverOptions(dest, ClusterConnection{Endpoints: []string{endpoint}}); f == nil {
 			f = startArchiver(t, o)
 		} else {
 			f.clock = f.clock.Add(10 * time.Minute)
 			f.start(o)
 		}
-		wantPoint(t, dest, withTarget(pitr.Target{Latest: true}), f.flushedPoint(), map[string]string{"": currentKeys(t, client)})
+		wantPoint(t, dest, withTarget(pitr.RecoveryTarget{UseLatest: true}), f.flushedPoint(), map[string]string{"": currentKeys(t, client)})
 	}
 }
 
@@ -315,8 +319,8 @@ func TestOldChangesAreDeleted(t *testing.T) {
 	t.Parallel()
 	endpoint, client := startMember(t, 1)
 	dest := t.TempDir()
-	o := archiverOptions(dest, Members{Endpoints: []string{endpoint}})
-	o.BaseInterval, o.Retention = 4*time.Second, 6*time.Second
+	o := archiverOptions(dest, ClusterConnection{Endpoints: []string{endpoint}})
+	o.BaseSnapshotInterval, o.Retention = 4*time.Second, 6*time.Second
 	f := startArchiver(t, o)
 	var moments []time.Time
 	var keys []string
@@ -326,16 +330,16 @@ func TestOldChangesAreDeleted(t *testing.T) {
 		must(t)(nil, f.Prune(t.Context()))
 	}
 	oldest := len(moments) - 7
-	wantPoint(t, dest, withTarget(pitr.Target{Time: moments[oldest]}), moments[oldest], map[string]string{"": keys[oldest]})
-	_, _, err := restoreUntil(t, dest, withTarget(pitr.Target{Time: moments[0]}), nil)
-	if from := f.Status().From; failure.ReasonOf(err) != failure.TargetUnreachable || !strings.HasSuffix(err.Error(), from.Format(pitr.TimeFormat)) {
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{Time: moments[oldest]}), moments[oldest], map[string]string{"": keys[oldest]})
+	_, _, err := restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{Time: moments[0]}), nil)
+	if from := f.Status().OldestPointTime; failure.ReasonOf(err) != failure.NoRecoveryPoint || !strings.HasSuffix(err.Error(), from.Format(pitr.TargetTimeFormat)) {
 		t.Errorf("the first moment: %v; want that %s is the nearest", err, from)
 	}
 
 	f.clock = f.clock.Add(1000 * time.Hour) // the cluster was lost long ago
 	must(t)(nil, f.Prune(t.Context()))
-	wantPoint(t, dest, withTarget(pitr.Target{Latest: true}), moments[13], map[string]string{"": keys[13]})
-	must(t)(nil, Delete(t.Context(), "all", o.To, ""))
+	wantPoint(t, dest, withTarget(pitr.RecoveryTarget{UseLatest: true}), moments[13], map[string]string{"": keys[13]})
+	must(t)(nil, Delete(t.Context(), "all", o.Destination, ""))
 	if left := listDir(t, dest); len(left) > 0 {
 		t.Errorf("after the deletion, %v is left", left)
 	}
@@ -347,10 +351,10 @@ func TestArchiverRun(t *testing.T) {
 	t.Parallel()
 	endpoint, client := startMember(t, 1)
 	dest := filepath.Join(t.TempDir(), "later")
-	archiver, err := NewArchiver(archiverOptions(dest, Members{Endpoints: []string{endpoint}}))
+	archiver, err := NewArchiver(archiverOptions(dest, ClusterConnection{Endpoints: []string{endpoint}}))
 	must(t)(nil, err)
 	const pollInterval = 10 * time.Millisecond
-	f := pitr.Stepper{Archiver: archiver}
+	f := pitr.ArchiverStepper{Archiver: archiver}
 	f.SetPollInterval(pollInterval)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -360,7 +364,7 @@ func TestArchiverRun(t *testing.T) {
 		t.Helper()
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(pollInterval) {
 			answer, s := httptest.NewRecorder(), pitr.ArchiverStatus{}
-			f.Handler().ServeHTTP(answer, httptest.NewRequestWithContext(ctx, http.MethodGet, "/status", nil))
+			f.StatusHandler().ServeHTTP(answer, httptest.NewRequestWithContext(ctx, http.MethodGet, "/status", nil))
 			if must(t)(nil, json.Unmarshal(answer.Body.Bytes(), &s)); is(s) {
 				return
 			}
@@ -369,18 +373,18 @@ func TestArchiverRun(t *testing.T) {
 			}
 		}
 	}
-	until("the folder is missing", func(s pitr.ArchiverStatus) bool { return s.Reason == failure.DestinationMissing })
+	until("the folder is missing", func(s pitr.ArchiverStatus) bool { return s.FailureReason == failure.DestinationMissing })
 	must(t)(nil, os.Mkdir(dest, 0o700))
 	must(t)(client.Put(t.Context(), "k", "v"))
 	until("the put is stored", func(s pitr.ArchiverStatus) bool {
-		return s.Revision == 3 && s.Reason == "" && s.BaseComplete && !s.From.IsZero()
+		return s.NewestPointRevision == 3 && s.FailureReason == "" && s.BaseSnapshotComplete && !s.OldestPointTime.IsZero()
 	})
 
 	// The segment for this time has not been uploaded yet.
 	must(t)(client.Put(t.Context(), "k", "last"))
 	wanted := time.Now().Add(2 * time.Second)
-	_, chosen, err := restoreUntil(t, dest, withTarget(pitr.Target{Time: wanted}), nil)
-	if err != nil || chosen.Time.After(wanted) || f.Status().Until.Before(chosen.Time) || time.Now().Before(wanted) {
+	_, chosen, err := restoreUntil(t, dest, withTarget(pitr.RecoveryTarget{Time: wanted}), nil)
+	if err != nil || chosen.Time.After(wanted) || f.Status().NewestPointTime.Before(chosen.Time) || time.Now().Before(wanted) {
 		t.Errorf("a restore to %s has %v, %v", wanted, chosen, err)
 	}
 	stop()

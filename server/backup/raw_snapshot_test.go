@@ -16,10 +16,10 @@ func TestVerifyRawSnapshot(t *testing.T) {
 	m := take(t, endpoint, "b", dest, func(o *TakeOptions) { o.Codec.Compression = CompressionNone })
 	whole := read(t, filepath.Join(dest, m.snapshotObject().name))
 	verify := func(name string) (*Manifest, error) {
-		return Verify(t.Context(), VerifyOptions{Name: name, From: destination.Location{URL: dest}, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: discardLogger})
+		return Verify(t.Context(), VerifyOptions{BackupName: name, Source: destination.Location{URL: dest}, IsEtcdSnapshot: true, ScratchDir: t.TempDir(), Logger: discardLogger})
 	}
 	got, err := verify(m.snapshotObject().name)
-	if err != nil || got.Revision != m.Revision || got.Verified != VerifiedChecksum {
+	if err != nil || got.Revision != m.Revision || got.VerificationMethod != VerifyByChecksum {
 		t.Fatalf("%+v, %v; want revision %d", got, err, m.Revision)
 	}
 	write(t, filepath.Join(dest, "short.db"), whole[:len(whole)/2])
@@ -32,6 +32,6 @@ func TestVerifyRawSnapshot(t *testing.T) {
 	wantReason(t, "a flipped bit", err, failure.Corrupt)
 	_, err = verify("none.db")
 	wantReason(t, "no file", err, failure.NotFound)
-	_, err = Verify(t.Context(), VerifyOptions{Name: "flipped.db", From: destination.Location{URL: dest}, EtcdSnapshot: true, RestoreTest: true, Logger: discardLogger})
+	_, err = Verify(t.Context(), VerifyOptions{BackupName: "flipped.db", Source: destination.Location{URL: dest}, IsEtcdSnapshot: true, RunRestoreTest: true, Logger: discardLogger})
 	wantReason(t, "a restore test of it", err, failure.InvalidArgument)
 }

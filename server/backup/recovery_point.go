@@ -18,12 +18,12 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// checkTarget validates the recovery target and rejects conflicting options.
-func checkTarget(u pitr.Target, etcdSnapshot bool) error {
+// validateRecoveryTarget validates the recovery target and rejects conflicting options.
+func validateRecoveryTarget(u pitr.RecoveryTarget, etcdSnapshot bool) error {
 	switch {
 	case u.Revision < 0:
 		return failure.Errorf(failure.InvalidArgument, "--until-revision=%d is not valid: expected at least 1", u.Revision)
-	case u.Revision != 0 && u.Latest:
+	case u.Revision != 0 && u.UseLatest:
 		return failure.Errorf(failure.InvalidArgument, "--until=latest cannot be combined with --until-revision: specify one of "+
 			"them, or combine the revision with a time")
 	case u.IsSet() && etcdSnapshot:
@@ -33,8 +33,8 @@ func checkTarget(u pitr.Target, etcdSnapshot bool) error {
 	return nil
 }
 
-// checkTargetKeyspace rejects --keyspace without a recovery target, where it would have no effect.
-func checkTargetKeyspace(u pitr.Target, keyspace string) error {
+// validateTargetKeyspace rejects --keyspace without a recovery target, where it would have no effect.
+func validateTargetKeyspace(u pitr.RecoveryTarget, keyspace string) error {
 	if keyspace != "" && !u.IsSet() {
 		return failure.Errorf(failure.InvalidArgument, "--keyspace requires --until or --until-revision; to restore a single "+
 			"keyspace from a backup, use metastore backup load")
@@ -42,32 +42,32 @@ func checkTargetKeyspace(u pitr.Target, keyspace string) error {
 	return nil
 }
 
-// explainIfArchive replaces a NotFound error with a hint if a change archive with that name exists.
-func explainIfArchive(ctx context.Context, s destination.Store, name string, err error) error {
+// addChangeArchiveHint replaces a NotFound error with a hint if a change archive with that name exists.
+func addChangeArchiveHint(ctx context.Context, s destination.Store, name string, err error) error {
 	if failure.ReasonOf(err) != failure.NotFound {
 		return err
 	}
-	if all, _ := (pitr.Archive{Store: s, Name: name}).Objects(ctx); len(all) > 0 {
+	if all, _ := (pitr.Archive{Store: s, Name: name}).ListObjectNames(ctx); len(all) > 0 {
 		return failure.Errorf(failure.InvalidArgument, "%q is a change archive, not a backup: specify --until or --until-revision", name)
 	}
 	return err
 }
 
-// replayedPoint is the contents of a recovery point, ready to be written as snapshot files.
-type replayedPoint struct {
-	*pitr.Replay
+// replayedRecoveryPoint is the contents of a recovery point, ready to be written as snapshot files.
+type replayedRecoveryPoint struct {
+	*pitr.ReplayedContents
 	// manifest describes the recovery point as if it were a backup.
 	manifest *Manifest
 }
 
-// replay replays a change archive up to the point that the query selects. The caller must close the result.
-func replay(ctx context.Context, a pitr.Archive, g pitr.Query, clusterID string, o changefeed.ContentsOptions, logger *slog.Logger) (*replayedPoint, error) {
+// replayArchive replays a change archive up to the point that the query selects. The caller must close the result.
+func replayArchive(ctx context.Context, a pitr.Archive, g pitr.RecoveryQuery, clusterID string, o changefeed.ReplayerOptions, logger *slog.Logger) (*replayedRecoveryPoint, error) {
 	contents, err := a.Replay(ctx, g, clusterID, o, logger)
 	if err != nil {
 		return nil, err
 	}
-	r := &replayedPoint{Replay: contents, manifest: &Manifest{
-		Format: firstFormat, Name: a.Name, CreatedAt: contents.Time, ClusterID: strconv.FormatUint(contents.ClusterID, 16),
+	r := &replayedRecoveryPoint{ReplayedContents: contents, manifest: &Manifest{
+		FormatVersion: formatInitial, Name: a.Name, CreatedAt: contents.Time, ClusterID: strconv.FormatUint(contents.ClusterID, 16),
 		Compression: contents.Compression, Encryption: contents.Encryption,
 	}}
 	if err := r.fillManifest(); err != nil {
@@ -76,37 +76,37 @@ func replay(ctx context.Context, a pitr.Archive, g pitr.Query, clusterID string,
 	return r, nil
 }
 
-// rowOverheadBytes is the approximate size of a row in a snapshot, excluding its key and value.
-const rowOverheadBytes = 48
+// snapshotRowOverheadBytes is the approximate size of a row in a snapshot, excluding its key and value.
+const snapshotRowOverheadBytes = 48
 
 // fillManifest sets the revision, key count and estimated sizes in the manifest.
-func (r *replayedPoint) fillManifest() error {
+func (r *replayedRecoveryPoint) fillManifest() error {
 	m := r.manifest
-	for i, k := range r.Selected {
-		keys, bytes, err := r.Size(k.Position.Origin)
+	for i, k := range r.SelectedKeyspaces {
+		keys, bytes, err := r.KeyspaceSize(k.Position.Origin)
 		if err != nil {
-			return pitr.ContentsError(err)
+			return pitr.WrapContentsError(err)
 		}
-		if bytes += keys * rowOverheadBytes; i > 0 {
-			m.Keyspaces.Count++
-			m.Keyspaces.ArchiveBytes += bytes
+		if bytes += keys * snapshotRowOverheadBytes; i > 0 {
+			m.KeyspacesTar.KeyspaceCount++
+			m.KeyspacesTar.TarBytes += bytes
 			continue
 		}
-		m.Revision, m.Keys, m.SnapshotBytes = k.Position.Revision, keys, bytes
+		m.Revision, m.KeyCount, m.SnapshotBytes = k.Position.Revision, keys, bytes
 		m.CompactRevision = (&etcdsnap.KeyspaceData{Revision: m.Revision}).CompactRevision()
 	}
 	return nil
 }
 
 // writeSnapshots writes the first selected keyspace to file, and the others to files in dir.
-func (r *replayedPoint) writeSnapshots(ctx context.Context, file, dir string) (others []keyspaceEntry, err error) {
+func (r *replayedRecoveryPoint) writeSnapshots(ctx context.Context, file, dir string) (others []keyspaceTarEntry, err error) {
 	if err := checkFreeSpace(filepath.Dir(file), r.manifest.restoreSpaceBytes()); err != nil {
 		return nil, err
 	}
-	for i, k := range r.Selected {
-		parts, err := r.Export(k.Position.Origin)
+	for i, k := range r.SelectedKeyspaces {
+		parts, err := r.ExportKeyspace(k.Position.Origin)
 		if err != nil {
-			return nil, pitr.ContentsError(err)
+			return nil, pitr.WrapContentsError(err)
 		}
 		if i > 0 {
 			name := k.Description.GetName()
@@ -114,14 +114,14 @@ func (r *replayedPoint) writeSnapshots(ctx context.Context, file, dir string) (o
 				return nil, failure.WithReason(failure.Corrupt, err)
 			}
 			if err := os.MkdirAll(dir, 0o700); err != nil {
-				return nil, failure.LocalIO("create directory", err)
+				return nil, failure.WrapLocalIOError("create directory", err)
 			}
-			other := newKeyspaceEntry(name, k.Position.Id, k.Description.GetSettings())
-			other.Revision, other.CompactRevision, other.file = parts.Revision, parts.CompactRevision(), filepath.Join(dir, name+".db")
-			file, others = other.file, append(others, other)
+			other := newKeyspaceTarEntry(name, k.Position.Id, k.Description.GetSettings())
+			other.Revision, other.CompactRevision, other.snapshotPath = parts.Revision, parts.CompactRevision(), filepath.Join(dir, name+".db")
+			file, others = other.snapshotPath, append(others, other)
 		}
-		if err := etcdsnap.Compose(ctx, file, parts); err != nil {
-			return nil, failure.LocalIO(fmt.Sprintf("write keyspace %q", k.Description.GetName()), err)
+		if err := etcdsnap.WriteKeyspaceSnapshot(ctx, file, parts); err != nil {
+			return nil, failure.WrapLocalIOError(fmt.Sprintf("write keyspace %q", k.Description.GetName()), err)
 		}
 	}
 	return others, nil
@@ -131,19 +131,19 @@ func (r *replayedPoint) writeSnapshots(ctx context.Context, file, dir string) (o
 // a replay, the heap consists of a few large buffers without pointers, so garbage collection is cheap.
 const replayGCPercent = 50
 
-// extractPoint replays a change archive to a recovery point, and writes the same snapshot files that a backup
+// extractRecoveryPoint replays a change archive to a recovery point, and writes the same snapshot files that a backup
 // of that point would contain.
-func extractPoint(ctx context.Context, a pitr.Archive, g pitr.Query, clusterID, file, dir string, logger *slog.Logger) (done *Result, others []keyspaceEntry, err error) {
+func extractRecoveryPoint(ctx context.Context, a pitr.Archive, g pitr.RecoveryQuery, clusterID, file, dir string, logger *slog.Logger) (done *RestoreResult, others []keyspaceTarEntry, err error) {
 	if old := debug.SetGCPercent(replayGCPercent); old != replayGCPercent { // if calls overlap, only the first restores the setting
 		defer debug.SetGCPercent(old)
 	}
 	// The caller next builds a data directory, partly outside the Go heap. Release the replay's memory first,
 	// so that the two peaks do not add up.
 	defer debug.FreeOSMemory()
-	r, err := replay(ctx, a, g, clusterID, changefeed.ContentsOptions{Dir: filepath.Dir(file)}, logger)
+	r, err := replayArchive(ctx, a, g, clusterID, changefeed.ReplayerOptions{TempDir: filepath.Dir(file)}, logger)
 	if err != nil {
 		return nil, nil, err
 	}
 	others, err = r.writeSnapshots(ctx, file, dir)
-	return &Result{Manifest: r.manifest, Point: new(r.Point)}, others, errors.Join(err, r.Close())
+	return &RestoreResult{Manifest: r.manifest, RecoveryPoint: new(r.RecoveryPoint)}, others, errors.Join(err, r.Close())
 }

@@ -31,17 +31,17 @@ const (
 
 // restoreRecord identifies the restore that created a data directory.
 type restoreRecord struct {
-	Once string `json:"once"`
-	// Replaced reports that the restore replaced an existing data directory.
-	Replaced bool   `json:"replaced"`
-	Result   Result `json:"restored"`
+	RestoreID string `json:"once"`
+	// ReplacedDataDir reports that the restore replaced an existing data directory.
+	ReplacedDataDir bool          `json:"replaced"`
+	Result          RestoreResult `json:"restored"`
 	// Args is nil in records written by older versions.
 	Args restoreArgs `json:"request,omitempty"`
-	// Fingerprint identifies a raw snapshot file. It is empty in records written by older versions.
-	Fingerprint string `json:"fingerprint,omitempty"`
-	// Counters describes the default keyspace at the time of the restore, for mayHaveWrites. It is nil in
+	// SnapshotFingerprint identifies a raw snapshot file. It is empty in records written by older versions.
+	SnapshotFingerprint string `json:"fingerprint,omitempty"`
+	// InitialCounters describes the default keyspace at the time of the restore, for mayHaveClientWrites. It is nil in
 	// records written by older versions.
-	Counters *etcdsnap.Counters `json:"counters,omitempty"`
+	InitialCounters *etcdsnap.AuthAndLeaseSummary `json:"counters,omitempty"`
 }
 
 // restoreArgs holds the arguments that determine the result of a restore, keyed by their command-line names.
@@ -51,51 +51,51 @@ type restoreArgs map[string]string
 
 func newRestoreArgs(o RestoreOptions, from destination.Store) restoreArgs {
 	var peerURLs []string
-	for _, u := range o.Member.AdvertisePeerURLs {
+	for _, u := range o.MemberConfig.AdvertisePeerURLs {
 		peerURLs = append(peerURLs, u.String())
 	}
 	slices.Sort(peerURLs)
 	r := restoreArgs{
-		"NAME":                          path.Clean(o.Name),
+		"NAME":                          path.Clean(o.BackupName),
 		"--from":                        from.String(),
-		"--etcd-snapshot":               strconv.FormatBool(o.EtcdSnapshot),
-		"--bump-revision":               strconv.FormatUint(o.BumpRevision, 10),
-		"--name":                        o.Member.Name,
-		"--storage-engine":              o.Member.StorageEngine,
-		"--initial-cluster":             o.Member.InitialCluster,
-		"--initial-cluster-token":       o.Member.InitialClusterToken,
+		"--etcd-snapshot":               strconv.FormatBool(o.IsEtcdSnapshot),
+		"--bump-revision":               strconv.FormatUint(o.RevisionBump, 10),
+		"--name":                        o.MemberConfig.Name,
+		"--storage-engine":              o.MemberConfig.StorageEngine,
+		"--initial-cluster":             o.MemberConfig.InitialCluster,
+		"--initial-cluster-token":       o.MemberConfig.InitialClusterToken,
 		"--initial-advertise-peer-urls": strings.Join(peerURLs, ","),
 	}
-	if _, local := from.LocalPath(o.Name); !local {
-		r["--s3-endpoint"] = o.From.S3.Endpoint
+	if _, local := from.LocalPath(o.BackupName); !local {
+		r["--s3-endpoint"] = o.Source.S3.Endpoint
 	}
-	if o.Until.Revision != 0 {
-		r["--until-revision"] = strconv.FormatInt(o.Until.Revision, 10)
+	if o.RecoveryTarget.Revision != 0 {
+		r["--until-revision"] = strconv.FormatInt(o.RecoveryTarget.Revision, 10)
 	}
 	switch {
-	case o.Until.Latest:
+	case o.RecoveryTarget.UseLatest:
 		r["--until"] = "latest"
-	case !o.Until.Time.IsZero():
-		r["--until"] = formatUntil(o.Until.Time)
+	case !o.RecoveryTarget.Time.IsZero():
+		r["--until"] = formatTargetTime(o.RecoveryTarget.Time)
 	}
-	if o.Until.IsSet() {
-		r["--keyspace"] = cmp.Or(o.Keyspace, defaultKeyspace)
+	if o.RecoveryTarget.IsSet() {
+		r["--keyspace"] = cmp.Or(o.TargetRevisionKeyspace, defaultKeyspaceName)
 	}
 	return r
 }
 
-func formatUntil(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
+func formatTargetTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
-// differences lists the arguments in which a repeated restore differs from the recorded one.
-func (s *restoreRecord) differences(o RestoreOptions, requested restoreArgs) (all []string) {
+// describeChangedArgs lists the arguments in which a repeated restore differs from the recorded one.
+func (s *restoreRecord) describeChangedArgs(o RestoreOptions, requested restoreArgs) (all []string) {
 	first := maps.Clone(s.Args)
 	if first == nil {
-		first = s.inferArgs(o, requested)
+		first = s.inferLegacyArgs(o, requested)
 	}
 	// On a retry, the operator passes the resolved recovery point instead of the original target. Treat the
 	// two as equal.
-	if m := s.Result.Point; m != nil && m.Time.Equal(o.Until.Time) {
-		if o.Until.Revision == m.Revision || o.Until.Revision == 0 && first["--until-revision"] == "" {
+	if m := s.Result.RecoveryPoint; m != nil && m.Time.Equal(o.RecoveryTarget.Time) {
+		if o.RecoveryTarget.Revision == m.Revision || o.RecoveryTarget.Revision == 0 && first["--until-revision"] == "" {
 			first["--until"], first["--until-revision"] = requested["--until"], requested["--until-revision"]
 		}
 	}
@@ -106,16 +106,16 @@ func (s *restoreRecord) differences(o RestoreOptions, requested restoreArgs) (al
 			all = append(all, fmt.Sprintf("%s was %q and is now %q", arg, first[arg], requested[arg]))
 		}
 	}
-	if m := s.Result.Manifest; m != nil && failure.CheckCluster(m.ClusterID, o.ClusterID) != nil {
-		all = append(all, fmt.Sprintf("the backup was from cluster %s and --cluster-id is now %s", m.ClusterID, o.ClusterID))
+	if m := s.Result.Manifest; m != nil && failure.CheckClusterID(m.ClusterID, o.ExpectedClusterID) != nil {
+		all = append(all, fmt.Sprintf("the backup was from cluster %s and --cluster-id is now %s", m.ClusterID, o.ExpectedClusterID))
 	}
 	return all
 }
 
-// inferArgs reconstructs the arguments of a restore by an older version from its result. Arguments that the
+// inferLegacyArgs reconstructs the arguments of a restore by an older version from its result. Arguments that the
 // result does not contradict are copied from requested, so that a restore can be retried after an upgrade.
-func (s *restoreRecord) inferArgs(o RestoreOptions, requested restoreArgs) restoreArgs {
-	first, m, until := maps.Clone(requested), s.Result.Manifest, s.Result.Point
+func (s *restoreRecord) inferLegacyArgs(o RestoreOptions, requested restoreArgs) restoreArgs {
+	first, m, until := maps.Clone(requested), s.Result.Manifest, s.Result.RecoveryPoint
 	first["--etcd-snapshot"] = strconv.FormatBool(m == nil)
 	if m == nil {
 		return first
@@ -128,52 +128,52 @@ func (s *restoreRecord) inferArgs(o RestoreOptions, requested restoreArgs) resto
 	case until == nil:
 		first["--until"], first["--until-revision"], first["--keyspace"] = "", "", ""
 		return first
-	case o.Until.Revision != 0:
+	case o.RecoveryTarget.Revision != 0:
 		first["--until-revision"] = strconv.FormatInt(until.Revision, 10)
-		if !o.Until.Time.IsZero() && o.Until.Time.Before(until.Time) {
-			first["--until"] = formatUntil(until.Time)
+		if !o.RecoveryTarget.Time.IsZero() && o.RecoveryTarget.Time.Before(until.Time) {
+			first["--until"] = formatTargetTime(until.Time)
 		}
-	case !o.Until.Latest && (o.Until.Time.Before(until.Time) || o.Until.Time.Sub(until.Time) > pitr.MaxPointDistance):
-		first["--until"] = formatUntil(until.Time)
+	case !o.RecoveryTarget.UseLatest && (o.RecoveryTarget.Time.Before(until.Time) || o.RecoveryTarget.Time.Sub(until.Time) > pitr.MaxRecoveryPointLag):
+		first["--until"] = formatTargetTime(until.Time)
 	}
-	if o.Keyspace != "" {
+	if o.TargetRevisionKeyspace != "" {
 		first["--keyspace"] = until.Keyspace
 	}
 	return first
 }
 
-// readRecord returns the restore record in dir, or nil if dir was not completed by a restore with this ID.
-func (s *dirSwap) readRecord(dir string) (*restoreRecord, error) {
+// readRestoreRecord returns the restore record in dir, or nil if dir was not completed by a restore with this ID.
+func (s *dataDirSwap) readRestoreRecord(dir string) (*restoreRecord, error) {
 	b, err := disk.ReadFile(s.fs, filepath.Join(dir, restoreRecordFile), maxRestoreRecordBytes)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, failure.LocalIO("read the restore record in "+dir, err)
+		return nil, failure.WrapLocalIOError("read the restore record in "+dir, err)
 	}
 	var record restoreRecord
 	if err := json.Unmarshal(b, &record); err != nil {
 		return nil, failure.Errorf(failure.Failed, "cannot parse %s: %w", filepath.Join(dir, restoreRecordFile), err)
 	}
-	if record.Once != s.restoreID {
+	if record.RestoreID != s.restoreID {
 		return nil, nil
 	}
 	return &record, nil
 }
 
-// writeRecord writes the restore record, which marks the new data directory as complete.
-func (s *dirSwap) writeRecord(content restoreRecord) error {
-	exists, err := s.exists(s.dir)
+// writeRestoreRecord writes the restore record, which marks the new data directory as complete.
+func (s *dataDirSwap) writeRestoreRecord(content restoreRecord) error {
+	exists, err := s.dirExists(s.dataDir)
 	if err != nil {
 		return err
 	}
-	content.Once, content.Replaced = s.restoreID, exists
+	content.RestoreID, content.ReplacedDataDir = s.restoreID, exists
 	b, err := json.Marshal(content)
 	if err != nil {
 		return failure.WithReason(failure.Failed, err)
 	}
-	if err := disk.WriteFile(s.fs, s.newDir, restoreRecordFile, b); err != nil {
-		return failure.LocalIO("write the restore record in "+s.newDir, err)
+	if err := disk.WriteFileAtomic(s.fs, s.newDataDir, restoreRecordFile, b); err != nil {
+		return failure.WrapLocalIOError("write the restore record in "+s.newDataDir, err)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func TestOnceWithAnotherBackup(t *testing.T) {
 		k := newSwapFixture(t, dest, true)
 		_, first = k.restore(crash)
 		installed := k.isNew(k.dir)
-		k.options.Name = "c"
+		k.options.BackupName = "c"
 		done, err := k.restore(-1)
 		switch {
 		case !installed && (err != nil || done.Revision != second.Revision):
@@ -50,7 +50,7 @@ func TestRestoreRecordDifferences(t *testing.T) {
 	}
 	legacy := current
 	legacy.Args = nil
-	at := current.Result.Point.Time
+	at := current.Result.RecoveryPoint.Time
 	for _, c := range []struct {
 		change func(*RestoreOptions)
 		// differs is the argument that should be reported. legacy means that a record from an older version
@@ -59,42 +59,46 @@ func TestRestoreRecordDifferences(t *testing.T) {
 		legacy  bool
 	}{
 		{func(*RestoreOptions) {}, "", true},
-		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at.In(time.FixedZone("", 3600))} }, "", true},
-		{func(o *RestoreOptions) { o.From.S3.SecretAccessKey, o.Codec.IdentityFile = "rotated", "moved" }, "", true},
-		{func(o *RestoreOptions) { o.From.URL, o.ClusterID, o.Keyspace = "s3://bucket/prefix/", "0C1", "default" }, "", true},
-		{func(o *RestoreOptions) { o.Name = "other" }, "NAME", true},
-		{func(o *RestoreOptions) { o.ClusterID = "c2" }, "--cluster-id", true},
-		{func(o *RestoreOptions) { o.EtcdSnapshot = true }, "--etcd-snapshot", true},
-		{func(o *RestoreOptions) { o.Until = pitr.Target{} }, "--until", true},
-		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at.Add(-time.Second)} }, "--until", true},
-		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at.Add(time.Hour)} }, "--until", true},
-		{func(o *RestoreOptions) { o.Until = pitr.Target{Revision: 5} }, "--until-revision", true},
-		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at, Revision: current.Result.Point.Revision} }, "", true},
-		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at, Revision: 5} }, "--until-revision", true},
+		{func(o *RestoreOptions) { o.RecoveryTarget = pitr.RecoveryTarget{Time: at.In(time.FixedZone("", 3600))} }, "", true},
+		{func(o *RestoreOptions) { o.Source.S3.SecretAccessKey, o.Codec.AgeIdentityFile = "rotated", "moved" }, "", true},
 		{func(o *RestoreOptions) {
-			o.Until = pitr.Target{Time: at.Add(-time.Second), Revision: current.Result.Point.Revision}
+			o.Source.URL, o.ExpectedClusterID, o.TargetRevisionKeyspace = "s3://bucket/prefix/", "0C1", "default"
+		}, "", true},
+		{func(o *RestoreOptions) { o.BackupName = "other" }, "NAME", true},
+		{func(o *RestoreOptions) { o.ExpectedClusterID = "c2" }, "--cluster-id", true},
+		{func(o *RestoreOptions) { o.IsEtcdSnapshot = true }, "--etcd-snapshot", true},
+		{func(o *RestoreOptions) { o.RecoveryTarget = pitr.RecoveryTarget{} }, "--until", true},
+		{func(o *RestoreOptions) { o.RecoveryTarget = pitr.RecoveryTarget{Time: at.Add(-time.Second)} }, "--until", true},
+		{func(o *RestoreOptions) { o.RecoveryTarget = pitr.RecoveryTarget{Time: at.Add(time.Hour)} }, "--until", true},
+		{func(o *RestoreOptions) { o.RecoveryTarget = pitr.RecoveryTarget{Revision: 5} }, "--until-revision", true},
+		{func(o *RestoreOptions) {
+			o.RecoveryTarget = pitr.RecoveryTarget{Time: at, Revision: current.Result.RecoveryPoint.Revision}
+		}, "", true},
+		{func(o *RestoreOptions) { o.RecoveryTarget = pitr.RecoveryTarget{Time: at, Revision: 5} }, "--until-revision", true},
+		{func(o *RestoreOptions) {
+			o.RecoveryTarget = pitr.RecoveryTarget{Time: at.Add(-time.Second), Revision: current.Result.RecoveryPoint.Revision}
 		}, "--until", true},
-		{func(o *RestoreOptions) { o.Keyspace = "tenant" }, "--keyspace", true},
-		{func(o *RestoreOptions) { o.BumpRevision = 0 }, "--bump-revision", true},
-		{func(o *RestoreOptions) { o.From.URL = "s3://bucket/other" }, "--from", false},
-		{func(o *RestoreOptions) { o.From.S3.Endpoint = "http://127.0.0.1:2" }, "--s3-endpoint", false},
-		{func(o *RestoreOptions) { o.Member.Name = "m1" }, "--name", false},
-		{func(o *RestoreOptions) { o.Member.StorageEngine = config.EngineRocksDB }, "--storage-engine", false},
-		{func(o *RestoreOptions) { o.Member.InitialCluster = "m0=http://m1:2380" }, "--initial-cluster", false},
-		{func(o *RestoreOptions) { o.Member.InitialClusterToken = "other" }, "--initial-cluster-token", false},
-		{func(o *RestoreOptions) { o.Member.AdvertisePeerURLs[0].Scheme = "https" }, "--initial-advertise-peer-urls", false},
+		{func(o *RestoreOptions) { o.TargetRevisionKeyspace = "tenant" }, "--keyspace", true},
+		{func(o *RestoreOptions) { o.RevisionBump = 0 }, "--bump-revision", true},
+		{func(o *RestoreOptions) { o.Source.URL = "s3://bucket/other" }, "--from", false},
+		{func(o *RestoreOptions) { o.Source.S3.Endpoint = "http://127.0.0.1:2" }, "--s3-endpoint", false},
+		{func(o *RestoreOptions) { o.MemberConfig.Name = "m1" }, "--name", false},
+		{func(o *RestoreOptions) { o.MemberConfig.StorageEngine = config.EngineRocksDB }, "--storage-engine", false},
+		{func(o *RestoreOptions) { o.MemberConfig.InitialCluster = "m0=http://m1:2380" }, "--initial-cluster", false},
+		{func(o *RestoreOptions) { o.MemberConfig.InitialClusterToken = "other" }, "--initial-cluster-token", false},
+		{func(o *RestoreOptions) { o.MemberConfig.AdvertisePeerURLs[0].Scheme = "https" }, "--initial-advertise-peer-urls", false},
 	} {
 		o := restoreOptions("all", "s3://bucket/prefix", "data")
-		o.From.S3.Endpoint, o.Until, o.BumpRevision = "http://127.0.0.1:1", pitr.Target{Latest: true}, 1000
-		o.Member.Name, o.Member.InitialCluster, o.Member.InitialClusterToken = "m0", "m0=http://m0:2380", "token"
-		o.Member.AdvertisePeerURLs = []url.URL{{Scheme: "http", Host: "m0:2380"}}
+		o.Source.S3.Endpoint, o.RecoveryTarget, o.RevisionBump = "http://127.0.0.1:1", pitr.RecoveryTarget{UseLatest: true}, 1000
+		o.MemberConfig.Name, o.MemberConfig.InitialCluster, o.MemberConfig.InitialClusterToken = "m0", "m0=http://m0:2380", "token"
+		o.MemberConfig.AdvertisePeerURLs = []url.URL{{Scheme: "http", Host: "m0:2380"}}
 		c.change(&o)
-		from, err := o.From.Open()
+		from, err := o.Source.Open()
 		if err != nil {
 			t.Fatal(err)
 		}
 		for s, want := range map[*restoreRecord]bool{&current: c.differs != "", &legacy: c.differs != "" && c.legacy} {
-			got := strings.Join(s.differences(o, newRestoreArgs(o, from)), ", ")
+			got := strings.Join(s.describeChangedArgs(o, newRestoreArgs(o, from)), ", ")
 			if (got != "") != want || want && !strings.Contains(got, c.differs+" ") {
 				t.Errorf("changed %q, legacy seal %t: the differences are %q", c.differs, s == &legacy, got)
 			}

@@ -11,50 +11,50 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// compareTimeout limits how long a repeated restore waits for its source to respond.
-const compareTimeout = 15 * time.Second
+// sourceCheckTimeout limits how long a repeated restore waits for its source to respond.
+const sourceCheckTimeout = 15 * time.Second
 
-// handleRepeat returns the result of the completed restore with the same ID. It fails if that restore had
+// handleRepeatedRestore returns the result of the completed restore with the same ID. It fails if that restore had
 // different arguments or a different source. The source does not have to be readable any more.
-func (r *restorer) handleRepeat(ctx context.Context, first *restoreRecord) (*Result, error) {
-	if all := first.differences(r.opts, r.args); len(all) > 0 {
+func (r *restorer) handleRepeatedRestore(ctx context.Context, first *restoreRecord) (*RestoreResult, error) {
+	if all := first.describeChangedArgs(r.opts, r.args); len(all) > 0 {
 		return nil, failure.Errorf(failure.AlreadyExists, "--once=%s has already restored %s with different arguments: %s; repeat "+
 			"the original arguments, undo that restore, or use a different --once ID",
-			r.opts.Once, r.swap.dir, strings.Join(all, ", "))
+			r.opts.RestoreID, r.dirSwap.dataDir, strings.Join(all, ", "))
 	}
-	switch replaced, err := r.sourceReplaced(ctx, first); {
+	switch replaced, err := r.wasSourceReplaced(ctx, first); {
 	case err != nil:
 		r.opts.Logger.Warn("cannot check whether the source has changed since the restore", "error", err)
 	case replaced:
 		return nil, failure.Errorf(failure.AlreadyExists, "--once=%s has already restored %s to revision %d, and %q in %s has been "+
 			"replaced since; undo that restore, or use a different --once ID",
-			r.opts.Once, r.swap.dir, first.Result.Revision, r.opts.Name, r.from)
+			r.opts.RestoreID, r.dirSwap.dataDir, first.Result.Revision, r.opts.BackupName, r.sourceStore)
 	}
-	r.opts.Logger.Info("nothing to do: this restore has already completed", "once", r.opts.Once, "data-dir", r.swap.dir, "source", r.opts.Name, "revision", first.Result.Revision)
-	return &first.Result, r.swap.removeWorkDir()
+	r.opts.Logger.Info("nothing to do: this restore has already completed", "once", r.opts.RestoreID, "data-dir", r.dirSwap.dataDir, "source", r.opts.BackupName, "revision", first.Result.Revision)
+	return &first.Result, r.dirSwap.removeWorkDir()
 }
 
-// sourceReplaced reports whether the backup or raw snapshot file differs from the one that was restored.
+// wasSourceReplaced reports whether the backup or raw snapshot file differs from the one that was restored.
 // Change archives are not compared, because they keep growing.
-func (r *restorer) sourceReplaced(ctx context.Context, first *restoreRecord) (bool, error) {
-	if r.opts.Until.IsSet() || first.Result.Manifest == nil && first.Fingerprint == "" {
+func (r *restorer) wasSourceReplaced(ctx context.Context, first *restoreRecord) (bool, error) {
+	if r.opts.RecoveryTarget.IsSet() || first.Result.Manifest == nil && first.SnapshotFingerprint == "" {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
+	ctx, cancel := context.WithTimeout(ctx, sourceCheckTimeout)
 	defer cancel()
-	if err := r.from.Check(ctx, false); err != nil {
+	if err := r.sourceStore.CheckAccess(ctx, false); err != nil {
 		return false, err
 	}
 	if restored := first.Result.Manifest; restored != nil {
-		m, err := findManifest(ctx, r.from, r.opts.Name, r.opts.ClusterID)
-		return err == nil && m.Sum != restored.Sum, err
+		m, err := findManifest(ctx, r.sourceStore, r.opts.BackupName, r.opts.ExpectedClusterID)
+		return err == nil && m.ManifestSHA256 != restored.ManifestSHA256, err
 	}
-	source, size, err := r.from.Open(ctx, r.opts.Name)
+	source, size, err := r.sourceStore.Open(ctx, r.opts.BackupName)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = source.Close() }() // read-only
-	return snapshotFingerprint(source, size) != first.Fingerprint, nil
+	return snapshotFingerprint(source, size) != first.SnapshotFingerprint, nil
 }
 
 // snapshotFingerprint identifies a snapshot file by its size and, if source supports random access, its last

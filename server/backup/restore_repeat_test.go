@@ -17,7 +17,7 @@ func TestOnceWithReplacedSource(t *testing.T) {
 		m := take(t, endpoint, "b", dest, uncompressed)
 		k := newSwapFixture(t, dest, true)
 		if bare {
-			k.options.Name, k.options.EtcdSnapshot = m.snapshotObject().name, true
+			k.options.BackupName, k.options.IsEtcdSnapshot = m.snapshotObject().name, true
 		}
 		k.mustRestore()
 		k.mustRestore()

@@ -17,24 +17,24 @@ import (
 )
 
 // snapshotMetadataHeader is the gRPC header in which a MetaStore member sends the metadata of a snapshot.
-const snapshotHeader = "metastore-snapshot"
+const snapshotMetadataHeader = "metastore-snapshot"
 
 // snapshotStream reads a snapshot while a member sends it, so that a backup needs no local disk space unless
 // the snapshot is spooled.
 type snapshotStream struct {
-	etcdsnap.Contents
+	etcdsnap.SnapshotMetadata
 	// sizeBytes is the total size of the snapshot: the database plus its SHA-256.
 	sizeBytes int64
 
-	receive chunkReceiver
-	// unread is the unconsumed part of the last chunk.
-	unread []byte
+	receiveChunk chunkReceiver
+	// unreadData is the unconsumed part of the last chunk.
+	unreadData []byte
 	// remainingBytes is the number of database bytes not yet received. hasher hashes the bytes received so
 	// far.
 	remainingBytes int64
-	sum            hash.Hash
-	// trailerSum is the checksum that the member sends after the database.
-	trailerSum []byte
+	hasher         hash.Hash
+	// trailerSHA256 is the checksum that the member sends after the database.
+	trailerSHA256 []byte
 	// spoolFile is a local copy of the snapshot, or nil if the snapshot is streamed.
 	spoolFile *os.File
 }
@@ -42,11 +42,11 @@ type snapshotStream struct {
 // chunkReceiver returns the next chunk of a snapshot and the number of database bytes that follow it.
 type chunkReceiver func() (part []byte, remaining uint64, err error)
 
-// memberError marks an error caused by the source member. It passes through Store.Put without being
+// sourceMemberError marks an error caused by the source member. It passes through Store.Put without being
 // attributed to the destination, and a retry with another member may succeed.
-type memberError struct{ error }
+type sourceMemberError struct{ error }
 
-func (m memberError) Unwrap() error { return m.error }
+func (m sourceMemberError) Unwrap() error { return m.error }
 
 var errIncompleteSnapshot = errors.New("the member sent an incomplete snapshot")
 
@@ -65,7 +65,7 @@ func receiveSnapshot(header func() (metadata.MD, error), receive chunkReceiver, 
 	if database < int64(len(part)) {
 		return nil, fmt.Errorf("the member announced an invalid snapshot size of %d more bytes", remaining)
 	}
-	in := &snapshotStream{receive: receive, sum: sha256.New(), remainingBytes: database, sizeBytes: database + sha256.Size}
+	in := &snapshotStream{receiveChunk: receive, hasher: sha256.New(), remainingBytes: database, sizeBytes: database + sha256.Size}
 	if err := in.addChunk(part); err != nil {
 		return nil, err
 	}
@@ -73,24 +73,24 @@ func receiveSnapshot(header func() (metadata.MD, error), receive chunkReceiver, 
 	if err != nil {
 		return nil, err
 	}
-	c := &in.Contents
-	if values := md.Get(snapshotHeader); len(values) > 0 {
-		if _, err := fmt.Sscan(values[0], &c.Revision, &c.Compaction.Scheduled, &c.Index, &c.Term); err != nil {
-			return nil, fmt.Errorf("cannot parse response header %s: %w", snapshotHeader, err)
+	c := &in.SnapshotMetadata
+	if values := md.Get(snapshotMetadataHeader); len(values) > 0 {
+		if _, err := fmt.Sscan(values[0], &c.Revision, &c.Compaction.ScheduledRev, &c.RaftIndex, &c.RaftTerm); err != nil {
+			return nil, fmt.Errorf("cannot parse response header %s: %w", snapshotMetadataHeader, err)
 		}
 		return in, nil
 	}
-	return in, in.spoolTo(file)
+	return in, in.spoolToFile(file)
 }
 
 // addChunk hashes a chunk and buffers it for Read.
 func (in *snapshotStream) addChunk(part []byte) error {
-	in.unread = part
+	in.unreadData = part
 	n := min(int64(len(part)), in.remainingBytes)
 	in.remainingBytes -= n
-	in.sum.Write(part[:n]) // never fails
-	in.trailerSum = append(in.trailerSum, part[n:]...)
-	if len(in.trailerSum) > sha256.Size {
+	in.hasher.Write(part[:n]) // never fails
+	in.trailerSHA256 = append(in.trailerSHA256, part[n:]...)
+	if len(in.trailerSHA256) > sha256.Size {
 		return errors.New("the member sent more data than the announced snapshot size")
 	}
 	return nil
@@ -101,10 +101,10 @@ func (in *snapshotStream) Read(b []byte) (int, error) {
 	if in.spoolFile != nil {
 		return in.spoolFile.Read(b)
 	}
-	for len(in.unread) == 0 {
-		part, _, err := in.receive()
+	for len(in.unreadData) == 0 {
+		part, _, err := in.receiveChunk()
 		if errors.Is(err, io.EOF) {
-			if in.remainingBytes == 0 && bytes.Equal(in.sum.Sum(nil), in.trailerSum) {
+			if in.remainingBytes == 0 && bytes.Equal(in.hasher.Sum(nil), in.trailerSHA256) {
 				return 0, io.EOF
 			}
 			err = errIncompleteSnapshot
@@ -113,27 +113,27 @@ func (in *snapshotStream) Read(b []byte) (int, error) {
 			err = in.addChunk(part)
 		}
 		if err != nil {
-			return 0, memberError{err}
+			return 0, sourceMemberError{err}
 		}
 	}
-	n := copy(b, in.unread)
-	in.unread = in.unread[n:]
+	n := copy(b, in.unreadData)
+	in.unreadData = in.unreadData[n:]
 	return n, nil
 }
 
-// spoolTo copies the snapshot to a local file. Subsequent reads use that file.
-func (in *snapshotStream) spoolTo(name string) error {
+// spoolToFile copies the snapshot to a local file. Subsequent reads use that file.
+func (in *snapshotStream) spoolToFile(name string) error {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
-		return failure.LocalIO("create file", err)
+		return failure.WrapLocalIOError("create file", err)
 	}
-	target := &targetWriter{w: f}
-	_, err = io.CopyBuffer(struct{ io.Writer }{target}, struct{ io.Reader }{in}, make([]byte, codec.BufferBytes))
-	if target.err != nil {
-		err = target.err
+	target := &errRecordingWriter{w: f}
+	_, err = io.CopyBuffer(struct{ io.Writer }{target}, struct{ io.Reader }{in}, make([]byte, codec.CopyBufferBytes))
+	if target.writeErr != nil {
+		err = target.writeErr
 	}
 	if err == nil {
-		in.Contents, err = inspectSnapshot(name, etcdsnap.HashRequired)
+		in.SnapshotMetadata, err = inspectSnapshot(name, etcdsnap.HashRequired)
 	}
 	if err == nil {
 		_, err = f.Seek(0, io.SeekStart)
@@ -151,7 +151,7 @@ func (in *snapshotStream) close() error {
 		return nil
 	}
 	if err := errors.Join(in.spoolFile.Close(), os.Remove(in.spoolFile.Name())); err != nil {
-		return failure.LocalIO("remove the temporary snapshot", err)
+		return failure.WrapLocalIOError("remove the temporary snapshot", err)
 	}
 	return nil
 }

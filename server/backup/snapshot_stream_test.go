@@ -107,7 +107,7 @@ func forwardStream[T any](r *relay, from grpc.ServerStreamingClient[T], to grpc.
 		if first && !r.omitHeader {
 			var md metadata.MD
 			if md, err = from.Header(); err == nil {
-				err = to.SetHeader(metadata.MD{snapshotHeader: md.Get(snapshotHeader)})
+				err = to.SetHeader(metadata.MD{snapshotMetadataHeader: md.Get(snapshotMetadataHeader)})
 			}
 		}
 		if err = errors.Join(err, to.Send(part)); err != nil {
@@ -141,9 +141,9 @@ func TestBackupStreams(t *testing.T) {
 	recipients, identity := newAgeKey(t)
 	for _, etcd := range []bool{false, true} {
 		o := takeOptions(t, endpoint, "b", t.TempDir())
-		o.Codec.RecipientsFile = recipients
+		o.Codec.AgeRecipientsFile = recipients
 		if etcd {
-			o.Members.Endpoints = []string{(&relay{to: client, omitHeader: true}).serve(t)}
+			o.Connection.Endpoints = []string{(&relay{to: client, omitHeader: true}).serve(t)}
 		}
 		k, err := newBackupWriter(o)
 		if err != nil {
@@ -152,7 +152,7 @@ func TestBackupStreams(t *testing.T) {
 		var copied []string
 		k.dest = hookStore{Store: k.dest, before: func(name string) {
 			if base := path.Base(name); strings.HasPrefix(base, snapshotFile) || strings.HasPrefix(base, keyspacesFile) {
-				copied = append(copied, listDir(t, k.scratch.dir)...)
+				copied = append(copied, listDir(t, k.scratch.path)...)
 			}
 		}}
 		m, err := k.run(t.Context())
@@ -162,13 +162,13 @@ func TestBackupStreams(t *testing.T) {
 		if (len(copied) > 0) != etcd {
 			t.Errorf("silent %v: the scratch folder has %v", etcd, copied)
 		}
-		if left := listDir(t, o.Scratch); len(left) > 0 {
+		if left := listDir(t, o.ScratchDir); len(left) > 0 {
 			t.Errorf("silent %v: the scratch folder keeps %v", etcd, left)
 		}
-		if m.Keys != 50 || m.Hash == 0 || m.Keyspaces.Count != 2 {
+		if m.KeyCount != 50 || m.KVHash == 0 || m.KeyspacesTar.KeyspaceCount != 2 {
 			t.Errorf("silent %v: the manifest is %+v", etcd, m)
 		}
-		v := VerifyOptions{Name: "b", From: o.To, RestoreTest: true, Codec: Codec{IdentityFile: identity}, Scratch: t.TempDir(), Logger: discardLogger}
+		v := VerifyOptions{BackupName: "b", Source: o.Destination, RunRestoreTest: true, Codec: CodecOptions{AgeIdentityFile: identity}, ScratchDir: t.TempDir(), Logger: discardLogger}
 		if _, err := Verify(t.Context(), v); err != nil {
 			t.Errorf("silent %v: %v", etcd, err)
 		}
@@ -198,14 +198,14 @@ func TestInterruptedSnapshotIsNoBackup(t *testing.T) {
 				o := takeOptions(t, r.serve(t), "b", dest)
 				_, err := Take(t.Context(), o)
 				wantReason(t, "the only member fails", err, failure.Unreachable)
-				if left := listDir(t, dest); len(left) > 0 { // see backupWriter.cleanUp
-					if left = listDir(t, filepath.Join(dest, "b")); what == "snapshot" || len(left) != 1 || !strings.HasPrefix(left[0], lockPrefix) {
+				if left := listDir(t, dest); len(left) > 0 { // see backupWriter.deleteIncompleteBackup
+					if left = listDir(t, filepath.Join(dest, "b")); what == "snapshot" || len(left) != 1 || !strings.HasPrefix(left[0], nameLockFilePrefix) {
 						t.Errorf("it leaves %v", left)
 					}
 				}
-				o.Members.Endpoints = append(o.Members.Endpoints, endpoint)
-				o.Verify = VerifiedRestoreTest
-				if m, err := Take(t.Context(), o); err != nil || m.Keys != 50 || m.Keyspaces.Count != 1 {
+				o.Connection.Endpoints = append(o.Connection.Endpoints, endpoint)
+				o.VerificationMethod = VerifyByRestoreTest
+				if m, err := Take(t.Context(), o); err != nil || m.KeyCount != 50 || m.KeyspacesTar.KeyspaceCount != 1 {
 					t.Errorf("with another member: %+v, %v", m, err)
 				}
 			})
@@ -225,7 +225,7 @@ func TestSnapshotWithWrongSize(t *testing.T) {
 	t.Parallel()
 	sum := sha256.Sum256([]byte("12345678"))
 	header := func() (metadata.MD, error) {
-		return metadata.Pairs(snapshotHeader, "5 -1 7 2 later versions may say more"), nil
+		return metadata.Pairs(snapshotMetadataHeader, "5 -1 7 2 later versions may say more"), nil
 	}
 	for _, tc := range []struct {
 		remaining uint64
@@ -257,7 +257,7 @@ func TestSnapshotWithWrongSize(t *testing.T) {
 		if (err == nil) != tc.whole {
 			t.Errorf("%q with %d bytes after the first part: %v", tc.parts, tc.remaining, err)
 		}
-		if tc.whole && (int64(len(all)) != in.sizeBytes || in.Revision != 5 || in.Compaction.Scheduled != -1 || in.Index != 7 || in.Term != 2) {
+		if tc.whole && (int64(len(all)) != in.sizeBytes || in.Revision != 5 || in.Compaction.ScheduledRev != -1 || in.RaftIndex != 7 || in.RaftTerm != 2) {
 			t.Errorf("%d bytes are received of %+v", len(all), in)
 		}
 	}
@@ -294,7 +294,7 @@ func TestCompactionBeforeTheHash(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if hashed := m.Hash != 0 && m.Keys == 50; tries != wantTries || hashed != (compactions < 9) {
+		if hashed := m.KVHash != 0 && m.KeyCount == 50; tries != wantTries || hashed != (compactions < 9) {
 			t.Errorf("%d compactions, %d tries: the manifest is %+v", compactions, tries, m)
 		}
 		wantVerified(t, "after compactions", dest)
@@ -307,11 +307,11 @@ func TestKeyspaceDeletedDuringBackup(t *testing.T) {
 	endpoint, client := startMember(t, 5)
 	dest := t.TempDir()
 	gone := (&relay{to: client, deletedKeyspace: "gone"}).serve(t)
-	if m := take(t, gone, "b", dest, nil); m.Format != firstFormat || len(listDir(t, filepath.Join(dest, "b"))) != 2 {
+	if m := take(t, gone, "b", dest, nil); m.FormatVersion != formatInitial || len(listDir(t, filepath.Join(dest, "b"))) != 2 {
 		t.Errorf("the manifest is %+v, with %v", m, listDir(t, filepath.Join(dest, "b")))
 	}
 	addKeyspace(t, endpoint, client, "a", 5)
-	if m := take(t, gone, "c", dest, func(o *TakeOptions) { o.Verify = VerifiedRestoreTest }); m.Keyspaces.Count != 1 {
+	if m := take(t, gone, "c", dest, func(o *TakeOptions) { o.VerificationMethod = VerifyByRestoreTest }); m.KeyspacesTar.KeyspaceCount != 1 {
 		t.Errorf("the manifest is %+v", m)
 	}
 }
@@ -360,7 +360,7 @@ type fillingStore struct {
 }
 
 func (f fillingStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
-	if strings.Contains(name, lockPrefix) {
+	if strings.Contains(name, nameLockFilePrefix) {
 		return f.Store.Put(ctx, name, r, maxBytes)
 	}
 	*f.puts = append(*f.puts, name)

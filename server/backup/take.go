@@ -21,19 +21,19 @@ import (
 
 // TakeOptions specifies the cluster to back up and the destination.
 type TakeOptions struct {
-	Name    string
-	To      destination.Location
-	Members Members
-	Codec   Codec
-	// Verify is VerifiedChecksum, VerifiedRestoreTest or empty.
-	Verify string
+	BackupName  string
+	Destination destination.Location
+	Connection  ClusterConnection
+	Codec       CodecOptions
+	// VerificationMethod is VerifyByChecksum, VerifyByRestoreTest or empty.
+	VerificationMethod string
 	// ScratchDir is the directory for temporary files. It defaults to the system's temporary directory. A
 	// restore test needs twice the snapshot size there. The backup itself needs the snapshot size only if the
 	// member does not send snapshotMetadataHeader, which is the case for etcd.
-	Scratch string
+	ScratchDir string
 	// ExpectedClusterID, if not empty, is the hexadecimal ID that the cluster must have.
-	ClusterID string
-	Logger    *slog.Logger
+	ExpectedClusterID string
+	Logger            *slog.Logger
 }
 
 // maxCompactionRetries limits how often a snapshot is retaken because a compaction happened before the member
@@ -51,123 +51,123 @@ func Take(ctx context.Context, o TakeOptions) (*Manifest, error) {
 }
 
 func (t *backupWriter) run(ctx context.Context) (*Manifest, error) {
-	if err := t.dest.Check(ctx, true); err != nil {
+	if err := t.dest.CheckAccess(ctx, true); err != nil {
 		return nil, err
 	}
-	if m, err := t.checkNotExists(ctx); err != nil {
+	if m, err := t.checkBackupAbsent(ctx); err != nil {
 		return m, err
 	}
 	var err error
-	if t.scratch, err = newScratchDir(t.opts.Scratch); err != nil {
+	if t.scratch, err = newScratchDir(t.opts.ScratchDir); err != nil {
 		return nil, err
 	}
-	defer t.scratch.close(t.opts.Logger)
-	if err = t.take(ctx); err == nil {
+	defer t.scratch.remove(t.opts.Logger)
+	if err = t.takeBackup(ctx); err == nil {
 		return &t.manifest, nil
 	}
-	if err = errors.Join(err, t.cleanUp(ctx)); failure.ReasonOf(err) == failure.AlreadyExists {
-		if m, existsErr := t.checkNotExists(ctx); existsErr != nil { // another process completed this backup in the meantime
+	if err = errors.Join(err, t.deleteIncompleteBackup(ctx)); failure.ReasonOf(err) == failure.AlreadyExists {
+		if m, existsErr := t.checkBackupAbsent(ctx); existsErr != nil { // another process completed this backup in the meantime
 			return m, existsErr
 		}
 	}
 	return nil, err
 }
 
-// checkNotExists returns an error if a backup with this name already exists. Like Take, it then also returns
+// checkBackupAbsent returns an error if a backup with this name already exists. Like Take, it then also returns
 // the manifest. If one of that backup's objects is missing or the destination does not respond, the reason is
 // not AlreadyExists, because a later attempt may find the backup complete.
-func (t *backupWriter) checkNotExists(ctx context.Context) (*Manifest, error) {
-	m, err := readManifest(ctx, t.dest, t.opts.Name, "")
+func (t *backupWriter) checkBackupAbsent(ctx context.Context) (*Manifest, error) {
+	m, err := readManifest(ctx, t.dest, t.opts.BackupName, "")
 	switch failure.ReasonOf(err) {
 	case failure.NotFound:
 		return nil, nil
 	case failure.NewerFormat, failure.Corrupt:
-		return nil, failure.Errorf(failure.AlreadyExists, "%q already exists in %s and is not a readable backup: %w", t.opts.Name, t.dest, err)
+		return nil, failure.Errorf(failure.AlreadyExists, "%q already exists in %s and is not a readable backup: %w", t.opts.BackupName, t.dest, err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	err = failure.Errorf(failure.AlreadyExists, "backup %q already exists in %s (cluster %s, created at %s)", t.opts.Name, t.dest, m.ClusterID, m.CreatedAt.Format(time.RFC3339))
-	if failure.CheckCluster(m.ClusterID, t.opts.ClusterID) != nil {
+	err = failure.Errorf(failure.AlreadyExists, "backup %q already exists in %s (cluster %s, created at %s)", t.opts.BackupName, t.dest, m.ClusterID, m.CreatedAt.Format(time.RFC3339))
+	if failure.CheckClusterID(m.ClusterID, t.opts.ExpectedClusterID) != nil {
 		return nil, err // omit the manifest, so that the caller does not mistake it for a backup of this cluster
 	}
-	if checkErr := checkObjects(ctx, t.dest, m); checkErr != nil {
-		return nil, fmt.Errorf("backup %q already exists: %w", t.opts.Name, checkErr)
+	if checkErr := checkObjectsExist(ctx, t.dest, m); checkErr != nil {
+		return nil, fmt.Errorf("backup %q already exists: %w", t.opts.BackupName, checkErr)
 	}
 	return m, err
 }
 
 // backupWriter holds the state of one call of Take.
 type backupWriter struct {
-	opts       TakeOptions
-	dest       destination.Store
-	selector   *memberSelector
-	recipients []age.Recipient
-	identities []age.Identity
-	scratch    *scratchDir
-	manifest   Manifest
-	// lockName is the object name of the name lock, or empty before the lock is acquired. lockContent is what
-	// this process writes to the lock. previousLockContent is what an earlier process wrote, or empty.
-	lockName, lockContent, previousLockContent string
+	opts          TakeOptions
+	dest          destination.Store
+	selector      *memberSelector
+	ageRecipients []age.Recipient
+	ageIdentities []age.Identity
+	scratch       *scratchDir
+	manifest      Manifest
+	// nameLockPath is the object name of the name lock, or empty before the lock is acquired. nameLockContent is what
+	// this process writes to the lock. previousNameLockContent is what an earlier process wrote, or empty.
+	nameLockPath, nameLockContent, previousNameLockContent string
 	// publishedObjectNames lists the objects without an attempt ID that this process may have made visible.
 	// checksumFileNames lists the files that record their SHA-256; see writeChecksumFile.
-	published, receipts []string
+	publishedObjectNames, checksumFileNames []string
 	// uploadStarted is set once the destination may contain an incomplete backup.
 	uploadStarted bool
-	// spoolFirst is set after a member failed during an upload, and for destinations whose uploads must not
+	// spoolBeforeUpload is set after a member failed during an upload, and for destinations whose uploads must not
 	// stall. See spoolIfNeeded.
-	spoolFirst bool
+	spoolBeforeUpload bool
 	// requestsMayBeInFlight is set when a put or delete request from this or an earlier process may still
 	// reach the destination.
 	requestsMayBeInFlight bool
-	// commitUncertain is set when the manifest upload may have succeeded or may still arrive.
-	commitUncertain bool
+	// manifestMayExist is set when the manifest upload may have succeeded or may still arrive.
+	manifestMayExist bool
 }
 
 func newBackupWriter(o TakeOptions) (*backupWriter, error) {
-	if o.Verify != "" && o.Verify != VerifiedChecksum && o.Verify != VerifiedRestoreTest {
-		return nil, failure.Errorf(failure.InvalidArgument, "--verify=%s is not valid: expected checksum or restore-test", o.Verify)
+	if o.VerificationMethod != "" && o.VerificationMethod != VerifyByChecksum && o.VerificationMethod != VerifyByRestoreTest {
+		return nil, failure.Errorf(failure.InvalidArgument, "--verify=%s is not valid: expected checksum or restore-test", o.VerificationMethod)
 	}
-	if err := errors.Join(checkName(o.Name), checkClusterID(o.ClusterID), o.Members.validate(), o.Codec.validate()); err != nil {
+	if err := errors.Join(validateNewName(o.BackupName), validateClusterID(o.ExpectedClusterID), o.Connection.validate(), o.Codec.validate()); err != nil {
 		return nil, err
 	}
-	t := &backupWriter{opts: o, manifest: Manifest{Name: o.Name, Compression: o.Codec.Compression}}
+	t := &backupWriter{opts: o, manifest: Manifest{Name: o.BackupName, Compression: o.Codec.Compression}}
 	var err error
-	if t.recipients, err = o.Codec.recipients(); err != nil {
+	if t.ageRecipients, err = o.Codec.loadAgeRecipients(); err != nil {
 		return nil, err
 	}
-	if t.identities, err = o.Codec.identities(); err != nil {
+	if t.ageIdentities, err = o.Codec.loadAgeIdentities(); err != nil {
 		return nil, err
 	}
-	if len(t.recipients) > 0 {
+	if len(t.ageRecipients) > 0 {
 		t.manifest.Encryption = EncryptionAge
-		if o.Verify == VerifiedRestoreTest && len(t.identities) == 0 {
+		if o.VerificationMethod == VerifyByRestoreTest && len(t.ageIdentities) == 0 {
 			return nil, failure.Errorf(failure.InvalidArgument, "--verify=restore-test requires --age-identity-file for an encrypted backup")
 		}
 	}
-	if t.dest, err = o.To.Open(); err != nil {
+	if t.dest, err = o.Destination.Open(); err != nil {
 		return nil, err
 	}
-	t.spoolFirst = destination.NeedsSteadyUpload(t.dest)
-	t.selector, err = newMemberSelector(o.Members, o.Logger)
+	t.spoolBeforeUpload = destination.UploadsInSingleRequest(t.dest)
+	t.selector, err = newMemberSelector(o.Connection, o.Logger)
 	return t, err
 }
 
-func (t *backupWriter) take(ctx context.Context) error {
+func (t *backupWriter) takeBackup(ctx context.Context) error {
 	if err := t.takeSnapshot(ctx); err != nil {
 		return err
 	}
-	if err := t.takeKeyspaces(ctx); err != nil {
+	if err := t.backUpKeyspaces(ctx); err != nil {
 		return err
 	}
-	if err := t.verify(ctx); err != nil {
+	if err := t.verifyUploadedBackup(ctx); err != nil {
 		return err
 	}
-	if err := t.commit(ctx); err != nil {
+	if err := t.commitManifest(ctx); err != nil {
 		return err
 	}
 	var cleanupErr error
-	for _, name := range append(t.receipts, t.manifest.commitMarkerName()) {
+	for _, name := range append(t.checksumFileNames, t.manifest.commitMarkerName()) {
 		cleanupErr = errors.Join(cleanupErr, t.dest.Delete(ctx, name))
 	}
 	if err := errors.Join(cleanupErr, t.releaseNameLock(ctx)); err != nil {
@@ -184,9 +184,9 @@ func (t *backupWriter) takeSnapshot(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		err = t.takeFrom(ctx, s, compacted < maxCompactionRetries)
+		err = t.takeSnapshotFrom(ctx, s, compacted < maxCompactionRetries)
 		_ = s.client.Close() // a close error does not affect the result
-		if errors.Is(err, errCompacted) {
+		if errors.Is(err, errCompactedDuringSnapshot) {
 			compacted++
 			t.opts.Logger.Info("retaking the snapshot", "reason", err)
 			continue
@@ -203,7 +203,7 @@ func (t *backupWriter) takeSnapshot(ctx context.Context) error {
 // handleMemberFailure returns the error that fails the backup, or nil if the caller should retry with another
 // member.
 func (t *backupWriter) handleMemberFailure(ctx context.Context, s *sourceMember, attempt int, err error) error {
-	var cause memberError
+	var cause sourceMemberError
 	if ctx.Err() == nil && errors.As(err, &cause) {
 		err = cause.error
 	}
@@ -215,81 +215,81 @@ func (t *backupWriter) handleMemberFailure(ctx context.Context, s *sourceMember,
 		return failure.Errorf(reason, "take a snapshot from %s: %w", s.endpoint, err)
 	}
 	t.opts.Logger.Warn("snapshot from member failed; retrying", "endpoint", s.endpoint, "error", err)
-	t.selector.failed[s.endpoint] = true
-	t.spoolFirst = t.spoolFirst || t.uploadStarted
+	t.selector.failedEndpoints[s.endpoint] = true
+	t.spoolBeforeUpload = t.spoolBeforeUpload || t.uploadStarted
 	return nil
 }
 
-// takeFrom uploads one member's snapshot and fills in the manifest. A failure.Error means that retrying with
-// another member would not help. If needsHash is true, takeFrom returns errCompacted when the member can no
+// takeSnapshotFrom uploads one member's snapshot and fills in the manifest. A failure.Error means that retrying with
+// another member would not help. If needsHash is true, takeSnapshotFrom returns errCompactedDuringSnapshot when the member can no
 // longer compute the snapshot's hash.
-func (t *backupWriter) takeFrom(ctx context.Context, s *sourceMember, needsHash bool) (err error) {
-	if err := t.checkSource(s); err != nil {
+func (t *backupWriter) takeSnapshotFrom(ctx context.Context, s *sourceMember, needsHash bool) (err error) {
+	if err := t.checkMemberClusterID(s); err != nil {
 		return err
 	}
-	if t.lockName == "" { // lock before the member creates the snapshot, because the destination may be slow
+	if t.nameLockPath == "" { // lock before the member creates the snapshot, because the destination may be slow
 		t.manifest.ClusterID = s.clusterID()
 		if err := t.acquireNameLock(ctx); err != nil {
 			return err
 		}
 	}
-	if err := s.catchUp(ctx); err != nil {
+	if err := s.waitUntilCaughtUp(ctx); err != nil {
 		return err
 	}
-	t.opts.Logger.Info("taking a snapshot", "endpoint", s.endpoint, "member", s.memberID(), "leader", s.rank() == 1)
+	t.opts.Logger.Info("taking a snapshot", "endpoint", s.endpoint, "member", s.memberID(), "leader", s.preferenceRank() == 1)
 	receiving, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	file := filepath.Join(t.scratch.dir, snapshotFile)
-	in, err := s.snapshot(receiving, file)
+	file := filepath.Join(t.scratch.path, snapshotFile)
+	in, err := s.openSnapshotStream(receiving, file)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, in.close()) }()
 	t.manifest.CreatedAt = time.Now().UTC().Truncate(time.Second)
-	t.manifest.MemberID, t.manifest.Version, t.manifest.EtcdVersion = s.memberID(), s.version, s.status.Version
-	t.manifest.Revision, t.manifest.CompactRevision = max(in.Revision, 1), max(in.Compaction.Scheduled, 0)
-	t.manifest.RaftIndex, t.manifest.RaftTerm = in.Index, in.Term
-	h := t.requestHash(receiving, s, needsHash, stop)
+	t.manifest.MemberID, t.manifest.MetaStoreVersion, t.manifest.EtcdVersion = s.memberID(), s.metaStoreVersion, s.status.Version
+	t.manifest.Revision, t.manifest.CompactRevision = max(in.Revision, 1), max(in.Compaction.ScheduledRev, 0)
+	t.manifest.RaftIndex, t.manifest.RaftTerm = in.RaftIndex, in.RaftTerm
+	h := t.startHashKV(receiving, s, needsHash, stop)
 	if err = t.spoolIfNeeded(in, file); err == nil && in.spoolFile != nil {
 		err = h.wait() // wait now: a hash failure could not abort an upload from the spool file
 	}
-	var o object
+	var o backupObject
 	if err == nil {
-		o, err = t.upload(ctx, snapshotFile, &guardedReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
+		o, err = t.uploadObject(ctx, snapshotFile, &eofCheckingReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
 	}
 	stop(nil)
 	_ = h.wait() // an error was already reported above
-	t.manifest.Hash, t.manifest.Keys = h.hash, h.keys
-	t.manifest.SnapshotBytes, t.manifest.SnapshotSHA256, t.manifest.StoredBytes, t.manifest.StoredSHA256 = o.bytes, o.sha256, o.storedBytes, o.storedSHA256
+	t.manifest.KVHash, t.manifest.KeyCount = h.hash, h.keyCount
+	t.manifest.SnapshotBytes, t.manifest.SnapshotSHA256, t.manifest.StoredBytes, t.manifest.StoredSHA256 = o.plainBytes, o.plainSHA256, o.storedBytes, o.storedSHA256
 	return err
 }
 
-// spoolIfNeeded copies the snapshot to a local file if spoolFirst is set, which lets the member release its
+// spoolIfNeeded copies the snapshot to a local file if spoolBeforeUpload is set, which lets the member release its
 // read view sooner. It does nothing if there is not enough free space for the file.
 func (t *backupWriter) spoolIfNeeded(in *snapshotStream, file string) error {
-	if !t.spoolFirst || in.spoolFile != nil || checkFreeSpace(t.scratch.dir, in.sizeBytes) != nil {
+	if !t.spoolBeforeUpload || in.spoolFile != nil || checkFreeSpace(t.scratch.path, in.sizeBytes) != nil {
 		return nil
 	}
-	return in.spoolTo(file)
+	return in.spoolToFile(file)
 }
 
-// hashResult is the hash and key count that a member computes for its snapshot. The fields are valid after
+// hashKVResult is the hash and key count that a member computes for its snapshot. The fields are valid after
 // done is closed.
-type hashResult struct {
-	done chan struct{}
-	hash uint32
-	keys int64
-	err  error
+type hashKVResult struct {
+	done     chan struct{}
+	hash     uint32
+	keyCount int64
+	err      error
 }
 
-// requestHash requests the hash concurrently with the snapshot, because the revision may be compacted by the
+// startHashKV requests the hash concurrently with the snapshot, because the revision may be compacted by the
 // time the snapshot is finished. An error cancels the snapshot immediately.
-func (t *backupWriter) requestHash(ctx context.Context, s *sourceMember, needed bool, stop context.CancelCauseFunc) *hashResult {
-	h, rev, compactRev := &hashResult{done: make(chan struct{})}, t.manifest.Revision, t.manifest.CompactRevision
+func (t *backupWriter) startHashKV(ctx context.Context, s *sourceMember, needed bool, stop context.CancelCauseFunc) *hashKVResult {
+	h, rev, compactRev := &hashKVResult{done: make(chan struct{})}, t.manifest.Revision, t.manifest.CompactRevision
 	go func() {
 		defer close(h.done)
-		h.hash, h.keys, h.err = s.hashAndCount(ctx, rev, compactRev)
-		if errors.Is(h.err, errCompacted) && !needed {
+		h.hash, h.keyCount, h.err = s.fetchHashAndKeyCount(ctx, rev, compactRev)
+		if errors.Is(h.err, errCompactedDuringSnapshot) && !needed {
 			t.opts.Logger.Warn("storing the backup without a hash", "reason", h.err)
 			h.err = nil
 		}
@@ -300,41 +300,41 @@ func (t *backupWriter) requestHash(ctx context.Context, s *sourceMember, needed 
 	return h
 }
 
-// wait blocks until the result is available, and returns a failure as a memberError.
-func (h *hashResult) wait() error {
+// wait blocks until the result is available, and returns a failure as a sourceMemberError.
+func (h *hashKVResult) wait() error {
 	<-h.done
 	if h.err != nil {
-		return memberError{h.err}
+		return sourceMemberError{h.err}
 	}
 	return nil
 }
 
-// checkSource returns an error if the member belongs to a different cluster than the backup.
-func (t *backupWriter) checkSource(s *sourceMember) error {
-	if t.lockName != "" && s.clusterID() != t.manifest.ClusterID {
+// checkMemberClusterID returns an error if the member belongs to a different cluster than the backup.
+func (t *backupWriter) checkMemberClusterID(s *sourceMember) error {
+	if t.nameLockPath != "" && s.clusterID() != t.manifest.ClusterID {
 		return failure.Errorf(failure.WrongCluster, "%s belongs to cluster %s, but the other members belong to cluster %s", s.endpoint, s.clusterID(), t.manifest.ClusterID)
 	}
-	if err := failure.CheckCluster(s.clusterID(), t.opts.ClusterID); err != nil {
+	if err := failure.CheckClusterID(s.clusterID(), t.opts.ExpectedClusterID); err != nil {
 		return fmt.Errorf("%s: %w", s.endpoint, err)
 	}
 	return nil
 }
 
 // inspectSnapshot returns the revision, compaction state, Raft index and term of a snapshot file.
-func inspectSnapshot(file string, check etcdsnap.HashCheck) (c etcdsnap.Contents, err error) {
+func inspectSnapshot(file string, check etcdsnap.HashCheck) (c etcdsnap.SnapshotMetadata, err error) {
 	f, err := etcdsnap.Open(file, check)
 	if err != nil {
 		return c, err
 	}
-	c, err = f.Inspect(0)
+	c, err = f.ValidateForRestore(0)
 	return c, errors.Join(err, f.Close())
 }
 
-// upload compresses, encrypts and uploads the contents of r, which must not exceed maxBytes. It calls stop
+// uploadObject compresses, encrypts and uploads the contents of r, which must not exceed maxBytes. It calls stop
 // when it has finished reading; stop must unblock any Read of r that is waiting for a member.
-func (t *backupWriter) upload(ctx context.Context, file string, r io.Reader, maxBytes int64, stop func()) (object, error) {
+func (t *backupWriter) uploadObject(ctx context.Context, file string, r io.Reader, maxBytes int64, stop func()) (backupObject, error) {
 	plain := newDigestReader(r)
-	encoded := encode(plain, t.opts.Codec.Compression, t.recipients)
+	encoded := newEncodingReader(plain, t.opts.Codec.Compression, t.ageRecipients)
 	defer func() { _ = encoded.Close() }() // Put has consumed the pipe or failed
 	defer stop()
 	stored := newDigestReader(encoded)
@@ -344,27 +344,27 @@ func (t *backupWriter) upload(ctx context.Context, file string, r io.Reader, max
 		if err := t.checkBeforePublish(ctx); err != nil {
 			return err
 		}
-		return t.writeReceipt(ctx, name, stored.hex())
+		return t.writeChecksumFile(ctx, name, stored.sha256Hex())
 	}
 	// Leave a margin for zstd and age, which add at most 0.1%.
-	if err := t.dest.Put(ctx, name, &guardedReader{stored, beforeVisible}, maxBytes+maxBytes/100+codec.BufferBytes); err != nil {
-		return object{}, err
+	if err := t.dest.Put(ctx, name, &eofCheckingReader{stored, beforeVisible}, maxBytes+maxBytes/100+codec.CopyBufferBytes); err != nil {
+		return backupObject{}, err
 	}
-	t.opts.Logger.Info("stored", "object", name, "bytes", stored.bytes)
-	return object{name, plain.bytes, stored.bytes, plain.hex(), stored.hex()}, nil
+	t.opts.Logger.Info("stored", "object", name, "bytes", stored.bytesRead)
+	return backupObject{name, plain.bytesRead, stored.bytesRead, plain.sha256Hex(), stored.sha256Hex()}, nil
 }
 
 // verifyUploadedBackup reads the uploaded backup back, if TakeOptions.VerificationMethod requests it.
-func (t *backupWriter) verify(ctx context.Context) error {
-	if t.opts.Verify == "" {
+func (t *backupWriter) verifyUploadedBackup(ctx context.Context) error {
+	if t.opts.VerificationMethod == "" {
 		return nil
 	}
-	v := verifier{from: t.dest, manifest: &t.manifest, identities: t.identities, scratch: t.scratch, logger: t.opts.Logger}
-	return v.verify(ctx, t.opts.Verify)
+	v := backupVerifier{sourceStore: t.dest, manifest: &t.manifest, ageIdentities: t.ageIdentities, scratch: t.scratch, logger: t.opts.Logger}
+	return v.verify(ctx, t.opts.VerificationMethod)
 }
 
 // scratchDir is a command's directory for temporary files.
-type scratchDir struct{ dir string }
+type scratchDir struct{ path string }
 
 func newScratchDir(in string) (*scratchDir, error) {
 	if in == "" {
@@ -372,13 +372,13 @@ func newScratchDir(in string) (*scratchDir, error) {
 	}
 	dir, err := os.MkdirTemp(in, "metastore-backup-")
 	if err != nil {
-		return nil, failure.LocalIO("create a temporary directory (use --scratch to choose the location)", err)
+		return nil, failure.WrapLocalIOError("create a temporary directory (use --scratch to choose the location)", err)
 	}
-	return &scratchDir{dir: dir}, nil
+	return &scratchDir{path: dir}, nil
 }
 
-func (s *scratchDir) close(logger *slog.Logger) {
-	if err := os.RemoveAll(s.dir); err != nil {
+func (s *scratchDir) remove(logger *slog.Logger) {
+	if err := os.RemoveAll(s.path); err != nil {
 		logger.Warn("failed to remove temporary files", "error", err)
 	}
 }
@@ -388,7 +388,7 @@ func (s *scratchDir) close(logger *slog.Logger) {
 func checkFreeSpace(dir string, bytes int64) error {
 	v, err := disk.VolumeOf(dir)
 	if err != nil {
-		return failure.LocalIO("check free space in "+dir, err)
+		return failure.WrapLocalIOError("check free space in "+dir, err)
 	}
 	if v.SizeBytes > 0 && v.FreeBytes < bytes {
 		return failure.Errorf(failure.NoSpace, "%s has %d bytes free, but %d are required", dir, v.FreeBytes, bytes)

@@ -91,11 +91,13 @@ func startMultiTenantCluster(t *testing.T, engine string, members int) *multiTen
 }
 
 // asOwner returns the connection settings of an administrator.
-func (l *multiTenantCluster) asOwner() Members { return l.access(l.endpoints, l.owner, "root") }
+func (l *multiTenantCluster) asOwner() ClusterConnection {
+	return l.access(l.endpoints, l.owner, "root")
+}
 
 // asTenant returns the connection settings for the tenant keyspace with the given certificate. The keyspace's
 // address resolves to the last member.
-func (l *multiTenantCluster) asTenant(certificate string) Members {
+func (l *multiTenantCluster) asTenant(certificate string) ClusterConnection {
 	m := l.access([]string{"https://tenant." + domain + ":2379"}, l.tenant, certificate)
 	address := strings.TrimPrefix(l.endpoints[len(l.endpoints)-1], "https://")
 	m.dialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
@@ -104,14 +106,14 @@ func (l *multiTenantCluster) asTenant(certificate string) Members {
 	return m
 }
 
-func (l *multiTenantCluster) access(endpoints []string, of, certificate string) Members {
-	m := Members{Endpoints: endpoints}
+func (l *multiTenantCluster) access(endpoints []string, of, certificate string) ClusterConnection {
+	m := ClusterConnection{Endpoints: endpoints}
 	m.TLS.TrustedCAFile = filepath.Join(l.owner, "ca.pem")
 	m.TLS.CertFile, m.TLS.KeyFile = filepath.Join(of, certificate+".pem"), filepath.Join(of, certificate+".key")
 	return m
 }
 
-func connect(t *testing.T, m Members) *clientv3.Client {
+func connect(t *testing.T, m ClusterConnection) *clientv3.Client {
 	t.Helper()
 	c, err := m.TLS.ClientConfig()
 	if err != nil {
@@ -145,25 +147,25 @@ func TestTenantBacksUpItsKeyspace(t *testing.T) {
 		}
 		addUsers(t, client)
 		dest := t.TempDir()
-		for name, m := range map[string]Members{"by-certificate": l.asTenant("root"), "by-password": l.asTenant("writer")} {
+		for name, m := range map[string]ClusterConnection{"by-certificate": l.asTenant("root"), "by-password": l.asTenant("writer")} {
 			if name == "by-password" {
 				m.User, m.Password = "root", "secret"
 			}
-			b := take(t, "", name, dest, func(o *TakeOptions) { o.Members, o.Verify = m, VerifiedRestoreTest })
-			if b.Format != firstFormat || b.Keys != 20 || b.Revision != 31 || b.CompactRevision != 9 || b.Hash == 0 {
+			b := take(t, "", name, dest, func(o *TakeOptions) { o.Connection, o.VerificationMethod = m, VerifyByRestoreTest })
+			if b.FormatVersion != formatInitial || b.KeyCount != 20 || b.Revision != 31 || b.CompactRevision != 9 || b.KVHash == 0 {
 				t.Errorf("%s: the manifest is %+v", name, b)
 			}
 			o := restoreOptions(name, dest, filepath.Join(t.TempDir(), "data"))
-			o.Member.StorageEngine = engine
+			o.MemberConfig.StorageEngine = engine
 			if _, err := Restore(t.Context(), o); err != nil {
 				t.Fatal(err)
 			}
-			if r := checkDataDir(t, o.Member.DataDir); r.Keys != b.Keys || r.Revision != b.Revision || r.Hash != b.Hash || len(r.Keyspaces) > 0 {
+			if r := checkDataDir(t, o.MemberConfig.DataDir); r.KeyCount != b.KeyCount || r.Revision != b.Revision || r.KVHash != b.KVHash || len(r.Keyspaces) > 0 {
 				t.Errorf("%s is restored as %+v", name, r)
 			}
 		}
 		o := takeOptions(t, "", "by-another-user", dest)
-		o.Members = l.asTenant("writer")
+		o.Connection = l.asTenant("writer")
 		_, err := Take(t.Context(), o)
 		wantReason(t, "a user without the role root", err, failure.AccessDenied)
 		if left := listDir(t, dest); !slices.Equal(left, []string{"by-certificate", "by-password"}) {
@@ -200,11 +202,11 @@ func TestKeyspaceNeedsALeaderForItsBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := takeOptions(t, "", "b", t.TempDir())
-	o.Members = l.asTenant("root")
+	o.Connection = l.asTenant("root")
 	_, err := Take(t.Context(), o)
 	wantReason(t, "a keyspace without a leader", err, failure.Unreachable)
 	l.endpoints = l.endpoints[1:]
-	o.Members = l.asOwner()
+	o.Connection = l.asOwner()
 	if _, err := Take(t.Context(), o); err != nil {
 		t.Errorf("the last survivor of the cluster: %v", err)
 	}

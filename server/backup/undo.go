@@ -19,12 +19,12 @@ import (
 // one, and deletes the restored directory. If clients may have written to the restored directory, it is kept
 // as DIR.written-ID, and notice reports its size and how to delete it. Files that a user added to the
 // restored directory are also kept. UndoRestore is idempotent.
-func Undo(dir, restoreID string) (notice string, err error) {
-	s, err := newDirSwapForID(dir, restoreID)
+func UndoRestore(dir, restoreID string) (notice string, err error) {
+	s, err := newDataDirSwapForID(dir, restoreID)
 	if err != nil {
 		return "", err
 	}
-	if err := s.undo(); err != nil {
+	if err := s.undoRestore(); err != nil {
 		return "", err
 	}
 	if notice, err = s.describeKeptData(); err != nil || notice != "" {
@@ -37,38 +37,38 @@ func Undo(dir, restoreID string) (notice string, err error) {
 // UndoRestore is no longer possible. After UndoRestore, it instead deletes the restored directory if that was
 // kept. Files that a user added to the deleted directory are kept, and notice reports where. FinishRestore is
 // idempotent.
-func Finish(dir, restoreID string) (notice string, err error) {
-	s, err := newDirSwapForID(dir, restoreID)
+func FinishRestore(dir, restoreID string) (notice string, err error) {
+	s, err := newDataDirSwapForID(dir, restoreID)
 	if err != nil {
 		return "", err
 	}
-	if err := s.finish(); err != nil {
+	if err := s.finishRestore(); err != nil {
 		return "", err
 	}
 	return s.describeForeignFiles(), nil
 }
 
-func newDirSwapForID(dir, restoreID string) (*dirSwap, error) {
+func newDataDirSwapForID(dir, restoreID string) (*dataDirSwap, error) {
 	if restoreID == "" {
 		return nil, failure.Errorf(failure.InvalidArgument, "--once is required: specify the ID of the restore")
 	}
-	return newDirSwap(disk.OS(), dir, restoreID)
+	return newDataDirSwap(disk.OS(), dir, restoreID)
 }
 
-func (s *dirSwap) undo() error {
-	record, err := s.readRecord(s.dir)
+func (s *dataDirSwap) undoRestore() error {
+	record, err := s.readRestoreRecord(s.dataDir)
 	if err != nil {
 		return err
 	}
-	before, err := s.hasPrevious()
+	before, err := s.hasPreviousDataDir()
 	if err != nil {
 		return err
 	}
-	if record != nil && record.Replaced && !before {
+	if record != nil && record.ReplacedDataDir && !before {
 		return failure.Errorf(failure.Failed, "cannot undo restore %s: it was finished, and the previous data directory has been deleted", s.restoreID)
 	}
 	if record != nil {
-		if err := s.moveRestoredAside(); err != nil {
+		if err := s.moveRestoredDirAside(); err != nil {
 			return err
 		}
 	}
@@ -78,44 +78,44 @@ func (s *dirSwap) undo() error {
 	if err := s.removeWorkDir(); err != nil {
 		return err
 	}
-	return s.removeIfUnwritten()
+	return s.removeRestoredDirIfUnused()
 }
 
-// moveRestoredAside renames the restored data directory to s.writtenDir.
-func (s *dirSwap) moveRestoredAside() error {
-	lock, err := s.lock()
+// moveRestoredDirAside renames the restored data directory to s.keptRestoredDir.
+func (s *dataDirSwap) moveRestoredDirAside() error {
+	lock, err := s.lockDataDir()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = lock.Close() }() // the lock is released on process exit at the latest
-	return s.rename(s.dir, s.writtenDir)
+	return s.renameDir(s.dataDir, s.keptRestoredDir)
 }
 
-// removeIfUnwritten deletes the restored data directory if no client has written to it. It runs after the
+// removeRestoredDirIfUnused deletes the restored data directory if no client has written to it. It runs after the
 // previous directory is back in place, because reading a corrupt or very large data directory may crash the
 // process.
-func (s *dirSwap) removeIfUnwritten() error {
-	record, err := s.readRecord(s.writtenDir)
+func (s *dataDirSwap) removeRestoredDirIfUnused() error {
+	record, err := s.readRestoreRecord(s.keptRestoredDir)
 	if err != nil {
 		return err
 	}
-	if record != nil && !mayHaveWrites(s.writtenDir, record) {
-		if err := s.rename(s.writtenDir, s.undoneDir); err != nil {
+	if record != nil && !mayHaveClientWrites(s.keptRestoredDir, record) {
+		if err := s.renameDir(s.keptRestoredDir, s.undoneRestoreDir); err != nil {
 			return err
 		}
 	}
-	return s.removeIfRestored(s.undoneDir)
+	return s.removeDirIfRestored(s.undoneRestoreDir)
 }
 
 // describeKeptData returns a message about the restored data directory that an undo kept, or "" if none was
 // kept.
-func (s *dirSwap) describeKeptData() (string, error) {
-	record, err := s.readRecord(s.writtenDir)
+func (s *dataDirSwap) describeKeptData() (string, error) {
+	record, err := s.readRestoreRecord(s.keptRestoredDir)
 	if err != nil || record == nil {
 		return "", err
 	}
 	var bytes int64
-	err = filepath.WalkDir(s.writtenDir, func(_ string, d fs.DirEntry, err error) error {
+	err = filepath.WalkDir(s.keptRestoredDir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
@@ -126,79 +126,79 @@ func (s *dirSwap) describeKeptData() (string, error) {
 		return err
 	})
 	if err != nil {
-		return "", failure.LocalIO("measure the restored data directory", err)
+		return "", failure.WrapLocalIOError("measure the restored data directory", err)
 	}
-	old, err := s.exists(s.dir)
+	old, err := s.dirExists(s.dataDir)
 	if err != nil {
 		return "", err
 	}
-	advice := "to delete it, run metastore backup finish --data-dir=" + s.dir + " --once=" + s.restoreID
+	advice := "to delete it, run metastore backup finish --data-dir=" + s.dataDir + " --once=" + s.restoreID
 	if !old { // finish refuses to delete the only data
 		advice = "there was no data before the restore; delete the directory if it is no longer needed"
 	}
-	return fmt.Sprintf("the restored data is kept in %s (%s) because clients may have written to it; %s", s.writtenDir, humanize.IBytes(uint64(bytes)), advice), nil
+	return fmt.Sprintf("the restored data is kept in %s (%s) because clients may have written to it; %s", s.keptRestoredDir, humanize.IBytes(uint64(bytes)), advice), nil
 }
 
-// describeForeignFiles returns a message about the user's files that removeIfMarked kept, or "" if there are
+// describeForeignFiles returns a message about the user's files that removeDirIfMarked kept, or "" if there are
 // none.
-func (s *dirSwap) describeForeignFiles() string {
-	for _, dir := range []string{s.discardedDir, s.undoneDir} {
-		owned, foreign, err := s.classifyEntries(dir)
-		if err == nil && len(foreign) > 0 && (slices.Contains(owned, s.replacedMarker()) || slices.Contains(owned, restoreRecordFile)) {
+func (s *dataDirSwap) describeForeignFiles() string {
+	for _, dir := range []string{s.discardedDataDir, s.undoneRestoreDir} {
+		owned, foreign, err := s.splitEntriesByOwner(dir)
+		if err == nil && len(foreign) > 0 && (slices.Contains(owned, s.replacedMarkerName()) || slices.Contains(owned, restoreRecordFile)) {
 			return fmt.Sprintf("%s was not deleted because it contains files that do not belong to MetaStore: %s; delete it when you no longer need them", dir, strings.Join(foreign, ", "))
 		}
 	}
 	return ""
 }
 
-// finishUndone deletes the restored data directory that an undo kept.
-func (s *dirSwap) finishUndone() error {
-	exists, err := s.exists(s.dir)
+// finishUndoneRestore deletes the restored data directory that an undo kept.
+func (s *dataDirSwap) finishUndoneRestore() error {
+	exists, err := s.dirExists(s.dataDir)
 	if err != nil {
 		return err
 	}
-	record, err := s.readRecord(s.writtenDir)
+	record, err := s.readRestoreRecord(s.keptRestoredDir)
 	if err != nil {
 		return err
 	}
 	if exists && record != nil {
-		if err := s.rename(s.writtenDir, s.undoneDir); err != nil {
+		if err := s.renameDir(s.keptRestoredDir, s.undoneRestoreDir); err != nil {
 			return err
 		}
 	}
-	deletionStarted, err := s.exists(s.undoneDir)
+	deletionStarted, err := s.dirExists(s.undoneRestoreDir)
 	if err != nil {
 		return err
 	}
 	if !deletionStarted || !exists {
-		return failure.Errorf(failure.Failed, "data directory %s was not created by restore %s; nothing was deleted", s.dir, s.restoreID)
+		return failure.Errorf(failure.Failed, "data directory %s was not created by restore %s; nothing was deleted", s.dataDir, s.restoreID)
 	}
-	return s.removeIfRestored(s.undoneDir)
+	return s.removeDirIfRestored(s.undoneRestoreDir)
 }
 
-func (s *dirSwap) finish() error {
-	record, err := s.readRecord(s.dir)
+func (s *dataDirSwap) finishRestore() error {
+	record, err := s.readRestoreRecord(s.dataDir)
 	if err != nil {
 		return err
 	}
 	if record == nil {
-		return s.finishUndone()
+		return s.finishUndoneRestore()
 	}
-	before, err := s.hasPrevious()
+	before, err := s.hasPreviousDataDir()
 	if err != nil {
 		return err
 	}
 	if before {
-		if err := s.rename(s.previousDir, s.discardedDir); err != nil {
+		if err := s.renameDir(s.previousDataDir, s.discardedDataDir); err != nil {
 			return err
 		}
 	}
-	_, isDir, err := s.list(s.discardedDir)
-	if isDir && record.Replaced && record.Args == nil { // older versions did not mark the directory; see hasPrevious
-		err = s.createMarker(s.discardedDir, s.replacedMarker())
+	_, isDir, err := s.listDir(s.discardedDataDir)
+	if isDir && record.ReplacedDataDir && record.Args == nil { // older versions did not mark the directory; see hasPreviousDataDir
+		err = s.createMarkerFile(s.discardedDataDir, s.replacedMarkerName())
 	}
 	if err == nil {
-		err = s.removeIfMarked(s.discardedDir, s.replacedMarker())
+		err = s.removeDirIfMarked(s.discardedDataDir, s.replacedMarkerName())
 	}
 	if err != nil {
 		return err
@@ -206,21 +206,21 @@ func (s *dirSwap) finish() error {
 	return s.removeWorkDir()
 }
 
-// mayHaveWrites reports whether clients may have written to a restored data directory: it has newer
+// mayHaveClientWrites reports whether clients may have written to a restored data directory: it has newer
 // revisions, modified users or roles, or more leases, or it cannot be read.
-func mayHaveWrites(dir string, record *restoreRecord) bool {
+func mayHaveClientWrites(dir string, record *restoreRecord) bool {
 	var authRevision uint64
-	r, err := check.Run(check.Options{DataDir: dir, Read: func(m *state.Machine) error {
+	r, err := check.Run(check.Options{DataDir: dir, OnStateVerified: func(m *state.Machine) error {
 		authRevision = m.Auth().Revision()
 		return nil
 	}})
 	switch {
 	case err != nil, r.Revision > record.Result.Revision:
 		return true
-	case !r.Started:
+	case !r.Bootstrapped:
 		return false
 	}
-	if c := record.Counters; c != nil && (authRevision > max(c.AuthRevision, 1) || r.AuthEnabled != c.AuthEnabled || r.Leases > c.Leases) {
+	if c := record.InitialCounters; c != nil && (authRevision > max(c.AuthRevision, 1) || r.AuthEnabled != c.AuthEnabled || r.LeaseCount > c.LeaseCount) {
 		return true
 	}
 	for _, k := range r.Keyspaces {

@@ -33,7 +33,7 @@ func TestUndoKeepsWhatWasWritten(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := Undo(k.dir, "w1"); err != nil {
+		if _, err := UndoRestore(k.dir, "w1"); err != nil {
 			t.Fatal(err)
 		}
 		if kept := k.isNew(k.dir + ".written-w1"); kept != damaged {
@@ -45,9 +45,9 @@ func TestUndoKeepsWhatWasWritten(t *testing.T) {
 		if _, err := k.restore(-1); err != nil {
 			t.Fatal(err)
 		}
-		runMember(t, k.options.Member, k.dir, writes)
+		runMember(t, k.options.MemberConfig, k.dir, writes)
 		for range 2 {
-			notice, err := Undo(k.dir, "w1")
+			notice, err := UndoRestore(k.dir, "w1")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -97,13 +97,13 @@ func TestUndoneRestoreWithoutDataDir(t *testing.T) {
 	if _, err := k.restore(-1); err != nil {
 		t.Fatal(err)
 	}
-	runMember(t, k.options.Member, k.dir, true)
-	notice, err := Undo(k.dir, "w1")
+	runMember(t, k.options.MemberConfig, k.dir, true)
+	notice, err := UndoRestore(k.dir, "w1")
 	if err != nil || !strings.Contains(notice, "delete the directory") {
 		t.Errorf("undo says %q: %v", notice, err)
 	}
 	refused(k, "; use a different --once ID")
-	k.options.Once = "w2"
+	k.options.RestoreID = "w2"
 	if _, err := k.restore(-1); err != nil {
 		t.Error(err)
 	}
@@ -116,7 +116,7 @@ func TestUndoneRestoreWithoutDataDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused(k, "metastore backup undo --data-dir="+k.dir+" --once=w1")
-	if _, err := Undo(k.dir, "w1"); err != nil || !k.isOld(k.dir) {
+	if _, err := UndoRestore(k.dir, "w1"); err != nil || !k.isOld(k.dir) {
 		t.Errorf("the old data dir is not back: %v", err)
 	}
 }
@@ -136,8 +136,8 @@ func TestUndoKeepsChangedRolesAndLeases(t *testing.T) {
 	} {
 		k := newSwapFixture(t, dest, true)
 		k.mustRestore()
-		runMemberWith(t, k.options.Member, k.dir, use)
-		if notice, err := Undo(k.dir, "w1"); err != nil || (notice != "") != (change != "") {
+		runMemberWith(t, k.options.MemberConfig, k.dir, use)
+		if notice, err := UndoRestore(k.dir, "w1"); err != nil || (notice != "") != (change != "") {
 			t.Errorf("after the change %q, undo says %q: %v", change, notice, err)
 		}
 	}

@@ -20,9 +20,9 @@ func TestRestoreRejectsUnusableBackups(t *testing.T) {
 	_, otherKey := newAgeKey(t)
 	dest := t.TempDir()
 	m := take(t, endpoint, "plain", dest, nil)
-	take(t, endpoint, "secret", dest, func(o *TakeOptions) { o.Codec.RecipientsFile = recipients })
+	take(t, endpoint, "secret", dest, func(o *TakeOptions) { o.Codec.AgeRecipientsFile = recipients })
 	newer := *m
-	newer.Name, newer.Format = "newer", newestFormat+1
+	newer.Name, newer.FormatVersion = "newer", newestManifestFormat+1
 	b, err := newer.encode()
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestRestoreRejectsUnusableBackups(t *testing.T) {
 	} {
 		dir := filepath.Join(t.TempDir(), "data")
 		o := restoreOptions(c.name, dest, dir)
-		o.ClusterID, o.Codec.IdentityFile = c.cluster, c.key
+		o.ExpectedClusterID, o.Codec.AgeIdentityFile = c.cluster, c.key
 		_, err := Restore(t.Context(), o)
 		wantReason(t, "restore "+c.name, err, c.reason)
 		if left := listDir(t, filepath.Dir(dir)); len(left) > 0 {
@@ -80,26 +80,28 @@ func TestTakeRejectsInvalidArguments(t *testing.T) {
 		change func(*TakeOptions)
 		reason failure.Reason
 	}{
-		{"name", func(o *TakeOptions) { o.Name = "a//b" }, failure.InvalidArgument},
-		{"reserved name", func(o *TakeOptions) { o.Name = "a/manifest.json" }, failure.InvalidArgument},
-		{"long name", func(o *TakeOptions) { o.Name = strings.Repeat("a", maxNameBytes+1) }, failure.InvalidArgument},
-		{"verify", func(o *TakeOptions) { o.Verify = "twice" }, failure.InvalidArgument},
+		{"name", func(o *TakeOptions) { o.BackupName = "a//b" }, failure.InvalidArgument},
+		{"reserved name", func(o *TakeOptions) { o.BackupName = "a/manifest.json" }, failure.InvalidArgument},
+		{"long name", func(o *TakeOptions) { o.BackupName = strings.Repeat("a", maxBackupNameBytes+1) }, failure.InvalidArgument},
+		{"verify", func(o *TakeOptions) { o.VerificationMethod = "twice" }, failure.InvalidArgument},
 		{"compression", func(o *TakeOptions) { o.Codec.Compression = "rar" }, failure.InvalidArgument},
-		{"no endpoint", func(o *TakeOptions) { o.Members.Endpoints = nil }, failure.InvalidArgument},
-		{"endpoint", func(o *TakeOptions) { o.Members.Endpoints = []string{"127.0.0.1:2379"} }, failure.InvalidArgument},
-		{"cert alone", func(o *TakeOptions) { o.Members.TLS.CertFile = file }, failure.InvalidArgument},
-		{"CA", func(o *TakeOptions) { o.Members.TLS.TrustedCAFile = file + ".not" }, failure.InvalidArgument},
-		{"recipients", func(o *TakeOptions) { o.Codec.RecipientsFile = file }, failure.InvalidArgument},
-		{"no destination", func(o *TakeOptions) { o.To.URL = "" }, failure.InvalidArgument},
-		{"destination's scheme", func(o *TakeOptions) { o.To.URL = "ftp://host/x" }, failure.InvalidArgument},
-		{"destination is a file", func(o *TakeOptions) { o.To.URL = file }, failure.InvalidArgument},
+		{"no endpoint", func(o *TakeOptions) { o.Connection.Endpoints = nil }, failure.InvalidArgument},
+		{"endpoint", func(o *TakeOptions) { o.Connection.Endpoints = []string{"127.0.0.1:2379"} }, failure.InvalidArgument},
+		{"cert alone", func(o *TakeOptions) { o.Connection.TLS.CertFile = file }, failure.InvalidArgument},
+		{"CA", func(o *TakeOptions) { o.Connection.TLS.TrustedCAFile = file + ".not" }, failure.InvalidArgument},
+		{"recipients", func(o *TakeOptions) { o.Codec.AgeRecipientsFile = file }, failure.InvalidArgument},
+		{"no destination", func(o *TakeOptions) { o.Destination.URL = "" }, failure.InvalidArgument},
+		{"destination's scheme", func(o *TakeOptions) { o.Destination.URL = "ftp://host/x" }, failure.InvalidArgument},
+		{"destination is a file", func(o *TakeOptions) { o.Destination.URL = file }, failure.InvalidArgument},
 		{"S3 endpoint", func(o *TakeOptions) {
-			o.To = destination.Location{URL: "s3://b/p", S3: destination.S3{Endpoint: "host:1"}}
+			o.Destination = destination.Location{URL: "s3://b/p", S3: destination.S3Options{Endpoint: "host:1"}}
 		}, failure.InvalidArgument},
-		{"S3 CA", func(o *TakeOptions) { o.To = destination.Location{URL: "s3://b/p", S3: destination.S3{CAFile: file}} }, failure.InvalidArgument},
-		{"cluster ID", func(o *TakeOptions) { o.ClusterID = "id" }, failure.InvalidArgument},
-		{"missing folder", func(o *TakeOptions) { o.To.URL = file + ".not" }, failure.DestinationMissing},
-		{"no scratch", func(o *TakeOptions) { o.Scratch = file + ".not" }, failure.Failed},
+		{"S3 CA", func(o *TakeOptions) {
+			o.Destination = destination.Location{URL: "s3://b/p", S3: destination.S3Options{CAFile: file}}
+		}, failure.InvalidArgument},
+		{"cluster ID", func(o *TakeOptions) { o.ExpectedClusterID = "id" }, failure.InvalidArgument},
+		{"missing folder", func(o *TakeOptions) { o.Destination.URL = file + ".not" }, failure.DestinationMissing},
+		{"no scratch", func(o *TakeOptions) { o.ScratchDir = file + ".not" }, failure.Failed},
 		{"no member", func(*TakeOptions) {}, failure.Unreachable},
 	} {
 		o := takeOptions(t, "http://127.0.0.1:1", "b", t.TempDir())
@@ -120,7 +122,7 @@ func TestCancelledLeavesNothing(t *testing.T) {
 	if _, err := Take(ctx, o); err == nil {
 		t.Fatal("a cancelled backup succeeds")
 	}
-	if left := append(listDir(t, dest), listDir(t, o.Scratch)...); len(left) > 0 {
+	if left := append(listDir(t, dest), listDir(t, o.ScratchDir)...); len(left) > 0 {
 		t.Errorf("a cancelled backup leaves %v", left)
 	}
 }

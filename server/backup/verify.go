@@ -21,192 +21,192 @@ import (
 
 // VerifyOptions specifies which backup or change archive to verify, and how.
 type VerifyOptions struct {
-	Name  string
-	From  destination.Location
-	Codec Codec
+	BackupName string
+	Source     destination.Location
+	Codec      CodecOptions
 	// IsEtcdSnapshot means that BackupName is a raw snapshot file from etcd or MetaStore, without a manifest.
 	// It gets the same checks as in a restore.
-	EtcdSnapshot bool
+	IsEtcdSnapshot bool
 	// These fields apply to VerifyArchive. RecoveryTarget selects the recovery point, and TargetKeyspace is
 	// the keyspace that its revision refers to; empty means the default keyspace. OnlyTargetKeyspace
 	// restricts the check to that keyspace.
-	Until        pitr.Target
-	Keyspace     string
-	OnlyKeyspace bool
-	// RestoreTest restores the backup, starts a temporary member on it, and compares the member's contents
+	RecoveryTarget     pitr.RecoveryTarget
+	TargetKeyspace     string
+	OnlyTargetKeyspace bool
+	// RunRestoreTest restores the backup, starts a temporary member on it, and compares the member's contents
 	// with the manifest.
-	RestoreTest bool
+	RunRestoreTest bool
 	// ScratchDir is the directory for temporary files. It defaults to the system's temporary directory. It is
 	// used for a restore test, for a RecoveryTarget, and for a raw snapshot file in a bucket.
-	Scratch   string
-	ClusterID string
-	Logger    *slog.Logger
+	ScratchDir        string
+	ExpectedClusterID string
+	Logger            *slog.Logger
 }
 
 // Verify reads a whole backup and checks it against its manifest. In the returned manifest,
 // VerificationMethod names the method that was used.
 func Verify(ctx context.Context, o VerifyOptions) (*Manifest, error) {
-	if err := errors.Join(checkSourceName(o.Name), checkClusterID(o.ClusterID)); err != nil {
+	if err := errors.Join(validateSourceName(o.BackupName), validateClusterID(o.ExpectedClusterID)); err != nil {
 		return nil, err
 	}
-	v := verifier{logger: o.Logger}
+	v := backupVerifier{logger: o.Logger}
 	var err error
-	if v.identities, err = o.Codec.identities(); err != nil {
+	if v.ageIdentities, err = o.Codec.loadAgeIdentities(); err != nil {
 		return nil, err
 	}
-	if v.from, err = o.From.Open(); err != nil {
+	if v.sourceStore, err = o.Source.Open(); err != nil {
 		return nil, err
 	}
-	if err := v.from.Check(ctx, false); err != nil {
+	if err := v.sourceStore.CheckAccess(ctx, false); err != nil {
 		return nil, err
 	}
-	if o.EtcdSnapshot {
+	if o.IsEtcdSnapshot {
 		return v.verifyRawSnapshot(ctx, o)
 	}
-	if v.manifest, err = findManifest(ctx, v.from, o.Name, o.ClusterID); err != nil {
+	if v.manifest, err = findManifest(ctx, v.sourceStore, o.BackupName, o.ExpectedClusterID); err != nil {
 		return nil, err
 	}
-	method := VerifiedChecksum
-	if o.RestoreTest {
-		method = VerifiedRestoreTest
-		if v.scratch, err = newScratchDir(o.Scratch); err != nil {
+	method := VerifyByChecksum
+	if o.RunRestoreTest {
+		method = VerifyByRestoreTest
+		if v.scratch, err = newScratchDir(o.ScratchDir); err != nil {
 			return nil, err
 		}
-		defer v.scratch.close(o.Logger)
+		defer v.scratch.remove(o.Logger)
 	}
 	return v.manifest, v.verify(ctx, method)
 }
 
 // verifyRawSnapshot verifies a snapshot file that has no manifest. The returned manifest has only the name,
 // the revision and the sizes.
-func (v *verifier) verifyRawSnapshot(ctx context.Context, o VerifyOptions) (*Manifest, error) {
-	if o.RestoreTest {
+func (v *backupVerifier) verifyRawSnapshot(ctx context.Context, o VerifyOptions) (*Manifest, error) {
+	if o.RunRestoreTest {
 		return nil, failure.Errorf(failure.InvalidArgument, "--restore-test cannot be used with --etcd-snapshot: a snapshot file "+
 			"has no manifest to compare against")
 	}
 	// Create the scratch directory lazily, because a local, uncompressed file does not need one.
 	ensureScratch := sync.OnceValues(func() (_ string, err error) {
-		if v.scratch, err = newScratchDir(o.Scratch); err != nil {
+		if v.scratch, err = newScratchDir(o.ScratchDir); err != nil {
 			return "", err
 		}
-		return v.scratch.dir, nil
+		return v.scratch.path, nil
 	})
 	defer func() {
 		if v.scratch != nil {
-			v.scratch.close(o.Logger)
+			v.scratch.remove(o.Logger)
 		}
 	}()
-	if _, ok := v.from.LocalPath(o.Name); !ok {
+	if _, ok := v.sourceStore.LocalPath(o.BackupName); !ok {
 		if _, err := ensureScratch(); err != nil {
 			return nil, err
 		}
 	}
-	file, size, err := v.fetchRawSnapshot(ctx, o.Name)
+	file, size, err := v.fetchRawSnapshot(ctx, o.BackupName)
 	if err == nil {
-		file, err = decompress(ctx, file, ensureScratch)
+		file, err = decompressSnapshotFile(ctx, file, ensureScratch)
 	}
 	if err != nil {
 		return nil, err
 	}
 	plain, err := os.Stat(file)
 	if err != nil {
-		return nil, failure.SnapshotFile(err)
+		return nil, failure.WrapSnapshotFileError(err)
 	}
 	c, err := inspectSnapshot(file, etcdsnap.HashIfPresent)
 	if err != nil {
-		return nil, replaceTempPath(failure.SnapshotFile(err), file, v.from, o.Name)
+		return nil, replaceTempPathInError(failure.WrapSnapshotFileError(err), file, v.sourceStore, o.BackupName)
 	}
-	return &Manifest{Name: o.Name, Revision: max(c.Revision, 1), SnapshotBytes: plain.Size(), StoredBytes: size, Verified: VerifiedChecksum}, nil
+	return &Manifest{Name: o.BackupName, Revision: max(c.Revision, 1), SnapshotBytes: plain.Size(), StoredBytes: size, VerificationMethod: VerifyByChecksum}, nil
 }
 
 // fetchRawSnapshot returns the local path and the size of a raw snapshot file. A file in a bucket is first
 // downloaded to the scratch directory.
-func (v *verifier) fetchRawSnapshot(ctx context.Context, name string) (file string, size int64, err error) {
-	source, size, err := v.from.Open(ctx, name)
+func (v *backupVerifier) fetchRawSnapshot(ctx context.Context, name string) (file string, size int64, err error) {
+	source, size, err := v.sourceStore.Open(ctx, name)
 	if err != nil {
 		return "", 0, err
 	}
 	defer func() { _ = source.Close() }() // read-only
-	if file, ok := v.from.LocalPath(name); ok {
+	if file, ok := v.sourceStore.LocalPath(name); ok {
 		return file, size, nil
 	}
-	file = filepath.Join(v.scratch.dir, snapshotFile)
-	return file, size, errors.Join(checkFreeSpace(v.scratch.dir, size), downloadToFile(ctx, source, file))
+	file = filepath.Join(v.scratch.path, snapshotFile)
+	return file, size, errors.Join(checkFreeSpace(v.scratch.path, size), downloadToFile(ctx, source, file))
 }
 
-// verifier verifies a backup at its destination.
-type verifier struct {
-	from       destination.Store
-	manifest   *Manifest
-	identities []age.Identity
-	scratch    *scratchDir
-	logger     *slog.Logger
+// backupVerifier verifies a backup at its destination.
+type backupVerifier struct {
+	sourceStore   destination.Store
+	manifest      *Manifest
+	ageIdentities []age.Identity
+	scratch       *scratchDir
+	logger        *slog.Logger
 }
 
-func (v *verifier) verify(ctx context.Context, method string) error {
+func (v *backupVerifier) verify(ctx context.Context, method string) error {
 	var err error
-	if method == VerifiedRestoreTest {
-		err = v.restoreTest(ctx)
+	if method == VerifyByRestoreTest {
+		err = v.runRestoreTest(ctx)
 	} else {
 		err = v.verifyChecksums(ctx)
 	}
 	if err == nil {
-		v.manifest.Verified = method
+		v.manifest.VerificationMethod = method
 	}
 	return err
 }
 
 // verifyChecksums reads the backup and compares its checksums with the manifest. For an encrypted backup
 // without identities, it can only check the stored bytes.
-func (v *verifier) verifyChecksums(ctx context.Context) error {
+func (v *backupVerifier) verifyChecksums(ctx context.Context) error {
 	m := *v.manifest
-	encrypted := m.Encryption != "" && len(v.identities) == 0
-	for _, o := range m.objects() {
+	encrypted := m.Encryption != "" && len(v.ageIdentities) == 0
+	for _, o := range m.dataObjects() {
 		if encrypted {
 			m.Compression, m.Encryption = CompressionNone, ""
-			o.bytes, o.sha256 = o.storedBytes, o.storedSHA256
+			o.plainBytes, o.plainSHA256 = o.storedBytes, o.storedSHA256
 		}
-		if err := readObject(ctx, v.from, &m, o, v.identities, io.Discard); err != nil {
+		if err := readObject(ctx, v.sourceStore, &m, o, v.ageIdentities, io.Discard); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// restoreTest restores the backup into the scratch directory, starts a temporary member on it, and compares
+// runRestoreTest restores the backup into the scratch directory, starts a temporary member on it, and compares
 // the member's contents with the manifest.
-func (v *verifier) restoreTest(ctx context.Context) error {
-	if err := checkIdentities(v.manifest, v.identities); err != nil {
+func (v *backupVerifier) runRestoreTest(ctx context.Context) error {
+	if err := requireAgeIdentity(v.manifest, v.ageIdentities); err != nil {
 		return err
 	}
-	if err := checkFreeSpace(v.scratch.dir, v.manifest.restoreSpaceBytes()); err != nil {
+	if err := checkFreeSpace(v.scratch.path, v.manifest.restoreSpaceBytes()); err != nil {
 		return err
 	}
-	file := filepath.Join(v.scratch.dir, snapshotFile)
-	if err := extractSnapshot(ctx, v.from, v.manifest, v.identities, file); err != nil {
+	file := filepath.Join(v.scratch.path, snapshotFile)
+	if err := extractSnapshot(ctx, v.sourceStore, v.manifest, v.ageIdentities, file); err != nil {
 		return err
 	}
-	if err := checkContents(v.manifest, file); err != nil {
+	if err := checkSnapshotMatchesManifest(v.manifest, file); err != nil {
 		return err
 	}
-	others, err := extractKeyspaces(ctx, v.from, v.manifest, v.identities, filepath.Join(v.scratch.dir, "keyspaces"))
+	others, err := extractKeyspaces(ctx, v.sourceStore, v.manifest, v.ageIdentities, filepath.Join(v.scratch.path, "keyspaces"))
 	if err != nil {
 		return err
 	}
-	got, err := v.summarizeRestored(ctx, file, others)
+	got, err := v.restoreAndSummarize(ctx, file, others)
 	if err != nil {
 		return err
 	}
-	return v.compare(got)
+	return v.compareWithManifest(got)
 }
 
-// summarizeRestored runs a temporary member on the snapshots and returns a summary of its contents.
-func (v *verifier) summarizeRestored(ctx context.Context, file string, others []keyspaceEntry) (contentSummary, error) {
-	got, err := runTestMember(ctx, file, others, filepath.Join(v.scratch.dir, "data"), v.manifest.Revision, v.logger)
+// restoreAndSummarize runs a temporary member on the snapshots and returns a summary of its contents.
+func (v *backupVerifier) restoreAndSummarize(ctx context.Context, file string, others []keyspaceTarEntry) (keyspaceSummary, error) {
+	got, err := runTestMember(ctx, file, others, filepath.Join(v.scratch.path, "data"), v.manifest.Revision, v.logger)
 	switch {
 	case err == nil:
 		return got, nil
-	case disk.IsFull(err):
+	case disk.IsDiskFullError(err):
 		return got, failure.Errorf(failure.NoSpace, "restore test: %w", err)
 	case ctx.Err() != nil:
 		return got, failure.WithReason(failure.Failed, err)
@@ -216,34 +216,34 @@ func (v *verifier) summarizeRestored(ctx context.Context, file string, others []
 
 // compareWithManifest returns an error if the restored contents differ from the manifest. If the manifest has
 // no hash, it fills in the hash and key count of the restored member.
-func (v *verifier) compare(got contentSummary) error {
+func (v *backupVerifier) compareWithManifest(got keyspaceSummary) error {
 	m := v.manifest
-	if m.Hash == 0 && m.Keys == 0 {
-		m.Hash, m.Keys = got.hash, got.keys
+	if m.KVHash == 0 && m.KeyCount == 0 {
+		m.KVHash, m.KeyCount = got.kvHash, got.keyCount
 	}
-	want := contentSummary{compactRevision: m.CompactRevision, keys: m.Keys, hash: m.Hash}
+	want := keyspaceSummary{compactRevision: m.CompactRevision, keyCount: m.KeyCount, kvHash: m.KVHash}
 	if got != want {
 		return failure.Errorf(failure.RestoreTestFailed, "restore test: the restored member has %s, but the manifest lists %s", got, want)
 	}
-	v.logger.Info("restore test passed", "backup", m.Name, "held", got.String(), "keyspaces", 1+m.Keyspaces.Count)
+	v.logger.Info("restore test passed", "backup", m.Name, "held", got.String(), "keyspaces", 1+m.KeyspacesTar.KeyspaceCount)
 	return nil
 }
 
-// contentSummary summarizes the contents of a restored member at the backup's revision.
-type contentSummary struct {
-	compactRevision, keys int64
-	hash                  uint32
+// keyspaceSummary summarizes the contents of a restored member at the backup's revision.
+type keyspaceSummary struct {
+	compactRevision, keyCount int64
+	kvHash                    uint32
 }
 
-func (h contentSummary) String() string {
-	return fmt.Sprintf("%d keys, hash %d, compact revision %d", h.keys, h.hash, h.compactRevision)
+func (h keyspaceSummary) String() string {
+	return fmt.Sprintf("%d keys, hash %d, compact revision %d", h.keyCount, h.kvHash, h.compactRevision)
 }
 
 // extractSnapshot decodes the default keyspace's snapshot of a backup into a new file.
 func extractSnapshot(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, name string) error {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
-		return failure.LocalIO("create file", err)
+		return failure.WrapLocalIOError("create file", err)
 	}
 	err = readObject(ctx, s, m, m.snapshotObject(), keys, f)
 	return errors.Join(err, f.Close())
@@ -254,20 +254,20 @@ func extractSnapshot(ctx context.Context, s destination.Store, m *Manifest, keys
 func restoreSpaceBytes(snapshotBytes int64) int64 { return 2*snapshotBytes + 64<<20 }
 
 func (m *Manifest) restoreSpaceBytes() int64 {
-	return restoreSpaceBytes(m.SnapshotBytes + m.Keyspaces.ArchiveBytes)
+	return restoreSpaceBytes(m.SnapshotBytes + m.KeyspacesTar.TarBytes)
 }
 
-// checkContents returns an error if the revision, compact revision, Raft index or term of an extracted
+// checkSnapshotMatchesManifest returns an error if the revision, compact revision, Raft index or term of an extracted
 // snapshot differs from the manifest.
-func checkContents(m *Manifest, file string) error {
-	c, err := inspectSnapshot(file, etcdsnap.HashVerified)
+func checkSnapshotMatchesManifest(m *Manifest, file string) error {
+	c, err := inspectSnapshot(file, etcdsnap.HashVerifiedByCaller)
 	if err != nil {
-		return failure.SnapshotFile(err)
+		return failure.WrapSnapshotFileError(err)
 	}
-	if max(c.Revision, 1) != m.Revision || max(c.Compaction.Scheduled, 0) != m.CompactRevision || c.Index != m.RaftIndex || c.Term != m.RaftTerm {
+	if max(c.Revision, 1) != m.Revision || max(c.Compaction.ScheduledRev, 0) != m.CompactRevision || c.RaftIndex != m.RaftIndex || c.RaftTerm != m.RaftTerm {
 		return failure.Errorf(failure.Corrupt, "backup %q does not match its manifest: the snapshot has revision %d, compact "+
 			"revision %d, Raft index %d and term %d",
-			m.Name, c.Revision, c.Compaction.Scheduled, c.Index, c.Term)
+			m.Name, c.Revision, c.Compaction.ScheduledRev, c.RaftIndex, c.RaftTerm)
 	}
 	return nil
 }

@@ -11,57 +11,57 @@ import (
 
 // VerifyArchive verifies a whole change archive, or only the part that a recovery target needs. It fails with
 // NotFound if no change archive has that name.
-func VerifyArchive(ctx context.Context, o VerifyOptions) (*Result, error) {
-	if err := errors.Join(checkSourceName(o.Name), checkClusterID(o.ClusterID), checkTarget(o.Until, o.EtcdSnapshot)); err != nil {
+func VerifyArchive(ctx context.Context, o VerifyOptions) (*RestoreResult, error) {
+	if err := errors.Join(validateSourceName(o.BackupName), validateClusterID(o.ExpectedClusterID), validateRecoveryTarget(o.RecoveryTarget, o.IsEtcdSnapshot)); err != nil {
 		return nil, err
 	}
-	a := pitr.Archive{Name: o.Name}
+	a := pitr.Archive{Name: o.BackupName}
 	var err error
-	if a.Identities, err = o.Codec.identities(); err != nil {
+	if a.AgeIdentities, err = o.Codec.loadAgeIdentities(); err != nil {
 		return nil, err
 	}
-	if a.Store, err = o.From.Open(); err != nil {
+	if a.Store, err = o.Source.Open(); err != nil {
 		return nil, err
 	}
-	if err := a.Store.Check(ctx, false); err != nil {
+	if err := a.Store.CheckAccess(ctx, false); err != nil {
 		return nil, err
 	}
 	switch {
-	case o.RestoreTest:
-		if !o.Until.IsSet() {
-			o.Until.Latest = true
+	case o.RunRestoreTest:
+		if !o.RecoveryTarget.IsSet() {
+			o.RecoveryTarget.UseLatest = true
 		}
-		return restoreTestPoint(ctx, a, o)
-	case o.Until.IsSet():
-		r, err := replay(ctx, a, pitr.NewQuery(o.Until, o.Keyspace, o.OnlyKeyspace), o.ClusterID, changefeed.ContentsOptions{Dir: o.Scratch, SizesOnly: true}, o.Logger)
+		return runRecoveryPointRestoreTest(ctx, a, o)
+	case o.RecoveryTarget.IsSet():
+		r, err := replayArchive(ctx, a, pitr.NewRecoveryQuery(o.RecoveryTarget, o.TargetKeyspace, o.OnlyTargetKeyspace), o.ExpectedClusterID, changefeed.ReplayerOptions{TempDir: o.ScratchDir, TrackSizesOnly: true}, o.Logger)
 		if err != nil {
 			return nil, err
 		}
-		r.manifest.Verified = VerifiedChecksum
-		return &Result{Manifest: r.manifest, Point: &r.Point}, r.Close()
+		r.manifest.VerificationMethod = VerifyByChecksum
+		return &RestoreResult{Manifest: r.manifest, RecoveryPoint: &r.RecoveryPoint}, r.Close()
 	}
 	windows, err := a.VerifyAll(ctx)
-	return &Result{Windows: windows}, err
+	return &RestoreResult{RecoveryWindows: windows}, err
 }
 
-// restoreTestPoint restores a recovery point into the scratch directory, starts a temporary member on it, and
+// runRecoveryPointRestoreTest restores a recovery point into the scratch directory, starts a temporary member on it, and
 // checks the key count.
-func restoreTestPoint(ctx context.Context, a pitr.Archive, o VerifyOptions) (*Result, error) {
-	scratch, err := newScratchDir(o.Scratch)
+func runRecoveryPointRestoreTest(ctx context.Context, a pitr.Archive, o VerifyOptions) (*RestoreResult, error) {
+	scratch, err := newScratchDir(o.ScratchDir)
 	if err != nil {
 		return nil, err
 	}
-	defer scratch.close(o.Logger)
-	file := filepath.Join(scratch.dir, snapshotFile)
-	done, others, err := extractPoint(ctx, a, pitr.NewQuery(o.Until, o.Keyspace, o.OnlyKeyspace), o.ClusterID, file, filepath.Join(scratch.dir, "keyspaces"), o.Logger)
+	defer scratch.remove(o.Logger)
+	file := filepath.Join(scratch.path, snapshotFile)
+	done, others, err := extractRecoveryPoint(ctx, a, pitr.NewRecoveryQuery(o.RecoveryTarget, o.TargetKeyspace, o.OnlyTargetKeyspace), o.ExpectedClusterID, file, filepath.Join(scratch.path, "keyspaces"), o.Logger)
 	if err != nil {
 		return nil, err
 	}
-	v := verifier{manifest: done.Manifest, scratch: scratch, logger: o.Logger}
-	got, err := v.summarizeRestored(ctx, file, others)
+	v := backupVerifier{manifest: done.Manifest, scratch: scratch, logger: o.Logger}
+	got, err := v.restoreAndSummarize(ctx, file, others)
 	if err != nil {
 		return nil, err
 	}
-	v.manifest.Hash, v.manifest.Verified = got.hash, VerifiedRestoreTest // the replay renumbers the rows, so there is no earlier hash to compare with
-	return done, v.compare(got)
+	v.manifest.KVHash, v.manifest.VerificationMethod = got.kvHash, VerifyByRestoreTest // the replay renumbers the rows, so there is no earlier hash to compare with
+	return done, v.compareWithManifest(got)
 }

@@ -14,18 +14,18 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// readyTimeout limits how long the temporary member of a restore test may take to become ready, not counting
+// testMemberReadyTimeout limits how long the temporary member of a restore test may take to become ready, not counting
 // the restore itself.
-const readyTimeout = time.Minute
+const testMemberReadyTimeout = time.Minute
 
 // runTestMember restores verified snapshots into dir, starts a temporary member on it, and returns a summary
 // of the default keyspace. It also reads all other keyspaces.
-func runTestMember(ctx context.Context, file string, others []keyspaceEntry, dir string, revision int64, logger *slog.Logger) (h contentSummary, err error) {
+func runTestMember(ctx context.Context, file string, others []keyspaceTarEntry, dir string, revision int64, logger *slog.Logger) (h keyspaceSummary, err error) {
 	c, err := testMemberConfig(dir, logger)
 	if err != nil {
 		return h, err
 	}
-	if err := storage.Restore(ctx, c, storage.RestoreOptions{File: file, Check: etcdsnap.HashVerified, Keyspaces: toRestoredKeyspaces(others)}); err != nil {
+	if err := storage.Restore(ctx, c, storage.RestoreOptions{SnapshotPath: file, HashCheck: etcdsnap.HashVerifiedByCaller, AdditionalKeyspaces: toRestoredKeyspaces(others)}); err != nil {
 		return h, err
 	}
 	n, err := node.Start(ctx, c)
@@ -33,7 +33,7 @@ func runTestMember(ctx context.Context, file string, others []keyspaceEntry, dir
 		return h, err
 	}
 	defer func() { err = errors.Join(err, n.Stop(context.WithoutCancel(ctx))) }()
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, testMemberReadyTimeout)
 	defer cancel()
 	select {
 	case <-n.Ready():
@@ -41,7 +41,7 @@ func runTestMember(ctx context.Context, file string, others []keyspaceEntry, dir
 		return h, fmt.Errorf("the restored member did not become ready: %w", ctx.Err())
 	}
 	for _, k := range others {
-		got, err := n.KeyspaceContent(k.Name, k.Revision)
+		got, err := n.SummarizeKeyspace(k.Name, k.Revision)
 		if err == nil && max(got.CompactRevision, 0) != k.CompactRevision {
 			err = fmt.Errorf("compact revision is %d, expected %d", got.CompactRevision, k.CompactRevision)
 		}
@@ -49,8 +49,8 @@ func runTestMember(ctx context.Context, file string, others []keyspaceEntry, dir
 			return h, fmt.Errorf("keyspace %q: %w", k.Name, err)
 		}
 	}
-	got, err := n.Content(revision)
-	return contentSummary{compactRevision: max(got.CompactRevision, 0), keys: got.Keys, hash: got.Hash}, err
+	got, err := n.SummarizeDefaultKeyspace(revision)
+	return keyspaceSummary{compactRevision: max(got.CompactRevision, 0), keyCount: got.KeyCount, kvHash: got.KVHash}, err
 }
 
 // testMemberConfig returns the configuration of a temporary member that listens only on loopback.

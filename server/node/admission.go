@@ -32,11 +32,11 @@ const (
 	// admissionPollInterval is the delay before a member is queried again.
 	admissionPollInterval = 50 * time.Millisecond
 	// While this member is not listening, its peers try to connect at least every 50 ms (see package peer),
-	// and once connected they wait for a response. So a connection arrives within peerConnectWait after this
-	// member starts listening, and its request is read within peerRequestWait after this member starts
+	// and once connected they wait for a response. So a connection arrives within peerConnectGracePeriod after this
+	// member starts listening, and its request is read within peerRequestGracePeriod after this member starts
 	// serving peers.
-	peerConnectWait = 150 * time.Millisecond
-	peerRequestWait = 50 * time.Millisecond
+	peerConnectGracePeriod = 150 * time.Millisecond
+	peerRequestGracePeriod = 50 * time.Millisecond
 	// admissionLogInterval is the interval between log messages that list the members that have not
 	// responded.
 	admissionLogInterval = 5 * time.Second
@@ -45,52 +45,52 @@ const (
 // seenPeers records the members that have sent a request to this process, with their peer URLs. A new member
 // sends no such request until it is admitted to Raft.
 type seenPeers struct {
-	mu   sync.Mutex
-	urls map[uint64][]string
+	mu           sync.Mutex
+	peerURLsByID map[uint64][]string
 }
 
 // add records a request from a member and reports whether it was that member's first.
 func (c *seenPeers) add(id uint64, urls []string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, seen := c.urls[id]
-	if c.urls == nil {
-		c.urls = map[uint64][]string{}
+	_, seen := c.peerURLsByID[id]
+	if c.peerURLsByID == nil {
+		c.peerURLsByID = map[uint64][]string{}
 	}
-	c.urls[id] = urls
+	c.peerURLsByID[id] = urls
 	return !seen
 }
 
 func (c *seenPeers) has(id uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, ok := c.urls[id]
+	_, ok := c.peerURLsByID[id]
 	return ok
 }
 
-// all returns a copy of the recorded peers.
-func (c *seenPeers) all() map[uint64][]string {
+// copyPeerURLsByID returns a copy of the recorded peers.
+func (c *seenPeers) copyPeerURLsByID() map[uint64][]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return maps.Clone(c.urls)
+	return maps.Clone(c.peerURLsByID)
 }
 
 // recordPeerRequest is called on every request from a peer.
 func (n *Node) recordPeerRequest(id uint64, urls []string) {
-	if n.seenPeers.add(id, urls) && (n.newIdentity != nil || n.host.IsCaughtUp()) {
-		n.checkPeerKnown(id)
+	if n.seenPeers.add(id, urls) && (n.bootstrapIdentity != nil || n.firstGroupDriver.IsCaughtUp()) {
+		n.stopIfPeerUnknown(id)
 	}
 }
 
-// checkEarlyPeers checks the peers that sent requests before this member knew the current membership.
-func (n *Node) checkEarlyPeers(ctx context.Context) {
+// checkPeersSeenDuringStartup checks the peers that sent requests before this member knew the current membership.
+func (n *Node) checkPeersSeenDuringStartup(ctx context.Context) {
 	select {
-	case <-n.host.CaughtUp():
+	case <-n.firstGroupDriver.CaughtUp():
 	case <-ctx.Done():
 		return
 	}
-	for id := range n.seenPeers.all() {
-		n.checkPeerKnown(id)
+	for id := range n.seenPeers.copyPeerURLsByID() {
+		n.stopIfPeerUnknown(id)
 	}
 }
 
@@ -98,109 +98,109 @@ func (n *Node) checkEarlyPeers(ctx context.Context) {
 // While a member that bootstrapped a single-member cluster is the only member, it knows every member that
 // ever existed, because none can join without it. An unknown peer therefore means that this member has
 // bootstrapped the cluster a second time.
-func (n *Node) checkPeerKnown(id uint64) {
+func (n *Node) stopIfPeerUnknown(id uint64) {
 	var dataLossErr error
-	err := n.dir.UpdateMarker(func(marker *datadir.Marker) error {
-		m := n.host.Machine()
-		if _, known := m.Member(id); !marker.BootstrappedAlone || known || m.Removed(id) || len(m.Members()) > 1 {
+	err := n.dataDir.UpdateMetadata(func(marker *datadir.MemberMetadata) error {
+		m := n.firstGroupDriver.Machine()
+		if _, known := m.Member(id); !marker.BootstrappedAlone || known || m.IsMemberRemoved(id) || len(m.Members()) > 1 {
 			return nil // the peer may have been removed after its request was accepted
 		}
-		if !marker.Ready {
-			n.host.Fail(discovery.DataLostError(n.cfg, marker.MemberID)) // must precede the check for a driver error in markDataDirInitialized
+		if !marker.IsInitialized {
+			n.firstGroupDriver.Fail(discovery.DataLostError(n.cfg, marker.MemberID)) // must precede the check for a driver error in markDataDirInitialized
 			return nil
 		}
 		marker.UnknownPeerID = strconv.FormatUint(id, 16)
-		dataLossErr = rebootstrappedError(n.cfg, *marker)
+		dataLossErr = bootstrappedTwiceError(n.cfg, *marker)
 		return nil
 	})
 	if err != nil {
 		n.cfg.Logger.Error("failed to record the data loss in the data directory's marker", "error", err)
 	}
 	if dataLossErr != nil {
-		n.host.Fail(dataLossErr)
+		n.firstGroupDriver.Fail(dataLossErr)
 	}
 }
 
-func rebootstrappedError(c *config.Config, m datadir.Marker) error {
+func bootstrappedTwiceError(c *config.Config, m datadir.MemberMetadata) error {
 	return exit.Errorf(exit.DataLost, "the data directory %s was bootstrapped again, but member %s has started before and its data "+
 		"is gone: member %s belongs to the same cluster but is unknown in this data; remove this member from the cluster "+
 		"and add it again, or stop the other members and keep this data with --force-new-cluster",
 		c.DataDir, m.MemberID, m.UnknownPeerID)
 }
 
-// admitSelf lets this member participate in Raft as soon as that is safe, or stops the member if it has lost
+// joinRaftWhenSafe lets this member participate in Raft as soon as that is safe, or stops the member if it has lost
 // its data.
-func (n *Node) admitSelf(ctx context.Context, dialer peer.Dialer) {
+func (n *Node) joinRaftWhenSafe(ctx context.Context, dialer peer.Dialer) {
 	term, err := uint64(0), error(nil)
-	if len(n.newIdentity.Members) == 1 {
+	if len(n.bootstrapIdentity.InitialMembers) == 1 {
 		n.waitForPeerRequests(ctx)
 	} else {
-		term, err = n.runAdmissionCheck(ctx, dialer)
+		term, err = n.runFirstStartCheck(ctx, dialer)
 	}
 	if ctx.Err() != nil {
 		return
 	}
 	if err == nil {
-		err = n.markReady(term)
+		err = n.markDataDirInitialized(term)
 	}
 	if err != nil {
-		n.host.Fail(err)
+		n.firstGroupDriver.Fail(err)
 		return
 	}
-	n.host.Admit(term)
+	n.firstGroupDriver.Admit(term)
 }
 
 func (n *Node) waitForPeerRequests(ctx context.Context) {
 	select {
 	case <-ctx.Done():
-	case <-n.host.Done(): // a peer's request revealed data loss
-	case <-time.After(max(peerRequestWait, peerConnectWait-time.Since(n.servers.OpenedAt()))):
+	case <-n.firstGroupDriver.Done(): // a peer's request revealed data loss
+	case <-time.After(max(peerRequestGracePeriod, peerConnectGracePeriod-time.Since(n.servers.OpenedAt()))):
 	}
 }
 
 // markDataDirInitialized records in the data directory's MARKER file that the first start has completed.
-func (n *Node) markReady(noVoteTerm uint64) error {
-	return n.dir.UpdateMarker(func(m *datadir.Marker) error {
-		if err := n.host.Err(); err != nil {
+func (n *Node) markDataDirInitialized(noVoteTerm uint64) error {
+	return n.dataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
+		if err := n.firstGroupDriver.Err(); err != nil {
 			return err
 		}
-		m.NoVoteTerm = noVoteTerm
-		return n.storage.MarkReady(m)
+		m.NoVoteThroughTerm = noVoteTerm
+		return n.storage.MarkInitialized(m)
 	})
 }
 
-// admissionCheck asks the other members whether this member has started before.
-type admissionCheck struct {
-	n       *Node
-	dialer  peer.Dialer
-	decider *admission.Decider
-	// peerURLs holds the peer URLs of all members known so far, by member ID.
-	peerURLs map[uint64][]string
-	inFlight map[uint64]bool
-	replies  chan admissionReply
-	// lastErr holds the error of the latest request to each member, or nil if it responded.
-	lastErr map[uint64]error
-	running sync.WaitGroup
+// firstStartCheck asks the other members whether this member has started before.
+type firstStartCheck struct {
+	node             *Node
+	dialer           peer.Dialer
+	admissionDecider *admission.Decider
+	// peerURLsByID holds the peer URLs of all members known so far, by member ID.
+	peerURLsByID          map[uint64][]string
+	hasPendingRequestByID map[uint64]bool
+	replyCh               chan firstStartReply
+	// lastErrByMemberID holds the error of the latest request to each member, or nil if it responded.
+	lastErrByMemberID map[uint64]error
+	requestsWG        sync.WaitGroup
 }
 
-type admissionReply struct {
-	id   uint64
-	info peer.ClusterInfo
-	err  error
+type firstStartReply struct {
+	memberID    uint64
+	clusterInfo peer.ClusterInfo
+	err         error
 }
 
-// runAdmissionCheck polls the other members until enough of them confirm that this member may participate in
+// runFirstStartCheck polls the other members until enough of them confirm that this member may participate in
 // Raft. It returns the highest term that they reported.
-func (n *Node) runAdmissionCheck(ctx context.Context, dialer peer.Dialer) (term uint64, err error) {
-	q := admissionCheck{
-		n: n, dialer: dialer, decider: admission.NewDecider(len(n.newIdentity.Members)),
-		peerURLs: map[uint64][]string{}, inFlight: map[uint64]bool{}, replies: make(chan admissionReply), lastErr: map[uint64]error{},
+func (n *Node) runFirstStartCheck(ctx context.Context, dialer peer.Dialer) (term uint64, err error) {
+	q := firstStartCheck{
+		node: n, dialer: dialer, admissionDecider: admission.NewDecider(len(n.bootstrapIdentity.InitialMembers)),
+		peerURLsByID: map[uint64][]string{}, hasPendingRequestByID: map[uint64]bool{}, replyCh: make(chan firstStartReply), lastErrByMemberID: map[uint64]error{},
 	}
-	for _, m := range n.newIdentity.Members {
+	for _, m := range n.bootstrapIdentity.InitialMembers {
 		q.addPeerURLs(m.ID, m.PeerURLs)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	defer func() { cancel(); q.running.Wait() }()
+	defer func() { cancel(); q.requestsWG.Wait() }()
 	poll, report := time.NewTicker(admissionPollInterval), time.NewTicker(admissionLogInterval)
 	defer poll.Stop()
 	defer report.Stop()
@@ -209,44 +209,44 @@ func (n *Node) runAdmissionCheck(ctx context.Context, dialer peer.Dialer) (term 
 		select {
 		case <-ctx.Done():
 			return 0, ctx.Err()
-		case <-n.host.Done():
-			return 0, n.host.Err()
-		case r := <-q.replies:
+		case <-n.firstGroupDriver.Done():
+			return 0, n.firstGroupDriver.Err()
+		case r := <-q.replyCh:
 			if done, err := q.handleReply(r); done || err != nil {
-				return q.decider.Term(), err
+				return q.admissionDecider.HighestKnownTerm(), err
 			}
 		case <-poll.C:
 			q.pollPeers(ctx)
 		case <-report.C:
-			q.logMissingPeers()
+			q.logUnresponsivePeers()
 		}
 	}
 }
 
 // addPeerURLs records a member's URLs. If the member has moved, its newest URL is tried first.
-func (q *admissionCheck) addPeerURLs(id uint64, urls []string) {
+func (q *firstStartCheck) addPeerURLs(id uint64, urls []string) {
 	for _, u := range urls {
-		if !slices.Contains(q.peerURLs[id], u) {
-			q.peerURLs[id] = append([]string{u}, q.peerURLs[id]...)
+		if !slices.Contains(q.peerURLsByID[id], u) {
+			q.peerURLsByID[id] = append([]string{u}, q.peerURLsByID[id]...)
 		}
 	}
 }
 
 // pollPeers queries all members that have no request in flight.
-func (q *admissionCheck) pollPeers(ctx context.Context) {
-	for id, urls := range q.n.seenPeers.all() {
+func (q *firstStartCheck) pollPeers(ctx context.Context) {
+	for id, urls := range q.node.seenPeers.copyPeerURLsByID() {
 		q.addPeerURLs(id, urls)
 	}
-	for id, urls := range q.peerURLs {
-		if id == q.n.newIdentity.MemberID || q.inFlight[id] {
+	for id, urls := range q.peerURLsByID {
+		if id == q.node.bootstrapIdentity.MemberID || q.hasPendingRequestByID[id] {
 			continue
 		}
-		q.inFlight[id] = true
-		q.running.Go(func() {
-			r := admissionReply{id: id}
-			r.info, r.err = peer.FetchCluster(ctx, q.dialer, urls)
+		q.hasPendingRequestByID[id] = true
+		q.requestsWG.Go(func() {
+			r := firstStartReply{memberID: id}
+			r.clusterInfo, r.err = peer.FetchCluster(ctx, q.dialer, urls)
 			select {
-			case q.replies <- r:
+			case q.replyCh <- r:
 			case <-ctx.Done():
 			}
 		})
@@ -254,65 +254,65 @@ func (q *admissionCheck) pollPeers(ctx context.Context) {
 }
 
 // handleReply processes one reply and reports whether this member is admitted.
-func (q *admissionCheck) handleReply(r admissionReply) (done bool, err error) {
-	q.inFlight[r.id] = false
-	if errors.Is(r.err, peer.ErrTooOld) {
+func (q *firstStartCheck) handleReply(r firstStartReply) (done bool, err error) {
+	q.hasPendingRequestByID[r.memberID] = false
+	if errors.Is(r.err, peer.ErrVersionTooOld) {
 		return false, &exit.Error{Code: exit.VersionTooOld, Err: r.err}
 	}
 	if r.err == nil {
-		r.err = q.recordResponse(r.id, r.info)
+		r.err = q.recordResponse(r.memberID, r.clusterInfo)
 	}
-	if q.lastErr[r.id] = r.err; r.err != nil {
+	if q.lastErrByMemberID[r.memberID] = r.err; r.err != nil {
 		return false, nil
 	}
-	self := strconv.FormatUint(q.n.newIdentity.MemberID, 16)
-	switch q.decider.Decide() {
+	self := strconv.FormatUint(q.node.bootstrapIdentity.MemberID, 16)
+	switch q.admissionDecider.Decide() {
 	case admission.Admitted:
 		return true, nil
-	case admission.DataLost:
-		return false, discovery.DataLostError(q.n.cfg, self)
-	case admission.Removed:
-		return false, exit.Errorf(exit.Removed, "member %s was removed from the cluster", self)
+	case admission.RejectedDataLost:
+		return false, discovery.DataLostError(q.node.cfg, self)
+	case admission.RejectedRemoved:
+		return false, exit.Errorf(exit.MemberRemoved, "member %s was removed from the cluster", self)
 	}
 	return false, nil
 }
 
 // recordResponse passes a response to the decider. from is the member that was expected to respond.
-func (q *admissionCheck) recordResponse(from uint64, info peer.ClusterInfo) error {
-	clusterID, self := q.n.newIdentity.ClusterID, strconv.FormatUint(q.n.newIdentity.MemberID, 16)
+func (q *firstStartCheck) recordResponse(from uint64, info peer.ClusterInfo) error {
+	clusterID, self := q.node.bootstrapIdentity.ClusterID, strconv.FormatUint(q.node.bootstrapIdentity.MemberID, 16)
 	// A cluster that was restored with this member's flags has a different ID, but knows this member.
-	if cluster, err := strconv.ParseUint(info.ClusterID, 16, 64); err != nil || !peer.SameBootstrap(cluster, clusterID) {
+	if cluster, err := strconv.ParseUint(info.ClusterID, 16, 64); err != nil || !peer.HaveSameBootstrapConfig(cluster, clusterID) {
 		return fmt.Errorf("the peer belongs to cluster %s, not to %x; all members of a cluster must start with the same "+
 			"--initial-cluster and --initial-cluster-token", info.ClusterID, clusterID)
 	}
-	a := admission.Response{Legacy: true}
+	a := admission.Response{IsLegacyVersion: true}
 	if responder := info.Responder; responder != nil {
-		id, err := strconv.ParseUint(responder.ID, 16, 64)
-		if err != nil || responder.ID == self {
-			return fmt.Errorf("unexpected member %q responded at this URL", responder.ID)
+		id, err := strconv.ParseUint(responder.MemberID, 16, 64)
+		if err != nil || responder.MemberID == self {
+			return fmt.Errorf("unexpected member %q responded at this URL", responder.MemberID)
 		}
-		from, a = id, admission.Response{Empty: responder.Empty, IsLeader: responder.IsLeader, Term: responder.Term, Removed: true}
+		from, a = id, admission.Response{HasEmptyLog: responder.HasEmptyLog, IsLeader: responder.IsLeader, Term: responder.Term, RequesterWasRemoved: true}
 	}
 	for _, m := range info.Members {
-		if !m.Learner {
-			a.Voters++
+		if !m.IsLearner {
+			a.VoterCount++
 		}
 		if m.ID == self {
-			a.Removed, a.Started = false, m.Started || m.Name != ""
+			a.RequesterWasRemoved, a.RequesterHasStarted = false, m.HasStarted || m.Name != ""
 		} else if id, err := strconv.ParseUint(m.ID, 16, 64); err == nil {
 			q.addPeerURLs(id, m.PeerURLs)
 		}
 	}
-	q.decider.Record(from, a)
+	q.admissionDecider.RecordResponse(from, a)
 	return nil
 }
 
-// logMissingPeers logs which members have not responded, and why.
-func (q *admissionCheck) logMissingPeers() {
+// logUnresponsivePeers logs which members have not responded, and why.
+func (q *firstStartCheck) logUnresponsivePeers() {
 	var missing []string
-	for id, urls := range q.peerURLs {
-		err, polled := q.lastErr[id]
-		if id == q.n.newIdentity.MemberID || polled && err == nil {
+	for id, urls := range q.peerURLsByID {
+		err, polled := q.lastErrByMemberID[id]
+		if id == q.node.bootstrapIdentity.MemberID || polled && err == nil {
 			continue
 		}
 		if err == nil {
@@ -321,10 +321,10 @@ func (q *admissionCheck) logMissingPeers() {
 		missing = append(missing, strings.Join(urls, ",")+": "+err.Error())
 	}
 	if len(missing) == 0 {
-		q.n.cfg.Logger.Warn("this member's data directory is empty, and the other members have data but no leader; waiting for them " +
+		q.node.cfg.Logger.Warn("this member's data directory is empty, and the other members have data but no leader; waiting for them " +
 			"to elect one; if the missing members are permanently lost, recover the quorum with --force-new-cluster")
 		return
 	}
 	slices.Sort(missing)
-	q.n.cfg.Logger.Warn("this member's data directory is empty; waiting for enough peers to confirm that it has not started before", "missing", missing)
+	q.node.cfg.Logger.Warn("this member's data directory is empty; waiting for enough peers to confirm that it has not started before", "missing", missing)
 }

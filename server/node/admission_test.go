@@ -58,7 +58,7 @@ func TestEmptyMemberWaitsForPeerConfirmation(t *testing.T) {
 	eachEngine(t, func(t *testing.T, engine string) {
 		configs := threeConfigs(t)
 		for i := range configs {
-			configs[i].StorageEngine, configs[i].ElectionMillis = engine, 500
+			configs[i].StorageEngine, configs[i].ElectionTimeoutMillis = engine, 500
 		}
 		nodes := startReady(t, configs...)
 		stopAndWipe(t, nodes[1])
@@ -73,7 +73,7 @@ func TestEmptyMemberWaitsForPeerConfirmation(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer func() { _ = empty.Stop(context.Background()) }() // it has failed
-		if s := empty.host.Status(); s.Leader != 0 || s.Term != 1 {
+		if s := empty.firstGroupDriver.Status(); s.LeaderID != 0 || s.Term != 1 {
 			t.Errorf("it takes part before anybody has answered: %+v", s)
 		}
 		behind, err := Start(t.Context(), configs[2])
@@ -84,8 +84,8 @@ func TestEmptyMemberWaitsForPeerConfirmation(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 		defer cancel()
 		wantDataLostError(t, empty.Wait(ctx))
-		if s := behind.host.Status(); s.Leader != 0 {
-			t.Errorf("an empty member has helped to elect %x", s.Leader)
+		if s := behind.firstGroupDriver.Status(); s.LeaderID != 0 {
+			t.Errorf("an empty member has helped to elect %x", s.LeaderID)
 		}
 	})
 }
@@ -167,7 +167,7 @@ func TestEmptyMemberFindsMovedPeer(t *testing.T) {
 	moved := configs[2]
 	moved.ListenPeerURLs = []url.URL{freeURL()}
 	moved.AdvertisePeerURLs = moved.ListenPeerURLs
-	_, id, err := nodes[2].dir.Marker().IDs()
+	_, id, err := nodes[2].dataDir.Metadata().ParseClusterAndMemberID()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,7 +221,7 @@ func TestMemberWithoutStateOrPeers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(d.WriteMarker(datadir.Marker{Format: int(state.FirstLevel), Engine: config.EngineMemory, ClusterID: "1", MemberID: "1", Ready: true, Starts: 1}), d.Close()); err != nil {
+	if err := errors.Join(d.WriteMetadata(datadir.MemberMetadata{FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: config.EngineMemory, ClusterID: "1", MemberID: "1", IsInitialized: true, StartCount: 1}), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	var exitErr *exit.Error
@@ -234,13 +234,13 @@ func TestMemberWithoutStateOrPeers(t *testing.T) {
 func TestNewMemberDoesNotForce(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
-	configs[1].ForceNewClusterOnce = "after-the-fire"
+	configs[1].ForceNewClusterToken = "after-the-fire"
 	nodes := startReady(t, configs...)
 	if err := nodes[1].Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	again := startReady(t, configs[1])[0]
-	if n := len(again.host.Machine().Members()); n != 3 {
+	if n := len(again.firstGroupDriver.Machine().Members()); n != 3 {
 		t.Errorf("after its second start, the cluster has %d members", n)
 	}
 }
@@ -249,17 +249,17 @@ func TestNewMemberDoesNotForce(t *testing.T) {
 func TestRestoredMemberDoesNotForce(t *testing.T) {
 	t.Parallel()
 	configs, file := threeConfigs(t), emptySnapshot(t)
-	configs[1].ForceNewClusterOnce = "after-the-fire"
+	configs[1].ForceNewClusterToken = "after-the-fire"
 	for _, c := range configs {
-		if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file}); err != nil {
+		if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	restored := startReady(t, configs...)[1]
-	if n := len(restored.host.Machine().Members()); n != 3 {
+	if n := len(restored.firstGroupDriver.Machine().Members()); n != 3 {
 		t.Errorf("after its first start, the cluster has %d members", n)
 	}
-	if m := restored.dir.Marker(); shouldForceNewCluster(restored.cfg, m) {
+	if m := restored.dataDir.Metadata(); shouldForceNewCluster(restored.cfg, m) {
 		t.Errorf("the next start forces a new cluster; the marker is %+v", m)
 	}
 }
@@ -274,7 +274,7 @@ func TestEmptyMemberIsANewIncarnation(t *testing.T) {
 	stopAndWipe(t, first)
 	second := startReady(t, c)[0]
 	stopAndWipe(t, second)
-	if i := first.dir.Marker().Incarnation(); i == second.dir.Marker().Incarnation() {
+	if i := first.dataDir.Metadata().Incarnation(); i == second.dataDir.Metadata().Incarnation() {
 		t.Errorf("the member proposes as %x again", i)
 	}
 }
@@ -292,13 +292,13 @@ func TestIncarnationAfterAnOlderVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	older := d.Marker()
-	older.Epoch = 0
-	if err := errors.Join(d.WriteMarker(older), d.Close()); err != nil {
+	older := d.Metadata()
+	older.RandomEpoch = 0
+	if err := errors.Join(d.WriteMetadata(older), d.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if m := startReady(t, c)[0].dir.Marker(); m.Epoch == 0 || m.Starts != older.Starts+1 {
-		t.Errorf("the marker has epoch %d and %d starts", m.Epoch, m.Starts)
+	if m := startReady(t, c)[0].dataDir.Metadata(); m.RandomEpoch == 0 || m.StartCount != older.StartCount+1 {
+		t.Errorf("the marker has epoch %d and %d starts", m.RandomEpoch, m.StartCount)
 	}
 }
 
@@ -340,7 +340,7 @@ func TestRequestFromRemovedMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.recordPeerRequest(added.Member.ID, added.Member.PeerURLs)
-	if err := n.host.Err(); err != nil {
+	if err := n.firstGroupDriver.Err(); err != nil {
 		t.Errorf("the only member stops: %v", err)
 	}
 }
@@ -387,13 +387,13 @@ func TestLearnerThatLostItsData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	leader := first.host.Status()
+	leader := first.firstGroupDriver.Status()
 	hear := func(commit uint64) {
-		n.host.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader.ID, To: proto.Uint64(n.host.Status().ID), Term: &leader.Term, Commit: &commit})
+		n.firstGroupDriver.ReceiveMessage(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader.ID, To: proto.Uint64(n.firstGroupDriver.Status().ID), Term: &leader.Term, Commit: &commit})
 	}
 	hear(0)
-	until(t, "the learner follows the leader", func() bool { return n.host.Status().Leader == leader.ID })
-	if err := n.host.Err(); err != nil {
+	until(t, "the learner follows the leader", func() bool { return n.firstGroupDriver.Status().LeaderID == leader.ID })
+	if err := n.firstGroupDriver.Err(); err != nil {
 		t.Errorf("a learner that never had anything: %v", err)
 	}
 	hear(5)

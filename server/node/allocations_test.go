@@ -33,14 +33,14 @@ const allocationsFile = "testdata/allocations.txt"
 func TestAllocationsOfRequests(t *testing.T) {
 	var got bytes.Buffer
 	engines := []string{config.EngineMemory}
-	if rocksdb.Built {
+	if rocksdb.IsCompiledIn {
 		engines = append(engines, config.EngineRocksDB)
 	}
 	for _, engine := range engines {
 		measureAllocations(t, engine, func(request string, count int) { fmt.Fprintf(&got, "%s %s %d\n", engine, request, count) })
 	}
 	if *allocationsWrite {
-		if !rocksdb.Built {
+		if !rocksdb.IsCompiledIn {
 			t.Fatal("build with RocksDB to write the budgets of both engines")
 		}
 		if err := os.WriteFile(allocationsFile, got.Bytes(), 0o644); err != nil {

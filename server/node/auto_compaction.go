@@ -25,7 +25,7 @@ const (
 // runAutoCompaction compacts the keyspaces of all groups that this member leads. For the other groups it only
 // records revisions, in case it becomes their leader.
 func (n *Node) runAutoCompaction(ctx context.Context) {
-	memberPolicy, err := n.cfg.Compaction()
+	memberPolicy, err := n.cfg.ParseCompactionPolicy()
 	if err != nil { // unreachable: Start validated the configuration
 		return
 	}
@@ -33,10 +33,10 @@ func (n *Node) runAutoCompaction(ctx context.Context) {
 	defer timer.Stop()
 	history := map[state.KeyspaceID]*revisionHistory{}
 	for {
-		changed := n.groups.KeyspacesChanged()
+		changed := n.raftGroups.KeyspacesChanged()
 		seen := map[state.KeyspaceID]*revisionHistory{}
 		now, wait := time.Now(), maxCompactionCheckInterval
-		for _, k := range n.keyspaces() {
+		for _, k := range n.readyKeyspaces() {
 			c := n.compactionPolicy(k, memberPolicy)
 			if c.IsDisabled() {
 				continue
@@ -44,22 +44,22 @@ func (n *Node) runAutoCompaction(ctx context.Context) {
 			id := k.Keyspace().ID()
 			r := history[id]
 			if r == nil {
-				r = &revisionHistory{nextCheck: now.Add(c.Interval())}
+				r = &revisionHistory{nextCheckAt: now.Add(c.SampleInterval())}
 			}
 			// Handle a keyspace slightly early if it is almost due, so that the loop wakes up less often with
 			// thousands of keyspaces.
-			if seen[id] = r; now.Add(c.Interval() / 10).After(r.nextCheck) {
+			if seen[id] = r; now.Add(c.SampleInterval() / 10).After(r.nextCheckAt) {
 				n.compactIfDue(ctx, k, c, r)
-				r.nextCheck = now.Add(c.Interval())
+				r.nextCheckAt = now.Add(c.SampleInterval())
 			}
-			wait = min(wait, r.nextCheck.Sub(now))
+			wait = min(wait, r.nextCheckAt.Sub(now))
 		}
 		history = seen // drops deleted keyspaces
 		timer.Reset(wait)
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.host.Done():
+		case <-n.firstGroupDriver.Done():
 			return
 		case <-changed:
 		case <-timer.C:
@@ -69,29 +69,29 @@ func (n *Node) runAutoCompaction(ctx context.Context) {
 
 // compactionPolicy returns how much history a keyspace retains. Older feature levels support only the
 // member-wide setting.
-func (n *Node) compactionPolicy(k keyspace, memberPolicy config.Compaction) config.Compaction {
-	if k.Keyspace().ID() == state.DefaultKeyspace || n.host.Machine().Level() < state.HostingLevel {
+func (n *Node) compactionPolicy(k keyspaceView, memberPolicy config.CompactionPolicy) config.CompactionPolicy {
+	if k.Keyspace().ID() == state.DefaultKeyspace || n.firstGroupDriver.Machine().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
 		return memberPolicy
 	}
-	return memberPolicy.ForKeyspace(k.Info().Settings.HistorySeconds)
+	return memberPolicy.ForKeyspace(k.Info().Settings.HistoryRetentionSeconds)
 }
 
 // compactIfDue compacts a keyspace up to the revision that its retention policy allows.
-func (n *Node) compactIfDue(ctx context.Context, k keyspace, c config.Compaction, r *revisionHistory) {
+func (n *Node) compactIfDue(ctx context.Context, k keyspaceView, c config.CompactionPolicy, r *revisionHistory) {
 	now, rev := time.Now(), k.Keyspace().KV().Rev()
-	target := rev - c.Revisions
-	if c.Revisions == 0 {
-		target = r.recordAndLookBack(now, rev, c.Period)
+	target := rev - c.RetainedRevisions
+	if c.RetainedRevisions == 0 {
+		target = r.recordAndGetPastRevision(now, rev, c.RetentionPeriod)
 	}
-	if target > 0 && now.Sub(r.lastCompaction) >= min(c.Period, maxCompactionPeriod) && k.Status().IsLeader() {
-		if n.compact(ctx, k, target) {
-			r.lastCompaction = now
+	if target > 0 && now.Sub(r.lastCompactionAt) >= min(c.RetentionPeriod, maxCompactionPeriod) && k.Status().IsLeader() {
+		if n.proposeCompaction(ctx, k, target) {
+			r.lastCompactionAt = now
 		}
 	}
 }
 
-// compact proposes a compaction of the keyspace at rev and reports whether the keyspace was compacted.
-func (n *Node) compact(ctx context.Context, k keyspace, rev int64) bool {
+// proposeCompaction proposes a compaction of the keyspace at rev and reports whether the keyspace was compacted.
+func (n *Node) proposeCompaction(ctx context.Context, k keyspaceView, rev int64) bool {
 	if rev <= k.Keyspace().KV().CompactRev() {
 		return false
 	}
@@ -115,25 +115,25 @@ func (n *Node) compact(ctx context.Context, k keyspace, rev int64) bool {
 
 // revisionHistory records the current revision of a keyspace over time.
 type revisionHistory struct {
-	// nextCheck is the time of the next check, and lastCompaction is when this member last compacted.
-	nextCheck, lastCompaction time.Time
-	times                     []time.Time
-	revs                      []int64
+	// nextCheckAt is the time of the next check, and lastCompactionAt is when this member last compacted.
+	nextCheckAt, lastCompactionAt time.Time
+	sampleTimes                   []time.Time
+	sampledRevisions              []int64
 }
 
-// recordAndLookBack records the current revision and returns the revision that was current one period ago, or
+// recordAndGetPastRevision records the current revision and returns the revision that was current one period ago, or
 // 0 if the history is still too short.
-func (r *revisionHistory) recordAndLookBack(now time.Time, rev int64, period time.Duration) int64 {
-	if n := len(r.revs); n == 0 || r.revs[n-1] != rev {
-		r.times, r.revs = append(r.times, now), append(r.revs, rev)
+func (r *revisionHistory) recordAndGetPastRevision(now time.Time, rev int64, period time.Duration) int64 {
+	if n := len(r.sampledRevisions); n == 0 || r.sampledRevisions[n-1] != rev {
+		r.sampleTimes, r.sampledRevisions = append(r.sampleTimes, now), append(r.sampledRevisions, rev)
 	}
 	var target int64
 	keep := 0
-	for i, t := range r.times {
+	for i, t := range r.sampleTimes {
 		if now.Sub(t) >= period {
-			target, keep = r.revs[i], i
+			target, keep = r.sampledRevisions[i], i
 		}
 	}
-	r.times, r.revs = r.times[keep:], r.revs[keep:]
+	r.sampleTimes, r.sampledRevisions = r.sampleTimes[keep:], r.sampledRevisions[keep:]
 	return target
 }

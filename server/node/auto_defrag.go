@@ -24,7 +24,7 @@ func (n *Node) runAutoDefrag(ctx context.Context) {
 	defer tick.Stop()
 	var lastTotalBytes int64
 	for n.waitForTick(ctx, tick) {
-		if !needsAutoDefrag(n.host.Machine().Size(), n.cfg.QuotaBackendBytes, lastTotalBytes) {
+		if !needsAutoDefrag(n.firstGroupDriver.Machine().Size(), n.cfg.QuotaBackendBytes, lastTotalBytes) {
 			continue
 		}
 		done := make(chan error, 1)
@@ -40,7 +40,7 @@ func (n *Node) runAutoDefrag(ctx context.Context) {
 			}
 		}
 		tick.Reset(autoDefragInterval)
-		lastTotalBytes = n.host.Machine().Size().TotalBytes
+		lastTotalBytes = n.firstGroupDriver.Machine().Size().TotalBytes
 	}
 }
 
@@ -50,10 +50,10 @@ func (n *Node) autoDefrag(ctx context.Context) error {
 	all := n.groupSizes()
 	sortByUnusedBytes(all)
 	for _, s := range all {
-		if ctx.Err() != nil || !needsAutoDefrag(n.host.Machine().Size(), n.cfg.QuotaBackendBytes, 0) {
+		if ctx.Err() != nil || !needsAutoDefrag(n.firstGroupDriver.Machine().Size(), n.cfg.QuotaBackendBytes, 0) {
 			break
 		}
-		if err := s.host.Defragment(); err != nil {
+		if err := s.driver.Defragment(); err != nil {
 			return err
 		}
 	}
@@ -64,7 +64,7 @@ func (n *Node) autoDefrag(ctx context.Context) error {
 // enough, because etcd's alert for a full database uses the total size. lastTotalBytes is the total size
 // after the previous defragmentation. The total must have grown since then, or another attempt would reclaim
 // nothing.
-func needsAutoDefrag(size engine.Size, quotaBytes, lastTotalBytes int64) bool {
+func needsAutoDefrag(size engine.SpaceUsage, quotaBytes, lastTotalBytes int64) bool {
 	if quotaBytes <= 0 {
 		quotaBytes = sizing.DefaultQuotaBytes
 	}

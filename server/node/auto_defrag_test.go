@@ -22,7 +22,7 @@ func TestNeedsAutoDefrag(t *testing.T) {
 		{name: "the default quota", total: 1 << 30, used: 700 << 20},
 		{name: "no quota", total: 3 << 30, used: 1 << 30, quota: -1, want: true},
 	} {
-		if got := needsAutoDefrag(engine.Size{TotalBytes: c.total, UsedBytes: c.used}, c.quota, c.left); got != c.want {
+		if got := needsAutoDefrag(engine.SpaceUsage{TotalBytes: c.total, UsedBytes: c.used}, c.quota, c.left); got != c.want {
 			t.Errorf("%s: got %v", c.name, got)
 		}
 	}

@@ -15,23 +15,23 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// recover opens the existing data directory, or bootstraps an empty one.
-func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
-	if err := n.dir.ClearTmp(); err != nil {
+// recoverOrBootstrap opens the existing data directory, or bootstraps an empty one.
+func (n *Node) recoverOrBootstrap(ctx context.Context, dialer peer.Dialer) error {
+	if err := n.dataDir.RemoveTempFiles(); err != nil {
 		return err
 	}
-	m := n.dir.Marker()
-	ready := m.Ready
-	if m.Restoring {
-		return exit.Errorf(exit.Corrupt, "a restore into the data directory %s was interrupted; run the restore again", n.cfg.DataDir)
+	m := n.dataDir.Metadata()
+	ready := m.IsInitialized
+	if m.RestoreInProgress {
+		return exit.Errorf(exit.DataCorrupt, "a restore into the data directory %s was interrupted; run the restore again", n.cfg.DataDir)
 	} else if m.UnknownPeerID != "" && !shouldForceNewCluster(n.cfg, m) {
-		return rebootstrappedError(n.cfg, m)
+		return bootstrappedTwiceError(n.cfg, m)
 	} else if !ready {
-		if err := n.firstStart(ctx, dialer); err != nil {
+		if err := n.initializeDataDir(ctx, dialer); err != nil {
 			return err
 		}
 	} else {
-		if err := n.dir.CheckConfig(n.cfg); err != nil {
+		if err := n.dataDir.CheckMatchesConfig(n.cfg); err != nil {
 			return err
 		}
 		if err := n.storage.Open(); err != nil {
@@ -41,77 +41,77 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 	if err := n.storage.Recover(); err != nil {
 		return err
 	}
-	n.machine = n.storage.FirstMachine()
-	m = n.dir.Marker()                                               // initializeDataDir or the storage recovery may have changed the MARKER file
-	if ready && (m.Starts == 0 || shouldForceNewCluster(n.cfg, m)) { // the first start after a restore, or a forced new cluster
-		m.SinceMillis = time.Now().UnixMilli()
+	n.initialStateMachine = n.storage.FirstGroupStateMachine()
+	m = n.dataDir.Metadata()                                             // initializeDataDir or the storage recovery may have changed the MARKER file
+	if ready && (m.StartCount == 0 || shouldForceNewCluster(n.cfg, m)) { // the first start after a restore, or a forced new cluster
+		m.ClusterStartUnixMillis = time.Now().UnixMilli()
 	}
 	if ready && shouldForceNewCluster(n.cfg, m) {
 		if err := n.storage.ForceNewCluster(); err != nil {
 			return err
 		}
-		m.ForceInProgress, m.BootstrappedAlone, m.UnknownPeerID = false, false, ""
+		m.ForceNewClusterPending, m.BootstrappedAlone, m.UnknownPeerID = false, false, ""
 	}
-	if token := n.cfg.ForceNewClusterOnce; token != "" && ready && m.Starts == 0 {
+	if token := n.cfg.ForceNewClusterToken; token != "" && ready && m.StartCount == 0 {
 		n.cfg.Logger.Warn("--force-new-cluster-once has no effect on the first start of a data directory; to force a new cluster from "+
 			"this member, restart it with a different value", "word", token)
 	}
-	m.ForceToken = cmp.Or(n.cfg.ForceNewClusterOnce, m.ForceToken)
+	m.ForceNewClusterToken = cmp.Or(n.cfg.ForceNewClusterToken, m.ForceNewClusterToken)
 	if err := n.defragmentSingleGroup(); err != nil {
 		return err
 	}
-	if m.Epoch == 0 { // the directory is new, restored, or was written by an older version
-		m.Epoch = rand.Uint32()
+	if m.RandomEpoch == 0 { // the directory is new, restored, or was written by an older version
+		m.RandomEpoch = rand.Uint32()
 	}
 	if ready {
-		if err := n.dir.RenewPlaceholder(&m, false); err != nil {
+		if err := n.dataDir.RenewEtcdDBPlaceholder(&m, false); err != nil {
 			return err
 		}
 	}
-	m.Starts++
-	return n.dir.WriteMarker(m)
+	m.StartCount++
+	return n.dataDir.WriteMetadata(m)
 }
 
 // initializeDataDir writes the initial state. The directory is marked as initialized last, so that an
 // interrupted first start is redone from scratch.
-func (n *Node) firstStart(ctx context.Context, dialer peer.Dialer) error {
-	d := n.dir
-	if d.HasMarker() {
-		if err := d.Clear(); err != nil {
+func (n *Node) initializeDataDir(ctx context.Context, dialer peer.Dialer) error {
+	d := n.dataDir
+	if d.HasMetadata() {
+		if err := d.RemovePartialData(); err != nil {
 			return err
 		}
 	}
-	id, err := discovery.Identify(ctx, n.cfg, dialer)
+	id, err := discovery.DetermineIdentity(ctx, n.cfg, dialer)
 	if err != nil {
 		return err
 	}
-	m := datadir.Marker{
-		Format: int(max(state.FirstLevel, id.Level)), Engine: n.cfg.StorageEngine, Token: n.cfg.Token(),
+	m := datadir.MemberMetadata{
+		FeatureLevel: int(max(state.FeatureLevelInitial, id.FeatureLevel)), StorageEngine: n.cfg.StorageEngine, InitialClusterToken: n.cfg.ClusterToken(),
 		ClusterID: strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
-		BootstrappedAlone: len(id.Members) == 1, SinceMillis: id.SinceMillis, InitialLevel: id.InitialLevel,
+		BootstrappedAlone: len(id.InitialMembers) == 1, ClusterStartUnixMillis: id.ClusterStartUnixMillis, InitialLevel: id.InitialLevel,
 	}
-	if id.Members != nil {
-		m.SinceMillis = time.Now().UnixMilli()
+	if id.InitialMembers != nil {
+		m.ClusterStartUnixMillis = time.Now().UnixMilli()
 	}
-	if err := d.WriteMarker(m); err != nil {
+	if err := d.WriteMetadata(m); err != nil {
 		return err
 	}
 	if err := n.storage.Open(); err != nil {
 		return err
 	}
-	if id.Members != nil {
+	if id.InitialMembers != nil {
 		// The data directory is marked as initialized once this member is admitted to Raft; see
 		// joinRaftWhenSafe.
-		n.newIdentity = &id
+		n.bootstrapIdentity = &id
 		return n.storage.Bootstrap(id)
 	}
-	return n.dir.UpdateMarker(n.storage.MarkReady)
+	return n.dataDir.UpdateMetadata(n.storage.MarkInitialized)
 }
 
 // shouldForceNewCluster reports whether this start forces a new cluster. A first start only records the value
 // of ForceNewClusterOnce, because the configuration of a new or restored member may still contain it from an
 // earlier recovery.
-func shouldForceNewCluster(c *config.Config, m datadir.Marker) bool {
-	newToken := c.ForceNewClusterOnce != "" && c.ForceNewClusterOnce != m.ForceToken
-	return m.ForceInProgress || c.ForceNewCluster || newToken && m.Starts > 0
+func shouldForceNewCluster(c *config.Config, m datadir.MemberMetadata) bool {
+	newToken := c.ForceNewClusterToken != "" && c.ForceNewClusterToken != m.ForceNewClusterToken
+	return m.ForceNewClusterPending || c.ForceNewCluster || newToken && m.StartCount > 0
 }

@@ -34,7 +34,7 @@ func TestCheckCoversAllGroups(t *testing.T) {
 			if hashDir(t, dir) != before {
 				t.Errorf("%s has changed", dir)
 			}
-			if len(r.Groups) != 2 || len(r.Keyspaces) != 3 || len(r.Notes) != 0 {
+			if len(r.OtherRaftGroups) != 2 || len(r.Keyspaces) != 3 || len(r.Notes) != 0 {
 				t.Fatalf("the report is %+v", r)
 			}
 			for i, k := range r.Keyspaces {
@@ -42,11 +42,11 @@ func TestCheckCoversAllGroups(t *testing.T) {
 				if group == 1 {
 					group = 0
 				}
-				if k.Name != fmt.Sprint("g", i+1) || k.Group != group || k.Importing || k.Keys != 1 || k.Revision != 2 || k.Hash != r.Keyspaces[0].Hash {
+				if k.Name != fmt.Sprint("g", i+1) || k.GroupID != group || k.ImportInProgress || k.KeyCount != 1 || k.Revision != 2 || k.KVHash != r.Keyspaces[0].KVHash {
 					t.Errorf("keyspace %d is %+v", i+1, k)
 				}
 			}
-			for i, g := range r.Groups {
+			for i, g := range r.OtherRaftGroups {
 				if g.ID != uint32(i+2) || g.AppliedIndex < 2 || g.AppliedIndex != g.LastIndex {
 					t.Errorf("group %d is %+v", i+2, g)
 				}
@@ -57,6 +57,6 @@ func TestCheckCoversAllGroups(t *testing.T) {
 			t.Fatalf("group 3 has the files %v, %v", files, err)
 		}
 		flipBit(t, files[0], 8*40)
-		wantCode(t, closed, check.Options{DataDir: closed}, exit.Corrupt, files[0])
+		wantCode(t, closed, check.Options{DataDir: closed}, exit.DataCorrupt, files[0])
 	})
 }

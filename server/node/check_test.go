@@ -46,7 +46,7 @@ func hashDir(t *testing.T, dir string) string {
 
 // checkDir checks a data dir, and returns everything that the check has read.
 func checkDir(dir string) (found content, err error) {
-	_, err = check.Run(check.Options{DataDir: dir, Read: func(m *state.Machine) (err error) {
+	_, err = check.Run(check.Options{DataDir: dir, OnStateVerified: func(m *state.Machine) (err error) {
 		found, err = contentOf(m)
 		return err
 	}})
@@ -67,7 +67,7 @@ func TestCheckAcceptsIntactDataDirs(t *testing.T) {
 				}
 				got := content{
 					fmt.Sprintf("revision %d, compacted %d", r.Revision, r.CompactRevision),
-					fmt.Sprintf("hash %08x at %d, compacted %d", r.Hash, r.HashRevision, r.CompactRevision),
+					fmt.Sprintf("hash %08x at %d, compacted %d", r.KVHash, r.HashRevision, r.CompactRevision),
 				}
 				if diff := diffContent(got, d.truth[:2]); diff != "" {
 					t.Error(diff)
@@ -78,20 +78,20 @@ func TestCheckAcceptsIntactDataDirs(t *testing.T) {
 						pairs++
 					}
 				}
-				if int(r.Keys) != pairs || r.Leases != 6 || r.Users != 2 || r.Roles != 2 || !r.AuthEnabled || r.Members != 1 {
+				if int(r.KeyCount) != pairs || r.LeaseCount != 6 || r.UserCount != 2 || r.RoleCount != 2 || !r.AuthEnabled || r.MemberCount != 1 {
 					t.Errorf("of %d pairs it reports %+v", pairs, r)
 				}
-				if r.Engine != engine || r.Incarnations < 1 || r.AppliedIndex != r.LastIndex || r.AppliedIndex < r.FlushedIndex {
+				if r.StorageEngine != engine || r.MemberStartCount < 1 || r.AppliedIndex != r.LastIndex || r.AppliedIndex < r.FlushedIndex {
 					t.Errorf("it reports %+v", r)
 				}
 				if hashDir(t, d.dir) != before {
 					t.Error("the data dir has changed")
 				}
-				old, err := check.Run(check.Options{DataDir: d.dir, Revision: r.Revision - 1})
-				if err != nil || old.Hash == r.Hash || old.HashRevision != r.Revision-1 {
+				old, err := check.Run(check.Options{DataDir: d.dir, HashRevision: r.Revision - 1})
+				if err != nil || old.KVHash == r.KVHash || old.HashRevision != r.Revision-1 {
 					t.Errorf("at the revision before it reports %+v, %v", old, err)
 				}
-				wantCode(t, d.dir, check.Options{DataDir: d.dir, Revision: r.Revision + 1}, exit.Usage, "")
+				wantCode(t, d.dir, check.Options{DataDir: d.dir, HashRevision: r.Revision + 1}, exit.InvalidUsage, "")
 			})
 		}
 	})
@@ -126,31 +126,31 @@ func TestCheckRejectsNonDataDirs(t *testing.T) {
 	write("empty/lost+found/x", "")
 	write("file", "no folder")
 	write("nonsense/MARKER", "nonsense\n")
-	wantCode(t, dir, of("missing"), exit.Usage, "missing")
-	wantCode(t, dir, of("file"), exit.Usage, "not a directory")
+	wantCode(t, dir, of("missing"), exit.InvalidUsage, "missing")
+	wantCode(t, dir, of("file"), exit.InvalidUsage, "not a directory")
 	wantCode(t, dir, of("empty"), exit.DataLost, "is empty")
 	wantCode(t, dir, of("etcd"), exit.WrongDataDir, "metastore snapshot restore "+filepath.Join(dir, "etcd/member/snap/db"))
 	wantCode(t, dir, of("other"), exit.WrongDataDir, "is not a MetaStore data directory")
-	wantCode(t, dir, of("nonsense"), exit.Corrupt, "MARKER")
+	wantCode(t, dir, of("nonsense"), exit.DataCorrupt, "MARKER")
 
-	for name, m := range map[string]datadir.Marker{
-		"newer":     {Format: int(state.NewestLevel) + 1, Engine: config.EngineMemory, Ready: true},
-		"engine":    {Format: int(state.FirstLevel), Engine: "other", Ready: true},
-		"restoring": {Format: int(state.FirstLevel), Engine: config.EngineMemory, Restoring: true},
-		"begun":     {Format: int(state.FirstLevel), Engine: config.EngineMemory},
+	for name, m := range map[string]datadir.MemberMetadata{
+		"newer":     {FeatureLevel: int(state.MaxSupportedFeatureLevel) + 1, StorageEngine: config.EngineMemory, IsInitialized: true},
+		"engine":    {FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: "other", IsInitialized: true},
+		"restoring": {FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: config.EngineMemory, RestoreInProgress: true},
+		"begun":     {FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: config.EngineMemory},
 	} {
 		d, err := datadir.Open(disk.OS(), filepath.Join(dir, name))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := errors.Join(d.WriteMarker(m), d.Close()); err != nil {
+		if err := errors.Join(d.WriteMetadata(m), d.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	wantCode(t, dir, of("newer"), exit.VersionTooOld, "newer version")
 	wantCode(t, dir, of("engine"), exit.VersionTooOld, `"other"`)
-	wantCode(t, dir, of("restoring"), exit.Corrupt, "run the restore again")
-	if r, err := check.Run(of("begun")); err != nil || r.Started || len(r.Notes) != 1 {
+	wantCode(t, dir, of("restoring"), exit.DataCorrupt, "run the restore again")
+	if r, err := check.Run(of("begun")); err != nil || r.Bootstrapped || len(r.Notes) != 1 {
 		t.Errorf("a first start that was cut off: %+v, %v", r, err)
 	}
 }
@@ -163,8 +163,8 @@ func TestCheckReportsAllCorruption(t *testing.T) {
 	log, dump := d.files["log"][0].name, d.files["dump"][0].name
 	flipBit(t, filepath.Join(dir, log), 8*100)
 	flipBit(t, filepath.Join(dir, dump), 8*100)
-	wantCode(t, dir, check.Options{DataDir: dir}, exit.Corrupt, filepath.Join(dir, dump))
-	wantCode(t, dir, check.Options{DataDir: dir}, exit.Corrupt, filepath.Join(dir, log))
+	wantCode(t, dir, check.Options{DataDir: dir}, exit.DataCorrupt, filepath.Join(dir, dump))
+	wantCode(t, dir, check.Options{DataDir: dir}, exit.DataCorrupt, filepath.Join(dir, log))
 }
 
 // An append torn by a power failure is reported, but not as corruption.
@@ -207,7 +207,7 @@ func TestCheckOfARunningMember(t *testing.T) {
 	}
 	_, err = check.Run(check.Options{DataDir: dir})
 	var exitErr *exit.Error
-	if !errors.As(err, &exitErr) || exitErr.Code != exit.Locked || !strings.Contains(err.Error(), dir) {
+	if !errors.As(err, &exitErr) || exitErr.Code != exit.DataDirLocked || !strings.Contains(err.Error(), dir) {
 		t.Errorf("check of a dir in use: %v", err)
 	}
 	if err := n.Stop(t.Context()); err != nil {

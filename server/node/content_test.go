@@ -34,7 +34,7 @@ const group = 1
 
 // builtEngines returns the storage engines in this build.
 func builtEngines() []string {
-	if rocksdb.Built {
+	if rocksdb.IsCompiledIn {
 		return []string{config.EngineMemory, config.EngineRocksDB}
 	}
 	return []string{config.EngineMemory}
@@ -64,7 +64,7 @@ func contentOf(m *state.Machine) (content, error) {
 		c.add("pair %s", text(pair))
 	}
 	for from := max(kv.CompactRev(), 1); from <= kv.Rev(); {
-		from, err = kv.History(from, kv.Rev(), 64<<10, mvcc.AnySize, mvcc.HistoryFilter{Prev: mvcc.EveryKey}, func(rev int64, events []*mvccpb.Event) error {
+		from, err = kv.History(from, kv.Rev(), 64<<10, mvcc.NoRevisionSizeLimit, mvcc.HistoryFilter{NeedsPrevKV: mvcc.PrevKVForAllKeys}, func(rev int64, events []*mvccpb.Event) error {
 			for _, e := range events {
 				c.add("event %d: %s %s, was %s", rev, e.Type, text(e.Kv), text(e.PrevKv))
 			}
@@ -75,9 +75,9 @@ func contentOf(m *state.Machine) (content, error) {
 		}
 	}
 	leases := m.Leases()
-	for _, id := range leases.List() {
+	for _, id := range leases.ListIDs() {
 		l, _ := leases.Lookup(id)
-		c.add("lease %x: %d s, keys %q", id, l.TTLSeconds, leases.Keys(id))
+		c.add("lease %x: %d s, keys %q", id, l.TTLSeconds, leases.AttachedKeys(id))
 	}
 	users := m.Auth()
 	c.add("auth %v", users.Enabled())
@@ -138,8 +138,8 @@ func singleMemberConfig(engine, dir string) config.Config {
 	c.StorageEngine, c.DataDir = engine, dir
 	local := []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	c.ListenClientURLs, c.ListenPeerURLs = local, local
-	c.HeartbeatMillis, c.ElectionMillis = 10, 100
-	c.SnapshotCount, c.SnapshotCatchUp = 30, 20
+	c.HeartbeatIntervalMillis, c.ElectionTimeoutMillis = 10, 100
+	c.SnapshotCount, c.SnapshotCatchUpEntries = 30, 20
 	return c
 }
 
@@ -186,7 +186,7 @@ func storedDirs(t *testing.T, engine string) []*storedDir {
 		t.Fatal(err)
 	}
 	fillMember(t, n)
-	truth, err := contentOf(n.host.Machine())
+	truth, err := contentOf(n.firstGroupDriver.Machine())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -266,23 +266,23 @@ func receiveSnapshot(t *testing.T, c config.Config) {
 	}
 	dir, err := datadir.Open(disk.OS(), c.DataDir)
 	check(err)
-	s := storage.New(dir, storage.Options{Config: &c, Budgets: sizing.New(&c), Metrics: metrics.New()})
+	s := storage.New(dir, storage.Options{Config: &c, ResourceBudgets: sizing.New(&c), Metrics: metrics.New()})
 	check(s.Open())
-	check(replica.Recover(s.Log, s.FirstMachine()))
-	snap, err := s.FirstMachine().Snapshot()
+	check(replica.ReconcileLogWithState(s.WAL, s.FirstGroupStateMachine()))
+	snap, err := s.FirstGroupStateMachine().Snapshot()
 	check(err)
 	stream, err := os.Create(filepath.Join(t.TempDir(), "stream"))
 	check(err)
 	check(replica.WriteSnapshot(stream, group, snap.Index, snap.Term, snap))
 	_, err = stream.Seek(0, 0)
 	check(err)
-	imp, err := s.First.Engines.Import()
+	imp, err := s.FirstGroup.Engines.BeginImport()
 	check(err)
 	_, _, err = replica.ReadSnapshot(stream, group, imp.Engine)
 	check(errors.Join(err, snap.Close(), stream.Close()))
 	check(imp.Activate())
 	check(errors.Join(s.Close(), imp.Engine.Close()))
-	check(s.First.Engines.RemoveReplaced())
+	check(s.FirstGroup.Engines.RemoveReplacedEngines())
 }
 
 // fillMember writes keys with history, leases and users. The engine is flushed partway, so that some data is

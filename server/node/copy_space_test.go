@@ -26,7 +26,7 @@ func startWithLargeKeyspace(t *testing.T, parts int) *Node {
 	for i := range parts {
 		putIn(t, n, "large", fmt.Sprint(i), strings.Repeat("x", 32<<10))
 	}
-	if _, err := n.groups.AddGroup(t.Context(), auth.Identity{}); err != nil {
+	if _, err := n.raftGroups.AddGroup(t.Context(), auth.Identity{}); err != nil {
 		t.Fatal(err)
 	}
 	return n
@@ -61,14 +61,14 @@ func TestCopyThatDoesNotFitIsAborted(t *testing.T) {
 			if c.deleted > 0 {
 				deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"})
 			}
-			if err := c.copy(t, n); status.Code(err) != c.want || err != nil && !strings.Contains(err.Error(), state.ErrNoCopySpace.Error()) {
+			if err := c.copy(t, n); status.Code(err) != c.want || err != nil && !strings.Contains(err.Error(), state.ErrNoSpaceForKeyspaceCopy.Error()) {
 				t.Fatalf("got %v, want %v", err, c.want)
 			}
 			if c.want != codes.OK {
-				until(t, "the aborted copy is removed", func() bool { return n.host.Machine().Size().UsedBytes < 3<<20 })
+				until(t, "the aborted copy is removed", func() bool { return n.firstGroupDriver.Machine().Size().UsedBytes < 3<<20 })
 			}
 			putIn(t, n, "large", "k", "v")
-			if alarm, deleted := n.host.Machine().HasAlarm(pb.AlarmType_NOSPACE), len(n.groups.SoftDeleted()); alarm || deleted != c.deleted {
+			if alarm, deleted := n.firstGroupDriver.Machine().HasAlarm(pb.AlarmType_NOSPACE), len(n.raftGroups.SoftDeletedKeyspaces()); alarm || deleted != c.deleted {
 				t.Errorf("NOSPACE: %t; %d deleted keyspaces are recoverable", alarm, deleted)
 			}
 		})
@@ -86,16 +86,16 @@ func TestDeletedKeyspacesDoNotBlockATenantsRestore(t *testing.T) {
 	if _, err := restoreAt(t.Context(), tenant, &metastorepb.KeyspaceImportRequest{Restore: true}, exported(t, n, "small")); err != nil {
 		t.Fatal(err)
 	}
-	defer n.groups.BeginImport("small")()
-	target, err := n.groups.BeginRestore(t.Context(), auth.Identity{}, "small")
+	defer n.raftGroups.BeginImport("small")()
+	target, err := n.raftGroups.BeginRestore(t.Context(), auth.Identity{}, "small")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := n.groups.AbortCopiesIfFull(t.Context()); err != nil || n.host.Machine().FindID(target.ID()) == nil {
+	if err := n.raftGroups.AbortKeyspaceCopiesIfFull(t.Context()); err != nil || n.firstGroupDriver.Machine().KeyspaceByID(target.ID()) == nil {
 		t.Fatalf("the periodic check has aborted the restore, or %v", err)
 	}
 	putIn(t, n, "large", "k", strings.Repeat("x", 420<<10)) // 98% of the quota
-	until(t, "the restore is aborted", func() bool { return n.host.Machine().FindID(target.ID()) == nil })
+	until(t, "the restore is aborted", func() bool { return n.firstGroupDriver.Machine().KeyspaceByID(target.ID()) == nil })
 }
 
 // The source of a finished move is kept until all members can have applied the move. It must not be aborted
@@ -103,12 +103,12 @@ func TestDeletedKeyspacesDoNotBlockATenantsRestore(t *testing.T) {
 func TestFullMemberKeepsTheSourceOfAMove(t *testing.T) {
 	t.Parallel()
 	n := startWithLargeKeyspace(t, 56)
-	source := n.groups.Find("large").ID()
-	if err := n.groups.Move(t.Context(), auth.Identity{}, "large", 2); err != nil {
+	source := n.raftGroups.FindKeyspace("large").ID()
+	if err := n.raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "large", 2); err != nil {
 		t.Fatal(err)
 	}
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"}) // at 88% of the quota
-	if err := n.groups.AbortCopiesIfFull(t.Context()); err != nil || n.host.Machine().FindID(source) == nil {
+	if err := n.raftGroups.AbortKeyspaceCopiesIfFull(t.Context()); err != nil || n.firstGroupDriver.Machine().KeyspaceByID(source) == nil {
 		t.Errorf("the source is gone, or %v", err)
 	}
 }
@@ -118,13 +118,13 @@ func TestFullMemberAbortsCopies(t *testing.T) {
 	t.Parallel()
 	n := startWithLargeKeyspace(t, 100)
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"})
-	defer n.groups.BeginImport("copy")()
-	if _, err := n.groups.Create(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: "copy", Importing: true}); err != nil {
+	defer n.raftGroups.BeginImport("copy")()
+	if _, err := n.raftGroups.CreateKeyspace(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: "copy", Importing: true}); err != nil {
 		t.Fatal(err)
 	}
 	putIn(t, n, "large", "k", strings.Repeat("x", 400<<10)) // 88% of the quota
-	until(t, "the copy is aborted", func() bool { return n.groups.Find("copy") == nil })
-	if len(n.groups.SoftDeleted()) != 1 {
+	until(t, "the copy is aborted", func() bool { return n.raftGroups.FindKeyspace("copy") == nil })
+	if len(n.raftGroups.SoftDeletedKeyspaces()) != 1 {
 		t.Error("the deleted keyspace was purged")
 	}
 }

@@ -9,17 +9,17 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-func (n *Node) newCorruptionCheck(k keyspace, unresponsive corruption.UnresponsivePeers) *corruption.Check {
+func (n *Node) newCorruptionCheck(k keyspaceView, unresponsive corruption.UnresponsivePeers) *corruption.Checker {
 	return corruption.New(corruption.Options{
-		Self: n.host.Status().ID, View: k, Peers: n.peers, Unresponsive: unresponsive, RequestTimeout: n.cfg.RequestTimeout(), Logger: n.keyspaceLogger(k),
+		LocalMemberID: n.firstGroupDriver.Status().ID, View: k, Peers: n.peerTransport, UnresponsivePeers: unresponsive, RequestTimeout: n.cfg.RequestTimeout(), Logger: n.keyspaceLogger(k),
 	})
 }
 
 // needsInitialCorruptCheck reports whether this member must compare its data with its peers before it serves
 // requests.
 func (n *Node) needsInitialCorruptCheck() bool {
-	index, _ := n.machine.Applied()
-	return index > 0 && n.dir.Marker().Starts > 1 && n.cfg.Features.Enabled(config.InitialCorruptCheck)
+	index, _ := n.initialStateMachine.AppliedIndexAndTerm()
+	return index > 0 && n.dataDir.Metadata().StartCount > 1 && n.cfg.FeatureGates.Enabled(config.InitialCorruptCheck)
 }
 
 // runInitialCorruptCheck compares this member's data with its peers before it joins Raft, if the feature gate
@@ -29,12 +29,12 @@ func (n *Node) runInitialCorruptCheck(ctx context.Context, unresponsive corrupti
 		return nil
 	}
 	urls := map[uint64][]string{}
-	for _, m := range n.machine.Members() {
+	for _, m := range n.initialStateMachine.Members() {
 		urls[m.ID] = m.PeerURLs
 	}
-	n.peers.SetPeers(urls)
-	for _, k := range n.keyspaces() {
-		if err := n.newCorruptionCheck(k, unresponsive).Initial(ctx); err != nil {
+	n.peerTransport.SetPeers(urls)
+	for _, k := range n.readyKeyspaces() {
+		if err := n.newCorruptionCheck(k, unresponsive).RunInitialCheck(ctx); err != nil {
 			return err
 		}
 	}
@@ -48,11 +48,11 @@ func (n *Node) runInitialCorruptCheckForGroups(ctx context.Context, unresponsive
 	if !n.needsInitialCorruptCheck() {
 		return nil
 	}
-	for _, k := range n.keyspaces() {
+	for _, k := range n.readyKeyspaces() {
 		if k.Keyspace().Group() == state.FirstGroup {
 			continue
 		}
-		if err := n.newCorruptionCheck(k, unresponsive).Initial(ctx); err != nil {
+		if err := n.newCorruptionCheck(k, unresponsive).RunInitialCheck(ctx); err != nil {
 			return err
 		}
 	}
@@ -62,30 +62,30 @@ func (n *Node) runInitialCorruptCheckForGroups(ctx context.Context, unresponsive
 // runCorruptionChecks periodically checks the keyspaces of the groups that this member leads.
 func (n *Node) runCorruptionChecks(ctx context.Context) {
 	var periodic, compacted <-chan time.Time
-	if n.cfg.CorruptCheckTime > 0 {
-		tick := time.NewTicker(n.cfg.CorruptCheckTime)
+	if n.cfg.CorruptCheckInterval > 0 {
+		tick := time.NewTicker(n.cfg.CorruptCheckInterval)
 		defer tick.Stop()
 		periodic = tick.C
 	}
-	if n.cfg.Features.Enabled(config.CompactHashCheck) {
-		tick := time.NewTicker(n.cfg.CompactHashCheckTime)
+	if n.cfg.FeatureGates.Enabled(config.CompactHashCheck) {
+		tick := time.NewTicker(n.cfg.CompactHashCheckInterval)
 		defer tick.Stop()
 		compacted = tick.C
 	}
-	checks := map[state.KeyspaceID]*corruption.Check{}
+	checks := map[state.KeyspaceID]*corruption.Checker{}
 	for {
-		check := (*corruption.Check).Periodic
+		check := (*corruption.Checker).RunPeriodicCheck
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.host.Done():
+		case <-n.firstGroupDriver.Done():
 			return
 		case <-periodic:
 		case <-compacted:
-			check = (*corruption.Check).Compacted
+			check = (*corruption.Checker).RunCompactHashCheck
 		}
-		checked := map[state.KeyspaceID]*corruption.Check{}
-		for _, k := range n.keyspaces() {
+		checked := map[state.KeyspaceID]*corruption.Checker{}
+		for _, k := range n.readyKeyspaces() {
 			if !k.Status().IsLeader() {
 				continue
 			}

@@ -72,7 +72,7 @@ func TestOlderCopyOfADisk(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
 	for i := range configs {
-		configs[i].ElectionMillis = 10_000 // a new leader would not know the member's match index
+		configs[i].ElectionTimeoutMillis = 10_000 // a new leader would not know the member's match index
 	}
 	nodes := startReady(t, configs...)
 	c, copied := configs[2], filepath.Join(t.TempDir(), "copy")
@@ -83,13 +83,13 @@ func TestOlderCopyOfADisk(t *testing.T) {
 	if _, err := clientOf(t, configs[0].ListenClientURLs[0].Host).Put(t.Context(), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the member has the put", func() bool { return again.host.Machine().KV().Rev() == 2 })
+	until(t, "the member has the put", func() bool { return again.firstGroupDriver.Machine().KV().Rev() == 2 })
 	if err := errors.Join(again.Stop(t.Context()), os.RemoveAll(c.DataDir), os.CopyFS(c.DataDir, os.DirFS(copied))); err != nil {
 		t.Fatal(err)
 	}
 	_, err := readDir(c)
 	var exitErr *exit.Error
-	if !errors.As(err, &exitErr) || exitErr.Code != exit.Corrupt || !strings.Contains(err.Error(), "its log ends at") {
+	if !errors.As(err, &exitErr) || exitErr.Code != exit.DataCorrupt || !strings.Contains(err.Error(), "its log ends at") {
 		t.Errorf("the member with the older copy ends with %v", err)
 	}
 }
@@ -262,7 +262,7 @@ func (d *storedDir) checkCorruptionError(err error, dir string) string {
 	switch {
 	case err == nil:
 		return ""
-	case !errors.As(err, &exitErr) || exitErr.Code != exit.Corrupt:
+	case !errors.As(err, &exitErr) || exitErr.Code != exit.DataCorrupt:
 		return "it stops, but not as damaged: " + err.Error()
 	case !strings.Contains(err.Error(), dir):
 		return "it does not name the file: " + err.Error()
@@ -327,10 +327,10 @@ func readMember(n *Node) (content, error) {
 	case err := <-failed:
 		return nil, err
 	}
-	err := n.host.ReadBarrier(ctx) // everything in the log is applied
+	err := n.firstGroupDriver.ReadBarrier(ctx) // everything in the log is applied
 	var found content
 	if err == nil {
-		found, err = contentOf(n.host.Machine())
+		found, err = contentOf(n.firstGroupDriver.Machine())
 	}
 	if err != nil {
 		if err := <-failed; !errors.Is(err, context.DeadlineExceeded) {

@@ -11,15 +11,15 @@ import (
 )
 
 // rpcBackend exposes the first Raft group's driver to the RPC server.
-type backend struct {
+type rpcBackend struct {
 	*driver.Driver
-	groups *driver.Groups
+	raftGroups *driver.Groups
 }
 
 // Defragment defragments the engines of all groups, because clients address a member and not a group.
-func (b backend) Defragment() error {
+func (b rpcBackend) Defragment() error {
 	var errs []error
-	for _, h := range b.groups.All() {
+	for _, h := range b.raftGroups.Drivers() {
 		if err := h.Defragment(); err != nil {
 			errs = append(errs, err)
 		}
@@ -30,32 +30,32 @@ func (b backend) Defragment() error {
 // defragmentSingleGroup runs the startup defragmentation of a member with one group, before the member joins
 // Raft.
 func (n *Node) defragmentSingleGroup() error {
-	if len(n.machine.Groups()) > 0 {
+	if len(n.initialStateMachine.AdditionalGroups()) > 0 {
 		return nil // defragmentAllGroups runs later
 	}
-	return n.defragment(n.machine.Size(), n.machine.Defragment)
+	return n.defragmentIfAboveThreshold(n.initialStateMachine.Size(), n.initialStateMachine.Defragment)
 }
 
 // defragmentAllGroups runs the startup defragmentation of a member with several groups. By the time all
 // groups are open, the first one is already running.
 func (n *Node) defragmentAllGroups() error {
-	if len(n.additionalGroups()) == 0 {
+	if len(n.additionalGroupDrivers()) == 0 {
 		return nil
 	}
 	all := []func() error{}
-	for _, h := range n.groups.All() {
+	for _, h := range n.raftGroups.Drivers() {
 		all = append(all, h.Defragment)
 	}
-	return n.defragment(n.host.Machine().Size(), all...)
+	return n.defragmentIfAboveThreshold(n.firstGroupDriver.Machine().Size(), all...)
 }
 
-// defragment runs the given defragmentations if the unused space of all groups reaches the configured
+// defragmentIfAboveThreshold runs the given defragmentations if the unused space of all groups reaches the configured
 // threshold.
-func (n *Node) defragment(size engine.Size, all ...func() error) error {
-	if n.cfg.DefragMegabytes == 0 {
+func (n *Node) defragmentIfAboveThreshold(size engine.SpaceUsage, all ...func() error) error {
+	if n.cfg.StartupDefragThresholdMB == 0 {
 		return nil
 	}
-	threshold := uint64(n.cfg.DefragMegabytes) << 20
+	threshold := uint64(n.cfg.StartupDefragThresholdMB) << 20
 	free := uint64(max(size.TotalBytes-size.UsedBytes, 0))
 	attrs := []any{
 		"current-db-size-bytes", size.TotalBytes, "current-db-size", humanize.IBytes(uint64(size.TotalBytes)),

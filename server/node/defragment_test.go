@@ -21,7 +21,7 @@ import (
 // A member automatically reclaims the unused space of all groups.
 func TestAutoDefragCoversAllGroups(t *testing.T) {
 	t.Parallel()
-	if !rocksdb.Built {
+	if !rocksdb.IsCompiledIn {
 		t.Skip("the memory engine gives its space back while it works")
 	}
 	c := singleMemberConfig(config.EngineRocksDB, filepath.Join(t.TempDir(), "data"))
@@ -36,11 +36,11 @@ func TestAutoDefragCoversAllGroups(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	further := n.additionalGroups()[0]
-	if size := measureGroup(further); size.TotalBytes < 2<<20 {
+	further := n.additionalGroupDrivers()[0]
+	if size := measureGroupSize(further); size.TotalBytes < 2<<20 {
 		t.Errorf("group 2 holds only %d bytes", size.TotalBytes)
 	}
-	until(t, "the space is given back", func() bool { return measureGroup(further).TotalBytes < 1<<20 })
+	until(t, "the space is given back", func() bool { return measureGroupSize(further).TotalBytes < 1<<20 })
 }
 
 // Defragment addresses a member, so it covers all groups.
@@ -60,17 +60,17 @@ func TestClientsDefragmentAllGroups(t *testing.T) {
 }
 
 func TestDefragmentationOfManyGroups(t *testing.T) {
-	n := &Node{cfg: &config.Config{DefragMegabytes: 1, Logger: slog.New(slog.DiscardHandler)}}
+	n := &Node{cfg: &config.Config{StartupDefragThresholdMB: 1, Logger: slog.New(slog.DiscardHandler)}}
 	calls := 0
 	with := func(err error) func() error { return func() error { calls++; return err } }
 	full, closed, failure := fmt.Errorf("a: %w", engine.ErrNoSpace), engine.ErrClosed, errors.New("b")
-	if err := n.defragment(engine.Size{TotalBytes: 1 << 20, UsedBytes: 1}, with(nil)); err != nil || calls != 0 {
+	if err := n.defragmentIfAboveThreshold(engine.SpaceUsage{TotalBytes: 1 << 20, UsedBytes: 1}, with(nil)); err != nil || calls != 0 {
 		t.Errorf("with too little unused space there are %d calls, %v", calls, err)
 	}
-	if err := n.defragment(engine.Size{TotalBytes: 2 << 20, UsedBytes: 1}, with(full), with(closed), with(nil)); err != nil || calls != 3 {
+	if err := n.defragmentIfAboveThreshold(engine.SpaceUsage{TotalBytes: 2 << 20, UsedBytes: 1}, with(full), with(closed), with(nil)); err != nil || calls != 3 {
 		t.Errorf("of 3 groups %d are defragmented, %v", calls, err)
 	}
-	if err := n.defragment(engine.Size{TotalBytes: 2 << 20, UsedBytes: 1}, with(failure)); !errors.Is(err, failure) {
+	if err := n.defragmentIfAboveThreshold(engine.SpaceUsage{TotalBytes: 2 << 20, UsedBytes: 1}, with(failure)); !errors.Is(err, failure) {
 		t.Errorf("the failure is %v", err)
 	}
 }

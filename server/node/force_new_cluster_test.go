@@ -19,7 +19,7 @@ import (
 // oneOfThree creates the data directory of one of three members, with three groups.
 func oneOfThree(t *testing.T) *memdisk.FS {
 	t.Helper()
-	groups := []state.Command{state.AddGroup(2), state.AddGroup(3)}
+	groups := []state.Command{state.NewAddGroupCommand(2), state.NewAddGroupCommand(3)}
 	return stored(t, []uint64{1, 2, 3}, state.Entry{Index: 2, Term: 1, Commands: groups})
 }
 
@@ -28,26 +28,26 @@ func stored(t *testing.T, first []uint64, entries ...state.Entry) *memdisk.FS {
 	t.Helper()
 	d := memdisk.New(1)
 	n := onDisk(t, d, "")
-	id := discovery.Identity{ClusterID: 7, MemberID: 1}
+	id := discovery.MemberIdentity{ClusterID: 7, MemberID: 1}
 	for _, i := range first {
-		id.Members = append(id.Members, state.Member{ID: i, Name: fmt.Sprint("m", i), PeerURLs: []string{fmt.Sprint("http://127.0.0.1:", i)}})
+		id.InitialMembers = append(id.InitialMembers, state.Member{ID: i, Name: fmt.Sprint("m", i), PeerURLs: []string{fmt.Sprint("http://127.0.0.1:", i)}})
 	}
-	m := datadir.Marker{Format: int(state.NewestLevel), Engine: config.EngineMemory, ClusterID: "7", MemberID: "1"}
+	m := datadir.MemberMetadata{FeatureLevel: int(state.MaxSupportedFeatureLevel), StorageEngine: config.EngineMemory, ClusterID: "7", MemberID: "1"}
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	check(n.dir.WriteMarker(m))
+	check(n.dataDir.WriteMetadata(m))
 	check(n.storage.Open())
 	check(n.storage.Bootstrap(id))
-	_, err := n.storage.FirstMachine().Apply(entries)
+	_, err := n.storage.FirstGroupStateMachine().Apply(entries)
 	check(err)
-	_, err = n.storage.FirstMachine().Flush()
+	_, err = n.storage.FirstGroupStateMachine().Flush()
 	check(err)
-	m.Ready, m.Starts = true, 1
-	check(n.dir.WriteMarker(m))
+	m.IsInitialized, m.StartCount = true, 1
+	check(n.dataDir.WriteMetadata(m))
 	check(n.storage.Close())
 	check(d.SyncDir(".")) // nothing else makes the data directory's entry durable
 	return d
@@ -57,7 +57,7 @@ func stored(t *testing.T, first []uint64, entries ...state.Entry) *memdisk.FS {
 func onDisk(t *testing.T, d *memdisk.FS, word string) *Node {
 	t.Helper()
 	c := config.Default()
-	c.DataDir, c.StorageEngine, c.ForceNewClusterOnce, c.Logger = "data", config.EngineMemory, word, slog.New(slog.DiscardHandler)
+	c.DataDir, c.StorageEngine, c.ForceNewClusterToken, c.Logger = "data", config.EngineMemory, word, slog.New(slog.DiscardHandler)
 	n := newNode(&c)
 	dir, err := datadir.Open(d, c.DataDir)
 	if err != nil {
@@ -71,11 +71,11 @@ func onDisk(t *testing.T, d *memdisk.FS, word string) *Node {
 func votersOf(t *testing.T, d *memdisk.FS, word string) (all [][]uint64) {
 	t.Helper()
 	n := onDisk(t, d, word)
-	if err := n.recover(t.Context(), peer.Dialer{}); err != nil {
+	if err := n.recoverOrBootstrap(t.Context(), peer.Dialer{}); err != nil {
 		t.Fatal(err)
 	}
-	all = append(all, n.machine.ConfState().Voters)
-	for _, i := range n.machine.Groups() {
+	all = append(all, n.initialStateMachine.ConfState().Voters)
+	for _, i := range n.initialStateMachine.AdditionalGroups() {
 		g, err := n.storage.OpenGroup(i)
 		if err != nil {
 			t.Fatal(err)
@@ -97,8 +97,8 @@ func TestForceSurvivesPowerFailures(t *testing.T) {
 	for operations := 0; ; operations++ {
 		d := base.Clone(uint64(operations))
 		n := onDisk(t, d, "word")
-		d.CrashAfter(operations)
-		err := n.recover(t.Context(), peer.Dialer{})
+		d.CrashAfterOperations(operations)
+		err := n.recoverOrBootstrap(t.Context(), peer.Dialer{})
 		if err != nil && !errors.Is(err, memdisk.ErrCrashed) {
 			t.Fatal(err)
 		}
@@ -130,8 +130,8 @@ func TestForceSurvivesPowerFailures(t *testing.T) {
 func TestForceWithoutAGroupsData(t *testing.T) {
 	joined := state.MemberChange{Kind: state.AddVoter, Member: state.Member{ID: 1, PeerURLs: []string{"http://127.0.0.1:1"}}}
 	d := stored(t, []uint64{2, 3},
-		state.Entry{Index: 2, Term: 1, Commands: []state.Command{state.AddGroup(2)}},
-		state.Entry{Index: 3, Term: 1, Change: &joined})
+		state.Entry{Index: 2, Term: 1, Commands: []state.Command{state.NewAddGroupCommand(2)}},
+		state.Entry{Index: 3, Term: 1, MemberChange: &joined})
 	if got := votersOf(t, d, ""); len(got[1]) != 0 {
 		t.Fatalf("the member has group 2 with the voters %v before anybody sent it", got[1])
 	}
@@ -148,11 +148,11 @@ func TestForceTokenTakesEffectOnce(t *testing.T) {
 	votersOf(t, d, "word")
 	n := onDisk(t, d, "")
 	n.cfg.ForceNewCluster = true
-	if err := errors.Join(n.recover(t.Context(), peer.Dialer{}), n.storage.Close()); err != nil {
+	if err := errors.Join(n.recoverOrBootstrap(t.Context(), peer.Dialer{}), n.storage.Close()); err != nil {
 		t.Fatal(err)
 	}
 	n = onDisk(t, d, "word")
-	if m := n.dir.Marker(); m.ForceToken != "word" || m.ForceInProgress || shouldForceNewCluster(n.cfg, m) {
+	if m := n.dataDir.Metadata(); m.ForceNewClusterToken != "word" || m.ForceNewClusterPending || shouldForceNewCluster(n.cfg, m) {
 		t.Errorf("the marker is %+v", m)
 	}
 	if err := n.storage.Close(); err != nil {
@@ -176,14 +176,14 @@ func TestForceCoversAllGroups(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		configs[2].ForceNewClusterOnce = "word"
+		configs[2].ForceNewClusterToken = "word"
 		n := startReady(t, configs[2])[0]
 		for id := 1; id <= 3; id++ {
 			name := fmt.Sprint("g", id)
 			until(t, "the keyspaces are there", func() bool { return valueIn(t, n, name, "k") == "v" })
 			putIn(t, n, name, "k", "new")
 		}
-		for _, h := range n.groups.All() {
+		for _, h := range n.raftGroups.Drivers() {
 			if c := h.Machine().ConfState(); len(c.Voters)+len(c.Learners) != 1 {
 				t.Errorf("group %d has the members %v", h.Machine().Group(), c)
 			}
@@ -192,20 +192,20 @@ func TestForceCoversAllGroups(t *testing.T) {
 }
 
 // missedID is a keyspace that exists in group 2 but is unknown to the first group.
-const missedID = state.KeyspaceID(engine.FirstKeyspace) + 16
+const missedID = state.KeyspaceID(engine.FirstKeyspacePrefix) + 16
 
 // The surviving member may lack the latest entries of the first group but have those of another group. A
 // keyspace that only the other group knows is kept, and no new keyspace gets its ID or its data. The power
 // fails at each disk operation of the start.
 func TestSoakForceKeepsAKeyspaceThatTheFirstGroupMissed(t *testing.T) {
 	t.Parallel()
-	for _, level := range []state.Level{state.GroupsLevel, state.NewestLevel} {
+	for _, level := range []state.FeatureLevel{state.FeatureLevelRaftGroups, state.MaxSupportedFeatureLevel} {
 		base := oneThatMissedAKeyspace(t, level)
 		for operations, done := 0, false; !done; operations++ {
 			d := base.Clone(uint64(operations))
 			n := onDisk(t, d, "word")
-			d.CrashAfter(operations)
-			err := n.recover(t.Context(), peer.Dialer{})
+			d.CrashAfterOperations(operations)
+			err := n.recoverOrBootstrap(t.Context(), peer.Dialer{})
 			if done = err == nil; !done && !errors.Is(err, memdisk.ErrCrashed) {
 				t.Fatal(err)
 			}
@@ -223,20 +223,20 @@ func TestSoakForceKeepsAKeyspaceThatTheFirstGroupMissed(t *testing.T) {
 	}
 }
 
-func oneThatMissedAKeyspace(t *testing.T, level state.Level) *memdisk.FS {
+func oneThatMissedAKeyspace(t *testing.T, level state.FeatureLevel) *memdisk.FS {
 	t.Helper()
-	d := stored(t, []uint64{1, 2, 3}, state.Entry{Index: 2, Term: 1, Commands: []state.Command{state.AddGroup(2), state.RaiseLevel(level, []uint64{1, 2, 3})}})
+	d := stored(t, []uint64{1, 2, 3}, state.Entry{Index: 2, Term: 1, Commands: []state.Command{state.NewAddGroupCommand(2), state.NewRaiseFeatureLevelCommand(level, []uint64{1, 2, 3})}})
 	n := onDisk(t, d, "")
-	if err := n.recover(t.Context(), peer.Dialer{}); err != nil {
+	if err := n.recoverOrBootstrap(t.Context(), peer.Dialer{}); err != nil {
 		t.Fatal(err)
 	}
-	g, err := n.storage.OpenGroup(n.machine.Groups()[0])
+	g, err := n.storage.OpenGroup(n.initialStateMachine.AdditionalGroups()[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, c := range []state.Command{state.RemovePlacement(900, missedID-1), state.PlaceKeyspace(900, &state.KeyspaceInfo{ID: missedID, Name: "missed"})} {
+	for i, c := range []state.Command{state.NewRemovePlacementCommand(900, missedID-1), state.NewPlaceKeyspaceCommand(900, &state.KeyspaceInfo{ID: missedID, Name: "missed"})} {
 		out, err := g.Machine().Apply([]state.Entry{{Index: uint64(i) + 2, Term: 1, Commands: []state.Command{c}}})
-		if err != nil || out.Entries[0].Results[0].Err != nil {
+		if err != nil || out.EntryResults[0].CommandResults[0].Err != nil {
 			t.Fatal(out, err)
 		}
 	}
@@ -250,24 +250,24 @@ func oneThatMissedAKeyspace(t *testing.T, level state.Level) *memdisk.FS {
 func checkMissed(t *testing.T, d *memdisk.FS) {
 	t.Helper()
 	n := onDisk(t, d, "")
-	if err := n.recover(t.Context(), peer.Dialer{}); err != nil {
+	if err := n.recoverOrBootstrap(t.Context(), peer.Dialer{}); err != nil {
 		t.Fatal(err)
 	}
-	first := n.machine
-	if k := first.FindSoftDeleted(missedID); k == nil || k.Info().Name != "missed" || k.Info().Group != 2 || first.Deleted(missedID) {
+	first := n.initialStateMachine
+	if k := first.SoftDeletedKeyspaceByID(missedID); k == nil || k.Info().Name != "missed" || k.Info().Group != 2 || first.IsPermanentlyDeleted(missedID) {
 		t.Errorf("the keyspace is lost: %+v", k)
 	}
-	g, err := n.storage.OpenGroup(first.Groups()[0])
+	g, err := n.storage.OpenGroup(first.AdditionalGroups()[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	index, term := first.Applied()
-	if at := g.Machine().PlacementFence(); at > index {
+	index, term := first.AppliedIndexAndTerm()
+	if at := g.Machine().MinPlacementIndex(); at > index {
 		t.Errorf("group 2 accepts no keyspace before index %d of the first group, which is at %d", at, index)
 	}
-	create := state.CreateKeyspaceIn(2, "new", state.KeyspaceSettings{}, false)
+	create := state.NewCreateKeyspaceInGroupCommand(2, "new", state.KeyspaceSettings{}, false)
 	out, err := first.Apply([]state.Entry{{Index: index + 1, Term: term, Commands: []state.Command{create}}})
-	if err != nil || state.CreatedID(out.Entries[0].Results[0]) <= missedID {
+	if err != nil || state.CreatedKeyspaceID(out.EntryResults[0].CommandResults[0]) <= missedID {
 		t.Errorf("a new keyspace gets the ID of an old one: %+v, %v", out, err)
 	}
 	if err := n.storage.Close(); err != nil {

@@ -54,7 +54,7 @@ func fillRest(t *testing.T, n *Node) {
 	for range 8 {
 		g.put("last", "words")
 	}
-	_, member, err := n.dir.Marker().IDs()
+	_, member, err := n.dataDir.Metadata().ParseClusterAndMemberID()
 	g.must(nil, err)
 	g.must(pb.NewMaintenanceClient(g.c.ActiveConnection()).Alarm(t.Context(), &pb.AlarmRequest{
 		Action: pb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: pb.AlarmType_NOSPACE,
@@ -79,19 +79,19 @@ func (g *goldenFiller) must(_ any, err error) {
 // groups adds a second group, with one keyspace created in it and one moved to it.
 func (g *goldenFiller) groups(n *Node) {
 	g.t.Helper()
-	g.must(n.groups.AddGroup(g.t.Context(), auth.Identity{}))
+	g.must(n.raftGroups.AddGroup(g.t.Context(), auth.Identity{}))
 	for i, name := range []string{"begun", "moved", "shelved"} {
-		c := state.CreateKeyspaceIn([]state.GroupID{2, 0, 2}[i], name, state.KeyspaceSettings{QuotaBytes: 1 << 30}, false)
-		r, _, err := n.host.Propose(g.t.Context(), c)
+		c := state.NewCreateKeyspaceInGroupCommand([]state.GroupID{2, 0, 2}[i], name, state.KeyspaceSettings{QuotaBytes: 1 << 30}, false)
+		r, _, err := n.firstGroupDriver.Propose(g.t.Context(), c)
 		g.must(nil, errors.Join(err, r.Err))
 		own := &goldenFiller{t: g.t, c: n.keyspaceClient(g.t, name)}
 		own.leases(100_000, 5000)
 		own.writes(12)
 		own.users()
 	}
-	g.must(nil, n.groups.Move(g.t.Context(), auth.Identity{}, "moved", 2))
+	g.must(nil, n.raftGroups.MoveKeyspace(g.t.Context(), auth.Identity{}, "moved", 2))
 	g.retire(n, "shelved")
-	until(g.t, "its group has heard of the deletion", func() bool { return len(n.groups.Get(2).Machine().SoftDeleted()) == 1 })
+	until(g.t, "its group has heard of the deletion", func() bool { return len(n.raftGroups.DriverByID(2).Machine().SoftDeletedKeyspaces()) == 1 })
 }
 
 // keyspaces creates keyspaces with some data and deletes the last two, one of them softly.
@@ -119,8 +119,8 @@ func (g *goldenFiller) keyspaces(n *Node, names ...string) {
 // retire soft-deletes a keyspace with a retention that outlasts the golden directories.
 func (g *goldenFiller) retire(n *Node, name string) {
 	g.t.Helper()
-	k := n.groups.Find(name)
-	r, _, err := n.host.Propose(g.t.Context(), state.SoftDeleteKeyspace(k.ID(), k.KV().Rev(), time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)))
+	k := n.raftGroups.FindKeyspace(name)
+	r, _, err := n.firstGroupDriver.Propose(g.t.Context(), state.NewSoftDeleteKeyspaceCommand(k.ID(), k.KV().Rev(), time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)))
 	g.must(nil, errors.Join(err, r.Err))
 }
 

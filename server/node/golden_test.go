@@ -46,7 +46,7 @@ var goldenKinds = []string{"closed", "killed", "received"}
 // golden holds a member's expected responses.
 type golden struct {
 	Version, Engine string
-	Level           state.Level `json:",omitempty"` // missing for the first
+	Level           state.FeatureLevel `json:",omitempty"` // missing for the first
 	goldenStore
 	ClusterID      uint64
 	ClusterVersion string
@@ -57,7 +57,7 @@ type golden struct {
 	// Retired holds the soft-deleted keyspaces. For those in other groups, it has only the catalog entry.
 	Retired []goldenKeyspace `json:",omitempty"`
 	// Placed holds the keyspaces in groups other than the first.
-	Placed []check.Keyspace `json:",omitempty"`
+	Placed []check.KeyspaceReport `json:",omitempty"`
 	// DeletedAt is the newest revision of the deleted keyspace; 0 below HostingLevel.
 	DeletedAt int64 `json:",omitempty"`
 }
@@ -101,28 +101,28 @@ type goldenLease struct {
 func record(t *testing.T, m *state.Machine, rev int64, removed []uint64) golden {
 	t.Helper()
 	g := golden{goldenStore: recordStore(t, m.Keyspace, rev), ClusterID: m.ClusterID(), ClusterVersion: m.ClusterVersion()}
-	if l := m.Level(); l != state.FirstLevel {
+	if l := m.FeatureLevel(); l != state.FeatureLevelInitial {
 		g.Level = l
 	}
 	g.Members, g.Alarms = m.Members(), m.Alarms()
 	for _, id := range removed {
-		if m.Removed(id) {
+		if m.IsMemberRemoved(id) {
 			g.Removed = append(g.Removed, id)
 		}
 	}
 	for _, k := range m.Keyspaces() {
-		if k.Ready() {
+		if k.IsServable() {
 			g.Keyspaces = append(g.Keyspaces, goldenKeyspace{*k.Info(), recordStore(t, k, 0)})
 		}
 	}
-	for _, k := range m.SoftDeleted() {
+	for _, k := range m.SoftDeletedKeyspaces() {
 		retired := goldenKeyspace{Info: *k.Info()}
-		if k.HasKeys() {
+		if k.HasKeyStore() {
 			retired.goldenStore = recordStore(t, k, 0)
 		}
 		g.Retired = append(g.Retired, retired)
 	}
-	g.DeletedAt = m.FormerRev("deleted")
+	g.DeletedAt = m.LastRevOfDeletedName("deleted")
 	return g
 }
 
@@ -148,16 +148,16 @@ func recordStore(t *testing.T, k *state.Keyspace, rev int64) goldenStore {
 	}
 	for from := g.CompactRevision; from <= rev; {
 		var err error
-		from, err = kv.History(from, rev, 64<<10, mvcc.AnySize, mvcc.HistoryFilter{Prev: mvcc.EveryKey}, func(at int64, events []*mvccpb.Event) error {
+		from, err = kv.History(from, rev, 64<<10, mvcc.NoRevisionSizeLimit, mvcc.HistoryFilter{NeedsPrevKV: mvcc.PrevKVForAllKeys}, func(at int64, events []*mvccpb.Event) error {
 			g.Events = append(g.Events, goldenEvents{at, events})
 			return nil
 		})
 		check(err)
 	}
 	leases := k.Leases()
-	for _, id := range leases.List() {
+	for _, id := range leases.ListIDs() {
 		l, _ := leases.Lookup(id)
-		g.Leases = append(g.Leases, goldenLease{int64(id), l.TTLSeconds, leases.Keys(id)})
+		g.Leases = append(g.Leases, goldenLease{int64(id), l.TTLSeconds, leases.AttachedKeys(id)})
 	}
 	users := k.Auth()
 	g.AuthEnabled, g.AuthRevision, g.Users, g.Roles = users.Enabled(), users.Revision(), users.Users(), users.Roles()
@@ -219,7 +219,7 @@ func TestSoakGolden(t *testing.T) {
 }
 
 func isGoldenSample(version, kind string) bool {
-	return kind == "killed" && (version == "v0.1.0" || version == fmt.Sprintf("level%d", state.NewestLevel))
+	return kind == "killed" && (version == "v0.1.0" || version == fmt.Sprintf("level%d", state.MaxSupportedFeatureLevel))
 }
 
 func testGoldenDirs(t *testing.T, selected func(version, kind string) bool) {
@@ -252,16 +252,16 @@ func testGolden(t *testing.T, packed, engine, kind string) {
 		t.Fatalf("the answers are not complete: %d revisions, %d leases, %d users, %d roles, members %+v, alarms %v",
 			len(want.Revisions), len(want.Leases), len(want.Users), len(want.Roles), want.Members, want.Alarms)
 	}
-	if want.Level >= state.KeyspacesLevel && (len(want.Keyspaces) != 2 || len(want.Keyspaces[1].Events) < 5 || len(want.Keyspaces[1].Leases) < 2) {
+	if want.Level >= state.FeatureLevelKeyspaces && (len(want.Keyspaces) != 2 || len(want.Keyspaces[1].Events) < 5 || len(want.Keyspaces[1].Leases) < 2) {
 		t.Fatalf("the answers about %d keyspaces are not complete", len(want.Keyspaces))
 	}
-	if want.Level >= state.GroupsLevel && (len(want.Placed) != 2 || want.Placed[0].Keys < 2 || want.Placed[1].Keys < 2 || want.Placed[1].Users < 2) {
+	if want.Level >= state.FeatureLevelRaftGroups && (len(want.Placed) != 2 || want.Placed[0].KeyCount < 2 || want.Placed[1].KeyCount < 2 || want.Placed[1].UserCount < 2) {
 		t.Fatalf("the answers about other groups are not complete: %+v", want.Placed)
 	}
-	if want.Level >= state.HostingLevel && (want.DeletedAt < 10 || want.Keyspaces[0].Info.Settings.HistorySeconds == 0) {
+	if want.Level >= state.FeatureLevelHostedControlPlanes && (want.DeletedAt < 10 || want.Keyspaces[0].Info.Settings.HistoryRetentionSeconds == 0) {
 		t.Fatalf("the answers about the history of keyspaces are not complete: %d, %+v", want.DeletedAt, want.Keyspaces[0].Info)
 	}
-	if want.Level >= state.SoftDeleteLevel && (len(want.Retired) != 2 || want.Retired[1].Revision < 10) {
+	if want.Level >= state.FeatureLevelSoftDelete && (len(want.Retired) != 2 || want.Retired[1].Revision < 10) {
 		t.Fatalf("the answers about deleted keyspaces are not complete: %+v", want.Retired)
 	}
 	dir := filepath.Join(t.TempDir(), "data")
@@ -284,8 +284,8 @@ func checkGolden(t *testing.T, dir, kind string, want golden) {
 		t.Errorf("not both engine and log hold a part: %+v", r)
 	}
 	for _, k := range want.Keyspaces {
-		i := slices.IndexFunc(r.Keyspaces, func(c check.Keyspace) bool { return c.Name == k.Info.Name })
-		if i < 0 || r.Keyspaces[i].Revision != k.Revision || r.Keyspaces[i].Users != len(k.Users) {
+		i := slices.IndexFunc(r.Keyspaces, func(c check.KeyspaceReport) bool { return c.Name == k.Info.Name })
+		if i < 0 || r.Keyspaces[i].Revision != k.Revision || r.Keyspaces[i].UserCount != len(k.Users) {
 			t.Errorf("the check reports %+v for the keyspace %s", r.Keyspaces, k.Info.Name)
 		}
 	}
@@ -327,8 +327,8 @@ func writeToGolden(t *testing.T, dir string, want golden) {
 		t.Errorf("after a restart %s is %v, %v; it was written at revision %d", key, got, err, put.Header.Revision)
 	}
 	for _, k := range want.Retired {
-		back, err := n.groups.Undelete(t.Context(), auth.Identity{User: "root"}, k.Info.ID, k.Info.Name)
-		if err != nil || back.KV().Rev() < 10 || back.Auth().Account("reader") == (auth.Account{}) {
+		back, err := n.raftGroups.UndeleteKeyspace(t.Context(), auth.Identity{User: "root"}, k.Info.ID, k.Info.Name)
+		if err != nil || back.KV().Rev() < 10 || back.Auth().SnapshotUser("reader") == (auth.UserSnapshot{}) {
 			t.Errorf("the keyspace %s comes back as %+v, %v", k.Info.Name, back, err)
 		}
 	}
@@ -366,22 +366,22 @@ func wantUnusedID(t *testing.T, c *clientv3.Client, id uint32) {
 // sameAs expects the recorded responses. Only the cluster version may be newer.
 func (n *Node) sameAs(t *testing.T, want golden) {
 	t.Helper()
-	if err := n.host.ReadBarrier(t.Context()); err != nil {
+	if err := n.firstGroupDriver.ReadBarrier(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	got := record(t, n.host.Machine(), want.Revision, want.Removed)
-	for _, k := range n.groups.Keyspaces() {
+	got := record(t, n.firstGroupDriver.Machine(), want.Revision, want.Removed)
+	for _, k := range n.raftGroups.Keyspaces() {
 		if k.Group() == state.FirstGroup {
 			continue
 		}
-		if err := n.groups.Handle(k).ReadBarrier(t.Context()); err != nil {
+		if err := n.raftGroups.KeyspaceHandle(k).ReadBarrier(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c, err := check.ReadContent(k, 0)
+		c, err := check.ReadKeyspaceContent(k, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		got.Placed = append(got.Placed, check.Keyspace{Name: k.Info().Name, ID: uint32(k.ID()), Group: uint32(k.Group()), Content: c})
+		got.Placed = append(got.Placed, check.KeyspaceReport{Name: k.Info().Name, ID: uint32(k.ID()), GroupID: uint32(k.Group()), Content: c})
 	}
 	got.Version, got.Engine, got.ClusterVersion = want.Version, want.Engine, want.ClusterVersion
 	if len(got.Alarms) == 0 {
@@ -420,7 +420,7 @@ func TestWriteGolden(t *testing.T) {
 			t.Fatal(err)
 		}
 		receiveSnapshot(t, goldenConfig(engine, filepath.Join(base, "received")))
-		name := filepath.Join(goldenDir, fmt.Sprintf("level%d-%s", state.NewestLevel, engine))
+		name := filepath.Join(goldenDir, fmt.Sprintf("level%d-%s", state.MaxSupportedFeatureLevel, engine))
 		writeNewFile(t, name+".json", recordAfterRestart(t, closed, removed).text(t))
 		for _, kind := range goldenKinds {
 			writeNewFile(t, name+"-"+kind+".tar.gz", tarOf(t, filepath.Join(base, kind)))
@@ -432,16 +432,16 @@ func TestWriteGolden(t *testing.T) {
 // reports a different hash for the compacted revision.
 func recordAfterRestart(t *testing.T, dir string, removed []uint64) (g golden) {
 	t.Helper()
-	r, err := check.Run(check.Options{DataDir: dir, Read: func(m *state.Machine) error {
+	r, err := check.Run(check.Options{DataDir: dir, OnStateVerified: func(m *state.Machine) error {
 		g = record(t, m, 0, removed)
 		return nil
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	g.Version, g.Engine = rpc.Version, r.Engine
+	g.Version, g.Engine = rpc.Version, r.StorageEngine
 	for _, placed := range r.Keyspaces {
-		if placed.Group != 0 {
+		if placed.GroupID != 0 {
 			g.Placed = append(g.Placed, placed)
 		}
 	}

@@ -10,48 +10,50 @@ import (
 )
 
 const (
-	// groupCountInterval is how often the leader checks for missing groups.
-	groupCountInterval = time.Second
-	// groupCountTimeout limits one attempt to add the missing groups.
-	groupCountTimeout = 10 * time.Second
+	// groupCountCheckInterval is how often the leader checks for missing groups.
+	groupCountCheckInterval = time.Second
+	// addGroupsTimeout limits one attempt to add the missing groups.
+	addGroupsTimeout = 10 * time.Second
 )
 
 // reconcileGroupCount adds Raft groups until the cluster has the configured number, while this member leads
 // the first group. It logs a failure only when the error differs from the previous one.
 func (n *Node) reconcileGroupCount(ctx context.Context) {
-	tick := time.NewTicker(groupCountInterval)
+	tick := time.NewTicker(groupCountCheckInterval)
 	defer tick.Stop()
 	for lastError := ""; n.waitForTick(ctx, tick); {
-		if n.host.Status().IsLeader() && n.missingGroups() > 0 {
+		if n.firstGroupDriver.Status().IsLeader() && n.missingGroupCount() > 0 {
 			err := n.addMissingGroups(ctx)
 			if err != nil && ctx.Err() == nil && err.Error() != lastError {
 				lastError = err.Error()
-				n.cfg.Logger.Warn("failed to add the missing Raft groups; will retry", "missing", n.missingGroups(), "raft-groups", n.cfg.RaftGroups, "reason", lastError)
+				n.cfg.Logger.Warn("failed to add the missing Raft groups; will retry", "missing", n.missingGroupCount(), "raft-groups", n.cfg.MinRaftGroups, "reason", lastError)
 			}
 		}
 	}
 }
 
-func (n *Node) missingGroups() int { return n.cfg.RaftGroups - 1 - len(n.host.Machine().Groups()) }
+func (n *Node) missingGroupCount() int {
+	return n.cfg.MinRaftGroups - 1 - len(n.firstGroupDriver.Machine().AdditionalGroups())
+}
 
 func (n *Node) addMissingGroups(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, groupCountTimeout)
+	ctx, cancel := context.WithTimeout(ctx, addGroupsTimeout)
 	defer cancel()
-	if n.host.Level() < state.GroupsLevel {
-		if _, err := n.host.FinishUpgrade(ctx); err != nil {
+	if n.firstGroupDriver.FeatureLevel() < state.FeatureLevelRaftGroups {
+		if _, err := n.firstGroupDriver.FinishUpgrade(ctx); err != nil {
 			return err
 		}
-	} else if err := n.host.ReadBarrier(ctx); err != nil {
+	} else if err := n.firstGroupDriver.ReadBarrier(ctx); err != nil {
 		return err
 	}
-	for n.missingGroups() > 0 {
+	for n.missingGroupCount() > 0 {
 		// The command carries the new group's ID, so if a new leader repeats the proposal, no extra group is
 		// added.
 		id := state.FirstGroup + 1
-		if all := n.host.Machine().Groups(); len(all) > 0 {
+		if all := n.firstGroupDriver.Machine().AdditionalGroups(); len(all) > 0 {
 			id = all[len(all)-1].ID + 1
 		}
-		r, _, err := n.host.Propose(ctx, state.AddGroup(id))
+		r, _, err := n.firstGroupDriver.Propose(ctx, state.NewAddGroupCommand(id))
 		switch err = errors.Join(err, r.Err); {
 		case errors.Is(err, auth.ErrUserEmpty):
 			return errors.New("authentication is enabled, so only root may add a group: use metastore group add")

@@ -19,82 +19,82 @@ type groupEngine struct {
 	engine.Engine
 	// listAdditionalGroups returns the drivers of the other Raft groups. It is nil except in the first
 	// group's engine.
-	additionalGroups func() []*driver.Driver
+	listAdditionalGroups func() []*driver.Driver
 	// rowBytes is the argument of the latest call to Size.
 	rowBytes atomic.Int64
 }
 
-type groupOpener struct {
+type groupEngineOpener struct {
 	engine.Opener
-	additionalGroups func() []*driver.Driver
+	listAdditionalGroups func() []*driver.Driver
 }
 
-func (o groupOpener) Open(dir string) (engine.Engine, error) {
+func (o groupEngineOpener) Open(dir string) (engine.Engine, error) {
 	e, err := o.Opener.Open(dir)
 	if err != nil {
 		return nil, err
 	}
-	return &groupEngine{Engine: e, additionalGroups: o.additionalGroups}, nil
+	return &groupEngine{Engine: e, listAdditionalGroups: o.listAdditionalGroups}, nil
 }
 
-func (e *groupEngine) Size(rowBytes int64) engine.Size {
+func (e *groupEngine) Size(rowBytes int64) engine.SpaceUsage {
 	e.rowBytes.Store(rowBytes)
 	size := e.Engine.Size(rowBytes)
-	if e.additionalGroups != nil {
-		for _, h := range e.additionalGroups() {
-			size = addSizes(size, h.Machine().Size(), e.InMemory())
+	if e.listAdditionalGroups != nil {
+		for _, h := range e.listAdditionalGroups() {
+			size = addEngineSizes(size, h.Machine().Size(), e.InMemory())
 		}
 	}
 	return size
 }
 
-// addSizes returns the combined size of two engines. On-disk engines share the volume's free space, so their
+// addEngineSizes returns the combined size of two engines. On-disk engines share the volume's free space, so their
 // SpareBytes are not summed.
-func addSizes(a, b engine.Size, inMemory bool) engine.Size {
-	sum := engine.Size{TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes, SpareBytes: a.SpareBytes + b.SpareBytes}
-	if !inMemory && a != (engine.Size{}) && b != (engine.Size{}) { // a closing engine reports a zero size
-		sum.SpareBytes = min(a.SpareBytes, b.SpareBytes)
+func addEngineSizes(a, b engine.SpaceUsage, inMemory bool) engine.SpaceUsage {
+	sum := engine.SpaceUsage{TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes, AllowedUnusedBytes: a.AllowedUnusedBytes + b.AllowedUnusedBytes}
+	if !inMemory && a != (engine.SpaceUsage{}) && b != (engine.SpaceUsage{}) { // a closing engine reports a zero size
+		sum.AllowedUnusedBytes = min(a.AllowedUnusedBytes, b.AllowedUnusedBytes)
 	}
 	return sum
 }
 
-// wrapOpener wraps a group's engine opener with corruption handling and combined size reporting.
-func (n *Node) wrapOpener(id state.GroupID, base engine.Opener) engine.Opener {
-	o := groupOpener{Opener: engine.ReportCorruption(base, n.onDataCorruption)}
+// wrapEngineOpener wraps a group's engine opener with corruption handling and combined size reporting.
+func (n *Node) wrapEngineOpener(id state.GroupID, base engine.Opener) engine.Opener {
+	o := groupEngineOpener{Opener: engine.WithCorruptionReporting(base, n.onDataCorruption)}
 	if id == state.FirstGroup {
-		o.additionalGroups = n.additionalGroups
+		o.listAdditionalGroups = n.additionalGroupDrivers
 	}
 	return o
 }
 
 // onDataCorruption stops a running member. During startup, Start receives the error directly.
 func (n *Node) onDataCorruption(err error) {
-	if n.host != nil {
-		n.host.Fail(err)
+	if n.firstGroupDriver != nil {
+		n.firstGroupDriver.Fail(err)
 	}
 }
 
 // groupSize is the size of one group's data on this member.
 type groupSize struct {
-	engine.Size
+	engine.SpaceUsage
 	// rowBytes is the total size of the rows of all keyspaces in the group.
 	rowBytes int64
-	host     *driver.Driver
+	driver   *driver.Driver
 }
 
 // additionalGroupDrivers returns the drivers of all Raft groups except the first.
-func (n *Node) additionalGroups() []*driver.Driver {
-	if n.groups == nil || len(n.groups.All()) == 0 {
+func (n *Node) additionalGroupDrivers() []*driver.Driver {
+	if n.raftGroups == nil || len(n.raftGroups.Drivers()) == 0 {
 		return nil // the groups have not been opened yet
 	}
-	return n.groups.All()[1:]
+	return n.raftGroups.Drivers()[1:]
 }
 
 // groupSizes returns the size of each group, starting with the first group.
 func (n *Node) groupSizes() []groupSize {
 	all := make([]groupSize, 0, 1)
-	for _, h := range n.groups.All() {
-		all = append(all, measureGroup(h))
+	for _, h := range n.raftGroups.Drivers() {
+		all = append(all, measureGroupSize(h))
 	}
 	return all
 }
@@ -106,7 +106,7 @@ func totalRowBytes(all []groupSize) (n int64) {
 	return n
 }
 
-func measureGroup(h *driver.Driver) groupSize {
+func measureGroupSize(h *driver.Driver) groupSize {
 	m := h.Machine()
 	e := m.Options().Engine.(*groupEngine)
 	m.Size() // updates e.rowBytes as a side effect
@@ -116,11 +116,11 @@ func measureGroup(h *driver.Driver) groupSize {
 
 // GroupStatus reports the size of each group. It corrects the size of the first group, whose engine reports
 // the combined size of all groups.
-func (k keyspaces) GroupStatus() []replica.GroupStatus {
+func (k keyspaceRegistry) GroupStatus() []replica.GroupStatus {
 	all := k.Groups.GroupStatus()
 	for i := range all {
-		if all[i].Group == state.FirstGroup {
-			all[i].SizeBytes = measureGroup(k.First()).UsedBytes
+		if all[i].GroupID == state.FirstGroup {
+			all[i].SizeBytes = measureGroupSize(k.FirstDriver()).UsedBytes
 		}
 	}
 	return all

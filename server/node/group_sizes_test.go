@@ -15,18 +15,18 @@ import (
 )
 
 func TestAddSizes(t *testing.T) {
-	a, b := engine.Size{TotalBytes: 100, UsedBytes: 50, SpareBytes: 30}, engine.Size{TotalBytes: 10, UsedBytes: 7, SpareBytes: 20}
+	a, b := engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, AllowedUnusedBytes: 30}, engine.SpaceUsage{TotalBytes: 10, UsedBytes: 7, AllowedUnusedBytes: 20}
 	for _, c := range []struct {
 		name     string
-		b        engine.Size
+		b        engine.SpaceUsage
 		inMemory bool
-		want     engine.Size
+		want     engine.SpaceUsage
 	}{
-		{"in memory, each has spare room", b, true, engine.Size{TotalBytes: 110, UsedBytes: 57, SpareBytes: 50}},
-		{"on one disk there is only one room", b, false, engine.Size{TotalBytes: 110, UsedBytes: 57, SpareBytes: 20}},
-		{"one that is being closed", engine.Size{}, false, a},
+		{"in memory, each has spare room", b, true, engine.SpaceUsage{TotalBytes: 110, UsedBytes: 57, AllowedUnusedBytes: 50}},
+		{"on one disk there is only one room", b, false, engine.SpaceUsage{TotalBytes: 110, UsedBytes: 57, AllowedUnusedBytes: 20}},
+		{"one that is being closed", engine.SpaceUsage{}, false, a},
 	} {
-		if got := addSizes(a, c.b, c.inMemory); got != c.want {
+		if got := addEngineSizes(a, c.b, c.inMemory); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
 		}
 	}
@@ -61,7 +61,7 @@ func testQuotaCoversAllGroups(t *testing.T, cluster func(t *testing.T, engine st
 		_, _ = rand.Read(value) // it never fails; an engine would compress zeros
 		var refusal error
 		for puts := 0; refusal == nil; puts++ { // each group alone stays far below the quota
-			if nodes[0].host.Machine().Size().CountedBytes() >= configs[0].QuotaBackendBytes {
+			if nodes[0].firstGroupDriver.Machine().Size().QuotaUsageBytes() >= configs[0].QuotaBackendBytes {
 				time.Sleep(5 * quotaCheckInterval) // put slowly until the alarm has reached the groups
 			}
 			refusal = errors.Join(tryPutIn(t, nodes[0], "g2", rand.Text(), string(value)), tryPutIn(t, nodes[0], "g3", rand.Text(), string(value)))
@@ -69,7 +69,7 @@ func testQuotaCoversAllGroups(t *testing.T, cluster func(t *testing.T, engine st
 				t.Fatalf("after %d puts to each group: %v", puts, refusal)
 			}
 		}
-		full := func(n *Node, id int) bool { return n.groups.Find(fmt.Sprint("g", id)).IsFull() }
+		full := func(n *Node, id int) bool { return n.raftGroups.FindKeyspace(fmt.Sprint("g", id)).IsOutOfSpace() }
 		for _, n := range nodes {
 			for id := 1; id <= 3; id++ {
 				until(t, "all groups are full", func() bool { return full(n, id) })
@@ -83,9 +83,9 @@ func testQuotaCoversAllGroups(t *testing.T, cluster func(t *testing.T, engine st
 		if s.DbSizeInUse < 12<<20 || s.DbSize < s.DbSizeInUse {
 			t.Errorf("the status tells %d of %d bytes", s.DbSizeInUse, s.DbSize)
 		}
-		for _, g := range (keyspaces{nodes[0].groups}).GroupStatus() {
-			if small := g.Group == state.FirstGroup; small != (g.SizeBytes < 2<<20) || g.SizeBytes > 12<<20 {
-				t.Errorf("group %d holds %d bytes", g.Group, g.SizeBytes)
+		for _, g := range (keyspaceRegistry{nodes[0].raftGroups}).GroupStatus() {
+			if small := g.GroupID == state.FirstGroup; small != (g.SizeBytes < 2<<20) || g.SizeBytes > 12<<20 {
+				t.Errorf("group %d holds %d bytes", g.GroupID, g.SizeBytes)
 			}
 		}
 		for id := 1; id <= 3; id++ {

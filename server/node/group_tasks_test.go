@@ -31,7 +31,7 @@ func TestKeyspacesSpreadOverGroups(t *testing.T) {
 	n := startReady(t, singleMemberConfig(config.EngineMemory, t.TempDir()))[0] // its groups always have a leader
 	addGroups(t, n, 3)
 	for id := 1; id <= 3; id++ {
-		k, err := n.groups.Create(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: fmt.Sprint("new", id)})
+		k, err := n.raftGroups.CreateKeyspace(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: fmt.Sprint("new", id)})
 		if err != nil || int(k.Group()) != id {
 			t.Fatalf("new keyspace %d is %v, %v", id, k, err)
 		}
@@ -51,7 +51,7 @@ func TestKeyspacesOfAllGroupsAreCompacted(t *testing.T) {
 		for i := range 5 {
 			putIn(t, nodes[0], fmt.Sprint("g", id), "k", fmt.Sprint(i))
 		}
-		until(t, "a keyspace is compacted", func() bool { return nodes[1].groups.Find(fmt.Sprint("g", id)).KV().CompactRev() == 7 })
+		until(t, "a keyspace is compacted", func() bool { return nodes[1].raftGroups.FindKeyspace(fmt.Sprint("g", id)).KV().CompactRev() == 7 })
 	}
 }
 
@@ -79,25 +79,25 @@ func TestCorruptKeyspaceInAnotherGroup(t *testing.T) {
 	eachEngine(t, func(t *testing.T, engine string) {
 		configs := engineConfigs(t, engine)
 		for i := range configs {
-			configs[i].CorruptCheckTime = 300 * time.Millisecond
+			configs[i].CorruptCheckInterval = 300 * time.Millisecond
 		}
 		nodes := startReady(t, configs...)
 		addGroups(t, nodes[0], 2)
 		until(t, "the last member has the key", func() bool { return valueIn(t, nodes[2], "g2", "k") == "v" })
-		odd := nodes[2].host.Status().ID
+		odd := nodes[2].firstGroupDriver.Status().ID
 		if err := nodes[2].Stop(t.Context()); err != nil { // this flushes the engines
 			t.Fatal(err)
 		}
 		changeStored(t, configs[2])
 
 		checking := configs[2]
-		checking.Features = config.Default().Features
-		if err := checking.Features.Set("InitialCorruptCheck=true"); err != nil {
+		checking.FeatureGates = config.Default().FeatureGates
+		if err := checking.FeatureGates.Set("InitialCorruptCheck=true"); err != nil {
 			t.Fatal(err)
 		}
 		n, err := Start(t.Context(), checking)
 		var exitErr *exit.Error
-		if !errors.As(err, &exitErr) || exitErr.Code != exit.Corrupt {
+		if !errors.As(err, &exitErr) || exitErr.Code != exit.DataCorrupt {
 			t.Errorf("the start ends with %v", err)
 		}
 		if n != nil {
@@ -105,8 +105,8 @@ func TestCorruptKeyspaceInAnotherGroup(t *testing.T) {
 		}
 
 		startReady(t, configs[2])
-		until(t, "the alarm is raised", func() bool { return len(nodes[0].groups.Find("g2").Alarms()) > 0 })
-		a := nodes[0].groups.Find("g2").Alarms()
+		until(t, "the alarm is raised", func() bool { return len(nodes[0].raftGroups.FindKeyspace("g2").Alarms()) > 0 })
+		a := nodes[0].raftGroups.FindKeyspace("g2").Alarms()
 		if len(a) != 1 || a[0].Alarm != pb.AlarmType_CORRUPT || a[0].MemberID != odd {
 			t.Errorf("the alarms are %v, want CORRUPT of %x", a, odd)
 		}
@@ -126,14 +126,14 @@ func changeStored(t *testing.T, c config.Config) {
 		t.Fatal(err)
 	}
 	b := engine.NewBatch()
-	err = e.Scan(engine.Revisions, nil, nil, func(rowKey, row []byte) (bool, error) {
+	err = e.Scan(engine.RevisionsSpace, nil, nil, func(rowKey, row []byte) (bool, error) {
 		var kv mvccpb.KeyValue
 		if err := proto.Unmarshal(row, &kv); err != nil || string(kv.Key) != "k" {
 			return err == nil, err
 		}
 		kv.Value = []byte("w")
 		changed, err := proto.Marshal(&kv)
-		b.Put(engine.Revisions, append([]byte(nil), rowKey...), changed)
+		b.Put(engine.RevisionsSpace, append([]byte(nil), rowKey...), changed)
 		return true, err
 	})
 	if b.Len() != 1 {
@@ -149,17 +149,17 @@ func TestConfiguredGroupsAreAdded(t *testing.T) {
 	t.Parallel()
 	configs := engineConfigs(t, config.EngineMemory)
 	for i := range configs {
-		configs[i].RaftGroups = 3
+		configs[i].MinRaftGroups = 3
 	}
 	for range 2 { // a second start adds nothing
 		nodes := startReady(t, configs...)
 		for _, n := range nodes {
-			until(t, "there are three groups", func() bool { return len(n.groups.All()) == 3 && n.groups.GroupStatus()[2].Leader != 0 })
+			until(t, "there are three groups", func() bool { return len(n.raftGroups.Drivers()) == 3 && n.raftGroups.GroupStatus()[2].LeaderID != 0 })
 		}
 		if err := nodes[0].addMissingGroups(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if all := nodes[0].host.Machine().Groups(); len(all) != 2 {
+		if all := nodes[0].firstGroupDriver.Machine().AdditionalGroups(); len(all) != 2 {
 			t.Errorf("beside the first group there are %v", all)
 		}
 		for _, n := range nodes {
@@ -176,14 +176,14 @@ func TestMissingGroupsAreExplained(t *testing.T) {
 	configs := engineConfigs(t, config.EngineMemory)
 	log, logged := logToFile(t)
 	for i := range configs {
-		configs[i].RaftGroups, configs[i].Logger = 2, log
+		configs[i].MinRaftGroups, configs[i].Logger = 2, log
 	}
 	nodes := startReady(t, configs[:2]...)
 	until(t, "the log says who is missing", func() bool {
 		return strings.Contains(logged(), "failed to add the missing Raft groups") && strings.Contains(logged(), "does not respond")
 	})
 	startReady(t, configs[2])
-	until(t, "there are two groups", func() bool { return len(nodes[0].groups.All()) == 2 })
+	until(t, "there are two groups", func() bool { return len(nodes[0].raftGroups.Drivers()) == 2 })
 }
 
 // With authentication enabled, the flag is not enough to add groups.
@@ -200,12 +200,12 @@ func TestOnlyRootAddsGroups(t *testing.T) {
 	if err := errors.Join(err1, err2, err3, n.Stop(ctx)); err != nil {
 		t.Fatal(err)
 	}
-	c.RaftGroups = 2
+	c.MinRaftGroups = 2
 	n = startReady(t, c)[0]
 	until(t, "the log says why there is one group", func() bool {
 		return strings.Contains(logged(), "failed to add the missing Raft groups") && strings.Contains(logged(), "only root may add a group")
 	})
-	if len(n.host.Machine().Groups()) != 0 {
+	if len(n.firstGroupDriver.Machine().AdditionalGroups()) != 0 {
 		t.Error("there is another group")
 	}
 }

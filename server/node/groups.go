@@ -16,21 +16,21 @@ type peerHandler struct {
 	node           *Node
 }
 
-func (p peerHandler) Group(id state.GroupID) peer.GroupHandler {
-	if h := p.Get(id); h != nil {
+func (p peerHandler) GroupHandler(id state.GroupID) peer.GroupHandler {
+	if h := p.DriverByID(id); h != nil {
 		return h
 	}
 	return nil
 }
 
-func (p peerHandler) Unreachable(id uint64) { p.Groups.Unreachable(id) }
+func (p peerHandler) ReportUnreachable(id uint64) { p.Groups.Unreachable(id) }
 
-func (p peerHandler) Disconnected(id uint64) { p.Groups.Disconnected(id) }
+func (p peerHandler) HandleDisconnect(id uint64) { p.Groups.Disconnected(id) }
 
-func (p peerHandler) ProcessExited(id uint64) { p.Groups.ProcessExited(id) }
+func (p peerHandler) HandlePeerExit(id uint64) { p.Groups.ProcessExited(id) }
 
-// LearnURLs is called on every request from a peer.
-func (p peerHandler) LearnURLs(id uint64, urls []string) {
+// RecordPeerURLs is called on every request from a peer.
+func (p peerHandler) RecordPeerURLs(id uint64, urls []string) {
 	p.node.recordPeerRequest(id, urls)
 	p.Driver.LearnURLs(id, urls)
 }
@@ -41,13 +41,13 @@ func (n *Node) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	h, err := driver.New(n.hostConfig(i.ID, g.Engines, g.Machine(), n.hub.NewSibling(g.Machine().KV())))
+	h, err := driver.New(n.newDriverConfig(i.ID, g.Engines, g.Machine(), n.watchHub.NewHubWithSharedLimits(g.Machine().KV())))
 	if err != nil {
 		return nil, err
 	}
-	g.SetHost(h)
+	g.SetStateMachineOwner(h)
 	n.alignWithFirstGroupTick()
-	h.Start(n.peers.ForGroup(i.ID), nil)
+	h.Start(n.peerTransport.ForGroup(i.ID), nil)
 	n.cfg.Logger.Info("opened a Raft group", "group", i.ID)
 	return h, nil
 }
@@ -56,19 +56,19 @@ func (n *Node) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 // afterwards ticks in phase with it. The heartbeats of all groups then share wake-ups and writes, which more
 // than halves the CPU usage of an idle group.
 func (n *Node) alignWithFirstGroupTick() {
-	interval := time.Duration(n.cfg.HeartbeatMillis) * time.Millisecond
-	time.Sleep(interval - time.Since(n.tickStart)%interval)
+	interval := time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond
+	time.Sleep(interval - time.Since(n.firstTickAt)%interval)
 }
 
 // openAddedGroups opens the groups that are added while this member is running.
 func (n *Node) openAddedGroups(ctx context.Context) {
 	for {
-		if err := n.groups.OpenMissing(); err != nil {
-			n.host.Fail(err)
+		if err := n.raftGroups.OpenMissingGroups(); err != nil {
+			n.firstGroupDriver.Fail(err)
 			return
 		}
 		select {
-		case <-n.groupsChanged:
+		case <-n.groupsChangedCh:
 		case <-ctx.Done():
 			return
 		}

@@ -43,19 +43,19 @@ func engineConfigs(t *testing.T, engine string) []config.Config {
 // the name g2, for example, and a key k with the value v.
 func addGroups(t *testing.T, n *Node, count int) {
 	t.Helper()
-	for len(n.host.Machine().Groups())+1 < count {
-		if _, err := n.groups.AddGroup(t.Context(), auth.Identity{}); err != nil {
+	for len(n.firstGroupDriver.Machine().AdditionalGroups())+1 < count {
+		if _, err := n.raftGroups.AddGroup(t.Context(), auth.Identity{}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for id := 1; id <= count; id++ {
 		name := fmt.Sprint("g", id)
-		create := state.CreateKeyspace(name, state.KeyspaceSettings{}, false)
+		create := state.NewCreateKeyspaceCommand(name, state.KeyspaceSettings{}, false)
 		if id > 1 {
-			create = state.CreateKeyspaceIn(state.GroupID(id), name, state.KeyspaceSettings{}, false)
+			create = state.NewCreateKeyspaceInGroupCommand(state.GroupID(id), name, state.KeyspaceSettings{}, false)
 		}
-		r, _, err := n.host.Propose(t.Context(), create)
-		if err := errors.Join(err, r.Err, n.groups.AwaitKeyspace(t.Context(), name)); err != nil {
+		r, _, err := n.firstGroupDriver.Propose(t.Context(), create)
+		if err := errors.Join(err, r.Err, n.raftGroups.AwaitKeyspace(t.Context(), name)); err != nil {
 			t.Fatalf("the keyspace %s: %v", name, err)
 		}
 		putIn(t, n, name, "k", "v")
@@ -76,21 +76,21 @@ func tryPutIn(t *testing.T, n *Node, name, key, value string) error {
 }
 
 // proposeIn applies a command in a keyspace, and returns its error.
-func proposeIn(t *testing.T, n *Node, name string, kind state.Kind, request proto.Message) error {
+func proposeIn(t *testing.T, n *Node, name string, kind state.CommandKind, request proto.Message) error {
 	t.Helper()
 	body, err := proto.Marshal(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, _, err := n.groups.Handle(n.groups.Find(name)).Propose(t.Context(), state.Command{Kind: kind, Body: body})
+	r, _, err := n.raftGroups.KeyspaceHandle(n.raftGroups.FindKeyspace(name)).Propose(t.Context(), state.Command{Kind: kind, Body: body})
 	return errors.Join(err, r.Err)
 }
 
 // valueIn reads a key of a keyspace from this member's state; "" if it is not there.
 func valueIn(t *testing.T, n *Node, name, key string) string {
 	t.Helper()
-	k := n.groups.Find(name)
-	if k == nil || !k.Ready() {
+	k := n.raftGroups.FindKeyspace(name)
+	if k == nil || !k.IsServable() {
 		return ""
 	}
 	r, err := k.KV().Range([]byte(key), nil, mvcc.RangeOptions{})
@@ -124,7 +124,7 @@ func TestRestartedMemberWithoutQuorumReportsLastIndexes(t *testing.T) {
 	until(t, "the member tells where the log of group 2 ends", func() bool {
 		var header metadata.MD
 		_, err := member.Status(t.Context(), &pb.StatusRequest{}, grpc.Header(&header))
-		h := n.groups.Get(2)
+		h := n.raftGroups.DriverByID(2)
 		if err == nil || h == nil {
 			return false
 		}

@@ -19,25 +19,25 @@ import (
 // bootstrap, and only these records are used; see datadir.MemberMetadata.InitialLevel.
 
 const (
-	// initialLevelInterval is the time between two attempts to reach the initial feature level.
-	initialLevelInterval = time.Second
-	// initialLevelTimeout bounds one attempt.
-	initialLevelTimeout = 10 * time.Second
+	// initialLevelRetryInterval is the time between two attempts to reach the initial feature level.
+	initialLevelRetryInterval = time.Second
+	// initialLevelAttemptTimeout bounds one attempt.
+	initialLevelAttemptTimeout = 10 * time.Second
 )
 
-// settleInitialLevel makes one attempt to raise a new cluster to its initial feature level, and reports
+// tryRaiseToInitialLevel makes one attempt to raise a new cluster to its initial feature level, and reports
 // whether that work is complete.
-func (n *Node) settleInitialLevel(ctx context.Context) bool {
-	if n.host.Level() >= n.dir.Marker().InitialLevel {
+func (n *Node) tryRaiseToInitialLevel(ctx context.Context) bool {
+	if n.firstGroupDriver.FeatureLevel() >= n.dataDir.Metadata().InitialLevel {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, initialLevelTimeout)
+	ctx, cancel := context.WithTimeout(ctx, initialLevelAttemptTimeout)
 	defer cancel()
-	level, err := n.host.RaiseToInitialLevel(ctx)
+	level, err := n.firstGroupDriver.RaiseToInitialFeatureLevel(ctx)
 	if err == nil {
 		// Record the result, so that the level does not rise later, when an initial member with an older
 		// version is removed.
-		err = n.dir.UpdateMarker(func(m *datadir.Marker) error {
+		err = n.dataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
 			m.InitialLevel = min(m.InitialLevel, level)
 			return nil
 		})
@@ -52,6 +52,6 @@ func (n *Node) settleInitialLevel(ctx context.Context) bool {
 
 // haveAllMembersStarted reports whether every member has published its client URLs. A member's name does not
 // show that it has started, because a restore also sets the names.
-func (n *Node) allStarted() bool {
-	return !slices.ContainsFunc(n.host.Machine().Members(), func(m state.Member) bool { return len(m.ClientURLs) == 0 })
+func (n *Node) haveAllMembersStarted() bool {
+	return !slices.ContainsFunc(n.firstGroupDriver.Machine().Members(), func(m state.Member) bool { return len(m.ClientURLs) == 0 })
 }

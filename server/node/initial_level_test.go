@@ -16,20 +16,20 @@ func founders(t *testing.T) []config.Config {
 	t.Helper()
 	configs := threeConfigs(t)
 	for i := range configs {
-		configs[i].HeartbeatMillis, configs[i].ElectionMillis = 20, 300
+		configs[i].HeartbeatIntervalMillis, configs[i].ElectionTimeoutMillis = 20, 300
 	}
 	return configs
 }
 
 // wantLevel checks the cluster's feature level, and that older versions can open the data
 // directories exactly as far as that level allows.
-func wantLevel(t *testing.T, want state.Level, nodes ...*Node) {
+func wantLevel(t *testing.T, want state.FeatureLevel, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
-		if err := n.host.ReadBarrier(t.Context()); err != nil {
+		if err := n.firstGroupDriver.ReadBarrier(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if level, format := n.host.Level(), n.dir.Marker().Format; level != want || format != int(want) {
+		if level, format := n.firstGroupDriver.FeatureLevel(), n.dataDir.Metadata().FeatureLevel; level != want || format != int(want) {
 			t.Errorf("%s is at feature level %d with data format %d, want %d", n.cfg.Name, level, format, want)
 		}
 	}
@@ -51,34 +51,34 @@ func dropInitialLevel(t *testing.T, c config.Config) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := d.Marker()
+	m := d.Metadata()
 	m.InitialLevel = 0
-	if err := errors.Join(d.WriteMarker(m), d.Close()); err != nil {
+	if err := errors.Join(d.WriteMetadata(m), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func TestNewClusterStartsAtNewestLevel(t *testing.T) {
 	t.Parallel()
-	wantLevel(t, state.NewestLevel, startReady(t, defaultConfig(t))...)
-	wantLevel(t, state.NewestLevel, startReady(t, founders(t)...)...)
+	wantLevel(t, state.MaxSupportedFeatureLevel, startReady(t, defaultConfig(t))...)
+	wantLevel(t, state.MaxSupportedFeatureLevel, startReady(t, founders(t)...)...)
 }
 
 // A cluster waits for its last founder, also across restarts. If the others were bootstrapped by an
 // older version and upgraded since, that founder does not finish their upgrade.
 func TestLateFounder(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string]state.Level{"new cluster": state.NewestLevel, "upgraded cluster": state.FirstLevel} {
+	for name, want := range map[string]state.FeatureLevel{"new cluster": state.MaxSupportedFeatureLevel, "upgraded cluster": state.FeatureLevelInitial} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			configs := founders(t)
 			nodes := startReady(t, configs[:2]...)
-			if nodes[0].settleInitialLevel(t.Context()) {
+			if nodes[0].tryRaiseToInitialLevel(t.Context()) {
 				t.Error("the feature level was settled without the third founder")
 			}
-			wantLevel(t, state.FirstLevel, nodes...)
+			wantLevel(t, state.FeatureLevelInitial, nodes...)
 			stopNodes(t, nodes...)
-			if want == state.FirstLevel {
+			if want == state.FeatureLevelInitial {
 				dropInitialLevel(t, configs[0])
 				dropInitialLevel(t, configs[1])
 			}
@@ -93,23 +93,23 @@ func TestLateFounder(t *testing.T) {
 func TestFoundersWithDifferentLevels(t *testing.T) {
 	t.Parallel()
 	configs, file := founders(t), emptySnapshot(t)
-	for i, limit := range []state.Level{0, state.NewestLevel + 1, state.GroupsLevel} {
-		if err := storage.Restore(t.Context(), configs[i], storage.RestoreOptions{File: file, MaxLevel: limit}); err != nil {
+	for i, limit := range []state.FeatureLevel{0, state.MaxSupportedFeatureLevel + 1, state.FeatureLevelRaftGroups} {
+		if err := storage.Restore(t.Context(), configs[i], storage.RestoreOptions{SnapshotPath: file, MaxFeatureLevel: limit}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	nodes := startReady(t, configs...)
-	wantLevel(t, state.GroupsLevel, nodes...)
-	if !nodes[0].settleInitialLevel(t.Context()) { // instead of waiting for its next attempt
+	wantLevel(t, state.FeatureLevelRaftGroups, nodes...)
+	if !nodes[0].tryRaiseToInitialLevel(t.Context()) { // instead of waiting for its next attempt
 		t.Fatal("the feature level is not settled although all founders run")
 	}
 	stopNodes(t, nodes...)
 
 	configs[0].ForceNewCluster = true
 	alone := startReady(t, configs[0])[0]
-	wantLevel(t, state.GroupsLevel, alone)
-	if _, err := alone.host.FinishUpgrade(t.Context()); err != nil {
+	wantLevel(t, state.FeatureLevelRaftGroups, alone)
+	if _, err := alone.firstGroupDriver.FinishUpgrade(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	wantLevel(t, state.NewestLevel, alone)
+	wantLevel(t, state.MaxSupportedFeatureLevel, alone)
 }

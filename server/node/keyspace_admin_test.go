@@ -33,8 +33,8 @@ func TestKeyspaceHistory(t *testing.T) {
 			}
 		}
 	}
-	until(t, "the history of a second ago is given up", func() bool { return n.groups.Find("short").KV().CompactRev() == 6 })
-	if rev := n.groups.Find("all").KV().CompactRev(); rev > 0 {
+	until(t, "the history of a second ago is given up", func() bool { return n.raftGroups.FindKeyspace("short").KV().CompactRev() == 6 })
+	if rev := n.raftGroups.FindKeyspace("all").KV().CompactRev(); rev > 0 {
 		t.Errorf("another keyspace is compacted to %d", rev)
 	}
 }
@@ -98,16 +98,16 @@ func TestAdminCompactsAndDisarmsKeyspace(t *testing.T) {
 
 // failsOnce is a keyspace that refuses its first command.
 type failsOnce struct {
-	keyspace
+	keyspaceView
 	failed bool
 }
 
-func (k *failsOnce) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
+func (k *failsOnce) Propose(ctx context.Context, c state.Command) (state.CommandResult, uint64, error) {
 	if !k.failed {
 		k.failed = true
-		return state.Result{}, 0, errors.New("no leader")
+		return state.CommandResult{}, 0, errors.New("no leader")
 	}
-	return k.keyspace.Propose(ctx, c)
+	return k.keyspaceView.Propose(ctx, c)
 }
 
 // A failed compaction is retried without waiting for another retention period.
@@ -119,10 +119,10 @@ func TestFailedCompactionIsRetried(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	k := &failsOnce{keyspace: n.keyspaces()[1]}
-	r := &revisionHistory{times: []time.Time{time.Now().Add(-time.Hour)}, revs: []int64{k.Keyspace().KV().Rev()}}
+	k := &failsOnce{keyspaceView: n.readyKeyspaces()[1]}
+	r := &revisionHistory{sampleTimes: []time.Time{time.Now().Add(-time.Hour)}, sampledRevisions: []int64{k.Keyspace().KV().Rev()}}
 	for range 2 {
-		n.compactIfDue(t.Context(), k, config.Compaction{Period: time.Hour}, r)
+		n.compactIfDue(t.Context(), k, config.CompactionPolicy{RetentionPeriod: time.Hour}, r)
 	}
 	if rev := k.Keyspace().KV().CompactRev(); rev != 6 {
 		t.Errorf("the keyspace is compacted to %d, want 6", rev)

@@ -31,7 +31,7 @@ func TestKeyspacesAreCompacted(t *testing.T) {
 			}
 		}
 	}
-	for _, k := range n.keyspaces() {
+	for _, k := range n.readyKeyspaces() {
 		until(t, "a keyspace is compacted", func() bool { return k.Keyspace().KV().CompactRev() == 6 })
 	}
 }
@@ -52,20 +52,20 @@ func TestMembersCompareKeyspaces(t *testing.T) {
 	if r, err := clientFor(t, nodes[2], "a."+keyspaceDomain).Get(t.Context(), "k"); err != nil || r.Count != 1 {
 		t.Fatalf("read %v, %v", r, err)
 	}
-	k := nodes[2].keyspaces()[1]
+	k := nodes[2].readyKeyspaces()[1]
 	own, err := k.KeysHash(t.Context(), 2)
 	if err != nil {
 		t.Fatal(err)
 	}
 	until(t, "all members have the same hash", func() bool {
-		for _, p := range k.PeerHashes(t.Context(), nodes[2].peers, 2, nil) {
+		for _, p := range k.PeerHashes(t.Context(), nodes[2].peerTransport, 2, nil) {
 			if p.Err != nil || p.Hash != own.Hash {
 				return false
 			}
 		}
 		return true
 	})
-	if checks := nodes[2].newCorruptionCheck(k, nil); checks.Initial(t.Context()) != nil {
+	if checks := nodes[2].newCorruptionCheck(k, nil); checks.RunInitialCheck(t.Context()) != nil {
 		t.Error("the members differ")
 	}
 	s := metastorepb.NewKeyspacesClient(clientFor(t, nodes[2], "127.0.0.1").ActiveConnection())
@@ -103,8 +103,8 @@ func TestSoakUnresponsivePeerDelaysStartOnce(t *testing.T) {
 	})}
 	go func() { _ = unresponsive.Serve(l) }() // until it is closed
 	t.Cleanup(func() { _ = unresponsive.Close() })
-	configs[1].Features = config.Default().Features
-	if err := configs[1].Features.Set("InitialCorruptCheck=true"); err != nil {
+	configs[1].FeatureGates = config.Default().FeatureGates
+	if err := configs[1].FeatureGates.Set("InitialCorruptCheck=true"); err != nil {
 		t.Fatal(err)
 	}
 	startReady(t, configs[1])
@@ -129,7 +129,7 @@ func TestUnfinishedImportIsDeleted(t *testing.T) {
 	_, err2 := users.UserGrantRole(t.Context(), "root", "root")
 	create := func(in state.GroupID, name string) {
 		t.Helper()
-		r, _, err := nodes[0].host.Propose(t.Context(), state.CreateKeyspaceIn(in, name, state.KeyspaceSettings{}, true))
+		r, _, err := nodes[0].firstGroupDriver.Propose(t.Context(), state.NewCreateKeyspaceInGroupCommand(in, name, state.KeyspaceSettings{}, true))
 		if err := errors.Join(err, r.Err); err != nil {
 			t.Fatal(err)
 		}
@@ -137,7 +137,7 @@ func TestUnfinishedImportIsDeleted(t *testing.T) {
 	var ends []func()
 	for i, n := range nodes {
 		name := fmt.Sprint("import-", i)
-		ends = append(ends, n.groups.BeginImport(name))
+		ends = append(ends, n.raftGroups.BeginImport(name))
 		create(0, name)
 	}
 	create(0, "nobodys")
@@ -147,7 +147,7 @@ func TestUnfinishedImportIsDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	left := func() (names []string) {
-		for _, k := range nodes[0].groups.Keyspaces() {
+		for _, k := range nodes[0].raftGroups.Keyspaces() {
 			names = append(names, k.Info().Name)
 		}
 		return names

@@ -61,8 +61,8 @@ func TestRedeletedKeyspaceIndexIsFreed(t *testing.T) {
 // deleteAndWait purges a keyspace and waits until its index has been garbage-collected.
 func deleteAndWait(t *testing.T, n *Node, name string) {
 	t.Helper()
-	index := weak.Make(n.groups.Find(name).KV())
-	n.keyspaces() // background work may keep the returned keyspaces
+	index := weak.Make(n.raftGroups.FindKeyspace(name).KV())
+	n.readyKeyspaces() // background work may keep the returned keyspaces
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: name, Now: true})
 	for end := time.Now().Add(20 * time.Second); index.Value() != nil; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {

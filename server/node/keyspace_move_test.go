@@ -25,11 +25,11 @@ func threeGroups(t *testing.T) []*Node {
 	configs := threeConfigs(t)
 	for i := range configs {
 		configs[i].KeyspaceDomain = keyspaceDomain
-		configs[i].ElectionMillis = 10_000 // a leader change would abort moves and requests
+		configs[i].ElectionTimeoutMillis = 10_000 // a leader change would abort moves and requests
 	}
 	nodes := startReady(t, configs...)
 	for range 2 {
-		if _, err := nodes[0].groups.AddGroup(t.Context(), auth.Identity{}); err != nil {
+		if _, err := nodes[0].raftGroups.AddGroup(t.Context(), auth.Identity{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -82,15 +82,15 @@ func TestKeyspaceMovesWhileInUse(t *testing.T) {
 			before := written[i].Load()
 			until(t, "each client goes on writing", func() bool { return written[i].Load() >= before+2 })
 		}
-		if err := nodes[to%3].groups.Move(t.Context(), auth.Identity{}, "a", to); err != nil {
+		if err := nodes[to%3].raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "a", to); err != nil {
 			t.Fatalf("move to group %d: %v", to, err)
 		}
-		if k := nodes[to%3].groups.Find("a"); max(nodes[to%3].groups.InfoOf(k).Group, state.FirstGroup) != to {
+		if k := nodes[to%3].raftGroups.FindKeyspace("a"); max(nodes[to%3].raftGroups.CatalogEntry(k).Group, state.FirstGroup) != to {
 			t.Errorf("the keyspace is not in group %d", to)
 		}
-		for _, g := range nodes[to%3].groups.GroupStatus() {
-			if want := map[state.GroupID]int{to: 1}[g.Group]; g.Keyspaces != want {
-				t.Errorf("group %d has %d keyspaces, want %d", g.Group, g.Keyspaces, want)
+		for _, g := range nodes[to%3].raftGroups.GroupStatus() {
+			if want := map[state.GroupID]int{to: 1}[g.GroupID]; g.KeyspaceCount != want {
+				t.Errorf("group %d has %d keyspaces, want %d", g.GroupID, g.KeyspaceCount, want)
 			}
 		}
 		if _, err := first.KeepAliveOnce(t.Context(), lease.ID); err != nil {
@@ -153,7 +153,7 @@ func TestInterruptedMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	// These are the first steps of a move whose member then stops.
-	source := nodes[0].host.Machine().Find("a")
+	source := nodes[0].firstGroupDriver.Machine().KeyspaceByName("a")
 	to := state.GroupID(2)
 	if source.Info().Group == to {
 		to = 3
@@ -164,19 +164,19 @@ func TestInterruptedMove(t *testing.T) {
 			t.Fatal(err, r.Err)
 		}
 	}
-	propose(nodes[0].host, state.MoveKeyspace(source.ID(), to))
-	if target := nodes[0].host.Machine().Target(source.ID()); target != nil {
-		in := nodes[0].host
+	propose(nodes[0].firstGroupDriver, state.NewMoveKeyspaceCommand(source.ID(), to))
+	if target := nodes[0].firstGroupDriver.Machine().ReplacementKeyspace(source.ID()); target != nil {
+		in := nodes[0].firstGroupDriver
 		if source.Info().Group != 0 {
-			in = nodes[0].groups.Get(2)
+			in = nodes[0].raftGroups.DriverByID(2)
 		}
-		propose(in, state.FreezeKeyspace(source.ID(), target.ID(), true))
+		propose(in, state.NewFreezeKeyspaceCommand(source.ID(), target.ID(), true))
 	}
 	if r, err := c.Put(t.Context(), "k", "w"); err != nil || r.Header.Revision != 3 {
 		t.Errorf("a put after the move was given up: %v, %v", r, err)
 	}
-	until(t, "nothing is left of the move", func() bool { return nodes[0].host.Machine().Target(source.ID()) == nil })
-	if err := nodes[0].groups.Move(t.Context(), auth.Identity{}, "a", to); err != nil {
+	until(t, "nothing is left of the move", func() bool { return nodes[0].firstGroupDriver.Machine().ReplacementKeyspace(source.ID()) == nil })
+	if err := nodes[0].raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "a", to); err != nil {
 		t.Errorf("the next move: %v", err)
 	}
 }
@@ -202,7 +202,7 @@ func TestAuthTokensSurviveMove(t *testing.T) {
 	}
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "token", login.Token)
 	for _, to := range []state.GroupID{2, 3, 1} {
-		if err := nodes[0].groups.Move(t.Context(), auth.Identity{}, "a", to); err != nil {
+		if err := nodes[0].raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "a", to); err != nil {
 			t.Fatal(err)
 		}
 		for i, n := range nodes {
@@ -213,7 +213,7 @@ func TestAuthTokensSurviveMove(t *testing.T) {
 		}
 	}
 	// A password change invalidates the token, even if the source group still knows it.
-	if err := nodes[0].groups.Move(t.Context(), auth.Identity{}, "a", 2); err != nil {
+	if err := nodes[0].raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "a", 2); err != nil {
 		t.Fatal(err)
 	}
 	kv := pb.NewAuthClient(users.ActiveConnection())

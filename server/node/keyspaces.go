@@ -14,33 +14,35 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// keyspaces implements rpc.Keyspaces. It covers the keyspaces of all groups, except the default keyspace.
-type keyspaces struct{ *driver.Groups }
+// keyspaceRegistry implements rpc.Keyspaces. It covers the keyspaces of all groups, except the default keyspace.
+type keyspaceRegistry struct{ *driver.Groups }
 
-func (k keyspaces) BackendFor(s *state.Keyspace) rpc.Backend { return k.Groups.Handle(s) }
+func (k keyspaceRegistry) BackendFor(s *state.Keyspace) rpc.Backend {
+	return k.Groups.KeyspaceHandle(s)
+}
 
 // keyspaceView is a Raft group driver's view of one keyspace.
-type keyspace interface {
-	corruption.View
+type keyspaceView interface {
+	corruption.KeyspaceView
 	// Status returns the status of the keyspace's group.
 	Status() replica.Status
 	// Info returns the keyspace's catalog entry.
 	Info() *state.KeyspaceInfo
 }
 
-// keyspaces returns all ready keyspaces, starting with the default keyspace.
-func (n *Node) keyspaces() []keyspace {
-	all := []keyspace{n.host}
-	for _, k := range n.groups.Keyspaces() {
-		if k.Ready() {
-			all = append(all, n.groups.Handle(k))
+// readyKeyspaces returns all ready keyspaces, starting with the default keyspace.
+func (n *Node) readyKeyspaces() []keyspaceView {
+	all := []keyspaceView{n.firstGroupDriver}
+	for _, k := range n.raftGroups.Keyspaces() {
+		if k.IsServable() {
+			all = append(all, n.raftGroups.KeyspaceHandle(k))
 		}
 	}
 	return all
 }
 
 // keyspaceLogger returns a logger that includes the keyspace's name, unless it is the default keyspace.
-func (n *Node) keyspaceLogger(k keyspace) *slog.Logger {
+func (n *Node) keyspaceLogger(k keyspaceView) *slog.Logger {
 	if name := k.Keyspace().Info().Name; name != "" {
 		return n.cfg.Logger.With("keyspace", name)
 	}
@@ -53,18 +55,18 @@ const spaceReclaimDelay = time.Minute
 // shouldPurgeEarly reports whether the member is so full that the next soft-deleted keyspace must be purged.
 // A negative quota means no quota. isVolumeFull means that the volume has almost no free space, and
 // sinceLastPurge is the time since a keyspace was last purged.
-func shouldPurgeEarly(size engine.Size, quotaBytes int64, isVolumeFull bool, sinceLastPurge time.Duration) bool {
-	threshold := quotaBytes / 10 * (driver.PurgePercent / 10)
+func shouldPurgeEarly(size engine.SpaceUsage, quotaBytes int64, isVolumeFull bool, sinceLastPurge time.Duration) bool {
+	threshold := quotaBytes / 10 * (driver.EarlyPurgeQuotaPercent / 10)
 	if quotaBytes >= 0 && size.UsedBytes >= threshold {
 		return true
 	}
 	// The total size and the volume's free space reflect a purge only after a delay.
-	return sinceLastPurge >= spaceReclaimDelay && (isVolumeFull || quotaBytes >= 0 && size.CountedBytes() >= threshold)
+	return sinceLastPurge >= spaceReclaimDelay && (isVolumeFull || quotaBytes >= 0 && size.QuotaUsageBytes() >= threshold)
 }
 
-// anyPurged reports whether any soft-deleted keyspace has disappeared. It need not be the one that was
+// anyKeyspacePurged reports whether any soft-deleted keyspace has disappeared. It need not be the one that was
 // deleted first.
-func anyPurged(before, now []replica.SoftDeletedKeyspace) bool {
+func anyKeyspacePurged(before, now []replica.SoftDeletedKeyspace) bool {
 	return slices.ContainsFunc(before, func(b replica.SoftDeletedKeyspace) bool {
 		return !slices.ContainsFunc(now, func(k replica.SoftDeletedKeyspace) bool { return k.ID == b.ID })
 	})
@@ -80,19 +82,19 @@ func (n *Node) runKeyspaceCleanup(ctx context.Context) {
 	lastPurge := time.Now()
 	var deleted []replica.SoftDeletedKeyspace
 	for n.waitForTick(ctx, tick) {
-		if err := n.groups.AbortOrphanedImports(ctx); err != nil {
+		if err := n.raftGroups.AbortOrphanedImports(ctx); err != nil {
 			n.cfg.Logger.Debug("failed to remove an abandoned keyspace import", "error", err)
 		}
 		before := deleted
-		if deleted = n.groups.SoftDeleted(); anyPurged(before, deleted) {
+		if deleted = n.raftGroups.SoftDeletedKeyspaces(); anyKeyspacePurged(before, deleted) {
 			lastPurge = time.Now() // another member may have purged the keyspace
 		}
-		if len(deleted) > 0 && n.groups.Copying() {
+		if len(deleted) > 0 && n.raftGroups.IsCopyingKeyspace() {
 			lastPurge = time.Now() // if the keyspace copy is aborted, the engine needs time to reclaim its space
 		}
-		full := shouldPurgeEarly(n.host.Machine().Size(), n.budgets.QuotaBytes(), n.budgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
-		full = full && !n.groups.Copying() // incoming keyspace copies are aborted before anything is purged; see runQuotaMonitor
-		if _, err := n.groups.PurgeSoftDeleted(ctx, full); err != nil {
+		full := shouldPurgeEarly(n.firstGroupDriver.Machine().Size(), n.resourceBudgets.QuotaBytes(), n.resourceBudgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
+		full = full && !n.raftGroups.IsCopyingKeyspace() // incoming keyspace copies are aborted before anything is purged; see runQuotaMonitor
+		if _, err := n.raftGroups.PurgeSoftDeleted(ctx, full); err != nil {
 			n.cfg.Logger.Debug("failed to purge a soft-deleted keyspace", "error", err)
 		}
 	}

@@ -54,7 +54,7 @@ func TestSoakLateFirstStartWithHighLatency(t *testing.T) {
 	initial := ""
 	for i := range configs {
 		c := &configs[i]
-		c.HeartbeatMillis, c.ElectionMillis = 250, 1500
+		c.HeartbeatIntervalMillis, c.ElectionTimeoutMillis = 250, 1500
 		c.AdvertisePeerURLs = []url.URL{delayProxy(t, c.ListenPeerURLs[0].Host, 110*time.Millisecond)}
 		initial += "," + c.Name + "=" + c.AdvertisePeerURLs[0].String()
 	}

@@ -12,22 +12,22 @@ import (
 // on the race detector.
 func TestGroupOpensWhileTheLevelRises(t *testing.T) {
 	n := onDisk(t, oneOfThree(t), "")
-	if err := n.recover(t.Context(), peer.Dialer{}); err != nil {
+	if err := n.recoverOrBootstrap(t.Context(), peer.Dialer{}); err != nil {
 		t.Fatal(err)
 	}
-	marker := n.dir.Marker()
-	marker.Format = int(state.FirstLevel)
-	if err := n.dir.WriteMarker(marker); err != nil {
+	marker := n.dataDir.Metadata()
+	marker.FeatureLevel = int(state.FeatureLevelInitial)
+	if err := n.dataDir.WriteMetadata(marker); err != nil {
 		t.Fatal(err)
 	}
 	var both sync.WaitGroup
 	both.Go(func() {
-		if err := n.storage.PrepareLevel(state.NewestLevel); err != nil {
+		if err := n.storage.RecordFeatureLevel(state.MaxSupportedFeatureLevel); err != nil {
 			t.Error(err)
 		}
 	})
 	both.Go(func() {
-		if c := n.hostConfig(2, nil, n.machine, nil); c.ID != 1 || c.ClusterID != 7 {
+		if c := n.newDriverConfig(2, nil, n.initialStateMachine, nil); c.ID != 1 || c.ClusterID != 7 {
 			t.Errorf("the configuration of the group is %+v", c)
 		}
 	})

@@ -113,7 +113,7 @@ func startReady(t *testing.T, configs ...config.Config) []*Node {
 		}
 	}
 	for _, n := range nodes { // the last one to be ready has raised the feature level
-		if err := n.host.ReadBarrier(t.Context()); err != nil {
+		if err := n.firstGroupDriver.ReadBarrier(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -124,7 +124,7 @@ func startReady(t *testing.T, configs ...config.Config) []*Node {
 func TestSoleMemberStopsWithoutLeaderTransfer(t *testing.T) {
 	t.Parallel()
 	n := startReady(t, singleMemberConfig(config.EngineMemory, t.TempDir()))[0]
-	if !n.host.Status().IsLeader() || n.transferLeadership(t.Context()) {
+	if !n.firstGroupDriver.Status().IsLeader() || n.transferLeadership(t.Context()) {
 		t.Error("somebody has taken the leadership of the only member")
 	}
 }

@@ -31,11 +31,11 @@ type etcdScript struct {
 func newEtcdScript(t *testing.T, asEtcd bool) *etcdScript {
 	s, c, file := &etcdScript{T: t, root: t.TempDir()}, memoryConfig(t), emptySnapshot(t)
 	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: freeport.On("127.0.0.1")}}
-	c.DataDir, c.EtcdSettingsOnly = filepath.Join(s.root, "the data"), asEtcd
+	c.DataDir, c.UsesOnlyEtcdSettings = filepath.Join(s.root, "the data"), asEtcd
 	restore := func(dir string, asEtcd bool) {
 		c := c
-		c.DataDir, c.EtcdSettingsOnly = filepath.Join(s.root, dir), asEtcd
-		if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file}); err != nil {
+		c.DataDir, c.UsesOnlyEtcdSettings = filepath.Join(s.root, dir), asEtcd
+		if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -105,7 +105,7 @@ func (s *etcdScript) rollBack() {
 	if err != nil {
 		s.Fatal(err)
 	}
-	if err := errors.Join(d.UpdateMarker(func(m *datadir.Marker) error { m.Placeholder = ""; return nil }), d.Close()); err != nil {
+	if err := errors.Join(d.UpdateMetadata(func(m *datadir.MemberMetadata) error { m.EtcdDBPlaceholderID = ""; return nil }), d.Close()); err != nil {
 		s.Fatal(err)
 	}
 }

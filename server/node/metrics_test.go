@@ -100,7 +100,7 @@ func TestMetricsOfOneMember(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		config := singleMemberConfig(engine, t.TempDir())
-		config.WarnApplyAfter = 1 // everything is slow
+		config.SlowApplyThreshold = 1 // everything is slow
 		n := startReady(t, config)[0]
 		c := clientOf(t, n.servers.ClientAddress().String())
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -216,7 +216,7 @@ func metricSteps(ctx context.Context, t *testing.T, c *clientv3.Client) []metric
 func TestConstantMetrics(t *testing.T) {
 	t.Parallel()
 	n := startReady(t, singleMemberConfig(config.EngineMemory, t.TempDir()))[0]
-	self := fmt.Sprintf("%x", n.host.Status().ID)
+	self := fmt.Sprintf("%x", n.firstGroupDriver.Status().ID)
 	names := []string{
 		"etcd_server_id{" + self + "}", "etcd_network_known_peers{" + self + "}", "etcd_server_go_version",
 		"etcd_server_has_leader", "etcd_server_is_leader", "process_start_time_seconds", "go_goroutines", "etcd_server_feature_enabled{TxnModeWriteWithSharedBuffer}",
@@ -238,11 +238,11 @@ func TestMetricsOfThreeMembers(t *testing.T) {
 	configs := threeConfigs(t)
 	for i := range configs {
 		// The first writes need no snapshot. For a member that has just got one, the log would be kept.
-		configs[i].SnapshotCount, configs[i].SnapshotCatchUp = 10, 250
+		configs[i].SnapshotCount, configs[i].SnapshotCatchUpEntries = 10, 250
 	}
 	nodes := startReady(t, configs...)
 	c := clientOf(t, configs[0].ListenClientURLs[0].Host)
-	r, away := nodes[0].metrics.Registry, fmt.Sprintf("%x", nodes[2].host.Status().ID)
+	r, away := nodes[0].metrics.Registry, fmt.Sprintf("%x", nodes[2].firstGroupDriver.Status().ID)
 	write := func() {
 		for i := range 200 {
 			if _, err := c.Put(t.Context(), fmt.Sprint("k", i), strings.Repeat("v", 1000)); err != nil {
@@ -259,7 +259,7 @@ func TestMetricsOfThreeMembers(t *testing.T) {
 		}
 	}, "etcd_network_disconnected_peers_total{"+away+"}")
 	waitMetric(t, r, "etcd_network_active_peers", func(n float64) bool { return n == 1 })
-	ours, theirs := nodes[0].storage.Log.Group(1), nodes[1].storage.Log.Group(1)
+	ours, theirs := nodes[0].storage.WAL.Group(1), nodes[1].storage.WAL.Group(1)
 	missed := max(ours.LastIndex(), theirs.LastIndex()) + 1
 	for writes := 0; min(ours.FirstIndex(), theirs.FirstIndex()) <= missed; writes++ {
 		if writes == 100 {

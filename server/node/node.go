@@ -30,77 +30,77 @@ import (
 const (
 	// leaderTransferTimeout limits the leadership transfer during shutdown.
 	leaderTransferTimeout = 2 * time.Second
-	// A stopping leader keeps running as a follower for forwardingHeartbeats heartbeat intervals, so that it
+	// A stopping leader keeps running as a follower for shutdownForwardingHeartbeats heartbeat intervals, so that it
 	// can forward in-flight requests to the new leader.
-	forwardingHeartbeats = 3
-	// drainTimeout is how long Stop waits for in-flight requests.
-	drainTimeout = 2 * time.Second
-	// leaderWaitElections is the number of election timeouts that Start waits for a leader before it serves
+	shutdownForwardingHeartbeats = 3
+	// requestDrainTimeout is how long Stop waits for in-flight requests.
+	requestDrainTimeout = 2 * time.Second
+	// leaderWaitElectionTimeouts is the number of election timeouts that Start waits for a leader before it serves
 	// clients without one.
-	leaderWaitElections = 3
+	leaderWaitElectionTimeouts = 3
 )
 
 // Node is a running member.
 type Node struct {
-	cfg           *config.Config
-	budgets       *sizing.Budgets
-	metrics       *metrics.Metrics
-	dir           *datadir.Dir
-	storage       *storage.Storage
-	machine       *state.Machine // firstGroupDriver has the current state machine
-	hub           *watch.Hub
-	host          *driver.Driver
-	groups        *driver.Groups // the drivers of all groups
-	groupsChanged chan struct{}
-	// tickStart is when the first group started ticking.
-	tickStart time.Time
-	peers     *peer.Transport
-	servers   *listen.Servers
-	// newIdentity is this member's identity in a newly bootstrapped cluster. It is set only on a first start.
-	newIdentity *discovery.Identity
-	seenPeers   seenPeers
+	cfg                 *config.Config
+	resourceBudgets     *sizing.ResourceBudgets
+	metrics             *metrics.Metrics
+	dataDir             *datadir.Dir
+	storage             *storage.Storage
+	initialStateMachine *state.Machine // firstGroupDriver has the current state machine
+	watchHub            *watch.Hub
+	firstGroupDriver    *driver.Driver
+	raftGroups          *driver.Groups // the drivers of all groups
+	groupsChangedCh     chan struct{}
+	// firstTickAt is when the first group started ticking.
+	firstTickAt   time.Time
+	peerTransport *peer.Transport
+	servers       *listen.Servers
+	// bootstrapIdentity is this member's identity in a newly bootstrapped cluster. It is set only on a first start.
+	bootstrapIdentity *discovery.MemberIdentity
+	seenPeers         seenPeers
 
 	// backgroundWG tracks the goroutines that run until cancelBackground is called: publishMemberAttributes
 	// and the periodic tasks.
-	background sync.WaitGroup
-	cancel     context.CancelFunc
-	removed    chan struct{}
-	ready      chan struct{}
-	stopOnce   sync.Once
-	stopErr    error
+	backgroundWG     sync.WaitGroup
+	cancelBackground context.CancelFunc
+	removedCh        chan struct{}
+	readyCh          chan struct{}
+	stopOnce         sync.Once
+	stopErr          error
 }
 
 // newNode returns a Node that has not opened anything yet.
 func newNode(c *config.Config) *Node {
-	return &Node{cfg: c, budgets: sizing.New(c), metrics: metrics.New()}
+	return &Node{cfg: c, resourceBudgets: sizing.New(c), metrics: metrics.New()}
 }
 
 // attachDataDir takes ownership of a data directory. The storage is not opened yet.
 func (n *Node) attachDataDir(dir *datadir.Dir) {
-	n.dir = dir
-	n.storage = storage.New(dir, storage.Options{Config: n.cfg, Budgets: n.budgets, Metrics: n.metrics, EngineBudget: rocksdb.NewBudget(), WrapOpener: n.wrapOpener})
+	n.dataDir = dir
+	n.storage = storage.New(dir, storage.Options{Config: n.cfg, ResourceBudgets: n.resourceBudgets, Metrics: n.metrics, RocksDBBudget: rocksdb.NewSharedBudget(), WrapEngineOpener: n.wrapEngineOpener})
 }
 
 // Start starts a member and returns once it is serving clients. The context applies only to startup.
 func Start(ctx context.Context, c config.Config) (*Node, error) {
 	if err := c.Validate(); err != nil {
-		return nil, &exit.Error{Code: exit.Usage, Err: err}
+		return nil, &exit.Error{Code: exit.InvalidUsage, Err: err}
 	}
-	t, err := listen.NewTLS(&c)
+	t, err := listen.NewTLSConfigs(&c)
 	if err != nil {
-		return nil, &exit.Error{Code: exit.Usage, Err: err}
+		return nil, &exit.Error{Code: exit.InvalidUsage, Err: err}
 	}
 	c.LogStartup(rpc.Version, rpc.EtcdVersion)
-	t.Dialer.SourceIP = c.LocalAddress()
+	t.PeerDialer.SourceIP = c.PeerSourceAddress()
 	n := newNode(&c)
-	n.removed, n.ready, n.groupsChanged = make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
+	n.removedCh, n.readyCh, n.groupsChangedCh = make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
 	if err := n.start(ctx, t); err != nil {
 		return nil, errors.Join(exit.WithCode(err), n.Stop(ctx))
 	}
 	return n, nil
 }
 
-func (n *Node) start(ctx context.Context, t listen.TLS) (err error) {
+func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	// Listen first, so that an address in use is reported before anything is written.
 	if n.servers, err = listen.Open(n.cfg, t); err != nil {
 		return err
@@ -110,23 +110,23 @@ func (n *Node) start(ctx context.Context, t listen.TLS) (err error) {
 		return err
 	}
 	n.attachDataDir(dir)
-	n.budgets.DetectVolumeSize()
-	n.budgets.FitQuota()
-	if err := n.recover(ctx, t.Dialer); err != nil {
+	n.resourceBudgets.DetectVolumeSize()
+	n.resourceBudgets.LowerQuotaToFitVolume()
+	if err := n.recoverOrBootstrap(ctx, t.PeerDialer); err != nil {
 		return err
 	}
-	if err := n.startHost(ctx, t.Dialer); err != nil {
+	if err := n.startFirstGroupDriver(ctx, t.PeerDialer); err != nil {
 		return err
 	}
 	if err := n.defragmentAllGroups(); err != nil {
 		return err
 	}
 	background, cancel := context.WithCancel(context.Background())
-	n.cancel = cancel
-	n.background.Go(func() { n.publish(background) })
-	err = n.serve(t, func() {
-		if n.newIdentity != nil {
-			n.background.Go(func() { n.admitSelf(background, t.Dialer) })
+	n.cancelBackground = cancel
+	n.backgroundWG.Go(func() { n.publishMemberAttributes(background) })
+	err = n.startServers(t, func() {
+		if n.bootstrapIdentity != nil {
+			n.backgroundWG.Go(func() { n.joinRaftWhenSafe(background, t.PeerDialer) })
 		}
 		n.waitUntilReady(ctx)
 	})
@@ -134,11 +134,11 @@ func (n *Node) start(ctx context.Context, t listen.TLS) (err error) {
 		return err
 	}
 	var exitErr *exit.Error
-	if errors.As(n.host.Err(), &exitErr) {
+	if errors.As(n.firstGroupDriver.Err(), &exitErr) {
 		return exitErr // for example, the data directory is empty but the member has run before
 	}
-	for _, run := range []func(context.Context){n.runAutoCompaction, n.runAutoDefrag, n.runNoSpaceAlarm, n.reconcileClusterVersion, n.runCorruptionChecks, n.runKeyspaceCleanup, n.openAddedGroups, n.reconcileGroupCount, n.checkEarlyPeers} {
-		n.background.Go(func() { run(background) })
+	for _, run := range []func(context.Context){n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks, n.runKeyspaceCleanup, n.openAddedGroups, n.reconcileGroupCount, n.checkPeersSeenDuringStartup} {
+		n.backgroundWG.Go(func() { run(background) })
 	}
 	return nil
 }
@@ -146,92 +146,92 @@ func (n *Node) start(ctx context.Context, t listen.TLS) (err error) {
 // waitUntilReady returns when client requests may be served: either the member is ready, or it has had no
 // leader for so long that clients should get an error.
 func (n *Node) waitUntilReady(ctx context.Context) {
-	timeout := time.NewTimer(leaderWaitElections * time.Duration(n.cfg.ElectionMillis) * time.Millisecond)
+	timeout := time.NewTimer(leaderWaitElectionTimeouts * time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond)
 	defer timeout.Stop()
 	select {
-	case <-n.ready:
+	case <-n.readyCh:
 	case <-timeout.C:
 		n.cfg.Logger.Warn("no leader yet; requests will fail until a leader is elected")
-	case <-n.host.Done():
-	case <-n.removed:
+	case <-n.firstGroupDriver.Done():
+	case <-n.removedCh:
 	case <-ctx.Done():
 	}
 }
 
-func (n *Node) startHost(ctx context.Context, dialer peer.Dialer) error {
-	cluster, member, err := n.dir.Marker().IDs()
+func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) error {
+	cluster, member, err := n.dataDir.Metadata().ParseClusterAndMemberID()
 	if err != nil {
 		return err
 	}
 	var contacts map[uint64][]string
-	if index, _ := n.machine.Applied(); index == 0 {
-		if contacts, err = discovery.FetchPeerURLs(ctx, n.cfg, dialer, n.dir.Marker()); err != nil {
+	if index, _ := n.initialStateMachine.AppliedIndexAndTerm(); index == 0 {
+		if contacts, err = discovery.FetchPeerURLs(ctx, n.cfg, dialer, n.dataDir.Metadata()); err != nil {
 			return err
 		}
 	}
-	n.hub = watch.NewHub(n.machine.KV(), n.budgets.WatchOptions())
-	n.groups = driver.NewGroups(n.openGroup)
-	if n.host, err = driver.New(n.hostConfig(state.FirstGroup, n.storage.First.Engines, n.machine, n.hub)); err != nil {
+	n.watchHub = watch.NewHub(n.initialStateMachine.KV(), n.resourceBudgets.WatchOptions())
+	n.raftGroups = driver.NewGroups(n.openGroup)
+	if n.firstGroupDriver, err = driver.New(n.newDriverConfig(state.FirstGroup, n.storage.FirstGroup.Engines, n.initialStateMachine, n.watchHub)); err != nil {
 		return err
 	}
-	n.storage.First.SetHost(n.host)
-	n.metrics.AddMember(member, n.groups, n.cfg.Features)
-	n.peers = peer.New(peer.Config{
-		ID: member, ClusterID: cluster, URLs: config.URLStrings(n.cfg.AdvertisePeerURLs), Dialer: dialer, Handler: peerHandler{n.groups, n.host, n}, Logger: n.cfg.Logger, Observer: n.metrics.Peers,
+	n.storage.FirstGroup.SetStateMachineOwner(n.firstGroupDriver)
+	n.metrics.RegisterMemberMetrics(member, n.raftGroups, n.cfg.FeatureGates)
+	n.peerTransport = peer.New(peer.Config{
+		ID: member, ClusterID: cluster, AdvertisedPeerURLs: config.URLStrings(n.cfg.AdvertisePeerURLs), Dialer: dialer, Handler: peerHandler{n.raftGroups, n.firstGroupDriver, n}, Logger: n.cfg.Logger, Observer: n.metrics.PeerObserver,
 		OnRestoreMismatch: n.recordPeerRequest, // this member may have lost its restored data
 	})
 	unresponsive := corruption.UnresponsivePeers{}
-	if n.newIdentity == nil { // a new member has no data to compare
+	if n.bootstrapIdentity == nil { // a new member has no data to compare
 		if err := n.runInitialCorruptCheck(ctx, unresponsive); err != nil {
 			return err
 		}
 	}
-	n.tickStart = time.Now()
-	n.host.Start(n.peers, contacts)
-	if err := n.groups.OpenMissing(); err != nil {
+	n.firstTickAt = time.Now()
+	n.firstGroupDriver.Start(n.peerTransport, contacts)
+	if err := n.raftGroups.OpenMissingGroups(); err != nil {
 		return err
 	}
 	return n.runInitialCorruptCheckForGroups(ctx, unresponsive)
 }
 
 // newDriverConfig returns the configuration for a Raft group's driver.
-func (n *Node) hostConfig(id state.GroupID, engines *replica.Engines, m *state.Machine, hub *watch.Hub) driver.Config {
-	marker := n.dir.Marker()
-	cluster, member, _ := marker.IDs() // already validated during startup
-	heartbeat := time.Duration(n.cfg.HeartbeatMillis) * time.Millisecond
-	election := time.Duration(n.cfg.ElectionMillis) * time.Millisecond
-	groups := 1 + len(n.storage.FirstMachine().Groups())
-	noVoteTerm := marker.NoVoteTerm
+func (n *Node) newDriverConfig(id state.GroupID, engines *replica.Engines, m *state.Machine, hub *watch.Hub) driver.Config {
+	marker := n.dataDir.Metadata()
+	cluster, member, _ := marker.ParseClusterAndMemberID() // already validated during startup
+	heartbeat := time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond
+	election := time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond
+	groups := 1 + len(n.storage.FirstGroupStateMachine().AdditionalGroups())
+	noVoteTerm := marker.NoVoteThroughTerm
 	if id != state.FirstGroup {
 		noVoteTerm = 0 // the other groups have their own terms and no admission check
 	}
 	return driver.Config{
-		ID: member, ClusterID: cluster, Group: id, Groups: n.groups, Incarnation: marker.Incarnation(),
-		NeedsAdmission: id == state.FirstGroup && n.newIdentity != nil, NoVoteTerm: noVoteTerm,
-		Log: n.storage.Log, Engines: engines, Machine: m, Hub: hub, Logger: n.cfg.Logger, Observer: n.metrics.Host,
+		ID: member, ClusterID: cluster, GroupID: id, Groups: n.raftGroups, IncarnationID: marker.Incarnation(),
+		NeedsAdmission: id == state.FirstGroup && n.bootstrapIdentity != nil, LastNonVotingTerm: noVoteTerm,
+		Log: n.storage.WAL, Engines: engines, StateMachine: m, WatchHub: hub, Logger: n.cfg.Logger, Observer: n.metrics.DriverObserver,
 		TickInterval: heartbeat, ElectionTicks: int(election / heartbeat),
-		PreVote: n.cfg.PreVote, InitialElectionTickAdvance: n.cfg.ElectionTickAdvance,
-		SnapshotEntries: n.cfg.SnapshotCount, CatchUpEntries: n.cfg.SnapshotCatchUp, LogLimits: n.budgets.LogLimits(groups),
-		StrictReconfigCheck: n.cfg.StrictReconfigCheck, MaxLearners: n.cfg.LearnerLimit(),
-		SlowApplyThreshold: n.cfg.WarnApplyAfter, MaxPendingBytes: n.budgets.PendingBytes(groups),
+		PreVote: n.cfg.PreVote, InitialElectionTickAdvance: n.cfg.InitialElectionTickAdvance,
+		FlushAfterEntries: n.cfg.SnapshotCount, SnapshotCatchUpEntries: n.cfg.SnapshotCatchUpEntries, LogLimits: n.resourceBudgets.RaftLogLimits(groups),
+		StrictReconfigCheck: n.cfg.StrictReconfigCheck, MaxLearners: n.cfg.EncodedLearnerLimit(),
+		SlowApplyThreshold: n.cfg.SlowApplyThreshold, MaxPendingProposalBytes: n.resourceBudgets.PendingProposalBudgetBytes(groups),
 		RequestTimeout:   n.cfg.RequestTimeout(),
-		CheckFreeSpace:   n.budgets.CheckFreeSpace,
-		QuotaBytes:       n.budgets.QuotaBytes,
-		WALHeadroomBytes: func() int64 { return n.budgets.LogHeadroom(n.storage.Log.SizeBytes()) },
+		CheckFreeSpace:   n.resourceBudgets.CheckFreeSpace,
+		QuotaBytes:       n.resourceBudgets.QuotaBytes,
+		WALHeadroomBytes: func() int64 { return n.resourceBudgets.WALHeadroomBytes(n.storage.WAL.SizeBytes()) },
 		OnGroupAdded: func() {
 			select {
-			case n.groupsChanged <- struct{}{}:
+			case n.groupsChangedCh <- struct{}{}:
 			default: // openAddedGroups already has a notification pending
 			}
 		},
-		OnRemoved: func() { close(n.removed) },
-		Version:   rpc.Version, PrepareLevel: n.storage.PrepareLevel, InitialLevel: marker.InitialLevel,
+		OnMemberRemoved: func() { close(n.removedCh) },
+		Version:         rpc.Version, PrepareFeatureLevel: n.storage.RecordFeatureLevel, InitialFeatureLevel: marker.InitialLevel,
 	}
 }
 
 // Ready returns a channel that is closed once the cluster has a leader and this member has published its
 // name. From then on, all client requests are served.
-func (n *Node) Ready() <-chan struct{} { return n.ready }
+func (n *Node) Ready() <-chan struct{} { return n.readyCh }
 
 // Wait blocks until the member fails or is removed, and returns the cause, which is never nil. If the context
 // is canceled first, Wait returns the context's error.
@@ -239,12 +239,12 @@ func (n *Node) Wait(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case err := <-n.servers.Failed():
+	case err := <-n.servers.ServeErrors():
 		return fmt.Errorf("serve: %w", err)
-	case <-n.host.Done():
-		return exit.WithCode(n.host.Err())
-	case <-n.removed:
-		return exit.Errorf(exit.Removed, "this member was removed from the cluster; its data directory can no longer be used")
+	case <-n.firstGroupDriver.Done():
+		return exit.WithCode(n.firstGroupDriver.Err())
+	case <-n.removedCh:
+		return exit.Errorf(exit.MemberRemoved, "this member was removed from the cluster; its data directory can no longer be used")
 	}
 }
 
@@ -256,37 +256,37 @@ func (n *Node) Stop(ctx context.Context) error {
 }
 
 func (n *Node) shutDown(ctx context.Context) error {
-	if n.cancel != nil {
-		n.cancel()
+	if n.cancelBackground != nil {
+		n.cancelBackground()
 	}
 	transferred, at := n.transferLeadership(ctx), time.Now()
 	if n.servers != nil {
-		n.servers.Drain(drainTimeout)
+		n.servers.Drain(requestDrainTimeout)
 	}
 	// In the meantime, leader balancing may have made this member the leader of a group again.
 	for deadline := time.Now().Add(leaderTransferTimeout); at.Before(deadline); {
 		if transferred {
-			time.Sleep(time.Until(at.Add(forwardingHeartbeats * time.Duration(n.cfg.HeartbeatMillis) * time.Millisecond)))
+			time.Sleep(time.Until(at.Add(shutdownForwardingHeartbeats * time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond)))
 		}
 		if transferred, at = n.transferLeadership(ctx), time.Now(); !transferred {
 			break
 		}
 	}
-	n.background.Wait()
+	n.backgroundWG.Wait()
 	if n.servers != nil {
 		n.servers.Close()
 	}
-	if n.peers != nil {
-		n.peers.Close()
+	if n.peerTransport != nil {
+		n.peerTransport.Close()
 	}
-	if n.hub != nil {
-		n.hub.Close()
+	if n.watchHub != nil {
+		n.watchHub.Close()
 	}
-	if n.groups != nil {
-		for _, h := range n.groups.All() {
+	if n.raftGroups != nil {
+		for _, h := range n.raftGroups.Drivers() {
 			h.Close()
 		}
-		for _, h := range n.groups.All() {
+		for _, h := range n.raftGroups.Drivers() {
 			h.PrepareRestart()
 		}
 	}
@@ -299,14 +299,14 @@ func (n *Node) shutDown(ctx context.Context) error {
 // transferLeadership transfers the leadership of every group that this member leads, and reports whether any
 // transfer succeeded.
 func (n *Node) transferLeadership(ctx context.Context) bool {
-	if n.groups == nil {
+	if n.raftGroups == nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderTransferTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	var transferred atomic.Bool
-	for _, h := range n.groups.All() {
+	for _, h := range n.raftGroups.Drivers() {
 		if h.Err() != nil || !h.Status().IsLeader() {
 			continue
 		}

@@ -35,21 +35,21 @@ func (f *quotaMonitor) shouldRaiseAlarm(countedBytes, rowBytes int64, alarmed bo
 	return grown && countedBytes >= f.quotaBytes && !alarmed
 }
 
-func (n *Node) runNoSpaceAlarm(ctx context.Context) {
-	f := quotaMonitor{quotaBytes: n.budgets.QuotaBytes(), rowBytes: totalRowBytes(n.groupSizes())}
+func (n *Node) runQuotaMonitor(ctx context.Context) {
+	f := quotaMonitor{quotaBytes: n.resourceBudgets.QuotaBytes(), rowBytes: totalRowBytes(n.groupSizes())}
 	tick := time.NewTicker(quotaCheckInterval)
 	defer tick.Stop()
 	for n.waitForTick(ctx, tick) {
-		if err := n.groups.AbortCopiesIfFull(ctx); err != nil {
+		if err := n.raftGroups.AbortKeyspaceCopiesIfFull(ctx); err != nil {
 			n.cfg.Logger.Debug("failed to abort a keyspace copy that exceeds the available space", "error", err)
 		}
-		m := n.host.Machine()
-		if f.quotaBytes >= 0 && f.shouldRaiseAlarm(m.Size().CountedBytes(), totalRowBytes(n.groupSizes()), m.HasAlarm(pb.AlarmType_NOSPACE)) {
-			id := n.host.Status().ID
-			n.cfg.Logger.Warn("this member's data has reached the quota", "member", fmt.Sprintf("%x", id), "quota-backend-bytes", n.budgets.QuotaBytes())
-			n.proposeNoSpaceAlarm(ctx, n.host, id, pb.AlarmRequest_ACTIVATE)
+		m := n.firstGroupDriver.Machine()
+		if f.quotaBytes >= 0 && f.shouldRaiseAlarm(m.Size().QuotaUsageBytes(), totalRowBytes(n.groupSizes()), m.HasAlarm(pb.AlarmType_NOSPACE)) {
+			id := n.firstGroupDriver.Status().ID
+			n.cfg.Logger.Warn("this member's data has reached the quota", "member", fmt.Sprintf("%x", id), "quota-backend-bytes", n.resourceBudgets.QuotaBytes())
+			n.proposeNoSpaceAlarm(ctx, n.firstGroupDriver, id, pb.AlarmRequest_ACTIVATE)
 		}
-		for _, h := range n.additionalGroups() {
+		for _, h := range n.additionalGroupDrivers() {
 			n.mirrorNoSpaceAlarms(ctx, h)
 		}
 	}
@@ -61,7 +61,7 @@ func (n *Node) mirrorNoSpaceAlarms(ctx context.Context, h *driver.Driver) {
 	if !h.Status().IsLeader() {
 		return
 	}
-	desired, actual := membersWithNoSpaceAlarm(n.host.Machine()), membersWithNoSpaceAlarm(h.Machine())
+	desired, actual := membersWithNoSpaceAlarm(n.firstGroupDriver.Machine()), membersWithNoSpaceAlarm(h.Machine())
 	for _, id := range desired {
 		if !slices.Contains(actual, id) {
 			n.proposeNoSpaceAlarm(ctx, h, id, pb.AlarmRequest_ACTIVATE)
@@ -87,7 +87,7 @@ func membersWithNoSpaceAlarm(m *state.Machine) (ids []uint64) {
 func (n *Node) proposeNoSpaceAlarm(ctx context.Context, h *driver.Driver, member uint64, action pb.AlarmRequest_AlarmAction) {
 	body, err := proto.Marshal(&pb.AlarmRequest{Action: action, MemberID: member, Alarm: pb.AlarmType_NOSPACE})
 	if err == nil {
-		var r state.Result
+		var r state.CommandResult
 		r, _, err = h.Propose(ctx, state.Command{Kind: state.KindAlarm, Body: body})
 		err = errors.Join(err, r.Err)
 	}

@@ -23,7 +23,7 @@ func TestQuotaMonitor(t *testing.T) {
 	}
 	defer m.Close()
 	index := uint64(0)
-	do := func(k state.Kind, r proto.Message) {
+	do := func(k state.CommandKind, r proto.Message) {
 		t.Helper()
 		body, err := proto.Marshal(r)
 		if err != nil {
@@ -36,7 +36,7 @@ func TestQuotaMonitor(t *testing.T) {
 	}
 	f := quotaMonitor{quotaBytes: 1 << 20}
 	reached := func() bool {
-		return f.shouldRaiseAlarm(m.Size().CountedBytes(), m.KV().RowBytes(), m.HasAlarm(pb.AlarmType_NOSPACE))
+		return f.shouldRaiseAlarm(m.Size().QuotaUsageBytes(), m.KV().RowBytes(), m.HasAlarm(pb.AlarmType_NOSPACE))
 	}
 	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 600<<10)}
 	if do(state.KindPut, put); reached() {

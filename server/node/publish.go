@@ -14,27 +14,27 @@ import (
 
 const publishRetryInterval = 100 * time.Millisecond
 
-// publish proposes this member's name and client URLs, and sets the version and feature level of a new
+// publishMemberAttributes proposes this member's name and client URLs, and sets the version and feature level of a new
 // cluster. It retries until the proposals are applied.
-func (n *Node) publish(ctx context.Context) {
+func (n *Node) publishMemberAttributes(ctx context.Context) {
 	select {
-	case <-n.host.CaughtUp(): // only now does this member know what it has already published
-	case <-n.host.Done():
+	case <-n.firstGroupDriver.CaughtUp(): // only now does this member know what it has already published
+	case <-n.firstGroupDriver.Done():
 		return
 	case <-ctx.Done():
 		return
 	}
-	for !n.isPublished() {
-		if err := n.proposeAttributes(ctx); err != nil {
+	for !n.areAttributesPublished() {
+		if err := n.proposeMemberAttributes(ctx); err != nil {
 			n.cfg.Logger.Debug("failed to publish this member's attributes; will retry", "error", err)
 		}
-		if n.isPublished() {
+		if n.areAttributesPublished() {
 			break
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.host.Done():
+		case <-n.firstGroupDriver.Done():
 			return
 		case <-time.After(publishRetryInterval):
 		}
@@ -43,34 +43,34 @@ func (n *Node) publish(ctx context.Context) {
 	// The last founding member to start raises the feature level before it becomes ready, so that the first
 	// client of a new cluster has all features. The other members do not delay their readiness by querying a
 	// member that is not up.
-	settled := n.allStarted() && n.settleInitialLevel(ctx)
-	close(n.ready)
+	settled := n.haveAllMembersStarted() && n.tryRaiseToInitialLevel(ctx)
+	close(n.readyCh)
 	n.cfg.Logger.Info("ready to serve client requests")
-	tick := time.NewTicker(initialLevelInterval)
+	tick := time.NewTicker(initialLevelRetryInterval)
 	defer tick.Stop()
 	for !settled && n.waitForTick(ctx, tick) {
-		settled = n.settleInitialLevel(ctx)
+		settled = n.tryRaiseToInitialLevel(ctx)
 	}
 }
 
-func (n *Node) isPublished() bool {
-	m := n.host.Machine()
-	self, ok := m.Member(n.host.Status().ID)
+func (n *Node) areAttributesPublished() bool {
+	m := n.firstGroupDriver.Machine()
+	self, ok := m.Member(n.firstGroupDriver.Status().ID)
 	return ok && self.Name == n.cfg.Name && slices.Equal(self.ClientURLs, config.URLStrings(n.cfg.AdvertiseClientURLs)) && m.ClusterVersion() != ""
 }
 
-func (n *Node) proposeAttributes(ctx context.Context) error {
+func (n *Node) proposeMemberAttributes(ctx context.Context) error {
 	body, err := proto.Marshal(&pb.Member{
-		ID: n.host.Status().ID, Name: n.cfg.Name, ClientURLs: config.URLStrings(n.cfg.AdvertiseClientURLs),
+		ID: n.firstGroupDriver.Status().ID, Name: n.cfg.Name, ClientURLs: config.URLStrings(n.cfg.AdvertiseClientURLs),
 	})
 	if err != nil {
 		return err
 	}
-	if _, _, err := n.host.Propose(ctx, state.Command{Kind: state.KindMemberPublish, Body: body}); err != nil {
+	if _, _, err := n.firstGroupDriver.Propose(ctx, state.Command{Kind: state.KindMemberPublish, Body: body}); err != nil {
 		return err
 	}
-	if n.host.Machine().ClusterVersion() == "" {
-		return n.setClusterVersion(ctx, desiredClusterVersion(n.host.Machine()))
+	if n.firstGroupDriver.Machine().ClusterVersion() == "" {
+		return n.setClusterVersion(ctx, desiredClusterVersion(n.firstGroupDriver.Machine()))
 	}
 	return nil
 }

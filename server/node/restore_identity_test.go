@@ -24,7 +24,7 @@ func TestRestoredClusterIDDependsOnContent(t *testing.T) {
 	}
 	clusterID := func(t *testing.T, engine string, o storage.RestoreOptions) string {
 		c := memoryConfig(t)
-		c.StorageEngine, o.Check = engine, etcdsnap.HashIfPresent
+		c.StorageEngine, o.HashCheck = engine, etcdsnap.HashIfPresent
 		if err := storage.Restore(t.Context(), c, o); err != nil {
 			t.Fatal(err)
 		}
@@ -33,17 +33,17 @@ func TestRestoredClusterIDDependsOnContent(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer d.Close()
-		return d.Marker().ClusterID
+		return d.Metadata().ClusterID
 	}
 	with := func(name, file string, quota int64) storage.RestoreOptions {
-		info := state.KeyspaceInfo{ID: state.KeyspaceID(engine.FirstKeyspace), Name: name, Settings: state.KeyspaceSettings{QuotaBytes: quota}}
-		return storage.RestoreOptions{File: empty, Keyspaces: []storage.RestoredKeyspace{{Info: info, File: file}}}
+		info := state.KeyspaceInfo{ID: state.KeyspaceID(engine.FirstKeyspacePrefix), Name: name, Settings: state.KeyspaceSettings{QuotaBytes: quota}}
+		return storage.RestoreOptions{SnapshotPath: empty, AdditionalKeyspaces: []storage.RestoredKeyspace{{Info: info, SnapshotPath: file}}}
 	}
 	seen := map[string]string{}
 	for name, o := range map[string]storage.RestoreOptions{
-		"empty":             {File: empty},
-		"other data":        {File: leases},
-		"bump":              {File: empty, BumpRevision: 5},
+		"empty":             {SnapshotPath: empty},
+		"other data":        {SnapshotPath: leases},
+		"bump":              {SnapshotPath: empty, BumpRevision: 5},
 		"keyspace":          with("a", empty, 0),
 		"keyspace name":     with("b", empty, 0),
 		"keyspace data":     with("a", leases, 0),
@@ -71,7 +71,7 @@ func TestEmptyFirstMemberOfRestoredCluster(t *testing.T) {
 	first.InitialCluster = first.Name + "=" + first.AdvertisePeerURLs[0].String()
 	second.InitialCluster = first.InitialCluster + "," + second.Name + "=" + second.AdvertisePeerURLs[0].String()
 	second.InitialClusterState = "existing"
-	if err := storage.Restore(t.Context(), first, storage.RestoreOptions{File: emptySnapshot(t)}); err != nil {
+	if err := storage.Restore(t.Context(), first, storage.RestoreOptions{SnapshotPath: emptySnapshot(t)}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -97,19 +97,19 @@ func TestAgeOfTheCluster(t *testing.T) {
 	first, second := configs[0], configs[1]
 	first.InitialCluster = first.Name + "=" + first.AdvertisePeerURLs[0].String()
 	second.InitialCluster, second.InitialClusterState = first.InitialCluster+","+second.Name+"="+second.AdvertisePeerURLs[0].String(), "existing"
-	if err := storage.Restore(t.Context(), first, storage.RestoreOptions{File: emptySnapshot(t)}); err != nil {
+	if err := storage.Restore(t.Context(), first, storage.RestoreOptions{SnapshotPath: emptySnapshot(t)}); err != nil {
 		t.Fatal(err)
 	}
 	begin := time.Now().UnixMilli()
 	n := startReady(t, first)[0]
-	since := n.dir.Marker().SinceMillis
+	since := n.dataDir.Metadata().ClusterStartUnixMillis
 	if since < begin {
 		t.Errorf("the restored cluster exists since %d, but has first started at %d", since, begin)
 	}
 	if _, err := clientOf(t, first.ListenClientURLs[0].Host).MemberAddAsLearner(t.Context(), []string{second.AdvertisePeerURLs[0].String()}); err != nil {
 		t.Fatal(err)
 	}
-	if got := startReady(t, second)[0].dir.Marker().SinceMillis; got != since {
+	if got := startReady(t, second)[0].dataDir.Metadata().ClusterStartUnixMillis; got != since {
 		t.Errorf("the new member has %d, want %d", got, since)
 	}
 	for _, first.ForceNewCluster = range []bool{false, true} {
@@ -117,7 +117,7 @@ func TestAgeOfTheCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		n = startReady(t, first)[0]
-		if got := n.dir.Marker().SinceMillis; (got > since) != first.ForceNewCluster {
+		if got := n.dataDir.Metadata().ClusterStartUnixMillis; (got > since) != first.ForceNewCluster {
 			t.Errorf("after a start with --force-new-cluster=%t, %d has become %d", first.ForceNewCluster, since, got)
 		}
 	}

@@ -44,7 +44,7 @@ func emptySnapshot(t *testing.T) string {
 		t.Fatal(err)
 	}
 	defer snap.Close()
-	tmp, err := etcdsnap.Prepare(t.Context(), snap, nil)
+	tmp, err := etcdsnap.NewStreamer(t.Context(), snap, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,15 +75,15 @@ func TestInterruptedRestore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = d.WriteMarker(datadir.Marker{Format: int(state.FirstLevel), Engine: config.EngineMemory, ClusterID: "1", MemberID: "1", Restoring: true})
+	err = d.WriteMetadata(datadir.MemberMetadata{FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: config.EngineMemory, ClusterID: "1", MemberID: "1", RestoreInProgress: true})
 	if err := errors.Join(err, os.Mkdir(filepath.Join(c.DataDir, "engine"), 0o700), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	var exitErr *exit.Error
-	if _, err := Start(t.Context(), c); !errors.As(err, &exitErr) || exitErr.Code != exit.Corrupt || !strings.Contains(err.Error(), "a restore into the data dir") {
+	if _, err := Start(t.Context(), c); !errors.As(err, &exitErr) || exitErr.Code != exit.DataCorrupt || !strings.Contains(err.Error(), "a restore into the data dir") {
 		t.Fatalf("a member starts on half a restore: %v", err)
 	}
-	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file}); err != nil {
+	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file}); err != nil {
 		t.Fatal(err)
 	}
 	n, err := Start(t.Context(), c)
@@ -93,7 +93,7 @@ func TestInterruptedRestore(t *testing.T) {
 	if err := n.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file}); !errors.As(err, &exitErr) || exitErr.Code != exit.WrongDataDir {
+	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file}); !errors.As(err, &exitErr) || exitErr.Code != exit.WrongDataDir {
 		t.Errorf("a restore over a member's data: %v", err)
 	}
 }
@@ -105,7 +105,7 @@ func TestRestoreInterruptedWhileWritingMarker(t *testing.T) {
 	if err := errors.Join(os.MkdirAll(c.DataDir, 0o700), os.WriteFile(left, []byte("{"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file}); err != nil {
+	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
@@ -121,14 +121,14 @@ func TestRestoreFails(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := storage.Restore(ctx, c, storage.RestoreOptions{File: file}); !errors.Is(err, context.Canceled) {
+	if err := storage.Restore(ctx, c, storage.RestoreOptions{SnapshotPath: file}); !errors.Is(err, context.Canceled) {
 		t.Errorf("a cancelled restore ends with %v", err)
 	}
 	names, err := os.ReadDir(c.DataDir)
 	if err != nil || len(names) != 1 || names[0].Name() != "lost+found" {
 		t.Errorf("the data dir holds %v: %v", names, err)
 	}
-	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file}); err != nil {
+	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file}); err != nil {
 		t.Error(err)
 	}
 }
@@ -158,12 +158,12 @@ func TestTmpIsClearedAtStart(t *testing.T) {
 func TestKeyspaceMissingFromBackup(t *testing.T) {
 	t.Parallel()
 	file := emptySnapshot(t)
-	kept := storage.RestoredKeyspace{File: file, Info: state.KeyspaceInfo{ID: 1 << 17, Name: "kept"}}
+	kept := storage.RestoredKeyspace{SnapshotPath: file, Info: state.KeyspaceInfo{ID: 1 << 17, Name: "kept"}}
 	for name, restored := range map[string][]storage.RestoredKeyspace{"no other keyspaces": nil, "another keyspace": {kept}} {
 		t.Run(name, func(t *testing.T) {
 			c := defaultConfig(t)
 			c.KeyspaceDomain = keyspaceDomain
-			if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file, BumpRevision: 10_000, Keyspaces: restored}); err != nil {
+			if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: file, BumpRevision: 10_000, AdditionalKeyspaces: restored}); err != nil {
 				t.Fatal(err)
 			}
 			n := startReady(t, c)[0]
@@ -176,7 +176,7 @@ func TestKeyspaceMissingFromBackup(t *testing.T) {
 			if r := <-client.Watch(t.Context(), "", clientv3.WithPrefix(), clientv3.WithRev(5_001)); !errors.Is(r.Err(), rpctypes.ErrCompacted) {
 				t.Errorf("the watcher gets %+v, %v", r, r.Err())
 			}
-			if id := n.host.Machine().Find("lost").ID(); restored != nil && id < kept.Info.ID+1_000 { // it may be the ID of a lost one
+			if id := n.firstGroupDriver.Machine().KeyspaceByName("lost").ID(); restored != nil && id < kept.Info.ID+1_000 { // it may be the ID of a lost one
 				t.Errorf("the keyspace has the ID %d", id)
 			}
 		})
@@ -197,7 +197,7 @@ func TestImportIntoARestoredCluster(t *testing.T) {
 	file := exported(t, from, "a")
 	c := defaultConfig(t)
 	c.KeyspaceDomain = keyspaceDomain
-	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: emptySnapshot(t), BumpRevision: 10_000}); err != nil {
+	if err := storage.Restore(t.Context(), c, storage.RestoreOptions{SnapshotPath: emptySnapshot(t), BumpRevision: 10_000}); err != nil {
 		t.Fatal(err)
 	}
 	n := startReady(t, c)[0]

@@ -13,52 +13,52 @@ import (
 	"metastore.io/metastore/server/store/auth"
 )
 
-// serve starts serving peers, and then clients once waitReady returns.
-func (n *Node) serve(t listen.TLS, waitReady func()) error {
+// startServers starts serving peers, and then clients once waitReady returns.
+func (n *Node) startServers(t listen.TLSConfigs, waitReady func()) error {
 	options, err := n.rpcOptions(t)
 	if err != nil {
 		return err
 	}
-	api, err := rpc.New(backend{n.host, n.groups}, options)
+	api, err := rpc.New(rpcBackend{n.firstGroupDriver, n.raftGroups}, options)
 	if err != nil {
 		return err
 	}
 	peers := http.NewServeMux()
-	n.peers.RegisterRoutes(peers)
-	peers.HandleFunc("GET "+peer.PathMembers, n.serveMembers)
+	n.peerTransport.RegisterRoutes(peers)
+	peers.HandleFunc("GET "+peer.PathMembers, n.serveMemberList)
 	peers.Handle("/version", api.HTTPHandler())
-	peers.Handle(httpapi.PathDowngrade, api.DowngradeHandler())
-	return n.servers.Serve(api, peers, n.groups.KeyspacesChanged, waitReady)
+	peers.Handle(httpapi.DowngradeEnabledPath, api.DowngradeHandler())
+	return n.servers.Serve(api, peers, n.raftGroups.KeyspacesChanged, waitReady)
 }
 
-func (n *Node) rpcOptions(t listen.TLS) (rpc.Options, error) {
+func (n *Node) rpcOptions(t listen.TLSConfigs) (rpc.Options, error) {
 	authOpts, err := n.authOptions()
 	o := rpc.Options{
-		Auth:                  authOpts,
-		IsTrustedClientCA:     t.TrustsClientCA,
-		Keyspaces:             keyspaces{n.groups},
-		KeyspaceDomains:       n.cfg.KeyspaceDomains(),
-		MaxRequestBytes:       int(n.cfg.MaxRequestBytes),
-		MaxTxnOps:             int(n.cfg.MaxTxnOps),
-		QuotaBytes:            n.cfg.QuotaBackendBytes,
-		RequestBudgetBytes:    n.budgets.RequestsBytes(),
-		ResponseBudgetBytes:   n.budgets.ResponsesBytes(),
-		MaxWriteResponseBytes: n.budgets.MaxWriteResponseBytes(),
-		MaxConcurrentStreams:  n.cfg.MaxConcurrentStreams,
-		KeepAliveMinTime:      n.cfg.KeepAliveMinTime,
-		WarnRequestAfter:      n.cfg.WarnRequestAfter,
-		StopOnDefrag:          n.cfg.Features.Enabled(config.StopGRPCServiceOnDefrag),
-		Histograms:            n.cfg.Metrics == "extensive",
-		MinLeaseSeconds:       n.cfg.MinLeaseSeconds(),
-		LeaderLossTimeout:     3 * time.Duration(n.cfg.ElectionMillis) * time.Millisecond,
-		SnapshotDir:           n.dir.TmpPath(),
-		DataSinceMillis:       n.dir.Marker().SinceMillis,
-		Settings:              n.cfg.Settings(),
-		Registry:              n.metrics.Registry,
-		Logger:                n.cfg.Logger,
+		Auth:                    authOpts,
+		IsTrustedClientCA:       t.TrustsClientCA,
+		Keyspaces:               keyspaceRegistry{n.raftGroups},
+		KeyspaceDomains:         n.cfg.KeyspaceDomains(),
+		MaxRequestBytes:         int(n.cfg.MaxRequestBytes),
+		MaxTxnOps:               int(n.cfg.MaxTxnOps),
+		QuotaBytes:              n.cfg.QuotaBackendBytes,
+		RequestBudgetBytes:      n.resourceBudgets.InFlightRequestBudgetBytes(),
+		ResponseBudgetBytes:     n.resourceBudgets.UnreadResponseBudgetBytes(),
+		MaxWriteResponseBytes:   n.resourceBudgets.MaxWriteResponseBytes(),
+		MaxConcurrentStreams:    n.cfg.MaxConcurrentStreams,
+		KeepAliveMinTime:        n.cfg.KeepAliveMinTime,
+		SlowRequestThreshold:    n.cfg.SlowRequestThreshold,
+		NotServingDuringDefrag:  n.cfg.FeatureGates.Enabled(config.StopGRPCServiceOnDefrag),
+		EnableLatencyHistograms: n.cfg.MetricsLevel == "extensive",
+		MinLeaseTTLSeconds:      n.cfg.MinLeaseTTLSeconds(),
+		LeaderLossTimeout:       3 * time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond,
+		SnapshotUploadDir:       n.dataDir.TmpPath(),
+		DataSinceUnixMillis:     n.dataDir.Metadata().ClusterStartUnixMillis,
+		MemberSettingsSummary:   n.cfg.ResourceSettingsJSON(),
+		MetricsRegistry:         n.metrics.Registry,
+		Logger:                  n.cfg.Logger,
 	}
 	if n.cfg.AdminCAFile != "" {
-		o.IsAdministrator = t.IsAdministrator
+		o.HasAdminCertificate = t.IsAdministrator
 	}
 	if o.KeepAliveMinTime <= 0 {
 		o.KeepAliveMinTime = defaultKeepAliveMinTime
@@ -74,12 +74,12 @@ func (n *Node) rpcOptions(t listen.TLS) (rpc.Options, error) {
 const defaultKeepAliveMinTime = 5 * time.Minute
 
 func (n *Node) authOptions() (rpc.AuthOptions, error) {
-	scheme, err := auth.ParseScheme(n.cfg.AuthToken)
+	scheme, err := auth.ParseTokenScheme(n.cfg.AuthToken)
 	if err != nil {
 		return rpc.AuthOptions{}, fmt.Errorf("--auth-token: %w", err)
 	}
 	return rpc.AuthOptions{
-		Scheme: scheme, BcryptCost: int(min(n.cfg.BcryptCost, bcryptCostCap)), ClientCertAuth: n.cfg.ClientTLS.ClientCertAuth,
+		TokenScheme: scheme, BcryptCost: int(min(n.cfg.BcryptCost, bcryptCostCap)), ClientCertAuth: n.cfg.ClientTLS.ClientCertAuth,
 	}, nil
 }
 

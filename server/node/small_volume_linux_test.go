@@ -38,7 +38,7 @@ func TestSoakSmallVolumeWithGroups(t *testing.T) {
 	eachEngine(t, func(t *testing.T, engine string) {
 		volume := smallVolume(t)
 		c := singleMemberConfig(engine, filepath.Join(volume, "data"))
-		c.SnapshotCount, c.SnapshotCatchUp = config.Default().SnapshotCount, config.Default().SnapshotCatchUp
+		c.SnapshotCount, c.SnapshotCatchUpEntries = config.Default().SnapshotCount, config.Default().SnapshotCatchUpEntries
 		n := startReady(t, c)[0]
 		addGroups(t, n, 3)
 		for round := range 2 { // the second round uses the budgets of a start with three groups
@@ -59,14 +59,14 @@ func TestSoakSmallVolumeWithGroups(t *testing.T) {
 				})
 			}
 			filling.Wait()
-			if err := n.host.Err(); err != nil {
+			if err := n.firstGroupDriver.Err(); err != nil {
 				t.Fatal(err)
 			}
 			v, err := disk.VolumeOf(volume)
 			if err != nil || v.FreeBytes < 4<<20 {
 				t.Errorf("round %d: the volume has %d bytes left, %v", round, v.FreeBytes, err)
 			}
-			t.Logf("round %d: %d MiB of the volume are free, the groups hold %+v", round, v.FreeBytes>>20, n.host.Machine().Size())
+			t.Logf("round %d: %d MiB of the volume are free, the groups hold %+v", round, v.FreeBytes>>20, n.firstGroupDriver.Machine().Size())
 			freeSpaceAndDisarm(t, n)
 			if err := n.Stop(t.Context()); err != nil {
 				t.Fatal(err)
@@ -83,18 +83,18 @@ func freeSpaceAndDisarm(t *testing.T, n *Node) {
 		name := fmt.Sprint("g", id)
 		err := proposeIn(t, n, name, state.KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 		if err == nil {
-			err = proposeIn(t, n, name, state.KindCompact, &pb.CompactionRequest{Revision: n.groups.Find(name).KV().Rev()})
+			err = proposeIn(t, n, name, state.KindCompact, &pb.CompactionRequest{Revision: n.raftGroups.FindKeyspace(name).KV().Rev()})
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := (backend{n.host, n.groups}).Defragment(); err != nil {
+	if err := (rpcBackend{n.firstGroupDriver, n.raftGroups}).Defragment(); err != nil {
 		t.Fatal(err)
 	}
-	n.proposeNoSpaceAlarm(t.Context(), n.host, n.host.Status().ID, pb.AlarmRequest_DEACTIVATE)
+	n.proposeNoSpaceAlarm(t.Context(), n.firstGroupDriver, n.firstGroupDriver.Status().ID, pb.AlarmRequest_DEACTIVATE)
 	for id := 1; id <= 3; id++ {
-		until(t, "the keyspaces take puts", func() bool { return !n.groups.Find(fmt.Sprint("g", id)).IsFull() })
+		until(t, "the keyspaces take puts", func() bool { return !n.raftGroups.FindKeyspace(fmt.Sprint("g", id)).IsOutOfSpace() })
 	}
 }
 

@@ -186,7 +186,7 @@ func TestTenantRestoresShareMemberQuota(t *testing.T) {
 	}
 	// Send returns before the member has received the chunk. The next upload could then take its space.
 	until(t, "the member has all parts", func() bool {
-		files, err := filepath.Glob(filepath.Join(n.dir.TmpPath(), "import-*.db"))
+		files, err := filepath.Glob(filepath.Join(n.dataDir.TmpPath(), "import-*.db"))
 		if err != nil || len(files) == 0 {
 			return false
 		}
@@ -269,8 +269,8 @@ func TestTenantRestoreAfterAbandonedRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := exported(t, n, "a")
-	end := n.groups.BeginImport("a") // otherwise the leader may abandon the restore before it has started
-	_, err := n.groups.BeginRestore(t.Context(), auth.Identity{}, "a")
+	end := n.raftGroups.BeginImport("a") // otherwise the leader may abandon the restore before it has started
+	_, err := n.raftGroups.BeginRestore(t.Context(), auth.Identity{}, "a")
 	end()
 	if err != nil {
 		t.Fatal(err)

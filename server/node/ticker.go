@@ -10,7 +10,7 @@ func (n *Node) waitForTick(ctx context.Context, tick *time.Ticker) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-n.host.Done():
+	case <-n.firstGroupDriver.Done():
 		return false
 	case <-tick.C:
 		return true

@@ -74,7 +74,7 @@ func TestUndelete(t *testing.T) {
 		if _, err := u.c.Put(ctx, "leased", "v", clientv3.WithLease(u.lease)); err != nil {
 			t.Fatal(err)
 		}
-		id := nodes[0].groups.Find(u.name).ID()
+		id := nodes[0].raftGroups.FindKeyspace(u.name).ID()
 		events := u.c.Watch(ctx, "k")
 		kept := deleteKeyspace(t, nodes[1], &metastorepb.KeyspaceDeleteRequest{Name: u.name})
 		if left := time.Until(kept); left < driver.SoftDeleteRetention-time.Minute || left > driver.SoftDeleteRetention {
@@ -82,10 +82,10 @@ func TestUndelete(t *testing.T) {
 		}
 		for range events { // the channel is closed when the watch ends
 		}
-		in := nodes[0].groups.Get(state.GroupID(group))
-		until(t, "its group has retired it", func() bool { return in.Machine().FindSoftDeleted(id) != nil })
-		retired := in.Machine().FindSoftDeleted(id)
-		u.before, u.leases = contents(t, retired), fmt.Sprint(retired.Leases().List())
+		in := nodes[0].raftGroups.DriverByID(state.GroupID(group))
+		until(t, "its group has retired it", func() bool { return in.Machine().SoftDeletedKeyspaceByID(id) != nil })
+		retired := in.Machine().SoftDeletedKeyspaceByID(id)
+		u.before, u.leases = contents(t, retired), fmt.Sprint(retired.Leases().ListIDs())
 		for _, n := range nodes {
 			_, err := pb.NewKVClient(clientFor(t, n, u.name+"."+keyspaceDomain).ActiveConnection()).Range(ctx, &pb.RangeRequest{Key: []byte("k")})
 			if status.Code(err) != codes.NotFound {
@@ -103,8 +103,8 @@ func TestUndelete(t *testing.T) {
 		if _, err := keyspacesOf(t, nodes[2]).Undelete(ctx, &metastorepb.KeyspaceUndeleteRequest{Name: u.name}); err != nil {
 			t.Fatal(err)
 		}
-		back := nodes[2].groups.Find(u.name)
-		if now, leases := contents(t, back), fmt.Sprint(back.Leases().List()); now != u.before || leases != u.leases {
+		back := nodes[2].raftGroups.FindKeyspace(u.name)
+		if now, leases := contents(t, back), fmt.Sprint(back.Leases().ListIDs()); now != u.before || leases != u.leases {
 			t.Errorf("%s had %s, leases %s; it has %s, leases %s", u.name, u.before, u.leases, now, leases)
 		}
 		if _, err := u.c.Put(ctx, "k", "again"); err != nil {
@@ -146,9 +146,9 @@ func TestUndeleteUnderAnotherName(t *testing.T) {
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "b"})
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "a"})
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "b", NewName: "a"}, codes.FailedPrecondition, "never been used")
-	last := n.groups.SoftDeleted()[1]
+	last := n.raftGroups.SoftDeletedKeyspaces()[1]
 	for _, id := range []uint32{0, uint32(last.ID) + 1} { // the request may be a retry
-		if _, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: "a", Now: true, Id: id}); status.Code(err) != codes.NotFound || len(n.groups.SoftDeleted()) != 2 {
+		if _, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: "a", Now: true, Id: id}); status.Code(err) != codes.NotFound || len(n.raftGroups.SoftDeletedKeyspaces()) != 2 {
 			t.Errorf("a deletion with the ID %d: %v", id, err)
 		}
 	}
@@ -176,9 +176,11 @@ func TestFullMemberPurgesDeletedKeyspaces(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until(t, "one has made room", func() bool { return len(n.groups.SoftDeleted()) == 2 && !n.host.Machine().Purging() })
+	until(t, "one has made room", func() bool {
+		return len(n.raftGroups.SoftDeletedKeyspaces()) == 2 && !n.firstGroupDriver.Machine().IsPurgingKeyspaces()
+	})
 	time.Sleep(2 * keyspaceCleanupInterval)
-	if left := n.groups.SoftDeleted(); len(left) != 2 || left[0].Name != "a" {
+	if left := n.raftGroups.SoftDeletedKeyspaces(); len(left) != 2 || left[0].Name != "a" {
 		t.Errorf("left are %v", left)
 	}
 
@@ -209,7 +211,7 @@ func TestShouldPurgeEarly(t *testing.T) {
 		{90, 90, -1, true, time.Hour, true},
 		{90, 90, -1, true, 0, false},
 	} {
-		if got := shouldPurgeEarly(engine.Size{TotalBytes: c.total, UsedBytes: c.used}, c.quota, c.isVolumeFull, c.ago); got != c.want {
+		if got := shouldPurgeEarly(engine.SpaceUsage{TotalBytes: c.total, UsedBytes: c.used}, c.quota, c.isVolumeFull, c.ago); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
 	}
@@ -221,11 +223,11 @@ func TestAnyPurged(t *testing.T) {
 	for id := state.KeyspaceID(20); id < 23; id++ {
 		all = append(all, replica.SoftDeletedKeyspace{KeyspaceInfo: state.KeyspaceInfo{ID: id}})
 	}
-	if anyPurged(nil, all) || anyPurged(all[:2], all) {
+	if anyKeyspacePurged(nil, all) || anyKeyspacePurged(all[:2], all) {
 		t.Error("a keyspace that was only just deleted counts as ended")
 	}
 	for i := range all {
-		if !anyPurged(all, slices.Delete(slices.Clone(all), i, i+1)) {
+		if !anyKeyspacePurged(all, slices.Delete(slices.Clone(all), i, i+1)) {
 			t.Errorf("the end of keyspace %d is not noticed", all[i].ID)
 		}
 	}

@@ -12,23 +12,23 @@ import (
 // members do not need to be asked for their versions.
 const clusterVersion = "3.7.0"
 
-// versionInterval is how often the leader checks the cluster version.
-const versionInterval = time.Second
+// clusterVersionCheckInterval is how often the leader checks the cluster version.
+const clusterVersionCheckInterval = time.Second
 
 // reconcileClusterVersion keeps the cluster version at its desired value while this member is the leader. A
 // downgrade lowers the version, and canceling the downgrade raises it again.
 func (n *Node) reconcileClusterVersion(ctx context.Context) {
-	tick := time.NewTicker(versionInterval)
+	tick := time.NewTicker(clusterVersionCheckInterval)
 	defer tick.Stop()
 	for n.waitForTick(ctx, tick) {
-		m := n.host.Machine()
+		m := n.firstGroupDriver.Machine()
 		// The driver has usually recorded the feature level in the data directory already, but not if the
 		// state arrived in a snapshot.
-		if err := n.storage.PrepareLevel(m.Level()); err != nil {
+		if err := n.storage.RecordFeatureLevel(m.FeatureLevel()); err != nil {
 			n.cfg.Logger.Warn("failed to write the data directory's marker", "error", err)
 		}
 		from, to := m.ClusterVersion(), desiredClusterVersion(m)
-		if from == "" || from == to || !n.host.Status().IsLeader() {
+		if from == "" || from == to || !n.firstGroupDriver.Status().IsLeader() {
 			continue // a new cluster's version is published with its first member
 		}
 		if err := n.setClusterVersion(ctx, to); err != nil {
@@ -40,14 +40,14 @@ func (n *Node) reconcileClusterVersion(ctx context.Context) {
 }
 
 func desiredClusterVersion(m *state.Machine) string {
-	if target := m.Downgrade(); target != "" {
+	if target := m.DowngradeTargetVersion(); target != "" {
 		return target
 	}
 	return clusterVersion
 }
 
 func (n *Node) setClusterVersion(ctx context.Context, v string) error {
-	r, _, err := n.host.Propose(ctx, state.Command{Kind: state.KindClusterVersion, Body: []byte(v)})
+	r, _, err := n.firstGroupDriver.Propose(ctx, state.Command{Kind: state.KindClusterVersion, Body: []byte(v)})
 	if err == nil {
 		err = r.Err
 	}

@@ -27,18 +27,18 @@ type authServer struct {
 
 // checkAuthStoreSize rejects a change that would grow a tenant's users and roles beyond
 // access.MaxAuthStoreBytes.
-func (s *authServer) checkAuthStoreSize(kind state.Kind, r proto.Message) error {
+func (s *authServer) checkAuthStoreSize(kind state.CommandKind, r proto.Message) error {
 	if p, ok := r.(*pb.AuthUserChangePasswordRequest); ok && len(p.HashedPassword) < 200 {
 		return nil // a leaked password must remain replaceable at the limit
 	}
-	if s.tenant == nil || !kind.GrowsAuthState() || s.backend.Keyspace().Auth().SizeBytes()+proto.Size(r) <= access.MaxAuthStoreBytes {
+	if s.tenantAPI == nil || !kind.GrowsAuthState() || s.backend.Keyspace().Auth().SizeBytes()+proto.Size(r) <= access.MaxAuthStoreBytes {
 		return nil
 	}
 	return status.Errorf(codes.ResourceExhausted, "etcdserver: the users and roles of a keyspace must not exceed %d bytes", access.MaxAuthStoreBytes)
 }
 
 // proposeAuthChange proposes a change to the auth store and returns its typed response.
-func proposeAuthChange[R proto.Message](ctx context.Context, s *authServer, kind state.Kind, r proto.Message) (R, error) {
+func proposeAuthChange[R proto.Message](ctx context.Context, s *authServer, kind state.CommandKind, r proto.Message) (R, error) {
 	if err := s.checkAuthStoreSize(kind, r); err != nil {
 		var none R
 		return none, err
@@ -64,7 +64,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	}
 	for {
 		var users *auth.State
-		err := s.passwordLimiter.run(ctx, func() error {
+		err := s.passwordLimiter.runHash(ctx, func() error {
 			users = s.backend.Keyspace().Auth()
 			return users.CheckPassword(r.Name, r.Password)
 		})
@@ -87,16 +87,16 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 // issueToken returns a new token for a user. A simple token is replicated through Raft so that every member
 // knows it. A JWT needs no proposal, because members verify its signature.
 func (s *authServer) issueToken(ctx context.Context, user string, rev uint64) (*pb.AuthenticateResponse, error) {
-	scheme := s.opts.Auth.Scheme
-	if scheme.None {
+	scheme := s.opts.Auth.TokenScheme
+	if scheme.TokensDisabled {
 		return nil, rpcerr.ToGRPC(auth.ErrAuthFailed)
 	}
 	if scheme.JWT != nil {
-		token, err := scheme.JWT.Sign(user, rev, s.tokenScope(), s.now())
+		token, err := scheme.JWT.Sign(user, rev, s.jwtKeyspaceID(), s.jwtClock())
 		if err != nil {
 			return nil, rpcerr.ToGRPC(err)
 		}
-		return &pb.AuthenticateResponse{Header: s.headerAt(s.backend.Keyspace().KV().Rev()), Token: token}, nil
+		return &pb.AuthenticateResponse{Header: s.newResponseHeaderAt(s.backend.Keyspace().KV().Rev()), Token: token}, nil
 	}
 	r := &pb.InternalAuthenticateRequest{Name: user, SimpleToken: auth.NewTokenSecret()}
 	m, err := s.proposeAs(ctx, auth.Identity{}, state.KindAuthenticate, r)
@@ -105,15 +105,15 @@ func (s *authServer) issueToken(ctx context.Context, user string, rev uint64) (*
 }
 
 func (s *authServer) hashPassword(ctx context.Context, password string) (hash string, err error) {
-	err = s.passwordLimiter.run(ctx, func() (err error) {
-		hash, err = auth.HashPassword(password, auth.BcryptCost(s.opts.Auth.BcryptCost))
+	err = s.passwordLimiter.runHash(ctx, func() (err error) {
+		hash, err = auth.HashPassword(password, auth.BcryptCostOrDefault(s.opts.Auth.BcryptCost))
 		return err
 	})
 	return hash, err
 }
 
 func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error) {
-	if err := requests.CheckName(r.Name); err != nil {
+	if err := requests.CheckUserOrRoleName(r.Name); err != nil {
 		return nil, err
 	}
 	if !r.GetOptions().GetNoPassword() {
@@ -155,7 +155,7 @@ func (s *authServer) UserRevokeRole(ctx context.Context, r *pb.AuthUserRevokeRol
 }
 
 func (s *authServer) RoleAdd(ctx context.Context, r *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error) {
-	if err := requests.CheckName(r.Name); err != nil {
+	if err := requests.CheckUserOrRoleName(r.Name); err != nil {
 		return nil, err
 	}
 	return proposeAuthChange[*pb.AuthRoleAddResponse](ctx, s, state.KindRoleAdd, r)
@@ -166,14 +166,14 @@ func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest
 }
 
 // RoleGrantPermission grants a permission so that it overrides earlier grants for the same range. Below
-// state.ReplacingGrantLevel, where members of the first release may be present, this can take two proposals:
+// state.FeatureLevelReplacePermission, where members of the first release may be present, this can take two proposals:
 // a revoke and then a grant.
 func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
-	m, err := s.readState(ctx, false)
+	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	if m.Level() >= state.ReplacingGrantLevel {
+	if m.FeatureLevel() >= state.FeatureLevelReplacePermission {
 		return proposeAuthChange[*pb.AuthRoleGrantPermissionResponse](ctx, s, state.KindRoleReplacePermission, r)
 	}
 	if m.Auth().GrantLeavesDuplicate(r.Name, r.Perm) {

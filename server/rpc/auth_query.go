@@ -12,11 +12,11 @@ import (
 // readAuthState performs a linearizable read of the auth store and returns it with a response header. It
 // fails if check denies the caller access.
 func (s *authServer) readAuthState(ctx context.Context, check permissionCheck) (*auth.State, *pb.ResponseHeader, error) {
-	m, err := s.readState(ctx, false)
+	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {
 		return nil, nil, err
 	}
-	identity, err := s.identify(ctx)
+	identity, err := s.identifyCaller(ctx)
 	if err != nil {
 		return nil, nil, rpcerr.ToGRPC(err)
 	}
@@ -24,13 +24,13 @@ func (s *authServer) readAuthState(ctx context.Context, check permissionCheck) (
 	if err := check(users, identity); err != nil {
 		return nil, nil, rpcerr.ToGRPC(err)
 	}
-	return users, s.headerAt(m.KV().Rev()), nil
+	return users, s.newResponseHeaderAt(m.KV().Rev()), nil
 }
 
-func allowAnyone(*auth.State, auth.Identity) error { return nil }
+func allowAnyCaller(*auth.State, auth.Identity) error { return nil }
 
 func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	users, header, err := s.readAuthState(ctx, allowAnyone)
+	users, header, err := s.readAuthState(ctx, allowAnyCaller)
 	if err != nil {
 		return nil, err
 	}

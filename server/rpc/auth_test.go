@@ -42,9 +42,9 @@ type authEnabledServer struct {
 	kv   pb.KVClient
 }
 
-func serveAuthed(t *testing.T, scheme auth.Scheme) *authEnabledServer {
+func serveAuthed(t *testing.T, scheme auth.TokenScheme) *authEnabledServer {
 	t.Helper()
-	s := serve(t, Options{Auth: AuthOptions{Scheme: scheme, BcryptCost: bcrypt.MinCost}}, watch.Options{})
+	s := serve(t, Options{Auth: AuthOptions{TokenScheme: scheme, BcryptCost: bcrypt.MinCost}}, watch.Options{})
 	a := &authEnabledServer{testServer: s, raw: dial(t, s.addr)}
 	a.auth, a.kv = pb.NewAuthClient(a.raw), pb.NewKVClient(a.raw)
 	ctx := t.Context()
@@ -85,7 +85,7 @@ func wantErr(t *testing.T, what string, got, want error) {
 // A member may have to catch up before it knows a token that another member issued. That wait must not block
 // other RPCs on the same connection.
 func TestUnknownTokenDoesNotBlockConnection(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{})
+	a := serveAuthed(t, auth.TokenScheme{})
 	root := a.as(t, "root", "top-secret")
 	hold := make(chan struct{})
 	a.mu.Lock()
@@ -93,7 +93,7 @@ func TestUnknownTokenDoesNotBlockConnection(t *testing.T) {
 	a.mu.Unlock()
 	done := make(chan error, 1)
 	go func() {
-		ctx := metadata.AppendToOutgoingContext(t.Context(), rpctypes.TokenFieldNameGRPC, auth.SimpleToken("elsewhere", 1<<40))
+		ctx := metadata.AppendToOutgoingContext(t.Context(), rpctypes.TokenFieldNameGRPC, auth.FormatSimpleToken("elsewhere", 1<<40))
 		done <- failure(a.kv.Put(ctx, &pb.PutRequest{Key: []byte("a")}))
 	}()
 	for range 100 {
@@ -112,7 +112,7 @@ func TestUnknownTokenDoesNotBlockConnection(t *testing.T) {
 
 // A password is never in a command, so no log contains it.
 func TestPasswordsAreHashedBeforeTheyAreProposed(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{})
+	a := serveAuthed(t, auth.TokenScheme{})
 	root := a.as(t, "root", "top-secret")
 	for _, err := range []error{
 		failure(a.auth.UserChangePassword(root, &pb.AuthUserChangePasswordRequest{Name: "u", Password: "better"})),
@@ -137,7 +137,7 @@ func TestPasswordsAreHashedBeforeTheyAreProposed(t *testing.T) {
 }
 
 func TestAnonymousRequestsAreRejected(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{})
+	a := serveAuthed(t, auth.TokenScheme{})
 	u := a.as(t, "u", "secret")
 	get := func(ctx context.Context, key, end string) error {
 		return failure(a.kv.Range(ctx, &pb.RangeRequest{Key: []byte(key), RangeEnd: []byte(end)}))
@@ -170,7 +170,7 @@ func TestAnonymousRequestsAreRejected(t *testing.T) {
 
 // If a token is newer than this member's state, the member catches up before it rejects the token.
 func TestTokenFromAnotherMember(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{})
+	a := serveAuthed(t, auth.TokenScheme{})
 	a.setFail(replica.ErrNoLeader)
 	ctx := metadata.AppendToOutgoingContext(t.Context(), rpctypes.TokenFieldNameGRPC, "x.999999")
 	_, err := a.kv.Range(ctx, &pb.RangeRequest{Key: []byte("a"), Serializable: true})
@@ -186,7 +186,7 @@ func TestJWTExpiresOnAuthChange(t *testing.T) {
 	if err := os.WriteFile(key, []byte("0123456789abcdef0123456789abcdef"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	scheme, err := auth.ParseScheme("jwt,sign-method=HS256,ttl=1m,priv-key=" + key)
+	scheme, err := auth.ParseTokenScheme("jwt,sign-method=HS256,ttl=1m,priv-key=" + key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,45 +201,45 @@ func TestJWTExpiresOnAuthChange(t *testing.T) {
 	wantErr(t, "get", failure(a.kv.Range(u, &pb.RangeRequest{Key: []byte("a")})), rpctypes.ErrGRPCAuthOldRevision)
 	u = a.as(t, "u", "secret")
 	wantErr(t, "again", put(), nil)
-	a.s.now = func() time.Time { return time.Now().Add(2 * time.Minute) }
+	a.s.jwtClock = func() time.Time { return time.Now().Add(2 * time.Minute) }
 	wantErr(t, "over", put(), rpctypes.ErrGRPCInvalidAuthToken)
 }
 
 func TestNoTokens(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{None: true})
+	a := serveAuthed(t, auth.TokenScheme{TokensDisabled: true})
 	_, err := a.auth.Authenticate(t.Context(), &pb.AuthenticateRequest{Name: "u", Password: "secret"})
 	wantErr(t, "authenticate", err, rpctypes.ErrGRPCAuthFailed)
 }
 
 // If the permissions change while data is read, the data is not sent.
 func TestPermissionsAreCheckedAgain(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{})
+	a := serveAuthed(t, auth.TokenScheme{})
 	u := a.as(t, "u", "secret")
 	md, _ := metadata.FromOutgoingContext(u)
 	authz, err := a.s.authorizeRange(metadata.NewIncomingContext(t.Context(), md), []byte("a"), nil)
-	if err != nil || authz.recheck() != nil {
+	if err != nil || authz.recheckAuthRevision() != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.auth.RoleAdd(a.as(t, "root", "top-secret"), &pb.AuthRoleAddRequest{Name: "other"}); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, "after a change", authz.recheck(), rpctypes.ErrGRPCAuthOldRevision)
+	wantErr(t, "after a change", authz.recheckAuthRevision(), rpctypes.ErrGRPCAuthOldRevision)
 
 	if _, err := a.auth.AuthDisable(a.as(t, "root", "top-secret"), &pb.AuthDisableRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if authz, err = a.s.authorizeRange(t.Context(), []byte("a"), nil); err != nil || authz.recheck() != nil {
+	if authz, err = a.s.authorizeRange(t.Context(), []byte("a"), nil); err != nil || authz.recheckAuthRevision() != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.auth.AuthEnable(t.Context(), &pb.AuthEnableRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, "after authentication was switched on", authz.recheck(), rpctypes.ErrGRPCUserEmpty)
+	wantErr(t, "after authentication was switched on", authz.recheckAuthRevision(), rpctypes.ErrGRPCUserEmpty)
 }
 
 // Gateway clients send their token in an HTTP header.
 func TestGatewayPassesTokens(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{})
+	a := serveAuthed(t, auth.TokenScheme{})
 	g := grpcserver.NewServer(a.s.TransportOptions(insecure.NewCredentials()))
 	a.s.Register(g)
 	gateway, err := a.s.NewGateway(g)
@@ -273,14 +273,14 @@ func (a *authEnabledServer) proposed() [][]byte {
 // The last permission granted for a range wins, even if the role has other ranges with the same start key, in
 // any order.
 func TestLastGrantWins(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{})
+	a := serveAuthed(t, auth.TokenScheme{})
 	upgrades := metastorepb.NewUpgradesClient(a.raw)
 	if _, err := upgrades.Finish(a.as(t, "u", "secret"), &metastorepb.UpgradeFinishRequest{}); status.Code(err) != codes.PermissionDenied {
 		t.Errorf("a user who is no administrator finished an upgrade: %v", err)
 	}
 	a.testLastGrant(t)
 	r, err := upgrades.Finish(a.as(t, "root", "top-secret"), &metastorepb.UpgradeFinishRequest{})
-	if err != nil || r.Level != uint32(state.NewestLevel) {
+	if err != nil || r.Level != uint32(state.MaxSupportedFeatureLevel) {
 		t.Fatalf("finished: %v, %v", r, err)
 	}
 	a.testLastGrant(t)
@@ -328,7 +328,7 @@ func TestTenantAuthStoreSizeLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Register(grpc.NewServer())
-	owner, keyspace := &authServer{Server: s}, &authServer{Server: s.router.find("a").server}
+	owner, keyspace := &authServer{Server: s}, &authServer{Server: s.keyspaceRouter.findTenant("a").server}
 	must[*pb.AuthRoleAddResponse](t)(keyspace.RoleAdd(t.Context(), &pb.AuthRoleAddRequest{Name: "r"}))
 	grant := func(to *authServer, key byte) error {
 		perm := &authpb.Permission{PermType: authpb.Permission_READ, Key: bytes.Repeat([]byte{key}, access.MaxAuthStoreBytes/2)}

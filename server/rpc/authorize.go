@@ -17,7 +17,7 @@ import (
 
 // AuthOptions configures client authentication. The zero value matches etcd's defaults.
 type AuthOptions struct {
-	Scheme auth.Scheme
+	TokenScheme auth.TokenScheme
 	// BcryptCost is the bcrypt cost for new password hashes. An invalid value selects bcrypt's default.
 	BcryptCost int
 	// ClientCertAuth uses the common name of a verified client certificate as the user name if the request
@@ -29,7 +29,7 @@ type AuthOptions struct {
 // the caller has neither a token nor a certificate. A long-running RPC keeps its identity after the token
 // expires (see withCallerCache). For an RPC that requires the admin CA, identifyCaller fails unless the
 // caller is a cluster administrator.
-func (s *Server) identify(ctx context.Context) (auth.Identity, error) {
+func (s *Server) identifyCaller(ctx context.Context) (auth.Identity, error) {
 	users := s.backend.Keyspace().Auth()
 	if s.requiresAdminCA(ctx) {
 		return s.identifyClusterAdmin(ctx, users)
@@ -42,8 +42,8 @@ func (s *Server) identifyUser(ctx context.Context, users *auth.State) (auth.Iden
 		return auth.Identity{}, nil
 	}
 	identity, err := s.identifyFromCredentials(ctx, users)
-	if c, ok := ctx.Value(callerCacheKey{}).(*callerCache); ok {
-		return c.resolve(identity, err, s.backend.Keyspace().Auth())
+	if c, ok := ctx.Value(callerCacheContextKey{}).(*callerIdentityCache); ok {
+		return c.resolveIdentity(identity, err, s.backend.Keyspace().Auth())
 	}
 	return identity, err
 }
@@ -56,7 +56,7 @@ func (s *Server) identifyFromCredentials(ctx context.Context, users *auth.State)
 	}
 	// A gateway forwards requests for other clients, so its certificate does not identify the caller.
 	if s.opts.Auth.ClientCertAuth && len(metadata.ValueFromIncomingContext(ctx, "grpcgateway-accept")) == 0 {
-		return identifyByCertificate(ctx, users.Revision()), nil
+		return identifyByClientCert(ctx, users.Revision()), nil
 	}
 	return auth.Identity{}, nil
 }
@@ -72,40 +72,40 @@ func tokenFromContext(ctx context.Context) (token string, ok bool) {
 	return strings.TrimPrefix(tokens[0], "Bearer "), true
 }
 
-// tokenScope returns the ID that binds a JWT to this keyspace: the keyspace's original ID, which survives
+// jwtKeyspaceID returns the ID that binds a JWT to this keyspace: the keyspace's original ID, which survives
 // moves.
-func (s *Server) tokenScope() uint32 {
+func (s *Server) jwtKeyspaceID() uint32 {
 	i := s.backend.Info()
-	if i.Origin != 0 {
-		return uint32(i.Origin)
+	if i.OriginalID != 0 {
+		return uint32(i.OriginalID)
 	}
 	return uint32(i.ID)
 }
 
-// knowsToken reports whether this member has applied the entry that issued a simple token. After a keyspace
+// hasAppliedSimpleToken reports whether this member has applied the entry that issued a simple token. After a keyspace
 // move, the token's index refers to another Raft log, so the token is also looked up directly; tokens move
 // with the keyspace.
-func (s *Server) knowsToken(token string, index uint64) bool {
+func (s *Server) hasAppliedSimpleToken(token string, index uint64) bool {
 	k := s.backend.Keyspace()
-	if applied, _ := k.Applied(); applied >= index {
+	if applied, _ := k.AppliedIndexAndTerm(); applied >= index {
 		return true
 	}
-	_, known := k.Tokens().Lookup(token, k.Auth())
+	_, known := k.Tokens().LookupUser(token, k.Auth())
 	return known
 }
 
 func (s *Server) identifyByToken(ctx context.Context, token string) (auth.Identity, error) {
-	if s.opts.Auth.Scheme.JWT != nil {
+	if s.opts.Auth.TokenScheme.JWT != nil {
 		if err := suspendIfInline(ctx); err != nil { // signature verification is too slow to run inline
 			return auth.Identity{}, err
 		}
-		return s.opts.Auth.Scheme.JWT.Identify(token, s.tokenScope(), s.now())
+		return s.opts.Auth.TokenScheme.JWT.VerifyToken(token, s.jwtKeyspaceID(), s.jwtClock())
 	}
-	index, ok := auth.TokenIndex(token)
-	if !ok || s.opts.Auth.Scheme.None {
+	index, ok := auth.SimpleTokenRaftIndex(token)
+	if !ok || s.opts.Auth.TokenScheme.TokensDisabled {
 		return auth.Identity{}, auth.ErrInvalidToken
 	}
-	if !s.knowsToken(token, index) {
+	if !s.hasAppliedSimpleToken(token, index) {
 		// Another member issued the token. Catch up before looking it up.
 		if err := suspendIfInline(ctx); err != nil {
 			return auth.Identity{}, err
@@ -116,14 +116,14 @@ func (s *Server) identifyByToken(ctx context.Context, token string) (auth.Identi
 	}
 	m := s.backend.Keyspace()
 	users := m.Auth()
-	user, ok := m.Tokens().Lookup(token, users)
+	user, ok := m.Tokens().LookupUser(token, users)
 	if !ok {
 		return auth.Identity{}, auth.ErrInvalidToken
 	}
 	return auth.Identity{User: user, Revision: users.Revision()}, nil
 }
 
-func identifyByCertificate(ctx context.Context, rev uint64) auth.Identity {
+func identifyByClientCert(ctx context.Context, rev uint64) auth.Identity {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return auth.Identity{}
@@ -146,35 +146,35 @@ type permissionCheck func(users *auth.State, identity auth.Identity) error
 // authorize identifies the caller and checks its permission. Permissions can change while data is being read,
 // so the caller must call recheckAuthRevision on the result before sending the data. All errors are gRPC
 // status errors.
-func (s *Server) authorize(ctx context.Context, check permissionCheck) (authorization, error) {
-	identity, err := s.identify(ctx)
+func (s *Server) authorize(ctx context.Context, check permissionCheck) (authorizationGrant, error) {
+	identity, err := s.identifyCaller(ctx)
 	if err != nil {
-		return authorization{}, rpcerr.ToGRPC(err)
+		return authorizationGrant{}, rpcerr.ToGRPC(err)
 	}
 	// Reload the auth state. If it has changed since the caller was identified, the check fails because the
 	// identity's revision is stale.
 	users := s.backend.Keyspace().Auth()
 	if err := check(users, identity); err != nil {
-		return authorization{}, rpcerr.ToGRPC(err)
+		return authorizationGrant{}, rpcerr.ToGRPC(err)
 	}
-	return authorization{s: s, identity: identity, authWasEnabled: users.Enabled()}, nil
+	return authorizationGrant{server: s, identity: identity, authWasEnabled: users.Enabled()}, nil
 }
 
-// authorization records a successful permission check so that it can be revalidated.
-type authorization struct {
-	s        *Server
+// authorizationGrant records a successful permission check so that it can be revalidated.
+type authorizationGrant struct {
+	server   *Server
 	identity auth.Identity
 	// authWasEnabled reports whether authentication was enabled at the time of the check.
 	authWasEnabled bool
 }
 
-// recheck returns an error if users or roles have changed since the permission check.
-func (a authorization) recheck() error {
-	now := a.s.backend.Keyspace().Auth()
+// recheckAuthRevision returns an error if users or roles have changed since the permission check.
+func (a authorizationGrant) recheckAuthRevision() error {
+	now := a.server.backend.Keyspace().Auth()
 	if now.Enabled() && !a.authWasEnabled {
 		return rpcerr.ToGRPC(auth.ErrUserEmpty)
 	}
-	if err := now.CheckRevision(a.identity); err != nil {
+	if err := now.CheckAuthRevision(a.identity); err != nil {
 		return rpcerr.ToGRPC(err)
 	}
 	return nil
@@ -187,7 +187,7 @@ func (s *Server) authorizeAdmin(ctx context.Context) error {
 }
 
 // authorizeRange is like authorize, for reading a key range.
-func (s *Server) authorizeRange(ctx context.Context, key, end []byte) (authorization, error) {
+func (s *Server) authorizeRange(ctx context.Context, key, end []byte) (authorizationGrant, error) {
 	return s.authorize(ctx, func(users *auth.State, identity auth.Identity) error { return users.CheckRead(identity, key, end) })
 }
 
@@ -206,11 +206,11 @@ func (s *Server) authorizeRequest(ctx context.Context, req any) error {
 	case *pb.AlarmRequest:
 		check = (*auth.State).CheckAdmin
 		if r.Action == pb.AlarmRequest_GET {
-			check = (*auth.State).CheckIdentified
+			check = (*auth.State).CheckCallerAuthenticated
 		}
 	case *pb.StatusRequest, *pb.MemberListRequest, *metastorepb.UpgradeStatusRequest,
 		*pb.LeaseGrantRequest, *pb.LeaseRevokeRequest, *pb.LeaseTimeToLiveRequest:
-		check = (*auth.State).CheckIdentified
+		check = (*auth.State).CheckCallerAuthenticated
 	default:
 		return nil
 	}

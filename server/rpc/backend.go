@@ -16,10 +16,10 @@ import (
 type Backend interface {
 	// Propose returns the result of a command once it is committed and applied. After an error, it is unknown
 	// whether the command takes effect.
-	Propose(ctx context.Context, c state.Command) (r state.Result, term uint64, err error)
+	Propose(ctx context.Context, c state.Command) (r state.CommandResult, term uint64, err error)
 	// ProposeAsync is the asynchronous form of Propose. receiver gets the outcome exactly once. The caller
 	// allocates w and can abandon the proposal with w.Cancel.
-	ProposeAsync(w *replica.Waiter, c state.Command, receiver replica.Receiver) error
+	ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiver replica.ReplyReceiver) error
 	// ReadBarrier blocks until Keyspace contains every write that any member acknowledged before the call.
 	ReadBarrier(ctx context.Context) error
 	// CanReadNow reports whether ReadBarrier would return immediately.
@@ -43,10 +43,10 @@ type Backend interface {
 	// ChangeMembers proposes a membership change and returns the member list once this member has applied it.
 	ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error)
 	MoveLeader(ctx context.Context, target uint64) error
-	// MemberLevels asks every member for the highest feature level it supports. FinishUpgrade raises the
+	// MemberFeatureLevels asks every member for the highest feature level it supports. FinishUpgrade raises the
 	// cluster to the newest feature level.
-	MemberLevels(ctx context.Context) []state.MemberLevel
-	FinishUpgrade(ctx context.Context) (state.Level, error)
+	MemberFeatureLevels(ctx context.Context) []state.MemberFeatureLevels
+	FinishUpgrade(ctx context.Context) (state.FeatureLevel, error)
 	// RenewLease and LeaseRemaining are forwarded to the leader, whose clock decides when leases expire.
 	RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error)
 	LeaseRemaining(ctx context.Context, id lease.ID) (time.Duration, error)
@@ -59,7 +59,7 @@ type Backend interface {
 // Keyspaces manages all keyspaces except the default one, across all Raft groups. It is safe for
 // concurrent use.
 type Keyspaces interface {
-	admin.Catalog
+	admin.KeyspaceCatalog
 	// BackendFor returns the backend for a keyspace that is Ready.
 	BackendFor(k *state.Keyspace) Backend
 	// LastDeletion returns a value that changes whenever a keyspace is deleted, or 0 if none ever was.

@@ -87,7 +87,7 @@ func newMember(t testing.TB, o watch.Options) *member {
 	m.Leases().Promote(time.Now(), 0)
 	return &member{
 		m: m, hub: watch.NewHub(m.KV(), o), index: 1, changed: make(chan struct{}), current: make(chan struct{}),
-		status: replica.Status{ClusterID: testCluster, ID: testMember, Leader: testMember, Term: 5, Committed: 1, Applied: 1, LeaderChanges: 1},
+		status: replica.Status{ClusterID: testCluster, ID: testMember, LeaderID: testMember, Term: 5, CommitIndex: 1, AppliedIndex: 1, LeaderChangeCount: 1},
 	}
 }
 
@@ -106,40 +106,40 @@ func (b *member) apply(e state.Entry) (state.EntryResult, error) {
 	if err != nil {
 		return state.EntryResult{}, err
 	}
-	b.hub.Publish(out.Events)
+	b.hub.Publish(out.DefaultKeyspaceEvents)
 	for more := true; more; {
-		if more, err = b.m.Step(1000, nil); err != nil {
+		if more, err = b.m.BackgroundStep(1000, nil); err != nil {
 			return state.EntryResult{}, err
 		}
 	}
-	b.status.Committed, b.status.Applied = b.index, b.index
-	return out.Entries[0], nil
+	b.status.CommitIndex, b.status.AppliedIndex = b.index, b.index
+	return out.EntryResults[0], nil
 }
 
-func (b *member) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
+func (b *member) Propose(ctx context.Context, c state.Command) (state.CommandResult, uint64, error) {
 	assertMayBlock(ctx)
 	b.wait()
 	r, err := b.apply(state.Entry{Commands: []state.Command{c}})
 	if err != nil {
-		return state.Result{}, 0, err
+		return state.CommandResult{}, 0, err
 	}
-	return r.Results[0], 5, nil
+	return r.CommandResults[0], 5, nil
 }
 
 // assertMayBlock aborts the tests if an inline handler is about to block.
 func assertMayBlock(ctx context.Context) {
-	if callFromContext(ctx).isInline() {
+	if unaryCallFromContext(ctx).isInline() {
 		panic("an inline call waits")
 	}
 }
 
-func (b *member) ProposeAsync(w *replica.Waiter, c state.Command, receiver replica.Receiver) error {
-	if err := replica.NewProposals(state.Origin{}).AddAsync(w, c, receiver); err != nil {
+func (b *member) ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiver replica.ReplyReceiver) error {
+	if err := replica.NewProposalTracker(state.ProposerID{}).AddAsync(w, c, receiver); err != nil {
 		return err
 	}
 	go func() {
 		r, _, err := b.Propose(context.Background(), c)
-		w.Cancel(replica.Reply{Result: r, Err: err})
+		w.Cancel(replica.ProposalReply{CommandResult: r, Err: err})
 	}()
 	return nil
 }
@@ -173,7 +173,7 @@ func (b *member) ReadBarrier(ctx context.Context) error {
 func (b *member) CanReadNow() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.needsBarrier || b.fail != nil || b.hold != nil || !b.status.IsLeader() || b.status.Learner {
+	if b.needsBarrier || b.fail != nil || b.hold != nil || !b.status.IsLeader() || b.status.IsLearner {
 		return false
 	}
 	b.barriers++
@@ -199,41 +199,41 @@ func (b *member) CaughtUp() <-chan struct{} { return b.current }
 func (b *member) LastLogPosition() (index, term uint64) { return 42, 7 }
 
 func (b *member) ChangeMembers(_ context.Context, c state.MemberChange) ([]state.Member, error) {
-	if err := b.m.CheckChange(c); err != nil {
+	if err := b.m.CheckMemberChange(c); err != nil {
 		return nil, err
 	}
-	r, err := b.apply(state.Entry{Change: &c})
+	r, err := b.apply(state.Entry{MemberChange: &c})
 	if err != nil {
 		return nil, err
 	}
-	return b.m.Members(), r.Change.Err
+	return b.m.Members(), r.MemberChangeResult.Err
 }
 
 func (b *member) MoveLeader(_ context.Context, target uint64) error {
-	if b.Status().Leader == target {
+	if b.Status().LeaderID == target {
 		return nil
 	}
-	return replica.ErrTransferTimeout
+	return replica.ErrLeaderTransferTimeout
 }
 
-func (b *member) MemberLevels(context.Context) (levels []state.MemberLevel) {
+func (b *member) MemberFeatureLevels(context.Context) (levels []state.MemberFeatureLevels) {
 	for _, m := range b.m.Members() {
-		levels = append(levels, state.MemberLevel{Member: m, Level: state.NewestLevel})
+		levels = append(levels, state.MemberFeatureLevels{Member: m, MaxSupportedLevel: state.MaxSupportedFeatureLevel})
 	}
 	return levels
 }
 
-func (b *member) FinishUpgrade(ctx context.Context) (state.Level, error) {
-	err := b.raiseLevel(ctx, state.NewestLevel)
-	return b.m.Level(), err
+func (b *member) FinishUpgrade(ctx context.Context) (state.FeatureLevel, error) {
+	err := b.raiseLevel(ctx, state.MaxSupportedFeatureLevel)
+	return b.m.FeatureLevel(), err
 }
 
-func (b *member) raiseLevel(ctx context.Context, to state.Level) error {
+func (b *member) raiseLevel(ctx context.Context, to state.FeatureLevel) error {
 	var ids []uint64
 	for _, m := range b.m.Members() {
 		ids = append(ids, m.ID)
 	}
-	r, _, err := b.Propose(ctx, state.RaiseLevel(to, ids))
+	r, _, err := b.Propose(ctx, state.NewRaiseFeatureLevelCommand(to, ids))
 	return errors.Join(r.Err, err)
 }
 
@@ -247,7 +247,7 @@ func (b *member) TryRenewLease(id lease.ID) (int64, bool) {
 }
 
 func (b *member) LeaseRemaining(_ context.Context, id lease.ID) (time.Duration, error) {
-	return b.m.Leases().Remaining(id, time.Now())
+	return b.m.Leases().RemainingTTL(id, time.Now())
 }
 
 func (b *member) LeaderChanged() <-chan struct{} {
@@ -260,9 +260,9 @@ func (b *member) LeaderChanged() <-chan struct{} {
 func (b *member) set(change func(*replica.Status)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	leader := b.status.Leader
+	leader := b.status.LeaderID
 	change(&b.status)
-	if b.status.Leader != leader {
+	if b.status.LeaderID != leader {
 		close(b.changed)
 		b.changed = make(chan struct{})
 	}

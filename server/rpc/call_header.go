@@ -13,37 +13,37 @@ import (
 	"metastore.io/metastore/server/rpc/callmetrics"
 )
 
-// callHeader holds the parsed request metadata of an RPC. Inline calls with identical header fields on one
-// connection share a callHeader.
-type callHeader struct {
-	method *callmetrics.Method
+// callMetadata holds the parsed request metadata of an RPC. Inline calls with identical header fields on one
+// connection share a callMetadata.
+type callMetadata struct {
+	methodMetrics *callmetrics.MethodMetrics
 	// keyspaceName is the requested keyspace, and is valid only if isTenantKeyspace is set. A non-nil
 	// routeErr rejects the RPC.
-	keyspace string
-	isTenant bool
-	routeErr error
+	keyspaceName     string
+	isTenantKeyspace bool
+	routeErr         error
 	// requestCounter counts requests for the client's API version. It is nil if that version is invalid.
 	requestCounter prometheus.Counter
 	requiresLeader bool
-	// acceptedBy is the access policy that last accepted the client's certificate.
-	acceptedBy atomic.Pointer[access.Policy]
+	// certAcceptedByPolicy is the access policy that last accepted the client's certificate.
+	certAcceptedByPolicy atomic.Pointer[access.Policy]
 }
 
-// parseHeader parses the metadata of an RPC. kind is "unary" or "stream".
-func (s *Server) parseHeader(ctx context.Context, method, kind string) *callHeader {
-	h := &callHeader{method: s.grpcMetrics.Method(method)}
-	h.keyspace, h.isTenant, h.routeErr = s.router.keyspaceName(ctx)
+// parseCallMetadata parses the metadata of an RPC. kind is "unary" or "stream".
+func (s *Server) parseCallMetadata(ctx context.Context, method, kind string) *callMetadata {
+	h := &callMetadata{methodMetrics: s.grpcMetrics.ForMethod(method)}
+	h.keyspaceName, h.isTenantKeyspace, h.routeErr = s.keyspaceRouter.keyspaceName(ctx)
 	if version := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(version) == 0 || utf8.ValidString(version[0]) {
-		h.requestCounter = s.requestMetrics.Counter(kind, version)
+		h.requestCounter = s.requestMetrics.RequestCounter(kind, version)
 	}
 	leader := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
 	h.requiresLeader = len(leader) > 0 && leader[0] == rpctypes.MetadataHasLeader
 	return h
 }
 
-// admit counts an RPC. It rejects the RPC if the client's API version is invalid, or if the client requires a
+// countAndValidateCall counts an RPC. It rejects the RPC if the client's API version is invalid, or if the client requires a
 // leader and leader is 0.
-func (h *callHeader) admit(leader uint64) error {
+func (h *callMetadata) countAndValidateCall(leader uint64) error {
 	if h.requestCounter == nil {
 		return rpctypes.ErrGRPCInvalidClientAPIVersion
 	}

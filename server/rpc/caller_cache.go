@@ -8,35 +8,35 @@ import (
 	"metastore.io/metastore/server/store/auth"
 )
 
-// callerCache remembers the user of a long-running RPC, such as a stream or a Lock. The token can expire
+// callerIdentityCache remembers the user of a long-running RPC, such as a stream or a Lock. The token can expire
 // during the RPC, and the client has no way to send a new one. Permissions are still checked on every use.
-// callerCache is safe for concurrent use.
-type callerCache struct {
+// callerIdentityCache is safe for concurrent use.
+type callerIdentityCache struct {
 	mu sync.Mutex
 	// userName and userAccount describe the most recently identified user.
-	user    string
-	account auth.Account
+	userName    string
+	userAccount auth.UserSnapshot
 }
 
-type callerCacheKey struct{}
+type callerCacheContextKey struct{}
 
 // withCallerCache returns a context in which identifyCaller remembers the user.
 func withCallerCache(ctx context.Context) context.Context {
-	return context.WithValue(ctx, callerCacheKey{}, &callerCache{})
+	return context.WithValue(ctx, callerCacheContextKey{}, &callerIdentityCache{})
 }
 
 // resolveIdentity returns the identity from the token. If the token has expired, or was signed before an auth
 // change, resolveIdentity falls back to the cached user, unless that user has since been deleted or changed
 // passwords.
-func (c *callerCache) resolve(identity auth.Identity, err error, users *auth.State) (auth.Identity, error) {
+func (c *callerIdentityCache) resolveIdentity(identity auth.Identity, err error, users *auth.State) (auth.Identity, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	expired := errors.Is(err, auth.ErrInvalidToken)
 	switch {
 	case err == nil && identity.User != "" && identity.Revision == users.Revision():
-		c.user, c.account = identity.User, users.Account(identity.User)
-	case (expired || err == nil && identity.User == c.user) && users.IsCurrent(c.account):
-		return auth.Identity{User: c.user, Revision: users.Revision()}, nil
+		c.userName, c.userAccount = identity.User, users.SnapshotUser(identity.User)
+	case (expired || err == nil && identity.User == c.userName) && users.IsUserSnapshotCurrent(c.userAccount):
+		return auth.Identity{User: c.userName, Revision: users.Revision()}, nil
 	}
 	return identity, err
 }

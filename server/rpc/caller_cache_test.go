@@ -20,7 +20,7 @@ import (
 // eachScheme runs a test with both kinds of tokens. expire makes all tokens expire.
 func eachScheme(t *testing.T, test func(t *testing.T, a *authEnabledServer, expire func())) {
 	t.Run("simple", func(t *testing.T) {
-		a := serveAuthed(t, auth.Scheme{})
+		a := serveAuthed(t, auth.TokenScheme{})
 		test(t, a, a.m.Tokens().Clear)
 	})
 	t.Run("jwt", func(t *testing.T) {
@@ -28,13 +28,13 @@ func eachScheme(t *testing.T, test func(t *testing.T, a *authEnabledServer, expi
 		if err := os.WriteFile(key, []byte("0123456789abcdef0123456789abcdef"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		scheme, err := auth.ParseScheme("jwt,sign-method=HS256,ttl=10m,priv-key=" + key)
+		scheme, err := auth.ParseTokenScheme("jwt,sign-method=HS256,ttl=10m,priv-key=" + key)
 		if err != nil {
 			t.Fatal(err)
 		}
 		a := serveAuthed(t, scheme)
 		var ahead atomic.Int64
-		a.s.now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		a.s.jwtClock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 		test(t, a, func() { ahead.Store(int64(time.Hour)) })
 	})
 }
@@ -59,7 +59,7 @@ func (a *authEnabledServer) holdLock(t *testing.T, root, user context.Context) (
 	campaign = begin(func() (*v3electionpb.CampaignResponse, error) {
 		return elections.Campaign(user, &v3electionpb.CampaignRequest{Name: []byte("b"), Lease: 2})
 	})
-	eventually(t, func() bool { return a.hub.Stats().Watchers == 2 }) // each waits for the key before its own
+	eventually(t, func() bool { return a.hub.Stats().WatcherCount == 2 }) // each waits for the key before its own
 	return lock, campaign
 }
 

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// maxChangesBytes is the approximate size limit of a ChangesResponse.
-	maxChangesBytes = 1 << 20
-	// maxChangesReads limits the concurrent change feed reads per keyspace.
-	maxChangesReads = 2
+	// maxChangesResponseBytes is the approximate size limit of a ChangesResponse.
+	maxChangesResponseBytes = 1 << 20
+	// maxConcurrentChangesReads limits the concurrent change feed reads per keyspace.
+	maxConcurrentChangesReads = 2
 )
 
 // changesServer implements the Changes service, which serves the change feed.
@@ -26,17 +26,17 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 	if err := s.authorizeAdmin(ctx); err != nil {
 		return nil, err
 	}
-	sources, err := s.sources(ctx)
+	sources, err := s.changeFeedSources(ctx)
 	if err != nil {
 		return nil, err
 	}
-	err = withSlot(ctx, s.changesReadSlots, func() (err error) {
-		maxBytes, reservation := int(min(maxChangesBytes, s.responseBudget.MaxReservationBytes()/4)), responseReservation(ctx)
+	err = withSemaphoreSlot(ctx, s.changesReadSemaphore, func() (err error) {
+		maxBytes, reservation := int(min(maxChangesResponseBytes, s.responseMemoryBudget.MaxReservationBytes()/4)), responseReservation(ctx)
 		defer reservation.Release() // the finished response makes its own reservation of the actual size
 		if err := reservation.Grow(maxBytes); err != nil {
 			return err
 		}
-		resp, err = changefeed.Read(sources, r, changefeed.ReadOptions{ClusterID: s.backend.Status().ClusterID, MaxBytes: maxBytes, Now: s.now()})
+		resp, err = changefeed.ReadChanges(sources, r, changefeed.ReadOptions{ClusterID: s.backend.Status().ClusterID, MaxResponseBytes: maxBytes, Now: s.jwtClock()})
 		return err
 	})
 	if err != nil {
@@ -45,23 +45,23 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 	if err := s.authorizeAdmin(ctx); err != nil { // the permission may have been revoked during the read
 		return nil, err
 	}
-	if since := s.opts.DataSinceMillis; since != 0 {
-		resp.DataSince, resp.DataAgeMillis = since, s.now().UnixMilli()-since
+	if since := s.opts.DataSinceUnixMillis; since != 0 {
+		resp.DataSince, resp.DataAgeMillis = since, s.jwtClock().UnixMilli()-since
 	}
 	return resp, nil
 }
 
-// sources returns the keyspaces in the caller's change feed, after a read barrier on each of them.
-func (s *changesServer) sources(ctx context.Context) ([]changefeed.Source, error) {
-	own, err := s.readState(ctx, false)
+// changeFeedSources returns the keyspaces in the caller's change feed, after a read barrier on each of them.
+func (s *changesServer) changeFeedSources(ctx context.Context) ([]changefeed.KeyspaceSource, error) {
+	own, err := s.keyspaceForRead(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	var catalog changefeed.Catalog
-	if s.router != nil {
+	var catalog changefeed.KeyspaceCatalog
+	if s.keyspaceRouter != nil {
 		catalog = s.opts.Keyspaces
 	}
-	all, err := changefeed.Sources(ctx, own, catalog, func(ctx context.Context, k *state.Keyspace) error {
+	all, err := changefeed.ListKeyspaceSources(ctx, own, catalog, func(ctx context.Context, k *state.Keyspace) error {
 		return s.opts.Keyspaces.BackendFor(k).ReadBarrier(ctx)
 	})
 	if err != nil {

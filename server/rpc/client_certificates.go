@@ -22,16 +22,16 @@ import (
 func (a *tenantAPI) checkClientCert(ctx context.Context, started bool) error {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
-		return a.policy().CheckTLS(nil)
+		return a.accessPolicy().CheckClientCertificate(nil)
 	}
-	if httpapi.IsGateway(p) {
+	if httpapi.IsGatewayPeer(p) {
 		return nil // the gateway checks the certificate of its own client
 	}
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok {
-		return a.policy().CheckTLS(nil)
+		return a.accessPolicy().CheckClientCertificate(nil)
 	}
-	err := a.policy().CheckTLS(&info.State)
+	err := a.accessPolicy().CheckClientCertificate(&info.State)
 	if err == nil {
 		return nil
 	}
@@ -49,17 +49,17 @@ func (s *Server) ClientCAs(serverName string) *x509.CertPool {
 	if api == nil {
 		return nil
 	}
-	return api.policy().ClientCAs()
+	return api.accessPolicy().ClientCAs()
 }
 
 // keyspaceForServerName returns the keyspace that a TLS server name selects. It returns nil for the default
 // keyspace and for unknown names.
 func (s *Server) keyspaceForServerName(serverName string) *tenantAPI {
-	if s.router == nil {
+	if s.keyspaceRouter == nil {
 		return nil
 	}
-	if name, inDomain := s.router.parseHost(serverName); inDomain {
-		return s.router.find(name)
+	if name, inDomain := s.keyspaceRouter.parseKeyspaceHost(serverName); inDomain {
+		return s.keyspaceRouter.findTenant(name)
 	}
 	return nil
 }
@@ -85,5 +85,5 @@ func (s *Server) DisconnectUntrustedClients(g *grpcserver.Server, changed func()
 
 func (s *Server) isUntrustedClient(c *tls.ConnectionState) bool {
 	api := s.keyspaceForServerName(c.ServerName)
-	return api != nil && api.policy().CheckTLS(c) != nil
+	return api != nil && api.accessPolicy().CheckClientCertificate(c) != nil
 }

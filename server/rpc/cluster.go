@@ -37,7 +37,7 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	return &pb.MemberAddResponse{Header: s.header(), Member: memberToProto(m), Members: membersToProto(members)}, nil
+	return &pb.MemberAddResponse{Header: s.newResponseHeader(), Member: memberToProto(m), Members: membersToProto(members)}, nil
 }
 
 // unusedMemberID returns an ID that no current or removed member has. The top bit is clear because the raft
@@ -46,26 +46,26 @@ func (s *clusterServer) unusedMemberID() uint64 {
 	m := s.backend.Keyspace()
 	for {
 		id := 1 + rand.Uint64N(math.MaxInt64)
-		if _, taken := m.Member(id); !taken && !m.Removed(id) {
+		if _, taken := m.Member(id); !taken && !m.IsMemberRemoved(id) {
 			return id
 		}
 	}
 }
 
 func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
-	members, err := s.backend.ChangeMembers(ctx, state.MemberChange{Kind: state.Remove, Member: state.Member{ID: r.ID}})
+	members, err := s.backend.ChangeMembers(ctx, state.MemberChange{Kind: state.RemoveMember, Member: state.Member{ID: r.ID}})
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	return &pb.MemberRemoveResponse{Header: s.header(), Members: membersToProto(members)}, nil
+	return &pb.MemberRemoveResponse{Header: s.newResponseHeader(), Members: membersToProto(members)}, nil
 }
 
 func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
-	members, err := s.backend.ChangeMembers(ctx, state.MemberChange{Kind: state.Promote, Member: state.Member{ID: r.ID}})
+	members, err := s.backend.ChangeMembers(ctx, state.MemberChange{Kind: state.PromoteLearner, Member: state.Member{ID: r.ID}})
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	return &pb.MemberPromoteResponse{Header: s.header(), Members: membersToProto(members)}, nil
+	return &pb.MemberPromoteResponse{Header: s.newResponseHeader(), Members: membersToProto(members)}, nil
 }
 
 // MemberUpdate rejects invalid URLs, but only after all other checks. etcd accepts invalid URLs and then
@@ -76,7 +76,7 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 	}
 	urls, err := types.NewURLs(r.PeerURLs)
 	if err != nil {
-		m, err := s.readState(ctx, false)
+		m, err := s.keyspaceForRead(ctx, false)
 		if err != nil {
 			return nil, err
 		}
@@ -89,23 +89,23 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 	if _, err := s.propose(ctx, state.KindMemberUpdate, m); err != nil {
 		return nil, err
 	}
-	return &pb.MemberUpdateResponse{Header: s.header(), Members: membersToProto(s.backend.Keyspace().Members())}, nil
+	return &pb.MemberUpdateResponse{Header: s.newResponseHeader(), Members: membersToProto(s.backend.Keyspace().Members())}, nil
 }
 
 func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	m, err := s.readState(ctx, !r.Linearizable)
+	m, err := s.keyspaceForRead(ctx, !r.Linearizable)
 	if err != nil {
 		return nil, err
 	}
 	members := membersToProto(m.Members())
-	if s.tenant != nil {
+	if s.tenantAPI != nil {
 		// Clients connect to these URLs, so they must route to the same keyspace.
-		url := s.tenant.clientURLs(ctx)
+		url := s.tenantAPI.clientURLs(ctx)
 		for _, m := range members {
 			m.PeerURLs, m.ClientURLs = nil, url
 		}
 	}
-	return &pb.MemberListResponse{Header: s.header(), Members: members}, nil
+	return &pb.MemberListResponse{Header: s.newResponseHeader(), Members: members}, nil
 }
 
 func membersToProto(members []state.Member) []*pb.Member {

@@ -39,7 +39,7 @@ const adminMethodPrefix = "/metastore.v1."
 // configured. AuthEnable is restricted too, because enabling authentication makes the root user a cluster
 // administrator.
 func (s *Server) requiresAdminCA(ctx context.Context) bool {
-	if s.opts.IsAdministrator == nil || s.tenant != nil {
+	if s.opts.HasAdminCertificate == nil || s.tenantAPI != nil {
 		return false
 	}
 	method, _ := grpc.Method(ctx)
@@ -50,8 +50,8 @@ func (s *Server) requiresAdminCA(ctx context.Context) bool {
 // admin certificate acts as root, a user that always exists with the root role while authentication is
 // enabled.
 func (s *Server) identifyClusterAdmin(ctx context.Context, users *auth.State) (auth.Identity, error) {
-	client := callerTLS(ctx)
-	if client != nil && s.opts.IsAdministrator(client) {
+	client := callerTLSState(ctx)
+	if client != nil && s.opts.HasAdminCertificate(client) {
 		if !users.Enabled() {
 			return auth.Identity{}, nil
 		}
@@ -84,8 +84,8 @@ func (s *Server) isClientCARemoved(client *tls.ConnectionState) bool {
 	return len(client.VerifiedChains) > 0
 }
 
-// callerTLS returns the TLS state of the caller's connection, or nil for a plaintext connection.
-func callerTLS(ctx context.Context) *tls.ConnectionState {
+// callerTLSState returns the TLS state of the caller's connection, or nil for a plaintext connection.
+func callerTLSState(ctx context.Context) *tls.ConnectionState {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
 			return &info.State

@@ -99,7 +99,7 @@ func TestThousandStreams(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := s.hub.Stats().Streams; n != 1000 {
+	if n := s.hub.Stats().StreamCount; n != 1000 {
 		t.Errorf("%d streams", n)
 	}
 	if _, err := pb.NewKVClient(s.conn).Put(ctx, &pb.PutRequest{Key: []byte("k")}); err != nil {

@@ -19,9 +19,9 @@ func (s *maintenanceServer) Downgrade(ctx context.Context, r *pb.DowngradeReques
 	var err error
 	switch r.Action {
 	case pb.DowngradeRequest_VALIDATE:
-		err = s.downgradeTo(ctx, r.Version, nil)
+		err = s.validateAndSetDowngrade(ctx, r.Version, nil)
 	case pb.DowngradeRequest_ENABLE:
-		err = s.downgradeTo(ctx, r.Version, s.setDowngrade)
+		err = s.validateAndSetDowngrade(ctx, r.Version, s.setDowngrade)
 	case pb.DowngradeRequest_CANCEL:
 		s.cancelDowngrade(ctx)
 	default:
@@ -31,18 +31,18 @@ func (s *maintenanceServer) Downgrade(ctx context.Context, r *pb.DowngradeReques
 		return nil, err
 	}
 	m := s.backend.Keyspace()
-	return &pb.DowngradeResponse{Header: s.headerAt(m.KV().Rev()), Version: version.Cluster(m.ClusterVersion())}, nil
+	return &pb.DowngradeResponse{Header: s.newResponseHeaderAt(m.KV().Rev()), Version: version.Cluster(m.ClusterVersion())}, nil
 }
 
 var errUnknownMethod = errors.New("etcdserver: unknown method")
 
-// downgradeTo validates a downgrade to the given version and then calls set, unless set is nil.
-func (s *maintenanceServer) downgradeTo(ctx context.Context, to string, set func(context.Context, *pb.DowngradeInfo) error) error {
+// validateAndSetDowngrade validates a downgrade to the given version and then calls set, unless set is nil.
+func (s *maintenanceServer) validateAndSetDowngrade(ctx context.Context, to string, set func(context.Context, *pb.DowngradeInfo) error) error {
 	target, err := parseMinorVersion(to)
 	if err != nil {
 		return rpctypes.ErrGRPCWrongDowngradeVersionFormat
 	}
-	m, err := s.readState(ctx, false)
+	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (s *maintenanceServer) downgradeTo(ctx context.Context, to string, set func
 	if !target.Equal(semver.Version{Major: current.Major, Minor: current.Minor - 1}) {
 		return rpctypes.ErrGRPCInvalidDowngradeTargetVersion
 	}
-	if m.Downgrade() != "" {
+	if m.DowngradeTargetVersion() != "" {
 		return rpctypes.ErrGRPCDowngradeInProcess
 	}
 	if set == nil {
@@ -70,8 +70,8 @@ func (s *maintenanceServer) setDowngrade(ctx context.Context, d *pb.DowngradeInf
 // cancelDowngrade cancels a downgrade. As in etcd, errors are only logged, including the error that no
 // downgrade is in progress.
 func (s *maintenanceServer) cancelDowngrade(ctx context.Context) {
-	m, err := s.readState(ctx, false)
-	if err == nil && m.Downgrade() == "" {
+	m, err := s.keyspaceForRead(ctx, false)
+	if err == nil && m.DowngradeTargetVersion() == "" {
 		err = rpctypes.ErrGRPCNoInflightDowngrade
 	}
 	if err == nil {

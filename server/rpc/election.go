@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// errMissingLeader is returned for a Proclaim or Resign request without a leader key.
-var errMissingLeader = errors.New(`"leader" field must be provided`)
+// errMissingLeaderKey is returned for a Proclaim or Resign request without a leader key.
+var errMissingLeaderKey = errors.New(`"leader" field must be provided`)
 
 // electionServer implements etcd's Election service. The oldest key under the election's prefix belongs to
 // the leader and holds the proclaimed value.
@@ -40,7 +40,7 @@ func (s *electionServer) Campaign(ctx context.Context, r *v3electionpb.CampaignR
 
 // Proclaim updates the leader's value without a new election.
 func (s *electionServer) Proclaim(ctx context.Context, r *v3electionpb.ProclaimRequest) (*v3electionpb.ProclaimResponse, error) {
-	e, err := s.resume(ctx, r.Leader)
+	e, err := s.resumeElection(ctx, r.Leader)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (s *electionServer) Proclaim(ctx context.Context, r *v3electionpb.ProclaimR
 
 // Resign releases leadership. It is a no-op if the caller is not the leader.
 func (s *electionServer) Resign(ctx context.Context, r *v3electionpb.ResignRequest) (*v3electionpb.ResignResponse, error) {
-	e, err := s.resume(ctx, r.Leader)
+	e, err := s.resumeElection(ctx, r.Leader)
 	if err != nil {
 		return nil, err
 	}
@@ -62,9 +62,9 @@ func (s *electionServer) Resign(ctx context.Context, r *v3electionpb.ResignReque
 	return &v3electionpb.ResignResponse{Header: e.Header()}, nil
 }
 
-func (s *electionServer) resume(ctx context.Context, l *v3electionpb.LeaderKey) (*concurrency.Election, error) {
+func (s *electionServer) resumeElection(ctx context.Context, l *v3electionpb.LeaderKey) (*concurrency.Election, error) {
 	if l == nil {
-		return nil, errMissingLeader
+		return nil, errMissingLeaderKey
 	}
 	session, err := s.newSession(ctx, l.Lease)
 	if err != nil {
@@ -73,8 +73,8 @@ func (s *electionServer) resume(ctx context.Context, l *v3electionpb.LeaderKey) 
 	return concurrency.ResumeElection(session, string(l.Name), string(l.Key), l.Rev), nil
 }
 
-// observeElection returns a handle on the election for a caller that is not a candidate.
-func (s *electionServer) observeElection(ctx context.Context, name []byte) (*concurrency.Election, error) {
+// newObserverElection returns a handle on the election for a caller that is not a candidate.
+func (s *electionServer) newObserverElection(ctx context.Context, name []byte) (*concurrency.Election, error) {
 	const noLease = -1
 	session, err := s.newSession(ctx, noLease)
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *electionServer) observeElection(ctx context.Context, name []byte) (*con
 
 // Leader returns the current leader's key and value.
 func (s *electionServer) Leader(ctx context.Context, r *v3electionpb.LeaderRequest) (*v3electionpb.LeaderResponse, error) {
-	e, err := s.observeElection(ctx, r.Name)
+	e, err := s.newObserverElection(ctx, r.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -93,14 +93,14 @@ func (s *electionServer) Leader(ctx context.Context, r *v3electionpb.LeaderReque
 	if err != nil {
 		return nil, err
 	}
-	return leaderResponse(resp), nil
+	return newLeaderResponse(resp), nil
 }
 
 // Observe streams the current leader's key and value, followed by every change.
 func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream grpc.ServerStreamingServer[v3electionpb.LeaderResponse]) error {
 	ctx, cancel := context.WithCancel(withCallerCache(stream.Context()))
 	defer cancel()
-	e, err := s.observeElection(ctx, r.Name)
+	e, err := s.newObserverElection(ctx, r.Name)
 	if err != nil {
 		return err
 	}
@@ -108,13 +108,13 @@ func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream grpc.Serv
 		if _, err := s.authorizeRange(ctx, resp.Kvs[0].Key, nil); err != nil { // the permission may have been revoked
 			return err
 		}
-		if err := stream.Send(leaderResponse(resp)); err != nil {
+		if err := stream.Send(newLeaderResponse(resp)); err != nil {
 			return err
 		}
 	}
 	return rpcerr.FromContext(stream.Context())
 }
 
-func leaderResponse(r *clientv3.GetResponse) *v3electionpb.LeaderResponse {
+func newLeaderResponse(r *clientv3.GetResponse) *v3electionpb.LeaderResponse {
 	return &v3electionpb.LeaderResponse{Header: r.Header, Kv: r.Kvs[0]}
 }

@@ -47,7 +47,7 @@ func TestGateway(t *testing.T) {
 		t.Fatal(err)
 	}
 	const large = 1 << 20
-	s.responseBudget = budget.New(4*large, 4*large, nil)
+	s.responseMemoryBudget = budget.New(4*large, 4*large, nil)
 	g := grpcserver.NewServer(s.TransportOptions(insecure.NewCredentials()))
 	s.Register(g)
 	gateway, err := s.NewGateway(g)
@@ -94,13 +94,13 @@ func TestGateway(t *testing.T) {
 		t.Errorf("bad put: %d %s", bad.StatusCode, got)
 	}
 	text(post("/v3/kv/put", `{"key":"bGFyZ2U=","value":"`+strings.Repeat("YmFy", large/3)+`"}`))
-	w := &budgetRecorder{ResponseRecorder: httptest.NewRecorder(), b: s.responseBudget}
+	w := &budgetRecorder{ResponseRecorder: httptest.NewRecorder(), b: s.responseMemoryBudget}
 	gateway.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v3/kv/range", strings.NewReader(`{"key":"bGFyZ2U="}`)))
 	if w.held < large || w.Body.Len() < large {
 		t.Errorf("an answer of %d bytes counts as %d while it is sent", w.Body.Len(), w.held)
 	}
 	w.other.Release()
-	if used := s.responseBudget.UsedBytes(); used != 0 || !w.room {
+	if used := s.responseMemoryBudget.UsedBytes(); used != 0 || !w.room {
 		t.Errorf("%d bytes are still reserved; there was room for another client: %v", used, w.room)
 	}
 	events := post("/v3/watch", `{"create_request":{"key":"Zm9v","start_revision":"2"}}`)
@@ -145,7 +145,7 @@ func TestGatewayRejectsCommonNameAuth(t *testing.T) {
 				}
 			}
 		}
-		if got := s.s.ignoresCommonName(c.tls); got != c.refused {
+		if got := s.s.gatewayIgnoresCommonName(c.tls); got != c.refused {
 			t.Errorf("certificates name users %v, auth %v, TLS %+v: refused %v", c.certUsers, c.enabled, c.tls, got)
 		}
 	}

@@ -14,23 +14,23 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// newEndpoints creates the HTTP endpoints of this Server, which expose the metrics in r.
-func (s *Server) newEndpoints(r *prometheus.Registry) *httpapi.Endpoints {
+// newHTTPEndpoints creates the HTTP endpoints of this Server, which expose the metrics in r.
+func (s *Server) newHTTPEndpoints(r *prometheus.Registry) *httpapi.Endpoints {
 	return httpapi.New(httpapi.Options{
-		Member: probedMember{s.backend, s}, Registry: r, Checks: s.healthCheckMetrics, EtcdVersion: EtcdVersion, Version: Version,
+		Member: healthProbeMember{s.backend, s}, MetricsRegistry: r, HealthCheckMetrics: s.healthCheckMetrics, EtcdVersion: EtcdVersion, MetaStoreVersion: Version,
 		IsKeyspaceHost: s.isKeyspaceHost, Logger: s.opts.Logger,
 	})
 }
 
-// probedMember implements httpapi.Member.
-type probedMember struct {
+// healthProbeMember implements httpapi.Member.
+type healthProbeMember struct {
 	Backend
-	s *Server
+	server *Server
 }
 
 // ProbeRead implements httpapi.Member.
-func (m probedMember) Probe(ctx context.Context, serializable bool) error {
-	k, err := m.s.readState(ctx, serializable)
+func (m healthProbeMember) ProbeRead(ctx context.Context, serializable bool) error {
+	k, err := m.server.keyspaceForRead(ctx, serializable)
 	if err != nil {
 		return err
 	}
@@ -43,22 +43,22 @@ func (m probedMember) Probe(ctx context.Context, serializable bool) error {
 
 // isKeyspaceHost reports whether a host name is inside one of the keyspace domains.
 func (s *Server) isKeyspaceHost(host string) bool {
-	if s.router == nil {
+	if s.keyspaceRouter == nil {
 		return false
 	}
-	_, inDomain := s.router.parseHost(host)
+	_, inDomain := s.keyspaceRouter.parseKeyspaceHost(host)
 	return inDomain
 }
 
 // NewGateway creates the JSON gateway for the services that Register has registered with g. Close the gateway
 // before stopping g.
 func (s *Server) NewGateway(g interface{ Serve(net.Listener) error }) (*httpapi.Gateway, error) {
-	return httpapi.NewGateway(g, httpapi.Target{IgnoresCommonName: s.ignoresCommonName}, s.responseBudget, s.opts.Logger)
+	return httpapi.NewGateway(g, httpapi.GatewayTarget{IgnoresCommonName: s.gatewayIgnoresCommonName}, s.responseMemoryBudget, s.opts.Logger)
 }
 
-// ignoresCommonName reports whether the client could expect to be authenticated by its certificate's common
+// gatewayIgnoresCommonName reports whether the client could expect to be authenticated by its certificate's common
 // name, which the gateway does not forward.
-func (s *Server) ignoresCommonName(client *tls.ConnectionState) bool {
+func (s *Server) gatewayIgnoresCommonName(client *tls.ConnectionState) bool {
 	if client == nil || !s.opts.Auth.ClientCertAuth || !s.backend.Keyspace().Auth().Enabled() {
 		return false
 	}
@@ -73,15 +73,15 @@ func (s *Server) ignoresCommonName(client *tls.ConnectionState) bool {
 // RouteByHost returns a handler that serves requests whose host name routes to a keyspace, and passes all
 // others to next. gateway may be nil.
 func (s *Server) RouteByHost(next http.Handler, gateway *httpapi.Gateway) http.Handler {
-	router := s.router
-	if router == nil || len(router.domains) == 0 {
+	router := s.keyspaceRouter
+	if router == nil || len(router.keyspaceDomains) == 0 {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		name, isTenant := router.parseHost(r.Host)
+		name, isTenant := router.parseKeyspaceHost(r.Host)
 		if r.TLS != nil {
-			if err := router.checkHandshake(name, isTenant, r.TLS.ServerName); err != nil {
-				httpapi.WriteError(w, err)
+			if err := router.checkTLSServerName(name, isTenant, r.TLS.ServerName); err != nil {
+				httpapi.WriteGRPCError(w, err)
 				return
 			}
 		}
@@ -89,15 +89,15 @@ func (s *Server) RouteByHost(next http.Handler, gateway *httpapi.Gateway) http.H
 			next.ServeHTTP(w, r)
 			return
 		}
-		api, err := router.await(r.Context(), name)
+		api, err := router.awaitTenant(r.Context(), name)
 		if err == nil {
-			err = api.policy().CheckTLS(r.TLS)
+			err = api.accessPolicy().CheckClientCertificate(r.TLS)
 		}
 		switch isAPI := strings.HasPrefix(r.URL.Path, "/v3/") || strings.HasPrefix(r.URL.Path, "/v3beta/"); {
 		case err != nil:
-			httpapi.WriteError(w, err)
+			httpapi.WriteGRPCError(w, err)
 		case isAPI && gateway != nil:
-			gateway.Serve(w, r, api.gatewayTarget(r.Host))
+			gateway.ServeKeyspace(w, r, api.gatewayTarget(r.Host))
 		default:
 			api.httpHandler().ServeHTTP(w, r)
 		}
@@ -105,18 +105,20 @@ func (s *Server) RouteByHost(next http.Handler, gateway *httpapi.Gateway) http.H
 }
 
 // gatewayTarget describes this keyspace to the gateway. host is the name that routes to it.
-func (a *tenantAPI) gatewayTarget(host string) httpapi.Target {
-	return httpapi.Target{
-		Host: host, Keyspace: a.id(), IgnoresCommonName: a.server.ignoresCommonName,
-		CheckClient: func(client *tls.ConnectionState) error { return a.currentForHost(host).policy().CheckTLS(client) },
+func (a *tenantAPI) gatewayTarget(host string) httpapi.GatewayTarget {
+	return httpapi.GatewayTarget{
+		Host: host, KeyspaceID: a.keyspaceID(), IgnoresCommonName: a.server.gatewayIgnoresCommonName,
+		CheckClientCert: func(client *tls.ConnectionState) error {
+			return a.currentTenantForHost(host).accessPolicy().CheckClientCertificate(client)
+		},
 	}
 }
 
-// currentForHost returns the keyspace that host routes to now, or a if there is none. A keyspace that was
+// currentTenantForHost returns the keyspace that host routes to now, or a if there is none. A keyspace that was
 // deleted and recreated has a new tenantAPI.
-func (a *tenantAPI) currentForHost(host string) *tenantAPI {
-	if name, isTenant := a.router.parseHost(host); isTenant {
-		if now := a.router.find(name); now != nil {
+func (a *tenantAPI) currentTenantForHost(host string) *tenantAPI {
+	if name, isTenant := a.keyspaceRouter.parseKeyspaceHost(host); isTenant {
+		if now := a.keyspaceRouter.findTenant(name); now != nil {
 			return now
 		}
 	}
@@ -125,11 +127,11 @@ func (a *tenantAPI) currentForHost(host string) *tenantAPI {
 
 // httpHandler returns the handler for the keyspace's HTTP endpoints other than the gateway.
 func (a *tenantAPI) httpHandler() http.Handler {
-	a.httpOnce.Do(func() {
+	a.httpHandlerOnce.Do(func() {
 		metrics := prometheus.NewRegistry()
-		metrics.MustRegister(a.server.metrics)
-		a.server.Endpoints = a.server.newEndpoints(metrics)
-		a.http = a.server.KeyspaceHandler()
+		metrics.MustRegister(a.server.storeMetrics)
+		a.server.Endpoints = a.server.newHTTPEndpoints(metrics)
+		a.cachedHTTPHandler = a.server.KeyspaceHandler()
 	})
-	return a.http
+	return a.cachedHTTPHandler
 }

@@ -26,7 +26,7 @@ func TestSameHTTPAsEtcd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mine := httptest.NewServer(s.Guard(s.HTTPHandler(), httpapi.GuardOptions{}))
+	mine := httptest.NewServer(s.WithHostAndCORSChecks(s.HTTPHandler(), httpapi.HostAndCORSOptions{}))
 	defer mine.Close()
 	defer http.DefaultClient.CloseIdleConnections()
 	sorted := func(s string) string { // the order of etcd's checks changes
@@ -51,12 +51,12 @@ func TestSameHTTPAsEtcd(t *testing.T) {
 	}
 }
 
-// With StopOnDefrag, the health service reports NOT_SERVING during a defragmentation.
+// With NotServingDuringDefrag, the health service reports NOT_SERVING during a defragmentation.
 func TestHealthWhileDefragmenting(t *testing.T) {
 	for _, stop := range []bool{false, true} {
 		t.Run(fmt.Sprintf("stop=%v", stop), func(t *testing.T) {
 			var log bytes.Buffer
-			s := serve(t, Options{StopOnDefrag: stop, Logger: slog.New(slog.NewTextHandler(&log, nil))}, watch.Options{})
+			s := serve(t, Options{NotServingDuringDefrag: stop, Logger: slog.New(slog.NewTextHandler(&log, nil))}, watch.Options{})
 			if _, err := pb.NewMaintenanceClient(s.conn).Defragment(t.Context(), &pb.DefragmentRequest{}); err != nil {
 				t.Fatal(err)
 			}
@@ -74,7 +74,7 @@ func TestHealthWhileDefragmenting(t *testing.T) {
 // The log of a slow request has its keys, but not their values.
 func TestSlowRequestsAreLogged(t *testing.T) {
 	var log bytes.Buffer
-	s := serve(t, Options{WarnRequestAfter: time.Nanosecond, Logger: slog.New(slog.NewTextHandler(&log, nil))}, watch.Options{})
+	s := serve(t, Options{SlowRequestThreshold: time.Nanosecond, Logger: slog.New(slog.NewTextHandler(&log, nil))}, watch.Options{})
 	if _, err := s.client.Put(t.Context(), "the-key", "the-value"); err != nil {
 		t.Fatal(err)
 	}

@@ -39,7 +39,7 @@ type importing struct {
 
 var errNotCreated = errors.New("not created")
 
-func (i *importing) Create(_ context.Context, identity auth.Identity, _ state.KeyspaceInfo) (*state.Keyspace, error) {
+func (i *importing) CreateKeyspace(_ context.Context, identity auth.Identity, _ state.KeyspaceInfo) (*state.Keyspace, error) {
 	i.creator = identity.User
 	return nil, errNotCreated
 }
@@ -51,7 +51,7 @@ func newImporting(t *testing.T) *importing {
 	b := newMember(t, watch.Options{})
 	i := &importing{oneKeyspace: oneKeyspace{b: b}}
 	var err error
-	if i.Server, err = New(b, Options{Keyspaces: i, SnapshotDir: t.TempDir(), Auth: AuthOptions{BcryptCost: bcrypt.MinCost}}); err != nil {
+	if i.Server, err = New(b, Options{Keyspaces: i, SnapshotUploadDir: t.TempDir(), Auth: AuthOptions{BcryptCost: bcrypt.MinCost}}); err != nil {
 		t.Fatal(err)
 	}
 	return i
@@ -60,7 +60,7 @@ func newImporting(t *testing.T) *importing {
 // upload imports a snapshot of the server's own data. It calls uploaded at the end of the upload.
 func (i *importing) upload(ctx context.Context, uploaded func()) error {
 	from := &uploadStream{ctx: ctx, ended: uploaded}
-	err := i.sendSnapshot(ctx, i.snapshotSlots, always, func(chunk []byte, _ int64) error {
+	err := i.sendSnapshot(ctx, i.snapshotSemaphore, always, func(chunk []byte, _ int64) error {
 		from.parts = append(from.parts, &metastorepb.KeyspaceImportRequest{Name: "b", Blob: bytes.Clone(chunk)})
 		return nil
 	})
@@ -79,7 +79,7 @@ func (i *importing) file(t *testing.T) *etcdsnap.File {
 	}
 	path := filepath.Join(t.TempDir(), "db")
 	var content []byte
-	if err := i.sendSnapshot(t.Context(), i.snapshotSlots, always, func(chunk []byte, _ int64) error {
+	if err := i.sendSnapshot(t.Context(), i.snapshotSemaphore, always, func(chunk []byte, _ int64) error {
 		content = append(content, chunk...)
 		return nil
 	}); err != nil {
@@ -179,7 +179,7 @@ func TestImportFailsWhenPartitioned(t *testing.T) {
 		c := &partitionedMember{importing: i}
 		i.opts.Keyspaces = c
 		k := i.Server.backend.Keyspace()
-		if err := admin.NewKeyspacesServer(i.Server.adminOptions()).Load(t.Context(), k, file); !strings.Contains(fmt.Sprint(err), errCutOff.Error()) || c.filled != 1 {
+		if err := admin.NewKeyspacesServer(i.Server.adminOptions()).LoadSnapshot(t.Context(), k, file); !strings.Contains(fmt.Sprint(err), errCutOff.Error()) || c.filled != 1 {
 			t.Errorf("after %d parts: %v", c.filled, err)
 		}
 	})
@@ -207,7 +207,7 @@ func TestImportIntoAnotherGroupIsNotPaced(t *testing.T) {
 		g := &growing{importing: i, grow: func() { time.Sleep(commit) }}
 		i.opts.Keyspaces = g
 		begin := time.Now()
-		err := admin.NewKeyspacesServer(i.Server.adminOptions()).Load(t.Context(), i.Server.backend.Keyspace(), file)
+		err := admin.NewKeyspacesServer(i.Server.adminOptions()).LoadSnapshot(t.Context(), i.Server.backend.Keyspace(), file)
 		if took := time.Since(begin); err != nil || g.commands < 2 || took != time.Duration(g.commands)*commit {
 			t.Errorf("%d commands took %v: %v", g.commands, took, err)
 		}
@@ -226,7 +226,7 @@ func TestImportFailsOnNoSpaceAlarm(t *testing.T) {
 		}
 	}}
 	i.opts.Keyspaces = g
-	err := admin.NewKeyspacesServer(i.Server.adminOptions()).Load(t.Context(), i.Server.backend.Keyspace(), file)
+	err := admin.NewKeyspacesServer(i.Server.adminOptions()).LoadSnapshot(t.Context(), i.Server.backend.Keyspace(), file)
 	if !errors.Is(err, rpctypes.ErrGRPCNoSpace) || g.commands != 1 {
 		t.Errorf("after %d commands: %v", g.commands, err)
 	}
@@ -243,7 +243,7 @@ func TestTenantRestoreLeavesSpaceForPuts(t *testing.T) {
 	}}
 	i.opts.Keyspaces, i.opts.QuotaBytes = g, 1_000_000
 	k := i.Server.backend.Keyspace()
-	err := admin.NewKeyspacesServer(i.adminOptions()).ForTenant(adminTenant{newTenantAPI(i.Server, k)}).Load(t.Context(), k, file)
+	err := admin.NewKeyspacesServer(i.adminOptions()).ForTenantRestore(adminTenant{newTenantAPI(i.Server, k)}).LoadSnapshot(t.Context(), k, file)
 	if !errors.Is(err, status.Error(codes.Unavailable, metastorepb.NoRoomNow)) || g.commands != 1 {
 		t.Errorf("after %d commands: %v", g.commands, err)
 	}
@@ -252,7 +252,7 @@ func TestTenantRestoreLeavesSpaceForPuts(t *testing.T) {
 // aborting is a cluster in which another member aborts each copy as soon as it exists.
 type aborting struct{ *importing }
 
-func (a aborting) Create(context.Context, auth.Identity, state.KeyspaceInfo) (*state.Keyspace, error) {
+func (a aborting) CreateKeyspace(context.Context, auth.Identity, state.KeyspaceInfo) (*state.Keyspace, error) {
 	return a.Server.backend.Keyspace(), nil
 }
 
@@ -260,7 +260,7 @@ func (aborting) ProposeImport(context.Context, auth.Identity, *state.Keyspace, s
 	return state.ErrKeyspaceNotFound
 }
 
-func (aborting) Delete(context.Context, auth.Identity, state.KeyspaceID) error {
+func (aborting) DeleteKeyspace(context.Context, auth.Identity, state.KeyspaceID) error {
 	return state.ErrKeyspaceNotFound
 }
 

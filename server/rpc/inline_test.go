@@ -80,7 +80,7 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 			return a
 		}}))
 		// A slow call would be logged at another level.
-		s := serveWith(t, Options{Registry: registry, MaxTxnOps: 2, Logger: logger, WarnRequestAfter: time.Hour}, watch.Options{}, change)
+		s := serveWith(t, Options{MetricsRegistry: registry, MaxTxnOps: 2, Logger: logger, SlowRequestThreshold: time.Hour}, watch.Options{}, change)
 		s.mu.Lock()
 		s.needsBarrier = barred
 		s.mu.Unlock()
@@ -105,7 +105,7 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 		o.Counters, o.Log = counters(t, registry), strings.Split(log.String(), "\n")
 		return o
 	}
-	want := run(false, slog.LevelDebug, func(o *grpcserver.Options) { o.InlineHandlers = nil })
+	want := run(false, slog.LevelDebug, func(o *grpcserver.Options) { o.InlineFactoryByMethod = nil })
 	for _, barred := range []bool{false, true} {
 		var counts [2]atomic.Int64
 		for i, level := range []slog.Level{slog.LevelInfo, slog.LevelDebug} {
@@ -125,8 +125,8 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 
 // countServed counts the RPCs that start inline, before their clients get a response.
 func countServed(o *grpcserver.Options, n *atomic.Int64) {
-	for method, prepare := range o.InlineHandlers {
-		o.InlineHandlers[method] = func(ctx context.Context) grpcserver.InlineHandler {
+	for method, prepare := range o.InlineFactoryByMethod {
+		o.InlineFactoryByMethod[method] = func(ctx context.Context) grpcserver.InlineHandler {
 			answer := prepare(ctx)
 			return func(d *grpcserver.DeferredCall, request, to []byte) ([]byte, grpcserver.InlineResult) {
 				n.Add(1)
@@ -170,7 +170,7 @@ func counters(t *testing.T, r *prometheus.Registry) map[string]float64 {
 func TestReadsThatWaitForABarrier(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	kv := pb.NewKVClient(s.conn)
-	if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, budget.ExemptBytes)}); err != nil {
+	if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, budget.MaxUnreservedMessageBytes)}); err != nil {
 		t.Fatal(err)
 	}
 	s.mu.Lock()
@@ -179,7 +179,7 @@ func TestReadsThatWaitForABarrier(t *testing.T) {
 	get := func() (*pb.RangeResponse, error) {
 		return kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
 	}
-	if resp, err := get(); err != nil || len(resp.Kvs) != 1 || len(resp.Kvs[0].Value) != budget.ExemptBytes {
+	if resp, err := get(); err != nil || len(resp.Kvs) != 1 || len(resp.Kvs[0].Value) != budget.MaxUnreservedMessageBytes {
 		t.Errorf("a large pair: %v", err)
 	}
 	s.setFail(replica.ErrTimeout)
@@ -225,13 +225,13 @@ func TestExpensiveRequestsAreNotInline(t *testing.T) {
 		request proto.Message
 		inline  bool
 	}{
-		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxInlineOps)}, true},
-		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxInlineOps+1)}, false},
+		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxInlineTxnOps)}, true},
+		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxInlineTxnOps+1)}, false},
 		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Failure: []*pb.RequestOp{nested}}, false},
 		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), Limit: 1}, true},
 		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, false},
 	} {
-		if _, _, err := inlineDecoders[c.method](must[[]byte](t)(proto.Marshal(c.request)), nil); (err == nil) != c.inline {
+		if _, _, err := inlineDecoderByMethod[c.method](must[[]byte](t)(proto.Marshal(c.request)), nil); (err == nil) != c.inline {
 			t.Errorf("%v: %v; want it inline: %t", c.request, err, c.inline)
 		}
 	}
@@ -240,7 +240,7 @@ func TestExpensiveRequestsAreNotInline(t *testing.T) {
 // The alert for failed proposals must see a write that its client canceled, even if the write is slow by
 // then.
 func TestCanceledSlowWriteCountsAsFailed(t *testing.T) {
-	s := serve(t, Options{WarnRequestAfter: time.Nanosecond}, watch.Options{})
+	s := serve(t, Options{SlowRequestThreshold: time.Nanosecond}, watch.Options{})
 	hold := make(chan struct{})
 	defer close(hold)
 	s.mu.Lock()
@@ -248,7 +248,7 @@ func TestCanceledSlowWriteCountsAsFailed(t *testing.T) {
 	s.mu.Unlock()
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { _, _ = pb.NewKVClient(s.conn).Put(ctx, &pb.PutRequest{Key: []byte("k")}) }()
-	eventually(t, func() bool { return s.s.codec.Received.Load() > 0 })
+	eventually(t, func() bool { return s.s.codec.ReceivedBytes.Load() > 0 })
 	cancel()
-	eventually(t, func() bool { return s.s.metrics.proposalsFailed.Load() == 1 })
+	eventually(t, func() bool { return s.s.storeMetrics.failedProposalCount.Load() == 1 })
 }

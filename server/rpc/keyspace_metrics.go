@@ -15,10 +15,10 @@ import (
 const topKeyspacesPerRanking = 10
 
 var (
-	descKeyspaceSize = newDesc("metastore_keyspace_size_bytes", "Size of a keyspace in bytes. Per-keyspace series cover only "+
+	descKeyspaceSize = newMetricDesc("metastore_keyspace_size_bytes", "Size of a keyspace in bytes. Per-keyspace series cover only "+
 		"the largest, fullest and most throttled keyspaces.", "keyspace")
-	descKeyspaceQuota    = newDesc("metastore_keyspace_quota_bytes", "Storage quota of a keyspace in bytes.", "keyspace")
-	descKeyspaceRejected = newDesc("metastore_keyspace_refused_requests_total", "Total number of requests and watchers that this "+
+	descKeyspaceQuota            = newMetricDesc("metastore_keyspace_quota_bytes", "Storage quota of a keyspace in bytes.", "keyspace")
+	descKeyspaceRejectedRequests = newMetricDesc("metastore_keyspace_refused_requests_total", "Total number of requests and watchers that this "+
 		"member rejected because of the keyspace's limits.", "keyspace")
 )
 
@@ -27,7 +27,7 @@ type keyspaceUsage struct {
 	name string
 	// quotaBytes is negative if there is no limit.
 	sizeBytes, quotaBytes int64
-	rejected              uint64
+	rejectedCount         uint64
 }
 
 // quotaUtilization returns the used fraction of the quota, or 0 if there is no quota.
@@ -38,32 +38,32 @@ func (u keyspaceUsage) quotaUtilization() float64 {
 	return float64(u.sizeBytes) / float64(u.quotaBytes)
 }
 
-func (m *metrics) collectKeyspaces(gauge gaugeFunc, ch chan<- prometheus.Metric) {
-	all := m.s.opts.Keyspaces.Keyspaces()
-	gauge(descKeyspaces, float64(len(all)))
+func (m *storeMetricsCollector) collectKeyspaceMetrics(gauge emitGaugeFunc, ch chan<- prometheus.Metric) {
+	all := m.server.opts.Keyspaces.Keyspaces()
+	gauge(descKeyspaceCount, float64(len(all)))
 	var uses []keyspaceUsage
 	for _, k := range all {
-		if !k.Ready() {
+		if !k.IsServable() {
 			continue
 		}
-		info := m.s.opts.Keyspaces.InfoOf(k)
-		uses = append(uses, keyspaceUsage{info.Name, k.Size().CountedBytes(), access.Quota(info.Settings, m.s.opts.QuotaBytes), m.s.router.rejectedCount(k)})
+		info := m.server.opts.Keyspaces.CatalogEntry(k)
+		uses = append(uses, keyspaceUsage{info.Name, k.Size().QuotaUsageBytes(), access.EffectiveQuotaBytes(info.Settings, m.server.opts.QuotaBytes), m.server.keyspaceRouter.rejectedCount(k)})
 	}
-	for _, u := range topKeyspaces(uses) {
+	for _, u := range selectTopKeyspaces(uses) {
 		gauge(descKeyspaceSize, float64(u.sizeBytes), u.name)
 		if u.quotaBytes >= 0 {
 			gauge(descKeyspaceQuota, float64(u.quotaBytes), u.name)
 		}
-		ch <- prometheus.MustNewConstMetric(descKeyspaceRejected, prometheus.CounterValue, float64(u.rejected), u.name)
+		ch <- prometheus.MustNewConstMetric(descKeyspaceRejectedRequests, prometheus.CounterValue, float64(u.rejectedCount), u.name)
 	}
 }
 
-// topKeyspaces returns the keyspaces that get their own series, sorted by name.
-func topKeyspaces(all []keyspaceUsage) (top []keyspaceUsage) {
+// selectTopKeyspaces returns the keyspaces that get their own series, sorted by name.
+func selectTopKeyspaces(all []keyspaceUsage) (top []keyspaceUsage) {
 	for _, order := range []func(a, b keyspaceUsage) int{
 		func(a, b keyspaceUsage) int { return cmp.Compare(b.sizeBytes, a.sizeBytes) },
 		func(a, b keyspaceUsage) int { return cmp.Compare(b.quotaUtilization(), a.quotaUtilization()) },
-		func(a, b keyspaceUsage) int { return cmp.Compare(b.rejected, a.rejected) },
+		func(a, b keyspaceUsage) int { return cmp.Compare(b.rejectedCount, a.rejectedCount) },
 	} {
 		slices.SortFunc(all, func(a, b keyspaceUsage) int { return cmp.Or(order(a, b), cmp.Compare(a.name, b.name)) })
 		top = append(top, all[:min(len(all), topKeyspacesPerRanking)]...)

@@ -12,8 +12,8 @@ func TestTopKeyspaces(t *testing.T) {
 		all = append(all, keyspaceUsage{name: fmt.Sprint("quiet-", i), sizeBytes: 10, quotaBytes: 1000})
 	}
 	all = append(all, keyspaceUsage{name: "large", sizeBytes: 1 << 40, quotaBytes: -1}, keyspaceUsage{name: "full", sizeBytes: 99, quotaBytes: 100},
-		keyspaceUsage{name: "refused", sizeBytes: 1, quotaBytes: 1000, rejected: 1})
-	named, found := topKeyspaces(all), map[string]bool{}
+		keyspaceUsage{name: "refused", sizeBytes: 1, quotaBytes: 1000, rejectedCount: 1})
+	named, found := selectTopKeyspaces(all), map[string]bool{}
 	for _, u := range named {
 		if found[u.name] {
 			t.Errorf("%s comes twice", u.name)
@@ -23,7 +23,7 @@ func TestTopKeyspaces(t *testing.T) {
 	if !found["large"] || !found["full"] || !found["refused"] || len(named) > 3*topKeyspacesPerRanking {
 		t.Errorf("%d keyspaces stand out: %v", len(named), found)
 	}
-	if n := len(topKeyspaces(all[:2])); n != 2 {
+	if n := len(selectTopKeyspaces(all[:2])); n != 2 {
 		t.Errorf("of two keyspaces, %d are named", n)
 	}
 }

@@ -27,11 +27,11 @@ import (
 // catalogued are the keyspaces in the backend's catalogue.
 type catalogued struct{ oneKeyspace }
 
-func (c catalogued) Find(name string) *state.Keyspace { return c.b.m.Find(name) }
+func (c catalogued) FindKeyspace(name string) *state.Keyspace { return c.b.m.KeyspaceByName(name) }
 
 func (c catalogued) Keyspaces() []*state.Keyspace { return c.b.m.Keyspaces() }
 
-func (c catalogued) LastDeletion() uint64 { return c.b.m.LastDeletion() }
+func (c catalogued) LastDeletion() uint64 { return c.b.m.LastKeyspaceDeletionIndex() }
 
 // racingMember calls before ahead of its next proposal, and stops after left proposals.
 type racingMember struct {
@@ -40,13 +40,13 @@ type racingMember struct {
 	left   int
 }
 
-func (l *racingMember) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
+func (l *racingMember) Propose(ctx context.Context, c state.Command) (state.CommandResult, uint64, error) {
 	if do := l.before; do != nil {
 		l.before = nil
 		do()
 	}
 	if l.left--; l.left < 0 {
-		return state.Result{}, 0, replica.ErrStopped
+		return state.CommandResult{}, 0, replica.ErrStopped
 	}
 	return l.member.Propose(ctx, c)
 }
@@ -54,22 +54,22 @@ func (l *racingMember) Propose(ctx context.Context, c state.Command) (state.Resu
 // Two members change different settings of a keyspace at the same time.
 func TestConcurrentSettingsChanges(t *testing.T) {
 	for _, c := range []struct {
-		level state.Level
+		level state.FeatureLevel
 		left  int
 	}{
-		{state.SettingsLevel, 1}, // also if the second member stops after its first command
-		{state.GroupsLevel, 2},
+		{state.FeatureLevelPartialSettings, 1}, // also if the second member stops after its first command
+		{state.FeatureLevelRaftGroups, 2},
 	} {
 		t.Run(fmt.Sprint("level ", c.level), func(t *testing.T) { testConcurrentSettingsChanges(t, c.level, c.left) })
 	}
 }
 
-func testConcurrentSettingsChanges(t *testing.T, level state.Level, left int) {
+func testConcurrentSettingsChanges(t *testing.T, level state.FeatureLevel, left int) {
 	b := newMember(t, watch.Options{})
 	if err := b.raiseLevel(t.Context(), level); err != nil {
 		t.Fatal(err)
 	}
-	if r, _, err := b.Propose(t.Context(), state.CreateKeyspace("a", state.KeyspaceSettings{Watchers: 9}, false)); err != nil || r.Err != nil {
+	if r, _, err := b.Propose(t.Context(), state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{MaxWatchers: 9}, false)); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
 	set := func(on Backend, settings *metastorepb.KeyspaceSettings) {
@@ -84,8 +84,8 @@ func testConcurrentSettingsChanges(t *testing.T, level state.Level, left int) {
 	}
 	quota, rate := int64(1000), int64(50)
 	set(&racingMember{member: b, left: left, before: func() { set(b, &metastorepb.KeyspaceSettings{QuotaBytes: &quota}) }}, &metastorepb.KeyspaceSettings{RequestsPerSecond: &rate})
-	want := state.KeyspaceSettings{QuotaBytes: quota, RequestsPerSecond: rate, Watchers: 9}
-	if got := b.m.Find("a").Info().Settings; !got.Equal(want) {
+	want := state.KeyspaceSettings{QuotaBytes: quota, RequestsPerSecond: rate, MaxWatchers: 9}
+	if got := b.m.KeyspaceByName("a").Info().Settings; !got.Equal(want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -98,7 +98,7 @@ func TestWriteFingerprintCoversAllKeyspaces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	command := func(in state.KeyspaceID, kind state.Kind, m proto.Message) state.Command {
+	command := func(in state.KeyspaceID, kind state.CommandKind, m proto.Message) state.Command {
 		body, err := proto.Marshal(m)
 		if err != nil {
 			t.Fatal(err)
@@ -117,11 +117,13 @@ func TestWriteFingerprintCoversAllKeyspaces(t *testing.T) {
 	}{
 		{"a key", func() state.Command { return command(state.DefaultKeyspace, state.KindPut, put) }, false},
 		{"a user", func() state.Command { return command(state.DefaultKeyspace, state.KindUserAdd, user) }, true},
-		{"a new keyspace", func() state.Command { return state.CreateKeyspace("a", state.KeyspaceSettings{}, false) }, true},
-		{"a key there", func() state.Command { return command(b.m.Find("a").ID(), state.KindPut, put) }, true},
-		{"a user there", func() state.Command { return command(b.m.Find("a").ID(), state.KindUserAdd, user) }, true},
-		{"its end", func() state.Command { return state.SoftDeleteKeyspace(b.m.Find("a").ID(), 2, time.UnixMilli(1)) }, true},
-		{"its return", func() state.Command { return state.UndeleteKeyspace(b.m.SoftDeleted()[0].ID(), "a") }, true},
+		{"a new keyspace", func() state.Command { return state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{}, false) }, true},
+		{"a key there", func() state.Command { return command(b.m.KeyspaceByName("a").ID(), state.KindPut, put) }, true},
+		{"a user there", func() state.Command { return command(b.m.KeyspaceByName("a").ID(), state.KindUserAdd, user) }, true},
+		{"its end", func() state.Command {
+			return state.NewSoftDeleteKeyspaceCommand(b.m.KeyspaceByName("a").ID(), 2, time.UnixMilli(1))
+		}, true},
+		{"its return", func() state.Command { return state.NewUndeleteKeyspaceCommand(b.m.SoftDeletedKeyspaces()[0].ID(), "a") }, true},
 	} {
 		before := s.writeFingerprint()
 		if r, _, err := b.Propose(t.Context(), c.command()); err != nil || r.Err != nil {
@@ -144,7 +146,7 @@ type ownGroup struct {
 	missing []state.Command
 }
 
-func (g *ownGroup) Keyspace() *state.Keyspace { return g.m.Find(g.name) }
+func (g *ownGroup) Keyspace() *state.Keyspace { return g.m.KeyspaceByName(g.name) }
 
 func (g *ownGroup) ReadBarrier(ctx context.Context) error {
 	for _, c := range g.missing {
@@ -170,7 +172,7 @@ func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 	if _, err := b.FinishUpgrade(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if r, _, err := b.Propose(t.Context(), state.CreateKeyspace("a", state.KeyspaceSettings{}, false)); err != nil || r.Err != nil {
+	if r, _, err := b.Propose(t.Context(), state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{}, false)); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
 	group := &ownGroup{member: b, name: "a"}
@@ -191,7 +193,7 @@ func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 	users, written := map[uint64]string{first.UsersRevision: "nothing"}, map[string]bool{s.writeFingerprint(): true}
 	for _, c := range []struct {
 		name    string
-		kind    state.Kind
+		kind    state.CommandKind
 		request proto.Message
 	}{
 		{"a user", state.KindUserAdd, &pb.AuthUserAddRequest{Name: "root", HashedPassword: "b25l"}},
@@ -232,7 +234,7 @@ func TestClientCALimit(t *testing.T) {
 	if _, err := b.FinishUpgrade(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if r, _, err := b.Propose(t.Context(), state.CreateKeyspace("a", state.KeyspaceSettings{ClientCA: large}, false)); err != nil || r.Err != nil {
+	if r, _, err := b.Propose(t.Context(), state.NewCreateKeyspaceCommand("a", state.KeyspaceSettings{ClientCA: large}, false)); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
 	base, err := New(b, Options{Keyspaces: catalogued{oneKeyspace{b: b}}})

@@ -24,22 +24,22 @@ type kvServer struct {
 // Range serves remote clients. The key-value pairs in the response may already be encoded (see
 // state.RangeEncoded), so in-process callers use localKV instead.
 func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return s.serveRange(ctx, r, readEncoded)
+	return s.serveRange(ctx, r, readRangeEncoded)
 }
 
-func readEncoded(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
-	memory := c.memory
+func readRangeEncoded(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
+	memory := c.rangeScratchMemory
 	if !c.isInline() {
-		memory = new(state.RangeMemory)
+		memory = new(state.RangeResponseBuffer)
 	}
-	if resp, c.extraKVs, err = k.RangeEncoded(r, c.growFunc(), memory); errors.Is(err, mvcc.ErrWouldBlock) {
+	if resp, c.encodedResponseKVs, err = k.RangeEncoded(r, c.reserveMemoryFunc(), memory); errors.Is(err, mvcc.ErrWouldBlock) {
 		err = c.suspend(needsGoroutine)
 	}
 	return resp, err
 }
 
 func (s *kvServer) serveRange(ctx context.Context, r *pb.RangeRequest, read func(*unaryCall, *state.Keyspace, *pb.RangeRequest) (*pb.RangeResponse, error)) (resp *pb.RangeResponse, err error) {
-	c := callFromContext(ctx)
+	c := unaryCallFromContext(ctx)
 	start := requestStartTime(c, r)
 	if err := requests.CheckRange(r); err != nil {
 		s.requestMetrics.ObserveRequest("Range", time.Since(start), err)
@@ -53,10 +53,10 @@ func (s *kvServer) serveRange(ctx context.Context, r *pb.RangeRequest, read func
 		if took == 0 {
 			took = time.Since(start)
 		}
-		s.metrics.ranges.Add(1)
+		s.storeMetrics.rangeCount.Add(1)
 		s.requestMetrics.ObserveRequest("Range", took, err)
 	}()
-	m, err := s.readState(ctx, r.Serializable)
+	m, err := s.keyspaceForRead(ctx, r.Serializable)
 	if err != nil {
 		return nil, err
 	}
@@ -74,24 +74,24 @@ func (s *kvServer) serveRange(ctx context.Context, r *pb.RangeRequest, read func
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	if err := authz.recheck(); err != nil {
+	if err := authz.recheckAuthRevision(); err != nil {
 		return nil, err
 	}
-	s.fillHeader(resp.Header)
+	s.fillResponseHeader(resp.Header)
 	return resp, nil
 }
 
-// readState returns the state to read from. Unless serializable is set, the state contains every write that
+// keyspaceForRead returns the state to read from. Unless serializable is set, the state contains every write that
 // was acknowledged before the call.
-func (s *Server) readState(ctx context.Context, serializable bool) (*state.Keyspace, error) {
+func (s *Server) keyspaceForRead(ctx context.Context, serializable bool) (*state.Keyspace, error) {
 	if !serializable {
-		if err := s.readBatcher.wait(ctx); err != nil {
+		if err := s.readBatcher.waitForReadBarrier(ctx); err != nil {
 			return nil, err
 		}
 	}
 	k := s.backend.Keyspace()
 	if k.IsDeleted() && serializable { // the keyspace may have moved to another group, so catch up first
-		return s.readState(ctx, false)
+		return s.keyspaceForRead(ctx, false)
 	}
 	if k.IsDeleted() {
 		return nil, rpcerr.ToGRPC(state.ErrKeyspaceNotFound)
@@ -100,7 +100,7 @@ func (s *Server) readState(ctx context.Context, serializable bool) (*state.Keysp
 }
 
 func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
-	if err := s.checkQuota(ctx, requests.PutCost(r)); err != nil {
+	if err := s.checkQuota(ctx, requests.PutQuotaCostBytes(r)); err != nil {
 		return nil, err
 	}
 	if err := requests.CheckPut(r); err != nil {
@@ -121,7 +121,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 }
 
 func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
-	if err := s.checkQuota(ctx, requests.TxnCost(r)); err != nil {
+	if err := s.checkQuota(ctx, requests.TxnQuotaCostBytes(r)); err != nil {
 		return nil, err
 	}
 	if err := requests.CheckTxn(r, s.opts.MaxTxnOps); err != nil {
@@ -134,8 +134,8 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 		return nil, err
 	}
 	defer func() {
-		if c := callFromContext(ctx); !c.isSuspended() || c.suspendReason == needsCommit { // otherwise the handler runs again and counts the transaction then
-			s.metrics.txns.Add(1)
+		if c := unaryCallFromContext(ctx); !c.isSuspended() || c.suspendReason == needsCommit { // otherwise the handler runs again and counts the transaction then
+			s.storeMetrics.txnCount.Add(1)
 		}
 	}()
 	if txn.IsReadOnly(r) {
@@ -154,31 +154,31 @@ func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnR
 		return nil, err
 	}
 	defer func(begin time.Time) { s.requestMetrics.ObserveRequest("ReadonlyTxn", time.Since(begin), err) }(time.Now())
-	m, err := s.readState(ctx, allSerializable(r))
+	m, err := s.keyspaceForRead(ctx, allRangesSerializable(r))
 	if err != nil {
 		return nil, err
 	}
 	authz, err := s.authorize(ctx, func(users *auth.State, identity auth.Identity) error {
-		return users.CheckTxn(identity, r, leaseKeys(m))
+		return users.CheckTxn(identity, r, newLeaseKeysLookup(m))
 	})
 	if err != nil {
 		return nil, err
 	}
-	resp, err = m.ReadTxnWithin(r, responseReservation(ctx).Grow)
+	resp, err = m.ReadTxnWithReserve(r, responseReservation(ctx).Grow)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	if err := authz.recheck(); err != nil {
+	if err := authz.recheckAuthRevision(); err != nil {
 		return nil, err
 	}
-	s.fillHeader(resp.Header)
+	s.fillResponseHeader(resp.Header)
 	return resp, nil
 }
 
-// allSerializable reports whether a read-only transaction may skip the read barrier: it must contain at least
+// allRangesSerializable reports whether a read-only transaction may skip the read barrier: it must contain at least
 // one range, and all ranges must be serializable. Compares have no such flag, so a transaction with only
 // compares is linearizable.
-func allSerializable(r *pb.TxnRequest) bool {
+func allRangesSerializable(r *pb.TxnRequest) bool {
 	for _, ops := range [][]*pb.RequestOp{r.Success, r.Failure} {
 		for _, op := range ops {
 			if !op.GetRequestRange().GetSerializable() {

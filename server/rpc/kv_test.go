@@ -100,20 +100,20 @@ func TestReadsAskForWhatTheyNeed(t *testing.T) {
 		"member list":          {1, func() error { _, err := c.MemberList(ctx); return err }},
 		"serializable members": {0, func() error { _, err := c.MemberList(ctx, clientv3.WithSerializable()); return err }},
 	} {
-		index, _ := s.m.Applied()
+		index, _ := s.m.AppliedIndexAndTerm()
 		if got := barriers(tc.f); got != tc.want {
 			t.Errorf("%s: %d read barriers, want %d", name, got, tc.want)
 		}
-		if now, _ := s.m.Applied(); now != index {
+		if now, _ := s.m.AppliedIndexAndTerm(); now != index {
 			t.Errorf("%s was proposed", name)
 		}
 	}
 	// A transaction with a nested one is proposed even if it only reads, as in etcd.
-	index, _ := s.m.Applied()
+	index, _ := s.m.AppliedIndexAndTerm()
 	if err := txn(clientv3.OpTxn(nil, []clientv3.Op{get()}, nil))(); err != nil {
 		t.Fatal(err)
 	}
-	if now, _ := s.m.Applied(); now == index {
+	if now, _ := s.m.AppliedIndexAndTerm(); now == index {
 		t.Error("a nested transaction was not proposed")
 	}
 	s.setFail(replica.ErrTimeout)
@@ -223,11 +223,11 @@ func TestQuota(t *testing.T) {
 	if len(alarms.Alarms) != 1 || alarms.Alarms[0].Alarm != pb.AlarmType_NOSPACE || alarms.Alarms[0].MemberID != testMember {
 		t.Errorf("alarms %v", alarms.Alarms)
 	}
-	index, _ := s.m.Applied()
+	index, _ := s.m.AppliedIndexAndTerm()
 	if _, err := c.Put(ctx, "b", strings.Repeat("x", 1<<20)); !errors.Is(err, rpctypes.ErrNoSpace) {
 		t.Errorf("put over the quota, again: %v", err)
 	}
-	if now, _ := s.m.Applied(); now != index {
+	if now, _ := s.m.AppliedIndexAndTerm(); now != index {
 		t.Error("the alarm was raised twice")
 	}
 	if _, err := c.Put(ctx, "b", "small"); !errors.Is(err, rpctypes.ErrNoSpace) {
@@ -336,7 +336,7 @@ func TestRangeStream(t *testing.T) {
 func TestRangeStreamSortsChunks(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	ctx := t.Context()
-	const n = 3 * firstChunkKeys
+	const n = 3 * firstRangeChunkMaxKeys
 	for i := range n {
 		must[*clientv3.PutResponse](t)(s.client.Put(ctx, fmt.Sprintf("k%02d", i), fmt.Sprintf("v%02d", n-i)))
 	}
@@ -376,10 +376,10 @@ func TestRangeStreamIsOneRevision(t *testing.T) {
 		must[*clientv3.PutResponse](t)(s.client.Put(ctx, fmt.Sprintf("k%02d", i), "old"))
 	}
 	var refusal error // of recheck
-	c := rangeStreamer{s: s.s, ctx: ctx, recheck: func() error { return refusal }, key: []byte("k"), end: []byte("l"), remaining: 1 << 40, options: &pb.RangeRequest{}}
+	c := rangeStreamer{server: s.s, ctx: ctx, recheckPermission: func() error { return refusal }, nextKey: []byte("k"), rangeEnd: []byte("l"), remainingKeyCount: 1 << 40, chunkRequestOptions: &pb.RangeRequest{}}
 	var last *pb.RangeResponse
 	total := 0
-	err := c.sendAll(func(m any) error {
+	err := c.sendAllChunks(func(m any) error {
 		r := m.(*pb.RangeStreamResponse)
 		for _, kv := range r.RangeResponse.Kvs {
 			if !bytes.Equal(kv.Value, []byte("old")) {
@@ -396,7 +396,7 @@ func TestRangeStreamIsOneRevision(t *testing.T) {
 	}
 	// Pairs that were read before the users changed are not sent.
 	refusal = rpctypes.ErrGRPCAuthOldRevision
-	for name, answer := range map[string]func(func(any) error) error{"chunks": c.sendAll, "the count": c.sendCount} {
+	for name, answer := range map[string]func(func(any) error) error{"chunks": c.sendAllChunks, "the count": c.sendCount} {
 		if err := answer(func(any) error { t.Errorf("%s: sent", name); return nil }); !errors.Is(err, refusal) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -35,7 +35,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	if err := s.checkLeaseQuota(); err != nil {
 		return nil, err
 	}
-	r.TTL = max(r.TTL, s.opts.MinLeaseSeconds)
+	r.TTL = max(r.TTL, s.opts.MinLeaseTTLSeconds)
 	choose := r.ID == 0
 	for {
 		if choose {
@@ -72,7 +72,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
 	ctx := stream.Context()
 	done := make(chan error, 1)
-	go func() { done <- s.keepAlive(ctx, stream) }()
+	go func() { done <- s.serveKeepAliveStream(ctx, stream) }()
 	select {
 	case err := <-done:
 		return err
@@ -81,11 +81,11 @@ func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKee
 	}
 }
 
-func (s *leaseServer) keepAlive(ctx context.Context, stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
+func (s *leaseServer) serveKeepAliveStream(ctx context.Context, stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
 	// The request and response are reused for every message, because nothing retains them.
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
-	if s.tenant == nil { // tenants' messages must pass the rate limiter in tenantStream
-		s.renewInline(ctx)
+	if s.tenantAPI == nil { // tenants' messages must pass the rate limiter in tenantStream
+		s.enableInlineRenewal(ctx)
 	}
 	ctx = withCallerCache(ctx)
 	for {
@@ -97,7 +97,7 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream grpc.BidiStreamingSe
 			s.requestMetrics.ObserveStreamError(ctx, "receive", "lease-keepalive", err)
 			return err
 		}
-		if err := s.renew(ctx, r.ID, resp, true); err != nil {
+		if err := s.renewLease(ctx, r.ID, resp, true); err != nil {
 			return err
 		}
 		if err := stream.Send(resp); err != nil {
@@ -107,25 +107,25 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream grpc.BidiStreamingSe
 	}
 }
 
-// renewInline lets the goroutine that reads the connection renew leases, as long as that does not block.
+// enableInlineRenewal lets the goroutine that reads the connection renew leases, as long as that does not block.
 // Waking the stream's goroutine would cost more than the renewal (make bench WORKLOAD=lease-keepalive).
-func (s *leaseServer) renewInline(ctx context.Context) {
-	counted := s.grpcMetrics.Method(pb.Lease_LeaseKeepAlive_FullMethodName)
+func (s *leaseServer) enableInlineRenewal(ctx context.Context) {
+	counted := s.grpcMetrics.ForMethod(pb.Lease_LeaseKeepAlive_FullMethodName)
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
 	grpcserver.SetInlineMessageHandler(ctx, func(message, to []byte) ([]byte, bool) {
-		if proto.Unmarshal(message, r) != nil || s.renew(ctx, r.ID, resp, false) != nil {
+		if proto.Unmarshal(message, r) != nil || s.renewLease(ctx, r.ID, resp, false) != nil {
 			return nil, false
 		}
-		s.codec.Received.Add(uint64(len(message)))
-		counted.Received.Inc()
-		counted.Sent.Inc()
-		return s.codec.AppendSmall(to, resp)
+		s.codec.ReceivedBytes.Add(uint64(len(message)))
+		counted.MessagesReceived.Inc()
+		counted.MessagesSent.Inc()
+		return s.codec.AppendSmallResponse(to, resp)
 	})
 }
 
 // renewLease renews a lease and fills in resp. If mayBlock is false and the renewal would block, renewLease
 // returns errSuspended.
-func (s *leaseServer) renew(ctx context.Context, id int64, resp *pb.LeaseKeepAliveResponse, mayBlock bool) (err error) {
+func (s *leaseServer) renewLease(ctx context.Context, id int64, resp *pb.LeaseKeepAliveResponse, mayBlock bool) (err error) {
 	if s.backend.Keyspace().Auth().Enabled() {
 		if !mayBlock { // the permission check visits every key of the lease
 			return errSuspended
@@ -139,7 +139,7 @@ func (s *leaseServer) renew(ctx context.Context, id int64, resp *pb.LeaseKeepAli
 	// Read the revision before renewing. A client that sees its lease alive at some revision must not find it
 	// revoked at an earlier one.
 	resp.Header.Revision, resp.ID = s.backend.Keyspace().KV().Rev(), id
-	s.fillHeader(resp.Header)
+	s.fillResponseHeader(resp.Header)
 	var renewed bool
 	if resp.TTL, renewed = s.backend.TryRenewLease(lease.ID(id)); renewed {
 		return nil
@@ -155,20 +155,20 @@ func (s *leaseServer) renew(ctx context.Context, id int64, resp *pb.LeaseKeepAli
 
 // checkRenewPermission requires write permission on all keys attached to the lease.
 func (s *leaseServer) checkRenewPermission(users *auth.State, identity auth.Identity, id int64) error {
-	if err := users.CheckIdentified(identity); err != nil {
+	if err := users.CheckCallerAuthenticated(identity); err != nil {
 		return err
 	}
-	return users.CheckLeaseWrite(identity, id, leaseKeys(s.backend.Keyspace()))
+	return users.CheckLeaseWrite(identity, id, newLeaseKeysLookup(s.backend.Keyspace()))
 }
 
-// leaseReadCheck returns a check that requires read permission on all keys attached to the leases.
-func leaseReadCheck(m *state.Keyspace, ids ...lease.ID) permissionCheck {
+// newLeaseReadCheck returns a check that requires read permission on all keys attached to the leases.
+func newLeaseReadCheck(m *state.Keyspace, ids ...lease.ID) permissionCheck {
 	return func(users *auth.State, identity auth.Identity) error {
-		if err := users.CheckIdentified(identity); err != nil {
+		if err := users.CheckCallerAuthenticated(identity); err != nil {
 			return err
 		}
 		for _, id := range ids {
-			if err := users.CheckLeaseRead(identity, int64(id), leaseKeys(m)); err != nil {
+			if err := users.CheckLeaseRead(identity, int64(id), newLeaseKeysLookup(m)); err != nil {
 				return err
 			}
 		}
@@ -176,12 +176,12 @@ func leaseReadCheck(m *state.Keyspace, ids ...lease.ID) permissionCheck {
 	}
 }
 
-func leaseKeys(m *state.Keyspace) auth.LeaseKeys {
+func newLeaseKeysLookup(m *state.Keyspace) auth.LeaseKeysFunc {
 	return func(id int64) [][]byte { return m.LeaseKeys(lease.ID(id)) }
 }
 
 func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	m, err := s.readState(ctx, false)
+	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -189,11 +189,11 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	if r.Keys {
 		wanted = append(wanted, lease.ID(r.ID))
 	}
-	authz, err := s.authorize(ctx, leaseReadCheck(m, wanted...))
+	authz, err := s.authorize(ctx, newLeaseReadCheck(m, wanted...))
 	if err != nil {
 		return nil, err
 	}
-	resp := &pb.LeaseTimeToLiveResponse{Header: s.headerAt(m.KV().Rev()), ID: r.ID}
+	resp := &pb.LeaseTimeToLiveResponse{Header: s.newResponseHeaderAt(m.KV().Rev()), ID: r.ID}
 	granted, ok := m.Leases().Lookup(lease.ID(r.ID))
 	if !ok {
 		return s.leaseNotFoundResponse(ctx, r.ID)
@@ -208,7 +208,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	resp.TTL, resp.GrantedTTL = int64(max(remaining, 0).Seconds()), granted.TTLSeconds
 	if r.Keys {
 		resp.Keys = m.LeaseKeys(lease.ID(r.ID))
-		return resp, authz.recheck()
+		return resp, authz.recheckAuthRevision()
 	}
 	return resp, nil
 }
@@ -217,26 +217,26 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 // visible slightly after the lease disappears, so a read barrier ensures that the response's revision
 // includes that deletion.
 func (s *leaseServer) leaseNotFoundResponse(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
-	m, err := s.readState(ctx, false)
+	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	return &pb.LeaseTimeToLiveResponse{Header: s.headerAt(m.KV().Rev()), ID: id, TTL: -1}, nil
+	return &pb.LeaseTimeToLiveResponse{Header: s.newResponseHeaderAt(m.KV().Rev()), ID: id, TTL: -1}, nil
 }
 
 func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	m, err := s.readState(ctx, false)
+	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	ids := m.Leases().ByExpiry(s.now())
-	authz, err := s.authorize(ctx, leaseReadCheck(m, ids...))
+	ids := m.Leases().IDsSortedByExpiry(s.jwtClock())
+	authz, err := s.authorize(ctx, newLeaseReadCheck(m, ids...))
 	if err != nil {
 		return nil, err
 	}
-	resp := &pb.LeaseLeasesResponse{Header: s.headerAt(m.KV().Rev())}
+	resp := &pb.LeaseLeasesResponse{Header: s.newResponseHeaderAt(m.KV().Rev())}
 	for _, id := range ids {
 		resp.Leases = append(resp.Leases, &pb.LeaseStatus{ID: int64(id)})
 	}
-	return resp, authz.recheck()
+	return resp, authz.recheckAuthRevision()
 }

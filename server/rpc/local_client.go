@@ -15,14 +15,14 @@ import (
 	"google.golang.org/grpc"
 )
 
-// localClient returns an in-process client for the lock and election recipes in clientv3/concurrency. Its
+// newInProcessClient returns an in-process client for the lock and election recipes in clientv3/concurrency. Its
 // requests carry the caller's context and therefore the caller's permissions. The client's own context
 // outlives the RPC so that a recipe can clean up after the caller disconnects. The client does not need to be
 // closed.
-func (s *Server) localClient(ctx context.Context) *clientv3.Client {
+func (s *Server) newInProcessClient(ctx context.Context) *clientv3.Client {
 	c := clientv3.NewCtxClient(context.WithoutCancel(ctx))
-	c.KV = clientv3.NewKVFromKVClient(localKV{kv: &kvServer{Server: s}}, c)
-	c.Lease = localLease{lease: &leaseServer{Server: s}}
+	c.KV = clientv3.NewKVFromKVClient(localKV{kvServer: &kvServer{Server: s}}, c)
+	c.Lease = localLease{leaseServer: &leaseServer{Server: s}}
 	c.Watcher = localWatcher{s}
 	return c
 }
@@ -31,7 +31,7 @@ func (s *Server) localClient(ctx context.Context) *clientv3.Client {
 // keep the lease alive; that is up to the client. With a context from withCallerCache, a recipe can wait
 // longer than the token's lifetime.
 func (s *Server) newSession(ctx context.Context, lease int64) (*concurrency.Session, error) {
-	session, err := concurrency.NewSession(s.localClient(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
+	session, err := concurrency.NewSession(s.newInProcessClient(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -53,39 +53,39 @@ func (s *Server) revokeSessionLease(ctx context.Context, session *concurrency.Se
 // use.
 type localKV struct {
 	pb.KVClient
-	kv *kvServer
+	kvServer *kvServer
 }
 
 func (l localKV) Range(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
-	return l.kv.serveRange(ctx, r, func(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-		return k.RangeWithin(r, c.growFunc())
+	return l.kvServer.serveRange(ctx, r, func(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+		return k.RangeWithReserve(r, c.reserveMemoryFunc())
 	})
 }
 
 func (l localKV) Put(ctx context.Context, r *pb.PutRequest, _ ...grpc.CallOption) (*pb.PutResponse, error) {
-	return l.kv.Put(ctx, r)
+	return l.kvServer.Put(ctx, r)
 }
 
 func (l localKV) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest, _ ...grpc.CallOption) (*pb.DeleteRangeResponse, error) {
-	return l.kv.DeleteRange(ctx, r)
+	return l.kvServer.DeleteRange(ctx, r)
 }
 
 func (l localKV) Txn(ctx context.Context, r *pb.TxnRequest, _ ...grpc.CallOption) (*pb.TxnResponse, error) {
-	return l.kv.Txn(ctx, r)
+	return l.kvServer.Txn(ctx, r)
 }
 
 // localLease grants leases in process. Its KeepAlive is a no-op.
 type localLease struct {
 	clientv3.Lease
-	lease *leaseServer
+	leaseServer *leaseServer
 }
 
 func (l localLease) Grant(ctx context.Context, ttl int64) (*clientv3.LeaseGrantResponse, error) {
 	r := &pb.LeaseGrantRequest{TTL: ttl}
-	if err := l.lease.authorizeRequest(ctx, r); err != nil {
+	if err := l.leaseServer.authorizeRequest(ctx, r); err != nil {
 		return nil, rpctypes.Error(err)
 	}
-	resp, err := l.lease.LeaseGrant(ctx, r)
+	resp, err := l.leaseServer.LeaseGrant(ctx, r)
 	if err != nil {
 		return nil, rpctypes.Error(err)
 	}
@@ -100,7 +100,7 @@ func (l localLease) KeepAlive(ctx context.Context, _ clientv3.LeaseID) (<-chan *
 }
 
 // localWatcher implements clientv3.Watcher in process.
-type localWatcher struct{ s *Server }
+type localWatcher struct{ server *Server }
 
 // Watch delivers events until ctx is done or the watch fails, and then closes the channel.
 func (l localWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpOption) clientv3.WatchChan {
@@ -109,27 +109,27 @@ func (l localWatcher) Watch(ctx context.Context, key string, opts ...clientv3.Op
 	op := clientv3.OpGet(key, opts...)
 	go func() {
 		defer close(c)
-		err := l.run(ctx, watch.Request{Key: op.KeyBytes(), End: op.RangeBytes(), StartRevision: op.Rev()}, c)
+		err := l.runWatch(ctx, watch.CreateRequest{Key: op.KeyBytes(), RangeEnd: op.RangeBytes(), StartRevision: op.Rev()}, c)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, watch.ErrClosed) {
-			l.s.opts.Logger.Warn("watch for a lock or election failed", "error", err)
+			l.server.opts.Logger.Warn("watch for a lock or election failed", "error", err)
 		}
 	}()
 	return c
 }
 
-func (l localWatcher) run(ctx context.Context, r watch.Request, c chan<- clientv3.WatchResponse) error {
-	if _, err := l.s.authorizeRange(ctx, r.Key, r.End); err != nil {
+func (l localWatcher) runWatch(ctx context.Context, r watch.CreateRequest, c chan<- clientv3.WatchResponse) error {
+	if _, err := l.server.authorizeRange(ctx, r.Key, r.RangeEnd); err != nil {
 		return err
 	}
-	stream := l.s.backend.Hub().NewStream()
-	if err := stream.Create(ctx, r); err != nil {
+	stream := l.server.backend.Hub().NewStream()
+	if err := stream.CreateWatcher(ctx, r); err != nil {
 		return err
 	}
 	return stream.Run(ctx, nil, func(r watch.Response) error {
-		if len(r.Parts) == 0 && r.CompactRevision == 0 {
+		if len(r.EventBatches) == 0 && r.CompactRevision == 0 {
 			return r.Err
 		}
-		resp := clientv3.WatchResponse{Header: l.s.headerAt(r.Revision), Events: r.Events(), CompactRevision: r.CompactRevision, Canceled: r.CompactRevision != 0}
+		resp := clientv3.WatchResponse{Header: l.server.newResponseHeaderAt(r.Revision), Events: r.Events(), CompactRevision: r.CompactRevision, Canceled: r.CompactRevision != 0}
 		select {
 		case c <- resp:
 			return nil

@@ -32,7 +32,7 @@ func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lock
 
 // Unlock deletes the key that Lock returned.
 func (s *lockServer) Unlock(ctx context.Context, r *v3lockpb.UnlockRequest) (*v3lockpb.UnlockResponse, error) {
-	resp, err := s.localClient(ctx).Delete(ctx, string(r.Key))
+	resp, err := s.newInProcessClient(ctx).Delete(ctx, string(r.Key))
 	if err != nil {
 		return nil, err
 	}

@@ -303,7 +303,7 @@ func failure[T any](_ T, err error) error { return err }
 // A Campaign has read the values of all candidates before it waits.
 func TestWaitingCandidatesHoldNoMemory(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
-	c, value := v3electionpb.NewElectionClient(s.conn), make([]byte, 10*budget.ExemptBytes)
+	c, value := v3electionpb.NewElectionClient(s.conn), make([]byte, 10*budget.MaxUnreservedMessageBytes)
 	steps := &script{t: t, ctx: t.Context(), conn: s.conn}
 	var waiting []<-chan asyncResult
 	for lease := range int64(4) {
@@ -312,9 +312,9 @@ func TestWaitingCandidatesHoldNoMemory(t *testing.T) {
 			return c.Campaign(t.Context(), &v3electionpb.CampaignRequest{Name: []byte("e"), Lease: lease + 1, Value: value})
 		}))
 		steps.awaitKeys("e/", "e0", lease+1)
-		eventually(t, func() bool { return s.hub.Stats().Watchers == int(lease) }) // each candidate watches the key before its own
+		eventually(t, func() bool { return s.hub.Stats().WatcherCount == int(lease) }) // each candidate watches the key before its own
 	}
-	if used := s.s.responseBudget.UsedBytes(); used != 0 {
+	if used := s.s.responseMemoryBudget.UsedBytes(); used != 0 {
 		t.Errorf("three candidates that wait hold %d bytes", used)
 	}
 	for lease, candidate := range waiting {

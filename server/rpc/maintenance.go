@@ -29,44 +29,44 @@ type maintenanceServer struct {
 
 // A Status response carries these gRPC headers, even if the RPC fails because there is no leader.
 const (
-	headerCluster   = "metastore-cluster"
-	headerMember    = "metastore-member"
-	headerVersion   = "metastore-version"
-	headerCommitted = "metastore-committed"
+	headerClusterID        = "metastore-cluster"
+	headerMemberID         = "metastore-member"
+	headerMetaStoreVersion = "metastore-version"
+	headerCommitIndex      = "metastore-committed"
 	// The last index and term of the first group's Raft log. The operator compares them across members after
 	// quorum loss.
-	headerLogIndex = "metastore-log-index"
-	headerLogTerm  = "metastore-log-term"
+	headerLastLogIndex = "metastore-log-index"
+	headerLastLogTerm  = "metastore-log-term"
 	// The last log index and term of all other groups, in the format of Server.formatGroupLogEnds.
-	headerOtherLogs = "metastore-other-logs"
-	headerSettings  = "metastore-settings" // Options.MemberSettingsSummary
-	headerLevel     = "metastore-level"    // the cluster's feature level
-	headerWritten   = "metastore-written"  // see Server.writeFingerprint
+	headerOtherGroupLogEnds = "metastore-other-logs"
+	headerMemberSettings    = "metastore-settings" // Options.MemberSettingsSummary
+	headerFeatureLevel      = "metastore-level"    // the cluster's feature level
+	headerWriteFingerprint  = "metastore-written"  // see Server.writeFingerprint
 )
 
 // setStatusHeaders adds the headers above to the response.
 func (s *Server) setStatusHeaders(ctx context.Context) {
-	if s.tenant != nil {
+	if s.tenantAPI != nil {
 		return // tenants must not see details of the cluster
 	}
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
 	index, term := s.backend.LastLogPosition()
 	st := s.backend.Status()
 	// SetHeader does not fail for an RPC that arrived over a connection.
-	_ = grpc.SetHeader(ctx, metadata.Pairs(headerCluster, number(st.ClusterID), headerMember, number(st.ID),
-		headerVersion, Version, headerCommitted, number(st.Committed),
-		headerLevel, number(uint64(s.backend.Keyspace().Level())),
-		headerLogIndex, number(index), headerLogTerm, number(term), headerOtherLogs, s.formatGroupLogEnds(), headerSettings, s.opts.Settings, headerWritten, s.writeFingerprint()))
+	_ = grpc.SetHeader(ctx, metadata.Pairs(headerClusterID, number(st.ClusterID), headerMemberID, number(st.ID),
+		headerMetaStoreVersion, Version, headerCommitIndex, number(st.CommitIndex),
+		headerFeatureLevel, number(uint64(s.backend.Keyspace().FeatureLevel())),
+		headerLastLogIndex, number(index), headerLastLogTerm, number(term), headerOtherGroupLogEnds, s.formatGroupLogEnds(), headerMemberSettings, s.opts.MemberSettingsSummary, headerWriteFingerprint, s.writeFingerprint()))
 }
 
 // formatGroupLogEnds formats the last log entry of every group except the first as group:term/index. For
 // example, "2:7/31 3:6/40" means that the log of group 2 ends at index 31 in term 7.
 func (s *Server) formatGroupLogEnds() string {
 	var logs []string
-	if s.router != nil {
+	if s.keyspaceRouter != nil {
 		for _, g := range s.opts.Keyspaces.GroupStatus() {
-			if g.Group != state.FirstGroup {
-				logs = append(logs, fmt.Sprintf("%d:%d/%d", g.Group, g.LogTerm, g.LogIndex))
+			if g.GroupID != state.FirstGroup {
+				logs = append(logs, fmt.Sprintf("%d:%d/%d", g.GroupID, g.LastLogTerm, g.LastLogIndex))
 			}
 		}
 	}
@@ -80,14 +80,14 @@ func (s *Server) writeFingerprint() string {
 	add := func(id state.KeyspaceID, revision int64, users uint64) {
 		_, _ = fmt.Fprintln(sum, id, revision, users) // writing to a hash cannot fail
 	}
-	add(0, 0, admin.UsersRevision(s.backend.Keyspace()))
-	if s.router != nil {
+	add(0, 0, admin.AuthStateVersion(s.backend.Keyspace()))
+	if s.keyspaceRouter != nil {
 		if last := s.opts.Keyspaces.LastDeletion(); last > 0 { // a keyspace may have been deleted and undeleted, and is then missing from backups taken in between
 			add(0, int64(last), 0)
 		}
 		for _, k := range s.opts.Keyspaces.Keyspaces() {
-			if k.Ready() {
-				add(k.ID(), k.KV().Rev(), admin.UsersRevision(k))
+			if k.IsServable() {
+				add(k.ID(), k.KV().Rev(), admin.AuthStateVersion(k))
 			}
 		}
 	}
@@ -100,29 +100,29 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	m, st := s.backend.Keyspace(), s.backend.Status()
 	size := m.Size()
 	resp := &pb.StatusResponse{
-		Header:           s.headerAt(m.KV().Rev()),
+		Header:           s.newResponseHeaderAt(m.KV().Rev()),
 		Version:          EtcdVersion,
 		StorageVersion:   s.storageVersion(),
 		DbSize:           size.TotalBytes,
 		DbSizeInUse:      size.UsedBytes,
 		DbSizeQuota:      s.quotaBytes(),
-		Leader:           st.Leader,
-		RaftIndex:        st.Committed,
-		RaftAppliedIndex: st.Applied,
+		Leader:           st.LeaderID,
+		RaftIndex:        st.CommitIndex,
+		RaftAppliedIndex: st.AppliedIndex,
 		RaftTerm:         st.Term,
-		IsLearner:        st.Learner,
-		DowngradeInfo:    &pb.DowngradeInfo{Enabled: m.Downgrade() != "", TargetVersion: m.Downgrade()},
+		IsLearner:        st.IsLearner,
+		DowngradeInfo:    &pb.DowngradeInfo{Enabled: m.DowngradeTargetVersion() != "", TargetVersion: m.DowngradeTargetVersion()},
 	}
-	if st.Leader == 0 {
+	if st.LeaderID == 0 {
 		resp.Errors = append(resp.Errors, rpctypes.ErrNoLeader.Error())
 	}
 	for _, a := range m.Alarms() {
 		resp.Errors = append(resp.Errors, a.String())
 	}
-	if s.router != nil {
+	if s.keyspaceRouter != nil {
 		for _, g := range s.opts.Keyspaces.GroupStatus() {
-			if g.Leaderless && g.Group != state.FirstGroup {
-				resp.Errors = append(resp.Errors, fmt.Sprintf("group %d has no leader", g.Group))
+			if g.IsLeaderless && g.GroupID != state.FirstGroup {
+				resp.Errors = append(resp.Errors, fmt.Sprintf("group %d has no leader", g.GroupID))
 			}
 		}
 	}
@@ -142,19 +142,19 @@ const (
 	// hashCPUShare is the fraction of one core that hashing may use while other requests are being served. It
 	// is higher than for snapshots because clients wait for a hash with their normal request timeout.
 	hashCPUShare = 0.4
-	// maxHashes limits how many keyspaces a member hashes concurrently.
-	maxHashes = 4
+	// maxConcurrentHashes limits how many keyspaces a member hashes concurrently.
+	maxConcurrentHashes = 4
 )
 
-// runHash waits for the keyspace's hash lock and a member-wide slot, and then calls hash, which must call
+// runThrottledHash waits for the keyspace's hash lock and a member-wide slot, and then calls hash, which must call
 // pause between steps.
-func (s *maintenanceServer) runHash(ctx context.Context, duration prometheus.Observer, hash func(k *state.Keyspace, pause func() error) error) error {
-	err := withSlot(ctx, s.hashLock, func() error {
-		return withSlot(ctx, s.hashSlots, func() error {
+func (s *maintenanceServer) runThrottledHash(ctx context.Context, duration prometheus.Observer, hash func(k *state.Keyspace, pause func() error) error) error {
+	err := withSemaphoreSlot(ctx, s.hashLock, func() error {
+		return withSemaphoreSlot(ctx, s.hashSemaphore, func() error {
 			defer func(begin time.Time) { duration.Observe(time.Since(begin).Seconds()) }(time.Now())
 			k := s.backend.Keyspace()
 			return k.RetryWhileDeleting(ctx, func() error {
-				pacer := pace.New(hashCPUShare, s.activity)
+				pacer := pace.New(hashCPUShare, s.activityCounter)
 				return hash(k, func() error { return pacer.Pause(ctx) })
 			})
 		})
@@ -168,7 +168,7 @@ func (s *maintenanceServer) runHash(ctx context.Context, duration prometheus.Obs
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
 	var rev int64
 	var hash uint32
-	err := s.runHash(ctx, s.requestMetrics.Hash, func(k *state.Keyspace, pause func() error) (err error) {
+	err := s.runThrottledHash(ctx, s.requestMetrics.HashDuration, func(k *state.Keyspace, pause func() error) (err error) {
 		rev = k.KV().Rev()
 		hash, err = k.HashInSteps(pause)
 		return err
@@ -176,13 +176,13 @@ func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.Ha
 	if err != nil {
 		return nil, err
 	}
-	return &pb.HashResponse{Header: s.headerAt(rev), Hash: hash}, nil
+	return &pb.HashResponse{Header: s.newResponseHeaderAt(rev), Hash: hash}, nil
 }
 
 func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	var hash uint32
 	var compact, current int64
-	err := s.runHash(ctx, s.requestMetrics.HashRev, func(k *state.Keyspace, pause func() error) (err error) {
+	err := s.runThrottledHash(ctx, s.requestMetrics.HashKVDuration, func(k *state.Keyspace, pause func() error) (err error) {
 		hash, compact, current, err = k.KV().HashKVInSteps(r.Revision, pause)
 		return err
 	})
@@ -193,7 +193,7 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 	if hashed == 0 {
 		hashed = current
 	}
-	return &pb.HashKVResponse{Header: s.headerAt(current), Hash: hash, CompactRevision: compact, HashRevision: hashed}, nil
+	return &pb.HashKVResponse{Header: s.newResponseHeaderAt(current), Hash: hash, CompactRevision: compact, HashRevision: hashed}, nil
 }
 
 // Defragment runs one defragmentation at a time. Concurrent requests queue.
@@ -204,9 +204,9 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 	case <-ctx.Done():
 		return nil, rpcerr.ToGRPC(ctx.Err())
 	}
-	if s.opts.StopOnDefrag && s.tenant == nil { // Defragment is a no-op for tenants
-		s.setServing(false, "defrag is active")
-		defer s.setServing(true, "")
+	if s.opts.NotServingDuringDefrag && s.tenantAPI == nil { // Defragment is a no-op for tenants
+		s.setHealthStatus(false, "defrag is active")
+		defer s.setHealthStatus(true, "")
 	}
 	if err := s.backend.Defragment(); err != nil {
 		return nil, rpcerr.ToGRPC(err)

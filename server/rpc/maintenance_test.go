@@ -64,7 +64,7 @@ func TestHashConcurrencyLimits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	other := s.router.find("a").server
+	other := s.keyspaceRouter.findTenant("a").server
 	for name, hash := range hashes(s) {
 		check := func(when string, hash func(context.Context) error, want codes.Code) {
 			t.Helper()
@@ -81,13 +81,13 @@ func TestHashConcurrencyLimits(t *testing.T) {
 		check("beside another hash of the same keyspace", hash, codes.DeadlineExceeded)
 		check("beside a hash of another keyspace", hashes(other)[name], codes.OK)
 		<-s.hashLock
-		for range maxHashes {
-			s.hashSlots <- struct{}{}
+		for range maxConcurrentHashes {
+			s.hashSemaphore <- struct{}{}
 		}
 		check("beside too many", hash, codes.DeadlineExceeded)
 		check("beside too many", hashes(other)[name], codes.DeadlineExceeded)
-		for range maxHashes {
-			<-s.hashSlots
+		for range maxConcurrentHashes {
+			<-s.hashSemaphore
 		}
 		check("alone", hash, codes.OK)
 	}

@@ -55,7 +55,7 @@ func (s *testServer) fill(t *testing.T, prefix string, n, sizeBytes int) {
 func TestStalledResponses(t *testing.T) {
 	const limit = 16 << 20
 	s := serve(t, Options{ResponseBudgetBytes: limit}, watch.Options{})
-	s.s.responseBudget.Timeout = 10 * time.Millisecond
+	s.s.responseMemoryBudget.WaitTimeout = 10 * time.Millisecond
 	s.fill(t, "k", 40, 100<<10)
 	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -67,13 +67,13 @@ func TestStalledResponses(t *testing.T) {
 		}
 		conns = append(conns, s.stall(t, ctx, method, all))
 	}
-	eventually(t, func() bool { return s.s.responseBudget.UsedBytes() >= limit/4 })
+	eventually(t, func() bool { return s.s.responseMemoryBudget.UsedBytes() >= limit/4 })
 	for i := range 40 {
 		r := must[*clientv3.GetResponse](t)(s.client.Get(t.Context(), fmt.Sprintf("k%03d", i)))
 		if len(r.Kvs) != 1 || len(r.Kvs[0].Value) != 100<<10 {
 			t.Fatalf("while others stall: %v", r.Header)
 		}
-		if used := s.s.responseBudget.UsedBytes(); used > limit {
+		if used := s.s.responseMemoryBudget.UsedBytes(); used > limit {
 			t.Fatalf("%d bytes are under way", used)
 		}
 	}
@@ -81,12 +81,12 @@ func TestStalledResponses(t *testing.T) {
 		_ = c.Close()
 	}
 	cancel()
-	eventually(t, func() bool { runtime.GC(); return s.s.responseBudget.UsedBytes() == 0 })
+	eventually(t, func() bool { runtime.GC(); return s.s.responseMemoryBudget.UsedBytes() == 0 })
 	r := must[*clientv3.GetResponse](t)(s.client.Get(t.Context(), "k", clientv3.WithPrefix()))
 	if len(r.Kvs) != 40 {
 		t.Errorf("%d pairs", len(r.Kvs))
 	}
-	eventually(t, func() bool { return s.s.responseBudget.UsedBytes() == 0 })
+	eventually(t, func() bool { return s.s.responseMemoryBudget.UsedBytes() == 0 })
 }
 
 // The memory of a response is used again after the response was sent. No client gets the data of
@@ -170,7 +170,7 @@ func TestResponseTooLarge(t *testing.T) {
 	if r, err := s.client.Delete(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV()); err != nil || len(r.PrevKvs) != 80 {
 		t.Errorf("delete: %v", err)
 	}
-	eventually(t, func() bool { return s.s.responseBudget.UsedBytes() == 0 })
+	eventually(t, func() bool { return s.s.responseMemoryBudget.UsedBytes() == 0 })
 }
 
 // slowMember proposes nothing until it is told to.
@@ -180,7 +180,7 @@ type slowMember struct {
 	gate    chan struct{}
 }
 
-func (m *slowMember) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
+func (m *slowMember) Propose(ctx context.Context, c state.Command) (state.CommandResult, uint64, error) {
 	m.entered <- len(c.Body)
 	<-m.gate
 	return m.member.Propose(ctx, c)
@@ -194,7 +194,7 @@ func TestTooManyRequestBytes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.requestBudget.Timeout = 20 * time.Millisecond
+	s.requestMemoryBudget.WaitTimeout = 20 * time.Millisecond
 	kv := &kvServer{Server: s}
 	put := func(key string, size int) error {
 		_, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte(key), Value: make([]byte, size)})
@@ -228,7 +228,7 @@ func TestTooManyRequestBytes(t *testing.T) {
 	if r := must[*pb.RangeResponse](t)(m.m.Range(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})); len(r.Kvs) != puts-refused {
 		t.Errorf("%d pairs are there", len(r.Kvs))
 	}
-	if s.requestBudget.UsedBytes() != 0 {
-		t.Errorf("%d bytes are left", s.requestBudget.UsedBytes())
+	if s.requestMemoryBudget.UsedBytes() != 0 {
+		t.Errorf("%d bytes are left", s.requestMemoryBudget.UsedBytes())
 	}
 }

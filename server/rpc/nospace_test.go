@@ -36,7 +36,7 @@ func TestRefusedPutsAreNotProposed(t *testing.T) {
 	ctx, c := t.Context(), s.client
 	must[*clientv3.PutResponse](t)(c.Put(ctx, "a", "v"))
 	s.alarm(t, pb.AlarmRequest_ACTIVATE)
-	before, _ := s.m.Applied()
+	before, _ := s.m.AppliedIndexAndTerm()
 	for name, add := range map[string]func() error{
 		"put":   func() error { _, err := c.Put(ctx, "a", "v"); return err },
 		"large": func() error { _, err := c.Put(ctx, "a", strings.Repeat("v", 1<<20)); return err },
@@ -51,7 +51,7 @@ func TestRefusedPutsAreNotProposed(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if now, _ := s.m.Applied(); now != before {
+	if now, _ := s.m.AppliedIndexAndTerm(); now != before {
 		t.Errorf("%d refused requests are in the log", now-before)
 	}
 	must[*clientv3.TxnResponse](t)(c.Txn(ctx).Then(clientv3.OpDelete("a")).Commit())
@@ -85,13 +85,13 @@ func TestTooManyLeases(t *testing.T) {
 	ctx, c := t.Context(), s.client
 	var granted []clientv3.LeaseID
 	var err error
-	for err == nil && len(granted) <= quota/access.LeaseMemoryBytes {
+	for err == nil && len(granted) <= quota/access.MemoryBytesPerLease {
 		var l *clientv3.LeaseGrantResponse
 		if l, err = c.Grant(ctx, 60); err == nil {
 			granted = append(granted, l.ID)
 		}
 	}
-	if !errors.Is(err, rpctypes.ErrNoSpace) || len(granted) < quota/access.LeaseMemoryBytes/2 {
+	if !errors.Is(err, rpctypes.ErrNoSpace) || len(granted) < quota/access.MemoryBytesPerLease/2 {
 		t.Errorf("after %d leases: %v", len(granted), err)
 	}
 	must[*clientv3.PutResponse](t)(c.Put(ctx, "a", "v"))

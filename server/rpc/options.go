@@ -27,7 +27,7 @@ type Options struct {
 	// RequestBudgetBytes limits the total size of queued proposals; further requests are rejected. The
 	// default is 256 MiB. ResponseBudgetBytes limits the total size of responses that are being built or
 	// sent; further requests wait briefly and are then rejected. The default is 4 GiB. Small messages are
-	// exempt from both (see budget.ExemptBytes).
+	// exempt from both (see budget.MaxUnreservedMessageBytes).
 	RequestBudgetBytes, ResponseBudgetBytes int64
 	// MaxWriteResponseBytes is the size limit for the response to a write, if it is higher than the limit for
 	// reads. A client cannot fetch such a response again in pages. The default is 256 MiB.
@@ -38,26 +38,26 @@ type Options struct {
 	// KeepAliveInterval is how long a client may be idle before the server pings it, and KeepAliveTimeout is
 	// how long the server waits for the reply. The defaults are 2 h and 20 s.
 	KeepAliveInterval, KeepAliveTimeout time.Duration
-	// WarnRequestAfter is the duration above which a unary RPC is logged as slow. The default is 300 ms.
-	WarnRequestAfter time.Duration
-	// StopOnDefrag makes the gRPC health service report NOT_SERVING during a defragmentation.
-	StopOnDefrag bool
-	// Histograms enables the gRPC latency histograms.
-	Histograms bool
-	// MinLeaseSeconds is the minimum lease TTL. Shorter requested TTLs are raised to it. The default is 1.
-	MinLeaseSeconds int64
+	// SlowRequestThreshold is the duration above which a unary RPC is logged as slow. The default is 300 ms.
+	SlowRequestThreshold time.Duration
+	// NotServingDuringDefrag makes the gRPC health service report NOT_SERVING during a defragmentation.
+	NotServingDuringDefrag bool
+	// EnableLatencyHistograms enables the gRPC latency histograms.
+	EnableLatencyHistograms bool
+	// MinLeaseTTLSeconds is the minimum lease TTL. Shorter requested TTLs are raised to it. The default is 1.
+	MinLeaseTTLSeconds int64
 	// LeaderLossTimeout is how long a stream that requires a leader stays open without one. The default is 3
 	// s, or three election timeouts.
 	LeaderLossTimeout time.Duration
-	// SnapshotDir holds uploaded snapshots during their import. The default is the system's temporary
+	// SnapshotUploadDir holds uploaded snapshots during their import. The default is the system's temporary
 	// directory.
-	SnapshotDir string
+	SnapshotUploadDir string
 	// DataSinceUnixMillis is when the cluster first started after it was created, restored or forced into a
 	// new cluster, or 0 if unknown. The change feed reports it as ChangesResponse.DataSince.
-	DataSinceMillis int64
+	DataSinceUnixMillis int64
 	// MemberSettingsSummary describes this member's configuration, and is sent in a header of Status
 	// responses.
-	Settings string
+	MemberSettingsSummary string
 	// Auth configures client authentication.
 	Auth AuthOptions
 	// Keyspaces manages the tenant keyspaces; nil disables them. Clients reach a keyspace through a host name
@@ -66,35 +66,35 @@ type Options struct {
 	KeyspaceDomains []string
 	// IsTrustedClientCA reports whether a CA is in the member's client CA bundle. If it is nil, no CA is.
 	IsTrustedClientCA func(authority *x509.Certificate) bool
-	// IsAdministrator reports whether the client presented a certificate from the admin CA (see
+	// HasAdminCertificate reports whether the client presented a certificate from the admin CA (see
 	// requiresAdminCA). It is nil if no admin CA is configured.
-	IsAdministrator func(client *tls.ConnectionState) bool
-	// Registry receives the server's metrics and is exposed at /metrics. The default is a new registry with
+	HasAdminCertificate func(client *tls.ConnectionState) bool
+	// MetricsRegistry receives the server's metrics and is exposed at /metrics. The default is a new registry with
 	// the Go and process collectors.
-	Registry *prometheus.Registry
-	Logger   *slog.Logger
+	MetricsRegistry *prometheus.Registry
+	Logger          *slog.Logger
 }
 
 func (o Options) withDefaults() Options {
-	setDefault(&o.MaxRequestBytes, 1536<<10)
-	setDefault(&o.MaxTxnOps, 128)
-	setDefault(&o.QuotaBytes, 2<<30)
-	setDefault(&o.MaxConcurrentStreams, math.MaxUint32)
-	setDefault(&o.RequestBudgetBytes, 256<<20)
-	setDefault(&o.ResponseBudgetBytes, 4<<30)
-	setDefault(&o.MaxWriteResponseBytes, 256<<20)
+	setDefaultIfZero(&o.MaxRequestBytes, 1536<<10)
+	setDefaultIfZero(&o.MaxTxnOps, 128)
+	setDefaultIfZero(&o.QuotaBytes, 2<<30)
+	setDefaultIfZero(&o.MaxConcurrentStreams, math.MaxUint32)
+	setDefaultIfZero(&o.RequestBudgetBytes, 256<<20)
+	setDefaultIfZero(&o.ResponseBudgetBytes, 4<<30)
+	setDefaultIfZero(&o.MaxWriteResponseBytes, 256<<20)
 	// The budgets must fit the largest request, and a response with an equally large value.
 	o.RequestBudgetBytes = max(o.RequestBudgetBytes, 4*int64(o.MaxRequestBytes))
 	o.ResponseBudgetBytes = max(o.ResponseBudgetBytes, 8*int64(o.MaxRequestBytes))
-	setDefault(&o.KeepAliveMinTime, 5*time.Second)
-	setDefault(&o.KeepAliveInterval, 2*time.Hour)
-	setDefault(&o.KeepAliveTimeout, 20*time.Second)
-	setDefault(&o.WarnRequestAfter, 300*time.Millisecond)
-	setDefault(&o.MinLeaseSeconds, 1)
-	setDefault(&o.LeaderLossTimeout, 3*time.Second)
-	if o.Registry == nil {
-		o.Registry = prometheus.NewRegistry()
-		o.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	setDefaultIfZero(&o.KeepAliveMinTime, 5*time.Second)
+	setDefaultIfZero(&o.KeepAliveInterval, 2*time.Hour)
+	setDefaultIfZero(&o.KeepAliveTimeout, 20*time.Second)
+	setDefaultIfZero(&o.SlowRequestThreshold, 300*time.Millisecond)
+	setDefaultIfZero(&o.MinLeaseTTLSeconds, 1)
+	setDefaultIfZero(&o.LeaderLossTimeout, 3*time.Second)
+	if o.MetricsRegistry == nil {
+		o.MetricsRegistry = prometheus.NewRegistry()
+		o.MetricsRegistry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -102,7 +102,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-func setDefault[T comparable](field *T, value T) {
+func setDefaultIfZero[T comparable](field *T, value T) {
 	var zero T
 	if *field == zero {
 		*field = value

@@ -19,30 +19,30 @@ type passwordLimiter struct {
 	// memberSemaphore limits the hashes that run on this member. keyspaceSemaphore limits this keyspace's
 	// hashes that run or wait for memberSemaphore. Together they ensure that other keyspaces queue behind
 	// only a few hashes of this one.
-	memberSlots, keyspaceSlots chan struct{}
+	memberSemaphore, keyspaceSemaphore chan struct{}
 }
 
-// minLoginTime is how long a login may take once it has a slot. A queued login with less time left before its
+// minLoginTimeRemaining is how long a login may take once it has a slot. A queued login with less time left before its
 // deadline would probably time out, so it yields the slot to the next one.
-const minLoginTime = 500 * time.Millisecond
+const minLoginTimeRemaining = 500 * time.Millisecond
 
 func newPasswordLimiter() passwordLimiter {
 	n := max(runtime.GOMAXPROCS(0)/2, 1)
-	return passwordLimiter{memberSlots: make(chan struct{}, n), keyspaceSlots: make(chan struct{}, n)}
+	return passwordLimiter{memberSemaphore: make(chan struct{}, n), keyspaceSemaphore: make(chan struct{}, n)}
 }
 
-// forTenant returns the limiter for another keyspace. If the member has more than one slot, that keyspace
+// newTenantLimiter returns the limiter for another keyspace. If the member has more than one slot, that keyspace
 // always leaves one free for others, however slow its hashes are.
-func (p passwordLimiter) forTenant() passwordLimiter {
-	return passwordLimiter{memberSlots: p.memberSlots, keyspaceSlots: make(chan struct{}, max(cap(p.memberSlots)-1, 1))}
+func (p passwordLimiter) newTenantLimiter() passwordLimiter {
+	return passwordLimiter{memberSemaphore: p.memberSemaphore, keyspaceSemaphore: make(chan struct{}, max(cap(p.memberSemaphore)-1, 1))}
 }
 
-// run calls hash once a slot is free, unless the RPC is canceled or about to time out.
-func (p passwordLimiter) run(ctx context.Context, hash func() error) error {
+// runHash calls hash once a slot is free, unless the RPC is canceled or about to time out.
+func (p passwordLimiter) runHash(ctx context.Context, hash func() error) error {
 	queuedAt := time.Now()
-	return withSlot(ctx, p.keyspaceSlots, func() error {
-		return withSlot(ctx, p.memberSlots, func() error {
-			if end, ok := ctx.Deadline(); ok && time.Until(end) < min(minLoginTime, time.Since(queuedAt)) {
+	return withSemaphoreSlot(ctx, p.keyspaceSemaphore, func() error {
+		return withSemaphoreSlot(ctx, p.memberSemaphore, func() error {
+			if end, ok := ctx.Deadline(); ok && time.Until(end) < min(minLoginTimeRemaining, time.Since(queuedAt)) {
 				return context.DeadlineExceeded
 			}
 			pace.SignalLongTask()
@@ -52,9 +52,9 @@ func (p passwordLimiter) run(ctx context.Context, hash func() error) error {
 	})
 }
 
-// withSlot acquires a slot of the semaphore, calls do and releases the slot. It returns the context's error
+// withSemaphoreSlot acquires a slot of the semaphore, calls do and releases the slot. It returns the context's error
 // if ctx is done before a slot is free.
-func withSlot(ctx context.Context, semaphore chan struct{}, do func() error) error {
+func withSemaphoreSlot(ctx context.Context, semaphore chan struct{}, do func() error) error {
 	select {
 	case semaphore <- struct{}{}:
 		defer func() { <-semaphore }()
@@ -66,7 +66,7 @@ func withSlot(ctx context.Context, semaphore chan struct{}, do func() error) err
 
 // checkPasswordHash rejects a hash, from a client or an import, that would be too expensive to verify.
 func (s *Server) checkPasswordHash(user string, hash []byte) error {
-	if err := auth.CheckHash(user, hash, auth.BcryptCost(s.opts.Auth.BcryptCost)); err != nil {
+	if err := auth.CheckPasswordHashCost(user, hash, auth.BcryptCostOrDefault(s.opts.Auth.BcryptCost)); err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
 	return nil

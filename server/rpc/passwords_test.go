@@ -19,8 +19,8 @@ import (
 
 // A login waits until a hashing slot is free or the client cancels.
 func TestLoginsWaitForSlot(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{})
-	room := a.s.passwordLimiter.memberSlots
+	a := serveAuthed(t, auth.TokenScheme{})
+	room := a.s.passwordLimiter.memberSemaphore
 	for range cap(room) {
 		room <- struct{}{}
 	}
@@ -46,20 +46,20 @@ func TestLoginsWaitForSlot(t *testing.T) {
 func TestQueuedLoginNearDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, hold := newPasswordLimiter(), make(chan struct{})
-		for range cap(p.memberSlots) {
-			go func() { _ = p.run(t.Context(), func() error { <-hold; return nil }) }()
+		for range cap(p.memberSemaphore) {
+			go func() { _ = p.runHash(t.Context(), func() error { <-hold; return nil }) }()
 		}
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		late := make(chan error, 1)
-		go func() { late <- p.run(ctx, func() error { return nil }) }()
+		go func() { late <- p.runHash(ctx, func() error { return nil }) }()
 		time.Sleep(900 * time.Millisecond)
 		close(hold)
 		if err := <-late; !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("100 ms before the end of a second: %v", err)
 		}
-		if err := p.run(ctx, func() error { return nil }); err != nil {
+		if err := p.runHash(ctx, func() error { return nil }); err != nil {
 			t.Errorf("without a wait: %v", err)
 		}
 	})
@@ -69,9 +69,9 @@ func TestQueuedLoginNearDeadline(t *testing.T) {
 func TestLoginsDoNotStarveOtherKeyspaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		busy, hold := newPasswordLimiter(), make(chan struct{})
-		for range 10 * cap(busy.memberSlots) {
+		for range 10 * cap(busy.memberSemaphore) {
 			go func() {
-				_ = busy.run(t.Context(), func() error {
+				_ = busy.runHash(t.Context(), func() error {
 					<-hold
 					return nil
 				})
@@ -80,7 +80,7 @@ func TestLoginsDoNotStarveOtherKeyspaces(t *testing.T) {
 		synctest.Wait()
 		other := false
 		go func() {
-			_ = busy.forTenant().run(t.Context(), func() error {
+			_ = busy.newTenantLimiter().runHash(t.Context(), func() error {
 				other = true
 				return nil
 			})
@@ -98,15 +98,15 @@ func TestLoginsDoNotStarveOtherKeyspaces(t *testing.T) {
 // Even if the hashes of a keyspace never end, another keyspace can hash its passwords.
 func TestSlowHashesDoNotStarveOtherKeyspaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		member, hold := passwordLimiter{memberSlots: make(chan struct{}, 3)}, make(chan struct{})
-		busy := member.forTenant()
+		member, hold := passwordLimiter{memberSemaphore: make(chan struct{}, 3)}, make(chan struct{})
+		busy := member.newTenantLimiter()
 		for range 10 {
-			go func() { _ = busy.run(t.Context(), func() error { <-hold; return nil }) }()
+			go func() { _ = busy.runHash(t.Context(), func() error { <-hold; return nil }) }()
 		}
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := member.forTenant().run(ctx, func() error { return nil }); err != nil {
+		if err := member.newTenantLimiter().runHash(ctx, func() error { return nil }); err != nil {
 			t.Errorf("another keyspace: %v", err)
 		}
 		close(hold)
@@ -126,7 +126,7 @@ func costly(t *testing.T, cost int) string {
 // Clients may send the hash of a new password. A hash that takes minutes to check would hold up all
 // logins, so it is refused.
 func TestCostlyHashesAreRefused(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{})
+	a := serveAuthed(t, auth.TokenScheme{})
 	root := a.as(t, "root", "top-secret")
 	for cost, want := range map[int]codes.Code{bcrypt.MinCost: codes.OK, 14: codes.OK, 15: codes.InvalidArgument, bcrypt.MaxCost: codes.InvalidArgument} {
 		_, err := a.auth.UserChangePassword(root, &pb.AuthUserChangePasswordRequest{Name: "u", HashedPassword: costly(t, cost)})
@@ -135,7 +135,7 @@ func TestCostlyHashesAreRefused(t *testing.T) {
 		}
 	}
 	hash, err := base64.StdEncoding.DecodeString(costly(t, 15))
-	if err := errors.Join(err, auth.CheckHash("u", hash, 15)); err != nil {
+	if err := errors.Join(err, auth.CheckPasswordHashCost("u", hash, 15)); err != nil {
 		t.Errorf("a cost that the members have, too: %v", err)
 	}
 }

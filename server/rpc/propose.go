@@ -17,15 +17,15 @@ import (
 // ID, the caller and the request type.
 const proposalOverheadBytes = 18
 
-// isTooLarge reports whether a request of the given size exceeds the limit for proposals.
-func (s *Server) isTooLarge(sizeBytes int) bool {
+// exceedsProposalSizeLimit reports whether a request of the given size exceeds the limit for proposals.
+func (s *Server) exceedsProposalSizeLimit(sizeBytes int) bool {
 	return sizeBytes+proposalOverheadBytes > s.opts.MaxRequestBytes
 }
 
 // propose proposes a request on behalf of the caller, waits until it is applied, and returns the response.
 // The error can be returned to the client.
-func (s *Server) propose(ctx context.Context, kind state.Kind, r proto.Message) (proto.Message, error) {
-	identity, err := s.identify(ctx)
+func (s *Server) propose(ctx context.Context, kind state.CommandKind, r proto.Message) (proto.Message, error) {
+	identity, err := s.identifyCaller(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
@@ -35,8 +35,8 @@ func (s *Server) propose(ctx context.Context, kind state.Kind, r proto.Message) 
 // proposeAs is like propose for an already identified caller. An inline handler is suspended here and does
 // not run again: the command's response goes straight to the client. Handlers that can run inline must
 // therefore return that response unchanged.
-func (s *Server) proposeAs(ctx context.Context, identity auth.Identity, kind state.Kind, r proto.Message) (proto.Message, error) {
-	c := callFromContext(ctx)
+func (s *Server) proposeAs(ctx context.Context, identity auth.Identity, kind state.CommandKind, r proto.Message) (proto.Message, error) {
+	c := unaryCallFromContext(ctx)
 	begin := requestStartTime(c, r)
 	command, err := s.buildCommand(ctx, identity, kind, r)
 	if err != nil {
@@ -49,7 +49,7 @@ func (s *Server) proposeAs(ctx context.Context, identity auth.Identity, kind sta
 		if c.request != r {
 			return nil, c.suspend(needsGoroutine)
 		}
-		c.kind, c.identity = kind, identity
+		c.commandKind, c.callerIdentity = kind, identity
 		return nil, c.suspend(needsCommit)
 	}
 	res, err := s.proposeAndWait(ctx, command)
@@ -58,28 +58,28 @@ func (s *Server) proposeAs(ctx context.Context, identity auth.Identity, kind sta
 
 // buildCommand encodes a request as a command, after checking the size limit, the NOSPACE alarm and the quota
 // for reused values.
-func (s *Server) buildCommand(ctx context.Context, identity auth.Identity, kind state.Kind, r proto.Message) (c state.Command, err error) {
+func (s *Server) buildCommand(ctx context.Context, identity auth.Identity, kind state.CommandKind, r proto.Message) (c state.Command, err error) {
 	c.Kind, c.Caller = kind, identity
-	if call := callFromContext(ctx); call != nil && call.request == r && call.encoded != nil {
-		c.Body = call.encoded
+	if call := unaryCallFromContext(ctx); call != nil && call.request == r && call.encodedRequest != nil {
+		c.Body = call.encodedRequest
 	} else if c.Body, err = proto.Marshal(r); err != nil {
 		return c, rpcerr.ToGRPC(err)
 	}
-	if s.isTooLarge(len(c.Body)) {
+	if s.exceedsProposalSizeLimit(len(c.Body)) {
 		return c, rpctypes.ErrGRPCRequestTooLarge
 	}
 	if err := s.checkNoSpaceAlarm(ctx, r); err != nil {
 		return c, err
 	}
-	c.RewrittenBytes, err = s.checkReusedValues(ctx, identity, r)
+	c.RewrittenValueBytes, err = s.checkReusedValues(ctx, identity, r)
 	return c, err
 }
 
 // proposeAndWait reserves memory for a command, proposes it and waits until it is applied.
-func (s *Server) proposeAndWait(ctx context.Context, c state.Command) (state.Result, error) {
-	d := s.newReservation(ctx, s.requestBudget)
+func (s *Server) proposeAndWait(ctx context.Context, c state.Command) (state.CommandResult, error) {
+	d := s.newMemoryReservation(ctx, s.requestMemoryBudget)
 	if err := d.Grow(len(c.Body)); err != nil {
-		return state.Result{}, err
+		return state.CommandResult{}, err
 	}
 	defer d.Release()
 	res, _, err := s.backend.Propose(ctx, c)
@@ -87,10 +87,10 @@ func (s *Server) proposeAndWait(ctx context.Context, c state.Command) (state.Res
 }
 
 // finishProposal builds the response to an applied command and records the request's latency.
-func (s *Server) finishProposal(ctx context.Context, kind state.Kind, begin time.Time, res state.Result, err error) (proto.Message, error) {
-	if res.Deferred != nil {
+func (s *Server) finishProposal(ctx context.Context, kind state.CommandKind, begin time.Time, res state.CommandResult, err error) (proto.Message, error) {
+	if res.DeferredReads != nil {
 		reservation := responseReservation(ctx)
-		res.Err = res.Deferred.Read(func(sizeBytes int) error { return reservation.GrowUpTo(s.opts.MaxWriteResponseBytes, sizeBytes) })
+		res.Err = res.DeferredReads.CompleteResponse(func(sizeBytes int) error { return reservation.GrowUpTo(s.opts.MaxWriteResponseBytes, sizeBytes) })
 	}
 	m, err := s.proposalResponse(res, err)
 	s.requestMetrics.ObserveProposal(kind, time.Since(begin), err)
@@ -101,16 +101,16 @@ func (s *Server) finishProposal(ctx context.Context, kind state.Kind, begin time
 type responseWithHeader interface{ GetHeader() *pb.ResponseHeader }
 
 // proposalResponse converts the result of a proposal into the response or error for the client.
-func (s *Server) proposalResponse(res state.Result, err error) (proto.Message, error) {
+func (s *Server) proposalResponse(res state.CommandResult, err error) (proto.Message, error) {
 	if err != nil {
-		s.metrics.proposalsFailed.Add(1)
+		s.storeMetrics.failedProposalCount.Add(1)
 		return nil, rpcerr.ToGRPC(err)
 	}
 	if res.Err != nil {
 		return nil, rpcerr.ToGRPC(res.Err)
 	}
 	if r, ok := res.Response.(responseWithHeader); ok {
-		s.fillHeader(r.GetHeader())
+		s.fillResponseHeader(r.GetHeader())
 	}
 	return res.Response, nil
 }

@@ -19,8 +19,8 @@ const leaseOverheadBytes = 64
 
 // quotaBytes returns the keyspace's storage quota, which is negative if there is none.
 func (s *Server) quotaBytes() int64 {
-	if s.tenant != nil {
-		return s.tenant.policy().QuotaBytes
+	if s.tenantAPI != nil {
+		return s.tenantAPI.accessPolicy().QuotaBytes
 	}
 	return s.opts.QuotaBytes
 }
@@ -29,7 +29,7 @@ func (s *Server) quotaBytes() int64 {
 // limit.
 func (s *Server) fitsQuota(costBytes int) bool {
 	quota, k := s.quotaBytes(), s.backend.Keyspace()
-	return !k.KV().Full() && (quota < 0 || k.Size().CountedBytes()+int64(costBytes) < quota)
+	return !k.KV().IsKeyLimitReached() && (quota < 0 || k.Size().QuotaUsageBytes()+int64(costBytes) < quota)
 }
 
 // checkQuota rejects a request that would exceed the quota. It also raises the NOSPACE alarm, which makes all
@@ -38,7 +38,7 @@ func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
 	if costBytes == 0 || s.fitsQuota(costBytes) {
 		return nil
 	}
-	if s.tenant != nil && !s.backend.Keyspace().KV().BackgroundWorkDone() { // space may be reclaimed soon without intervention, so raise no alarm
+	if s.tenantAPI != nil && !s.backend.Keyspace().KV().BackgroundWorkDone() { // space may be reclaimed soon without intervention, so raise no alarm
 		return rpctypes.ErrGRPCNoSpace
 	}
 	if err := suspendIfInline(ctx); err != nil {
@@ -58,10 +58,10 @@ func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
 }
 
 // checkReusedValues returns the total size of the existing values that a request rewrites through
-// ignore_value (see requests.ReusesValues). Together, these values must fit both the request size limit and
+// ignore_value (see requests.HasIgnoreValuePut). Together, these values must fit both the request size limit and
 // the quota.
 func (s *Server) checkReusedValues(ctx context.Context, identity auth.Identity, r proto.Message) (bytes int, err error) {
-	if !requests.ReusesValues(r) {
+	if !requests.HasIgnoreValuePut(r) {
 		return 0, nil
 	}
 	if err := suspendIfInline(ctx); err != nil { // reading the values may hit the disk
@@ -72,10 +72,10 @@ func (s *Server) checkReusedValues(ctx context.Context, identity auth.Identity, 
 	if !ok {
 		txn = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: r.(*pb.PutRequest)}}}}
 	}
-	if users.CheckTxn(identity, txn, leaseKeys(k)) != nil {
+	if users.CheckTxn(identity, txn, newLeaseKeysLookup(k)) != nil {
 		return 0, nil // apply will deny the request, and the caller must learn nothing about the values
 	}
-	reused, err := requests.ReusedByTxn(k.KV(), txn)
+	reused, err := requests.SumIgnoreValuesInTxn(k.KV(), txn)
 	if err != nil {
 		return 0, rpcerr.ToGRPC(err)
 	}
@@ -88,7 +88,7 @@ func (s *Server) checkReusedValues(ctx context.Context, identity auth.Identity, 
 // checkLeaseQuota rejects a new lease if the memory of all leases would exceed the keyspace's quota. It
 // raises no alarm, because an alarm would also block puts, and leases expire on their own.
 func (s *Server) checkLeaseQuota() error {
-	if others := s.backend.Keyspace().Leases().Len(); !s.fitsQuota(leaseOverheadBytes + others*access.LeaseMemoryBytes) {
+	if others := s.backend.Keyspace().Leases().Len(); !s.fitsQuota(leaseOverheadBytes + others*access.MemoryBytesPerLease) {
 		return rpctypes.ErrGRPCNoSpace
 	}
 	return nil
@@ -96,7 +96,7 @@ func (s *Server) checkLeaseQuota() error {
 
 // blockedByNoSpaceAlarm reports whether this member knows of a NOSPACE alarm and the request would add data.
 func (s *Server) blockedByNoSpaceAlarm(r proto.Message) bool {
-	return s.backend.Keyspace().IsFull() && state.AddsData(r)
+	return s.backend.Keyspace().IsOutOfSpace() && state.AddsData(r)
 }
 
 // checkNoSpaceAlarm rejects a request before it is proposed if a NOSPACE alarm blocks it. Applying the

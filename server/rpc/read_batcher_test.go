@@ -38,7 +38,7 @@ func TestCanceledReadDoesNotFailBatch(t *testing.T) {
 		eventually(t, func() bool {
 			s.s.readBatcher.mu.Lock()
 			defer s.s.readBatcher.mu.Unlock()
-			return s.s.readBatcher.running && ok(s.s.readBatcher.next)
+			return s.s.readBatcher.isServingBatches && ok(s.s.readBatcher.pendingBatch)
 		})
 	}
 	first := read(t.Context())
@@ -50,7 +50,7 @@ func TestCanceledReadDoesNotFailBatch(t *testing.T) {
 	if err := <-impatient; status.Code(err) != codes.Canceled {
 		t.Errorf("the read that was given up: %v", err)
 	}
-	next(func(r *readBatch) bool { return r.waiting == 0 })
+	next(func(r *readBatch) bool { return r.uncanceledReadCount == 0 })
 	patient := read(t.Context())
 	next(func(r *readBatch) bool { return len(r.reads) == 2 })
 	close(s.hold)

@@ -14,37 +14,37 @@ import (
 	"metastore.io/metastore/server/rpc/callmetrics"
 )
 
-// recordCall records the metrics of a finished unary RPC and reports whether it should be logged. Slow RPCs
+// recordCallMetrics records the metrics of a finished unary RPC and reports whether it should be logged. Slow RPCs
 // are logged as warnings, and all others at debug level.
-func (s *Server) recordCall(method *callmetrics.Method, took time.Duration, err error) (shouldLog bool) {
-	method.Sent.Inc()
+func (s *Server) recordCallMetrics(method *callmetrics.MethodMetrics, took time.Duration, err error) (shouldLog bool) {
+	method.MessagesSent.Inc()
 	method.ObserveHandled(took, err)
-	return s.opts.Logger.Enabled(context.Background(), s.logLevelFor(took))
+	return s.opts.Logger.Enabled(context.Background(), s.logLevelForLatency(took))
 }
 
-func (s *Server) logLevelFor(took time.Duration) slog.Level {
-	if took > s.opts.WarnRequestAfter {
+func (s *Server) logLevelForLatency(took time.Duration) slog.Level {
+	if took > s.opts.SlowRequestThreshold {
 		return slog.LevelWarn
 	}
 	return slog.LevelDebug
 }
 
-// log logs the RPC's method, keys, sizes and client address. It never logs values.
-func (c *unaryCall) log(resp any, took time.Duration) {
+// logRequestStats logs the RPC's method, keys, sizes and client address. It never logs values.
+func (c *unaryCall) logRequestStats(resp any, took time.Duration) {
 	remote := ""
 	if p, ok := peer.FromContext(c.Context); ok {
 		remote = p.Addr.String()
 	}
-	requests, requestBytes := messageStats(c.request)
-	responses, responseBytes := messageStats(resp)
-	c.s.opts.Logger.Log(c.Context, c.s.logLevelFor(took), "request stats",
+	requests, requestBytes := messageKeyCountAndSize(c.request)
+	responses, responseBytes := messageKeyCountAndSize(resp)
+	c.server.opts.Logger.Log(c.Context, c.server.logLevelForLatency(took), "request stats",
 		"start time", c.startTime, "time spent", took, "remote", remote,
-		"response type", c.header.method.Name, "request count", requests, "request size", requestBytes,
-		"response count", responses, "response size", responseBytes+c.extraKVs.SizeBytes(), "request content", summarizeRequest(c.header.method.Name, c.request))
+		"response type", c.metadata.methodMetrics.FullMethodName, "request count", requests, "request size", requestBytes,
+		"response count", responses, "response size", responseBytes+c.encodedResponseKVs.SizeBytes(), "request content", summarizeRequest(c.metadata.methodMetrics.FullMethodName, c.request))
 }
 
-// messageStats returns the number of keys in a message and its encoded size.
-func messageStats(m any) (count int64, sizeBytes int) {
+// messageKeyCountAndSize returns the number of keys in a message and its encoded size.
+func messageKeyCountAndSize(m any) (count int64, sizeBytes int) {
 	msg, ok := m.(proto.Message)
 	if !ok || !msg.ProtoReflect().IsValid() {
 		return 0, 0
@@ -67,11 +67,11 @@ func summarizeRequest(method string, req any) string {
 	name := path.Base(method)
 	switch t := req.(type) {
 	case *pb.RangeRequest:
-		return name + " key:" + quoteKey(t.GetKey()) + " range_end:" + quoteKey(t.GetRangeEnd())
+		return name + " key:" + quoteKeyForLog(t.GetKey()) + " range_end:" + quoteKeyForLog(t.GetRangeEnd())
 	case *pb.PutRequest:
-		return name + " key:" + quoteKey(t.GetKey())
+		return name + " key:" + quoteKeyForLog(t.GetKey())
 	case *pb.DeleteRangeRequest:
-		return name + " key:" + quoteKey(t.GetKey()) + " range_end:" + quoteKey(t.GetRangeEnd())
+		return name + " key:" + quoteKeyForLog(t.GetKey()) + " range_end:" + quoteKeyForLog(t.GetRangeEnd())
 	}
 	return name
 }
@@ -79,7 +79,7 @@ func summarizeRequest(method string, req any) string {
 // maxLoggedKeyBytes is the length at which keys are truncated in the log.
 const maxLoggedKeyBytes = 256
 
-func quoteKey(key []byte) string {
+func quoteKeyForLog(key []byte) string {
 	if len(key) > maxLoggedKeyBytes {
 		return strconv.Quote(string(key[:maxLoggedKeyBytes])) + "..."
 	}

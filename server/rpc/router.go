@@ -23,74 +23,74 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// router selects the keyspace for an RPC by its host name. With the domain stores.example.org,
+// keyspaceRouter selects the keyspace for an RPC by its host name. With the domain stores.example.org,
 // shop.stores.example.org routes to the keyspace shop. A name inside a domain never routes to the default
 // keyspace, which the router does not manage.
-type router struct {
+type keyspaceRouter struct {
 	defaultServer *Server
-	// domains are the keyspace domains, each with a leading dot. They are sorted longest first, because one
+	// keyspaceDomains are the keyspace domains, each with a leading dot. They are sorted longest first, because one
 	// domain may be nested in another. Without domains, no name routes to a keyspace.
-	domains []string
+	keyspaceDomains []string
 	// keyspacesService implements the Keyspaces service. It also serves the restores that tenants send to
 	// their own endpoints.
 	keyspacesService *admin.KeyspacesServer
 
 	mu sync.RWMutex
-	// tenants caches the API of each keyspace that has been used, by its original ID (Keyspaces.Origin).
-	tenants map[state.KeyspaceID]*tenantAPI
+	// tenantByOriginID caches the API of each keyspace that has been used, by its original ID (Keyspaces.Origin).
+	tenantByOriginID map[state.KeyspaceID]*tenantAPI
 
-	clientCAs *access.CATracker
+	clientCATracker *access.CATracker
 }
 
-func newRouter(s *Server) *router {
-	r := &router{defaultServer: s, clientCAs: access.NewCATracker(s.opts.IsTrustedClientCA), tenants: map[state.KeyspaceID]*tenantAPI{}}
+func newKeyspaceRouter(s *Server) *keyspaceRouter {
+	r := &keyspaceRouter{defaultServer: s, clientCATracker: access.NewCATracker(s.opts.IsTrustedClientCA), tenantByOriginID: map[state.KeyspaceID]*tenantAPI{}}
 	r.keyspacesService = admin.NewKeyspacesServer(s.adminOptions())
 	for _, domain := range s.opts.KeyspaceDomains {
-		r.domains = append(r.domains, "."+strings.Trim(domain, "."))
+		r.keyspaceDomains = append(r.keyspaceDomains, "."+strings.Trim(domain, "."))
 	}
-	slices.SortFunc(r.domains, func(a, b string) int { return len(b) - len(a) })
+	slices.SortFunc(r.keyspaceDomains, func(a, b string) int { return len(b) - len(a) })
 	return r
 }
 
-// errHostMismatch rejects an RPC whose :authority selects a different keyspace than the server name of the
+// errAuthoritySNIMismatch rejects an RPC whose :authority selects a different keyspace than the server name of the
 // TLS handshake. HTTP/2 clients may reuse one connection for several host names.
-var errHostMismatch = status.Error(codes.PermissionDenied, "the request addresses a different keyspace than the TLS server name of its connection")
+var errAuthoritySNIMismatch = status.Error(codes.PermissionDenied, "the request addresses a different keyspace than the TLS server name of its connection")
 
 // keyspaceName returns the name of the keyspace that an RPC addresses. isTenant is false for the default
 // keyspace.
-func (r *router) keyspaceName(ctx context.Context) (name string, isTenant bool, err error) {
-	if r == nil || len(r.domains) == 0 {
+func (r *keyspaceRouter) keyspaceName(ctx context.Context) (name string, isTenant bool, err error) {
+	if r == nil || len(r.keyspaceDomains) == 0 {
 		return "", false, nil
 	}
 	if host := metadata.ValueFromIncomingContext(ctx, ":authority"); len(host) > 0 {
-		name, isTenant = r.parseHost(host[0])
+		name, isTenant = r.parseKeyspaceHost(host[0])
 	}
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
-			return name, isTenant, r.checkHandshake(name, isTenant, info.State.ServerName)
+			return name, isTenant, r.checkTLSServerName(name, isTenant, info.State.ServerName)
 		}
 	}
 	return name, isTenant, nil
 }
 
-// checkHandshake verifies that the TLS server name selects the same keyspace as the RPC.
-func (r *router) checkHandshake(name string, isTenant bool, serverName string) error {
-	if handshakeName, inDomain := r.parseHost(serverName); handshakeName != name || inDomain != isTenant {
-		return errHostMismatch
+// checkTLSServerName verifies that the TLS server name selects the same keyspace as the RPC.
+func (r *keyspaceRouter) checkTLSServerName(name string, isTenant bool, serverName string) error {
+	if handshakeName, inDomain := r.parseKeyspaceHost(serverName); handshakeName != name || inDomain != isTenant {
+		return errAuthoritySNIMismatch
 	}
 	return nil
 }
 
-// parseHost returns the part of a host name that precedes the keyspace domain. inDomain is false if the host
+// parseKeyspaceHost returns the part of a host name that precedes the keyspace domain. inDomain is false if the host
 // name is outside all domains. The host name may include a port. Unusual spellings of a name inside a domain
 // are accepted so that they do not fall through to the default keyspace.
-func (r *router) parseHost(host string) (name string, inDomain bool) {
+func (r *keyspaceRouter) parseKeyspaceHost(host string) (name string, inDomain bool) {
 	host = strings.TrimLeft(host, "[")
 	if i := strings.IndexAny(host, ":]"); i >= 0 {
 		host = host[:i]
 	}
 	host = strings.TrimRight(host, ".")
-	for _, domain := range r.domains {
+	for _, domain := range r.keyspaceDomains {
 		if n := len(host) - len(domain); n >= 0 && strings.EqualFold(host[n:], domain) {
 			return strings.ToLower(host[:n]), true
 		}
@@ -98,53 +98,53 @@ func (r *router) parseHost(host string) (name string, inDomain bool) {
 	return "", false
 }
 
-// find returns the API of the named keyspace, or nil if the keyspace is unknown to this member or not ready.
-func (r *router) find(name string) *tenantAPI {
-	k := r.defaultServer.opts.Keyspaces.Find(name)
-	if k == nil || !k.Ready() {
+// findTenant returns the API of the named keyspace, or nil if the keyspace is unknown to this member or not ready.
+func (r *keyspaceRouter) findTenant(name string) *tenantAPI {
+	k := r.defaultServer.opts.Keyspaces.FindKeyspace(name)
+	if k == nil || !k.IsServable() {
 		return nil
 	}
-	return r.getOrCreate(k)
+	return r.getOrCreateTenant(k)
 }
 
-// getOrCreate returns the API of a keyspace, creating it on first use.
-func (r *router) getOrCreate(k *state.Keyspace) *tenantAPI {
-	origin := r.defaultServer.opts.Keyspaces.Origin(k.ID())
+// getOrCreateTenant returns the API of a keyspace, creating it on first use.
+func (r *keyspaceRouter) getOrCreateTenant(k *state.Keyspace) *tenantAPI {
+	origin := r.defaultServer.opts.Keyspaces.OriginalKeyspaceID(k.ID())
 	r.mu.RLock()
-	api := r.tenants[origin]
+	api := r.tenantByOriginID[origin]
 	r.mu.RUnlock()
 	if api != nil {
 		return api
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if api = r.tenants[origin]; api == nil {
-		for id, old := range r.tenants { // a full scan is fine, because keyspaces are rarely created or deleted
+	if api = r.tenantByOriginID[origin]; api == nil {
+		for id, old := range r.tenantByOriginID { // a full scan is fine, because keyspaces are rarely created or deleted
 			if old.server.backend.Keyspace().IsDeleted() {
-				delete(r.tenants, id)
+				delete(r.tenantByOriginID, id)
 			}
 		}
 		api = newTenantAPI(r.defaultServer, k)
-		r.tenants[origin] = api
+		r.tenantByOriginID[origin] = api
 	}
 	return api
 }
 
 // rejectedCount returns how many requests and watchers the keyspace's limits have rejected. It does not
 // create an API for an unused keyspace.
-func (r *router) rejectedCount(k *state.Keyspace) uint64 {
+func (r *keyspaceRouter) rejectedCount(k *state.Keyspace) uint64 {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if api := r.tenants[r.defaultServer.opts.Keyspaces.Origin(k.ID())]; api != nil {
-		return api.rejected.Load()
+	if api := r.tenantByOriginID[r.defaultServer.opts.Keyspaces.OriginalKeyspaceID(k.ID())]; api != nil {
+		return api.rejectedCount.Load()
 	}
 	return 0
 }
 
-// await returns the API of the named keyspace. The keyspace may just have been created through another
+// awaitTenant returns the API of the named keyspace. The keyspace may just have been created through another
 // member, so this member catches up before it reports that the keyspace does not exist.
-func (r *router) await(ctx context.Context, name string) (*tenantAPI, error) {
-	if api := r.find(name); api != nil {
+func (r *keyspaceRouter) awaitTenant(ctx context.Context, name string) (*tenantAPI, error) {
+	if api := r.findTenant(name); api != nil {
 		return api, nil
 	}
 	if err := suspendIfInline(ctx); err != nil {
@@ -153,10 +153,10 @@ func (r *router) await(ctx context.Context, name string) (*tenantAPI, error) {
 	if err := r.defaultServer.opts.Keyspaces.AwaitKeyspace(ctx, name); err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	if api := r.find(name); api != nil {
+	if api := r.findTenant(name); api != nil {
 		return api, nil
 	}
-	if r.defaultServer.opts.Keyspaces.Find(name) != nil {
+	if r.defaultServer.opts.Keyspaces.FindKeyspace(name) != nil {
 		return nil, status.Errorf(codes.Unavailable, "keyspace %q is being imported", name)
 	}
 	return nil, status.Errorf(codes.NotFound, "keyspace %q not found", name)
@@ -176,16 +176,16 @@ func errDefaultKeyspaceOnly(method string) error {
 // RegisterService implements grpc.ServiceRegistrar. The transport never calls a tenant's services directly;
 // the Server of the default keyspace dispatches to them.
 func (a *tenantAPI) RegisterService(d *grpc.ServiceDesc, service any) {
-	a.services[d.ServiceName] = service
+	a.serviceByName[d.ServiceName] = service
 	for _, m := range d.Methods {
 		if name := "/" + d.ServiceName + "/" + m.MethodName; !defaultKeyspaceOnlyMethods[name] {
-			a.handlers[name] = bindHandler(m.Handler, service)
+			a.unaryHandlerByMethod[name] = bindUnaryHandler(m.Handler, service)
 		}
 	}
 }
 
-// bindHandler extracts the handler of a unary method in the form that an interceptor receives.
-func bindHandler(m grpc.MethodHandler, service any) (bound grpc.UnaryHandler) {
+// bindUnaryHandler extracts the handler of a unary method in the form that an interceptor receives.
+func bindUnaryHandler(m grpc.MethodHandler, service any) (bound grpc.UnaryHandler) {
 	decode := func(any) error { return nil }
 	capture := func(_ context.Context, _ any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		bound = handler
@@ -197,12 +197,12 @@ func bindHandler(m grpc.MethodHandler, service any) (bound grpc.UnaryHandler) {
 	return bound
 }
 
-// streamService returns the tenant's implementation of the service that a streaming method belongs to.
-func (a *tenantAPI) streamService(method string) (any, error) {
+// serviceForStreamMethod returns the tenant's implementation of the service that a streaming method belongs to.
+func (a *tenantAPI) serviceForStreamMethod(method string) (any, error) {
 	if method == metastorepb.Keyspaces_Import_FullMethodName {
-		return a.router.keyspacesService.ForTenant(adminTenant{a}), nil
+		return a.keyspaceRouter.keyspacesService.ForTenantRestore(adminTenant{a}), nil
 	}
-	if s := a.services[strings.TrimPrefix(path.Dir(method), "/")]; s != nil {
+	if s := a.serviceByName[strings.TrimPrefix(path.Dir(method), "/")]; s != nil {
 		return s, nil
 	}
 	return nil, errDefaultKeyspaceOnly(method)

@@ -14,18 +14,18 @@ import (
 )
 
 func TestNamesOfKeyspaces(t *testing.T) {
-	domain := newRouter(&Server{opts: Options{KeyspaceDomains: []string{"x.svc", "stores.test", "x.svc.cluster.local", "svc.cluster.local"}}})
+	domain := newKeyspaceRouter(&Server{opts: Options{KeyspaceDomains: []string{"x.svc", "stores.test", "x.svc.cluster.local", "svc.cluster.local"}}})
 	for host, want := range map[string]string{
 		"a.stores.test": "a", "a.stores.test:2379": "a", "A.Stores.Test": "a", "a.b.stores.test": "a.b", ".stores.test": "",
 		"a.stores.test.": "a", "a.stores.test..": "a", "a.stores.test..:2379": "a", "a.stores.test:2379:": "a", "[a.stores.test]:2379": "a",
 		"a.x.svc": "a", "a.x.svc.cluster.local": "a", "a.b.svc.cluster.local": "a.b",
 	} {
-		if name, in := domain.parseHost(host); !in || name != want {
+		if name, in := domain.parseKeyspaceHost(host); !in || name != want {
 			t.Errorf("%s: %q, %v", host, name, in)
 		}
 	}
 	for _, host := range []string{"", ".", "localhost:2379", "127.0.0.1:2379", "[::1]:2379", "::1", "stores.test", "astores.test", "a.stores.test.org", "a.svc"} {
-		if name, in := domain.parseHost(host); in {
+		if name, in := domain.parseKeyspaceHost(host); in {
 			t.Errorf("%s: %q is inside the domain", host, name)
 		}
 	}
@@ -54,7 +54,7 @@ func TestMessagesBeyondTheDeadline(t *testing.T) {
 		info := &state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
-		s := &tenantStream{ServerStream: endless{ctx: ctx}, tenant: &tenantAPI{router: &router{}, server: &Server{backend: withSettings{info: info}}}}
+		s := &tenantStream{ServerStream: endless{ctx: ctx}, tenant: &tenantAPI{keyspaceRouter: &keyspaceRouter{}, server: &Server{backend: withSettings{info: info}}}}
 		if err := s.RecvMsg(nil); err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func TestMessagesBeyondTheDeadline(t *testing.T) {
 func TestCanceledStreamsRefundTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		info := &state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}
-		in := &tenantAPI{router: &router{}, server: &Server{backend: withSettings{info: info}}}
+		in := &tenantAPI{keyspaceRouter: &keyspaceRouter{}, server: &Server{backend: withSettings{info: info}}}
 		receive := func(ctx context.Context) error {
 			return (&tenantStream{ServerStream: endless{ctx: ctx}, tenant: in}).RecvMsg(nil)
 		}

@@ -18,43 +18,43 @@ const (
 	// cover. Applying the transaction blocks all other commands, including those of other keyspaces. As in
 	// etcd, the default keyspace has no such limit.
 	maxScannedKeys = 100_000
-	// scannedKeyBytes is what each scanned key adds to the size of a request for rate limiting (see
-	// rateLimitBytes).
-	scannedKeyBytes = 64
+	// rateLimitBytesPerScannedKey is what each scanned key adds to the size of a request for rate limiting (see
+	// rateLimitCostBytes).
+	rateLimitBytesPerScannedKey = 64
 )
 
 // checkScanLimit rejects a transaction that would block apply for too long. It must run before the proposal,
 // because a committed transaction has to be applied.
 func (s *Server) checkScanLimit(ctx context.Context, r *pb.TxnRequest) error {
-	if s.tenant == nil {
+	if s.tenantAPI == nil {
 		return nil
 	}
 	k := s.backend.Keyspace()
-	n := k.ScannedKeys(r)
+	n := k.EstimateScannedKeys(r)
 	if n <= maxScannedKeys {
 		return nil
 	}
 	if err := suspendIfInline(ctx); err != nil { // the permission check visits every key of a lease
 		return err
 	}
-	identity, err := s.identify(ctx)
+	identity, err := s.identifyCaller(ctx)
 	if err != nil {
 		return rpcerr.ToGRPC(err)
 	}
-	if k.Auth().CheckTxn(identity, r, leaseKeys(k)) != nil {
+	if k.Auth().CheckTxn(identity, r, newLeaseKeysLookup(k)) != nil {
 		return nil // apply will deny the request, and the caller must learn nothing about the keys
 	}
 	return status.Errorf(codes.InvalidArgument, "etcdserver: the ranges of a write transaction may cover at most %d keys, but these cover %d", maxScannedKeys, n)
 }
 
-// rateLimitBytes returns the size of a request as the keyspace's rate limiter counts it (see
-// access.Policy.ReserveRequest).
-func (s *Server) rateLimitBytes(r proto.Message) int {
+// rateLimitCostBytes returns the size of a request as the keyspace's rate limiter counts it (see
+// access.Policy.ReserveRequestTokens).
+func (s *Server) rateLimitCostBytes(r proto.Message) int {
 	n := proto.Size(r)
 	switch t := r.(type) {
 	case *pb.TxnRequest:
 		if !txn.IsReadOnly(t) && requests.CheckTxn(t, s.opts.MaxTxnOps) == nil {
-			n += scannedKeyBytes * int(s.backend.Keyspace().ScannedKeys(t))
+			n += rateLimitBytesPerScannedKey * int(s.backend.Keyspace().EstimateScannedKeys(t))
 		}
 	case *pb.AuthUserAddRequest, *pb.AuthUserDeleteRequest, *pb.AuthUserChangePasswordRequest,
 		*pb.AuthUserGrantRoleRequest, *pb.AuthUserRevokeRoleRequest, *pb.AuthRoleAddRequest, *pb.AuthRoleDeleteRequest,

@@ -29,7 +29,7 @@ func TestTxnScanLimit(t *testing.T) {
 	}
 	s.Register(grpc.NewServer())
 	const perTxn = 100
-	owner, keyspace := &kvServer{Server: s}, &kvServer{Server: s.router.find("a").server}
+	owner, keyspace := &kvServer{Server: s}, &kvServer{Server: s.keyspaceRouter.findTenant("a").server}
 	put := func(key string) *pb.RequestOp {
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key), Value: []byte("v")}}}
 	}
@@ -104,18 +104,18 @@ func TestTxnReadsCountTowardRateLimit(t *testing.T) {
 	}
 	const keys = 100
 	for i := range keys {
-		call(t.Context(), pb.KV_Put_FullMethodName, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, access.RequestUnitBytes)})
+		call(t.Context(), pb.KV_Put_FullMethodName, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, access.BytesPerRateLimitToken)})
 	}
-	a := s.router.find("a")
+	a := s.keyspaceRouter.findTenant("a")
 	txn := &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("k"), RangeEnd: []byte("l")}}, Success: []*pb.RequestOp{
 		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("k")}}},
 	}}
-	if got, want := a.server.rateLimitBytes(txn), proto.Size(txn)+keys*scannedKeyBytes; got != want {
+	if got, want := a.server.rateLimitCostBytes(txn), proto.Size(txn)+keys*rateLimitBytesPerScannedKey; got != want {
 		t.Errorf("a transaction that compares %d keys counts as %d bytes, want %d", keys, got, want)
 	}
 	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(":authority", "a.example.org"))
 	call(ctx, pb.KV_DeleteRange_FullMethodName, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
-	if debt := a.policy().ResponseDelay(); debt < 29*time.Second {
-		t.Errorf("after an answer with %d values of %d bytes, a list waits for %v", keys, access.RequestUnitBytes, debt)
+	if debt := a.accessPolicy().RangeThrottleDelay(); debt < 29*time.Second {
+		t.Errorf("after an answer with %d values of %d bytes, a list waits for %v", keys, access.BytesPerRateLimitToken, debt)
 	}
 }

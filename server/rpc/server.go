@@ -33,66 +33,66 @@ type Server struct {
 	// tenantAPI.httpHandler).
 	*httpapi.Endpoints
 
-	backend        Backend
-	opts           Options
-	metrics        *metrics
-	requestMetrics *callmetrics.Requests
-	codec          *codec.Codec
-	readBatcher    readBatcher
-	grpcMetrics    *callmetrics.Methods
-	leaderMonitor  leaderMonitor
-	// now is the clock used for JWTs.
-	now func() time.Time
+	backend           Backend
+	opts              Options
+	storeMetrics      *storeMetricsCollector
+	requestMetrics    *callmetrics.RequestMetrics
+	codec             *codec.Codec
+	readBatcher       readBatcher
+	grpcMetrics       *callmetrics.GRPCMetrics
+	leaderLossMonitor leaderLossMonitor
+	// jwtClock is the clock used for JWTs.
+	jwtClock func() time.Time
 	// defragLock is held while a defragmentation runs.
 	defragLock         chan struct{}
-	health             *health.Server
-	healthCheckMetrics httpapi.CheckMetrics
-	// snapshotSlots limits the concurrent Snapshot RPCs.
-	snapshotSlots chan struct{}
+	healthServer       *health.Server
+	healthCheckMetrics httpapi.HealthCheckMetrics
+	// snapshotSemaphore limits the concurrent Snapshot RPCs.
+	snapshotSemaphore chan struct{}
 	// hashLock is held while this keyspace is being hashed. hashSemaphore is shared by all keyspaces and
 	// limits the concurrent hashes on the member.
-	hashLock, hashSlots chan struct{}
-	// changesReadSlots limits the concurrent change feed reads.
-	changesReadSlots chan struct{}
-	// requestBudget and responseBudget bound the memory of RPCs across all keyspaces.
-	requestBudget, responseBudget *budget.Budget
-	passwordLimiter               passwordLimiter
+	hashLock, hashSemaphore chan struct{}
+	// changesReadSemaphore limits the concurrent change feed reads.
+	changesReadSemaphore chan struct{}
+	// requestMemoryBudget and responseMemoryBudget bound the memory of RPCs across all keyspaces.
+	requestMemoryBudget, responseMemoryBudget *budget.Budget
+	passwordLimiter                           passwordLimiter
 
 	// keyspaceRouter is set only on the default keyspace's Server, and only if tenant keyspaces are enabled.
 	// tenantAPI is set only on a tenant's Server.
-	router *router
-	tenant *tenantAPI
+	keyspaceRouter *keyspaceRouter
+	tenantAPI      *tenantAPI
 }
 
 // New creates the Server of the default keyspace. It registers metrics, so each Server needs its own
 // registry.
 func New(b Backend, o Options) (*Server, error) {
 	s := &Server{
-		backend: b, opts: o.withDefaults(), now: time.Now, health: health.NewServer(), codec: codec.New(), passwordLimiter: newPasswordLimiter(),
-		healthCheckMetrics: httpapi.NewCheckMetrics(), requestMetrics: callmetrics.NewRequests(), grpcMetrics: callmetrics.NewMethods(o.Histograms),
-		defragLock: make(chan struct{}, 1), snapshotSlots: make(chan struct{}, maxSnapshots),
-		hashLock: make(chan struct{}, 1), hashSlots: make(chan struct{}, maxHashes), changesReadSlots: make(chan struct{}, maxChangesReads),
+		backend: b, opts: o.withDefaults(), jwtClock: time.Now, healthServer: health.NewServer(), codec: codec.New(), passwordLimiter: newPasswordLimiter(),
+		healthCheckMetrics: httpapi.NewHealthCheckMetrics(), requestMetrics: callmetrics.NewRequestMetrics(), grpcMetrics: callmetrics.NewGRPCMetrics(o.EnableLatencyHistograms),
+		defragLock: make(chan struct{}, 1), snapshotSemaphore: make(chan struct{}, maxConcurrentSnapshots),
+		hashLock: make(chan struct{}, 1), hashSemaphore: make(chan struct{}, maxConcurrentHashes), changesReadSemaphore: make(chan struct{}, maxConcurrentChangesReads),
 	}
-	s.requestBudget = budget.New(min(s.opts.RequestBudgetBytes, max(maxInFlightProposalBytes, 4*int64(s.opts.MaxRequestBytes))), s.opts.RequestBudgetBytes, nil)
-	s.responseBudget = budget.New(s.opts.ResponseBudgetBytes, s.opts.ResponseBudgetBytes, s.activity)
-	s.leaderMonitor, s.readBatcher.s = leaderMonitor{backend: b, timeout: s.opts.LeaderLossTimeout}, s
-	s.metrics, s.Endpoints = &metrics{s: s}, s.newEndpoints(s.opts.Registry)
-	if err := s.opts.Registry.Register(s.metrics); err != nil {
+	s.requestMemoryBudget = budget.New(min(s.opts.RequestBudgetBytes, max(maxInFlightProposalBytes, 4*int64(s.opts.MaxRequestBytes))), s.opts.RequestBudgetBytes, nil)
+	s.responseMemoryBudget = budget.New(s.opts.ResponseBudgetBytes, s.opts.ResponseBudgetBytes, s.activityCounter)
+	s.leaderLossMonitor, s.readBatcher.server = leaderLossMonitor{backend: b, leaderLossTimeout: s.opts.LeaderLossTimeout}, s
+	s.storeMetrics, s.Endpoints = &storeMetricsCollector{server: s}, s.newHTTPEndpoints(s.opts.MetricsRegistry)
+	if err := s.opts.MetricsRegistry.Register(s.storeMetrics); err != nil {
 		return nil, fmt.Errorf("register store metrics: %w", err)
 	}
-	if err := s.grpcMetrics.Register(s.opts.Registry); err != nil {
+	if err := s.grpcMetrics.Register(s.opts.MetricsRegistry); err != nil {
 		return nil, fmt.Errorf("register gRPC metrics: %w", err)
 	}
-	if err := s.requestMetrics.Register(s.opts.Registry); err != nil {
+	if err := s.requestMetrics.Register(s.opts.MetricsRegistry); err != nil {
 		return nil, fmt.Errorf("register request metrics: %w", err)
 	}
-	if err := s.healthCheckMetrics.Register(s.opts.Registry); err != nil {
+	if err := s.healthCheckMetrics.Register(s.opts.MetricsRegistry); err != nil {
 		return nil, fmt.Errorf("register health check metrics: %w", err)
 	}
 	if s.opts.Keyspaces != nil {
-		s.router = newRouter(s)
+		s.keyspaceRouter = newKeyspaceRouter(s)
 	}
-	s.setServing(true, "")
+	s.setHealthStatus(true, "")
 	return s, nil
 }
 
@@ -100,38 +100,38 @@ func New(b Backend, o Options) (*Server, error) {
 // serves this API. c performs the TLS handshakes.
 func (s *Server) TransportOptions(c credentials.TransportCredentials) grpcserver.Options {
 	return grpcserver.Options{
-		Credentials:          c,
-		Codec:                s.codec,
-		MaxReceiveBytes:      s.opts.MaxRequestBytes + requestOverheadBytes,
-		MaxConcurrentStreams: s.opts.MaxConcurrentStreams,
-		Enforcement:          keepalive.EnforcementPolicy{MinTime: s.opts.KeepAliveMinTime},
-		Keepalive:            keepalive.ServerParameters{Time: s.opts.KeepAliveInterval, Timeout: s.opts.KeepAliveTimeout},
-		MaxInlineBytes:       budget.ExemptBytes,
-		MaxUnreservedBytes:   s.opts.ResponseBudgetBytes / 4,
-		InlineHandlers:       s.inlineMethods(),
-		SendTimeoutStreams:   []string{pb.KV_RangeStream_FullMethodName},
-		Unary:                s.unaryInterceptor,
-		Stream: func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-			return s.grpcMetrics.CountStream(srv, ss, info.FullMethod, func(srv any, ss grpc.ServerStream) error { return s.streamInterceptor(srv, ss, info, next) })
+		Credentials:                c,
+		Codec:                      s.codec,
+		MaxRecvMessageBytes:        s.opts.MaxRequestBytes + requestOverheadBytes,
+		MaxConcurrentStreams:       s.opts.MaxConcurrentStreams,
+		KeepaliveEnforcement:       keepalive.EnforcementPolicy{MinTime: s.opts.KeepAliveMinTime},
+		Keepalive:                  keepalive.ServerParameters{Time: s.opts.KeepAliveInterval, Timeout: s.opts.KeepAliveTimeout},
+		MaxInlineRequestBytes:      budget.MaxUnreservedMessageBytes,
+		MaxUnreservedResponseBytes: s.opts.ResponseBudgetBytes / 4,
+		InlineFactoryByMethod:      s.inlineHandlerFactories(),
+		SendTimeoutStreamMethods:   []string{pb.KV_RangeStream_FullMethodName},
+		UnaryInterceptor:           s.unaryInterceptor,
+		StreamInterceptor: func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+			return s.grpcMetrics.ServeAndCountStream(srv, ss, info.FullMethod, func(srv any, ss grpc.ServerStream) error { return s.streamInterceptor(srv, ss, info, next) })
 		},
 	}
 }
 
-// Registrar is a gRPC server on which services can be registered.
-type Registrar interface {
+// ServiceRegistrar is a gRPC server on which services can be registered.
+type ServiceRegistrar interface {
 	grpc.ServiceRegistrar
 	GetServiceInfo() map[string]grpc.ServiceInfo
 }
 
 // Register registers all services with g.
-func (s *Server) Register(g Registrar) {
+func (s *Server) Register(g ServiceRegistrar) {
 	s.registerKeyspaceServices(g)
 	metastorepb.RegisterUpgradesServer(g, admin.NewUpgradesServer(s.adminOptions()))
-	if s.router != nil {
-		metastorepb.RegisterKeyspacesServer(g, s.router.keyspacesService)
+	if s.keyspaceRouter != nil {
+		metastorepb.RegisterKeyspacesServer(g, s.keyspaceRouter.keyspacesService)
 		metastorepb.RegisterGroupsServer(g, admin.NewGroupsServer(s.adminOptions()))
 	}
-	s.grpcMetrics.Add(g.GetServiceInfo())
+	s.grpcMetrics.AddServices(g.GetServiceInfo())
 }
 
 // registerKeyspaceServices registers the services that every keyspace offers.
@@ -145,24 +145,24 @@ func (s *Server) registerKeyspaceServices(g grpc.ServiceRegistrar) {
 	v3lockpb.RegisterLockServer(g, &lockServer{Server: s})
 	v3electionpb.RegisterElectionServer(g, &electionServer{Server: s})
 	metastorepb.RegisterChangesServer(g, &changesServer{Server: s})
-	healthpb.RegisterHealthServer(g, s.health)
+	healthpb.RegisterHealthServer(g, s.healthServer)
 }
 
-// header returns a response header without a revision.
-func (s *Server) header() *pb.ResponseHeader {
+// newResponseHeader returns a response header without a revision.
+func (s *Server) newResponseHeader() *pb.ResponseHeader {
 	st := s.backend.Status()
 	return &pb.ResponseHeader{ClusterId: st.ClusterID, MemberId: st.ID, RaftTerm: st.Term}
 }
 
-// headerAt returns a response header with the given revision.
-func (s *Server) headerAt(rev int64) *pb.ResponseHeader {
-	h := s.header()
+// newResponseHeaderAt returns a response header with the given revision.
+func (s *Server) newResponseHeaderAt(rev int64) *pb.ResponseHeader {
+	h := s.newResponseHeader()
 	h.Revision = rev
 	return h
 }
 
-// fillHeader sets the cluster ID, member ID and Raft term, which the state machine does not know.
-func (s *Server) fillHeader(h *pb.ResponseHeader) {
+// fillResponseHeader sets the cluster ID, member ID and Raft term, which the state machine does not know.
+func (s *Server) fillResponseHeader(h *pb.ResponseHeader) {
 	st := s.backend.Status()
 	h.ClusterId, h.MemberId, h.RaftTerm = st.ClusterID, st.ID, st.Term
 }

@@ -90,7 +90,7 @@ func TestCluster(t *testing.T) {
 }
 
 func TestMaintenance(t *testing.T) {
-	s := serve(t, Options{Settings: `{"a":1}`}, watch.Options{})
+	s := serve(t, Options{MemberSettingsSummary: `{"a":1}`}, watch.Options{})
 	ctx, c := t.Context(), s.client
 	must[*clientv3.PutResponse](t)(c.Put(ctx, "a", "1"))
 	st := must[*clientv3.StatusResponse](t)(c.Status(ctx, s.addr))
@@ -100,7 +100,7 @@ func TestMaintenance(t *testing.T) {
 	}
 	var header metadata.MD
 	must[*pb.StatusResponse](t)(pb.NewMaintenanceClient(s.conn).Status(ctx, &pb.StatusRequest{}, grpc.Header(&header)))
-	if got := slices.Concat(header[headerVersion], header[headerLogIndex], header[headerLogTerm], header[headerSettings]); !slices.Equal(got, []string{Version, "42", "7", `{"a":1}`}) {
+	if got := slices.Concat(header[headerMetaStoreVersion], header[headerLastLogIndex], header[headerLastLogTerm], header[headerMemberSettings]); !slices.Equal(got, []string{Version, "42", "7", `{"a":1}`}) {
 		t.Errorf("version, end of the log and settings are %v", got)
 	}
 	h := must[*clientv3.HashKVResponse](t)(c.HashKV(ctx, s.addr, 0))
@@ -118,11 +118,11 @@ func TestMaintenance(t *testing.T) {
 	if hc.Status != healthpb.HealthCheckResponse_SERVING {
 		t.Errorf("health %v", hc)
 	}
-	s.set(func(r *replica.Status) { r.Leader = 7 })
+	s.set(func(r *replica.Status) { r.LeaderID = 7 })
 	if _, err := c.MoveLeader(ctx, testMember); !errors.Is(err, rpctypes.ErrNotLeader) {
 		t.Errorf("move leader on a follower: %v", err)
 	}
-	s.set(func(r *replica.Status) { r.Leader = 0 })
+	s.set(func(r *replica.Status) { r.LeaderID = 0 })
 	if st := must[*clientv3.StatusResponse](t)(c.Status(ctx, s.addr)); !slices.Equal(st.Errors, []string{"etcdserver: no leader"}) {
 		t.Errorf("errors %q", st.Errors)
 	}
@@ -161,13 +161,13 @@ func TestHTTP(t *testing.T) {
 	check("/readyz/non_learner?verbose", 200, "[+]non_learner ok\nok")
 	check("/nothing", 404, "404 page not found")
 
-	b.set(func(st *replica.Status) { st.Learner = true })
+	b.set(func(st *replica.Status) { st.IsLearner = true })
 	check("/readyz/non_learner", 503, "[-]non_learner failed: not supported for learner")
 	check("/readyz?exclude=non_learner", 200, "ok")
-	b.set(func(st *replica.Status) { st.Learner, st.Leader = false, 0 })
+	b.set(func(st *replica.Status) { st.IsLearner, st.LeaderID = false, 0 })
 	check("/health", 503, `{"health":"false","reason":"RAFT NO LEADER"}`)
 	check("/health?serializable=true", 200, healthy)
-	b.set(func(st *replica.Status) { st.Leader = testMember })
+	b.set(func(st *replica.Status) { st.LeaderID = testMember })
 	b.setFail(replica.ErrTimeout)
 	check("/health", 503, `{"health":"false","reason":"RANGE ERROR:etcdserver: request timed out"}`)
 	check("/readyz/linearizable_read", 503, "[-]linearizable_read failed: etcdserver: request timed out")
@@ -239,7 +239,7 @@ func TestMetricsOfCanceledRPCs(t *testing.T) {
 
 // A lease gets at least the minimum TTL, and the response reports it.
 func TestMinLeaseTTL(t *testing.T) {
-	s := serve(t, Options{MinLeaseSeconds: 2}, watch.Options{})
+	s := serve(t, Options{MinLeaseTTLSeconds: 2}, watch.Options{})
 	for asked, want := range map[int64]int64{-1: 2, 0: 2, 1: 2, 2: 2, 3: 3} {
 		r, err := pb.NewLeaseClient(s.conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: asked})
 		if err != nil || r.TTL != want {

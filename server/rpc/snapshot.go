@@ -18,15 +18,15 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// maxSnapshots limits how many snapshots are sent concurrently. Further requests wait.
-const maxSnapshots = 4
+// maxConcurrentSnapshots limits how many snapshots are sent concurrently. Further requests wait.
+const maxConcurrentSnapshots = 4
 
 const (
 	// snapshotIdleTimeout is how long a client may stop reading its snapshot. A backup uploads the snapshot
 	// while receiving it, and may retry the upload of one part for 14 minutes.
 	snapshotIdleTimeout = 15 * time.Minute
-	// retentionInterval is how often a snapshot is checked against its retentionLimit.
-	retentionInterval = 100 * time.Millisecond
+	// retentionCheckInterval is how often a snapshot is checked against its snapshotRetentionLimit.
+	retentionCheckInterval = 100 * time.Millisecond
 )
 
 // errSnapshotEngineClosed is the error of a snapshot whose view was closed along with its engine.
@@ -42,7 +42,7 @@ func (s *maintenanceServer) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerSt
 		return err
 	}
 	version := s.storageVersion()
-	return s.sendSnapshot(ctx, s.snapshotSlots, func() error { return s.authorizeRequest(ctx, r) }, func(chunk []byte, remaining int64) error {
+	return s.sendSnapshot(ctx, s.snapshotSemaphore, func() error { return s.authorizeRequest(ctx, r) }, func(chunk []byte, remaining int64) error {
 		return stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(remaining), Blob: chunk, Version: version})
 	})
 }
@@ -59,7 +59,7 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 	if err := recheck(); err != nil {
 		return err
 	}
-	defer func(begin time.Time) { s.requestMetrics.Snapshot.Observe(time.Since(begin).Seconds()) }(time.Now())
+	defer func(begin time.Time) { s.requestMetrics.SnapshotDuration.Observe(time.Since(begin).Seconds()) }(time.Now())
 	k := s.backend.Keyspace()
 	err := k.RetryWhileDeleting(ctx, func() error {
 		view, err := k.Snapshot()
@@ -68,12 +68,12 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 		}
 		defer func() { _ = view.Close() }() // the view is read-only, so a failed Close loses nothing
 		return s.superviseSnapshot(ctx, func(ctx context.Context, progress func()) error {
-			snapshot, err := etcdsnap.Prepare(ctx, view, pace.New(snapshotCPUShare, s.activity))
+			snapshot, err := etcdsnap.NewStreamer(ctx, view, pace.New(snapshotCPUShare, s.activityCounter))
 			if err != nil {
 				return err
 			}
 			s.opts.Logger.Info("sending snapshot to client", "bytes", snapshot.SizeBytes())
-			setSnapshotHeader(ctx, snapshot.Contents())
+			setSnapshotHeader(ctx, snapshot.Metadata())
 			return snapshot.Stream(ctx, func(chunk []byte, remaining int64) error {
 				if err := ctx.Err(); err != nil {
 					return err
@@ -95,20 +95,20 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 }
 
 // superviseSnapshot runs stream, and returns early if the client stalls or the snapshot exceeds its
-// retentionLimit. stream calls progress before each send; the first call starts the idle timeout.
+// snapshotRetentionLimit. stream calls progress before each send; the first call starts the idle timeout.
 //
 // Only the return of the handler interrupts a blocked send. So stream runs on its own goroutine, and
 // outlives an early return until that send fails.
 func (s *Server) superviseSnapshot(ctx context.Context, stream func(ctx context.Context, progress func()) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	limit := newRetentionLimit(s.opts.QuotaBytes, s.memberSize())
+	limit := newSnapshotRetentionLimit(s.opts.QuotaBytes, s.totalEngineSize())
 	idle := time.NewTimer(snapshotIdleTimeout)
 	idle.Stop()
 	defer idle.Stop()
 	done := make(chan error, 1)
 	go func() { done <- stream(ctx, func() { idle.Reset(snapshotIdleTimeout) }) }()
-	tick := time.NewTicker(retentionInterval)
+	tick := time.NewTicker(retentionCheckInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -117,7 +117,7 @@ func (s *Server) superviseSnapshot(ctx context.Context, stream func(ctx context.
 		case <-idle.C:
 			return status.Errorf(codes.DeadlineExceeded, "snapshot canceled: the client has not read any data for %v", snapshotIdleTimeout)
 		case <-tick.C:
-			if err := limit.check(s.memberSize()); err != nil {
+			if err := limit.checkRetainedSpace(s.totalEngineSize()); err != nil {
 				s.opts.Logger.Warn("canceled snapshot stream to client", "error", err)
 				return err
 			}
@@ -125,26 +125,26 @@ func (s *Server) superviseSnapshot(ctx context.Context, stream func(ctx context.
 	}
 }
 
-// memberSize returns the total size of all engines on this member, which only the default keyspace reports.
-func (s *Server) memberSize() engine.Size {
-	if s.tenant != nil {
-		s = s.tenant.router.defaultServer
+// totalEngineSize returns the total size of all engines on this member, which only the default keyspace reports.
+func (s *Server) totalEngineSize() engine.SpaceUsage {
+	if s.tenantAPI != nil {
+		s = s.tenantAPI.keyspaceRouter.defaultServer
 	}
 	return s.backend.Keyspace().Size()
 }
 
-// headerSnapshot describes a snapshot before it is sent: its revision, its compaction revision, and the
+// headerSnapshotInfo describes a snapshot before it is sent: its revision, its compaction revision, and the
 // index and term of its last Raft entry. With these, a backup can store the snapshot without first
 // copying it to disk, as it must with etcd.
-const headerSnapshot = "metastore-snapshot"
+const headerSnapshotInfo = "metastore-snapshot"
 
-func setSnapshotHeader(ctx context.Context, c etcdsnap.Contents) {
+func setSnapshotHeader(ctx context.Context, c etcdsnap.SnapshotMetadata) {
 	// This fails only if the RPC has ended or is not gRPC.
-	_ = grpc.SetHeader(ctx, metadata.Pairs(headerSnapshot, fmt.Sprint(c.Revision, c.Compaction.Scheduled, c.Index, c.Term)))
+	_ = grpc.SetHeader(ctx, metadata.Pairs(headerSnapshotInfo, fmt.Sprint(c.Revision, c.Compaction.ScheduledRev, c.RaftIndex, c.RaftTerm)))
 }
 
-// activity returns a counter that grows with every client message and every applied entry. Background work is
+// activityCounter returns a counter that grows with every client message and every applied entry. Background work is
 // paced while the counter changes.
-func (s *Server) activity() uint64 {
-	return s.codec.Received.Load() + s.backend.Status().Applied
+func (s *Server) activityCounter() uint64 {
+	return s.codec.ReceivedBytes.Load() + s.backend.Status().AppliedIndex
 }

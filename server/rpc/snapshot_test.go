@@ -27,7 +27,7 @@ import (
 // A snapshot ends with its SHA-256, and needs no directory to write to. A client that disconnects
 // midway frees its slot.
 func TestSnapshot(t *testing.T) {
-	s := serve(t, Options{SnapshotDir: filepath.Join(os.DevNull, "unwritable")}, watch.Options{})
+	s := serve(t, Options{SnapshotUploadDir: filepath.Join(os.DevNull, "unwritable")}, watch.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	for range 6 { // more than fits into the windows of a connection
@@ -35,7 +35,7 @@ func TestSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range maxSnapshots + 1 {
+	for range maxConcurrentSnapshots + 1 {
 		one, leave := context.WithCancel(ctx)
 		r, err := s.client.SnapshotWithVersion(one)
 		if err != nil {
@@ -122,13 +122,13 @@ func TestRetentionLimit(t *testing.T) {
 		"no quota, within the spare space":  {-1, [][3]int64{{600, 600, 150}, {750, 600, 150}}, false},
 		"no quota, exceeds the spare space": {-1, [][3]int64{{600, 600, 150}, {800, 600, 150}}, true},
 	} {
-		size := func(i int) engine.Size {
-			return engine.Size{TotalBytes: c.sizes[i][0] << 20, UsedBytes: c.sizes[i][1] << 20, SpareBytes: c.sizes[i][2] << 20}
+		size := func(i int) engine.SpaceUsage {
+			return engine.SpaceUsage{TotalBytes: c.sizes[i][0] << 20, UsedBytes: c.sizes[i][1] << 20, AllowedUnusedBytes: c.sizes[i][2] << 20}
 		}
-		limit := newRetentionLimit(c.quota<<20, size(0))
+		limit := newSnapshotRetentionLimit(c.quota<<20, size(0))
 		var err error
 		for i := 1; i < len(c.sizes) && err == nil; i++ {
-			err = limit.check(size(i))
+			err = limit.checkRetainedSpace(size(i))
 		}
 		if (status.Code(err) == codes.ResourceExhausted) != c.canceled {
 			t.Errorf("%s: got %v", name, err)
@@ -144,10 +144,10 @@ type oneKeyspace struct {
 	b *member
 }
 
-func (o oneKeyspace) Find(string) *state.Keyspace                  { return o.b.Keyspace() }
-func (o oneKeyspace) Origin(id state.KeyspaceID) state.KeyspaceID  { return id }
-func (o oneKeyspace) InfoOf(k *state.Keyspace) *state.KeyspaceInfo { return k.Info() }
-func (o oneKeyspace) BackendFor(*state.Keyspace) Backend           { return o.b }
+func (o oneKeyspace) FindKeyspace(string) *state.Keyspace                     { return o.b.Keyspace() }
+func (o oneKeyspace) OriginalKeyspaceID(id state.KeyspaceID) state.KeyspaceID { return id }
+func (o oneKeyspace) CatalogEntry(k *state.Keyspace) *state.KeyspaceInfo      { return k.Info() }
+func (o oneKeyspace) BackendFor(*state.Keyspace) Backend                      { return o.b }
 
 // exported is the stream of an Export.
 type exported struct {
@@ -170,8 +170,8 @@ func TestExportDoesNotWaitForSnapshots(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.router.find("a").server.snapshotSlots <- struct{}{} // its client reads slowly
-	s.router.find("a").exportSlots <- struct{}{}          // and so does another backup
+	s.keyspaceRouter.findTenant("a").server.snapshotSemaphore <- struct{}{} // its client reads slowly
+	s.keyspaceRouter.findTenant("a").exportSemaphore <- struct{}{}          // and so does another backup
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	to := &exported{ctx: ctx}

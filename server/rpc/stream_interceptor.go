@@ -37,16 +37,16 @@ func (s *Server) waitUntilCaughtUp(ctx context.Context) error {
 // unary RPCs. A stream that requires a leader is canceled once the leader has been lost for
 // Options.LeaderLossTimeout.
 func (s *Server) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	h := s.parseHeader(ss.Context(), info.FullMethod, "stream")
+	h := s.parseCallMetadata(ss.Context(), info.FullMethod, "stream")
 	if h.routeErr != nil {
 		return h.routeErr
 	}
-	if h.isTenant {
-		api, err := s.router.await(ss.Context(), h.keyspace)
+	if h.isTenantKeyspace {
+		api, err := s.keyspaceRouter.awaitTenant(ss.Context(), h.keyspaceName)
 		if err != nil {
 			return err
 		}
-		if srv, err = api.streamService(info.FullMethod); err != nil {
+		if srv, err = api.serviceForStreamMethod(info.FullMethod); err != nil {
 			return err
 		}
 		if err := api.checkClientCert(ss.Context(), false); err != nil {
@@ -54,10 +54,10 @@ func (s *Server) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Str
 		}
 		s, ss = api.server, &tenantStream{ServerStream: ss, tenant: api}
 	}
-	if s.backend.Status().Learner && info.FullMethod != pb.Maintenance_Snapshot_FullMethodName {
+	if s.backend.Status().IsLearner && info.FullMethod != pb.Maintenance_Snapshot_FullMethodName {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	if err := h.admit(s.backend.Status().Leader); err != nil {
+	if err := h.countAndValidateCall(s.backend.Status().LeaderID); err != nil {
 		return err
 	}
 	if !s.backend.IsCaughtUp() && info.FullMethod != healthpb.Health_Watch_FullMethodName {
@@ -70,7 +70,7 @@ func (s *Server) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Str
 	}
 	ctx, cancel := context.WithCancelCause(ss.Context())
 	defer cancel(nil)
-	release := s.leaderMonitor.register(cancel)
+	release := s.leaderLossMonitor.registerStream(cancel)
 	defer release()
 	return next(srv, streamWithContext{ss, ctx})
 }
@@ -82,54 +82,54 @@ type streamWithContext struct {
 
 func (s streamWithContext) Context() context.Context { return s.ctx }
 
-// leaderMonitor cancels the streams that require a leader once there has been no leader for
+// leaderLossMonitor cancels the streams that require a leader once there has been no leader for
 // leaderLossTimeout. Its goroutine runs only while such streams exist.
-type leaderMonitor struct {
-	backend Backend
-	timeout time.Duration
+type leaderLossMonitor struct {
+	backend           Backend
+	leaderLossTimeout time.Duration
 
-	mu      sync.Mutex
-	streams map[uint64]context.CancelCauseFunc
-	nextID  uint64
-	stop    context.CancelFunc // stops the goroutine; nil if it is not running
+	mu               sync.Mutex
+	cancelByStreamID map[uint64]context.CancelCauseFunc
+	nextStreamID     uint64
+	stopMonitoring   context.CancelFunc // stops the goroutine; nil if it is not running
 }
 
 // registerStream adds a stream's cancel function, and the returned function removes it.
-func (l *leaderMonitor) register(cancel context.CancelCauseFunc) (release func()) {
+func (l *leaderLossMonitor) registerStream(cancel context.CancelCauseFunc) (release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.streams == nil {
-		l.streams = make(map[uint64]context.CancelCauseFunc)
+	if l.cancelByStreamID == nil {
+		l.cancelByStreamID = make(map[uint64]context.CancelCauseFunc)
 	}
-	id := l.nextID
-	l.nextID++
-	l.streams[id] = cancel
-	if l.stop == nil {
+	id := l.nextStreamID
+	l.nextStreamID++
+	l.cancelByStreamID[id] = cancel
+	if l.stopMonitoring == nil {
 		ctx, stop := context.WithCancel(context.Background())
-		l.stop = stop
+		l.stopMonitoring = stop
 		go l.run(ctx)
 	}
-	return func() { l.release(id) }
+	return func() { l.unregisterStream(id) }
 }
 
-func (l *leaderMonitor) release(id uint64) {
+func (l *leaderLossMonitor) unregisterStream(id uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.streams, id)
-	if len(l.streams) == 0 && l.stop != nil {
-		l.stop()
-		l.stop = nil
+	delete(l.cancelByStreamID, id)
+	if len(l.cancelByStreamID) == 0 && l.stopMonitoring != nil {
+		l.stopMonitoring()
+		l.stopMonitoring = nil
 	}
 }
 
-func (l *leaderMonitor) run(ctx context.Context) {
-	timer := time.NewTimer(l.timeout)
+func (l *leaderLossMonitor) run(ctx context.Context) {
+	timer := time.NewTimer(l.leaderLossTimeout)
 	defer timer.Stop()
 	for {
 		changed := l.backend.LeaderChanged()
 		var lost <-chan time.Time
-		if l.backend.Status().Leader == 0 {
-			timer.Reset(l.timeout)
+		if l.backend.Status().LeaderID == 0 {
+			timer.Reset(l.leaderLossTimeout)
 			lost = timer.C
 		}
 		select {
@@ -137,15 +137,15 @@ func (l *leaderMonitor) run(ctx context.Context) {
 			return
 		case <-changed:
 		case <-lost:
-			l.cancelAll()
+			l.cancelAllStreams()
 		}
 	}
 }
 
-func (l *leaderMonitor) cancelAll() {
+func (l *leaderLossMonitor) cancelAllStreams() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, cancel := range l.streams {
+	for _, cancel := range l.cancelByStreamID {
 		cancel(rpctypes.ErrGRPCNoLeader)
 	}
 }

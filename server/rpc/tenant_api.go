@@ -24,48 +24,48 @@ import (
 // tenantAPI serves one keyspace other than the default one. An idle tenantAPI has no goroutines or timers.
 type tenantAPI struct {
 	server *Server
-	// router is shared by all keyspaces.
-	router   *router
-	services map[string]any
-	handlers map[string]grpc.UnaryHandler
-	// exportSlots limits concurrent exports by cluster administrators. It is separate from the limit on the
+	// keyspaceRouter is shared by all keyspaces.
+	keyspaceRouter       *keyspaceRouter
+	serviceByName        map[string]any
+	unaryHandlerByMethod map[string]grpc.UnaryHandler
+	// exportSemaphore limits concurrent exports by cluster administrators. It is separate from the limit on the
 	// tenant's own snapshots, and has several slots so that one backup to slow storage does not block
 	// another.
-	exportSlots chan struct{}
+	exportSemaphore chan struct{}
 	// restoreLock is held while the tenant restores the keyspace through this member.
 	restoreLock chan struct{}
-	// rejected counts the requests and watchers that were rejected by the keyspace's limits.
-	rejected atomic.Uint64
+	// rejectedCount counts the requests and watchers that were rejected by the keyspace's limits.
+	rejectedCount atomic.Uint64
 
 	cachedPolicy atomic.Pointer[access.Policy] // cache for accessPolicy
 	// cachedHTTPHandler is created on the first HTTP request.
-	httpOnce sync.Once
-	http     http.Handler
+	httpHandlerOnce   sync.Once
+	cachedHTTPHandler http.Handler
 }
 
 func newTenantAPI(base *Server, k *state.Keyspace) *tenantAPI {
-	a := &tenantAPI{router: base.router, services: map[string]any{}, handlers: map[string]grpc.UnaryHandler{}, exportSlots: make(chan struct{}, maxSnapshots), restoreLock: make(chan struct{}, 1)}
+	a := &tenantAPI{keyspaceRouter: base.keyspaceRouter, serviceByName: map[string]any{}, unaryHandlerByMethod: map[string]grpc.UnaryHandler{}, exportSemaphore: make(chan struct{}, maxConcurrentSnapshots), restoreLock: make(chan struct{}, 1)}
 	s := &Server{
-		backend: base.opts.Keyspaces.BackendFor(k), opts: base.opts, requestMetrics: base.requestMetrics, codec: base.codec, grpcMetrics: base.grpcMetrics, now: base.now,
-		defragLock: make(chan struct{}, 1), snapshotSlots: make(chan struct{}, 1), health: base.health, healthCheckMetrics: base.healthCheckMetrics,
-		hashLock: make(chan struct{}, 1), hashSlots: base.hashSlots, changesReadSlots: make(chan struct{}, maxChangesReads),
-		requestBudget: base.requestBudget, responseBudget: base.responseBudget, passwordLimiter: base.passwordLimiter.forTenant(), tenant: a,
+		backend: base.opts.Keyspaces.BackendFor(k), opts: base.opts, requestMetrics: base.requestMetrics, codec: base.codec, grpcMetrics: base.grpcMetrics, jwtClock: base.jwtClock,
+		defragLock: make(chan struct{}, 1), snapshotSemaphore: make(chan struct{}, 1), healthServer: base.healthServer, healthCheckMetrics: base.healthCheckMetrics,
+		hashLock: make(chan struct{}, 1), hashSemaphore: base.hashSemaphore, changesReadSemaphore: make(chan struct{}, maxConcurrentChangesReads),
+		requestMemoryBudget: base.requestMemoryBudget, responseMemoryBudget: base.responseMemoryBudget, passwordLimiter: base.passwordLimiter.newTenantLimiter(), tenantAPI: a,
 	}
-	s.metrics, s.leaderMonitor, s.readBatcher.s = &metrics{s: s}, leaderMonitor{backend: s.backend, timeout: s.opts.LeaderLossTimeout}, s
+	s.storeMetrics, s.leaderLossMonitor, s.readBatcher.server = &storeMetricsCollector{server: s}, leaderLossMonitor{backend: s.backend, leaderLossTimeout: s.opts.LeaderLossTimeout}, s
 	a.server = s
 	s.registerKeyspaceServices(a)
 	return a
 }
 
-// id returns the keyspace ID under which memory reservations are accounted.
-func (a *tenantAPI) id() uint32 { return uint32(a.server.backend.Keyspace().ID()) }
+// keyspaceID returns the keyspace ID under which memory reservations are accounted.
+func (a *tenantAPI) keyspaceID() uint32 { return uint32(a.server.backend.Keyspace().ID()) }
 
-// policy returns the access policy for the keyspace's current settings.
-func (a *tenantAPI) policy() *access.Policy {
+// accessPolicy returns the access policy for the keyspace's current settings.
+func (a *tenantAPI) accessPolicy() *access.Policy {
 	info := a.server.backend.Info()
 	r := a.cachedPolicy.Load()
-	if r == nil || r.Info != info {
-		r = access.NewPolicy(info, a.server.opts.QuotaBytes, a.router.clientCAs)
+	if r == nil || r.KeyspaceInfo != info {
+		r = access.NewPolicy(info, a.server.opts.QuotaBytes, a.keyspaceRouter.clientCATracker)
 		a.cachedPolicy.Store(r)
 	}
 	return r
@@ -78,11 +78,11 @@ func (a *tenantAPI) throttleStream(ctx context.Context) error {
 	if a == nil {
 		return nil
 	}
-	return sleep(ctx, a.policy().ResponseDelay())
+	return sleepWithContext(ctx, a.accessPolicy().RangeThrottleDelay())
 }
 
-// sleep waits for d, or returns the RPC's error if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) error {
+// sleepWithContext waits for d, or returns the RPC's error if ctx is done first.
+func sleepWithContext(ctx context.Context, d time.Duration) error {
 	if d == 0 {
 		return nil
 	}
@@ -99,58 +99,58 @@ func sleep(ctx context.Context, d time.Duration) error {
 // routeToKeyspace binds the RPC to the keyspace that it addresses, and waits for that keyspace's rate
 // limiter.
 func (c *unaryCall) routeToKeyspace() error {
-	if h := c.header; h.routeErr != nil || !h.isTenant {
+	if h := c.metadata; h.routeErr != nil || !h.isTenantKeyspace {
 		return h.routeErr
 	}
-	if c.s.tenant == nil {
-		api, err := c.s.router.await(c, c.header.keyspace)
+	if c.server.tenantAPI == nil {
+		api, err := c.server.keyspaceRouter.awaitTenant(c, c.metadata.keyspaceName)
 		if err != nil {
 			return err
 		}
-		if c.handler = api.handlers[c.header.method.Name]; c.handler == nil {
-			return errDefaultKeyspaceOnly(c.header.method.Name)
+		if c.handler = api.unaryHandlerByMethod[c.metadata.methodMetrics.FullMethodName]; c.handler == nil {
+			return errDefaultKeyspaceOnly(c.metadata.methodMetrics.FullMethodName)
 		}
-		c.s = api.server
-		c.reservation.SetKeyspace(api.id())
+		c.server = api.server
+		c.responseReservation.SetKeyspaceID(api.keyspaceID())
 	}
-	if c.policy == nil {
-		if err := c.s.tenant.admit(c); err != nil {
+	if c.accessPolicy == nil {
+		if err := c.server.tenantAPI.admitCall(c); err != nil {
 			return err
 		}
 	}
-	if c.notBefore.IsZero() {
+	if c.throttledUntil.IsZero() {
 		return nil
 	}
 	if err := suspendIfInline(c); err != nil {
 		return err
 	}
-	err := sleep(c, max(time.Until(c.notBefore), 0))
+	err := sleepWithContext(c, max(time.Until(c.throttledUntil), 0))
 	if err != nil {
-		c.policy.Refund(c.rateTokens)
+		c.accessPolicy.RefundRequestTokens(c.rateLimitTokens)
 	}
 	return err
 }
 
-// admit checks the client certificate of an RPC and reserves its rate limit tokens.
-func (a *tenantAPI) admit(c *unaryCall) error {
-	r := a.policy()
-	if r != c.header.acceptedBy.Load() {
+// admitCall checks the client certificate of an RPC and reserves its rate limit tokens.
+func (a *tenantAPI) admitCall(c *unaryCall) error {
+	r := a.accessPolicy()
+	if r != c.metadata.certAcceptedByPolicy.Load() {
 		if err := a.checkClientCert(c, false); err != nil {
 			return err
 		}
-		c.header.acceptedBy.Store(r)
+		c.metadata.certAcceptedByPolicy.Store(r)
 	}
 	req := c.request.(proto.Message)
-	tokens, wait, err := r.ReserveRequest(a.server.rateLimitBytes(req))
+	tokens, wait, err := r.ReserveRequestTokens(a.server.rateLimitCostBytes(req))
 	if err != nil {
-		a.rejected.Add(1)
+		a.rejectedCount.Add(1)
 		return err
 	}
 	if mayReturnManyKeys(req) {
-		wait = max(wait, r.ResponseDelay())
+		wait = max(wait, r.RangeThrottleDelay())
 	}
-	if c.policy, c.rateTokens = r, tokens; wait > 0 {
-		c.notBefore = time.Now().Add(wait)
+	if c.accessPolicy, c.rateLimitTokens = r, tokens; wait > 0 {
+		c.throttledUntil = time.Now().Add(wait)
 	}
 	return nil
 }
@@ -166,8 +166,8 @@ func mayReturnManyKeys(req proto.Message) bool {
 	return false
 }
 
-// translateError replaces err with a "keyspace not found" error if the keyspace was deleted during the RPC.
-func (a *tenantAPI) translateError(err error) error {
+// translateErrorIfDeleted replaces err with a "keyspace not found" error if the keyspace was deleted during the RPC.
+func (a *tenantAPI) translateErrorIfDeleted(err error) error {
 	if a != nil && err != nil && a.server.backend.Keyspace().IsDeleted() {
 		return rpcerr.ToGRPC(state.ErrKeyspaceNotFound)
 	}
@@ -179,20 +179,20 @@ func (a *tenantAPI) translateError(err error) error {
 type tenantStream struct {
 	grpc.ServerStream
 	tenant *tenantAPI
-	// acceptedBy is the access policy that last accepted the client's certificate.
-	acceptedBy atomic.Pointer[access.Policy]
+	// certAcceptedByPolicy is the access policy that last accepted the client's certificate.
+	certAcceptedByPolicy atomic.Pointer[access.Policy]
 }
 
 // recheckClientCert verifies the client's certificate again if the access policy has changed.
 func (s *tenantStream) recheckClientCert() error {
-	r := s.tenant.policy()
-	if r == s.acceptedBy.Load() {
+	r := s.tenant.accessPolicy()
+	if r == s.certAcceptedByPolicy.Load() {
 		return nil
 	}
 	if err := s.tenant.checkClientCert(s.Context(), true); err != nil {
 		return err
 	}
-	s.acceptedBy.Store(r)
+	s.certAcceptedByPolicy.Store(r)
 	return nil
 }
 
@@ -209,9 +209,9 @@ func (s *tenantStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	r := s.tenant.policy()
-	if err := sleep(s.Context(), r.ReserveMessage()); err != nil {
-		r.RefundMessage()
+	r := s.tenant.accessPolicy()
+	if err := sleepWithContext(s.Context(), r.ReserveStreamMessageToken()); err != nil {
+		r.RefundStreamMessageToken()
 		return err
 	}
 	return s.recheckClientCert()
@@ -222,11 +222,11 @@ func (a *tenantAPI) admitWatcher() bool {
 	if a == nil {
 		return true
 	}
-	limit := a.policy().Watchers
-	if limit < 0 || int64(a.server.backend.Hub().Watchers()) < limit {
+	limit := a.accessPolicy().MaxWatchers
+	if limit < 0 || int64(a.server.backend.Hub().WatcherCount()) < limit {
 		return true
 	}
-	a.rejected.Add(1)
+	a.rejectedCount.Add(1)
 	return false
 }
 
@@ -234,7 +234,7 @@ func (a *tenantAPI) admitWatcher() bool {
 func (a *tenantAPI) clientURLs(ctx context.Context) []string {
 	scheme := "http://"
 	if p, ok := peer.FromContext(ctx); ok {
-		if _, secure := p.AuthInfo.(credentials.TLSInfo); secure || httpapi.IsGateway(p) && httpapi.IsSecure(ctx) {
+		if _, secure := p.AuthInfo.(credentials.TLSInfo); secure || httpapi.IsGatewayPeer(p) && httpapi.GatewayRequestUsedTLS(ctx) {
 			scheme = "https://"
 		}
 	}

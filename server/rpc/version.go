@@ -12,5 +12,5 @@ const (
 
 // storageVersion returns the storage version that etcd would report at the current cluster version.
 func (s *Server) storageVersion() string {
-	return etcdsnap.StorageVersionOf(s.backend.Keyspace().ClusterVersion())
+	return etcdsnap.StorageVersionForCluster(s.backend.Keyspace().ClusterVersion())
 }

@@ -29,9 +29,9 @@ type watchServer struct {
 
 type watchStream = grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]
 
-// replayCPUShare is the fraction of one core that replaying history for unsynced watchers may use while other
+// watchReplayCPUShare is the fraction of one core that replaying history for unsynced watchers may use while other
 // requests are being served.
-const replayCPUShare = 0.05
+const watchReplayCPUShare = 0.05
 
 // Watch sends responses on the handler's goroutine. A second goroutine reads the requests and exits when the
 // RPC ends.
@@ -45,11 +45,11 @@ func (s *watchServer) Watch(stream watchStream) error {
 			cancel(err)
 		}
 	}()
-	sender := &watchSender{watchServer: s, watches: events, authorizer: watchAuthorizer{s: s, ctx: ctx}, stream: stream, events: codec.Events{Header: new(pb.ResponseHeader)}}
-	err := events.Run(ctx, pace.New(replayCPUShare, s.activity), sender.send)
+	sender := &watchSender{watchServer: s, watchers: events, authorizer: watchAuthorizer{server: s, ctx: ctx}, grpcStream: stream, eventsResponse: codec.WatchEventsResponse{Header: new(pb.ResponseHeader)}}
+	err := events.Run(ctx, pace.New(watchReplayCPUShare, s.activityCounter), sender.authorizeAndSend)
 	switch {
 	case ctx.Err() != nil:
-		return watchEndError(context.Cause(ctx))
+		return watchStreamEndError(context.Cause(ctx))
 	case errors.Is(err, watch.ErrClosed):
 		return rpctypes.ErrGRPCStopped
 	}
@@ -60,7 +60,7 @@ func (s *watchServer) Watch(stream watchStream) error {
 	return status.Error(codes.Internal, err.Error())
 }
 
-func watchEndError(cause error) error {
+func watchStreamEndError(cause error) error {
 	if errors.Is(cause, context.Canceled) {
 		return rpctypes.ErrGRPCWatchCanceled
 	}
@@ -85,7 +85,7 @@ func (s *watchServer) receiveWatchRequests(ctx context.Context, stream watchStre
 		case *pb.WatchRequest_CreateRequest:
 			err = s.createWatch(ctx, events, r.CreateRequest)
 		case *pb.WatchRequest_CancelRequest:
-			err = events.Cancel(ctx, r.CancelRequest.GetWatchId())
+			err = events.CancelWatcher(ctx, r.CancelRequest.GetWatchId())
 		case *pb.WatchRequest_ProgressRequest:
 			err = events.RequestProgress(ctx)
 		}
@@ -99,17 +99,17 @@ func (s *watchServer) receiveWatchRequests(ctx context.Context, stream watchStre
 // check when users or roles change.
 func (s *watchServer) createWatch(ctx context.Context, events *watch.Stream, r *pb.WatchCreateRequest) error {
 	if r.GetStartRevision() < 0 {
-		return events.Reject(ctx, rpctypes.ErrCompacted)
+		return events.RejectCreateRequest(ctx, rpctypes.ErrCompacted)
 	}
 	if _, err := s.authorizeRange(ctx, watchStartKey(r.GetKey()), r.GetRangeEnd()); err != nil {
-		return events.Reject(ctx, err)
+		return events.RejectCreateRequest(ctx, err)
 	}
-	if !s.tenant.admitWatcher() {
-		return events.Reject(ctx, rpctypes.ErrGRPCRequestTooManyRequests)
+	if !s.tenantAPI.admitWatcher() {
+		return events.RejectCreateRequest(ctx, rpctypes.ErrGRPCRequestTooManyRequests)
 	}
-	req := watch.Request{
-		ID: r.GetWatchId(), Key: r.GetKey(), End: r.GetRangeEnd(), StartRevision: r.GetStartRevision(),
-		PrevKV: r.GetPrevKv(), Progress: r.GetProgressNotify(), Fragment: r.GetFragment(),
+	req := watch.CreateRequest{
+		WatchID: r.GetWatchId(), Key: r.GetKey(), RangeEnd: r.GetRangeEnd(), StartRevision: r.GetStartRevision(),
+		PrevKV: r.GetPrevKv(), ProgressNotify: r.GetProgressNotify(), AllowFragment: r.GetFragment(),
 	}
 	for _, f := range r.GetFilters() {
 		switch f {
@@ -119,42 +119,42 @@ func (s *watchServer) createWatch(ctx context.Context, events *watch.Stream, r *
 			req.NoDelete = true
 		}
 	}
-	return events.Create(ctx, req)
+	return events.CreateWatcher(ctx, req)
 }
 
 // watchSender sends the responses of a stream, one at a time.
 type watchSender struct {
 	*watchServer
-	watches    *watch.Stream
-	stream     watchStream
-	authorizer watchAuthorizer
-	events     codec.Events // reused for every response
+	watchers       *watch.Stream
+	grpcStream     watchStream
+	authorizer     watchAuthorizer
+	eventsResponse codec.WatchEventsResponse // reused for every response
 }
 
-func (s *watchSender) send(r watch.Response) error {
-	if err := s.authorizer.check(r); errors.Is(err, errReauthenticate) {
+func (s *watchSender) authorizeAndSend(r watch.Response) error {
+	if err := s.authorizer.authorizeResponse(r); errors.Is(err, errWatchNeedsReauth) {
 		return err
 	} else if err != nil {
-		s.watches.Drop(r.Watcher)
+		s.watchers.DropWatcher(r.Watcher)
 		r = watch.Response{WatchID: r.WatchID, Revision: r.Revision, Created: r.Created, Canceled: true, Err: err}
 	}
 	begin := time.Now()
 	err := s.sendResponse(r)
-	s.requestMetrics.ObserveStreamError(s.stream.Context(), "send", "watch", err)
+	s.requestMetrics.ObserveStreamError(s.grpcStream.Context(), "send", "watch", err)
 	s.requestMetrics.ObserveWatchSend(r, time.Since(begin))
 	return err
 }
 
 func (s *watchSender) sendResponse(r watch.Response) error {
-	if e := &s.events; len(r.Parts) > 0 && !r.Fragment {
-		e.Header.Revision, e.WatchID, e.Parts = r.Revision, r.WatchID, r.Parts
-		s.fillHeader(e.Header)
-		err := s.stream.SendMsg(e)
-		e.Release()
+	if e := &s.eventsResponse; len(r.EventBatches) > 0 && !r.AllowFragment {
+		e.Header.Revision, e.WatchID, e.Parts = r.Revision, r.WatchID, r.EventBatches
+		s.fillResponseHeader(e.Header)
+		err := s.grpcStream.SendMsg(e)
+		e.ReleaseEvents()
 		return err
 	}
 	resp := &pb.WatchResponse{
-		Header: s.headerAt(r.Revision), WatchId: r.WatchID, Created: r.Created, Canceled: r.Canceled,
+		Header: s.newResponseHeaderAt(r.Revision), WatchId: r.WatchID, Created: r.Created, Canceled: r.Canceled,
 		CompactRevision: r.CompactRevision, Events: r.Events(),
 	}
 	if r.Err != nil {
@@ -163,15 +163,15 @@ func (s *watchSender) sendResponse(r watch.Response) error {
 	if r.CompactRevision != 0 {
 		resp.Header.Revision = 0 // as in etcd, which sets no cancel reason either
 	}
-	if r.Fragment {
-		return sendFragments(resp, s.opts.MaxRequestBytes+requestOverheadBytes, s.stream.Send)
+	if r.AllowFragment {
+		return sendWatchFragments(resp, s.opts.MaxRequestBytes+requestOverheadBytes, s.grpcStream.Send)
 	}
-	return s.stream.Send(resp)
+	return s.grpcStream.Send(resp)
 }
 
-// sendFragments splits a response into fragments that are smaller than limit bytes or hold a single event.
+// sendWatchFragments splits a response into fragments that are smaller than limit bytes or hold a single event.
 // All but the last have Fragment set.
-func sendFragments(r *pb.WatchResponse, limit int, send func(*pb.WatchResponse) error) error {
+func sendWatchFragments(r *pb.WatchResponse, limit int, send func(*pb.WatchResponse) error) error {
 	events := r.Events
 	if len(events) < 2 || proto.Size(r) < limit {
 		return send(r)

@@ -16,55 +16,55 @@ import (
 // watchAuthorizer rechecks the permissions of a stream's watchers after users or roles change. Only the
 // goroutine that sends the stream's responses may use it.
 type watchAuthorizer struct {
-	s   *watchServer
-	ctx context.Context
-	// identity is the caller as identified at the auth version identifiedAt.
-	identity     auth.Identity
-	identifiedAt authVersion
+	server *watchServer
+	ctx    context.Context
+	// callerIdentity is the caller as identified at the auth version identityAuthVersion.
+	callerIdentity      auth.Identity
+	identityAuthVersion authVersion
 }
 
 // authVersion identifies one version of a keyspace's users and roles.
 type authVersion struct {
-	keyspace state.KeyspaceID
-	revision uint64
+	keyspaceID   state.KeyspaceID
+	authRevision uint64
 }
 
-// errReauthenticate ends a stream whose caller can no longer be identified, for example after authentication
+// errWatchNeedsReauth ends a stream whose caller can no longer be identified, for example after authentication
 // was enabled or a password changed. Clients reconnect with their current credentials and resume their
 // watches.
-var errReauthenticate = status.Error(codes.Unavailable, "etcdserver: users have changed since the watch was created; authenticate again")
+var errWatchNeedsReauth = status.Error(codes.Unavailable, "etcdserver: users have changed since the watch was created; authenticate again")
 
-// check returns an error if the client may no longer receive the response. errReauthenticate ends the whole
+// authorizeResponse returns an error if the client may no longer receive the response. errWatchNeedsReauth ends the whole
 // stream; any other error cancels only that watcher.
-func (w *watchAuthorizer) check(r watch.Response) error {
+func (w *watchAuthorizer) authorizeResponse(r watch.Response) error {
 	if r.Watcher == nil {
 		return nil
 	}
 	for {
-		k := w.s.backend.Keyspace()
+		k := w.server.backend.Keyspace()
 		users := k.Auth()
 		now := authVersion{k.ID(), users.Revision()}
 		if !users.Enabled() || r.Watcher.UserData == now {
 			return nil
 		}
-		if w.identifiedAt != now {
-			identity, err := w.s.identify(w.ctx)
+		if w.identityAuthVersion != now {
+			identity, err := w.server.identifyCaller(w.ctx)
 			if err != nil || identity.User == "" {
-				return errReauthenticate
+				return errWatchNeedsReauth
 			}
-			w.identity, w.identifiedAt = identity, now
+			w.callerIdentity, w.identityAuthVersion = identity, now
 		}
 		key, end := r.Watcher.Range()
-		err := users.CheckRead(w.identity, watchStartKey(key), end)
-		if errors.Is(err, auth.ErrOldRevision) {
-			w.identifiedAt = authVersion{}
-			if w.s.backend.Keyspace().Auth() == users {
-				return errReauthenticate
+		err := users.CheckRead(w.callerIdentity, watchStartKey(key), end)
+		if errors.Is(err, auth.ErrOldAuthRevision) {
+			w.identityAuthVersion = authVersion{}
+			if w.server.backend.Keyspace().Auth() == users {
+				return errWatchNeedsReauth
 			}
 			continue // the auth state changed during the check
 		}
 		if err != nil && r.Watcher.UserData == nil && !r.Created {
-			return errReauthenticate // authentication was disabled when the watcher was created, and the client may have a password as well as its certificate
+			return errWatchNeedsReauth // authentication was disabled when the watcher was created, and the client may have a password as well as its certificate
 		}
 		if err != nil {
 			return rpctypes.ErrGRPCPermissionDenied

@@ -32,7 +32,7 @@ func TestWatchModel(t *testing.T) {
 	t.Logf("reproduce with -watch-seed=%d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	s := serve(t, Options{MaxRequestBytes: 32 << 10}, watch.Options{
-		OutboxEvents: 1 << rng.IntN(13), ReplayBytes: 1 << (10 + rng.IntN(8)), Readers: 1 + rng.IntN(2), ProgressInterval: time.Millisecond,
+		MaxOutboxEvents: 1 << rng.IntN(13), MaxReplayStepBytes: 1 << (10 + rng.IntN(8)), MaxHistoryReaders: 1 + rng.IntN(2), ProgressNotifyInterval: time.Millisecond,
 	})
 	must[any](t)(s.FinishUpgrade(t.Context()))
 	m := &watchModel{t: t, rng: rng, client: s.client, values: map[string]string{}, events: make([][]modelEvent, 2)}
@@ -173,7 +173,7 @@ func (m *watchModel) check(s *modelStream) {
 				m.t.Fatalf("%v needs revision %d, and got %v", s.watches[id], next[id], r)
 			}
 			delete(next, id)
-		case id == watch.InvalidID:
+		case id == watch.InvalidWatchID:
 			for id := range next {
 				m.checkEvents(s.watches[id], next[id], m.rev(), nil)
 			}
@@ -242,7 +242,7 @@ func (s *modelStream) read() {
 		if s.err = err; err != nil {
 			return
 		}
-		if s.responses = append(s.responses, r); r.WatchId == watch.InvalidID {
+		if s.responses = append(s.responses, r); r.WatchId == watch.InvalidWatchID {
 			return
 		}
 	}

@@ -132,7 +132,7 @@ func TestWatchProtocol(t *testing.T) {
 }
 
 func TestWatchClient(t *testing.T) {
-	s := serve(t, Options{}, watch.Options{OutboxEvents: 4, ProgressInterval: 100 * time.Millisecond})
+	s := serve(t, Options{}, watch.Options{MaxOutboxEvents: 4, ProgressNotifyInterval: 100 * time.Millisecond})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	events := s.client.Watch(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())
@@ -224,7 +224,7 @@ func TestStreamsThatRequireALeader(t *testing.T) {
 	if r, err := alive.Recv(); err != nil || r.TTL != 0 {
 		t.Fatalf("keep-alive of an unknown lease: %v, %v", r, err)
 	}
-	s.set(func(st *replica.Status) { st.Leader = 0 })
+	s.set(func(st *replica.Status) { st.LeaderID = 0 })
 	if _, err := needs.Recv(); !errors.Is(rpctypes.Error(err), rpctypes.ErrNoLeader) {
 		t.Errorf("watch ended with %v", err)
 	}
@@ -245,7 +245,7 @@ func TestStreamsThatRequireALeader(t *testing.T) {
 
 func TestLearner(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
-	s.set(func(st *replica.Status) { st.Learner = true })
+	s.set(func(st *replica.Status) { st.IsLearner = true })
 	ctx, c := t.Context(), s.client
 	must[*clientv3.GetResponse](t)(c.Get(ctx, "a", clientv3.WithSerializable()))
 	if st := must[*clientv3.StatusResponse](t)(c.Status(ctx, s.addr)); !st.IsLearner {
@@ -277,7 +277,7 @@ func TestWatchEndsWithTheServer(t *testing.T) {
 
 // A watcher is canceled before its next event once its user loses read permission. The stream stays open.
 func TestWatchCanceledOnPermissionLoss(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{})
+	a := serveAuthed(t, auth.TokenScheme{})
 	root := a.as(t, "root", "top-secret")
 	put := func(key string) {
 		t.Helper()
@@ -340,7 +340,7 @@ func TestWatchCanceledOnPermissionLoss(t *testing.T) {
 // When authentication is enabled, a stream without a user ends. Its client may have a name and password, and
 // can resume with them.
 func TestAnonymousWatchEndsOnAuthEnable(t *testing.T) {
-	a := serveAuthed(t, auth.Scheme{})
+	a := serveAuthed(t, auth.TokenScheme{})
 	if err := failure(a.auth.AuthDisable(a.as(t, "root", "top-secret"), &pb.AuthDisableRequest{})); err != nil {
 		t.Fatal(err)
 	}

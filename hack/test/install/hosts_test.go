@@ -238,7 +238,7 @@ func TestNodeServiceRoutesToMembers(t *testing.T) {
 		t.Fatal("there is no Service")
 	}
 	selector, _, _ := unstructured.NestedStringMap(service.Object, "spec", "selector")
-	labels := resources.Labels("tenants")
+	labels := resources.CommonLabels("tenants")
 	for label, value := range selector {
 		if labels[label] != value {
 			t.Errorf("members have %s=%s, and the Service selects %s", label, labels[label], value)

@@ -143,7 +143,7 @@ func (p *page) createCluster() {
 // createBackups creates backups with the operator's finalizer in two namespaces, and returns the PVC of one.
 func (p *page) createBackups() *corev1.PersistentVolumeClaim {
 	p.t.Helper()
-	claim := resources.DestinationPVC("apps", &v1alpha1.PVCDestination{ClaimName: "backups", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")}})
+	claim := resources.NewDestinationPVC("apps", &v1alpha1.PVCDestination{ClaimName: "backups", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")}})
 	p.retryUntilServed(func() error { return p.client.Create(p.t.Context(), claim) })
 	for _, namespace := range []string{"apps", "default"} {
 		b := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{

@@ -191,7 +191,7 @@ func TestSupportBundleRedactsKeysFromLogs(t *testing.T) {
 	}
 	var file bytes.Buffer
 	b := bundle.New(&file)
-	if b.Add("log", log, nil); b.Close() != nil {
+	if b.AddFile("log", log, nil); b.Close() != nil {
 		t.Fatal("the bundle cannot be written")
 	}
 	archive, err := zip.NewReader(bytes.NewReader(file.Bytes()), int64(file.Len()))

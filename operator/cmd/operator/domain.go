@@ -2,8 +2,8 @@ package main
 
 import "strings"
 
-// defaultDomain is the default DNS domain of a Kubernetes cluster.
-const defaultDomain = "cluster.local"
+// defaultClusterDomain is the default DNS domain of a Kubernetes cluster.
+const defaultClusterDomain = "cluster.local"
 
 // domainFromResolvConf extracts the cluster's DNS domain from a pod's resolv.conf, whose search list contains
 // svc.DOMAIN.
@@ -19,5 +19,5 @@ func domainFromResolvConf(resolvConf string) string {
 			}
 		}
 	}
-	return defaultDomain
+	return defaultClusterDomain
 }

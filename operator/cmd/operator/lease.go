@@ -17,64 +17,64 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/recorder"
 )
 
-// sharedLease is the default name of the leader election Lease. Operators that watch different namespaces
+// defaultLeaseName is the default name of the leader election Lease. Operators that watch different namespaces
 // need different Leases.
-const sharedLease = "metastore-operator.metastore.io"
+const defaultLeaseName = "metastore-operator.metastore.io"
 
 // dedicatedLeaseLock is the leader election lock of an operator that has its own Lease. The previous release
 // may still be running and hold the default Lease, so this lock is not acquired until no other pod of the
 // same Deployment holds that Lease. The two releases therefore never lead at the same time.
-type dedicatedLease struct {
+type dedicatedLeaseLock struct {
 	resourcelock.Interface
-	shared coordinationv1client.LeaseInterface
-	now    func() time.Time
+	defaultLeaseClient coordinationv1client.LeaseInterface
+	now                func() time.Time
 }
 
 // newLeaderElectionLock returns the leader election lock. It returns nil for the default Lease, whose lock
 // the manager creates.
-func newLease(config *rest.Config, o options) (resourcelock.Interface, error) {
-	if !o.leaderElect || o.lease == sharedLease {
+func newLeaderElectionLock(config *rest.Config, o options) (resourcelock.Interface, error) {
+	if !o.leaderElect || o.leaseName == defaultLeaseName {
 		return nil, nil
 	}
-	lock, err := leaderelection.NewResourceLock(config, noEvents{}, leaderelection.Options{
-		LeaderElection: true, LeaderElectionID: o.lease, RenewDeadline: 10 * time.Second,
+	lock, err := leaderelection.NewResourceLock(config, noopRecorderProvider{}, leaderelection.Options{
+		LeaderElection: true, LeaderElectionID: o.leaseName, RenewDeadline: 10 * time.Second,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("create the lock for Lease %s: %w", o.lease, err)
+		return nil, fmt.Errorf("create the lock for Lease %s: %w", o.leaseName, err)
 	}
 	client, err := coordinationv1client.NewForConfig(config)
 	if err != nil {
-		return nil, fmt.Errorf("create the lock for Lease %s: %w", o.lease, err)
+		return nil, fmt.Errorf("create the lock for Lease %s: %w", o.leaseName, err)
 	}
 	namespace, _, _ := strings.Cut(lock.Describe(), "/")
-	return dedicatedLease{Interface: lock, shared: client.Leases(namespace), now: time.Now}, nil
+	return dedicatedLeaseLock{Interface: lock, defaultLeaseClient: client.Leases(namespace), now: time.Now}, nil
 }
 
 // Get implements resourcelock.Interface. It is called before every attempt to acquire the Lease.
-func (l dedicatedLease) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
-	shared, err := l.shared.Get(ctx, sharedLease, metav1.GetOptions{})
+func (l dedicatedLeaseLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+	shared, err := l.defaultLeaseClient.Get(ctx, defaultLeaseName, metav1.GetOptions{})
 	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) { // RBAC may allow access only to the operator's own Lease
-		return nil, nil, fmt.Errorf("get Lease %s: %w", sharedLease, err)
+		return nil, nil, fmt.Errorf("get Lease %s: %w", defaultLeaseName, err)
 	}
 	if err == nil && l.heldBySameDeployment(shared) {
-		return nil, nil, fmt.Errorf("%s still holds Lease %s", *shared.Spec.HolderIdentity, sharedLease)
+		return nil, nil, fmt.Errorf("%s still holds Lease %s", *shared.Spec.HolderIdentity, defaultLeaseName)
 	}
 	return l.Interface.Get(ctx)
 }
 
 // heldBySameDeployment reports whether a pod of this operator's Deployment holds a Lease.
-func (l dedicatedLease) heldBySameDeployment(lease *coordinationv1.Lease) bool {
+func (l dedicatedLeaseLock) heldBySameDeployment(lease *coordinationv1.Lease) bool {
 	s := lease.Spec
 	if s.HolderIdentity == nil || s.RenewTime == nil || s.LeaseDurationSeconds == nil {
 		return false
 	}
 	expiresAt := s.RenewTime.Add(time.Duration(*s.LeaseDurationSeconds) * time.Second)
-	return l.now().Before(expiresAt) && deploymentName(*s.HolderIdentity) == deploymentName(l.Identity())
+	return l.now().Before(expiresAt) && deploymentNameFromIdentity(*s.HolderIdentity) == deploymentNameFromIdentity(l.Identity())
 }
 
-// deploymentName extracts the Deployment's name from a holder identity, which has the form
+// deploymentNameFromIdentity extracts the Deployment's name from a holder identity, which has the form
 // DEPLOYMENT-HASH-SUFFIX_ID.
-func deploymentName(identity string) string {
+func deploymentNameFromIdentity(identity string) string {
 	pod, _, _ := strings.Cut(identity, "_")
 	for range 2 {
 		if i := strings.LastIndexByte(pod, '-'); i >= 0 {
@@ -84,7 +84,7 @@ func deploymentName(identity string) string {
 	return pod
 }
 
-// noEvents suppresses leader election events, because the Lease and the log already show the leader.
-type noEvents struct{ recorder.Provider }
+// noopRecorderProvider suppresses leader election events, because the Lease and the log already show the leader.
+type noopRecorderProvider struct{ recorder.Provider }
 
-func (noEvents) GetEventRecorderFor(string) record.EventRecorder { return nil }
+func (noopRecorderProvider) GetEventRecorderFor(string) record.EventRecorder { return nil }

@@ -34,11 +34,11 @@ func TestAnUpgradedOperatorWaitsForTheOneThatItReplaces(t *testing.T) {
 		{"the one before has ended", "team-a-metastore-operator-77f9-abcde_2", 20 * time.Second, true},
 		{"another release holds it", "team-b-metastore-operator-77f9-abcde_2", 5 * time.Second, true},
 	} {
-		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: sharedLease}}
+		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: defaultLeaseName}}
 		lease.Spec.HolderIdentity, lease.Spec.LeaseDurationSeconds = &c.holder, new(int32(15))
 		lease.Spec.RenewTime = &metav1.MicroTime{Time: now.Add(-c.renewed)}
 		client := fake.NewClientset(lease)
-		l := dedicatedLease{Interface: unheldLock{}, shared: client.CoordinationV1().Leases("ns"), now: func() time.Time { return now }}
+		l := dedicatedLeaseLock{Interface: unheldLock{}, defaultLeaseClient: client.CoordinationV1().Leases("ns"), now: func() time.Time { return now }}
 		if _, _, err := l.Get(t.Context()); (err == nil) != c.free {
 			t.Errorf("%s: %v", c.name, err)
 		}
@@ -47,12 +47,12 @@ func TestAnUpgradedOperatorWaitsForTheOneThatItReplaces(t *testing.T) {
 
 func TestAnUnreadableSharedLeaseIsNotFree(t *testing.T) {
 	for failure, isFree := range map[error]bool{
-		apierrors.NewNotFound(coordinationv1.Resource("leases"), sharedLease): true,
-		apierrors.NewServiceUnavailable("overloaded"):                         false,
+		apierrors.NewNotFound(coordinationv1.Resource("leases"), defaultLeaseName): true,
+		apierrors.NewServiceUnavailable("overloaded"):                              false,
 	} {
 		client := fake.NewClientset()
 		client.PrependReactor("get", "leases", func(clienttesting.Action) (bool, runtime.Object, error) { return true, nil, failure })
-		l := dedicatedLease{Interface: unheldLock{}, shared: client.CoordinationV1().Leases("ns"), now: time.Now}
+		l := dedicatedLeaseLock{Interface: unheldLock{}, defaultLeaseClient: client.CoordinationV1().Leases("ns"), now: time.Now}
 		if _, _, err := l.Get(t.Context()); (err == nil) != isFree {
 			t.Errorf("%v: got %v", failure, err)
 		}

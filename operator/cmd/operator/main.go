@@ -40,17 +40,17 @@ const cacheSyncTimeout = 15 * time.Minute
 
 // options holds the command-line flags.
 type options struct {
-	leaderElect   bool
-	lease         string
-	metricsAddr   string
-	probeAddr     string
-	namespace     string
-	serverImage   string
-	architectures []string
-	domain        string
-	concurrency   int
-	memberTimeout time.Duration
-	logLevel      string
+	leaderElect             bool
+	leaseName               string
+	metricsAddr             string
+	probeAddr               string
+	watchNamespace          string
+	serverImage             string
+	imageArchitectures      []string
+	clusterDomain           string
+	maxConcurrentReconciles int
+	memberStatusTimeout     time.Duration
+	logLevel                string
 }
 
 func main() {
@@ -72,30 +72,30 @@ func newCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.BoolVar(&o.leaderElect, "leader-elect", false, "enable leader election, so that only one operator replica is active at a time")
-	f.StringVar(&o.lease, "leader-election-id", sharedLease, "name of the leader election Lease; operators that watch different "+
+	f.StringVar(&o.leaseName, "leader-election-id", defaultLeaseName, "name of the leader election Lease; operators that watch different "+
 		"namespaces need different names")
 	f.StringVar(&o.metricsAddr, "metrics-bind-address", ":8080", "address of the metrics endpoint; 0 disables it")
 	f.StringVar(&o.probeAddr, "health-probe-bind-address", ":8081", "address of /healthz and /readyz")
-	f.StringVar(&o.namespace, "namespace", "", "namespace to watch; empty means all namespaces")
+	f.StringVar(&o.watchNamespace, "namespace", "", "namespace to watch; empty means all namespaces")
 	f.StringVar(&o.serverImage, "server-image", resources.DefaultServerImage, "default image for members whose spec does not set one")
-	f.StringSliceVar(&o.architectures, "architectures", nil, "architectures that the server image supports, amd64 or arm64; "+
+	f.StringSliceVar(&o.imageArchitectures, "architectures", nil, "architectures that the server image supports, amd64 or arm64; "+
 		"members run only on such nodes. Defaults to the operator's own architecture")
-	f.StringVar(&o.domain, "cluster-domain", "", "DNS domain of the Kubernetes cluster, used in certificates; by default "+
+	f.StringVar(&o.clusterDomain, "cluster-domain", "", "DNS domain of the Kubernetes cluster, used in certificates; by default "+
 		"detected from the operator's pod")
-	f.IntVar(&o.concurrency, "concurrency", 4, "maximum number of concurrent reconciles per controller")
-	f.DurationVar(&o.memberTimeout, "member-timeout", 2*time.Second, "timeout for status requests to the members of a cluster")
+	f.IntVar(&o.maxConcurrentReconciles, "concurrency", 4, "maximum number of concurrent reconciles per controller")
+	f.DurationVar(&o.memberStatusTimeout, "member-timeout", 2*time.Second, "timeout for status requests to the members of a cluster")
 	f.StringVar(&o.logLevel, "log-level", "info", "log level: debug, info, warn or error")
 	return cmd
 }
 
 func run(o options) error {
-	if o.concurrency < 1 {
-		return fmt.Errorf("--concurrency is %d; it must be 1 or more", o.concurrency)
+	if o.maxConcurrentReconciles < 1 {
+		return fmt.Errorf("--concurrency is %d; it must be 1 or more", o.maxConcurrentReconciles)
 	}
-	if o.memberTimeout <= 0 {
-		return fmt.Errorf("--member-timeout is %s; it must be more than 0s", o.memberTimeout)
+	if o.memberStatusTimeout <= 0 {
+		return fmt.Errorf("--member-timeout is %s; it must be more than 0s", o.memberStatusTimeout)
 	}
-	for _, a := range o.architectures {
+	for _, a := range o.imageArchitectures {
 		if a != "amd64" && a != "arm64" {
 			return fmt.Errorf("--architectures has %q; it must be amd64 or arm64", a)
 		}
@@ -106,20 +106,20 @@ func run(o options) error {
 	}
 	logs := slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: level})
 	ctrl.SetLogger(logr.FromSlogHandler(logs))
-	limitMemory(memlimit.FromCgroup, slog.New(logs))
+	setGoMemoryLimit(memlimit.FromCgroup, slog.New(logs))
 	config, err := ctrl.GetConfig()
 	if err != nil {
 		return fmt.Errorf("load the Kubernetes client configuration: %w", err)
 	}
-	if o.domain == "" {
+	if o.clusterDomain == "" {
 		text, _ := os.ReadFile("/etc/resolv.conf") // without that file, the default domain is used
-		o.domain = domainFromResolvConf(string(text))
+		o.clusterDomain = domainFromResolvConf(string(text))
 	}
-	lease, err := newLease(config, o)
+	lease, err := newLeaderElectionLock(config, o)
 	if err != nil {
 		return err
 	}
-	mgr, err := ctrl.NewManager(sanitize.Config(config), managerOptions(o, lease))
+	mgr, err := ctrl.NewManager(sanitize.WrapRESTConfig(config), managerOptions(o, lease))
 	if err != nil {
 		return fmt.Errorf("create manager: %w", err)
 	}
@@ -131,7 +131,7 @@ func run(o options) error {
 	if err != nil {
 		return err
 	}
-	if err := setup(mgr, o, uidPolicy); err != nil {
+	if err := setupControllers(mgr, o, uidPolicy); err != nil {
 		return err
 	}
 	return mgr.Start(ctrl.SetupSignalHandler())
@@ -147,53 +147,53 @@ func managerOptions(o options, lease resourcelock.Interface) ctrl.Options {
 	}
 	return ctrl.Options{
 		Scheme:                        scheme,
-		Cache:                         controller.CacheOptions(o.namespace),
+		Cache:                         controller.CacheOptions(o.watchNamespace),
 		Controller:                    ctrlconfig.Controller{CacheSyncTimeout: cacheSyncTimeout},
 		Metrics:                       metricsserver.Options{BindAddress: o.metricsAddr},
 		HealthProbeBindAddress:        o.probeAddr,
 		LeaderElection:                o.leaderElect,
-		LeaderElectionID:              o.lease,
+		LeaderElectionID:              o.leaseName,
 		LeaderElectionReleaseOnCancel: true, // safe, because the process exits right afterwards
 
 		LeaderElectionResourceLockInterface: lease,
 	}
 }
 
-func setup(mgr ctrl.Manager, o options, uidPolicy resources.UIDPolicy) error {
-	members := member.NewEtcdClient(member.Options{ObserveTimeout: o.memberTimeout})
-	r := &controller.Reconciler{
-		Client: mgr.GetClient(),
-		Live:   mgr.GetAPIReader(),
-		Members: func(_ *v1alpha1.MetaStoreCluster, c member.Credentials) member.Client {
+func setupControllers(mgr ctrl.Manager, o options, uidPolicy resources.UIDPolicy) error {
+	members := member.NewEtcdClient(member.Options{ObserveTimeout: o.memberStatusTimeout})
+	r := &controller.ClusterReconciler{
+		Client:    mgr.GetClient(),
+		APIReader: mgr.GetAPIReader(),
+		NewMemberClient: func(_ *v1alpha1.MetaStoreCluster, c member.Credentials) member.Client {
 			return members.WithCredentials(c)
 		},
-		Certificates: pki.DefaultLifetimes(),
-		Domain:       o.domain,
-		Namespace:    o.namespace,
-		Events:       mgr.GetEventRecorder("metastore-operator"),
-		ServerImage:  o.serverImage,
-		UIDPolicy:    uidPolicy,
-		Limits:       plan.DefaultLimits(),
-		Requeue:      controller.DefaultRequeueIntervals(),
-		Now:          time.Now,
-		Concurrency:  o.concurrency,
+		CertificateLifetimes:    pki.DefaultLifetimes(),
+		ClusterDomain:           o.clusterDomain,
+		WatchNamespace:          o.watchNamespace,
+		EventRecorder:           mgr.GetEventRecorder("metastore-operator"),
+		DefaultServerImage:      o.serverImage,
+		UIDPolicy:               uidPolicy,
+		PlannerLimits:           plan.DefaultLimits(),
+		RequeueIntervals:        controller.DefaultRequeueIntervals(),
+		Now:                     time.Now,
+		MaxConcurrentReconciles: o.maxConcurrentReconciles,
 
-		Architectures: o.architectures,
+		ImageArchitectures: o.imageArchitectures,
 	}
 	if err := r.SetupWithManager(mgr); err != nil {
 		return fmt.Errorf("set up the cluster controller: %w", err)
 	}
-	if err := setupBackups(mgr, o, uidPolicy); err != nil {
+	if err := setupBackupControllers(mgr, o, uidPolicy); err != nil {
 		return err
 	}
 	restores := &controller.RestoreReconciler{
-		Client: mgr.GetClient(), Live: mgr.GetAPIReader(), Events: mgr.GetEventRecorder("metastore-operator"),
-		ServerImage: o.serverImage, UIDPolicy: uidPolicy, Architectures: o.architectures, Limits: restore.DefaultLimits(), Requeue: controller.DefaultRequeueIntervals(), Now: time.Now,
-		Concurrency: o.concurrency,
-		Connect:     r.Connect,
-		Records:     func(c member.Credentials) member.RestoreRecords { return members.WithCredentials(c) },
-		HighestKeyspaceRevision: func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (int64, error) {
-			conn, err := r.Connect(ctx, c)
+		Client: mgr.GetClient(), APIReader: mgr.GetAPIReader(), EventRecorder: mgr.GetEventRecorder("metastore-operator"),
+		DefaultServerImage: o.serverImage, UIDPolicy: uidPolicy, ImageArchitectures: o.imageArchitectures, Timeouts: restore.DefaultTimeouts(), RequeueIntervals: controller.DefaultRequeueIntervals(), Now: time.Now,
+		MaxConcurrentReconciles: o.maxConcurrentReconciles,
+		ResolveMemberConnection: r.ResolveMemberConnection,
+		NewRestoreRecordsClient: func(c member.Credentials) member.RestoreRecorder { return members.WithCredentials(c) },
+		QueryHighestKeyspaceRevision: func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (int64, error) {
+			conn, err := r.ResolveMemberConnection(ctx, c)
 			if err != nil {
 				return 0, err
 			}
@@ -204,9 +204,9 @@ func setup(mgr ctrl.Manager, o options, uidPolicy resources.UIDPolicy) error {
 		return fmt.Errorf("set up the restore controller: %w", err)
 	}
 	keyspaces := &controller.KeyspaceReconciler{
-		Client: mgr.GetClient(), Live: mgr.GetAPIReader(), Events: mgr.GetEventRecorder("metastore-operator"), Connect: r.Connect,
-		Members:      func(c member.Credentials) member.Keyspaces { return members.WithCredentials(c) },
-		Certificates: pki.DefaultLifetimes(), Namespace: o.namespace, Requeue: controller.KeyspaceRequeueIntervals(), Now: time.Now, Concurrency: o.concurrency,
+		Client: mgr.GetClient(), APIReader: mgr.GetAPIReader(), EventRecorder: mgr.GetEventRecorder("metastore-operator"), ResolveMemberConnection: r.ResolveMemberConnection,
+		NewKeyspaceClient:    func(c member.Credentials) member.KeyspaceAdmin { return members.WithCredentials(c) },
+		CertificateLifetimes: pki.DefaultLifetimes(), WatchNamespace: o.watchNamespace, RequeueIntervals: controller.KeyspaceRequeueIntervals(), Now: time.Now, MaxConcurrentReconciles: o.maxConcurrentReconciles,
 	}
 	if err := keyspaces.SetupWithManager(mgr); err != nil {
 		return fmt.Errorf("set up the keyspace controller: %w", err)
@@ -220,34 +220,34 @@ func setup(mgr ctrl.Manager, o options, uidPolicy resources.UIDPolicy) error {
 	return nil
 }
 
-func setupBackups(mgr ctrl.Manager, o options, uidPolicy resources.UIDPolicy) error {
+func setupBackupControllers(mgr ctrl.Manager, o options, uidPolicy resources.UIDPolicy) error {
 	backups := &controller.BackupReconciler{
-		Client:      mgr.GetClient(),
-		Live:        mgr.GetAPIReader(),
-		Events:      mgr.GetEventRecorder("metastore-operator"),
-		ServerImage: o.serverImage,
-		UIDPolicy:   uidPolicy,
-		Limits:      backup.DefaultLimits(),
-		Requeue:     controller.DefaultRequeueIntervals(),
-		Now:         time.Now,
-		Concurrency: o.concurrency,
+		Client:                  mgr.GetClient(),
+		APIReader:               mgr.GetAPIReader(),
+		EventRecorder:           mgr.GetEventRecorder("metastore-operator"),
+		DefaultServerImage:      o.serverImage,
+		UIDPolicy:               uidPolicy,
+		Timeouts:                backup.DefaultTimeouts(),
+		RequeueIntervals:        controller.DefaultRequeueIntervals(),
+		Now:                     time.Now,
+		MaxConcurrentReconciles: o.maxConcurrentReconciles,
 
-		Architectures: o.architectures,
+		ImageArchitectures: o.imageArchitectures,
 	}
 	if err := backups.SetupWithManager(mgr); err != nil {
 		return fmt.Errorf("set up the backup controller: %w", err)
 	}
 	schedules := &controller.ScheduleReconciler{
-		Client:      mgr.GetClient(),
-		Live:        mgr.GetAPIReader(),
-		Events:      mgr.GetEventRecorder("metastore-operator"),
-		ServerImage: o.serverImage,
-		UIDPolicy:   uidPolicy,
-		Requeue:     controller.DefaultRequeueIntervals(),
-		Now:         time.Now,
-		Concurrency: o.concurrency,
+		Client:                  mgr.GetClient(),
+		APIReader:               mgr.GetAPIReader(),
+		EventRecorder:           mgr.GetEventRecorder("metastore-operator"),
+		DefaultServerImage:      o.serverImage,
+		UIDPolicy:               uidPolicy,
+		RequeueIntervals:        controller.DefaultRequeueIntervals(),
+		Now:                     time.Now,
+		MaxConcurrentReconciles: o.maxConcurrentReconciles,
 
-		Architectures: o.architectures,
+		ImageArchitectures: o.imageArchitectures,
 	}
 	if err := schedules.SetupWithManager(mgr); err != nil {
 		return fmt.Errorf("set up the backup schedule controller: %w", err)

@@ -28,7 +28,7 @@ func TestTheGoMemoryLimitFollowsTheContainer(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		limitMemory(func() (uint64, error) { return 1000 << 20, c.err }, slog.New(slog.DiscardHandler))
+		setGoMemoryLimit(func() (uint64, error) { return 1000 << 20, c.err }, slog.New(slog.DiscardHandler))
 		if got := debug.SetMemoryLimit(-1); got != c.want {
 			t.Errorf("%s: the limit is %d, want %d", c.name, got, c.want)
 		}

@@ -20,22 +20,22 @@ import (
 )
 
 // executeAndRecordStep executes the decision's step and emits an event for it.
-func (r *Reconciler) act(ctx context.Context, o *observation, d backup.Decision) error {
-	if d.Action == backup.Nothing {
+func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedBackup, d backup.Decision) error {
+	if d.Action == backup.NoAction {
 		return nil
 	}
 	if d.Action == backup.RemoveBackupJob && o.backup.Status.StartedAt == nil {
 		return nil // write StartedAt first: once the Job is gone, nothing else shows that it has run
 	}
-	err := r.execute(ctx, o, d.Action)
-	if d.Action == backup.StartDeleteJob && apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-		d.Warning, d.Reason = true, "ArtifactLeft"
+	err := r.executeAction(ctx, o, d.Action)
+	if d.Action == backup.StartArtifactDeleteJob && apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
+		d.EmitWarningEvent, d.Reason = true, "ArtifactLeft"
 		d.Message = "Keeping the artifact, because the namespace is being deleted and no Job can be created in it"
-		err = r.execute(ctx, o, backup.RemoveFinalizer)
+		err = r.executeAction(ctx, o, backup.RemoveFinalizer)
 	}
 	if err != nil {
-		if !kube.IsStale(err) {
-			r.Events.Eventf(o.backup, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
+		if !kube.IsStaleObservation(err) {
+			r.EventRecorder.Eventf(o.backup, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
 	}
@@ -44,8 +44,8 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d backup.Decision)
 		message = fmt.Sprintf("%s (%s)", d.Message, o.backup.Status.Location)
 	}
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", message)
-	if bookkeeping := d.Action == backup.AddFinalizer || d.Action == backup.RemoveBackupJob && o.state.Outcome != ""; !bookkeeping {
-		r.Events.Eventf(o.backup, nil, eventType(d.Warning), d.Reason, string(d.Action), "%s", message)
+	if bookkeeping := d.Action == backup.AddFinalizer || d.Action == backup.RemoveBackupJob && o.plannerState.Outcome != ""; !bookkeeping {
+		r.EventRecorder.Eventf(o.backup, nil, eventType(d.EmitWarningEvent), d.Reason, string(d.Action), "%s", message)
 	}
 	return nil
 }
@@ -57,19 +57,19 @@ func eventType(warning bool) string {
 	return corev1.EventTypeNormal
 }
 
-func (r *Reconciler) execute(ctx context.Context, o *observation, a backup.Action) error {
+func (r *Reconciler) executeAction(ctx context.Context, o *observedBackup, a backup.Action) error {
 	b := o.backup
 	switch a {
 	case backup.AddFinalizer, backup.RemoveFinalizer:
 		return kube.SetFinalizer(ctx, r.Client, b, v1alpha1.FinalizerArtifact, a == backup.AddFinalizer)
-	case backup.CreatePVC:
-		return r.create(ctx, resources.DestinationPVC(b.Namespace, b.Spec.Destination.PVC))
+	case backup.CreateDestinationPVC:
+		return r.createObject(ctx, resources.NewDestinationPVC(b.Namespace, b.Spec.Destination.PVC))
 	case backup.StartBackupJob:
 		if err := r.checkCacheFresh(ctx, b); err != nil {
 			return err
 		}
-		remainingSeconds := int64(o.state.CreatedAt.Add(o.state.Deadline).Sub(o.state.Now) / time.Second)
-		job := resources.BackupJob(b, o.cluster, o.image, r.UIDPolicy, resources.JobArchitectures(o.cluster, r.Architectures), o.members, max(1, remainingSeconds))
+		remainingSeconds := int64(o.plannerState.CreatedAt.Add(o.plannerState.ActiveDeadline).Sub(o.plannerState.Now) / time.Second)
+		job := resources.NewBackupJob(b, o.cluster, o.jobImage, r.UIDPolicy, resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures), o.memberConnection, max(1, remainingSeconds))
 		if b.Status.StartedAt == nil && o.cluster != nil { // a recreated Job may find the first Job's artifact
 			job.Annotations = map[string]string{annotationAppliedIndex: strconv.FormatInt(maxAppliedIndex(o.cluster), 10)}
 		}
@@ -78,12 +78,12 @@ func (r *Reconciler) execute(ctx context.Context, o *observation, a backup.Actio
 		}
 		o.backupJob = job
 		return nil
-	case backup.StartDeleteJob:
-		return r.createJob(ctx, resources.DeleteJob(b, o.cluster, o.image, r.UIDPolicy, resources.JobArchitectures(o.cluster, r.Architectures), o.state.MayHavePartialOutput))
+	case backup.StartArtifactDeleteJob:
+		return r.createJob(ctx, resources.NewBackupDeletionJob(b, o.cluster, o.jobImage, r.UIDPolicy, resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures), o.plannerState.MayHavePartialOutput))
 	case backup.RemoveBackupJob:
-		return kube.DeleteObserved(ctx, r.Client, o.backupJob, client.PropagationPolicy(metav1.DeletePropagationForeground))
+		return kube.DeleteIfUIDMatches(ctx, r.Client, o.backupJob, client.PropagationPolicy(metav1.DeletePropagationForeground))
 	case backup.DeleteBackup:
-		return kube.DeleteObserved(ctx, r.Client, b)
+		return kube.DeleteIfUIDMatches(ctx, r.Client, b)
 	}
 	return fmt.Errorf("unknown action: %s", a)
 }
@@ -91,9 +91,9 @@ func (r *Reconciler) execute(ctx context.Context, o *observation, a backup.Actio
 // checkCacheFresh returns kube.ErrStaleObservation if the cached backup is out of date. Right after a leader election,
 // the cache may not show yet that the backup has finished, although its Job is already gone.
 func (r *Reconciler) checkCacheFresh(ctx context.Context, b *v1alpha1.MetaStoreBackup) error {
-	latest, err := kube.Fetch(ctx, r.Live, b, b.Name, &v1alpha1.MetaStoreBackup{})
+	latest, err := kube.GetOrNil(ctx, r.APIReader, b, b.Name, &v1alpha1.MetaStoreBackup{})
 	if err == nil && (latest == nil || latest.ResourceVersion != b.ResourceVersion) {
-		return kube.ErrStale
+		return kube.ErrStaleObservation
 	}
 	return err
 }
@@ -110,18 +110,18 @@ func maxAppliedIndex(c *v1alpha1.MetaStoreCluster) (index int64) {
 }
 
 func (r *Reconciler) createJob(ctx context.Context, job *batchv1.Job) error {
-	if err := kube.ColocateWithArchiver(ctx, r.Live, job); err != nil {
+	if err := kube.ColocateJobWithArchiver(ctx, r.APIReader, job); err != nil {
 		return err
 	}
-	return r.create(ctx, job)
+	return r.createObject(ctx, job)
 }
 
 // createObject creates an object. It returns kube.ErrStaleObservation if the object exists, because an
 // earlier reconcile has then created it and the cache has not caught up.
-func (r *Reconciler) create(ctx context.Context, o client.Object) error {
+func (r *Reconciler) createObject(ctx context.Context, o client.Object) error {
 	if err := r.Client.Create(ctx, o, client.FieldOwner(resources.FieldManager)); err != nil {
 		if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-			return kube.ErrStale
+			return kube.ErrStaleObservation
 		}
 		return fmt.Errorf("create %s: %w", o.GetName(), err)
 	}
@@ -130,7 +130,7 @@ func (r *Reconciler) create(ctx context.Context, o client.Object) error {
 
 // firstAttemptStartedAt returns when the first attempt started, or nil if unknown. The time comes from the
 // API server's clock, so that kube.ExplainLostBackupArtifact can compare it with the creation time of a PVC.
-func (o *observation) startedAt() *metav1.Time {
+func (o *observedBackup) firstAttemptStartedAt() *metav1.Time {
 	switch {
 	case o.backup.Status.StartedAt != nil:
 		return o.backup.Status.StartedAt.DeepCopy()
@@ -141,7 +141,7 @@ func (o *observation) startedAt() *metav1.Time {
 }
 
 // jobContainerImage returns the image of a Job's container, or "" if there is no Job.
-func jobImage(j *batchv1.Job) string {
+func jobContainerImage(j *batchv1.Job) string {
 	if j == nil || len(j.Spec.Template.Spec.Containers) == 0 {
 		return ""
 	}

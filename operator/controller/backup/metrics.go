@@ -26,7 +26,7 @@ func init() { metrics.Registry.MustRegister(backupsTotal, backupDuration) }
 // InitMetrics initializes a cluster's backup counters to 0. Prometheus sees no increase for a counter that
 // first appears with the value 1.
 func InitMetrics(namespace, cluster string) {
-	for _, outcome := range []backup.Outcome{backup.Complete, backup.Failed} {
+	for _, outcome := range []backup.Outcome{backup.OutcomeComplete, backup.OutcomeFailed} {
 		backupsTotal.WithLabelValues(namespace, cluster, string(outcome))
 	}
 }
@@ -39,13 +39,13 @@ func DeleteMetrics(namespace, cluster string) {
 }
 
 // recordOutcomeMetrics updates the metrics for a cluster backup that has just finished.
-func recordOutcome(b *v1alpha1.MetaStoreBackup, o backup.Outcome) {
+func recordOutcomeMetrics(b *v1alpha1.MetaStoreBackup, o backup.Outcome) {
 	if b.Spec.KeyspaceRef != nil {
 		return // limit the cardinality: there may be thousands of keyspaces
 	}
 	namespace, cluster := b.Namespace, b.Spec.ClusterRef.Name
 	backupsTotal.WithLabelValues(namespace, cluster, string(o)).Inc()
-	if s := b.Status; o == backup.Complete && s.StartedAt != nil && s.CompletedAt != nil {
+	if s := b.Status; o == backup.OutcomeComplete && s.StartedAt != nil && s.CompletedAt != nil {
 		backupDuration.WithLabelValues(namespace, cluster).Observe(s.CompletedAt.Sub(s.StartedAt.Time).Seconds())
 	}
 }

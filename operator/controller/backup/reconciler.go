@@ -34,32 +34,32 @@ import (
 // afterwards.
 type Reconciler struct {
 	// Client reads from the cache and writes to the API server. APIReader reads directly from the API server.
-	Client client.Client
-	Live   client.Reader
-	Events events.EventRecorder
+	Client        client.Client
+	APIReader     client.Reader
+	EventRecorder events.EventRecorder
 	// DefaultServerImage is the image for Jobs if the cluster's image is unknown.
-	ServerImage string
+	DefaultServerImage string
 	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
 	// resources.Architectures.
-	Architectures []string
+	ImageArchitectures []string
 	// UIDPolicy determines who assigns the user and group IDs of pods.
-	UIDPolicy resources.UIDPolicy
-	Limits    backup.Limits
-	Requeue   kube.RequeueIntervals
+	UIDPolicy        resources.UIDPolicy
+	Timeouts         backup.Timeouts
+	RequeueIntervals kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
 	// MaxConcurrentReconciles is the maximum number of concurrent reconciles.
-	Concurrency int
+	MaxConcurrentReconciles int
 }
 
 // SetupWithManager registers the reconciler and its watches.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
-	r.Events = kube.TruncateNotes(r.Events)
+	r.EventRecorder = kube.NewTruncatingRecorder(r.EventRecorder)
 	return ctrl.NewControllerManagedBy(mgr).
 		Named("metastorebackup").
 		For(&v1alpha1.MetaStoreBackup{}, builder.WithPredicates(predicate.GenerationChangedPredicate{})).
 		Owns(&batchv1.Job{}).
-		WithOptions(r.Requeue.Options(r.Concurrency)).
+		WithOptions(r.RequeueIntervals.ControllerOptions(r.MaxConcurrentReconciles)).
 		Complete(r)
 }
 
@@ -69,43 +69,43 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err := r.Client.Get(ctx, req.NamespacedName, b); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
-	kube.WarnOfInvalidValues(r.Events, b)
+	kube.WarnOfInvalidValues(r.EventRecorder, b)
 	o, err := r.observe(ctx, b)
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
-	d := backup.Next(o.state)
-	actErr := r.act(ctx, o, d)
+	d := backup.Next(o.plannerState)
+	actErr := r.executeAndRecordStep(ctx, o, d)
 	if gone := actErr == nil && d.Action == backup.RemoveFinalizer; !gone {
 		if err := r.updateStatus(ctx, o, d, actErr); err != nil {
-			if kube.IsStale(err) {
-				return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
+			if kube.IsStaleObservation(err) {
+				return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
 			}
 			return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 		}
 	}
-	return r.requeue(o, d, actErr)
+	return r.requeueResult(o, d, actErr)
 }
 
 // requeueResult returns when to reconcile next. The controller does not watch the pods of Jobs, so it polls
 // while a Job is running.
-func (r *Reconciler) requeue(o *observation, d backup.Decision, actErr error) (ctrl.Result, error) {
+func (r *Reconciler) requeueResult(o *observedBackup, d backup.Decision, actErr error) (ctrl.Result, error) {
 	var next time.Duration
 	switch {
-	case kube.IsStale(actErr):
-		return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
+	case kube.IsStaleObservation(actErr):
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
-	case d.Action != backup.Nothing || d.Outcome != "":
-		return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
-	case o.state.Outcome != "" && !o.state.Deleting:
-	case o.state.BackupJob != nil || o.state.DeleteJob != nil:
-		next = r.Requeue.Waiting
+	case d.Action != backup.NoAction || d.Outcome != "":
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
+	case o.plannerState.Outcome != "" && !o.plannerState.Deleting:
+	case o.plannerState.BackupJob != nil || o.plannerState.ArtifactDeleteJob != nil:
+		next = r.RequeueIntervals.WhileWaiting
 	default:
-		next = r.Requeue.Idle
+		next = r.RequeueIntervals.WhileIdle
 	}
 	if !d.RequeueAt.IsZero() {
-		until := max(r.Requeue.AfterStep, d.RequeueAt.Sub(o.state.Now))
+		until := max(r.RequeueIntervals.AfterStep, d.RequeueAt.Sub(o.plannerState.Now))
 		if next == 0 || until < next {
 			next = until
 		}

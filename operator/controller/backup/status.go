@@ -19,21 +19,21 @@ import (
 
 // updateStatus writes the status if it has changed. The patch uses optimistic locking, so that the outcome of
 // a backup is reported and counted only once.
-func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d backup.Decision, actErr error) error {
+func (r *Reconciler) updateStatus(ctx context.Context, o *observedBackup, d backup.Decision, actErr error) error {
 	updated := o.backup.DeepCopy()
 	s := &updated.Status
-	s.StartedAt = o.startedAt()
-	s.Image = cmp.Or(s.Image, jobImage(o.backupJob))
-	s.Artifact = cmp.Or(s.Artifact, resources.ArtifactFromJob(o.backupJob), resources.BackupArtifact(o.backup))
-	s.Location = resources.Location(o.backup.Spec.Destination, s.Artifact)
+	s.StartedAt = o.firstAttemptStartedAt()
+	s.Image = cmp.Or(s.Image, jobContainerImage(o.backupJob))
+	s.Artifact = cmp.Or(s.Artifact, resources.ArtifactPathFromJob(o.backupJob), resources.BackupArtifactPath(o.backup))
+	s.Location = resources.ArtifactURL(o.backup.Spec.Destination, s.Artifact)
 	if d.Outcome != "" {
-		now := metav1.NewTime(o.state.Now.Truncate(time.Second))
+		now := metav1.NewTime(o.plannerState.Now.Truncate(time.Second))
 		s.CompletedAt, s.Manifest = &now, d.Manifest
 	}
 	if actErr == nil {
 		s.ObservedGeneration = o.backup.Generation
 	}
-	if kube.IsStale(actErr) {
+	if kube.IsStaleObservation(actErr) {
 		actErr = nil
 	}
 	o.setConditions(s, d, actErr)
@@ -44,54 +44,54 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d backup.
 	if err := r.Client.Status().Patch(ctx, updated, patch, client.FieldOwner(resources.FieldManager)); err != nil {
 		return client.IgnoreNotFound(err)
 	}
-	r.notify(o, updated, d)
+	r.reportStatusChange(o, updated, d)
 	return nil
 }
 
 // setConditions follows the kstatus conventions: Reconciling and Stalled are present only while true, and
 // never both.
-func (o *observation) setConditions(s *v1alpha1.MetaStoreBackupStatus, d backup.Decision, actErr error) {
+func (o *observedBackup) setConditions(s *v1alpha1.MetaStoreBackupStatus, d backup.Decision, actErr error) {
 	set := func(conditionType string, c metav1.Condition) {
-		kube.SetCondition(&s.Conditions, o.backup, o.state.Now, conditionType, c)
+		kube.SetCondition(&s.Conditions, o.backup, o.plannerState.Now, conditionType, c)
 	}
 	reason, message := d.Reason, d.Message
 	if actErr != nil {
 		reason, message = "ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 	}
 	switch {
-	case o.state.Outcome != "":
+	case o.plannerState.Outcome != "":
 		return // the conditions of a finished backup never change
-	case d.Outcome == backup.Complete:
-		set(v1alpha1.ConditionComplete, kube.True(reason, message))
-		set(v1alpha1.ConditionReady, kube.True(reason, message))
+	case d.Outcome == backup.OutcomeComplete:
+		set(v1alpha1.ConditionComplete, kube.TrueCondition(reason, message))
+		set(v1alpha1.ConditionReady, kube.TrueCondition(reason, message))
 		meta.RemoveStatusCondition(&s.Conditions, v1alpha1.ConditionReconciling)
 		meta.RemoveStatusCondition(&s.Conditions, v1alpha1.ConditionStalled)
 		return
-	case d.Outcome == backup.Failed:
-		set(v1alpha1.ConditionFailed, kube.True(reason, message))
-		set(v1alpha1.ConditionReady, kube.False(reason, message))
-		set(v1alpha1.ConditionStalled, kube.True(reason, message))
+	case d.Outcome == backup.OutcomeFailed:
+		set(v1alpha1.ConditionFailed, kube.TrueCondition(reason, message))
+		set(v1alpha1.ConditionReady, kube.FalseCondition(reason, message))
+		set(v1alpha1.ConditionStalled, kube.TrueCondition(reason, message))
 		meta.RemoveStatusCondition(&s.Conditions, v1alpha1.ConditionReconciling)
 		return
 	}
-	set(v1alpha1.ConditionReady, kube.False(reason, message))
+	set(v1alpha1.ConditionReady, kube.FalseCondition(reason, message))
 	present, absent := v1alpha1.ConditionReconciling, v1alpha1.ConditionStalled
-	if h := o.state.Blocker; h != nil && h.NeedsUser && d.Reason == h.Reason {
+	if h := o.plannerState.StartBlocker; h != nil && h.NeedsUserAction && d.Reason == h.Reason {
 		present, absent = absent, present // the user has to act
 	}
-	set(present, kube.True(reason, message))
+	set(present, kube.TrueCondition(reason, message))
 	meta.RemoveStatusCondition(&s.Conditions, absent)
 }
 
 // reportStatusChange emits an event if the reason of Ready changes without a step, and updates the metrics
 // for a finished backup. Steps emit their own events.
-func (r *Reconciler) notify(o *observation, updated *v1alpha1.MetaStoreBackup, d backup.Decision) {
+func (r *Reconciler) reportStatusChange(o *observedBackup, updated *v1alpha1.MetaStoreBackup, d backup.Decision) {
 	before := meta.FindStatusCondition(o.backup.Status.Conditions, v1alpha1.ConditionReady)
 	after := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
-	if d.Action == backup.Nothing && after != nil && (before == nil || before.Reason != after.Reason) && after.Reason != "Running" {
-		r.Events.Eventf(updated, nil, eventType(d.Warning), after.Reason, "Backup", "%s", after.Message)
+	if d.Action == backup.NoAction && after != nil && (before == nil || before.Reason != after.Reason) && after.Reason != "Running" {
+		r.EventRecorder.Eventf(updated, nil, eventType(d.EmitWarningEvent), after.Reason, "Backup", "%s", after.Message)
 	}
 	if d.Outcome != "" {
-		recordOutcome(updated, d.Outcome)
+		recordOutcomeMetrics(updated, d.Outcome)
 	}
 }

@@ -18,126 +18,126 @@ import (
 
 // executeAndRecordStep executes the decision's step and records the outcome in the log, the metrics and an
 // event.
-func (r *Reconciler) act(ctx context.Context, o *observation, d plan.Decision) error {
-	if d.Step.Action == plan.Nothing {
+func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedCluster, d plan.Decision) error {
+	if d.Step.Action == plan.NoAction {
 		return nil
 	}
 	err := r.executeStep(ctx, o, d.Step)
-	o.countStep(d, err)
+	o.recordStepMetrics(d, err)
 	if err != nil {
-		if !isTransient(err) {
-			r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Step.Action), "%s: %v", d.Message, err)
+		if !isTransientError(err) {
+			r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Step.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Step, err)
 	}
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", d.Step.String(), "operation", d.Operation, "reason", d.Reason, "message", d.Message)
-	if deservesEvent(d) {
-		r.Events.Eventf(o.cluster, nil, corev1.EventTypeNormal, d.Reason, string(d.Step.Action), "%s", d.Message)
+	if shouldEmitEvent(d) {
+		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeNormal, d.Reason, string(d.Step.Action), "%s", d.Message)
 	}
 	return nil
 }
 
-func (r *Reconciler) executeStep(ctx context.Context, o *observation, s plan.Step) error {
+func (r *Reconciler) executeStep(ctx context.Context, o *observedCluster, s plan.Step) error {
 	switch s.Action {
 	case plan.ApplyObject:
-		return r.applyAndTrack(ctx, o, s.Object, o.toApply[s.Object], "")
-	case plan.WriteSettings:
-		return r.applyAndTrack(ctx, o, configMapKey(o), r.desiredConfigMap(o), "")
-	case plan.ApplySet:
+		return r.applyAndTrackReverts(ctx, o, s.ObjectName, o.objectsToApplyByName[s.ObjectName], "")
+	case plan.ApplyMemberConfigMap:
+		return r.applyAndTrackReverts(ctx, o, configMapKey(o), r.desiredConfigMap(o), "")
+	case plan.ApplyStatefulSet:
 		return r.applyStatefulSet(ctx, o, s.Replicas)
-	case plan.DropSet:
-		return kube.DeleteObserved(ctx, r.Client, o.statefulSet, client.PropagationPolicy(metav1.DeletePropagationOrphan))
+	case plan.DeleteStatefulSetKeepPods:
+		return kube.DeleteIfUIDMatches(ctx, r.Client, o.statefulSet, client.PropagationPolicy(metav1.DeletePropagationOrphan))
 	case plan.DeletePod, plan.ForceDeletePod:
 		return r.deletePod(ctx, o, s)
-	case plan.KeepPod, plan.ReleasePod:
-		return r.setPodFinalizer(ctx, o.pods[s.Ordinal], s.Action == plan.KeepPod)
-	case plan.MarkStopped, plan.MarkServing:
+	case plan.AddPodFinalizer, plan.RemovePodFinalizer:
+		return r.setPodFinalizer(ctx, o.podsByOrdinal[s.PodOrdinal], s.Action == plan.AddPodFinalizer)
+	case plan.MarkRestoreStopped, plan.MarkRestoreServing:
 		return r.acknowledgeRestorePhase(ctx, o, s)
-	case plan.HoldDeletion, plan.ReleaseDeletion:
-		return r.setClusterFinalizer(ctx, o, s.Action == plan.HoldDeletion)
-	case plan.MakeBackup:
-		return r.createBackup(ctx, o, s.Object)
-	case plan.DropConfirmation:
-		return r.dropApproval(ctx, o)
-	case plan.GrowVolume, plan.RecordMember, plan.DeleteVolume, plan.MarkSurvivor, plan.EndRecovery, plan.OwnVolume, plan.DisownVolume, plan.KeepVolume,
-		plan.HoldVolume, plan.ReleaseVolume, plan.GiveUpGrowth:
+	case plan.AddClusterFinalizer, plan.RemoveClusterFinalizer:
+		return r.setClusterFinalizer(ctx, o, s.Action == plan.AddClusterFinalizer)
+	case plan.CreateBackup:
+		return r.createBackup(ctx, o, s.ObjectName)
+	case plan.RemoveRecoveryApproval:
+		return r.removeRecoveryApproval(ctx, o)
+	case plan.ExpandPVC, plan.RecordMemberIDOnPVC, plan.DeletePVC, plan.StartQuorumRecovery, plan.EndQuorumRecovery, plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.ProtectPVCFromPruning,
+		plan.AddPVCFinalizer, plan.RemovePVCFinalizer, plan.MarkVolumeExpansionFailed:
 		return r.executePVCStep(ctx, o, s)
 	}
 	return r.executeMemberStep(ctx, o, s)
 }
 
-func (r *Reconciler) deletePod(ctx context.Context, o *observation, s plan.Step) error {
-	pod, ok := o.pods[s.Ordinal]
+func (r *Reconciler) deletePod(ctx context.Context, o *observedCluster, s plan.Step) error {
+	pod, ok := o.podsByOrdinal[s.PodOrdinal]
 	switch {
 	case !ok:
-		return kube.ErrStale
+		return kube.ErrStaleObservation
 	case s.Action == plan.ForceDeletePod:
-		return kube.DeleteObserved(ctx, r.Client, pod, client.GracePeriodSeconds(0))
+		return kube.DeleteIfUIDMatches(ctx, r.Client, pod, client.GracePeriodSeconds(0))
 	}
-	return kube.DeleteObserved(ctx, r.Client, pod)
+	return kube.DeleteIfUIDMatches(ctx, r.Client, pod)
 }
 
 // applyStatefulSet applies the StatefulSet only if it is unchanged since it was observed, so that a replica
 // count derived from a stale version cannot overwrite a newer one.
-func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observation, replicas int) error {
+func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observedCluster, replicas int) error {
 	switch {
 	case o.statefulSet == nil:
-		return kube.Apply(ctx, r.Client, r.Live, r.desiredStatefulSet(o, replicas), "")
-	case !o.state.StatefulSet.Differs: // leave the template unchanged, even if the spec is invalid
-		return kube.PatchObserved(ctx, r.Client, o.statefulSet, map[string]any{
+		return kube.ServerSideApply(ctx, r.Client, r.APIReader, r.desiredStatefulSet(o, replicas), "")
+	case !o.plannerState.StatefulSet.DiffersFromSpec: // leave the template unchanged, even if the spec is invalid
+		return kube.PatchIfUIDMatches(ctx, r.Client, o.statefulSet, map[string]any{
 			"metadata": map[string]any{"resourceVersion": o.statefulSet.ResourceVersion}, "spec": map[string]any{"replicas": replicas},
 		})
 	}
-	return r.applyAndTrack(ctx, o, statefulSetKey(o), r.desiredStatefulSet(o, replicas), o.statefulSet.ResourceVersion)
+	return r.applyAndTrackReverts(ctx, o, statefulSetKey(o), r.desiredStatefulSet(o, replicas), o.statefulSet.ResourceVersion)
 }
 
 // applyAndTrackReverts applies an out-of-date object and records the apply, to detect someone else repeatedly
 // reverting the change.
-func (r *Reconciler) applyAndTrack(ctx context.Context, o *observation, name string, desired client.Object, version string) error {
-	if err := kube.Apply(ctx, r.Client, r.Live, desired, version); err != nil {
+func (r *Reconciler) applyAndTrackReverts(ctx context.Context, o *observedCluster, name string, desired client.Object, version string) error {
+	if err := kube.ServerSideApply(ctx, r.Client, r.APIReader, desired, version); err != nil {
 		return err
 	}
-	r.contests.RecordApply(client.ObjectKeyFromObject(o.cluster), name, desired, o.now)
+	r.applyBackoff.RecordApply(client.ObjectKeyFromObject(o.cluster), name, desired, o.now)
 	return nil
 }
 
-func (r *Reconciler) executeMemberStep(ctx context.Context, o *observation, s plan.Step) error {
-	id := member.ID(s.Member)
+func (r *Reconciler) executeMemberStep(ctx context.Context, o *observedCluster, s plan.Step) error {
+	id := member.ID(s.MemberID)
 	switch s.Action {
 	case plan.AddLearner:
-		_, err := o.access.AddLearner(ctx, o.voterEndpoints(), resources.PeerURL(o.cluster, s.Ordinal, s.PeerTLS))
+		_, err := o.memberClient.AddLearner(ctx, o.voterEndpoints(), resources.PeerURL(o.cluster, s.PodOrdinal, s.UsePeerTLS))
 		return err
 	case plan.UpdatePeerURL:
-		return o.access.UpdatePeerURL(ctx, o.voterEndpoints(), id, resources.PeerURL(o.cluster, s.Ordinal, s.PeerTLS))
+		return o.memberClient.UpdatePeerURL(ctx, o.voterEndpoints(), id, resources.PeerURL(o.cluster, s.PodOrdinal, s.UsePeerTLS))
 	case plan.EnableAuth:
-		return o.access.EnableAuth(ctx, o.voterEndpoints(), o.auth.desired)
-	case plan.ChangePassword:
-		return o.access.ChangePassword(ctx, o.voterEndpoints(), o.auth.desired)
+		return o.memberClient.EnableAuth(ctx, o.voterEndpoints(), o.auth.desiredPassword)
+	case plan.ChangeRootPassword:
+		return o.memberClient.ChangePassword(ctx, o.voterEndpoints(), o.auth.desiredPassword)
 	case plan.DisableAuth:
-		return o.access.DisableAuth(ctx, o.voterEndpoints())
-	case plan.Promote:
-		return o.access.Promote(ctx, o.voterEndpoints(), id)
-	case plan.Remove:
+		return o.memberClient.DisableAuth(ctx, o.voterEndpoints())
+	case plan.PromoteLearner:
+		return o.memberClient.PromoteLearner(ctx, o.voterEndpoints(), id)
+	case plan.RemoveMember:
 		return r.removeMember(ctx, o, s)
-	case plan.Compact:
-		return o.access.Compact(ctx, o.voterEndpoints(), o.view.Revision())
-	case plan.Defragment:
-		return o.access.Defragment(ctx, o.clientURL(s.Ordinal))
-	case plan.Disarm:
-		return o.access.Disarm(ctx, o.voterEndpoints(), member.Alarm{Type: string(s.Alarm.Type), Member: member.ID(s.Alarm.Member)})
+	case plan.CompactHistory:
+		return o.memberClient.Compact(ctx, o.voterEndpoints(), o.memberResponses.HighestRevision())
+	case plan.DefragmentMember:
+		return o.memberClient.Defragment(ctx, o.clientURL(s.PodOrdinal))
+	case plan.DisarmAlarm:
+		return o.memberClient.DisarmAlarm(ctx, o.voterEndpoints(), member.Alarm{Type: string(s.Alarm.Type), MemberID: member.ID(s.Alarm.MemberID)})
 	case plan.MoveLeader:
-		for _, m := range o.state.Members {
-			if m.Leader {
-				return o.access.MoveLeader(ctx, o.clientURL(m.Ordinal), id)
+		for _, m := range o.plannerState.Members {
+			if m.IsLeader {
+				return o.memberClient.MoveLeader(ctx, o.clientURL(m.Ordinal), id)
 			}
 		}
-		return kube.ErrStale
+		return kube.ErrStaleObservation
 	}
 	return fmt.Errorf("unknown action %q", s.Action)
 }
 
-func (r *Reconciler) removeMember(ctx context.Context, o *observation, s plan.Step) error {
-	err := o.access.Remove(ctx, o.voterEndpoints(), member.ID(s.Member))
+func (r *Reconciler) removeMember(ctx context.Context, o *observedCluster, s plan.Step) error {
+	err := o.memberClient.RemoveMember(ctx, o.voterEndpoints(), member.ID(s.MemberID))
 	if errors.Is(err, member.ErrNotFound) {
 		return nil
 	}
@@ -145,10 +145,10 @@ func (r *Reconciler) removeMember(ctx context.Context, o *observation, s plan.St
 }
 
 // voterEndpoints returns the client URLs of the responding voters, which can serve membership changes.
-func (o *observation) voterEndpoints() []string {
+func (o *observedCluster) voterEndpoints() []string {
 	var out []string
-	for _, m := range o.state.Members {
-		if m.Responsive && !m.Learner {
+	for _, m := range o.plannerState.Members {
+		if m.Responsive && !m.IsLearner {
 			out = append(out, o.clientURL(m.Ordinal))
 		}
 	}

@@ -8,23 +8,23 @@ import "metastore.io/metastore/operator/resources"
 
 // needsAdminCA reports whether the members trust the admin CA or should trust it. Like the keyspace domains,
 // the CA is kept when spec.keyspaces is removed.
-func (o *observation) needsAdminCA() bool {
-	return o.usesTLS(resources.RoleClient) && (o.cluster.Spec.Keyspaces != nil || len(configuredDomains(o.configMap)) > 0)
+func (o *observedCluster) needsAdminCA() bool {
+	return o.portUsesTLS(resources.RoleClient) && (o.cluster.Spec.Keyspaces != nil || len(keyspaceDomainsInConfigMap(o.configMap)) > 0)
 }
 
 // adminCAMounted reports whether the Secret that members mount contains the admin CA's files, so that their
 // configuration may refer to them. It stays true once a pod template refers to them, because members must not
 // restart just because the Secret needs to be rewritten.
-func (o *observation) adminCAMounted() bool {
-	return !o.tls.certs[resources.RoleAdmin].Empty() || o.statefulSet != nil && o.statefulSet.Spec.Template.Annotations[resources.AnnotationAdminCA] != ""
+func (o *observedCluster) adminCAMounted() bool {
+	return !o.tls.publishedCertsByRole[resources.RoleAdmin].IsEmpty() || o.statefulSet != nil && o.statefulSet.Spec.Template.Annotations[resources.AnnotationAdminCA] != ""
 }
 
 // adminCAEnforced reports whether every member restricts keyspace management to administrators.
-func (o *observation) adminCAEnforced() bool {
-	for _, p := range o.pods {
+func (o *observedCluster) adminCAEnforced() bool {
+	for _, p := range o.podsByOrdinal {
 		if p.Annotations[resources.AnnotationAdminCA] == "" {
 			return false
 		}
 	}
-	return len(o.pods) > 0
+	return len(o.podsByOrdinal) > 0
 }

@@ -17,8 +17,8 @@ func TestOperatorClientCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	issue := func(lifetime time.Duration) pki.Pair {
-		p, err := pki.Issue(ca, pki.Request{CommonName: "x", Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, lifetime, now)
+	issue := func(lifetime time.Duration) pki.KeyPair {
+		p, err := pki.IssueCertificate(ca, pki.CertRequest{CommonName: "x", Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, lifetime, now)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -26,18 +26,18 @@ func TestOperatorClientCertificates(t *testing.T) {
 	}
 	good, other := issue(100*time.Hour), issue(100*time.Hour)
 	for name, c := range map[string]struct {
-		admin pki.Pair
+		admin pki.KeyPair
 		want  int
 	}{
 		"both":                   {good, 2},
-		"no pair yet":            {pki.Pair{}, 1},
-		"a garbled key":          {pki.Pair{CA: good.CA, Cert: good.Cert, Key: []byte("garbled")}, 1},
-		"a garbled certificate":  {pki.Pair{CA: good.CA, Cert: []byte("garbled"), Key: good.Key}, 1},
-		"a key of another":       {pki.Pair{CA: good.CA, Cert: good.Cert, Key: other.Key}, 1},
+		"no pair yet":            {pki.KeyPair{}, 1},
+		"a garbled key":          {pki.KeyPair{CABundle: good.CABundle, Cert: good.Cert, Key: []byte("garbled")}, 1},
+		"a garbled certificate":  {pki.KeyPair{CABundle: good.CABundle, Cert: []byte("garbled"), Key: good.Key}, 1},
+		"a key of another":       {pki.KeyPair{CABundle: good.CABundle, Cert: good.Cert, Key: other.Key}, 1},
 		"an expired certificate": {issue(time.Hour), 1},
 	} {
-		facts := tlsState{extraCAs: ca.Cert, operator: good, certs: map[resources.CertRole]pki.Published{resources.RoleAdmin: {Pair: c.admin}}}
-		config, err := facts.clientConfig(now.Add(2 * time.Hour))
+		facts := tlsState{extraTrustedCAs: ca.Cert, operatorClientCert: good, publishedCertsByRole: map[resources.CertRole]pki.PublishedKeyPair{resources.RoleAdmin: {KeyPair: c.admin}}}
+		config, err := facts.clientTLSConfig(now.Add(2 * time.Hour))
 		if err != nil || len(config.Certificates) != c.want {
 			t.Errorf("%s: got %+v, %v, want %d certificates", name, config, err, c.want)
 		}

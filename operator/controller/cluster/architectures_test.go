@@ -49,14 +49,14 @@ func TestArchitecturesOfMembers(t *testing.T) {
 		{name: "another image, told", set: set("registry.test/metastore:0"), served: true, told: both, want: both},
 		{name: "another image of the user's, told", set: set("registry.test/metastore:0"), served: true, told: both, own: true},
 	} {
-		o := &observation{statefulSet: c.set, cluster: &v1alpha1.MetaStoreCluster{Status: c.status}}
-		o.state.Bootstrapped = c.served
-		r := &Reconciler{ServerImage: image, Architectures: c.told}
+		o := &observedCluster{statefulSet: c.set, cluster: &v1alpha1.MetaStoreCluster{Status: c.status}}
+		o.plannerState.Bootstrapped = c.served
+		r := &Reconciler{DefaultServerImage: image, ImageArchitectures: c.told}
 		o.cluster.Spec.Version = "1"
 		if c.own {
 			o.cluster.Spec.Image = image
 		}
-		if got := r.nextArchitectures(o); !slices.Equal(got, c.want) {
+		if got := r.desiredArchitectures(o); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}

@@ -22,12 +22,12 @@ import (
 
 // Values of LabelPurpose.
 const (
-	purposeUpdate   = "pre-update"
-	purposeDeletion = "deletion"
+	backupPurposePreUpdate = "pre-update"
+	backupPurposeDeletion  = "deletion"
 )
 
 // observeBackups lists the cluster's backups and backup schedules.
-func (r *Reconciler) observeBackups(ctx context.Context, o *observation) error {
+func (r *Reconciler) observeBackups(ctx context.Context, o *observedCluster) error {
 	backups, schedules := &v1alpha1.MetaStoreBackupList{}, &v1alpha1.MetaStoreBackupScheduleList{}
 	// The namespace may hold thousands of keyspace backups, so only the cluster's own are deep-copied.
 	if err := o.reader.List(ctx, backups, client.InNamespace(o.cluster.Namespace), client.UnsafeDisableDeepCopy); err != nil {
@@ -43,25 +43,25 @@ func (r *Reconciler) observeBackups(ctx context.Context, o *observation) error {
 	}
 	for _, s := range schedules.Items {
 		if s.Spec.Template.Spec.ClusterRef.Name == o.cluster.Name {
-			o.schedules = append(o.schedules, *s.DeepCopy())
+			o.backupSchedules = append(o.backupSchedules, *s.DeepCopy())
 		}
 	}
 	return nil
 }
 
 // fillBackupState adds the deletion policy and the required backups to the planner's input.
-func (o *observation) fillBackupState() {
-	c, w := o.cluster, &o.state
+func (o *observedCluster) fillBackupState() {
+	c, w := o.cluster, &o.plannerState
 	w.HasFinalizer = controllerutil.ContainsFinalizer(c, v1alpha1.FinalizerBackup)
-	if !o.isOrphaned() {
-		w.Spec.DeleteVolumes = c.Spec.DeletionPolicy == v1alpha1.DeletionDelete
+	if !o.isDeletedWithOrphanPolicy() {
+		w.Spec.DeleteVolumesWithCluster = c.Spec.DeletionPolicy == v1alpha1.DeletionDelete
 		w.Spec.BackupThenDelete = c.Spec.DeletionPolicy == v1alpha1.DeletionBackup && c.Spec.DeletionBackup != nil
 	}
 	if w.Deleting && w.Spec.BackupThenDelete {
 		w.FinalBackup = o.finalBackup()
 	}
 	if u := c.Spec.Update; u != nil && u.PreUpdateBackup != nil && o.imageChanging() {
-		w.UpdateBackup = o.findBackup(fmt.Sprintf("%s-pre-update-%.8s-%s", c.Name, c.UID, imageGeneration(o.statefulSet.Annotations)), purposeUpdate)
+		w.PreUpdateBackup = o.findBackup(fmt.Sprintf("%s-pre-update-%.8s-%s", c.Name, c.UID, generationOfImageChange(o.statefulSet.Annotations)), backupPurposePreUpdate)
 	}
 }
 
@@ -70,38 +70,38 @@ const (
 	maxFinalBackups = 12
 	// The first maxImmediateFinalBackups are taken back to back. The rest are taken after a pause, because
 	// leases may still be expiring.
-	quickFinalBackups = 3
-	finalBackupPause  = 10 * time.Minute
+	maxImmediateFinalBackups = 3
+	finalBackupRetryDelay    = 10 * time.Minute
 )
 
 // finalBackup returns the latest final backup of the cluster. If clients have written since that backup, it
 // returns the next backup, which does not exist yet.
-func (o *observation) finalBackup() *plan.Backup {
+func (o *observedCluster) finalBackup() *plan.RequiredBackup {
 	name := fmt.Sprintf("%s-final-%d", o.cluster.Name, o.cluster.DeletionTimestamp.Unix())
-	newest := o.findBackup(name, purposeDeletion)
+	newest := o.findBackup(name, backupPurposeDeletion)
 	for n := 2; n <= maxFinalBackups; n++ {
-		next := o.findBackup(fmt.Sprintf("%s-%d", name, n), purposeDeletion)
-		needsAnother := !newest.HasAllWrites() && (n <= quickFinalBackups || !o.state.Now.Before(newest.CompletedAt.Add(finalBackupPause)))
+		next := o.findBackup(fmt.Sprintf("%s-%d", name, n), backupPurposeDeletion)
+		needsAnother := !newest.HasAllWrites() && (n <= maxImmediateFinalBackups || !o.plannerState.Now.Before(newest.CompletedAt.Add(finalBackupRetryDelay)))
 		if next.State != plan.BackupMissing || needsAnother {
-			newest, next.LastAttempt = next, n == maxFinalBackups
+			newest, next.IsLastAttempt = next, n == maxFinalBackups
 		}
 	}
 	return newest
 }
 
 // checkBackupArtifacts treats a complete backup as failed if its destination PVC was deleted.
-func (r *Reconciler) checkBackups(ctx context.Context, o *observation) error {
-	for _, required := range []*plan.Backup{o.state.FinalBackup, o.state.UpdateBackup} {
+func (r *Reconciler) checkBackupArtifacts(ctx context.Context, o *observedCluster) error {
+	for _, required := range []*plan.RequiredBackup{o.plannerState.FinalBackup, o.plannerState.PreUpdateBackup} {
 		if required == nil || required.State != plan.BackupComplete {
 			continue
 		}
 		i := slices.IndexFunc(o.backups, func(b v1alpha1.MetaStoreBackup) bool { return b.Name == required.Name })
-		cause, err := kube.LostArtifact(ctx, r.Live, &o.backups[i])
+		cause, err := kube.ExplainLostBackupArtifact(ctx, r.APIReader, &o.backups[i])
 		if err != nil {
 			return err
 		}
 		if cause != "" {
-			required.State, required.Message = plan.BackupFailed, cause
+			required.State, required.StatusMessage = plan.BackupFailed, cause
 		}
 	}
 	return nil
@@ -109,22 +109,22 @@ func (r *Reconciler) checkBackups(ctx context.Context, o *observation) error {
 
 // fillNamespaceState checks whether the namespace is terminating, if the cluster or a PVC is waiting for a
 // backup.
-func (r *Reconciler) fillNamespaceState(ctx context.Context, o *observation) (err error) {
-	w := &o.state
-	waiting := w.FinalBackup != nil || w.Deleting && len(w.KeyspaceBackups.Deleting)+len(w.KeyspaceBackups.Live) > 0
-	for _, v := range w.Volumes {
+func (r *Reconciler) fillNamespaceState(ctx context.Context, o *observedCluster) (err error) {
+	w := &o.plannerState
+	waiting := w.FinalBackup != nil || w.Deleting && len(w.KeyspaceBackups.DeletingKeyspaces)+len(w.KeyspaceBackups.LiveKeyspaces) > 0
+	for _, v := range w.VolumesByOrdinal {
 		waiting = waiting || v.HasFinalizer && v.Terminating
 	}
 	if !waiting {
 		return nil
 	}
-	w.NamespaceDeleting, err = kube.NamespaceDeleting(ctx, r.Client, o.cluster)
+	w.NamespaceDeleting, err = kube.IsNamespaceDeleting(ctx, r.Client, o.cluster)
 	return err
 }
 
 // findBackup returns the state of the named backup that the operator created for the given purpose.
-func (o *observation) findBackup(name, purpose string) *plan.Backup {
-	out := &plan.Backup{Name: name}
+func (o *observedCluster) findBackup(name, purpose string) *plan.RequiredBackup {
+	out := &plan.RequiredBackup{Name: name}
 	for i := range o.backups {
 		b := &o.backups[i]
 		if b.Name != name || b.Labels[v1alpha1.LabelPurpose] != purpose {
@@ -132,17 +132,17 @@ func (o *observation) findBackup(name, purpose string) *plan.Backup {
 		}
 		all := b.Status.Conditions
 		if ready := meta.FindStatusCondition(all, v1alpha1.ConditionReady); ready != nil {
-			out.Message = ready.Message
+			out.StatusMessage = ready.Message
 		}
 		switch {
 		case b.DeletionTimestamp != nil:
-			out.State, out.Message = plan.BackupRunning, "it is being deleted and will be recreated"
+			out.State, out.StatusMessage = plan.BackupRunning, "it is being deleted and will be recreated"
 		case meta.IsStatusConditionTrue(all, v1alpha1.ConditionComplete):
 			out.State = plan.BackupComplete
 			if m := b.Status.Manifest; m != nil {
-				out.MissingRevisions = max(0, o.revision()-m.Revision)
+				out.MissingRevisionCount = max(0, o.highestKnownRevision()-m.Revision)
 			}
-			out.MissesOtherWrites = o.state.MembershipKnown && b.Annotations[annotationWritten] != o.view.WriteFingerprint()
+			out.MayMissOtherWrites = o.plannerState.MembershipKnown && b.Annotations[annotationWritePosition] != o.memberResponses.WriteFingerprint()
 			if at := b.Status.CompletedAt; at != nil {
 				out.CompletedAt = at.Time
 			}
@@ -157,39 +157,39 @@ func (o *observation) findBackup(name, purpose string) *plan.Backup {
 
 // annotationWritePosition is set on backups that the operator creates. It records the members' write position
 // just before the backup.
-const annotationWritten = "metastore.io/written"
+const annotationWritePosition = "metastore.io/written"
 
 // highestKnownRevision returns the highest revision that clients may have seen, or the last known one if
 // there is no quorum.
-func (o *observation) revision() int64 {
-	if o.state.MembershipKnown {
-		return o.state.Revision
+func (o *observedCluster) highestKnownRevision() int64 {
+	if o.plannerState.MembershipKnown {
+		return o.plannerState.HighestRevision
 	}
-	return max(o.state.Revision, o.cluster.Status.Revision)
+	return max(o.plannerState.HighestRevision, o.cluster.Status.Revision)
 }
 
 // createBackup creates the backup that the planner requested. The backup has no owner, because it must
 // outlive the cluster.
-func (r *Reconciler) createBackup(ctx context.Context, o *observation, name string) error {
-	purpose, settings := purposeDeletion, o.cluster.Spec.DeletionBackup
+func (r *Reconciler) createBackup(ctx context.Context, o *observedCluster, name string) error {
+	purpose, settings := backupPurposeDeletion, o.cluster.Spec.DeletionBackup
 	if o.cluster.DeletionTimestamp == nil {
-		purpose, settings = purposeUpdate, o.cluster.Spec.Update.PreUpdateBackup
+		purpose, settings = backupPurposePreUpdate, o.cluster.Spec.Update.PreUpdateBackup
 	}
 	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: o.cluster.Namespace, Name: name,
-			Labels: map[string]string{v1alpha1.LabelPurpose: purpose}, Annotations: map[string]string{annotationWritten: o.view.WriteFingerprint()},
+			Labels: map[string]string{v1alpha1.LabelPurpose: purpose}, Annotations: map[string]string{annotationWritePosition: o.memberResponses.WriteFingerprint()},
 		},
 		Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: o.cluster.Name}, BackupSettings: *settings.DeepCopy()},
 	}, client.FieldOwner(resources.FieldManager))
 	if apierrors.IsAlreadyExists(err) {
-		return fmt.Errorf("%w: %w", kube.ErrStale, err) // not in the cache yet, or created by someone else
+		return fmt.Errorf("%w: %w", kube.ErrStaleObservation, err) // not in the cache yet, or created by someone else
 	}
 	return err
 }
 
 // setClusterFinalizer adds or removes the finalizer that makes cluster deletion wait for the operator.
-func (r *Reconciler) setClusterFinalizer(ctx context.Context, o *observation, hold bool) error {
+func (r *Reconciler) setClusterFinalizer(ctx context.Context, o *observedCluster, hold bool) error {
 	updated := o.cluster.DeepCopy()
 	if hold {
 		controllerutil.AddFinalizer(updated, v1alpha1.FinalizerBackup)
@@ -204,7 +204,7 @@ func (r *Reconciler) setClusterFinalizer(ctx context.Context, o *observation, ho
 // lastBackupStatus returns the latest complete backup, from the status if the object has been deleted. A
 // completion time in the future comes from a wrong clock and is ignored, because it would hide all later
 // backups.
-func (o *observation) lastBackup() *v1alpha1.LastBackupStatus {
+func (o *observedCluster) lastBackupStatus() *v1alpha1.LastBackupStatus {
 	last := o.cluster.Status.LastBackup.DeepCopy()
 	if last != nil && last.CompletedAt.After(o.now) {
 		last = nil
@@ -223,13 +223,13 @@ func (o *observation) lastBackup() *v1alpha1.LastBackupStatus {
 }
 
 // backupCurrentCondition returns the BackupCurrent condition. ok is false if no schedule has a result for it.
-func (o *observation) backupCurrent() (c metav1.Condition, ok bool) {
-	for i := range o.schedules {
-		s := &o.schedules[i]
-		current, hasResult, err := schedule.BackupCurrent(s, o.backups, o.now)
+func (o *observedCluster) backupCurrentCondition() (c metav1.Condition, ok bool) {
+	for i := range o.backupSchedules {
+		s := &o.backupSchedules[i]
+		current, hasResult, err := schedule.ComputeBackupCurrentCondition(s, o.backups, o.now)
 		switch {
 		case err != nil:
-			return kube.False("ScheduleInvalid", fmt.Sprintf("MetaStoreBackupSchedule %s is not creating backups: %v", s.Name, err)), true
+			return kube.FalseCondition("ScheduleInvalid", fmt.Sprintf("MetaStoreBackupSchedule %s is not creating backups: %v", s.Name, err)), true
 		case hasResult && current.Status != metav1.ConditionTrue:
 			return current, true
 		case hasResult:
@@ -240,10 +240,10 @@ func (o *observation) backupCurrent() (c metav1.Condition, ok bool) {
 }
 
 // setBackupMetrics sets the gauges for the latest backup and initializes the backup counters.
-func (o *observation) setBackupMetrics(s *v1alpha1.MetaStoreClusterStatus) {
+func (o *observedCluster) setBackupMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 	backup.InitMetrics(o.cluster.Namespace, o.cluster.Name)
 	if last := s.LastBackup; last != nil {
-		lastBackupTime.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(float64(last.CompletedAt.Unix()))
-		lastBackupBytes.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(float64(last.StoredBytes))
+		lastBackupTimeGauge.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(float64(last.CompletedAt.Unix()))
+		lastBackupSizeGauge.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(float64(last.StoredBytes))
 	}
 }

@@ -17,7 +17,7 @@ import (
 func TestFinalBackupHasAllWrites(t *testing.T) {
 	ends := metav1.NewTime(time.Unix(1000, 0))
 	made := func(suffix string, revision int64) v1alpha1.MetaStoreBackup {
-		b := v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Name: "x-final-1000" + suffix, Labels: map[string]string{v1alpha1.LabelPurpose: purposeDeletion}}}
+		b := v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Name: "x-final-1000" + suffix, Labels: map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion}}}
 		b.Status.Manifest = &v1alpha1.BackupManifest{Revision: revision}
 		b.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionComplete, Status: metav1.ConditionTrue}}
 		return b
@@ -41,25 +41,25 @@ func TestFinalBackupHasAllWrites(t *testing.T) {
 		{"writes after the last of many", true, 12, 7, many, "x-final-1000-12 Complete 4, the last"},
 		{"only a member answers that is behind", false, 7, 8, []v1alpha1.MetaStoreBackup{made("", 7)}, "x-final-1000-2  0"},
 	} {
-		o := &observation{cluster: testCluster(), backups: c.backups, state: plan.State{MembershipKnown: c.known, Revision: c.answered}}
+		o := &observedCluster{cluster: testCluster(), backups: c.backups, plannerState: plan.State{MembershipKnown: c.known, HighestRevision: c.answered}}
 		o.cluster.DeletionTimestamp, o.cluster.Status.Revision = &ends, c.recorded
 		b := o.finalBackup()
-		got := fmt.Sprintf("%s %s %d", b.Name, b.State, b.MissingRevisions)
-		if b.LastAttempt {
+		got := fmt.Sprintf("%s %s %d", b.Name, b.State, b.MissingRevisionCount)
+		if b.IsLastAttempt {
 			got += ", the last"
 		}
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 		// The same with writes to another keyspace, where no backup ever has all writes.
-		o.view = member.View{Status: map[string]member.Status{"a": {WriteFingerprint: "a"}, "b": {WriteFingerprint: "b"}}}
+		o.memberResponses = member.ClusterView{StatusByEndpoint: map[string]member.Status{"a": {WriteFingerprint: "a"}, "b": {WriteFingerprint: "b"}}}
 		if b := o.finalBackup(); c.known && b.State == plan.BackupComplete && b.HasAllWrites() {
 			t.Errorf("%s: %s has all writes, but other keyspaces have changed", c.name, b.Name)
 		}
 		for i := range o.backups {
-			o.backups[i].Annotations = map[string]string{annotationWritten: o.view.WriteFingerprint()}
+			o.backups[i].Annotations = map[string]string{annotationWritePosition: o.memberResponses.WriteFingerprint()}
 		}
-		if got := o.finalBackup(); got.Name != b.Name || got.MissesOtherWrites {
+		if got := o.finalBackup(); got.Name != b.Name || got.MayMissOtherWrites {
 			t.Errorf("%s: %+v, but other keyspaces have not changed", c.name, got)
 		}
 	}

@@ -18,48 +18,48 @@ import (
 
 // operatorCertificateName is the name of the operator's certificate, alongside the client and peer
 // certificates.
-const operatorCertificate = "operator"
+const operatorCertificateName = "operator"
 
 // certManagerSecretForPort returns the Secret that cert-manager has issued for a port, or nil if there is
 // none yet. It queues the Certificate if that is missing or out of date.
-func (r *Reconciler) fromCertManager(ctx context.Context, o *observation, e resources.CertRole, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
-	commonName, usage := o.subjectAndUsages(e)
-	return r.ensureCertificate(ctx, o, r.builder(o).Certificate(string(e), commonName, r.serverNames(o, e),
+func (r *Reconciler) certManagerSecretForPort(ctx context.Context, o *observedCluster, e resources.CertRole, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
+	commonName, usage := o.certSubjectAndKeyUsages(e)
+	return r.ensureCertificate(ctx, o, r.newResourceBuilder(o).CertManagerCertificate(string(e), commonName, r.certificateDNSNames(o, e),
 		slices.Contains(usage, x509.ExtKeyUsageServerAuth), slices.Contains(usage, x509.ExtKeyUsageClientAuth), source.IssuerRef))
 }
 
 // certManagerOperatorSecret is like certManagerSecretForPort, for the certificate that the operator presents
 // to members.
-func (r *Reconciler) operatorFromCertManager(ctx context.Context, o *observation, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
-	return r.ensureCertificate(ctx, o, r.builder(o).Certificate(operatorCertificate, resources.ClientCommonName(o.cluster.Name), nil, false, true, source.IssuerRef))
+func (r *Reconciler) certManagerOperatorSecret(ctx context.Context, o *observedCluster, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
+	return r.ensureCertificate(ctx, o, r.newResourceBuilder(o).CertManagerCertificate(operatorCertificateName, resources.ClientCommonName(o.cluster.Name), nil, false, true, source.IssuerRef))
 }
 
-func (r *Reconciler) ensureCertificate(ctx context.Context, o *observation, desired *unstructured.Unstructured) (*corev1.Secret, error) {
+func (r *Reconciler) ensureCertificate(ctx context.Context, o *observedCluster, desired *unstructured.Unstructured) (*corev1.Secret, error) {
 	live := &unstructured.Unstructured{}
-	live.SetGroupVersionKind(resources.CertificateKind)
-	err := r.Live.Get(ctx, client.ObjectKeyFromObject(desired), live)
+	live.SetGroupVersionKind(resources.CertManagerCertificateGVK)
+	err := r.APIReader.Get(ctx, client.ObjectKeyFromObject(desired), live)
 	switch {
 	case meta.IsNoMatchError(err):
-		o.tls.reportProblem("spec.tls uses certManager as a source, but the kind %s is not installed; install cert-manager, or choose another source", resources.CertificateKind.GroupKind())
+		o.tls.reportProblem("spec.tls uses certManager as a source, but the kind %s is not installed; install cert-manager, or choose another source", resources.CertManagerCertificateGVK.GroupKind())
 		return nil, nil
 	case client.IgnoreNotFound(err) != nil:
 		return nil, fmt.Errorf("get Certificate %s: %w", desired.GetName(), err)
 	case err != nil:
-		o.queueObject("Certificate/"+desired.GetName(), kube.WithAppliedHash(desired))
+		o.queueObjectForApply("Certificate/"+desired.GetName(), kube.WithAppliedHash(desired))
 		return nil, nil
 	}
-	if !isManaged(live, o.cluster) {
+	if !isManagedByOperator(live, o.cluster) {
 		o.tls.reportProblem("Certificate %s already exists and is not managed by the operator, which needs that name for this cluster; "+
 			"rename the Certificate or the cluster", desired.GetName())
 		return nil, nil
 	}
 	r.queueIfChanged(o, "Certificate/", kube.WithAppliedHash(desired), live.DeepCopy())
-	certMessage, failed := certificateMessage(live)
-	o.tls.certMessages[desired.GetName()] = certMessage
+	certMessage, failed := certificateStatusMessage(live)
+	o.tls.statusMessageByCertName[desired.GetName()] = certMessage
 	s, err := r.getSecret(ctx, o, desired.GetName())
 	if s == nil && err == nil {
-		if o.tls.problem == "" && !failed {
-			o.tls.issuingUntil = live.GetCreationTimestamp().Add(r.Limits.ObjectTimeout)
+		if o.tls.problemMessage == "" && !failed {
+			o.tls.certIssuanceDeadline = live.GetCreationTimestamp().Add(r.PlannerLimits.ObjectCreateDeleteTimeout)
 		}
 		o.tls.reportProblem("cert-manager has not issued Secret %s yet; Certificate %s reports: %s", desired.GetName(), desired.GetName(), certMessage)
 	}
@@ -69,7 +69,7 @@ func (r *Reconciler) ensureCertificate(ctx context.Context, o *observation, desi
 // certificateStatusMessage returns the status message of a cert-manager Certificate. If the last request
 // failed, the cause is in the Issuing condition, which is then False; the Ready condition only says that
 // something is missing.
-func certificateMessage(certificate *unstructured.Unstructured) (certMessage string, failed bool) {
+func certificateStatusMessage(certificate *unstructured.Unstructured) (certMessage string, failed bool) {
 	all, _, _ := unstructured.NestedSlice(certificate.Object, "status", "conditions")
 	certMessage = "nothing"
 	for _, c := range all {

@@ -15,25 +15,25 @@ import (
 // The newest request must be kept when the oldest is dropped, regardless of which PVCs list them.
 func TestOldestRequestsAreDroppedFirst(t *testing.T) {
 	listing := func(ids []string) *corev1.PersistentVolumeClaim {
-		return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{annotationRequests: strings.Join(ids, " ")}}}
+		return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{annotationCompletedRequests: strings.Join(ids, " ")}}}
 	}
 	var ids []string
-	for i := range maxRequests + 1 {
+	for i := range maxRecordedRequestIDs + 1 {
 		ids = append(ids, fmt.Sprint("restore/", i))
 	}
-	pvcs := []*corev1.PersistentVolumeClaim{listing(ids[1:]), listing(ids[:maxRequests])}
+	pvcs := []*corev1.PersistentVolumeClaim{listing(ids[1:]), listing(ids[:maxRecordedRequestIDs])}
 	want := strings.Join(ids[1:], " ")
 	for range 2 {
 		for _, c := range pvcs {
-			if all := CompletedRequests(pvcs...); isMissingRequests(c, all) {
+			if all := CompletedRequestIDs(pvcs...); pvcLacksRequestIDs(c, all) {
 				patch := map[string]any{}
-				RecordRequests(patch, all)
-				c.Annotations[annotationRequests] = fmt.Sprint(patch[annotationRequests])
+				AnnotateCompletedRequests(patch, all)
+				c.Annotations[annotationCompletedRequests] = fmt.Sprint(patch[annotationCompletedRequests])
 			}
 		}
 	}
 	for i, c := range pvcs {
-		if got := c.Annotations[annotationRequests]; got != want {
+		if got := c.Annotations[annotationCompletedRequests]; got != want {
 			t.Errorf("claim %d lists %s", i, got)
 		}
 	}
@@ -51,9 +51,9 @@ func TestNewPVCsInheritKeyspaceRestores(t *testing.T) {
 	}
 	recorded := map[string]any{}
 	RecordKeyspaceRestored(recorded, r, nil)
-	o := &observation{cluster: &v1alpha1.MetaStoreCluster{}, pvcs: map[int]*corev1.PersistentVolumeClaim{0: claimWith(recorded), 1: {}}}
-	replaced := claimWith(identityAnnotations(o, plan.Step{Ordinal: 1}, o.pvcs[1]))
-	if !KeyspaceRestored(r, []*corev1.PersistentVolumeClaim{replaced}) {
+	o := &observedCluster{cluster: &v1alpha1.MetaStoreCluster{}, pvcsByOrdinal: map[int]*corev1.PersistentVolumeClaim{0: claimWith(recorded), 1: {}}}
+	replaced := claimWith(memberIdentityAnnotations(o, plan.Step{PodOrdinal: 1}, o.pvcsByOrdinal[1]))
+	if !IsKeyspaceRestoreRecorded(r, []*corev1.PersistentVolumeClaim{replaced}) {
 		t.Errorf("the new claim has %v", replaced.Annotations)
 	}
 }
@@ -61,25 +61,25 @@ func TestNewPVCsInheritKeyspaceRestores(t *testing.T) {
 // Being bootstrapped is tied to the object's UID, and survives replacing the object without its annotations.
 func TestIsBootstrapped(t *testing.T) {
 	k := &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{UID: "one"}}
-	if !IsBootstrapped(k) {
+	if !IsKeyspaceBootstrapped(k) {
 		t.Error("a keyspace without a restore waits for one")
 	}
 	k.Spec.Bootstrap = &v1alpha1.KeyspaceBootstrap{Restore: "r"}
-	if IsBootstrapped(k) {
+	if IsKeyspaceBootstrapped(k) {
 		t.Error("a new keyspace has begun")
 	}
 	patch := map[string]any{}
-	MarkBootstrapped(patch, k)
-	k.Annotations = map[string]string{annotationBootstrapped: fmt.Sprint(patch[annotationBootstrapped])}
-	if !IsBootstrapped(k) {
+	MarkKeyspaceBootstrapped(patch, k)
+	k.Annotations = map[string]string{annotationKeyspaceBootstrapped: fmt.Sprint(patch[annotationKeyspaceBootstrapped])}
+	if !IsKeyspaceBootstrapped(k) {
 		t.Error("the note has no effect")
 	}
 	another := k.DeepCopy()
-	if another.UID = "two"; IsBootstrapped(another) {
+	if another.UID = "two"; IsKeyspaceBootstrapped(another) {
 		t.Error("another object with a copy of the note has begun")
 	}
 	k.Annotations = nil
-	if k.Status.SecretName = "s"; !IsBootstrapped(k) {
+	if k.Status.SecretName = "s"; !IsKeyspaceBootstrapped(k) {
 		t.Error("a keyspace whose clients have a Secret waits for its restore")
 	}
 }

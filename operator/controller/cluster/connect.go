@@ -13,14 +13,14 @@ import (
 )
 
 // MemberConnection tells other controllers how to connect to the members of a cluster.
-type Connection struct {
+type MemberConnection struct {
 	// Endpoints holds the client URLs of the voters that were ready at the last reconcile, or of all voters
 	// if none was. Learners are excluded, because they reject most RPCs.
 	Endpoints   []string
 	Credentials member.Credentials
 	// ClientTLSMode is the weakest client TLS mode among the members: Disabled if any member has no TLS, and
 	// Required only if every member requires it.
-	ClientTLS v1alpha1.TLSMode
+	ClientTLSMode v1alpha1.TLSMode
 	// CABundle holds the PEM-encoded CAs that verify the members' server certificates. It is empty without
 	// TLS.
 	CABundle []byte
@@ -28,24 +28,24 @@ type Connection struct {
 
 // ResolveMemberConnection returns the information needed to connect to the members of a cluster. It contacts
 // no member and changes nothing.
-func (r *Reconciler) Connect(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*Connection, error) {
-	o := r.newObservation(r.Client, c)
-	o.expanded = c
+func (r *Reconciler) ResolveMemberConnection(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*MemberConnection, error) {
+	o := r.newObservedCluster(r.Client, c)
+	o.clusterWithExpandedStorage = c
 	var err error
-	if o.statefulSet, err = fetchManaged(ctx, r, o, "StatefulSet", resources.StatefulSetName(c.Name), &appsv1.StatefulSet{}); err != nil {
+	if o.statefulSet, err = fetchManagedObject(ctx, r, o, "StatefulSet", resources.StatefulSetName(c.Name), &appsv1.StatefulSet{}); err != nil {
 		return nil, err
 	}
-	for _, observeFn := range []func(context.Context, *observation) error{r.observePods, r.observeTLS, r.observeAuth} {
+	for _, observeFn := range []func(context.Context, *observedCluster) error{r.observePods, r.observeTLS, r.observeAuth} {
 		if err := observeFn(ctx, o); err != nil {
 			return nil, err
 		}
 	}
-	out := &Connection{Endpoints: o.lastKnownVoterURLs(), ClientTLS: o.commonClientTLS()}
-	if out.Credentials, err = o.credentials(); err != nil {
+	out := &MemberConnection{Endpoints: o.lastKnownVoterURLs(), ClientTLSMode: o.weakestClientTLSMode()}
+	if out.Credentials, err = o.memberCredentials(); err != nil {
 		return nil, err
 	}
-	if out.ClientTLS != v1alpha1.TLSDisabled {
-		out.CABundle = pki.Bundle(o.tls.extraCAs, o.tls.certs[resources.RoleClient].CA)
+	if out.ClientTLSMode != v1alpha1.TLSDisabled {
+		out.CABundle = pki.MergeBundles(o.tls.extraTrustedCAs, o.tls.publishedCertsByRole[resources.RoleClient].CABundle)
 	}
 	return out, nil
 }
@@ -53,11 +53,11 @@ func (r *Reconciler) Connect(ctx context.Context, c *v1alpha1.MetaStoreCluster) 
 // lastKnownVoterURLs returns the client URLs of the voters that were ready when the status was written, or of
 // all voters if none was. Ready voters are preferred because an isolated member still responds but cannot
 // serve requests.
-func (o *observation) lastKnownVoterURLs() []string {
+func (o *observedCluster) lastKnownVoterURLs() []string {
 	var ready, all []string
 	for _, m := range o.cluster.Status.Members {
-		ordinal, ok := resources.Ordinal(o.cluster.Name, m.Name)
-		if ok && o.pods[ordinal] != nil && (m.Role == v1alpha1.RoleLeader || m.Role == v1alpha1.RoleFollower) {
+		ordinal, ok := resources.ParsePodOrdinal(o.cluster.Name, m.Name)
+		if ok && o.podsByOrdinal[ordinal] != nil && (m.Role == v1alpha1.RoleLeader || m.Role == v1alpha1.RoleFollower) {
 			url := o.clientURL(ordinal)
 			if all = append(all, url); m.Ready {
 				ready = append(ready, url)
@@ -71,8 +71,8 @@ func (o *observation) lastKnownVoterURLs() []string {
 }
 
 // weakestClientTLSMode returns the weakest client TLS mode among the members.
-func (o *observation) commonClientTLS() v1alpha1.TLSMode {
-	modes := o.modesInUse()
+func (o *observedCluster) weakestClientTLSMode() v1alpha1.TLSMode {
+	modes := o.tlsModesInUse()
 	has := func(mode v1alpha1.TLSMode) bool {
 		return slices.ContainsFunc(modes, func(m v1alpha1.TLSModes) bool { return m.Client == mode })
 	}

@@ -13,7 +13,7 @@ import (
 // A member that is isolated from its peers is used only if no other member is left.
 func TestConnectionPrefersReadyVoters(t *testing.T) {
 	c := testCluster()
-	o := &observation{cluster: c, pods: map[int]*corev1.Pod{0: {}, 1: {}, 2: {}}}
+	o := &observedCluster{cluster: c, podsByOrdinal: map[int]*corev1.Pod{0: {}, 1: {}, 2: {}}}
 	urls := func(ordinals ...int) (out []string) {
 		for _, ordinal := range ordinals {
 			out = append(out, resources.ClientURL(c, ordinal, false))

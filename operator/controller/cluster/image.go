@@ -19,10 +19,10 @@ const annotationImage = "metastore.io/image"
 
 // currentImage returns the image of new pods, from the StatefulSet or else from the status. It is empty until
 // the first StatefulSet is created.
-func (o *observation) image() string {
+func (o *observedCluster) currentImage() string {
 	if o.statefulSet != nil {
 		for _, c := range o.statefulSet.Spec.Template.Spec.Containers {
-			if c.Name == resources.Container {
+			if c.Name == resources.MemberContainerName {
 				return c.Image
 			}
 		}
@@ -32,25 +32,25 @@ func (o *observation) image() string {
 
 // appliedImage returns the image that the operator set on the StatefulSet, even if a webhook or a user has
 // changed it since.
-func (o *observation) appliedImage() string {
+func (o *observedCluster) appliedImage() string {
 	if o.statefulSet != nil {
 		if _, image, ok := strings.Cut(o.statefulSet.Annotations[annotationImage], " "); ok {
 			return image
 		}
 	}
-	return o.image()
+	return o.currentImage()
 }
 
 // MemberImage returns the image for a cluster's members and for its Jobs. serverImage is the operator's
 // default.
-func Image(c *v1alpha1.MetaStoreCluster, serverImage string) string {
-	return resources.Image(&c.Spec, baseImage(c, c.Status.Image, serverImage))
+func MemberImage(c *v1alpha1.MetaStoreCluster, serverImage string) string {
+	return resources.MemberImage(&c.Spec, fallbackImage(c, c.Status.Image, serverImage))
 }
 
 // fallbackImage returns the image that supplies whatever the spec omits. If the spec sets neither image nor
 // version, the cluster keeps its own default, so that upgrading to an operator with a different default does
 // not restart members.
-func baseImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) string {
+func fallbackImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) string {
 	switch {
 	case c.Spec.Version != "":
 		return serverImage
@@ -62,11 +62,11 @@ func baseImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) string
 
 // defaultImage returns the fallbackImage of an observed cluster. When the image is removed from the spec,
 // members return to the default image, but never to an older version than they are running.
-func (r *Reconciler) defaultImage(o *observation) string {
+func (r *Reconciler) defaultImage(o *observedCluster) string {
 	c := o.cluster
-	image := baseImage(c, o.appliedImage(), r.ServerImage)
+	image := fallbackImage(c, o.appliedImage(), r.DefaultServerImage)
 	if usesDefaultImage(&c.Spec) && c.Status.DefaultImage != "" && o.appliedImage() != image {
-		return resources.ImageAtLeast(image, o.newestVersion())
+		return resources.ImageWithMinVersion(image, o.newestMemberVersion())
 	}
 	return image
 }
@@ -74,32 +74,32 @@ func (r *Reconciler) defaultImage(o *observation) string {
 // nextDefaultImage returns status.defaultImage, the image to use when the spec sets neither image nor
 // version. It is the last image that all members ran while spec.image was unset, or else the cluster's
 // initial image.
-func (r *Reconciler) nextDefaultImage(o *observation) string {
+func (r *Reconciler) nextDefaultImage(o *observedCluster) string {
 	spec := &o.cluster.Spec
 	switch {
 	case usesDefaultImage(spec):
 		return r.defaultImage(o)
-	case spec.Image == "" && o.allRunImage(resources.Image(spec, r.ServerImage)):
-		return resources.Image(spec, r.ServerImage)
+	case spec.Image == "" && o.allMembersRunImage(resources.MemberImage(spec, r.DefaultServerImage)):
+		return resources.MemberImage(spec, r.DefaultServerImage)
 	}
-	return cmp.Or(o.cluster.Status.DefaultImage, r.ServerImage)
+	return cmp.Or(o.cluster.Status.DefaultImage, r.DefaultServerImage)
 }
 
 func usesDefaultImage(s *v1alpha1.MetaStoreClusterSpec) bool { return s.Image == "" && s.Version == "" }
 
 // allMembersRunImage reports whether every member is ready and runs image.
-func (o *observation) allRunImage(image string) bool {
-	return o.appliedImage() == image && o.upToDate().Status == metav1.ConditionTrue && o.allMembersReady().Status == metav1.ConditionTrue
+func (o *observedCluster) allMembersRunImage(image string) bool {
+	return o.appliedImage() == image && o.upToDateCondition().Status == metav1.ConditionTrue && o.allMembersReadyCondition().Status == metav1.ConditionTrue
 }
 
 // imageChanging reports whether a pod is about to be restarted with a different image.
-func (o *observation) imageChanging() bool {
-	if o.statefulSet == nil || imageGeneration(o.statefulSet.Annotations) == "" {
+func (o *observedCluster) imageChanging() bool {
+	if o.statefulSet == nil || generationOfImageChange(o.statefulSet.Annotations) == "" {
 		return false
 	}
 	desired := containerImage(&o.statefulSet.Spec.Template.Spec)
-	for ordinal, p := range o.pods {
-		if o.state.Pods[ordinal].Revision != o.statefulSet.Status.UpdateRevision && containerImage(&p.Spec) != desired {
+	for ordinal, p := range o.podsByOrdinal {
+		if o.plannerState.PodsByOrdinal[ordinal].ControllerRevision != o.statefulSet.Status.UpdateRevision && containerImage(&p.Spec) != desired {
 			return true
 		}
 	}
@@ -109,8 +109,8 @@ func (o *observation) imageChanging() bool {
 // mustKeepPreviousImage reports whether new pods must still use the previous image. That is the case if the
 // spec requires a pre-update backup and some members have to start first, for example after hibernation. An
 // image whose pods fail to start is not kept.
-func (o *observation) keepsImage() bool {
-	w, u := &o.state, o.cluster.Spec.Update
+func (o *observedCluster) mustKeepPreviousImage() bool {
+	w, u := &o.plannerState, o.cluster.Spec.Update
 	switch {
 	case u == nil || u.PreUpdateBackup == nil:
 		return false
@@ -122,20 +122,20 @@ func (o *observation) keepsImage() bool {
 		return true
 	}
 	ready := 0
-	for _, p := range w.Pods {
+	for _, p := range w.PodsByOrdinal {
 		switch {
 		case p.Ready:
 			ready++
-		case p.ExitCode != 0 || p.StartError != "" || w.Now.After(p.CreatedAt.Add(w.Limits.StartTimeout)):
+		case p.ExitCode != 0 || p.StartError != "" || w.Now.After(p.CreatedAt.Add(w.Limits.MemberStartTimeout)):
 			return false
 		}
 	}
 	return ready < w.StatefulSet.Replicas
 }
 
-func setImage(s *corev1.PodSpec, image string) {
+func setContainerImage(s *corev1.PodSpec, image string) {
 	for i := range s.Containers {
-		if s.Containers[i].Name == resources.Container {
+		if s.Containers[i].Name == resources.MemberContainerName {
 			s.Containers[i].Image = image
 		}
 	}
@@ -143,7 +143,7 @@ func setImage(s *corev1.PodSpec, image string) {
 
 func containerImage(s *corev1.PodSpec) string {
 	for _, c := range s.Containers {
-		if c.Name == resources.Container {
+		if c.Name == resources.MemberContainerName {
 			return c.Image
 		}
 	}
@@ -152,7 +152,7 @@ func containerImage(s *corev1.PodSpec) string {
 
 // withImageAnnotation adds annotationImage to the annotations of the StatefulSet. A StatefulSet that predates
 // the annotation gets it on its next image change.
-func (o *observation) withImageAnnotation(annotations map[string]string, image string) map[string]string {
+func (o *observedCluster) withImageAnnotation(annotations map[string]string, image string) map[string]string {
 	value := fmt.Sprintf("%d %s", o.cluster.Generation, image)
 	if o.statefulSet == nil {
 		return setImageAnnotation(annotations, value)
@@ -162,7 +162,7 @@ func (o *observation) withImageAnnotation(annotations map[string]string, image s
 	switch {
 	case recorded && previous == image:
 		return setImageAnnotation(annotations, live)
-	case !recorded && o.image() == image:
+	case !recorded && o.currentImage() == image:
 		return annotations
 	}
 	return setImageAnnotation(annotations, value)
@@ -176,7 +176,7 @@ func setImageAnnotation(annotations map[string]string, value string) map[string]
 	return annotations
 }
 
-func imageGeneration(annotations map[string]string) string {
+func generationOfImageChange(annotations map[string]string) string {
 	generation, _, _ := strings.Cut(annotations[annotationImage], " ")
 	if _, err := strconv.ParseInt(generation, 10, 64); err != nil {
 		return ""

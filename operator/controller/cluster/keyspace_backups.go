@@ -12,8 +12,8 @@ import (
 
 // observeKeyspaceBackups finds the MetaStoreKeyspaces that need the cluster for a final backup. A failure is
 // passed to the planner, because it must delay only a deletion.
-func (r *Reconciler) keyspaceBackups(ctx context.Context, o *observation) (out plan.KeyspaceBackups) {
-	if o.cluster.Spec.Keyspaces == nil || o.isOrphaned() {
+func (r *Reconciler) observeKeyspaceBackups(ctx context.Context, o *observedCluster) (out plan.KeyspaceBackups) {
+	if o.cluster.Spec.Keyspaces == nil || o.isDeletedWithOrphanPolicy() {
 		return out
 	}
 	all, err := r.listKeyspaces(ctx, o)
@@ -24,7 +24,7 @@ func (r *Reconciler) keyspaceBackups(ctx context.Context, o *observation) (out p
 	if len(all) == 0 {
 		return out
 	}
-	admits, err := r.namespaceFilter(ctx, o)
+	admits, err := r.allowedNamespaceFilter(ctx, o)
 	if err != nil {
 		return plan.KeyspaceBackups{ListError: err.Error()}
 	}
@@ -32,14 +32,14 @@ func (r *Reconciler) keyspaceBackups(ctx context.Context, o *observation) (out p
 		switch name := client.ObjectKeyFromObject(k).String(); {
 		case k.Status.Keyspace == "" && !admits(k.Namespace): // any namespace can reference the cluster
 		case k.DeletionTimestamp == nil:
-			out.Live = append(out.Live, name)
+			out.LiveKeyspaces = append(out.LiveKeyspaces, name)
 		case awaitsFinalBackup(k):
-			out.Deleting = append(out.Deleting, name)
+			out.DeletingKeyspaces = append(out.DeletingKeyspaces, name)
 		}
 	}
 	// The cache is unordered, and the status must not change on every reconcile.
-	slices.Sort(out.Live)
-	slices.Sort(out.Deleting)
+	slices.Sort(out.LiveKeyspaces)
+	slices.Sort(out.DeletingKeyspaces)
 	if at := o.cluster.DeletionTimestamp; at != nil {
 		out.ClusterDeletedAt = at.Time
 	}

@@ -15,61 +15,61 @@ import (
 )
 
 // keyspacesReadyCondition returns the KeyspacesReady condition. ok is false if spec.keyspaces is not set.
-func (r *Reconciler) keyspacesReady(o *observation) (c metav1.Condition, ok bool) {
+func (r *Reconciler) keyspacesReadyCondition(o *observedCluster) (c metav1.Condition, ok bool) {
 	if o.cluster.Spec.Keyspaces == nil {
 		return c, false
 	}
-	oldVersion, unusable, missingSANs := r.versionWithoutKeyspaces(o), resources.UnusableDomains(o.cluster, r.Domain), r.missingKeyspaceSANs(o)
+	oldVersion, unusable, missingSANs := r.versionLackingKeyspaceSupport(o), resources.UnusableKeyspaceDomains(o.cluster, r.ClusterDomain), r.missingKeyspaceSANs(o)
 	switch {
-	case o.keyspaces.problem != "":
-		return kube.False("NamesMissing", o.keyspaces.problem), true
+	case o.keyspaceDNS.problemMessage != "":
+		return kube.FalseCondition("NamesMissing", o.keyspaceDNS.problemMessage), true
 	case oldVersion != "":
-		return kube.False("VersionTooOld", fmt.Sprintf("version %s does not support keyspaces; set spec.version to 0.2.0 or later", oldVersion)), true
+		return kube.FalseCondition("VersionTooOld", fmt.Sprintf("version %s does not support keyspaces; set spec.version to 0.2.0 or later", oldVersion)), true
 	case len(unusable) > 0:
-		return kube.False("DomainsUnusable", fmt.Sprintf(
+		return kube.FalseCondition("DomainsUnusable", fmt.Sprintf(
 			"spec.keyspaces.domains contains %s, which also contains the members' DNS names; use a domain dedicated to keyspaces", strings.Join(unusable, " and "))), true
-	case len(o.pods) == 0:
-		return kube.False("NoMembers", "no member is running"), true
-	case !o.allPodsKeyspaceAware():
-		return kube.False("MembersOutdated", fmt.Sprintf(
-			"%d of %d members are configured for keyspaces; the others will be after a restart", o.keyspaceAwarePods(), len(o.pods))), true
-	case len(o.keyspaces.addresses) == 0:
-		return kube.False("NoAddress", fmt.Sprintf(
+	case len(o.podsByOrdinal) == 0:
+		return kube.FalseCondition("NoMembers", "no member is running"), true
+	case !o.allPodsHaveKeyspaceDomains():
+		return kube.FalseCondition("MembersOutdated", fmt.Sprintf(
+			"%d of %d members are configured for keyspaces; the others will be after a restart", o.countPodsWithKeyspaceDomains(), len(o.podsByOrdinal))), true
+	case len(o.keyspaceDNS.clientServiceIPs) == 0:
+		return kube.FalseCondition("NoAddress", fmt.Sprintf(
 			"keyspace DNS names resolve to the address of Service %s, which is missing or not managed by the operator", resources.ClientServiceName(o.cluster.Name))), true
 	case len(missingSANs) > 0:
-		return kube.False("CertificateLacksNames", fmt.Sprintf(
+		return kube.FalseCondition("CertificateLacksNames", fmt.Sprintf(
 			"the members' server certificate does not cover %s, so keyspace clients reject it; %s", strings.Join(missingSANs, " and "), o.missingSANAdvice())), true
-	case len(o.keyspaces.toApply)+len(o.keyspaces.toDelete) > 0:
-		return kube.False("NamesDiffer", "some keyspace DNS names are missing or out of date"), true
+	case len(o.keyspaceDNS.objectsToApply)+len(o.keyspaceDNS.objectsToDelete) > 0:
+		return kube.FalseCondition("NamesDiffer", "some keyspace DNS names are missing or out of date"), true
 	}
-	return kube.True("NamesLeadToMembers", "keyspace DNS names route to the ready members"), true
+	return kube.TrueCondition("NamesLeadToMembers", "keyspace DNS names route to the ready members"), true
 }
 
 // missingKeyspaceSANs returns the wildcard names that the members' server certificate lacks, among those that
 // cover the endpoints in a MetaStoreKeyspace's status.
-func (r *Reconciler) missingKeyspaceSANs(o *observation) []string {
-	members := o.tls.certs[resources.RoleClient]
-	if members.Empty() {
+func (r *Reconciler) missingKeyspaceSANs(o *observedCluster) []string {
+	members := o.tls.publishedCertsByRole[resources.RoleClient]
+	if members.IsEmpty() {
 		return nil
 	}
 	names := []string{"*." + resources.KeyspacesServiceName(o.cluster.Name) + "." + o.cluster.Namespace + ".svc"}
 	for _, d := range o.cluster.Spec.Keyspaces.Domains {
 		names = append(names, "*."+d)
 	}
-	return pki.MissingNames(members.Cert, names...)
+	return pki.MissingSubjectAltNames(members.Cert, names...)
 }
 
 // missingSANAdvice explains how the members' server certificate gets its missing names.
-func (o *observation) missingSANAdvice() string {
-	name := resources.CertificateName(o.cluster.Name, string(resources.RoleClient))
-	if certMessage := o.tls.certMessages[name]; certMessage != "" {
+func (o *observedCluster) missingSANAdvice() string {
+	name := resources.CertManagerCertificateName(o.cluster.Name, string(resources.RoleClient))
+	if certMessage := o.tls.statusMessageByCertName[name]; certMessage != "" {
 		return fmt.Sprintf("the names were requested from cert-manager, and Certificate %s reports: %s", name, certMessage)
 	}
 	return "reissue it with these DNS names"
 }
 
 // emitKeyspaceWarnings emits a warning event when the keyspace DNS names need manual intervention.
-func (r *Reconciler) emitKeyspaceWarnings(o *observation, updated *v1alpha1.MetaStoreCluster) {
+func (r *Reconciler) emitKeyspaceWarnings(o *observedCluster, updated *v1alpha1.MetaStoreCluster) {
 	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
 	current := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
 	if current == nil || previous != nil && previous.Reason == current.Reason {
@@ -77,6 +77,6 @@ func (r *Reconciler) emitKeyspaceWarnings(o *observation, updated *v1alpha1.Meta
 	}
 	switch current.Reason {
 	case "NamesMissing", "VersionTooOld", "DomainsUnusable", "CertificateLacksNames":
-		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Keyspaces", "%s", current.Message)
+		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Keyspaces", "%s", current.Message)
 	}
 }

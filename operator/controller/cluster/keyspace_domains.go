@@ -14,9 +14,9 @@ import (
 // spec.keyspaces is removed, because clients that still connect to a keyspace would otherwise be routed to
 // the default keyspace. For the same reason they are kept if spec.version is rolled back to a version without
 // keyspace support while keyspaces exist. Members cannot start with that version in this case.
-func (r *Reconciler) keyspaceDomains(ctx context.Context, o *observation) []string {
-	if r.versionWithoutKeyspaces(o) != "" {
-		written := configuredDomains(o.configMap)
+func (r *Reconciler) keyspaceDomains(ctx context.Context, o *observedCluster) []string {
+	if r.versionLackingKeyspaceSupport(o) != "" {
+		written := keyspaceDomainsInConfigMap(o.configMap)
 		if len(written) == 0 {
 			return nil
 		}
@@ -26,17 +26,17 @@ func (r *Reconciler) keyspaceDomains(ctx context.Context, o *observation) []stri
 		return written
 	}
 	if o.cluster.Spec.Keyspaces == nil {
-		return configuredDomains(o.configMap)
+		return keyspaceDomainsInConfigMap(o.configMap)
 	}
-	return resources.KeyspaceDomains(o.cluster, r.Domain)
+	return resources.KeyspaceDomains(o.cluster, r.ClusterDomain)
 }
 
 // certificateDNSNames returns the DNS names for the members' certificate on a port. The keyspace wildcards
 // are included as long as the members are configured with the domains, even after spec.keyspaces is removed.
-func (r *Reconciler) serverNames(o *observation, e resources.CertRole) []string {
-	names := resources.ServerNames(o.cluster, e, r.Domain)
+func (r *Reconciler) certificateDNSNames(o *observedCluster, e resources.CertRole) []string {
+	names := resources.ServerCertDNSNames(o.cluster, e, r.ClusterDomain)
 	if e == resources.RoleClient && o.cluster.Spec.Keyspaces == nil {
-		for _, domain := range configuredDomains(o.configMap) {
+		for _, domain := range keyspaceDomainsInConfigMap(o.configMap) {
 			names = append(names, "*."+domain)
 		}
 	}
@@ -46,15 +46,15 @@ func (r *Reconciler) serverNames(o *observation, e resources.CertRole) []string 
 // versionLackingKeyspaceSupport returns a current or desired member version that does not support keyspaces,
 // or "" if there is none. Such a member could restart at any time, and would fail to start with the domains
 // in its configuration.
-func (r *Reconciler) versionWithoutKeyspaces(o *observation) string {
+func (r *Reconciler) versionLackingKeyspaceSupport(o *observedCluster) string {
 	versions := []string{
-		o.oldestVersion(o.cluster.Status.Version), resources.ImageTag(resources.Image(&o.cluster.Spec, r.defaultImage(o))), resources.ImageTag(o.appliedImage()),
+		o.oldestMemberVersion(o.cluster.Status.Version), resources.ImageTag(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o))), resources.ImageTag(o.appliedImage()),
 	}
-	for _, p := range o.pods {
+	for _, p := range o.podsByOrdinal {
 		versions = append(versions, resources.ImageTag(containerImage(&p.Spec)))
 	}
 	for _, v := range versions {
-		if resources.LacksKeyspaces(v) {
+		if resources.VersionPredatesKeyspaces(v) {
 			return v
 		}
 	}
@@ -62,7 +62,7 @@ func (r *Reconciler) versionWithoutKeyspaces(o *observation) string {
 }
 
 // keyspaceDomainsInConfigMap reads the keyspace domains from the members' ConfigMap.
-func configuredDomains(configMap *corev1.ConfigMap) []string {
+func keyspaceDomainsInConfigMap(configMap *corev1.ConfigMap) []string {
 	if configMap == nil {
 		return nil
 	}

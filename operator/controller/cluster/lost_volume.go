@@ -14,8 +14,8 @@ import (
 // pvcBoundToLostNode reports whether a PVC's volume was lost with the nodes it is bound to, as happens with a
 // local disk. It returns false if the operator may not read PersistentVolumes or Nodes because it is
 // namespace-scoped.
-func (r *Reconciler) boundToLostNode(ctx context.Context, c *corev1.PersistentVolumeClaim) (bool, error) {
-	pv, err := kube.BoundVolume(ctx, r.Live, c)
+func (r *Reconciler) pvcBoundToLostNode(ctx context.Context, c *corev1.PersistentVolumeClaim) (bool, error) {
+	pv, err := kube.GetBoundVolume(ctx, r.APIReader, c)
 	if pv == nil || err != nil {
 		return false, err
 	}
@@ -27,7 +27,7 @@ func (r *Reconciler) boundToLostNode(ctx context.Context, c *corev1.PersistentVo
 	if err != nil {
 		return false, nil // no node can have such a label
 	}
-	nodes, known, err := kube.Nodes(ctx, r.Live, labels.NewSelector().Add(*requirement))
+	nodes, known, err := kube.ListNodeMetadata(ctx, r.APIReader, labels.NewSelector().Add(*requirement))
 	return known && len(nodes) == 0, err
 }
 

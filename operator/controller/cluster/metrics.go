@@ -24,46 +24,46 @@ var (
 		Name: "metastore_operator_repairs_total",
 		Help: "Total number of members removed for replacement, by reason.",
 	}, []string{"namespace", "cluster", "reason"})
-	rolledPods = prometheus.NewCounterVec(prometheus.CounterOpts{
+	rolledPodsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_rolled_pods_total",
 		Help: "Total number of pods restarted by rolling updates.",
 	}, []string{"namespace", "cluster"})
-	conditionSince = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	conditionTransitionTimeGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_condition_since_timestamp_seconds",
 		Help: "Unix time of the last status transition of a cluster condition.",
 	}, []string{"namespace", "cluster", "condition", "status"})
-	operationSince = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	operationStartTimeGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_operation_since_timestamp_seconds",
 		Help: "Unix time at which the current step of the running operation started. Absent if no operation is running.",
 	}, []string{"namespace", "cluster", "operation"})
 	// The members' own metrics cannot distinguish these two states, because Prometheus may have no targets in
 	// either.
-	quorumLost = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	quorumLostGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_quorum_lost",
 		Help: "1 if a bootstrapped cluster has no quorum and is not hibernated, being restored or being deleted; 0 otherwise.",
 	}, []string{"namespace", "cluster"})
-	hibernated = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	hibernatedGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_hibernated",
 		Help: "1 if the cluster is hibernated; 0 otherwise.",
 	}, []string{"namespace", "cluster"})
 	// These two gauges are derived from the cluster's status, so they survive operator restarts.
-	lastBackupTime = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	lastBackupTimeGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_last_backup_timestamp_seconds",
 		Help: "Unix time at which the cluster's latest successful backup completed. Absent if there is none.",
 	}, []string{"namespace", "cluster"})
-	lastBackupBytes = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	lastBackupSizeGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_last_backup_size_bytes",
 		Help: "Stored size in bytes of the cluster's latest successful backup. Absent if there is none.",
 	}, []string{"namespace", "cluster"})
 )
 
-type perClusterVec interface {
+type perClusterMetricVec interface {
 	prometheus.Collector
 	DeletePartialMatch(prometheus.Labels) int
 }
 
-var perClusterMetrics = []perClusterVec{
-	certificateExpiry, stepsTotal, repairsTotal, rolledPods, conditionSince, operationSince, quorumLost, hibernated, lastBackupTime, lastBackupBytes,
+var perClusterMetrics = []perClusterMetricVec{
+	certificateExpiryGauge, stepsTotal, repairsTotal, rolledPodsTotal, conditionTransitionTimeGauge, operationStartTimeGauge, quorumLostGauge, hibernatedGauge, lastBackupTimeGauge, lastBackupSizeGauge,
 }
 
 func init() {
@@ -73,7 +73,7 @@ func init() {
 }
 
 // deleteClusterMetrics deletes the series of a deleted cluster.
-func forgetMetrics(namespace, name string) {
+func deleteClusterMetrics(namespace, name string) {
 	for _, m := range perClusterMetrics {
 		m.DeletePartialMatch(prometheus.Labels{"namespace": namespace, "cluster": name})
 	}
@@ -81,8 +81,8 @@ func forgetMetrics(namespace, name string) {
 }
 
 // recordStepMetrics counts an executed or failed step. Transient failures are not counted.
-func (o *observation) countStep(d plan.Decision, err error) {
-	if isTransient(err) {
+func (o *observedCluster) recordStepMetrics(d plan.Decision, err error) {
+	if isTransientError(err) {
 		return
 	}
 	ns, name, failed := o.cluster.Namespace, o.cluster.Name, "false"
@@ -92,16 +92,16 @@ func (o *observation) countStep(d plan.Decision, err error) {
 	stepsTotal.WithLabelValues(ns, name, string(d.Operation), string(d.Step.Action), failed).Inc()
 	switch {
 	case err != nil:
-	case d.Step.Action == plan.Remove && slices.Contains([]v1alpha1.OperationType{v1alpha1.OperationReplace, v1alpha1.OperationRecover}, d.Operation):
+	case d.Step.Action == plan.RemoveMember && slices.Contains([]v1alpha1.OperationType{v1alpha1.OperationReplace, v1alpha1.OperationRecover}, d.Operation):
 		repairsTotal.WithLabelValues(ns, name, d.Reason).Inc()
 	case d.Step.Action == plan.DeletePod && d.Operation == v1alpha1.OperationRoll:
-		rolledPods.WithLabelValues(ns, name).Inc()
+		rolledPodsTotal.WithLabelValues(ns, name).Inc()
 	}
 }
 
 // setMetrics sets the gauges that are derived from the cluster's status. It deletes only stale series instead
 // of resetting all of them, because a scrape may run concurrently.
-func (o *observation) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
+func (o *observedCluster) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 	o.setBackupMetrics(s)
 	o.setAvailabilityMetrics()
 	ns, name := o.cluster.Namespace, o.cluster.Name
@@ -110,34 +110,34 @@ func (o *observation) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 		v1alpha1.ConditionMembersSpread, v1alpha1.ConditionNetworkPolicyReady, v1alpha1.ConditionKeyspacesReady, v1alpha1.ConditionUpgradeFinished,
 	} {
 		if meta.FindStatusCondition(s.Conditions, t) == nil {
-			conditionSince.DeletePartialMatch(prometheus.Labels{"namespace": ns, "cluster": name, "condition": t})
+			conditionTransitionTimeGauge.DeletePartialMatch(prometheus.Labels{"namespace": ns, "cluster": name, "condition": t})
 		}
 	}
 	for _, c := range s.Conditions {
 		for _, other := range []metav1.ConditionStatus{metav1.ConditionTrue, metav1.ConditionFalse, metav1.ConditionUnknown} {
 			if other != c.Status {
-				conditionSince.DeleteLabelValues(ns, name, c.Type, string(other))
+				conditionTransitionTimeGauge.DeleteLabelValues(ns, name, c.Type, string(other))
 			}
 		}
-		conditionSince.WithLabelValues(ns, name, c.Type, string(c.Status)).Set(float64(c.LastTransitionTime.Unix()))
+		conditionTransitionTimeGauge.WithLabelValues(ns, name, c.Type, string(c.Status)).Set(float64(c.LastTransitionTime.Unix()))
 	}
-	operationSince.DeletePartialMatch(prometheus.Labels{"namespace": ns, "cluster": name})
+	operationStartTimeGauge.DeletePartialMatch(prometheus.Labels{"namespace": ns, "cluster": name})
 	if op := s.Operation; op != nil && op.StartedAt != nil {
-		operationSince.WithLabelValues(ns, name, string(op.Type)).Set(float64(op.StartedAt.Unix()))
+		operationStartTimeGauge.WithLabelValues(ns, name, string(op.Type)).Set(float64(op.StartedAt.Unix()))
 	}
 }
 
-func (o *observation) setAvailabilityMetrics() {
-	w, available := &o.state, o.available()
+func (o *observedCluster) setAvailabilityMetrics() {
+	w, available := &o.plannerState, o.availableCondition()
 	// spec.hibernated alone is not enough: the members of a paused cluster keep running.
 	isHibernated := w.Spec.Hibernated && (w.StatefulSet == nil || w.StatefulSet.Replicas == 0)
-	stoppedOnPurpose := isHibernated || w.Restore != nil || w.Deleting
+	stoppedOnPurpose := isHibernated || w.ActiveRestore != nil || w.Deleting
 	isLost := available.Reason == plan.ReasonQuorumLost || available.Reason == plan.ReasonDataLost
-	hibernated.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(gaugeValue(isHibernated))
-	quorumLost.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(gaugeValue(isLost && !stoppedOnPurpose))
+	hibernatedGauge.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(boolToGaugeValue(isHibernated))
+	quorumLostGauge.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(boolToGaugeValue(isLost && !stoppedOnPurpose))
 }
 
-func gaugeValue(b bool) float64 {
+func boolToGaugeValue(b bool) float64 {
 	if b {
 		return 1
 	}

@@ -22,69 +22,69 @@ import (
 // observedCluster is a snapshot of a cluster: its Kubernetes objects, the responses of its members, and the
 // state derived from both. It is read-only after observe returns, except that reconcileNetworkPolicy,
 // reconcileKeyspaceDNS and reconcileRaftGroups record their results in it.
-type observation struct {
+type observedCluster struct {
 	now time.Time
 	// reader reads either from the caches or directly from the API server.
 	reader  client.Reader
 	cluster *v1alpha1.MetaStoreCluster
 	// statefulSet and configMap are nil if they do not exist.
-	statefulSet *appsv1.StatefulSet
-	configMap   *corev1.ConfigMap
-	pods        map[int]*corev1.Pod
-	pvcs        map[int]*corev1.PersistentVolumeClaim
+	statefulSet   *appsv1.StatefulSet
+	configMap     *corev1.ConfigMap
+	podsByOrdinal map[int]*corev1.Pod
+	pvcsByOrdinal map[int]*corev1.PersistentVolumeClaim
 	// bootstrapRestoreRequestID identifies the restore request that the members' data came from, or is empty
 	// if that is unknown. Older operators did not record it on the PVCs.
-	bootstrapRequest string
-	access           member.Client
-	view             member.View
+	bootstrapRestoreRequestID string
+	memberClient              member.Client
+	memberResponses           member.ClusterView
 	// clusterWithExpandedStorage is a copy of cluster whose spec.storage.size is the size that the volumes
 	// were expanded to.
-	expanded *v1alpha1.MetaStoreCluster
-	tuning   v1alpha1.EffectiveTuning
+	clusterWithExpandedStorage *v1alpha1.MetaStoreCluster
+	effectiveTuning            v1alpha1.EffectiveTuning
 	// specErr is the reason why the spec is invalid, or nil.
 	specErr error
 	// backups and backupSchedules hold only the objects that reference this cluster.
-	backups   []v1alpha1.MetaStoreBackup
-	schedules []v1alpha1.MetaStoreBackupSchedule
-	tls       tlsState
-	auth      authState
-	policy    policyState
-	keyspaces keyspaceDNSState
-	upgrade   upgradeState
+	backups         []v1alpha1.MetaStoreBackup
+	backupSchedules []v1alpha1.MetaStoreBackupSchedule
+	tls             tlsState
+	auth            authState
+	networkPolicy   networkPolicyState
+	keyspaceDNS     keyspaceDNSState
+	upgrade         upgradeState
 	// raftGroupsStatus is the new status.groups, or nil if the operator does not manage the Raft groups.
-	groups *v1alpha1.GroupsStatus
+	raftGroupsStatus *v1alpha1.GroupsStatus
 	// podTemplateTLSModes holds the TLS modes that the pod template should have now.
-	modes v1alpha1.TLSModes
+	podTemplateTLSModes v1alpha1.TLSModes
 	// keyspaceDomains holds the keyspace domains to configure on the members.
-	domains []string
+	keyspaceDomains []string
 	// objectsToApplyByName holds the missing or out-of-date objects by "Kind/name", and
 	// objectNamesInApplyOrder is the order to apply them in.
-	toApply    map[string]client.Object
-	applyOrder []string
+	objectsToApplyByName    map[string]client.Object
+	objectNamesInApplyOrder []string
 	// ownerRefsBySecretName holds the owner references of the operator's existing Secrets, by Secret name.
-	secretOwners map[string][]metav1.OwnerReference
+	ownerRefsBySecretName map[string][]metav1.OwnerReference
 	// conflictingObjectNames lists, as "Kind/name", the unmanaged objects whose names the operator needs.
-	conflicts []string
+	conflictingObjectNames []string
 	// clusterOwningClientService is the name of another MetaStoreCluster that owns the Service with this
 	// cluster's client Service name, or empty.
-	clientServiceOwner string
+	clusterOwningClientService string
 	// revertedObjectMessages has one message for each object that the operator is temporarily not applying,
 	// because someone else keeps reverting its changes.
-	contested []string
-	state     plan.State
+	revertedObjectMessages []string
+	plannerState           plan.State
 }
 
-func (r *Reconciler) newObservation(reader client.Reader, cluster *v1alpha1.MetaStoreCluster) *observation {
-	return &observation{now: r.Now(), reader: reader, cluster: cluster, toApply: map[string]client.Object{}, secretOwners: map[string][]metav1.OwnerReference{}}
+func (r *Reconciler) newObservedCluster(reader client.Reader, cluster *v1alpha1.MetaStoreCluster) *observedCluster {
+	return &observedCluster{now: r.Now(), reader: reader, cluster: cluster, objectsToApplyByName: map[string]client.Object{}, ownerRefsBySecretName: map[string][]metav1.OwnerReference{}}
 }
 
-func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster *v1alpha1.MetaStoreCluster) (*observation, error) {
-	o := r.newObservation(reader, cluster)
+func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster *v1alpha1.MetaStoreCluster) (*observedCluster, error) {
+	o := r.newObservedCluster(reader, cluster)
 	var err error
-	if o.statefulSet, err = fetchManaged(ctx, r, o, "StatefulSet", resources.StatefulSetName(cluster.Name), &appsv1.StatefulSet{}); err != nil {
+	if o.statefulSet, err = fetchManagedObject(ctx, r, o, "StatefulSet", resources.StatefulSetName(cluster.Name), &appsv1.StatefulSet{}); err != nil {
 		return nil, err
 	}
-	if o.configMap, err = fetchManaged(ctx, r, o, "ConfigMap", resources.ConfigMapName(cluster.Name), &corev1.ConfigMap{}); err != nil {
+	if o.configMap, err = fetchManagedObject(ctx, r, o, "ConfigMap", resources.ConfigMapName(cluster.Name), &corev1.ConfigMap{}); err != nil {
 		return nil, err
 	}
 	if err := r.observePods(ctx, o); err != nil {
@@ -96,11 +96,11 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 	if err := r.observeBackups(ctx, o); err != nil {
 		return nil, err
 	}
-	o.expanded = o.withExpandedSize()
-	o.tuning, o.specErr = tuning.Derive(&o.expanded.Spec)
-	o.specErr = cmp.Or(sanitize.Err(cluster), o.specErr)
+	o.clusterWithExpandedStorage = o.specWithExpandedVolumeSize()
+	o.effectiveTuning, o.specErr = tuning.Derive(&o.clusterWithExpandedStorage.Spec)
+	o.specErr = cmp.Or(sanitize.InvalidValuesError(cluster), o.specErr)
 	if previous := cluster.Status.EffectiveTuning; previous != nil {
-		o.tuning.QuotaBackendBytes = tuning.PreserveQuota(&o.expanded.Spec, previous.QuotaBackendBytes, o.tuning.QuotaBackendBytes)
+		o.effectiveTuning.QuotaBackendBytes = tuning.PreserveLargerDefaultQuota(&o.clusterWithExpandedStorage.Spec, previous.QuotaBackendBytes, o.effectiveTuning.QuotaBackendBytes)
 	}
 	if err := r.observeTLS(ctx, o); err != nil {
 		return nil, err
@@ -108,57 +108,57 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 	if err := r.observeAuth(ctx, o); err != nil {
 		return nil, err
 	}
-	credentials, err := o.credentials()
+	credentials, err := o.memberCredentials()
 	if err != nil {
 		return nil, err
 	}
-	o.access = r.Members(cluster, credentials)
-	o.view = o.access.Observe(ctx, o.endpoints())
+	o.memberClient = r.NewMemberClient(cluster, credentials)
+	o.memberResponses = o.memberClient.Observe(ctx, o.runningMemberEndpoints())
 	r.syncStoredPassword(o)
-	if err := r.buildState(ctx, o); err != nil {
+	if err := r.buildPlannerState(ctx, o); err != nil {
 		return nil, err
 	}
 	return o, nil
 }
 
-func (r *Reconciler) observePods(ctx context.Context, o *observation) error {
+func (r *Reconciler) observePods(ctx context.Context, o *observedCluster) error {
 	list := &corev1.PodList{}
 	if err := o.reader.List(ctx, list, memberListOptions(client.ObjectKeyFromObject(o.cluster))...); err != nil {
 		return fmt.Errorf("list pods: %w", err)
 	}
-	o.pods = map[int]*corev1.Pod{}
+	o.podsByOrdinal = map[int]*corev1.Pod{}
 	for i := range list.Items {
-		if ordinal, ok := resources.Ordinal(o.cluster.Name, list.Items[i].Name); ok {
-			o.pods[ordinal] = &list.Items[i]
+		if ordinal, ok := resources.ParsePodOrdinal(o.cluster.Name, list.Items[i].Name); ok {
+			o.podsByOrdinal[ordinal] = &list.Items[i]
 		}
 	}
 	return nil
 }
 
-func (r *Reconciler) observePVCs(ctx context.Context, o *observation) (err error) {
-	o.pvcs, err = MemberPVCs(ctx, o.reader, r.Live, client.ObjectKeyFromObject(o.cluster), o.maxRecentMembers(), o.pods)
+func (r *Reconciler) observePVCs(ctx context.Context, o *observedCluster) (err error) {
+	o.pvcsByOrdinal, err = MemberPVCs(ctx, o.reader, r.APIReader, client.ObjectKeyFromObject(o.cluster), o.recentMemberCountUpperBound(), o.podsByOrdinal)
 	return err
 }
 
 // recentMemberCountUpperBound returns an upper bound on the number of members that the cluster had recently.
 // A hibernated cluster has no pods or replicas, but its ConfigMap still lists all members. Without pods and
 // ConfigMap, the bound is MaxMembers.
-func (o *observation) maxRecentMembers() int {
-	if len(o.pods) == 0 && o.configMap == nil {
+func (o *observedCluster) recentMemberCountUpperBound() int {
+	if len(o.podsByOrdinal) == 0 && o.configMap == nil {
 		return MaxMembers
 	}
 	n := int(o.cluster.Spec.Replicas)
 	if o.statefulSet != nil {
-		n = max(n, int(replicasOf(o.statefulSet)))
+		n = max(n, int(statefulSetReplicas(o.statefulSet)))
 	}
-	for ordinal := range o.pods {
+	for ordinal := range o.podsByOrdinal {
 		n = max(n, ordinal+1)
 	}
 	for _, e := range o.existingMemberConfigs() {
 		n = max(n, e.Ordinal+1)
 	}
 	for _, m := range o.cluster.Status.Members {
-		if ordinal, ok := resources.Ordinal(o.cluster.Name, m.Name); ok {
+		if ordinal, ok := resources.ParsePodOrdinal(o.cluster.Name, m.Name); ok {
 			n = max(n, ordinal+1)
 		}
 	}
@@ -173,19 +173,19 @@ func memberListOptions(cluster client.ObjectKey) []client.ListOption {
 // runningMemberEndpoints returns the client URLs of the members whose server is running, because querying any
 // other would only time out. Members of a previous cluster with the same name are excluded, because they are
 // about to be deleted.
-func (o *observation) endpoints() []string {
+func (o *observedCluster) runningMemberEndpoints() []string {
 	var out []string
 	if o.statefulSet != nil {
 		if owner := metav1.GetControllerOf(o.statefulSet); owner != nil && owner.UID != o.cluster.UID {
 			return nil
 		}
 	}
-	for _, ordinal := range ordinals(o.pods) {
-		p := o.pods[ordinal]
+	for _, ordinal := range sortedOrdinals(o.podsByOrdinal) {
+		p := o.podsByOrdinal[ordinal]
 		if o.statefulSet == nil && o.cluster.Status.ClusterID == "" && metav1.GetControllerOf(p) != nil {
 			continue
 		}
-		if p.Status.PodIP != "" && serverRunning(p) {
+		if p.Status.PodIP != "" && isServerContainerRunning(p) {
 			out = append(out, o.clientURL(ordinal))
 		}
 	}
@@ -193,7 +193,7 @@ func (o *observation) endpoints() []string {
 }
 
 // reportedMemberStatus returns the status that the member at ordinal reported.
-func (o *observation) status(ordinal int) (member.Status, bool) {
-	s, ok := o.view.Status[o.clientURL(ordinal)]
+func (o *observedCluster) reportedMemberStatus(ordinal int) (member.Status, bool) {
+	s, ok := o.memberResponses.StatusByEndpoint[o.clientURL(ordinal)]
 	return s, ok
 }

@@ -22,61 +22,61 @@ import (
 )
 
 // nodeNotReadyGracePeriod is how long a node must be NotReady to be considered down.
-const nodeDownAfter = 30 * time.Second
+const nodeNotReadyGracePeriod = 30 * time.Second
 
 // kubeletSyncDelay is how long a kubelet may take to notice a pod that was scheduled to its node.
 const kubeletSyncDelay = 10 * time.Second
 
 // staticPVBindTimeout is how long a PVC without a storage class may wait to be bound to a pre-provisioned
 // volume.
-const staticBindTimeout = 10 * time.Second
+const staticPVBindTimeout = 10 * time.Second
 
-func ordinals[V any](m map[int]V) []int { return slices.Sorted(maps.Keys(m)) }
+func sortedOrdinals[V any](m map[int]V) []int { return slices.Sorted(maps.Keys(m)) }
 
 // toPlannerPod converts a pod to the planner's input.
-func podState(p *corev1.Pod) plan.Pod {
+func toPlannerPod(p *corev1.Pod) plan.Pod {
 	f := plan.Pod{
-		Revision:       p.Labels["controller-revision-hash"],
-		CreatedAt:      p.CreationTimestamp.Time,
-		ReadyChangedAt: p.CreationTimestamp.Time,
-		Running:        serverRunning(p),
-		WaitingReason:  waitingReason(p),
-		Terminating:    p.DeletionTimestamp != nil,
-		Held:           slices.Contains(p.Finalizers, finalizerExpansion),
-		Modes:          resources.TLSModesFromAnnotations(p.Annotations),
+		ControllerRevision:    p.Labels["controller-revision-hash"],
+		CreatedAt:             p.CreationTimestamp.Time,
+		ReadyChangedAt:        p.CreationTimestamp.Time,
+		Running:               isServerContainerRunning(p),
+		WaitingReason:         podWaitingReason(p),
+		Terminating:           p.DeletionTimestamp != nil,
+		HasExpansionFinalizer: slices.Contains(p.Finalizers, finalizerOfflineExpansion),
+		TLSModes:              resources.TLSModesFromAnnotations(p.Annotations),
 	}
 	if c := kube.PodCondition(p, corev1.PodReady); c != nil {
 		f.Ready = c.Status == corev1.ConditionTrue
 		f.ReadyChangedAt = c.LastTransitionTime.Time
-		f.WasReady = f.Ready || wasReady(p, c)
+		f.WasReady = f.Ready || podWasReady(p, c)
 	}
 	if c := kube.PodCondition(p, corev1.PodScheduled); c != nil {
 		f.Unschedulable = c.Status == corev1.ConditionFalse
-		f.ViolatesSpread = violatesSpread(c)
+		f.ViolatesTopologySpread = violatesTopologySpread(c)
 	}
 	if p.DeletionTimestamp != nil {
 		// Kubernetes sets the timestamp to the end of the grace period.
-		f.TerminatingAt = p.DeletionTimestamp.Time
+		f.TerminatingSince = p.DeletionTimestamp.Time
 	}
 	if s := serverContainerStatus(p); s != nil && s.State.Running != nil {
 		f.StartedAt = s.State.Running.StartedAt.Time
 	} else if s != nil {
-		f.ExitCode = exitCode(s)
-		f.StartError = startProblem(p, s)
+		f.ExitCode = containerExitCode(s)
+		f.StartError = containerStartProblem(p, s)
 	}
 	return f
 }
 
 // podWasReady reports whether an unready pod was ready earlier. The kubelet sets Ready to False right after
 // the pod is scheduled, so a later transition time means that the pod has been ready in between.
-func wasReady(p *corev1.Pod, ready *corev1.PodCondition) bool {
+func podWasReady(p *corev1.Pod, ready *corev1.PodCondition) bool {
 	scheduled := kube.PodCondition(p, corev1.PodScheduled)
 	return scheduled != nil && ready.LastTransitionTime.Sub(scheduled.LastTransitionTime.Time) > kubeletSyncDelay
 }
 
 // containerStartProblem explains what the user must fix before the kubelet can start the server, or returns
 // "".
-func startProblem(p *corev1.Pod, s *corev1.ContainerStatus) string {
+func containerStartProblem(p *corev1.Pod, s *corev1.ContainerStatus) string {
 	if s.State.Waiting == nil {
 		return ""
 	}
@@ -93,19 +93,19 @@ func startProblem(p *corev1.Pod, s *corev1.ContainerStatus) string {
 
 func serverContainerStatus(p *corev1.Pod) *corev1.ContainerStatus {
 	for i := range p.Status.ContainerStatuses {
-		if p.Status.ContainerStatuses[i].Name == resources.Container {
+		if p.Status.ContainerStatuses[i].Name == resources.MemberContainerName {
 			return &p.Status.ContainerStatuses[i]
 		}
 	}
 	return nil
 }
 
-func serverRunning(p *corev1.Pod) bool {
+func isServerContainerRunning(p *corev1.Pod) bool {
 	s := serverContainerStatus(p)
 	return s != nil && s.State.Running != nil
 }
 
-func exitCode(s *corev1.ContainerStatus) int {
+func containerExitCode(s *corev1.ContainerStatus) int {
 	switch {
 	case s.State.Terminated != nil:
 		return int(s.State.Terminated.ExitCode)
@@ -116,7 +116,7 @@ func exitCode(s *corev1.ContainerStatus) int {
 }
 
 // podWaitingReason returns the kubelet's or scheduler's reason why the server is not running.
-func waitingReason(p *corev1.Pod) string {
+func podWaitingReason(p *corev1.Pod) string {
 	if s := serverContainerStatus(p); s != nil {
 		switch {
 		case s.State.Waiting != nil:
@@ -128,7 +128,7 @@ func waitingReason(p *corev1.Pod) string {
 	}
 	if c := kube.PodCondition(p, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
 		advice := "add capacity, or change spec.resources or spec.podTemplate"
-		if violatesSpread(c) {
+		if violatesTopologySpread(c) {
 			advice = "add a node or zone, delete the pod's PVC if its volume cannot move there, or change spec.requiredSpread or spec.podTemplate"
 		}
 		return fmt.Sprintf("the pod is unschedulable (%s); %s", strings.TrimSuffix(c.Message, "."), advice)
@@ -138,7 +138,7 @@ func waitingReason(p *corev1.Pod) string {
 
 // violatesTopologySpread reports whether the scheduler has rejected a node because of a topology spread
 // constraint. Only the message of the condition PodScheduled says so.
-func violatesSpread(scheduled *corev1.PodCondition) bool {
+func violatesTopologySpread(scheduled *corev1.PodCondition) bool {
 	return strings.Contains(scheduled.Message, "topology spread constraints")
 }
 
@@ -149,10 +149,10 @@ func (r *Reconciler) fillNodeState(ctx context.Context, now time.Time, name stri
 		return nil
 	}
 	node := &corev1.Node{}
-	err := r.Live.Get(ctx, client.ObjectKey{Name: name}, node)
+	err := r.APIReader.Get(ctx, client.ObjectKey{Name: name}, node)
 	switch {
 	case apierrors.IsNotFound(err):
-		f.NodeGone = true
+		f.NodeDeleted = true
 		return nil
 	case apierrors.IsForbidden(err):
 		return nil
@@ -161,7 +161,7 @@ func (r *Reconciler) fillNodeState(ctx context.Context, now time.Time, name stri
 	}
 	for _, c := range node.Status.Conditions {
 		if c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue {
-			f.NodeDown = now.Sub(c.LastTransitionTime.Time) >= nodeDownAfter
+			f.NodeUnreachable = now.Sub(c.LastTransitionTime.Time) >= nodeNotReadyGracePeriod
 		}
 	}
 	return nil
@@ -169,29 +169,29 @@ func (r *Reconciler) fillNodeState(ctx context.Context, now time.Time, name stri
 
 // toPlannerVolume converts a PVC to the planner's input. The storage class of a bound PVC is read only if the
 // PVC is too small or may need automatic expansion.
-func (r *Reconciler) volumeState(ctx context.Context, c *corev1.PersistentVolumeClaim, wantBytes int64, mayGrow bool) (plan.Volume, error) {
+func (r *Reconciler) toPlannerVolume(ctx context.Context, c *corev1.PersistentVolumeClaim, wantBytes int64, mayGrow bool) (plan.Volume, error) {
 	f := plan.Volume{
-		CreatedAt:    c.CreationTimestamp.Time,
-		RequestBytes: c.Spec.Resources.Requests.Storage().Value(),
-		Terminating:  c.DeletionTimestamp != nil,
-		Lost:         c.Status.Phase == corev1.ClaimLost,
-		Member:       plan.MemberID(parseID(c.Annotations[annotationMember])),
-		Cluster:      parseID(c.Annotations[annotationCluster]),
-		PeerTLS:      c.Annotations[annotationPeerTLS] == "true",
+		CreatedAt:            c.CreationTimestamp.Time,
+		RequestedBytes:       c.Spec.Resources.Requests.Storage().Value(),
+		Terminating:          c.DeletionTimestamp != nil,
+		PersistentVolumeLost: c.Status.Phase == corev1.ClaimLost,
+		MemberID:             plan.MemberID(parseHexID(c.Annotations[annotationMemberID])),
+		ClusterID:            parseHexID(c.Annotations[annotationClusterID]),
+		UsesPeerTLS:          c.Annotations[annotationPeerTLS] == "true",
 	}
 	f.CapacityBytes = c.Status.Capacity.Storage().Value()
 	var err error
 	switch {
 	case c.Status.Phase != corev1.ClaimBound:
 		// An unbound PVC cannot be resized, so it is treated as large enough.
-		f.RequestBytes = max(f.RequestBytes, wantBytes)
-		f.CapacityBytes = f.RequestBytes
+		f.RequestedBytes = max(f.RequestedBytes, wantBytes)
+		f.CapacityBytes = f.RequestedBytes
 		f.Unbound = c.Status.Phase == corev1.ClaimPending && c.Spec.VolumeName == ""
 		if f.Unbound {
 			f.StorageClassError, err = r.unboundPVCProblem(ctx, c)
 		}
-	case f.RequestBytes < wantBytes || mayGrow:
-		f.Expandable, err = r.expandable(ctx, c.Spec.StorageClassName)
+	case f.RequestedBytes < wantBytes || mayGrow:
+		f.Expandable, err = r.storageClassAllowsExpansion(ctx, c.Spec.StorageClassName)
 	}
 	return f, err
 }
@@ -200,7 +200,7 @@ func (r *Reconciler) volumeState(ctx context.Context, c *corev1.PersistentVolume
 // class and there is no default class. Otherwise it returns "".
 func (r *Reconciler) unboundPVCProblem(ctx context.Context, c *corev1.PersistentVolumeClaim) (string, error) {
 	class := c.Spec.StorageClassName
-	if class == nil && r.Now().Sub(c.CreationTimestamp.Time) > staticBindTimeout {
+	if class == nil && r.Now().Sub(c.CreationTimestamp.Time) > staticPVBindTimeout {
 		return "no volume can be provisioned for PVC " + c.Name + ": it has no storage class and there is no default StorageClass; set " +
 			"spec.storage.storageClassName, or mark a StorageClass as the default", nil
 	}
@@ -213,7 +213,7 @@ func (r *Reconciler) checkStorageClass(ctx context.Context, class *string) (stri
 	if class == nil || *class == "" {
 		return "", nil
 	}
-	err := r.Live.Get(ctx, client.ObjectKey{Name: *class}, &storagev1.StorageClass{})
+	err := r.APIReader.Get(ctx, client.ObjectKey{Name: *class}, &storagev1.StorageClass{})
 	switch {
 	case apierrors.IsNotFound(err):
 		return fmt.Sprintf("the storage class %s does not exist; create it, or change spec.storage.storageClassName", *class), nil
@@ -225,12 +225,12 @@ func (r *Reconciler) checkStorageClass(ctx context.Context, class *string) (stri
 
 // storageClassAllowsExpansion reports whether a storage class allows volume expansion. If the operator may
 // not read StorageClasses, it returns true and lets the API server decide when the PVC is patched.
-func (r *Reconciler) expandable(ctx context.Context, class *string) (bool, error) {
+func (r *Reconciler) storageClassAllowsExpansion(ctx context.Context, class *string) (bool, error) {
 	if class == nil || *class == "" {
 		return false, nil
 	}
 	sc := &storagev1.StorageClass{}
-	err := r.Live.Get(ctx, client.ObjectKey{Name: *class}, sc)
+	err := r.APIReader.Get(ctx, client.ObjectKey{Name: *class}, sc)
 	switch {
 	case apierrors.IsForbidden(err):
 		return true, nil
@@ -244,22 +244,22 @@ func (r *Reconciler) expandable(ctx context.Context, class *string) (bool, error
 
 // toPlannerMembers joins the member list with the PVCs and pods. Members cannot be matched by list position,
 // which is arbitrary, or by name, which is empty until a member has started.
-func (o *observation) memberStates() []plan.Member {
-	leader := o.leader()
-	committed := o.commitIndex()
-	out := make([]plan.Member, 0, len(o.view.Members))
-	for _, m := range o.view.Members {
-		f := plan.Member{ID: plan.MemberID(m.ID), Learner: m.Learner, Started: m.Name != ""}
-		f.Ordinal, f.PeerTLS = o.ordinalByURL(m)
-		if recorded := o.ordinalByPVC(m); recorded >= 0 {
+func (o *observedCluster) toPlannerMembers() []plan.Member {
+	leader := o.leaderID()
+	committed := o.highestCommitIndex()
+	out := make([]plan.Member, 0, len(o.memberResponses.Members))
+	for _, m := range o.memberResponses.Members {
+		f := plan.Member{ID: plan.MemberID(m.ID), IsLearner: m.IsLearner, HasStarted: m.Name != ""}
+		f.Ordinal, f.UsesPeerTLS = o.memberOrdinalFromPeerURL(m)
+		if recorded := o.memberOrdinalFromPVC(m); recorded >= 0 {
 			f.PeerURLMismatch, f.Ordinal = recorded != f.Ordinal, recorded
 		}
-		if s, ok := o.status(f.Ordinal); ok && s.ID == m.ID && s.ClusterID == o.view.ClusterID {
+		if s, ok := o.reportedMemberStatus(f.Ordinal); ok && s.ID == m.ID && s.ClusterID == o.memberResponses.ClusterID {
 			f.Responsive = true
-			f.Leader = m.ID == leader
-			f.Leaderless = s.Leader == 0
-			f.Lag = committed - min(committed, s.AppliedIndex)
-			f.DBBytes, f.UsedBytes, f.QuotaBytes, f.Compacted = s.DBSizeBytes, s.DBUsedBytes, s.QuotaBytes, s.Compacted
+			f.IsLeader = m.ID == leader
+			f.HasNoLeader = s.LeaderID == 0
+			f.LagEntries = committed - min(committed, s.AppliedIndex)
+			f.DBSizeBytes, f.DBSizeInUseBytes, f.QuotaBytes, f.HistoryCompacted = s.DBSizeBytes, s.DBUsedBytes, s.QuotaBytes, s.IsFullyCompacted
 		}
 		out = append(out, f)
 	}
@@ -268,10 +268,10 @@ func (o *observation) memberStates() []plan.Member {
 
 // memberOrdinalFromPVC returns the ordinal whose PVC records m, or -1. The PVC is more reliable than the peer
 // URL, which can be edited manually or become stale when the volumes move to another namespace.
-func (o *observation) ordinalByPVC(m member.Member) int {
-	for _, ordinal := range ordinals(o.pvcs) {
-		a := o.pvcs[ordinal].Annotations
-		if a[annotationMember] == formatID(uint64(m.ID)) && a[annotationCluster] == formatID(o.view.ClusterID) {
+func (o *observedCluster) memberOrdinalFromPVC(m member.Member) int {
+	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
+		a := o.pvcsByOrdinal[ordinal].Annotations
+		if a[annotationMemberID] == formatHexID(uint64(m.ID)) && a[annotationClusterID] == formatHexID(o.memberResponses.ClusterID) {
 			return ordinal
 		}
 	}
@@ -280,7 +280,7 @@ func (o *observation) ordinalByPVC(m member.Member) int {
 
 // memberOrdinalFromPeerURL returns the ordinal in the peer URL of m, and whether that URL uses https. The
 // ordinal is -1 if the URL does not belong to a pod of this cluster.
-func (o *observation) ordinalByURL(m member.Member) (ordinal int, secure bool) {
+func (o *observedCluster) memberOrdinalFromPeerURL(m member.Member) (ordinal int, secure bool) {
 	for _, raw := range m.PeerURLs {
 		u, err := url.Parse(raw)
 		if err != nil {
@@ -288,7 +288,7 @@ func (o *observation) ordinalByURL(m member.Member) (ordinal int, secure bool) {
 		}
 		pod, _, _ := strings.Cut(u.Hostname(), ".")
 		secure = u.Scheme == "https"
-		if ordinal, ok := resources.Ordinal(o.cluster.Name, pod); ok && resources.PeerURL(o.cluster, ordinal, secure) == raw {
+		if ordinal, ok := resources.ParsePodOrdinal(o.cluster.Name, pod); ok && resources.PeerURL(o.cluster, ordinal, secure) == raw {
 			return ordinal, secure
 		}
 	}
@@ -297,29 +297,29 @@ func (o *observation) ordinalByURL(m member.Member) (ordinal int, secure bool) {
 
 // leaderID returns the leader as reported by the responding member with the highest term, or 0 if that member
 // has none.
-func (o *observation) leader() member.ID {
+func (o *observedCluster) leaderID() member.ID {
 	var best member.Status
-	for _, s := range o.view.Status {
-		if s.RaftTerm > best.RaftTerm || s.RaftTerm == best.RaftTerm && s.Leader > best.Leader {
+	for _, s := range o.memberResponses.StatusByEndpoint {
+		if s.RaftTerm > best.RaftTerm || s.RaftTerm == best.RaftTerm && s.LeaderID > best.LeaderID {
 			best = s
 		}
 	}
-	return best.Leader
+	return best.LeaderID
 }
 
 // highestCommitIndex returns the highest commit index that any member reports.
-func (o *observation) commitIndex() uint64 {
+func (o *observedCluster) highestCommitIndex() uint64 {
 	var index uint64
-	for _, s := range o.view.Status {
+	for _, s := range o.memberResponses.StatusByEndpoint {
 		index = max(index, s.RaftIndex)
 	}
 	return index
 }
 
-func formatID(id uint64) string { return strconv.FormatUint(id, 16) }
+func formatHexID(id uint64) string { return strconv.FormatUint(id, 16) }
 
 // parseHexID is the inverse of formatHexID. It returns 0 for invalid input.
-func parseID(s string) uint64 {
+func parseHexID(s string) uint64 {
 	id, err := strconv.ParseUint(s, 16, 64)
 	if err != nil {
 		return 0

@@ -28,22 +28,22 @@ func TestPodStateInCrashLoop(t *testing.T) {
 		ContainerStatuses: []corev1.ContainerStatus{
 			{Name: "sidecar", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}},
 			{
-				Name:                 resources.Container,
+				Name:                 resources.MemberContainerName,
 				State:                corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}},
 				LastTerminationState: ended,
 			},
 		},
 	}}
-	f := podState(pod)
+	f := toPlannerPod(pod)
 	if f.Running || f.Ready || f.ExitCode != 3 || f.WaitingReason != "CrashLoopBackOff" || !f.ReadyChangedAt.Equal(since.Time) {
 		t.Errorf("waiting: %+v", f)
 	}
 	pod.Status.ContainerStatuses[1].State = corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
-	if f := podState(pod); !f.Running || f.ExitCode != 0 {
+	if f := toPlannerPod(pod); !f.Running || f.ExitCode != 0 {
 		t.Errorf("running again, an old end counts no more: %+v", f)
 	}
 	pod.Status.ContainerStatuses[1].State = ended
-	if f := podState(pod); f.ExitCode != 3 {
+	if f := toPlannerPod(pod); f.ExitCode != 3 {
 		t.Errorf("just ended: %+v", f)
 	}
 }
@@ -56,7 +56,7 @@ func TestPodThatWasReady(t *testing.T) {
 			{Type: corev1.PodScheduled, Status: corev1.ConditionTrue, LastTransitionTime: scheduled},
 			{Type: corev1.PodReady, Status: corev1.ConditionFalse, LastTransitionTime: metav1.NewTime(scheduled.Add(after))},
 		}}}
-		if f := podState(pod); f.WasReady != want {
+		if f := toPlannerPod(pod); f.WasReady != want {
 			t.Errorf("not ready since %s after it was scheduled: was ready %t", after, f.WasReady)
 		}
 	}
@@ -67,17 +67,17 @@ func TestUnschedulablePodMessage(t *testing.T) {
 		Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable,
 		Message: "0/3 nodes are available: 3 Insufficient memory.",
 	}}}}
-	if got := podState(pod).WaitingReason; !strings.HasPrefix(got, "the pod is unschedulable (0/3 nodes are available: 3 Insufficient memory); ") {
+	if got := toPlannerPod(pod).WaitingReason; !strings.HasPrefix(got, "the pod is unschedulable (0/3 nodes are available: 3 Insufficient memory); ") {
 		t.Error(got)
 	}
 	pod.Status.Conditions[0].Message = "0/3 nodes are available: 1 node(s) didn't match pod topology spread constraints, 2 node(s) had volume node affinity conflict."
-	if got := podState(pod); !got.ViolatesSpread || !strings.Contains(got.WaitingReason, "spec.requiredSpread") {
+	if got := toPlannerPod(pod); !got.ViolatesTopologySpread || !strings.Contains(got.WaitingReason, "spec.requiredSpread") {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestMembersAreMatchedByPeerURL(t *testing.T) {
-	o := &observation{cluster: testCluster()}
+	o := &observedCluster{cluster: testCluster()}
 	for _, c := range []struct {
 		url  string
 		want int
@@ -90,7 +90,7 @@ func TestMembersAreMatchedByPeerURL(t *testing.T) {
 		{"http://10.0.0.1:2380", -1},
 		{"::", -1},
 	} {
-		got, secure := o.ordinalByURL(member.Member{Name: "x-0", PeerURLs: []string{c.url}})
+		got, secure := o.memberOrdinalFromPeerURL(member.Member{Name: "x-0", PeerURLs: []string{c.url}})
 		if got != c.want || secure != strings.HasPrefix(c.url, "https:") {
 			t.Errorf("%s: %d, want %d; https %v", c.url, got, c.want, secure)
 		}
@@ -99,26 +99,26 @@ func TestMembersAreMatchedByPeerURL(t *testing.T) {
 
 // The PVC identifies a member even if the member has a different peer URL.
 func TestMembersAreMatchedByPVC(t *testing.T) {
-	o := &observation{cluster: testCluster(), view: member.View{ClusterID: 0xc1}, pvcs: map[int]*corev1.PersistentVolumeClaim{}}
+	o := &observedCluster{cluster: testCluster(), memberResponses: member.ClusterView{ClusterID: 0xc1}, pvcsByOrdinal: map[int]*corev1.PersistentVolumeClaim{}}
 	for ordinal, annotations := range []map[string]string{
-		{annotationCluster: "c2", annotationMember: "a"}, // of another cluster
-		{annotationCluster: "c1", annotationMember: "a"},
-		{annotationCluster: "c1"},
+		{annotationClusterID: "c2", annotationMemberID: "a"}, // of another cluster
+		{annotationClusterID: "c1", annotationMemberID: "a"},
+		{annotationClusterID: "c1"},
 	} {
-		o.pvcs[ordinal] = &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}}
+		o.pvcsByOrdinal[ordinal] = &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}}
 	}
-	o.view.Members = []member.Member{{ID: 0xa, PeerURLs: []string{"http://x-0.x-peers.other.svc:2380"}}, {ID: 0xb, PeerURLs: []string{"http://x-2.x-peers.ns.svc:2380"}}}
-	got := o.memberStates()
+	o.memberResponses.Members = []member.Member{{ID: 0xa, PeerURLs: []string{"http://x-0.x-peers.other.svc:2380"}}, {ID: 0xb, PeerURLs: []string{"http://x-2.x-peers.ns.svc:2380"}}}
+	got := o.toPlannerMembers()
 	if got[0].Ordinal != 1 || !got[0].PeerURLMismatch || got[1].Ordinal != 2 || got[1].PeerURLMismatch {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestLeaderIsTakenFromHighestTerm(t *testing.T) {
-	o := &observation{view: member.View{Status: map[string]member.Status{
-		"old": {RaftTerm: 3, Leader: 9}, "cut": {RaftTerm: 4}, "new": {RaftTerm: 4, Leader: 7},
+	o := &observedCluster{memberResponses: member.ClusterView{StatusByEndpoint: map[string]member.Status{
+		"old": {RaftTerm: 3, LeaderID: 9}, "cut": {RaftTerm: 4}, "new": {RaftTerm: 4, LeaderID: 7},
 	}}}
-	if got := o.leader(); got != 7 {
+	if got := o.leaderID(); got != 7 {
 		t.Errorf("leader %d", got)
 	}
 }
@@ -138,7 +138,7 @@ func TestPVCWithoutStorageClassMessage(t *testing.T) {
 	for age, want := range map[time.Duration]string{time.Second: "", time.Minute: "set spec.storage.storageClassName"} {
 		pvc := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data-x-0", CreationTimestamp: metav1.NewTime(now.Add(-age))}}
 		pvc.Status.Phase = corev1.ClaimPending
-		f, err := r.volumeState(t.Context(), pvc, 1, false)
+		f, err := r.toPlannerVolume(t.Context(), pvc, 1, false)
 		if err != nil || !f.Unbound || (f.StorageClassError == "") != (want == "") || !strings.Contains(f.StorageClassError, want) {
 			t.Errorf("after %s: %+v, %v", age, f, err)
 		}

@@ -18,7 +18,7 @@ import (
 // isManagedByOperator reports whether the operator created an object for this cluster or for a previous
 // cluster with the same name. The operator must not adopt other objects, which it would modify and then
 // delete with the cluster.
-func isManaged(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
+func isManagedByOperator(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	if owner := metav1.GetControllerOf(o); owner != nil {
 		return owner.UID == c.UID || owner.Kind == v1alpha1.KindMetaStoreCluster && owner.Name == c.Name
 	}
@@ -28,22 +28,22 @@ func isManaged(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 // fetchManagedObject gets an object that the operator manages, or nil if it does not exist. If an unmanaged
 // object has the name, its "Kind/name" is added to o.conflictingObjectNames. A cache miss falls back to the
 // API server, because the caches hold only objects with the operator's labels.
-func fetchManaged[T client.Object](ctx context.Context, r *Reconciler, o *observation, kind, name string, into T) (T, error) {
+func fetchManagedObject[T client.Object](ctx context.Context, r *Reconciler, o *observedCluster, kind, name string, into T) (T, error) {
 	var zero T
-	for _, reader := range []client.Reader{o.reader, r.Live} {
-		live, err := kube.Fetch(ctx, reader, o.cluster, name, into)
+	for _, reader := range []client.Reader{o.reader, r.APIReader} {
+		live, err := kube.GetOrNil(ctx, reader, o.cluster, name, into)
 		switch {
 		case err != nil:
 			return zero, err
 		case client.Object(live) == client.Object(zero):
 			continue
-		case isManaged(live, o.cluster):
+		case isManagedByOperator(live, o.cluster):
 			return live, nil
 		}
-		o.conflicts = append(o.conflicts, kind+"/"+name)
+		o.conflictingObjectNames = append(o.conflictingObjectNames, kind+"/"+name)
 		if owner := metav1.GetControllerOf(live); owner != nil && owner.Kind == v1alpha1.KindMetaStoreCluster &&
 			kind == "Service" && name == resources.ClientServiceName(o.cluster.Name) {
-			o.clientServiceOwner = owner.Name
+			o.clusterOwningClientService = owner.Name
 		}
 		return zero, nil
 	}
@@ -52,7 +52,7 @@ func fetchManaged[T client.Object](ctx context.Context, r *Reconciler, o *observ
 
 // previousClusterObjectName returns the "Kind/name" of an object that is about to be garbage collected with a
 // previous cluster of the same name, or "". No such object remains once this cluster has served.
-func (o *observation) leftover() string {
+func (o *observedCluster) previousClusterObjectName() string {
 	if o.cluster.Status.ClusterID != "" {
 		return ""
 	}
@@ -62,8 +62,8 @@ func (o *observation) leftover() string {
 	case o.configMap != nil && OwnedByPreviousCluster(o.configMap, o.cluster):
 		return configMapKey(o)
 	}
-	for _, ordinal := range ordinals(o.pvcs) {
-		if pvc := o.pvcs[ordinal]; OwnedByPreviousCluster(pvc, o.cluster) {
+	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
+		if pvc := o.pvcsByOrdinal[ordinal]; OwnedByPreviousCluster(pvc, o.cluster) {
 			return "PersistentVolumeClaim/" + pvc.Name
 		}
 	}
@@ -79,17 +79,17 @@ func OwnedByPreviousCluster(object client.Object, c *v1alpha1.MetaStoreCluster) 
 
 // misroutedClientsCondition returns the Ready condition for a cluster whose clients are routed to another
 // cluster.
-func (o *observation) misroutedCondition() metav1.Condition {
-	return kube.False(plan.ReasonNameTaken, fmt.Sprintf(
-		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.clientServiceOwner))
+func (o *observedCluster) misroutedClientsCondition() metav1.Condition {
+	return kube.FalseCondition(plan.ReasonObjectNameConflict, fmt.Sprintf(
+		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.clusterOwningClientService))
 }
 
 // nameConflictMessage describes the unmanaged objects whose names the operator needs, or returns "" if there
 // are none.
-func (o *observation) nameConflictMessage() string {
-	if len(o.conflicts) == 0 {
+func (o *observedCluster) nameConflictMessage() string {
+	if len(o.conflictingObjectNames) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%s already exists and is not managed by the operator, which needs that name for this cluster; rename the "+
-		"cluster, or the object if it is yours", strings.Join(o.conflicts, " and "))
+		"cluster, or the object if it is yours", strings.Join(o.conflictingObjectNames, " and "))
 }

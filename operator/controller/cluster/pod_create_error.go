@@ -10,16 +10,16 @@ import (
 
 // podCreateError explains why the API server rejects the StatefulSet's next pod or its PVC, and how to fix
 // that. It returns "" if no pod is missing or none was rejected.
-func (r *Reconciler) podCreateError(ctx context.Context, o *observation) (string, error) {
+func (r *Reconciler) podCreateError(ctx context.Context, o *observedCluster) (string, error) {
 	if o.statefulSet == nil || o.statefulSet.DeletionTimestamp != nil {
 		return "", nil
 	}
-	for ordinal := range int(replicasOf(o.statefulSet)) {
-		if o.pods[ordinal] != nil {
+	for ordinal := range int(statefulSetReplicas(o.statefulSet)) {
+		if o.podsByOrdinal[ordinal] != nil {
 			continue
 		}
 		pod := resources.PodName(o.cluster.Name, ordinal)
-		return kube.PodRejection(ctx, r.Live, o.cluster.Namespace, "StatefulSet", o.statefulSet.Name, "pod "+pod, func(message string) bool {
+		return kube.DiagnosePodRejection(ctx, r.APIReader, o.cluster.Namespace, "StatefulSet", o.statefulSet.Name, "pod "+pod, func(message string) bool {
 			return strings.Contains(message, " "+pod+" ")
 		})
 	}

@@ -24,8 +24,8 @@ import (
 const (
 	// annotationClusterID and annotationMemberID record on a PVC the IDs of the cluster and the member whose
 	// data it holds.
-	annotationCluster = plan.AnnotationCluster
-	annotationMember  = "metastore.io/member-id"
+	annotationClusterID = plan.AnnotationClusterID
+	annotationMemberID  = "metastore.io/member-id"
 	// annotationPeerTLS is "true" on a PVC whose member has an https peer URL.
 	annotationPeerTLS = "metastore.io/peer-tls"
 )
@@ -46,7 +46,7 @@ func MemberPVCs(ctx context.Context, reader, live client.Reader, cluster client.
 	}
 	out := map[int]*corev1.PersistentVolumeClaim{}
 	for i := range list.Items {
-		if ordinal, ok := resources.Ordinal(resources.DataVolume+"-"+cluster.Name, list.Items[i].Name); ok {
+		if ordinal, ok := resources.ParsePodOrdinal(resources.DataVolumeName+"-"+cluster.Name, list.Items[i].Name); ok {
 			out[ordinal] = &list.Items[i]
 		}
 	}
@@ -79,14 +79,14 @@ func hasOperatorMetadata(pvc *corev1.PersistentVolumeClaim) bool {
 }
 
 // pvcOwnedByCluster reports whether the cluster is an owner of the PVC, so that both are deleted together.
-func ownedBy(pvc *corev1.PersistentVolumeClaim, c *v1alpha1.MetaStoreCluster) bool {
+func pvcOwnedByCluster(pvc *corev1.PersistentVolumeClaim, c *v1alpha1.MetaStoreCluster) bool {
 	return slices.ContainsFunc(pvc.OwnerReferences, func(r metav1.OwnerReference) bool { return r.UID == c.UID })
 }
 
 // isDeletedWithOrphanPolicy reports whether the cluster is being deleted with orphan propagation (kubectl
 // delete --cascade=orphan), which retains its pods and volumes. Kubernetes first removes the StatefulSet's
 // owner reference, and then the cluster's orphan finalizer.
-func (o *observation) isOrphaned() bool {
+func (o *observedCluster) isDeletedWithOrphanPolicy() bool {
 	c := o.cluster
 	return c.DeletionTimestamp != nil &&
 		(slices.Contains(c.Finalizers, metav1.FinalizerOrphanDependents) || o.statefulSet != nil && metav1.GetControllerOf(o.statefulSet) == nil)
@@ -94,7 +94,7 @@ func (o *observation) isOrphaned() bool {
 
 // missingSelectorLabels returns the selector labels that a member's PVC lacks. A pre-created PVC may have
 // none, and restores would not find it. Labels that have a different value are left unchanged.
-func missingLabels(c *v1alpha1.MetaStoreCluster, pvc *corev1.PersistentVolumeClaim) map[string]string {
+func missingSelectorLabels(c *v1alpha1.MetaStoreCluster, pvc *corev1.PersistentVolumeClaim) map[string]string {
 	out := resources.SelectorLabels(c.Name)
 	maps.DeleteFunc(out, func(name, _ string) bool { _, ok := pvc.Labels[name]; return ok })
 	return out
@@ -117,8 +117,8 @@ func finalizerPatch(o client.Object, finalizer string, on bool) map[string]any {
 
 // removePVCFinalizers removes the backup finalizer from the PVCs of a cluster that no longer exists. The PVCs
 // still have it if someone removed the cluster's finalizer manually.
-func (r *Reconciler) releasePVCs(ctx context.Context, cluster client.ObjectKey) error {
-	pvcs, err := MemberPVCs(ctx, r.Client, r.Live, cluster, MaxMembers, nil)
+func (r *Reconciler) removePVCFinalizers(ctx context.Context, cluster client.ObjectKey) error {
+	pvcs, err := MemberPVCs(ctx, r.Client, r.APIReader, cluster, MaxMembers, nil)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (r *Reconciler) releasePVCs(ctx context.Context, cluster client.ObjectKey) 
 
 // pvcOwnerRefPatch returns a patch that adds the cluster to the owners of a PVC or removes it. Kubernetes
 // garbage collects an owned PVC with the cluster. The reference is not a controller reference.
-func ownerPatch(o *observation, pvc *corev1.PersistentVolumeClaim, own bool) map[string]any {
+func pvcOwnerRefPatch(o *observedCluster, pvc *corev1.PersistentVolumeClaim, own bool) map[string]any {
 	refs := slices.DeleteFunc(slices.Clone(pvc.OwnerReferences), func(r metav1.OwnerReference) bool { return r.UID == o.cluster.UID })
 	if own {
 		refs = append(refs, metav1.OwnerReference{
@@ -145,75 +145,75 @@ func ownerPatch(o *observation, pvc *corev1.PersistentVolumeClaim, own bool) map
 	return map[string]any{"metadata": map[string]any{"ownerReferences": refs, "resourceVersion": pvc.ResourceVersion}}
 }
 
-func (r *Reconciler) executePVCStep(ctx context.Context, o *observation, s plan.Step) error {
-	pvc, ok := o.pvcs[s.Ordinal]
+func (r *Reconciler) executePVCStep(ctx context.Context, o *observedCluster, s plan.Step) error {
+	pvc, ok := o.pvcsByOrdinal[s.PodOrdinal]
 	switch {
 	case !ok:
-		return kube.ErrStale
-	case s.Action == plan.GrowVolume:
-		return r.patchPVC(ctx, pvc, sizePatch(s.Bytes))
-	case s.Action == plan.OwnVolume || s.Action == plan.DisownVolume:
-		return r.patchPVC(ctx, pvc, ownerPatch(o, pvc, s.Action == plan.OwnVolume))
-	case s.Action == plan.KeepVolume:
+		return kube.ErrStaleObservation
+	case s.Action == plan.ExpandPVC:
+		return r.patchPVC(ctx, pvc, pvcSizePatch(s.VolumeSizeBytes))
+	case s.Action == plan.AddPVCOwnerRef || s.Action == plan.RemovePVCOwnerRef:
+		return r.patchPVC(ctx, pvc, pvcOwnerRefPatch(o, pvc, s.Action == plan.AddPVCOwnerRef))
+	case s.Action == plan.ProtectPVCFromPruning:
 		return r.patchPVC(ctx, pvc, map[string]any{"metadata": map[string]any{
-			"annotations": resources.MissingArgoCDAnnotations(pvc.Annotations), "labels": missingLabels(o.cluster, pvc),
+			"annotations": resources.MissingArgoCDAnnotations(pvc.Annotations), "labels": missingSelectorLabels(o.cluster, pvc),
 		}})
-	case s.Action == plan.HoldVolume || s.Action == plan.ReleaseVolume:
-		return r.patchPVC(ctx, pvc, finalizerPatch(pvc, v1alpha1.FinalizerBackup, s.Action == plan.HoldVolume))
-	case s.Action == plan.GiveUpGrowth:
+	case s.Action == plan.AddPVCFinalizer || s.Action == plan.RemovePVCFinalizer:
+		return r.patchPVC(ctx, pvc, finalizerPatch(pvc, v1alpha1.FinalizerBackup, s.Action == plan.AddPVCFinalizer))
+	case s.Action == plan.MarkVolumeExpansionFailed:
 		return r.patchPVC(ctx, pvc, kube.AnnotationPatch(annotationExpansionFailed, pvc.Spec.Resources.Requests.Storage().String()))
-	case s.Action == plan.RecordMember:
-		return r.patchPVC(ctx, pvc, map[string]any{"metadata": map[string]any{"annotations": identityAnnotations(o, s, pvc)}})
-	case s.Action == plan.EndRecovery:
-		return r.patchPVC(ctx, pvc, kube.AnnotationPatch(annotationRecovery, nil))
-	case s.Action == plan.MarkSurvivor:
-		patch, err := o.survivorPatch(s)
+	case s.Action == plan.RecordMemberIDOnPVC:
+		return r.patchPVC(ctx, pvc, map[string]any{"metadata": map[string]any{"annotations": memberIdentityAnnotations(o, s, pvc)}})
+	case s.Action == plan.EndQuorumRecovery:
+		return r.patchPVC(ctx, pvc, kube.AnnotationPatch(annotationQuorumRecovery, nil))
+	case s.Action == plan.StartQuorumRecovery:
+		patch, err := o.startQuorumRecoveryPatch(s)
 		if err != nil {
 			return err
 		}
 		return r.patchPVC(ctx, pvc, patch)
 	}
-	return kube.DeleteObserved(ctx, r.Client, pvc)
+	return kube.DeleteIfUIDMatches(ctx, r.Client, pvc)
 }
 
 // pvcSizePatch returns a patch that sets the storage request of a PVC.
-func sizePatch(bytes int64) map[string]any {
+func pvcSizePatch(bytes int64) map[string]any {
 	return map[string]any{"spec": map[string]any{"resources": map[string]any{"requests": map[string]any{
 		string(corev1.ResourceStorage): resource.NewQuantity(bytes, resource.BinarySI).String(),
 	}}}}
 }
 
 // memberIdentityAnnotations returns the annotations that record whose data a PVC holds.
-func identityAnnotations(o *observation, s plan.Step, pvc *corev1.PersistentVolumeClaim) map[string]any {
+func memberIdentityAnnotations(o *observedCluster, s plan.Step, pvc *corev1.PersistentVolumeClaim) map[string]any {
 	var secure, token any // nil removes the annotation
 	if t := o.clusterToken(); t != "" {
 		token = t
 	}
-	if s.PeerTLS {
+	if s.UsePeerTLS {
 		secure = "true"
 	}
 	annotations := map[string]any{
-		annotationCluster:         formatID(o.state.ClusterID),
-		annotationMember:          formatID(uint64(s.Member)),
-		annotationPeerTLS:         secure,
-		resources.AnnotationToken: token,
+		annotationClusterID:              formatHexID(o.plannerState.ClusterID),
+		annotationMemberID:               formatHexID(uint64(s.MemberID)),
+		annotationPeerTLS:                secure,
+		resources.AnnotationClusterToken: token,
 	}
-	RecordRequests(annotations, o.completedRequests())
-	o.copyKeyspaceRestores(annotations, pvc)
+	AnnotateCompletedRequests(annotations, o.completedRequestIDs())
+	o.copyKeyspaceRestoreIDs(annotations, pvc)
 	return annotations
 }
 
 // ClusterIDOnPVC returns the hexadecimal ID of the cluster whose data a PVC holds, or "" if none is recorded.
-func RecordedCluster(pvc *corev1.PersistentVolumeClaim) string {
-	return pvc.Annotations[annotationCluster]
+func ClusterIDOnPVC(pvc *corev1.PersistentVolumeClaim) string {
+	return pvc.Annotations[annotationClusterID]
 }
 
 // patchPVC patches the observed PVC, and fails if it has since been deleted or recreated.
 func (r *Reconciler) patchPVC(ctx context.Context, pvc *corev1.PersistentVolumeClaim, patch map[string]any) error {
-	err := kube.PatchObserved(ctx, r.Client, pvc, patch)
+	err := kube.PatchIfUIDMatches(ctx, r.Client, pvc, patch)
 	switch {
 	case apierrors.IsNotFound(err):
-		return fmt.Errorf("patch PVC %s: %w", pvc.Name, kube.ErrStale)
+		return fmt.Errorf("patch PVC %s: %w", pvc.Name, kube.ErrStaleObservation)
 	case err != nil:
 		return fmt.Errorf("patch PVC %s: %w", pvc.Name, err)
 	}

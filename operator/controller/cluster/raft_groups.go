@@ -22,57 +22,57 @@ import (
 
 const (
 	// loadMeasurementWindow is how long the load on the Raft groups is measured before each decision.
-	loadWindow = 5 * time.Minute
+	loadMeasurementWindow = 5 * time.Minute
 	// maxLoadMeasurementAge is how long one measurement may be used for further keyspace moves.
-	loadMaxAge = 30 * time.Minute
+	maxLoadMeasurementAge = 30 * time.Minute
 	// keyspaceMoveTimeout is how long the operator waits for a keyspace move before it tries other keyspaces.
-	moveTimeout = 30 * time.Minute
+	keyspaceMoveTimeout = 30 * time.Minute
 
 	reasonLoadUnknown = "LoadUnknown"
 )
 
 // raftGroupBalancer is the in-memory state for balancing the load across one cluster's Raft groups. A
 // restarted operator starts a new measurement.
-type balancer struct {
-	cluster types.UID
+type raftGroupBalancer struct {
+	clusterUID types.UID
 	// windowStartSample starts the current measurement window. It is nil if no measurement is running.
-	firstSample *groups.Sample
+	windowStartSample *groups.CounterSample
 	// latestLoad is the latest measurement, updated with the keyspace moves since then. It is nil if there is
 	// nothing to decide.
-	load      *groups.Load
-	changedAt time.Time
+	latestLoad      *groups.LoadMeasurement
+	groupsChangedAt time.Time
 	// moveFailedByKeyspace holds the keyspaces that could not be moved. They are not retried until the
 	// cluster changes.
-	failedMoves map[string]bool
+	moveFailedByKeyspace map[string]bool
 	// activeKeyspaceMove is the keyspace move in progress since moveStartedAt, or nil. moveAccepted is true
 	// once the members have started it.
-	move          *groups.Decision
-	moveStartedAt time.Time
-	moveAccepted  bool
+	activeKeyspaceMove *groups.Decision
+	moveStartedAt      time.Time
+	moveAccepted       bool
 }
 
 // raftGroupBalancerRegistry holds the balancer of each cluster whose Raft groups the operator manages. Each
 // cluster is reconciled by one goroutine at a time, which owns its balancer during the reconcile.
-type balancers struct {
+type raftGroupBalancerRegistry struct {
 	mu        sync.Mutex
-	byCluster map[types.NamespacedName]*balancer
+	byCluster map[types.NamespacedName]*raftGroupBalancer
 }
 
-func (s *balancers) get(c *v1alpha1.MetaStoreCluster) *balancer {
+func (s *raftGroupBalancerRegistry) getOrCreate(c *v1alpha1.MetaStoreCluster) *raftGroupBalancer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := client.ObjectKeyFromObject(c)
-	if g := s.byCluster[key]; g != nil && g.cluster == c.UID {
+	if g := s.byCluster[key]; g != nil && g.clusterUID == c.UID {
 		return g
 	}
 	if s.byCluster == nil {
-		s.byCluster = map[types.NamespacedName]*balancer{}
+		s.byCluster = map[types.NamespacedName]*raftGroupBalancer{}
 	}
-	s.byCluster[key] = &balancer{cluster: c.UID}
+	s.byCluster[key] = &raftGroupBalancer{clusterUID: c.UID}
 	return s.byCluster[key]
 }
 
-func (s *balancers) forget(cluster types.NamespacedName) {
+func (s *raftGroupBalancerRegistry) removeCluster(cluster types.NamespacedName) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.byCluster, cluster)
@@ -80,7 +80,7 @@ func (s *balancers) forget(cluster types.NamespacedName) {
 
 // maxRaftGroups returns the maximum number of Raft groups for the cluster. If it is 1, the operator never
 // queries the groups.
-func maxGroups(c *v1alpha1.MetaStoreCluster) int {
+func maxRaftGroups(c *v1alpha1.MetaStoreCluster) int {
 	if c.Spec.Keyspaces == nil {
 		return 1
 	}
@@ -89,87 +89,87 @@ func maxGroups(c *v1alpha1.MetaStoreCluster) int {
 
 // reconcileRaftGroups adds a Raft group or moves a keyspace if that balances the load. These are not planner
 // steps: they are taken only when the planner has nothing left to do.
-func (r *Reconciler) reconcileGroups(ctx context.Context, o *observation, d plan.Decision) {
-	if maxGroups(o.cluster) <= 1 || o.state.Deleting {
-		r.balancers.forget(client.ObjectKeyFromObject(o.cluster))
+func (r *Reconciler) reconcileRaftGroups(ctx context.Context, o *observedCluster, d plan.Decision) {
+	if maxRaftGroups(o.cluster) <= 1 || o.plannerState.Deleting {
+		r.raftGroupBalancers.removeCluster(client.ObjectKeyFromObject(o.cluster))
 		return
 	}
-	o.groups = &v1alpha1.GroupsStatus{}
+	o.raftGroupsStatus = &v1alpha1.GroupsStatus{}
 	if old := o.cluster.Status.Groups; old != nil {
-		o.groups = old.DeepCopy()
+		o.raftGroupsStatus = old.DeepCopy()
 	}
-	g := r.balancers.get(o.cluster)
+	g := r.raftGroupBalancers.getOrCreate(o.cluster)
 	w := groups.State{
-		Now: o.now, MaxGroups: maxGroups(o.cluster), Voters: o.voters(), FreeBytes: o.freeBytesForMove(), ChangedAt: g.changedAt,
-		MembersMissing: o.allMembersReady().Status != metav1.ConditionTrue,
-		Changing:       d.Reason != plan.ReasonSteady || len(d.Blocked) > 0 || o.upToDate().Status != metav1.ConditionTrue,
+		Now: o.now, MaxGroups: maxRaftGroups(o.cluster), VoterCount: o.voterCount(), FreeBytes: o.freeBytesForKeyspaceMove(), GroupsChangedAt: g.groupsChangedAt,
+		MembersMissing:  o.allMembersReadyCondition().Status != metav1.ConditionTrue,
+		ClusterChanging: d.Reason != plan.ReasonFullyReconciled || len(d.BlockingProblems) > 0 || o.upToDateCondition().Status != metav1.ConditionTrue,
 	}
-	if w.MembersMissing || w.Changing {
-		*g = balancer{cluster: g.cluster, changedAt: g.changedAt} // the load may be different afterwards
-	} else if err := r.measureGroups(ctx, o, g); err != nil {
-		o.setGroupsStatus(reasonLoadUnknown, fmt.Sprintf("cannot measure the load on the members: %v", err))
+	if w.MembersMissing || w.ClusterChanging {
+		*g = raftGroupBalancer{clusterUID: g.clusterUID, groupsChangedAt: g.groupsChangedAt} // the load may be different afterwards
+	} else if err := r.measureRaftGroupLoad(ctx, o, g); err != nil {
+		o.setRaftGroupsStatus(reasonLoadUnknown, fmt.Sprintf("cannot measure the load on the members: %v", err))
 		return
 	}
-	if g.move != nil {
+	if g.activeKeyspaceMove != nil {
 		r.moveKeyspace(ctx, o, g)
 		return
 	}
-	w.Load = g.load
+	w.Load = g.latestLoad
 	next := groups.Next(w)
-	o.setGroupsStatus(next.Reason, next.Message)
+	o.setRaftGroupsStatus(next.Reason, next.Message)
 	switch next.Action {
 	case groups.AddGroup:
-		r.addGroup(ctx, o, g, next)
+		r.addRaftGroup(ctx, o, g, next)
 	case groups.MoveKeyspace:
-		g.move, g.moveStartedAt = &next, o.now
+		g.activeKeyspaceMove, g.moveStartedAt = &next, o.now
 		r.moveKeyspace(ctx, o, g)
-	case groups.Nothing:
-		if next.Reason != groups.ReasonSettling {
-			g.load = nil
+	case groups.NoAction:
+		if next.Reason != groups.ReasonLoadSettling {
+			g.latestLoad = nil
 		}
 	}
 }
 
 // measureRaftGroupLoad starts a load measurement, or completes it once loadMeasurementWindow has elapsed.
-func (r *Reconciler) measureGroups(ctx context.Context, o *observation, g *balancer) error {
-	if g.load != nil && o.now.Before(g.load.At.Add(loadMaxAge)) || g.move != nil {
+func (r *Reconciler) measureRaftGroupLoad(ctx context.Context, o *observedCluster, g *raftGroupBalancer) error {
+	if g.latestLoad != nil && o.now.Before(g.latestLoad.MeasuredAt.Add(maxLoadMeasurementAge)) || g.activeKeyspaceMove != nil {
 		return nil
 	}
-	g.load = nil
-	if g.firstSample != nil && o.now.Before(g.firstSample.At.Add(loadWindow)) {
+	g.latestLoad = nil
+	if g.windowStartSample != nil && o.now.Before(g.windowStartSample.SampledAt.Add(loadMeasurementWindow)) {
 		return nil
 	}
 	endpoints := map[member.ID]string{}
-	for _, m := range o.state.Members {
+	for _, m := range o.plannerState.Members {
 		endpoints[member.ID(m.ID)] = o.clientURL(m.Ordinal)
 	}
-	work, err := o.access.Load(ctx, endpoints)
+	work, err := o.memberClient.FetchLoad(ctx, endpoints)
 	if err != nil {
 		return err
 	}
-	o.capCPUs(work.CPU)
-	now := groups.Sample{At: o.now, Revision: o.view.Revision(), Load: work}
-	if g.firstSample != nil {
-		g.load = groups.Measure(*g.firstSample, now)
+	o.capCPUCountsAtLimit(work.CPUUsageByMember)
+	now := groups.CounterSample{SampledAt: o.now, DefaultKeyspaceRevision: o.memberResponses.HighestRevision(), ClusterLoad: work}
+	if g.windowStartSample != nil {
+		g.latestLoad = groups.MeasureLoad(*g.windowStartSample, now)
 	}
-	if g.load != nil {
-		for i := range g.load.Keyspaces {
-			g.load.Keyspaces[i].MoveFailed = g.failedMoves[g.load.Keyspaces[i].Name]
+	if g.latestLoad != nil {
+		for i := range g.latestLoad.Keyspaces {
+			g.latestLoad.Keyspaces[i].MoveFailed = g.moveFailedByKeyspace[g.latestLoad.Keyspaces[i].Name]
 		}
 	}
-	g.firstSample, o.groups.Count = &now, int32(len(work.Groups))
+	g.windowStartSample, o.raftGroupsStatus.Count = &now, int32(len(work.Groups))
 	return nil
 }
 
 // capCPUCountsAtLimit caps each member's CPU count at the CPU limit of its container, because the Go runtime
 // never reports fewer than two CPUs.
-func (o *observation) capCPUs(all map[member.ID]member.CPUUsage) {
+func (o *observedCluster) capCPUCountsAtLimit(all map[member.ID]member.CPUUsage) {
 	if o.cluster.Spec.Resources == nil {
 		return
 	}
 	if limit, ok := o.cluster.Spec.Resources.Limits[corev1.ResourceCPU]; ok {
 		for id, p := range all {
-			p.Count = min(p.Count, limit.AsApproximateFloat64())
+			p.AvailableCPUs = min(p.AvailableCPUs, limit.AsApproximateFloat64())
 			all[id] = p
 		}
 	}
@@ -177,76 +177,76 @@ func (o *observation) capCPUs(all map[member.ID]member.CPUUsage) {
 
 // addRaftGroup adds a Raft group. The group may exist even if the RPC fails, so after a failure nothing is
 // decided until the next measurement has counted the groups.
-func (r *Reconciler) addGroup(ctx context.Context, o *observation, g *balancer, d groups.Decision) {
-	id, err := o.access.AddGroup(ctx, o.voterEndpoints())
-	g.firstSample = nil
+func (r *Reconciler) addRaftGroup(ctx context.Context, o *observedCluster, g *raftGroupBalancer, d groups.Decision) {
+	id, err := o.memberClient.AddGroup(ctx, o.voterEndpoints())
+	g.windowStartSample = nil
 	if err != nil {
-		g.load = nil
-		r.recordGroupFailure(ctx, o, d, err)
+		g.latestLoad = nil
+		r.recordGroupChangeFailure(ctx, o, d, err)
 		return
 	}
-	g.load.Groups = append(g.load.Groups, groups.Group{ID: id})
-	o.groups.Count = int32(len(g.load.Groups))
-	r.recordGroupChange(ctx, o, g, d, fmt.Sprintf("added Raft group %d because the leader of group %d was overloaded", id, d.From))
+	g.latestLoad.Groups = append(g.latestLoad.Groups, groups.GroupLoad{ID: id})
+	o.raftGroupsStatus.Count = int32(len(g.latestLoad.Groups))
+	r.recordGroupChange(ctx, o, g, d, fmt.Sprintf("added Raft group %d because the leader of group %d was overloaded", id, d.SourceGroupID))
 }
 
 // moveKeyspace starts a keyspace move or polls its progress.
-func (r *Reconciler) moveKeyspace(ctx context.Context, o *observation, g *balancer) {
-	d := *g.move
-	err := o.access.MoveKeyspace(ctx, o.voterEndpoints(), d.Keyspace, d.To)
-	justStarted := errors.Is(err, member.ErrMoveStarted)
-	if errors.Is(err, member.ErrMoving) && !(justStarted && g.moveAccepted) && o.now.Before(g.moveStartedAt.Add(moveTimeout)) {
+func (r *Reconciler) moveKeyspace(ctx context.Context, o *observedCluster, g *raftGroupBalancer) {
+	d := *g.activeKeyspaceMove
+	err := o.memberClient.MoveKeyspace(ctx, o.voterEndpoints(), d.KeyspaceName, d.TargetGroupID)
+	justStarted := errors.Is(err, member.ErrKeyspaceMoveStarted)
+	if errors.Is(err, member.ErrKeyspaceMoving) && !(justStarted && g.moveAccepted) && o.now.Before(g.moveStartedAt.Add(keyspaceMoveTimeout)) {
 		g.moveAccepted = g.moveAccepted || justStarted
 		return
 	}
 	if justStarted && g.moveAccepted {
 		err = errors.New("the members aborted the move; see the log of the leader of Raft group 1 for the cause")
 	}
-	g.firstSample, g.move, g.moveAccepted = nil, nil, false
+	g.windowStartSample, g.activeKeyspaceMove, g.moveAccepted = nil, nil, false
 	if err != nil { // try another keyspace after the next measurement
-		if g.failedMoves == nil {
-			g.failedMoves = map[string]bool{}
+		if g.moveFailedByKeyspace == nil {
+			g.moveFailedByKeyspace = map[string]bool{}
 		}
-		g.load, g.failedMoves[d.Keyspace] = nil, true
-		r.recordGroupFailure(ctx, o, d, err)
+		g.latestLoad, g.moveFailedByKeyspace[d.KeyspaceName] = nil, true
+		r.recordGroupChangeFailure(ctx, o, d, err)
 		return
 	}
-	for i := range g.load.Keyspaces {
-		if k := &g.load.Keyspaces[i]; k.Name == d.Keyspace {
-			k.Group = d.To
+	for i := range g.latestLoad.Keyspaces {
+		if k := &g.latestLoad.Keyspaces[i]; k.Name == d.KeyspaceName {
+			k.GroupID = d.TargetGroupID
 		}
 	}
-	r.recordGroupChange(ctx, o, g, d, fmt.Sprintf("moved keyspace %s from Raft group %d to the less loaded group %d", d.Keyspace, d.From, d.To))
+	r.recordGroupChange(ctx, o, g, d, fmt.Sprintf("moved keyspace %s from Raft group %d to the less loaded group %d", d.KeyspaceName, d.SourceGroupID, d.TargetGroupID))
 }
 
-func (r *Reconciler) recordGroupChange(ctx context.Context, o *observation, g *balancer, d groups.Decision, message string) {
-	g.changedAt = o.now
-	o.groups.LastChange, o.groups.LastChangeTime = message, ptr.To(metav1.NewTime(o.now.Truncate(time.Second)))
+func (r *Reconciler) recordGroupChange(ctx context.Context, o *observedCluster, g *raftGroupBalancer, d groups.Decision, message string) {
+	g.groupsChangedAt = o.now
+	o.raftGroupsStatus.LastChange, o.raftGroupsStatus.LastChangeTime = message, ptr.To(metav1.NewTime(o.now.Truncate(time.Second)))
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", message)
-	r.Events.Eventf(o.cluster, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s", message)
+	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s", message)
 }
 
-func (r *Reconciler) recordGroupFailure(ctx context.Context, o *observation, d groups.Decision, err error) {
+func (r *Reconciler) recordGroupChangeFailure(ctx context.Context, o *observedCluster, d groups.Decision, err error) {
 	ctrl.LoggerFrom(ctx).Info("step failed", "step", string(d.Action), "reason", d.Reason, "error", err.Error())
-	r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
+	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
 }
 
 // setRaftGroupsStatus sets the reason and message in status.groups. The previous result is kept while the
 // next measurement runs. While the load is unknown, the first error is kept, because the text of later errors
 // may differ each time.
-func (o *observation) setGroupsStatus(reason, message string) {
-	if reason == groups.ReasonMeasuring && groups.IsResult(o.groups.Reason) || reason == reasonLoadUnknown && o.groups.Reason == reason {
+func (o *observedCluster) setRaftGroupsStatus(reason, message string) {
+	if reason == groups.ReasonMeasuringLoad && groups.IsMeasurementResultReason(o.raftGroupsStatus.Reason) || reason == reasonLoadUnknown && o.raftGroupsStatus.Reason == reason {
 		return
 	}
-	o.groups.Reason, o.groups.Message = reason, message
+	o.raftGroupsStatus.Reason, o.raftGroupsStatus.Message = reason, message
 }
 
 // freeBytesForKeyspaceMove returns the maximum size of a keyspace that can be moved. Members store the
 // keyspace twice during the move, and 20% of each member's quota must remain free.
-func (o *observation) freeBytesForMove() int64 {
+func (o *observedCluster) freeBytesForKeyspaceMove() int64 {
 	var minFree int64
-	for i, m := range o.state.Members {
-		free := m.QuotaBytes/5*4 - m.DBBytes
+	for i, m := range o.plannerState.Members {
+		free := m.QuotaBytes/5*4 - m.DBSizeBytes
 		if i == 0 || free < minFree {
 			minFree = free
 		}
@@ -255,6 +255,6 @@ func (o *observation) freeBytesForMove() int64 {
 }
 
 // raftGroupChangePending reports whether another change to the Raft groups is expected soon.
-func (o *observation) groupChangePending() bool {
-	return o.groups != nil && groups.IsStep(o.groups.Reason)
+func (o *observedCluster) raftGroupChangePending() bool {
+	return o.raftGroupsStatus != nil && groups.IsGroupChangeReason(o.raftGroupsStatus.Reason)
 }

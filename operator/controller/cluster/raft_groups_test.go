@@ -32,23 +32,23 @@ func TestMoveKeyspace(t *testing.T) {
 		moved   bool
 	}{
 		"at once":                        {[]error{nil}, 1, true},
-		"after a while":                  {[]error{member.ErrMoveStarted, member.ErrMoving, member.ErrMoving, nil}, 4, true},
-		"after the move of somebody":     {[]error{member.ErrMoving, member.ErrMoveStarted, member.ErrMoving, nil}, 4, true},
-		"without success":                {[]error{member.ErrMoveStarted, member.ErrMoving, member.ErrMoveStarted}, 3, false},
-		"without success, and an answer": {[]error{member.ErrMoveStarted, context.Canceled}, 2, false},
+		"after a while":                  {[]error{member.ErrKeyspaceMoveStarted, member.ErrKeyspaceMoving, member.ErrKeyspaceMoving, nil}, 4, true},
+		"after the move of somebody":     {[]error{member.ErrKeyspaceMoving, member.ErrKeyspaceMoveStarted, member.ErrKeyspaceMoving, nil}, 4, true},
+		"without success":                {[]error{member.ErrKeyspaceMoveStarted, member.ErrKeyspaceMoving, member.ErrKeyspaceMoveStarted}, 3, false},
+		"without success, and an answer": {[]error{member.ErrKeyspaceMoveStarted, context.Canceled}, 2, false},
 	} {
-		access, r := &fakeMover{answers: c.answers}, &Reconciler{Events: events.NewFakeRecorder(9)}
+		access, r := &fakeMover{answers: c.answers}, &Reconciler{EventRecorder: events.NewFakeRecorder(9)}
 		began := time.Now()
-		g := &balancer{
-			load: &groups.Load{Keyspaces: []groups.Keyspace{{Name: "a", Group: 1}}},
-			move: &groups.Decision{Action: groups.MoveKeyspace, Keyspace: "a", From: 1, To: 2}, moveStartedAt: began,
+		g := &raftGroupBalancer{
+			latestLoad:         &groups.LoadMeasurement{Keyspaces: []groups.KeyspaceLoad{{Name: "a", GroupID: 1}}},
+			activeKeyspaceMove: &groups.Decision{Action: groups.MoveKeyspace, KeyspaceName: "a", SourceGroupID: 1, TargetGroupID: 2}, moveStartedAt: began,
 		}
-		for pass := 0; g.move != nil && pass < 20; pass++ {
-			o := &observation{now: began.Add(time.Duration(pass) * time.Minute), cluster: testCluster(), access: access, groups: &v1alpha1.GroupsStatus{}}
+		for pass := 0; g.activeKeyspaceMove != nil && pass < 20; pass++ {
+			o := &observedCluster{now: began.Add(time.Duration(pass) * time.Minute), cluster: testCluster(), memberClient: access, raftGroupsStatus: &v1alpha1.GroupsStatus{}}
 			r.moveKeyspace(t.Context(), o, g)
 		}
-		if access.calls != c.calls || g.failedMoves["a"] == c.moved {
-			t.Errorf("%s: %d calls, and it stays: %t", name, access.calls, g.failedMoves["a"])
+		if access.calls != c.calls || g.moveFailedByKeyspace["a"] == c.moved {
+			t.Errorf("%s: %d calls, and it stays: %t", name, access.calls, g.moveFailedByKeyspace["a"])
 		}
 	}
 }

@@ -67,45 +67,45 @@ type Reconciler struct {
 	Client client.Client
 	// APIReader reads directly from the API server. It is used for objects that are rarely needed or are
 	// about to be deleted.
-	Live client.Reader
+	APIReader client.Reader
 	// NewMemberClient returns a client for the members of a cluster.
-	Members func(*v1alpha1.MetaStoreCluster, member.Credentials) member.Client
+	NewMemberClient func(*v1alpha1.MetaStoreCluster, member.Credentials) member.Client
 	// CertificateLifetimes holds the lifetimes of the certificates that the operator issues.
-	Certificates pki.Lifetimes
+	CertificateLifetimes pki.Lifetimes
 	// ClusterDomain is the Kubernetes cluster domain, the suffix of the DNS names in certificates.
-	Domain string
+	ClusterDomain string
 	// WatchNamespace is the only namespace that the operator watches, or empty for all namespaces.
-	Namespace string
+	WatchNamespace string
 	// EventRecorder records failures and the state changes that users care about.
-	Events events.EventRecorder
+	EventRecorder events.EventRecorder
 	// DefaultServerImage is the members' image if the spec sets none.
-	ServerImage string
+	DefaultServerImage string
 	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
 	// resources.Architectures.
-	Architectures []string
+	ImageArchitectures []string
 	// UIDPolicy determines who assigns the user and group IDs of pods.
-	UIDPolicy resources.UIDPolicy
-	Limits    plan.Limits
-	Requeue   kube.RequeueIntervals
+	UIDPolicy        resources.UIDPolicy
+	PlannerLimits    plan.Limits
+	RequeueIntervals kube.RequeueIntervals
 	// Now returns the current time.
 	Now func() time.Time
 	// MaxConcurrentReconciles is the maximum number of concurrent reconciles. If members do not respond, a
 	// reconcile blocks until the status request times out.
-	Concurrency int
+	MaxConcurrentReconciles int
 
-	contests  kube.ApplyBackoff
-	balancers balancers
+	applyBackoff       kube.ApplyBackoff
+	raftGroupBalancers raftGroupBalancerRegistry
 	// optionalCache caches NetworkPolicies and the objects that keyspace DNS names depend on. It is nil without a
 	// manager.
-	optionalCache *kube.OptionalCache
+	optionalCache *kube.OptionalKindCache
 }
 
 // SetupWithManager registers the reconciler and its watches with mgr.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
-	r.Events = kube.TruncateNotes(r.Events)
+	r.EventRecorder = kube.NewTruncatingRecorder(r.EventRecorder)
 	policies, endpoints := &networkingv1.NetworkPolicy{}, &discoveryv1.EndpointSlice{}
 	var err error
-	if r.optionalCache, err = kube.NewOptionalCache(mgr, r.Namespace, policies, endpoints); err != nil {
+	if r.optionalCache, err = kube.NewOptionalKindCache(mgr, r.WatchNamespace, policies, endpoints); err != nil {
 		return err
 	}
 	return ctrl.NewControllerManagedBy(mgr).
@@ -116,14 +116,14 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Owns(&corev1.ConfigMap{}).
 		Owns(&corev1.Service{}).
 		Owns(&policyv1.PodDisruptionBudget{}).
-		Watches(&corev1.Pod{}, handler.EnqueueRequestsFromMapFunc(clusterOf)).
-		Watches(&corev1.PersistentVolumeClaim{}, handler.EnqueueRequestsFromMapFunc(clusterOf)).
+		Watches(&corev1.Pod{}, handler.EnqueueRequestsFromMapFunc(mapObjectToCluster)).
+		Watches(&corev1.PersistentVolumeClaim{}, handler.EnqueueRequestsFromMapFunc(mapObjectToCluster)).
 		// Only the metadata of Secrets is cached, never their data.
-		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.clustersForSecret)).
-		WatchesRawSource(r.optionalCache.Source(policies, clusterOf)).
-		WatchesRawSource(r.optionalCache.Source(endpoints, clusterOf)).
-		WatchesRawSource(r.optionalCache.Source(&v1alpha1.MetaStoreKeyspace{}, clusterOfKeyspace, predicate.GenerationChangedPredicate{})).
-		WithOptions(r.Requeue.Options(r.Concurrency)).
+		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.mapSecretToClusters)).
+		WatchesRawSource(r.optionalCache.EventSource(policies, mapObjectToCluster)).
+		WatchesRawSource(r.optionalCache.EventSource(endpoints, mapObjectToCluster)).
+		WatchesRawSource(r.optionalCache.EventSource(&v1alpha1.MetaStoreKeyspace{}, mapKeyspaceToCluster, predicate.GenerationChangedPredicate{})).
+		WithOptions(r.RequeueIntervals.ControllerOptions(r.MaxConcurrentReconciles)).
 		Complete(r)
 }
 
@@ -131,14 +131,14 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	cluster := &v1alpha1.MetaStoreCluster{}
 	if err := r.Client.Get(ctx, req.NamespacedName, cluster); err != nil {
-		forgetMetrics(req.Namespace, req.Name)
-		r.contests.Forget(req.NamespacedName)
-		r.balancers.forget(req.NamespacedName)
+		deleteClusterMetrics(req.Namespace, req.Name)
+		r.applyBackoff.ForgetCluster(req.NamespacedName)
+		r.raftGroupBalancers.removeCluster(req.NamespacedName)
 		if client.IgnoreNotFound(err) != nil {
 			return ctrl.Result{}, err
 		}
-		if err = errors.Join(r.releasePods(ctx, req.NamespacedName), r.releasePVCs(ctx, req.NamespacedName)); isTransient(err) {
-			return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
+		if err = errors.Join(r.removePodFinalizers(ctx, req.NamespacedName), r.removePVCFinalizers(ctx, req.NamespacedName)); isTransientError(err) {
+			return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
 		}
 		return ctrl.Result{}, err
 	}
@@ -146,52 +146,52 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe: %w", err)
 	}
-	d := plan.Next(o.state)
+	d := plan.Next(o.plannerState)
 	if d.Step.IsDestructive() { // the caches may be stale, so plan again from uncached reads
-		if err := r.Live.Get(ctx, req.NamespacedName, cluster); err != nil {
+		if err := r.APIReader.Get(ctx, req.NamespacedName, cluster); err != nil {
 			return ctrl.Result{}, client.IgnoreNotFound(err)
 		}
-		if o, err = r.observe(ctx, r.Live, cluster); err != nil {
+		if o, err = r.observe(ctx, r.APIReader, cluster); err != nil {
 			return ctrl.Result{}, fmt.Errorf("observe: %w", err)
 		}
-		d = plan.Next(o.state)
+		d = plan.Next(o.plannerState)
 	}
-	actErr := r.act(ctx, o, d)
-	if errors.Is(actErr, member.ErrNotReady) && d.ReasonIfFailed == "" { // other steps have their own retry rules
-		d, actErr = o.state.Postpone(d, actErr.Error()), nil
+	actErr := r.executeAndRecordStep(ctx, o, d)
+	if errors.Is(actErr, member.ErrNotReadyForChange) && d.ReasonIfStepFails == "" { // other steps have their own retry rules
+		d, actErr = o.plannerState.PostponeRejectedStep(d, actErr.Error()), nil
 	}
-	r.retainCA(ctx, o)
-	r.reconcilePolicy(ctx, o)
+	r.updateCASecretOwners(ctx, o)
+	r.reconcileNetworkPolicy(ctx, o)
 	r.reconcileKeyspaceDNS(ctx, o)
 	o.upgrade = r.finishUpgrade(ctx, o, d)
-	r.reconcileGroups(ctx, o, d)
+	r.reconcileRaftGroups(ctx, o, d)
 	if err := r.updateStatus(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
-	return r.requeue(o, d, actErr)
+	return r.requeueResult(o, d, actErr)
 }
 
 // requeueResult returns the result that schedules the next reconcile.
-func (r *Reconciler) requeue(o *observation, d plan.Decision, actErr error) (ctrl.Result, error) {
+func (r *Reconciler) requeueResult(o *observedCluster, d plan.Decision, actErr error) (ctrl.Result, error) {
 	switch {
-	case isTransient(actErr):
-		return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
+	case isTransientError(actErr):
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
-	case d.Step.Action != plan.Nothing:
-		return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
+	case d.Step.Action != plan.NoAction:
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
 	case d.Reason == plan.ReasonDeleting:
 		return ctrl.Result{}, nil
-	case d.Waiting() && !d.Overdue(o.now):
-		return ctrl.Result{RequeueAfter: min(r.Requeue.Waiting, max(r.Requeue.AfterStep, d.Deadline.Sub(o.now)))}, nil
-	case d.Waiting(), o.groupChangePending():
-		return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
+	case d.IsWaiting() && !d.IsWaitOverdue(o.now):
+		return ctrl.Result{RequeueAfter: min(r.RequeueIntervals.WhileWaiting, max(r.RequeueIntervals.AfterStep, d.WaitDeadline.Sub(o.now)))}, nil
+	case d.IsWaiting(), o.raftGroupChangePending():
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
 	}
-	return ctrl.Result{RequeueAfter: r.Requeue.Idle}, nil
+	return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileIdle}, nil
 }
 
 // isTransientError reports whether an action failed only because an object changed after it was observed, or
 // because the members are not ready yet. The next reconcile retries, and the failure is not reported.
-func isTransient(err error) bool {
-	return kube.IsStale(err) || errors.Is(err, member.ErrNotReady)
+func isTransientError(err error) bool {
+	return kube.IsStaleObservation(err) || errors.Is(err, member.ErrNotReadyForChange)
 }

@@ -18,20 +18,20 @@ import (
 
 // selfSignedMemberCert returns the certificate for a port, signed by the operator's own CA, or nil if the CA
 // does not exist yet. Each port has its own CA, so that a client certificate cannot be used to act as a peer.
-func (r *Reconciler) selfSigned(ctx context.Context, o *observation, e resources.CertRole) (*pki.Pair, error) {
+func (r *Reconciler) selfSignedMemberCert(ctx context.Context, o *observedCluster, e resources.CertRole) (*pki.KeyPair, error) {
 	ca, err := r.ensureCA(ctx, o, e)
-	if ca.Empty() || err != nil {
+	if ca.IsEmpty() || err != nil {
 		return nil, err // the CA is stored first
 	}
-	existing := o.tls.certs[e]
-	names := r.serverNames(o, e)
-	commonName, usage := o.subjectAndUsages(e)
-	if pki.SignedBy(existing.Cert, ca.Cert) && !pki.NeedsRenewal(existing.Cert, o.now, names...) && existing.KeyMatches() && pki.HasUsages(existing.Cert, usage) {
-		return &pki.Pair{CA: ca.Cert, Cert: existing.Cert, Key: existing.Key}, nil
+	existing := o.tls.publishedCertsByRole[e]
+	names := r.certificateDNSNames(o, e)
+	commonName, usage := o.certSubjectAndKeyUsages(e)
+	if pki.IsSignedBy(existing.Cert, ca.Cert) && !pki.NeedsRenewal(existing.Cert, o.now, names...) && existing.KeyMatchesCert() && pki.HasUsages(existing.Cert, usage) {
+		return &pki.KeyPair{CABundle: ca.Cert, Cert: existing.Cert, Key: existing.Key}, nil
 	}
-	issued, err := pki.Issue(ca, pki.Request{
-		CommonName: commonName, Names: names, Usages: usage,
-	}, r.Certificates.Certificate, o.now)
+	issued, err := pki.IssueCertificate(ca, pki.CertRequest{
+		CommonName: commonName, SubjectAltNames: names, Usages: usage,
+	}, r.CertificateLifetimes.LeafCertificate, o.now)
 	if err != nil {
 		return nil, fmt.Errorf("issue the %s certificate: %w", e, err)
 	}
@@ -40,34 +40,34 @@ func (r *Reconciler) selfSigned(ctx context.Context, o *observation, e resources
 
 // ensureCA returns the operator's CA for a port, and queues a new CA if it is missing or about to expire. The
 // result is empty until the CA is stored, because a CA that could still be lost must not sign anything.
-func (r *Reconciler) ensureCA(ctx context.Context, o *observation, e resources.CertRole) (pki.Pair, error) {
+func (r *Reconciler) ensureCA(ctx context.Context, o *observedCluster, e resources.CertRole) (pki.KeyPair, error) {
 	t := &o.tls
 	if t.caSecret == nil {
 		var actualName string
 		var err error
-		if t.caSecret, actualName, err = r.managedSecret(ctx, o, resources.CASecretName(o.cluster.Name), &t.firstProblem); actualName == "" || err != nil {
-			return pki.Pair{}, err
+		if t.caSecret, actualName, err = r.getManagedSecret(ctx, o, resources.CASecretName(o.cluster.Name), &t.firstProblemRecorder); actualName == "" || err != nil {
+			return pki.KeyPair{}, err
 		}
 	}
 	var data map[string][]byte
 	if t.caSecret != nil {
 		data = t.caSecret.Data
 	}
-	old := pki.Pair{Cert: data[e.CACertKey()], Key: data[string(e)+"-ca.key"]}
-	if !old.Empty() && !pki.NeedsRenewal(old.Cert, o.now) && old.KeyMatches() {
+	old := pki.KeyPair{Cert: data[e.CACertDataKey()], Key: data[string(e)+"-ca.key"]}
+	if !old.IsEmpty() && !pki.NeedsRenewal(old.Cert, o.now) && old.KeyMatchesCert() {
 		return old, nil
 	}
-	generated, err := pki.NewCA(fmt.Sprintf("%s %s authority", o.cluster.Name, e), r.Certificates.CA, o.now)
+	generated, err := pki.NewCA(fmt.Sprintf("%s %s authority", o.cluster.Name, e), r.CertificateLifetimes.CA, o.now)
 	if err != nil {
-		return pki.Pair{}, fmt.Errorf("generate the %s CA: %w", e, err)
+		return pki.KeyPair{}, fmt.Errorf("generate the %s CA: %w", e, err)
 	}
 	next := maps.Clone(data)
 	if next == nil {
 		next = map[string][]byte{}
 	}
-	next[e.CACertKey()], next[string(e)+"-ca.key"] = generated.Cert, generated.Key
-	o.queueSecret(r.builder(o).Secret(resources.CASecretName(o.cluster.Name), corev1.SecretTypeOpaque, next, secretVersion(t.caSecret)))
-	return pki.Pair{}, nil
+	next[e.CACertDataKey()], next[string(e)+"-ca.key"] = generated.Cert, generated.Key
+	o.queueSecretForApply(r.newResourceBuilder(o).Secret(resources.CASecretName(o.cluster.Name), corev1.SecretTypeOpaque, next, secretResourceVersion(t.caSecret)))
+	return pki.KeyPair{}, nil
 }
 
 // updateCASecretOwners makes the cluster and each of its PVCs owners of the CA Secret. The garbage collector
@@ -76,9 +76,9 @@ func (r *Reconciler) ensureCA(ctx context.Context, o *observation, e resources.C
 //
 // This is not a planner step, because an operator with an older RBAC role may be forbidden to change the
 // owners of a Secret, and that must not block anything.
-func (r *Reconciler) retainCA(ctx context.Context, o *observation) {
+func (r *Reconciler) updateCASecretOwners(ctx context.Context, o *observedCluster) {
 	s := o.tls.caSecret
-	if s == nil || o.state.Deleting || o.state.Leftover != "" {
+	if s == nil || o.plannerState.Deleting || o.plannerState.PreviousClusterObjectName != "" {
 		return
 	}
 	owners := slices.Clone(s.OwnerReferences)
@@ -97,9 +97,9 @@ func (r *Reconciler) retainCA(ctx context.Context, o *observation) {
 		return
 	}
 	// The patch replaces the whole list, so it must fail if the object has changed since it was read.
-	err := kube.PatchObserved(ctx, r.Client, s, map[string]any{"metadata": map[string]any{"ownerReferences": owners, "resourceVersion": s.ResourceVersion}})
-	if err != nil && !kube.IsStale(err) {
-		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "CANotRetained", "RetainCA",
+	err := kube.PatchIfUIDMatches(ctx, r.Client, s, map[string]any{"metadata": map[string]any{"ownerReferences": owners, "resourceVersion": s.ResourceVersion}})
+	if err != nil && !kube.IsStaleObservation(err) {
+		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "CANotRetained", "RetainCA",
 			"Secret %s may be deleted before the PVCs, because its owners cannot be set: %v", s.Name, err)
 	}
 }
@@ -107,21 +107,21 @@ func (r *Reconciler) retainCA(ctx context.Context, o *observation) {
 // selfSignedClientCert returns the client certificate, signed by the operator's own CA, together with the CA
 // bundle that verifies the members. existing is the previous certificate. It is reissued only after the
 // members' certificates, when all members trust the new CA.
-func (r *Reconciler) selfSignedClientPair(o *observation, existing pki.Pair) (pki.Pair, error) {
-	members := o.tls.certs[resources.RoleClient]
-	if members.Empty() || o.tls.caSecret == nil {
+func (r *Reconciler) selfSignedClientCert(o *observedCluster, existing pki.KeyPair) (pki.KeyPair, error) {
+	members := o.tls.publishedCertsByRole[resources.RoleClient]
+	if members.IsEmpty() || o.tls.caSecret == nil {
 		return existing, nil
 	}
-	ca := pki.Pair{Cert: o.tls.caSecret.Data[resources.RoleClient.CACertKey()], Key: o.tls.caSecret.Data["client-ca.key"]}
+	ca := pki.KeyPair{Cert: o.tls.caSecret.Data[resources.RoleClient.CACertDataKey()], Key: o.tls.caSecret.Data["client-ca.key"]}
 	next := existing
-	next.CA = members.CA
-	stale := !pki.SignedBy(existing.Cert, ca.Cert) || pki.NeedsRenewal(existing.Cert, o.now) || !existing.KeyMatches()
-	if !stale || !pki.SignedBy(members.Cert, ca.Cert) {
+	next.CABundle = members.CABundle
+	stale := !pki.IsSignedBy(existing.Cert, ca.Cert) || pki.NeedsRenewal(existing.Cert, o.now) || !existing.KeyMatchesCert()
+	if !stale || !pki.IsSignedBy(members.Cert, ca.Cert) {
 		return next, nil
 	}
-	issued, err := pki.Issue(ca, pki.Request{
+	issued, err := pki.IssueCertificate(ca, pki.CertRequest{
 		CommonName: resources.ClientCommonName(o.cluster.Name), Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-	}, r.Certificates.Certificate, o.now)
+	}, r.CertificateLifetimes.LeafCertificate, o.now)
 	if err != nil {
 		return existing, fmt.Errorf("issue the client certificate: %w", err)
 	}

@@ -12,14 +12,14 @@ import (
 // membersSpreadCondition returns the MembersSpread condition. ok is false for a single member. It uses only
 // the pods, because the operator may lack permission to read Nodes, and so says nothing about zones. During
 // scaling, it describes the members that the spec requests.
-func (o *observation) membersSpread() (c metav1.Condition, ok bool) {
+func (o *observedCluster) membersSpreadCondition() (c metav1.Condition, ok bool) {
 	members := int(o.cluster.Spec.Replicas)
 	if members == 1 {
 		return c, false
 	}
 	byNode, scheduled, fullest := map[string][]string{}, 0, ""
 	for ordinal := range members {
-		if p := o.pods[ordinal]; p != nil && p.Spec.NodeName != "" {
+		if p := o.podsByOrdinal[ordinal]; p != nil && p.Spec.NodeName != "" {
 			scheduled++
 			byNode[p.Spec.NodeName] = append(byNode[p.Spec.NodeName], p.Name)
 			if len(byNode[p.Spec.NodeName]) > len(byNode[fullest]) {
@@ -29,10 +29,10 @@ func (o *observation) membersSpread() (c metav1.Condition, ok bool) {
 	}
 	switch pods := byNode[fullest]; {
 	case len(pods) > members/2:
-		return kube.False("MajorityOnOneNode", fmt.Sprintf("node %s runs %d of %d members (%s), so quorum is lost if it fails; see spec.requiredSpread",
+		return kube.FalseCondition("MajorityOnOneNode", fmt.Sprintf("node %s runs %d of %d members (%s), so quorum is lost if it fails; see spec.requiredSpread",
 			fullest, len(pods), members, strings.Join(pods, ", "))), true
 	case scheduled < members:
-		return kube.Unknown("MembersNotScheduled", fmt.Sprintf("%d of %d members are scheduled", scheduled, members)), true
+		return kube.UnknownCondition("MembersNotScheduled", fmt.Sprintf("%d of %d members are scheduled", scheduled, members)), true
 	}
-	return kube.True("NoMajorityOnOneNode", "quorum survives the failure of any one node"), true
+	return kube.TrueCondition("NoMajorityOnOneNode", "quorum survives the failure of any one node"), true
 }

@@ -25,13 +25,13 @@ func TestMembersSpread(t *testing.T) {
 		{5, "aabbc", "True"},
 		{5, "ababb", "False node b runs 3 of 5"},
 	} {
-		o := &observation{cluster: testCluster(), pods: map[int]*corev1.Pod{}}
+		o := &observedCluster{cluster: testCluster(), podsByOrdinal: map[int]*corev1.Pod{}}
 		o.cluster.Spec.Replicas = c.replicas
 		for i, node := range c.nodes {
-			o.pods[i] = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("x-", i)}, Spec: corev1.PodSpec{NodeName: strings.Trim(string(node), "-")}}
+			o.podsByOrdinal[i] = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("x-", i)}, Spec: corev1.PodSpec{NodeName: strings.Trim(string(node), "-")}}
 		}
 		got := "absent"
-		if condition, ok := o.membersSpread(); ok {
+		if condition, ok := o.membersSpreadCondition(); ok {
 			got = fmt.Sprint(condition.Status, " ", condition.Message)
 		}
 		if !strings.HasPrefix(got, c.want) {

@@ -22,19 +22,19 @@ import (
 
 // updateStatus computes the status from the observation, the decision and the result of the step, and writes
 // it if it has changed.
-func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d plan.Decision, actErr error) error {
+func (r *Reconciler) updateStatus(ctx context.Context, o *observedCluster, d plan.Decision, actErr error) error {
 	updated := o.cluster.DeepCopy()
 	updated.Status = r.newStatus(o, d, actErr)
 	updated.Status.DefaultImage = r.nextDefaultImage(o)
 	updated.Status.Architectures = r.reportedArchitectures(o)
-	r.reportCertificates(o, updated)
-	o.reportUpgrade(&updated.Status)
+	r.reportCertificateExpiry(o, updated)
+	o.setUpgradeStatus(&updated.Status)
 	o.setMetrics(&updated.Status)
 	if equality.Semantic.DeepEqual(o.cluster.Status, updated.Status) {
 		return nil
 	}
-	r.announceReady(o, updated)
-	r.emitWarnings(o, updated)
+	r.emitReadyEvent(o, updated)
+	r.emitWarningEvents(o, updated)
 	r.emitKeyspaceWarnings(o, updated)
 	err := r.Client.Status().Patch(ctx, updated, client.MergeFrom(o.cluster), client.FieldOwner(resources.FieldManager))
 	return client.IgnoreNotFound(err)
@@ -42,34 +42,34 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d plan.De
 
 // emitWarningEvents emits a warning event when a cluster becomes stalled, when its quota is lowered below the
 // spec's, and when its NetworkPolicy needs manual intervention.
-func (r *Reconciler) emitWarnings(o *observation, updated *v1alpha1.MetaStoreCluster) {
+func (r *Reconciler) emitWarningEvents(o *observedCluster, updated *v1alpha1.MetaStoreCluster) {
 	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionStalled)
 	current := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
 	if current != nil && (previous == nil || previous.Reason != current.Reason) {
-		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Stalled", "%s", current.Message)
+		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Stalled", "%s", current.Message)
 	}
 	previous = meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionConfigValid)
 	current = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionConfigValid)
 	if current.Reason == reasonQuotaLowered && (previous == nil || previous.Reason != current.Reason) {
-		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Derive", "%s", current.Message)
+		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Derive", "%s", current.Message)
 	}
 	previous = meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionNetworkPolicyReady)
 	current = meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionNetworkPolicyReady)
-	if current != nil && current.Reason == reasonPolicyMissing && (previous == nil || previous.Reason != current.Reason) {
-		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "ApplyObject", "%s", current.Message)
+	if current != nil && current.Reason == reasonNetworkPolicyMissing && (previous == nil || previous.Reason != current.Reason) {
+		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "ApplyObject", "%s", current.Message)
 	}
 }
 
-func (r *Reconciler) newStatus(o *observation, d plan.Decision, actErr error) v1alpha1.MetaStoreClusterStatus {
+func (r *Reconciler) newStatus(o *observedCluster, d plan.Decision, actErr error) v1alpha1.MetaStoreClusterStatus {
 	old := o.cluster.Status
 	s := v1alpha1.MetaStoreClusterStatus{
 		ObservedGeneration: old.ObservedGeneration,
-		Replicas:           int32(len(o.pods)),
+		Replicas:           int32(len(o.podsByOrdinal)),
 		Selector:           labels.SelectorFromSet(resources.SelectorLabels(o.cluster.Name)).String(),
 		ClusterID:          old.ClusterID,
 		Revision:           old.Revision,
-		Version:            o.oldestVersion(old.Version),
-		Image:              o.image(),
+		Version:            o.oldestMemberVersion(old.Version),
+		Image:              o.currentImage(),
 		Members:            o.memberStatuses(),
 		Operation:          o.operationStatus(d, actErr),
 		LostQuorum:         o.lostQuorumStatus(),
@@ -77,18 +77,18 @@ func (r *Reconciler) newStatus(o *observation, d plan.Decision, actErr error) v1
 		TLS:                o.tlsStatus(),
 		Auth:               o.authStatus(),
 		Alarms:             o.alarmStatuses(),
-		LastBackup:         o.lastBackup(),
-		Groups:             o.groups,
+		LastBackup:         o.lastBackupStatus(),
+		Groups:             o.raftGroupsStatus,
 	}
 	if o.specErr == nil {
-		s.EffectiveTuning = o.tuning.DeepCopy()
-		s.EffectiveTuning.ConfirmedBy, _ = o.confirmedTuning()
+		s.EffectiveTuning = o.effectiveTuning.DeepCopy()
+		s.EffectiveTuning.ConfirmedBy, _ = o.countMembersMatchingTuning()
 	}
-	if o.state.MembershipKnown { // without quorum, no client has seen the revision that a member reports
-		s.Revision = max(s.Revision, o.state.Revision)
+	if o.plannerState.MembershipKnown { // without quorum, no client has seen the revision that a member reports
+		s.Revision = max(s.Revision, o.plannerState.HighestRevision)
 	}
-	if o.state.MembershipKnown {
-		s.ClusterID = formatID(o.state.ClusterID)
+	if o.plannerState.MembershipKnown {
+		s.ClusterID = formatHexID(o.plannerState.ClusterID)
 	}
 	for _, m := range s.Members {
 		if m.Ready {
@@ -101,33 +101,33 @@ func (r *Reconciler) newStatus(o *observation, d plan.Decision, actErr error) v1
 	if actErr == nil {
 		s.ObservedGeneration = o.cluster.Generation
 	}
-	if isTransient(actErr) {
+	if isTransientError(actErr) {
 		actErr = nil // the next reconcile retries
 	}
-	s.Conditions = r.conditions(o, d, actErr)
+	s.Conditions = r.computeConditions(o, d, actErr)
 	return s
 }
 
 // oldestMemberVersion returns the lowest version that a member runs, or last if no member responds.
-func (o *observation) oldestVersion(last string) string {
-	if versions := o.versions(); len(versions) > 0 {
+func (o *observedCluster) oldestMemberVersion(last string) string {
+	if versions := o.sortedMemberVersions(); len(versions) > 0 {
 		return versions[0]
 	}
 	return last
 }
 
 // newestMemberVersion returns the highest version that a member runs, or "" if no member responds.
-func (o *observation) newestVersion() string {
-	if versions := o.versions(); len(versions) > 0 {
+func (o *observedCluster) newestMemberVersion() string {
+	if versions := o.sortedMemberVersions(); len(versions) > 0 {
 		return versions[len(versions)-1]
 	}
 	return ""
 }
 
 // sortedMemberVersions returns the versions of the responding members in ascending order.
-func (o *observation) versions() []string {
+func (o *observedCluster) sortedMemberVersions() []string {
 	var out []string
-	for _, s := range o.view.Status {
+	for _, s := range o.memberResponses.StatusByEndpoint {
 		if s.Version != "" {
 			out = append(out, s.Version)
 		}
@@ -137,28 +137,28 @@ func (o *observation) versions() []string {
 }
 
 // memberStatuses returns status.members, with one entry per ordinal that has a member or a pod.
-func (o *observation) memberStatuses() []v1alpha1.MemberStatus {
+func (o *observedCluster) memberStatuses() []v1alpha1.MemberStatus {
 	rows := map[int]v1alpha1.MemberStatus{}
-	for ordinal, p := range o.pods {
+	for ordinal, p := range o.podsByOrdinal {
 		rows[ordinal] = v1alpha1.MemberStatus{
 			Name: p.Name, Pod: p.Name, Node: p.Spec.NodeName, Role: v1alpha1.RoleUnknown, Health: v1alpha1.HealthUnknown,
-			Ready: o.state.Pods[ordinal].Ready, Revision: o.state.Pods[ordinal].Revision,
+			Ready: o.plannerState.PodsByOrdinal[ordinal].Ready, Revision: o.plannerState.PodsByOrdinal[ordinal].ControllerRevision,
 		}
 	}
-	for _, m := range o.state.Members {
+	for _, m := range o.plannerState.Members {
 		row := rows[m.Ordinal]
-		row.ID, row.Role, row.Health = formatID(uint64(m.ID)), role(m), o.health(m)
+		row.ID, row.Role, row.Health = formatHexID(uint64(m.ID)), memberRole(m), o.memberHealth(m)
 		row.Name = resources.PodName(o.cluster.Name, m.Ordinal)
 		if m.Ordinal < 0 {
 			continue // an unmanaged member has no pod name; a condition reports it instead
 		}
 		rows[m.Ordinal] = row
 	}
-	committed := o.commitIndex()
+	committed := o.highestCommitIndex()
 	out := make([]v1alpha1.MemberStatus, 0, len(rows))
-	for _, ordinal := range ordinals(rows) {
+	for _, ordinal := range sortedOrdinals(rows) {
 		row := rows[ordinal]
-		if s, ok := o.status(ordinal); ok {
+		if s, ok := o.reportedMemberStatus(ordinal); ok {
 			row.Version, row.DBSizeBytes = s.Version, s.DBSizeBytes
 			row.AppliedIndex = int64(s.AppliedIndex)
 			row.Lag = int64(committed - min(committed, s.AppliedIndex))
@@ -168,20 +168,20 @@ func (o *observation) memberStatuses() []v1alpha1.MemberStatus {
 	return out
 }
 
-func role(m plan.Member) v1alpha1.MemberRole {
+func memberRole(m plan.Member) v1alpha1.MemberRole {
 	switch {
-	case m.Learner:
+	case m.IsLearner:
 		return v1alpha1.RoleLearner
 	case !m.Responsive:
 		return v1alpha1.RoleUnknown
-	case m.Leader:
+	case m.IsLeader:
 		return v1alpha1.RoleLeader
 	}
 	return v1alpha1.RoleFollower
 }
 
-func (o *observation) health(m plan.Member) v1alpha1.Health {
-	p, ok := o.state.Pods[m.Ordinal]
+func (o *observedCluster) memberHealth(m plan.Member) v1alpha1.Health {
+	p, ok := o.plannerState.PodsByOrdinal[m.Ordinal]
 	switch {
 	case m.Responsive && p.Ready:
 		return v1alpha1.HealthTrue
@@ -193,16 +193,16 @@ func (o *observation) health(m plan.Member) v1alpha1.Health {
 
 // operationStatus returns status.operation, preserving the start time while the step is unchanged. A
 // defragmentation that fails for lack of disk space is reported as done, so that it is not retried.
-func (o *observation) operationStatus(d plan.Decision, actErr error) *v1alpha1.OperationStatus {
+func (o *observedCluster) operationStatus(d plan.Decision, actErr error) *v1alpha1.OperationStatus {
 	if d.Operation == "" {
 		return nil
 	}
-	if actErr != nil && d.ReasonIfFailed != "" && !errors.Is(actErr, member.ErrVolumeFull) {
-		d.Reason = d.ReasonIfFailed
+	if actErr != nil && d.ReasonIfStepFails != "" && !errors.Is(actErr, member.ErrVolumeFull) {
+		d.Reason = d.ReasonIfStepFails
 	}
 	s := &v1alpha1.OperationStatus{Type: d.Operation, Step: d.Reason, Reason: d.Message}
-	if d.Ordinal >= 0 {
-		s.Member = resources.PodName(o.cluster.Name, d.Ordinal)
+	if d.MemberOrdinal >= 0 {
+		s.Member = resources.PodName(o.cluster.Name, d.MemberOrdinal)
 	}
 	now := metav1.NewTime(o.now.Truncate(1e9))
 	s.StartedAt = &now
@@ -210,8 +210,8 @@ func (o *observation) operationStatus(d plan.Decision, actErr error) *v1alpha1.O
 		old.Step == s.Step && old.StartedAt != nil {
 		s.StartedAt = old.StartedAt.DeepCopy()
 	}
-	if d.Waiting() {
-		deadline := metav1.NewTime(d.Deadline.Truncate(1e9))
+	if d.IsWaiting() {
+		deadline := metav1.NewTime(d.WaitDeadline.Truncate(1e9))
 		s.Deadline = &deadline
 	}
 	return s
@@ -219,18 +219,18 @@ func (o *observation) operationStatus(d plan.Decision, actErr error) *v1alpha1.O
 
 // stalledReason reports whether and why the cluster needs manual intervention: a wait is overdue, part of the
 // spec cannot be applied, or the API server rejects a step.
-func (o *observation) stalledReason(d plan.Decision, actErr error) (reason, message string, ok bool) {
+func (o *observedCluster) stalledReason(d plan.Decision, actErr error) (reason, message string, ok bool) {
 	var status apierrors.APIStatus
-	d.Blocked = slices.DeleteFunc(slices.Clone(d.Blocked), func(b plan.Blocked) bool { return o.now.Before(b.ExpectedUntil) })
+	d.BlockingProblems = slices.DeleteFunc(slices.Clone(d.BlockingProblems), func(b plan.BlockingProblem) bool { return o.now.Before(b.ToleratedUntil) })
 	switch {
 	case actErr != nil && (apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)) && errors.As(actErr, &status):
 		return "ActionRefused", fmt.Sprintf("%s; the API server rejected this step: %s", d.Message, status.Status().Message), true
-	case len(d.Blocked) > 0 && d.Blocked[0].BlocksProgress:
-		return d.Blocked[0].Reason, d.Blocked[0].Message, true
-	case d.Overdue(o.now):
+	case len(d.BlockingProblems) > 0 && d.BlockingProblems[0].BlocksProgress:
+		return d.BlockingProblems[0].Reason, d.BlockingProblems[0].Message, true
+	case d.IsWaitOverdue(o.now):
 		return d.Reason, d.Message, true
-	case len(d.Blocked) > 0:
-		return d.Blocked[0].Reason, d.Blocked[0].Message, true
+	case len(d.BlockingProblems) > 0:
+		return d.BlockingProblems[0].Reason, d.BlockingProblems[0].Message, true
 	}
 	return "", "", false
 }

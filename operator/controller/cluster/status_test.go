@@ -16,7 +16,7 @@ import (
 // The next reconcile learns only from the status whether a member was defragmented.
 func TestOperationOfAFailedStep(t *testing.T) {
 	announced := metav1.NewTime(time.Unix(1000, 0))
-	d := plan.Decision{Operation: v1alpha1.OperationFreeSpace, Ordinal: 0, Reason: "Done", ReasonIfFailed: "Announced"}
+	d := plan.Decision{Operation: v1alpha1.OperationFreeSpace, MemberOrdinal: 0, Reason: "Done", ReasonIfStepFails: "Announced"}
 	for _, c := range []struct {
 		err  error
 		step string
@@ -25,7 +25,7 @@ func TestOperationOfAFailedStep(t *testing.T) {
 		{errors.New("the connection was lost"), "Announced"},
 		{fmt.Errorf("defragment: %w", member.ErrVolumeFull), "Done"},
 	} {
-		o := &observation{cluster: testCluster(), now: announced.Add(time.Minute)}
+		o := &observedCluster{cluster: testCluster(), now: announced.Add(time.Minute)}
 		o.cluster.Status.Operation = &v1alpha1.OperationStatus{Type: d.Operation, Member: "x-0", Step: "Announced", StartedAt: &announced}
 		s := o.operationStatus(d, c.err)
 		if s.Step != c.step || s.StartedAt.Equal(&announced) != (c.step == "Announced") {

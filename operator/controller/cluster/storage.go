@@ -19,7 +19,7 @@ import (
 // specWithExpandedVolumeSize returns a copy of the cluster whose spec has the size that the volumes were
 // automatically expanded to. The operator never writes the spec, so that size is read from the PVCs and the
 // volume claim template. A PVC larger than autoGrow.maxSize was resized by someone else and is ignored.
-func (o *observation) withExpandedSize() *v1alpha1.MetaStoreCluster {
+func (o *observedCluster) specWithExpandedVolumeSize() *v1alpha1.MetaStoreCluster {
 	out := o.cluster.DeepCopy()
 	storage := &out.Spec.Storage
 	raiseTo := func(q *resource.Quantity) {
@@ -29,7 +29,7 @@ func (o *observation) withExpandedSize() *v1alpha1.MetaStoreCluster {
 	}
 	if o.statefulSet != nil {
 		for _, t := range o.statefulSet.Spec.VolumeClaimTemplates {
-			if t.Name == resources.DataVolume {
+			if t.Name == resources.DataVolumeName {
 				raiseTo(t.Spec.Resources.Requests.Storage())
 			}
 		}
@@ -37,7 +37,7 @@ func (o *observation) withExpandedSize() *v1alpha1.MetaStoreCluster {
 	if storage.AutoGrow == nil {
 		return out
 	}
-	for _, pvc := range o.pvcs {
+	for _, pvc := range o.pvcsByOrdinal {
 		if q := pvc.Spec.Resources.Requests.Storage(); q.Cmp(storage.AutoGrow.MaxSize) <= 0 {
 			raiseTo(q)
 		}
@@ -47,17 +47,17 @@ func (o *observation) withExpandedSize() *v1alpha1.MetaStoreCluster {
 
 // storageClassDiffers reports whether class differs from the storage class in the spec. A spec without a
 // class accepts any.
-func (o *observation) storageClassDiffers(class *string) bool {
+func (o *observedCluster) storageClassDiffers(class *string) bool {
 	want := o.cluster.Spec.Storage.StorageClassName
 	return want != nil && (class == nil || *class != *want)
 }
 
 // claimTemplateDiffers reports whether the StatefulSet's volume claim template is too small or has the wrong
 // storage class.
-func (o *observation) claimTemplateDiffers() bool {
+func (o *observedCluster) claimTemplateDiffers() bool {
 	for _, t := range o.statefulSet.Spec.VolumeClaimTemplates {
-		if t.Name == resources.DataVolume {
-			return t.Spec.Resources.Requests.Storage().Cmp(o.expanded.Spec.Storage.Size) < 0 || o.storageClassDiffers(t.Spec.StorageClassName)
+		if t.Name == resources.DataVolumeName {
+			return t.Spec.Resources.Requests.Storage().Cmp(o.clusterWithExpandedStorage.Spec.Storage.Size) < 0 || o.storageClassDiffers(t.Spec.StorageClassName)
 		}
 	}
 	return false
@@ -65,39 +65,39 @@ func (o *observation) claimTemplateDiffers() bool {
 
 // fillStorageState adds the alarms to the planner's input. During a NOSPACE alarm, it also marks the pods
 // that need a restart, because members pick up a larger quota only at startup.
-func (o *observation) fillStorageState() {
-	w := &o.state
+func (o *observedCluster) fillStorageState() {
+	w := &o.plannerState
 	if grow := o.cluster.Spec.Storage.AutoGrow; grow != nil {
-		w.Spec.AutoGrowBytes = grow.MaxSize.Value()
+		w.Spec.MaxAutoGrowBytes = grow.MaxSize.Value()
 	}
-	w.Spec.QuotaFollowsVolume = !resources.QuotaIsExplicit(&o.cluster.Spec)
+	w.Spec.QuotaScalesWithVolume = !resources.QuotaIsExplicit(&o.cluster.Spec)
 	if !w.MembershipKnown {
 		return
 	}
 	noSpace := false
-	for _, a := range o.view.Alarms() {
-		w.Alarms = append(w.Alarms, plan.Alarm{Type: v1alpha1.AlarmType(a.Type), Member: plan.MemberID(a.Member)})
-		noSpace = noSpace || a.Type == member.NoSpace
+	for _, a := range o.memberResponses.Alarms() {
+		w.Alarms = append(w.Alarms, plan.Alarm{Type: v1alpha1.AlarmType(a.Type), MemberID: plan.MemberID(a.MemberID)})
+		noSpace = noSpace || a.Type == member.AlarmNoSpace
 	}
 	if !noSpace || o.specErr != nil {
 		return
 	}
 	for _, m := range w.Members {
-		p, ok := w.Pods[m.Ordinal]
-		v := w.Volumes[m.Ordinal]
-		if !ok || m.QuotaBytes <= 0 || m.QuotaBytes >= o.tuning.QuotaBackendBytes || v.CapacityBytes < v.RequestBytes {
+		p, ok := w.PodsByOrdinal[m.Ordinal]
+		v := w.VolumesByOrdinal[m.Ordinal]
+		if !ok || m.QuotaBytes <= 0 || m.QuotaBytes >= o.effectiveTuning.QuotaBackendBytes || v.CapacityBytes < v.RequestedBytes {
 			continue
 		}
 		if o.configMapUpdatedAt().Before(p.CreatedAt) {
 			continue // the member read the new configuration, but lowered its quota to fit its file system
 		}
-		p.NeedsRestart = plan.RestartForQuota
-		w.Pods[m.Ordinal] = p
+		p.PendingRestartReason = plan.RestartForQuota
+		w.PodsByOrdinal[m.Ordinal] = p
 	}
 }
 
 // configMapUpdatedAt returns when the operator last wrote the members' ConfigMap.
-func (o *observation) configMapUpdatedAt() time.Time {
+func (o *observedCluster) configMapUpdatedAt() time.Time {
 	if o.configMap == nil {
 		return o.now
 	}
@@ -115,15 +115,15 @@ func lastAppliedAt(object client.Object, now time.Time) time.Time {
 }
 
 // alarmStatuses returns status.alarms, with the pod name of each affected member.
-func (o *observation) alarmStatuses() []v1alpha1.AlarmStatus {
-	if !o.state.MembershipKnown {
+func (o *observedCluster) alarmStatuses() []v1alpha1.AlarmStatus {
+	if !o.plannerState.MembershipKnown {
 		return o.cluster.Status.DeepCopy().Alarms // alarms cannot be cleared without quorum
 	}
 	var out []v1alpha1.AlarmStatus
-	for _, a := range o.state.Alarms {
-		s := v1alpha1.AlarmStatus{Type: a.Type, MemberID: formatID(uint64(a.Member))}
-		for _, m := range o.state.Members {
-			if m.ID == a.Member && m.Ordinal >= 0 {
+	for _, a := range o.plannerState.Alarms {
+		s := v1alpha1.AlarmStatus{Type: a.Type, MemberID: formatHexID(uint64(a.MemberID))}
+		for _, m := range o.plannerState.Members {
+			if m.ID == a.MemberID && m.Ordinal >= 0 {
 				s.Member = resources.PodName(o.cluster.Name, m.Ordinal)
 			}
 		}
@@ -132,38 +132,38 @@ func (o *observation) alarmStatuses() []v1alpha1.AlarmStatus {
 	return out
 }
 
-func (o *observation) storageHealthy() metav1.Condition {
+func (o *observedCluster) storageHealthyCondition() metav1.Condition {
 	var problems []string
 	reason := ""
-	for _, a := range o.state.Alarms {
+	for _, a := range o.plannerState.Alarms {
 		reason = string(a.Type)
-		problems = append(problems, fmt.Sprintf("%s alarm for member %x", a.Type, uint64(a.Member)))
+		problems = append(problems, fmt.Sprintf("%s alarm for member %x", a.Type, uint64(a.MemberID)))
 	}
-	for _, ordinal := range ordinals(o.state.Pods) {
-		if p := o.state.Pods[ordinal]; p.ExitCode == plan.ExitVolumeFull && !p.Ready {
+	for _, ordinal := range sortedOrdinals(o.plannerState.PodsByOrdinal) {
+		if p := o.plannerState.PodsByOrdinal[ordinal]; p.ExitCode == plan.ExitCodeVolumeFull && !p.Ready {
 			reason = plan.ReasonVolumeFull
 			problems = append(problems, fmt.Sprintf("the volume of member %d is full", ordinal))
 		}
 	}
-	for _, ordinal := range ordinals(o.pvcs) {
-		if problem := o.expansionProblem(o.pvcs[ordinal], o.state.Pods[ordinal]); problem != "" {
+	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
+		if problem := o.volumeExpansionProblem(o.pvcsByOrdinal[ordinal], o.plannerState.PodsByOrdinal[ordinal]); problem != "" {
 			reason = "VolumeResizeFailed"
 			problems = append(problems, fmt.Sprintf("the volume of member %d cannot be expanded: %s", ordinal, problem))
 		}
 	}
 	switch {
 	case len(problems) > 0:
-		return kube.False(reason, strings.Join(problems, "; "))
-	case !o.state.MembershipKnown:
-		return kube.Unknown("MembersUnknown", "the alarm status is unknown")
+		return kube.FalseCondition(reason, strings.Join(problems, "; "))
+	case !o.plannerState.MembershipKnown:
+		return kube.UnknownCondition("MembersUnknown", "the alarm status is unknown")
 	}
-	for _, ordinal := range ordinals(o.state.Pods) {
-		switch o.state.Pods[ordinal].NeedsRestart {
+	for _, ordinal := range sortedOrdinals(o.plannerState.PodsByOrdinal) {
+		switch o.plannerState.PodsByOrdinal[ordinal].PendingRestartReason {
 		case plan.RestartForFileSystemResize:
-			return kube.True("VolumeGrowsAtRestart", fmt.Sprintf("the file system of member %d will be resized when its pod restarts", ordinal))
+			return kube.TrueCondition("VolumeGrowsAtRestart", fmt.Sprintf("the file system of member %d will be resized when its pod restarts", ordinal))
 		case plan.RestartForOfflineExpansion:
-			return kube.True("VolumeGrowsUnused", fmt.Sprintf("the volume of member %d requires offline expansion; members are stopped one at a time for it", ordinal))
+			return kube.TrueCondition("VolumeGrowsUnused", fmt.Sprintf("the volume of member %d requires offline expansion; members are stopped one at a time for it", ordinal))
 		}
 	}
-	return kube.True("NoAlarms", "no alarm is active and no volume is full")
+	return kube.TrueCondition("NoAlarms", "no alarm is active and no volume is full")
 }

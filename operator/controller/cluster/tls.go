@@ -20,7 +20,7 @@ import (
 
 // annotationCertChangedPrefix is the prefix of an annotation on the Secret that members mount, followed by
 // the name of a port. Its value is when that port's certificates were last written.
-const annotationChanged = "metastore.io/changed-"
+const annotationCertChangedPrefix = "metastore.io/changed-"
 
 // tlsState is the observed state of TLS and its Secrets.
 //
@@ -29,29 +29,29 @@ const annotationChanged = "metastore.io/changed-"
 type tlsState struct {
 	// mountedSecret is the Secret that members mount, or nil if it does not exist. mountedSecretName is its
 	// name, and clientSecretName is the name of the Secret for clients. Each name is empty if it is unknown.
-	published                     *corev1.Secret
-	mountedName, clientSecretName string
+	mountedSecret                       *corev1.Secret
+	mountedSecretName, clientSecretName string
 	// caSecret is the Secret with the operator's own CAs, or nil if it does not exist.
 	caSecret *corev1.Secret
 	// publishedCertsByRole holds the certificates that are published to the members, by port.
-	certs map[resources.CertRole]pki.Published
+	publishedCertsByRole map[resources.CertRole]pki.PublishedKeyPair
 	// extraTrustedCAs holds the CAs that the operator trusts in addition to those in publishedCertsByRole.
-	extraCAs []byte
+	extraTrustedCAs []byte
 	// operatorClientCert is the client certificate that the operator presents to members. It is empty if
 	// there is none.
-	operator pki.Pair
+	operatorClientCert pki.KeyPair
 	// statusMessageByCertName holds the status messages of the cert-manager Certificates, by name.
-	certMessages map[string]string
+	statusMessageByCertName map[string]string
 	// certIssuanceDeadline is passed to the planner as plan.TLSState.CertIssuanceDeadline.
-	issuingUntil time.Time
+	certIssuanceDeadline time.Time
 	// mountedSecretNeedsUpdate is true if the mounted Secret must be rewritten.
-	needsUpdate bool
-	firstProblem
+	mountedSecretNeedsUpdate bool
+	firstProblemRecorder
 }
 
 // needsTLS reports whether the cluster uses TLS or the spec requests it. Otherwise no Secrets need to be
 // read.
-func (o *observation) needsTLS() bool {
+func (o *observedCluster) needsTLS() bool {
 	if o.cluster.Spec.TLS != nil || o.cluster.Status.TLS != nil {
 		return true
 	}
@@ -59,7 +59,7 @@ func (o *observation) needsTLS() bool {
 }
 
 // desiredTLSModes returns the TLS modes from the spec. A mode that the spec does not set is empty.
-func desiredModes(c *v1alpha1.MetaStoreCluster) v1alpha1.TLSModes {
+func desiredTLSModes(c *v1alpha1.MetaStoreCluster) v1alpha1.TLSModes {
 	var m v1alpha1.TLSModes
 	if t := c.Spec.TLS; t != nil && t.Client != nil {
 		m.Client = t.Client.Mode
@@ -86,86 +86,86 @@ func certSource(c *v1alpha1.MetaStoreCluster, e resources.CertRole) *v1alpha1.TL
 }
 
 var (
-	clientAndPeer = []resources.CertRole{resources.RoleClient, resources.RolePeer}
+	clientAndPeerCertRoles = []resources.CertRole{resources.RoleClient, resources.RolePeer}
 	// mountedCertRoles lists the certificates in the Secret that members mount.
-	mountedCertKinds = []resources.CertRole{resources.RoleClient, resources.RolePeer, resources.RoleAdmin}
+	mountedCertRoles = []resources.CertRole{resources.RoleClient, resources.RolePeer, resources.RoleAdmin}
 )
 
 // observeTLS reads the TLS Secrets and queues those that must be written.
-func (r *Reconciler) observeTLS(ctx context.Context, o *observation) error {
-	o.tls.certs, o.tls.certMessages = map[resources.CertRole]pki.Published{}, map[string]string{}
+func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
+	o.tls.publishedCertsByRole, o.tls.statusMessageByCertName = map[resources.CertRole]pki.PublishedKeyPair{}, map[string]string{}
 	if !o.needsTLS() {
 		return nil
 	}
 	t := &o.tls
 	var err error
-	if t.published, t.mountedName, err = r.managedSecret(ctx, o, resources.CertificatesName(o.cluster.Name), &t.firstProblem); t.mountedName == "" || err != nil {
+	if t.mountedSecret, t.mountedSecretName, err = r.getManagedSecret(ctx, o, resources.MemberTLSSecretName(o.cluster.Name), &t.firstProblemRecorder); t.mountedSecretName == "" || err != nil {
 		return err
 	}
-	for _, e := range mountedCertKinds {
-		p := publishedFromSecret(t.published, e)
-		if !p.Empty() && p.ChangedAt.IsZero() { // someone modified the annotation; assuming the current time is safe
-			p.ChangedAt, t.needsUpdate = o.now, true
+	for _, e := range mountedCertRoles {
+		p := publishedCertsFromSecret(t.mountedSecret, e)
+		if !p.IsEmpty() && p.ChangedAt.IsZero() { // someone modified the annotation; assuming the current time is safe
+			p.ChangedAt, t.mountedSecretNeedsUpdate = o.now, true
 		}
-		t.certs[e] = p
+		t.publishedCertsByRole[e] = p
 	}
-	next := maps.Clone(t.certs)
-	for _, e := range mountedCertKinds {
-		source, err := r.observeSource(ctx, o, e)
+	next := maps.Clone(t.publishedCertsByRole)
+	for _, e := range mountedCertRoles {
+		source, err := r.observeCertificateSource(ctx, o, e)
 		if err != nil {
 			return err
 		}
 		if source == nil {
-			if !o.usesTLS(e) && !t.certs[e].Empty() {
+			if !o.portUsesTLS(e) && !t.publishedCertsByRole[e].IsEmpty() {
 				// No pod needs the certificate, and nothing renews it.
-				t.certs[e], next[e], t.needsUpdate = pki.Published{}, pki.Published{}, true
+				t.publishedCertsByRole[e], next[e], t.mountedSecretNeedsUpdate = pki.PublishedKeyPair{}, pki.PublishedKeyPair{}, true
 			}
 			continue
 		}
-		if p, changed := pki.Publish(t.certs[e], *source, r.Certificates, o.now); changed {
+		if p, changed := pki.NextRotationStep(t.publishedCertsByRole[e], *source, r.CertificateLifetimes, o.now); changed {
 			next[e] = p
-			t.needsUpdate = true
+			t.mountedSecretNeedsUpdate = true
 		}
 		if e == resources.RoleClient {
-			t.extraCAs = source.CA
+			t.extraTrustedCAs = source.CABundle
 		}
 	}
 	if err := r.observeOperatorCert(ctx, o); err != nil {
 		return err
 	}
-	if t.needsUpdate {
-		o.queueSecret(r.publishedSecret(o, next))
+	if t.mountedSecretNeedsUpdate {
+		o.queueSecretForApply(r.buildMountedTLSSecret(o, next))
 	}
 	return nil
 }
 
-func publishedFromSecret(s *corev1.Secret, e resources.CertRole) pki.Published {
+func publishedCertsFromSecret(s *corev1.Secret, e resources.CertRole) pki.PublishedKeyPair {
 	if s == nil {
-		return pki.Published{}
+		return pki.PublishedKeyPair{}
 	}
-	p := pki.Published{Pair: pki.Pair{CA: s.Data[e.CACertKey()], Cert: s.Data[e.CertificateKey()], Key: s.Data[e.PrivateKey()]}}
-	if at, err := time.Parse(time.RFC3339, s.Annotations[annotationChanged+string(e)]); err == nil {
+	p := pki.PublishedKeyPair{KeyPair: pki.KeyPair{CABundle: s.Data[e.CACertDataKey()], Cert: s.Data[e.CertDataKey()], Key: s.Data[e.PrivateKeyDataKey()]}}
+	if at, err := time.Parse(time.RFC3339, s.Annotations[annotationCertChangedPrefix+string(e)]); err == nil {
 		p.ChangedAt = at
 	}
 	return p
 }
 
-func (r *Reconciler) publishedSecret(o *observation, certs map[resources.CertRole]pki.Published) *corev1.Secret {
+func (r *Reconciler) buildMountedTLSSecret(o *observedCluster, certs map[resources.CertRole]pki.PublishedKeyPair) *corev1.Secret {
 	data, annotations := map[string][]byte{}, map[string]string{}
 	for e, p := range certs {
-		if p.Empty() {
+		if p.IsEmpty() {
 			continue
 		}
-		data[e.CACertKey()], data[e.CertificateKey()], data[e.PrivateKey()] = p.CA, p.Cert, p.Key
-		annotations[annotationChanged+string(e)] = p.ChangedAt.UTC().Format(time.RFC3339)
+		data[e.CACertDataKey()], data[e.CertDataKey()], data[e.PrivateKeyDataKey()] = p.CABundle, p.Cert, p.Key
+		annotations[annotationCertChangedPrefix+string(e)] = p.ChangedAt.UTC().Format(time.RFC3339)
 	}
-	s := r.builder(o).Secret(o.tls.mountedName, corev1.SecretTypeOpaque, data, secretVersion(o.tls.published))
+	s := r.newResourceBuilder(o).Secret(o.tls.mountedSecretName, corev1.SecretTypeOpaque, data, secretResourceVersion(o.tls.mountedSecret))
 	s.Annotations = annotations
 	return s
 }
 
 // portUsesTLS reports whether a port has TLS in the spec, in the pod template, or in any pod.
-func (o *observation) usesTLS(e resources.CertRole) bool {
+func (o *observedCluster) portUsesTLS(e resources.CertRole) bool {
 	enabled := func(m v1alpha1.TLSModes) bool {
 		mode := m.Client
 		if e == resources.RolePeer {
@@ -173,49 +173,49 @@ func (o *observation) usesTLS(e resources.CertRole) bool {
 		}
 		return mode != "" && mode != v1alpha1.TLSDisabled
 	}
-	return enabled(desiredModes(o.cluster)) || slices.ContainsFunc(o.modesInUse(), enabled)
+	return enabled(desiredTLSModes(o.cluster)) || slices.ContainsFunc(o.tlsModesInUse(), enabled)
 }
 
 // observeCertificateSource gets the certificate for a port from its source. It returns nil if the source has
 // no usable certificate yet.
-func (r *Reconciler) observeSource(ctx context.Context, o *observation, e resources.CertRole) (*pki.Pair, error) {
+func (r *Reconciler) observeCertificateSource(ctx context.Context, o *observedCluster, e resources.CertRole) (*pki.KeyPair, error) {
 	source := certSource(o.cluster, e)
 	switch {
 	case e == resources.RoleAdmin && o.needsAdminCA():
-		return r.selfSigned(ctx, o, e)
+		return r.selfSignedMemberCert(ctx, o, e)
 	case source == nil:
 		return nil, nil
 	case source.SelfSigned != nil:
-		return r.selfSigned(ctx, o, e)
+		return r.selfSignedMemberCert(ctx, o, e)
 	case source.CertManager != nil:
-		written, err := r.fromCertManager(ctx, o, e, source.CertManager)
+		written, err := r.certManagerSecretForPort(ctx, o, e, source.CertManager)
 		if written == nil || err != nil {
 			return nil, err
 		}
-		return o.usablePair(written, e, fmt.Sprintf("Certificate %s", written.Name)), nil
+		return o.validatedKeyPair(written, e, fmt.Sprintf("Certificate %s", written.Name)), nil
 	case source.SecretRef != nil:
 		field := fmt.Sprintf("spec.tls.%s.source.secretRef", e)
-		given, err := r.userSecret(ctx, o, source.SecretRef, field, &o.tls.firstProblem)
+		given, err := r.getUserProvidedSecret(ctx, o, source.SecretRef, field, &o.tls.firstProblemRecorder)
 		if given == nil || err != nil {
 			return nil, err
 		}
-		return o.usablePair(given, e, field), nil
+		return o.validatedKeyPair(given, e, field), nil
 	}
 	return nil, nil
 }
 
 // validatedKeyPair returns the certificate in a Secret. If members cannot use it on the given port, it
 // reports a problem and returns nil.
-func (o *observation) usablePair(s *corev1.Secret, e resources.CertRole, field string) *pki.Pair {
-	p := pairFromSecret(s)
+func (o *observedCluster) validatedKeyPair(s *corev1.Secret, e resources.CertRole, field string) *pki.KeyPair {
+	p := keyPairFromSecret(s)
 	var hosts []string
 	for ordinal := range int(o.cluster.Spec.Replicas) {
 		hosts = append(hosts, resources.MemberHost(o.cluster, ordinal))
 	}
 	if e == resources.RoleClient {
-		hosts = append(hosts, resources.ClientHost(o.cluster))
+		hosts = append(hosts, resources.ClientServiceHost(o.cluster))
 	}
-	if err := pki.Validate(p, hosts, requiredUsages(e), o.now); err != nil {
+	if err := pki.ValidateKeyPair(p, hosts, requiredKeyUsages(e), o.now); err != nil {
 		o.tls.reportProblem("Secret %s of %s %v", s.Name, field, err)
 		return nil
 	}
@@ -226,18 +226,18 @@ func (o *observation) usablePair(s *corev1.Secret, e resources.CertRole, field s
 // members' certificate for a port. If client certificates are required, `metastore ctl` in a member's
 // container presents the member's certificate. That certificate then has the clients' common name, so that
 // ctl authenticates as the same user as they do.
-func (o *observation) subjectAndUsages(e resources.CertRole) (commonName string, usage []x509.ExtKeyUsage) {
+func (o *observedCluster) certSubjectAndKeyUsages(e resources.CertRole) (commonName string, usage []x509.ExtKeyUsage) {
 	if e == resources.RoleAdmin {
 		return resources.ClientCommonName(o.cluster.Name), []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	}
 	if t := o.cluster.Spec.TLS; e == resources.RoleClient && t.Client.ClientCertificates == v1alpha1.ClientCertificatesRequired {
-		return resources.ClientCommonName(o.cluster.Name), append(requiredUsages(e), x509.ExtKeyUsageClientAuth)
+		return resources.ClientCommonName(o.cluster.Name), append(requiredKeyUsages(e), x509.ExtKeyUsageClientAuth)
 	}
-	return resources.MemberCommonName(o.cluster.Name, e), requiredUsages(e)
+	return resources.MemberCommonName(o.cluster.Name, e), requiredKeyUsages(e)
 }
 
 // requiredKeyUsages returns the key usages that the members' certificate for a port must have.
-func requiredUsages(e resources.CertRole) []x509.ExtKeyUsage {
+func requiredKeyUsages(e resources.CertRole) []x509.ExtKeyUsage {
 	if e == resources.RolePeer {
 		return []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	}
@@ -245,21 +245,21 @@ func requiredUsages(e resources.CertRole) []x509.ExtKeyUsage {
 }
 
 // keyPairFromSecret returns the certificate in a Secret of type kubernetes.io/tls.
-func pairFromSecret(s *corev1.Secret) pki.Pair {
+func keyPairFromSecret(s *corev1.Secret) pki.KeyPair {
 	if s == nil {
-		return pki.Pair{}
+		return pki.KeyPair{}
 	}
-	return pki.Pair{CA: s.Data["ca.crt"], Cert: s.Data[corev1.TLSCertKey], Key: s.Data[corev1.TLSPrivateKeyKey]}
+	return pki.KeyPair{CABundle: s.Data["ca.crt"], Cert: s.Data[corev1.TLSCertKey], Key: s.Data[corev1.TLSPrivateKeyKey]}
 }
 
 // keyPairToSecretData is the inverse of keyPairFromSecret.
-func secretData(p pki.Pair) map[string][]byte {
-	return map[string][]byte{"ca.crt": p.CA, corev1.TLSCertKey: p.Cert, corev1.TLSPrivateKeyKey: p.Key}
+func keyPairToSecretData(p pki.KeyPair) map[string][]byte {
+	return map[string][]byte{"ca.crt": p.CABundle, corev1.TLSCertKey: p.Cert, corev1.TLSPrivateKeyKey: p.Key}
 }
 
 // clientTLSConfig returns the TLS configuration for connecting to members, or nil without TLS.
-func (t *tlsState) clientConfig(now time.Time) (*tls.Config, error) {
-	bundle := pki.Bundle(t.extraCAs, t.certs[resources.RoleClient].CA)
+func (t *tlsState) clientTLSConfig(now time.Time) (*tls.Config, error) {
+	bundle := pki.MergeBundles(t.extraTrustedCAs, t.publishedCertsByRole[resources.RoleClient].CABundle)
 	if len(bundle) == 0 {
 		return nil, nil
 	}
@@ -269,8 +269,8 @@ func (t *tlsState) clientConfig(now time.Time) (*tls.Config, error) {
 	}
 	// Members advertise the CAs that they accept, and are sent the first matching certificate. Members that
 	// do not trust the admin CA yet therefore get the second one.
-	for _, candidate := range []pki.Pair{t.certs[resources.RoleAdmin].Pair, t.operator} {
-		if pki.Validate(candidate, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, now) != nil {
+	for _, candidate := range []pki.KeyPair{t.publishedCertsByRole[resources.RoleAdmin].KeyPair, t.operatorClientCert} {
+		if pki.ValidateKeyPair(candidate, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, now) != nil {
 			continue // missing, or about to be replaced
 		}
 		pair, err := tls.X509KeyPair(candidate.Cert, candidate.Key)
@@ -283,17 +283,17 @@ func (t *tlsState) clientConfig(now time.Time) (*tls.Config, error) {
 }
 
 // toPlannerTLS converts the observed TLS state to the planner's input.
-func (o *observation) planTLS() plan.TLS {
-	return plan.TLS{
-		Desired: desiredModes(o.cluster), Problem: o.tls.problem, IssuingUntil: o.tls.issuingUntil,
-		ClientCertReady: !o.tls.certs[resources.RoleClient].Empty() && (!o.needsAdminCA() || o.adminCAMounted()),
-		PeerCertReady:   !o.tls.certs[resources.RolePeer].Empty(),
+func (o *observedCluster) toPlannerTLS() plan.TLSState {
+	return plan.TLSState{
+		DesiredModes: desiredTLSModes(o.cluster), CertificateProblem: o.tls.problemMessage, CertIssuanceDeadline: o.tls.certIssuanceDeadline,
+		ClientCertReady: !o.tls.publishedCertsByRole[resources.RoleClient].IsEmpty() && (!o.needsAdminCA() || o.adminCAMounted()),
+		PeerCertReady:   !o.tls.publishedCertsByRole[resources.RolePeer].IsEmpty(),
 	}
 }
 
 // podTLSModes returns the TLS modes of the pod at ordinal, or of the pod template if the pod does not exist.
-func (o *observation) podTLSModes(ordinal int) v1alpha1.TLSModes {
-	switch p, ok := o.pods[ordinal]; {
+func (o *observedCluster) podTLSModes(ordinal int) v1alpha1.TLSModes {
+	switch p, ok := o.podsByOrdinal[ordinal]; {
 	case ok:
 		return resources.TLSModesFromAnnotations(p.Annotations)
 	case o.statefulSet != nil:
@@ -305,12 +305,12 @@ func (o *observation) podTLSModes(ordinal int) v1alpha1.TLSModes {
 // clientURL returns the URL at which the operator reaches a member, preferring TLS. A client connects to
 // several members, and uses TLS for either all or none of them. So if any member has TLS disabled, Permissive
 // members are also reached without TLS.
-func (o *observation) clientURL(ordinal int) string {
+func (o *observedCluster) clientURL(ordinal int) string {
 	mode := o.podTLSModes(ordinal).Client
 	secure := mode == v1alpha1.TLSRequired
 	if mode == v1alpha1.TLSPermissive {
 		secure = true
-		for other := range o.pods {
+		for other := range o.podsByOrdinal {
 			secure = secure && o.podTLSModes(other).Client != v1alpha1.TLSDisabled
 		}
 	}

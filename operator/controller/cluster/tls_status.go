@@ -19,20 +19,20 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-const reasonExpired = "CertificateExpired"
+const reasonCertificateExpired = "CertificateExpired"
 
-var certificateExpiry = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+var certificateExpiryGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 	Name: "metastore_operator_certificate_not_after_timestamp_seconds",
 	Help: "Unix time at which a cluster's certificate expires. The certificate label is client or peer (presented by members), " +
 		"operator, client-ca or peer-ca.",
 }, []string{"namespace", "cluster", "certificate"})
 
 // tlsStatus returns status.tls, or nil without TLS.
-func (o *observation) tlsStatus() *v1alpha1.TLSStatus {
-	if o.cluster.Spec.TLS == nil && !o.anyTLS() {
+func (o *observedCluster) tlsStatus() *v1alpha1.TLSStatus {
+	if o.cluster.Spec.TLS == nil && !o.anyPodUsesTLS() {
 		return nil
 	}
-	s := &v1alpha1.TLSStatus{Modes: resources.TLSModesFromAnnotations(nil), Certificates: o.tls.certificates(), Administrators: o.adminCAEnforced()}
+	s := &v1alpha1.TLSStatus{Modes: resources.TLSModesFromAnnotations(nil), Certificates: o.tls.certificateStatuses(), Administrators: o.adminCAEnforced()}
 	if o.statefulSet != nil {
 		s.Modes = resources.TLSModesFromAnnotations(o.statefulSet.Spec.Template.Annotations)
 	}
@@ -40,17 +40,17 @@ func (o *observation) tlsStatus() *v1alpha1.TLSStatus {
 }
 
 // anyPodUsesTLS reports whether any pod or the pod template uses TLS.
-func (o *observation) anyTLS() bool {
-	return slices.ContainsFunc(o.modesInUse(), func(m v1alpha1.TLSModes) bool { return m != resources.TLSModesFromAnnotations(nil) })
+func (o *observedCluster) anyPodUsesTLS() bool {
+	return slices.ContainsFunc(o.tlsModesInUse(), func(m v1alpha1.TLSModes) bool { return m != resources.TLSModesFromAnnotations(nil) })
 }
 
 // certPEMsByName returns the PEM-encoded certificates in use, by name.
-func (t *tlsState) pems() map[string][]byte {
-	pems := map[string][]byte{"operator": t.operator.Cert}
-	for _, e := range clientAndPeer {
-		pems[string(e)] = t.certs[e].Cert
+func (t *tlsState) certPEMsByName() map[string][]byte {
+	pems := map[string][]byte{"operator": t.operatorClientCert.Cert}
+	for _, e := range clientAndPeerCertRoles {
+		pems[string(e)] = t.publishedCertsByRole[e].Cert
 		if t.caSecret != nil {
-			pems[string(e)+"-ca"] = t.caSecret.Data[e.CACertKey()]
+			pems[string(e)+"-ca"] = t.caSecret.Data[e.CACertDataKey()]
 		}
 	}
 	maps.DeleteFunc(pems, func(_ string, text []byte) bool { return pki.NotAfter(text).IsZero() })
@@ -58,9 +58,9 @@ func (t *tlsState) pems() map[string][]byte {
 }
 
 // certificateStatuses returns the status of the certificates in use, sorted by name.
-func (t *tlsState) certificates() []v1alpha1.CertificateStatus {
+func (t *tlsState) certificateStatuses() []v1alpha1.CertificateStatus {
 	var out []v1alpha1.CertificateStatus
-	for name, text := range t.pems() {
+	for name, text := range t.certPEMsByName() {
 		out = append(out, v1alpha1.CertificateStatus{Name: name, NotAfter: metav1.NewTime(pki.NotAfter(text))})
 	}
 	slices.SortFunc(out, func(a, b v1alpha1.CertificateStatus) int { return strings.Compare(a.Name, b.Name) })
@@ -69,10 +69,10 @@ func (t *tlsState) certificates() []v1alpha1.CertificateStatus {
 
 // firstExpiringCertificate returns the certificate that expires first, among those that have expired or are
 // overdue for renewal. The name is empty if there is none.
-func (t *tlsState) firstExpiring(now time.Time) v1alpha1.CertificateStatus {
+func (t *tlsState) firstExpiringCertificate(now time.Time) v1alpha1.CertificateStatus {
 	var out v1alpha1.CertificateStatus
-	pems := t.pems()
-	for _, c := range t.certificates() {
+	pems := t.certPEMsByName()
+	for _, c := range t.certificateStatuses() {
 		if pki.ExpiresSoon(pems[c.Name], now) && (out.Name == "" || c.NotAfter.Before(&out.NotAfter)) {
 			out = c
 		}
@@ -82,68 +82,68 @@ func (t *tlsState) firstExpiring(now time.Time) v1alpha1.CertificateStatus {
 
 // reportCertificateExpiry sets the certificate expiry metrics. It emits a warning event once for each
 // certificate that TLSReady reports as expiring or expired.
-func (r *Reconciler) reportCertificates(o *observation, updated *v1alpha1.MetaStoreCluster) {
+func (r *Reconciler) reportCertificateExpiry(o *observedCluster, updated *v1alpha1.MetaStoreCluster) {
 	unused := map[string]bool{"operator": true}
-	for _, e := range clientAndPeer {
+	for _, e := range clientAndPeerCertRoles {
 		unused[string(e)], unused[string(e)+"-ca"] = true, true
 	}
 	if updated.Status.TLS != nil {
 		for _, c := range updated.Status.TLS.Certificates {
-			certificateExpiry.WithLabelValues(o.cluster.Namespace, o.cluster.Name, c.Name).Set(float64(c.NotAfter.Unix()))
+			certificateExpiryGauge.WithLabelValues(o.cluster.Namespace, o.cluster.Name, c.Name).Set(float64(c.NotAfter.Unix()))
 			delete(unused, c.Name)
 		}
 	}
 	for name := range unused {
-		certificateExpiry.DeleteLabelValues(o.cluster.Namespace, o.cluster.Name, name)
+		certificateExpiryGauge.DeleteLabelValues(o.cluster.Namespace, o.cluster.Name, name)
 	}
 	previous := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionTLSReady)
 	current := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionTLSReady)
-	if current != nil && (current.Reason == plan.ReasonCertificateExpiring || current.Reason == reasonExpired) && (previous == nil || withoutCause(previous.Message) != withoutCause(current.Message)) {
-		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Certificates", "%s", current.Message)
+	if current != nil && (current.Reason == plan.ReasonCertificateExpiring || current.Reason == reasonCertificateExpired) && (previous == nil || stripCauseFromMessage(previous.Message) != stripCauseFromMessage(current.Message)) {
+		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, current.Reason, "Certificates", "%s", current.Message)
 	}
 }
 
 // tlsReadyCondition returns the TLSReady condition. ok is false without TLS. Certificate problems take
 // precedence over a pending change of TLS modes.
-func (o *observation) tlsReady() (c metav1.Condition, ok bool) {
+func (o *observedCluster) tlsReadyCondition() (c metav1.Condition, ok bool) {
 	if o.tlsStatus() == nil {
 		return metav1.Condition{}, false
 	}
-	desired, expiring := resources.TLSModesFromAnnotations(nil), o.tls.firstExpiring(o.now)
-	if m := desiredModes(o.cluster); m.Client != "" {
+	desired, expiring := resources.TLSModesFromAnnotations(nil), o.tls.firstExpiringCertificate(o.now)
+	if m := desiredTLSModes(o.cluster); m.Client != "" {
 		desired.Client = m.Client
 	}
-	if m := desiredModes(o.cluster); m.Peer != "" {
+	if m := desiredTLSModes(o.cluster); m.Peer != "" {
 		desired.Peer = m.Peer
 	}
 	expiry := expiring.NotAfter.UTC().Format(time.RFC3339)
 	switch {
 	case expiring.Name != "" && !o.now.Before(expiring.NotAfter.Time):
-		return kube.False(reasonExpired, fmt.Sprintf("the certificate %q expired at %s%s", expiring.Name, expiry, o.tlsProblemSuffix())), true
-	case o.tls.problem != "":
-		return kube.False(plan.ReasonCertificatesMissing, o.tls.problem), true
-	case o.statefulSet == nil || slices.ContainsFunc(o.modesInUse(), func(m v1alpha1.TLSModes) bool { return m != desired }):
-		return kube.False("ModesDiffer", fmt.Sprintf("switching the members to client TLS mode %s and peer TLS mode %s", desired.Client, desired.Peer)), true
+		return kube.FalseCondition(reasonCertificateExpired, fmt.Sprintf("the certificate %q expired at %s%s", expiring.Name, expiry, o.tlsProblemMessageSuffix())), true
+	case o.tls.problemMessage != "":
+		return kube.FalseCondition(plan.ReasonCertificatesMissing, o.tls.problemMessage), true
+	case o.statefulSet == nil || slices.ContainsFunc(o.tlsModesInUse(), func(m v1alpha1.TLSModes) bool { return m != desired }):
+		return kube.FalseCondition("ModesDiffer", fmt.Sprintf("switching the members to client TLS mode %s and peer TLS mode %s", desired.Client, desired.Peer)), true
 	case expiring.Name != "":
-		return kube.True(plan.ReasonCertificateExpiring, fmt.Sprintf("the certificate %q expires at %s and has not been renewed", expiring.Name, expiry)), true
+		return kube.TrueCondition(plan.ReasonCertificateExpiring, fmt.Sprintf("the certificate %q expires at %s and has not been renewed", expiring.Name, expiry)), true
 	}
 	message := "members use client TLS mode " + string(desired.Client) + " and peer TLS mode " + string(desired.Peer)
 	if name := resources.ClientSecretName(o.cluster.Name); o.tls.clientSecretName != "" && o.tls.clientSecretName != name {
 		message += fmt.Sprintf("; the client credentials are in Secret %s, because %s belongs to another cluster", o.tls.clientSecretName, name)
 	}
-	return kube.True("CertificatesHold", message), true
+	return kube.TrueCondition("CertificatesHold", message), true
 }
 
-func (o *observation) tlsProblemSuffix() string {
-	if o.tls.problem == "" {
+func (o *observedCluster) tlsProblemMessageSuffix() string {
+	if o.tls.problemMessage == "" {
 		return ""
 	}
-	return ": " + o.tls.problem
+	return ": " + o.tls.problemMessage
 }
 
 // stripCauseFromMessage strips the trailing cause from a message, because the cause may change on every
 // reconcile.
-func withoutCause(message string) string {
+func stripCauseFromMessage(message string) string {
 	message, _, _ = strings.Cut(message, ": ")
 	return message
 }

@@ -43,23 +43,23 @@ func (f *tlsFixture) setSource(source v1alpha1.TLSSource) {
 }
 
 // settle applies the Secrets that observeTLS queues, one per reconcile, until it queues none.
-func (f *tlsFixture) settle() *observation {
+func (f *tlsFixture) settle() *observedCluster {
 	f.t.Helper()
 	r := &Reconciler{
-		Client: f.client, Live: f.client, Now: func() time.Time { return f.now },
-		Certificates: pki.Lifetimes{CA: 1000 * time.Hour, Certificate: 90 * time.Hour, PropagationDelay: time.Second},
+		Client: f.client, APIReader: f.client, Now: func() time.Time { return f.now },
+		CertificateLifetimes: pki.Lifetimes{CA: 1000 * time.Hour, LeafCertificate: 90 * time.Hour, SecretPropagationDelay: time.Second},
 	}
 	for range 20 {
-		f.now = f.now.Add(r.Certificates.PropagationDelay + time.Second) // annotations have whole seconds
-		o := r.newObservation(f.client, f.cluster)
-		o.expanded = f.cluster
+		f.now = f.now.Add(r.CertificateLifetimes.SecretPropagationDelay + time.Second) // annotations have whole seconds
+		o := r.newObservedCluster(f.client, f.cluster)
+		o.clusterWithExpandedStorage = f.cluster
 		if err := r.observeTLS(f.t.Context(), o); err != nil {
 			f.t.Fatal(err)
 		}
-		if len(o.applyOrder) == 0 {
+		if len(o.objectNamesInApplyOrder) == 0 {
 			return o
 		}
-		if err := kube.Apply(f.t.Context(), f.client, f.client, o.toApply[o.applyOrder[0]], ""); err != nil {
+		if err := kube.ServerSideApply(f.t.Context(), f.client, f.client, o.objectsToApplyByName[o.objectNamesInApplyOrder[0]], ""); err != nil {
 			f.t.Fatal(err)
 		}
 	}
@@ -76,17 +76,17 @@ func (f *tlsFixture) create(s *corev1.Secret) {
 
 func TestDamagedKeysAreReplaced(t *testing.T) {
 	f := newTLSFixture(t)
-	s := f.settle().tls.published
+	s := f.settle().tls.mountedSecret
 	patch := client.MergeFrom(s.DeepCopy())
 	s.Data["peer.key"], s.Data["client-ca.crt"] = []byte("damaged"), []byte("damaged")
 	if err := f.client.Patch(t.Context(), s, patch); err != nil {
 		t.Fatal(err)
 	}
-	data := f.settle().tls.published.Data
-	if !(pki.Pair{Cert: data["peer.crt"], Key: data["peer.key"]}).KeyMatches() {
+	data := f.settle().tls.mountedSecret.Data
+	if !(pki.KeyPair{Cert: data["peer.crt"], Key: data["peer.key"]}).KeyMatchesCert() {
 		t.Error("the peer key does not match its certificate")
 	}
-	if !pki.SignedBy(data["client.crt"], data["client-ca.crt"]) {
+	if !pki.IsSignedBy(data["client.crt"], data["client-ca.crt"]) {
 		t.Error("the client CA has not signed the serving certificate")
 	}
 }
@@ -95,8 +95,8 @@ func TestDamagedKeysAreReplaced(t *testing.T) {
 func TestServingCertificateAllowsClientAuthOnlyIfRequired(t *testing.T) {
 	f := newTLSFixture(t)
 	asClient := func() error {
-		pair := f.settle().tls.certs[resources.RoleClient].Pair
-		return pki.Validate(pair, []string{"localhost"}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, f.now)
+		pair := f.settle().tls.publishedCertsByRole[resources.RoleClient].KeyPair
+		return pki.ValidateKeyPair(pair, []string{"localhost"}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, f.now)
 	}
 	if asClient() == nil {
 		t.Error("the certificate allows client authentication although clients need no certificate")
@@ -114,19 +114,19 @@ func TestUserSecretReplacesOwnCA(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request := pki.Request{Names: resources.ServerNames(f.cluster, resources.RoleClient, "kube.test"), Usages: requiredUsages(resources.RolePeer)}
-	pair, err := pki.Issue(ca, request, 90*time.Hour, f.now)
+	request := pki.CertRequest{SubjectAltNames: resources.ServerCertDNSNames(f.cluster, resources.RoleClient, "kube.test"), Usages: requiredKeyUsages(resources.RolePeer)}
+	pair, err := pki.IssueCertificate(ca, request, 90*time.Hour, f.now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.create(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "mine"}, Data: secretData(pair)})
+	f.create(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "mine"}, Data: keyPairToSecretData(pair)})
 	f.setSource(v1alpha1.TLSSource{SecretRef: &v1alpha1.SecretRef{Name: "mine"}})
 	o := f.settle()
-	if !bytes.Equal(o.tls.published.Data["client-ca.crt"], ca.Cert) {
+	if !bytes.Equal(o.tls.mountedSecret.Data["client-ca.crt"], ca.Cert) {
 		t.Error("members do not trust the user's CA alone")
 	}
-	if o.tls.problem != "" {
-		t.Errorf("TLSReady would be false: %s", o.tls.problem)
+	if o.tls.problemMessage != "" {
+		t.Errorf("TLSReady would be false: %s", o.tls.problemMessage)
 	}
 }
 
@@ -151,13 +151,13 @@ func TestForeignCASecretIsNotAdopted(t *testing.T) {
 	f := newTLSFixture(t)
 	foreign := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "x-ca"}, Data: map[string][]byte{"a": []byte("b")}}
 	f.create(foreign)
-	if got := f.settle().planTLS().Problem; !strings.HasPrefix(got, "Secret x-ca already exists and is not managed by the operator") {
+	if got := f.settle().toPlannerTLS().CertificateProblem; !strings.HasPrefix(got, "Secret x-ca already exists and is not managed by the operator") {
 		t.Errorf("got the problem %q", got)
 	}
 	if err := f.client.Delete(t.Context(), foreign, client.Preconditions{ResourceVersion: &foreign.ResourceVersion}); err != nil {
 		t.Fatalf("delete the unmodified Secret: %v", err)
 	}
-	if got := f.settle().planTLS(); got.Problem != "" || !got.ClientCertReady || !got.PeerCertReady {
+	if got := f.settle().toPlannerTLS(); got.CertificateProblem != "" || !got.ClientCertReady || !got.PeerCertReady {
 		t.Errorf("after the Secret was deleted: %+v", got)
 	}
 }
@@ -166,12 +166,12 @@ func TestForeignCASecretIsNotAdopted(t *testing.T) {
 // x-client-tls.
 func TestSecretNameCollisionBetweenClusters(t *testing.T) {
 	f := newTLSFixture(t)
-	settle := func(name string) *observation {
+	settle := func(name string) *observedCluster {
 		f.cluster.Name, f.cluster.UID = name, types.UID(name)
 		return f.settle()
 	}
 	for _, name := range []string{"x-client", "x", "y", "y-client"} {
-		if got := settle(name).planTLS(); got.Problem != "" || !got.ClientCertReady || !got.PeerCertReady {
+		if got := settle(name).toPlannerTLS(); got.CertificateProblem != "" || !got.ClientCertReady || !got.PeerCertReady {
 			t.Fatalf("cluster %s cannot start: %+v", name, got)
 		}
 	}
@@ -185,14 +185,14 @@ func TestSecretNameCollisionBetweenClusters(t *testing.T) {
 		}
 	}
 
-	withSet := func(name string) *observation {
+	withSet := func(name string) *observedCluster {
 		o := settle(name)
-		o.modes = desiredModes(o.cluster)
-		o.statefulSet = (&Reconciler{}).builder(o).StatefulSet(1)
+		o.podTemplateTLSModes = desiredTLSModes(o.cluster)
+		o.statefulSet = (&Reconciler{}).newResourceBuilder(o).StatefulSet(1)
 		return o
 	}
 	const hint = "in Secret x.client-tls, because x-client-tls belongs to another cluster"
-	if ready, _ := withSet("x").tlsReady(); !strings.Contains(ready.Message, hint) {
+	if ready, _ := withSet("x").tlsReadyCondition(); !strings.Contains(ready.Message, hint) {
 		t.Errorf("TLSReady says %q, want %q", ready.Message, hint)
 	}
 	mounted := func() string { return withSet("y-client").statefulSet.Spec.Template.Spec.Volumes[1].Secret.SecretName }

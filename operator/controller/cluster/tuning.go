@@ -14,13 +14,13 @@ import (
 // countMembersMatchingTuning counts the members that report exactly the settings derived from the spec, and
 // describes the first mismatch. It considers only pods with the latest revision, and skips members that do
 // not report their settings.
-func (o *observation) confirmedTuning() (matching int32, difference string) {
-	for _, ordinal := range ordinals(o.pods) {
-		s, ok := o.status(ordinal)
-		if !ok || s.Settings == "" || o.state.StatefulSet == nil || o.state.Pods[ordinal].Revision != o.state.StatefulSet.Revision {
+func (o *observedCluster) countMembersMatchingTuning() (matching int32, difference string) {
+	for _, ordinal := range sortedOrdinals(o.podsByOrdinal) {
+		s, ok := o.reportedMemberStatus(ordinal)
+		if !ok || s.EffectiveTuningJSON == "" || o.plannerState.StatefulSet == nil || o.plannerState.PodsByOrdinal[ordinal].ControllerRevision != o.plannerState.StatefulSet.UpdateRevision {
 			continue
 		}
-		switch d := settingsDifference(o.tuning, s.Settings); {
+		switch d := describeTuningMismatch(o.effectiveTuning, s.EffectiveTuningJSON); {
 		case d == "":
 			matching++
 		case difference == "":
@@ -32,7 +32,7 @@ func (o *observation) confirmedTuning() (matching int32, difference string) {
 
 // describeTuningMismatch describes the first setting with an unexpected value, or returns "" if all match. If
 // the spec sets no Go memory limit, the server may choose its own.
-func settingsDifference(desired v1alpha1.EffectiveTuning, reported string) string {
+func describeTuningMismatch(desired v1alpha1.EffectiveTuning, reported string) string {
 	var actual v1alpha1.EffectiveTuning
 	if err := json.Unmarshal([]byte(reported), &actual); err != nil {
 		return fmt.Sprintf("settings that cannot be parsed: %v", err)
@@ -41,7 +41,7 @@ func settingsDifference(desired v1alpha1.EffectiveTuning, reported string) strin
 	if desired.GoMemLimitBytes == 0 {
 		actual.GoMemLimitBytes = 0
 	}
-	want, existing := flatten(desired), flatten(actual)
+	want, existing := tuningValuesByName(desired), tuningValuesByName(actual)
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		if !strings.EqualFold(want[name], existing[name]) {
 			return fmt.Sprintf("%s %s instead of %s", name, existing[name], want[name])
@@ -51,7 +51,7 @@ func settingsDifference(desired v1alpha1.EffectiveTuning, reported string) strin
 }
 
 // tuningValuesByName returns the value of each setting as a string, by name.
-func flatten(t v1alpha1.EffectiveTuning) map[string]string {
+func tuningValuesByName(t v1alpha1.EffectiveTuning) map[string]string {
 	out := map[string]string{"goMemLimitBytes": fmt.Sprint(t.GoMemLimitBytes)}
 	if t.RocksDB == nil {
 		return out

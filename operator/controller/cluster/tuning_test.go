@@ -44,13 +44,13 @@ func TestSettingsDifference(t *testing.T) {
 		{"another engine", tell(func(e *v1alpha1.EffectiveTuning) { e.RocksDB = nil }), "rocksdb.blockCacheBytes  instead of"},
 		{"no JSON", "{", "cannot be parsed"},
 	} {
-		got := settingsDifference(desired, c.told)
+		got := describeTuningMismatch(desired, c.told)
 		if c.want == "" && got != "" || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
 	desired.GoMemLimitBytes = 0
-	if got := settingsDifference(desired, tell(func(e *v1alpha1.EffectiveTuning) { e.GoMemLimitBytes = 1 << 30 })); got != "" {
+	if got := describeTuningMismatch(desired, tell(func(e *v1alpha1.EffectiveTuning) { e.GoMemLimitBytes = 1 << 30 })); got != "" {
 		t.Errorf("a heap limit of the server's own: %q", got)
 	}
 }

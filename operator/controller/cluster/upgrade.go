@@ -18,77 +18,77 @@ import (
 
 // Reasons of the condition UpgradeFinished.
 const (
-	reasonUpgradeFinished  = "Finished"
-	reasonRollbackPossible = "RollbackPossible"
-	reasonMixedVersions    = "MixedVersions"
-	reasonLevelUnknown     = "FeatureLevelUnknown"
+	reasonUpgradeFinished     = "Finished"
+	reasonRollbackPossible    = "RollbackPossible"
+	reasonMixedVersions       = "MixedVersions"
+	reasonFeatureLevelUnknown = "FeatureLevelUnknown"
 )
 
 // upgradeState is what a reconcile observed about the feature level. A zero field leaves the status
 // unchanged.
 type upgradeState struct {
-	level     uint32
-	condition metav1.Condition
+	featureLevel      uint32
+	finishedCondition metav1.Condition
 }
 
 // finishUpgrade reads the cluster's feature level, and raises it if spec.update.finishUpgrade names
 // the version of all members. Raising it cannot be undone, so it waits until the planner has nothing
 // left to do: a rollback that was just requested takes precedence.
-func (r *Reconciler) finishUpgrade(ctx context.Context, o *observation, d plan.Decision) upgradeState {
-	if versions := slices.Compact(o.versions()); len(versions) > 1 {
-		return upgradeState{condition: kube.False(reasonMixedVersions, "the members run different versions: "+strings.Join(versions, ", "))}
+func (r *Reconciler) finishUpgrade(ctx context.Context, o *observedCluster, d plan.Decision) upgradeState {
+	if versions := slices.Compact(o.sortedMemberVersions()); len(versions) > 1 {
+		return upgradeState{finishedCondition: kube.FalseCondition(reasonMixedVersions, "the members run different versions: "+strings.Join(versions, ", "))}
 	}
-	if d.Step.Action != plan.Nothing || o.allMembersReady().Status != metav1.ConditionTrue {
+	if d.Step.Action != plan.NoAction || o.allMembersReadyCondition().Status != metav1.ConditionTrue {
 		return upgradeState{}
 	}
-	steady := d.Reason == plan.ReasonSteady && o.upToDate().Status == metav1.ConditionTrue
-	levels, err := o.access.FeatureLevels(ctx, o.voterEndpoints())
+	steady := d.Reason == plan.ReasonFullyReconciled && o.upToDateCondition().Status == metav1.ConditionTrue
+	levels, err := o.memberClient.FeatureLevels(ctx, o.voterEndpoints())
 	switch {
-	case !steady && (err != nil || levels.Used >= levels.Supported):
-		return upgradeState{level: levels.Used} // the members may be about to run another version
+	case !steady && (err != nil || levels.ClusterLevel >= levels.MaxSupportedLevel):
+		return upgradeState{featureLevel: levels.ClusterLevel} // the members may be about to run another version
 	case err != nil:
-		return upgradeState{condition: kube.Unknown(reasonLevelUnknown, err.Error())}
-	case levels.Used >= levels.Supported:
-		return upgradeFinished(levels.Used)
+		return upgradeState{finishedCondition: kube.UnknownCondition(reasonFeatureLevelUnknown, err.Error())}
+	case levels.ClusterLevel >= levels.MaxSupportedLevel:
+		return upgradeFinishedState(levels.ClusterLevel)
 	}
-	version := o.newestVersion()
+	version := o.newestMemberVersion()
 	switch {
-	case !approvesUpgrade(o.cluster.Spec.Update, version):
-		return rollbackPossible(levels, "to finish the upgrade, set spec.update.finishUpgrade to "+version)
-	case !steady || len(d.Blocked) > 0:
-		return rollbackPossible(levels, "the upgrade is approved, and will be finished once the cluster is up to date and not "+
+	case !specApprovesUpgrade(o.cluster.Spec.Update, version):
+		return rollbackPossibleState(levels, "to finish the upgrade, set spec.update.finishUpgrade to "+version)
+	case !steady || len(d.BlockingProblems) > 0:
+		return rollbackPossibleState(levels, "the upgrade is approved, and will be finished once the cluster is up to date and not "+
 			"paused, reconciling or stalled")
 	}
-	level, err := o.access.FinishUpgrade(ctx, o.voterEndpoints())
+	level, err := o.memberClient.FinishUpgrade(ctx, o.voterEndpoints())
 	if err != nil { // the request may have taken effect; the next reconcile finds out
-		return upgradeState{levels.Used, kube.Unknown("ActionFailed", err.Error())}
+		return upgradeState{levels.ClusterLevel, kube.UnknownCondition("ActionFailed", err.Error())}
 	}
 	ctrl.LoggerFrom(ctx).Info("upgrade finished", "version", version, "featureLevel", level)
-	r.Events.Eventf(o.cluster, nil, corev1.EventTypeNormal, v1alpha1.ConditionUpgradeFinished, "FinishUpgrade",
+	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeNormal, v1alpha1.ConditionUpgradeFinished, "FinishUpgrade",
 		"finished the upgrade to %s at feature level %d; members can no longer be rolled back", version, level)
-	return upgradeFinished(level)
+	return upgradeFinishedState(level)
 }
 
-func approvesUpgrade(u *v1alpha1.UpdateSpec, version string) bool {
+func specApprovesUpgrade(u *v1alpha1.UpdateSpec, version string) bool {
 	return u != nil && u.FinishUpgrade != "" && strings.TrimPrefix(u.FinishUpgrade, "v") == strings.TrimPrefix(version, "v")
 }
 
-func rollbackPossible(l member.FeatureLevels, advice string) upgradeState {
-	return upgradeState{l.Used, kube.False(reasonRollbackPossible,
-		fmt.Sprintf("the cluster uses feature level %d of %d, and can still be rolled back; %s", l.Used, l.Supported, advice))}
+func rollbackPossibleState(l member.FeatureLevels, advice string) upgradeState {
+	return upgradeState{l.ClusterLevel, kube.FalseCondition(reasonRollbackPossible,
+		fmt.Sprintf("the cluster uses feature level %d of %d, and can still be rolled back; %s", l.ClusterLevel, l.MaxSupportedLevel, advice))}
 }
 
-func upgradeFinished(level uint32) upgradeState {
-	return upgradeState{level, kube.True(reasonUpgradeFinished, fmt.Sprintf("the cluster uses feature level %d, the newest that its members support", level))}
+func upgradeFinishedState(level uint32) upgradeState {
+	return upgradeState{level, kube.TrueCondition(reasonUpgradeFinished, fmt.Sprintf("the cluster uses feature level %d, the newest that its members support", level))}
 }
 
 // setUpgradeStatus adds the feature level and the condition UpgradeFinished to a status.
-func (o *observation) reportUpgrade(s *v1alpha1.MetaStoreClusterStatus) {
+func (o *observedCluster) setUpgradeStatus(s *v1alpha1.MetaStoreClusterStatus) {
 	s.FeatureLevel = o.cluster.Status.FeatureLevel
-	if o.upgrade.level != 0 {
-		s.FeatureLevel = int32(o.upgrade.level)
+	if o.upgrade.featureLevel != 0 {
+		s.FeatureLevel = int32(o.upgrade.featureLevel)
 	}
-	if o.upgrade.condition.Status != "" {
-		kube.SetCondition(&s.Conditions, o.cluster, o.now, v1alpha1.ConditionUpgradeFinished, o.upgrade.condition)
+	if o.upgrade.finishedCondition.Status != "" {
+		kube.SetCondition(&s.Conditions, o.cluster, o.now, v1alpha1.ConditionUpgradeFinished, o.upgrade.finishedCondition)
 	}
 }

@@ -23,9 +23,9 @@ import (
 
 const (
 	// expansionProgressTimeout is how long a requested expansion may go without any report from the driver.
-	expansionSilenceTimeout = 10 * time.Minute
+	expansionProgressTimeout = 10 * time.Minute
 	// finalizerOfflineExpansion holds a terminated pod during offline expansion.
-	finalizerExpansion = "metastore.io/volume-grows"
+	finalizerOfflineExpansion = "metastore.io/volume-grows"
 	// annotationExpansionFailed records on a PVC the requested size for which offline expansion timed out.
 	annotationExpansionFailed = "metastore.io/gave-up-growth"
 )
@@ -33,29 +33,29 @@ const (
 // fillExpansionState finds the pods that must be restarted for their volumes to be expanded. Offline
 // expansion may take minutes, so a member is stopped for it only if there are at least three voters, or if
 // the member cannot start anyway because its volume is full.
-func (o *observation) fillExpansionState(timeout time.Duration) {
-	w := &o.state
+func (o *observedCluster) fillExpansionState(timeout time.Duration) {
+	w := &o.plannerState
 	anyFailed := false
-	for _, pvc := range o.pvcs {
+	for _, pvc := range o.pvcsByOrdinal {
 		anyFailed = anyFailed || offlineExpansionFailed(pvc)
 	}
-	toleratesDowntime := min(o.voters(), w.Spec.Replicas) > 2 && !w.Spec.OnDelete
-	for ordinal, pvc := range o.pvcs {
-		p, ok := w.Pods[ordinal]
-		v := w.Volumes[ordinal]
+	toleratesDowntime := min(o.voterCount(), w.Spec.Replicas) > 2 && !w.Spec.UsesOnDeleteStrategy
+	for ordinal, pvc := range o.pvcsByOrdinal {
+		p, ok := w.PodsByOrdinal[ordinal]
+		v := w.VolumesByOrdinal[ordinal]
 		willBeReplaced := v.StorageClassDiffers && w.StorageClassError == ""
-		stoppedForExpansion := p.Held && p.Terminating && !p.NodeGone && !p.NodeDown // a pod on a lost node may still be using the volume
+		stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating && !p.NodeDeleted && !p.NodeUnreachable // a pod on a lost node may still be using the volume
 		switch {
 		case ok && needsRestartToResize(pvc, p.CreatedAt, o.now, timeout):
-			p.NeedsRestart = plan.RestartForFileSystemResize
+			p.PendingRestartReason = plan.RestartForFileSystemResize
 		case ok && !anyFailed && needsOfflineExpansion(pvc, stoppedForExpansion) &&
-			!v.Terminating && (p.ExitCode == plan.ExitVolumeFull || !willBeReplaced && (stoppedForExpansion || p.Ready && toleratesDowntime)):
-			p.NeedsRestart = plan.RestartForOfflineExpansion
+			!v.Terminating && (p.ExitCode == plan.ExitCodeVolumeFull || !willBeReplaced && (stoppedForExpansion || p.Ready && toleratesDowntime)):
+			p.PendingRestartReason = plan.RestartForOfflineExpansion
 		}
-		v.ExpansionStuck = o.expansionProblem(pvc, p) != ""
-		w.Volumes[ordinal] = v
+		v.ExpansionStuck = o.volumeExpansionProblem(pvc, p) != ""
+		w.VolumesByOrdinal[ordinal] = v
 		if ok {
-			w.Pods[ordinal] = p
+			w.PodsByOrdinal[ordinal] = p
 		}
 	}
 }
@@ -65,7 +65,7 @@ func (o *observation) fillExpansionState(timeout time.Duration) {
 func needsRestartToResize(c *corev1.PersistentVolumeClaim, podCreated, now time.Time, timeout time.Duration) bool {
 	pending, failed := pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending), pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
 	return pending != nil && podCreated.Before(pending.LastTransitionTime.Time) && now.Sub(pending.LastTransitionTime.Time) >= timeout &&
-		(failed == nil || rejectedAsInUse(failed)) // the kubelet retries after other errors
+		(failed == nil || resizeRejectedAsInUse(failed)) // the kubelet retries after other errors
 }
 
 // needsOfflineExpansion reports whether a volume can be expanded only while no pod uses it. While the member
@@ -73,41 +73,41 @@ func needsRestartToResize(c *corev1.PersistentVolumeClaim, podCreated, now time.
 func needsOfflineExpansion(c *corev1.PersistentVolumeClaim, stoppedForExpansion bool) bool {
 	failed := pvcCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
 	return pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending) == nil &&
-		isTooSmall(c) &&
-		(stoppedForExpansion || failed != nil && rejectedAsInUse(failed))
+		capacityBelowRequest(c) &&
+		(stoppedForExpansion || failed != nil && resizeRejectedAsInUse(failed))
 }
 
-func isTooSmall(c *corev1.PersistentVolumeClaim) bool {
+func capacityBelowRequest(c *corev1.PersistentVolumeClaim) bool {
 	return c.Status.Phase == corev1.ClaimBound && c.Status.Capacity.Storage().Cmp(*c.Spec.Resources.Requests.Storage()) < 0
 }
 
 // offlineExpansionFailed reports whether offline expansion to the PVC's current request has timed out.
 func offlineExpansionFailed(c *corev1.PersistentVolumeClaim) bool {
-	return isTooSmall(c) && c.Annotations[annotationExpansionFailed] == c.Spec.Resources.Requests.Storage().String()
+	return capacityBelowRequest(c) && c.Annotations[annotationExpansionFailed] == c.Spec.Resources.Requests.Storage().String()
 }
 
 // volumeExpansionProblem explains why a volume is not being expanded, or returns "" if nothing is wrong.
 // Versions of external-resizer before v1.13 do not record the driver's error on the PVC.
-func (o *observation) expansionProblem(c *corev1.PersistentVolumeClaim, p plan.Pod) string {
+func (o *observedCluster) volumeExpansionProblem(c *corev1.PersistentVolumeClaim, p plan.Pod) string {
 	const advice = "; if its driver does not support online expansion, set spec.hibernated until this message disappears, or " +
 		"migrate to another storage class (spec.storage.storageClassName)"
 	pending := pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending)
-	if pending == nil && isTooSmall(c) {
+	if pending == nil && capacityBelowRequest(c) {
 		failed := pvcCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
 		switch {
-		case p.NeedsRestart == plan.RestartForOfflineExpansion:
+		case p.PendingRestartReason == plan.RestartForOfflineExpansion:
 			return ""
-		case failed == nil && o.now.Before(lastAppliedAt(c, o.now).Add(expansionSilenceTimeout)):
+		case failed == nil && o.now.Before(lastAppliedAt(c, o.now).Add(expansionProgressTimeout)):
 			return ""
 		case failed == nil:
 			return fmt.Sprintf("its capacity is still %s instead of %s", c.Status.Capacity.Storage(), c.Spec.Resources.Requests.Storage()) + advice
-		case rejectedAsInUse(failed):
+		case resizeRejectedAsInUse(failed):
 			return failed.Message + advice
 		}
 		return failed.Message
 	}
 	failed := pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
-	if failed == nil || pending != nil && rejectedAsInUse(failed) && p.CreatedAt.Before(pending.LastTransitionTime.Time) {
+	if failed == nil || pending != nil && resizeRejectedAsInUse(failed) && p.CreatedAt.Before(pending.LastTransitionTime.Time) {
 		return "" // the pod will be restarted; see needsRestartToResize
 	}
 	return failed.Message
@@ -116,24 +116,24 @@ func (o *observation) expansionProblem(c *corev1.PersistentVolumeClaim, p plan.P
 // setPodFinalizer adds or removes the finalizer that holds a pod during offline expansion.
 func (r *Reconciler) setPodFinalizer(ctx context.Context, pod *corev1.Pod, on bool) error {
 	if pod == nil {
-		return kube.ErrStale
+		return kube.ErrStaleObservation
 	}
-	err := kube.PatchObserved(ctx, r.Client, pod, finalizerPatch(pod, finalizerExpansion, on))
+	err := kube.PatchIfUIDMatches(ctx, r.Client, pod, finalizerPatch(pod, finalizerOfflineExpansion, on))
 	if apierrors.IsNotFound(err) {
-		return fmt.Errorf("patch pod %s: %w", pod.Name, kube.ErrStale)
+		return fmt.Errorf("patch pod %s: %w", pod.Name, kube.ErrStaleObservation)
 	}
 	return err
 }
 
 // removePodFinalizers removes the finalizer from the pods of a cluster that was deleted during offline
 // expansion.
-func (r *Reconciler) releasePods(ctx context.Context, cluster client.ObjectKey) error {
+func (r *Reconciler) removePodFinalizers(ctx context.Context, cluster client.ObjectKey) error {
 	list := &corev1.PodList{}
 	if err := r.Client.List(ctx, list, memberListOptions(cluster)...); err != nil {
 		return fmt.Errorf("list pods: %w", err)
 	}
 	for i := range list.Items {
-		if pod := &list.Items[i]; slices.Contains(pod.Finalizers, finalizerExpansion) {
+		if pod := &list.Items[i]; slices.Contains(pod.Finalizers, finalizerOfflineExpansion) {
 			if err := r.setPodFinalizer(ctx, pod, false); err != nil {
 				return err
 			}
@@ -153,6 +153,6 @@ func pvcCondition(c *corev1.PersistentVolumeClaim, t corev1.PersistentVolumeClai
 }
 
 // resizeRejectedAsInUse reports whether the driver refused to expand a volume because it is in use.
-func rejectedAsInUse(failed *corev1.PersistentVolumeClaimCondition) bool {
+func resizeRejectedAsInUse(failed *corev1.PersistentVolumeClaimCondition) bool {
 	return strings.Contains(failed.Message, codes.FailedPrecondition.String())
 }

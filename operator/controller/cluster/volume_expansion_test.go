@@ -62,7 +62,7 @@ func TestVolumeExpansionState(t *testing.T) {
 			pvc.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("2Gi")}
 		}
 		pvc.ManagedFields = []metav1.ManagedFieldsEntry{{Manager: resources.FieldManager, Time: &metav1.Time{Time: now.Add(-c.since)}}}
-		if got := (&observation{now: now}).expansionProblem(pvc, plan.Pod{CreatedAt: now.Add(-c.pod)}); (got == "") != (c.problem == "") || !strings.Contains(got, c.problem) {
+		if got := (&observedCluster{now: now}).volumeExpansionProblem(pvc, plan.Pod{CreatedAt: now.Add(-c.pod)}); (got == "") != (c.problem == "") || !strings.Contains(got, c.problem) {
 			t.Errorf("%s: the problem is %q", c.what, got)
 		}
 	}
@@ -73,49 +73,57 @@ func TestVolumeExpansionState(t *testing.T) {
 func TestOfflineExpansionRestarts(t *testing.T) {
 	for _, c := range []struct {
 		what   string
-		change func(*observation)
+		change func(*observedCluster)
 		want   plan.RestartReason
 	}{
-		{"one of three", func(*observation) {}, plan.RestartForOfflineExpansion},
-		{"the only one", func(o *observation) { o.state.Spec.Replicas = 1 }, ""},
-		{"the only one, whose volume is full", func(o *observation) {
-			o.state.Spec.Replicas, o.state.Pods = 1, map[int]plan.Pod{0: {ExitCode: plan.ExitVolumeFull}}
+		{"one of three", func(*observedCluster) {}, plan.RestartForOfflineExpansion},
+		{"the only one", func(o *observedCluster) { o.plannerState.Spec.Replicas = 1 }, ""},
+		{"the only one, whose volume is full", func(o *observedCluster) {
+			o.plannerState.Spec.Replicas, o.plannerState.PodsByOrdinal = 1, map[int]plan.Pod{0: {ExitCode: plan.ExitCodeVolumeFull}}
 		}, plan.RestartForOfflineExpansion},
-		{"the only one, which is to get company", func(o *observation) {
-			o.state.MembershipKnown, o.state.Members = true, []plan.Member{{}}
+		{"the only one, which is to get company", func(o *observedCluster) {
+			o.plannerState.MembershipKnown, o.plannerState.Members = true, []plan.Member{{}}
 		}, ""},
-		{"one that starts", func(o *observation) { o.state.Pods = map[int]plan.Pod{0: {Running: true}} }, ""},
-		{"users restart the pods", func(o *observation) { o.state.Spec.OnDelete = true }, ""},
-		{"its node does not answer", func(o *observation) { o.state.Pods[0] = plan.Pod{Held: true, Terminating: true, NodeDown: true} }, ""},
-		{"the driver tries again", func(o *observation) {
-			o.state.Pods[0] = plan.Pod{Held: true, Terminating: true}
-			o.pvcs[0].Status.Conditions = nil
+		{"one that starts", func(o *observedCluster) { o.plannerState.PodsByOrdinal = map[int]plan.Pod{0: {Running: true}} }, ""},
+		{"users restart the pods", func(o *observedCluster) { o.plannerState.Spec.UsesOnDeleteStrategy = true }, ""},
+		{"its node does not answer", func(o *observedCluster) {
+			o.plannerState.PodsByOrdinal[0] = plan.Pod{HasExpansionFinalizer: true, Terminating: true, NodeUnreachable: true}
+		}, ""},
+		{"the driver tries again", func(o *observedCluster) {
+			o.plannerState.PodsByOrdinal[0] = plan.Pod{HasExpansionFinalizer: true, Terminating: true}
+			o.pvcsByOrdinal[0].Status.Conditions = nil
 		}, plan.RestartForOfflineExpansion},
-		{"it has grown", func(o *observation) { o.pvcs[0].Status.Capacity = o.pvcs[0].Spec.Resources.Requests }, ""},
-		{"only the file system is left", func(o *observation) {
-			o.pvcs[0].Status.Conditions = append(o.pvcs[0].Status.Conditions, corev1.PersistentVolumeClaimCondition{Type: filePending, Status: corev1.ConditionTrue})
+		{"it has grown", func(o *observedCluster) {
+			o.pvcsByOrdinal[0].Status.Capacity = o.pvcsByOrdinal[0].Spec.Resources.Requests
 		}, ""},
-		{"its claim is being deleted", func(o *observation) { o.state.Volumes[0] = plan.Volume{Terminating: true} }, ""},
-		{"its claim is being deleted, and the volume is full", func(o *observation) {
-			o.state.Pods[0], o.state.Volumes[0] = plan.Pod{ExitCode: plan.ExitVolumeFull}, plan.Volume{Terminating: true}
+		{"only the file system is left", func(o *observedCluster) {
+			o.pvcsByOrdinal[0].Status.Conditions = append(o.pvcsByOrdinal[0].Status.Conditions, corev1.PersistentVolumeClaimCondition{Type: filePending, Status: corev1.ConditionTrue})
 		}, ""},
-		{"it gets another class", func(o *observation) { o.state.Volumes[0] = plan.Volume{StorageClassDiffers: true} }, ""},
-		{"it was in vain", func(o *observation) { o.pvcs[0].Annotations = map[string]string{annotationExpansionFailed: "2Gi"} }, ""},
-		{"it was in vain for another member", func(o *observation) {
-			o.pvcs[1] = o.pvcs[0].DeepCopy()
-			o.pvcs[1].Annotations = map[string]string{annotationExpansionFailed: "2Gi"}
+		{"its claim is being deleted", func(o *observedCluster) { o.plannerState.VolumesByOrdinal[0] = plan.Volume{Terminating: true} }, ""},
+		{"its claim is being deleted, and the volume is full", func(o *observedCluster) {
+			o.plannerState.PodsByOrdinal[0], o.plannerState.VolumesByOrdinal[0] = plan.Pod{ExitCode: plan.ExitCodeVolumeFull}, plan.Volume{Terminating: true}
 		}, ""},
-		{"it was in vain for another size", func(o *observation) { o.pvcs[0].Annotations = map[string]string{annotationExpansionFailed: "1Gi"} }, plan.RestartForOfflineExpansion},
+		{"it gets another class", func(o *observedCluster) { o.plannerState.VolumesByOrdinal[0] = plan.Volume{StorageClassDiffers: true} }, ""},
+		{"it was in vain", func(o *observedCluster) {
+			o.pvcsByOrdinal[0].Annotations = map[string]string{annotationExpansionFailed: "2Gi"}
+		}, ""},
+		{"it was in vain for another member", func(o *observedCluster) {
+			o.pvcsByOrdinal[1] = o.pvcsByOrdinal[0].DeepCopy()
+			o.pvcsByOrdinal[1].Annotations = map[string]string{annotationExpansionFailed: "2Gi"}
+		}, ""},
+		{"it was in vain for another size", func(o *observedCluster) {
+			o.pvcsByOrdinal[0].Annotations = map[string]string{annotationExpansionFailed: "1Gi"}
+		}, plan.RestartForOfflineExpansion},
 	} {
 		pvc := &corev1.PersistentVolumeClaim{}
 		pvc.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("2Gi")}
 		pvc.Status.Phase, pvc.Status.Capacity = corev1.ClaimBound, corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")}
 		pvc.Status.Conditions = []corev1.PersistentVolumeClaimCondition{{Type: driverFailed, Status: corev1.ConditionTrue, Message: inUse}}
-		o := &observation{pvcs: map[int]*corev1.PersistentVolumeClaim{0: pvc}}
-		o.state.Spec.Replicas, o.state.Pods, o.state.Volumes = 3, map[int]plan.Pod{0: {Ready: true}}, map[int]plan.Volume{}
+		o := &observedCluster{pvcsByOrdinal: map[int]*corev1.PersistentVolumeClaim{0: pvc}}
+		o.plannerState.Spec.Replicas, o.plannerState.PodsByOrdinal, o.plannerState.VolumesByOrdinal = 3, map[int]plan.Pod{0: {Ready: true}}, map[int]plan.Volume{}
 		c.change(o)
 		o.fillExpansionState(time.Minute)
-		if got := o.state.Pods[0].NeedsRestart; got != c.want {
+		if got := o.plannerState.PodsByOrdinal[0].PendingRestartReason; got != c.want {
 			t.Errorf("%s: %q instead of %q", c.what, got, c.want)
 		}
 	}

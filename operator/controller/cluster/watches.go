@@ -15,7 +15,7 @@ import (
 )
 
 // mapObjectToCluster maps a pod or PVC to its cluster by the instance label.
-func clusterOf(_ context.Context, o client.Object) []reconcile.Request {
+func mapObjectToCluster(_ context.Context, o client.Object) []reconcile.Request {
 	name := o.GetLabels()[kube.LabelInstance]
 	if name == "" || o.GetLabels()[kube.LabelComponent] != resources.ComponentMember {
 		return nil
@@ -25,7 +25,7 @@ func clusterOf(_ context.Context, o client.Object) []reconcile.Request {
 
 // mapSecretToClusters maps a Secret to the clusters that read it, so that a change to the Secret takes effect
 // immediately.
-func (r *Reconciler) clustersForSecret(ctx context.Context, o client.Object) []reconcile.Request {
+func (r *Reconciler) mapSecretToClusters(ctx context.Context, o client.Object) []reconcile.Request {
 	list := &v1alpha1.MetaStoreClusterList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(o.GetNamespace())); err != nil {
 		ctrl.LoggerFrom(ctx).Error(err, "failed to list the clusters that reference a Secret", "secret", o.GetName())
@@ -34,7 +34,7 @@ func (r *Reconciler) clustersForSecret(ctx context.Context, o client.Object) []r
 	var out []reconcile.Request
 	for i := range list.Items {
 		c := &list.Items[i]
-		if slices.Contains(referencedSecrets(c), o.GetName()) {
+		if slices.Contains(referencedSecretNames(c), o.GetName()) {
 			out = append(out, reconcile.Request{NamespacedName: types.NamespacedName{Namespace: c.Namespace, Name: c.Name}})
 		}
 	}
@@ -42,7 +42,7 @@ func (r *Reconciler) clustersForSecret(ctx context.Context, o client.Object) []r
 }
 
 // referencedSecretNames returns the names of the Secrets that the operator reads for a cluster.
-func referencedSecrets(c *v1alpha1.MetaStoreCluster) []string {
+func referencedSecretNames(c *v1alpha1.MetaStoreCluster) []string {
 	var out []string
 	if t := c.Spec.TLS; t != nil {
 		out = append(out, managedSecretNames(c)...)
@@ -51,13 +51,13 @@ func referencedSecrets(c *v1alpha1.MetaStoreCluster) []string {
 		}
 	}
 	if a := c.Spec.Auth; a != nil {
-		out = append(out, resources.CredentialsName(c.Name), a.RootCredentialsSecretRef.Name)
+		out = append(out, resources.RootPasswordSecretName(c.Name), a.RootCredentialsSecretRef.Name)
 	}
-	for _, e := range clientAndPeer {
+	for _, e := range clientAndPeerCertRoles {
 		if source := certSource(c, e); source != nil {
 			out = append(out, secretRefNames(source.SecretRef)...)
 			if source.CertManager != nil {
-				out = append(out, resources.CertificateName(c.Name, string(e)), resources.CertificateName(c.Name, operatorCertificate))
+				out = append(out, resources.CertManagerCertificateName(c.Name, string(e)), resources.CertManagerCertificateName(c.Name, operatorCertificateName))
 			}
 		}
 	}
@@ -66,10 +66,10 @@ func referencedSecrets(c *v1alpha1.MetaStoreCluster) []string {
 
 // managedSecretNames returns the names of the Secrets that the operator writes for a cluster.
 func managedSecretNames(c *v1alpha1.MetaStoreCluster) []string {
-	members, clients := resources.CertificatesName(c.Name), resources.ClientSecretName(c.Name)
+	members, clients := resources.MemberTLSSecretName(c.Name), resources.ClientSecretName(c.Name)
 	return []string{
 		members, resources.FallbackSecretName(c.Name, members), clients, resources.FallbackSecretName(c.Name, clients),
-		resources.CASecretName(c.Name), resources.CredentialsName(c.Name),
+		resources.CASecretName(c.Name), resources.RootPasswordSecretName(c.Name),
 	}
 }
 

@@ -44,7 +44,7 @@ var _ = Describe("A client of a cluster with keyspaces", func() {
 		}
 
 		f.edit(withKeyspaces)
-		Eventually(knows(resources.AnnotationKeyspaces)).WithTimeout(waitTimeout).Should(Succeed())
+		Eventually(knows(resources.AnnotationServesKeyspaces)).WithTimeout(waitTimeout).Should(Succeed())
 		Expect(f.condition(v1alpha1.ConditionTLSReady)).To(ContainSubstring("Secret x-ca already exists and is not managed by the operator"))
 		Expect(f.pods()["x-0"].Annotations).NotTo(HaveKey(resources.AnnotationAdminCA))
 

@@ -21,7 +21,7 @@ var _ = Describe("The node architectures allowed for members", func() {
 
 		recorder := newCallRecorder(kube, f.fake)
 		later := f.reconciler(recorder, kube, recorder.access())
-		later.Architectures = []string{"amd64", "arm64"}
+		later.ImageArchitectures = []string{"amd64", "arm64"}
 		reconcileOnce := func() {
 			GinkgoHelper()
 			_, err := later.Reconcile(ctx, request(f))
@@ -34,7 +34,7 @@ var _ = Describe("The node architectures allowed for members", func() {
 		Eventually(func() []string {
 			reconcileOnce()
 			return f.cluster().Status.Architectures
-		}).WithTimeout(waitTimeout).Should(Equal(later.Architectures))
-		Expect(nodes()).To(Equal(later.Architectures))
+		}).WithTimeout(waitTimeout).Should(Equal(later.ImageArchitectures))
+		Expect(nodes()).To(Equal(later.ImageArchitectures))
 	})
 })

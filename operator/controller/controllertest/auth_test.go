@@ -112,7 +112,7 @@ var _ = Describe("Authentication", func() {
 		Expect(f.condition(v1alpha1.ConditionAuthReady)).To(HavePrefix("False CredentialsRefused"))
 		f.writePassword("theirs")
 		f.awaitAuth("theirs")
-		Expect(f.fake.Changes()).NotTo(ContainElement("change password"))
+		Expect(f.fake.ChangeLog()).NotTo(ContainElement("change password"))
 	})
 })
 
@@ -121,7 +121,7 @@ var _ = Describe("An operator that crashes after each authentication RPC", func(
 		f := newFixture(ctx)
 		f.writePassword("first")
 		f.bootstrap(1)
-		before := len(f.fake.Changes())
+		before := len(f.fake.ChangeLog())
 
 		f.edit(withAuth)
 		crashedAfter := f.reconcileUntilReady()
@@ -130,7 +130,7 @@ var _ = Describe("An operator that crashes after each authentication RPC", func(
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Auth = nil })
 		crashedAfter = append(crashedAfter, f.reconcileUntilReady()...)
 
-		Expect(f.fake.Changes()[before:]).To(Equal([]string{"enable auth", "change password", "disable auth"}))
+		Expect(f.fake.ChangeLog()[before:]).To(Equal([]string{"enable auth", "change password", "disable auth"}))
 		for _, call := range []string{"patch x-auth", "enable", "change", "disable", "status"} {
 			Expect(crashedAfter).To(ContainElement(HavePrefix(call)))
 		}

@@ -52,19 +52,19 @@ func (f *backupFixture) addPod(ordinal int) {
 	GinkgoHelper()
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: resources.PodName(f.name, ordinal), Labels: resources.SelectorLabels(f.name)},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: resources.Container, Image: "test"}}},
+		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: resources.MemberContainerName, Image: "test"}}},
 	}
 	Expect(kube.Create(f.ctx, pod)).To(Succeed())
 }
 
-func (f *backupFixture) limits() backup.Limits {
-	return backup.Limits{MissingInputTimeout: 3 * time.Second, DeletionTimeout: waitTimeout, DeadlineGrace: time.Second}
+func (f *backupFixture) limits() backup.Timeouts {
+	return backup.Timeouts{MissingInputTimeout: 3 * time.Second, ArtifactDeletionTimeout: waitTimeout, DeadlineGracePeriod: time.Second}
 }
 
 func (f *backupFixture) reconcilers(c client.Client, live client.Reader) (*controller.BackupReconciler, *controller.ScheduleReconciler) {
-	pace := f.reconciler(c, live, nil).Requeue
-	return &controller.BackupReconciler{Client: c, Live: live, Events: f.events, ServerImage: "registry.test/metastore:1", Limits: f.limits(), Requeue: pace, Now: time.Now},
-		&controller.ScheduleReconciler{Client: c, Live: live, Events: f.events, Requeue: pace, Now: time.Now}
+	pace := f.reconciler(c, live, nil).RequeueIntervals
+	return &controller.BackupReconciler{Client: c, APIReader: live, EventRecorder: f.events, DefaultServerImage: "registry.test/metastore:1", Timeouts: f.limits(), RequeueIntervals: pace, Now: time.Now},
+		&controller.ScheduleReconciler{Client: c, APIReader: live, EventRecorder: f.events, RequeueIntervals: pace, Now: time.Now}
 }
 
 // start runs the backup and schedule controllers with the operator's RBAC permissions.
@@ -136,7 +136,7 @@ func (f *backupFixture) awaitOutcome(name string, want backup.Outcome) *v1alpha1
 // awaitFailed waits until the backup fails with the given reason and message.
 func (f *backupFixture) awaitFailed(name, reason, message string) {
 	GinkgoHelper()
-	b := f.awaitOutcome(name, backup.Failed)
+	b := f.awaitOutcome(name, backup.OutcomeFailed)
 	for _, t := range []string{v1alpha1.ConditionFailed, v1alpha1.ConditionStalled, v1alpha1.ConditionReady} {
 		c := meta.FindStatusCondition(b.Status.Conditions, t)
 		Expect(c).NotTo(BeNil(), t)

@@ -28,7 +28,7 @@ var _ = Describe("A backup", func() {
 		f.createAvailableCluster()
 		f.start()
 		f.createBackup("a")
-		b := f.awaitOutcome("a", backup.Complete)
+		b := f.awaitOutcome("a", backup.OutcomeComplete)
 		m := b.Status.Manifest
 		Expect(m).NotTo(BeNil())
 		Expect(m.Revision).To(BeEquivalentTo(42))
@@ -71,7 +71,7 @@ var _ = Describe("A backup", func() {
 			f.createBackup(name)
 		}
 		for _, name := range []string{"a", "b", "c"} {
-			f.awaitOutcome(name, backup.Complete)
+			f.awaitOutcome(name, backup.OutcomeComplete)
 		}
 		Expect(f.store.recordedCalls()).To(HaveLen(4))
 	})
@@ -85,7 +85,7 @@ var _ = Describe("A backup", func() {
 		Eventually(func(g Gomega) {
 			ready := meta.FindStatusCondition(f.getBackup("a").Status.Conditions, v1alpha1.ConditionReady)
 			g.Expect(ready).NotTo(BeNil())
-			g.Expect(ready.Reason).To(Equal(plan.ReasonPodForbidden))
+			g.Expect(ready.Reason).To(Equal(plan.ReasonPodCreateRejected))
 			g.Expect(ready.Message).To(ContainSubstring("exceeded quota: limit"))
 		}).WithTimeout(waitTimeout).Should(Succeed())
 	})
@@ -96,7 +96,7 @@ var _ = Describe("A backup", func() {
 		f.addCompleteBackup()
 		f.start()
 		b := f.createBackup("a", withArtifactDeletion)
-		artifact := f.awaitOutcome("a", backup.Complete).Status.Artifact
+		artifact := f.awaitOutcome("a", backup.OutcomeComplete).Status.Artifact
 		Expect(f.store.has(artifact)).To(BeTrue())
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed()) // the deletion does not need the cluster
 		Expect(kube.Delete(ctx, b)).To(Succeed())
@@ -115,7 +115,7 @@ var _ = Describe("A backup", func() {
 		}, nil)
 		f.start()
 		b := f.createBackup("a", withArtifactDeletion, withoutRetries)
-		artifact := f.awaitOutcome("a", backup.Failed).Status.Artifact
+		artifact := f.awaitOutcome("a", backup.OutcomeFailed).Status.Artifact
 		f.store.put(artifact, metav1.Now())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		f.awaitBackupGone("a")
@@ -146,7 +146,7 @@ var _ = Describe("A backup", func() {
 		f.createRestore(v1alpha1.RestoreInPlace, source)
 		f.start()
 		f.createBackup("a", func(s *v1alpha1.MetaStoreBackupSpec) { s.TTLSecondsAfterFinished = ptr.To(int32(0)) })
-		f.awaitOutcome("a", backup.Complete)
+		f.awaitOutcome("a", backup.OutcomeComplete)
 		Eventually(f.jobNames).WithTimeout(waitTimeout).Should(BeEmpty())
 		Consistently(func() *metav1.Time { return f.getBackup("a").DeletionTimestamp }).WithTimeout(time.Second).Should(BeNil())
 	}, Entry("referenced by name", false), Entry("referenced by artifact", true))
@@ -157,7 +157,7 @@ var _ = Describe("A backup", func() {
 		f.addCompleteBackup()
 		f.start()
 		b := f.createBackup("a", withArtifactDeletion)
-		f.awaitOutcome("a", backup.Complete)
+		f.awaitOutcome("a", backup.OutcomeComplete)
 		f.store.setHooks(func(string) string { return "DestinationReadOnly" }, nil)
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		f.awaitBackupGone("a")
@@ -220,7 +220,7 @@ var _ = Describe("A backup", func() {
 		b.Status.Artifact = old
 		Expect(kube.Status().Update(ctx, b)).To(Succeed())
 		f.start()
-		Expect(f.awaitOutcome("a", backup.Complete).Status.Artifact).To(Equal(old))
+		Expect(f.awaitOutcome("a", backup.OutcomeComplete).Status.Artifact).To(Equal(old))
 		Expect(f.store.has(old)).To(BeTrue())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		f.awaitBackupGone("a")
@@ -236,7 +236,7 @@ var _ = Describe("A backup", func() {
 		b.Status.Artifact = other
 		Expect(kube.Status().Update(ctx, b)).To(Succeed())
 		f.start()
-		f.awaitOutcome("a", backup.Complete)
+		f.awaitOutcome("a", backup.OutcomeComplete)
 		c := f.cluster()
 		base := client.MergeFrom(c.DeepCopy())
 		c.Status.ClusterID = "c2" // so the artifact belongs to another cluster
@@ -259,7 +259,7 @@ var _ = Describe("A backup", func() {
 			return message, exit, done
 		})
 		f.createBackup("a")
-		f.awaitOutcome("a", backup.Complete)
+		f.awaitOutcome("a", backup.OutcomeComplete)
 		Expect(f.store.recordedCalls()).To(Equal([]string{"take a", "take a"}))
 	})
 })

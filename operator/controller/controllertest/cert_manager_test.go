@@ -35,10 +35,10 @@ spec:
 `
 
 // issue issues the Secret of a Certificate, as cert-manager would.
-func (f *fixture) issue(name string, ca pki.Pair) {
+func (f *fixture) issue(name string, ca pki.KeyPair) {
 	GinkgoHelper()
 	c := &unstructured.Unstructured{}
-	c.SetGroupVersionKind(resources.CertificateKind)
+	c.SetGroupVersionKind(resources.CertManagerCertificateGVK)
 	Eventually(func() error { return kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, c) }).WithTimeout(waitTimeout).Should(Succeed())
 	spec := c.Object["spec"].(map[string]any)
 	names, _, _ := unstructured.NestedStringSlice(c.Object, "spec", "dnsNames")
@@ -52,11 +52,11 @@ func (f *fixture) issue(name string, ca pki.Pair) {
 		}
 	}
 	Expect(spec["issuerRef"]).To(Equal(map[string]any{"name": "ours", "kind": "ClusterIssuer"}))
-	created, err := pki.Issue(ca, pki.Request{CommonName: spec["commonName"].(string), Names: names, Usages: usages}, 90*time.Hour, time.Now())
+	created, err := pki.IssueCertificate(ca, pki.CertRequest{CommonName: spec["commonName"].(string), SubjectAltNames: names, Usages: usages}, 90*time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
 	Expect(kube.Create(f.ctx, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: spec["secretName"].(string)}, Type: corev1.SecretTypeTLS,
-		Data: map[string][]byte{"ca.crt": created.CA, "tls.crt": created.Cert, "tls.key": created.Key},
+		Data: map[string][]byte{"ca.crt": created.CABundle, "tls.crt": created.Cert, "tls.key": created.Key},
 	})).To(Succeed())
 }
 
@@ -81,7 +81,7 @@ var _ = Describe("cert-manager", func() {
 
 		By("failing to issue a certificate")
 		certificate := &unstructured.Unstructured{}
-		certificate.SetGroupVersionKind(resources.CertificateKind)
+		certificate.SetGroupVersionKind(resources.CertManagerCertificateGVK)
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-client-cert"}, certificate)).To(Succeed())
 		certificate.Object["status"] = map[string]any{"conditions": []any{map[string]any{"type": "Issuing", "status": "False", "message": "denied"}}}
 		Expect(kube.Status().Update(ctx, certificate)).To(Succeed())

@@ -42,8 +42,8 @@ func (f *archiverFixture) settle() (passes int) {
 	for ; passes < 10; passes++ {
 		n := newCallRecorder(operator, f.fake)
 		_, r := f.reconcilers(n, n)
-		r.ServerImage, r.Now = "registry.test/metastore:default", func() time.Time { return f.now }
-		r.QueryArchiver = func(context.Context, string) (backup.ArchiverProgress, error) {
+		r.DefaultServerImage, r.Now = "registry.test/metastore:default", func() time.Time { return f.now }
+		r.QueryArchiverProgress = func(context.Context, string) (backup.ArchiverProgress, error) {
 			if f.progress == nil {
 				return backup.ArchiverProgress{}, errors.New("no route")
 			}
@@ -108,19 +108,19 @@ var _ = Describe("A schedule with a change archive", func() {
 		f.runPod()
 		f.settle()
 		Expect(f.changesCurrentCondition()).To(HavePrefix("False NoAnswer"))
-		f.progress = &backup.ArchiverProgress{From: f.now.Add(-time.Hour), Until: f.now, Revision: 7, HasBaseSnapshot: true}
+		f.progress = &backup.ArchiverProgress{WindowStart: f.now.Add(-time.Hour), WindowEnd: f.now, ArchivedRevision: 7, HasBaseSnapshot: true}
 		f.settle()
 		Expect(f.changesCurrentCondition()).To(HavePrefix("True"))
 		Expect(f.schedule().Status.Changes.Revision).To(BeEquivalentTo(7))
 
 		By("skipping the status update a few seconds later")
 		f.now = f.now.Add(20 * time.Second)
-		f.progress.Until, f.progress.Revision = f.now, 8
+		f.progress.WindowEnd, f.progress.ArchivedRevision = f.now, 8
 		Expect(f.settle()).To(BeZero())
 
 		By("reporting a gap")
 		f.store.setHooks(nil, func(string) bool { return true })
-		f.progress.Gaps, f.progress.LastGap = 1, f.now
+		f.progress.GapCount, f.progress.LastGapAt = 1, f.now
 		f.settle()
 		created := f.schedule().Status.Changes.GapBackup
 		Expect(f.listBackups()).To(ConsistOf(HaveField("Name", created)))
@@ -331,7 +331,7 @@ var _ = Describe("Point-in-time recovery", func() {
 		archive := f.createArchiveSchedule()
 		s := (&scheduleFixture{backupFixture: &backupFixture{fixture: f}}).schedule()
 		old := s.DeepCopy()
-		s.Status.Changes = &v1alpha1.ChangesStatus{Artifact: archive, Location: resources.ArchiveLocation(s), Until: ptr.To(metav1.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC))}
+		s.Status.Changes = &v1alpha1.ChangesStatus{Artifact: archive, Location: resources.ArchiveURL(s), Until: ptr.To(metav1.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC))}
 		Expect(kube.Status().Patch(f.ctx, s, client.MergeFrom(old))).To(Succeed())
 		f.createRestore(v1alpha1.RestoreNewCluster, fromSchedule(nil))
 		f.create(1, bootstrapFrom("r"))

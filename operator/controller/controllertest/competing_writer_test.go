@@ -155,7 +155,7 @@ var _ = Describe("A competing writer", func() {
 				_ = kube.Patch(ctx, o, client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"app.kubernetes.io/part-of":"mine"}}}`)), client.FieldOwner("fighter"))
 			}
 		}()
-		f.awaitStalled(plan.ReasonObjectContested, "fighter keeps reverting metadata.labels.app.kubernetes.io/part-of of Service/x; stop that")
+		f.awaitStalled(plan.ReasonObjectKeepsReverting, "fighter keeps reverting metadata.labels.app.kubernetes.io/part-of of Service/x; stop that")
 		f.scale(3)
 		Eventually(func() int32 { return f.cluster().Status.ReadyReplicas }).WithTimeout(waitTimeout).Should(BeEquivalentTo(3))
 		close(stop)
@@ -175,7 +175,7 @@ func (f *fixture) deleteUnusedPVCs() {
 		g.Expect(f.pods()).To(HaveLen(int(f.cluster().Spec.Replicas)))
 	}).WithTimeout(waitTimeout).Should(Succeed())
 	for name, pvc := range f.pvcs() {
-		if ordinal, _ := resources.Ordinal(resources.DataVolume+"-"+f.name, name); ordinal >= int(f.cluster().Spec.Replicas) {
+		if ordinal, _ := resources.ParsePodOrdinal(resources.DataVolumeName+"-"+f.name, name); ordinal >= int(f.cluster().Spec.Replicas) {
 			Expect(pvc.Annotations).NotTo(HaveKey(annotationMember))
 			Expect(kube.Delete(f.ctx, &pvc)).To(Succeed())
 		}

@@ -102,7 +102,7 @@ func (n *callRecorder) access() member.Client { return recordingMembers{n} }
 
 type recordingMembers struct{ recorder *callRecorder }
 
-func (c recordingMembers) Observe(ctx context.Context, e []string) member.View {
+func (c recordingMembers) Observe(ctx context.Context, e []string) member.ClusterView {
 	return c.recorder.members.Observe(ctx, e)
 }
 
@@ -115,12 +115,12 @@ func (c recordingMembers) UpdatePeerURL(ctx context.Context, e []string, id memb
 	return c.recorder.record("update", url, c.recorder.members.UpdatePeerURL(ctx, e, id, url))
 }
 
-func (c recordingMembers) Promote(ctx context.Context, e []string, id member.ID) error {
-	return c.recorder.record("promote", fmt.Sprint(id), c.recorder.members.Promote(ctx, e, id))
+func (c recordingMembers) PromoteLearner(ctx context.Context, e []string, id member.ID) error {
+	return c.recorder.record("promote", fmt.Sprint(id), c.recorder.members.PromoteLearner(ctx, e, id))
 }
 
-func (c recordingMembers) Remove(ctx context.Context, e []string, id member.ID) error {
-	return c.recorder.record("remove", fmt.Sprint(id), c.recorder.members.Remove(ctx, e, id))
+func (c recordingMembers) RemoveMember(ctx context.Context, e []string, id member.ID) error {
+	return c.recorder.record("remove", fmt.Sprint(id), c.recorder.members.RemoveMember(ctx, e, id))
 }
 
 func (c recordingMembers) MoveLeader(ctx context.Context, e string, to member.ID) error {
@@ -142,8 +142,8 @@ func (c recordingMembers) Defragment(ctx context.Context, e string) error {
 	return c.recorder.record("defragment", e, err)
 }
 
-func (c recordingMembers) Disarm(ctx context.Context, e []string, a member.Alarm) error {
-	return c.recorder.record("disarm", a.Type, c.recorder.members.Disarm(ctx, e, a))
+func (c recordingMembers) DisarmAlarm(ctx context.Context, e []string, a member.Alarm) error {
+	return c.recorder.record("disarm", a.Type, c.recorder.members.DisarmAlarm(ctx, e, a))
 }
 
 // reconcileAndCrash runs one reconcile with a new operator that crashes after its first mutating call, and
@@ -199,7 +199,7 @@ func (f *fixture) reconcileUntilReady() []string {
 		crashedAfter = append(crashedAfter, reconcileUntilIdle(f.reconcileAndCrash)...)
 		return f.notConvergedReason(f.cluster())
 	}).WithTimeout(waitTimeout).WithPolling(reconcilePollInterval).Should(BeEmpty(), func() string {
-		return fmt.Sprintf("status %+v\nchanges %v\ncrashed after %v", f.cluster().Status, f.fake.Changes(), crashedAfter)
+		return fmt.Sprintf("status %+v\nchanges %v\ncrashed after %v", f.cluster().Status, f.fake.ChangeLog(), crashedAfter)
 	})
 	return crashedAfter
 }

@@ -20,10 +20,10 @@ var _ = DescribeTable("An operator that crashes after each write", func(ctx Spec
 	} else {
 		f.bootstrap(from)
 	}
-	before := len(f.fake.Changes())
+	before := len(f.fake.ChangeLog())
 	change(f)
 	crashedAfter := f.reconcileUntilReady()
-	Expect(f.fake.Changes()[before:]).To(Equal(changes))
+	Expect(f.fake.ChangeLog()[before:]).To(Equal(changes))
 	Expect(f.fake.ReachabilityFailures()).To(BeEmpty(), "a member could not be reached by another")
 	for _, call := range calls {
 		Expect(crashedAfter).To(ContainElement(HavePrefix(call)), "the table expects a crash after this call")
@@ -76,12 +76,12 @@ var _ = DescribeTable("An operator that crashes after each write", func(ctx Spec
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Storage.AutoGrow = &v1alpha1.AutoGrowSpec{MaxSize: resource.MustParse("4Gi")}
 		})
-		f.fake.Fill(340<<20, 333<<20) // the quota is 341 MiB
+		f.fake.FillDatabases(340<<20, 333<<20) // the quota is 341 MiB
 	},
 		[]string{"compact", "defragment x-0", "defragment x-1", "defragment x-2", "move x-1", "disarm NOSPACE"},
 		"compact", "defragment", "patch data-x-0", "patch data-x-1", "patch data-x-2", "patch x-members", "delete x", "patch x",
 		"delete x-2", "delete x-1", "move", "delete x-0", "disarm"),
-	Entry("replacing a corrupt leader", int32(3), func(f *fixture) { f.fake.Raise(member.Corrupt, "x-0") },
+	Entry("replacing a corrupt leader", int32(3), func(f *fixture) { f.fake.RaiseAlarm(member.AlarmCorrupt, "x-0") },
 		[]string{"move x-1", "remove x-0", "disarm CORRUPT", "add x-0", "promote x-0"},
 		"move", "remove", "disarm", "delete data-x-0", "promote"),
 )

@@ -19,18 +19,18 @@ var _ = Describe("After data loss, the operator", func() {
 		f.startOperator()
 		f.create(3)
 		f.awaitReady()
-		before, old := len(f.fake.Changes()), f.pvcs()["data-x-2"].UID
+		before, old := len(f.fake.ChangeLog()), f.pvcs()["data-x-2"].UID
 		f.bindToNode("x-1", nodeName) // an existing node
 		f.bindToNode("x-2", "gone")
 		pod := f.pods()["x-2"]
 		f.kubelet.hold(&pod, true)
-		f.fake.Stop("x-2")
+		f.fake.StopServer("x-2")
 		f.markUnready(pod)
 		Eventually(func() any { return f.pvcs()["data-x-2"].DeletionTimestamp }).WithTimeout(waitTimeout).ShouldNot(BeNil())
 		f.kubelet.hold(&pod, false)
 		Eventually(func() any { return f.pvcs()["data-x-2"].UID }).WithTimeout(waitTimeout).ShouldNot(Equal(old))
 		f.awaitReady()
-		Expect(f.fake.Changes()[before:]).To(Equal([]string{"remove x-2", "add x-2", "promote x-2"}))
+		Expect(f.fake.ChangeLog()[before:]).To(Equal([]string{"remove x-2", "add x-2", "promote x-2"}))
 	})
 
 	It("leaves a lost member to the user in manual repair mode", func(ctx SpecContext) {
@@ -40,17 +40,17 @@ var _ = Describe("After data loss, the operator", func() {
 			c.Spec.Repair = &v1alpha1.RepairSpec{Mode: v1alpha1.RepairManual}
 		})
 		f.awaitReady()
-		before, id := len(f.fake.Changes()), f.memberIDs()["x-1"]
+		before, id := len(f.fake.ChangeLog()), f.memberIDs()["x-1"]
 		f.loseData("x-1")
 		Eventually(func(g Gomega) {
 			stalled := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)
 			g.Expect(stalled).NotTo(BeNil())
 			g.Expect(stalled.Message).To(ContainSubstring("etcdctl member remove"))
 		}).WithTimeout(waitTimeout).Should(Succeed())
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
-		Expect(f.fake.Remove(ctx, nil, parseMember(id))).To(Succeed())
+		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
+		Expect(f.fake.RemoveMember(ctx, nil, parseMember(id))).To(Succeed())
 		f.awaitReady()
-		Expect(f.fake.Changes()[before:]).To(Equal([]string{"remove x-1", "add x-1", "promote x-1"}))
+		Expect(f.fake.ChangeLog()[before:]).To(Equal([]string{"remove x-1", "add x-1", "promote x-1"}))
 	})
 
 	It("recovers quorum from the most up-to-date of five members once the user approves", func(ctx SpecContext) {
@@ -58,9 +58,9 @@ var _ = Describe("After data loss, the operator", func() {
 		f.startOperator()
 		f.create(5)
 		f.awaitReady()
-		before := len(f.fake.Changes())
-		f.fake.Lag("x-1", true)
-		Expect(f.fake.Write(10)).To(BeTrue())
+		before := len(f.fake.ChangeLog())
+		f.fake.SetLagging("x-1", true)
+		Expect(f.fake.CommitWrites(10)).To(BeTrue())
 		f.loseData("x-0", "x-2", "x-4")
 		Eventually(func(g Gomega) {
 			stalled := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)
@@ -68,17 +68,17 @@ var _ = Describe("After data loss, the operator", func() {
 			g.Expect(stalled.Reason).To(Equal("QuorumLost"))
 			g.Expect(stalled.Message).To(And(ContainSubstring("member 3 is the most up-to-date"), ContainSubstring(v1alpha1.AnnotationRecoverQuorum)))
 		}).WithTimeout(waitTimeout).Should(Succeed())
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
+		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Annotations = map[string]string{v1alpha1.AnnotationRecoverQuorum: "another"}
 		})
-		Consistently(func() []string { return f.fake.Changes()[before:] }, "1s").Should(BeEmpty())
+		Consistently(func() []string { return f.fake.ChangeLog()[before:] }, "1s").Should(BeEmpty())
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Annotations[v1alpha1.AnnotationRecoverQuorum] = f.name })
-		Eventually(f.fake.Changes).WithTimeout(waitTimeout).Should(ContainElement("force x-3"))
-		f.fake.Lag("x-1", false)
+		Eventually(f.fake.ChangeLog).WithTimeout(waitTimeout).Should(ContainElement("force x-3"))
+		f.fake.SetLagging("x-1", false)
 		f.awaitReady()
-		Expect(f.fake.Changes()[before:]).To(Equal([]string{
+		Expect(f.fake.ChangeLog()[before:]).To(Equal([]string{
 			"force x-3", "add x-0", "promote x-0", "add x-1", "promote x-1", "add x-2", "promote x-2", "add x-4", "promote x-4",
 		}))
 		c := f.cluster()
@@ -107,17 +107,17 @@ var _ = Describe("After data loss, the operator", func() {
 		}
 		f.loseData("x-0", "x-1")
 		allow(f.name)
-		Eventually(f.fake.Changes).WithTimeout(waitTimeout).Should(ContainElement("force x-2"))
+		Eventually(f.fake.ChangeLog).WithTimeout(waitTimeout).Should(ContainElement("force x-2"))
 		f.awaitReady()
 
 		allow(f.name)
 		f.awaitReady()
-		before := len(f.fake.Changes())
+		before := len(f.fake.ChangeLog())
 		f.loseData("x-1", "x-2")
 		Eventually(func() string { return f.condition(v1alpha1.ConditionStalled) }).WithTimeout(waitTimeout).Should(ContainSubstring("recover-quorum to x/2,"))
-		Consistently(func() []string { return f.fake.Changes()[before:] }, "2s").Should(BeEmpty())
+		Consistently(func() []string { return f.fake.ChangeLog()[before:] }, "2s").Should(BeEmpty())
 		allow("x/2")
-		Eventually(f.fake.Changes).WithTimeout(waitTimeout).Should(ContainElement("force x-0"))
+		Eventually(f.fake.ChangeLog).WithTimeout(waitTimeout).Should(ContainElement("force x-0"))
 		f.awaitReady()
 	})
 })

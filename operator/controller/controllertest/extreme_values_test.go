@@ -82,7 +82,7 @@ var _ = Describe("Extreme values", func() {
 		// The current CRDs reject the value, so it is injected into the API server's responses.
 		config := rest.CopyConfig(operatorConfig)
 		config.Wrap(func(next http.RoundTripper) http.RoundTripper { return replaceInResponses{next, `"123m"`, `"1e0.5"`} })
-		c, err := client.New(sanitize.Config(config), client.Options{Scheme: scheme, Mapper: kube.RESTMapper()})
+		c, err := client.New(sanitize.WrapRESTConfig(config), client.Options{Scheme: scheme, Mapper: kube.RESTMapper()})
 		Expect(err).NotTo(HaveOccurred())
 		resources := &v1alpha1.MemberResources{Requests: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("123m")}}
 		const message = `spec.resources.requests.cpu is "1e0.5", but must be a quantity`
@@ -155,7 +155,7 @@ func forEachAcceptedVariant(ctx context.Context, stored client.Object, handle fu
 	GinkgoHelper()
 	gvk, err := kube.GroupVersionKindFor(stored)
 	Expect(err).NotTo(HaveOccurred())
-	config := sanitize.Config(adminConfig)
+	config := sanitize.WrapRESTConfig(adminConfig)
 	httpClient, err := rest.HTTPClientFor(config)
 	Expect(err).NotTo(HaveOccurred())
 	api, err := apiutil.RESTClientForGVK(gvk, false, false, config, serializer.NewCodecFactory(scheme), httpClient)
@@ -183,7 +183,7 @@ func forEachAcceptedVariant(ctx context.Context, stored client.Object, handle fu
 			return
 		}
 		Expect(err).NotTo(HaveOccurred(), what)
-		Expect(sanitize.Err(variant)).To(Succeed(), "the CRD must reject a spec that cannot be decoded")
+		Expect(sanitize.InvalidValuesError(variant)).To(Succeed(), "the CRD must reject a spec that cannot be decoded")
 		if path[0] == "spec" {
 			spec := reflect.ValueOf(variant).Elem().FieldByName("Spec")
 			variant = stored.DeepCopyObject().(client.Object)

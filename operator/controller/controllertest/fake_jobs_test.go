@@ -56,7 +56,7 @@ func (k *kubelet) runJob(ctx context.Context, pod *corev1.Pod) error {
 			return k.patchStatus(ctx, old, pod)
 		}
 	}
-	status := corev1.ContainerStatus{Name: resources.Container, Image: "test", ImageID: "test"}
+	status := corev1.ContainerStatus{Name: resources.MemberContainerName, Image: "test", ImageID: "test"}
 	pod.Status.Phase = corev1.PodRunning
 	missing, err := k.missingSecret(ctx, pod)
 	switch run := k.currentJobCommand(); {
@@ -94,7 +94,7 @@ var _ = Describe("The fake kubelet", func() {
 	It("runs a Job's command once, even if its cache is stale", func(ctx SpecContext) {
 		pod := &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, GenerateName: "job-"},
-			Spec:       corev1.PodSpec{NodeName: nodeName, Containers: []corev1.Container{{Name: resources.Container, Image: "test"}}},
+			Spec:       corev1.PodSpec{NodeName: nodeName, Containers: []corev1.Container{{Name: resources.MemberContainerName, Image: "test"}}},
 		}
 		Expect(kube.Create(ctx, pod)).To(Succeed())
 		DeferCleanup(func(ctx SpecContext) { Expect(kube.Delete(ctx, pod, client.GracePeriodSeconds(0))).To(Succeed()) })

@@ -54,7 +54,7 @@ type kubelet struct {
 
 	mu sync.Mutex
 	// fakes maps cluster names to their fake members.
-	fakes map[string]*membertest.Fake
+	fakes map[string]*membertest.FakeCluster
 	// held contains the member pods that the kubelet ignores, as if their node were down.
 	held map[types.UID]bool
 	// command is what Job pods run.
@@ -63,11 +63,11 @@ type kubelet struct {
 
 // fake returns the fake members of a cluster, creating them on first use. Like data on volumes, they outlive
 // all API objects.
-func (k *kubelet) fake(cluster string) *membertest.Fake {
+func (k *kubelet) fake(cluster string) *membertest.FakeCluster {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.fakes[cluster] == nil {
-		k.fakes[cluster] = membertest.NewFake()
+		k.fakes[cluster] = membertest.NewFakeCluster()
 	}
 	return k.fakes[cluster]
 }
@@ -90,7 +90,7 @@ func (k *kubelet) isHeld(pod *corev1.Pod) bool {
 
 // startKubelet starts a kubelet that stops when the spec ends.
 func startKubelet(namespace string) *kubelet {
-	k := &kubelet{fakes: map[string]*membertest.Fake{}, held: map[types.UID]bool{}}
+	k := &kubelet{fakes: map[string]*membertest.FakeCluster{}, held: map[types.UID]bool{}}
 	mgr := newManager(adminConfig, namespace, func(o *ctrl.Options) {
 		o.Cache = cache.Options{DefaultNamespaces: map[string]cache.Config{namespace: {}}}
 	})
@@ -123,7 +123,7 @@ func (k *kubelet) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result,
 	fake := k.fake(cluster)
 	switch {
 	case pod.DeletionTimestamp != nil:
-		fake.Stop(pod.Name)
+		fake.StopServer(pod.Name)
 		if len(pod.Finalizers) > 0 && pod.Status.Phase != corev1.PodSucceeded {
 			old := pod.DeepCopy()
 			pod.Status.Phase = corev1.PodSucceeded
@@ -144,20 +144,20 @@ func (k *kubelet) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result,
 	if strings.HasSuffix(pod.Spec.Containers[0].Image, missingTag) {
 		return again, k.reportStatus(ctx, pod, imageMissing, false)
 	}
-	exit := membertest.Running
-	if !fake.Alive(pod.Name) {
-		fake.Stop(pod.Name)
+	exit := membertest.StillRunning
+	if !fake.IsServerRunning(pod.Name) {
+		fake.StopServer(pod.Name)
 		if exit, err = k.startServer(ctx, fake, pod, cluster, volume); err != nil {
 			return again, err
 		}
 	}
-	return again, k.reportStatus(ctx, pod, exit, fake.Ready(pod.Name))
+	return again, k.reportStatus(ctx, pod, exit, fake.IsServerReady(pod.Name))
 }
 
 // mount binds and expands the pod's PVC, and returns the ID of its volume.
 func (k *kubelet) mount(ctx context.Context, pod *corev1.Pod) (volume string, ok bool, err error) {
 	pvc := &corev1.PersistentVolumeClaim{}
-	key := client.ObjectKey{Namespace: pod.Namespace, Name: resources.DataVolume + "-" + pod.Name}
+	key := client.ObjectKey{Namespace: pod.Namespace, Name: resources.DataVolumeName + "-" + pod.Name}
 	if err := k.client.Get(ctx, key, pvc); err != nil {
 		return "", false, client.IgnoreNotFound(err)
 	}
@@ -211,11 +211,11 @@ func resizeBlockedByPod(pvc *corev1.PersistentVolumeClaim, pod *corev1.Pod) bool
 
 // startServer starts a fake server with the pod's config. Like a real server, it exits immediately if there
 // is no config.
-func (k *kubelet) startServer(ctx context.Context, fake *membertest.Fake, pod *corev1.Pod, cluster, volume string) (membertest.ExitCode, error) {
+func (k *kubelet) startServer(ctx context.Context, fake *membertest.FakeCluster, pod *corev1.Pod, cluster, volume string) (membertest.ExitCode, error) {
 	settings := &corev1.ConfigMap{}
 	err := k.client.Get(ctx, client.ObjectKey{Namespace: pod.Namespace, Name: resources.ConfigMapName(cluster)}, settings)
 	if err != nil {
-		return membertest.ExitOther, client.IgnoreNotFound(err)
+		return membertest.ExitOtherError, client.IgnoreNotFound(err)
 	}
 	var file struct {
 		State string `json:"initial-cluster-state"`
@@ -229,17 +229,17 @@ func (k *kubelet) startServer(ctx context.Context, fake *membertest.Fake, pod *c
 	name := filepath.Base(strings.Replace(arguments[len(arguments)-1], "$(POD_NAME)", pod.Name, 1))
 	text, ok := settings.Data[name]
 	if !ok {
-		return membertest.ExitOther, nil
+		return membertest.ExitOtherError, nil
 	}
 	if err := yaml.Unmarshal([]byte(text), &file); err != nil {
-		return membertest.ExitOther, err
+		return membertest.ExitOtherError, err
 	}
-	if exit := fake.CheckToken(volume, file.Token); exit != membertest.Running {
+	if exit := fake.CheckClusterToken(volume, file.Token); exit != membertest.StillRunning {
 		return exit, nil
 	}
-	fake.Listen(pod.Name, strings.Contains(file.Ports, "http:"), strings.Contains(file.Ports, "https:"))
-	exit := fake.Start(pod.Name, volume, file.Peer, file.State == "new", file.Force)
-	if exit == membertest.Running {
+	fake.SetPeerListeners(pod.Name, strings.Contains(file.Ports, "http:"), strings.Contains(file.Ports, "https:"))
+	exit := fake.StartServer(pod.Name, volume, file.Peer, file.State == "new", file.Force)
+	if exit == membertest.StillRunning {
 		fake.SetQuota(pod.Name, file.Quota)
 	}
 	return exit, nil
@@ -249,9 +249,9 @@ func (k *kubelet) startServer(ctx context.Context, fake *membertest.Fake, pod *c
 func (k *kubelet) reportStatus(ctx context.Context, pod *corev1.Pod, exit membertest.ExitCode, ready bool) error {
 	old := pod.DeepCopy()
 	now := metav1.Now()
-	status := corev1.ContainerStatus{Name: resources.Container, Image: "test", ImageID: "test", Ready: ready, Started: ptr.To(exit == membertest.Running)}
+	status := corev1.ContainerStatus{Name: resources.MemberContainerName, Image: "test", ImageID: "test", Ready: ready, Started: ptr.To(exit == membertest.StillRunning)}
 	switch exit {
-	case membertest.Running:
+	case membertest.StillRunning:
 		status.State.Running = &corev1.ContainerStateRunning{}
 	case imageMissing:
 		status.State.Waiting = &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}

@@ -80,9 +80,9 @@ func (f *fixture) runRestoreSubcommand(verb string, args []string, a fakeArtifac
 		result["manifest"] = map[string]any{"format": 1, "createdAt": metav1.Now(), "clusterID": "c1", "revision": artifactRevision, "encryption": a.encryption}
 	case "restore":
 		bump, _ := strconv.ParseInt(set["bump-revision"], 10, 64) // 0 if absent
-		f.fake.Restore(volume, set["name"], set["initial-advertise-peer-urls"], set["initial-cluster-token"], uint64(artifactRevision+bump))
+		f.fake.RestoreVolume(volume, set["name"], set["initial-advertise-peer-urls"], set["initial-cluster-token"], uint64(artifactRevision+bump))
 		if a.broken {
-			f.fake.Wipe(volume)
+			f.fake.WipeVolume(volume)
 		}
 		f.fake.SetAuth(a.password != "", a.password)
 		result["revision"] = artifactRevision + bump
@@ -90,10 +90,10 @@ func (f *fixture) runRestoreSubcommand(verb string, args []string, a fakeArtifac
 			result["until"] = map[string]any{"time": a.restoredTime}
 		}
 	case "undo":
-		f.fake.Undo(volume)
+		f.fake.UndoRestore(volume)
 		result["message"] = a.undoMessage
 	case "finish":
-		f.fake.Finish(volume)
+		f.fake.FinishRestore(volume)
 	}
 }
 

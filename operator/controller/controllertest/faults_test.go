@@ -27,10 +27,10 @@ func (f *fixture) wipe(pods ...string) {
 	GinkgoHelper()
 	pvcs := f.pvcs()
 	for _, pod := range pods {
-		f.fake.Wipe(string(pvcs["data-"+pod].UID))
+		f.fake.WipeVolume(string(pvcs["data-"+pod].UID))
 	}
 	for _, pod := range pods {
-		f.fake.Stop(pod)
+		f.fake.StopServer(pod)
 	}
 }
 
@@ -40,7 +40,7 @@ func (f *fixture) failNode(pod string) {
 	GinkgoHelper()
 	p := f.pods()[pod]
 	f.kubelet.hold(&p, true)
-	f.fake.Stop(pod)
+	f.fake.StopServer(pod)
 	setNodeReady(f.ctx, corev1.ConditionUnknown)
 	DeferCleanup(func(ctx SpecContext) { setNodeReady(ctx, corev1.ConditionTrue) })
 	f.markUnready(p)

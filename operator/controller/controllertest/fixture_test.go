@@ -40,7 +40,7 @@ type fixture struct {
 	namespace string
 	name      string
 	kubelet   *kubelet
-	fake      *membertest.Fake
+	fake      *membertest.FakeCluster
 	events    *eventLog
 	// realMember is the client address of the real member that hosts the keyspaces, if any.
 	realMember string
@@ -130,7 +130,7 @@ func (f *fixture) pvcs() map[string]corev1.PersistentVolumeClaim {
 	Expect(kube.List(f.ctx, list, client.InNamespace(f.namespace))).To(Succeed())
 	out := map[string]corev1.PersistentVolumeClaim{}
 	for _, c := range list.Items {
-		if _, ok := resources.Ordinal(resources.DataVolume+"-"+f.name, c.Name); ok {
+		if _, ok := resources.ParsePodOrdinal(resources.DataVolumeName+"-"+f.name, c.Name); ok {
 			out[c.Name] = c
 		}
 	}
@@ -201,29 +201,29 @@ func (f *fixture) bootstrap(replicas int32, change ...func(*v1alpha1.MetaStoreCl
 func (f *fixture) awaitReady() {
 	GinkgoHelper()
 	Eventually(f.pollNotConvergedReason).WithTimeout(waitTimeout).Should(BeEmpty(), func() string {
-		return fmt.Sprintf("status %+v\nchanges %v\nevents %v", f.cluster().Status, f.fake.Changes(), f.events.all())
+		return fmt.Sprintf("status %+v\nchanges %v\nevents %v", f.cluster().Status, f.fake.ChangeLog(), f.events.all())
 	})
 }
 
 // reconciler returns a new cluster reconciler with short timeouts.
-func (f *fixture) reconciler(c client.Client, live client.Reader, access member.Client) *controller.Reconciler {
+func (f *fixture) reconciler(c client.Client, live client.Reader, access member.Client) *controller.ClusterReconciler {
 	limits := plan.DefaultLimits()
-	limits.RepairGrace, limits.LostGrace, limits.RepairInterval = 200*time.Millisecond, 200*time.Millisecond, 0
+	limits.RepairGracePeriod, limits.NodeOrQuorumLossGracePeriod, limits.MinRepairInterval = 200*time.Millisecond, 200*time.Millisecond, 0
 	limits.OnlineExpansionTimeout = 2 * time.Second
-	limits.PeerURLPause, limits.DefragmentInterval = 100*time.Millisecond, 2*time.Second // status timestamps have a resolution of one second
-	return &controller.Reconciler{
-		Client: c, Live: live, Events: f.events, ServerImage: "registry.test/metastore:1", UIDPolicy: f.users, Limits: limits, Now: time.Now,
-		Members: func(_ *v1alpha1.MetaStoreCluster, c member.Credentials) member.Client {
-			f.fake.SignIn(c.RootPasswords)
+	limits.PeerURLChangeInterval, limits.DefragmentInterval = 100*time.Millisecond, 2*time.Second // status timestamps have a resolution of one second
+	return &controller.ClusterReconciler{
+		Client: c, APIReader: live, EventRecorder: f.events, DefaultServerImage: "registry.test/metastore:1", UIDPolicy: f.users, PlannerLimits: limits, Now: time.Now,
+		NewMemberClient: func(_ *v1alpha1.MetaStoreCluster, c member.Credentials) member.Client {
+			f.fake.SetClientPasswords(c.RootPasswords)
 			return access
 		},
-		Namespace:    f.namespace,
-		Domain:       "kube.test",
-		Certificates: pki.Lifetimes{CA: 1000 * time.Hour, Certificate: 90 * time.Hour, PropagationDelay: 300 * time.Millisecond},
-		Requeue: controller.RequeueIntervals{
+		WatchNamespace:       f.namespace,
+		ClusterDomain:        "kube.test",
+		CertificateLifetimes: pki.Lifetimes{CA: 1000 * time.Hour, LeafCertificate: 90 * time.Hour, SecretPropagationDelay: 300 * time.Millisecond},
+		RequeueIntervals: controller.RequeueIntervals{
 			// Watch events trigger most reconciles. Shorter intervals would only add idle ones.
-			AfterStep: 50 * time.Millisecond, Waiting: 400 * time.Millisecond, Idle: time.Second,
-			Retry: 20 * time.Millisecond, MaxRetry: 200 * time.Millisecond,
+			AfterStep: 50 * time.Millisecond, WhileWaiting: 400 * time.Millisecond, WhileIdle: time.Second,
+			InitialErrorBackoff: 20 * time.Millisecond, MaxErrorBackoff: 200 * time.Millisecond,
 		},
 	}
 }
@@ -239,7 +239,7 @@ func (f *fixture) startOperatorAs(config *rest.Config) (stop func()) {
 	return f.run(mgr, f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), f.fake))
 }
 
-func (f *fixture) run(mgr ctrl.Manager, r *controller.Reconciler) (stop func()) {
+func (f *fixture) run(mgr ctrl.Manager, r *controller.ClusterReconciler) (stop func()) {
 	Expect(r.SetupWithManager(mgr)).To(Succeed())
 	return startManager(mgr)
 }

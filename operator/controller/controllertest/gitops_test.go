@@ -143,7 +143,7 @@ var _ = Describe("A manifest that is applied repeatedly", func() {
 		f.kubelet.hold(&pod, false)
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore" + missingTag })
-		f.awaitStalled(plan.ReasonPodRefused, "pod x-0 cannot pull its image")
+		f.awaitStalled(plan.ReasonPodCannotStart, "pod x-0 cannot pull its image")
 		Expect(f.kstatus("stalled")).To(Equal(status.FailedStatus))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:1" })
 		f.awaitReady()

@@ -54,12 +54,12 @@ func (f *fixture) startCountingOperator(calls *requestCounter) (passes *syncCoun
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return calls.wrapTransport(next) })
 	mgr := newManager(config, f.namespace)
 	r := f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), nil)
-	r.Concurrency, passes = 4, &syncCounter{} // the production default
+	r.MaxConcurrentReconciles, passes = 4, &syncCounter{} // the production default
 	r.Now = func() time.Time {
 		passes.add()
 		return time.Now()
 	}
-	r.Members = func(c *v1alpha1.MetaStoreCluster, _ member.Credentials) member.Client {
+	r.NewMemberClient = func(c *v1alpha1.MetaStoreCluster, _ member.Credentials) member.Client {
 		return f.kubelet.fake(c.Name)
 	}
 	f.run(mgr, r)

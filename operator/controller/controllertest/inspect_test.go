@@ -50,7 +50,7 @@ func readyCondition(p *corev1.Pod) *corev1.PodCondition {
 
 // outcomeOf returns the outcome of a backup, or "" if it has not finished.
 func outcomeOf(b *v1alpha1.MetaStoreBackup) backup.Outcome {
-	for _, outcome := range []backup.Outcome{backup.Complete, backup.Failed} {
+	for _, outcome := range []backup.Outcome{backup.OutcomeComplete, backup.OutcomeFailed} {
 		if meta.IsStatusConditionTrue(b.Status.Conditions, string(outcome)) {
 			return outcome
 		}

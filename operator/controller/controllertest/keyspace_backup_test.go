@@ -60,7 +60,7 @@ var _ = Describe("A backup of a keyspace", func() {
 		f.createReadyKeyspace("blue")
 		f.start()
 		f.createBackup("a", forKeyspace("blue"))
-		b := f.awaitOutcome("a", backup.Complete)
+		b := f.awaitOutcome("a", backup.OutcomeComplete)
 		Expect(b.Status.Location).To(Equal(fmt.Sprintf("pvc://backups/%s/blue/a/%.8s", f.namespace, b.UID)))
 		Expect(f.store.args[0]).To(ContainElements("--endpoints=https://blue.test:2379",
 			"--cacert=/etc/metastore/members/ca.crt", "--cert=/etc/metastore/members/tls.crt", "--key=/etc/metastore/members/tls.key"))
@@ -94,16 +94,16 @@ var _ = Describe("A backup of a keyspace", func() {
 		f.createReadyKeyspace(f.name)
 		f.start()
 		last := f.createBackup("last", withArtifactDeletion, forKeyspace(f.name))
-		artifact := f.awaitOutcome("last", backup.Complete).Status.Artifact
+		artifact := f.awaitOutcome("last", backup.OutcomeComplete).Status.Artifact
 		Expect(kube.Delete(ctx, last)).To(Succeed())
 		f.awaitBackupGone("last")
 		Expect(f.store.has(artifact)).To(BeTrue())
 
 		By("deleting the artifact once the keyspace has another backup")
 		f.createBackup("other", forKeyspace(f.name))
-		f.awaitOutcome("other", backup.Complete)
+		f.awaitOutcome("other", backup.OutcomeComplete)
 		next := f.createBackup("next", withArtifactDeletion, forKeyspace(f.name))
-		artifact = f.awaitOutcome("next", backup.Complete).Status.Artifact
+		artifact = f.awaitOutcome("next", backup.OutcomeComplete).Status.Artifact
 		Expect(kube.Delete(ctx, next)).To(Succeed())
 		f.awaitBackupGone("next")
 		Expect(f.store.has(artifact)).To(BeFalse())
@@ -115,7 +115,7 @@ var _ = Describe("A backup of a keyspace", func() {
 		f.createSchedule(keepTwo, func(s *v1alpha1.MetaStoreBackupSchedule) { forKeyspace(f.name)(&s.Spec.Template.Spec) })
 		clusterBackup := f.createBackup("of-the-cluster")
 		patchObject(ctx, clusterBackup, func(b *v1alpha1.MetaStoreBackup) { b.Labels = map[string]string{v1alpha1.LabelSchedule: "hourly"} })
-		f.awaitOutcome("of-the-cluster", backup.Complete)
+		f.awaitOutcome("of-the-cluster", backup.OutcomeComplete)
 		for range 3 {
 			f.now = f.now.Add(time.Hour)
 			f.settle()

@@ -24,7 +24,9 @@ var _ = Describe("A keyspace whose cluster changes", func() {
 		f.startCluster(withTLS(v1alpha1.TLSPermissive, v1alpha1.TLSRequired, userSecretSource), func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.TLS.Client.ClientCertificates, c.Spec.TLS.Client.OperatorSecretRef = v1alpha1.ClientCertificatesRequired, userSecretSource.SecretRef
 		})
-		f.startKeyspaceController(func(r *controller.KeyspaceReconciler) { r.Requeue.Waiting, r.Requeue.Idle = time.Hour, time.Hour })
+		f.startKeyspaceController(func(r *controller.KeyspaceReconciler) {
+			r.RequeueIntervals.WhileWaiting, r.RequeueIntervals.WhileIdle = time.Hour, time.Hour
+		})
 		f.createKeyspace("blue")
 		f.awaitKeyspace("blue")
 
@@ -36,14 +38,14 @@ var _ = Describe("A keyspace whose cluster changes", func() {
 		By("requiring client certificates once the members require TLS")
 		members, endpoints := f.operatorClient()
 		name := resources.KeyspaceName(f.namespace, "blue")
-		closed, err := members.Keyspace(ctx, endpoints, name)
+		closed, err := members.GetKeyspace(ctx, endpoints, name)
 		Expect(err).NotTo(HaveOccurred())
 		open := closed.Settings
 		open.ClientCA = nil
-		Expect(members.SetKeyspace(ctx, endpoints, name, closed.Settings, open)).To(Succeed())
+		Expect(members.UpdateKeyspaceSettings(ctx, endpoints, name, closed.Settings, open)).To(Succeed())
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.TLS.Client.Mode = v1alpha1.TLSRequired })
 		Eventually(func() []byte {
-			k, err := members.Keyspace(ctx, endpoints, name)
+			k, err := members.GetKeyspace(ctx, endpoints, name)
 			Expect(err).NotTo(HaveOccurred())
 			return k.Settings.ClientCA
 		}).WithTimeout(waitTimeout).ShouldNot(BeEmpty())
@@ -76,7 +78,7 @@ var _ = Describe("A MetaStoreKeyspace that its cluster never served", func() {
 		Expect(kube.Delete(ctx, k)).To(Succeed())
 		Expect(f.reconcileKeyspaceAndCrash(ctx, k)).To(Equal("patch blue"))
 		Expect(apierrors.IsNotFound(kube.Get(ctx, client.ObjectKeyFromObject(k), k))).To(BeTrue())
-		_, err := members.Keyspace(ctx, endpoints, name)
+		_, err := members.GetKeyspace(ctx, endpoints, name)
 		Expect(err).NotTo(HaveOccurred())
 	})
 })

@@ -13,24 +13,24 @@ import (
 
 // crashingKeyspaces records the calls that change a keyspace, and crashes the operator after each one.
 type crashingKeyspaces struct {
-	member.Keyspaces
+	member.KeyspaceAdmin
 	calls *callRecorder
 }
 
 func (d crashingKeyspaces) CreateKeyspace(ctx context.Context, endpoints []string, name string, s member.KeyspaceSettings) error {
-	return d.calls.record("make", "keyspace", d.Keyspaces.CreateKeyspace(ctx, endpoints, name, s))
+	return d.calls.record("make", "keyspace", d.KeyspaceAdmin.CreateKeyspace(ctx, endpoints, name, s))
 }
 
-func (d crashingKeyspaces) SetKeyspace(ctx context.Context, endpoints []string, name string, from, to member.KeyspaceSettings) error {
-	return d.calls.record("change", "keyspace", d.Keyspaces.SetKeyspace(ctx, endpoints, name, from, to))
+func (d crashingKeyspaces) UpdateKeyspaceSettings(ctx context.Context, endpoints []string, name string, from, to member.KeyspaceSettings) error {
+	return d.calls.record("change", "keyspace", d.KeyspaceAdmin.UpdateKeyspaceSettings(ctx, endpoints, name, from, to))
 }
 
-func (d crashingKeyspaces) DisarmKeyspace(ctx context.Context, endpoints []string, name string) error {
-	return d.calls.record("disarm", "keyspace", d.Keyspaces.DisarmKeyspace(ctx, endpoints, name))
+func (d crashingKeyspaces) DisarmKeyspaceAlarms(ctx context.Context, endpoints []string, name string) error {
+	return d.calls.record("disarm", "keyspace", d.KeyspaceAdmin.DisarmKeyspaceAlarms(ctx, endpoints, name))
 }
 
 func (d crashingKeyspaces) DeleteKeyspace(ctx context.Context, endpoints []string, name string) error {
-	return d.calls.record("delete", "keyspace", d.Keyspaces.DeleteKeyspace(ctx, endpoints, name))
+	return d.calls.record("delete", "keyspace", d.KeyspaceAdmin.DeleteKeyspace(ctx, endpoints, name))
 }
 
 // reconcileKeyspaceAndCrash runs one reconcile with a new cluster-wide operator that crashes after its first
@@ -39,8 +39,8 @@ func (f *keyspaceFixture) reconcileKeyspaceAndCrash(ctx context.Context, k *v1al
 	n := newCallRecorder(kube, f.fake)
 	n.crashes = true
 	r := f.keyspaceReconciler(n, kube)
-	members := r.Members
-	r.Namespace, r.Members = "", func(c member.Credentials) member.Keyspaces { return crashingKeyspaces{members(c), n} }
+	members := r.NewKeyspaceClient
+	r.WatchNamespace, r.NewKeyspaceClient = "", func(c member.Credentials) member.KeyspaceAdmin { return crashingKeyspaces{members(c), n} }
 	defer func() {
 		if v := recover(); v != nil {
 			if _, ours := v.(crash); !ours {

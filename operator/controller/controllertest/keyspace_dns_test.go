@@ -117,7 +117,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(func() string {
 			if len(f.dnsRecords()) > 0 {
 				for name, p := range f.pods() {
-					Expect(p.Annotations).To(HaveKey(resources.AnnotationKeyspaces), "%s would route clients to the default keyspace", name)
+					Expect(p.Annotations).To(HaveKey(resources.AnnotationServesKeyspaces), "%s would route clients to the default keyspace", name)
 				}
 			}
 			return f.keyspacesReady()
@@ -192,7 +192,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		own, green, red := f.createTenant(f.namespace, "own"), f.createTenant(tenants[0].Name, "a"), f.createTenant(tenants[1].Name, "a")
 		// The reconciler reads all namespaces, but reconciles only this cluster.
 		r := f.reconciler(kube, kube, f.fake)
-		r.Namespace = ""
+		r.WatchNamespace = ""
 		names := func() []string {
 			_, err := r.Reconcile(ctx, request(f))
 			Expect(err).NotTo(HaveOccurred())
@@ -262,9 +262,9 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(f.keyspacesReady).WithTimeout(waitTimeout).Should(HavePrefix("True"))
 		By("letting the operator issue the certificate")
 		f.edit(withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
-		wanted := resources.ServerNames(f.cluster(), resources.RoleClient, "kube.test")
+		wanted := resources.ServerCertDNSNames(f.cluster(), resources.RoleClient, "kube.test")
 		Expect(wanted).To(ContainElement(name))
-		Eventually(func() []string { return pki.MissingNames(f.secret("x-tls").Data["client.crt"], wanted...) }).WithTimeout(waitTimeout).Should(BeEmpty())
+		Eventually(func() []string { return pki.MissingSubjectAltNames(f.secret("x-tls").Data["client.crt"], wanted...) }).WithTimeout(waitTimeout).Should(BeEmpty())
 	})
 
 	It("wait for a server version that supports keyspaces", func(ctx SpecContext) {

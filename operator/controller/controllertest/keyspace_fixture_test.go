@@ -99,24 +99,24 @@ func (f *keyspaceFixture) domain() string { return "x-keyspaces." + f.namespace 
 // that the member is local.
 func (f *keyspaceFixture) keyspaceReconciler(c client.Client, live client.Reader) *controller.KeyspaceReconciler {
 	r := f.reconciler(c, live, f.fake)
-	pace := r.Requeue
+	pace := r.RequeueIntervals
 	return &controller.KeyspaceReconciler{
-		Client: c, Live: live, Events: f.events, Namespace: f.namespace, Requeue: pace, Now: time.Now,
-		Certificates: pki.Lifetimes{CA: 1000 * time.Hour, Certificate: 90 * time.Hour},
-		Connect:      f.connector(c, live),
-		Members:      func(c member.Credentials) member.Keyspaces { return realMembers(c) },
+		Client: c, APIReader: live, EventRecorder: f.events, WatchNamespace: f.namespace, RequeueIntervals: pace, Now: time.Now,
+		CertificateLifetimes:    pki.Lifetimes{CA: 1000 * time.Hour, LeafCertificate: 90 * time.Hour},
+		ResolveMemberConnection: f.connector(c, live),
+		NewKeyspaceClient:       func(c member.Credentials) member.KeyspaceAdmin { return realMembers(c) },
 	}
 }
 
 func realMembers(c member.Credentials) *member.EtcdClient {
-	return member.NewEtcdClient(member.Options{ObserveTimeout: rpcTimeout, ChangeTimeout: rpcTimeout}).WithCredentials(c)
+	return member.NewEtcdClient(member.Options{ObserveTimeout: rpcTimeout, AdminRequestTimeout: rpcTimeout}).WithCredentials(c)
 }
 
 // connector finds the cluster's members as the operator does, but redirects to the real member, if any.
-func (f *fixture) connector(c client.Client, live client.Reader) func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.Connection, error) {
+func (f *fixture) connector(c client.Client, live client.Reader) func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error) {
 	r := f.reconciler(c, live, f.fake)
-	return func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*cluster.Connection, error) {
-		found, err := r.Connect(ctx, c)
+	return func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error) {
+		found, err := r.ResolveMemberConnection(ctx, c)
 		if err == nil && len(found.Endpoints) > 0 && f.realMember != "" {
 			scheme, _, _ := strings.Cut(found.Endpoints[0], ":")
 			_, port, _ := net.SplitHostPort(f.realMember)
@@ -223,14 +223,14 @@ func (f *keyspaceFixture) tryAccess(s, certificate *corev1.Secret) func() error 
 func (f *keyspaceFixture) serverKeyspace(name string) (member.Keyspace, error) {
 	GinkgoHelper()
 	members, endpoints := f.operatorClient()
-	return members.Keyspace(f.ctx, endpoints, resources.KeyspaceName(f.namespace, name))
+	return members.GetKeyspace(f.ctx, endpoints, resources.KeyspaceName(f.namespace, name))
 }
 
 // operatorClient returns the client and the endpoints with which the operator manages keyspaces.
-func (f *keyspaceFixture) operatorClient() (member.Keyspaces, []string) {
+func (f *keyspaceFixture) operatorClient() (member.KeyspaceAdmin, []string) {
 	GinkgoHelper()
 	r := f.keyspaceReconciler(kube, kube)
-	found, err := r.Connect(f.ctx, f.fixture.cluster())
+	found, err := r.ResolveMemberConnection(f.ctx, f.fixture.cluster())
 	Expect(err).NotTo(HaveOccurred())
-	return r.Members(found.Credentials), found.Endpoints
+	return r.NewKeyspaceClient(found.Credentials), found.Endpoints
 }

@@ -33,19 +33,19 @@ var _ = Describe("A cluster's keyspace limits", func() {
 			k.Settings.ClientCA = nil
 			return k.Settings
 		}
-		Expect(settings()).To(Equal(member.KeyspaceSettings{QuotaBytes: 5 << 30, Watchers: 50}))
+		Expect(settings()).To(Equal(member.KeyspaceSettings{QuotaBytes: 5 << 30, MaxWatchers: 50}))
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Keyspaces.Limits = &v1alpha1.KeyspaceLimits{
 				Quota: ptr.To(resource.MustParse("1Gi")), RequestsPerSecond: ptr.To(int64(500)), Watchers: ptr.To(int64(100)),
 			}
 		})
-		Eventually(settings).WithTimeout(waitTimeout).Should(Equal(member.KeyspaceSettings{QuotaBytes: 1 << 30, RequestsPerSecond: 500, Watchers: 50}))
+		Eventually(settings).WithTimeout(waitTimeout).Should(Equal(member.KeyspaceSettings{QuotaBytes: 1 << 30, RequestsPerSecond: 500, MaxWatchers: 50}))
 		Eventually(f.keyspaceCondition("blue", v1alpha1.ConditionReady)).WithTimeout(waitTimeout).Should(HaveSuffix("; the cluster's limits cap it at quota 1Gi instead of 5Gi"))
 		Expect(f.keyspace("blue").Status.QuotaBytes).To(BeEquivalentTo(1 << 30))
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.Limits = nil })
-		Eventually(settings).WithTimeout(waitTimeout).Should(Equal(member.KeyspaceSettings{QuotaBytes: 5 << 30, Watchers: 50}))
+		Eventually(settings).WithTimeout(waitTimeout).Should(Equal(member.KeyspaceSettings{QuotaBytes: 5 << 30, MaxWatchers: 50}))
 	})
 
 	It("apply to a tenant that has taken over its Secret", func(ctx SpecContext) {
@@ -62,6 +62,6 @@ var _ = Describe("A cluster's keyspace limits", func() {
 			c.Spec.Keyspaces.Limits = &v1alpha1.KeyspaceLimits{Watchers: ptr.To(int64(100))}
 		})
 		Eventually(f.serverKeyspace).WithArguments("blue").WithTimeout(waitTimeout).Should(
-			HaveField("Settings", member.KeyspaceSettings{Watchers: 100, ClientCA: before.Settings.ClientCA}))
+			HaveField("Settings", member.KeyspaceSettings{MaxWatchers: 100, ClientCA: before.Settings.ClientCA}))
 	})
 })

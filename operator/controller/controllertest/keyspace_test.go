@@ -82,9 +82,9 @@ var _ = Describe("A keyspace", happyPath, Ordered, func() {
 		Expect(err).NotTo(HaveOccurred())
 		config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{pair}}
 		Expect(config.RootCAs.AppendCertsFromPEM(reported["ca.crt"])).To(BeTrue())
-		asClient := member.NewEtcdClient(member.Options{}).WithCredentials(member.Credentials{TLS: config, Cluster: "as a client"})
+		asClient := member.NewEtcdClient(member.Options{}).WithCredentials(member.Credentials{TLS: config, TokenCacheKey: "as a client"})
 
-		Expect(asClient.Observe(ctx, endpoints).ListErr).NotTo(HaveOccurred())
+		Expect(asClient.Observe(ctx, endpoints).MemberListErr).NotTo(HaveOccurred())
 		name := resources.KeyspaceName(f.namespace, "guarded")
 		for _, err := range []error{
 			asClient.DeleteKeyspace(ctx, endpoints, name),
@@ -106,7 +106,7 @@ var _ = Describe("A keyspace", happyPath, Ordered, func() {
 			k.Settings.ClientCA = nil
 			return k.Settings
 		}
-		Expect(limits()).To(Equal(member.KeyspaceSettings{QuotaBytes: 8 << 20, Watchers: 7, HistorySeconds: 5400}))
+		Expect(limits()).To(Equal(member.KeyspaceSettings{QuotaBytes: 8 << 20, MaxWatchers: 7, HistoryRetentionSeconds: 5400}))
 		patchObject(ctx, f.keyspace("limited"), func(k *v1alpha1.MetaStoreKeyspace) {
 			k.Spec.Quota, k.Spec.Watchers, k.Spec.History, k.Spec.RequestsPerSecond = nil, nil, "", ptr.To(int64(50))
 		})
@@ -220,14 +220,14 @@ var _ = Describe("A keyspace", happyPath, Ordered, func() {
 		f.createKeyspace("lost")
 		f.awaitKeyspace("lost")
 		r := f.keyspaceReconciler(kube, kube)
-		found, err := r.Connect(ctx, f.cluster())
+		found, err := r.ResolveMemberConnection(ctx, f.cluster())
 		Expect(err).NotTo(HaveOccurred())
 		name := resources.KeyspaceName(f.namespace, "lost")
-		Expect(r.Members(found.Credentials).DeleteKeyspace(ctx, found.Endpoints, name)).To(Succeed())
+		Expect(r.NewKeyspaceClient(found.Credentials).DeleteKeyspace(ctx, found.Endpoints, name)).To(Succeed())
 
 		By("not reusing the name while the keyspace is soft-deleted")
 		Eventually(f.keyspaceCondition("lost", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(HavePrefix("True KeyspaceDeleted: "))
-		Expect(membertest.PurgeDeleted(ctx, found.Endpoints, found.Credentials.TLS)).To(Succeed())
+		Expect(membertest.PurgeDeletedKeyspaces(ctx, found.Endpoints, found.Credentials.TLS)).To(Succeed())
 		Eventually(f.events.all).WithTimeout(waitTimeout).Should(ContainElement(
 			"Warning CreateKeyspace KeyspaceMissing: Keyspace " + name + " has disappeared from the cluster; recreating it empty"))
 		s := f.secret("lost-keyspace")

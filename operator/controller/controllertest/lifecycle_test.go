@@ -37,18 +37,18 @@ var _ = Describe("A cluster", func() {
 
 	It("bootstraps from one seed, adds one learner at a time, and then writes nothing", happyPath, func(ctx SpecContext) {
 		f.ctx = ctx
-		f.fake.Fail(func(call string) error {
+		f.fake.SetErrorHook(func(call string) error {
 			if call == "add" {
-				return member.ErrNotReady // as a real member does for some seconds after another has joined
+				return member.ErrNotReadyForChange // as a real member does for some seconds after another has joined
 			}
 			return nil
 		})
 		stop := f.startOperator()
 		f.create(3)
-		f.awaitReason(plan.ReasonPostponed)
-		f.fake.Fail(nil)
+		f.awaitReason(plan.ReasonChangePostponed)
+		f.fake.SetErrorHook(nil)
 		f.awaitReady()
-		Expect(f.fake.Changes()).To(Equal([]string{"add x-1", "promote x-1", "add x-2", "promote x-2"}))
+		Expect(f.fake.ChangeLog()).To(Equal([]string{"add x-1", "promote x-1", "add x-2", "promote x-2"}))
 		// A reconcile with a stale cache may repeat an event, which Kubernetes merges into a series.
 		Expect(slices.Compact(f.events.all())).To(HaveExactElements(
 			HavePrefix("Normal ApplySet SeedMissing: "), HavePrefix("Normal Promote CaughtUp: learner 1"),
@@ -78,18 +78,18 @@ var _ = Describe("A cluster", func() {
 		f.startOperator()
 		f.create(5)
 		f.awaitReady()
-		grown := len(f.fake.Changes())
+		grown := len(f.fake.ChangeLog())
 		f.scale(7)
 		f.awaitReady()
-		Expect(f.fake.Changes()[grown:]).To(Equal([]string{"add x-5", "promote x-5", "add x-6", "promote x-6"}))
+		Expect(f.fake.ChangeLog()[grown:]).To(Equal([]string{"add x-5", "promote x-5", "add x-6", "promote x-6"}))
 
 		leader := f.cluster()
 		last := leader.Status.Members[6]
 		Expect(f.fake.MoveLeader(ctx, resources.ClientURL(leader, 0, false), parseMember(last.ID))).To(Succeed())
-		before := len(f.fake.Changes())
+		before := len(f.fake.ChangeLog())
 		f.scale(5)
 		f.awaitReady()
-		Expect(f.fake.Changes()[before:]).To(Equal([]string{"move x-0", "remove x-6", "remove x-5"}))
+		Expect(f.fake.ChangeLog()[before:]).To(Equal([]string{"move x-0", "remove x-6", "remove x-5"}))
 		Expect(f.events.all()).NotTo(ContainElement(HavePrefix("Warning")))
 		Expect(f.pvcs()).To(HaveLen(5))
 	})
@@ -125,7 +125,7 @@ var _ = Describe("A cluster", func() {
 		f.startOperator()
 		f.create(3)
 		f.awaitReady()
-		ids, before := f.memberIDs(), len(f.fake.Changes())
+		ids, before := f.memberIDs(), len(f.fake.ChangeLog())
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
 		Eventually(func() []string { return f.leftoverObjects() }).WithTimeout(waitTimeout).Should(BeEmpty())
 		Expect(f.pvcs()).To(HaveLen(3))
@@ -135,7 +135,7 @@ var _ = Describe("A cluster", func() {
 		f.create(3)
 		f.awaitReady()
 		Expect(f.memberIDs()).To(Equal(ids))
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
+		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
 	})
 
 	It("expands its volumes without restarting pods", happyPath, func(ctx SpecContext) {
@@ -228,7 +228,7 @@ var _ = Describe("A cluster", func() {
 		url := f.startOperatorWithMetrics()
 		f.create(1)
 		f.awaitReady()
-		f.fake.Fail(func(call string) error {
+		f.fake.SetErrorHook(func(call string) error {
 			if call == "add" {
 				return errors.New("the disk is on fire")
 			}
@@ -251,7 +251,7 @@ var _ = Describe("A cluster", func() {
 		Eventually(f.clusterEvents).WithArguments(ctx).WithTimeout(waitTimeout).Should(ContainElement(
 			SatisfyAll(HavePrefix("Warning AddLearner ActionFailed: "), HaveSuffix("the disk is on fire"))))
 
-		f.fake.Fail(nil)
+		f.fake.SetErrorHook(nil)
 		f.awaitReady()
 	})
 

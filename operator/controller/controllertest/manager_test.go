@@ -30,7 +30,7 @@ func newManager(config *rest.Config, namespace string, change ...func(*ctrl.Opti
 	for _, fn := range change {
 		fn(&options)
 	}
-	mgr, err := ctrl.NewManager(sanitize.Config(config), options)
+	mgr, err := ctrl.NewManager(sanitize.WrapRESTConfig(config), options)
 	Expect(err).NotTo(HaveOccurred())
 	return mgr
 }

@@ -28,7 +28,7 @@ var _ = Describe("Events and metrics", func() {
 		f.awaitReady()
 		f.wipe("x-1")
 		// The Ready condition may still predate the data loss.
-		Eventually(func() string { return strings.Join(f.fake.Changes(), ", ") }).WithTimeout(waitTimeout).
+		Eventually(func() string { return strings.Join(f.fake.ChangeLog(), ", ") }).WithTimeout(waitTimeout).
 			Should(HaveSuffix("remove x-1, add x-1, promote x-1"))
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
@@ -65,7 +65,7 @@ func (f *fixture) startOperatorWithMetrics() (url string) {
 	address := freeport.On("127.0.0.1")
 	mgr := newManager(operatorConfig, f.namespace, func(o *ctrl.Options) { o.Metrics.BindAddress = address })
 	r := f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), f.fake)
-	r.Events = mgr.GetEventRecorder("metastore-operator")
+	r.EventRecorder = mgr.GetEventRecorder("metastore-operator")
 	f.run(mgr, r)
 	return "http://" + address + "/metrics"
 }

@@ -27,7 +27,7 @@ var _ = Describe("An unmanaged object with the name of a cluster", func() {
 		f.startOperator()
 		f.create(1)
 		f.awaitReady()
-		Expect(f.condition(v1alpha1.ConditionReady)).To(HavePrefix("True " + plan.ReasonNameTaken))
+		Expect(f.condition(v1alpha1.ConditionReady)).To(HavePrefix("True " + plan.ReasonObjectNameConflict))
 		now := &corev1.Service{}
 		Expect(kube.Get(ctx, f.key(), now)).To(Succeed())
 		Expect(now.ResourceVersion).To(Equal(service.ResourceVersion))
@@ -70,7 +70,7 @@ var _ = Describe("An unmanaged object with the name of a cluster", func() {
 		Expect(kube.Create(ctx, set)).To(Succeed())
 		f.startOperator()
 		f.create(1)
-		f.awaitStalled(plan.ReasonNameTaken, "StatefulSet/x already exists and is not managed by the operator")
+		f.awaitStalled(plan.ReasonObjectNameConflict, "StatefulSet/x already exists and is not managed by the operator")
 		Expect(f.statefulSet().Generation).To(Equal(set.Generation))
 		Expect(f.statefulSet().OwnerReferences).To(BeEmpty())
 	})

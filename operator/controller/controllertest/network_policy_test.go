@@ -42,7 +42,7 @@ var _ = Describe("The peer port", func() {
 		Eventually(func() networkingv1.NetworkPolicySpec { return f.networkPolicy().Spec }).WithTimeout(waitTimeout).Should(Equal(wanted))
 		By("removing its labels")
 		patchObject(ctx, f.networkPolicy(), func(p *networkingv1.NetworkPolicy) { p.Labels = nil }, client.FieldOwner("kubectl-edit"))
-		Eventually(func() map[string]string { return f.networkPolicy().Labels }).WithTimeout(waitTimeout).Should(Equal(resources.Labels(f.name)))
+		Eventually(func() map[string]string { return f.networkPolicy().Labels }).WithTimeout(waitTimeout).Should(Equal(resources.CommonLabels(f.name)))
 		By("removing its owner")
 		patchObject(ctx, f.networkPolicy(), func(p *networkingv1.NetworkPolicy) { p.OwnerReferences = nil }, client.FieldOwner("kubectl-edit"))
 		Eventually(func() bool { return metav1.IsControlledBy(f.networkPolicy(), f.cluster()) }).WithTimeout(waitTimeout).Should(BeTrue())
@@ -83,7 +83,7 @@ var _ = Describe("The peer port", func() {
 	It("keeps an unmanaged NetworkPolicy when the spec enables none", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		foreign := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{
-			Namespace: f.namespace, Name: f.policyKey().Name, Labels: resources.Labels(f.name),
+			Namespace: f.namespace, Name: f.policyKey().Name, Labels: resources.CommonLabels(f.name),
 		}}
 		Expect(kube.Create(ctx, foreign)).To(Succeed())
 		f.startOperator()
@@ -179,7 +179,7 @@ func withNetworkPolicy(c *v1alpha1.MetaStoreCluster) {
 }
 
 func (f *fixture) policyKey() client.ObjectKey {
-	return client.ObjectKey{Namespace: f.namespace, Name: resources.PeerPolicyName(f.name)}
+	return client.ObjectKey{Namespace: f.namespace, Name: resources.PeerNetworkPolicyName(f.name)}
 }
 
 // networkPolicy returns the NetworkPolicy of the peer port.

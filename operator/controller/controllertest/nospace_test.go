@@ -19,14 +19,14 @@ var _ = DescribeTable("A full cluster reclaims space without expanding its volum
 	})
 	f.awaitReady()
 	var calls atomic.Int32
-	f.fake.Fail(func(call string) error {
+	f.fake.SetErrorHook(func(call string) error {
 		if call == failing && calls.Add(1) == 1 {
 			return errors.New("the connection was lost")
 		}
 		return nil
 	})
-	f.fake.Fill(340<<20, 100<<20)
-	Eventually(f.fake.Changes).WithTimeout(waitTimeout).Should(HaveExactElements("compact", "defragment x-0", "disarm NOSPACE"))
+	f.fake.FillDatabases(340<<20, 100<<20)
+	Eventually(f.fake.ChangeLog).WithTimeout(waitTimeout).Should(HaveExactElements("compact", "defragment x-0", "disarm NOSPACE"))
 	f.awaitReady()
 	pvc := f.pvcs()["data-x-0"]
 	Expect(pvc.Spec.Resources.Requests.Storage().String()).To(Equal("1Gi"))

@@ -37,8 +37,8 @@ var _ = Describe("A cluster's policy", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused, c.Spec.Replicas = true, 3 })
 		f.awaitReason(plan.ReasonPaused, "MembersMissing")
 		Expect(meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionReconciling)).To(BeNil())
-		before := len(f.fake.Changes())
-		Consistently(f.fake.Changes).WithTimeout(time.Second).Should(HaveLen(before))
+		before := len(f.fake.ChangeLog())
+		Consistently(f.fake.ChangeLog).WithTimeout(time.Second).Should(HaveLen(before))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = false })
 		f.awaitReady()
 	})
@@ -109,7 +109,7 @@ var _ = Describe("A cluster's policy", func() {
 	It("deletes a cluster that never served along with its namespace", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
-		f.fake.Fail(func(string) error { return errors.New("no route to host") })
+		f.fake.SetErrorHook(func(string) error { return errors.New("no route to host") })
 		f.create(1, withVolumeDeletion, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("missing") })
 		Eventually(f.pvcs).WithTimeout(waitTimeout).Should(HaveLen(1))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = true })

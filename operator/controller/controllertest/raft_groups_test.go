@@ -15,8 +15,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-func (c recordingMembers) Load(ctx context.Context, e map[member.ID]string) (member.Load, error) {
-	return c.recorder.members.Load(ctx, e)
+func (c recordingMembers) FetchLoad(ctx context.Context, e map[member.ID]string) (member.ClusterLoad, error) {
+	return c.recorder.members.FetchLoad(ctx, e)
 }
 
 func (c recordingMembers) AddGroup(ctx context.Context, e []string) (uint32, error) {
@@ -45,7 +45,7 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		after := func(d time.Duration) v1alpha1.GroupsStatus {
 			GinkgoHelper()
 			ahead += d
-			f.fake.Serve(d)
+			f.fake.SimulateWriteLoad(d)
 			reconcileOnce()
 			return ptr.Deref(f.cluster().Status.Groups, v1alpha1.GroupsStatus{})
 		}
@@ -79,28 +79,28 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		Expect(status.Count).To(BeEquivalentTo(2))
 		Expect(status.LastChange).To(Equal("added Raft group 2 because the leader of group 1 was overloaded"))
 		Expect(f.events.all()).To(ContainElement("Normal AddGroup LeaderBusy: " + status.LastChange))
-		Expect(f.fake.Placement()).To(Equal(everywhere(1, 1, 1, 1)))
+		Expect(f.fake.GroupIDByKeyspace()).To(Equal(everywhere(1, 1, 1, 1)))
 
 		By("moving keyspaces one at a time")
-		f.fake.MoveSlowly(1)
+		f.fake.DelayNextKeyspaceMove(1)
 		after(11 * time.Second)
-		Expect(f.fake.Placement()).To(Equal(everywhere(1, 1, 1, 1)), "the move is still in progress")
+		Expect(f.fake.GroupIDByKeyspace()).To(Equal(everywhere(1, 1, 1, 1)), "the move is still in progress")
 		status = after(time.Second)
-		Expect(f.fake.Placement()).To(Equal(everywhere(2, 1, 1, 1)))
+		Expect(f.fake.GroupIDByKeyspace()).To(Equal(everywhere(2, 1, 1, 1)))
 		Expect(status.LastChange).To(Equal("moved keyspace a from Raft group 1 to the less loaded group 2"))
 		Expect(after(time.Second).Reason).To(Equal("Settling"))
 		after(10 * time.Second)
-		Expect(f.fake.Placement()).To(Equal(everywhere(2, 2, 1, 1)))
+		Expect(f.fake.GroupIDByKeyspace()).To(Equal(everywhere(2, 2, 1, 1)))
 
 		By("converging")
 		for range 20 {
 			status = after(time.Minute)
 		}
 		Expect(status.Reason).To(Equal("Even"))
-		Expect(f.fake.Placement()).To(Equal(everywhere(2, 2, 1, 1)))
+		Expect(f.fake.GroupIDByKeyspace()).To(Equal(everywhere(2, 2, 1, 1)))
 
 		By("reporting why the load is unknown")
-		f.fake.Fail(func(call string) error {
+		f.fake.SetErrorHook(func(call string) error {
 			if call == "work" {
 				return errors.New("no metrics")
 			}
@@ -124,22 +124,22 @@ var _ = Describe("A member", func() {
 		f.createKeyspace("blue")
 		f.awaitKeyspace("blue")
 		keyspaces, endpoints := f.operatorClient()
-		members, name := keyspaces.(member.Groups), resources.KeyspaceName(f.namespace, "blue")
-		work := func() member.Load {
-			w, err := members.Load(ctx, map[member.ID]string{1: endpoints[0]})
+		members, name := keyspaces.(member.RaftGroupAdmin), resources.KeyspaceName(f.namespace, "blue")
+		work := func() member.ClusterLoad {
+			w, err := members.FetchLoad(ctx, map[member.ID]string{1: endpoints[0]})
 			Expect(err).NotTo(HaveOccurred())
 			return w
 		}
 		before := work()
 		Expect(before.Groups).To(HaveLen(1))
-		Expect(before.Groups[0].Leader).NotTo(BeZero())
-		Expect(before.CPU[1].Seconds).To(BeNumerically(">", 0))
-		Expect(before.CPU[1].Count).To(BeNumerically(">=", 1))
-		Expect(before.Upgraded).To(BeTrue())
-		upgrades := keyspaces.(member.Upgrades)
+		Expect(before.Groups[0].LeaderID).NotTo(BeZero())
+		Expect(before.CPUUsageByMember[1].TotalSeconds).To(BeNumerically(">", 0))
+		Expect(before.CPUUsageByMember[1].AvailableCPUs).To(BeNumerically(">=", 1))
+		Expect(before.AtNewestFeatureLevel).To(BeTrue())
+		upgrades := keyspaces.(member.UpgradeAdmin)
 		level, err := upgrades.FinishUpgrade(ctx, endpoints)
 		Expect(err).NotTo(HaveOccurred())
-		Expect(upgrades.FeatureLevels(ctx, endpoints)).To(Equal(member.FeatureLevels{Used: level, Supported: level}))
+		Expect(upgrades.FeatureLevels(ctx, endpoints)).To(Equal(member.FeatureLevels{ClusterLevel: level, MaxSupportedLevel: level}))
 
 		Expect(members.AddGroup(ctx, endpoints)).To(BeEquivalentTo(2))
 		Eventually(func() error { return members.MoveKeyspace(ctx, endpoints, name, 2) }).WithTimeout(waitTimeout).Should(Succeed())
@@ -147,7 +147,7 @@ var _ = Describe("A member", func() {
 		Expect(after.Groups).To(HaveLen(2))
 		Expect(after.Keyspaces).To(HaveLen(1))
 		Expect(after.Keyspaces[0].Name).To(Equal(name))
-		Expect(after.Keyspaces[0].Group).To(BeEquivalentTo(2))
+		Expect(after.Keyspaces[0].GroupID).To(BeEquivalentTo(2))
 		s := f.secret("blue-keyspace")
 		Expect(f.tryAccess(s, s)()).To(Succeed())
 	})

@@ -33,14 +33,14 @@ var _ = Describe("A cluster that is deleted while its first member starts", func
 	DescribeTable("starts with its existing data when it is recreated", func(ctx SpecContext, recorded bool) {
 		f := newFixture(ctx)
 		f.startOperator()
-		f.fake.Fail(func(call string) error {
+		f.fake.SetErrorHook(func(call string) error {
 			if strings.HasPrefix(call, "look") {
 				return errors.New("no route to host")
 			}
 			return nil
 		})
 		f.create(1)
-		Eventually(func() bool { return f.fake.Ready("x-0") }).WithTimeout(waitTimeout).Should(BeTrue())
+		Eventually(func() bool { return f.fake.IsServerReady("x-0") }).WithTimeout(waitTimeout).Should(BeTrue())
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
 		Eventually(f.leftoverObjects).WithTimeout(waitTimeout).Should(BeEmpty())
 		pvc := f.pvcs()["data-x-0"]
@@ -52,7 +52,7 @@ var _ = Describe("A cluster that is deleted while its first member starts", func
 			Expect(kube.Patch(ctx, &pvc, client.MergeFrom(base))).To(Succeed())
 			Eventually(time.Now).WithTimeout(waitTimeout).Should(BeTemporally(">=", pvc.CreationTimestamp.Add(time.Second)), "timestamps have a resolution of one second")
 		}
-		f.fake.Fail(nil)
+		f.fake.SetErrorHook(nil)
 		f.create(1)
 		f.awaitReady()
 		Expect(f.pvcs()["data-x-0"].UID).To(Equal(pvc.UID))

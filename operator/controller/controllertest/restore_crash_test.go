@@ -33,7 +33,7 @@ func (f *fixture) reconcileUntilRestored() []string {
 		}
 		return f.notConvergedReason(f.cluster())
 	}).WithTimeout(waitTimeout).WithPolling(reconcilePollInterval).Should(BeEmpty(), func() string {
-		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\ncrashed after %v", f.getRestore().Status, f.cluster().Status, f.fake.Changes(), crashedAfter)
+		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\ncrashed after %v", f.getRestore().Status, f.cluster().Status, f.fake.ChangeLog(), crashedAfter)
 	})
 	return crashedAfter
 }
@@ -44,7 +44,7 @@ var _ = DescribeTable("An operator that crashes after each write of a restore", 
 	f.useArtifact(fakeArtifact{})
 	begin(f)
 	crashedAfter := f.reconcileUntilRestored()
-	Expect(f.fake.Changes()).To(Equal(changes))
+	Expect(f.fake.ChangeLog()).To(Equal(changes))
 	ended := meta.FindStatusCondition(f.getRestore().Status.Conditions, outcome)
 	Expect(ended).NotTo(BeNil(), "%+v", f.getRestore().Status)
 	Expect(ended.Reason).To(MatchRegexp(reason))

@@ -49,7 +49,7 @@ var _ = Describe("A restore of a backup with an older root password", func() {
 		pod := f.pods()["x-0"]
 		Expect(kube.Delete(ctx, &pod)).To(Succeed())
 		Eventually(func() types.UID { return f.pods()["x-0"].UID }).WithTimeout(waitTimeout).ShouldNot(BeElementOf(pod.UID, types.UID("")))
-		Consistently(f.fake.Changes, "2s").ShouldNot(ContainElement("undo x-0"))
+		Consistently(f.fake.ChangeLog, "2s").ShouldNot(ContainElement("undo x-0"))
 
 		Expect(kube.Delete(ctx, f.getRestore())).To(Succeed())
 		f.awaitNoRestore()
@@ -69,7 +69,7 @@ var _ = Describe("A restore of a backup with an older root password", func() {
 		f.awaitNoRestore()
 		f.writePassword("past")
 		f.awaitAuth("past")
-		Expect(f.fake.Changes()).To(Equal([]string{"restore x-0"}))
+		Expect(f.fake.ChangeLog()).To(Equal([]string{"restore x-0"}))
 		Expect(f.pvcs()["data-x-0"].UID).To(Equal(pvc))
 	})
 })

@@ -23,7 +23,7 @@ var _ = Describe("A completed in-place restore", func() {
 		for name, pvc := range f.pvcs() {
 			Expect(pvc.Annotations[annotationRequests]).To(HavePrefix("restore/r/"), name)
 		}
-		before, id := len(f.fake.Changes()), f.cluster().Status.ClusterID
+		before, id := len(f.fake.ChangeLog()), f.cluster().Status.ClusterID
 
 		Expect(kube.Delete(ctx, f.getRestore())).To(Succeed())
 		f.awaitNoRestore()
@@ -36,7 +36,7 @@ var _ = Describe("A completed in-place restore", func() {
 		f.create(1)
 		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
 		f.awaitReady()
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
+		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
 		Expect(f.cluster().Status.ClusterID).To(Equal(id))
 	})
 
@@ -82,7 +82,7 @@ var _ = Describe("A completed restore into a new cluster", func() {
 		Eventually(recorded).WithTimeout(waitTimeout).Should(HavePrefix("restore/r/"))
 
 		By("recreating all objects")
-		before, id := len(f.fake.Changes()), f.cluster().Status.ClusterID
+		before, id := len(f.fake.ChangeLog()), f.cluster().Status.ClusterID
 
 		Expect(kube.Delete(ctx, f.getRestore())).To(Succeed())
 		f.awaitNoRestore()
@@ -92,7 +92,7 @@ var _ = Describe("A completed restore into a new cluster", func() {
 		f.create(1, bootstrapFrom("r"))
 		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
 		f.awaitReady()
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
+		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
 		Expect(f.cluster().Status.ClusterID).To(Equal(id))
 	})
 

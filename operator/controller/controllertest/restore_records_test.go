@@ -20,7 +20,7 @@ type fakeRecords struct {
 	attempted atomic.Bool
 }
 
-func (r *fakeRecords) HasRestore(_ context.Context, _ []string, keyspace, request string) (bool, error) {
+func (r *fakeRecords) IsRestoreRecorded(_ context.Context, _ []string, keyspace, request string) (bool, error) {
 	_, found := r.Load([2]string{keyspace, request})
 	return found, nil
 }
@@ -33,7 +33,7 @@ func (r *fakeRecords) RecordRestore(_ context.Context, _ []string, keyspace, req
 	return nil
 }
 
-func (f *fixture) restoreRecords(c member.Credentials) member.RestoreRecords {
+func (f *fixture) restoreRecords(c member.Credentials) member.RestoreRecorder {
 	if f.realMember != "" {
 		return realMembers(c)
 	}

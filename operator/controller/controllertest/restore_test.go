@@ -24,13 +24,13 @@ import (
 
 // restoreReconciler returns a restore reconciler with short timeouts.
 func (f *fixture) restoreReconciler(c client.Client, live client.Reader) *controller.RestoreReconciler {
-	pace := f.reconciler(c, live, f.fake).Requeue
+	pace := f.reconciler(c, live, f.fake).RequeueIntervals
 	return &controller.RestoreReconciler{
-		Connect: f.connector(c, live), Records: f.restoreRecords,
-		Client: c, Live: live, Events: f.events, ServerImage: "registry.test/metastore:1", Requeue: pace,
-		HighestKeyspaceRevision: func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error) { return membersKeyspaceRevision, nil },
-		Now:                     func() time.Time { return time.Now().Add(time.Duration(f.clockOffset.Load())) },
-		Limits:                  restore.Limits{MissingTimeout: time.Second, StopTimeout: waitTimeout, StartTimeout: waitTimeout, ServeTimeout: f.serveTimeout, JobTimeout: waitTimeout},
+		ResolveMemberConnection: f.connector(c, live), NewRestoreRecordsClient: f.restoreRecords,
+		Client: c, APIReader: live, EventRecorder: f.events, DefaultServerImage: "registry.test/metastore:1", RequeueIntervals: pace,
+		QueryHighestKeyspaceRevision: func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error) { return membersKeyspaceRevision, nil },
+		Now:                          func() time.Time { return time.Now().Add(time.Duration(f.clockOffset.Load())) },
+		Timeouts:                     restore.Timeouts{MissingObjectTimeout: time.Second, MemberStopTimeout: waitTimeout, JobPodStartTimeout: waitTimeout, MemberStartTimeout: f.serveTimeout, JobTimeout: waitTimeout},
 	}
 }
 
@@ -89,7 +89,7 @@ func (f *fixture) awaitRestore(outcome string) *metav1.Condition {
 		err := f.kubelet.client.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: "r"}, r)
 		return err == nil && ended(r) && ended(f.getRestore())
 	}).WithTimeout(waitTimeout).Should(BeTrue(), func() string {
-		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\nevents %v", f.getRestore().Status, f.cluster().Status, f.fake.Changes(), f.events.all())
+		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\nevents %v", f.getRestore().Status, f.cluster().Status, f.fake.ChangeLog(), f.events.all())
 	})
 	return meta.FindStatusCondition(f.getRestore().Status.Conditions, outcome)
 }
@@ -131,7 +131,7 @@ var _ = Describe("A restore", func() {
 		f.createRestore(v1alpha1.RestoreNewCluster)
 		f.awaitReady()
 		Expect(f.awaitRestore(v1alpha1.ConditionComplete).Reason).To(Equal("Restored"))
-		Expect(f.fake.Changes()).To(Equal(append([]string{"restore x-0"}, twoLearnersJoin...)))
+		Expect(f.fake.ChangeLog()).To(Equal(append([]string{"restore x-0"}, twoLearnersJoin...)))
 		Expect(f.restoreSteps()).To(Equal([]v1alpha1.RestoreStepName{"Prepare", "Verify", "Fill", "Start", "Finish"}))
 		Expect(f.getRestore().Status.Revision).To(Equal(5 + v1alpha1.DefaultRevisionBump))
 		Expect(f.cluster().Status.Revision).To(BeNumerically(">=", 5+v1alpha1.DefaultRevisionBump))
@@ -179,12 +179,12 @@ var _ = Describe("A restore", func() {
 		f.startOperator()
 		f.create(3)
 		f.awaitReady()
-		Expect(f.fake.Write(1000)).To(BeTrue())
-		before, id, pvcs := len(f.fake.Changes()), f.cluster().Status.ClusterID, f.pvcs()
+		Expect(f.fake.CommitWrites(1000)).To(BeTrue())
+		before, id, pvcs := len(f.fake.ChangeLog()), f.cluster().Status.ClusterID, f.pvcs()
 		f.createRestore(v1alpha1.RestoreInPlace)
 		Expect(f.awaitRestore(v1alpha1.ConditionComplete).Reason).To(Equal("Restored"))
 		f.awaitReady()
-		Expect(f.fake.Changes()[before:]).To(Equal(append([]string{"restore x-0", "finish"}, twoLearnersJoin...)))
+		Expect(f.fake.ChangeLog()[before:]).To(Equal(append([]string{"restore x-0", "finish"}, twoLearnersJoin...)))
 		Expect(f.restoreSteps()).To(Equal([]v1alpha1.RestoreStepName{"Prepare", "Verify", "Stop", "Fill", "Start", "Finish"}))
 		Expect(f.cluster().Status.ClusterID).NotTo(Equal(id))
 		Expect(f.pvcs()["data-x-0"].UID).To(Equal(pvcs["data-x-0"].UID))
@@ -201,13 +201,13 @@ var _ = Describe("A restore", func() {
 		f.startOperator()
 		f.create(1)
 		f.awaitReady()
-		before, pods := len(f.fake.Changes()), f.pods()
+		before, pods := len(f.fake.ChangeLog()), f.pods()
 		prepare()
 		f.createRestore(v1alpha1.RestoreInPlace, change)
 		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal(reason))
 		Expect(meta.FindStatusCondition(f.getRestore().Status.Conditions, v1alpha1.ConditionStalled).Reason).To(Equal(reason))
 		Expect(f.events.all()).To(ContainElement(HavePrefix("Warning Stalled " + reason)))
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
+		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
 		for name, pod := range f.pods() {
 			Expect(pod.UID).To(Equal(pods[name].UID))
 		}
@@ -223,7 +223,7 @@ var _ = Describe("A restore", func() {
 			func() { f.useArtifact(fakeArtifact{encryption: "age"}) },
 			func(*v1alpha1.MetaStoreRestoreSpec) {}),
 		Entry("when the revision would decrease", "RevisionBehind",
-			func() { Expect(f.fake.Write(1000)).To(BeTrue()); f.awaitRevision(1000) },
+			func() { Expect(f.fake.CommitWrites(1000)).To(BeTrue()); f.awaitRevision(1000) },
 			func(s *v1alpha1.MetaStoreRestoreSpec) { s.RevisionBump = ptr.To(int64(10)) }),
 	)
 
@@ -315,7 +315,7 @@ var _ = Describe("A restore", func() {
 		f.startOperator()
 		f.create(1)
 		f.awaitReady()
-		before := len(f.fake.Changes())
+		before := len(f.fake.ChangeLog())
 		if pvc {
 			f.createBackupPVC("before")
 		}
@@ -328,10 +328,10 @@ var _ = Describe("A restore", func() {
 		Expect(b.Spec.ClusterRef.Name).To(Equal(f.name))
 		Expect(b.Spec.Destination.PVC.ClaimName).To(Equal("before"))
 		Expect(b.OwnerReferences).To(BeEmpty(), "it outlives the restore")
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
+		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
 		f.finishBackup(name, backup)
 		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal("PreRestoreBackupFailed"))
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
+		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
 		f.awaitReady()
 	},
 		Entry("and changes nothing if the backup fails", v1alpha1.ConditionFailed, true),

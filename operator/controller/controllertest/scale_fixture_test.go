@@ -57,7 +57,7 @@ func newFleet(ctx context.Context, clusters, keyspaces, members int, operator st
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 	Expect(err).NotTo(HaveOccurred())
 	fl := &fleet{clusters: clusters, keyspacesPerCluster: keyspaces / clusters, proxyAddress: l.Addr().String()}
-	fl.members = &membertest.Proxy{Cluster: func(host string) (*membertest.Fake, *tls.Certificate, error) { return fl.find(ctx, host) }}
+	fl.members = &membertest.Proxy{LookupCluster: func(host string) (*membertest.FakeCluster, *tls.Certificate, error) { return fl.find(ctx, host) }}
 	var serving sync.WaitGroup
 	serving.Go(func() { fl.members.Serve(l) })
 	DeferCleanup(serving.Wait)
@@ -124,7 +124,7 @@ func (fl *fleet) populate(f *fixture, clusters, members int, command string) {
 }
 
 // find returns the fake and the certificate for a host name of the form POD.SERVICE.NAMESPACE.svc.
-func (fl *fleet) find(ctx context.Context, host string) (*membertest.Fake, *tls.Certificate, error) {
+func (fl *fleet) find(ctx context.Context, host string) (*membertest.FakeCluster, *tls.Certificate, error) {
 	labels := strings.Split(host, ".")
 	cluster, _, _ := strings.Cut(labels[0], "-")
 	k, ok := fl.kubelets.Load(labels[2])
@@ -134,7 +134,7 @@ func (fl *fleet) find(ctx context.Context, host string) (*membertest.Fake, *tls.
 	certificate, ok := fl.certificates.Load(host)
 	if !ok {
 		s := &corev1.Secret{}
-		if err := kube.Get(ctx, client.ObjectKey{Namespace: labels[2], Name: resources.CertificatesName(cluster)}, s); err != nil {
+		if err := kube.Get(ctx, client.ObjectKey{Namespace: labels[2], Name: resources.MemberTLSSecretName(cluster)}, s); err != nil {
 			return nil, nil, err
 		}
 		pair, err := tls.X509KeyPair(s.Data["client.crt"], s.Data["client.key"])

@@ -47,8 +47,8 @@ func (s *seeder) addBackups(keyspace string) {
 		b.Name, b.UID, b.CreationTimestamp = keyspace+at.Format("-20060102-150405"), uuid.NewUUID(), at
 		b.Labels[v1alpha1.LabelSchedule], b.Spec.KeyspaceRef.Name = keyspace, keyspace
 		b.Annotations[v1alpha1.AnnotationScheduledAt] = at.Format(time.RFC3339)
-		b.Status.StartedAt, b.Status.CompletedAt, b.Status.Artifact = &at, &at, resources.BackupArtifact(b)
-		b.Status.Location = resources.Location(b.Spec.Destination, b.Status.Artifact)
+		b.Status.StartedAt, b.Status.CompletedAt, b.Status.Artifact = &at, &at, resources.BackupArtifactPath(b)
+		b.Status.Location = resources.ArtifactURL(b.Spec.Destination, b.Status.Artifact)
 		puts = append(puts, putObjectOp(b, strings.NewReplacer()))
 	}
 	Expect(s.etcd.Txn(s.ctx).Then(puts...).Commit()).Error().NotTo(HaveOccurred())
@@ -61,11 +61,11 @@ func (s *seeder) copyTenant(original string, names []string) {
 	Expect(kube.Get(s.ctx, key, k)).To(Succeed())
 	Expect(kube.Get(s.ctx, key, schedule)).To(Succeed())
 	Expect(kube.Get(s.ctx, client.ObjectKey{Namespace: s.namespace, Name: k.Status.SecretName}, secret)).To(Succeed())
-	endpoint := string(secret.Data[resources.KeyspaceKeyEndpoint])
+	endpoint := string(secret.Data[resources.KeyspaceSecretEndpointKey])
 	for _, name := range names {
 		rename := strings.NewReplacer(k.Status.Keyspace, resources.KeyspaceName(s.namespace, name), original, name,
 			string(k.UID), string(uuid.NewUUID()), string(schedule.UID), string(uuid.NewUUID()), string(secret.UID), string(uuid.NewUUID()))
-		secret.Data[resources.KeyspaceKeyEndpoint] = []byte(rename.Replace(endpoint)) // base64 hides it from put
+		secret.Data[resources.KeyspaceSecretEndpointKey] = []byte(rename.Replace(endpoint)) // base64 hides it from put
 		Expect(s.etcd.Txn(s.ctx).Then(putObjectOp(k, rename), putObjectOp(secret, rename), putObjectOp(schedule, rename)).Commit()).Error().NotTo(HaveOccurred())
 		s.addBackups(name)
 	}

@@ -41,7 +41,7 @@ var _ = Describe("An operator at scale", func() {
 		Expect(*scaleKeyspaces).To(BeNumerically(">=", *scaleClusters), "keyspaces")
 		operators := strings.Split(*scaleOperators, ",")
 		fleet := newFleet(ctx, *scaleClusters, *scaleKeyspaces, *scaleMembers, operators[0])
-		fleet.members.Busy.Store(true)
+		fleet.members.SimulateWrites.Store(true)
 		for _, command := range operators {
 			measure(ctx, fleet, command)
 		}

@@ -275,7 +275,7 @@ var _ = Describe("A backup whose operator crashes after each write", func() {
 		f.createAvailableCluster()
 		f.addCompleteBackup()
 		b := f.createBackup("a", withArtifactDeletion)
-		crashedAfter := f.reconcileBackupUntil("a", func() bool { return outcomeOf(f.getBackup("a")) == backup.Complete && len(f.jobNames()) == 0 })
+		crashedAfter := f.reconcileBackupUntil("a", func() bool { return outcomeOf(f.getBackup("a")) == backup.OutcomeComplete && len(f.jobNames()) == 0 })
 		Expect(f.getBackup("a").Status.Manifest).NotTo(BeNil())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		crashedAfter = append(crashedAfter, f.reconcileBackupUntil("a", func() bool { return len(f.listBackups()) == 1 })...)
@@ -290,7 +290,7 @@ var _ = Describe("A backup that is complete", func() {
 		f.createAvailableCluster()
 		f.start()
 		stale := f.createBackup("a")
-		f.awaitOutcome("a", backup.Complete)
+		f.awaitOutcome("a", backup.OutcomeComplete)
 		Eventually(f.jobNames).WithTimeout(waitTimeout).Should(BeEmpty())
 		var created []string
 		r, _ := f.reconcilers(interceptor.NewClient(kube, interceptor.Funcs{

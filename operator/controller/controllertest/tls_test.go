@@ -38,26 +38,26 @@ func (f *fixture) secret(name string) *corev1.Secret {
 }
 
 // newUserCA returns a CA that the operator does not know, for user-provided Secrets.
-func newUserCA() pki.Pair {
+func newUserCA() pki.KeyPair {
 	ca, err := pki.NewCA("test", 1000*time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
 	return ca
 }
 
 // writeTLSSecret writes a user-provided Secret with a certificate that ca issues.
-func (f *fixture) writeTLSSecret(name string, ca pki.Pair, names ...string) {
+func (f *fixture) writeTLSSecret(name string, ca pki.KeyPair, names ...string) {
 	f.writeTLSSecretWithValidity(name, ca, 90*time.Hour, time.Now(), names...)
 }
 
 // writeTLSSecretWithValidity is like writeTLSSecret, with an explicit validity period.
-func (f *fixture) writeTLSSecretWithValidity(name string, ca pki.Pair, lifetime time.Duration, start time.Time, names ...string) {
-	created, err := pki.Issue(ca, pki.Request{
-		Names: names, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+func (f *fixture) writeTLSSecretWithValidity(name string, ca pki.KeyPair, lifetime time.Duration, start time.Time, names ...string) {
+	created, err := pki.IssueCertificate(ca, pki.CertRequest{
+		SubjectAltNames: names, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, lifetime, start)
 	Expect(err).NotTo(HaveOccurred())
 	s := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name}, Type: corev1.SecretTypeTLS,
-		Data: map[string][]byte{"ca.crt": created.CA, "tls.crt": created.Cert, "tls.key": created.Key},
+		Data: map[string][]byte{"ca.crt": created.CABundle, "tls.crt": created.Cert, "tls.key": created.Key},
 	}
 	if err := kube.Create(f.ctx, s); client.IgnoreAlreadyExists(err) != nil || err == nil {
 		Expect(err).NotTo(HaveOccurred())
@@ -67,7 +67,7 @@ func (f *fixture) writeTLSSecretWithValidity(name string, ca pki.Pair, lifetime 
 }
 
 func (f *fixture) memberDNSNames() []string {
-	return resources.ServerNames(&v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name}}, resources.RoleClient, "kube.test")
+	return resources.ServerCertDNSNames(&v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name}}, resources.RoleClient, "kube.test")
 }
 
 func (f *fixture) condition(t string) string {
@@ -116,7 +116,7 @@ var _ = Describe("TLS", func() {
 		}
 		Expect(names).To(Equal([]string{"client", "client-ca", "operator", "peer", "peer-ca"}))
 		forClients := f.secret("x-client-tls")
-		Expect(pki.SignedBy(f.secret("x-tls").Data["client.crt"], forClients.Data["ca.crt"])).To(BeTrue())
+		Expect(pki.IsSignedBy(f.secret("x-tls").Data["client.crt"], forClients.Data["ca.crt"])).To(BeTrue())
 		Expect(forClients.Data).NotTo(HaveKey("ca.key"))
 		stop()
 		f.expectNothingWritten()
@@ -161,8 +161,8 @@ var _ = Describe("TLS", func() {
 		f.writeTLSSecret("mine", other, f.memberDNSNames()...)
 		Eventually(func() bool {
 			s := f.secret("x-tls")
-			return pki.SignedBy(s.Data["peer.crt"], other.Cert) && pki.SignedBy(s.Data["client.crt"], other.Cert) &&
-				!pki.SignedBy(good, s.Data["client-ca.crt"])
+			return pki.IsSignedBy(s.Data["peer.crt"], other.Cert) && pki.IsSignedBy(s.Data["client.crt"], other.Cert) &&
+				!pki.IsSignedBy(good, s.Data["client-ca.crt"])
 		}).WithTimeout(waitTimeout).Should(BeTrue())
 		f.awaitReady()
 		Expect(f.pods()["x-0"].UID).To(Equal(uids["x-0"].UID), "new certificates restarted a member")

@@ -46,29 +46,29 @@ var _ = Describe("An upgrade", func() {
 
 		By("ignoring the approval of an earlier upgrade")
 		approve("1.3.0", false)
-		Expect(reconcile()).To(And(HavePrefix("False RollbackPossible"), HaveSuffix("spec.update.finishUpgrade to "+membertest.Version)))
-		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestLevel - 1))
+		Expect(reconcile()).To(And(HavePrefix("False RollbackPossible"), HaveSuffix("spec.update.finishUpgrade to "+membertest.MemberVersion)))
+		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestFeatureLevel - 1))
 		Expect(f.condition(v1alpha1.ConditionReady)).To(HavePrefix("True"))
 
 		By("waiting while the cluster is paused")
-		approve("v"+membertest.Version, true)
+		approve("v"+membertest.MemberVersion, true)
 		Expect(reconcile()).To(And(HavePrefix("False RollbackPossible"), ContainSubstring("the upgrade is approved")))
-		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestLevel - 1))
+		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestFeatureLevel - 1))
 
 		By("reporting a failure")
-		f.fake.Fail(func(call string) error {
+		f.fake.SetErrorHook(func(call string) error {
 			if call == "finish upgrade" {
 				return errors.New("permission denied")
 			}
 			return nil
 		})
-		approve("v"+membertest.Version, false)
+		approve("v"+membertest.MemberVersion, false)
 		Expect(reconcile()).To(Equal("Unknown ActionFailed: permission denied"))
 
 		By("finishing it")
-		f.fake.Fail(nil)
+		f.fake.SetErrorHook(nil)
 		Expect(reconcile()).To(HavePrefix("True Finished"))
-		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestLevel))
+		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestFeatureLevel))
 		Expect(f.events.all()).To(ContainElement(HavePrefix("Normal FinishUpgrade UpgradeFinished")))
 	})
 })

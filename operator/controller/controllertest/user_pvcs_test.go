@@ -48,7 +48,7 @@ var _ = Describe("A PVC that a user creates before the cluster", func() {
 		f.startOperator()
 		f.create(3)
 		f.awaitReady()
-		ids, before := f.memberIDs(), len(f.fake.Changes())
+		ids, before := f.memberIDs(), len(f.fake.ChangeLog())
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
 		f.awaitReason(plan.ReasonHibernated)
@@ -57,7 +57,7 @@ var _ = Describe("A PVC that a user creates before the cluster", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = false })
 		f.awaitReady()
 		Expect(f.memberIDs()).To(Equal(ids))
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
+		Expect(f.fake.ChangeLog()[before:]).To(BeEmpty())
 		for name, uid := range created {
 			Expect(f.pvcs()[name].UID).To(Equal(uid))
 		}

@@ -16,14 +16,14 @@ var _ = Describe("A cluster without spec.version", func() {
 	It("keeps its initial image when a newer operator has a different default", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.bootstrap(1)
-		Expect(f.cluster().Status.Version).To(Equal(membertest.Version))
+		Expect(f.cluster().Status.Version).To(Equal(membertest.MemberVersion))
 		image := func() string { return f.statefulSet().Spec.Template.Spec.Containers[0].Image }
 		Expect(image()).To(Equal("registry.test/metastore:1"))
 		Expect(f.cluster().Status.Image).To(Equal(image()))
 
 		recorder := newCallRecorder(kube, f.fake)
 		later := f.reconciler(recorder, kube, recorder.access())
-		later.ServerImage = "registry.test/metastore:2"
+		later.DefaultServerImage = "registry.test/metastore:2"
 		reconcileOnce := func() {
 			GinkgoHelper()
 			_, err := later.Reconcile(ctx, request(f))
@@ -74,7 +74,7 @@ var _ = Describe("A cluster without spec.version", func() {
 	It("returns from a custom image to the default image, at the version that its members run", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		r := f.reconciler(kube, kube, f.fake)
-		r.ServerImage = "registry.test/metastore:1.3.0" // the fake members report 1.4.0
+		r.DefaultServerImage = "registry.test/metastore:1.3.0" // the fake members report 1.4.0
 		reconcileUntilImage := func(want string) {
 			GinkgoHelper()
 			Eventually(func() string {

@@ -22,162 +22,162 @@ import (
 )
 
 // BackupPodQuery describes the backup or schedule whose inputs are resolved.
-type Query struct {
+type BackupPodQuery struct {
 	// CachedReader reads from the cache, and APIReader directly from the API server.
-	Cached, Live client.Reader
+	CachedReader, APIReader client.Reader
 	// Owner is the object that contains Spec. SpecFieldPath is the field path of Spec, for use in messages.
-	Owner client.Object
-	Spec  *v1alpha1.MetaStoreBackupSpec
-	Path  string
+	Owner         client.Object
+	Spec          *v1alpha1.MetaStoreBackupSpec
+	SpecFieldPath string
 	// Cluster is nil if the cluster does not exist, and for a keyspace.
 	Cluster *v1alpha1.MetaStoreCluster
 	// ForArchiver is true for an archiver. It gets endpoints that rarely change, and needs no age identity.
-	LongRunning bool
+	ForArchiver bool
 }
 
 // BackupPodInputs holds the inputs that a BackupPodQuery has resolved.
-type Result struct {
+type BackupPodInputs struct {
 	// StartBlocker, if not nil, is the first reason why the pod cannot work now.
-	Blocker *backup.Blocker
+	StartBlocker *backup.Blocker
 	// MemberConnection describes how the pod connects to the members. It is complete only if StartBlocker is
 	// nil.
-	Members resources.MemberConnection
+	MemberConnection resources.MemberConnection
 	// Keyspace is nil if the keyspace does not exist, and for a cluster.
 	Keyspace *v1alpha1.MetaStoreKeyspace
 	// DestinationPVC is the destination PVC, or nil. If it does not exist, PVCNeedsCreation is true if the
 	// operator should create it, and PVCDeleted otherwise.
-	PVC                 *corev1.PersistentVolumeClaim
-	PVCMissing, PVCGone bool
+	DestinationPVC               *corev1.PersistentVolumeClaim
+	PVCNeedsCreation, PVCDeleted bool
 	// SecretsHash changes with the passwords, keys and CAs that a pod reads only at startup.
 	SecretsHash string
 	// AgeRecipientsHash identifies the age recipients, which are public keys. It is set whenever their Secret
 	// exists, even if there is a blocker.
-	RecipientsHash string
+	AgeRecipientsHash string
 }
 
 // ResolveInputs resolves all inputs.
-func (s Query) Find(ctx context.Context) (Result, error) {
-	f := &finder{Query: s}
-	err := f.findAll(ctx)
-	return f.Result, err
+func (s BackupPodQuery) ResolveInputs(ctx context.Context) (BackupPodInputs, error) {
+	f := &inputResolver{BackupPodQuery: s}
+	err := f.resolveAllInputs(ctx)
+	return f.BackupPodInputs, err
 }
 
 // ResolveDestinationPVC resolves only the destination PVC.
-func (s Query) FindPVC(ctx context.Context) (Result, error) {
-	f := &finder{Query: s}
-	err := f.findPVC(ctx)
-	return f.Result, err
+func (s BackupPodQuery) ResolveDestinationPVC(ctx context.Context) (BackupPodInputs, error) {
+	f := &inputResolver{BackupPodQuery: s}
+	err := f.resolveDestinationPVC(ctx)
+	return f.BackupPodInputs, err
 }
 
 // inputResolver accumulates the BackupPodInputs of one BackupPodQuery.
-type finder struct {
-	Query
-	Result
+type inputResolver struct {
+	BackupPodQuery
+	BackupPodInputs
 }
 
-func (f *finder) findAll(ctx context.Context) error {
+func (f *inputResolver) resolveAllInputs(ctx context.Context) error {
 	keyspace := f.Spec.KeyspaceRef
 	if f.Cluster == nil && keyspace == nil {
-		f.block(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or reference another one in %s.clusterRef", f.Spec.ClusterRef.Name, f.Path)
+		f.recordBlocker(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or reference another one in %s.clusterRef", f.Spec.ClusterRef.Name, f.SpecFieldPath)
 	}
-	if err := f.findPVC(ctx); err != nil {
+	if err := f.resolveDestinationPVC(ctx); err != nil {
 		return err
 	}
-	if err := f.findSecrets(ctx); err != nil || f.Blocker != nil {
+	if err := f.resolveSecrets(ctx); err != nil || f.StartBlocker != nil {
 		return err
 	}
 	if keyspace != nil {
-		return f.findKeyspace(ctx, keyspace.Name)
+		return f.resolveKeyspaceConnection(ctx, keyspace.Name)
 	}
 	if c := meta.FindStatusCondition(f.Cluster.Status.Conditions, v1alpha1.ConditionAvailable); c == nil || c.Status == metav1.ConditionFalse {
 		why := "it has not started serving yet"
 		if c != nil {
 			why = c.Message
 		}
-		f.block(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: %s", f.Cluster.Name, why)
+		f.recordBlocker(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: %s", f.Cluster.Name, why)
 		return nil
 	}
-	return f.findMembers(ctx)
+	return f.resolveMemberEndpoints(ctx)
 }
 
 // recordBlocker records why the pod cannot work, unless a reason is already recorded.
-func (f *finder) block(needsUser bool, reason, format string, args ...any) {
-	if f.Blocker == nil {
-		f.Blocker = &backup.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUser: needsUser}
+func (f *inputResolver) recordBlocker(needsUser bool, reason, format string, args ...any) {
+	if f.StartBlocker == nil {
+		f.StartBlocker = &backup.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUserAction: needsUser}
 	}
 }
 
-func (f *finder) findPVC(ctx context.Context) (err error) {
+func (f *inputResolver) resolveDestinationPVC(ctx context.Context) (err error) {
 	d := f.Spec.Destination.PVC
 	if d == nil {
 		return nil
 	}
-	f.PVC, err = kube.Fetch(ctx, f.Live, f.Owner, d.ClaimName, &corev1.PersistentVolumeClaim{})
-	switch pvc := f.PVC; {
+	f.DestinationPVC, err = kube.GetOrNil(ctx, f.APIReader, f.Owner, d.ClaimName, &corev1.PersistentVolumeClaim{})
+	switch pvc := f.DestinationPVC; {
 	case err != nil:
 		return err
 	case pvc != nil && pvc.DeletionTimestamp != nil:
-		f.block(true, "ClaimDeleting", "PersistentVolumeClaim %s is being deleted; reference another one in %s.destination.pvc", d.ClaimName, f.Path)
+		f.recordBlocker(true, "ClaimDeleting", "PersistentVolumeClaim %s is being deleted; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
 	case pvc != nil && pvc.Status.Phase == corev1.ClaimLost:
-		f.block(true, "ClaimLost", "PersistentVolumeClaim %s has lost its volume; reference another one in %s.destination.pvc", d.ClaimName, f.Path)
+		f.recordBlocker(true, "ClaimLost", "PersistentVolumeClaim %s has lost its volume; reference another one in %s.destination.pvc", d.ClaimName, f.SpecFieldPath)
 	case pvc != nil:
 	case d.Create != nil && f.Owner.GetDeletionTimestamp() == nil:
-		f.PVCMissing = true
+		f.PVCNeedsCreation = true
 	default:
-		f.PVCGone = true
-		f.block(true, "ClaimMissing", "PersistentVolumeClaim %s does not exist; create it, reference another one in "+
-			"%s.destination.pvc, or set that field's create option", d.ClaimName, f.Path)
+		f.PVCDeleted = true
+		f.recordBlocker(true, "ClaimMissing", "PersistentVolumeClaim %s does not exist; create it, reference another one in "+
+			"%s.destination.pvc, or set that field's create option", d.ClaimName, f.SpecFieldPath)
 	}
 	return nil
 }
 
 // requiredSecret is a Secret that the spec references, with the keys that it must have.
 type requiredSecret struct {
-	field, name string
-	keys        []string
+	specFieldPath, name string
+	requiredKeys        []string
 }
 
-func (f *finder) requiredSecrets() []requiredSecret {
+func (f *inputResolver) requiredSecrets() []requiredSecret {
 	var out []requiredSecret
 	if s := f.Spec.Destination.ObjectStore; s != nil {
 		if s.CredentialsSecretRef != nil {
-			out = append(out, requiredSecret{f.Path + ".destination.objectStore.credentialsSecretRef", s.CredentialsSecretRef.Name,
+			out = append(out, requiredSecret{f.SpecFieldPath + ".destination.objectStore.credentialsSecretRef", s.CredentialsSecretRef.Name,
 				[]string{v1alpha1.StoreKeyAccessKeyID, v1alpha1.StoreKeySecretAccessKey}})
 		}
 		if s.CASecretRef != nil {
-			out = append(out, requiredSecret{f.Path + ".destination.objectStore.caSecretRef", s.CASecretRef.Name, []string{v1alpha1.StoreKeyCA}})
+			out = append(out, requiredSecret{f.SpecFieldPath + ".destination.objectStore.caSecretRef", s.CASecretRef.Name, []string{v1alpha1.StoreKeyCA}})
 		}
 		if p := s.Proxy; p != nil && p.URLSecretRef != nil {
-			out = append(out, requiredSecret{f.Path + ".destination.objectStore.proxy.urlSecretRef", p.URLSecretRef.Name, []string{v1alpha1.StoreKeyProxyURL}})
+			out = append(out, requiredSecret{f.SpecFieldPath + ".destination.objectStore.proxy.urlSecretRef", p.URLSecretRef.Name, []string{v1alpha1.StoreKeyProxyURL}})
 		}
 	}
 	if e := f.Spec.Encryption; e != nil {
 		keys := []string{v1alpha1.EncryptionKeyRecipients}
-		if f.Spec.Verify == v1alpha1.VerifyRestoreTest && !f.LongRunning {
+		if f.Spec.Verify == v1alpha1.VerifyRestoreTest && !f.ForArchiver {
 			keys = append(keys, v1alpha1.EncryptionKeyIdentity)
 		}
-		out = append(out, requiredSecret{f.Path + ".encryption.secretRef", e.SecretRef.Name, keys})
+		out = append(out, requiredSecret{f.SpecFieldPath + ".encryption.secretRef", e.SecretRef.Name, keys})
 	}
 	return out
 }
 
-func (f *finder) findSecrets(ctx context.Context) error {
+func (f *inputResolver) resolveSecrets(ctx context.Context) error {
 	for _, required := range f.requiredSecrets() {
 		s, err := f.getSecret(ctx, required.name)
 		if err != nil {
 			return err
 		}
 		if s == nil {
-			f.block(true, "SecretMissing", "%s references Secret %s, which does not exist; create it, or reference another one", required.field, required.name)
+			f.recordBlocker(true, "SecretMissing", "%s references Secret %s, which does not exist; create it, or reference another one", required.specFieldPath, required.name)
 			continue
 		}
 		f.hashSecretVersion(s)
-		for _, key := range required.keys {
+		for _, key := range required.requiredKeys {
 			if key == v1alpha1.EncryptionKeyRecipients {
-				f.RecipientsHash = fmt.Sprintf("%.8x", sha256.Sum256(s.Data[key]))
+				f.AgeRecipientsHash = fmt.Sprintf("%.8x", sha256.Sum256(s.Data[key]))
 			}
 			if len(s.Data[key]) == 0 {
-				f.block(true, "SecretInvalid", "Secret %s, referenced by %s, has no key %s; add it", required.name, required.field, key)
+				f.recordBlocker(true, "SecretInvalid", "Secret %s, referenced by %s, has no key %s; add it", required.name, required.specFieldPath, key)
 			}
 		}
 	}
@@ -186,15 +186,17 @@ func (f *finder) findSecrets(ctx context.Context) error {
 
 // getSecret reads a Secret from the API server, because Secret data is never cached. It returns nil if the
 // Secret does not exist.
-func (f *finder) getSecret(ctx context.Context, name string) (*corev1.Secret, error) {
-	return kube.Fetch(ctx, f.Live, f.Owner, name, &corev1.Secret{})
+func (f *inputResolver) getSecret(ctx context.Context, name string) (*corev1.Secret, error) {
+	return kube.GetOrNil(ctx, f.APIReader, f.Owner, name, &corev1.Secret{})
 }
 
 // hashSecretVersion mixes a Secret's resource version into SecretsHash. The content is not hashed, because
 // anyone who can read pods sees the hash and could guess a password from it.
-func (f *finder) hashSecretVersion(s *corev1.Secret) { f.hashPublicData([]byte(s.ResourceVersion)) }
+func (f *inputResolver) hashSecretVersion(s *corev1.Secret) {
+	f.mixIntoSecretsHash([]byte(s.ResourceVersion))
+}
 
 // mixIntoSecretsHash mixes non-confidential data into SecretsHash.
-func (f *finder) hashPublicData(content []byte) {
+func (f *inputResolver) mixIntoSecretsHash(content []byte) {
 	f.SecretsHash = fmt.Sprintf("%.8x", sha256.Sum256(append([]byte(f.SecretsHash), content...)))
 }

@@ -71,13 +71,13 @@ func unreadyKeyspace(reason string) func(*fixture) {
 		k.UID, k.Status.SecretName = "one", "blue-keyspace"
 		k.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: reason, Message: "it says so"}}
 		s.objects = append(s.objects, k)
-		s.addSecret("blue-keyspace", resources.KeyspaceKeyEndpoint).OwnerReferences = []metav1.OwnerReference{
+		s.addSecret("blue-keyspace", resources.KeyspaceSecretEndpointKey).OwnerReferences = []metav1.OwnerReference{
 			*metav1.NewControllerRef(k, v1alpha1.GroupVersion.WithKind(v1alpha1.KindMetaStoreKeyspace)),
 		}
 	}
 }
 
-func find(t *testing.T, changes []func(*fixture)) Result {
+func find(t *testing.T, changes []func(*fixture)) BackupPodInputs {
 	t.Helper()
 	s := &fixture{cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: named("x")}, pod: memberPod("x-0")}
 	s.spec.ClusterRef.Name = "x"
@@ -94,7 +94,7 @@ func find(t *testing.T, changes []func(*fixture)) Result {
 	}
 	c := fake.NewClientBuilder().WithScheme(scheme).WithObjects(append(s.objects, s.pod)...).Build()
 	owner := &v1alpha1.MetaStoreBackup{ObjectMeta: named("a"), Spec: s.spec}
-	found, err := Query{Cached: c, Live: c, Owner: owner, Spec: &owner.Spec, Path: "spec", Cluster: s.cluster}.Find(t.Context())
+	found, err := BackupPodQuery{CachedReader: c, APIReader: c, Owner: owner, Spec: &owner.Spec, SpecFieldPath: "spec", Cluster: s.cluster}.ResolveInputs(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,8 +131,8 @@ func TestFindReportsMissingInputs(t *testing.T) {
 		{"an unavailable keyspace", with(forKeyspace, unreadyKeyspace("ClusterUnavailable")), false, "KeyspaceNotReady", "it says so"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := find(t, c.changes).Blocker
-			if got == nil || got.NeedsUser != c.input || got.Reason != c.reason || !strings.Contains(got.Message, c.message) {
+			got := find(t, c.changes).StartBlocker
+			if got == nil || got.NeedsUserAction != c.input || got.Reason != c.reason || !strings.Contains(got.Message, c.message) {
 				t.Errorf("got %+v, want %s (input: %t) with %q", got, c.reason, c.input, c.message)
 			}
 		})
@@ -150,13 +150,13 @@ func TestFindMembers(t *testing.T) {
 			s.cluster.Status.Alarms = []v1alpha1.AlarmStatus{{Type: v1alpha1.AlarmCorrupt, MemberID: "a0", Member: "x-0"}}
 		}), resources.MemberConnection{Endpoints: []string{"http://x-1.x-peers.ns.svc:2379"}}},
 		{"TLS and authentication", with(withTLSAndAuth, withCertificates, withPassword), resources.MemberConnection{
-			Endpoints: []string{"https://x-0.x-peers.ns.svc:2379"}, CASecret: "x-tls", ClientSecret: "x-client-tls", AuthEnabled: true,
+			Endpoints: []string{"https://x-0.x-peers.ns.svc:2379"}, CASecretName: "x-tls", ClientCertSecretName: "x-client-tls", AuthEnabled: true,
 		}},
 		{"a full keyspace is readable", with(forKeyspace, unreadyKeyspace("Full")), resources.MemberConnection{Endpoints: []string{"value"}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := find(t, c.changes); got.Blocker != nil || !reflect.DeepEqual(got.Members, c.want) {
-				t.Errorf("got %+v and %+v, want %+v", got.Members, got.Blocker, c.want)
+			if got := find(t, c.changes); got.StartBlocker != nil || !reflect.DeepEqual(got.MemberConnection, c.want) {
+				t.Errorf("got %+v and %+v, want %+v", got.MemberConnection, got.StartBlocker, c.want)
 			}
 		})
 	}

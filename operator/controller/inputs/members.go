@@ -15,48 +15,48 @@ import (
 
 // resolveMemberEndpoints resolves the members' endpoints. The pod uses TLS either for all members or for
 // none.
-func (f *finder) findMembers(ctx context.Context) error {
+func (f *inputResolver) resolveMemberEndpoints(ctx context.Context) error {
 	c := f.Cluster
 	list := &corev1.PodList{}
-	if err := f.Cached.List(ctx, list, client.InNamespace(c.Namespace), client.MatchingLabels(resources.SelectorLabels(c.Name))); err != nil {
+	if err := f.CachedReader.List(ctx, list, client.InNamespace(c.Namespace), client.MatchingLabels(resources.SelectorLabels(c.Name))); err != nil {
 		return fmt.Errorf("list pods: %w", err)
 	}
 	var members []int
 	secure := true
 	for i := range list.Items {
 		p := &list.Items[i]
-		ordinal, ok := resources.Ordinal(c.Name, p.Name)
-		if !ok || isLearner(c, p.Name) || isCorrupt(c, p.Name) {
+		ordinal, ok := resources.ParsePodOrdinal(c.Name, p.Name)
+		if !ok || isLearner(c, p.Name) || memberHasCorruptAlarm(c, p.Name) {
 			continue
 		}
 		members = append(members, ordinal)
 		secure = secure && resources.TLSModesFromAnnotations(p.Annotations).Client != v1alpha1.TLSDisabled
-		f.Members.UseAdminCert = f.Members.UseAdminCert || p.Annotations[resources.AnnotationAdminCA] != ""
+		f.MemberConnection.UseAdminCert = f.MemberConnection.UseAdminCert || p.Annotations[resources.AnnotationAdminCA] != ""
 	}
-	if f.LongRunning && len(members) > 0 {
-		members = stableMembers(c)
+	if f.ForArchiver && len(members) > 0 {
+		members = stableMemberOrdinals(c)
 	}
 	if len(members) == 0 {
-		f.block(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: it has no voting member with trustworthy data", c.Name)
+		f.recordBlocker(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: it has no voting member with trustworthy data", c.Name)
 		return nil
 	}
 	slices.Sort(members)
-	m := &f.Members
+	m := &f.MemberConnection
 	m.ClusterID = c.Status.ClusterID
 	for _, ordinal := range members {
 		m.Endpoints = append(m.Endpoints, resources.ClientURL(c, ordinal, secure))
 	}
-	return f.findCredentials(ctx, secure)
+	return f.resolveCredentials(ctx, secure)
 }
 
 // stableMemberOrdinals returns the lowest ordinals according to the spec, whether or not their pods are
 // running. It returns just enough to intersect every quorum, but at least three. An archiver with these
 // endpoints does not have to restart when members restart, or when the cluster scales between three and five
 // members.
-func stableMembers(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
+func stableMemberOrdinals(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
 	replicas := int(c.Spec.Replicas)
 	for ordinal := range replicas {
-		if len(ordinals) < max(3, replicas/2+1) && !isCorrupt(c, resources.PodName(c.Name, ordinal)) {
+		if len(ordinals) < max(3, replicas/2+1) && !memberHasCorruptAlarm(c, resources.PodName(c.Name, ordinal)) {
 			ordinals = append(ordinals, ordinal)
 		}
 	}
@@ -65,7 +65,7 @@ func stableMembers(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
 
 // memberHasCorruptAlarm reports whether the member in a pod has a CORRUPT alarm, which means that its data
 // differs from the other members'.
-func isCorrupt(c *v1alpha1.MetaStoreCluster, pod string) bool {
+func memberHasCorruptAlarm(c *v1alpha1.MetaStoreCluster, pod string) bool {
 	return slices.ContainsFunc(c.Status.Alarms, func(a v1alpha1.AlarmStatus) bool { return a.Type == v1alpha1.AlarmCorrupt && a.Member == pod })
 }
 
@@ -75,33 +75,33 @@ func isLearner(c *v1alpha1.MetaStoreCluster, pod string) bool {
 
 // resolveCredentials resolves the certificates and the password for the pod. They are the same ones that the
 // operator uses.
-func (f *finder) findCredentials(ctx context.Context, secure bool) error {
-	c, m := f.Cluster, &f.Members
+func (f *inputResolver) resolveCredentials(ctx context.Context, secure bool) error {
+	c, m := f.Cluster, &f.MemberConnection
 	if secure {
-		ca, name, err := kube.ClusterSecret(ctx, f.Live, c, resources.CertificatesName(c.Name))
+		ca, name, err := kube.GetClusterSecret(ctx, f.APIReader, c, resources.MemberTLSSecretName(c.Name))
 		if err != nil {
 			return err
 		}
-		if m.CASecret = name; ca == nil || len(ca.Data[resources.RoleClient.CACertKey()]) == 0 {
-			f.block(false, "CertificatesMissing", "Secret %s does not contain the client CA yet", name)
+		if m.CASecretName = name; ca == nil || len(ca.Data[resources.RoleClient.CACertDataKey()]) == 0 {
+			f.recordBlocker(false, "CertificatesMissing", "Secret %s does not contain the client CA yet", name)
 		} else {
-			f.hashPublicData(ca.Data[resources.RoleClient.CACertKey()])
+			f.mixIntoSecretsHash(ca.Data[resources.RoleClient.CACertDataKey()])
 		}
-		clientCert, name, err := kube.ClusterSecret(ctx, f.Live, c, resources.ClientSecretName(c.Name))
+		clientCert, name, err := kube.GetClusterSecret(ctx, f.APIReader, c, resources.ClientSecretName(c.Name))
 		if err != nil {
 			return err
 		}
 		if clientCert != nil && len(clientCert.Data[corev1.TLSCertKey]) > 0 {
-			m.ClientSecret = name
+			m.ClientCertSecretName = name
 		}
 	}
 	if m.AuthEnabled = c.Status.Auth != nil && c.Status.Auth.Enabled; m.AuthEnabled {
-		password, err := f.getSecret(ctx, resources.CredentialsName(c.Name))
+		password, err := f.getSecret(ctx, resources.RootPasswordSecretName(c.Name))
 		if err != nil {
 			return err
 		}
 		if password == nil || len(password.Data[corev1.BasicAuthPasswordKey]) == 0 {
-			f.block(false, "CredentialsMissing", "Authentication is enabled on cluster %s, but the operator has no root password", c.Name)
+			f.recordBlocker(false, "CredentialsMissing", "Authentication is enabled on cluster %s, but the operator has no root password", c.Name)
 		} else {
 			f.hashSecretVersion(password)
 		}

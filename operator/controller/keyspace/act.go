@@ -20,60 +20,60 @@ import (
 )
 
 // componentLabelValue is the value of the component label on keyspace Secrets.
-const component = "keyspace"
+const componentLabelValue = "keyspace"
 
 // executeAndRecordStep executes the decision's step and emits an event for it.
-func (r *Reconciler) act(ctx context.Context, o *observation, d keyspace.Decision) error {
-	if d.Action == keyspace.Nothing {
+func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedKeyspace, d keyspace.Decision) error {
+	if d.Action == keyspace.NoAction {
 		return nil
 	}
-	if err := r.execute(ctx, o, d.Action); err != nil {
-		if !kube.IsStale(err) {
-			r.Events.Eventf(o.object, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
+	if err := r.executeAction(ctx, o, d.Action); err != nil {
+		if !kube.IsStaleObservation(err) {
+			r.EventRecorder.Eventf(o.keyspaceObject, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
 	}
 	kind := corev1.EventTypeNormal
-	if d.Warning {
+	if d.EmitWarningEvent {
 		kind = corev1.EventTypeWarning
 	}
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", d.Message)
-	r.Events.Eventf(o.object, nil, kind, d.Reason, string(d.Action), "%s", d.Message)
+	r.EventRecorder.Eventf(o.keyspaceObject, nil, kind, d.Reason, string(d.Action), "%s", d.Message)
 	return nil
 }
 
-func (r *Reconciler) execute(ctx context.Context, o *observation, a keyspace.Action) error {
-	w, m := &o.state, &o.conn
+func (r *Reconciler) executeAction(ctx context.Context, o *observedKeyspace, a keyspace.Action) error {
+	w, m := &o.plannerState, &o.clusterConn
 	switch a {
 	case keyspace.AddFinalizer, keyspace.RemoveFinalizer:
-		return kube.SetFinalizer(ctx, r.Client, o.object, v1alpha1.FinalizerKeyspace, a == keyspace.AddFinalizer)
-	case keyspace.ReleaseSecret:
+		return kube.SetFinalizer(ctx, r.Client, o.keyspaceObject, v1alpha1.FinalizerKeyspace, a == keyspace.AddFinalizer)
+	case keyspace.RemoveSecretFinalizer:
 		return kube.SetFinalizer(ctx, r.Client, o.secret, v1alpha1.FinalizerKeyspace, false)
-	case keyspace.SkipBootstrap:
+	case keyspace.SkipBootstrapRestore:
 		annotations := map[string]any{}
-		cluster.MarkBootstrapped(annotations, o.object)
-		return kube.PatchObserved(ctx, r.Client, o.object, map[string]any{"metadata": map[string]any{"annotations": annotations}})
+		cluster.MarkKeyspaceBootstrapped(annotations, o.keyspaceObject)
+		return kube.PatchIfUIDMatches(ctx, r.Client, o.keyspaceObject, map[string]any{"metadata": map[string]any{"annotations": annotations}})
 	case keyspace.WriteSecret:
 		err := r.writeSecret(ctx, o)
 		if err == nil {
-			r.secretWrites.record(o.object.UID, o.now)
+			r.secretWriteLimiter.recordWrite(o.keyspaceObject.UID, o.now)
 		}
 		return err
-	case keyspace.Create:
-		return m.client.CreateKeyspace(ctx, m.Endpoints, w.Name, w.Desired)
-	case keyspace.Update:
-		return m.client.SetKeyspace(ctx, m.Endpoints, w.Name, w.Current.Settings, w.Desired)
+	case keyspace.CreateKeyspace:
+		return m.keyspaceClient.CreateKeyspace(ctx, m.Endpoints, w.Name, w.DesiredSettings)
+	case keyspace.UpdateKeyspace:
+		return m.keyspaceClient.UpdateKeyspaceSettings(ctx, m.Endpoints, w.Name, w.ObservedKeyspace.Settings, w.DesiredSettings)
 	case keyspace.UpdateLimits:
-		return m.client.SetKeyspace(ctx, m.Endpoints, w.Name, w.Current.Settings, *w.LimitsUpdate)
-	case keyspace.Disarm:
-		return m.client.DisarmKeyspace(ctx, m.Endpoints, w.Name)
-	case keyspace.BackUp:
+		return m.keyspaceClient.UpdateKeyspaceSettings(ctx, m.Endpoints, w.Name, w.ObservedKeyspace.Settings, *w.PendingLimitsUpdate)
+	case keyspace.DisarmNoSpaceAlarm:
+		return m.keyspaceClient.DisarmKeyspaceAlarms(ctx, m.Endpoints, w.Name)
+	case keyspace.CreateFinalBackup:
 		return r.createFinalBackup(ctx, o)
-	case keyspace.Delete:
-		if err := r.checkCacheFresh(ctx, o.object); err != nil {
+	case keyspace.DeleteKeyspace:
+		if err := r.checkCacheFresh(ctx, o.keyspaceObject); err != nil {
 			return err
 		}
-		return m.client.DeleteKeyspace(ctx, m.Endpoints, w.Name)
+		return m.keyspaceClient.DeleteKeyspace(ctx, m.Endpoints, w.Name)
 	}
 	return fmt.Errorf("unknown action: %q", a)
 }
@@ -81,9 +81,9 @@ func (r *Reconciler) execute(ctx context.Context, o *observation, a keyspace.Act
 // checkCacheFresh returns kube.ErrStaleObservation if the cached object is out of date. The user may have just set its
 // deletionPolicy to Retain.
 func (r *Reconciler) checkCacheFresh(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) error {
-	latest, err := kube.Fetch(ctx, r.Live, k, k.Name, &v1alpha1.MetaStoreKeyspace{})
+	latest, err := kube.GetOrNil(ctx, r.APIReader, k, k.Name, &v1alpha1.MetaStoreKeyspace{})
 	if err == nil && (latest == nil || latest.UID != k.UID || latest.Generation != k.Generation) {
-		return kube.ErrStale
+		return kube.ErrStaleObservation
 	}
 	return err
 }
@@ -94,18 +94,18 @@ func hasFinalizer(k *v1alpha1.MetaStoreKeyspace) bool {
 
 // writeSecret creates the Secret, or patches the observed version of it. Server-side apply is not used,
 // because it would take over a Secret that someone else has created in the meantime.
-func (r *Reconciler) writeSecret(ctx context.Context, o *observation) error {
+func (r *Reconciler) writeSecret(ctx context.Context, o *observedKeyspace) error {
 	if o.secret != nil {
-		adopt := !metav1.IsControlledBy(o.secret, o.object)
+		adopt := !metav1.IsControlledBy(o.secret, o.keyspaceObject)
 		if adopt || o.secret.DeletionTimestamp != nil { // the cache may not show yet that the object is being deleted
-			if err := r.checkCacheFresh(ctx, o.object); err != nil {
+			if err := r.checkCacheFresh(ctx, o.keyspaceObject); err != nil {
 				return err
 			}
 		}
 		updated := o.secret.DeepCopy()
-		updated.Data = o.credentials.MergeInto(updated.Data)
+		updated.Data = o.desiredCredentials.MergeIntoSecretData(updated.Data)
 		if adopt {
-			updated.OwnerReferences = append(updated.OwnerReferences, controllerRef(o.object))
+			updated.OwnerReferences = append(updated.OwnerReferences, controllerOwnerRef(o.keyspaceObject))
 		}
 		if o.secretNeedsFinalizer() {
 			controllerutil.AddFinalizer(updated, v1alpha1.FinalizerKeyspace)
@@ -117,22 +117,22 @@ func (r *Reconciler) writeSecret(ctx context.Context, o *observation) error {
 	}
 	err := r.Client.Create(ctx, newSecret(o), client.FieldOwner(resources.FieldManager))
 	if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-		return kube.ErrStale
+		return kube.ErrStaleObservation
 	}
 	return err
 }
 
 // newSecret builds the keyspace's Secret, which is garbage-collected with the object. Its type is Opaque,
 // because it has no certificate while client TLS is disabled, and a Secret's type is immutable.
-func newSecret(o *observation) *corev1.Secret {
-	labels := resources.Labels(o.state.Name)
-	labels[kube.LabelComponent] = component
+func newSecret(o *observedKeyspace) *corev1.Secret {
+	labels := resources.CommonLabels(o.plannerState.Name)
+	labels[kube.LabelComponent] = componentLabelValue
 	s := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: o.state.SecretName, Namespace: o.object.Namespace, Labels: labels,
-			OwnerReferences: []metav1.OwnerReference{controllerRef(o.object)},
+			Name: o.plannerState.SecretName, Namespace: o.keyspaceObject.Namespace, Labels: labels,
+			OwnerReferences: []metav1.OwnerReference{controllerOwnerRef(o.keyspaceObject)},
 		},
-		Type: corev1.SecretTypeOpaque, Data: o.credentials.MergeInto(nil),
+		Type: corev1.SecretTypeOpaque, Data: o.desiredCredentials.MergeIntoSecretData(nil),
 	}
 	if o.secretNeedsFinalizer() {
 		s.Finalizers = []string{v1alpha1.FinalizerKeyspace}

@@ -22,13 +22,13 @@ func TestFailedWritesOfASecretDoNotCount(t *testing.T) {
 	r := &Reconciler{Client: fake.NewClientBuilder().WithScheme(runtime.NewScheme()).WithInterceptorFuncs(interceptor.Funcs{
 		Create: func(context.Context, client.WithWatch, client.Object, ...client.CreateOption) error { return refused },
 	}).Build()}
-	o := &observation{now: time.Unix(1000, 0), object: &v1alpha1.MetaStoreKeyspace{}}
-	for range 2 * maxSecretWrites {
-		if err := r.execute(t.Context(), o, keyspace.WriteSecret); !errors.Is(err, refused) {
+	o := &observedKeyspace{now: time.Unix(1000, 0), keyspaceObject: &v1alpha1.MetaStoreKeyspace{}}
+	for range 2 * maxSecretWritesPerWindow {
+		if err := r.executeAction(t.Context(), o, keyspace.WriteSecret); !errors.Is(err, refused) {
 			t.Fatal(err)
 		}
 	}
-	if r.secretWrites.exceeded(o.object.UID, o.now) {
+	if r.secretWriteLimiter.limitReached(o.keyspaceObject.UID, o.now) {
 		t.Error("the operator believes that somebody undoes its writes")
 	}
 }

@@ -15,42 +15,42 @@ import (
 
 // isSecretOfPreviousObject reports whether the operator wrote a Secret for a previous MetaStoreKeyspace with
 // this namespace and name. The instance label holds the name of the keyspace, which is a hash of both.
-func (o *observation) isFromPredecessor(s *corev1.Secret) bool {
+func (o *observedKeyspace) isSecretOfPreviousObject(s *corev1.Secret) bool {
 	if owner := metav1.GetControllerOf(s); owner != nil {
-		return owner.Kind == v1alpha1.KindMetaStoreKeyspace && owner.Name == o.object.Name && owner.UID != o.object.UID
+		return owner.Kind == v1alpha1.KindMetaStoreKeyspace && owner.Name == o.keyspaceObject.Name && owner.UID != o.keyspaceObject.UID
 	}
-	return s.Labels[kube.LabelManagedBy] == resources.FieldManager && s.Labels[kube.LabelComponent] == component &&
-		s.Labels[kube.LabelInstance] == o.state.Name
+	return s.Labels[kube.LabelManagedBy] == resources.FieldManager && s.Labels[kube.LabelComponent] == componentLabelValue &&
+		s.Labels[kube.LabelInstance] == o.plannerState.Name
 }
 
 // keyspaceTrustsSecretCA reports whether the keyspace trusts the CA in a Secret, or has no CA yet. Adopting
 // any other Secret would lock out the current clients, and could bring back a key that was replaced after a
 // theft.
-func (o *observation) trusts(s *corev1.Secret) bool {
-	p := o.state.Current
-	return p == nil || len(p.Settings.ClientCA) == 0 || keyspace.ReadCredentials(s.Data).TrustedBy(p.Settings.ClientCA, o.now)
+func (o *observedKeyspace) keyspaceTrustsSecretCA(s *corev1.Secret) bool {
+	p := o.plannerState.ObservedKeyspace
+	return p == nil || len(p.Settings.ClientCA) == 0 || keyspace.ReadCredentials(s.Data).HoldsTrustedCAKey(p.Settings.ClientCA, o.now)
 }
 
 // checkSecretOwnership reports whether the existing Secret may be written. If not, it records the reason.
-func (o *observation) observeOwnership() bool {
-	s, w := o.secret, &o.state
+func (o *observedKeyspace) checkSecretOwnership() bool {
+	s, w := o.secret, &o.plannerState
 	switch {
-	case metav1.IsControlledBy(s, o.object):
+	case metav1.IsControlledBy(s, o.keyspaceObject):
 		return true
-	case !o.isFromPredecessor(s):
-		w.SecretTaken = true
+	case !o.isSecretOfPreviousObject(s):
+		w.SecretNameConflict = true
 	case s.DeletionTimestamp != nil || metav1.GetControllerOf(s) != nil: // the garbage collector will delete it
-		w.SecretAbandoned = secretHasFinalizer(s)
-		o.reject(false, "SecretLeftOver", "Waiting for Secret %s of a previous object with this name to be deleted", s.Name)
-	case o.trusts(s):
+		w.OrphanedSecretHasFinalizer = secretHasFinalizer(s)
+		o.recordClusterRejection(false, "SecretLeftOver", "Waiting for Secret %s of a previous object with this name to be deleted", s.Name)
+	case o.keyspaceTrustsSecretCA(s):
 		return true
 	default:
-		w.SecretTaken, w.SecretUntrusted = true, true
+		w.SecretNameConflict, w.SecretCAUntrusted = true, true
 	}
 	return false
 }
 
 // controllerOwnerRef returns the owner reference from a Secret to its MetaStoreKeyspace.
-func controllerRef(k *v1alpha1.MetaStoreKeyspace) metav1.OwnerReference {
+func controllerOwnerRef(k *v1alpha1.MetaStoreKeyspace) metav1.OwnerReference {
 	return *metav1.NewControllerRef(k, v1alpha1.GroupVersion.WithKind(v1alpha1.KindMetaStoreKeyspace))
 }

@@ -21,56 +21,56 @@ func TestSecretAdoption(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a, err := keyspace.Credentials{}.Renewed("blue", "https://blue", ca.Cert, nil, pki.DefaultLifetimes(), now)
+		a, err := keyspace.Credentials{}.RenewIfNeeded("blue", "https://blue", ca.Cert, nil, pki.DefaultLifetimes(), now)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return a
 	}
 	current, replaced := newAccess(), newAccess()
-	earlier := controllerRef(&v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "blue", UID: "earlier"}})
+	earlier := controllerOwnerRef(&v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "blue", UID: "earlier"}})
 	for _, c := range []struct {
 		name   string
-		change func(*observation)
+		change func(*observedKeyspace)
 		want   string
 	}{
-		{"restored", func(*observation) {}, "writable"},
-		{"restored before the keyspace exists", func(o *observation) { o.state.Current = nil }, "writable"},
-		{"restored, and the keyspace has no CA", func(o *observation) { o.state.Current.Settings.ClientCA = nil }, "writable"},
-		{"with a replaced CA", func(o *observation) { o.secret.Data = replaced.MergeInto(nil) }, "untrusted"},
-		{"without the CA key", func(o *observation) { delete(o.secret.Data, "ca.key") }, "untrusted"},
-		{"with a client certificate in place of the CA", func(o *observation) {
-			o.secret.Data["trusted-ca.crt"], o.secret.Data["ca.key"] = current.Client.Cert, current.Client.Key
+		{"restored", func(*observedKeyspace) {}, "writable"},
+		{"restored before the keyspace exists", func(o *observedKeyspace) { o.plannerState.ObservedKeyspace = nil }, "writable"},
+		{"restored, and the keyspace has no CA", func(o *observedKeyspace) { o.plannerState.ObservedKeyspace.Settings.ClientCA = nil }, "writable"},
+		{"with a replaced CA", func(o *observedKeyspace) { o.secret.Data = replaced.MergeIntoSecretData(nil) }, "untrusted"},
+		{"without the CA key", func(o *observedKeyspace) { delete(o.secret.Data, "ca.key") }, "untrusted"},
+		{"with a client certificate in place of the CA", func(o *observedKeyspace) {
+			o.secret.Data["trusted-ca.crt"], o.secret.Data["ca.key"] = current.ClientCert.Cert, current.ClientCert.Key
 		}, "untrusted"},
-		{"of another keyspace", func(o *observation) { o.secret.Labels[kube.LabelInstance] = "green" }, "taken"},
-		{"written by a user", func(o *observation) { o.secret.Labels = nil }, "taken"},
-		{"with another controller", func(o *observation) {
+		{"of another keyspace", func(o *observedKeyspace) { o.secret.Labels[kube.LabelInstance] = "green" }, "taken"},
+		{"written by a user", func(o *observedKeyspace) { o.secret.Labels = nil }, "taken"},
+		{"with another controller", func(o *observedKeyspace) {
 			o.secret.OwnerReferences = []metav1.OwnerReference{earlier}
 			o.secret.OwnerReferences[0].Kind = "SealedSecret"
 		}, "taken"},
-		{"with the earlier owner", func(o *observation) { o.secret.OwnerReferences = []metav1.OwnerReference{earlier} }, "left over"},
-		{"deleted, with the finalizer", func(o *observation) {
-			o.secret.Data, o.secret.DeletionTimestamp = replaced.MergeInto(nil), &metav1.Time{Time: now}
+		{"with the earlier owner", func(o *observedKeyspace) { o.secret.OwnerReferences = []metav1.OwnerReference{earlier} }, "left over"},
+		{"deleted, with the finalizer", func(o *observedKeyspace) {
+			o.secret.Data, o.secret.DeletionTimestamp = replaced.MergeIntoSecretData(nil), &metav1.Time{Time: now}
 			o.secret.Finalizers = []string{v1alpha1.FinalizerKeyspace}
 		}, "abandoned"},
 	} {
-		o := &observation{
-			now: now, credentials: current, object: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "blue", UID: "new"}},
-			state: keyspace.State{Name: "blue", Current: &member.Keyspace{Settings: member.KeyspaceSettings{ClientCA: current.TrustedCAs}}},
+		o := &observedKeyspace{
+			now: now, desiredCredentials: current, keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Name: "blue", UID: "new"}},
+			plannerState: keyspace.State{Name: "blue", ObservedKeyspace: &member.Keyspace{Settings: member.KeyspaceSettings{ClientCA: current.TrustedCAs}}},
 		}
-		o.secret = &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Labels: newSecret(o).Labels}, Data: current.MergeInto(nil)}
+		o.secret = &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Labels: newSecret(o).Labels}, Data: current.MergeIntoSecretData(nil)}
 		c.change(o)
 		var got string
-		switch w := &o.state; {
-		case o.observeOwnership():
+		switch w := &o.plannerState; {
+		case o.checkSecretOwnership():
 			got = "writable"
-		case w.SecretUntrusted:
+		case w.SecretCAUntrusted:
 			got = "untrusted"
-		case w.SecretTaken:
+		case w.SecretNameConflict:
 			got = "taken"
-		case w.SecretAbandoned:
+		case w.OrphanedSecretHasFinalizer:
 			got = "abandoned"
-		case w.Rejected != nil:
+		case w.ClusterRejectionBlocker != nil:
 			got = "left over"
 		}
 		if got != c.want {

@@ -17,29 +17,29 @@ import (
 // observeBootstrapRestore determines whether the keyspace is still waiting for its bootstrap restore, which
 // annotates the MetaStoreKeyspace when it completes. Until then, only the restore gets a Secret. Its
 // credentials stop working once clients get their own Secret.
-func (r *Reconciler) observeBootstrap(ctx context.Context, o *observation) error {
-	k := o.object
-	if cluster.IsBootstrapped(k) || k.DeletionTimestamp != nil {
+func (r *Reconciler) observeBootstrapRestore(ctx context.Context, o *observedKeyspace) error {
+	k := o.keyspaceObject
+	if cluster.IsKeyspaceBootstrapped(k) || k.DeletionTimestamp != nil {
 		return nil
 	}
 	name := k.Spec.Bootstrap.Restore
-	restore, err := kube.Fetch(ctx, r.Live, k, name, &v1alpha1.MetaStoreRestore{})
+	restore, err := kube.GetOrNil(ctx, r.APIReader, k, name, &v1alpha1.MetaStoreRestore{})
 	if err != nil {
 		return err
 	}
-	o.state.SecretName = resources.BootstrapSecretName(k)
-	o.state.PendingRestore = bootstrapProgress(k, name, restore)
-	o.state.Loading = restore != nil && !o.state.PendingRestore.NeedsUser &&
+	o.plannerState.SecretName = resources.BootstrapSecretName(k)
+	o.plannerState.PendingRestoreBlocker = bootstrapRestoreBlocker(k, name, restore)
+	o.plannerState.BootstrapRestoreRunning = restore != nil && !o.plannerState.PendingRestoreBlocker.NeedsUserAction &&
 		slices.ContainsFunc(restore.Status.Steps, func(s v1alpha1.RestoreStep) bool { return s.Name == v1alpha1.RestoreStepLoad })
 	return nil
 }
 
 // bootstrapRestoreBlocker describes the progress of the bootstrap restore. restore is nil if it does not
 // exist.
-func bootstrapProgress(k *v1alpha1.MetaStoreKeyspace, name string, restore *v1alpha1.MetaStoreRestore) *keyspace.Blocker {
+func bootstrapRestoreBlocker(k *v1alpha1.MetaStoreKeyspace, name string, restore *v1alpha1.MetaStoreRestore) *keyspace.Blocker {
 	wait := func(needsUser bool, format string, args ...any) *keyspace.Blocker {
 		return &keyspace.Blocker{
-			Reason: v1alpha1.ReasonAwaitingRestore, NeedsUser: needsUser,
+			Reason: v1alpha1.ReasonAwaitingRestore, NeedsUserAction: needsUser,
 			Message: fmt.Sprintf("Clients can use the keyspace once MetaStoreRestore %s completes: ", name) + fmt.Sprintf(format, args...),
 		}
 	}

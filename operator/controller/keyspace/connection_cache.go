@@ -19,85 +19,85 @@ import (
 type connectionCache struct {
 	mu sync.Mutex
 	// connectionsByCluster is guarded by mu. Its values are immutable.
-	entries map[types.NamespacedName]connection
+	connectionsByCluster map[types.NamespacedName]cachedConnection
 	// invalidationTimeByCluster is guarded by mu. It records when each cluster last changed, for changes
 	// within maxConnectionLookupDuration.
-	invalidatedAt map[types.NamespacedName]time.Time
+	invalidationTimeByCluster map[types.NamespacedName]time.Time
 }
 
 // maxConnectionLookupDuration is an upper bound on the time to resolve a connection and query the members.
-const maxLookupDuration = 10 * time.Minute
+const maxConnectionLookupDuration = 10 * time.Minute
 
-type connection struct {
-	*cluster.Connection
-	client member.Keyspaces
+type cachedConnection struct {
+	*cluster.MemberConnection
+	keyspaceClient member.KeyspaceAdmin
 	// clusterUID identifies the cluster, and lookupStartedAt is when the lookup of this connection started.
 	clusterUID      types.UID
 	lookupStartedAt time.Time
 	expiresAt       time.Time
 	// unreachableErr, if not nil, is why the members did not respond.
-	lastErr error
+	unreachableErr error
 }
 
 // connectToCluster returns the connection to the members of a cluster.
-func (r *Reconciler) connect(ctx context.Context, c *v1alpha1.MetaStoreCluster) (connection, error) {
+func (r *Reconciler) connectToCluster(ctx context.Context, c *v1alpha1.MetaStoreCluster) (cachedConnection, error) {
 	now := r.Now()
-	if known, ok := r.connections.get(c, now); ok {
+	if known, ok := r.connectionCache.get(c, now); ok {
 		return known, nil
 	}
-	found, err := r.Connect(ctx, c)
+	found, err := r.ResolveMemberConnection(ctx, c)
 	if err != nil {
-		return connection{}, err
+		return cachedConnection{}, err
 	}
-	next := connection{Connection: found, client: r.Members(found.Credentials), clusterUID: c.UID, lookupStartedAt: now, expiresAt: r.Now().Add(r.Requeue.Waiting)}
-	r.connections.put(c, next)
+	next := cachedConnection{MemberConnection: found, keyspaceClient: r.NewKeyspaceClient(found.Credentials), clusterUID: c.UID, lookupStartedAt: now, expiresAt: r.Now().Add(r.RequeueIntervals.WhileWaiting)}
+	r.connectionCache.put(c, next)
 	return next, nil
 }
 
-func (s *connectionCache) get(c *v1alpha1.MetaStoreCluster, now time.Time) (connection, bool) {
+func (s *connectionCache) get(c *v1alpha1.MetaStoreCluster, now time.Time) (cachedConnection, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, known := range s.entries {
+	for key, known := range s.connectionsByCluster {
 		if !now.Before(known.expiresAt) {
-			delete(s.entries, key)
+			delete(s.connectionsByCluster, key)
 		}
 	}
-	known, ok := s.entries[client.ObjectKeyFromObject(c)]
+	known, ok := s.connectionsByCluster[client.ObjectKeyFromObject(c)]
 	return known, ok && known.clusterUID == c.UID
 }
 
 // put caches a connection, unless the cluster has changed since its lookup started.
-func (s *connectionCache) put(c *v1alpha1.MetaStoreCluster, next connection) {
+func (s *connectionCache) put(c *v1alpha1.MetaStoreCluster, next cachedConnection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := client.ObjectKeyFromObject(c)
-	if changed, ok := s.invalidatedAt[key]; ok && !next.lookupStartedAt.After(changed) {
+	if changed, ok := s.invalidationTimeByCluster[key]; ok && !next.lookupStartedAt.After(changed) {
 		return
 	}
-	if s.entries == nil {
-		s.entries = map[types.NamespacedName]connection{}
+	if s.connectionsByCluster == nil {
+		s.connectionsByCluster = map[types.NamespacedName]cachedConnection{}
 	}
-	s.entries[key] = next
+	s.connectionsByCluster[key] = next
 }
 
 // invalidate drops the cached connection of a cluster that has changed.
 func (s *connectionCache) invalidate(cluster types.NamespacedName, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, changed := range s.invalidatedAt {
-		if now.After(changed.Add(maxLookupDuration)) {
-			delete(s.invalidatedAt, key)
+	for key, changed := range s.invalidationTimeByCluster {
+		if now.After(changed.Add(maxConnectionLookupDuration)) {
+			delete(s.invalidationTimeByCluster, key)
 		}
 	}
-	if s.invalidatedAt == nil {
-		s.invalidatedAt = map[types.NamespacedName]time.Time{}
+	if s.invalidationTimeByCluster == nil {
+		s.invalidationTimeByCluster = map[types.NamespacedName]time.Time{}
 	}
-	s.invalidatedAt[cluster] = now
-	delete(s.entries, cluster)
+	s.invalidationTimeByCluster[cluster] = now
+	delete(s.connectionsByCluster, cluster)
 }
 
 // markClusterUnreachable caches the error of a cluster whose members did not respond.
-func (r *Reconciler) markUnreachable(c *v1alpha1.MetaStoreCluster, conn connection, err error) {
-	conn.lastErr, conn.expiresAt = err, r.Now().Add(r.Requeue.Waiting)
-	r.connections.put(c, conn)
+func (r *Reconciler) markClusterUnreachable(c *v1alpha1.MetaStoreCluster, conn cachedConnection, err error) {
+	conn.unreachableErr, conn.expiresAt = err, r.Now().Add(r.RequeueIntervals.WhileWaiting)
+	r.connectionCache.put(c, conn)
 }

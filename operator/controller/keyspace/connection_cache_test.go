@@ -18,20 +18,20 @@ import (
 func TestClusterChangeInvalidatesConnection(t *testing.T) {
 	now, lookups, during := time.Unix(1000, 0), 0, func() {}
 	r := &Reconciler{
-		Requeue: kube.RequeueIntervals{Waiting: time.Minute}, Now: func() time.Time { return now },
-		Members: func(member.Credentials) member.Keyspaces { return nil },
-		Connect: func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.Connection, error) {
+		RequeueIntervals: kube.RequeueIntervals{WhileWaiting: time.Minute}, Now: func() time.Time { return now },
+		NewKeyspaceClient: func(member.Credentials) member.KeyspaceAdmin { return nil },
+		ResolveMemberConnection: func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error) {
 			lookups++
 			during()
-			return &cluster.Connection{}, nil
+			return &cluster.MemberConnection{}, nil
 		},
 	}
 	c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "x", UID: "first"}}
-	changes := func() { r.connections.invalidate(client.ObjectKeyFromObject(c), now) }
+	changes := func() { r.connectionCache.invalidate(client.ObjectKeyFromObject(c), now) }
 	expect := func(what string, want int) {
 		t.Helper()
 		now = now.Add(time.Second)
-		if _, err := r.connect(t.Context(), c); err != nil || lookups != want {
+		if _, err := r.connectToCluster(t.Context(), c); err != nil || lookups != want {
 			t.Errorf("%s: %d lookups instead of %d, %v", what, lookups, want, err)
 		}
 	}

@@ -29,22 +29,22 @@ func withObjects(t *testing.T, objects ...client.Object) *Reconciler {
 		t.Fatal(err)
 	}
 	c := fake.NewClientBuilder().WithScheme(scheme).WithObjects(objects...).Build()
-	return &Reconciler{Client: c, Live: c}
+	return &Reconciler{Client: c, APIReader: c}
 }
 
 // deletedWithBackup returns the observation of an object with the BackupThenDelete policy that is being
 // deleted.
-func deletedWithBackup(present member.Keyspace) *observation {
+func deletedWithBackup(present member.Keyspace) *observedKeyspace {
 	deleted := metav1.NewTime(time.Unix(1000, 0))
-	o := &observation{now: deleted.Time, object: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue", UID: "one", DeletionTimestamp: &deleted}}}
-	o.object.Spec.DeletionPolicy, o.object.Spec.DeletionBackup = v1alpha1.KeyspaceBackup, &v1alpha1.BackupSettings{}
-	o.state = keyspace.State{Name: "a", SecretName: "blue-keyspace", Created: true, Deleting: true, HasFinalizer: true, DeleteData: true, Current: &present}
+	o := &observedKeyspace{now: deleted.Time, keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue", UID: "one", DeletionTimestamp: &deleted}}}
+	o.keyspaceObject.Spec.DeletionPolicy, o.keyspaceObject.Spec.DeletionBackup = v1alpha1.KeyspaceBackup, &v1alpha1.BackupSettings{}
+	o.plannerState = keyspace.State{Name: "a", SecretName: "blue-keyspace", PreviouslyCreated: true, Deleting: true, HasFinalizer: true, DeleteDataWithObject: true, ObservedKeyspace: &present}
 	return o
 }
 
 // Keys are never deleted without a backup, even if the object never had credentials for its keyspace.
 func TestNoBackupWithoutTheSecret(t *testing.T) {
-	keys := member.Keyspace{Revision: 9, UsersRevision: 2, Keys: 3}
+	keys := member.Keyspace{Revision: 9, AuthRevision: 2, KeyCount: 3}
 	for _, c := range []struct {
 		name      string
 		bootstrap bool
@@ -62,7 +62,7 @@ func TestNoBackupWithoutTheSecret(t *testing.T) {
 	} {
 		o, r := deletedWithBackup(c.present), withObjects(t)
 		if c.bootstrap {
-			o.object.Spec.Bootstrap = &v1alpha1.KeyspaceBootstrap{Restore: "r"}
+			o.keyspaceObject.Spec.Bootstrap = &v1alpha1.KeyspaceBootstrap{Restore: "r"}
 		}
 		if c.owner != "" {
 			s := newSecret(o)
@@ -72,7 +72,7 @@ func TestNoBackupWithoutTheSecret(t *testing.T) {
 		if err := r.observeFinalBackup(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		if d := keyspace.Next(o.state); d.Reason != c.want {
+		if d := keyspace.Next(o.plannerState); d.Reason != c.want {
 			t.Errorf("%s: got %+v, want %s", c.name, d, c.want)
 		}
 	}
@@ -82,7 +82,7 @@ func TestNoBackupWithoutTheSecret(t *testing.T) {
 func TestFinalBackupRetryLimit(t *testing.T) {
 	r := withObjects(t, newSecret(deletedWithBackup(member.Keyspace{})))
 	for n := 1; n <= maxFinalBackups; n++ {
-		made := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "a-final-1000", Labels: map[string]string{v1alpha1.LabelPurpose: purposeDeletion}}}
+		made := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "a-final-1000", Labels: map[string]string{v1alpha1.LabelPurpose: backupPurposeDeletion}}}
 		if n > 1 {
 			made.Name += fmt.Sprint("-", n)
 		}
@@ -92,12 +92,12 @@ func TestFinalBackupRetryLimit(t *testing.T) {
 		if err := r.Client.Create(t.Context(), made); err != nil {
 			t.Fatal(err)
 		}
-		o := deletedWithBackup(member.Keyspace{Revision: 99, UsersRevision: 2})
+		o := deletedWithBackup(member.Keyspace{Revision: 99, AuthRevision: 2})
 		if err := r.observeFinalBackup(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		d := keyspace.Next(o.state)
-		if n < maxFinalBackups && d.Action != keyspace.BackUp {
+		d := keyspace.Next(o.plannerState)
+		if n < maxFinalBackups && d.Action != keyspace.CreateFinalBackup {
 			t.Errorf("after %d backups, there is no other one: %+v", n, d)
 		}
 		if n == maxFinalBackups && !strings.Contains(d.Message, "no further backup will be taken") {

@@ -12,23 +12,23 @@ import (
 
 // observeLimits computes the desired limits of the keyspace. They do not depend on the Secret, which a tenant
 // can modify.
-func observeLimits(_ context.Context, o *observation) error {
-	w := &o.state
-	if w.Unreachable != nil || w.Rejected != nil || w.Deleting {
+func observeLimits(_ context.Context, o *observedKeyspace) error {
+	w := &o.plannerState
+	if w.ClusterUnreachableBlocker != nil || w.ClusterRejectionBlocker != nil || w.Deleting {
 		return nil
 	}
-	requested, err := requestedSettings(&o.object.Spec)
+	requested, err := requestedSettings(&o.keyspaceObject.Spec)
 	if err != nil {
 		return err
 	}
-	limits := o.limits()
-	w.Desired, w.Lowered = limits.Apply(requested)
-	w.AtMaxQuota = limits.QuotaBytes != 0 && w.Desired.QuotaBytes == limits.QuotaBytes
-	if p := w.Current; p != nil && !p.Importing && !p.Corrupt {
-		limited := w.Desired
+	limits := o.clusterKeyspaceLimits()
+	w.DesiredSettings, w.CappedSettingsMessage = limits.CapSettings(requested)
+	w.AtMaxQuota = limits.MaxQuotaBytes != 0 && w.DesiredSettings.QuotaBytes == limits.MaxQuotaBytes
+	if p := w.ObservedKeyspace; p != nil && !p.IsImporting && !p.HasCorruptAlarm {
+		limited := w.DesiredSettings
 		limited.ClientCA = p.Settings.ClientCA
 		if !limited.Equal(p.Settings) {
-			w.LimitsUpdate = &limited
+			w.PendingLimitsUpdate = &limited
 		}
 	}
 	return nil
@@ -43,35 +43,35 @@ func requestedSettings(s *v1alpha1.MetaStoreKeyspaceSpec) (out member.KeyspaceSe
 		out.RequestsPerSecond = *s.RequestsPerSecond
 	}
 	if s.Watchers != nil {
-		out.Watchers = *s.Watchers
+		out.MaxWatchers = *s.Watchers
 	}
 	if s.History != "" {
 		history, err := time.ParseDuration(s.History)
 		if err != nil {
 			return out, fmt.Errorf("parse spec.history: %w", err)
 		}
-		out.HistorySeconds = int64(history / time.Second)
+		out.HistoryRetentionSeconds = int64(history / time.Second)
 	}
 	return out, nil
 }
 
 // clusterKeyspaceLimits returns the maximums that the cluster allows for each keyspace.
-func (o *observation) limits() (out keyspace.Limits) {
+func (o *observedKeyspace) clusterKeyspaceLimits() (out keyspace.Limits) {
 	if t := o.cluster.Status.EffectiveTuning; t != nil {
-		out.MembersQuotaBytes = t.QuotaBackendBytes
+		out.BackendQuotaBytes = t.QuotaBackendBytes
 	}
 	limits := o.cluster.Spec.Keyspaces.Limits
 	if limits == nil {
 		return out
 	}
 	if limits.Quota != nil {
-		out.QuotaBytes = limits.Quota.Value()
+		out.MaxQuotaBytes = limits.Quota.Value()
 	}
 	if limits.RequestsPerSecond != nil {
-		out.RequestsPerSecond = *limits.RequestsPerSecond
+		out.MaxRequestsPerSecond = *limits.RequestsPerSecond
 	}
 	if limits.Watchers != nil {
-		out.Watchers = *limits.Watchers
+		out.MaxWatchers = *limits.Watchers
 	}
 	return out
 }

@@ -39,23 +39,23 @@ func TestBusyClustersAreNotQueried(t *testing.T) {
 		c.Status.Conditions = available(metav1.ConditionTrue)
 		r := &Reconciler{}
 		if change == nil {
-			r.Namespace = "tenants"
+			r.WatchNamespace = "tenants"
 		} else {
 			change(c)
 		}
 		r.Client = fake.NewClientBuilder().WithScheme(scheme).WithObjects(c).Build()
-		r.Live = r.Client
-		o := &observation{object: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue"}}}
-		o.object.Spec.ClusterRef = v1alpha1.KeyspaceClusterRef{Namespace: "stores", Name: "x"}
+		r.APIReader = r.Client
+		o := &observedKeyspace{keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue"}}}
+		o.keyspaceObject.Spec.ClusterRef = v1alpha1.KeyspaceClusterRef{Namespace: "stores", Name: "x"}
 		if err := r.observeCluster(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		silent := o.state.Unreachable
+		silent := o.plannerState.ClusterUnreachableBlocker
 		if silent == nil {
 			silent = &keyspace.Blocker{}
 		}
-		if silent.Reason != want || o.state.ClusterGone != (want == "ClusterMissing") {
-			t.Errorf("%q: got %+v, gone %t", want, silent, o.state.ClusterGone)
+		if silent.Reason != want || o.plannerState.ClusterGone != (want == "ClusterMissing") {
+			t.Errorf("%q: got %+v, gone %t", want, silent, o.plannerState.ClusterGone)
 		}
 	}
 }

@@ -48,36 +48,36 @@ import (
 // not change afterwards.
 type Reconciler struct {
 	// Client reads from the cache and writes to the API server. APIReader reads directly from the API server.
-	Client client.Client
-	Live   client.Reader
+	Client    client.Client
+	APIReader client.Reader
 	// ResolveMemberConnection returns the endpoints and credentials for a cluster's members.
-	Connect func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.Connection, error)
+	ResolveMemberConnection func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error)
 	// NewKeyspaceClient returns a keyspace client that uses the given credentials.
-	Members func(member.Credentials) member.Keyspaces
+	NewKeyspaceClient func(member.Credentials) member.KeyspaceAdmin
 	// CertificateLifetimes holds the lifetimes of the certificates that the operator issues.
-	Certificates pki.Lifetimes
+	CertificateLifetimes pki.Lifetimes
 	// WatchNamespace is the only namespace that the operator watches; empty for all.
-	Namespace string
-	Events    events.EventRecorder
+	WatchNamespace string
+	EventRecorder  events.EventRecorder
 	// RequeueIntervals holds the requeue intervals. There may be thousands of keyspaces, and watches cover
 	// changes to them and their clusters, so Waiting and Idle are longer than for other controllers.
-	Requeue kube.RequeueIntervals
+	RequeueIntervals kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
 	// MaxConcurrentReconciles is the maximum number of concurrent reconciles.
-	Concurrency int
+	MaxConcurrentReconciles int
 
-	connections  connectionCache
-	secretWrites writeLimiter
+	connectionCache    connectionCache
+	secretWriteLimiter secretWriteLimiter
 	// optionalCache caches the MetaStoreKeyspaces. It is nil without a manager.
-	optionalCache *kube.OptionalCache
+	optionalCache *kube.OptionalKindCache
 }
 
 // SetupWithManager registers the reconciler and its watches.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
-	r.Events = kube.TruncateNotes(r.Events)
+	r.EventRecorder = kube.NewTruncatingRecorder(r.EventRecorder)
 	var err error
-	if r.optionalCache, err = kube.NewOptionalCache(mgr, r.Namespace); err != nil {
+	if r.optionalCache, err = kube.NewOptionalKindCache(mgr, r.WatchNamespace); err != nil {
 		return err
 	}
 	self := func(_ context.Context, o client.Object) []reconcile.Request {
@@ -85,19 +85,19 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 	}
 	return ctrl.NewControllerManagedBy(mgr).
 		Named("metastorekeyspace").
-		WatchesRawSource(r.optionalCache.Source(&v1alpha1.MetaStoreKeyspace{}, self, predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}))).
-		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToAllKeyspaces), builder.WithPredicates(clusterUpdates(affectsAllKeyspaces))).
-		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToUnreadyKeyspaces), builder.WithPredicates(clusterUpdates(mayUnblockKeyspaces))).
+		WatchesRawSource(r.optionalCache.EventSource(&v1alpha1.MetaStoreKeyspace{}, self, predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}))).
+		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToAllKeyspaces), builder.WithPredicates(clusterUpdatePredicate(updateAffectsAllKeyspaces))).
+		Watches(&v1alpha1.MetaStoreCluster{}, handler.EnqueueRequestsFromMapFunc(r.mapToUnreadyKeyspaces), builder.WithPredicates(clusterUpdatePredicate(updateMayUnblockKeyspaces))).
 		// Only the metadata of Secrets is cached, never their content.
-		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.mapCertificateSecret), builder.WithPredicates(predicate.ResourceVersionChangedPredicate{})).
+		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.mapCertSecretToKeyspaces), builder.WithPredicates(predicate.ResourceVersionChangedPredicate{})).
 		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestForOwner(mgr.GetScheme(), mgr.GetRESTMapper(), &v1alpha1.MetaStoreKeyspace{}, handler.OnlyControllerOwner())).
-		WithOptions(r.Requeue.Options(r.Concurrency)).
+		WithOptions(r.RequeueIntervals.ControllerOptions(r.MaxConcurrentReconciles)).
 		Complete(r)
 }
 
 // clusterUpdatePredicate returns a predicate that passes only the matching cluster updates. Other updates
 // occur every few seconds.
-func clusterUpdates(match func(before, after *v1alpha1.MetaStoreCluster) bool) predicate.Predicate {
+func clusterUpdatePredicate(match func(before, after *v1alpha1.MetaStoreCluster) bool) predicate.Predicate {
 	return predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 		before, ok := e.ObjectOld.(*v1alpha1.MetaStoreCluster)
 		after, good := e.ObjectNew.(*v1alpha1.MetaStoreCluster)
@@ -106,14 +106,14 @@ func clusterUpdates(match func(before, after *v1alpha1.MetaStoreCluster) bool) p
 }
 
 // updateAffectsAllKeyspaces reports whether an update concerns every keyspace of the cluster.
-func affectsAllKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
-	return before.Generation != after.Generation || before.Status.ClusterID != after.Status.ClusterID || isRestoring(before) != isRestoring(after) ||
+func updateAffectsAllKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
+	return before.Generation != after.Generation || before.Status.ClusterID != after.Status.ClusterID || isClusterRestoring(before) != isClusterRestoring(after) ||
 		conditionChanged(before, after, v1alpha1.ConditionAvailable) || conditionChanged(before, after, v1alpha1.ConditionTLSReady)
 }
 
 // updateMayUnblockKeyspaces reports whether an update may be what an unready keyspace is waiting for. Such
 // updates are frequent while many keyspaces are being created.
-func mayUnblockKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
+func updateMayUnblockKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
 	return conditionChanged(before, after, v1alpha1.ConditionKeyspacesReady) || conditionChanged(before, after, v1alpha1.ConditionUpToDate)
 }
 
@@ -124,9 +124,9 @@ func conditionChanged(a, b *v1alpha1.MetaStoreCluster, conditionType string) boo
 // mapCertSecretToKeyspaces maps the Secret with a cluster's member certificates to the cluster's keyspaces.
 // The members switch to a new CA minutes after it appears in this Secret, and keyspace clients must trust it
 // by then.
-func (r *Reconciler) mapCertificateSecret(ctx context.Context, s client.Object) []reconcile.Request {
+func (r *Reconciler) mapCertSecretToKeyspaces(ctx context.Context, s client.Object) []reconcile.Request {
 	clusterName := s.GetLabels()[kube.LabelInstance]
-	first := resources.CertificatesName(clusterName)
+	first := resources.MemberTLSSecretName(clusterName)
 	if name := s.GetName(); clusterName == "" || name != first && name != resources.FallbackSecretName(clusterName, first) {
 		return nil
 	}
@@ -136,20 +136,20 @@ func (r *Reconciler) mapCertificateSecret(ctx context.Context, s client.Object) 
 // mapToAllKeyspaces maps a changed cluster to all of its MetaStoreKeyspaces. It also invalidates the cached
 // connection, which may have changed too.
 func (r *Reconciler) mapToAllKeyspaces(ctx context.Context, c client.Object) []reconcile.Request {
-	r.connections.invalidate(client.ObjectKeyFromObject(c), r.Now())
-	return r.requests(ctx, c, func(*v1alpha1.MetaStoreKeyspace) bool { return true })
+	r.connectionCache.invalidate(client.ObjectKeyFromObject(c), r.Now())
+	return r.keyspaceReconcileRequests(ctx, c, func(*v1alpha1.MetaStoreKeyspace) bool { return true })
 }
 
 // mapToUnreadyKeyspaces maps a cluster to its MetaStoreKeyspaces that are not ready.
 func (r *Reconciler) mapToUnreadyKeyspaces(ctx context.Context, c client.Object) []reconcile.Request {
-	return r.requests(ctx, c, func(k *v1alpha1.MetaStoreKeyspace) bool {
+	return r.keyspaceReconcileRequests(ctx, c, func(k *v1alpha1.MetaStoreKeyspace) bool {
 		return !meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady)
 	})
 }
 
-func (r *Reconciler) requests(ctx context.Context, c client.Object, match func(*v1alpha1.MetaStoreKeyspace) bool) []reconcile.Request {
+func (r *Reconciler) keyspaceReconcileRequests(ctx context.Context, c client.Object, match func(*v1alpha1.MetaStoreKeyspace) bool) []reconcile.Request {
 	list := &v1alpha1.MetaStoreKeyspaceList{}
-	err := r.keyspaceReader(ctx).List(ctx, list, client.InNamespace(r.Namespace), client.UnsafeDisableDeepCopy)
+	err := r.keyspaceReader(ctx).List(ctx, list, client.InNamespace(r.WatchNamespace), client.UnsafeDisableDeepCopy)
 	if meta.IsNoMatchError(err) || apierrors.IsForbidden(err) {
 		return nil // the CRDs or RBAC rules are older than the operator
 	}
@@ -159,7 +159,7 @@ func (r *Reconciler) requests(ctx context.Context, c client.Object, match func(*
 	}
 	var out []reconcile.Request
 	for i := range list.Items {
-		if k := &list.Items[i]; cluster.KeyOf(k) == client.ObjectKeyFromObject(c) && match(k) {
+		if k := &list.Items[i]; cluster.ClusterKeyForKeyspace(k) == client.ObjectKeyFromObject(c) && match(k) {
 			out = append(out, reconcile.Request{NamespacedName: client.ObjectKeyFromObject(k)})
 		}
 	}
@@ -168,7 +168,7 @@ func (r *Reconciler) requests(ctx context.Context, c client.Object, match func(*
 
 // keyspaceReader returns the reader to use for MetaStoreKeyspaces.
 func (r *Reconciler) keyspaceReader(ctx context.Context) client.Reader {
-	return r.optionalCache.Reader(ctx, &v1alpha1.MetaStoreKeyspace{}, r.Live)
+	return r.optionalCache.ReaderForKind(ctx, &v1alpha1.MetaStoreKeyspace{}, r.APIReader)
 }
 
 // Reconcile executes at most one step for a keyspace, and updates its status.
@@ -178,26 +178,26 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		deleteMetrics(req.NamespacedName)
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
-	kube.WarnOfInvalidValues(r.Events, k)
+	kube.WarnOfInvalidValues(r.EventRecorder, k)
 	o, err := r.observe(ctx, k)
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
-	d := keyspace.Next(o.state)
-	actErr := r.act(ctx, o, d)
-	if o.state.Deleting && actErr == nil && d.Action == keyspace.RemoveFinalizer {
+	d := keyspace.Next(o.plannerState)
+	actErr := r.executeAndRecordStep(ctx, o, d)
+	if o.plannerState.Deleting && actErr == nil && d.Action == keyspace.RemoveFinalizer {
 		return ctrl.Result{}, nil // the object is gone
 	}
 	if err := r.updateStatus(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
 	switch {
-	case kube.IsStale(actErr), actErr == nil && d.Action != keyspace.Nothing:
-		return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
+	case kube.IsStaleObservation(actErr), actErr == nil && d.Action != keyspace.NoAction:
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
-	case d.Ready: // prioritize keyspaces that have work left
-		return ctrl.Result{RequeueAfter: r.Requeue.Idle, Priority: ptr.To(handler.LowPriority)}, nil
+	case d.KeyspaceReady: // prioritize keyspaces that have work left
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileIdle, Priority: ptr.To(handler.LowPriority)}, nil
 	}
-	return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
+	return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
 }

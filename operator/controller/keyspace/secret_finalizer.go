@@ -18,8 +18,8 @@ import (
 
 // secretNeedsFinalizer reports whether the Secret should have the finalizer. If only the Secret is deleted,
 // the deletion is allowed and the Secret is recreated.
-func (o *observation) secretNeedsFinalizer() bool {
-	return wantsFinalBackup(o.object) && o.state.SecretName == resources.KeyspaceSecretName(o.object) &&
+func (o *observedKeyspace) secretNeedsFinalizer() bool {
+	return wantsFinalBackup(o.keyspaceObject) && o.plannerState.SecretName == resources.KeyspaceSecretName(o.keyspaceObject) &&
 		(o.secret == nil || o.secret.DeletionTimestamp == nil)
 }
 
@@ -28,20 +28,20 @@ func secretHasFinalizer(s *corev1.Secret) bool {
 }
 
 // observeSecretFinalizer determines whether the Secret's finalizer has to be added or removed.
-func (r *Reconciler) observeSecretFinalizer(ctx context.Context, o *observation) error {
-	w := &o.state
-	if w.HasFinalizer && (w.Deleting || !w.DeleteData) { // the object may be gone soon, so the Secret must be released first
-		s, err := kube.Fetch(ctx, r.Live, o.object, resources.KeyspaceSecretName(o.object), &corev1.Secret{})
+func (r *Reconciler) observeSecretFinalizer(ctx context.Context, o *observedKeyspace) error {
+	w := &o.plannerState
+	if w.HasFinalizer && (w.Deleting || !w.DeleteDataWithObject) { // the object may be gone soon, so the Secret must be released first
+		s, err := kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, resources.KeyspaceSecretName(o.keyspaceObject), &corev1.Secret{})
 		if err != nil || s == nil || !secretHasFinalizer(s) {
 			return err
 		}
-		if owner := metav1.GetControllerOf(s); owner == nil || owner.UID == o.object.UID {
+		if owner := metav1.GetControllerOf(s); owner == nil || owner.UID == o.keyspaceObject.UID {
 			o.secret, w.SecretHasFinalizer = s, true
 		}
 		return nil
 	}
-	if o.secret != nil && !w.SecretTaken && w.Rejected == nil && secretHasFinalizer(o.secret) != o.secretNeedsFinalizer() {
-		w.SecretDiffers = true
+	if o.secret != nil && !w.SecretNameConflict && w.ClusterRejectionBlocker == nil && secretHasFinalizer(o.secret) != o.secretNeedsFinalizer() {
+		w.SecretNeedsWrite = true
 	}
 	return nil
 }

@@ -15,20 +15,20 @@ import (
 // An object without status is either new or restored from a backup of Kubernetes objects. A restored object
 // comes with its Secret, which then has no owner. Without that evidence the object counts as new, because
 // deleting and recreating an object is the documented way to get an empty keyspace.
-func (r *Reconciler) observeSoftDeleted(ctx context.Context, o *observation) error {
+func (r *Reconciler) observeSoftDeletedKeyspace(ctx context.Context, o *observedKeyspace) error {
 	const recoverable = "Keyspace %[1]s was deleted, and can be recovered for a day: metastore keyspace undelete %[1]s; to start with an empty one, "
-	w := &o.state
-	w.Recoverable = true
+	w := &o.plannerState
+	w.SoftDeletedKeyspaceExists = true
 	if w.Deleting {
 		return nil
 	}
-	if w.Created {
-		o.reject(true, "KeyspaceDeleted", recoverable+"delete this object and create it again", w.Name)
+	if w.PreviouslyCreated {
+		o.recordClusterRejection(true, "KeyspaceDeleted", recoverable+"delete this object and create it again", w.Name)
 		return nil
 	}
-	s, err := kube.Fetch(ctx, r.Live, o.object, w.SecretName, &corev1.Secret{})
-	if s != nil && s.DeletionTimestamp == nil && metav1.GetControllerOf(s) == nil && o.isFromPredecessor(s) {
-		o.reject(true, "KeyspaceDeleted", recoverable+"delete Secret %[2]s", w.Name, s.Name)
+	s, err := kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, w.SecretName, &corev1.Secret{})
+	if s != nil && s.DeletionTimestamp == nil && metav1.GetControllerOf(s) == nil && o.isSecretOfPreviousObject(s) {
+		o.recordClusterRejection(true, "KeyspaceDeleted", recoverable+"delete Secret %[2]s", w.Name, s.Name)
 	}
 	return err
 }

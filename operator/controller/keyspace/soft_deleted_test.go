@@ -18,21 +18,21 @@ func TestRecoverableKeyspaceOfAnObjectWithoutStatus(t *testing.T) {
 		want   keyspace.Action
 		advice string
 	}{
-		"restored with its Secret": {func(s *corev1.Secret) { s.OwnerReferences = nil }, keyspace.Nothing, "undelete a; to start with an empty one, delete Secret s"},
-		"new":                      {func(s *corev1.Secret) { s.Name = "other" }, keyspace.Create, "undelete a --as"},
-		"new, with its own Secret": {func(*corev1.Secret) {}, keyspace.Create, "undelete a --as"},
+		"restored with its Secret": {func(s *corev1.Secret) { s.OwnerReferences = nil }, keyspace.NoAction, "undelete a; to start with an empty one, delete Secret s"},
+		"new":                      {func(s *corev1.Secret) { s.Name = "other" }, keyspace.CreateKeyspace, "undelete a --as"},
+		"new, with its own Secret": {func(*corev1.Secret) {}, keyspace.CreateKeyspace, "undelete a --as"},
 	} {
-		o := &observation{
-			object: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue"}},
-			state:  keyspace.State{Name: "a", SecretName: "s"},
+		o := &observedKeyspace{
+			keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue"}},
+			plannerState:   keyspace.State{Name: "a", SecretName: "s"},
 		}
 		secret := newSecret(o)
 		c.change(secret)
-		r := &Reconciler{Live: fake.NewClientBuilder().WithObjects(secret).Build()}
-		if err := r.observeSoftDeleted(t.Context(), o); err != nil {
+		r := &Reconciler{APIReader: fake.NewClientBuilder().WithObjects(secret).Build()}
+		if err := r.observeSoftDeletedKeyspace(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		if d := keyspace.Next(o.state); d.Action != c.want || !d.Warning && !d.Stalled || !strings.Contains(d.Message, c.advice) {
+		if d := keyspace.Next(o.plannerState); d.Action != c.want || !d.EmitWarningEvent && !d.Stalled || !strings.Contains(d.Message, c.advice) {
 			t.Errorf("%s: got %+v", name, d)
 		}
 	}

@@ -42,11 +42,11 @@ func TestIsolated(t *testing.T) {
 		{"users", v1alpha1.TLSPermissive, false, changes{users, peers}, "ClientCertificates"},
 		{"certificates", v1alpha1.TLSRequired, false, changes{required, policy}, "ClientCertificates"},
 	} {
-		o := &observation{object: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{}, credentials: keyspace.Credentials{Endpoint: "x"}}
-		o.conn.Connection = &cluster.Connection{ClientTLS: c.mode}
-		o.state.Current = &member.Keyspace{}
+		o := &observedKeyspace{keyspaceObject: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{}, desiredCredentials: keyspace.Credentials{Endpoint: "x"}}
+		o.clusterConn.MemberConnection = &cluster.MemberConnection{ClientTLSMode: c.mode}
+		o.plannerState.ObservedKeyspace = &member.Keyspace{}
 		if !c.open {
-			o.state.Current.Settings.ClientCA = []byte("authority")
+			o.plannerState.ObservedKeyspace.Settings.ClientCA = []byte("authority")
 		}
 		for _, change := range c.cluster {
 			change(o.cluster)
@@ -71,7 +71,7 @@ func TestEnablingTLSDoesNotLockOutClients(t *testing.T) {
 		{v1alpha1.TLSRequired, map[*member.Keyspace]bool{nil: true, open: true, shut: true}},
 	} {
 		for present, want := range c.closes {
-			o := &observation{conn: connection{Connection: &cluster.Connection{ClientTLS: c.mode}}, state: keyspace.State{Current: present}}
+			o := &observedKeyspace{clusterConn: cachedConnection{MemberConnection: &cluster.MemberConnection{ClientTLSMode: c.mode}}, plannerState: keyspace.State{ObservedKeyspace: present}}
 			if got := o.requiresClientCert(); got != want {
 				t.Errorf("%s, %+v: got %v", c.mode, present, got)
 			}
@@ -93,10 +93,10 @@ func TestMissingCertificatesDoNotOpenKeyspaces(t *testing.T) {
 		{v1alpha1.TLSRequired, v1alpha1.TLSPermissive, "a", false},
 		{v1alpha1.TLSDisabled, v1alpha1.TLSPermissive, "a", false},
 	} {
-		o := &observation{cluster: &v1alpha1.MetaStoreCluster{}}
+		o := &observedKeyspace{cluster: &v1alpha1.MetaStoreCluster{}}
 		o.cluster.Spec.TLS = &v1alpha1.TLSSpec{Client: &v1alpha1.ClientTLS{Mode: c.wanted}}
-		o.conn.Connection = &cluster.Connection{ClientTLS: c.have, CABundle: []byte(c.authorities)}
-		if got := o.lacksCertificates(); got != c.lacks {
+		o.clusterConn.MemberConnection = &cluster.MemberConnection{ClientTLSMode: c.have, CABundle: []byte(c.authorities)}
+		if got := o.membersLackCertificates(); got != c.lacks {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}
@@ -107,7 +107,7 @@ func TestSizesAreReportedInSteps(t *testing.T) {
 	var reported []int64
 	last := int64(0)
 	for size := mib; size <= 1000*mib; size += mib {
-		if next := sizeToReport(last, &member.Keyspace{SizeBytes: size, QuotaBytes: 1000 * mib}); next != last {
+		if next := sizeBytesForStatus(last, &member.Keyspace{SizeBytes: size, QuotaBytes: 1000 * mib}); next != last {
 			last = next
 			reported = append(reported, next)
 		}
@@ -119,20 +119,20 @@ func TestSizesAreReportedInSteps(t *testing.T) {
 
 // An additional domain is published once all members are configured with it.
 func TestEndpoints(t *testing.T) {
-	o := &observation{object: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{}, credentials: keyspace.Credentials{Endpoint: "https://a.x-keyspaces.ns.svc:2379"}}
-	o.state.Name = "a"
+	o := &observedKeyspace{keyspaceObject: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{}, desiredCredentials: keyspace.Credentials{Endpoint: "https://a.x-keyspaces.ns.svc:2379"}}
+	o.plannerState.Name = "a"
 	o.cluster.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{Domains: []string{"stores.example.org"}}
-	first, further := o.credentials.Endpoint, "https://a.stores.example.org:2379"
-	if got := o.endpoints(); !slices.Equal(got, []string{first}) {
+	first, further := o.desiredCredentials.Endpoint, "https://a.stores.example.org:2379"
+	if got := o.clientURLs(); !slices.Equal(got, []string{first}) {
 		t.Errorf("while members restart: %v", got)
 	}
 	upToDate := metav1.Condition{Type: v1alpha1.ConditionUpToDate, Status: metav1.ConditionTrue}
 	o.cluster.Status.Conditions = []metav1.Condition{upToDate}
-	if got := o.endpoints(); !slices.Equal(got, []string{first, further}) {
+	if got := o.clientURLs(); !slices.Equal(got, []string{first, further}) {
 		t.Errorf("after that: %v", got)
 	}
-	o.object.Status.Endpoints, o.cluster.Generation = []string{first, further}, 2
-	if got := o.endpoints(); !slices.Equal(got, []string{first, further}) {
+	o.keyspaceObject.Status.Endpoints, o.cluster.Generation = []string{first, further}, 2
+	if got := o.clientURLs(); !slices.Equal(got, []string{first, further}) {
 		t.Errorf("while they restart for something else: %v", got)
 	}
 }
@@ -140,13 +140,13 @@ func TestEndpoints(t *testing.T) {
 // The status does not name a Secret that belongs to another object.
 func TestATakenSecretIsNotReported(t *testing.T) {
 	for _, bootstrap := range []*v1alpha1.KeyspaceBootstrap{nil, {Restore: "r"}} {
-		o := &observation{object: &v1alpha1.MetaStoreKeyspace{}, state: keyspace.State{SecretName: "s"}}
-		o.object.Spec.Bootstrap = bootstrap
-		if got := o.secretToReport(); got != "s" {
+		o := &observedKeyspace{keyspaceObject: &v1alpha1.MetaStoreKeyspace{}, plannerState: keyspace.State{SecretName: "s"}}
+		o.keyspaceObject.Spec.Bootstrap = bootstrap
+		if got := o.secretNameForStatus(); got != "s" {
 			t.Errorf("its own, with bootstrap %v: got %q", bootstrap, got)
 		}
-		o.state.SecretTaken = true
-		if got := o.secretToReport(); got != "" {
+		o.plannerState.SecretNameConflict = true
+		if got := o.secretNameForStatus(); got != "" {
 			t.Errorf("taken, with bootstrap %v: got %q", bootstrap, got)
 		}
 	}

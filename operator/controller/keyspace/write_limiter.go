@@ -9,49 +9,51 @@ import (
 
 const (
 	// maxSecretWritesPerWindow is how often the operator writes a Secret within secretWriteWindow.
-	maxSecretWrites   = 5
-	secretWriteWindow = 5 * time.Minute
+	maxSecretWritesPerWindow = 5
+	secretWriteWindow        = 5 * time.Minute
 )
 
 // secretWriteLimiter limits how often each object's Secret is written. Another controller or an admission
 // policy may revert every write, which must not cause a hot loop. The zero value is ready for concurrent use.
-type writeLimiter struct {
+type secretWriteLimiter struct {
 	mu sync.Mutex
 	// countersByObjectUID is guarded by mu. It holds the objects whose Secrets were written recently.
-	bursts map[types.UID]burst
+	countersByObjectUID map[types.UID]secretWriteCounter
 }
 
-type burst struct {
-	since time.Time
-	count int
+type secretWriteCounter struct {
+	windowStartedAt time.Time
+	writeCount      int
 }
 
-func (b burst) expired(now time.Time) bool { return !now.Before(b.since.Add(secretWriteWindow)) }
+func (b secretWriteCounter) windowExpired(now time.Time) bool {
+	return !now.Before(b.windowStartedAt.Add(secretWriteWindow))
+}
 
 // limitReached reports whether an object's Secret has reached its write limit.
-func (w *writeLimiter) exceeded(object types.UID, now time.Time) bool {
+func (w *secretWriteLimiter) limitReached(object types.UID, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	b := w.bursts[object]
-	return b.count >= maxSecretWrites && !b.expired(now)
+	b := w.countersByObjectUID[object]
+	return b.writeCount >= maxSecretWritesPerWindow && !b.windowExpired(now)
 }
 
 // recordWrite counts a write.
-func (w *writeLimiter) record(object types.UID, now time.Time) {
+func (w *secretWriteLimiter) recordWrite(object types.UID, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for uid, b := range w.bursts {
-		if b.expired(now) {
-			delete(w.bursts, uid)
+	for uid, b := range w.countersByObjectUID {
+		if b.windowExpired(now) {
+			delete(w.countersByObjectUID, uid)
 		}
 	}
-	if w.bursts == nil {
-		w.bursts = map[types.UID]burst{}
+	if w.countersByObjectUID == nil {
+		w.countersByObjectUID = map[types.UID]secretWriteCounter{}
 	}
-	b, known := w.bursts[object]
+	b, known := w.countersByObjectUID[object]
 	if !known {
-		b.since = now
+		b.windowStartedAt = now
 	}
-	b.count++
-	w.bursts[object] = b
+	b.writeCount++
+	w.countersByObjectUID[object] = b
 }

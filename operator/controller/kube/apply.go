@@ -51,23 +51,23 @@ func WithAppliedHash[T client.Object](o T) T {
 //
 // Ownership is compared instead of values. If the operator still owns a field whose value differs, the API
 // server or an admission policy changed the value, and would do so again.
-func differs(desired, live client.Object) bool {
-	if isNil(live) {
+func differsFromLive(desired, live client.Object) bool {
+	if isNilObject(live) {
 		return true
 	}
-	return live.GetAnnotations()[annotationAppliedHash] != desired.GetAnnotations()[annotationAppliedHash] || LostField(desired, live) != ""
+	return live.GetAnnotations()[annotationAppliedHash] != desired.GetAnnotations()[annotationAppliedHash] || FirstUnownedFieldPath(desired, live) != ""
 }
 
 // WasApplied reports whether the operator has applied an object with server-side apply.
-func WasApplied(live client.Object) bool { return ownedFields(live) != nil }
+func WasApplied(live client.Object) bool { return operatorOwnedFields(live) != nil }
 
 // isNilObject reports whether o is nil or holds a nil pointer.
-func isNil(o client.Object) bool { return o == nil || reflect.ValueOf(o).IsNil() }
+func isNilObject(o client.Object) bool { return o == nil || reflect.ValueOf(o).IsNil() }
 
 // ServerSideApply applies an object from WithAppliedHash with server-side apply. If resourceVersion is set,
 // the API server rejects the request if the object has changed since it was observed.
-func Apply(ctx context.Context, c client.Client, live client.Reader, o client.Object, resourceVersion string) error {
-	body, err := applyBody(o, resourceVersion)
+func ServerSideApply(ctx context.Context, c client.Client, live client.Reader, o client.Object, resourceVersion string) error {
+	body, err := serverSideApplyBody(o, resourceVersion)
 	if err != nil {
 		return fmt.Errorf("marshal %s: %w", o.GetName(), err)
 	}
@@ -82,14 +82,14 @@ func Apply(ctx context.Context, c client.Client, live client.Reader, o client.Ob
 		err = fmt.Errorf("apply %s %s: %w", o.GetObjectKind().GroupVersionKind().Kind, o.GetName(), err)
 	}
 	if apierrors.IsInvalid(err) {
-		return takeOver(ctx, c, live, o, err)
+		return takeOverFieldOwnership(ctx, c, live, o, err)
 	}
 	return err
 }
 
 // serverSideApplyBody returns the request body for a server-side apply.
-func applyBody(o client.Object, resourceVersion string) ([]byte, error) {
-	fields := ownableFields(o)
+func serverSideApplyBody(o client.Object, resourceVersion string) ([]byte, error) {
+	fields := toUnstructuredForApply(o)
 	if resourceVersion != "" {
 		fields["metadata"].(map[string]any)["resourceVersion"] = resourceVersion
 	}
@@ -98,7 +98,7 @@ func applyBody(o client.Object, resourceVersion string) ([]byte, error) {
 
 // toUnstructuredForApply converts an object to unstructured form, without the fields that typed objects
 // always serialize but that the operator must not own.
-func ownableFields(o client.Object) map[string]any {
+func toUnstructuredForApply(o client.Object) map[string]any {
 	if u, ok := o.(*unstructured.Unstructured); ok {
 		o = u.DeepCopy() // the converter would return the original map
 	}

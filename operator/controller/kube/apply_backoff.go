@@ -12,10 +12,10 @@ import (
 
 const (
 	// maxAppliesBeforeBackoff is how often an object is reapplied without delay.
-	maxImmediateApplies = 5
+	maxAppliesBeforeBackoff = 5
 	// initialApplyBackoff and maxApplyBackoff bound the exponential backoff that follows.
-	initialBackoff = time.Second
-	maxBackoff     = 5 * time.Minute
+	initialApplyBackoff = time.Second
+	maxApplyBackoff     = 5 * time.Minute
 )
 
 // ApplyBackoff tracks the objects that another client reverts each time the operator applies them. Such an
@@ -24,16 +24,16 @@ const (
 type ApplyBackoff struct {
 	mu sync.Mutex
 	// lastApplyByObjectKey is guarded by mu.
-	applied map[string]applyRecord
+	lastApplyByObjectKey map[string]applyRecord
 }
 
 // applyRecord describes the last apply of an object.
 type applyRecord struct {
-	hash string
+	appliedHash string
 	// consecutiveApplyCount is how many times in a row the same hash was applied, less than 2*maxApplyBackoff
 	// apart.
-	count int
-	at    time.Time
+	consecutiveApplyCount int
+	appliedAt             time.Time
 }
 
 func backoffKey(cluster client.ObjectKey, name string) string {
@@ -44,23 +44,23 @@ func backoffKey(cluster client.ObjectKey, name string) string {
 // If the object differs but is in backoff, conflict is a message that says who keeps changing it.
 func (c *ApplyBackoff) NeedsApply(cluster client.ObjectKey, name string, desired, live client.Object, now time.Time) (apply bool, conflict string) {
 	switch {
-	case !differs(desired, live):
+	case !differsFromLive(desired, live):
 		return false, ""
 	case c.backoffElapsed(backoffKey(cluster, name), desired, now):
 		return true, ""
 	}
-	return false, describeConflict(name, desired, live)
+	return false, describeApplyConflict(name, desired, live)
 }
 
 func (c *ApplyBackoff) backoffElapsed(key string, desired client.Object, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	last := c.applied[key]
-	if last.hash != desired.GetAnnotations()[annotationAppliedHash] || last.count < maxImmediateApplies {
+	last := c.lastApplyByObjectKey[key]
+	if last.appliedHash != desired.GetAnnotations()[annotationAppliedHash] || last.consecutiveApplyCount < maxAppliesBeforeBackoff {
 		return true
 	}
-	pause := min(initialBackoff<<min(last.count-maxImmediateApplies, 16), maxBackoff)
-	return !now.Before(last.at.Add(pause))
+	pause := min(initialApplyBackoff<<min(last.consecutiveApplyCount-maxAppliesBeforeBackoff, 16), maxApplyBackoff)
+	return !now.Before(last.appliedAt.Add(pause))
 }
 
 // RecordApply records that an object was applied because it differed.
@@ -68,33 +68,33 @@ func (c *ApplyBackoff) RecordApply(cluster client.ObjectKey, name string, desire
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key := backoffKey(cluster, name)
-	next := applyRecord{hash: desired.GetAnnotations()[annotationAppliedHash], count: 1, at: now}
-	if last := c.applied[key]; last.hash == next.hash && now.Before(last.at.Add(2*maxBackoff)) {
-		next.count += last.count
+	next := applyRecord{appliedHash: desired.GetAnnotations()[annotationAppliedHash], consecutiveApplyCount: 1, appliedAt: now}
+	if last := c.lastApplyByObjectKey[key]; last.appliedHash == next.appliedHash && now.Before(last.appliedAt.Add(2*maxApplyBackoff)) {
+		next.consecutiveApplyCount += last.consecutiveApplyCount
 	}
-	if c.applied == nil {
-		c.applied = map[string]applyRecord{}
+	if c.lastApplyByObjectKey == nil {
+		c.lastApplyByObjectKey = map[string]applyRecord{}
 	}
-	c.applied[key] = next
+	c.lastApplyByObjectKey[key] = next
 }
 
 // ForgetCluster drops all records of a deleted cluster.
-func (c *ApplyBackoff) Forget(cluster client.ObjectKey) {
+func (c *ApplyBackoff) ForgetCluster(cluster client.ObjectKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for key := range c.applied {
+	for key := range c.lastApplyByObjectKey {
 		if strings.HasPrefix(key, backoffKey(cluster, "")) {
-			delete(c.applied, key)
+			delete(c.lastApplyByObjectKey, key)
 		}
 	}
 }
 
 // describeApplyConflict returns a message that says who reverts the operator's changes.
-func describeConflict(name string, desired, live client.Object) string {
-	if isNil(live) {
+func describeApplyConflict(name string, desired, live client.Object) string {
+	if isNilObject(live) {
 		return fmt.Sprintf("Another client keeps deleting %s; find and stop it", name)
 	}
-	field := LostField(desired, live)
+	field := FirstUnownedFieldPath(desired, live)
 	return fmt.Sprintf("%s keeps reverting %s of %s; stop that, or set the value that you want in the cluster's spec",
-		cmp.Or(lastWriter(live), "something"), cmp.Or(field, "metadata.annotations"), name)
+		cmp.Or(lastOtherFieldManager(live), "something"), cmp.Or(field, "metadata.annotations"), name)
 }

@@ -15,7 +15,7 @@ import (
 
 // ColocateJobWithArchiver schedules a Job on the archiver's node if it needs a destination PVC that an
 // archiver keeps mounted, and that only one node at a time can mount. Other Jobs are left unchanged.
-func ColocateWithArchiver(ctx context.Context, live client.Reader, job *batchv1.Job) error {
+func ColocateJobWithArchiver(ctx context.Context, live client.Reader, job *batchv1.Job) error {
 	name := resources.MountedDestinationPVC(&job.Spec.Template.Spec)
 	if name == "" {
 		return nil
@@ -30,7 +30,7 @@ func ColocateWithArchiver(ctx context.Context, live client.Reader, job *batchv1.
 	}) {
 		return nil
 	}
-	pvc, err := Fetch(ctx, live, job, name, &corev1.PersistentVolumeClaim{})
+	pvc, err := GetOrNil(ctx, live, job, name, &corev1.PersistentVolumeClaim{})
 	if resources.IsSingleNodePVC(pvc) {
 		resources.ColocateByPVC(&job.Spec.Template, name)
 	}

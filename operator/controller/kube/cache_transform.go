@@ -15,15 +15,15 @@ import (
 //
 // A cached object is therefore incomplete. Write it with a patch that names single annotations: an
 // update, or a patch that removes the whole map, would delete the annotations of users.
-func StripMetadata(in any) (any, error) {
+func StripUnusedMetadata(in any) (any, error) {
 	if o, ok := in.(metav1.Object); ok {
-		o.SetAnnotations(cachedAnnotations(o))
-		o.SetManagedFields(cachedManagedFields(o))
+		o.SetAnnotations(annotationsToCache(o))
+		o.SetManagedFields(managedFieldsToCache(o))
 	}
 	return in, nil
 }
 
-func cachedAnnotations(o metav1.Object) map[string]string {
+func annotationsToCache(o metav1.Object) map[string]string {
 	if _, ok := o.(*corev1.PersistentVolumeClaim); ok {
 		return o.GetAnnotations() // the operator merges its Argo CD options with the user's
 	}
@@ -41,14 +41,14 @@ func cachedAnnotations(o metav1.Object) map[string]string {
 
 // managedFieldsToCache keeps the field set that the operator has applied, which shows drift. Of the other
 // entries it keeps only who wrote when.
-func cachedManagedFields(o metav1.Object) []metav1.ManagedFieldsEntry {
+func managedFieldsToCache(o metav1.Object) []metav1.ManagedFieldsEntry {
 	switch o.(type) {
 	case *v1alpha1.MetaStoreBackup, *v1alpha1.MetaStoreBackupSchedule, *corev1.Pod, *corev1.Namespace, *metav1.PartialObjectMetadata:
 		return nil // there may be thousands of these, and their managedFields are never read
 	}
 	entries := o.GetManagedFields()
 	for i := range entries {
-		if !isOwnApply(entries[i]) {
+		if !isOperatorApplyEntry(entries[i]) {
 			entries[i].FieldsV1 = nil
 		}
 	}

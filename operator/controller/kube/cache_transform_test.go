@@ -34,7 +34,7 @@ func TestStripMetadata(t *testing.T) {
 			{Manager: resources.FieldManager, Operation: metav1.ManagedFieldsOperationUpdate, Subresource: "status", Time: at, FieldsV1: fields},
 			{Manager: "kubectl", Operation: metav1.ManagedFieldsOperationApply, Time: at, FieldsV1: fields},
 		})
-		if out, err := StripMetadata(o); out != o || err != nil {
+		if out, err := StripUnusedMetadata(o); out != o || err != nil {
 			t.Fatalf("%T: got %v, %v", o, out, err)
 		}
 		if got := slices.Sorted(maps.Keys(o.GetAnnotations())); !slices.Equal(got, c.annotations) {
@@ -45,8 +45,8 @@ func TestStripMetadata(t *testing.T) {
 		if len(entries) != c.entries || len(withFields) != c.fieldSets {
 			t.Errorf("%T keeps %v, want %d entries with %d field sets", o, entries, c.entries, c.fieldSets)
 		}
-		if c.entries > 0 && (!WasApplied(o) || lastWriter(o) != "kubectl") {
-			t.Errorf("%T: applied %v, last writer %q", o, WasApplied(o), lastWriter(o))
+		if c.entries > 0 && (!WasApplied(o) || lastOtherFieldManager(o) != "kubectl") {
+			t.Errorf("%T: applied %v, last writer %q", o, WasApplied(o), lastOtherFieldManager(o))
 		}
 	}
 }

@@ -9,17 +9,17 @@ import (
 )
 
 // TrueCondition returns a condition with the status True. SetCondition fills in the remaining fields.
-func True(reason, message string) metav1.Condition {
+func TrueCondition(reason, message string) metav1.Condition {
 	return metav1.Condition{Status: metav1.ConditionTrue, Reason: reason, Message: message}
 }
 
 // FalseCondition returns a condition with the status False.
-func False(reason, message string) metav1.Condition {
+func FalseCondition(reason, message string) metav1.Condition {
 	return metav1.Condition{Status: metav1.ConditionFalse, Reason: reason, Message: message}
 }
 
 // UnknownCondition returns a condition with the status Unknown.
-func Unknown(reason, message string) metav1.Condition {
+func UnknownCondition(reason, message string) metav1.Condition {
 	return metav1.Condition{Status: metav1.ConditionUnknown, Reason: reason, Message: message}
 }
 

@@ -16,20 +16,20 @@ import (
 
 // maxEventNoteBytes is the API server's size limit for an event's note. An event with a longer note is
 // rejected.
-const maxNoteBytes = 1024
+const maxEventNoteBytes = 1024
 
 // NewTruncatingRecorder returns a recorder that truncates event notes to maxEventNoteBytes. The full text is
 // in the operator's log and, if it describes a state, in the object's status.
-func TruncateNotes(r events.EventRecorder) events.EventRecorder { return truncatingRecorder{r} }
+func NewTruncatingRecorder(r events.EventRecorder) events.EventRecorder { return truncatingRecorder{r} }
 
 type truncatingRecorder struct{ events.EventRecorder }
 
 func (r truncatingRecorder) Eventf(regarding, related runtime.Object, eventType, reason, action, note string, args ...any) {
-	r.EventRecorder.Eventf(regarding, related, eventType, reason, action, "%s", truncate(fmt.Sprintf(note, args...), maxNoteBytes))
+	r.EventRecorder.Eventf(regarding, related, eventType, reason, action, "%s", truncateUTF8(fmt.Sprintf(note, args...), maxEventNoteBytes))
 }
 
 // truncateUTF8 shortens text to at most maxBytes, without splitting a UTF-8 sequence.
-func truncate(text string, maxBytes int) string {
+func truncateUTF8(text string, maxBytes int) string {
 	const ellipsis = "..."
 	if len(text) <= maxBytes {
 		return text
@@ -43,8 +43,8 @@ func truncate(text string, maxBytes int) string {
 
 // Reasons of the events that the built-in controllers emit when they create pods.
 const (
-	podCreated      = "SuccessfulCreate"
-	podCreateFailed = "FailedCreate"
+	eventReasonPodCreated      = "SuccessfulCreate"
+	eventReasonPodCreateFailed = "FailedCreate"
 )
 
 // +kubebuilder:rbac:groups="",resources=events,verbs=list
@@ -53,7 +53,7 @@ const (
 // because of a quota, and what to do about it. It returns "" if the pod was created, or if the operator may
 // not read events. Rejections are visible only in the owner's events, and match selects this pod's events by
 // their message.
-func PodRejection(ctx context.Context, live client.Reader, namespace, ownerKind, owner, pod string, match func(message string) bool) (string, error) {
+func DiagnosePodRejection(ctx context.Context, live client.Reader, namespace, ownerKind, owner, pod string, match func(message string) bool) (string, error) {
 	list := &corev1.EventList{}
 	err := live.List(ctx, list, client.InNamespace(namespace), client.MatchingFields{"involvedObject.kind": ownerKind, "involvedObject.name": owner})
 	switch {
@@ -65,14 +65,14 @@ func PodRejection(ctx context.Context, live client.Reader, namespace, ownerKind,
 	var newest *corev1.Event
 	for i := range list.Items {
 		e := &list.Items[i]
-		if (e.Reason == podCreated || e.Reason == podCreateFailed) && match(e.Message) && (newest == nil || !eventTime(e).Before(eventTime(newest))) {
+		if (e.Reason == eventReasonPodCreated || e.Reason == eventReasonPodCreateFailed) && match(e.Message) && (newest == nil || !eventTime(e).Before(eventTime(newest))) {
 			newest = e
 		}
 	}
-	if newest == nil || newest.Reason != podCreateFailed {
+	if newest == nil || newest.Reason != eventReasonPodCreateFailed {
 		return "", nil
 	}
-	return explainRejection(pod, newest.Message), nil
+	return explainFailedCreateEvent(pod, newest.Message), nil
 }
 
 func eventTime(e *corev1.Event) time.Time {
@@ -86,7 +86,7 @@ func eventTime(e *corev1.Event) time.Time {
 }
 
 // explainFailedCreateEvent turns a FailedCreate event into a message with advice.
-func explainRejection(pod, event string) string {
+func explainFailedCreateEvent(pod, event string) string {
 	if _, why, ok := strings.Cut(event, "failed error: "); ok {
 		event = why
 	}

@@ -12,7 +12,7 @@ import (
 // kinds other than MetaStoreCluster, older CRDs accepted such a value only among the resources of a
 // backup Job, and a backup without that request or limit is better than none.
 func WarnOfInvalidValues(recorder events.EventRecorder, o client.Object) {
-	if err := sanitize.Err(o); err != nil {
+	if err := sanitize.InvalidValuesError(o); err != nil {
 		recorder.Eventf(o, nil, corev1.EventTypeWarning, "InvalidValue", "Decode", "%v; the value is ignored", err)
 	}
 }

@@ -19,20 +19,20 @@ import (
 func BackupOutcome(b *v1alpha1.MetaStoreBackup) backup.Outcome {
 	switch {
 	case meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete):
-		return backup.Complete
+		return backup.OutcomeComplete
 	case meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionFailed):
-		return backup.Failed
+		return backup.OutcomeFailed
 	}
 	return ""
 }
 
 // ObserveJobState returns the state of a backup or restore Job, with the result of its newest pods, or nil if
 // j is nil. Pods are read from pods. If the Job has no pod, its events are read from live.
-func JobState(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*backup.Job, error) {
+func ObserveJobState(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*backup.JobState, error) {
 	if j == nil {
 		return nil, nil
 	}
-	f := &backup.Job{Terminating: j.DeletionTimestamp != nil}
+	f := &backup.JobState{Terminating: j.DeletionTimestamp != nil}
 	for _, c := range j.Status.Conditions {
 		if c.Status != corev1.ConditionTrue {
 			continue
@@ -48,13 +48,13 @@ func JobState(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*b
 	if err := pods.List(ctx, list, client.InNamespace(j.Namespace), client.MatchingLabels{batchv1.JobNameLabel: j.Name}); err != nil {
 		return nil, fmt.Errorf("list the pods of Job %s: %w", j.Name, err)
 	}
-	ended, newest := newestPods(j, list.Items)
+	ended, newest := newestJobPods(j, list.Items)
 	if ended != nil {
-		f.Result = podResult(ended)
+		f.Result = jobResultFromPod(ended)
 	}
 	f.Running = newest != nil && newest.Status.Phase == corev1.PodRunning
 	if newest != nil && newest != ended {
-		f.PodProblemReason, f.PodProblem = PodProblem(newest)
+		f.PodProblemReason, f.PodProblem = ExplainPodNotRunning(newest)
 	}
 	if f.PodProblemReason == reasonUnschedulable {
 		pvc, err := pvcWithoutStorageClass(ctx, live, newest)
@@ -68,7 +68,7 @@ func JobState(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*b
 		}
 	}
 	if newest == nil && !f.Complete && !f.Failed && !f.Terminating {
-		refusal, err := PodRejection(ctx, live, j.Namespace, "Job", j.Name, "The pod of Job "+j.Name, func(string) bool { return true })
+		refusal, err := DiagnosePodRejection(ctx, live, j.Namespace, "Job", j.Name, "The pod of Job "+j.Name, func(string) bool { return true })
 		if err != nil {
 			return nil, err
 		}
@@ -81,7 +81,7 @@ func JobState(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*b
 
 // newestJobPods returns the newest of a Job's pods that has reported a result, and the newest pod overall.
 // Each may be nil.
-func newestPods(j *batchv1.Job, pods []corev1.Pod) (ended, newest *corev1.Pod) {
+func newestJobPods(j *batchv1.Job, pods []corev1.Pod) (ended, newest *corev1.Pod) {
 	for i := range pods {
 		p := &pods[i]
 		if !metav1.IsControlledBy(p, j) {
@@ -90,7 +90,7 @@ func newestPods(j *batchv1.Job, pods []corev1.Pod) (ended, newest *corev1.Pod) {
 		if newest == nil || newest.CreationTimestamp.Before(&p.CreationTimestamp) {
 			newest = p
 		}
-		if podResult(p) != nil && (ended == nil || ended.CreationTimestamp.Before(&p.CreationTimestamp)) {
+		if jobResultFromPod(p) != nil && (ended == nil || ended.CreationTimestamp.Before(&p.CreationTimestamp)) {
 			ended = p
 		}
 	}
@@ -98,12 +98,12 @@ func newestPods(j *batchv1.Job, pods []corev1.Pod) (ended, newest *corev1.Pod) {
 }
 
 // jobResultFromPod returns the result in a pod's termination message, or nil.
-func podResult(p *corev1.Pod) *backup.Result {
+func jobResultFromPod(p *corev1.Pod) *backup.JobResult {
 	for _, s := range p.Status.ContainerStatuses {
-		if s.Name != resources.Container || s.State.Terminated == nil {
+		if s.Name != resources.MemberContainerName || s.State.Terminated == nil {
 			continue
 		}
-		if r, err := backup.ParseResult(s.State.Terminated.Message); err == nil {
+		if r, err := backup.ParseJobResult(s.State.Terminated.Message); err == nil {
 			return r
 		}
 	}
@@ -133,7 +133,7 @@ func pvcWithoutStorageClass(ctx context.Context, live client.Reader, p *corev1.P
 }
 
 // ExplainPodNotRunning explains why a pod is not running. It returns empty strings if there is no problem.
-func PodProblem(p *corev1.Pod) (reason, message string) {
+func ExplainPodNotRunning(p *corev1.Pod) (reason, message string) {
 	if c := PodCondition(p, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
 		return reasonUnschedulable, fmt.Sprintf("Pod %s cannot be scheduled: %s", p.Name, c.Message)
 	}

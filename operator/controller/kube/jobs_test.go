@@ -32,7 +32,7 @@ func TestJobReportsMissingStorageClass(t *testing.T) {
 			Spec:       corev1.PersistentVolumeClaimSpec{StorageClassName: named}, Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending},
 		}
 		c := fake.NewClientBuilder().WithObjects(pod, pvc).Build()
-		got, err := JobState(t.Context(), c, c, job)
+		got, err := ObserveJobState(t.Context(), c, c, job)
 		if err != nil || got.PodProblemReason != reason || reason != "Unschedulable" && !strings.Contains(got.PodProblem, "PVC backups") {
 			t.Errorf("want %s, got %+v, %v", reason, got, err)
 		}

@@ -35,32 +35,32 @@ type RequeueIntervals struct {
 	// AfterStep is the delay after a step, which lets the caches catch up.
 	AfterStep time.Duration
 	// WhileWaiting is the polling interval while the reconciler is waiting for something.
-	Waiting time.Duration
+	WhileWaiting time.Duration
 	// WhileIdle is the polling interval while there is nothing to wait for.
-	Idle time.Duration
+	WhileIdle time.Duration
 	// InitialErrorBackoff and MaxErrorBackoff bound the exponential backoff after errors.
-	Retry, MaxRetry time.Duration
+	InitialErrorBackoff, MaxErrorBackoff time.Duration
 }
 
 // ControllerOptions returns the controller options that all controllers use.
-func (p RequeueIntervals) Options(concurrency int) controller.Options {
+func (p RequeueIntervals) ControllerOptions(concurrency int) controller.Options {
 	return controller.Options{
 		MaxConcurrentReconciles: max(1, concurrency),
-		RateLimiter:             workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](p.Retry, p.MaxRetry),
+		RateLimiter:             workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](p.InitialErrorBackoff, p.MaxErrorBackoff),
 	}
 }
 
 // ErrStaleObservation means that an action was based on an observation that is out of date.
-var ErrStale = errors.New("the object has changed since it was observed")
+var ErrStaleObservation = errors.New("the object has changed since it was observed")
 
 // IsStaleObservation reports whether an action failed only because an object has changed since it was
 // observed. The next reconcile sees the change, so such a failure is not reported to the user.
-func IsStale(err error) bool {
-	return err != nil && (apierrors.IsConflict(err) || errors.Is(err, ErrStale))
+func IsStaleObservation(err error) bool {
+	return err != nil && (apierrors.IsConflict(err) || errors.Is(err, ErrStaleObservation))
 }
 
 // GetOrNil gets the named object from the namespace of sibling. It returns nil if the object does not exist.
-func Fetch[T client.Object](ctx context.Context, c client.Reader, sibling client.Object, name string, into T) (T, error) {
+func GetOrNil[T client.Object](ctx context.Context, c client.Reader, sibling client.Object, name string, into T) (T, error) {
 	var zero T
 	err := c.Get(ctx, client.ObjectKey{Namespace: sibling.GetNamespace(), Name: name}, into)
 	switch {
@@ -74,7 +74,7 @@ func Fetch[T client.Object](ctx context.Context, c client.Reader, sibling client
 
 // DeleteIfUIDMatches deletes an object with a UID precondition, so that a newer object with the same name is
 // never deleted. It succeeds if the object is already gone.
-func DeleteObserved(ctx context.Context, c client.Client, o client.Object, opts ...client.DeleteOption) error {
+func DeleteIfUIDMatches(ctx context.Context, c client.Client, o client.Object, opts ...client.DeleteOption) error {
 	uid := o.GetUID()
 	opts = append(opts, client.Preconditions{UID: &uid})
 	if err := c.Delete(ctx, o, opts...); client.IgnoreNotFound(err) != nil {
@@ -85,7 +85,7 @@ func DeleteObserved(ctx context.Context, c client.Client, o client.Object, opts 
 
 // PatchIfUIDMatches sends a merge patch with a UID precondition, so that a newer object with the same name is
 // never patched. It does not modify o.
-func PatchObserved(ctx context.Context, c client.Client, o client.Object, patch map[string]any) error {
+func PatchIfUIDMatches(ctx context.Context, c client.Client, o client.Object, patch map[string]any) error {
 	metadata, _ := patch["metadata"].(map[string]any)
 	if metadata == nil {
 		metadata = map[string]any{}

@@ -11,7 +11,7 @@ import (
 
 // IsNamespaceDeleting reports whether the namespace of an object is being deleted. The operator may lack
 // permission to read namespaces, so it creates an object there in dry-run mode instead.
-func NamespaceDeleting(ctx context.Context, c client.Client, sibling client.Object) (bool, error) {
+func IsNamespaceDeleting(ctx context.Context, c client.Client, sibling client.Object) (bool, error) {
 	probe := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: sibling.GetNamespace(), GenerateName: sibling.GetName() + "-"}}
 	err := c.Create(ctx, probe, client.DryRunAll)
 	if apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {

@@ -27,14 +27,14 @@ const crdPollInterval = 30 * time.Second
 // The manager's cache is unsuitable for them. If the operator is upgraded without its RBAC rules or CRDs, it
 // cannot list these kinds, so that cache would never sync and no controller would start. The methods are safe
 // for concurrent use.
-type OptionalCache struct{ cache cache.Cache }
+type OptionalKindCache struct{ cache cache.Cache }
 
 // NewOptionalKindCache creates the cache and adds it to the manager. For the kinds in managedOnly, it holds
 // only the objects that the operator manages. namespace is the namespace to watch, or empty for all.
-func NewOptionalCache(mgr ctrl.Manager, namespace string, managedOnly ...client.Object) (*OptionalCache, error) {
+func NewOptionalKindCache(mgr ctrl.Manager, namespace string, managedOnly ...client.Object) (*OptionalKindCache, error) {
 	options := cache.Options{
 		HTTPClient: mgr.GetHTTPClient(), Scheme: mgr.GetScheme(), Mapper: mgr.GetRESTMapper(), ByObject: map[client.Object]cache.ByObject{},
-		DefaultTransform: StripMetadata,
+		DefaultTransform: StripUnusedMetadata,
 	}
 	for _, kind := range managedOnly {
 		options.ByObject[kind] = cache.ByObject{Label: labels.SelectorFromSet(labels.Set{LabelManagedBy: resources.FieldManager})}
@@ -49,15 +49,15 @@ func NewOptionalCache(mgr ctrl.Manager, namespace string, managedOnly ...client.
 	if err := mgr.Add(c); err != nil {
 		return nil, fmt.Errorf("add the cache for optional kinds to the manager: %w", err)
 	}
-	return &OptionalCache{cache: c}, nil
+	return &OptionalKindCache{cache: c}, nil
 }
 
 // EventSource returns an event source for a kind. If the kind's CRD is not installed yet, the watch starts as
 // soon as it is.
-func (c *OptionalCache) Source(kind client.Object, mapFunc handler.MapFunc, predicates ...predicate.Predicate) source.Source {
+func (c *OptionalKindCache) EventSource(kind client.Object, mapFunc handler.MapFunc, predicates ...predicate.Predicate) source.Source {
 	return source.Func(func(ctx context.Context, queue workqueue.TypedRateLimitingInterface[reconcile.Request]) error {
 		start := func() error {
-			informer, err := c.informer(ctx, kind)
+			informer, err := c.informerForKind(ctx, kind)
 			if err != nil {
 				return err
 			}
@@ -84,17 +84,17 @@ func (c *OptionalCache) Source(kind client.Object, mapFunc handler.MapFunc, pred
 
 // ReaderForKind returns the cache once it has synced the given kind, and live until then. A nil
 // OptionalKindCache always returns live.
-func (c *OptionalCache) Reader(ctx context.Context, kind client.Object, live client.Reader) client.Reader {
+func (c *OptionalKindCache) ReaderForKind(ctx context.Context, kind client.Object, live client.Reader) client.Reader {
 	if c == nil {
 		return live
 	}
-	if informer, err := c.informer(ctx, kind); err != nil || !informer.HasSynced() {
+	if informer, err := c.informerForKind(ctx, kind); err != nil || !informer.HasSynced() {
 		return live
 	}
 	return c.cache
 }
 
 // informerForKind returns the informer for a kind without waiting for it to sync.
-func (c *OptionalCache) informer(ctx context.Context, kind client.Object) (cache.Informer, error) {
+func (c *OptionalKindCache) informerForKind(ctx context.Context, kind client.Object) (cache.Informer, error) {
 	return c.cache.GetInformer(ctx, kind, cache.BlockUntilSynced(false))
 }

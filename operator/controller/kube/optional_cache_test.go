@@ -29,8 +29,8 @@ func TestOptionalCacheWaitsForCRD(t *testing.T) {
 				queue := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())
 				defer queue.ShutDown()
 				known := &informertest.FakeInformers{Error: missing}
-				late := &OptionalCache{cache: known}
-				if err := late.Source(&corev1.Pod{}, wakes).Start(ctx, queue); err != nil {
+				late := &OptionalKindCache{cache: known}
+				if err := late.EventSource(&corev1.Pod{}, wakes).Start(ctx, queue); err != nil {
 					t.Fatalf("without the kind, the controller does not start: %v", err)
 				}
 				time.Sleep(10 * crdPollInterval)

@@ -18,26 +18,26 @@ import (
 // managedFieldSet is a set of fields in the managedFields format: "f:name" is a field, `k:{"name":"x"}` is
 // the list item with that key, and "." is the field or item itself without its content. An empty set stands
 // for an atomic value, which can have only one owner.
-type fieldSet map[string]any
+type managedFieldSet map[string]any
 
 // operatorOwnedFields returns the fields that the operator has applied and still owns. A field that another
 // client changes gets a new owner, and a removed field has none.
-func ownedFields(o client.Object) fieldSet {
+func operatorOwnedFields(o client.Object) managedFieldSet {
 	for _, entry := range o.GetManagedFields() {
-		if isOwnApply(entry) {
-			return fieldsOfEntry(entry)
+		if isOperatorApplyEntry(entry) {
+			return parseManagedFieldsEntry(entry)
 		}
 	}
 	return nil
 }
 
 // isOperatorApplyEntry reports whether an entry records the operator's server-side apply.
-func isOwnApply(entry metav1.ManagedFieldsEntry) bool {
+func isOperatorApplyEntry(entry metav1.ManagedFieldsEntry) bool {
 	return entry.Manager == resources.FieldManager && entry.Operation == metav1.ManagedFieldsOperationApply && entry.Subresource == ""
 }
 
-func fieldsOfEntry(entry metav1.ManagedFieldsEntry) fieldSet {
-	set := fieldSet{}
+func parseManagedFieldsEntry(entry metav1.ManagedFieldsEntry) managedFieldSet {
+	set := managedFieldSet{}
 	if entry.FieldsV1 == nil || json.Unmarshal(entry.FieldsV1.GetRawBytes(), (*map[string]any)(&set)) != nil {
 		return nil
 	}
@@ -45,20 +45,20 @@ func fieldsOfEntry(entry metav1.ManagedFieldsEntry) fieldSet {
 }
 
 // childSet returns the subset for a field or list item. ok is false if the set does not contain it.
-func (s fieldSet) child(element string) (child fieldSet, ok bool) {
+func (s managedFieldSet) childSet(element string) (child managedFieldSet, ok bool) {
 	fields, ok := s[element].(map[string]any)
 	return fields, ok
 }
 
 // isAtomic reports whether the value is owned as a whole.
-func (s fieldSet) isAtomic() bool {
+func (s managedFieldSet) isAtomic() bool {
 	_, itself := s["."]
 	return len(s) == 0 || len(s) == 1 && itself
 }
 
 // firstMissingFieldPath returns the path of a field of desired that is not in the set, or "" if there is
 // none.
-func (s fieldSet) firstMissing(desired any) string {
+func (s managedFieldSet) firstMissingFieldPath(desired any) string {
 	switch w := desired.(type) {
 	case map[string]any:
 		if s.isAtomic() {
@@ -68,11 +68,11 @@ func (s fieldSet) firstMissing(desired any) string {
 			if list, ok := w[name].([]any); w[name] == nil || ok && len(list) == 0 {
 				continue // an empty value has no owner
 			}
-			child, ok := s.child("f:" + name)
+			child, ok := s.childSet("f:" + name)
 			if !ok {
 				return name
 			}
-			if field := child.firstMissing(w[name]); field != "" {
+			if field := child.firstMissingFieldPath(w[name]); field != "" {
 				return name + "." + field
 			}
 		}
@@ -81,11 +81,11 @@ func (s fieldSet) firstMissing(desired any) string {
 			return ""
 		}
 		for i, item := range w {
-			child, ok := s.child(s.elementForItem(item))
+			child, ok := s.childSet(s.pathElementForListItem(item))
 			if !ok {
 				return fmt.Sprint(i)
 			}
-			if field := child.firstMissing(item); field != "" {
+			if field := child.firstMissingFieldPath(item); field != "" {
 				return fmt.Sprintf("%d.%s", i, field)
 			}
 		}
@@ -94,12 +94,12 @@ func (s fieldSet) firstMissing(desired any) string {
 }
 
 // pathElementForListItem returns the set's key for a list item, or "" if there is none.
-func (s fieldSet) elementForItem(item any) string {
+func (s managedFieldSet) pathElementForListItem(item any) string {
 	for element := range s {
-		if text, keyed := strings.CutPrefix(element, "k:"); keyed && hasKey(item, text) {
+		if text, keyed := strings.CutPrefix(element, "k:"); keyed && itemMatchesListMapKey(item, text) {
 			return element
 		}
-		if text, plain := strings.CutPrefix(element, "v:"); plain && asJSON(item) == text {
+		if text, plain := strings.CutPrefix(element, "v:"); plain && mustMarshalJSON(item) == text {
 			return element
 		}
 	}
@@ -108,21 +108,21 @@ func (s fieldSet) elementForItem(item any) string {
 
 // itemMatchesListMapKey reports whether a list item matches a list map key. A key field that the item omits
 // has its default value, and counts as matching.
-func hasKey(item any, key string) bool {
+func itemMatchesListMapKey(item any, key string) bool {
 	fields, ok := item.(map[string]any)
 	var values map[string]json.RawMessage
 	if !ok || json.Unmarshal([]byte(key), &values) != nil {
 		return false
 	}
 	for name, value := range values {
-		if has, set := fields[name]; set && asJSON(has) != string(value) {
+		if has, set := fields[name]; set && mustMarshalJSON(has) != string(value) {
 			return false
 		}
 	}
 	return true
 }
 
-func asJSON(value any) string {
+func mustMarshalJSON(value any) string {
 	text, err := json.Marshal(value)
 	if err != nil {
 		panic(fmt.Sprintf("marshal %T: %v", value, err)) // plain values always marshal
@@ -131,19 +131,19 @@ func asJSON(value any) string {
 }
 
 // OperatorOwnedSecretContent returns the data and annotations of a Secret that the operator still owns.
-func OwnedSecret(s *corev1.Secret) (data map[string][]byte, annotations map[string]string) {
-	owned := ownedFields(s)
-	metadata, _ := owned.child("f:metadata")
-	ownedAnnotations, _ := metadata.child("f:annotations")
-	ownedData, _ := owned.child("f:data")
-	return entriesIn(ownedData, s.Data), entriesIn(ownedAnnotations, s.Annotations)
+func OperatorOwnedSecretContent(s *corev1.Secret) (data map[string][]byte, annotations map[string]string) {
+	owned := operatorOwnedFields(s)
+	metadata, _ := owned.childSet("f:metadata")
+	ownedAnnotations, _ := metadata.childSet("f:annotations")
+	ownedData, _ := owned.childSet("f:data")
+	return filterMapByFieldSet(ownedData, s.Data), filterMapByFieldSet(ownedAnnotations, s.Annotations)
 }
 
 // filterMapByFieldSet returns the entries of a map whose keys are in a field set.
-func entriesIn[V any](set fieldSet, entries map[string]V) map[string]V {
+func filterMapByFieldSet[V any](set managedFieldSet, entries map[string]V) map[string]V {
 	out := map[string]V{}
 	for key, value := range entries {
-		if _, ok := set.child("f:" + key); ok {
+		if _, ok := set.childSet("f:" + key); ok {
 			out[key] = value
 		}
 	}
@@ -152,8 +152,8 @@ func entriesIn[V any](set fieldSet, entries map[string]V) map[string]V {
 
 // FirstUnownedFieldPath returns the path of a field of desired that the operator no longer owns in live, or
 // "" if it owns them all.
-func LostField(desired, live client.Object) string {
-	owned := ownedFields(live)
+func FirstUnownedFieldPath(desired, live client.Object) string {
+	owned := operatorOwnedFields(live)
 	if owned == nil {
 		return "metadata.managedFields"
 	}
@@ -162,7 +162,7 @@ func LostField(desired, live client.Object) string {
 		short.Endpoints = s.Endpoints[:1]
 		desired = &short
 	}
-	w := ownableFields(desired)
+	w := toUnstructuredForApply(desired)
 	for _, name := range []string{"apiVersion", "kind"} {
 		delete(w, name) // these fields have no owner
 	}
@@ -175,5 +175,5 @@ func LostField(desired, live client.Object) string {
 		delete(spec, "replicas")
 		delete(spec, "volumeClaimTemplates")
 	}
-	return owned.firstMissing(w)
+	return owned.firstMissingFieldPath(w)
 }

@@ -33,7 +33,7 @@ func appliedThenChanged(t *testing.T, change func(*appsv1.StatefulSet)) *appsv1.
 	t.Helper()
 	desired := desiredStatefulSet("image:1")
 	server := managedfieldstest.NewTestFieldManager(applyconfigurations.NewTypeConverter(clientgoscheme.Scheme), desired.GroupVersionKind())
-	if err := server.Apply(&unstructured.Unstructured{Object: ownableFields(desired)}, resources.FieldManager, true); err != nil {
+	if err := server.Apply(&unstructured.Unstructured{Object: toUnstructuredForApply(desired)}, resources.FieldManager, true); err != nil {
 		t.Fatal(err)
 	}
 	live := &appsv1.StatefulSet{}
@@ -90,17 +90,17 @@ func TestAnObjectDiffersWhenItOrAnOwnedFieldHasChanged(t *testing.T) {
 		{"no owner", func(s *appsv1.StatefulSet) { s.OwnerReferences = nil }, "metadata.ownerReferences"},
 	} {
 		live := appliedThenChanged(t, c.change)
-		if got := LostField(desiredStatefulSet("image:1"), live); got != c.lost {
+		if got := FirstUnownedFieldPath(desiredStatefulSet("image:1"), live); got != c.lost {
 			t.Errorf("%s: lost %q, want %q in %s", c.name, got, c.lost, live.ManagedFields)
 		}
-		if got := differs(desiredStatefulSet("image:1"), live); got != (c.lost != "") {
+		if got := differsFromLive(desiredStatefulSet("image:1"), live); got != (c.lost != "") {
 			t.Errorf("%s: differs %v", c.name, got)
 		}
 	}
-	if !differs(desiredStatefulSet("image:2"), appliedThenChanged(t, nil)) {
+	if !differsFromLive(desiredStatefulSet("image:2"), appliedThenChanged(t, nil)) {
 		t.Error("another image is wanted, and nothing differs")
 	}
-	if !differs(desiredStatefulSet("image:1"), (*appsv1.StatefulSet)(nil)) {
+	if !differsFromLive(desiredStatefulSet("image:1"), (*appsv1.StatefulSet)(nil)) {
 		t.Error("there is no StatefulSet, and nothing differs")
 	}
 }
@@ -116,7 +116,7 @@ func TestRevertedObjectIsAppliedWithBackoff(t *testing.T) {
 			applied++
 		}
 	}
-	if applied < maxImmediateApplies || applied > 30 {
+	if applied < maxAppliesBeforeBackoff || applied > 30 {
 		t.Errorf("applied %d times in an hour", applied)
 	}
 	if again, contest := c.NeedsApply(cluster, "set", desired, nil, now); again || !strings.HasPrefix(contest, "Another client keeps deleting set; ") {
@@ -125,17 +125,17 @@ func TestRevertedObjectIsAppliedWithBackoff(t *testing.T) {
 	if again, _ := c.NeedsApply(cluster, "set", desiredStatefulSet("image:2"), nil, now); !again {
 		t.Error("another image has to wait")
 	}
-	if again, _ := c.NeedsApply(cluster, "set", desired, nil, now.Add(maxBackoff)); !again {
+	if again, _ := c.NeedsApply(cluster, "set", desired, nil, now.Add(maxApplyBackoff)); !again {
 		t.Error("it is never applied again")
 	}
-	if c.Forget(cluster); len(c.applied) != 0 {
-		t.Errorf("left are %v", c.applied)
+	if c.ForgetCluster(cluster); len(c.lastApplyByObjectKey) != 0 {
+		t.Errorf("left are %v", c.lastApplyByObjectKey)
 	}
 }
 
 func TestConflictMessageNamesFieldAndManager(t *testing.T) {
 	live := appliedThenChanged(t, func(s *appsv1.StatefulSet) { s.Spec.Template.Spec.Containers[0].Image = "image:2" })
-	got := describeConflict("StatefulSet/x", desiredStatefulSet("image:1"), live)
+	got := describeApplyConflict("StatefulSet/x", desiredStatefulSet("image:1"), live)
 	if !strings.HasPrefix(got, "somebody keeps reverting spec.template.spec.containers.0.image of StatefulSet/x; ") {
 		t.Error(got)
 	}

@@ -21,7 +21,7 @@ func RestoreFinished(r *v1alpha1.MetaStoreRestore) bool {
 
 // BackupsNeededByRestores returns the names of the MetaStoreBackups that unfinished restores in a namespace
 // reference, either directly or by artifact path.
-func BackupsInUse(ctx context.Context, c client.Reader, namespace string) (map[string]bool, error) {
+func BackupsNeededByRestores(ctx context.Context, c client.Reader, namespace string) (map[string]bool, error) {
 	restores := &v1alpha1.MetaStoreRestoreList{}
 	if err := c.List(ctx, restores, client.InNamespace(namespace)); err != nil {
 		return nil, fmt.Errorf("list restores: %w", err)
@@ -34,7 +34,7 @@ func BackupsInUse(ctx context.Context, c client.Reader, namespace string) (map[s
 		case s.BackupRef != nil:
 			out[s.BackupRef.Name] = true
 		case s.Artifact != nil:
-			artifacts = append(artifacts, resources.Artifact(s.Artifact.Destination, s.Artifact.Name))
+			artifacts = append(artifacts, resources.PathInDestination(s.Artifact.Destination, s.Artifact.Name))
 		}
 	}
 	if len(artifacts) == 0 {
@@ -47,7 +47,7 @@ func BackupsInUse(ctx context.Context, c client.Reader, namespace string) (map[s
 	for i := range backups.Items {
 		b := &backups.Items[i]
 		if slices.ContainsFunc(artifacts, func(name string) bool { // the path may omit the trailing UID
-			return strings.HasPrefix(resources.BackupArtifact(b)+"/", name+"/")
+			return strings.HasPrefix(resources.BackupArtifactPath(b)+"/", name+"/")
 		}) {
 			out[b.Name] = true
 		}

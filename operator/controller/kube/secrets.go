@@ -15,13 +15,13 @@ import (
 // GetClusterSecret returns a Secret that the operator writes for a cluster, or nil if it does not exist. If
 // the name already belongs to another cluster, the Secret uses a fallback name, and keeps that name after the
 // other cluster is gone. actualName is the name that the Secret has or will have.
-func ClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaStoreCluster, name string) (s *corev1.Secret, actualName string, err error) {
-	first, err := Fetch(ctx, live, c, name, &corev1.Secret{})
+func GetClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaStoreCluster, name string) (s *corev1.Secret, actualName string, err error) {
+	first, err := GetOrNil(ctx, live, c, name, &corev1.Secret{})
 	if err != nil || first != nil && !belongsToOtherCluster(first, c) {
 		return first, name, err
 	}
 	actualName = resources.FallbackSecretName(c.Name, name)
-	second, err := Fetch(ctx, live, c, actualName, &corev1.Secret{})
+	second, err := GetOrNil(ctx, live, c, actualName, &corev1.Secret{})
 	if first == nil && second == nil {
 		actualName = name
 	}
@@ -50,7 +50,7 @@ func belongsToOtherCluster(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	if owner == nil {
 		instance := o.GetLabels()[LabelInstance]
 		return instance != "" && instance != c.Name && o.GetLabels()[LabelManagedBy] == resources.FieldManager &&
-			(o.GetName() == resources.CertificatesName(instance) || o.GetName() == resources.ClientSecretName(instance))
+			(o.GetName() == resources.MemberTLSSecretName(instance) || o.GetName() == resources.ClientSecretName(instance))
 	}
 	return owner.Kind == v1alpha1.KindMetaStoreCluster && owner.Name != c.Name
 }

@@ -24,12 +24,12 @@ func TestOrphanedSecretStillBelongsToItsCluster(t *testing.T) {
 		owners []metav1.OwnerReference
 		other  bool
 	}{
-		{"own", resources.Labels("x"), owner("x"), false},
-		{"own, with another label", resources.Labels("y"), owner("x"), false},
-		{"own, without an owner", resources.Labels("x"), nil, false},
-		{"another cluster's", resources.Labels("x-client"), owner("x-client"), true},
-		{"another cluster's, without an owner", resources.Labels("x-client"), nil, true},
-		{"own, without an owner, with the label of a GitOps tool", resources.Labels("team-a"), nil, false},
+		{"own", resources.CommonLabels("x"), owner("x"), false},
+		{"own, with another label", resources.CommonLabels("y"), owner("x"), false},
+		{"own, without an owner", resources.CommonLabels("x"), nil, false},
+		{"another cluster's", resources.CommonLabels("x-client"), owner("x-client"), true},
+		{"another cluster's, without an owner", resources.CommonLabels("x-client"), nil, true},
+		{"own, without an owner, with the label of a GitOps tool", resources.CommonLabels("team-a"), nil, false},
 		{"a person's", map[string]string{LabelInstance: "release"}, nil, false},
 	} {
 		s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "x-client-tls", Labels: test.labels, OwnerReferences: test.owners}}
@@ -43,9 +43,9 @@ func TestOrphanedSecretStillBelongsToItsCluster(t *testing.T) {
 func TestOrphanedSecretWithOverwrittenLabelIsReused(t *testing.T) {
 	c := &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Name: "shop-db"}}
 	for _, name := range []string{
-		resources.CASecretName(c.Name), resources.CredentialsName(c.Name), resources.CertificatesName(c.Name), resources.ClientSecretName(c.Name),
+		resources.CASecretName(c.Name), resources.RootPasswordSecretName(c.Name), resources.MemberTLSSecretName(c.Name), resources.ClientSecretName(c.Name),
 	} {
-		s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: resources.Labels("shop")}}
+		s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: resources.CommonLabels("shop")}}
 		if belongsToOtherCluster(s, c) {
 			t.Errorf("%s is taken for another cluster's", name)
 		}
@@ -57,7 +57,7 @@ func TestIsKeyspaceSecret(t *testing.T) {
 		return metav1.ObjectMeta{OwnerReferences: []metav1.OwnerReference{{Name: "blue", UID: uid, Controller: ptr.To(true)}}}
 	}
 	orphan := func(of string, finalizers ...string) metav1.ObjectMeta {
-		return metav1.ObjectMeta{Labels: resources.Labels(resources.KeyspaceName("tenants", of)), Finalizers: finalizers}
+		return metav1.ObjectMeta{Labels: resources.CommonLabels(resources.KeyspaceName("tenants", of)), Finalizers: finalizers}
 	}
 	for _, c := range []struct {
 		name          string

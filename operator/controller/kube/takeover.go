@@ -24,17 +24,17 @@ import (
 //
 // If the API server rejects the desired object even on its own, there is no conflict to resolve, and the live
 // object is left unchanged.
-func takeOver(ctx context.Context, c client.Client, reader client.Reader, desired client.Object, applyErr error) error {
+func takeOverFieldOwnership(ctx context.Context, c client.Client, reader client.Reader, desired client.Object, applyErr error) error {
 	live := &unstructured.Unstructured{}
 	live.SetGroupVersionKind(desired.GetObjectKind().GroupVersionKind())
 	if err := reader.Get(ctx, client.ObjectKeyFromObject(desired), live); err != nil {
 		return applyErr
 	}
 	if live.Object["immutable"] == true { // an immutable ConfigMap can only be recreated
-		if err := DeleteObserved(ctx, c, live); err != nil {
+		if err := DeleteIfUIDMatches(ctx, c, live); err != nil {
 			return err
 		}
-		return fmt.Errorf("%w: %w", ErrStale, applyErr)
+		return fmt.Errorf("%w: %w", ErrStaleObservation, applyErr)
 	}
 	_, hasSpec := live.Object["spec"]
 	if _, applied := live.GetAnnotations()[annotationAppliedHash]; !hasSpec || !applied {
@@ -60,56 +60,56 @@ func takeOver(ctx context.Context, c client.Client, reader client.Reader, desire
 	}
 	ctrl.LoggerFrom(ctx).Info("removing fields that other managers added, because they conflict with the operator's fields",
 		"kind", live.GetKind(), "name", live.GetName(), "refusal", applyErr.Error())
-	return fmt.Errorf("%w: %w", ErrStale, applyErr)
+	return fmt.Errorf("%w: %w", ErrStaleObservation, applyErr)
 }
 
 // managedFieldsAfterTakeover returns an object's managedFields with the operator as the owner of the whole
 // spec.
 func managedFieldsAfterTakeover(live *unstructured.Unstructured) []metav1.ManagedFieldsEntry {
 	var others []metav1.ManagedFieldsEntry
-	var specs []fieldSet
-	own := fieldSet{}
+	var specs []managedFieldSet
+	own := managedFieldSet{}
 	for _, entry := range live.GetManagedFields() {
-		fields := fieldsOfEntry(entry)
+		fields := parseManagedFieldsEntry(entry)
 		if entry.Subresource != "" || fields == nil {
 			others = append(others, entry)
 			continue
 		}
-		if spec, ok := fields.child("f:spec"); ok {
+		if spec, ok := fields.childSet("f:spec"); ok {
 			specs = append(specs, spec)
 			delete(fields, "f:spec")
 		}
 		if entry.Manager == resources.FieldManager && entry.Operation == metav1.ManagedFieldsOperationApply {
 			own = fields
 		} else if len(fields) > 0 {
-			entry.FieldsV1 = metav1.NewFieldsV1(asJSON(fields))
+			entry.FieldsV1 = metav1.NewFieldsV1(mustMarshalJSON(fields))
 			others = append(others, entry)
 		}
 	}
-	own["f:spec"] = allFields(live.Object["spec"], specs)
+	own["f:spec"] = fieldSetOfValue(live.Object["spec"], specs)
 	return append(others, metav1.ManagedFieldsEntry{
 		Manager: resources.FieldManager, Operation: metav1.ManagedFieldsOperationApply, APIVersion: live.GetAPIVersion(),
-		FieldsType: "FieldsV1", FieldsV1: metav1.NewFieldsV1(asJSON(own)),
+		FieldsType: "FieldsV1", FieldsV1: metav1.NewFieldsV1(mustMarshalJSON(own)),
 	})
 }
 
 // fieldSetOfValue returns the set of all fields of a value, including unowned ones such as defaults. The
 // owners' sets show which lists are owned per item.
-func allFields(value any, owners []fieldSet) map[string]any {
+func fieldSetOfValue(value any, owners []managedFieldSet) map[string]any {
 	out := map[string]any{}
-	if !slices.ContainsFunc(owners, func(s fieldSet) bool { return !s.isAtomic() }) {
+	if !slices.ContainsFunc(owners, func(s managedFieldSet) bool { return !s.isAtomic() }) {
 		return out
 	}
 	switch v := value.(type) {
 	case map[string]any:
 		for name, field := range v {
-			out["f:"+name] = allFields(field, children(owners, "f:"+name))
+			out["f:"+name] = fieldSetOfValue(field, childFieldSets(owners, "f:"+name))
 		}
 	case []any:
 		for _, item := range v {
 			for _, owner := range owners {
-				if element := owner.elementForItem(item); element != "" {
-					fields := allFields(item, children(owners, element))
+				if element := owner.pathElementForListItem(item); element != "" {
+					fields := fieldSetOfValue(item, childFieldSets(owners, element))
 					fields["."] = map[string]any{}
 					out[element] = fields
 				}
@@ -119,10 +119,10 @@ func allFields(value any, owners []fieldSet) map[string]any {
 	return out
 }
 
-func children(sets []fieldSet, element string) []fieldSet {
-	var out []fieldSet
+func childFieldSets(sets []managedFieldSet, element string) []managedFieldSet {
+	var out []managedFieldSet
 	for _, s := range sets {
-		if child, ok := s.child(element); ok {
+		if child, ok := s.childSet(element); ok {
 			out = append(out, child)
 		}
 	}
@@ -131,7 +131,7 @@ func children(sets []fieldSet, element string) []fieldSet {
 
 // lastOtherFieldManager returns the field manager, other than the operator, that most recently wrote to an
 // object.
-func lastWriter(live client.Object) string {
+func lastOtherFieldManager(live client.Object) string {
 	name, at := "", metav1.Time{}
 	for _, entry := range live.GetManagedFields() {
 		if entry.Manager != resources.FieldManager && entry.Subresource == "" && entry.Time != nil && !entry.Time.Before(&at) {

@@ -15,7 +15,7 @@ import (
 
 // GetBoundVolume returns the PersistentVolume that a PVC is bound to. It returns nil if the PVC is unbound,
 // or if the operator may not read volumes.
-func BoundVolume(ctx context.Context, live client.Reader, pvc *corev1.PersistentVolumeClaim) (*corev1.PersistentVolume, error) {
+func GetBoundVolume(ctx context.Context, live client.Reader, pvc *corev1.PersistentVolumeClaim) (*corev1.PersistentVolume, error) {
 	if pvc.Spec.VolumeName == "" {
 		return nil, nil
 	}
@@ -32,12 +32,12 @@ func BoundVolume(ctx context.Context, live client.Reader, pvc *corev1.Persistent
 // ExplainLostBackupArtifact returns a message if the artifact of a complete backup is lost, and otherwise "".
 // The destination PVC may have been deleted, and perhaps recreated. A deleted PVC remains Terminating until
 // the backup's Job is gone.
-func LostArtifact(ctx context.Context, live client.Reader, b *v1alpha1.MetaStoreBackup) (string, error) {
+func ExplainLostBackupArtifact(ctx context.Context, live client.Reader, b *v1alpha1.MetaStoreBackup) (string, error) {
 	to := b.Spec.Destination.PVC
 	if to == nil {
 		return "", nil
 	}
-	pvc, err := Fetch(ctx, live, b, to.ClaimName, &corev1.PersistentVolumeClaim{})
+	pvc, err := GetOrNil(ctx, live, b, to.ClaimName, &corev1.PersistentVolumeClaim{})
 	if err != nil || pvc != nil && pvc.DeletionTimestamp == nil && !b.Status.StartedAt.Before(&pvc.CreationTimestamp) {
 		return "", err
 	}
@@ -46,7 +46,7 @@ func LostArtifact(ctx context.Context, live client.Reader, b *v1alpha1.MetaStore
 
 // ListNodeMetadata returns the metadata of the nodes that match a selector. known is false if the operator
 // may not list nodes.
-func Nodes(ctx context.Context, live client.Reader, selector labels.Selector) (nodes []metav1.PartialObjectMetadata, known bool, err error) {
+func ListNodeMetadata(ctx context.Context, live client.Reader, selector labels.Selector) (nodes []metav1.PartialObjectMetadata, known bool, err error) {
 	list := &metav1.PartialObjectMetadataList{}
 	list.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("NodeList"))
 	switch err := live.List(ctx, list, client.MatchingLabelsSelector{Selector: selector}); {

@@ -24,53 +24,53 @@ import (
 )
 
 // executeAndRecordStep executes the decision's step and emits an event for it.
-func (r *Reconciler) act(ctx context.Context, o *observation, d restore.Decision) error {
-	if d.Action == restore.Nothing {
+func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedRestore, d restore.Decision) error {
+	if d.Action == restore.NoAction {
 		return nil
 	}
-	if err := r.execute(ctx, o, d); err != nil {
-		if !kube.IsStale(err) && !apierrors.IsAlreadyExists(err) {
-			r.Events.Eventf(o.restore, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
+	if err := r.executeAction(ctx, o, d); err != nil {
+		if !kube.IsStaleObservation(err) && !apierrors.IsAlreadyExists(err) {
+			r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
 	}
-	ctrl.LoggerFrom(ctx).Info("executed step", "action", d.Action, "task", d.Task, "reason", d.Reason, "message", d.Message)
-	r.Events.Eventf(o.restore, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s", d.Message)
+	ctrl.LoggerFrom(ctx).Info("executed step", "action", d.Action, "task", d.JobKind, "reason", d.Reason, "message", d.Message)
+	r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s", d.Message)
 	return nil
 }
 
-func (r *Reconciler) execute(ctx context.Context, o *observation, d restore.Decision) error {
+func (r *Reconciler) executeAction(ctx context.Context, o *observedRestore, d restore.Decision) error {
 	switch d.Action {
 	case restore.AddFinalizer, restore.RemoveFinalizer:
 		return r.setFinalizer(ctx, o, d.Action == restore.AddFinalizer)
 	case restore.StartJob:
-		return r.startJob(ctx, o, d.Task)
+		return r.startJob(ctx, o, d.JobKind)
 	case restore.StopJob:
-		return kube.DeleteObserved(ctx, r.Client, o.jobs[d.Task], client.PropagationPolicy(metav1.DeletePropagationForeground))
-	case restore.StartBackup:
-		return r.Client.Create(ctx, preRestoreBackup(o), client.FieldOwner(resources.FieldManager))
+		return kube.DeleteIfUIDMatches(ctx, r.Client, o.jobsByKind[d.JobKind], client.PropagationPolicy(metav1.DeletePropagationForeground))
+	case restore.StartPreRestoreBackup:
+		return r.Client.Create(ctx, newPreRestoreBackup(o), client.FieldOwner(resources.FieldManager))
 	case restore.CreatePVC:
-		return r.createPVC(ctx, o, d)
-	case restore.WriteMarker:
-		return r.writeMarker(ctx, o, d)
-	case restore.MarkServed:
-		return r.markServed(ctx, o)
-	case restore.RemoveMarker:
-		return r.removeMarker(ctx, o)
+		return r.createFirstMemberPVC(ctx, o, d)
+	case restore.WriteProgressMarker:
+		return r.writeProgressMarker(ctx, o, d)
+	case restore.MarkMemberServed:
+		return r.markMemberServed(ctx, o)
+	case restore.RemoveProgressMarker:
+		return r.removeProgressMarker(ctx, o)
 	case restore.DeletePVC:
-		return kube.DeleteObserved(ctx, r.Client, o.seedPVC)
-	case restore.AllowRecovery:
-		return r.patch(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, cluster.ApprovalForRestore(o.restore)))
-	case restore.RevokeRecovery:
-		return r.patch(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, nil))
-	case restore.RecordRestore:
+		return kube.DeleteIfUIDMatches(ctx, r.Client, o.firstMemberPVC)
+	case restore.ApproveQuorumRecovery:
+		return r.patchObservedObject(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, cluster.RecoveryApprovalForRestore(o.restore)))
+	case restore.RevokeRecoveryApproval:
+		return r.patchObservedObject(ctx, o.cluster, kube.AnnotationPatch(v1alpha1.AnnotationRecoverQuorum, nil))
+	case restore.RecordKeyspaceRestore:
 		return r.recordKeyspaceRestore(ctx, o)
 	}
 	return fmt.Errorf("unknown action: %q", d.Action)
 }
 
 // setFinalizer adds or removes the restore's finalizer.
-func (r *Reconciler) setFinalizer(ctx context.Context, o *observation, on bool) error {
+func (r *Reconciler) setFinalizer(ctx context.Context, o *observedRestore, on bool) error {
 	changed := o.restore.DeepCopy()
 	if on {
 		controllerutil.AddFinalizer(changed, v1alpha1.FinalizerRestore)
@@ -79,25 +79,25 @@ func (r *Reconciler) setFinalizer(ctx context.Context, o *observation, on bool) 
 	}
 	// A merge patch replaces the whole list, so use optimistic locking.
 	patch := map[string]any{"metadata": map[string]any{"finalizers": changed.Finalizers, "resourceVersion": o.restore.ResourceVersion}}
-	return client.IgnoreNotFound(r.patch(ctx, o.restore, patch))
+	return client.IgnoreNotFound(r.patchObservedObject(ctx, o.restore, patch))
 }
 
 // annotationImage records the image with which the operator created a Job.
 const annotationImage = "metastore.io/image"
 
 // newJobBuilder returns the builder for a restore's Jobs.
-func (r *Reconciler) jobBuilder(o *observation) resources.RestoreJobs {
-	return resources.RestoreJobs{Builder: r.builder(o), Restore: o.restore, DeadlineSeconds: int64(r.Limits.JobTimeout.Seconds())}
+func (r *Reconciler) newJobBuilder(o *observedRestore) resources.RestoreJobBuilder {
+	return resources.RestoreJobBuilder{Builder: r.newResourceBuilder(o), Restore: o.restore, DeadlineSeconds: int64(r.Timeouts.JobTimeout.Seconds())}
 }
 
-func (r *Reconciler) builder(o *observation) resources.Builder {
-	return resources.NewBuilder(o.cluster, r.image(o.cluster), v1alpha1.EffectiveTuning{}).WithUIDPolicy(r.UIDPolicy).
-		WithArchitectures(resources.JobArchitectures(o.cluster, r.Architectures))
+func (r *Reconciler) newResourceBuilder(o *observedRestore) resources.Builder {
+	return resources.NewBuilder(o.cluster, r.memberImage(o.cluster), v1alpha1.EffectiveTuning{}).WithUIDPolicy(r.UIDPolicy).
+		WithArchitectures(resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures))
 }
 
 // memberImage returns the image of the cluster's members, which Jobs use too.
-func (r *Reconciler) image(c *v1alpha1.MetaStoreCluster) string {
-	return cluster.Image(c, r.ServerImage)
+func (r *Reconciler) memberImage(c *v1alpha1.MetaStoreCluster) string {
+	return cluster.MemberImage(c, r.DefaultServerImage)
 }
 
 // jobImage returns the image for a Job of the given kind, which is normally the members' image.
@@ -106,54 +106,54 @@ func (r *Reconciler) image(c *v1alpha1.MetaStoreCluster) string {
 // command would delete those writes. A keyspace is also loaded with the default image, because its namespace
 // may be unable to pull the cluster's image, or that image may lack the command. The exception is a newer
 // cluster in the same namespace, whose backups the default image may be unable to read.
-func (r *Reconciler) jobImage(o *observation, t restore.Task) string {
-	if s := &o.cluster.Status; t == restore.Load && s.Image != "" && resources.ImageAtLeast(r.ServerImage, s.Version) != r.ServerImage {
+func (r *Reconciler) jobImage(o *observedRestore, t restore.JobKind) string {
+	if s := &o.cluster.Status; t == restore.LoadKeyspaceJob && s.Image != "" && resources.ImageWithMinVersion(r.DefaultServerImage, s.Version) != r.DefaultServerImage {
 		return s.Image
 	}
-	if t == restore.Load || t == restore.Undo && o.restore.Spec.Mode == v1alpha1.RestoreNewCluster {
-		return r.ServerImage
+	if t == restore.LoadKeyspaceJob || t == restore.RollbackJob && o.restore.Spec.Mode == v1alpha1.RestoreNewCluster {
+		return r.DefaultServerImage
 	}
-	return r.image(o.cluster)
+	return r.memberImage(o.cluster)
 }
 
-func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.Task) error {
-	jobs, name := r.jobBuilder(o), resources.RestoreJobName(o.restore.Name, string(task))
+func (r *Reconciler) startJob(ctx context.Context, o *observedRestore, task restore.JobKind) error {
+	jobs, name := r.newJobBuilder(o), resources.RestoreJobName(o.restore.Name, string(task))
 	var err error
-	if jobs.UseMemberRequests, err = r.rejectedForSmallRequests(ctx, o, name); err != nil {
+	if jobs.UseMemberResourceRequests, err = r.podRejectedForLowResources(ctx, o, name); err != nil {
 		return err
 	}
 	var job *batchv1.Job
 	switch task {
-	case restore.Verify:
-		job = jobs.Verify(name, o.source)
-		if o.archivedUntil != nil {
-			metav1.SetMetaDataAnnotation(&job.ObjectMeta, annotationArchivedUntil, o.archivedUntil.UTC().Format(time.RFC3339))
+	case restore.VerifyBackupJob:
+		job = jobs.VerifySourceJob(name, o.backupSource)
+		if o.recoveryWindowEnd != nil {
+			metav1.SetMetaDataAnnotation(&job.ObjectMeta, annotationRecoveryWindowEnd, o.recoveryWindowEnd.UTC().Format(time.RFC3339))
 		}
-	case restore.RestoreVolume:
-		job = jobs.RestoreVolume(name, o.verifiedSource(r.jobImage(o, task)), resources.RestoreOptions{Token: o.state.Marker.Token, PeerTLS: peersWantTLS(o.cluster), Bump: max(o.state.Bump, o.state.Marker.Bump)})
-	case restore.Undo:
-		job = jobs.Undo(name)
+	case restore.RestoreVolumeJob:
+		job = jobs.RestoreVolumeJob(name, o.sourceAtVerifiedPoint(r.jobImage(o, task)), resources.RestoreOptions{ClusterToken: o.plannerState.ProgressMarker.ClusterToken, UsesPeerTLS: specEnablesPeerTLS(o.cluster), RevisionBump: max(o.plannerState.RevisionBump, o.plannerState.ProgressMarker.RevisionBump)})
+	case restore.RollbackJob:
+		job = jobs.UndoRestoreJob(name)
 		job.Spec.Template.Spec.Containers[0].Image = r.jobImage(o, task)
-	case restore.Finish:
-		pod, err := kube.Fetch(ctx, r.Live, o.restore, resources.PodName(o.cluster.Name, cluster.SeedOrdinal), &corev1.Pod{})
+	case restore.DeleteOldDataJob:
+		pod, err := kube.GetOrNil(ctx, r.APIReader, o.restore, resources.PodName(o.cluster.Name, cluster.FirstMemberOrdinal), &corev1.Pod{})
 		if err != nil {
 			return err
 		}
 		if pod == nil {
-			return kube.ErrStale
+			return kube.ErrStaleObservation
 		}
-		job = jobs.Finish(name, pod.Spec.SecurityContext)
-	case restore.Load:
-		job = r.loadJob(o, jobs, name)
+		job = jobs.FinishRestoreJob(name, pod.Spec.SecurityContext)
+	case restore.LoadKeyspaceJob:
+		job = r.newKeyspaceRestoreJob(o, jobs, name)
 	default:
 		return fmt.Errorf("unknown task: %q", task)
 	}
-	if task == restore.RestoreVolume || task == restore.Undo {
-		if err := r.checkNoMemberRuns(ctx, o); err != nil {
+	if task == restore.RestoreVolumeJob || task == restore.RollbackJob {
+		if err := r.checkNoMemberPodExists(ctx, o); err != nil {
 			return err
 		}
 	}
-	if err := kube.ColocateWithArchiver(ctx, r.Live, job); err != nil {
+	if err := kube.ColocateJobWithArchiver(ctx, r.APIReader, job); err != nil {
 		return err
 	}
 	// A webhook may change the image in the Job's template.
@@ -164,27 +164,27 @@ func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.
 // podRejectedForLowResources reports whether admission control has rejected the Job's pod, possibly because
 // its resource requests are too small. An exceeded quota does not count, because a larger pod would not fit
 // either. Neither does a webhook that did not respond.
-func (r *Reconciler) rejectedForSmallRequests(ctx context.Context, o *observation, job string) (bool, error) {
-	why, err := kube.PodRejection(ctx, r.Live, o.restore.Namespace, "Job", job, "its pod", func(string) bool { return true })
+func (r *Reconciler) podRejectedForLowResources(ctx context.Context, o *observedRestore, job string) (bool, error) {
+	why, err := kube.DiagnosePodRejection(ctx, r.APIReader, o.restore.Namespace, "Job", job, "its pod", func(string) bool { return true })
 	refused := strings.Contains(why, "forbidden") || strings.Contains(why, "denied the request")
 	return refused && !strings.Contains(why, "exceeded quota"), err
 }
 
 // checkNoMemberPodExists returns kube.ErrStaleObservation while any member pod exists. The cluster's
 // reconciler has reported that the members have stopped, but it reads pods from a cache.
-func (r *Reconciler) checkNoMemberRuns(ctx context.Context, o *observation) error {
+func (r *Reconciler) checkNoMemberPodExists(ctx context.Context, o *observedRestore) error {
 	list := &corev1.PodList{}
-	err := r.Live.List(ctx, list, client.InNamespace(o.restore.Namespace), client.MatchingLabels(resources.SelectorLabels(o.restore.Spec.ClusterName)))
+	err := r.APIReader.List(ctx, list, client.InNamespace(o.restore.Namespace), client.MatchingLabels(resources.SelectorLabels(o.restore.Spec.ClusterName)))
 	switch {
 	case err != nil:
 		return fmt.Errorf("list the members' pods: %w", err)
 	case len(list.Items) > 0:
-		return kube.ErrStale
+		return kube.ErrStaleObservation
 	}
 	return nil
 }
 
-func peersWantTLS(c *v1alpha1.MetaStoreCluster) bool {
+func specEnablesPeerTLS(c *v1alpha1.MetaStoreCluster) bool {
 	t := c.Spec.TLS
 	return t != nil && t.Peer != nil && t.Peer.Mode != "" && t.Peer.Mode != v1alpha1.TLSDisabled
 }
@@ -195,86 +195,86 @@ func preRestoreBackupName(r *v1alpha1.MetaStoreRestore) string {
 
 // newPreRestoreBackup builds the backup that is taken before the restore. It has no owner, because it must
 // outlive the restore, and uses the same encryption as the backup that is restored.
-func preRestoreBackup(o *observation) *v1alpha1.MetaStoreBackup {
+func newPreRestoreBackup(o *observedRestore) *v1alpha1.MetaStoreBackup {
 	r := o.restore
 	return &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{Name: preRestoreBackupName(r), Namespace: r.Namespace},
 		Spec: v1alpha1.MetaStoreBackupSpec{
 			ClusterRef:     v1alpha1.ClusterRef{Name: r.Spec.ClusterName},
-			BackupSettings: v1alpha1.BackupSettings{Destination: *r.Spec.PreRestoreBackup, Encryption: o.source.Encryption},
+			BackupSettings: v1alpha1.BackupSettings{Destination: *r.Spec.PreRestoreBackup, Encryption: o.backupSource.Encryption},
 		},
 	}
 }
 
 // initialProgressMarker returns the first ProgressMarker that the restore writes to the first member's PVC.
-func (o *observation) initialMarker(d restore.Decision) restore.Marker {
-	m := restore.Marker{
-		Restore: o.restore.Name, UID: string(o.restore.UID), Bump: d.Bump, PinnableImage: o.pinnableImage,
-		Token: cluster.RestoredToken(o.cluster, o.restore),
+func (o *observedRestore) initialProgressMarker(d restore.Decision) restore.ProgressMarker {
+	m := restore.ProgressMarker{
+		RestoreName: o.restore.Name, RestoreUID: string(o.restore.UID), RevisionBump: d.RevisionBump, TimeWithRevisionImage: o.timeWithRevisionImage,
+		ClusterToken: cluster.RestoredClusterToken(o.cluster, o.restore),
 	}
 	if o.restore.Spec.Mode == v1alpha1.RestoreInPlace {
-		m.RevisionBefore = o.cluster.Status.Revision
+		m.PreRestoreRevision = o.cluster.Status.Revision
 	}
 	return m
 }
 
-func (r *Reconciler) createPVC(ctx context.Context, o *observation, d restore.Decision) error {
-	m := o.initialMarker(d)
-	m.Phase, m.PhaseAt = d.Phase, o.state.Now
+func (r *Reconciler) createFirstMemberPVC(ctx context.Context, o *observedRestore, d restore.Decision) error {
+	m := o.initialProgressMarker(d)
+	m.Phase, m.PhaseStartedAt = d.MarkerPhase, o.plannerState.Now
 	text, err := json.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encode the restore marker: %w", err)
 	}
-	return r.Client.Create(ctx, r.builder(o).SeedPVC(map[string]string{plan.AnnotationRestore: string(text)}), client.FieldOwner(resources.FieldManager))
+	return r.Client.Create(ctx, r.newResourceBuilder(o).SeedMemberPVC(map[string]string{plan.AnnotationRestore: string(text)}), client.FieldOwner(resources.FieldManager))
 }
 
-func (r *Reconciler) writeMarker(ctx context.Context, o *observation, d restore.Decision) error {
-	m := o.initialMarker(d)
-	if o.state.Marker != nil {
-		m = *o.state.Marker
+func (r *Reconciler) writeProgressMarker(ctx context.Context, o *observedRestore, d restore.Decision) error {
+	m := o.initialProgressMarker(d)
+	if o.plannerState.ProgressMarker != nil {
+		m = *o.plannerState.ProgressMarker
 	}
-	m.Phase, m.PhaseAt, m.Undo, m.Unwritten = d.Phase, o.state.Now, d.Undo, d.Unwritten
-	patch, err := cluster.RestoreMarkPatch(o.seedPVC, m)
+	m.Phase, m.PhaseStartedAt, m.RollbackCause, m.NoClientWrites = d.MarkerPhase, o.plannerState.Now, d.RollbackCause, d.NoClientWrites
+	patch, err := cluster.RestoreMarkerPatch(o.firstMemberPVC, m)
 	if err != nil {
 		return err
 	}
-	if o.state.Marker == nil && o.seedPVC.Annotations[resources.AnnotationToken] == "" {
+	if o.plannerState.ProgressMarker == nil && o.firstMemberPVC.Annotations[resources.AnnotationClusterToken] == "" {
 		// The members' ConfigMap is about to get a new cluster token, and a rollback needs the old one.
 		token := string(o.cluster.UID)
-		if o.memberConfig != nil {
-			token = cluster.ConfigMapToken(o.memberConfig)
+		if o.memberConfigMap != nil {
+			token = cluster.ClusterTokenInConfigMap(o.memberConfigMap)
 		}
-		patch["metadata"].(map[string]any)["annotations"].(map[string]any)[resources.AnnotationToken] = token
+		patch["metadata"].(map[string]any)["annotations"].(map[string]any)[resources.AnnotationClusterToken] = token
 	}
-	return r.patch(ctx, o.seedPVC, patch)
+	return r.patchObservedObject(ctx, o.firstMemberPVC, patch)
 }
 
-func (r *Reconciler) markServed(ctx context.Context, o *observation) error {
-	m := *o.state.Marker
-	m.Served = true
-	patch, err := cluster.RestoreMarkPatch(o.seedPVC, m)
+func (r *Reconciler) markMemberServed(ctx context.Context, o *observedRestore) error {
+	m := *o.plannerState.ProgressMarker
+	m.MemberHasServed = true
+	patch, err := cluster.RestoreMarkerPatch(o.firstMemberPVC, m)
 	if err != nil {
 		return err
 	}
-	return r.patch(ctx, o.seedPVC, patch)
+	return r.patchObservedObject(ctx, o.firstMemberPVC, patch)
 }
 
 // removeProgressMarker removes the marker, so that the cluster resumes with the restored data, or with its
 // previous data after a rollback.
-func (r *Reconciler) removeMarker(ctx context.Context, o *observation) error {
+func (r *Reconciler) removeProgressMarker(ctx context.Context, o *observedRestore) error {
 	annotations := map[string]any{plan.AnnotationRestore: nil}
-	if o.state.Marker.Undo == nil {
-		annotations[resources.AnnotationToken] = o.state.Marker.Token
-		cluster.RecordRequests(annotations, append(cluster.CompletedRequests(o.pvcs...), cluster.RestoreRequest(o.restore)))
+	if o.plannerState.ProgressMarker.RollbackCause == nil {
+		annotations[resources.AnnotationClusterToken] = o.plannerState.ProgressMarker.ClusterToken
+		cluster.AnnotateCompletedRequests(annotations, append(cluster.CompletedRequestIDs(o.memberPVCs...), cluster.RestoreRequestID(o.restore)))
 	}
-	return r.patch(ctx, o.seedPVC, map[string]any{"metadata": map[string]any{
-		"annotations": annotations, "resourceVersion": o.seedPVC.ResourceVersion,
+	return r.patchObservedObject(ctx, o.firstMemberPVC, map[string]any{"metadata": map[string]any{
+		"annotations": annotations, "resourceVersion": o.firstMemberPVC.ResourceVersion,
 	}})
 }
 
 // patchObservedObject patches the observed object, and never a newer object with the same name.
-func (r *Reconciler) patch(ctx context.Context, object client.Object, patch map[string]any) error {
-	if err := kube.PatchObserved(ctx, r.Client, object, patch); err != nil {
+func (r *Reconciler) patchObservedObject(ctx context.Context, object client.Object, patch map[string]any) error {
+	if err := kube.PatchIfUIDMatches(ctx, r.Client, object, patch); err != nil {
 		return fmt.Errorf("patch %s: %w", object.GetName(), err)
 	}
 	return nil

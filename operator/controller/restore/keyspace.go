@@ -20,70 +20,70 @@ import (
 const annotationKeyspaceUID = "metastore.io/keyspace-uid"
 
 // restorableKeyspaceReasons are the Ready=False reasons with which a keyspace can still be restored.
-var restorableReasons = []string{v1alpha1.ReasonAwaitingRestore, v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceCorrupt}
+var restorableKeyspaceReasons = []string{v1alpha1.ReasonAwaitingRestore, v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceCorrupt}
 
 // observeKeyspace reads the target MetaStoreKeyspace and its Secret, in mode Keyspace.
-func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) (err error) {
+func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (err error) {
 	s := &o.restore.Spec
-	if o.keyspace, err = kube.Fetch(ctx, r.Live, o.restore, s.KeyspaceName, &v1alpha1.MetaStoreKeyspace{}); err != nil || o.keyspace == nil {
+	if o.keyspace, err = kube.GetOrNil(ctx, r.APIReader, o.restore, s.KeyspaceName, &v1alpha1.MetaStoreKeyspace{}); err != nil || o.keyspace == nil {
 		return err
 	}
 	k := o.keyspace
-	f := &restore.Keyspace{BootstrapsFromRestore: k.Spec.Bootstrap != nil && k.Spec.Bootstrap.Restore == o.restore.Name, Deleting: k.DeletionTimestamp != nil, Message: "it has not reported a status yet"}
-	o.state.Keyspace, o.state.Confirmed = f, s.ConfirmKeyspaceName != ""
-	f.RestoreRecorded = slices.Contains(cluster.CompletedRequests(k), cluster.RestoreRequest(o.restore))
-	o.state.AlreadyApplied = f.RestoreRecorded || f.BootstrapsFromRestore && cluster.IsBootstrapped(k)
+	f := &restore.KeyspaceState{BootstrapsFromRestore: k.Spec.Bootstrap != nil && k.Spec.Bootstrap.Restore == o.restore.Name, Deleting: k.DeletionTimestamp != nil, ReadyMessage: "it has not reported a status yet"}
+	o.plannerState.Keyspace, o.plannerState.KeyspaceNameConfirmed = f, s.ConfirmKeyspaceName != ""
+	f.RestoreRecorded = slices.Contains(cluster.CompletedRequestIDs(k), cluster.RestoreRequestID(o.restore))
+	o.plannerState.AlreadyApplied = f.RestoreRecorded || f.BootstrapsFromRestore && cluster.IsKeyspaceBootstrapped(k)
 	if !f.BootstrapsFromRestore { // a recreated keyspace may be bootstrapped from the same restore again
-		if o.pvcs, err = r.memberPVCs(ctx, cluster.KeyOf(k)); err != nil {
+		if o.memberPVCs, err = r.listMemberPVCs(ctx, cluster.ClusterKeyForKeyspace(k)); err != nil {
 			return err
 		}
-		o.state.AlreadyApplied = o.state.AlreadyApplied || cluster.KeyspaceRestored(o.restore, o.pvcs)
+		o.plannerState.AlreadyApplied = o.plannerState.AlreadyApplied || cluster.IsKeyspaceRestoreRecorded(o.restore, o.memberPVCs)
 	}
-	if o.cluster, err = r.keyspaceCluster(ctx, o); err != nil || o.cluster == nil {
+	if o.cluster, err = r.getClusterHostingKeyspace(ctx, o); err != nil || o.cluster == nil {
 		return err
 	}
 	ready := meta.FindStatusCondition(k.Status.Conditions, v1alpha1.ConditionReady)
 	if ready == nil || ready.ObservedGeneration != k.Generation {
 		return nil
 	}
-	f.Message = ready.Message
+	f.ReadyMessage = ready.Message
 	secret := k.Status.SecretName
 	if ready.Reason == v1alpha1.ReasonAwaitingRestore { // the keyspace's message would quote this restore's message
-		secret, f.Message = resources.BootstrapSecretName(k), "it has no Secret yet"
+		secret, f.ReadyMessage = resources.BootstrapSecretName(k), "it has no Secret yet"
 	}
-	if secret == "" || ready.Status != metav1.ConditionTrue && !slices.Contains(restorableReasons, ready.Reason) {
+	if secret == "" || ready.Status != metav1.ConditionTrue && !slices.Contains(restorableKeyspaceReasons, ready.Reason) {
 		return nil
 	}
-	o.secret, err = kube.Fetch(ctx, r.Live, o.restore, secret, &corev1.Secret{})
-	if o.secret != nil && !kube.IsKeyspaceSecret(o.secret, k) {
-		o.secret, f.Message = nil, "Secret "+secret+" does not belong to it"
+	o.keyspaceSecret, err = kube.GetOrNil(ctx, r.APIReader, o.restore, secret, &corev1.Secret{})
+	if o.keyspaceSecret != nil && !kube.IsKeyspaceSecret(o.keyspaceSecret, k) {
+		o.keyspaceSecret, f.ReadyMessage = nil, "Secret "+secret+" does not belong to it"
 	}
-	f.Usable = o.secret != nil && len(o.secret.Data[resources.KeyspaceKeyEndpoint]) > 0
+	f.AcceptsConnections = o.keyspaceSecret != nil && len(o.keyspaceSecret.Data[resources.KeyspaceSecretEndpointKey]) > 0
 	return err
 }
 
 // getClusterHostingKeyspace returns the cluster that hosts the keyspace. Jobs inherit the members' pod
 // settings only within the same namespace, so a cluster in another namespace is replaced by an empty one.
-func (r *Reconciler) keyspaceCluster(ctx context.Context, o *observation) (*v1alpha1.MetaStoreCluster, error) {
-	key := cluster.KeyOf(o.keyspace)
+func (r *Reconciler) getClusterHostingKeyspace(ctx context.Context, o *observedRestore) (*v1alpha1.MetaStoreCluster, error) {
+	key := cluster.ClusterKeyForKeyspace(o.keyspace)
 	if key.Namespace == o.restore.Namespace {
-		return kube.Fetch(ctx, r.Live, o.restore, key.Name, &v1alpha1.MetaStoreCluster{})
+		return kube.GetOrNil(ctx, r.APIReader, o.restore, key.Name, &v1alpha1.MetaStoreCluster{})
 	}
 	return &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: o.restore.Namespace, Name: key.Name}}, nil
 }
 
 // sourceKeyspaceName returns which keyspace of the backup to restore. A cluster backup contains several, and
 // a tenant must not receive another tenant's data.
-func sourceKeyspace(o *observation, b *v1alpha1.MetaStoreBackupSpec) string {
+func sourceKeyspaceName(o *observedRestore, b *v1alpha1.MetaStoreBackupSpec) string {
 	if name := o.restore.Spec.SourceKeyspace; name != "" || b.ClusterRef.Name == "" {
 		return name
 	}
 	return resources.KeyspaceName(o.restore.Namespace, o.restore.Spec.KeyspaceName)
 }
 
-func (r *Reconciler) loadJob(o *observation, jobs resources.RestoreJobs, name string) *batchv1.Job {
-	job := jobs.Load(name, o.source, o.secret)
-	job.Spec.Template.Spec.Containers[0].Image = r.jobImage(o, restore.Load)
+func (r *Reconciler) newKeyspaceRestoreJob(o *observedRestore, jobs resources.RestoreJobBuilder, name string) *batchv1.Job {
+	job := jobs.KeyspaceRestoreJob(name, o.backupSource, o.keyspaceSecret)
+	job.Spec.Template.Spec.Containers[0].Image = r.jobImage(o, restore.LoadKeyspaceJob)
 	metav1.SetMetaDataAnnotation(&job.ObjectMeta, annotationKeyspaceUID, string(o.keyspace.UID))
 	return job
 }
@@ -91,18 +91,18 @@ func (r *Reconciler) loadJob(o *observation, jobs resources.RestoreJobs, name st
 // recordKeyspaceRestore records that this restore was applied, first on the cluster's PVCs and then on the
 // MetaStoreKeyspace. The PVCs are needed because both custom resources may be recreated while the data
 // remains.
-func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observation) error {
-	for _, pvc := range o.pvcs {
+func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observedRestore) error {
+	for _, pvc := range o.memberPVCs {
 		annotations := map[string]any{}
-		cluster.RecordKeyspaceRestored(annotations, o.restore, o.pvcs)
-		if err := r.patch(ctx, pvc, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": pvc.ResourceVersion}}); err != nil {
+		cluster.RecordKeyspaceRestored(annotations, o.restore, o.memberPVCs)
+		if err := r.patchObservedObject(ctx, pvc, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": pvc.ResourceVersion}}); err != nil {
 			return err
 		}
 	}
 	annotations := map[string]any{}
-	cluster.RecordRequests(annotations, append(cluster.CompletedRequests(o.keyspace), cluster.RestoreRequest(o.restore)))
+	cluster.AnnotateCompletedRequests(annotations, append(cluster.CompletedRequestIDs(o.keyspace), cluster.RestoreRequestID(o.restore)))
 	if o.keyspace.Spec.Bootstrap != nil { // also after a different restore, whose data the bootstrap must not replace
-		cluster.MarkBootstrapped(annotations, o.keyspace)
+		cluster.MarkKeyspaceBootstrapped(annotations, o.keyspace)
 	}
-	return r.patch(ctx, o.keyspace, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": o.keyspace.ResourceVersion}})
+	return r.patchObservedObject(ctx, o.keyspace, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": o.keyspace.ResourceVersion}})
 }

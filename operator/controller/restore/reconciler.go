@@ -46,38 +46,38 @@ type Reconciler struct {
 	Client client.Client
 	// APIReader reads directly from the API server. Restores are destructive and rare, so all decisions use
 	// live reads.
-	Live client.Reader
+	APIReader client.Reader
 	// EventRecorder receives one event per action.
-	Events events.EventRecorder
+	EventRecorder events.EventRecorder
 	// QueryHighestKeyspaceRevision queries the members of a cluster for the highest revision of any keyspace.
-	HighestKeyspaceRevision func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error)
+	QueryHighestKeyspaceRevision func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error)
 	// ResolveMemberConnection returns the endpoints and credentials for a cluster's members.
 	// NewRestoreRecordsClient returns a client for their restore records.
-	Connect func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.Connection, error)
-	Records func(member.Credentials) member.RestoreRecords
+	ResolveMemberConnection func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error)
+	NewRestoreRecordsClient func(member.Credentials) member.RestoreRecorder
 	// DefaultServerImage is the image for Jobs if the cluster specifies none.
-	ServerImage string
+	DefaultServerImage string
 	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
 	// resources.Architectures.
-	Architectures []string
+	ImageArchitectures []string
 	// UIDPolicy determines who assigns the user and group IDs of pods.
-	UIDPolicy resources.UIDPolicy
-	Limits    restore.Limits
-	Requeue   kube.RequeueIntervals
+	UIDPolicy        resources.UIDPolicy
+	Timeouts         restore.Timeouts
+	RequeueIntervals kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
 	// MaxConcurrentReconciles is the maximum number of concurrent reconciles.
-	Concurrency int
+	MaxConcurrentReconciles int
 }
 
 // SetupWithManager registers the reconciler. It does not watch Jobs or clusters, but polls them while a
 // restore is running.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
-	r.Events = kube.TruncateNotes(r.Events)
+	r.EventRecorder = kube.NewTruncatingRecorder(r.EventRecorder)
 	return ctrl.NewControllerManagedBy(mgr).
 		Named("metastorerestore").
 		For(&v1alpha1.MetaStoreRestore{}, builder.WithPredicates(predicate.GenerationChangedPredicate{})).
-		WithOptions(r.Requeue.Options(r.Concurrency)).
+		WithOptions(r.RequeueIntervals.ControllerOptions(r.MaxConcurrentReconciles)).
 		Complete(r)
 }
 
@@ -88,32 +88,32 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
 	if kube.RestoreFinished(object) && !hasFinalizer(object) {
-		return r.ensureRecord(ctx, object)
+		return r.ensureRestoreRecord(ctx, object)
 	}
-	if err := r.Live.Get(ctx, req.NamespacedName, object); err != nil {
+	if err := r.APIReader.Get(ctx, req.NamespacedName, object); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
 	o, err := r.observe(ctx, object)
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
-	d := restore.Next(o.state)
-	actErr := r.act(ctx, o, d)
-	if d.Outcome == restore.Complete && hasRecord(object) {
-		r.recordBeforeCompletion(ctx, object)
+	d := restore.Next(o.plannerState)
+	actErr := r.executeAndRecordStep(ctx, o, d)
+	if d.Outcome == restore.OutcomeComplete && modeUsesRestoreRecord(object) {
+		r.recordRestoreBeforeCompletion(ctx, object)
 	}
 	if err := r.updateStatus(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
 	switch {
-	case kube.IsStale(actErr) || apierrors.IsAlreadyExists(actErr):
-		return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
+	case kube.IsStaleObservation(actErr) || apierrors.IsAlreadyExists(actErr):
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	case d.Action == restore.RemoveFinalizer:
-		return r.ensureRecord(ctx, object)
-	case d.Action != restore.Nothing || d.Outcome != restore.InProgress:
-		return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
+		return r.ensureRestoreRecord(ctx, object)
+	case d.Action != restore.NoAction || d.Outcome != restore.OutcomeInProgress:
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
 	}
-	return ctrl.Result{RequeueAfter: r.Requeue.Waiting}, nil
+	return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil
 }

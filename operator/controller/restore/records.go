@@ -20,17 +20,17 @@ import (
 
 // Annotations on the PVCs list the restores that were applied. Disaster recovery, however, starts with new
 // PVCs while the old MetaStoreRestores are still in Git, so the list is also stored in the cluster's data;
-// see member.RestoreRecords.
+// see member.RestoreRecorder.
 //
 // Clusters without keyspaces get no records, because their only client may expect to own all keys. They need
 // none: the revision bump of an in-place restore makes a repetition fail with RevisionBehind.
 
 // restoreRecordCheckInterval is how often the record of a finished restore is checked. An in-place restore of
 // the cluster may have removed it.
-const recordInterval = time.Hour
+const restoreRecordCheckInterval = time.Hour
 
 // keyspaceNameForRestoreRecord returns the keyspace name under which a restore is recorded.
-func recordKeyspace(r *v1alpha1.MetaStoreRestore) string {
+func keyspaceNameForRestoreRecord(r *v1alpha1.MetaStoreRestore) string {
 	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
 		return resources.KeyspaceName(r.Namespace, r.Spec.KeyspaceName)
 	}
@@ -38,99 +38,99 @@ func recordKeyspace(r *v1alpha1.MetaStoreRestore) string {
 }
 
 // clusterHasRestoreRecord reports whether a cluster's data contains a record of the restore.
-func (r *Reconciler) isRecorded(ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore) (bool, error) {
-	conn, err := r.Connect(ctx, c)
+func (r *Reconciler) clusterHasRestoreRecord(ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore) (bool, error) {
+	conn, err := r.ResolveMemberConnection(ctx, c)
 	if err != nil {
 		return false, err
 	}
-	return r.Records(conn.Credentials).HasRestore(ctx, conn.Endpoints, recordKeyspace(object), cluster.RestoreRequest(object))
+	return r.NewRestoreRecordsClient(conn.Credentials).IsRestoreRecorded(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), cluster.RestoreRequestID(object))
 }
 
 // observeKeyspaceRestoreRecord looks for the record of a keyspace restore that is about to start. The restore
 // waits while the members do not respond.
-func (r *Reconciler) observeKeyspaceRecord(ctx context.Context, o *observation) error {
-	w, k := &o.state, o.state.Keyspace
-	if _, begun := w.Jobs[restore.Load]; begun || w.Finished || w.AlreadyApplied || k == nil || k.BootstrapsFromRestore || !k.Usable {
+func (r *Reconciler) observeKeyspaceRestoreRecord(ctx context.Context, o *observedRestore) error {
+	w, k := &o.plannerState, o.plannerState.Keyspace
+	if _, begun := w.JobsByKind[restore.LoadKeyspaceJob]; begun || w.Finished || w.AlreadyApplied || k == nil || k.BootstrapsFromRestore || !k.AcceptsConnections {
 		return nil
 	}
 	c := &v1alpha1.MetaStoreCluster{}
-	err := r.Live.Get(ctx, cluster.KeyOf(o.keyspace), c)
+	err := r.APIReader.Get(ctx, cluster.ClusterKeyForKeyspace(o.keyspace), c)
 	if err == nil {
-		w.AlreadyApplied, err = r.isRecorded(ctx, c, o.restore)
+		w.AlreadyApplied, err = r.clusterHasRestoreRecord(ctx, c, o.restore)
 	}
 	if err != nil {
-		k.Usable, k.Message = false, "cannot determine whether this restore was already applied: "+err.Error()
+		k.AcceptsConnections, k.ReadyMessage = false, "cannot determine whether this restore was already applied: "+err.Error()
 	}
 	return nil
 }
 
 // ensureRestoreRecord records a finished restore, and schedules the next check. This also covers restores
 // that finished under an older operator, which wrote no records.
-func (r *Reconciler) ensureRecord(ctx context.Context, object *v1alpha1.MetaStoreRestore) (ctrl.Result, error) {
-	if !hasRecord(object) {
+func (r *Reconciler) ensureRestoreRecord(ctx context.Context, object *v1alpha1.MetaStoreRestore) (ctrl.Result, error) {
+	if !modeUsesRestoreRecord(object) {
 		return ctrl.Result{}, nil
 	}
 	if failed := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.ConditionFailed); failed != nil && failed.Reason != "CarriedOut" {
 		return ctrl.Result{}, nil
 	}
-	c, err := r.restoredCluster(ctx, object)
+	c, err := r.getTargetClusterWithKeyspaces(ctx, object)
 	switch {
 	case err != nil:
 		return ctrl.Result{}, err
 	case c == nil, c.Spec.Hibernated:
-		return ctrl.Result{RequeueAfter: recordInterval}, nil
+		return ctrl.Result{RequeueAfter: restoreRecordCheckInterval}, nil
 	case !meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionAvailable):
-		return ctrl.Result{RequeueAfter: r.Requeue.Idle}, nil
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileIdle}, nil
 	}
-	pvcs, err := r.memberPVCs(ctx, client.ObjectKeyFromObject(c))
+	pvcs, err := r.listMemberPVCs(ctx, client.ObjectKeyFromObject(c))
 	if err != nil {
 		return ctrl.Result{}, err
 	}
-	if !isListedOnPVCs(object, pvcs) {
-		return ctrl.Result{RequeueAfter: recordInterval}, nil
+	if !isRestoreListedOnPVCs(object, pvcs) {
+		return ctrl.Result{RequeueAfter: restoreRecordCheckInterval}, nil
 	}
-	if err := r.writeRecord(ctx, c, object); err != nil {
+	if err := r.writeRestoreRecord(ctx, c, object); err != nil {
 		return ctrl.Result{}, err
 	}
-	return ctrl.Result{RequeueAfter: recordInterval}, nil
+	return ctrl.Result{RequeueAfter: restoreRecordCheckInterval}, nil
 }
 
 // recordRestoreBeforeCompletion records a restore that is about to be reported as complete, so that a backup
 // taken right after it contains the record. A failure does not delay the completion, because the data are
 // restored and ensureRestoreRecord retries.
-func (r *Reconciler) recordBeforeCompletion(ctx context.Context, object *v1alpha1.MetaStoreRestore) {
-	c, err := r.restoredCluster(ctx, object)
+func (r *Reconciler) recordRestoreBeforeCompletion(ctx context.Context, object *v1alpha1.MetaStoreRestore) {
+	c, err := r.getTargetClusterWithKeyspaces(ctx, object)
 	if c != nil {
-		err = r.writeRecord(ctx, c, object)
+		err = r.writeRestoreRecord(ctx, c, object)
 	}
 	if err != nil {
 		ctrl.LoggerFrom(ctx).Error(err, "Failed to record the restore in the cluster; will retry")
 	}
 }
 
-func (r *Reconciler) writeRecord(ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore) error {
-	conn, err := r.Connect(ctx, c)
+func (r *Reconciler) writeRestoreRecord(ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore) error {
+	conn, err := r.ResolveMemberConnection(ctx, c)
 	if err != nil {
 		return fmt.Errorf("connect to MetaStoreCluster %s: %w", c.Name, err)
 	}
-	return r.Records(conn.Credentials).RecordRestore(ctx, conn.Endpoints, recordKeyspace(object), cluster.RestoreRequest(object))
+	return r.NewRestoreRecordsClient(conn.Credentials).RecordRestore(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), cluster.RestoreRequestID(object))
 }
 
 // modeUsesRestoreRecord reports whether restores of this mode are recorded.
-func hasRecord(r *v1alpha1.MetaStoreRestore) bool {
+func modeUsesRestoreRecord(r *v1alpha1.MetaStoreRestore) bool {
 	return r.Spec.Mode == v1alpha1.RestoreKeyspace || r.Spec.Mode == v1alpha1.RestoreInPlace
 }
 
 // getTargetClusterWithKeyspaces returns the cluster of a restore if it has keyspaces, or nil. The cluster
 // comes from the cache, because all its finished restores poll it while it is unavailable.
-func (r *Reconciler) restoredCluster(ctx context.Context, object *v1alpha1.MetaStoreRestore) (*v1alpha1.MetaStoreCluster, error) {
+func (r *Reconciler) getTargetClusterWithKeyspaces(ctx context.Context, object *v1alpha1.MetaStoreRestore) (*v1alpha1.MetaStoreCluster, error) {
 	key := client.ObjectKey{Namespace: object.Namespace, Name: object.Spec.ClusterName}
 	if object.Spec.Mode == v1alpha1.RestoreKeyspace {
-		k, err := kube.Fetch(ctx, r.Live, object, object.Spec.KeyspaceName, &v1alpha1.MetaStoreKeyspace{})
+		k, err := kube.GetOrNil(ctx, r.APIReader, object, object.Spec.KeyspaceName, &v1alpha1.MetaStoreKeyspace{})
 		if k == nil || k.Status.Keyspace == "" {
 			return nil, err
 		}
-		key = cluster.KeyOf(k)
+		key = cluster.ClusterKeyForKeyspace(k)
 	}
 	c := &v1alpha1.MetaStoreCluster{}
 	if err := r.Client.Get(ctx, key, c); err != nil || c.Spec.Keyspaces == nil {
@@ -140,9 +140,9 @@ func (r *Reconciler) restoredCluster(ctx context.Context, object *v1alpha1.MetaS
 }
 
 // isRestoreListedOnPVCs reports whether a cluster's PVCs list a restore as applied.
-func isListedOnPVCs(r *v1alpha1.MetaStoreRestore, pvcs []*corev1.PersistentVolumeClaim) bool {
+func isRestoreListedOnPVCs(r *v1alpha1.MetaStoreRestore, pvcs []*corev1.PersistentVolumeClaim) bool {
 	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
-		return cluster.KeyspaceRestored(r, pvcs)
+		return cluster.IsKeyspaceRestoreRecorded(r, pvcs)
 	}
-	return slices.Contains(cluster.CompletedRequests(pvcs...), cluster.RestoreRequest(r))
+	return slices.Contains(cluster.CompletedRequestIDs(pvcs...), cluster.RestoreRequestID(r))
 }

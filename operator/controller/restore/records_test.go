@@ -23,20 +23,20 @@ func TestRecordWaitsForTheClusterWithoutAPIRequests(t *testing.T) {
 	if err := builder.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
-	pace := kube.RequeueIntervals{Idle: time.Second}
-	for hibernated, want := range map[bool]time.Duration{false: pace.Idle, true: recordInterval} {
+	pace := kube.RequeueIntervals{WhileIdle: time.Second}
+	for hibernated, want := range map[bool]time.Duration{false: pace.WhileIdle, true: restoreRecordCheckInterval} {
 		cache := fake.NewClientBuilder().WithScheme(scheme).WithObjects(&v1alpha1.MetaStoreCluster{
 			ObjectMeta: metav1.ObjectMeta{Name: "x"},
 			Spec:       v1alpha1.MetaStoreClusterSpec{Hibernated: hibernated, Keyspaces: &v1alpha1.KeyspacesSpec{}},
 		}).Build()
 		requests := 0
-		r := &Reconciler{Requeue: pace, Client: cache, Live: interceptor.NewClient(cache, interceptor.Funcs{
+		r := &Reconciler{RequeueIntervals: pace, Client: cache, APIReader: interceptor.NewClient(cache, interceptor.Funcs{
 			Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
 				requests++
 				return c.Get(ctx, key, o, opts...)
 			},
 		})}
-		result, err := r.ensureRecord(t.Context(), &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreInPlace, ClusterName: "x"}})
+		result, err := r.ensureRestoreRecord(t.Context(), &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreInPlace, ClusterName: "x"}})
 		if err != nil || result.RequeueAfter != want || requests != 0 {
 			t.Errorf("hibernated %t: got %d API requests, a retry after %s and error %v; want only a retry after %s", hibernated, requests, result.RequeueAfter, err, want)
 		}

@@ -15,14 +15,14 @@ import (
 // It uses two sources: the members also know keyspaces that have no MetaStoreKeyspace, and the
 // MetaStoreKeyspaces remember revisions that the members have lost. It also checks for a record of this
 // restore, because the raised bump would let a repetition pass the revision check.
-func (r *Reconciler) observeKeyspaceRevisions(ctx context.Context, o *observation) error {
-	w := &o.state
-	if w.Mode != v1alpha1.RestoreInPlace || w.Finished || w.Marker != nil || !w.Jobs[restore.Verify].Done || o.cluster == nil || o.cluster.Spec.Keyspaces == nil {
+func (r *Reconciler) observeKeyspaceRevisions(ctx context.Context, o *observedRestore) error {
+	w := &o.plannerState
+	if w.Mode != v1alpha1.RestoreInPlace || w.Finished || w.ProgressMarker != nil || !w.JobsByKind[restore.VerifyBackupJob].Done || o.cluster == nil || o.cluster.Spec.Keyspaces == nil {
 		return nil
 	}
-	highest, err := r.HighestKeyspaceRevision(ctx, o.cluster)
+	highest, err := r.QueryHighestKeyspaceRevision(ctx, o.cluster)
 	if err == nil && !w.AlreadyApplied {
-		w.AlreadyApplied, err = r.isRecorded(ctx, o.cluster, o.restore)
+		w.AlreadyApplied, err = r.clusterHasRestoreRecord(ctx, o.cluster, o.restore)
 	}
 	if err != nil {
 		w.Cluster.KeyspaceRevisionError = err.Error()
@@ -32,10 +32,10 @@ func (r *Reconciler) observeKeyspaceRevisions(ctx context.Context, o *observatio
 		return fmt.Errorf("list MetaStoreKeyspaces: %w", err)
 	}
 	for i := range list.Items {
-		if k := &list.Items[i]; cluster.KeyOf(k) == client.ObjectKeyFromObject(o.cluster) {
+		if k := &list.Items[i]; cluster.ClusterKeyForKeyspace(k) == client.ObjectKeyFromObject(o.cluster) {
 			highest = max(highest, k.Status.Revision)
 		}
 	}
-	w.Cluster.KeyspaceRevision = highest
+	w.Cluster.HighestKeyspaceRevision = highest
 	return nil
 }

@@ -18,31 +18,31 @@ import (
 )
 
 // updateStatus writes the status if it has changed. The status of a finished restore never changes.
-func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d restore.Decision, actErr error) error {
-	if o.state.Finished || d.Step == "" {
+func (r *Reconciler) updateStatus(ctx context.Context, o *observedRestore, d restore.Decision, actErr error) error {
+	if o.plannerState.Finished || d.StatusStep == "" {
 		return nil
 	}
-	if kube.IsStale(actErr) || apierrors.IsAlreadyExists(actErr) {
+	if kube.IsStaleObservation(actErr) || apierrors.IsAlreadyExists(actErr) {
 		actErr = nil // the next reconcile retries
 	}
 	updated := o.restore.DeepCopy()
 	s := &updated.Status
-	now := metav1.NewTime(o.state.Now.Truncate(1e9))
+	now := metav1.NewTime(o.plannerState.Now.Truncate(1e9))
 	s.ObservedGeneration = o.restore.Generation
 	if s.StartedAt == nil {
 		s.StartedAt = &now
 	}
-	s.Steps = advanceSteps(s.Steps, d.Step, now)
+	s.Steps = advanceStatusSteps(s.Steps, d.StatusStep, now)
 	if o.manifest != nil {
 		s.Manifest = o.manifest
 	}
 	s.RestoredUntil = o.recoveryPoint
-	for _, filled := range []restore.Task{restore.RestoreVolume, restore.Load} {
-		if job := o.state.Jobs[filled]; job.Revision > 0 {
-			s.Revision = job.Revision
+	for _, filled := range []restore.JobKind{restore.RestoreVolumeJob, restore.LoadKeyspaceJob} {
+		if job := o.plannerState.JobsByKind[filled]; job.DataRevision > 0 {
+			s.Revision = job.DataRevision
 		}
 	}
-	if d.Outcome != restore.InProgress {
+	if d.Outcome != restore.OutcomeInProgress {
 		s.CompletedAt = &now
 		s.Steps[len(s.Steps)-1].CompletedAt = &now
 	}
@@ -53,13 +53,13 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observation, d restore
 	if err := r.Client.Status().Patch(ctx, updated, client.MergeFrom(o.restore), client.FieldOwner(resources.FieldManager)); err != nil {
 		return client.IgnoreNotFound(err)
 	}
-	r.notify(o, updated)
+	r.emitStatusEvents(o, updated)
 	return nil
 }
 
 // advanceStatusSteps appends the named step and completes the previous one, unless the step is already
 // listed.
-func advanceSteps(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, now metav1.Time) []v1alpha1.RestoreStep {
+func advanceStatusSteps(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, now metav1.Time) []v1alpha1.RestoreStep {
 	for i := range steps {
 		if steps[i].Name == name {
 			return steps
@@ -72,43 +72,43 @@ func advanceSteps(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, n
 }
 
 // setConditions follows the kstatus conventions: Reconciling and Stalled are present only while true.
-func (o *observation) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d restore.Decision, actErr error) {
+func (o *observedRestore) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d restore.Decision, actErr error) {
 	set := func(conditionType string, c metav1.Condition) {
-		kube.SetCondition(&s.Conditions, o.restore, o.state.Now, conditionType, c)
+		kube.SetCondition(&s.Conditions, o.restore, o.plannerState.Now, conditionType, c)
 	}
 	reason, message := d.Reason, d.Message
 	if actErr != nil {
 		reason, message = "ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 	}
-	stalled := d.Outcome == restore.Failed || d.Overdue(o.state.Now) || apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
-	ready := kube.False(reason, message)
-	if d.Outcome == restore.Complete {
-		ready = kube.True(reason, message)
+	stalled := d.Outcome == restore.OutcomeFailed || d.IsWaitOverdue(o.plannerState.Now) || apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
+	ready := kube.FalseCondition(reason, message)
+	if d.Outcome == restore.OutcomeComplete {
+		ready = kube.TrueCondition(reason, message)
 	}
 	set(v1alpha1.ConditionReady, ready)
-	if d.Outcome != restore.InProgress {
-		set(string(d.Outcome), kube.True(reason, message))
+	if d.Outcome != restore.OutcomeInProgress {
+		set(string(d.Outcome), kube.TrueCondition(reason, message))
 	}
-	if d.Outcome == restore.InProgress && !stalled {
-		set(v1alpha1.ConditionReconciling, kube.True(reason, message))
+	if d.Outcome == restore.OutcomeInProgress && !stalled {
+		set(v1alpha1.ConditionReconciling, kube.TrueCondition(reason, message))
 	} else { // kstatus treats an object with both conditions as in progress
 		meta.RemoveStatusCondition(&s.Conditions, v1alpha1.ConditionReconciling)
 	}
 	if stalled {
-		set(v1alpha1.ConditionStalled, kube.True(reason, message))
+		set(v1alpha1.ConditionStalled, kube.TrueCondition(reason, message))
 	} else {
 		meta.RemoveStatusCondition(&s.Conditions, v1alpha1.ConditionStalled)
 	}
 }
 
 // emitStatusEvents emits an event when a restore completes, and a Warning event when it becomes stalled.
-func (r *Reconciler) notify(o *observation, updated *v1alpha1.MetaStoreRestore) {
+func (r *Reconciler) emitStatusEvents(o *observedRestore, updated *v1alpha1.MetaStoreRestore) {
 	ready := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
 	before, after := meta.FindStatusCondition(o.restore.Status.Conditions, v1alpha1.ConditionStalled), meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
 	switch {
 	case after != nil && (before == nil || before.Reason != after.Reason):
-		r.Events.Eventf(o.restore, nil, corev1.EventTypeWarning, after.Reason, "Stalled", "%s", after.Message)
+		r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeWarning, after.Reason, "Stalled", "%s", after.Message)
 	case ready.Status == metav1.ConditionTrue:
-		r.Events.Eventf(o.restore, nil, corev1.EventTypeNormal, ready.Reason, "Complete", "%s", ready.Message)
+		r.EventRecorder.Eventf(o.restore, nil, corev1.EventTypeNormal, ready.Reason, "Complete", "%s", ready.Message)
 	}
 }

@@ -18,28 +18,28 @@ import (
 // checkVolumesShareNode checks, before the members are stopped, that some node can mount both the source
 // volume and the first member's volume, which may be local disks of different nodes. A namespace-scoped
 // operator cannot read PersistentVolumes and nodes, and skips the check.
-func (r *Reconciler) checkSharedNode(ctx context.Context, o *observation, source *corev1.PersistentVolumeClaim) error {
-	if o.seedPVC == nil || o.state.Marker != nil || o.state.Finished {
+func (r *Reconciler) checkVolumesShareNode(ctx context.Context, o *observedRestore, source *corev1.PersistentVolumeClaim) error {
+	if o.firstMemberPVC == nil || o.plannerState.ProgressMarker != nil || o.plannerState.Finished {
 		return nil
 	}
-	from, err := kube.BoundVolume(ctx, r.Live, source)
+	from, err := kube.GetBoundVolume(ctx, r.APIReader, source)
 	if err != nil {
 		return err
 	}
-	to, err := kube.BoundVolume(ctx, r.Live, o.seedPVC)
+	to, err := kube.GetBoundVolume(ctx, r.APIReader, o.firstMemberPVC)
 	if err != nil || !hasNodeAffinity(from) || !hasNodeAffinity(to) {
 		return err
 	}
-	nodes, known, err := kube.Nodes(ctx, r.Live, memberNodeSelector(o.cluster))
+	nodes, known, err := kube.ListNodeMetadata(ctx, r.APIReader, memberNodeSelector(o.cluster))
 	both := func(n metav1.PartialObjectMetadata) bool {
 		return volume.CheckNodeAffinity(from, n.Labels) == nil && volume.CheckNodeAffinity(to, n.Labels) == nil
 	}
 	if err != nil || !known || slices.ContainsFunc(nodes, both) {
 		return err
 	}
-	o.state.MissingInput = &restore.Failure{Reason: "VolumesApart", Message: fmt.Sprintf(
+	o.plannerState.MissingInput = &restore.Failure{Reason: "VolumesApart", Message: fmt.Sprintf(
 		"No node can mount both the source PVC %s and the first member's PVC %s; copy the backup to a volume that the first "+
-			"member's node can mount, or to a bucket", source.Name, o.seedPVC.Name)}
+			"member's node can mount, or to a bucket", source.Name, o.firstMemberPVC.Name)}
 	return nil
 }
 

@@ -18,7 +18,7 @@ import (
 
 // archiveStatusReport is the result of reconciling the archiver. The zero value means that the schedule has
 // no change archive.
-type archiveReport struct {
+type archiveStatusReport struct {
 	status *v1alpha1.ChangesStatus
 	health backup.ArchiveHealth
 	// requeueAfter is the time until the next poll, or 0 if none is needed.
@@ -27,30 +27,30 @@ type archiveReport struct {
 
 // newArchiveStatusReport builds the report. progress is nil if the archiver has not responded. The status
 // then keeps its previous values, unless the archive's location has changed.
-func newArchiveReport(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth, progress *backup.ArchiverProgress) archiveReport {
+func newArchiveStatusReport(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth, progress *backup.ArchiverProgress) archiveStatusReport {
 	if v.State == backup.ArchiveOff {
-		return archiveReport{}
+		return archiveStatusReport{}
 	}
-	status := v1alpha1.ChangesStatus{Artifact: resources.ArchivePath(s), Location: resources.ArchiveLocation(s)}
+	status := v1alpha1.ChangesStatus{Artifact: resources.ArchivePath(s), Location: resources.ArchiveURL(s)}
 	if old := s.Status.Changes; old != nil && (old.Location == status.Location || s.Spec.Changes == nil) {
 		status = *old.DeepCopy()
 	}
 	if progress != nil {
-		status = progress.ApplyTo(status, v.State)
+		status = progress.ApplyToStatus(status, v.State)
 	}
-	return archiveReport{status: &status, health: v}
+	return archiveStatusReport{status: &status, health: v}
 }
 
 // writeToScheduleStatus sets status.changes and the ChangesCurrent condition.
-func (c archiveReport) writeTo(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) {
+func (c archiveStatusReport) writeToScheduleStatus(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) {
 	s.Status.Changes = c.status.DeepCopy()
-	condition := kube.False(c.health.Reason, c.health.Message)
+	condition := kube.FalseCondition(c.health.Reason, c.health.Message)
 	switch c.health.State {
 	case backup.ArchiveOff:
 		meta.RemoveStatusCondition(&s.Status.Conditions, v1alpha1.ConditionChangesCurrent)
 		return
 	case backup.ArchiveCurrent:
-		condition = kube.True(c.health.Reason, c.health.Message)
+		condition = kube.TrueCondition(c.health.Reason, c.health.Message)
 	}
 	kube.SetCondition(&s.Status.Conditions, s, now, v1alpha1.ConditionChangesCurrent, condition)
 }
@@ -60,15 +60,15 @@ func (c archiveReport) writeTo(s *v1alpha1.MetaStoreBackupSchedule, now time.Tim
 func (r *Reconciler) emitArchiveEvents(s, updated *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth) {
 	condition := meta.FindStatusCondition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent)
 	if v.State == backup.ArchiveDegraded && (condition == nil || condition.Reason != v.Reason) {
-		r.Events.Eventf(s, nil, corev1.EventTypeWarning, v.Reason, v1alpha1.ConditionChangesCurrent, "%s", v.Message)
+		r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, v.Reason, v1alpha1.ConditionChangesCurrent, "%s", v.Message)
 	}
 	before, after := s.Status.Changes, updated.Status.Changes
 	if after != nil && after.LastGap != nil && (before == nil || !after.LastGap.Equal(before.LastGap)) {
-		r.Events.Eventf(s, nil, corev1.EventTypeWarning, "ChangesGap", v1alpha1.ConditionChangesCurrent,
+		r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, "ChangesGap", v1alpha1.ConditionChangesCurrent,
 			"The change archive has a gap before %s, and points in the gap cannot be restored; taking an immediate backup", after.LastGap.UTC().Format(time.RFC3339))
 	}
 	if before != nil && (after == nil || after.Location != before.Location) {
-		r.emitArchiveLeft(s)
+		r.emitArchiveRetainedEvent(s)
 	}
 }
 
@@ -76,11 +76,11 @@ func (r *Reconciler) emitArchiveEvents(s, updated *v1alpha1.MetaStoreBackupSched
 // guarantee the event, but then schedules could not be deleted while the operator is down.
 func (r *Reconciler) onScheduleDeleted(_ context.Context, e event.DeleteEvent, _ workqueue.TypedRateLimitingInterface[reconcile.Request]) {
 	if s, ok := e.Object.(*v1alpha1.MetaStoreBackupSchedule); ok && s.Status.Changes != nil {
-		r.emitArchiveLeft(s)
+		r.emitArchiveRetainedEvent(s)
 	}
 }
 
-func (r *Reconciler) emitArchiveLeft(s *v1alpha1.MetaStoreBackupSchedule) {
-	r.Events.Eventf(s, nil, corev1.EventTypeNormal, "ArchiveLeft", string(backup.StopArchiver),
+func (r *Reconciler) emitArchiveRetainedEvent(s *v1alpha1.MetaStoreBackupSchedule) {
+	r.EventRecorder.Eventf(s, nil, corev1.EventTypeNormal, "ArchiveLeft", string(backup.StopArchiver),
 		"The change archive remains in %s; restore from it with source.artifact, or delete it with metastore backup delete", s.Status.Changes.Location)
 }

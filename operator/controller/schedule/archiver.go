@@ -22,11 +22,11 @@ import (
 )
 
 // observedArchiver is the observed state of a schedule's archiver.
-type archiver struct {
+type observedArchiver struct {
 	// liveDeployment is the existing Deployment, or nil. desiredDeployment is nil while its inputs are
 	// missing.
-	live, desired *appsv1.Deployment
-	state         backup.ArchiverState
+	liveDeployment, desiredDeployment *appsv1.Deployment
+	plannerState                      backup.ArchiverState
 }
 
 // reconcileArchiver executes one step for the archiver, and returns what to write to the status. A failure is
@@ -34,27 +34,27 @@ type archiver struct {
 //
 // The controller does not watch Secrets, the cluster or the Deployment. It has to poll the archiver anyway,
 // and reads them on each poll.
-func (r *Reconciler) reconcileArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) archiveReport {
+func (r *Reconciler) reconcileArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) archiveStatusReport {
 	if s.Spec.Changes == nil && s.Status.Changes == nil {
-		return archiveReport{}
+		return archiveStatusReport{}
 	}
 	a, err := r.observeArchiver(ctx, s)
 	var action backup.ArchiverAction
 	var health backup.ArchiveHealth
 	if err == nil {
-		action, health = backup.NextForArchiver(a.state)
-		err = r.actOnArchiver(ctx, s, a, action, health)
+		action, health = backup.NextForArchiver(a.plannerState)
+		err = r.executeArchiverAction(ctx, s, a, action, health)
 	}
-	if err != nil && !kube.IsStale(err) {
-		if a.state.Stale && action != backup.StopArchiver { // a stale archiver that cannot be updated has to stop
-			a.state.Blocker = &backup.Blocker{Reason: "ActionFailed", Message: err.Error()}
-			action, health = backup.NextForArchiver(a.state)
-			err = errors.Join(err, r.actOnArchiver(ctx, s, a, action, health))
+	if err != nil && !kube.IsStaleObservation(err) {
+		if a.plannerState.OutputConfigOutdated && action != backup.StopArchiver { // a stale archiver that cannot be updated has to stop
+			a.plannerState.StartBlocker = &backup.Blocker{Reason: "ActionFailed", Message: err.Error()}
+			action, health = backup.NextForArchiver(a.plannerState)
+			err = errors.Join(err, r.executeArchiverAction(ctx, s, a, action, health))
 		}
 		health = backup.ArchiveHealth{State: backup.ArchiveDegraded, Reason: "ActionFailed", Message: err.Error()}
 	}
-	report := newArchiveReport(s, health, a.state.Progress)
-	report.requeueAfter = r.archiverPollInterval(action, health, a.state.InStatus)
+	report := newArchiveStatusReport(s, health, a.plannerState.Progress)
+	report.requeueAfter = r.archiverPollInterval(action, health, a.plannerState.ArchiveListedInStatus)
 	return report
 }
 
@@ -64,47 +64,47 @@ func (r *Reconciler) archiverPollInterval(action backup.ArchiverAction, v backup
 	case v.State == backup.ArchiveOff:
 		return 0
 	case v.State == backup.ArchiveDegraded:
-		return r.Requeue.Idle
+		return r.RequeueIntervals.WhileIdle
 	case action != "" || !reported:
-		return r.Requeue.AfterStep
+		return r.RequeueIntervals.AfterStep
 	case v.State == backup.ArchiveStarting:
-		return r.Requeue.Waiting
+		return r.RequeueIntervals.WhileWaiting
 	}
-	return r.Requeue.Idle
+	return r.RequeueIntervals.WhileIdle
 }
 
-func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) (*archiver, error) {
-	a := &archiver{state: backup.ArchiverState{Enabled: s.Spec.Changes != nil, Suspended: s.Spec.Suspend, InStatus: s.Status.Changes != nil}}
-	w := &a.state
-	d, err := kube.Fetch(ctx, r.Live, s, resources.ArchiverName(s.Name), &appsv1.Deployment{})
+func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) (*observedArchiver, error) {
+	a := &observedArchiver{plannerState: backup.ArchiverState{ArchivingEnabled: s.Spec.Changes != nil, ScheduleSuspended: s.Spec.Suspend, ArchiveListedInStatus: s.Status.Changes != nil}}
+	w := &a.plannerState
+	d, err := kube.GetOrNil(ctx, r.APIReader, s, resources.ArchiverDeploymentName(s.Name), &appsv1.Deployment{})
 	if err != nil {
 		return a, err
 	}
-	if w.Exists = d != nil && belongsTo(d, s); w.Exists {
-		a.live, w.Terminating = d, d.DeletionTimestamp != nil
+	if w.DeploymentExists = d != nil && deploymentBelongsToSchedule(d, s); w.DeploymentExists {
+		a.liveDeployment, w.DeploymentTerminating = d, d.DeletionTimestamp != nil
 	}
-	if !w.Enabled || w.Suspended {
+	if !w.ArchivingEnabled || w.ScheduleSuspended {
 		return a, nil
 	}
-	w.Stale = w.Exists && !resources.Archiver{Schedule: s}.SameOutput(d) // known even if the inputs cannot be read
-	if err := r.observeInputs(ctx, s, a); err != nil {
+	w.OutputConfigOutdated = w.DeploymentExists && !resources.ArchiverBuilder{Schedule: s}.WritesSameArchiveAs(d) // known even if the inputs cannot be read
+	if err := r.observeArchiverInputs(ctx, s, a); err != nil {
 		return a, err
 	}
-	if d != nil && !w.Exists && w.Blocker == nil {
-		w.Blocker = &backup.Blocker{Reason: "NameTaken", Message: fmt.Sprintf(
+	if d != nil && !w.DeploymentExists && w.StartBlocker == nil {
+		w.StartBlocker = &backup.Blocker{Reason: "NameTaken", Message: fmt.Sprintf(
 			"Deployment %s belongs to another owner; delete it, or rename the schedule", d.Name)}
 	}
-	if a.desired != nil {
+	if a.desiredDeployment != nil {
 		var conflict string
-		if w.NeedsApply, conflict = r.applyBackoff.NeedsApply(client.ObjectKeyFromObject(s), a.desired.Name, a.desired, a.live, r.Now()); conflict != "" {
-			w.Blocker = &backup.Blocker{Reason: "Contested", Message: conflict}
+		if w.DeploymentNeedsApply, conflict = r.applyBackoff.NeedsApply(client.ObjectKeyFromObject(s), a.desiredDeployment.Name, a.desiredDeployment, a.liveDeployment, r.Now()); conflict != "" {
+			w.StartBlocker = &backup.Blocker{Reason: "Contested", Message: conflict}
 		}
 	}
-	if w.Exists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas { // the pod still runs a previous template
-		w.Stale, w.Blocker = true, &backup.Blocker{Reason: "RolloutPaused", Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
+	if w.DeploymentExists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas { // the pod still runs a previous template
+		w.OutputConfigOutdated, w.StartBlocker = true, &backup.Blocker{Reason: "RolloutPaused", Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
 	}
-	if w.Exists {
-		err = r.observeProgress(ctx, s, a)
+	if w.DeploymentExists {
+		err = r.observeArchiverProgress(ctx, s, a)
 	}
 	w.Now = r.Now()
 	return a, err
@@ -113,7 +113,7 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 // deploymentBelongsToSchedule reports whether a Deployment is the archiver of a schedule. The Deployment has
 // no owner if it was orphaned by a previous schedule with this name, or restored from a backup of Kubernetes
 // objects.
-func belongsTo(d *appsv1.Deployment, s *v1alpha1.MetaStoreBackupSchedule) bool {
+func deploymentBelongsToSchedule(d *appsv1.Deployment, s *v1alpha1.MetaStoreBackupSchedule) bool {
 	if metav1.GetControllerOf(d) != nil {
 		return metav1.IsControlledBy(d, s)
 	}
@@ -121,36 +121,36 @@ func belongsTo(d *appsv1.Deployment, s *v1alpha1.MetaStoreBackupSchedule) bool {
 }
 
 // observeArchiverInputs resolves everything that the archiver needs, and builds the desired Deployment.
-func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *archiver) (err error) {
-	w, spec := &a.state, &s.Spec.Template.Spec
-	search := inputs.Query{Cached: r.Client, Live: r.Live, Owner: s, Spec: spec, Path: "spec.template.spec", LongRunning: true}
+func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *observedArchiver) (err error) {
+	w, spec := &a.plannerState, &s.Spec.Template.Spec
+	search := inputs.BackupPodQuery{CachedReader: r.Client, APIReader: r.APIReader, Owner: s, Spec: spec, SpecFieldPath: "spec.template.spec", ForArchiver: true}
 	if spec.KeyspaceRef == nil {
-		if search.Cluster, err = kube.Fetch(ctx, r.Client, s, spec.ClusterRef.Name, &v1alpha1.MetaStoreCluster{}); err != nil {
+		if search.Cluster, err = kube.GetOrNil(ctx, r.Client, s, spec.ClusterRef.Name, &v1alpha1.MetaStoreCluster{}); err != nil {
 			return err
 		}
 	}
-	found, err := search.Find(ctx)
+	found, err := search.ResolveInputs(ctx)
 	if err != nil {
 		return err
 	}
-	w.Blocker, w.PVCMissing = found.Blocker, found.PVCMissing
-	w.Stale = w.Exists && !resources.Archiver{Schedule: s, RecipientsHash: found.RecipientsHash}.SameOutput(a.live)
-	w.MustStop = w.Blocker != nil && slices.Contains(stopReasons, w.Blocker.Reason)
-	if pvc := found.PVC; pvc != nil && slices.Contains(pvc.Spec.AccessModes, corev1.ReadWriteOncePod) {
-		w.MustStop, w.Blocker = true, &backup.Blocker{Reason: "ClaimExclusive", Message: fmt.Sprintf(
+	w.StartBlocker, w.DestinationPVCMissing = found.StartBlocker, found.PVCNeedsCreation
+	w.OutputConfigOutdated = w.DeploymentExists && !resources.ArchiverBuilder{Schedule: s, AgeRecipientsHash: found.AgeRecipientsHash}.WritesSameArchiveAs(a.liveDeployment)
+	w.BlockerRequiresStop = w.StartBlocker != nil && slices.Contains(archiverStopReasons, w.StartBlocker.Reason)
+	if pvc := found.DestinationPVC; pvc != nil && slices.Contains(pvc.Spec.AccessModes, corev1.ReadWriteOncePod) {
+		w.BlockerRequiresStop, w.StartBlocker = true, &backup.Blocker{Reason: "ClaimExclusive", Message: fmt.Sprintf(
 			"PersistentVolumeClaim %s is ReadWriteOncePod, so backups and restores could not share it with the archiver pod; use another PVC", pvc.Name)}
 	}
-	w.Hibernated = r.isHibernated(ctx, s, search.Cluster, found)
-	if clusterKey := sourceCluster(s, found.Keyspace); clusterKey.Namespace == s.Namespace && resources.IsSingleNodePVC(found.PVC) {
-		if w.RestoreInProgress, err = r.volumeRestoreInProgress(ctx, clusterKey); err != nil {
+	w.ClusterHibernated = r.isSourceClusterHibernated(ctx, s, search.Cluster, found)
+	if clusterKey := sourceClusterKey(s, found.Keyspace); clusterKey.Namespace == s.Namespace && resources.IsSingleNodePVC(found.DestinationPVC) {
+		if w.ActiveRestoreName, err = r.activeVolumeRestoreName(ctx, clusterKey); err != nil {
 			return err
 		}
 	}
-	if w.Blocker == nil {
-		a.desired = kube.WithAppliedHash(resources.Archiver{
-			Schedule: s, Cluster: search.Cluster, Image: resources.BackupImage(search.Cluster, r.ServerImage), UIDPolicy: r.UIDPolicy,
-			Architectures: resources.JobArchitectures(search.Cluster, r.Architectures), Members: found.Members, PVC: found.PVC, SecretsHash: found.SecretsHash,
-			RecipientsHash: found.RecipientsHash,
+	if w.StartBlocker == nil {
+		a.desiredDeployment = kube.WithAppliedHash(resources.ArchiverBuilder{
+			Schedule: s, Cluster: search.Cluster, Image: resources.BackupImage(search.Cluster, r.DefaultServerImage), UIDPolicy: r.UIDPolicy,
+			NodeArchitectures: resources.JobNodeArchitectures(search.Cluster, r.ImageArchitectures), MemberConnection: found.MemberConnection, DestinationPVC: found.DestinationPVC, SecretsHash: found.SecretsHash,
+			AgeRecipientsHash: found.AgeRecipientsHash,
 		}.Deployment())
 	}
 	return nil
@@ -158,11 +158,11 @@ func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBac
 
 // archiverStopReasons are the blockers that also stop a running archiver. Its pod would otherwise block the
 // deletion of a PVC forever.
-var stopReasons = []string{"ClusterMissing", "KeyspaceMissing", "ClaimDeleting"}
+var archiverStopReasons = []string{"ClusterMissing", "KeyspaceMissing", "ClaimDeleting"}
 
 // sourceClusterKey returns the key of the cluster whose changes a schedule archives. k is nil unless the
 // schedule backs up a keyspace.
-func sourceCluster(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStoreKeyspace) client.ObjectKey {
+func sourceClusterKey(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStoreKeyspace) client.ObjectKey {
 	if k == nil {
 		return client.ObjectKey{Namespace: s.Namespace, Name: s.Spec.Template.Spec.ClusterRef.Name}
 	}
@@ -171,10 +171,10 @@ func sourceCluster(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStoreKey
 
 // isSourceClusterHibernated reports whether the source cluster is hibernated. For a keyspace, the cluster is
 // checked only if the keyspace is not ready. A cluster that cannot be read counts as not hibernated.
-func (r *Reconciler) isHibernated(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, c *v1alpha1.MetaStoreCluster, found inputs.Result) bool {
-	if k := found.Keyspace; k != nil && found.Blocker != nil {
+func (r *Reconciler) isSourceClusterHibernated(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, c *v1alpha1.MetaStoreCluster, found inputs.BackupPodInputs) bool {
+	if k := found.Keyspace; k != nil && found.StartBlocker != nil {
 		c = &v1alpha1.MetaStoreCluster{}
-		if r.Client.Get(ctx, sourceCluster(s, k), c) != nil {
+		if r.Client.Get(ctx, sourceClusterKey(s, k), c) != nil {
 			return false
 		}
 	}
@@ -183,7 +183,7 @@ func (r *Reconciler) isHibernated(ctx context.Context, s *v1alpha1.MetaStoreBack
 
 // activeVolumeRestoreName returns the name of an in-place restore that is writing the volume of the cluster's
 // first member, or "" if there is none.
-func (r *Reconciler) volumeRestoreInProgress(ctx context.Context, c client.ObjectKey) (string, error) {
+func (r *Reconciler) activeVolumeRestoreName(ctx context.Context, c client.ObjectKey) (string, error) {
 	list := &v1alpha1.MetaStoreRestoreList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(c.Namespace)); err != nil {
 		return "", fmt.Errorf("list restores: %w", err)
@@ -199,27 +199,27 @@ func (r *Reconciler) volumeRestoreInProgress(ctx context.Context, c client.Objec
 	return "", nil
 }
 
-func (r *Reconciler) actOnArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *archiver, action backup.ArchiverAction, v backup.ArchiveHealth) (err error) {
+func (r *Reconciler) executeArchiverAction(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *observedArchiver, action backup.ArchiverAction, v backup.ArchiveHealth) (err error) {
 	message := v.Message
 	switch action {
 	case "":
 		return nil
 	case backup.CreateArchivePVC:
-		pvc := resources.DestinationPVC(s.Namespace, s.Spec.Template.Spec.Destination.PVC)
+		pvc := resources.NewDestinationPVC(s.Namespace, s.Spec.Template.Spec.Destination.PVC)
 		message = "Creating the destination PVC"
 		err = client.IgnoreAlreadyExists(r.Client.Create(ctx, pvc, client.FieldOwner(resources.FieldManager)))
 	case backup.ApplyArchiver:
-		message = "Archiving changes to " + resources.ArchiveLocation(s)
-		if err = kube.Apply(ctx, r.Client, r.Live, a.desired, ""); err == nil {
-			r.applyBackoff.RecordApply(client.ObjectKeyFromObject(s), a.desired.Name, a.desired, r.Now())
+		message = "Archiving changes to " + resources.ArchiveURL(s)
+		if err = kube.ServerSideApply(ctx, r.Client, r.APIReader, a.desiredDeployment, ""); err == nil {
+			r.applyBackoff.RecordApply(client.ObjectKeyFromObject(s), a.desiredDeployment.Name, a.desiredDeployment, r.Now())
 		}
 	case backup.StopArchiver:
-		err = kube.DeleteObserved(ctx, r.Client, a.live, client.PropagationPolicy(metav1.DeletePropagationBackground))
+		err = kube.DeleteIfUIDMatches(ctx, r.Client, a.liveDeployment, client.PropagationPolicy(metav1.DeletePropagationBackground))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", action, err)
 	}
 	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(action), "reason", v.Reason, "message", message)
-	r.Events.Eventf(s, nil, corev1.EventTypeNormal, v.Reason, string(action), "%s", message)
+	r.EventRecorder.Eventf(s, nil, corev1.EventTypeNormal, v.Reason, string(action), "%s", message)
 	return nil
 }

@@ -14,13 +14,13 @@ import (
 // Change archive metrics, labeled by namespace and schedule. They are derived from the schedule's status, so
 // they survive operator restarts.
 var (
-	windowStartGauge = newTimestampGauge("metastore_operator_changes_from_timestamp_seconds",
+	recoveryWindowStartGauge = newTimestampGauge("metastore_operator_changes_from_timestamp_seconds",
 		"Start of the recovery window, as a Unix timestamp. Absent if there is none.")
-	windowEndGauge = newTimestampGauge("metastore_operator_changes_until_timestamp_seconds",
+	recoveryWindowEndGauge = newTimestampGauge("metastore_operator_changes_until_timestamp_seconds",
 		"End of the recovery window, as a Unix timestamp, updated about once a minute. Absent if there is none.")
-	laggingSinceGauge = newTimestampGauge("metastore_operator_changes_behind_since_timestamp_seconds",
+	archiveLaggingSinceGauge = newTimestampGauge("metastore_operator_changes_behind_since_timestamp_seconds",
 		"Unix timestamp since which the change archive has been lagging. Absent while it is current or paused.")
-	lastGapGauge = newTimestampGauge("metastore_operator_changes_last_gap_timestamp_seconds",
+	lastArchiveGapTimeGauge = newTimestampGauge("metastore_operator_changes_last_gap_timestamp_seconds",
 		"Unix timestamp at which the last gap in the change archive was detected. Absent if there was none.")
 )
 
@@ -41,7 +41,7 @@ func setMetrics(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth) {
 	if v.State == backup.ArchiveWaiting || v.State == backup.ArchiveStarting || v.State == backup.ArchiveDegraded {
 		behindSince = &meta.FindStatusCondition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent).LastTransitionTime
 	}
-	for g, at := range map[*prometheus.GaugeVec]*metav1.Time{windowStartGauge: status.From, windowEndGauge: status.Until, laggingSinceGauge: behindSince, lastGapGauge: status.LastGap} {
+	for g, at := range map[*prometheus.GaugeVec]*metav1.Time{recoveryWindowStartGauge: status.From, recoveryWindowEndGauge: status.Until, archiveLaggingSinceGauge: behindSince, lastArchiveGapTimeGauge: status.LastGap} {
 		if at == nil {
 			g.DeleteLabelValues(s.Namespace, s.Name)
 		} else {
@@ -52,7 +52,7 @@ func setMetrics(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth) {
 
 // deleteMetrics deletes the time series of a schedule.
 func deleteMetrics(s types.NamespacedName) {
-	for _, g := range []*prometheus.GaugeVec{windowStartGauge, windowEndGauge, laggingSinceGauge, lastGapGauge} {
+	for _, g := range []*prometheus.GaugeVec{recoveryWindowStartGauge, recoveryWindowEndGauge, archiveLaggingSinceGauge, lastArchiveGapTimeGauge} {
 		g.DeleteLabelValues(s.Namespace, s.Name)
 	}
 }

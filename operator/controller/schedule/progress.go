@@ -21,51 +21,51 @@ import (
 
 const (
 	// archiverStatusTimeout is how long an archiver may take to respond.
-	statusTimeout = 2 * time.Second
+	archiverStatusTimeout = 2 * time.Second
 	// maxArchiverResponseBytes limits the size of an archiver's response.
-	maxStatusBytes = 64 << 10
+	maxArchiverResponseBytes = 64 << 10
 )
 
 // archiverHTTPClient is the HTTP client for all archivers. It uses no proxy and follows no redirects, so that
 // it reaches only the given pod.
-var archiverClient = &http.Client{
-	Timeout:       statusTimeout,
+var archiverHTTPClient = &http.Client{
+	Timeout:       archiverStatusTimeout,
 	Transport:     &http.Transport{DisableKeepAlives: true},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
 // observeArchiverProgress queries the archiver's progress, or determines why the archiver cannot respond.
-func (r *Reconciler) observeProgress(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *archiver) error {
-	w := &a.state
-	pod, err := r.archiverPod(ctx, s)
+func (r *Reconciler) observeArchiverProgress(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *observedArchiver) error {
+	w := &a.plannerState
+	pod, err := r.findArchiverPod(ctx, s)
 	if pod == nil {
-		w.PodProblem = podRejection(a.live)
+		w.PodProblem = podRejectionBlocker(a.liveDeployment)
 		return err
 	}
-	if reason, message := kube.PodProblem(pod); reason != "" {
+	if reason, message := kube.ExplainPodNotRunning(pod); reason != "" {
 		w.PodProblem = &backup.Blocker{Reason: reason, Message: message}
 		return nil
 	}
 	if pod.Status.Phase != corev1.PodRunning || pod.Status.PodIP == "" {
 		return nil
 	}
-	query := r.QueryArchiver
+	query := r.QueryArchiverProgress
 	if query == nil {
-		query = queryArchiver
+		query = queryArchiverProgress
 	}
-	p, err := query(ctx, net.JoinHostPort(pod.Status.PodIP, strconv.Itoa(resources.ArchiverPort)))
+	p, err := query(ctx, net.JoinHostPort(pod.Status.PodIP, strconv.Itoa(resources.ArchiverStatusPort)))
 	switch ready := kube.PodCondition(pod, corev1.PodReady); {
 	case err == nil:
 		w.Progress = &p
 	case ready != nil && ready.Status == corev1.ConditionTrue: // an unready pod may not be listening yet
 		w.PodProblem = &backup.Blocker{Reason: "NoAnswer", Message: fmt.Sprintf(
-			"Cannot get the archiver's progress from pod %s; the operator must be able to reach its port %d: %v", pod.Name, resources.ArchiverPort, err)}
+			"Cannot get the archiver's progress from pod %s; the operator must be able to reach its port %d: %v", pod.Name, resources.ArchiverStatusPort, err)}
 	}
 	return nil
 }
 
 // findArchiverPod returns the newest pod that writes the schedule's current archive, or nil.
-func (r *Reconciler) archiverPod(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) (newest *corev1.Pod, err error) {
+func (r *Reconciler) findArchiverPod(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) (newest *corev1.Pod, err error) {
 	list := &corev1.PodList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels(resources.ArchiverLabels(s.Name))); err != nil {
 		return nil, fmt.Errorf("list pods: %w", err)
@@ -73,7 +73,7 @@ func (r *Reconciler) archiverPod(ctx context.Context, s *v1alpha1.MetaStoreBacku
 	for i := range list.Items {
 		p := &list.Items[i]
 		ended := p.DeletionTimestamp != nil || p.Status.Phase == corev1.PodFailed || p.Status.Phase == corev1.PodSucceeded
-		if !ended && p.Annotations[resources.AnnotationArchive] == resources.ArchiveLocation(s) &&
+		if !ended && p.Annotations[resources.AnnotationArchiveURL] == resources.ArchiveURL(s) &&
 			(newest == nil || newest.CreationTimestamp.Before(&p.CreationTimestamp)) {
 			newest = p
 		}
@@ -82,7 +82,7 @@ func (r *Reconciler) archiverPod(ctx context.Context, s *v1alpha1.MetaStoreBacku
 }
 
 // podRejectionBlocker returns why the API server rejects a Deployment's pod, or nil if it does not.
-func podRejection(d *appsv1.Deployment) *backup.Blocker {
+func podRejectionBlocker(d *appsv1.Deployment) *backup.Blocker {
 	for _, c := range d.Status.Conditions {
 		if c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue {
 			return &backup.Blocker{Reason: "PodForbidden", Message: fmt.Sprintf("The pod of Deployment %s could not be created: %s", d.Name, c.Message)}
@@ -91,12 +91,12 @@ func podRejection(d *appsv1.Deployment) *backup.Blocker {
 	return nil
 }
 
-func queryArchiver(ctx context.Context, address string) (backup.ArchiverProgress, error) {
+func queryArchiverProgress(ctx context.Context, address string) (backup.ArchiverProgress, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/status", nil)
 	if err != nil {
 		return backup.ArchiverProgress{}, err
 	}
-	response, err := archiverClient.Do(request)
+	response, err := archiverHTTPClient.Do(request)
 	if err != nil {
 		return backup.ArchiverProgress{}, err
 	}
@@ -104,9 +104,9 @@ func queryArchiver(ctx context.Context, address string) (backup.ArchiverProgress
 	if response.StatusCode != http.StatusOK {
 		return backup.ArchiverProgress{}, fmt.Errorf("unexpected HTTP status %d", response.StatusCode)
 	}
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxStatusBytes))
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxArchiverResponseBytes))
 	if err != nil {
 		return backup.ArchiverProgress{}, fmt.Errorf("read the response: %w", err)
 	}
-	return backup.ParseProgress(body)
+	return backup.ParseArchiverProgress(body)
 }

@@ -39,31 +39,31 @@ import (
 // and must not change afterwards.
 type Reconciler struct {
 	// Client reads from the cache and writes to the API server. APIReader reads directly from the API server.
-	Client client.Client
-	Live   client.Reader
-	Events events.EventRecorder
+	Client        client.Client
+	APIReader     client.Reader
+	EventRecorder events.EventRecorder
 	// DefaultServerImage is the image for archivers if the cluster's image is unknown.
-	ServerImage string
+	DefaultServerImage string
 	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
 	// resources.Architectures.
-	Architectures []string
+	ImageArchitectures []string
 	// UIDPolicy determines who assigns the user and group IDs of pods.
 	UIDPolicy resources.UIDPolicy
 	// QueryArchiverProgress gets the progress of the archiver at HOST:PORT. If it is nil, an HTTP request is
 	// used.
-	QueryArchiver func(ctx context.Context, address string) (backup.ArchiverProgress, error)
-	Requeue       kube.RequeueIntervals
+	QueryArchiverProgress func(ctx context.Context, address string) (backup.ArchiverProgress, error)
+	RequeueIntervals      kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
 	// MaxConcurrentReconciles is the maximum number of concurrent reconciles.
-	Concurrency int
+	MaxConcurrentReconciles int
 
 	applyBackoff kube.ApplyBackoff
 }
 
 // SetupWithManager registers the reconciler and its watches.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
-	r.Events = kube.TruncateNotes(r.Events)
+	r.EventRecorder = kube.NewTruncatingRecorder(r.EventRecorder)
 	return ctrl.NewControllerManagedBy(mgr).
 		Named("metastorebackupschedule").
 		For(&v1alpha1.MetaStoreBackupSchedule{}, builder.WithPredicates(
@@ -71,7 +71,7 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Watches(&v1alpha1.MetaStoreBackup{}, handler.EnqueueRequestsFromMapFunc(mapToSchedule)).
 		Watches(&corev1.Pod{}, handler.EnqueueRequestsFromMapFunc(mapToSchedule)).
 		Watches(&v1alpha1.MetaStoreBackupSchedule{}, handler.Funcs{DeleteFunc: r.onScheduleDeleted}).
-		WithOptions(r.Requeue.Options(r.Concurrency)).
+		WithOptions(r.RequeueIntervals.ControllerOptions(r.MaxConcurrentReconciles)).
 		Complete(r)
 }
 
@@ -89,26 +89,26 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	s := &v1alpha1.MetaStoreBackupSchedule{}
 	if err := r.Client.Get(ctx, req.NamespacedName, s); err != nil || s.DeletionTimestamp != nil {
 		deleteMetrics(req.NamespacedName)
-		r.applyBackoff.Forget(req.NamespacedName)
+		r.applyBackoff.ForgetCluster(req.NamespacedName)
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
-	kube.WarnOfInvalidValues(r.Events, s)
+	kube.WarnOfInvalidValues(r.EventRecorder, s)
 	changes := r.reconcileArchiver(ctx, s)
 	w, err := newScheduleState(s, r.Now())
 	if err != nil {
-		if err := r.reportInvalid(ctx, s, changes, err); err != nil {
+		if err := r.reportInvalidSpec(ctx, s, changes, err); err != nil {
 			return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 		}
 		return ctrl.Result{RequeueAfter: changes.requeueAfter}, nil
 	}
 	if c := changes.status; c != nil && c.LastGap != nil {
-		w.LastGap, w.GapBackup = c.LastGap.Time, c.GapBackup
+		w.LastArchiveGapAt, w.LastGapBackupName = c.LastGap.Time, c.GapBackup
 	}
-	d, err := r.decide(ctx, s, &w)
+	d, err := r.planNextStep(ctx, s, &w)
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
-	actErr := r.act(ctx, s, d)
+	actErr := r.executeAndRecordStep(ctx, s, d)
 	if err := r.updateStatus(ctx, s, changes, w, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
@@ -116,30 +116,30 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	case d.Action != "":
-		return ctrl.Result{RequeueAfter: r.Requeue.AfterStep}, nil
+		return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
 	case d.RequeueAt.IsZero():
 		return ctrl.Result{RequeueAfter: changes.requeueAfter}, nil
 	}
 	// Requeue at least hourly, so that the schedule adapts if the system clock is changed.
-	return ctrl.Result{RequeueAfter: min(cmp.Or(changes.requeueAfter, time.Hour), max(r.Requeue.AfterStep, d.RequeueAt.Sub(w.Now)))}, nil
+	return ctrl.Result{RequeueAfter: min(cmp.Or(changes.requeueAfter, time.Hour), max(r.RequeueIntervals.AfterStep, d.RequeueAt.Sub(w.Now)))}, nil
 }
 
 // planNextStep plans the next step from the cached backups. If there is a step, it plans again with a live
 // read, because the cache may lack the newest backup.
-func (r *Reconciler) decide(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, w *backup.ScheduleState) (backup.ScheduleDecision, error) {
+func (r *Reconciler) planNextStep(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, w *backup.ScheduleState) (backup.ScheduleDecision, error) {
 	var d backup.ScheduleDecision
-	for _, reader := range []client.Reader{r.Client, r.Live} {
+	for _, reader := range []client.Reader{r.Client, r.APIReader} {
 		list := &v1alpha1.MetaStoreBackupList{}
 		if err := reader.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels{v1alpha1.LabelSchedule: s.Name}); err != nil {
 			return d, fmt.Errorf("list backups: %w", err)
 		}
 		w.Backups = backupsCreatedBy(s, list.Items)
-		used, err := kube.BackupsInUse(ctx, reader, s.Namespace)
+		used, err := kube.BackupsNeededByRestores(ctx, reader, s.Namespace)
 		if err != nil {
 			return d, err
 		}
 		for i := range w.Backups {
-			w.Backups[i].InUse = used[w.Backups[i].Name]
+			w.Backups[i].NeededByRestore = used[w.Backups[i].Name]
 		}
 		if d = backup.NextForSchedule(*w); d.Action == "" {
 			break
@@ -148,7 +148,7 @@ func (r *Reconciler) decide(ctx context.Context, s *v1alpha1.MetaStoreBackupSche
 	return d, nil
 }
 
-func (r *Reconciler) act(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, d backup.ScheduleDecision) error {
+func (r *Reconciler) executeAndRecordStep(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, d backup.ScheduleDecision) error {
 	var err error
 	switch d.Action {
 	case "":
@@ -159,17 +159,17 @@ func (r *Reconciler) act(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedul
 			err = nil // an earlier reconcile created it
 		}
 	case backup.RemoveBackup:
-		b := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: d.Name, UID: types.UID(d.UID)}}
-		if err = kube.DeleteObserved(ctx, r.Client, b); kube.IsStale(err) {
+		b := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: d.BackupName, UID: types.UID(d.BackupUID)}}
+		if err = kube.DeleteIfUIDMatches(ctx, r.Client, b); kube.IsStaleObservation(err) {
 			return nil // the name now belongs to another backup
 		}
 	}
 	if err != nil {
-		r.Events.Eventf(s, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
-		return fmt.Errorf("%s %s: %w", d.Action, d.Name, err)
+		r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
+		return fmt.Errorf("%s %s: %w", d.Action, d.BackupName, err)
 	}
-	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "backup", d.Name, "reason", d.Reason, "message", d.Message)
-	r.Events.Eventf(s, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s: %s", d.Name, d.Message)
+	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "backup", d.BackupName, "reason", d.Reason, "message", d.Message)
+	r.EventRecorder.Eventf(s, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s: %s", d.BackupName, d.Message)
 	return nil
 }
 
@@ -178,7 +178,7 @@ func (r *Reconciler) act(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedul
 func newBackup(s *v1alpha1.MetaStoreBackupSchedule, d backup.ScheduleDecision) *v1alpha1.MetaStoreBackup {
 	b := &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: d.Name, Namespace: s.Namespace, Labels: map[string]string{v1alpha1.LabelSchedule: s.Name},
+			Name: d.BackupName, Namespace: s.Namespace, Labels: map[string]string{v1alpha1.LabelSchedule: s.Name},
 		},
 		Spec: *s.Spec.Template.Spec.DeepCopy(),
 	}

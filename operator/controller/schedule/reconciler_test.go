@@ -37,8 +37,8 @@ func TestAScheduleDeletesOnlyTheBackupThatItObserved(t *testing.T) {
 		ObjectMeta: metav1.ObjectMeta{Name: "nightly-1", UID: "observed", Labels: map[string]string{v1alpha1.LabelSchedule: s.Name}},
 	}})
 	c := &deleteRecorder{}
-	r := &Reconciler{Client: c, Events: &events.FakeRecorder{}}
-	if err := r.act(t.Context(), s, backup.NextForSchedule(w)); err != nil {
+	r := &Reconciler{Client: c, EventRecorder: &events.FakeRecorder{}}
+	if err := r.executeAndRecordStep(t.Context(), s, backup.NextForSchedule(w)); err != nil {
 		t.Fatal(err)
 	}
 	if p := c.options.Preconditions; p == nil || p.UID == nil || *p.UID != "observed" {

@@ -23,7 +23,7 @@ import (
 // ComputeBackupCurrentCondition computes the ComputeBackupCurrentCondition condition from a schedule and the
 // backups in its namespace. applicable is false if the schedule does not expect a backup yet. It returns an
 // error if the schedule is invalid.
-func BackupCurrent(s *v1alpha1.MetaStoreBackupSchedule, backups []v1alpha1.MetaStoreBackup, now time.Time) (c metav1.Condition, applicable bool, err error) {
+func ComputeBackupCurrentCondition(s *v1alpha1.MetaStoreBackupSchedule, backups []v1alpha1.MetaStoreBackup, now time.Time) (c metav1.Condition, applicable bool, err error) {
 	w, err := newScheduleState(s, now)
 	if err != nil {
 		return metav1.Condition{}, false, err
@@ -35,12 +35,12 @@ func BackupCurrent(s *v1alpha1.MetaStoreBackupSchedule, backups []v1alpha1.MetaS
 
 func backupCurrentCondition(w backup.ScheduleState) (c metav1.Condition, applicable bool) {
 	switch freshness := backup.CheckFreshness(w); {
-	case !freshness.Applicable:
+	case !freshness.BackupExpected:
 		return metav1.Condition{}, false
-	case freshness.Current:
-		return kube.True(freshness.Reason, freshness.Message), true
+	case freshness.UpToDate:
+		return kube.TrueCondition(freshness.Reason, freshness.Message), true
 	default:
-		return kube.False(freshness.Reason, freshness.Message), true
+		return kube.FalseCondition(freshness.Reason, freshness.Message), true
 	}
 }
 
@@ -50,18 +50,18 @@ func newScheduleState(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) (backu
 	table, err := backup.ParseCronSchedule(s.Spec.Schedule, s.Spec.TimeZone)
 	w := backup.ScheduleState{
 		Name: s.Name, Now: now, CreatedAt: s.CreationTimestamp.Time, Cron: table,
-		Suspended: s.Spec.Suspend, Replace: s.Spec.ConcurrencyPolicy == v1alpha1.BackupReplace,
-		StartingDeadline: time.Duration(min(ptr.Deref(s.Spec.StartingDeadlineSeconds, 0), math.MaxInt32)) * time.Second, // must not overflow
-		Deadline:         time.Duration(resources.BackupDeadlineSeconds(&s.Spec.Template.Spec.BackupSettings)) * time.Second,
-		BackupNow:        s.Annotations[v1alpha1.AnnotationBackupNow], HandledBackupNow: s.Status.BackupNow,
+		Suspended: s.Spec.Suspend, ReplaceRunningBackup: s.Spec.ConcurrencyPolicy == v1alpha1.BackupReplace,
+		StartingDeadline:    time.Duration(min(ptr.Deref(s.Spec.StartingDeadlineSeconds, 0), math.MaxInt32)) * time.Second, // must not overflow
+		BackupTimeout:       time.Duration(resources.BackupDeadlineSeconds(&s.Spec.Template.Spec.BackupSettings)) * time.Second,
+		BackupNowAnnotation: s.Annotations[v1alpha1.AnnotationBackupNow], LastHandledBackupNow: s.Status.BackupNow,
 	}
 	if last := s.Status.LastScheduleTime; last != nil {
-		w.LastScheduled = last.Time
+		w.LastScheduledAt = last.Time
 	}
 	if k := s.Spec.Retention; k != nil {
-		w.Retention = &backup.Retention{
-			KeepLast: int(ptr.Deref(k.KeepLast, 0)), Daily: int(ptr.Deref(k.Daily, 0)), Weekly: int(ptr.Deref(k.Weekly, 0)),
-			Monthly: int(ptr.Deref(k.Monthly, 0)), MinKeep: int(ptr.Deref(k.MinKeep, 1)),
+		w.Retention = &backup.RetentionPolicy{
+			KeepLast: int(ptr.Deref(k.KeepLast, 0)), KeepDaily: int(ptr.Deref(k.Daily, 0)), KeepWeekly: int(ptr.Deref(k.Weekly, 0)),
+			KeepMonthly: int(ptr.Deref(k.Monthly, 0)), MinKeep: int(ptr.Deref(k.MinKeep, 1)),
 		}
 	}
 	return w, err
@@ -80,7 +80,7 @@ func backupsCreatedBy(s *v1alpha1.MetaStoreBackupSchedule, all []v1alpha1.MetaSt
 			m.ScheduledAt = at
 		}
 		if failed := meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionFailed); failed != nil {
-			m.Reason = failed.Reason
+			m.FailureReason = failed.Reason
 		}
 		if b.Status.Manifest != nil {
 			m.ClusterID = b.Status.Manifest.ClusterID
@@ -91,28 +91,28 @@ func backupsCreatedBy(s *v1alpha1.MetaStoreBackupSchedule, all []v1alpha1.MetaSt
 }
 
 // reportInvalidSpec writes the status of a schedule whose spec is invalid.
-func (r *Reconciler) reportInvalid(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes archiveReport, invalid error) error {
+func (r *Reconciler) reportInvalidSpec(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes archiveStatusReport, invalid error) error {
 	updated := s.DeepCopy()
-	changes.writeTo(updated, r.Now())
+	changes.writeToScheduleStatus(updated, r.Now())
 	updated.Status.ObservedGeneration = s.Generation
 	updated.Status.NextScheduleTime = nil
 	now := r.Now()
-	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionReady, kube.False("ScheduleInvalid", invalid.Error()))
-	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionStalled, kube.True("ScheduleInvalid", invalid.Error()))
+	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionReady, kube.FalseCondition("ScheduleInvalid", invalid.Error()))
+	kube.SetCondition(&updated.Status.Conditions, s, now, v1alpha1.ConditionStalled, kube.TrueCondition("ScheduleInvalid", invalid.Error()))
 	return r.patchStatus(ctx, s, updated, changes)
 }
 
 // updateStatus computes the status, and writes it if it has changed.
-func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes archiveReport, w backup.ScheduleState, d backup.ScheduleDecision, actErr error) error {
+func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes archiveStatusReport, w backup.ScheduleState, d backup.ScheduleDecision, actErr error) error {
 	updated := s.DeepCopy()
-	changes.writeTo(updated, w.Now)
+	changes.writeToScheduleStatus(updated, w.Now)
 	status := &updated.Status
 	if actErr == nil {
 		status.ObservedGeneration = s.Generation
-		status.BackupNow = d.HandledBackupNow
-		status.LastScheduleTime = timeOrNil(d.LastScheduled)
-		if status.Changes != nil && d.GapBackup != "" {
-			status.Changes.GapBackup = d.GapBackup
+		status.BackupNow = d.LastHandledBackupNow
+		status.LastScheduleTime = timeOrNil(d.LastScheduledAt)
+		if status.Changes != nil && d.LastGapBackupName != "" {
+			status.Changes.GapBackup = d.LastGapBackupName
 		}
 	}
 	status.NextScheduleTime = timeOrNil(d.RequeueAt)
@@ -123,7 +123,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBack
 		}
 	}
 	slices.Sort(status.Active)
-	if err := r.recordLastSuccess(ctx, s, status, w.Now); err != nil {
+	if err := r.recordLastSuccessfulBackup(ctx, s, status, w.Now); err != nil {
 		return err
 	}
 	set := func(conditionType string, c metav1.Condition) {
@@ -132,17 +132,17 @@ func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBack
 	c, applicable := backupCurrentCondition(w)
 	switch {
 	case actErr != nil:
-		set(v1alpha1.ConditionReady, kube.False("ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
+		set(v1alpha1.ConditionReady, kube.FalseCondition("ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
 	case w.Suspended:
-		set(v1alpha1.ConditionReady, kube.True("Suspended", "Scheduled backups are suspended"))
+		set(v1alpha1.ConditionReady, kube.TrueCondition("Suspended", "Scheduled backups are suspended"))
 	case applicable && c.Status == metav1.ConditionFalse: // kubectl get shows the message of Ready
-		set(v1alpha1.ConditionReady, kube.True("Scheduled", c.Message+"; run kubectl get metastorebackups for details"))
+		set(v1alpha1.ConditionReady, kube.TrueCondition("Scheduled", c.Message+"; run kubectl get metastorebackups for details"))
 	case changes.health.State == backup.ArchiveDegraded:
-		set(v1alpha1.ConditionReady, kube.True("Scheduled", "Backups are running on schedule, but the change archive needs attention: "+changes.health.Message))
-	case applicable && c.Reason == backup.ClusterChanged:
-		set(v1alpha1.ConditionReady, kube.True("Scheduled", c.Message))
+		set(v1alpha1.ConditionReady, kube.TrueCondition("Scheduled", "Backups are running on schedule, but the change archive needs attention: "+changes.health.Message))
+	case applicable && c.Reason == backup.ReasonClusterChanged:
+		set(v1alpha1.ConditionReady, kube.TrueCondition("Scheduled", c.Message))
 	default:
-		set(v1alpha1.ConditionReady, kube.True("Scheduled", "Backups are running on schedule"))
+		set(v1alpha1.ConditionReady, kube.TrueCondition("Scheduled", "Backups are running on schedule"))
 	}
 	meta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionStalled)
 	if applicable {
@@ -156,7 +156,7 @@ func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBack
 // recordLastSuccessfulBackup records the newest complete backup in the status, where it remains after the
 // backup is deleted. A time in the future comes from a wrong clock, and is discarded because it would hide
 // all later backups.
-func (r *Reconciler) recordLastSuccess(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, status *v1alpha1.MetaStoreBackupScheduleStatus, now time.Time) error {
+func (r *Reconciler) recordLastSuccessfulBackup(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, status *v1alpha1.MetaStoreBackupScheduleStatus, now time.Time) error {
 	list := &v1alpha1.MetaStoreBackupList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels{v1alpha1.LabelSchedule: s.Name}); err != nil {
 		return fmt.Errorf("list backups: %w", err)
@@ -167,7 +167,7 @@ func (r *Reconciler) recordLastSuccess(ctx context.Context, s *v1alpha1.MetaStor
 	for i := range list.Items {
 		b := &list.Items[i]
 		at := b.Status.CompletedAt
-		if kube.BackupOutcome(b) != backup.Complete || !resources.SameBackupSource(&b.Spec, &s.Spec.Template.Spec) || at == nil || at.After(now) || status.LastSuccessfulTime != nil && !status.LastSuccessfulTime.Before(at) {
+		if kube.BackupOutcome(b) != backup.OutcomeComplete || !resources.SameBackupSource(&b.Spec, &s.Spec.Template.Spec) || at == nil || at.After(now) || status.LastSuccessfulTime != nil && !status.LastSuccessfulTime.Before(at) {
 			continue
 		}
 		status.LastSuccessfulTime, status.LastSuccessfulBackup = at.DeepCopy(), b.Name
@@ -184,7 +184,7 @@ func timeOrNil(t time.Time) *metav1.Time {
 }
 
 // patchStatus writes the status if it has changed, and emits a Warning event for each new problem.
-func (r *Reconciler) patchStatus(ctx context.Context, s, updated *v1alpha1.MetaStoreBackupSchedule, changes archiveReport) error {
+func (r *Reconciler) patchStatus(ctx context.Context, s, updated *v1alpha1.MetaStoreBackupSchedule, changes archiveStatusReport) error {
 	setMetrics(updated, changes.health)
 	if equality.Semantic.DeepEqual(s.Status, updated.Status) {
 		return nil
@@ -192,9 +192,9 @@ func (r *Reconciler) patchStatus(ctx context.Context, s, updated *v1alpha1.MetaS
 	r.emitArchiveEvents(s, updated, changes.health)
 	for _, t := range []string{v1alpha1.ConditionStalled, v1alpha1.ConditionBackupCurrent} {
 		before, after := meta.FindStatusCondition(s.Status.Conditions, t), meta.FindStatusCondition(updated.Status.Conditions, t)
-		bad := after != nil && ((after.Status == metav1.ConditionTrue) == (t == v1alpha1.ConditionStalled) || after.Reason == backup.ClusterChanged)
+		bad := after != nil && ((after.Status == metav1.ConditionTrue) == (t == v1alpha1.ConditionStalled) || after.Reason == backup.ReasonClusterChanged)
 		if bad && (before == nil || before.Status != after.Status || before.Reason != after.Reason) {
-			r.Events.Eventf(s, nil, corev1.EventTypeWarning, after.Reason, t, "%s", after.Message)
+			r.EventRecorder.Eventf(s, nil, corev1.EventTypeWarning, after.Reason, t, "%s", after.Message)
 		}
 	}
 	err := r.Client.Status().Patch(ctx, updated, client.MergeFrom(s), client.FieldOwner(resources.FieldManager))

@@ -10,79 +10,79 @@ import (
 
 // authState is the fake's authentication state.
 type authState struct {
-	enabled  bool
-	password string
-	// offered holds the passwords that the operator knows.
-	offered []string
+	enabled      bool
+	rootPassword string
+	// clientPasswords holds the passwords that the operator knows.
+	clientPasswords []string
 }
 
-// SignIn sets the passwords that later calls authenticate with.
-func (f *Fake) SignIn(passwords []string) {
+// SetClientPasswords sets the passwords that later calls authenticate with.
+func (f *FakeCluster) SetClientPasswords(passwords []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.auth.offered = passwords
+	f.auth.clientPasswords = passwords
 }
 
 // SetAuth changes the authentication state as a client other than the operator would.
-func (f *Fake) SetAuth(enabled bool, password string) {
+func (f *FakeCluster) SetAuth(enabled bool, password string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.auth.enabled, f.auth.password = enabled, password
+	f.auth.enabled, f.auth.rootPassword = enabled, password
 }
 
 // Auth returns whether authentication is enabled, and the root password.
-func (f *Fake) Auth() (enabled bool, password string) {
+func (f *FakeCluster) Auth() (enabled bool, password string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.auth.enabled, f.auth.password
+	return f.auth.enabled, f.auth.rootPassword
 }
 
-func (f *Fake) signedIn() bool {
-	return !f.auth.enabled || slices.Contains(f.auth.offered, f.auth.password)
+func (f *FakeCluster) isClientAuthenticated() bool {
+	return !f.auth.enabled || slices.Contains(f.auth.clientPasswords, f.auth.rootPassword)
 }
 
 // enforceAuth removes the responses from a view if the members reject the operator's credentials.
-func (f *Fake) enforceAuth(v member.View, endpoints []string) member.View {
-	v.Auth = member.Auth{Known: v.ListErr == nil, Enabled: f.auth.enabled}
-	if f.auth.enabled && f.signedIn() {
-		v.Auth.Password = f.auth.password
+func (f *FakeCluster) enforceAuth(v member.ClusterView, endpoints []string) member.ClusterView {
+	v.Auth = member.AuthState{IsKnown: v.MemberListErr == nil, Enabled: f.auth.enabled}
+	if f.auth.enabled && f.isClientAuthenticated() {
+		v.Auth.AcceptedRootPassword = f.auth.rootPassword
 	}
-	if f.signedIn() {
+	if f.isClientAuthenticated() {
 		return v
 	}
-	refused := member.View{Status: map[string]member.Status{}, Errs: map[string]error{}, Auth: v.Auth, ListErr: errors.New("user name is empty")}
+	refused := member.ClusterView{StatusByEndpoint: map[string]member.Status{}, ErrByEndpoint: map[string]error{}, Auth: v.Auth, MemberListErr: errors.New("user name is empty")}
 	for _, e := range endpoints {
-		refused.Errs[e] = refused.ListErr
+		refused.ErrByEndpoint[e] = refused.MemberListErr
 	}
 	return refused
 }
 
 // EnableAuth implements member.Client.
-func (f *Fake) EnableAuth(_ context.Context, _ []string, password string) error {
-	return f.changeAuth("enable auth", authState{enabled: true, password: password})
+func (f *FakeCluster) EnableAuth(_ context.Context, _ []string, password string) error {
+	return f.changeAuth("enable auth", authState{enabled: true, rootPassword: password})
 }
 
 // DisableAuth implements member.Client.
-func (f *Fake) DisableAuth(context.Context, []string) error {
-	return f.changeAuth("disable auth", authState{password: f.auth.password})
+func (f *FakeCluster) DisableAuth(context.Context, []string) error {
+	return f.changeAuth("disable auth", authState{rootPassword: f.auth.rootPassword})
 }
 
 // ChangePassword implements member.Client.
-func (f *Fake) ChangePassword(_ context.Context, _ []string, password string) error {
-	return f.changeAuth("change password", authState{enabled: true, password: password})
+func (f *FakeCluster) ChangePassword(_ context.Context, _ []string, password string) error {
+	return f.changeAuth("change password", authState{enabled: true, rootPassword: password})
 }
 
-func (f *Fake) changeAuth(call string, to authState) error {
+func (f *FakeCluster) changeAuth(call string, to authState) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.beginChange(call); err != nil {
 		return err
 	}
-	if !f.signedIn() {
+	if !f.isClientAuthenticated() {
 		return errors.New("permission denied")
 	}
-	f.record("%s", call)
-	to.offered = f.auth.offered
+	f.recordChange("%s", call)
+	to.clientPasswords = f.auth.clientPasswords
 	f.auth = to
 	return nil
 }

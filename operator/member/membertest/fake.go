@@ -15,224 +15,224 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// Version is the version that fake members report.
-const Version = "1.4.0"
+// MemberVersion is the version that fake members report.
+const MemberVersion = "1.4.0"
 
 // FakeCluster is an in-memory cluster that enforces etcd's membership rules: member IDs are never reused,
 // every change needs a quorum, and learners must catch up before they are promoted. Tests control its
 // processes with StartServer, StopServer and WipeVolume, and inject errors with SetErrorHook. An endpoint is
 // identified by the first label of its host, which is the pod's name.
-type Fake struct {
-	mu        sync.Mutex
-	clusterID uint64
-	nextID    member.ID
-	committed uint64
-	// otherKeyspaceWrites counts the writes to non-default keyspaces.
-	otherKeyspaceWrites int
-	leader              member.ID
-	members             map[member.ID]*member.Member
-	// removed holds the IDs of removed members, which must never rejoin.
-	removed map[member.ID]bool
-	// disks maps each volume to the member whose data it holds.
-	disks map[string]member.ID
-	// running maps each pod with a running server to its member.
-	running map[string]member.ID
-	applied map[member.ID]uint64
-	// recoveryIDs maps each volume to the last recovery ID that it was started with.
-	recoveryIDs map[string]string
+type FakeCluster struct {
+	mu           sync.Mutex
+	clusterID    uint64
+	nextMemberID member.ID
+	commitIndex  uint64
+	// nonDefaultKeyspaceWriteCount counts the writes to non-default keyspaces.
+	nonDefaultKeyspaceWriteCount int
+	leaderID                     member.ID
+	memberByID                   map[member.ID]*member.Member
+	// removedMemberIDs holds the IDs of removed members, which must never rejoin.
+	removedMemberIDs map[member.ID]bool
+	// memberIDByVolume maps each volume to the member whose data it holds.
+	memberIDByVolume map[string]member.ID
+	// runningMemberIDByPod maps each pod with a running server to its member.
+	runningMemberIDByPod map[string]member.ID
+	appliedIndexByMember map[member.ID]uint64
+	// recoveryIDByVolume maps each volume to the last recovery ID that it was started with.
+	recoveryIDByVolume map[string]string
 	// clusterTokenByVolume holds the cluster token that each volume is marked with, and
 	// preRestoreStateByVolume the data that a restore has replaced.
-	tokens     map[string]string
-	preRestore map[string]*preRestoreState
-	lagging    map[string]bool
-	space      space
-	fail       func(call string) error
-	auth       authState
-	groups     groups
+	clusterTokenByVolume    map[string]string
+	preRestoreStateByVolume map[string]*preRestoreState
+	laggingPods             map[string]bool
+	storage                 storageState
+	injectError             func(call string) error
+	auth                    authState
+	raftGroups              raftGroupState
 	// upgradeUnfinished is true if the cluster's feature level is below that of its members.
 	upgradeUnfinished    bool
-	changes              []string
-	ports                map[string]peerPort
+	changeLog            []string
+	peerPortByPod        map[string]peerPort
 	reachabilityFailures []string
 }
 
-var _ member.Client = (*Fake)(nil)
+var _ member.Client = (*FakeCluster)(nil)
 
 // ExitCode is the exit code of a fake server, or StillRunning.
 type ExitCode int
 
 // The server exit codes that the fake can return.
 const (
-	Running     ExitCode = 0
-	ExitOther   ExitCode = 1
-	ExitEmpty   ExitCode = 3
-	ExitForeign ExitCode = 4
-	ExitRemoved ExitCode = 8
+	StillRunning       ExitCode = 0
+	ExitOtherError     ExitCode = 1
+	ExitDataDirEmpty   ExitCode = 3
+	ExitForeignDataDir ExitCode = 4
+	ExitMemberRemoved  ExitCode = 8
 )
 
-// NewFake returns a cluster without members.
-func NewFake() *Fake {
-	return &Fake{
-		clusterID: 0xc1, nextID: 0x10, committed: 5,
-		members: map[member.ID]*member.Member{}, removed: map[member.ID]bool{}, disks: map[string]member.ID{},
-		running: map[string]member.ID{}, recoveryIDs: map[string]string{}, tokens: map[string]string{}, preRestore: map[string]*preRestoreState{}, applied: map[member.ID]uint64{}, lagging: map[string]bool{}, space: newSpace(),
+// NewFakeCluster returns a cluster without members.
+func NewFakeCluster() *FakeCluster {
+	return &FakeCluster{
+		clusterID: 0xc1, nextMemberID: 0x10, commitIndex: 5,
+		memberByID: map[member.ID]*member.Member{}, removedMemberIDs: map[member.ID]bool{}, memberIDByVolume: map[string]member.ID{},
+		runningMemberIDByPod: map[string]member.ID{}, recoveryIDByVolume: map[string]string{}, clusterTokenByVolume: map[string]string{}, preRestoreStateByVolume: map[string]*preRestoreState{}, appliedIndexByMember: map[member.ID]uint64{}, laggingPods: map[string]bool{}, storage: newStorageState(),
 	}
 }
 
-// Start starts a server in a pod. volume identifies its data volume, and peerURL is its own peer URL. If seed
+// StartServer starts a server in a pod. volume identifies its data volume, and peerURL is its own peer URL. If seed
 // is true, the server bootstraps a new cluster. A new recoveryID makes it force a new cluster.
-func (f *Fake) Start(pod, volume, peerURL string, seed bool, recoveryID string) ExitCode {
+func (f *FakeCluster) StartServer(pod, volume, peerURL string, seed bool, recoveryID string) ExitCode {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if id, ok := f.disks[volume]; ok {
-		m := f.members[id]
-		if f.removed[id] {
-			return ExitRemoved
+	if id, ok := f.memberIDByVolume[volume]; ok {
+		m := f.memberByID[id]
+		if f.removedMemberIDs[id] {
+			return ExitMemberRemoved
 		}
 		if m == nil {
-			return ExitForeign
+			return ExitForeignDataDir
 		}
-		if recoveryID != "" && f.recoveryIDs[volume] != recoveryID {
-			f.recoveryIDs[volume] = recoveryID
+		if recoveryID != "" && f.recoveryIDByVolume[volume] != recoveryID {
+			f.recoveryIDByVolume[volume] = recoveryID
 			f.forceNewCluster(m)
 		}
-		return f.serve(pod, m)
+		return f.markServerRunning(pod, m)
 	}
 	if seed {
-		m := f.add(peerURL, false)
-		f.disks[volume] = m.ID
+		m := f.addMember(peerURL, false)
+		f.memberIDByVolume[volume] = m.ID
 		m.Name = pod
-		return f.serve(pod, m)
+		return f.markServerRunning(pod, m)
 	}
-	m := f.byPeer(peerURL)
+	m := f.memberByPeerURL(peerURL)
 	switch {
-	case m == nil || len(f.running) == 0:
-		return ExitOther
+	case m == nil || len(f.runningMemberIDByPod) == 0:
+		return ExitOtherError
 	case m.Name != "":
-		return ExitEmpty // any running member reports that this one has started before
+		return ExitDataDirEmpty // any running member reports that this one has started before
 	case !f.hasQuorum():
-		return ExitOther
+		return ExitOtherError
 	}
-	f.disks[volume] = m.ID
+	f.memberIDByVolume[volume] = m.ID
 	m.Name = pod
-	return f.serve(pod, m)
+	return f.markServerRunning(pod, m)
 }
 
 // forceNewCluster makes survivor the only member. Entries that it had not applied are lost.
-func (f *Fake) forceNewCluster(survivor *member.Member) {
-	for id := range f.members {
+func (f *FakeCluster) forceNewCluster(survivor *member.Member) {
+	for id := range f.memberByID {
 		if id != survivor.ID {
-			delete(f.members, id)
-			f.removed[id] = true
+			delete(f.memberByID, id)
+			f.removedMemberIDs[id] = true
 		}
 	}
-	survivor.Learner = false
-	f.committed = f.applied[survivor.ID] + 1
-	f.record("force %s", survivor.Name)
-	f.elect()
+	survivor.IsLearner = false
+	f.commitIndex = f.appliedIndexByMember[survivor.ID] + 1
+	f.recordChange("force %s", survivor.Name)
+	f.electLeader()
 }
 
-// Stop stops the server in a pod, and keeps its data.
-func (f *Fake) Stop(pod string) {
+// StopServer stops the server in a pod, and keeps its data.
+func (f *FakeCluster) StopServer(pod string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.running, pod)
-	f.elect()
+	delete(f.runningMemberIDByPod, pod)
+	f.electLeader()
 }
 
-// Wipe empties a volume.
-func (f *Fake) Wipe(volume string) {
+// WipeVolume empties a volume.
+func (f *FakeCluster) WipeVolume(volume string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.disks, volume)
+	delete(f.memberIDByVolume, volume)
 }
 
-// Lag makes a pod's member fall behind, or lets it catch up.
-func (f *Fake) Lag(pod string, on bool) {
+// SetLagging makes a pod's member fall behind, or lets it catch up.
+func (f *FakeCluster) SetLagging(pod string, on bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lagging[pod] = on
+	f.laggingPods[pod] = on
 }
 
-// Write commits n client writes. It returns false if there is no quorum.
-func (f *Fake) Write(n uint64) bool {
+// CommitWrites commits n client writes. It returns false if there is no quorum.
+func (f *FakeCluster) CommitWrites(n uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.hasQuorum() {
 		return false
 	}
-	f.committed += n
+	f.commitIndex += n
 	return true
 }
 
-// WriteOtherKeyspace simulates a client write to a non-default keyspace.
-func (f *Fake) WriteOtherKeyspace() {
+// WriteNonDefaultKeyspace simulates a client write to a non-default keyspace.
+func (f *FakeCluster) WriteNonDefaultKeyspace() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.otherKeyspaceWrites++
+	f.nonDefaultKeyspaceWriteCount++
 }
 
-// Fail installs a hook that can fail each call. call is, for example, "look POD", "add", "promote", "remove"
+// SetErrorHook installs a hook that can fail each call. call is, for example, "look POD", "add", "promote", "remove"
 // or "move". A nil fn removes the hook.
-func (f *Fake) Fail(fn func(call string) error) {
+func (f *FakeCluster) SetErrorHook(fn func(call string) error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.fail = fn
+	f.injectError = fn
 }
 
-// Changes returns the log of the changes to the cluster, in order.
-func (f *Fake) Changes() []string {
+// ChangeLog returns the log of the changes to the cluster, in order.
+func (f *FakeCluster) ChangeLog() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.changes)
+	return slices.Clone(f.changeLog)
 }
 
-// Ready reports whether the server in a pod would pass a linearizable readiness probe.
-func (f *Fake) Ready(pod string) bool {
+// IsServerReady reports whether the server in a pod would pass a linearizable readiness probe.
+func (f *FakeCluster) IsServerReady(pod string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.members[f.running[pod]] != nil && f.leader != 0 && !f.space.corrupt()
+	return f.memberByID[f.runningMemberIDByPod[pod]] != nil && f.leaderID != 0 && !f.storage.hasCorruptAlarm()
 }
 
-// Alive reports whether the server in a pod is running. The server of a removed member exits by itself.
-func (f *Fake) Alive(pod string) bool {
+// IsServerRunning reports whether the server in a pod is running. The server of a removed member exits by itself.
+func (f *FakeCluster) IsServerRunning(pod string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.members[f.running[pod]] != nil
+	return f.memberByID[f.runningMemberIDByPod[pod]] != nil
 }
 
-// Leader returns the name of the leader's pod, or "" if there is no leader.
-func (f *Fake) Leader() string {
+// LeaderPod returns the name of the leader's pod, or "" if there is no leader.
+func (f *FakeCluster) LeaderPod() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if m := f.members[f.leader]; m != nil {
+	if m := f.memberByID[f.leaderID]; m != nil {
 		return m.Name
 	}
 	return ""
 }
 
 // ClusterID returns the cluster ID.
-func (f *Fake) ClusterID() uint64 { return f.clusterID }
+func (f *FakeCluster) ClusterID() uint64 { return f.clusterID }
 
 // Observe implements member.Client.
-func (f *Fake) Observe(_ context.Context, endpoints []string) member.View {
+func (f *FakeCluster) Observe(_ context.Context, endpoints []string) member.ClusterView {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	v := member.View{Status: map[string]member.Status{}, Errs: map[string]error{}}
+	v := member.ClusterView{StatusByEndpoint: map[string]member.Status{}, ErrByEndpoint: map[string]error{}}
 	for _, endpoint := range endpoints {
-		s, err := f.status(podFromURL(endpoint))
+		s, err := f.memberStatus(podFromURL(endpoint))
 		if err != nil {
-			v.Errs[endpoint] = err
+			v.ErrByEndpoint[endpoint] = err
 			continue
 		}
-		v.Status[endpoint] = s
+		v.StatusByEndpoint[endpoint] = s
 	}
-	if len(v.Status) == 0 || !f.hasQuorum() {
-		v.ListErr = errors.New("no member confirmed the membership list with a quorum")
+	if len(v.StatusByEndpoint) == 0 || !f.hasQuorum() {
+		v.MemberListErr = errors.New("no member confirmed the membership list with a quorum")
 		return f.enforceAuth(v, endpoints)
 	}
 	v.ClusterID = f.clusterID
-	for _, m := range f.members {
+	for _, m := range f.memberByID {
 		v.Members = append(v.Members, *m)
 	}
 	slices.SortFunc(v.Members, func(a, b member.Member) int { return cmp.Compare(a.ID, b.ID) })
@@ -240,131 +240,131 @@ func (f *Fake) Observe(_ context.Context, endpoints []string) member.View {
 }
 
 // AddLearner implements member.Client.
-func (f *Fake) AddLearner(_ context.Context, _ []string, peerURL string) (member.ID, error) {
+func (f *FakeCluster) AddLearner(_ context.Context, _ []string, peerURL string) (member.ID, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.beginChange("add"); err != nil {
 		return 0, err
 	}
-	if f.byPeer(peerURL) != nil {
+	if f.memberByPeerURL(peerURL) != nil {
 		return 0, fmt.Errorf("add learner %s: peer URLs already exist", peerURL)
 	}
-	m := f.add(peerURL, true)
-	f.record("add %s", podFromURL(peerURL))
+	m := f.addMember(peerURL, true)
+	f.recordChange("add %s", podFromURL(peerURL))
 	return m.ID, nil
 }
 
-// Promote implements member.Client.
-func (f *Fake) Promote(_ context.Context, _ []string, id member.ID) error {
+// PromoteLearner implements member.Client.
+func (f *FakeCluster) PromoteLearner(_ context.Context, _ []string, id member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.beginChange("promote"); err != nil {
 		return err
 	}
-	m := f.members[id]
+	m := f.memberByID[id]
 	switch {
 	case m == nil:
 		return member.ErrNotFound
-	case m.Name == "" || f.lagging[m.Name]:
-		return member.ErrNotReady
+	case m.Name == "" || f.laggingPods[m.Name]:
+		return member.ErrNotReadyForChange
 	}
-	m.Learner = false
-	f.record("promote %s", m.Name)
+	m.IsLearner = false
+	f.recordChange("promote %s", m.Name)
 	return nil
 }
 
-// Remove implements member.Client.
-func (f *Fake) Remove(_ context.Context, _ []string, id member.ID) error {
+// RemoveMember implements member.Client.
+func (f *FakeCluster) RemoveMember(_ context.Context, _ []string, id member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.beginChange("remove"); err != nil {
 		return err
 	}
-	m := f.members[id]
+	m := f.memberByID[id]
 	if m == nil {
 		return member.ErrNotFound
 	}
-	delete(f.members, id)
-	f.removed[id] = true
-	f.record("remove %s", podFromURL(m.PeerURLs[0]))
-	f.elect()
+	delete(f.memberByID, id)
+	f.removedMemberIDs[id] = true
+	f.recordChange("remove %s", podFromURL(m.PeerURLs[0]))
+	f.electLeader()
 	return nil
 }
 
 // MoveLeader implements member.Client.
-func (f *Fake) MoveLeader(_ context.Context, leaderEndpoint string, to member.ID) error {
+func (f *FakeCluster) MoveLeader(_ context.Context, leaderEndpoint string, to member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.beginChange("move"); err != nil {
 		return err
 	}
-	m := f.members[to]
+	m := f.memberByID[to]
 	switch {
 	case m == nil:
 		return member.ErrNotFound
-	case f.running[podFromURL(leaderEndpoint)] != f.leader:
+	case f.runningMemberIDByPod[podFromURL(leaderEndpoint)] != f.leaderID:
 		return errors.New("move leader: this member is not the leader")
-	case m.Learner || !f.alive(m):
+	case m.IsLearner || !f.isMemberRunning(m):
 		return errors.New("move leader: the target cannot lead")
 	}
-	f.leader = to
-	f.record("move %s", m.Name)
+	f.leaderID = to
+	f.recordChange("move %s", m.Name)
 	return nil
 }
 
-func (f *Fake) beginChange(call string) error {
-	if f.fail != nil {
-		if err := f.fail(call); err != nil {
+func (f *FakeCluster) beginChange(call string) error {
+	if f.injectError != nil {
+		if err := f.injectError(call); err != nil {
 			return err
 		}
 	}
 	if !f.hasQuorum() {
 		return errors.New("no quorum")
 	}
-	f.committed++
+	f.commitIndex++
 	return nil
 }
 
-func (f *Fake) status(pod string) (member.Status, error) {
-	if f.fail != nil {
-		if err := f.fail("look " + pod); err != nil {
+func (f *FakeCluster) memberStatus(pod string) (member.Status, error) {
+	if f.injectError != nil {
+		if err := f.injectError("look " + pod); err != nil {
 			return member.Status{}, err
 		}
 	}
-	id := f.running[pod]
-	m := f.members[id]
+	id := f.runningMemberIDByPod[pod]
+	m := f.memberByID[id]
 	if m == nil {
 		return member.Status{}, errors.New("connection refused")
 	}
-	if !f.lagging[pod] {
-		f.applied[id] = f.committed
+	if !f.laggingPods[pod] {
+		f.appliedIndexByMember[id] = f.commitIndex
 	}
 	return member.Status{
-		ID: id, ClusterID: f.clusterID, Leader: f.leader, Learner: m.Learner, Version: Version,
-		RaftIndex: f.committed, AppliedIndex: f.applied[id], RaftTerm: 2, DBSizeBytes: f.space.sizes[id], DBUsedBytes: f.space.used[id],
-		LogTerm: 2, LogIndex: f.applied[id], Revision: int64(f.committed), WriteFingerprint: fmt.Sprint(f.otherKeyspaceWrites),
-		QuotaBytes: f.space.quotas[id], Alarms: slices.Clone(f.space.alarms),
-		Compacted: f.space.compacted,
+		ID: id, ClusterID: f.clusterID, LeaderID: f.leaderID, IsLearner: m.IsLearner, Version: MemberVersion,
+		RaftIndex: f.commitIndex, AppliedIndex: f.appliedIndexByMember[id], RaftTerm: 2, DBSizeBytes: f.storage.dbSizeBytesByMember[id], DBUsedBytes: f.storage.dbUsedBytesByMember[id],
+		LastLogTerm: 2, LastLogIndex: f.appliedIndexByMember[id], Revision: int64(f.commitIndex), WriteFingerprint: fmt.Sprint(f.nonDefaultKeyspaceWriteCount),
+		QuotaBytes: f.storage.quotaBytesByMember[id], Alarms: slices.Clone(f.storage.alarms),
+		IsFullyCompacted: f.storage.isFullyCompacted,
 	}, nil
 }
 
-func (f *Fake) serve(pod string, m *member.Member) ExitCode {
-	f.running[pod] = m.ID
+func (f *FakeCluster) markServerRunning(pod string, m *member.Member) ExitCode {
+	f.runningMemberIDByPod[pod] = m.ID
 	f.checkReachability()
 	m.ClientURLs = []string{strings.Replace(m.PeerURLs[0], ":2380", ":2379", 1)}
-	f.elect()
-	return Running
+	f.electLeader()
+	return StillRunning
 }
 
-func (f *Fake) add(peerURL string, learner bool) *member.Member {
-	f.nextID++
-	m := &member.Member{ID: f.nextID, PeerURLs: []string{peerURL}, Learner: learner}
-	f.members[m.ID] = m
+func (f *FakeCluster) addMember(peerURL string, learner bool) *member.Member {
+	f.nextMemberID++
+	m := &member.Member{ID: f.nextMemberID, PeerURLs: []string{peerURL}, IsLearner: learner}
+	f.memberByID[m.ID] = m
 	return m
 }
 
-func (f *Fake) byPeer(peerURL string) *member.Member {
-	for _, m := range f.members {
+func (f *FakeCluster) memberByPeerURL(peerURL string) *member.Member {
+	for _, m := range f.memberByID {
 		if slices.Contains(m.PeerURLs, peerURL) {
 			return m
 		}
@@ -372,42 +372,44 @@ func (f *Fake) byPeer(peerURL string) *member.Member {
 	return nil
 }
 
-func (f *Fake) alive(m *member.Member) bool { return m.Name != "" && f.running[m.Name] == m.ID }
+func (f *FakeCluster) isMemberRunning(m *member.Member) bool {
+	return m.Name != "" && f.runningMemberIDByPod[m.Name] == m.ID
+}
 
 // hasQuorum reports whether a majority of the voters is running.
-func (f *Fake) hasQuorum() bool {
+func (f *FakeCluster) hasQuorum() bool {
 	voters, up := 0, 0
-	for _, m := range f.members {
-		if m.Learner {
+	for _, m := range f.memberByID {
+		if m.IsLearner {
 			continue
 		}
 		voters++
-		if f.alive(m) {
+		if f.isMemberRunning(m) {
 			up++
 		}
 	}
 	return up > voters/2
 }
 
-// elect keeps the current leader if possible, and otherwise elects the running voter with the lowest ID.
-func (f *Fake) elect() {
+// electLeader keeps the current leader if possible, and otherwise elects the running voter with the lowest ID.
+func (f *FakeCluster) electLeader() {
 	if !f.hasQuorum() {
-		f.leader = 0
+		f.leaderID = 0
 		return
 	}
-	if m := f.members[f.leader]; m != nil && !m.Learner && f.alive(m) {
+	if m := f.memberByID[f.leaderID]; m != nil && !m.IsLearner && f.isMemberRunning(m) {
 		return
 	}
-	f.leader = 0
-	for id, m := range f.members {
-		if !m.Learner && f.alive(m) && (f.leader == 0 || id < f.leader) {
-			f.leader = id
+	f.leaderID = 0
+	for id, m := range f.memberByID {
+		if !m.IsLearner && f.isMemberRunning(m) && (f.leaderID == 0 || id < f.leaderID) {
+			f.leaderID = id
 		}
 	}
 }
 
-func (f *Fake) record(format string, args ...any) {
-	f.changes = append(f.changes, fmt.Sprintf(format, args...))
+func (f *FakeCluster) recordChange(format string, args ...any) {
+	f.changeLog = append(f.changeLog, fmt.Sprintf(format, args...))
 }
 
 // podFromURL returns the first label of a URL's host, which is the pod's name.

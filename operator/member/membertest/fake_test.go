@@ -14,26 +14,26 @@ const (
 )
 
 func TestFakeEnforcesMembershipRules(t *testing.T) {
-	f := NewFake()
-	if got := f.Start("x-1", "v1", peer1, false, ""); got != ExitOther {
+	f := NewFakeCluster()
+	if got := f.StartServer("x-1", "v1", peer1, false, ""); got != ExitOtherError {
 		t.Fatalf("a joiner without a cluster: %d", got)
 	}
-	f.Start("x-0", "v0", peer0, true, "")
+	f.StartServer("x-0", "v0", peer0, true, "")
 	id, err := f.AddLearner(t.Context(), nil, peer1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Promote(t.Context(), nil, id); !errors.Is(err, member.ErrNotReady) {
+	if err := f.PromoteLearner(t.Context(), nil, id); !errors.Is(err, member.ErrNotReadyForChange) {
 		t.Errorf("promoted before it started: %v", err)
 	}
-	if got := f.Start("x-1", "v1", peer1, false, ""); got != Running {
+	if got := f.StartServer("x-1", "v1", peer1, false, ""); got != StillRunning {
 		t.Fatalf("the learner: %d", got)
 	}
-	if err := f.Promote(t.Context(), nil, id); err != nil {
+	if err := f.PromoteLearner(t.Context(), nil, id); err != nil {
 		t.Fatal(err)
 	}
-	f.Stop("x-1")
-	if v := f.Observe(t.Context(), []string{end0}); v.ListErr == nil || v.Status[end0].Leader != 0 {
+	f.StopServer("x-1")
+	if v := f.Observe(t.Context(), []string{end0}); v.MemberListErr == nil || v.StatusByEndpoint[end0].LeaderID != 0 {
 		t.Errorf("one of two voters is a quorum: %+v", v)
 	}
 	if _, err := f.AddLearner(t.Context(), nil, "http://x-2:2380"); err == nil {
@@ -42,26 +42,26 @@ func TestFakeEnforcesMembershipRules(t *testing.T) {
 }
 
 func TestFakeRejectsRemovedMembers(t *testing.T) {
-	f := NewFake()
-	f.Start("x-0", "v0", peer0, true, "")
+	f := NewFakeCluster()
+	f.StartServer("x-0", "v0", peer0, true, "")
 	id, _ := f.AddLearner(t.Context(), nil, peer1)
-	f.Start("x-1", "v1", peer1, false, "")
-	if err := f.Remove(t.Context(), nil, id); err != nil {
+	f.StartServer("x-1", "v1", peer1, false, "")
+	if err := f.RemoveMember(t.Context(), nil, id); err != nil {
 		t.Fatal(err)
 	}
-	f.Stop("x-1")
+	f.StopServer("x-1")
 	if _, err := f.AddLearner(t.Context(), nil, peer1); err != nil {
 		t.Fatal(err)
 	}
-	if got := f.Start("x-1", "v1", peer1, false, ""); got != ExitRemoved {
+	if got := f.StartServer("x-1", "v1", peer1, false, ""); got != ExitMemberRemoved {
 		t.Errorf("a removed member's data was started: %d", got)
 	}
-	if got := f.Start("x-1", "v2", peer1, false, ""); got != Running {
+	if got := f.StartServer("x-1", "v2", peer1, false, ""); got != StillRunning {
 		t.Errorf("an empty volume: %d", got)
 	}
-	f.Wipe("v2")
-	f.Stop("x-1")
-	if got := f.Start("x-1", "v2", peer1, false, ""); got != ExitEmpty {
+	f.WipeVolume("v2")
+	f.StopServer("x-1")
+	if got := f.StartServer("x-1", "v2", peer1, false, ""); got != ExitDataDirEmpty {
 		t.Errorf("a wiped volume: %d", got)
 	}
 }

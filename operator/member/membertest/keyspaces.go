@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// PurgeDeleted permanently removes all soft-deleted keyspaces.
-func PurgeDeleted(ctx context.Context, endpoints []string, config *tls.Config) error {
+// PurgeDeletedKeyspaces permanently removes all soft-deleted keyspaces.
+func PurgeDeletedKeyspaces(ctx context.Context, endpoints []string, config *tls.Config) error {
 	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: config})
 	if err != nil {
 		return err

@@ -29,23 +29,23 @@ import (
 // the Proxy in HTTPS_PROXY, so the host names of members need no DNS. It implements only the RPCs
 // that create clusters and keyspaces and observe them.
 type Proxy struct {
-	// Cluster returns the fake and the serving certificate for the host name of a member.
-	Cluster func(host string) (*Fake, *tls.Certificate, error)
-	// Busy makes the revision of a cluster or keyspace grow between any two observations.
-	Busy atomic.Bool
+	// LookupCluster returns the fake and the serving certificate for the host name of a member.
+	LookupCluster func(host string) (*FakeCluster, *tls.Certificate, error)
+	// SimulateWrites makes the revision of a cluster or keyspace grow between any two observations.
+	SimulateWrites atomic.Bool
 
 	mu sync.Mutex
-	// keyspaces is guarded by mu. The operator's names for keyspaces are unique across clusters.
-	keyspaces map[string]*metastorepb.Keyspace
+	// keyspaceByName is guarded by mu. The operator's names for keyspaces are unique across clusters.
+	keyspaceByName map[string]*metastorepb.Keyspace
 }
 
 // Serve accepts CONNECT requests until the listener is closed.
 func (p *Proxy) Serve(l net.Listener) {
-	p.keyspaces = map[string]*metastorepb.Keyspace{}
+	p.keyspaceByName = map[string]*metastorepb.Keyspace{}
 	server := grpc.NewServer(grpc.Creds(credentials.NewTLS(&tls.Config{
 		ClientAuth: tls.RequestClientCert,
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-			_, certificate, err := p.Cluster(hello.ServerName)
+			_, certificate, err := p.LookupCluster(hello.ServerName)
 			return certificate, err
 		},
 	})))
@@ -54,34 +54,34 @@ func (p *Proxy) Serve(l net.Listener) {
 	pb.RegisterAuthServer(server, &etcdServices{proxy: p})
 	metastorepb.RegisterKeyspacesServer(server, &keyspaceService{proxy: p})
 	defer server.Stop()
-	_ = server.Serve(tunnels{l}) // fails when the listener is closed
+	_ = server.Serve(httpConnectListener{l}) // fails when the listener is closed
 }
 
 // CopyKeyspace adds a keyspace with the settings of an existing one.
 func (p *Proxy) CopyKeyspace(from, to string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.keyspaces[to] = proto.CloneOf(p.keyspaces[from])
-	p.keyspaces[to].Name = to
+	p.keyspaceByName[to] = proto.CloneOf(p.keyspaceByName[from])
+	p.keyspaceByName[to].Name = to
 }
 
-// tunnels is a listener that handles the CONNECT request at the start of each connection.
-type tunnels struct{ net.Listener }
+// httpConnectListener is a listener that handles the CONNECT request at the start of each connection.
+type httpConnectListener struct{ net.Listener }
 
-func (t tunnels) Accept() (net.Conn, error) {
+func (t httpConnectListener) Accept() (net.Conn, error) {
 	for {
 		c, err := t.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		if openTunnel(c) == nil {
+		if acceptHTTPConnect(c) == nil {
 			return c, nil
 		}
 		_ = c.Close() // the client has given up
 	}
 }
 
-func openTunnel(c net.Conn) error {
+func acceptHTTPConnect(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		return err
 	}
@@ -100,49 +100,49 @@ type etcdServices struct {
 	proxy *Proxy
 }
 
-// member returns the cluster and the endpoint that a request was sent to.
-func (s *etcdServices) member(ctx context.Context) (f *Fake, endpoint string, err error) {
+// resolveRequestTarget returns the cluster and the endpoint that a request was sent to.
+func (s *etcdServices) resolveRequestTarget(ctx context.Context) (f *FakeCluster, endpoint string, err error) {
 	client, _ := peer.FromContext(ctx)
 	name := client.AuthInfo.(credentials.TLSInfo).State.ServerName
-	f, _, err = s.proxy.Cluster(name)
+	f, _, err = s.proxy.LookupCluster(name)
 	return f, "https://" + name + ":2379", err
 }
 
 func (s *etcdServices) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	f, endpoint, err := s.member(ctx)
+	f, endpoint, err := s.resolveRequestTarget(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if s.proxy.Busy.Load() {
-		f.Write(1)
+	if s.proxy.SimulateWrites.Load() {
+		f.CommitWrites(1)
 	}
 	view := f.Observe(ctx, []string{endpoint})
-	st, ok := view.Status[endpoint]
+	st, ok := view.StatusByEndpoint[endpoint]
 	if !ok {
-		return nil, view.Errs[endpoint]
+		return nil, view.ErrByEndpoint[endpoint]
 	}
 	return &pb.StatusResponse{
 		Header: &pb.ResponseHeader{ClusterId: st.ClusterID, MemberId: uint64(st.ID), Revision: st.Revision},
-		Leader: uint64(st.Leader), IsLearner: st.Learner, RaftIndex: st.RaftIndex, RaftAppliedIndex: st.AppliedIndex, RaftTerm: st.RaftTerm,
+		Leader: uint64(st.LeaderID), IsLearner: st.IsLearner, RaftIndex: st.RaftIndex, RaftAppliedIndex: st.AppliedIndex, RaftTerm: st.RaftTerm,
 		DbSize: st.DBSizeBytes, DbSizeInUse: st.DBUsedBytes, DbSizeQuota: st.QuotaBytes,
 	}, grpc.SetHeader(ctx, metadata.Pairs("metastore-version", st.Version))
 }
 
 func (s *etcdServices) MemberList(ctx context.Context, _ *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	f, endpoint, err := s.member(ctx)
+	f, endpoint, err := s.resolveRequestTarget(ctx)
 	if err != nil {
 		return nil, err
 	}
 	view := f.Observe(ctx, []string{endpoint})
 	r := &pb.MemberListResponse{Header: &pb.ResponseHeader{ClusterId: view.ClusterID}}
 	for _, m := range view.Members {
-		r.Members = append(r.Members, &pb.Member{ID: uint64(m.ID), Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.Learner})
+		r.Members = append(r.Members, &pb.Member{ID: uint64(m.ID), Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.IsLearner})
 	}
-	return r, view.ListErr
+	return r, view.MemberListErr
 }
 
 func (s *etcdServices) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
-	f, _, err := s.member(ctx)
+	f, _, err := s.resolveRequestTarget(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -151,11 +151,11 @@ func (s *etcdServices) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*
 }
 
 func (s *etcdServices) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
-	f, _, err := s.member(ctx)
+	f, _, err := s.resolveRequestTarget(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &pb.MemberPromoteResponse{}, f.Promote(ctx, nil, member.ID(r.GetID()))
+	return &pb.MemberPromoteResponse{}, f.PromoteLearner(ctx, nil, member.ID(r.GetID()))
 }
 
 func (s *etcdServices) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
@@ -170,18 +170,18 @@ type keyspaceService struct {
 func (s *keyspaceService) Create(_ context.Context, r *metastorepb.KeyspaceCreateRequest) (*metastorepb.KeyspaceCreateResponse, error) {
 	s.proxy.mu.Lock()
 	defer s.proxy.mu.Unlock()
-	s.proxy.keyspaces[r.GetName()] = &metastorepb.Keyspace{Name: r.GetName(), Settings: r.GetSettings(), Revision: 1}
+	s.proxy.keyspaceByName[r.GetName()] = &metastorepb.Keyspace{Name: r.GetName(), Settings: r.GetSettings(), Revision: 1}
 	return &metastorepb.KeyspaceCreateResponse{}, nil
 }
 
 func (s *keyspaceService) Get(_ context.Context, r *metastorepb.KeyspaceGetRequest) (*metastorepb.KeyspaceGetResponse, error) {
 	s.proxy.mu.Lock()
 	defer s.proxy.mu.Unlock()
-	k := s.proxy.keyspaces[r.GetName()]
+	k := s.proxy.keyspaceByName[r.GetName()]
 	if k == nil {
 		return nil, status.Error(codes.NotFound, "no such keyspace")
 	}
-	if s.proxy.Busy.Load() {
+	if s.proxy.SimulateWrites.Load() {
 		k.Revision++
 	}
 	return &metastorepb.KeyspaceGetResponse{Keyspace: proto.CloneOf(k)}, nil
@@ -190,7 +190,7 @@ func (s *keyspaceService) Get(_ context.Context, r *metastorepb.KeyspaceGetReque
 func (s *keyspaceService) Set(_ context.Context, r *metastorepb.KeyspaceSetRequest) (*metastorepb.KeyspaceSetResponse, error) {
 	s.proxy.mu.Lock()
 	defer s.proxy.mu.Unlock()
-	proto.Merge(s.proxy.keyspaces[r.GetName()].GetSettings(), r.GetSettings())
+	proto.Merge(s.proxy.keyspaceByName[r.GetName()].GetSettings(), r.GetSettings())
 	return &metastorepb.KeyspaceSetResponse{}, nil
 }
 

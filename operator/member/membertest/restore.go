@@ -4,68 +4,68 @@ import "metastore.io/metastore/operator/member"
 
 // preRestoreState holds the data that a restore has replaced.
 type preRestoreState struct {
-	clusterID uint64
-	committed uint64
-	members   map[member.ID]*member.Member
-	disk      member.ID
-	token     string
-	users     authState
+	clusterID      uint64
+	commitIndex    uint64
+	memberByID     map[member.ID]*member.Member
+	volumeMemberID member.ID
+	clusterToken   string
+	auth           authState
 }
 
 // RestoreVolume simulates a restore to a volume, which then holds the only member of a new cluster with this
 // revision and token. The previous content is kept for UndoRestore. No member may be running.
-func (f *Fake) Restore(volume, pod, peerURL, token string, revision uint64) {
+func (f *FakeCluster) RestoreVolume(volume, pod, peerURL, token string, revision uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.running) > 0 {
-		f.record("restore %s under %d running members", pod, len(f.running))
+	if len(f.runningMemberIDByPod) > 0 {
+		f.recordChange("restore %s under %d running members", pod, len(f.runningMemberIDByPod))
 	}
-	if f.preRestore[volume] == nil {
-		f.preRestore[volume] = &preRestoreState{f.clusterID, f.committed, f.members, f.disks[volume], f.tokens[volume], f.auth}
-		f.record("restore %s", pod)
+	if f.preRestoreStateByVolume[volume] == nil {
+		f.preRestoreStateByVolume[volume] = &preRestoreState{f.clusterID, f.commitIndex, f.memberByID, f.memberIDByVolume[volume], f.clusterTokenByVolume[volume], f.auth}
+		f.recordChange("restore %s", pod)
 	}
 	f.clusterID++
-	f.members = map[member.ID]*member.Member{}
-	m := f.add(peerURL, false)
+	f.memberByID = map[member.ID]*member.Member{}
+	m := f.addMember(peerURL, false)
 	m.Name = pod
-	f.disks[volume], f.tokens[volume], f.committed = m.ID, token, revision
+	f.memberIDByVolume[volume], f.clusterTokenByVolume[volume], f.commitIndex = m.ID, token, revision
 }
 
 // UndoRestore rolls back RestoreVolume.
-func (f *Fake) Undo(volume string) {
+func (f *FakeCluster) UndoRestore(volume string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	b := f.preRestore[volume]
+	b := f.preRestoreStateByVolume[volume]
 	if b == nil {
 		return
 	}
-	delete(f.preRestore, volume)
-	f.clusterID, f.committed, f.members = b.clusterID, b.committed, b.members
-	f.disks[volume], f.tokens[volume] = b.disk, b.token
-	f.auth.enabled, f.auth.password = b.users.enabled, b.users.password
-	if m := f.members[b.disk]; m != nil { // before a restore into a new cluster, the volume held no member
-		f.record("undo %s", m.Name)
+	delete(f.preRestoreStateByVolume, volume)
+	f.clusterID, f.commitIndex, f.memberByID = b.clusterID, b.commitIndex, b.memberByID
+	f.memberIDByVolume[volume], f.clusterTokenByVolume[volume] = b.volumeMemberID, b.clusterToken
+	f.auth.enabled, f.auth.rootPassword = b.auth.enabled, b.auth.rootPassword
+	if m := f.memberByID[b.volumeMemberID]; m != nil { // before a restore into a new cluster, the volume held no member
+		f.recordChange("undo %s", m.Name)
 	}
 }
 
 // FinishRestore discards the data that RestoreVolume has replaced.
-func (f *Fake) Finish(volume string) {
+func (f *FakeCluster) FinishRestore(volume string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.preRestore, volume)
-	f.record("finish")
+	delete(f.preRestoreStateByVolume, volume)
+	f.recordChange("finish")
 }
 
-// CheckToken compares the token in a member's configuration with the token from the volume's first start, as
+// CheckClusterToken compares the token in a member's configuration with the token from the volume's first start, as
 // the server does.
-func (f *Fake) CheckToken(volume, token string) ExitCode {
+func (f *FakeCluster) CheckClusterToken(volume, token string) ExitCode {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if _, used := f.disks[volume]; !used {
-		f.tokens[volume] = token
+	if _, used := f.memberIDByVolume[volume]; !used {
+		f.clusterTokenByVolume[volume] = token
 	}
-	if token != "" && f.tokens[volume] != token {
-		return ExitForeign
+	if token != "" && f.clusterTokenByVolume[volume] != token {
+		return ExitForeignDataDir
 	}
-	return Running
+	return StillRunning
 }

@@ -8,96 +8,96 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// space holds the members' database sizes and the alarms.
-type space struct {
+// storageState holds the members' database sizes and the alarms.
+type storageState struct {
 	// These maps hold the sizes that each member reports in its status.
-	sizes, used, quotas map[member.ID]int64
-	alarms              []member.Alarm
-	compacted           bool
-	// live is the space in use after a full compaction.
-	live int64
+	dbSizeBytesByMember, dbUsedBytesByMember, quotaBytesByMember map[member.ID]int64
+	alarms                                                       []member.Alarm
+	isFullyCompacted                                             bool
+	// liveDataBytes is the space in use after a full compaction.
+	liveDataBytes int64
 }
 
-func newSpace() space {
-	return space{sizes: map[member.ID]int64{}, used: map[member.ID]int64{}, quotas: map[member.ID]int64{}}
+func newStorageState() storageState {
+	return storageState{dbSizeBytesByMember: map[member.ID]int64{}, dbUsedBytesByMember: map[member.ID]int64{}, quotaBytesByMember: map[member.ID]int64{}}
 }
 
-// Fill sets every member's database to size bytes, of which live are current keys and the rest is history. It
+// FillDatabases sets every member's database to size bytes, of which live are current keys and the rest is history. It
 // raises a NOSPACE alarm for the leader.
-func (f *Fake) Fill(size, live int64) {
+func (f *FakeCluster) FillDatabases(size, live int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for id := range f.members {
-		f.space.sizes[id], f.space.used[id] = size, size
+	for id := range f.memberByID {
+		f.storage.dbSizeBytesByMember[id], f.storage.dbUsedBytesByMember[id] = size, size
 	}
-	f.space.live, f.space.compacted = live, false
-	f.raise(member.Alarm{Type: member.NoSpace, Member: f.leader})
+	f.storage.liveDataBytes, f.storage.isFullyCompacted = live, false
+	f.addAlarm(member.Alarm{Type: member.AlarmNoSpace, MemberID: f.leaderID})
 }
 
-// Raise raises an alarm for the member of a pod.
-func (f *Fake) Raise(kind, pod string) {
+// RaiseAlarm raises an alarm for the member of a pod.
+func (f *FakeCluster) RaiseAlarm(kind, pod string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.raise(member.Alarm{Type: kind, Member: f.running[pod]})
+	f.addAlarm(member.Alarm{Type: kind, MemberID: f.runningMemberIDByPod[pod]})
 }
 
-func (f *Fake) raise(a member.Alarm) {
-	if !slices.Contains(f.space.alarms, a) {
-		f.space.alarms = append(f.space.alarms, a)
+func (f *FakeCluster) addAlarm(a member.Alarm) {
+	if !slices.Contains(f.storage.alarms, a) {
+		f.storage.alarms = append(f.storage.alarms, a)
 	}
 }
 
 // SetQuota sets the quota that the server in a pod has read at startup.
-func (f *Fake) SetQuota(pod string, bytes int64) {
+func (f *FakeCluster) SetQuota(pod string, bytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.space.quotas[f.running[pod]] = bytes
+	f.storage.quotaBytesByMember[f.runningMemberIDByPod[pod]] = bytes
 }
 
 // Compact implements member.Client.
-func (f *Fake) Compact(context.Context, []string, int64) error {
+func (f *FakeCluster) Compact(context.Context, []string, int64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.beginChange("compact"); err != nil {
 		return err
 	}
-	f.space.compacted = true
-	for id := range maps.Keys(f.members) {
-		f.space.used[id] = f.space.live
+	f.storage.isFullyCompacted = true
+	for id := range maps.Keys(f.memberByID) {
+		f.storage.dbUsedBytesByMember[id] = f.storage.liveDataBytes
 	}
-	f.record("compact")
+	f.recordChange("compact")
 	return nil
 }
 
 // Defragment implements member.Client.
-func (f *Fake) Defragment(_ context.Context, endpoint string) error {
+func (f *FakeCluster) Defragment(_ context.Context, endpoint string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.beginChange("defragment"); err != nil {
 		return err
 	}
-	id := f.running[podFromURL(endpoint)]
-	if f.space.sizes[id] == f.space.used[id] {
+	id := f.runningMemberIDByPod[podFromURL(endpoint)]
+	if f.storage.dbSizeBytesByMember[id] == f.storage.dbUsedBytesByMember[id] {
 		return nil
 	}
-	f.space.sizes[id] = f.space.used[id]
-	f.record("defragment %s", podFromURL(endpoint))
+	f.storage.dbSizeBytesByMember[id] = f.storage.dbUsedBytesByMember[id]
+	f.recordChange("defragment %s", podFromURL(endpoint))
 	return nil
 }
 
-// Disarm implements member.Client.
-func (f *Fake) Disarm(_ context.Context, _ []string, a member.Alarm) error {
+// DisarmAlarm implements member.Client.
+func (f *FakeCluster) DisarmAlarm(_ context.Context, _ []string, a member.Alarm) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.beginChange("disarm"); err != nil {
 		return err
 	}
-	f.space.alarms = slices.DeleteFunc(f.space.alarms, func(b member.Alarm) bool { return a == b })
-	f.record("disarm %s", a.Type)
+	f.storage.alarms = slices.DeleteFunc(f.storage.alarms, func(b member.Alarm) bool { return a == b })
+	f.recordChange("disarm %s", a.Type)
 	return nil
 }
 
-// corrupt reports whether there is a CORRUPT alarm, during which no member passes its probes.
-func (s *space) corrupt() bool {
-	return slices.ContainsFunc(s.alarms, func(a member.Alarm) bool { return a.Type == member.Corrupt })
+// hasCorruptAlarm reports whether there is a CORRUPT alarm, during which no member passes its probes.
+func (s *storageState) hasCorruptAlarm() bool {
+	return slices.ContainsFunc(s.alarms, func(a member.Alarm) bool { return a.Type == member.AlarmCorrupt })
 }

@@ -10,64 +10,64 @@ import (
 )
 
 // peerPort describes whether a server accepts plaintext and TLS connections from peers.
-type peerPort struct{ plain, secure bool }
+type peerPort struct{ acceptsPlaintext, acceptsTLS bool }
 
-// Listen sets which peer connections the next server in a pod accepts. The default is plaintext only. A
+// SetPeerListeners sets which peer connections the next server in a pod accepts. The default is plaintext only. A
 // server that accepts TLS can also dial with TLS.
-func (f *Fake) Listen(pod string, plain, secure bool) {
+func (f *FakeCluster) SetPeerListeners(pod string, plain, secure bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.ports == nil {
-		f.ports = map[string]peerPort{}
+	if f.peerPortByPod == nil {
+		f.peerPortByPod = map[string]peerPort{}
 	}
-	f.ports[pod] = peerPort{plain, secure}
+	f.peerPortByPod[pod] = peerPort{plain, secure}
 }
 
 // ReachabilityFailures returns every occasion on which a running member could not reach another at its peer
 // URL.
-func (f *Fake) ReachabilityFailures() []string {
+func (f *FakeCluster) ReachabilityFailures() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.reachabilityFailures)
 }
 
 // UpdatePeerURL implements member.Client.
-func (f *Fake) UpdatePeerURL(_ context.Context, _ []string, id member.ID, peerURL string) error {
+func (f *FakeCluster) UpdatePeerURL(_ context.Context, _ []string, id member.ID, peerURL string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.beginChange("update"); err != nil {
 		return err
 	}
-	m := f.members[id]
+	m := f.memberByID[id]
 	if m == nil {
 		return member.ErrNotFound
 	}
 	m.PeerURLs = []string{peerURL}
 	scheme, _, _ := strings.Cut(peerURL, ":")
-	f.record("update %s %s", podFromURL(peerURL), scheme)
+	f.recordChange("update %s %s", podFromURL(peerURL), scheme)
 	f.checkReachability()
 	return nil
 }
 
 // checkReachability records which running members cannot reach each other.
-func (f *Fake) checkReachability() {
-	for _, m := range f.members {
-		if !f.alive(m) {
+func (f *FakeCluster) checkReachability() {
+	for _, m := range f.memberByID {
+		if !f.isMemberRunning(m) {
 			continue
 		}
 		secure := strings.HasPrefix(m.PeerURLs[0], "https:")
-		for pod, id := range f.running {
-			here := f.port(pod)
-			if id == m.ID && (secure && !here.secure || !secure && !here.plain) || secure && !here.secure {
+		for pod, id := range f.runningMemberIDByPod {
+			here := f.peerPortForPod(pod)
+			if id == m.ID && (secure && !here.acceptsTLS || !secure && !here.acceptsPlaintext) || secure && !here.acceptsTLS {
 				f.reachabilityFailures = append(f.reachabilityFailures, fmt.Sprintf("%s cannot reach %s", pod, m.PeerURLs[0]))
 			}
 		}
 	}
 }
 
-func (f *Fake) port(pod string) peerPort {
-	if p, ok := f.ports[pod]; ok {
+func (f *FakeCluster) peerPortForPod(pod string) peerPort {
+	if p, ok := f.peerPortByPod[pod]; ok {
 		return p
 	}
-	return peerPort{plain: true}
+	return peerPort{acceptsPlaintext: true}
 }

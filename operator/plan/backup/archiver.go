@@ -23,26 +23,26 @@ const (
 type ArchiverProgress struct {
 	// WindowStart and WindowEnd are the start and the end of the recovery window. Each is zero if there is no
 	// such point yet.
-	From     time.Time `json:"from"`
-	Until    time.Time `json:"until"`
-	Revision int64     `json:"revision"`
-	Gaps     int64     `json:"gaps"`
-	LastGap  time.Time `json:"lastGap"`
+	WindowStart      time.Time `json:"from"`
+	WindowEnd        time.Time `json:"until"`
+	ArchivedRevision int64     `json:"revision"`
+	GapCount         int64     `json:"gaps"`
+	LastGapAt        time.Time `json:"lastGap"`
 	// HasBaseSnapshot is false while the base snapshot that new changes depend on is being written.
 	HasBaseSnapshot bool `json:"whole"`
 	// FailureReason and FailureMessage describe the current failure. They are empty if there is none.
-	Reason  string `json:"reason"`
-	Message string `json:"message"`
+	FailureReason  string `json:"reason"`
+	FailureMessage string `json:"message"`
 }
 
 // ParseArchiverProgress decodes the status response of an archiver.
-func ParseProgress(body []byte) (ArchiverProgress, error) {
+func ParseArchiverProgress(body []byte) (ArchiverProgress, error) {
 	var p ArchiverProgress
 	if err := json.Unmarshal(body, &p); err != nil {
 		return ArchiverProgress{}, fmt.Errorf("decode the archiver's status: %w", err)
 	}
-	if p.Reason != "" {
-		p.Reason, p.Message = sanitizeReason(p.Reason), truncateMessage(p.Message)
+	if p.FailureReason != "" {
+		p.FailureReason, p.FailureMessage = sanitizeReason(p.FailureReason), truncateMessage(p.FailureMessage)
 	}
 	return p, nil
 }
@@ -51,30 +51,30 @@ func ParseProgress(body []byte) (ArchiverProgress, error) {
 type ArchiverState struct {
 	Now time.Time
 	// ArchivingEnabled is true if the schedule has spec.changes.
-	Enabled, Suspended bool
+	ArchivingEnabled, ScheduleSuspended bool
 	// ArchiveListedInStatus is true if the schedule's status already names the archive.
-	InStatus bool
+	ArchiveListedInStatus bool
 	// ClusterHibernated is true if the cluster is hibernated.
-	Hibernated bool
+	ClusterHibernated bool
 	// ActiveRestoreName names a restore that has stopped the members, and may need to mount the archiver's
 	// PVC on the first member's node. It is empty if there is none.
-	RestoreInProgress string
+	ActiveRestoreName string
 	// StartBlocker, if not nil, is why the archiver cannot be started or updated now. BlockerRequiresStop is
 	// true if a running archiver has to stop as well, because its cluster, keyspace or PVC is gone, or
 	// because it would lock backups out of their PVC.
-	Blocker  *Blocker
-	MustStop bool
+	StartBlocker        *Blocker
+	BlockerRequiresStop bool
 	// DestinationPVCMissing is true if the destination PVC has to be created first.
-	PVCMissing bool
+	DestinationPVCMissing bool
 	// DeploymentExists is true if the archiver's Deployment exists, and DeploymentNeedsApply if the
 	// Deployment differs from the desired one.
-	Exists, NeedsApply bool
+	DeploymentExists, DeploymentNeedsApply bool
 	// OutputConfigOutdated is true if the Deployment's output differs from the spec in its destination,
 	// encryption or retention, or in the cluster or keyspace that it archives.
-	Stale bool
+	OutputConfigOutdated bool
 	// DeploymentTerminating is true if the Deployment is being deleted. A finalizer may delay the deletion
 	// indefinitely.
-	Terminating bool
+	DeploymentTerminating bool
 	// Progress is the archiver's status response, or nil if there is none. In that case, PodProblem is why
 	// the pod is not running or responding, or nil while the pod is starting.
 	Progress   *ArchiverProgress
@@ -127,47 +127,47 @@ type ArchiveHealth struct {
 // Invariant: a stale archiver is either updated or stopped. A gap in the archive is reported, whereas
 // plaintext that has reached the destination cannot be taken back.
 func NextForArchiver(w ArchiverState) (ArchiverAction, ArchiveHealth) {
-	if w.Terminating && w.Progress != nil { // a Deployment that is being deleted rolls out nothing, so its pod may be stale
+	if w.DeploymentTerminating && w.Progress != nil { // a Deployment that is being deleted rolls out nothing, so its pod may be stale
 		return "", ArchiveHealth{ArchiveDegraded, "Terminating", "A finalizer is blocking the deletion of the archiver's " +
 			"Deployment, whose pod is still running with its previous settings"}
 	}
 	if v, stops := w.stopReason(); stops {
-		if w.Exists && !w.Terminating {
+		if w.DeploymentExists && !w.DeploymentTerminating {
 			return StopArchiver, v
 		}
 		return "", v
 	}
 	starting := ArchiveHealth{ArchiveStarting, "Starting", "Starting the archiver pod"}
 	switch {
-	case w.Blocker != nil: // a running archiver continues with its current settings
-	case !w.InStatus:
+	case w.StartBlocker != nil: // a running archiver continues with its current settings
+	case !w.ArchiveListedInStatus:
 		return "", starting
-	case w.PVCMissing:
+	case w.DestinationPVCMissing:
 		return CreateArchivePVC, starting
-	case w.NeedsApply:
+	case w.DeploymentNeedsApply:
 		return ApplyArchiver, starting
 	}
-	return "", w.health(starting)
+	return "", w.archiveHealth(starting)
 }
 
 // stopReason reports whether the archiver must not run, and why.
 func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 	switch {
-	case !w.Enabled && !w.Exists:
+	case !w.ArchivingEnabled && !w.DeploymentExists:
 		return ArchiveHealth{}, true
-	case !w.Enabled:
+	case !w.ArchivingEnabled:
 		return ArchiveHealth{ArchivePaused, "Stopping", "Stopping the archiver, because spec.changes was removed"}, true
-	case w.Suspended:
+	case w.ScheduleSuspended:
 		return ArchiveHealth{ArchivePaused, "Suspended", "Archiving is paused while the schedule is suspended"}, true
-	case w.Hibernated:
+	case w.ClusterHibernated:
 		return ArchiveHealth{ArchivePaused, "Hibernated", "Archiving is paused while the cluster is hibernated"}, true
-	case w.RestoreInProgress != "":
+	case w.ActiveRestoreName != "":
 		return ArchiveHealth{ArchivePaused, "Restoring", fmt.Sprintf("Archiving is paused, because restore %s has stopped the "+
-			"members and may need the PVC on another node", w.RestoreInProgress)}, true
-	case w.MustStop:
-		return degraded(w.Blocker), true
-	case w.Stale && w.Blocker != nil:
-		v = degraded(w.Blocker)
+			"members and may need the PVC on another node", w.ActiveRestoreName)}, true
+	case w.BlockerRequiresStop:
+		return degradedHealth(w.StartBlocker), true
+	case w.OutputConfigOutdated && w.StartBlocker != nil:
+		v = degradedHealth(w.StartBlocker)
 		v.Message += "; the archiver is stopped, because its destination, encryption or retention differs from the spec"
 		return v, true
 	}
@@ -175,53 +175,53 @@ func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 }
 
 // startupBlockerReasons are the blockers that every cluster or keyspace causes while it starts.
-var startupReasons = []string{"ClusterNotAvailable", "CertificatesMissing", "KeyspaceNotReady"}
+var startupBlockerReasons = []string{"ClusterNotAvailable", "CertificatesMissing", "KeyspaceNotReady"}
 
 // archiveHealth reports whether the archive is current, and otherwise the most likely cause.
-func (w *ArchiverState) health(starting ArchiveHealth) ArchiveHealth {
+func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 	const upToDate = "Changes are archived within 30 seconds"
-	p, h := w.Progress, w.Blocker
-	current := p != nil && p.HasBaseSnapshot && w.Now.Sub(p.Until) <= maxArchiveLag
+	p, h := w.Progress, w.StartBlocker
+	current := p != nil && p.HasBaseSnapshot && w.Now.Sub(p.WindowEnd) <= maxArchiveLag
 	switch {
 	case current && h == nil:
 		return ArchiveHealth{ArchiveCurrent, "Current", upToDate}
-	case current && h.NeedsUser: // only the user can fix this, and the pod would not survive a restart
+	case current && h.NeedsUserAction: // only the user can fix this, and the pod would not survive a restart
 		return ArchiveHealth{ArchiveDegraded, h.Reason, h.Message + "; the archiver is still running, but cannot be updated or restarted"}
 	case current:
 		return ArchiveHealth{ArchiveCurrent, "Current", upToDate + ", but the archiver cannot be updated now: " + h.Message}
-	case h != nil && !w.Exists && !h.NeedsUser && slices.Contains(startupReasons, h.Reason):
+	case h != nil && !w.DeploymentExists && !h.NeedsUserAction && slices.Contains(startupBlockerReasons, h.Reason):
 		return ArchiveHealth{ArchiveWaiting, h.Reason, h.Message}
 	case h != nil:
-		return degraded(h)
+		return degradedHealth(h)
 	case p == nil && w.PodProblem != nil:
-		return degraded(w.PodProblem)
+		return degradedHealth(w.PodProblem)
 	case p == nil:
 		return starting
-	case p.Reason != "":
-		return ArchiveHealth{ArchiveDegraded, p.Reason, cmp.Or(p.Message, "The archiver cannot store changes")}
-	case !p.HasBaseSnapshot || p.Until.IsZero():
+	case p.FailureReason != "":
+		return ArchiveHealth{ArchiveDegraded, p.FailureReason, cmp.Or(p.FailureMessage, "The archiver cannot store changes")}
+	case !p.HasBaseSnapshot || p.WindowEnd.IsZero():
 		return ArchiveHealth{ArchiveStarting, "Copying", "Writing a base snapshot; new changes become restorable once it is complete"}
 	}
-	return ArchiveHealth{ArchiveDegraded, "Behind", "The archive is lagging: the recovery window ends at " + p.Until.UTC().Format(time.RFC3339)}
+	return ArchiveHealth{ArchiveDegraded, "Behind", "The archive is lagging: the recovery window ends at " + p.WindowEnd.UTC().Format(time.RFC3339)}
 }
 
-func degraded(h *Blocker) ArchiveHealth {
+func degradedHealth(h *Blocker) ArchiveHealth {
 	return ArchiveHealth{ArchiveDegraded, h.Reason, h.Message}
 }
 
 // ApplyToStatus returns s updated with this progress. A healthy archive advances every few seconds, so the
 // recovery window is updated only once a minute to limit writes to the API server.
-func (p ArchiverProgress) ApplyTo(s v1alpha1.ChangesStatus, state ArchiveState) v1alpha1.ChangesStatus {
-	if !p.LastGap.IsZero() { // an archiver that has just started may not have read the archive yet
-		s.Gaps, s.LastGap = p.Gaps, truncateToSecond(p.LastGap)
+func (p ArchiverProgress) ApplyToStatus(s v1alpha1.ChangesStatus, state ArchiveState) v1alpha1.ChangesStatus {
+	if !p.LastGapAt.IsZero() { // an archiver that has just started may not have read the archive yet
+		s.Gaps, s.LastGap = p.GapCount, truncateToSecond(p.LastGapAt)
 	}
-	recent := state != ArchiveDegraded && s.From != nil && s.Until != nil && p.Until.Sub(s.Until.Time).Abs() < statusUpdateInterval
-	if p.Until.IsZero() || recent {
+	recent := state != ArchiveDegraded && s.From != nil && s.Until != nil && p.WindowEnd.Sub(s.Until.Time).Abs() < statusUpdateInterval
+	if p.WindowEnd.IsZero() || recent {
 		return s
 	}
-	s.From, s.Until, s.Revision = nil, truncateToSecond(p.Until), p.Revision
-	if !p.From.IsZero() { // round up, so that the reported time is restorable
-		s.From = truncateToSecond(p.From.Add(time.Second - 1))
+	s.From, s.Until, s.Revision = nil, truncateToSecond(p.WindowEnd), p.ArchivedRevision
+	if !p.WindowStart.IsZero() { // round up, so that the reported time is restorable
+		s.From = truncateToSecond(p.WindowStart.Add(time.Second - 1))
 	}
 	return s
 }

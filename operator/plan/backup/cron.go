@@ -13,7 +13,7 @@ type CronSchedule struct {
 	zone     *time.Location
 }
 
-var parser = cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)
+var cronParser = cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)
 
 // ParseCronSchedule parses a cron expression and a time zone name, which defaults to UTC. An expression that
 // never fires is an error.
@@ -25,7 +25,7 @@ func ParseCronSchedule(expr, zone string) (CronSchedule, error) {
 	if err != nil {
 		return CronSchedule{}, fmt.Errorf("spec.timeZone is %s, which is not an IANA time zone; use a name such as UTC or Europe/Berlin", zone)
 	}
-	schedule, err := parser.Parse(expr)
+	schedule, err := cronParser.Parse(expr)
 	if err != nil {
 		return CronSchedule{}, fmt.Errorf("spec.schedule is %s, which is not a valid cron expression: %w; use an expression such as 30 "+
 			"2 * * * for 02:30 every day", expr, err)
@@ -43,20 +43,20 @@ func (t CronSchedule) Next(after time.Time) time.Time { return t.schedule.Next(a
 // LatestTimeBetween returns the last scheduled time in (after, until], or zero if there is none. It searches
 // backwards from until in growing windows, because iterating over a year of a per-minute schedule would take
 // too long.
-func (t CronSchedule) Latest(after, until time.Time) time.Time {
+func (t CronSchedule) LatestTimeBetween(after, until time.Time) time.Time {
 	for back := time.Hour; ; back *= 4 {
 		from := until.Add(-back)
 		last := !from.After(after)
 		if last {
 			from = after
 		}
-		if found := t.lastInRange(from, until); !found.IsZero() || last {
+		if found := t.lastTimeInRange(from, until); !found.IsZero() || last {
 			return found
 		}
 	}
 }
 
-func (t CronSchedule) lastInRange(after, until time.Time) time.Time {
+func (t CronSchedule) lastTimeInRange(after, until time.Time) time.Time {
 	var found time.Time
 	for at := t.Next(after); !at.IsZero() && !at.After(until); at = t.Next(at) {
 		found = at
@@ -66,9 +66,9 @@ func (t CronSchedule) lastInRange(after, until time.Time) time.Time {
 
 // dayKey, week and month return a key for the calendar period that contains a time, in the schedule's time
 // zone.
-func (t CronSchedule) day(at time.Time) string { return at.In(t.zone).Format(time.DateOnly) }
-func (t CronSchedule) week(at time.Time) string {
+func (t CronSchedule) dayKey(at time.Time) string { return at.In(t.zone).Format(time.DateOnly) }
+func (t CronSchedule) weekKey(at time.Time) string {
 	year, week := at.In(t.zone).ISOWeek()
 	return fmt.Sprintf("%d-W%02d", year, week)
 }
-func (t CronSchedule) month(at time.Time) string { return at.In(t.zone).Format("2006-01") }
+func (t CronSchedule) monthKey(at time.Time) string { return at.In(t.zone).Format("2006-01") }

@@ -11,40 +11,40 @@ func Next(w State) Decision {
 	case w.Deleting:
 		return planDeletion(&w)
 	case w.Outcome != "":
-		return planFinished(&w)
-	case w.DeleteArtifact && !w.HasFinalizer:
+		return planFinishedCleanup(&w)
+	case w.ShouldDeleteArtifact && !w.HasFinalizer:
 		return Decision{Action: AddFinalizer, Reason: "ArtifactOwned", Message: "Adding a finalizer, so that the artifact is " +
 			"deleted with the MetaStoreBackup"}
 	case w.BackupJob != nil:
-		return planRunning(&w)
+		return planRunningJob(&w)
 	}
-	return planStart(&w)
+	return planJobStart(&w)
 }
 
-func (w *State) deadlineAt() time.Time { return w.CreatedAt.Add(w.Deadline) }
+func (w *State) deadlineAt() time.Time { return w.CreatedAt.Add(w.ActiveDeadline) }
 
-func (w *State) deadlineMessage() string {
-	return fmt.Sprintf("The backup did not finish within activeDeadlineSeconds (%s)", w.Deadline)
+func (w *State) deadlineExceededMessage() string {
+	return fmt.Sprintf("The backup did not finish within activeDeadlineSeconds (%s)", w.ActiveDeadline)
 }
 
 // planJobStart creates the prerequisites of the backup Job, and then the Job.
-func planStart(w *State) Decision {
-	if h := w.Blocker; h != nil {
-		timeout := w.Deadline
-		if h.NeedsUser {
-			timeout = min(timeout, w.Limits.MissingInputTimeout)
+func planJobStart(w *State) Decision {
+	if h := w.StartBlocker; h != nil {
+		timeout := w.ActiveDeadline
+		if h.NeedsUserAction {
+			timeout = min(timeout, w.Timeouts.MissingInputTimeout)
 		}
 		until := w.CreatedAt.Add(timeout)
 		if !w.Now.Before(until) {
-			return failed(h.Reason, "%s; gave up after waiting %s", h.Message, timeout)
+			return failedDecision(h.Reason, "%s; gave up after waiting %s", h.Message, timeout)
 		}
-		return Decision{Reason: h.Reason, Message: h.Message, Warning: h.NeedsUser, RequeueAt: until}
+		return Decision{Reason: h.Reason, Message: h.Message, EmitWarningEvent: h.NeedsUserAction, RequeueAt: until}
 	}
 	switch {
 	case !w.Now.Before(w.deadlineAt()):
-		return failed("DeadlineExceeded", "%s", w.deadlineMessage())
-	case w.PVCMissing:
-		return Decision{Action: CreatePVC, Reason: "ClaimMissing", Message: "Creating the destination PVC"}
+		return failedDecision("DeadlineExceeded", "%s", w.deadlineExceededMessage())
+	case w.DestinationPVCMissing:
+		return Decision{Action: CreateDestinationPVC, Reason: "ClaimMissing", Message: "Creating the destination PVC"}
 	}
 	return Decision{Action: StartBackupJob, Reason: "Started", Message: "Starting the backup Job"}
 }
@@ -54,65 +54,65 @@ func planStart(w *State) Decision {
 // Kubernetes may retry a Job whose first attempt succeeded, if it did not observe that attempt's exit. The
 // retry then finds that the artifact exists. Older operators stored all backups with the same name under the
 // same path; under such a path, an artifact that predates this backup belongs to another backup.
-func planRunning(w *State) Decision {
+func planRunningJob(w *State) Decision {
 	j, r := w.BackupJob, w.BackupJob.Result
 	switch {
-	case r != nil && r.Reason == ReasonAlreadyExists && r.Manifest != nil && (w.UniquePath || !r.CreatedAt.Before(w.CreatedAt)),
-		r != nil && r.OK && r.Manifest != nil:
+	case r != nil && r.Reason == ReasonAlreadyExists && r.Manifest != nil && (w.HasUniqueArtifactPath || !r.BackupCreatedAt.Before(w.CreatedAt)),
+		r != nil && r.Succeeded && r.Manifest != nil:
 		if r.Manifest.RaftIndex < w.AppliedIndexAtStart { // older servers also take backups from lagging followers
-			return failed("Behind", "The backup is missing writes that were acknowledged before it started: it ends at Raft index %d, "+
+			return failedDecision("Behind", "The backup is missing writes that were acknowledged before it started: it ends at Raft index %d, "+
 				"but the cluster had applied index %d; take another backup",
 				r.Manifest.RaftIndex, w.AppliedIndexAtStart)
 		}
 		return Decision{
-			Outcome: Complete, Reason: string(Complete), Manifest: r.Manifest,
+			Outcome: OutcomeComplete, Reason: string(OutcomeComplete), Manifest: r.Manifest,
 			Message: fmt.Sprintf("Backed up %d keys at revision %d, %d bytes", r.Manifest.Keys, r.Manifest.Revision, r.Manifest.StoredBytes),
 		}
 	case r != nil && r.Reason == ReasonAlreadyExists:
-		return failed(r.Reason, "%s; use another backup name, or delete the existing artifact", r.Message)
+		return failedDecision(r.Reason, "%s; use another backup name, or delete the existing artifact", r.Message)
 	case r.isPermanentFailure():
-		return failed(r.Reason, "%s", r.Message)
+		return failedDecision(r.Reason, "%s", r.Message)
 	case j.Terminating:
 		return Decision{Reason: "JobDeleted", Message: "The backup Job is being deleted and will be recreated"}
 	case j.Complete:
 		return Decision{Action: RemoveBackupJob, Reason: "ResultLost", Message: "The backup Job completed, but its pod and result are " +
 			"gone; running it again to get the result"}
 	case j.Failed:
-		return w.jobFailed()
-	case !w.Now.Before(w.deadlineAt().Add(w.Limits.DeadlineGrace)):
-		return failed("DeadlineExceeded", "%s", w.withLastError(w.deadlineMessage()))
+		return w.failedJobDecision()
+	case !w.Now.Before(w.deadlineAt().Add(w.Timeouts.DeadlineGracePeriod)):
+		return failedDecision("DeadlineExceeded", "%s", w.appendLastJobError(w.deadlineExceededMessage()))
 	}
-	return w.jobProgress()
+	return w.runningJobDecision()
 }
 
 // runningJobDecision reports the progress of the running backup Job.
-func (w *State) jobProgress() Decision {
-	d := Decision{Reason: "Running", Message: "The backup Job is running", RequeueAt: w.deadlineAt().Add(w.Limits.DeadlineGrace)}
+func (w *State) runningJobDecision() Decision {
+	d := Decision{Reason: "Running", Message: "The backup Job is running", RequeueAt: w.deadlineAt().Add(w.Timeouts.DeadlineGracePeriod)}
 	switch j := w.BackupJob; {
 	case j.PodProblem != "":
-		d.Reason, d.Message, d.Warning = j.PodProblemReason, j.PodProblem, true
+		d.Reason, d.Message, d.EmitWarningEvent = j.PodProblemReason, j.PodProblem, true
 	case j.Result != nil:
-		d.Reason, d.Message, d.Warning = "Retrying", fmt.Sprintf("%s: %s; retrying", j.Result.Reason, j.Result.Message), true
+		d.Reason, d.Message, d.EmitWarningEvent = "Retrying", fmt.Sprintf("%s: %s; retrying", j.Result.Reason, j.Result.Message), true
 	}
 	return d
 }
 
 // failedJobDecision reports a Job that has exhausted its retries or its deadline.
-func (w *State) jobFailed() Decision {
+func (w *State) failedJobDecision() Decision {
 	j := w.BackupJob
 	switch {
 	case j.FailedReason == "DeadlineExceeded":
-		return failed("DeadlineExceeded", "%s", w.withLastError(w.deadlineMessage()))
+		return failedDecision("DeadlineExceeded", "%s", w.appendLastJobError(w.deadlineExceededMessage()))
 	case j.Result != nil:
-		return failed(j.Result.Reason, "%s", j.Result.Message)
+		return failedDecision(j.Result.Reason, "%s", j.Result.Message)
 	case j.PodProblem != "":
-		return failed(j.PodProblemReason, "%s", j.PodProblem)
+		return failedDecision(j.PodProblemReason, "%s", j.PodProblem)
 	}
-	return failed("JobFailed", "The backup Job failed (%s), and none of its pods reported a result", j.FailedReason)
+	return failedDecision("JobFailed", "The backup Job failed (%s), and none of its pods reported a result", j.FailedReason)
 }
 
 // appendLastJobError appends the Job's last known problem to a message.
-func (w *State) withLastError(message string) string {
+func (w *State) appendLastJobError(message string) string {
 	switch j := w.BackupJob; {
 	case j.PodProblem != "":
 		return message + "; " + j.PodProblem
@@ -122,44 +122,44 @@ func (w *State) withLastError(message string) string {
 	return message
 }
 
-func failed(reason, format string, args ...any) Decision {
-	return Decision{Outcome: Failed, Reason: reason, Message: fmt.Sprintf(format, args...), Warning: true}
+func failedDecision(reason, format string, args ...any) Decision {
+	return Decision{Outcome: OutcomeFailed, Reason: reason, Message: fmt.Sprintf(format, args...), EmitWarningEvent: true}
 }
 
 // planFinishedCleanup cleans up after a backup has finished. The Job of a failed backup is kept so that its
 // logs can be read, unless the Job would keep retrying.
-func planFinished(w *State) Decision {
-	if j := w.BackupJob; j != nil && !j.Terminating && (w.Outcome == Complete || !j.finished()) {
+func planFinishedCleanup(w *State) Decision {
+	if j := w.BackupJob; j != nil && !j.Terminating && (w.Outcome == OutcomeComplete || !j.finished()) {
 		return Decision{Action: RemoveBackupJob, Reason: string(w.Outcome), Message: "Deleting the backup Job, which is no longer needed"}
 	}
 	switch {
-	case w.TTL == nil:
+	case w.TTLAfterFinished == nil:
 		return Decision{}
-	case !w.expired(w.Now):
-		return Decision{RequeueAt: w.expiry()}
-	case w.InUse:
+	case !w.ttlExpired(w.Now):
+		return Decision{RequeueAt: w.ttlExpiresAt()}
+	case w.NeededByRestore:
 		return Decision{RequeueAt: w.Now.Add(time.Minute)}
 	}
-	return Decision{Action: DeleteBackup, Reason: "TTLExpired", Message: fmt.Sprintf("Deleting the backup, which finished more than %s ago", *w.TTL)}
+	return Decision{Action: DeleteBackup, Reason: "TTLExpired", Message: fmt.Sprintf("Deleting the backup, which finished more than %s ago", *w.TTLAfterFinished)}
 }
 
 // maxClockSkew is how far the operator's clock may be ahead of the API server's when a backup is deleted
 // because its TTL has expired. With a larger skew, the last artifact is kept.
-const clockSkew = time.Minute
+const maxClockSkew = time.Minute
 
 // ttlExpired reports whether the backup has finished and its TTL has expired at the given time.
-func (w *State) expired(at time.Time) bool {
-	return w.TTL != nil && w.Outcome != "" && !at.Before(w.expiry())
+func (w *State) ttlExpired(at time.Time) bool {
+	return w.TTLAfterFinished != nil && w.Outcome != "" && !at.Before(w.ttlExpiresAt())
 }
 
 // ttlExpiresAt returns when the TTL expires. FinishedAt comes from the operator's clock, which may have been
 // far behind. CreatedAt comes from the API server, and is a lower bound for the finish time.
-func (w *State) expiry() time.Time {
+func (w *State) ttlExpiresAt() time.Time {
 	from := w.FinishedAt
 	if from.Before(w.CreatedAt) {
 		from = w.CreatedAt
 	}
-	return from.Add(*w.TTL)
+	return from.Add(*w.TTLAfterFinished)
 }
 
 // planDeletion stops the backup Job and deletes the artifact before the finalizer is removed. The artifact is
@@ -173,32 +173,32 @@ func planDeletion(w *State) Decision {
 	switch j := w.BackupJob; {
 	case !w.HasFinalizer:
 		return Decision{Reason: "Deleting", Message: "The backup is being deleted"}
-	case w.Outcome != Complete && j != nil && (j.Result == nil || !j.Result.OK):
+	case w.Outcome != OutcomeComplete && j != nil && (j.Result == nil || !j.Result.Succeeded):
 		return w.stopBackupJob()
-	case w.Outcome != Complete && j == nil && !w.MayHavePartialOutput:
+	case w.Outcome != OutcomeComplete && j == nil && !w.MayHavePartialOutput:
 		return Decision{Action: RemoveFinalizer, Reason: "NothingStored", Message: "This backup has no artifact to delete"}
-	case w.PVCGone:
+	case w.DestinationPVCDeleted:
 		return Decision{Action: RemoveFinalizer, Reason: "ClaimGone", Message: "The destination PVC no longer exists, so there is no artifact to delete"}
-	case w.DeleteJob != nil:
+	case w.ArtifactDeleteJob != nil:
 		return w.checkDeleteJob()
 	case !w.withinDeletionTimeout():
-		return w.leaveArtifact("the deletion timed out before its Job could be created")
-	case w.MaybeForeign:
+		return w.abandonArtifact("the deletion timed out before its Job could be created")
+	case w.MayBelongToOtherCluster:
 		return Decision{
-			Action: RemoveFinalizer, Reason: "ArtifactLeft", Warning: true,
+			Action: RemoveFinalizer, Reason: "ArtifactLeft", EmitWarningEvent: true,
 			Message: "Keeping the artifact, because it is not from the current cluster and may belong to another cluster with the same " +
 				"name; delete it with metastore backup delete",
 		}
-	case w.MayHavePartialOutput, w.expired(w.DeletingAt.Add(clockSkew)):
-	case w.Now.Before(w.DeletingAt.Add(w.Limits.BulkDeleteWindow)):
-		return Decision{Reason: "DeletingArtifact", Message: "Waiting to see whether another backup remains before deleting the artifact", RequeueAt: w.DeletingAt.Add(w.Limits.BulkDeleteWindow)}
+	case w.MayHavePartialOutput, w.ttlExpired(w.DeletionRequestedAt.Add(maxClockSkew)):
+	case w.Now.Before(w.DeletionRequestedAt.Add(w.Timeouts.BulkDeleteWindow)):
+		return Decision{Reason: "DeletingArtifact", Message: "Waiting to see whether another backup remains before deleting the artifact", RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.BulkDeleteWindow)}
 	case !w.OtherBackupRemains:
 		return Decision{
-			Action: RemoveFinalizer, Reason: "ArtifactLeft", Warning: true,
+			Action: RemoveFinalizer, Reason: "ArtifactLeft", EmitWarningEvent: true,
 			Message: "Keeping the artifact, because its cluster or keyspace has no other complete backup; delete it with metastore backup delete",
 		}
 	}
-	return Decision{Action: StartDeleteJob, Reason: "DeletingArtifact", Message: "Deleting the artifact"}
+	return Decision{Action: StartArtifactDeleteJob, Reason: "DeletingArtifact", Message: "Deleting the artifact"}
 }
 
 // stopBackupJob deletes the backup Job. If the pod's node is unresponsive and the deletion times out, the
@@ -206,17 +206,17 @@ func planDeletion(w *State) Decision {
 func (w *State) stopBackupJob() Decision {
 	switch {
 	case !w.withinDeletionTimeout():
-		return Decision{Action: RemoveFinalizer, Reason: "JobStopping", Warning: true, Message: "The backup Job did not stop in time; its partial " +
+		return Decision{Action: RemoveFinalizer, Reason: "JobStopping", EmitWarningEvent: true, Message: "The backup Job did not stop in time; its partial " +
 			"output may remain in the destination"}
 	case !w.BackupJob.Terminating:
 		return Decision{Action: RemoveBackupJob, Reason: "Deleting", Message: "Stopping the backup Job, because the backup is being deleted"}
 	}
-	return w.awaitDeletion("Waiting for the backup Job to stop")
+	return w.awaitArtifactDeletion("Waiting for the backup Job to stop")
 }
 
 func (w *State) checkDeleteJob() Decision {
-	switch j := w.DeleteJob; {
-	case j.Result != nil && (j.Result.OK || j.Result.Reason == ReasonNotFound), j.Complete:
+	switch j := w.ArtifactDeleteJob; {
+	case j.Result != nil && (j.Result.Succeeded || j.Result.Reason == ReasonNotFound), j.Complete:
 		return Decision{Action: RemoveFinalizer, Reason: "ArtifactDeleted", Message: "Deleted the artifact"}
 	case j.Failed || j.Result.isPermanentFailure() || !w.withinDeletionTimeout():
 		why := j.PodProblem
@@ -226,29 +226,29 @@ func (w *State) checkDeleteJob() Decision {
 		if why == "" {
 			why = "the Job failed: " + j.FailedReason
 		}
-		return w.leaveArtifact(why)
+		return w.abandonArtifact(why)
 	case j.PodProblem != "":
-		return w.awaitDeletion(j.PodProblem)
+		return w.awaitArtifactDeletion(j.PodProblem)
 	case j.Result != nil:
-		return w.awaitDeletion(j.Result.Message)
+		return w.awaitArtifactDeletion(j.Result.Message)
 	}
-	return w.awaitDeletion("Waiting for the Job that deletes the artifact")
+	return w.awaitArtifactDeletion("Waiting for the Job that deletes the artifact")
 }
 
 // withinDeletionTimeout reports whether the deletion has not timed out yet.
 func (w *State) withinDeletionTimeout() bool {
-	return w.Now.Before(w.DeletingAt.Add(w.Limits.DeletionTimeout))
+	return w.Now.Before(w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionTimeout))
 }
 
-func (w *State) awaitDeletion(why string) Decision {
-	return Decision{Reason: "DeletingArtifact", Message: why, RequeueAt: w.DeletingAt.Add(w.Limits.DeletionTimeout)}
+func (w *State) awaitArtifactDeletion(why string) Decision {
+	return Decision{Reason: "DeletingArtifact", Message: why, RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionTimeout)}
 }
 
 // abandonArtifact removes the finalizer without deleting the artifact. A destination that is permanently gone
 // must not block the deletion of a namespace.
-func (w *State) leaveArtifact(why string) Decision {
+func (w *State) abandonArtifact(why string) Decision {
 	return Decision{
-		Action: RemoveFinalizer, Reason: "ArtifactLeft", Warning: true,
+		Action: RemoveFinalizer, Reason: "ArtifactLeft", EmitWarningEvent: true,
 		Message: "The artifact could not be deleted and remains in the destination: " + why,
 	}
 }

@@ -20,36 +20,38 @@ const (
 
 // stateAtAge returns the state of a backup that was created the given time ago.
 func stateAtAge(age time.Duration) State {
-	return State{Now: epoch.Add(age), CreatedAt: epoch, Deadline: time.Hour, Limits: DefaultLimits()}
+	return State{Now: epoch.Add(age), CreatedAt: epoch, ActiveDeadline: time.Hour, Timeouts: DefaultTimeouts()}
 }
 
-func job(change ...func(*Job)) *Job {
-	j := &Job{}
+func job(change ...func(*JobState)) *JobState {
+	j := &JobState{}
 	for _, fn := range change {
 		fn(j)
 	}
 	return j
 }
 
-func withResult(message string) func(*Job) {
-	r, err := ParseResult(message)
+func withResult(message string) func(*JobState) {
+	r, err := ParseJobResult(message)
 	if err != nil {
 		panic(err)
 	}
-	return func(j *Job) { j.Result = r }
+	return func(j *JobState) { j.Result = r }
 }
 
-func withFailure(reason string) func(*Job) {
+func withFailure(reason string) func(*JobState) {
 	return withResult(`{"ok":false,"reason":"` + reason + `","message":"it is so"}`)
 }
 
-func withJobFailed(reason string) func(*Job) {
-	return func(j *Job) { j.Failed, j.FailedReason = true, reason }
+func withJobFailed(reason string) func(*JobState) {
+	return func(j *JobState) { j.Failed, j.FailedReason = true, reason }
 }
 
-func complete(j *Job)      { j.Complete = true }
-func terminating(j *Job)   { j.Terminating = true }
-func unschedulable(j *Job) { j.PodProblemReason, j.PodProblem = "Unschedulable", "no node has room" }
+func complete(j *JobState)    { j.Complete = true }
+func terminating(j *JobState) { j.Terminating = true }
+func unschedulable(j *JobState) {
+	j.PodProblemReason, j.PodProblem = "Unschedulable", "no node has room"
+}
 
 // formatDecision renders a decision in the notation of the test cases.
 func formatDecision(w State, d Decision) string {
@@ -59,7 +61,7 @@ func formatDecision(w State, d Decision) string {
 			out = append(out, part)
 		}
 	}
-	if d.Warning {
+	if d.EmitWarningEvent {
 		out = append(out, "!")
 	}
 	if !d.RequeueAt.IsZero() {
@@ -69,7 +71,7 @@ func formatDecision(w State, d Decision) string {
 }
 
 func TestNext(t *testing.T) {
-	missing := &Blocker{Reason: "SecretMissing", Message: "Secret a does not exist", NeedsUser: true}
+	missing := &Blocker{Reason: "SecretMissing", Message: "Secret a does not exist", NeedsUserAction: true}
 	quorum := &Blocker{Reason: "ClusterNotAvailable", Message: "no member answers"}
 	ttl := 10 * time.Minute
 	for _, tc := range []struct {
@@ -80,14 +82,14 @@ func TestNext(t *testing.T) {
 		says string
 	}{
 		{"begins", 0, nil, "CreateTake Started", ""},
-		{"makes its claim", 0, func(w *State) { w.PVCMissing = true }, "CreateClaim ClaimMissing", ""},
-		{"is to own its artifact", 0, func(w *State) { w.DeleteArtifact = true }, "AddFinalizer ArtifactOwned", ""},
-		{"owns its artifact", 0, func(w *State) { w.DeleteArtifact, w.HasFinalizer = true, true }, "CreateTake Started", ""},
-		{"waits for what is missing", time.Minute, func(w *State) { w.Blocker = missing }, "SecretMissing ! wake 4m0s", "Secret a does not exist"},
-		{"but not for ever", 5 * time.Minute, func(w *State) { w.Blocker = missing }, "Failed SecretMissing !", "Secret a does not exist; gave up after waiting 5m0s"},
-		{"nor beyond its deadline", time.Minute, func(w *State) { w.Blocker, w.Deadline = missing, time.Minute }, "Failed SecretMissing !", ""},
-		{"waits longer for what may pass", 6 * time.Minute, func(w *State) { w.Blocker = quorum }, "ClusterNotAvailable wake 54m0s", ""},
-		{"until its deadline", time.Hour, func(w *State) { w.Blocker = quorum }, "Failed ClusterNotAvailable !", ""},
+		{"makes its claim", 0, func(w *State) { w.DestinationPVCMissing = true }, "CreateClaim ClaimMissing", ""},
+		{"is to own its artifact", 0, func(w *State) { w.ShouldDeleteArtifact = true }, "AddFinalizer ArtifactOwned", ""},
+		{"owns its artifact", 0, func(w *State) { w.ShouldDeleteArtifact, w.HasFinalizer = true, true }, "CreateTake Started", ""},
+		{"waits for what is missing", time.Minute, func(w *State) { w.StartBlocker = missing }, "SecretMissing ! wake 4m0s", "Secret a does not exist"},
+		{"but not for ever", 5 * time.Minute, func(w *State) { w.StartBlocker = missing }, "Failed SecretMissing !", "Secret a does not exist; gave up after waiting 5m0s"},
+		{"nor beyond its deadline", time.Minute, func(w *State) { w.StartBlocker, w.ActiveDeadline = missing, time.Minute }, "Failed SecretMissing !", ""},
+		{"waits longer for what may pass", 6 * time.Minute, func(w *State) { w.StartBlocker = quorum }, "ClusterNotAvailable wake 54m0s", ""},
+		{"until its deadline", time.Hour, func(w *State) { w.StartBlocker = quorum }, "Failed ClusterNotAvailable !", ""},
 		{"is too late to begin", time.Hour, nil, "Failed DeadlineExceeded !", ""},
 
 		{"runs", time.Minute, func(w *State) { w.BackupJob = job() }, "Running wake 1h0m0s", ""},
@@ -95,7 +97,7 @@ func TestNext(t *testing.T) {
 		{"is complete", time.Minute, func(w *State) { w.BackupJob = job(withResult(goodResult)) }, "Complete Complete", "3 keys at revision 7, 99 bytes"},
 		{"is complete by an attempt that nobody saw end", time.Minute, func(w *State) { w.BackupJob = job(withResult(ownResult)) }, "Complete Complete", ""},
 		{"lacks what was acknowledged before it", time.Minute, func(w *State) { w.BackupJob, w.AppliedIndexAtStart = job(withResult(lateResult)), 303 }, "Failed Behind !", "ends at Raft index 2, but the cluster had applied index 303"},
-		{"is complete by such an attempt, on a node whose clock is behind", time.Minute, func(w *State) { w.BackupJob, w.UniquePath = job(withResult(olderResult)), true }, "Complete Complete", ""},
+		{"is complete by such an attempt, on a node whose clock is behind", time.Minute, func(w *State) { w.BackupJob, w.HasUniqueArtifactPath = job(withResult(olderResult)), true }, "Complete Complete", ""},
 		{"has the name of another", time.Minute, func(w *State) { w.BackupJob = job(withResult(olderResult)) }, "Failed AlreadyExists !", "there is a backup; use another backup name"},
 		{"has the name of something else", time.Minute, func(w *State) { w.BackupJob = job(withResult(otherThing)) }, "Failed AlreadyExists !", ""},
 		{"has lost its result", time.Minute, func(w *State) { w.BackupJob = job(complete) }, "DropTake ResultLost", ""},
@@ -110,14 +112,18 @@ func TestNext(t *testing.T) {
 		{"has lost its pods", time.Minute, func(w *State) { w.BackupJob = job(withJobFailed("BackoffLimitExceeded")) }, "Failed JobFailed !", "The backup Job failed (BackoffLimitExceeded)"},
 		{"failed where it could not run", time.Minute, func(w *State) { w.BackupJob = job(withJobFailed("BackoffLimitExceeded"), unschedulable) }, "Failed Unschedulable !", ""},
 
-		{"clears up", time.Minute, func(w *State) { w.Outcome, w.BackupJob = Complete, job(complete) }, "DropTake Complete", ""},
-		{"keeps what a failed one logged", time.Minute, func(w *State) { w.Outcome, w.BackupJob = Failed, job(withJobFailed("x")) }, "", ""},
-		{"stops what would try again", time.Minute, func(w *State) { w.Outcome, w.BackupJob = Failed, job() }, "DropTake Failed", ""},
-		{"stays", time.Hour, func(w *State) { w.Outcome = Complete }, "", ""},
-		{"stays for its time", time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTL = Complete, epoch, &ttl }, "wake 9m0s", ""},
-		{"stays for its time if the clock was behind when it ended", time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTL = Complete, epoch.Add(-24*time.Hour), &ttl }, "wake 9m0s", ""},
-		{"stays while it is restored", 10 * time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTL, w.InUse = Complete, epoch, &ttl, true }, "wake 1m0s", ""},
-		{"goes after its time", 10 * time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTL = Failed, epoch, &ttl }, "DeleteBackup TTLExpired", ""},
+		{"clears up", time.Minute, func(w *State) { w.Outcome, w.BackupJob = OutcomeComplete, job(complete) }, "DropTake Complete", ""},
+		{"keeps what a failed one logged", time.Minute, func(w *State) { w.Outcome, w.BackupJob = OutcomeFailed, job(withJobFailed("x")) }, "", ""},
+		{"stops what would try again", time.Minute, func(w *State) { w.Outcome, w.BackupJob = OutcomeFailed, job() }, "DropTake Failed", ""},
+		{"stays", time.Hour, func(w *State) { w.Outcome = OutcomeComplete }, "", ""},
+		{"stays for its time", time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTLAfterFinished = OutcomeComplete, epoch, &ttl }, "wake 9m0s", ""},
+		{"stays for its time if the clock was behind when it ended", time.Minute, func(w *State) {
+			w.Outcome, w.FinishedAt, w.TTLAfterFinished = OutcomeComplete, epoch.Add(-24*time.Hour), &ttl
+		}, "wake 9m0s", ""},
+		{"stays while it is restored", 10 * time.Minute, func(w *State) {
+			w.Outcome, w.FinishedAt, w.TTLAfterFinished, w.NeededByRestore = OutcomeComplete, epoch, &ttl, true
+		}, "wake 1m0s", ""},
+		{"goes after its time", 10 * time.Minute, func(w *State) { w.Outcome, w.FinishedAt, w.TTLAfterFinished = OutcomeFailed, epoch, &ttl }, "DeleteBackup TTLExpired", ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := stateAtAge(tc.age)
@@ -130,8 +136,8 @@ func TestNext(t *testing.T) {
 }
 
 func TestNextDuringDeletion(t *testing.T) {
-	done := func(w *State) { w.Outcome = Complete }
-	failed := func(w *State) { w.Outcome, w.MayHavePartialOutput = Failed, true }
+	done := func(w *State) { w.Outcome = OutcomeComplete }
+	failed := func(w *State) { w.Outcome, w.MayHavePartialOutput = OutcomeFailed, true }
 	ttl := 10 * time.Minute
 	for _, tc := range []struct {
 		name string
@@ -143,13 +149,13 @@ func TestNextDuringDeletion(t *testing.T) {
 		{"without an artifact of its own", 0, func(w *State) { w.HasFinalizer = false }, "Deleting", ""},
 		{"before anything was stored", 0, nil, "DropFinalizer NothingStored", ""},
 		{"of a failed one leaves what another has stored", 0, func(w *State) {
-			w.Outcome, w.BackupJob = Failed, job(withResult(olderResult), withJobFailed("x"), terminating)
+			w.Outcome, w.BackupJob = OutcomeFailed, job(withResult(olderResult), withJobFailed("x"), terminating)
 		}, "DeletingArtifact wake 15m0s", ""},
 		{"of a failed one stops its Job", 0, func(w *State) { failed(w); w.BackupJob = job(withJobFailed("x")) }, "DropTake Deleting", ""},
 		{"of a failed one removes what a killed try may have left", 0, func(w *State) { failed(w); w.OtherBackupRemains = false }, "CreateDelete DeletingArtifact", ""},
-		{"of a failed one that is complete all the same", time.Minute, func(w *State) { failed(w); w.DeleteJob = job(withFailure(ReasonAlreadyExists)) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
-		{"of a failed one is done", time.Minute, func(w *State) { failed(w); w.DeleteJob = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
-		{"of a failed one whose storage is gone", 15 * time.Minute, func(w *State) { failed(w); w.DeleteJob = job(withFailure("Unreachable")) }, "DropFinalizer ArtifactLeft !", "could not be deleted"},
+		{"of a failed one that is complete all the same", time.Minute, func(w *State) { failed(w); w.ArtifactDeleteJob = job(withFailure(ReasonAlreadyExists)) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
+		{"of a failed one is done", time.Minute, func(w *State) { failed(w); w.ArtifactDeleteJob = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
+		{"of a failed one whose storage is gone", 15 * time.Minute, func(w *State) { failed(w); w.ArtifactDeleteJob = job(withFailure("Unreachable")) }, "DropFinalizer ArtifactLeft !", "could not be deleted"},
 		{"stops the Job", 0, func(w *State) { w.BackupJob = job() }, "DropTake Deleting", ""},
 		{"waits for it to stop", time.Minute, func(w *State) { w.BackupJob = job(terminating) }, "DeletingArtifact wake 14m0s", "Waiting for the backup Job to stop"},
 		{"but not for ever", 15 * time.Minute, func(w *State) { w.BackupJob = job(terminating) }, "DropFinalizer JobStopping !", ""},
@@ -157,37 +163,40 @@ func TestNextDuringDeletion(t *testing.T) {
 		{"of a complete one", 10 * time.Second, done, "CreateDelete DeletingArtifact", ""},
 		{"waits for others that are deleted by the same command", time.Second, done, "DeletingArtifact wake 9s", ""},
 		{"of all leaves their artifacts", time.Minute, func(w *State) { done(w); w.OtherBackupRemains = false }, "DropFinalizer ArtifactLeft !", "has no other complete backup"},
-		{"leaves what may be another cluster's", time.Minute, func(w *State) { done(w); w.MaybeForeign, w.FinishedAt, w.TTL = true, epoch, &ttl }, "DropFinalizer ArtifactLeft !", "not from the current cluster"},
-		{"of the last one goes on once it has begun", time.Minute, func(w *State) { done(w); w.OtherBackupRemains, w.DeleteJob = false, job() }, "DeletingArtifact wake 14m0s", ""},
+		{"leaves what may be another cluster's", time.Minute, func(w *State) {
+			done(w)
+			w.MayBelongToOtherCluster, w.FinishedAt, w.TTLAfterFinished = true, epoch, &ttl
+		}, "DropFinalizer ArtifactLeft !", "not from the current cluster"},
+		{"of the last one goes on once it has begun", time.Minute, func(w *State) { done(w); w.OtherBackupRemains, w.ArtifactDeleteJob = false, job() }, "DeletingArtifact wake 14m0s", ""},
 		{"of the last one after its time", time.Minute, func(w *State) {
 			done(w)
-			w.OtherBackupRemains, w.CreatedAt, w.FinishedAt, w.TTL = false, epoch.Add(-ttl), epoch.Add(clockSkew-ttl), &ttl
+			w.OtherBackupRemains, w.CreatedAt, w.FinishedAt, w.TTLAfterFinished = false, epoch.Add(-ttl), epoch.Add(maxClockSkew-ttl), &ttl
 		}, "CreateDelete DeletingArtifact", ""},
 		{"of the last one before its time", time.Minute, func(w *State) {
 			done(w)
-			w.OtherBackupRemains, w.CreatedAt, w.FinishedAt, w.TTL = false, epoch.Add(-ttl), epoch.Add(clockSkew-ttl+1), &ttl
+			w.OtherBackupRemains, w.CreatedAt, w.FinishedAt, w.TTLAfterFinished = false, epoch.Add(-ttl), epoch.Add(maxClockSkew-ttl+1), &ttl
 		}, "DropFinalizer ArtifactLeft !", ""},
-		{"of the last one by a clock that is ahead", 14 * time.Minute, func(w *State) { done(w); w.OtherBackupRemains, w.FinishedAt, w.TTL = false, epoch, &ttl }, "DropFinalizer ArtifactLeft !", ""},
+		{"of the last one by a clock that is ahead", 14 * time.Minute, func(w *State) { done(w); w.OtherBackupRemains, w.FinishedAt, w.TTLAfterFinished = false, epoch, &ttl }, "DropFinalizer ArtifactLeft !", ""},
 		{"of the last one by a clock that was behind", time.Minute, func(w *State) {
 			done(w)
-			w.OtherBackupRemains, w.FinishedAt, w.TTL = false, epoch.Add(-24*time.Hour), &ttl
+			w.OtherBackupRemains, w.FinishedAt, w.TTLAfterFinished = false, epoch.Add(-24*time.Hour), &ttl
 		}, "DropFinalizer ArtifactLeft !", ""},
-		{"of a volume that is gone", 0, func(w *State) { done(w); w.PVCGone = true }, "DropFinalizer ClaimGone", ""},
-		{"goes on", time.Minute, func(w *State) { done(w); w.DeleteJob = job() }, "DeletingArtifact wake 14m0s", ""},
-		{"is tried again", time.Minute, func(w *State) { done(w); w.DeleteJob = job(withFailure("Unreachable")) }, "DeletingArtifact wake 14m0s", "it is so"},
-		{"cannot be tried", time.Minute, func(w *State) { done(w); w.DeleteJob = job(unschedulable) }, "DeletingArtifact wake 14m0s", "no node has room"},
-		{"is done", 0, func(w *State) { done(w); w.DeleteJob = job(withResult(`{"ok":true}`)) }, "DropFinalizer ArtifactDeleted", ""},
-		{"is done, and its result lost", 0, func(w *State) { done(w); w.DeleteJob = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
-		{"was done by somebody else", 0, func(w *State) { done(w); w.DeleteJob = job(withFailure(ReasonNotFound)) }, "DropFinalizer ArtifactDeleted", ""},
-		{"gives up", time.Minute, func(w *State) { done(w); w.DeleteJob = job(withFailure("Unreachable"), withJobFailed("x")) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
-		{"finds another cluster's artifact", time.Minute, func(w *State) { done(w); w.DeleteJob = job(withFailure("WrongCluster")) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
-		{"gives up without a word", time.Minute, func(w *State) { done(w); w.DeleteJob = job(withJobFailed("x")) }, "DropFinalizer ArtifactLeft !", "the Job failed: x"},
-		{"takes too long", 15 * time.Minute, func(w *State) { done(w); w.DeleteJob = job(unschedulable) }, "DropFinalizer ArtifactLeft !", "no node has room"},
+		{"of a volume that is gone", 0, func(w *State) { done(w); w.DestinationPVCDeleted = true }, "DropFinalizer ClaimGone", ""},
+		{"goes on", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job() }, "DeletingArtifact wake 14m0s", ""},
+		{"is tried again", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(withFailure("Unreachable")) }, "DeletingArtifact wake 14m0s", "it is so"},
+		{"cannot be tried", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(unschedulable) }, "DeletingArtifact wake 14m0s", "no node has room"},
+		{"is done", 0, func(w *State) { done(w); w.ArtifactDeleteJob = job(withResult(`{"ok":true}`)) }, "DropFinalizer ArtifactDeleted", ""},
+		{"is done, and its result lost", 0, func(w *State) { done(w); w.ArtifactDeleteJob = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
+		{"was done by somebody else", 0, func(w *State) { done(w); w.ArtifactDeleteJob = job(withFailure(ReasonNotFound)) }, "DropFinalizer ArtifactDeleted", ""},
+		{"gives up", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(withFailure("Unreachable"), withJobFailed("x")) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
+		{"finds another cluster's artifact", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(withFailure("WrongCluster")) }, "DropFinalizer ArtifactLeft !", "remains in the destination: it is so"},
+		{"gives up without a word", time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(withJobFailed("x")) }, "DropFinalizer ArtifactLeft !", "the Job failed: x"},
+		{"takes too long", 15 * time.Minute, func(w *State) { done(w); w.ArtifactDeleteJob = job(unschedulable) }, "DropFinalizer ArtifactLeft !", "no node has room"},
 		{"could never be tried", 15 * time.Minute, done, "DropFinalizer ArtifactLeft !", "the deletion timed out before its Job could be created"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := stateAtAge(tc.age)
-			w.Deleting, w.DeletingAt, w.HasFinalizer, w.DeleteArtifact, w.OtherBackupRemains = true, epoch, true, true, true
+			w.Deleting, w.DeletionRequestedAt, w.HasFinalizer, w.ShouldDeleteArtifact, w.OtherBackupRemains = true, epoch, true, true, true
 			if tc.set != nil {
 				tc.set(&w)
 			}
@@ -202,7 +211,7 @@ func expect(t *testing.T, w State, want, says string) {
 	if got := formatDecision(w, d); got != want || !strings.Contains(d.Message, says) {
 		t.Errorf("got %q (%s), want %q that says %q", got, d.Message, want, says)
 	}
-	if (d.Outcome == Complete) != (d.Manifest != nil) {
+	if (d.Outcome == OutcomeComplete) != (d.Manifest != nil) {
 		t.Errorf("outcome %q with the manifest %v", d.Outcome, d.Manifest)
 	}
 }
@@ -213,16 +222,16 @@ func TestEveryBackupFinishes(t *testing.T) {
 	for name, set := range map[string]func(*State){
 		"nothing runs":          func(w *State) { w.BackupJob = job(unschedulable) },
 		"nothing ends":          func(w *State) { w.BackupJob = job() },
-		"nothing is there":      func(w *State) { w.Blocker = &Blocker{Reason: "X", NeedsUser: true} },
-		"nobody answers":        func(w *State) { w.Blocker = &Blocker{Reason: "X"} },
+		"nothing is there":      func(w *State) { w.StartBlocker = &Blocker{Reason: "X", NeedsUserAction: true} },
+		"nobody answers":        func(w *State) { w.StartBlocker = &Blocker{Reason: "X"} },
 		"everything is refused": func(w *State) { w.BackupJob = job(withFailure("Unreachable")) },
 	} {
 		w := stateAtAge(0)
 		set(&w)
 		for range 10 {
 			d := Next(w)
-			if d.Outcome == Failed {
-				w.Outcome = Failed
+			if d.Outcome == OutcomeFailed {
+				w.Outcome = OutcomeFailed
 				break
 			}
 			if !d.RequeueAt.After(w.Now) {
@@ -230,14 +239,14 @@ func TestEveryBackupFinishes(t *testing.T) {
 			}
 			w.Now = d.RequeueAt
 		}
-		if w.Outcome != Failed {
+		if w.Outcome != OutcomeFailed {
 			t.Errorf("%s: there is no end", name)
 		}
 	}
 }
 
 func TestParseResult(t *testing.T) {
-	r, err := ParseResult(goodResult)
+	r, err := ParseJobResult(goodResult)
 	if err != nil || r.Manifest == nil {
 		t.Fatal(r, err)
 	}
@@ -247,15 +256,15 @@ func TestParseResult(t *testing.T) {
 	if *r.Manifest != want || r.Manifest.CreatedAt.Unix() != epoch.Unix()+30 {
 		t.Errorf("got %+v", *r.Manifest)
 	}
-	r, err = ParseResult(`{"ok":false,"reason":"not a word!","message":"` + strings.Repeat("ä", maxMessageBytes) + `"}`)
-	if err != nil || r.Reason != "notaword" || len(r.Message) > maxMessageBytes+8 || !strings.HasSuffix(r.Message, "ä ...") {
+	r, err = ParseJobResult(`{"ok":false,"reason":"not a word!","message":"` + strings.Repeat("ä", maxJobMessageBytes) + `"}`)
+	if err != nil || r.Reason != "notaword" || len(r.Message) > maxJobMessageBytes+8 || !strings.HasSuffix(r.Message, "ä ...") {
 		t.Errorf("got %+v, %v", r, err)
 	}
-	if r, err = ParseResult(`{}`); err != nil || r.OK || r.Reason != "Failed" {
+	if r, err = ParseJobResult(`{}`); err != nil || r.Succeeded || r.Reason != "Failed" {
 		t.Errorf("got %+v, %v", r, err)
 	}
 	for _, text := range []string{"", "killed", `{"ok":`} {
-		if _, err := ParseResult(text); err == nil {
+		if _, err := ParseJobResult(text); err == nil {
 			t.Errorf("%q is taken for a result", text)
 		}
 	}

@@ -17,22 +17,22 @@ type ScheduleState struct {
 	Suspended      bool
 	// ReplaceRunningBackup is true if a running backup is deleted when the next one is due. Otherwise the
 	// next one waits.
-	Replace bool
+	ReplaceRunningBackup bool
 	// StartingDeadline is how late a backup may start, or 0 for no limit.
 	StartingDeadline time.Duration
 	// BackupTimeout is how long each backup may take.
-	Deadline time.Duration
+	BackupTimeout time.Duration
 	// LastScheduledAt is the scheduled time of the last backup, according to the status.
-	LastScheduled time.Time
+	LastScheduledAt time.Time
 	// BackupNowAnnotation is the value of the annotation that requests an immediate backup.
 	// LastHandledBackupNow is the last value that the operator has handled.
-	BackupNow, HandledBackupNow string
+	BackupNowAnnotation, LastHandledBackupNow string
 	// LastArchiveGapAt is the time of the last gap in the change archive, or zero if there was none.
 	// LastGapBackupName names the last backup that was created because of a gap.
-	LastGap   time.Time
-	GapBackup string
+	LastArchiveGapAt  time.Time
+	LastGapBackupName string
 	// Retention is nil if every complete backup is kept.
-	Retention *Retention
+	Retention *RetentionPolicy
 	// Backups are the existing backups that the schedule has created.
 	Backups []ScheduledBackup
 }
@@ -45,28 +45,28 @@ type ScheduledBackup struct {
 	ScheduledAt time.Time
 	Outcome     Outcome
 	// FailureReason is the failure reason of a failed backup.
-	Reason   string
-	Deleting bool
+	FailureReason string
+	Deleting      bool
 	// ClusterID identifies the cluster that a complete backup was taken from. A cluster that is recreated
 	// under the same name has a different ID.
 	ClusterID string
 	// NeededByRestore is true if an unfinished restore still needs the backup.
-	InUse bool
+	NeededByRestore bool
 }
 
 // retentionTime returns the time by which retention orders the backup.
-func (m ScheduledBackup) effectiveTime() time.Time {
+func (m ScheduledBackup) retentionTime() time.Time {
 	if m.ScheduledAt.IsZero() {
 		return m.CreatedAt
 	}
 	return m.ScheduledAt
 }
 
-func (m ScheduledBackup) running() bool { return m.Outcome == "" && !m.Deleting }
+func (m ScheduledBackup) isRunning() bool { return m.Outcome == "" && !m.Deleting }
 
 // RetentionPolicy selects the complete backups to keep; see v1alpha1.BackupRetention.
-type Retention struct {
-	KeepLast, Daily, Weekly, Monthly, MinKeep int
+type RetentionPolicy struct {
+	KeepLast, KeepDaily, KeepWeekly, KeepMonthly, MinKeep int
 }
 
 // maxFailedBackups is how many failed backups a schedule keeps.
@@ -88,45 +88,45 @@ type ScheduleDecision struct {
 	Action ScheduleAction
 	// BackupName is the backup to create or delete. BackupUID identifies the backup to delete, because names
 	// can be reused.
-	Name, UID string
+	BackupName, BackupUID string
 	// ScheduledAt is the scheduled time of the backup to create, or zero for an on-demand backup.
 	ScheduledAt     time.Time
 	Reason, Message string
 	// LastScheduledAt, LastHandledBackupNow and LastGapBackupName must be written to the status once the step
 	// has succeeded.
-	LastScheduled               time.Time
-	HandledBackupNow, GapBackup string
+	LastScheduledAt                         time.Time
+	LastHandledBackupNow, LastGapBackupName string
 	// RequeueAt is the latest time for the next reconcile. If it is zero, only a change triggers one.
 	RequeueAt time.Time
 }
 
 // NextForSchedule returns the next step for a MetaStoreBackupSchedule.
 func NextForSchedule(w ScheduleState) ScheduleDecision {
-	d := ScheduleDecision{LastScheduled: w.lastScheduled(), HandledBackupNow: w.HandledBackupNow, GapBackup: w.GapBackup}
+	d := ScheduleDecision{LastScheduledAt: w.lastScheduledTime(), LastHandledBackupNow: w.LastHandledBackupNow, LastGapBackupName: w.LastGapBackupName}
 	if !w.Suspended {
 		d.RequeueAt = w.Cron.Next(w.Now)
 	}
-	if w.BackupNow != "" && w.BackupNow != w.HandledBackupNow {
-		name := fmt.Sprintf("%s-now-%s", w.Name, shortHash(w.BackupNow))
+	if w.BackupNowAnnotation != "" && w.BackupNowAnnotation != w.LastHandledBackupNow {
+		name := fmt.Sprintf("%s-now-%s", w.Name, shortHash(w.BackupNowAnnotation))
 		if !w.hasBackup(name) {
-			if d = w.start(d, name, "BackupNow", "An on-demand backup was requested"); d.Action == CreateBackup {
-				d.HandledBackupNow = w.BackupNow
+			if d = w.planBackupCreation(d, name, "BackupNow", "An on-demand backup was requested"); d.Action == CreateBackup {
+				d.LastHandledBackupNow = w.BackupNowAnnotation
 			}
 			return d
 		}
-		d.HandledBackupNow = w.BackupNow
+		d.LastHandledBackupNow = w.BackupNowAnnotation
 	}
-	if due := w.pendingTime(); !due.IsZero() {
-		if name := w.nameAt(due); !w.hasBackup(name) {
-			if d = w.start(d, name, "Scheduled", fmt.Sprintf("A backup was scheduled for %s", due.Format(time.RFC3339))); d.Action == CreateBackup {
-				d.ScheduledAt, d.LastScheduled = due, due
+	if due := w.pendingScheduledTime(); !due.IsZero() {
+		if name := w.backupNameAt(due); !w.hasBackup(name) {
+			if d = w.planBackupCreation(d, name, "Scheduled", fmt.Sprintf("A backup was scheduled for %s", due.Format(time.RFC3339))); d.Action == CreateBackup {
+				d.ScheduledAt, d.LastScheduledAt = due, due
 			}
 			return d
 		}
-		d.LastScheduled = due
+		d.LastScheduledAt = due
 	}
-	if m, why := w.nextToPrune(); m != nil {
-		d.Action, d.Name, d.UID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Retention", why
+	if m, why := w.nextBackupToPrune(); m != nil {
+		d.Action, d.BackupName, d.BackupUID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Retention", why
 		return d
 	}
 	return w.planGapBackup(d)
@@ -136,30 +136,30 @@ func NextForSchedule(w ScheduleState) ScheduleDecision {
 // finish, so this step has the lowest priority and never replaces a running backup.
 func (w ScheduleState) planGapBackup(d ScheduleDecision) ScheduleDecision {
 	name := w.gapBackupName()
-	if name == "" || name == w.GapBackup {
+	if name == "" || name == w.LastGapBackupName {
 		return d
 	}
 	if !w.hasBackup(name) {
-		w.Replace = false
-		if d = w.start(d, name, "Gap", "The change archive has a gap, so an immediate backup is needed"); d.Action != CreateBackup {
+		w.ReplaceRunningBackup = false
+		if d = w.planBackupCreation(d, name, "Gap", "The change archive has a gap, so an immediate backup is needed"); d.Action != CreateBackup {
 			return d
 		}
 	}
-	d.GapBackup = name
+	d.LastGapBackupName = name
 	return d
 }
 
 // lastScheduledTime returns the scheduled time of the newest backup, according to the status and the backups
 // themselves. Times in the future come from a wrong clock, and are ignored because they would stall the
 // schedule.
-func (w *ScheduleState) lastScheduled() time.Time {
+func (w *ScheduleState) lastScheduledTime() time.Time {
 	var last time.Time
 	note := func(t time.Time) {
 		if t.After(last) && !t.After(w.Now) {
 			last = t
 		}
 	}
-	note(w.LastScheduled)
+	note(w.LastScheduledAt)
 	for _, m := range w.Backups {
 		note(m.ScheduledAt)
 	}
@@ -168,35 +168,35 @@ func (w *ScheduleState) lastScheduled() time.Time {
 
 // pendingScheduledTime returns the latest scheduled time for which no backup has been created, or zero if
 // there is none. Earlier missed times are skipped.
-func (w *ScheduleState) pendingTime() time.Time {
+func (w *ScheduleState) pendingScheduledTime() time.Time {
 	if w.Suspended {
 		return time.Time{}
 	}
 	after := w.CreatedAt
-	if last := w.lastScheduled(); last.After(after) {
+	if last := w.lastScheduledTime(); last.After(after) {
 		after = last
 	}
 	if w.StartingDeadline > 0 && w.Now.Add(-w.StartingDeadline).After(after) {
 		after = w.Now.Add(-w.StartingDeadline)
 	}
-	return w.Cron.Latest(after, w.Now)
+	return w.Cron.LatestTimeBetween(after, w.Now)
 }
 
 // backupNameAt returns the name of the backup for a scheduled time. The name is deterministic, so that a
 // retry does not create a second backup.
-func (w *ScheduleState) nameAt(due time.Time) string {
+func (w *ScheduleState) backupNameAt(due time.Time) string {
 	return w.Name + "-" + due.UTC().Format("200601021504")
 }
 
 // gapBackupNameInfix follows the schedule's name in the name of a backup that was created because of a gap.
-const gapInfix = "-gap-"
+const gapBackupNameInfix = "-gap-"
 
 // gapBackupName returns the name of the backup for the last gap, or "" if there was no gap.
 func (w *ScheduleState) gapBackupName() string {
-	if w.LastGap.IsZero() {
+	if w.LastArchiveGapAt.IsZero() {
 		return ""
 	}
-	return w.Name + gapInfix + w.LastGap.UTC().Format("20060102150405")
+	return w.Name + gapBackupNameInfix + w.LastArchiveGapAt.UTC().Format("20060102150405")
 }
 
 func shortHash(value string) string {
@@ -209,35 +209,35 @@ func (w *ScheduleState) hasBackup(name string) bool {
 }
 
 // planBackupCreation creates a backup once no other backup of the schedule is running.
-func (w *ScheduleState) start(d ScheduleDecision, name, reason, why string) ScheduleDecision {
+func (w *ScheduleState) planBackupCreation(d ScheduleDecision, name, reason, why string) ScheduleDecision {
 	for _, m := range w.Backups {
 		switch {
-		case !m.running():
-		case w.Replace:
-			d.Action, d.Name, d.UID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Replaced", fmt.Sprintf("%s; replacing backup %s, which is still running", why, m.Name)
+		case !m.isRunning():
+		case w.ReplaceRunningBackup:
+			d.Action, d.BackupName, d.BackupUID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Replaced", fmt.Sprintf("%s; replacing backup %s, which is still running", why, m.Name)
 			return d
 		default:
 			d.Reason, d.Message = "Forbidden", fmt.Sprintf("%s; waiting for backup %s to finish", why, m.Name)
 			return d
 		}
 	}
-	d.Action, d.Name, d.Reason, d.Message = CreateBackup, name, reason, why
+	d.Action, d.BackupName, d.Reason, d.Message = CreateBackup, name, reason, why
 	return d
 }
 
 // nextBackupToPrune returns the oldest backup that retention does not keep, and the reason. It returns nil if
 // there is none.
-func (w *ScheduleState) nextToPrune() (*ScheduledBackup, string) {
-	complete, failedBackups := w.pastBackups(Complete), w.pastBackups(Failed)
+func (w *ScheduleState) nextBackupToPrune() (*ScheduledBackup, string) {
+	complete, failedBackups := w.pastBackups(OutcomeComplete), w.pastBackups(OutcomeFailed)
 	if len(failedBackups) > maxFailedBackups {
 		return &failedBackups[len(failedBackups)-1], fmt.Sprintf("Deleting the backup, because only the last %d failed backups are kept", maxFailedBackups)
 	}
 	if w.Retention == nil {
 		return nil, ""
 	}
-	keep := w.retained(complete)
+	keep := w.retainedBackupNames(complete)
 	for _, m := range slices.Backward(complete) {
-		if !keep[m.Name] && !m.InUse {
+		if !keep[m.Name] && !m.NeededByRestore {
 			return &m, "Deleting the backup, because no retention rule keeps it"
 		}
 	}
@@ -248,10 +248,10 @@ func (w *ScheduleState) nextToPrune() (*ScheduledBackup, string) {
 // wrong clock. Those are kept until their time has passed, but retention ignores them: otherwise every new
 // backup would look older than they are, and be pruned.
 func (w *ScheduleState) pastBackups(o Outcome) []ScheduledBackup {
-	return slices.DeleteFunc(w.newestFirst(o), func(m ScheduledBackup) bool { return m.effectiveTime().After(w.Now) })
+	return slices.DeleteFunc(w.backupsNewestFirst(o), func(m ScheduledBackup) bool { return m.retentionTime().After(w.Now) })
 }
 
-func (w *ScheduleState) newestFirst(o Outcome) []ScheduledBackup {
+func (w *ScheduleState) backupsNewestFirst(o Outcome) []ScheduledBackup {
 	var out []ScheduledBackup
 	for _, m := range w.Backups {
 		if m.Outcome == o && !m.Deleting {
@@ -259,7 +259,7 @@ func (w *ScheduleState) newestFirst(o Outcome) []ScheduledBackup {
 		}
 	}
 	slices.SortFunc(out, func(a, b ScheduledBackup) int {
-		if c := b.effectiveTime().Compare(a.effectiveTime()); c != 0 {
+		if c := b.retentionTime().Compare(a.retentionTime()); c != 0 {
 			return c
 		}
 		return strings.Compare(b.Name, a.Name)
@@ -275,14 +275,14 @@ const maxRetainedClusters = 4
 //
 // Invariant: the newest backup of the current cluster, and of each of its recent predecessors, is always
 // kept. After a cluster was lost and recreated, that backup is the only copy of its data.
-func (w *ScheduleState) retained(complete []ScheduledBackup) map[string]bool {
+func (w *ScheduleState) retainedBackupNames(complete []ScheduledBackup) map[string]bool {
 	r, keep := w.Retention, map[string]bool{}
 	last := newestPerCluster(complete)
 	for _, m := range last[:min(len(last), maxRetainedClusters)] {
 		keep[m.Name] = true
 	}
 	// Backups triggered by frequent gaps in the change archive must not displace the backups of earlier days.
-	planned := slices.DeleteFunc(slices.Clone(complete), func(m ScheduledBackup) bool { return strings.HasPrefix(m.Name, w.Name+gapInfix) })
+	planned := slices.DeleteFunc(slices.Clone(complete), func(m ScheduledBackup) bool { return strings.HasPrefix(m.Name, w.Name+gapBackupNameInfix) })
 	for _, newest := range [][]ScheduledBackup{complete, planned} {
 		for _, m := range newest[:min(len(newest), max(1, r.KeepLast, r.MinKeep))] {
 			keep[m.Name] = true
@@ -291,10 +291,10 @@ func (w *ScheduleState) retained(complete []ScheduledBackup) map[string]bool {
 	for _, rule := range []struct {
 		count  int
 		period func(time.Time) string
-	}{{r.Daily, w.Cron.day}, {r.Weekly, w.Cron.week}, {r.Monthly, w.Cron.month}} {
+	}{{r.KeepDaily, w.Cron.dayKey}, {r.KeepWeekly, w.Cron.weekKey}, {r.KeepMonthly, w.Cron.monthKey}} {
 		seen := map[string]bool{}
 		for _, m := range complete {
-			period := rule.period(m.effectiveTime())
+			period := rule.period(m.retentionTime())
 			if !seen[period] && len(seen) < rule.count {
 				seen[period] = true
 				keep[m.Name] = true
@@ -320,40 +320,40 @@ func newestPerCluster(complete []ScheduledBackup) []ScheduledBackup {
 type Freshness struct {
 	// BackupExpected is false if no backup is expected, because the schedule is suspended or its first
 	// scheduled time has not come.
-	Applicable, Current bool
-	Reason, Message     string
+	BackupExpected, UpToDate bool
+	Reason, Message          string
 }
 
 // ReasonClusterChanged is the condition reason while retention keeps a backup of a previous cluster with the
 // same name.
-const ClusterChanged = "ClusterChanged"
+const ReasonClusterChanged = "ClusterChanged"
 
 // CheckFreshness evaluates whether the backups of a schedule are up to date.
 func CheckFreshness(w ScheduleState) Freshness {
 	if w.Suspended {
 		return Freshness{Reason: "Suspended", Message: fmt.Sprintf("Schedule %s is suspended", w.Name)}
 	}
-	complete := w.pastBackups(Complete)
-	due := w.Cron.Latest(w.CreatedAt, w.Now)
-	if !due.IsZero() && w.Now.Before(due.Add(w.Deadline)) && (len(complete) == 0 || complete[0].effectiveTime().Before(due)) {
-		due = w.Cron.Latest(w.CreatedAt, due.Add(-time.Second)) // the latest scheduled backup is still within its deadline
+	complete := w.pastBackups(OutcomeComplete)
+	due := w.Cron.LatestTimeBetween(w.CreatedAt, w.Now)
+	if !due.IsZero() && w.Now.Before(due.Add(w.BackupTimeout)) && (len(complete) == 0 || complete[0].retentionTime().Before(due)) {
+		due = w.Cron.LatestTimeBetween(w.CreatedAt, due.Add(-time.Second)) // the latest scheduled backup is still within its deadline
 	}
 	last := newestPerCluster(complete)
 	switch {
-	case len(last) > 1 && !last[0].effectiveTime().Before(due) && w.Retention != nil:
-		return Freshness{Applicable: true, Current: true, Reason: ClusterChanged, Message: fmt.Sprintf(
+	case len(last) > 1 && !last[0].retentionTime().Before(due) && w.Retention != nil:
+		return Freshness{BackupExpected: true, UpToDate: true, Reason: ReasonClusterChanged, Message: fmt.Sprintf(
 			"Backup %s of schedule %s is complete; backup %s is the last one from before the cluster was recreated or restored, and is "+
 				"kept until you delete it",
 			last[0].Name, w.Name, last[1].Name)}
-	case len(complete) > 0 && !complete[0].effectiveTime().Before(due):
-		return Freshness{Applicable: true, Current: true, Reason: "Current", Message: fmt.Sprintf("Backup %s of schedule %s is complete", complete[0].Name, w.Name)}
+	case len(complete) > 0 && !complete[0].retentionTime().Before(due):
+		return Freshness{BackupExpected: true, UpToDate: true, Reason: "Current", Message: fmt.Sprintf("Backup %s of schedule %s is complete", complete[0].Name, w.Name)}
 	case due.IsZero():
 		return Freshness{Reason: "NotDueYet", Message: fmt.Sprintf("No backup of schedule %s is due yet", w.Name)}
 	}
-	c := Freshness{Applicable: true, Reason: "BackupMissing", Message: fmt.Sprintf("Schedule %s has not completed the backup that was due at %s", w.Name, due.UTC().Format(time.RFC3339))}
-	if failedBackups := w.pastBackups(Failed); len(failedBackups) > 0 && !failedBackups[0].effectiveTime().Before(due) {
+	c := Freshness{BackupExpected: true, Reason: "BackupMissing", Message: fmt.Sprintf("Schedule %s has not completed the backup that was due at %s", w.Name, due.UTC().Format(time.RFC3339))}
+	if failedBackups := w.pastBackups(OutcomeFailed); len(failedBackups) > 0 && !failedBackups[0].retentionTime().Before(due) {
 		c.Reason = "BackupFailed"
-		c.Message += fmt.Sprintf("; backup %s failed: %s", failedBackups[0].Name, failedBackups[0].Reason)
+		c.Message += fmt.Sprintf("; backup %s failed: %s", failedBackups[0].Name, failedBackups[0].FailureReason)
 	}
 	return c
 }

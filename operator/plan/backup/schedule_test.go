@@ -29,7 +29,7 @@ func newScheduleSim(t *testing.T, line, zone, start string) *scheduleSim {
 		t.Fatal(err)
 	}
 	now := at(t, start)
-	return &scheduleSim{t: t, finishAt: map[string]time.Time{}, w: ScheduleState{Name: "s", Now: now, CreatedAt: now, Cron: table, Deadline: time.Hour}}
+	return &scheduleSim{t: t, finishAt: map[string]time.Time{}, w: ScheduleState{Name: "s", Now: now, CreatedAt: now, Cron: table, BackupTimeout: time.Hour}}
 }
 
 func at(t *testing.T, text string) time.Time {
@@ -46,22 +46,22 @@ func (c *scheduleSim) settle() ScheduleDecision {
 	for range 1000 {
 		for i := range c.w.Backups {
 			if m := &c.w.Backups[i]; m.Outcome == "" && !c.w.Now.Before(c.finishAt[m.Name]) {
-				m.Outcome, m.ClusterID = Complete, c.cluster
+				m.Outcome, m.ClusterID = OutcomeComplete, c.cluster
 				if c.fails {
-					m.Outcome, m.Reason, m.ClusterID = Failed, "DestinationFull", ""
+					m.Outcome, m.FailureReason, m.ClusterID = OutcomeFailed, "DestinationFull", ""
 				}
 			}
 		}
 		d := NextForSchedule(c.w)
-		c.w.LastScheduled, c.w.HandledBackupNow, c.w.GapBackup = d.LastScheduled, d.HandledBackupNow, d.GapBackup
+		c.w.LastScheduledAt, c.w.LastHandledBackupNow, c.w.LastGapBackupName = d.LastScheduledAt, d.LastHandledBackupNow, d.LastGapBackupName
 		switch d.Action {
 		case CreateBackup:
-			c.created = append(c.created, strings.TrimPrefix(d.Name, "s-"))
-			c.finishAt[d.Name] = c.w.Now.Add(c.duration)
-			c.w.Backups = append(c.w.Backups, ScheduledBackup{Name: d.Name, CreatedAt: c.w.Now, ScheduledAt: d.ScheduledAt})
+			c.created = append(c.created, strings.TrimPrefix(d.BackupName, "s-"))
+			c.finishAt[d.BackupName] = c.w.Now.Add(c.duration)
+			c.w.Backups = append(c.w.Backups, ScheduledBackup{Name: d.BackupName, CreatedAt: c.w.Now, ScheduledAt: d.ScheduledAt})
 		case RemoveBackup:
-			c.created = append(c.created, "-"+strings.TrimPrefix(d.Name, "s-"))
-			c.w.Backups = slices.DeleteFunc(c.w.Backups, func(m ScheduledBackup) bool { return m.Name == d.Name })
+			c.created = append(c.created, "-"+strings.TrimPrefix(d.BackupName, "s-"))
+			c.w.Backups = slices.DeleteFunc(c.w.Backups, func(m ScheduledBackup) bool { return m.Name == d.BackupName })
 		default:
 			return d
 		}
@@ -169,7 +169,7 @@ func TestScheduleSuspended(t *testing.T) {
 	c.w.Suspended = true
 	c.until("2026-01-01T09:10:00Z")
 	c.expect()
-	c.w.BackupNow = "please"
+	c.w.BackupNowAnnotation = "please"
 	c.settle()
 	c.expect("now-" + shortHash("please"))
 	c.w.Suspended = false
@@ -180,15 +180,15 @@ func TestScheduleSuspended(t *testing.T) {
 func TestScheduleBackupNow(t *testing.T) {
 	c := newScheduleSim(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
 	for _, word := range []string{"a", "a", "b"} {
-		c.w.BackupNow = word
+		c.w.BackupNowAnnotation = word
 		c.settle()
 	}
 	c.expect("now-"+shortHash("a"), "now-"+shortHash("b"))
-	c.w.HandledBackupNow = "" // the status is lost
+	c.w.LastHandledBackupNow = "" // the status is lost
 	c.settle()
 	c.expect()
-	if c.w.HandledBackupNow != "b" {
-		t.Errorf("remembers %q", c.w.HandledBackupNow)
+	if c.w.LastHandledBackupNow != "b" {
+		t.Errorf("remembers %q", c.w.LastHandledBackupNow)
 	}
 }
 
@@ -198,7 +198,7 @@ func TestScheduleConcurrency(t *testing.T) {
 	c.until("2026-01-01T01:00:00Z")
 	c.expect("202601010010", "202601010030", "202601010100") // the second starts at :35, the third immediately
 	c = newScheduleSim(t, "*/10 * * * *", "", "2026-01-01T00:05:00Z")
-	c.w.Replace, c.duration = true, 25*time.Minute
+	c.w.ReplaceRunningBackup, c.duration = true, 25*time.Minute
 	c.until("2026-01-01T00:30:00Z")
 	c.expect("202601010010", "-202601010010", "202601010020", "-202601010020", "202601010030")
 }
@@ -207,7 +207,7 @@ func TestScheduleSurvivesALostStatus(t *testing.T) {
 	c := newScheduleSim(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
 	c.until("2026-01-01T02:10:00Z")
 	c.expect("202601010100", "202601010200")
-	c.w.LastScheduled = time.Time{}
+	c.w.LastScheduledAt = time.Time{}
 	c.settle()
 	c.expect()
 }
@@ -215,7 +215,7 @@ func TestScheduleSurvivesALostStatus(t *testing.T) {
 // remaining returns the names of the complete backups that still exist.
 func (c *scheduleSim) remaining() []string {
 	var out []string
-	for _, m := range c.w.newestFirst(Complete) {
+	for _, m := range c.w.backupsNewestFirst(OutcomeComplete) {
 		out = append(out, strings.TrimPrefix(m.Name, "s-"))
 	}
 	slices.Reverse(out)
@@ -225,15 +225,15 @@ func (c *scheduleSim) remaining() []string {
 func TestRetention(t *testing.T) {
 	for _, tc := range []struct {
 		name string
-		r    Retention
+		r    RetentionPolicy
 		want []string
 	}{
-		{"the last", Retention{KeepLast: 2}, []string{"202603312000", "202604010800"}},
-		{"one of each day", Retention{Daily: 3}, []string{"202603302000", "202603312000", "202604010800"}},
-		{"one of each week", Retention{Weekly: 2}, []string{"202603292000", "202604010800"}},
-		{"one of each month", Retention{Monthly: 4}, []string{"202601312000", "202602282000", "202603312000", "202604010800"}},
-		{"several rules", Retention{KeepLast: 1, Daily: 2, Monthly: 2}, []string{"202603312000", "202604010800"}},
-		{"at least so many", Retention{Daily: 1, MinKeep: 3}, []string{"202603310800", "202603312000", "202604010800"}},
+		{"the last", RetentionPolicy{KeepLast: 2}, []string{"202603312000", "202604010800"}},
+		{"one of each day", RetentionPolicy{KeepDaily: 3}, []string{"202603302000", "202603312000", "202604010800"}},
+		{"one of each week", RetentionPolicy{KeepWeekly: 2}, []string{"202603292000", "202604010800"}},
+		{"one of each month", RetentionPolicy{KeepMonthly: 4}, []string{"202601312000", "202602282000", "202603312000", "202604010800"}},
+		{"several rules", RetentionPolicy{KeepLast: 1, KeepDaily: 2, KeepMonthly: 2}, []string{"202603312000", "202604010800"}},
+		{"at least so many", RetentionPolicy{KeepDaily: 1, MinKeep: 3}, []string{"202603310800", "202603312000", "202604010800"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			c := newScheduleSim(t, "0 8,20 * * *", "", "2026-01-20T00:00:00Z")
@@ -248,14 +248,14 @@ func TestRetention(t *testing.T) {
 
 func TestRetentionKeepsBackupsInUse(t *testing.T) {
 	c := newScheduleSim(t, "0 8 * * *", "", "2026-01-01T09:00:00Z")
-	c.w.Retention = &Retention{KeepLast: 1}
+	c.w.Retention = &RetentionPolicy{KeepLast: 1}
 	c.until("2026-01-02T09:00:00Z")
-	c.w.Backups[0].InUse = true
+	c.w.Backups[0].NeededByRestore = true
 	c.until("2026-01-04T09:00:00Z")
 	if got := strings.Join(c.remaining(), " "); got != "202601020800 202601040800" {
 		t.Errorf("left are %s", got)
 	}
-	c.w.Backups[0].InUse = false
+	c.w.Backups[0].NeededByRestore = false
 	c.settle()
 	if got := strings.Join(c.remaining(), " "); got != "202601040800" {
 		t.Errorf("after the restore, left are %s", got)
@@ -265,7 +265,7 @@ func TestRetentionKeepsBackupsInUse(t *testing.T) {
 // TestRetentionDaysAreLocal: half past ten in the evening in UTC is the next day in Tokyo.
 func TestRetentionDaysAreLocal(t *testing.T) {
 	c := newScheduleSim(t, "30 7,23 * * *", "Asia/Tokyo", "2026-01-01T00:00:00Z")
-	c.w.Retention = &Retention{Daily: 2}
+	c.w.Retention = &RetentionPolicy{KeepDaily: 2}
 	c.until("2026-01-03T22:30:00Z") // 7:30 of the 4th
 	if got := c.remaining(); !slices.Equal(got, []string{"202601031430", "202601032230"}) {
 		t.Errorf("left are %q", got)
@@ -276,7 +276,7 @@ func TestRetentionDaysAreLocal(t *testing.T) {
 // pruned, and do not make the schedule count as current.
 func TestRetentionAfterAClockJump(t *testing.T) {
 	c := newScheduleSim(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
-	c.w.Retention = &Retention{KeepLast: 2}
+	c.w.Retention = &RetentionPolicy{KeepLast: 2}
 	c.until("2026-01-01T03:00:00Z")
 	c.w.Now = at(t, "2036-01-01T00:00:00Z")
 	c.until("2036-01-01T02:00:00Z")
@@ -295,7 +295,7 @@ func TestRetentionAfterAClockJump(t *testing.T) {
 // until the user deletes it, and the schedule reports this.
 func TestRetentionAfterALostCluster(t *testing.T) {
 	c := newScheduleSim(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
-	c.w.Retention, c.cluster = &Retention{KeepLast: 3}, "lost"
+	c.w.Retention, c.cluster = &RetentionPolicy{KeepLast: 3}, "lost"
 	c.until("2026-01-05T04:00:00Z")
 	c.cluster = "empty"
 	c.until("2026-01-20T04:00:00Z")
@@ -303,21 +303,21 @@ func TestRetentionAfterALostCluster(t *testing.T) {
 		t.Errorf("left are %q", got)
 	}
 	got := CheckFreshness(c.w)
-	if !got.Current || got.Reason != ClusterChanged || !strings.Contains(got.Message, "backup s-202601050300 is the last one from before the cluster was recreated") {
+	if !got.UpToDate || got.Reason != ReasonClusterChanged || !strings.Contains(got.Message, "backup s-202601050300 is the last one from before the cluster was recreated") {
 		t.Errorf("says %+v", got)
 	}
 }
 
 func TestFailedBackupsAreBounded(t *testing.T) {
 	c := newScheduleSim(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
-	c.w.Retention = &Retention{KeepLast: 1}
+	c.w.Retention = &RetentionPolicy{KeepLast: 1}
 	c.until("2026-01-01T01:30:00Z")
 	c.fails = true
 	c.until("2026-01-01T23:30:00Z")
 	if got := c.remaining(); !slices.Equal(got, []string{"202601010100"}) {
 		t.Errorf("the last good backup is gone: left are %q", got)
 	}
-	if n := len(c.w.newestFirst(Failed)); n != maxFailedBackups {
+	if n := len(c.w.backupsNewestFirst(OutcomeFailed)); n != maxFailedBackups {
 		t.Errorf("%d failed backups are left, want %d", n, maxFailedBackups)
 	}
 }
@@ -330,10 +330,10 @@ func TestLastGoodBackupIsKept(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
 		c := newScheduleSim(t, fmt.Sprintf("%d */%d * * *", random.IntN(60), 1+random.IntN(12)), "America/New_York", "2026-10-01T00:00:00Z")
-		c.w.Retention = &Retention{
-			KeepLast: random.IntN(3), Daily: random.IntN(3), Weekly: random.IntN(2), Monthly: random.IntN(2), MinKeep: random.IntN(3),
+		c.w.Retention = &RetentionPolicy{
+			KeepLast: random.IntN(3), KeepDaily: random.IntN(3), KeepWeekly: random.IntN(2), KeepMonthly: random.IntN(2), MinKeep: random.IntN(3),
 		}
-		c.w.Replace, c.duration = random.IntN(2) == 0, time.Duration(random.IntN(300))*time.Minute
+		c.w.ReplaceRunningBackup, c.duration = random.IntN(2) == 0, time.Duration(random.IntN(300))*time.Minute
 		good := false
 		for range 60 {
 			c.fails = random.IntN(3) == 0
@@ -367,7 +367,7 @@ func TestCheckFreshness(t *testing.T) {
 	expect := func(now, reason string, judged, current bool) {
 		t.Helper()
 		c.w.Now = at(t, now)
-		if got := CheckFreshness(c.w); got.Reason != reason || got.Applicable != judged || got.Current != current {
+		if got := CheckFreshness(c.w); got.Reason != reason || got.BackupExpected != judged || got.UpToDate != current {
 			t.Errorf("at %s: %+v, want %s judged %t current %t", now, got, reason, judged, current)
 		}
 	}
@@ -392,7 +392,7 @@ func TestCheckFreshness(t *testing.T) {
 // destination with them.
 func TestBackupsOfPreviousClustersAreBounded(t *testing.T) {
 	c := newScheduleSim(t, "0 0 * * *", "", "2026-01-01T12:00:00Z")
-	c.w.Retention = &Retention{KeepLast: 1}
+	c.w.Retention = &RetentionPolicy{KeepLast: 1}
 	for day := 2; day < 12; day++ {
 		c.cluster = fmt.Sprint("cluster-", day)
 		c.until(fmt.Sprintf("2026-01-%02dT12:00:00Z", day))

@@ -11,17 +11,17 @@ import (
 type Alarm struct {
 	Type v1alpha1.AlarmType
 	// MemberID is the member that the alarm was raised for, or 0 for a cluster-wide alarm.
-	Member MemberID
+	MemberID MemberID
 }
 
 // planCorruptMemberRemoval handles CORRUPT alarms, which the members raise after comparing their data. It
 // removes the members whose data differs from the majority and then disarms the alarms. The cluster rejects
 // reads and writes until the alarms are disarmed, even after the corrupt member is removed.
-func corruptMembers(w *State) *Decision {
+func planCorruptMemberRemoval(w *State) *Decision {
 	corrupt := map[MemberID]bool{}
 	for _, a := range w.Alarms {
 		if a.Type == v1alpha1.AlarmCorrupt {
-			corrupt[a.Member] = true
+			corrupt[a.MemberID] = true
 		}
 	}
 	if len(corrupt) == 0 {
@@ -32,26 +32,26 @@ func corruptMembers(w *State) *Decision {
 	for _, m := range w.Members {
 		if corrupt[m.ID] {
 			corruptList = append(corruptList, m)
-		} else if !m.Learner && m.Responsive {
+		} else if !m.IsLearner && m.Responsive {
 			consistent++
 		}
-		if !m.Learner {
+		if !m.IsLearner {
 			voters++
 		}
 	}
 	switch {
-	case corrupt[0] || consistent < majority(voters):
-		return w.waitWithTimeout(opReplace, -1, 0, ReasonDataCorrupt,
+	case corrupt[0] || consistent < quorumSize(voters):
+		return w.waitWithTimeout(opReplaceMember, -1, 0, ReasonDataCorrupt,
 			"the members' data is inconsistent and no majority agrees, so reads and writes are rejected; restore a backup, or "+
 				"determine which members have the correct data, remove the others and disarm the alarm")
 	case len(corruptList) > 0:
-		return w.replaceCorrupt(corruptList[0], corrupt)
+		return w.replaceCorruptMember(corruptList[0], corrupt)
 	}
 	for _, a := range w.Alarms {
 		if a.Type == v1alpha1.AlarmCorrupt {
-			s := step(Disarm, -1)
+			s := newStep(DisarmAlarm, -1)
 			s.Alarm = a
-			return act(opReplace, -1, s, ReasonDataCorrupt, "disarming the CORRUPT alarm: corrupt member %x was removed and the remaining members are consistent", uint64(a.Member))
+			return stepDecision(opReplaceMember, -1, s, ReasonDataCorrupt, "disarming the CORRUPT alarm: corrupt member %x was removed and the remaining members are consistent", uint64(a.MemberID))
 		}
 	}
 	return nil
@@ -60,25 +60,25 @@ func corruptMembers(w *State) *Decision {
 // replaceCorruptMember removes a member whose data differs from the majority. If that member is the leader,
 // leadership is transferred first. transferLeadership cannot be used for this, because no member is ready
 // while the alarm is active.
-func (w *State) replaceCorrupt(m Member, corrupt map[MemberID]bool) *Decision {
+func (w *State) replaceCorruptMember(m Member, corrupt map[MemberID]bool) *Decision {
 	switch {
 	case m.Ordinal < 0:
-		return w.waitWithTimeout(opReplace, -1, 0, ReasonDataCorrupt, "member %x has inconsistent data but is not managed by the "+
+		return w.waitWithTimeout(opReplaceMember, -1, 0, ReasonDataCorrupt, "member %x has inconsistent data but is not managed by the "+
 			"operator; remove it manually", uint64(m.ID))
-	case w.Spec.Repair.Manual:
-		return w.waitWithTimeout(opReplace, m.Ordinal, 0, ReasonDataCorrupt, "the data of member %d is inconsistent with the other members; %s", m.Ordinal, manualRepairAdvice)
+	case w.Spec.Repair.ManualOnly:
+		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, ReasonDataCorrupt, "the data of member %d is inconsistent with the other members; %s", m.Ordinal, manualRepairAdvice)
 	}
-	if m.Leader {
+	if m.IsLeader {
 		for _, transferee := range w.Members {
-			if transferee.Learner || !transferee.Responsive || corrupt[transferee.ID] || transferee.Lag > w.Limits.MaxLag {
+			if transferee.IsLearner || !transferee.Responsive || corrupt[transferee.ID] || transferee.LagEntries > w.Limits.MaxLagEntries {
 				continue
 			}
-			s := step(MoveLeader, transferee.Ordinal)
-			s.Member = transferee.ID
-			return act(opReplace, m.Ordinal, s, ReasonDataCorrupt, "the leader, member %d, has inconsistent data; transferring leadership to member %d", m.Ordinal, transferee.Ordinal)
+			s := newStep(MoveLeader, transferee.Ordinal)
+			s.MemberID = transferee.ID
+			return stepDecision(opReplaceMember, m.Ordinal, s, ReasonDataCorrupt, "the leader, member %d, has inconsistent data; transferring leadership to member %d", m.Ordinal, transferee.Ordinal)
 		}
 	}
-	return act(opReplace, m.Ordinal, removeMemberStep(m), ReasonDataCorrupt, "the data of member %d is inconsistent with the majority; replacing the member", m.Ordinal)
+	return stepDecision(opReplaceMember, m.Ordinal, removeMemberStep(m), ReasonDataCorrupt, "the data of member %d is inconsistent with the majority; replacing the member", m.Ordinal)
 }
 
 // planNoSpaceRecovery handles a NOSPACE alarm. It compacts the revision history, which deletes no keys,
@@ -88,7 +88,7 @@ func (w *State) replaceCorrupt(m Member, corrupt map[MemberID]bool) *Decision {
 //
 // If the live data itself is too large, the volumes are expanded where the spec allows it. The quota grows
 // with the volume and takes effect when a member restarts.
-func noSpace(w *State) *Decision {
+func planNoSpaceRecovery(w *State) *Decision {
 	var alarm *Alarm
 	for i, a := range w.Alarms {
 		if a.Type == v1alpha1.AlarmNoSpace {
@@ -100,68 +100,68 @@ func noSpace(w *State) *Decision {
 	}
 	var full []Member
 	for _, m := range w.Members {
-		if m.Responsive && m.nearQuota() {
+		if m.Responsive && m.dbSizeNearQuota() {
 			full = append(full, m)
 		}
 	}
-	disarm := step(Disarm, -1)
+	disarm := newStep(DisarmAlarm, -1)
 	disarm.Alarm = *alarm
 	if len(full) == 0 {
-		return act(opFreeSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota")
+		return stepDecision(opReclaimSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota")
 	}
 	for _, m := range full {
-		if !m.Compacted && !w.inReclaimPhase(reasonCompacting, reasonDefragPending, reasonDefragmenting) {
-			d := act(opFreeSpace, m.Ordinal, step(Compact, m.Ordinal), reasonCompacting, "member %d uses %d bytes of its %d-byte quota; "+
-				"compacting the revision history (no keys are deleted)", m.Ordinal, m.DBBytes, m.QuotaBytes)
-			d.ReasonIfFailed = "CompactionFailed" // not part of a reclaim cycle, so the next reconcile retries
+		if !m.HistoryCompacted && !w.inSpaceReclaimPhase(reasonCompactingHistory, reasonDefragPending, reasonDefragmenting) {
+			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(CompactHistory, m.Ordinal), reasonCompactingHistory, "member %d uses %d bytes of its %d-byte quota; "+
+				"compacting the revision history (no keys are deleted)", m.Ordinal, m.DBSizeBytes, m.QuotaBytes)
+			d.ReasonIfStepFails = "CompactionFailed" // not part of a reclaim cycle, so the next reconcile retries
 			return d
 		}
 	}
 	if d, pending := w.pendingQuotaIncrease(); pending {
 		return d
 	}
-	if d := w.defragment(full); d != nil {
+	if d := w.defragmentNextMember(full); d != nil {
 		return d
 	}
 	for _, m := range full {
-		if m.inUseNearQuota() {
+		if m.usedBytesNearQuota() {
 			return w.raiseQuota(m)
 		}
 	}
-	return act(opFreeSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
+	return stepDecision(opReclaimSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
 }
 
 // Reasons reported during one cycle of reclaiming space: the history is compacted, then each member is
 // defragmented. Keys deleted in the meantime create new history, which the next cycle compacts.
 const (
-	reasonCompacting    = "HistoryKept"
-	reasonDefragPending = "Fragmented"
-	reasonDefragmenting = "GivingBack"
+	reasonCompactingHistory = "HistoryKept"
+	reasonDefragPending     = "Fragmented"
+	reasonDefragmenting     = "GivingBack"
 )
 
-func (w *State) inReclaimPhase(reasons ...string) bool {
-	return w.Operation.Type == opFreeSpace && slices.Contains(reasons, w.Operation.Reason)
+func (w *State) inSpaceReclaimPhase(reasons ...string) bool {
+	return w.CurrentOperation.Type == opReclaimSpace && slices.Contains(reasons, w.CurrentOperation.Reason)
 }
 
 // dbSizeNearQuota reports whether the database size has reached 90% of the quota.
-func (m Member) nearQuota() bool {
-	return m.QuotaBytes > 0 && m.DBBytes >= m.QuotaBytes-m.QuotaBytes/10
+func (m Member) dbSizeNearQuota() bool {
+	return m.QuotaBytes > 0 && m.DBSizeBytes >= m.QuotaBytes-m.QuotaBytes/10
 }
 
 // usedBytesNearQuota reports whether the data in use has reached 90% of the quota.
-func (m Member) inUseNearQuota() bool { return m.UsedBytes >= m.QuotaBytes-m.QuotaBytes/10 }
+func (m Member) usedBytesNearQuota() bool { return m.DBSizeInUseBytes >= m.QuotaBytes-m.QuotaBytes/10 }
 
 // defragmentNextMember defragments each member that is near its quota, sequentially and once per cycle. The
 // space gained is only known afterwards, because an engine may still count deleted rows as in use.
 //
 // Each defragmentation is recorded in the status before the RPC is sent. If the RPC fails or the operator
 // restarts, the same member is retried for up to DefragmentTimeout before the next member is tried.
-func (w *State) defragment(full []Member) *Decision {
-	o := w.Operation
-	if (o.Type == opFreeSpace || o.Type == opGrowStorage) && o.Reason == ReasonNoSpace {
+func (w *State) defragmentNextMember(full []Member) *Decision {
+	o := w.CurrentOperation
+	if (o.Type == opReclaimSpace || o.Type == opGrowStorage) && o.Reason == ReasonNoSpace {
 		return nil // this cycle has finished
 	}
-	pending, started := w.inReclaimPhase(reasonDefragPending), w.inReclaimPhase(reasonDefragmenting)
+	pending, started := w.inSpaceReclaimPhase(reasonDefragPending), w.inSpaceReclaimPhase(reasonDefragmenting)
 	until := o.StartedAt.Add(w.Limits.DefragmentInterval)
 	if pending {
 		until = o.StartedAt.Add(w.Limits.DefragmentTimeout)
@@ -169,15 +169,15 @@ func (w *State) defragment(full []Member) *Decision {
 	slices.SortFunc(full, func(a, b Member) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	for _, m := range full {
 		const message = "defragmenting member %d to reclaim unused space (database size: %d bytes)"
-		switch isCurrent := m.Ordinal == o.Ordinal && w.Now.Before(until); {
+		switch isCurrent := m.Ordinal == o.MemberOrdinal && w.Now.Before(until); {
 		case pending && isCurrent:
-			d := act(opFreeSpace, m.Ordinal, step(Defragment, m.Ordinal), reasonDefragmenting, message, m.Ordinal, m.DBBytes)
-			d.ReasonIfFailed = reasonDefragPending
+			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(DefragmentMember, m.Ordinal), reasonDefragmenting, message, m.Ordinal, m.DBSizeBytes)
+			d.ReasonIfStepFails = reasonDefragPending
 			return d
 		case started && isCurrent:
-			return wait(opFreeSpace, m.Ordinal, until, reasonDefragmenting, message, m.Ordinal, m.DBBytes)
-		case !pending && !started || m.Ordinal > o.Ordinal:
-			return w.waitWithTimeout(opFreeSpace, m.Ordinal, w.Limits.DefragmentTimeout, reasonDefragPending, message, m.Ordinal, m.DBBytes)
+			return waitDecision(opReclaimSpace, m.Ordinal, until, reasonDefragmenting, message, m.Ordinal, m.DBSizeBytes)
+		case !pending && !started || m.Ordinal > o.MemberOrdinal:
+			return w.waitWithTimeout(opReclaimSpace, m.Ordinal, w.Limits.DefragmentTimeout, reasonDefragPending, message, m.Ordinal, m.DBSizeBytes)
 		}
 	}
 	return nil
@@ -188,18 +188,18 @@ func (w *State) defragment(full []Member) *Decision {
 // restarts.
 func (w *State) pendingQuotaIncrease() (d *Decision, pending bool) {
 	for _, m := range w.Members {
-		cause := w.Pods[m.Ordinal].NeedsRestart
-		if cause == "" || w.Pods[m.Ordinal].Terminating {
+		cause := w.PodsByOrdinal[m.Ordinal].PendingRestartReason
+		if cause == "" || w.PodsByOrdinal[m.Ordinal].Terminating {
 			continue
 		}
-		if w.Spec.OnDelete {
-			return w.waitWithTimeout(opFreeSpace, m.Ordinal, 0, ReasonNoSpace,
+		if w.Spec.UsesOnDeleteStrategy {
+			return w.waitWithTimeout(opReclaimSpace, m.Ordinal, 0, ReasonNoSpace,
 				"member %d needs a restart %s, but spec.update.strategy is OnDelete; delete its pod", m.Ordinal, cause), true
 		}
 		return nil, true
 	}
-	if ordinal, ok := w.expandingVolume(); ok && !w.Volumes[ordinal].ExpansionStuck {
-		return w.waitWithTimeout(opGrowStorage, ordinal, w.Limits.StartTimeout, "VolumeGrows", "waiting for the volume of member %d to be expanded", ordinal), true
+	if ordinal, ok := w.expandingVolumeOrdinal(); ok && !w.VolumesByOrdinal[ordinal].ExpansionStuck {
+		return w.waitWithTimeout(opGrowStorage, ordinal, w.Limits.MemberStartTimeout, "VolumeGrows", "waiting for the volume of member %d to be expanded", ordinal), true
 	}
 	return nil, false
 }
@@ -207,37 +207,37 @@ func (w *State) pendingQuotaIncrease() (d *Decision, pending bool) {
 // raiseQuota handles live data that exceeds the quota. If the spec allows it, raiseQuota expands the volumes,
 // which also raises the quota.
 func (w *State) raiseQuota(m Member) *Decision {
-	if next := w.nextAutoGrowBytes(); next > 0 && w.Spec.QuotaFollowsVolume {
+	if next := w.nextAutoGrowBytes(); next > 0 && w.Spec.QuotaScalesWithVolume {
 		return w.expandVolumesTo(m.Ordinal, next, ReasonNoSpace)
 	}
-	return w.waitWithTimeout(opFreeSpace, m.Ordinal, 0, ReasonNoSpace,
+	return w.waitWithTimeout(opReclaimSpace, m.Ordinal, 0, ReasonNoSpace,
 		"member %d uses %d bytes of its %d-byte quota and no space can be reclaimed; delete keys, or increase "+
 			"spec.server.quotaBackendBytes or spec.storage.size (spec.storage.autoGrow does this automatically)",
-		m.Ordinal, m.DBBytes, m.QuotaBytes)
+		m.Ordinal, m.DBSizeBytes, m.QuotaBytes)
 }
 
 // nextAutoGrowBytes returns the next size for automatic volume expansion, or 0 if the volumes cannot be
 // expanded or the previous expansion is still in progress.
 func (w *State) nextAutoGrowBytes() int64 {
-	if _, ok := w.expandingVolume(); ok {
+	if _, ok := w.expandingVolumeOrdinal(); ok {
 		return 0
 	}
-	for ordinal, v := range w.Volumes {
+	for ordinal, v := range w.VolumesByOrdinal {
 		if ordinal < w.StatefulSet.Replicas && !v.Expandable {
 			return 0
 		}
 	}
-	next := min(w.Spec.AutoGrowBytes, w.Spec.VolumeBytes+w.Spec.VolumeBytes/2)
-	if next <= w.Spec.VolumeBytes {
+	next := min(w.Spec.MaxAutoGrowBytes, w.Spec.VolumeSizeBytes+w.Spec.VolumeSizeBytes/2)
+	if next <= w.Spec.VolumeSizeBytes {
 		return 0
 	}
 	return next
 }
 
 // expandingVolumeOrdinal returns the ordinal of a volume whose capacity is still below its PVC's request.
-func (w *State) expandingVolume() (ordinal int, ok bool) {
-	for _, ordinal := range sortedOrdinals(w.Volumes) {
-		if v := w.Volumes[ordinal]; ordinal < w.StatefulSet.Replicas && v.CapacityBytes < v.RequestBytes {
+func (w *State) expandingVolumeOrdinal() (ordinal int, ok bool) {
+	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
+		if v := w.VolumesByOrdinal[ordinal]; ordinal < w.StatefulSet.Replicas && v.CapacityBytes < v.RequestedBytes {
 			return ordinal, true
 		}
 	}
@@ -245,7 +245,7 @@ func (w *State) expandingVolume() (ordinal int, ok bool) {
 }
 
 func (w *State) expandVolumesTo(ordinal int, bytes int64, reason string) *Decision {
-	s := step(GrowVolume, ordinal)
-	s.Bytes = bytes
-	return act(opGrowStorage, ordinal, s, reason, "expanding the volumes from %d to %d bytes because they are too small", w.Spec.VolumeBytes, bytes)
+	s := newStep(ExpandPVC, ordinal)
+	s.VolumeSizeBytes = bytes
+	return stepDecision(opGrowStorage, ordinal, s, reason, "expanding the volumes from %d to %d bytes because they are too small", w.Spec.VolumeSizeBytes, bytes)
 }

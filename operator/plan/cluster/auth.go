@@ -1,28 +1,28 @@
 package cluster
 
 // AuthState is the desired and observed state of authentication.
-type Auth struct {
+type AuthState struct {
 	// EnabledInSpec is true if the spec enables authentication. PasswordAvailable is true if the root
 	// password could be read from the user's Secret.
-	Desired, PasswordAvailable bool
+	EnabledInSpec, PasswordAvailable bool
 	// EnabledByOperator is true if the operator has enabled authentication, or was about to.
 	EnabledByOperator bool
 	// StatusKnown is true if the members have reported their authentication status, and Enabled is that
 	// status.
-	Known, Enabled bool
+	StatusKnown, Enabled bool
 	// PasswordAccepted is true if the members accept one of the root passwords that the operator holds.
 	// PasswordUpToDate is true if the accepted password is the desired one.
-	PasswordAccepted, PasswordCurrent bool
+	PasswordAccepted, PasswordUpToDate bool
 	// ProblemReason and ProblemMessage are the condition reason and message (including the remedy) of an
 	// authentication problem. ProblemMessage is empty if there is none.
-	Reason, Problem string
+	ProblemReason, ProblemMessage string
 }
 
 // reportCredentialProblems reports problems with the root password. It does not block later stages, which
 // keep working as long as the members accept the operator's credentials.
-func credentialProblems(w *State, blocked *[]Blocked) *stageResult {
-	if w.Auth.Problem != "" {
-		*blocked = append(*blocked, Blocked{Reason: w.Auth.Reason, Message: w.Auth.Problem})
+func reportCredentialProblems(w *State, blocked *[]BlockingProblem) *stageResult {
+	if w.Auth.ProblemMessage != "" {
+		*blocked = append(*blocked, BlockingProblem{Reason: w.Auth.ProblemReason, Message: w.Auth.ProblemMessage})
 	}
 	return nil
 }
@@ -30,36 +30,36 @@ func credentialProblems(w *State, blocked *[]Blocked) *stageResult {
 // awaitCredentials prevents a new cluster from starting before its root password is available.
 func (w *State) awaitCredentials() *Decision {
 	switch {
-	case !w.Auth.Desired || w.Auth.PasswordAvailable || w.Bootstrapped:
+	case !w.Auth.EnabledInSpec || w.Auth.PasswordAvailable || w.Bootstrapped:
 		return nil
-	case w.Auth.Problem != "":
-		return w.waitWithTimeout(opSetup, -1, 0, w.Auth.Reason, "%s", w.Auth.Problem)
+	case w.Auth.ProblemMessage != "":
+		return w.waitWithTimeout(opReconcileObjects, -1, 0, w.Auth.ProblemReason, "%s", w.Auth.ProblemMessage)
 	}
-	return w.waitWithTimeout(opSetup, -1, w.Limits.ObjectTimeout, ReasonCredentialsMissing, "waiting for the root password")
+	return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, ReasonCredentialsMissing, "waiting for the root password")
 }
 
 // reportRejectedCredentials reports the case where the membership is unknown because the members reject the
 // operator's password.
-func rejectedCredentials(w *State) *Decision {
-	if w.MembershipKnown || !w.Auth.Enabled || w.Auth.PasswordAccepted || w.Auth.Problem == "" {
+func reportRejectedCredentials(w *State) *Decision {
+	if w.MembershipKnown || !w.Auth.Enabled || w.Auth.PasswordAccepted || w.Auth.ProblemMessage == "" {
 		return nil
 	}
-	return w.waitWithTimeout(opAwaitQuorum, -1, 0, w.Auth.Reason, "%s", w.Auth.Problem)
+	return w.waitWithTimeout(opAwaitQuorum, -1, 0, w.Auth.ProblemReason, "%s", w.Auth.ProblemMessage)
 }
 
 // planAuthChanges enables or disables authentication and rotates the root password. It never disables
 // authentication that someone else enabled.
-func authentication(w *State) *Decision {
+func planAuthChanges(w *State) *Decision {
 	a := w.Auth
 	switch {
-	case !a.Known:
+	case !a.StatusKnown:
 		return nil
-	case a.Desired && a.PasswordAvailable && !a.Enabled:
-		return act(opSetup, -1, step(EnableAuth, -1), "AuthDiffers", "enabling authentication with the root password from the Secret")
-	case a.Desired && a.PasswordAvailable && a.PasswordAccepted && !a.PasswordCurrent:
-		return act(opSetup, -1, step(ChangePassword, -1), "PasswordDiffers", "updating the root password to match the Secret")
-	case !a.Desired && a.EnabledByOperator && a.PasswordAccepted:
-		return act(opSetup, -1, step(DisableAuth, -1), "AuthDiffers", "disabling authentication")
+	case a.EnabledInSpec && a.PasswordAvailable && !a.Enabled:
+		return stepDecision(opReconcileObjects, -1, newStep(EnableAuth, -1), "AuthDiffers", "enabling authentication with the root password from the Secret")
+	case a.EnabledInSpec && a.PasswordAvailable && a.PasswordAccepted && !a.PasswordUpToDate:
+		return stepDecision(opReconcileObjects, -1, newStep(ChangeRootPassword, -1), "PasswordDiffers", "updating the root password to match the Secret")
+	case !a.EnabledInSpec && a.EnabledByOperator && a.PasswordAccepted:
+		return stepDecision(opReconcileObjects, -1, newStep(DisableAuth, -1), "AuthDiffers", "disabling authentication")
 	}
 	return nil
 }

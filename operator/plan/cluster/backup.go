@@ -6,20 +6,20 @@ import (
 )
 
 // RequiredBackup is a MetaStoreBackup that must complete before a cluster deletion or an image update.
-type Backup struct {
+type RequiredBackup struct {
 	// Name is the name of the MetaStoreBackup. It is set even if the object does not exist yet.
 	Name  string
 	State BackupState
 	// StatusMessage is the backup's status message. It is used while the backup is not complete.
-	Message string
+	StatusMessage string
 	// MissingRevisionCount is the number of revisions of the default keyspace that were written after a
 	// complete backup. MayMissOtherWrites is true if other keyspaces or users may have changed too.
-	MissingRevisions  int64
-	MissesOtherWrites bool
+	MissingRevisionCount int64
+	MayMissOtherWrites   bool
 	// CompletedAt is when the backup completed, or zero if it has not.
 	CompletedAt time.Time
 	// IsLastAttempt is true if the limit on automatic backups is reached, so no further one is created.
-	LastAttempt bool
+	IsLastAttempt bool
 }
 
 // BackupState is the phase of a backup.
@@ -33,140 +33,142 @@ const (
 )
 
 // HasAllWrites reports whether a complete backup contains every write to the cluster.
-func (b *Backup) HasAllWrites() bool { return b.MissingRevisions == 0 && !b.MissesOtherWrites }
+func (b *RequiredBackup) HasAllWrites() bool {
+	return b.MissingRevisionCount == 0 && !b.MayMissOtherWrites
+}
 
-func (b *Backup) describeMissing() string {
-	if b.MissingRevisions == 0 {
+func (b *RequiredBackup) describeMissingWrites() string {
+	if b.MissingRevisionCount == 0 {
 		return "writes to non-default keyspaces or to users"
 	}
-	return fmt.Sprintf("%d revisions", b.MissingRevisions)
+	return fmt.Sprintf("%d revisions", b.MissingRevisionCount)
 }
 
 // planClusterFinalizer adds the finalizer to the cluster if the deletion policy deletes the volumes or a
 // keyspace needs a final backup, and removes it otherwise. The finalizer must be in place before the cluster
 // is deleted. What happens to the volumes is decided by the spec at the time of deletion.
-func clusterFinalizer(w *State) *Decision {
-	desired := w.Spec.BackupThenDelete || w.Spec.DeleteVolumes || w.KeyspaceBackups.needFinalizer(w.HasFinalizer)
-	for _, v := range w.Volumes {
-		desired = desired || v.Owned // owner reference set by an older operator version
+func planClusterFinalizer(w *State) *Decision {
+	desired := w.Spec.BackupThenDelete || w.Spec.DeleteVolumesWithCluster || w.KeyspaceBackups.requireFinalizer(w.HasFinalizer)
+	for _, v := range w.VolumesByOrdinal {
+		desired = desired || v.OwnedByCluster // owner reference set by an older operator version
 	}
 	switch {
 	case w.HasFinalizer == desired:
 		return nil
 	case w.HasFinalizer:
-		return act(opSetup, -1, step(ReleaseDeletion, -1), "DeletionPolicy", "removing the cluster's finalizer because the volumes are retained on deletion")
+		return stepDecision(opReconcileObjects, -1, newStep(RemoveClusterFinalizer, -1), "DeletionPolicy", "removing the cluster's finalizer because the volumes are retained on deletion")
 	case w.Spec.BackupThenDelete:
-		return act(opSetup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that the cluster is backed up before deletion")
-	case w.KeyspaceBackups.needFinalizer(false):
-		return act(opSetup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that cluster deletion waits for the "+
+		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), "DeletionPolicy", "adding a finalizer so that the cluster is backed up before deletion")
+	case w.KeyspaceBackups.requireFinalizer(false):
+		return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), "DeletionPolicy", "adding a finalizer so that cluster deletion waits for the "+
 			"final backups of its keyspaces")
 	}
-	return act(opSetup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that the operator can clean up the "+
+	return stepDecision(opReconcileObjects, -1, newStep(AddClusterFinalizer, -1), "DeletionPolicy", "adding a finalizer so that the operator can clean up the "+
 		"volumes when the cluster is deleted")
 }
 
 // planPVCFinalizers adds finalizers to the PVCs if the cluster or one of its keyspaces needs a final backup.
 // Without them, deleting the namespace would delete the PVCs before a backup could start. A PVC that is
 // deleted for any other reason has its finalizer removed immediately.
-func volumeFinalizers(w *State) *Decision {
-	for _, ordinal := range sortedOrdinals(w.Volumes) {
-		switch v := w.Volumes[ordinal]; {
-		case v.Terminating && v.HasFinalizer && !w.NamespaceDeleting && !w.protectsLastCopy(ordinal):
-			return act(opSetup, ordinal, step(ReleaseVolume, ordinal), "VolumeGivenUp", "removing the finalizer from the deleted PVC of ordinal %d", ordinal)
-		case v.Terminating || v.HasFinalizer == (w.Spec.BackupThenDelete || w.KeyspaceBackups.needFinalizer(v.HasFinalizer)):
+func planPVCFinalizers(w *State) *Decision {
+	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
+		switch v := w.VolumesByOrdinal[ordinal]; {
+		case v.Terminating && v.HasFinalizer && !w.NamespaceDeleting && !w.podHoldsLastDataCopy(ordinal):
+			return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal), "VolumeGivenUp", "removing the finalizer from the deleted PVC of ordinal %d", ordinal)
+		case v.Terminating || v.HasFinalizer == (w.Spec.BackupThenDelete || w.KeyspaceBackups.requireFinalizer(v.HasFinalizer)):
 			continue
 		case v.HasFinalizer:
-			return w.releaseVolume(ordinal)
+			return w.removePVCFinalizer(ordinal)
 		}
-		return act(opSetup, ordinal, step(HoldVolume, ordinal), "DeletionPolicy", "adding a finalizer that keeps the PVC of ordinal "+
+		return stepDecision(opReconcileObjects, ordinal, newStep(AddPVCFinalizer, ordinal), "DeletionPolicy", "adding a finalizer that keeps the PVC of ordinal "+
 			"%d until its data is backed up", ordinal)
 	}
 	return nil
 }
 
-func (w *State) releaseVolume(ordinal int) *Decision {
-	return act(opSetup, ordinal, step(ReleaseVolume, ordinal), "DeletionPolicy", "removing the backup finalizer from the PVC of ordinal %d", ordinal)
+func (w *State) removePVCFinalizer(ordinal int) *Decision {
+	return stepDecision(opReconcileObjects, ordinal, newStep(RemovePVCFinalizer, ordinal), "DeletionPolicy", "removing the backup finalizer from the PVC of ordinal %d", ordinal)
 }
 
 // planFinalBackup delays the deletion of a cluster until its final backup is complete. The deletion proceeds
 // without a backup if the cluster was never bootstrapped or the user switches to another deletion policy.
-func finalBackup(w *State) *Decision {
+func planFinalBackup(w *State) *Decision {
 	if d := w.awaitKeyspaceBackups(); d != nil {
 		return d
 	}
 	b := w.FinalBackup
 	switch {
 	case !w.Spec.BackupThenDelete || b == nil:
-		return w.releaseDeletion("no final backup is required")
+		return w.allowClusterDeletion("no final backup is required")
 	case !w.Bootstrapped:
-		return w.releaseDeletion("skipping the final backup because the cluster was never bootstrapped")
+		return w.allowClusterDeletion("skipping the final backup because the cluster was never bootstrapped")
 	case b.State == BackupComplete && b.HasAllWrites() && w.MembershipKnown:
-		w.Spec.DeleteVolumes = true
-		return w.releaseDeletion("the final backup %s is complete", b.Name)
+		w.Spec.DeleteVolumesWithCluster = true
+		return w.allowClusterDeletion("the final backup %s is complete", b.Name)
 	case w.NamespaceDeleting:
-		return wait(opDelete, -1, w.Now, ReasonNamespaceDeleted,
+		return waitDecision(opDeleteCluster, -1, w.Now, ReasonNamespaceDeleted,
 			"cannot take the final backup because the namespace is being deleted, so the volumes are retained; if you need the data, "+
 				"set the reclaim policy of their PersistentVolumes to Retain; then set spec.deletionPolicy to Delete to let the deletion continue")
-	case len(w.Pods) == 0:
+	case len(w.PodsByOrdinal) == 0:
 		// The cluster is hibernated, or foreground deletion has already removed its pods.
-		return wait(opDelete, -1, w.Now, ReasonLastBackupFailed,
+		return waitDecision(opDeleteCluster, -1, w.Now, ReasonFinalBackupFailed,
 			"deletion is blocked because no member is running to take the final backup from; set spec.deletionPolicy to Retain to "+
 				"delete the cluster and keep its volumes, or to Delete to delete both")
 	case b.State == BackupMissing:
-		return act(opDelete, -1, createBackupStep(b), "LastBackup", "taking a final backup before deleting the cluster")
+		return stepDecision(opDeleteCluster, -1, createBackupStep(b), "LastBackup", "taking a final backup before deleting the cluster")
 	case b.State == BackupRunning:
-		return w.waitWithTimeout(opDelete, -1, w.Limits.BackupTimeout, "LastBackup",
-			"waiting for backup %s before deleting the cluster: %s", b.Name, b.Message)
+		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.BackupTimeout, "LastBackup",
+			"waiting for backup %s before deleting the cluster: %s", b.Name, b.StatusMessage)
 	case b.State == BackupComplete && b.HasAllWrites():
-		return w.waitWithTimeout(opDelete, -1, w.Limits.StartTimeout, "LastBackup",
+		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.MemberStartTimeout, "LastBackup",
 			"deletion is blocked because too few members respond to confirm that the final backup %s contains all writes; bring them "+
 				"back, or set spec.deletionPolicy to Retain or Delete to delete the cluster anyway", b.Name)
 	case b.State == BackupComplete:
 		advice := "stop all clients; another backup starts within ten minutes, or immediately if you delete that MetaStoreBackup"
-		if b.LastAttempt {
+		if b.IsLastAttempt {
 			advice = "no further backup will be taken automatically; stop all clients, then delete that MetaStoreBackup"
 		}
-		return wait(opDelete, -1, w.Now, ReasonLastBackupFailed,
+		return waitDecision(opDeleteCluster, -1, w.Now, ReasonFinalBackupFailed,
 			"deletion is blocked because the data has changed: the final backup %s is missing %s; %s, or set spec.deletionPolicy to "+
-				"Retain or Delete to delete the cluster anyway", b.Name, b.describeMissing(), advice)
+				"Retain or Delete to delete the cluster anyway", b.Name, b.describeMissingWrites(), advice)
 	}
-	return wait(opDelete, -1, w.Now, ReasonLastBackupFailed,
+	return waitDecision(opDeleteCluster, -1, w.Now, ReasonFinalBackupFailed,
 		"deletion is blocked because the final backup %s failed: %s; delete that MetaStoreBackup to retry, or set "+
-			"spec.deletionPolicy to Retain or Delete to delete the cluster without a backup", b.Name, b.Message)
+			"spec.deletionPolicy to Retain or Delete to delete the cluster without a backup", b.Name, b.StatusMessage)
 }
 
 // allowClusterDeletion updates the owner references and finalizers of the PVCs, and then removes the
 // cluster's finalizer.
-func (w *State) releaseDeletion(format string, args ...any) *Decision {
-	if d := volumeOwners(w); d != nil {
+func (w *State) allowClusterDeletion(format string, args ...any) *Decision {
+	if d := planPVCOwnership(w); d != nil {
 		return d
 	}
-	for _, ordinal := range sortedOrdinals(w.Volumes) {
-		if w.Volumes[ordinal].HasFinalizer {
-			return w.releaseVolume(ordinal)
+	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
+		if w.VolumesByOrdinal[ordinal].HasFinalizer {
+			return w.removePVCFinalizer(ordinal)
 		}
 	}
-	return act(opDelete, -1, step(ReleaseDeletion, -1), ReasonDeleting, format, args...)
+	return stepDecision(opDeleteCluster, -1, newStep(RemoveClusterFinalizer, -1), ReasonDeleting, format, args...)
 }
 
 // awaitPreUpdateBackup waits for the pre-update backup before the first member is restarted with a new image.
-func (w *State) awaitUpdateBackup(m Member) *Decision {
-	b := w.UpdateBackup
+func (w *State) awaitPreUpdateBackup(m Member) *Decision {
+	b := w.PreUpdateBackup
 	switch {
 	case b == nil || b.State == BackupComplete:
 		return nil
 	case b.State == BackupMissing:
-		return act(opRoll, m.Ordinal, createBackupStep(b), "PreUpdateBackup", "taking a backup before updating the members' image")
+		return stepDecision(opRollingUpdate, m.Ordinal, createBackupStep(b), "PreUpdateBackup", "taking a backup before updating the members' image")
 	case b.State == BackupRunning:
-		return w.waitWithTimeout(opRoll, m.Ordinal, w.Limits.BackupTimeout, "PreUpdateBackup", "waiting for backup %s before updating the members' image: %s", b.Name, b.Message)
+		return w.waitWithTimeout(opRollingUpdate, m.Ordinal, w.Limits.BackupTimeout, "PreUpdateBackup", "waiting for backup %s before updating the members' image: %s", b.Name, b.StatusMessage)
 	}
-	return wait(opRoll, m.Ordinal, w.Now, ReasonUpdateBackupFailed,
+	return waitDecision(opRollingUpdate, m.Ordinal, w.Now, ReasonPreUpdateBackupFailed,
 		"the image update is blocked because backup %s failed: %s; delete that MetaStoreBackup to retry, or remove "+
-			"spec.update.preUpdateBackup to continue without a backup", b.Name, b.Message)
+			"spec.update.preUpdateBackup to continue without a backup", b.Name, b.StatusMessage)
 }
 
-func createBackupStep(b *Backup) Step {
-	s := step(MakeBackup, -1)
-	s.Object = b.Name
+func createBackupStep(b *RequiredBackup) Step {
+	s := newStep(CreateBackup, -1)
+	s.ObjectName = b.Name
 	return s
 }

@@ -20,25 +20,25 @@ func (w *State) preventDataLoss(d *stageResult) *stageResult {
 		return d
 	}
 	limit, yields := time.Duration(0), yieldAlways
-	if _, anyUnhealthy := w.firstUnhealthy(-1); anyUnhealthy {
-		limit = w.Limits.StartTimeout // the step may become safe once that member is healthy
+	if _, anyUnhealthy := w.firstUnhealthyMember(-1); anyUnhealthy {
+		limit = w.Limits.MemberStartTimeout // the step may become safe once that member is healthy
 	}
-	if w.Deleting || d.Operation == opRestore || d.Operation == opRecover || w.StatefulSet == nil {
+	if w.Deleting || d.Operation == opRestore || d.Operation == opRecoverQuorum || w.StatefulSet == nil {
 		yields = yieldNever
 	}
-	return &stageResult{Decision: *w.waitWithTimeout(d.Operation, d.Ordinal, limit, d.Reason, "%s", loss), yields: yields}
+	return &stageResult{Decision: *w.waitWithTimeout(d.Operation, d.MemberOrdinal, limit, d.Reason, "%s", loss), yieldPolicy: yields}
 }
 
 // reportDataAtRisk reports members whose PVC was deleted and whose data has too few other copies. A PVC
 // deletion cannot be undone, but it takes effect only when the pod terminates, so users must be warned before
 // they restart anything.
-func dataAtRisk(w *State, blocked *[]Blocked) *stageResult {
-	if w.Leftover != "" {
+func reportDataAtRisk(w *State, blocked *[]BlockingProblem) *stageResult {
+	if w.PreviousClusterObjectName != "" {
 		return nil // the PVCs were deleted along with the previous cluster
 	}
-	for _, ordinal := range sortedOrdinals(w.Pods) {
-		if loss := w.checkDataLoss(step(DeletePod, ordinal)); loss != "" {
-			*blocked = append(*blocked, Blocked{Reason: ReasonDataAtRisk, Message: loss, BlocksProgress: true})
+	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
+		if loss := w.checkDataLoss(newStep(DeletePod, ordinal)); loss != "" {
+			*blocked = append(*blocked, BlockingProblem{Reason: ReasonDataAtRisk, Message: loss, BlocksProgress: true})
 		}
 	}
 	return nil
@@ -46,13 +46,13 @@ func dataAtRisk(w *State, blocked *[]Blocked) *stageResult {
 
 // DataAtRisk reports whether terminating some pod would lose data.
 func (w *State) DataAtRisk() bool {
-	return slices.ContainsFunc(sortedOrdinals(w.Pods), w.protectsLastCopy)
+	return slices.ContainsFunc(sortedOrdinals(w.PodsByOrdinal), w.podHoldsLastDataCopy)
 }
 
 // podHoldsLastDataCopy reports whether the pod at ordinal is all that keeps the last copy of the data from
 // being deleted. Stages that pick a pod to delete skip such a pod and continue with the others.
-func (w *State) protectsLastCopy(ordinal int) bool {
-	return w.checkDataLoss(step(DeletePod, ordinal)) != ""
+func (w *State) podHoldsLastDataCopy(ordinal int) bool {
+	return w.checkDataLoss(newStep(DeletePod, ordinal)) != ""
 }
 
 // checkDataLoss returns a message that explains which data s would lose and what the user can do, or "" if s
@@ -62,41 +62,41 @@ func (w *State) protectsLastCopy(ordinal int) bool {
 // majority keeps its data. In addition, a voter's intact data may be destroyed only if at least one other
 // voter has a PVC that is not being deleted.
 func (w *State) checkDataLoss(s Step) string {
-	affected := slices.DeleteFunc(w.ordinalsLosingData(s), w.isDisposable)
+	affected := slices.DeleteFunc(w.ordinalsLosingData(s), w.isDataDisposable)
 	if len(affected) == 0 {
 		return ""
 	}
 	voters, others, confirmed := 0, 0, 0
 	needsDurableCopy, hasDurableCopy := false, false
 	for _, m := range w.Members {
-		if m.Learner {
+		if m.IsLearner {
 			continue
 		}
-		if s.Action != Remove || m.ID != s.Member {
+		if s.Action != RemoveMember || m.ID != s.MemberID {
 			voters++
 		}
 		if slices.Contains(affected, m.Ordinal) {
-			p := w.Pods[m.Ordinal]
-			stoppedForExpansion := p.Held && p.Terminating // a new pod never mounts a terminating PVC
-			needsDurableCopy = needsDurableCopy || !stoppedForExpansion && dataFailure(p, w.Volumes[m.Ordinal]) == ""
+			p := w.PodsByOrdinal[m.Ordinal]
+			stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating // a new pod never mounts a terminating PVC
+			needsDurableCopy = needsDurableCopy || !stoppedForExpansion && dataFailureReason(p, w.VolumesByOrdinal[m.Ordinal]) == ""
 			continue
 		}
 		others++
-		if w.hasData(m) {
+		if w.voterHasData(m) {
 			confirmed++
-			hasDurableCopy = hasDurableCopy || !w.Volumes[m.Ordinal].Terminating
+			hasDurableCopy = hasDurableCopy || !w.VolumesByOrdinal[m.Ordinal].Terminating
 		}
 	}
 	for _, ordinal := range affected {
-		if v := w.Volumes[ordinal]; s.Action == DeleteVolume && w.MembershipKnown && w.isForeign(v) {
+		if v := w.VolumesByOrdinal[ordinal]; s.Action == DeletePVC && w.MembershipKnown && w.holdsOtherClusterData(v) {
 			return fmt.Sprintf("refusing to delete the volume of ordinal %d because it holds the data of another cluster (%x); if the "+
-				"data is not needed, delete the PVC manually", ordinal, v.Cluster)
+				"data is not needed, delete the PVC manually", ordinal, v.ClusterID)
 		}
 	}
-	if confirmed >= majority(voters) && (hasDurableCopy || !needsDurableCopy) {
+	if confirmed >= quorumSize(voters) && (hasDurableCopy || !needsDurableCopy) {
 		return ""
 	}
-	return w.explainLoss(s, affected[0], confirmed, others)
+	return w.explainDataLoss(s, affected[0], confirmed, others)
 }
 
 // ordinalsLosingData returns the ordinals whose data s destroys, by deleting their PVC, removing their
@@ -104,59 +104,59 @@ func (w *State) checkDataLoss(s Step) string {
 func (w *State) ordinalsLosingData(s Step) []int {
 	var pods []int
 	switch s.Action {
-	case DeleteVolume, Remove:
-		return []int{s.Ordinal}
-	case DeletePod, ForceDeletePod, ReleasePod, ReleaseVolume:
-		pods = []int{s.Ordinal}
-	case ApplySet:
-		pods = slices.DeleteFunc(sortedOrdinals(w.Pods), func(ordinal int) bool { return ordinal < s.Replicas })
+	case DeletePVC, RemoveMember:
+		return []int{s.PodOrdinal}
+	case DeletePod, ForceDeletePod, RemovePodFinalizer, RemovePVCFinalizer:
+		pods = []int{s.PodOrdinal}
+	case ApplyStatefulSet:
+		pods = slices.DeleteFunc(sortedOrdinals(w.PodsByOrdinal), func(ordinal int) bool { return ordinal < s.Replicas })
 	}
-	return slices.DeleteFunc(pods, func(ordinal int) bool { return !w.pvcDeleted(ordinal) || w.unusableForRollback(ordinal) })
+	return slices.DeleteFunc(pods, func(ordinal int) bool { return !w.pvcDeleted(ordinal) || w.dataUnusableForRollback(ordinal) })
 }
 
 // pvcDeleted reports whether the PVC of an ordinal has been deleted. The data then survives only until the
 // pod terminates, even if the PVC object is already gone.
 func (w *State) pvcDeleted(ordinal int) bool {
-	v, hasVolume := w.Volumes[ordinal]
-	p, hasPod := w.Pods[ordinal]
-	return v.Terminating || !hasVolume && hasPod && w.Now.After(p.CreatedAt.Add(w.Limits.PVCGrace))
+	v, hasVolume := w.VolumesByOrdinal[ordinal]
+	p, hasPod := w.PodsByOrdinal[ordinal]
+	return v.Terminating || !hasVolume && hasPod && w.Now.After(p.CreatedAt.Add(w.Limits.MissingPVCGracePeriod))
 }
 
 // isDataDisposable reports whether the data at ordinal may be deleted: the volume is empty, or the user has
 // discarded the data by deleting the cluster or by recovering quorum from another member.
-func (w *State) isDisposable(ordinal int) bool {
-	v, ok := w.Volumes[ordinal]
+func (w *State) isDataDisposable(ordinal int) bool {
+	v, ok := w.VolumesByOrdinal[ordinal]
 	switch {
-	case ok && v.Unbound && v.Member == 0:
+	case ok && v.Unbound && v.MemberID == 0:
 		return true
-	case w.Deleting && w.Spec.DeleteVolumes:
+	case w.Deleting && w.Spec.DeleteVolumesWithCluster:
 		return true
 	}
-	return w.Recovery != nil && w.Recovery.Ordinal != ordinal
+	return w.ActiveRecovery != nil && w.ActiveRecovery.SurvivorOrdinal != ordinal
 }
 
 // voterHasData reports whether a voter is known to have its copy of the data: the voter responds as a member
 // of this cluster, and its PVC records its member ID.
-func (w *State) hasData(m Member) bool {
-	v := w.Volumes[m.Ordinal]
+func (w *State) voterHasData(m Member) bool {
+	v := w.VolumesByOrdinal[m.Ordinal]
 	for _, a := range w.Alarms {
-		if a.Type == v1alpha1.AlarmCorrupt && (a.Member == m.ID || a.Member == 0) {
+		if a.Type == v1alpha1.AlarmCorrupt && (a.MemberID == m.ID || a.MemberID == 0) {
 			return false
 		}
 	}
-	terminating := v.Terminating && w.Pods[m.Ordinal].Terminating
-	return m.Responsive && !terminating && v.Member == m.ID && v.Cluster == w.ClusterID
+	terminating := v.Terminating && w.PodsByOrdinal[m.Ordinal].Terminating
+	return m.Responsive && !terminating && v.MemberID == m.ID && v.ClusterID == w.ClusterID
 }
 
 // holdsOtherClusterData reports whether a volume holds the data of another cluster. Data that a restore has
 // superseded is not foreign, because it belonged to this cluster.
-func (w *State) isForeign(v Volume) bool {
-	return v.Cluster != 0 && v.Cluster != w.ClusterID && !(w.Restored && v.TokenDiffers)
+func (w *State) holdsOtherClusterData(v Volume) bool {
+	return v.ClusterID != 0 && v.ClusterID != w.ClusterID && !(w.DataComesFromRestore && v.ClusterTokenDiffers)
 }
 
 // explainDataLoss describes the data that a rejected step would have destroyed, and how to create more
 // copies.
-func (w *State) explainLoss(s Step, ordinal, confirmed, others int) string {
+func (w *State) explainDataLoss(s Step, ordinal, confirmed, others int) string {
 	if w.Deleting {
 		return fmt.Sprintf("the PVC of ordinal %d is being deleted with its data, although spec.deletionPolicy does not allow that; "+
 			"if you need the data, set the reclaim policy of its PersistentVolume to Retain; then set spec.deletionPolicy to "+
@@ -167,12 +167,12 @@ func (w *State) explainLoss(s Step, ordinal, confirmed, others int) string {
 	case w.pvcDeleted(ordinal):
 		summary = fmt.Sprintf("the PVC of member %d was deleted, and its data will be lost when its pod terminates; to be safe, set "+
 			"the reclaim policy of its PersistentVolume to Retain", ordinal)
-	case s.Action == Remove:
+	case s.Action == RemoveMember:
 		summary = fmt.Sprintf("cannot remove member %d yet", ordinal)
 	}
 	switch {
-	case w.Restore != nil:
-		return fmt.Sprintf("%s; restore %s continues once you delete that pod manually", summary, w.Restore.Name)
+	case w.ActiveRestore != nil:
+		return fmt.Sprintf("%s; restore %s continues once you delete that pod manually", summary, w.ActiveRestore.Name)
 	case !w.MembershipKnown:
 		return summary + "; it is unknown which other members have the data: keep that pod until a majority of the members responds"
 	case confirmed < others:
@@ -183,18 +183,18 @@ func (w *State) explainLoss(s Step, ordinal, confirmed, others int) string {
 
 // DropOtherClusterResponses discards the membership and alarms if they came from members of another cluster.
 // That can happen briefly after Kubernetes reassigns a pod's IP address to another pod.
-func (w *State) DropForeignResponses() {
+func (w *State) DropOtherClusterResponses() {
 	if !w.MembershipKnown || w.runsRestoredData() || w.ClusterID == w.StatusClusterID {
 		return
 	}
 	recorded := false
-	for _, v := range w.Volumes {
-		if v.Cluster == w.ClusterID {
+	for _, v := range w.VolumesByOrdinal {
+		if v.ClusterID == w.ClusterID {
 			return
 		}
-		recorded = recorded || v.Cluster != 0
+		recorded = recorded || v.ClusterID != 0
 	}
 	if recorded {
-		w.ForeignResponses, w.MembershipKnown, w.Members, w.Alarms = true, false, nil, nil
+		w.OtherClusterResponded, w.MembershipKnown, w.Members, w.Alarms = true, false, nil, nil
 	}
 }

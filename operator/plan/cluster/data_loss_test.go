@@ -51,18 +51,18 @@ type simulator struct {
 	recoveries  int
 	// faultsStopped is true once no more faults are injected and no foreign cluster responds.
 	faultsStopped bool
-	last          Operation
+	last          ReportedOperation
 	log           []string
 }
 
 func newSimulator(seed uint64) *simulator {
 	r := &simulator{
-		random: rand.New(rand.NewPCG(seed, 0)), now: epoch, spec: Spec{Replicas: 1, VolumeBytes: 10},
-		set:  StatefulSet{Replicas: 1, Revision: "0", Observed: true},
+		random: rand.New(rand.NewPCG(seed, 0)), now: epoch, spec: Spec{Replicas: 1, VolumeSizeBytes: 10},
+		set:  StatefulSet{Replicas: 1, UpdateRevision: "0", GenerationObserved: true},
 		pods: map[int]Pod{}, disks: map[int]*simVolume{}, silent: map[int]bool{}, classes: map[int]int{}, next: 100, unset: map[int]bool{},
 	}
-	r.members = []Member{{ID: 1, Started: true, Leader: true}}
-	r.disks[0] = &simVolume{Volume: Volume{Member: 1, Cluster: ourCluster, RequestBytes: 10, CapacityBytes: 10}, data: 1}
+	r.members = []Member{{ID: 1, HasStarted: true, IsLeader: true}}
+	r.disks[0] = &simVolume{Volume: Volume{MemberID: 1, ClusterID: ourCluster, RequestedBytes: 10, CapacityBytes: 10}, data: 1}
 	return r
 }
 
@@ -70,7 +70,7 @@ func newSimulator(seed uint64) *simulator {
 func (r *simulator) tick(t *testing.T) {
 	r.now = r.now.Add(6 * time.Minute)
 	for ordinal, p := range r.pods {
-		if p.Terminating && p.TerminatingAt.Before(r.now.Add(-6*time.Minute)) {
+		if p.Terminating && p.TerminatingSince.Before(r.now.Add(-6*time.Minute)) {
 			delete(r.pods, ordinal)
 			if d := r.disks[ordinal]; d != nil && d.Terminating {
 				delete(r.disks, ordinal)
@@ -83,17 +83,17 @@ func (r *simulator) tick(t *testing.T) {
 		}
 		if r.disks[ordinal] == nil {
 			r.next++
-			r.disks[ordinal] = &simVolume{uid: r.next, Volume: Volume{CreatedAt: r.now, RequestBytes: 10, CapacityBytes: 10}}
+			r.disks[ordinal] = &simVolume{uid: r.next, Volume: Volume{CreatedAt: r.now, RequestedBytes: 10, CapacityBytes: 10}}
 			r.classes[r.next] = r.class
 		}
-		r.pods[ordinal] = Pod{Revision: r.set.Revision, CreatedAt: r.now, ReadyChangedAt: r.now}
+		r.pods[ordinal] = Pod{ControllerRevision: r.set.UpdateRevision, CreatedAt: r.now, ReadyChangedAt: r.now}
 		r.unset[ordinal] = r.settings != "" && ordinal != r.settingsFor
 	}
 	r.forceNewCluster(t)
 	for i := range r.members {
 		m := &r.members[i]
-		if d := r.disks[m.Ordinal]; d != nil && d.data == 0 && !m.Started && r.hasPod(m.Ordinal) {
-			d.data, m.Started = m.ID, true
+		if d := r.disks[m.Ordinal]; d != nil && d.data == 0 && !m.HasStarted && r.hasPod(m.Ordinal) {
+			d.data, m.HasStarted = m.ID, true
 		}
 	}
 	for ordinal, p := range r.pods {
@@ -101,9 +101,9 @@ func (r *simulator) tick(t *testing.T) {
 		switch d := r.disks[ordinal]; {
 		case p.Ready:
 		case d.data == 0:
-			p.ExitCode = exitDataGone
+			p.ExitCode = exitCodeDataDirEmpty
 		case !slices.ContainsFunc(r.members, func(m Member) bool { return m.ID == d.data }):
-			p.ExitCode = exitDataForeign
+			p.ExitCode = exitCodeDataDirMismatch
 		}
 		r.pods[ordinal] = p
 	}
@@ -116,7 +116,7 @@ func (r *simulator) hasPod(ordinal int) bool { _, ok := r.pods[ordinal]; return 
 func (r *simulator) serves(ordinal int) bool {
 	d := r.disks[ordinal]
 	return r.hasPod(ordinal) && d != nil && !r.silent[ordinal] && !r.unset[ordinal] &&
-		slices.ContainsFunc(r.members, func(m Member) bool { return m.ID == d.data && m.Started })
+		slices.ContainsFunc(r.members, func(m Member) bool { return m.ID == d.data && m.HasStarted })
 }
 
 // forceNewCluster starts a member with a recovery configuration, which removes all other members. Data that
@@ -141,7 +141,7 @@ func (r *simulator) forceNewCluster(t *testing.T) {
 		}
 	}
 	m := r.members[survivor]
-	m.Learner, m.Leader = false, true
+	m.IsLearner, m.IsLeader = false, true
 	r.members, d.forced = []Member{m}, r.settings
 	d.index++
 	r.written = d.index
@@ -152,7 +152,7 @@ func (r *simulator) forceNewCluster(t *testing.T) {
 func (r *simulator) write() {
 	var alive, voters []Member
 	for _, m := range r.members {
-		if m.Learner {
+		if m.IsLearner {
 			if r.serves(m.Ordinal) {
 				r.disks[m.Ordinal].index = r.written
 			}
@@ -163,12 +163,12 @@ func (r *simulator) write() {
 			alive = append(alive, m)
 		}
 	}
-	if len(alive) < majority(len(voters)) {
+	if len(alive) < quorumSize(len(voters)) {
 		return
 	}
 	r.written++
 	r.random.Shuffle(len(alive), func(i, j int) { alive[i], alive[j] = alive[j], alive[i] })
-	for _, m := range alive[:majority(len(voters))] {
+	for _, m := range alive[:quorumSize(len(voters))] {
 		r.disks[m.Ordinal].index = r.written
 	}
 }
@@ -178,7 +178,7 @@ func (r *simulator) copies() int {
 	n := 0
 	for _, m := range r.members {
 		d := r.disks[m.Ordinal]
-		if !m.Learner && d != nil && d.data == m.ID && d.index == r.written && !(d.Terminating && r.pods[m.Ordinal].Terminating) {
+		if !m.IsLearner && d != nil && d.data == m.ID && d.index == r.written && !(d.Terminating && r.pods[m.Ordinal].Terminating) {
 			n++
 		}
 	}
@@ -188,7 +188,7 @@ func (r *simulator) copies() int {
 // terminatePod starts terminating a pod. A deleted PVC that the pod protects disappears with it.
 func (r *simulator) terminatePod(ordinal int) {
 	if p, ok := r.pods[ordinal]; ok && !p.Terminating {
-		p.Terminating, p.TerminatingAt = true, r.now
+		p.Terminating, p.TerminatingSince = true, r.now
 		r.pods[ordinal] = p
 	}
 }
@@ -210,7 +210,7 @@ func (r *simulator) injectFault() {
 	case 0, 1:
 		r.spec.Replicas = 1 + r.random.IntN(5)
 	case 2:
-		r.set.Revision = fmt.Sprint(r.next)
+		r.set.UpdateRevision = fmt.Sprint(r.next)
 	case 3, 4:
 		if r.hasPod(ordinal) && !r.pods[ordinal].Terminating {
 			r.deletePVC(ordinal)
@@ -225,7 +225,7 @@ func (r *simulator) injectFault() {
 		r.class = 1 - r.class
 	case 9:
 		for i, m := range r.members { // metastore ctl member update
-			if d := r.disks[m.Ordinal]; m.Ordinal == ordinal && d != nil && d.Member == m.ID {
+			if d := r.disks[m.Ordinal]; m.Ordinal == ordinal && d != nil && d.MemberID == m.ID {
 				r.members[i].PeerURLMismatch = true
 			}
 		}
@@ -247,7 +247,7 @@ func (r *simulator) injectFault() {
 // ordinal returns the ordinal that the operator associates with m, or -1 if neither its peer URL nor a PVC
 // identifies one.
 func (r *simulator) ordinal(m Member) int {
-	if d := r.disks[m.Ordinal]; m.PeerURLMismatch && (d == nil || d.Member != m.ID) {
+	if d := r.disks[m.Ordinal]; m.PeerURLMismatch && (d == nil || d.MemberID != m.ID) {
 		return -1
 	}
 	return m.Ordinal
@@ -257,27 +257,27 @@ func (r *simulator) ordinal(m Member) int {
 func (r *simulator) observe() State {
 	set := r.set
 	w := State{
-		Now: r.now, Spec: r.spec, Limits: DefaultLimits(), Bootstrapped: true, StatefulSet: &set, Operation: r.last,
-		Pods: maps.Clone(r.pods), Volumes: map[int]Volume{}, Survivors: map[int]Survivor{}, ClusterID: ourCluster, StatusClusterID: ourCluster,
+		Now: r.now, Spec: r.spec, Limits: DefaultLimits(), Bootstrapped: true, StatefulSet: &set, CurrentOperation: r.last,
+		PodsByOrdinal: maps.Clone(r.pods), VolumesByOrdinal: map[int]Volume{}, SurvivorsByOrdinal: map[int]SurvivorRaftState{}, ClusterID: ourCluster, StatusClusterID: ourCluster,
 	}
 	for ordinal, d := range r.disks {
 		v := d.Volume
 		v.StorageClassDiffers = r.classes[d.uid] != r.class
-		w.Volumes[ordinal] = v
+		w.VolumesByOrdinal[ordinal] = v
 	}
 	voters, alive := 0, 0
 	for _, m := range r.members {
 		m.Responsive = r.serves(m.Ordinal)
 		m.Ordinal = r.ordinal(m)
 		w.Members = append(w.Members, m)
-		if !m.Learner {
+		if !m.IsLearner {
 			voters++
 			if m.Responsive {
 				alive++
 			}
 		}
 	}
-	if w.MembershipKnown = alive >= majority(voters); !w.MembershipKnown {
+	if w.MembershipKnown = alive >= quorumSize(voters); !w.MembershipKnown {
 		w.Members = nil
 	}
 	if !r.faultsStopped && r.random.IntN(5) == 0 {
@@ -288,15 +288,15 @@ func (r *simulator) observe() State {
 }
 
 func (r *simulator) observeRecovery(w *State) {
-	w.RecoveryApproved, w.ConfiguredRecoveryID = r.approved, r.settings
+	w.QuorumRecoveryApproved, w.ConfiguredRecoveryID = r.approved, r.settings
 	for _, m := range r.members {
-		if d := r.disks[m.Ordinal]; !m.Learner && r.serves(m.Ordinal) && (d.Member == 0 || d.Member == m.ID) {
-			w.Survivors[m.Ordinal] = Survivor{Member: m.ID, LogTerm: 1, LogIndex: uint64(d.index), CommitIndex: uint64(d.index)}
+		if d := r.disks[m.Ordinal]; !m.IsLearner && r.serves(m.Ordinal) && (d.MemberID == 0 || d.MemberID == m.ID) {
+			w.SurvivorsByOrdinal[m.Ordinal] = SurvivorRaftState{MemberID: m.ID, LastLogTerm: 1, LastLogIndex: uint64(d.index), CommitIndex: uint64(d.index)}
 		}
 	}
 	for _, ordinal := range slices.Sorted(maps.Keys(r.disks)) {
-		if word := r.disks[ordinal].recovery; word != "" && w.Recovery == nil {
-			w.Recovery = &Recovery{Ordinal: ordinal, ID: word}
+		if word := r.disks[ordinal].recovery; word != "" && w.ActiveRecovery == nil {
+			w.ActiveRecovery = &QuorumRecovery{SurvivorOrdinal: ordinal, ID: word}
 		}
 	}
 	word, _, known := recoveryIn(*w)
@@ -307,8 +307,8 @@ func (r *simulator) observeRecovery(w *State) {
 func recoveryIn(w State) (word string, ordinal int, known bool) {
 	configs, known := MemberConfigs(w)
 	for _, c := range configs {
-		if c.RecoveryID != "" {
-			word, ordinal = c.RecoveryID, c.Ordinal
+		if c.QuorumRecoveryID != "" {
+			word, ordinal = c.QuorumRecoveryID, c.Ordinal
 		}
 	}
 	return word, ordinal, known
@@ -318,7 +318,7 @@ func recoveryIn(w State) (word string, ordinal int, known bool) {
 func (r *simulator) injectForeignResponses(w *State) {
 	w.ClusterID, w.MembershipKnown, w.Members = ourCluster+1, true, nil
 	for i := range 1 + r.random.IntN(3) {
-		m := Member{ID: MemberID(50 + i), Ordinal: i, Started: true, Responsive: true, Leader: i == 0}
+		m := Member{ID: MemberID(50 + i), Ordinal: i, HasStarted: true, Responsive: true, IsLeader: i == 0}
 		if r.random.IntN(2) == 0 {
 			m.Ordinal = -1
 		}
@@ -328,9 +328,9 @@ func (r *simulator) injectForeignResponses(w *State) {
 
 // execute performs a step, as the controller would.
 func (r *simulator) execute(t *testing.T, w State, s Step) {
-	member := slices.IndexFunc(r.members, func(m Member) bool { return m.ID == s.Member })
+	member := slices.IndexFunc(r.members, func(m Member) bool { return m.ID == s.MemberID })
 	switch s.Action {
-	case ApplySet:
+	case ApplyStatefulSet:
 		r.set.Replicas = s.Replicas
 		for ordinal := range r.pods {
 			if ordinal >= s.Replicas {
@@ -338,23 +338,23 @@ func (r *simulator) execute(t *testing.T, w State, s Step) {
 			}
 		}
 	case DeletePod, ForceDeletePod:
-		r.terminatePod(s.Ordinal)
-	case DeleteVolume:
-		r.deletePVC(s.Ordinal)
-	case Remove:
+		r.terminatePod(s.PodOrdinal)
+	case DeletePVC:
+		r.deletePVC(s.PodOrdinal)
+	case RemoveMember:
 		if member >= 0 {
 			r.members = slices.Delete(r.members, member, member+1)
 		}
 	case AddLearner:
 		r.next++
-		r.members = append(r.members, Member{ID: MemberID(r.next), Ordinal: s.Ordinal, Learner: true})
-	case Promote:
+		r.members = append(r.members, Member{ID: MemberID(r.next), Ordinal: s.PodOrdinal, IsLearner: true})
+	case PromoteLearner:
 		if member >= 0 {
-			r.members[member].Learner = false
+			r.members[member].IsLearner = false
 		}
-	case RecordMember:
-		if d := r.disks[s.Ordinal]; d != nil {
-			d.Member, d.Cluster = s.Member, w.ClusterID
+	case RecordMemberIDOnPVC:
+		if d := r.disks[s.PodOrdinal]; d != nil {
+			d.MemberID, d.ClusterID = s.MemberID, w.ClusterID
 		}
 	case UpdatePeerURL:
 		if member >= 0 {
@@ -362,19 +362,19 @@ func (r *simulator) execute(t *testing.T, w State, s Step) {
 		}
 	case MoveLeader:
 		for i := range r.members {
-			r.members[i].Leader = r.members[i].ID == s.Member
+			r.members[i].IsLeader = r.members[i].ID == s.MemberID
 		}
-	case MarkSurvivor:
-		if d := r.disks[s.Ordinal]; d != nil {
-			d.recovery = w.Survivors[s.Ordinal].RecoveryID()
+	case StartQuorumRecovery:
+		if d := r.disks[s.PodOrdinal]; d != nil {
+			d.recovery = w.SurvivorsByOrdinal[s.PodOrdinal].RecoveryID()
 		}
-	case EndRecovery:
-		if d := r.disks[s.Ordinal]; d != nil {
+	case EndQuorumRecovery:
+		if d := r.disks[s.PodOrdinal]; d != nil {
 			d.recovery = ""
 		}
-	case WriteSettings:
+	case ApplyMemberConfigMap:
 		r.settings, r.settingsFor, _ = recoveryIn(w)
-	case DropConfirmation:
+	case RemoveRecoveryApproval:
 		r.approved = false
 	default:
 		t.Fatalf("unexpected step %s", s)
@@ -401,14 +401,14 @@ func TestNeverLosesTheLastCopy(t *testing.T) {
 		var d Decision
 		for range 300 {
 			r.tick(t)
-			if slices.ContainsFunc(d.Blocked, func(b Blocked) bool { return b.Reason == ReasonForeignMember }) {
+			if slices.ContainsFunc(d.BlockingProblems, func(b BlockingProblem) bool { return b.Reason == ReasonUnmanagedMember }) {
 				r.members = slices.DeleteFunc(r.members, func(m Member) bool { return r.ordinal(m) < 0 }) // as the condition message advises
 			}
-			if d = r.reconcile(t, seed, &old); d.Reason == ReasonSteady && len(d.Blocked) == 0 {
+			if d = r.reconcile(t, seed, &old); d.Reason == ReasonFullyReconciled && len(d.BlockingProblems) == 0 {
 				break
 			}
 		}
-		if d.Reason != ReasonSteady || len(d.Blocked) > 0 || r.copies() < 4 {
+		if d.Reason != ReasonFullyReconciled || len(d.BlockingProblems) > 0 || r.copies() < 4 {
 			r.logHistory(t)
 			t.Fatalf("seed %d: it does not get well: %+v", seed, d)
 		}
@@ -434,7 +434,7 @@ func (r *simulator) reconcile(t *testing.T, seed uint64, old *State) Decision {
 	w := r.observe()
 	fresh := w
 	if r.random.IntN(3) == 0 {
-		w.Pods, w.Volumes, w.StatefulSet, w.Recovery = old.Pods, old.Volumes, old.StatefulSet, old.Recovery
+		w.PodsByOrdinal, w.VolumesByOrdinal, w.StatefulSet, w.ActiveRecovery = old.PodsByOrdinal, old.VolumesByOrdinal, old.StatefulSet, old.ActiveRecovery
 	}
 	*old = fresh
 	d := Next(w)
@@ -442,16 +442,16 @@ func (r *simulator) reconcile(t *testing.T, seed uint64, old *State) Decision {
 		w = r.observe()
 		d = Next(w)
 	}
-	if last := r.last; last.Type != d.Operation || last.Ordinal != d.Ordinal || last.Reason != d.Reason {
-		r.last = Operation{Type: d.Operation, Ordinal: d.Ordinal, Reason: d.Reason, StartedAt: r.now}
+	if last := r.last; last.Type != d.Operation || last.MemberOrdinal != d.MemberOrdinal || last.Reason != d.Reason {
+		r.last = ReportedOperation{Type: d.Operation, MemberOrdinal: d.MemberOrdinal, Reason: d.Reason, StartedAt: r.now}
 	}
-	if d.Step.Action == Nothing {
+	if d.Step.Action == NoAction {
 		return d
 	}
 	before := r.copies()
 	r.log = append(r.log, fmt.Sprintf("%s (%s), %d copies", d.Step, d.Message, before))
 	r.execute(t, w, d.Step)
-	if w.Recovery != nil {
+	if w.ActiveRecovery != nil {
 		return d // the user accepts losing the writes that the survivor lacks
 	}
 	if before > 0 && r.copies() == 0 {

@@ -14,140 +14,140 @@ type Action string
 // observed state.
 const (
 	// NoAction means that the decision is to wait, or that there is nothing to do.
-	Nothing Action = ""
+	NoAction Action = ""
 	// ApplyObject applies the owned object named Step.ObjectName.
 	ApplyObject Action = "ApplyObject"
 	// ApplyMemberConfigMap applies the ConfigMap with the startup configuration from MemberConfigs.
-	WriteSettings Action = "WriteSettings"
+	ApplyMemberConfigMap Action = "WriteSettings"
 	// ApplyStatefulSet applies the StatefulSet with Step.Replicas.
-	ApplySet Action = "ApplySet"
+	ApplyStatefulSet Action = "ApplySet"
 	// DeleteStatefulSetKeepPods deletes the StatefulSet and orphans its pods, so that it can be recreated
 	// with a different volume claim template.
-	DropSet Action = "DropSet"
+	DeleteStatefulSetKeepPods Action = "DropSet"
 	// ExpandPVC raises the storage request of a PVC to Step.VolumeSizeBytes.
-	GrowVolume Action = "GrowVolume"
+	ExpandPVC Action = "GrowVolume"
 	// AddPVCOwnerRef adds the cluster as an owner of a PVC, so that the PVC is garbage collected with the
 	// cluster. RemovePVCOwnerRef removes that owner reference.
-	OwnVolume    Action = "OwnVolume"
-	DisownVolume Action = "DisownVolume"
+	AddPVCOwnerRef    Action = "OwnVolume"
+	RemovePVCOwnerRef Action = "DisownVolume"
 	// ProtectPVCFromPruning adds the operator's labels to a PVC, and the annotations that stop Argo CD from
 	// pruning it.
-	KeepVolume Action = "KeepVolume"
+	ProtectPVCFromPruning Action = "KeepVolume"
 	// AddPVCFinalizer adds a finalizer to a PVC, and RemovePVCFinalizer removes it.
-	HoldVolume    Action = "HoldVolume"
-	ReleaseVolume Action = "ReleaseVolume"
+	AddPVCFinalizer    Action = "HoldVolume"
+	RemovePVCFinalizer Action = "ReleaseVolume"
 	// RecordMemberIDOnPVC records a member's ID in an annotation on its PVC.
-	RecordMember Action = "RecordMember"
+	RecordMemberIDOnPVC Action = "RecordMember"
 	// AddLearner adds a learner (a non-voting member) for an ordinal.
 	AddLearner Action = "AddLearner"
 	// PromoteLearner promotes a learner to a voter.
-	Promote Action = "Promote"
+	PromoteLearner Action = "Promote"
 	// UpdatePeerURL sets a member's peer URL, with the scheme selected by Step.UsePeerTLS.
 	UpdatePeerURL Action = "UpdatePeerURL"
 	// EnableAuth and DisableAuth enable and disable authentication. ChangeRootPassword sets the root user's
 	// password to the desired one.
-	EnableAuth     Action = "EnableAuth"
-	DisableAuth    Action = "DisableAuth"
-	ChangePassword Action = "ChangePassword"
+	EnableAuth         Action = "EnableAuth"
+	DisableAuth        Action = "DisableAuth"
+	ChangeRootPassword Action = "ChangePassword"
 	// RemoveMember removes a member from the cluster.
-	Remove Action = "Remove"
+	RemoveMember Action = "Remove"
 	// MoveLeader transfers leadership to Step.MemberID.
 	MoveLeader Action = "MoveLeader"
 	// DeletePod deletes a pod, which the StatefulSet controller then recreates from the current template.
 	DeletePod Action = "DeletePod"
 	// AddPodFinalizer adds a finalizer to a pod, so that the pod is not recreated until RemovePodFinalizer
 	// removes the finalizer.
-	KeepPod    Action = "KeepPod"
-	ReleasePod Action = "ReleasePod"
+	AddPodFinalizer    Action = "KeepPod"
+	RemovePodFinalizer Action = "ReleasePod"
 	// MarkVolumeExpansionFailed records on a PVC that offline expansion of its volume has timed out.
-	GiveUpGrowth Action = "GiveUpGrowth"
+	MarkVolumeExpansionFailed Action = "GiveUpGrowth"
 	// ForceDeletePod deletes a pod without waiting for its node to confirm termination.
 	ForceDeletePod Action = "ForceDeletePod"
 	// DeletePVC deletes the PVC, and thus the data, of a member that was removed or is being replaced.
-	DeleteVolume Action = "DeleteVolume"
+	DeletePVC Action = "DeleteVolume"
 	// CompactHistory compacts the revision history of all keys.
-	Compact Action = "Compact"
+	CompactHistory Action = "Compact"
 	// DefragmentMember makes a member reclaim the space that its storage engine no longer uses.
-	Defragment Action = "Defragment"
+	DefragmentMember Action = "Defragment"
 	// DisarmAlarm clears Step.Alarm.
-	Disarm Action = "Disarm"
+	DisarmAlarm Action = "Disarm"
 	// StartQuorumRecovery starts a quorum recovery by recording on a PVC that a new cluster will be forced
 	// from its data, and why that member was chosen.
-	MarkSurvivor Action = "MarkSurvivor"
+	StartQuorumRecovery Action = "MarkSurvivor"
 	// EndQuorumRecovery removes the annotation written by StartQuorumRecovery.
-	EndRecovery Action = "EndRecovery"
+	EndQuorumRecovery Action = "EndRecovery"
 	// MarkRestoreStopped and MarkRestoreServing report the cluster's progress to the restore controller,
 	// through the restore annotation on the first member's PVC.
-	MarkStopped Action = "MarkStopped"
-	MarkServing Action = "MarkServing"
+	MarkRestoreStopped Action = "MarkStopped"
+	MarkRestoreServing Action = "MarkServing"
 	// AddClusterFinalizer adds a finalizer to the cluster, so that deletion waits until the operator has
 	// handled the volumes. RemoveClusterFinalizer removes the finalizer.
-	HoldDeletion    Action = "HoldDeletion"
-	ReleaseDeletion Action = "ReleaseDeletion"
+	AddClusterFinalizer    Action = "HoldDeletion"
+	RemoveClusterFinalizer Action = "ReleaseDeletion"
 	// CreateBackup creates the MetaStoreBackup named Step.ObjectName.
-	MakeBackup Action = "MakeBackup"
+	CreateBackup Action = "MakeBackup"
 	// RemoveRecoveryApproval removes the annotation with which the user approved a quorum recovery.
-	DropConfirmation Action = "DropConfirmation"
+	RemoveRecoveryApproval Action = "DropConfirmation"
 )
 
 // An operation groups the steps that serve one purpose. Three operations are not defined in the API package:
 // opReconcileObjects reconciles Kubernetes objects, opAwaitMemberRecovery waits for a member to recover, and
 // opAwaitQuorum waits for quorum.
 const (
-	opNone        v1alpha1.OperationType = ""
-	opSetup       v1alpha1.OperationType = "Setup"
-	opHeal        v1alpha1.OperationType = "Heal"
-	opAwaitQuorum v1alpha1.OperationType = "AwaitQuorum"
-	opBootstrap                          = v1alpha1.OperationBootstrap
-	opReplace                            = v1alpha1.OperationReplace
-	opRoll                               = v1alpha1.OperationRoll
-	opScaleOut                           = v1alpha1.OperationScaleOut
-	opScaleIn                            = v1alpha1.OperationScaleIn
-	opGrowStorage                        = v1alpha1.OperationGrowStorage
-	opHibernate                          = v1alpha1.OperationHibernate
-	opRecover                            = v1alpha1.OperationRecover
-	opFreeSpace                          = v1alpha1.OperationFreeSpace
-	opDelete                             = v1alpha1.OperationDelete
+	opNone                v1alpha1.OperationType = ""
+	opReconcileObjects    v1alpha1.OperationType = "Setup"
+	opAwaitMemberRecovery v1alpha1.OperationType = "Heal"
+	opAwaitQuorum         v1alpha1.OperationType = "AwaitQuorum"
+	opBootstrap                                  = v1alpha1.OperationBootstrap
+	opReplaceMember                              = v1alpha1.OperationReplace
+	opRollingUpdate                              = v1alpha1.OperationRoll
+	opScaleOut                                   = v1alpha1.OperationScaleOut
+	opScaleIn                                    = v1alpha1.OperationScaleIn
+	opGrowStorage                                = v1alpha1.OperationGrowStorage
+	opHibernate                                  = v1alpha1.OperationHibernate
+	opRecoverQuorum                              = v1alpha1.OperationRecover
+	opReclaimSpace                               = v1alpha1.OperationFreeSpace
+	opDeleteCluster                              = v1alpha1.OperationDelete
 )
 
 // Step is a single change to make. Fields that the action does not use are zero, except PodOrdinal, which is
 // -1 if the step does not concern a pod.
 type Step struct {
-	Action   Action
-	Object   string
-	Ordinal  int
-	Member   MemberID
-	Replicas int
+	Action     Action
+	ObjectName string
+	PodOrdinal int
+	MemberID   MemberID
+	Replicas   int
 	// VolumeSizeBytes is the size that ExpandPVC requests.
-	Bytes int64
+	VolumeSizeBytes int64
 	// Alarm is the alarm that DisarmAlarm clears.
 	Alarm Alarm
 	// UsePeerTLS is true if the new peer URL uses https.
-	PeerTLS bool
+	UsePeerTLS bool
 }
 
 func (s Step) String() string {
 	out := string(s.Action)
-	if s.Object != "" {
-		out += " " + s.Object
+	if s.ObjectName != "" {
+		out += " " + s.ObjectName
 	}
-	if s.Ordinal >= 0 {
-		out += fmt.Sprintf(" ordinal=%d", s.Ordinal)
+	if s.PodOrdinal >= 0 {
+		out += fmt.Sprintf(" ordinal=%d", s.PodOrdinal)
 	}
-	if s.Member != 0 {
-		out += fmt.Sprintf(" member=%x", uint64(s.Member))
+	if s.MemberID != 0 {
+		out += fmt.Sprintf(" member=%x", uint64(s.MemberID))
 	}
 	if s.Replicas != 0 {
 		out += fmt.Sprintf(" replicas=%d", s.Replicas)
 	}
-	if s.PeerTLS {
+	if s.UsePeerTLS {
 		out += " https"
 	}
-	if s.Bytes != 0 {
-		out += fmt.Sprintf(" bytes=%d", s.Bytes)
+	if s.VolumeSizeBytes != 0 {
+		out += fmt.Sprintf(" bytes=%d", s.VolumeSizeBytes)
 	}
 	if s.Alarm.Type != "" {
-		out += fmt.Sprintf(" alarm=%s of=%x", s.Alarm.Type, uint64(s.Alarm.Member))
+		out += fmt.Sprintf(" alarm=%s of=%x", s.Alarm.Type, uint64(s.Alarm.MemberID))
 	}
 	return out
 }
@@ -157,7 +157,7 @@ func (s Step) String() string {
 // again.
 func (s Step) IsDestructive() bool {
 	switch s.Action {
-	case DeletePod, ForceDeletePod, ReleasePod, DeleteVolume, ReleaseVolume, ReleaseDeletion, Remove, ApplySet, Promote, MarkSurvivor, EndRecovery:
+	case DeletePod, ForceDeletePod, RemovePodFinalizer, DeletePVC, RemovePVCFinalizer, RemoveClusterFinalizer, RemoveMember, ApplyStatefulSet, PromoteLearner, StartQuorumRecovery, EndQuorumRecovery:
 		return true
 	}
 	return false
@@ -169,117 +169,119 @@ type Decision struct {
 	Step      Step
 	Operation v1alpha1.OperationType
 	// MemberOrdinal is the member that the operation concerns, or -1.
-	Ordinal int
+	MemberOrdinal int
 	// Reason is a machine-readable CamelCase word, and Message is its human-readable explanation.
 	Reason, Message string
 	// ReasonIfStepFails is reported instead of Reason if the step fails. It is set for steps whose success is
 	// recorded only in the reported reason.
-	ReasonIfFailed string
+	ReasonIfStepFails string
 	// WaitDeadline is when a wait becomes overdue. It is zero if the decision is not a wait.
-	Deadline time.Time
+	WaitDeadline time.Time
 	// BlockingProblems lists the parts of the spec that cannot be applied. They do not prevent other steps.
-	Blocked []Blocked
+	BlockingProblems []BlockingProblem
 }
 
 // BlockingProblem is a part of the spec that cannot be applied. Message tells the user how to fix it.
-type Blocked struct {
+type BlockingProblem struct {
 	Reason, Message string
 	// BlocksProgress is true if this problem may be the cause of other waits.
 	BlocksProgress bool
 	// ToleratedUntil is the time until which the problem is part of a normal wait and does not mark the
 	// cluster as stalled. It is zero if the user has to intervene immediately.
-	ExpectedUntil time.Time
+	ToleratedUntil time.Time
 }
 
 // IsWaiting reports whether the decision is to wait.
-func (d Decision) Waiting() bool { return d.Step.Action == Nothing && !d.Deadline.IsZero() }
+func (d Decision) IsWaiting() bool { return d.Step.Action == NoAction && !d.WaitDeadline.IsZero() }
 
 // IsWaitOverdue reports whether the decision is a wait whose deadline has passed.
-func (d Decision) Overdue(now time.Time) bool { return d.Waiting() && !now.Before(d.Deadline) }
+func (d Decision) IsWaitOverdue(now time.Time) bool {
+	return d.IsWaiting() && !now.Before(d.WaitDeadline)
+}
 
 // Reasons that other packages branch on or that users see often.
 const (
-	ReasonSteady              = "Steady"
-	ReasonAwaitingRestore     = "AwaitingRestore"
-	ReasonDeleting            = "Deleting"
-	ReasonPaused              = "Paused"
-	ReasonHibernated          = "Hibernated"
-	ReasonConfigInvalid       = "ConfigInvalid"
-	ReasonQuorumLost          = "QuorumLost"
-	ReasonDataLost            = "DataLost"
-	ReasonMembersUnreachable  = "MembersUnreachable"
-	ReasonVolumeCannotGrow    = "VolumeCannotGrow"
-	ReasonForeignMember       = "ForeignMember"
-	ReasonForeignCluster      = "ForeignCluster"
-	ReasonDataGone            = "DataGone"
-	ReasonDataForeign         = "DataForeign"
-	ReasonDataCorrupt         = "DataCorrupt"
-	ReasonVolumeLost          = "VolumeLost"
-	ReasonVolumeDeleted       = "VolumeDeleted"
-	ReasonDataAtRisk          = "DataAtRisk"
-	ReasonFormatTooNew        = "DataFormatTooNew"
-	ReasonDataLocked          = "DataLocked"
-	ReasonNodeLost            = "NodeLost"
-	ReasonVolumeFull          = "VolumeFull"
-	ReasonNoSpace             = "NoSpace"
-	ReasonStorageClassDiffers = "StorageClassDiffers"
-	ReasonStorageClassMissing = "StorageClassMissing"
-	ReasonPodRefused          = "PodRefused"
-	ReasonPodForbidden        = "PodForbidden"
-	ReasonNameTaken           = "NameTaken"
-	ReasonObjectContested     = "ObjectContested"
-	ReasonMemberStarting      = "MemberStarting"
-	ReasonMemberUnhealthy     = "MemberUnhealthy"
-	ReasonCertificatesMissing = "CertificatesMissing"
-	ReasonCertificateExpiring = "CertificateExpiring"
-	ReasonPeerTLSNeeded       = "PeerTLSNeeded"
-	ReasonCredentialsMissing  = "CredentialsMissing"
-	ReasonCredentialsRefused  = "CredentialsRefused"
+	ReasonFullyReconciled      = "Steady"
+	ReasonAwaitingRestore      = "AwaitingRestore"
+	ReasonDeleting             = "Deleting"
+	ReasonPaused               = "Paused"
+	ReasonHibernated           = "Hibernated"
+	ReasonConfigInvalid        = "ConfigInvalid"
+	ReasonQuorumLost           = "QuorumLost"
+	ReasonDataLost             = "DataLost"
+	ReasonMembersUnreachable   = "MembersUnreachable"
+	ReasonVolumeCannotGrow     = "VolumeCannotGrow"
+	ReasonUnmanagedMember      = "ForeignMember"
+	ReasonClusterIDMismatch    = "ForeignCluster"
+	ReasonDataDirEmpty         = "DataGone"
+	ReasonDataDirMismatch      = "DataForeign"
+	ReasonDataCorrupt          = "DataCorrupt"
+	ReasonVolumeLost           = "VolumeLost"
+	ReasonVolumeDeleted        = "VolumeDeleted"
+	ReasonDataAtRisk           = "DataAtRisk"
+	ReasonDataFormatTooNew     = "DataFormatTooNew"
+	ReasonDataDirLocked        = "DataLocked"
+	ReasonNodeLost             = "NodeLost"
+	ReasonVolumeFull           = "VolumeFull"
+	ReasonNoSpace              = "NoSpace"
+	ReasonStorageClassDiffers  = "StorageClassDiffers"
+	ReasonStorageClassMissing  = "StorageClassMissing"
+	ReasonPodCannotStart       = "PodRefused"
+	ReasonPodCreateRejected    = "PodForbidden"
+	ReasonObjectNameConflict   = "NameTaken"
+	ReasonObjectKeepsReverting = "ObjectContested"
+	ReasonMemberStarting       = "MemberStarting"
+	ReasonMemberUnhealthy      = "MemberUnhealthy"
+	ReasonCertificatesMissing  = "CertificatesMissing"
+	ReasonCertificateExpiring  = "CertificateExpiring"
+	ReasonPeerTLSNeeded        = "PeerTLSNeeded"
+	ReasonCredentialsMissing   = "CredentialsMissing"
+	ReasonCredentialsRefused   = "CredentialsRefused"
 
-	ReasonLastBackupFailed   = "LastBackupFailed"
-	ReasonNamespaceDeleted   = "NamespaceDeleted"
-	ReasonUpdateBackupFailed = "PreUpdateBackupFailed"
+	ReasonFinalBackupFailed     = "LastBackupFailed"
+	ReasonNamespaceDeleted      = "NamespaceDeleted"
+	ReasonPreUpdateBackupFailed = "PreUpdateBackupFailed"
 )
 
 // Server exit codes that indicate a problem with the data directory.
 const (
-	exitDataGone    = 3
-	exitDataForeign = 4
-	exitFormatNewer = 5
-	exitDataLocked  = 6
-	exitDataCorrupt = 7
+	exitCodeDataDirEmpty     = 3
+	exitCodeDataDirMismatch  = 4
+	exitCodeDataFormatTooNew = 5
+	exitCodeDataDirLocked    = 6
+	exitCodeDataCorrupt      = 7
 	// exitCodeMemberRemoved means that the data belongs to a member that was removed from the cluster.
-	exitDataRemoved = 8
+	exitCodeMemberRemoved = 8
 	// ExitCodeVolumeFull means that the volume ran out of space.
-	ExitVolumeFull = 9
+	ExitCodeVolumeFull = 9
 )
 
-func act(op v1alpha1.OperationType, ordinal int, s Step, reason, format string, args ...any) *Decision {
-	return &Decision{Step: s, Operation: op, Ordinal: ordinal, Reason: reason, Message: fmt.Sprintf(format, args...)}
+func stepDecision(op v1alpha1.OperationType, ordinal int, s Step, reason, format string, args ...any) *Decision {
+	return &Decision{Step: s, Operation: op, MemberOrdinal: ordinal, Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 
 // newStep returns a step that consists of only an action and an ordinal.
-func step(a Action, ordinal int) Step { return Step{Action: a, Ordinal: ordinal} }
+func newStep(a Action, ordinal int) Step { return Step{Action: a, PodOrdinal: ordinal} }
 
 // removeMemberStep returns the step that removes m from the cluster.
 func removeMemberStep(m Member) Step {
-	s := step(Remove, m.Ordinal)
-	s.Member = m.ID
+	s := newStep(RemoveMember, m.Ordinal)
+	s.MemberID = m.ID
 	return s
 }
 
 // waitDecision returns a decision to wait, which becomes overdue at deadline.
-func wait(op v1alpha1.OperationType, ordinal int, deadline time.Time, reason, format string, args ...any) *Decision {
-	d := act(op, ordinal, step(Nothing, -1), reason, format, args...)
-	d.Deadline = deadline
+func waitDecision(op v1alpha1.OperationType, ordinal int, deadline time.Time, reason, format string, args ...any) *Decision {
+	d := stepDecision(op, ordinal, newStep(NoAction, -1), reason, format, args...)
+	d.WaitDeadline = deadline
 	return d
 }
 
 // waitStartTime returns when the same wait was first reported in the status, or the current time for a new
 // wait. It is used for waits whose start cannot be derived from anything else in the State.
-func (w *State) waitStart(op v1alpha1.OperationType, ordinal int, reason string) time.Time {
-	o := w.Operation
-	if o.Type == op && o.Ordinal == ordinal && o.Reason == reason && !o.StartedAt.IsZero() {
+func (w *State) waitStartTime(op v1alpha1.OperationType, ordinal int, reason string) time.Time {
+	o := w.CurrentOperation
+	if o.Type == op && o.MemberOrdinal == ordinal && o.Reason == reason && !o.StartedAt.IsZero() {
 		return o.StartedAt
 	}
 	return w.Now
@@ -287,5 +289,5 @@ func (w *State) waitStart(op v1alpha1.OperationType, ordinal int, reason string)
 
 // waitWithTimeout returns a wait that becomes overdue timeout after it was first reported.
 func (w *State) waitWithTimeout(op v1alpha1.OperationType, ordinal int, timeout time.Duration, reason, format string, args ...any) *Decision {
-	return wait(op, ordinal, w.waitStart(op, ordinal, reason).Add(timeout), reason, format, args...)
+	return waitDecision(op, ordinal, w.waitStartTime(op, ordinal, reason).Add(timeout), reason, format, args...)
 }

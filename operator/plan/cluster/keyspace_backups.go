@@ -8,17 +8,17 @@ import (
 
 // ReasonAwaitingKeyspaceBackups is the reason while a cluster's deletion waits for the final backups of
 // keyspaces.
-const ReasonKeyspaceBackups = "AwaitingKeyspaceBackups"
+const ReasonAwaitingKeyspaceBackups = "AwaitingKeyspaceBackups"
 
 // keyspaceDeletionGracePeriod is how long a deleted cluster waits for its keyspaces to be deleted too.
 // kubectl, Helm and GitOps tools delete objects one by one, often the cluster first.
-const keyspaceGrace = 10 * time.Second
+const keyspaceDeletionGracePeriod = 10 * time.Second
 
 // KeyspaceBackups lists the cluster's MetaStoreKeyspaces with deletionPolicy BackupThenDelete, as
 // "namespace/name". Their final backups need running members.
 type KeyspaceBackups struct {
 	// DeletingKeyspaces lists the keyspaces that are being deleted, and LiveKeyspaces lists the others.
-	Deleting, Live []string
+	DeletingKeyspaces, LiveKeyspaces []string
 	// ListError is the error from listing the MetaStoreKeyspaces, or empty on success.
 	ListError string
 	// ClusterDeletedAt is the deletion timestamp of the cluster, if it has one.
@@ -27,8 +27,8 @@ type KeyspaceBackups struct {
 
 // requireFinalizer reports whether the keyspaces require the finalizer on the cluster or a PVC. If listing
 // failed, it returns has, the object's current state.
-func (k *KeyspaceBackups) needFinalizer(has bool) bool {
-	return len(k.Deleting)+len(k.Live) > 0 || k.ListError != "" && has
+func (k *KeyspaceBackups) requireFinalizer(has bool) bool {
+	return len(k.DeletingKeyspaces)+len(k.LiveKeyspaces) > 0 || k.ListError != "" && has
 }
 
 // awaitKeyspaceBackups keeps a deleted cluster running while its keyspaces take their final backups, and
@@ -39,41 +39,41 @@ func (k *KeyspaceBackups) needFinalizer(has bool) bool {
 func (w *State) awaitKeyspaceBackups() *Decision {
 	const skip = "to delete the cluster without these backups, remove its spec.keyspaces"
 	k := &w.KeyspaceBackups
-	if !w.Bootstrapped || !k.needFinalizer(true) {
+	if !w.Bootstrapped || !k.requireFinalizer(true) {
 		return nil
 	}
-	all := slices.Concat(k.Deleting, k.Live)
+	all := slices.Concat(k.DeletingKeyspaces, k.LiveKeyspaces)
 	switch {
 	case k.ListError != "":
-		return w.waitWithTimeout(opDelete, -1, w.Limits.ObjectTimeout, ReasonKeyspaceBackups,
+		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.ObjectCreateDeleteTimeout, ReasonAwaitingKeyspaceBackups,
 			"deletion is blocked because the keyspaces that need a final backup cannot be listed: %s; %s", k.ListError, skip)
 	case w.NamespaceDeleting:
-		return wait(opDelete, -1, w.Now, ReasonNamespaceDeleted,
+		return waitDecision(opDeleteCluster, -1, w.Now, ReasonNamespaceDeleted,
 			"the namespace is being deleted, so the final backup of %s cannot be taken, and the PVCs are kept; if you need the data, set the reclaim policy "+
-				"of their PersistentVolumes to Retain; then remove spec.keyspaces and set spec.deletionPolicy to Delete to let the deletion continue", keyspaceList(all))
-	case len(w.Pods) == 0 && w.Spec.DeleteVolumes: // hibernated, or deleted in the foreground
-		return wait(opDelete, -1, w.Now, ReasonKeyspaceBackups,
+				"of their PersistentVolumes to Retain; then remove spec.keyspaces and set spec.deletionPolicy to Delete to let the deletion continue", formatKeyspaceList(all))
+	case len(w.PodsByOrdinal) == 0 && w.Spec.DeleteVolumesWithCluster: // hibernated, or deleted in the foreground
+		return waitDecision(opDeleteCluster, -1, w.Now, ReasonAwaitingKeyspaceBackups,
 			"deletion is blocked because no member is running for the final backup of %s; set spec.deletionPolicy to Retain to keep "+
-				"the PVCs, and recreate the cluster to take the backups; %s", keyspaceList(all), skip)
-	case len(w.Pods) == 0: // the data remains on the PVCs
+				"the PVCs, and recreate the cluster to take the backups; %s", formatKeyspaceList(all), skip)
+	case len(w.PodsByOrdinal) == 0: // the data remains on the PVCs
 		return nil
-	case len(k.Deleting) > 0:
-		return w.waitWithTimeout(opDelete, -1, w.Limits.BackupTimeout, ReasonKeyspaceBackups,
-			"waiting for the final backup of %s before deleting the cluster; %s", keyspaceList(k.Deleting), skip)
-	case w.Now.Before(k.ClusterDeletedAt.Add(keyspaceGrace)):
-		return wait(opDelete, -1, k.ClusterDeletedAt.Add(keyspaceGrace), ReasonKeyspaceBackups,
-			"waiting briefly in case %s is deleted along with the cluster", keyspaceList(k.Live))
-	case w.Spec.DeleteVolumes:
-		return wait(opDelete, -1, w.Now, ReasonKeyspaceBackups,
+	case len(k.DeletingKeyspaces) > 0:
+		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.BackupTimeout, ReasonAwaitingKeyspaceBackups,
+			"waiting for the final backup of %s before deleting the cluster; %s", formatKeyspaceList(k.DeletingKeyspaces), skip)
+	case w.Now.Before(k.ClusterDeletedAt.Add(keyspaceDeletionGracePeriod)):
+		return waitDecision(opDeleteCluster, -1, k.ClusterDeletedAt.Add(keyspaceDeletionGracePeriod), ReasonAwaitingKeyspaceBackups,
+			"waiting briefly in case %s is deleted along with the cluster", formatKeyspaceList(k.LiveKeyspaces))
+	case w.Spec.DeleteVolumesWithCluster:
+		return waitDecision(opDeleteCluster, -1, w.Now, ReasonAwaitingKeyspaceBackups,
 			"deletion is blocked because the PVCs hold the data of %s with deletionPolicy BackupThenDelete; delete each such keyspace "+
-				"to take its final backup, or set the cluster's spec.deletionPolicy to Retain; %s", keyspaceList(k.Live), skip)
+				"to take its final backup, or set the cluster's spec.deletionPolicy to Retain; %s", formatKeyspaceList(k.LiveKeyspaces), skip)
 	}
 	return nil // the data remains on the PVCs, or is in the cluster's own final backup
 }
 
 // formatKeyspaceList formats names for a message. Only the first is spelled out, because there may be
 // thousands.
-func keyspaceList(names []string) string {
+func formatKeyspaceList(names []string) string {
 	if len(names) == 1 {
 		return "MetaStoreKeyspace " + names[0]
 	}

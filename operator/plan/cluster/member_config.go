@@ -8,14 +8,14 @@ type MemberConfig struct {
 	// BootstrapNewCluster tells the member to bootstrap a new cluster. Invariant: it is true only for ordinal
 	// 0, and only until the cluster has served for the first time. A member that later finds its data
 	// directory empty must not bootstrap an empty cluster.
-	NewCluster bool
+	BootstrapNewCluster bool
 	// PeerOrdinals lists the ordinals of all members, including this one, in ascending order.
-	Peers []int
+	PeerOrdinals []int
 	// TLSPeerOrdinals lists the PeerOrdinals whose peer URL uses https, in ascending order.
-	TLSPeers []int
+	TLSPeerOrdinals []int
 	// QuorumRecoveryID identifies a quorum recovery. It makes the member force a new cluster without the
 	// other members, once per ID.
-	RecoveryID string
+	QuorumRecoveryID string
 }
 
 // MemberConfigs returns the startup configuration of every member. If the membership is unknown, ok is false:
@@ -23,21 +23,21 @@ type MemberConfig struct {
 func MemberConfigs(w State) (configs []MemberConfig, ok bool) {
 	switch {
 	case w.runsRestoredData() && !w.MembershipKnown:
-		return []MemberConfig{w.singleMemberConfig(MemberConfig{Ordinal: seedOrdinal})}, true
-	case w.Recovery != nil && !w.MembershipKnown:
-		s := w.Recovery.Ordinal
-		return []MemberConfig{w.singleMemberConfig(MemberConfig{Ordinal: s, RecoveryID: w.Recovery.ID})}, true
+		return []MemberConfig{w.configAsOnlyMember(MemberConfig{Ordinal: firstMemberOrdinal})}, true
+	case w.ActiveRecovery != nil && !w.MembershipKnown:
+		s := w.ActiveRecovery.SurvivorOrdinal
+		return []MemberConfig{w.configAsOnlyMember(MemberConfig{Ordinal: s, QuorumRecoveryID: w.ActiveRecovery.ID})}, true
 	case !w.Bootstrapped:
-		return []MemberConfig{w.singleMemberConfig(MemberConfig{Ordinal: 0, NewCluster: true})}, true
+		return []MemberConfig{w.configAsOnlyMember(MemberConfig{Ordinal: 0, BootstrapNewCluster: true})}, true
 	case !w.MembershipKnown:
 		peers := make([]int, w.inferredReplicas())
 		for i := range peers {
 			peers[i] = i
 		}
 		if wantPeerTLS(&w) {
-			return configsForPeers(peers, peers), false
+			return memberConfigsForPeers(peers, peers), false
 		}
-		return configsForPeers(peers, nil), false
+		return memberConfigsForPeers(peers, nil), false
 	}
 	var peers, tlsPeers []int
 	for _, m := range w.Members {
@@ -45,28 +45,28 @@ func MemberConfigs(w State) (configs []MemberConfig, ok bool) {
 			continue
 		}
 		peers = append(peers, m.Ordinal)
-		if m.PeerTLS {
+		if m.UsesPeerTLS {
 			tlsPeers = append(tlsPeers, m.Ordinal)
 		}
 	}
 	slices.Sort(peers)
 	slices.Sort(tlsPeers)
-	return configsForPeers(peers, tlsPeers), true
+	return memberConfigsForPeers(peers, tlsPeers), true
 }
 
 // configAsOnlyMember fills in the peers of a member that starts as the cluster's only member.
-func (w *State) singleMemberConfig(c MemberConfig) MemberConfig {
-	c.Peers = []int{c.Ordinal}
+func (w *State) configAsOnlyMember(c MemberConfig) MemberConfig {
+	c.PeerOrdinals = []int{c.Ordinal}
 	if wantPeerTLS(w) {
-		c.TLSPeers = c.Peers
+		c.TLSPeerOrdinals = c.PeerOrdinals
 	}
 	return c
 }
 
-func configsForPeers(peers, tlsPeers []int) []MemberConfig {
+func memberConfigsForPeers(peers, tlsPeers []int) []MemberConfig {
 	configs := make([]MemberConfig, 0, len(peers))
 	for _, p := range peers {
-		configs = append(configs, MemberConfig{Ordinal: p, Peers: peers, TLSPeers: tlsPeers})
+		configs = append(configs, MemberConfig{Ordinal: p, PeerOrdinals: peers, TLSPeerOrdinals: tlsPeers})
 	}
 	return configs
 }
@@ -82,13 +82,13 @@ func (w *State) inferredReplicas() int {
 	if w.StatefulSet != nil {
 		n = max(n, w.StatefulSet.Replicas)
 	}
-	for ordinal, p := range w.Pods {
+	for ordinal, p := range w.PodsByOrdinal {
 		if !p.Terminating {
 			n = max(n, ordinal+1)
 		}
 	}
-	for ordinal, v := range w.Volumes {
-		if !v.Terminating && v.Member != 0 {
+	for ordinal, v := range w.VolumesByOrdinal {
+		if !v.Terminating && v.MemberID != 0 {
 			n = max(n, ordinal+1)
 		}
 	}

@@ -9,46 +9,46 @@ import "metastore.io/metastore/api/v1alpha1"
 // data of an identity that must never rejoin, so the PVC is deleted first, then the pod that still mounts it,
 // and only then is a new member added. Otherwise the old pod could join as the new member with a volume that
 // is about to be deleted.
-func ordinalsWithoutMember(w *State) *Decision {
+func planOrdinalsWithoutMember(w *State) *Decision {
 	highest := w.StatefulSet.Replicas - 1
-	if _, ok := w.member(highest); !ok && highest >= w.Spec.Replicas && highest > 0 {
-		return act(opScaleIn, highest, applyStatefulSetStep(highest), "MemberRemoved", "member %d was removed from the cluster; deleting its pod", highest)
+	if _, ok := w.memberAt(highest); !ok && highest >= w.Spec.Replicas && highest > 0 {
+		return stepDecision(opScaleIn, highest, applyStatefulSetStep(highest), "MemberRemoved", "member %d was removed from the cluster; deleting its pod", highest)
 	}
 	for ordinal := range min(w.StatefulSet.Replicas, w.Spec.Replicas) {
-		if _, ok := w.member(ordinal); ok {
+		if _, ok := w.memberAt(ordinal); ok {
 			continue
 		}
 		if other, ok := w.joiningLearner(); ok && other.Ordinal >= 0 {
 			continue // one membership change at a time: the pending learner joins first
 		}
-		if d := w.clearOrdinal(ordinal); d != nil {
+		if d := w.deletePVCAndPod(ordinal); d != nil {
 			return d
 		}
-		return act(opReplace, ordinal, w.addLearner(ordinal), "MemberRemoved",
+		return stepDecision(opReplaceMember, ordinal, w.addLearnerStep(ordinal), "MemberRemoved",
 			"adding a learner at ordinal %d to replace the removed member", ordinal)
 	}
 	return nil
 }
 
-func (w *State) addLearner(ordinal int) Step {
-	s := step(AddLearner, ordinal)
-	s.PeerTLS = wantPeerTLS(w)
+func (w *State) addLearnerStep(ordinal int) Step {
+	s := newStep(AddLearner, ordinal)
+	s.UsePeerTLS = wantPeerTLS(w)
 	return s
 }
 
 // deletePVCAndPod deletes the PVC and the pod of an ordinal that has no member.
-func (w *State) clearOrdinal(ordinal int) *Decision {
-	v, hasVolume := w.Volumes[ordinal]
-	p, hasPod := w.Pods[ordinal]
+func (w *State) deletePVCAndPod(ordinal int) *Decision {
+	v, hasVolume := w.VolumesByOrdinal[ordinal]
+	p, hasPod := w.PodsByOrdinal[ordinal]
 	switch {
 	case hasVolume && !v.Terminating:
-		return act(opReplace, ordinal, step(DeleteVolume, ordinal), "MemberRemoved",
+		return stepDecision(opReplaceMember, ordinal, newStep(DeletePVC, ordinal), "MemberRemoved",
 			"deleting the PVC of ordinal %d, which holds a removed member's data", ordinal)
-	case hasPod && p.Terminating && (p.NodeDown || p.NodeGone):
-		return act(opReplace, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost,
+	case hasPod && p.Terminating && (p.NodeUnreachable || p.NodeDeleted):
+		return stepDecision(opReplaceMember, ordinal, newStep(ForceDeletePod, ordinal), ReasonNodeLost,
 			"force-deleting pod %d: its member was removed, and it cannot terminate because its node is unreachable", ordinal)
 	case hasVolume && hasPod && !p.Terminating:
-		return act(opReplace, ordinal, step(DeletePod, ordinal), "VolumeGivenUp",
+		return stepDecision(opReplaceMember, ordinal, newStep(DeletePod, ordinal), "VolumeGivenUp",
 			"deleting pod %d because its volume is being replaced", ordinal)
 	}
 	return nil
@@ -57,13 +57,13 @@ func (w *State) clearOrdinal(ordinal int) *Decision {
 // planRemovedMemberPVCCleanup deletes the PVCs of members that a scale-down has removed. No member may ever
 // start from that data again, and a future member at the same ordinal needs an empty volume. PVCs that record
 // no member are left alone.
-func volumesWithoutMember(w *State) *Decision {
-	for _, ordinal := range sortedOrdinals(w.Volumes) {
-		v := w.Volumes[ordinal]
-		if _, ok := w.member(ordinal); ok || ordinal < w.StatefulSet.Replicas || v.Terminating || v.Member == 0 {
+func planRemovedMemberPVCCleanup(w *State) *Decision {
+	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
+		v := w.VolumesByOrdinal[ordinal]
+		if _, ok := w.memberAt(ordinal); ok || ordinal < w.StatefulSet.Replicas || v.Terminating || v.MemberID == 0 {
 			continue
 		}
-		return act(opScaleIn, ordinal, step(DeleteVolume, ordinal), "MemberRemoved",
+		return stepDecision(opScaleIn, ordinal, newStep(DeletePVC, ordinal), "MemberRemoved",
 			"deleting the PVC of ordinal %d, which holds a removed member's data", ordinal)
 	}
 	return nil
@@ -71,19 +71,19 @@ func volumesWithoutMember(w *State) *Decision {
 
 // planMemberIDRecording records each member's ID on its PVC, which outlives the status and the
 // MetaStoreCluster.
-func recordMemberIDs(w *State) *Decision {
+func planMemberIDRecording(w *State) *Decision {
 	for _, m := range w.Members {
-		v, ok := w.Volumes[m.Ordinal]
-		same := v.Member == m.ID && v.Cluster == w.ClusterID
-		if !ok || !m.Responsive || v.Terminating || same && v.PeerTLS == m.PeerTLS && !v.TokenDiffers && !v.MissingRequests {
+		v, ok := w.VolumesByOrdinal[m.Ordinal]
+		same := v.MemberID == m.ID && v.ClusterID == w.ClusterID
+		if !ok || !m.Responsive || v.Terminating || same && v.UsesPeerTLS == m.UsesPeerTLS && !v.ClusterTokenDiffers && !v.LacksCompletedRequestIDs {
 			continue
 		}
-		s := step(RecordMember, m.Ordinal)
-		s.Member, s.PeerTLS = m.ID, m.PeerTLS
-		if same && v.PeerTLS != m.PeerTLS {
-			return act(opRoll, m.Ordinal, s, reasonPeerURLChanged, "recording the new peer URL of member %d on its PVC", m.Ordinal)
+		s := newStep(RecordMemberIDOnPVC, m.Ordinal)
+		s.MemberID, s.UsePeerTLS = m.ID, m.UsesPeerTLS
+		if same && v.UsesPeerTLS != m.UsesPeerTLS {
+			return stepDecision(opRollingUpdate, m.Ordinal, s, reasonPeerURLChanged, "recording the new peer URL of member %d on its PVC", m.Ordinal)
 		}
-		return act(w.learnerOperation(m.Ordinal), m.Ordinal, s, "MemberStarted", "member %d has started; recording its identity on its PVC", m.Ordinal)
+		return stepDecision(w.learnerOperation(m.Ordinal), m.Ordinal, s, "MemberStarted", "member %d has started; recording its identity on its PVC", m.Ordinal)
 	}
 	return nil
 }
@@ -91,20 +91,20 @@ func recordMemberIDs(w *State) *Decision {
 // learnerOperation returns the operation that the learner at ordinal is part of.
 func (w *State) learnerOperation(ordinal int) v1alpha1.OperationType {
 	switch {
-	case w.Operation.Type == opReplace && w.Operation.Ordinal == ordinal:
-		return opReplace
+	case w.CurrentOperation.Type == opReplaceMember && w.CurrentOperation.MemberOrdinal == ordinal:
+		return opReplaceMember
 	case ordinal == 0 && w.StatefulSet.Replicas == 1:
 		return opBootstrap
 	case ordinal == w.StatefulSet.Replicas-1 || ordinal >= w.StatefulSet.Replicas:
 		return opScaleOut
 	}
-	return opReplace
+	return opReplaceMember
 }
 
 // planLearnerPromotion advances a learner toward promotion, or removes it if it is no longer needed.
-func learners(w *State) *Decision {
+func planLearnerPromotion(w *State) *Decision {
 	for _, m := range w.Members {
-		if m.Learner && m.Ordinal >= 0 {
+		if m.IsLearner && m.Ordinal >= 0 {
 			return w.advanceLearner(m)
 		}
 	}
@@ -113,33 +113,33 @@ func learners(w *State) *Decision {
 
 func (w *State) advanceLearner(m Member) *Decision {
 	op := w.learnerOperation(m.Ordinal)
-	p, hasPod := w.Pods[m.Ordinal]
-	v, hasVolume := w.Volumes[m.Ordinal]
+	p, hasPod := w.PodsByOrdinal[m.Ordinal]
+	v, hasVolume := w.VolumesByOrdinal[m.Ordinal]
 	if m.Ordinal >= w.Spec.Replicas {
-		return act(opScaleIn, m.Ordinal, removeMemberStep(m), "NotWanted", "removing learner %d, which is no longer needed", m.Ordinal)
+		return stepDecision(opScaleIn, m.Ordinal, removeMemberStep(m), "NotWanted", "removing learner %d, which is no longer needed", m.Ordinal)
 	}
 	if m.Ordinal >= w.StatefulSet.Replicas {
-		return act(op, m.Ordinal, applyStatefulSetStep(m.Ordinal+1), "LearnerAdded", "learner %d was added; starting its pod", m.Ordinal)
+		return stepDecision(op, m.Ordinal, applyStatefulSetStep(m.Ordinal+1), "LearnerAdded", "learner %d was added; starting its pod", m.Ordinal)
 	}
-	if hasPod && v.Terminating && !p.Terminating && m.Started {
-		return act(op, m.Ordinal, removeMemberStep(m), ReasonVolumeDeleted, "%s; removing the learner so that it can rejoin", describeFailure(m.Ordinal, ReasonVolumeDeleted))
+	if hasPod && v.Terminating && !p.Terminating && m.HasStarted {
+		return stepDecision(op, m.Ordinal, removeMemberStep(m), ReasonVolumeDeleted, "%s; removing the learner so that it can rejoin", describeMemberFailure(m.Ordinal, ReasonVolumeDeleted))
 	}
 	if hasPod && v.Terminating && !p.Terminating {
-		return act(op, m.Ordinal, step(DeletePod, m.Ordinal), "VolumeGivenUp",
+		return stepDecision(op, m.Ordinal, newStep(DeletePod, m.Ordinal), "VolumeGivenUp",
 			"deleting pod %d because its volume is being replaced", m.Ordinal)
 	}
 	// The StatefulSet controller creates a PVC only before it creates the pod, never afterwards.
-	if hasPod && !hasVolume && !p.Terminating && !m.Started && w.Now.After(p.CreatedAt.Add(w.Limits.PVCGrace)) {
-		return act(op, m.Ordinal, step(DeletePod, m.Ordinal), "VolumeMissing",
+	if hasPod && !hasVolume && !p.Terminating && !m.HasStarted && w.Now.After(p.CreatedAt.Add(w.Limits.MissingPVCGracePeriod)) {
+		return stepDecision(op, m.Ordinal, newStep(DeletePod, m.Ordinal), "VolumeMissing",
 			"pod %d is waiting for a PVC that does not exist; recreating the pod and its PVC", m.Ordinal)
 	}
 	// A voter can return after all pods have stopped only if its PVC records it and is not being deleted.
-	if m.Responsive && m.Started && m.Lag <= w.Limits.MaxLag && v.Member == m.ID && !w.pvcDeleted(m.Ordinal) {
-		s := step(Promote, m.Ordinal)
-		s.Member = m.ID
-		return act(op, m.Ordinal, s, "CaughtUp", "learner %d has caught up; promoting it to voter", m.Ordinal)
+	if m.Responsive && m.HasStarted && m.LagEntries <= w.Limits.MaxLagEntries && v.MemberID == m.ID && !w.pvcDeleted(m.Ordinal) {
+		s := newStep(PromoteLearner, m.Ordinal)
+		s.MemberID = m.ID
+		return stepDecision(op, m.Ordinal, s, "CaughtUp", "learner %d has caught up; promoting it to voter", m.Ordinal)
 	}
-	if reason := dataFailure(p, v); reason != "" && !m.Responsive && !v.Terminating {
+	if reason := dataFailureReason(p, v); reason != "" && !m.Responsive && !v.Terminating {
 		return w.replaceLearner(op, m, reason)
 	}
 	return w.awaitLearner(op, m)
@@ -151,33 +151,33 @@ func (w *State) advanceLearner(m Member) *Decision {
 // A learner that has never started stays in the membership and only gets a new volume, because the data on
 // the volume cannot be its own. (Its pod may still show the previous member's exit code.)
 func (w *State) replaceLearner(op v1alpha1.OperationType, m Member, reason string) *Decision {
-	p, v := w.Pods[m.Ordinal], w.Volumes[m.Ordinal]
-	if w.Spec.Repair.Manual {
-		return w.waitWithTimeout(op, m.Ordinal, 0, reason, "%s; %s", describeFailure(m.Ordinal, reason), manualRepairAdvice)
+	p, v := w.PodsByOrdinal[m.Ordinal], w.VolumesByOrdinal[m.Ordinal]
+	if w.Spec.Repair.ManualOnly {
+		return w.waitWithTimeout(op, m.Ordinal, 0, reason, "%s; %s", describeMemberFailure(m.Ordinal, reason), manualRepairAdvice)
 	}
-	until := p.ReadyChangedAt.Add(w.repairGrace(reason))
-	if earliest := v.CreatedAt.Add(w.Limits.RepairInterval); earliest.After(until) {
+	until := p.ReadyChangedAt.Add(w.repairGracePeriodFor(reason))
+	if earliest := v.CreatedAt.Add(w.Limits.MinRepairInterval); earliest.After(until) {
 		until = earliest
 	}
 	if w.Now.Before(until) {
-		return wait(op, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", describeFailure(m.Ordinal, reason))
+		return waitDecision(op, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", describeMemberFailure(m.Ordinal, reason))
 	}
-	if _, ok := w.Volumes[m.Ordinal]; !m.Started && ok {
-		return act(op, m.Ordinal, step(DeleteVolume, m.Ordinal), reason, "%s; deleting its PVC because the learner needs an empty volume", describeFailure(m.Ordinal, reason))
+	if _, ok := w.VolumesByOrdinal[m.Ordinal]; !m.HasStarted && ok {
+		return stepDecision(op, m.Ordinal, newStep(DeletePVC, m.Ordinal), reason, "%s; deleting its PVC because the learner needs an empty volume", describeMemberFailure(m.Ordinal, reason))
 	}
-	return act(op, m.Ordinal, removeMemberStep(m), reason, "%s; removing the learner so that it can rejoin", describeFailure(m.Ordinal, reason))
+	return stepDecision(op, m.Ordinal, removeMemberStep(m), reason, "%s; removing the learner so that it can rejoin", describeMemberFailure(m.Ordinal, reason))
 }
 
 func (w *State) awaitLearner(op v1alpha1.OperationType, m Member) *Decision {
-	p, ok := w.Pods[m.Ordinal]
+	p, ok := w.PodsByOrdinal[m.Ordinal]
 	switch {
 	case !ok:
-		return w.waitWithTimeout(op, m.Ordinal, w.Limits.ObjectTimeout, "PodMissing",
+		return w.waitWithTimeout(op, m.Ordinal, w.Limits.ObjectCreateDeleteTimeout, "PodMissing",
 			"waiting for the StatefulSet controller to create pod %d", m.Ordinal)
 	case p.Terminating:
-		return wait(op, m.Ordinal, p.TerminatingAt.Add(w.Limits.ObjectTimeout), "PodTerminating", "waiting for pod %d to terminate", m.Ordinal)
+		return waitDecision(op, m.Ordinal, p.TerminatingSince.Add(w.Limits.ObjectCreateDeleteTimeout), "PodTerminating", "waiting for pod %d to terminate", m.Ordinal)
 	case !m.Responsive:
-		return wait(op, m.Ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "learner %d is starting%s", m.Ordinal, p.statusSuffix())
+		return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), ReasonMemberStarting, "learner %d is starting%s", m.Ordinal, p.statusMessageSuffix())
 	}
-	return wait(op, m.Ordinal, p.CreatedAt.Add(w.Limits.JoinTimeout), "CatchingUp", "waiting for learner %d to catch up (%d entries behind)", m.Ordinal, m.Lag)
+	return waitDecision(op, m.Ordinal, p.CreatedAt.Add(w.Limits.LearnerJoinTimeout), "CatchingUp", "waiting for learner %d to catch up (%d entries behind)", m.Ordinal, m.LagEntries)
 }

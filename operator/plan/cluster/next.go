@@ -6,31 +6,31 @@ import "time"
 // wins, unless that step would lose data. A stage that only waits for one member may be skipped after its
 // deadline, so that one broken member does not block the steps for the others.
 func Next(w State) Decision {
-	w.DropForeignResponses()
-	w.postponeExpansion()
-	var blocked []Blocked
+	w.DropOtherClusterResponses()
+	w.postponeOfflineExpansion()
+	var blocked []BlockingProblem
 	var fallback *Decision
-	for _, stage := range stages {
+	for _, stage := range planningStages {
 		d := stage(&w, &blocked)
 		if d != nil {
 			d = w.preventDataLoss(d)
 		}
 		switch {
 		case d == nil:
-		case d.yieldsAt(w.Now):
+		case d.allowsLaterStagesAt(w.Now):
 			if fallback == nil {
 				fallback = &d.Decision
 			}
 		default:
-			d.Blocked = blocked
+			d.BlockingProblems = blocked
 			return d.Decision
 		}
 	}
 	if fallback == nil {
-		fallback = act(opNone, -1, step(Nothing, -1), ReasonSteady,
+		fallback = stepDecision(opNone, -1, newStep(NoAction, -1), ReasonFullyReconciled,
 			"the cluster is fully reconciled")
 	}
-	fallback.Blocked = blocked
+	fallback.BlockingProblems = blocked
 	return *fallback
 }
 
@@ -38,76 +38,76 @@ func Next(w State) Decision {
 // stages may act: never, after the deadline, or always.
 type stageResult struct {
 	Decision
-	yields yieldPolicy
+	yieldPolicy stageYieldPolicy
 }
 
-type yieldPolicy int
+type stageYieldPolicy int
 
 const (
-	yieldNever yieldPolicy = iota
+	yieldNever stageYieldPolicy = iota
 	yieldAfterDeadline
 	yieldAlways
 )
 
-func (v *stageResult) yieldsAt(now time.Time) bool {
-	return v.Waiting() && (v.yields == yieldAlways || v.yields == yieldAfterDeadline && v.Overdue(now))
+func (v *stageResult) allowsLaterStagesAt(now time.Time) bool {
+	return v.IsWaiting() && (v.yieldPolicy == yieldAlways || v.yieldPolicy == yieldAfterDeadline && v.IsWaitOverdue(now))
 }
 
-type stage func(w *State, blocked *[]Blocked) *stageResult
+type planningStage func(w *State, blocked *[]BlockingProblem) *stageResult
 
 // planningStages lists the stages in priority order. The stages before awaitQuorum do not need any member to
 // respond, so that even while the cluster is down a full volume can be expanded, a broken revision replaced,
 // and a pod on a lost node removed.
-var stages = []stage{
-	dataAtRisk,
-	blocking(heldPods),
-	blocking(deletion),
-	blocking(leftovers),
-	blocking(volumeFinalizers),
-	blocking(clusterFinalizer),
-	blocking(volumeOwners),
-	blocking(pause),
-	blocking(nameConflicts),
-	blocking(restoring),
-	blocking(quorumRecovery),
-	blocking(ownedObjects),
-	certificateProblems,
-	credentialProblems,
-	externalProblems,
-	blocking(statefulSet),
-	volumeSizes,
-	blocking(unboundPVCs),
-	blocking(hibernation),
-	blocking(podsOnDeletedNodes),
-	blocking(brokenPods),
-	blocking(rejectedCredentials),
-	blocking(quorum),
-	blocking(invalidSpec),
-	foreignMembers,
-	blocking(recordMemberIDs),
-	yielding(yieldAfterDeadline, mismatchedPeerURLs),
-	blocking(corruptMembers),
-	yielding(yieldAfterDeadline, noSpace),
-	blocking(ordinalsWithoutMember),
-	blocking(volumesWithoutMember),
-	blocking(authentication),
-	yielding(yieldAfterDeadline, learners),
-	yielding(yieldAlways, repair),
-	yielding(yieldAlways, deletedPVCs),
-	blocking(peerURLs),
-	blocking(rollingUpdate),
-	blocking(scale),
-	storageClassChange,
-	yielding(yieldAlways, health),
+var planningStages = []planningStage{
+	reportDataAtRisk,
+	blockingStage(planPodFinalizerRemoval),
+	blockingStage(planClusterDeletion),
+	blockingStage(awaitPreviousClusterCleanup),
+	blockingStage(planPVCFinalizers),
+	blockingStage(planClusterFinalizer),
+	blockingStage(planPVCOwnership),
+	blockingStage(haltIfPaused),
+	blockingStage(haltOnNameConflicts),
+	blockingStage(planRestore),
+	blockingStage(planQuorumRecovery),
+	blockingStage(planOwnedObjectUpdates),
+	reportCertificateProblems,
+	reportCredentialProblems,
+	reportExternalProblems,
+	blockingStage(planStatefulSet),
+	planVolumeExpansion,
+	blockingStage(planUnboundPVCDeletion),
+	blockingStage(planHibernation),
+	blockingStage(planPodsOnDeletedNodes),
+	blockingStage(planBrokenPodReplacement),
+	blockingStage(reportRejectedCredentials),
+	blockingStage(awaitQuorum),
+	blockingStage(haltIfSpecInvalid),
+	reportUnmanagedMembers,
+	blockingStage(planMemberIDRecording),
+	yieldingStage(yieldAfterDeadline, planPeerURLCorrection),
+	blockingStage(planCorruptMemberRemoval),
+	yieldingStage(yieldAfterDeadline, planNoSpaceRecovery),
+	blockingStage(planOrdinalsWithoutMember),
+	blockingStage(planRemovedMemberPVCCleanup),
+	blockingStage(planAuthChanges),
+	yieldingStage(yieldAfterDeadline, planLearnerPromotion),
+	yieldingStage(yieldAlways, planVoterReplacement),
+	yieldingStage(yieldAlways, planDeletedPVCReplacement),
+	blockingStage(planPeerURLSchemeChange),
+	blockingStage(planRollingUpdate),
+	blockingStage(planScaling),
+	planStorageClassChange,
+	yieldingStage(yieldAlways, reportUnhealthyMember),
 }
 
 // blockingStage returns a stage whose waits block all later stages.
-func blocking(f func(*State) *Decision) stage { return yielding(yieldNever, f) }
+func blockingStage(f func(*State) *Decision) planningStage { return yieldingStage(yieldNever, f) }
 
-func yielding(y yieldPolicy, f func(*State) *Decision) stage {
-	return func(w *State, _ *[]Blocked) *stageResult {
+func yieldingStage(y stageYieldPolicy, f func(*State) *Decision) planningStage {
+	return func(w *State, _ *[]BlockingProblem) *stageResult {
 		if d := f(w); d != nil {
-			return &stageResult{Decision: *d, yields: y}
+			return &stageResult{Decision: *d, yieldPolicy: y}
 		}
 		return nil
 	}
@@ -115,43 +115,43 @@ func yielding(y yieldPolicy, f func(*State) *Decision) stage {
 
 // planClusterDeletion handles a cluster that is being deleted, even if it is paused or unavailable. No later
 // stage runs for such a cluster.
-func deletion(w *State) *Decision {
+func planClusterDeletion(w *State) *Decision {
 	switch {
 	case w.Deleting && w.HasFinalizer:
-		return finalBackup(w)
-	case w.Deleting && w.Spec.DeleteVolumes:
-		return act(opNone, -1, step(Nothing, -1), ReasonDeleting, "deleting the cluster and its volumes")
+		return planFinalBackup(w)
+	case w.Deleting && w.Spec.DeleteVolumesWithCluster:
+		return stepDecision(opNone, -1, newStep(NoAction, -1), ReasonDeleting, "deleting the cluster and its volumes")
 	case w.Deleting:
-		return act(opNone, -1, step(Nothing, -1), ReasonDeleting, "deleting the cluster; its volumes are retained")
+		return stepDecision(opNone, -1, newStep(NoAction, -1), ReasonDeleting, "deleting the cluster; its volumes are retained")
 	}
 	return nil
 }
 
 // haltIfPaused stops reconciliation of a paused cluster. It runs after the stages that prepare for deletion,
 // because they do not affect members and a paused cluster can be deleted too.
-func pause(w *State) *Decision {
+func haltIfPaused(w *State) *Decision {
 	if !w.Spec.Paused {
 		return nil
 	}
-	return act(opNone, -1, step(Nothing, -1), ReasonPaused, "reconciliation is paused; the operator makes no changes")
+	return stepDecision(opNone, -1, newStep(NoAction, -1), ReasonPaused, "reconciliation is paused; the operator makes no changes")
 }
 
 // haltIfSpecInvalid blocks membership changes while the spec is invalid, because they would require a new
 // member configuration. Earlier stages still maintain the pods and volumes, and existing members keep their
 // current configuration.
-func invalidSpec(w *State) *Decision {
+func haltIfSpecInvalid(w *State) *Decision {
 	if w.SpecError == "" {
 		return nil
 	}
-	return w.waitWithTimeout(opSetup, -1, 0, ReasonConfigInvalid, "%s", w.SpecError)
+	return w.waitWithTimeout(opReconcileObjects, -1, 0, ReasonConfigInvalid, "%s", w.SpecError)
 }
 
 // reportUnhealthyMember reports the first unhealthy member.
-func health(w *State) *Decision {
-	m, ok := w.firstUnhealthy(-1)
+func reportUnhealthyMember(w *State) *Decision {
+	m, ok := w.firstUnhealthyMember(-1)
 	if !ok {
 		return nil
 	}
-	return w.waitWithTimeout(opHeal, m.Ordinal, w.Limits.StartTimeout, ReasonMemberUnhealthy,
+	return w.waitWithTimeout(opAwaitMemberRecovery, m.Ordinal, w.Limits.MemberStartTimeout, ReasonMemberUnhealthy,
 		"member %d %s", m.Ordinal, w.unhealthyReason(m))
 }

@@ -5,15 +5,15 @@ import "metastore.io/metastore/api/v1alpha1"
 // planOwnedObjectUpdates applies the owned objects other than the StatefulSet, ending with the members'
 // ConfigMap. Pods read the ConfigMap at startup, so it must be written before any pod that needs it is
 // created.
-func ownedObjects(w *State) *Decision {
-	if len(w.ObjectsToApply) > 0 {
-		s := step(ApplyObject, -1)
-		s.Object = w.ObjectsToApply[0]
-		return act(opSetup, -1, s, "ObjectDiffers", "applying %s, which is missing or out of date", s.Object)
+func planOwnedObjectUpdates(w *State) *Decision {
+	if len(w.ObjectNamesToApply) > 0 {
+		s := newStep(ApplyObject, -1)
+		s.ObjectName = w.ObjectNamesToApply[0]
+		return stepDecision(opReconcileObjects, -1, s, "ObjectDiffers", "applying %s, which is missing or out of date", s.ObjectName)
 	}
 	if w.ConfigMapDiffers {
 		op, ordinal := w.membershipOperation()
-		return act(op, ordinal, step(WriteSettings, -1), "SettingsDiffer",
+		return stepDecision(op, ordinal, newStep(ApplyMemberConfigMap, -1), "SettingsDiffer",
 			"updating the members' startup configuration to match the membership and the spec")
 	}
 	return nil
@@ -21,23 +21,23 @@ func ownedObjects(w *State) *Decision {
 
 // planStatefulSet creates the StatefulSet, keeps its pod template up to date, and ensures that it has enough
 // replicas for the existing members. Scaling is left to the stages that change the membership.
-func statefulSet(w *State) *Decision {
+func planStatefulSet(w *State) *Decision {
 	switch {
 	case w.StatefulSet == nil:
 		return w.createStatefulSet()
 	case w.StatefulSet.Terminating:
-		return w.waitWithTimeout(opSetup, -1, w.Limits.ObjectTimeout, "SetTerminating",
+		return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, "SetTerminating",
 			"waiting for the terminating StatefulSet to disappear before recreating it")
 	}
-	if need := w.neededReplicas(); need > w.StatefulSet.Replicas && !w.Spec.Hibernated && !w.stoppedForRemoval(need-1) {
-		return act(opSetup, need-1, applyStatefulSetStep(need), "SetTooSmall",
+	if need := w.neededReplicas(); need > w.StatefulSet.Replicas && !w.Spec.Hibernated && !w.memberStoppedForRemoval(need-1) {
+		return stepDecision(opReconcileObjects, need-1, applyStatefulSetStep(need), "SetTooSmall",
 			"scaling up the StatefulSet: it has %d replicas, but member %d exists", w.StatefulSet.Replicas, need-1)
 	}
-	if w.StatefulSet.Differs {
-		return act(opSetup, -1, applyStatefulSetStep(w.StatefulSet.Replicas), "SpecChanged", "updating the pod template to match the spec")
+	if w.StatefulSet.DiffersFromSpec {
+		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(w.StatefulSet.Replicas), "SpecChanged", "updating the pod template to match the spec")
 	}
-	if !w.StatefulSet.Observed {
-		return w.waitWithTimeout(opSetup, -1, w.Limits.ObjectTimeout, "SetNotObserved",
+	if !w.StatefulSet.GenerationObserved {
+		return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, "SetNotObserved",
 			"waiting for the StatefulSet controller to observe the latest spec")
 	}
 	return nil
@@ -47,37 +47,37 @@ func statefulSet(w *State) *Decision {
 // there is none. The ConfigMap is rewritten in the middle of such a change, and that step is reported as part
 // of it.
 func (w *State) membershipOperation() (op v1alpha1.OperationType, ordinal int) {
-	switch w.Operation.Type {
-	case opBootstrap, opScaleOut, opScaleIn, opReplace:
-		return w.Operation.Type, w.Operation.Ordinal
+	switch w.CurrentOperation.Type {
+	case opBootstrap, opScaleOut, opScaleIn, opReplaceMember:
+		return w.CurrentOperation.Type, w.CurrentOperation.MemberOrdinal
 	}
-	return opSetup, -1
+	return opReconcileObjects, -1
 }
 
 // createStatefulSet creates the StatefulSet with one replica for a new cluster, or with the previous number
 // of replicas otherwise. PVCs retained from a deleted cluster bring their members back.
 func (w *State) createStatefulSet() *Decision {
-	if d := invalidSpec(w); d != nil {
+	if d := haltIfSpecInvalid(w); d != nil {
 		return d
 	}
-	if d := w.awaitCertificates(); d != nil && len(w.Pods) == 0 {
+	if d := w.awaitCertificates(); d != nil && len(w.PodsByOrdinal) == 0 {
 		return d
 	}
 	if d := w.awaitCredentials(); d != nil {
 		return d
 	}
-	if d := w.volumesNeedTLS(); d != nil {
+	if d := w.haltIfVolumesNeedPeerTLS(); d != nil {
 		return d
 	}
 	n := 1
 	if w.Spec.Hibernated {
-		return act(opSetup, -1, applyStatefulSetStep(0), "SetMissing", "creating the missing StatefulSet with no replicas because the cluster is hibernated")
+		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(0), "SetMissing", "creating the missing StatefulSet with no replicas because the cluster is hibernated")
 	}
 	if w.Bootstrapped {
 		n = w.inferredReplicas()
-		return act(opSetup, -1, applyStatefulSetStep(n), "SetMissing", "recreating the missing StatefulSet with %d replicas, one per existing member", n)
+		return stepDecision(opReconcileObjects, -1, applyStatefulSetStep(n), "SetMissing", "recreating the missing StatefulSet with %d replicas, one per existing member", n)
 	}
-	return act(opBootstrap, 0, applyStatefulSetStep(n), "SeedMissing", "bootstrapping the cluster with its first member")
+	return stepDecision(opBootstrap, 0, applyStatefulSetStep(n), "SeedMissing", "bootstrapping the cluster with its first member")
 }
 
 // neededReplicas returns the number of replicas that the known members require, in case someone else scaled
@@ -86,7 +86,7 @@ func (w *State) createStatefulSet() *Decision {
 func (w *State) neededReplicas() int {
 	n := 0
 	for _, m := range w.Members {
-		if m.Started {
+		if m.HasStarted {
 			n = max(n, m.Ordinal+1)
 		}
 	}
@@ -100,7 +100,7 @@ func (w *State) neededReplicas() int {
 }
 
 func applyStatefulSetStep(replicas int) Step {
-	s := step(ApplySet, -1)
+	s := newStep(ApplyStatefulSet, -1)
 	s.Replicas = replicas
 	return s
 }
@@ -111,29 +111,29 @@ func applyStatefulSetStep(replicas int) Step {
 //
 // Changing the template requires recreating the StatefulSet. That is deferred while a new StatefulSet could
 // not be created, because lost pods must still be replaced.
-func volumeSizes(w *State, blocked *[]Blocked) *stageResult {
+func planVolumeExpansion(w *State, blocked *[]BlockingProblem) *stageResult {
 	stuck := false
-	for _, ordinal := range sortedOrdinals(w.Volumes) {
-		v := w.Volumes[ordinal]
-		if ordinal >= w.StatefulSet.Replicas || v.Terminating || v.Lost || v.RequestBytes >= w.Spec.VolumeBytes {
+	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
+		v := w.VolumesByOrdinal[ordinal]
+		if ordinal >= w.StatefulSet.Replicas || v.Terminating || v.PersistentVolumeLost || v.RequestedBytes >= w.Spec.VolumeSizeBytes {
 			continue
 		}
 		if v.Expandable {
-			s := step(GrowVolume, ordinal)
-			s.Bytes = w.Spec.VolumeBytes
-			return &stageResult{Decision: *act(opGrowStorage, ordinal, s, "VolumeTooSmall",
-				"expanding the PVC of member %d from %d to %d bytes", ordinal, v.RequestBytes, w.Spec.VolumeBytes)}
+			s := newStep(ExpandPVC, ordinal)
+			s.VolumeSizeBytes = w.Spec.VolumeSizeBytes
+			return &stageResult{Decision: *stepDecision(opGrowStorage, ordinal, s, "VolumeTooSmall",
+				"expanding the PVC of member %d from %d to %d bytes", ordinal, v.RequestedBytes, w.Spec.VolumeSizeBytes)}
 		}
 		stuck = stuck || !v.StorageClassDiffers // changing the class replaces the volume anyway
 	}
 	if stuck {
-		*blocked = append(*blocked, Blocked{Reason: ReasonVolumeCannotGrow, Message: "spec.storage.size was increased, but the storage " +
+		*blocked = append(*blocked, BlockingProblem{Reason: ReasonVolumeCannotGrow, Message: "spec.storage.size was increased, but the storage " +
 			"class of the existing volumes does not allow expansion; set allowVolumeExpansion on the class if its driver " +
 			"supports it, or migrate to another class (spec.storage.storageClassName)"})
 		return nil
 	}
-	if w.StatefulSet.ClaimTemplateDiffers && !w.createStatefulSet().Waiting() {
-		return &stageResult{Decision: *act(opGrowStorage, -1, step(DropSet, -1), "ClaimTemplateDiffers",
+	if w.StatefulSet.ClaimTemplateDiffers && !w.createStatefulSet().IsWaiting() {
+		return &stageResult{Decision: *stepDecision(opGrowStorage, -1, newStep(DeleteStatefulSetKeepPods, -1), "ClaimTemplateDiffers",
 			"recreating the StatefulSet to update the size and storage class of its volume claim template; its pods keep running")}
 	}
 	if d := w.expandFullVolumes(); d != nil {
@@ -145,8 +145,8 @@ func volumeSizes(w *State, blocked *[]Blocked) *stageResult {
 // expandFullVolumes expands the volumes if a member has exited because its volume is full.
 func (w *State) expandFullVolumes() *Decision {
 	next := w.nextAutoGrowBytes()
-	for _, ordinal := range sortedOrdinals(w.Pods) {
-		if next > 0 && w.Pods[ordinal].ExitCode == ExitVolumeFull && !w.Pods[ordinal].Ready {
+	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
+		if next > 0 && w.PodsByOrdinal[ordinal].ExitCode == ExitCodeVolumeFull && !w.PodsByOrdinal[ordinal].Ready {
 			return w.expandVolumesTo(ordinal, next, ReasonVolumeFull)
 		}
 	}

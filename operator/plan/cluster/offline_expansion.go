@@ -12,15 +12,15 @@ import (
 // planPodFinalizerRemoval removes the finalizer from pods that no longer need to be held for offline
 // expansion. This stage runs before anything the user can request, because a pod with a finalizer would block
 // deletion of the namespace forever.
-func heldPods(w *State) *Decision {
-	for _, ordinal := range sortedOrdinals(w.Pods) {
-		p := w.Pods[ordinal]
+func planPodFinalizerRemoval(w *State) *Decision {
+	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
+		p := w.PodsByOrdinal[ordinal]
 		switch {
-		case !p.Held || !w.Deleting && w.protectsLastCopy(ordinal):
-		case w.Deleting || p.NeedsRestart != RestartForOfflineExpansion:
-			return act(opGrowStorage, ordinal, step(ReleasePod, ordinal), "MayUseVolume", "releasing the pod of member %d so that it can use its volume again", ordinal)
-		case p.Terminating && !w.Now.Before(p.TerminatingAt.Add(w.Limits.OfflineExpansionTimeout)):
-			return act(opGrowStorage, ordinal, step(GiveUpGrowth, ordinal), "VolumeDidNotGrow",
+		case !p.HasExpansionFinalizer || !w.Deleting && w.podHoldsLastDataCopy(ordinal):
+		case w.Deleting || p.PendingRestartReason != RestartForOfflineExpansion:
+			return stepDecision(opGrowStorage, ordinal, newStep(RemovePodFinalizer, ordinal), "MayUseVolume", "releasing the pod of member %d so that it can use its volume again", ordinal)
+		case p.Terminating && !w.Now.Before(p.TerminatingSince.Add(w.Limits.OfflineExpansionTimeout)):
+			return stepDecision(opGrowStorage, ordinal, newStep(MarkVolumeExpansionFailed, ordinal), "VolumeDidNotGrow",
 				"offline expansion of the volume of member %d did not finish within %s", ordinal, w.Limits.OfflineExpansionTimeout)
 		}
 	}
@@ -29,31 +29,31 @@ func heldPods(w *State) *Decision {
 
 // postponeOfflineExpansion cancels the offline expansion restart of every member that is needed for something
 // more urgent.
-func (w *State) postponeExpansion() {
-	w.Pods = maps.Clone(w.Pods)
-	for ordinal, p := range w.Pods {
-		if p.NeedsRestart == RestartForOfflineExpansion && w.mustKeepRunning(ordinal) {
-			p.NeedsRestart = ""
-			w.Pods[ordinal] = p
+func (w *State) postponeOfflineExpansion() {
+	w.PodsByOrdinal = maps.Clone(w.PodsByOrdinal)
+	for ordinal, p := range w.PodsByOrdinal {
+		if p.PendingRestartReason == RestartForOfflineExpansion && w.memberMustKeepRunning(ordinal) {
+			p.PendingRestartReason = ""
+			w.PodsByOrdinal[ordinal] = p
 		}
 	}
 }
 
 // memberMustKeepRunning reports whether a member is needed now and must not be stopped for offline expansion.
 // A member with a full volume cannot contribute to quorum anyway.
-func (w *State) mustKeepRunning(ordinal int) bool {
-	if w.Recovery != nil || w.Restore != nil || w.StatefulSet == nil || w.StatefulSet.ClaimTemplateDiffers {
+func (w *State) memberMustKeepRunning(ordinal int) bool {
+	if w.ActiveRecovery != nil || w.ActiveRestore != nil || w.StatefulSet == nil || w.StatefulSet.ClaimTemplateDiffers {
 		return true // a recreated StatefulSet would not adopt terminating pods
 	}
-	othersUnready := slices.ContainsFunc(sortedOrdinals(w.Pods), func(other int) bool { return other != ordinal && !w.Pods[other].Ready })
-	return !w.MembershipKnown && othersUnready && w.Pods[ordinal].ExitCode != ExitVolumeFull
+	othersUnready := slices.ContainsFunc(sortedOrdinals(w.PodsByOrdinal), func(other int) bool { return other != ordinal && !w.PodsByOrdinal[other].Ready })
+	return !w.MembershipKnown && othersUnready && w.PodsByOrdinal[ordinal].ExitCode != ExitCodeVolumeFull
 }
 
 // deletePodStep returns the next step for restarting a pod. If the pod's volume needs offline expansion, the
 // finalizer is added before the pod is deleted.
-func (w *State) deletePod(ordinal int) Step {
-	if p := w.Pods[ordinal]; p.NeedsRestart == RestartForOfflineExpansion && !p.Held {
-		return step(KeepPod, ordinal)
+func (w *State) deletePodStep(ordinal int) Step {
+	if p := w.PodsByOrdinal[ordinal]; p.PendingRestartReason == RestartForOfflineExpansion && !p.HasExpansionFinalizer {
+		return newStep(AddPodFinalizer, ordinal)
 	}
-	return step(DeletePod, ordinal)
+	return newStep(DeletePod, ordinal)
 }

@@ -10,7 +10,7 @@ import (
 func sortedOrdinals[V any](m map[int]V) []int { return slices.Sorted(maps.Keys(m)) }
 
 // memberAt returns the member at the given ordinal.
-func (w *State) member(ordinal int) (Member, bool) {
+func (w *State) memberAt(ordinal int) (Member, bool) {
 	for _, m := range w.Members {
 		if m.Ordinal == ordinal {
 			return m, true
@@ -22,13 +22,13 @@ func (w *State) member(ordinal int) (Member, bool) {
 // unhealthyReason returns a phrase that explains why m is unhealthy, to follow "member N" in a message, or ""
 // if m is healthy. A healthy member has a ready pod, responds, and is caught up.
 func (w *State) unhealthyReason(m Member) string {
-	p, ok := w.Pods[m.Ordinal]
+	p, ok := w.PodsByOrdinal[m.Ordinal]
 	switch {
 	case m.Ordinal < 0:
 		return "is not managed by the operator"
 	case !ok:
 		return "has no pod"
-	case p.Terminating && p.Held:
+	case p.Terminating && p.HasExpansionFinalizer:
 		return "is stopped for offline volume expansion"
 	case p.Terminating:
 		return "has a terminating pod"
@@ -40,8 +40,8 @@ func (w *State) unhealthyReason(m Member) string {
 		return "is not ready"
 	case !m.Responsive:
 		return "is not responding"
-	case m.Lag > w.Limits.MaxLag:
-		return fmt.Sprintf("is %d entries behind", m.Lag)
+	case m.LagEntries > w.Limits.MaxLagEntries:
+		return fmt.Sprintf("is %d entries behind", m.LagEntries)
 	}
 	return ""
 }
@@ -50,7 +50,7 @@ func (w *State) unhealthyReason(m Member) string {
 // ordinal except (-1 for none).
 func (w *State) countVoters(except int) (all, healthy int) {
 	for _, m := range w.Members {
-		if m.Learner {
+		if m.IsLearner {
 			continue
 		}
 		all++
@@ -63,7 +63,7 @@ func (w *State) countVoters(except int) (all, healthy int) {
 
 // firstUnhealthyMember returns the unhealthy member with the lowest ordinal. It skips the ordinal except (-1
 // for none).
-func (w *State) firstUnhealthy(except int) (Member, bool) {
+func (w *State) firstUnhealthyMember(except int) (Member, bool) {
 	members := slices.SortedFunc(slices.Values(w.Members), func(a, b Member) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	for _, m := range members {
 		if m.Ordinal != except && w.unhealthyReason(m) != "" {
@@ -82,20 +82,20 @@ func boolToInt(b bool) int {
 }
 
 // quorumSize returns the quorum size for n voters.
-func majority(n int) int { return n/2 + 1 }
+func quorumSize(n int) int { return n/2 + 1 }
 
 // isPodOutdated reports whether a pod must be recreated from the current template.
-func (w *State) outdated(p Pod) bool {
-	return p.NeedsRestart != "" || w.StatefulSet.Revision != "" && p.Revision != w.StatefulSet.Revision
+func (w *State) isPodOutdated(p Pod) bool {
+	return p.PendingRestartReason != "" || w.StatefulSet.UpdateRevision != "" && p.ControllerRevision != w.StatefulSet.UpdateRevision
 }
 
 // planPodsOnDeletedNodes force-deletes pods whose Node object no longer exists, because no kubelet is left to
 // run them or confirm their termination. It never force-deletes pods on a node that is only unreachable,
 // which may return with its member still running.
-func podsOnDeletedNodes(w *State) *Decision {
-	for _, ordinal := range sortedOrdinals(w.Pods) {
-		if p := w.Pods[ordinal]; p.NodeGone && !p.Ready && !w.protectsLastCopy(ordinal) {
-			return act(opHeal, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost,
+func planPodsOnDeletedNodes(w *State) *Decision {
+	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
+		if p := w.PodsByOrdinal[ordinal]; p.NodeDeleted && !p.Ready && !w.podHoldsLastDataCopy(ordinal) {
+			return stepDecision(opAwaitMemberRecovery, ordinal, newStep(ForceDeletePod, ordinal), ReasonNodeLost,
 				"force-deleting pod %d because its node no longer exists", ordinal)
 		}
 	}
@@ -113,16 +113,16 @@ func (w *State) shouldKeepOldPod(old Pod) bool {
 		return false
 	}
 	for ordinal := range w.StatefulSet.Replicas {
-		p, ok := w.Pods[ordinal]
+		p, ok := w.PodsByOrdinal[ordinal]
 		switch {
-		case !ok, p.Terminating && !p.NodeDown && !p.NodeGone:
+		case !ok, p.Terminating && !p.NodeUnreachable && !p.NodeDeleted:
 			return true
-		case p.Terminating, w.outdated(p), dataFailure(p, w.Volumes[ordinal]) != "", startupBlocker(p) != "":
+		case p.Terminating, w.isPodOutdated(p), dataFailureReason(p, w.VolumesByOrdinal[ordinal]) != "", startupBlockerReason(p) != "":
 		case p.Unschedulable:
-			if old.Running || p.ViolatesSpread {
+			if old.Running || p.ViolatesTopologySpread {
 				return true
 			}
-		case !p.Running, w.Now.Before(p.StartedAt.Add(w.Limits.UnresponsiveGrace)):
+		case !p.Running, w.Now.Before(p.StartedAt.Add(w.Limits.UnresponsivePodGracePeriod)):
 			return true
 		}
 	}
@@ -135,23 +135,23 @@ func (w *State) shouldKeepOldPod(old Pod) bool {
 //
 // Until the new revision has proven that it runs, pods that were once ready are not replaced. Such a pod may
 // only be missing quorum, or its node may be starting.
-func brokenPods(w *State) *Decision {
-	ordinals := sortedOrdinals(w.Pods)
+func planBrokenPodReplacement(w *State) *Decision {
+	ordinals := sortedOrdinals(w.PodsByOrdinal)
 	slices.SortStableFunc(ordinals, func(a, b int) int {
-		return cmp.Compare(boolToInt(w.Pods[a].Running), boolToInt(w.Pods[b].Running))
+		return cmp.Compare(boolToInt(w.PodsByOrdinal[a].Running), boolToInt(w.PodsByOrdinal[b].Running))
 	})
 	for _, ordinal := range ordinals {
-		p := w.Pods[ordinal]
-		if p.Ready || p.Terminating || !w.outdated(p) || ordinal >= w.StatefulSet.Replicas || w.protectsLastCopy(ordinal) {
+		p := w.PodsByOrdinal[ordinal]
+		if p.Ready || p.Terminating || !w.isPodOutdated(p) || ordinal >= w.StatefulSet.Replicas || w.podHoldsLastDataCopy(ordinal) {
 			continue
 		}
-		if m, ok := w.member(ordinal); ok && m.Responsive {
+		if m, ok := w.memberAt(ordinal); ok && m.Responsive {
 			continue
 		}
-		if p.Running && w.Now.Before(p.ReadyChangedAt.Add(w.Limits.UnresponsiveGrace)) || w.shouldKeepOldPod(p) {
+		if p.Running && w.Now.Before(p.ReadyChangedAt.Add(w.Limits.UnresponsivePodGracePeriod)) || w.shouldKeepOldPod(p) {
 			continue
 		}
-		return act(opRoll, ordinal, w.deletePod(ordinal), "BrokenRevision", "replacing pod %d, which %s and is not working", ordinal, w.restartReason(ordinal))
+		return stepDecision(opRollingUpdate, ordinal, w.deletePodStep(ordinal), "BrokenRevision", "replacing pod %d, which %s and is not working", ordinal, w.restartReason(ordinal))
 	}
 	return nil
 }

@@ -2,44 +2,44 @@ package cluster
 
 // haltOnNameConflicts blocks all later stages if objects that the operator does not own have names that the
 // cluster needs.
-func nameConflicts(w *State) *Decision {
-	if w.NameConflicts == "" {
+func haltOnNameConflicts(w *State) *Decision {
+	if w.NameConflictMessage == "" {
 		return nil
 	}
-	return w.waitWithTimeout(opSetup, -1, 0, ReasonNameTaken, "%s", w.NameConflicts)
+	return w.waitWithTimeout(opReconcileObjects, -1, 0, ReasonObjectNameConflict, "%s", w.NameConflictMessage)
 }
 
 // awaitPreviousClusterCleanup waits until Kubernetes has garbage collected the objects of a previous cluster
 // with the same name. Members that started with that ConfigMap and those volumes would lose them while
 // running.
-func leftovers(w *State) *Decision {
-	if w.Leftover == "" {
+func awaitPreviousClusterCleanup(w *State) *Decision {
+	if w.PreviousClusterObjectName == "" {
 		return nil
 	}
-	return w.waitWithTimeout(opSetup, -1, w.Limits.ObjectTimeout, "EarlierCluster",
-		"waiting for Kubernetes to delete %s, which belongs to a previous cluster with the same name", w.Leftover)
+	return w.waitWithTimeout(opReconcileObjects, -1, w.Limits.ObjectCreateDeleteTimeout, "EarlierCluster",
+		"waiting for Kubernetes to delete %s, which belongs to a previous cluster with the same name", w.PreviousClusterObjectName)
 }
 
 // reportExternalProblems reports problems that only the user can fix. It does not block later stages, and the
 // next reconcile notices when a problem is resolved.
-func externalProblems(w *State, blocked *[]Blocked) *stageResult {
-	for _, ordinal := range sortedOrdinals(w.Volumes) {
-		if v := w.Volumes[ordinal]; v.Unbound && v.StorageClassError != "" && !v.Terminating {
-			*blocked = append(*blocked, Blocked{Reason: ReasonStorageClassMissing, Message: v.StorageClassError, BlocksProgress: true})
+func reportExternalProblems(w *State, blocked *[]BlockingProblem) *stageResult {
+	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
+		if v := w.VolumesByOrdinal[ordinal]; v.Unbound && v.StorageClassError != "" && !v.Terminating {
+			*blocked = append(*blocked, BlockingProblem{Reason: ReasonStorageClassMissing, Message: v.StorageClassError, BlocksProgress: true})
 			break // the other PVCs request the same class
 		}
 	}
 	if w.StatefulSet != nil && w.StatefulSet.PodCreateError != "" {
-		*blocked = append(*blocked, Blocked{Reason: ReasonPodForbidden, Message: w.StatefulSet.PodCreateError, BlocksProgress: true})
+		*blocked = append(*blocked, BlockingProblem{Reason: ReasonPodCreateRejected, Message: w.StatefulSet.PodCreateError, BlocksProgress: true})
 	}
-	for _, ordinal := range sortedOrdinals(w.Pods) {
-		if p := w.Pods[ordinal]; p.StartError != "" && !p.Terminating {
-			*blocked = append(*blocked, Blocked{Reason: ReasonPodRefused, Message: p.StartError, BlocksProgress: true})
+	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
+		if p := w.PodsByOrdinal[ordinal]; p.StartError != "" && !p.Terminating {
+			*blocked = append(*blocked, BlockingProblem{Reason: ReasonPodCannotStart, Message: p.StartError, BlocksProgress: true})
 			break
 		}
 	}
-	for _, message := range w.ContestedObjects {
-		*blocked = append(*blocked, Blocked{Reason: ReasonObjectContested, Message: message})
+	for _, message := range w.RevertedObjectMessages {
+		*blocked = append(*blocked, BlockingProblem{Reason: ReasonObjectKeepsReverting, Message: message})
 	}
 	return nil
 }

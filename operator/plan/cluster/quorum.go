@@ -3,68 +3,68 @@ package cluster
 import "time"
 
 // AnnotationClusterID is the PVC annotation with the ID of the cluster whose data the volume holds.
-const AnnotationCluster = "metastore.io/cluster-id"
+const AnnotationClusterID = "metastore.io/cluster-id"
 
 // awaitQuorum blocks all later stages while the membership is unknown. A missing response proves nothing
 // about a member, so no member is added or removed.
-func quorum(w *State) *Decision {
+func awaitQuorum(w *State) *Decision {
 	if w.MembershipKnown {
 		return nil
 	}
-	if w.ForeignResponses {
-		return w.waitWithTimeout(opAwaitQuorum, -1, time.Minute, ReasonForeignCluster,
+	if w.OtherClusterResponded {
+		return w.waitWithTimeout(opAwaitQuorum, -1, time.Minute, ReasonClusterIDMismatch,
 			"no changes are made because the responding members belong to cluster %x, but the volumes belong to a different cluster; "+
-				"check what the members' DNS names resolve to, or remove the annotation %s from the PVCs if you replaced the data yourself", w.ClusterID, AnnotationCluster)
+				"check what the members' DNS names resolve to, or remove the annotation %s from the PVCs if you replaced the data yourself", w.ClusterID, AnnotationClusterID)
 	}
 	if w.runsRestoredData() {
-		return w.awaitRestored()
+		return w.awaitRestoredMember()
 	}
 	if !w.Bootstrapped {
 		return w.awaitFirstMember()
 	}
-	ready, ordinals := 0, sortedOrdinals(w.Pods)
+	ready, ordinals := 0, sortedOrdinals(w.PodsByOrdinal)
 	for _, ordinal := range ordinals {
-		p := w.Pods[ordinal]
-		if d := dataFailure(p, w.Volumes[ordinal]); d != "" && w.StatefulSet.Replicas == 1 {
+		p := w.PodsByOrdinal[ordinal]
+		if d := dataFailureReason(p, w.VolumesByOrdinal[ordinal]); d != "" && w.StatefulSet.Replicas == 1 {
 			return w.waitWithTimeout(opAwaitQuorum, ordinal, 0, d,
-				"%s, and there is no other member to replicate from; restore a backup, or recover the volume", describeFailure(ordinal, d))
+				"%s, and there is no other member to replicate from; restore a backup, or recover the volume", describeMemberFailure(ordinal, d))
 		}
 		if p.Ready {
 			ready++
 		}
 	}
-	if d := w.beginRecovery(); d != nil {
+	if d := w.beginQuorumRecovery(); d != nil {
 		return d
 	}
-	if ready >= majority(max(1, len(ordinals))) {
+	if ready >= quorumSize(max(1, len(ordinals))) {
 		return w.waitWithTimeout(opAwaitQuorum, -1, time.Minute, ReasonMembersUnreachable,
 			"%d pods are ready, but the operator cannot reach any member, so no changes are made; check that the operator can connect to the client port", ready)
 	}
-	return w.waitWithTimeout(opAwaitQuorum, -1, w.Limits.StartTimeout, ReasonQuorumLost,
-		"quorum is lost: %d of %d pods are ready; bring the other members back%s", ready, w.StatefulSet.Replicas, w.usedApprovalSuffix())
+	return w.waitWithTimeout(opAwaitQuorum, -1, w.Limits.MemberStartTimeout, ReasonQuorumLost,
+		"quorum is lost: %d of %d pods are ready; bring the other members back%s", ready, w.StatefulSet.Replicas, w.usedApprovalMessageSuffix())
 }
 
 // awaitFirstMember waits for the first member of a new cluster to serve.
 func (w *State) awaitFirstMember() *Decision {
-	p, ok := w.Pods[0]
+	p, ok := w.PodsByOrdinal[0]
 	if !ok {
-		return w.waitWithTimeout(opBootstrap, 0, w.Limits.ObjectTimeout, "PodMissing",
+		return w.waitWithTimeout(opBootstrap, 0, w.Limits.ObjectCreateDeleteTimeout, "PodMissing",
 			"waiting for the StatefulSet controller to create pod 0")
 	}
-	if cause := dataFailure(p, w.Volumes[0]); cause != "" {
+	if cause := dataFailureReason(p, w.VolumesByOrdinal[0]); cause != "" {
 		return w.waitWithTimeout(opBootstrap, 0, 0, cause, "%s; this cluster was never bootstrapped: if the data on that volume is "+
-			"not needed, delete its PVC and then its pod", describeFailure(0, cause))
+			"not needed, delete its PVC and then its pod", describeMemberFailure(0, cause))
 	}
-	if cause := startupBlocker(p); cause != "" {
-		return w.waitWithTimeout(opBootstrap, 0, w.Limits.StartTimeout, cause, "%s", describeFailure(0, cause))
+	if cause := startupBlockerReason(p); cause != "" {
+		return w.waitWithTimeout(opBootstrap, 0, w.Limits.MemberStartTimeout, cause, "%s", describeMemberFailure(0, cause))
 	}
-	return wait(opBootstrap, 0, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting,
-		"the first member is starting%s", p.statusSuffix())
+	return waitDecision(opBootstrap, 0, p.CreatedAt.Add(w.Limits.MemberStartTimeout), ReasonMemberStarting,
+		"the first member is starting%s", p.statusMessageSuffix())
 }
 
 // statusMessageSuffix returns the state of the pod's container as a suffix for a message, including the
 // kubelet's reason if the container is not running.
-func (p Pod) statusSuffix() string {
+func (p Pod) statusMessageSuffix() string {
 	switch {
 	case p.WaitingReason != "":
 		return ": " + p.WaitingReason
@@ -76,10 +76,10 @@ func (p Pod) statusSuffix() string {
 
 // reportUnmanagedMembers reports members that the operator did not add. They are never removed and keep their
 // vote. The cluster is not scaled while one exists, because the operator cannot tell whether it is healthy.
-func foreignMembers(w *State, blocked *[]Blocked) *stageResult {
+func reportUnmanagedMembers(w *State, blocked *[]BlockingProblem) *stageResult {
 	for _, m := range w.Members {
 		if m.Ordinal < 0 {
-			*blocked = append(*blocked, Blocked{Reason: ReasonForeignMember, Message: "the cluster has a member that does not belong to " +
+			*blocked = append(*blocked, BlockingProblem{Reason: ReasonUnmanagedMember, Message: "the cluster has a member that does not belong to " +
 				"any of its pods; remove it with etcdctl member remove if it is not needed"})
 			break
 		}

@@ -11,50 +11,50 @@ import (
 )
 
 // SurvivorRaftState is the Raft state that a member reports while the cluster has no quorum.
-type Survivor struct {
-	Member MemberID
+type SurvivorRaftState struct {
+	MemberID MemberID
 	// LastLogTerm and LastLogIndex identify the last entry in the member's Raft log. Every acknowledged entry
 	// is in the logs of a majority, so the surviving member with the most up-to-date log has the most
 	// acknowledged entries. The commit index is a weaker signal, because it lags behind.
-	LogTerm, LogIndex uint64
-	CommitIndex       uint64
+	LastLogTerm, LastLogIndex uint64
+	CommitIndex               uint64
 	// LastEntryByGroupID holds the last log entry of each additional Raft group, by group ID; LastLogTerm and
 	// LastLogIndex describe group 1. LastEntryByGroupID is nil if the member runs an older version that does
 	// not report it.
-	OtherLogs map[int]LogEnd
+	LastEntryByGroupID map[int]RaftLogPosition
 }
 
 // RaftLogPosition identifies the last entry of a Raft log.
-type LogEnd struct{ Term, Index uint64 }
+type RaftLogPosition struct{ Term, Index uint64 }
 
 // QuorumRecovery is a quorum recovery in progress, as recorded on the survivor's PVC.
-type Recovery struct {
-	Ordinal int
+type QuorumRecovery struct {
+	SurvivorOrdinal int
 	// ID identifies the recovery. The survivor persists it with its data.
 	ID string
 }
 
 // RecoveryCandidate describes a member at the start of a quorum recovery.
-type Candidate struct {
+type RecoveryCandidate struct {
 	Ordinal    int
 	Responsive bool
-	Survivor
+	SurvivorRaftState
 	// MemberLostReason is the reason why the member is permanently lost or cannot restart, or empty if it may
 	// come back.
-	LossReason string
+	MemberLostReason string
 }
 
 // RecoveryCandidates returns every member that the cluster had, ordered by ordinal.
-func Candidates(w State) []Candidate {
-	var out []Candidate
+func RecoveryCandidates(w State) []RecoveryCandidate {
+	var out []RecoveryCandidate
 	for ordinal := range w.inferredReplicas() {
-		s, ok := w.Survivors[ordinal]
-		c := Candidate{Ordinal: ordinal, Responsive: ok, Survivor: s}
+		s, ok := w.SurvivorsByOrdinal[ordinal]
+		c := RecoveryCandidate{Ordinal: ordinal, Responsive: ok, SurvivorRaftState: s}
 		switch {
 		case !ok:
-			c.LossReason = dataFailure(w.Pods[ordinal], w.Volumes[ordinal])
+			c.MemberLostReason = dataFailureReason(w.PodsByOrdinal[ordinal], w.VolumesByOrdinal[ordinal])
 		case w.pvcDeleted(ordinal):
-			c.LossReason = ReasonVolumeDeleted
+			c.MemberLostReason = ReasonVolumeDeleted
 		}
 		out = append(out, c)
 	}
@@ -64,32 +64,32 @@ func Candidates(w State) []Candidate {
 // DataLost reports whether quorum is permanently lost, because too many members are known to have lost their
 // data.
 func (w *State) DataLost() bool {
-	all := Candidates(*w)
-	return !w.MembershipKnown && len(all)-countLost(all) < majority(len(all))
+	all := RecoveryCandidates(*w)
+	return !w.MembershipKnown && len(all)-countLostMembers(all) < quorumSize(len(all))
 }
 
 // QuorumLoss summarizes the state of the members of a cluster that has no quorum.
 type QuorumLoss struct {
 	// MemberCount is the total. LostMemberCount counts the members known to have no data, and
 	// UnresponsiveMemberCount those that may still have theirs.
-	Members, Lost, Unresponsive int
+	MemberCount, LostMemberCount, UnresponsiveMemberCount int
 	// SurvivorOrdinal is the ordinal that a recovery would force a new cluster from, or -1 if no recovery is
 	// possible.
-	Survivor int
+	SurvivorOrdinal int
 }
 
 // AssessQuorumLoss classifies the members the same way a quorum recovery would.
 func (w *State) AssessQuorumLoss() QuorumLoss {
-	all := Candidates(*w)
-	r := QuorumLoss{Members: len(all), Lost: countLost(all), Survivor: -1}
-	r.Unresponsive = r.Members - r.Lost - countResponsive(all)
-	if best, _, ok := bestCandidate(all); ok && countResponsive(all) < majority(len(all)) {
-		r.Survivor = best.Ordinal
+	all := RecoveryCandidates(*w)
+	r := QuorumLoss{MemberCount: len(all), LostMemberCount: countLostMembers(all), SurvivorOrdinal: -1}
+	r.UnresponsiveMemberCount = r.MemberCount - r.LostMemberCount - countResponsiveMembers(all)
+	if best, _, ok := bestRecoveryCandidate(all); ok && countResponsiveMembers(all) < quorumSize(len(all)) {
+		r.SurvivorOrdinal = best.Ordinal
 	}
 	return r
 }
 
-func countResponsive(all []Candidate) int {
+func countResponsiveMembers(all []RecoveryCandidate) int {
 	n := 0
 	for _, c := range all {
 		if c.Responsive {
@@ -100,10 +100,10 @@ func countResponsive(all []Candidate) int {
 }
 
 // countLostMembers returns the number of members that cannot come back.
-func countLost(all []Candidate) int {
+func countLostMembers(all []RecoveryCandidate) int {
 	n := 0
 	for _, c := range all {
-		if !c.Responsive && c.LossReason != "" {
+		if !c.Responsive && c.MemberLostReason != "" {
 			n++
 		}
 	}
@@ -112,18 +112,18 @@ func countLost(all []Candidate) int {
 
 // RecoveryID returns the ID of a recovery from this member in its current state. Every recovery appends
 // entries to the log, so no ID is used twice.
-func (s Survivor) RecoveryID() string {
-	return fmt.Sprintf("term-%d-index-%d", s.LogTerm, s.LogIndex)
+func (s SurvivorRaftState) RecoveryID() string {
+	return fmt.Sprintf("term-%d-index-%d", s.LastLogTerm, s.LastLogIndex)
 }
 
 // bestRecoveryCandidate returns the member to force a new cluster from, and the Raft groups in which other
 // members have newer entries. If every member is behind in some group, it picks the one with the most
 // up-to-date log in group 1. ok is false if no member responds.
-func bestCandidate(all []Candidate) (best Candidate, behind []int, ok bool) {
-	eligible := slices.DeleteFunc(slices.Clone(all), func(c Candidate) bool { return !c.Responsive || c.LossReason != "" })
+func bestRecoveryCandidate(all []RecoveryCandidate) (best RecoveryCandidate, behind []int, ok bool) {
+	eligible := slices.DeleteFunc(slices.Clone(all), func(c RecoveryCandidate) bool { return !c.Responsive || c.MemberLostReason != "" })
 	for _, c := range eligible {
-		b := c.laggingGroups(eligible)
-		better := cmp.Or(-cmp.Compare(min(len(b), 1), min(len(behind), 1)), c.logEnd(1).compare(best.logEnd(1)), cmp.Compare(c.CommitIndex, best.CommitIndex)) > 0
+		b := c.laggingGroupIDs(eligible)
+		better := cmp.Or(-cmp.Compare(min(len(b), 1), min(len(behind), 1)), c.lastLogPosition(1).compare(best.lastLogPosition(1)), cmp.Compare(c.CommitIndex, best.CommitIndex)) > 0
 		if !ok || better {
 			best, behind, ok = c, b, true
 		}
@@ -132,27 +132,27 @@ func bestCandidate(all []Candidate) (best Candidate, behind []int, ok bool) {
 }
 
 // lastLogPosition returns the last entry of the member's log for a Raft group.
-func (s Survivor) logEnd(group int) LogEnd {
+func (s SurvivorRaftState) lastLogPosition(group int) RaftLogPosition {
 	if group == 1 {
-		return LogEnd{s.LogTerm, s.LogIndex}
+		return RaftLogPosition{s.LastLogTerm, s.LastLogIndex}
 	}
-	return s.OtherLogs[group]
+	return s.LastEntryByGroupID[group]
 }
 
-func (e LogEnd) compare(o LogEnd) int {
+func (e RaftLogPosition) compare(o RaftLogPosition) int {
 	return cmp.Or(cmp.Compare(e.Term, o.Term), cmp.Compare(e.Index, o.Index))
 }
 
 // laggingGroupIDs returns the sorted IDs of the Raft groups in which another candidate has newer entries.
 // Members that run an older version are compared only in group 1; see membersNotReportingGroupLogs.
-func (s Survivor) laggingGroups(all []Candidate) []int {
+func (s SurvivorRaftState) laggingGroupIDs(all []RecoveryCandidate) []int {
 	behind := map[int]bool{}
 	for _, o := range all {
-		for _, group := range append(slices.Collect(maps.Keys(o.OtherLogs)), 1) {
-			if group != 1 && s.OtherLogs == nil {
+		for _, group := range append(slices.Collect(maps.Keys(o.LastEntryByGroupID)), 1) {
+			if group != 1 && s.LastEntryByGroupID == nil {
 				continue
 			}
-			if s.logEnd(group).compare(o.logEnd(group)) < 0 {
+			if s.lastLogPosition(group).compare(o.lastLogPosition(group)) < 0 {
 				behind[group] = true
 			}
 		}
@@ -162,11 +162,11 @@ func (s Survivor) laggingGroups(all []Candidate) []int {
 
 // membersNotReportingGroupLogs returns the ordinals of the candidates that do not report their logs for
 // additional Raft groups, or nil if the cluster has no such groups.
-func membersWithoutGroupLogs(all []Candidate) (unreported []int) {
+func membersNotReportingGroupLogs(all []RecoveryCandidate) (unreported []int) {
 	hasOtherGroups := false
 	for _, c := range all {
-		hasOtherGroups = hasOtherGroups || len(c.OtherLogs) > 0
-		if c.Responsive && c.LossReason == "" && c.OtherLogs == nil {
+		hasOtherGroups = hasOtherGroups || len(c.LastEntryByGroupID) > 0
+		if c.Responsive && c.MemberLostReason == "" && c.LastEntryByGroupID == nil {
 			unreported = append(unreported, c.Ordinal)
 		}
 	}
@@ -181,55 +181,55 @@ func membersWithoutGroupLogs(all []Candidate) (unreported []int) {
 // the spec for the case that too many members are known to be lost. The spec does not cover members that are
 // only unresponsive. They may be running where the operator cannot reach them, which would cause a split
 // brain.
-func (w *State) beginRecovery() *Decision {
-	all := Candidates(*w)
-	members, responsive, lost := len(all), countResponsive(all), countLost(all)
+func (w *State) beginQuorumRecovery() *Decision {
+	all := RecoveryCandidates(*w)
+	members, responsive, lost := len(all), countResponsiveMembers(all), countLostMembers(all)
 	switch {
-	case responsive >= majority(members), !w.RecoveryApproved && !w.DataLost():
+	case responsive >= quorumSize(members), !w.QuorumRecoveryApproved && !w.DataLost():
 		return nil
 	case members == 1:
 		return nil
 	}
-	survivor, behind, ok := bestCandidate(all)
+	survivor, behind, ok := bestRecoveryCandidate(all)
 	if !ok {
 		return w.waitWithTimeout(opAwaitQuorum, -1, 0, ReasonQuorumLost,
 			"%d of %d members are lost and none of the others responds, so there is no member to recover from; restore a backup", lost, members)
 	}
 	summary := fmt.Sprintf("member %d is the most up-to-date of the %d responding members (%d in total), with its log ending at term %d, index %d",
-		survivor.Ordinal, responsive, members, survivor.LogTerm, survivor.LogIndex)
+		survivor.Ordinal, responsive, members, survivor.LastLogTerm, survivor.LastLogIndex)
 	if len(behind) > 0 {
 		summary += fmt.Sprintf("; however, other members have newer writes in Raft groups %v, which would be lost", behind)
 	}
-	unreported := membersWithoutGroupLogs(all)
+	unreported := membersNotReportingGroupLogs(all)
 	if len(unreported) > 0 {
 		summary += fmt.Sprintf("; however, members %v run an older version and do not report their logs for other Raft groups", unreported)
 	}
 	// If no member is known to have the newest writes of every group, the user has to decide.
-	if !w.RecoveryApproved && (!w.Spec.Repair.RecoverQuorum || len(behind)+len(unreported) > 0) {
+	if !w.QuorumRecoveryApproved && (!w.Spec.Repair.AutoRecoverQuorum || len(behind)+len(unreported) > 0) {
 		return w.waitWithTimeout(opAwaitQuorum, -1, 0, ReasonQuorumLost,
 			"quorum is permanently lost because %d of %d members have lost their data; %s; to force a new cluster from it, set the "+
 				"cluster's annotation %s to %s, or restore a backup",
-			lost, members, summary, v1alpha1.AnnotationRecoverQuorum, w.NextApproval)
+			lost, members, summary, v1alpha1.AnnotationRecoverQuorum, w.NextRecoveryApprovalValue)
 	}
-	grace := w.Limits.LostGrace
-	if w.RecoveryApproved {
-		grace = w.Limits.RepairGrace
+	grace := w.Limits.NodeOrQuorumLossGracePeriod
+	if w.QuorumRecoveryApproved {
+		grace = w.Limits.RepairGracePeriod
 	}
-	if until := w.waitStart(opRecover, -1, ReasonQuorumLost).Add(w.gracePeriod(grace)); w.Now.Before(until) {
-		return wait(opRecover, -1, until, ReasonQuorumLost, "%s; a new cluster will be forced from it unless quorum returns", summary)
+	if until := w.waitStartTime(opRecoverQuorum, -1, ReasonQuorumLost).Add(w.repairGracePeriodOr(grace)); w.Now.Before(until) {
+		return waitDecision(opRecoverQuorum, -1, until, ReasonQuorumLost, "%s; a new cluster will be forced from it unless quorum returns", summary)
 	}
-	s := step(MarkSurvivor, survivor.Ordinal)
-	s.Member = survivor.Member
-	return act(opRecover, survivor.Ordinal, s, ReasonQuorumLost, "%s; forcing a new cluster from it", summary)
+	s := newStep(StartQuorumRecovery, survivor.Ordinal)
+	s.MemberID = survivor.MemberID
+	return stepDecision(opRecoverQuorum, survivor.Ordinal, s, ReasonQuorumLost, "%s; forcing a new cluster from it", summary)
 }
 
 // usedApprovalMessageSuffix returns a message suffix that explains why the user's approval has no effect, or
 // "" if no used approval is set.
-func (w *State) usedApprovalSuffix() string {
-	if !w.ApprovalUsed {
+func (w *State) usedApprovalMessageSuffix() string {
+	if !w.RecoveryApprovalUsed {
 		return ""
 	}
-	return fmt.Sprintf("; the value of the annotation %s was already used: to force a new cluster from the responding members, set it to %s", v1alpha1.AnnotationRecoverQuorum, w.NextApproval)
+	return fmt.Sprintf("; the value of the annotation %s was already used: to force a new cluster from the responding members, set it to %s", v1alpha1.AnnotationRecoverQuorum, w.NextRecoveryApprovalValue)
 }
 
 // planQuorumRecovery continues a recovery that has started. It first stops all pods, so that no member of the
@@ -238,26 +238,26 @@ func (w *State) usedApprovalSuffix() string {
 // other ordinals have no member and get new members on new volumes.
 //
 // The recovery ends early if the old quorum returns and is stable.
-func quorumRecovery(w *State) *Decision {
-	if w.Recovery == nil {
-		return w.dropApproval()
+func planQuorumRecovery(w *State) *Decision {
+	if w.ActiveRecovery == nil {
+		return w.removeRecoveryApproval()
 	}
-	ordinal := w.Recovery.Ordinal
-	end := step(EndRecovery, ordinal)
+	ordinal := w.ActiveRecovery.SurvivorOrdinal
+	end := newStep(EndQuorumRecovery, ordinal)
 	switch {
 	case w.MembershipKnown && w.quorumIsStable():
-		return act(opRecover, ordinal, end, "QuorumServes", "quorum is available; the recovery is complete")
-	case w.Volumes[ordinal].Terminating || dataFailure(w.Pods[ordinal], w.Volumes[ordinal]) != "":
-		return act(opRecover, ordinal, end, "SurvivorLost", "member %d has also lost its data; choosing another member to recover from", ordinal)
+		return stepDecision(opRecoverQuorum, ordinal, end, "QuorumServes", "quorum is available; the recovery is complete")
+	case w.VolumesByOrdinal[ordinal].Terminating || dataFailureReason(w.PodsByOrdinal[ordinal], w.VolumesByOrdinal[ordinal]) != "":
+		return stepDecision(opRecoverQuorum, ordinal, end, "SurvivorLost", "member %d has also lost its data; choosing another member to recover from", ordinal)
 	case w.SpecError != "":
-		return invalidSpec(w)
-	case w.ConfiguredRecoveryID == w.Recovery.ID:
-		return w.startSurvivor(ordinal)
+		return haltIfSpecInvalid(w)
+	case w.ConfiguredRecoveryID == w.ActiveRecovery.ID:
+		return w.startSurvivingMember(ordinal)
 	}
-	if d := w.stopAllPods(opRecover, ReasonQuorumLost, "before forcing a new cluster"); d != nil {
+	if d := w.stopAllPods(opRecoverQuorum, ReasonQuorumLost, "before forcing a new cluster"); d != nil {
 		return d
 	}
-	return act(opRecover, ordinal, step(WriteSettings, -1), "PodsGone", "all pods have stopped; configuring member %d to force a new cluster", ordinal)
+	return stepDecision(opRecoverQuorum, ordinal, newStep(ApplyMemberConfigMap, -1), "PodsGone", "all pods have stopped; configuring member %d to force a new cluster", ordinal)
 }
 
 // quorumIsStable reports whether a majority of the voters responds and will keep its data. A member whose PVC
@@ -265,23 +265,23 @@ func quorumRecovery(w *State) *Decision {
 func (w *State) quorumIsStable() bool {
 	voters, stable := 0, 0
 	for _, m := range w.Members {
-		if m.Learner {
+		if m.IsLearner {
 			continue
 		}
 		voters++
-		if m.Responsive && !(w.pvcDeleted(m.Ordinal) && w.Pods[m.Ordinal].Terminating) {
+		if m.Responsive && !(w.pvcDeleted(m.Ordinal) && w.PodsByOrdinal[m.Ordinal].Terminating) {
 			stable++
 		}
 	}
-	return stable >= majority(voters)
+	return stable >= quorumSize(voters)
 }
 
 // removeRecoveryApproval removes the user's recovery approval once it is no longer needed.
-func (w *State) dropApproval() *Decision {
-	if !w.RecoveryApproved || !w.MembershipKnown {
+func (w *State) removeRecoveryApproval() *Decision {
+	if !w.QuorumRecoveryApproved || !w.MembershipKnown {
 		return nil
 	}
-	return act(opRecover, -1, step(DropConfirmation, -1), "QuorumServes", "quorum is available; removing the annotation that "+
+	return stepDecision(opRecoverQuorum, -1, newStep(RemoveRecoveryApproval, -1), "QuorumServes", "quorum is available; removing the annotation that "+
 		"approves forcing a new cluster")
 }
 
@@ -289,45 +289,45 @@ func (w *State) dropApproval() *Decision {
 // be confirmed. That is acceptable here: either the loss is certain or the user has approved it.
 func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *Decision {
 	if w.StatefulSet != nil && w.StatefulSet.Replicas > 0 {
-		return act(op, -1, applyStatefulSetStep(0), reason, "stopping all pods %s", purpose)
+		return stepDecision(op, -1, applyStatefulSetStep(0), reason, "stopping all pods %s", purpose)
 	}
-	ordinals := sortedOrdinals(w.Pods)
+	ordinals := sortedOrdinals(w.PodsByOrdinal)
 	for _, ordinal := range ordinals {
-		p := w.Pods[ordinal]
+		p := w.PodsByOrdinal[ordinal]
 		switch {
-		case p.NodeGone || p.Terminating && p.NodeDown:
-			return act(op, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost, "force-deleting pod %d because its node is lost", ordinal)
+		case p.NodeDeleted || p.Terminating && p.NodeUnreachable:
+			return stepDecision(op, ordinal, newStep(ForceDeletePod, ordinal), ReasonNodeLost, "force-deleting pod %d because its node is lost", ordinal)
 		case !p.Terminating && w.StatefulSet == nil:
-			return act(op, ordinal, step(DeletePod, ordinal), reason, "stopping pod %d %s", ordinal, purpose)
+			return stepDecision(op, ordinal, newStep(DeletePod, ordinal), reason, "stopping pod %d %s", ordinal, purpose)
 		}
 	}
 	if len(ordinals) == 0 {
 		return nil
 	}
-	return w.waitWithTimeout(op, ordinals[0], w.Limits.ObjectTimeout, "PodTerminating", "waiting for pod %d to terminate", ordinals[0])
+	return w.waitWithTimeout(op, ordinals[0], w.Limits.ObjectCreateDeleteTimeout, "PodTerminating", "waiting for pod %d to terminate", ordinals[0])
 }
 
 // startSurvivingMember starts the survivor and waits for it to serve. If the pod runs for a while without
 // serving, it is restarted, because it may have started with a stale ConfigMap.
-func (w *State) startSurvivor(ordinal int) *Decision {
+func (w *State) startSurvivingMember(ordinal int) *Decision {
 	if w.StatefulSet == nil || w.StatefulSet.Replicas != ordinal+1 {
-		return act(opRecover, ordinal, applyStatefulSetStep(ordinal+1), "SettingsWritten", "forcing a new cluster from member %d", ordinal)
+		return stepDecision(opRecoverQuorum, ordinal, applyStatefulSetStep(ordinal+1), "SettingsWritten", "forcing a new cluster from member %d", ordinal)
 	}
-	p, ok := w.Pods[ordinal]
-	_, responsive := w.Survivors[ordinal]
+	p, ok := w.PodsByOrdinal[ordinal]
+	_, responsive := w.SurvivorsByOrdinal[ordinal]
 	switch {
 	case !ok:
-		return w.waitWithTimeout(opRecover, ordinal, w.Limits.ObjectTimeout, "PodMissing", "waiting for the StatefulSet controller to create pod %d", ordinal)
+		return w.waitWithTimeout(opRecoverQuorum, ordinal, w.Limits.ObjectCreateDeleteTimeout, "PodMissing", "waiting for the StatefulSet controller to create pod %d", ordinal)
 	case responsive && !p.Terminating && w.Now.After(p.ReadyChangedAt.Add(w.Limits.ConfigMapSyncDelay)):
-		return act(opRecover, ordinal, step(DeletePod, ordinal), "NotForced", "restarting member %d, which is not serving because "+
+		return stepDecision(opRecoverQuorum, ordinal, newStep(DeletePod, ordinal), "NotForced", "restarting member %d, which is not serving because "+
 			"it started with a stale configuration", ordinal)
 	}
-	return wait(opRecover, ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.statusSuffix())
+	return waitDecision(opRecoverQuorum, ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.statusMessageSuffix())
 }
 
 // repairGracePeriodOr returns the grace period from the spec, or fallback if the spec sets none.
-func (w *State) gracePeriod(fallback time.Duration) time.Duration {
-	if g := w.Spec.Repair.Grace; g > 0 {
+func (w *State) repairGracePeriodOr(fallback time.Duration) time.Duration {
+	if g := w.Spec.Repair.GracePeriod; g > 0 {
 		return g
 	}
 	return fallback

@@ -7,16 +7,16 @@ import (
 
 // dataFailureReason returns the reason why a member can never serve again with its current data, or "" if
 // there is no evidence of that.
-func dataFailure(p Pod, v Volume) string {
-	if v.Lost || v.NodeGone {
+func dataFailureReason(p Pod, v Volume) string {
+	if v.PersistentVolumeLost || v.NodeDeleted {
 		return ReasonVolumeLost
 	}
 	switch p.ExitCode {
-	case exitDataGone:
-		return ReasonDataGone
-	case exitDataForeign, exitDataRemoved:
-		return ReasonDataForeign
-	case exitDataCorrupt:
+	case exitCodeDataDirEmpty:
+		return ReasonDataDirEmpty
+	case exitCodeDataDirMismatch, exitCodeMemberRemoved:
+		return ReasonDataDirMismatch
+	case exitCodeDataCorrupt:
 		return ReasonDataCorrupt
 	}
 	return ""
@@ -24,26 +24,26 @@ func dataFailure(p Pod, v Volume) string {
 
 // startupBlockerReason returns the reason why a member with intact data cannot start, or "". Such a member
 // must not be replaced: it needs time or manual intervention.
-func startupBlocker(p Pod) string {
+func startupBlockerReason(p Pod) string {
 	switch p.ExitCode {
-	case exitFormatNewer:
-		return ReasonFormatTooNew
-	case exitDataLocked:
-		return ReasonDataLocked
-	case ExitVolumeFull:
+	case exitCodeDataFormatTooNew:
+		return ReasonDataFormatTooNew
+	case exitCodeDataDirLocked:
+		return ReasonDataDirLocked
+	case ExitCodeVolumeFull:
 		return ReasonVolumeFull
 	}
 	return ""
 }
 
-func describeFailure(ordinal int, reason string) string {
+func describeMemberFailure(ordinal int, reason string) string {
 	format := map[string]string{
 		ReasonVolumeLost:          "the volume of member %d is lost",
-		ReasonDataGone:            "member %d found its data directory empty although it had started before",
-		ReasonDataForeign:         "member %d found data that does not belong to it",
+		ReasonDataDirEmpty:        "member %d found its data directory empty although it had started before",
+		ReasonDataDirMismatch:     "member %d found data that does not belong to it",
 		ReasonDataCorrupt:         "member %d found its data to be corrupt",
-		ReasonFormatTooNew:        "member %d found data written by a newer version; set the version back to the newer one",
-		ReasonDataLocked:          "the data directory of member %d is locked by another process",
+		ReasonDataFormatTooNew:    "member %d found data written by a newer version; set the version back to the newer one",
+		ReasonDataDirLocked:       "the data directory of member %d is locked by another process",
 		ReasonMemberStarting:      "member %d is starting",
 		ReasonVolumeFull:          "the volume of member %d is full; increase spec.storage.size",
 		ReasonNodeLost:            "the node of member %d is unreachable",
@@ -57,23 +57,23 @@ func describeFailure(ordinal int, reason string) string {
 // Later reconciles find an ordinal without a member, delete its PVC and add a learner (see
 // planOrdinalsWithoutMember). If only a pod or a node is gone, the StatefulSet controller brings the member
 // back.
-func repair(w *State) *Decision {
+func planVoterReplacement(w *State) *Decision {
 	for _, m := range w.Members {
-		p, v := w.Pods[m.Ordinal], w.Volumes[m.Ordinal]
-		if m.Ordinal < 0 || m.Learner || m.Responsive || p.Ready {
+		p, v := w.PodsByOrdinal[m.Ordinal], w.VolumesByOrdinal[m.Ordinal]
+		if m.Ordinal < 0 || m.IsLearner || m.Responsive || p.Ready {
 			continue
 		}
-		if reason := dataFailure(p, v); reason != "" {
+		if reason := dataFailureReason(p, v); reason != "" {
 			return w.replaceVoter(m, reason)
 		}
-		if reason := startupBlocker(p); reason != "" {
-			return wait(opHeal, m.Ordinal, p.ReadyChangedAt.Add(w.Limits.StartTimeout), reason, "%s", describeFailure(m.Ordinal, reason))
+		if reason := startupBlockerReason(p); reason != "" {
+			return waitDecision(opAwaitMemberRecovery, m.Ordinal, p.ReadyChangedAt.Add(w.Limits.MemberStartTimeout), reason, "%s", describeMemberFailure(m.Ordinal, reason))
 		}
-		if p.NodeDown && w.Spec.Repair.ReplaceOnLostNode {
+		if p.NodeUnreachable && w.Spec.Repair.ReplaceOnLostNode {
 			return w.replaceVoter(m, ReasonNodeLost)
 		}
-		if p.Terminating && p.NodeDown {
-			return wait(opHeal, m.Ordinal, p.TerminatingAt.Add(w.Limits.StartTimeout), ReasonNodeLost,
+		if p.Terminating && p.NodeUnreachable {
+			return waitDecision(opAwaitMemberRecovery, m.Ordinal, p.TerminatingSince.Add(w.Limits.MemberStartTimeout), ReasonNodeLost,
 				"pod %d cannot terminate because its node is unreachable; bring the node back, or delete its Node object if it is permanently gone", m.Ordinal)
 		}
 	}
@@ -82,40 +82,40 @@ func repair(w *State) *Decision {
 
 // replaceVoter removes a voter if it has been failing for long enough.
 func (w *State) replaceVoter(m Member, reason string) *Decision {
-	p, v := w.Pods[m.Ordinal], w.Volumes[m.Ordinal]
-	cause := describeFailure(m.Ordinal, reason)
+	p, v := w.PodsByOrdinal[m.Ordinal], w.VolumesByOrdinal[m.Ordinal]
+	cause := describeMemberFailure(m.Ordinal, reason)
 	if other, ok := w.joiningLearner(); ok {
-		return w.waitWithTimeout(opReplace, m.Ordinal, w.Limits.JoinTimeout, reason,
+		return w.waitWithTimeout(opReplaceMember, m.Ordinal, w.Limits.LearnerJoinTimeout, reason,
 			"%s; the member will be replaced after learner %d has joined", cause, other.Ordinal)
 	}
-	if w.Spec.Repair.Manual {
-		return w.waitWithTimeout(opReplace, m.Ordinal, 0, reason, "%s; %s", cause, manualRepairAdvice)
+	if w.Spec.Repair.ManualOnly {
+		return w.waitWithTimeout(opReplaceMember, m.Ordinal, 0, reason, "%s; %s", cause, manualRepairAdvice)
 	}
-	if until := p.ReadyChangedAt.Add(w.repairGrace(reason)); w.Now.Before(until) {
-		return wait(opReplace, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", cause)
+	if until := p.ReadyChangedAt.Add(w.repairGracePeriodFor(reason)); w.Now.Before(until) {
+		return waitDecision(opReplaceMember, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", cause)
 	}
 	// If the PVC does not record this member, the StatefulSet controller created it because someone deleted
 	// the old one. That was not a repair, so the minimum interval between repairs does not apply.
-	if until := v.CreatedAt.Add(w.Limits.RepairInterval); v.Member == m.ID && w.Now.Before(until) {
-		return wait(opReplace, m.Ordinal, until, reason, "%s; its volume was created too recently to be replaced again", cause)
+	if until := v.CreatedAt.Add(w.Limits.MinRepairInterval); v.MemberID == m.ID && w.Now.Before(until) {
+		return waitDecision(opReplaceMember, m.Ordinal, until, reason, "%s; its volume was created too recently to be replaced again", cause)
 	}
-	return act(opReplace, m.Ordinal, removeMemberStep(m), reason, "%s; replacing the member", cause)
+	return stepDecision(opReplaceMember, m.Ordinal, removeMemberStep(m), reason, "%s; replacing the member", cause)
 }
 
 // manualRepairAdvice tells the user what to do if spec.repair.mode is Manual.
 const manualRepairAdvice = "spec.repair.mode is Manual, so remove the member yourself (etcdctl member remove) and the operator will add a replacement"
 
-func (w *State) repairGrace(reason string) time.Duration {
+func (w *State) repairGracePeriodFor(reason string) time.Duration {
 	if reason == ReasonNodeLost {
-		return w.gracePeriod(w.Limits.LostGrace)
+		return w.repairGracePeriodOr(w.Limits.NodeOrQuorumLossGracePeriod)
 	}
-	return w.gracePeriod(w.Limits.RepairGrace)
+	return w.repairGracePeriodOr(w.Limits.RepairGracePeriod)
 }
 
 // joiningLearner returns the learner that is joining, if there is one.
 func (w *State) joiningLearner() (Member, bool) {
 	for _, m := range w.Members {
-		if m.Learner {
+		if m.IsLearner {
 			return m, true
 		}
 	}

@@ -19,122 +19,122 @@ const (
 )
 
 // ActiveRestore is a restore in progress, as recorded on the first member's PVC.
-type Restore struct {
+type ActiveRestore struct {
 	// Name is the name of the MetaStoreRestore.
 	Name  string
 	Phase RestorePhase
 	// PreRestoreRevision is the highest revision observed before the restore. The restored cluster must start
 	// above it.
-	RevisionBefore int64
+	PreRestoreRevision int64
 	// RestoreObjectDeleted is true if the MetaStoreRestore no longer exists.
-	Orphaned bool
+	RestoreObjectDeleted bool
 }
 
 // firstMemberOrdinal is the ordinal of the first member, which a restore writes to and which starts alone.
-const seedOrdinal = 0
+const firstMemberOrdinal = 0
 
 // runsRestoredData reports whether the first member is starting from restored data or serving it. The cluster
 // has no other member at that point.
 func (w *State) runsRestoredData() bool {
-	return w.Restore != nil && (w.Restore.Phase == RestoreStarting || w.Restore.Phase == RestoreServing)
+	return w.ActiveRestore != nil && (w.ActiveRestore.Phase == RestoreStarting || w.ActiveRestore.Phase == RestoreServing)
 }
 
 // dataUnusableForRollback reports whether a restore in progress may discard the data of an ordinal. That is
 // the case if no member can start from the data, so that it would be useless for rolling back the restore.
-func (w *State) unusableForRollback(ordinal int) bool {
-	cause := dataFailure(w.Pods[ordinal], w.Volumes[ordinal])
-	return w.Restore != nil && cause != "" && cause != ReasonDataForeign
+func (w *State) dataUnusableForRollback(ordinal int) bool {
+	cause := dataFailureReason(w.PodsByOrdinal[ordinal], w.VolumesByOrdinal[ordinal])
+	return w.ActiveRestore != nil && cause != "" && cause != ReasonDataDirMismatch
 }
 
 // planRestore performs the cluster controller's part of a restore: it stops all members and then starts the
 // first one alone. Nothing else is changed until the old data is deleted. The other members' volumes are kept
 // in case the restore is rolled back. After the restore they are volumes without a member, as after a quorum
 // recovery.
-func restoring(w *State) *Decision {
-	r := w.Restore
+func planRestore(w *State) *Decision {
+	r := w.ActiveRestore
 	if r == nil {
 		return w.awaitBootstrapRestore()
 	}
-	if r.Orphaned {
-		return w.waitWithTimeout(opRestore, seedOrdinal, 0, "RestoreAbandoned",
+	if r.RestoreObjectDeleted {
+		return w.waitWithTimeout(opRestore, firstMemberOrdinal, 0, "RestoreAbandoned",
 			"the volume of member %d is only partially restored because restore %s was deleted while the cluster did not exist; create "+
 				"a MetaStoreRestore with mode InPlace, or check the directories on the volume and remove the annotation %s from its PVC",
-			seedOrdinal, r.Name, AnnotationRestore)
+			firstMemberOrdinal, r.Name, AnnotationRestore)
 	}
-	if w.Recovery != nil {
-		return act(opRestore, w.Recovery.Ordinal, step(EndRecovery, w.Recovery.Ordinal), "RestoreBegun",
-			"restore %s replaces the data; canceling the quorum recovery from member %d", r.Name, w.Recovery.Ordinal)
+	if w.ActiveRecovery != nil {
+		return stepDecision(opRestore, w.ActiveRecovery.SurvivorOrdinal, newStep(EndQuorumRecovery, w.ActiveRecovery.SurvivorOrdinal), "RestoreBegun",
+			"restore %s replaces the data; canceling the quorum recovery from member %d", r.Name, w.ActiveRecovery.SurvivorOrdinal)
 	}
 	switch r.Phase {
 	case RestoreStopping:
 		if d := w.stopAllPods(opRestore, "Restore"+string(r.Phase), "before restoring the volume"); d != nil {
 			return d
 		}
-		return act(opRestore, seedOrdinal, step(MarkStopped, seedOrdinal), "PodsGone", "all pods have stopped; restore %s can write the volume of member %d", r.Name, seedOrdinal)
+		return stepDecision(opRestore, firstMemberOrdinal, newStep(MarkRestoreStopped, firstMemberOrdinal), "PodsGone", "all pods have stopped; restore %s can write the volume of member %d", r.Name, firstMemberOrdinal)
 	case RestoreStopped:
-		return w.waitWithTimeout(opRestore, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "waiting for restore %s to write the volume of member %d", r.Name, seedOrdinal)
+		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "waiting for restore %s to write the volume of member %d", r.Name, firstMemberOrdinal)
 	case RestoreServing:
-		if _, ok := w.member(seedOrdinal); ok && w.Volumes[seedOrdinal].Member == 0 {
+		if _, ok := w.memberAt(firstMemberOrdinal); ok && w.VolumesByOrdinal[firstMemberOrdinal].MemberID == 0 {
 			break // an older operator set this phase without recording the member
 		}
-		return w.waitWithTimeout(opRestore, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "the restored member %d is serving; waiting for "+
-			"restore %s to delete the old data", seedOrdinal, r.Name)
+		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "the restored member %d is serving; waiting for "+
+			"restore %s to delete the old data", firstMemberOrdinal, r.Name)
 	}
 	if !w.MembershipKnown {
-		return nil // the member starts like any first member, and awaitRestored reports the wait
+		return nil // the member starts like any first member, and awaitRestoredMember reports the wait
 	}
-	if m, ok := w.member(seedOrdinal); !ok || !m.Responsive || len(w.Members) > 1 {
-		return w.waitWithTimeout(opRestore, seedOrdinal, w.Limits.StartTimeout, ReasonMemberStarting, "the restored member %d is not serving yet, but "+
-			"other members are responding", seedOrdinal)
+	if m, ok := w.memberAt(firstMemberOrdinal); !ok || !m.Responsive || len(w.Members) > 1 {
+		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.MemberStartTimeout, ReasonMemberStarting, "the restored member %d is not serving yet, but "+
+			"other members are responding", firstMemberOrdinal)
 	}
-	if w.Revision <= r.RevisionBefore {
-		return w.waitWithTimeout(opRestore, seedOrdinal, w.Limits.StartTimeout, "RevisionBehind", "the restored member %d is at revision %d, but "+
-			"must be above revision %d", seedOrdinal, w.Revision, r.RevisionBefore)
+	if w.HighestRevision <= r.PreRestoreRevision {
+		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.MemberStartTimeout, "RevisionBehind", "the restored member %d is at revision %d, but "+
+			"must be above revision %d", firstMemberOrdinal, w.HighestRevision, r.PreRestoreRevision)
 	}
-	s := step(MarkServing, seedOrdinal)
-	if m, ok := w.member(seedOrdinal); ok {
-		s.Member, s.PeerTLS = m.ID, m.PeerTLS
+	s := newStep(MarkRestoreServing, firstMemberOrdinal)
+	if m, ok := w.memberAt(firstMemberOrdinal); ok {
+		s.MemberID, s.UsePeerTLS = m.ID, m.UsesPeerTLS
 	}
-	return act(opRestore, seedOrdinal, s, "RestoredServes", "the restored member %d is serving at revision %d", seedOrdinal, w.Revision)
+	return stepDecision(opRestore, firstMemberOrdinal, s, "RestoredServes", "the restored member %d is serving at revision %d", firstMemberOrdinal, w.HighestRevision)
 }
 
 // awaitBootstrapRestore keeps a new cluster from starting until the restore in spec.bootstrap has begun to
 // write its volume.
 func (w *State) awaitBootstrapRestore() *Decision {
 	switch {
-	case w.Spec.BootstrapRestore == "":
+	case w.Spec.BootstrapRestoreName == "":
 		return nil
-	case w.HasOldData && w.Restored:
-		return w.waitWithTimeout(opBootstrap, seedOrdinal, 0, "ClusterHasData",
+	case w.HasPreviousClusterData && w.DataComesFromRestore:
+		return w.waitWithTimeout(opBootstrap, firstMemberOrdinal, 0, "ClusterHasData",
 			"cannot bootstrap from restore %s because the volumes hold the data of an earlier restore; to keep that data, delete the "+
 				"MetaStoreRestore and do not recreate it until the cluster is ready; to discard it, delete the PVCs and recreate the restore",
-			w.Spec.BootstrapRestore)
-	case w.HasOldData:
-		return w.waitWithTimeout(opBootstrap, seedOrdinal, 0, "ClusterHasData",
+			w.Spec.BootstrapRestoreName)
+	case w.HasPreviousClusterData:
+		return w.waitWithTimeout(opBootstrap, firstMemberOrdinal, 0, "ClusterHasData",
 			"cannot bootstrap from restore %s because volumes of a previous cluster with the same name exist; if they are not needed, "+
-				"delete their PVCs and recreate the restore; otherwise create the cluster without spec.bootstrap and restore with mode InPlace", w.Spec.BootstrapRestore)
+				"delete their PVCs and recreate the restore; otherwise create the cluster without spec.bootstrap and restore with mode InPlace", w.Spec.BootstrapRestoreName)
 	case w.Bootstrapped:
 		return nil
 	}
-	if w.RestoreFailure != "" {
-		return w.waitWithTimeout(opBootstrap, seedOrdinal, 0, "RestoreFailed", "restore %s failed: %s; delete it and create another "+
-			"with the same name, or recreate this cluster", w.Spec.BootstrapRestore, w.RestoreFailure)
+	if w.BootstrapRestoreError != "" {
+		return w.waitWithTimeout(opBootstrap, firstMemberOrdinal, 0, "RestoreFailed", "restore %s failed: %s; delete it and create another "+
+			"with the same name, or recreate this cluster", w.Spec.BootstrapRestoreName, w.BootstrapRestoreError)
 	}
-	return w.waitWithTimeout(opBootstrap, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore,
-		"waiting for MetaStoreRestore %s to write the volume of member %d", w.Spec.BootstrapRestore, seedOrdinal)
+	return w.waitWithTimeout(opBootstrap, firstMemberOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore,
+		"waiting for MetaStoreRestore %s to write the volume of member %d", w.Spec.BootstrapRestoreName, firstMemberOrdinal)
 }
 
 // awaitRestoredMember waits for the first member of a restored cluster. The restore controller enforces the
 // timeout, and rolls back to the old data when it expires.
-func (w *State) awaitRestored() *Decision {
-	p, ok := w.Pods[seedOrdinal]
+func (w *State) awaitRestoredMember() *Decision {
+	p, ok := w.PodsByOrdinal[firstMemberOrdinal]
 	if !ok {
-		return w.waitWithTimeout(opRestore, seedOrdinal, w.Limits.ObjectTimeout, "PodMissing", "waiting for the StatefulSet controller to create pod %d", seedOrdinal)
+		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.ObjectCreateDeleteTimeout, "PodMissing", "waiting for the StatefulSet controller to create pod %d", firstMemberOrdinal)
 	}
-	if cause := dataFailure(p, w.Volumes[seedOrdinal]); cause != "" {
-		return wait(opRestore, seedOrdinal, p.CreatedAt.Add(w.Limits.StartTimeout), cause, "%s", describeFailure(seedOrdinal, cause))
+	if cause := dataFailureReason(p, w.VolumesByOrdinal[firstMemberOrdinal]); cause != "" {
+		return waitDecision(opRestore, firstMemberOrdinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), cause, "%s", describeMemberFailure(firstMemberOrdinal, cause))
 	}
-	return wait(opRestore, seedOrdinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "the restored member %d is starting%s", seedOrdinal, p.statusSuffix())
+	return waitDecision(opRestore, firstMemberOrdinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), ReasonMemberStarting, "the restored member %d is starting%s", firstMemberOrdinal, p.statusMessageSuffix())
 }
 
 const opRestore = v1alpha1.OperationRestore

@@ -12,58 +12,58 @@ import (
 // planBrokenPodReplacement.
 //
 // If the update strategy leaves restarts to the user, the stage only takes the pre-update backup.
-func rollingUpdate(w *State) *Decision {
-	stale := w.restartOrder()
+func planRollingUpdate(w *State) *Decision {
+	stale := w.membersInRestartOrder()
 	if len(stale) == 0 {
 		return nil
 	}
-	if _, ok := w.member(w.StatefulSet.Replicas); ok && w.stoppedForRemoval(w.StatefulSet.Replicas) {
+	if _, ok := w.memberAt(w.StatefulSet.Replicas); ok && w.memberStoppedForRemoval(w.StatefulSet.Replicas) {
 		return nil // finish the scale-down first: one pod is already stopped, so stopping another could lose quorum
 	}
 	m := stale[0]
-	if d := w.awaitUpdateBackup(m); d != nil || w.Spec.OnDelete {
+	if d := w.awaitPreUpdateBackup(m); d != nil || w.Spec.UsesOnDeleteStrategy {
 		return d
 	}
-	if d := w.awaitRejoin(); d != nil {
+	if d := w.awaitRestartedMembers(); d != nil {
 		return d
 	}
 	if d := w.awaitQuorumWithout(m); d != nil {
 		return d
 	}
-	if m.Leader {
-		if d := w.transferLeadership(opRoll, m); d != nil {
+	if m.IsLeader {
+		if d := w.transferLeadership(opRollingUpdate, m); d != nil {
 			return d
 		}
 	}
-	return act(opRoll, m.Ordinal, w.deletePod(m.Ordinal), "SpecChanged", "restarting pod %d, which %s (%d remaining)", m.Ordinal, w.restartReason(m.Ordinal), len(stale))
+	return stepDecision(opRollingUpdate, m.Ordinal, w.deletePodStep(m.Ordinal), "SpecChanged", "restarting pod %d, which %s (%d remaining)", m.Ordinal, w.restartReason(m.Ordinal), len(stale))
 }
 
 // restartReason returns a phrase that explains why a pod is restarted, for use in a message.
 func (w *State) restartReason(ordinal int) string {
-	if cause := w.Pods[ordinal].NeedsRestart; cause != "" {
+	if cause := w.PodsByOrdinal[ordinal].PendingRestartReason; cause != "" {
 		return "needs a restart " + string(cause)
 	}
 	return "has an outdated revision"
 }
 
 // membersInRestartOrder returns the members whose pods need a restart, in the order to restart them.
-func (w *State) restartOrder() []Member {
+func (w *State) membersInRestartOrder() []Member {
 	var out []Member
 	for _, m := range w.Members {
-		if p, ok := w.Pods[m.Ordinal]; ok && w.outdated(p) && !p.Terminating && !w.protectsLastCopy(m.Ordinal) {
+		if p, ok := w.PodsByOrdinal[m.Ordinal]; ok && w.isPodOutdated(p) && !p.Terminating && !w.podHoldsLastDataCopy(m.Ordinal) {
 			out = append(out, m)
 		}
 	}
 	slices.SortFunc(out, func(a, b Member) int {
-		return cmp.Or(cmp.Compare(w.restartRank(a), w.restartRank(b)), cmp.Compare(b.Ordinal, a.Ordinal))
+		return cmp.Or(cmp.Compare(w.restartPriority(a), w.restartPriority(b)), cmp.Compare(b.Ordinal, a.Ordinal))
 	})
 	return out
 }
 
 // restartPriority orders the restarts: 0 for unhealthy members, 1 for followers, 2 for the leader.
-func (w *State) restartRank(m Member) int {
+func (w *State) restartPriority(m Member) int {
 	switch {
-	case m.Leader:
+	case m.IsLeader:
 		return 2
 	case w.unhealthyReason(m) != "":
 		return 0
@@ -75,28 +75,28 @@ func (w *State) restartRank(m Member) int {
 // stopped only after the previous one is ready and caught up. It does not wait for a pod that is stuck
 // terminating on an unreachable node. awaitQuorumWithout decides whether the rollout can continue without
 // that member.
-func (w *State) awaitRejoin() *Decision {
+func (w *State) awaitRestartedMembers() *Decision {
 	for _, m := range w.Members {
-		if m.Learner || m.Ordinal < 0 || m.Ordinal >= w.StatefulSet.Replicas {
+		if m.IsLearner || m.Ordinal < 0 || m.Ordinal >= w.StatefulSet.Replicas {
 			continue
 		}
-		p, ok := w.Pods[m.Ordinal]
+		p, ok := w.PodsByOrdinal[m.Ordinal]
 		switch {
 		case !ok:
-			return w.waitWithTimeout(opRoll, m.Ordinal, w.Limits.ObjectTimeout, "PodMissing",
+			return w.waitWithTimeout(opRollingUpdate, m.Ordinal, w.Limits.ObjectCreateDeleteTimeout, "PodMissing",
 				"waiting for the StatefulSet controller to recreate pod %d", m.Ordinal)
-		case p.Terminating && p.Held:
-			return wait(opRoll, m.Ordinal, p.TerminatingAt.Add(w.Limits.OfflineExpansionTimeout), "VolumeGrows",
+		case p.Terminating && p.HasExpansionFinalizer:
+			return waitDecision(opRollingUpdate, m.Ordinal, p.TerminatingSince.Add(w.Limits.OfflineExpansionTimeout), "VolumeGrows",
 				"member %d %s", m.Ordinal, w.unhealthyReason(m))
-		case p.Terminating && !p.NodeDown:
-			return wait(opRoll, m.Ordinal, p.TerminatingAt.Add(w.Limits.ObjectTimeout), "PodTerminating",
+		case p.Terminating && !p.NodeUnreachable:
+			return waitDecision(opRollingUpdate, m.Ordinal, p.TerminatingSince.Add(w.Limits.ObjectCreateDeleteTimeout), "PodTerminating",
 				"waiting for pod %d to terminate", m.Ordinal)
-		case !p.Terminating && !w.outdated(p) && w.unhealthyReason(m) != "":
-			return wait(opRoll, m.Ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting,
+		case !p.Terminating && !w.isPodOutdated(p) && w.unhealthyReason(m) != "":
+			return waitDecision(opRollingUpdate, m.Ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), ReasonMemberStarting,
 				"member %d has the new revision but %s; waiting before restarting the next member", m.Ordinal, w.unhealthyReason(m))
-		case !p.Terminating && !w.outdated(p) && w.Now.Before(p.ReadyChangedAt.Add(w.Spec.MinReady)):
-			return wait(opRoll, m.Ordinal, p.ReadyChangedAt.Add(w.Spec.MinReady), "MinReadySeconds",
-				"member %d has the new revision and must be ready for %s before the next member is restarted", m.Ordinal, w.Spec.MinReady)
+		case !p.Terminating && !w.isPodOutdated(p) && w.Now.Before(p.ReadyChangedAt.Add(w.Spec.MinReadyDuration)):
+			return waitDecision(opRollingUpdate, m.Ordinal, p.ReadyChangedAt.Add(w.Spec.MinReadyDuration), "MinReadySeconds",
+				"member %d has the new revision and must be ready for %s before the next member is restarted", m.Ordinal, w.Spec.MinReadyDuration)
 		}
 	}
 	return nil
@@ -105,14 +105,14 @@ func (w *State) awaitRejoin() *Decision {
 // awaitQuorumWithout waits until the other voters form a quorum without m. That is impossible with one or two
 // voters, so in that case it waits until all others are healthy.
 func (w *State) awaitQuorumWithout(m Member) *Decision {
-	if m.Learner {
+	if m.IsLearner {
 		return nil
 	}
 	all, healthy := w.countVoters(m.Ordinal)
-	if healthy >= majority(all) || all <= 2 && healthy == all-1 {
+	if healthy >= quorumSize(all) || all <= 2 && healthy == all-1 {
 		return nil
 	}
-	return w.waitWithTimeout(opRoll, m.Ordinal, w.Limits.StartTimeout, "NoMargin",
+	return w.waitWithTimeout(opRollingUpdate, m.Ordinal, w.Limits.MemberStartTimeout, "NoMargin",
 		"pod %d %s, but cannot be restarted while only %d other voters of %d are healthy", m.Ordinal, w.restartReason(m.Ordinal), healthy, all)
 }
 
@@ -121,26 +121,26 @@ func (w *State) awaitQuorumWithout(m Member) *Decision {
 func (w *State) transferLeadership(op v1alpha1.OperationType, leader Member) *Decision {
 	var best *Member
 	for _, m := range w.Members {
-		if m.ID == leader.ID || m.Learner || w.unhealthyReason(m) != "" {
+		if m.ID == leader.ID || m.IsLearner || w.unhealthyReason(m) != "" {
 			continue
 		}
-		if best == nil || w.compareTransferees(m, *best) < 0 {
+		if best == nil || w.compareLeaderCandidates(m, *best) < 0 {
 			best = &m
 		}
 	}
 	if best == nil {
 		return nil
 	}
-	s := step(MoveLeader, best.Ordinal)
-	s.Member = best.ID
-	return act(op, leader.Ordinal, s, "LeaderLast", "transferring leadership from member %d to member %d", leader.Ordinal, best.Ordinal)
+	s := newStep(MoveLeader, best.Ordinal)
+	s.MemberID = best.ID
+	return stepDecision(op, leader.Ordinal, s, "LeaderLast", "transferring leadership from member %d to member %d", leader.Ordinal, best.Ordinal)
 }
 
 // compareLeaderCandidates orders the candidates for a leadership transfer, best first.
-func (w *State) compareTransferees(a, b Member) int {
+func (w *State) compareLeaderCandidates(a, b Member) int {
 	return cmp.Or(
-		cmp.Compare(boolToInt(w.outdated(w.Pods[a.Ordinal])), boolToInt(w.outdated(w.Pods[b.Ordinal]))),
-		cmp.Compare(a.Lag, b.Lag),
+		cmp.Compare(boolToInt(w.isPodOutdated(w.PodsByOrdinal[a.Ordinal])), boolToInt(w.isPodOutdated(w.PodsByOrdinal[b.Ordinal]))),
+		cmp.Compare(a.LagEntries, b.LagEntries),
 		cmp.Compare(a.Ordinal, b.Ordinal),
 	)
 }

@@ -3,7 +3,7 @@ package cluster
 // planScaling adds or removes one member. The cluster scales up only while all members are healthy, and
 // scales down from the highest ordinal. The member being removed need not be healthy, because removing a dead
 // voter never endangers quorum.
-func scale(w *State) *Decision {
+func planScaling(w *State) *Decision {
 	n := len(w.Members)
 	if n == w.Spec.Replicas {
 		return nil
@@ -11,7 +11,7 @@ func scale(w *State) *Decision {
 	highest := Member{Ordinal: -1}
 	for _, m := range w.Members {
 		if m.Ordinal < 0 {
-			return nil // foreignMembers reports it
+			return nil // reportUnmanagedMembers reports it
 		}
 		if m.Ordinal > highest.Ordinal {
 			highest = m
@@ -24,40 +24,40 @@ func scale(w *State) *Decision {
 }
 
 func (w *State) scaleOut(ordinal int) *Decision {
-	if _, ok := w.member(ordinal); ok || w.isForeign(w.Volumes[ordinal]) {
-		return nil // ordinalsWithoutMember has to clear an ordinal first
+	if _, ok := w.memberAt(ordinal); ok || w.holdsOtherClusterData(w.VolumesByOrdinal[ordinal]) {
+		return nil // planOrdinalsWithoutMember has to clear an ordinal first
 	}
-	if m, ok := w.firstUnhealthy(-1); ok {
-		return w.waitWithTimeout(opScaleOut, m.Ordinal, w.Limits.StartTimeout, ReasonMemberUnhealthy,
+	if m, ok := w.firstUnhealthyMember(-1); ok {
+		return w.waitWithTimeout(opScaleOut, m.Ordinal, w.Limits.MemberStartTimeout, ReasonMemberUnhealthy,
 			"scale-up is paused because member %d %s", m.Ordinal, w.unhealthyReason(m))
 	}
-	return act(opScaleOut, ordinal, w.addLearner(ordinal), "ReplicasDiffer",
+	return stepDecision(opScaleOut, ordinal, w.addLearnerStep(ordinal), "ReplicasDiffer",
 		"scaling up from %d to %d members; adding a learner", len(w.Members), w.Spec.Replicas)
 }
 
 func (w *State) scaleIn(highest Member) *Decision {
-	if m, ok := w.firstUnhealthy(highest.Ordinal); ok && (w.survivesScaleDown(m) || !w.canRemove(highest)) {
-		return w.waitWithTimeout(opScaleIn, m.Ordinal, w.Limits.StartTimeout, ReasonMemberUnhealthy,
+	if m, ok := w.firstUnhealthyMember(highest.Ordinal); ok && (w.survivesScaleDown(m) || !w.canRemoveMember(highest)) {
+		return w.waitWithTimeout(opScaleIn, m.Ordinal, w.Limits.MemberStartTimeout, ReasonMemberUnhealthy,
 			"scale-down is paused because member %d %s", m.Ordinal, w.unhealthyReason(m))
 	}
-	if highest.Leader {
+	if highest.IsLeader {
 		if d := w.transferLeadership(opScaleIn, highest); d != nil {
 			return d
 		}
 	}
-	if d := w.stopBeforeRemoval(highest); d != nil {
+	if d := w.stopMemberBeforeRemoval(highest); d != nil {
 		return d
 	}
-	return act(opScaleIn, highest.Ordinal, removeMemberStep(highest), "ReplicasDiffer", "scaling down from %d to %d members; removing the member with the highest ordinal", len(w.Members), w.Spec.Replicas)
+	return stepDecision(opScaleIn, highest.Ordinal, removeMemberStep(highest), "ReplicasDiffer", "scaling down from %d to %d members; removing the member with the highest ordinal", len(w.Members), w.Spec.Replicas)
 }
 
 // survivesScaleDown reports whether m is within the desired number of replicas.
 func (w *State) survivesScaleDown(m Member) bool { return m.Ordinal < w.Spec.Replicas }
 
 // canRemoveMember reports whether m can be removed without costing the remaining members their quorum.
-func (w *State) canRemove(m Member) bool {
+func (w *State) canRemoveMember(m Member) bool {
 	all, healthy := w.countVoters(m.Ordinal)
-	return m.Learner || w.unhealthyReason(m) != "" || healthy >= majority(all-1)
+	return m.IsLearner || w.unhealthyReason(m) != "" || healthy >= quorumSize(all-1)
 }
 
 // stopMemberBeforeRemoval stops the pod with the highest ordinal before its member is removed. The member
@@ -66,20 +66,20 @@ func (w *State) canRemove(m Member) bool {
 //
 // If the others have no quorum without the member, its vote is needed to commit the removal, so it is stopped
 // afterwards. A member that is unhealthy or does not stop in time is removed anyway.
-func (w *State) stopBeforeRemoval(highest Member) *Decision {
-	p, ok := w.Pods[highest.Ordinal]
+func (w *State) stopMemberBeforeRemoval(highest Member) *Decision {
+	p, ok := w.PodsByOrdinal[highest.Ordinal]
 	all, healthy := w.countVoters(highest.Ordinal)
 	switch {
-	case len(w.Members) < 3, w.unhealthyReason(highest) == "" && healthy < majority(all):
+	case len(w.Members) < 3, w.unhealthyReason(highest) == "" && healthy < quorumSize(all):
 		return nil
 	case highest.Ordinal < w.StatefulSet.Replicas && w.unhealthyReason(highest) == "":
-		return act(opScaleIn, highest.Ordinal, applyStatefulSetStep(highest.Ordinal), "ReplicasDiffer",
+		return stepDecision(opScaleIn, highest.Ordinal, applyStatefulSetStep(highest.Ordinal), "ReplicasDiffer",
 			"scaling down from %d to %d members; stopping the member with the highest ordinal before removing it", len(w.Members), w.Spec.Replicas)
-	case highest.Ordinal < w.StatefulSet.Replicas || !ok || p.NodeDown:
+	case highest.Ordinal < w.StatefulSet.Replicas || !ok || p.NodeUnreachable:
 		return nil
 	}
-	d := w.waitWithTimeout(opScaleIn, highest.Ordinal, w.Limits.ObjectTimeout, "PodTerminating", "waiting for pod %d to terminate", highest.Ordinal)
-	if d.Overdue(w.Now) {
+	d := w.waitWithTimeout(opScaleIn, highest.Ordinal, w.Limits.ObjectCreateDeleteTimeout, "PodTerminating", "waiting for pod %d to terminate", highest.Ordinal)
+	if d.IsWaitOverdue(w.Now) {
 		return nil
 	}
 	return d
@@ -88,7 +88,7 @@ func (w *State) stopBeforeRemoval(highest Member) *Decision {
 // memberStoppedForRemoval reports whether the member at ordinal was stopped because a scale-down is about to
 // remove it. Its pod is recreated if the scale-down is canceled, or if a remaining member becomes unhealthy
 // in the meantime.
-func (w *State) stoppedForRemoval(ordinal int) bool {
-	m, anyUnhealthy := w.firstUnhealthy(ordinal)
+func (w *State) memberStoppedForRemoval(ordinal int) bool {
+	m, anyUnhealthy := w.firstUnhealthyMember(ordinal)
 	return w.MembershipKnown && !(anyUnhealthy && w.survivesScaleDown(m)) && ordinal == w.StatefulSet.Replicas && len(w.Members) > max(2, w.Spec.Replicas)
 }

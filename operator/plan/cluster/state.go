@@ -22,8 +22,8 @@ type State struct {
 	// Now is the time of the observation. The planner reads no other clock.
 	Now    time.Time
 	Spec   Spec
-	TLS    TLS
-	Auth   Auth
+	TLS    TLSState
+	Auth   AuthState
 	Limits Limits
 	// SpecError explains why the spec is invalid, or is empty if it is valid. While it is set, the members'
 	// configuration and the pod template are not changed.
@@ -35,24 +35,24 @@ type State struct {
 	NamespaceDeleting bool
 	// ObjectNamesToApply names the owned objects that are missing or out of date, in the order to apply them.
 	// It does not include the StatefulSet and the members' ConfigMap.
-	ObjectsToApply []string
+	ObjectNamesToApply []string
 	// NameConflictMessage is a message about objects that the operator does not own but whose names the
 	// members need. It is empty if there are none.
-	NameConflicts string
+	NameConflictMessage string
 	// PreviousClusterObjectName is the "Kind/name" of an object of a previous cluster with the same name that
 	// Kubernetes has not garbage collected yet, or empty if there is none.
-	Leftover string
+	PreviousClusterObjectName string
 	// RevertedObjectMessages has one message for each object whose changes someone else keeps reverting.
 	// These objects are temporarily not treated as out of date.
-	ContestedObjects []string
+	RevertedObjectMessages []string
 	// ConfigMapDiffers is true if the members' ConfigMap differs from MemberConfigs.
 	ConfigMapDiffers bool
 	// StatefulSet is nil if the StatefulSet does not exist.
 	StatefulSet *StatefulSet
 	// PodsByOrdinal and VolumesByOrdinal are keyed by ordinal. They include ordinals beyond
 	// StatefulSet.Replicas.
-	Pods    map[int]Pod
-	Volumes map[int]Volume
+	PodsByOrdinal    map[int]Pod
+	VolumesByOrdinal map[int]Volume
 	// Bootstrapped is true if there is any evidence that the cluster has ever served. Invariant: once true,
 	// it stays true as long as any volume exists.
 	Bootstrapped bool
@@ -64,36 +64,36 @@ type State struct {
 	ClusterID, StatusClusterID uint64
 	// OtherClusterResponded is true if the responses came from members of another cluster. See
 	// DropOtherClusterResponses.
-	ForeignResponses bool
+	OtherClusterResponded bool
 	// Alarms is valid only if MembershipKnown is true.
 	Alarms []Alarm
 	// SurvivorsByOrdinal holds, by ordinal, the responding members whose identity matches the one recorded on
 	// their PVC. It is consulted only while there is no quorum.
-	Survivors map[int]Survivor
+	SurvivorsByOrdinal map[int]SurvivorRaftState
 	// QuorumRecoveryApproved is true if the user has approved forcing a new cluster from a surviving member.
-	RecoveryApproved bool
+	QuorumRecoveryApproved bool
 	// NextRecoveryApprovalValue is the annotation value that would approve a recovery. RecoveryApprovalUsed
 	// is true if the annotation's current value was already used.
-	NextApproval string
-	ApprovalUsed bool
+	NextRecoveryApprovalValue string
+	RecoveryApprovalUsed      bool
 	// ActiveRecovery is the quorum recovery in progress, or nil.
-	Recovery *Recovery
+	ActiveRecovery *QuorumRecovery
 	// ActiveRestore is the restore in progress, or nil.
-	Restore *Restore
+	ActiveRestore *ActiveRestore
 	// BootstrapRestoreError is the failure message of the restore in spec.bootstrap, or empty if it has not
 	// failed.
-	RestoreFailure string
+	BootstrapRestoreError string
 	// HasPreviousClusterData is true if the cluster should bootstrap from a restore, but its volumes hold the
 	// data of a previous cluster with the same name.
-	HasOldData bool
+	HasPreviousClusterData bool
 	// DataComesFromRestore is true if the cluster's data comes from a restore. Volumes with a different
 	// cluster token then hold the data from before the restore.
-	Restored bool
+	DataComesFromRestore bool
 	// StorageClassError explains that the storage class in the spec does not exist and how to fix that, or is
 	// empty if it exists. It is looked up only when a volume has a different class.
 	StorageClassError string
 	// HighestRevision is the highest key-value revision that a responding member has reported.
-	Revision int64
+	HighestRevision int64
 	// ConfiguredRecoveryID is the recovery ID in the members' ConfigMap, or empty if the ConfigMap requests
 	// no recovery.
 	ConfiguredRecoveryID string
@@ -101,12 +101,12 @@ type State struct {
 	HasFinalizer bool
 	// FinalBackup must complete before the cluster is deleted, and PreUpdateBackup before the members get a
 	// new image. Each is nil if no such backup is required.
-	FinalBackup, UpdateBackup *Backup
+	FinalBackup, PreUpdateBackup *RequiredBackup
 	// KeyspaceBackups lists the keyspaces that need the cluster for a final backup.
 	KeyspaceBackups KeyspaceBackups
 	// CurrentOperation is the current operation as last reported in the status. Losing it only resets the
 	// start time of a wait.
-	Operation Operation
+	CurrentOperation ReportedOperation
 }
 
 // Spec is the part of the cluster's spec that the planner needs.
@@ -114,62 +114,62 @@ type Spec struct {
 	// Replicas is the desired number of voters, at least 1.
 	Replicas int
 	// VolumeSizeBytes is the desired size of each data volume, or 0 if there are no volumes.
-	VolumeBytes int64
+	VolumeSizeBytes int64
 	// MaxAutoGrowBytes is the maximum size for automatic volume expansion, or 0 if that is disabled.
-	AutoGrowBytes int64
+	MaxAutoGrowBytes int64
 	// QuotaScalesWithVolume is true if the spec sets no quota, so that the quota grows with the volume.
-	QuotaFollowsVolume bool
-	Repair             Repair
+	QuotaScalesWithVolume bool
+	Repair                RepairPolicy
 	// Paused stops all changes. Hibernated stops all pods and retains the volumes.
 	Paused, Hibernated bool
 	// UsesOnDeleteStrategy is true if the user, not the operator, restarts working members to apply a change.
-	OnDelete bool
+	UsesOnDeleteStrategy bool
 	// MinReadyDuration is how long a restarted member must have been ready before the next one is restarted.
-	MinReady time.Duration
+	MinReadyDuration time.Duration
 	// DeleteVolumesWithCluster is true if the volumes are deleted with the cluster.
-	DeleteVolumes bool
+	DeleteVolumesWithCluster bool
 	// BootstrapRestoreName is the name of the restore that initializes the new cluster, or empty.
-	BootstrapRestore string
+	BootstrapRestoreName string
 	// BackupThenDelete is true if the volumes are deleted with the cluster after a final backup.
 	BackupThenDelete bool
 }
 
 // RepairPolicy limits which data the planner may discard automatically.
-type Repair struct {
+type RepairPolicy struct {
 	// ManualOnly prevents the planner from discarding any member's data.
-	Manual bool
+	ManualOnly bool
 	// GracePeriod overrides Limits.RepairGracePeriod and Limits.NodeOrQuorumLossGracePeriod if it is not 0.
-	Grace time.Duration
+	GracePeriod time.Duration
 	// ReplaceOnLostNode allows replacing a member whose node is unreachable.
 	ReplaceOnLostNode bool
 	// AutoRecoverQuorum allows a recovery without the user's approval once quorum is permanently lost.
-	RecoverQuorum bool
+	AutoRecoverQuorum bool
 }
 
 // Limits holds the planner's timeouts and thresholds.
 type Limits struct {
 	// MemberStartTimeout is how long a new pod may take until its member serves.
-	StartTimeout time.Duration
+	MemberStartTimeout time.Duration
 	// UnresponsivePodGracePeriod is how long a running pod must have been unready, with its member not
 	// responding, before it is considered broken.
-	UnresponsiveGrace time.Duration
+	UnresponsivePodGracePeriod time.Duration
 	// LearnerJoinTimeout is how long a learner may take to become ready for promotion.
-	JoinTimeout time.Duration
+	LearnerJoinTimeout time.Duration
 	// RepairGracePeriod is how long a member must have been failing before its data is discarded.
-	RepairGrace time.Duration
+	RepairGracePeriod time.Duration
 	// NodeOrQuorumLossGracePeriod takes the place of RepairGracePeriod for an unreachable node and for lost
 	// quorum.
-	LostGrace time.Duration
+	NodeOrQuorumLossGracePeriod time.Duration
 	// ConfigMapSyncDelay is how long a new pod may see a stale version of the members' ConfigMap.
 	ConfigMapSyncDelay time.Duration
 	// MissingPVCGracePeriod is how long a new pod may be observed without its PVC. PVCs come from a different
 	// cache, which may lag.
-	PVCGrace time.Duration
+	MissingPVCGracePeriod time.Duration
 	// MinRepairInterval is the minimum age of a volume before it is discarded, so that a member that keeps
 	// failing is not replaced in a tight loop.
-	RepairInterval time.Duration
+	MinRepairInterval time.Duration
 	// ObjectCreateDeleteTimeout is how long Kubernetes controllers may take to create or delete an object.
-	ObjectTimeout time.Duration
+	ObjectCreateDeleteTimeout time.Duration
 	// OnlineExpansionTimeout is how long a file system may take to be resized while its pod runs. The kubelet
 	// may need two minutes to notice that the volume was expanded.
 	OnlineExpansionTimeout time.Duration
@@ -178,7 +178,7 @@ type Limits struct {
 	OfflineExpansionTimeout time.Duration
 	// PeerURLChangeInterval is the delay between two peer URL changes. It is long enough for a member to
 	// notice that it has lost its leader.
-	PeerURLPause time.Duration
+	PeerURLChangeInterval time.Duration
 	// DefragmentInterval is the minimum time between two defragmentations of a member.
 	DefragmentInterval time.Duration
 	// DefragmentTimeout is how long a pending defragmentation is retried, including operator downtime, before
@@ -192,29 +192,29 @@ type Limits struct {
 	BackupTimeout time.Duration
 	// MaxLagEntries is the maximum number of log entries that a member may be behind and still be considered
 	// caught up.
-	MaxLag uint64
+	MaxLagEntries uint64
 }
 
 // DefaultLimits returns the limits used in production.
 func DefaultLimits() Limits {
 	return Limits{
-		StartTimeout:            5 * time.Minute,
-		UnresponsiveGrace:       10 * time.Second,
-		JoinTimeout:             30 * time.Minute,
-		RepairGrace:             30 * time.Second,
-		LostGrace:               5 * time.Minute,
-		ConfigMapSyncDelay:      30 * time.Second,
-		PVCGrace:                30 * time.Second,
-		RepairInterval:          2 * time.Minute,
-		ObjectTimeout:           2 * time.Minute,
-		OnlineExpansionTimeout:  5 * time.Minute,
-		OfflineExpansionTimeout: 15 * time.Minute,
-		PeerURLPause:            3 * time.Second,
-		RestoreTimeout:          time.Hour,
-		MaxLag:                  1000,
-		DefragmentInterval:      10 * time.Second,
-		DefragmentTimeout:       2 * time.Minute,
-		BackupTimeout:           time.Hour,
+		MemberStartTimeout:          5 * time.Minute,
+		UnresponsivePodGracePeriod:  10 * time.Second,
+		LearnerJoinTimeout:          30 * time.Minute,
+		RepairGracePeriod:           30 * time.Second,
+		NodeOrQuorumLossGracePeriod: 5 * time.Minute,
+		ConfigMapSyncDelay:          30 * time.Second,
+		MissingPVCGracePeriod:       30 * time.Second,
+		MinRepairInterval:           2 * time.Minute,
+		ObjectCreateDeleteTimeout:   2 * time.Minute,
+		OnlineExpansionTimeout:      5 * time.Minute,
+		OfflineExpansionTimeout:     15 * time.Minute,
+		PeerURLChangeInterval:       3 * time.Second,
+		RestoreTimeout:              time.Hour,
+		MaxLagEntries:               1000,
+		DefragmentInterval:          10 * time.Second,
+		DefragmentTimeout:           2 * time.Minute,
+		BackupTimeout:               time.Hour,
 	}
 }
 
@@ -223,27 +223,27 @@ type StatefulSet struct {
 	Replicas int
 	// DiffersFromSpec is true if the StatefulSet does not match the spec, ignoring its replicas and its
 	// volume claim template.
-	Differs bool
+	DiffersFromSpec bool
 	// ClaimTemplateDiffers is true if the volume claim template has the wrong size or storage class.
 	ClaimTemplateDiffers bool
 	// GenerationObserved is true if the StatefulSet controller has observed the latest generation, so that
 	// UpdateRevision is current.
-	Observed bool
+	GenerationObserved bool
 	// PodCreateError explains why the API server rejects one of the pods and how to fix that. It is empty if
 	// no pod is rejected.
 	PodCreateError string
 	// UpdateRevision is the controller revision of the current pod template.
-	Revision    string
-	Terminating bool
+	UpdateRevision string
+	Terminating    bool
 	// TLSModes holds the TLS modes of the pod template.
-	Modes v1alpha1.TLSModes
+	TLSModes v1alpha1.TLSModes
 }
 
 // Pod is the observed state of a member's pod.
 type Pod struct {
-	Revision  string
-	CreatedAt time.Time
-	Ready     bool
+	ControllerRevision string
+	CreatedAt          time.Time
+	Ready              bool
 	// ReadyChangedAt is when Ready last changed. WasReady is true if the pod has ever been ready.
 	ReadyChangedAt time.Time
 	WasReady       bool
@@ -260,23 +260,23 @@ type Pod struct {
 	Unschedulable bool
 	// ViolatesTopologySpread is true if a topology spread constraint is one reason why the pod is
 	// unschedulable.
-	ViolatesSpread bool
-	Terminating    bool
-	TerminatingAt  time.Time
+	ViolatesTopologySpread bool
+	Terminating            bool
+	TerminatingSince       time.Time
 	// NodeDeleted is true if the pod's Node object no longer exists. NodeUnreachable is true if it exists but
 	// the node has been unreachable for a while.
-	NodeGone, NodeDown bool
+	NodeDeleted, NodeUnreachable bool
 	// StartError explains why the kubelet cannot start the server without manual intervention, and how to fix
 	// that. It is empty if the server can start or the cause is unknown.
 	StartError string
 	// TLSModes holds the TLS modes that the server was started with.
-	Modes v1alpha1.TLSModes
+	TLSModes v1alpha1.TLSModes
 	// HasExpansionFinalizer is true if the pod has the offline expansion finalizer, which RemovePodFinalizer
 	// removes.
-	Held bool
+	HasExpansionFinalizer bool
 	// PendingRestartReason is the reason why the pod needs a restart although its template is current, or
 	// empty.
-	NeedsRestart RestartReason
+	PendingRestartReason RestartReason
 }
 
 // RestartReason is the purpose of a pod restart, phrased for use in messages.
@@ -296,7 +296,7 @@ const (
 type Volume struct {
 	CreatedAt time.Time
 	// RequestedBytes is the size that the PVC requests.
-	RequestBytes int64
+	RequestedBytes int64
 	// CapacityBytes is the volume's actual size, which lags RequestedBytes during an expansion.
 	CapacityBytes int64
 	// ExpansionStuck is true if the volume is not being expanded although its PVC requests more.
@@ -311,28 +311,28 @@ type Volume struct {
 	Expandable  bool
 	Terminating bool
 	// PersistentVolumeLost is true if the PVC's PersistentVolume no longer exists.
-	Lost bool
+	PersistentVolumeLost bool
 	// NodeDeleted is true if the volume is bound to nodes that no longer exist.
-	NodeGone bool
+	NodeDeleted bool
 	// MissingOperatorMetadata is true if the PVC lacks the operator's labels or the annotations that stop
 	// Argo CD from pruning it.
-	MissingMetadata bool
+	MissingOperatorMetadata bool
 	// OwnedByCluster is true if the cluster is an owner of the PVC, which is then garbage collected with it.
-	Owned bool
+	OwnedByCluster bool
 	// HasFinalizer is true if the PVC has the finalizer that RemovePVCFinalizer removes.
 	HasFinalizer bool
 	// MemberID is the member ID recorded on the PVC, or 0 if none is recorded yet.
-	Member MemberID
+	MemberID MemberID
 	// ClusterID is the cluster ID recorded on the PVC, or 0 if none is recorded.
-	Cluster uint64
+	ClusterID uint64
 	// UsesPeerTLS is true if the PVC records that the member's peer URL uses https.
-	PeerTLS bool
+	UsesPeerTLS bool
 	// ClusterTokenDiffers is true if the cluster token recorded on the PVC is not the cluster's current
 	// token.
-	TokenDiffers bool
+	ClusterTokenDiffers bool
 	// LacksCompletedRequestIDs is true if the PVC's list of completed restore and recovery requests lacks
 	// entries that other PVCs have.
-	MissingRequests bool
+	LacksCompletedRequestIDs bool
 }
 
 // Member combines an entry of the member list with the status that the member itself reports.
@@ -343,29 +343,29 @@ type Member struct {
 	Ordinal int
 	// PeerURLMismatch is true if the member's peer URL does not point to its pod.
 	PeerURLMismatch bool
-	Learner         bool
+	IsLearner       bool
 	// HasStarted is true if the member has served at least once.
-	Started bool
+	HasStarted bool
 	// Responsive is true if the member responded during this observation, with the expected ID.
 	Responsive bool
-	Leader     bool
+	IsLeader   bool
 	// HasNoLeader is true if the member responded and has no leader.
-	Leaderless bool
+	HasNoLeader bool
 	// UsesPeerTLS is true if the member's peer URL uses https.
-	PeerTLS bool
+	UsesPeerTLS bool
 	// LagEntries is the number of log entries that the member is behind the highest known commit index.
-	Lag uint64
+	LagEntries uint64
 	// DBSizeBytes is the database size, DBSizeInUseBytes is the part of it in use, and QuotaBytes is the
 	// member's quota (0 for unlimited).
-	DBBytes, UsedBytes, QuotaBytes int64
+	DBSizeBytes, DBSizeInUseBytes, QuotaBytes int64
 	// HistoryCompacted is true if the member has no history older than the current revision.
-	Compacted bool
+	HistoryCompacted bool
 }
 
 // ReportedOperation is the step or wait that the status last reported.
-type Operation struct {
-	Type      v1alpha1.OperationType
-	Ordinal   int
-	Reason    string
-	StartedAt time.Time
+type ReportedOperation struct {
+	Type          v1alpha1.OperationType
+	MemberOrdinal int
+	Reason        string
+	StartedAt     time.Time
 }

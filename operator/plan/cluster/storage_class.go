@@ -3,14 +3,14 @@ package cluster
 // planStorageClassChange migrates members to the storage class in the spec, one at a time and the leader
 // last. The volume claim template already has the new class when this stage runs. The stage only deletes the
 // PVC; planDeletedPVCReplacement does the rest.
-func storageClassChange(w *State, blocked *[]Blocked) *stageResult {
+func planStorageClassChange(w *State, blocked *[]BlockingProblem) *stageResult {
 	var next *Member
 	for i := range w.Members {
 		m := &w.Members[i]
-		if v, ok := w.Volumes[m.Ordinal]; !ok || !v.StorageClassDiffers || v.Terminating || m.Learner {
+		if v, ok := w.VolumesByOrdinal[m.Ordinal]; !ok || !v.StorageClassDiffers || v.Terminating || m.IsLearner {
 			continue
 		}
-		if next == nil || next.Leader && !m.Leader || next.Leader == m.Leader && m.Ordinal > next.Ordinal {
+		if next == nil || next.IsLeader && !m.IsLeader || next.IsLeader == m.IsLeader && m.Ordinal > next.Ordinal {
 			next = m
 		}
 	}
@@ -18,33 +18,33 @@ func storageClassChange(w *State, blocked *[]Blocked) *stageResult {
 	case next == nil:
 		return nil
 	case w.StorageClassError != "":
-		*blocked = append(*blocked, Blocked{Reason: ReasonStorageClassMissing, Message: w.StorageClassError})
+		*blocked = append(*blocked, BlockingProblem{Reason: ReasonStorageClassMissing, Message: w.StorageClassError})
 		return nil
 	}
-	if d := w.awaitHealthy(*next, -1); d != nil {
+	if d := w.awaitOtherMembersHealthy(*next, -1); d != nil {
 		return &stageResult{Decision: *d}
 	}
-	return &stageResult{Decision: *act(opReplace, next.Ordinal, step(DeleteVolume, next.Ordinal), ReasonStorageClassDiffers,
+	return &stageResult{Decision: *stepDecision(opReplaceMember, next.Ordinal, newStep(DeletePVC, next.Ordinal), ReasonStorageClassDiffers,
 		"replacing member %d because the storage class of its volume differs from the spec", next.Ordinal)}
 }
 
 // planUnboundPVCDeletion deletes PVCs that have the wrong storage class and were never bound. They hold no
 // data, and their pods would stay Pending forever.
-func unboundPVCs(w *State) *Decision {
+func planUnboundPVCDeletion(w *State) *Decision {
 	if w.StatefulSet.ClaimTemplateDiffers { // new PVCs would get the wrong class too
 		return nil
 	}
-	for _, ordinal := range sortedOrdinals(w.Volumes) {
-		v := w.Volumes[ordinal]
-		p, hasPod := w.Pods[ordinal]
+	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
+		v := w.VolumesByOrdinal[ordinal]
+		p, hasPod := w.PodsByOrdinal[ordinal]
 		switch {
-		case !v.Unbound || v.Member != 0:
+		case !v.Unbound || v.MemberID != 0:
 			continue
 		case v.StorageClassDiffers && !v.Terminating:
-			return act(opSetup, ordinal, step(DeleteVolume, ordinal), ReasonStorageClassDiffers,
+			return stepDecision(opReconcileObjects, ordinal, newStep(DeletePVC, ordinal), ReasonStorageClassDiffers,
 				"recreating the unbound PVC of ordinal %d because its storage class differs from the spec", ordinal)
 		case v.Terminating && hasPod && !p.Terminating && !p.Running:
-			return act(opSetup, ordinal, step(DeletePod, ordinal), "VolumeGivenUp", "deleting pod %d, which is waiting for a PVC that was deleted", ordinal)
+			return stepDecision(opReconcileObjects, ordinal, newStep(DeletePod, ordinal), "VolumeGivenUp", "deleting pod %d, which is waiting for a PVC that was deleted", ordinal)
 		}
 	}
 	return nil

@@ -18,43 +18,43 @@ type tlsSimulator struct{ State }
 func newTLSSimulator(modes v1alpha1.TLSModes) *tlsSimulator {
 	w := &tlsSimulator{State{
 		Now: epoch, Limits: DefaultLimits(), Bootstrapped: true, MembershipKnown: true,
-		Spec: Spec{Replicas: 3}, Pods: map[int]Pod{}, Volumes: map[int]Volume{}, TLS: TLS{Desired: modes, ClientCertReady: true, PeerCertReady: true},
-		StatefulSet: &StatefulSet{Replicas: 3, Observed: true, Modes: modes, Revision: fmt.Sprint(modes)},
+		Spec: Spec{Replicas: 3}, PodsByOrdinal: map[int]Pod{}, VolumesByOrdinal: map[int]Volume{}, TLS: TLSState{DesiredModes: modes, ClientCertReady: true, PeerCertReady: true},
+		StatefulSet: &StatefulSet{Replicas: 3, GenerationObserved: true, TLSModes: modes, UpdateRevision: fmt.Sprint(modes)},
 	}}
 	for i := range 3 {
-		w.Pods[i] = w.newPod()
-		w.Volumes[i] = Volume{Member: MemberID(i + 1), PeerTLS: modes.Peer == v1alpha1.TLSRequired}
+		w.PodsByOrdinal[i] = w.newPod()
+		w.VolumesByOrdinal[i] = Volume{MemberID: MemberID(i + 1), UsesPeerTLS: modes.Peer == v1alpha1.TLSRequired}
 		w.Members = append(w.Members, Member{
-			ID: MemberID(i + 1), Ordinal: i, Started: true, Responsive: true, Leader: i == 0, PeerTLS: modes.Peer == v1alpha1.TLSRequired,
+			ID: MemberID(i + 1), Ordinal: i, HasStarted: true, Responsive: true, IsLeader: i == 0, UsesPeerTLS: modes.Peer == v1alpha1.TLSRequired,
 		})
 	}
 	return w
 }
 
 func (w *tlsSimulator) newPod() Pod {
-	return Pod{Revision: w.StatefulSet.Revision, Modes: w.StatefulSet.Modes, Ready: true, Running: true}
+	return Pod{ControllerRevision: w.StatefulSet.UpdateRevision, TLSModes: w.StatefulSet.TLSModes, Ready: true, Running: true}
 }
 
 // advance executes the planner's next step. It returns false if there is none.
 func (w *tlsSimulator) advance(t *testing.T) bool {
-	w.Now = w.Now.Add(w.Limits.PeerURLPause)
-	w.StatefulSet.Differs = NextTLSModes(&w.State) != w.StatefulSet.Modes
+	w.Now = w.Now.Add(w.Limits.PeerURLChangeInterval)
+	w.StatefulSet.DiffersFromSpec = NextTLSModes(&w.State) != w.StatefulSet.TLSModes
 	d := Next(w.State)
 	switch d.Step.Action {
-	case Nothing:
+	case NoAction:
 		return d.Operation != opNone
-	case ApplySet:
-		w.StatefulSet.Modes = NextTLSModes(&w.State)
-		w.StatefulSet.Revision = fmt.Sprint(w.StatefulSet.Modes)
+	case ApplyStatefulSet:
+		w.StatefulSet.TLSModes = NextTLSModes(&w.State)
+		w.StatefulSet.UpdateRevision = fmt.Sprint(w.StatefulSet.TLSModes)
 	case DeletePod:
-		w.Pods[d.Step.Ordinal] = w.newPod()
+		w.PodsByOrdinal[d.Step.PodOrdinal] = w.newPod()
 	case UpdatePeerURL:
-		w.Members[d.Step.Ordinal].PeerTLS = d.Step.PeerTLS
-	case RecordMember:
-		w.Volumes[d.Step.Ordinal] = Volume{Member: d.Step.Member, PeerTLS: d.Step.PeerTLS}
+		w.Members[d.Step.PodOrdinal].UsesPeerTLS = d.Step.UsePeerTLS
+	case RecordMemberIDOnPVC:
+		w.VolumesByOrdinal[d.Step.PodOrdinal] = Volume{MemberID: d.Step.MemberID, UsesPeerTLS: d.Step.UsePeerTLS}
 	case MoveLeader:
 		for i := range w.Members {
-			w.Members[i].Leader = w.Members[i].ID == d.Step.Member
+			w.Members[i].IsLeader = w.Members[i].ID == d.Step.MemberID
 		}
 	default:
 		t.Fatalf("unexpected step %s", d.Step)
@@ -68,18 +68,18 @@ func (w *tlsSimulator) check(t *testing.T) {
 	t.Helper()
 	plain, secure := true, true
 	for _, m := range w.Members {
-		pod := w.Pods[m.Ordinal]
-		plain = plain && pod.Modes.Client != v1alpha1.TLSRequired
-		secure = secure && pod.Modes.Client != v1alpha1.TLSDisabled
+		pod := w.PodsByOrdinal[m.Ordinal]
+		plain = plain && pod.TLSModes.Client != v1alpha1.TLSRequired
+		secure = secure && pod.TLSModes.Client != v1alpha1.TLSDisabled
 		refused := v1alpha1.TLSRequired
-		if m.PeerTLS {
+		if m.UsesPeerTLS {
 			refused = v1alpha1.TLSDisabled
 		}
-		if pod.Modes.Peer == refused {
-			t.Fatalf("member %d does not accept its own peer URL, https %v, with %s", m.Ordinal, m.PeerTLS, pod.Modes.Peer)
+		if pod.TLSModes.Peer == refused {
+			t.Fatalf("member %d does not accept its own peer URL, https %v, with %s", m.Ordinal, m.UsesPeerTLS, pod.TLSModes.Peer)
 		}
-		for other, p := range w.Pods {
-			if m.PeerTLS && p.Modes.Peer == v1alpha1.TLSDisabled {
+		for other, p := range w.PodsByOrdinal {
+			if m.UsesPeerTLS && p.TLSModes.Peer == v1alpha1.TLSDisabled {
 				t.Fatalf("pod %d has no certificates to dial member %d", other, m.Ordinal)
 			}
 		}
@@ -100,7 +100,7 @@ func TestTLSModeTransitionsKeepConnectivity(t *testing.T) {
 			}
 			w := newTLSSimulator(v1alpha1.TLSModes{Client: v1alpha1.TLSDisabled, Peer: v1alpha1.TLSDisabled})
 			for range 5 {
-				w.TLS.Desired = pick()
+				w.TLS.DesiredModes = pick()
 				for range random.IntN(30) {
 					w.advance(t)
 					w.check(t)
@@ -112,12 +112,12 @@ func TestTLSModeTransitionsKeepConnectivity(t *testing.T) {
 				}
 				w.check(t)
 			}
-			if w.StatefulSet.Modes != w.TLS.Desired {
-				t.Errorf("got to %v, wanted %v: %+v", w.StatefulSet.Modes, w.TLS.Desired, Next(w.State))
+			if w.StatefulSet.TLSModes != w.TLS.DesiredModes {
+				t.Errorf("got to %v, wanted %v: %+v", w.StatefulSet.TLSModes, w.TLS.DesiredModes, Next(w.State))
 			}
-			for i, p := range w.Pods {
-				if p.Modes != w.TLS.Desired {
-					t.Errorf("pod %d: %v", i, p.Modes)
+			for i, p := range w.PodsByOrdinal {
+				if p.TLSModes != w.TLS.DesiredModes {
+					t.Errorf("pod %d: %v", i, p.TLSModes)
 				}
 			}
 		})
@@ -139,9 +139,9 @@ func TestTLSModesOfRecreatedStatefulSet(t *testing.T) {
 		{nil, v1alpha1.TLSRequired, v1alpha1.TLSPermissive},
 		{nil, v1alpha1.TLSDisabled, v1alpha1.TLSDisabled},
 	} {
-		w := State{Bootstrapped: true, Pods: map[int]Pod{}, TLS: TLS{Desired: v1alpha1.TLSModes{Peer: c.desired}, PeerCertReady: true}}
+		w := State{Bootstrapped: true, PodsByOrdinal: map[int]Pod{}, TLS: TLSState{DesiredModes: v1alpha1.TLSModes{Peer: c.desired}, PeerCertReady: true}}
 		for i, m := range c.pods {
-			w.Pods[i] = Pod{Modes: v1alpha1.TLSModes{Peer: m}}
+			w.PodsByOrdinal[i] = Pod{TLSModes: v1alpha1.TLSModes{Peer: m}}
 		}
 		if got := NextTLSModes(&w).Peer; got != c.want {
 			t.Errorf("pods %v, wanted %s: %s, not %s", c.pods, c.desired, got, c.want)

@@ -34,11 +34,11 @@ func TestTranscripts(t *testing.T) {
 func render(w State, d Decision) string {
 	summary := d.Step.String()
 	switch {
-	case d.Overdue(w.Now):
+	case d.IsWaitOverdue(w.Now):
 		summary = "wait, overdue"
-	case d.Waiting():
-		summary = "wait " + d.Deadline.Sub(w.Now).String()
-	case d.Step.Action == Nothing:
+	case d.IsWaiting():
+		summary = "wait " + d.WaitDeadline.Sub(w.Now).String()
+	case d.Step.Action == NoAction:
 		summary = "nothing"
 	}
 	op := string(d.Operation)
@@ -46,10 +46,10 @@ func render(w State, d Decision) string {
 		op = "-"
 	}
 	out := fmt.Sprintf("%s: %s\n%s: %s", op, summary, d.Reason, d.Message)
-	if d.ReasonIfFailed != "" {
-		out += "\nif it fails: " + d.ReasonIfFailed
+	if d.ReasonIfStepFails != "" {
+		out += "\nif it fails: " + d.ReasonIfStepFails
 	}
-	for _, b := range d.Blocked {
+	for _, b := range d.BlockingProblems {
 		out += fmt.Sprintf("\nblocked %s: %s", b.Reason, b.Message)
 	}
 	return out
@@ -87,9 +87,9 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 func parseWorld(text string) (State, error) {
 	w := State{
 		Now: epoch, Limits: DefaultLimits(), Bootstrapped: true, MembershipKnown: true,
-		Spec: Spec{Replicas: 3, VolumeBytes: 10}, Pods: map[int]Pod{}, Volumes: map[int]Volume{},
+		Spec: Spec{Replicas: 3, VolumeSizeBytes: 10}, PodsByOrdinal: map[int]Pod{}, VolumesByOrdinal: map[int]Volume{},
 		ClusterID: ourCluster, StatusClusterID: ourCluster,
-		Survivors: map[int]Survivor{}, NextApproval: "x/2",
+		SurvivorsByOrdinal: map[int]SurvivorRaftState{}, NextRecoveryApprovalValue: "x/2",
 	}
 	for _, line := range strings.Split(text, "\n") {
 		if strings.HasPrefix(line, "#") {
@@ -161,81 +161,81 @@ func (f fields) id(k string) MemberID {
 func (f fields) into(w *State) error {
 	switch f.head {
 	case "spec":
-		w.Spec.Replicas, w.Spec.VolumeBytes = f.number("replicas", 3), int64(f.number("size", 10))
-		w.Spec.Paused, w.Spec.Hibernated, w.Spec.OnDelete = f.has("paused"), f.has("hibernated"), f.has("on-delete")
-		w.Spec.MinReady, w.Spec.DeleteVolumes = time.Duration(f.number("min-ready", 0))*time.Second, f.has("own-volumes")
+		w.Spec.Replicas, w.Spec.VolumeSizeBytes = f.number("replicas", 3), int64(f.number("size", 10))
+		w.Spec.Paused, w.Spec.Hibernated, w.Spec.UsesOnDeleteStrategy = f.has("paused"), f.has("hibernated"), f.has("on-delete")
+		w.Spec.MinReadyDuration, w.Spec.DeleteVolumesWithCluster = time.Duration(f.number("min-ready", 0))*time.Second, f.has("own-volumes")
 		w.Spec.BackupThenDelete = f.has("backup")
 	case "set":
 		w.StatefulSet = &StatefulSet{
-			Replicas: f.number("replicas", 3), Revision: f.text("rev", "a"), Differs: f.has("differs"),
-			ClaimTemplateDiffers: f.has("claims-differ"), Observed: !f.has("unobserved"), Terminating: f.has("terminating"),
-			Modes: f.modes(), PodCreateError: f.text("refused", ""),
+			Replicas: f.number("replicas", 3), UpdateRevision: f.text("rev", "a"), DiffersFromSpec: f.has("differs"),
+			ClaimTemplateDiffers: f.has("claims-differ"), GenerationObserved: !f.has("unobserved"), Terminating: f.has("terminating"),
+			TLSModes: f.modes(), PodCreateError: f.text("refused", ""),
 		}
 	case "objects":
-		w.ObjectsToApply = f.rest
+		w.ObjectNamesToApply = f.rest
 	case "repair":
-		w.Spec.Repair = Repair{
-			Manual: f.has("manual"), ReplaceOnLostNode: f.has("replace-lost"), RecoverQuorum: f.has("recover"),
-			Grace: epoch.Sub(f.ago("grace", 0)),
+		w.Spec.Repair = RepairPolicy{
+			ManualOnly: f.has("manual"), ReplaceOnLostNode: f.has("replace-lost"), AutoRecoverQuorum: f.has("recover"),
+			GracePeriod: epoch.Sub(f.ago("grace", 0)),
 		}
 	case "alarm":
-		w.Alarms = append(w.Alarms, Alarm{Type: v1alpha1.AlarmType(f.rest[0]), Member: f.id("of")})
+		w.Alarms = append(w.Alarms, Alarm{Type: v1alpha1.AlarmType(f.rest[0]), MemberID: f.id("of")})
 	case "autogrow":
-		w.Spec.AutoGrowBytes, w.Spec.QuotaFollowsVolume = int64(f.number("max", 0)), f.has("quota-follows")
+		w.Spec.MaxAutoGrowBytes, w.Spec.QuotaScalesWithVolume = int64(f.number("max", 0)), f.has("quota-follows")
 	case "used-permission":
-		w.ApprovalUsed = true
+		w.RecoveryApprovalUsed = true
 	case "confirmed":
-		w.RecoveryApproved = true
+		w.QuorumRecoveryApproved = true
 	case "recovery":
-		w.Recovery = &Recovery{Ordinal: f.number("ordinal", 0), ID: f.text("word", "w")}
+		w.ActiveRecovery = &QuorumRecovery{SurvivorOrdinal: f.number("ordinal", 0), ID: f.text("word", "w")}
 	case "restore":
-		w.Restore = &Restore{Name: "r", Phase: RestorePhase(f.text("phase", "")), RevisionBefore: int64(f.number("above", 0)), Orphaned: f.has("orphaned")}
+		w.ActiveRestore = &ActiveRestore{Name: "r", Phase: RestorePhase(f.text("phase", "")), PreRestoreRevision: int64(f.number("above", 0)), RestoreObjectDeleted: f.has("orphaned")}
 	case "cluster":
 		w.ClusterID = uint64(f.number("of", ourCluster))
 	case "restored":
-		w.Restored = true
+		w.DataComesFromRestore = true
 	case "class-missing":
 		w.StorageClassError = strings.Join(f.rest, " ")
 	case "begins-with":
-		w.Spec.BootstrapRestore = f.rest[0]
+		w.Spec.BootstrapRestoreName = f.rest[0]
 	case "other-data":
-		w.HasOldData = true
+		w.HasPreviousClusterData = true
 	case "failed":
-		w.RestoreFailure = strings.Join(f.rest, " ")
+		w.BootstrapRestoreError = strings.Join(f.rest, " ")
 	case "revision":
 		n, err := strconv.Atoi(f.rest[0])
-		w.Revision = int64(n)
+		w.HighestRevision = int64(n)
 		return err
 	case "forcing":
 		w.ConfiguredRecoveryID = f.rest[0]
 	case "settings-differ":
 		w.ConfigMapDiffers = true
 	case "tls":
-		w.TLS = TLS{Desired: f.modes(), ClientCertReady: f.has("client-certs"), PeerCertReady: f.has("peer-certs")}
+		w.TLS = TLSState{DesiredModes: f.modes(), ClientCertReady: f.has("client-certs"), PeerCertReady: f.has("peer-certs")}
 	case "auth":
-		w.Auth = Auth{
-			Desired: f.has("wanted"), PasswordAvailable: f.has("ready"), EnabledByOperator: f.has("kept"), Known: f.has("known"), Enabled: f.has("enabled"),
-			PasswordAccepted: f.has("accepted"), PasswordCurrent: f.has("current"),
+		w.Auth = AuthState{
+			EnabledInSpec: f.has("wanted"), PasswordAvailable: f.has("ready"), EnabledByOperator: f.has("kept"), StatusKnown: f.has("known"), Enabled: f.has("enabled"),
+			PasswordAccepted: f.has("accepted"), PasswordUpToDate: f.has("current"),
 		}
 	case "auth-trouble":
-		w.Auth.Reason, w.Auth.Problem = f.rest[0], strings.Join(f.rest[1:], " ")
+		w.Auth.ProblemReason, w.Auth.ProblemMessage = f.rest[0], strings.Join(f.rest[1:], " ")
 	case "tls-trouble":
-		w.TLS.Problem = strings.Join(f.rest, " ")
+		w.TLS.CertificateProblem = strings.Join(f.rest, " ")
 	case "taken":
-		w.NameConflicts = strings.Join(f.rest, " ")
+		w.NameConflictMessage = strings.Join(f.rest, " ")
 	case "leftover":
-		w.Leftover = f.rest[0]
+		w.PreviousClusterObjectName = f.rest[0]
 	case "contested":
-		w.ContestedObjects = append(w.ContestedObjects, strings.Join(f.rest, " "))
+		w.RevertedObjectMessages = append(w.RevertedObjectMessages, strings.Join(f.rest, " "))
 	case "invalid":
 		w.SpecError = strings.Join(f.rest, " ")
 	case "last-backup":
 		w.FinalBackup = f.backup()
 	case "update-backup":
-		w.UpdateBackup = f.backup()
+		w.PreUpdateBackup = f.backup()
 	case "keyspace-backups":
 		w.KeyspaceBackups = KeyspaceBackups{
-			Deleting: strings.Fields(strings.ReplaceAll(f.text("deleting", ""), ",", " ")), Live: strings.Fields(f.text("live", "")),
+			DeletingKeyspaces: strings.Fields(strings.ReplaceAll(f.text("deleting", ""), ",", " ")), LiveKeyspaces: strings.Fields(f.text("live", "")),
 			ListError: f.text("error", ""), ClusterDeletedAt: f.ago("since", time.Minute),
 		}
 	case "held":
@@ -249,8 +249,8 @@ func (f fields) into(w *State) error {
 	case "blind":
 		w.MembershipKnown = false
 	case "waited":
-		w.Operation = Operation{
-			Type: operation(f.rest[0]), Ordinal: f.number("ordinal", -1),
+		w.CurrentOperation = ReportedOperation{
+			Type: operation(f.rest[0]), MemberOrdinal: f.number("ordinal", -1),
 			Reason: f.text("reason", ""), StartedAt: f.ago("since", 0),
 		}
 	default:
@@ -265,64 +265,64 @@ func (f fields) into(w *State) error {
 
 func (f fields) intoOrdinal(w *State, ordinal int) {
 	if state, ok := f.values["pod"]; ok {
-		w.Pods[ordinal] = Pod{
-			Revision: f.text("rev", "a"), CreatedAt: f.ago("age", 10*time.Minute),
+		w.PodsByOrdinal[ordinal] = Pod{
+			ControllerRevision: f.text("rev", "a"), CreatedAt: f.ago("age", 10*time.Minute),
 			Ready: state == "ready", ReadyChangedAt: f.ago("for", time.Minute), WasReady: f.has("was-ready"), Unschedulable: f.has("unscheduled"),
-			ViolatesSpread: f.has("violates-spread"),
-			Running:        state == "ready" || state == "starting", StartedAt: f.ago("started", 0), ExitCode: f.number("exit", 0), WaitingReason: f.text("waiting", ""),
-			Terminating: f.has("ending"), TerminatingAt: f.ago("ending", 0),
-			NeedsRestart: map[string]RestartReason{"": RestartForQuota, "grow": RestartForFileSystemResize, "grow-unused": RestartForOfflineExpansion, "no": ""}[f.text("restart", "no")], Held: f.has("kept"), StartError: f.text("refused", ""), NodeGone: f.text("node", "") == "gone", NodeDown: f.text("node", "") == "down",
-			Modes: f.modes(),
+			ViolatesTopologySpread: f.has("violates-spread"),
+			Running:                state == "ready" || state == "starting", StartedAt: f.ago("started", 0), ExitCode: f.number("exit", 0), WaitingReason: f.text("waiting", ""),
+			Terminating: f.has("ending"), TerminatingSince: f.ago("ending", 0),
+			PendingRestartReason: map[string]RestartReason{"": RestartForQuota, "grow": RestartForFileSystemResize, "grow-unused": RestartForOfflineExpansion, "no": ""}[f.text("restart", "no")], HasExpansionFinalizer: f.has("kept"), StartError: f.text("refused", ""), NodeDeleted: f.text("node", "") == "gone", NodeUnreachable: f.text("node", "") == "down",
+			TLSModes: f.modes(),
 		}
 	}
 	if f.has("vol") {
 		v := Volume{
-			CreatedAt: f.ago("vol-age", 10*time.Minute), RequestBytes: int64(f.number("vol", 10)),
-			Expandable: !f.has("fixed"), Terminating: f.has("vol-ending"), Lost: f.has("vol-lost"), Owned: f.has("owned"), MissingMetadata: f.has("prunable"), HasFinalizer: f.has("vol-held"), Member: f.id("member"),
-			NodeGone: f.text("vol-node", "") == "gone", StorageClassDiffers: f.text("vol-class", "") == "other",
-			CapacityBytes: int64(f.number("vol-has", f.number("vol", 10))), PeerTLS: f.has("https") != f.has("vol-differs"),
-			TokenDiffers: f.has("other-token"), MissingRequests: f.has("lacks-requests"), Unbound: f.has("unbound") || f.has("no-class"), StorageClassError: f.text("no-class", ""),
+			CreatedAt: f.ago("vol-age", 10*time.Minute), RequestedBytes: int64(f.number("vol", 10)),
+			Expandable: !f.has("fixed"), Terminating: f.has("vol-ending"), PersistentVolumeLost: f.has("vol-lost"), OwnedByCluster: f.has("owned"), MissingOperatorMetadata: f.has("prunable"), HasFinalizer: f.has("vol-held"), MemberID: f.id("member"),
+			NodeDeleted: f.text("vol-node", "") == "gone", StorageClassDiffers: f.text("vol-class", "") == "other",
+			CapacityBytes: int64(f.number("vol-has", f.number("vol", 10))), UsesPeerTLS: f.has("https") != f.has("vol-differs"),
+			ClusterTokenDiffers: f.has("other-token"), LacksCompletedRequestIDs: f.has("lacks-requests"), Unbound: f.has("unbound") || f.has("no-class"), StorageClassError: f.text("no-class", ""),
 		}
 		if f.has("recorded") || f.has("unrecorded") {
-			v.Member = f.id("recorded")
+			v.MemberID = f.id("recorded")
 		}
-		if v.Member != 0 {
-			v.Cluster = uint64(f.number("vol-of", ourCluster))
+		if v.MemberID != 0 {
+			v.ClusterID = uint64(f.number("vol-of", ourCluster))
 		}
-		w.Volumes[ordinal] = v
+		w.VolumesByOrdinal[ordinal] = v
 	}
 	if text, ok := f.values["survivor"]; ok {
-		s := Survivor{Member: f.id("recorded")}
-		if _, err := fmt.Sscanf(text, "%d/%d/%d", &s.LogTerm, &s.LogIndex, &s.CommitIndex); err != nil {
+		s := SurvivorRaftState{MemberID: f.id("recorded")}
+		if _, err := fmt.Sscanf(text, "%d/%d/%d", &s.LastLogTerm, &s.LastLogIndex, &s.CommitIndex); err != nil {
 			panic(err)
 		}
 		if text, ok := f.values["group2"]; ok {
-			var end LogEnd
+			var end RaftLogPosition
 			if _, err := fmt.Sscanf(text, "%d/%d", &end.Term, &end.Index); err != nil {
 				panic(err)
 			}
-			s.OtherLogs = map[int]LogEnd{2: end}
+			s.LastEntryByGroupID = map[int]RaftLogPosition{2: end}
 		}
-		w.Survivors[ordinal] = s
+		w.SurvivorsByOrdinal[ordinal] = s
 	}
 	if f.has("member") {
 		w.Members = append(w.Members, Member{
-			ID: f.id("member"), Ordinal: ordinal, Learner: f.has("learner"), Started: !f.has("unstarted"),
-			Responsive: !f.has("silent") && !f.has("unstarted"), Leader: f.has("leader"), Lag: uint64(f.number("lag", 0)),
-			Leaderless: f.has("leaderless"), PeerTLS: f.has("https"), PeerURLMismatch: f.has("other-url"),
-			DBBytes: int64(f.number("db", 0)), UsedBytes: int64(f.number("used", f.number("db", 0))), QuotaBytes: int64(f.number("quota", 0)),
-			Compacted: f.has("compacted"),
+			ID: f.id("member"), Ordinal: ordinal, IsLearner: f.has("learner"), HasStarted: !f.has("unstarted"),
+			Responsive: !f.has("silent") && !f.has("unstarted"), IsLeader: f.has("leader"), LagEntries: uint64(f.number("lag", 0)),
+			HasNoLeader: f.has("leaderless"), UsesPeerTLS: f.has("https"), PeerURLMismatch: f.has("other-url"),
+			DBSizeBytes: int64(f.number("db", 0)), DBSizeInUseBytes: int64(f.number("used", f.number("db", 0))), QuotaBytes: int64(f.number("quota", 0)),
+			HistoryCompacted: f.has("compacted"),
 		})
 	}
 }
 
-func (f fields) backup() *Backup {
-	b := &Backup{Name: f.rest[0], State: BackupState(f.rest[1]), Message: strings.Join(f.rest[2:], " ")}
+func (f fields) backup() *RequiredBackup {
+	b := &RequiredBackup{Name: f.rest[0], State: BackupState(f.rest[1]), StatusMessage: strings.Join(f.rest[2:], " ")}
 	if b.State == "Missing" {
 		b.State = BackupMissing
 	}
-	b.MissingRevisions, b.MissesOtherWrites = int64(f.number("lacks", 0)), f.has("lacks-others")
-	b.LastAttempt = f.has("last")
+	b.MissingRevisionCount, b.MayMissOtherWrites = int64(f.number("lacks", 0)), f.has("lacks-others")
+	b.IsLastAttempt = f.has("last")
 	return b
 }
 

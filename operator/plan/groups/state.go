@@ -18,49 +18,49 @@ import (
 type State struct {
 	Now time.Time
 	// MaxGroups is the maximum number of Raft groups. VoterCount is the number of voting members.
-	MaxGroups, Voters int
+	MaxGroups, VoterCount int
 	// MembersMissing is true if a member is missing or not ready. ClusterChanging is true if an upgrade,
 	// restore or other operation is in progress, or the cluster has a problem.
-	MembersMissing, Changing bool
+	MembersMissing, ClusterChanging bool
 	// FreeBytes is how much additional data every member can store.
 	FreeBytes int64
 	// Load is the latest measurement, or nil if there has been none since the cluster became steady.
-	Load *Load
+	Load *LoadMeasurement
 	// GroupsChangedAt is when a group was last added or a keyspace moved, or zero if that has not happened
 	// since the operator started.
-	ChangedAt time.Time
+	GroupsChangedAt time.Time
 }
 
 // LoadMeasurement is the load on the Raft groups during one measurement window.
-type Load struct {
+type LoadMeasurement struct {
 	// MeasuredAt is when the measurement ended.
-	At time.Time
+	MeasuredAt time.Time
 	// Groups is sorted by ID.
-	Groups    []Group
-	Keyspaces []Keyspace
+	Groups    []GroupLoad
+	Keyspaces []KeyspaceLoad
 	// MinCPUUtilization is the CPU utilization of the least loaded member, from 0 to 1.
-	MinUtilization float64
+	MinCPUUtilization float64
 	// UpgradeFinished is true if the cluster's upgrade is finished.
-	Upgraded bool
+	UpgradeFinished bool
 }
 
 // GroupLoad is the measured load of one Raft group.
-type Group struct {
+type GroupLoad struct {
 	ID uint32
 	// LeaderCPUsUsed is the number of CPUs that the leader used. LeaderCPUUtilization, from 0 to 1, is that
 	// number divided by the CPUs that the leader has and one group can use.
-	LeaderCPUs, LeaderUtilization float64
+	LeaderCPUsUsed, LeaderCPUUtilization float64
 	// DefaultKeyspaceWriteRate is the writes per second to the default keyspace, which cannot be moved.
-	PinnedWrites float64
+	DefaultKeyspaceWriteRate float64
 }
 
 // KeyspaceLoad is the measured load of a keyspace other than the default one.
-type Keyspace struct {
+type KeyspaceLoad struct {
 	Name string
 	// GroupID is the ID of the Raft group that currently holds the keyspace.
-	Group     uint32
-	Writes    float64 // per second
-	SizeBytes int64
+	GroupID         uint32
+	WritesPerSecond float64 // per second
+	SizeBytes       int64
 	// MoveFailed is true if an earlier attempt to move the keyspace failed.
 	MoveFailed bool
 }
@@ -70,7 +70,7 @@ type Action string
 
 const (
 	// NoAction means that the decision is to wait, or that there is nothing to do.
-	Nothing      Action = ""
+	NoAction     Action = ""
 	AddGroup     Action = "AddGroup"
 	MoveKeyspace Action = "MoveKeyspace"
 )
@@ -80,60 +80,60 @@ type Decision struct {
 	Action Action
 	// For MoveKeyspace, KeyspaceName is moved from group SourceGroupID to group TargetGroupID. For AddGroup,
 	// SourceGroupID is the group whose leader is overloaded.
-	Keyspace string
-	From, To uint32
+	KeyspaceName                 string
+	SourceGroupID, TargetGroupID uint32
 	// Reason is a machine-readable CamelCase word, and Message is its human-readable explanation.
 	Reason, Message string
 }
 
 // CounterSample holds the members' cumulative counters at one point in time.
-type Sample struct {
-	At time.Time
+type CounterSample struct {
+	SampledAt time.Time
 	// DefaultKeyspaceRevision is the revision of the default keyspace.
-	Revision int64
-	member.Load
+	DefaultKeyspaceRevision int64
+	member.ClusterLoad
 }
 
 // MeasureLoad computes the load between two samples. It returns nil if the samples are not comparable,
 // because a group changed its leader or a member restarted in between.
-func Measure(before, after Sample) *Load {
-	seconds := after.At.Sub(before.At).Seconds()
-	if seconds <= 0 || len(after.Groups) == 0 || len(after.CPU) == 0 {
+func MeasureLoad(before, after CounterSample) *LoadMeasurement {
+	seconds := after.SampledAt.Sub(before.SampledAt).Seconds()
+	if seconds <= 0 || len(after.Groups) == 0 || len(after.CPUUsageByMember) == 0 {
 		return nil
 	}
-	l := &Load{At: after.At, MinUtilization: 1, Upgraded: after.Upgraded}
+	l := &LoadMeasurement{MeasuredAt: after.SampledAt, MinCPUUtilization: 1, UpgradeFinished: after.AtNewestFeatureLevel}
 	used := map[member.ID]float64{}
-	for id, cur := range after.CPU {
-		prev, known := before.CPU[id]
-		if !known || cur.Seconds < prev.Seconds || cur.Count <= 0 {
+	for id, cur := range after.CPUUsageByMember {
+		prev, known := before.CPUUsageByMember[id]
+		if !known || cur.TotalSeconds < prev.TotalSeconds || cur.AvailableCPUs <= 0 {
 			return nil
 		}
-		used[id] = (cur.Seconds - prev.Seconds) / seconds
-		l.MinUtilization = min(l.MinUtilization, used[id]/cur.Count)
+		used[id] = (cur.TotalSeconds - prev.TotalSeconds) / seconds
+		l.MinCPUUtilization = min(l.MinCPUUtilization, used[id]/cur.AvailableCPUs)
 	}
 	leaders := map[uint32]member.ID{}
 	for _, g := range before.Groups {
-		leaders[g.ID] = g.Leader
+		leaders[g.ID] = g.LeaderID
 	}
 	for _, g := range after.Groups {
-		cpus, known := used[g.Leader]
-		if !known || leaders[g.ID] != g.Leader {
+		cpus, known := used[g.LeaderID]
+		if !known || leaders[g.ID] != g.LeaderID {
 			return nil
 		}
-		next := Group{ID: g.ID, LeaderCPUs: cpus, LeaderUtilization: min(1, cpus/min(after.CPU[g.Leader].Count, maxCPUsPerGroup))}
-		if g.ID == member.FirstGroup {
-			next.PinnedWrites = max(0, float64(after.Revision-before.Revision)/seconds)
+		next := GroupLoad{ID: g.ID, LeaderCPUsUsed: cpus, LeaderCPUUtilization: min(1, cpus/min(after.CPUUsageByMember[g.LeaderID].AvailableCPUs, maxCPUsPerGroup))}
+		if g.ID == member.FirstGroupID {
+			next.DefaultKeyspaceWriteRate = max(0, float64(after.DefaultKeyspaceRevision-before.DefaultKeyspaceRevision)/seconds)
 		}
 		l.Groups = append(l.Groups, next)
 	}
-	earlier := map[string]member.PlacedKeyspace{}
+	earlier := map[string]member.KeyspacePlacement{}
 	for _, k := range before.Keyspaces {
 		earlier[k.Name] = k
 	}
 	for _, k := range after.Keyspaces {
-		next := Keyspace{Name: k.Name, Group: k.Group, SizeBytes: k.SizeBytes}
+		next := KeyspaceLoad{Name: k.Name, GroupID: k.GroupID, SizeBytes: k.SizeBytes}
 		if prev, known := earlier[k.Name]; known && prev.ID == k.ID { // a recreated or restored keyspace skips many revisions
-			next.Writes = max(0, float64(k.Revision-prev.Revision)/seconds)
+			next.WritesPerSecond = max(0, float64(k.Revision-prev.Revision)/seconds)
 		}
 		l.Keyspaces = append(l.Keyspaces, next)
 	}

@@ -11,7 +11,7 @@ import (
 
 var (
 	start     = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
-	lifetimes = pki.Lifetimes{CA: 900 * time.Hour, Certificate: 90 * time.Hour}
+	lifetimes = pki.Lifetimes{CA: 900 * time.Hour, LeafCertificate: 90 * time.Hour}
 	forClient = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 )
 
@@ -30,28 +30,28 @@ type fixture struct {
 // still has its old settings.
 func (o *fixture) reconcile(now time.Time) Credentials {
 	o.t.Helper()
-	a, err := ReadCredentials(o.secret).Renewed("a", url, o.members, o.trusted, lifetimes, now)
+	a, err := ReadCredentials(o.secret).RenewIfNeeded("a", url, o.members, o.trusted, lifetimes, now)
 	if err != nil {
 		o.t.Fatal(err)
 	}
 	begins := len(o.secret) == 0
-	if !a.StoredIn(o.secret) {
-		o.secret = a.MergeInto(nil)
-		if !begins && !o.accepts(a.Client, now) {
+	if !a.MatchSecretData(o.secret) {
+		o.secret = a.MergeIntoSecretData(nil)
+		if !begins && !o.accepts(a.ClientCert, now) {
 			o.t.Errorf("after %s, the client has a certificate that the keyspace does not know yet", now.Sub(start))
 		}
 	}
-	o.trusted, _ = a.ClientCA(o.trusted)
+	o.trusted, _ = a.ClientCABundle(o.trusted)
 	return a
 }
 
 // accepts reports whether the keyspace accepts a client certificate.
-func (o *fixture) accepts(client pki.Pair, now time.Time) bool {
-	client.CA = o.trusted
-	return pki.Validate(client, nil, forClient, now) == nil
+func (o *fixture) accepts(client pki.KeyPair, now time.Time) bool {
+	client.CABundle = o.trusted
+	return pki.ValidateKeyPair(client, nil, forClient, now) == nil
 }
 
-func newCA(t *testing.T, name string) pki.Pair {
+func newCA(t *testing.T, name string) pki.KeyPair {
 	t.Helper()
 	p, err := pki.NewCA(name, 10000*time.Hour, start)
 	if err != nil {
@@ -64,14 +64,14 @@ func TestTheSecretHasWhatClientsExpect(t *testing.T) {
 	members := newCA(t, "members")
 	o := &fixture{t: t, members: members.Cert}
 	a := o.reconcile(start)
-	if !o.accepts(a.Client, start) {
+	if !o.accepts(a.ClientCert, start) {
 		t.Error("the client's certificate does not open the keyspace")
 	}
 	s := o.secret
-	if string(s["endpoint"]) != url || !bytes.Equal(s["ca.crt"], append(bytes.Clone(a.CA.Cert), members.Cert...)) {
+	if string(s["endpoint"]) != url || !bytes.Equal(s["ca.crt"], append(bytes.Clone(a.SigningCA.Cert), members.Cert...)) {
 		t.Errorf("endpoint %s, ca.crt\n%s", s["endpoint"], s["ca.crt"])
 	}
-	if signer := (pki.Pair{Cert: s["ca.crt"], Key: s["ca.key"]}); !signer.KeyMatches() { // as Kamaji reads it
+	if signer := (pki.KeyPair{Cert: s["ca.crt"], Key: s["ca.key"]}); !signer.KeyMatchesCert() { // as Kamaji reads it
 		t.Error("ca.key does not belong to the first certificate of ca.crt")
 	}
 	for key, same := range map[string]string{"etcd-client.crt": "tls.crt", "etcd-client.key": "tls.key", "etcd-client-ca.crt": "ca.crt"} {
@@ -79,7 +79,7 @@ func TestTheSecretHasWhatClientsExpect(t *testing.T) {
 			t.Errorf("%s is not %s", key, same)
 		}
 	}
-	if again := o.reconcile(start.Add(time.Hour)); !again.StoredIn(a.MergeInto(nil)) {
+	if again := o.reconcile(start.Add(time.Hour)); !again.MatchSecretData(a.MergeIntoSecretData(nil)) {
 		t.Error("the Secret changes without a reason")
 	}
 }
@@ -89,15 +89,15 @@ func TestTheSecretHasWhatClientsExpect(t *testing.T) {
 func TestCertificatesAreRenewedInTime(t *testing.T) {
 	o := &fixture{t: t, members: newCA(t, "members").Cert}
 	first := o.reconcile(start)
-	own, err := pki.Issue(first.CA, pki.Request{CommonName: "own", Usages: forClient}, lifetimes.CA, start)
+	own, err := pki.IssueCertificate(first.SigningCA, pki.CertRequest{CommonName: "own", Usages: forClient}, lifetimes.CA, start)
 	if err != nil {
 		t.Fatal(err)
 	}
-	authorities, previous := map[string]bool{}, first.Client
+	authorities, previous := map[string]bool{}, first.ClientCert
 	for at := time.Duration(0); at < 3*lifetimes.CA; at += 5 * time.Hour {
 		now := start.Add(at)
 		a := o.reconcile(now)
-		if !o.accepts(a.Client, now) {
+		if !o.accepts(a.ClientCert, now) {
 			t.Fatalf("after %s, the Secret does not open the keyspace", at)
 		}
 		if !o.accepts(previous, now) {
@@ -107,9 +107,9 @@ func TestCertificatesAreRenewedInTime(t *testing.T) {
 			t.Fatalf("after %s, a certificate that the client has signed does not count any more", at)
 		}
 		if at%(20*time.Hour) == 0 {
-			previous = a.Client
+			previous = a.ClientCert
 		}
-		authorities[string(a.CA.Cert)] = true
+		authorities[string(a.SigningCA.Cert)] = true
 		if n := bytes.Count(o.trusted, []byte("BEGIN")); n > 3 {
 			t.Fatalf("after %s, the keyspace trusts %d authorities", at, n)
 		}
@@ -129,15 +129,15 @@ func TestDeletingTheSecretRevokesTheOldCA(t *testing.T) {
 		},
 	} {
 		o := &fixture{t: t, members: newCA(t, "members").Cert}
-		old := o.reconcile(start).Client
+		old := o.reconcile(start).ClientCert
 		damage(o.secret)
-		a, err := ReadCredentials(o.secret).Renewed("a", url, o.members, o.trusted, lifetimes, start)
+		a, err := ReadCredentials(o.secret).RenewIfNeeded("a", url, o.members, o.trusted, lifetimes, start)
 		if err != nil {
 			t.Fatal(err)
 		}
 		o.trusted = a.TrustedCAs
-		if o.accepts(old, start) || !o.accepts(a.Client, start) {
-			t.Errorf("%s: the old certificate opens the keyspace: %v; the new one: %v", name, o.accepts(old, start), o.accepts(a.Client, start))
+		if o.accepts(old, start) || !o.accepts(a.ClientCert, start) {
+			t.Errorf("%s: the old certificate opens the keyspace: %v; the new one: %v", name, o.accepts(old, start), o.accepts(a.ClientCert, start))
 		}
 	}
 }
@@ -145,8 +145,8 @@ func TestDeletingTheSecretRevokesTheOldCA(t *testing.T) {
 func TestWithoutTLSTheSecretHasTheEndpointOnly(t *testing.T) {
 	o := &fixture{t: t, members: newCA(t, "members").Cert}
 	o.reconcile(start)
-	a, err := ReadCredentials(o.secret).Renewed("a", "http://a:2379", nil, o.trusted, lifetimes, start)
-	if data := a.MergeInto(nil); err != nil || len(data) != 1 || string(data["endpoint"]) != "http://a:2379" || a.StoredIn(o.secret) {
+	a, err := ReadCredentials(o.secret).RenewIfNeeded("a", "http://a:2379", nil, o.trusted, lifetimes, start)
+	if data := a.MergeIntoSecretData(nil); err != nil || len(data) != 1 || string(data["endpoint"]) != "http://a:2379" || a.MatchSecretData(o.secret) {
 		t.Errorf("got %v, %v", data, err)
 	}
 }

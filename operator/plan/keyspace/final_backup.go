@@ -6,17 +6,17 @@ import (
 )
 
 // FinalBackup is the final backup of a keyspace that is being deleted.
-type Backup struct {
+type FinalBackup struct {
 	Name  string
 	State BackupState
 	// StatusMessage describes the backup's progress or failure.
-	Message string
+	StatusMessage string
 	// KeyspaceChangedSince is true if the keyspace has changed since a complete backup started. CompletedAt
 	// is when that backup finished.
-	Outdated    bool
-	CompletedAt time.Time
+	KeyspaceChangedSince bool
+	CompletedAt          time.Time
 	// IsLastAttempt is true if the retry limit is reached, so that no further backup is taken automatically.
-	LastAttempt bool
+	IsLastAttempt bool
 }
 
 // BackupState is the progress of a final backup.
@@ -31,15 +31,15 @@ const (
 
 // Reasons of the Ready condition during the final backup. The keyspace is still readable in both cases.
 const (
-	ReasonLastBackup       = "LastBackup"
-	ReasonLastBackupFailed = "LastBackupFailed"
+	ReasonAwaitingFinalBackup = "LastBackup"
+	ReasonFinalBackupFailed   = "LastBackupFailed"
 )
 
 // removeSecretFinalizerFirst removes the Secret's finalizer before the object's, because no reconcile would
 // remove it afterwards.
-func (w *State) releaseSecretFirst(d Decision) Decision {
+func (w *State) removeSecretFinalizerFirst(d Decision) Decision {
 	if w.SecretHasFinalizer && d.Action == RemoveFinalizer {
-		d.Action = ReleaseSecret
+		d.Action = RemoveSecretFinalizer
 	}
 	return d
 }
@@ -47,7 +47,7 @@ func (w *State) releaseSecretFirst(d Decision) Decision {
 // warnOfClusterDeletion adds a caveat to the advice to keep the data with Retain. This object may be the only
 // thing that delays the deletion of the cluster's PVCs.
 func (w *State) warnOfClusterDeletion(d Decision) Decision {
-	if w.ClusterDeleting && w.FinalBackupRequired && d.Reason != ReasonLastBackup {
+	if w.ClusterDeleting && w.FinalBackupRequired && d.Reason != ReasonAwaitingFinalBackup {
 		d.Message += "; but the cluster is being deleted too, so Retain keeps the data only if the cluster's volumes are kept: read " +
 			"its Ready condition first"
 	}
@@ -58,7 +58,7 @@ func (w *State) warnOfClusterDeletion(d Decision) Decision {
 // all changes, or if none is required.
 func (w *State) planFinalBackup() (d Decision, done bool) {
 	b := w.FinalBackup
-	switch p := w.Current; {
+	switch p := w.ObservedKeyspace; {
 	case b == nil:
 		return d, true
 	case p.Revision == 0:
@@ -67,13 +67,13 @@ func (w *State) planFinalBackup() (d Decision, done bool) {
 			Message: fmt.Sprintf("Waiting to delete keyspace %s, because it is being created, moved or imported; to delete this object "+
 				"and keep the data, set spec.deletionPolicy to Retain", w.Name),
 		}, false
-	case p.UsersRevision == 0:
+	case p.AuthRevision == 0:
 		return Decision{
 			Reason: "VersionTooOld", Stalled: true,
 			Message: fmt.Sprintf("Cannot delete keyspace %s, because the cluster's version cannot confirm that a backup contains all "+
 				"users; upgrade the cluster, or set spec.deletionPolicy to Retain or Delete", w.Name),
 		}, false
-	case b.State == BackupComplete && !b.Outdated:
+	case b.State == BackupComplete && !b.KeyspaceChangedSince:
 		return d, true
 	case w.NamespaceDeleting:
 		return Decision{
@@ -81,30 +81,30 @@ func (w *State) planFinalBackup() (d Decision, done bool) {
 			Message: fmt.Sprintf("Cannot take the final backup, because the namespace is being deleted; set spec.deletionPolicy to "+
 				"Retain to unblock the deletion and keep keyspace %s with its data in the cluster", w.Name),
 		}, false
-	case w.NoCredentials:
+	case w.CredentialsMissing:
 		return Decision{
 			Reason: "NoSecret", Stalled: true,
 			Message: fmt.Sprintf("Cannot delete keyspace %s, because this object has no Secret for the final backup; set "+
 				"spec.deletionPolicy to Retain to keep the data for a new object with this name, or to Delete to delete it without a backup", w.Name),
 		}, false
 	case b.State == BackupMissing:
-		return Decision{Action: BackUp, Reason: ReasonLastBackup, Message: fmt.Sprintf("Taking a final backup of keyspace %s before deleting it", w.Name)}, false
+		return Decision{Action: CreateFinalBackup, Reason: ReasonAwaitingFinalBackup, Message: fmt.Sprintf("Taking a final backup of keyspace %s before deleting it", w.Name)}, false
 	case b.State == BackupRunning:
-		return Decision{Reason: ReasonLastBackup, Message: fmt.Sprintf("Keyspace %s will be deleted after MetaStoreBackup %s completes: %s", w.Name, b.Name, b.Message)}, false
+		return Decision{Reason: ReasonAwaitingFinalBackup, Message: fmt.Sprintf("Keyspace %s will be deleted after MetaStoreBackup %s completes: %s", w.Name, b.Name, b.StatusMessage)}, false
 	case b.State == BackupComplete:
 		next := "stop all clients; another backup starts within ten minutes, or immediately if you delete that MetaStoreBackup"
-		if b.LastAttempt {
+		if b.IsLastAttempt {
 			next = "no further backup will be taken automatically; stop all clients, then delete that MetaStoreBackup"
 		}
 		return Decision{
-			Reason: ReasonLastBackupFailed, Stalled: true,
+			Reason: ReasonFinalBackupFailed, Stalled: true,
 			Message: fmt.Sprintf("Cannot delete keyspace %s yet, because it has changed since its final backup %s; %s; or set "+
 				"spec.deletionPolicy to Retain or Delete", w.Name, b.Name, next),
 		}, false
 	}
 	return Decision{
-		Reason: ReasonLastBackupFailed, Stalled: true,
+		Reason: ReasonFinalBackupFailed, Stalled: true,
 		Message: fmt.Sprintf("Cannot delete keyspace %s, because its final backup %s failed: %s; delete that MetaStoreBackup to "+
-			"retry, or set spec.deletionPolicy to Retain to keep the data, or to Delete to delete it without a backup", w.Name, b.Name, b.Message),
+			"retry, or set spec.deletionPolicy to Retain to keep the data, or to Delete to delete it without a backup", w.Name, b.Name, b.StatusMessage),
 	}, false
 }

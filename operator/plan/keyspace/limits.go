@@ -15,20 +15,20 @@ import (
 const (
 	defaultQuotaDivisor      = 4
 	defaultRequestsPerSecond = 2000
-	defaultWatchers          = 10_000
+	defaultMaxWatchers       = 10_000
 )
 
 // Limits are the maximums that the cluster's owner allows for each keyspace. 0 means no maximum.
 type Limits struct {
-	QuotaBytes, RequestsPerSecond, Watchers int64
+	MaxQuotaBytes, MaxRequestsPerSecond, MaxWatchers int64
 	// BackendQuotaBytes is the members' backend quota, from which the default quota is derived, or 0 if
 	// unknown.
-	MembersQuotaBytes int64
+	BackendQuotaBytes int64
 }
 
 // CapSettings caps the requested settings at the limits. lowered lists each setting that was capped, with its
 // effective and requested values, and is empty if none was.
-func (l Limits) Apply(requested member.KeyspaceSettings) (effective member.KeyspaceSettings, lowered string) {
+func (l Limits) CapSettings(requested member.KeyspaceSettings) (effective member.KeyspaceSettings, lowered string) {
 	effective = requested
 	var all []string
 	for _, limit := range []struct {
@@ -37,9 +37,9 @@ func (l Limits) Apply(requested member.KeyspaceSettings) (effective member.Keysp
 		maximum, defaultValue int64
 		text                  func(int64) string
 	}{
-		{"quota", &effective.QuotaBytes, l.QuotaBytes, l.MembersQuotaBytes / defaultQuotaDivisor, formatBytes},
-		{"requestsPerSecond", &effective.RequestsPerSecond, l.RequestsPerSecond, defaultRequestsPerSecond, formatInt},
-		{"watchers", &effective.Watchers, l.Watchers, defaultWatchers, formatInt},
+		{"quota", &effective.QuotaBytes, l.MaxQuotaBytes, l.BackendQuotaBytes / defaultQuotaDivisor, formatBytes},
+		{"requestsPerSecond", &effective.RequestsPerSecond, l.MaxRequestsPerSecond, defaultRequestsPerSecond, formatInt},
+		{"watchers", &effective.MaxWatchers, l.MaxWatchers, defaultMaxWatchers, formatInt},
 	} {
 		switch {
 		case limit.maximum == 0:

@@ -6,86 +6,86 @@ import "fmt"
 func Next(w State) Decision {
 	switch {
 	case w.Deleting:
-		return w.releaseSecretFirst(planDeletion(&w))
-	case w.DeleteData && !w.HasFinalizer && !w.NeverServed:
+		return w.removeSecretFinalizerFirst(planDeletion(&w))
+	case w.DeleteDataWithObject && !w.HasFinalizer && !w.NeverServedByCluster:
 		return Decision{Action: AddFinalizer, Reason: "DataOwned", Message: "Adding a finalizer, so that the data is deleted with the MetaStoreKeyspace"}
-	case !w.DeleteData && w.HasFinalizer:
-		return w.releaseSecretFirst(Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: "Removing the finalizer, so that the data is kept " +
+	case !w.DeleteDataWithObject && w.HasFinalizer:
+		return w.removeSecretFinalizerFirst(Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: "Removing the finalizer, so that the data is kept " +
 			"when the MetaStoreKeyspace is deleted"})
-	case w.LimitsUpdate != nil && (w.SecretTaken || w.SecretDiffers || w.Rejected != nil): // otherwise a tenant could evade new limits by blocking its Secret
+	case w.PendingLimitsUpdate != nil && (w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionBlocker != nil): // otherwise a tenant could evade new limits by blocking its Secret
 		return Decision{Action: UpdateLimits, Reason: "LimitsDiffer", Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
-	case w.SecretAbandoned:
-		return Decision{Action: ReleaseSecret, Reason: "SecretLeftOver", Message: fmt.Sprintf("Removing the finalizer from Secret %s, which "+
+	case w.OrphanedSecretHasFinalizer:
+		return Decision{Action: RemoveSecretFinalizer, Reason: "SecretLeftOver", Message: fmt.Sprintf("Removing the finalizer from Secret %s, which "+
 			"belongs to a previous object with this name", w.SecretName)}
 	}
-	blockers := []*Blocker{w.Rejected, w.Unreachable}
-	if !w.Created { // the members may not be ready for keyspaces
-		blockers = append(blockers, w.Unroutable)
+	blockers := []*Blocker{w.ClusterRejectionBlocker, w.ClusterUnreachableBlocker}
+	if !w.PreviouslyCreated { // the members may not be ready for keyspaces
+		blockers = append(blockers, w.DNSRoutingBlocker)
 	}
 	for _, h := range blockers {
 		if h != nil {
-			return h.wait()
+			return h.waitDecision()
 		}
 	}
-	return planServing(&w)
+	return planActiveKeyspace(&w)
 }
 
-func (h *Blocker) wait() Decision {
-	return Decision{Reason: h.Reason, Message: h.Message, Stalled: h.NeedsUser}
+func (h *Blocker) waitDecision() Decision {
+	return Decision{Reason: h.Reason, Message: h.Message, Stalled: h.NeedsUserAction}
 }
 
 // planActiveKeyspace converges a keyspace that is not being deleted. The Secret is created before the
 // keyspace, so that the keyspace is never open to other clients, and so that a Secret that cannot be created
 // is noticed first.
-func planServing(w *State) Decision {
-	switch p := w.Current; {
+func planActiveKeyspace(w *State) Decision {
+	switch p := w.ObservedKeyspace; {
 	case w.ContentsUnknown():
 		return Decision{Reason: "ContentsUnknown", Message: fmt.Sprintf("Waiting for the members to report whether keyspace %s contains data", w.Name)}
 	case w.HasUnexpectedData():
 		return Decision{
-			Action: SkipBootstrap, Reason: "DataFound", Warning: true,
+			Action: SkipBootstrapRestore, Reason: "DataFound", EmitWarningEvent: true,
 			Message: fmt.Sprintf("Keyspace %s already contains data, possibly from a previous object with this name; skipping the restore in spec.bootstrap", w.Name),
 		}
-	case w.SecretUntrusted:
+	case w.SecretCAUntrusted:
 		return Decision{
 			Reason: "SecretTaken", Stalled: true,
 			Message: fmt.Sprintf("Secret %s has no owner, and the keyspace does not trust its CA; replace it with the copy that matches the data, "+
 				"or delete it to get a new CA, which invalidates all client certificates", w.SecretName),
 		}
-	case w.SecretTaken:
+	case w.SecretNameConflict:
 		return Decision{
 			Reason: "SecretTaken", Stalled: true,
 			Message: fmt.Sprintf("Secret %s already exists and does not belong to this object; delete the Secret if it is unused, or "+
 				"delete this object with spec.deletionPolicy Retain and recreate it with another spec.secretName", w.SecretName),
 		}
-	case w.SecretDiffers:
+	case w.SecretNeedsWrite:
 		return Decision{Action: WriteSecret, Reason: "SecretDiffers", Message: fmt.Sprintf("Writing the keyspace's endpoint and credentials to Secret %s", w.SecretName)}
-	case p == nil && w.Created:
+	case p == nil && w.PreviouslyCreated:
 		return Decision{
-			Action: Create, Reason: "KeyspaceMissing", Warning: true,
+			Action: CreateKeyspace, Reason: "KeyspaceMissing", EmitWarningEvent: true,
 			Message: fmt.Sprintf("Keyspace %s has disappeared from the cluster; recreating it empty", w.Name),
 		}
-	case p == nil && w.Recoverable:
+	case p == nil && w.SoftDeletedKeyspaceExists:
 		return Decision{
-			Action: Create, Reason: "DeletedKeyspaceFound", Warning: true,
+			Action: CreateKeyspace, Reason: "DeletedKeyspaceFound", EmitWarningEvent: true,
 			Message: fmt.Sprintf("Keyspace %[1]s starts empty; a deleted keyspace with this name can be recovered for up to a day: "+
 				"metastore keyspace undelete %[1]s --as NEW-NAME", w.Name),
 		}
 	case p == nil:
-		return Decision{Action: Create, Reason: "KeyspaceMissing", Message: fmt.Sprintf("Creating keyspace %s", w.Name)}
-	case p.Importing:
+		return Decision{Action: CreateKeyspace, Reason: "KeyspaceMissing", Message: fmt.Sprintf("Creating keyspace %s", w.Name)}
+	case p.IsImporting:
 		return Decision{Reason: "Importing", Message: fmt.Sprintf("Keyspace %s is being imported, and is unavailable until the import finishes", w.Name)}
-	case p.Corrupt:
+	case p.HasCorruptAlarm:
 		return Decision{
 			Reason: "Corrupt", Stalled: true,
 			Message: "The keyspace's data differs between members, so its requests are rejected; restore the keyspace, or replace the " +
 				"corrupt member and disarm the alarm",
 		}
-	case !p.Settings.Equal(w.Desired):
-		return Decision{Action: Update, Reason: "SettingsDiffer", Message: fmt.Sprintf("Updating the settings of keyspace %s", w.Name)}
-	case p.Full && p.SizeBytes < p.QuotaBytes/10*9: // leave a margin, so that the alarm is not raised again immediately
-		return Decision{Action: Disarm, Reason: "RoomAgain", Message: fmt.Sprintf("Keyspace %s is below its quota again; disarming the NOSPACE alarm", w.Name)}
-	case p.Full:
+	case !p.Settings.Equal(w.DesiredSettings):
+		return Decision{Action: UpdateKeyspace, Reason: "SettingsDiffer", Message: fmt.Sprintf("Updating the settings of keyspace %s", w.Name)}
+	case p.HasNoSpaceAlarm && p.SizeBytes < p.QuotaBytes/10*9: // leave a margin, so that the alarm is not raised again immediately
+		return Decision{Action: DisarmNoSpaceAlarm, Reason: "RoomAgain", Message: fmt.Sprintf("Keyspace %s is below its quota again; disarming the NOSPACE alarm", w.Name)}
+	case p.HasNoSpaceAlarm:
 		help := "raise spec.quota, or delete data"
 		if w.AtMaxQuota {
 			help = "delete data, or ask the cluster's owner to allow a larger quota in spec.keyspaces.limits"
@@ -94,19 +94,19 @@ func planServing(w *State) Decision {
 			Reason: "Full", Stalled: true,
 			Message: fmt.Sprintf("The keyspace has reached its quota of %d bytes, so puts are rejected; %s", p.QuotaBytes, help),
 		}
-	case w.Unroutable != nil:
-		return w.Unroutable.wait()
-	case w.PendingRestore != nil:
-		return w.PendingRestore.wait()
+	case w.DNSRoutingBlocker != nil:
+		return w.DNSRoutingBlocker.waitDecision()
+	case w.PendingRestoreBlocker != nil:
+		return w.PendingRestoreBlocker.waitDecision()
 	}
 	message := fmt.Sprintf("Clients can connect to the keyspace with Secret %s", w.SecretName)
-	if w.Lowered != "" {
-		message += "; the cluster's limits cap it at " + w.Lowered
+	if w.CappedSettingsMessage != "" {
+		message += "; the cluster's limits cap it at " + w.CappedSettingsMessage
 	}
-	if w.BundleTooLarge {
-		message += fmt.Sprintf("; CAs added to its %s are not trusted, because the bundle exceeds %s", keyTrustedCAs, formatBytes(maxBundleBytes))
+	if w.CABundleTooLarge {
+		message += fmt.Sprintf("; CAs added to its %s are not trusted, because the bundle exceeds %s", secretKeyTrustedCAs, formatBytes(maxCABundleBytes))
 	}
-	return Decision{Ready: true, Reason: "Serving", Message: message}
+	return Decision{KeyspaceReady: true, Reason: "Serving", Message: message}
 }
 
 // planDeletion deletes the data before the finalizer is removed. If the cluster has ever served the object,
@@ -115,9 +115,9 @@ func planDeletion(w *State) Decision {
 	switch {
 	case !w.HasFinalizer:
 		return Decision{Reason: "Deleting", Message: "The MetaStoreKeyspace is being deleted"}
-	case w.NeverServed:
+	case w.NeverServedByCluster:
 		return Decision{Action: RemoveFinalizer, Reason: "NeverServed", Message: "No cluster has served this MetaStoreKeyspace, so there is no data to delete"}
-	case !w.DeleteData:
+	case !w.DeleteDataWithObject:
 		return Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: fmt.Sprintf("Keeping keyspace %s and its data in the cluster", w.Name)}
 	case w.ClusterGone && w.FinalBackupRequired:
 		return Decision{
@@ -127,14 +127,14 @@ func planDeletion(w *State) Decision {
 		}
 	case w.ClusterGone:
 		return Decision{Action: RemoveFinalizer, Reason: "ClusterGone", Message: "No cluster holds the keyspace, so there is no data to delete"}
-	case w.Unreachable != nil:
-		return w.warnOfClusterDeletion(Decision{Reason: w.Unreachable.Reason, Message: w.Unreachable.Message + "; to delete this object and keep the data, set " +
+	case w.ClusterUnreachableBlocker != nil:
+		return w.warnOfClusterDeletion(Decision{Reason: w.ClusterUnreachableBlocker.Reason, Message: w.ClusterUnreachableBlocker.Message + "; to delete this object and keep the data, set " +
 			"spec.deletionPolicy to Retain"})
-	case w.Current != nil:
+	case w.ObservedKeyspace != nil:
 		if d, done := w.planFinalBackup(); !done {
 			return w.warnOfClusterDeletion(d)
 		}
-		return Decision{Action: Delete, Reason: "Deleting", Message: fmt.Sprintf("Deleting keyspace %s and its data", w.Name)}
+		return Decision{Action: DeleteKeyspace, Reason: "Deleting", Message: fmt.Sprintf("Deleting keyspace %s and its data", w.Name)}
 	}
 	return Decision{Action: RemoveFinalizer, Reason: "DataDeleted", Message: fmt.Sprintf("Keyspace %s no longer exists in the cluster", w.Name)}
 }

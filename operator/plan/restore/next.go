@@ -13,100 +13,100 @@ import (
 func Next(w State) Decision {
 	switch {
 	case w.Finished:
-		return w.cleanUp()
+		return w.cleanUpFinishedRestore()
 	case w.Deleting && !w.HasFinalizer:
 		return Decision{}
 	case w.Deleting:
-		return w.abandon()
+		return w.planRestoreDeletion()
 	case !w.HasFinalizer:
-		return decision(AddFinalizer, v1alpha1.RestoreStepPrepare, "Begun", "Starting the restore")
+		return newDecision(AddFinalizer, v1alpha1.RestoreStepPrepare, "Begun", "Starting the restore")
 	case w.Mode == v1alpha1.RestoreForceNewCluster:
 		return w.forceNewCluster()
 	case w.Mode == v1alpha1.RestoreKeyspace:
 		return w.restoreKeyspace()
 	}
-	return w.proceed()
+	return w.planClusterRestore()
 }
 
 // planClusterRestore returns the next step of a cluster restore, based on the phase in the ProgressMarker.
-func (w *State) proceed() Decision {
-	_, filling := w.Jobs[RestoreVolume]
+func (w *State) planClusterRestore() Decision {
+	_, filling := w.JobsByKind[RestoreVolumeJob]
 	switch {
-	case w.Marker == nil && filling:
-		return failed(v1alpha1.RestoreStepFill, Failure{"MarkLost", "The first member's PVC, or its restore annotation, was deleted during the restore"})
-	case w.Marker == nil:
-		return w.prepare()
+	case w.ProgressMarker == nil && filling:
+		return failedDecision(v1alpha1.RestoreStepFill, Failure{"MarkLost", "The first member's PVC, or its restore annotation, was deleted during the restore"})
+	case w.ProgressMarker == nil:
+		return w.prepareClusterRestore()
 	case w.Cluster == nil:
-		return w.wait(v1alpha1.RestoreStepPrepare, w.Limits.MissingTimeout, "ClusterMissing", "The MetaStoreCluster was deleted; the restore "+
+		return w.waitDecision(v1alpha1.RestoreStepPrepare, w.Timeouts.MissingObjectTimeout, "ClusterMissing", "The MetaStoreCluster was deleted; the restore "+
 			"continues when it is recreated")
 	case w.Cluster.Paused:
-		return w.wait(w.Step, 0, "Paused", "Waiting for the cluster to be unpaused")
-	case w.Marker.Undo != nil:
-		return w.undo()
+		return w.waitDecision(w.CurrentStep, 0, "Paused", "Waiting for the cluster to be unpaused")
+	case w.ProgressMarker.RollbackCause != nil:
+		return w.planRollback()
 	}
-	switch w.Marker.Phase {
+	switch w.ProgressMarker.Phase {
 	case plan.RestoreStopped:
 		return w.restoreVolume()
 	case plan.RestoreStarting:
-		return w.awaitServing()
+		return w.awaitRestoredMemberServing()
 	case plan.RestoreServing:
-		return w.finish()
+		return w.deletePreviousData()
 	}
-	return w.wait(v1alpha1.RestoreStepStop, w.Limits.StopTimeout, "MembersStopping", "Stopping all members: %s", w.Cluster.Message)
+	return w.waitDecision(v1alpha1.RestoreStepStop, w.Timeouts.MemberStopTimeout, "MembersStopping", "Stopping all members: %s", w.Cluster.ReadyMessage)
 }
 
 // prepareClusterRestore returns the steps that precede any change to the cluster.
-func (w *State) prepare() Decision {
-	if d := w.precondition(); d != nil {
+func (w *State) prepareClusterRestore() Decision {
+	if d := w.checkClusterPreconditions(); d != nil {
 		return *d
 	}
-	verified, d := w.runJob(Verify, v1alpha1.RestoreStepVerify, "Verifying the backup")
+	verified, d := w.runJob(VerifyBackupJob, v1alpha1.RestoreStepVerify, "Verifying the backup")
 	switch {
 	case d != nil:
 		return *d
 	case verified.Failure != nil:
-		return failed(v1alpha1.RestoreStepVerify, *verified.Failure)
+		return failedDecision(v1alpha1.RestoreStepVerify, *verified.Failure)
 	case w.Mode == v1alpha1.RestoreNewCluster:
-		out := decision(CreatePVC, v1alpha1.RestoreStepFill, "Verified", "The backup passed verification; creating the first member's PVC")
-		out.Phase = plan.RestoreStopped
+		out := newDecision(CreatePVC, v1alpha1.RestoreStepFill, "Verified", "The backup passed verification; creating the first member's PVC")
+		out.MarkerPhase = plan.RestoreStopped
 		return out
 	}
-	return w.prepareInPlace(verified)
+	return w.prepareInPlaceRestore(verified)
 }
 
 // prepareInPlaceRestore checks that no revision will go backwards, backs up the cluster, and stops the
 // members.
-func (w *State) prepareInPlace(verified Job) Decision {
+func (w *State) prepareInPlaceRestore(verified JobState) Decision {
 	const step = v1alpha1.RestoreStepStop
 	c := w.Cluster
-	lead := c.Revision - verified.Revision
-	bump := w.inPlaceBump(lead)
+	lead := c.Revision - verified.DataRevision
+	bump := w.inPlaceRevisionBump(lead)
 	if bump <= lead {
-		return failed(v1alpha1.RestoreStepVerify, Failure{"RevisionBehind", fmt.Sprintf(
+		return failedDecision(v1alpha1.RestoreStepVerify, Failure{"RevisionBehind", fmt.Sprintf(
 			"The backup is at revision %d and revisionBump is %d, but the cluster is at revision %d; use a revisionBump above %d",
-			verified.Revision, w.Bump, c.Revision, lead)})
+			verified.DataRevision, w.RevisionBump, c.Revision, lead)})
 	}
-	if w.BackupFirst {
-		if d := w.preRestoreBackup(); d != nil {
+	if w.PreRestoreBackupRequested {
+		if d := w.planPreRestoreBackup(); d != nil {
 			return *d
 		}
 	}
 	if c.KeyspaceRevisionError != "" && c.Available { // a broken cluster must remain restorable, so the wait is bounded
-		d := w.wait(step, w.Limits.MissingTimeout, "KeyspacesUnknown", "Waiting for the members to report the revisions of their keyspaces: %s", c.KeyspaceRevisionError)
-		if !d.Overdue(w.Now) {
+		d := w.waitDecision(step, w.Timeouts.MissingObjectTimeout, "KeyspacesUnknown", "Waiting for the members to report the revisions of their keyspaces: %s", c.KeyspaceRevisionError)
+		if !d.IsWaitOverdue(w.Now) {
 			return d
 		}
 	}
-	out := decision(CreatePVC, step, "Verified", "The backup passed verification; stopping the members")
-	out.Phase = plan.RestoreStopping
-	if w.PVCExists {
-		out.Action = WriteMarker
+	out := newDecision(CreatePVC, step, "Verified", "The backup passed verification; stopping the members")
+	out.MarkerPhase = plan.RestoreStopping
+	if w.FirstMemberPVCExists {
+		out.Action = WriteProgressMarker
 	}
-	if bump > w.Bump {
-		out.Bump = bump
-		out.Message += fmt.Sprintf("; the revision bump is raised to %d, because a keyspace is at revision %d", bump, c.KeyspaceRevision)
+	if bump > w.RevisionBump {
+		out.RevisionBump = bump
+		out.Message += fmt.Sprintf("; the revision bump is raised to %d, because a keyspace is at revision %d", bump, c.HighestKeyspaceRevision)
 	}
-	if bump < c.KeyspaceRevision {
+	if bump < c.HighestKeyspaceRevision {
 		out.Message += "; the highest keyspace revision exceeds the limit of the bump, and may go backwards"
 	}
 	if c.KeyspaceRevisionError != "" {
@@ -117,44 +117,44 @@ func (w *State) prepareInPlace(verified Job) Decision {
 
 // checkClusterPreconditions returns the wait or failure that keeps the restore from starting, or nil if the
 // restore can start.
-func (w *State) precondition() *Decision {
+func (w *State) checkClusterPreconditions() *Decision {
 	const step = v1alpha1.RestoreStepPrepare
 	c := w.Cluster
 	wait := func(limit time.Duration, reason, message string) *Decision {
-		d := w.wait(step, limit, reason, "%s", message)
+		d := w.waitDecision(step, limit, reason, "%s", message)
 		return &d
 	}
 	fail := func(reason, message string) *Decision {
-		d := failed(step, Failure{reason, message})
+		d := failedDecision(step, Failure{reason, message})
 		return &d
 	}
 	switch {
 	case c == nil:
-		return wait(w.Limits.MissingTimeout, "ClusterMissing", "Waiting for the MetaStoreCluster to be created")
+		return wait(w.Timeouts.MissingObjectTimeout, "ClusterMissing", "Waiting for the MetaStoreCluster to be created")
 	case c.Deleting:
-		return wait(w.Limits.MissingTimeout, "ClusterDeleting", "The cluster is being deleted")
-	case w.Mode == v1alpha1.RestoreNewCluster && c.BootstrapRestore != w.Name:
+		return wait(w.Timeouts.MissingObjectTimeout, "ClusterDeleting", "The cluster is being deleted")
+	case w.Mode == v1alpha1.RestoreNewCluster && c.BootstrapRestoreName != w.Name:
 		return fail("ClusterNotWaiting", "The cluster does not reference this restore in spec.bootstrap.restore; create a new "+
 			"cluster that does, or use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.PVCsTerminating && !c.HasServed:
-		return wait(w.Limits.MissingTimeout, "EarlierCluster", "Waiting for the PVCs of a previous cluster with this name to be deleted")
+		return wait(w.Timeouts.MissingObjectTimeout, "EarlierCluster", "Waiting for the PVCs of a previous cluster with this name to be deleted")
 	case w.Mode == v1alpha1.RestoreNewCluster && w.AlreadyApplied:
 		return fail("CarriedOut", "A restore with this name and source has already bootstrapped the cluster, and is not repeated: "+
 			"the cluster continues with its volumes; to discard all writes since then, use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.HasServed:
 		return fail("ClusterHasData", "The cluster is already bootstrapped; use mode InPlace")
-	case w.Mode == v1alpha1.RestoreNewCluster && c.HasUnadoptedData:
+	case w.Mode == v1alpha1.RestoreNewCluster && c.RecreatedOnExistingPVCs:
 		return fail("ClusterHasData", "PVCs of a previous cluster with this name exist; the cluster's Ready condition explains how "+
 			"to reuse them; delete them only if their data is not needed")
 	case w.AlreadyApplied:
 		return fail("CarriedOut", "A restore with this name and source has already replaced the cluster's data, and is not "+
 			"repeated; to discard all writes since then, create a restore with another name")
-	case w.OtherRestore != "":
-		return wait(0, "OtherRestore", "Waiting for restore "+w.OtherRestore+" of the same cluster to finish")
-	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestore != "" && !c.HasServed && !w.PVCExists: // GitOps applies old restores along with the new one
-		return wait(w.Limits.MissingTimeout, "OtherRestore", "Waiting for the cluster to be bootstrapped by restore "+c.BootstrapRestore+", which spec.bootstrap references; if that "+
+	case w.ConflictingRestoreName != "":
+		return wait(0, "OtherRestore", "Waiting for restore "+w.ConflictingRestoreName+" of the same cluster to finish")
+	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestoreName != "" && !c.HasServed && !w.FirstMemberPVCExists: // GitOps applies old restores along with the new one
+		return wait(w.Timeouts.MissingObjectTimeout, "OtherRestore", "Waiting for the cluster to be bootstrapped by restore "+c.BootstrapRestoreName+", which spec.bootstrap references; if that "+
 			"restore is gone or has failed, recreate it with mode NewCluster and the backup that you want")
-	case w.Mode == v1alpha1.RestoreNewCluster && w.PVCExists:
+	case w.Mode == v1alpha1.RestoreNewCluster && w.FirstMemberPVCExists:
 		return fail("ClusterHasData", "The first member's PVC already exists; delete it if its data is not needed, or use mode InPlace")
 	case c.Paused:
 		return wait(0, "Paused", "Waiting for the cluster to be unpaused")
@@ -162,33 +162,33 @@ func (w *State) precondition() *Decision {
 		return wait(0, "Hibernated", "The cluster is hibernated; set its spec.hibernated to false")
 	case c.SpecError != "": // the restored member would not get the settings that it needs
 		return wait(0, plan.ReasonConfigInvalid, "The cluster's spec is invalid: "+c.SpecError)
-	case w.Mode == v1alpha1.RestoreInPlace && c.HasUnadoptedData && !c.DataLost:
-		return wait(w.Limits.ServeTimeout, "ClusterUnknown", w.unknownClusterMessage()+"; to restore anyway, remove the annotation "+plan.AnnotationCluster+" from the PVCs")
-	case w.PVCTerminating:
-		return wait(w.Limits.MissingTimeout, "ClaimDeleted", "The first member's PVC was deleted, and its data will be lost when "+
+	case w.Mode == v1alpha1.RestoreInPlace && c.RecreatedOnExistingPVCs && !c.DataLost:
+		return wait(w.Timeouts.MemberStartTimeout, "ClusterUnknown", w.recreatedClusterMessage()+"; to restore anyway, remove the annotation "+plan.AnnotationClusterID+" from the PVCs")
+	case w.FirstMemberPVCTerminating:
+		return wait(w.Timeouts.MissingObjectTimeout, "ClaimDeleted", "The first member's PVC was deleted, and its data will be lost when "+
 			"its pod terminates; if the data is not needed, delete that pod, and the restore starts on a new volume")
 	case w.MissingInput != nil:
-		return wait(w.Limits.MissingTimeout, w.MissingInput.Reason, w.MissingInput.Message)
+		return wait(w.Timeouts.MissingObjectTimeout, w.MissingInput.Reason, w.MissingInput.Message)
 	}
 	return nil
 }
 
 // recreatedClusterMessage explains why the data of a recreated MetaStoreCluster must not be replaced yet.
-func (w *State) unknownClusterMessage() string {
-	return "The MetaStoreCluster was recreated, and its volumes contain data; waiting until it serves, or until the data is known to be lost: " + w.Cluster.Message
+func (w *State) recreatedClusterMessage() string {
+	return "The MetaStoreCluster was recreated, and its volumes contain data; waiting until it serves, or until the data is known to be lost: " + w.Cluster.ReadyMessage
 }
 
 // planPreRestoreBackup backs up the current data. It returns nil once that backup is complete.
-func (w *State) preRestoreBackup() *Decision {
+func (w *State) planPreRestoreBackup() *Decision {
 	const step = v1alpha1.RestoreStepBackup
 	var d Decision
 	switch {
-	case w.Backup == nil:
-		d = decision(StartBackup, step, "Verified", "The backup passed verification; backing up the cluster before replacing its data")
-	case w.Backup.Failure != nil:
-		d = failed(step, Failure{"PreRestoreBackupFailed", "The pre-restore backup failed, so nothing was changed: " + w.Backup.Failure.Message})
-	case !w.Backup.Complete:
-		d = w.wait(step, w.Limits.JobTimeout, "BackupRuns", "Backing up the cluster before replacing its data")
+	case w.PreRestoreBackup == nil:
+		d = newDecision(StartPreRestoreBackup, step, "Verified", "The backup passed verification; backing up the cluster before replacing its data")
+	case w.PreRestoreBackup.Failure != nil:
+		d = failedDecision(step, Failure{"PreRestoreBackupFailed", "The pre-restore backup failed, so nothing was changed: " + w.PreRestoreBackup.Failure.Message})
+	case !w.PreRestoreBackup.Complete:
+		d = w.waitDecision(step, w.Timeouts.JobTimeout, "BackupRuns", "Backing up the cluster before replacing its data")
 	default:
 		return nil
 	}
@@ -198,26 +198,26 @@ func (w *State) preRestoreBackup() *Decision {
 // restoreVolume writes the backup to the first member's volume. All members have stopped at this point.
 func (w *State) restoreVolume() Decision {
 	const step = v1alpha1.RestoreStepFill
-	filled, d := w.runJob(RestoreVolume, step, "Restoring the backup to the first member's volume")
+	filled, d := w.runJob(RestoreVolumeJob, step, "Restoring the backup to the first member's volume")
 	switch {
 	case d != nil && d.Action == StartJob && w.MissingInput != nil: // an input was deleted after the verification
-		if d := w.wait(step, w.Limits.StartTimeout, w.MissingInput.Reason, "%s", w.MissingInput.Message); !d.Overdue(w.Now) {
+		if d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, w.MissingInput.Reason, "%s", w.MissingInput.Message); !d.IsWaitOverdue(w.Now) {
 			return d
 		}
-		return w.startUndo(step, *w.MissingInput)
-	case d != nil && d.Reason == reasonJobBlocked && d.Overdue(w.Now):
-		return w.startUndo(step, Failure{reasonJobBlocked, fmt.Sprintf("%s; gave up after %s; the volume with the backups must be "+
-			"reachable from the first member's node", d.Message, w.Limits.StartTimeout)})
+		return w.startRollback(step, *w.MissingInput)
+	case d != nil && d.Reason == reasonJobPodNotStarting && d.IsWaitOverdue(w.Now):
+		return w.startRollback(step, Failure{reasonJobPodNotStarting, fmt.Sprintf("%s; gave up after %s; the volume with the backups must be "+
+			"reachable from the first member's node", d.Message, w.Timeouts.JobPodStartTimeout)})
 	case d != nil:
 		return *d
 	case filled.Failure != nil:
-		return w.startUndo(step, *filled.Failure)
-	case filled.Revision <= w.Marker.RevisionBefore:
-		return w.startUndo(step, Failure{"RevisionBehind", fmt.Sprintf("The restored revision is %d, but the cluster was at "+
-			"revision %d; use a larger revisionBump", filled.Revision, w.Marker.RevisionBefore)})
+		return w.startRollback(step, *filled.Failure)
+	case filled.DataRevision <= w.ProgressMarker.PreRestoreRevision:
+		return w.startRollback(step, Failure{"RevisionBehind", fmt.Sprintf("The restored revision is %d, but the cluster was at "+
+			"revision %d; use a larger revisionBump", filled.DataRevision, w.ProgressMarker.PreRestoreRevision)})
 	}
-	out := decision(WriteMarker, v1alpha1.RestoreStepStart, "Filled", "The first member's volume is restored; starting the member")
-	out.Phase = plan.RestoreStarting
+	out := newDecision(WriteProgressMarker, v1alpha1.RestoreStepStart, "Filled", "The first member's volume is restored; starting the member")
+	out.MarkerPhase = plan.RestoreStarting
 	return out
 }
 
@@ -225,36 +225,36 @@ func (w *State) restoreVolume() Decision {
 // unless clients may have written to the restored data, perhaps while the operator was down. Only the user
 // may discard such writes. While there is no pod that could serve, the operator cannot tell whether there
 // were any.
-func (w *State) awaitServing() Decision {
+func (w *State) awaitRestoredMemberServing() Decision {
 	const step = v1alpha1.RestoreStepStart
-	if w.Cluster.SeedServed && !w.Marker.Served {
-		return decision(MarkServed, step, "MemberServed", "The restored member has started serving")
+	if w.Cluster.FirstMemberHasServed && !w.ProgressMarker.MemberHasServed {
+		return newDecision(MarkMemberServed, step, "MemberServed", "The restored member has started serving")
 	}
-	since := w.Marker.PhaseAt
-	if w.Cluster.SeedStartedAt.After(since) {
-		since = w.Cluster.SeedStartedAt
+	since := w.ProgressMarker.PhaseStartedAt
+	if w.Cluster.FirstMemberStartedAt.After(since) {
+		since = w.Cluster.FirstMemberStartedAt
 	}
-	d := decision(Nothing, step, "MemberStarting", "Starting the first member: %s", w.Cluster.Message)
-	d.Deadline = since.Add(w.Limits.ServeTimeout)
-	switch late := d.Overdue(w.Now); {
+	d := newDecision(NoAction, step, "MemberStarting", "Starting the first member: %s", w.Cluster.ReadyMessage)
+	d.WaitDeadline = since.Add(w.Timeouts.MemberStartTimeout)
+	switch late := d.IsWaitOverdue(w.Now); {
 	case !late:
-	case w.Marker.Served && w.Cluster.PasswordRejected:
+	case w.ProgressMarker.MemberHasServed && w.Cluster.PasswordRejected:
 		d.Reason, d.Message = "PasswordUnknown", "The restored member is serving, but rejects the operator's credentials: its users "+
 			"and passwords come from the backup; put the root password from the time of the backup into the Secret of "+
-			"spec.auth.rootCredentialsSecretRef, and change the password afterwards; "+w.deletionHint()
-	case w.Marker.Served:
-		d.Reason, d.Message = "NotConfirmed", fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s", w.Cluster.Message, w.deletionHint())
-	case w.Cluster.SeedStartedAt.IsZero():
-		d.Reason, d.Message = "PodMissing", fmt.Sprintf("The restored member has no pod that can start: %s; %s", w.Cluster.Message, w.deletionHint())
+			"spec.auth.rootCredentialsSecretRef, and change the password afterwards; "+w.restoreDeletionHint()
+	case w.ProgressMarker.MemberHasServed:
+		d.Reason, d.Message = "NotConfirmed", fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
+	case w.Cluster.FirstMemberStartedAt.IsZero():
+		d.Reason, d.Message = "PodMissing", fmt.Sprintf("The restored member has no pod that can start: %s; %s", w.Cluster.ReadyMessage, w.restoreDeletionHint())
 	default:
-		return w.startUndo(step, Failure{"NotServing", fmt.Sprintf("The restored member did not start serving within %s: %s", w.Limits.ServeTimeout, w.Cluster.Message)})
+		return w.startRollback(step, Failure{"NotServing", fmt.Sprintf("The restored member did not start serving within %s: %s", w.Timeouts.MemberStartTimeout, w.Cluster.ReadyMessage)})
 	}
 	return d
 }
 
 // restoreDeletionHint explains what happens to the data if the user deletes the MetaStoreRestore after
 // clients may have written to the restored data.
-func (w *State) deletionHint() string {
+func (w *State) restoreDeletionHint() string {
 	if w.Mode == v1alpha1.RestoreNewCluster {
 		return "if you delete this MetaStoreRestore, a cluster that has served keeps its data"
 	}
@@ -263,136 +263,136 @@ func (w *State) deletionHint() string {
 
 // deletePreviousData deletes the previous data. The restore completes even if that Job fails or cannot be
 // scheduled, because the other members cannot join until it does.
-func (w *State) finish() Decision {
+func (w *State) deletePreviousData() Decision {
 	const step = v1alpha1.RestoreStepFinish
 	message := "The cluster is serving the restored data"
 	if w.Mode == v1alpha1.RestoreInPlace {
-		finished, d := w.runJob(Finish, step, "Deleting the previous data from the first member's volume")
+		finished, d := w.runJob(DeleteOldDataJob, step, "Deleting the previous data from the first member's volume")
 		switch {
-		case d != nil && d.Reason == reasonJobBlocked && d.Overdue(w.Now):
-			finished.Failure = &Failure{reasonJobBlocked, cmp.Or(finished.PodProblem, "the Job's pod did not start")}
+		case d != nil && d.Reason == reasonJobPodNotStarting && d.IsWaitOverdue(w.Now):
+			finished.Failure = &Failure{reasonJobPodNotStarting, cmp.Or(finished.PodProblem, "the Job's pod did not start")}
 		case d != nil:
 			return *d
 		}
 		if finished.Failure != nil {
-			message += fmt.Sprintf("; the previous data could not be deleted from the first member's volume: %s; to delete it, run %s in the member's pod", finished.Failure.Message, w.FinishCommand)
+			message += fmt.Sprintf("; the previous data could not be deleted from the first member's volume: %s; to delete it, run %s in the member's pod", finished.Failure.Message, w.DeleteOldDataCommand)
 		}
 	}
-	return Decision{Step: step, Outcome: Complete, Reason: "Restored", Message: message}
+	return Decision{StatusStep: step, Outcome: OutcomeComplete, Reason: "Restored", Message: message}
 }
 
 // startRollback starts to roll back the restore.
-func (w *State) startUndo(step v1alpha1.RestoreStepName, why Failure) Decision {
+func (w *State) startRollback(step v1alpha1.RestoreStepName, why Failure) Decision {
 	next := "rolling back to the previous data"
 	if w.Mode == v1alpha1.RestoreNewCluster {
 		next = "deleting the volume unless clients have written to it"
 	}
-	d := decision(WriteMarker, step, why.Reason, "%s; %s", why.Message, next)
-	d.Phase, d.Undo = plan.RestoreStopping, &why
-	d.Unwritten = w.Marker.Phase == plan.RestoreStopping || w.Marker.Phase == plan.RestoreStopped // no member has started since
+	d := newDecision(WriteProgressMarker, step, why.Reason, "%s; %s", why.Message, next)
+	d.MarkerPhase, d.RollbackCause = plan.RestoreStopping, &why
+	d.NoClientWrites = w.ProgressMarker.Phase == plan.RestoreStopping || w.ProgressMarker.Phase == plan.RestoreStopped // no member has started since
 	return d
 }
 
 // planRollback moves the previous data back once the volume is unused. Its Job does nothing if the previous
 // data was never replaced.
-func (w *State) undo() Decision {
+func (w *State) planRollback() Decision {
 	const step = v1alpha1.RestoreStepUndo
-	fill, started := w.Jobs[RestoreVolume]
+	fill, started := w.JobsByKind[RestoreVolumeJob]
 	switch {
-	case w.Marker.Phase != plan.RestoreStopped:
-		return w.wait(step, w.Limits.StopTimeout, "MembersStopping", "Stopping all members to roll back the restore")
+	case w.ProgressMarker.Phase != plan.RestoreStopped:
+		return w.waitDecision(step, w.Timeouts.MemberStopTimeout, "MembersStopping", "Stopping all members to roll back the restore")
 	case started && !fill.Done && !fill.Terminating:
-		d := decision(StopJob, step, w.Marker.Undo.Reason, "Canceling the Job that restores the volume")
-		d.Task = RestoreVolume
+		d := newDecision(StopJob, step, w.ProgressMarker.RollbackCause.Reason, "Canceling the Job that restores the volume")
+		d.JobKind = RestoreVolumeJob
 		return d
 	case fill.Terminating:
-		return w.wait(step, w.Limits.StopTimeout, "JobStopping", "Waiting for the Job that restores the volume to stop")
+		return w.waitDecision(step, w.Timeouts.MemberStopTimeout, "JobStopping", "Waiting for the Job that restores the volume to stop")
 	case w.Mode == v1alpha1.RestoreNewCluster:
-		return w.undoNewCluster()
+		return w.planNewClusterRollback()
 	}
-	undone, d := w.runJob(Undo, step, "Rolling back to the previous data")
+	undone, d := w.runJob(RollbackJob, step, "Rolling back to the previous data")
 	switch {
 	case d != nil:
 		return *d
 	case undone.Failure != nil:
-		return failed(step, Failure{w.Marker.Undo.Reason, fmt.Sprintf("%s; the rollback Job failed; if the first member's volume has "+
-			"a directory data.before-…, it contains the previous data, and data.written-… contains the restored data: %s", w.Marker.Undo.Message, undone.Failure.Message)})
+		return failedDecision(step, Failure{w.ProgressMarker.RollbackCause.Reason, fmt.Sprintf("%s; the rollback Job failed; if the first member's volume has "+
+			"a directory data.before-…, it contains the previous data, and data.written-… contains the restored data: %s", w.ProgressMarker.RollbackCause.Message, undone.Failure.Message)})
 	}
-	message := w.Marker.Undo.Message + "; the cluster is restarting with its previous data"
-	if undone.Message != "" {
-		message += "; " + undone.Message + " in the first member's pod"
+	message := w.ProgressMarker.RollbackCause.Message + "; the cluster is restarting with its previous data"
+	if undone.SuccessMessage != "" {
+		message += "; " + undone.SuccessMessage + " in the first member's pod"
 	}
-	return failed(step, Failure{w.Marker.Undo.Reason, message})
+	return failedDecision(step, Failure{w.ProgressMarker.RollbackCause.Reason, message})
 }
 
 // planNewClusterRollback checks whether clients have written to the restored data of a new cluster. The
 // member may have served while the operator was down, and there is no other copy of those writes.
-func (w *State) undoNewCluster() Decision {
+func (w *State) planNewClusterRollback() Decision {
 	const step = v1alpha1.RestoreStepUndo
-	if w.Marker.Unwritten {
-		return failed(step, *w.Marker.Undo)
+	if w.ProgressMarker.NoClientWrites {
+		return failedDecision(step, *w.ProgressMarker.RollbackCause)
 	}
-	checked, d := w.runJob(Undo, step, "Checking the volume for new writes")
+	checked, d := w.runJob(RollbackJob, step, "Checking the volume for new writes")
 	switch {
-	case d != nil && !(d.Reason == reasonJobBlocked && d.Overdue(w.Now)):
+	case d != nil && !(d.Reason == reasonJobPodNotStarting && d.IsWaitOverdue(w.Now)):
 		return *d
-	case d == nil && checked.Failure == nil && checked.Message == "":
-		out := decision(WriteMarker, step, w.Marker.Undo.Reason, "No client has written to the volume")
-		out.Phase, out.Undo, out.Unwritten = w.Marker.Phase, w.Marker.Undo, true
+	case d == nil && checked.Failure == nil && checked.SuccessMessage == "":
+		out := newDecision(WriteProgressMarker, step, w.ProgressMarker.RollbackCause.Reason, "No client has written to the volume")
+		out.MarkerPhase, out.RollbackCause, out.NoClientWrites = w.ProgressMarker.Phase, w.ProgressMarker.RollbackCause, true
 		return out
 	}
-	message := w.Marker.Undo.Message + "; the first member's volume is kept, because clients may have written to it: inspect it, " +
+	message := w.ProgressMarker.RollbackCause.Message + "; the first member's volume is kept, because clients may have written to it: inspect it, " +
 		"and delete its PVC if the data is not needed"
-	if checked.Message != "" {
-		message += "; " + checked.Message
+	if checked.SuccessMessage != "" {
+		message += "; " + checked.SuccessMessage
 	}
-	return failed(step, Failure{w.Marker.Undo.Reason, message})
+	return failedDecision(step, Failure{w.ProgressMarker.RollbackCause.Reason, message})
 }
 
 // cleanUpFinishedRestore removes everything that the restore has created, once the outcome is in the status.
 // Normal reconciliation of the cluster resumes when the marker is gone. The Jobs must be deleted because
 // their pods, even finished ones, block the deletion of their PVCs.
-func (w *State) cleanUp() Decision {
-	discardPVC := w.Marker != nil && w.Marker.Undo != nil && w.Marker.Unwritten && w.Mode == v1alpha1.RestoreNewCluster
-	if w.Marker != nil && !discardPVC {
-		return decision(RemoveMarker, "", "Finished", "Resuming normal reconciliation of the cluster")
+func (w *State) cleanUpFinishedRestore() Decision {
+	discardPVC := w.ProgressMarker != nil && w.ProgressMarker.RollbackCause != nil && w.ProgressMarker.NoClientWrites && w.Mode == v1alpha1.RestoreNewCluster
+	if w.ProgressMarker != nil && !discardPVC {
+		return newDecision(RemoveProgressMarker, "", "Finished", "Resuming normal reconciliation of the cluster")
 	}
 	terminating := false
-	for _, t := range []Task{Verify, RestoreVolume, Undo, Finish, Load} {
-		switch j, ok := w.Jobs[t]; {
+	for _, t := range []JobKind{VerifyBackupJob, RestoreVolumeJob, RollbackJob, DeleteOldDataJob, LoadKeyspaceJob} {
+		switch j, ok := w.JobsByKind[t]; {
 		case ok && !j.Terminating:
-			d := decision(StopJob, "", "Finished", "Deleting a Job that is no longer needed")
-			d.Task = t
+			d := newDecision(StopJob, "", "Finished", "Deleting a Job that is no longer needed")
+			d.JobKind = t
 			return d
 		case ok:
 			terminating = true
 		}
 	}
 	switch {
-	case terminating, discardPVC && w.PVCTerminating:
-		return decision(Nothing, "", "Ending", "Waiting for the Jobs and the PVC to be deleted")
+	case terminating, discardPVC && w.FirstMemberPVCTerminating:
+		return newDecision(NoAction, "", "Ending", "Waiting for the Jobs and the PVC to be deleted")
 	case discardPVC:
-		return decision(DeletePVC, "", "Failed", "Deleting the PVC that the restore created")
+		return newDecision(DeletePVC, "", "Failed", "Deleting the PVC that the restore created")
 	case w.HasFinalizer:
-		return decision(RemoveFinalizer, "", "Finished", "The restore has finished")
+		return newDecision(RemoveFinalizer, "", "Finished", "The restore has finished")
 	}
 	return Decision{}
 }
 
 // planRestoreDeletion handles a MetaStoreRestore that is deleted before it has finished. The restore is
 // rolled back, unless the cluster is already serving the restored data.
-func (w *State) abandon() Decision {
+func (w *State) planRestoreDeletion() Decision {
 	switch {
-	case w.Mode == v1alpha1.RestoreForceNewCluster && w.Cluster != nil && w.Cluster.RecoveryAllowed && !w.Cluster.Recovering:
-		return decision(RevokeRecovery, "", "Deleted", "The restore was deleted; revoking the permission to force a new cluster")
+	case w.Mode == v1alpha1.RestoreForceNewCluster && w.Cluster != nil && w.Cluster.QuorumRecoveryApproved && !w.Cluster.QuorumRecoveryInProgress:
+		return newDecision(RevokeRecoveryApproval, "", "Deleted", "The restore was deleted; revoking the permission to force a new cluster")
 	case w.keepsRestoredData():
-		return decision(RemoveMarker, "", "Deleted", "The restore was deleted; keeping the restored data, because clients may have written to it")
-	case w.Marker == nil, w.Cluster == nil:
-		return decision(RemoveFinalizer, "", "Deleted", "The restore was deleted")
-	case w.Marker.Phase != plan.RestoreServing && w.Marker.Undo == nil:
-		return w.startUndo(w.Step, Failure{"Deleted", "The restore was deleted before it finished"})
+		return newDecision(RemoveProgressMarker, "", "Deleted", "The restore was deleted; keeping the restored data, because clients may have written to it")
+	case w.ProgressMarker == nil, w.Cluster == nil:
+		return newDecision(RemoveFinalizer, "", "Deleted", "The restore was deleted")
+	case w.ProgressMarker.Phase != plan.RestoreServing && w.ProgressMarker.RollbackCause == nil:
+		return w.startRollback(w.CurrentStep, Failure{"Deleted", "The restore was deleted before it finished"})
 	}
-	return w.proceed()
+	return w.planClusterRestore()
 }
 
 // keepsRestoredData reports whether the restored data is kept when the MetaStoreRestore is deleted. The data
@@ -401,42 +401,42 @@ func (w *State) abandon() Decision {
 func (w *State) keepsRestoredData() bool {
 	c, isNew := w.Cluster, w.Mode == v1alpha1.RestoreNewCluster
 	switch {
-	case w.Marker == nil, w.Marker.Undo != nil:
+	case w.ProgressMarker == nil, w.ProgressMarker.RollbackCause != nil:
 		return false
-	case w.Marker.Served, w.Marker.Phase == plan.RestoreServing, c != nil && c.SeedServed:
+	case w.ProgressMarker.MemberHasServed, w.ProgressMarker.Phase == plan.RestoreServing, c != nil && c.FirstMemberHasServed:
 		return isNew || c == nil
 	}
-	return isNew && w.Marker.Phase == plan.RestoreStarting && (c == nil || c.SeedStartedAt.IsZero())
+	return isNew && w.ProgressMarker.Phase == plan.RestoreStarting && (c == nil || c.FirstMemberStartedAt.IsZero())
 }
 
 // reasonJobPodNotStarting is the condition reason while a Job's pod does not start.
-const reasonJobBlocked = "JobHindered"
+const reasonJobPodNotStarting = "JobHindered"
 
 // runJob creates the Job of the given kind and waits for it. activity describes the task in progress, as in
 // "Verifying the backup". The decision is nil once the Job has finished.
-func (w *State) runJob(t Task, step v1alpha1.RestoreStepName, activity string) (Job, *Decision) {
-	j, ok := w.Jobs[t]
+func (w *State) runJob(t JobKind, step v1alpha1.RestoreStepName, activity string) (JobState, *Decision) {
+	j, ok := w.JobsByKind[t]
 	switch {
 	case !ok:
-		d := decision(StartJob, step, "JobStarts", "%s", activity)
-		d.Task = t
+		d := newDecision(StartJob, step, "JobStarts", "%s", activity)
+		d.JobKind = t
 		return j, &d
 	case !j.Done && j.PodProblem != "" && j.ImageOutdated && !j.Terminating:
-		d := decision(StopJob, step, "ImageChanged", "%s: recreating the Job with the current image, because its pod does not start", activity)
-		d.Task = t
+		d := newDecision(StopJob, step, "ImageChanged", "%s: recreating the Job with the current image, because its pod does not start", activity)
+		d.JobKind = t
 		return j, &d
-	case !j.Done && j.RequestsTooSmall && !j.Terminating:
-		d := decision(StopJob, step, "PodForbidden", "%s: recreating the Job with a member's resource requests, because %s", activity, j.PodProblem)
-		d.Task = t
+	case !j.Done && j.ResourceRequestsTooSmall && !j.Terminating:
+		d := newDecision(StopJob, step, "PodForbidden", "%s: recreating the Job with a member's resource requests, because %s", activity, j.PodProblem)
+		d.JobKind = t
 		return j, &d
 	case !j.Done && j.PodProblem != "":
-		d := w.wait(step, w.Limits.StartTimeout, reasonJobBlocked, "%s is blocked: %s", activity, j.PodProblem)
+		d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, reasonJobPodNotStarting, "%s is blocked: %s", activity, j.PodProblem)
 		return j, &d
-	case !j.Done && j.Waiting:
-		d := w.wait(step, w.Limits.StartTimeout, reasonJobBlocked, "%s: waiting for the Job's pod to start", activity)
+	case !j.Done && j.WaitingForPodStart:
+		d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, reasonJobPodNotStarting, "%s: waiting for the Job's pod to start", activity)
 		return j, &d
 	case !j.Done:
-		d := w.wait(step, w.Limits.JobTimeout, "JobRuns", "%s", activity)
+		d := w.waitDecision(step, w.Timeouts.JobTimeout, "JobRuns", "%s", activity)
 		return j, &d
 	}
 	return j, nil
@@ -444,22 +444,22 @@ func (w *State) runJob(t Task, step v1alpha1.RestoreStepName, activity string) (
 
 // waitDecision returns a wait whose deadline is limit after the step was first reported. A limit of 0 means
 // no deadline.
-func (w *State) wait(step v1alpha1.RestoreStepName, limit time.Duration, reason, format string, args ...any) Decision {
-	d := decision(Nothing, step, reason, format, args...)
+func (w *State) waitDecision(step v1alpha1.RestoreStepName, limit time.Duration, reason, format string, args ...any) Decision {
+	d := newDecision(NoAction, step, reason, format, args...)
 	since := w.Now
-	if w.Step == step && !w.StepStartedAt.IsZero() {
+	if w.CurrentStep == step && !w.StepStartedAt.IsZero() {
 		since = w.StepStartedAt
 	}
 	if limit > 0 {
-		d.Deadline = since.Add(limit)
+		d.WaitDeadline = since.Add(limit)
 	}
 	return d
 }
 
-func decision(a Action, step v1alpha1.RestoreStepName, reason, format string, args ...any) Decision {
-	return Decision{Action: a, Step: step, Reason: reason, Message: fmt.Sprintf(format, args...)}
+func newDecision(a Action, step v1alpha1.RestoreStepName, reason, format string, args ...any) Decision {
+	return Decision{Action: a, StatusStep: step, Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 
-func failed(step v1alpha1.RestoreStepName, f Failure) Decision {
-	return Decision{Step: step, Outcome: Failed, Reason: f.Reason, Message: f.Message}
+func failedDecision(step v1alpha1.RestoreStepName, f Failure) Decision {
+	return Decision{StatusStep: step, Outcome: OutcomeFailed, Reason: f.Reason, Message: f.Message}
 }

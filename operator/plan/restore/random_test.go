@@ -36,11 +36,11 @@ type simulation struct {
 
 func newSimulation(seed uint64) *simulation {
 	r := &simulation{random: rand.New(rand.NewPCG(seed, 0)), disk: &volume{}}
-	r.w = State{Now: epoch, Limits: DefaultLimits(), Name: "r", Mode: v1alpha1.RestoreInPlace, Bump: 10, PVCExists: true, Jobs: map[Task]Job{}}
-	r.w.Cluster = &Cluster{HasServed: true, Revision: 9}
+	r.w = State{Now: epoch, Timeouts: DefaultTimeouts(), Name: "r", Mode: v1alpha1.RestoreInPlace, RevisionBump: 10, FirstMemberPVCExists: true, JobsByKind: map[JobKind]JobState{}}
+	r.w.Cluster = &ClusterState{HasServed: true, Revision: 9}
 	if r.chance(2) {
-		r.w.Mode, r.w.PVCExists, r.disk = v1alpha1.RestoreNewCluster, false, nil
-		r.w.Cluster = &Cluster{BootstrapRestore: "r"}
+		r.w.Mode, r.w.FirstMemberPVCExists, r.disk = v1alpha1.RestoreNewCluster, false, nil
+		r.w.Cluster = &ClusterState{BootstrapRestoreName: "r"}
 	}
 	r.broken, r.w.Cluster.PasswordRejected = r.chance(3), r.chance(3)
 	return r
@@ -51,17 +51,17 @@ func (r *simulation) chance(oneIn int) bool { return r.random.IntN(oneIn) == 0 }
 // advance simulates one step of the cluster, its clients and its users.
 func (r *simulation) advance() {
 	r.w.Now = r.w.Now.Add(time.Duration(r.random.IntN(700)) * time.Second)
-	c, m := r.w.Cluster, r.w.Marker
-	for task, j := range r.w.Jobs {
+	c, m := r.w.Cluster, r.w.ProgressMarker
+	for task, j := range r.w.JobsByKind {
 		if j.Terminating {
-			delete(r.w.Jobs, task)
+			delete(r.w.JobsByKind, task)
 		}
 	}
 	if c == nil {
 		return
 	}
 	if r.chance(20) {
-		clear(r.w.Jobs) // the user cleans up, or deletes the restore in the foreground
+		clear(r.w.JobsByKind) // the user cleans up, or deletes the restore in the foreground
 	}
 	if r.w.Mode == v1alpha1.RestoreNewCluster && r.chance(10) {
 		r.broken = true // possibly after it has served
@@ -72,11 +72,11 @@ func (r *simulation) advance() {
 	if m != nil && (m.Phase == plan.RestoreStarting || m.Phase == plan.RestoreServing) {
 		r.pod = !r.chance(4)
 	}
-	c.SeedStartedAt, c.SeedServed = time.Time{}, false
+	c.FirstMemberStartedAt, c.FirstMemberHasServed = time.Time{}, false
 	if r.pod {
-		c.SeedStartedAt, c.SeedServed = r.w.Now.Add(-time.Duration(r.random.IntN(900))*time.Second), !r.broken
+		c.FirstMemberStartedAt, c.FirstMemberHasServed = r.w.Now.Add(-time.Duration(r.random.IntN(900))*time.Second), !r.broken
 	}
-	if c.SeedServed && r.disk.restored {
+	if c.FirstMemberHasServed && r.disk.restored {
 		r.disk.writes++
 		if m != nil && m.Phase == plan.RestoreStarting && !c.PasswordRejected && r.chance(2) {
 			m.Phase = plan.RestoreServing
@@ -94,48 +94,48 @@ func (r *simulation) advance() {
 
 // execute applies a decision, and describes any data that is lost as a result.
 func (r *simulation) execute(d Decision) string {
-	r.log = append(r.log, fmt.Sprintf("%s %s %s: %s", d.Action, d.Task, d.Outcome, d.Reason))
-	r.w.Finished = r.w.Finished || d.Outcome != InProgress
+	r.log = append(r.log, fmt.Sprintf("%s %s %s: %s", d.Action, d.JobKind, d.Outcome, d.Reason))
+	r.w.Finished = r.w.Finished || d.Outcome != OutcomeInProgress
 	written := r.disk != nil && r.disk.restored && r.disk.writes > 0
 	switch d.Action {
 	case AddFinalizer, RemoveFinalizer:
 		r.w.HasFinalizer = d.Action == AddFinalizer
 	case StartJob:
-		r.w.Jobs[d.Task] = Job{Done: true, Revision: 15}
-		switch d.Task {
-		case RestoreVolume:
+		r.w.JobsByKind[d.JobKind] = JobState{Done: true, DataRevision: 15}
+		switch d.JobKind {
+		case RestoreVolumeJob:
 			*r.disk = volume{restored: true, before: r.w.Mode == v1alpha1.RestoreInPlace}
-		case Undo:
+		case RollbackJob:
 			if r.w.Mode == v1alpha1.RestoreNewCluster && written {
-				r.w.Jobs[d.Task] = Job{Done: true, Message: "what stays"}
+				r.w.JobsByKind[d.JobKind] = JobState{Done: true, SuccessMessage: "what stays"}
 				break
 			}
 			*r.disk = volume{}
 			if written && !r.discardRequested {
 				return "an undo loses what clients have written"
 			}
-		case Finish:
+		case DeleteOldDataJob:
 			if r.disk.before = false; !r.disk.restored {
 				return "the only data are deleted"
 			}
 		}
 	case StopJob:
-		r.w.Jobs[d.Task] = Job{Terminating: true}
+		r.w.JobsByKind[d.JobKind] = JobState{Terminating: true}
 	case CreatePVC:
-		r.w.PVCExists, r.disk = true, &volume{}
-		r.w.Marker = &Marker{Phase: d.Phase, PhaseAt: r.w.Now}
-	case WriteMarker:
-		if r.w.Marker == nil {
-			r.w.Marker = &Marker{RevisionBefore: 9}
+		r.w.FirstMemberPVCExists, r.disk = true, &volume{}
+		r.w.ProgressMarker = &ProgressMarker{Phase: d.MarkerPhase, PhaseStartedAt: r.w.Now}
+	case WriteProgressMarker:
+		if r.w.ProgressMarker == nil {
+			r.w.ProgressMarker = &ProgressMarker{PreRestoreRevision: 9}
 		}
-		r.w.Marker.Phase, r.w.Marker.PhaseAt, r.w.Marker.Undo = d.Phase, r.w.Now, d.Undo
-		r.w.Marker.Unwritten = d.Unwritten
-	case MarkServed:
-		r.w.Marker.Served = true
-	case RemoveMarker:
-		r.w.Marker = nil
+		r.w.ProgressMarker.Phase, r.w.ProgressMarker.PhaseStartedAt, r.w.ProgressMarker.RollbackCause = d.MarkerPhase, r.w.Now, d.RollbackCause
+		r.w.ProgressMarker.NoClientWrites = d.NoClientWrites
+	case MarkMemberServed:
+		r.w.ProgressMarker.MemberHasServed = true
+	case RemoveProgressMarker:
+		r.w.ProgressMarker = nil
 	case DeletePVC:
-		r.w.Marker, r.w.PVCExists, r.disk = nil, false, nil
+		r.w.ProgressMarker, r.w.FirstMemberPVCExists, r.disk = nil, false, nil
 		if written {
 			return "the claim goes with what clients have written"
 		}

@@ -4,11 +4,11 @@ const (
 	// revisionBumpHeadroom covers the revisions that a keyspace reaches between the operator's last
 	// observation and the shutdown of the members. That includes the jump of about a million after a restore
 	// of the keyspace.
-	bumpHeadroom = 100_000_000
+	revisionBumpHeadroom = 100_000_000
 	// maxKeyspaceRevisionLead limits how much further ahead of the backup a keyspace is assumed to be than
 	// the default keyspace. A tenant can import any revision, and must not be able to overflow the bump, or
 	// to push it beyond what spec.revisionBump of a later restore can compensate for.
-	maxKeyspaceLead = 100_000_000_000
+	maxKeyspaceRevisionLead = 100_000_000_000
 )
 
 // inPlaceRevisionBump returns a revision bump that keeps the revision of every other keyspace from going
@@ -18,9 +18,9 @@ const (
 // not fit into a termination message. A bump above the highest current revision is enough for any backup, and
 // also for keyspaces that the backup lacks. That bound is too coarse to reject a restore, so the bump is
 // raised instead. Clients cannot tell the difference, because all earlier revisions count as compacted.
-func (w *State) inPlaceBump(lead int64) int64 {
-	if w.Cluster.KeyspaceRevision == 0 {
-		return w.Bump
+func (w *State) inPlaceRevisionBump(lead int64) int64 {
+	if w.Cluster.HighestKeyspaceRevision == 0 {
+		return w.RevisionBump
 	}
-	return max(w.Bump, min(w.Cluster.KeyspaceRevision, max(lead, 0)+maxKeyspaceLead)+bumpHeadroom)
+	return max(w.RevisionBump, min(w.Cluster.HighestKeyspaceRevision, max(lead, 0)+maxKeyspaceRevisionLead)+revisionBumpHeadroom)
 }

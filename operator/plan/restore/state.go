@@ -17,91 +17,91 @@ import (
 
 // State is the observed state from which Next decides.
 type State struct {
-	Now    time.Time
-	Limits Limits
+	Now      time.Time
+	Timeouts Timeouts
 	// Name and Mode come from the MetaStoreRestore.
 	Name string
 	Mode v1alpha1.RestoreMode
 	// DeleteOldDataCommand is the command that a user can run in the first member's pod to delete the
 	// previous data.
-	FinishCommand string
+	DeleteOldDataCommand string
 	// Deleting is true if the MetaStoreRestore is being deleted, and HasFinalizer if it has the operator's
 	// finalizer.
 	Deleting, HasFinalizer bool
 	// Finished is true if the restore has reached the final state Complete or Failed.
 	Finished bool
 	// RevisionBump is added to the revision of the backup.
-	Bump int64
+	RevisionBump int64
 	// PreRestoreBackupRequested is true if the spec requests a pre-restore backup. PreRestoreBackup is that
 	// backup, or nil if it does not exist yet.
-	BackupFirst bool
-	Backup      *Backup
+	PreRestoreBackupRequested bool
+	PreRestoreBackup          *PreRestoreBackupState
 	// MissingInput, if not nil, describes a missing object that the user has to create.
 	MissingInput *Failure
 	// Cluster is nil if the MetaStoreCluster does not exist.
-	Cluster *Cluster
+	Cluster *ClusterState
 	// Keyspace is the target in mode Keyspace, or nil if it does not exist. KeyspaceNameConfirmed is true if
 	// spec.confirmKeyspaceName is set.
-	Keyspace  *Keyspace
-	Confirmed bool
-	Jobs      map[Task]Job
+	Keyspace              *KeyspaceState
+	KeyspaceNameConfirmed bool
+	JobsByKind            map[JobKind]JobState
 	// FirstMemberPVCExists is true if the first member's PVC exists, and FirstMemberPVCTerminating if that
 	// PVC is being deleted.
-	PVCExists, PVCTerminating bool
+	FirstMemberPVCExists, FirstMemberPVCTerminating bool
 	// ProgressMarker is this restore's marker on the first member's PVC. ConflictingRestoreName names another
 	// restore whose marker is on that PVC, or is empty.
-	Marker       *Marker
-	OtherRestore string
+	ProgressMarker         *ProgressMarker
+	ConflictingRestoreName string
 	// AlreadyApplied is true if the same restore has previously bootstrapped the cluster or keyspace,
 	// replaced its data, or authorized forcing a new cluster.
 	AlreadyApplied bool
 	// CurrentStep is the current step in the status, and StepStartedAt is when it started.
-	Step          v1alpha1.RestoreStepName
+	CurrentStep   v1alpha1.RestoreStepName
 	StepStartedAt time.Time
 }
 
 // Timeouts holds the timeouts that are not configurable in the spec.
-type Limits struct {
+type Timeouts struct {
 	// MissingObjectTimeout is how long a required object may be missing before the restore is reported as
 	// stalled.
-	MissingTimeout time.Duration
+	MissingObjectTimeout time.Duration
 	// MemberStopTimeout is how long the members may take to stop before the restore is reported as stalled.
-	StopTimeout time.Duration
+	MemberStopTimeout time.Duration
 	// MemberStartTimeout is how long the restored member may take to start serving before the restore is
 	// rolled back.
-	ServeTimeout time.Duration
+	MemberStartTimeout time.Duration
 	// JobPodStartTimeout is how long a Job's pod may take to start. If the RestoreVolumeJob misses it, the
 	// restore is rolled back, because the members are stopped while they wait for that Job.
-	StartTimeout time.Duration
+	JobPodStartTimeout time.Duration
 	// JobTimeout is how long one Job may take.
 	JobTimeout time.Duration
 }
 
 // DefaultTimeouts returns the limits used in production.
-func DefaultLimits() Limits {
-	return Limits{
-		MissingTimeout: time.Minute, StopTimeout: 2 * time.Minute,
-		ServeTimeout: 10 * time.Minute, StartTimeout: 5 * time.Minute, JobTimeout: 6 * time.Hour,
+func DefaultTimeouts() Timeouts {
+	return Timeouts{
+		MissingObjectTimeout: time.Minute, MemberStopTimeout: 2 * time.Minute,
+		MemberStartTimeout: 10 * time.Minute, JobPodStartTimeout: 5 * time.Minute, JobTimeout: 6 * time.Hour,
 	}
 }
 
 // ClusterState is the observed state of the MetaStoreCluster.
-type Cluster struct {
+type ClusterState struct {
 	// BootstrapRestoreName is the restore that spec.bootstrap references.
-	BootstrapRestore string
+	BootstrapRestoreName string
 	// HasServed is true if the cluster has ever served requests.
 	HasServed bool
 	// RecreatedOnExistingPVCs is true if PVCs record members, but the MetaStoreCluster's status has never
 	// reported any. The object was recreated, and the members may still start with their data. DataLost is
 	// true if they cannot.
-	HasUnadoptedData, DataLost bool
+	RecreatedOnExistingPVCs, DataLost bool
 	// PVCsTerminating is true if member PVCs are being deleted. They may belong to a previous cluster with
 	// this name.
 	PVCsTerminating              bool
 	Paused, Hibernated, Deleting bool
 	// Available is true if a quorum is serving. ReadyMessage is the message of the cluster's Ready condition.
-	Available bool
-	Message   string
+	Available    bool
+	ReadyMessage string
 	// SpecError explains why the cluster's spec is invalid. It is empty if the spec is valid.
 	SpecError string
 	// PasswordRejected is true if the members reject every root password that the operator knows.
@@ -109,26 +109,26 @@ type Cluster struct {
 	// FirstMemberStartedAt is when the first member's pod got its volume and could start, or zero if there is
 	// no such pod. FirstMemberHasServed is true if that pod is or was ready, so that clients may have written
 	// to it.
-	SeedStartedAt time.Time
-	SeedServed    bool
+	FirstMemberStartedAt time.Time
+	FirstMemberHasServed bool
 	// Revision is the newest revision that the members have reported.
 	Revision int64
 	// HighestKeyspaceRevision is the highest known revision of any non-default keyspace, or 0 if there is
 	// none. KeyspaceRevisionError is why the members have not reported their revisions, or empty if they
 	// have. Both are observed only after the verification and before the first marker is written.
-	KeyspaceRevision      int64
-	KeyspaceRevisionError string
+	HighestKeyspaceRevision int64
+	KeyspaceRevisionError   string
 	// QuorumRecoveryApproved is true if forcing a new cluster from a surviving member is authorized.
 	// QuorumRecoveryInProgress is true while that is in progress, and QuorumRecovered if it has happened
 	// since this restore was created.
-	RecoveryAllowed, Recovering, Recovered bool
+	QuorumRecoveryApproved, QuorumRecoveryInProgress, QuorumRecovered bool
 	// NextRecoveryApprovalValue is the value of AnnotationRecoverQuorum that would authorize the next
 	// recovery.
-	NextPermission string
+	NextRecoveryApprovalValue string
 }
 
 // KeyspaceState is the observed state of the MetaStoreKeyspace to restore.
-type Keyspace struct {
+type KeyspaceState struct {
 	// BootstrapsFromRestore is true if the keyspace's spec.bootstrap references this restore.
 	BootstrapsFromRestore bool
 	// RestoreRecorded is true if the MetaStoreKeyspace lists this restore as applied. The cluster's PVCs are
@@ -136,15 +136,15 @@ type Keyspace struct {
 	RestoreRecorded bool
 	// AcceptsConnections is true if a Job can connect to the keyspace. ReadyMessage is the message of the
 	// keyspace's Ready condition.
-	Usable  bool
-	Message string
+	AcceptsConnections bool
+	ReadyMessage       string
 	// Deleting is true if the MetaStoreKeyspace is being deleted. RecreatedSinceJobStart is true if the Job
 	// was created for a previous MetaStoreKeyspace with this name.
-	Deleting, Recreated bool
+	Deleting, RecreatedSinceJobStart bool
 }
 
 // PreRestoreBackupState is the observed state of the pre-restore backup.
-type Backup struct {
+type PreRestoreBackupState struct {
 	Complete bool
 	// Failure is nil unless the backup has failed.
 	Failure *Failure
@@ -157,67 +157,67 @@ type Failure struct {
 }
 
 // JobKind identifies a restore Job. Its value is the suffix of the Job's name.
-type Task string
+type JobKind string
 
 // The kinds of Jobs that a restore runs.
 const (
-	Verify        Task = "verify"
-	RestoreVolume Task = "fill"
-	Undo          Task = "undo"
-	Finish        Task = "finish"
+	VerifyBackupJob  JobKind = "verify"
+	RestoreVolumeJob JobKind = "fill"
+	RollbackJob      JobKind = "undo"
+	DeleteOldDataJob JobKind = "finish"
 	// LoadKeyspaceJob is the only Job of mode Keyspace.
-	Load Task = "load"
+	LoadKeyspaceJob JobKind = "load"
 )
 
 // JobState is the observed state of a restore Job.
-type Job struct {
+type JobState struct {
 	Done bool
 	// Failure is nil unless the Job has failed permanently.
 	Failure *Failure
 	// SuccessMessage is a note for the user from a successful Job.
-	Message string
+	SuccessMessage string
 	// DataRevision is the revision of the backup for VerifyBackupJob, and otherwise the revision of the
 	// restored data.
-	Revision int64
+	DataRevision int64
 	// WaitingForPodStart is true if no pod of the Job has started. PodProblem is the cause, or empty if
 	// unknown.
-	Waiting    bool
-	PodProblem string
+	WaitingForPodStart bool
+	PodProblem         string
 	// ImageOutdated is true if the Job would be created with a different image now.
 	ImageOutdated bool
 	// ResourceRequestsTooSmall is true if the Job's pod was rejected, but may be admitted with a member's
 	// resource requests.
-	RequestsTooSmall bool
+	ResourceRequestsTooSmall bool
 	// Terminating is true if the Job is being deleted.
 	Terminating bool
 }
 
 // ProgressMarker records the progress of a restore. It is stored as JSON in an annotation on the first
 // member's PVC.
-type Marker struct {
+type ProgressMarker struct {
 	// RestoreName and RestoreUID are the name and the UID of the MetaStoreRestore.
-	Restore string `json:"restore"`
-	UID     string `json:"uid"`
+	RestoreName string `json:"restore"`
+	RestoreUID  string `json:"uid"`
 	// Phase is the current phase of the restore, and PhaseStartedAt is when that phase started.
-	Phase   plan.RestorePhase `json:"phase"`
-	PhaseAt time.Time         `json:"phaseAt"`
+	Phase          plan.RestorePhase `json:"phase"`
+	PhaseStartedAt time.Time         `json:"phaseAt"`
 	// PreRestoreRevision is the highest revision that was seen before the restore.
-	RevisionBefore int64 `json:"above,omitempty"`
+	PreRestoreRevision int64 `json:"above,omitempty"`
 	// RevisionBump replaces the spec's revision bump if keyspaces need a larger one; 0 if they do not.
-	Bump int64 `json:"bump,omitempty"`
+	RevisionBump int64 `json:"bump,omitempty"`
 	// TimeWithRevisionImage is the image of the verification Job, if that image accepts a target time
 	// together with a revision.
-	PinnableImage string `json:"pinnableImage,omitempty"`
+	TimeWithRevisionImage string `json:"pinnableImage,omitempty"`
 	// ClusterToken is the restored cluster's token.
-	Token string `json:"token"`
+	ClusterToken string `json:"token"`
 	// MemberHasServed is true if the restored member has served, perhaps in a pod that no longer exists.
-	Served bool `json:"served,omitempty"`
+	MemberHasServed bool `json:"served,omitempty"`
 	// RollbackCause, if not nil, is why the restore is being rolled back.
-	Undo *Failure `json:"undo,omitempty"`
+	RollbackCause *Failure `json:"undo,omitempty"`
 	// NoClientWrites is true if it is certain that no client has written to the restored data, either from
 	// the phase in which the rollback started or from the rollback Job's check. Only then may the PVC be
 	// deleted.
-	Unwritten bool `json:"unwritten,omitempty"`
+	NoClientWrites bool `json:"unwritten,omitempty"`
 }
 
 // Action is a step that the controller takes. Each is a single idempotent API call. The values appear in
@@ -226,7 +226,7 @@ type Action string
 
 const (
 	// NoAction means that the decision is a wait, or that the restore has finished.
-	Nothing Action = ""
+	NoAction Action = ""
 	// AddFinalizer and RemoveFinalizer change the finalizer of the MetaStoreRestore.
 	AddFinalizer    Action = "Hold"
 	RemoveFinalizer Action = "Release"
@@ -234,52 +234,52 @@ const (
 	StartJob Action = "StartJob"
 	StopJob  Action = "StopJob"
 	// StartPreRestoreBackup creates a MetaStoreBackup of the cluster's current data.
-	StartBackup Action = "StartBackup"
+	StartPreRestoreBackup Action = "StartBackup"
 	// CreatePVC creates the first member's PVC, with a marker in Decision.MarkerPhase.
 	CreatePVC Action = "MakeClaim"
 	// WriteProgressMarker writes a marker with Decision.MarkerPhase, Decision.RollbackCause and
 	// Decision.NoClientWrites. MarkMemberServed records in the marker that the restored member has served.
-	WriteMarker Action = "MarkClaim"
-	MarkServed  Action = "MarkServed"
+	WriteProgressMarker Action = "MarkClaim"
+	MarkMemberServed    Action = "MarkServed"
 	// RemoveProgressMarker removes the marker. DeletePVC deletes the PVC that this restore created.
-	RemoveMarker Action = "EndMark"
-	DeletePVC    Action = "DropClaim"
+	RemoveProgressMarker Action = "EndMark"
+	DeletePVC            Action = "DropClaim"
 	// ApproveQuorumRecovery authorizes forcing a new cluster from a surviving member, and
 	// RevokeRecoveryApproval withdraws that authorization.
-	AllowRecovery  Action = "Allow"
-	RevokeRecovery Action = "Disallow"
+	ApproveQuorumRecovery  Action = "Allow"
+	RevokeRecoveryApproval Action = "Disallow"
 	// RecordKeyspaceRestore records on the MetaStoreKeyspace that this restore was applied.
-	RecordRestore Action = "NoteDone"
+	RecordKeyspaceRestore Action = "NoteDone"
 )
 
 // Outcome is the result of a restore. It is OutcomeInProgress until the restore has finished.
 type Outcome string
 
 const (
-	InProgress Outcome = ""
-	Complete   Outcome = "Complete"
-	Failed     Outcome = "Failed"
+	OutcomeInProgress Outcome = ""
+	OutcomeComplete   Outcome = "Complete"
+	OutcomeFailed     Outcome = "Failed"
 )
 
 // Decision is the result of Next.
 type Decision struct {
-	Action Action
-	Task   Task
-	Phase  plan.RestorePhase
-	Undo   *Failure
+	Action        Action
+	JobKind       JobKind
+	MarkerPhase   plan.RestorePhase
+	RollbackCause *Failure
 	// NoClientWrites is written to every marker, and RevisionBump to the first one.
-	Unwritten bool
-	Bump      int64
+	NoClientWrites bool
+	RevisionBump   int64
 	// StatusStep is the step to report in the status, or empty if the status does not change.
-	Step    v1alpha1.RestoreStepName
-	Outcome Outcome
+	StatusStep v1alpha1.RestoreStepName
+	Outcome    Outcome
 	// Reason and Message are used in conditions and events.
 	Reason, Message string
 	// WaitDeadline is when a wait becomes overdue, or zero if it has no deadline.
-	Deadline time.Time
+	WaitDeadline time.Time
 }
 
 // IsWaitOverdue reports whether the decision is a wait whose deadline has passed.
-func (d Decision) Overdue(now time.Time) bool {
-	return d.Action == Nothing && !d.Deadline.IsZero() && !now.Before(d.Deadline)
+func (d Decision) IsWaitOverdue(now time.Time) bool {
+	return d.Action == NoAction && !d.WaitDeadline.IsZero() && !now.Before(d.WaitDeadline)
 }

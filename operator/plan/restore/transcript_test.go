@@ -30,33 +30,33 @@ func TestTranscripts(t *testing.T) {
 func render(w State, d Decision) string {
 	what := string(d.Action)
 	switch {
-	case d.Outcome != InProgress:
+	case d.Outcome != OutcomeInProgress:
 		what = "ends " + string(d.Outcome)
-	case d.Overdue(w.Now):
+	case d.IsWaitOverdue(w.Now):
 		what = "wait, overdue"
-	case d.Action == Nothing && !d.Deadline.IsZero():
-		what = "wait " + d.Deadline.Sub(w.Now).String()
-	case d.Action == Nothing && d.Reason != "":
+	case d.Action == NoAction && !d.WaitDeadline.IsZero():
+		what = "wait " + d.WaitDeadline.Sub(w.Now).String()
+	case d.Action == NoAction && d.Reason != "":
 		what = "wait"
-	case d.Action == Nothing:
+	case d.Action == NoAction:
 		return "nothing"
 	}
-	if d.Task != "" {
-		what += " " + string(d.Task)
+	if d.JobKind != "" {
+		what += " " + string(d.JobKind)
 	}
-	if d.Phase != "" {
-		what += " phase=" + string(d.Phase)
+	if d.MarkerPhase != "" {
+		what += " phase=" + string(d.MarkerPhase)
 	}
-	if d.Undo != nil {
-		what += " undo=" + d.Undo.Reason
+	if d.RollbackCause != nil {
+		what += " undo=" + d.RollbackCause.Reason
 	}
-	if d.Unwritten {
+	if d.NoClientWrites {
 		what += " unwritten"
 	}
-	if d.Bump != 0 {
-		what += fmt.Sprint(" bump=", d.Bump)
+	if d.RevisionBump != 0 {
+		what += fmt.Sprint(" bump=", d.RevisionBump)
 	}
-	step := string(d.Step)
+	step := string(d.StatusStep)
 	if step == "" {
 		step = "-"
 	}
@@ -76,7 +76,7 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 //	keyspace [awaits] [usable] [deleting] [new] | confirmed
 //	job verify|fill|undo|finish|load running|hindered [outdated] [small]|ending|failed=REASON|revision=10|kept
 func parse(text string) (State, error) {
-	w := State{Now: epoch, Limits: DefaultLimits(), Name: "r", FinishCommand: "metastore backup finish ...", HasFinalizer: true, Jobs: map[Task]Job{}}
+	w := State{Now: epoch, Timeouts: DefaultTimeouts(), Name: "r", DeleteOldDataCommand: "metastore backup finish ...", HasFinalizer: true, JobsByKind: map[JobKind]JobState{}}
 	for _, line := range strings.Split(text, "\n") {
 		if strings.HasPrefix(line, "#") {
 			continue
@@ -98,7 +98,7 @@ func parseLine(w *State, words []string, values map[string]string) error {
 	has := func(k string) bool { _, ok := values[k]; return ok }
 	switch words[0] {
 	case "mode":
-		w.Mode, w.Bump, w.BackupFirst = v1alpha1.RestoreMode(words[1]), number(values["bump"]), has("backup")
+		w.Mode, w.RevisionBump, w.PreRestoreBackupRequested = v1alpha1.RestoreMode(words[1]), number(values["bump"]), has("backup")
 	case "deleting":
 		w.Deleting = true
 	case "free":
@@ -106,55 +106,55 @@ func parseLine(w *State, words []string, values map[string]string) error {
 	case "finished":
 		w.Finished = true
 	case "at":
-		w.Step, w.StepStartedAt = v1alpha1.RestoreStepName(words[1]), ago(values["since"])
+		w.CurrentStep, w.StepStartedAt = v1alpha1.RestoreStepName(words[1]), ago(values["since"])
 	case "cluster":
-		w.Cluster = &Cluster{
-			BootstrapRestore: values["begins-with"], HasServed: has("begun"), Paused: has("paused"), Hibernated: has("hibernated"),
-			Deleting: has("deleting"), Available: has("available"), Message: "how it is", Revision: number(values["revision"]),
-			RecoveryAllowed: has("confirmed"), NextPermission: "store/2", Recovering: has("recovering"), Recovered: has("recovered"), PasswordRejected: has("locked"), SeedServed: has("served"),
-			HasUnadoptedData: has("unreported"), DataLost: has("lost"), PVCsTerminating: has("ending"), SpecError: values["invalid"],
-			KeyspaceRevision: number(values["keyspace-revision"]), KeyspaceRevisionError: values["keyspaces-unknown"],
+		w.Cluster = &ClusterState{
+			BootstrapRestoreName: values["begins-with"], HasServed: has("begun"), Paused: has("paused"), Hibernated: has("hibernated"),
+			Deleting: has("deleting"), Available: has("available"), ReadyMessage: "how it is", Revision: number(values["revision"]),
+			QuorumRecoveryApproved: has("confirmed"), NextRecoveryApprovalValue: "store/2", QuorumRecoveryInProgress: has("recovering"), QuorumRecovered: has("recovered"), PasswordRejected: has("locked"), FirstMemberHasServed: has("served"),
+			RecreatedOnExistingPVCs: has("unreported"), DataLost: has("lost"), PVCsTerminating: has("ending"), SpecError: values["invalid"],
+			HighestKeyspaceRevision: number(values["keyspace-revision"]), KeyspaceRevisionError: values["keyspaces-unknown"],
 		}
 		if has("started") {
-			w.Cluster.SeedStartedAt = ago(values["started"])
+			w.Cluster.FirstMemberStartedAt = ago(values["started"])
 		}
 	case "keyspace":
-		w.Keyspace = &Keyspace{BootstrapsFromRestore: has("awaits"), RestoreRecorded: has("noted"), Usable: has("usable"), Deleting: has("deleting"), Recreated: has("new"), Message: "how it is"}
+		w.Keyspace = &KeyspaceState{BootstrapsFromRestore: has("awaits"), RestoreRecorded: has("noted"), AcceptsConnections: has("usable"), Deleting: has("deleting"), RecreatedSinceJobStart: has("new"), ReadyMessage: "how it is"}
 	case "confirmed":
-		w.Confirmed = true
+		w.KeyspaceNameConfirmed = true
 	case "backup":
-		w.Backup = &Backup{Complete: has("complete")}
+		w.PreRestoreBackup = &PreRestoreBackupState{Complete: has("complete")}
 		if has("failed") {
-			w.Backup.Failure = &Failure{"Unreachable", "why"}
+			w.PreRestoreBackup.Failure = &Failure{"Unreachable", "why"}
 		}
 	case "missing":
 		w.MissingInput = &Failure{words[1], "what to bring"}
 	case "carried-out":
 		w.AlreadyApplied = true
 	case "other":
-		w.OtherRestore = words[1]
+		w.ConflictingRestoreName = words[1]
 	case "claim":
-		w.PVCExists, w.PVCTerminating = true, has("ending")
+		w.FirstMemberPVCExists, w.FirstMemberPVCTerminating = true, has("ending")
 	case "mark":
-		w.PVCExists = true
-		w.Marker = &Marker{Restore: "r", Phase: plan.RestorePhase(values["phase"]), PhaseAt: ago(values["since"]), RevisionBefore: number(values["above"])}
-		w.Marker.Served, w.Marker.Unwritten = has("served"), has("unwritten")
+		w.FirstMemberPVCExists = true
+		w.ProgressMarker = &ProgressMarker{RestoreName: "r", Phase: plan.RestorePhase(values["phase"]), PhaseStartedAt: ago(values["since"]), PreRestoreRevision: number(values["above"])}
+		w.ProgressMarker.MemberHasServed, w.ProgressMarker.NoClientWrites = has("served"), has("unwritten")
 		if has("undo") {
-			w.Marker.Undo = &Failure{values["undo"], "why"}
+			w.ProgressMarker.RollbackCause = &Failure{values["undo"], "why"}
 		}
 	case "job":
-		j := Job{Done: !has("running") && !has("ending"), Revision: number(values["revision"]), Terminating: has("ending")}
+		j := JobState{Done: !has("running") && !has("ending"), DataRevision: number(values["revision"]), Terminating: has("ending")}
 		if has("hindered") {
-			j.Done, j.Waiting, j.PodProblem = false, true, "why its pod does not run"
+			j.Done, j.WaitingForPodStart, j.PodProblem = false, true, "why its pod does not run"
 		}
-		j.ImageOutdated, j.RequestsTooSmall = has("outdated"), has("small")
+		j.ImageOutdated, j.ResourceRequestsTooSmall = has("outdated"), has("small")
 		if has("failed") {
 			j.Failure = &Failure{values["failed"], "why"}
 		}
 		if has("kept") {
-			j.Message = "what stays; to delete it, run a command"
+			j.SuccessMessage = "what stays; to delete it, run a command"
 		}
-		w.Jobs[Task(words[1])] = j
+		w.JobsByKind[JobKind(words[1])] = j
 	default:
 		return fmt.Errorf("no such line")
 	}

@@ -13,17 +13,17 @@ import (
 // Finding is a problem with the cluster and the recommended remedy.
 type Finding struct {
 	Cause, Remedy string
-	// Command holds the kubectl arguments that apply the remedy, to be run in Namespace. It is nil if there
+	// KubectlArgs holds the kubectl arguments that apply the remedy, to be run in Namespace. It is nil if there
 	// is no such command.
-	Command   []string
-	Namespace string
-	// needsResources is set if a member needs more memory or a larger volume.
-	needsResources bool
+	KubectlArgs []string
+	Namespace   string
+	// needsMoreMemoryOrDisk is set if a member needs more memory or a larger volume.
+	needsMoreMemoryOrDisk bool
 }
 
 // Diagnose returns all findings, the most urgent first. It returns none if no action is needed.
 func Diagnose(f *Facts) []Finding {
-	all := slices.Concat(f.operatorFindings(), f.stateFindings(), f.podFindings(), f.conditionFindings(), f.keyspaceFindings(), f.backupFindings())
+	all := slices.Concat(f.operatorFindings(), f.reconcileStateFindings(), f.podFindings(), f.conditionFindings(), f.keyspaceFindings(), f.backupFindings())
 	var out []Finding
 	for _, finding := range all {
 		if finding.Namespace == "" {
@@ -36,70 +36,70 @@ func Diagnose(f *Facts) []Finding {
 	return out
 }
 
-// pluginCommand returns the kubectl arguments that run a plugin subcommand on the cluster.
-func (f *Facts) pluginCommand(command string, args ...string) []string {
+// pluginCommandArgs returns the kubectl arguments that run a plugin subcommand on the cluster.
+func (f *Facts) pluginCommandArgs(command string, args ...string) []string {
 	return append([]string{"metastore", command, f.Cluster.Name}, args...)
 }
 
 func (f *Facts) editSpecFinding(cause string) Finding {
-	return Finding{Cause: cause, Remedy: "Edit the cluster's spec to fix the cause.", Command: []string{"edit", "metastorecluster", f.Cluster.Name}}
+	return Finding{Cause: cause, Remedy: "Edit the cluster's spec to fix the cause.", KubectlArgs: []string{"edit", "metastorecluster", f.Cluster.Name}}
 }
 
 func (f *Facts) operatorFindings() []Finding {
 	const consequence = ", so failures are not repaired and this status may be stale"
 	switch {
-	case f.OperatorDown() && len(f.Operators) > 0:
-		d := f.Operators[0]
+	case f.IsOperatorDown() && len(f.OperatorDeployments) > 0:
+		d := f.OperatorDeployments[0]
 		out := Finding{
 			Cause: "no pod of operator " + d.Name + " is ready" + consequence, Remedy: "Find out why the operator is not running.",
-			Command: []string{"describe", "pods", "--selector=" + metav1.FormatLabelSelector(d.Spec.Selector)}, Namespace: d.Namespace,
+			KubectlArgs: []string{"describe", "pods", "--selector=" + metav1.FormatLabelSelector(d.Spec.Selector)}, Namespace: d.Namespace,
 		}
 		if d.Spec.Replicas != nil && *d.Spec.Replicas == 0 {
-			out.Remedy, out.Command = "Scale the operator back up.", []string{"scale", "deployment", d.Name, "--replicas=1"}
+			out.Remedy, out.KubectlArgs = "Scale the operator back up.", []string{"scale", "deployment", d.Name, "--replicas=1"}
 		}
 		return []Finding{out}
-	case f.OperatorDown():
+	case f.IsOperatorDown():
 		return []Finding{{Cause: "no operator is watching this namespace" + consequence, Remedy: "Install the operator."}}
 	case f.Cluster.Status.ObservedGeneration != f.Cluster.Generation && f.Condition(v1alpha1.ConditionReady).ObservedGeneration != f.Cluster.Generation:
 		return []Finding{{
 			Cause: "the operator has not observed the latest spec yet", Remedy: "Wait a few seconds. If this persists, check the operator's log.",
-			Command: f.pluginCommand("logs", "--operator"),
+			KubectlArgs: f.pluginCommandArgs("logs", "--operator"),
 		}}
 	}
 	return nil
 }
 
-// stateFindings explains why the cluster does not match its spec.
-func (f *Facts) stateFindings() []Finding {
+// reconcileStateFindings explains why the cluster does not match its spec.
+func (f *Facts) reconcileStateFindings() []Finding {
 	ready, stalled := f.Condition(v1alpha1.ConditionReady), f.Condition(v1alpha1.ConditionStalled)
 	restore := f.RunningRestore()
 	switch {
 	case f.Cluster.Spec.Paused:
-		return []Finding{{Cause: "the cluster is paused, so the operator makes no changes or repairs", Remedy: "Resume reconciliation.", Command: f.pluginCommand("resume")}}
+		return []Finding{{Cause: "the cluster is paused, so the operator makes no changes or repairs", Remedy: "Resume reconciliation.", KubectlArgs: f.pluginCommandArgs("resume")}}
 	case restore != nil && f.Cluster.Spec.Hibernated:
 		return []Finding{{
 			Cause: "the cluster is hibernated, and restore " + restore.Name + " will start when it is resumed", Remedy: "If you do not want that restore, delete it first.",
-			Command: []string{"describe", "metastorerestore", restore.Name},
+			KubectlArgs: []string{"describe", "metastorerestore", restore.Name},
 		}}
 	case restore != nil:
 		return []Finding{runningRestoreFinding(restore)}
 	case f.Cluster.Spec.Hibernated:
-		return []Finding{{Cause: "the cluster is hibernated, so no member is running", Remedy: "Resume the cluster.", Command: f.pluginCommand("resume")}}
+		return []Finding{{Cause: "the cluster is hibernated, so no member is running", Remedy: "Resume the cluster.", KubectlArgs: f.pluginCommandArgs("resume")}}
 	case stalled.Status == metav1.ConditionTrue:
 		return []Finding{f.stalledFinding(stalled)}
 	case ready.Status == "" || ready.Status == metav1.ConditionTrue:
 		return nil
-	case ready.Reason == plan.ReasonQuorumLost && f.operation().Type != v1alpha1.OperationRecover:
+	case ready.Reason == plan.ReasonQuorumLost && f.currentOperation().Type != v1alpha1.OperationRecover:
 		return []Finding{f.quorumLostFinding(ready.Message)}
 	case ready.Reason == plan.ReasonVolumeFull:
-		return []Finding{f.volumeFullFinding(ready.Message, f.operation().Member)}
-	case f.operation().Type != v1alpha1.OperationReplace && f.operation().Type != v1alpha1.OperationRecover && len(f.podFindings()) > 0:
+		return []Finding{f.volumeFullFinding(ready.Message, f.currentOperation().Member)}
+	case f.currentOperation().Type != v1alpha1.OperationReplace && f.currentOperation().Type != v1alpha1.OperationRecover && len(f.podFindings()) > 0:
 		return nil // waiting will not fix these pods; podFindings reports them
 	case f.awaitsPodDeletion():
 		return []Finding{{
 			Cause: ready.Message + ", and spec.update.strategy is OnDelete", Remedy: "Delete the outdated pods one at a time, waiting " +
 				"for each replacement to become ready.",
-			Command: []string{"get", "pods", "--selector=" + f.Cluster.Status.Selector, "--label-columns=controller-revision-hash"},
+			KubectlArgs: []string{"get", "pods", "--selector=" + f.Cluster.Status.Selector, "--label-columns=controller-revision-hash"},
 		}}
 	case !f.isConditionTrue(v1alpha1.ConditionReconciling):
 		return []Finding{f.describeClusterFinding(ready.Message)}
@@ -113,7 +113,7 @@ func (f *Facts) awaitsPodDeletion() bool {
 	return u != nil && u.Strategy == v1alpha1.UpdateOnDelete && !f.isConditionTrue(v1alpha1.ConditionUpToDate) && !f.isConditionTrue(v1alpha1.ConditionReconciling)
 }
 
-func (f *Facts) operation() v1alpha1.OperationStatus {
+func (f *Facts) currentOperation() v1alpha1.OperationStatus {
 	if o := f.Cluster.Status.Operation; o != nil {
 		return *o
 	}
@@ -121,13 +121,13 @@ func (f *Facts) operation() v1alpha1.OperationStatus {
 }
 
 func runningRestoreFinding(r *v1alpha1.MetaStoreRestore) Finding {
-	if c := Condition(r.Status.Conditions, v1alpha1.ConditionStalled); c.Status == metav1.ConditionTrue {
+	if c := FindCondition(r.Status.Conditions, v1alpha1.ConditionStalled); c.Status == metav1.ConditionTrue {
 		return Finding{
 			Cause: fmt.Sprintf("restore %s is stalled: %s", r.Name, c.Message), Remedy: "Fix the cause, or delete the restore to cancel it.",
-			Command: []string{"describe", "metastorerestore", r.Name},
+			KubectlArgs: []string{"describe", "metastorerestore", r.Name},
 		}
 	}
-	return Finding{Cause: fmt.Sprintf("restore %s is in progress: %s", r.Name, Condition(r.Status.Conditions, v1alpha1.ConditionReady).Message), Remedy: "Wait for the restore to finish."}
+	return Finding{Cause: fmt.Sprintf("restore %s is in progress: %s", r.Name, FindCondition(r.Status.Conditions, v1alpha1.ConditionReady).Message), Remedy: "Wait for the restore to finish."}
 }
 
 // stalledFinding returns the remedy for a problem that the operator cannot fix by itself.
@@ -135,27 +135,27 @@ func (f *Facts) stalledFinding(c metav1.Condition) Finding {
 	switch c.Reason {
 	case plan.ReasonQuorumLost:
 		return f.quorumLostFinding(c.Message)
-	case plan.ReasonDataGone, plan.ReasonDataForeign, plan.ReasonDataCorrupt, plan.ReasonVolumeLost, plan.ReasonNodeLost:
+	case plan.ReasonDataDirEmpty, plan.ReasonDataDirMismatch, plan.ReasonDataCorrupt, plan.ReasonVolumeLost, plan.ReasonNodeLost:
 		return f.dataLostFinding(c)
 	case plan.ReasonNoSpace:
 		return f.quotaExceededFinding(c.Message)
 	case plan.ReasonVolumeFull:
-		return f.volumeFullFinding(c.Message, f.operation().Member)
-	case plan.ReasonForeignMember:
-		return f.foreignMemberFinding(c.Message)
+		return f.volumeFullFinding(c.Message, f.currentOperation().Member)
+	case plan.ReasonUnmanagedMember:
+		return f.memberWithoutPodFinding(c.Message)
 	case plan.ReasonMemberStarting, plan.ReasonMemberUnhealthy:
 		if pods := f.podFindings(); len(pods) > 0 {
 			return pods[0]
 		}
-		return Finding{Cause: c.Message, Remedy: "Check the members' logs.", Command: f.pluginCommand("logs")}
-	case plan.ReasonConfigInvalid, plan.ReasonFormatTooNew, plan.ReasonStorageClassMissing:
+		return Finding{Cause: c.Message, Remedy: "Check the members' logs.", KubectlArgs: f.pluginCommandArgs("logs")}
+	case plan.ReasonConfigInvalid, plan.ReasonDataFormatTooNew, plan.ReasonStorageClassMissing:
 		return f.editSpecFinding(c.Message)
 	}
 	return f.describeClusterFinding(c.Message)
 }
 
 func (f *Facts) describeClusterFinding(cause string) Finding {
-	return Finding{Cause: cause, Remedy: "Fix the cause. The cluster's events may have more details.", Command: []string{"describe", "metastorecluster", f.Cluster.Name}}
+	return Finding{Cause: cause, Remedy: "Fix the cause. The cluster's events may have more details.", KubectlArgs: []string{"describe", "metastorecluster", f.Cluster.Name}}
 }
 
 // conditionFindings reports the problems that can exist while the cluster is Ready.

@@ -19,7 +19,7 @@ import (
 type change func(*Facts)
 
 func healthy() *Facts {
-	f := &Facts{OperatorsKnown: true, Cluster: &v1alpha1.MetaStoreCluster{
+	f := &Facts{IsOperatorListComplete: true, Cluster: &v1alpha1.MetaStoreCluster{
 		ObjectMeta: metav1.ObjectMeta{Name: "store", Namespace: "team"},
 		Spec: v1alpha1.MetaStoreClusterSpec{
 			Replicas: 3, Engine: v1alpha1.EngineRocksDB, Storage: v1alpha1.StorageSpec{Size: resource.MustParse("10Gi")},
@@ -30,7 +30,7 @@ func healthy() *Facts {
 			Members: []v1alpha1.MemberStatus{{Name: "store-0", ID: "a0", Version: "0.2.0"}, {Name: "store-1", ID: "a1"}},
 		},
 	}}
-	f.Operators = []appsv1.Deployment{{ObjectMeta: metav1.ObjectMeta{Name: "operator", Namespace: "system"}, Status: appsv1.DeploymentStatus{ReadyReplicas: 1}}}
+	f.OperatorDeployments = []appsv1.Deployment{{ObjectMeta: metav1.ObjectMeta{Name: "operator", Namespace: "system"}, Status: appsv1.DeploymentStatus{ReadyReplicas: 1}}}
 	for _, name := range []string{v1alpha1.ConditionReady, v1alpha1.ConditionAvailable, v1alpha1.ConditionUpToDate} {
 		set(name, metav1.ConditionTrue, "Fine")(f)
 	}
@@ -70,7 +70,7 @@ func withOperation(operation v1alpha1.OperationType, member string) change {
 
 func withTerminatedPod(code int32, reason string) change {
 	return func(f *Facts) {
-		f.Pods = append(f.Pods, corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "store-1"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{
+		f.MemberPods = append(f.MemberPods, corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "store-1"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{
 			Name: "metastore", Resources: corev1.ResourceRequirements{Limits: f.Cluster.Spec.Resources.Limits},
 		}}}, Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{
 			Name: "metastore", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}},
@@ -82,7 +82,7 @@ func withTerminatedPod(code int32, reason string) change {
 // withPVC adds the PVC of the terminated pod, last modified on the given day.
 func withPVC(changed int) change {
 	return func(f *Facts) {
-		f.PVCs = []corev1.PersistentVolumeClaim{{
+		f.MemberPVCs = []corev1.PersistentVolumeClaim{{
 			ObjectMeta: metav1.ObjectMeta{Name: "data-store-1", ManagedFields: []metav1.ManagedFieldsEntry{{Time: new(day(changed))}}},
 			Status:     corev1.PersistentVolumeClaimStatus{Capacity: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("10Gi")}},
 		}}
@@ -102,7 +102,7 @@ func backup(name, clusterID string, made int) change {
 
 func withArchiveUntil(n int) change {
 	return func(f *Facts) {
-		f.Schedules = []v1alpha1.MetaStoreBackupSchedule{{
+		f.BackupSchedules = []v1alpha1.MetaStoreBackupSchedule{{
 			ObjectMeta: metav1.ObjectMeta{Name: "nightly", ResourceVersion: "7"}, Status: v1alpha1.MetaStoreBackupScheduleStatus{Changes: &v1alpha1.ChangesStatus{Until: new(day(n))}},
 		}}
 	}
@@ -138,10 +138,12 @@ func TestNextStep(t *testing.T) {
 		"paused":          {all(lost, func(f *Facts) { f.Cluster.Spec.Paused = true }), "team: metastore resume store"},
 		"hibernated":      {all(notReady(plan.ReasonHibernated), func(f *Facts) { f.Cluster.Spec.Hibernated = true }), "team: metastore resume store"},
 
-		"no operator":      {all(lost, func(f *Facts) { f.Operators = nil }), "Install the operator"},
-		"unseen operator":  {func(f *Facts) { f.Operators, f.OperatorsKnown = nil, false }, ""},
-		"stopped operator": {func(f *Facts) { f.Operators[0].Status.ReadyReplicas, f.Operators[0].Spec.Replicas = 0, new(int32(0)) }, "system: scale deployment operator --replicas=1"},
-		"unseen spec":      {all(stalled(plan.ReasonNoSpace), func(f *Facts) { f.Cluster.Generation++ }), "team: metastore logs store --operator"},
+		"no operator":     {all(lost, func(f *Facts) { f.OperatorDeployments = nil }), "Install the operator"},
+		"unseen operator": {func(f *Facts) { f.OperatorDeployments, f.IsOperatorListComplete = nil, false }, ""},
+		"stopped operator": {func(f *Facts) {
+			f.OperatorDeployments[0].Status.ReadyReplicas, f.OperatorDeployments[0].Spec.Replicas = 0, new(int32(0))
+		}, "system: scale deployment operator --replicas=1"},
+		"unseen spec": {all(stalled(plan.ReasonNoSpace), func(f *Facts) { f.Cluster.Generation++ }), "team: metastore logs store --operator"},
 
 		"roll":           {all(notReady("Restarting"), withOperation(v1alpha1.OperationRoll, "store-1")), "Wait"},
 		"nobody at work": {notReady("SettingsDiffer"), "team: describe metastorecluster store"},
@@ -153,7 +155,7 @@ func TestNextStep(t *testing.T) {
 		"stuck replacement":     {damaged, "team: describe metastorecluster store"},
 		"crash":                 {all(notReady(plan.ReasonMemberUnhealthy), withTerminatedPod(1, "Error")), "team: metastore logs store --member=store-1"},
 		"out of memory":         {all(notReady(plan.ReasonMemberUnhealthy), withTerminatedPod(137, "OOMKilled")), "team: metastore grow store --memory=8Gi"},
-		"foreign member":        {all(stalled(plan.ReasonForeignMember), func(f *Facts) { f.ForeignMembers = []string{"ff"} }), "team: metastore ctl store -- member remove ff"},
+		"foreign member":        {all(stalled(plan.ReasonUnmanagedMember), func(f *Facts) { f.MemberIDsWithoutPod = []string{"ff"} }), "team: metastore ctl store -- member remove ff"},
 
 		"all volumes full":                     {all(silent, withTerminatedPod(9, ""), withPVC(1)), "team: metastore grow store --size=20Gi"},
 		"all out of memory":                    {all(silent, withTerminatedPod(137, "OOMKilled")), "team: metastore grow store --memory=8Gi"},
@@ -169,7 +171,7 @@ func TestNextStep(t *testing.T) {
 		"all lost, older changes":              {all(allLost, backup("b", "abc", 2), withArchiveUntil(1)), "team: metastore restore store --backup=b --backup-first=false"},
 		"all lost, foreign backups":            {all(allLost, backup("b", "def", 1)), "team: metastore restore store"},
 		"all lost, no backup":                  {allLost, "No backup"},
-		"the only member lost":                 {all(stalled(plan.ReasonDataGone), down(plan.ReasonDataLost), left(1, 1, ""), manual, backup("b", "abc", 1)), "team: metastore restore store --backup=b --backup-first=false"},
+		"the only member lost":                 {all(stalled(plan.ReasonDataDirEmpty), down(plan.ReasonDataLost), left(1, 1, ""), manual, backup("b", "abc", 1)), "team: metastore restore store --backup=b --backup-first=false"},
 		"a restore is already there":           {all(allLost, backup("b", "abc", 1), func(f *Facts) { f.Restores = make([]v1alpha1.MetaStoreRestore, 1) }), "Wait"},
 
 		"quota":                 {stalled(plan.ReasonNoSpace), "team: metastore grow store --quota=4Gi"},
@@ -194,7 +196,7 @@ func TestNextStep(t *testing.T) {
 		c.change(f)
 		got, isStep := "", false
 		if found := Diagnose(f); len(found) > 0 {
-			got, isStep = found[0].Namespace+": "+strings.Join(found[0].Command, " "), found[0].Command == nil
+			got, isStep = found[0].Namespace+": "+strings.Join(found[0].KubectlArgs, " "), found[0].KubectlArgs == nil
 			if isStep {
 				got = found[0].Remedy
 			}

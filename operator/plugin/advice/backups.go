@@ -17,15 +17,15 @@ func (f *Facts) backupFindings() (all []Finding) {
 	if c := f.Condition(v1alpha1.ConditionBackupCurrent); c.Status == metav1.ConditionFalse {
 		all = append(all, f.overdueBackupFinding(c))
 	}
-	for _, s := range f.Schedules {
-		if c := Condition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent); c.Status == metav1.ConditionFalse && !s.Spec.Suspend {
-			all = append(all, Finding{Cause: fmt.Sprintf("schedule %s: %s", s.Name, c.Message), Remedy: "Check the archiver's log.", Command: f.pluginCommand("logs", "--backups")})
+	for _, s := range f.BackupSchedules {
+		if c := FindCondition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent); c.Status == metav1.ConditionFalse && !s.Spec.Suspend {
+			all = append(all, Finding{Cause: fmt.Sprintf("schedule %s: %s", s.Name, c.Message), Remedy: "Check the archiver's log.", KubectlArgs: f.pluginCommandArgs("logs", "--backups")})
 		}
 	}
-	if f.Cluster.Status.LastBackup == nil && len(f.Schedules) == 0 && len(f.CompleteBackups()) == 0 && f.isConditionTrue(v1alpha1.ConditionReady) {
+	if f.Cluster.Status.LastBackup == nil && len(f.BackupSchedules) == 0 && len(f.CompleteBackups()) == 0 && f.isConditionTrue(v1alpha1.ConditionReady) {
 		all = append(all, Finding{
 			Cause: "the cluster has no backup", Remedy: "Create a backup. This command also creates a PVC for it.",
-			Command: f.pluginCommand("backup", "--claim="+f.Cluster.Name+"-backups", "--claim-size="+f.Cluster.Spec.Storage.Size.String()),
+			KubectlArgs: f.pluginCommandArgs("backup", "--claim="+f.Cluster.Name+"-backups", "--claim-size="+f.Cluster.Spec.Storage.Size.String()),
 		})
 	}
 	return all
@@ -35,18 +35,18 @@ func (f *Facts) backupFindings() (all []Finding) {
 // the BackupCurrent condition.
 func (f *Facts) overdueBackupFinding(c metav1.Condition) Finding {
 	words := strings.FieldsFunc(c.Message, func(r rune) bool { return strings.ContainsRune(" ,;:", r) })
-	i := slices.IndexFunc(f.Schedules, func(s v1alpha1.MetaStoreBackupSchedule) bool {
-		return len(f.Schedules) == 1 || slices.Contains(words, s.Name)
+	i := slices.IndexFunc(f.BackupSchedules, func(s v1alpha1.MetaStoreBackupSchedule) bool {
+		return len(f.BackupSchedules) == 1 || slices.Contains(words, s.Name)
 	})
 	if i < 0 {
-		return Finding{Cause: c.Message, Remedy: "Check the backup schedules.", Command: []string{"get", "metastorebackupschedules"}}
+		return Finding{Cause: c.Message, Remedy: "Check the backup schedules.", KubectlArgs: []string{"get", "metastorebackupschedules"}}
 	}
-	s := f.Schedules[i]
+	s := f.BackupSchedules[i]
 	if c.Reason == "ScheduleInvalid" {
-		return Finding{Cause: c.Message, Remedy: "Fix the schedule.", Command: []string{"edit", "metastorebackupschedule", s.Name}}
+		return Finding{Cause: c.Message, Remedy: "Fix the schedule.", KubectlArgs: []string{"edit", "metastorebackupschedule", s.Name}}
 	}
 	return Finding{
 		Cause: c.Message, Remedy: "Trigger the schedule now. If the backup fails, `kubectl get metastorebackups` shows why.",
-		Command: []string{"annotate", "--overwrite", "metastorebackupschedule", s.Name, v1alpha1.AnnotationBackupNow + "=" + s.ResourceVersion},
+		KubectlArgs: []string{"annotate", "--overwrite", "metastorebackupschedule", s.Name, v1alpha1.AnnotationBackupNow + "=" + s.ResourceVersion},
 	}
 }

@@ -16,8 +16,8 @@ import (
 // also applies to the memory limit.
 const quotaHeadroomFactor = 3
 
-// doubled returns twice the size, rounded up to whole MiB.
-func doubled(bytes int64) *resource.Quantity {
+// doubleSize returns twice the size, rounded up to whole MiB.
+func doubleSize(bytes int64) *resource.Quantity {
 	const mib = 1 << 20
 	return resource.NewQuantity((2*bytes+mib-1)/mib*mib, resource.BinarySI)
 }
@@ -34,7 +34,7 @@ func (f *Facts) quotaExceededFinding(cause string) Finding {
 	if tuned == nil || followsVolume || awaitsRestart {
 		return f.editSpecFinding(cause)
 	}
-	quota := doubled(tuned.QuotaBackendBytes)
+	quota := doubleSize(tuned.QuotaBackendBytes)
 	requiredSize := resource.NewQuantity(quotaHeadroomFactor*quota.Value(), resource.BinarySI)
 	spec.Server.QuotaBackendBytes = quota
 	args := []string{"--quota=" + quota.String()}
@@ -44,35 +44,35 @@ func (f *Facts) quotaExceededFinding(cause string) Finding {
 	if _, err := tuning.Derive(spec); err != nil {
 		args = append(args, "--memory="+requiredSize.String())
 	}
-	return Finding{Cause: cause, Remedy: "Increase the cluster's quota, or delete keys. Changing the quota triggers a rolling restart.", Command: f.pluginCommand("grow", args...)}
+	return Finding{Cause: cause, Remedy: "Increase the cluster's quota, or delete keys. Changing the quota triggers a rolling restart.", KubectlArgs: f.pluginCommandArgs("grow", args...)}
 }
 
 // volumeFullFinding recommends doubling the volume size, unless the volume may have been expanded since the
 // member exited. The check matters because volumes cannot be shrunk.
 func (f *Facts) volumeFullFinding(cause, member string) Finding {
-	name := resources.DataVolume + "-" + member
-	i := slices.IndexFunc(f.PVCs, func(c corev1.PersistentVolumeClaim) bool { return c.Name == name })
+	name := resources.DataVolumeName + "-" + member
+	i := slices.IndexFunc(f.MemberPVCs, func(c corev1.PersistentVolumeClaim) bool { return c.Name == name })
 	if i < 0 || f.Cluster.Spec.Storage.AutoGrow != nil {
 		return f.editSpecFinding(cause)
 	}
-	capacity := f.PVCs[i].Status.Capacity.Storage()
+	capacity := f.MemberPVCs[i].Status.Capacity.Storage()
 	if capacity.Cmp(f.Cluster.Spec.Storage.Size) < 0 {
 		step := "Wait for the volume to be expanded. The PVC shows the progress."
-		if f.PVCs[i].Spec.Resources.Requests.Storage().Cmp(f.Cluster.Spec.Storage.Size) < 0 {
+		if f.MemberPVCs[i].Spec.Resources.Requests.Storage().Cmp(f.Cluster.Spec.Storage.Size) < 0 {
 			step = "The PVC does not request the size in the spec yet. If this persists, set allowVolumeExpansion on its StorageClass."
 		}
-		return Finding{Cause: cause, Remedy: step, Command: []string{"describe", "pvc", name}}
+		return Finding{Cause: cause, Remedy: step, KubectlArgs: []string{"describe", "pvc", name}}
 	}
-	for _, pod := range f.Pods {
-		terminated := lastTermination(ServerStatus(&pod))
-		if pod.Name == member && (terminated == nil || changedAfter(&f.PVCs[i].ObjectMeta, terminated.FinishedAt)) {
+	for _, pod := range f.MemberPods {
+		terminated := lastTermination(ServerContainerStatus(&pod))
+		if pod.Name == member && (terminated == nil || wasModifiedAfter(&f.MemberPVCs[i].ObjectMeta, terminated.FinishedAt)) {
 			return Finding{Cause: cause, Remedy: "Wait for the member to restart, which can take five minutes. Its volume may have been " +
 				"expanded since it exited."}
 		}
 	}
-	return Finding{Cause: cause, Remedy: "Increase the members' volume size.", Command: f.pluginCommand("grow", "--size="+doubled(capacity.Value()).String())}
+	return Finding{Cause: cause, Remedy: "Increase the members' volume size.", KubectlArgs: f.pluginCommandArgs("grow", "--size="+doubleSize(capacity.Value()).String())}
 }
 
-func changedAfter(object *metav1.ObjectMeta, t metav1.Time) bool {
+func wasModifiedAfter(object *metav1.ObjectMeta, t metav1.Time) bool {
 	return slices.ContainsFunc(object.ManagedFields, func(e metav1.ManagedFieldsEntry) bool { return e.Time != nil && !e.Time.Before(&t) })
 }

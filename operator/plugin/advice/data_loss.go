@@ -17,58 +17,58 @@ func (f *Facts) quorumLostFinding(cause string) Finding {
 	lossIsPermanent := f.Condition(v1alpha1.ConditionAvailable).Reason == plan.ReasonDataLost
 	pods := f.podFindings()
 	// All members store the same data, so they often run out of disk space or memory at the same time.
-	starvedIndex := slices.IndexFunc(pods, func(p Finding) bool { return p.needsResources })
+	starvedIndex := slices.IndexFunc(pods, func(p Finding) bool { return p.needsMoreMemoryOrDisk })
 	switch {
 	case f.AllMembersLost():
-		return f.restoreFinding(cause)
+		return f.restoreNeededFinding(cause)
 	case starvedIndex >= 0:
 		return pods[starvedIndex]
 	case lossIsPermanent && f.Cluster.Status.LostQuorum == nil: // older operators do not set LostQuorum
 		return f.describeClusterFinding(cause)
-	case lossIsPermanent && f.Survivor() != "" && !f.HasUnreachableMembers():
-		step := fmt.Sprintf("Force a new cluster from %s, the most up-to-date surviving member. Writes that reached only the lost members will be lost.", f.Survivor())
-		return Finding{Cause: cause, Remedy: step, Command: f.pluginCommand("recover")}
+	case lossIsPermanent && f.BestSurvivingMember() != "" && !f.HasUnreachableMembers():
+		step := fmt.Sprintf("Force a new cluster from %s, the most up-to-date surviving member. Writes that reached only the lost members will be lost.", f.BestSurvivingMember())
+		return Finding{Cause: cause, Remedy: step, KubectlArgs: f.pluginCommandArgs("recover")}
 	case lossIsPermanent:
 		step := "An unreachable member may have the newest data. Bring it back first. Use `kubectl metastore recover` or `restore` only if you cannot."
-		return Finding{Cause: cause, Remedy: step, Command: f.pluginCommand("members")}
+		return Finding{Cause: cause, Remedy: step, KubectlArgs: f.pluginCommandArgs("members")}
 	}
 	step := "Bring the other members back, and no data is lost. Use `kubectl metastore recover` only if they are permanently gone."
-	return Finding{Cause: cause, Remedy: step, Command: f.pluginCommand("members")}
+	return Finding{Cause: cause, Remedy: step, KubectlArgs: f.pluginCommandArgs("members")}
 }
 
 // dataLostFinding handles members whose data is missing, corrupt or from another cluster.
 func (f *Facts) dataLostFinding(c metav1.Condition) Finding {
-	name, status := f.operation().Member, f.Cluster.Status
+	name, status := f.currentOperation().Member, f.Cluster.Status
 	i := slices.IndexFunc(status.Members, func(m v1alpha1.MemberStatus) bool { return m.Name == name && m.ID != "" })
 	repair := f.Cluster.Spec.Repair
 	switch {
-	case i >= 0 && repair != nil && repair.Mode == v1alpha1.RepairManual && f.isConditionTrue(v1alpha1.ConditionAvailable) && f.operation().Type == v1alpha1.OperationReplace:
+	case i >= 0 && repair != nil && repair.Mode == v1alpha1.RepairManual && f.isConditionTrue(v1alpha1.ConditionAvailable) && f.currentOperation().Type == v1alpha1.OperationReplace:
 		return Finding{
 			Cause: c.Message, Remedy: fmt.Sprintf("Remove %s. A new member will replace it and replicate the data from the others.", name),
-			Command: f.pluginCommand("ctl", "--", "member", "remove", status.Members[i].ID),
+			KubectlArgs: f.pluginCommandArgs("ctl", "--", "member", "remove", status.Members[i].ID),
 		}
 	case f.AllMembersLost():
-		return f.restoreFinding(c.Message)
+		return f.restoreNeededFinding(c.Message)
 	}
 	return f.describeClusterFinding(c.Message)
 }
 
-// restoreFinding recommends restoring from the most recent backup or change archive.
-func (f *Facts) restoreFinding(cause string) Finding {
+// restoreNeededFinding recommends restoring from the most recent backup or change archive.
+func (f *Facts) restoreNeededFinding(cause string) Finding {
 	out := Finding{Cause: cause, Remedy: "No backup of this cluster was found. Recover the volumes, or create a MetaStoreRestore " +
 		"that refers to a backup artifact."}
 	var newest time.Time
 	choose := func(at time.Time, source string) {
-		newest, out.Command = at, f.pluginCommand("restore", source, "--backup-first=false")
+		newest, out.KubectlArgs = at, f.pluginCommandArgs("restore", source, "--backup-first=false")
 		out.Remedy = fmt.Sprintf("Restore the data as of %s. Later writes will be lost.", at.UTC().Format(time.RFC3339))
 	}
 	backups := f.CompleteBackups()
-	if i := slices.IndexFunc(backups, func(b v1alpha1.MetaStoreBackup) bool { return !f.IsForeign(&b) }); i >= 0 {
+	if i := slices.IndexFunc(backups, func(b v1alpha1.MetaStoreBackup) bool { return !f.IsFromOtherCluster(&b) }); i >= 0 {
 		choose(backups[i].Status.Manifest.CreatedAt.Time, "--backup="+backups[i].Name)
 	} else if len(backups) > 0 { // all backups predate a restore, so the newest may contain what the user wanted to undo
-		out.Remedy, out.Command = "Choose a backup from before the last restore. This command lists them.", f.pluginCommand("restore")
+		out.Remedy, out.KubectlArgs = "Choose a backup from before the last restore. This command lists them.", f.pluginCommandArgs("restore")
 	}
-	for _, s := range f.Schedules {
+	for _, s := range f.BackupSchedules {
 		if c := s.Status.Changes; c != nil && c.Until != nil && c.Until.After(newest) {
 			choose(c.Until.Time, "--schedule="+s.Name)
 		}
@@ -76,10 +76,10 @@ func (f *Facts) restoreFinding(cause string) Finding {
 	return out
 }
 
-func (f *Facts) foreignMemberFinding(cause string) Finding {
-	if len(f.ForeignMembers) == 0 {
-		return Finding{Cause: cause, Remedy: "Look up the member's ID.", Command: f.pluginCommand("ctl", "--", "member", "list")}
+func (f *Facts) memberWithoutPodFinding(cause string) Finding {
+	if len(f.MemberIDsWithoutPod) == 0 {
+		return Finding{Cause: cause, Remedy: "Look up the member's ID.", KubectlArgs: f.pluginCommandArgs("ctl", "--", "member", "list")}
 	}
-	id := f.ForeignMembers[0]
-	return Finding{Cause: cause, Remedy: fmt.Sprintf("Remove member %s if it is not needed.", id), Command: f.pluginCommand("ctl", "--", "member", "remove", id)}
+	id := f.MemberIDsWithoutPod[0]
+	return Finding{Cause: cause, Remedy: fmt.Sprintf("Remove member %s if it is not needed.", id), KubectlArgs: f.pluginCommandArgs("ctl", "--", "member", "remove", id)}
 }

@@ -19,44 +19,44 @@ import (
 
 // Facts holds the observed state of a cluster and its related objects.
 type Facts struct {
-	Cluster   *v1alpha1.MetaStoreCluster
-	Pods      []corev1.Pod
-	PVCs      []corev1.PersistentVolumeClaim
-	Keyspaces []v1alpha1.MetaStoreKeyspace
+	Cluster    *v1alpha1.MetaStoreCluster
+	MemberPods []corev1.Pod
+	MemberPVCs []corev1.PersistentVolumeClaim
+	Keyspaces  []v1alpha1.MetaStoreKeyspace
 	// LiveKeyspaces is the keyspace state just read from a member. The operator refreshes each
 	// MetaStoreKeyspace only every few minutes.
 	LiveKeyspaces []LiveKeyspace
 	// Backups, BackupSchedules and Restores include only those of the whole cluster, not those of single
 	// keyspaces.
-	Backups   []v1alpha1.MetaStoreBackup
-	Schedules []v1alpha1.MetaStoreBackupSchedule
-	Restores  []v1alpha1.MetaStoreRestore
+	Backups         []v1alpha1.MetaStoreBackup
+	BackupSchedules []v1alpha1.MetaStoreBackupSchedule
+	Restores        []v1alpha1.MetaStoreRestore
 	// OperatorDeployments are the operators that watch the cluster's namespace. IsOperatorListComplete is
 	// false if the user may not list Deployments in all namespaces.
-	Operators      []appsv1.Deployment
-	OperatorsKnown bool
-	// ForeignMembers holds the IDs of the members that have no pod.
-	ForeignMembers []string
+	OperatorDeployments    []appsv1.Deployment
+	IsOperatorListComplete bool
+	// MemberIDsWithoutPod holds the IDs of the members that have no pod.
+	MemberIDsWithoutPod []string
 }
 
 // LiveKeyspace is one line of the output of `metastore keyspace list --json`.
 type LiveKeyspace struct {
-	Name       string   `json:"name"`
-	Group      int      `json:"group"`
-	Keys       int64    `json:"keys,string"`
-	Revision   int64    `json:"revision,string"`
-	SizeBytes  int64    `json:"size_bytes,string"`
-	QuotaBytes int64    `json:"quota_bytes,string"`
-	Alarms     []string `json:"alarms"`
+	Name        string   `json:"name"`
+	RaftGroupID int      `json:"group"`
+	KeyCount    int64    `json:"keys,string"`
+	Revision    int64    `json:"revision,string"`
+	SizeBytes   int64    `json:"size_bytes,string"`
+	QuotaBytes  int64    `json:"quota_bytes,string"`
+	Alarms      []string `json:"alarms"`
 }
 
 // Condition returns the cluster's condition of the given type, or the zero value if it is not set.
 func (f *Facts) Condition(conditionType string) metav1.Condition {
-	return Condition(f.Cluster.Status.Conditions, conditionType)
+	return FindCondition(f.Cluster.Status.Conditions, conditionType)
 }
 
 // FindCondition returns the condition of the given type, or the zero value if it is not set.
-func Condition(all []metav1.Condition, conditionType string) metav1.Condition {
+func FindCondition(all []metav1.Condition, conditionType string) metav1.Condition {
 	if c := meta.FindStatusCondition(all, conditionType); c != nil {
 		return *c
 	}
@@ -78,8 +78,8 @@ func (f *Facts) CompleteBackups() []v1alpha1.MetaStoreBackup {
 	return all
 }
 
-// IsForeign reports whether a complete backup has a different cluster ID than the cluster.
-func (f *Facts) IsForeign(b *v1alpha1.MetaStoreBackup) bool {
+// IsFromOtherCluster reports whether a complete backup has a different cluster ID than the cluster.
+func (f *Facts) IsFromOtherCluster(b *v1alpha1.MetaStoreBackup) bool {
 	clusterID, backupClusterID := f.Cluster.Status.ClusterID, b.Status.Manifest.ClusterID
 	return clusterID != "" && backupClusterID != "" && clusterID != backupClusterID
 }
@@ -94,8 +94,8 @@ func (f *Facts) RunningRestore() *v1alpha1.MetaStoreRestore {
 	return nil
 }
 
-// Survivor returns the member that a new cluster would be forced from, or "" if the operator reports none.
-func (f *Facts) Survivor() string {
+// BestSurvivingMember returns the member that a new cluster would be forced from, or "" if the operator reports none.
+func (f *Facts) BestSurvivingMember() string {
 	if q := f.Cluster.Status.LostQuorum; q != nil {
 		return q.Survivor
 	}
@@ -115,8 +115,8 @@ func (f *Facts) AllMembersLost() bool {
 	return q != nil && q.Members > 0 && q.Lost == q.Members
 }
 
-// OperatorDown reports whether it is certain that no operator is running.
-func (f *Facts) OperatorDown() bool {
-	running := slices.ContainsFunc(f.Operators, func(d appsv1.Deployment) bool { return d.Status.ReadyReplicas > 0 })
-	return !running && (f.OperatorsKnown || len(f.Operators) > 0)
+// IsOperatorDown reports whether it is certain that no operator is running.
+func (f *Facts) IsOperatorDown() bool {
+	running := slices.ContainsFunc(f.OperatorDeployments, func(d appsv1.Deployment) bool { return d.Status.ReadyReplicas > 0 })
+	return !running && (f.IsOperatorListComplete || len(f.OperatorDeployments) > 0)
 }

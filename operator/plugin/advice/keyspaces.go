@@ -15,7 +15,7 @@ import (
 func (f *Facts) KeyspaceReadiness(k *v1alpha1.MetaStoreKeyspace) metav1.Condition {
 	i := slices.IndexFunc(f.LiveKeyspaces, func(s LiveKeyspace) bool { return s.Name == k.Status.Keyspace })
 	if i < 0 || len(f.LiveKeyspaces[i].Alarms) == 0 {
-		return Condition(k.Status.Conditions, v1alpha1.ConditionReady)
+		return FindCondition(k.Status.Conditions, v1alpha1.ConditionReady)
 	}
 	if slices.Contains(f.LiveKeyspaces[i].Alarms, string(v1alpha1.AlarmCorrupt)) {
 		return metav1.Condition{Status: metav1.ConditionFalse, Reason: v1alpha1.ReasonKeyspaceCorrupt, Message: "the members' data is inconsistent"}
@@ -34,11 +34,11 @@ func (f *Facts) keyspaceFindings() (all []Finding) {
 		}
 		finding := Finding{
 			Cause: fmt.Sprintf("keyspace %s/%s: %s", k.Namespace, k.Name, ready.Message), Remedy: "Inspect the keyspace.",
-			Command: []string{"describe", "metastorekeyspace", k.Name}, Namespace: k.Namespace,
+			KubectlArgs: []string{"describe", "metastorekeyspace", k.Name}, Namespace: k.Namespace,
 		}
-		if quota := doubled(k.Status.QuotaBytes); ready.Reason == v1alpha1.ReasonKeyspaceFull && k.Status.QuotaBytes > 0 && f.allowsQuota(quota.Value()) {
+		if quota := doubleSize(k.Status.QuotaBytes); ready.Reason == v1alpha1.ReasonKeyspaceFull && k.Status.QuotaBytes > 0 && f.allowsKeyspaceQuota(quota.Value()) {
 			finding.Remedy = "Increase its quota, or have its clients delete keys."
-			finding.Command = []string{"metastore", "grow", "--keyspace=" + k.Name, "--quota=" + quota.String()}
+			finding.KubectlArgs = []string{"metastore", "grow", "--keyspace=" + k.Name, "--quota=" + quota.String()}
 		}
 		all = append(all, finding)
 	}
@@ -46,15 +46,15 @@ func (f *Facts) keyspaceFindings() (all []Finding) {
 		if len(s.Alarms) > 0 && !slices.ContainsFunc(f.Keyspaces, func(k v1alpha1.MetaStoreKeyspace) bool { return k.Status.Keyspace == s.Name }) {
 			all = append(all, Finding{
 				Cause:  fmt.Sprintf("keyspace %s has an active alarm: %s", s.Name, strings.Join(s.Alarms, " and ")),
-				Remedy: "No MetaStoreKeyspace was found for this keyspace. Manage it with `metastore keyspace` in a member's container.", Command: f.pluginCommand("keyspaces"),
+				Remedy: "No MetaStoreKeyspace was found for this keyspace. Manage it with `metastore keyspace` in a member's container.", KubectlArgs: f.pluginCommandArgs("keyspaces"),
 			})
 		}
 	}
 	return all
 }
 
-// allowsQuota reports whether the cluster's keyspace limits permit a quota of this size.
-func (f *Facts) allowsQuota(bytes int64) bool {
+// allowsKeyspaceQuota reports whether the cluster's keyspace limits permit a quota of this size.
+func (f *Facts) allowsKeyspaceQuota(bytes int64) bool {
 	k := f.Cluster.Spec.Keyspaces
 	return k == nil || k.Limits == nil || k.Limits.Quota == nil || k.Limits.Quota.Value() >= bytes
 }

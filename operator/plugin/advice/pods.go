@@ -12,10 +12,10 @@ import (
 
 const reasonOOMKilled = "OOMKilled"
 
-// ServerStatus returns the status of the pod's server container, or the zero value if it has none yet.
-func ServerStatus(pod *corev1.Pod) corev1.ContainerStatus {
+// ServerContainerStatus returns the status of the pod's server container, or the zero value if it has none yet.
+func ServerContainerStatus(pod *corev1.Pod) corev1.ContainerStatus {
 	for _, s := range pod.Status.ContainerStatuses {
-		if s.Name == resources.Container {
+		if s.Name == resources.MemberContainerName {
 			return s
 		}
 	}
@@ -31,17 +31,17 @@ func lastTermination(s corev1.ContainerStatus) *corev1.ContainerStateTerminated 
 	return s.State.Terminated
 }
 
-// PodProblem describes why a pod is not running. It returns "" if the pod is running, or is starting or
+// DescribePodProblem describes why a pod is not running. It returns "" if the pod is running, or is starting or
 // terminating normally.
-func PodProblem(pod *corev1.Pod) string {
-	s := ServerStatus(pod)
+func DescribePodProblem(pod *corev1.Pod) string {
+	s := ServerContainerStatus(pod)
 	terminated := lastTermination(s)
 	switch {
 	case pod.DeletionTimestamp != nil:
 		return ""
 	case terminated != nil && terminated.Reason == reasonOOMKilled:
 		return "ran out of memory"
-	case terminated != nil && terminated.ExitCode == plan.ExitVolumeFull:
+	case terminated != nil && terminated.ExitCode == plan.ExitCodeVolumeFull:
 		return "exited because its volume is full"
 	case terminated != nil && terminated.ExitCode != 0:
 		return fmt.Sprintf("exited with code %d", terminated.ExitCode)
@@ -57,32 +57,32 @@ func PodProblem(pod *corev1.Pod) string {
 }
 
 func (f *Facts) podFindings() (all []Finding) {
-	for _, pod := range f.Pods {
-		problem := PodProblem(&pod)
+	for _, pod := range f.MemberPods {
+		problem := DescribePodProblem(&pod)
 		if problem == "" {
 			continue
 		}
-		finding := Finding{Cause: pod.Name + " " + problem, Remedy: "Check the pod's events.", Command: []string{"describe", "pod", pod.Name}}
-		switch terminated := lastTermination(ServerStatus(&pod)); {
-		case terminated != nil && terminated.ExitCode == plan.ExitVolumeFull:
+		finding := Finding{Cause: pod.Name + " " + problem, Remedy: "Check the pod's events.", KubectlArgs: []string{"describe", "pod", pod.Name}}
+		switch terminated := lastTermination(ServerContainerStatus(&pod)); {
+		case terminated != nil && terminated.ExitCode == plan.ExitCodeVolumeFull:
 			finding = f.volumeFullFinding(finding.Cause, pod.Name)
-			finding.needsResources = true
-		case terminated != nil && terminated.Reason == reasonOOMKilled && memoryLimit(&pod) > 0:
-			finding.Remedy, finding.Command = "Increase the members' memory limit.", f.pluginCommand("grow", "--memory="+doubled(memoryLimit(&pod)).String())
-			finding.needsResources = true
+			finding.needsMoreMemoryOrDisk = true
+		case terminated != nil && terminated.Reason == reasonOOMKilled && memoryLimitBytes(&pod) > 0:
+			finding.Remedy, finding.KubectlArgs = "Increase the members' memory limit.", f.pluginCommandArgs("grow", "--memory="+doubleSize(memoryLimitBytes(&pod)).String())
+			finding.needsMoreMemoryOrDisk = true
 		case terminated != nil:
-			finding.Remedy, finding.Command = "Check its log. The last line shows the reason.", f.pluginCommand("logs", "--member="+pod.Name)
+			finding.Remedy, finding.KubectlArgs = "Check its log. The last line shows the reason.", f.pluginCommandArgs("logs", "--member="+pod.Name)
 		}
 		all = append(all, finding)
 	}
 	return all
 }
 
-// memoryLimit returns the memory limit of the pod's server container, or 0 if it has none. The cluster's spec
+// memoryLimitBytes returns the memory limit of the pod's server container, or 0 if it has none. The cluster's spec
 // may already have a larger limit.
-func memoryLimit(pod *corev1.Pod) int64 {
+func memoryLimitBytes(pod *corev1.Pod) int64 {
 	for _, c := range pod.Spec.Containers {
-		if c.Name == resources.Container {
+		if c.Name == resources.MemberContainerName {
 			return c.Resources.Limits.Memory().Value()
 		}
 	}

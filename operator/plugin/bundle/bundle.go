@@ -13,51 +13,51 @@ import (
 	"time"
 )
 
-// MissingFile is the file in the bundle that lists the items that could not be collected, with the errors.
-const MissingFile = "missing.txt"
+// MissingItemsFileName is the file in the bundle that lists the items that could not be collected, with the errors.
+const MissingItemsFileName = "missing.txt"
 
 // Bundle writes a support bundle as a zip file.
 type Bundle struct {
-	zip     *zip.Writer
-	missing []string
+	zipWriter    *zip.Writer
+	missingItems []string
 	// writeErr is the first write error.
 	writeErr error
 }
 
 // New creates a Bundle that writes to w.
-func New(w io.Writer) *Bundle { return &Bundle{zip: zip.NewWriter(w)} }
+func New(w io.Writer) *Bundle { return &Bundle{zipWriter: zip.NewWriter(w)} }
 
 // AddFile removes the stored etcd keys from content and adds it as a file. If readErr is not nil, AddFile
 // records the error in the file MissingItemsFileName instead.
-func (b *Bundle) Add(name string, content []byte, readErr error) {
+func (b *Bundle) AddFile(name string, content []byte, readErr error) {
 	if readErr != nil {
-		b.missing = append(b.missing, fmt.Sprintf("%s: %v\n", name, readErr))
+		b.missingItems = append(b.missingItems, fmt.Sprintf("%s: %v\n", name, readErr))
 		return
 	}
-	b.write(name, scrubLines(string(content)))
+	b.writeFile(name, scrubStoreKeysByLine(string(content)))
 }
 
-func (b *Bundle) write(name, content string) {
+func (b *Bundle) writeFile(name, content string) {
 	if b.writeErr != nil {
 		return
 	}
-	w, err := b.zip.CreateHeader(&zip.FileHeader{Name: name, Method: zip.Deflate, Modified: time.Now()})
+	w, err := b.zipWriter.CreateHeader(&zip.FileHeader{Name: name, Method: zip.Deflate, Modified: time.Now()})
 	if err == nil {
 		_, err = io.WriteString(w, content)
 	}
 	b.writeErr = err
 }
 
-// MissingCount returns the number of items that could not be collected.
-func (b *Bundle) MissingCount() int { return len(b.missing) }
+// MissingItemCount returns the number of items that could not be collected.
+func (b *Bundle) MissingItemCount() int { return len(b.missingItems) }
 
 // Close finishes the zip file and returns the first write error.
 func (b *Bundle) Close() error {
-	if len(b.missing) > 0 {
-		b.Add(MissingFile, []byte(strings.Join(b.missing, "")), nil)
+	if len(b.missingItems) > 0 {
+		b.AddFile(MissingItemsFileName, []byte(strings.Join(b.missingItems, "")), nil)
 	}
 	if b.writeErr != nil {
 		return b.writeErr
 	}
-	return b.zip.Close()
+	return b.zipWriter.Close()
 }

@@ -25,7 +25,7 @@ func TestScrub(t *testing.T) {
 		`key "a" {"b":1}`:                                  `key REMOVED {"b":1}`,
 		`{"msg":"cut","request content":"Put key:\"a\" ra`: `{"msg":"cut","request content":"Put key:REMOVED`,
 	} {
-		if got := scrubLines(text + "\nnext"); got != want+"\nnext" {
+		if got := scrubStoreKeysByLine(text + "\nnext"); got != want+"\nnext" {
 			t.Errorf("%s: got %s, want %s", text, got, want)
 		}
 	}
@@ -40,7 +40,7 @@ func FuzzScrub(f *testing.F) {
 		text := fmt.Sprintf("read key %q: failed", "secret"+key+"secret")
 		line, _ := json.Marshal(map[string]string{"error": text})
 		for _, form := range []string{text, string(line), fmt.Sprintf("%q", text), string(line[:len(line)-1])} {
-			if got := scrubLines(form); strings.Contains(got, "secret") {
+			if got := scrubStoreKeysByLine(form); strings.Contains(got, "secret") {
 				t.Errorf("%s gives %s", form, got)
 			}
 		}
@@ -84,7 +84,7 @@ status:
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := yaml.Marshal(redact("", object))
+	got, err := yaml.Marshal(redactValue("", object))
 	if err != nil || strings.Contains(string(got), "secret") || strings.Count(string(got), "kept-") != 11 {
 		t.Errorf("got error %v, and\n%s", err, got)
 	}
@@ -93,10 +93,10 @@ status:
 func TestRedactEvent(t *testing.T) {
 	for _, c := range []struct{ message, fieldPath, want string }{
 		{"Readiness probe failed: 503", "spec.containers{metastore}", "Readiness probe failed: 503"},
-		{"Readiness probe failed: secret", "spec.containers{agent}", removed},
-		{"mount failed\nMounting arguments: -t cifs -o password=secret\nOutput: secret", "", "mount failed\nMounting arguments: " + removed},
+		{"Readiness probe failed: secret", "spec.containers{agent}", redactedPlaceholder},
+		{"mount failed\nMounting arguments: -t cifs -o password=secret\nOutput: secret", "", "mount failed\nMounting arguments: " + redactedPlaceholder},
 	} {
-		if got := redactEvent(c.message, c.fieldPath); got != c.want {
+		if got := redactEventMessage(c.message, c.fieldPath); got != c.want {
 			t.Errorf("%q: got %q, want %q", c.message, got, c.want)
 		}
 	}
@@ -104,14 +104,14 @@ func TestRedactEvent(t *testing.T) {
 
 func TestUnrelatedEventsAreExcluded(t *testing.T) {
 	c := &Collector{
-		Facts:        &advice.Facts{Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "store"}}},
+		ClusterFacts: &advice.Facts{Cluster: &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "store"}}},
 		addedObjects: map[string]bool{"MetaStoreCluster/a/store": true, "MetaStoreRestore/a/back": true},
 	}
 	for object, want := range map[string]bool{
 		"MetaStoreCluster a store": true, "Pod a store-4": true, "PersistentVolumeClaim a data-store-4": true, "Pod a back-verify-x2x4z": true,
 		"Pod b store-4": false, "Pod a store-frontend-x2x4z": false, "Secret a back-password": false,
 	} {
-		if o := strings.Fields(object); c.isRelated(o[0], o[1], o[2]) != want {
+		if o := strings.Fields(object); c.isRelatedToBundledObject(o[0], o[1], o[2]) != want {
 			t.Errorf("%s: want related to be %v", object, want)
 		}
 	}

@@ -20,29 +20,29 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-func kind(group, resource string) kubeapi.Unstructured {
-	return kubeapi.Unstructured{Group: group, Version: "v1", Resource: resource}
+func unstructuredResource(group, resource string) kubeapi.UnstructuredResource {
+	return kubeapi.UnstructuredResource{Group: group, Version: "v1", Resource: resource}
 }
 
 var (
 	// managedResources are the resource types that the operator creates, except Secrets.
-	managedResources = []kubeapi.Unstructured{
-		kind("apps", "statefulsets"), kind("apps", "deployments"), kind("batch", "jobs"), pods, pvcs,
-		kind("", "services"), kind("", "configmaps"), kind("discovery.k8s.io", "endpointslices"),
-		kind("policy", "poddisruptionbudgets"), kind("networking.k8s.io", "networkpolicies"),
+	managedResources = []kubeapi.UnstructuredResource{
+		unstructuredResource("apps", "statefulsets"), unstructuredResource("apps", "deployments"), unstructuredResource("batch", "jobs"), podResource, pvcResource,
+		unstructuredResource("", "services"), unstructuredResource("", "configmaps"), unstructuredResource("discovery.k8s.io", "endpointslices"),
+		unstructuredResource("policy", "poddisruptionbudgets"), unstructuredResource("networking.k8s.io", "networkpolicies"),
 	}
-	pods, pvcs, events = kind("", "pods"), kind("", "persistentvolumeclaims"), kind("", "events")
+	podResource, pvcResource, eventResource = unstructuredResource("", "pods"), unstructuredResource("", "persistentvolumeclaims"), unstructuredResource("", "events")
 )
 
 // Collector adds a cluster's Kubernetes objects, events, logs and metrics to a bundle. It records errors in
 // the bundle and continues.
 type Collector struct {
-	API          *kubeapi.Client
-	Facts        *advice.Facts
+	KubeClient   *kubeapi.Client
+	ClusterFacts *advice.Facts
 	OperatorPods []corev1.Pod
 	Bundle       *Bundle
-	// Progress is called with progress messages.
-	Progress func(format string, args ...any)
+	// LogProgress is called with progress messages.
+	LogProgress func(format string, args ...any)
 
 	// addedFiles holds the file names of the objects in the bundle. addedObjects holds the same objects as
 	// KIND/NAMESPACE/NAME.
@@ -52,42 +52,42 @@ type Collector struct {
 // Collect adds objects, events, logs and metrics.
 func (c *Collector) Collect(ctx context.Context) {
 	c.addedFiles, c.addedObjects = map[string]bool{}, map[string]bool{}
-	c.Progress("Collecting objects and events.")
+	c.LogProgress("Collecting objects and events.")
 	c.addCustomResources(ctx)
-	selector := c.selector()
-	clusterNamespace := c.Facts.Cluster.Namespace
+	selector := c.managedObjectSelector()
+	clusterNamespace := c.ClusterFacts.Cluster.Namespace
 	for _, k := range managedResources {
-		c.addAll(ctx, k, clusterNamespace, selector, nil)
+		c.addMatchingObjects(ctx, k, clusterNamespace, selector, nil)
 	}
-	c.addAll(ctx, kind("", "resourcequotas"), clusterNamespace, "", nil)
-	c.addAll(ctx, kind("", "limitranges"), clusterNamespace, "", nil)
+	c.addMatchingObjects(ctx, unstructuredResource("", "resourcequotas"), clusterNamespace, "", nil)
+	c.addMatchingObjects(ctx, unstructuredResource("", "limitranges"), clusterNamespace, "", nil)
 	if c.usesCertManager() {
-		c.addAll(ctx, kind("cert-manager.io", "certificates"), clusterNamespace, selector, nil)
+		c.addMatchingObjects(ctx, unstructuredResource("cert-manager.io", "certificates"), clusterNamespace, selector, nil)
 	}
-	namespaces := append(c.unhealthyNamespaces(), clusterNamespace, metav1.NamespaceDefault) // node events are in the default namespace
-	for _, d := range c.Facts.Operators {
-		c.addOne(ctx, kind("apps", "deployments"), d.Namespace, d.Name)
+	namespaces := append(c.unreadyKeyspaceNamespaces(), clusterNamespace, metav1.NamespaceDefault) // node events are in the default namespace
+	for _, d := range c.ClusterFacts.OperatorDeployments {
+		c.addObjectByName(ctx, unstructuredResource("apps", "deployments"), d.Namespace, d.Name)
 		namespaces = append(namespaces, d.Namespace)
 	}
 	for _, pod := range c.OperatorPods {
-		c.addOne(ctx, pods, pod.Namespace, pod.Name)
+		c.addObjectByName(ctx, podResource, pod.Namespace, pod.Name)
 	}
 	for _, namespace := range slices.Compact(slices.Sorted(slices.Values(namespaces))) {
 		c.addEvents(ctx, namespace)
 	}
-	all, _ := kubeapi.Pods.List(ctx, c.API, c.Facts.Cluster.Namespace, selector) // addAll has already recorded this error
+	all, _ := kubeapi.Pods.List(ctx, c.KubeClient, c.ClusterFacts.Cluster.Namespace, selector) // addMatchingObjects has already recorded this error
 	for _, pod := range append(all, c.OperatorPods...) {
 		if ctx.Err() == nil {
-			c.Progress("Collecting logs and metrics of %s.", pod.Name)
+			c.LogProgress("Collecting logs and metrics of %s.", pod.Name)
 			c.addLogs(ctx, &pod)
 			c.addMetrics(ctx, &pod)
 		}
 	}
 }
 
-// keyspacesIn returns the names of the cluster's MetaStoreKeyspaces in a namespace.
-func (c *Collector) keyspacesIn(namespace string) (names []string) {
-	for _, k := range c.Facts.Keyspaces {
+// keyspaceNamesIn returns the names of the cluster's MetaStoreKeyspaces in a namespace.
+func (c *Collector) keyspaceNamesIn(namespace string) (names []string) {
+	for _, k := range c.ClusterFacts.Keyspaces {
 		if k.Namespace == namespace {
 			names = append(names, k.Name)
 		}
@@ -95,16 +95,16 @@ func (c *Collector) keyspacesIn(namespace string) (names []string) {
 	return names
 }
 
-// selector returns a label selector for the objects that the operator created for the cluster, and for its
+// managedObjectSelector returns a label selector for the objects that the operator created for the cluster, and for its
 // keyspaces in the same namespace.
-func (c *Collector) selector() string {
+func (c *Collector) managedObjectSelector() string {
 	var terms []string
 	for label, value := range resources.InstanceLabels("") {
 		if value == "" {
-			value = strings.Join(append(slices.DeleteFunc(c.keyspacesIn(c.Facts.Cluster.Namespace), func(name string) bool {
+			value = strings.Join(append(slices.DeleteFunc(c.keyspaceNamesIn(c.ClusterFacts.Cluster.Namespace), func(name string) bool {
 				_, err := labels.ValidatedSelectorFromSet(labels.Set{label: name})
 				return err != nil
-			}), c.Facts.Cluster.Name), ",")
+			}), c.ClusterFacts.Cluster.Name), ",")
 		}
 		terms = append(terms, fmt.Sprintf("%s in (%s)", label, value))
 	}
@@ -112,28 +112,28 @@ func (c *Collector) selector() string {
 }
 
 func (c *Collector) addCustomResources(ctx context.Context) {
-	cluster := c.Facts.Cluster
-	c.addOne(ctx, kubeapi.Unstructured(kubeapi.Clusters), cluster.Namespace, cluster.Name)
-	for _, k := range c.Facts.Keyspaces {
-		c.addOne(ctx, kubeapi.Unstructured(kubeapi.Keyspaces), k.Namespace, k.Name)
+	cluster := c.ClusterFacts.Cluster
+	c.addObjectByName(ctx, kubeapi.UnstructuredResource(kubeapi.Clusters), cluster.Namespace, cluster.Name)
+	for _, k := range c.ClusterFacts.Keyspaces {
+		c.addObjectByName(ctx, kubeapi.UnstructuredResource(kubeapi.Keyspaces), k.Namespace, k.Name)
 	}
-	for _, namespace := range append(c.unhealthyNamespaces(), cluster.Namespace) {
+	for _, namespace := range append(c.unreadyKeyspaceNamespaces(), cluster.Namespace) {
 		refersTo := func(clusterField, keyspaceField string) func(*unstructured.Unstructured) bool {
 			return func(o *unstructured.Unstructured) bool {
-				return namespace == cluster.Namespace && nestedString(o, clusterField) == cluster.Name || slices.Contains(c.keyspacesIn(namespace), nestedString(o, keyspaceField))
+				return namespace == cluster.Namespace && nestedString(o, clusterField) == cluster.Name || slices.Contains(c.keyspaceNamesIn(namespace), nestedString(o, keyspaceField))
 			}
 		}
-		c.addAll(ctx, kubeapi.Unstructured(kubeapi.Backups), namespace, "", refersTo("spec.clusterRef.name", "spec.keyspaceRef.name"))
-		c.addAll(ctx, kubeapi.Unstructured(kubeapi.Schedules), namespace, "", refersTo("spec.template.spec.clusterRef.name", "spec.template.spec.keyspaceRef.name"))
-		c.addAll(ctx, kubeapi.Unstructured(kubeapi.Restores), namespace, "", refersTo("spec.clusterName", "spec.keyspaceName"))
+		c.addMatchingObjects(ctx, kubeapi.UnstructuredResource(kubeapi.Backups), namespace, "", refersTo("spec.clusterRef.name", "spec.keyspaceRef.name"))
+		c.addMatchingObjects(ctx, kubeapi.UnstructuredResource(kubeapi.Schedules), namespace, "", refersTo("spec.template.spec.clusterRef.name", "spec.template.spec.keyspaceRef.name"))
+		c.addMatchingObjects(ctx, kubeapi.UnstructuredResource(kubeapi.Restores), namespace, "", refersTo("spec.clusterName", "spec.keyspaceName"))
 	}
 }
 
-// unhealthyNamespaces returns the namespaces, other than the cluster's, that have a keyspace that is not
+// unreadyKeyspaceNamespaces returns the namespaces, other than the cluster's, that have a keyspace that is not
 // Ready. Healthy namespaces are skipped because there may be thousands.
-func (c *Collector) unhealthyNamespaces() (all []string) {
-	for _, k := range c.Facts.Keyspaces {
-		if c.Facts.KeyspaceReadiness(&k).Status != metav1.ConditionTrue && k.Namespace != c.Facts.Cluster.Namespace && !slices.Contains(all, k.Namespace) {
+func (c *Collector) unreadyKeyspaceNamespaces() (all []string) {
+	for _, k := range c.ClusterFacts.Keyspaces {
+		if c.ClusterFacts.KeyspaceReadiness(&k).Status != metav1.ConditionTrue && k.Namespace != c.ClusterFacts.Cluster.Namespace && !slices.Contains(all, k.Namespace) {
 			all = append(all, k.Namespace)
 		}
 	}
@@ -142,23 +142,23 @@ func (c *Collector) unhealthyNamespaces() (all []string) {
 
 func (c *Collector) usesCertManager() bool {
 	uses := func(s *v1alpha1.TLSSource) bool { return s != nil && s.CertManager != nil }
-	t := c.Facts.Cluster.Spec.TLS
+	t := c.ClusterFacts.Cluster.Spec.TLS
 	return t != nil && (t.Client != nil && uses(t.Client.Source) || t.Peer != nil && uses(t.Peer.Source))
 }
 
-// addDependencies adds the objects that o refers to: a pod's node, a backup's PVC, and a PVC's
+// addReferencedObjects adds the objects that o refers to: a pod's node, a backup's PVC, and a PVC's
 // PersistentVolume and StorageClass.
-func (c *Collector) addDependencies(ctx context.Context, k kubeapi.Unstructured, o *unstructured.Unstructured) {
+func (c *Collector) addReferencedObjects(ctx context.Context, k kubeapi.UnstructuredResource, o *unstructured.Unstructured) {
 	switch k.Resource {
-	case pods.Resource:
-		c.addOne(ctx, kind("", "nodes"), "", nestedString(o, "spec.nodeName"))
+	case podResource.Resource:
+		c.addObjectByName(ctx, unstructuredResource("", "nodes"), "", nestedString(o, "spec.nodeName"))
 	case kubeapi.Backups.Resource:
-		c.addOne(ctx, pvcs, o.GetNamespace(), nestedString(o, "spec.destination.pvc.claimName"))
+		c.addObjectByName(ctx, pvcResource, o.GetNamespace(), nestedString(o, "spec.destination.pvc.claimName"))
 	case kubeapi.Schedules.Resource:
-		c.addOne(ctx, pvcs, o.GetNamespace(), nestedString(o, "spec.template.spec.destination.pvc.claimName"))
-	case pvcs.Resource:
-		c.addOne(ctx, kind("", "persistentvolumes"), "", nestedString(o, "spec.volumeName"))
-		c.addOne(ctx, kind("storage.k8s.io", "storageclasses"), "", nestedString(o, "spec.storageClassName"))
+		c.addObjectByName(ctx, pvcResource, o.GetNamespace(), nestedString(o, "spec.template.spec.destination.pvc.claimName"))
+	case pvcResource.Resource:
+		c.addObjectByName(ctx, unstructuredResource("", "persistentvolumes"), "", nestedString(o, "spec.volumeName"))
+		c.addObjectByName(ctx, unstructuredResource("storage.k8s.io", "storageclasses"), "", nestedString(o, "spec.storageClassName"))
 	}
 }
 
@@ -168,30 +168,30 @@ func nestedString(o *unstructured.Unstructured, fields string) string {
 	return value
 }
 
-func objectFileName(k kubeapi.Unstructured, namespace, name string) string {
+func objectFileName(k kubeapi.UnstructuredResource, namespace, name string) string {
 	return path.Join("objects", k.Resource, namespace, name+".yaml")
 }
 
-func (c *Collector) addOne(ctx context.Context, k kubeapi.Unstructured, namespace, name string) {
+func (c *Collector) addObjectByName(ctx context.Context, k kubeapi.UnstructuredResource, namespace, name string) {
 	file := objectFileName(k, namespace, name)
 	if name == "" || c.addedFiles[file] {
 		return
 	}
-	o, err := k.Get(ctx, c.API, namespace, name)
+	o, err := k.Get(ctx, c.KubeClient, namespace, name)
 	if err != nil {
 		c.addedFiles[file] = true
-		c.Bundle.Add(file, nil, err)
+		c.Bundle.AddFile(file, nil, err)
 		return
 	}
 	c.addObject(ctx, k, o)
 }
 
-// addAll adds the objects in a namespace that match both the selector and filter. A nil filter matches every
+// addMatchingObjects adds the objects in a namespace that match both the selector and filter. A nil filter matches every
 // object.
-func (c *Collector) addAll(ctx context.Context, k kubeapi.Unstructured, namespace, selector string, filter func(*unstructured.Unstructured) bool) {
-	all, err := k.List(ctx, c.API, namespace, selector)
+func (c *Collector) addMatchingObjects(ctx context.Context, k kubeapi.UnstructuredResource, namespace, selector string, filter func(*unstructured.Unstructured) bool) {
+	all, err := k.List(ctx, c.KubeClient, namespace, selector)
 	if err != nil {
-		c.Bundle.Add(path.Join("objects", k.Resource, namespace), nil, err)
+		c.Bundle.AddFile(path.Join("objects", k.Resource, namespace), nil, err)
 	}
 	for _, o := range all {
 		if (filter == nil || filter(&o)) && !c.addedFiles[objectFileName(k, namespace, o.GetName())] {
@@ -200,49 +200,49 @@ func (c *Collector) addAll(ctx context.Context, k kubeapi.Unstructured, namespac
 	}
 }
 
-func (c *Collector) addObject(ctx context.Context, k kubeapi.Unstructured, o *unstructured.Unstructured) {
+func (c *Collector) addObject(ctx context.Context, k kubeapi.UnstructuredResource, o *unstructured.Unstructured) {
 	file := objectFileName(k, o.GetNamespace(), o.GetName())
 	c.addedFiles[file], c.addedObjects[path.Join(o.GetKind(), o.GetNamespace(), o.GetName())] = true, true
-	c.addDependencies(ctx, k, o)
+	c.addReferencedObjects(ctx, k, o)
 	switch o.GetKind() {
 	case "Node": // the image list reveals other workloads on the node
 		unstructured.RemoveNestedField(o.Object, "status", "images")
 	case "ConfigMap":
-		if o.GetName() != resources.ConfigMapName(c.Facts.Cluster.Name) { // anyone can put the operator's labels on an unrelated ConfigMap
+		if o.GetName() != resources.ConfigMapName(c.ClusterFacts.Cluster.Name) { // anyone can put the operator's labels on an unrelated ConfigMap
 			delete(o.Object, "data")
 		}
 		delete(o.Object, "binaryData")
 	}
-	content, err := yaml.Marshal(redact("", o.Object))
+	content, err := yaml.Marshal(redactValue("", o.Object))
 	if err != nil {
-		c.Bundle.Add(file, nil, err)
+		c.Bundle.AddFile(file, nil, err)
 		return
 	}
-	c.Bundle.write(file, string(content))
+	c.Bundle.writeFile(file, string(content))
 }
 
 // addEvents adds the events of the objects in the bundle, and of related Jobs, pods and PVCs that have been
 // deleted.
 func (c *Collector) addEvents(ctx context.Context, namespace string) {
-	all, err := events.List(ctx, c.API, namespace, "")
+	all, err := eventResource.List(ctx, c.KubeClient, namespace, "")
 	var lines []string
 	for _, e := range all {
 		name := nestedString(&e, "involvedObject.name")
-		if !c.isRelated(nestedString(&e, "involvedObject.kind"), nestedString(&e, "involvedObject.namespace"), name) {
+		if !c.isRelatedToBundledObject(nestedString(&e, "involvedObject.kind"), nestedString(&e, "involvedObject.namespace"), name) {
 			continue
 		}
 		at := cmp.Or(nestedString(&e, "series.lastObservedTime"), nestedString(&e, "lastTimestamp"), nestedString(&e, "eventTime"))
 		lines = append(lines, fmt.Sprintf("%s %s %s %s/%s: %s\n", at, nestedString(&e, "type"), nestedString(&e, "reason"), nestedString(&e, "involvedObject.kind"), name,
-			redactEvent(nestedString(&e, "message"), nestedString(&e, "involvedObject.fieldPath"))))
+			redactEventMessage(nestedString(&e, "message"), nestedString(&e, "involvedObject.fieldPath"))))
 	}
 	slices.Sort(lines)
-	c.Bundle.Add(path.Join("events", namespace+".txt"), []byte(strings.Join(lines, "")), err)
+	c.Bundle.AddFile(path.Join("events", namespace+".txt"), []byte(strings.Join(lines, "")), err)
 }
 
-// isRelated reports whether an object is in the bundle, or is named after an owner that is in the bundle.
-func (c *Collector) isRelated(kind, namespace, name string) bool {
-	cluster := c.Facts.Cluster
-	_, isMember := resources.Ordinal(cluster.Name, strings.TrimPrefix(name, resources.DataVolume+"-"))
+// isRelatedToBundledObject reports whether an object is in the bundle, or is named after an owner that is in the bundle.
+func (c *Collector) isRelatedToBundledObject(kind, namespace, name string) bool {
+	cluster := c.ClusterFacts.Cluster
+	_, isMember := resources.ParsePodOrdinal(cluster.Name, strings.TrimPrefix(name, resources.DataVolumeName+"-"))
 	if c.addedObjects[path.Join(kind, namespace, name)] || isMember && namespace == cluster.Namespace {
 		return true
 	}

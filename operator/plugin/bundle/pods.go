@@ -17,31 +17,31 @@ import (
 const (
 	// maxLogLines is the number of most recent lines collected from each log.
 	maxLogLines = 20_000
-	// logTimeout limits the time spent reading one log.
-	logTimeout = time.Minute
+	// logReadTimeout limits the time spent reading one log.
+	logReadTimeout = time.Minute
 )
 
 // addLogs adds the logs of the pod's main container. It skips sidecars, whose logs could contain sensitive
 // data.
 func (c *Collector) addLogs(ctx context.Context, pod *corev1.Pod) {
-	container := resources.MainContainer(&pod.Spec)
-	if !slices.Contains(ownContainers, container) {
+	container := resources.MainContainerName(&pod.Spec)
+	if !slices.Contains(metastoreContainerNames, container) {
 		return
 	}
 	add := func(file string, previous bool) {
-		ctx, cancel := context.WithTimeout(ctx, logTimeout)
+		ctx, cancel := context.WithTimeout(ctx, logReadTimeout)
 		defer cancel()
 		var content []byte
-		log, err := c.API.Log(ctx, pod, kubeapi.LogOptions{Container: container, Previous: previous, TailLines: maxLogLines})
+		log, err := c.KubeClient.OpenPodLog(ctx, pod, kubeapi.LogOptions{Container: container, Previous: previous, TailLines: maxLogLines})
 		if err == nil {
 			defer log.Close()
 			content, err = io.ReadAll(log)
 		}
 		file = path.Join("logs", pod.Namespace, file)
 		if len(content) > 0 && err != nil { // keep the partial log
-			c.Bundle.Add(file, content, nil)
+			c.Bundle.AddFile(file, content, nil)
 		}
-		c.Bundle.Add(file, content, err)
+		c.Bundle.AddFile(file, content, err)
 	}
 	add(pod.Name+".log", false)
 	if slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.Name == container && s.RestartCount > 0 }) {
@@ -55,7 +55,7 @@ func (c *Collector) addMetrics(ctx context.Context, pod *corev1.Pod) {
 	ports := map[string]int32{}
 	for _, container := range pod.Spec.Containers {
 		for _, p := range container.Ports {
-			if slices.Contains(ownContainers, container.Name) {
+			if slices.Contains(metastoreContainerNames, container.Name) {
 				ports[p.Name] = p.ContainerPort
 			}
 		}
@@ -65,7 +65,7 @@ func (c *Collector) addMetrics(ctx context.Context, pod *corev1.Pod) {
 		port = cmp.Or(ports["health"], ports["client"])
 	}
 	if port != 0 {
-		page, err := c.API.Fetch(ctx, pod, port, "/metrics")
-		c.Bundle.Add(path.Join("metrics", pod.Namespace, pod.Name+".txt"), page, err)
+		page, err := c.KubeClient.HTTPGetFromPod(ctx, pod, port, "/metrics")
+		c.Bundle.AddFile(path.Join("metrics", pod.Namespace, pod.Name+".txt"), page, err)
 	}
 }

@@ -13,60 +13,60 @@ import (
 // removes their values.
 
 var (
-	// safeAnnotation matches MetaStore's annotations and those that Kubernetes and Helm use for their own
+	// safeAnnotationPattern matches MetaStore's annotations and those that Kubernetes and Helm use for their own
 	// bookkeeping.
-	safeAnnotation = regexp.MustCompile(`^(metastore\.io|(pv|volume|volume\.beta|storageclass|deployment|batch|endpoints)\.kubernetes\.io|meta\.helm\.sh)/`)
-	safeEnvVars    = []string{"GOMEMLIMIT", "GOGC", "GOMAXPROCS", "TMPDIR"}
-	// ownContainers are the names of the main containers of members, Jobs, archivers and the operator.
-	ownContainers = []string{resources.Container, resources.OperatorContainer}
+	safeAnnotationPattern = regexp.MustCompile(`^(metastore\.io|(pv|volume|volume\.beta|storageclass|deployment|batch|endpoints)\.kubernetes\.io|meta\.helm\.sh)/`)
+	safeEnvVars           = []string{"GOMEMLIMIT", "GOGC", "GOMAXPROCS", "TMPDIR"}
+	// metastoreContainerNames are the names of the main containers of members, Jobs, archivers and the operator.
+	metastoreContainerNames = []string{resources.MemberContainerName, resources.OperatorContainerName}
 	// safeSidecarFields are the fields that are kept for other containers and their statuses.
 	safeSidecarFields = []string{"name", "image", "resources", "ports", "volumeMounts", "restartPolicy", "ready", "restartCount"}
-	// driverOptions are the fields of volumes and StorageClasses that hold opaque settings for the storage
+	// storageDriverOptionFields are the fields of volumes and StorageClasses that hold opaque settings for the storage
 	// driver.
-	driverOptions = []string{"volumeAttributes", "parameters", "options", "mountOptions", "gitRepo"}
+	storageDriverOptionFields = []string{"volumeAttributes", "parameters", "options", "mountOptions", "gitRepo"}
 )
 
-// mountArguments matches the part of the kubelet's mount failure message that quotes the mount options.
-var mountArguments = regexp.MustCompile(`(?s)(Mounting arguments:|\s-o\s).*`)
+// mountArgumentsPattern matches the part of the kubelet's mount failure message that quotes the mount options.
+var mountArgumentsPattern = regexp.MustCompile(`(?s)(Mounting arguments:|\s-o\s).*`)
 
-// redactEvent returns an event's message without sensitive parts. fieldPath is the event's
+// redactEventMessage returns an event's message without sensitive parts. fieldPath is the event's
 // involvedObject.fieldPath.
-func redactEvent(message, fieldPath string) string {
-	if _, container, ok := strings.Cut(fieldPath, "{"); ok && !slices.Contains(ownContainers, strings.TrimSuffix(container, "}")) {
-		return removed // the message may contain the output of a sidecar's probe
+func redactEventMessage(message, fieldPath string) string {
+	if _, container, ok := strings.Cut(fieldPath, "{"); ok && !slices.Contains(metastoreContainerNames, strings.TrimSuffix(container, "}")) {
+		return redactedPlaceholder // the message may contain the output of a sidecar's probe
 	}
-	return mountArguments.ReplaceAllString(message, "${1} "+removed)
+	return mountArgumentsPattern.ReplaceAllString(message, "${1} "+redactedPlaceholder)
 }
 
-// redact recursively removes credentials and store keys from an unstructured value. field is the name of the
+// redactValue recursively removes credentials and store keys from an unstructured value. field is the name of the
 // field that holds the value.
-func redact(field string, value any) any {
+func redactValue(field string, value any) any {
 	switch v := value.(type) {
 	case string:
-		return scrubLines(v)
+		return scrubStoreKeysByLine(v)
 	case []any:
 		for i := range v {
-			v[i] = redact(field, v[i])
+			v[i] = redactValue(field, v[i])
 		}
 	case map[string]any:
 		delete(v, "managedFields")
 		for name := range v {
-			if isSensitive(field, v, name) {
-				v[name] = removed
+			if isSensitiveField(field, v, name) {
+				v[name] = redactedPlaceholder
 			} else {
-				v[name] = redact(name, v[name])
+				v[name] = redactValue(name, v[name])
 			}
 		}
 	}
 	return value
 }
 
-// isSensitive reports whether object[name] must be removed. field is the name of the field that holds object.
-func isSensitive(field string, object map[string]any, name string) bool {
+// isSensitiveField reports whether object[name] must be removed. field is the name of the field that holds object.
+func isSensitiveField(field string, object map[string]any, name string) bool {
 	objectName, _ := object["name"].(string)
 	switch field {
 	case "annotations":
-		return !safeAnnotation.MatchString(name) || strings.HasSuffix(name, "/mount-options")
+		return !safeAnnotationPattern.MatchString(name) || strings.HasSuffix(name, "/mount-options")
 	case "env":
 		return name == "value" && !slices.Contains(safeEnvVars, objectName)
 	case "httpHeaders":
@@ -74,7 +74,7 @@ func isSensitive(field string, object map[string]any, name string) bool {
 	case "exec": // the operator creates no exec probes or hooks
 		return true
 	case "containers", "initContainers", "ephemeralContainers", "containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses":
-		return !slices.Contains(ownContainers, objectName) && !slices.Contains(safeSidecarFields, name)
+		return !slices.Contains(metastoreContainerNames, objectName) && !slices.Contains(safeSidecarFields, name)
 	}
-	return slices.Contains(driverOptions, name)
+	return slices.Contains(storageDriverOptionFields, name)
 }

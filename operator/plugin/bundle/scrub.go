@@ -6,40 +6,40 @@ import (
 	"strings"
 )
 
-// removed is the placeholder for redacted content.
-const removed = "REMOVED"
+// redactedPlaceholder is the placeholder for redacted content.
+const redactedPlaceholder = "REMOVED"
 
 // keyLabelPattern matches the words that precede a key in the server's output. The server prints keys in
 // slow-request logs and in some errors, always as a Go-quoted string after one of these words.
 const keyLabelPattern = `\b((?:key|range_end|attach):? ?)`
 
 var (
-	// quotedKey matches a quoted key, even if it is truncated.
-	quotedKey = regexp.MustCompile(keyLabelPattern + `"(?:[^"\\]|\\.)*(?:"|\\?$)`)
-	// doubleQuotedKey matches a key in text that was quoted a second time. The end of such a key is
+	// quotedKeyPattern matches a quoted key, even if it is truncated.
+	quotedKeyPattern = regexp.MustCompile(keyLabelPattern + `"(?:[^"\\]|\\.)*(?:"|\\?$)`)
+	// doubleQuotedKeyPattern matches a key in text that was quoted a second time. The end of such a key is
 	// ambiguous, so the match extends to the end of the text.
-	doubleQuotedKey = regexp.MustCompile(`(?s)` + keyLabelPattern + `\\+".*`)
-	jsonString      = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+	doubleQuotedKeyPattern = regexp.MustCompile(`(?s)` + keyLabelPattern + `\\+".*`)
+	jsonStringPattern      = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 )
 
-// scrub removes the store's keys from text.
-func scrub(text string) string {
+// scrubStoreKeys removes the store's keys from text.
+func scrubStoreKeys(text string) string {
 	if !strings.Contains(text, `"`) {
 		return text
 	}
-	return doubleQuotedKey.ReplaceAllString(quotedKey.ReplaceAllString(text, "${1}"+removed), "${1}"+removed)
+	return doubleQuotedKeyPattern.ReplaceAllString(quotedKeyPattern.ReplaceAllString(text, "${1}"+redactedPlaceholder), "${1}"+redactedPlaceholder)
 }
 
 // scrubStoreKeysByLine applies scrubStoreKeys to each line of text. If a line ends with a JSON object, the
 // object remains valid JSON.
-func scrubLines(text string) string {
+func scrubStoreKeysByLine(text string) string {
 	var out strings.Builder
 	for line := range strings.Lines(text) {
 		line, hasEnd := strings.CutSuffix(line, "\n")
 		if i := strings.IndexByte(line, '{'); i >= 0 && !strings.Contains(line[:i], `"`) && json.Valid([]byte(line[i:])) {
-			out.WriteString(line[:i] + jsonString.ReplaceAllStringFunc(line[i:], scrubJSONString))
+			out.WriteString(line[:i] + jsonStringPattern.ReplaceAllStringFunc(line[i:], scrubJSONString))
 		} else {
-			out.WriteString(scrub(line))
+			out.WriteString(scrubStoreKeys(line))
 		}
 		if hasEnd {
 			out.WriteByte('\n')
@@ -51,9 +51,9 @@ func scrubLines(text string) string {
 func scrubJSONString(literal string) string {
 	var text string
 	if err := json.Unmarshal([]byte(literal), &text); err != nil {
-		return `"` + removed + `"`
+		return `"` + redactedPlaceholder + `"`
 	}
-	clean := scrub(text)
+	clean := scrubStoreKeys(text)
 	if clean == text {
 		return literal
 	}

@@ -36,26 +36,26 @@ const (
 
 // Client is a client for one API server. It is safe for concurrent use.
 type Client struct {
-	config        *rest.Config
+	restConfig    *rest.Config
 	dynamicClient dynamic.Interface
 	restClient    rest.Interface
 }
 
 // New creates a client. It does not connect to the API server.
 func New(config *rest.Config) (*Client, error) {
-	config = dynamic.ConfigFor(sanitize.Config(config))
+	config = dynamic.ConfigFor(sanitize.WrapRESTConfig(config))
 	config.QPS, config.Burst = 50, 100
 	raw, err := rest.UnversionedRESTClientFor(config)
 	if err != nil {
 		return nil, fmt.Errorf("create a client from the kubeconfig: %w", err)
 	}
-	return &Client{config: config, dynamicClient: dynamic.New(raw), restClient: raw}, nil
+	return &Client{restConfig: config, dynamicClient: dynamic.New(raw), restClient: raw}, nil
 }
 
-// Version returns the API server's /version response.
-func (c *Client) Version(ctx context.Context) ([]byte, error) {
+// ServerVersion returns the API server's /version response.
+func (c *Client) ServerVersion(ctx context.Context) ([]byte, error) {
 	text, err := c.restClient.Get().AbsPath("/version").Timeout(requestTimeout).DoRaw(ctx)
-	return text, wrapError("get the Kubernetes version", err)
+	return text, wrapErrorWithAdvice("get the Kubernetes version", err)
 }
 
 // Resource is an API resource whose objects have the Go type T.
@@ -74,17 +74,17 @@ var (
 	Deployments = Resource[appsv1.Deployment](appsv1.SchemeGroupVersion.WithResource("deployments"))
 )
 
-// Unstructured is any resource, with objects in unstructured form.
-type Unstructured = Resource[unstructured.Unstructured]
+// UnstructuredResource is any resource, with objects in unstructured form.
+type UnstructuredResource = Resource[unstructured.Unstructured]
 
-// do performs one request and converts the response to T.
-func (k Resource[T]) do(ctx context.Context, c *Client, namespace, verb, name string,
+// doRequest performs one request and converts the response to T.
+func (k Resource[T]) doRequest(ctx context.Context, c *Client, namespace, verb, name string,
 	call func(context.Context, dynamic.ResourceInterface) (*unstructured.Unstructured, error)) (*T, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	u, err := call(ctx, c.dynamicClient.Resource(schema.GroupVersionResource(k)).Namespace(namespace))
 	if err != nil {
-		return nil, wrapError(fmt.Sprintf("%s %s/%s", verb, k.Resource, name), err)
+		return nil, wrapErrorWithAdvice(fmt.Sprintf("%s %s/%s", verb, k.Resource, name), err)
 	}
 	object := new(T)
 	return object, runtime.DefaultUnstructuredConverter.FromUnstructured(u.Object, object)
@@ -92,7 +92,7 @@ func (k Resource[T]) do(ctx context.Context, c *Client, namespace, verb, name st
 
 // Get reads an object.
 func (k Resource[T]) Get(ctx context.Context, c *Client, namespace, name string) (*T, error) {
-	return k.do(ctx, c, namespace, "read", name, func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
+	return k.doRequest(ctx, c, namespace, "read", name, func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
 		return r.Get(ctx, name, metav1.GetOptions{})
 	})
 }
@@ -105,7 +105,7 @@ func (k Resource[T]) Create(ctx context.Context, c *Client, object *T) (*T, erro
 	}
 	delete(content, "status")
 	u := &unstructured.Unstructured{Object: content}
-	return k.do(ctx, c, u.GetNamespace(), "create", u.GetName()+u.GetGenerateName(), func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
+	return k.doRequest(ctx, c, u.GetNamespace(), "create", u.GetName()+u.GetGenerateName(), func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
 		return r.Create(ctx, u, metav1.CreateOptions{FieldManager: fieldManager, FieldValidation: metav1.FieldValidationStrict})
 	})
 }
@@ -116,7 +116,7 @@ func (k Resource[T]) PatchSpec(ctx context.Context, c *Client, namespace, name s
 	if err != nil {
 		return nil, err
 	}
-	return k.do(ctx, c, namespace, "change", name, func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
+	return k.doRequest(ctx, c, namespace, "change", name, func(ctx context.Context, r dynamic.ResourceInterface) (*unstructured.Unstructured, error) {
 		return r.Patch(ctx, name, types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManager})
 	})
 }
@@ -130,7 +130,7 @@ func (k Resource[T]) List(ctx context.Context, c *Client, namespace, selector st
 		return nil, fmt.Errorf("list %s: %w; install or upgrade the MetaStore operator, or select another Kubernetes cluster with --context", k.Resource, err)
 	}
 	if err != nil {
-		return nil, wrapError("list "+k.Resource, err)
+		return nil, wrapErrorWithAdvice("list "+k.Resource, err)
 	}
 	objects := make([]T, len(list.Items))
 	for i, u := range list.Items {
@@ -141,8 +141,8 @@ func (k Resource[T]) List(ctx context.Context, c *Client, namespace, selector st
 	return objects, nil
 }
 
-// wrapError adds the failed step and advice for the user to err. It returns nil if err is nil.
-func wrapError(step string, err error) error {
+// wrapErrorWithAdvice adds the failed step and advice for the user to err. It returns nil if err is nil.
+func wrapErrorWithAdvice(step string, err error) error {
 	var urlErr *url.Error
 	advice := ""
 	switch {

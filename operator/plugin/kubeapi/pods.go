@@ -17,9 +17,9 @@ import (
 )
 
 // maxPodResponseBytes limits the size of the response that HTTPGetFromPod reads.
-const maxFetchBytes = 32 << 20
+const maxPodResponseBytes = 32 << 20
 
-func (c *Client) podRequest(verb string, pod *corev1.Pod, subresource string) *rest.Request {
+func (c *Client) newPodRequest(verb string, pod *corev1.Pod, subresource string) *rest.Request {
 	return c.restClient.Verb(verb).AbsPath("/api/v1/namespaces", pod.Namespace, "pods", pod.Name, subresource)
 }
 
@@ -32,9 +32,9 @@ type LogOptions struct {
 	TailLines int64
 }
 
-// Log opens the log of a container.
-func (c *Client) Log(ctx context.Context, pod *corev1.Pod, o LogOptions) (io.ReadCloser, error) {
-	r := c.podRequest(http.MethodGet, pod, "log").Param("container", o.Container).Param("timestamps", "true").
+// OpenPodLog opens the log of a container.
+func (c *Client) OpenPodLog(ctx context.Context, pod *corev1.Pod, o LogOptions) (io.ReadCloser, error) {
+	r := c.newPodRequest(http.MethodGet, pod, "log").Param("container", o.Container).Param("timestamps", "true").
 		Param("follow", strconv.FormatBool(o.Follow)).Param("previous", strconv.FormatBool(o.Previous))
 	if !o.Since.IsZero() {
 		r.Param("sinceTime", o.Since.UTC().Format(time.RFC3339))
@@ -43,37 +43,37 @@ func (c *Client) Log(ctx context.Context, pod *corev1.Pod, o LogOptions) (io.Rea
 		r.Param("tailLines", strconv.FormatInt(o.TailLines, 10))
 	}
 	log, err := r.Stream(ctx)
-	return log, wrapError("read the log of "+pod.Name, err)
+	return log, wrapErrorWithAdvice("read the log of "+pod.Name, err)
 }
 
-// Streams holds a command's stdin, stdout and stderr. In may be nil.
-type Streams struct {
+// IOStreams holds a command's stdin, stdout and stderr. In may be nil.
+type IOStreams struct {
 	In       io.Reader
 	Out, Err io.Writer
 }
 
 // Exec runs a command in a container. If the command exits with a non-zero code, the error wraps client-go's
 // exec.ExitError.
-func (c *Client) Exec(ctx context.Context, pod *corev1.Pod, container string, command []string, s Streams) error {
-	r := c.podRequest(http.MethodPost, pod, "exec").Param("container", container).
+func (c *Client) Exec(ctx context.Context, pod *corev1.Pod, container string, command []string, s IOStreams) error {
+	r := c.newPodRequest(http.MethodPost, pod, "exec").Param("container", container).
 		Param("stdin", strconv.FormatBool(s.In != nil)).Param("stdout", "true").Param("stderr", "true")
 	for _, word := range command {
 		r.Param("command", word)
 	}
-	executor, err := c.executor(r)
+	executor, err := c.newExecutor(r)
 	if err == nil {
 		err = executor.StreamWithContext(ctx, remotecommand.StreamOptions{Stdin: s.In, Stdout: s.Out, Stderr: s.Err})
 	}
-	return wrapError("run a command in "+pod.Name, err)
+	return wrapErrorWithAdvice("run a command in "+pod.Name, err)
 }
 
-// executor returns an executor that tries WebSockets and falls back to SPDY, as kubectl does.
-func (c *Client) executor(r *rest.Request) (remotecommand.Executor, error) {
-	first, err := remotecommand.NewWebSocketExecutor(c.config, http.MethodGet, r.URL().String())
+// newExecutor returns an executor that tries WebSockets and falls back to SPDY, as kubectl does.
+func (c *Client) newExecutor(r *rest.Request) (remotecommand.Executor, error) {
+	first, err := remotecommand.NewWebSocketExecutor(c.restConfig, http.MethodGet, r.URL().String())
 	if err != nil {
 		return nil, err
 	}
-	second, err := remotecommand.NewSPDYExecutor(c.config, http.MethodPost, r.URL())
+	second, err := remotecommand.NewSPDYExecutor(c.restConfig, http.MethodPost, r.URL())
 	if err != nil {
 		return nil, err
 	}
@@ -82,13 +82,13 @@ func (c *Client) executor(r *rest.Request) (remotecommand.Executor, error) {
 	})
 }
 
-// Fetch sends an HTTP GET request to a port of a pod and returns the response body. It uses port forwarding,
+// HTTPGetFromPod sends an HTTP GET request to a port of a pod and returns the response body. It uses port forwarding,
 // because a NetworkPolicy may block the API server's pod proxy.
-func (c *Client) Fetch(ctx context.Context, pod *corev1.Pod, port int32, path string) (body []byte, err error) {
-	defer func() { err = wrapError(fmt.Sprintf("get %s from %s", path, pod.Name), err) }()
+func (c *Client) HTTPGetFromPod(ctx context.Context, pod *corev1.Pod, port int32, path string) (body []byte, err error) {
+	defer func() { err = wrapErrorWithAdvice(fmt.Sprintf("get %s from %s", path, pod.Name), err) }()
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel() // also stops the port forwarding
-	local, err := c.forward(ctx, pod, port)
+	local, err := c.forwardPort(ctx, pod, port)
 	if err != nil {
 		return nil, err
 	}
@@ -104,16 +104,16 @@ func (c *Client) Fetch(ctx context.Context, pod *corev1.Pod, port int32, path st
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("unexpected HTTP status %s", response.Status)
 	}
-	return io.ReadAll(io.LimitReader(response.Body, maxFetchBytes))
+	return io.ReadAll(io.LimitReader(response.Body, maxPodResponseBytes))
 }
 
-// forward forwards a local port to a port of a pod until ctx is canceled.
-func (c *Client) forward(ctx context.Context, pod *corev1.Pod, port int32) (local uint16, err error) {
-	transport, upgrader, err := spdy.RoundTripperFor(c.config)
+// forwardPort forwards a local port to a port of a pod until ctx is canceled.
+func (c *Client) forwardPort(ctx context.Context, pod *corev1.Pod, port int32) (local uint16, err error) {
+	transport, upgrader, err := spdy.RoundTripperFor(c.restConfig)
 	if err != nil {
 		return 0, err
 	}
-	dialer := spdy.NewDialer(upgrader, &http.Client{Transport: transport}, http.MethodPost, c.podRequest(http.MethodPost, pod, "portforward").URL())
+	dialer := spdy.NewDialer(upgrader, &http.Client{Transport: transport}, http.MethodPost, c.newPodRequest(http.MethodPost, pod, "portforward").URL())
 	ready, ended := make(chan struct{}), make(chan error, 1)
 	forwarder, err := portforward.NewOnAddresses(dialer, []string{"127.0.0.1"}, []string{fmt.Sprint(":", port)}, ctx.Done(), ready, io.Discard, io.Discard)
 	if err != nil {

@@ -13,17 +13,17 @@ import (
 
 // Names of the compression and encryption methods, as manifests and segment headers record them.
 const (
-	Zstd = "zstd"
-	None = "none"
-	Age  = "age"
+	CompressionZstd = "zstd"
+	CompressionNone = "none"
+	EncryptionAge   = "age"
 )
 
-// BufferBytes is the size of the buffers used to copy streams.
-const BufferBytes = 256 << 10
+// CopyBufferBytes is the size of the buffers used to copy streams.
+const CopyBufferBytes = 256 << 10
 
-// decoderMemoryBytes limits the window size that a corrupt zstd stream can request. The decoder allocates up
+// maxZstdWindowBytes limits the window size that a corrupt zstd stream can request. The decoder allocates up
 // to twice this amount.
-const decoderMemoryBytes = 64 << 20
+const maxZstdWindowBytes = 64 << 20
 
 // Encode compresses r, encrypts the result if there are recipients, and writes it to w.
 func Encode(w io.Writer, r io.Reader, compression string, recipients []age.Recipient) (err error) {
@@ -35,14 +35,14 @@ func Encode(w io.Writer, r io.Reader, compression string, recipients []age.Recip
 		}
 		w, closers = e, append(closers, e)
 	}
-	if compression == Zstd {
+	if compression == CompressionZstd {
 		z, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 		if err != nil {
 			return fmt.Errorf("compress: %w", err)
 		}
 		w, closers = z, append(closers, z)
 	}
-	_, err = io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{r}, make([]byte, BufferBytes))
+	_, err = io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{r}, make([]byte, CopyBufferBytes))
 	for i := len(closers) - 1; i >= 0 && err == nil; i-- {
 		err = closers[i].Close()
 	}
@@ -52,19 +52,19 @@ func Encode(w io.Writer, r io.Reader, compression string, recipients []age.Recip
 // Decode returns a reader that decrypts and decompresses r, reversing Encode. The caller must close the
 // reader.
 func Decode(r io.Reader, compression, encryption string, identities []age.Identity) (io.ReadCloser, error) {
-	if encryption == Age {
+	if encryption == EncryptionAge {
 		plain, err := age.Decrypt(r, identities...)
 		if err != nil {
 			return nil, fmt.Errorf("decrypt: %w", err)
 		}
 		r = plain
 	}
-	if compression != Zstd {
+	if compression != CompressionZstd {
 		return io.NopCloser(r), nil
 	}
 	// Decoding synchronously with a larger window buffer takes less than half the time of the decoder's
 	// concurrent mode.
-	z, err := zstd.NewReader(r, zstd.WithDecoderMaxMemory(decoderMemoryBytes), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(false))
+	z, err := zstd.NewReader(r, zstd.WithDecoderMaxMemory(maxZstdWindowBytes), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(false))
 	if err != nil {
 		return nil, fmt.Errorf("decompress: %w", err)
 	}

@@ -23,14 +23,14 @@ import (
 )
 
 const (
-	// partBytes is the part size of a multipart upload. One part is held in memory at a time. Larger parts
-	// are used if the upload would otherwise exceed maxParts.
-	partBytes = 16 << 20
-	maxParts  = 9_000
-	// maxAttempts is how often a request is sent when the network or the object store fails. maxProbeAttempts
+	// uploadPartBytes is the part size of a multipart upload. One part is held in memory at a time. Larger parts
+	// are used if the upload would otherwise exceed maxUploadParts.
+	uploadPartBytes = 16 << 20
+	maxUploadParts  = 9_000
+	// maxRequestAttempts is how often a request is sent when the network or the object store fails. maxProbeAttempts
 	// is the limit for the first request, when failing early loses no work.
-	maxAttempts      = 12
-	maxProbeAttempts = 4
+	maxRequestAttempts = 12
+	maxProbeAttempts   = 4
 	// maxRetryBackoff is the longest delay between two attempts. An object store that is overloaded or
 	// restarting needs about a minute in total.
 	maxRetryBackoff = 10 * time.Second
@@ -42,60 +42,60 @@ const (
 
 func init() { minio.DefaultRetryCap = maxRetryBackoff } // minio has no per-client option for this
 
-// bucket is a Store in an S3-compatible object store.
-type bucket struct {
-	name, prefix string
-	sse          encrypt.ServerSide // nil selects the bucket's default encryption
-	transport    *s3Transport
+// bucketStore is a Store in an S3-compatible object store.
+type bucketStore struct {
+	name, keyPrefix      string
+	serverSideEncryption encrypt.ServerSide // nil selects the bucket's default encryption
+	transport            *s3Transport
 	// regionClients holds one client per possible region, in the order in which CheckAccess tries them.
 	// activeClient is the first one that succeeded; until CheckAccess has run, it is the last of
 	// regionClients.
-	candidates []*regionClient
-	active     atomic.Pointer[regionClient]
+	regionClients []*regionClient
+	activeClient  atomic.Pointer[regionClient]
 }
 
-func newBucket(name, prefix string, o S3) (b *bucket, err error) {
-	b = &bucket{name: name, prefix: prefix}
-	if b.sse, err = o.encryption(); err != nil {
+func newBucketStore(name, prefix string, o S3Options) (b *bucketStore, err error) {
+	b = &bucketStore{name: name, keyPrefix: prefix}
+	if b.serverSideEncryption, err = o.serverSideEncryption(); err != nil {
 		return nil, err
 	}
-	if b.transport, b.candidates, err = o.clients(); err != nil {
+	if b.transport, b.regionClients, err = o.newRegionClients(); err != nil {
 		return nil, err
 	}
-	b.active.Store(b.candidates[len(b.candidates)-1])
+	b.activeClient.Store(b.regionClients[len(b.regionClients)-1])
 	return b, nil
 }
 
-func (b *bucket) String() string {
-	return strings.TrimSuffix("s3://"+b.name+"/"+b.prefix, "/")
+func (b *bucketStore) String() string {
+	return strings.TrimSuffix("s3://"+b.name+"/"+b.keyPrefix, "/")
 }
 
-func (b *bucket) client() *minio.Client { return b.active.Load().client }
+func (b *bucketStore) client() *minio.Client { return b.activeClient.Load().client }
 
 // isGCS reports whether the bucket is in Google Cloud Storage. Objects are uploaded there in a single
 // request, which cannot be retried and should not stall.
-func (b *bucket) isGCS() bool { return s3utils.IsGoogleEndpoint(*b.client().EndpointURL()) }
+func (b *bucketStore) isGCS() bool { return s3utils.IsGoogleEndpoint(*b.client().EndpointURL()) }
 
-func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
+func (b *bucketStore) objectKey(name string) string { return path.Join(b.keyPrefix, name) }
 
 // rootPrefix returns the key prefix shared by all backups. A bucket policy may restrict listing to this
 // prefix.
-func (b *bucket) rootPrefix() string {
-	if b.prefix == "" {
+func (b *bucketStore) rootPrefix() string {
+	if b.keyPrefix == "" {
 		return ""
 	}
-	return b.prefix + "/"
+	return b.keyPrefix + "/"
 }
 
-func (b *bucket) LocalPath(string) (string, bool) { return "", false }
+func (b *bucketStore) LocalPath(string) (string, bool) { return "", false }
 
 // CheckAccess implements Store. It also selects the region; see S3Options.candidateRegions.
-func (b *bucket) Check(ctx context.Context, _ bool) error {
+func (b *bucketStore) CheckAccess(ctx context.Context, _ bool) error {
 	var errs error
-	for _, c := range b.candidates {
-		err := b.probe(ctx, c)
+	for _, c := range b.regionClients {
+		err := b.probeAccess(ctx, c)
 		if err == nil {
-			b.active.Store(c)
+			b.activeClient.Store(c)
 			return nil
 		}
 		errs = errors.Join(err, errs) // the last candidate's error determines the reason
@@ -103,9 +103,9 @@ func (b *bucket) Check(ctx context.Context, _ bool) error {
 	return errs
 }
 
-// probe tests access by listing objects, because the error response to a HEAD request for the bucket does not
+// probeAccess tests access by listing objects, because the error response to a HEAD request for the bucket does not
 // state the cause.
-func (b *bucket) probe(ctx context.Context, c *regionClient) error {
+func (b *bucketStore) probeAccess(ctx context.Context, c *regionClient) error {
 	for o := range listObjects(ctx, c.probeClient, b.name, minio.ListObjectsOptions{Prefix: b.rootPrefix(), MaxKeys: 1}) {
 		if o.Err != nil && c.region != "" {
 			return b.wrapError("access the bucket in region "+c.region, o.Err)
@@ -119,31 +119,31 @@ func (b *bucket) probe(ctx context.Context, c *regionClient) error {
 }
 
 // Put implements Store. The object becomes visible only when the upload is complete.
-func (b *bucket) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
-	source, size, o := NewSourceReader(ctx, r), int64(-1), b.putOptions()
+func (b *bucketStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
+	source, size, o := NewErrRecordingReader(ctx, r), int64(-1), b.putOptions()
 	if buffered, ok := r.(*bytes.Reader); ok {
 		if path.Base(name) == ManifestFile {
 			return b.putManifest(ctx, name, buffered)
 		}
 		size = int64(buffered.Len())
 	} else {
-		o.PartSize = uint64(max(partBytes, (maxBytes/maxParts/partBytes+1)*partBytes))
+		o.PartSize = uint64(max(uploadPartBytes, (maxBytes/maxUploadParts/uploadPartBytes+1)*uploadPartBytes))
 	}
 	// With checksums enabled, minio buffers each part and each small object in memory, which lets it retry
 	// them. minio also aborts a multipart upload that fails.
 	o.SendContentMd5 = b.needsChecksum(size)
-	_, err := b.client().PutObject(ctx, b.name, b.key(name), source, size, o)
+	_, err := b.client().PutObject(ctx, b.name, b.objectKey(name), source, size, o)
 	switch {
 	case err == nil:
 		return nil
 	case source.Err != nil:
 		return failure.WithReason(failure.Failed, source.Err)
 	}
-	return b.wrapError("upload "+b.key(name), err)
+	return b.wrapError("upload "+b.objectKey(name), err)
 }
 
-func (b *bucket) putOptions() minio.PutObjectOptions {
-	return minio.PutObjectOptions{ContentType: "application/octet-stream", ServerSideEncryption: b.sse}
+func (b *bucketStore) putOptions() minio.PutObjectOptions {
+	return minio.PutObjectOptions{ContentType: "application/octet-stream", ServerSideEncryption: b.serverSideEncryption}
 }
 
 // putManifest uploads a manifest on the condition that none exists. Without the condition, a delayed request
@@ -153,14 +153,14 @@ func (b *bucket) putOptions() minio.PutObjectOptions {
 // proxies strip the header, which invalidates the signature. After a rejection, putManifest therefore checks
 // that no manifest exists and retries without the condition. After a conflict with a concurrent request, it
 // retries with the condition.
-func (b *bucket) putManifest(ctx context.Context, name string, r *bytes.Reader) error {
+func (b *bucketStore) putManifest(ctx context.Context, name string, r *bytes.Reader) error {
 	o, size := b.putOptions(), r.Size()
 	o.SendContentMd5 = true
 	conditional := o
 	conditional.SetMatchETagExcept("*")
 	upload := func(o minio.PutObjectOptions) (status int, err error) {
 		if _, err = r.Seek(0, io.SeekStart); err == nil {
-			_, err = b.client().PutObject(ctx, b.name, b.key(name), r, size, o)
+			_, err = b.client().PutObject(ctx, b.name, b.objectKey(name), r, size, o)
 		}
 		return minio.ToErrorResponse(err).StatusCode, err
 	}
@@ -172,11 +172,11 @@ func (b *bucket) putManifest(ctx context.Context, name string, r *bytes.Reader) 
 		}
 		status, err = upload(conditional)
 	}
-	if isRejection(status) {
+	if isRejectionStatus(status) {
 		existing, _, openErr := b.Open(ctx, name)
 		if openErr == nil {
 			_ = existing.Close() // nothing was read
-			return failure.Errorf(failure.AlreadyExists, "%s already exists in %s", b.key(name), b)
+			return failure.Errorf(failure.AlreadyExists, "%s already exists in %s", b.objectKey(name), b)
 		}
 		if failure.ReasonOf(openErr) != failure.NotFound {
 			return openErr
@@ -186,14 +186,14 @@ func (b *bucket) putManifest(ctx context.Context, name string, r *bytes.Reader) 
 		}
 	}
 	if err != nil {
-		return b.wrapError("upload "+b.key(name), err)
+		return b.wrapError("upload "+b.objectKey(name), err)
 	}
 	return nil
 }
 
-// isRejection reports whether an HTTP status means that the object store rejected the request, as opposed to
+// isRejectionStatus reports whether an HTTP status means that the object store rejected the request, as opposed to
 // being overloaded or failing internally.
-func isRejection(status int) bool {
+func isRejectionStatus(status int) bool {
 	switch status {
 	case http.StatusRequestTimeout, http.StatusTooManyRequests:
 		return false
@@ -206,39 +206,39 @@ func isRejection(status int) bool {
 // needsChecksum reports whether an upload of the given size (-1 if unknown) is sent with MD5 checksums.
 // Buckets with object lock require checksums, and every object store supports MD5. Google Cloud Storage
 // receives a stream in a single request, so the checksum of a stream is not known in advance.
-func (b *bucket) needsChecksum(size int64) bool {
+func (b *bucketStore) needsChecksum(size int64) bool {
 	return size >= 0 || !b.isGCS()
 }
 
 // Open implements Store with a single GET request. Closing the reader discards the rest of the response, so a
 // caller that only needs the size does not download the object.
-func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
-	d, err := startDownload(ctx, minio.Core{Client: b.client()}, b.name, b.key(name))
+func (b *bucketStore) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
+	d, err := startDownload(ctx, minio.Core{Client: b.client()}, b.name, b.objectKey(name))
 	if err != nil {
-		err = b.wrapError("download "+b.key(name), err)
-		if failure.ReasonOf(err) == failure.AccessDenied && b.isMissing(ctx, name) {
-			err = failure.Errorf(failure.NotFound, "%s not found in %s", b.key(name), b)
+		err = b.wrapError("download "+b.objectKey(name), err)
+		if failure.ReasonOf(err) == failure.AccessDenied && b.isObjectMissing(ctx, name) {
+			err = failure.Errorf(failure.NotFound, "%s not found in %s", b.objectKey(name), b)
 		}
 		return nil, 0, err
 	}
-	return d, d.info.Size, nil
+	return d, d.objectInfo.Size, nil
 }
 
-// isMissing reports whether a listing of the parent directory succeeds and lacks the object. If a policy
+// isObjectMissing reports whether a listing of the parent directory succeeds and lacks the object. If a policy
 // restricts listing to a prefix, Amazon S3 responds to a GET of a missing object with 403 instead of 404.
-func (b *bucket) isMissing(ctx context.Context, name string) bool {
-	files, err := b.Files(ctx, path.Dir(name))
+func (b *bucketStore) isObjectMissing(ctx context.Context, name string) bool {
+	files, err := b.ListBackupFiles(ctx, path.Dir(name))
 	return err == nil && !slices.Contains(files, path.Base(name))
 }
 
 // Delete implements Store. Most object stores report success for a missing object, but Google Cloud Storage
 // and some others return 404, which is ignored.
-func (b *bucket) Delete(ctx context.Context, name string) error {
-	err := b.client().RemoveObject(ctx, b.name, b.key(name), minio.RemoveObjectOptions{})
+func (b *bucketStore) Delete(ctx context.Context, name string) error {
+	err := b.client().RemoveObject(ctx, b.name, b.objectKey(name), minio.RemoveObjectOptions{})
 	if err == nil {
 		return nil
 	}
-	if err = b.wrapError("delete "+b.key(name), err); failure.ReasonOf(err) == failure.NotFound {
+	if err = b.wrapError("delete "+b.objectKey(name), err); failure.ReasonOf(err) == failure.NotFound {
 		return nil
 	}
 	return err
@@ -247,8 +247,8 @@ func (b *bucket) Delete(ctx context.Context, name string) error {
 // AbortUploads implements Store by aborting incomplete multipart uploads. Many policies forbid this, and some
 // object stores do not implement it. Those errors are ignored: the backup is deleted regardless, and a
 // lifecycle rule of the bucket can remove the remaining parts.
-func (b *bucket) AbortUploads(ctx context.Context, name string, match func(file string) bool) error {
-	prefix := b.key(name) + "/"
+func (b *bucketStore) AbortUploads(ctx context.Context, name string, match func(file string) bool) error {
+	prefix := b.objectKey(name) + "/"
 	for _, file := range []string{SnapshotFile, KeyspacesFile} {
 		for o := range b.client().ListIncompleteUploads(ctx, b.name, prefix+file, true) {
 			err := o.Err
@@ -263,7 +263,7 @@ func (b *bucket) AbortUploads(ctx context.Context, name string, match func(file 
 				return nil
 			}
 			if err != nil {
-				return b.wrapError("abort incomplete uploads of "+b.key(name), err)
+				return b.wrapError("abort incomplete uploads of "+b.objectKey(name), err)
 			}
 		}
 	}
@@ -285,7 +285,7 @@ var reasonByErrorCode = map[string]failure.Reason{
 }
 
 // wrapError adds the failed operation, the bucket and a failure reason to an error from the object store.
-func (b *bucket) wrapError(operation string, err error) error {
+func (b *bucketStore) wrapError(operation string, err error) error {
 	response := minio.ToErrorResponse(err) // ToErrorResponse does not unwrap errors
 	err = fmt.Errorf("%s in %s: %w", operation, b, err)
 	reason, known := reasonByErrorCode[response.Code]

@@ -10,16 +10,16 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// seaweedMaxKeys is the largest page size that SeaweedFS handles correctly, because it adds 2 to max-keys in
+// seaweedFSMaxPageSize is the largest page size that SeaweedFS handles correctly, because it adds 2 to max-keys in
 // 16-bit arithmetic.
-const seaweedMaxKeys = 1<<16 - 3
+const seaweedFSMaxPageSize = 1<<16 - 3
 
-func (b *bucket) Files(ctx context.Context, name string) ([]string, error) {
+func (b *bucketStore) ListBackupFiles(ctx context.Context, name string) ([]string, error) {
 	return ListFiles(ctx, b, name)
 }
 
-func (b *bucket) List(ctx context.Context, dir, after string, visit func(name string, isDir bool) error) error {
-	prefix, startAfter := strings.TrimPrefix(b.key(dir)+"/", "./"), ""
+func (b *bucketStore) List(ctx context.Context, dir, after string, visit func(name string, isDir bool) error) error {
+	prefix, startAfter := strings.TrimPrefix(b.objectKey(dir)+"/", "./"), ""
 	if after != "" {
 		startAfter = prefix + after
 	}
@@ -31,7 +31,7 @@ func (b *bucket) List(ctx context.Context, dir, after string, visit func(name st
 	})
 }
 
-func (b *bucket) ListBackups(ctx context.Context, dir string, visit func(name string) error) error {
+func (b *bucketStore) ListBackups(ctx context.Context, dir string, visit func(name string) error) error {
 	prefix := b.rootPrefix()
 	if dir != "" {
 		prefix += dir + "/"
@@ -61,12 +61,12 @@ func (b *bucket) ListBackups(ctx context.Context, dir string, visit func(name st
 // the largest page from SeaweedFS, and then continues after the last key with ListObjectVersions, which
 // includes the markers. ListObjectVersions alone is not a substitute: it is much slower, it requires an
 // additional permission, and at a page boundary SeaweedFS skips a key that is a prefix of another. Without
-// that permission, only directories of up to seaweedMaxKeys entries are guaranteed to be listed completely.
-func (b *bucket) listDirectory(ctx context.Context, prefix, startAfter string, visit func(key string) error) error {
+// that permission, only directories of up to seaweedFSMaxPageSize entries are guaranteed to be listed completely.
+func (b *bucketStore) listDirectory(ctx context.Context, prefix, startAfter string, visit func(key string) error) error {
 	o, last := minio.ListObjectsOptions{Prefix: prefix, StartAfter: startAfter}, startAfter
-	seaweedFS := b.transport.seaweedFS.Load()
+	seaweedFS := b.transport.isSeaweedFS.Load()
 	if seaweedFS {
-		o.MaxKeys = seaweedMaxKeys
+		o.MaxKeys = seaweedFSMaxPageSize
 	}
 	for object := range listObjects(ctx, b.client(), b.name, o) {
 		if object.Err != nil {
@@ -97,8 +97,8 @@ func (b *bucket) listDirectory(ctx context.Context, prefix, startAfter string, v
 
 // listTree calls visit for every key under a prefix. On SeaweedFS it lists one directory at a time, because a
 // recursive listing can miss keys in any directory that contains delete markers.
-func (b *bucket) listTree(ctx context.Context, prefix string, visit func(key string)) error {
-	if b.transport.seaweedFS.Load() {
+func (b *bucketStore) listTree(ctx context.Context, prefix string, visit func(key string)) error {
+	if b.transport.isSeaweedFS.Load() {
 		return b.listDirectory(ctx, prefix, "", func(key string) error {
 			if key != prefix && strings.HasSuffix(key, "/") {
 				return b.listTree(ctx, key, visit)

@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// largestTestPage stands in for seaweedMaxKeys, to keep the test small.
+// largestTestPage stands in for seaweedFSMaxPageSize, to keep the test small.
 const largestTestPage = 2000
 
 // seaweedListings lists sorted keys as SeaweedFS 4.18 does in a versioned bucket: it reads max-keys + 2
@@ -84,10 +84,10 @@ func TestListingsContinueAfterDeleteMarkers(t *testing.T) {
 		}
 		s.keys = append(s.keys, "a/last", "a/last-deleted", "a/nested/"+ManifestFile, "b/"+ManifestFile)
 		b := newTestBucket(t, s.ServeHTTP)
-		if err := b.Check(t.Context(), false); err != nil {
+		if err := b.CheckAccess(t.Context(), false); err != nil {
 			t.Fatal(err)
 		}
-		files, filesErr := b.Files(t.Context(), "a")
+		files, filesErr := b.ListBackupFiles(t.Context(), "a")
 		var backups []string
 		backupsErr := b.ListBackups(t.Context(), "", func(name string) error {
 			backups = append(backups, name)
@@ -118,7 +118,7 @@ func TestListingIsOneRequest(t *testing.T) {
 		}
 		_, _ = io.WriteString(w, "<ListBucketResult><Contents><Key>b/c/d</Key></Contents></ListBucketResult>")
 	})
-	_, err := b.Files(t.Context(), "b")
+	_, err := b.ListBackupFiles(t.Context(), "b")
 	if err = errors.Join(err, b.ListBackups(t.Context(), "", nil)); err != nil || len(requests) != 2 {
 		t.Errorf("two listings took %d requests: %v", len(requests), err)
 	}
@@ -130,7 +130,7 @@ func TestCanceledListingsFail(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for name, err := range map[string]error{
-		"check": b.Check(ctx, false), "list": b.List(ctx, "b", "", nil), "backups": b.ListBackups(ctx, "", nil), "abort": b.AbortUploads(ctx, "b", nil),
+		"check": b.CheckAccess(ctx, false), "list": b.List(ctx, "b", "", nil), "backups": b.ListBackups(ctx, "", nil), "abort": b.AbortUploads(ctx, "b", nil),
 	} {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("%s returns %v", name, err)

@@ -26,7 +26,7 @@ func TestUploadsHaveChecksums(t *testing.T) {
 		{"https://storage.googleapis.com", 5, true},
 		{"https://storage.googleapis.com", -1, false},
 	} {
-		b, err := newBucket("backups", "", S3{Endpoint: tc.endpoint})
+		b, err := newBucketStore("backups", "", S3Options{Endpoint: tc.endpoint})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,11 +37,11 @@ func TestUploadsHaveChecksums(t *testing.T) {
 }
 
 // newTestBucket returns a bucket backed by a test server with the given handler.
-func newTestBucket(t *testing.T, handler http.HandlerFunc) *bucket {
+func newTestBucket(t *testing.T, handler http.HandlerFunc) *bucketStore {
 	t.Helper()
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
-	b, err := newBucket("backups", "", S3{Endpoint: server.URL, Region: "us-east-1", AccessKeyID: "a", SecretAccessKey: "b"})
+	b, err := newBucketStore("backups", "", S3Options{Endpoint: server.URL, Region: "us-east-1", AccessKeyID: "a", SecretAccessKey: "b"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +101,7 @@ func TestManifestKeepsItsCondition(t *testing.T) {
 				w.WriteHeader(status)
 			}
 		})
-		b.active.Load().client = b.active.Load().probeClient
+		b.activeClient.Load().client = b.activeClient.Load().probeClient
 		err := b.Put(t.Context(), "b/"+ManifestFile, bytes.NewReader([]byte("{}")), 2)
 		if stored := requests > failures; stored != (err == nil) || stored != (failures == 1) {
 			t.Errorf("%d: after %d requests: %v", status, requests, err)
@@ -136,7 +136,7 @@ func TestDirectoryPlaceholderIsIgnored(t *testing.T) {
 	b := newTestBucket(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "<ListBucketResult><Contents><Key>b/</Key></Contents><Contents><Key>b/taking-1</Key></Contents></ListBucketResult>")
 	})
-	if files, err := b.Files(t.Context(), "b"); err != nil || !slices.Equal(files, []string{"taking-1"}) {
+	if files, err := b.ListBackupFiles(t.Context(), "b"); err != nil || !slices.Equal(files, []string{"taking-1"}) {
 		t.Errorf("the files are %q: %v", files, err)
 	}
 }

@@ -10,8 +10,8 @@ import (
 
 func TestPutKeepsOtherFiles(t *testing.T) {
 	t.Parallel()
-	f := &directory{root: t.TempDir()}
-	intact := createUserFiles(t, f.root, "object"+PartInfix+"00", "object"+PartInfix+"1234567890")
+	f := &directoryStore{rootDir: t.TempDir()}
+	intact := createUserFiles(t, f.rootDir, "object"+TempFileInfix+"00", "object"+TempFileInfix+"1234567890")
 	if err := f.Put(t.Context(), "object", strings.NewReader("x"), 1); err != nil {
 		t.Fatal(err)
 	}
@@ -20,11 +20,11 @@ func TestPutKeepsOtherFiles(t *testing.T) {
 
 func TestDeleteKeepsSymlinkedDirectory(t *testing.T) {
 	t.Parallel()
-	f := &directory{root: t.TempDir()}
-	if err := os.Symlink(t.TempDir(), f.path("link")); err != nil {
+	f := &directoryStore{rootDir: t.TempDir()}
+	if err := os.Symlink(t.TempDir(), f.filePath("link")); err != nil {
 		t.Fatal(err)
 	}
-	intact := createUserFiles(t, f.root, "link/other")
+	intact := createUserFiles(t, f.rootDir, "link/other")
 	if err := f.Delete(t.Context(), "link/object"); err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestDeleteKeepsSymlinkedDirectory(t *testing.T) {
 // Delete removes empty directories, including those that a concurrent Put has just created.
 func TestPutDuringDelete(t *testing.T) {
 	t.Parallel()
-	f := &directory{root: t.TempDir()}
+	f := &directoryStore{rootDir: t.TempDir()}
 	var wg sync.WaitGroup
 	for i := range 4 {
 		wg.Go(func() {

@@ -8,20 +8,20 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// download reads an object from a bucket. If the connection drops, it resumes with a range request instead of
+// resumableDownload reads an object from a bucket. If the connection drops, it resumes with a range request instead of
 // restarting. It uses minio.Core because minio.Object sends an extra HEAD request to get the size.
-type download struct {
-	ctx         context.Context // the context of the operation that uses this reader
-	client      minio.Core
-	bucket, key string
-	info        minio.ObjectInfo
-	body        io.ReadCloser
-	// offset is the read position in the object. responseOffset is the position at which the current response
+type resumableDownload struct {
+	ctx          context.Context // the context of the operation that uses this reader
+	client       minio.Core
+	bucket, key  string
+	objectInfo   minio.ObjectInfo
+	responseBody io.ReadCloser
+	// readOffset is the read position in the object. responseStartOffset is the position at which the current response
 	// started.
-	offset, responseOffset int64
+	readOffset, responseStartOffset int64
 }
 
-func startDownload(ctx context.Context, client minio.Core, bucket, key string) (*download, error) {
+func startDownload(ctx context.Context, client minio.Core, bucket, key string) (*resumableDownload, error) {
 	body, info, _, err := client.GetObject(ctx, bucket, key, minio.GetObjectOptions{})
 	if err != nil {
 		return nil, err
@@ -34,16 +34,16 @@ func startDownload(ctx context.Context, client minio.Core, bucket, key string) (
 		}
 		info.Size = head.Size
 	}
-	return &download{ctx: ctx, client: client, bucket: bucket, key: key, info: info, body: body}, nil
+	return &resumableDownload{ctx: ctx, client: client, bucket: bucket, key: key, objectInfo: info, responseBody: body}, nil
 }
 
-func (d *download) Read(p []byte) (int, error) {
-	n, err := d.body.Read(p)
-	d.offset += int64(n)
+func (d *resumableDownload) Read(p []byte) (int, error) {
+	n, err := d.responseBody.Read(p)
+	d.readOffset += int64(n)
 	switch {
 	case err == nil, errors.Is(err, io.EOF), d.ctx.Err() != nil:
 		return n, err
-	case d.offset == d.responseOffset, d.offset >= d.info.Size: // no progress since the last resume, or nothing left to read
+	case d.readOffset == d.responseStartOffset, d.readOffset >= d.objectInfo.Size: // no progress since the last resume, or nothing left to read
 		return n, err
 	}
 	if resumeErr := d.resume(); resumeErr != nil {
@@ -52,15 +52,15 @@ func (d *download) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (d *download) Close() error { return d.body.Close() }
+func (d *resumableDownload) Close() error { return d.responseBody.Close() }
 
-func (d *download) resume() error {
+func (d *resumableDownload) resume() error {
 	o := minio.GetObjectOptions{}
-	if err := o.SetRange(d.offset, 0); err != nil {
+	if err := o.SetRange(d.readOffset, 0); err != nil {
 		return err
 	}
-	if d.info.ETag != "" {
-		if err := o.SetMatchETag(d.info.ETag); err != nil {
+	if d.objectInfo.ETag != "" {
+		if err := o.SetMatchETag(d.objectInfo.ETag); err != nil {
 			return err
 		}
 	}
@@ -68,7 +68,7 @@ func (d *download) resume() error {
 	if err != nil {
 		return err
 	}
-	_ = d.body.Close() // the old response has already failed
-	d.body, d.responseOffset = body, d.offset
+	_ = d.responseBody.Close() // the old response has already failed
+	d.responseBody, d.responseStartOffset = body, d.readOffset
 	return nil
 }

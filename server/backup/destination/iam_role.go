@@ -11,30 +11,30 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// roleVariables are the environment variables that indicate an AWS IAM role. They are set by IAM roles for
+// iamRoleEnvVars are the environment variables that indicate an AWS IAM role. They are set by IAM roles for
 // service accounts (IRSA), EKS Pod Identity and ECS, respectively.
-var roleVariables = []string{"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"}
+var iamRoleEnvVars = []string{"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"}
 
-// credentials returns the static credentials if they are set, and otherwise those of the IAM role named in
+// newCredentials returns the static credentials if they are set, and otherwise those of the IAM role named in
 // the environment. It never falls back to the instance role, which may have more permissions than the pod.
-func (o S3) credentials() *credentials.Credentials {
+func (o S3Options) newCredentials() *credentials.Credentials {
 	if o.AccessKeyID == "" {
-		for _, name := range roleVariables {
+		for _, name := range iamRoleEnvVars {
 			if os.Getenv(name) != "" {
-				return credentials.New(newRoleProvider(name))
+				return credentials.New(newIAMRoleProvider(name))
 			}
 		}
 	}
 	return credentials.NewStaticV4(o.AccessKeyID, o.SecretAccessKey, o.SessionToken)
 }
 
-// roleProvider retrieves temporary credentials for an IAM role, and refreshes them before they expire.
-type roleProvider struct{ credentials.IAM }
+// iamRoleProvider retrieves temporary credentials for an IAM role, and refreshes them before they expire.
+type iamRoleProvider struct{ credentials.IAM }
 
-func newRoleProvider(variable string) *roleProvider {
+func newIAMRoleProvider(variable string) *iamRoleProvider {
 	// The provider needs its own HTTP client, because the S3 client may trust only the object store's CA.
-	r := &roleProvider{credentials.IAM{Client: &http.Client{Timeout: responseHeaderTimeout}}}
-	if variable == roleVariables[0] {
+	r := &iamRoleProvider{credentials.IAM{Client: &http.Client{Timeout: responseHeaderTimeout}}}
+	if variable == iamRoleEnvVars[0] {
 		r.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
 		r.Region = regionFromEnvironment()
 	} else {
@@ -46,7 +46,7 @@ func newRoleProvider(variable string) *roleProvider {
 }
 
 // RetrieveWithCredContext implements credentials.Provider.
-func (r *roleProvider) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+func (r *iamRoleProvider) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
 	v, err := r.IAM.RetrieveWithCredContext(cc)
 	if err == nil {
 		return v, nil
@@ -59,4 +59,6 @@ func (r *roleProvider) RetrieveWithCredContext(cc *credentials.CredContext) (cre
 }
 
 // Retrieve implements credentials.Provider.
-func (r *roleProvider) Retrieve() (credentials.Value, error) { return r.RetrieveWithCredContext(nil) }
+func (r *iamRoleProvider) Retrieve() (credentials.Value, error) {
+	return r.RetrieveWithCredContext(nil)
+}

@@ -76,17 +76,17 @@ func TestIAMRoleCredentials(t *testing.T) {
 		{"no role", nil, failure.AccessDenied, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			for _, name := range append(roleVariables, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
+			for _, name := range append(iamRoleEnvVars, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
 				t.Setenv(name, "")
 			}
 			for name, value := range tc.environment {
 				t.Setenv(name, value)
 			}
-			b, err := newBucket("backups", "", S3{Endpoint: url, Region: "eu-central-1"})
+			b, err := newBucketStore("backups", "", S3Options{Endpoint: url, Region: "eu-central-1"})
 			if err != nil {
 				t.Fatal(err)
 			}
-			err = b.Check(t.Context(), false)
+			err = b.CheckAccess(t.Context(), false)
 			if (err == nil) != (tc.want == "") || err != nil && (failure.ReasonOf(err) != tc.want || !strings.Contains(err.Error(), tc.says)) {
 				t.Errorf("got %v (%s), want %q", err, failure.ReasonOf(err), tc.want)
 			}

@@ -18,11 +18,11 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-const defaultEndpoint = "https://s3.amazonaws.com"
+const defaultS3Endpoint = "https://s3.amazonaws.com"
 
-// S3 configures access to an S3-compatible object store. Requests honor HTTP_PROXY, HTTPS_PROXY and
+// S3Options configures access to an S3-compatible object store. Requests honor HTTP_PROXY, HTTPS_PROXY and
 // NO_PROXY.
-type S3 struct {
+type S3Options struct {
 	// Endpoint is a URL. It defaults to AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, and then Amazon S3.
 	Endpoint string
 	// Region is the bucket's region. It is detected if it is empty.
@@ -48,18 +48,18 @@ type regionClient struct {
 	client, probeClient *minio.Client
 }
 
-// clients returns the shared transport and a client for each region that the bucket may be in.
-func (o S3) clients() (*s3Transport, []*regionClient, error) {
-	endpoint, setting, err := o.endpoint()
+// newRegionClients returns the shared transport and a client for each region that the bucket may be in.
+func (o S3Options) newRegionClients() (*s3Transport, []*regionClient, error) {
+	endpoint, setting, err := o.resolveEndpoint()
 	if err != nil {
 		return nil, nil, err
 	}
-	lookup, err := o.bucketLookup(endpoint)
+	lookup, err := o.bucketLookupType(endpoint)
 	if err != nil {
 		return nil, nil, err
 	}
-	secure, creds := endpoint.Scheme == "https", o.credentials()
-	transport, err := o.transport(secure)
+	secure, creds := endpoint.Scheme == "https", o.newCredentials()
+	transport, err := o.newTransport(secure)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -76,9 +76,9 @@ func (o S3) clients() (*s3Transport, []*regionClient, error) {
 		return c, nil
 	}
 	var clients []*regionClient
-	for _, region := range o.regions(endpoint) {
+	for _, region := range o.candidateRegions(endpoint) {
 		c := &regionClient{region: region}
-		if c.client, err = connect(region, maxAttempts); err != nil {
+		if c.client, err = connect(region, maxRequestAttempts); err != nil {
 			return nil, nil, err
 		}
 		if c.probeClient, err = connect(region, maxProbeAttempts); err != nil {
@@ -89,9 +89,9 @@ func (o S3) clients() (*s3Transport, []*regionClient, error) {
 	return transport, clients, nil
 }
 
-// endpoint returns the object store's URL. For error messages, it also returns the flag or environment
+// resolveEndpoint returns the object store's URL. For error messages, it also returns the flag or environment
 // variable that set the URL.
-func (o S3) endpoint() (u *url.URL, setting string, err error) {
+func (o S3Options) resolveEndpoint() (u *url.URL, setting string, err error) {
 	source, value := "--s3-endpoint", o.Endpoint
 	for _, variable := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
 		if value == "" {
@@ -99,16 +99,16 @@ func (o S3) endpoint() (u *url.URL, setting string, err error) {
 		}
 	}
 	setting = source + "=" + value
-	u, err = url.Parse(cmp.Or(value, defaultEndpoint))
+	u, err = url.Parse(cmp.Or(value, defaultS3Endpoint))
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
 		return nil, "", failure.Errorf(failure.InvalidArgument, "%s is not valid: expected a URL such as https://s3.example.com", setting)
 	}
 	return u, setting, nil
 }
 
-// regions returns the regions to try, in order. The region from the environment is only a first guess: EKS
+// candidateRegions returns the regions to try, in order. The region from the environment is only a first guess: EKS
 // sets AWS_REGION to the pod's region, but the bucket may be in another region or outside AWS.
-func (o S3) regions(endpoint *url.URL) []string {
+func (o S3Options) candidateRegions(endpoint *url.URL) []string {
 	if guess := regionFromEnvironment(); guess != "" && o.Region == "" && s3utils.GetRegionFromURL(*endpoint) == "" {
 		return []string{guess, ""}
 	}
@@ -119,7 +119,7 @@ func regionFromEnvironment() string {
 	return strings.TrimSpace(cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")))
 }
 
-func (o S3) bucketLookup(endpoint *url.URL) (minio.BucketLookupType, error) {
+func (o S3Options) bucketLookupType(endpoint *url.URL) (minio.BucketLookupType, error) {
 	switch o.AddressingStyle {
 	case "", "auto":
 		return minio.BucketLookupAuto, nil
@@ -134,7 +134,7 @@ func (o S3) bucketLookup(endpoint *url.URL) (minio.BucketLookupType, error) {
 	return 0, failure.Errorf(failure.InvalidArgument, "--s3-addressing-style=%s is not valid: expected auto, path or virtual", o.AddressingStyle)
 }
 
-func (o S3) encryption() (encrypt.ServerSide, error) {
+func (o S3Options) serverSideEncryption() (encrypt.ServerSide, error) {
 	switch {
 	case o.SSE == "aws:kms":
 		return encrypt.NewSSEKMS(o.SSEKMSKeyID, nil)
@@ -148,7 +148,7 @@ func (o S3) encryption() (encrypt.ServerSide, error) {
 	return nil, nil
 }
 
-func (o S3) transport(secure bool) (*s3Transport, error) {
+func (o S3Options) newTransport(secure bool) (*s3Transport, error) {
 	t, err := minio.DefaultTransport(secure)
 	if err != nil {
 		return nil, failure.WithReason(failure.Failed, err)
@@ -172,15 +172,15 @@ func (o S3) transport(secure bool) (*s3Transport, error) {
 // s3Transport detects SeaweedFS from the Server response header, because its listings need a workaround; see
 // listDirectory.
 type s3Transport struct {
-	next      http.RoundTripper
-	seaweedFS atomic.Bool
+	next        http.RoundTripper
+	isSeaweedFS atomic.Bool
 }
 
 // RoundTrip implements http.RoundTripper.
 func (t *s3Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	response, err := t.next.RoundTrip(r)
 	if err == nil && strings.HasPrefix(response.Header.Get("Server"), "SeaweedFS") {
-		t.seaweedFS.Store(true)
+		t.isSeaweedFS.Store(true)
 	}
 	return response, err
 }

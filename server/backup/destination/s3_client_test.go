@@ -23,7 +23,7 @@ func (serve inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // inProcessBucket returns a bucket that sees only the given NAME=VALUE pairs among the AWS variables.
-func inProcessBucket(t *testing.T, o S3, environment string, serve inProcess) (*bucket, error) {
+func inProcessBucket(t *testing.T, o S3Options, environment string, serve inProcess) (*bucketStore, error) {
 	t.Helper()
 	for _, name := range []string{"AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"} {
 		t.Setenv(name, "")
@@ -33,7 +33,7 @@ func inProcessBucket(t *testing.T, o S3, environment string, serve inProcess) (*
 		t.Setenv(name, value)
 	}
 	o.AccessKeyID, o.SecretAccessKey = "a", "b"
-	b, err := newBucket("backups", "", o)
+	b, err := newBucketStore("backups", "", o)
 	if err == nil {
 		b.transport.next = serve
 	}
@@ -45,25 +45,25 @@ func TestS3EndpointAndRegion(t *testing.T) {
 	const regional, path = "backups.s3.eu-west-1.amazonaws.com/", "s3.example.test/backups/"
 	for _, tc := range []struct {
 		name, environment string
-		o                 S3
+		o                 S3Options
 		want              string
 		// requests is the number of requests that Check sends: 1 if the region is known, 2 if it is detected,
 		// and 3 after a wrong guess.
 		requests int
 	}{
-		{"default", "", S3{}, regional, 2},
-		{"regional endpoint", "AWS_REGION=us-west-2", S3{Endpoint: "https://s3.eu-west-1.amazonaws.com"}, regional, 1},
-		{"dual-stack endpoint", "", S3{Endpoint: "https://s3.dualstack.eu-west-1.amazonaws.com"}, "backups.s3.dualstack.eu-west-1.amazonaws.com/", 1},
-		{"region flag", "AWS_REGION=us-west-2", S3{Region: region}, regional, 1},
-		{"AWS_REGION", "AWS_REGION=eu-west-1 AWS_DEFAULT_REGION=us-west-2", S3{}, regional, 1},
-		{"AWS_DEFAULT_REGION", "AWS_DEFAULT_REGION=eu-west-1", S3{Endpoint: other}, path, 1},
-		{"pod in another region", "AWS_REGION=us-west-2", S3{}, regional, 3},
-		{"pod on AWS, bucket elsewhere", "AWS_REGION=us-west-2", S3{Endpoint: other}, path, 3},
-		{"AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL=" + other, S3{}, path, 2},
-		{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL=https://wrong.test AWS_ENDPOINT_URL_S3=" + other, S3{}, path, 2},
-		{"endpoint flag", "AWS_ENDPOINT_URL_S3=https://wrong.test", S3{Endpoint: other}, path, 2},
-		{"virtual", "", S3{Endpoint: other, AddressingStyle: "virtual"}, "backups.s3.example.test/", 2},
-		{"path", "", S3{AddressingStyle: "path"}, "s3.eu-west-1.amazonaws.com/backups/", 2},
+		{"default", "", S3Options{}, regional, 2},
+		{"regional endpoint", "AWS_REGION=us-west-2", S3Options{Endpoint: "https://s3.eu-west-1.amazonaws.com"}, regional, 1},
+		{"dual-stack endpoint", "", S3Options{Endpoint: "https://s3.dualstack.eu-west-1.amazonaws.com"}, "backups.s3.dualstack.eu-west-1.amazonaws.com/", 1},
+		{"region flag", "AWS_REGION=us-west-2", S3Options{Region: region}, regional, 1},
+		{"AWS_REGION", "AWS_REGION=eu-west-1 AWS_DEFAULT_REGION=us-west-2", S3Options{}, regional, 1},
+		{"AWS_DEFAULT_REGION", "AWS_DEFAULT_REGION=eu-west-1", S3Options{Endpoint: other}, path, 1},
+		{"pod in another region", "AWS_REGION=us-west-2", S3Options{}, regional, 3},
+		{"pod on AWS, bucket elsewhere", "AWS_REGION=us-west-2", S3Options{Endpoint: other}, path, 3},
+		{"AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL=" + other, S3Options{}, path, 2},
+		{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL=https://wrong.test AWS_ENDPOINT_URL_S3=" + other, S3Options{}, path, 2},
+		{"endpoint flag", "AWS_ENDPOINT_URL_S3=https://wrong.test", S3Options{Endpoint: other}, path, 2},
+		{"virtual", "", S3Options{Endpoint: other, AddressingStyle: "virtual"}, "backups.s3.example.test/", 2},
+		{"path", "", S3Options{AddressingStyle: "path"}, "s3.eu-west-1.amazonaws.com/backups/", 2},
 	} {
 		var requests []string
 		b, err := inProcessBucket(t, tc.o, tc.environment, func(w http.ResponseWriter, r *http.Request) {
@@ -80,21 +80,21 @@ func TestS3EndpointAndRegion(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", tc.name, err)
 		}
-		if err := b.Check(t.Context(), false); err != nil || len(requests) != tc.requests {
+		if err := b.CheckAccess(t.Context(), false); err != nil || len(requests) != tc.requests {
 			t.Errorf("%s: check sent %q, want %d requests: %v", tc.name, requests, tc.requests, err)
 		}
-		if _, err := b.Files(t.Context(), "b"); err != nil || requests[len(requests)-1] != tc.want {
+		if _, err := b.ListBackupFiles(t.Context(), "b"); err != nil || requests[len(requests)-1] != tc.want {
 			t.Errorf("%s: the requests are %q, want the last to be %s: %v", tc.name, requests, tc.want, err)
 		}
 	}
 }
 
 func TestS3ServerSideEncryption(t *testing.T) {
-	for _, o := range []S3{{}, {SSE: "AES256"}, {SSE: "aws:kms"}, {SSE: "aws:kms", SSEKMSKeyID: "alias/backups"}} {
+	for _, o := range []S3Options{{}, {SSE: "AES256"}, {SSE: "aws:kms"}, {SSE: "aws:kms", SSEKMSKeyID: "alias/backups"}} {
 		o.Region = "us-east-1"
 		var created []string
 		b, err := inProcessBucket(t, o, "", func(w http.ResponseWriter, r *http.Request) {
-			want := S3{} // S3 rejects the headers on the later requests of a multipart upload
+			want := S3Options{} // S3 rejects the headers on the later requests of a multipart upload
 			if !r.URL.Query().Has("uploadId") {
 				want, created = o, append(created, r.Method+" "+r.URL.Path)
 			}
@@ -123,12 +123,12 @@ func TestInvalidS3Settings(t *testing.T) {
 	t.Setenv("AWS_ENDPOINT_URL_S3", "no-scheme.test")
 	const bucket, endpoint = "s3://backups", "http://127.0.0.1:1"
 	for want, l := range map[string]Location{
-		"AWS_ENDPOINT_URL_S3=no-scheme.test is not valid": {bucket, S3{}},
-		"--s3-addressing-style=dns is not valid":          {bucket, S3{Endpoint: endpoint, AddressingStyle: "dns"}},
-		"requires an endpoint with a DNS name":            {bucket, S3{Endpoint: endpoint, AddressingStyle: "virtual"}},
-		"--s3-sse=kms is not valid":                       {bucket, S3{Endpoint: endpoint, SSE: "kms"}},
-		"--s3-sse-kms-key-id=k requires":                  {bucket, S3{Endpoint: endpoint, SSE: "AES256", SSEKMSKeyID: "k"}},
-		"do not apply to directory":                       {t.TempDir(), S3{SSE: "AES256"}},
+		"AWS_ENDPOINT_URL_S3=no-scheme.test is not valid": {bucket, S3Options{}},
+		"--s3-addressing-style=dns is not valid":          {bucket, S3Options{Endpoint: endpoint, AddressingStyle: "dns"}},
+		"requires an endpoint with a DNS name":            {bucket, S3Options{Endpoint: endpoint, AddressingStyle: "virtual"}},
+		"--s3-sse=kms is not valid":                       {bucket, S3Options{Endpoint: endpoint, SSE: "kms"}},
+		"--s3-sse-kms-key-id=k requires":                  {bucket, S3Options{Endpoint: endpoint, SSE: "AES256", SSEKMSKeyID: "k"}},
+		"do not apply to directory":                       {t.TempDir(), S3Options{SSE: "AES256"}},
 	} {
 		if _, err := l.Open(); failure.ReasonOf(err) != failure.InvalidArgument || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

@@ -6,20 +6,20 @@ import (
 	"io"
 )
 
-// SourceReader records the error of the underlying reader in Err, so that the caller of io.Copy can
+// ErrRecordingReader records the error of the underlying reader in Err, so that the caller of io.Copy can
 // distinguish a read error from a write error.
-type SourceReader struct {
+type ErrRecordingReader struct {
 	ctx context.Context // the context of the operation that uses this reader
 	r   io.Reader
 	Err error
 }
 
-// NewSourceReader returns a reader of r that fails once ctx is canceled.
-func NewSourceReader(ctx context.Context, r io.Reader) *SourceReader {
-	return &SourceReader{ctx: ctx, r: r}
+// NewErrRecordingReader returns a reader of r that fails once ctx is canceled.
+func NewErrRecordingReader(ctx context.Context, r io.Reader) *ErrRecordingReader {
+	return &ErrRecordingReader{ctx: ctx, r: r}
 }
 
-func (s *SourceReader) Read(b []byte) (int, error) {
+func (s *ErrRecordingReader) Read(b []byte) (int, error) {
 	if s.Err = s.ctx.Err(); s.Err != nil {
 		return 0, s.Err
 	}

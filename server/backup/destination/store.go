@@ -25,7 +25,7 @@ type Store interface {
 	// CheckAccess returns an error if the destination does not exist. If write is true, it also checks that
 	// the destination is writable, as far as possible without writing. CheckAccess must be called first,
 	// because a bucket detects its region and server type here.
-	Check(ctx context.Context, write bool) error
+	CheckAccess(ctx context.Context, write bool) error
 	// Put stores the contents of r, which must not exceed maxBytes. The object becomes visible atomically,
 	// and is durable when Put returns nil. An error from r is returned without being attributed to the
 	// destination. An object store that supports conditional writes does not overwrite a manifest; Put then
@@ -34,8 +34,8 @@ type Store interface {
 	// Open returns a reader for an object and the object's size in bytes. It fails with NotFound if the
 	// object does not exist.
 	Open(ctx context.Context, name string) (r io.ReadCloser, size int64, err error)
-	// Files returns the sorted names of the objects in a backup's directory, which need not exist.
-	Files(ctx context.Context, name string) ([]string, error)
+	// ListBackupFiles returns the sorted names of the objects in a backup's directory, which need not exist.
+	ListBackupFiles(ctx context.Context, name string) ([]string, error)
 	// List calls visit for each object and subdirectory of dir whose name sorts after the given name. dir
 	// need not exist. The order is unspecified, and memory use does not grow with the size of the directory.
 	List(ctx context.Context, dir, after string, visit func(name string, isDir bool) error) error
@@ -71,7 +71,7 @@ func ListFiles(ctx context.Context, s Store, dir string) (files []string, err er
 type Location struct {
 	// URL is a directory path or s3://BUCKET/PREFIX.
 	URL string
-	S3  S3
+	S3  S3Options
 }
 
 // Open validates the location and returns its Store. It does not access the destination; see
@@ -89,18 +89,18 @@ func (l Location) Open() (Store, error) {
 		if err != nil {
 			return nil, failure.Errorf(failure.InvalidArgument, "resolve directory %s: %w", l.URL, err)
 		}
-		return &directory{root: dir}, nil
+		return &directoryStore{rootDir: dir}, nil
 	}
 	u, err := url.Parse(l.URL)
 	if err != nil || u.Scheme != "s3" || u.Host == "" || u.RawQuery != "" || u.User != nil {
 		return nil, failure.Errorf(failure.InvalidArgument, "invalid destination %s: must be a directory or s3://BUCKET/PREFIX", l.URL)
 	}
-	return newBucket(u.Host, strings.Trim(u.Path, "/"), l.S3)
+	return newBucketStore(u.Host, strings.Trim(u.Path, "/"), l.S3)
 }
 
-// NeedsSteadyUpload reports whether s takes an object in a single request, so that the source of an
+// UploadsInSingleRequest reports whether s takes an object in a single request, so that the source of an
 // upload should not stall.
-func NeedsSteadyUpload(s Store) bool {
-	b, ok := s.(*bucket)
+func UploadsInSingleRequest(s Store) bool {
+	b, ok := s.(*bucketStore)
 	return ok && b.isGCS()
 }

@@ -15,7 +15,7 @@ import (
 // Reason is the machine-readable cause of a failure.
 type Reason string
 
-// The reasons. The value of TargetUnreachable differs from its name because released versions report that
+// The reasons. The value of NoRecoveryPoint differs from its name because released versions report that
 // value.
 const (
 	InvalidArgument     Reason = "InvalidArgument"
@@ -31,7 +31,7 @@ const (
 	NewerFormat         Reason = "NewerFormat"
 	WrongKey            Reason = "WrongKey"
 	RestoreTestFailed   Reason = "RestoreTestFailed"
-	TargetUnreachable   Reason = "MomentUnreachable"
+	NoRecoveryPoint     Reason = "MomentUnreachable"
 	NoSpace             Reason = "NoSpace"
 	Failed              Reason = "Failed"
 )
@@ -68,24 +68,24 @@ func ReasonOf(err error) Reason {
 		return e.Reason
 	}
 	var coded *exit.Error
-	if errors.As(err, &coded) && coded.Code == exit.Usage {
+	if errors.As(err, &coded) && coded.Code == exit.InvalidUsage {
 		return InvalidArgument
 	}
 	return Failed
 }
 
-// LocalIO wraps the error of an operation on local files, in the scratch directory or next to the data
+// WrapLocalIOError wraps the error of an operation on local files, in the scratch directory or next to the data
 // directory. The reason is NoSpace if the disk is full.
-func LocalIO(operation string, err error) error {
-	if disk.IsFull(err) {
+func WrapLocalIOError(operation string, err error) error {
+	if disk.IsDiskFullError(err) {
 		return Errorf(NoSpace, "%s: %w", operation, err)
 	}
 	return WithReason(Failed, fmt.Errorf("%s: %w", operation, err))
 }
 
-// SnapshotFile attaches a reason to an error from reading a snapshot file with package etcdsnap. Unrecognized
+// WrapSnapshotFileError attaches a reason to an error from reading a snapshot file with package etcdsnap. Unrecognized
 // errors are treated as corruption.
-func SnapshotFile(err error) error {
+func WrapSnapshotFileError(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -101,9 +101,9 @@ func SnapshotFile(err error) error {
 	return WithReason(Corrupt, err)
 }
 
-// CheckCluster returns a WrongCluster error if two hexadecimal cluster IDs differ. An empty want matches any
+// CheckClusterID returns a WrongCluster error if two hexadecimal cluster IDs differ. An empty want matches any
 // cluster.
-func CheckCluster(got, want string) error {
+func CheckClusterID(got, want string) error {
 	trim := func(id string) string { return strings.TrimLeft(strings.ToLower(id), "0") }
 	if want == "" || trim(got) == trim(want) {
 		return nil

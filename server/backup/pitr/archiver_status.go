@@ -16,17 +16,17 @@ type ArchiverStatus struct {
 	// OldestPointTime and NewestPointTime delimit the recovery window: they are the times of the oldest
 	// recovery point that is known to exist, and of the newest one. NewestPointRevision is the default
 	// keyspace's revision at the newest point.
-	From     time.Time `json:"from,omitzero"`
-	Until    time.Time `json:"until,omitzero"`
-	Revision int64     `json:"revision"`
-	Gaps     int64     `json:"gaps"`
-	LastGap  time.Time `json:"lastGap,omitzero"`
-	// BaseComplete is false while a keyspace's first base snapshot, or the base snapshot after a gap, is in
+	OldestPointTime     time.Time `json:"from,omitzero"`
+	NewestPointTime     time.Time `json:"until,omitzero"`
+	NewestPointRevision int64     `json:"revision"`
+	GapCount            int64     `json:"gaps"`
+	LastGapAt           time.Time `json:"lastGap,omitzero"`
+	// BaseSnapshotComplete is false while a keyspace's first base snapshot, or the base snapshot after a gap, is in
 	// progress.
-	BaseComplete bool `json:"whole"`
+	BaseSnapshotComplete bool `json:"whole"`
 	// FailureReason and FailureMessage describe the current failure, if any.
-	Reason  failure.Reason `json:"reason,omitempty"`
-	Message string         `json:"message,omitempty"`
+	FailureReason  failure.Reason `json:"reason,omitempty"`
+	FailureMessage string         `json:"message,omitempty"`
 }
 
 // Status returns the current status. It is safe to call concurrently with Run.
@@ -45,38 +45,38 @@ func (a *Archiver) updateStatus(change func(*ArchiverStatus)) {
 // publishStatus copies the progress to the status. It must be called only when no records are buffered.
 func (a *Archiver) publishStatus() {
 	a.updateStatus(func(s *ArchiverStatus) {
-		s.Until, s.Revision, s.Gaps, s.LastGap, s.BaseComplete = a.Until, a.Revision, a.Gaps, a.LastGap, a.cursor.Complete()
+		s.NewestPointTime, s.NewestPointRevision, s.GapCount, s.LastGapAt, s.BaseSnapshotComplete = a.NewestPointTime, a.NewestPointRevision, a.GapCount, a.LastGapAt, a.feedCursor.HasAllKeys()
 	})
 }
 
 // reportFailure records a failure in the status, and logs it unless it repeats the previous failure.
 func (a *Archiver) reportFailure(operation string, err error) {
 	message := operation + ": " + err.Error()
-	if a.Status().Message != message {
+	if a.Status().FailureMessage != message {
 		a.config.Logger.Warn("failed to "+operation+"; will retry", "error", err)
 	}
-	a.updateStatus(func(s *ArchiverStatus) { s.Reason, s.Message = failure.ReasonOf(err), message })
+	a.updateStatus(func(s *ArchiverStatus) { s.FailureReason, s.FailureMessage = failure.ReasonOf(err), message })
 }
 
 func (a *Archiver) clearFailure() {
-	if a.Status().Reason != "" {
+	if a.Status().FailureReason != "" {
 		a.config.Logger.Info("archiving resumed")
-		a.updateStatus(func(s *ArchiverStatus) { s.Reason, s.Message = "", "" })
+		a.updateStatus(func(s *ArchiverStatus) { s.FailureReason, s.FailureMessage = "", "" })
 	}
 }
 
-// Handler serves /status, /metrics and /livez.
-func (a *Archiver) Handler() http.Handler {
+// StatusHandler serves /status, /metrics and /livez.
+func (a *Archiver) StatusHandler() http.Handler {
 	seconds := func(t time.Time) float64 { return float64(max(t.UnixMilli(), 0)) / 1000 }
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_from_timestamp_seconds", Help: "Unix time of the oldest recovery point in the change archive."},
-			func() float64 { return seconds(a.Status().From) }),
+			func() float64 { return seconds(a.Status().OldestPointTime) }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_until_timestamp_seconds", Help: "Unix time of the newest recovery point in the change archive."},
-			func() float64 { return seconds(a.Status().Until) }),
+			func() float64 { return seconds(a.Status().NewestPointTime) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "metastore_changes_gaps_total", Help: "Total number of gaps in the change archive, where " +
 			"changes were lost before they were archived."},
-			func() float64 { return float64(a.Status().Gaps) }),
+			func() float64 { return float64(a.Status().GapCount) }),
 	)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}))

@@ -16,33 +16,33 @@ import (
 )
 
 const (
-	// A pack is written when it reaches segmentsPerPack segments or packBytes. It is also written when a
+	// A pack is written when it reaches segmentsPerPack segments or packFlushThresholdBytes. It is also written when a
 	// segment reaches largeSegmentBytes, so that a large segment is not uploaded twice. Even at one segment
 	// per second, a day then has fewer than 600 small objects.
-	segmentsPerPack, packBytes, largeSegmentBytes = 256, 4 << 20, 1 << 20
-	// bytesPerCheckpoint is the minimum size of the segments between two checkpoints, per keyspace. A
+	segmentsPerPack, packFlushThresholdBytes, largeSegmentBytes = 256, 4 << 20, 1 << 20
+	// checkpointGapBytesPerKeyspace is the minimum size of the segments between two checkpoints, per keyspace. A
 	// checkpoint takes about 100 bytes per keyspace, so checkpoints add at most a fixed fraction to the
 	// archive, no matter how many keyspaces are idle.
-	bytesPerCheckpoint = 1600
+	checkpointGapBytesPerKeyspace = 1600
 	// maxPendingDeletions is the number of packs whose replaced segments can be queued for deletion. If the
 	// queue is full, the segments remain until their generation expires.
 	maxPendingDeletions = 16
 )
 
-// pack accumulates the recent segments until they are rewritten as a single object.
-type pack struct {
+// segmentPack accumulates the recent segments until they are rewritten as a single object.
+type segmentPack struct {
 	// segmentInfo describes the accumulated segments as a whole. It is the zero value if the pack is empty.
-	segment
-	encoded [][]byte
-	bytes   int
-	// uploaded lists the segments that this process uploaded, which it deletes after writing the pack.
+	segmentInfo
+	encodedSegments [][]byte
+	sizeBytes       int
+	// uploadedSegments lists the segments that this process uploaded, which it deletes after writing the pack.
 	// Segments of an earlier process remain until their generation expires, because that process may still be
 	// running and need them.
-	uploaded []segment
+	uploadedSegments []segmentInfo
 }
 
-func (p pack) withSegment(s segment, encoded []byte) pack {
-	p.segment, p.encoded, p.bytes = p.extend(s), append(p.encoded, encoded), p.bytes+len(encoded)
+func (p segmentPack) withSegment(s segmentInfo, encoded []byte) segmentPack {
+	p.segmentInfo, p.encodedSegments, p.sizeBytes = p.mergeWithNext(s), append(p.encodedSegments, encoded), p.sizeBytes+len(encoded)
 	return p
 }
 
@@ -50,125 +50,125 @@ func (p pack) withSegment(s segment, encoded []byte) pack {
 // under Archiver.mu.
 type activeGeneration struct {
 	// dir is empty until the first pack is written.
-	dir            generationDir
-	packs          []segment
-	archivedMillis int64
-	// packMissing reports that one of the packs no longer exists at the destination.
-	packMissing bool
+	dir                generationDir
+	writtenPacks       []segmentInfo
+	totalCoveredMillis int64
+	// hasMissingPack reports that one of the packs no longer exists at the destination.
+	hasMissingPack bool
 }
 
 func (a *Archiver) currentGeneration() activeGeneration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.active
+	return a.activeGeneration
 }
 
 func (a *Archiver) updateGeneration(change func(*activeGeneration)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	change(&a.active)
+	change(&a.activeGeneration)
 }
 
 func (a *Archiver) markPackMissing(dir generationDir) {
-	a.updateGeneration(func(r *activeGeneration) { r.packMissing = r.packMissing || r.dir == dir })
+	a.updateGeneration(func(r *activeGeneration) { r.hasMissingPack = r.hasMissingPack || r.dir == dir })
 }
 
 // endGeneration resets the active generation and reports whether one of its packs was missing.
 func (a *Archiver) endGeneration() (lost bool) {
-	a.updateGeneration(func(r *activeGeneration) { lost, *r = r.packMissing, activeGeneration{} })
+	a.updateGeneration(func(r *activeGeneration) { lost, *r = r.hasMissingPack, activeGeneration{} })
 	return lost
 }
 
-// appendCheckpoint adds a checkpoint as the first record of the open segment, if a checkpoint is due.
-func (a *Archiver) appendCheckpoint(records []byte, at time.Time) ([]byte, error) {
-	a.open.hasCheckpoint = false
-	if !a.open.startsBase && (a.pack.id != 0 || a.sinceCheckpointBytes < bytesPerCheckpoint*a.cursor.Len()) {
+// appendCheckpointIfDue adds a checkpoint as the first record of the open segment, if a checkpoint is due.
+func (a *Archiver) appendCheckpointIfDue(records []byte, at time.Time) ([]byte, error) {
+	a.openSegment.hasCheckpoint = false
+	if !a.openSegment.startsBaseSnapshot && (a.pendingPack.id != 0 || a.bytesSinceCheckpoint < checkpointGapBytesPerKeyspace*a.feedCursor.KeyspaceCount()) {
 		return records, nil
 	}
-	checkpoint := a.cursor.Checkpoint()
+	checkpoint := a.feedCursor.CheckpointResponse()
 	if checkpoint == nil {
 		return records, nil
 	}
-	a.open.hasCheckpoint = true
+	a.openSegment.hasCheckpoint = true
 	return appendRecord(records, at, checkpoint)
 }
 
-// flush uploads the open segment if it has any records. A retry uses the same object name and the same
+// flushOpenSegment uploads the open segment if it has any records. A retry uses the same object name and the same
 // records.
-func (a *Archiver) flush(ctx context.Context) error {
-	if len(a.records) == 0 {
+func (a *Archiver) flushOpenSegment(ctx context.Context) error {
+	if len(a.bufferedRecords) == 0 {
 		return nil
 	}
-	for a.open.id == 0 || a.open.id == fenceID {
-		a.open.id = rand.Uint64()
+	for a.openSegment.id == 0 || a.openSegment.id == legacyReaderFenceID {
+		a.openSegment.id = rand.Uint64()
 	}
-	encoded, err := encodeSegment(a.header(), a.records, a.config.Recipients)
+	encoded, err := encodeSegment(a.buildSegmentHeader(), a.bufferedRecords, a.config.AgeRecipients)
 	if err != nil {
 		return err
 	}
-	s, p := a.open, a.pack.withSegment(a.open, encoded)
-	if s.startsBase || s.completesBase || len(a.records) >= segmentBytes || len(encoded) >= largeSegmentBytes || len(p.encoded) >= a.segmentsPerPack || p.bytes >= packBytes {
-		err = a.putPack(ctx, p)
+	s, p := a.openSegment, a.pendingPack.withSegment(a.openSegment, encoded)
+	if s.startsBaseSnapshot || s.completesBaseSnapshot || len(a.bufferedRecords) >= segmentFlushThresholdBytes || len(encoded) >= largeSegmentBytes || len(p.encodedSegments) >= a.segmentsPerPack || p.sizeBytes >= packFlushThresholdBytes {
+		err = a.uploadPack(ctx, p)
 	} else {
-		s.dir = a.currentGeneration().dir.recentDir(p.parent)
-		if err = a.put(ctx, s, encoded); err == nil {
-			a.pack, a.pack.uploaded = p, append(p.uploaded, s)
+		s.dir = a.currentGeneration().dir.recentSegmentsDir(p.parentID)
+		if err = a.uploadObject(ctx, s, encoded); err == nil {
+			a.pendingPack, a.pendingPack.uploadedSegments = p, append(p.uploadedSegments, s)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	a.trackCheckpointDistance(s, len(encoded))
-	a.updateGeneration(func(r *activeGeneration) { r.archivedMillis = a.ArchivedMillis })
-	if s.completesBase {
-		a.config.Logger.Info("base snapshot complete", "keyspaces", a.cursor.Len(), "bytes", a.BaseBytes)
+	a.updateBytesSinceCheckpoint(s, len(encoded))
+	a.updateGeneration(func(r *activeGeneration) { r.totalCoveredMillis = a.TotalCoveredMillis })
+	if s.completesBaseSnapshot {
+		a.config.Logger.Info("base snapshot complete", "keyspaces", a.feedCursor.KeyspaceCount(), "bytes", a.BaseSnapshotBytes)
 	}
-	if s.startsBase || s.completesBase {
+	if s.startsBaseSnapshot || s.completesBaseSnapshot {
 		select {
-		case a.pruneNow <- struct{}{}:
+		case a.pruneRequestCh <- struct{}{}:
 		default:
 		}
 	}
-	a.open, a.records, a.changed = segment{parent: s.id}, a.records[:0], map[uint32]bool{}
+	a.openSegment, a.bufferedRecords, a.changedKeyspaceOriginalIDs = segmentInfo{parentID: s.id}, a.bufferedRecords[:0], map[uint32]bool{}
 	a.publishStatus()
 	return nil
 }
 
-func (a *Archiver) trackCheckpointDistance(s segment, bytes int) {
-	if a.sinceCheckpointBytes += bytes; s.hasCheckpoint || s.startsBase {
-		a.sinceCheckpointBytes = 0
+func (a *Archiver) updateBytesSinceCheckpoint(s segmentInfo, bytes int) {
+	if a.bytesSinceCheckpoint += bytes; s.hasCheckpoint || s.startsBaseSnapshot {
+		a.bytesSinceCheckpoint = 0
 	}
 }
 
 // flushPack rewrites the recent segments, if any, as a pack.
 func (a *Archiver) flushPack(ctx context.Context) error {
-	if a.pack.id == 0 {
+	if a.pendingPack.id == 0 {
 		return nil
 	}
-	return a.putPack(ctx, a.pack)
+	return a.uploadPack(ctx, a.pendingPack)
 }
 
-func (a *Archiver) putPack(ctx context.Context, p pack) error {
+func (a *Archiver) uploadPack(ctx context.Context, p segmentPack) error {
 	dir := a.currentGeneration().dir
-	if p.startsBase {
-		dir = newGenerationDir(a.ArchivedMillis, p.segment)
+	if p.startsBaseSnapshot {
+		dir = newGenerationDir(a.TotalCoveredMillis, p.segmentInfo)
 	}
 	p.dir = dir.packsDir()
-	if err := a.put(ctx, p.segment, p.encoded...); err != nil {
+	if err := a.uploadObject(ctx, p.segmentInfo, p.encodedSegments...); err != nil {
 		return err
 	}
-	a.updateGeneration(func(r *activeGeneration) { r.dir, r.packs = dir, append(r.packs, p.segment) })
-	if a.pack = (pack{}); len(p.uploaded) > 0 {
+	a.updateGeneration(func(r *activeGeneration) { r.dir, r.writtenPacks = dir, append(r.writtenPacks, p.segmentInfo) })
+	if a.pendingPack = (segmentPack{}); len(p.uploadedSegments) > 0 {
 		select {
-		case a.replaced <- p.uploaded:
+		case a.replacedSegmentsCh <- p.uploadedSegments:
 		default:
 		}
 	}
 	return nil
 }
 
-func (a *Archiver) put(ctx context.Context, object segment, encoded ...[]byte) error {
-	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
+func (a *Archiver) uploadObject(ctx context.Context, object segmentInfo, encoded ...[]byte) error {
+	ctx, cancel := context.WithTimeout(ctx, segmentUploadTimeout)
 	defer cancel()
 	b := encodeObject(encoded...)
 	if err := a.archive.Store.Put(ctx, object.objectName(a.archive.Name), bytes.NewReader(b), int64(len(b))); err != nil {
@@ -178,31 +178,31 @@ func (a *Archiver) put(ctx context.Context, object segment, encoded ...[]byte) e
 	return nil
 }
 
-// header builds the header of the open segment.
-func (a *Archiver) header() *segmentHeader {
-	a.ClusterID = a.cursor.ClusterID
+// buildSegmentHeader builds the header of the open segment.
+func (a *Archiver) buildSegmentHeader() *segmentHeader {
+	a.ClusterID = a.feedCursor.ClusterID
 	h := &segmentHeader{
-		File: a.open.fileName(), Compression: a.config.Compression, Recipients: a.recipientsFingerprint(),
-		Delta: !a.open.startsBase && !a.open.hasCheckpoint, progress: a.progress,
+		FileName: a.openSegment.fileName(), Compression: a.config.Compression, RecipientsFingerprint: a.recipientsFingerprint(),
+		ListsOnlyChangedKeyspaces: !a.openSegment.startsBaseSnapshot && !a.openSegment.hasCheckpoint, archiverProgress: a.archiverProgress,
 	}
-	if len(a.config.Recipients) > 0 {
-		h.Encryption = codec.Age
+	if len(a.config.AgeRecipients) > 0 {
+		h.Encryption = codec.EncryptionAge
 	}
-	add := func(k *changefeed.Keyspace) {
+	add := func(k *changefeed.KeyspaceProgress) {
 		p := k.Position
-		h.Positions = append(h.Positions, position{Origin: p.Origin, ID: p.Id, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying, BaseComplete: k.Complete})
+		h.KeyspacePositions = append(h.KeyspacePositions, storedFeedPosition{KeyspaceOriginalID: p.Origin, KeyspaceID: p.Id, Revision: p.Revision, SubRevision: p.Sub, FirstChangeCRC: p.Sum, BaseSnapshotInProgress: p.Copying, BaseSnapshotComplete: k.HasAllKeys})
 	}
-	if !h.Delta {
-		for _, k := range a.cursor.Keyspaces() {
+	if !h.ListsOnlyChangedKeyspaces {
+		for _, k := range a.feedCursor.Keyspaces() {
 			add(k)
 		}
 		return h
 	}
-	for _, origin := range slices.Sorted(maps.Keys(a.changed)) {
-		if k := a.cursor.Get(origin); k != nil {
+	for _, origin := range slices.Sorted(maps.Keys(a.changedKeyspaceOriginalIDs)) {
+		if k := a.feedCursor.KeyspaceByOrigin(origin); k != nil {
 			add(k)
 		} else {
-			h.Deleted = append(h.Deleted, origin)
+			h.DeletedKeyspaceIDs = append(h.DeletedKeyspaceIDs, origin)
 		}
 	}
 	return h
@@ -211,9 +211,9 @@ func (a *Archiver) header() *segmentHeader {
 // recipientsFingerprint returns the value of segmentHeader.RecipientsFingerprint: a short hash of the age
 // recipients, or empty without encryption.
 func (a *Archiver) recipientsFingerprint() string {
-	if len(a.config.Recipients) == 0 {
+	if len(a.config.AgeRecipients) == 0 {
 		return ""
 	}
-	sum := sha256.Sum256(fmt.Append(nil, a.config.Recipients))
+	sum := sha256.Sum256(fmt.Append(nil, a.config.AgeRecipients))
 	return hex.EncodeToString(sum[:8])
 }

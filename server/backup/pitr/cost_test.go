@@ -13,8 +13,8 @@ import (
 // a restart, and the maximum number of requests for a restore within that day.
 func archiveCost(t *testing.T, days, idleKeyspaces int, interval time.Duration) (day, restart storeCost, restoreRequests int) {
 	m := newModel(t, 400*24*time.Hour, 24*time.Hour)
-	m.config.Compression = codec.Zstd
-	m.interval = MaxPointDistance
+	m.config.Compression = codec.CompressionZstd
+	m.interval = MaxRecoveryPointLag
 	m.run(time.Duration(days-1) * 24 * time.Hour)
 	for i := range idleKeyspaces {
 		m.keyspaces[uint32(i+1)] = &modelKeyspace{name: fmt.Sprint("tenant-", i), revision: int64(i + 1)}
@@ -27,7 +27,7 @@ func archiveCost(t *testing.T, days, idleKeyspaces int, interval time.Duration) 
 	day = m.store.takeCost()
 	m.restart()
 	restart = m.store.takeCost()
-	for u, at := range map[Target]time.Time{{Latest: true}: last, {Time: noon}: noon, {Revision: revision}: noon, {Revision: m.keyspaces[0].revision - 1}: last.Add(-interval)} {
+	for u, at := range map[RecoveryTarget]time.Time{{UseLatest: true}: last, {Time: noon}: noon, {Revision: revision}: noon, {Revision: m.keyspaces[0].revision - 1}: last.Add(-interval)} {
 		m.want(u, "", at)
 		restoreRequests = max(restoreRequests, m.store.takeCost().requests)
 	}

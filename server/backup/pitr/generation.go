@@ -15,56 +15,56 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// generation is a base snapshot and the changes that depend on it, with each object following its parent. It
+// archiveGeneration is a base snapshot and the changes that depend on it, with each object following its parent. It
 // extends into the next generation until that generation's base snapshot is complete, so every recovery point
 // lies in a generation that contains all keys.
-type generation struct {
-	segments []segment
+type archiveGeneration struct {
+	segments []segmentInfo
 }
 
-// baseCompleteIndex returns the index of the object that completes the base snapshot, or the number of
+// baseSnapshotEndIndex returns the index of the object that completes the base snapshot, or the number of
 // objects if the base snapshot is incomplete.
-func (r *generation) baseCompleteIndex() int {
-	if i := slices.IndexFunc(r.segments, func(s segment) bool { return s.completesBase }); i >= 0 {
+func (r *archiveGeneration) baseSnapshotEndIndex() int {
+	if i := slices.IndexFunc(r.segments, func(s segmentInfo) bool { return s.completesBaseSnapshot }); i >= 0 {
 		return i
 	}
 	return len(r.segments)
 }
 
-// baseCompleteTime returns the end time of the object that completes the base snapshot, or zero if the base
+// baseSnapshotEndTime returns the end time of the object that completes the base snapshot, or zero if the base
 // snapshot is incomplete.
-func (r *generation) baseCompleteTime() time.Time {
-	if i := r.baseCompleteIndex(); i < len(r.segments) {
-		return r.segments[i].last
+func (r *archiveGeneration) baseSnapshotEndTime() time.Time {
+	if i := r.baseSnapshotEndIndex(); i < len(r.segments) {
+		return r.segments[i].lastRecordAt
 	}
 	return time.Time{}
 }
 
-func (r *generation) endTime() time.Time { return r.segments[len(r.segments)-1].last }
+func (r *archiveGeneration) endTime() time.Time { return r.segments[len(r.segments)-1].lastRecordAt }
 
 // buildGenerations links sorted segments into generations, oldest first. Where the chain branches, it follows
 // the branch that reaches the latest time.
-func buildGenerations(all []segment) (generations []*generation) {
-	reach, child := map[uint64]time.Time{}, map[uint64]segment{}
+func buildGenerations(all []segmentInfo) (generations []*archiveGeneration) {
+	reach, child := map[uint64]time.Time{}, map[uint64]segmentInfo{}
 	for _, s := range slices.Backward(all) { // children first: a segment is always later than its parent
 		if _, hasChild := reach[s.id]; !hasChild {
-			reach[s.id] = s.last
+			reach[s.id] = s.lastRecordAt
 		}
-		if reach[s.id].After(reach[s.parent]) {
-			reach[s.parent], child[s.parent] = reach[s.id], s
+		if reach[s.id].After(reach[s.parentID]) {
+			reach[s.parentID], child[s.parentID] = reach[s.id], s
 		}
 	}
 	for _, s := range all {
-		if !s.startsBase {
+		if !s.startsBaseSnapshot {
 			continue
 		}
-		r := &generation{segments: []segment{s}}
-		for inNext := false; !inNext || !s.completesBase; {
+		r := &archiveGeneration{segments: []segmentInfo{s}}
+		for inNext := false; !inNext || !s.completesBaseSnapshot; {
 			next, ok := child[s.id]
-			if !ok || !next.first.After(s.last) {
+			if !ok || !next.firstRecordAt.After(s.lastRecordAt) {
 				break
 			}
-			s, inNext = next, inNext || next.startsBase
+			s, inNext = next, inNext || next.startsBaseSnapshot
 			r.segments = append(r.segments, s)
 		}
 		generations = append(generations, r)
@@ -75,34 +75,34 @@ func buildGenerations(all []segment) (generations []*generation) {
 // maxClockSkew is how far in the future a timestamp may be before it is attributed to a wrong clock.
 const maxClockSkew = time.Minute
 
-// withoutFuture returns the segments whose times are not in the future. continuesInFuture reports that the
+// dropFutureSegments returns the segments whose times are not in the future. continuesInFuture reports that the
 // newest of them has a child in the future, or that all segments are in the future. In that case it is
 // unknown which clock was right.
-func withoutFuture(all []segment, now time.Time) (past []segment, continuesInFuture bool) {
-	past = slices.DeleteFunc(slices.Clone(all), func(s segment) bool { return s.last.Sub(now) > maxClockSkew })
+func dropFutureSegments(all []segmentInfo, now time.Time) (past []segmentInfo, continuesInFuture bool) {
+	past = slices.DeleteFunc(slices.Clone(all), func(s segmentInfo) bool { return s.lastRecordAt.Sub(now) > maxClockSkew })
 	if len(past) == 0 {
 		return nil, len(all) > 0
 	}
 	newest := newestSegment(past)
-	return past, slices.ContainsFunc(all, func(s segment) bool { return s.parent == newest.id })
+	return past, slices.ContainsFunc(all, func(s segmentInfo) bool { return s.parentID == newest.id })
 }
 
 // Archive is a named change archive at a destination.
 type Archive struct {
 	Store destination.Store
 	Name  string
-	// Identities are the age identities that decrypt the segments.
-	Identities []age.Identity
+	// AgeIdentities are the age identities that decrypt the segments.
+	AgeIdentities []age.Identity
 }
 
-// readAhead is the number of objects that are downloaded concurrently, to hide the latency of an object
+// readAheadObjectCount is the number of objects that are downloaded concurrently, to hide the latency of an object
 // store.
-const readAhead = 4
+const readAheadObjectCount = 4
 
-// eachSegment calls fn for each segment in the objects, in order, until fn returns an error. errStop stops
+// forEachSegment calls fn for each segment in the objects, in order, until fn returns an error. errStopIteration stops
 // the iteration successfully. Read-ahead starts only after the first object, because most searches finish
 // there.
-func (a Archive) eachSegment(ctx context.Context, objects []segment, fn func(*storedSegment) error) error {
+func (a Archive) forEachSegment(ctx context.Context, objects []segmentInfo, fn func(*storedSegment) error) error {
 	type result struct {
 		segments []*storedSegment
 		err      error
@@ -113,7 +113,7 @@ func (a Archive) eachSegment(ctx context.Context, objects []segment, fn func(*st
 	defer cancel()
 	var results []chan result
 	for i, object := range objects {
-		for len(results) < min(len(objects), i+min(i+1, readAhead)) {
+		for len(results) < min(len(objects), i+min(i+1, readAheadObjectCount)) {
 			next, done := objects[len(results)], make(chan result, 1)
 			results = append(results, done)
 			downloads.Go(func() {
@@ -127,7 +127,7 @@ func (a Archive) eachSegment(ctx context.Context, objects []segment, fn func(*st
 			err = fn(r.segments[j])
 		}
 		switch {
-		case errors.Is(err, errStop):
+		case errors.Is(err, errStopIteration):
 			return nil
 		case errors.Is(err, changefeed.ErrCorrupt):
 			return failure.Errorf(failure.Corrupt, "%s: %w", object.objectName(a.Name), err)

@@ -24,67 +24,67 @@ import (
 // newest generation shows whether a listing reached the end. A stale or missing head does not hide any
 // generation.
 type archiveHead struct {
-	Format int           `json:"format"`
-	Oldest generationDir `json:"oldest"`
-	Newest generationDir `json:"newest"`
+	FormatVersion    int           `json:"format"`
+	OldestGeneration generationDir `json:"oldest"`
+	NewestGeneration generationDir `json:"newest"`
 }
 
-// maxHeadBytes limits how much of the head object is read.
-const maxHeadBytes = 64 << 10
+// maxHeadFileBytes limits how much of the head object is read.
+const maxHeadFileBytes = 64 << 10
 
-func (a Archive) headPath() string { return path.Join(a.Name, archiveDir, headFile) }
+func (a Archive) headFilePath() string { return path.Join(a.Name, archiveDirName, archiveHeadFileName) }
 
-// readHead reads the archive's head. It returns the zero value if the head is missing or invalid.
-func (a Archive) readHead(ctx context.Context) (h archiveHead, err error) {
-	r, _, err := a.Store.Open(ctx, a.headPath())
+// readHeadFile reads the archive's head. It returns the zero value if the head is missing or invalid.
+func (a Archive) readHeadFile(ctx context.Context) (h archiveHead, err error) {
+	r, _, err := a.Store.Open(ctx, a.headFilePath())
 	if failure.ReasonOf(err) == failure.NotFound {
 		return h, nil
 	}
 	if err != nil {
 		return h, err
 	}
-	b, err := io.ReadAll(io.LimitReader(r, maxHeadBytes))
+	b, err := io.ReadAll(io.LimitReader(r, maxHeadFileBytes))
 	if err := errors.Join(err, r.Close()); err != nil {
-		return h, failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", a.headPath(), err))
+		return h, failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", a.headFilePath(), err))
 	}
-	if json.Unmarshal(b, &h) != nil || !h.Oldest.valid() || !h.Newest.valid() {
+	if json.Unmarshal(b, &h) != nil || !h.OldestGeneration.isValid() || !h.NewestGeneration.isValid() {
 		return archiveHead{}, nil
 	}
-	if h.Format > segmentFormat {
-		return h, failure.Errorf(failure.NewerFormat, "change archive %q has format %d, but this version supports only up to %d; use a newer version", a.Name, h.Format, segmentFormat)
+	if h.FormatVersion > segmentFormatVersion {
+		return h, failure.Errorf(failure.NewerFormat, "change archive %q has format %d, but this version supports only up to %d; use a newer version", a.Name, h.FormatVersion, segmentFormatVersion)
 	}
 	return h, nil
 }
 
-func (a Archive) writeHead(ctx context.Context, h archiveHead) error {
+func (a Archive) writeHeadFile(ctx context.Context, h archiveHead) error {
 	b, err := json.Marshal(h)
 	if err != nil {
 		return err
 	}
-	return a.Store.Put(ctx, a.headPath(), bytes.NewReader(b), int64(len(b)))
+	return a.Store.Put(ctx, a.headFilePath(), bytes.NewReader(b), int64(len(b)))
 }
 
 // listGenerations returns the generation directories, oldest first. If known is not empty, it is included
 // even if the listing lacks it.
 func (a Archive) listGenerations(ctx context.Context, known generationDir) (dirs []generationDir, head archiveHead, err error) {
-	if head, err = a.readHead(ctx); err != nil {
+	if head, err = a.readHeadFile(ctx); err != nil {
 		return nil, head, err
 	}
-	dirs = []generationDir{known, head.Newest}
-	err = a.Store.List(ctx, path.Join(a.Name, archiveDir), head.Oldest.sortKey(), func(name string, isDir bool) error {
+	dirs = []generationDir{known, head.NewestGeneration}
+	err = a.Store.List(ctx, path.Join(a.Name, archiveDirName), head.OldestGeneration.sortKey(), func(name string, isDir bool) error {
 		if isDir {
 			dirs = append(dirs, generationDir(name))
 		}
 		return nil
 	})
 	slices.Sort(dirs)
-	return slices.DeleteFunc(slices.Compact(dirs), func(d generationDir) bool { return !d.valid() }), head, err
+	return slices.DeleteFunc(slices.Compact(dirs), func(d generationDir) bool { return !d.isValid() }), head, err
 }
 
-// listDir returns the segments and packs in a directory of the archive, oldest first.
-func (a Archive) listDir(ctx context.Context, dir string) (all []segment, err error) {
+// listSegmentsInDir returns the segments and packs in a directory of the archive, oldest first.
+func (a Archive) listSegmentsInDir(ctx context.Context, dir string) (all []segmentInfo, err error) {
 	err = a.Store.List(ctx, path.Join(a.Name, dir), "", func(file string, isDir bool) error {
-		if s, ok := parseSegment(file); ok && !isDir && s.id != fenceID {
+		if s, ok := parseSegmentFileName(file); ok && !isDir && s.id != legacyReaderFenceID {
 			s.dir = dir
 			all = append(all, s)
 		}
@@ -96,48 +96,48 @@ func (a Archive) listDir(ctx context.Context, dir string) (all []segment, err er
 
 // sortSegments sorts by time. A pack sorts after its first segment, so that buildGenerations prefers the
 // pack.
-func sortSegments(all []segment) {
-	slices.SortFunc(all, func(a, b segment) int {
-		return cmp.Or(a.first.Compare(b.first), a.last.Compare(b.last), cmp.Compare(b.dir, a.dir), cmp.Compare(a.id, b.id))
+func sortSegments(all []segmentInfo) {
+	slices.SortFunc(all, func(a, b segmentInfo) int {
+		return cmp.Or(a.firstRecordAt.Compare(b.firstRecordAt), a.lastRecordAt.Compare(b.lastRecordAt), cmp.Compare(b.dir, a.dir), cmp.Compare(a.id, b.id))
 	})
 }
 
-// parentIDs returns the set of segment IDs that have a child.
-func parentIDs(all []segment) map[uint64]bool {
+// parentSegmentIDs returns the set of segment IDs that have a child.
+func parentSegmentIDs(all []segmentInfo) map[uint64]bool {
 	parents := make(map[uint64]bool, len(all))
 	for _, s := range all {
-		parents[s.parent] = true
+		parents[s.parentID] = true
 	}
 	return parents
 }
 
-// liveTailLength is the number of newest generations, and of newest packs in each, that are searched for
+// recentSegmentSearchDepth is the number of newest generations, and of newest packs in each, that are searched for
 // recent segments even though they have a successor. A second archiver may have written that successor.
-const liveTailLength = 3
+const recentSegmentSearchDepth = 3
 
-// withRecent returns the packs of a generation together with its recent segments. parents is the set of packs
+// addRecentSegments returns the packs of a generation together with its recent segments. parents is the set of packs
 // that have a successor. The packs are listed again at the end, because the archiver may have replaced
 // segments in the meantime.
-func (a Archive) withRecent(ctx context.Context, d generationDir, packs []segment, parents map[uint64]bool, live bool) ([]segment, error) {
+func (a Archive) addRecentSegments(ctx context.Context, d generationDir, packs []segmentInfo, parents map[uint64]bool, live bool) ([]segmentInfo, error) {
 	var packsToCheck []uint64
 	known := make(map[uint64]bool, len(packs))
 	for i, p := range packs {
-		if known[p.id] = true; !parents[p.id] || live && i >= len(packs)-liveTailLength {
+		if known[p.id] = true; !parents[p.id] || live && i >= len(packs)-recentSegmentSearchDepth {
 			packsToCheck = append(packsToCheck, p.id)
 		}
 	}
 	var err error
 	if live { // segments that follow a missing pack prove that the generation continues past it
-		err = a.Store.List(ctx, path.Join(a.Name, d.packsDir(), recentDir), "", func(name string, _ bool) error {
+		err = a.Store.List(ctx, path.Join(a.Name, d.packsDir(), recentSegmentsDirName), "", func(name string, _ bool) error {
 			if id, err := strconv.ParseUint(name, 16, 64); err == nil && !known[id] {
 				packsToCheck = append(packsToCheck, id)
 			}
 			return nil
 		})
 	}
-	recent := map[uint64][]segment{}
+	recent := map[uint64][]segmentInfo{}
 	for i := 0; i < len(packsToCheck) && err == nil; i++ {
-		recent[packsToCheck[i]], err = a.listDir(ctx, d.recentDir(packsToCheck[i]))
+		recent[packsToCheck[i]], err = a.listSegmentsInDir(ctx, d.recentSegmentsDir(packsToCheck[i]))
 	}
 	if err != nil {
 		return nil, err
@@ -145,12 +145,12 @@ func (a Archive) withRecent(ctx context.Context, d generationDir, packs []segmen
 	if len(recent) == 0 {
 		return packs, nil
 	}
-	if packs, err = a.listDir(ctx, d.packsDir()); err != nil {
+	if packs, err = a.listSegmentsInDir(ctx, d.packsDir()); err != nil {
 		return nil, err
 	}
 	for _, p := range packs {
-		if replaced := recent[p.parent]; len(replaced) > 0 && !replaced[len(replaced)-1].last.After(p.last) {
-			delete(recent, p.parent)
+		if replaced := recent[p.parentID]; len(replaced) > 0 && !replaced[len(replaced)-1].lastRecordAt.After(p.lastRecordAt) {
+			delete(recent, p.parentID)
 		}
 	}
 	for _, segments := range recent {
@@ -160,14 +160,14 @@ func (a Archive) withRecent(ctx context.Context, d generationDir, packs []segmen
 	return packs, nil
 }
 
-// errGenerationMissing indicates that the listed segments may not include the newest ones.
-var errGenerationMissing = errors.New("its newest generation is missing")
+// errNewestGenerationMissing indicates that the listed segments may not include the newest ones.
+var errNewestGenerationMissing = errors.New("its newest generation is missing")
 
 // listSegments returns all segments and packs of a change archive, oldest first. If it fails with
-// errGenerationMissing, it still returns the objects that exist.
-func listSegments(ctx context.Context, s destination.Store, name string) ([]segment, error) {
+// errNewestGenerationMissing, it still returns the objects that exist.
+func listSegments(ctx context.Context, s destination.Store, name string) ([]segmentInfo, error) {
 	a := Archive{Store: s, Name: name}
-	all, err := a.listDir(ctx, legacyDir)
+	all, err := a.listSegmentsInDir(ctx, legacyFormatDirName)
 	if err != nil {
 		return nil, err
 	}
@@ -175,23 +175,23 @@ func listSegments(ctx context.Context, s destination.Store, name string) ([]segm
 	if err != nil {
 		return nil, err
 	}
-	packs := make([][]segment, len(dirs))
+	packs := make([][]segmentInfo, len(dirs))
 	for i, d := range dirs {
-		if packs[i], err = a.listDir(ctx, d.packsDir()); err != nil {
+		if packs[i], err = a.listSegmentsInDir(ctx, d.packsDir()); err != nil {
 			return nil, err
 		}
 	}
-	parents := parentIDs(slices.Concat(packs...))
+	parents := parentSegmentIDs(slices.Concat(packs...))
 	var missing error
 	for i, d := range dirs {
-		objects, err := a.withRecent(ctx, d, packs[i], parents, i >= len(dirs)-liveTailLength)
+		objects, err := a.addRecentSegments(ctx, d, packs[i], parents, i >= len(dirs)-recentSegmentSearchDepth)
 		if err != nil {
 			return nil, err
 		}
 		if all = append(all, objects...); len(objects) > 0 {
 			missing = nil
-		} else if d == head.Newest {
-			missing = failure.Errorf(failure.Corrupt, "change archive %q is incomplete: %w (%s); pass a time to --until to restore from an older generation", name, errGenerationMissing, d.packsDir())
+		} else if d == head.NewestGeneration {
+			missing = failure.Errorf(failure.Corrupt, "change archive %q is incomplete: %w (%s); pass a time to --until to restore from an older generation", name, errNewestGenerationMissing, d.packsDir())
 		}
 	}
 	sortSegments(all)
@@ -200,7 +200,7 @@ func listSegments(ctx context.Context, s destination.Store, name string) ([]segm
 
 // ListObjectNames returns the names of the archive's segments and packs at the destination, oldest first. If
 // the newest generation is missing, it returns the remaining names together with an error.
-func (a Archive) Objects(ctx context.Context) (names []string, err error) {
+func (a Archive) ListObjectNames(ctx context.Context) (names []string, err error) {
 	all, err := listSegments(ctx, a.Store, a.Name)
 	for _, s := range all {
 		names = append(names, s.objectName(a.Name))
@@ -208,16 +208,16 @@ func (a Archive) Objects(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// prefetchRecent downloads the recent segments in the list, a few megabytes at most. Otherwise the archiver
+// prefetchRecentSegments downloads the recent segments in the list, a few megabytes at most. Otherwise the archiver
 // could delete them before a long restore reaches them.
-func (a Archive) prefetchRecent(ctx context.Context, all []segment) error {
+func (a Archive) prefetchRecentSegments(ctx context.Context, all []segmentInfo) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(2 * readAhead)
+	group.SetLimit(2 * readAheadObjectCount)
 	for i, s := range all {
-		if s.isRecent() {
+		if s.isUnpacked() {
 			group.Go(func() error {
 				b, err := fetchObject(ctx, a.Store, a.Name, s)
-				all[i].prefetched = string(b)
+				all[i].prefetchedContent = string(b)
 				return err
 			})
 		}
@@ -230,27 +230,27 @@ const maxListAttempts = 5
 
 // loadSegments lists the archive for reading and prefetches the recent segments. If the target time is so
 // recent that its segment may not have been uploaded yet, loadSegments waits for the segment.
-func (a Archive) loadSegments(ctx context.Context, targetTime time.Time) ([]segment, error) {
+func (a Archive) loadSegments(ctx context.Context, targetTime time.Time) ([]segmentInfo, error) {
 	for attempt := 1; ; {
 		all, err := listSegments(ctx, a.Store, a.Name)
 		switch {
-		case err != nil && (targetTime.IsZero() || !errors.Is(err, errGenerationMissing)):
+		case err != nil && (targetTime.IsZero() || !errors.Is(err, errNewestGenerationMissing)):
 			return nil, err
 		case len(all) == 0:
 			return nil, failure.Errorf(failure.NotFound, "backup or change archive %q not found in %s", a.Name, a.Store)
-		case time.Since(targetTime).Abs() < MaxPointDistance && newestSegment(all).last.Before(targetTime):
-			if sleep(ctx, MinFlushInterval); ctx.Err() != nil {
+		case time.Since(targetTime).Abs() < MaxRecoveryPointLag && newestSegment(all).lastRecordAt.Before(targetTime):
+			if sleepContext(ctx, MinFlushInterval); ctx.Err() != nil {
 				return nil, failure.WithReason(failure.Failed, ctx.Err())
 			}
 			continue
 		}
-		if err := a.prefetchRecent(ctx, all); failure.ReasonOf(err) != failure.NotFound || attempt == maxListAttempts {
+		if err := a.prefetchRecentSegments(ctx, all); failure.ReasonOf(err) != failure.NotFound || attempt == maxListAttempts {
 			return all, err
 		}
 		attempt++
 	}
 }
 
-func newestSegment(all []segment) segment {
-	return slices.MaxFunc(all, func(a, b segment) int { return a.last.Compare(b.last) })
+func newestSegment(all []segmentInfo) segmentInfo {
+	return slices.MaxFunc(all, func(a, b segmentInfo) int { return a.lastRecordAt.Compare(b.lastRecordAt) })
 }

@@ -45,8 +45,8 @@ func (s *countingStore) takeCost() (c storeCost) {
 	return c
 }
 
-func (s *countingStore) String() string                    { return "memory" }
-func (s *countingStore) Check(context.Context, bool) error { return nil }
+func (s *countingStore) String() string                          { return "memory" }
+func (s *countingStore) CheckAccess(context.Context, bool) error { return nil }
 
 func (s *countingStore) set(name string, b []byte) {
 	s.mu.Lock()
@@ -83,7 +83,7 @@ func (s *countingStore) Open(_ context.Context, name string) (io.ReadCloser, int
 	return io.NopCloser(bytes.NewReader(b)), int64(len(b)), nil
 }
 
-func (s *countingStore) Files(ctx context.Context, dir string) ([]string, error) {
+func (s *countingStore) ListBackupFiles(ctx context.Context, dir string) ([]string, error) {
 	return destination.ListFiles(ctx, s, dir)
 }
 
@@ -154,11 +154,11 @@ type model struct {
 func newModel(t *testing.T, keep, fullEvery time.Duration) *model {
 	m := &model{
 		t: t, clock: longAgo, store: &countingStore{dirs: map[string]map[string][]byte{}},
-		clusterID: 1, keyspaces: map[uint32]*modelKeyspace{0: {name: changefeed.DefaultName, revision: 1}}, interval: 10 * time.Second,
+		clusterID: 1, keyspaces: map[uint32]*modelKeyspace{0: {name: changefeed.DefaultKeyspaceName, revision: 1}}, interval: 10 * time.Second,
 	}
-	o := Config{
-		Archive: Archive{Store: m.store, Name: "all"}, Compression: codec.None,
-		FlushInterval: time.Second, Retention: keep, BaseInterval: fullEvery, Logger: slog.New(slog.NewTextHandler(&m.log, nil)),
+	o := ArchiverConfig{
+		Archive: Archive{Store: m.store, Name: "all"}, Compression: codec.CompressionNone,
+		FlushInterval: time.Second, Retention: keep, BaseSnapshotInterval: fullEvery, Logger: slog.New(slog.NewTextHandler(&m.log, nil)),
 	}
 	m.Archiver = &Archiver{config: o, segmentsPerPack: segmentsPerPack}
 	m.restart()
@@ -170,13 +170,13 @@ func (m *model) restart() {
 	f := NewArchiver(m.config)
 	f.now, f.segmentsPerPack = func() time.Time { return m.clock }, m.segmentsPerPack
 	m.Archiver = f
-	must(m.t)(nil, f.resume(m.t.Context()))
+	must(m.t)(nil, f.resumeFromArchive(m.t.Context()))
 }
 
 // dropReplaced deletes the segments that packs have replaced, as the pruning goroutine does.
 func (m *model) dropReplaced() {
 	m.t.Helper()
-	must(m.t)(nil, Stepper{m.Archiver}.DeleteReplaced(m.t.Context()))
+	must(m.t)(nil, ArchiverStepper{m.Archiver}.DeleteReplacedSegments(m.t.Context()))
 }
 
 // respond returns the response to the archiver's next request.
@@ -185,13 +185,13 @@ func (m *model) respond() *metastorepb.ChangesResponse {
 	if !m.dataSince.IsZero() {
 		r.DataSince, r.DataAgeMillis = m.dataSince.UnixMilli(), m.clock.Sub(m.dataSince).Milliseconds()
 	}
-	for _, k := range m.cursor.Keyspaces() {
+	for _, k := range m.feedCursor.Keyspaces() {
 		if m.keyspaces[k.Position.Origin] == nil {
 			r.Deleted = append(r.Deleted, k.Position.Origin)
 		}
 	}
 	for origin, k := range m.keyspaces {
-		was := m.cursor.Get(origin)
+		was := m.feedCursor.KeyspaceByOrigin(origin)
 		if was != nil && !k.gap && was.Position.Revision == k.revision && was.Position.Description != 0 && !was.Position.Copying {
 			continue
 		}
@@ -204,7 +204,7 @@ func (m *model) respond() *metastorepb.ChangesResponse {
 		default:
 			c.AfterRevision, c.Position.Copying = was.Position.Revision, was.Position.Copying
 		}
-		if changefeed.Restarts(c) || was.Position.Description == 0 {
+		if changefeed.RestartsStream(c) || was.Position.Description == 0 {
 			c.Description = &metastorepb.KeyspaceDescription{Name: k.name}
 		}
 		if c.Position.Copying {
@@ -220,16 +220,16 @@ func (m *model) respond() *metastorepb.ChangesResponse {
 func (m *model) step() time.Time {
 	m.t.Helper()
 	ctx := m.t.Context()
-	if m.clock = m.clock.Add(m.interval); m.isGenerationDue() {
+	if m.clock = m.clock.Add(m.interval); m.needsNewGeneration() {
 		m.beginGeneration(ctx)
 	}
-	for len(m.records) == 0 {
+	for len(m.bufferedRecords) == 0 {
 		must(m.t)(m.handleResponse(ctx, m.clock, m.respond()))
 	}
-	must(m.t)(nil, m.Archiver.flush(ctx))
-	if m.dropReplaced(); len(m.pruneNow) > 0 {
-		<-m.pruneNow
-		must(m.t)(nil, m.prune(ctx))
+	must(m.t)(nil, m.Archiver.flushOpenSegment(ctx))
+	if m.dropReplaced(); len(m.pruneRequestCh) > 0 {
+		<-m.pruneRequestCh
+		must(m.t)(nil, m.pruneExpiredGenerations(ctx))
 	}
 	return m.lastRecordAt
 }
@@ -245,24 +245,24 @@ func (m *model) run(d time.Duration) (last time.Time) {
 	return last
 }
 
-func (m *model) find(u Target, keyspace string) (*match, error) {
-	return m.archive.find(m.t.Context(), NewQuery(u, keyspace, false))
+func (m *model) find(u RecoveryTarget, keyspace string) (*recoveryPointMatch, error) {
+	return m.archive.findRecoveryPoint(m.t.Context(), NewRecoveryQuery(u, keyspace, false))
 }
 
 // want checks that a target selects the point at the given time, and replays that point.
-func (m *model) want(u Target, keyspace string, at time.Time) {
+func (m *model) want(u RecoveryTarget, keyspace string, at time.Time) {
 	m.t.Helper()
-	r, err := m.archive.Replay(m.t.Context(), NewQuery(u, keyspace, false), "", changefeed.ContentsOptions{SizesOnly: true}, discardLogger)
+	r, err := m.archive.Replay(m.t.Context(), NewRecoveryQuery(u, keyspace, false), "", changefeed.ReplayerOptions{TrackSizesOnly: true}, discardLogger)
 	if err != nil {
 		m.t.Fatalf("%+v of %q: %v", u, keyspace, err)
 	}
 	if must(m.t)(nil, r.Close()); !r.Time.Equal(at) || u.Revision != 0 && r.Revision != u.Revision {
-		m.t.Fatalf("%+v of %q selects %s, want %s", u, keyspace, r.Point, at)
+		m.t.Fatalf("%+v of %q selects %s, want %s", u, keyspace, r.RecoveryPoint, at)
 	}
 }
 
 // wantRefused checks that a target fails with the given reason and a message that contains text.
-func (m *model) wantRefused(u Target, keyspace string, reason failure.Reason, text string) {
+func (m *model) wantRefused(u RecoveryTarget, keyspace string, reason failure.Reason, text string) {
 	m.t.Helper()
 	if got, err := m.find(u, keyspace); failure.ReasonOf(err) != reason || err == nil || !strings.Contains(err.Error(), text) {
 		m.t.Fatalf("%+v of %q: %v, %v; want %s with %q", u, keyspace, got, err, reason, text)

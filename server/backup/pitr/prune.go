@@ -12,49 +12,49 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// prunesPerRetention is how many times the archive is pruned per retention period.
-const prunesPerRetention = 48
+// prunesPerRetentionPeriod is how many times the archive is pruned per retention period.
+const prunesPerRetentionPeriod = 48
 
 // runPruning deletes expired generations, and the segments that packs have replaced, until ctx is canceled.
 func (a *Archiver) runPruning(ctx context.Context) {
-	interval := time.NewTicker(max(a.config.Retention/prunesPerRetention, a.config.FlushInterval))
+	interval := time.NewTicker(max(a.config.Retention/prunesPerRetentionPeriod, a.config.FlushInterval))
 	defer interval.Stop()
-	for err := a.prune(ctx); ctx.Err() == nil; {
+	for err := a.pruneExpiredGenerations(ctx); ctx.Err() == nil; {
 		if err != nil {
 			a.config.Logger.Warn("failed to prune the change archive; will retry", "error", err)
 		}
 		select {
-		case replaced := <-a.replaced:
+		case replaced := <-a.replacedSegmentsCh:
 			err = a.archive.deleteSegments(ctx, replaced)
 		case <-interval.C:
-			err = a.prune(ctx)
-		case <-a.pruneNow:
-			err = a.prune(ctx)
+			err = a.pruneExpiredGenerations(ctx)
+		case <-a.pruneRequestCh:
+			err = a.pruneExpiredGenerations(ctx)
 		case <-ctx.Done():
 		}
 	}
 }
 
-// prune deletes the generations that no point in the recovery window needs. A point expires only when it is
+// pruneExpiredGenerations deletes the generations that no point in the recovery window needs. A point expires only when it is
 // older than the retention period by the wall clock, and a full retention period of changes has been archived
 // after it. Neither a clock jump nor a stopped archiver can therefore shrink the recovery window.
-func (a *Archiver) prune(ctx context.Context) error {
+func (a *Archiver) pruneExpiredGenerations(ctx context.Context) error {
 	active := a.currentGeneration()
 	if active.dir == "" {
 		return nil
 	}
-	if err := a.checkGeneration(ctx, active); err != nil {
+	if err := a.checkForMissingPacks(ctx, active); err != nil {
 		return err
 	}
 	dirs, head, err := a.archive.listGenerations(ctx, active.dir)
 	if err != nil {
 		return err
 	}
-	base, err := a.oldestNeededGeneration(ctx, dirs, active.archivedMillis)
+	base, err := a.oldestNeededGeneration(ctx, dirs, active.totalCoveredMillis)
 	if err != nil {
 		return err
 	}
-	from, err := a.pruneLegacy(ctx, base >= 0, active.archivedMillis)
+	from, err := a.pruneLegacySegments(ctx, base >= 0, active.totalCoveredMillis)
 	var retained []generationDir
 	for i, d := range dirs {
 		dropped := false
@@ -65,31 +65,31 @@ func (a *Archiver) prune(ctx context.Context) error {
 			retained = append(retained, d)
 		}
 	}
-	if newHead := (archiveHead{segmentFormat, retained[0], active.dir}); newHead != head {
-		err = errors.Join(err, a.archive.writeHead(ctx, newHead))
+	if newHead := (archiveHead{segmentFormatVersion, retained[0], active.dir}); newHead != head {
+		err = errors.Join(err, a.archive.writeHeadFile(ctx, newHead))
 	}
 	for i := 0; i < len(retained) && from.IsZero(); i++ {
 		var listErr error
-		if _, from, listErr = a.archive.baseTimes(ctx, retained[i]); listErr != nil {
+		if _, from, listErr = a.archive.baseSnapshotTimes(ctx, retained[i]); listErr != nil {
 			return errors.Join(err, listErr)
 		}
 	}
-	a.updateStatus(func(s *ArchiverStatus) { s.From = from })
+	a.updateStatus(func(s *ArchiverStatus) { s.OldestPointTime = from })
 	return err
 }
 
-// checkGeneration triggers a new base snapshot if a pack of the active generation no longer exists. Listings
+// checkForMissingPacks triggers a new base snapshot if a pack of the active generation no longer exists. Listings
 // can be incomplete, so a pack that is not listed is also requested by name.
-func (a *Archiver) checkGeneration(ctx context.Context, active activeGeneration) error {
-	packs, err := a.archive.listDir(ctx, active.dir.packsDir())
+func (a *Archiver) checkForMissingPacks(ctx context.Context, active activeGeneration) error {
+	packs, err := a.archive.listSegmentsInDir(ctx, active.dir.packsDir())
 	if err != nil {
 		return err
 	}
-	listed := make(map[segment]bool, len(packs))
+	listed := make(map[segmentInfo]bool, len(packs))
 	for _, p := range packs {
 		listed[p] = true
 	}
-	for _, p := range active.packs {
+	for _, p := range active.writtenPacks {
 		if listed[p] {
 			continue
 		}
@@ -106,12 +106,12 @@ func (a *Archiver) checkGeneration(ctx context.Context, active activeGeneration)
 	return nil
 }
 
-// baseTimes returns the end time of a generation's first object, and the time at which its base snapshot was
+// baseSnapshotTimes returns the end time of a generation's first object, and the time at which its base snapshot was
 // completed. Both are zero if the base snapshot is incomplete.
-func (a Archive) baseTimes(ctx context.Context, d generationDir) (start, completedAt time.Time, err error) {
-	packs, err := a.listDir(ctx, d.packsDir())
-	if generations := buildGenerations(packs); err == nil && len(generations) > 0 && !generations[0].baseCompleteTime().IsZero() {
-		return generations[0].segments[0].last, generations[0].baseCompleteTime(), nil
+func (a Archive) baseSnapshotTimes(ctx context.Context, d generationDir) (start, completedAt time.Time, err error) {
+	packs, err := a.listSegmentsInDir(ctx, d.packsDir())
+	if generations := buildGenerations(packs); err == nil && len(generations) > 0 && !generations[0].baseSnapshotEndTime().IsZero() {
+		return generations[0].segments[0].lastRecordAt, generations[0].baseSnapshotEndTime(), nil
 	}
 	return start, completedAt, err
 }
@@ -122,14 +122,14 @@ func (a Archive) baseTimes(ctx context.Context, d generationDir) (start, complet
 func (a *Archiver) oldestNeededGeneration(ctx context.Context, dirs []generationDir, archivedMillis int64) (int, error) {
 	expiredMillis, expired := archivedMillis-a.config.Retention.Milliseconds(), a.now().Add(-a.config.Retention)
 	for i, d := range slices.Backward(dirs) {
-		if d.archivedMillis() > expiredMillis {
+		if d.coveredMillisAtStart() > expiredMillis {
 			continue
 		}
-		start, completedAt, err := a.archive.baseTimes(ctx, d)
+		start, completedAt, err := a.archive.baseSnapshotTimes(ctx, d)
 		if err != nil {
 			return -1, err
 		}
-		if !completedAt.IsZero() && !completedAt.After(expired) && d.archivedMillis()+completedAt.Sub(start).Milliseconds() <= expiredMillis {
+		if !completedAt.IsZero() && !completedAt.After(expired) && d.coveredMillisAtStart()+completedAt.Sub(start).Milliseconds() <= expiredMillis {
 			return i, nil
 		}
 	}
@@ -139,59 +139,59 @@ func (a *Archiver) oldestNeededGeneration(ctx context.Context, dirs []generation
 // pruneGeneration deletes a generation that is no longer needed, unless a second archiver is still extending
 // it.
 func (a *Archiver) pruneGeneration(ctx context.Context, d generationDir) (dropped bool, err error) {
-	packs, err := a.archive.listDir(ctx, d.packsDir())
+	packs, err := a.archive.listSegmentsInDir(ctx, d.packsDir())
 	if err == nil {
-		packs, err = a.archive.withRecent(ctx, d, packs, parentIDs(packs), false)
+		packs, err = a.archive.addRecentSegments(ctx, d, packs, parentSegmentIDs(packs), false)
 	}
 	if err != nil {
 		return false, err
 	}
 	if len(packs) > 0 {
-		last := newestSegment(packs).last
+		last := newestSegment(packs).lastRecordAt
 		if age := a.now().Sub(last); age < a.config.Retention && age > -maxClockSkew {
 			return false, nil
 		}
-		a.config.Logger.Info("deleting an expired base snapshot and its changes", "from", packs[0].first, "until", last, "keep", a.config.Retention.String())
+		a.config.Logger.Info("deleting an expired base snapshot and its changes", "from", packs[0].firstRecordAt, "until", last, "keep", a.config.Retention.String())
 	}
 	err = a.archive.deleteGeneration(ctx, d)
 	return err == nil, err
 }
 
-// pruneLegacy prunes the format 1 part of the archive, and returns the time of its oldest remaining point, or
+// pruneLegacySegments prunes the format 1 part of the archive, and returns the time of its oldest remaining point, or
 // zero if there is none. superseded reports that format 2 covers the whole retention period.
-func (a *Archiver) pruneLegacy(ctx context.Context, superseded bool, archivedMillis int64) (from time.Time, err error) {
-	legacy, err := a.archive.scanLegacy(ctx, a.now())
+func (a *Archiver) pruneLegacySegments(ctx context.Context, superseded bool, archivedMillis int64) (from time.Time, err error) {
+	legacy, err := a.archive.summarizeLegacySegments(ctx, a.now())
 	if err != nil || legacy.isEmpty() {
 		return from, err
 	}
 	expired := a.now().Add(-a.config.Retention)
-	if superseded && !legacy.newest.last.After(expired) {
-		a.config.Logger.Info("deleting expired format 1 segments", "until", legacy.newest.last, "keep", a.config.Retention.String())
-		return from, a.archive.deleteLegacy(ctx, legacy, func(segment) bool { return true })
+	if superseded && !legacy.newestSegment.lastRecordAt.After(expired) {
+		a.config.Logger.Info("deleting expired format 1 segments", "until", legacy.newestSegment.lastRecordAt, "keep", a.config.Retention.String())
+		return from, a.archive.deleteLegacySegments(ctx, legacy, func(segmentInfo) bool { return true })
 	}
-	if byArchive := legacy.newest.last.Add(time.Duration(archivedMillis)*time.Millisecond - a.config.Retention); byArchive.Before(expired) {
+	if byArchive := legacy.newestSegment.lastRecordAt.Add(time.Duration(archivedMillis)*time.Millisecond - a.config.Retention); byArchive.Before(expired) {
 		expired = byArchive
 	}
 	var before time.Time
-	legacy.eachBase(func(start, completedAt time.Time) {
+	legacy.forEachBaseSnapshot(func(start, completedAt time.Time) {
 		if !completedAt.After(expired) {
 			before, from = start, completedAt
 		} else if from.IsZero() {
 			from = completedAt
 		}
 	})
-	if before.IsZero() || !legacy.baseBoundaries[0].first.Before(before) {
+	if before.IsZero() || !legacy.baseSnapshotBoundaries[0].firstRecordAt.Before(before) {
 		return from, nil
 	}
-	a.config.Logger.Info("deleting expired base snapshots and their changes", "from", legacy.baseBoundaries[0].first, "until", before, "keep", a.config.Retention.String())
-	return from, a.archive.deleteLegacy(ctx, legacy, func(s segment) bool { return s.first.Before(before) })
+	a.config.Logger.Info("deleting expired base snapshots and their changes", "from", legacy.baseSnapshotBoundaries[0].firstRecordAt, "until", before, "keep", a.config.Retention.String())
+	return from, a.archive.deleteLegacySegments(ctx, legacy, func(s segmentInfo) bool { return s.firstRecordAt.Before(before) })
 }
 
 // Delete deletes the change archive, which need not exist. Files that an archiver did not write are kept.
 func (a Archive) Delete(ctx context.Context) error {
-	legacy, err := a.scanLegacy(ctx, time.Now())
+	legacy, err := a.summarizeLegacySegments(ctx, time.Now())
 	if err == nil {
-		err = a.deleteLegacy(ctx, legacy, func(segment) bool { return true })
+		err = a.deleteLegacySegments(ctx, legacy, func(segmentInfo) bool { return true })
 	}
 	if err != nil {
 		return err
@@ -204,10 +204,10 @@ func (a Archive) Delete(ctx context.Context) error {
 		if err != nil || head == (archiveHead{}) {
 			return err
 		}
-		if err := a.Store.Delete(ctx, a.headPath()); err != nil {
+		if err := a.Store.Delete(ctx, a.headFilePath()); err != nil {
 			return err
 		}
-		if head, err = a.readHead(ctx); err != nil || head != (archiveHead{}) {
+		if head, err = a.readHeadFile(ctx); err != nil || head != (archiveHead{}) {
 			return err // a running archiver has rewritten the head
 		}
 	}
@@ -215,7 +215,7 @@ func (a Archive) Delete(ctx context.Context) error {
 
 // deleteGeneration deletes the objects of a generation.
 func (a Archive) deleteGeneration(ctx context.Context, d generationDir) error {
-	dirs, recent := []string{d.packsDir()}, path.Join(d.packsDir(), recentDir)
+	dirs, recent := []string{d.packsDir()}, path.Join(d.packsDir(), recentSegmentsDirName)
 	err := a.Store.List(ctx, path.Join(a.Name, recent), "", func(name string, isDir bool) error {
 		if isDir {
 			dirs = append(dirs, path.Join(recent, name))
@@ -224,9 +224,9 @@ func (a Archive) deleteGeneration(ctx context.Context, d generationDir) error {
 	})
 	for i := 0; i < len(dirs) && err == nil; i++ {
 		var files []string // sorted, so the base snapshot is deleted first and no generation is left with a hole
-		files, err = a.Store.Files(ctx, path.Join(a.Name, dirs[i]))
+		files, err = a.Store.ListBackupFiles(ctx, path.Join(a.Name, dirs[i]))
 		for _, file := range files {
-			if _, ok := parseOwnedFile(file); ok && err == nil {
+			if _, ok := parseObjectOrTempFileName(file); ok && err == nil {
 				err = a.Store.Delete(ctx, path.Join(a.Name, dirs[i], file))
 			}
 		}
@@ -234,22 +234,22 @@ func (a Archive) deleteGeneration(ctx context.Context, d generationDir) error {
 	return err
 }
 
-// deleteLegacy deletes the format 1 segments for which shouldDelete returns true. The listing is unsorted, so
+// deleteLegacySegments deletes the format 1 segments for which shouldDelete returns true. The listing is unsorted, so
 // the segments that start a generation are deleted first; the others are unusable without them.
-func (a Archive) deleteLegacy(ctx context.Context, legacy legacySummary, shouldDelete func(segment) bool) error {
-	if err := a.deleteSegments(ctx, slices.DeleteFunc(slices.Clone(legacy.baseBoundaries), func(s segment) bool { return !s.startsBase || !shouldDelete(s) })); err != nil {
+func (a Archive) deleteLegacySegments(ctx context.Context, legacy legacyArchiveSummary, shouldDelete func(segmentInfo) bool) error {
+	if err := a.deleteSegments(ctx, slices.DeleteFunc(slices.Clone(legacy.baseSnapshotBoundaries), func(s segmentInfo) bool { return !s.startsBaseSnapshot || !shouldDelete(s) })); err != nil {
 		return err
 	}
-	dir := path.Join(a.Name, legacyDir)
+	dir := path.Join(a.Name, legacyFormatDirName)
 	return a.Store.List(ctx, dir, "", func(file string, isDir bool) error {
-		if s, ok := parseOwnedFile(file); ok && !isDir && shouldDelete(s) {
+		if s, ok := parseObjectOrTempFileName(file); ok && !isDir && shouldDelete(s) {
 			return a.Store.Delete(ctx, path.Join(dir, file))
 		}
 		return nil
 	})
 }
 
-func (a Archive) deleteSegments(ctx context.Context, objects []segment) error {
+func (a Archive) deleteSegments(ctx context.Context, objects []segmentInfo) error {
 	for _, s := range objects {
 		if err := a.Store.Delete(ctx, s.objectName(a.Name)); err != nil {
 			return err
@@ -258,9 +258,9 @@ func (a Archive) deleteSegments(ctx context.Context, objects []segment) error {
 	return nil
 }
 
-// parseOwnedFile parses the name of an archive object, or of a temporary file left by its interrupted upload.
+// parseObjectOrTempFileName parses the name of an archive object, or of a temporary file left by its interrupted upload.
 // The two random IDs in such a name prove that an archiver wrote the file.
-func parseOwnedFile(file string) (segment, bool) {
-	complete, _, _ := strings.Cut(file, destination.PartInfix)
-	return parseSegment(complete)
+func parseObjectOrTempFileName(file string) (segmentInfo, bool) {
+	complete, _, _ := strings.Cut(file, destination.TempFileInfix)
+	return parseSegmentFileName(complete)
 }

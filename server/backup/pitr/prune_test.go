@@ -23,15 +23,15 @@ func TestClockThatJumpsAheadPrunesNothing(t *testing.T) {
 			}
 			m.run(5 * time.Minute)
 		}
-		m.want(Target{Time: first}, "", first)
+		m.want(RecoveryTarget{Time: first}, "", first)
 		if log := m.log.String(); !strings.Contains(log, "the clock jumped ahead") || strings.Contains(log, "deleting") {
 			t.Errorf("the log is\n%s", log)
 		}
 
 		kept := m.run(time.Hour)
 		m.run(time.Hour)
-		m.want(Target{Time: kept}, "", kept)
-		m.wantRefused(Target{Time: first}, "", failure.TargetUnreachable, m.Status().From.Format(TimeFormat))
+		m.want(RecoveryTarget{Time: kept}, "", kept)
+		m.wantRefused(RecoveryTarget{Time: first}, "", failure.NoRecoveryPoint, m.Status().OldestPointTime.Format(TargetTimeFormat))
 		if !strings.Contains(m.log.String(), "deleting an expired base snapshot") {
 			t.Errorf("the log does not mention the deletion:\n%s", &m.log)
 		}
@@ -56,17 +56,17 @@ func TestListingsThatEndEarly(t *testing.T) {
 	m := newModel(t, 10*time.Minute, 5*time.Minute)
 	m.segmentsPerPack, m.store.listLimit = 8, 10
 	for range 20 {
-		m.want(Target{Latest: true}, "", m.run(7*time.Minute))
+		m.want(RecoveryTarget{UseLatest: true}, "", m.run(7*time.Minute))
 		m.restart()
 	}
-	if s := m.Status(); s.Gaps > 0 || len(m.store.objects("-full")) > 4 {
+	if s := m.Status(); s.GapCount > 0 || len(m.store.objects("-full")) > 4 {
 		t.Errorf("the status is %+v, with the base snapshots %v", s, m.store.objects("-full"))
 	}
 
 	// Even a listing that lacks the active generation does not trigger a new base snapshot.
 	m.store.listLimit = 1
-	must(t)(nil, m.prune(t.Context()))
-	if m.currentGeneration().packMissing {
+	must(t)(nil, m.pruneExpiredGenerations(t.Context()))
+	if m.currentGeneration().hasMissingPack {
 		t.Error("the round counts as lost")
 	}
 }
@@ -77,8 +77,8 @@ func TestLatestNeedsNewestGeneration(t *testing.T) {
 	early := m.run(30 * time.Second)
 	m.run(time.Minute)
 	must(t)(nil, m.archive.deleteGeneration(t.Context(), m.currentGeneration().dir))
-	m.wantRefused(Target{Latest: true}, "", failure.Corrupt, "newest generation is missing")
-	m.want(Target{Time: early}, "", early)
+	m.wantRefused(RecoveryTarget{UseLatest: true}, "", failure.Corrupt, "newest generation is missing")
+	m.want(RecoveryTarget{Time: early}, "", early)
 }
 
 // No matter when the archiver replaces the recent segments with a pack, a restore sees one or the other.
@@ -93,7 +93,7 @@ func TestPackIsStoredDuringARestore(t *testing.T) {
 				m.dropReplaced()
 			}
 		}
-		m.want(Target{Latest: true}, "", last)
+		m.want(RecoveryTarget{UseLatest: true}, "", last)
 	}
 }
 
@@ -105,10 +105,10 @@ func TestShortLivedSecondArchiver(t *testing.T) {
 	m.run(time.Minute)
 	regular := m.Archiver
 	m.restart()
-	m.GenerationStart = time.Time{}
+	m.BaseSnapshotStartedAt = time.Time{}
 	m.run(time.Minute)
 	m.Archiver = regular
-	m.want(Target{Latest: true}, "", m.run(time.Minute))
+	m.want(RecoveryTarget{UseLatest: true}, "", m.run(time.Minute))
 }
 
 // The first archiver deletes the segments that the second one has resumed after, and then stops.
@@ -125,7 +125,7 @@ func TestSecondArchiverOutlivesTheFirst(t *testing.T) {
 	must(t)(nil, m.flushPack(t.Context()))
 	m.dropReplaced()
 	m.Archiver = second
-	m.want(Target{Latest: true}, "", m.run(time.Minute))
+	m.want(RecoveryTarget{UseLatest: true}, "", m.run(time.Minute))
 	must(t)(m.archive.VerifyAll(t.Context()))
 }
 
@@ -134,10 +134,10 @@ func TestEmptyGenerationIsNotAGap(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, time.Hour, time.Hour)
 	m.run(time.Minute)
-	m.store.set(path.Join("all", newGenerationDir(m.ArchivedMillis+1, segment{first: m.clock, id: 1}).packsDir(), "x"+destination.PartInfix), []byte("x"))
+	m.store.set(path.Join("all", newGenerationDir(m.TotalCoveredMillis+1, segmentInfo{firstRecordAt: m.clock, id: 1}).packsDir(), "x"+destination.TempFileInfix), []byte("x"))
 	m.restart()
-	must(t)(nil, m.prune(t.Context()))
-	if m.want(Target{Latest: true}, "", m.run(time.Minute)); m.Status().Gaps > 0 {
+	must(t)(nil, m.pruneExpiredGenerations(t.Context()))
+	if m.want(RecoveryTarget{UseLatest: true}, "", m.run(time.Minute)); m.Status().GapCount > 0 {
 		t.Errorf("the status is %+v", m.Status())
 	}
 }
@@ -145,16 +145,16 @@ func TestEmptyGenerationIsNotAGap(t *testing.T) {
 func TestArchiveOfFormat1IsContinued(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 10*time.Minute, 5*time.Minute)
-	for _, file := range goldenObjects(t, goldenArchives[legacyFormat]) {
+	for _, file := range goldenObjects(t, goldenArchives[legacyFormatVersion]) {
 		m.store.set("all/changes/"+filepath.Base(file), read(t, file))
 	}
 	old := longAgo.Add(3001 * time.Millisecond)
 	m.restart()
 	m.clusterID, m.keyspaces[0].revision, m.keyspaces[0].slow = m.ClusterID, 4, 2
 	during := m.run(m.interval)
-	m.want(Target{Latest: true}, "", during) // the first base snapshot of format 2 is not complete
+	m.want(RecoveryTarget{UseLatest: true}, "", during) // the first base snapshot of format 2 is not complete
 	m.run(5 * time.Minute)
-	if m.want(Target{Time: old}, "", old); m.Status().Gaps > 0 || m.Status().From.After(old) {
+	if m.want(RecoveryTarget{Time: old}, "", old); m.Status().GapCount > 0 || m.Status().OldestPointTime.After(old) {
 		t.Errorf("the status is %+v", m.Status())
 	}
 
@@ -162,7 +162,7 @@ func TestArchiveOfFormat1IsContinued(t *testing.T) {
 	// bytes that they check first.
 	m.restart()
 	legacy := m.store.objects("/changes/")
-	if b := m.store.dirs["all/changes"][filepath.Base(legacy[len(legacy)-1])]; len(legacy) != 4 || len(b) < 45 || b[len(segmentMagic)] != segmentFormat {
+	if b := m.store.dirs["all/changes"][filepath.Base(legacy[len(legacy)-1])]; len(legacy) != 4 || len(b) < 45 || b[len(segmentMagic)] != segmentFormatVersion {
 		t.Errorf("the directory of format 1 has %v", legacy)
 	}
 	if m.run(15 * time.Minute); len(m.store.objects("/changes/")) > 0 {
@@ -176,12 +176,12 @@ func TestFormat1GenerationsExpire(t *testing.T) {
 	m := newModel(t, 30*time.Minute, 10*time.Minute)
 	for i := range uint64(40) {
 		at := longAgo.Add(time.Duration(i-40) * time.Minute)
-		m.store.set(segment{dir: legacyDir, first: at, last: at, id: i + 1, parent: i, startsBase: i%10 == 0, completesBase: i%10 == 1}.objectName("all"), []byte("unread"))
+		m.store.set(segmentInfo{dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: i + 1, parentID: i, startsBaseSnapshot: i%10 == 0, completesBaseSnapshot: i%10 == 1}.objectName("all"), []byte("unread"))
 	}
 	m.clock = m.clock.Add(10_000 * time.Hour)
 	m.restart()
 	m.run(15 * time.Minute)
-	must(t)(nil, m.prune(t.Context()))
+	must(t)(nil, m.pruneExpiredGenerations(t.Context()))
 	if left := m.store.objects("/changes/"); len(left) != 21 || !strings.Contains(left[0], "T134000") {
 		t.Errorf("want the last two rounds and the fence, have %v", left)
 	}

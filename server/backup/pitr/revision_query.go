@@ -15,57 +15,59 @@ import (
 // it ever had that revision. Only --bump-revision creates such a distance.
 const minRevisionBump = 100_000_000
 
-// findRevision returns the last point at which the keyspace had the target revision. Unless the query also
-// has a time, findRevision fails if more than one history may have had that revision.
-func (a Archive) findRevision(ctx context.Context, all []segment, g Query) (*match, error) {
-	var runs, matches []*revisionRun
+// findPointByRevision returns the last point at which the keyspace had the target revision. Unless the query also
+// has a time, findPointByRevision fails if more than one history may have had that revision.
+func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointMatch, error) {
+	var runs, matches []*revisionRange
 	for _, r := range slices.Backward(buildGenerations(all)) {
-		if g.isAfterTarget(r.segments[0].first) || !g.Time.IsZero() && len(matches) > 0 && !r.endTime().After(matches[len(matches)-1].point.Time) {
+		if g.isAfterTarget(r.segments[0].firstRecordAt) || !g.Time.IsZero() && len(matches) > 0 && !r.endTime().After(matches[len(matches)-1].pointBeforeTarget.Time) {
 			continue
 		}
-		more, err := a.searchRevision(ctx, r, g)
+		more, err := a.searchGenerationByRevision(ctx, r, g)
 		if err != nil && len(matches) > 0 {
-			return nil, fmt.Errorf("search older histories for revision %d (to skip the search, add %s): %w", g.Revision, matches[len(matches)-1].selectingFlag(), err)
+			return nil, fmt.Errorf("search older histories for revision %d (to skip the search, add %s): %w", g.Revision, matches[len(matches)-1].formatUntilFlag(), err)
 		}
 		if err != nil {
 			return nil, err
 		}
 		runs = append(runs, more...)
-		matches = g.matches(runs)
+		matches = g.rangesContainingRevision(runs)
 	}
 	if len(matches) == 0 {
-		return nil, a.revisionUnreachableError(ctx, runs, g)
+		return nil, a.revisionNotFoundError(ctx, runs, g)
 	}
 	if g.Time.IsZero() {
-		isOtherCluster := func(u *revisionRun) bool {
-			return failure.CheckCluster(strconv.FormatUint(u.clusterID, 16), g.clusterID) != nil
+		isOtherCluster := func(u *revisionRange) bool {
+			return failure.CheckClusterID(strconv.FormatUint(u.clusterID, 16), g.clusterID) != nil
 		}
-		if sameCluster := slices.DeleteFunc(slices.Clone(runs), isOtherCluster); len(g.matches(sameCluster)) > 0 {
-			runs, matches = sameCluster, g.matches(sameCluster)
+		if sameCluster := slices.DeleteFunc(slices.Clone(runs), isOtherCluster); len(g.rangesContainingRevision(sameCluster)) > 0 {
+			runs, matches = sameCluster, g.rangesContainingRevision(sameCluster)
 		}
-		if err := a.checkUnambiguous(g, runs, matches); err != nil {
+		if err := a.checkRevisionUnambiguous(g, runs, matches); err != nil {
 			return nil, err
 		}
 	}
 	chosen := matches[len(matches)-1]
-	if chosen.last.Revision > g.Revision {
-		return chosen.point, nil
+	if chosen.endPosition.Revision > g.Revision {
+		return chosen.pointBeforeTarget, nil
 	}
-	return chosen.point, a.checkEnd(all, chosen.generation, g)
+	return chosen.pointBeforeTarget, a.checkGenerationNotTruncated(all, chosen.generation, g)
 }
 
 // rangesContainingRevision returns, for each revision history, the last range that contains the target
 // revision, oldest first.
-func (g Query) matches(runs []*revisionRun) (matches []*revisionRun) {
-	runs = slices.DeleteFunc(slices.Clone(runs), func(u *revisionRun) bool { return u.point == nil || u.point.Revision != g.Revision })
-	slices.SortStableFunc(runs, func(a, b *revisionRun) int {
-		if g.Time.IsZero() && a.archivedMillis != 0 && b.archivedMillis != 0 && a.archivedMillis != b.archivedMillis {
-			return cmp.Compare(a.archivedMillis, b.archivedMillis) // the wall clock may have been wrong
+func (g RecoveryQuery) rangesContainingRevision(runs []*revisionRange) (matches []*revisionRange) {
+	runs = slices.DeleteFunc(slices.Clone(runs), func(u *revisionRange) bool {
+		return u.pointBeforeTarget == nil || u.pointBeforeTarget.Revision != g.Revision
+	})
+	slices.SortStableFunc(runs, func(a, b *revisionRange) int {
+		if g.Time.IsZero() && a.coveredMillisAtPoint != 0 && b.coveredMillisAtPoint != 0 && a.coveredMillisAtPoint != b.coveredMillisAtPoint {
+			return cmp.Compare(a.coveredMillisAtPoint, b.coveredMillisAtPoint) // the wall clock may have been wrong
 		}
-		return a.point.Time.Compare(b.point.Time)
+		return a.pointBeforeTarget.Time.Compare(b.pointBeforeTarget.Time)
 	})
 	for _, u := range runs {
-		matches = append(slices.DeleteFunc(matches, func(earlier *revisionRun) bool { return u.continues(earlier, g.Revision) }), u)
+		matches = append(slices.DeleteFunc(matches, func(earlier *revisionRange) bool { return u.sharesRevisionWith(earlier, g.Revision) }), u)
 	}
 	return matches
 }
@@ -73,68 +75,68 @@ func (g Query) matches(runs []*revisionRun) (matches []*revisionRun) {
 // sharesRevisionWith reports whether rev denotes the same state in u as in an earlier range. This is the case
 // if both ranges belong to the same revision history, and either overlap or the keyspace stayed at rev
 // between them.
-func (u *revisionRun) continues(earlier *revisionRun, rev int64) bool {
-	previous, current := earlier.last, u.first
-	stayed := previous.Revision == rev && current.Revision == rev && !u.rewound && (previous.Sum == current.Sum || previous.Sum == 0 || current.Sum == 0)
-	return u.history == earlier.history && (stayed || !u.since.After(earlier.until))
+func (u *revisionRange) sharesRevisionWith(earlier *revisionRange, rev int64) bool {
+	previous, current := earlier.endPosition, u.startPosition
+	stayed := previous.Revision == rev && current.Revision == rev && !u.revisionDecreasedAtStart && (previous.Sum == current.Sum || previous.Sum == 0 || current.Sum == 0)
+	return u.revisionHistoryID == earlier.revisionHistoryID && (stayed || !u.startTime.After(earlier.endTime))
 }
 
 // formatUntilFlag returns the --until flag that selects this range's recovery point, for error messages.
-func (u *revisionRun) selectingFlag() string {
-	return fmt.Sprintf("--until=%s (cluster %x)", u.point.Time.Format(TimeFormat), u.clusterID)
+func (u *revisionRange) formatUntilFlag() string {
+	return fmt.Sprintf("--until=%s (cluster %x)", u.pointBeforeTarget.Time.Format(TargetTimeFormat), u.clusterID)
 }
 
-// checkUnambiguous returns an error that lists the choices if several histories contain the revision, or if a
+// checkRevisionUnambiguous returns an error that lists the choices if several histories contain the revision, or if a
 // later history may have had the revision before it was archived.
-func (a Archive) checkUnambiguous(g Query, runs, matches []*revisionRun) error {
+func (a Archive) checkRevisionUnambiguous(g RecoveryQuery, runs, matches []*revisionRange) error {
 	var choices []string
 	for _, m := range matches {
-		choices = append(choices, m.selectingFlag())
+		choices = append(choices, m.formatUntilFlag())
 	}
 	if len(matches) > 1 {
-		return failure.Errorf(failure.TargetUnreachable, "revision %d of keyspace %q is ambiguous: change archive %q contains it in "+
+		return failure.Errorf(failure.NoRecoveryPoint, "revision %d of keyspace %q is ambiguous: change archive %q contains it in "+
 			"%d histories; choose one by adding %s",
 			g.Revision, g.keyspaceName, a.Name, len(matches), strings.Join(choices, " or "))
 	}
 	m := matches[0]
-	if slices.ContainsFunc(runs, func(u *revisionRun) bool {
-		above := u.first.Revision - g.Revision
-		return (u.history != m.history || u.rewound) && u.since.After(m.point.Time) && above < minRevisionBump
+	if slices.ContainsFunc(runs, func(u *revisionRange) bool {
+		above := u.startPosition.Revision - g.Revision
+		return (u.revisionHistoryID != m.revisionHistoryID || u.revisionDecreasedAtStart) && u.startTime.After(m.pointBeforeTarget.Time) && above < minRevisionBump
 	}) {
-		return failure.Errorf(failure.TargetUnreachable, "revision %d of keyspace %q is ambiguous: change archive %q contains it "+
+		return failure.Errorf(failure.NoRecoveryPoint, "revision %d of keyspace %q is ambiguous: change archive %q contains it "+
 			"only in an abandoned history, but a later history may have had it too; to restore the abandoned history, add %s", g.Revision, g.keyspaceName, a.Name, choices[0])
 	}
 	return nil
 }
 
-// revisionUnreachableError returns an error that lists the nearest revisions that can be restored.
-func (a Archive) revisionUnreachableError(ctx context.Context, runs []*revisionRun, g Query) error {
-	var before *match
-	var above *revisionRun
+// revisionNotFoundError returns an error that lists the nearest revisions that can be restored.
+func (a Archive) revisionNotFoundError(ctx context.Context, runs []*revisionRange, g RecoveryQuery) error {
+	var before *recoveryPointMatch
+	var above *revisionRange
 	for _, u := range runs {
 		switch {
-		case u.point != nil:
-			if before == nil || u.point.Revision > before.Revision {
-				before = u.point
+		case u.pointBeforeTarget != nil:
+			if before == nil || u.pointBeforeTarget.Revision > before.Revision {
+				before = u.pointBeforeTarget
 			}
-		case u.last.Revision > g.Revision && (u.next != nil || !u.generation.baseCompleteTime().IsZero()):
-			if above == nil || u.last.Revision < above.last.Revision {
+		case u.endPosition.Revision > g.Revision && (u.pointAfterTarget != nil || !u.generation.baseSnapshotEndTime().IsZero()):
+			if above == nil || u.endPosition.Revision < above.endPosition.Revision {
 				above = u
 			}
 		}
 	}
 	if above == nil {
-		return a.unreachableError(g, before)
+		return a.noRecoveryPointError(g, before)
 	}
-	after := above.next
+	after := above.pointAfterTarget
 	if after == nil { // the search stopped before the range's first recovery point
-		s := &revisionScan{scan: scan{Query: g, generation: above.generation}, stopAtNext: true, startIndex: above.startIndex}
-		if err := a.scan(ctx, &s.scan, s.startIndex, len(s.generation.segments), s.onCheckpoint, s.onRecord); err != nil {
+		s := &revisionScan{generationScan: generationScan{RecoveryQuery: g, generation: above.generation}, stopAtPointAfterTarget: true, startObjectIndex: above.scanStartObjectIndex}
+		if err := a.scanObjects(ctx, &s.generationScan, s.startObjectIndex, len(s.generation.segments), s.onCheckpoint, s.onRecord); err != nil {
 			return err
 		}
-		if s.current != nil {
-			after = s.current.next
+		if s.currentRange != nil {
+			after = s.currentRange.pointAfterTarget
 		}
 	}
-	return a.unreachableError(g, before, after)
+	return a.noRecoveryPointError(g, before, after)
 }

@@ -62,10 +62,10 @@ func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 				k.revision, k.slow = k.revision+int64(r.IntN(2)*r.IntN(4)), max(k.slow, r.IntN(2)*r.IntN(8)*r.IntN(2)*r.IntN(2))
 			}
 		}
-		m.sinceCheckpointBytes += r.IntN(2) * packBytes
+		m.bytesSinceCheckpoint += r.IntN(2) * packFlushThresholdBytes
 		at := m.step()
 		for _, k := range m.keyspaces {
-			timelines[k.name] = append(timelines[k.name], observed{at, lives[k.name], k.revision, m.Until.Equal(at)})
+			timelines[k.name] = append(timelines[k.name], observed{at, lives[k.name], k.revision, m.NewestPointTime.Equal(at)})
 		}
 	}
 	for name, timeline := range timelines {
@@ -76,19 +76,19 @@ func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 		for range 20 {
 			o := timeline[r.IntN(len(timeline))]
 			if o.isPoint {
-				m.want(Target{Time: o.at.Add(time.Second)}, name, o.at)
-				m.want(Target{Time: o.at, Revision: o.revision}, name, o.at)
+				m.want(RecoveryTarget{Time: o.at.Add(time.Second)}, name, o.at)
+				m.want(RecoveryTarget{Time: o.at, Revision: o.revision}, name, o.at)
 			}
-			u := Target{Revision: max(o.revision-int64(r.IntN(2)), 1)}
+			u := RecoveryTarget{Revision: max(o.revision-int64(r.IntN(2)), 1)}
 			switch points := lastPointsWith(timeline, u.Revision); {
 			case len(points) == 0:
-				m.wantRefused(u, name, failure.TargetUnreachable, "cannot restore")
+				m.wantRefused(u, name, failure.NoRecoveryPoint, "cannot restore")
 			case len(points) > 1:
 				for _, at := range points {
-					m.wantRefused(u, name, failure.TargetUnreachable, "--until="+at.Format(TimeFormat))
+					m.wantRefused(u, name, failure.NoRecoveryPoint, "--until="+at.Format(TargetTimeFormat))
 				}
 			case name == "a" && slices.ContainsFunc(timeline, func(o observed) bool { return o.life > lifeAt[points[0]] }):
-				m.wantRefused(u, name, failure.TargetUnreachable, "abandoned history")
+				m.wantRefused(u, name, failure.NoRecoveryPoint, "abandoned history")
 			default:
 				m.want(u, name, points[0])
 			}
@@ -117,10 +117,10 @@ func TestRevisionThatOnlyAnAbandonedHistoryHas(t *testing.T) {
 			m.run(5 * m.interval)
 			c.restore(m)
 			m.run(5 * m.interval)
-			if m.want(Target{Revision: 6, Time: point}, "", point); c.ambiguous {
-				m.wantRefused(Target{Revision: 6}, "", failure.TargetUnreachable, "add --until="+point.Format(TimeFormat))
+			if m.want(RecoveryTarget{Revision: 6, Time: point}, "", point); c.ambiguous {
+				m.wantRefused(RecoveryTarget{Revision: 6}, "", failure.NoRecoveryPoint, "add --until="+point.Format(TargetTimeFormat))
 			} else {
-				m.want(Target{Revision: 6}, "", point)
+				m.want(RecoveryTarget{Revision: 6}, "", point)
 			}
 		})
 	}
@@ -147,5 +147,5 @@ func TestRevisionAfterTheClockWasAhead(t *testing.T) {
 	m.step()
 	m.clock = longAgo
 	m.step()
-	m.want(Target{Revision: 1}, "", m.step())
+	m.want(RecoveryTarget{Revision: 1}, "", m.step())
 }

@@ -36,13 +36,13 @@ import (
 // row of each keyspace. For the same reason, a pack is built without decrypting its segments.
 //
 // In a segment whose name contains -checkpoint, the first record is not a response from a member. It is the
-// result of changefeed.Cursor.Checkpoint just before the next record, and lets a search start at that
+// result of changefeed.Cursor.CheckpointResponse just before the next record, and lets a search start at that
 // segment.
 const (
-	segmentMagic  = "MSCHANGE"
-	legacyFormat  = 1
-	segmentFormat = 2
-	recordHeadLen = 8 + 4
+	segmentMagic         = "MSCHANGE"
+	legacyFormatVersion  = 1
+	segmentFormatVersion = 2
+	recordHeaderBytes    = 8 + 4
 	// MaxSegmentBytes is the largest object or change feed response that is accepted.
 	MaxSegmentBytes = 1 << 30
 )
@@ -50,31 +50,31 @@ const (
 // segmentHeader describes how to decode a segment, and holds the state that an archiver needs to resume after
 // it.
 type segmentHeader struct {
-	// File is the file name that the segment has when it is stored as a separate object.
-	File        string `json:"file"`
+	// FileName is the file name that the segment has when it is stored as a separate object.
+	FileName    string `json:"file"`
 	Compression string `json:"compression"`
 	Encryption  string `json:"encryption"`
-	// Recipients is a fingerprint of the age recipients, used to detect a key rotation.
-	Recipients string `json:"recipients,omitempty"`
+	// RecipientsFingerprint is a fingerprint of the age recipients, used to detect a key rotation.
+	RecipientsFingerprint string `json:"recipients,omitempty"`
 	// KeyspacePositions are the change feed positions at the end of the segment. If ListsOnlyChangedKeyspaces
 	// is set, keyspaces that did not change during the segment are omitted, and DeletedKeyspaceIDs holds the
 	// original IDs of the deleted ones.
-	Positions []position `json:"positions,omitempty"`
-	Delta     bool       `json:"delta,omitempty"`
-	Deleted   []uint32   `json:"deleted,omitempty"`
-	progress
+	KeyspacePositions         []storedFeedPosition `json:"positions,omitempty"`
+	ListsOnlyChangedKeyspaces bool                 `json:"delta,omitempty"`
+	DeletedKeyspaceIDs        []uint32             `json:"deleted,omitempty"`
+	archiverProgress
 }
 
-// position is a metastorepb.ChangesPosition without the key at which the base snapshot continues, because
+// storedFeedPosition is a metastorepb.ChangesPosition without the key at which the base snapshot continues, because
 // keys are confidential. A keyspace's unfinished base snapshot therefore restarts when the archiver restarts.
-type position struct {
-	Origin       uint32 `json:"origin"`
-	ID           uint32 `json:"id"`
-	Revision     int64  `json:"revision"`
-	Sub          uint32 `json:"sub,omitempty"`
-	Sum          uint32 `json:"sum"`
-	Copying      bool   `json:"copying,omitempty"`
-	BaseComplete bool   `json:"whole"`
+type storedFeedPosition struct {
+	KeyspaceOriginalID     uint32 `json:"origin"`
+	KeyspaceID             uint32 `json:"id"`
+	Revision               int64  `json:"revision"`
+	SubRevision            uint32 `json:"sub,omitempty"`
+	FirstChangeCRC         uint32 `json:"sum"`
+	BaseSnapshotInProgress bool   `json:"copying,omitempty"`
+	BaseSnapshotComplete   bool   `json:"whole"`
 }
 
 // encodeSegment serializes a segment for encodeObject.
@@ -94,7 +94,7 @@ func encodeSegment(h *segmentHeader, records []byte, recipients []age.Recipient)
 
 // encodeObject serializes an object from encoded segments.
 func encodeObject(segments ...[]byte) []byte {
-	b := slices.Concat(slices.Concat([][]byte{[]byte(segmentMagic), {segmentFormat}}, segments, [][]byte{make([]byte, sha256.Size)})...)
+	b := slices.Concat(slices.Concat([][]byte{[]byte(segmentMagic), {segmentFormatVersion}}, segments, [][]byte{make([]byte, sha256.Size)})...)
 	end := len(b) - sha256.Size
 	sum := sha256.Sum256(b[:end])
 	copy(b[end:], sum[:])
@@ -111,16 +111,16 @@ func appendRecord(records []byte, at time.Time, r *metastorepb.ChangesResponse) 
 type storedSegment struct {
 	segmentHeader
 	// info is the parsed form of FileName.
-	name    segment
-	records []byte
-	// encoded is the segment as encodeSegment produced it. It is nil in format 1.
-	encoded []byte
+	info           segmentInfo
+	encodedRecords []byte
+	// encodedSegment is the segment as encodeSegment produced it. It is nil in format 1.
+	encodedSegment []byte
 }
 
 // fetchObject downloads an object, unless it was prefetched.
-func fetchObject(ctx context.Context, s destination.Store, name string, object segment) ([]byte, error) {
-	if object.prefetched != "" {
-		return []byte(object.prefetched), nil
+func fetchObject(ctx context.Context, s destination.Store, name string, object segmentInfo) ([]byte, error) {
+	if object.prefetchedContent != "" {
+		return []byte(object.prefetchedContent), nil
 	}
 	r, size, err := s.Open(ctx, object.objectName(name))
 	if err != nil {
@@ -138,15 +138,15 @@ func fetchObject(ctx context.Context, s destination.Store, name string, object s
 }
 
 // readObject returns the segments of an object, at least one. It verifies that they match the object's name.
-func readObject(ctx context.Context, s destination.Store, name string, object segment) ([]*storedSegment, error) {
+func readObject(ctx context.Context, s destination.Store, name string, object segmentInfo) ([]*storedSegment, error) {
 	b, err := fetchObject(ctx, s, name, object)
 	if err != nil {
 		return nil, err
 	}
 	all, err := decodeObject(b)
-	var combined segment
+	var combined segmentInfo
 	for _, one := range all {
-		combined = combined.extend(one.name)
+		combined = combined.mergeWithNext(one.info)
 	}
 	if err == nil && combined.fileName() != object.fileName() {
 		err = failure.Errorf(failure.Corrupt, "the object was originally stored as %s", combined.fileName())
@@ -166,20 +166,20 @@ func decodeObject(b []byte) (all []*storedSegment, err error) {
 		return nil, failure.Errorf(failure.Corrupt, "checksum mismatch: computed SHA-256 %x, but the object's trailer has %x", got, sum)
 	}
 	format, b := b[len(segmentMagic)], b[len(segmentMagic)+1:]
-	if format > segmentFormat {
-		return nil, failure.Errorf(failure.NewerFormat, "the object has format %d, but this version supports only up to %d; use a newer version", format, segmentFormat)
+	if format > segmentFormatVersion {
+		return nil, failure.Errorf(failure.NewerFormat, "the object has format %d, but this version supports only up to %d; use a newer version", format, segmentFormatVersion)
 	}
 	for len(b) > 0 {
 		s := &storedSegment{}
-		header, rest, ok := cutField(b)
+		header, rest, ok := cutLengthPrefixed(b)
 		if ok = ok && json.Unmarshal(header, &s.segmentHeader) == nil; ok {
-			s.name, ok = parseSegment(s.File)
+			s.info, ok = parseSegmentFileName(s.FileName)
 		}
-		if format == legacyFormat {
-			s.records, rest = rest, nil
+		if format == legacyFormatVersion {
+			s.encodedRecords, rest = rest, nil
 		} else if ok {
-			s.records, rest, ok = cutField(rest)
-			s.encoded = b[:len(b)-len(rest)]
+			s.encodedRecords, rest, ok = cutLengthPrefixed(rest)
+			s.encodedSegment = b[:len(b)-len(rest)]
 		}
 		if !ok {
 			return nil, failure.Errorf(failure.Corrupt, "cannot parse the header of segment %d", len(all)+1)
@@ -189,8 +189,8 @@ func decodeObject(b []byte) (all []*storedSegment, err error) {
 	return all, nil
 }
 
-// cutField splits a length-prefixed field off the front of b.
-func cutField(b []byte) (field, rest []byte, ok bool) {
+// cutLengthPrefixed splits a length-prefixed field off the front of b.
+func cutLengthPrefixed(b []byte) (field, rest []byte, ok bool) {
 	if len(b) < 4 || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-4) {
 		return nil, nil, false
 	}
@@ -198,16 +198,16 @@ func cutField(b []byte) (field, rest []byte, ok bool) {
 	return b[4:end], b[end:], true
 }
 
-// errStop stops an iteration over records without reporting a failure.
-var errStop = errors.New("pitr: stop iteration")
+// errStopIteration stops an iteration over records without reporting a failure.
+var errStopIteration = errors.New("pitr: stop iteration")
 
-// recordFunc is called with a response and the time at which the archiver received it.
-type recordFunc func(at time.Time, r *metastorepb.ChangesResponse) error
+// recordVisitor is called with a response and the time at which the archiver received it.
+type recordVisitor func(at time.Time, r *metastorepb.ChangesResponse) error
 
-// eachRecord calls fn for each response in the segment, skipping a checkpoint. Errors from fn are returned
+// forEachRecord calls fn for each response in the segment, skipping a checkpoint. Errors from fn are returned
 // unwrapped.
-func (s *storedSegment) eachRecord(identities []age.Identity, fn recordFunc) error {
-	skip := s.name.hasCheckpoint
+func (s *storedSegment) forEachRecord(identities []age.Identity, fn recordVisitor) error {
+	skip := s.info.hasCheckpoint
 	return s.decodeRecords(identities, func(at time.Time, r *metastorepb.ChangesResponse) error {
 		if skip {
 			skip = false
@@ -219,39 +219,39 @@ func (s *storedSegment) eachRecord(identities []age.Identity, fn recordFunc) err
 
 // readCheckpoint returns the checkpoint at the start of the segment, or nil if there is none.
 func (s *storedSegment) readCheckpoint(identities []age.Identity) (checkpoint *metastorepb.ChangesResponse, err error) {
-	if !s.name.hasCheckpoint {
+	if !s.info.hasCheckpoint {
 		return nil, nil
 	}
 	err = s.decodeRecords(identities, func(_ time.Time, r *metastorepb.ChangesResponse) error {
 		checkpoint = r
-		return errStop
+		return errStopIteration
 	})
-	if errors.Is(err, errStop) {
+	if errors.Is(err, errStopIteration) {
 		err = nil
 	}
 	return checkpoint, err
 }
 
-func (s *storedSegment) decodeRecords(identities []age.Identity, fn recordFunc) error {
+func (s *storedSegment) decodeRecords(identities []age.Identity, fn recordVisitor) error {
 	if s.Encryption != "" && len(identities) == 0 {
 		return failure.Errorf(failure.WrongKey, "the change archive is encrypted: specify --age-identity-file")
 	}
-	plain, err := codec.Decode(bytes.NewReader(s.records), s.Compression, s.Encryption, identities)
+	plain, err := codec.Decode(bytes.NewReader(s.encodedRecords), s.Compression, s.Encryption, identities)
 	if noKey := new(*age.NoIdentityMatchError); errors.As(err, noKey) {
-		return failure.Errorf(failure.WrongKey, "cannot decrypt %s: no identity in --age-identity-file matches its recipients", s.File)
+		return failure.Errorf(failure.WrongKey, "cannot decrypt %s: no identity in --age-identity-file matches its recipients", s.FileName)
 	}
 	if err != nil {
-		return failure.Errorf(failure.Corrupt, "cannot decode %s: %w", s.File, err)
+		return failure.Errorf(failure.Corrupt, "cannot decode %s: %w", s.FileName, err)
 	}
 	defer func() { _ = plain.Close() }() // only releases the decoder
 	var b bytes.Buffer
 	for records := bufio.NewReader(plain); ; {
 		at, r, err := readRecord(records, &b)
-		if errors.Is(err, errStop) {
+		if errors.Is(err, errStopIteration) {
 			return nil
 		}
 		if err != nil {
-			return failure.Errorf(failure.Corrupt, "cannot decode %s: %w", s.File, err)
+			return failure.Errorf(failure.Corrupt, "cannot decode %s: %w", s.FileName, err)
 		}
 		if err := fn(at, r); err != nil {
 			return err
@@ -259,11 +259,11 @@ func (s *storedSegment) decodeRecords(identities []age.Identity, fn recordFunc) 
 	}
 }
 
-// readRecord reads the next record, using b as a buffer. It returns errStop at the end of the stream.
+// readRecord reads the next record, using b as a buffer. It returns errStopIteration at the end of the stream.
 func readRecord(from io.Reader, b *bytes.Buffer) (at time.Time, r *metastorepb.ChangesResponse, err error) {
-	var head [recordHeadLen]byte
+	var head [recordHeaderBytes]byte
 	if _, err := io.ReadFull(from, head[:]); errors.Is(err, io.EOF) {
-		return at, nil, errStop
+		return at, nil, errStopIteration
 	} else if err != nil {
 		return at, nil, err
 	}

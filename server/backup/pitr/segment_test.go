@@ -29,11 +29,11 @@ func TestBuildGenerations(t *testing.T) {
 		"1<0fw 2<1 3<0fw 4<3":         "[1 2] [3 4]",
 		"1<0fw 3<2 4<3 5<4fw 6<5 7<7": "[1] [5 6]",
 	} {
-		var all []segment
+		var all []segmentInfo
 		for i, text := range strings.Fields(segments) {
-			s := segment{first: longAgo.Add(time.Duration(i) * time.Second), startsBase: strings.Contains(text, "f"), completesBase: strings.Contains(text, "w")}
-			s.id, s.parent, s.last = uint64(text[0]-'0'), uint64(text[2]-'0'), s.first
-			if again, ok := parseSegment(s.fileName()); !ok || again != s {
+			s := segmentInfo{firstRecordAt: longAgo.Add(time.Duration(i) * time.Second), startsBaseSnapshot: strings.Contains(text, "f"), completesBaseSnapshot: strings.Contains(text, "w")}
+			s.id, s.parentID, s.lastRecordAt = uint64(text[0]-'0'), uint64(text[2]-'0'), s.firstRecordAt
+			if again, ok := parseSegmentFileName(s.fileName()); !ok || again != s {
 				t.Errorf("%s is read as %+v, want %+v", s.fileName(), again, s)
 			}
 			all = append(all, s)
@@ -54,7 +54,7 @@ func TestBuildGenerations(t *testing.T) {
 
 // FuzzSegment adds a valid checksum to each input, so that it reaches all decoders.
 func FuzzSegment(f *testing.F) {
-	for _, file := range slices.Concat(goldenObjects(f, goldenArchives[legacyFormat]), goldenObjects(f, goldenArchives[segmentFormat])) {
+	for _, file := range slices.Concat(goldenObjects(f, goldenArchives[legacyFormatVersion]), goldenObjects(f, goldenArchives[segmentFormatVersion])) {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			f.Fatal(err)
@@ -69,7 +69,7 @@ func FuzzSegment(f *testing.F) {
 			return err
 		})
 		if err == nil {
-			b, err = encodeSegment(&segmentHeader{File: all[0].File, Compression: codec.None}, records, nil)
+			b, err = encodeSegment(&segmentHeader{FileName: all[0].FileName, Compression: codec.CompressionNone}, records, nil)
 		}
 		if err != nil {
 			f.Fatal(err)
@@ -84,10 +84,10 @@ func FuzzSegment(f *testing.F) {
 			wantReason(t, "decode", err, failure.Corrupt, failure.NewerFormat)
 			return
 		}
-		contents := changefeed.NewContents(changefeed.ContentsOptions{SizesOnly: true})
+		contents := changefeed.NewReplayer(changefeed.ReplayerOptions{TrackSizesOnly: true})
 		for _, s := range all {
 			err = s.decodeRecords(nil, func(_ time.Time, r *metastorepb.ChangesResponse) error {
-				return failure.WithReason(failure.Corrupt, contents.Add(r))
+				return failure.WithReason(failure.Corrupt, contents.ApplyResponse(r))
 			})
 			if err != nil {
 				wantReason(t, "read", err, failure.Corrupt, failure.WrongKey)
@@ -97,7 +97,7 @@ func FuzzSegment(f *testing.F) {
 }
 
 // goldenArchives holds a change archive of each format, written by the first version that supported it.
-var goldenArchives = map[int]string{legacyFormat: "testdata/changes1", segmentFormat: "testdata/changes2"}
+var goldenArchives = map[int]string{legacyFormatVersion: "testdata/changes1", segmentFormatVersion: "testdata/changes2"}
 
 // goldenObjects returns the paths of the objects in a change archive, oldest first.
 func goldenObjects(t testing.TB, dest string) (files []string) {

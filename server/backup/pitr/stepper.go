@@ -5,47 +5,47 @@ import (
 	"time"
 )
 
-// Stepper runs the steps of Archiver.Run one at a time, on an injected clock. The tests of package backup use
+// ArchiverStepper runs the steps of Archiver.Run one at a time, on an injected clock. The tests of package backup use
 // it to build deterministic archives from real members. It must not be used concurrently with Run.
-type Stepper struct{ *Archiver }
+type ArchiverStepper struct{ *Archiver }
 
-// NewStepper returns a stepper whose archiver reads the time from now and writes a pack every packSize segments.
-func NewStepper(c Config, now func() time.Time, packSize int) Stepper {
+// NewArchiverStepper returns a stepper whose archiver reads the time from now and writes a pack every packSize segments.
+func NewArchiverStepper(c ArchiverConfig, now func() time.Time, packSize int) ArchiverStepper {
 	a := NewArchiver(c)
 	a.now, a.segmentsPerPack = now, packSize
-	return Stepper{a}
+	return ArchiverStepper{a}
 }
 
 // Resume loads the archiver's state from the archive.
-func (s Stepper) Resume(ctx context.Context) error { return s.resume(ctx) }
+func (s ArchiverStepper) Resume(ctx context.Context) error { return s.resumeFromArchive(ctx) }
 
-// BaseDue reports whether a new base snapshot should start.
-func (s Stepper) BaseDue() bool { return s.isGenerationDue() }
+// NeedsBaseSnapshot reports whether a new base snapshot should start.
+func (s ArchiverStepper) NeedsBaseSnapshot() bool { return s.needsNewGeneration() }
 
-// BeginBase starts a new base snapshot.
-func (s Stepper) BeginBase(ctx context.Context) { s.beginGeneration(ctx) }
+// BeginBaseSnapshot starts a new base snapshot.
+func (s ArchiverStepper) BeginBaseSnapshot(ctx context.Context) { s.beginGeneration(ctx) }
 
-// Copying reports whether a base snapshot is in progress.
-func (s Stepper) Copying() bool { return s.cursor.Copying() }
+// BaseSnapshotInProgress reports whether a base snapshot is in progress.
+func (s ArchiverStepper) BaseSnapshotInProgress() bool { return s.feedCursor.IsReadingBaseSnapshot() }
 
 // Poll reads one response from the source, and returns the delay before the next request.
-func (s Stepper) Poll(ctx context.Context) (time.Duration, error) { return s.poll(ctx) }
+func (s ArchiverStepper) Poll(ctx context.Context) (time.Duration, error) { return s.pollChanges(ctx) }
 
 // BufferedBytes returns the size of the records that have not been flushed.
-func (s Stepper) BufferedBytes() int { return len(s.records) }
+func (s ArchiverStepper) BufferedBytes() int { return len(s.bufferedRecords) }
 
 // Flush writes the open segment.
-func (s Stepper) Flush(ctx context.Context) error { return s.flush(ctx) }
+func (s ArchiverStepper) Flush(ctx context.Context) error { return s.flushOpenSegment(ctx) }
 
 // ForceCheckpoint makes the next pack start with a checkpoint, and changes the number of segments per pack.
-func (s Stepper) ForceCheckpoint(packSize int) {
-	s.segmentsPerPack, s.sinceCheckpointBytes = packSize, packBytes
+func (s ArchiverStepper) ForceCheckpoint(packSize int) {
+	s.segmentsPerPack, s.bytesSinceCheckpoint = packSize, packFlushThresholdBytes
 }
 
-// DeleteReplaced deletes the segments that packs have replaced, as the pruning goroutine does.
-func (s Stepper) DeleteReplaced(ctx context.Context) error {
-	for len(s.replaced) > 0 {
-		if err := s.archive.deleteSegments(ctx, <-s.replaced); err != nil {
+// DeleteReplacedSegments deletes the segments that packs have replaced, as the pruning goroutine does.
+func (s ArchiverStepper) DeleteReplacedSegments(ctx context.Context) error {
+	for len(s.replacedSegmentsCh) > 0 {
+		if err := s.archive.deleteSegments(ctx, <-s.replacedSegmentsCh); err != nil {
 			return err
 		}
 	}
@@ -53,7 +53,7 @@ func (s Stepper) DeleteReplaced(ctx context.Context) error {
 }
 
 // Prune deletes the expired generations.
-func (s Stepper) Prune(ctx context.Context) error { return s.prune(ctx) }
+func (s ArchiverStepper) Prune(ctx context.Context) error { return s.pruneExpiredGenerations(ctx) }
 
 // SetPollInterval changes the maximum delay between two requests.
-func (s Stepper) SetPollInterval(d time.Duration) { s.pollInterval = d }
+func (s ArchiverStepper) SetPollInterval(d time.Duration) { s.pollInterval = d }

@@ -22,11 +22,11 @@ func (f *backupFlags) registerDestinationFlags(fs *pflag.FlagSet, flag, descript
 }
 
 func (f *backupFlags) registerMemberFlags(fs *pflag.FlagSet) {
-	fs.StringSliceVar(&f.members.Endpoints, "endpoints", nil, "Comma-separated list of the client URLs of all members.")
-	fs.StringVar(&f.members.TLS.TrustedCAFile, "cacert", "", "Path to the CA bundle that verifies the members' certificates.")
-	fs.StringVar(&f.members.TLS.CertFile, "cert", "", "Path to the client certificate to present to the members.")
-	fs.StringVar(&f.members.TLS.KeyFile, "key", "", "Path to the certificate's private key.")
-	fs.StringVar(&f.members.User, "user", "", "User for authentication: NAME:PASSWORD, or NAME with the password in METASTORE_PASSWORD.")
+	fs.StringSliceVar(&f.connection.Endpoints, "endpoints", nil, "Comma-separated list of the client URLs of all members.")
+	fs.StringVar(&f.connection.TLS.TrustedCAFile, "cacert", "", "Path to the CA bundle that verifies the members' certificates.")
+	fs.StringVar(&f.connection.TLS.CertFile, "cert", "", "Path to the client certificate to present to the members.")
+	fs.StringVar(&f.connection.TLS.KeyFile, "key", "", "Path to the certificate's private key.")
+	fs.StringVar(&f.connection.User, "user", "", "User for authentication: NAME:PASSWORD, or NAME with the password in METASTORE_PASSWORD.")
 }
 
 // readEnvironment reads credentials and proxy settings from the environment.
@@ -40,14 +40,14 @@ func (f *backupFlags) readEnvironment() error {
 	// The password is not trimmed: it may contain whitespace, and the operator sets root's password to the
 	// exact bytes of its Secret. As in etcdctl, a colon is part of the user name if the password is given
 	// separately.
-	m := &f.members
+	m := &f.connection
 	if m.Password = os.Getenv("METASTORE_PASSWORD"); m.Password == "" {
 		m.User, m.Password, _ = strings.Cut(m.User, ":")
 	}
 
 	// In a pod, a proxy is meant for traffic that leaves the Kubernetes cluster, such as to the object store,
 	// while the members are inside. Outside Kubernetes, the proxy may be the only route to the members.
-	m.NoProxy = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
+	m.IgnoreProxy = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
 	if !strings.Contains(f.location.URL, "://") {
 		return nil
 	}

@@ -25,14 +25,14 @@ func TestBackupCredentials(t *testing.T) {
 		{"system:backup", "top", "system:backup", "top"},
 	} {
 		t.Setenv("METASTORE_PASSWORD", tc.variable)
-		f := backupFlags{members: backup.Members{User: tc.flag}}
+		f := backupFlags{connection: backup.ClusterConnection{User: tc.flag}}
 		if err := f.readEnvironment(); err != nil {
 			t.Fatal(err)
 		}
-		if f.members.User != tc.user || f.members.Password != tc.password {
-			t.Errorf("--user=%s gives the user %q and the password %q", tc.flag, f.members.User, f.members.Password)
+		if f.connection.User != tc.user || f.connection.Password != tc.password {
+			t.Errorf("--user=%s gives the user %q and the password %q", tc.flag, f.connection.User, f.connection.Password)
 		}
-		if want := (destination.S3{AccessKeyID: "id", SecretAccessKey: "secret"}); f.location.S3 != want {
+		if want := (destination.S3Options{AccessKeyID: "id", SecretAccessKey: "secret"}); f.location.S3 != want {
 			t.Errorf("the S3 settings are %+v", f.location.S3)
 		}
 	}

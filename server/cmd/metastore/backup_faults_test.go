@@ -158,7 +158,7 @@ func TestSoakBackupOfCompactedMember(t *testing.T) {
 	}
 	if again := strings.Contains(p.out.String(), "retaking the snapshot"); again {
 		wantMatchesManifest(t, m, r.Manifest)
-	} else if r.Manifest.CompactRevision != 0 || r.Manifest.Hash != before.Hash {
+	} else if r.Manifest.CompactRevision != 0 || r.Manifest.KVHash != before.Hash {
 		t.Errorf("the manifest is %+v, the hash was %d", r.Manifest, before.Hash)
 	}
 }
@@ -175,7 +175,7 @@ func TestBackupStops(t *testing.T) {
 	p := startBackup(t, "take", "b", "--to", dest, "--endpoints", "http://"+c.address, "--scratch", scratch)
 	p.waitFor(t, c.reached)
 	p.terminate(t)
-	if r, code := p.result(t); code != exit.Failure || r.Reason != failure.Failed {
+	if r, code := p.result(t); code != exit.Failure || r.FailureReason != failure.Failed {
 		t.Errorf("it ends with %d, %+v", code, r)
 	}
 	for _, dir := range []string{dest, scratch} {
@@ -252,7 +252,7 @@ func TestBackupWithTLSAndAuth(t *testing.T) {
 	t.Setenv("METASTORE_PASSWORD", "top")
 	wantRefused(t, failure.Unreachable, "certificate", "take", "b", "--to", dest, "--endpoints", "https://"+m.ClientAddr, "--user=root")
 	wantRefused(t, failure.WrongCluster, "abc", append(args, "--user=root", "--cluster-id=abc")...)
-	if taken := mustBackup(t, append(args, "--user=root", "--verify=restore-test", "--scratch", t.TempDir())...).Manifest; taken.Keys != 1 {
+	if taken := mustBackup(t, append(args, "--user=root", "--verify=restore-test", "--scratch", t.TempDir())...).Manifest; taken.KeyCount != 1 {
 		t.Errorf("the manifest is %+v", taken)
 	}
 }
@@ -292,11 +292,11 @@ func TestBackupAndEtcd(t *testing.T) {
 	taken := mustBackup(t, "take", "b", "--to", dest, "--endpoints", endpointsOf(members...), "--compression=none").Manifest
 	back := restoreEtcd(t, filepath.Join(dest, "b", "snapshot.db"), 0)
 	h, err := back.client3.HashKV(member.Timeout(t, 5*time.Second), back.client, taken.Revision)
-	if err != nil || h.Hash != taken.Hash {
-		t.Errorf("etcd restored from the backup has the hash %v, want %d: %v", h, taken.Hash, err)
+	if err != nil || h.Hash != taken.KVHash {
+		t.Errorf("etcd restored from the backup has the hash %v, want %d: %v", h, taken.KVHash, err)
 	}
 	ofEtcd := mustBackup(t, "take", "e", "--to", dest, "--endpoints", "http://"+etcd.client3.Endpoints()[0], "--verify=restore-test").Manifest
-	if ofEtcd.Version != "" || ofEtcd.Hash == 0 || ofEtcd.Revision != want.Header.Revision {
+	if ofEtcd.MetaStoreVersion != "" || ofEtcd.KVHash == 0 || ofEtcd.Revision != want.Header.Revision {
 		t.Errorf("the backup of etcd is %+v", ofEtcd)
 	}
 	wantBadSnapshotsRejected(t, file)
@@ -358,8 +358,8 @@ func TestBackupFlags(t *testing.T) {
 	} {
 		wantRefused(t, failure.InvalidArgument, c.text, c.args...)
 	}
-	long := &backupResult{Message: strings.Repeat("\"", 3*maxResultBytes)}
-	if b, err := long.encode(); err != nil || len(b) > maxResultBytes || !strings.Contains(long.Message, truncationSuffix) {
+	long := &backupResult{FailureMessage: strings.Repeat("\"", 3*maxResultFileBytes)}
+	if b, err := long.encode(); err != nil || len(b) > maxResultFileBytes || !strings.Contains(long.FailureMessage, truncationSuffix) {
 		t.Errorf("a long message becomes %d bytes: %v", len(b), err)
 	}
 	out, errs, code := command(t, "backup", "list", "--from", t.TempDir())

@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/server/cmd/metastore/logging"
 )
 
-func (f *backupFlags) followCommand() *cobra.Command {
+func (f *backupFlags) newFollowCommand() *cobra.Command {
 	var o backup.ArchiverOptions
 	var listen string
 	c := &cobra.Command{
@@ -35,19 +35,19 @@ deletes data that has left the recovery window.`,
 	f.registerCodecFlags(fs)
 	fs.DurationVar(&o.FlushInterval, "every", 10*time.Second, "Interval between uploads of new changes, from 1s to 20s.")
 	fs.DurationVar(&o.Retention, "keep", 48*time.Hour, "Length of the recovery window. Periods in which nothing was archived do not count toward it.")
-	fs.DurationVar(&o.BaseInterval, "full-every", 24*time.Hour, "Interval between base snapshots.")
+	fs.DurationVar(&o.BaseSnapshotInterval, "full-every", 24*time.Hour, "Interval between base snapshots.")
 	fs.StringVar(&listen, "listen", "", "Address on which to serve /status, /metrics and /livez, such as 127.0.0.1:2381.")
-	c.RunE = f.run(1, func(ctx context.Context, _ *cobra.Command, args []string) (_ *backupResult, err error) {
-		if o.Logger, err = logging.NewStderr(f.logLevel); err != nil {
+	c.RunE = f.newRunFunc(1, func(ctx context.Context, _ *cobra.Command, args []string) (_ *backupResult, err error) {
+		if o.Logger, err = logging.NewStderrLogger(f.logLevel); err != nil {
 			return nil, usageError(err)
 		}
-		o.Name, o.To, o.Members, o.Codec = args[0], f.location, f.members, f.codec
+		o.ArchiveName, o.Destination, o.Connection, o.Codec = args[0], f.location, f.connection, f.codec
 		archiver, err := backup.NewArchiver(o)
 		if err != nil {
 			return nil, err
 		}
 		if listen != "" {
-			stop, err := serveStatus(ctx, listen, archiver.Handler())
+			stop, err := startStatusServer(ctx, listen, archiver.StatusHandler())
 			if err != nil {
 				return nil, usageError(fmt.Errorf("--listen=%s: %w", listen, err))
 			}
@@ -58,15 +58,15 @@ deletes data that has left the recovery window.`,
 	return c
 }
 
-// statusTimeout is the read and write timeout of the archiver's status server.
-const statusTimeout = 10 * time.Second
+// statusServerTimeout is the read and write timeout of the archiver's status server.
+const statusServerTimeout = 10 * time.Second
 
-func serveStatus(ctx context.Context, address string, h http.Handler) (stop func(), err error) {
+func startStatusServer(ctx context.Context, address string, h http.Handler) (stop func(), err error) {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
-	s := &http.Server{Handler: h, ReadTimeout: statusTimeout, WriteTimeout: statusTimeout}
+	s := &http.Server{Handler: h, ReadTimeout: statusServerTimeout, WriteTimeout: statusServerTimeout}
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = s.Serve(l) }) // returns when Close is called
 	return func() {
@@ -76,30 +76,30 @@ func serveStatus(ctx context.Context, address string, h http.Handler) (stop func
 }
 
 // registerUntilFlags registers the flags that select a recovery point.
-func registerUntilFlags(fs *pflag.FlagSet, u *pitr.Target) {
-	fs.Var(untilValue{u}, "until", "Treat NAME as a change archive, and use the last recovery point at or before this time (with "+
+func registerUntilFlags(fs *pflag.FlagSet, u *pitr.RecoveryTarget) {
+	fs.Var(untilFlagValue{u}, "until", "Treat NAME as a change archive, and use the last recovery point at or before this time (with "+
 		"a time zone), or latest.")
 	fs.Int64Var(&u.Revision, "until-revision", 0, "Treat NAME as a change archive, and use the last recovery point at which "+
 		"--keyspace has this revision, at or before --until if that is set.")
 }
 
-// zoneLayouts lists the time zone formats of RFC 3339, MetaStore's log, PostgreSQL, git and Go. Abbreviations
+// timeZoneLayouts lists the time zone formats of RFC 3339, MetaStore's log, PostgreSQL, git and Go. Abbreviations
 // other than UTC are ambiguous, so they are accepted only together with an offset.
-var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " -0700 -0700", " UTC"}
+var timeZoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " -0700 -0700", " UTC"}
 
-// untilValue implements pflag.Value for --until.
-type untilValue struct{ *pitr.Target }
+// untilFlagValue implements pflag.Value for --until.
+type untilFlagValue struct{ *pitr.RecoveryTarget }
 
-func (untilValue) Type() string   { return "time" }
-func (untilValue) String() string { return "" }
+func (untilFlagValue) Type() string   { return "time" }
+func (untilFlagValue) String() string { return "" }
 
-func (v untilValue) Set(text string) (err error) {
-	if v.Latest = text == "latest"; v.Latest {
+func (v untilFlagValue) Set(text string) (err error) {
+	if v.UseLatest = text == "latest"; v.UseLatest {
 		v.Time = time.Time{}
 		return nil
 	}
 	for _, clock := range []string{"T15:04:05", " 15:04:05", "T15:04", " 15:04"} {
-		for _, zone := range zoneLayouts {
+		for _, zone := range timeZoneLayouts {
 			if v.Time, err = time.Parse(time.DateOnly+clock+zone, strings.TrimSpace(text)); err == nil && !v.Time.IsZero() {
 				return nil
 			}
@@ -108,14 +108,14 @@ func (v untilValue) Set(text string) (err error) {
 	return errors.New("expected a time with a time zone, such as 2026-01-02T14:03:00+01:00 or 2026-01-02T13:03:00Z, or latest")
 }
 
-// reportRestore prints the recovery point or the recovery windows, if there are any, and returns the content
+// reportRestoreResult prints the recovery point or the recovery windows, if there are any, and returns the content
 // of the result file.
-func reportRestore(cmd *cobra.Command, done *backup.Result) *backupResult {
-	if done.Point != nil {
-		fmt.Fprintln(cmd.OutOrStdout(), "recovery point:", done.Point)
+func reportRestoreResult(cmd *cobra.Command, done *backup.RestoreResult) *backupResult {
+	if done.RecoveryPoint != nil {
+		fmt.Fprintln(cmd.OutOrStdout(), "recovery point:", done.RecoveryPoint)
 	}
-	for _, window := range done.Windows {
+	for _, window := range done.RecoveryWindows {
 		fmt.Fprintln(cmd.OutOrStdout(), "recovery window:", window)
 	}
-	return &backupResult{Manifest: done.Manifest, Revision: done.Revision, Until: done.Point}
+	return &backupResult{Manifest: done.Manifest, Revision: done.Revision, RecoveryPoint: done.RecoveryPoint}
 }

@@ -34,12 +34,12 @@ func awaitArchived(t *testing.T, address string) (s pitr.ArchiverStatus) {
 				return err
 			}
 			defer r.Body.Close()
-			if err := json.NewDecoder(r.Body).Decode(&s); err != nil || s.Until.After(after) {
+			if err := json.NewDecoder(r.Body).Decode(&s); err != nil || s.NewestPointTime.After(after) {
 				return err
 			}
 			return fmt.Errorf("the status is %+v", s)
 		})
-		after = s.Until
+		after = s.NewestPointTime
 	}
 	return s
 }
@@ -75,12 +75,12 @@ func archiveAndRestore(t *testing.T, dest string, destFlags ...string) {
 	destFlags = append(destFlags, "--age-identity-file", identity)
 	mustBackup(t, append([]string{"verify", "c", "--from", dest}, destFlags...)...)
 	for until, want := range map[string]string{
-		"--until=" + first.Until.In(time.FixedZone("", -5*3600)).Format(time.RFC3339Nano): "first",
-		"--until-revision=" + strconv.FormatInt(second, 10):                               "second",
+		"--until=" + first.NewestPointTime.In(time.FixedZone("", -5*3600)).Format(time.RFC3339Nano): "first",
+		"--until-revision=" + strconv.FormatInt(second, 10):                                         "second",
 		"--until=latest": "third",
 	} {
 		r := member.NewCluster(t, config.EngineMemory, 1)[0]
-		if done := mustBackup(t, append(restoreArgs(r, "c", dest, destFlags...), until)...); done.Until == nil {
+		if done := mustBackup(t, append(restoreArgs(r, "c", dest, destFlags...), until)...); done.RecoveryPoint == nil {
 			t.Errorf("%s: the result does not say which moment it was: %+v", until, done)
 		}
 		r.Start()
@@ -89,7 +89,7 @@ func archiveAndRestore(t *testing.T, dest string, destFlags ...string) {
 		r.Kill()
 	}
 	restore := restoreArgs(member.New(t, "other", config.EngineMemory), "c", dest, destFlags...)
-	wantRefused(t, failure.TargetUnreachable, "nearest", append(restore, "--until=2001-02-03T04:05Z")...)
+	wantRefused(t, failure.NoRecoveryPoint, "nearest", append(restore, "--until=2001-02-03T04:05Z")...)
 	wantRefused(t, failure.InvalidArgument, "specify --until", restore...)
 }
 
@@ -113,8 +113,8 @@ func TestUntilRequiresTimeZone(t *testing.T) {
 		"2026-01-02 14:03:00 +0100 CET": true, "2026-01-02 18:48:00 +0545 +0545": true, "2026-01-02 13:03:00.000 UTC\n": true, "2026-01-02 14:03:00 CET": false,
 		"2026-01-02T13:03:00": false, "2026-01-02": false, "14:03": false, "": false, "0001-01-01T00:00:00Z": false,
 	} {
-		var u pitr.Target
-		if err := (untilValue{&u}).Set(text); ok != (err == nil) || ok && !u.Time.Equal(want) {
+		var u pitr.RecoveryTarget
+		if err := (untilFlagValue{&u}).Set(text); ok != (err == nil) || ok && !u.Time.Equal(want) {
 			t.Errorf("%q is %s: %v", text, u.Time, err)
 		}
 	}

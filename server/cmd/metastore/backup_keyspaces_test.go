@@ -81,7 +81,7 @@ func TestSoakBackupRestoresKeyspaces(t *testing.T) {
 		}
 		dest := t.TempDir()
 		taken := mustBackup(t, "take", "all", "--to", dest, "--endpoints", m.ClientURL(), "--verify=restore-test").Manifest
-		if taken.Keyspaces.Count != 2 {
+		if taken.KeyspacesTar.KeyspaceCount != 2 {
 			t.Fatalf("the manifest is %+v", taken)
 		}
 		restored := member.NewCluster(t, engine, 3, keyspaceFlag)
@@ -147,7 +147,7 @@ func TestSoakBackupWithoutQuorum(t *testing.T) {
 	mustKeyspace(t, members[0], "create", "tenant")
 	mustKeyspace(t, members[1], "get", "tenant")
 	members[0].Kill()
-	if m := mustBackup(t, "take", "last", "--to", t.TempDir(), "--endpoints", members[1].ClientURL()).Manifest; m.Keyspaces.Count != 1 {
+	if m := mustBackup(t, "take", "last", "--to", t.TempDir(), "--endpoints", members[1].ClientURL()).Manifest; m.KeyspacesTar.KeyspaceCount != 1 {
 		t.Errorf("the manifest is %+v", m)
 	}
 	keyspaces := metastorepb.NewKeyspacesClient(member.Connect(t, members[1]).ActiveConnection())

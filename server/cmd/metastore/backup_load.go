@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/cmd/metastore/logging"
 )
 
-func (f *backupFlags) loadCommand() *cobra.Command {
+func (f *backupFlags) newLoadCommand() *cobra.Command {
 	var o backup.LoadOptions
 	c := &cobra.Command{
 		Use:   "load NAME --from DESTINATION --endpoints URL,...",
@@ -23,22 +23,22 @@ backup is verified first, and the keyspace is unchanged until the new contents a
 	f.registerMemberFlags(c.Flags())
 	f.registerScratchFlag(c.Flags())
 	f.registerClusterIDFlag(c.Flags())
-	c.Flags().StringVar(&o.Keyspace, "keyspace", "", "Keyspace to read from a backup that has several (default: the first DNS label of the endpoint).")
-	c.Flags().BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
-	registerUntilFlags(c.Flags(), &o.Until)
-	c.RunE = f.run(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
-		if o.Logger, err = logging.NewStderr(f.logLevel); err != nil {
+	c.Flags().StringVar(&o.SourceKeyspace, "keyspace", "", "Keyspace to read from a backup that has several (default: the first DNS label of the endpoint).")
+	c.Flags().BoolVar(&o.IsEtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
+	registerUntilFlags(c.Flags(), &o.RecoveryTarget)
+	c.RunE = f.newRunFunc(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
+		if o.Logger, err = logging.NewStderrLogger(f.logLevel); err != nil {
 			return nil, usageError(err)
 		}
-		if err := lowerPriority(); err != nil {
+		if err := lowerCPUPriorityFunc(); err != nil {
 			o.Logger.Debug("failed to lower the CPU priority", "error", err)
 		}
-		o.Name, o.From, o.Codec, o.Members, o.Scratch, o.ClusterID = args[0], f.location, f.codec, f.members, f.scratch, f.clusterID
-		done, err := backup.Load(ctx, o)
+		o.BackupName, o.Source, o.Codec, o.Connection, o.ScratchDir, o.ExpectedClusterID = args[0], f.location, f.codec, f.connection, f.scratchDir, f.clusterID
+		done, err := backup.LoadIntoKeyspace(ctx, o)
 		if err != nil {
 			return nil, err
 		}
-		return reportRestore(cmd, done), nil
+		return reportRestoreResult(cmd, done), nil
 	})
 	return c
 }

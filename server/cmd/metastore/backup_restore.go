@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	maxLevelFlag   = "max-feature-level"
-	maxLevelEnvVar = "METASTORE_MAX_FEATURE_LEVEL"
+	maxFeatureLevelFlag   = "max-feature-level"
+	maxFeatureLevelEnvVar = "METASTORE_MAX_FEATURE_LEVEL"
 )
 
-func (f *backupFlags) restoreCommand() *cobra.Command {
-	o := backup.RestoreOptions{Member: config.Default()}
-	m := &o.Member
+func (f *backupFlags) newRestoreCommand() *cobra.Command {
+	o := backup.RestoreOptions{MemberConfig: config.Default()}
+	m := &o.MemberConfig
 	var peerURLs string
 	var markCompacted bool
 	c := &cobra.Command{Use: "restore NAME --from DESTINATION --data-dir DIR", Short: "Create a member's data directory from a backup"}
@@ -31,67 +31,67 @@ func (f *backupFlags) restoreCommand() *cobra.Command {
 	fs := c.Flags()
 	fs.StringVar(&m.DataDir, "data-dir", "", "Data directory to create. Its parent directory needs free space for twice the size of the data.")
 	fs.StringVar(&m.Name, "name", m.Name, "Human-readable name for this member.")
-	serverflags.RegisterEngine(fs, &m.StorageEngine)
+	serverflags.RegisterStorageEngineFlag(fs, &m.StorageEngine)
 	fs.StringVar(&m.InitialCluster, "initial-cluster", "", "Members of the new cluster, as name=URL pairs (default: only this member).")
 	fs.StringVar(&m.InitialClusterToken, "initial-cluster-token", m.InitialClusterToken, "Initial cluster token of the new cluster.")
 	fs.StringVar(&peerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to "+
 		"the rest of the cluster.")
-	fs.Uint64Var(&o.BumpRevision, "bump-revision", 0, "Increase the latest revision by this amount. Requires --mark-compacted.")
+	fs.Uint64Var(&o.RevisionBump, "bump-revision", 0, "Increase the latest revision by this amount. Requires --mark-compacted.")
 	fs.BoolVar(&markCompacted, "mark-compacted", false, "Mark the latest revision as compacted. Requires --bump-revision.")
-	fs.StringVar(&o.Once, "once", "", "ID of this restore, chosen by you. With an ID, an existing data directory is replaced and "+
+	fs.StringVar(&o.RestoreID, "once", "", "ID of this restore, chosen by you. With an ID, an existing data directory is replaced and "+
 		"kept for undo, and repeating the restore with the same arguments is safe.")
-	fs.BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
-	fs.Uint32Var((*uint32)(&o.MaxLevel), maxLevelFlag, 0, "Maximum feature level of the new cluster, so that it can be rolled "+
-		"back to an older version. Can also be set with "+maxLevelEnvVar+".")
-	registerUntilFlags(fs, &o.Until)
-	fs.StringVar(&o.Keyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
-	c.RunE = f.run(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
-		if markCompacted != (o.BumpRevision > 0) {
+	fs.BoolVar(&o.IsEtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
+	fs.Uint32Var((*uint32)(&o.MaxFeatureLevel), maxFeatureLevelFlag, 0, "Maximum feature level of the new cluster, so that it can be rolled "+
+		"back to an older version. Can also be set with "+maxFeatureLevelEnvVar+".")
+	registerUntilFlags(fs, &o.RecoveryTarget)
+	fs.StringVar(&o.TargetRevisionKeyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
+	c.RunE = f.newRunFunc(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
+		if markCompacted != (o.RevisionBump > 0) {
 			return nil, usageError(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
 		}
 		// The operator sets the environment variable, because older versions would reject the flag.
-		if v := os.Getenv(maxLevelEnvVar); v != "" && !fs.Changed(maxLevelFlag) {
-			if err := fs.Set(maxLevelFlag, v); err != nil {
-				return nil, usageError(fmt.Errorf("%s: %w", maxLevelEnvVar, err))
+		if v := os.Getenv(maxFeatureLevelEnvVar); v != "" && !fs.Changed(maxFeatureLevelFlag) {
+			if err := fs.Set(maxFeatureLevelFlag, v); err != nil {
+				return nil, usageError(fmt.Errorf("%s: %w", maxFeatureLevelEnvVar, err))
 			}
 		}
 		if m.AdvertisePeerURLs, err = config.ParseURLs("initial-advertise-peer-urls", peerURLs); err != nil {
 			return nil, usageError(err)
 		}
-		if m.Logger, err = logging.NewStderr(f.logLevel); err != nil {
+		if m.Logger, err = logging.NewStderrLogger(f.logLevel); err != nil {
 			return nil, usageError(err)
 		}
 		serverflags.WarnIfMemoryFallback(m.Logger, fs)
-		m.EtcdSettingsOnly = !fs.Changed(serverflags.EngineFlag)
-		o.Name, o.From, o.Codec, o.ClusterID, o.Logger = args[0], f.location, f.codec, f.clusterID, m.Logger
+		m.UsesOnlyEtcdSettings = !fs.Changed(serverflags.StorageEngineFlag)
+		o.BackupName, o.Source, o.Codec, o.ExpectedClusterID, o.Logger = args[0], f.location, f.codec, f.clusterID, m.Logger
 		done, err := backup.Restore(ctx, o)
 		if err != nil {
 			return nil, err
 		}
-		return reportRestore(cmd, done), nil
+		return reportRestoreResult(cmd, done), nil
 	})
 	return c
 }
 
-func (f *backupFlags) restoreIDCommand(c *cobra.Command, work func(dir, once string) (message string, err error)) *cobra.Command {
+func (f *backupFlags) newPostRestoreCommand(c *cobra.Command, work func(dir, once string) (message string, err error)) *cobra.Command {
 	var dir string
 	c.Flags().StringVar(&dir, "data-dir", "", "Data directory that was restored.")
 	c.Flags().StringVar(&f.restoreID, "once", "", "ID of the restore, as passed to restore --once.")
-	c.RunE = f.run(0, func(_ context.Context, cmd *cobra.Command, _ []string) (*backupResult, error) {
+	c.RunE = f.newRunFunc(0, func(_ context.Context, cmd *cobra.Command, _ []string) (*backupResult, error) {
 		message, err := work(dir, f.restoreID)
 		if message != "" {
 			fmt.Fprintln(cmd.OutOrStdout(), message)
 		}
-		return &backupResult{Message: message}, err
+		return &backupResult{FailureMessage: message}, err
 	})
 	return c
 }
 
-func (f *backupFlags) undoCommand() *cobra.Command {
-	return f.restoreIDCommand(&cobra.Command{Use: "undo --data-dir DIR --once ID", Short: "Undo a restore by moving the previous data directory back"}, backup.Undo)
+func (f *backupFlags) newUndoCommand() *cobra.Command {
+	return f.newPostRestoreCommand(&cobra.Command{Use: "undo --data-dir DIR --once ID", Short: "Undo a restore by moving the previous data directory back"}, backup.UndoRestore)
 }
 
-func (f *backupFlags) finishCommand() *cobra.Command {
-	return f.restoreIDCommand(&cobra.Command{Use: "finish --data-dir DIR --once ID", Short: "Delete the data directory that a restore replaced, or that undo kept"},
-		backup.Finish)
+func (f *backupFlags) newFinishCommand() *cobra.Command {
+	return f.newPostRestoreCommand(&cobra.Command{Use: "finish --data-dir DIR --once ID", Short: "Delete the data directory that a restore replaced, or that undo kept"},
+		backup.FinishRestore)
 }

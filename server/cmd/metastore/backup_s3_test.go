@@ -57,7 +57,7 @@ func TestBackupToS3(t *testing.T) {
 	with := func(args ...string) []string { return append(args, s.args(s.address)...) }
 	taken := mustBackup(t, with("take", "ns/c/b1", "--to", dest, "--endpoints", endpointsOf(m), "--scratch", t.TempDir(),
 		"--age-recipients-file", recipients, "--age-identity-file", identity, "--verify=restore-test")...).Manifest
-	if taken.Encryption != "age" || taken.Verified != "restore-test" || taken.Keyspaces.Count != 1 {
+	if taken.Encryption != "age" || taken.VerificationMethod != "restore-test" || taken.KeyspacesTar.KeyspaceCount != 1 {
 		t.Errorf("the manifest is %+v", taken)
 	}
 	out, errs, code := command(t, with("backup", "list", "--from", dest, "-w", "json")...)
@@ -116,7 +116,7 @@ func TestBackupS3Interrupted(t *testing.T) {
 	p := startBackup(t, append(take(c.address, "stopped"), "--scratch", scratch)...)
 	p.waitFor(t, c.reached)
 	p.terminate(t)
-	if r, code := p.result(t); code != exit.Failure || r.Reason != failure.Failed {
+	if r, code := p.result(t); code != exit.Failure || r.FailureReason != failure.Failed {
 		t.Errorf("a backup that is told to end ends with %d, %+v", code, r)
 	}
 	s.wantEmpty()
@@ -133,7 +133,7 @@ func TestBackupS3Interrupted(t *testing.T) {
 	p.waitFor(t, c.reached)
 	s.kill()
 	c.release()
-	if r, code := p.result(t); code != exit.Failure || r.Reason != failure.Unreachable || !strings.Contains(r.Message, "lost/snapshot.db") {
+	if r, code := p.result(t); code != exit.Failure || r.FailureReason != failure.Unreachable || !strings.Contains(r.FailureMessage, "lost/snapshot.db") {
 		t.Errorf("a backup whose storage is gone ends with %d, %+v", code, r)
 	}
 }

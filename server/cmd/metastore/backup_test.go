@@ -27,10 +27,10 @@ func backupCommand(t *testing.T, args ...string) (backupResult, int) {
 		t.Fatalf("backup %q ends with %d and has no result: %v\n%s", args, code, err, errs)
 	}
 	var r backupResult
-	if err := json.Unmarshal(b, &r); err != nil || len(b) > maxResultBytes {
+	if err := json.Unmarshal(b, &r); err != nil || len(b) > maxResultFileBytes {
 		t.Fatalf("backup %q: result of %d bytes: %v\n%s", args, len(b), err, b)
 	}
-	if r.OK != (code == 0) || r.OK != (r.Message == "") || !r.OK && !strings.Contains(errs, r.Message[:min(len(r.Message), 100)]) {
+	if r.Succeeded != (code == 0) || r.Succeeded != (r.FailureMessage == "") || !r.Succeeded && !strings.Contains(errs, r.FailureMessage[:min(len(r.FailureMessage), 100)]) {
 		t.Fatalf("backup %q ends with %d, says %q, and its result is %s", args, code, errs, b)
 	}
 	return r, code
@@ -41,7 +41,7 @@ func mustBackup(t *testing.T, args ...string) backupResult {
 	t.Helper()
 	r, code := backupCommand(t, args...)
 	if code != 0 {
-		t.Fatalf("backup %q ends with %d: %s: %s", args, code, r.Reason, r.Message)
+		t.Fatalf("backup %q ends with %d: %s: %s", args, code, r.FailureReason, r.FailureMessage)
 	}
 	return r
 }
@@ -52,10 +52,10 @@ func wantRefused(t *testing.T, reason failure.Reason, text string, args ...strin
 	r, code := backupCommand(t, args...)
 	want := exit.Failure
 	if reason == failure.InvalidArgument {
-		want = exit.Usage
+		want = exit.InvalidUsage
 	}
-	if code != want || r.Reason != reason || !strings.Contains(r.Message, text) {
-		t.Errorf("backup %q ends with %d, %s: %q; want %d, %s: %q", args, code, r.Reason, r.Message, want, reason, text)
+	if code != want || r.FailureReason != reason || !strings.Contains(r.FailureMessage, text) {
+		t.Errorf("backup %q ends with %d, %s: %q; want %d, %s: %q", args, code, r.FailureReason, r.FailureMessage, want, reason, text)
 	}
 	return r
 }
@@ -108,12 +108,12 @@ func wantMatchesManifest(t *testing.T, m *member.Member, want *backup.Manifest) 
 	t.Helper()
 	c := member.Connect(t, m)
 	h, err := c.HashKV(member.Timeout(t, 5*time.Second), m.ClientAddr, want.Revision)
-	if err != nil || h.Hash != want.Hash || max(h.CompactRevision, 0) != want.CompactRevision {
-		t.Errorf("%s has the hash %v, want %d of %d: %v", m.Name, h, want.Hash, want.CompactRevision, err)
+	if err != nil || h.Hash != want.KVHash || max(h.CompactRevision, 0) != want.CompactRevision {
+		t.Errorf("%s has the hash %v, want %d of %d: %v", m.Name, h, want.KVHash, want.CompactRevision, err)
 	}
 	r, err := c.Get(member.Timeout(t, 5*time.Second), "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly(), clientv3.WithRev(want.Revision))
-	if err != nil || r.Count != want.Keys {
-		t.Errorf("%s has the keys %v, want %d: %v", m.Name, r, want.Keys, err)
+	if err != nil || r.Count != want.KeyCount {
+		t.Errorf("%s has the keys %v, want %d: %v", m.Name, r, want.KeyCount, err)
 	}
 }
 
@@ -131,8 +131,8 @@ func TestBackupRestoresCluster(t *testing.T) {
 		}
 		m := mustBackup(t, "take", "ns/c/b1", "--to", dest, "--endpoints", endpointsOf(members...), "--verify=restore-test",
 			"--scratch", scratch, "--cluster-id", fmt.Sprintf("%x", lead.Header.ClusterId)).Manifest
-		if m.Verified != "restore-test" || m.ClusterID != fmt.Sprintf("%x", lead.Header.ClusterId) || m.Version == "" || m.EtcdVersion != lead.Version ||
-			m.Keys == 0 || m.Hash == 0 || m.CompactRevision == 0 || m.RaftIndex == 0 || m.RaftTerm == 0 || m.StoredBytes >= m.SnapshotBytes {
+		if m.VerificationMethod != "restore-test" || m.ClusterID != fmt.Sprintf("%x", lead.Header.ClusterId) || m.MetaStoreVersion == "" || m.EtcdVersion != lead.Version ||
+			m.KeyCount == 0 || m.KVHash == 0 || m.CompactRevision == 0 || m.RaftIndex == 0 || m.RaftTerm == 0 || m.StoredBytes >= m.SnapshotBytes {
 			t.Errorf("the manifest is %+v", m)
 		}
 		if m.MemberID == fmt.Sprintf("%x", lead.Header.MemberId) {

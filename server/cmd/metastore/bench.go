@@ -33,17 +33,17 @@ error. Only keys under the prefix are written and deleted.`,
 		RunE: func(*cobra.Command, []string) error { return nil }, // cobra validates Args only for runnable commands
 	}
 	for _, s := range bench.Scenarios() {
-		group.AddCommand(newScenarioCommand(s))
+		group.AddCommand(newBenchScenarioCommand(s))
 	}
 	return group
 }
 
-func newScenarioCommand(s bench.Scenario) *cobra.Command {
+func newBenchScenarioCommand(s bench.Scenario) *cobra.Command {
 	var c bench.Config
 	var jsonFile, svgFile string
 	var quiet bool
 	cmd := &cobra.Command{
-		Use: s.Name, Short: s.Short,
+		Use: s.Name, Short: s.ShortHelp,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return usageError(fmt.Errorf("bench %s accepts only flags, but got the argument %q", s.Name, args[0]))
@@ -55,7 +55,7 @@ func newScenarioCommand(s bench.Scenario) *cobra.Command {
 				return usageError(err)
 			}
 			if !quiet {
-				c.Progress = cmd.ErrOrStderr()
+				c.ProgressWriter = cmd.ErrOrStderr()
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
@@ -64,16 +64,16 @@ func newScenarioCommand(s bench.Scenario) *cobra.Command {
 			if report == nil {
 				return err
 			}
-			return errors.Join(err, report.Print(cmd.OutOrStdout()), writeOptionalFile(jsonFile, func(w io.Writer) error {
+			return errors.Join(err, report.PrintTable(cmd.OutOrStdout()), writeOptionalFile(jsonFile, func(w io.Writer) error {
 				e := json.NewEncoder(w)
 				e.SetIndent("", "  ")
 				return e.Encode(report)
-			}), writeOptionalFile(svgFile, report.Plot))
+			}), writeOptionalFile(svgFile, report.WriteSVGPlot))
 		},
 	}
 	fs := cmd.Flags()
 	fs.SortFlags = false
-	s.Flags(&c, fs)
+	s.AddFlags(&c, fs)
 	fs.StringVar(&jsonFile, "json", "", "Write the report to this file as JSON.")
 	fs.StringVar(&svgFile, "svg", "", "Write a plot to this file as SVG.")
 	fs.BoolVar(&quiet, "quiet", false, "Do not print progress to standard error.")

@@ -32,7 +32,7 @@ version, 6 in use, 7 corrupt.`,
 			if rev < 0 {
 				return usageError(fmt.Errorf("--rev=%d is not valid: expected 0 or a revision", rev))
 			}
-			r, err := check.Run(check.Options{DataDir: args[0], Revision: rev})
+			r, err := check.Run(check.Options{DataDir: args[0], HashRevision: rev})
 			if err != nil {
 				return err
 			}
@@ -61,32 +61,32 @@ func printCheckReport(out io.Writer, r *check.Report) error {
 		fmt.Fprintf(w, name+":\t"+format+"\n", args...) // Flush reports any write error
 	}
 	line("data dir", "%s", r.DataDir)
-	line("engine", "%s", r.Engine)
+	line("engine", "%s", r.StorageEngine)
 	line("cluster ID", "%s", r.ClusterID)
 	line("member ID", "%s", r.MemberID)
-	line("incarnations", "%d", r.Incarnations)
-	if r.Started {
-		line("members", "%d", r.Members)
-		line("log", "entries %d to %d, commit index at least %d, segments %d", r.FirstIndex, r.LastIndex, r.CommitIndex, r.Segments)
+	line("incarnations", "%d", r.MemberStartCount)
+	if r.Bootstrapped {
+		line("members", "%d", r.MemberCount)
+		line("log", "entries %d to %d, commit index at least %d, segments %d", r.FirstIndex, r.LastIndex, r.CommitIndex, r.WALSegmentCount)
 		line("applied", "index %d, term %d, flushed index %d", r.AppliedIndex, r.AppliedTerm, r.FlushedIndex)
 		line("revision", "%d", r.Revision)
 		line("compacted", "%s", formatCompactRevision(r.CompactRevision))
-		line("keys", "%d", r.Keys)
-		line("leases", "%d", r.Leases)
-		line("auth", "enabled %v, users %d, roles %d", r.AuthEnabled, r.Users, r.Roles)
-		line("hash", "%d at revision %d", r.Hash, r.HashRevision)
+		line("keys", "%d", r.KeyCount)
+		line("leases", "%d", r.LeaseCount)
+		line("auth", "enabled %v, users %d, roles %d", r.AuthEnabled, r.UserCount, r.RoleCount)
+		line("hash", "%d at revision %d", r.KVHash, r.HashRevision)
 	}
-	for _, g := range r.Groups {
+	for _, g := range r.OtherRaftGroups {
 		line(fmt.Sprint("group ", g.ID), "entries %d to %d, commit index at least %d; applied index %d, term %d, flushed index %d",
 			g.FirstIndex, g.LastIndex, g.CommitIndex, g.AppliedIndex, g.AppliedTerm, g.FlushedIndex)
 	}
 	for _, k := range r.Keyspaces {
-		if k.Importing {
+		if k.ImportInProgress {
 			line("keyspace "+k.Name, "import incomplete")
 			continue
 		}
 		line("keyspace "+k.Name, "revision %d, compacted %s, keys %d, leases %d, users %d, hash %d",
-			k.Revision, formatCompactRevision(k.CompactRevision), k.Keys, k.Leases, k.Users, k.Hash)
+			k.Revision, formatCompactRevision(k.CompactRevision), k.KeyCount, k.LeaseCount, k.UserCount, k.KVHash)
 	}
 	for _, n := range r.Notes {
 		line("note", "%s", n)

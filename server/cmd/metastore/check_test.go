@@ -73,7 +73,7 @@ func TestSoakCheckAfterKill(t *testing.T) {
 		})
 		members[2].Start()
 		members[2].WaitServing()
-		if code, _, errOut := runCheck(t, members[0].Dir); code != exit.Locked || !strings.Contains(errOut, "in use") {
+		if code, _, errOut := runCheck(t, members[0].Dir); code != exit.DataDirLocked || !strings.Contains(errOut, "in use") {
 			t.Errorf("check of a running member: code %d, %s", code, errOut)
 		}
 		for _, m := range members {
@@ -87,14 +87,14 @@ func TestSoakCheckAfterKill(t *testing.T) {
 		rev := int64(math.MaxInt64)
 		for _, m := range members {
 			r := mustCheck(m)
-			if r.Members != 3 || r.Incarnations == 0 || r.FlushedIndex <= 1 {
+			if r.MemberCount != 3 || r.MemberStartCount == 0 || r.FlushedIndex <= 1 {
 				t.Errorf("%s: %+v", m.Name, r)
 			}
 			rev = min(rev, r.Revision)
 		}
-		want := mustCheck(members[0], "--rev", fmt.Sprint(rev)).Hash
+		want := mustCheck(members[0], "--rev", fmt.Sprint(rev)).KVHash
 		for _, m := range members[1:] {
-			if got := mustCheck(m, "--rev", fmt.Sprint(rev)).Hash; got != want {
+			if got := mustCheck(m, "--rev", fmt.Sprint(rev)).KVHash; got != want {
 				t.Errorf("at revision %d %s has the hash %d, %s has %d", rev, m.Name, got, members[0].Name, want)
 			}
 		}
@@ -131,7 +131,7 @@ func TestCheckPrints(t *testing.T) {
 	}
 	for _, args := range [][]string{{}, {m.Dir, m.Dir}, {"--no-such-flag", m.Dir}, {m.Dir + "/missing"}, {m.Dir + "/MARKER"}, {"--rev=7", m.Dir}, {"--rev=-1", m.Dir}} {
 		code, out, errOut := runCheck(t, args...)
-		if code != exit.Usage || out != "" || strings.Count(errOut, "\n") != 1 {
+		if code != exit.InvalidUsage || out != "" || strings.Count(errOut, "\n") != 1 {
 			t.Errorf("check %q: code %d, prints %q, tells %q", args, code, out, errOut)
 		}
 	}

@@ -27,41 +27,41 @@ import (
 )
 
 const (
-	defaultTimeout = 20 * time.Second
+	defaultCommandTimeout = 20 * time.Second
 
 	passwordStdinFlag  = "password-stdin"
 	passwordStdinUsage = "Read the password for --user from standard input, up to EOF or a NUL byte. On a terminal, prompt for it."
 	maxPasswordBytes   = 4096
 )
 
-// connection holds the flags that tell a subcommand how to connect to the cluster.
-type connection struct {
-	endpoints     []string
-	tls           transport.TLSInfo
-	user          string
-	passwordStdin bool
-	// password caches the password from standard input, which can be read only once.
-	password string
-	timeout  time.Duration
+// connectionFlags holds the flags that tell a subcommand how to connect to the cluster.
+type connectionFlags struct {
+	endpoints             []string
+	tls                   transport.TLSInfo
+	user                  string
+	readPasswordFromStdin bool
+	// cachedStdinPassword caches the password from standard input, which can be read only once.
+	cachedStdinPassword string
+	commandTimeout      time.Duration
 }
 
-func (c *connection) register(fs *pflag.FlagSet) {
+func (c *connectionFlags) registerFlags(fs *pflag.FlagSet) {
 	c.registerEndpointFlags(fs)
-	fs.DurationVar(&c.timeout, "timeout", defaultTimeout, "Timeout for the whole command.")
+	fs.DurationVar(&c.commandTimeout, "timeout", defaultCommandTimeout, "Timeout for the whole command.")
 }
 
-func (c *connection) registerEndpointFlags(fs *pflag.FlagSet) {
+func (c *connectionFlags) registerEndpointFlags(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&c.endpoints, "endpoints", nil, "Comma-separated list of the cluster's client URLs.")
 	fs.StringVar(&c.tls.TrustedCAFile, "cacert", "", "Path to the CA bundle that verifies the members' certificates.")
 	fs.StringVar(&c.tls.CertFile, "cert", "", "Path to the client certificate to present to the members.")
 	fs.StringVar(&c.tls.KeyFile, "key", "", "Path to the certificate's private key.")
 	fs.StringVar(&c.user, "user", "", "User for authentication: NAME:PASSWORD, or NAME with the password in METASTORE_PASSWORD.")
-	fs.BoolVar(&c.passwordStdin, passwordStdinFlag, false, passwordStdinUsage)
+	fs.BoolVar(&c.readPasswordFromStdin, passwordStdinFlag, false, passwordStdinUsage)
 }
 
 // clientConfig returns the etcd client configuration. Without --endpoints, it uses the endpoint and
 // certificates of the member running in this container.
-func (c *connection) clientConfig(in io.Reader) (config clientv3.Config, err error) {
+func (c *connectionFlags) clientConfig(in io.Reader) (config clientv3.Config, err error) {
 	if len(c.endpoints) == 0 {
 		local, err := discoverLocalAccess()
 		if err != nil {
@@ -69,10 +69,10 @@ func (c *connection) clientConfig(in io.Reader) (config clientv3.Config, err err
 		}
 		c.endpoints = []string{local.endpoint}
 		if c.tls.Empty() && c.tls.TrustedCAFile == "" {
-			c.tls.TrustedCAFile, c.tls.CertFile, c.tls.KeyFile = local.cacert, local.cert, local.key
+			c.tls.TrustedCAFile, c.tls.CertFile, c.tls.KeyFile = local.caCertFile, local.certFile, local.keyFile
 		}
 	}
-	config = clientv3.Config{Endpoints: c.endpoints, DialTimeout: cmp.Or(c.timeout, defaultTimeout), Logger: zap.NewNop()}
+	config = clientv3.Config{Endpoints: c.endpoints, DialTimeout: cmp.Or(c.commandTimeout, defaultCommandTimeout), Logger: zap.NewNop()}
 	config.DialOptions = []grpc.DialOption{metastorepb.WithLargeResponses()}
 	if strings.HasPrefix(c.endpoints[0], "https://") || c.tls.TrustedCAFile != "" {
 		if config.TLS, err = c.tls.ClientConfig(); err != nil {
@@ -81,11 +81,11 @@ func (c *connection) clientConfig(in io.Reader) (config clientv3.Config, err err
 	}
 	var hasPassword bool
 	switch config.Username, config.Password, hasPassword = strings.Cut(c.user, ":"); {
-	case c.passwordStdin && c.password == "":
-		c.password, err = readPassword(in, c.user)
+	case c.readPasswordFromStdin && c.cachedStdinPassword == "":
+		c.cachedStdinPassword, err = readPassword(in, c.user)
 		fallthrough
-	case c.passwordStdin:
-		config.Password = c.password
+	case c.readPasswordFromStdin:
+		config.Password = c.cachedStdinPassword
 	case !hasPassword:
 		config.Password = os.Getenv("METASTORE_PASSWORD")
 	}
@@ -128,16 +128,16 @@ func readPassword(in io.Reader, user string) (string, error) {
 
 // withClient calls do with a connected client. The context is canceled on SIGINT, on SIGTERM, and after the
 // timeout, unless the timeout is 0.
-func (c *connection) withClient(cmd *cobra.Command, do func(context.Context, *clientv3.Client) error) (err error) {
+func (c *connectionFlags) withClient(cmd *cobra.Command, do func(context.Context, *clientv3.Client) error) (err error) {
 	config, err := c.clientConfig(cmd.InOrStdin()) // before installing the signal handler, so that Ctrl-C interrupts a password prompt
 	if err != nil {
 		return err
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if c.timeout > 0 {
+	if c.commandTimeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.timeout)
+		ctx, cancel = context.WithTimeout(ctx, c.commandTimeout)
 		defer cancel()
 	}
 	config.Context = ctx

@@ -12,7 +12,7 @@ import (
 	etcdctl "go.etcd.io/etcd/etcdctl/v3/ctlv3/command"
 )
 
-const ctlLong = `The etcdctl commands, with defaults for the local member. In a member's container,
+const ctlLongHelp = `The etcdctl commands, with defaults for the local member. In a member's container,
 the endpoint and certificates are taken from the member's configuration. Elsewhere,
 the endpoint is 127.0.0.1:2379. Flags and ETCDCTL_* variables override these defaults.
 
@@ -31,25 +31,25 @@ func newCtlCommand() *cobra.Command {
 			if err != nil {
 				fmt.Fprintf(os.Stderr, "metastore ctl: cannot read connection defaults from the local member: %v\n", err)
 			}
-			root := newEtcdctlRoot(local)
+			root := newEtcdctlRootCommand(local)
 			root.SetArgs(args)
 			return root.Execute()
 		},
 	}
-	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctlRoot(localAccess{}).Help() }) // Help only prints
+	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctlRootCommand(localMemberAccess{}).Help() }) // Help only prints
 	return ctl
 }
 
-// newEtcdctlRoot assembles etcdctl's commands, as package ctlv3 does. That package's root command cannot be
+// newEtcdctlRootCommand assembles etcdctl's commands, as package ctlv3 does. That package's root command cannot be
 // reused, because it calls itself etcdctl in all help texts and does not accept different defaults.
-func newEtcdctlRoot(local localAccess) *cobra.Command {
+func newEtcdctlRootCommand(local localMemberAccess) *cobra.Command {
 	root := &cobra.Command{
-		Use: "ctl", Long: ctlLong, SilenceUsage: true, SilenceErrors: true,
+		Use: "ctl", Long: ctlLongHelp, SilenceUsage: true, SilenceErrors: true,
 		Annotations:       map[string]string{cobra.CommandDisplayNameAnnotation: "metastore ctl"},
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if local.warning != "" && !cmd.Flags().Changed("cert") && os.Getenv("ETCDCTL_CERT") == "" {
-				fmt.Fprintln(os.Stderr, "metastore ctl: "+local.warning)
+			if local.clientCertWarning != "" && !cmd.Flags().Changed("cert") && os.Getenv("ETCDCTL_CERT") == "" {
+				fmt.Fprintln(os.Stderr, "metastore ctl: "+local.clientCertWarning)
 			}
 			return applyPasswordStdin(cmd)
 		},
@@ -109,7 +109,7 @@ func applyPasswordStdin(cmd *cobra.Command) error {
 
 // registerEtcdctlFlags registers etcdctl's global flags, with etcdctl's help texts. The commands look these
 // flags up by name.
-func registerEtcdctlFlags(fs *pflag.FlagSet, local localAccess) {
+func registerEtcdctlFlags(fs *pflag.FlagSet, local localMemberAccess) {
 	fs.StringSlice("endpoints", []string{local.endpoint}, "gRPC endpoints")
 	fs.Bool("debug", false, "enable client-side debug logging")
 	fs.StringP("write-out", "w", "simple", "set the output format (fields, json, protobuf, simple, table)")
@@ -123,9 +123,9 @@ func registerEtcdctlFlags(fs *pflag.FlagSet, local localAccess) {
 	fs.Bool("insecure-transport", true, "disable transport security for client connections")
 	fs.Bool("insecure-discovery", true, "accept insecure SRV records describing cluster endpoints")
 	fs.Bool("insecure-skip-tls-verify", false, "skip server certificate verification (CAUTION: this option should be enabled only for testing purposes)")
-	fs.String("cert", local.cert, "identify secure client using this TLS certificate file")
-	fs.String("key", local.key, "identify secure client using this TLS key file")
-	fs.String("cacert", local.cacert, "verify certificates of TLS-enabled secure servers using this CA bundle")
+	fs.String("cert", local.certFile, "identify secure client using this TLS certificate file")
+	fs.String("key", local.keyFile, "identify secure client using this TLS key file")
+	fs.String("cacert", local.caCertFile, "verify certificates of TLS-enabled secure servers using this CA bundle")
 	fs.String("auth-jwt-token", "", "JWT token used for authentication (if this option is used, --user and --password should not be set)")
 	fs.String("user", "", "username[:password] for authentication (prompt if password is not supplied)")
 	fs.String("password", "", "password for authentication (if this option is used, --user option shouldn't include password)")

@@ -49,9 +49,9 @@ func TestLocalAccess(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		want := localAccess{endpoint: c.want}
+		want := localMemberAccess{endpoint: c.want}
 		if c.tls {
-			want = localAccess{endpoint: c.want, cacert: cert, cert: cert, key: key}
+			want = localMemberAccess{endpoint: c.want, caCertFile: cert, certFile: cert, keyFile: key}
 		}
 		if got, err := localAccessFromConfig(&conf); err != nil || got != want {
 			t.Errorf("%s: got %+v, %v, want %+v", c.listen, got, err, want)
@@ -66,15 +66,15 @@ func TestCtlWithACertificateForServers(t *testing.T) {
 	config := config.Default()
 	config.ListenClientURLs = []url.URL{{Scheme: "https", Host: "0.0.0.0:1"}}
 	config.ClientTLS.CertFile, config.ClientTLS.KeyFile = filepath.Join(dir, member.ServerOnlyCert+".pem"), filepath.Join(dir, member.ServerOnlyCert+".key")
-	if got, err := localAccessFromConfig(&config); err != nil || got.warning != "" {
+	if got, err := localAccessFromConfig(&config); err != nil || got.clientCertWarning != "" {
 		t.Errorf("no client has to show a certificate: got %+v, %v", got, err)
 	}
 	config.ClientTLS.ClientCertAuth = true
-	if got, err := localAccessFromConfig(&config); err != nil || !strings.Contains(got.warning, "specify another with --cert and --key") {
+	if got, err := localAccessFromConfig(&config); err != nil || !strings.Contains(got.clientCertWarning, "specify another with --cert and --key") {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	config.ClientTLS.ClientCertFile, config.ClientTLS.ClientKeyFile = "client.pem", "client.key"
-	if got, err := localAccessFromConfig(&config); err != nil || got.warning != "" || got.cert != "client.pem" || got.key != "client.key" {
+	if got, err := localAccessFromConfig(&config); err != nil || got.clientCertWarning != "" || got.certFile != "client.pem" || got.keyFile != "client.key" {
 		t.Errorf("with a certificate for clients: got %+v, %v", got, err)
 	}
 }
@@ -82,8 +82,8 @@ func TestCtlWithACertificateForServers(t *testing.T) {
 // The configuration may name a client certificate that the running member does not trust yet. ctl then
 // presents the previous one.
 func TestCtlBeforeTheMemberRestarts(t *testing.T) {
-	defer func(usual time.Duration) { handshakeTimeout = usual }(handshakeTimeout)
-	handshakeTimeout = member.RequestTimeout // a slow handshake would count as a failure
+	defer func(usual time.Duration) { tlsProbeTimeout = usual }(tlsProbeTimeout)
+	tlsProbeTimeout = member.RequestTimeout // a slow handshake would count as a failure
 	dir := member.WriteCerts(t, "store", "clients", "admin")
 	file := func(name string) string { return filepath.Join(dir, name) }
 	for authority, want := range map[string]string{"ca.pem": file("admin.pem"), "clients.pem": file("store.pem")} {
@@ -107,7 +107,7 @@ func TestCtlBeforeTheMemberRestarts(t *testing.T) {
 		}
 		conf.ClientTLS.CertFile, conf.ClientTLS.KeyFile = file("store.pem"), file("store.key")
 		conf.ClientTLS.ClientCertFile, conf.ClientTLS.ClientKeyFile = file("admin.pem"), file("admin.key")
-		if got, err := localAccessFromConfig(&conf); err != nil || got.cert != want {
+		if got, err := localAccessFromConfig(&conf); err != nil || got.certFile != want {
 			t.Errorf("the member knows %s: got %+v, %v", authority, got, err)
 		}
 	}

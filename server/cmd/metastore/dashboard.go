@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/tools/dashboard"
 )
 
-const dashboardLong = `Serve a read-only web page that shows a cluster's members, leaders, keyspaces, sizes, request
+const dashboardLongHelp = `Serve a read-only web page that shows a cluster's members, leaders, keyspaces, sizes, request
 rates and alarms. It shows no keys or values. The page has no authentication, so it listens
 only on localhost unless --listen is set.
 
@@ -24,11 +24,11 @@ In a member's container, the endpoint and certificates are taken from the member
 configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
 
 func newDashboardCommand() *cobra.Command {
-	c := &connection{}
+	c := &connectionFlags{}
 	var address string
 	var hosts []string
 	cmd := &cobra.Command{
-		Use: "dashboard", Short: "Serve a web dashboard for a cluster", Long: dashboardLong, Args: cobra.NoArgs,
+		Use: "dashboard", Short: "Serve a web dashboard for a cluster", Long: dashboardLongHelp, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return serveDashboard(cmd, c, address, hosts) },
 	}
 	c.registerEndpointFlags(cmd.Flags())
@@ -38,7 +38,7 @@ func newDashboardCommand() *cobra.Command {
 	return cmd
 }
 
-func serveDashboard(cmd *cobra.Command, c *connection, address string, hosts []string) error {
+func serveDashboard(cmd *cobra.Command, c *connectionFlags, address string, hosts []string) error {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return usageError(fmt.Errorf("--listen=%s is not valid: expected an address with a port, such as 127.0.0.1:2382", address))
@@ -64,7 +64,7 @@ func serveDashboard(cmd *cobra.Command, c *connection, address string, hosts []s
 		return fmt.Errorf("authenticate at %v: %w; password authentication requires the cluster to have a quorum", config.Endpoints, err)
 	}
 	defer client.Close()
-	d := dashboard.New(dashboard.Options{Client: client, TLS: config.TLS, Hosts: append(hosts, host)})
+	d := dashboard.New(dashboard.Options{Client: client, TLS: config.TLS, AllowedHosts: append(hosts, host)})
 	defer d.Close()
 
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)

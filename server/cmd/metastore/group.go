@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-const groupLong = `Manage the Raft groups of a cluster. Each group has one leader, which does most of the work.
+const groupLongHelp = `Manage the Raft groups of a cluster. Each group has one leader, which does most of the work.
 With several groups, writes to different keyspaces are spread across all members. A new
 keyspace is placed in the least loaded group. The default keyspace is in group 1.
 
@@ -19,18 +19,18 @@ In a member's container, the endpoint and certificates are taken from the member
 configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
 
 func newGroupCommand() *cobra.Command {
-	c := &connection{}
+	c := &connectionFlags{}
 	cmd := &cobra.Command{
-		Use: "group", Short: "Manage Raft groups, which spread writes across members", Long: groupLong,
+		Use: "group", Short: "Manage Raft groups, which spread writes across members", Long: groupLongHelp,
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	c.register(cmd.PersistentFlags())
-	cmd.AddCommand(c.addGroup(), c.listGroups())
+	c.registerFlags(cmd.PersistentFlags())
+	cmd.AddCommand(c.newGroupAddCommand(), c.newGroupListCommand())
 	return cmd
 }
 
-func (c *connection) addGroup() *cobra.Command {
-	return c.rpcCommand("add", "Add a Raft group (after the first, members cannot be downgraded)", 0,
+func (c *connectionFlags) newGroupAddCommand() *cobra.Command {
+	return c.newRPCCommand("add", "Add a Raft group (after the first, members cannot be downgraded)", 0,
 		func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, _ []string) error {
 			r, err := metastorepb.NewGroupsClient(conn).Add(ctx, &metastorepb.GroupAddRequest{})
 			if err != nil {
@@ -41,9 +41,9 @@ func (c *connection) addGroup() *cobra.Command {
 		})
 }
 
-func (c *connection) listGroups() *cobra.Command {
+func (c *connectionFlags) newGroupListCommand() *cobra.Command {
 	var asJSON bool
-	cmd := c.rpcCommand("list", "List the Raft groups with their leader, keyspace count and size", 0,
+	cmd := c.newRPCCommand("list", "List the Raft groups with their leader, keyspace count and size", 0,
 		func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, _ []string) error {
 			r, err := metastorepb.NewGroupsClient(conn).List(ctx, &metastorepb.GroupListRequest{})
 			if err != nil {

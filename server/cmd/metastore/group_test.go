@@ -205,8 +205,8 @@ func restoreGroups(t *testing.T, members []*member.Member, want map[string]strin
 	t.Helper()
 	dest := t.TempDir()
 	taken := mustBackup(t, "take", "groups", "--to", dest, "--endpoints", endpointsOf(members...), "--verify=restore-test").Manifest
-	if taken.Keyspaces.Count != len(want) {
-		t.Errorf("the backup has %d keyspaces, want %d", taken.Keyspaces.Count, len(want))
+	if taken.KeyspacesTar.KeyspaceCount != len(want) {
+		t.Errorf("the backup has %d keyspaces, want %d", taken.KeyspacesTar.KeyspaceCount, len(want))
 	}
 	m := member.New(t, "restored", members[0].Engine)
 	m.Flags = []string{keyspaceFlag}

@@ -25,7 +25,7 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-const keyspaceLong = `Manage keyspaces: independent stores within one cluster. Each keyspace has its own keys,
+const keyspaceLongHelp = `Manage keyspaces: independent stores within one cluster. Each keyspace has its own keys,
 revisions, leases, users, roles, alarms and limits, and works with any unmodified etcd client.
 
 If the members run with --keyspace-domain=stores.example.org, clients reach the keyspace
@@ -34,41 +34,41 @@ tenant-a at tenant-a.stores.example.org. Any other address routes to the default
 In a member's container, the endpoint and certificates are taken from the member's
 configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
 
-// keyspaceSettings holds the flags for a keyspace's settings.
-type keyspaceSettings struct {
-	quota, requests, watchers int64
-	history                   time.Duration
-	clientCA                  string
+// keyspaceSettingsFlags holds the flags for a keyspace's settings.
+type keyspaceSettingsFlags struct {
+	quotaBytes, requestsPerSecond, maxWatchers int64
+	historyRetention                           time.Duration
+	clientCAFile                               string
 }
 
-func (k *keyspaceSettings) register(fs *pflag.FlagSet) {
-	fs.Int64Var(&k.quota, "quota-bytes", 0, "Storage quota of the keyspace, in bytes (0 means a quarter of the members' quota; "+
+func (k *keyspaceSettingsFlags) register(fs *pflag.FlagSet) {
+	fs.Int64Var(&k.quotaBytes, "quota-bytes", 0, "Storage quota of the keyspace, in bytes (0 means a quarter of the members' quota; "+
 		"negative disables the limit).")
-	fs.Int64Var(&k.requests, "requests-per-second", 0, "Rate limit per member, in requests per second (0 means 2000; negative disables the limit).")
-	fs.Int64Var(&k.watchers, "watchers", 0, "Maximum number of watchers per member (0 means 10000; negative disables the limit).")
-	fs.DurationVar(&k.history, "history", 0, "How long overwritten and deleted values are retained, such as 1h (0 means the "+
+	fs.Int64Var(&k.requestsPerSecond, "requests-per-second", 0, "Rate limit per member, in requests per second (0 means 2000; negative disables the limit).")
+	fs.Int64Var(&k.maxWatchers, "watchers", 0, "Maximum number of watchers per member (0 means 10000; negative disables the limit).")
+	fs.DurationVar(&k.historyRetention, "history", 0, "How long overwritten and deleted values are retained, such as 1h (0 means the "+
 		"members' setting, or else 10m; negative retains all history).")
-	fs.StringVar(&k.clientCA, "client-ca", "", "Path to the CA bundle for the keyspace's clients. If set, only clients with a "+
+	fs.StringVar(&k.clientCAFile, "client-ca", "", "Path to the CA bundle for the keyspace's clients. If set, only clients with a "+
 		"certificate from this CA are accepted; if empty, the members' CA is used.")
 }
 
-// fromFlags returns the settings whose flags were set on the command line.
-func (k *keyspaceSettings) fromFlags(fs *pflag.FlagSet) (*metastorepb.KeyspaceSettings, error) {
+// changedSettings returns the settings whose flags were set on the command line.
+func (k *keyspaceSettingsFlags) changedSettings(fs *pflag.FlagSet) (*metastorepb.KeyspaceSettings, error) {
 	s := &metastorepb.KeyspaceSettings{}
 	for name, n := range map[string]struct {
 		from *int64
 		to   **int64
 	}{
-		"quota-bytes": {&k.quota, &s.QuotaBytes}, "requests-per-second": {&k.requests, &s.RequestsPerSecond}, "watchers": {&k.watchers, &s.Watchers},
+		"quota-bytes": {&k.quotaBytes, &s.QuotaBytes}, "requests-per-second": {&k.requestsPerSecond, &s.RequestsPerSecond}, "watchers": {&k.maxWatchers, &s.Watchers},
 	} {
 		if fs.Changed(name) {
 			*n.to = n.from
 		}
 	}
 	if fs.Changed("history") {
-		seconds := int64(k.history / time.Second)
-		if seconds == 0 && k.history != 0 {
-			return nil, usageError(fmt.Errorf("--history=%s is not valid: expected 0 or at least one second", k.history))
+		seconds := int64(k.historyRetention / time.Second)
+		if seconds == 0 && k.historyRetention != 0 {
+			return nil, usageError(fmt.Errorf("--history=%s is not valid: expected 0 or at least one second", k.historyRetention))
 		}
 		s.HistorySeconds = &seconds
 	}
@@ -76,9 +76,9 @@ func (k *keyspaceSettings) fromFlags(fs *pflag.FlagSet) (*metastorepb.KeyspaceSe
 		return s, nil
 	}
 	s.ClientCa = []byte{}
-	if k.clientCA != "" {
+	if k.clientCAFile != "" {
 		var err error
-		if s.ClientCa, err = os.ReadFile(k.clientCA); err != nil {
+		if s.ClientCa, err = os.ReadFile(k.clientCAFile); err != nil {
 			return nil, usageError(fmt.Errorf("--client-ca: %w", err))
 		}
 	}
@@ -86,25 +86,25 @@ func (k *keyspaceSettings) fromFlags(fs *pflag.FlagSet) (*metastorepb.KeyspaceSe
 }
 
 func newKeyspaceCommand() *cobra.Command {
-	c := &connection{}
+	c := &connectionFlags{}
 	cmd := &cobra.Command{
-		Use: "keyspace", Short: "Manage keyspaces, the independent stores within a cluster", Long: keyspaceLong,
+		Use: "keyspace", Short: "Manage keyspaces, the independent stores within a cluster", Long: keyspaceLongHelp,
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	c.register(cmd.PersistentFlags())
-	cmd.AddCommand(c.createKeyspace(), c.listKeyspaces(), c.getKeyspace(), c.setKeyspace(), c.compactKeyspace(), c.disarmKeyspace(), c.moveKeyspace(), c.deleteKeyspace(), c.undeleteKeyspace(), c.importKeyspace(), c.restoreKeyspace(), c.exportKeyspace())
+	c.registerFlags(cmd.PersistentFlags())
+	cmd.AddCommand(c.newKeyspaceCreateCommand(), c.newKeyspaceListCommand(), c.newKeyspaceGetCommand(), c.newKeyspaceSetCommand(), c.newKeyspaceCompactCommand(), c.newKeyspaceDisarmCommand(), c.newKeyspaceMoveCommand(), c.newKeyspaceDeleteCommand(), c.newKeyspaceUndeleteCommand(), c.newKeyspaceImportCommand(), c.newKeyspaceRestoreCommand(), c.newKeyspaceExportCommand())
 	return cmd
 }
 
-// keyspaceRPCCommand returns a command that calls the Keyspaces service.
-func (c *connection) keyspaceRPCCommand(use, short string, args int, do func(context.Context, *cobra.Command, metastorepb.KeyspacesClient, []string) error) *cobra.Command {
-	return c.rpcCommand(use, short, args, func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, args []string) error {
+// newKeyspaceRPCCommand returns a command that calls the Keyspaces service.
+func (c *connectionFlags) newKeyspaceRPCCommand(use, short string, args int, do func(context.Context, *cobra.Command, metastorepb.KeyspacesClient, []string) error) *cobra.Command {
+	return c.newRPCCommand(use, short, args, func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, args []string) error {
 		return do(ctx, cmd, metastorepb.NewKeyspacesClient(conn), args)
 	})
 }
 
-// rpcCommand returns a command that takes a fixed number of arguments and calls do with a gRPC connection.
-func (c *connection) rpcCommand(use, short string, args int, do func(context.Context, *cobra.Command, *grpc.ClientConn, []string) error) *cobra.Command {
+// newRPCCommand returns a command that takes a fixed number of arguments and calls do with a gRPC connection.
+func (c *connectionFlags) newRPCCommand(use, short string, args int, do func(context.Context, *cobra.Command, *grpc.ClientConn, []string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: func(cmd *cobra.Command, given []string) error {
 			if len(given) != args {
@@ -120,11 +120,11 @@ func (c *connection) rpcCommand(use, short string, args int, do func(context.Con
 	}
 }
 
-func (c *connection) createKeyspace() *cobra.Command {
-	var k keyspaceSettings
-	cmd := c.keyspaceRPCCommand("create NAME", "Create an empty keyspace (after the first, members cannot be downgraded)", 1,
+func (c *connectionFlags) newKeyspaceCreateCommand() *cobra.Command {
+	var k keyspaceSettingsFlags
+	cmd := c.newKeyspaceRPCCommand("create NAME", "Create an empty keyspace (after the first, members cannot be downgraded)", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
-			settings, err := k.fromFlags(cmd.Flags())
+			settings, err := k.changedSettings(cmd.Flags())
 			if err != nil {
 				return err
 			}
@@ -139,11 +139,11 @@ func (c *connection) createKeyspace() *cobra.Command {
 	return cmd
 }
 
-func (c *connection) setKeyspace() *cobra.Command {
-	var k keyspaceSettings
-	cmd := c.keyspaceRPCCommand("set NAME", "Update the specified settings of a keyspace", 1,
+func (c *connectionFlags) newKeyspaceSetCommand() *cobra.Command {
+	var k keyspaceSettingsFlags
+	cmd := c.newKeyspaceRPCCommand("set NAME", "Update the specified settings of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
-			settings, err := k.fromFlags(cmd.Flags())
+			settings, err := k.changedSettings(cmd.Flags())
 			if err != nil {
 				return err
 			}
@@ -157,9 +157,9 @@ func (c *connection) setKeyspace() *cobra.Command {
 	return cmd
 }
 
-func (c *connection) getKeyspace() *cobra.Command {
+func (c *connectionFlags) newKeyspaceGetCommand() *cobra.Command {
 	var asJSON bool
-	cmd := c.keyspaceRPCCommand("get NAME", "Show the settings and size of a keyspace", 1,
+	cmd := c.newKeyspaceRPCCommand("get NAME", "Show the settings and size of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			r, err := s.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: args[0]})
 			if err != nil {
@@ -174,9 +174,9 @@ func (c *connection) getKeyspace() *cobra.Command {
 	return cmd
 }
 
-func (c *connection) listKeyspaces() *cobra.Command {
+func (c *connectionFlags) newKeyspaceListCommand() *cobra.Command {
 	var asJSON, deleted bool
-	cmd := c.keyspaceRPCCommand("list", "List all keyspaces except the default keyspace", 0,
+	cmd := c.newKeyspaceRPCCommand("list", "List all keyspaces except the default keyspace", 0,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, _ []string) error {
 			r, err := s.List(ctx, &metastorepb.KeyspaceListRequest{Deleted: deleted, OmitClientCa: !asJSON})
 			if err != nil {
@@ -184,7 +184,7 @@ func (c *connection) listKeyspaces() *cobra.Command {
 			}
 			out := cmd.OutOrStdout()
 			if deleted {
-				return printDeleted(out, r.Deleted, asJSON)
+				return printDeletedKeyspaces(out, r.Deleted, asJSON)
 			}
 			if asJSON {
 				return printJSON(out, r.Keyspaces...)
@@ -201,9 +201,9 @@ func (c *connection) listKeyspaces() *cobra.Command {
 	return cmd
 }
 
-func (c *connection) compactKeyspace() *cobra.Command {
+func (c *connectionFlags) newKeyspaceCompactCommand() *cobra.Command {
 	var rev int64
-	cmd := c.keyspaceRPCCommand("compact NAME", "Compact the history of a keyspace", 1,
+	cmd := c.newKeyspaceRPCCommand("compact NAME", "Compact the history of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			r, err := s.Compact(ctx, &metastorepb.KeyspaceCompactRequest{Name: args[0], Revision: rev})
 			if err != nil {
@@ -216,8 +216,8 @@ func (c *connection) compactKeyspace() *cobra.Command {
 	return cmd
 }
 
-func (c *connection) disarmKeyspace() *cobra.Command {
-	return c.keyspaceRPCCommand("disarm NAME", "Disarm the alarms of a keyspace", 1,
+func (c *connectionFlags) newKeyspaceDisarmCommand() *cobra.Command {
+	return c.newKeyspaceRPCCommand("disarm NAME", "Disarm the alarms of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			if _, err := s.Disarm(ctx, &metastorepb.KeyspaceDisarmRequest{Name: args[0]}); err != nil {
 				return err
@@ -227,8 +227,8 @@ func (c *connection) disarmKeyspace() *cobra.Command {
 		})
 }
 
-func (c *connection) moveKeyspace() *cobra.Command {
-	return withoutTimeout(c, c.keyspaceRPCCommand("move NAME GROUP", "Move a keyspace to another Raft group while it stays online", 2,
+func (c *connectionFlags) newKeyspaceMoveCommand() *cobra.Command {
+	return withoutDefaultTimeout(c, c.newKeyspaceRPCCommand("move NAME GROUP", "Move a keyspace to another Raft group while it stays online", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			group, err := strconv.ParseUint(args[1], 10, 32)
 			if err != nil || group == 0 {
@@ -243,10 +243,10 @@ func (c *connection) moveKeyspace() *cobra.Command {
 		}))
 }
 
-// confirm prints the consequence and asks the user to type word. It does nothing if standard input is not a
+// promptForConfirmation prints the consequence and asks the user to type word. It does nothing if standard input is not a
 // terminal.
-func confirm(cmd *cobra.Command, consequence, word string) error {
-	if !isTerminal(cmd) {
+func promptForConfirmation(cmd *cobra.Command, consequence, word string) error {
+	if !isStdinTerminal(cmd) {
 		return nil
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s Type %s to confirm: ", consequence, word)
@@ -260,17 +260,17 @@ func confirm(cmd *cobra.Command, consequence, word string) error {
 	return nil
 }
 
-func isTerminal(cmd *cobra.Command) bool {
+func isStdinTerminal(cmd *cobra.Command) bool {
 	in, ok := cmd.InOrStdin().(*os.File)
 	return ok && term.IsTerminal(int(in.Fd()))
 }
 
-// withoutTimeout disables the default timeout of a command. An explicit --timeout still applies.
-func withoutTimeout(c *connection, cmd *cobra.Command) *cobra.Command {
+// withoutDefaultTimeout disables the default timeout of a command. An explicit --timeout still applies.
+func withoutDefaultTimeout(c *connectionFlags, cmd *cobra.Command) *cobra.Command {
 	before := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		if !cmd.Flags().Changed("timeout") {
-			c.timeout = 0
+			c.commandTimeout = 0
 		}
 		if before == nil {
 			return nil
@@ -284,7 +284,7 @@ func withoutTimeout(c *connection, cmd *cobra.Command) *cobra.Command {
 // %s for the keyspace name.
 func withConfirmation(cmd *cobra.Command, consequence string) *cobra.Command {
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		return confirm(cmd, fmt.Sprintf(consequence, args[0]), args[0])
+		return promptForConfirmation(cmd, fmt.Sprintf(consequence, args[0]), args[0])
 	}
 	return cmd
 }
@@ -324,7 +324,7 @@ func printKeyspace(out io.Writer, k *metastorepb.Keyspace) error {
 		{"Requests per second", formatLimit(s.GetRequestsPerSecond())},
 		{"Watchers", fmt.Sprintf("%d on this member, limit %s", k.Watchers, formatLimit(s.GetWatchers()))},
 		{"Leases", fmt.Sprint(k.Leases)},
-		{"History", formatHistory(s.GetHistorySeconds())},
+		{"History", formatHistoryRetention(s.GetHistorySeconds())},
 		{"Client CA", ca},
 		{"Alarms", formatAlarms(k)},
 	} {
@@ -350,7 +350,7 @@ func formatLimit(n int64) string {
 	return fmt.Sprint(n)
 }
 
-func formatHistory(seconds int64) string {
+func formatHistoryRetention(seconds int64) string {
 	switch {
 	case seconds == 0:
 		return "default"

@@ -14,10 +14,10 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-func (c *connection) deleteKeyspace() *cobra.Command {
+func (c *connectionFlags) newKeyspaceDeleteCommand() *cobra.Command {
 	var now bool
 	var id uint32
-	cmd := c.keyspaceRPCCommand("delete NAME", "Delete a keyspace (it can be undeleted for one day)", 1,
+	cmd := c.newKeyspaceRPCCommand("delete NAME", "Delete a keyspace (it can be undeleted for one day)", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			r, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: args[0], Now: now, Id: id})
 			if err != nil {
@@ -37,27 +37,27 @@ func (c *connection) deleteKeyspace() *cobra.Command {
 	cmd.Flags().Uint32Var(&id, "id", 0, "Delete the keyspace only if it has this ID. With --now, the ID may refer to a "+
 		"soft-deleted keyspace; see list --deleted.")
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		if !isTerminal(cmd) {
+		if !isStdinTerminal(cmd) {
 			return nil
 		}
 		recoverable := false
 		if !now {
 			err := c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 				s, err := metastorepb.NewUpgradesClient(client.ActiveConnection()).Status(ctx, &metastorepb.UpgradeStatusRequest{})
-				recoverable = err == nil && s.Level >= uint32(state.SoftDeleteLevel)
+				recoverable = err == nil && s.Level >= uint32(state.FeatureLevelSoftDelete)
 				return err
 			})
 			if err != nil {
 				return err
 			}
 		}
-		return confirm(cmd, deleteWarning(args[0], now, recoverable), args[0])
+		return promptForConfirmation(cmd, keyspaceDeletionWarning(args[0], now, recoverable), args[0])
 	}
 	return cmd
 }
 
-// deleteWarning returns the warning shown before a keyspace is deleted.
-func deleteWarning(name string, now, recoverable bool) string {
+// keyspaceDeletionWarning returns the warning shown before a keyspace is deleted.
+func keyspaceDeletionWarning(name string, now, recoverable bool) string {
 	if recoverable {
 		return fmt.Sprintf("Clients of keyspace %s will be rejected. The keyspace can be undeleted for one day, and is then purged.", name)
 	}
@@ -68,10 +68,10 @@ func deleteWarning(name string, now, recoverable bool) string {
 	return text
 }
 
-func (c *connection) undeleteKeyspace() *cobra.Command {
+func (c *connectionFlags) newKeyspaceUndeleteCommand() *cobra.Command {
 	var as string
 	var id uint32
-	cmd := c.keyspaceRPCCommand("undelete NAME", "Recover a soft-deleted keyspace with all its data", 1,
+	cmd := c.newKeyspaceRPCCommand("undelete NAME", "Recover a soft-deleted keyspace with all its data", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			r, err := s.Undelete(ctx, &metastorepb.KeyspaceUndeleteRequest{Name: args[0], Id: id, NewName: as})
 			if err != nil {
@@ -85,7 +85,7 @@ func (c *connection) undeleteKeyspace() *cobra.Command {
 	return cmd
 }
 
-func printDeleted(out io.Writer, all []*metastorepb.DeletedKeyspace, asJSON bool) error {
+func printDeletedKeyspaces(out io.Writer, all []*metastorepb.DeletedKeyspace, asJSON bool) error {
 	if asJSON {
 		return printJSON(out, all...)
 	}

@@ -17,45 +17,45 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-func (c *connection) importKeyspace() *cobra.Command {
-	var k keyspaceSettings
+func (c *connectionFlags) newKeyspaceImportCommand() *cobra.Command {
+	var k keyspaceSettingsFlags
 	var skipHash bool
-	cmd := c.keyspaceRPCCommand("import NAME FILE", "Create a keyspace from an etcd or MetaStore snapshot file", 2,
+	cmd := c.newKeyspaceRPCCommand("import NAME FILE", "Create a keyspace from an etcd or MetaStore snapshot file", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
-			settings, err := k.fromFlags(cmd.Flags())
+			settings, err := k.changedSettings(cmd.Flags())
 			if err != nil {
 				return err
 			}
-			return upload(ctx, cmd.OutOrStdout(), s, args[1], &metastorepb.KeyspaceImportRequest{Name: args[0], Settings: settings, SkipHashCheck: skipHash})
+			return uploadSnapshotFile(ctx, cmd.OutOrStdout(), s, args[1], &metastorepb.KeyspaceImportRequest{Name: args[0], Settings: settings, SkipHashCheck: skipHash})
 		})
 	k.register(cmd.Flags())
-	registerSkipHash(cmd.Flags(), &skipHash)
-	return withoutTimeout(c, cmd)
+	registerSkipHashCheckFlag(cmd.Flags(), &skipHash)
+	return withoutDefaultTimeout(c, cmd)
 }
 
-func registerSkipHash(fs *pflag.FlagSet, skip *bool) {
+func registerSkipHashCheckFlag(fs *pflag.FlagSet, skip *bool) {
 	fs.BoolVar(skip, "skip-hash-check", false, "Skip the checksum check. Required if the file was copied from an etcd data directory.")
 }
 
-func (c *connection) restoreKeyspace() *cobra.Command {
+func (c *connectionFlags) newKeyspaceRestoreCommand() *cobra.Command {
 	var skipHash bool
-	cmd := c.keyspaceRPCCommand("restore NAME FILE", "Replace the contents of a keyspace with a snapshot file", 2,
+	cmd := c.newKeyspaceRPCCommand("restore NAME FILE", "Replace the contents of a keyspace with a snapshot file", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
-			return upload(ctx, cmd.OutOrStdout(), s, args[1], &metastorepb.KeyspaceImportRequest{Name: args[0], Restore: true, SkipHashCheck: skipHash})
+			return uploadSnapshotFile(ctx, cmd.OutOrStdout(), s, args[1], &metastorepb.KeyspaceImportRequest{Name: args[0], Restore: true, SkipHashCheck: skipHash})
 		})
-	registerSkipHash(cmd.Flags(), &skipHash)
-	return withoutTimeout(c, withConfirmation(cmd, "All current data in keyspace %s will be replaced."))
+	registerSkipHashCheckFlag(cmd.Flags(), &skipHash)
+	return withoutDefaultTimeout(c, withConfirmation(cmd, "All current data in keyspace %s will be replaced."))
 }
 
-// upload streams a snapshot file to the Import RPC and prints the result. r is the first request of the
+// uploadSnapshotFile streams a snapshot file to the Import RPC and prints the result. r is the first request of the
 // stream.
-func upload(ctx context.Context, out io.Writer, s metastorepb.KeyspacesClient, path string, r *metastorepb.KeyspaceImportRequest) error {
-	f, err := etcdsnap.OpenSource(path)
+func uploadSnapshotFile(ctx context.Context, out io.Writer, s metastorepb.KeyspacesClient, path string, r *metastorepb.KeyspaceImportRequest) error {
+	f, err := etcdsnap.OpenDecompressingReader(path)
 	if err != nil {
 		return usageError(err)
 	}
 	defer func() { _ = f.Close() }() // read-only
-	done, err := backup.Upload(ctx, s, f, r)
+	done, err := backup.UploadSnapshot(ctx, s, f, r)
 	if err != nil {
 		return err
 	}
@@ -66,8 +66,8 @@ func upload(ctx context.Context, out io.Writer, s metastorepb.KeyspacesClient, p
 	return err
 }
 
-func (c *connection) exportKeyspace() *cobra.Command {
-	return withoutTimeout(c, c.keyspaceRPCCommand("export NAME FILE", "Export a keyspace to a snapshot file that etcd's tools can restore", 2,
+func (c *connectionFlags) newKeyspaceExportCommand() *cobra.Command {
+	return withoutDefaultTimeout(c, c.newKeyspaceRPCCommand("export NAME FILE", "Export a keyspace to a snapshot file that etcd's tools can restore", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) (err error) {
 			f, err := os.CreateTemp(filepath.Dir(args[1]), filepath.Base(args[1])+".part-*")
 			if err != nil {

@@ -225,7 +225,7 @@ func TestDeleteWarning(t *testing.T) {
 		{false, false, "metastore upgrade finish", "will be rejected"},
 		{true, false, "cannot be undeleted", "upgrade"},
 	} {
-		if got := deleteWarning("a", c.now, c.recoverable); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
+		if got := keyspaceDeletionWarning("a", c.now, c.recoverable); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}

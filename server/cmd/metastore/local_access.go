@@ -16,31 +16,31 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// localAccess holds the endpoint and TLS files for connecting to a member on the same machine.
-type localAccess struct {
-	endpoint          string
-	cacert, cert, key string
+// localMemberAccess holds the endpoint and TLS files for connecting to a member on the same machine.
+type localMemberAccess struct {
+	endpoint                      string
+	caCertFile, certFile, keyFile string
 	// warning, if not empty, explains why the member will reject this client certificate.
-	warning string
+	clientCertWarning string
 }
 
-// handshakeTimeout limits the TLS handshake that finds out which CAs the local member accepts. Tests override
+// tlsProbeTimeout limits the TLS handshake that finds out which CAs the local member accepts. Tests override
 // it.
-var handshakeTimeout = 2 * time.Second
+var tlsProbeTimeout = 2 * time.Second
 
 // initProcessDir is the /proc directory of the container's main process. Tests override it.
 var initProcessDir = "/proc/1"
 
 // discoverLocalAccess returns the connection settings for the member running in this container, based on its
 // command line, environment and config file. If there is no such member, it returns etcd's default endpoint.
-func discoverLocalAccess() (localAccess, error) {
-	a := localAccess{endpoint: "127.0.0.1:2379"}
+func discoverLocalAccess() (localMemberAccess, error) {
+	a := localMemberAccess{endpoint: "127.0.0.1:2379"}
 	line, err := os.ReadFile(filepath.Join(initProcessDir, "cmdline"))
 	args := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
 	if err != nil || filepath.Base(args[0]) != "metastore" || len(args) > 1 && !strings.HasPrefix(args[1], "-") {
 		return a, nil // the container's main process is not a MetaStore member
 	}
-	c, err := serverflags.Inspect(args[1:])
+	c, err := serverflags.ParseWithoutValidation(args[1:])
 	if err != nil {
 		return a, err
 	}
@@ -49,7 +49,7 @@ func discoverLocalAccess() (localAccess, error) {
 
 // localAccessFromConfig derives the connection settings from a member's configuration. It prefers a listener
 // without TLS, which needs no certificate and is safe because the traffic stays on the machine.
-func localAccessFromConfig(c *config.Config) (localAccess, error) {
+func localAccessFromConfig(c *config.Config) (localMemberAccess, error) {
 	secure := func(u url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs" }
 	u := c.ListenClientURLs[0]
 	if i := slices.IndexFunc(c.ListenClientURLs, func(u url.URL) bool { return !secure(u) }); i >= 0 {
@@ -60,11 +60,11 @@ func localAccessFromConfig(c *config.Config) (localAccess, error) {
 	}
 	info := c.ClientTLS
 	if !secure(u) || info.CertFile == "" {
-		return localAccess{endpoint: u.String()}, nil
+		return localMemberAccess{endpoint: u.String()}, nil
 	}
 	serverCert, err := tls.LoadX509KeyPair(info.CertFile, info.KeyFile)
 	if err != nil {
-		return localAccess{endpoint: u.String()}, err
+		return localMemberAccess{endpoint: u.String()}, err
 	}
 	// If the certificate is not valid for the listen address, use an advertised URL, as other clients do.
 	for _, advertised := range c.AdvertiseClientURLs {
@@ -74,12 +74,12 @@ func localAccessFromConfig(c *config.Config) (localAccess, error) {
 	}
 	// Pin the member's own certificate as the CA, because no setting names the CA of the server certificate.
 	// No other server is trusted.
-	a := localAccess{endpoint: u.String(), cacert: info.CertFile, cert: info.ClientCertFile, key: info.ClientKeyFile}
-	if a.cert == "" || !a.isClientCertAccepted(u) {
-		a.cert, a.key = info.CertFile, info.KeyFile
+	a := localMemberAccess{endpoint: u.String(), caCertFile: info.CertFile, certFile: info.ClientCertFile, keyFile: info.ClientKeyFile}
+	if a.certFile == "" || !a.isClientCertAccepted(u) {
+		a.certFile, a.keyFile = info.CertFile, info.KeyFile
 		if usages := serverCert.Leaf.ExtKeyUsage; info.ClientCertAuth && len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageClientAuth) {
-			a.warning = fmt.Sprintf("the member requires client certificates, but its own certificate (%s) is valid only for servers: "+
-				"specify another with --cert and --key", a.cert)
+			a.clientCertWarning = fmt.Sprintf("the member requires client certificates, but its own certificate (%s) is valid only for servers: "+
+				"specify another with --cert and --key", a.certFile)
 		}
 	}
 	return a, nil
@@ -88,15 +88,15 @@ func localAccessFromConfig(c *config.Config) (localAccess, error) {
 // isClientCertAccepted reports whether the member accepts the CA that issued the client certificate. A member
 // that was started with older settings may not. It returns true if the member cannot be asked, so that the
 // command itself reports the error.
-func (a *localAccess) isClientCertAccepted(u url.URL) bool {
-	clientCert, err := tls.LoadX509KeyPair(a.cert, a.key)
-	trusted, readErr := os.ReadFile(a.cacert)
+func (a *localMemberAccess) isClientCertAccepted(u url.URL) bool {
+	clientCert, err := tls.LoadX509KeyPair(a.certFile, a.keyFile)
+	trusted, readErr := os.ReadFile(a.caCertFile)
 	if err != nil || readErr != nil || u.Scheme != "https" {
 		return true
 	}
 	accepted, roots := true, x509.NewCertPool()
 	roots.AppendCertsFromPEM(trusted)
-	c, err := tls.DialWithDialer(&net.Dialer{Timeout: handshakeTimeout}, "tcp", u.Host, &tls.Config{
+	c, err := tls.DialWithDialer(&net.Dialer{Timeout: tlsProbeTimeout}, "tcp", u.Host, &tls.Config{
 		MinVersion: tls.VersionTLS12, RootCAs: roots,
 		GetClientCertificate: func(r *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			if accepted = r.SupportsCertificate(&clientCert) == nil; !accepted {

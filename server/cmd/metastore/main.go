@@ -38,7 +38,7 @@ func main() { os.Exit(run(os.Args[1:])) }
 func run(args []string) int {
 	crash.ConfigureCrashHandling()
 	defer logging.Sync()
-	err := execute(args)
+	err := executeRootCommand(args)
 	if err == nil {
 		return 0
 	}
@@ -50,7 +50,7 @@ func run(args []string) int {
 	return exit.Failure
 }
 
-func execute(args []string) error {
+func executeRootCommand(args []string) error {
 	root := newRootCommand()
 	if len(args) > 0 && strings.HasPrefix(args[0], "-") {
 		args = serverflags.NormalizeDashes(root.Flags(), args)
@@ -71,7 +71,7 @@ func newRootCommand() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		Version:       rpc.EtcdVersion,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return serve(cmd, &f) },
+		RunE:          func(cmd *cobra.Command, _ []string) error { return runMember(cmd, &f) },
 	}
 	root.SetVersionTemplate(versionText())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
@@ -109,16 +109,16 @@ func gitCommit() string {
 	return "unknown"
 }
 
-// serve runs a member until it receives a signal or fails.
-func serve(cmd *cobra.Command, f *serverflags.Flags) (err error) {
+// runMember runs a member until it receives a signal or fails.
+func runMember(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	c, err := f.Config(cmd.Flags())
 	if coded := new(*exit.Error); errors.As(err, coded) {
 		return err
 	} else if err != nil {
 		return usageError(err)
 	}
-	c.MemoryBytes = limitMemory(&c)
-	started, stopPacing := goheap.Tune(c.MemoryBytes)
+	c.HeapLimitBytes = setGoMemoryLimit(&c)
+	started, stopPacing := goheap.Tune(c.HeapLimitBytes)
 	defer stopPacing()
 	signal.Ignore(syscall.SIGPIPE) // keep running if the reader of the log exits
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
@@ -132,7 +132,7 @@ func serve(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	if err != nil {
 		return err
 	}
-	defer processors.AutoTune()() // only after startup, which sizes some limits by the number of CPUs
+	defer processors.AutoTuneGOMAXPROCS()() // only after startup, which sizes some limits by the number of CPUs
 	var notifying sync.WaitGroup
 	notifying.Go(func() {
 		notifySystemd(ctx, n.Ready(), c.Logger)

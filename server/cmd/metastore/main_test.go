@@ -25,7 +25,7 @@ const shortRetries = "METASTORE_TEST_SHORT_RETRIES"
 func TestMain(m *testing.M) {
 	if os.Getenv(asServer) != "" {
 		if os.Getenv(inBackground) == "" {
-			lowerPriority = func() error { return nil }
+			lowerCPUPriorityFunc = func() error { return nil }
 		}
 		if os.Getenv(shortRetries) != "" {
 			minio.DefaultRetryCap = 100 * time.Millisecond

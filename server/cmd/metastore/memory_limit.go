@@ -13,27 +13,27 @@ import (
 	"metastore.io/metastore/server/sys/goheap"
 )
 
-// limitMemory sets the Go memory limit so that the heap fits into the container. Unless GOMEMLIMIT is set,
+// setGoMemoryLimit sets the Go memory limit so that the heap fits into the container. Unless GOMEMLIMIT is set,
 // the limit is the cgroup's memory limit minus the memory reserved for RocksDB; the operator computes the
 // same limit for its pods. It returns the limit, or 0 if there is none.
-func limitMemory(c *config.Config) int64 {
+func setGoMemoryLimit(c *config.Config) int64 {
 	if os.Getenv("GOMEMLIMIT") != "" {
-		return logGoLimit(c.Logger, "GOMEMLIMIT", debug.SetMemoryLimit(-1))
+		return logGoMemoryLimit(c.Logger, "GOMEMLIMIT", debug.SetMemoryLimit(-1))
 	}
 	total, err := memlimit.FromCgroup()
 	switch {
 	case errors.Is(err, memlimit.ErrNoLimit), errors.Is(err, memlimit.ErrNoCgroup), errors.Is(err, memlimit.ErrCgroupsNotSupported):
-		return logGoLimit(c.Logger, "none", math.MaxInt64)
+		return logGoMemoryLimit(c.Logger, "none", math.MaxInt64)
 	case err != nil:
 		c.Logger.Warn("failed to read the cgroup memory limit", "error", err)
-		return logGoLimit(c.Logger, "none", math.MaxInt64)
+		return logGoMemoryLimit(c.Logger, "none", math.MaxInt64)
 	}
-	limit := goheap.Limit(int64(min(total, math.MaxInt64)), c.NativeBytes())
+	limit := goheap.HeapLimitBytes(int64(min(total, math.MaxInt64)), c.RocksDBMemoryBytes())
 	debug.SetMemoryLimit(limit)
-	return logGoLimit(c.Logger, "cgroup", limit)
+	return logGoMemoryLimit(c.Logger, "cgroup", limit)
 }
 
-func logGoLimit(l *slog.Logger, from string, limit int64) int64 {
+func logGoMemoryLimit(l *slog.Logger, from string, limit int64) int64 {
 	if limit == math.MaxInt64 {
 		l.Info("the Go heap has no memory limit", "source", from)
 		return 0

@@ -17,10 +17,10 @@ func lowerCPUPriority() error {
 	runtime.GOMAXPROCS(1)
 	// On Linux, the scheduling policy is per thread, and a new thread inherits it from its creator. A thread
 	// that the first pass has not reached yet may create new threads, so a second pass is needed.
-	return errors.Join(setThreadsIdle(), setThreadsIdle())
+	return errors.Join(setIdleSchedulingPolicy(), setIdleSchedulingPolicy())
 }
 
-func setThreadsIdle() error {
+func setIdleSchedulingPolicy() error {
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		return fmt.Errorf("list threads: %w", err)

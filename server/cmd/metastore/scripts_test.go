@@ -45,7 +45,7 @@ func TestLogLinesOfEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Start()
-	if code := m.ExitCode(member.RequestTimeout); code != exit.Corrupt || !strings.Contains(m.Output.String(), fmt.Sprintf(`"level":%q`, "fatal")) {
+	if code := m.ExitCode(member.RequestTimeout); code != exit.DataCorrupt || !strings.Contains(m.Output.String(), fmt.Sprintf(`"level":%q`, "fatal")) {
 		t.Errorf("exit code %d, and no line of the level fatal:\n%s", code, m.Output)
 	}
 }

@@ -25,7 +25,7 @@ func newSnapshotCommand() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	c.PersistentFlags().StringP("write-out", "w", "simple", "Output format of the status command: "+strings.Join(statusFormats, ", ")+".")
+	c.PersistentFlags().StringP("write-out", "w", "simple", "Output format of the status command: "+strings.Join(snapshotStatusFormats, ", ")+".")
 	c.AddCommand(newSnapshotRestoreCommand(), newSnapshotStatusCommand())
 	return c
 }
@@ -38,7 +38,7 @@ func requireOneFile(_ *cobra.Command, args []string) error {
 	return usageError(fmt.Errorf("expected one argument, the snapshot file, but got %d", len(args)))
 }
 
-func usageError(err error) error { return &exit.Error{Code: exit.Usage, Err: err} }
+func usageError(err error) error { return &exit.Error{Code: exit.InvalidUsage, Err: err} }
 
 func newSnapshotRestoreCommand() *cobra.Command {
 	c := config.Default()
@@ -53,7 +53,7 @@ func newSnapshotRestoreCommand() *cobra.Command {
 	fs := cmd.Flags()
 	fs.StringVar(&c.Name, "name", c.Name, "Human-readable name for this member.")
 	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the new data directory (default ${name}.metastore).")
-	serverflags.RegisterEngine(fs, &c.StorageEngine)
+	serverflags.RegisterStorageEngineFlag(fs, &c.StorageEngine)
 	fs.StringVar(&c.InitialCluster, "initial-cluster", "", "Members of the new cluster, as name=URL pairs (default: only this member).")
 	fs.StringVar(&c.InitialClusterToken, "initial-cluster-token", c.InitialClusterToken, "Initial cluster token of the new cluster.")
 	fs.StringVar(&peerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to "+
@@ -66,7 +66,7 @@ func newSnapshotRestoreCommand() *cobra.Command {
 		if markCompacted != (o.BumpRevision > 0) {
 			return usageError(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
 		}
-		if c.Logger, err = logging.NewStderr(level); err != nil {
+		if c.Logger, err = logging.NewStderrLogger(level); err != nil {
 			return usageError(err)
 		}
 		serverflags.WarnIfMemoryFallback(c.Logger, fs)
@@ -76,9 +76,9 @@ func newSnapshotRestoreCommand() *cobra.Command {
 		if c.DataDir == "" {
 			c.DataDir = c.Name + ".metastore"
 		}
-		o.File, c.EtcdSettingsOnly = args[0], !fs.Changed(serverflags.EngineFlag)
+		o.SnapshotPath, c.UsesOnlyEtcdSettings = args[0], !fs.Changed(serverflags.StorageEngineFlag)
 		if skipHash {
-			o.Check = etcdsnap.HashSkipped
+			o.HashCheck = etcdsnap.HashSkipped
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()

@@ -18,8 +18,8 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// statusFormats lists the output formats of etcdutl snapshot status.
-var statusFormats = []string{"fields", "json", "simple", "table"}
+// snapshotStatusFormats lists the output formats of etcdutl snapshot status.
+var snapshotStatusFormats = []string{"fields", "json", "simple", "table"}
 
 // newSnapshotStatusCommand returns the snapshot status command. Its parent must define --write-out.
 func newSnapshotStatusCommand() *cobra.Command {
@@ -29,11 +29,11 @@ func newSnapshotStatusCommand() *cobra.Command {
 		Args:  requireOneFile,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			format := cmd.Flag("write-out").Value.String()
-			if !slices.Contains(statusFormats, format) {
-				return usageError(fmt.Errorf("--write-out=%s is not valid: expected one of %s", format, strings.Join(statusFormats, ", ")))
+			if !slices.Contains(snapshotStatusFormats, format) {
+				return usageError(fmt.Errorf("--write-out=%s is not valid: expected one of %s", format, strings.Join(snapshotStatusFormats, ", ")))
 			}
-			f, err := etcdsnap.OpenInput(cmd.Context(), args[0], etcdsnap.HashIfPresent, os.TempDir(), filepath.Dir(args[0]), ".")
-			if errors.Is(err, etcdsnap.ErrBehindWAL) {
+			f, err := etcdsnap.OpenMaybeCompressed(cmd.Context(), args[0], etcdsnap.HashIfPresent, os.TempDir(), filepath.Dir(args[0]), ".")
+			if errors.Is(err, etcdsnap.ErrDatabaseBehindWAL) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
 				f, err = etcdsnap.Open(args[0], etcdsnap.HashIfPresent)
 			}

@@ -25,20 +25,20 @@ func TestInvalidSettings(t *testing.T) {
 		code int
 		says string
 	}{
-		{"unknown flag", []string{"--no-such-flag"}, exit.Usage, "unknown flag: --no-such-flag"},
-		{"argument", []string{"put"}, exit.Usage, `"put" is not a valid command line argument`},
-		{"engine", []string{"--storage-engine=bolt"}, exit.Usage, "--storage-engine=bolt is not valid: expected rocksdb or memory"},
-		{"scheme", []string{"--listen-peer-urls=tcp://127.0.0.1:1"}, exit.Usage, "--listen-peer-urls=tcp://127.0.0.1:1 is not valid"},
-		{"no port", []string{"--listen-client-urls=http://127.0.0.1", "--advertise-client-urls=http://127.0.0.1:1"}, exit.Usage, "a URL with a host and a port"},
-		{"host name", []string{"--listen-peer-urls=http://example.test:2380"}, exit.Usage, "a URL with an IP address"},
-		{"unparsable", []string{"--listen-peer-urls=http://%zz"}, exit.Usage, "--listen-peer-urls=http://%zz is not valid"},
-		{"election", []string{"--election-timeout=200"}, exit.Usage, "--election-timeout=200 is not valid: expected at least five times the heartbeat interval, 500 ms"},
-		{"not a number", []string{"--snapshot-count=many"}, exit.Usage, `"--snapshot-count"`},
-		{"compaction", []string{"--auto-compaction-retention=soon"}, exit.Usage, "--auto-compaction-retention=soon is not valid"},
-		{"compaction mode", []string{"--auto-compaction-mode=daily"}, exit.Usage, "--auto-compaction-mode=daily is not valid: expected periodic or revision"},
-		{"log level", []string{"--log-level=loud"}, exit.Usage, "--log-level=loud is not valid"},
-		{"not in the list", []string{"--name=x", "--initial-cluster=y=http://127.0.0.1:2380"}, exit.Usage, `a list that contains this member's name, "x"`},
-		{"advertise", []string{"--listen-client-urls=http://127.0.0.1:0"}, exit.Usage, "--advertise-client-urls is required"},
+		{"unknown flag", []string{"--no-such-flag"}, exit.InvalidUsage, "unknown flag: --no-such-flag"},
+		{"argument", []string{"put"}, exit.InvalidUsage, `"put" is not a valid command line argument`},
+		{"engine", []string{"--storage-engine=bolt"}, exit.InvalidUsage, "--storage-engine=bolt is not valid: expected rocksdb or memory"},
+		{"scheme", []string{"--listen-peer-urls=tcp://127.0.0.1:1"}, exit.InvalidUsage, "--listen-peer-urls=tcp://127.0.0.1:1 is not valid"},
+		{"no port", []string{"--listen-client-urls=http://127.0.0.1", "--advertise-client-urls=http://127.0.0.1:1"}, exit.InvalidUsage, "a URL with a host and a port"},
+		{"host name", []string{"--listen-peer-urls=http://example.test:2380"}, exit.InvalidUsage, "a URL with an IP address"},
+		{"unparsable", []string{"--listen-peer-urls=http://%zz"}, exit.InvalidUsage, "--listen-peer-urls=http://%zz is not valid"},
+		{"election", []string{"--election-timeout=200"}, exit.InvalidUsage, "--election-timeout=200 is not valid: expected at least five times the heartbeat interval, 500 ms"},
+		{"not a number", []string{"--snapshot-count=many"}, exit.InvalidUsage, `"--snapshot-count"`},
+		{"compaction", []string{"--auto-compaction-retention=soon"}, exit.InvalidUsage, "--auto-compaction-retention=soon is not valid"},
+		{"compaction mode", []string{"--auto-compaction-mode=daily"}, exit.InvalidUsage, "--auto-compaction-mode=daily is not valid: expected periodic or revision"},
+		{"log level", []string{"--log-level=loud"}, exit.InvalidUsage, "--log-level=loud is not valid"},
+		{"not in the list", []string{"--name=x", "--initial-cluster=y=http://127.0.0.1:2380"}, exit.InvalidUsage, `a list that contains this member's name, "x"`},
+		{"advertise", []string{"--listen-client-urls=http://127.0.0.1:0"}, exit.InvalidUsage, "--advertise-client-urls is required"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -63,10 +63,10 @@ func runWith(m *member.Member, args ...string) {
 
 func TestRocksDBKnobsAreChecked(t *testing.T) {
 	t.Parallel()
-	if !rocksdb.Built {
+	if !rocksdb.IsCompiledIn {
 		m := member.New(t, "m", config.EngineRocksDB)
 		m.Start()
-		if code := m.ExitCode(10 * time.Second); code != exit.Usage || !strings.Contains(m.Output.String(), "built without RocksDB") {
+		if code := m.ExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "built without RocksDB") {
 			t.Fatalf("exit code %d:\n%s", code, m.Output)
 		}
 		return
@@ -74,7 +74,7 @@ func TestRocksDBKnobsAreChecked(t *testing.T) {
 	m := member.New(t, "m", config.EngineRocksDB)
 	m.Flags = []string{"--rocksdb-level0-slowdown-writes-trigger=2", "--rocksdb-level0-file-num-compaction-trigger=4"}
 	m.Start()
-	if code := m.ExitCode(10 * time.Second); code != exit.Usage || !strings.Contains(m.Output.String(), "Level0SlowdownWritesTrigger") {
+	if code := m.ExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "Level0SlowdownWritesTrigger") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }
@@ -103,7 +103,7 @@ func TestConfigFile(t *testing.T) {
 
 	write("max-txn-ops: many\n")
 	m.StartArgs([]string{"--config-file=" + file})
-	if code := m.ExitCode(10 * time.Second); code != exit.Usage || !strings.Contains(m.Output.String(), "max-txn-ops: many is not valid") {
+	if code := m.ExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "max-txn-ops: many is not valid") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }
@@ -113,7 +113,7 @@ func TestEnvironment(t *testing.T) {
 	t.Setenv("ETCD_STORAGE_ENGINE", "bolt")
 	m := member.New(t, "m", config.EngineMemory)
 	runWith(m)
-	if code := m.ExitCode(10 * time.Second); code != exit.Usage || !strings.Contains(m.Output.String(), "--storage-engine=bolt") {
+	if code := m.ExitCode(10 * time.Second); code != exit.InvalidUsage || !strings.Contains(m.Output.String(), "--storage-engine=bolt") {
 		t.Fatalf("exit code %d:\n%s", code, m.Output)
 	}
 }
@@ -137,21 +137,21 @@ func TestDataDir(t *testing.T) {
 			m.Flags = []string{"--initial-cluster-token=other"}
 		}, exit.WrongDataDir, `belongs to the cluster with the token "etcd-cluster"`},
 		{"newer format", func(t *testing.T, m *member.Member) {
-			rewriteMarker(t, m, fmt.Sprint(`"format":`, state.NewestLevel), fmt.Sprint(`"format":`, state.NewestLevel+1))
+			rewriteMarker(t, m, fmt.Sprint(`"format":`, state.MaxSupportedFeatureLevel), fmt.Sprint(`"format":`, state.MaxSupportedFeatureLevel+1))
 		}, exit.VersionTooOld, "run a newer version"},
 		{"damaged marker", func(t *testing.T, m *member.Member) {
 			corruptFile(t, filepath.Join(m.Dir, "MARKER"), 20)
-		}, exit.Corrupt, "does not match its checksum"},
+		}, exit.DataCorrupt, "does not match its checksum"},
 		{"log gone", func(t *testing.T, m *member.Member) {
 			if err := os.RemoveAll(filepath.Join(m.Dir, "log")); err != nil {
 				t.Fatal(err)
 			}
-		}, exit.Corrupt, "the log is empty"},
+		}, exit.DataCorrupt, "the log is empty"},
 		{"engine pointer damaged", func(t *testing.T, m *member.Member) {
 			if err := os.WriteFile(filepath.Join(m.Dir, "engine", "CURRENT"), []byte("first\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-		}, exit.Corrupt, "instead of an engine number"},
+		}, exit.DataCorrupt, "instead of an engine number"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -179,14 +179,14 @@ func TestDataDirInUse(t *testing.T) {
 	again := member.New(t, "m", config.EngineMemory)
 	again.Dir = m.Dir
 	again.Start()
-	if code := again.ExitCode(10 * time.Second); code != exit.Locked || !strings.Contains(again.Output.String(), "in use by another process") {
+	if code := again.ExitCode(10 * time.Second); code != exit.DataDirLocked || !strings.Contains(again.Output.String(), "in use by another process") {
 		t.Fatalf("exit code %d:\n%s", code, again.Output)
 	}
 }
 
 func TestEngineOfDataDirStays(t *testing.T) {
 	t.Parallel()
-	if !rocksdb.Built {
+	if !rocksdb.IsCompiledIn {
 		t.Log("one engine in this build: another one cannot be asked for")
 		return
 	}

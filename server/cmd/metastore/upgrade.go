@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-const upgradeLong = `Finish a rolling upgrade. While a cluster has members of two versions, it uses only
+const upgradeLongHelp = `Finish a rolling upgrade. While a cluster has members of two versions, it uses only
 the features that both support, and any member can be rolled back. Once all members
 are upgraded, "metastore upgrade finish" enables the new version's features. After
 that, members cannot be downgraded. A new cluster does not need "finish": it starts
@@ -22,15 +22,15 @@ In a member's container, the endpoint and certificates are taken from the member
 configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
 
 func newUpgradeCommand() *cobra.Command {
-	c := &connection{}
+	c := &connectionFlags{}
 	cmd := &cobra.Command{
-		Use: "upgrade", Short: "Finish a rolling upgrade to enable new features", Long: upgradeLong,
+		Use: "upgrade", Short: "Finish a rolling upgrade to enable new features", Long: upgradeLongHelp,
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	c.register(cmd.PersistentFlags())
+	c.registerFlags(cmd.PersistentFlags())
 	cmd.AddCommand(&cobra.Command{
 		Use: "status", Short: "Show the members' versions and the cluster's feature level", Args: cobra.NoArgs,
-		RunE: c.upgradeRPC(func(ctx context.Context, out io.Writer, u metastorepb.UpgradesClient) error {
+		RunE: c.newUpgradeRunFunc(func(ctx context.Context, out io.Writer, u metastorepb.UpgradesClient) error {
 			s, err := u.Status(ctx, &metastorepb.UpgradeStatusRequest{})
 			if err != nil {
 				return err
@@ -39,7 +39,7 @@ func newUpgradeCommand() *cobra.Command {
 		}),
 	}, &cobra.Command{
 		Use: "finish", Short: "Enable all features of this version (members cannot be downgraded afterwards)", Args: cobra.NoArgs,
-		RunE: c.upgradeRPC(func(ctx context.Context, out io.Writer, u metastorepb.UpgradesClient) error {
+		RunE: c.newUpgradeRunFunc(func(ctx context.Context, out io.Writer, u metastorepb.UpgradesClient) error {
 			r, err := u.Finish(ctx, &metastorepb.UpgradeFinishRequest{})
 			if err != nil {
 				return err
@@ -51,7 +51,7 @@ func newUpgradeCommand() *cobra.Command {
 	return cmd
 }
 
-func (c *connection) upgradeRPC(do func(context.Context, io.Writer, metastorepb.UpgradesClient) error) func(*cobra.Command, []string) error {
+func (c *connectionFlags) newUpgradeRunFunc(do func(context.Context, io.Writer, metastorepb.UpgradesClient) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
 		return c.withClient(cmd, func(ctx context.Context, client *clientv3.Client) error {
 			return do(ctx, cmd.OutOrStdout(), metastorepb.NewUpgradesClient(client.ActiveConnection()))

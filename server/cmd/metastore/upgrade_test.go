@@ -24,7 +24,7 @@ func TestUpgradeStatusWithMissingFounder(t *testing.T) {
 
 // For an in-place restore, the operator limits the feature level through an environment variable.
 func TestBackupRestoreLimitsFeatureLevel(t *testing.T) {
-	for value, want := range map[string]state.Level{"": state.NewestLevel, "1": state.FirstLevel} {
+	for value, want := range map[string]state.FeatureLevel{"": state.MaxSupportedFeatureLevel, "1": state.FeatureLevelInitial} {
 		t.Setenv("METASTORE_MAX_FEATURE_LEVEL", value)
 		dir := filepath.Join(t.TempDir(), "data")
 		mustBackup(t, "restore", "etcd-v3.6.16.db.gz", "--etcd-snapshot", "--from=testdata", "--data-dir", dir)
@@ -32,7 +32,7 @@ func TestBackupRestoreLimitsFeatureLevel(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := d.Marker().InitialLevel; got != want {
+		if got := d.Metadata().InitialLevel; got != want {
 			t.Errorf("with the limit %q, the cluster starts at feature level %d, want %d", value, got, want)
 		}
 		if err := d.Close(); err != nil {

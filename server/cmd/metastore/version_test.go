@@ -10,7 +10,7 @@ import (
 func TestVersionEndsWithRocksDBVersion(t *testing.T) {
 	t.Parallel()
 	want := `\nRocksDB Version: none\n$`
-	if rocksdb.Built {
+	if rocksdb.IsCompiledIn {
 		want = `\nRocksDB Version: \d+\.\d+\.\d+\n$`
 	}
 	if out, errs, code := command(t, "version"); code != 0 || !regexp.MustCompile(want).MatchString(out) {

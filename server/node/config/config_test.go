@@ -11,13 +11,13 @@ import (
 
 func TestNativeBytes(t *testing.T) {
 	c := Default()
-	c.RocksDB = rocksdb.DefaultOptions()
+	c.RocksDBOptions = rocksdb.DefaultOptions()
 	c.StorageEngine = EngineRocksDB
-	if got := c.NativeBytes(); got != 176<<20 {
+	if got := c.RocksDBMemoryBytes(); got != 176<<20 {
 		t.Errorf("RocksDB takes %d, want 176 MiB", got)
 	}
 	c.StorageEngine = EngineMemory
-	if got := c.NativeBytes(); got != 0 {
+	if got := c.RocksDBMemoryBytes(); got != 0 {
 		t.Errorf("the memory engine takes %d outside the heap", got)
 	}
 }
@@ -27,8 +27,8 @@ func TestMinLeaseSeconds(t *testing.T) {
 		heartbeat, election uint
 		seconds             int64
 	}{{100, 1000, 2}, {10, 100, 1}, {100, 500, 1}, {100, 700, 1}, {300, 1000, 2}, {500, 5000, 8}, {1, 50000, 75}} {
-		c := Config{HeartbeatMillis: want.heartbeat, ElectionMillis: want.election}
-		if got := c.MinLeaseSeconds(); got != want.seconds {
+		c := Config{HeartbeatIntervalMillis: want.heartbeat, ElectionTimeoutMillis: want.election}
+		if got := c.MinLeaseTTLSeconds(); got != want.seconds {
 			t.Errorf("election in %d ms, heartbeat of %d ms: got %d s, want %d s", want.election, want.heartbeat, got, want.seconds)
 		}
 	}
@@ -54,20 +54,20 @@ func TestKeyspaceDomains(t *testing.T) {
 }
 
 func TestCompactionOfKeyspaces(t *testing.T) {
-	off, hour := Compaction{}, Compaction{Period: time.Hour}
+	off, hour := CompactionPolicy{}, CompactionPolicy{RetentionPeriod: time.Hour}
 	for _, tc := range []struct {
-		members Compaction
+		members CompactionPolicy
 		seconds int64
-		want    Compaction
+		want    CompactionPolicy
 	}{
-		{off, 0, Compaction{Period: DefaultKeyspaceRetention}}, {hour, 0, hour}, {hour, 60, Compaction{Period: time.Minute}},
-		{hour, -1, off}, {off, -1, off}, {Compaction{Revisions: 9}, 0, Compaction{Revisions: 9}},
+		{off, 0, CompactionPolicy{RetentionPeriod: DefaultHistoryRetention}}, {hour, 0, hour}, {hour, 60, CompactionPolicy{RetentionPeriod: time.Minute}},
+		{hour, -1, off}, {off, -1, off}, {CompactionPolicy{RetainedRevisions: 9}, 0, CompactionPolicy{RetainedRevisions: 9}},
 	} {
 		if got := tc.members.ForKeyspace(tc.seconds); got != tc.want {
 			t.Errorf("members %+v, keyspace %d: %+v, want %+v", tc.members, tc.seconds, got, tc.want)
 		}
 	}
-	if c := off.ForKeyspace(math.MaxInt64); c.Period <= 0 {
-		t.Errorf("a very long history is kept for %s", c.Period)
+	if c := off.ForKeyspace(math.MaxInt64); c.RetentionPeriod <= 0 {
+		t.Errorf("a very long history is kept for %s", c.RetentionPeriod)
 	}
 }

@@ -19,31 +19,31 @@ const (
 	// CompactHashCheck makes the leader compare the members' compaction hashes.
 	CompactHashCheck featuregate.Feature = "CompactHashCheck"
 	// These gates have no effect: a new leader always resets each lease to its full TTL.
-	leaseCheckpoint        featuregate.Feature = "LeaseCheckpoint"
-	leaseCheckpointPersist featuregate.Feature = "LeaseCheckpointPersist"
+	leaseCheckpointGate        featuregate.Feature = "LeaseCheckpoint"
+	leaseCheckpointPersistGate featuregate.Feature = "LeaseCheckpointPersist"
 	// This gate has no effect: a transaction always reads its own writes without copying them.
-	txnSharedBuffer featuregate.Feature = "TxnModeWriteWithSharedBuffer"
+	txnSharedBufferGate featuregate.Feature = "TxnModeWriteWithSharedBuffer"
 	// This gate has no effect: lease keep-alives never wait for the Raft log.
-	fastLeaseKeepAlive featuregate.Feature = "FastLeaseKeepAlive"
+	fastLeaseKeepAliveGate featuregate.Feature = "FastLeaseKeepAlive"
 	// This gate has no effect: leases that expire together need only one Raft entry.
-	priorityRequest featuregate.Feature = "PriorityRequest"
+	priorityRequestGate featuregate.Feature = "PriorityRequest"
 )
 
-// newFeatures returns etcd's feature gates with etcd's defaults.
-func newFeatures() featuregate.MutableFeatureGate {
+// newFeatureGates returns etcd's feature gates with etcd's defaults.
+func newFeatureGates() featuregate.MutableFeatureGate {
 	alpha := featuregate.FeatureSpec{Default: false, PreRelease: featuregate.Alpha}
 	beta := featuregate.FeatureSpec{Default: true, PreRelease: featuregate.Beta}
 	g := featuregate.New("metastore", nil)
 	err := g.Add(map[featuregate.Feature]featuregate.FeatureSpec{
-		StopGRPCServiceOnDefrag: alpha,
-		SetMemberLocalAddr:      alpha,
-		InitialCorruptCheck:     alpha,
-		CompactHashCheck:        alpha,
-		leaseCheckpoint:         alpha,
-		leaseCheckpointPersist:  alpha,
-		txnSharedBuffer:         beta,
-		fastLeaseKeepAlive:      beta,
-		priorityRequest:         alpha,
+		StopGRPCServiceOnDefrag:    alpha,
+		SetMemberLocalAddr:         alpha,
+		InitialCorruptCheck:        alpha,
+		CompactHashCheck:           alpha,
+		leaseCheckpointGate:        alpha,
+		leaseCheckpointPersistGate: alpha,
+		txnSharedBufferGate:        beta,
+		fastLeaseKeepAliveGate:     beta,
+		priorityRequestGate:        alpha,
 	})
 	if err != nil {
 		panic(err) // a gate is listed twice
@@ -51,16 +51,16 @@ func newFeatures() featuregate.MutableFeatureGate {
 	return g
 }
 
-func (c *Config) validateFeatures() error {
-	if c.Features.Enabled(leaseCheckpointPersist) && !c.Features.Enabled(leaseCheckpoint) {
+func (c *Config) validateFeatureGates() error {
+	if c.FeatureGates.Enabled(leaseCheckpointPersistGate) && !c.FeatureGates.Enabled(leaseCheckpointGate) {
 		return errors.New("--feature-gates=LeaseCheckpointPersist=true is not valid: it requires LeaseCheckpoint=true, too")
 	}
 	return nil
 }
 
-// LocalAddress returns the source address for connections to peers, or nil to let the OS choose.
-func (c *Config) LocalAddress() net.IP {
-	if !c.Features.Enabled(SetMemberLocalAddr) {
+// PeerSourceAddress returns the source address for connections to peers, or nil to let the OS choose.
+func (c *Config) PeerSourceAddress() net.IP {
+	if !c.FeatureGates.Enabled(SetMemberLocalAddr) {
 		return nil
 	}
 	for _, u := range c.AdvertisePeerURLs {

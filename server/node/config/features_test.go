@@ -18,13 +18,13 @@ func TestLocalAddress(t *testing.T) {
 		if c.AdvertisePeerURLs, err = ParseURLs("initial-advertise-peer-urls", urls); err != nil {
 			t.Fatal(err)
 		}
-		if got := c.LocalAddress(); got != nil {
+		if got := c.PeerSourceAddress(); got != nil {
 			t.Errorf("without the gate, %s gives %s", urls, got)
 		}
-		if err := c.Features.Set("SetMemberLocalAddr=true"); err != nil {
+		if err := c.FeatureGates.Set("SetMemberLocalAddr=true"); err != nil {
 			t.Fatal(err)
 		}
-		if got := c.LocalAddress().String(); got != want {
+		if got := c.PeerSourceAddress().String(); got != want {
 			t.Errorf("%s gives %s, want %s", urls, got, want)
 		}
 	}

@@ -15,14 +15,14 @@ import (
 // InitialMembers parses --initial-cluster and returns each member's sorted peer URLs by name. It resolves
 // host names if this member's URLs in the list do not literally match the advertised ones.
 func (c *Config) InitialMembers(ctx context.Context) (map[string][]string, error) {
-	members, err := c.initialMembers()
+	members, err := c.parseInitialCluster()
 	if err != nil {
 		return nil, err
 	}
 	return members, c.checkAdvertisedURLs(ctx, members[c.Name])
 }
 
-func (c *Config) initialMembers() (map[string][]string, error) {
+func (c *Config) parseInitialCluster() (map[string][]string, error) {
 	list := c.InitialCluster
 	if list == "" {
 		var parts []string
@@ -38,14 +38,14 @@ func (c *Config) initialMembers() (map[string][]string, error) {
 		}
 		name, u, ok := strings.Cut(part, "=")
 		if !ok || name == "" {
-			return nil, invalidFlag("initial-cluster", part, "a comma-separated list of name=URL pairs")
+			return nil, invalidFlagError("initial-cluster", part, "a comma-separated list of name=URL pairs")
 		}
 		urls, err := ParseURLs("initial-cluster", u)
 		if err != nil {
 			return nil, err
 		}
 		if len(urls) != 1 {
-			return nil, invalidFlag("initial-cluster", part, "a comma-separated list of name=URL pairs")
+			return nil, invalidFlagError("initial-cluster", part, "a comma-separated list of name=URL pairs")
 		}
 		if err := checkURL("initial-cluster", urls[0], false); err != nil {
 			return nil, err
@@ -55,14 +55,14 @@ func (c *Config) initialMembers() (map[string][]string, error) {
 	for name := range members {
 		slices.Sort(members[name])
 	}
-	return members, c.checkSelfListed(members)
+	return members, c.checkSelfInInitialCluster(members)
 }
 
-// checkSelfListed verifies that the list contains this member, with as many URLs as it advertises.
-func (c *Config) checkSelfListed(members map[string][]string) error {
+// checkSelfInInitialCluster verifies that the list contains this member, with as many URLs as it advertises.
+func (c *Config) checkSelfInInitialCluster(members map[string][]string) error {
 	listedURLs, ok := members[c.Name]
 	if !ok {
-		return invalidFlag("initial-cluster", c.InitialCluster, fmt.Sprintf("a list that contains this member's name, %q", c.Name))
+		return invalidFlagError("initial-cluster", c.InitialCluster, fmt.Sprintf("a list that contains this member's name, %q", c.Name))
 	}
 	if len(listedURLs) != len(c.AdvertisePeerURLs) {
 		return c.peerURLMismatchError(listedURLs)
@@ -75,8 +75,8 @@ func (c *Config) peerURLMismatchError(listedURLs []string) error {
 		c.Name, strings.Join(listedURLs, ","), strings.Join(URLStrings(c.AdvertisePeerURLs), ","))
 }
 
-// resolveTimeout limits the DNS lookups of checkAdvertisedURLs.
-const resolveTimeout = 30 * time.Second
+// dnsResolveTimeout limits the DNS lookups of checkAdvertisedURLs.
+const dnsResolveTimeout = 30 * time.Second
 
 // checkAdvertisedURLs verifies that this member's URLs in the list equal the advertised ones or resolve to
 // the same addresses.
@@ -86,7 +86,7 @@ func (c *Config) checkAdvertisedURLs(ctx context.Context, listedURLs []string) e
 	if slices.Equal(listedURLs, advertised) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, dnsResolveTimeout)
 	defer cancel()
 	if same, err := netutil.URLStringsEqual(ctx, zap.NewNop(), listedURLs, advertised); !same || err != nil {
 		return errors.Join(c.peerURLMismatchError(listedURLs), err)

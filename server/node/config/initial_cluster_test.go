@@ -19,7 +19,7 @@ func FuzzInitialCluster(f *testing.F) {
 		if c.Validate() != nil {
 			return
 		}
-		members, err := c.initialMembers()
+		members, err := c.parseInitialCluster()
 		if err != nil {
 			return
 		}

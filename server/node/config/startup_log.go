@@ -20,21 +20,21 @@ func (c *Config) LogStartup(version, etcdVersion string) {
 		"max-cpu-set", runtime.GOMAXPROCS(0), "max-cpu-available", runtime.NumCPU(),
 		"name", c.Name, "data-dir", c.DataDir, "storage-engine", c.StorageEngine,
 		"force-new-cluster", c.ForceNewCluster,
-		"force-new-cluster-once", c.ForceNewClusterOnce,
-		"heartbeat-interval", (time.Duration(c.HeartbeatMillis) * time.Millisecond).String(),
-		"election-timeout", (time.Duration(c.ElectionMillis) * time.Millisecond).String(),
-		"initial-election-tick-advance", c.ElectionTickAdvance,
-		"snapshot-count", c.SnapshotCount, "snapshot-catchup-entries", c.SnapshotCatchUp,
+		"force-new-cluster-once", c.ForceNewClusterToken,
+		"heartbeat-interval", (time.Duration(c.HeartbeatIntervalMillis) * time.Millisecond).String(),
+		"election-timeout", (time.Duration(c.ElectionTimeoutMillis) * time.Millisecond).String(),
+		"initial-election-tick-advance", c.InitialElectionTickAdvance,
+		"snapshot-count", c.SnapshotCount, "snapshot-catchup-entries", c.SnapshotCatchUpEntries,
 		"initial-advertise-peer-urls", URLStrings(c.AdvertisePeerURLs), "listen-peer-urls", URLStrings(c.ListenPeerURLs),
 		"advertise-client-urls", URLStrings(c.AdvertiseClientURLs), "listen-client-urls", URLStrings(c.ListenClientURLs),
 		"listen-client-http-urls", URLStrings(c.ListenClientHTTPURLs), "listen-metrics-urls", URLStrings(c.ListenMetricsURLs),
-		"cors", c.CORS, "host-whitelist", c.HostWhitelist,
+		"cors", c.CORSOrigins, "host-whitelist", c.HostWhitelist,
 		"initial-cluster", c.InitialCluster, "initial-cluster-state", c.InitialClusterState, "initial-cluster-token", c.InitialClusterToken,
 		"quota-backend-bytes", c.QuotaBackendBytes, "max-request-bytes", c.MaxRequestBytes, "max-concurrent-streams", c.MaxConcurrentStreams,
-		"pre-vote", c.PreVote, "feature-gates", c.Features.String(), "max-learners", c.MaxLearners, "raft-groups", c.RaftGroups,
-		"corrupt-check-time-interval", c.CorruptCheckTime.String(), "compact-check-time-interval", c.CompactHashCheckTime.String(),
+		"pre-vote", c.PreVote, "feature-gates", c.FeatureGates.String(), "max-learners", c.MaxLearners, "raft-groups", c.MinRaftGroups,
+		"corrupt-check-time-interval", c.CorruptCheckInterval.String(), "compact-check-time-interval", c.CompactHashCheckInterval.String(),
 		"auto-compaction-mode", c.AutoCompactionMode, "auto-compaction-retention", c.AutoCompactionRetention,
-		"discovery-token", d.Token, "discovery-endpoints", strings.Join(d.Spec.Endpoints, ","), "discovery-srv", d.SRV,
+		"discovery-token", d.Token, "discovery-endpoints", strings.Join(d.ClientConfig.Endpoints, ","), "discovery-srv", d.SRVDomain,
 		"v2-deprecation", "write-only")
 	if !c.ClientTLS.Empty() {
 		c.Logger.Info("starting with client TLS", "tls-info", c.ClientTLS.String(), "cipher-suites", c.CipherSuites)
@@ -45,9 +45,9 @@ func (c *Config) LogStartup(version, etcdVersion string) {
 	c.logWarnings()
 }
 
-// Settings returns, as JSON, the settings that depend on the container's limits: the Go heap limit in bytes
+// ResourceSettingsJSON returns, as JSON, the settings that depend on the container's limits: the Go heap limit in bytes
 // (0 for no limit) and the RocksDB options.
-func (c *Config) Settings() string {
+func (c *Config) ResourceSettingsJSON() string {
 	limit := debug.SetMemoryLimit(-1)
 	if limit == math.MaxInt64 {
 		limit = 0
@@ -57,7 +57,7 @@ func (c *Config) Settings() string {
 		RocksDB         *rocksdb.Options `json:"rocksdb,omitempty"`
 	}{GoMemLimitBytes: limit}
 	if c.StorageEngine == EngineRocksDB {
-		s.RocksDB = &c.RocksDB
+		s.RocksDB = &c.RocksDBOptions
 	}
 	text, err := json.Marshal(s)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// bracketedIPv4 matches an IPv4 address in brackets. Some scripts put brackets around every address.
-var bracketedIPv4 = regexp.MustCompile(`//\[([0-9.]+)\]`)
+// bracketedIPv4Pattern matches an IPv4 address in brackets. Some scripts put brackets around every address.
+var bracketedIPv4Pattern = regexp.MustCompile(`//\[([0-9.]+)\]`)
 
 // ParseURLs parses a comma-separated list of URLs and drops duplicates.
 func ParseURLs(flag, list string) ([]url.URL, error) {
@@ -18,9 +18,9 @@ func ParseURLs(flag, list string) ([]url.URL, error) {
 		if s = strings.TrimSpace(s); s == "" {
 			continue
 		}
-		u, err := url.Parse(bracketedIPv4.ReplaceAllString(s, "//$1"))
+		u, err := url.Parse(bracketedIPv4Pattern.ReplaceAllString(s, "//$1"))
 		if err != nil {
-			return nil, invalidFlag(flag, s, "a URL such as http://10.0.0.1:2379")
+			return nil, invalidFlagError(flag, s, "a URL such as http://10.0.0.1:2379")
 		}
 		if !slices.Contains(urls, *u) {
 			urls = append(urls, *u)
@@ -29,15 +29,15 @@ func ParseURLs(flag, list string) ([]url.URL, error) {
 	return urls, nil
 }
 
-// Address returns the address that a listener for u binds to: a host and port, or a socket path.
-func Address(u url.URL) string {
-	if isUnix(u) {
+// ListenAddress returns the address that a listener for u binds to: a host and port, or a socket path.
+func ListenAddress(u url.URL) string {
+	if isUnixSocketURL(u) {
 		return u.Host + u.Path
 	}
 	return u.Host
 }
 
-func isUnix(u url.URL) bool { return u.Scheme == "unix" || u.Scheme == "unixs" }
+func isUnixSocketURL(u url.URL) bool { return u.Scheme == "unix" || u.Scheme == "unixs" }
 
 // IsTLS reports whether u is served with TLS.
 func IsTLS(u url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs" }
@@ -56,25 +56,25 @@ func checkURL(flag string, u url.URL, listen bool) error {
 	switch u.Scheme {
 	case "http", "https":
 	case "unix", "unixs":
-		if Address(u) == "" {
-			return invalidFlag(flag, u.String(), "a socket path such as unix:///run/metastore.sock")
+		if ListenAddress(u) == "" {
+			return invalidFlagError(flag, u.String(), "a socket path such as unix:///run/metastore.sock")
 		}
 		return nil
 	default:
-		return invalidFlag(flag, u.String(), "a URL with the scheme http, https, unix or unixs")
+		return invalidFlagError(flag, u.String(), "a URL with the scheme http, https, unix or unixs")
 	}
 	host, port, err := net.SplitHostPort(u.Host)
 	if err != nil || port == "" {
-		return invalidFlag(flag, u.String(), "a URL with a host and a port")
+		return invalidFlagError(flag, u.String(), "a URL with a host and a port")
 	}
 	if u.Path != "" && u.Path != "/" {
-		return invalidFlag(flag, u.String(), "a URL without a path")
+		return invalidFlagError(flag, u.String(), "a URL without a path")
 	}
 	if listen && host != "localhost" && host != "" && net.ParseIP(host) == nil {
-		return invalidFlag(flag, u.String(), "a URL with an IP address, localhost or no host")
+		return invalidFlagError(flag, u.String(), "a URL with an IP address, localhost or no host")
 	}
 	if !listen && host == "" {
-		return invalidFlag(flag, u.String(), "a URL with a host at which this member can be reached")
+		return invalidFlagError(flag, u.String(), "a URL with a host at which this member can be reached")
 	}
 	return nil
 }

@@ -25,8 +25,8 @@ const (
 // Validate returns an error for the first invalid setting, naming the flag, its value and the allowed values.
 func (c *Config) Validate() error {
 	for _, check := range []func() error{
-		c.validateMember, c.validateURLs, c.validateBootstrap, c.validateTimes, c.validateLimits,
-		c.validateSecurity, c.validateFeatures, c.validateStorage,
+		c.validateMember, c.validateURLs, c.validateBootstrap, c.validateTimeouts, c.validateLimits,
+		c.validateSecurity, c.validateFeatureGates, c.validateStorage,
 	} {
 		if err := check(); err != nil {
 			return err
@@ -38,16 +38,16 @@ func (c *Config) Validate() error {
 func (c *Config) validateMember() error {
 	switch {
 	case c.Name == "":
-		return invalidFlag("name", c.Name, "a non-empty name")
-	case c.Metrics != "" && c.Metrics != "basic" && c.Metrics != "extensive":
-		return invalidFlag("metrics", c.Metrics, "basic or extensive")
+		return invalidFlagError("name", c.Name, "a non-empty name")
+	case c.MetricsLevel != "" && c.MetricsLevel != "basic" && c.MetricsLevel != "extensive":
+		return invalidFlagError("metrics", c.MetricsLevel, "basic or extensive")
 	}
 	for _, domain := range c.KeyspaceDomains() {
-		if !isDomain(domain) {
-			return invalidFlag("keyspace-domain", c.KeyspaceDomain, "a comma-separated list of domain names such as stores.example.org")
+		if !isValidDomainName(domain) {
+			return invalidFlagError("keyspace-domain", c.KeyspaceDomain, "a comma-separated list of domain names such as stores.example.org")
 		}
 	}
-	if _, err := auth.ParseScheme(c.AuthToken); err != nil {
+	if _, err := auth.ParseTokenScheme(c.AuthToken); err != nil {
 		return fmt.Errorf("--auth-token: %w", err)
 	}
 	return nil
@@ -66,8 +66,8 @@ func (c *Config) KeyspaceDomains() (domains []string) {
 	return domains
 }
 
-// isDomain reports whether s is a valid domain name, without a wildcard, port or scheme.
-func isDomain(s string) bool {
+// isValidDomainName reports whether s is a valid domain name, without a wildcard, port or scheme.
+func isValidDomainName(s string) bool {
 	for _, label := range strings.Split(s, ".") {
 		if label == "" || strings.Trim(strings.ToLower(label), "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
 			return false
@@ -78,11 +78,11 @@ func isDomain(s string) bool {
 
 func (c *Config) validateBootstrap() error {
 	if c.InitialClusterState != "new" && c.InitialClusterState != "existing" {
-		return invalidFlag("initial-cluster-state", c.InitialClusterState, "new or existing")
+		return invalidFlagError("initial-cluster-state", c.InitialClusterState, "new or existing")
 	}
 	d := &c.Discovery
 	methods := 0
-	for _, given := range []bool{c.InitialCluster != "", d.SRV != "", len(d.Spec.Endpoints) > 0} {
+	for _, given := range []bool{c.InitialCluster != "", d.SRVDomain != "", len(d.ClientConfig.Endpoints) > 0} {
 		if given {
 			methods++
 		}
@@ -90,41 +90,41 @@ func (c *Config) validateBootstrap() error {
 	switch {
 	case methods > 1:
 		return errors.New("only one of --initial-cluster, --discovery-endpoints and --discovery-srv is allowed")
-	case (d.Token != "") != (len(d.Spec.Endpoints) > 0):
+	case (d.Token != "") != (len(d.ClientConfig.Endpoints) > 0):
 		return errors.New("both --discovery-token and --discovery-endpoints must be set")
 	}
 	return nil
 }
 
-func (c *Config) validateTimes() error {
+func (c *Config) validateTimeouts() error {
 	switch {
-	case c.HeartbeatMillis == 0:
-		return invalidFlag("heartbeat-interval", c.HeartbeatMillis, "1 ms or more")
-	case c.ElectionMillis < 5*c.HeartbeatMillis:
-		return invalidFlag("election-timeout", c.ElectionMillis, fmt.Sprintf("at least five times the heartbeat interval, %d ms", 5*c.HeartbeatMillis))
-	case c.ElectionMillis > maxElectionMillis:
-		return invalidFlag("election-timeout", c.ElectionMillis, fmt.Sprintf("at most %d ms", maxElectionMillis))
-	case c.CompactHashCheckTime <= 0:
-		return invalidFlag("compact-hash-check-time", c.CompactHashCheckTime, "a positive duration")
-	case c.CorruptCheckTime < 0:
-		return invalidFlag("corrupt-check-time", c.CorruptCheckTime, "0 or more")
+	case c.HeartbeatIntervalMillis == 0:
+		return invalidFlagError("heartbeat-interval", c.HeartbeatIntervalMillis, "1 ms or more")
+	case c.ElectionTimeoutMillis < 5*c.HeartbeatIntervalMillis:
+		return invalidFlagError("election-timeout", c.ElectionTimeoutMillis, fmt.Sprintf("at least five times the heartbeat interval, %d ms", 5*c.HeartbeatIntervalMillis))
+	case c.ElectionTimeoutMillis > maxElectionMillis:
+		return invalidFlagError("election-timeout", c.ElectionTimeoutMillis, fmt.Sprintf("at most %d ms", maxElectionMillis))
+	case c.CompactHashCheckInterval <= 0:
+		return invalidFlagError("compact-hash-check-time", c.CompactHashCheckInterval, "a positive duration")
+	case c.CorruptCheckInterval < 0:
+		return invalidFlagError("corrupt-check-time", c.CorruptCheckInterval, "0 or more")
 	}
-	_, err := c.Compaction()
+	_, err := c.ParseCompactionPolicy()
 	return err
 }
 
 func (c *Config) validateLimits() error {
 	switch {
 	case c.SnapshotCount == 0:
-		return invalidFlag("snapshot-count", c.SnapshotCount, "1 or more")
+		return invalidFlagError("snapshot-count", c.SnapshotCount, "1 or more")
 	case c.MaxTxnOps == 0:
-		return invalidFlag("max-txn-ops", c.MaxTxnOps, "1 or more")
+		return invalidFlagError("max-txn-ops", c.MaxTxnOps, "1 or more")
 	case c.MaxRequestBytes == 0 || c.MaxRequestBytes > maxRequestBytes:
-		return invalidFlag("max-request-bytes", c.MaxRequestBytes, fmt.Sprintf("1 to %d", maxRequestBytes))
+		return invalidFlagError("max-request-bytes", c.MaxRequestBytes, fmt.Sprintf("1 to %d", maxRequestBytes))
 	case c.MaxLearners < 0:
-		return invalidFlag("max-learners", c.MaxLearners, "0 or more")
-	case c.RaftGroups < 1 || c.RaftGroups > state.MaxGroups:
-		return invalidFlag("raft-groups", c.RaftGroups, fmt.Sprintf("1 to %d", state.MaxGroups))
+		return invalidFlagError("max-learners", c.MaxLearners, "0 or more")
+	case c.MinRaftGroups < 1 || c.MinRaftGroups > state.MaxGroups:
+		return invalidFlagError("raft-groups", c.MinRaftGroups, fmt.Sprintf("1 to %d", state.MaxGroups))
 	}
 	return nil
 }
@@ -132,11 +132,11 @@ func (c *Config) validateLimits() error {
 func (c *Config) validateStorage() error {
 	switch {
 	case c.StorageEngine != EngineMemory && c.StorageEngine != EngineRocksDB:
-		return invalidFlag("storage-engine", c.StorageEngine, "rocksdb or memory")
-	case c.StorageEngine == EngineRocksDB && !rocksdb.Built:
+		return invalidFlagError("storage-engine", c.StorageEngine, "rocksdb or memory")
+	case c.StorageEngine == EngineRocksDB && !rocksdb.IsCompiledIn:
 		return errors.New("--storage-engine=rocksdb is not valid: this binary was built without RocksDB; use --storage-engine=memory; " + rocksdb.InstallHint)
 	case c.StorageEngine == EngineRocksDB:
-		return c.RocksDB.Validate()
+		return c.RocksDBOptions.Validate()
 	}
 	return nil
 }
@@ -144,22 +144,22 @@ func (c *Config) validateStorage() error {
 func (c *Config) validateSecurity() error {
 	minVersion, err := tlsutil.GetTLSVersion(c.TLSMinVersion)
 	if err != nil {
-		return invalidFlag("tls-min-version", c.TLSMinVersion, "TLS1.2 or TLS1.3")
+		return invalidFlagError("tls-min-version", c.TLSMinVersion, "TLS1.2 or TLS1.3")
 	}
 	maxVersion, err := tlsutil.GetTLSVersion(c.TLSMaxVersion)
 	if err != nil {
-		return invalidFlag("tls-max-version", c.TLSMaxVersion, "TLS1.2 or TLS1.3")
+		return invalidFlagError("tls-max-version", c.TLSMaxVersion, "TLS1.2 or TLS1.3")
 	}
 	if _, err := tlsutil.GetCipherSuites(c.CipherSuites); err != nil {
 		return fmt.Errorf("--cipher-suites=%s is not valid: %w; use Go's cipher suite names", strings.Join(c.CipherSuites, ","), err)
 	}
 	switch {
 	case maxVersion != 0 && minVersion > maxVersion:
-		return invalidFlag("tls-min-version", c.TLSMinVersion, "a version up to --tls-max-version="+c.TLSMaxVersion)
+		return invalidFlagError("tls-min-version", c.TLSMinVersion, "a version up to --tls-max-version="+c.TLSMaxVersion)
 	case minVersion == tls.VersionTLS13 && len(c.CipherSuites) > 0:
 		return errors.New("--cipher-suites cannot be combined with --tls-min-version=TLS1.3, whose cipher suites are not configurable")
-	case c.SelfSignedYears == 0 && (c.ClientAutoTLS || c.PeerAutoTLS):
-		return invalidFlag("self-signed-cert-validity", c.SelfSignedYears, "1 year or more")
+	case c.SelfSignedCertValidityYears == 0 && (c.ClientAutoTLS || c.PeerAutoTLS):
+		return invalidFlagError("self-signed-cert-validity", c.SelfSignedCertValidityYears, "1 year or more")
 	case len(c.PeerTLS.AllowedCNs) > 0 && len(c.PeerTLS.AllowedHostnames) > 0:
 		return errors.New("only one of --peer-cert-allowed-cn and --peer-cert-allowed-hostname is allowed")
 	}
@@ -203,7 +203,7 @@ func (c *Config) validateURLs() error {
 		{"initial-advertise-peer-urls", c.AdvertisePeerURLs, false, true},
 	} {
 		if len(l.urls) == 0 && l.need {
-			return invalidFlag(l.flag, "", "at least one URL")
+			return invalidFlagError(l.flag, "", "at least one URL")
 		}
 		for _, u := range l.urls {
 			if err := checkURL(l.flag, u, l.listen); err != nil {
@@ -212,14 +212,14 @@ func (c *Config) validateURLs() error {
 		}
 	}
 	for _, u := range c.ListenClientHTTPURLs {
-		if slices.ContainsFunc(c.ListenClientURLs, func(o url.URL) bool { return Address(o) == Address(u) }) {
-			return invalidFlag("listen-client-http-urls", u.String(), "an address that is not in --listen-client-urls")
+		if slices.ContainsFunc(c.ListenClientURLs, func(o url.URL) bool { return ListenAddress(o) == ListenAddress(u) }) {
+			return invalidFlagError("listen-client-http-urls", u.String(), "an address that is not in --listen-client-urls")
 		}
 	}
 	return nil
 }
 
-// invalidFlag returns an error that names a flag, its value and the expected values.
-func invalidFlag(flag string, value any, allowed string) error {
+// invalidFlagError returns an error that names a flag, its value and the expected values.
+func invalidFlagError(flag string, value any, allowed string) error {
 	return fmt.Errorf("--%s=%v is not valid: expected %s", flag, value, allowed)
 }

@@ -16,19 +16,19 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// unknownMember is the member ID of an alarm that applies to the whole cluster: the hashes differ and no
+// unknownMemberID is the member ID of an alarm that applies to the whole cluster: the hashes differ and no
 // majority agrees on one.
-const unknownMember = 0
+const unknownMemberID = 0
 
-// Check compares one keyspace across members. Its methods must not be called concurrently.
-type Check struct {
-	self   uint64
-	source hashSource
-	log    *slog.Logger
+// Checker compares one keyspace across members. Its methods must not be called concurrently.
+type Checker struct {
+	localMemberID uint64
+	hashSource    hashSource
+	log           *slog.Logger
 	// minPeerTimeout is the minimum time that peers get to compute a hash.
 	minPeerTimeout time.Duration
-	// verifiedRev is the latest compaction revision at which all members had the same hash.
-	verifiedRev int64
+	// lastVerifiedCompactRev is the latest compaction revision at which all members had the same hash.
+	lastVerifiedCompactRev int64
 }
 
 // hashSource provides the members' hashes of a keyspace. Its methods apply their own timeouts.
@@ -37,51 +37,51 @@ type hashSource interface {
 	// PeerHashes returns the hashes of all other members at a revision.
 	PeerHashes(ctx context.Context, rev int64) []driver.PeerHash
 	// CompactionHashes returns the hashes of this member's compactions, newest first.
-	CompactionHashes() []mvcc.Hash
+	CompactionHashes() []mvcc.KVHash
 	// ReadBarrier returns once this member has applied everything that was committed before the call.
 	ReadBarrier(ctx context.Context) error
-	// RaiseCorrupt raises the CORRUPT alarm for a member, unless it is already active.
-	RaiseCorrupt(ctx context.Context, member uint64) error
+	// RaiseCorruptAlarm raises the CORRUPT alarm for a member, unless it is already active.
+	RaiseCorruptAlarm(ctx context.Context, member uint64) error
 }
 
 const (
-	// A peer gets requestTimeoutFactor request timeouts to compute a hash, plus slowPeerFactor times the time
+	// A peer gets requestTimeoutFactor request timeouts to compute a hash, plus localHashTimeFactor times the time
 	// that this member took. The limit exists because a peer with a hung disk may never respond.
 	requestTimeoutFactor = 3
-	slowPeerFactor       = 5
+	localHashTimeFactor  = 5
 )
 
-// peerHashes asks the peers for their hash at a revision. localDuration is how long this member took to
+// fetchPeerHashes asks the peers for their hash at a revision. localDuration is how long this member took to
 // compute its own hash.
-func (c *Check) peerHashes(ctx context.Context, rev int64, localDuration time.Duration) []driver.PeerHash {
-	ctx, cancel := context.WithTimeout(ctx, c.minPeerTimeout+slowPeerFactor*localDuration)
+func (c *Checker) fetchPeerHashes(ctx context.Context, rev int64, localDuration time.Duration) []driver.PeerHash {
+	ctx, cancel := context.WithTimeout(ctx, c.minPeerTimeout+localHashTimeFactor*localDuration)
 	defer cancel()
-	return c.source.PeerHashes(ctx, rev)
+	return c.hashSource.PeerHashes(ctx, rev)
 }
 
-// Initial compares this member's data with its peers before it joins Raft: a member must not serve, vote or
+// RunInitialCheck compares this member's data with its peers before it joins Raft: a member must not serve, vote or
 // lead with data that differs from theirs. Peers that do not respond, or that have a different compact
 // revision, are ignored.
-func (c *Check) Initial(ctx context.Context) error {
+func (c *Checker) RunInitialCheck(ctx context.Context) error {
 	start := time.Now()
-	local, err := c.source.KeysHash(ctx, 0)
+	local, err := c.hashSource.KeysHash(ctx, 0)
 	if err != nil {
 		return err
 	}
-	peers := c.peerHashes(ctx, local.HashRevision, time.Since(start))
-	agree, differ := []uint64{c.self}, []driver.PeerHash(nil)
+	peers := c.fetchPeerHashes(ctx, local.HashRevision, time.Since(start))
+	agree, differ := []uint64{c.localMemberID}, []driver.PeerHash(nil)
 	for _, p := range peers {
 		switch {
 		case p.Err != nil:
-			c.log.Warn("initial corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.ID), "revision", local.HashRevision, "error", p.Err)
+			c.log.Warn("initial corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.MemberID), "revision", local.HashRevision, "error", p.Err)
 		case p.CompactRevision != local.CompactRevision:
-			c.log.Warn("initial corruption check: a peer has a different compact revision", "peer", fmt.Sprintf("%x", p.ID),
+			c.log.Warn("initial corruption check: a peer has a different compact revision", "peer", fmt.Sprintf("%x", p.MemberID),
 				"compact-revision", local.CompactRevision, "peer-compact-revision", p.CompactRevision)
 		case p.Hash == local.Hash:
-			agree = append(agree, p.ID)
+			agree = append(agree, p.MemberID)
 		default:
 			differ = append(differ, p)
-			c.log.Error("initial corruption check: this member's data differs from a peer's", "peer", fmt.Sprintf("%x", p.ID), "revision", local.HashRevision,
+			c.log.Error("initial corruption check: this member's data differs from a peer's", "peer", fmt.Sprintf("%x", p.MemberID), "revision", local.HashRevision,
 				"compact-revision", local.CompactRevision, "hash", formatHash(local.Hash), "peer-hash", formatHash(p.Hash))
 		}
 	}
@@ -97,83 +97,83 @@ func (c *Check) Initial(ctx context.Context) error {
 	return nil
 }
 
-func (c *Check) mismatchError(local driver.KeysHash, differ []driver.PeerHash, quorum int) error {
+func (c *Checker) mismatchError(local driver.KeysHash, differ []driver.PeerHash, quorum int) error {
 	same := 0
 	var ids []string
 	for _, p := range differ {
-		ids = append(ids, fmt.Sprintf("%x", p.ID))
+		ids = append(ids, fmt.Sprintf("%x", p.MemberID))
 		if p.Hash == differ[0].Hash {
 			same++
 		}
 	}
 	summary := fmt.Sprintf("the data of this member (%x) differs from that of members %v at revision %d (local hash %s, peer hash %s)",
-		c.self, ids, local.HashRevision, formatHash(local.Hash), formatHash(differ[0].Hash))
+		c.localMemberID, ids, local.HashRevision, formatHash(local.Hash), formatHash(differ[0].Hash))
 	if same >= quorum {
-		return exit.Errorf(exit.Corrupt, "%s; those members are a majority, so this member must not serve requests: replace it", summary)
+		return exit.Errorf(exit.DataCorrupt, "%s; those members are a majority, so this member must not serve requests: replace it", summary)
 	}
 	return fmt.Errorf("%s, and no majority agrees on a hash; start the other members first, or determine which data is correct "+
 		"and replace the other members", summary)
 }
 
-// Periodic runs on the leader. It compares hashes at the latest revision and raises the CORRUPT alarm for
+// RunPeriodicCheck runs on the leader. It compares hashes at the latest revision and raises the CORRUPT alarm for
 // members whose data differs.
-func (c *Check) Periodic(ctx context.Context) error {
+func (c *Checker) RunPeriodicCheck(ctx context.Context) error {
 	start := time.Now()
-	local, err := c.source.KeysHash(ctx, 0)
+	local, err := c.hashSource.KeysHash(ctx, 0)
 	if err != nil {
 		return err
 	}
-	peers := c.peerHashes(ctx, local.HashRevision, time.Since(start))
+	peers := c.fetchPeerHashes(ctx, local.HashRevision, time.Since(start))
 	// After the barrier, the leader has applied everything that the peers had applied when they responded.
-	if err := c.source.ReadBarrier(ctx); err != nil {
+	if err := c.hashSource.ReadBarrier(ctx); err != nil {
 		return err
 	}
-	recheck, err := c.source.KeysHash(ctx, 0)
+	recheck, err := c.hashSource.KeysHash(ctx, 0)
 	if err != nil {
 		return err
 	}
 	if recheck.HashRevision == local.HashRevision && recheck.CompactRevision == local.CompactRevision && recheck.Hash != local.Hash {
-		return c.raise(ctx, []uint64{c.self}, "hashing the same revision twice gave different results", local)
+		return c.raiseCorruptAlarms(ctx, []uint64{c.localMemberID}, "hashing the same revision twice gave different results", local)
 	}
-	hashes := map[uint64]uint32{c.self: local.Hash}
+	hashes := map[uint64]uint32{c.localMemberID: local.Hash}
 	var ahead []uint64
 	for _, p := range peers {
 		switch {
 		case p.Err != nil:
-			c.log.Warn("corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.ID), "revision", local.HashRevision, "error", p.Err)
+			c.log.Warn("corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.MemberID), "revision", local.HashRevision, "error", p.Err)
 		case p.Revision > recheck.Revision || p.CompactRevision > recheck.CompactRevision:
-			ahead = append(ahead, p.ID)
+			ahead = append(ahead, p.MemberID)
 		case p.CompactRevision == local.CompactRevision:
-			hashes[p.ID] = p.Hash
+			hashes[p.MemberID] = p.Hash
 		}
 	}
-	if err := c.raise(ctx, ahead, "the member's revision is ahead of the leader's", local); err != nil {
+	if err := c.raiseCorruptAlarms(ctx, ahead, "the member's revision is ahead of the leader's", local); err != nil {
 		return err
 	}
 	c.log.Debug("corruption check", "revision", local.HashRevision, "members-compared", len(hashes))
-	return c.raise(ctx, mismatchedMembers(len(peers)+1, hashes), "the member's data differs from the majority's", local)
+	return c.raiseCorruptAlarms(ctx, mismatchedMembers(len(peers)+1, hashes), "the member's data differs from the majority's", local)
 }
 
-// Compacted runs on the leader. It compares the hashes that the members computed during their recent
+// RunCompactHashCheck runs on the leader. It compares the hashes that the members computed during their recent
 // compactions, which cover rows that can no longer change.
-func (c *Check) Compacted(ctx context.Context) error {
-	for _, local := range c.source.CompactionHashes() {
-		if local.Rev <= c.verifiedRev {
+func (c *Checker) RunCompactHashCheck(ctx context.Context) error {
+	for _, local := range c.hashSource.CompactionHashes() {
+		if local.Rev <= c.lastVerifiedCompactRev {
 			return nil
 		}
-		peers := c.peerHashes(ctx, local.Rev, 0)
-		hashes := map[uint64]uint32{c.self: local.Sum}
+		peers := c.fetchPeerHashes(ctx, local.Rev, 0)
+		hashes := map[uint64]uint32{c.localMemberID: local.CRC32}
 		for _, p := range peers {
 			if p.Err == nil && p.CompactRevision == local.CompactRev {
-				hashes[p.ID] = p.Hash
+				hashes[p.MemberID] = p.Hash
 			}
 		}
 		if mismatched := mismatchedMembers(len(peers)+1, hashes); len(mismatched) > 0 {
-			return c.raise(ctx, mismatched, "the member's compacted data differs from the majority's",
-				driver.KeysHash{HashRevision: local.Rev, CompactRevision: local.CompactRev, Hash: local.Sum})
+			return c.raiseCorruptAlarms(ctx, mismatched, "the member's compacted data differs from the majority's",
+				driver.KeysHash{HashRevision: local.Rev, CompactRevision: local.CompactRev, Hash: local.CRC32})
 		}
 		if len(hashes) == len(peers)+1 {
-			c.verifiedRev = local.Rev
+			c.lastVerifiedCompactRev = local.Rev
 			c.log.Debug("compaction hash check", "revision", local.Rev, "members-compared", len(hashes))
 			return nil
 		}
@@ -183,7 +183,7 @@ func (c *Check) Compacted(ctx context.Context) error {
 }
 
 // mismatchedMembers returns the sorted IDs of the members whose hash differs from the majority's. If the
-// hashes differ and no majority of all members agrees, it returns unknownMember.
+// hashes differ and no majority of all members agrees, it returns unknownMemberID.
 func mismatchedMembers(members int, hashes map[uint64]uint32) (mismatched []uint64) {
 	count := map[uint32]int{}
 	for _, h := range hashes {
@@ -198,22 +198,22 @@ func mismatchedMembers(members int, hashes map[uint64]uint32) (mismatched []uint
 		}
 	}
 	if len(mismatched) == len(hashes) {
-		return []uint64{unknownMember}
+		return []uint64{unknownMemberID}
 	}
 	slices.Sort(mismatched)
 	return mismatched
 }
 
-// raise raises the CORRUPT alarm for each of the given members.
-func (c *Check) raise(ctx context.Context, members []uint64, reason string, local driver.KeysHash) error {
+// raiseCorruptAlarms raises the CORRUPT alarm for each of the given members.
+func (c *Checker) raiseCorruptAlarms(ctx context.Context, members []uint64, reason string, local driver.KeysHash) error {
 	var errs []error
 	for _, id := range members {
-		if id == unknownMember {
+		if id == unknownMemberID {
 			reason = "the members' data differs, and no majority agrees on a hash"
 		}
 		c.log.Error("corrupt data found", "member", fmt.Sprintf("%x", id), "reason", reason,
 			"revision", local.HashRevision, "compact-revision", local.CompactRevision, "leader-hash", formatHash(local.Hash))
-		errs = append(errs, c.source.RaiseCorrupt(ctx, id))
+		errs = append(errs, c.hashSource.RaiseCorruptAlarm(ctx, id))
 	}
 	return errors.Join(errs...)
 }

@@ -18,7 +18,7 @@ import (
 type fakeHashSource struct {
 	own    []driver.KeysHash // one per call; the last one repeats
 	peers  []driver.PeerHash
-	hashes []mvcc.Hash
+	hashes []mvcc.KVHash
 	asked  []int64
 	raised []uint64
 }
@@ -36,17 +36,17 @@ func (c *fakeHashSource) PeerHashes(_ context.Context, rev int64) []driver.PeerH
 	return c.peers
 }
 
-func (c *fakeHashSource) CompactionHashes() []mvcc.Hash { return c.hashes }
+func (c *fakeHashSource) CompactionHashes() []mvcc.KVHash { return c.hashes }
 
 func (c *fakeHashSource) ReadBarrier(context.Context) error { return nil }
 
-func (c *fakeHashSource) RaiseCorrupt(_ context.Context, member uint64) error {
+func (c *fakeHashSource) RaiseCorruptAlarm(_ context.Context, member uint64) error {
 	c.raised = append(c.raised, member)
 	return nil
 }
 
-func (c *fakeHashSource) check() *Check {
-	return &Check{self: 1, source: c, log: slog.New(slog.DiscardHandler), minPeerTimeout: time.Minute}
+func (c *fakeHashSource) check() *Checker {
+	return &Checker{localMemberID: 1, hashSource: c, log: slog.New(slog.DiscardHandler), minPeerTimeout: time.Minute}
 }
 
 // at is a hash of the rows up to revision 9, compacted to 3.
@@ -55,7 +55,7 @@ func at(hash uint32) driver.KeysHash {
 }
 
 func peerAt(id uint64, hash uint32) driver.PeerHash {
-	return driver.PeerHash{ID: id, KeysHash: at(hash)}
+	return driver.PeerHash{MemberID: id, KeysHash: at(hash)}
 }
 
 var errNoAnswer = errors.New("no answer")
@@ -70,12 +70,12 @@ func TestMismatchedMembers(t *testing.T) {
 		{3, map[uint64]uint32{1: 7}, nil},
 		{3, map[uint64]uint32{1: 7, 2: 7, 3: 8}, []uint64{3}},
 		{3, map[uint64]uint32{1: 8, 2: 7, 3: 7}, []uint64{1}},
-		{3, map[uint64]uint32{1: 7, 3: 8}, []uint64{unknownMember}},
-		{3, map[uint64]uint32{1: 7, 2: 8, 3: 9}, []uint64{unknownMember}},
-		{2, map[uint64]uint32{1: 7, 2: 8}, []uint64{unknownMember}},
+		{3, map[uint64]uint32{1: 7, 3: 8}, []uint64{unknownMemberID}},
+		{3, map[uint64]uint32{1: 7, 2: 8, 3: 9}, []uint64{unknownMemberID}},
+		{2, map[uint64]uint32{1: 7, 2: 8}, []uint64{unknownMemberID}},
 		{5, map[uint64]uint32{1: 8, 2: 7, 3: 7, 4: 9, 5: 7}, []uint64{1, 4}},
-		{5, map[uint64]uint32{1: 8, 2: 7, 3: 7, 4: 8}, []uint64{unknownMember}},
-		{4, map[uint64]uint32{1: 8, 2: 7, 3: 7, 4: 8}, []uint64{unknownMember}},
+		{5, map[uint64]uint32{1: 8, 2: 7, 3: 7, 4: 8}, []uint64{unknownMemberID}},
+		{4, map[uint64]uint32{1: 8, 2: 7, 3: 7, 4: 8}, []uint64{unknownMemberID}},
 	} {
 		if got := mismatchedMembers(c.members, c.hashes); !slices.Equal(got, c.want) {
 			t.Errorf("%v of %d members: %v, want %v", c.hashes, c.members, got, c.want)
@@ -94,8 +94,8 @@ func TestPeriodicCheck(t *testing.T) {
 		"all the same":                      {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), peerAt(3, 7)}, nil},
 		"a follower differs":                {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), peerAt(3, 8)}, []uint64{3}},
 		"the leader differs":                {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 8), peerAt(3, 8)}, []uint64{1}},
-		"nobody knows":                      {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 8), {ID: 3, Err: errNoAnswer}}, []uint64{unknownMember}},
-		"nobody answers":                    {[]driver.KeysHash{at(7)}, []driver.PeerHash{{ID: 2, Err: errNoAnswer}, {ID: 3, Err: errNoAnswer}}, nil},
+		"nobody knows":                      {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 8), {MemberID: 3, Err: errNoAnswer}}, []uint64{unknownMemberID}},
+		"nobody answers":                    {[]driver.KeysHash{at(7)}, []driver.PeerHash{{MemberID: 2, Err: errNoAnswer}, {MemberID: 3, Err: errNoAnswer}}, nil},
 		"compacted otherwise":               {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), behind}, nil},
 		"a follower is ahead":               {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), ahead}, []uint64{3}},
 		"a follower is compacted further":   {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), compactedAhead}, []uint64{3}},
@@ -103,7 +103,7 @@ func TestPeriodicCheck(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := &fakeHashSource{own: c.local, peers: c.peers}
-			if err := g.check().Periodic(t.Context()); err != nil {
+			if err := g.check().RunPeriodicCheck(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if !slices.Equal(g.raised, c.want) || !slices.Equal(g.asked, []int64{9}) {
@@ -117,14 +117,14 @@ func TestPeriodicCheck(t *testing.T) {
 // one is compared.
 func TestCompactionHashCheck(t *testing.T) {
 	g := &fakeHashSource{
-		hashes: []mvcc.Hash{{Rev: 9, CompactRev: 3, Sum: 7}, {Rev: 3, CompactRev: -1, Sum: 6}},
-		peers:  []driver.PeerHash{peerAt(2, 7), {ID: 3, Err: errNoAnswer}},
+		hashes: []mvcc.KVHash{{Rev: 9, CompactRev: 3, CRC32: 7}, {Rev: 3, CompactRev: -1, CRC32: 6}},
+		peers:  []driver.PeerHash{peerAt(2, 7), {MemberID: 3, Err: errNoAnswer}},
 	}
 	c := g.check()
 	check := func(asked []int64, raised []uint64) {
 		t.Helper()
 		g.asked = nil
-		if err := c.Compacted(t.Context()); err != nil {
+		if err := c.RunCompactHashCheck(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if !slices.Equal(g.asked, asked) || !slices.Equal(g.raised, raised) {
@@ -135,7 +135,7 @@ func TestCompactionHashCheck(t *testing.T) {
 	g.peers[1] = peerAt(3, 7)
 	check([]int64{9}, nil)
 	check(nil, nil)
-	g.hashes = append([]mvcc.Hash{{Rev: 12, CompactRev: 3, Sum: 5}}, g.hashes...)
+	g.hashes = append([]mvcc.KVHash{{Rev: 12, CompactRev: 3, CRC32: 5}}, g.hashes...)
 	check([]int64{12}, []uint64{1})
 }
 
@@ -150,10 +150,10 @@ func TestInitialCheck(t *testing.T) {
 	}{
 		"all the same":        {peers: []driver.PeerHash{peerAt(2, 7), peerAt(3, 7)}, passed: true},
 		"alone":               {},
-		"nobody answers":      {peers: []driver.PeerHash{{ID: 2, Err: errNoAnswer}, {ID: 3, Err: errNoAnswer}}},
+		"nobody answers":      {peers: []driver.PeerHash{{MemberID: 2, Err: errNoAnswer}, {MemberID: 3, Err: errNoAnswer}}},
 		"compacted otherwise": {peers: []driver.PeerHash{peerAt(2, 7), behind}, passed: true},
 		"another one differs": {peers: []driver.PeerHash{peerAt(2, 7), peerAt(3, 8)}, passed: true},
-		"this one differs":    {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 8)}, false, exit.Corrupt, "the data of this member (1) differs from that of members [2 3] at revision 9 (local hash 00000007, peer hash 00000008); those members are a majority"},
+		"this one differs":    {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 8)}, false, exit.DataCorrupt, "the data of this member (1) differs from that of members [2 3] at revision 9 (local hash 00000007, peer hash 00000008); those members are a majority"},
 		"one of two differs":  {[]driver.PeerHash{peerAt(2, 8)}, false, exit.Failure, "no majority agrees on a hash"},
 		"three hashes":        {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 9)}, false, exit.Failure, "no majority agrees on a hash"},
 	} {
@@ -162,7 +162,7 @@ func TestInitialCheck(t *testing.T) {
 			var log strings.Builder
 			check := g.check()
 			check.log = slog.New(slog.NewTextHandler(&log, nil))
-			err := check.Initial(t.Context())
+			err := check.RunInitialCheck(t.Context())
 			if passed := strings.Contains(log.String(), "check passed"); passed != c.passed {
 				t.Errorf("the log says that the check passed: %t, want %t", passed, c.passed)
 			}
@@ -186,18 +186,18 @@ func TestInitialCheck(t *testing.T) {
 
 // slowKeyspace is a keyspace whose hash a peer may not compute in time.
 type slowKeyspace struct {
-	View
+	KeyspaceView
 	late  bool
 	asked int
 }
 
-func (k *slowKeyspace) PeerHashes(_ context.Context, _ driver.Peers, _ int64, silent map[uint64]error) []driver.PeerHash {
+func (k *slowKeyspace) PeerHashes(_ context.Context, _ driver.PeerTransport, _ int64, silent map[uint64]error) []driver.PeerHash {
 	if err := silent[2]; err != nil {
-		return []driver.PeerHash{{ID: 2, Err: err}}
+		return []driver.PeerHash{{MemberID: 2, Err: err}}
 	}
 	k.asked++
 	if k.late {
-		return []driver.PeerHash{{ID: 2, Err: context.DeadlineExceeded}}
+		return []driver.PeerHash{{MemberID: 2, Err: context.DeadlineExceeded}}
 	}
 	return []driver.PeerHash{peerAt(2, 7)}
 }
@@ -207,7 +207,7 @@ func TestLatePeerIsAskedAgain(t *testing.T) {
 	silent := UnresponsivePeers{}
 	for i, c := range []struct{ late, asked bool }{{true, true}, {false, true}, {true, true}, {false, false}} {
 		k := &slowKeyspace{late: c.late}
-		viewHashSource{View: k, unresponsive: silent}.PeerHashes(t.Context(), 1)
+		keyspaceHashSource{KeyspaceView: k, unresponsivePeers: silent}.PeerHashes(t.Context(), 1)
 		if asked := k.asked > 0; asked != c.asked {
 			t.Errorf("keyspace %d: the peer is asked: %t, want %t", i, asked, c.asked)
 		}

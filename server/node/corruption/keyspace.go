@@ -15,12 +15,12 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// View is a member's view of one keyspace. Package driver implements it.
-type View interface {
+// KeyspaceView is a member's view of one keyspace. Package driver implements it.
+type KeyspaceView interface {
 	Keyspace() *state.Keyspace
-	Propose(ctx context.Context, c state.Command) (state.Result, uint64, error)
+	Propose(ctx context.Context, c state.Command) (state.CommandResult, uint64, error)
 	KeysHash(ctx context.Context, rev int64) (driver.KeysHash, error)
-	PeerHashes(ctx context.Context, p driver.Peers, rev int64, silent map[uint64]error) []driver.PeerHash
+	PeerHashes(ctx context.Context, p driver.PeerTransport, rev int64, silent map[uint64]error) []driver.PeerHash
 	ReadBarrier(ctx context.Context) error
 }
 
@@ -31,49 +31,51 @@ type UnresponsivePeers map[uint64]error
 
 // Options configures a Checker.
 type Options struct {
-	// Self is the ID of this member.
-	Self  uint64
-	View  View
-	Peers driver.Peers
-	// Unresponsive is shared by checks that run sequentially.
-	Unresponsive UnresponsivePeers
+	// LocalMemberID is the ID of this member.
+	LocalMemberID uint64
+	View          KeyspaceView
+	Peers         driver.PeerTransport
+	// UnresponsivePeers is shared by checks that run sequentially.
+	UnresponsivePeers UnresponsivePeers
 	// RequestTimeout is the timeout of an ordinary request. Peers get longer to compute a hash.
 	RequestTimeout time.Duration
 	Logger         *slog.Logger
 }
 
 // New returns a Checker for one keyspace.
-func New(o Options) *Check {
-	return &Check{self: o.Self, source: viewHashSource{o.View, o.Peers, o.Unresponsive}, log: o.Logger, minPeerTimeout: requestTimeoutFactor * o.RequestTimeout}
+func New(o Options) *Checker {
+	return &Checker{localMemberID: o.LocalMemberID, hashSource: keyspaceHashSource{o.View, o.Peers, o.UnresponsivePeers}, log: o.Logger, minPeerTimeout: requestTimeoutFactor * o.RequestTimeout}
 }
 
 // keyspaceHashSource adapts a KeyspaceView to hashSource.
-type viewHashSource struct {
-	View
-	peers        driver.Peers
-	unresponsive UnresponsivePeers
+type keyspaceHashSource struct {
+	KeyspaceView
+	peers             driver.PeerTransport
+	unresponsivePeers UnresponsivePeers
 }
 
-func (v viewHashSource) PeerHashes(ctx context.Context, rev int64) []driver.PeerHash {
-	hashes := v.View.PeerHashes(ctx, v.peers, rev, v.unresponsive)
+func (v keyspaceHashSource) PeerHashes(ctx context.Context, rev int64) []driver.PeerHash {
+	hashes := v.KeyspaceView.PeerHashes(ctx, v.peers, rev, v.unresponsivePeers)
 	for _, h := range hashes {
-		if v.unresponsive == nil {
+		if v.unresponsivePeers == nil {
 			continue
 		}
 		late := errors.Is(h.Err, context.DeadlineExceeded)
-		if _, again := v.unresponsive[h.ID]; h.Unresponsive || late && again {
-			v.unresponsive[h.ID] = h.Err
+		if _, again := v.unresponsivePeers[h.MemberID]; h.Unresponsive || late && again {
+			v.unresponsivePeers[h.MemberID] = h.Err
 		} else if late {
-			v.unresponsive[h.ID] = nil
+			v.unresponsivePeers[h.MemberID] = nil
 		}
 	}
 	return hashes
 }
 
-func (v viewHashSource) CompactionHashes() []mvcc.Hash { return v.Keyspace().KV().CompactionHashes() }
+func (v keyspaceHashSource) CompactionHashes() []mvcc.KVHash {
+	return v.Keyspace().KV().CompactionHashes()
+}
 
-// RaiseCorrupt raises the alarm in this keyspace only. Other keyspaces keep serving.
-func (v viewHashSource) RaiseCorrupt(ctx context.Context, member uint64) error {
+// RaiseCorruptAlarm raises the alarm in this keyspace only. Other keyspaces keep serving.
+func (v keyspaceHashSource) RaiseCorruptAlarm(ctx context.Context, member uint64) error {
 	for _, a := range v.Keyspace().Alarms() {
 		if a.Alarm == pb.AlarmType_CORRUPT && a.MemberID == member {
 			return nil

@@ -30,28 +30,28 @@ import (
 //
 // The directory may also contain unrelated files.
 const (
-	lockFile   = "LOCK"
-	markerFile = "MARKER"
+	lockFileName   = "LOCK"
+	markerFileName = "MARKER"
 	// tempMarkerFileName is the temporary file used to replace the MARKER file atomically.
-	newMarkerFile = markerFile + ".new"
-	logDir        = "log"
-	engineDir     = "engine"
-	tmpDir        = "tmp"
+	tempMarkerFileName = markerFileName + ".new"
+	walDirName         = "log"
+	engineDirName      = "engine"
+	tmpDirName         = "tmp"
 )
 
-// FixturesDir holds the certificates that auto TLS generates, before anything else is written.
-const FixturesDir = "fixtures"
+// AutoTLSDirName holds the certificates that auto TLS generates, before anything else is written.
+const AutoTLSDirName = "fixtures"
 
 // Dir is a locked data directory.
 type Dir struct {
-	fs   disk.FS
-	path string
-	lock io.Closer
+	fs       disk.FS
+	path     string
+	fileLock io.Closer
 
 	// mu guards metadata, which may change while the member runs.
 	mu sync.Mutex
-	// marker is nil if no member has used the directory yet.
-	marker *Marker
+	// metadata is nil if no member has used the directory yet.
+	metadata *MemberMetadata
 }
 
 // Open creates the data directory if necessary, locks it and reads its MARKER file. It writes nothing to an
@@ -64,43 +64,43 @@ func Open(f disk.FS, dir string) (*Dir, error) {
 	if err := f.MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("create the data directory: %w", err)
 	}
-	lock, err := f.Lock(path.Join(dir, lockFile))
+	lock, err := f.Lock(path.Join(dir, lockFileName))
 	if errors.Is(err, disk.ErrLocked) {
-		return nil, exit.Errorf(exit.Locked, "the data directory %s is in use by another process", dir)
+		return nil, exit.Errorf(exit.DataDirLocked, "the data directory %s is in use by another process", dir)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("lock the data directory: %w", err)
 	}
-	d := &Dir{fs: f, path: dir, lock: lock}
-	if err := d.readMarker(); err != nil {
+	d := &Dir{fs: f, path: dir, fileLock: lock}
+	if err := d.readMetadata(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	if err := d.checkMemberDir(); err != nil {
+	if err := d.checkEtcdMemberDir(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return d, nil
 }
 
 // Close releases the directory's lock.
-func (d *Dir) Close() error { return d.lock.Close() }
+func (d *Dir) Close() error { return d.fileLock.Close() }
 
 // FS returns the file system that holds the directory.
 func (d *Dir) FS() disk.FS { return d.fs }
 
-// LogPath returns the WAL directory.
-func (d *Dir) LogPath() string { return path.Join(d.path, logDir) }
+// WALPath returns the WAL directory.
+func (d *Dir) WALPath() string { return path.Join(d.path, walDirName) }
 
 // EnginePath returns the directory of a group's engines.
-func (d *Dir) EnginePath(id state.GroupID) string { return path.Join(d.path, EngineDir(id)) }
+func (d *Dir) EnginePath(id state.GroupID) string { return path.Join(d.path, GroupEngineDirName(id)) }
 
 // TmpPath returns the directory for temporary files, which do not outlive the process.
-func (d *Dir) TmpPath() string { return path.Join(d.path, tmpDir) }
+func (d *Dir) TmpPath() string { return path.Join(d.path, tmpDirName) }
 
 // Sync fsyncs the directory, which makes new subdirectories durable.
 func (d *Dir) Sync() error { return d.fs.SyncDir(d.path) }
 
-// Clear removes the files left by an interrupted first start or restore.
-func (d *Dir) Clear() error {
+// RemovePartialData removes the files left by an interrupted first start or restore.
+func (d *Dir) RemovePartialData() error {
 	names, err := d.fs.List(d.path)
 	if err != nil {
 		return fmt.Errorf("clear the data directory: %w", err)
@@ -113,24 +113,24 @@ func (d *Dir) Clear() error {
 			return fmt.Errorf("clear the data directory: %w", err)
 		}
 	}
-	if err := d.removePlaceholder(); err != nil {
+	if err := d.removeEtcdDBPlaceholder(); err != nil {
 		return fmt.Errorf("clear the data directory: %w", err)
 	}
 	return d.fs.SyncDir(d.path)
 }
 
-// tmpFile matches the names that a member gives its temporary files.
-var tmpFile = regexp.MustCompile(`^(snapshot|import)-\d+\.db$`)
+// tmpFileNamePattern matches the names that a member gives its temporary files.
+var tmpFileNamePattern = regexp.MustCompile(`^(snapshot|import)-\d+\.db$`)
 
-// ClearTmp removes the temporary files of an earlier run. It keeps all other files, because users sometimes
+// RemoveTempFiles removes the temporary files of an earlier run. It keeps all other files, because users sometimes
 // store files in, or restore into, a directory named tmp.
-func (d *Dir) ClearTmp() error {
+func (d *Dir) RemoveTempFiles() error {
 	names, err := d.fs.List(d.TmpPath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, n := range names {
-		if tmpFile.MatchString(n) {
+		if tmpFileNamePattern.MatchString(n) {
 			err = errors.Join(err, d.fs.Remove(path.Join(d.TmpPath(), n)))
 		}
 	}
@@ -140,10 +140,10 @@ func (d *Dir) ClearTmp() error {
 	return nil
 }
 
-// EngineDir returns the name of the subdirectory that holds a group's engines.
-func EngineDir(id state.GroupID) string {
+// GroupEngineDirName returns the name of the subdirectory that holds a group's engines.
+func GroupEngineDirName(id state.GroupID) string {
 	if id == state.FirstGroup {
-		return engineDir
+		return engineDirName
 	}
-	return engineDir + "-" + strconv.FormatUint(uint64(id), 10)
+	return engineDirName + "-" + strconv.FormatUint(uint64(id), 10)
 }

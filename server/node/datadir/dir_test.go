@@ -20,7 +20,7 @@ func TestClearRemovesAllEngines(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := d.Clear(); err != nil {
+	if err := d.RemovePartialData(); err != nil {
 		t.Fatal(err)
 	}
 	if left, err := d.fs.List("data"); err != nil || !slices.Equal(left, []string{"engine-old", "fixtures", "lost+found"}) {
@@ -44,7 +44,7 @@ func TestDataDirHoldsOtherFiles(t *testing.T) {
 	} {
 		f := memdisk.New(1)
 		dir, name := path.Split("data/" + c.file)
-		if err := errors.Join(f.MkdirAll(path.Clean(dir)), disk.WriteFile(f, path.Clean(dir), name, []byte("x"))); err != nil {
+		if err := errors.Join(f.MkdirAll(path.Clean(dir)), disk.WriteFileAtomic(f, path.Clean(dir), name, []byte("x"))); err != nil {
 			t.Fatal(err)
 		}
 		d, err := Open(f, "data")
@@ -65,11 +65,11 @@ func TestCleanupKeepsFilesOfUsers(t *testing.T) {
 	files := map[string]bool{"tmp/import-12.db": false, "tmp/snapshot.db": true, "tmp/restored/MARKER": true, "member/snap/db": true}
 	for file := range files {
 		dir := path.Join("data", path.Dir(file))
-		if err := errors.Join(d.fs.MkdirAll(dir), disk.WriteFile(d.fs, dir, path.Base(file), []byte("x"))); err != nil {
+		if err := errors.Join(d.fs.MkdirAll(dir), disk.WriteFileAtomic(d.fs, dir, path.Base(file), []byte("x"))); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := errors.Join(d.ClearTmp(), d.AbortRestore()); err != nil {
+	if err := errors.Join(d.RemoveTempFiles(), d.AbortRestore()); err != nil {
 		t.Fatal(err)
 	}
 	for file, kept := range files {
@@ -92,8 +92,8 @@ func (f beforeLock) Lock(name string) (io.Closer, error) {
 
 func TestRestoreDoesNotOverwriteConcurrentOne(t *testing.T) {
 	other := &Dir{fs: memdisk.New(1), path: "data"}
-	_, err := OpenEmpty(beforeLock{other.fs, func() {
-		if err := other.WriteMarker(Marker{Format: 1, Ready: true}); err != nil {
+	_, err := OpenForRestore(beforeLock{other.fs, func() {
+		if err := other.WriteMetadata(MemberMetadata{FeatureLevel: 1, IsInitialized: true}); err != nil {
 			t.Fatal(err)
 		}
 	}}, "data")

@@ -14,56 +14,56 @@ import (
 )
 
 // isDataEntry reports whether a directory entry with this name holds member data.
-func isDataEntry(name string) bool { return name == logDir || isEngineDir(name) }
+func isDataEntry(name string) bool { return name == walDirName || isEngineDir(name) }
 
 // isEngineDir reports whether name is the directory of a group's engines.
 func isEngineDir(name string) bool {
-	id, hasGroupID := strings.CutPrefix(name, engineDir+"-")
+	id, hasGroupID := strings.CutPrefix(name, engineDirName+"-")
 	if !hasGroupID {
-		return name == engineDir
+		return name == engineDirName
 	}
 	_, err := strconv.ParseUint(id, 10, 32)
 	return err == nil
 }
 
-// impliesInUse reports whether an entry with this name shows that its directory is in use, by a member or for
+// entryImpliesDirInUse reports whether an entry with this name shows that its directory is in use, by a member or for
 // anything else.
-func impliesInUse(name string) bool {
-	return name != lockFile && name != newMarkerFile && !isIgnoredFile(name)
+func entryImpliesDirInUse(name string) bool {
+	return name != lockFileName && name != tempMarkerFileName && !isIgnoredFile(name)
 }
 
 // rejectUnrecognizedData rejects a directory that contains data but no MARKER file.
-func (d *Dir) checkUnused() error {
+func (d *Dir) rejectUnrecognizedData() error {
 	names, err := d.fs.List(d.path)
 	if err != nil {
 		return fmt.Errorf("list the data directory: %w", err)
 	}
 	for _, n := range names {
-		if isDataEntry(n) || n == memberDir || n == tmpDir {
+		if isDataEntry(n) || n == etcdMemberDir || n == tmpDirName {
 			return exit.Errorf(exit.WrongDataDir, "the data directory %s contains %q but no MetaStore marker; set --data-dir to an empty "+
 				"directory or to the correct one", d.path, n)
 		}
 		below := path.Join(d.path, n)
-		if inside, err := d.fs.List(below); err == nil && (slices.Contains(inside, markerFile) || rejectEtcdDir(d.fs, below) != nil) {
+		if inside, err := d.fs.List(below); err == nil && (slices.Contains(inside, markerFileName) || rejectEtcdDir(d.fs, below) != nil) {
 			return exit.Errorf(exit.WrongDataDir, "the data directory %s is empty, but its subdirectory %q is a data directory; set --data-dir to the correct one", d.path, n)
 		}
 	}
 	return nil
 }
 
-// RequireMember returns an error unless a member has used this directory.
-func (d *Dir) RequireMember() error {
-	if d.HasMarker() {
+// RequireUsedByMember returns an error unless a member has used this directory.
+func (d *Dir) RequireUsedByMember() error {
+	if d.HasMetadata() {
 		return nil
 	}
-	if names, err := d.fs.List(d.path); err == nil && slices.ContainsFunc(names, impliesInUse) {
-		return exit.Errorf(exit.WrongDataDir, "%s is not a MetaStore data directory: the file %s is missing", d.path, markerFile)
+	if names, err := d.fs.List(d.path); err == nil && slices.ContainsFunc(names, entryImpliesDirInUse) {
+		return exit.Errorf(exit.WrongDataDir, "%s is not a MetaStore data directory: the file %s is missing", d.path, markerFileName)
 	}
 	return exit.Errorf(exit.DataLost, "the data directory %s is empty; there is nothing to check", d.path)
 }
 
-// OpenEmpty opens a directory as the target of a restore; see RequireEmpty.
-func OpenEmpty(f disk.FS, dir string) (*Dir, error) {
+// OpenForRestore opens a directory as the target of a restore; see RequireEmpty.
+func OpenForRestore(f disk.FS, dir string) (*Dir, error) {
 	if err := RequireEmpty(f, dir); err != nil { // before Open writes a lock file
 		return nil, err
 	}
@@ -88,10 +88,10 @@ func RequireEmpty(f disk.FS, dir string) error {
 		return fmt.Errorf("list the data directory: %w", err)
 	}
 	d := &Dir{fs: f, path: dir}
-	if err := d.readMarker(); err == nil && d.marker != nil && d.marker.Restoring {
+	if err := d.readMetadata(); err == nil && d.metadata != nil && d.metadata.RestoreInProgress {
 		return nil
 	}
-	if i := slices.IndexFunc(names, impliesInUse); i >= 0 {
+	if i := slices.IndexFunc(names, entryImpliesDirInUse); i >= 0 {
 		return exit.Errorf(exit.WrongDataDir, "the data directory %s is not empty: it contains %q; restore the snapshot into a new directory", dir, names[i])
 	}
 	return nil
@@ -100,10 +100,10 @@ func RequireEmpty(f disk.FS, dir string) error {
 // AbortRestore removes the files that a failed restore wrote. The caller must still hold the lock, and must
 // close the Dir afterwards.
 func (d *Dir) AbortRestore() error {
-	if err := d.Clear(); err != nil {
+	if err := d.RemovePartialData(); err != nil {
 		return err
 	}
-	for _, n := range []string{newMarkerFile, markerFile, lockFile} {
+	for _, n := range []string{tempMarkerFileName, markerFileName, lockFileName} {
 		if err := d.fs.Remove(path.Join(d.path, n)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("clear the data directory: %w", err)
 		}

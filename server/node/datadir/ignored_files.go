@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// ignoredFiles lists names that operating systems and tools may leave in any directory. They hold no data. A
+// ignoredFileNames lists names that operating systems and tools may leave in any directory. They hold no data. A
 // trailing asterisk matches any suffix.
-var ignoredFiles = []string{
+var ignoredFileNames = []string{
 	"lost+found", "aquota.user", "aquota.group", ".nfs*", ".fuse_hidden*", ".snapshot", ".snapshots", ".zfs", // file systems
 	".gitkeep", ".gitignore", ".gitattributes", ".keep", ".placeholder", ".empty", // version control
 	".DS_Store", "._*", ".localized", ".fseventsd", ".Spotlight-V100", ".Trashes", ".TemporaryItems", // macOS
@@ -17,7 +17,7 @@ var ignoredFiles = []string{
 
 // isIgnoredFile reports whether a directory that contains an entry with this name still counts as empty.
 func isIgnoredFile(name string) bool {
-	return slices.ContainsFunc(ignoredFiles, func(l string) bool {
+	return slices.ContainsFunc(ignoredFileNames, func(l string) bool {
 		if prefix, ok := strings.CutSuffix(l, "*"); ok {
 			return strings.HasPrefix(name, prefix)
 		}

@@ -22,14 +22,14 @@ func fuzzDataDir(t *testing.T, content []byte) *Dir {
 	if err := d.fs.MkdirAll(d.path); err != nil {
 		t.Fatal(err)
 	}
-	if err := disk.WriteFile(d.fs, d.path, markerFile, content); err != nil {
+	if err := disk.WriteFileAtomic(d.fs, d.path, markerFileName, content); err != nil {
 		t.Fatal(err)
 	}
 	return d
 }
 
 func withSum(text []byte) []byte {
-	return fmt.Appendf(nil, "%s\n%08x\n", text, crc32.Checksum(text, castagnoli))
+	return fmt.Appendf(nil, "%s\n%08x\n", text, crc32.Checksum(text, crc32cTable))
 }
 
 // FuzzMarker reads an arbitrary marker, with a valid checksum if sum is set. A rejected marker must give an
@@ -47,21 +47,21 @@ func FuzzMarker(f *testing.F) {
 			content = withSum(content)
 		}
 		d := fuzzDataDir(t, content)
-		if err := d.readMarker(); err != nil {
+		if err := d.readMetadata(); err != nil {
 			var coded *exit.Error
-			if !errors.As(err, &coded) || coded.Code != exit.Corrupt && coded.Code != exit.VersionTooOld {
+			if !errors.As(err, &coded) || coded.Code != exit.DataCorrupt && coded.Code != exit.VersionTooOld {
 				t.Fatalf("%q: %v", content, err)
 			}
 			return
 		}
-		want := *d.marker
-		if err := d.WriteMarker(want); err != nil {
+		want := *d.metadata
+		if err := d.WriteMetadata(want); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.readMarker(); err != nil || !reflect.DeepEqual(*d.marker, want) {
-			t.Fatalf("%+v was written and %+v read: %v", want, d.marker, err)
+		if err := d.readMetadata(); err != nil || !reflect.DeepEqual(*d.metadata, want) {
+			t.Fatalf("%+v was written and %+v read: %v", want, d.metadata, err)
 		}
-		_, _, _ = d.marker.IDs() // may fail, but not panic
+		_, _, _ = d.metadata.ParseClusterAndMemberID() // may fail, but not panic
 	})
 }
 
@@ -69,12 +69,12 @@ func FuzzMarker(f *testing.F) {
 // same marker.
 func FuzzMarkerDamage(f *testing.F) {
 	d := &Dir{fs: memdisk.New(1), path: "/data"}
-	want := Marker{Format: int(state.FirstLevel), Engine: config.EngineMemory, ClusterID: "c1", MemberID: "a1", Token: "t", Starts: 3, Ready: true}
-	err := errors.Join(d.fs.MkdirAll(d.path), d.WriteMarker(want))
+	want := MemberMetadata{FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: config.EngineMemory, ClusterID: "c1", MemberID: "a1", InitialClusterToken: "t", StartCount: 3, IsInitialized: true}
+	err := errors.Join(d.fs.MkdirAll(d.path), d.WriteMetadata(want))
 	if err != nil {
 		f.Fatal(err)
 	}
-	good, err := disk.ReadFile(d.fs, "/data/"+markerFile, maxMarkerBytes)
+	good, err := disk.ReadFile(d.fs, "/data/"+markerFileName, maxMarkerFileBytes)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -88,21 +88,21 @@ func FuzzMarkerDamage(f *testing.F) {
 			bad[at+i] ^= byte(xor >> (8 * i))
 		}
 		d := fuzzDataDir(t, bad)
-		if err := d.readMarker(); err == nil && *d.marker != want {
-			t.Fatalf("offset %d, bits %x: %+v was taken", offset, xor, d.marker)
+		if err := d.readMetadata(); err == nil && *d.metadata != want {
+			t.Fatalf("offset %d, bits %x: %+v was taken", offset, xor, d.metadata)
 		}
 	})
 }
 
 // A marker keeps its initial feature level. One of an earlier release has none.
 func TestMarkerInitialLevel(t *testing.T) {
-	for text, want := range map[string]state.Level{
+	for text, want := range map[string]state.FeatureLevel{
 		`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","starts":1,"initial_level":9,"ready":true}`: 9,
 		`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","starts":1,"ready":true}`:                   0,
 	} {
 		d := fuzzDataDir(t, withSum([]byte(text)))
-		if err := d.readMarker(); err != nil || d.Marker().InitialLevel != want {
-			t.Errorf("%s: initial level %d, %v", text, d.Marker().InitialLevel, err)
+		if err := d.readMetadata(); err != nil || d.Metadata().InitialLevel != want {
+			t.Errorf("%s: initial level %d, %v", text, d.Metadata().InitialLevel, err)
 		}
 	}
 }

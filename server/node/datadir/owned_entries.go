@@ -17,7 +17,7 @@ func ClassifyEntries(f disk.FS, dir string) (owned, foreign []string, err error)
 	}
 	d := &Dir{fs: f, path: dir}
 	for _, n := range names {
-		inside, all := d.ownedPaths(n)
+		inside, all := d.pathsCreatedByMember(n)
 		if owned = append(owned, inside...); !all {
 			foreign = append(foreign, n)
 		}
@@ -25,23 +25,23 @@ func ClassifyEntries(f disk.FS, dir string) (owned, foreign []string, err error)
 	return owned, foreign, nil
 }
 
-// ownedPaths returns the paths at or below name that a member created. all is true if there are no others.
-func (d *Dir) ownedPaths(name string) (paths []string, all bool) {
+// pathsCreatedByMember returns the paths at or below name that a member created. all is true if there are no others.
+func (d *Dir) pathsCreatedByMember(name string) (paths []string, all bool) {
 	switch name {
-	case lockFile, markerFile, newMarkerFile, snapDir + "/" + placeholderFile + ".new", FixturesDir + "/client", FixturesDir + "/peer":
+	case lockFileName, markerFileName, tempMarkerFileName, etcdSnapDir + "/" + placeholderFileName + ".new", AutoTLSDirName + "/client", AutoTLSDirName + "/peer":
 		all = true
-	case path.Join(snapDir, placeholderFile):
-		_, err := d.readPlaceholder()
+	case path.Join(etcdSnapDir, placeholderFileName):
+		_, err := d.readEtcdDBPlaceholder()
 		all = err == nil
-	case tmpDir, memberDir, snapDir, FixturesDir:
+	case tmpDirName, etcdMemberDir, etcdSnapDir, AutoTLSDirName:
 		children, err := d.fs.List(path.Join(d.path, name))
 		all = err == nil
 		for _, child := range children {
-			inside, ok := d.ownedPaths(path.Join(name, child))
+			inside, ok := d.pathsCreatedByMember(path.Join(name, child))
 			paths, all = append(paths, inside...), all && ok
 		}
 	default:
-		all = isDataEntry(name) || path.Dir(name) == tmpDir && tmpFile.MatchString(path.Base(name))
+		all = isDataEntry(name) || path.Dir(name) == tmpDirName && tmpFileNamePattern.MatchString(path.Base(name))
 	}
 	if all {
 		paths = append(paths, name)
@@ -54,9 +54,9 @@ func (d *Dir) ownedPaths(name string) (paths []string, all bool) {
 func IsEmptyOrDataDir(owned, foreign []string) bool {
 	has := func(name string) bool { return slices.Contains(owned, name) }
 	hasEngine := slices.ContainsFunc(owned, isEngineDir)
-	if has(markerFile) || has(logDir) && hasEngine {
+	if has(markerFileName) || has(walDirName) && hasEngine {
 		return true
 	}
 	// Many unrelated directories have a log/ subdirectory, so it alone does not identify a data directory.
-	return !slices.ContainsFunc(foreign, impliesInUse) && (!has(logDir) || has(lockFile))
+	return !slices.ContainsFunc(foreign, entryImpliesDirInUse) && (!has(walDirName) || has(lockFileName))
 }

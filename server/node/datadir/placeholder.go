@@ -27,24 +27,24 @@ import (
 //
 // Earlier releases write only the first line, and do not modify an existing file.
 const (
-	memberDir       = "member"
-	snapDir         = memberDir + "/snap"
-	placeholderFile = "db"
-	placeholderText = "This data dir is MetaStore's, not etcd's. The file tells scripts that a member has used it.\n"
+	etcdMemberDir       = "member"
+	etcdSnapDir         = etcdMemberDir + "/snap"
+	placeholderFileName = "db"
+	placeholderText     = "This data dir is MetaStore's, not etcd's. The file tells scripts that a member has used it.\n"
 
 	maxPlaceholderBytes = 16 << 10
 
 	// noPlaceholderID is the value of MemberMetadata.EtcdDBPlaceholderID if the data directory has no
 	// placeholder at member/snap/db.
-	noPlaceholder = "none"
+	noPlaceholderID = "none"
 )
 
-type placeholder struct {
+type etcdDBPlaceholder struct {
 	ID string `json:"id"`
 	// PreviousID is the former ID, which the MARKER file still holds until it is rewritten.
-	Previous  string `json:"previous,omitempty"`
-	ClusterID string `json:"cluster_id,omitempty"`
-	MemberID  string `json:"member_id,omitempty"`
+	PreviousID string `json:"previous,omitempty"`
+	ClusterID  string `json:"cluster_id,omitempty"`
+	MemberID   string `json:"member_id,omitempty"`
 	// DataDir is where the file was written. It is used only in messages.
 	DataDir string `json:"data_dir,omitempty"`
 }
@@ -54,16 +54,16 @@ var errNotPlaceholder = errors.New("the file is not MetaStore's placeholder")
 
 // matchesMetadata reports whether this is the placeholder that was last written for the data directory that m
 // describes.
-func (p *placeholder) belongsTo(m Marker) bool {
-	if m.Placeholder == "" { // an earlier release wrote the MARKER file, or the first start was interrupted
+func (p *etcdDBPlaceholder) matchesMetadata(m MemberMetadata) bool {
+	if m.EtcdDBPlaceholderID == "" { // an earlier release wrote the MARKER file, or the first start was interrupted
 		return p.ID == "" || p.ClusterID == m.ClusterID && p.MemberID == m.MemberID
 	}
-	return p.ID == m.Placeholder || p.Previous == m.Placeholder
+	return p.ID == m.EtcdDBPlaceholderID || p.PreviousID == m.EtcdDBPlaceholderID
 }
 
-// readPlaceholder returns nil if the file does not exist.
-func (d *Dir) readPlaceholder() (*placeholder, error) {
-	f, err := d.fs.Open(path.Join(d.path, snapDir, placeholderFile))
+// readEtcdDBPlaceholder returns nil if the file does not exist.
+func (d *Dir) readEtcdDBPlaceholder() (*etcdDBPlaceholder, error) {
+	f, err := d.fs.Open(path.Join(d.path, etcdSnapDir, placeholderFileName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -75,7 +75,7 @@ func (d *Dir) readPlaceholder() (*placeholder, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &placeholder{}
+	p := &etcdDBPlaceholder{}
 	if string(content) == placeholderText {
 		return p, nil
 	}
@@ -85,58 +85,58 @@ func (d *Dir) readPlaceholder() (*placeholder, error) {
 	return p, nil
 }
 
-// RenewPlaceholder gives the placeholder a new ID and records it in m, which the caller writes next.
+// RenewEtcdDBPlaceholder gives the placeholder a new ID and records it in m, which the caller writes next.
 // If there is no placeholder, it creates one only if create is set.
-func (d *Dir) RenewPlaceholder(m *Marker, create bool) error {
-	old, err := d.readPlaceholder()
-	if err == nil && old != nil && !old.belongsTo(*m) {
+func (d *Dir) RenewEtcdDBPlaceholder(m *MemberMetadata, create bool) error {
+	old, err := d.readEtcdDBPlaceholder()
+	if err == nil && old != nil && !old.matchesMetadata(*m) {
 		err = errors.New("the file was replaced while the member was starting")
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", path.Join(d.path, snapDir, placeholderFile), err)
+		return fmt.Errorf("%s: %w", path.Join(d.path, etcdSnapDir, placeholderFileName), err)
 	}
 	if old == nil && !create {
-		if m.Placeholder == "" {
-			m.Placeholder = noPlaceholder
+		if m.EtcdDBPlaceholderID == "" {
+			m.EtcdDBPlaceholderID = noPlaceholderID
 		}
 		return nil
 	}
-	p := placeholder{ID: rand.Text(), Previous: m.Placeholder, ClusterID: m.ClusterID, MemberID: m.MemberID}
+	p := etcdDBPlaceholder{ID: rand.Text(), PreviousID: m.EtcdDBPlaceholderID, ClusterID: m.ClusterID, MemberID: m.MemberID}
 	if p.DataDir, err = filepath.Abs(d.path); err != nil {
 		return err
 	}
-	if err := d.writePlaceholder(p); err != nil {
+	if err := d.writeEtcdDBPlaceholder(p); err != nil {
 		return fmt.Errorf("write the placeholder for etcd's database: %w", err)
 	}
-	m.Placeholder = p.ID
+	m.EtcdDBPlaceholderID = p.ID
 	return nil
 }
 
-func (d *Dir) writePlaceholder(p placeholder) error {
+func (d *Dir) writeEtcdDBPlaceholder(p etcdDBPlaceholder) error {
 	line, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
-	dir := path.Join(d.path, snapDir)
+	dir := path.Join(d.path, etcdSnapDir)
 	if err := d.fs.MkdirAll(dir); err != nil {
 		return err
 	}
-	if err := disk.WriteFile(d.fs, dir, placeholderFile, fmt.Appendf(nil, "%s%s\n", placeholderText, line)); err != nil {
+	if err := disk.WriteFileAtomic(d.fs, dir, placeholderFileName, fmt.Appendf(nil, "%s%s\n", placeholderText, line)); err != nil {
 		return err
 	}
-	return errors.Join(d.fs.SyncDir(path.Join(d.path, memberDir)), d.Sync())
+	return errors.Join(d.fs.SyncDir(path.Join(d.path, etcdMemberDir)), d.Sync())
 }
 
-// removePlaceholder removes the placeholder, and its directories unless they hold other files.
-func (d *Dir) removePlaceholder() error {
-	p, err := d.readPlaceholder()
+// removeEtcdDBPlaceholder removes the placeholder, and its directories unless they hold other files.
+func (d *Dir) removeEtcdDBPlaceholder() error {
+	p, err := d.readEtcdDBPlaceholder()
 	if errors.Is(err, errNotPlaceholder) {
 		return nil
 	}
 	if err == nil && p != nil {
-		err = d.fs.Remove(path.Join(d.path, snapDir, placeholderFile))
+		err = d.fs.Remove(path.Join(d.path, etcdSnapDir, placeholderFileName))
 	}
-	for _, dir := range []string{snapDir, memberDir} {
+	for _, dir := range []string{etcdSnapDir, etcdMemberDir} {
 		dir = path.Join(d.path, dir)
 		if names, listErr := d.fs.List(dir); err == nil && listErr == nil && len(names) == 0 {
 			err = d.fs.RemoveAll(dir)

@@ -16,17 +16,17 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// discover fills in InitialCluster from DNS or from a discovery cluster, if either is configured.
-func discover(ctx context.Context, c *config.Config) error {
+// discoverInitialCluster fills in InitialCluster from DNS or from a discovery cluster, if either is configured.
+func discoverInitialCluster(ctx context.Context, c *config.Config) error {
 	var initialCluster string
 	var err error
 	switch {
 	case c.InitialCluster != "": // configured explicitly, or already discovered
 		return nil
-	case c.Discovery.SRV != "":
-		initialCluster, err = discoverSRV(c)
-	case len(c.Discovery.Spec.Endpoints) > 0 && c.InitialClusterState == "new":
-		initialCluster, err = discoverMembers(ctx, c)
+	case c.Discovery.SRVDomain != "":
+		initialCluster, err = discoverFromDNSSRV(c)
+	case len(c.Discovery.ClientConfig.Endpoints) > 0 && c.InitialClusterState == "new":
+		initialCluster, err = discoverFromRegistry(ctx, c)
 	default:
 		return nil
 	}
@@ -38,17 +38,17 @@ func discover(ctx context.Context, c *config.Config) error {
 	return nil
 }
 
-// discoverSRV looks up the SRV records of both TLS and plaintext members.
-func discoverSRV(c *config.Config) (string, error) {
+// discoverFromDNSSRV looks up the SRV records of both TLS and plaintext members.
+func discoverFromDNSSRV(c *config.Config) (string, error) {
 	d := &c.Discovery
 	suffix := ""
-	if d.SRVName != "" {
-		suffix = "-" + d.SRVName
+	if d.SRVServiceSuffix != "" {
+		suffix = "-" + d.SRVServiceSuffix
 	}
 	var members []string
 	var errs []error
 	for _, s := range []struct{ scheme, service string }{{"https", "etcd-server-ssl"}, {"http", "etcd-server"}} {
-		records, err := srv.GetCluster(s.scheme, s.service+suffix, c.Name, d.SRV, types.URLs(c.AdvertisePeerURLs))
+		records, err := srv.GetCluster(s.scheme, s.service+suffix, c.Name, d.SRVDomain, types.URLs(c.AdvertisePeerURLs))
 		if err != nil {
 			errs = append(errs, err)
 			continue
@@ -67,24 +67,24 @@ func discoverSRV(c *config.Config) (string, error) {
 	return list, nil
 }
 
-// discoverMembers registers this member in the discovery cluster and waits for the other members to register.
-func discoverMembers(ctx context.Context, c *config.Config) (string, error) {
+// discoverFromRegistry registers this member in the discovery cluster and waits for the other members to register.
+func discoverFromRegistry(ctx context.Context, c *config.Config) (string, error) {
 	self := types.URLsMap{c.Name: types.URLs(c.AdvertisePeerURLs)}
-	id := memberID(self[c.Name].StringSlice(), c.Token())
-	r, err := openRegistry(c.Discovery, strconv.FormatUint(id, 16), c.Logger)
+	id := computeMemberID(self[c.Name].StringSlice(), c.ClusterToken())
+	r, err := newRegistryClient(c.Discovery, strconv.FormatUint(id, 16), c.Logger)
 	if err != nil {
 		return "", fmt.Errorf("discovery: %w", err)
 	}
 	defer r.close()
-	list, err := r.join(ctx, self.String())
+	list, err := r.registerAndWaitForMembers(ctx, self.String())
 	if err != nil {
 		return "", fmt.Errorf("failed to join discovery cluster: %w", err)
 	}
-	return list, checkDistinct(list)
+	return list, checkDistinctPeerURLs(list)
 }
 
-// checkDistinct rejects a list in which two members have the same URL.
-func checkDistinct(list string) error {
+// checkDistinctPeerURLs rejects a list in which two members have the same URL.
+func checkDistinctPeerURLs(list string) error {
 	members, err := types.NewURLsMap(list)
 	if err != nil {
 		return fmt.Errorf("discovery: invalid peer URL: %w", err)

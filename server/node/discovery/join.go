@@ -28,24 +28,24 @@ func DataLostError(c *config.Config, member string) error {
 		"remove the member from the cluster and add it again", c.DataDir, member)
 }
 
-// join asks the other members for this member's ID. The member must already have been added to the cluster,
+// joinExistingCluster asks the other members for this member's ID. The member must already have been added to the cluster,
 // and is identified by its peer URLs.
-func join(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string) (Identity, error) {
+func joinExistingCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string) (MemberIdentity, error) {
 	if len(others) == 0 {
-		return Identity{}, exit.Errorf(exit.DataLost, "the data directory %s is empty, and --initial-cluster=%s names no other member "+
+		return MemberIdentity{}, exit.Errorf(exit.DataLost, "the data directory %s is empty, and --initial-cluster=%s names no other member "+
 			"to join (--initial-cluster-state=existing); restore the data, or list the other members", c.DataDir, c.InitialCluster)
 	}
-	var id Identity
-	err := pollCluster(ctx, c, dialer, others, func(info peer.ClusterInfo) (err error) {
-		id, err = findSelf(c, info)
+	var id MemberIdentity
+	err := pollClusterInfo(ctx, c, dialer, others, func(info peer.ClusterInfo) (err error) {
+		id, err = findOwnIdentity(c, info)
 		return err
 	})
 	return id, err
 }
 
-// pollCluster queries the other members until handle accepts a response. It stops early if handle returns an
+// pollClusterInfo queries the other members until handle accepts a response. It stops early if handle returns an
 // exit.Error.
-func pollCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string, handle func(peer.ClusterInfo) error) error {
+func pollClusterInfo(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string, handle func(peer.ClusterInfo) error) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	for {
@@ -53,7 +53,7 @@ func pollCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, othe
 		if err == nil {
 			err = handle(info)
 		}
-		if errors.Is(err, peer.ErrTooOld) {
+		if errors.Is(err, peer.ErrVersionTooOld) {
 			err = &exit.Error{Code: exit.VersionTooOld, Err: err}
 		}
 		var exitErr *exit.Error
@@ -71,8 +71,8 @@ func pollCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, othe
 
 // FetchPeerURLs returns the members' peer URLs by ID, for a data directory with the given metadata. A joining
 // member needs them to respond to the leader until it has received the state, which contains them.
-func FetchPeerURLs(ctx context.Context, c *config.Config, dialer peer.Dialer, marker datadir.Marker) (map[uint64][]string, error) {
-	_, others, err := initialPeers(ctx, c)
+func FetchPeerURLs(ctx context.Context, c *config.Config, dialer peer.Dialer, marker datadir.MemberMetadata) (map[uint64][]string, error) {
+	_, others, err := initialPeerURLs(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func FetchPeerURLs(ctx context.Context, c *config.Config, dialer peer.Dialer, ma
 			"that could send it; list the other members, or remove this member from the cluster and add it again", c.DataDir, c.InitialCluster)
 	}
 	urls := map[uint64][]string{}
-	err = pollCluster(ctx, c, dialer, others, func(info peer.ClusterInfo) error {
+	err = pollClusterInfo(ctx, c, dialer, others, func(info peer.ClusterInfo) error {
 		if info.ClusterID != marker.ClusterID {
 			return exit.Errorf(exit.WrongDataDir, "the data directory %s belongs to cluster %s, but the members in --initial-cluster belong to %s", c.DataDir, marker.ClusterID, info.ClusterID)
 		}
@@ -100,7 +100,7 @@ func FetchPeerURLs(ctx context.Context, c *config.Config, dialer peer.Dialer, ma
 	return urls, err
 }
 
-func findSelf(c *config.Config, info peer.ClusterInfo) (Identity, error) {
+func findOwnIdentity(c *config.Config, info peer.ClusterInfo) (MemberIdentity, error) {
 	own := config.URLStrings(c.AdvertisePeerURLs)
 	slices.Sort(own)
 	for _, m := range info.Members {
@@ -109,32 +109,32 @@ func findSelf(c *config.Config, info peer.ClusterInfo) (Identity, error) {
 		if !slices.Equal(urls, own) {
 			continue
 		}
-		if m.Name != "" || m.Started && !canRejoinEmpty(m, info.Members) {
-			return Identity{}, DataLostError(c, m.ID)
+		if m.Name != "" || m.HasStarted && !canRejoinWithoutData(m, info.Members) {
+			return MemberIdentity{}, DataLostError(c, m.ID)
 		}
 		cluster, err1 := strconv.ParseUint(info.ClusterID, 16, 64)
 		member, err2 := strconv.ParseUint(m.ID, 16, 64)
 		if err1 != nil || err2 != nil {
-			return Identity{}, fmt.Errorf("the cluster returned an invalid ID: cluster %q, member %q", info.ClusterID, m.ID)
+			return MemberIdentity{}, fmt.Errorf("the cluster returned an invalid ID: cluster %q, member %q", info.ClusterID, m.ID)
 		}
-		return Identity{
-			ClusterID: cluster, MemberID: member, SinceMillis: info.SinceMillis,
-			Level: info.Level, InitialLevel: min(info.InitialLevel, state.NewestLevel),
+		return MemberIdentity{
+			ClusterID: cluster, MemberID: member, ClusterStartUnixMillis: info.ClusterStartUnixMillis,
+			FeatureLevel: info.FeatureLevel, InitialLevel: min(info.InitialFeatureLevel, state.MaxSupportedFeatureLevel),
 		}, nil
 	}
-	return Identity{}, fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add", info.ClusterID, strings.Join(own, ","))
+	return MemberIdentity{}, fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add", info.ClusterID, strings.Join(own, ","))
 }
 
-// canRejoinEmpty reports whether a member that has participated in Raft, but has not published its name yet,
+// canRejoinWithoutData reports whether a member that has participated in Raft, but has not published its name yet,
 // may start again with an empty data directory. A learner has no vote to forget. With two voters, the other
 // voter has every committed entry, and could not remove this member anyway because that needs both votes. If
 // the leader knows that the member had entries, package replica stops the member; see ErrDataLost.
-func canRejoinEmpty(m peer.MemberInfo, members []peer.MemberInfo) bool {
+func canRejoinWithoutData(m peer.MemberInfo, members []peer.MemberInfo) bool {
 	voters := 0
 	for _, other := range members {
-		if !other.Learner {
+		if !other.IsLearner {
 			voters++
 		}
 	}
-	return m.Learner || voters <= 2
+	return m.IsLearner || voters <= 2
 }

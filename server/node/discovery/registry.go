@@ -21,9 +21,9 @@ import (
 
 // These discovery errors are permanent, so requests that return them are not retried. The texts match etcd's.
 var (
-	errSizeNotFound = errors.New("discovery: size key not found")
-	errBadSize      = errors.New("discovery: size key is bad")
-	errFullCluster  = errors.New("discovery: cluster is full")
+	errClusterSizeNotFound = errors.New("discovery: size key not found")
+	errInvalidClusterSize  = errors.New("discovery: size key is bad")
+	errFullCluster         = errors.New("discovery: cluster is full")
 )
 
 const (
@@ -34,21 +34,21 @@ const (
 	registryMaxBackoff     = 16 * time.Second
 )
 
-// registry is a client of the discovery cluster, in which the initial members of a new cluster find each
+// registryClient is a client of the discovery cluster, in which the initial members of a new cluster find each
 // other. It uses the same keys as etcd:
 //
 //	/_etcd/registry/TOKEN/_config/size      the expected number of members
 //	/_etcd/registry/TOKEN/members/ID        name=URL,name=URL of one member
-type registry struct {
-	client  *clientv3.Client
-	prefix  string
-	selfKey string // this member's key
-	timeout time.Duration
-	log     *slog.Logger
+type registryClient struct {
+	client         *clientv3.Client
+	keyPrefix      string
+	localMemberKey string // this member's key
+	requestTimeout time.Duration
+	log            *slog.Logger
 }
 
-func openRegistry(d config.Discovery, id string, l *slog.Logger) (*registry, error) {
-	cfg, err := clientv3.NewClientConfig(&d.Spec, zap.NewNop())
+func newRegistryClient(d config.DiscoveryConfig, id string, l *slog.Logger) (*registryClient, error) {
+	cfg, err := clientv3.NewClientConfig(&d.ClientConfig, zap.NewNop())
 	if err != nil {
 		return nil, err
 	}
@@ -57,68 +57,68 @@ func openRegistry(d config.Discovery, id string, l *slog.Logger) (*registry, err
 		return nil, err
 	}
 	prefix := path.Join(registryPrefix, d.Token)
-	return &registry{client: c, prefix: prefix, selfKey: path.Join(prefix, "members", id), timeout: d.Spec.RequestTimeout, log: l}, nil
+	return &registryClient{client: c, keyPrefix: prefix, localMemberKey: path.Join(prefix, "members", id), requestTimeout: d.ClientConfig.RequestTimeout, log: l}, nil
 }
 
-func (r *registry) close() {
+func (r *registryClient) close() {
 	if err := r.client.Close(); err != nil {
 		r.log.Debug("failed to close the connection to the discovery cluster", "error", err)
 	}
 }
 
-// join registers this member, waits until all members have registered, and returns the member list.
-func (r *registry) join(ctx context.Context, self string) (string, error) {
-	if _, err := r.read(ctx); err != nil { // fails before the Put if the cluster is full
+// registerAndWaitForMembers registers this member, waits until all members have registered, and returns the member list.
+func (r *registryClient) registerAndWaitForMembers(ctx context.Context, self string) (string, error) {
+	if _, err := r.readState(ctx); err != nil { // fails before the Put if the cluster is full
 		return "", err
 	}
-	err := r.retry(ctx, func(ctx context.Context) error {
-		_, err := r.client.Put(ctx, r.selfKey, self)
+	err := r.retryRequest(ctx, func(ctx context.Context) error {
+		_, err := r.client.Put(ctx, r.localMemberKey, self)
 		return err
 	})
 	if err != nil {
 		return "", err
 	}
-	view, err := r.read(ctx)
-	for err == nil && len(view.members) < view.size {
-		r.log.Info("waiting for peers from discovery service", "cluster-size", view.size, "found-peers", len(view.members))
-		if err = r.wait(ctx, view.rev); err == nil {
-			view, err = r.read(ctx)
+	view, err := r.readState(ctx)
+	for err == nil && len(view.registeredMembers) < view.expectedClusterSize {
+		r.log.Info("waiting for peers from discovery service", "cluster-size", view.expectedClusterSize, "found-peers", len(view.registeredMembers))
+		if err = r.waitForChange(ctx, view.rev); err == nil {
+			view, err = r.readState(ctx)
 		}
 	}
 	if err != nil {
 		return "", err
 	}
-	return strings.Join(view.members[:view.size], ","), nil
+	return strings.Join(view.registeredMembers[:view.expectedClusterSize], ","), nil
 }
 
 // registryState is the registry's content at one revision. Members are in registration order.
 type registryState struct {
-	members []string
-	size    int
-	rev     int64
+	registeredMembers   []string
+	expectedClusterSize int
+	rev                 int64
 }
 
-// read reads the registry. It fails if the cluster is already full without this member.
-func (r *registry) read(ctx context.Context) (view registryState, err error) {
-	err = r.retry(ctx, func(ctx context.Context) error {
-		if view.size, err = r.size(ctx); err != nil {
+// readState reads the registry. It fails if the cluster is already full without this member.
+func (r *registryClient) readState(ctx context.Context) (view registryState, err error) {
+	err = r.retryRequest(ctx, func(ctx context.Context) error {
+		if view.expectedClusterSize, err = r.expectedClusterSize(ctx); err != nil {
 			return err
 		}
-		resp, err := r.client.Get(ctx, path.Join(r.prefix, "members"), clientv3.WithPrefix())
+		resp, err := r.client.Get(ctx, path.Join(r.keyPrefix, "members"), clientv3.WithPrefix())
 		if err != nil {
 			return err
 		}
 		kvs := resp.Kvs
 		slices.SortFunc(kvs, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) })
-		view.members, view.rev = nil, resp.Header.Revision
+		view.registeredMembers, view.rev = nil, resp.Header.Revision
 		for i, kv := range kvs {
-			if i >= view.size {
+			if i >= view.expectedClusterSize {
 				break
 			}
-			view.members = append(view.members, strings.TrimSpace(string(kv.Value)))
+			view.registeredMembers = append(view.registeredMembers, strings.TrimSpace(string(kv.Value)))
 		}
-		own := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return string(kv.Key) == r.selfKey })
-		if own >= view.size || own < 0 && len(kvs) >= view.size {
+		own := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return string(kv.Key) == r.localMemberKey })
+		if own >= view.expectedClusterSize || own < 0 && len(kvs) >= view.expectedClusterSize {
 			return errFullCluster
 		}
 		return nil
@@ -126,26 +126,26 @@ func (r *registry) read(ctx context.Context) (view registryState, err error) {
 	return view, err
 }
 
-func (r *registry) size(ctx context.Context) (int, error) {
-	resp, err := r.client.Get(ctx, path.Join(r.prefix, "_config/size"))
+func (r *registryClient) expectedClusterSize(ctx context.Context) (int, error) {
+	resp, err := r.client.Get(ctx, path.Join(r.keyPrefix, "_config/size"))
 	if err != nil {
 		return 0, err
 	}
 	if len(resp.Kvs) == 0 {
-		return 0, errSizeNotFound
+		return 0, errClusterSizeNotFound
 	}
 	n, err := strconv.Atoi(string(resp.Kvs[0].Value))
 	if err != nil || n <= 0 {
-		return 0, errBadSize
+		return 0, errInvalidClusterSize
 	}
 	return n, nil
 }
 
-// wait returns when the registry has changed, or may have changed, after rev.
-func (r *registry) wait(ctx context.Context, rev int64) error {
+// waitForChange returns when the registry has changed, or may have changed, after rev.
+func (r *registryClient) waitForChange(ctx context.Context, rev int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for resp := range r.client.Watch(ctx, path.Join(r.prefix, "members"), clientv3.WithPrefix(), clientv3.WithRev(rev+1)) {
+	for resp := range r.client.Watch(ctx, path.Join(r.keyPrefix, "members"), clientv3.WithPrefix(), clientv3.WithRev(rev+1)) {
 		if resp.CompactRevision != 0 {
 			return nil
 		}
@@ -159,13 +159,13 @@ func (r *registry) wait(ctx context.Context, rev int64) error {
 	return ctx.Err()
 }
 
-// retry repeats a request until it succeeds or fails permanently.
-func (r *registry) retry(ctx context.Context, request func(context.Context) error) error {
+// retryRequest repeats a request until it succeeds or fails permanently.
+func (r *registryClient) retryRequest(ctx context.Context, request func(context.Context) error) error {
 	for wait := registryInitialBackoff; ; wait = min(2*wait, registryMaxBackoff) {
-		attempt, cancel := context.WithTimeout(ctx, r.timeout)
+		attempt, cancel := context.WithTimeout(ctx, r.requestTimeout)
 		err := request(attempt)
 		cancel()
-		if err == nil || errors.Is(err, errSizeNotFound) || errors.Is(err, errBadSize) || errors.Is(err, errFullCluster) {
+		if err == nil || errors.Is(err, errClusterSizeNotFound) || errors.Is(err, errInvalidClusterSize) || errors.Is(err, errFullCluster) {
 			return err
 		}
 		r.log.Warn("retry connecting to discovery service", "error", err, "backoff", wait.String())

@@ -16,13 +16,13 @@ import (
 // These exit codes tell scripts and administrators which action to take.
 const (
 	Failure       = 1 // any other error
-	Usage         = 2 // a flag or the config file is not valid
+	InvalidUsage  = 2 // a flag or the config file is not valid
 	DataLost      = 3 // the data directory is empty, but this member has started before
 	WrongDataDir  = 4 // the data directory does not belong to this member
 	VersionTooOld = 5 // the data directory was written by a newer version
-	Locked        = 6 // another process is using the data directory
-	Corrupt       = 7 // the stored data is corrupt
-	Removed       = 8 // this member was removed from the cluster
+	DataDirLocked = 6 // another process is using the data directory
+	DataCorrupt   = 7 // the stored data is corrupt
+	MemberRemoved = 8 // this member was removed from the cluster
 	DiskFull      = 9 // the data directory's volume is full
 )
 
@@ -48,12 +48,12 @@ func WithCode(err error) error {
 	case errors.As(err, &exitErr):
 		return err
 	case errors.Is(err, engine.ErrCorrupt), errors.Is(err, wal.ErrCorrupt), errors.Is(err, replica.ErrLogInconsistent):
-		return Errorf(Corrupt, "%w; this member cannot start from its data: replace it", err)
+		return Errorf(DataCorrupt, "%w; this member cannot start from its data: replace it", err)
 	case errors.Is(err, replica.ErrDataLost):
 		return Errorf(DataLost, "%w; remove the member from the cluster and add it again", err)
-	case errors.Is(err, state.ErrUnknownCommand), errors.Is(err, state.ErrNewerLevel):
+	case errors.Is(err, state.ErrUnknownCommand), errors.Is(err, state.ErrUnsupportedFeatureLevel):
 		return Errorf(VersionTooOld, "%w; run a newer version", err)
-	case disk.IsFull(err):
+	case disk.IsDiskFullError(err):
 		return &Error{Code: DiskFull, Err: err}
 	}
 	return err

@@ -23,33 +23,33 @@ const (
 // tlsAcceptor accepts TLS connections from one listener and passes each to the server for the protocol
 // negotiated through ALPN.
 type tlsAcceptor struct {
-	l                  net.Listener
-	config             *tls.Config
+	listener           net.Listener
+	tlsConfig          *tls.Config
 	log                *slog.Logger
 	onHandshakeFailure func(*tls.Conn, error)
 	// verifyConn, if not nil, may reject a connection after its handshake.
-	verifyConn func(context.Context, *tls.Conn) error
-	http2      *connQueue // nil where only HTTP/1 is served
-	http1      *connQueue // nil where only gRPC is served
-	ctx        context.Context
-	cancel     context.CancelFunc
-	handshakes sync.WaitGroup
-	closeOnce  sync.Once
+	verifyConn   func(context.Context, *tls.Conn) error
+	http2Conns   *connQueueListener // nil where only HTTP/1 is served
+	http1Conns   *connQueueListener // nil where only gRPC is served
+	ctx          context.Context
+	cancel       context.CancelFunc
+	handshakesWG sync.WaitGroup
+	closeOnce    sync.Once
 }
 
 func newTLSAcceptor(l net.Listener, c *tls.Config, log *slog.Logger, onHandshakeFailure func(*tls.Conn, error)) *tlsAcceptor {
-	a := &tlsAcceptor{l: l, log: log, onHandshakeFailure: onHandshakeFailure, config: c}
+	a := &tlsAcceptor{listener: l, log: log, onHandshakeFailure: onHandshakeFailure, tlsConfig: c}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	return a
 }
 
 // serve accepts connections until the listener is closed.
 func (a *tlsAcceptor) serve() error {
-	defer a.handshakes.Wait()
+	defer a.handshakesWG.Wait()
 	defer a.cancel()
 	var backoff time.Duration
 	for {
-		conn, err := a.l.Accept()
+		conn, err := a.listener.Accept()
 		var ne net.Error
 		//nolint:staticcheck // SA1019: nothing else tells whether accept may be tried again
 		if errors.As(err, &ne) && ne.Temporary() {
@@ -66,9 +66,9 @@ func (a *tlsAcceptor) serve() error {
 			return err
 		}
 		backoff = 0
-		a.handshakes.Add(1)
+		a.handshakesWG.Add(1)
 		go func() {
-			defer a.handshakes.Done()
+			defer a.handshakesWG.Done()
 			a.handshake(conn)
 		}()
 	}
@@ -77,7 +77,7 @@ func (a *tlsAcceptor) serve() error {
 func (a *tlsAcceptor) handshake(conn net.Conn) {
 	ctx, cancel := context.WithTimeout(a.ctx, handshakeTimeout)
 	defer cancel()
-	t := tls.Server(conn, a.config)
+	t := tls.Server(conn, a.tlsConfig)
 	err := t.HandshakeContext(ctx)
 	if err == nil && a.verifyConn != nil {
 		err = a.verifyConn(a.ctx, t)
@@ -89,54 +89,54 @@ func (a *tlsAcceptor) handshake(conn net.Conn) {
 		_ = t.Close() // err has already been reported
 		return
 	}
-	queue := a.http1
-	if queue == nil || a.http2 != nil && t.ConnectionState().NegotiatedProtocol == protoHTTP2 {
-		queue = a.http2
+	queue := a.http1Conns
+	if queue == nil || a.http2Conns != nil && t.ConnectionState().NegotiatedProtocol == protoHTTP2 {
+		queue = a.http2Conns
 	}
-	queue.put(t)
+	queue.enqueue(t)
 }
 
 // close closes the listener and cancels the handshakes in progress.
 func (a *tlsAcceptor) close() {
 	a.closeOnce.Do(func() {
 		a.cancel()
-		_ = a.l.Close() // may be closed already
+		_ = a.listener.Close() // may be closed already
 	})
 }
 
-// connQueue is a net.Listener for connections that were accepted elsewhere.
-type connQueue struct {
-	conns  chan net.Conn
-	closed chan struct{}
-	once   sync.Once
-	addr   net.Addr
+// connQueueListener is a net.Listener for connections that were accepted elsewhere.
+type connQueueListener struct {
+	connCh    chan net.Conn
+	closedCh  chan struct{}
+	closeOnce sync.Once
+	addr      net.Addr
 }
 
-func newConnQueue(addr net.Addr) *connQueue {
-	return &connQueue{conns: make(chan net.Conn), closed: make(chan struct{}), addr: addr}
+func newConnQueueListener(addr net.Addr) *connQueueListener {
+	return &connQueueListener{connCh: make(chan net.Conn), closedCh: make(chan struct{}), addr: addr}
 }
 
-// put passes a connection to Accept, or closes the connection if the queue is closed.
-func (q *connQueue) put(c net.Conn) {
+// enqueue passes a connection to Accept, or closes the connection if the queue is closed.
+func (q *connQueueListener) enqueue(c net.Conn) {
 	select {
-	case q.conns <- c:
-	case <-q.closed:
+	case q.connCh <- c:
+	case <-q.closedCh:
 		_ = c.Close()
 	}
 }
 
-func (q *connQueue) Accept() (net.Conn, error) {
+func (q *connQueueListener) Accept() (net.Conn, error) {
 	select {
-	case c := <-q.conns:
+	case c := <-q.connCh:
 		return c, nil
-	case <-q.closed:
+	case <-q.closedCh:
 		return nil, net.ErrClosed
 	}
 }
 
-func (q *connQueue) Close() error {
-	q.once.Do(func() { close(q.closed) })
+func (q *connQueueListener) Close() error {
+	q.closeOnce.Do(func() { close(q.closedCh) })
 	return nil
 }
 
-func (q *connQueue) Addr() net.Addr { return q.addr }
+func (q *connQueueListener) Addr() net.Addr { return q.addr }

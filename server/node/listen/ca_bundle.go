@@ -18,14 +18,14 @@ import (
 // certificate, the previous CAs stay in effect: a bad update must not disconnect members that trust each
 // other.
 type caBundle struct {
-	file string
-	log  *slog.Logger
-	// checkNames, if not nil, rejects certificates whose names are not allowed.
-	checkNames func(raw [][]byte, chains [][]*x509.Certificate) error
+	filePath string
+	log      *slog.Logger
+	// verifyAllowedNames, if not nil, rejects certificates whose names are not allowed.
+	verifyAllowedNames func(raw [][]byte, chains [][]*x509.Certificate) error
 
-	mu   sync.Mutex
-	pem  []byte
-	pool *x509.CertPool
+	mu        sync.Mutex
+	loadedPEM []byte
+	certPool  *x509.CertPool
 }
 
 // loadCABundle loads a CA bundle for the first time. It returns nil if file is empty.
@@ -33,46 +33,46 @@ func loadCABundle(file string, log *slog.Logger) (*caBundle, error) {
 	if file == "" {
 		return nil, nil
 	}
-	a := &caBundle{file: file, log: log}
+	a := &caBundle{filePath: file, log: log}
 	return a, a.reload()
 }
 
 func (a *caBundle) reload() error {
-	text, err := os.ReadFile(a.file)
+	text, err := os.ReadFile(a.filePath)
 	if err != nil {
 		return err
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.pool != nil && bytes.Equal(text, a.pem) {
+	if a.certPool != nil && bytes.Equal(text, a.loadedPEM) {
 		return nil
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
-		return fmt.Errorf("%s: %w", a.file, errors.New("no PEM certificate found"))
+		return fmt.Errorf("%s: %w", a.filePath, errors.New("no PEM certificate found"))
 	}
-	a.pem, a.pool = text, pool
+	a.loadedPEM, a.certPool = text, pool
 	return nil
 }
 
 // currentPool reloads the file and returns the current CAs.
 func (a *caBundle) currentPool() *x509.CertPool {
 	if err := a.reload(); err != nil {
-		a.log.Warn("failed to reload the CA bundle; keeping the previously loaded CAs", "file", a.file, "error", err)
+		a.log.Warn("failed to reload the CA bundle; keeping the previously loaded CAs", "file", a.filePath, "error", err)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.pool
+	return a.certPool
 }
 
 // contains reports whether the bundle currently contains the given CA certificate.
 func (a *caBundle) contains(ca *x509.Certificate) bool {
-	return a != nil && poolContains(a.currentPool(), ca)
+	return a != nil && certPoolContains(a.currentPool(), ca)
 }
 
-// verifyClient reports whether a client certificate chains to one of the current CAs. certs holds the leaf
+// isTrustedClientCert reports whether a client certificate chains to one of the current CAs. certs holds the leaf
 // certificate followed by its intermediates.
-func (a *caBundle) verifyClient(certs []*x509.Certificate) bool {
+func (a *caBundle) isTrustedClientCert(certs []*x509.Certificate) bool {
 	if a == nil || len(certs) == 0 {
 		return false
 	}
@@ -81,7 +81,7 @@ func (a *caBundle) verifyClient(certs []*x509.Certificate) bool {
 		o.Intermediates.AddCert(c)
 	}
 	chains, err := certs[0].Verify(o)
-	return err == nil && (a.checkNames == nil || a.checkNames(nil, chains) == nil)
+	return err == nil && (a.verifyAllowedNames == nil || a.verifyAllowedNames(nil, chains) == nil)
 }
 
 // mergeInto returns a copy of pool with the bundle's current CAs added. If the bundle is nil, it returns pool
@@ -94,19 +94,19 @@ func (a *caBundle) mergeInto(pool *x509.CertPool) *x509.CertPool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	all := pool.Clone()
-	all.AppendCertsFromPEM(a.pem)
+	all.AppendCertsFromPEM(a.loadedPEM)
 	return all
 }
 
-func poolContains(pool *x509.CertPool, c *x509.Certificate) bool {
+func certPoolContains(pool *x509.CertPool, c *x509.Certificate) bool {
 	with := pool.Clone()
 	with.AddCert(c)
 	return with.Equal(pool)
 }
 
-// serverTLS returns the configuration for accepting connections. The certificate and the CA bundle are
+// newServerTLSConfig returns the configuration for accepting connections. The certificate and the CA bundle are
 // reloaded on every handshake. adminCAs, if not nil, holds additional client CAs.
-func serverTLS(info *transport.TLSInfo, adminCAs *caBundle, protos []string, checkCRL func(tls.ConnectionState) error, log *slog.Logger) (*tls.Config, error) {
+func newServerTLSConfig(info *transport.TLSInfo, adminCAs *caBundle, protos []string, checkCRL func(tls.ConnectionState) error, log *slog.Logger) (*tls.Config, error) {
 	c, err := info.ServerConfig()
 	if err != nil {
 		return nil, err
@@ -121,7 +121,7 @@ func serverTLS(info *transport.TLSInfo, adminCAs *caBundle, protos []string, che
 	if c.ClientAuth == tls.NoClientCert {
 		// Only administrators need a certificate, and IsAdministrator verifies it. The handshake must not
 		// verify it, or it would reject clients that present a certificate from another CA.
-		adminCAs.checkNames = c.VerifyPeerCertificate
+		adminCAs.verifyAllowedNames = c.VerifyPeerCertificate
 		c.ClientAuth, c.VerifyPeerCertificate = tls.RequestClientCert, nil
 		c.SessionTicketsDisabled = true // a resumed session would reuse the original session's certificate
 	} else if trusted == nil {
@@ -140,8 +140,8 @@ func serverTLS(info *transport.TLSInfo, adminCAs *caBundle, protos []string, che
 	return c, nil
 }
 
-// clientTLS returns a function that builds the configuration for connecting to a peer.
-func clientTLS(info *transport.TLSInfo, log *slog.Logger) (func() *tls.Config, error) {
+// newPeerDialTLSConfigFunc returns a function that builds the configuration for connecting to a peer.
+func newPeerDialTLSConfigFunc(info *transport.TLSInfo, log *slog.Logger) (func() *tls.Config, error) {
 	c, err := info.ClientConfig()
 	if err != nil {
 		return nil, err

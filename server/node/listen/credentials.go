@@ -11,16 +11,18 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// connCredentials are gRPC transport credentials for connections whose TLS handshake has already completed,
+// establishedTLSCredentials are gRPC transport credentials for connections whose TLS handshake has already completed,
 // which is the case because gRPC and HTTP share a port.
-type connCredentials struct {
+type establishedTLSCredentials struct {
 	credentials.TransportCredentials
 }
 
-func newConnCredentials() connCredentials { return connCredentials{insecure.NewCredentials()} }
+func newEstablishedTLSCredentials() establishedTLSCredentials {
+	return establishedTLSCredentials{insecure.NewCredentials()}
+}
 
 // ServerHandshake returns the established TLS connection together with the client's verified certificate.
-func (c connCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (c establishedTLSCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	inner := conn
 	if m, ok := conn.(*cmux.MuxConn); ok {
 		inner = m.Conn
@@ -41,6 +43,6 @@ func (c connCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.A
 }
 
 // Clone implements credentials.TransportCredentials.
-func (c connCredentials) Clone() credentials.TransportCredentials {
-	return connCredentials{c.TransportCredentials.Clone()}
+func (c establishedTLSCredentials) Clone() credentials.TransportCredentials {
+	return establishedTLSCredentials{c.TransportCredentials.Clone()}
 }

@@ -51,9 +51,9 @@ func TestCRLInPEM(t *testing.T) {
 
 	ctx, stop := context.WithCancel(t.Context())
 	serving, exited := make(chan struct{}), make(chan error, 1)
-	p := &proxy.GRPC{
+	p := &proxy.GRPCProxy{
 		ListenAddr: freeport.On("127.0.0.1"), Endpoints: []string{"https://" + m.client}, MaxConcurrentStreams: 100,
-		CACert: a.file, Cert: good.cert, Key: good.key, OnServing: func() { close(serving) },
+		MemberCAFile: a.file, ClientCertFile: good.cert, ClientKeyFile: good.key, OnServing: func() { close(serving) },
 	}
 	metrics := freeport.On("127.0.0.1")
 	p.AdvertiseClientURL, p.MetricsAddr = p.ListenAddr, "https://"+metrics
@@ -89,7 +89,7 @@ func TestInvalidCRLFailsAtStartup(t *testing.T) {
 		c, _ := memberConfig(t)
 		c.ListenPeerURLs = []url.URL{mustURL(t, "https://127.0.0.1:0")}
 		c.PeerTLS.CertFile, c.PeerTLS.KeyFile, c.PeerTLS.CRLFile = server.cert, server.key, file
-		if _, err := listen.NewTLS(&c); err == nil || !strings.Contains(err.Error(), "--peer-crl-file="+file) {
+		if _, err := listen.NewTLSConfigs(&c); err == nil || !strings.Contains(err.Error(), "--peer-crl-file="+file) {
 			t.Errorf("%s: %v", file, err)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/server/rpc/httpapi"
 )
 
-// addProfiles registers the pprof handlers.
-func addProfiles(mux *http.ServeMux) {
+// registerPprofHandlers registers the pprof handlers.
+func registerPprofHandlers(mux *http.ServeMux) {
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
 	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
@@ -19,25 +19,25 @@ func addProfiles(mux *http.ServeMux) {
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 }
 
-// addTraces registers the pages that show recent requests and events.
-func addTraces(mux *http.ServeMux) {
+// registerTraceHandlers registers the pages that show recent requests and events.
+func registerTraceHandlers(mux *http.ServeMux) {
 	mux.HandleFunc("/debug/requests", func(w http.ResponseWriter, r *http.Request) { trace.Render(w, r, true) })
 	mux.HandleFunc("/debug/events", func(w http.ResponseWriter, r *http.Request) { trace.RenderEvents(w, r, true) })
 }
 
-// clientHandler returns the HTTP handler for the client URLs.
-func (s *Servers) clientHandler(api *rpc.Server) http.Handler {
+// newClientHTTPHandler returns the HTTP handler for the client URLs.
+func (s *Servers) newClientHTTPHandler(api *rpc.Server) http.Handler {
 	mux := http.NewServeMux()
-	if s.gateway != nil {
-		mux.Handle("/v3/", s.gateway)
-		mux.Handle("/v3beta/", s.gateway)
+	if s.grpcGateway != nil {
+		mux.Handle("/v3/", s.grpcGateway)
+		mux.Handle("/v3beta/", s.grpcGateway)
 	}
-	if s.cfg.EnablePprof || s.cfg.Debug {
-		addProfiles(mux)
+	if s.cfg.EnablePprof || s.cfg.EnableDebug {
+		registerPprofHandlers(mux)
 	}
-	if s.cfg.Debug {
-		addTraces(mux)
+	if s.cfg.EnableDebug {
+		registerTraceHandlers(mux)
 	}
 	mux.Handle("/", api.HTTPHandler())
-	return api.Guard(api.RouteByHost(mux, s.gateway), httpapi.GuardOptions{CORS: s.cfg.CORS, HostWhitelist: s.cfg.HostWhitelist})
+	return api.WithHostAndCORSChecks(api.RouteByHost(mux, s.grpcGateway), httpapi.HostAndCORSOptions{AllowedCORSOrigins: s.cfg.CORSOrigins, HostWhitelist: s.cfg.HostWhitelist})
 }

@@ -6,8 +6,8 @@ import (
 )
 
 // TrustsClientCA reports whether the members accept client certificates issued by the given CA.
-func (t TLS) TrustsClientCA(ca *x509.Certificate) bool {
-	c := t.client
+func (t TLSConfigs) TrustsClientCA(ca *x509.Certificate) bool {
+	c := t.clientListenerConfig
 	if c == nil {
 		return false
 	}
@@ -18,17 +18,17 @@ func (t TLS) TrustsClientCA(ca *x509.Certificate) bool {
 			current = c
 		}
 	}
-	return current.ClientCAs != nil && poolContains(current.ClientCAs, ca)
+	return current.ClientCAs != nil && certPoolContains(current.ClientCAs, ca)
 }
 
 // IsAdministrator reports whether the client presented a certificate issued by an administrator CA.
-func (t TLS) IsAdministrator(client *tls.ConnectionState) bool {
+func (t TLSConfigs) IsAdministrator(client *tls.ConnectionState) bool {
 	for _, chain := range client.VerifiedChains {
 		if t.adminCAs.contains(chain[len(chain)-1]) {
 			return true
 		}
 	}
-	return len(client.VerifiedChains) == 0 && t.adminCAs.verifyClient(client.PeerCertificates)
+	return len(client.VerifiedChains) == 0 && t.adminCAs.isTrustedClientCert(client.PeerCertificates)
 }
 
 // withKeyspaceCAs returns a configuration for the clients of all keyspaces. If a keyspace has its own CA

@@ -15,44 +15,44 @@ import (
 	"metastore.io/metastore/server/rpc/grpcserver"
 )
 
-// reservedFDs is the number of file descriptors that client connections must leave for the WAL, the engines
+// reservedFileDescriptors is the number of file descriptors that client connections must leave for the WAL, the engines
 // and the peers.
-const reservedFDs = 150
+const reservedFileDescriptors = 150
 
 // listeners holds the open peer, metrics and client listeners.
 type listeners struct {
-	peer, metrics, client []*endpoint
-	// splitHTTP is true if some client endpoints serve only HTTP and the others only gRPC.
-	splitHTTP bool
+	peerEndpoints, metricsEndpoints, clientEndpoints []*endpoint
+	// hasHTTPOnlyEndpoints is true if some client endpoints serve only HTTP and the others only gRPC.
+	hasHTTPOnlyEndpoints bool
 }
 
 // endpoint is one listen address. It serves TLS, plaintext or both.
 type endpoint struct {
-	address                 string
-	l                       net.Listener
-	plain, secure, httpOnly bool
+	address                                    string
+	listener                                   net.Listener
+	servesPlaintext, servesTLS, servesOnlyHTTP bool
 }
 
 // open opens all listeners. After an error, call close to release those already opened.
 func (ls *listeners) open(c *config.Config) error {
 	for _, u := range c.ListenPeerURLs {
-		if _, err := openEndpoint(c, &ls.peer, u); err != nil {
+		if _, err := openEndpoint(c, &ls.peerEndpoints, u); err != nil {
 			return fmt.Errorf("--listen-peer-urls=%s: %w", u.String(), err)
 		}
 	}
 	for _, u := range c.ListenClientURLs {
-		if err := ls.openClient(c, u, false); err != nil {
+		if err := ls.openClientEndpoint(c, u, false); err != nil {
 			return fmt.Errorf("--listen-client-urls=%s: %w", u.String(), err)
 		}
 	}
 	for _, u := range c.ListenClientHTTPURLs {
-		ls.splitHTTP = true
-		if err := ls.openClient(c, u, true); err != nil {
+		ls.hasHTTPOnlyEndpoints = true
+		if err := ls.openClientEndpoint(c, u, true); err != nil {
 			return fmt.Errorf("--listen-client-http-urls=%s: %w", u.String(), err)
 		}
 	}
 	for _, u := range c.ListenMetricsURLs {
-		if _, err := openEndpoint(c, &ls.metrics, u); err != nil {
+		if _, err := openEndpoint(c, &ls.metricsEndpoints, u); err != nil {
 			return fmt.Errorf("--listen-metrics-urls=%s: %w", u.String(), err)
 		}
 	}
@@ -62,22 +62,22 @@ func (ls *listeners) open(c *config.Config) error {
 // openEndpoint listens on a URL's address, unless another URL has already opened it: one address may serve
 // both TLS and plaintext.
 func openEndpoint(c *config.Config, all *[]*endpoint, u url.URL) (opened bool, err error) {
-	i := slices.IndexFunc(*all, func(e *endpoint) bool { return e.address == config.Address(u) })
+	i := slices.IndexFunc(*all, func(e *endpoint) bool { return e.address == config.ListenAddress(u) })
 	if i < 0 {
 		if err := checkSocketPath(u); err != nil {
 			return false, err
 		}
-		l, err := etcdtransport.NewListenerWithOpts(config.Address(u), u.Scheme, etcdtransport.WithSocketOpts(&c.Socket), etcdtransport.WithSkipTLSInfoCheck(true))
+		l, err := etcdtransport.NewListenerWithOpts(config.ListenAddress(u), u.Scheme, etcdtransport.WithSocketOpts(&c.SocketOptions), etcdtransport.WithSkipTLSInfoCheck(true))
 		if err != nil {
 			return false, err
 		}
 		i, opened = len(*all), true
-		*all = append(*all, &endpoint{address: config.Address(u), l: l})
+		*all = append(*all, &endpoint{address: config.ListenAddress(u), listener: l})
 	}
 	if config.IsTLS(u) {
-		(*all)[i].secure = true
+		(*all)[i].servesTLS = true
 	} else {
-		(*all)[i].plain = true
+		(*all)[i].servesPlaintext = true
 	}
 	return opened, nil
 }
@@ -87,14 +87,14 @@ func checkSocketPath(u url.URL) error {
 	if u.Scheme != "unix" && u.Scheme != "unixs" {
 		return nil
 	}
-	if info, err := os.Lstat(config.Address(u)); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
-		return fmt.Errorf("%s is a regular file: expected the path of a socket or an unused path", config.Address(u))
+	if info, err := os.Lstat(config.ListenAddress(u)); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
+		return fmt.Errorf("%s is a regular file: expected the path of a socket or an unused path", config.ListenAddress(u))
 	}
 	return nil
 }
 
-func (ls *listeners) openClient(c *config.Config, u url.URL, httpOnly bool) error {
-	opened, err := openEndpoint(c, &ls.client, u)
+func (ls *listeners) openClientEndpoint(c *config.Config, u url.URL, httpOnly bool) error {
+	opened, err := openEndpoint(c, &ls.clientEndpoints, u)
 	if err != nil {
 		return err
 	}
@@ -104,8 +104,8 @@ func (ls *listeners) openClient(c *config.Config, u url.URL, httpOnly bool) erro
 	if !opened {
 		return nil
 	}
-	e := ls.client[len(ls.client)-1]
-	e.httpOnly = httpOnly
+	e := ls.clientEndpoints[len(ls.clientEndpoints)-1]
+	e.servesOnlyHTTP = httpOnly
 	return e.limitConnections()
 }
 
@@ -115,10 +115,10 @@ func (e *endpoint) limitConnections() error {
 	if err != nil {
 		n = math.MaxInt32 // the limit is unknown on this platform
 	}
-	if n <= reservedFDs {
-		return fmt.Errorf("the file descriptor limit is %d, but must be higher than %d", n, reservedFDs)
+	if n <= reservedFileDescriptors {
+		return fmt.Errorf("the file descriptor limit is %d, but must be higher than %d", n, reservedFileDescriptors)
 	}
-	e.l = grpcserver.LimitListener(e.l, int(min(n-reservedFDs, 1<<30)))
+	e.listener = grpcserver.LimitListener(e.listener, int(min(n-reservedFileDescriptors, 1<<30)))
 	return nil
 }
 
@@ -134,9 +134,9 @@ func warnIgnoredTLS(c *config.Config, u url.URL) {
 
 // close closes all listeners, and also the client connections that have not sent anything yet.
 func (ls *listeners) close() {
-	for _, e := range slices.Concat(ls.peer, ls.metrics, ls.client) {
-		_ = e.l.Close() // may be closed already
-		if l, ok := e.l.(*grpcserver.LimitedListener); ok {
+	for _, e := range slices.Concat(ls.peerEndpoints, ls.metricsEndpoints, ls.clientEndpoints) {
+		_ = e.listener.Close() // may be closed already
+		if l, ok := e.listener.(*grpcserver.LimitedListener); ok {
 			l.CloseAll()
 		}
 	}

@@ -136,13 +136,13 @@ func TestStreamLimitIsAdvertised(t *testing.T) {
 func TestSocketOptions(t *testing.T) {
 	for _, reuse := range []bool{true, false} {
 		c := config.Config{ListenPeerURLs: []url.URL{mustURL(t, "http://"+freeport.On("127.0.0.1"))}}
-		c.Socket.ReusePort, c.Socket.ReuseAddress = reuse, reuse
-		first, err := listen.Open(&c, listen.TLS{})
+		c.SocketOptions.ReusePort, c.SocketOptions.ReuseAddress = reuse, reuse
+		first, err := listen.Open(&c, listen.TLSConfigs{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer first.Close()
-		second, err := listen.Open(&c, listen.TLS{})
+		second, err := listen.Open(&c, listen.TLSConfigs{})
 		if (err == nil) != reuse {
 			t.Errorf("reuse %v: %v", reuse, err)
 		}

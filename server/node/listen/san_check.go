@@ -17,31 +17,31 @@ import (
 )
 
 const (
-	// lookupTimeout limits all DNS lookups for one connection. In each lookup, Go waits 5 seconds for an
+	// dnsLookupTimeout limits all DNS lookups for one connection. In each lookup, Go waits 5 seconds for an
 	// unresponsive name server before it tries the next one.
-	lookupTimeout = 30 * time.Second
+	dnsLookupTimeout = 30 * time.Second
 	// sanCacheTTL is how long a successful SAN check is cached.
 	sanCacheTTL = time.Minute
 )
 
-// sanCache records which certificates are valid for which remote address, and until when. A client may give
+// sanCheckCache records which certificates are valid for which remote address, and until when. A client may give
 // up before DNS responds; its next connection then finds the result here.
-type sanCache struct {
-	mu     sync.Mutex
-	expiry map[sanCacheKey]time.Time
+type sanCheckCache struct {
+	mu                  sync.Mutex
+	expiryByCertAndHost map[sanCacheKey]time.Time
 }
 
 type sanCacheKey struct{ certificate, host string }
 
-func (o *sanCache) check(ctx context.Context, cert *x509.Certificate, host string) error {
+func (o *sanCheckCache) verifySANCached(ctx context.Context, cert *x509.Certificate, host string) error {
 	key := sanCacheKey{string(cert.Raw), host}
 	o.mu.Lock()
-	cached := time.Now().Before(o.expiry[key])
+	cached := time.Now().Before(o.expiryByCertAndHost[key])
 	o.mu.Unlock()
 	if cached {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, dnsLookupTimeout)
 	defer cancel()
 	if err := verifySAN(ctx, cert, host); err != nil {
 		return err
@@ -49,8 +49,8 @@ func (o *sanCache) check(ctx context.Context, cert *x509.Certificate, host strin
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
-	maps.DeleteFunc(o.expiry, func(_ sanCacheKey, until time.Time) bool { return now.After(until) })
-	o.expiry[key] = now.Add(sanCacheTTL)
+	maps.DeleteFunc(o.expiryByCertAndHost, func(_ sanCacheKey, until time.Time) bool { return now.After(until) })
+	o.expiryByCertAndHost[key] = now.Add(sanCacheTTL)
 	return nil
 }
 
@@ -60,7 +60,7 @@ func newSANVerifier(info *transport.TLSInfo) func(context.Context, *tls.Conn) er
 	if info.SkipClientSANVerify {
 		return nil
 	}
-	cache := sanCache{expiry: map[sanCacheKey]time.Time{}}
+	cache := sanCheckCache{expiryByCertAndHost: map[sanCacheKey]time.Time{}}
 	return func(ctx context.Context, conn *tls.Conn) error {
 		certs := conn.ConnectionState().PeerCertificates
 		if len(certs) == 0 || len(certs[0].IPAddresses) == 0 && len(certs[0].DNSNames) == 0 {
@@ -70,7 +70,7 @@ func newSANVerifier(info *transport.TLSInfo) func(context.Context, *tls.Conn) er
 		if err != nil {
 			return err
 		}
-		return cache.check(ctx, certs[0], host)
+		return cache.verifySANCached(ctx, certs[0], host)
 	}
 }
 

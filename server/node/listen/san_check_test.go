@@ -15,20 +15,20 @@ import (
 // another lookup.
 func TestSANCheckIsCached(t *testing.T) {
 	cert := &x509.Certificate{Raw: []byte("certificate"), DNSNames: []string{"member.test"}}
-	o := sanCache{expiry: map[sanCacheKey]time.Time{}}
+	o := sanCheckCache{expiryByCertAndHost: map[sanCacheKey]time.Time{}}
 	system := net.DefaultResolver
 	defer func() { net.DefaultResolver = system }()
 	net.DefaultResolver = everythingIsLocal(t)
-	if err := o.check(t.Context(), cert, "127.0.0.1"); err != nil {
+	if err := o.verifySANCached(t.Context(), cert, "127.0.0.1"); err != nil {
 		t.Fatal(err)
 	}
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
 		return nil, errors.New("no name server")
 	}}
-	if err := o.check(t.Context(), cert, "127.0.0.1"); err != nil {
+	if err := o.verifySANCached(t.Context(), cert, "127.0.0.1"); err != nil {
 		t.Errorf("the same caller again: %v", err)
 	}
-	if o.check(t.Context(), cert, "127.0.0.2") == nil {
+	if o.verifySANCached(t.Context(), cert, "127.0.0.2") == nil {
 		t.Error("the certificate counts from another address, too")
 	}
 }

@@ -31,32 +31,32 @@ const readHeaderTimeout = 10 * time.Second
 // Servers holds a member's listeners and the servers that run on them.
 type Servers struct {
 	listeners
-	cfg *config.Config
-	tls TLS
+	cfg        *config.Config
+	tlsConfigs TLSConfigs
 	// openedAt is when the listeners were opened.
 	openedAt time.Time
-	// failed receives the error of the first server that exits unexpectedly.
-	failed chan error
+	// serveErrCh receives the error of the first server that exits unexpectedly.
+	serveErrCh chan error
 
 	// grpcServer serves clients over HTTP/2, and clientHTTPServers serve them over HTTP/1.
 	// httpOnlyHTTP2Server replaces grpcServer on HTTP-only addresses, and is nil if there are none.
-	grpc       *grpcserver.Server
-	http2      *grpcserver.Server
-	gateway    *httpapi.Gateway
-	clientHTTP []*http.Server
-	peerHTTP   []*http.Server
-	muxes      []cmux.CMux
-	acceptors  []*tlsAcceptor
-	running    sync.WaitGroup
-	// stopping is closed when shutdown starts. From then on, errors from closed listeners are expected.
-	stopping chan struct{}
-	stopOnce sync.Once
+	grpcServer          *grpcserver.Server
+	httpOnlyHTTP2Server *grpcserver.Server
+	grpcGateway         *httpapi.Gateway
+	clientHTTPServers   []*http.Server
+	peerHTTPServers     []*http.Server
+	connMuxes           []cmux.CMux
+	tlsAcceptors        []*tlsAcceptor
+	serversWG           sync.WaitGroup
+	// stoppingCh is closed when shutdown starts. From then on, errors from closed listeners are expected.
+	stoppingCh chan struct{}
+	stopOnce   sync.Once
 }
 
 // Open opens all listeners, or none if one fails. Clients can connect immediately, but get no response until
 // Serve is called.
-func Open(c *config.Config, t TLS) (*Servers, error) {
-	s := &Servers{cfg: c, tls: t, failed: make(chan error, 1), stopping: make(chan struct{})}
+func Open(c *config.Config, t TLSConfigs) (*Servers, error) {
+	s := &Servers{cfg: c, tlsConfigs: t, serveErrCh: make(chan error, 1), stoppingCh: make(chan struct{})}
 	if err := s.open(c); err != nil {
 		s.Close()
 		return nil, err
@@ -68,45 +68,45 @@ func Open(c *config.Config, t TLS) (*Servers, error) {
 // OpenedAt returns when the listeners were opened.
 func (s *Servers) OpenedAt() time.Time { return s.openedAt }
 
-// Failed returns a channel that receives the error of the first server that exits unexpectedly.
-func (s *Servers) Failed() <-chan error { return s.failed }
+// ServeErrors returns a channel that receives the error of the first server that exits unexpectedly.
+func (s *Servers) ServeErrors() <-chan error { return s.serveErrCh }
 
 // ClientAddress returns the first client address. If port 0 was configured, it has the port that the OS
 // assigned.
-func (s *Servers) ClientAddress() net.Addr { return s.client[0].l.Addr() }
+func (s *Servers) ClientAddress() net.Addr { return s.clientEndpoints[0].listener.Addr() }
 
 // Serve starts serving peers and metrics, and then clients once waitReady returns. keyspacesChanged lets the
 // RPC server close connections that a keyspace change has invalidated.
 func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged func() <-chan struct{}, waitReady func()) (err error) {
-	if s.tls.client != nil {
-		s.tls.client = withKeyspaceCAs(s.tls.client, api.ClientCAs)
+	if s.tlsConfigs.clientListenerConfig != nil {
+		s.tlsConfigs.clientListenerConfig = withKeyspaceCAs(s.tlsConfigs.clientListenerConfig, api.ClientCAs)
 	}
-	s.grpc = grpcserver.NewServer(api.TransportOptions(newConnCredentials()))
-	api.Register(s.grpc)
+	s.grpcServer = grpcserver.NewServer(api.TransportOptions(newEstablishedTLSCredentials()))
+	api.Register(s.grpcServer)
 	if s.cfg.EnableGRPCGateway {
-		if s.gateway, err = api.NewGateway(s.grpc); err != nil {
+		if s.grpcGateway, err = api.NewGateway(s.grpcServer); err != nil {
 			return err
 		}
 	}
-	for _, e := range s.peer {
-		s.peerHTTP = append(s.peerHTTP, s.serveHTTPEndpoint(e, s.tls.peer, &s.cfg.PeerTLS, peers)...)
+	for _, e := range s.peerEndpoints {
+		s.peerHTTPServers = append(s.peerHTTPServers, s.serveHTTPEndpoint(e, s.tlsConfigs.peerListenerConfig, &s.cfg.PeerTLS, peers)...)
 	}
-	for _, e := range s.metrics {
-		s.clientHTTP = append(s.clientHTTP, s.serveHTTPEndpoint(e, s.tls.metrics, &s.cfg.ClientTLS, api.MetricsHandler())...)
+	for _, e := range s.metricsEndpoints {
+		s.clientHTTPServers = append(s.clientHTTPServers, s.serveHTTPEndpoint(e, s.tlsConfigs.metricsListenerConfig, &s.cfg.ClientTLS, api.MetricsHandler())...)
 	}
 	waitReady()
-	handler := s.clientHandler(api)
-	if s.splitHTTP {
-		s.http2 = grpcserver.NewServer(api.TransportOptions(newConnCredentials()))
-		s.http2.HandleHTTP(handler, s.httpLog())
+	handler := s.newClientHTTPHandler(api)
+	if s.hasHTTPOnlyEndpoints {
+		s.httpOnlyHTTP2Server = grpcserver.NewServer(api.TransportOptions(newEstablishedTLSCredentials()))
+		s.httpOnlyHTTP2Server.HandleHTTP(handler, s.newHTTPErrorLogger())
 	} else {
-		s.grpc.HandleHTTP(handler, s.httpLog())
+		s.grpcServer.HandleHTTP(handler, s.newHTTPErrorLogger())
 	}
-	for _, e := range s.client {
+	for _, e := range s.clientEndpoints {
 		s.serveClients(e, handler)
 	}
-	s.run(func() error {
-		api.DisconnectUntrustedClients(s.grpc, keyspacesChanged, s.stopping)
+	s.serveInBackground(func() error {
+		api.DisconnectUntrustedClients(s.grpcServer, keyspacesChanged, s.stoppingCh)
 		return nil
 	})
 	return nil
@@ -115,23 +115,23 @@ func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged fu
 // serveHTTPEndpoint serves HTTP on one address over TLS, plaintext or both, detected from the first bytes of
 // each connection. A client certificate that has SANs must be valid for the remote address.
 func (s *Servers) serveHTTPEndpoint(e *endpoint, config *tls.Config, info *etcdtransport.TLSInfo, h http.Handler) []*http.Server {
-	plain, secure := e.l, e.l
-	if e.plain && e.secure {
-		m := cmux.New(e.l)
+	plain, secure := e.listener, e.listener
+	if e.servesPlaintext && e.servesTLS {
+		m := cmux.New(e.listener)
 		m.SetReadTimeout(handshakeTimeout)
-		s.muxes = append(s.muxes, m)
+		s.connMuxes = append(s.connMuxes, m)
 		secure, plain = m.Match(cmux.TLS()), m.Match(cmux.Any())
-		s.run(m.Serve)
+		s.serveInBackground(m.Serve)
 	}
 	var out []*http.Server
-	if e.secure {
+	if e.servesTLS {
 		a := newTLSAcceptor(secure, config, s.cfg.Logger, info.HandshakeFailure)
-		a.verifyConn, a.http1 = newSANVerifier(info), newConnQueue(secure.Addr())
-		s.acceptors = append(s.acceptors, a)
-		out = append(out, s.serveHTTP(a.http1, h))
-		s.run(a.serve)
+		a.verifyConn, a.http1Conns = newSANVerifier(info), newConnQueueListener(secure.Addr())
+		s.tlsAcceptors = append(s.tlsAcceptors, a)
+		out = append(out, s.serveHTTP(a.http1Conns, h))
+		s.serveInBackground(a.serve)
 	}
-	if e.plain {
+	if e.servesPlaintext {
 		out = append(out, s.serveHTTP(plain, h))
 	}
 	return out
@@ -140,77 +140,77 @@ func (s *Servers) serveHTTPEndpoint(e *endpoint, config *tls.Config, info *etcdt
 // serveClients routes the connections of one address to the gRPC or HTTP server: plaintext connections by
 // their first bytes, and TLS connections by the negotiated protocol.
 func (s *Servers) serveClients(e *endpoint, h http.Handler) {
-	withHTTP, withGRPC := e.httpOnly || !s.splitHTTP, !e.httpOnly
+	withHTTP, withGRPC := e.servesOnlyHTTP || !s.hasHTTPOnlyEndpoints, !e.servesOnlyHTTP
 	traffic := map[[2]bool]string{{true, true}: "grpc+http", {false, true}: "http", {true, false}: "grpc"}[[2]bool{withGRPC, withHTTP}]
-	l := e.l
+	l := e.listener
 	var plainHTTP, plainGRPC net.Listener
-	if e.plain {
+	if e.servesPlaintext {
 		m := cmux.New(l)
-		s.muxes = append(s.muxes, m)
+		s.connMuxes = append(s.connMuxes, m)
 		if withGRPC {
 			plainGRPC = m.Match(cmux.HTTP2())
 		}
 		if withHTTP {
 			plainHTTP = m.Match(cmux.HTTP1())
 		}
-		if e.secure {
+		if e.servesTLS {
 			l = m.Match(cmux.Any())
 		}
-		s.run(m.Serve)
-		s.cfg.Logger.Info("serving client traffic insecurely; this is strongly discouraged!", "traffic", traffic, "address", e.l.Addr().String())
+		s.serveInBackground(m.Serve)
+		s.cfg.Logger.Info("serving client traffic insecurely; this is strongly discouraged!", "traffic", traffic, "address", e.listener.Addr().String())
 	}
 	if plainGRPC != nil {
-		s.run(func() error { return s.grpc.Serve(plainGRPC) })
+		s.serveInBackground(func() error { return s.grpcServer.Serve(plainGRPC) })
 	}
 	if plainHTTP != nil {
-		s.clientHTTP = append(s.clientHTTP, s.serveHTTP(plainHTTP, h))
+		s.clientHTTPServers = append(s.clientHTTPServers, s.serveHTTP(plainHTTP, h))
 	}
-	if e.secure {
-		s.serveSecure(l, h, withGRPC, withHTTP)
-		s.cfg.Logger.Info("serving client traffic securely", "traffic", traffic, "address", e.l.Addr().String())
+	if e.servesTLS {
+		s.serveClientsOverTLS(l, h, withGRPC, withHTTP)
+		s.cfg.Logger.Info("serving client traffic securely", "traffic", traffic, "address", e.listener.Addr().String())
 	}
 }
 
-func (s *Servers) serveSecure(l net.Listener, h http.Handler, withGRPC, withHTTP bool) {
-	a := newTLSAcceptor(l, s.tls.client, s.cfg.Logger, s.cfg.ClientTLS.HandshakeFailure)
-	a.http2 = newConnQueue(l.Addr())
-	s.acceptors = append(s.acceptors, a)
-	http2 := s.grpc
+func (s *Servers) serveClientsOverTLS(l net.Listener, h http.Handler, withGRPC, withHTTP bool) {
+	a := newTLSAcceptor(l, s.tlsConfigs.clientListenerConfig, s.cfg.Logger, s.cfg.ClientTLS.HandshakeFailure)
+	a.http2Conns = newConnQueueListener(l.Addr())
+	s.tlsAcceptors = append(s.tlsAcceptors, a)
+	http2 := s.grpcServer
 	if !withGRPC {
-		http2 = s.http2
+		http2 = s.httpOnlyHTTP2Server
 	}
-	s.run(func() error { return http2.Serve(a.http2) })
+	s.serveInBackground(func() error { return http2.Serve(a.http2Conns) })
 	if withHTTP {
-		a.http1 = newConnQueue(l.Addr())
-		s.clientHTTP = append(s.clientHTTP, s.serveHTTP(a.http1, h))
+		a.http1Conns = newConnQueueListener(l.Addr())
+		s.clientHTTPServers = append(s.clientHTTPServers, s.serveHTTP(a.http1Conns, h))
 	}
-	s.run(a.serve)
+	s.serveInBackground(a.serve)
 }
 
-// httpLog returns the logger for the client errors that HTTP servers report.
-func (s *Servers) httpLog() *log.Logger {
+// newHTTPErrorLogger returns the logger for the client errors that HTTP servers report.
+func (s *Servers) newHTTPErrorLogger() *log.Logger {
 	return slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug)
 }
 
 func (s *Servers) serveHTTP(l net.Listener, h http.Handler) *http.Server {
-	server := &http.Server{Handler: h, ReadHeaderTimeout: readHeaderTimeout, ErrorLog: s.httpLog(), Protocols: new(http.Protocols)}
+	server := &http.Server{Handler: h, ReadHeaderTimeout: readHeaderTimeout, ErrorLog: s.newHTTPErrorLogger(), Protocols: new(http.Protocols)}
 	server.Protocols.SetHTTP1(true)
-	s.run(func() error { return server.Serve(l) })
+	s.serveInBackground(func() error { return server.Serve(l) })
 	return server
 }
 
-func (s *Servers) run(serve func() error) {
-	s.running.Add(1)
+func (s *Servers) serveInBackground(serve func() error) {
+	s.serversWG.Add(1)
 	go func() {
-		defer s.running.Done()
+		defer s.serversWG.Done()
 		err := serve()
 		select {
-		case <-s.stopping:
+		case <-s.stoppingCh:
 			return
 		default:
 		}
 		select {
-		case s.failed <- err:
+		case s.serveErrCh <- err:
 		default: // an earlier failure is already stopping the member
 		}
 	}()
@@ -219,14 +219,14 @@ func (s *Servers) run(serve func() error) {
 // Drain stops accepting client connections and waits up to timeout for in-flight requests. It then aborts the
 // rest, such as streams, which never finish on their own.
 func (s *Servers) Drain(timeout time.Duration) {
-	s.stopOnce.Do(func() { close(s.stopping) })
-	if s.grpc == nil {
+	s.stopOnce.Do(func() { close(s.stoppingCh) })
+	if s.grpcServer == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	var drained sync.WaitGroup
-	for _, server := range s.clientHTTP {
+	for _, server := range s.clientHTTPServers {
 		drained.Add(1)
 		go func() {
 			defer drained.Done()
@@ -245,34 +245,34 @@ func (s *Servers) Drain(timeout time.Duration) {
 
 // http2Servers returns the HTTP/2 servers that were started.
 func (s *Servers) http2Servers() []*grpcserver.Server {
-	return slices.DeleteFunc([]*grpcserver.Server{s.grpc, s.http2}, func(t *grpcserver.Server) bool { return t == nil })
+	return slices.DeleteFunc([]*grpcserver.Server{s.grpcServer, s.httpOnlyHTTP2Server}, func(t *grpcserver.Server) bool { return t == nil })
 }
 
 func (s *Servers) closeGateway() {
-	if s.gateway != nil {
-		_ = s.gateway.Close() // cancels only the gateway's own requests
-		s.gateway = nil
+	if s.grpcGateway != nil {
+		_ = s.grpcGateway.Close() // cancels only the gateway's own requests
+		s.grpcGateway = nil
 	}
 }
 
 // Close closes all connections and waits for the servers to exit.
 func (s *Servers) Close() {
-	s.stopOnce.Do(func() { close(s.stopping) })
+	s.stopOnce.Do(func() { close(s.stoppingCh) })
 	s.closeGateway()
 	for _, server := range s.http2Servers() {
 		server.Stop()
 	}
-	for _, servers := range [][]*http.Server{s.clientHTTP, s.peerHTTP} {
+	for _, servers := range [][]*http.Server{s.clientHTTPServers, s.peerHTTPServers} {
 		for _, server := range servers {
 			_ = server.Close() // its listeners may be closed already
 		}
 	}
-	for _, a := range s.acceptors {
+	for _, a := range s.tlsAcceptors {
 		a.close()
 	}
-	for _, m := range s.muxes {
+	for _, m := range s.connMuxes {
 		m.Close()
 	}
 	s.listeners.close()
-	s.running.Wait()
+	s.serversWG.Wait()
 }

@@ -27,18 +27,18 @@ import (
 // TLSConfigs holds the server configurations for the client, metrics and peer listeners; each is nil if TLS
 // is not used there. PeerDialer connects to peers. Certificates and CA bundles are reloaded on every
 // handshake.
-type TLS struct {
-	client, metrics, peer *tls.Config
-	Dialer                peer.Dialer
+type TLSConfigs struct {
+	clientListenerConfig, metricsListenerConfig, peerListenerConfig *tls.Config
+	PeerDialer                                                      peer.Dialer
 	// adminCAs holds the CAs that issue administrator certificates, or is nil.
 	adminCAs *caBundle
 }
 
-// NewTLS loads the configured certificates. With auto TLS, it generates self-signed certificates and adds
+// NewTLSConfigs loads the configured certificates. With auto TLS, it generates self-signed certificates and adds
 // them to c.
-func NewTLS(c *config.Config) (TLS, error) {
-	var t TLS
-	if err := completeTLS(c); err != nil {
+func NewTLSConfigs(c *config.Config) (TLSConfigs, error) {
+	var t TLSConfigs
+	if err := completeTLSSettings(c); err != nil {
 		return t, err
 	}
 	var err error
@@ -53,40 +53,40 @@ func NewTLS(c *config.Config) (TLS, error) {
 		into   **tls.Config
 		protos []string
 	}{
-		{slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "", &c.ClientTLS, t.adminCAs, &t.client, []string{protoHTTP2, protoHTTP1}},
-		{c.ListenMetricsURLs, "", &c.ClientTLS, t.adminCAs, &t.metrics, []string{protoHTTP1}},
-		{c.ListenPeerURLs, "peer-", &c.PeerTLS, nil, &t.peer, []string{protoHTTP1}},
+		{slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "", &c.ClientTLS, t.adminCAs, &t.clientListenerConfig, []string{protoHTTP2, protoHTTP1}},
+		{c.ListenMetricsURLs, "", &c.ClientTLS, t.adminCAs, &t.metricsListenerConfig, []string{protoHTTP1}},
+		{c.ListenPeerURLs, "peer-", &c.PeerTLS, nil, &t.peerListenerConfig, []string{protoHTTP1}},
 	} {
 		if !slices.ContainsFunc(listener.urls, config.IsTLS) {
 			continue
 		}
-		checkCRL, err := crl.Verifier(listener.info.CRLFile)
+		checkCRL, err := crl.NewVerifier(listener.info.CRLFile)
 		if err != nil {
 			return t, fmt.Errorf("--%scrl-file=%s: %w", cmp.Or(listener.prefix, "client-"), listener.info.CRLFile, err)
 		}
-		if *listener.into, err = serverTLS(listener.info, listener.admins, listener.protos, checkCRL, c.Logger); err != nil {
+		if *listener.into, err = newServerTLSConfig(listener.info, listener.admins, listener.protos, checkCRL, c.Logger); err != nil {
 			return t, tlsFilesError(listener.prefix, listener.info, err)
 		}
 	}
 	if !c.PeerTLS.Empty() || c.PeerTLS.TrustedCAFile != "" {
-		if t.Dialer.TLS, err = clientTLS(&c.PeerTLS, c.Logger); err != nil {
+		if t.PeerDialer.GetTLSConfig, err = newPeerDialTLSConfigFunc(&c.PeerTLS, c.Logger); err != nil {
 			return t, tlsFilesError("peer-", &c.PeerTLS, err)
 		}
 	}
 	return t, nil
 }
 
-// completeTLS generates missing certificates and copies the shared TLS settings into the client and peer
+// completeTLSSettings generates missing certificates and copies the shared TLS settings into the client and peer
 // configurations.
-func completeTLS(c *config.Config) error {
-	if err := selfSign(c, "auto-tls", &c.ClientTLS, c.ClientAutoTLS, slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "client"); err != nil {
+func completeTLSSettings(c *config.Config) error {
+	if err := generateSelfSignedCert(c, "auto-tls", &c.ClientTLS, c.ClientAutoTLS, slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "client"); err != nil {
 		return err
 	}
-	if err := selfSign(c, "peer-auto-tls", &c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs, "peer"); err != nil {
+	if err := generateSelfSignedCert(c, "peer-auto-tls", &c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs, "peer"); err != nil {
 		return err
 	}
-	if c.Discovery.SRV != "" && c.PeerTLS.TrustedCAFile == "" {
-		c.PeerTLS.ServerName = c.Discovery.SRV // members' certificates must be valid for the discovery domain
+	if c.Discovery.SRVDomain != "" && c.PeerTLS.TrustedCAFile == "" {
+		c.PeerTLS.ServerName = c.Discovery.SRVDomain // members' certificates must be valid for the discovery domain
 	}
 	suites, err1 := tlsutil.GetCipherSuites(c.CipherSuites)
 	minVersion, err2 := tlsutil.GetTLSVersion(c.TLSMinVersion)
@@ -96,7 +96,7 @@ func completeTLS(c *config.Config) error {
 	}
 	for kind, info := range map[string]*transport.TLSInfo{"client": &c.ClientTLS, "peer": &c.PeerTLS} {
 		info.CipherSuites, info.MinVersion, info.MaxVersion = suites, minVersion, maxVersion
-		info.HandshakeFailure = handshakeFailureLogger(c.Logger, kind)
+		info.HandshakeFailure = newHandshakeFailureLogger(c.Logger, kind)
 	}
 	return nil
 }
@@ -112,8 +112,8 @@ func tlsFilesError(prefix string, info *transport.TLSInfo, err error) error {
 	return fmt.Errorf("%s: %w", s, err)
 }
 
-// selfSign generates a certificate if auto TLS is enabled and no certificate is configured.
-func selfSign(c *config.Config, flag string, info *transport.TLSInfo, auto bool, urls []url.URL, dir string) error {
+// generateSelfSignedCert generates a certificate if auto TLS is enabled and no certificate is configured.
+func generateSelfSignedCert(c *config.Config, flag string, info *transport.TLSInfo, auto bool, urls []url.URL, dir string) error {
 	if !auto {
 		return nil
 	}
@@ -129,7 +129,7 @@ func selfSign(c *config.Config, flag string, info *transport.TLSInfo, auto bool,
 	if lg == nil {
 		lg = zap.NewNop()
 	}
-	generated, err := transport.SelfCert(lg, path.Join(c.DataDir, datadir.FixturesDir, dir), hosts, c.SelfSignedYears)
+	generated, err := transport.SelfCert(lg, path.Join(c.DataDir, datadir.AutoTLSDirName, dir), hosts, c.SelfSignedCertValidityYears)
 	if err != nil {
 		return fmt.Errorf("--%s: %w", flag, err)
 	}
@@ -140,10 +140,10 @@ func selfSign(c *config.Config, flag string, info *transport.TLSInfo, auto bool,
 // plaintextWarningInterval is the minimum interval between warnings about plaintext clients.
 const plaintextWarningInterval = time.Hour
 
-// handshakeFailureLogger returns a function that logs a failed handshake with the client's address and
+// newHandshakeFailureLogger returns a function that logs a failed handshake with the client's address and
 // certificate. Because probes may connect every few seconds, clients that only connect cause no warning, and
 // plaintext HTTP clients cause at most one per hour.
-func handshakeFailureLogger(log *slog.Logger, kind string) func(*tls.Conn, error) {
+func newHandshakeFailureLogger(log *slog.Logger, kind string) func(*tls.Conn, error) {
 	plain := rate.Sometimes{Interval: plaintextWarningInterval}
 	return func(conn *tls.Conn, err error) {
 		logf := log.Warn

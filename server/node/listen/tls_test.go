@@ -350,7 +350,7 @@ func TestTLSVersionsAndSuites(t *testing.T) {
 func TestAutoTLS(t *testing.T) {
 	t.Parallel()
 	m := startMember(t, func(c *config.Config) {
-		c.ClientAutoTLS, c.PeerAutoTLS, c.SelfSignedYears = true, true, 3
+		c.ClientAutoTLS, c.PeerAutoTLS, c.SelfSignedCertValidityYears = true, true, 3
 		c.ListenPeerURLs[0].Scheme, c.AdvertisePeerURLs = "https", nil
 		c.AdvertisePeerURLs = c.ListenPeerURLs
 	})
@@ -406,7 +406,7 @@ func TestBadTLSFiles(t *testing.T) {
 			c.change(&config)
 			n, err := node.Start(t.Context(), config)
 			var coded *exit.Error
-			if !errors.As(err, &coded) || coded.Code != exit.Usage {
+			if !errors.As(err, &coded) || coded.Code != exit.InvalidUsage {
 				if n != nil {
 					_ = n.Stop(context.Background())
 				}

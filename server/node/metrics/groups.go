@@ -8,12 +8,12 @@ import (
 	"metastore.io/metastore/server/raft/driver"
 )
 
-// groupCollectors returns metrics that sum the counters of all Raft groups on each scrape.
-func groupCollectors(g *driver.Groups) []prometheus.Collector {
+// newRaftGroupCollectors returns metrics that sum the counters of all Raft groups on each scrape.
+func newRaftGroupCollectors(g *driver.Groups) []prometheus.Collector {
 	counter := func(name, help string, read func(driver.Stats) uint64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 {
 			sum := uint64(0)
-			for _, h := range g.All() {
+			for _, h := range g.Drivers() {
 				sum += read(h.Stats())
 			}
 			return float64(sum)
@@ -21,17 +21,17 @@ func groupCollectors(g *driver.Groups) []prometheus.Collector {
 	}
 	return []prometheus.Collector{
 		counter("etcd_server_slow_apply_total", "The total number of slow apply requests (likely overloaded from slow disk).",
-			func(c driver.Stats) uint64 { return c.SlowApplies }),
+			func(c driver.Stats) uint64 { return c.SlowApplyCount }),
 		counter("etcd_server_heartbeat_send_failures_total", "The total number of leader heartbeat send failures (likely overloaded from slow disk).",
-			func(c driver.Stats) uint64 { return c.LateHeartbeats }),
+			func(c driver.Stats) uint64 { return c.LateHeartbeatCount }),
 		counter("etcd_server_slow_read_indexes_total", "The total number of pending read indexes not in sync with leader's or timed out read index requests.",
-			func(c driver.Stats) uint64 { return c.SlowReads }),
+			func(c driver.Stats) uint64 { return c.SlowReadIndexCount }),
 		counter("etcd_server_read_indexes_failed_total", "The total number of failed read indexes seen.",
-			func(c driver.Stats) uint64 { return c.FailedReads }),
+			func(c driver.Stats) uint64 { return c.FailedReadIndexCount }),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "etcd_server_snapshot_apply_in_progress_total", Help: "1 if the server is applying the incoming snapshot. 0 if none.",
 		}, func() float64 {
-			for _, h := range g.All() {
+			for _, h := range g.Drivers() {
 				if h.Stats().InstallingSnapshot {
 					return 1
 				}
@@ -52,9 +52,9 @@ func (g groupLeaderCollector) Describe(ch chan<- *prometheus.Desc) { ch <- descG
 
 // Collect implements prometheus.Collector.
 func (g groupLeaderCollector) Collect(ch chan<- prometheus.Metric) {
-	for _, h := range g.All() {
+	for _, h := range g.Drivers() {
 		has := 0.0
-		if h.Status().Leader != 0 {
+		if h.Status().LeaderID != 0 {
 			has = 1
 		}
 		ch <- prometheus.MustNewConstMetric(descGroupHasLeader, prometheus.GaugeValue, has, strconv.FormatUint(uint64(h.Machine().Group()), 10))

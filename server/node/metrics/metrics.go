@@ -23,32 +23,32 @@ import (
 
 // Metrics holds the registry and one observer per instrumented package.
 type Metrics struct {
-	Registry *prometheus.Registry
-	Log      wal.Observer
-	Engine   engine.Observer
-	Lease    lease.Observer
-	Host     driver.Observer
-	Peers    peer.Observer
+	Registry       *prometheus.Registry
+	WALObserver    wal.Observer
+	EngineObserver engine.Observer
+	LeaseObserver  lease.Observer
+	DriverObserver driver.Observer
+	PeerObserver   peer.Observer
 
-	peers *peerMetrics // the same object as PeerObserver
+	peerMetrics *peerMetrics // the same object as PeerObserver
 }
 
 // New creates the metrics that do not need a running member.
 func New() *Metrics {
-	log, engine, lease, work, peers := newWALMetrics(), newEngineMetrics(), newLeaseMetrics(), newHostMetrics(), newPeerMetrics()
+	log, engine, lease, work, peers := newWALMetrics(), newEngineMetrics(), newLeaseMetrics(), newDriverMetrics(), newPeerMetrics()
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	for _, part := range [][]prometheus.Collector{log.all(), engine.all(), lease.all(), work.all(), peers.all(), fdMetrics(), compatibilityMetrics()} {
+	for _, part := range [][]prometheus.Collector{log.collectors(), engine.collectors(), lease.collectors(), work.collectors(), peers.collectors(), newFileDescriptorMetrics(), newEtcdPlaceholderMetrics()} {
 		r.MustRegister(part...)
 	}
-	return &Metrics{Registry: r, Log: log, Engine: engine, Lease: lease, Host: work, Peers: peers, peers: peers}
+	return &Metrics{Registry: r, WALObserver: log, EngineObserver: engine, LeaseObserver: lease, DriverObserver: work, PeerObserver: peers, peerMetrics: peers}
 }
 
-// AddMember registers the metrics that read from a running member on each scrape. Call it before the member
+// RegisterMemberMetrics registers the metrics that read from a running member on each scrape. Call it before the member
 // contacts its peers.
-func (m *Metrics) AddMember(id uint64, groups *driver.Groups, features featuregate.MutableFeatureGate) {
-	m.peers.self = strconv.FormatUint(id, 16)
-	m.Registry.MustRegister(append(groupCollectors(groups), featureMetrics(features))...)
+func (m *Metrics) RegisterMemberMetrics(id uint64, groups *driver.Groups, features featuregate.MutableFeatureGate) {
+	m.peerMetrics.localMemberID = strconv.FormatUint(id, 16)
+	m.Registry.MustRegister(append(newRaftGroupCollectors(groups), newFeatureGateMetrics(features))...)
 }
 
 func newCounter(name, help string) prometheus.Counter {
@@ -64,8 +64,8 @@ func newHistogram(name, help string, start float64, buckets int) prometheus.Hist
 	return prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(start, 2, buckets)})
 }
 
-// fdMetrics returns gauges that read the file descriptor usage and limit on each scrape.
-func fdMetrics() []prometheus.Collector {
+// newFileDescriptorMetrics returns gauges that read the file descriptor usage and limit on each scrape.
+func newFileDescriptorMetrics() []prometheus.Collector {
 	gauge := func(name, help string, read func() (uint64, error)) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
 			n, _ := read() // 0 on platforms where it is unknown
@@ -78,8 +78,8 @@ func fdMetrics() []prometheus.Collector {
 	}
 }
 
-// featureMetrics exports the feature gates, which are constant while a member runs.
-func featureMetrics(g featuregate.MutableFeatureGate) prometheus.Collector {
+// newFeatureGateMetrics exports the feature gates, which are constant while a member runs.
+func newFeatureGateMetrics(g featuregate.MutableFeatureGate) prometheus.Collector {
 	vec := prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "etcd_server_feature_enabled", Help: "Whether or not a feature is enabled. 1 is enabled, 0 is not.",
 	}, []string{"name", "stage"})
@@ -93,9 +93,9 @@ func featureMetrics(g featuregate.MutableFeatureGate) prometheus.Collector {
 	return vec
 }
 
-// compatibilityMetrics returns the etcd metrics that do not apply to a MetaStore member. Dashboards and tests
+// newEtcdPlaceholderMetrics returns the etcd metrics that do not apply to a MetaStore member. Dashboards and tests
 // expect them, so they exist and stay at 0. Each help text gives the reason.
-func compatibilityMetrics() []prometheus.Collector {
+func newEtcdPlaceholderMetrics() []prometheus.Collector {
 	const (
 		tree    = "Always empty: the storage engines have no B+ tree to rebalance or spill."
 		records = "Always empty: snapshots are not marshalled, because the storage engine holds the state."

@@ -8,61 +8,61 @@ import (
 
 // walMetrics observes the WAL.
 type walMetrics struct {
-	write, sync prometheus.Histogram
-	bytes       prometheus.Gauge
+	writeDuration, fsyncDuration prometheus.Histogram
+	writtenBytes                 prometheus.Gauge
 }
 
 func newWALMetrics() walMetrics {
 	return walMetrics{
-		write: newHistogram("etcd_disk_wal_write_duration_seconds", "The latency distributions of write called by WAL.", 0.001, 14),
-		sync:  newHistogram("etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.", 0.001, 14),
-		bytes: newGauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL."), // a gauge in etcd, too
+		writeDuration: newHistogram("etcd_disk_wal_write_duration_seconds", "The latency distributions of write called by WAL.", 0.001, 14),
+		fsyncDuration: newHistogram("etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.", 0.001, 14),
+		writtenBytes:  newGauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL."), // a gauge in etcd, too
 	}
 }
 
-func (m walMetrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.write, m.sync, m.bytes}
+func (m walMetrics) collectors() []prometheus.Collector {
+	return []prometheus.Collector{m.writeDuration, m.fsyncDuration, m.writtenBytes}
 }
 
-func (m walMetrics) Appended(sizeBytes int, write, sync time.Duration) {
-	m.bytes.Add(float64(sizeBytes))
-	m.write.Observe(write.Seconds())
-	m.sync.Observe(sync.Seconds())
+func (m walMetrics) ObserveAppend(sizeBytes int, write, sync time.Duration) {
+	m.writtenBytes.Add(float64(sizeBytes))
+	m.writeDuration.Observe(write.Seconds())
+	m.fsyncDuration.Observe(sync.Seconds())
 }
 
 // engineMetrics observes the storage engine. A commit is one write batch. Engines do not fsync a commit,
 // because the WAL has the same data.
 type engineMetrics struct {
-	commit, commitWrite, defragment prometheus.Histogram
-	defragmenting, openSnapshots    prometheus.Gauge
+	commitDuration, commitWriteDuration, defragDuration prometheus.Histogram
+	defragInProgress, openSnapshots                     prometheus.Gauge
 }
 
 func newEngineMetrics() engineMetrics {
 	return engineMetrics{
-		commit: newHistogram("etcd_disk_backend_commit_duration_seconds", "The latency distributions of batch commits in the storage engine.", 0.001, 14),
-		commitWrite: newHistogram("etcd_debugging_disk_backend_commit_write_duration_seconds", "The latency distributions of the write phase of a "+
+		commitDuration: newHistogram("etcd_disk_backend_commit_duration_seconds", "The latency distributions of batch commits in the storage engine.", 0.001, 14),
+		commitWriteDuration: newHistogram("etcd_debugging_disk_backend_commit_write_duration_seconds", "The latency distributions of the write phase of a "+
 			"commit, which in MetaStore is the whole commit.", 0.001, 14),
-		defragment:    newHistogram("etcd_disk_backend_defrag_duration_seconds", "The latency distribution of backend defragmentation.", 0.1, 13),
-		defragmenting: newGauge("etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not."),
-		openSnapshots: newGauge("etcd_mvcc_db_open_read_transactions", "The number of currently open storage engine snapshots."),
+		defragDuration:   newHistogram("etcd_disk_backend_defrag_duration_seconds", "The latency distribution of backend defragmentation.", 0.1, 13),
+		defragInProgress: newGauge("etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not."),
+		openSnapshots:    newGauge("etcd_mvcc_db_open_read_transactions", "The number of currently open storage engine snapshots."),
 	}
 }
 
-func (m engineMetrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.commit, m.commitWrite, m.defragment, m.defragmenting, m.openSnapshots}
+func (m engineMetrics) collectors() []prometheus.Collector {
+	return []prometheus.Collector{m.commitDuration, m.commitWriteDuration, m.defragDuration, m.defragInProgress, m.openSnapshots}
 }
 
-func (m engineMetrics) Applied(duration time.Duration) {
+func (m engineMetrics) BatchApplied(duration time.Duration) {
 	s := duration.Seconds()
-	m.commit.Observe(s)
-	m.commitWrite.Observe(s)
+	m.commitDuration.Observe(s)
+	m.commitWriteDuration.Observe(s)
 }
 
-func (m engineMetrics) DefragmentBegins() { m.defragmenting.Inc() }
+func (m engineMetrics) DefragmentStarted() { m.defragInProgress.Inc() }
 
-func (m engineMetrics) DefragmentEnds(duration time.Duration) {
-	m.defragmenting.Dec()
-	m.defragment.Observe(duration.Seconds())
+func (m engineMetrics) DefragmentFinished(duration time.Duration) {
+	m.defragInProgress.Dec()
+	m.defragDuration.Observe(duration.Seconds())
 }
 
 func (m engineMetrics) SnapshotOpened() { m.openSnapshots.Inc() }
@@ -70,27 +70,27 @@ func (m engineMetrics) SnapshotClosed() { m.openSnapshots.Dec() }
 
 // leaseMetrics observes lease grants, revocations and renewals.
 type leaseMetrics struct {
-	granted, revoked, renewed prometheus.Counter
-	ttl                       prometheus.Histogram
+	grantedTotal, revokedTotal, renewedTotal prometheus.Counter
+	grantedTTLSeconds                        prometheus.Histogram
 }
 
 func newLeaseMetrics() leaseMetrics {
 	return leaseMetrics{
-		granted: newCounter("etcd_debugging_lease_granted_total", "The total number of granted leases."),
-		revoked: newCounter("etcd_debugging_lease_revoked_total", "The total number of revoked leases."),
-		renewed: newCounter("etcd_debugging_lease_renewed_total", "The number of renewed leases seen by the leader."),
-		ttl:     newHistogram("etcd_debugging_lease_ttl_total", "Bucketed histogram of lease TTLs.", 1, 24),
+		grantedTotal:      newCounter("etcd_debugging_lease_granted_total", "The total number of granted leases."),
+		revokedTotal:      newCounter("etcd_debugging_lease_revoked_total", "The total number of revoked leases."),
+		renewedTotal:      newCounter("etcd_debugging_lease_renewed_total", "The number of renewed leases seen by the leader."),
+		grantedTTLSeconds: newHistogram("etcd_debugging_lease_ttl_total", "Bucketed histogram of lease TTLs.", 1, 24),
 	}
 }
 
-func (m leaseMetrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.granted, m.revoked, m.renewed, m.ttl}
+func (m leaseMetrics) collectors() []prometheus.Collector {
+	return []prometheus.Collector{m.grantedTotal, m.revokedTotal, m.renewedTotal, m.grantedTTLSeconds}
 }
 
 func (m leaseMetrics) Granted(ttlSeconds int64) {
-	m.granted.Inc()
-	m.ttl.Observe(float64(ttlSeconds))
+	m.grantedTotal.Inc()
+	m.grantedTTLSeconds.Observe(float64(ttlSeconds))
 }
 
-func (m leaseMetrics) Revoked() { m.revoked.Inc() }
-func (m leaseMetrics) Renewed() { m.renewed.Inc() }
+func (m leaseMetrics) Revoked() { m.revokedTotal.Inc() }
+func (m leaseMetrics) Renewed() { m.renewedTotal.Inc() }

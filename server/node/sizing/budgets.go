@@ -16,50 +16,54 @@ import (
 // DefaultQuotaBytes is the quota that applies if none is configured. Package rpc has the same default.
 const DefaultQuotaBytes = 2 << 30
 
-// Budgets computes how much memory and disk space each component of a member may use.
-type Budgets struct {
-	cfg    *config.Config
-	volume volumeBytes
+// ResourceBudgets computes how much memory and disk space each component of a member may use.
+type ResourceBudgets struct {
+	cfg        *config.Config
+	volumeSize volumeSize
 }
 
 // New returns the budgets for the given configuration. The volume size imposes no limits until
 // DetectVolumeSize is called.
-func New(c *config.Config) *Budgets { return &Budgets{cfg: c} }
+func New(c *config.Config) *ResourceBudgets { return &ResourceBudgets{cfg: c} }
 
 // DetectVolumeSize reads the size of the volume that holds the data directory, which must exist.
-func (s *Budgets) DetectVolumeSize() {
+func (s *ResourceBudgets) DetectVolumeSize() {
 	v, err := disk.VolumeOf(s.cfg.DataDir)
 	if err != nil {
 		s.cfg.Logger.Warn("failed to determine the volume size; the quota and the WAL limits are not adjusted to it", "data-dir", s.cfg.DataDir, "error", err)
 	}
-	s.volume = volumeBytes(v.SizeBytes)
+	s.volumeSize = volumeSize(v.SizeBytes)
 }
 
-// FitQuota lowers a quota that is too large for the volume, so that clients get the "database space exceeded"
+// LowerQuotaToFitVolume lowers a quota that is too large for the volume, so that clients get the "database space exceeded"
 // error before the disk is full.
-func (s *Budgets) FitQuota() {
-	quota, maxQuota := s.QuotaBytes(), s.volume.maxQuota(s.cfg.StorageEngine)
-	if s.volume == 0 || quota <= maxQuota { // a negative quota means none
+func (s *ResourceBudgets) LowerQuotaToFitVolume() {
+	quota, maxQuota := s.QuotaBytes(), s.volumeSize.maxQuotaBytes(s.cfg.StorageEngine)
+	if s.volumeSize == 0 || quota <= maxQuota { // a negative quota means none
 		return
 	}
 	s.cfg.Logger.Warn("the volume is too small for the quota; using a lower quota", "data-dir", s.cfg.DataDir,
-		"volume-bytes", int64(s.volume), "volume", humanize.IBytes(uint64(s.volume)),
+		"volume-bytes", int64(s.volumeSize), "volume", humanize.IBytes(uint64(s.volumeSize)),
 		"quota-backend-bytes", quota, "quota", humanize.IBytes(uint64(quota)),
 		"lowered-quota-bytes", maxQuota, "lowered-quota", humanize.IBytes(uint64(maxQuota)))
 	s.cfg.QuotaBackendBytes = maxQuota
 }
 
 // QuotaBytes returns the effective quota. A negative value means no quota.
-func (s *Budgets) QuotaBytes() int64 { return cmp.Or(s.cfg.QuotaBackendBytes, DefaultQuotaBytes) }
+func (s *ResourceBudgets) QuotaBytes() int64 {
+	return cmp.Or(s.cfg.QuotaBackendBytes, DefaultQuotaBytes)
+}
 
 // VolumeBytes returns the size of the data directory's volume, or 0 if it is unknown.
-func (s *Budgets) VolumeBytes() int64 { return int64(s.volume) }
+func (s *ResourceBudgets) VolumeBytes() int64 { return int64(s.volumeSize) }
 
-// SegmentBytes returns the WAL segment size, or 0 for the default of package wal.
-func (s *Budgets) SegmentBytes() int64 { return s.volume.segmentBytes() }
+// WALSegmentBytes returns the WAL segment size, or 0 for the default of package wal.
+func (s *ResourceBudgets) WALSegmentBytes() int64 { return s.volumeSize.walSegmentBytes() }
 
-// LogLimits returns the per-group Raft log limits for the given number of groups.
-func (s *Budgets) LogLimits(groups int) driver.LogLimits { return s.volume.logLimits(groups) }
+// RaftLogLimits returns the per-group Raft log limits for the given number of groups.
+func (s *ResourceBudgets) RaftLogLimits(groups int) driver.LogLimits {
+	return s.volumeSize.raftLogLimits(groups)
+}
 
 // Each kind of in-flight client data gets a fraction of the Go heap limit, so that a small container survives
 // any load. A command is in memory up to four times: as received, in its Raft entry, in the WAL buffer and in
@@ -67,42 +71,44 @@ func (s *Budgets) LogLimits(groups int) driver.LogLimits { return s.volume.logLi
 // connections and the garbage collector. Without a heap limit, each kind uses its default budget.
 const (
 	requestsMemoryDivisor      = 16
-	pendingMemoryDivisor       = 8 // also covers small requests, which the requests budget does not count
+	proposalsMemoryDivisor     = 8 // also covers small requests, which the requests budget does not count
 	responsesMemoryDivisor     = 4
-	outboxesMemoryDivisor      = 16
-	replaysMemoryDivisor       = 16
+	watchOutboxMemoryDivisor   = 16
+	watchReplayMemoryDivisor   = 16
 	writeResponseMemoryDivisor = 8
 )
 
-// maxPendingBytes caps the request budgets. A larger budget would only lengthen the queues.
-const maxPendingBytes = 256 << 20
+// maxRequestBudgetBytes caps the request budgets. A larger budget would only lengthen the queues.
+const maxRequestBudgetBytes = 256 << 20
 
-// RequestsBytes returns the budget for large in-flight requests, or 0 for the default of package rpc.
-func (s *Budgets) RequestsBytes() int64 {
-	return s.volume.capBudget(min(s.cfg.MemoryBytes/requestsMemoryDivisor, maxPendingBytes), requestsVolumeDivisor)
+// InFlightRequestBudgetBytes returns the budget for large in-flight requests, or 0 for the default of package rpc.
+func (s *ResourceBudgets) InFlightRequestBudgetBytes() int64 {
+	return s.volumeSize.capProposalBudget(min(s.cfg.HeapLimitBytes/requestsMemoryDivisor, maxRequestBudgetBytes), requestsVolumeDivisor)
 }
 
-// ResponsesBytes returns the budget for responses that clients have not read yet, or 0 for the default of
+// UnreadResponseBudgetBytes returns the budget for responses that clients have not read yet, or 0 for the default of
 // package rpc.
-func (s *Budgets) ResponsesBytes() int64 { return s.cfg.MemoryBytes / responsesMemoryDivisor }
+func (s *ResourceBudgets) UnreadResponseBudgetBytes() int64 {
+	return s.cfg.HeapLimitBytes / responsesMemoryDivisor
+}
 
-// PendingBytes returns the per-group budget for pending proposals, given the number of groups, or 0 for the
+// PendingProposalBudgetBytes returns the per-group budget for pending proposals, given the number of groups, or 0 for the
 // default of package driver.
-func (s *Budgets) PendingBytes(groups int) int {
-	return int(s.volume.capBudget(min(s.cfg.MemoryBytes/pendingMemoryDivisor, maxPendingBytes), pendingVolumeDivisor)) / groups
+func (s *ResourceBudgets) PendingProposalBudgetBytes(groups int) int {
+	return int(s.volumeSize.capProposalBudget(min(s.cfg.HeapLimitBytes/proposalsMemoryDivisor, maxRequestBudgetBytes), proposalsVolumeDivisor)) / groups
 }
 
 // MaxWriteResponseBytes returns the maximum size of the response to a write, or 0 for the default of package
 // rpc.
-func (s *Budgets) MaxWriteResponseBytes() int64 {
-	return s.cfg.MemoryBytes / writeResponseMemoryDivisor
+func (s *ResourceBudgets) MaxWriteResponseBytes() int64 {
+	return s.cfg.HeapLimitBytes / writeResponseMemoryDivisor
 }
 
 // WatchOptions returns the watch options with the event budgets, which all groups share.
-func (s *Budgets) WatchOptions() watch.Options {
+func (s *ResourceBudgets) WatchOptions() watch.Options {
 	return watch.Options{
-		ProgressInterval: s.cfg.WatchProgressInterval,
-		TotalOutboxBytes: s.cfg.MemoryBytes / outboxesMemoryDivisor,
-		TotalReplayBytes: s.cfg.MemoryBytes / replaysMemoryDivisor,
+		ProgressNotifyInterval: s.cfg.WatchProgressInterval,
+		MaxTotalOutboxBytes:    s.cfg.HeapLimitBytes / watchOutboxMemoryDivisor,
+		MaxTotalReplayBytes:    s.cfg.HeapLimitBytes / watchReplayMemoryDivisor,
 	}
 }

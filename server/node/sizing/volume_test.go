@@ -14,21 +14,21 @@ const mib, gib = 1 << 20, 1 << 30
 
 // For any volume size, all parts fit: the data (twice with the memory engine) and the WAL at its largest.
 func TestPartsFitTheVolume(t *testing.T) {
-	for _, size := range []volumeBytes{200 * mib, 256 * mib, 512 * mib, gib, 5 * gib, 8 * gib, 20 * gib, 1 << 40} {
-		limits := size.logLimits(1)
-		log := limits.MaxUnflushedBytes + limits.CatchUpBytes + 4*size.segmentBytes()
+	for _, size := range []volumeSize{200 * mib, 256 * mib, 512 * mib, gib, 5 * gib, 8 * gib, 20 * gib, 1 << 40} {
+		limits := size.raftLogLimits(1)
+		log := limits.MaxUnflushedBytes + limits.MaxCatchUpBytes + 4*size.walSegmentBytes()
 		if log > int64(size)/4 {
 			t.Errorf("volume of %d MiB: the log takes %d", size/mib, log/mib)
 		}
-		each := size.logLimits(3)
-		if 3*(each.MaxUnflushedBytes+each.CatchUpBytes)+4*size.segmentBytes() > log {
+		each := size.raftLogLimits(3)
+		if 3*(each.MaxUnflushedBytes+each.MaxCatchUpBytes)+4*size.walSegmentBytes() > log {
 			t.Errorf("volume of %d MiB: the log of three groups takes more than %d", size/mib, log/mib)
 		}
-		quota, dump := size.maxQuota(config.EngineRocksDB), size.maxQuota(config.EngineMemory)
-		added := 4 * size.segmentBytes()
+		quota, dump := size.maxQuotaBytes(config.EngineRocksDB), size.maxQuotaBytes(config.EngineMemory)
+		added := 4 * size.walSegmentBytes()
 		for groups := 1; groups <= 3; groups++ {
-			l := size.logLimits(groups)
-			added += l.MaxUnflushedBytes + l.CatchUpBytes
+			l := size.raftLogLimits(groups)
+			added += l.MaxUnflushedBytes + l.MaxCatchUpBytes
 		}
 		if size < 4*gib && quota+added > int64(size) {
 			t.Errorf("volume of %d MiB: a quota of %d beside a log of %d while groups are added", size/mib, quota/mib, added/mib)
@@ -40,7 +40,7 @@ func TestPartsFitTheVolume(t *testing.T) {
 			t.Errorf("volume of %d MiB: two dumps of %d beside a log of %d", size/mib, dump/mib, log/mib)
 		}
 	}
-	if v := volumeBytes(0); v.segmentBytes() != 0 || v.logLimits(1) != (driver.LogLimits{}) || v.capBudget(7, 2) != 7 {
+	if v := volumeSize(0); v.walSegmentBytes() != 0 || v.raftLogLimits(1) != (driver.LogLimits{}) || v.capProposalBudget(7, 2) != 7 {
 		t.Error("an unknown volume bounds something")
 	}
 }
@@ -48,25 +48,25 @@ func TestPartsFitTheVolume(t *testing.T) {
 // While the WAL retains entries for members that are catching up after a snapshot, a volume filled to its
 // quota still has space for the unflushed entries, and for writing them twice.
 func TestWALLeavesFreeSpace(t *testing.T) {
-	for _, size := range []volumeBytes{200 * mib, 256 * mib, gib, 5 * gib} {
-		unflushed := size.logLimits(1).MaxUnflushedBytes / 2
-		if reserve := size.reservedBytes(config.EngineRocksDB, int64(size)); reserve < 3*unflushed {
+	for _, size := range []volumeSize{200 * mib, 256 * mib, gib, 5 * gib} {
+		unflushed := size.raftLogLimits(1).MaxUnflushedBytes / 2
+		if reserve := size.reservedFreeBytes(config.EngineRocksDB, int64(size)); reserve < 3*unflushed {
 			t.Errorf("volume of %d MiB: the log leaves %d", size/mib, reserve/mib)
 		}
-		dump := size.maxQuota(config.EngineMemory)
-		if reserve := size.reservedBytes(config.EngineMemory, -1); reserve < dump+2*unflushed {
+		dump := size.maxQuotaBytes(config.EngineMemory)
+		if reserve := size.reservedFreeBytes(config.EngineMemory, -1); reserve < dump+2*unflushed {
 			t.Errorf("volume of %d MiB: the log leaves %d, and the next dump may have %d", size/mib, reserve/mib, dump/mib)
 		}
 	}
 	b := New(&config.Config{DataDir: t.TempDir(), StorageEngine: config.EngineRocksDB, QuotaBackendBytes: -1})
-	if room := b.LogHeadroom(maxLogBytes + 1); room >= 0 {
+	if room := b.WALHeadroomBytes(maxRetainedWALBytes + 1); room >= 0 {
 		t.Errorf("a log that is too long for a start may take %d bytes more", room)
 	}
 }
 
 func TestQuotaIsLoweredToTheVolume(t *testing.T) {
 	for _, c := range []struct {
-		volume      volumeBytes
+		volume      volumeSize
 		engine      string
 		quota, want int64
 	}{
@@ -82,8 +82,8 @@ func TestQuotaIsLoweredToTheVolume(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		conf := config.Config{StorageEngine: c.engine, QuotaBackendBytes: c.quota, Logger: slog.New(slog.NewTextHandler(&out, nil))}
-		b := Budgets{cfg: &conf, volume: c.volume}
-		b.FitQuota()
+		b := ResourceBudgets{cfg: &conf, volumeSize: c.volume}
+		b.LowerQuotaToFitVolume()
 		if conf.QuotaBackendBytes != c.want || strings.Contains(out.String(), "level=WARN") != (c.want != c.quota) {
 			t.Errorf("%s, volume %d MiB, quota %d: got %d, want %d; log %q", c.engine, c.volume/mib, c.quota, conf.QuotaBackendBytes, c.want, out.String())
 		}

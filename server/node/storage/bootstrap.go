@@ -16,28 +16,28 @@ import (
 
 // MarkInitialized is a callback for Dir.UpdateMetadata. It marks the data directory as initialized, after
 // which a member can start from its contents.
-func (s *Storage) MarkReady(m *datadir.Marker) error {
-	if err := s.Dir.RenewPlaceholder(m, s.opts.Config.EtcdSettingsOnly); err != nil {
+func (s *Storage) MarkInitialized(m *datadir.MemberMetadata) error {
+	if err := s.DataDir.RenewEtcdDBPlaceholder(m, s.opts.Config.UsesOnlyEtcdSettings); err != nil {
 		return err
 	}
-	m.Restoring, m.Ready = false, true
+	m.RestoreInProgress, m.IsInitialized = false, true
 	return nil
 }
 
 // Bootstrap writes the state that all initial members start with: the membership, at applied index 1 of term
 // 1.
-func (s *Storage) Bootstrap(id discovery.Identity) error {
-	if err := s.First.machine.Bootstrap(id.ClusterID, id.Members); err != nil {
+func (s *Storage) Bootstrap(id discovery.MemberIdentity) error {
+	if err := s.FirstGroup.initialStateMachine.Bootstrap(id.ClusterID, id.InitialMembers); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
-	return s.initLog(state.FirstGroup, state.BootstrapEntry)
+	return s.initRaftLog(state.FirstGroup, state.BootstrapEntry)
 }
 
-// initLog initializes a group's empty Raft log to start after the given entry.
-func (s *Storage) initLog(id state.GroupID, at mvcc.Applied) error {
-	err := s.Log.Append([]wal.Write{{
-		Group:     replica.GroupLog(s.Log, id).ID(),
-		Reset:     &wal.Position{Index: at.Index, Term: at.Term},
+// initRaftLog initializes a group's empty Raft log to start after the given entry.
+func (s *Storage) initRaftLog(id state.GroupID, at mvcc.AppliedEntryID) error {
+	err := s.WAL.Append([]wal.Write{{
+		GroupID:   replica.GroupLog(s.WAL, id).ID(),
+		ResetTo:   &wal.Position{Index: at.Index, Term: at.Term},
 		HardState: &raftpb.HardState{Term: &at.Term, Commit: &at.Index},
 	}})
 	if err != nil {
@@ -49,28 +49,28 @@ func (s *Storage) initLog(id state.GroupID, at mvcc.Applied) error {
 // Recover verifies that the MARKER file, the WAL and the state machine are consistent with each other, and
 // recovers the first group.
 func (s *Storage) Recover() error {
-	m := s.Dir.Marker()
-	cluster, _, err := m.IDs()
+	m := s.DataDir.Metadata()
+	cluster, _, err := m.ParseClusterAndMemberID()
 	if err != nil {
-		return exit.Errorf(exit.Corrupt, "the marker contains invalid IDs: %w", err)
+		return exit.Errorf(exit.DataCorrupt, "the marker contains invalid IDs: %w", err)
 	}
-	if got := s.First.machine.ClusterID(); got != 0 && got != cluster {
+	if got := s.FirstGroup.initialStateMachine.ClusterID(); got != 0 && got != cluster {
 		return exit.Errorf(exit.WrongDataDir, "the data directory %s is marked as cluster %s, but its engine holds cluster %x", s.opts.Config.DataDir, m.ClusterID, got)
 	}
-	if err := s.PrepareLevel(s.First.machine.Level()); err != nil {
+	if err := s.RecordFeatureLevel(s.FirstGroup.initialStateMachine.FeatureLevel()); err != nil {
 		return err
 	}
-	return replica.Recover(s.Log, s.First.machine)
+	return replica.ReconcileLogWithState(s.WAL, s.FirstGroup.initialStateMachine)
 }
 
 // RecordFeatureLevel records in the data directory's MARKER file a feature level that the cluster uses or is
 // about to use. Versions that do not support this level then refuse to open the data directory.
-func (s *Storage) PrepareLevel(l state.Level) error {
-	return s.Dir.UpdateMarker(func(m *datadir.Marker) error {
-		if m.Format < int(l) {
-			m.Format = int(l)
+func (s *Storage) RecordFeatureLevel(l state.FeatureLevel) error {
+	return s.DataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
+		if m.FeatureLevel < int(l) {
+			m.FeatureLevel = int(l)
 			if l > m.InitialLevel { // a new cluster has no older version to roll back to
-				s.opts.Config.Logger.Info("older versions can no longer use this data directory", "format", m.Format)
+				s.opts.Config.Logger.Info("older versions can no longer use this data directory", "format", m.FeatureLevel)
 			}
 		}
 		return nil

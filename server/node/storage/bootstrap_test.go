@@ -18,14 +18,14 @@ func TestPlaceholderForEtcdScripts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := New(d, Options{Config: &config.Config{EtcdSettingsOnly: asEtcd}})
-		if err := d.WriteMarker(datadir.Marker{Format: int(state.FirstLevel)}); err != nil {
+		s := New(d, Options{Config: &config.Config{UsesOnlyEtcdSettings: asEtcd}})
+		if err := d.WriteMetadata(datadir.MemberMetadata{FeatureLevel: int(state.FeatureLevelInitial)}); err != nil {
 			t.Fatal(err)
 		}
 		if names, err := f.List("data/member/snap"); err == nil {
 			t.Errorf("a member that has not begun has %v", names)
 		}
-		if err := d.UpdateMarker(s.MarkReady); err != nil || !d.Marker().Ready {
+		if err := d.UpdateMetadata(s.MarkInitialized); err != nil || !d.Metadata().IsInitialized {
 			t.Fatal(err)
 		}
 		if names, err := f.List("data/member/snap"); (err == nil) != asEtcd || asEtcd && !slices.Equal(names, []string{"db"}) {

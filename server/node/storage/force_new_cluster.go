@@ -22,7 +22,7 @@ import (
 // After a crash, each group has either its old membership or only this member. With several groups there can
 // be a mix of both, so the marker records beforehand that the next start must finish the operation.
 func (s *Storage) ForceNewCluster() (err error) {
-	cluster, self, err := s.Dir.Marker().IDs()
+	cluster, self, err := s.DataDir.Metadata().ParseClusterAndMemberID()
 	if err != nil {
 		return err
 	}
@@ -32,80 +32,80 @@ func (s *Storage) ForceNewCluster() (err error) {
 			err = fmt.Errorf("--force-new-cluster: %w", err)
 		}
 	}()
-	if err := replayAll(s.Log, s.First.machine); err != nil {
+	if err := replayAllEntries(s.WAL, s.FirstGroup.initialStateMachine); err != nil {
 		return err
 	}
-	if _, ok := s.First.machine.Member(self); !ok {
-		return exit.Errorf(exit.Removed, "--force-new-cluster: member %x is no longer a member of its own cluster", self)
+	if _, ok := s.FirstGroup.initialStateMachine.Member(self); !ok {
+		return exit.Errorf(exit.MemberRemoved, "--force-new-cluster: member %x is no longer a member of its own cluster", self)
 	}
-	machines := []*state.Machine{s.First.machine}
+	machines := []*state.Machine{s.FirstGroup.initialStateMachine}
 	defer func() {
 		for _, g := range s.additionalGroups { // startup reopens these groups
 			err = errors.Join(err, g.close())
 		}
 		s.additionalGroups = nil
 	}()
-	for _, i := range s.First.machine.Groups() {
+	for _, i := range s.FirstGroup.initialStateMachine.AdditionalGroups() {
 		g, err := s.OpenGroup(i)
 		if err != nil {
 			return fmt.Errorf("group %d: %w", i.ID, err)
 		}
-		machines = append(machines, g.machine)
-		if err := s.prepareForce(g.machine, cluster, self); err != nil {
+		machines = append(machines, g.initialStateMachine)
+		if err := s.prepareForceNewCluster(g.initialStateMachine, cluster, self); err != nil {
 			return fmt.Errorf("group %d: %w", i.ID, err)
 		}
 	}
 	if len(machines) > 1 {
-		marker := s.Dir.Marker()
-		marker.ForceInProgress, marker.ForceToken = true, cmp.Or(s.opts.Config.ForceNewClusterOnce, marker.ForceToken)
-		if err := s.Dir.WriteMarker(marker); err != nil {
+		marker := s.DataDir.Metadata()
+		marker.ForceNewClusterPending, marker.ForceNewClusterToken = true, cmp.Or(s.opts.Config.ForceNewClusterToken, marker.ForceNewClusterToken)
+		if err := s.DataDir.WriteMetadata(marker); err != nil {
 			return err
 		}
-		if err := s.reconcileGroups(machines[0], machines[1:]); err != nil {
+		if err := s.reconcileKeyspaceCatalog(machines[0], machines[1:]); err != nil {
 			return err
 		}
 	}
 	for _, m := range machines {
-		if err := s.forceGroup(m, self); err != nil {
+		if err := s.forceSingleMemberGroup(m, self); err != nil {
 			return fmt.Errorf("group %d: %w", m.Group(), err)
 		}
 	}
 	return nil
 }
 
-// replayAll applies all of a group's entries in the WAL.
-func replayAll(all *wal.Log, m *state.Machine) error {
+// replayAllEntries applies all of a group's entries in the WAL.
+func replayAllEntries(all *wal.Log, m *state.Machine) error {
 	log := replica.GroupLog(all, m.Group())
-	return replica.Replay(log, m, log.LastIndex())
+	return replica.ReplayLog(log, m, log.LastIndex())
 }
 
-// prepareForce applies all local entries of an additional group. It does not remove members yet, so that a
+// prepareForceNewCluster applies all local entries of an additional group. It does not remove members yet, so that a
 // member that cannot continue alone fails before any membership changes.
-func (s *Storage) prepareForce(m *state.Machine, cluster, self uint64) error {
-	if index, _ := m.Applied(); index == 0 {
+func (s *Storage) prepareForceNewCluster(m *state.Machine, cluster, self uint64) error {
+	if index, _ := m.AppliedIndexAndTerm(); index == 0 {
 		s.opts.Config.Logger.Error("this member never received the data of a Raft group; that group's keyspaces will start empty", "group", m.Group())
 		return m.Bootstrap(cluster, []state.Member{{ID: self}})
 	}
-	if err := replayAll(s.Log, m); err != nil {
+	if err := replayAllEntries(s.WAL, m); err != nil {
 		return err
 	}
-	if m.Removed(self) {
-		return exit.Errorf(exit.Removed, "--force-new-cluster: member %x was removed from group %d; use another member", self, m.Group())
+	if m.IsMemberRemoved(self) {
+		return exit.Errorf(exit.MemberRemoved, "--force-new-cluster: member %x was removed from group %d; use another member", self, m.Group())
 	}
 	return nil
 }
 
-// reconcileGroups updates the first group's keyspace catalog to match the other groups, for which this member
+// reconcileKeyspaceCatalog updates the first group's keyspace catalog to match the other groups, for which this member
 // may have newer entries.
-func (s *Storage) reconcileGroups(first *state.Machine, others []*state.Machine) error {
+func (s *Storage) reconcileKeyspaceCatalog(first *state.Machine, others []*state.Machine) error {
 	anyMissed := false
 	for _, m := range others {
-		for _, k := range first.MissedUndeletes(m) {
+		for _, k := range first.KeyspacesUndeletedInGroup(m) {
 			s.opts.Config.Logger.Warn("this member may have missed that a deleted keyspace was undeleted; the keyspace is now treated as "+
 				"deleted and can be undeleted for a day, or until the member needs the space",
 				"keyspace", k.Info().Name, "id", k.ID(), "group", m.Group())
 		}
-		for _, k := range first.MissedKeyspaces(m) {
+		for _, k := range first.KeyspacesMissingFromCatalog(m) {
 			anyMissed = true
 			s.opts.Config.Logger.Warn("this member has a keyspace that is missing from its catalog; the keyspace is now treated as "+
 				"deleted and can be undeleted, without its settings, for a day or until the member needs the space",
@@ -117,11 +117,11 @@ func (s *Storage) reconcileGroups(first *state.Machine, others []*state.Machine)
 			}
 		}
 	}
-	if anyMissed && first.Level() < state.SoftDeleteLevel { // safe, because no older member remains
-		if err := s.PrepareLevel(state.NewestLevel); err != nil {
+	if anyMissed && first.FeatureLevel() < state.FeatureLevelSoftDelete { // safe, because no older member remains
+		if err := s.RecordFeatureLevel(state.MaxSupportedFeatureLevel); err != nil {
 			return err
 		}
-		if err := raiseLevel(first); err != nil {
+		if err := raiseFeatureLevel(first); err != nil {
 			return err
 		}
 	}
@@ -132,7 +132,7 @@ func (s *Storage) reconcileGroups(first *state.Machine, others []*state.Machine)
 func findReplacedKeyspace(target state.KeyspaceID, first *state.Machine, others []*state.Machine) *state.Keyspace {
 	for _, m := range append([]*state.Machine{first}, others...) {
 		for _, k := range m.Keyspaces() {
-			if k.Info().FrozenFor == target {
+			if k.Info().FrozenForTargetID == target {
 				return k
 			}
 		}
@@ -140,35 +140,35 @@ func findReplacedKeyspace(target state.KeyspaceID, first *state.Machine, others 
 	return nil
 }
 
-func raiseLevel(m *state.Machine) error {
+func raiseFeatureLevel(m *state.Machine) error {
 	var ids []uint64
 	for _, member := range m.Members() {
 		ids = append(ids, member.ID)
 	}
-	index, term := m.Applied()
-	out, err := m.Apply([]state.Entry{{Index: index + 1, Term: term, Commands: []state.Command{state.RaiseLevel(state.NewestLevel, ids)}}})
+	index, term := m.AppliedIndexAndTerm()
+	out, err := m.Apply([]state.Entry{{Index: index + 1, Term: term, Commands: []state.Command{state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, ids)}}})
 	if err == nil {
-		err = out.Entries[0].Results[0].Err
+		err = out.EntryResults[0].CommandResults[0].Err
 	}
 	return err
 }
 
-// forceGroup makes this member the only member of a group.
-func (s *Storage) forceGroup(m *state.Machine, self uint64) error {
+// forceSingleMemberGroup makes this member the only member of a group.
+func (s *Storage) forceSingleMemberGroup(m *state.Machine, self uint64) error {
 	if err := removeOtherMembers(m, self); err != nil {
 		return err
 	}
 	if _, err := m.Flush(); err != nil {
 		return err
 	}
-	log := replica.GroupLog(s.Log, m.Group())
-	index, term := m.Applied()
+	log := replica.GroupLog(s.WAL, m.Group())
+	index, term := m.AppliedIndexAndTerm()
 	hard := log.HardState()
 	if hard == nil { // this member never had the group
 		hard = &raftpb.HardState{Term: &term}
 	}
 	hard.Commit = &index
-	if err := s.Log.Append([]wal.Write{{Group: log.ID(), Reset: &wal.Position{Index: index, Term: term}, HardState: hard}}); err != nil {
+	if err := s.WAL.Append([]wal.Write{{GroupID: log.ID(), ResetTo: &wal.Position{Index: index, Term: term}, HardState: hard}}); err != nil {
 		return err
 	}
 	s.opts.Config.Logger.Warn("forced a new cluster with this member as its only member", "member", fmt.Sprintf("%x", self), "group", m.Group(), "index", index)
@@ -178,33 +178,33 @@ func (s *Storage) forceGroup(m *state.Machine, self uint64) error {
 // removeOtherMembers removes all other members from a group by applying membership changes as if they were
 // committed.
 func removeOtherMembers(m *state.Machine, self uint64) error {
-	index, term := m.Applied()
+	index, term := m.AppliedIndexAndTerm()
 	var entries []state.Entry
 	change := func(kind state.MemberChangeKind, id uint64) {
 		index++
-		entries = append(entries, state.Entry{Index: index, Term: term, Change: &state.MemberChange{Kind: kind, Member: state.Member{ID: id}}})
+		entries = append(entries, state.Entry{Index: index, Term: term, MemberChange: &state.MemberChange{Kind: kind, Member: state.Member{ID: id}}})
 	}
 	if m.IsLearner(self) {
-		change(state.Promote, self)
+		change(state.PromoteLearner, self)
 	}
 	members := m.ConfState() // m.Members() would return the first group's members
 	for _, id := range append(members.Voters, members.Learners...) {
 		if id == self {
 			continue
 		}
-		if len(m.Groups()) > 0 { // the first group removes only members that are marked as leaving
+		if len(m.AdditionalGroups()) > 0 { // the first group removes only members that are marked as leaving
 			index++
-			entries = append(entries, state.Entry{Index: index, Term: term, Commands: []state.Command{state.LeaveMember(id)}})
+			entries = append(entries, state.Entry{Index: index, Term: term, Commands: []state.Command{state.NewMemberLeaveCommand(id)}})
 		}
-		change(state.Remove, id)
+		change(state.RemoveMember, id)
 	}
 	out, err := m.Apply(entries)
 	if err != nil {
 		return err
 	}
-	for i, e := range out.Entries {
-		if e.Change.Err != nil {
-			return fmt.Errorf("%s %x: %w", entries[i].Change.Kind, entries[i].Change.Member.ID, e.Change.Err)
+	for i, e := range out.EntryResults {
+		if e.MemberChangeResult.Err != nil {
+			return fmt.Errorf("%s %x: %w", entries[i].MemberChange.Kind, entries[i].MemberChange.Member.ID, e.MemberChangeResult.Err)
 		}
 	}
 	return nil

@@ -9,32 +9,32 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Group holds the engines and the state machine of one Raft group. All groups share the WAL, but each has its
+// GroupStorage holds the engines and the state machine of one Raft group. All groups share the WAL, but each has its
 // own engine.
-type Group struct {
+type GroupStorage struct {
 	Engines *replica.Engines
 	// initialStateMachine is the state machine as it was opened. stateMachineOwner has the current one,
 	// because installing a snapshot replaces it.
-	machine *state.Machine
-	host    Host
+	initialStateMachine *state.Machine
+	stateMachineOwner   StateMachineOwner
 }
 
-// Host runs a Raft group and owns its current state machine.
-type Host interface{ Machine() *state.Machine }
+// StateMachineOwner runs a Raft group and owns its current state machine.
+type StateMachineOwner interface{ Machine() *state.Machine }
 
 // SetStateMachineOwner transfers ownership of the state machine to h. Call it before the group's Raft driver
 // starts.
-func (g *Group) SetHost(h Host) { g.host = h }
+func (g *GroupStorage) SetStateMachineOwner(h StateMachineOwner) { g.stateMachineOwner = h }
 
 // Machine returns the current state machine, or nil if it has not been opened.
-func (g *Group) Machine() *state.Machine {
-	if g.host != nil {
-		return g.host.Machine()
+func (g *GroupStorage) Machine() *state.Machine {
+	if g.stateMachineOwner != nil {
+		return g.stateMachineOwner.Machine()
 	}
-	return g.machine
+	return g.initialStateMachine
 }
 
-func (g *Group) close() error {
+func (g *GroupStorage) close() error {
 	m := g.Machine()
 	if m == nil {
 		return nil
@@ -44,36 +44,36 @@ func (g *Group) close() error {
 
 // OpenGroup opens the local data of a group other than the first, or creates the group's initial state. After
 // an error, the group must not be opened again until Close has released what was opened.
-func (s *Storage) OpenGroup(i state.GroupInfo) (*Group, error) {
-	g := &Group{}
+func (s *Storage) OpenGroup(i state.GroupInfo) (*GroupStorage, error) {
+	g := &GroupStorage{}
 	s.additionalGroups = append(s.additionalGroups, g)
 	o, err := s.openGroupEngine(g, i.ID)
 	if err != nil {
 		return nil, err
 	}
-	g.Engines.HasCheckpointSpace = s.opts.Budgets.HasCheckpointSpace
-	if g.machine, err = s.openState(g.Engines, o); err != nil {
+	g.Engines.HasCheckpointSpace = s.opts.ResourceBudgets.HasSpaceForIndexCheckpoint
+	if g.initialStateMachine, err = s.openStateMachine(g.Engines, o); err != nil {
 		return nil, err
 	}
-	return g, s.recoverGroup(g.machine, i)
+	return g, s.recoverGroup(g.initialStateMachine, i)
 }
 
 // openGroupEngine opens the engine of a group other than the first, and returns the options for opening its
 // state machine.
-func (s *Storage) openGroupEngine(g *Group, id state.GroupID) (o state.Options, err error) {
-	if err := s.opts.EngineBudget.Divide(1 + len(s.FirstMachine().Groups())); err != nil {
+func (s *Storage) openGroupEngine(g *GroupStorage, id state.GroupID) (o state.Options, err error) {
+	if err := s.opts.RocksDBBudget.SetShareCount(1 + len(s.FirstGroupStateMachine().AdditionalGroups())); err != nil {
 		s.opts.Config.Logger.Warn("the engines will exceed their memory budget until the next restart", "error", err)
 	}
 	var e engine.Engine
-	if g.Engines, e, err = replica.OpenEngines(s.Dir.FS(), s.Dir.EnginePath(id), s.opener(id)); err != nil {
+	if g.Engines, e, err = replica.OpenEngines(s.DataDir.FS(), s.DataDir.EnginePath(id), s.newEngineOpener(id)); err != nil {
 		return o, err
 	}
 	// Without this fsync, a power failure could lose the group's engine but keep its log.
-	if err := s.Dir.Sync(); err != nil {
+	if err := s.DataDir.Sync(); err != nil {
 		return o, errors.Join(err, e.Close())
 	}
-	o = s.stateOptions(e)
-	o.Group, o.FirstGroupMachine = id, s.FirstMachine
+	o = s.stateMachineOptions(e)
+	o.Group, o.FirstGroupMachine = id, s.FirstGroupStateMachine
 	return o, nil
 }
 
@@ -83,23 +83,23 @@ func (s *Storage) recoverGroup(m *state.Machine, i state.GroupInfo) error {
 	if err := s.bootstrapGroup(m, i); err != nil {
 		return err
 	}
-	return replica.Recover(s.Log, m)
+	return replica.ReconcileLogWithState(s.WAL, m)
 }
 
-// FirstMachine returns the current state machine of the first group.
-func (s *Storage) FirstMachine() *state.Machine { return s.First.Machine() }
+// FirstGroupStateMachine returns the current state machine of the first group.
+func (s *Storage) FirstGroupStateMachine() *state.Machine { return s.FirstGroup.Machine() }
 
 // bootstrapGroup writes a group's initial state if this member is one of the group's initial members. Other
 // members receive their state from the group's leader.
 //
 // An empty log means that this member has never participated in the group, so it cannot have lost any state.
 func (s *Storage) bootstrapGroup(m *state.Machine, i state.GroupInfo) error {
-	log := replica.GroupLog(s.Log, i.ID)
-	applied, _ := m.Applied()
+	log := replica.GroupLog(s.WAL, i.ID)
+	applied, _ := m.AppliedIndexAndTerm()
 	if log.HardState() != nil || log.LastIndex() > 0 || applied > state.BootstrapEntry.Index {
 		return nil
 	}
-	cluster, self, err := s.Dir.Marker().IDs()
+	cluster, self, err := s.DataDir.Metadata().ParseClusterAndMemberID()
 	if err != nil || !slices.ContainsFunc(i.InitialMembers, func(m state.Member) bool { return m.ID == self }) {
 		return err
 	}
@@ -108,5 +108,5 @@ func (s *Storage) bootstrapGroup(m *state.Machine, i state.GroupInfo) error {
 			return err
 		}
 	}
-	return s.initLog(i.ID, state.BootstrapEntry)
+	return s.initRaftLog(i.ID, state.BootstrapEntry)
 }

@@ -20,20 +20,20 @@ import (
 
 // RestoreOptions specifies what a data directory is restored from.
 type RestoreOptions struct {
-	// File is an etcd or MetaStore snapshot. It may be compressed; see etcdsnap.OpenInput.
-	File string
+	// SnapshotPath is an etcd or MetaStore snapshot. It may be compressed; see etcdsnap.OpenMaybeCompressed.
+	SnapshotPath string
 	// HashCheck specifies how to verify the file's SHA-256 hash. A file copied from an etcd data directory
 	// has no hash.
-	Check etcdsnap.HashCheck
+	HashCheck etcdsnap.HashCheck
 	// BumpRevision increases the revision by this amount and marks all revisions up to the new one as
 	// compacted. Keyspaces created later also start above that revision, because clients may have used their
 	// names before. 0 disables all of this.
 	BumpRevision uint64
-	// Keyspaces are restored in addition to the default one.
-	Keyspaces []RestoredKeyspace
+	// AdditionalKeyspaces are restored in addition to the default one.
+	AdditionalKeyspaces []RestoredKeyspace
 	// MaxFeatureLevel limits the feature level at which the new cluster starts; 0 is no limit. It has no
 	// effect with AdditionalKeyspaces, which are restored at the newest level.
-	MaxLevel state.Level
+	MaxFeatureLevel state.FeatureLevel
 }
 
 // Restore creates a data directory with the keys, history and leases of a snapshot. The directory is for one
@@ -46,62 +46,62 @@ type RestoreOptions struct {
 // and Restore can be called again.
 func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	if err := c.Validate(); err != nil {
-		return &exit.Error{Code: exit.Usage, Err: err}
+		return &exit.Error{Code: exit.InvalidUsage, Err: err}
 	}
-	id, err := discovery.NewCluster(ctx, &c)
+	id, err := discovery.NewClusterIdentity(ctx, &c)
 	if err != nil {
 		return err
 	}
-	file, err := o.openInput(ctx, c.DataDir)
+	file, err := o.openDefaultKeyspaceSnapshot(ctx, c.DataDir)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = file.Close() }() // the file was only read
-	contents, err := file.Inspect(o.BumpRevision)
+	contents, err := file.ValidateForRestore(o.BumpRevision)
 	if err != nil {
 		return err
 	}
-	if err := o.inspectKeyspaces(); err != nil {
+	if err := o.validateKeyspaceSnapshots(); err != nil {
 		return err
 	}
-	dir, err := datadir.OpenEmpty(disk.OS(), c.DataDir)
+	dir, err := datadir.OpenForRestore(disk.OS(), c.DataDir)
 	if err != nil {
 		return err
 	}
 	b := sizing.New(&c)
 	b.DetectVolumeSize()
-	s := New(dir, Options{Config: &c, Budgets: b, Metrics: metrics.New()})
-	err = s.restore(ctx, file, o, id)
-	if err = errors.Join(exit.WithCode(err), s.closeData()); err != nil {
+	s := New(dir, Options{Config: &c, ResourceBudgets: b, Metrics: metrics.New()})
+	err = s.restoreFromSnapshot(ctx, file, o, id)
+	if err = errors.Join(exit.WithCode(err), s.closeEnginesAndWAL()); err != nil {
 		return errors.Join(err, dir.AbortRestore(), dir.Close())
 	}
 	if err := dir.Close(); err != nil {
 		return err
 	}
-	c.Logger.Info("restored", "file", o.File, "data-dir", c.DataDir, "revision", contents.Revision+int64(o.BumpRevision), "keyspaces", 1+len(o.Keyspaces),
-		"cluster-id", dir.Marker().ClusterID)
+	c.Logger.Info("restored", "file", o.SnapshotPath, "data-dir", c.DataDir, "revision", contents.Revision+int64(o.BumpRevision), "keyspaces", 1+len(o.AdditionalKeyspaces),
+		"cluster-id", dir.Metadata().ClusterID)
 	return nil
 }
 
-// restore imports the snapshot and writes the initial state, with the new cluster's members and an empty log.
+// restoreFromSnapshot imports the snapshot and writes the initial state, with the new cluster's members and an empty log.
 // The members' names are already set, so a member that was accidentally not restored fails to start instead
 // of starting empty.
-func (s *Storage) restore(ctx context.Context, file *etcdsnap.File, o RestoreOptions, id discovery.Identity) error {
-	m := datadir.Marker{
-		Format: int(state.FirstLevel), Engine: s.opts.Config.StorageEngine, Token: s.opts.Config.InitialClusterToken,
+func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, o RestoreOptions, id discovery.MemberIdentity) error {
+	m := datadir.MemberMetadata{
+		FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: s.opts.Config.StorageEngine, InitialClusterToken: s.opts.Config.InitialClusterToken,
 		ClusterID: strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
-		Restoring: true, InitialLevel: min(id.InitialLevel, cmp.Or(o.MaxLevel, id.InitialLevel)),
+		RestoreInProgress: true, InitialLevel: min(id.InitialLevel, cmp.Or(o.MaxFeatureLevel, id.InitialLevel)),
 	}
-	if len(o.Keyspaces) > 0 {
-		m.Format = int(state.NewestLevel)
+	if len(o.AdditionalKeyspaces) > 0 {
+		m.FeatureLevel = int(state.MaxSupportedFeatureLevel)
 	}
-	if err := s.Dir.WriteMarker(m); err != nil {
+	if err := s.DataDir.WriteMetadata(m); err != nil {
 		return err
 	}
-	if err := s.Dir.Clear(); err != nil {
+	if err := s.DataDir.RemovePartialData(); err != nil {
 		return err
 	}
-	e, err := s.openEngine()
+	e, err := s.openWALAndFirstEngine()
 	if err != nil {
 		return err
 	}
@@ -109,28 +109,28 @@ func (s *Storage) restore(ctx context.Context, file *etcdsnap.File, o RestoreOpt
 	if err := errors.Join(err, e.Close()); err != nil {
 		return err
 	}
-	if err := s.initLog(state.FirstGroup, state.BootstrapEntry); err != nil {
+	if err := s.initRaftLog(state.FirstGroup, state.BootstrapEntry); err != nil {
 		return err
 	}
-	return s.Dir.UpdateMarker(func(m *datadir.Marker) error {
+	return s.DataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
 		m.ClusterID = strconv.FormatUint(clusterID, 16)
-		return s.MarkReady(m)
+		return s.MarkInitialized(m)
 	})
 }
 
 // importSnapshot copies the snapshot into an engine, makes it durable, and writes an index checkpoint for the
 // first start. It returns the ID of the restored cluster.
-func (s *Storage) importSnapshot(ctx context.Context, e engine.Engine, file *etcdsnap.File, o RestoreOptions, id discovery.Identity) (uint64, error) {
-	rev, err := file.CopyTo(ctx, e, state.FirstGroup.Prefix(), o.BumpRevision, s.First.Engines.WriteCheckpoint)
+func (s *Storage) importSnapshot(ctx context.Context, e engine.Engine, file *etcdsnap.File, o RestoreOptions, id discovery.MemberIdentity) (uint64, error) {
+	rev, err := file.CopyToEngine(ctx, e, state.FirstGroup.Prefix(), o.BumpRevision, s.FirstGroup.Engines.WriteCheckpoint)
 	if err != nil {
 		return 0, err
 	}
 	s.warnMissingLeases(file, "default")
 	var digest restoreDigest
-	digest.add(state.KeyspaceInfo{}, file.Digest())
+	digest.addKeyspace(state.KeyspaceInfo{}, file.CopiedContentDigest())
 	if err := s.importKeyspaces(ctx, e, o, rev, &digest); err != nil {
 		return 0, err
 	}
 	clusterID := id.RestoredClusterID(uint64(digest))
-	return clusterID, state.BootstrapEngine(e, state.FirstGroup, rev, clusterID, id.Members)
+	return clusterID, state.BootstrapEngine(e, state.FirstGroup, rev, clusterID, id.InitialMembers)
 }

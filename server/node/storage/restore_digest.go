@@ -12,10 +12,10 @@ import (
 // keyspaces does not matter.
 type restoreDigest uint64
 
-// add adds a keyspace to the digest. content is the etcdsnap.File.CopiedContentDigest of its snapshot.
-func (d *restoreDigest) add(k state.KeyspaceInfo, content uint64) {
+// addKeyspace adds a keyspace to the digest. content is the etcdsnap.File.CopiedContentDigest of its snapshot.
+func (d *restoreDigest) addKeyspace(k state.KeyspaceInfo, content uint64) {
 	s := k.Settings
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %q %d %d %d %d %x %x",
-		k.ID, k.Name, s.QuotaBytes, s.RequestsPerSecond, s.Watchers, s.HistorySeconds, s.ClientCA, content))
+		k.ID, k.Name, s.QuotaBytes, s.RequestsPerSecond, s.MaxWatchers, s.HistoryRetentionSeconds, s.ClientCA, content))
 	*d += restoreDigest(binary.BigEndian.Uint64(sum[:]))
 }

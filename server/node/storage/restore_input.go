@@ -8,14 +8,14 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// openInput opens the snapshot of the default keyspace. It prefers to decompress on the volume of
+// openDefaultKeyspaceSnapshot opens the snapshot of the default keyspace. It prefers to decompress on the volume of
 // the data directory, because a container may have no other writable one.
-func (o RestoreOptions) openInput(ctx context.Context, dataDir string) (*etcdsnap.File, error) {
-	return etcdsnap.OpenInput(ctx, o.File, o.Check, existingAncestor(dataDir), os.TempDir(), filepath.Dir(o.File))
+func (o RestoreOptions) openDefaultKeyspaceSnapshot(ctx context.Context, dataDir string) (*etcdsnap.File, error) {
+	return etcdsnap.OpenMaybeCompressed(ctx, o.SnapshotPath, o.HashCheck, closestExistingDir(dataDir), os.TempDir(), filepath.Dir(o.SnapshotPath))
 }
 
-// existingAncestor returns dir, or the closest of its parents that exists.
-func existingAncestor(dir string) string {
+// closestExistingDir returns dir, or the closest of its parents that exists.
+func closestExistingDir(dir string) string {
 	for {
 		parent := filepath.Dir(dir)
 		if _, err := os.Stat(dir); err == nil || parent == dir {

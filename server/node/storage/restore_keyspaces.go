@@ -14,14 +14,14 @@ import (
 type RestoredKeyspace struct {
 	Info state.KeyspaceInfo
 	// SnapshotPath is a snapshot of the keyspace. It is verified like RestoreOptions.SnapshotPath.
-	File string
+	SnapshotPath string
 }
 
-// inspectKeyspaces checks that all files can be restored.
-func (o RestoreOptions) inspectKeyspaces() error {
-	for _, k := range o.Keyspaces {
-		err := o.withFile(k, func(file *etcdsnap.File) error {
-			_, err := file.Inspect(o.BumpRevision)
+// validateKeyspaceSnapshots checks that all files can be restored.
+func (o RestoreOptions) validateKeyspaceSnapshots() error {
+	for _, k := range o.AdditionalKeyspaces {
+		err := o.withKeyspaceSnapshot(k, func(file *etcdsnap.File) error {
+			_, err := file.ValidateForRestore(o.BumpRevision)
 			return err
 		})
 		if err != nil {
@@ -31,9 +31,9 @@ func (o RestoreOptions) inspectKeyspaces() error {
 	return nil
 }
 
-// withFile opens a keyspace's snapshot file and calls use with it.
-func (o RestoreOptions) withFile(k RestoredKeyspace, use func(*etcdsnap.File) error) error {
-	file, err := etcdsnap.Open(k.File, o.Check)
+// withKeyspaceSnapshot opens a keyspace's snapshot file and calls use with it.
+func (o RestoreOptions) withKeyspaceSnapshot(k RestoredKeyspace, use func(*etcdsnap.File) error) error {
+	file, err := etcdsnap.Open(k.SnapshotPath, o.HashCheck)
 	if err == nil {
 		err = errors.Join(use(file), file.Close())
 	}
@@ -50,16 +50,16 @@ func (s *Storage) importKeyspaces(ctx context.Context, e engine.Engine, o Restor
 	if o.BumpRevision > 0 {
 		lowestRev = rev
 	}
-	restored := make([]state.RestoredKeyspace, 0, len(o.Keyspaces))
-	for _, k := range o.Keyspaces {
-		err := o.withFile(k, func(file *etcdsnap.File) error {
-			rev, err := file.CopyTo(ctx, state.WithBatchedLoad(e), state.KeyspacePrefix(k.Info.ID), o.BumpRevision, nil)
+	restored := make([]state.RestoredKeyspace, 0, len(o.AdditionalKeyspaces))
+	for _, k := range o.AdditionalKeyspaces {
+		err := o.withKeyspaceSnapshot(k, func(file *etcdsnap.File) error {
+			rev, err := file.CopyToEngine(ctx, state.WithBatchedLoad(e), state.KeyspacePrefix(k.Info.ID), o.BumpRevision, nil)
 			restored = append(restored, state.RestoredKeyspace{KeyspaceInfo: k.Info, Rev: rev})
 			if o.BumpRevision > 0 {
 				lowestRev = max(lowestRev, rev)
 			}
 			s.warnMissingLeases(file, k.Info.Name)
-			digest.add(k.Info, file.Digest())
+			digest.addKeyspace(k.Info, file.CopiedContentDigest())
 			return err
 		})
 		if err != nil {
@@ -71,7 +71,7 @@ func (s *Storage) importKeyspaces(ctx context.Context, e engine.Engine, o Restor
 
 // warnMissingLeases warns about keys whose lease is not in the snapshot.
 func (s *Storage) warnMissingLeases(file *etcdsnap.File, keyspace string) {
-	if keys := file.KeysWithMissingLease(); keys > 0 {
+	if keys := file.MissingLeaseKeyCount(); keys > 0 {
 		s.opts.Config.Logger.Warn("the leases of some keys are missing from the snapshot; these keys are restored without a lease and will not expire",
 			"keys", keys, "keyspace", keyspace)
 	}

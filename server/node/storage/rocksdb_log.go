@@ -6,17 +6,17 @@ import (
 	"strings"
 )
 
-// expectedWarning is part of a warning that RocksDB logs on every restore, because ingested SST files have no
+// ingestedSSTWarningText is part of a warning that RocksDB logs on every restore, because ingested SST files have no
 // unique ID yet. RocksDB still verifies their checksums.
-const expectedWarning = "opened without unique ID to verify"
+const ingestedSSTWarningText = "opened without unique ID to verify"
 
-// rocksDBLogFilter is a log handler that drops expectedWarning.
+// rocksDBLogFilter is a log handler that drops ingestedSSTWarningText.
 type rocksDBLogFilter struct{ slog.Handler }
 
 func (l rocksDBLogFilter) Handle(ctx context.Context, r slog.Record) error {
 	expected := false
 	r.Attrs(func(a slog.Attr) bool {
-		expected = strings.Contains(a.Value.String(), expectedWarning)
+		expected = strings.Contains(a.Value.String(), ingestedSSTWarningText)
 		return !expected
 	})
 	if expected {

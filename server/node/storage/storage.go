@@ -26,79 +26,81 @@ import (
 
 // Options configures how a member's data is opened.
 type Options struct {
-	Config  *config.Config
-	Budgets *sizing.Budgets
-	Metrics *metrics.Metrics
-	// EngineBudget is the memory shared by the RocksDB engines of all groups. If it is nil, each engine has
+	Config          *config.Config
+	ResourceBudgets *sizing.ResourceBudgets
+	Metrics         *metrics.Metrics
+	// RocksDBBudget is the memory shared by the RocksDB engines of all groups. If it is nil, each engine has
 	// its own.
-	EngineBudget *rocksdb.Budget
-	// WrapOpener, if not nil, wraps the default engine opener of a group.
-	WrapOpener func(id state.GroupID, base engine.Opener) engine.Opener
-	// OpenState, if not nil, replaces the default (fastest) way of opening a group's state machine. If it
+	RocksDBBudget *rocksdb.SharedBudget
+	// WrapEngineOpener, if not nil, wraps the default engine opener of a group.
+	WrapEngineOpener func(id state.GroupID, base engine.Opener) engine.Opener
+	// OpenStateMachine, if not nil, replaces the default (fastest) way of opening a group's state machine. If it
 	// returns both a machine and an error, Close closes the machine.
-	OpenState func(*replica.Engines, state.Options) (*state.Machine, error)
+	OpenStateMachine func(*replica.Engines, state.Options) (*state.Machine, error)
 }
 
-// Storage holds a member's open data. FirstMachine, MarkReady and PrepareLevel are safe for concurrent use
+// Storage holds a member's open data. FirstGroupStateMachine, MarkInitialized and RecordFeatureLevel are safe for concurrent use
 // with all other methods.
 type Storage struct {
-	Dir *datadir.Dir
-	Log *wal.Log
-	// First is the first Raft group. It is empty until Open is called.
-	First *Group
+	DataDir *datadir.Dir
+	WAL     *wal.Log
+	// FirstGroup is the first Raft group. It is empty until Open is called.
+	FirstGroup *GroupStorage
 
 	opts             Options
-	additionalGroups []*Group
+	additionalGroups []*GroupStorage
 }
 
 // New returns an unopened Storage for a data directory. Close also closes dir.
-func New(dir *datadir.Dir, o Options) *Storage { return &Storage{Dir: dir, First: &Group{}, opts: o} }
+func New(dir *datadir.Dir, o Options) *Storage {
+	return &Storage{DataDir: dir, FirstGroup: &GroupStorage{}, opts: o}
+}
 
 // Open opens the WAL, and the engine and state machine of the first group.
 func (s *Storage) Open() error {
-	e, err := s.openEngine()
+	e, err := s.openWALAndFirstEngine()
 	if err != nil {
 		return err
 	}
-	s.First.Engines.HasCheckpointSpace = s.opts.Budgets.HasCheckpointSpace
-	s.First.machine, err = s.openState(s.First.Engines, s.stateOptions(e))
+	s.FirstGroup.Engines.HasCheckpointSpace = s.opts.ResourceBudgets.HasSpaceForIndexCheckpoint
+	s.FirstGroup.initialStateMachine, err = s.openStateMachine(s.FirstGroup.Engines, s.stateMachineOptions(e))
 	return err
 }
 
-// openEngine opens the WAL and the engine of the first group.
-func (s *Storage) openEngine() (e engine.Engine, err error) {
+// openWALAndFirstEngine opens the WAL and the engine of the first group.
+func (s *Storage) openWALAndFirstEngine() (e engine.Engine, err error) {
 	c := s.opts.Config
-	s.Log, err = wal.Open(wal.Options{FS: s.Dir.FS(), Dir: s.Dir.LogPath(), SegmentSizeBytes: s.opts.Budgets.SegmentBytes(), Logger: c.Logger, Observer: s.opts.Metrics.Log})
+	s.WAL, err = wal.Open(wal.Options{FS: s.DataDir.FS(), Dir: s.DataDir.WALPath(), SegmentSizeBytes: s.opts.ResourceBudgets.WALSegmentBytes(), Logger: c.Logger, Observer: s.opts.Metrics.WALObserver})
 	if err != nil {
 		return nil, fmt.Errorf("open the WAL: %w", err)
 	}
-	s.First.Engines, e, err = replica.OpenEngines(s.Dir.FS(), s.Dir.EnginePath(state.FirstGroup), s.opener(state.FirstGroup))
+	s.FirstGroup.Engines, e, err = replica.OpenEngines(s.DataDir.FS(), s.DataDir.EnginePath(state.FirstGroup), s.newEngineOpener(state.FirstGroup))
 	return e, err
 }
 
-func (s *Storage) openState(engines *replica.Engines, o state.Options) (*state.Machine, error) {
+func (s *Storage) openStateMachine(engines *replica.Engines, o state.Options) (*state.Machine, error) {
 	if err := engines.CleanupErr; err != nil {
 		s.opts.Config.Logger.Warn("failed to remove obsolete data; will retry at the next start", "error", err)
 	}
-	if s.opts.OpenState != nil {
-		return s.opts.OpenState(engines, o)
+	if s.opts.OpenStateMachine != nil {
+		return s.opts.OpenStateMachine(engines, o)
 	}
-	m, err := engines.OpenState(o)
+	m, err := engines.OpenStateMachine(o)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open the state: %w", err), o.Engine.Close())
 	}
 	return m, nil
 }
 
-func (s *Storage) stateOptions(e engine.Engine) state.Options {
+func (s *Storage) stateMachineOptions(e engine.Engine) state.Options {
 	// Simple tokens do not survive a restart.
-	tokens := auth.NewTokens(time.Duration(s.opts.Config.AuthTokenTTLSeconds)*time.Second, time.Now)
-	return state.Options{Engine: e, Group: state.FirstGroup, Tokens: tokens, Leases: s.opts.Metrics.Lease, OnCheckpoint: s.logCheckpointResult}
+	tokens := auth.NewSimpleTokenStore(time.Duration(s.opts.Config.AuthTokenTTLSeconds)*time.Second, time.Now)
+	return state.Options{Engine: e, Group: state.FirstGroup, AuthTokens: tokens, LeaseObserver: s.opts.Metrics.LeaseObserver, OnCheckpointLoad: s.logIndexCheckpointLoad}
 }
 
-// logCheckpointResult logs whether startup could load the index checkpoint, which is faster than rebuilding
+// logIndexCheckpointLoad logs whether startup could load the index checkpoint, which is faster than rebuilding
 // the index.
-func (s *Storage) logCheckpointResult(err error) {
+func (s *Storage) logIndexCheckpointLoad(err error) {
 	switch {
 	case err == nil:
 		s.opts.Config.Logger.Info("loaded the key index from its checkpoint")
@@ -109,30 +111,30 @@ func (s *Storage) logCheckpointResult(err error) {
 	}
 }
 
-func (s *Storage) opener(id state.GroupID) engine.Opener {
+func (s *Storage) newEngineOpener(id state.GroupID) engine.Opener {
 	c := s.opts.Config
-	var base engine.Opener = memory.Opener{FS: s.Dir.FS(), Logger: c.Logger}
+	var base engine.Opener = memory.Opener{FS: s.DataDir.FS(), Logger: c.Logger}
 	if c.StorageEngine == config.EngineRocksDB {
-		base = rocksdb.Opener{Options: c.RocksDB, VolumeBytes: s.opts.Budgets.VolumeBytes(), Logger: slog.New(rocksDBLogFilter{c.Logger.Handler()}), Budget: s.opts.EngineBudget}
+		base = rocksdb.Opener{Options: c.RocksDBOptions, VolumeBytes: s.opts.ResourceBudgets.VolumeBytes(), Logger: slog.New(rocksDBLogFilter{c.Logger.Handler()}), Budget: s.opts.RocksDBBudget}
 	}
-	base = engine.Observe(base, s.opts.Metrics.Engine)
-	if s.opts.WrapOpener != nil {
-		return s.opts.WrapOpener(id, base)
+	base = engine.WithObserver(base, s.opts.Metrics.EngineObserver)
+	if s.opts.WrapEngineOpener != nil {
+		return s.opts.WrapEngineOpener(id, base)
 	}
 	return base
 }
 
 // Close closes everything that is open. The Raft drivers must be closed first.
-func (s *Storage) Close() error { return errors.Join(s.closeData(), s.Dir.Close()) }
+func (s *Storage) Close() error { return errors.Join(s.closeEnginesAndWAL(), s.DataDir.Close()) }
 
-// closeData closes the engines and the WAL, but keeps the data directory locked.
-func (s *Storage) closeData() error {
+// closeEnginesAndWAL closes the engines and the WAL, but keeps the data directory locked.
+func (s *Storage) closeEnginesAndWAL() error {
 	var errs []error
-	for _, g := range slices.Concat(s.additionalGroups, []*Group{s.First}) {
+	for _, g := range slices.Concat(s.additionalGroups, []*GroupStorage{s.FirstGroup}) {
 		errs = append(errs, g.close())
 	}
-	if s.Log != nil {
-		errs = append(errs, s.Log.Close())
+	if s.WAL != nil {
+		errs = append(errs, s.WAL.Close())
 	}
 	return errors.Join(errs...)
 }

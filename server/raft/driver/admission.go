@@ -17,38 +17,38 @@ import (
 type admissionGate struct {
 	// awaitingAdmission and lastNonVotingTerm are owned by the raft goroutine. Vote requests for terms up to
 	// and including lastNonVotingTerm are ignored.
-	pending    bool
-	noVoteTerm uint64
+	awaitingAdmission bool
+	lastNonVotingTerm uint64
 }
 
 // Admit lets a member that started with an empty data directory participate in Raft. The member never votes
 // in terms up to and including term, which the caller must persist for later starts. See package admission.
 func (d *Driver) Admit(term uint64) {
 	d.peerDirectory.mu.Lock()
-	d.peerDirectory.muted = false
+	d.peerDirectory.connectionsDisabled = false
 	d.peerDirectory.mu.Unlock()
-	d.setPeers()
-	d.inbox.schedule(func(*replica.Replica) error {
-		if !d.admission.pending {
+	d.updateTransportPeers()
+	d.inbox.scheduleCallback(func(*replica.Replica) error {
+		if !d.admissionGate.awaitingAdmission {
 			return nil
 		}
-		d.admission = admissionGate{noVoteTerm: term}
-		return d.startElection()
+		d.admissionGate = admissionGate{lastNonVotingTerm: term}
+		return d.expediteFirstElection()
 	})
 }
 
-// ignores reports whether a message from a peer must be dropped.
-func (a *admissionGate) ignores(m *raftpb.Message) bool {
-	return a.pending || m.GetType() == raftpb.MsgVote && m.GetTerm() <= a.noVoteTerm
+// shouldDropMessage reports whether a message from a peer must be dropped.
+func (a *admissionGate) shouldDropMessage(m *raftpb.Message) bool {
+	return a.awaitingAdmission || m.GetType() == raftpb.MsgVote && m.GetTerm() <= a.lastNonVotingTerm
 }
 
 const (
-	// followerBarrierTimeout limits how long AdmissionResponse waits for the latest membership on a follower.
-	followerBarrierTimeout = 200 * time.Millisecond
-	// leaderBarrierTimeout is the same limit on the leader. It is longer because the new member depends on
+	// followerAdmissionReadTimeout limits how long AdmissionResponse waits for the latest membership on a follower.
+	followerAdmissionReadTimeout = 200 * time.Millisecond
+	// leaderAdmissionReadTimeout is the same limit on the leader. It is longer because the new member depends on
 	// the leader's response and the quorum may be far away, but shorter than the new member's own timeout
 	// (see peer.FetchCluster).
-	leaderBarrierTimeout = 2 * time.Second
+	leaderAdmissionReadTimeout = 2 * time.Second
 )
 
 // AdmissionResponse returns this member's term, whether it is the leader, and whether its Raft log is empty,
@@ -56,13 +56,13 @@ const (
 // the caller can fill in the remaining fields from the latest membership.
 func (d *Driver) AdmissionResponse(ctx context.Context) admission.Response {
 	before := d.Status()
-	resp := admission.Response{Term: before.Term, Empty: d.log.LastIndex() == state.BootstrapEntry.Index}
-	if resp.Empty && before.Leader == 0 {
+	resp := admission.Response{Term: before.Term, HasEmptyLog: d.groupLog.LastIndex() == state.BootstrapEntry.Index}
+	if resp.HasEmptyLog && before.LeaderID == 0 {
 		return resp // the cluster is bootstrapping, and the other members are waiting for this response
 	}
-	timeout := followerBarrierTimeout
+	timeout := followerAdmissionReadTimeout
 	if before.IsLeader() {
-		timeout = leaderBarrierTimeout
+		timeout = leaderAdmissionReadTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -14,13 +14,13 @@ import (
 func TestAdmittedMemberNeverVotesTwice(t *testing.T) {
 	for _, term := range []uint64{4, 5, 6} {
 		c := newDriver(t, memdisk.New(1), 1, 1, 2, 3).cfg
-		c.NoVoteTerm, c.Groups = 5, nil
+		c.LastNonVotingTerm, c.Groups = 5, nil
 		d, err := New(c)
 		if err != nil {
 			t.Fatal(err)
 		}
 		d.attachTransport(&noPeers{}, nil)
-		d.Receive(&raftpb.Message{
+		d.ReceiveMessage(&raftpb.Message{
 			Type: raftpb.MsgVote.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: &term, Index: proto.Uint64(9), LogTerm: proto.Uint64(3),
 		})
 		if err := d.stepRaft(false); err != nil {

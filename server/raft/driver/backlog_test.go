@@ -14,7 +14,7 @@ import (
 func TestFullApplyBacklogDropsEntries(t *testing.T) {
 	const valueBytes, values = 1 << 10, 60
 	from := newDriver(t, memdisk.New(2), 9, 1)
-	from.cfg.SnapshotEntries = 1000 // its log is never truncated
+	from.cfg.FlushAfterEntries = 1000 // its log is never truncated
 	from.Start(&noPeers{}, nil)
 	for range values {
 		if r, _, err := from.Propose(t.Context(), putValue(t, "k", make([]byte, valueBytes))); err != nil || r.Err != nil {
@@ -22,15 +22,15 @@ func TestFullApplyBacklogDropsEntries(t *testing.T) {
 		}
 	}
 	from.Close()
-	first := from.log.FirstIndex()
-	entries, err := from.log.Entries(first, from.log.LastIndex()+1, 1<<30)
+	first := from.groupLog.FirstIndex()
+	entries, err := from.groupLog.Entries(first, from.groupLog.LastIndex()+1, 1<<30)
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	d := newDriver(t, memdisk.New(1), 1, 1, 2, 3)
 	limit := int64(16 * valueBytes)
-	d.retention.Limits = LogLimits{FlushBytes: limit / 4, CatchUpBytes: limit / 4, MaxUnflushedBytes: limit}
+	d.logRetention.Limits = LogLimits{FlushThresholdBytes: limit / 4, MaxCatchUpBytes: limit / 4, MaxUnflushedBytes: limit}
 	m, err := d.StartManually(&noPeers{}, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -45,10 +45,10 @@ func TestFullApplyBacklogDropsEntries(t *testing.T) {
 	leader, self, term := uint64(2), uint64(1), entries[len(entries)-1].GetTerm()
 	// send sends the next entry and the commit index.
 	send := func(committed uint64) {
-		last := d.log.LastIndex()
-		lastTerm, err := d.log.Term(last)
+		last := d.groupLog.LastIndex()
+		lastTerm, err := d.groupLog.Term(last)
 		check(err)
-		d.Receive(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: &leader, To: &self, Term: &term,
+		d.ReceiveMessage(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: &leader, To: &self, Term: &term,
 			Index: &last, LogTerm: &lastTerm, Entries: entries[last+1-first : last+2-first], Commit: &committed})
 		check(m.StepRaft(false))
 		check(m.StepWAL())
@@ -56,21 +56,21 @@ func TestFullApplyBacklogDropsEntries(t *testing.T) {
 	for range values / 2 {
 		send(1)
 	}
-	if got := d.log.BytesSince(1); got < 3*limit/2 {
+	if got := d.groupLog.EntryBytesAfter(1); got < 3*limit/2 {
 		t.Fatalf("it takes only %d bytes that are not committed", got)
 	}
-	send(d.log.LastIndex())
-	full := d.log.LastIndex()
+	send(d.groupLog.LastIndex())
+	full := d.groupLog.LastIndex()
 	for range 3 {
 		send(full)
 	}
-	if last := d.log.LastIndex(); last != full {
+	if last := d.groupLog.LastIndex(); last != full {
 		t.Errorf("it takes the entries up to %d, and the log is full at %d", last, full)
 	}
 	room := int64(0)
 	d.cfg.WALHeadroomBytes = func() int64 { return room }
 	send(full)
-	if last := d.log.LastIndex(); last != full+1 {
+	if last := d.groupLog.LastIndex(); last != full+1 {
 		t.Errorf("with room on the volume, the log ends at %d instead of %d", last, full+1)
 	}
 	full, room = full+1, -1
@@ -90,7 +90,7 @@ func TestFullApplyBacklogDropsEntries(t *testing.T) {
 		}
 	}
 	send(full)
-	if last := d.log.LastIndex(); last != full+1 {
+	if last := d.groupLog.LastIndex(); last != full+1 {
 		t.Errorf("once all is applied, the log ends at %d instead of %d", last, full+1)
 	}
 }

@@ -58,7 +58,7 @@ func TestHeartbeatsWhileAnotherGroupAppends(t *testing.T) {
 	ask := func(kind, want raftpb.MessageType, m *raftpb.Message) {
 		t.Helper()
 		m.Type, m.From, m.To, m.Term = kind.Enum(), proto.Uint64(2), proto.Uint64(1), proto.Uint64(2)
-		d.Receive(m)
+		d.ReceiveMessage(m)
 		for limit := time.After(10 * time.Second); ; {
 			select {
 			case got := <-a.sent:

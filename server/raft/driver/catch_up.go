@@ -7,12 +7,12 @@ import "sync/atomic"
 // which of the last WAL entries are committed. The member is caught up once a linearizable read has
 // succeeded, and stays so until it stops.
 type catchUpState struct {
-	// read is the result of that first linearizable read, or nil before it starts. It is owned by the raft
+	// firstReadResultCh is the result of that first linearizable read, or nil before it starts. It is owned by the raft
 	// goroutine.
-	read     <-chan error
-	caughtUp atomic.Bool
-	// done is closed when caughtUp is set.
-	done chan struct{}
+	firstReadResultCh <-chan error
+	caughtUp          atomic.Bool
+	// caughtUpCh is closed when caughtUp is set.
+	caughtUpCh chan struct{}
 }
 
 // IsCaughtUp reports whether this member has caught up with the cluster since it started, and so may serve
@@ -20,12 +20,12 @@ type catchUpState struct {
 func (d *Driver) IsCaughtUp() bool { return d.catchUp.caughtUp.Load() }
 
 // CaughtUp returns a channel that is closed once IsCaughtUp returns true.
-func (d *Driver) CaughtUp() <-chan struct{} { return d.catchUp.done }
+func (d *Driver) CaughtUp() <-chan struct{} { return d.catchUp.caughtUpCh }
 
 // HasReplayedWAL reports whether this member has applied every entry that it knew to be committed when it
 // started. Without a leader, its view of the membership cannot get any more recent.
 func (d *Driver) HasReplayedWAL() bool {
-	applied, _ := d.machine.Load().Applied()
+	applied, _ := d.stateMachine.Load().AppliedIndexAndTerm()
 	return applied >= d.startupCommitIndex
 }
 
@@ -36,19 +36,19 @@ func (d *Driver) checkCaughtUp() {
 	if c.caughtUp.Load() {
 		return
 	}
-	if c.read == nil {
+	if c.firstReadResultCh == nil {
 		read, err := d.replica.Reads.Add()
 		if err != nil {
 			return // the driver is stopping
 		}
-		c.read = read
-		signal(d.inbox.wake)
+		c.firstReadResultCh = read
+		signalNonBlocking(d.inbox.wakeCh)
 	}
 	select {
-	case err := <-c.read:
+	case err := <-c.firstReadResultCh:
 		if err == nil {
 			c.caughtUp.Store(true)
-			close(c.done)
+			close(c.caughtUpCh)
 		}
 	default: // still pending
 	}

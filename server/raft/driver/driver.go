@@ -52,19 +52,19 @@ import (
 	"metastore.io/metastore/server/sys/pace"
 )
 
-// Peers is the transport to the other members. All methods are safe for concurrent use. Only SendSnapshot,
+// PeerTransport is the transport to the other members. All methods are safe for concurrent use. Only SendSnapshot,
 // Call and FetchMemberPeerURLs block.
-type Peers interface {
+type PeerTransport interface {
 	SetPeers(urls map[uint64][]string)
 	Send(messages []*raftpb.Message)
 	// SendSnapshot returns when the peer has made the snapshot durable.
 	SendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error
 	Call(ctx context.Context, to uint64, kind string, body []byte) ([]byte, error)
-	// Connected returns when the connection to a member was established, or the zero time if the member is
+	// ConnectedSince returns when the connection to a member was established, or the zero time if the member is
 	// unreachable.
-	Connected(id uint64) time.Time
-	// Members asks all peers for the member list, and returns the peer URLs by member ID.
-	Members(ctx context.Context) (map[uint64][]string, error)
+	ConnectedSince(id uint64) time.Time
+	// FetchMemberPeerURLs asks all peers for the member list, and returns the peer URLs by member ID.
+	FetchMemberPeerURLs(ctx context.Context) (map[uint64][]string, error)
 }
 
 // Log is the WAL that all groups of a member share. *wal.Log implements it.
@@ -78,17 +78,17 @@ type Log interface {
 
 // Applier applies committed entries to the state machine. *replica.Applier implements it.
 type Applier interface {
-	Apply(entries *replica.Apply) (replica.Applied, error)
-	Installed(index uint64)
+	Apply(entries *replica.ApplyBatch) (replica.ApplyResult, error)
+	HandleSnapshotInstalled(index uint64)
 }
 
-// Events receives the watch events of the default keyspace. *watch.Hub implements it.
-type Events interface {
+// WatchEventSink receives the watch events of the default keyspace. *watch.Hub implements it.
+type WatchEventSink interface {
 	Publish(revisions []state.RevisionEvents)
 	// NeedsPrevKV reports whether upcoming events must include the previous key-value pair.
 	NeedsPrevKV() bool
 	// Reset is called after a snapshot has replaced the keys.
-	Reset(keys watch.Source)
+	Reset(keys watch.HistorySource)
 }
 
 // LogLimits bounds the size of a group's Raft log, in bytes.
@@ -98,32 +98,32 @@ type LogLimits = retention.Limits
 // after Close.
 type Config struct {
 	ID, ClusterID uint64
-	Group         state.GroupID
+	GroupID       state.GroupID
 	// Groups holds all drivers of this member, and New adds the new driver to it. If it is nil, this is the
 	// only group.
-	Groups      *Groups
-	Incarnation uint64
+	Groups        *Groups
+	IncarnationID uint64
 	// NeedsAdmission is set if the member has an empty data directory. It then participates in Raft only
 	// after Admit.
 	NeedsAdmission bool
-	// NoVoteTerm is the term that was passed to Admit in an earlier run, or 0 if the member needed no
+	// LastNonVotingTerm is the term that was passed to Admit in an earlier run, or 0 if the member needed no
 	// admission.
-	NoVoteTerm uint64
-	Log        Log
-	Engines    *replica.Engines
-	Machine    *state.Machine
-	Hub        *watch.Hub
-	Logger     *slog.Logger
-	Observer   Observer // optional
-	Runtime    Runtime  // defaults to the system clock and real goroutines
+	LastNonVotingTerm uint64
+	Log               Log
+	Engines           *replica.Engines
+	StateMachine      *state.Machine
+	WatchHub          *watch.Hub
+	Logger            *slog.Logger
+	Observer          Observer // optional
+	Runtime           Runtime  // defaults to the system clock and real goroutines
 	// EventSink, if set, receives the events instead of WatchHub. The simulator sets it.
-	Events Events
+	EventSink WatchEventSink
 	// CompactionBatchRows is the number of rows that a compaction removes between two applies. 0 selects the
 	// default.
 	CompactionBatchRows int
-	// MinCheckpointKeys is the number of keys from which a running member writes index checkpoints. 0 selects
+	// MinKeysForIndexCheckpoint is the number of keys from which a running member writes index checkpoints. 0 selects
 	// the default.
-	MinCheckpointKeys int
+	MinKeysForIndexCheckpoint int
 	// CheckFreeSpace returns an error if the volume lacks the free space for that many more bytes of a
 	// received snapshot. If it is nil, free space is unlimited.
 	CheckFreeSpace func(bytes int64) error
@@ -135,8 +135,8 @@ type Config struct {
 	WALHeadroomBytes func() int64
 	// WrapApplier, if set, wraps the applier. The simulator uses it to observe applied entries.
 	WrapApplier func(Applier) Applier
-	// WrapEvents, if set, wraps the receiver of all keyspaces' events. The simulator uses it to observe them.
-	WrapEvents func(replica.Events) replica.Events
+	// WrapEventSink, if set, wraps the receiver of all keyspaces' events. The simulator uses it to observe them.
+	WrapEventSink func(replica.WatchEventSink) replica.WatchEventSink
 
 	// TickInterval is the heartbeat interval.
 	TickInterval               time.Duration
@@ -145,7 +145,7 @@ type Config struct {
 	InitialElectionTickAdvance bool
 	// After FlushAfterEntries applied entries, the engine is flushed and the Raft log is truncated. The last
 	// SnapshotCatchUpEntries entries are kept for slow followers.
-	SnapshotEntries, CatchUpEntries uint64
+	FlushAfterEntries, SnapshotCatchUpEntries uint64
 	// LogLimits holds the size limits in bytes that complement FlushAfterEntries and SnapshotCatchUpEntries.
 	LogLimits           LogLimits
 	StrictReconfigCheck bool
@@ -153,89 +153,89 @@ type Config struct {
 	MaxLearners int32
 	// SlowApplyThreshold is the duration above which an apply is logged as slow. 0 disables the warning.
 	SlowApplyThreshold time.Duration
-	// MaxPendingBytes limits the total size of pending proposals. 0 selects the default.
-	MaxPendingBytes int
+	// MaxPendingProposalBytes limits the total size of pending proposals. 0 selects the default.
+	MaxPendingProposalBytes int
 	// RequestTimeout limits how long a request waits for Raft.
 	RequestTimeout time.Duration
 	// Version is this member's MetaStore version, which it reports to its peers.
 	Version string
-	// PrepareLevel marks the data directory so that versions that do not support the feature level refuse to
+	// PrepareFeatureLevel marks the data directory so that versions that do not support the feature level refuse to
 	// start on it.
-	PrepareLevel func(state.Level) error
+	PrepareFeatureLevel func(state.FeatureLevel) error
 	// InitialFeatureLevel is the highest feature level that the cluster may reach without an explicit
 	// upgrade, as recorded in the data directory. This member reports it to its peers.
-	InitialLevel state.Level
+	InitialFeatureLevel state.FeatureLevel
 	// OnGroupAdded is called after a group was added to the cluster. It must not block.
 	OnGroupAdded func()
-	// OnRemoved is called once, when a peer reports that this member was removed from the cluster.
-	OnRemoved func()
+	// OnMemberRemoved is called once, when a peer reports that this member was removed from the cluster.
+	OnMemberRemoved func()
 }
 
 // Driver runs one Raft group on this member.
 type Driver struct {
-	cfg   Config
-	peers Peers
-	// log is this group's part of Config.Log.
-	log     *wal.Group
-	replica *replica.Replica
-	applier Applier
-	machine atomic.Pointer[state.Machine]
-	inbox   inbox
-	appends queue[*replica.Append]
-	applies queue[applyJob]
-	scans   queue[*state.BackgroundScan]
+	cfg       Config
+	transport PeerTransport
+	// groupLog is this group's part of Config.Log.
+	groupLog            *wal.Group
+	replica             *replica.Replica
+	applier             Applier
+	stateMachine        atomic.Pointer[state.Machine]
+	inbox               raftInbox
+	appendQueue         goroutineWorkQueue[*replica.AppendBatch]
+	applyQueue          goroutineWorkQueue[applyJob]
+	compactionScanQueue goroutineWorkQueue[*state.BackgroundScan]
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	// workers tracks the goroutines that Close waits for.
-	workers     sync.WaitGroup
-	removedOnce sync.Once
+	// workerWG tracks the goroutines that Close waits for.
+	workerWG          sync.WaitGroup
+	memberRemovedOnce sync.Once
 
-	retention    retention.Tracker
-	checkpoints  checkpointSchedule
-	reservations spaceReservations
+	logRetention       retention.Tracker
+	checkpointSchedule indexCheckpointSchedule
+	spaceReservations  diskSpaceReservations
 	// engineSwapMu is held from before the current engine is replaced until stateMachine refers to the new
 	// engine.
 	engineSwapMu sync.Mutex
 	// startupCommitIndex is the commit index that the WAL had when the driver was created.
 	startupCommitIndex uint64
-	counters           counters
-	leader             leaderState
-	peerDirectory      peerDirectory
-	// admission is owned by the raft goroutine.
-	admission     admissionGate
+	counters           statsCounters
+	leaderState        leaderState
+	peerDirectory      peerURLDirectory
+	// admissionGate is owned by the raft goroutine.
+	admissionGate admissionGate
 	catchUp       catchUpState
-	writeLoad     writeLoad
-	proposalTimer proposalTimer
+	writeLoad     groupWriteLoad
+	proposalTimer proposalTimeoutTimer
 	// groupSync, tickCount and ticksWithoutLeader are owned by the raft goroutine. lastNotifiedGroupCount is
 	// owned by the apply goroutine, and is the number of groups at the last call of OnGroupAdded.
-	groupSync groupSync
-	ticks     uint64
-	// lastHeardTick is the tick of the last message from each member. It is not maintained in the first
+	groupSync groupSyncState
+	tickCount uint64
+	// lastMessageTickByMember is the tick of the last message from each member. It is not maintained in the first
 	// group.
-	lastHeardTick      map[uint64]uint64
-	ticksWithoutLeader int
-	groupCount         int
-	leaderless         atomic.Bool
+	lastMessageTickByMember map[uint64]uint64
+	ticksWithoutLeader      int
+	lastNotifiedGroupCount  int
+	isLeaderless            atomic.Bool
 	// lastRaftStepAt is when the last raft step began. commitIndexAtLastBalance is the commit index at the
 	// last leader balancing check. Both are owned by the raft goroutine.
-	lastStep           time.Time
-	balanceCommitIndex uint64
+	lastRaftStepAt           time.Time
+	commitIndexAtLastBalance uint64
 	// heartbeatMonitor is owned by the raft goroutine, and compactionTimer by the apply goroutine.
-	heartbeats  heartbeatMonitor
-	compactions compactionTimer
-	leaseClock  leaseClock
-	// scanPacer is owned by the scan goroutine.
-	scanPacer *pace.Pacer
-	// receiveMu is held while a snapshot is being received, so that only one is received at a time.
-	receiveMu sync.Mutex
+	heartbeatMonitor heartbeatMonitor
+	compactionTimer  compactionTimer
+	leaseClock       leaseClock
+	// compactionScanPacer is owned by the scan goroutine.
+	compactionScanPacer *pace.Pacer
+	// snapshotReceiveMu is held while a snapshot is being received, so that only one is received at a time.
+	snapshotReceiveMu sync.Mutex
 	// offeredSnapshot is the received snapshot that Raft has yet to accept or ignore, or nil. It is owned by
 	// the raft goroutine.
 	offeredSnapshot *receivedSnapshot
-	// acceptedSnapshots holds the received snapshots that are waiting to be installed, by index.
-	acceptedSnapshots sync.Map
-	// hashSem is a semaphore that allows one hash computation at a time.
-	hashSem chan struct{}
+	// acceptedSnapshotsByIndex holds the received snapshots that are waiting to be installed, by index.
+	acceptedSnapshotsByIndex sync.Map
+	// hashKVSemaphore is a semaphore that allows one hash computation at a time.
+	hashKVSemaphore chan struct{}
 	// memberChangeMu serializes checking and proposing membership changes.
 	memberChangeMu sync.Mutex
 }
@@ -249,8 +249,8 @@ func New(cfg Config) (*Driver, error) {
 	if cfg.Runtime == nil {
 		cfg.Runtime = systemRuntime{}
 	}
-	if cfg.Events == nil {
-		cfg.Events = cfg.Hub
+	if cfg.EventSink == nil {
+		cfg.EventSink = cfg.WatchHub
 	}
 	if cfg.Groups == nil {
 		cfg.Groups = NewGroups(nil)
@@ -258,65 +258,65 @@ func New(cfg Config) (*Driver, error) {
 	if cfg.CompactionBatchRows == 0 {
 		cfg.CompactionBatchRows = defaultCompactionBatchRows
 	}
-	if cfg.MinCheckpointKeys == 0 {
-		cfg.MinCheckpointKeys = defaultMinCheckpointKeys
+	if cfg.MinKeysForIndexCheckpoint == 0 {
+		cfg.MinKeysForIndexCheckpoint = defaultMinCheckpointKeys
 	}
-	d := &Driver{cfg: cfg, log: replica.GroupLog(cfg.Log, cfg.Group), lastHeardTick: map[uint64]uint64{}, hashSem: make(chan struct{}, 1), heartbeats: heartbeatMonitor{interval: cfg.TickInterval}, compactions: compactionTimer{observer: cfg.Observer, logger: cfg.Logger}}
-	d.admission = admissionGate{pending: cfg.NeedsAdmission, noVoteTerm: cfg.NoVoteTerm}
-	d.peerDirectory.muted = cfg.NeedsAdmission
-	d.machine.Store(cfg.Machine)
+	d := &Driver{cfg: cfg, groupLog: replica.GroupLog(cfg.Log, cfg.GroupID), lastMessageTickByMember: map[uint64]uint64{}, hashKVSemaphore: make(chan struct{}, 1), heartbeatMonitor: heartbeatMonitor{interval: cfg.TickInterval}, compactionTimer: compactionTimer{observer: cfg.Observer, logger: cfg.Logger}}
+	d.admissionGate = admissionGate{awaitingAdmission: cfg.NeedsAdmission, lastNonVotingTerm: cfg.LastNonVotingTerm}
+	d.peerDirectory.connectionsDisabled = cfg.NeedsAdmission
+	d.stateMachine.Store(cfg.StateMachine)
 	d.ctx, d.cancel = context.WithCancelCause(context.Background())
 	r, err := replica.New(replica.Config{
-		ID: cfg.ID, ClusterID: cfg.ClusterID, Log: d.log, Machine: &d.machine,
-		Incarnation: cfg.Incarnation, ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: 1,
-		PreVote: cfg.PreVote, MaxPendingBytes: cfg.MaxPendingBytes, Logger: cfg.Logger,
+		ID: cfg.ID, ClusterID: cfg.ClusterID, Log: d.groupLog, StateMachine: &d.stateMachine,
+		IncarnationID: cfg.IncarnationID, ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: 1,
+		PreVote: cfg.PreVote, MaxPendingProposalBytes: cfg.MaxPendingProposalBytes, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return nil, err
 	}
-	d.replica, d.startupCommitIndex = r, r.Status().Committed
-	events := replica.Events(groupEvents{cfg.Events, &cfg.Groups.hubs})
-	if cfg.WrapEvents != nil {
-		events = cfg.WrapEvents(events)
+	d.replica, d.startupCommitIndex = r, r.Status().CommitIndex
+	events := replica.WatchEventSink(groupEventRouter{cfg.EventSink, &cfg.Groups.watchHubs})
+	if cfg.WrapEventSink != nil {
+		events = cfg.WrapEventSink(events)
 	}
-	d.applier = r.Applier(events)
+	d.applier = r.NewApplier(events)
 	if cfg.WrapApplier != nil {
 		d.applier = cfg.WrapApplier(d.applier)
 	}
-	d.inbox.wake = make(chan struct{}, 1)
-	d.appends.init()
-	d.applies.init()
-	d.scans.init()
-	d.leader.init()
-	d.catchUp.done = make(chan struct{})
-	applied, _ := cfg.Machine.Applied()
-	d.retention.Init(applied, cfg.LogLimits)
-	d.checkpoints.init(cfg.Machine)
-	d.reservations.check = cfg.CheckFreeSpace
-	d.scanPacer = pace.New(scanCPUShare, func() uint64 { return d.Status().Applied })
-	d.groupCount = len(cfg.Machine.Groups())
-	cfg.Groups.add(d)
+	d.inbox.wakeCh = make(chan struct{}, 1)
+	d.appendQueue.init()
+	d.applyQueue.init()
+	d.compactionScanQueue.init()
+	d.leaderState.init()
+	d.catchUp.caughtUpCh = make(chan struct{})
+	applied, _ := cfg.StateMachine.AppliedIndexAndTerm()
+	d.logRetention.Init(applied, cfg.LogLimits)
+	d.checkpointSchedule.init(cfg.StateMachine)
+	d.spaceReservations.checkFreeSpace = cfg.CheckFreeSpace
+	d.compactionScanPacer = pace.New(compactionScanCPUFraction, func() uint64 { return d.Status().AppliedIndex })
+	d.lastNotifiedGroupCount = len(cfg.StateMachine.AdditionalGroups())
+	cfg.Groups.addDriver(d)
 	return d, nil
 }
 
 // Start starts the driver's goroutines with the given transport. A joining member has no state yet, so it
 // reaches the other members through peerURLs, which is keyed by member ID.
-func (d *Driver) Start(p Peers, peerURLs map[uint64][]string) {
+func (d *Driver) Start(p PeerTransport, peerURLs map[uint64][]string) {
 	d.attachTransport(p, peerURLs)
-	for _, run := range []func(){d.runRaft, d.runWAL, d.runApply, d.runFlush, d.runScan} {
-		d.workers.Add(1)
+	for _, run := range []func(){d.runRaftLoop, d.runWALLoop, d.runApplyLoop, d.runFlushLoop, d.runCompactionScanLoop} {
+		d.workerWG.Add(1)
 		go func() {
-			defer d.workers.Done()
+			defer d.workerWG.Done()
 			run()
 		}()
 	}
 }
 
-func (d *Driver) attachTransport(p Peers, peerURLs map[uint64][]string) {
-	d.peers = p
-	d.leaseClock.stallTolerance, d.leaseClock.since = d.leaseStallTolerance(), d.cfg.Runtime.Now()
+func (d *Driver) attachTransport(p PeerTransport, peerURLs map[uint64][]string) {
+	d.transport = p
+	d.leaseClock.stallTolerance, d.leaseClock.renewalsBlockedSince = d.leaseStallTolerance(), d.cfg.Runtime.Now()
 	d.addPeerURLs(peerURLs)
-	d.setPeers()
+	d.updateTransportPeers()
 }
 
 // Done returns a channel that is closed when the driver has stopped or failed. Err returns the cause.
@@ -333,15 +333,15 @@ func (d *Driver) Err() error {
 // Close stops all goroutines and fails all pending requests. The caller is responsible for closing
 // Config.StateMachine.
 func (d *Driver) Close() {
-	d.cfg.Groups.hubs.close()
+	d.cfg.Groups.watchHubs.close()
 	d.cancel(replica.ErrStopped)
-	d.workers.Wait()
+	d.workerWG.Wait()
 	// Wait for a snapshot that is being received. The receive returns on its own now that the raft goroutine
 	// has stopped. An accepted snapshot that was not installed stays on disk until the next startup removes
 	// it.
-	d.receiveMu.Lock()
-	defer d.receiveMu.Unlock()
-	d.acceptedSnapshots.Range(func(_, v any) bool {
+	d.snapshotReceiveMu.Lock()
+	defer d.snapshotReceiveMu.Unlock()
+	d.acceptedSnapshotsByIndex.Range(func(_, v any) bool {
 		if err := v.(*receivedSnapshot).Engine.Close(); err != nil {
 			d.cfg.Logger.Warn("failed to close a received snapshot; it will be removed at the next startup", "error", err)
 		}
@@ -364,7 +364,7 @@ func (d *Driver) fail(err error) {
 	d.cancel(err)
 	d.replica.Proposals.Stop()
 	d.replica.Reads.Stop()
-	if !d.isFirst() {
-		d.cfg.Groups.First().fail(err)
+	if !d.isFirstGroup() {
+		d.cfg.Groups.FirstDriver().fail(err)
 	}
 }

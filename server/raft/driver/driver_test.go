@@ -41,9 +41,11 @@ func (*noPeers) Call(context.Context, uint64, string, []byte) ([]byte, error) {
 	return nil, replica.ErrStopped
 }
 
-func (*noPeers) Connected(uint64) time.Time { return time.Time{} }
+func (*noPeers) ConnectedSince(uint64) time.Time { return time.Time{} }
 
-func (*noPeers) Members(context.Context) (map[uint64][]string, error) { return nil, replica.ErrStopped }
+func (*noPeers) FetchMemberPeerURLs(context.Context) (map[uint64][]string, error) {
+	return nil, replica.ErrStopped
+}
 
 // newDriver creates the driver of member 1 on a disk. members lists all members of the cluster. If it is
 // empty, the member is joining and has no state yet.
@@ -69,26 +71,26 @@ func newDriverWithEngine(t *testing.T, opener engine.Opener, fs *memdisk.FS, inc
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = m.Close() }) // nothing needs to be persisted
-	if index, _ := m.Applied(); index == 0 && len(members) > 0 {
+	if index, _ := m.AppliedIndexAndTerm(); index == 0 && len(members) > 0 {
 		var first []state.Member
 		for _, id := range members {
 			first = append(first, state.Member{ID: id, PeerURLs: []string{"http://h:1"}})
 		}
 		start := &wal.Position{Index: 1, Term: 1}
 		err := errors.Join(m.Bootstrap(7, first), l.Append([]wal.Write{{
-			Group: 1, Reset: start, HardState: &raftpb.HardState{Term: &start.Term, Commit: &start.Index},
+			GroupID: 1, ResetTo: start, HardState: &raftpb.HardState{Term: &start.Term, Commit: &start.Index},
 		}}))
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := replica.Recover(l, m); err != nil {
+	if err := replica.ReconcileLogWithState(l, m); err != nil {
 		t.Fatal(err)
 	}
 	d, err := New(Config{
-		ID: 1, ClusterID: 7, Group: 1, Incarnation: incarnation, Log: l, Engines: engines, Machine: m,
-		Hub: watch.NewHub(m.KV(), watch.Options{}), Logger: slog.New(slog.DiscardHandler),
-		TickInterval: 5 * time.Millisecond, ElectionTicks: 10, SnapshotEntries: 5, CatchUpEntries: 2,
+		ID: 1, ClusterID: 7, GroupID: 1, IncarnationID: incarnation, Log: l, Engines: engines, StateMachine: m,
+		WatchHub: watch.NewHub(m.KV(), watch.Options{}), Logger: slog.New(slog.DiscardHandler),
+		TickInterval: 5 * time.Millisecond, ElectionTicks: 10, FlushAfterEntries: 5, SnapshotCatchUpEntries: 2,
 		RequestTimeout: 30 * time.Second, PreVote: true,
 	})
 	if err != nil {
@@ -147,7 +149,7 @@ func TestJoiningMemberReportsLearner(t *testing.T) {
 	}{{nil, true}, {[]uint64{1}, false}, {[]uint64{1, 2}, false}} {
 		d := newDriver(t, memdisk.New(1), 1, c.members...)
 		d.Start(&noPeers{}, nil)
-		if got := d.Status().Learner; got != c.want {
+		if got := d.Status().IsLearner; got != c.want {
 			t.Errorf("members %v: learner %v, want %v", c.members, got, c.want)
 		}
 		d.Close()
@@ -181,29 +183,29 @@ func TestCloseFailsPendingRequests(t *testing.T) {
 }
 
 // replyRecorder is a Receiver that passes replies to the test.
-type replyRecorder chan replica.Reply
+type replyRecorder chan replica.ProposalReply
 
-func (c replyRecorder) Receive(r replica.Reply) { c <- r }
+func (c replyRecorder) Receive(r replica.ProposalReply) { c <- r }
 
 // The receiver of an asynchronous proposal gets exactly one reply.
 func TestProposeAsync(t *testing.T) {
 	propose := func(d *Driver) (heard replyRecorder, giveUp func(error)) {
 		t.Helper()
-		heard, w := make(replyRecorder, 2), new(replica.Waiter)
+		heard, w := make(replyRecorder, 2), new(replica.ProposalWaiter)
 		if err := d.ProposeAsync(w, put(t, "k"), heard); err != nil {
 			t.Fatal(err)
 		}
-		return heard, func(err error) { w.Cancel(replica.Reply{Err: err}) }
+		return heard, func(err error) { w.Cancel(replica.ProposalReply{Err: err}) }
 	}
 	alone := newDriver(t, memdisk.New(1), 1, 1)
 	alone.Start(&noPeers{}, nil)
 	heard, giveUp := propose(alone)
-	if o := <-heard; o.Err != nil || o.Result.Err != nil || o.Result.Response == nil {
+	if o := <-heard; o.Err != nil || o.CommandResult.Err != nil || o.CommandResult.Response == nil {
 		t.Errorf("alone: got %+v", o)
 	}
 	giveUp(context.Canceled) // too late to have an effect
 	alone.Close()
-	if err := alone.ProposeAsync(new(replica.Waiter), put(t, "k"), nil); !errors.Is(err, replica.ErrStopped) {
+	if err := alone.ProposeAsync(new(replica.ProposalWaiter), put(t, "k"), nil); !errors.Is(err, replica.ErrStopped) {
 		t.Errorf("a closed host: %v", err)
 	}
 
@@ -232,7 +234,7 @@ func TestProposeAsync(t *testing.T) {
 		default:
 		}
 	}
-	if n, _ := lost.replica.Proposals.Counts(); n != 0 {
+	if n, _ := lost.replica.Proposals.PendingAndFailedCounts(); n != 0 {
 		t.Errorf("%d proposals are left", n)
 	}
 }
@@ -245,12 +247,12 @@ func TestProposalTimeouts(t *testing.T) {
 	lost.Start(&noPeers{}, nil)
 	defer lost.Close()
 	var all [3]struct {
-		replica.Waiter
+		replica.ProposalWaiter
 		heard replyRecorder
 	}
 	for i := range all {
 		all[i].heard = make(replyRecorder, 1)
-		if err := lost.ProposeAsync(&all[i].Waiter, put(t, "k"), all[i].heard); err != nil {
+		if err := lost.ProposeAsync(&all[i].ProposalWaiter, put(t, "k"), all[i].heard); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(timeout / 3)
@@ -269,7 +271,7 @@ func TestProposalFailsAtItsDeadline(t *testing.T) {
 	lost.cfg.RequestTimeout = 20 * time.Second
 	lost.Start(&noPeers{}, nil)
 	defer lost.Close()
-	w, heard := &replica.Waiter{Deadline: time.Now().Add(time.Millisecond)}, make(replyRecorder, 1)
+	w, heard := &replica.ProposalWaiter{Deadline: time.Now().Add(time.Millisecond)}, make(replyRecorder, 1)
 	if err := lost.ProposeAsync(w, put(t, "k"), heard); err != nil {
 		t.Fatal(err)
 	}
@@ -286,7 +288,7 @@ func TestWALFailureStopsDriver(t *testing.T) {
 	if _, _, err := d.Propose(t.Context(), put(t, "k")); err != nil {
 		t.Fatal(err)
 	}
-	fs.FailSync(0)
+	fs.FailSyncAfter(0)
 	if _, _, err := d.Propose(t.Context(), put(t, "k")); err == nil {
 		t.Error("a put is acknowledged that was not synced")
 	}

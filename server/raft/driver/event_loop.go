@@ -20,24 +20,24 @@ import (
 
 // applyJob is a unit of work for the apply goroutine: either committed entries or a snapshot to install.
 type applyJob struct {
-	entries *replica.Apply
-	install *snapshotInstall
+	committedEntries *replica.ApplyBatch
+	snapshotInstall  *snapshotInstallRequest
 }
 
-// snapshotInstall is the WAL goroutine's request to the apply goroutine to install a received snapshot.
-type snapshotInstall struct {
-	*replica.Append
+// snapshotInstallRequest is the WAL goroutine's request to the apply goroutine to install a received snapshot.
+type snapshotInstallRequest struct {
+	*replica.AppendBatch
 	// doneCh is closed once the snapshot is installed or err is set.
-	done chan struct{}
-	err  error
+	doneCh chan struct{}
+	err    error
 }
 
 // stepRaft passes the contents of the inbox to Raft and dispatches the resulting work. ticked is set if a
 // heartbeat interval has passed since the last tick.
 func (d *Driver) stepRaft(ticked bool) error {
-	paused := d.detectPause()
+	paused := d.detectProcessPause()
 	if ticked {
-		if !d.admission.pending { // a member that is not admitted must not campaign
+		if !d.admissionGate.awaitingAdmission { // a member that is not admitted must not campaign
 			d.replica.Tick()
 		}
 		d.checkHeartbeatDelay()
@@ -45,11 +45,11 @@ func (d *Driver) stepRaft(ticked bool) error {
 		d.expireLeases()
 		d.discoverLeader()
 		d.checkLeaderless()
-		d.tickRetention()
+		d.tickLogRetention()
 		d.syncWithFirstGroup()
 		d.balanceLeaders()
-		if d.isFirst() {
-			d.cfg.Groups.hubs.checkCatalog()
+		if d.isFirstGroup() {
+			d.cfg.Groups.watchHubs.handleCatalogChange()
 		}
 	}
 	err := d.drainInbox(paused)
@@ -60,30 +60,30 @@ func (d *Driver) stepRaft(ticked bool) error {
 		return err
 	}
 	d.resolveOfferedSnapshot(nil)
-	d.updateLeader()
+	d.handleLeaderChange()
 	d.checkCaughtUp()
 	return nil
 }
 
-// initialStep runs before all other steps. It first truncates the entries that are already durable in the
+// runInitialStep runs before all other steps. It first truncates the entries that are already durable in the
 // engine, because the volume may have no space for another entry.
-func (d *Driver) initialStep() error {
-	durable, _ := d.machine.Load().Applied()
+func (d *Driver) runInitialStep() error {
+	durable, _ := d.stateMachine.Load().AppliedIndexAndTerm()
 	if err := d.truncateLog(durable); err != nil {
 		return err
 	}
-	if d.admission.pending {
+	if d.admissionGate.awaitingAdmission {
 		return nil
 	}
-	return d.startElection()
+	return d.expediteFirstElection()
 }
 
-// startElection shortens the wait for the first election. The only voter of a group campaigns immediately.
+// expediteFirstElection shortens the wait for the first election. The only voter of a group campaigns immediately.
 // With InitialElectionTickAdvance, other members fast-forward Raft's clock to just before the election
 // timeout.
-func (d *Driver) startElection() error {
-	signal(d.inbox.wake) // run the next step immediately
-	conf := d.machine.Load().ConfState()
+func (d *Driver) expediteFirstElection() error {
+	signalNonBlocking(d.inbox.wakeCh) // run the next step immediately
+	conf := d.stateMachine.Load().ConfState()
 	if len(conf.Voters) == 1 && conf.Voters[0] == d.cfg.ID {
 		return d.replica.Campaign()
 	}
@@ -97,26 +97,26 @@ func (d *Driver) startElection() error {
 
 func (d *Driver) checkHeartbeatDelay() {
 	s := d.replica.Status()
-	delay, late := d.heartbeats.check(d.cfg.Runtime.Now(), s.IsLeader() && len(s.Progress) > 1)
+	delay, late := d.heartbeatMonitor.checkTickDelay(d.cfg.Runtime.Now(), s.IsLeader() && len(s.MatchIndexByMember) > 1)
 	if late {
-		d.counters.lateHeartbeats.Add(1)
+		d.counters.lateHeartbeatCount.Add(1)
 		d.cfg.Logger.Warn("leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk",
 			"heartbeat-interval", d.cfg.TickInterval.String(), "exceeded-duration", delay.String())
 	}
 }
 
-// pauseElectionTimeouts is the number of election timeouts without a raft step that counts as a pause.
-const pauseElectionTimeouts = 3
+// processPauseElectionTimeouts is the number of election timeouts without a raft step that counts as a pause.
+const processPauseElectionTimeouts = 3
 
-// detectPause reports whether the raft goroutine has not run for a long time, because the process was
+// detectProcessPause reports whether the raft goroutine has not run for a long time, because the process was
 // suspended or a WAL read stalled. The other members will have elected a new leader by then.
-func (d *Driver) detectPause() bool {
+func (d *Driver) detectProcessPause() bool {
 	now := d.cfg.Runtime.Now()
-	paused := !d.lastStep.IsZero() && now.Sub(d.lastStep) > pauseElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval
-	d.lastStep = now
+	paused := !d.lastRaftStepAt.IsZero() && now.Sub(d.lastRaftStepAt) > processPauseElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval
+	d.lastRaftStepAt = now
 	if paused {
 		d.cfg.Logger.Warn("this member was paused or stalled; dropping queued proposals whose clients may have timed out")
-		d.replica.Paused()
+		d.replica.HandleProcessPause()
 	}
 	return paused
 }
@@ -124,34 +124,34 @@ func (d *Driver) detectPause() bool {
 // drainInbox passes the contents of the inbox to Raft. After a pause it drops proposals forwarded by other
 // members, whose clients may have timed out long ago and written newer values since.
 func (d *Driver) drainInbox(paused bool) error {
-	messages, calls, exited := d.inbox.take()
+	messages, calls, exited := d.inbox.takeAll()
 	for _, f := range calls {
 		if err := f(d.replica); err != nil {
 			return err
 		}
 	}
 	for _, m := range messages {
-		if d.admission.ignores(m) {
+		if d.admissionGate.shouldDropMessage(m) {
 			continue
 		}
-		if !d.isFirst() {
-			d.lastHeardTick[m.GetFrom()] = d.ticks
+		if !d.isFirstGroup() {
+			d.lastMessageTickByMember[m.GetFrom()] = d.tickCount
 		}
 		if paused && m.GetType() == raftpb.MsgProp {
 			continue
 		}
-		if m.GetType() == raftpb.MsgApp && len(m.GetEntries()) > 0 && d.applyBacklogFull() {
+		if m.GetType() == raftpb.MsgApp && len(m.GetEntries()) > 0 && d.isApplyBacklogFull() {
 			continue
 		}
 		if err := d.replica.Step(m); err != nil {
 			d.cfg.Logger.Debug("raft ignored a message", "from", fmt.Sprintf("%x", m.GetFrom()), "type", m.GetType().String(), "error", err)
 		}
 	}
-	if d.admission.pending {
+	if d.admissionGate.awaitingAdmission {
 		return nil
 	}
 	for _, peer := range exited {
-		if err := d.replica.ProcessExited(peer); err != nil {
+		if err := d.replica.HandlePeerExit(peer); err != nil {
 			return err
 		}
 	}
@@ -166,63 +166,63 @@ func (d *Driver) processReady() error {
 		if !ok {
 			return nil
 		}
-		d.dispatch(w)
+		d.dispatchWork(w)
 		if w.Append == nil {
 			continue
 		}
 		if d.replica.CanAppendInline(w.Append) {
 			if done, err := d.appendInline(w.Append); done {
-				signal(d.inbox.wake)
+				signalNonBlocking(d.inbox.wakeCh)
 				return err
 			}
 		}
-		d.appends.put(w.Append)
+		d.appendQueue.push(w.Append)
 	}
 }
 
 // appendInline performs an append on the raft goroutine, unless it would have to wait for another group's
 // append. Waiting on a stalled disk would stop this group's heartbeats.
-func (d *Driver) appendInline(a *replica.Append) (done bool, err error) {
-	if !a.Empty() {
-		if done, err = d.cfg.Log.TryAppend([]wal.Write{a.Write}); !done {
+func (d *Driver) appendInline(a *replica.AppendBatch) (done bool, err error) {
+	if !a.IsEmpty() {
+		if done, err = d.cfg.Log.TryAppend([]wal.Write{a.WALWrite}); !done {
 			return false, nil
 		}
 		if err != nil {
-			return true, appendError(err)
+			return true, wrapAppendError(err)
 		}
 	}
-	return true, d.completeAppends(d.replica, []*replica.Append{a})
+	return true, d.completeAppends(d.replica, []*replica.AppendBatch{a})
 }
 
-func appendError(err error) error { return fmt.Errorf("append to the WAL: %w", err) }
+func wrapAppendError(err error) error { return fmt.Errorf("append to the WAL: %w", err) }
 
-// dispatch dispatches all work except the append.
-func (d *Driver) dispatch(w replica.Work) {
+// dispatchWork dispatches all work except the append.
+func (d *Driver) dispatchWork(w replica.ReadyWork) {
 	if w.Append != nil && w.Append.Snapshot != nil {
 		d.resolveOfferedSnapshot(w.Append)
 	}
 	if w.Apply != nil {
-		d.applies.put(applyJob{entries: w.Apply})
+		d.applyQueue.push(applyJob{committedEntries: w.Apply})
 	}
-	d.send(w.Messages)
+	d.sendMessages(w.Messages)
 }
 
-// send passes messages to the transport. Each snapshot is sent by its own goroutine.
-func (d *Driver) send(messages []*raftpb.Message) {
+// sendMessages passes messages to the transport. Each snapshot is sent by its own goroutine.
+func (d *Driver) sendMessages(messages []*raftpb.Message) {
 	rest := messages[:0:0]
 	for _, m := range messages {
 		if m.GetType() == raftpb.MsgSnap {
-			d.startSnapshot(m)
+			d.startSendingSnapshot(m)
 		} else {
 			rest = append(rest, m)
 		}
 	}
-	d.peers.Send(rest)
+	d.transport.Send(rest)
 }
 
 // stepWAL makes all queued appends durable with one write and one fsync.
 func (d *Driver) stepWAL() error {
-	appends := d.appends.take()
+	appends := d.appendQueue.takeAll()
 	begin := 0
 	for i, a := range appends {
 		if a.Snapshot == nil {
@@ -237,7 +237,7 @@ func (d *Driver) stepWAL() error {
 		if err := d.persistInitialTerm(a); err != nil {
 			return err
 		}
-		if err := d.requestInstall(a); err != nil {
+		if err := d.requestSnapshotInstall(a); err != nil {
 			return err
 		}
 		begin = i
@@ -246,34 +246,34 @@ func (d *Driver) stepWAL() error {
 		return err
 	}
 	if len(appends) > 0 {
-		d.inbox.schedule(func(r *replica.Replica) error { return d.completeAppends(r, appends) })
+		d.inbox.scheduleCallback(func(r *replica.Replica) error { return d.completeAppends(r, appends) })
 	}
 	return nil
 }
 
 // completeAppends notifies Raft that appends are durable, and sends the messages that were waiting for them.
-func (d *Driver) completeAppends(r *replica.Replica, appends []*replica.Append) error {
+func (d *Driver) completeAppends(r *replica.Replica, appends []*replica.AppendBatch) error {
 	for _, a := range appends {
 		messages, err := r.AppendDone(a)
 		if err != nil {
 			return err
 		}
-		d.send(messages)
+		d.sendMessages(messages)
 	}
 	return nil
 }
 
 // writeAppends makes appends durable. Only the WAL goroutine calls it.
-func (d *Driver) writeAppends(appends []*replica.Append) error {
+func (d *Driver) writeAppends(appends []*replica.AppendBatch) error {
 	writes := make([]wal.Write, 0, len(appends))
 	for _, a := range appends {
-		if !a.Empty() {
-			writes = append(writes, a.Write)
+		if !a.IsEmpty() {
+			writes = append(writes, a.WALWrite)
 		}
 	}
 	if len(writes) > 0 {
 		if err := d.cfg.Log.Append(writes); err != nil {
-			return appendError(err)
+			return wrapAppendError(err)
 		}
 	}
 	for _, a := range appends {
@@ -282,11 +282,11 @@ func (d *Driver) writeAppends(appends []*replica.Append) error {
 	return nil
 }
 
-// requestInstall has the apply goroutine install a received snapshot, and waits for the result.
-func (d *Driver) requestInstall(a *replica.Append) error {
-	i := &snapshotInstall{Append: a, done: make(chan struct{})}
-	d.applies.put(applyJob{install: i})
-	if err := d.wait(i.done); err != nil {
+// requestSnapshotInstall has the apply goroutine install a received snapshot, and waits for the result.
+func (d *Driver) requestSnapshotInstall(a *replica.AppendBatch) error {
+	i := &snapshotInstallRequest{AppendBatch: a, doneCh: make(chan struct{})}
+	d.applyQueue.push(applyJob{snapshotInstall: i})
+	if err := d.waitUnlessStopped(i.doneCh); err != nil {
 		return err
 	}
 	return i.err
@@ -295,67 +295,67 @@ func (d *Driver) requestInstall(a *replica.Append) error {
 // stepApply applies the queued entries, and then performs one step of a pending compaction or large range
 // delete. more reports whether further steps remain.
 func (d *Driver) stepApply() (more bool, err error) {
-	for _, job := range d.applies.take() {
-		if err := d.apply(job); err != nil {
+	for _, job := range d.applyQueue.takeAll() {
+		if err := d.runApplyJob(job); err != nil {
 			return false, err
 		}
 	}
-	begin, m := time.Now(), d.machine.Load()
-	before := m.SweepStats()
-	if more, err = m.Step(d.cfg.CompactionBatchRows, d.scans.put); err != nil {
+	begin, m := time.Now(), d.stateMachine.Load()
+	before := m.CompactionStats()
+	if more, err = m.BackgroundStep(d.cfg.CompactionBatchRows, d.compactionScanQueue.push); err != nil {
 		return false, err
 	}
-	d.compactions.step(begin, more, before, m.SweepStats())
+	d.compactionTimer.recordStep(begin, more, before, m.CompactionStats())
 	return more, nil
 }
 
-func (d *Driver) apply(job applyJob) error {
-	if i := job.install; i != nil {
-		i.err = d.installSnapshot(i.Append)
-		close(i.done)
+func (d *Driver) runApplyJob(job applyJob) error {
+	if i := job.snapshotInstall; i != nil {
+		i.err = d.installSnapshot(i.AppendBatch)
+		close(i.doneCh)
 		return i.err
 	}
-	if durable := job.entries.WaitFor(); durable != nil {
-		if err := d.wait(durable); err != nil {
+	if durable := job.committedEntries.ReadyToApplyCh(); durable != nil {
+		if err := d.waitUnlessStopped(durable); err != nil {
 			return err
 		}
 	}
 	begin := time.Now()
-	done, err := d.applier.Apply(job.entries)
+	done, err := d.applier.Apply(job.committedEntries)
 	took := time.Since(begin)
 	if d.cfg.SlowApplyThreshold > 0 && took > d.cfg.SlowApplyThreshold {
-		d.counters.slowApplies.Add(1)
+		d.counters.slowApplyCount.Add(1)
 		d.cfg.Logger.Warn("apply request took too long", "took", took, "expected-duration", d.cfg.SlowApplyThreshold,
-			"last-index", done.Index)
+			"last-index", done.AppliedIndex)
 	}
 	if err != nil {
 		return err
 	}
-	d.cfg.Observer.Applied(took)
-	d.inbox.schedule(func(r *replica.Replica) error {
-		return r.ApplyDone(job.entries, done)
+	d.cfg.Observer.ObserveApply(took)
+	d.inbox.scheduleCallback(func(r *replica.Replica) error {
+		return r.ApplyDone(job.committedEntries, done)
 	})
-	if len(done.Changes) > 0 || done.MembersUpdated {
-		d.membersChanged(done.Changes)
+	if len(done.MemberChanges) > 0 || done.MemberAttributesChanged {
+		d.handleMemberChanges(done.MemberChanges)
 	}
 	d.notifyNewGroups()
-	d.writeLoad.add(d.retention.RecordApplied(done.Index, job.entries.Entries, d.cfg.SnapshotEntries), d.cfg.Runtime.Now())
-	if flushed := d.retention.WaitForFlush(); flushed != nil {
-		return d.wait(flushed)
+	d.writeLoad.addWrittenBytes(d.logRetention.RecordApplied(done.AppliedIndex, job.committedEntries.Entries, d.cfg.FlushAfterEntries), d.cfg.Runtime.Now())
+	if flushed := d.logRetention.FlushWaitChannel(); flushed != nil {
+		return d.waitUnlessStopped(flushed)
 	}
 	return nil
 }
 
-func (d *Driver) membersChanged(changes []state.MemberChange) {
-	d.setPeers()
+func (d *Driver) handleMemberChanges(changes []state.MemberChange) {
+	d.updateTransportPeers()
 	for _, c := range changes {
 		d.cfg.Logger.Info("member change applied", "change", c.Kind.String(), "member", fmt.Sprintf("%x", c.Member.ID))
 	}
 }
 
-// stepScan advances each queued scan by one batch, pausing after each to limit its CPU usage.
-func (d *Driver) stepScan() error {
-	for _, r := range d.scans.take() {
+// stepCompactionScan advances each queued scan by one batch, pausing after each to limit its CPU usage.
+func (d *Driver) stepCompactionScan() error {
+	for _, r := range d.compactionScanQueue.takeAll() {
 		if d.ctx.Err() != nil {
 			return replica.ErrStopped
 		}
@@ -368,9 +368,9 @@ func (d *Driver) stepScan() error {
 			return fmt.Errorf("scan rows for a compaction: %w", err)
 		}
 		if !done {
-			d.scans.put(r)
+			d.compactionScanQueue.push(r)
 		}
-		if delay := d.scanPacer.After(d.cfg.Runtime.Now().Sub(start)); delay > 0 {
+		if delay := d.compactionScanPacer.PauseDurationAfter(d.cfg.Runtime.Now().Sub(start)); delay > 0 {
 			if err := d.sleep(d.ctx, delay); err != nil {
 				return err
 			}
@@ -384,10 +384,10 @@ func (d *Driver) stepScan() error {
 // space of the previous truncation.
 func (d *Driver) stepFlush() error {
 	if d.isFlushDue() {
-		return d.flush()
+		return d.flushAndTruncateLog()
 	}
-	if d.retention.RetainsForTransfers() && !d.log.Compacting() {
-		return d.truncateLog(d.retention.FlushedIndex())
+	if d.logRetention.RetainsEntriesForSnapshots() && !d.groupLog.HasPendingCompaction() {
+		return d.truncateLog(d.logRetention.FlushedIndex())
 	}
 	return nil
 }

@@ -10,19 +10,19 @@ import (
 
 // A member that prepared for an unsupported feature level could no longer start on its own data.
 func TestPrepareOnlyForKnownLevels(t *testing.T) {
-	var prepared []state.Level
-	d := &Driver{cfg: Config{PrepareLevel: func(l state.Level) error { prepared = append(prepared, l); return nil }}}
-	for level, want := range map[state.Level]string{0: "", state.NewestLevel: "", state.NewestLevel + 1: "is not supported by this member"} {
-		body, err := json.Marshal(levelRequest{Prepare: level})
+	var prepared []state.FeatureLevel
+	d := &Driver{cfg: Config{PrepareFeatureLevel: func(l state.FeatureLevel) error { prepared = append(prepared, l); return nil }}}
+	for level, want := range map[state.FeatureLevel]string{0: "", state.MaxSupportedFeatureLevel: "", state.MaxSupportedFeatureLevel + 1: "is not supported by this member"} {
+		body, err := json.Marshal(featureLevelRequest{LevelToPrepare: level})
 		if err != nil {
 			t.Fatal(err)
 		}
-		a := d.serveLevel(body)
-		if a.Level != state.NewestLevel || (a.Error == "") != (want == "") || !strings.Contains(a.Error, want) {
+		a := d.serveFeatureLevel(body)
+		if a.MaxSupportedLevel != state.MaxSupportedFeatureLevel || (a.Error == "") != (want == "") || !strings.Contains(a.Error, want) {
 			t.Errorf("prepare for level %d: %+v", level, a)
 		}
 	}
-	if len(prepared) != 1 || prepared[0] != state.NewestLevel {
+	if len(prepared) != 1 || prepared[0] != state.MaxSupportedFeatureLevel {
 		t.Errorf("prepared for %v", prepared)
 	}
 }

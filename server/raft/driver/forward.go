@@ -16,47 +16,47 @@ import (
 // These requests are forwarded to the leader, because only the leader can serve them. Any other member
 // rejects them, and the sender retries once it knows the new leader.
 const (
-	callLeaseRenew   = "lease/renew"
-	callLeaseTTL     = "lease/remaining"
-	callMemberChange = "members/change"
-	// callLearnerReady asks whether a learner has caught up. The body is the learner's ID.
-	callLearnerReady = "members/ready"
+	peerCallLeaseRenew   = "lease/renew"
+	peerCallLeaseTTL     = "lease/remaining"
+	peerCallMemberChange = "members/change"
+	// peerCallLearnerReady asks whether a learner has caught up. The body is the learner's ID.
+	peerCallLearnerReady = "members/ready"
 	// The requests for a lease outside the default keyspace have a leaseRequest as their body.
-	callKeyspaceLeaseRenew = "keyspace/lease/renew"
-	callKeyspaceLeaseTTL   = "keyspace/lease/remaining"
+	peerCallKeyspaceLeaseRenew = "keyspace/lease/renew"
+	peerCallKeyspaceLeaseTTL   = "keyspace/lease/remaining"
 )
 
-// idempotentCalls is the set of requests that two leaders can safely both serve.
-var idempotentCalls = map[string]bool{callLeaseRenew: true, callLeaseTTL: true, callLearnerReady: true, callKeyspaceLeaseRenew: true, callKeyspaceLeaseTTL: true, callClock: true}
+// idempotentPeerCalls is the set of requests that two leaders can safely both serve.
+var idempotentPeerCalls = map[string]bool{peerCallLeaseRenew: true, peerCallLeaseTTL: true, peerCallLearnerReady: true, peerCallKeyspaceLeaseRenew: true, peerCallKeyspaceLeaseTTL: true, peerCallLeaderTime: true}
 
-// callResponse is the response to a forwarded request.
-type callResponse struct {
+// peerCallResponse is the response to a forwarded request.
+type peerCallResponse struct {
 	// Error is the text of an error, or empty on success. The receiver converts the texts of
 	// errorsMatchedByText back to those errors.
 	Error string `json:"error,omitempty"`
 	// NotLeader is set if the member is not the leader and did nothing.
 	NotLeader bool `json:"not_leader,omitempty"`
-	// Hash is the result of callHash.
+	// Hash is the result of peerCallHashKV.
 	Hash *KeysHash `json:"hash,omitempty"`
-	// TTLMillis is the result of callLeaseRenew and callLeaseTTL.
-	TTLMillis int64 `json:"ttl_millis,omitempty"`
-	// UnixMillis is the result of callClock.
-	UnixMillis int64          `json:"unix_millis,omitempty"`
-	Members    []state.Member `json:"members,omitempty"`
-	// Index is the index of the entry that changed Members.
-	Index uint64 `json:"index,omitempty"`
-	// Retried is set if the request was resent after a leader failed to respond. That leader may have
+	// LeaseTTLMillis is the result of peerCallLeaseRenew and peerCallLeaseTTL.
+	LeaseTTLMillis int64 `json:"ttl_millis,omitempty"`
+	// LeaderTimeUnixMillis is the result of peerCallLeaderTime.
+	LeaderTimeUnixMillis int64          `json:"unix_millis,omitempty"`
+	Members              []state.Member `json:"members,omitempty"`
+	// MemberChangeIndex is the index of the entry that changed Members.
+	MemberChangeIndex uint64 `json:"index,omitempty"`
+	// WasRetried is set if the request was resent after a leader failed to respond. That leader may have
 	// executed it.
-	Retried bool `json:"-"`
+	WasRetried bool `json:"-"`
 }
 
 // errorsMatchedByText lists the errors that the forwarding member reconstructs from their text, so that
 // errors.Is works across the peer protocol. Members of different versions run together, so these texts must
 // never change.
-var wireErrors = []error{
-	lease.ErrNotFound, state.ErrKeyspaceNotFound, state.ErrKeyspaceMoving, state.ErrGroupNotFound, state.ErrIDExists, state.ErrIDRemoved, state.ErrMemberNotFound,
-	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter, state.ErrNoCopySpace,
-	replica.ErrLearnerNotReady, replica.ErrUnhealthy, replica.ErrNotEnoughStarted,
+var errorsMatchedByText = []error{
+	lease.ErrNotFound, state.ErrKeyspaceNotFound, state.ErrKeyspaceMoving, state.ErrGroupNotFound, state.ErrMemberIDExists, state.ErrMemberIDRemoved, state.ErrMemberNotFound,
+	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter, state.ErrNoSpaceForKeyspaceCopy,
+	replica.ErrLearnerNotReady, replica.ErrUnhealthyCluster, replica.ErrNotEnoughStartedMembers,
 	replica.ErrTimeout, replica.ErrNoLeader, replica.ErrTooManyRequests, replica.ErrStopped,
 }
 
@@ -65,15 +65,15 @@ var errRejectedByPeer = errors.New("driver: the leader rejected the request")
 
 // callLeader serves a request locally if this member is the leader, and forwards it to the leader otherwise.
 // If there is no leader, it waits for one until the request times out.
-func (d *Driver) callLeader(ctx context.Context, kind string, body []byte) (callResponse, error) {
+func (d *Driver) callLeader(ctx context.Context, kind string, body []byte) (peerCallResponse, error) {
 	ctx, cancel := d.withRequestTimeout(ctx)
 	defer cancel()
 	retried := false
 	for {
 		changed := d.LeaderChanged()
-		resp, err := d.tryLeader(ctx, kind, body, changed)
+		resp, err := d.tryCallLeader(ctx, kind, body, changed)
 		if err == nil && !resp.NotLeader {
-			resp.Retried = retried
+			resp.WasRetried = retried
 			return resp, resp.err()
 		}
 		retried = retried || err != nil
@@ -81,24 +81,24 @@ func (d *Driver) callLeader(ctx context.Context, kind string, body []byte) (call
 		case <-changed:
 		case <-time.After(d.cfg.TickInterval):
 		case <-ctx.Done():
-			return callResponse{}, d.timeoutError()
+			return peerCallResponse{}, d.timeoutError()
 		case <-d.ctx.Done():
-			return callResponse{}, replica.ErrStopped
+			return peerCallResponse{}, replica.ErrStopped
 		}
 	}
 }
 
-// tryLeader makes one attempt of callLeader. An idempotent request is canceled when the leader changes,
+// tryCallLeader makes one attempt of callLeader. An idempotent request is canceled when the leader changes,
 // because the old leader may never respond.
-func (d *Driver) tryLeader(ctx context.Context, kind string, body []byte, changed <-chan struct{}) (callResponse, error) {
+func (d *Driver) tryCallLeader(ctx context.Context, kind string, body []byte, changed <-chan struct{}) (peerCallResponse, error) {
 	s := d.replica.Status()
-	switch s.Leader {
+	switch s.LeaderID {
 	case 0:
-		return callResponse{NotLeader: true}, nil
+		return peerCallResponse{NotLeader: true}, nil
 	case d.cfg.ID:
 		return d.serveAsLeader(ctx, kind, body), nil
 	}
-	if idempotentCalls[kind] {
+	if idempotentPeerCalls[kind] {
 		attempt, cancel := context.WithCancel(ctx)
 		defer cancel()
 		ctx = attempt
@@ -110,84 +110,84 @@ func (d *Driver) tryLeader(ctx context.Context, kind string, body []byte, change
 			}
 		}()
 	}
-	b, err := d.peers.Call(ctx, s.Leader, kind, body)
+	b, err := d.transport.Call(ctx, s.LeaderID, kind, body)
 	if err != nil {
-		return callResponse{}, err
+		return peerCallResponse{}, err
 	}
-	var resp callResponse
+	var resp peerCallResponse
 	if err := json.Unmarshal(b, &resp); err != nil {
-		return callResponse{}, fmt.Errorf("decode the leader's response: %w", err)
+		return peerCallResponse{}, fmt.Errorf("decode the leader's response: %w", err)
 	}
 	return resp, nil
 }
 
-// Call serves a request from another member.
-func (d *Driver) Call(ctx context.Context, kind string, body []byte) ([]byte, error) {
+// ServeCall serves a request from another member.
+func (d *Driver) ServeCall(ctx context.Context, kind string, body []byte) ([]byte, error) {
 	switch kind {
-	case callHash, callKeyspaceHash:
-		return json.Marshal(d.serveHash(ctx, kind, body))
-	case callLevel:
-		return json.Marshal(d.serveLevel(body))
-	case callImports:
-		return json.Marshal(d.cfg.Groups.imports.names())
+	case peerCallHashKV, peerCallKeyspaceHashKV:
+		return json.Marshal(d.serveHashKV(ctx, kind, body))
+	case peerCallFeatureLevel:
+		return json.Marshal(d.serveFeatureLevel(body))
+	case peerCallListImports:
+		return json.Marshal(d.cfg.Groups.importTracker.importingKeyspaceNames())
 	}
 	return json.Marshal(d.serveAsLeader(ctx, kind, body))
 }
 
-func (d *Driver) serveAsLeader(ctx context.Context, kind string, body []byte) callResponse {
+func (d *Driver) serveAsLeader(ctx context.Context, kind string, body []byte) peerCallResponse {
 	if !d.replica.Status().IsLeader() {
-		return callResponse{NotLeader: true}
+		return peerCallResponse{NotLeader: true}
 	}
-	var resp callResponse
+	var resp peerCallResponse
 	var err error
 	switch kind {
-	case callLeaseRenew, callLeaseTTL:
+	case peerCallLeaseRenew, peerCallLeaseTTL:
 		var r leaseRequest
-		if err = json.Unmarshal(body, &r.Lease); err == nil {
-			resp, err = d.serveLease(ctx, kind, r)
+		if err = json.Unmarshal(body, &r.LeaseID); err == nil {
+			resp, err = d.serveLeaseRequest(ctx, kind, r)
 		}
-	case callKeyspaceLeaseRenew, callKeyspaceLeaseTTL:
+	case peerCallKeyspaceLeaseRenew, peerCallKeyspaceLeaseTTL:
 		var r leaseRequest
 		if err = json.Unmarshal(body, &r); err == nil {
-			resp, err = d.serveLease(ctx, kind, r)
+			resp, err = d.serveLeaseRequest(ctx, kind, r)
 		}
-	case callMemberChange:
+	case peerCallMemberChange:
 		var c state.MemberChange
 		if err = json.Unmarshal(body, &c); err == nil {
 			resp, err = d.changeMembers(ctx, c)
 		}
-	case callMove:
-		var r moveRequest
+	case peerCallMoveKeyspace:
+		var r keyspaceMoveRequest
 		if err = json.Unmarshal(body, &r); err == nil {
-			err = d.beginMove(ctx, r)
+			err = d.beginKeyspaceMove(ctx, r)
 		}
-	case callMoveFailure:
+	case peerCallGetMoveError:
 		var source state.KeyspaceID
 		if err = json.Unmarshal(body, &source); err == nil {
-			err = d.cfg.Groups.moves.failure(source)
+			err = d.cfg.Groups.moveTracker.lastError(source)
 		}
-	case callClock:
-		resp.UnixMillis = d.cfg.Runtime.Now().UnixMilli()
-	case callLearnerReady:
+	case peerCallLeaderTime:
+		resp.LeaderTimeUnixMillis = d.cfg.Runtime.Now().UnixMilli()
+	case peerCallLearnerReady:
 		var id uint64
 		if err = json.Unmarshal(body, &id); err == nil {
-			d.awaitLearner(ctx, id)
+			d.awaitLearnerCatchUp(ctx, id)
 			err = membership.CheckLearnerReady(d.replica.Status(), id)
 		}
 	default:
 		err = fmt.Errorf("unknown request %q", kind)
 	}
 	if errors.Is(err, lease.ErrNotPrimary) || errors.Is(err, replica.ErrNotLeader) || errors.Is(err, membership.ErrLeadershipLost) {
-		return callResponse{NotLeader: true}
+		return peerCallResponse{NotLeader: true}
 	}
 	if err != nil {
-		return callResponse{Error: wireErrorText(err)}
+		return peerCallResponse{Error: errorTextForPeer(err)}
 	}
 	return resp
 }
 
-func wireErrorText(err error) string {
-	for _, f := range wireErrors {
+func errorTextForPeer(err error) string {
+	for _, f := range errorsMatchedByText {
 		if errors.Is(err, f) {
 			return f.Error()
 		}
@@ -195,11 +195,11 @@ func wireErrorText(err error) string {
 	return err.Error()
 }
 
-func (a callResponse) err() error {
+func (a peerCallResponse) err() error {
 	if a.Error == "" {
 		return nil
 	}
-	for _, f := range wireErrors {
+	for _, f := range errorsMatchedByText {
 		if f.Error() == a.Error {
 			return f
 		}

@@ -35,7 +35,7 @@ func TestRenewalGoesToTheNextLeader(t *testing.T) {
 	d.Start(s, nil)
 	defer d.Close()
 	lead := func(id, term uint64) {
-		d.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &id, To: proto.Uint64(1), Term: &term})
+		d.ReceiveMessage(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &id, To: proto.Uint64(1), Term: &term})
 	}
 	renewed := make(chan int64, 1)
 	go func() {
@@ -82,13 +82,13 @@ func TestRepeatedMemberChange(t *testing.T) {
 		refusal  error
 		members  int
 	}{
-		{state.MemberChange{Kind: state.AddLearner, Member: learner}, true, state.ErrIDExists, 2},
-		{state.MemberChange{Kind: state.AddLearner, Member: learner}, false, state.ErrIDExists, 0},
-		{state.MemberChange{Kind: state.AddLearner, Member: other}, true, state.ErrIDExists, 0},
-		{state.MemberChange{Kind: state.Promote, Member: learner}, true, state.ErrNotLearner, 0},
-		{state.MemberChange{Kind: state.Remove, Member: learner}, true, state.ErrMemberNotFound, 0},
+		{state.MemberChange{Kind: state.AddLearner, Member: learner}, true, state.ErrMemberIDExists, 2},
+		{state.MemberChange{Kind: state.AddLearner, Member: learner}, false, state.ErrMemberIDExists, 0},
+		{state.MemberChange{Kind: state.AddLearner, Member: other}, true, state.ErrMemberIDExists, 0},
+		{state.MemberChange{Kind: state.PromoteLearner, Member: learner}, true, state.ErrNotLearner, 0},
+		{state.MemberChange{Kind: state.RemoveMember, Member: learner}, true, state.ErrMemberNotFound, 0},
 	} {
-		members, err := d.resolveRejectedChange(t.Context(), c.change, callResponse{Retried: c.repeated}, c.refusal)
+		members, err := d.resolveRejectedMemberChange(t.Context(), c.change, peerCallResponse{WasRetried: c.repeated}, c.refusal)
 		if len(members) != c.members || (err == nil) != (c.members > 0) || err != nil && !errors.Is(err, c.refusal) {
 			t.Errorf("%s %v, repeated: %t: %v, %v", c.change.Kind, c.change.Member, c.repeated, members, err)
 		}
@@ -118,7 +118,7 @@ func TestWireErrorTextsAreStable(t *testing.T) {
 		"replica: unhealthy cluster",
 		"the keyspace is moving",
 	} {
-		if err := (callResponse{Error: text}).err(); errors.Is(err, errRejectedByPeer) {
+		if err := (peerCallResponse{Error: text}).err(); errors.Is(err, errRejectedByPeer) {
 			t.Errorf("the error %q from a peer is no longer recognized", text)
 		}
 	}

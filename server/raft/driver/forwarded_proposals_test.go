@@ -25,7 +25,7 @@ func (u *disconnectedPeers) Send(messages []*raftpb.Message) {
 		case m.GetType() != raftpb.MsgProp:
 		case u.refusals > 0:
 			u.refusals--
-			u.host.ProposalNotSent(m)
+			u.host.HandleUnsentProposal(m)
 		default:
 			u.proposals <- m
 		}
@@ -40,7 +40,7 @@ func TestForwardedProposalsWaitForAConnection(t *testing.T) {
 	defer d.Close()
 	go func() { _, _, _ = d.Propose(t.Context(), put(t, "k")) }() // returns when the driver stops
 	lead := func() {
-		d.Receive(&raftpb.Message{
+		d.ReceiveMessage(&raftpb.Message{
 			Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(2), Commit: proto.Uint64(0),
 		})
 	}

@@ -8,17 +8,17 @@ import (
 const (
 	// defaultCompactionBatchRows is the number of rows that a compaction removes between two applies.
 	defaultCompactionBatchRows = 512
-	// compactionPause is the pause between compaction steps, which keeps them from monopolizing the apply
+	// compactionStepPause is the pause between compaction steps, which keeps them from monopolizing the apply
 	// goroutine.
-	compactionPause = time.Millisecond
-	// scanCPUShare is the fraction of one CPU that the scan goroutine may use while entries are being
+	compactionStepPause = time.Millisecond
+	// compactionScanCPUFraction is the fraction of one CPU that the scan goroutine may use while entries are being
 	// applied.
-	scanCPUShare = 0.2
+	compactionScanCPUFraction = 0.2
 )
 
-// runRaft is the raft goroutine, which owns the replica. Raft panics when it cannot read the WAL; such a
+// runRaftLoop is the raft goroutine, which owns the replica. Raft panics when it cannot read the WAL; such a
 // panic stops the member like any other storage error. Any other panic is a bug and is propagated.
-func (d *Driver) runRaft() {
+func (d *Driver) runRaftLoop() {
 	defer func() {
 		p := recover()
 		if p == nil {
@@ -30,7 +30,7 @@ func (d *Driver) runRaft() {
 		}
 		d.fail(err)
 	}()
-	if err := d.initialStep(); err != nil {
+	if err := d.runInitialStep(); err != nil {
 		d.fail(err)
 		return
 	}
@@ -41,7 +41,7 @@ func (d *Driver) runRaft() {
 		select {
 		case <-d.ctx.Done():
 			return
-		case <-d.inbox.wake:
+		case <-d.inbox.wakeCh:
 			d.yieldForBatching()
 		case <-ticker.C:
 			ticked = true
@@ -57,18 +57,18 @@ func (d *Driver) runRaft() {
 // an entry, an fsync and a message, without a batching timer. It does not yield if exactly one proposal is
 // pending.
 func (d *Driver) yieldForBatching() {
-	if pending, _ := d.replica.Proposals.Counts(); pending != 1 {
+	if pending, _ := d.replica.Proposals.PendingAndFailedCounts(); pending != 1 {
 		runtime.Gosched()
 	}
 }
 
-// runWAL is the WAL goroutine, which performs the queued appends.
-func (d *Driver) runWAL() {
+// runWALLoop is the WAL goroutine, which performs the queued appends.
+func (d *Driver) runWALLoop() {
 	for {
 		select {
 		case <-d.ctx.Done():
 			return
-		case <-d.appends.wake:
+		case <-d.appendQueue.wakeCh:
 			d.yieldForBatching()
 		}
 		if err := d.stepWAL(); err != nil {
@@ -78,21 +78,21 @@ func (d *Driver) runWAL() {
 	}
 }
 
-// runApply is the apply goroutine, the only one that writes to the state machine.
-func (d *Driver) runApply() {
+// runApplyLoop is the apply goroutine, the only one that writes to the state machine.
+func (d *Driver) runApplyLoop() {
 	more := true // the previous process may have left a compaction unfinished
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for {
 		var step <-chan time.Time
 		if more {
-			pause.Reset(compactionPause)
+			pause.Reset(compactionStepPause)
 			step = pause.C
 		}
 		select {
 		case <-d.ctx.Done():
 			return
-		case <-d.applies.wake:
+		case <-d.applyQueue.wakeCh:
 			d.yieldForBatching()
 		case <-step:
 		}
@@ -104,13 +104,13 @@ func (d *Driver) runApply() {
 	}
 }
 
-// runFlush is the flush goroutine. It flushes the engine when enough has been applied since the last flush.
-func (d *Driver) runFlush() {
+// runFlushLoop is the flush goroutine. It flushes the engine when enough has been applied since the last flush.
+func (d *Driver) runFlushLoop() {
 	for {
 		select {
 		case <-d.ctx.Done():
 			return
-		case <-d.retention.Wake:
+		case <-d.logRetention.FlushWakeCh:
 		}
 		if err := d.stepFlush(); err != nil {
 			d.fail(err)
@@ -119,16 +119,16 @@ func (d *Driver) runFlush() {
 	}
 }
 
-// runScan is the scan goroutine. It performs the reads of a compaction, so that they do not block the apply
+// runCompactionScanLoop is the scan goroutine. It performs the reads of a compaction, so that they do not block the apply
 // goroutine.
-func (d *Driver) runScan() {
+func (d *Driver) runCompactionScanLoop() {
 	for {
 		select {
 		case <-d.ctx.Done():
 			return
-		case <-d.scans.wake:
+		case <-d.compactionScanQueue.wakeCh:
 		}
-		if err := d.stepScan(); err != nil {
+		if err := d.stepCompactionScan(); err != nil {
 			d.fail(err)
 			return
 		}

@@ -13,16 +13,16 @@ import (
 func TestLaggingLeaderCreatesKeyspaceAfterCatchingUp(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	catalog := d.Machine()
-	applyNext(t, catalog, state.RaiseLevel(state.NewestLevel, []uint64{1}), state.AddGroup(2), state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false))
-	other, err := newGroupDriver(t, d, catalog.Groups()[0])
+	applyNext(t, catalog, state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1}), state.NewAddGroupCommand(2), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false))
+	other, err := newGroupDriver(t, d, catalog.AdditionalGroups()[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	seen, _ := catalog.Applied()
-	applyNext(t, other.Machine(), state.RemovePlacement(seen+1, catalog.Find("one").ID()+1))
+	seen, _ := catalog.AppliedIndexAndTerm()
+	applyNext(t, other.Machine(), state.NewRemovePlacementCommand(seen+1, catalog.KeyspaceByName("one").ID()+1))
 	for _, places := range []bool{false, true} {
-		if err := other.syncKeyspaces(); err != nil || (other.groupSync.waiter != nil) != places {
-			t.Errorf("at index %d the leader proposes something: %t, %v; want %t", seen, other.groupSync.waiter != nil, err, places)
+		if err := other.syncKeyspaces(); err != nil || (other.groupSync.proposalWaiter != nil) != places {
+			t.Errorf("at index %d the leader proposes something: %t, %v; want %t", seen, other.groupSync.proposalWaiter != nil, err, places)
 		}
 		applyNext(t, catalog, put(t, "k"))
 	}
@@ -33,27 +33,27 @@ func TestLaggingLeaderCreatesKeyspaceAfterCatchingUp(t *testing.T) {
 func TestSourceUnfreezesWhenTargetIsSoftDeleted(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	catalog := d.Machine()
-	applyNext(t, catalog, state.RaiseLevel(state.NewestLevel, []uint64{1}), state.AddGroup(2),
-		state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false), state.CreateKeyspaceIn(2, "target", state.KeyspaceSettings{}, false))
-	other, err := newGroupDriver(t, d, catalog.Groups()[0])
+	applyNext(t, catalog, state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1}), state.NewAddGroupCommand(2),
+		state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false), state.NewCreateKeyspaceInGroupCommand(2, "target", state.KeyspaceSettings{}, false))
+	other, err := newGroupDriver(t, d, catalog.AdditionalGroups()[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	seen, _ := catalog.Applied()
-	one, target := catalog.Find("one"), catalog.Find("target").ID()
-	applyNext(t, other.Machine(), state.PlaceKeyspace(seen, one.Info()))
-	applyNext(t, other.Machine(), state.FreezeKeyspace(one.ID(), target, true))
-	if c, found := other.nextCleanupCommand(catalog, other.Machine()); found {
+	seen, _ := catalog.AppliedIndexAndTerm()
+	one, target := catalog.KeyspaceByName("one"), catalog.KeyspaceByName("target").ID()
+	applyNext(t, other.Machine(), state.NewPlaceKeyspaceCommand(seen, one.Info()))
+	applyNext(t, other.Machine(), state.NewFreezeKeyspaceCommand(one.ID(), target, true))
+	if c, found := other.nextKeyspaceCleanupCommand(catalog, other.Machine()); found {
 		t.Errorf("the leader proposes %v during the move", c.Kind)
 	}
-	applyNext(t, catalog, state.SoftDeleteKeyspace(target, 1, time.Now()))
-	if c, found := other.nextCleanupCommand(catalog, other.Machine()); !found || c.Kind != state.KindKeyspaceFreeze {
+	applyNext(t, catalog, state.NewSoftDeleteKeyspaceCommand(target, 1, time.Now()))
+	if c, found := other.nextKeyspaceCleanupCommand(catalog, other.Machine()); !found || c.Kind != state.KindKeyspaceFreeze {
 		t.Errorf("the freeze does not end: the leader proposes %v, %t", c.Kind, found)
 	}
 	// A keyspace that is being deleted has its own ID in Frozen, and stays frozen.
-	applyNext(t, other.Machine(), state.FreezeKeyspace(one.ID(), target, false), state.FreezeKeyspace(one.ID(), one.ID(), true))
-	applyNext(t, catalog, state.SoftDeleteKeyspace(one.ID(), 1, time.Now()))
-	if c, found := other.nextCleanupCommand(catalog, other.Machine()); found {
+	applyNext(t, other.Machine(), state.NewFreezeKeyspaceCommand(one.ID(), target, false), state.NewFreezeKeyspaceCommand(one.ID(), one.ID(), true))
+	applyNext(t, catalog, state.NewSoftDeleteKeyspaceCommand(one.ID(), 1, time.Now()))
+	if c, found := other.nextKeyspaceCleanupCommand(catalog, other.Machine()); found {
 		t.Errorf("the leader proposes %v during the deletion", c.Kind)
 	}
 }
@@ -61,12 +61,12 @@ func TestSourceUnfreezesWhenTargetIsSoftDeleted(t *testing.T) {
 // applyNext applies commands as the next entry.
 func applyNext(t *testing.T, m *state.Machine, commands ...state.Command) {
 	t.Helper()
-	index, term := m.Applied()
+	index, term := m.AppliedIndexAndTerm()
 	out, err := m.Apply([]state.Entry{{Index: index + 1, Term: term, Commands: commands}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range out.Entries[0].Results {
+	for _, r := range out.EntryResults[0].CommandResults {
 		if r.Err != nil {
 			t.Fatal(r.Err)
 		}

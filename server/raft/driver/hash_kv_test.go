@@ -31,7 +31,7 @@ func TestHashStopsOnCancel(t *testing.T) {
 	if _, err := d.KeysHash(ended, 0); !errors.Is(err, context.Canceled) {
 		t.Errorf("a hash ends with %v", err)
 	}
-	d.hashSem <- struct{}{}
+	d.hashKVSemaphore <- struct{}{}
 	if _, err := d.KeysHash(ended, 0); !errors.Is(err, context.Canceled) {
 		t.Errorf("a hash that waits for another one ends with %v", err)
 	}
@@ -46,12 +46,12 @@ type slowHashPeers struct {
 }
 
 func (s *slowHashPeers) Call(ctx context.Context, _ uint64, kind string, _ []byte) ([]byte, error) {
-	if kind != callHash && !s.unresponsive {
+	if kind != peerCallHashKV && !s.unresponsive {
 		return []byte("{}"), nil
 	}
 	select {
 	case <-time.After(s.takes):
-		return json.Marshal(callResponse{Hash: &KeysHash{Hash: 7}})
+		return json.Marshal(peerCallResponse{Hash: &KeysHash{Hash: 7}})
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -62,10 +62,10 @@ func TestHashOfManyKeys(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	defer d.Close()
 	d.cfg.RequestTimeout = 20 * time.Millisecond
-	if a, err := d.peerHash(t.Context(), &slowHashPeers{takes: 10 * d.cfg.RequestTimeout}, 2, hashRequest{}); err != nil || a.Hash != 7 {
+	if a, err := d.fetchPeerHash(t.Context(), &slowHashPeers{takes: 10 * d.cfg.RequestTimeout}, 2, hashKVRequest{}); err != nil || a.Hash != 7 {
 		t.Errorf("%+v, %v", a, err)
 	}
-	if _, err := d.peerHash(t.Context(), &slowHashPeers{takes: time.Hour, unresponsive: true}, 2, hashRequest{}); !errors.Is(err, errUnresponsive) {
+	if _, err := d.fetchPeerHash(t.Context(), &slowHashPeers{takes: time.Hour, unresponsive: true}, 2, hashKVRequest{}); !errors.Is(err, errPeerUnresponsive) {
 		t.Errorf("the hash of a peer that answers nothing: %v", err)
 	}
 }

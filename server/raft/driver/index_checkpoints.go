@@ -14,79 +14,79 @@ const (
 	// defaultMinCheckpointKeys is the number of keys from which a running member writes index checkpoints. A
 	// smaller index is rebuilt almost instantly.
 	defaultMinCheckpointKeys = 64 << 10
-	// A checkpoint is due once the number of changed rows reaches 1/checkpointChangeDivisor of the number of
+	// A checkpoint is due once the number of changed rows reaches 1/checkpointChangedRowsDivisor of the number of
 	// keys, or once a compaction has invalidated the last checkpoint. An idle member needs only
 	// 1/retention.IdleFlushDivisor of those rows.
-	checkpointChangeDivisor = 4
+	checkpointChangedRowsDivisor = 4
 	// After a checkpoint, a member waits checkpointCooldownFactor times as long as it took before writing the
 	// next one.
 	checkpointCooldownFactor = 20
 )
 
-// checkpointSchedule decides when to write index checkpoints, which speed up the restart after a crash. It is
+// indexCheckpointSchedule decides when to write index checkpoints, which speed up the restart after a crash. It is
 // owned by the flush goroutine.
-type checkpointSchedule struct {
+type indexCheckpointSchedule struct {
 	// checkpointedMachine is the state machine of the last checkpoint, or nil if a new checkpoint is due.
 	// rowsWrittenAtCheckpoint and compactRevAtCheckpoint are its row counter and compaction revision at that
 	// time. nextAllowedAt is the earliest time for the next checkpoint.
-	machine             *state.Machine
-	changed, compactRev int64
-	notBefore           time.Time
-	// noSpace is set if the volume had no space for checkpoints at the last flush.
-	noSpace bool
-	// removed is set if the last checkpoint was removed to make space for a snapshot, and that snapshot has
+	checkpointedMachine                             *state.Machine
+	rowsWrittenAtCheckpoint, compactRevAtCheckpoint int64
+	nextAllowedAt                                   time.Time
+	// wasOutOfSpace is set if the volume had no space for checkpoints at the last flush.
+	wasOutOfSpace bool
+	// wasRemovedForSnapshot is set if the last checkpoint was removed to make space for a snapshot, and that snapshot has
 	// since been installed or discarded. Any goroutine may set it.
-	removed atomic.Bool
+	wasRemovedForSnapshot atomic.Bool
 }
 
 // init records what is known about the checkpoint that the previous process left behind.
-func (i *checkpointSchedule) init(m *state.Machine) {
-	if m.CheckpointIndex() > 0 {
-		i.compactRev = m.KV().CompactRev()
+func (i *indexCheckpointSchedule) init(m *state.Machine) {
+	if m.CheckpointAppliedIndex() > 0 {
+		i.compactRevAtCheckpoint = m.KV().CompactRev()
 	}
 }
 
-func (i *checkpointSchedule) isDue(m *state.Machine, minKeys int, now time.Time, idle bool) bool {
+func (i *indexCheckpointSchedule) isDue(m *state.Machine, minKeys int, now time.Time, idle bool) bool {
 	kv := m.KV()
-	keys, changed := kv.Keys(), kv.RowsWritten()-i.changed
+	keys, changed := kv.KeyCount(), kv.RowsWritten()-i.rowsWrittenAtCheckpoint
 	if idle {
 		changed *= retention.IdleFlushDivisor
 	}
-	return keys >= minKeys && m.BackgroundWorkDone() && !now.Before(i.notBefore) &&
-		(m != i.machine || kv.CompactRev() != i.compactRev || changed >= int64(keys/checkpointChangeDivisor))
+	return keys >= minKeys && m.BackgroundWorkDone() && !now.Before(i.nextAllowedAt) &&
+		(m != i.checkpointedMachine || kv.CompactRev() != i.compactRevAtCheckpoint || changed >= int64(keys/checkpointChangedRowsDivisor))
 }
 
-// writeCheckpoint writes an index checkpoint if one is due and no request is waiting for the upcoming flush.
+// maybeWriteIndexCheckpoint writes an index checkpoint if one is due and no request is waiting for the upcoming flush.
 // A checkpoint is usable only if the engine has flushed everything that was applied when the checkpoint was
 // completed, so the caller must call commit after the flush. If the volume has no space for checkpoints, the
 // previous one is removed before the flush.
-func (d *Driver) writeCheckpoint(m *state.Machine) (commit func(flushed bool)) {
+func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushed bool)) {
 	begin := d.cfg.Runtime.Now()
-	if d.checkpoints.removed.Swap(false) {
-		d.checkpoints.machine = nil
+	if d.checkpointSchedule.wasRemovedForSnapshot.Swap(false) {
+		d.checkpointSchedule.checkpointedMachine = nil
 	}
 	spaceErr := d.cfg.Engines.RemoveCheckpointIfFull()
-	if spaceErr != nil && !d.checkpoints.noSpace {
+	if spaceErr != nil && !d.checkpointSchedule.wasOutOfSpace {
 		d.logCheckpointFailure(spaceErr)
 	}
-	if d.checkpoints.noSpace = spaceErr != nil; d.checkpoints.noSpace {
-		d.checkpoints.machine = nil // a new checkpoint is due as soon as there is space
+	if d.checkpointSchedule.wasOutOfSpace = spaceErr != nil; d.checkpointSchedule.wasOutOfSpace {
+		d.checkpointSchedule.checkpointedMachine = nil // a new checkpoint is due as soon as there is space
 		return func(bool) {}
 	}
-	if d.retention.HasFlushWaiter() || !d.checkpoints.isDue(m, d.cfg.MinCheckpointKeys, begin, d.retention.IsIdle()) {
+	if d.logRetention.HasFlushWaiter() || !d.checkpointSchedule.isDue(m, d.cfg.MinKeysForIndexCheckpoint, begin, d.logRetention.IsIdle()) {
 		return func(bool) {}
 	}
 	if !d.engineSwapMu.TryLock() { // a snapshot is being installed
 		return func(bool) {}
 	}
-	checkpoint, current := d.cfg.Engines.NewCheckpoint(), d.machine.Load()
+	checkpoint, current := d.cfg.Engines.NewCheckpoint(), d.stateMachine.Load()
 	d.engineSwapMu.Unlock()
 	if current != m {
 		return func(bool) {}
 	}
 	changed, compactRev := m.KV().RowsWritten(), m.KV().CompactRev()
 	var err error
-	if compactRev != d.checkpoints.compactRev { // the previous checkpoint is invalid, and the new one may need its space
+	if compactRev != d.checkpointSchedule.compactRevAtCheckpoint { // the previous checkpoint is invalid, and the new one may need its space
 		err = checkpoint.RemovePrevious()
 	}
 	if err == nil {
@@ -94,14 +94,14 @@ func (d *Driver) writeCheckpoint(m *state.Machine) (commit func(flushed bool)) {
 		err = checkpoint.Write(m.WriteCheckpoint)
 	}
 	end := d.cfg.Runtime.Now()
-	d.checkpoints.notBefore = end.Add(checkpointCooldownFactor * end.Sub(begin))
+	d.checkpointSchedule.nextAllowedAt = end.Add(checkpointCooldownFactor * end.Sub(begin))
 	return func(flushed bool) {
 		switch {
 		case errors.Is(err, state.ErrKeyHistoryTooLarge): // retrying is pointless until a compaction removes the key
-			d.checkpoints.machine, d.checkpoints.changed, d.checkpoints.compactRev = m, changed, compactRev
+			d.checkpointSchedule.checkpointedMachine, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = m, changed, compactRev
 		case err != nil:
 		case flushed:
-			d.checkpoints.machine, d.checkpoints.changed, d.checkpoints.compactRev = m, changed, compactRev
+			d.checkpointSchedule.checkpointedMachine, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = m, changed, compactRev
 			err = checkpoint.Commit()
 		default:
 			err = checkpoint.Discard()

@@ -16,7 +16,7 @@ import (
 // A running member writes index checkpoints that are consistent with its rows.
 func TestCheckpointsOfRunningMember(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
-	d.cfg.MinCheckpointKeys = 1
+	d.cfg.MinKeysForIndexCheckpoint = 1
 	d.Start(&noPeers{}, nil)
 	for i := 0; ; i++ {
 		if _, _, err := d.Propose(t.Context(), put(t, fmt.Sprint(i%40))); err != nil {
@@ -34,7 +34,7 @@ func TestCheckpointsOfRunningMember(t *testing.T) {
 			continue
 		}
 		d.Close()
-		if err := d.machine.Load().VerifyCheckpoint(image); err != nil {
+		if err := d.stateMachine.Load().VerifyCheckpoint(image); err != nil {
 			t.Error(err)
 		}
 		if err := image.Close(); err != nil {
@@ -56,11 +56,11 @@ func newDriverWithCheckpoints(t *testing.T, fs *memdisk.FS) (d *Driver, flush fu
 		}
 	}
 	d.Close()
-	d.cfg.MinCheckpointKeys = 1
+	d.cfg.MinKeysForIndexCheckpoint = 1
 	flush = func() bool {
 		t.Helper()
-		d.checkpoints.notBefore = time.Time{} // skip the cooldown
-		if err := d.flush(); err != nil {
+		d.checkpointSchedule.nextAllowedAt = time.Time{} // skip the cooldown
+		if err := d.flushAndTruncateLog(); err != nil {
 			t.Fatal(err)
 		}
 		return hasCheckpoint(t, d)
@@ -96,7 +96,7 @@ func TestCheckpointIsRemovedWhenLowOnSpace(t *testing.T) {
 // installed, the next flush writes a new checkpoint.
 func TestCheckpointIsRemovedForSnapshot(t *testing.T) {
 	d, flush := newDriverWithCheckpoints(t, memdisk.New(1))
-	d.reservations.check = func(int64) error {
+	d.spaceReservations.checkFreeSpace = func(int64) error {
 		if hasCheckpoint(t, d) {
 			return errors.New("full")
 		}
@@ -122,8 +122,8 @@ func TestInvalidCheckpointIsRemoved(t *testing.T) {
 	d, flush := newDriverWithCheckpoints(t, fs)
 	failedImage := func() (hasImage bool) {
 		t.Helper()
-		d.checkpoints.machine = nil // make a new checkpoint due
-		fs.FailSync(0)
+		d.checkpointSchedule.checkpointedMachine = nil // make a new checkpoint due
+		fs.FailSyncAfter(0)
 		return flush()
 	}
 	if !failedImage() {
@@ -134,12 +134,12 @@ func TestInvalidCheckpointIsRemoved(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	index, term := m.Applied()
+	index, term := m.AppliedIndexAndTerm()
 	if _, err := m.Apply([]state.Entry{{Index: index + 1, Term: term, Commands: []state.Command{{Kind: state.KindCompact, Body: body}}}}); err != nil {
 		t.Fatal(err)
 	}
 	for !m.BackgroundWorkDone() {
-		if _, err := m.Step(1000, nil); err != nil {
+		if _, err := m.BackgroundStep(1000, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -18,80 +18,82 @@ import (
 // Driver itself. A handle stays valid when its keyspace moves to another group.
 type Keyspace struct {
 	groups *Groups
-	// origin is the ID that the keyspace was created with. Clients keep seeing it after a move has assigned a
+	// originalID is the ID that the keyspace was created with. Clients keep seeing it after a move has assigned a
 	// new ID.
-	origin   state.KeyspaceID
-	location atomic.Pointer[location]
+	originalID state.KeyspaceID
+	location   atomic.Pointer[keyspaceLocation]
 }
 
-// location is the group that stores a keyspace, and the keyspace's ID there.
-type location struct {
+// keyspaceLocation is the group that stores a keyspace, and the keyspace's ID there.
+type keyspaceLocation struct {
 	*Driver
-	id state.KeyspaceID
-	// termBase is state.KeyspaceInfo.TermBase.
-	termBase uint64
-	// lastState is the most recent state that was seen. It serves requests after the keyspace was deleted
-	// from this group. Once the keyspace is deleted from all groups, it is reduced to state.Keyspace.DeletedStub.
-	lastState atomic.Pointer[state.Keyspace]
+	keyspaceID state.KeyspaceID
+	// raftTermOffset is state.KeyspaceInfo.TermBase.
+	raftTermOffset uint64
+	// lastKeyspaceState is the most recent state that was seen. It serves requests after the keyspace was deleted
+	// from this group. Once the keyspace is deleted from all groups, it is reduced to state.Keyspace.NewDeletedStub.
+	lastKeyspaceState atomic.Pointer[state.Keyspace]
 }
 
 // movePollInterval is the time between checks whether a move has finished.
 const movePollInterval = 2 * time.Millisecond
 
 // KeyspaceHandle calls Groups.KeyspaceHandle.
-func (d *Driver) KeyspaceHandle(k *state.Keyspace) *Keyspace { return d.cfg.Groups.Handle(k) }
+func (d *Driver) KeyspaceHandle(k *state.Keyspace) *Keyspace { return d.cfg.Groups.KeyspaceHandle(k) }
 
-// Origin returns the ID that a keyspace was created with, which is the ID that clients see.
-func (g *Groups) Origin(id state.KeyspaceID) state.KeyspaceID { return g.Machine().OriginOf(id) }
+// OriginalKeyspaceID returns the ID that a keyspace was created with, which is the ID that clients see.
+func (g *Groups) OriginalKeyspaceID(id state.KeyspaceID) state.KeyspaceID {
+	return g.Machine().OriginalKeyspaceID(id)
+}
 
-func (g *Groups) locationOf(k *state.Keyspace) *location {
-	s := &location{Driver: g.driverOf(k), id: k.ID()}
-	if c := g.Machine().FindID(k.ID()); c != nil {
-		s.termBase = c.Info().TermBase
+func (g *Groups) locateKeyspace(k *state.Keyspace) *keyspaceLocation {
+	s := &keyspaceLocation{Driver: g.driverForKeyspace(k), keyspaceID: k.ID()}
+	if c := g.Machine().KeyspaceByID(k.ID()); c != nil {
+		s.raftTermOffset = c.Info().RaftTermOffset
 	}
-	s.lastState.Store(k)
+	s.lastKeyspaceState.Store(k)
 	return s
 }
 
-// state returns the keyspace's current state in this group.
-func (s *location) state() *state.Keyspace {
-	if current := s.machine.Load().FindID(s.id); current != nil && current.HasKeys() {
-		if old := s.lastState.Load(); old != current && !old.IsDeleted() {
-			s.lastState.CompareAndSwap(old, current)
+// keyspaceState returns the keyspace's current state in this group.
+func (s *keyspaceLocation) keyspaceState() *state.Keyspace {
+	if current := s.stateMachine.Load().KeyspaceByID(s.keyspaceID); current != nil && current.HasKeyStore() {
+		if old := s.lastKeyspaceState.Load(); old != current && !old.IsDeleted() {
+			s.lastKeyspaceState.CompareAndSwap(old, current)
 		}
 		return current
 	}
-	return s.lastState.Load()
+	return s.lastKeyspaceState.Load()
 }
 
 // refreshKeyspaceState replaces an outdated lastKeyspaceState. If the keyspace was undeleted, this also
 // replaces the stub that releaseDeletedState stored.
-func (s *location) refresh() {
-	old := s.lastState.Load()
-	if current := s.machine.Load().FindID(s.id); current != nil && current.HasKeys() && current != old {
-		s.lastState.CompareAndSwap(old, current)
+func (s *keyspaceLocation) refreshKeyspaceState() {
+	old := s.lastKeyspaceState.Load()
+	if current := s.stateMachine.Load().KeyspaceByID(s.keyspaceID); current != nil && current.HasKeyStore() && current != old {
+		s.lastKeyspaceState.CompareAndSwap(old, current)
 	}
 }
 
 // isStale reports whether the keyspace was deleted from this group or is moving away.
-func (s *location) isStale() bool {
-	current := s.machine.Load().FindID(s.id) // also nil after installing a snapshot that lacks the keyspace
-	return current == nil || !current.HasKeys() || current.Info().FrozenFor != 0 || current.Info().Replaces != 0
+func (s *keyspaceLocation) isStale() bool {
+	current := s.stateMachine.Load().KeyspaceByID(s.keyspaceID) // also nil after installing a snapshot that lacks the keyspace
+	return current == nil || !current.HasKeyStore() || current.Info().FrozenForTargetID != 0 || current.Info().ReplacesID != 0
 }
 
 // currentLocation returns the keyspace's location, as far as this member knows.
-func (k *Keyspace) currentLocation() *location {
+func (k *Keyspace) currentLocation() *keyspaceLocation {
 	s := k.location.Load()
 	if !s.isStale() {
 		return s
 	}
-	c := k.groups.Machine().FindByOrigin(k.origin)
-	if c == nil || c.ID() == s.id {
+	c := k.groups.Machine().KeyspaceByOriginalID(k.originalID)
+	if c == nil || c.ID() == s.keyspaceID {
 		return s
 	}
-	if stored := k.groups.resolve(c); stored.Ready() {
-		k.groups.transferTokens()
-		s = k.groups.locationOf(stored)
+	if stored := k.groups.resolveStoredKeyspace(c); stored.IsServable() {
+		k.groups.transferAuthTokens()
+		s = k.groups.locateKeyspace(stored)
 		k.location.Store(s)
 	}
 	return s
@@ -99,51 +101,51 @@ func (k *Keyspace) currentLocation() *location {
 
 // awaitMove waits until a keyspace whose location is stale is usable again, either in another group or in the
 // same one. It returns state.ErrKeyspaceNotFound if the keyspace was deleted.
-func (k *Keyspace) awaitMove(ctx context.Context, from *location) error {
-	first := k.groups.First()
+func (k *Keyspace) awaitMove(ctx context.Context, from *keyspaceLocation) error {
+	first := k.groups.FirstDriver()
 	ctx, cancel := first.withRequestTimeout(ctx)
 	defer cancel()
 	for {
 		if err := first.ReadBarrier(ctx); err != nil {
-			return k.moveError(ctx, err)
+			return k.translateDeadlineError(ctx, err)
 		}
-		c := k.groups.Machine().FindByOrigin(k.origin)
+		c := k.groups.Machine().KeyspaceByOriginalID(k.originalID)
 		if c == nil {
 			return state.ErrKeyspaceNotFound
 		}
-		if c.ID() != from.id {
-			if _, err := k.groups.ensureInGroup(ctx, c); err != nil {
-				return k.moveError(ctx, err)
+		if c.ID() != from.keyspaceID {
+			if _, err := k.groups.ensureKeyspaceInGroup(ctx, c); err != nil {
+				return k.translateDeadlineError(ctx, err)
 			}
 		}
 		if s := k.currentLocation(); s != from || !s.isStale() {
 			return nil
 		}
 		if err := first.sleep(ctx, movePollInterval); err != nil {
-			return k.moveError(ctx, err)
+			return k.translateDeadlineError(ctx, err)
 		}
 	}
 }
 
-func (k *Keyspace) moveError(ctx context.Context, err error) error {
+func (k *Keyspace) translateDeadlineError(ctx context.Context, err error) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return replica.ErrTimeout
 	}
 	return err
 }
 
-// isMisrouted reports whether a command was rejected because the keyspace is moving or no longer in the
+// isWrongGroupResult reports whether a command was rejected because the keyspace is moving or no longer in the
 // group.
-func isMisrouted(r state.Result) bool {
+func isWrongGroupResult(r state.CommandResult) bool {
 	return errors.Is(r.Err, state.ErrKeyspaceMoving) || errors.Is(r.Err, state.ErrKeyspaceNotFound)
 }
 
 // Keyspace returns the current state of the keyspace.
-func (k *Keyspace) Keyspace() *state.Keyspace { return k.currentLocation().state() }
+func (k *Keyspace) Keyspace() *state.Keyspace { return k.currentLocation().keyspaceState() }
 
 // Info returns the keyspace's catalog entry.
 func (k *Keyspace) Info() *state.KeyspaceInfo {
-	if c := k.groups.Machine().FindByOrigin(k.origin); c != nil {
+	if c := k.groups.Machine().KeyspaceByOriginalID(k.originalID); c != nil {
 		return c.Info()
 	}
 	return k.Keyspace().Info()
@@ -154,71 +156,73 @@ func (k *Keyspace) Info() *state.KeyspaceInfo {
 func (k *Keyspace) Status() replica.Status {
 	loc := k.currentLocation()
 	s := loc.Driver.Status()
-	s.ClusterID = clusterIDOf(s.ClusterID, k.origin)
-	s.Term += loc.termBase
+	s.ClusterID = keyspaceClusterID(s.ClusterID, k.originalID)
+	s.Term += loc.raftTermOffset
 	return s
 }
 
-func clusterIDOf(cluster uint64, id state.KeyspaceID) uint64 {
+func keyspaceClusterID(cluster uint64, id state.KeyspaceID) uint64 {
 	sum := fnv.New64a()
 	_, _ = sum.Write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(nil, cluster), uint32(id))) // writing to a hash never fails
 	return sum.Sum64()
 }
 
 // Hub returns the watch hub of the keyspace.
-func (k *Keyspace) Hub() *watch.Hub { return k.groups.hubs.hubFor(k.Keyspace, k.origin) }
+func (k *Keyspace) Hub() *watch.Hub {
+	return k.groups.watchHubs.getOrCreateHub(k.Keyspace, k.originalID)
+}
 
 // Propose is Driver.Propose for a command in this keyspace. It retries if the keyspace has moved.
-func (k *Keyspace) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
+func (k *Keyspace) Propose(ctx context.Context, c state.Command) (state.CommandResult, uint64, error) {
 	for {
 		loc := k.currentLocation()
-		c.Keyspace = loc.id
+		c.Keyspace = loc.keyspaceID
 		r, term, err := loc.Propose(ctx, c)
-		if err != nil || !isMisrouted(r) {
-			return r, term + loc.termBase, err
+		if err != nil || !isWrongGroupResult(r) {
+			return r, term + loc.raftTermOffset, err
 		}
 		if err := k.awaitMove(ctx, loc); err != nil {
-			return k.unavailableResult(err)
+			return k.proposeResultForMoveError(err)
 		}
 	}
 }
 
-// unavailableResult converts an error of awaitMove to the results of Propose.
-func (k *Keyspace) unavailableResult(err error) (state.Result, uint64, error) {
+// proposeResultForMoveError converts an error of awaitMove to the results of Propose.
+func (k *Keyspace) proposeResultForMoveError(err error) (state.CommandResult, uint64, error) {
 	if errors.Is(err, state.ErrKeyspaceNotFound) {
-		return state.Result{Err: err}, 0, nil
+		return state.CommandResult{Err: err}, 0, nil
 	}
-	return state.Result{}, 0, err
+	return state.CommandResult{}, 0, err
 }
 
 // ProposeAsync is Driver.ProposeAsync for a command in this keyspace.
-func (k *Keyspace) ProposeAsync(w *replica.Waiter, c state.Command, receiver replica.Receiver) error {
+func (k *Keyspace) ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiver replica.ReplyReceiver) error {
 	loc := k.currentLocation()
-	c.Keyspace = loc.id
-	return loc.ProposeAsync(w, c, &retryingReceiver{Receiver: receiver, waiter: w, keyspace: k, location: loc, command: c})
+	c.Keyspace = loc.keyspaceID
+	return loc.ProposeAsync(w, c, &retryingReceiver{ReplyReceiver: receiver, waiter: w, keyspace: k, location: loc, command: c})
 }
 
 // retryingReceiver proposes a command again if its keyspace has moved. It does not retry once the client has
 // given up, because the command could then overtake newer ones.
 type retryingReceiver struct {
-	replica.Receiver
-	waiter   *replica.Waiter
+	replica.ReplyReceiver
+	waiter   *replica.ProposalWaiter
 	keyspace *Keyspace
-	location *location
+	location *keyspaceLocation
 	command  state.Command
 }
 
 // Receive implements replica.Receiver.
-func (r *retryingReceiver) Receive(reply replica.Reply) {
-	if reply.Err != nil || !isMisrouted(reply.Result) {
-		r.Receiver.Receive(reply)
+func (r *retryingReceiver) Receive(reply replica.ProposalReply) {
+	if reply.Err != nil || !isWrongGroupResult(reply.CommandResult) {
+		r.ReplyReceiver.Receive(reply)
 		return
 	}
 	ctx, cancel := context.WithCancel(r.location.ctx)
 	r.waiter.OnCancel(cancel)
-	r.location.workers.Add(1)
+	r.location.workerWG.Add(1)
 	go func() { // the apply goroutine must not block
-		defer r.location.workers.Done()
+		defer r.location.workerWG.Done()
 		defer cancel()
 		ctx := ctx
 		if deadline := r.waiter.Deadline; !deadline.IsZero() {
@@ -227,7 +231,7 @@ func (r *retryingReceiver) Receive(reply replica.Reply) {
 			defer stop()
 		}
 		result, term, err := r.keyspace.Propose(ctx, r.command)
-		r.Receiver.Receive(replica.Reply{Result: result, Term: term, Err: err})
+		r.ReplyReceiver.Receive(replica.ProposalReply{CommandResult: result, Term: term, Err: err})
 	}()
 }
 
@@ -256,17 +260,17 @@ func (k *Keyspace) CanReadNow() bool {
 
 // RenewLease is Driver.RenewLease for a lease in this keyspace.
 func (k *Keyspace) RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error) {
-	return retryAfterMove(ctx, k, func(loc *location) (int64, error) { return loc.renewLease(ctx, loc.id, id) })
+	return retryAfterMove(ctx, k, func(loc *keyspaceLocation) (int64, error) { return loc.renewLease(ctx, loc.keyspaceID, id) })
 }
 
 // LeaseRemaining is Driver.LeaseRemaining for a lease in this keyspace.
 func (k *Keyspace) LeaseRemaining(ctx context.Context, id lease.ID) (time.Duration, error) {
-	return retryAfterMove(ctx, k, func(loc *location) (time.Duration, error) { return loc.leaseRemaining(ctx, loc.id, id) })
+	return retryAfterMove(ctx, k, func(loc *keyspaceLocation) (time.Duration, error) { return loc.leaseRemaining(ctx, loc.keyspaceID, id) })
 }
 
 // retryAfterMove calls do with the keyspace's current location, and again with the new location if the
 // keyspace has moved in the meantime.
-func retryAfterMove[T any](ctx context.Context, k *Keyspace, do func(*location) (T, error)) (T, error) {
+func retryAfterMove[T any](ctx context.Context, k *Keyspace, do func(*keyspaceLocation) (T, error)) (T, error) {
 	for {
 		loc := k.currentLocation()
 		r, err := do(loc)
@@ -285,7 +289,7 @@ func (k *Keyspace) TryRenewLease(id lease.ID) (ttlSeconds int64, ok bool) {
 	if loc.isStale() {
 		return 0, false
 	}
-	return loc.tryRenewLease(loc.state().Leases(), id)
+	return loc.tryRenewLease(loc.keyspaceState().Leases(), id)
 }
 
 // Defragment does nothing. The space of a keyspace's removed rows is reclaimed in the background, and is
@@ -309,29 +313,29 @@ func (k *Keyspace) LeaderChanged() <-chan struct{} { return k.currentLocation().
 // ChangeMembers calls Driver.ChangeMembers on the first group. Like the next three methods, it affects the
 // whole cluster.
 func (k *Keyspace) ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error) {
-	return k.groups.First().ChangeMembers(ctx, c)
+	return k.groups.FirstDriver().ChangeMembers(ctx, c)
 }
 
 // MoveLeader calls Driver.MoveLeader on the first group.
 func (k *Keyspace) MoveLeader(ctx context.Context, target uint64) error {
-	return k.groups.First().MoveLeader(ctx, target)
+	return k.groups.FirstDriver().MoveLeader(ctx, target)
 }
 
-// MemberLevels calls Driver.MemberFeatureLevels on the first group.
-func (k *Keyspace) MemberLevels(ctx context.Context) []state.MemberLevel {
-	return k.groups.First().MemberLevels(ctx)
+// MemberFeatureLevels calls Driver.MemberFeatureLevels on the first group.
+func (k *Keyspace) MemberFeatureLevels(ctx context.Context) []state.MemberFeatureLevels {
+	return k.groups.FirstDriver().MemberFeatureLevels(ctx)
 }
 
 // FinishUpgrade calls Driver.FinishUpgrade on the first group.
-func (k *Keyspace) FinishUpgrade(ctx context.Context) (state.Level, error) {
-	return k.groups.First().FinishUpgrade(ctx)
+func (k *Keyspace) FinishUpgrade(ctx context.Context) (state.FeatureLevel, error) {
+	return k.groups.FirstDriver().FinishUpgrade(ctx)
 }
 
 // Keyspace returns the current state of the default keyspace. Installing a snapshot replaces it.
-func (d *Driver) Keyspace() *state.Keyspace { return d.machine.Load().Keyspace }
+func (d *Driver) Keyspace() *state.Keyspace { return d.stateMachine.Load().Keyspace }
 
 // Info returns the default keyspace's catalog entry, which is empty.
 func (d *Driver) Info() *state.KeyspaceInfo { return d.Keyspace().Info() }
 
 // Defragment returns the engine's unused space to the operating system.
-func (d *Driver) Defragment() error { return d.machine.Load().Defragment() }
+func (d *Driver) Defragment() error { return d.stateMachine.Load().Defragment() }

@@ -14,75 +14,77 @@ import (
 )
 
 // Machine returns the state machine of the first group, which holds the keyspace catalog.
-func (g *Groups) Machine() *state.Machine { return g.First().Machine() }
+func (g *Groups) Machine() *state.Machine { return g.FirstDriver().Machine() }
 
 // FindKeyspace returns the keyspace with the given name, or nil if this member does not know it. The keyspace
 // is not Ready while it is being imported, or while its group lags behind the first group.
-func (g *Groups) Find(name string) *state.Keyspace { return g.resolve(g.Machine().Find(name)) }
+func (g *Groups) FindKeyspace(name string) *state.Keyspace {
+	return g.resolveStoredKeyspace(g.Machine().KeyspaceByName(name))
+}
 
 // Keyspaces lists all keyspaces except the default one, in the form that FindKeyspace returns.
 func (g *Groups) Keyspaces() []*state.Keyspace {
 	var all []*state.Keyspace
 	for _, k := range g.Machine().Keyspaces() {
-		if k.Info().Replaces == 0 { // skip the target and the leftover source of a move
-			all = append(all, g.resolve(k))
+		if k.Info().ReplacesID == 0 { // skip the target and the leftover source of a move
+			all = append(all, g.resolveStoredKeyspace(k))
 		}
 	}
 	return all
 }
 
-// resolve maps a catalog entry to the keyspace in the group that stores its keys. It returns k itself if that
+// resolveStoredKeyspace maps a catalog entry to the keyspace in the group that stores its keys. It returns k itself if that
 // keyspace is not available yet.
-func (g *Groups) resolve(k *state.Keyspace) *state.Keyspace {
+func (g *Groups) resolveStoredKeyspace(k *state.Keyspace) *state.Keyspace {
 	if k == nil || k.Info().Group == 0 || k.Info().Importing {
 		return k
 	}
-	if d := g.driverOf(k); d != nil {
-		if stored := d.machine.Load().FindID(k.ID()); stored != nil {
+	if d := g.driverForKeyspace(k); d != nil {
+		if stored := d.stateMachine.Load().KeyspaceByID(k.ID()); stored != nil {
 			return stored
 		}
 	}
 	return k
 }
 
-// InfoOf returns a keyspace's catalog entry.
-func (g *Groups) InfoOf(k *state.Keyspace) *state.KeyspaceInfo {
-	if c := g.Machine().FindID(k.ID()); c != nil {
+// CatalogEntry returns a keyspace's catalog entry.
+func (g *Groups) CatalogEntry(k *state.Keyspace) *state.KeyspaceInfo {
+	if c := g.Machine().KeyspaceByID(k.ID()); c != nil {
 		return c.Info()
 	}
 	return k.Info()
 }
 
-// driverOf returns the driver of the group that stores a keyspace, or nil if this member has not opened that
+// driverForKeyspace returns the driver of the group that stores a keyspace, or nil if this member has not opened that
 // group yet.
-func (g *Groups) driverOf(k *state.Keyspace) *Driver {
+func (g *Groups) driverForKeyspace(k *state.Keyspace) *Driver {
 	if group := k.Info().Group; group != 0 {
-		return g.Get(group)
+		return g.DriverByID(group)
 	}
-	return g.Get(k.Group())
+	return g.DriverByID(k.Group())
 }
 
 // AwaitKeyspace returns once this member has applied all catalog changes to the named keyspace that completed
 // before the call, such as its creation through another member.
 func (g *Groups) AwaitKeyspace(ctx context.Context, name string) error {
-	if err := g.First().ReadBarrier(ctx); err != nil {
+	if err := g.FirstDriver().ReadBarrier(ctx); err != nil {
 		return err
 	}
-	k := g.Machine().Find(name)
+	k := g.Machine().KeyspaceByName(name)
 	if k == nil || k.Info().Group == 0 || k.Info().Importing {
 		return nil
 	}
-	_, err := g.ensureInGroup(ctx, k)
+	_, err := g.ensureKeyspaceInGroup(ctx, k)
 	return err
 }
 
 // CreateKeyspace creates a keyspace in the least loaded group. i.ID and i.Group are ignored. If
 // CreateKeyspace returns both a keyspace and an error, the keyspace is in the catalog but its group has not
 // created it yet.
-func (g *Groups) Create(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
-	if i.Importing || g.revisionFloor(i.Name) == 0 {
+func (g *Groups) CreateKeyspace(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
+	if i.Importing || g.revisionFloorForName(i.Name) == 0 {
 		// This member may not know yet that a keyspace with this name was deleted.
-		if k, err := g.create(ctx, caller, i); i.Importing || !errors.Is(err, state.ErrFormerName) {
+		if k, err := g.createKeyspace(ctx, caller, i); i.Importing || !errors.Is(err, state.ErrNameOfDeletedKeyspace) {
 			return k, err
 		}
 	}
@@ -91,75 +93,75 @@ func (g *Groups) Create(ctx context.Context, caller auth.Identity, i state.Keysp
 	i.Importing = true
 	// If the client cancels now, its retry must find the keyspace either complete or absent.
 	ctx = context.WithoutCancel(ctx)
-	k, err := g.create(ctx, caller, i)
+	k, err := g.createKeyspace(ctx, caller, i)
 	if err == nil {
-		err = g.openImported(ctx, caller, k, g.revisionFloor(i.Name))
+		err = g.openImportedKeyspace(ctx, caller, k, g.revisionFloorForName(i.Name))
 	}
 	if err == nil {
-		return g.ensureInGroup(ctx, k)
+		return g.ensureKeyspaceInGroup(ctx, k)
 	}
 	if k != nil {
-		err = errors.Join(err, g.First().execute(ctx, state.AbortImport(k.ID())))
+		err = errors.Join(err, g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID())))
 	}
 	return nil, err
 }
 
-// formerRev returns the last revision of a deleted keyspace with the given name. It returns 0 at feature
+// lastRevOfDeletedKeyspace returns the last revision of a deleted keyspace with the given name. It returns 0 at feature
 // levels at which a new keyspace cannot continue after that revision.
-func (g *Groups) formerRev(name string) int64 {
-	if g.Machine().Level() < state.HostingLevel {
+func (g *Groups) lastRevOfDeletedKeyspace(name string) int64 {
+	if g.Machine().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
 		return 0
 	}
-	return g.Machine().FormerRev(name)
+	return g.Machine().LastRevOfDeletedName(name)
 }
 
-// revisionFloor returns the highest revision that clients may have seen under a name for which an empty
+// revisionFloorForName returns the highest revision that clients may have seen under a name for which an empty
 // keyspace is created. After a cluster restore, it is unknown whether a keyspace with this name existed.
-func (g *Groups) revisionFloor(name string) int64 {
-	if g.Machine().Level() < state.HostingLevel {
+func (g *Groups) revisionFloorForName(name string) int64 {
+	if g.Machine().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
 		return 0
 	}
-	return max(g.formerRev(name), g.Machine().LowestRev())
+	return max(g.lastRevOfDeletedKeyspace(name), g.Machine().PreRestoreMaxRev())
 }
 
-func (g *Groups) create(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
-	c := state.CreateKeyspaceIn(g.leastLoaded(), i.Name, i.Settings, i.Importing)
+func (g *Groups) createKeyspace(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
+	c := state.NewCreateKeyspaceInGroupCommand(g.leastLoadedGroup(), i.Name, i.Settings, i.Importing)
 	c.Caller = caller
-	r, _, err := g.First().Propose(ctx, c)
+	r, _, err := g.FirstDriver().Propose(ctx, c)
 	if err = cmp.Or(err, r.Err); err != nil {
 		return nil, err
 	}
-	k := g.Machine().FindID(state.CreatedID(r)) // not by name, which a newer keyspace may have taken
+	k := g.Machine().KeyspaceByID(state.CreatedKeyspaceID(r)) // not by name, which a newer keyspace may have taken
 	if k == nil {
 		return nil, state.ErrKeyspaceNotFound // it has already been deleted
 	}
 	if k.Info().Group == 0 {
 		return k, nil
 	}
-	stored, err := g.ensureInGroup(ctx, k)
+	stored, err := g.ensureKeyspaceInGroup(ctx, k)
 	if err != nil {
 		return k, err
 	}
 	return stored, nil
 }
 
-// ensureInGroup creates a keyspace in its group, unless the group's leader has already done so, and returns
+// ensureKeyspaceInGroup creates a keyspace in its group, unless the group's leader has already done so, and returns
 // it. The keyspace may move concurrently.
-func (g *Groups) ensureInGroup(ctx context.Context, k *state.Keyspace) (*state.Keyspace, error) {
-	first, origin := g.First(), cmp.Or(k.Info().Origin, k.ID())
+func (g *Groups) ensureKeyspaceInGroup(ctx context.Context, k *state.Keyspace) (*state.Keyspace, error) {
+	first, origin := g.FirstDriver(), cmp.Or(k.Info().OriginalID, k.ID())
 	for {
-		catalogIndex, _ := first.machine.Load().Applied()
-		if k = first.machine.Load().FindByOrigin(origin); k == nil {
+		catalogIndex, _ := first.stateMachine.Load().AppliedIndexAndTerm()
+		if k = first.stateMachine.Load().KeyspaceByOriginalID(origin); k == nil {
 			return nil, state.ErrKeyspaceNotFound
 		}
-		if d := g.driverOf(k); d != nil {
-			stored := d.machine.Load().FindID(k.ID())
-			if stored != nil && (stored.Ready() || k.Info().Importing) {
+		if d := g.driverForKeyspace(k); d != nil {
+			stored := d.stateMachine.Load().KeyspaceByID(k.ID())
+			if stored != nil && (stored.IsServable() || k.Info().Importing) {
 				return stored, nil
 			}
 			var err error
 			if stored == nil {
-				err = d.execute(ctx, state.PlaceKeyspace(max(catalogIndex, k.UndeleteIndex()), k.Info()))
+				err = d.proposeAndCheckResult(ctx, state.NewPlaceKeyspaceCommand(max(catalogIndex, k.UndeleteIndex()), k.Info()))
 			} else { // the keyspace has moved there, but this member has not applied its last rows yet
 				err = d.ReadBarrier(ctx)
 			}
@@ -185,65 +187,65 @@ func (g *Groups) ensureInGroup(ctx context.Context, k *state.Keyspace) (*state.K
 // kept, even in a restored cluster, where most imports are new keyspaces.
 func (g *Groups) ProposeImport(ctx context.Context, caller auth.Identity, k *state.Keyspace, c state.Command) error {
 	if c.Kind == state.KindImportFinish {
-		return g.openImported(ctx, caller, k, g.formerRev(k.Info().Name))
+		return g.openImportedKeyspace(ctx, caller, k, g.lastRevOfDeletedKeyspace(k.Info().Name))
 	}
-	d := g.driverOf(k)
+	d := g.driverForKeyspace(k)
 	if d == nil {
 		return replica.ErrNoLeader
 	}
-	if err := g.checkCopySpace(k, writerMarginPercent); err != nil {
+	if err := g.checkSpaceForKeyspaceCopy(k, copyWriterQuotaMarginPercent); err != nil {
 		return err
 	}
 	c.Caller = caller
-	return d.execute(ctx, c)
+	return d.proposeAndCheckResult(ctx, c)
 }
 
-// openImported opens a fully imported keyspace for clients. If rev is not 0, its revisions continue after
+// openImportedKeyspace opens a fully imported keyspace for clients. If rev is not 0, its revisions continue after
 // rev.
-func (g *Groups) openImported(ctx context.Context, caller auth.Identity, k *state.Keyspace, rev int64) error {
-	d := g.driverOf(k)
+func (g *Groups) openImportedKeyspace(ctx context.Context, caller auth.Identity, k *state.Keyspace, rev int64) error {
+	d := g.driverForKeyspace(k)
 	if d == nil {
 		return replica.ErrNoLeader
 	}
-	if err := d.openAfter(ctx, caller, k.ID(), rev); err != nil || d.isFirst() {
+	if err := d.openKeyspaceAfterRev(ctx, caller, k.ID(), rev); err != nil || d.isFirstGroup() {
 		return err
 	}
-	c := state.FinishImport(k.ID())
+	c := state.NewFinishImportCommand(k.ID())
 	c.Caller = caller
-	return g.First().execute(ctx, c) // this makes the keyspace usable
+	return g.FirstDriver().proposeAndCheckResult(ctx, c) // this makes the keyspace usable
 }
 
-// writeLoad is an exponentially decaying sum of the bytes that a group has written.
-type writeLoad struct {
-	mu        sync.Mutex
-	bytes     float64
-	updatedAt time.Time
+// groupWriteLoad is an exponentially decaying sum of the bytes that a group has written.
+type groupWriteLoad struct {
+	mu           sync.Mutex
+	decayedBytes float64
+	updatedAt    time.Time
 }
 
 const (
-	// loadDecayTime is the time after which written bytes have decayed to 1/e.
-	loadDecayTime = time.Minute
-	// loadGranularityBytes is the granularity at which the loads of groups are compared.
-	loadGranularityBytes = 4 << 20
+	// writeLoadDecayTime is the time after which written bytes have decayed to 1/e.
+	writeLoadDecayTime = time.Minute
+	// writeLoadGranularityBytes is the granularity at which the loads of groups are compared.
+	writeLoadGranularityBytes = 4 << 20
 )
 
-func (l *writeLoad) add(bytes int64, now time.Time) (recent float64) {
+func (l *groupWriteLoad) addWrittenBytes(bytes int64, now time.Time) (recent float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.bytes = l.bytes*math.Exp(-float64(now.Sub(l.updatedAt))/float64(loadDecayTime)) + float64(bytes)
+	l.decayedBytes = l.decayedBytes*math.Exp(-float64(now.Sub(l.updatedAt))/float64(writeLoadDecayTime)) + float64(bytes)
 	l.updatedAt = now
-	return l.bytes
+	return l.decayedBytes
 }
 
-// leastLoaded returns the group for a new keyspace: the one with the lowest recent write load or, among
+// leastLoadedGroup returns the group for a new keyspace: the one with the lowest recent write load or, among
 // equals, the fewest keyspaces. It returns 0 for the first group.
-func (g *Groups) leastLoaded() state.GroupID {
-	count := g.keyspaceCounts()
+func (g *Groups) leastLoadedGroup() state.GroupID {
+	count := g.keyspaceCountByGroup()
 	best, minLoad, minCount := state.GroupID(0), math.Inf(1), 0
-	for _, d := range g.All() {
-		id := d.cfg.Group
-		steps := math.Floor(d.writeLoad.add(0, d.cfg.Runtime.Now()) / loadGranularityBytes)
-		if d.replica.Status().Leader != 0 && (steps < minLoad || steps == minLoad && count[id] < minCount) {
+	for _, d := range g.Drivers() {
+		id := d.cfg.GroupID
+		steps := math.Floor(d.writeLoad.addWrittenBytes(0, d.cfg.Runtime.Now()) / writeLoadGranularityBytes)
+		if d.replica.Status().LeaderID != 0 && (steps < minLoad || steps == minLoad && count[id] < minCount) {
 			best, minLoad, minCount = id, steps, count[id]
 		}
 	}

@@ -21,50 +21,50 @@ import (
 // also check periodically, since their quotas and volumes can differ.
 
 const (
-	// PurgePercent is the quota usage, in percent, at which a member purges soft-deleted keyspaces early.
-	PurgePercent = 90
-	// writerMarginPercent is the percentage of the quota that the member writing a copy keeps free below the
+	// EarlyPurgeQuotaPercent is the quota usage, in percent, at which a member purges soft-deleted keyspaces early.
+	EarlyPurgeQuotaPercent = 90
+	// copyWriterQuotaMarginPercent is the percentage of the quota that the member writing a copy keeps free below the
 	// next limit. The periodic check has a smaller margin, so that the writer normally notices first and can
 	// return the error to its client.
-	writerMarginPercent, periodicMarginPercent = 5, 3
-	// maxVolumeMarginBytes caps the margin on the volume, which may be smaller than the quota.
-	maxVolumeMarginBytes = 64 << 20
+	copyWriterQuotaMarginPercent, copyCheckQuotaMarginPercent = 5, 3
+	// maxCopyVolumeMarginBytes caps the margin on the volume, which may be smaller than the quota.
+	maxCopyVolumeMarginBytes = 64 << 20
 )
 
-// checkCopySpace returns state.ErrNoCopySpace if this member has no space for more of the copy k.
-func (g *Groups) checkCopySpace(k *state.Keyspace, marginPercent int64) error {
-	cfg, m := &g.First().cfg, g.Machine()
+// checkSpaceForKeyspaceCopy returns state.ErrNoSpaceForKeyspaceCopy if this member has no space for more of the copy k.
+func (g *Groups) checkSpaceForKeyspaceCopy(k *state.Keyspace, marginPercent int64) error {
+	cfg, m := &g.FirstDriver().cfg, g.Machine()
 	marginBytes := int64(0)
 	if cfg.QuotaBytes != nil && cfg.QuotaBytes() >= 0 {
-		quota, used := cfg.QuotaBytes(), m.Size().CountedBytes()
+		quota, used := cfg.QuotaBytes(), m.Size().QuotaUsageBytes()
 		marginBytes = quota / 100 * marginPercent
-		nearPurge := used >= quota/100*PurgePercent-marginBytes && len(m.SoftDeleted()) > 0
+		nearPurge := used >= quota/100*EarlyPurgeQuotaPercent-marginBytes && len(m.SoftDeletedKeyspaces()) > 0
 		if used >= quota-marginBytes || nearPurge && !m.IsRestoreTarget(k) {
-			return fmt.Errorf("%w (%d of %d bytes are in use)", state.ErrNoCopySpace, used, quota)
+			return fmt.Errorf("%w (%d of %d bytes are in use)", state.ErrNoSpaceForKeyspaceCopy, used, quota)
 		}
 	}
-	if cfg.CheckFreeSpace != nil && cfg.CheckFreeSpace(min(marginBytes, maxVolumeMarginBytes)) != nil {
-		return fmt.Errorf("%w (the volume is almost full)", state.ErrNoCopySpace)
+	if cfg.CheckFreeSpace != nil && cfg.CheckFreeSpace(min(marginBytes, maxCopyVolumeMarginBytes)) != nil {
+		return fmt.Errorf("%w (the volume is almost full)", state.ErrNoSpaceForKeyspaceCopy)
 	}
 	return nil
 }
 
-// AbortCopiesIfFull aborts the copies that this member has no space for. It is called periodically.
-func (g *Groups) AbortCopiesIfFull(ctx context.Context) error {
-	if g.Machine().Level() < state.GroupsLevel { // older feature levels lack the command
+// AbortKeyspaceCopiesIfFull aborts the copies that this member has no space for. It is called periodically.
+func (g *Groups) AbortKeyspaceCopiesIfFull(ctx context.Context) error {
+	if g.Machine().FeatureLevel() < state.FeatureLevelRaftGroups { // older feature levels lack the command
 		return nil
 	}
 	for _, k := range g.Machine().Keyspaces() {
-		if !isCopy(k) {
+		if !isUnfinishedCopy(k) {
 			continue
 		}
-		full := g.checkCopySpace(k, periodicMarginPercent)
+		full := g.checkSpaceForKeyspaceCopy(k, copyCheckQuotaMarginPercent)
 		if full == nil {
 			continue
 		}
-		err := g.First().execute(ctx, state.AbortImport(k.ID()))
+		err := g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID()))
 		if err == nil {
-			g.First().cfg.Logger.Warn("aborted the move, import or restore of a keyspace", "keyspace", k.Info().Name, "error", full)
+			g.FirstDriver().cfg.Logger.Warn("aborted the move, import or restore of a keyspace", "keyspace", k.Info().Name, "error", full)
 		} else if !errors.Is(err, state.ErrKeyspaceNotFound) { // otherwise it is complete or already aborted
 			return fmt.Errorf("abort the copy of keyspace %s: %w", k.Info().Name, err)
 		}
@@ -72,15 +72,15 @@ func (g *Groups) AbortCopiesIfFull(ctx context.Context) error {
 	return nil
 }
 
-// Copying reports whether a move, an import or a restore is in progress, or the first group still has
+// IsCopyingKeyspace reports whether a move, an import or a restore is in progress, or the first group still has
 // the contents that one has replaced.
-func (g *Groups) Copying() bool {
-	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().Replaces != 0 })
+func (g *Groups) IsCopyingKeyspace() bool {
+	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().ReplacesID != 0 })
 }
 
-// isCopy reports whether a keyspace in the catalog is an unfinished copy. A keyspace that was replaced by a
-// copy has its own ID in Replaces, and stays for movedKeyspaceRetention.
-func isCopy(k *state.Keyspace) bool {
+// isUnfinishedCopy reports whether a keyspace in the catalog is an unfinished copy. A keyspace that was replaced by a
+// copy has its own ID in Replaces, and stays for movedKeyspaceRetentionPeriod.
+func isUnfinishedCopy(k *state.Keyspace) bool {
 	i := k.Info()
-	return i.Importing || i.Replaces != 0 && i.Replaces != i.ID
+	return i.Importing || i.ReplacesID != 0 && i.ReplacesID != i.ID
 }

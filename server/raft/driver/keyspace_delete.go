@@ -14,79 +14,79 @@ import (
 // SoftDeleteRetention is how long a soft-deleted keyspace can be undeleted.
 const SoftDeleteRetention = 24 * time.Hour
 
-// callClock requests the current time from the leader of the first group, whose clock timestamps all soft
+// peerCallLeaderTime requests the current time from the leader of the first group, whose clock timestamps all soft
 // deletions.
-const callClock = "keyspace/clock"
+const peerCallLeaderTime = "keyspace/clock"
 
-// Delete permanently deletes a keyspace, even if the keyspace is moved concurrently.
-func (g *Groups) Delete(ctx context.Context, caller auth.Identity, id state.KeyspaceID) error {
-	_, err := g.delete(ctx, caller, id, time.Time{})
+// DeleteKeyspace permanently deletes a keyspace, even if the keyspace is moved concurrently.
+func (g *Groups) DeleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID) error {
+	_, err := g.deleteKeyspace(ctx, caller, id, time.Time{})
 	return err
 }
 
-// SoftDelete deletes a keyspace so that it can be undeleted until the returned time. If the cluster's feature
+// SoftDeleteKeyspace deletes a keyspace so that it can be undeleted until the returned time. If the cluster's feature
 // level does not support soft deletion, the keyspace is deleted permanently and the time is zero.
-func (g *Groups) SoftDelete(ctx context.Context, caller auth.Identity, id state.KeyspaceID) (until time.Time, err error) {
-	if err := g.First().ReadBarrier(ctx); err != nil { // a stale state may have a lower feature level
+func (g *Groups) SoftDeleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID) (until time.Time, err error) {
+	if err := g.FirstDriver().ReadBarrier(ctx); err != nil { // a stale state may have a lower feature level
 		return until, err
 	}
-	if g.Machine().Level() < state.SoftDeleteLevel {
-		return until, g.Delete(ctx, caller, id)
+	if g.Machine().FeatureLevel() < state.FeatureLevelSoftDelete {
+		return until, g.DeleteKeyspace(ctx, caller, id)
 	}
-	resp, err := g.First().callLeader(ctx, callClock, nil)
+	resp, err := g.FirstDriver().callLeader(ctx, peerCallLeaderTime, nil)
 	if err != nil {
 		return until, err
 	}
-	now := time.UnixMilli(resp.UnixMillis)
-	if soft, err := g.delete(ctx, caller, id, now); err != nil || !soft {
+	now := time.UnixMilli(resp.LeaderTimeUnixMillis)
+	if soft, err := g.deleteKeyspace(ctx, caller, id, now); err != nil || !soft {
 		return until, err
 	}
 	return now.Add(SoftDeleteRetention), nil
 }
 
-// delete deletes a keyspace. The deletion is soft if now is not zero and the keyspace is not being imported,
+// deleteKeyspace deletes a keyspace. The deletion is soft if now is not zero and the keyspace is not being imported,
 // and permanent otherwise.
-func (g *Groups) delete(ctx context.Context, caller auth.Identity, id state.KeyspaceID, now time.Time) (soft bool, err error) {
-	if err := g.First().ReadBarrier(ctx); err != nil { // a stale state may lack some or all of the keys
+func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID, now time.Time) (soft bool, err error) {
+	if err := g.FirstDriver().ReadBarrier(ctx); err != nil { // a stale state may lack some or all of the keys
 		return false, err
 	}
-	for origin := g.Origin(id); ; {
-		k := g.Machine().FindByOrigin(origin)
+	for origin := g.OriginalKeyspaceID(id); ; {
+		k := g.Machine().KeyspaceByOriginalID(origin)
 		if k == nil {
 			return false, state.ErrKeyspaceNotFound
 		}
-		d := g.driverOf(k)
+		d := g.driverForKeyspace(k)
 		// This member may not have opened the keyspace's group yet, or that group may not have applied an
 		// undelete yet.
-		if d == nil || !now.IsZero() && !k.Info().Importing && !g.resolve(k).HasKeys() {
-			if _, err := g.ensureInGroup(ctx, k); err != nil {
+		if d == nil || !now.IsZero() && !k.Info().Importing && !g.resolveStoredKeyspace(k).HasKeyStore() {
+			if _, err := g.ensureKeyspaceInGroup(ctx, k); err != nil {
 				return false, err
 			}
 			continue
 		}
-		err := d.prepareDeletion(ctx, k, !now.IsZero())
+		err := d.prepareKeyspaceDeletion(ctx, k, !now.IsZero())
 		switch {
 		case err == nil:
-		case !g.resolve(k).HasKeys():
+		case !g.resolveStoredKeyspace(k).HasKeyStore():
 			return false, err
 		default: // proceed with the revision that this member knows
 			d.cfg.Logger.Warn("deleting a keyspace without confirming its latest revision", "keyspace", k.Info().Name, "error", err)
 		}
-		c := g.deleteCommand(k, now)
+		c := g.newDeleteKeyspaceCommand(k, now)
 		c.Caller = caller
 		abortsImport := c.Kind == state.KindImportAbort
 		if err := g.Machine().Auth().CheckAdmin(caller); abortsImport && err != nil { // this command does not check permissions when it is applied
 			return false, err
 		}
-		err = g.First().execute(ctx, c)
+		err = g.FirstDriver().proposeAndCheckResult(ctx, c)
 		if errors.Is(err, state.ErrKeyspaceNotFound) {
 			// Retry if the import has finished, or if the keyspace has moved and so has a new ID. Otherwise
 			// another client has deleted and undeleted it.
-			if now := g.Machine().FindByOrigin(origin); now != nil && (abortsImport || now.ID() != k.ID()) {
+			if now := g.Machine().KeyspaceByOriginalID(origin); now != nil && (abortsImport || now.ID() != k.ID()) {
 				continue
 			}
 		}
-		soft = !g.Machine().Deleted(k.ID())
+		soft = !g.Machine().IsPermanentlyDeleted(k.ID())
 		if err != nil || k.Info().Group == 0 {
 			return soft, err
 		}
@@ -95,7 +95,7 @@ func (g *Groups) delete(ctx context.Context, caller auth.Identity, id state.Keys
 		// leader completes the deletion later. ErrKeyspaceNotFound means that the keyspace was undeleted in
 		// the meantime.
 		if err := g.propagateDeletion(ctx, d, k.ID()); err != nil && !errors.Is(err, state.ErrKeyspaceNotFound) {
-			return soft, fmt.Errorf("commit the deletion in group %d: %w", d.cfg.Group, err)
+			return soft, fmt.Errorf("commit the deletion in group %d: %w", d.cfg.GroupID, err)
 		}
 		return soft, nil
 	}
@@ -105,21 +105,21 @@ func (g *Groups) delete(ctx context.Context, caller auth.Identity, id state.Keys
 // undeleted since, so its data is removed only if the catalog lists it as permanently deleted.
 func (g *Groups) propagateDeletion(ctx context.Context, d *Driver, id state.KeyspaceID) error {
 	err := g.softDeleteInGroup(ctx, d, id)
-	if errors.Is(err, state.ErrKeyspaceNotFound) && g.Machine().Deleted(id) {
-		return d.execute(ctx, state.RemovePlacement(g.Machine().CatalogIndex(), id))
+	if errors.Is(err, state.ErrKeyspaceNotFound) && g.Machine().IsPermanentlyDeleted(id) {
+		return d.proposeAndCheckResult(ctx, state.NewRemovePlacementCommand(g.Machine().CatalogAppliedIndex(), id))
 	}
 	return err
 }
 
-// prepareDeletion brings this member up to date with a keyspace that is stored outside the first group. For a
+// prepareKeyspaceDeletion brings this member up to date with a keyspace that is stored outside the first group. For a
 // soft deletion it also freezes the keyspace, so that no lease expires while clients cannot renew it. If the
 // deletion then fails, the group's leader unfreezes the keyspace.
-func (d *Driver) prepareDeletion(ctx context.Context, k *state.Keyspace, soft bool) error {
-	if d.isFirst() {
+func (d *Driver) prepareKeyspaceDeletion(ctx context.Context, k *state.Keyspace, soft bool) error {
+	if d.isFirstGroup() {
 		return nil
 	}
 	if soft {
-		err := d.execute(ctx, state.FreezeKeyspace(k.ID(), k.ID(), true))
+		err := d.proposeAndCheckResult(ctx, state.NewFreezeKeyspaceCommand(k.ID(), k.ID(), true))
 		if !errors.Is(err, state.ErrKeyspaceMoving) && !errors.Is(err, state.ErrKeyspaceNotFound) {
 			return err
 		}
@@ -127,36 +127,36 @@ func (d *Driver) prepareDeletion(ctx context.Context, k *state.Keyspace, soft bo
 	return d.ReadBarrier(ctx)
 }
 
-// deleteCommand returns the command that deletes a keyspace in the first group.
-func (g *Groups) deleteCommand(k *state.Keyspace, now time.Time) state.Command {
-	rev, stored := int64(0), g.resolve(k)
-	if stored.HasKeys() {
+// newDeleteKeyspaceCommand returns the command that deletes a keyspace in the first group.
+func (g *Groups) newDeleteKeyspaceCommand(k *state.Keyspace, now time.Time) state.Command {
+	rev, stored := int64(0), g.resolveStoredKeyspace(k)
+	if stored.HasKeyStore() {
 		rev = stored.KV().Rev()
 	}
 	switch {
-	case k.Info().Importing && g.Machine().Level() >= state.HostingLevel:
+	case k.Info().Importing && g.Machine().FeatureLevel() >= state.FeatureLevelHostedControlPlanes:
 		// This command fails if the import finishes first. Clients may then have seen the keyspace's
 		// revisions, which the deletion has to record.
-		return state.AbortImport(k.ID())
+		return state.NewAbortImportCommand(k.ID())
 	case !now.IsZero() && !k.Info().Importing:
-		return state.SoftDeleteKeyspace(k.ID(), rev, now)
-	case stored.HasKeys() && g.Machine().Level() >= state.HostingLevel:
-		return state.DeleteKeyspaceAtRev(k.ID(), rev)
+		return state.NewSoftDeleteKeyspaceCommand(k.ID(), rev, now)
+	case stored.HasKeyStore() && g.Machine().FeatureLevel() >= state.FeatureLevelHostedControlPlanes:
+		return state.NewDeleteKeyspaceAtRevCommand(k.ID(), rev)
 	}
-	return state.DeleteKeyspace(k.ID())
+	return state.NewDeleteKeyspaceCommand(k.ID())
 }
 
-// SoftDeleted lists the soft-deleted keyspaces in the order of their deletion.
-func (g *Groups) SoftDeleted() (all []replica.SoftDeletedKeyspace) {
-	for _, k := range g.Machine().SoftDeleted() {
-		r := replica.SoftDeletedKeyspace{KeyspaceInfo: *k.Info(), Until: time.UnixMilli(k.Info().DeletedAt).Add(SoftDeleteRetention)}
-		if d := g.driverOf(k); d != nil {
-			m := d.machine.Load()
-			stored := m.FindSoftDeleted(k.ID())
+// SoftDeletedKeyspaces lists the soft-deleted keyspaces in the order of their deletion.
+func (g *Groups) SoftDeletedKeyspaces() (all []replica.SoftDeletedKeyspace) {
+	for _, k := range g.Machine().SoftDeletedKeyspaces() {
+		r := replica.SoftDeletedKeyspace{KeyspaceInfo: *k.Info(), PurgeAt: time.UnixMilli(k.Info().DeletedAtUnixMillis).Add(SoftDeleteRetention)}
+		if d := g.driverForKeyspace(k); d != nil {
+			m := d.stateMachine.Load()
+			stored := m.SoftDeletedKeyspaceByID(k.ID())
 			if stored == nil { // this member has not applied the deletion in that group yet
-				stored = m.FindID(k.ID())
+				stored = m.KeyspaceByID(k.ID())
 			}
-			if stored != nil && stored.HasKeys() {
+			if stored != nil && stored.HasKeyStore() {
 				r.SizeBytes = stored.Size().UsedBytes
 			}
 		}
@@ -166,35 +166,35 @@ func (g *Groups) SoftDeleted() (all []replica.SoftDeletedKeyspace) {
 }
 
 // LastDeletion calls state.Machine.LastDeletion on the first group.
-func (g *Groups) LastDeletion() uint64 { return g.Machine().LastDeletion() }
+func (g *Groups) LastDeletion() uint64 { return g.Machine().LastKeyspaceDeletionIndex() }
 
 // softDeleteInGroup commits a soft deletion in the group that stores the keyspace, unless that has already
 // happened.
 func (g *Groups) softDeleteInGroup(ctx context.Context, d *Driver, id state.KeyspaceID) error {
 	for {
-		catalogIndex, _ := g.Machine().Applied()
-		k := g.Machine().FindSoftDeleted(id)
+		catalogIndex, _ := g.Machine().AppliedIndexAndTerm()
+		k := g.Machine().SoftDeletedKeyspaceByID(id)
 		if k == nil {
 			return state.ErrKeyspaceNotFound
 		}
-		err := d.execute(ctx, state.SoftDeletePlacement(max(catalogIndex, k.SoftDeleteIndex()), k.Info()))
+		err := d.proposeAndCheckResult(ctx, state.NewSoftDeletePlacementCommand(max(catalogIndex, k.SoftDeleteIndex()), k.Info()))
 		if !errors.Is(err, state.ErrStalePlacement) {
 			return err
 		}
-		if err := g.First().ReadBarrier(ctx); err != nil {
+		if err := g.FirstDriver().ReadBarrier(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// Undelete restores a soft-deleted keyspace under the given name.
-func (g *Groups) Undelete(ctx context.Context, caller auth.Identity, id state.KeyspaceID, name string) (*state.Keyspace, error) {
-	deleted := g.Machine().FindSoftDeleted(id)
+// UndeleteKeyspace restores a soft-deleted keyspace under the given name.
+func (g *Groups) UndeleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID, name string) (*state.Keyspace, error) {
+	deleted := g.Machine().SoftDeletedKeyspaceByID(id)
 	if deleted == nil {
 		return nil, state.ErrKeyspaceNotFound
 	}
 	if deleted.Info().Group != 0 { // the group must apply the deletion first, or it would keep the old name
-		d := g.driverOf(deleted)
+		d := g.driverForKeyspace(deleted)
 		if d == nil {
 			return nil, errGroupNotOpen
 		}
@@ -202,26 +202,26 @@ func (g *Groups) Undelete(ctx context.Context, caller auth.Identity, id state.Ke
 			return nil, err
 		}
 	}
-	c := state.UndeleteKeyspace(id, name)
+	c := state.NewUndeleteKeyspaceCommand(id, name)
 	c.Caller = caller
-	if err := g.First().execute(ctx, c); err != nil {
+	if err := g.FirstDriver().proposeAndCheckResult(ctx, c); err != nil {
 		return nil, err
 	}
-	k := g.Machine().FindID(id)
+	k := g.Machine().KeyspaceByID(id)
 	if k == nil {
 		return nil, state.ErrKeyspaceNotFound // it has already been deleted again
 	}
 	if k.Info().Group == 0 {
 		return k, nil
 	}
-	return g.ensureInGroup(ctx, k)
+	return g.ensureKeyspaceInGroup(ctx, k)
 }
 
-// Purge permanently deletes a soft-deleted keyspace.
-func (g *Groups) Purge(ctx context.Context, id state.KeyspaceID) error {
-	k := g.Machine().FindSoftDeleted(id)
+// PurgeKeyspace permanently deletes a soft-deleted keyspace.
+func (g *Groups) PurgeKeyspace(ctx context.Context, id state.KeyspaceID) error {
+	k := g.Machine().SoftDeletedKeyspaceByID(id)
 	if k == nil {
 		return state.ErrKeyspaceNotFound
 	}
-	return g.First().execute(ctx, state.PurgeKeyspace(k.Info()))
+	return g.FirstDriver().proposeAndCheckResult(ctx, state.NewPurgeKeyspaceCommand(k.Info()))
 }

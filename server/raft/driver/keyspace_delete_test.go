@@ -22,7 +22,7 @@ func newDriverWithSecondGroup(t *testing.T) *Driver {
 	t.Helper()
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	groups := d.cfg.Groups
-	groups.open = func(i state.GroupInfo) (*Driver, error) {
+	groups.openGroup = func(i state.GroupInfo) (*Driver, error) {
 		other, err := newGroupDriver(t, d, i)
 		if err == nil {
 			other.Start(&noPeers{}, nil)
@@ -32,12 +32,12 @@ func newDriverWithSecondGroup(t *testing.T) *Driver {
 	}
 	d.Start(&noPeers{}, nil)
 	t.Cleanup(d.Close)
-	for _, c := range []state.Command{state.RaiseLevel(state.NewestLevel, []uint64{1}), state.AddGroup(2)} {
-		if err := d.execute(t.Context(), c); err != nil {
+	for _, c := range []state.Command{state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1}), state.NewAddGroupCommand(2)} {
+		if err := d.proposeAndCheckResult(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := groups.OpenMissing(); err != nil {
+	if err := groups.OpenMissingGroups(); err != nil {
 		t.Fatal(err)
 	}
 	return d
@@ -56,10 +56,10 @@ func newGroupDriver(t *testing.T, d *Driver, i state.GroupInfo) (*Driver, error)
 	}
 	t.Cleanup(func() { _ = m.Close() }) // nothing needs to be persisted
 	c := d.cfg
-	c.Group, c.Engines, c.Machine, c.Hub, c.Events = i.ID, engines, m, watch.NewHub(m.KV(), watch.Options{}), nil
+	c.GroupID, c.Engines, c.StateMachine, c.WatchHub, c.EventSink = i.ID, engines, m, watch.NewHub(m.KV(), watch.Options{}), nil
 	start := state.BootstrapEntry
 	err = errors.Join(m.Bootstrap(7, i.InitialMembers), d.cfg.Log.Append([]wal.Write{{
-		Group: replica.GroupLog(d.cfg.Log, i.ID).ID(), Reset: &wal.Position{Index: start.Index, Term: start.Term},
+		GroupID: replica.GroupLog(d.cfg.Log, i.ID).ID(), ResetTo: &wal.Position{Index: start.Index, Term: start.Term},
 		HardState: &raftpb.HardState{Term: &start.Term, Commit: &start.Index},
 	}}))
 	if err != nil {
@@ -73,33 +73,33 @@ func newGroupDriver(t *testing.T, d *Driver, i state.GroupInfo) (*Driver, error)
 func TestLateDeletionSparesUndeletedKeyspace(t *testing.T) {
 	d := newDriverWithSecondGroup(t)
 	groups, caller := d.cfg.Groups, auth.Identity{}
-	if err := d.execute(t.Context(), state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false)); err != nil {
+	if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false)); err != nil {
 		t.Fatal(err)
 	}
-	k, err := groups.ensureInGroup(t.Context(), d.Machine().Find("one"))
+	k, err := groups.ensureKeyspaceInGroup(t.Context(), d.Machine().KeyspaceByName("one"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	id, write := k.ID(), put(t, "k")
-	if r, _, err := groups.Handle(k).Propose(t.Context(), write); err != nil || r.Err != nil {
+	if r, _, err := groups.KeyspaceHandle(k).Propose(t.Context(), write); err != nil || r.Err != nil {
 		t.Fatal(err, r.Err)
 	}
-	if _, err := groups.SoftDelete(t.Context(), caller, id); err != nil {
+	if _, err := groups.SoftDeleteKeyspace(t.Context(), caller, id); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := groups.Undelete(t.Context(), caller, id, "one"); err != nil {
+	if _, err := groups.UndeleteKeyspace(t.Context(), caller, id, "one"); err != nil {
 		t.Fatal(err)
 	}
-	if err := groups.propagateDeletion(t.Context(), groups.Get(2), id); !errors.Is(err, state.ErrKeyspaceNotFound) {
+	if err := groups.propagateDeletion(t.Context(), groups.DriverByID(2), id); !errors.Is(err, state.ErrKeyspaceNotFound) {
 		t.Errorf("got %v", err)
 	}
-	if k := groups.Get(2).Machine().FindID(id); k == nil || k.KV().Rev() != 2 {
+	if k := groups.DriverByID(2).Machine().KeyspaceByID(id); k == nil || k.KV().Rev() != 2 {
 		t.Fatal("the keyspace was deleted")
 	}
-	if err := groups.Delete(t.Context(), caller, id); err != nil {
+	if err := groups.DeleteKeyspace(t.Context(), caller, id); err != nil {
 		t.Fatal(err)
 	}
-	if groups.Get(2).Machine().FindID(id) != nil {
+	if groups.DriverByID(2).Machine().KeyspaceByID(id) != nil {
 		t.Error("it is still there after it was deleted for good")
 	}
 }
@@ -115,10 +115,10 @@ func TestSoftDeletedKeyspacesExpire(t *testing.T) {
 	day := SoftDeleteRetention
 	for name, age := range map[string]time.Duration{"dated too early": day, "young": day - 8*time.Hour, "dated too late": -10 * day} {
 		name = strings.ReplaceAll(name, " ", "-")
-		if err := d.execute(t.Context(), state.CreateKeyspace(name, state.KeyspaceSettings{}, false)); err != nil {
+		if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand(name, state.KeyspaceSettings{}, false)); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.execute(t.Context(), state.SoftDeleteKeyspace(d.Machine().Find(name).ID(), 1, clock.Now().Add(-age))); err != nil {
+		if err := d.proposeAndCheckResult(t.Context(), state.NewSoftDeleteKeyspaceCommand(d.Machine().KeyspaceByName(name).ID(), 1, clock.Now().Add(-age))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -132,7 +132,7 @@ func TestSoftDeletedKeyspacesExpire(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if left := d.cfg.Groups.SoftDeleted(); len(left) != step.left {
+		if left := d.cfg.Groups.SoftDeletedKeyspaces(); len(left) != step.left {
 			t.Errorf("after another %v, left are %v, want %d", step.later, left, step.left)
 		}
 	}
@@ -150,10 +150,10 @@ func TestFutureDatedDeletionExpires(t *testing.T) {
 		name  string
 		ahead time.Duration
 	}{{"ahead", 365 * SoftDeleteRetention}, {"young", 0}} {
-		if err := d.execute(t.Context(), state.CreateKeyspace(step.name, state.KeyspaceSettings{}, false)); err != nil {
+		if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand(step.name, state.KeyspaceSettings{}, false)); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.execute(t.Context(), state.SoftDeleteKeyspace(d.Machine().Find(step.name).ID(), 1, clock.Now().Add(step.ahead))); err != nil {
+		if err := d.proposeAndCheckResult(t.Context(), state.NewSoftDeleteKeyspaceCommand(d.Machine().KeyspaceByName(step.name).ID(), 1, clock.Now().Add(step.ahead))); err != nil {
 			t.Fatal(err)
 		}
 		if ended, err := d.cfg.Groups.PurgeSoftDeleted(t.Context(), false); ended || err != nil {
@@ -162,7 +162,7 @@ func TestFutureDatedDeletionExpires(t *testing.T) {
 		clock.ahead.Add(int64(SoftDeleteRetention / 2))
 	}
 	ended, err := d.cfg.Groups.PurgeSoftDeleted(t.Context(), false)
-	if left := d.cfg.Groups.SoftDeleted(); !ended || err != nil || len(left) != 1 || left[0].Name != "young" {
+	if left := d.cfg.Groups.SoftDeletedKeyspaces(); !ended || err != nil || len(left) != 1 || left[0].Name != "young" {
 		t.Errorf("left are %v, %v", left, err)
 	}
 }
@@ -175,20 +175,20 @@ func TestLeaseClocksStartAfterAnUndelete(t *testing.T) {
 	defer d.Close()
 	runs := func(name string) {
 		t.Helper()
-		for end := time.Now().Add(30 * time.Second); !d.Machine().Find(name).Leases().IsPrimary(); time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(30 * time.Second); !d.Machine().KeyspaceByName(name).Leases().IsPrimary(); time.Sleep(time.Millisecond) {
 			if time.Now().After(end) {
 				t.Fatalf("the clocks of the leases in %s stand still", name)
 			}
 		}
 	}
 	for _, name := range []string{"one", "two"} {
-		if err := d.execute(t.Context(), state.CreateKeyspace(name, state.KeyspaceSettings{}, false)); err != nil {
+		if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand(name, state.KeyspaceSettings{}, false)); err != nil {
 			t.Fatal(err)
 		}
 		runs(name)
-		d.Machine().Find("one").Leases().Demote() // as a deletion does
+		d.Machine().KeyspaceByName("one").Leases().Demote() // as a deletion does
 	}
-	if err := d.execute(t.Context(), state.CreateKeyspace("three", state.KeyspaceSettings{}, false)); err != nil { // makes the leader check the catalog again
+	if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand("three", state.KeyspaceSettings{}, false)); err != nil { // makes the leader check the catalog again
 		t.Fatal(err)
 	}
 	runs("three")
@@ -201,15 +201,15 @@ func TestDeletionRacesWithImport(t *testing.T) {
 	d := newDriverWithSecondGroup(t)
 	groups, caller := d.cfg.Groups, auth.Identity{}
 	defer groups.BeginImport("one")()
-	k, err := groups.Create(t.Context(), caller, state.KeyspaceInfo{Name: "one", Importing: true})
+	k, err := groups.CreateKeyspace(t.Context(), caller, state.KeyspaceInfo{Name: "one", Importing: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	late := groups.deleteCommand(k, time.Time{})
-	if err := groups.openImported(t.Context(), caller, k, 0); err != nil {
+	late := groups.newDeleteKeyspaceCommand(k, time.Time{})
+	if err := groups.openImportedKeyspace(t.Context(), caller, k, 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.execute(t.Context(), late); !errors.Is(err, state.ErrKeyspaceNotFound) || d.Machine().Find("one") == nil {
+	if err := d.proposeAndCheckResult(t.Context(), late); !errors.Is(err, state.ErrKeyspaceNotFound) || d.Machine().KeyspaceByName("one") == nil {
 		t.Errorf("the late deletion: %v; want that it fails, and that the keyspace stays", err)
 	}
 }
@@ -221,15 +221,15 @@ func TestDeleteFailsUnlessTheGroupCommitsIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := newDriverWithSecondGroup(t)
 			groups := d.cfg.Groups
-			if err := d.execute(t.Context(), state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false)); err != nil {
+			if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false)); err != nil {
 				t.Fatal(err)
 			}
-			k, err := groups.ensureInGroup(t.Context(), d.Machine().Find("one"))
+			k, err := groups.ensureKeyspaceInGroup(t.Context(), d.Machine().KeyspaceByName("one"))
 			if err != nil {
 				t.Fatal(err)
 			}
-			groups.Get(2).replica.Proposals.Stop()
-			if _, err := groups.delete(t.Context(), auth.Identity{}, k.ID(), keptSince); !errors.Is(err, replica.ErrStopped) {
+			groups.DriverByID(2).replica.Proposals.Stop()
+			if _, err := groups.deleteKeyspace(t.Context(), auth.Identity{}, k.ID(), keptSince); !errors.Is(err, replica.ErrStopped) {
 				t.Errorf("got %v, want %v", err, replica.ErrStopped)
 			}
 		})

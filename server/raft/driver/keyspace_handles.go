@@ -7,65 +7,65 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// keyspaceHandles caches the Keyspace handles that were handed out. Callers may keep a handle indefinitely,
+// keyspaceHandleCache caches the Keyspace handles that were handed out. Callers may keep a handle indefinitely,
 // so a handle must release its reference to the keys once they are deleted or moved.
-type keyspaceHandles struct {
-	// stale is set if some handles may refer to an outdated state.
-	stale atomic.Bool
-	mu    sync.Mutex
-	// byOrigin holds the handles by Keyspace.originalID, until their keyspaces are deleted permanently.
-	byOrigin map[state.KeyspaceID]*Keyspace
+type keyspaceHandleCache struct {
+	// needsRefresh is set if some handles may refer to an outdated state.
+	needsRefresh atomic.Bool
+	mu           sync.Mutex
+	// handlesByOriginalID holds the handles by Keyspace.originalID, until their keyspaces are deleted permanently.
+	handlesByOriginalID map[state.KeyspaceID]*Keyspace
 }
 
-// Handle returns the handle of a keyspace, which must be Ready.
-func (g *Groups) Handle(k *state.Keyspace) *Keyspace {
-	origin := g.Origin(k.ID())
-	g.handles.mu.Lock()
-	defer g.handles.mu.Unlock()
-	if handle := g.handles.byOrigin[origin]; handle != nil {
+// KeyspaceHandle returns the handle of a keyspace, which must be Ready.
+func (g *Groups) KeyspaceHandle(k *state.Keyspace) *Keyspace {
+	origin := g.OriginalKeyspaceID(k.ID())
+	g.keyspaceHandles.mu.Lock()
+	defer g.keyspaceHandles.mu.Unlock()
+	if handle := g.keyspaceHandles.handlesByOriginalID[origin]; handle != nil {
 		return handle
 	}
 	if origin != k.ID() {
-		g.transferTokens()
+		g.transferAuthTokens()
 	}
-	handle := &Keyspace{groups: g, origin: origin}
-	handle.location.Store(g.locationOf(k))
+	handle := &Keyspace{groups: g, originalID: origin}
+	handle.location.Store(g.locateKeyspace(k))
 	if g.Machine().IsLiveOrSoftDeleted(origin) {
-		g.handles.byOrigin[origin] = handle
+		g.keyspaceHandles.handlesByOriginalID[origin] = handle
 	}
-	if g.Machine().FindByOrigin(origin) == nil {
-		handle.releaseKeys()
+	if g.Machine().KeyspaceByOriginalID(origin) == nil {
+		handle.releaseDeletedState()
 	}
 	return handle
 }
 
-// refresh makes every handle release keys that were deleted, moved, or replaced by a snapshot. It is called
+// refreshHandles makes every handle release keys that were deleted, moved, or replaced by a snapshot. It is called
 // on every tick of the first group.
-func (u *keyspaceHandles) refresh(catalog *state.Machine) {
-	if !u.stale.Swap(false) {
+func (u *keyspaceHandleCache) refreshHandles(catalog *state.Machine) {
+	if !u.needsRefresh.Swap(false) {
 		return
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for origin, k := range u.byOrigin {
-		if catalog.FindByOrigin(origin) == nil {
-			k.releaseKeys()
+	for origin, k := range u.handlesByOriginalID {
+		if catalog.KeyspaceByOriginalID(origin) == nil {
+			k.releaseDeletedState()
 			if !catalog.IsLiveOrSoftDeleted(origin) {
-				delete(u.byOrigin, origin)
+				delete(u.handlesByOriginalID, origin)
 			}
 			continue
 		}
 		loc := k.currentLocation()
-		loc.refresh()
+		loc.refreshKeyspaceState()
 		if loc.isStale() { // this member does not know the new location yet; retry
-			u.stale.Store(true)
+			u.needsRefresh.Store(true)
 		}
 	}
 }
 
-// releaseKeys drops the handle's reference to the keys of a deleted keyspace.
-func (k *Keyspace) releaseKeys() {
-	last := &k.location.Load().lastState
-	for old := last.Load(); !last.CompareAndSwap(old, old.DeletedStub()); old = last.Load() {
+// releaseDeletedState drops the handle's reference to the keys of a deleted keyspace.
+func (k *Keyspace) releaseDeletedState() {
+	last := &k.location.Load().lastKeyspaceState
+	for old := last.Load(); !last.CompareAndSwap(old, old.NewDeletedStub()); old = last.Load() {
 	}
 }

@@ -51,10 +51,10 @@ func TestAbortOrphanedImports(t *testing.T) {
 			d.cfg.Runtime = clock
 			d.Start(&fixedResponsePeers{answer: c.response}, nil)
 			defer d.Close()
-			if err := d.execute(t.Context(), state.RaiseLevel(state.NewestLevel, []uint64{1})); err != nil {
+			if err := d.proposeAndCheckResult(t.Context(), state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1})); err != nil {
 				t.Fatal(err)
 			}
-			if err := d.execute(t.Context(), state.CreateKeyspace("one", state.KeyspaceSettings{}, true)); err != nil {
+			if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand("one", state.KeyspaceSettings{}, true)); err != nil {
 				t.Fatal(err)
 			}
 			peer := state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: 2, PeerURLs: []string{"http://h:2"}}, MaxLearners: 1}
@@ -65,12 +65,12 @@ func TestAbortOrphanedImports(t *testing.T) {
 				if err := d.cfg.Groups.AbortOrphanedImports(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				return d.Machine().Find("one") == nil
+				return d.Machine().KeyspaceByName("one") == nil
 			}
 			if got := deleted(); got != c.atOnce {
 				t.Errorf("it is deleted at once: %t", got)
 			}
-			clock.by.Store(int64(importGracePeriod))
+			clock.by.Store(int64(orphanedImportGracePeriod))
 			if got := deleted(); got != c.later {
 				t.Errorf("it is deleted later: %t", got)
 			}

@@ -18,11 +18,11 @@ func TestCopyRounds(t *testing.T) {
 		"nobody writes":                      {func(int, float64) int { return 0 }, 2, nil},
 		"as fast as the copy with pauses":    {func(n int, share float64) int { return int(float64(n) / 4 / share) }, 9, nil},
 		"a little slower than the copy":      {func(n int, share float64) int { return int(float64(n) * 0.7 / share) }, 31, nil},
-		"as fast as the copy without pauses": {func(n int, share float64) int { return int(float64(n) / share) }, 6, errTooBusy},
-		"faster":                             {func(n int, share float64) int { return int(float64(n) * 2 / share) }, 6, errTooBusy},
+		"as fast as the copy without pauses": {func(n int, share float64) int { return int(float64(n) / share) }, 6, errKeyspaceTooBusyToMove},
+		"faster":                             {func(n int, share float64) int { return int(float64(n) * 2 / share) }, 6, errKeyspaceTooBusyToMove},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var r copyRounds
+			var r copyRoundTracker
 			var err error
 			bytes, rounds := 1000*mib, 0
 			for more := true; more; rounds++ {
@@ -43,16 +43,16 @@ func TestCopyRounds(t *testing.T) {
 // A member that is stopping does not wait for the command that would abort its move.
 func TestStopDuringAMove(t *testing.T) {
 	f := freeze(t)
-	m := &move{groups: f.cfg.Groups, source: f.one, target: f.Machine().Target(f.one.ID())}
+	m := &keyspaceMove{groups: f.cfg.Groups, source: f.one, target: f.Machine().ReplacementKeyspace(f.one.ID())}
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
 	if err := m.run(stopped); err == nil {
 		t.Fatal("it has moved to a group that is not there")
 	}
-	if f.Machine().Target(f.one.ID()) == nil {
+	if f.Machine().ReplacementKeyspace(f.one.ID()) == nil {
 		t.Error("the move was given up by a command")
 	}
-	if err := m.run(t.Context()); err == nil || f.Machine().Target(f.one.ID()) != nil {
+	if err := m.run(t.Context()); err == nil || f.Machine().ReplacementKeyspace(f.one.ID()) != nil {
 		t.Errorf("a failed move was not given up: %v", err)
 	}
 }

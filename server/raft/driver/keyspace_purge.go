@@ -14,31 +14,33 @@ import (
 // with the monotonic clock of the running process instead.
 const minObservedDeletionAge = 6 * time.Hour
 
-// deletionObserver records when this member first observed each soft deletion.
-type deletionObserver struct {
-	mu        sync.Mutex
-	firstSeen map[deletionKey]time.Time
+// softDeletionTracker records when this member first observed each soft deletion.
+type softDeletionTracker struct {
+	mu                    sync.Mutex
+	firstSeenAtByDeletion map[softDeletionKey]time.Time
 }
 
-type deletionKey struct {
-	id        state.KeyspaceID
-	deletedAt int64
+type softDeletionKey struct {
+	keyspaceID state.KeyspaceID
+	deletedAt  int64
 }
 
-func deletionKeyOf(k *state.Keyspace) deletionKey { return deletionKey{k.ID(), k.Info().DeletedAt} }
+func newSoftDeletionKey(k *state.Keyspace) softDeletionKey {
+	return softDeletionKey{k.ID(), k.Info().DeletedAtUnixMillis}
+}
 
-// observe takes all soft-deleted keyspaces, and returns for how long this member has observed each deletion.
-func (s *deletionObserver) observe(all []*state.Keyspace, now time.Time) (observedFor []time.Duration) {
+// observeDeletions takes all soft-deleted keyspaces, and returns for how long this member has observed each deletion.
+func (s *softDeletionTracker) observeDeletions(all []*state.Keyspace, now time.Time) (observedFor []time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	old := s.firstSeen
-	s.firstSeen = make(map[deletionKey]time.Time, len(all))
+	old := s.firstSeenAtByDeletion
+	s.firstSeenAtByDeletion = make(map[softDeletionKey]time.Time, len(all))
 	for _, k := range all {
-		since, known := old[deletionKeyOf(k)]
+		since, known := old[newSoftDeletionKey(k)]
 		if !known {
 			since = now
 		}
-		s.firstSeen[deletionKeyOf(k)] = since
+		s.firstSeenAtByDeletion[newSoftDeletionKey(k)] = since
 		observedFor = append(observedFor, now.Sub(since))
 	}
 	return observedFor
@@ -48,32 +50,32 @@ func (s *deletionObserver) observe(all []*state.Keyspace, now time.Time) (observ
 // according to the leader of the first group or, if this member is low on space, the one that was deleted
 // first. It is called periodically.
 func (g *Groups) PurgeSoftDeleted(ctx context.Context, lowOnSpace bool) (purged bool, err error) {
-	all, first := g.Machine().SoftDeleted(), g.First()
+	all, first := g.Machine().SoftDeletedKeyspaces(), g.FirstDriver()
 	if len(all) == 0 {
 		return false, nil
 	}
 	now := first.cfg.Runtime.Now()
-	next, expired := findExpired(all, g.deletions.observe(all, now), now)
+	next, expired := findExpiredSoftDeletion(all, g.softDeletionTracker.observeDeletions(all, now), now)
 	if expired = expired && first.replica.Status().IsLeader(); !expired {
 		if !lowOnSpace || g.isReclaimingSpace() {
 			return false, nil
 		}
 		next = all[0].Info()
 	}
-	if err := first.execute(ctx, state.PurgeKeyspace(next)); err != nil {
+	if err := first.proposeAndCheckResult(ctx, state.NewPurgeKeyspaceCommand(next)); err != nil {
 		return false, err
 	}
-	age := now.Sub(time.UnixMilli(next.DeletedAt))
+	age := now.Sub(time.UnixMilli(next.DeletedAtUnixMillis))
 	first.cfg.Logger.Info("purged a soft-deleted keyspace; it can no longer be undeleted", "keyspace", next.Name, "id", next.ID, "deleted-for", age.String(), "made-room", !expired)
 	return true, nil
 }
 
-// findExpired returns a soft-deleted keyspace whose retention has expired. It checks all of them, because a
+// findExpiredSoftDeletion returns a soft-deleted keyspace whose retention has expired. It checks all of them, because a
 // wrong clock may have given an earlier deletion a later timestamp. observedFor holds how long each deletion
 // has been observed.
-func findExpired(all []*state.Keyspace, observedFor []time.Duration, now time.Time) (i *state.KeyspaceInfo, found bool) {
+func findExpiredSoftDeletion(all []*state.Keyspace, observedFor []time.Duration, now time.Time) (i *state.KeyspaceInfo, found bool) {
 	for n, k := range all {
-		age := now.Sub(time.UnixMilli(k.Info().DeletedAt))
+		age := now.Sub(time.UnixMilli(k.Info().DeletedAtUnixMillis))
 		if observedFor[n] >= SoftDeleteRetention || age >= SoftDeleteRetention && observedFor[n] >= minObservedDeletionAge {
 			return k.Info(), true
 		}
@@ -84,13 +86,13 @@ func findExpired(all []*state.Keyspace, observedFor []time.Duration, now time.Ti
 // isReclaimingSpace reports whether this member is still removing the rows of deleted keyspaces.
 func (g *Groups) isReclaimingSpace() bool {
 	catalog := g.Machine()
-	for _, d := range g.All() {
-		m := d.machine.Load()
-		if m.Purging() {
+	for _, d := range g.Drivers() {
+		m := d.stateMachine.Load()
+		if m.IsPurgingKeyspaces() {
 			return true
 		}
-		for _, k := range slices.Concat(m.SoftDeleted(), m.Keyspaces()) {
-			if catalog.Deleted(k.ID()) { // its group is about to apply the deletion
+		for _, k := range slices.Concat(m.SoftDeletedKeyspaces(), m.Keyspaces()) {
+			if catalog.IsPermanentlyDeleted(k.ID()) { // its group is about to apply the deletion
 				return true
 			}
 		}

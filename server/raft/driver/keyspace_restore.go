@@ -12,25 +12,25 @@ import (
 // from a backup, and FinishRestore switches clients to it. As for an import, the caller must call BeginImport
 // first.
 func (g *Groups) BeginRestore(ctx context.Context, caller auth.Identity, name string) (target *state.Keyspace, err error) {
-	first := g.First()
+	first := g.FirstDriver()
 	if err := first.ReadBarrier(ctx); err != nil {
 		return nil, err
 	}
-	source := g.Machine().Find(name)
+	source := g.Machine().KeyspaceByName(name)
 	if source == nil {
 		return nil, state.ErrKeyspaceNotFound
 	}
-	c := state.RestoreKeyspace(source.ID())
+	c := state.NewRestoreKeyspaceCommand(source.ID())
 	c.Caller = caller
-	if err := first.execute(ctx, c); err != nil {
+	if err := first.proposeAndCheckResult(ctx, c); err != nil {
 		return nil, err
 	}
-	if target = g.Machine().Target(source.ID()); target == nil {
+	if target = g.Machine().ReplacementKeyspace(source.ID()); target == nil {
 		return nil, state.ErrKeyspaceNotFound // the restore has already been aborted
 	}
-	if m := g.newMove(target, caller); m.to == nil {
+	if m := g.newKeyspaceMove(target, caller); m.targetDriver == nil {
 		return target, errGroupNotOpen
-	} else if !m.to.isFirst() {
+	} else if !m.targetDriver.isFirstGroup() {
 		return target, m.createTarget(ctx)
 	}
 	return target, nil
@@ -39,40 +39,40 @@ func (g *Groups) BeginRestore(ctx context.Context, caller auth.Identity, name st
 // FinishRestore replaces the source keyspace with the filled target. Clients then find that all revisions
 // they have seen are compacted.
 func (g *Groups) FinishRestore(ctx context.Context, caller auth.Identity, target *state.Keyspace) error {
-	m := g.newMove(target, caller)
-	if m.source == nil || !m.source.Ready() {
+	m := g.newKeyspaceMove(target, caller)
+	if m.source == nil || !m.source.IsServable() {
 		return state.ErrKeyspaceNotFound
 	}
-	if m.from == nil || m.to == nil {
+	if m.sourceDriver == nil || m.targetDriver == nil {
 		return errGroupNotOpen
 	}
-	if err := m.from.execute(ctx, state.FreezeKeyspace(m.source.ID(), target.ID(), true)); err != nil {
+	if err := m.sourceDriver.proposeAndCheckResult(ctx, state.NewFreezeKeyspaceCommand(m.source.ID(), target.ID(), true)); err != nil {
 		return err
 	}
-	source := m.from.machine.Load().FindID(m.source.ID()) // a snapshot may have replaced the state machine
+	source := m.sourceDriver.stateMachine.Load().KeyspaceByID(m.source.ID()) // a snapshot may have replaced the state machine
 	if source == nil {
 		return state.ErrKeyspaceNotFound
 	}
-	if err := m.to.openAfter(ctx, caller, target.ID(), source.KV().Rev()); err != nil {
+	if err := m.targetDriver.openKeyspaceAfterRev(ctx, caller, target.ID(), source.KV().Rev()); err != nil {
 		return err
 	}
-	return g.First().execute(ctx, state.SwitchKeyspace(target.ID(), m.termBase()))
+	return g.FirstDriver().proposeAndCheckResult(ctx, state.NewSwitchKeyspaceCommand(target.ID(), m.targetTermOffset()))
 }
 
 // AbortRestore deletes the target of a failed restore, which leaves the source keyspace unchanged.
 func (g *Groups) AbortRestore(ctx context.Context, target *state.Keyspace) error {
-	return g.First().execute(ctx, state.AbortImport(target.ID()))
+	return g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(target.ID()))
 }
 
-// openAfter opens a filled keyspace for clients. If rev is not 0, clients may have seen revisions up to rev
+// openKeyspaceAfterRev opens a filled keyspace for clients. If rev is not 0, clients may have seen revisions up to rev
 // under the same name, so the keyspace's revisions continue after rev.
-func (d *Driver) openAfter(ctx context.Context, caller auth.Identity, id state.KeyspaceID, rev int64) error {
-	c := state.FinishImport(id)
+func (d *Driver) openKeyspaceAfterRev(ctx context.Context, caller auth.Identity, id state.KeyspaceID, rev int64) error {
+	c := state.NewFinishImportCommand(id)
 	c.Caller = caller
 	if rev == 0 {
-		return d.execute(ctx, c)
+		return d.proposeAndCheckResult(ctx, c)
 	}
-	k := d.machine.Load().FindID(id)
+	k := d.stateMachine.Load().KeyspaceByID(id)
 	if k == nil {
 		return state.ErrKeyspaceNotFound
 	}
@@ -80,21 +80,21 @@ func (d *Driver) openAfter(ctx context.Context, caller auth.Identity, id state.K
 	if err != nil {
 		return err
 	}
-	last := state.ImportRows(id, after)
+	last := state.NewImportRowsCommand(id, after)
 	last.Caller = caller
-	if err := d.execute(ctx, last); err != nil {
+	if err := d.proposeAndCheckResult(ctx, last); err != nil {
 		return err
 	}
-	return d.execute(ctx, c)
+	return d.proposeAndCheckResult(ctx, c)
 }
 
 var errGroupNotOpen = errors.New("this member has not opened the group yet")
 
 // newKeyspaceMove returns the keyspaceMove that replaces a source keyspace with target.
-func (g *Groups) newMove(target *state.Keyspace, caller auth.Identity) *move {
-	m := &move{groups: g, caller: caller, target: target, to: g.driverOf(target)}
-	if m.source = g.resolve(g.Machine().FindID(target.Info().Replaces)); m.source != nil {
-		m.from = g.driverOf(m.source)
+func (g *Groups) newKeyspaceMove(target *state.Keyspace, caller auth.Identity) *keyspaceMove {
+	m := &keyspaceMove{groups: g, caller: caller, target: target, targetDriver: g.driverForKeyspace(target)}
+	if m.source = g.resolveStoredKeyspace(g.Machine().KeyspaceByID(target.Info().ReplacesID)); m.source != nil {
+		m.sourceDriver = g.driverForKeyspace(m.source)
 	}
 	return m
 }

@@ -13,9 +13,9 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-type outcome chan replica.Reply
+type outcome chan replica.ProposalReply
 
-func (o outcome) Receive(r replica.Reply) { o <- r }
+func (o outcome) Receive(r replica.ProposalReply) { o <- r }
 
 // A member may transfer the tokens of a move's source several times. That must not revive a token from before
 // a password change.
@@ -25,11 +25,11 @@ func TestRepeatedTokenTransfer(t *testing.T) {
 	defer d.Close()
 	do := func(c state.Command) {
 		t.Helper()
-		if err := d.execute(t.Context(), c); err != nil {
+		if err := d.proposeAndCheckResult(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	user := func(k *state.Keyspace, kind state.Kind, m proto.Message) {
+	user := func(k *state.Keyspace, kind state.CommandKind, m proto.Message) {
 		t.Helper()
 		body, err := proto.Marshal(m)
 		if err != nil {
@@ -39,21 +39,21 @@ func TestRepeatedTokenTransfer(t *testing.T) {
 	}
 	var places []*state.Keyspace
 	for _, name := range []string{"old", "new"} {
-		do(state.CreateKeyspace(name, state.KeyspaceSettings{}, false))
-		k := d.Machine().Find(name)
+		do(state.NewCreateKeyspaceCommand(name, state.KeyspaceSettings{}, false))
+		k := d.Machine().KeyspaceByName(name)
 		user(k, state.KindUserAdd, &pb.AuthUserAddRequest{Name: "u", HashedPassword: "b25l"})
 		places = append(places, k)
 	}
 	from, to := places[0], places[1]
-	from.Tokens().Assign("u.1", from.Auth().Account("u"))
-	do(state.FreezeKeyspace(from.ID(), to.ID(), true)) // as after a move
-	d.cfg.Groups.transferTokens()
-	if _, ok := to.Tokens().Lookup("u.1", to.Auth()); !ok {
+	from.Tokens().AddToken("u.1", from.Auth().SnapshotUser("u"))
+	do(state.NewFreezeKeyspaceCommand(from.ID(), to.ID(), true)) // as after a move
+	d.cfg.Groups.transferAuthTokens()
+	if _, ok := to.Tokens().LookupUser("u.1", to.Auth()); !ok {
 		t.Error("the token is unknown at the new place")
 	}
 	user(to, state.KindUserChangePassword, &pb.AuthUserChangePasswordRequest{Name: "u", HashedPassword: "dHdv"})
-	d.cfg.Groups.transferTokens()
-	if _, ok := to.Tokens().Lookup("u.1", to.Auth()); ok {
+	d.cfg.Groups.transferAuthTokens()
+	if _, ok := to.Tokens().LookupUser("u.1", to.Auth()); ok {
 		t.Error("a login outlives a new password")
 	}
 }
@@ -73,37 +73,37 @@ func freeze(t *testing.T, before ...state.Command) frozenFixture {
 	d.Start(&noPeers{}, nil)
 	t.Cleanup(d.Close)
 	f := frozenFixture{Driver: d, t: t}
-	f.must(state.AddGroup(2))
-	f.must(state.CreateKeyspace("one", state.KeyspaceSettings{}, false))
-	f.one = d.Machine().Find("one")
+	f.must(state.NewAddGroupCommand(2))
+	f.must(state.NewCreateKeyspaceCommand("one", state.KeyspaceSettings{}, false))
+	f.one = d.Machine().KeyspaceByName("one")
 	for _, c := range before {
 		c.Keyspace = f.one.ID()
 		f.must(c)
 	}
-	d.cfg.Groups.moves.begin(f.one.ID()) // otherwise the leader aborts the move
-	f.must(state.MoveKeyspace(f.one.ID(), 2))
-	f.target = d.Machine().Target(f.one.ID()).ID()
-	f.must(state.FreezeKeyspace(f.one.ID(), f.target, true))
+	d.cfg.Groups.moveTracker.tryBeginMove(f.one.ID()) // otherwise the leader aborts the move
+	f.must(state.NewMoveKeyspaceCommand(f.one.ID(), 2))
+	f.target = d.Machine().ReplacementKeyspace(f.one.ID()).ID()
+	f.must(state.NewFreezeKeyspaceCommand(f.one.ID(), f.target, true))
 	return f
 }
 
 func (f frozenFixture) must(c state.Command) {
 	f.t.Helper()
-	if err := f.execute(f.t.Context(), c); err != nil {
+	if err := f.proposeAndCheckResult(f.t.Context(), c); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
 func (f frozenFixture) abortMove() {
 	f.t.Helper()
-	f.must(state.FreezeKeyspace(f.one.ID(), f.target, false))
+	f.must(state.NewFreezeKeyspaceCommand(f.one.ID(), f.target, false))
 }
 
 // A command that waits for a move is dropped once its client has canceled. Otherwise it could overwrite a
 // newer write.
 func TestCanceledCommandIsNotRetriedAfterMove(t *testing.T) {
 	f := freeze(t)
-	var w replica.Waiter
+	var w replica.ProposalWaiter
 	got := make(outcome, 1)
 	if err := f.KeyspaceHandle(f.one).ProposeAsync(&w, put(t, "k"), got); err != nil {
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestCanceledCommandIsNotRetriedAfterMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	time.Sleep(20 * time.Millisecond)
-	w.Cancel(replica.Reply{Err: context.Canceled})
+	w.Cancel(replica.ProposalReply{Err: context.Canceled})
 	f.abortMove()
 	if r := <-got; r.Err == nil {
 		t.Errorf("the command took effect: %+v, revision %d", r, f.one.KV().Rev())
@@ -134,7 +134,7 @@ func TestLeasesSurviveAbortedMove(t *testing.T) {
 			t.Fatal("the clocks of its leases stand still")
 		}
 	}
-	if left, err := f.one.Leases().Remaining(7, f.cfg.Runtime.Now()); err != nil || left <= 0 {
+	if left, err := f.one.Leases().RemainingTTL(7, f.cfg.Runtime.Now()); err != nil || left <= 0 {
 		t.Errorf("the lease has %v left, %v", left, err)
 	}
 }

@@ -15,112 +15,112 @@ import (
 
 // leaderState tracks leader changes, and the leases that this member expires while it is the leader.
 type leaderState struct {
-	mu      sync.Mutex
-	changed chan struct{} // closed at the next leader change
-	leader  uint64
+	mu              sync.Mutex
+	leaderChangedCh chan struct{} // closed at the next leader change
+	leaderID        uint64
 
 	// leaseRegistries lists the lease registries for which this member is primary as the leader of
-	// leaderTerm; it is nil on a follower. catalogChangeCount is Machine.CatalogChanges at the time the list
+	// leaderTerm; it is nil on a follower. catalogChangeCount is Machine.CatalogChangeCount at the time the list
 	// was built. nextRegistryIndex is the position in leaseRegistries at which expireLeases starts, so that a
 	// keyspace with many expired leases does not starve the others. All four are owned by the raft goroutine.
-	leases         []keyspaceLeases
-	term           uint64
-	catalogChanges uint64
-	nextLeases     int
+	leaseRegistries    []keyspaceLeases
+	leaderTerm         uint64
+	catalogChangeCount uint64
+	nextRegistryIndex  int
 }
 
 // keyspaceLeases is the lease registry of one keyspace.
 type keyspaceLeases struct {
 	*lease.Registry
-	keyspace state.KeyspaceID
+	keyspaceID state.KeyspaceID
 }
 
-func (l *leaderState) init() { l.changed = make(chan struct{}) }
+func (l *leaderState) init() { l.leaderChangedCh = make(chan struct{}) }
 
 // LeaderChanged returns a channel that is closed when the leader changes.
 func (d *Driver) LeaderChanged() <-chan struct{} {
-	d.leader.mu.Lock()
-	defer d.leader.mu.Unlock()
-	return d.leader.changed
+	d.leaderState.mu.Lock()
+	defer d.leaderState.mu.Unlock()
+	return d.leaderState.leaderChangedCh
 }
 
-// updateLeader notifies waiters of a leader change, and promotes or demotes the lease registries, since only
+// handleLeaderChange notifies waiters of a leader change, and promotes or demotes the lease registries, since only
 // the leader expires leases. A new leader resets each lease to its full TTL, because it does not know when
 // the lease was last renewed.
-func (d *Driver) updateLeader() {
+func (d *Driver) handleLeaderChange() {
 	s := d.replica.Status()
-	d.leader.mu.Lock()
-	if s.Leader != d.leader.leader {
-		d.leader.leader = s.Leader
-		close(d.leader.changed)
-		d.leader.changed = make(chan struct{})
+	d.leaderState.mu.Lock()
+	if s.LeaderID != d.leaderState.leaderID {
+		d.leaderState.leaderID = s.LeaderID
+		close(d.leaderState.leaderChangedCh)
+		d.leaderState.leaderChangedCh = make(chan struct{})
 	}
-	d.leader.mu.Unlock()
+	d.leaderState.mu.Unlock()
 	if !s.IsLeader() {
-		for _, r := range d.leader.leases {
+		for _, r := range d.leaderState.leaseRegistries {
 			r.Demote()
 		}
-		d.leader.leases = nil
+		d.leaderState.leaseRegistries = nil
 		return
 	}
-	if d.leader.leases == nil || d.leader.term != s.Term {
-		d.leader.leases, d.leader.term = nil, s.Term
-		d.promoteLeases()
+	if d.leaderState.leaseRegistries == nil || d.leaderState.leaderTerm != s.Term {
+		d.leaderState.leaseRegistries, d.leaderState.leaderTerm = nil, s.Term
+		d.promoteLeaseRegistries()
 		d.cfg.Logger.Info("this member became the leader", "member", fmt.Sprintf("%x", d.cfg.ID), "term", s.Term)
-	} else if d.leader.catalogChanges != d.machine.Load().CatalogChanges() {
-		d.promoteLeases()
+	} else if d.leaderState.catalogChangeCount != d.stateMachine.Load().CatalogChangeCount() {
+		d.promoteLeaseRegistries()
 	}
 }
 
-// promoteLeases starts lease expiry for the keyspaces in which it is not running yet, and stops it for frozen
+// promoteLeaseRegistries starts lease expiry for the keyspaces in which it is not running yet, and stops it for frozen
 // keyspaces.
-func (d *Driver) promoteLeases() {
-	m := d.machine.Load()
-	d.leader.catalogChanges = m.CatalogChanges()
-	running := make(map[*lease.Registry]bool, len(d.leader.leases))
-	for _, r := range d.leader.leases {
+func (d *Driver) promoteLeaseRegistries() {
+	m := d.stateMachine.Load()
+	d.leaderState.catalogChangeCount = m.CatalogChangeCount()
+	running := make(map[*lease.Registry]bool, len(d.leaderState.leaseRegistries))
+	for _, r := range d.leaderState.leaseRegistries {
 		running[r.Registry] = true
 	}
-	d.leader.leases = d.leader.leases[:0:0]
+	d.leaderState.leaseRegistries = d.leaderState.leaseRegistries[:0:0]
 	for _, k := range append([]*state.Keyspace{m.Keyspace}, m.Keyspaces()...) {
-		if !k.Ready() {
+		if !k.IsServable() {
 			continue
 		}
-		if k.Info().FrozenFor != 0 { // its leases cannot be renewed, so they must not expire
+		if k.Info().FrozenForTargetID != 0 { // its leases cannot be renewed, so they must not expire
 			k.Leases().Demote()
 			continue
 		}
 		if !running[k.Leases()] || !k.Leases().IsPrimary() { // the keyspace may have been deleted and undeleted
-			k.Leases().Promote(d.leaseTime(), d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
+			k.Leases().Promote(d.leaseClockNow(), d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
 		}
-		d.leader.leases = append(d.leader.leases, keyspaceLeases{k.Leases(), k.ID()})
+		d.leaderState.leaseRegistries = append(d.leaderState.leaseRegistries, keyspaceLeases{k.Leases(), k.ID()})
 	}
 }
 
 // MoveLeader transfers leadership to another voter. It must be called on the leader.
 func (d *Driver) MoveLeader(ctx context.Context, target uint64) error {
 	s := d.Status()
-	if !slices.Contains(d.machine.Load().ConfState().Voters, target) {
+	if !slices.Contains(d.stateMachine.Load().ConfState().Voters, target) {
 		return replica.ErrBadTransferee
 	}
-	if s.Leader == target {
+	if s.LeaderID == target {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
 	defer cancel()
-	d.inbox.schedule(func(r *replica.Replica) error {
+	d.inbox.scheduleCallback(func(r *replica.Replica) error {
 		r.TransferLeader(target)
 		return nil
 	})
 	for {
 		changed := d.LeaderChanged()
-		if d.replica.Status().Leader == target {
+		if d.replica.Status().LeaderID == target {
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return replica.ErrTransferTimeout
+			return replica.ErrLeaderTransferTimeout
 		case <-d.ctx.Done():
 			return replica.ErrStopped
 		}
@@ -135,7 +135,7 @@ func (d *Driver) TransferLeadership(ctx context.Context) error {
 		if !d.Status().IsLeader() {
 			return nil
 		}
-		targets := d.transferCandidates()
+		targets := d.leaderTransferCandidates()
 		if len(targets) == 0 {
 			return nil
 		}
@@ -151,22 +151,22 @@ func (d *Driver) TransferLeadership(ctx context.Context) error {
 	}
 }
 
-// transferCandidates returns the other voters that are connected and not leaving, longest connected first. On
+// leaderTransferCandidates returns the other voters that are connected and not leaving, longest connected first. On
 // the leader, voters that have not stored all committed entries come last, because their disks may be
 // stalled.
-func (d *Driver) transferCandidates() []uint64 {
-	s, catalog := d.replica.Status(), d.firstGroupState()
+func (d *Driver) leaderTransferCandidates() []uint64 {
+	s, catalog := d.replica.Status(), d.firstGroupStateMachine()
 	lagRank := func(id uint64) int {
-		if s.IsLeader() && s.Progress[id] < s.Committed {
+		if s.IsLeader() && s.MatchIndexByMember[id] < s.CommitIndex {
 			return 1
 		}
 		return 0
 	}
 	since := map[uint64]time.Time{}
 	var ids []uint64
-	for _, id := range d.machine.Load().ConfState().Voters {
-		leaving := slices.Contains(catalog.Leaving(), id) || catalog.Removed(id)
-		if t := d.peers.Connected(id); id != d.cfg.ID && !t.IsZero() && !leaving {
+	for _, id := range d.stateMachine.Load().ConfState().Voters {
+		leaving := slices.Contains(catalog.LeavingMemberIDs(), id) || catalog.IsMemberRemoved(id)
+		if t := d.transport.ConnectedSince(id); id != d.cfg.ID && !t.IsZero() && !leaving {
 			since[id] = t
 			ids = append(ids, id)
 		}
@@ -176,45 +176,45 @@ func (d *Driver) transferCandidates() []uint64 {
 }
 
 const (
-	// balanceElectionTimeouts is the number of election timeouts between leader balancing checks.
-	balanceElectionTimeouts = 2
-	// maxBalanceLagEntries is how far a member may lag and still receive leadership for balancing.
-	maxBalanceLagEntries = 1000
+	// leaderBalanceElectionTimeouts is the number of election timeouts between leader balancing checks.
+	leaderBalanceElectionTimeouts = 2
+	// maxTransfereeLagEntries is how far a member may lag and still receive leadership for balancing.
+	maxTransfereeLagEntries = 1000
 )
 
 // balanceLeaders transfers leadership of this group to a member that leads fewer groups. It is called on
 // every tick. The first group is exempt, because administrators also choose its leader, with MoveLeader.
 func (d *Driver) balanceLeaders() {
-	if d.ticks++; d.ticks%uint64(balanceElectionTimeouts*d.cfg.ElectionTicks) != 0 || d.isFirst() {
+	if d.tickCount++; d.tickCount%uint64(leaderBalanceElectionTimeouts*d.cfg.ElectionTicks) != 0 || d.isFirstGroup() {
 		return
 	}
 	s := d.replica.Status()
 	// A member whose disk or apply is stalled still responds to heartbeats, but it will not have stored or
 	// applied what was committed at the previous check.
-	prevCommitted := d.balanceCommitIndex
-	d.balanceCommitIndex = s.Committed
+	prevCommitted := d.commitIndexAtLastBalance
+	d.commitIndexAtLastBalance = s.CommitIndex
 	if !s.IsLeader() {
 		return
 	}
 	groupsLed := map[uint64]int{}
-	for _, o := range d.cfg.Groups.All() {
-		leader := o.replica.Status().Leader
+	for _, o := range d.cfg.Groups.Drivers() {
+		leader := o.replica.Status().LeaderID
 		groupsLed[leader]++
-		if leader == s.ID && o.cfg.Group > d.cfg.Group {
+		if leader == s.ID && o.cfg.GroupID > d.cfg.GroupID {
 			return // the group with the higher ID moves first
 		}
 	}
 	target := uint64(0)
-	for _, id := range d.transferCandidates() {
+	for _, id := range d.leaderTransferCandidates() {
 		// A hung process keeps its connection open, but must not become the leader.
-		responsive := d.lastHeardTick[id]+1 >= d.ticks
-		stable := d.cfg.Runtime.Now().Sub(d.peers.Connected(id)) >= min(minHealthyDuration, balanceElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval)
-		if responsive && stable && s.Progress[id] >= prevCommitted && d.replica.MayHaveApplied(id, prevCommitted) && s.Progress[id]+maxBalanceLagEntries >= s.Progress[s.ID] && (target == 0 || groupsLed[id] < groupsLed[target]) {
+		responsive := d.lastMessageTickByMember[id]+1 >= d.tickCount
+		stable := d.cfg.Runtime.Now().Sub(d.transport.ConnectedSince(id)) >= min(minHealthyConnectionAge, leaderBalanceElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval)
+		if responsive && stable && s.MatchIndexByMember[id] >= prevCommitted && d.replica.MemberMayHaveApplied(id, prevCommitted) && s.MatchIndexByMember[id]+maxTransfereeLagEntries >= s.MatchIndexByMember[s.ID] && (target == 0 || groupsLed[id] < groupsLed[target]) {
 			target = id
 		}
 	}
 	if target != 0 && groupsLed[s.ID]-groupsLed[target] >= 2 {
-		d.cfg.Logger.Info("transferring leadership to a member that leads fewer groups", "group", d.cfg.Group, "member", target)
+		d.cfg.Logger.Info("transferring leadership to a member that leads fewer groups", "group", d.cfg.GroupID, "member", target)
 		d.replica.TransferLeader(target)
 	}
 }

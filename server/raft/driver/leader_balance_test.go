@@ -17,7 +17,7 @@ import (
 // connectedPeers is capturingPeers whose peers have been connected for a long time.
 type connectedPeers struct{ *capturingPeers }
 
-func (connectedPeers) Connected(uint64) time.Time { return time.Unix(1, 0) }
+func (connectedPeers) ConnectedSince(uint64) time.Time { return time.Unix(1, 0) }
 
 // acknowledge returns the response of a peer that votes for this member and stores all its entries.
 func acknowledge(q *raftpb.Message) *raftpb.Message {
@@ -56,7 +56,7 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 			members := append([]uint64{1}, slices.Sorted(maps.Keys(c.applied))...)
 			first, d := newDriver(t, memdisk.New(1), 1, 1), newDriver(t, memdisk.New(2), 1, members...)
 			d.cfg.Groups = first.cfg.Groups
-			d.cfg.Groups.add(d)
+			d.cfg.Groups.addDriver(d)
 			m1, err := first.StartManually(&noPeers{}, nil)
 			if err != nil {
 				t.Fatal(err)
@@ -68,7 +68,7 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 			}
 			defer first.Close()
 			defer d.Close()
-			work := func(m Manual) {
+			work := func(m ManualDriver) {
 				t.Helper()
 				if err := m.StepRaft(true); err != nil {
 					t.Fatal(err)
@@ -85,7 +85,7 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 			}
 			var next uint64
 			for range 5 * d.cfg.ElectionTicks {
-				d.balanceCommitIndex = elected // as seen by the previous check
+				d.commitIndexAtLastBalance = elected // as seen by the previous check
 				work(m1)
 				work(m)
 				for len(a.sent) > 0 {
@@ -102,7 +102,7 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 						next = q.GetTo()
 						continue
 					}
-					d.Receive(r)
+					d.ReceiveMessage(r)
 				}
 				if next != 0 {
 					break
@@ -130,19 +130,19 @@ func addLeavingLearner(t *testing.T, d *Driver, id uint64, work func()) {
 			work()
 		}
 	}
-	await := func(w *replica.Waiter, err error) {
+	await := func(w *replica.ProposalWaiter, err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 		until(func() bool { return len(w.Done()) > 0 })
-		if r := <-w.Done(); r.Err != nil || r.Result.Err != nil || r.Change.Err != nil {
+		if r := <-w.Done(); r.Err != nil || r.CommandResult.Err != nil || r.MemberChangeResult.Err != nil {
 			t.Fatalf("%+v", r)
 		}
 	}
 	until(func() bool { return d.Status().IsLeader() })
 	p := d.replica.Proposals
-	await(p.Add(state.RaiseLevel(state.NewestLevel, []uint64{d.cfg.ID})))
-	await(p.AddChange(state.MemberChange{Kind: state.AddLearner, MaxLearners: 1, Member: state.Member{ID: id, PeerURLs: []string{"http://h:2"}}}))
-	await(p.Add(state.LeaveMember(id)))
+	await(p.Add(state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{d.cfg.ID})))
+	await(p.AddMemberChange(state.MemberChange{Kind: state.AddLearner, MaxLearners: 1, Member: state.Member{ID: id, PeerURLs: []string{"http://h:2"}}}))
+	await(p.Add(state.NewMemberLeaveCommand(id)))
 }

@@ -16,9 +16,9 @@ type leaseClock struct {
 	mu sync.Mutex
 	// A renewal that arrived at renewalsBlockedSince is blocked until awaitedAppliedIndex is applied.
 	// totalPauseDuration is how long the clock had been paused before that.
-	since       time.Time
-	targetIndex uint64
-	pausedTotal time.Duration
+	renewalsBlockedSince time.Time
+	awaitedAppliedIndex  uint64
+	totalPauseDuration   time.Duration
 }
 
 // update is called on every tick with the commit index and the applied index. termApplied is set once an
@@ -26,29 +26,29 @@ type leaseClock struct {
 func (c *leaseClock) update(now time.Time, committed, applied uint64, termApplied bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if termApplied && applied >= c.targetIndex {
-		c.pausedTotal += c.currentPause(now)
-		c.since, c.targetIndex = now, committed
+	if termApplied && applied >= c.awaitedAppliedIndex {
+		c.totalPauseDuration += c.currentPauseDuration(now)
+		c.renewalsBlockedSince, c.awaitedAppliedIndex = now, committed
 	}
 }
 
-// currentPause returns how long the clock has been paused since the last time that a renewal could have
+// currentPauseDuration returns how long the clock has been paused since the last time that a renewal could have
 // succeeded.
-func (c *leaseClock) currentPause(now time.Time) time.Duration {
-	return max(0, now.Sub(c.since)-c.stallTolerance)
+func (c *leaseClock) currentPauseDuration(now time.Time) time.Duration {
+	return max(0, now.Sub(c.renewalsBlockedSince)-c.stallTolerance)
 }
 
-func (c *leaseClock) read(now time.Time) time.Time {
+func (c *leaseClock) adjustedTime(now time.Time) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return now.Add(-c.pausedTotal - c.currentPause(now))
+	return now.Add(-c.totalPauseDuration - c.currentPauseDuration(now))
 }
 
-// leaseTime returns the current time of the lease clock.
-func (d *Driver) leaseTime() time.Time { return d.leaseClock.read(d.cfg.Runtime.Now()) }
+// leaseClockNow returns the current time of the lease clock.
+func (d *Driver) leaseClockNow() time.Time { return d.leaseClock.adjustedTime(d.cfg.Runtime.Now()) }
 
 func (d *Driver) updateLeaseClock() {
 	s := d.replica.Status()
-	applied, term := d.machine.Load().Applied()
-	d.leaseClock.update(d.cfg.Runtime.Now(), s.Committed, applied, term == s.Term)
+	applied, term := d.stateMachine.Load().AppliedIndexAndTerm()
+	d.leaseClock.update(d.cfg.Runtime.Now(), s.CommitIndex, applied, term == s.Term)
 }

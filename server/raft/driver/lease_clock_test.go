@@ -30,7 +30,7 @@ type stallingApplier struct {
 	stalled, resume chan struct{}
 }
 
-func (a *stallingApplier) Apply(entries *replica.Apply) (replica.Applied, error) {
+func (a *stallingApplier) Apply(entries *replica.ApplyBatch) (replica.ApplyResult, error) {
 	if a.stallNext.Swap(false) {
 		close(a.stalled)
 		<-a.resume
@@ -77,7 +77,7 @@ func TestLeaseClockPausesWhileApplyStalls(t *testing.T) {
 	for end := time.Now().Add(30 * time.Second); d.Machine().Leases().Len() > 0; {
 		// A larger jump in one step would look like a suspended process.
 		turn := make(chan struct{})
-		d.inbox.schedule(func(*replica.Replica) error {
+		d.inbox.scheduleCallback(func(*replica.Replica) error {
 			clock.ahead.Add(int64(50 * time.Millisecond))
 			close(turn)
 			return nil

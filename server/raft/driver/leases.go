@@ -11,35 +11,35 @@ import (
 )
 
 const (
-	// maxExpiriesPerSecond limits how many leases, or keys attached to them, expire per second, and
-	// maxExpiriesPerEntry how many expire in one Raft entry. Writes wait while such an entry is applied.
-	maxExpiriesPerSecond = 40_000
-	maxExpiriesPerEntry  = 5_000
+	// maxLeaseExpiriesPerSecond limits how many leases, or keys attached to them, expire per second, and
+	// maxLeaseExpiriesPerEntry how many expire in one Raft entry. Writes wait while such an entry is applied.
+	maxLeaseExpiriesPerSecond = 40_000
+	maxLeaseExpiriesPerEntry  = 5_000
 )
 
 // expireLeases proposes the revocation of expired leases. The proposal carries the term, and has no effect if
 // another member is the leader when it commits, because only the current leader's expiry times are valid.
 func (d *Driver) expireLeases() {
-	budget := min(maxExpiriesPerEntry, max(1, int(maxExpiriesPerSecond*d.cfg.TickInterval/time.Second)))
-	now, first := d.leaseTime(), d.leader.nextLeases
-	for i := range d.leader.leases {
-		at := (first + i) % len(d.leader.leases)
+	budget := min(maxLeaseExpiriesPerEntry, max(1, int(maxLeaseExpiriesPerSecond*d.cfg.TickInterval/time.Second)))
+	now, first := d.leaseClockNow(), d.leaderState.nextRegistryIndex
+	for i := range d.leaderState.leaseRegistries {
+		at := (first + i) % len(d.leaderState.leaseRegistries)
 		if budget <= 0 {
-			d.leader.nextLeases = at // resume here on the next tick
+			d.leaderState.nextRegistryIndex = at // resume here on the next tick
 			return
 		}
-		r := d.leader.leases[at]
-		if next, found := r.NextExpiry(); !found || next.After(now) {
+		r := d.leaderState.leaseRegistries[at]
+		if next, found := r.NextExpiryCheckTime(); !found || next.After(now) {
 			continue
 		}
-		ids, keys := r.Expired(now, budget)
+		ids, keys := r.PollExpired(now, budget)
 		if len(ids) == 0 {
 			continue
 		}
 		budget -= keys
-		d.cfg.Observer.LeasesExpired(r.keyspace, d.leader.term, ids)
-		c := state.LeaseExpire(d.leader.term, ids)
-		c.Keyspace = r.keyspace
+		d.cfg.Observer.ObserveExpiredLeases(r.keyspaceID, d.leaderState.leaderTerm, ids)
+		c := state.NewLeaseExpireCommand(d.leaderState.leaderTerm, ids)
+		c.Keyspace = r.keyspaceID
 		// The result is not needed: Expired returns the leases again if they still exist.
 		if _, err := d.replica.Proposals.Add(c); err != nil {
 			d.cfg.Logger.Warn("failed to propose the revocation of expired leases; will retry", "leases", len(ids), "error", err)
@@ -49,44 +49,44 @@ func (d *Driver) expireLeases() {
 
 // leaseRequest identifies a lease in a request to the leader.
 type leaseRequest struct {
-	Keyspace state.KeyspaceID `json:"keyspace"`
-	Lease    lease.ID         `json:"lease"`
+	KeyspaceID state.KeyspaceID `json:"keyspace"`
+	LeaseID    lease.ID         `json:"lease"`
 }
 
-// revokePollInterval is the time between checks whether an expired lease has been revoked.
-const revokePollInterval = 20 * time.Millisecond
+// leaseRevokePollInterval is the time between checks whether an expired lease has been revoked.
+const leaseRevokePollInterval = 20 * time.Millisecond
 
-// serveLease serves a lease request on the leader. As in etcd, the response to a keep-alive for an expired
+// serveLeaseRequest serves a lease request on the leader. As in etcd, the response to a keep-alive for an expired
 // lease is delayed until the lease and its keys are deleted. If the leader changes first, the new leader
 // responds.
-func (d *Driver) serveLease(ctx context.Context, kind string, r leaseRequest) (callResponse, error) {
+func (d *Driver) serveLeaseRequest(ctx context.Context, kind string, r leaseRequest) (peerCallResponse, error) {
 	for {
-		a, err := d.tryServeLease(ctx, kind, r)
+		a, err := d.tryServeLeaseRequest(ctx, kind, r)
 		if !errors.Is(err, lease.ErrExpired) {
 			return a, err
 		}
 		select {
-		case <-time.After(revokePollInterval):
+		case <-time.After(leaseRevokePollInterval):
 		case <-ctx.Done():
-			return callResponse{}, ctx.Err()
+			return peerCallResponse{}, ctx.Err()
 		}
 	}
 }
 
-func (d *Driver) tryServeLease(ctx context.Context, kind string, r leaseRequest) (callResponse, error) {
+func (d *Driver) tryServeLeaseRequest(ctx context.Context, kind string, r leaseRequest) (peerCallResponse, error) {
 	if err := d.awaitLeasePrimary(ctx); err != nil {
-		return callResponse{}, err
+		return peerCallResponse{}, err
 	}
-	k := d.machine.Load().FindID(r.Keyspace)
-	if k == nil || !k.Ready() || k.Info().FrozenFor != 0 { // the target group of a move may already be expiring its leases
-		return callResponse{}, state.ErrKeyspaceNotFound
+	k := d.stateMachine.Load().KeyspaceByID(r.KeyspaceID)
+	if k == nil || !k.IsServable() || k.Info().FrozenForTargetID != 0 { // the target group of a move may already be expiring its leases
+		return peerCallResponse{}, state.ErrKeyspaceNotFound
 	}
-	if kind == callLeaseRenew || kind == callKeyspaceLeaseRenew {
-		ttl, err := k.Leases().Renew(r.Lease, d.leaseTime())
-		return callResponse{TTLMillis: ttl * 1000}, err
+	if kind == peerCallLeaseRenew || kind == peerCallKeyspaceLeaseRenew {
+		ttl, err := k.Leases().Renew(r.LeaseID, d.leaseClockNow())
+		return peerCallResponse{LeaseTTLMillis: ttl * 1000}, err
 	}
-	remaining, err := k.Leases().Remaining(r.Lease, d.leaseTime())
-	return callResponse{TTLMillis: remaining.Milliseconds()}, err
+	remaining, err := k.Leases().RemainingTTL(r.LeaseID, d.leaseClockNow())
+	return peerCallResponse{LeaseTTLMillis: remaining.Milliseconds()}, err
 }
 
 // awaitLeasePrimary returns once this member is authoritative for lease expiry. It starts with a linearizable
@@ -109,7 +109,7 @@ func (d *Driver) awaitLeasePrimary(ctx context.Context) error {
 		if !s.IsLeader() {
 			return lease.ErrNotPrimary
 		}
-		if _, term := d.machine.Load().Applied(); term == s.Term {
+		if _, term := d.stateMachine.Load().AppliedIndexAndTerm(); term == s.Term {
 			return nil
 		}
 	}
@@ -124,26 +124,26 @@ func (d *Driver) RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64,
 // the request.
 func (d *Driver) renewLease(ctx context.Context, keyspace state.KeyspaceID, id lease.ID) (ttlSeconds int64, err error) {
 	if d.replica.Status().IsLeader() {
-		a, err := d.serveLease(ctx, callLeaseRenew, leaseRequest{keyspace, id})
+		a, err := d.serveLeaseRequest(ctx, peerCallLeaseRenew, leaseRequest{keyspace, id})
 		if !errors.Is(err, lease.ErrNotPrimary) {
-			return a.TTLMillis / 1000, err
+			return a.LeaseTTLMillis / 1000, err
 		}
 	}
-	a, err := d.callLease(ctx, callLeaseRenew, callKeyspaceLeaseRenew, leaseRequest{keyspace, id})
-	return a.TTLMillis / 1000, err
+	a, err := d.forwardLeaseRequest(ctx, peerCallLeaseRenew, peerCallKeyspaceLeaseRenew, leaseRequest{keyspace, id})
+	return a.LeaseTTLMillis / 1000, err
 }
 
 // TryRenewLease renews a lease if that is possible without blocking, which is the case when this member is
 // the leader and the only voter. ok reports whether the lease was renewed.
 func (d *Driver) TryRenewLease(id lease.ID) (ttlSeconds int64, ok bool) {
-	return d.tryRenewLease(d.machine.Load().Leases(), id)
+	return d.tryRenewLease(d.stateMachine.Load().Leases(), id)
 }
 
 func (d *Driver) tryRenewLease(leases *lease.Registry, id lease.ID) (ttlSeconds int64, ok bool) {
 	if !d.CanReadNow() {
 		return 0, false
 	}
-	ttl, err := leases.Renew(id, d.leaseTime())
+	ttl, err := leases.Renew(id, d.leaseClockNow())
 	return ttl, err == nil
 }
 
@@ -153,22 +153,22 @@ func (d *Driver) LeaseRemaining(ctx context.Context, id lease.ID) (time.Duration
 }
 
 func (d *Driver) leaseRemaining(ctx context.Context, keyspace state.KeyspaceID, id lease.ID) (time.Duration, error) {
-	a, err := d.callLease(ctx, callLeaseTTL, callKeyspaceLeaseTTL, leaseRequest{keyspace, id})
-	return time.Duration(a.TTLMillis) * time.Millisecond, err
+	a, err := d.forwardLeaseRequest(ctx, peerCallLeaseTTL, peerCallKeyspaceLeaseTTL, leaseRequest{keyspace, id})
+	return time.Duration(a.LeaseTTLMillis) * time.Millisecond, err
 }
 
-// callLease sends a lease request to the leader. Older versions support only the requests for the default
+// forwardLeaseRequest sends a lease request to the leader. Older versions support only the requests for the default
 // keyspace, whose body is just the lease ID.
-func (d *Driver) callLease(ctx context.Context, kind, keyspaceKind string, r leaseRequest) (callResponse, error) {
+func (d *Driver) forwardLeaseRequest(ctx context.Context, kind, keyspaceKind string, r leaseRequest) (peerCallResponse, error) {
 	var request any = r
-	if r.Keyspace == state.DefaultKeyspace {
-		request = r.Lease
+	if r.KeyspaceID == state.DefaultKeyspace {
+		request = r.LeaseID
 	} else {
 		kind = keyspaceKind
 	}
 	body, err := json.Marshal(request)
 	if err != nil {
-		return callResponse{}, err
+		return peerCallResponse{}, err
 	}
 	return d.callLeader(ctx, kind, body)
 }

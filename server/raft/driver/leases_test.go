@@ -16,7 +16,7 @@ type expiryCounter struct {
 	leases map[state.KeyspaceID]int
 }
 
-func (e expiryCounter) LeasesExpired(in state.KeyspaceID, _ uint64, ids []lease.ID) {
+func (e expiryCounter) ObserveExpiredLeases(in state.KeyspaceID, _ uint64, ids []lease.ID) {
 	e.leases[in] += len(ids)
 }
 
@@ -25,16 +25,16 @@ func TestLeaseExpiryIsFairAcrossKeyspaces(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	seen := expiryCounter{leases: map[state.KeyspaceID]int{}}
 	d.cfg.Observer = seen
-	d.cfg.TickInterval = 2 * time.Second / maxExpiriesPerSecond // for two leases
+	d.cfg.TickInterval = 2 * time.Second / maxLeaseExpiriesPerSecond // for two leases
 	for k, granted := range []int{100, 1, 100, 1} {
-		r := lease.NewEmpty(engine.Prefix(k + 1))
+		r := lease.NewEmptyRegistry(engine.KeyPrefix(k + 1))
 		for i := range granted {
 			if err := r.Grant(engine.NewBatch(), lease.ID(i+1), 1); err != nil {
 				t.Fatal(err)
 			}
 		}
-		r.Promote(d.leaseTime().Add(-time.Minute), 0)
-		d.leader.leases = append(d.leader.leases, keyspaceLeases{r, state.KeyspaceID(k)})
+		r.Promote(d.leaseClockNow().Add(-time.Minute), 0)
+		d.leaderState.leaseRegistries = append(d.leaderState.leaseRegistries, keyspaceLeases{r, state.KeyspaceID(k)})
 	}
 	for range 10 {
 		d.expireLeases()

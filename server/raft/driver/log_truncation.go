@@ -12,61 +12,61 @@ import (
 // flush, so it is flushed only once the log has grown by the size of the last one; each byte is then written
 // about twice. It is flushed earlier if the log may not grow that large, or if the member is idle.
 func (d *Driver) isFlushDue() bool {
-	s := d.retention.FlushState(d.cfg.SnapshotEntries)
-	if s.HasWaiter || d.flushWouldUnpinWAL() {
+	s := d.logRetention.FlushState(d.cfg.FlushAfterEntries)
+	if s.HasFlushWaiter || d.flushWouldUnpinWAL() {
 		// Flush even if the log has barely grown. If the last flush waited for a defragmentation, the entries
 		// applied in the meantime are durable but still counted as unflushed.
 		return true
 	}
-	growth := d.machine.Load().FlushCostBytes()
+	growth := d.stateMachine.Load().FlushCostBytes()
 	if s.MaxUnflushedBytes > 0 {
 		growth = min(growth, s.MaxUnflushedBytes/2)
 	}
-	grown := d.log.BytesSince(s.FlushedIndex)
-	return s.Due && grown >= growth ||
-		s.DueWhenIdle && grown >= growth/retention.IdleFlushDivisor && !d.cfg.Runtime.Now().Before(d.checkpoints.notBefore) // only if a checkpoint may be written too
+	grown := d.groupLog.EntryBytesAfter(s.FlushedIndex)
+	return s.IsFlushDue && grown >= growth ||
+		s.IsIdleFlushDue && grown >= growth/retention.IdleFlushDivisor && !d.cfg.Runtime.Now().Before(d.checkpointSchedule.nextAllowedAt) // only if a checkpoint may be written too
 }
 
-// pinsWAL reports whether a few entries of this group keep old WAL segments from being reclaimed.
-func (d *Driver) pinsWAL() bool { return d.log.PinsSegments() }
+// pinsWALSegments reports whether a few entries of this group keep old WAL segments from being reclaimed.
+func (d *Driver) pinsWALSegments() bool { return d.groupLog.PinsSegments() }
 
 // flushWouldUnpinWAL reports whether a flush would let the WAL reclaim segments that this group pins.
 func (d *Driver) flushWouldUnpinWAL() bool {
-	if !d.pinsWAL() {
+	if !d.pinsWALSegments() {
 		return false
 	}
-	first, last := d.log.FirstIndex(), d.retention.AppliedIndex()
-	return last >= first && (d.walHeadroomBytes() < 0 || d.pinnedTruncationIndex(first, last) > 0)
+	first, last := d.groupLog.FirstIndex(), d.logRetention.AppliedIndex()
+	return last >= first && (d.walHeadroomBytes() < 0 || d.truncationIndexToUnpinWAL(first, last) > 0)
 }
 
-// tickRetention is called on every tick. It wakes the flush goroutine if this group is idle or retains extra
+// tickLogRetention is called on every tick. It wakes the flush goroutine if this group is idle or retains extra
 // log entries, for example for a snapshot transfer, because other groups may need the space even if this
 // group receives no more writes.
-func (d *Driver) tickRetention() {
-	if d.retention.Tick(d.cfg.Runtime.Now()) || d.pinsWAL() || d.retention.RetainsForTransfers() {
-		signal(d.retention.Wake)
+func (d *Driver) tickLogRetention() {
+	if d.logRetention.Tick(d.cfg.Runtime.Now()) || d.pinsWALSegments() || d.logRetention.RetainsEntriesForSnapshots() {
+		signalNonBlocking(d.logRetention.FlushWakeCh)
 	}
-	d.retrySnapshots()
+	d.retryFailedSnapshots()
 }
 
-// flush makes the state machine durable, and then truncates the Raft log. It never removes an entry that is
+// flushAndTruncateLog makes the state machine durable, and then truncates the Raft log. It never removes an entry that is
 // not durable in the engine (invariant 4 in ARCHITECTURE.md).
-func (d *Driver) flush() error {
-	m := d.machine.Load()
-	if !d.reservations.beginFlush(m.FlushCostBytes()) {
+func (d *Driver) flushAndTruncateLog() error {
+	m := d.stateMachine.Load()
+	if !d.spaceReservations.tryReserveForFlush(m.FlushCostBytes()) {
 		// Release an apply that waits for this flush, because the snapshot is installed only after the queued
 		// entries. releaseSnapshotSpace wakes this goroutine again.
-		d.retention.RecordFlush(0, 0)
+		d.logRetention.RecordFlush(0, 0)
 		return nil
 	}
-	defer d.reservations.endFlush()
-	commitCheckpoint := d.writeCheckpoint(m)
-	coveredBytes := d.retention.FlushState(d.cfg.SnapshotEntries).UnflushedBytes
+	defer d.spaceReservations.releaseForFlush()
+	commitCheckpoint := d.maybeWriteIndexCheckpoint(m)
+	coveredBytes := d.logRetention.FlushState(d.cfg.FlushAfterEntries).UnflushedBytes
 	begin := time.Now()
 	durable, err := m.Flush()
 	synced := time.Since(begin)
 	commitCheckpoint(err == nil)
-	if d.machine.Load() != m {
+	if d.stateMachine.Load() != m {
 		return nil // a snapshot was installed concurrently and closed the old state machine
 	}
 	if err != nil {
@@ -77,8 +77,8 @@ func (d *Driver) flush() error {
 	if err := d.truncateLog(durable); err != nil {
 		return err
 	}
-	d.retention.RecordFlush(durable, coveredBytes)
-	d.cfg.Observer.Flushed(synced, time.Since(begin))
+	d.logRetention.RecordFlush(durable, coveredBytes)
+	d.cfg.Observer.ObserveFlush(synced, time.Since(begin))
 	return nil
 }
 
@@ -86,7 +86,7 @@ func (d *Driver) flush() error {
 // followers.
 func (d *Driver) truncateLog(durable uint64) error {
 	if index := d.truncationIndex(durable); index > 0 {
-		if err := d.cfg.Log.Compact(d.log.ID(), index); err != nil {
+		if err := d.cfg.Log.Compact(d.groupLog.ID(), index); err != nil {
 			return fmt.Errorf("truncate the Raft log: %w", err)
 		}
 	}
@@ -97,10 +97,10 @@ func (d *Driver) truncateLog(durable uint64) error {
 // closing the WAL and the state machine. It does nothing if the member failed or never started. If it fails,
 // the next startup is slower but no data is lost.
 func (d *Driver) PrepareRestart() {
-	if d.Err() != nil || d.peers == nil {
+	if d.Err() != nil || d.transport == nil {
 		return
 	}
-	if !d.machine.Load().BackgroundWorkDone() {
+	if !d.stateMachine.Load().BackgroundWorkDone() {
 		d.cfg.Logger.Info("the next startup will take longer: it must scan all rows, because a compaction or a large range delete is unfinished")
 	}
 	if err := d.prepareRestart(); err != nil {
@@ -109,15 +109,15 @@ func (d *Driver) PrepareRestart() {
 }
 
 func (d *Driver) prepareRestart() error {
-	flushed := d.retention.FlushedIndex()
-	d.retention.ClearTransfers() // transfers do not survive a restart
-	return replica.PrepareRestart(d.cfg.Log, d.cfg.Engines, d.machine.Load(), flushed, d.shutdownTruncationIndex)
+	flushed := d.logRetention.FlushedIndex()
+	d.logRetention.ClearSnapshotTransfers() // transfers do not survive a restart
+	return replica.PrepareRestart(d.cfg.Log, d.cfg.Engines, d.stateMachine.Load(), flushed, d.shutdownTruncationIndex)
 }
 
 // shutdownTruncationIndex is truncationIndex for PrepareRestart. A single-member cluster retains no entries,
 // because it has no followers that could need them.
 func (d *Driver) shutdownTruncationIndex(durable uint64) uint64 {
-	if c := d.machine.Load().ConfState(); len(c.Voters)+len(c.Learners) == 1 {
+	if c := d.stateMachine.Load().ConfState(); len(c.Voters)+len(c.Learners) == 1 {
 		return durable
 	}
 	return d.truncationIndex(durable)
@@ -126,40 +126,40 @@ func (d *Driver) shutdownTruncationIndex(durable uint64) uint64 {
 // truncationIndex returns the last index that can be removed from the Raft log, or 0 if all entries are
 // needed.
 func (d *Driver) truncationIndex(durable uint64) uint64 {
-	first := d.log.FirstIndex()
-	if durable > d.log.LastIndex() {
+	first := d.groupLog.FirstIndex()
+	if durable > d.groupLog.LastIndex() {
 		return 0 // a snapshot was just installed, and the log is about to be reset
 	}
 	keepFrom := first
-	if d.pinsWAL() {
+	if d.pinsWALSegments() {
 		if d.walHeadroomBytes() < 0 {
-			d.retention.DropRetained()
+			d.logRetention.MarkRetainedEntriesDropped()
 			return durable
 		}
-		return d.pinnedTruncationIndex(first, durable)
+		return d.truncationIndexToUnpinWAL(first, durable)
 	}
-	if durable > d.cfg.CatchUpEntries {
-		keepFrom = max(first, durable-d.cfg.CatchUpEntries)
+	if durable > d.cfg.SnapshotCatchUpEntries {
+		keepFrom = max(first, durable-d.cfg.SnapshotCatchUpEntries)
 	}
 	// Halve the retained entries until they fit into CatchUpBytes.
-	for keepFrom < durable && d.log.BytesSince(keepFrom) > d.retention.Limits.CatchUpBytes {
+	for keepFrom < durable && d.groupLog.EntryBytesAfter(keepFrom) > d.logRetention.Limits.MaxCatchUpBytes {
 		keepFrom += (durable-keepFrom)/2 + 1
 	}
-	if keepFrom = d.retainForTransfers(first, min(keepFrom, durable)); keepFrom <= first {
+	if keepFrom = d.firstIndexForSnapshotCatchUp(first, min(keepFrom, durable)); keepFrom <= first {
 		return 0
 	}
 	return keepFrom - 1
 }
 
-// pinnedTruncationIndex is truncationIndex for a group that pins old WAL segments. It retains only the
+// truncationIndexToUnpinWAL is truncationIndex for a group that pins old WAL segments. It retains only the
 // entries that connected members still lack.
-func (d *Driver) pinnedTruncationIndex(first, durable uint64) uint64 {
-	for id, match := range d.replica.Status().Progress {
-		covered := d.retention.CoveredIndex(id, match)
+func (d *Driver) truncationIndexToUnpinWAL(first, durable uint64) uint64 {
+	for id, match := range d.replica.Status().MatchIndexByMember {
+		covered := d.logRetention.LastIndexNotNeededBy(id, match)
 		if covered > 0 && covered+1 < first {
 			continue // this member needs a snapshot anyway
 		}
-		if id != d.cfg.ID && !d.peers.Connected(id).IsZero() {
+		if id != d.cfg.ID && !d.transport.ConnectedSince(id).IsZero() {
 			durable = min(durable, covered)
 		}
 	}
@@ -169,33 +169,33 @@ func (d *Driver) pinnedTruncationIndex(first, durable uint64) uint64 {
 	return durable
 }
 
-// applyBacklogFull reports whether apply lags so far behind the WAL that the WAL would fill the volume. The
+// isApplyBacklogFull reports whether apply lags so far behind the WAL that the WAL would fill the volume. The
 // member then drops further entries from the leader, which resends them later. Only committed entries count:
 // they can always be applied, whereas uncommitted ones may depend on the leader's next message. The backlog
 // is unlimited while the volume has free space.
-func (d *Driver) applyBacklogFull() bool {
-	applied, maxBytes, isLimited := d.retention.BacklogLimit()
-	if !isLimited || d.log.BytesSince(applied)-d.log.BytesSince(d.replica.Status().Committed) <= maxBytes {
+func (d *Driver) isApplyBacklogFull() bool {
+	applied, maxBytes, isLimited := d.logRetention.ApplyBacklogLimit()
+	if !isLimited || d.groupLog.EntryBytesAfter(applied)-d.groupLog.EntryBytesAfter(d.replica.Status().CommitIndex) <= maxBytes {
 		return false
 	}
 	return d.cfg.WALHeadroomBytes == nil || d.cfg.WALHeadroomBytes() < 0
 }
 
-// maxRetainedEntries limits the entries that are retained for members that are catching up after a snapshot.
+// maxRetainedLogEntries limits the entries that are retained for members that are catching up after a snapshot.
 // Each entry costs about 50 bytes of memory.
-const maxRetainedEntries = 2 << 20
+const maxRetainedLogEntries = 2 << 20
 
-// retainForTransfers lowers keepFrom so that the log retains the entries that follow recent snapshots, within
+// firstIndexForSnapshotCatchUp lowers keepFrom so that the log retains the entries that follow recent snapshots, within
 // this driver's limits. The result is never below first, the log's first index.
-func (d *Driver) retainForTransfers(first, keepFrom uint64) uint64 {
-	d.retention.ExpireDisconnected(func(id uint64) bool { return !d.peers.Connected(id).IsZero() }, d.cfg.Runtime.Now())
-	last := d.retention.AppliedIndex()
-	maxBytes := max(d.log.BytesSince(first-1)+d.walHeadroomBytes(), d.retention.Limits.CatchUpBytes)
+func (d *Driver) firstIndexForSnapshotCatchUp(first, keepFrom uint64) uint64 {
+	d.logRetention.ExpireDisconnectedTransfers(func(id uint64) bool { return !d.transport.ConnectedSince(id).IsZero() }, d.cfg.Runtime.Now())
+	last := d.logRetention.AppliedIndex()
+	maxBytes := max(d.groupLog.EntryBytesAfter(first-1)+d.walHeadroomBytes(), d.logRetention.Limits.MaxCatchUpBytes)
 	fits := func(index uint64) bool {
-		return index+maxRetainedEntries >= last && d.log.BytesSince(index) <= maxBytes
+		return index+maxRetainedLogEntries >= last && d.groupLog.EntryBytesAfter(index) <= maxBytes
 	}
 	isCaughtUp := func(match uint64) bool { return d.isFollowerCaughtUp(match, last) }
-	needed, dropped := d.retention.FirstNeededIndex(keepFrom, d.replica.Status().Progress, isCaughtUp, fits)
+	needed, dropped := d.logRetention.FirstNeededIndex(keepFrom, d.replica.Status().MatchIndexByMember, isCaughtUp, fits)
 	for _, id := range dropped {
 		d.cfg.Logger.Warn("not enough space on the volume to retain the log entries that a member needs after its snapshot; the "+
 			"member will need another snapshot",
@@ -207,8 +207,8 @@ func (d *Driver) retainForTransfers(first, keepFrom uint64) uint64 {
 // isFollowerCaughtUp reports whether a follower with the given match index lags by much less than the log
 // retains for every follower. last is the applied index.
 func (d *Driver) isFollowerCaughtUp(match, last uint64) bool {
-	return match+d.cfg.CatchUpEntries/2 >= last &&
-		d.log.BytesSince(match) <= d.retention.Limits.CatchUpBytes/4
+	return match+d.cfg.SnapshotCatchUpEntries/2 >= last &&
+		d.groupLog.EntryBytesAfter(match) <= d.logRetention.Limits.MaxCatchUpBytes/4
 }
 
 // walHeadroomBytes calls Config.WALHeadroomBytes, and returns a huge value if there is no limit.

@@ -19,7 +19,7 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 	const valueBytes, values = 1 << 10, 200
 	largest := func(limits LogLimits) (most int64) {
 		d := newDriver(t, memdisk.New(1), 1, 1)
-		d.cfg.SnapshotEntries, d.retention.Limits = 1, limits
+		d.cfg.FlushAfterEntries, d.logRetention.Limits = 1, limits
 		d.Start(&noPeers{}, nil)
 		defer d.Close()
 		for i := range values {
@@ -27,13 +27,13 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 			if r, _, err := d.Propose(t.Context(), c); err != nil || r.Err != nil {
 				t.Fatal(err, r.Err)
 			}
-			most = max(most, d.cfg.Log.Group(1).BytesSince(0))
+			most = max(most, d.cfg.Log.Group(1).EntryBytesAfter(0))
 		}
 		return most
 	}
-	limits := LogLimits{FlushBytes: 4 * valueBytes, CatchUpBytes: 4 * valueBytes, MaxUnflushedBytes: 16 * valueBytes}
+	limits := LogLimits{FlushThresholdBytes: 4 * valueBytes, MaxCatchUpBytes: 4 * valueBytes, MaxUnflushedBytes: 16 * valueBytes}
 	// The log holds the unflushed entries, those retained for followers, and one entry in flight.
-	if got, want := largest(limits), limits.CatchUpBytes+limits.MaxUnflushedBytes+3*valueBytes; got > want {
+	if got, want := largest(limits), limits.MaxCatchUpBytes+limits.MaxUnflushedBytes+3*valueBytes; got > want {
 		t.Errorf("the log grew to %d bytes, want at most %d", got, want)
 	}
 	limits.MaxUnflushedBytes = 0
@@ -56,7 +56,7 @@ func (l watchedLog) Compact(id wal.GroupID, index uint64) error {
 // An apply that waits for a flush resumes only after the log was truncated.
 func TestApplyWaitsForTruncation(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
-	d.cfg.SnapshotEntries = 1000 // no flush is due
+	d.cfg.FlushAfterEntries = 1000 // no flush is due
 	d.Start(&noPeers{}, nil)
 	for range 20 {
 		if r, _, err := d.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
@@ -64,8 +64,8 @@ func TestApplyWaitsForTruncation(t *testing.T) {
 		}
 	}
 	d.Close()
-	d.retention.Limits.MaxUnflushedBytes = 1
-	flushed, shortened := d.retention.WaitForFlush(), false
+	d.logRetention.Limits.MaxUnflushedBytes = 1
+	flushed, shortened := d.logRetention.FlushWaitChannel(), false
 	d.cfg.Log = watchedLog{d.cfg.Log, func() {
 		shortened = true
 		select {
@@ -74,7 +74,7 @@ func TestApplyWaitsForTruncation(t *testing.T) {
 		default:
 		}
 	}}
-	if err := d.flush(); err != nil || !shortened {
+	if err := d.flushAndTruncateLog(); err != nil || !shortened {
 		t.Fatalf("the log was shortened: %v, error %v", shortened, err)
 	}
 	<-flushed
@@ -85,7 +85,7 @@ func TestApplyWaitsForTruncation(t *testing.T) {
 func TestStartupTruncatesLog(t *testing.T) {
 	fs := memdisk.New(1)
 	d := newDriver(t, fs, 1, 1)
-	d.cfg.SnapshotEntries = 1000 // no flush is due
+	d.cfg.FlushAfterEntries = 1000 // no flush is due
 	d.Start(&noPeers{}, nil)
 	for range 20 {
 		if r, _, err := d.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
@@ -98,10 +98,10 @@ func TestStartupTruncatesLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	d = newDriver(t, fs, 2, 1)
-	if err := d.initialStep(); err != nil {
+	if err := d.runInitialStep(); err != nil {
 		t.Fatal(err)
 	}
-	if first := d.cfg.Log.Group(1).FirstIndex(); first != durable-d.cfg.CatchUpEntries {
+	if first := d.cfg.Log.Group(1).FirstIndex(); first != durable-d.cfg.SnapshotCatchUpEntries {
 		t.Errorf("the log begins at %d, and the engine holds all up to %d", first, durable)
 	}
 }
@@ -110,7 +110,7 @@ func TestStartupTruncatesLog(t *testing.T) {
 // not be truncated.
 func TestLogBehindAppliedIndexIsNotTruncated(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1, 2, 3)
-	d.cfg.CatchUpEntries = 1
+	d.cfg.SnapshotCatchUpEntries = 1
 	if keep := d.truncationIndex(d.cfg.Log.Group(1).LastIndex() + 10); keep != 0 {
 		t.Errorf("the log is shortened to %d, which it does not have", keep)
 	}
@@ -119,12 +119,12 @@ func TestLogBehindAppliedIndexIsNotTruncated(t *testing.T) {
 // If apply is waiting, a flush is due however little the log has grown.
 func TestFlushIsDueWhenApplyWaits(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
-	d.retention.Limits.MaxUnflushedBytes = 100
-	d.retention.RecordApplied(2, []*raftpb.Entry{{Data: make([]byte, 110)}}, 1000)
+	d.logRetention.Limits.MaxUnflushedBytes = 100
+	d.logRetention.RecordApplied(2, []*raftpb.Entry{{Data: make([]byte, 110)}}, 1000)
 	if d.isFlushDue() {
 		t.Error("a flush is due although nobody waits")
 	}
-	if d.retention.WaitForFlush() == nil || !d.isFlushDue() {
+	if d.logRetention.FlushWaitChannel() == nil || !d.isFlushDue() {
 		t.Error("applying waits for a flush that is not due")
 	}
 }
@@ -132,24 +132,24 @@ func TestFlushIsDueWhenApplyWaits(t *testing.T) {
 // An idle member flushes sooner than a busy one, so that a restart after a crash has little to replay.
 func TestIdleMemberFlushesEarlier(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
-	u, now := &d.retention, time.Now()
+	u, now := &d.logRetention, time.Now()
 	u.Limits.MaxUnflushedBytes = 1 // however little the log has grown
 	apply := func(bytes int64) { u.RecordApplied(2, []*raftpb.Entry{{Data: make([]byte, bytes)}}, 1000) }
-	apply(u.Limits.FlushBytes / retention.IdleFlushDivisor)
+	apply(u.Limits.FlushThresholdBytes / retention.IdleFlushDivisor)
 	if u.Tick(now) || d.isFlushDue() {
 		t.Error("a busy member does not wait for more")
 	}
-	apply(retention.IdleBytes / 2)
-	if !u.Tick(now.Add(retention.IdleInterval)) || !d.isFlushDue() {
+	apply(retention.IdleThresholdBytes / 2)
+	if !u.Tick(now.Add(retention.IdleDetectionInterval)) || !d.isFlushDue() {
 		t.Error("a quiet member waits for more")
 	}
-	d.checkpoints.notBefore = d.cfg.Runtime.Now().Add(time.Minute)
+	d.checkpointSchedule.nextAllowedAt = d.cfg.Runtime.Now().Add(time.Minute)
 	if d.isFlushDue() {
 		t.Error("it does not wait until it may write an image")
 	}
 	u.RecordFlush(2, u.FlushState(1000).UnflushedBytes)
-	apply(retention.IdleBytes / 4)
-	if u.Tick(now.Add(retention.IdleInterval)) {
+	apply(retention.IdleThresholdBytes / 4)
+	if u.Tick(now.Add(retention.IdleDetectionInterval)) {
 		t.Error("it flushes although little is new")
 	}
 }

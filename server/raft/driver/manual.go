@@ -4,41 +4,41 @@ import "metastore.io/metastore/server/raft/replica"
 
 // ManualDriver is a Driver that starts no goroutines. The simulator does the work of the five goroutines by
 // calling their steps in any order. A step must return before the next step of the same goroutine starts.
-type Manual struct{ *Driver }
+type ManualDriver struct{ *Driver }
 
 // StartManually is used instead of Start, and returns the driver as a ManualDriver.
-func (d *Driver) StartManually(p Peers, peerURLs map[uint64][]string) (Manual, error) {
+func (d *Driver) StartManually(p PeerTransport, peerURLs map[uint64][]string) (ManualDriver, error) {
 	d.attachTransport(p, peerURLs)
-	return Manual{d}, d.initialStep()
+	return ManualDriver{d}, d.runInitialStep()
 }
 
 // StepRaft runs one step of the raft goroutine. ticked is set if a heartbeat interval has passed since the
 // last tick.
-func (m Manual) StepRaft(ticked bool) error { return m.stepRaft(ticked) }
+func (m ManualDriver) StepRaft(ticked bool) error { return m.stepRaft(ticked) }
 
 // StepWAL runs one step of the WAL goroutine.
-func (m Manual) StepWAL() error { return m.stepWAL() }
+func (m ManualDriver) StepWAL() error { return m.stepWAL() }
 
 // StepApply runs one step of the apply goroutine. more reports whether another step should follow soon.
-func (m Manual) StepApply() (more bool, err error) { return m.stepApply() }
+func (m ManualDriver) StepApply() (more bool, err error) { return m.stepApply() }
 
 // StepFlush runs one step of the flush goroutine. With force, it flushes even if no flush is due.
-func (m Manual) StepFlush(force bool) error {
+func (m ManualDriver) StepFlush(force bool) error {
 	if force {
-		return m.flush()
+		return m.flushAndTruncateLog()
 	}
 	return m.stepFlush()
 }
 
-// StepScan runs one step of the scan goroutine.
-func (m Manual) StepScan() error { return m.stepScan() }
+// StepCompactionScan runs one step of the scan goroutine.
+func (m ManualDriver) StepCompactionScan() error { return m.stepCompactionScan() }
 
 // PendingWakeups reports which goroutines were woken since the last call.
-func (m Manual) PendingWakeups() (raft, log, apply, flush, scan bool) {
-	return takeSignal(m.inbox.wake), takeSignal(m.appends.wake), takeSignal(m.applies.wake), takeSignal(m.Driver.retention.Wake), takeSignal(m.scans.wake)
+func (m ManualDriver) PendingWakeups() (raft, log, apply, flush, scan bool) {
+	return tryReceiveSignal(m.inbox.wakeCh), tryReceiveSignal(m.appendQueue.wakeCh), tryReceiveSignal(m.applyQueue.wakeCh), tryReceiveSignal(m.Driver.logRetention.FlushWakeCh), tryReceiveSignal(m.compactionScanQueue.wakeCh)
 }
 
-func takeSignal(wake <-chan struct{}) bool {
+func tryReceiveSignal(wake <-chan struct{}) bool {
 	select {
 	case <-wake:
 		return true
@@ -48,10 +48,10 @@ func takeSignal(wake <-chan struct{}) bool {
 }
 
 // Replica returns the driver's replica. It may be modified only through ScheduleOnReplica.
-func (m Manual) Replica() *replica.Replica { return m.replica }
+func (m ManualDriver) Replica() *replica.Replica { return m.replica }
 
-// Do schedules f for the next raft step.
-func (m Manual) Do(f func(*replica.Replica) error) { m.inbox.schedule(f) }
+// ScheduleOnReplica schedules f for the next raft step.
+func (m ManualDriver) ScheduleOnReplica(f func(*replica.Replica) error) { m.inbox.scheduleCallback(f) }
 
 // PrepareRestart is like Driver.PrepareRestart, but returns the error instead of logging it.
-func (m Manual) PrepareRestart() error { return m.prepareRestart() }
+func (m ManualDriver) PrepareRestart() error { return m.prepareRestart() }

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// minHealthyDuration is how long a member must have been connected to count as healthy.
-	minHealthyDuration = 5 * time.Second
-	// learnerWait is how long a promotion waits for a connected learner to catch up, and
+	// minHealthyConnectionAge is how long a member must have been connected to count as healthy.
+	minHealthyConnectionAge = 5 * time.Second
+	// learnerCatchUpTimeout is how long a promotion waits for a connected learner to catch up, and
 	// learnerPollInterval how often it checks the learner's progress.
-	learnerWait         = time.Second
-	learnerPollInterval = 5 * time.Millisecond
+	learnerCatchUpTimeout = time.Second
+	learnerPollInterval   = 5 * time.Millisecond
 )
 
 // ChangeMembers has the leader validate and propose a membership change. It returns the new member list once
@@ -28,88 +28,88 @@ func (d *Driver) ChangeMembers(ctx context.Context, c state.MemberChange) ([]sta
 	if err != nil {
 		return nil, err
 	}
-	a, err := d.callLeader(ctx, callMemberChange, body)
+	a, err := d.callLeader(ctx, peerCallMemberChange, body)
 	if err != nil {
-		return d.resolveRejectedChange(ctx, c, a, err)
+		return d.resolveRejectedMemberChange(ctx, c, a, err)
 	}
 	// The leader has applied the change, but the client may query this member next. ReadBarrier would not
 	// work here: it needs a quorum, which the new membership may not have yet, for example when the second
 	// member of a cluster has not been started.
-	if err := d.awaitApplied(ctx, a.Index); err != nil && !d.machine.Load().Removed(d.cfg.ID) {
+	if err := d.awaitApplied(ctx, a.MemberChangeIndex); err != nil && !d.stateMachine.Load().IsMemberRemoved(d.cfg.ID) {
 		return nil, err
 	}
 	return a.Members, nil
 }
 
-// resolveRejectedChange handles a membership change that the leader rejected. If the request was retried, the
+// resolveRejectedMemberChange handles a membership change that the leader rejected. If the request was retried, the
 // first leader may have applied the change without responding, and the second leader rejected it as a
 // duplicate. That counts as success.
-func (d *Driver) resolveRejectedChange(ctx context.Context, c state.MemberChange, a callResponse, err error) ([]state.Member, error) {
-	if !a.Retried || d.ReadBarrier(ctx) != nil || !membership.IsApplied(d.machine.Load(), c) {
+func (d *Driver) resolveRejectedMemberChange(ctx context.Context, c state.MemberChange, a peerCallResponse, err error) ([]state.Member, error) {
+	if !a.WasRetried || d.ReadBarrier(ctx) != nil || !membership.IsChangeApplied(d.stateMachine.Load(), c) {
 		return nil, err
 	}
-	return d.machine.Load().Members(), nil
+	return d.stateMachine.Load().Members(), nil
 }
 
 // changeMembers performs a membership change on the leader, one at a time. A leader that is to be removed
 // transfers leadership first. Otherwise it might hold entries that no other member has, and the remaining
 // voter of a two-voter cluster could not be elected.
-func (d *Driver) changeMembers(ctx context.Context, c state.MemberChange) (response callResponse, err error) {
-	if c.Kind == state.Promote {
-		defer func() { d.cfg.Observer.Promoted(err) }()
-		d.awaitLearner(ctx, c.Member.ID)
+func (d *Driver) changeMembers(ctx context.Context, c state.MemberChange) (response peerCallResponse, err error) {
+	if c.Kind == state.PromoteLearner {
+		defer func() { d.cfg.Observer.ObserveLearnerPromotion(err) }()
+		d.awaitLearnerCatchUp(ctx, c.Member.ID)
 	}
 	d.memberChangeMu.Lock()
 	defer d.memberChangeMu.Unlock()
 	if c.Kind == state.AddLearner {
 		c.MaxLearners = d.cfg.MaxLearners
 	}
-	if err := d.checkChange(ctx, c); err != nil {
-		return callResponse{}, err
+	if err := d.validateMemberChange(ctx, c); err != nil {
+		return peerCallResponse{}, err
 	}
-	if c.Kind == state.Promote {
+	if c.Kind == state.PromoteLearner {
 		if err := d.checkLearnerInOtherGroups(ctx, c.Member.ID); err != nil {
-			return callResponse{}, err
+			return peerCallResponse{}, err
 		}
 	}
-	if c.Kind == state.Remove && c.Member.ID == d.cfg.ID {
+	if c.Kind == state.RemoveMember && c.Member.ID == d.cfg.ID {
 		if err := d.TransferLeadership(ctx); err != nil {
-			return callResponse{}, err
+			return peerCallResponse{}, err
 		}
 		if !d.Status().IsLeader() {
-			return callResponse{}, membership.ErrLeadershipLost
+			return peerCallResponse{}, membership.ErrLeadershipLost
 		}
-		if len(d.machine.Load().Groups()) > 0 { // with multiple groups, a leader cannot remove itself
-			return callResponse{}, replica.ErrUnhealthy
+		if len(d.stateMachine.Load().AdditionalGroups()) > 0 { // with multiple groups, a leader cannot remove itself
+			return peerCallResponse{}, replica.ErrUnhealthyCluster
 		}
 	}
-	if c.Kind == state.Remove && len(d.machine.Load().Groups()) > 0 {
+	if c.Kind == state.RemoveMember && len(d.stateMachine.Load().AdditionalGroups()) > 0 {
 		return d.removeFromAllGroups(ctx, c.Member.ID)
 	}
-	w, err := d.replica.Proposals.AddChange(c)
+	w, err := d.replica.Proposals.AddMemberChange(c)
 	if err != nil {
-		return callResponse{}, err
+		return peerCallResponse{}, err
 	}
 	r, err := d.awaitProposal(ctx, w)
 	if err != nil {
-		return callResponse{}, err
+		return peerCallResponse{}, err
 	}
-	if errors.Is(r.Change.Err, state.ErrNotLeaving) {
+	if errors.Is(r.MemberChangeResult.Err, state.ErrMemberStillInOtherGroups) {
 		return d.removeFromAllGroups(ctx, c.Member.ID)
 	}
-	if r.Change.Err != nil {
-		return callResponse{}, r.Change.Err
+	if r.MemberChangeResult.Err != nil {
+		return peerCallResponse{}, r.MemberChangeResult.Err
 	}
-	return callResponse{Members: d.machine.Load().Members(), Index: r.Index}, nil
+	return peerCallResponse{Members: d.stateMachine.Load().Members(), MemberChangeIndex: r.Index}, nil
 }
 
-// awaitLearner gives a connected learner up to learnerWait to catch up. A learner applies committed entries
+// awaitLearnerCatchUp gives a connected learner up to learnerCatchUpTimeout to catch up. A learner applies committed entries
 // while it is still syncing them to its WAL, so it can report that it is ready before the leader has its
 // acknowledgment. In a short log, one such entry is more lag than membership.CheckLearnerReady allows.
-func (d *Driver) awaitLearner(ctx context.Context, id uint64) {
-	ctx, cancel := context.WithTimeout(ctx, learnerWait)
+func (d *Driver) awaitLearnerCatchUp(ctx context.Context, id uint64) {
+	ctx, cancel := context.WithTimeout(ctx, learnerCatchUpTimeout)
 	defer cancel()
-	for errors.Is(membership.CheckLearnerReady(d.replica.Status(), id), replica.ErrLearnerNotReady) && !d.peers.Connected(id).IsZero() {
+	for errors.Is(membership.CheckLearnerReady(d.replica.Status(), id), replica.ErrLearnerNotReady) && !d.transport.ConnectedSince(id).IsZero() {
 		if d.sleep(ctx, learnerPollInterval) != nil {
 			return
 		}
@@ -123,12 +123,12 @@ func (d *Driver) checkLearnerInOtherGroups(ctx context.Context, learner uint64) 
 	if err != nil {
 		return err
 	}
-	for _, o := range d.cfg.Groups.others() {
-		if o.leaderless.Load() {
-			return fmt.Errorf("group %d has no leader: %w", o.cfg.Group, replica.ErrLearnerNotReady)
+	for _, o := range d.cfg.Groups.driversExceptFirst() {
+		if o.isLeaderless.Load() {
+			return fmt.Errorf("group %d has no leader: %w", o.cfg.GroupID, replica.ErrLearnerNotReady)
 		}
-		if _, err := o.callLeader(ctx, callLearnerReady, body); err != nil {
-			return fmt.Errorf("group %d: %w", o.cfg.Group, err)
+		if _, err := o.callLeader(ctx, peerCallLearnerReady, body); err != nil {
+			return fmt.Errorf("group %d: %w", o.cfg.GroupID, err)
 		}
 	}
 	return nil
@@ -136,33 +136,33 @@ func (d *Driver) checkLearnerInOtherGroups(ctx context.Context, learner uint64) 
 
 // removeFromAllGroups marks a member as leaving, and waits until all groups have removed it. If this member
 // stops in the meantime, the next leader completes the removal.
-func (d *Driver) removeFromAllGroups(ctx context.Context, id uint64) (callResponse, error) {
-	if err := d.execute(ctx, state.LeaveMember(id)); err != nil {
-		return callResponse{}, err
+func (d *Driver) removeFromAllGroups(ctx context.Context, id uint64) (peerCallResponse, error) {
+	if err := d.proposeAndCheckResult(ctx, state.NewMemberLeaveCommand(id)); err != nil {
+		return peerCallResponse{}, err
 	}
 	for {
-		if m := d.machine.Load(); m.Removed(id) {
-			index, _ := m.Applied()
-			return callResponse{Members: m.Members(), Index: index}, nil
+		if m := d.stateMachine.Load(); m.IsMemberRemoved(id) {
+			index, _ := m.AppliedIndexAndTerm()
+			return peerCallResponse{Members: m.Members(), MemberChangeIndex: index}, nil
 		}
 		if err := d.sleep(ctx, d.cfg.TickInterval); err != nil {
-			return callResponse{}, err
+			return peerCallResponse{}, err
 		}
 	}
 }
 
-// checkChange validates a membership change against the state after all earlier changes. It calls ReadBarrier
+// validateMemberChange validates a membership change against the state after all earlier changes. It calls ReadBarrier
 // to wait until those are applied, since Raft allows only one pending change.
 //
 // If the current state already rejects the change, the wait is limited to an election timeout. Without a
 // quorum ReadBarrier never succeeds, and the rejection is more useful to the client than a timeout.
-func (d *Driver) checkChange(ctx context.Context, c state.MemberChange) error {
+func (d *Driver) validateMemberChange(ctx context.Context, c state.MemberChange) error {
 	check := func() error {
-		m := d.machine.Load()
-		if err := m.CheckChange(c); err != nil {
+		m := d.stateMachine.Load()
+		if err := m.CheckMemberChange(c); err != nil {
 			return err
 		}
-		return d.checkQuorum(m, c)
+		return d.checkMemberChangeSafety(m, c)
 	}
 	rejection := check()
 	if rejection != nil {
@@ -179,10 +179,10 @@ func (d *Driver) checkChange(ctx context.Context, c state.MemberChange) error {
 	return check()
 }
 
-// checkQuorum rejects the promotion of a learner that has not caught up. With StrictReconfigCheck, it also
+// checkMemberChangeSafety rejects the promotion of a learner that has not caught up. With StrictReconfigCheck, it also
 // rejects a change for which too few members are started or healthy.
-func (d *Driver) checkQuorum(m *state.Machine, c state.MemberChange) error {
-	if c.Kind == state.Promote {
+func (d *Driver) checkMemberChangeSafety(m *state.Machine, c state.MemberChange) error {
+	if c.Kind == state.PromoteLearner {
 		if err := membership.CheckLearnerReady(d.replica.Status(), c.Member.ID); err != nil {
 			return err
 		}
@@ -200,13 +200,13 @@ func (d *Driver) checkQuorum(m *state.Machine, c state.MemberChange) error {
 }
 
 func (d *Driver) describeVoter(m state.Member) membership.Voter {
-	v := membership.Voter{ID: m.ID, Started: m.Name != ""}
+	v := membership.Voter{ID: m.ID, HasStarted: m.Name != ""}
 	if m.ID == d.cfg.ID {
-		v.Connected, v.Healthy = true, true
+		v.IsConnected, v.IsHealthy = true, true
 		return v
 	}
-	since := d.peers.Connected(m.ID)
-	v.Connected = !since.IsZero()
-	v.Healthy = v.Connected && time.Since(since) >= minHealthyDuration
+	since := d.transport.ConnectedSince(m.ID)
+	v.IsConnected = !since.IsZero()
+	v.IsHealthy = v.IsConnected && time.Since(since) >= minHealthyConnectionAge
 	return v
 }

@@ -24,7 +24,7 @@ type acknowledgingPeers struct {
 
 func (a *acknowledgingPeers) Send(messages []*raftpb.Message) {
 	for _, m := range messages {
-		a.to.Receive(acknowledge(m))
+		a.to.ReceiveMessage(acknowledge(m))
 	}
 }
 
@@ -34,16 +34,16 @@ func TestLeaderWithoutSuccessorStays(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1, 2)
 	d.Start(&acknowledgingPeers{to: d}, nil)
 	defer d.Close()
-	for _, c := range []state.Command{state.RaiseLevel(state.NewestLevel, []uint64{1, 2}), state.AddGroup(2)} {
-		if err := d.execute(t.Context(), c); err != nil {
+	for _, c := range []state.Command{state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1, 2}), state.NewAddGroupCommand(2)} {
+		if err := d.proposeAndCheckResult(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	_, err := d.ChangeMembers(ctx, membership.Removal(1))
-	if leaving := d.Machine().Leaving(); !errors.Is(err, replica.ErrUnhealthy) || len(leaving) > 0 {
-		t.Errorf("the removal ended with %v, and %v are leaving; want %v, and nobody", err, leaving, replica.ErrUnhealthy)
+	_, err := d.ChangeMembers(ctx, membership.NewRemoveMemberChange(1))
+	if leaving := d.Machine().LeavingMemberIDs(); !errors.Is(err, replica.ErrUnhealthyCluster) || len(leaving) > 0 {
+		t.Errorf("the removal ended with %v, and %v are leaving; want %v, and nobody", err, leaving, replica.ErrUnhealthyCluster)
 	}
 }
 
@@ -54,7 +54,7 @@ type slowLearner struct {
 	stalledChecks atomic.Int64
 }
 
-func (l *slowLearner) Connected(uint64) time.Time {
+func (l *slowLearner) ConnectedSince(uint64) time.Time {
 	l.stalledChecks.Add(-1)
 	return time.Now()
 }
@@ -76,7 +76,7 @@ func TestPromotionWaitsForLearner(t *testing.T) {
 	if _, err := d.ChangeMembers(t.Context(), state.MemberChange{Kind: state.AddLearner, Member: learner}); err != nil {
 		t.Fatal(err)
 	}
-	promote := state.MemberChange{Kind: state.Promote, Member: learner}
+	promote := state.MemberChange{Kind: state.PromoteLearner, Member: learner}
 	if _, err := d.ChangeMembers(t.Context(), promote); !errors.Is(err, replica.ErrLearnerNotReady) {
 		t.Errorf("promoting a learner that stays behind: %v", err)
 	}

@@ -13,79 +13,79 @@ import (
 // Observer receives the driver's events and their durations, for metrics. Its methods are called concurrently
 // from the goroutines that do the work, and must not block.
 type Observer interface {
-	// Applied is called after a batch of committed entries was applied and published.
-	Applied(took time.Duration)
-	// CompactionStep is called after a compaction step removed rows. No entries were applied during pause.
-	CompactionStep(pause time.Duration, rows uint64)
-	// CompactionFinished is called after a compaction removed its last row.
-	CompactionFinished(took time.Duration)
-	// Flushed is called after an engine flush and the log truncation that follows it. sync is the duration of
+	// ObserveApply is called after a batch of committed entries was applied and published.
+	ObserveApply(took time.Duration)
+	// ObserveCompactionStep is called after a compaction step removed rows. No entries were applied during pause.
+	ObserveCompactionStep(pause time.Duration, rows uint64)
+	// ObserveCompactionFinished is called after a compaction removed its last row.
+	ObserveCompactionFinished(took time.Duration)
+	// ObserveFlush is called after an engine flush and the log truncation that follows it. sync is the duration of
 	// the flush alone.
-	Flushed(sync, total time.Duration)
-	// SnapshotStored is called after a received snapshot was stored. sync is the time from its last row until
+	ObserveFlush(sync, total time.Duration)
+	// ObserveSnapshotStored is called after a received snapshot was stored. sync is the time from its last row until
 	// it was durable.
-	SnapshotStored(sync, total time.Duration)
-	// Promoted is called on the leader with the outcome of a learner promotion.
-	Promoted(err error)
-	// LeasesExpired is called when this member, as the leader of term, proposes the revocation of a
+	ObserveSnapshotStored(sync, total time.Duration)
+	// ObserveLearnerPromotion is called on the leader with the outcome of a learner promotion.
+	ObserveLearnerPromotion(err error)
+	// ObserveExpiredLeases is called when this member, as the leader of term, proposes the revocation of a
 	// keyspace's expired leases.
-	LeasesExpired(keyspace state.KeyspaceID, term uint64, leases []lease.ID)
+	ObserveExpiredLeases(keyspace state.KeyspaceID, term uint64, leases []lease.ID)
 }
 
 // NopObserver is an Observer that does nothing. Embed it to implement only some of the methods.
 type NopObserver struct{}
 
-func (NopObserver) Applied(time.Duration)                              {}
-func (NopObserver) CompactionStep(time.Duration, uint64)               {}
-func (NopObserver) CompactionFinished(time.Duration)                   {}
-func (NopObserver) Flushed(time.Duration, time.Duration)               {}
-func (NopObserver) SnapshotStored(time.Duration, time.Duration)        {}
-func (NopObserver) Promoted(error)                                     {}
-func (NopObserver) LeasesExpired(state.KeyspaceID, uint64, []lease.ID) {}
+func (NopObserver) ObserveApply(time.Duration)                                {}
+func (NopObserver) ObserveCompactionStep(time.Duration, uint64)               {}
+func (NopObserver) ObserveCompactionFinished(time.Duration)                   {}
+func (NopObserver) ObserveFlush(time.Duration, time.Duration)                 {}
+func (NopObserver) ObserveSnapshotStored(time.Duration, time.Duration)        {}
+func (NopObserver) ObserveLearnerPromotion(error)                             {}
+func (NopObserver) ObserveExpiredLeases(state.KeyspaceID, uint64, []lease.ID) {}
 
 // Stats holds the driver's counters since the member started.
 type Stats struct {
-	// SlowApplies counts the applies that took longer than Config.SlowApplyThreshold.
-	SlowApplies uint64
-	// LateHeartbeats counts the heartbeats that this member sent late as the leader.
-	LateHeartbeats uint64
+	// SlowApplyCount counts the applies that took longer than Config.SlowApplyThreshold.
+	SlowApplyCount uint64
+	// LateHeartbeatCount counts the heartbeats that this member sent late as the leader.
+	LateHeartbeatCount uint64
 	// SlowReadIndexCount counts the ReadIndex requests that were retried for lack of a response.
 	// FailedReadIndexCount counts the linearizable reads that timed out or were canceled.
-	SlowReads, FailedReads uint64
+	SlowReadIndexCount, FailedReadIndexCount uint64
 	// InstallingSnapshot is set while a received snapshot is being installed.
 	InstallingSnapshot bool
 }
 
-// counters holds the live values behind Stats.
-type counters struct {
-	slowApplies, lateHeartbeats, failedReads atomic.Uint64
-	installing                               atomic.Bool
+// statsCounters holds the live values behind Stats.
+type statsCounters struct {
+	slowApplyCount, lateHeartbeatCount, failedReadCount atomic.Uint64
+	installingSnapshot                                  atomic.Bool
 }
 
 // Stats returns the current counters.
 func (d *Driver) Stats() Stats {
 	return Stats{
-		SlowApplies: d.counters.slowApplies.Load(), LateHeartbeats: d.counters.lateHeartbeats.Load(),
-		FailedReads: d.counters.failedReads.Load(),
-		SlowReads:   d.replica.Reads.Retries(), InstallingSnapshot: d.counters.installing.Load(),
+		SlowApplyCount: d.counters.slowApplyCount.Load(), LateHeartbeatCount: d.counters.lateHeartbeatCount.Load(),
+		FailedReadIndexCount: d.counters.failedReadCount.Load(),
+		SlowReadIndexCount:   d.replica.Reads.RetryCount(), InstallingSnapshot: d.counters.installingSnapshot.Load(),
 	}
 }
 
 // heartbeatMonitor detects heartbeats that a leader sends late because a slow disk or CPU starvation delayed
 // the raft goroutine, which owns it.
 type heartbeatMonitor struct {
-	interval time.Duration
-	last     time.Time
+	interval   time.Duration
+	lastTickAt time.Time
 }
 
-// check is called on every tick, which is when a leader sends heartbeats, and reports whether and by how much
+// checkTickDelay is called on every tick, which is when a leader sends heartbeats, and reports whether and by how much
 // the tick is late. A follower's ticks are never late.
-func (c *heartbeatMonitor) check(now time.Time, isLeader bool) (delay time.Duration, late bool) {
-	since := now.Sub(c.last)
-	first := c.last.IsZero()
-	c.last = now
+func (c *heartbeatMonitor) checkTickDelay(now time.Time, isLeader bool) (delay time.Duration, late bool) {
+	since := now.Sub(c.lastTickAt)
+	first := c.lastTickAt.IsZero()
+	c.lastTickAt = now
 	if !isLeader {
-		c.last = time.Time{}
+		c.lastTickAt = time.Time{}
 		return 0, false
 	}
 	return since - c.interval, !first && since > 2*c.interval
@@ -98,18 +98,18 @@ type compactionTimer struct {
 	startedAt time.Time
 }
 
-// step records a compaction step, given its start time, whether more steps follow, and the totals before and
+// recordStep records a compaction step, given its start time, whether more steps follow, and the totals before and
 // after it.
-func (c *compactionTimer) step(begin time.Time, more bool, before, after state.SweepStats) {
+func (c *compactionTimer) recordStep(begin time.Time, more bool, before, after state.CompactionStats) {
 	if c.startedAt.IsZero() {
 		c.startedAt = begin
 	}
-	if rows := after.Rows - before.Rows; rows > 0 {
-		c.observer.CompactionStep(time.Since(begin), rows)
+	if rows := after.RemovedRowCount - before.RemovedRowCount; rows > 0 {
+		c.observer.ObserveCompactionStep(time.Since(begin), rows)
 	}
-	if after.Sweeps > before.Sweeps {
+	if after.FinishedCount > before.FinishedCount {
 		took := time.Since(c.startedAt)
-		c.observer.CompactionFinished(took)
+		c.observer.ObserveCompactionFinished(took)
 		c.logger.Info("finished scheduled compaction", "took", took.String())
 		c.startedAt = begin
 	}
@@ -121,12 +121,12 @@ func (c *compactionTimer) step(begin time.Time, more bool, before, after state.S
 // flushTimingEngine wraps an engine and measures the duration of its last Flush.
 type flushTimingEngine struct {
 	engine.Engine
-	took time.Duration
+	lastFlushDuration time.Duration
 }
 
 func (t *flushTimingEngine) Flush() error {
 	begin := time.Now()
 	err := t.Engine.Flush()
-	t.took = time.Since(begin)
+	t.lastFlushDuration = time.Since(begin)
 	return err
 }

@@ -32,7 +32,7 @@ func TestLateHeartbeats(t *testing.T) {
 		{5 * interval, true, 4 * interval, true},
 	} {
 		now = now.Add(c.after)
-		delay, late := l.check(now, c.leads)
+		delay, late := l.checkTickDelay(now, c.leads)
 		if late != c.late || (late && delay != c.delay) {
 			t.Errorf("tick %d: got late %v by %s, want %v by %s", i, late, delay, c.late, c.delay)
 		}
@@ -46,10 +46,10 @@ type compactionRecorder struct {
 	ended int
 }
 
-func (d *compactionRecorder) CompactionStep(_ time.Duration, rows uint64) {
+func (d *compactionRecorder) ObserveCompactionStep(_ time.Duration, rows uint64) {
 	d.rows = append(d.rows, rows)
 }
-func (d *compactionRecorder) CompactionFinished(took time.Duration) {
+func (d *compactionRecorder) ObserveCompactionFinished(took time.Duration) {
 	if took >= 0 {
 		d.ended++
 	}
@@ -59,13 +59,13 @@ func (d *compactionRecorder) CompactionFinished(took time.Duration) {
 func TestCompactionTimer(t *testing.T) {
 	d := &compactionRecorder{}
 	c := compactionTimer{observer: d, logger: slog.New(slog.DiscardHandler)}
-	var before state.SweepStats
+	var before state.CompactionStats
 	for _, step := range []struct {
 		more         bool
 		sweeps, rows uint64
 	}{{true, 0, 0}, {true, 0, 3}, {true, 0, 0}, {false, 1, 2}, {false, 0, 0}, {false, 1, 0}} {
-		after := state.SweepStats{Sweeps: before.Sweeps + step.sweeps, Rows: before.Rows + step.rows}
-		c.step(time.Now(), step.more, before, after)
+		after := state.CompactionStats{FinishedCount: before.FinishedCount + step.sweeps, RemovedRowCount: before.RemovedRowCount + step.rows}
+		c.recordStep(time.Now(), step.more, before, after)
 		before = after
 	}
 	if !slices.Equal(d.rows, []uint64{3, 2}) || d.ended != 2 || !c.startedAt.IsZero() {
@@ -83,7 +83,7 @@ func TestFailedReads(t *testing.T) {
 	if err := d.ReadBarrier(ctx); err == nil {
 		t.Fatal("it was read")
 	}
-	if n := d.Stats().FailedReads; n != 1 {
+	if n := d.Stats().FailedReadIndexCount; n != 1 {
 		t.Errorf("%d reads failed, want 1", n)
 	}
 }

@@ -29,7 +29,7 @@ func TestNoOldProposalsAfterAPause(t *testing.T) {
 		t.Fatal(err)
 	}
 	receive := func(kind raftpb.MessageType, from, term uint64, entries ...*raftpb.Entry) {
-		d.Receive(&raftpb.Message{Type: kind.Enum(), From: &from, To: proto.Uint64(1), Term: &term, Entries: entries})
+		d.ReceiveMessage(&raftpb.Message{Type: kind.Enum(), From: &from, To: proto.Uint64(1), Term: &term, Entries: entries})
 	}
 	// turn runs one step, and returns the entries that were forwarded.
 	turn := func() (data string) {

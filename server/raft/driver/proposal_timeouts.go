@@ -9,34 +9,34 @@ import (
 	"metastore.io/metastore/server/raft/replica"
 )
 
-// Asynchronous proposals are checked for timeouts timeoutChecks times per request timeout, so a proposal may
+// Asynchronous proposals are checked for timeouts proposalChecksPerTimeout times per request timeout, so a proposal may
 // time out late by that fraction.
-const timeoutChecks = 64
+const proposalChecksPerTimeout = 64
 
-// proposalTimer fails the proposals of ProposeAsync that have exceeded the request timeout or their own
+// proposalTimeoutTimer fails the proposals of ProposeAsync that have exceeded the request timeout or their own
 // deadline. A single timer serves all of them, and runs only while any are pending.
-type proposalTimer struct {
+type proposalTimeoutTimer struct {
 	mu    sync.Mutex
 	timer *time.Timer
-	// armed is set while the timer is running. It is written with mu held.
-	armed atomic.Bool
+	// isArmed is set while the timer is running. It is written with mu held.
+	isArmed atomic.Bool
 }
 
 // armProposalTimer starts the timer unless it is running. It is called after every asynchronous proposal.
 func (d *Driver) armProposalTimer() {
 	o := &d.proposalTimer
-	if o.armed.Load() {
+	if o.isArmed.Load() {
 		return
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.armed.Load() {
-		o.start(d.cfg.RequestTimeout/timeoutChecks, d.expireProposals)
+	if !o.isArmed.Load() {
+		o.start(d.cfg.RequestTimeout/proposalChecksPerTimeout, d.expireProposals)
 	}
 }
 
-func (o *proposalTimer) start(after time.Duration, end func()) {
-	o.armed.Store(true)
+func (o *proposalTimeoutTimer) start(after time.Duration, end func()) {
+	o.isArmed.Store(true)
 	if o.timer == nil {
 		o.timer = time.AfterFunc(after, end)
 	} else {
@@ -47,11 +47,11 @@ func (o *proposalTimer) start(after time.Duration, end func()) {
 func (d *Driver) expireProposals() {
 	o, limit := &d.proposalTimer, d.cfg.RequestTimeout
 	o.mu.Lock()
-	o.armed.Store(false) // a proposal that is added after the scan below rearms the timer
+	o.isArmed.Store(false) // a proposal that is added after the scan below rearms the timer
 	now := time.Now()
-	late, morePending := d.replica.Proposals.Expired(now, limit)
+	late, morePending := d.replica.Proposals.ExpiredWaiters(now, limit)
 	if morePending {
-		o.start(limit/timeoutChecks, d.expireProposals)
+		o.start(limit/proposalChecksPerTimeout, d.expireProposals)
 	}
 	o.mu.Unlock()
 	for _, w := range late {
@@ -59,11 +59,11 @@ func (d *Driver) expireProposals() {
 		if now.Sub(w.StartedAt) >= limit {
 			err = d.timeoutError()
 		}
-		w.Cancel(replica.Reply{Err: err})
+		w.Cancel(replica.ProposalReply{Err: err})
 	}
 }
 
-func (o *proposalTimer) stop() {
+func (o *proposalTimeoutTimer) stop() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.timer != nil {

@@ -8,25 +8,25 @@ import (
 	"metastore.io/metastore/server/raft/replica"
 )
 
-// queue passes work from one goroutine to another, in order. Raft bounds its length: appends by the limit on
+// goroutineWorkQueue passes work from one goroutine to another, in order. Raft bounds its length: appends by the limit on
 // in-flight messages, and applies by the limit on committed bytes per Ready.
-type queue[T any] struct {
-	mu    sync.Mutex
-	items []T
-	wake  chan struct{}
+type goroutineWorkQueue[T any] struct {
+	mu     sync.Mutex
+	items  []T
+	wakeCh chan struct{}
 }
 
-func (q *queue[T]) init() { q.wake = make(chan struct{}, 1) }
+func (q *goroutineWorkQueue[T]) init() { q.wakeCh = make(chan struct{}, 1) }
 
-func (q *queue[T]) put(v T) {
+func (q *goroutineWorkQueue[T]) push(v T) {
 	q.mu.Lock()
 	q.items = append(q.items, v)
 	q.mu.Unlock()
-	signal(q.wake)
+	signalNonBlocking(q.wakeCh)
 }
 
-// take removes and returns all queued items.
-func (q *queue[T]) take() []T {
+// takeAll removes and returns all queued items.
+func (q *goroutineWorkQueue[T]) takeAll() []T {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	items := q.items
@@ -34,7 +34,7 @@ func (q *queue[T]) take() []T {
 	return items
 }
 
-func signal(c chan struct{}) {
+func signalNonBlocking(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default: // a signal is already pending
@@ -44,47 +44,47 @@ func signal(c chan struct{}) {
 // maxInboxMessages limits the queued messages from peers. Further messages are dropped, which Raft tolerates.
 const maxInboxMessages = 16384
 
-// inbox is the work queue of the raft goroutine.
-type inbox struct {
-	wake chan struct{}
+// raftInbox is the work queue of the raft goroutine.
+type raftInbox struct {
+	wakeCh chan struct{}
 
 	mu       sync.Mutex
 	messages []*raftpb.Message
-	// calls are functions that need the replica, such as completions from the WAL and apply goroutines and
+	// replicaCallbacks are functions that need the replica, such as completions from the WAL and apply goroutines and
 	// reports from the transport. They are never dropped.
-	calls []func(*replica.Replica) error
+	replicaCallbacks []func(*replica.Replica) error
 	// exitedPeerIDs lists the peers whose process has exited. It is handled after the queued messages, which
 	// may include the last ones from those peers.
-	exited []uint64
+	exitedPeerIDs []uint64
 }
 
-func (b *inbox) addMessage(m *raftpb.Message) {
+func (b *raftInbox) addMessage(m *raftpb.Message) {
 	b.mu.Lock()
 	if len(b.messages) < maxInboxMessages {
 		b.messages = append(b.messages, m)
 	}
 	b.mu.Unlock()
-	signal(b.wake)
+	signalNonBlocking(b.wakeCh)
 }
 
-func (b *inbox) schedule(f func(*replica.Replica) error) {
+func (b *raftInbox) scheduleCallback(f func(*replica.Replica) error) {
 	b.mu.Lock()
-	b.calls = append(b.calls, f)
+	b.replicaCallbacks = append(b.replicaCallbacks, f)
 	b.mu.Unlock()
-	signal(b.wake)
+	signalNonBlocking(b.wakeCh)
 }
 
-func (b *inbox) addExited(peer uint64) {
+func (b *raftInbox) addExitedPeer(peer uint64) {
 	b.mu.Lock()
-	b.exited = append(b.exited, peer)
+	b.exitedPeerIDs = append(b.exitedPeerIDs, peer)
 	b.mu.Unlock()
-	signal(b.wake)
+	signalNonBlocking(b.wakeCh)
 }
 
-func (b *inbox) take() (messages []*raftpb.Message, calls []func(*replica.Replica) error, exited []uint64) {
+func (b *raftInbox) takeAll() (messages []*raftpb.Message, calls []func(*replica.Replica) error, exited []uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	messages, calls, exited = b.messages, b.calls, b.exited
-	b.messages, b.calls, b.exited = nil, nil, nil
+	messages, calls, exited = b.messages, b.replicaCallbacks, b.exitedPeerIDs
+	b.messages, b.replicaCallbacks, b.exitedPeerIDs = nil, nil, nil
 	return messages, calls, exited
 }

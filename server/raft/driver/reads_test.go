@@ -33,11 +33,11 @@ type stallingEngine struct {
 	reads *stallingReadsOpener
 }
 
-func (e stallingEngine) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) ([]byte, error) {
+func (e stallingEngine) ScanBounded(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) ([]byte, error) {
 	if e.reads.hang.Load() {
 		<-e.reads.goOn
 	}
-	return e.Engine.ScanStep(s, from, to, maxRows, fn)
+	return e.Engine.ScanBounded(s, from, to, maxRows, fn)
 }
 
 // Writes do not wait for the scans that precede the removal of rows.
@@ -50,7 +50,9 @@ func TestPutsWhileReadsHang(t *testing.T) {
 			}
 			return state.Command{Kind: state.KindCompact, Body: body}
 		},
-		"deleted keyspace": func(d *Driver) state.Command { return state.DeleteKeyspace(d.Machine().Find("one").ID()) },
+		"deleted keyspace": func(d *Driver) state.Command {
+			return state.NewDeleteKeyspaceCommand(d.Machine().KeyspaceByName("one").ID())
+		},
 	} {
 		t.Run(name, func(t *testing.T) { testPutsWhileReadsHang(t, remove) })
 	}
@@ -68,12 +70,12 @@ func testPutsWhileReadsHang(t *testing.T, remove func(d *Driver) state.Command) 
 	defer cancel()
 	do := func(c state.Command) {
 		t.Helper()
-		if err := d.execute(ctx, c); err != nil {
+		if err := d.proposeAndCheckResult(ctx, c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	do(state.CreateKeyspace("one", state.KeyspaceSettings{}, false))
-	for _, k := range []state.KeyspaceID{state.DefaultKeyspace, d.Machine().Find("one").ID()} {
+	do(state.NewCreateKeyspaceCommand("one", state.KeyspaceSettings{}, false))
+	for _, k := range []state.KeyspaceID{state.DefaultKeyspace, d.Machine().KeyspaceByName("one").ID()} {
 		for range 10 {
 			c := put(t, "k")
 			c.Keyspace = k
@@ -82,7 +84,7 @@ func testPutsWhileReadsHang(t *testing.T, remove func(d *Driver) state.Command) 
 	}
 	rows := func() (n int) {
 		t.Helper()
-		err := d.Machine().Options().Engine.Scan(engine.Revisions, nil, nil, func(_, _ []byte) (bool, error) { n++; return true, nil })
+		err := d.Machine().Options().Engine.Scan(engine.RevisionsSpace, nil, nil, func(_, _ []byte) (bool, error) { n++; return true, nil })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -93,7 +95,7 @@ func testPutsWhileReadsHang(t *testing.T, remove func(d *Driver) state.Command) 
 	do(remove(d))
 	for range 10 {
 		do(put(t, "k"))
-		time.Sleep(2 * compactionPause)
+		time.Sleep(2 * compactionStepPause)
 	}
 	if n := rows(); n != before+10 {
 		t.Errorf("there are %d rows, want the %d from before and 10", n, before)

@@ -13,20 +13,20 @@ import (
 )
 
 // Machine returns the current state machine. Installing a snapshot replaces it.
-func (d *Driver) Machine() *state.Machine { return d.machine.Load() }
+func (d *Driver) Machine() *state.Machine { return d.stateMachine.Load() }
 
 // Hub returns the watch hub of the default keyspace.
-func (d *Driver) Hub() *watch.Hub { return d.cfg.Hub }
+func (d *Driver) Hub() *watch.Hub { return d.cfg.WatchHub }
 
 // Status returns this member's view of the group.
 func (d *Driver) Status() replica.Status {
 	s := d.replica.Status()
-	m := d.machine.Load()
-	s.Applied, _ = m.Applied()
-	s.Committed = max(s.Committed, s.Applied)
+	m := d.stateMachine.Load()
+	s.AppliedIndex, _ = m.AppliedIndexAndTerm()
+	s.CommitIndex = max(s.CommitIndex, s.AppliedIndex)
 	// Use the state machine, because the replica may not know of a snapshot that was just installed.
-	s.Learner = m.IsLearner(d.cfg.ID)
-	s.Pending, _ = d.replica.Proposals.Counts()
+	s.IsLearner = m.IsLearner(d.cfg.ID)
+	s.PendingProposalCount, _ = d.replica.Proposals.PendingAndFailedCounts()
 	return s
 }
 
@@ -34,8 +34,8 @@ func (d *Driver) Status() replica.Status {
 // the member with the highest term, then index, has every committed entry that any surviving member has.
 func (d *Driver) LastLogPosition() (index, term uint64) {
 	for {
-		index = d.log.LastIndex()
-		if term, err := d.log.Term(index); err == nil {
+		index = d.groupLog.LastIndex()
+		if term, err := d.groupLog.Term(index); err == nil {
 			return index, term
 		} // the log was truncated or compacted between the two calls
 	}
@@ -43,28 +43,28 @@ func (d *Driver) LastLogPosition() (index, term uint64) {
 
 // Propose proposes a command and waits until this member has applied it. It returns the result and the term
 // of the entry.
-func (d *Driver) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
+func (d *Driver) Propose(ctx context.Context, c state.Command) (state.CommandResult, uint64, error) {
 	w, err := d.replica.Proposals.Add(c)
 	if err != nil {
-		return state.Result{}, 0, err
+		return state.CommandResult{}, 0, err
 	}
 	r, err := d.awaitProposal(ctx, w)
-	return r.Result, r.Term, err
+	return r.CommandResult, r.Term, err
 }
 
 // ProposeAsync is like Propose, but returns immediately and delivers the outcome to receiver. The caller
 // allocates w, and can call w.Cancel to stop waiting, which corresponds to canceling the context of Propose.
-func (d *Driver) ProposeAsync(w *replica.Waiter, c state.Command, receiver replica.Receiver) error {
+func (d *Driver) ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiver replica.ReplyReceiver) error {
 	if err := d.replica.Proposals.AddAsync(w, c, receiver); err != nil {
 		return err
 	}
-	signal(d.inbox.wake)
+	signalNonBlocking(d.inbox.wakeCh)
 	d.armProposalTimer()
 	return nil
 }
 
-func (d *Driver) awaitProposal(ctx context.Context, w *replica.Waiter) (replica.Reply, error) {
-	signal(d.inbox.wake)
+func (d *Driver) awaitProposal(ctx context.Context, w *replica.ProposalWaiter) (replica.ProposalReply, error) {
+	signalNonBlocking(d.inbox.wakeCh)
 	timeout := acquireTimer(d.cfg.RequestTimeout)
 	defer releaseTimer(timeout)
 	select {
@@ -72,10 +72,10 @@ func (d *Driver) awaitProposal(ctx context.Context, w *replica.Waiter) (replica.
 		return r, r.Err
 	case <-ctx.Done():
 		d.replica.Proposals.Abandon(w)
-		return replica.Reply{}, ctx.Err()
+		return replica.ProposalReply{}, ctx.Err()
 	case <-timeout.C:
 		d.replica.Proposals.Abandon(w)
-		return replica.Reply{}, d.timeoutError()
+		return replica.ProposalReply{}, d.timeoutError()
 	}
 }
 
@@ -105,7 +105,7 @@ func (d *Driver) withRequestTimeout(ctx context.Context) (context.Context, conte
 }
 
 func (d *Driver) timeoutError() error {
-	if d.replica.Status().Leader == 0 {
+	if d.replica.Status().LeaderID == 0 {
 		return fmt.Errorf("%w: %w", replica.ErrTimeout, replica.ErrNoLeader)
 	}
 	return replica.ErrTimeout
@@ -129,8 +129,8 @@ func (d *Driver) readBarrier(ctx context.Context, changed <-chan struct{}) error
 		return err
 	default:
 	}
-	signal(d.inbox.wake)
-	return d.awaitRead(ctx, done, changed)
+	signalNonBlocking(d.inbox.wakeCh)
+	return d.awaitReadResult(ctx, done, changed)
 }
 
 // CanReadNow reports whether ReadBarrier would return immediately, which is the case when this member is the
@@ -143,10 +143,10 @@ func (d *Driver) awaitApplied(ctx context.Context, index uint64) error {
 	if err != nil {
 		return err
 	}
-	return d.awaitRead(ctx, done, nil)
+	return d.awaitReadResult(ctx, done, nil)
 }
 
-func (d *Driver) awaitRead(ctx context.Context, done <-chan error, changed <-chan struct{}) error {
+func (d *Driver) awaitReadResult(ctx context.Context, done <-chan error, changed <-chan struct{}) error {
 	timeout := acquireTimer(d.cfg.RequestTimeout)
 	defer releaseTimer(timeout)
 	select {
@@ -156,11 +156,11 @@ func (d *Driver) awaitRead(ctx context.Context, done <-chan error, changed <-cha
 		d.replica.Reads.Abandon(done)
 		return errLeaderChanged
 	case <-ctx.Done():
-		d.counters.failedReads.Add(1)
+		d.counters.failedReadCount.Add(1)
 		d.replica.Reads.Abandon(done)
 		return ctx.Err()
 	case <-timeout.C:
-		d.counters.failedReads.Add(1)
+		d.counters.failedReadCount.Add(1)
 		d.replica.Reads.Abandon(done)
 		return d.timeoutError()
 	}

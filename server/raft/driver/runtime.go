@@ -34,8 +34,8 @@ func (systemRuntime) Wait(ctx context.Context, c <-chan struct{}) error {
 	}
 }
 
-// wait blocks until c is closed, or returns replica.ErrStopped when the driver stops.
-func (d *Driver) wait(c <-chan struct{}) error {
+// waitUnlessStopped blocks until c is closed, or returns replica.ErrStopped when the driver stops.
+func (d *Driver) waitUnlessStopped(c <-chan struct{}) error {
 	if d.cfg.Runtime.Wait(d.ctx, c) != nil {
 		return replica.ErrStopped
 	}
@@ -56,8 +56,8 @@ func (d *Driver) sleep(ctx context.Context, delay time.Duration) error {
 	}
 }
 
-// execute proposes a command, and returns the error of either the proposal or its result.
-func (d *Driver) execute(ctx context.Context, c state.Command) error {
+// proposeAndCheckResult proposes a command, and returns the error of either the proposal or its result.
+func (d *Driver) proposeAndCheckResult(ctx context.Context, c state.Command) error {
 	r, _, err := d.Propose(ctx, c)
 	if err != nil {
 		return err

@@ -16,31 +16,31 @@ func TestIdleGroupReleasesWALOnFullVolume(t *testing.T) {
 	const valueBytes, mostBytes = 1 << 10, 2 << 20
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	l := d.cfg.Log.(*wal.Log)
-	d.cfg.CatchUpEntries = 100
-	d.retention.Limits = LogLimits{FlushBytes: 8 * valueBytes, CatchUpBytes: 8 * valueBytes, MaxUnflushedBytes: 32 * valueBytes}
+	d.cfg.SnapshotCatchUpEntries = 100
+	d.logRetention.Limits = LogLimits{FlushThresholdBytes: 8 * valueBytes, MaxCatchUpBytes: 8 * valueBytes, MaxUnflushedBytes: 32 * valueBytes}
 	d.cfg.WALHeadroomBytes = func() int64 { return mostBytes - l.SizeBytes() }
 	d.Start(&noPeers{}, nil)
-	d.retention.BeginTransfer(2)
+	d.logRetention.BeginSnapshotTransfer(2)
 	for i := range mostBytes / 2 / valueBytes {
 		if r, _, err := d.Propose(t.Context(), putValue(t, fmt.Sprint(i%10), make([]byte, valueBytes))); err != nil || r.Err != nil {
 			t.Fatal(err, r.Err)
 		}
 	}
 	d.Close()
-	if kept := l.Group(1).BytesSince(0); kept < mostBytes/3 {
+	if kept := l.Group(1).EntryBytesAfter(0); kept < mostBytes/3 {
 		t.Fatalf("%d bytes are kept: this test shows nothing", kept)
 	}
 	for i := range uint64(3 * mostBytes / valueBytes) {
 		index, term := i+1, uint64(1)
 		e := &raftpb.Entry{Index: &index, Term: &term, Data: make([]byte, valueBytes)}
-		if err := l.Append([]wal.Write{{Group: 2, Entries: []*raftpb.Entry{e}}}); err != nil {
+		if err := l.Append([]wal.Write{{GroupID: 2, Entries: []*raftpb.Entry{e}}}); err != nil {
 			t.Fatal(err)
 		}
 		if err := l.Compact(2, index); err != nil {
 			t.Fatal(err)
 		}
-		d.tickRetention()
-		if takeSignal(d.retention.Wake) {
+		d.tickLogRetention()
+		if tryReceiveSignal(d.logRetention.FlushWakeCh) {
 			if err := d.stepFlush(); err != nil {
 				t.Fatal(err)
 			}
@@ -55,7 +55,7 @@ func TestIdleGroupReleasesWALOnFullVolume(t *testing.T) {
 func TestLogIsTruncatedNoMoreThanNeeded(t *testing.T) {
 	const valueBytes = 1 << 10
 	d := newDriver(t, memdisk.New(1), 1, 1)
-	d.retention.Limits = LogLimits{FlushBytes: 8 * valueBytes, CatchUpBytes: 8 * valueBytes}
+	d.logRetention.Limits = LogLimits{FlushThresholdBytes: 8 * valueBytes, MaxCatchUpBytes: 8 * valueBytes}
 	d.Start(&noPeers{}, nil)
 	write := func(n int) {
 		t.Helper()
@@ -67,27 +67,27 @@ func TestLogIsTruncatedNoMoreThanNeeded(t *testing.T) {
 	}
 	for _, id := range []uint64{2, 3} {
 		write(100)
-		d.retention.BeginTransfer(id)
+		d.logRetention.BeginSnapshotTransfer(id)
 	}
 	write(100)
 	d.Close()
-	if err := d.flush(); err != nil { // the member's own flushes may have lagged
+	if err := d.flushAndTruncateLog(); err != nil { // the member's own flushes may have lagged
 		t.Fatal(err)
 	}
 	index, term := uint64(1), uint64(1)
-	other := wal.Write{Group: 2, Entries: []*raftpb.Entry{{Index: &index, Term: &term}}}
+	other := wal.Write{GroupID: 2, Entries: []*raftpb.Entry{{Index: &index, Term: &term}}}
 	if err := d.cfg.Log.Append([]wal.Write{other}); err != nil { // reclaims what the last flush truncated
 		t.Fatal(err)
 	}
 	d.cfg.WALHeadroomBytes = func() int64 { return -50 * valueBytes }
 	for range 5 {
-		d.tickRetention()
+		d.tickLogRetention()
 		if err := d.stepFlush(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	_, older := d.retention.TransferStatus(2)
-	_, newer := d.retention.TransferStatus(3)
+	_, older := d.logRetention.SnapshotTransferStatus(2)
+	_, newer := d.logRetention.SnapshotTransferStatus(3)
 	if !older || newer {
 		t.Errorf("entries are dropped for the older snapshot: %v, for the newer one: %v", older, newer)
 	}

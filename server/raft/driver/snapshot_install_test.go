@@ -49,7 +49,7 @@ func snapshotFor(t *testing.T, d *Driver) (*raftpb.Message, io.Reader) {
 	}
 	leader, self, term := uint64(2), d.cfg.ID, snap.Term+1
 	m := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: &leader, To: &self, Term: &term}
-	return replica.SnapshotMessage(m, snap.Index, snap.Term, snap.ConfState), &stream
+	return replica.NewSnapshotMessage(m, snap.Index, snap.Term, snap.ConfState), &stream
 }
 
 // unreadableOpener opens engines whose keys cannot be read once they are flushed. onRead is called before
@@ -78,7 +78,7 @@ func (e *unreadableEngine) Flush() error {
 }
 
 func (e *unreadableEngine) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
-	if e.flushed && s == engine.Revisions {
+	if e.flushed && s == engine.RevisionsSpace {
 		e.onRead()
 		return errUnreadable
 	}
@@ -106,12 +106,12 @@ func installUnreadable(t *testing.T, fs *memdisk.FS, onRead func(), members ...u
 // uses the snapshot.
 func TestSnapshotSurvivesCrashWhileBuildingIndex(t *testing.T) {
 	fs := memdisk.New(1)
-	killed := func() { fs.CrashAfter(0) }
+	killed := func() { fs.CrashAfterOperations(0) }
 	d, index := installUnreadable(t, fs, killed)
-	if applied, _ := d.Machine().Applied(); applied != index {
+	if applied, _ := d.Machine().AppliedIndexAndTerm(); applied != index {
 		t.Errorf("the next start is at index %d, and the snapshot at %d", applied, index)
 	}
-	if first := d.log.FirstIndex(); first != index+1 {
+	if first := d.groupLog.FirstIndex(); first != index+1 {
 		t.Errorf("the log begins at %d after the snapshot of index %d", first, index)
 	}
 }
@@ -119,7 +119,7 @@ func TestSnapshotSurvivesCrashWhileBuildingIndex(t *testing.T) {
 // A member keeps its state if it cannot open the snapshot that it received.
 func TestStateIsKeptIfItsReplacementCannotBeOpened(t *testing.T) {
 	d, index := installUnreadable(t, memdisk.New(1), func() {}, 1, 2, 3)
-	if applied, _ := d.Machine().Applied(); applied == 0 || applied >= index {
+	if applied, _ := d.Machine().AppliedIndexAndTerm(); applied == 0 || applied >= index {
 		t.Errorf("the next start is at index %d, and the snapshot at %d", applied, index)
 	}
 }
@@ -149,7 +149,7 @@ func TestUnremovableOldEngineIsNotFatal(t *testing.T) {
 	if err := d.ReadBarrier(t.Context()); err != nil { // it is the only voter
 		t.Fatal(err, d.Err())
 	}
-	if applied, _ := d.Machine().Applied(); applied < index {
+	if applied, _ := d.Machine().AppliedIndexAndTerm(); applied < index {
 		t.Errorf("it is at index %d after the snapshot of index %d", applied, index)
 	}
 }

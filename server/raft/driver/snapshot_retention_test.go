@@ -21,8 +21,8 @@ import (
 func TestLogKeepsWhatFollowsASnapshot(t *testing.T) {
 	const valueBytes, limitBytes = 1 << 10, 8 << 10
 	d := newDriver(t, memdisk.New(1), 1, 1)
-	d.cfg.SnapshotEntries, d.cfg.CatchUpEntries = 10, 5000
-	d.retention.Limits = LogLimits{FlushBytes: limitBytes, CatchUpBytes: limitBytes, MaxUnflushedBytes: 4 * limitBytes}
+	d.cfg.FlushAfterEntries, d.cfg.SnapshotCatchUpEntries = 10, 5000
+	d.logRetention.Limits = LogLimits{FlushThresholdBytes: limitBytes, MaxCatchUpBytes: limitBytes, MaxUnflushedBytes: 4 * limitBytes}
 	var full atomic.Bool
 	d.cfg.WALHeadroomBytes = func() int64 {
 		if full.Load() {
@@ -41,8 +41,8 @@ func TestLogKeepsWhatFollowsASnapshot(t *testing.T) {
 		}
 	}
 	write(20)
-	d.retention.BeginTransfer(2)
-	at, _ := d.Machine().Applied()
+	d.logRetention.BeginSnapshotTransfer(2)
+	at, _ := d.Machine().AppliedIndexAndTerm()
 	write(20 * limitBytes / valueBytes)
 	log := d.cfg.Log.Group(1)
 	if first := log.FirstIndex(); first > at+1 {
@@ -50,7 +50,7 @@ func TestLogKeepsWhatFollowsASnapshot(t *testing.T) {
 	}
 	full.Store(true)
 	write(10 * limitBytes / valueBytes)
-	if got, most := log.BytesSince(0), int64(6*limitBytes); got > most {
+	if got, most := log.EntryBytesAfter(0), int64(6*limitBytes); got > most {
 		t.Errorf("the log has %d bytes on a full volume, want at most %d", got, most)
 	}
 }
@@ -58,7 +58,7 @@ func TestLogKeepsWhatFollowsASnapshot(t *testing.T) {
 // Lag is also measured in bytes: a few large entries can exceed what the log retains for ordinary followers.
 func TestFollowerLagIsMeasuredInBytes(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
-	d.cfg.SnapshotEntries, d.cfg.CatchUpEntries = 1000, 5000
+	d.cfg.FlushAfterEntries, d.cfg.SnapshotCatchUpEntries = 1000, 5000
 	d.Start(&noPeers{}, nil)
 	for i := range 40 {
 		if r, _, err := d.Propose(t.Context(), putValue(t, fmt.Sprint(i), make([]byte, 1<<10))); err != nil || r.Err != nil {
@@ -66,8 +66,8 @@ func TestFollowerLagIsMeasuredInBytes(t *testing.T) {
 		}
 	}
 	d.Close()
-	d.retention.Limits.CatchUpBytes = 16 << 10
-	last, _ := d.Machine().Applied()
+	d.logRetention.Limits.MaxCatchUpBytes = 16 << 10
+	last, _ := d.Machine().AppliedIndexAndTerm()
 	if d.isFollowerCaughtUp(last-30, last) || !d.isFollowerCaughtUp(last-2, last) {
 		t.Error("a member that lacks 30 large entries keeps up by itself, or one that lacks two does not")
 	}
@@ -90,16 +90,16 @@ func TestRejectedSnapshotBacksOff(t *testing.T) {
 	d, peers := newDriver(t, memdisk.New(1), 1, 1, 2, 3), &snapshotRejectingPeers{}
 	d.Start(peers, nil)
 	defer d.Close()
-	m := replica.SnapshotMessage(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), To: new(uint64(2))}, 1, 1, d.Machine().ConfState())
+	m := replica.NewSnapshotMessage(&raftpb.Message{Type: raftpb.MsgSnap.Enum(), To: new(uint64(2))}, 1, 1, d.Machine().ConfState())
 	ask := func() (failures int) {
 		requested := make(chan struct{})
-		d.inbox.schedule(func(*replica.Replica) error {
-			d.startSnapshot(m)
+		d.inbox.scheduleCallback(func(*replica.Replica) error {
+			d.startSendingSnapshot(m)
 			close(requested)
 			return nil
 		})
 		<-requested
-		failures, _ = d.retention.TransferStatus(2)
+		failures, _ = d.logRetention.SnapshotTransferStatus(2)
 		return failures
 	}
 	for ask() == 0 {
@@ -109,7 +109,7 @@ func TestRejectedSnapshotBacksOff(t *testing.T) {
 	for range 100 {
 		ask()
 	}
-	if n, took := peers.tries.Load(), time.Since(start); n > 1+int64(took/retention.MinRetryDelay) {
+	if n, took := peers.tries.Load(), time.Since(start); n > 1+int64(took/retention.MinSnapshotRetryDelay) {
 		t.Errorf("%d snapshots are sent in %s", n, took)
 	}
 }

@@ -26,7 +26,7 @@ func TestDeposedLeaderAbortsSnapshot(t *testing.T) {
 	if _, err := w.Write([]byte("a")); err != nil {
 		t.Error(err)
 	}
-	d.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(term + 1)})
+	d.ReceiveMessage(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(term + 1)})
 	for end := time.Now().Add(30 * time.Second); d.Status().Term == term; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("it does not hear of the next leader")
@@ -43,7 +43,7 @@ func TestSnapshotFailsWithoutSpace(t *testing.T) {
 	full := errors.New("full")
 	for _, late := range []bool{false, true} {
 		free := int64(10 * spaceCheckIntervalBytes)
-		r := &spaceCheckingReader{r: bytes.NewReader(make([]byte, 20*spaceCheckIntervalBytes)), buffered: late, check: func(n int64) error {
+		r := &spaceCheckingReader{source: bytes.NewReader(make([]byte, 20*spaceCheckIntervalBytes)), engineBuffersInMemory: late, checkFreeSpace: func(n int64) error {
 			if n > free {
 				return full
 			}

@@ -7,89 +7,89 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// spaceReservations prevents an engine flush and an incoming snapshot from filling the volume together. The
+// diskSpaceReservations prevents an engine flush and an incoming snapshot from filling the volume together. The
 // memory engine writes all its rows at once, both in a flush and at the end of a received snapshot, so
 // whichever starts second needs free space for both. If there is not enough, a snapshot is rejected and the
 // leader resends it later, whereas a flush is skipped until the snapshot is installed or removed.
-type spaceReservations struct {
-	// check is Config.CheckFreeSpace. If it is nil, free space is unlimited.
-	check func(bytes int64) error
+type diskSpaceReservations struct {
+	// checkFreeSpace is Config.CheckFreeSpace. If it is nil, free space is unlimited.
+	checkFreeSpace func(bytes int64) error
 
 	mu sync.Mutex
 	// reservedFlushBytes is the estimated size of the running flush, or 0. reservedSnapshotBytes is the size
 	// of the received snapshots that are stored, or about to be stored, next to the current engine.
-	flushBytes, snapshotBytes int64
+	reservedFlushBytes, reservedSnapshotBytes int64
 }
 
 var errNoSpaceDuringFlush = errors.New("the volume has too little free space for a snapshot during an engine flush; " +
 	"the leader will resend the snapshot")
 
-// checkSnapshot returns an error if the volume lacks the free space for that many more bytes of a snapshot. A
+// checkSpaceForSnapshot returns an error if the volume lacks the free space for that many more bytes of a snapshot. A
 // running flush counts in full, because it is unknown how much of it is already written.
-func (w *spaceReservations) checkSnapshot(bytes int64) error {
+func (w *diskSpaceReservations) checkSpaceForSnapshot(bytes int64) error {
 	w.mu.Lock()
-	flush := w.flushBytes
+	flush := w.reservedFlushBytes
 	w.mu.Unlock()
-	if w.check == nil {
+	if w.checkFreeSpace == nil {
 		return nil
 	}
-	err := w.check(bytes + flush)
+	err := w.checkFreeSpace(bytes + flush)
 	if err != nil && flush > 0 {
 		return errNoSpaceDuringFlush
 	}
 	return err
 }
 
-// beginSnapshot reserves space for a snapshot, and returns an error if the volume has too little. The caller
-// must call endSnapshot in either case.
-func (w *spaceReservations) beginSnapshot(bytes int64) error {
+// reserveForSnapshot reserves space for a snapshot, and returns an error if the volume has too little. The caller
+// must call releaseForSnapshot in either case.
+func (w *diskSpaceReservations) reserveForSnapshot(bytes int64) error {
 	w.mu.Lock()
-	w.snapshotBytes += bytes
+	w.reservedSnapshotBytes += bytes
 	w.mu.Unlock()
-	return w.checkSnapshot(bytes)
+	return w.checkSpaceForSnapshot(bytes)
 }
 
-func (w *spaceReservations) endSnapshot(bytes int64) {
+func (w *diskSpaceReservations) releaseForSnapshot(bytes int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.snapshotBytes -= bytes
+	w.reservedSnapshotBytes -= bytes
 }
 
-// beginFlush reserves space for a flush. It returns false if the flush does not fit until a snapshot's
+// tryReserveForFlush reserves space for a flush. It returns false if the flush does not fit until a snapshot's
 // reservation is released.
-func (w *spaceReservations) beginFlush(bytes int64) bool {
+func (w *diskSpaceReservations) tryReserveForFlush(bytes int64) bool {
 	w.mu.Lock()
-	w.flushBytes = bytes
-	snapshots := w.snapshotBytes
+	w.reservedFlushBytes = bytes
+	snapshots := w.reservedSnapshotBytes
 	w.mu.Unlock()
-	if snapshots == 0 || w.check == nil || w.check(bytes+snapshots) == nil {
+	if snapshots == 0 || w.checkFreeSpace == nil || w.checkFreeSpace(bytes+snapshots) == nil {
 		return true
 	}
-	w.endFlush()
+	w.releaseForFlush()
 	return false
 }
 
-func (w *spaceReservations) endFlush() {
+func (w *diskSpaceReservations) releaseForFlush() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.flushBytes = 0
+	w.reservedFlushBytes = 0
 }
 
-// snapshotEngine wraps the engine that an incoming snapshot is written to, and reserves space before flushing
+// spaceReservingEngine wraps the engine that an incoming snapshot is written to, and reserves space before flushing
 // it.
-type snapshotEngine struct {
+type spaceReservingEngine struct {
 	engine.Engine
-	driver *Driver
-	reader *spaceCheckingReader
+	driver         *Driver
+	snapshotReader *spaceCheckingReader
 	// reservedBytes must be passed to releaseSnapshotSpace.
 	reservedBytes int64
 }
 
 // Flush implements engine.Engine.
-func (e *snapshotEngine) Flush() error {
+func (e *spaceReservingEngine) Flush() error {
 	if e.InMemory() {
-		e.reservedBytes = e.reader.readBytes
-		if err := e.driver.reservations.beginSnapshot(e.reservedBytes); err != nil {
+		e.reservedBytes = e.snapshotReader.readBytes
+		if err := e.driver.spaceReservations.reserveForSnapshot(e.reservedBytes); err != nil {
 			return err
 		}
 	}
@@ -98,7 +98,7 @@ func (e *snapshotEngine) Flush() error {
 
 // releaseSnapshotSpace releases the reservation of a received snapshot that was installed or removed.
 func (d *Driver) releaseSnapshotSpace(bytes int64) {
-	d.reservations.endSnapshot(bytes)
-	d.checkpoints.removed.Store(true)
-	signal(d.retention.Wake) // a flush may have been skipped
+	d.spaceReservations.releaseForSnapshot(bytes)
+	d.checkpointSchedule.wasRemovedForSnapshot.Store(true)
+	signalNonBlocking(d.logRetention.FlushWakeCh) // a flush may have been skipped
 }

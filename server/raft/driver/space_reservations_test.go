@@ -36,7 +36,7 @@ func (e *observedFlushEngine) Flush() error {
 func TestFlushAndSnapshotReserveSpace(t *testing.T) {
 	fs, flushing := memdisk.New(1), func() {}
 	d := newDriverWithEngine(t, observedFlush{memory.Opener{FS: fs}, &flushing}, fs, 1, 1)
-	d.cfg.SnapshotEntries = 1000 // no flush is due
+	d.cfg.FlushAfterEntries = 1000 // no flush is due
 	d.Start(&noPeers{}, nil)
 	for range 20 {
 		if r, _, err := d.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
@@ -44,13 +44,13 @@ func TestFlushAndSnapshotReserveSpace(t *testing.T) {
 		}
 	}
 	d.Close()
-	if err := d.flush(); err != nil { // now the driver knows the size of a flush
+	if err := d.flushAndTruncateLog(); err != nil { // now the driver knows the size of a flush
 		t.Fatal(err)
 	}
 
 	const snapshotBytes = 1000
 	free := snapshotBytes + d.Machine().FlushCostBytes()/2
-	d.reservations.check = func(bytes int64) error {
+	d.spaceReservations.checkFreeSpace = func(bytes int64) error {
 		if bytes > free {
 			return errors.New("full")
 		}
@@ -59,16 +59,16 @@ func TestFlushAndSnapshotReserveSpace(t *testing.T) {
 	flushes := 0
 	flushing = func() {
 		flushes++
-		if err := d.reservations.checkSnapshot(snapshotBytes); !errors.Is(err, errNoSpaceDuringFlush) {
+		if err := d.spaceReservations.checkSpaceForSnapshot(snapshotBytes); !errors.Is(err, errNoSpaceDuringFlush) {
 			t.Errorf("a snapshot during a flush: %v", err)
 		}
 	}
-	d.retention.Limits.MaxUnflushedBytes = -1 // always exceeded, so that every flush has a waiter
+	d.logRetention.Limits.MaxUnflushedBytes = -1 // always exceeded, so that every flush has a waiter
 	flush := func(when string, want int) {
 		t.Helper()
 		flushes = 0
-		waiting := d.retention.WaitForFlush()
-		if err := d.flush(); err != nil || flushes != want {
+		waiting := d.logRetention.FlushWaitChannel()
+		if err := d.flushAndTruncateLog(); err != nil || flushes != want {
 			t.Errorf("%d flushes %s, want %d: %v", flushes, when, want, err)
 		}
 		select {
@@ -79,7 +79,7 @@ func TestFlushAndSnapshotReserveSpace(t *testing.T) {
 	}
 	flush("without a snapshot", 1)
 
-	imp, err := d.cfg.Engines.Import()
+	imp, err := d.cfg.Engines.BeginImport()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,17 +89,17 @@ func TestFlushAndSnapshotReserveSpace(t *testing.T) {
 		flushing = countFlush
 		flush("while the snapshot is stored", 0)
 	}
-	arriving := snapshotEngine{Engine: imp.Engine, driver: d, reader: &spaceCheckingReader{readBytes: snapshotBytes}}
+	arriving := spaceReservingEngine{Engine: imp.Engine, driver: d, snapshotReader: &spaceCheckingReader{readBytes: snapshotBytes}}
 	if err := arriving.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	free -= snapshotBytes
 	flush("beside the stored snapshot", 0)
 
-	takeSignal(d.retention.Wake)
+	tryReceiveSignal(d.logRetention.FlushWakeCh)
 	free += snapshotBytes
 	d.releaseSnapshotSpace(arriving.reservedBytes)
-	if !takeSignal(d.retention.Wake) {
+	if !tryReceiveSignal(d.logRetention.FlushWakeCh) {
 		t.Error("the end of the snapshot does not wake the flush that was left out")
 	}
 	flush("after the snapshot", 1)
@@ -109,7 +109,7 @@ func TestFlushAndSnapshotReserveSpace(t *testing.T) {
 func TestSnapshotReservationIsReleased(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1)
 	checks := make(chan int64, 100)
-	d.reservations.check = func(bytes int64) error {
+	d.spaceReservations.checkFreeSpace = func(bytes int64) error {
 		checks <- bytes
 		return nil
 	}
@@ -123,10 +123,10 @@ func TestSnapshotReservationIsReleased(t *testing.T) {
 		if bytes := <-checks; bytes == 0 {
 			t.Errorf("the size of the %s snapshot is not known", which)
 		}
-		d.reservations.mu.Lock()
-		if left := d.reservations.snapshotBytes; left != 0 {
+		d.spaceReservations.mu.Lock()
+		if left := d.spaceReservations.reservedSnapshotBytes; left != 0 {
 			t.Errorf("%d bytes are reserved after the %s snapshot", left, which)
 		}
-		d.reservations.mu.Unlock()
+		d.spaceReservations.mu.Unlock()
 	}
 }

@@ -14,14 +14,14 @@ func TestHubStartsFromLatestState(t *testing.T) {
 		d := newDriver(t, memdisk.New(1), 1, 1)
 		d.Start(&noPeers{}, nil)
 		t.Cleanup(d.Close)
-		if err := d.execute(t.Context(), state.CreateKeyspace("one", state.KeyspaceSettings{}, false)); err != nil {
+		if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand("one", state.KeyspaceSettings{}, false)); err != nil {
 			t.Fatal(err)
 		}
-		k := d.Machine().Find("one")
+		k := d.Machine().KeyspaceByName("one")
 		for range puts {
 			c := put(t, "k")
 			c.Keyspace = k.ID()
-			if err := d.execute(t.Context(), c); err != nil {
+			if err := d.proposeAndCheckResult(t.Context(), c); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -30,7 +30,7 @@ func TestHubStartsFromLatestState(t *testing.T) {
 	d, old := with(0)
 	_, replacing := with(3)
 	states := []*state.Keyspace{old, replacing}
-	hub := d.cfg.Groups.hubs.hubFor(func() (k *state.Keyspace) {
+	hub := d.cfg.Groups.watchHubs.getOrCreateHub(func() (k *state.Keyspace) {
 		k, states = states[0], states[1:]
 		return k
 	}, old.ID())
@@ -44,19 +44,19 @@ func TestHubStartsFromLatestState(t *testing.T) {
 func TestASnapshotChangesKeyspaces(t *testing.T) {
 	d, other := newDriver(t, memdisk.New(1), 1, 1), newDriver(t, memdisk.New(2), 1, 1)
 	g := d.cfg.Groups
-	g.hubs.checkCatalog()
+	g.watchHubs.handleCatalogChange()
 	changed := g.KeyspacesChanged()
-	g.hubs.checkCatalog()
+	g.watchHubs.handleCatalogChange()
 	select {
 	case <-changed:
 		t.Fatal("nothing has changed yet")
 	default:
 	}
-	if d.Machine().CatalogChanges() != other.Machine().CatalogChanges() {
+	if d.Machine().CatalogChangeCount() != other.Machine().CatalogChangeCount() {
 		t.Fatal("the numbers differ: this test shows nothing")
 	}
-	d.machine.Store(other.Machine())
-	g.hubs.checkCatalog()
+	d.stateMachine.Store(other.Machine())
+	g.watchHubs.handleCatalogChange()
 	select {
 	case <-changed:
 	default:

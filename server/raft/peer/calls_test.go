@@ -13,7 +13,7 @@ func TestCallBurstsReuseConnections(t *testing.T) {
 	var connections sync.Map
 	var burst sync.WaitGroup // all requests of a burst complete together, so each needs its own connection
 	mux := http.NewServeMux()
-	mux.HandleFunc(pathCall, func(_ http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc(pathPeerCall, func(_ http.ResponseWriter, r *http.Request) {
 		connections.Store(r.RemoteAddr, nil)
 		burst.Done()
 		burst.Wait()

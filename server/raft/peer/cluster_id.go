@@ -7,14 +7,16 @@ package peer
 //
 // Members that were restored from different data therefore reject each other. A member with an empty data
 // directory knows only its flags, but still recognizes the cluster that they describe.
-const digestBits = 32
+const clusterIDDigestBits = 32
 
 // RestoredClusterID returns the ID of a restored cluster. bootstrapID is the ID that an empty
 // cluster with the same flags would have.
 func RestoredClusterID(bootstrapID, digest uint64) uint64 {
-	return bootstrapID ^ digest>>(64-digestBits)
+	return bootstrapID ^ digest>>(64-clusterIDDigestBits)
 }
 
-// SameBootstrap reports whether two clusters have the same initial members and token, whatever
+// HaveSameBootstrapConfig reports whether two clusters have the same initial members and token, whatever
 // data they were restored from.
-func SameBootstrap(a, b uint64) bool { return a>>digestBits == b>>digestBits }
+func HaveSameBootstrapConfig(a, b uint64) bool {
+	return a>>clusterIDDigestBits == b>>clusterIDDigestBits
+}

@@ -15,28 +15,28 @@ var errStaleStream = errors.New("peer: the connection was not read for too long"
 // deadlineReader reads a stream connection, which always carries at least keepalives. Its deadline is
 // extended as long as bytes arrive, so a large message may take a long time on a slow link.
 type deadlineReader struct {
-	conn net.Conn
-	r    io.Reader // reads from conn
+	conn       net.Conn
+	connReader io.Reader // reads from conn
 	// lastReadAt is when the last read returned, and readDeadline is the current read deadline.
-	lastRead, deadline time.Time
+	lastReadAt, readDeadline time.Time
 }
 
 func newDeadlineReader(conn net.Conn, r io.Reader) *deadlineReader {
-	return &deadlineReader{conn: conn, r: r, lastRead: time.Now()}
+	return &deadlineReader{conn: conn, connReader: r, lastReadAt: time.Now()}
 }
 
 // Read implements io.Reader.
 func (f *deadlineReader) Read(b []byte) (int, error) {
 	// The deadline is extended in steps, because setting it costs as much as reading a small message. It is
 	// relative to the last read, so that a suspension of the process between two reads is also detected.
-	if f.deadline.Sub(f.lastRead) < keepaliveTimeout {
-		f.deadline = f.lastRead.Add(keepaliveTimeout + keepaliveInterval)
-		if err := f.conn.SetReadDeadline(f.deadline); err != nil {
+	if f.readDeadline.Sub(f.lastReadAt) < keepaliveTimeout {
+		f.readDeadline = f.lastReadAt.Add(keepaliveTimeout + keepaliveInterval)
+		if err := f.conn.SetReadDeadline(f.readDeadline); err != nil {
 			return 0, err
 		}
 	}
-	n, err := f.r.Read(b)
-	f.lastRead = time.Now()
+	n, err := f.connReader.Read(b)
+	f.lastReadAt = time.Now()
 	if err == nil && f.isExpired() {
 		return 0, errStaleStream
 	}
@@ -45,7 +45,7 @@ func (f *deadlineReader) Read(b []byte) (int, error) {
 
 // isExpired reports whether the deadline has passed. Bytes that were read before it may have been buffered
 // while the process was suspended.
-func (f *deadlineReader) isExpired() bool { return time.Now().After(f.deadline) }
+func (f *deadlineReader) isExpired() bool { return time.Now().After(f.readDeadline) }
 
 // writeChunkBytes is the amount of data that must be written within writeTimeout.
 const writeChunkBytes = 256 << 10

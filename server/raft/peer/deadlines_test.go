@@ -51,7 +51,7 @@ func TestLargeMessageOverASlowLink(t *testing.T) {
 		near, far := net.Pipe()
 		go func() { _ = readKeepalives(far) }() // keepalives
 		ended := make(chan error, 1)
-		go func() { ended <- s.receive(near, bufio.NewReader(near), 2) }()
+		go func() { ended <- s.receiveMessages(near, bufio.NewReader(near), 2) }()
 		frame, err := appendFrame(nil, state.FirstGroup, &raftpb.Message{Type: raftpb.MsgApp.Enum(), Context: make([]byte, 4<<20)})
 		if err != nil {
 			t.Fatal(err)
@@ -88,16 +88,16 @@ func TestStopDuringALargeWrite(t *testing.T) {
 
 // A single message may exceed the queue's byte limit. Later messages have to wait until it is sent.
 func TestMessageLargerThanTheQueue(t *testing.T) {
-	s := &sender{id: 2, connectedAt: time.Now(), wake: make(chan struct{}, 1)}
-	large := message{state.FirstGroup, &raftpb.Message{Type: raftpb.MsgApp.Enum(), Context: make([]byte, maxQueueBytes+1)}}
-	small := message{state.FirstGroup, heartbeat(1, 2, 1)}
+	s := &streamSender{peerID: 2, connectedAt: time.Now(), wakeCh: make(chan struct{}, 1)}
+	large := groupMessage{state.FirstGroup, &raftpb.Message{Type: raftpb.MsgApp.Enum(), Context: make([]byte, maxQueueBytes+1)}}
+	small := groupMessage{state.FirstGroup, heartbeat(1, 2, 1)}
 	if !s.enqueue(small) || !s.enqueue(large) {
 		t.Fatal("the large message is dropped")
 	}
 	if s.enqueue(small) {
 		t.Error("a full queue takes another message")
 	}
-	if n := len(s.dequeue()); n != 2 {
+	if n := len(s.dequeueBatch()); n != 2 {
 		t.Errorf("%d messages leave together", n)
 	}
 	if !s.enqueue(small) {

@@ -12,9 +12,9 @@ import (
 
 // Dialer opens connections to peers.
 type Dialer struct {
-	// TLS returns the TLS configuration for one connection to an https URL. It is called for each connection,
+	// GetTLSConfig returns the TLS configuration for one connection to an https URL. It is called for each connection,
 	// so that reloaded certificates and CAs take effect. If it is nil, the system defaults are used.
-	TLS func() *tls.Config
+	GetTLSConfig func() *tls.Config
 	// SourceIP is the local address of outgoing connections. If it is nil, the system chooses one.
 	SourceIP net.IP
 }
@@ -22,8 +22,8 @@ type Dialer struct {
 // tlsHandshake performs the TLS handshake with a host, and closes the connection if that fails.
 func (d Dialer) tlsHandshake(ctx context.Context, conn net.Conn, host string) (net.Conn, error) {
 	c := &tls.Config{}
-	if d.TLS != nil {
-		c = d.TLS()
+	if d.GetTLSConfig != nil {
+		c = d.GetTLSConfig()
 	}
 	if c.ServerName == "" {
 		c.ServerName = host
@@ -40,7 +40,7 @@ func (d Dialer) tlsHandshake(ctx context.Context, conn net.Conn, host string) (n
 
 // dialURL connects to a peer URL, without TLS.
 func (d Dialer) dialURL(ctx context.Context, u *url.URL) (net.Conn, error) {
-	if isSocket(u) {
+	if isUnixSocketURL(u) {
 		return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "unix", u.Host+u.Path)
 	}
 	return d.dialTCP(ctx, net.Dialer{}, u.Host)
@@ -57,7 +57,7 @@ func (d Dialer) dialTCP(ctx context.Context, tcp net.Dialer, hostPort string) (n
 	if err != nil {
 		return nil, err
 	}
-	lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
+	lookup, cancel := context.WithTimeout(ctx, dnsLookupTimeout)
 	defer cancel()
 	addresses, err := net.DefaultResolver.LookupHost(lookup, host)
 	if err != nil {
@@ -74,26 +74,26 @@ func (d Dialer) dialTCP(ctx context.Context, tcp net.Dialer, hostPort string) (n
 	return nil, firstErr
 }
 
-// stallDetectingDialer returns a dial function for snapshots and forwarded requests. Its connections fail if
+// newStallDetectingDialFunc returns a dial function for snapshots and forwarded requests. Its connections fail if
 // the peer is silent for the given time, even when there is nothing to write, since the peer's machine may
 // have lost power. With the kernel's defaults, that would take minutes to detect.
-func (d Dialer) stallDetectingDialer(silence time.Duration) dialFunc {
+func (d Dialer) newStallDetectingDialFunc(silence time.Duration) dialFunc {
 	tcp := net.Dialer{
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: silence / 2, Interval: silence / 10, Count: 5},
-		Control:         setUserTimeout(silence),
+		Control:         tcpUserTimeoutControl(silence),
 	}
 	return func(ctx context.Context, _, address string) (net.Conn, error) {
 		c, err := d.dialTCP(ctx, tcp, address)
 		if err != nil {
 			return nil, err
 		}
-		return stallConn{c}, nil
+		return stallTimeoutConn{c}, nil
 	}
 }
 
 type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
-func (d Dialer) httpTransport(dial dialFunc) *http.Transport {
+func (d Dialer) newHTTPTransport(dial dialFunc) *http.Transport {
 	return &http.Transport{
 		DialContext: dial,
 		DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -112,23 +112,23 @@ func (d Dialer) httpTransport(dial dialFunc) *http.Transport {
 	}
 }
 
-// clientFor returns the HTTP client and base URL for a peer URL. The client is shared, except for a Unix
+// httpClientForURL returns the HTTP client and base URL for a peer URL. The client is shared, except for a Unix
 // socket, which gets a new client without keep-alives.
-func (d Dialer) clientFor(shared *http.Client, peerURL string) (*http.Client, *url.URL, error) {
+func (d Dialer) httpClientForURL(shared *http.Client, peerURL string) (*http.Client, *url.URL, error) {
 	u, err := url.Parse(peerURL)
 	if err != nil {
 		return nil, nil, err
 	}
-	if !isSocket(u) {
-		return shared, httpURL(u), nil
+	if !isUnixSocketURL(u) {
+		return shared, httpBaseURL(u), nil
 	}
-	t := d.httpTransport(func(ctx context.Context, _, _ string) (net.Conn, error) {
+	t := d.newHTTPTransport(func(ctx context.Context, _, _ string) (net.Conn, error) {
 		conn, err := d.dialURL(ctx, u)
 		if err != nil {
 			return nil, err
 		}
-		return stallConn{conn}, nil
+		return stallTimeoutConn{conn}, nil
 	})
 	t.DisableKeepAlives = true
-	return &http.Client{Transport: t, Timeout: shared.Timeout}, httpURL(u), nil
+	return &http.Client{Transport: t, Timeout: shared.Timeout}, httpBaseURL(u), nil
 }

@@ -25,7 +25,7 @@ func TestDialerSourceIP(t *testing.T) {
 		t.Error(err)
 	}
 	_, _ = FetchCluster(t.Context(), dialer, []string{b.URL}) // b is not a real member
-	missing := map[string]bool{pathRaft: true, pathCall + "kind": true, PathMembers: true}
+	missing := map[string]bool{pathRaftStream: true, pathPeerCall + "kind": true, PathMembers: true}
 	for len(missing) > 0 {
 		c := <-calls
 		if c.from != "127.0.0.9" {

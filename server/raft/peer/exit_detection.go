@@ -11,41 +11,41 @@ import (
 // is listening there any more. A live process also reconnects to this member on its own. A peer counts as
 // exited only if it neither accepts nor opens a connection. A timeout proves nothing.
 
-// exitGracePeriod is how long a peer has to reconnect before it counts as exited. A live peer needs one round
+// peerExitGracePeriod is how long a peer has to reconnect before it counts as exited. A live peer needs one round
 // trip.
-const exitGracePeriod = 5 * time.Millisecond
+const peerExitGracePeriod = 5 * time.Millisecond
 
-// exitEvidence holds what a sender has learned about a peer since the connection to it closed.
-type exitEvidence struct {
+// peerExitDetector holds what a sender has learned about a peer since the connection to it closed.
+type peerExitDetector struct {
 	// disconnectedAt is when the connection closed. It is zero if there is a connection, there never was one,
 	// or the exit has already been reported.
 	disconnectedAt time.Time
-	// refusals counts the consecutive connection attempts that were refused.
-	refusals int
+	// refusedDialCount counts the consecutive connection attempts that were refused.
+	refusedDialCount int
 }
 
-// recordDial records the outcome of a connection attempt.
-func (a *exitEvidence) recordDial(err error) {
+// recordDialResult records the outcome of a connection attempt.
+func (a *peerExitDetector) recordDialResult(err error) {
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		a.refusals++
+		a.refusedDialCount++
 	} else {
-		a.refusals = 0
+		a.refusedDialCount = 0
 	}
 }
 
-// checkExited notifies the handler if a peer's process has exited. It is called after a dial fails or a
+// checkPeerExited notifies the handler if a peer's process has exited. It is called after a dial fails or a
 // connection closes, and reports each exit once.
-func (t *Transport) checkExited(id uint64) {
-	if s := t.peer(id); s != nil && !t.hasInbound(id) && s.confirmExit() {
-		t.cfg.Handler.ProcessExited(id)
+func (t *Transport) checkPeerExited(id uint64) {
+	if s := t.senderForPeer(id); s != nil && !t.hasInboundConn(id) && s.confirmPeerExit() {
+		t.cfg.Handler.HandlePeerExit(id)
 	}
 }
 
-// hasInbound reports whether a peer has a stream connection to this member.
-func (t *Transport) hasInbound(id uint64) bool {
+// hasInboundConn reports whether a peer has a stream connection to this member.
+func (t *Transport) hasInboundConn(id uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, from := range t.inbound {
+	for _, from := range t.peerIDByInboundConn {
 		if from == id {
 			return true
 		}
@@ -53,13 +53,13 @@ func (t *Transport) hasInbound(id uint64) bool {
 	return false
 }
 
-// confirmExit reports whether all of the peer's URLs refuse connections. It returns true only once per
+// confirmPeerExit reports whether all of the peer's URLs refuse connections. It returns true only once per
 // disconnection.
-func (s *sender) confirmExit() bool {
+func (s *streamSender) confirmPeerExit() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	a := &s.exitEvidence
-	if a.disconnectedAt.IsZero() || time.Since(a.disconnectedAt) < exitGracePeriod || a.refusals < len(s.urls) {
+	a := &s.exitDetector
+	if a.disconnectedAt.IsZero() || time.Since(a.disconnectedAt) < peerExitGracePeriod || a.refusedDialCount < len(s.peerURLs) {
 		return false
 	}
 	a.disconnectedAt = time.Time{}

@@ -25,11 +25,11 @@ func TestProcessExitIsReported(t *testing.T) {
 func TestClosedConnectionsAreNotAnExit(t *testing.T) {
 	a, b := pair(t)
 	for range 5 {
-		was := a.Connected(2)
+		was := a.ConnectedSince(2)
 		a.closeInbound()
 		b.closeInbound()
 		waitFor(t, "new connections", func() bool {
-			return !a.Connected(2).IsZero() && a.Connected(2) != was && !b.Connected(1).IsZero() && a.hasInbound(2) && b.hasInbound(1)
+			return !a.ConnectedSince(2).IsZero() && a.ConnectedSince(2) != was && !b.ConnectedSince(1).IsZero() && a.hasInboundConn(2) && b.hasInboundConn(1)
 		})
 	}
 	// A peer's second connection replacing its first is not an exit either.
@@ -66,7 +66,7 @@ func TestUnresponsivePeerIsNotAnExit(t *testing.T) {
 	a.closeInbound() // b reconnects
 	silent := <-accepted
 	a.Close() // also closes the connection from a
-	waitFor(t, "the end of the connection from a", func() bool { return !b.hasInbound(1) })
+	waitFor(t, "the end of the connection from a", func() bool { return !b.hasInboundConn(1) })
 	if ended := b.reportedExits(); len(ended) > 0 {
 		t.Errorf("heard that %v ended, but it is silent", ended)
 	}
@@ -82,7 +82,7 @@ func pair(t *testing.T) (a, b *testMember) {
 	b.setPeers(a)
 	// One side may receive from the other before that one knows that it is connected and may send.
 	waitFor(t, "the connections", func() bool {
-		return !a.Connected(2).IsZero() && !b.Connected(1).IsZero() && a.hasInbound(2) && b.hasInbound(1)
+		return !a.ConnectedSince(2).IsZero() && !b.ConnectedSince(1).IsZero() && a.hasInboundConn(2) && b.hasInboundConn(1)
 	})
 	return a, b
 }
@@ -103,7 +103,7 @@ func (s *testMember) closeInbound() {
 func (s *testMember) streams() (all []net.Conn) {
 	s.Transport.mu.Lock()
 	defer s.Transport.mu.Unlock()
-	for c := range s.inbound {
+	for c := range s.peerIDByInboundConn {
 		all = append(all, c)
 	}
 	return all

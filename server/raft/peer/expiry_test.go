@@ -30,7 +30,7 @@ func TestExpiredProposalsAreReturned(t *testing.T) {
 		a := &testMember{}
 		a.Transport = New(Config{ID: 1, Handler: a, Logger: slog.New(slog.DiscardHandler)})
 		defer a.Close()
-		s := &sender{transport: a.Transport, id: 2, observer: a.cfg.Observer.Peer(2), wake: make(chan struct{}, 1)}
+		s := &streamSender{transport: a.Transport, peerID: 2, observer: a.cfg.Observer.ForPeer(2), wakeCh: make(chan struct{}, 1)}
 		s.ctx, s.cancel = context.WithCancel(t.Context())
 		near, far := net.Pipe()
 		var running sync.WaitGroup
@@ -39,18 +39,18 @@ func TestExpiredProposalsAreReturned(t *testing.T) {
 				time.Sleep(keepaliveInterval)
 			}
 		})
-		running.Go(func() { _ = s.stream(&slowConn{Conn: near}) })
+		running.Go(func() { _ = s.streamMessages(&slowConn{Conn: near}) })
 		defer func() { s.cancel(); _ = far.Close(); running.Wait() }()
 		synctest.Wait()
 		const proposals = 64
 		begin := time.Now()
 		for range proposals {
-			s.send(message{state.FirstGroup, &raftpb.Message{Type: raftpb.MsgProp.Enum(), Context: make([]byte, 64<<10)}})
+			s.send(groupMessage{state.FirstGroup, &raftpb.Message{Type: raftpb.MsgProp.Enum(), Context: make([]byte, 64<<10)}})
 		}
-		s.send(message{state.FirstGroup, heartbeat(1, 2, 1)})
-		arrived, frames := 0, frameReader{r: far}
+		s.send(groupMessage{state.FirstGroup, heartbeat(1, 2, 1)})
+		arrived, frames := 0, frameReader{source: far}
 		for {
-			_, m, err := frames.next()
+			_, m, err := frames.readMessage()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -61,7 +61,7 @@ func TestExpiredProposalsAreReturned(t *testing.T) {
 				continue // a keepalive
 			}
 			arrived++
-			if took := time.Since(begin); took > 2*maxProposalWait {
+			if took := time.Since(begin); took > 2*maxProposalQueueTime {
 				t.Fatalf("a proposal arrives after %s", took)
 			}
 		}
@@ -80,7 +80,7 @@ func TestStaleMessagesAreDiscarded(t *testing.T) {
 		near, far := net.Pipe()
 		go func() { _, _ = io.Copy(io.Discard, far) }() // keepalives
 		ended := make(chan error, 1)
-		go func() { ended <- s.receive(suspendedConn{near}, bufio.NewReader(near), 2) }()
+		go func() { ended <- s.receiveMessages(suspendedConn{near}, bufio.NewReader(near), 2) }()
 		frame, err := appendFrame(nil, state.FirstGroup, &raftpb.Message{Type: raftpb.MsgProp.Enum()})
 		if err != nil {
 			t.Fatal(err)

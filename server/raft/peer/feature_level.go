@@ -10,29 +10,29 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// headerLevel carries the highest feature level that the sender supports. Members of the first release do not
+// headerFeatureLevel carries the highest feature level that the sender supports. Members of the first release do not
 // send it.
-const headerLevel = "X-Metastore-Level"
+const headerFeatureLevel = "X-Metastore-Level"
 
-// ErrTooOld means that the cluster's feature level is higher than this version supports.
-var ErrTooOld = errors.New("this version is too old for the cluster")
+// ErrVersionTooOld means that the cluster's feature level is higher than this version supports.
+var ErrVersionTooOld = errors.New("this version is too old for the cluster")
 
-func setLevelHeader(r *http.Request) {
-	r.Header.Set(headerLevel, strconv.FormatUint(uint64(state.NewestLevel), 10))
+func setFeatureLevelHeader(r *http.Request) {
+	r.Header.Set(headerFeatureLevel, strconv.FormatUint(uint64(state.MaxSupportedFeatureLevel), 10))
 }
 
-// RejectIfTooOld rejects the request of a member that does not support the cluster's feature level, and
+// RejectIfVersionTooOld rejects the request of a member that does not support the cluster's feature level, and
 // reports whether it did.
 //
 // Tools such as curl may list the members at any feature level. Like the first release, they send no level;
 // the first release's requests differ from theirs only in Go's default User-Agent.
-func RejectIfTooOld(w http.ResponseWriter, r *http.Request, clusterLevel state.Level) bool {
+func RejectIfVersionTooOld(w http.ResponseWriter, r *http.Request, clusterLevel state.FeatureLevel) bool {
 	if r.URL.Path == PathMembers && !strings.HasPrefix(r.UserAgent(), "Go-http-client/") {
 		return false
 	}
-	supported, err := strconv.ParseUint(r.Header.Get(headerLevel), 10, 32)
+	supported, err := strconv.ParseUint(r.Header.Get(headerFeatureLevel), 10, 32)
 	if err != nil {
-		supported = uint64(state.FirstLevel)
+		supported = uint64(state.FeatureLevelInitial)
 	}
 	if supported >= uint64(clusterLevel) {
 		return false

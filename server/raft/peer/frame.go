@@ -19,11 +19,11 @@ const (
 	frameHeaderBytes = 8
 	// maxFrameBytes exceeds any frame that a sender writes, so a longer frame indicates corruption.
 	maxFrameBytes = 512 << 20
-	// frameGrowBytes limits the memory that is allocated for a frame ahead of the bytes that have arrived.
-	frameGrowBytes = 4 << 20
+	// frameBufferGrowthBytes limits the memory that is allocated for a frame ahead of the bytes that have arrived.
+	frameBufferGrowthBytes = 4 << 20
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
 // errCorruptFrame means that received data is corrupt.
 var errCorruptFrame = errors.New("peer: corrupt frame")
@@ -39,29 +39,29 @@ func appendFrame(b []byte, group state.GroupID, m *raftpb.Message) ([]byte, erro
 	}
 	payload := b[at+frameHeaderBytes:]
 	binary.BigEndian.PutUint32(b[at:], uint32(len(payload)))
-	binary.BigEndian.PutUint32(b[at+4:], crc32.Checksum(payload, castagnoli))
+	binary.BigEndian.PutUint32(b[at+4:], crc32.Checksum(payload, crc32cTable))
 	return b, nil
 }
 
 // maxReusedFrameBytes is the capacity of the largest frame buffer that is reused.
 const maxReusedFrameBytes = 1 << 20
 
-// progressInterval is how often the handler is notified while a large message is arriving. It is shorter than
+// receiveProgressInterval is how often the handler is notified while a large message is arriving. It is shorter than
 // an election timeout.
-const progressInterval = 50 * time.Millisecond
+const receiveProgressInterval = 50 * time.Millisecond
 
 // frameReader reads frames from a stream.
 type frameReader struct {
-	r io.Reader
-	// onProgress is called every progressInterval while a message is arriving.
+	source io.Reader
+	// onProgress is called every receiveProgressInterval while a message is arriving.
 	onProgress func()
-	// payload is the buffer of the last frame, kept for reuse.
-	payload []byte
+	// payloadBuf is the buffer of the last frame, kept for reuse.
+	payloadBuf []byte
 }
 
-// next returns the next message, or nil for a keepalive.
-func (f *frameReader) next() (group state.GroupID, m *raftpb.Message, err error) {
-	r := f.r
+// readMessage returns the next message, or nil for a keepalive.
+func (f *frameReader) readMessage() (group state.GroupID, m *raftpb.Message, err error) {
+	r := f.source
 	var h [4]byte
 	if _, err := io.ReadFull(r, h[:]); err != nil {
 		return 0, nil, err
@@ -76,14 +76,14 @@ func (f *frameReader) next() (group state.GroupID, m *raftpb.Message, err error)
 	if _, err := io.ReadFull(r, h[:]); err != nil {
 		return 0, nil, err
 	}
-	payload, err := f.readPayload(f.payload[:0], n)
+	payload, err := f.readPayload(f.payloadBuf[:0], n)
 	if err != nil {
 		return 0, nil, err
 	}
-	if f.payload = payload; cap(payload) > maxReusedFrameBytes {
-		f.payload = nil
+	if f.payloadBuf = payload; cap(payload) > maxReusedFrameBytes {
+		f.payloadBuf = nil
 	}
-	if crc32.Checksum(payload, castagnoli) != binary.BigEndian.Uint32(h[:]) {
+	if crc32.Checksum(payload, crc32cTable) != binary.BigEndian.Uint32(h[:]) {
 		return 0, nil, fmt.Errorf("%w: checksum mismatch", errCorruptFrame)
 	}
 	m = &raftpb.Message{}
@@ -98,9 +98,9 @@ func (f *frameReader) readPayload(b []byte, n int) ([]byte, error) {
 	var lastProgress time.Time
 	for len(b) < n {
 		if len(b) == cap(b) {
-			b = slices.Grow(b, min(n-len(b), frameGrowBytes))
+			b = slices.Grow(b, min(n-len(b), frameBufferGrowthBytes))
 		}
-		read, err := io.ReadAtLeast(f.r, b[len(b):min(cap(b), n)], 1)
+		read, err := io.ReadAtLeast(f.source, b[len(b):min(cap(b), n)], 1)
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
@@ -113,7 +113,7 @@ func (f *frameReader) readPayload(b []byte, n int) ([]byte, error) {
 		switch now := time.Now(); {
 		case lastProgress.IsZero():
 			lastProgress = now
-		case now.Sub(lastProgress) >= progressInterval:
+		case now.Sub(lastProgress) >= receiveProgressInterval:
 			lastProgress = now
 			f.onProgress()
 		}

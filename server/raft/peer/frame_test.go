@@ -25,15 +25,15 @@ func TestFrames(t *testing.T) {
 		}
 		b = append(b, 0, 0, 0, 0) // a keepalive
 	}
-	frames := &frameReader{r: bufio.NewReader(bytes.NewReader(b))}
+	frames := &frameReader{source: bufio.NewReader(bytes.NewReader(b))}
 	var got []*raftpb.Message
 	for range 3 {
-		group, m, err := frames.next()
+		group, m, err := frames.readMessage()
 		if err != nil || group != 9 {
 			t.Fatalf("group %d, %v", group, err)
 		}
 		got = append(got, m)
-		if _, m, err := frames.next(); m != nil || err != nil {
+		if _, m, err := frames.readMessage(); m != nil || err != nil {
 			t.Fatalf("a keepalive gave %v, %v", m, err)
 		}
 	}
@@ -53,7 +53,7 @@ func TestFrameDamage(t *testing.T) {
 	for i := range len(whole) * 8 {
 		b := bytes.Clone(whole)
 		b[i/8] ^= 1 << (i % 8)
-		if _, m, err := (&frameReader{r: bufio.NewReader(bytes.NewReader(b))}).next(); err == nil && m != nil {
+		if _, m, err := (&frameReader{source: bufio.NewReader(bytes.NewReader(b))}).readMessage(); err == nil && m != nil {
 			t.Fatalf("bit %d was changed and the frame was taken", i)
 		}
 	}
@@ -68,7 +68,7 @@ func FuzzReadFrame(f *testing.F) {
 	f.Add([]byte{0, 0, 0, 0})
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 1, 2, 3, 4})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		group, m, err := (&frameReader{r: bufio.NewReader(bytes.NewReader(b))}).next()
+		group, m, err := (&frameReader{source: bufio.NewReader(bytes.NewReader(b))}).readMessage()
 		if err != nil || m == nil {
 			return
 		}
@@ -76,7 +76,7 @@ func FuzzReadFrame(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, m2, err := (&frameReader{r: bufio.NewReader(bytes.NewReader(again))}).next(); err != nil || !proto.Equal(m, m2) {
+		if _, m2, err := (&frameReader{source: bufio.NewReader(bytes.NewReader(again))}).readMessage(); err != nil || !proto.Equal(m, m2) {
 			t.Fatalf("%v was written and %v read, %v", m, m2, err)
 		}
 	})

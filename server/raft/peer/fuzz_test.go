@@ -35,9 +35,9 @@ func FuzzStream(f *testing.F) {
 		for i := range min(4, len(bad)-at) {
 			bad[at+i] ^= byte(xor >> (8 * i))
 		}
-		frames := &frameReader{r: bufio.NewReader(bytes.NewReader(bad[:len(bad)-int(cut)%len(bad)]))}
+		frames := &frameReader{source: bufio.NewReader(bytes.NewReader(bad[:len(bad)-int(cut)%len(bad)]))}
 		for n := 0; ; {
-			group, m, err := frames.next()
+			group, m, err := frames.readMessage()
 			if err != nil {
 				if !errors.Is(err, errCorruptFrame) && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 					t.Fatalf("offset %d, bits %x: %v", offset, xor, err)

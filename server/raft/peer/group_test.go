@@ -16,7 +16,7 @@ func TestGroupsShareAConnection(t *testing.T) {
 	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
 	b.second = &testMember{received: make(chan *raftpb.Message, 1000)}
 	a.setPeers(b)
-	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
+	waitFor(t, "the connection", func() bool { return !a.ConnectedSince(2).IsZero() })
 	a.ForGroup(3).Send([]*raftpb.Message{heartbeat(1, 2, 3)}) // b does not have this group, which is harmless
 	a.ForGroup(2).Send([]*raftpb.Message{heartbeat(1, 2, 22)})
 	a.Send([]*raftpb.Message{heartbeat(1, 2, 11)})
@@ -34,7 +34,7 @@ func TestGroupsShareAConnection(t *testing.T) {
 		}
 	}
 	b.Transport.mu.Lock()
-	n := len(b.inbound)
+	n := len(b.peerIDByInboundConn)
 	b.Transport.mu.Unlock()
 	if n != 1 {
 		t.Errorf("%d connections, want 1", n)
@@ -52,7 +52,7 @@ func TestGroupsShareAConnection(t *testing.T) {
 		t.Errorf("call: %q, %v", got, err)
 	}
 	var refused *CallError
-	if _, err := a.ForGroup(3).Call(t.Context(), 2, "kind", nil); !errors.As(err, &refused) || refused.Status != http.StatusServiceUnavailable {
+	if _, err := a.ForGroup(3).Call(t.Context(), 2, "kind", nil); !errors.As(err, &refused) || refused.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("a call for a group that is not there: %v", err)
 	}
 }

@@ -14,23 +14,23 @@ import (
 
 // RegisterRoutes registers the handlers of the peer protocol on the mux that serves the peer URLs.
 func (t *Transport) RegisterRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("POST "+pathRaft, t.validatePeer(t.handleStream))
-	mux.HandleFunc("POST "+pathSnapshot, t.validatePeer(t.handleSnapshot))
-	mux.HandleFunc("POST "+pathCall+"{kind...}", t.validatePeer(t.handleCall))
+	mux.HandleFunc("POST "+pathRaftStream, t.withPeerValidation(t.handleStream))
+	mux.HandleFunc("POST "+pathSnapshot, t.withPeerValidation(t.handleSnapshot))
+	mux.HandleFunc("POST "+pathPeerCall+"{kind...}", t.withPeerValidation(t.handleCall))
 }
 
-// validatePeer wraps a handler, and rejects requests that are not from a member of this cluster or not
+// withPeerValidation wraps a handler, and rejects requests that are not from a member of this cluster or not
 // addressed to this member.
-func (t *Transport) validatePeer(next func(http.ResponseWriter, *http.Request, uint64)) http.HandlerFunc {
+func (t *Transport) withPeerValidation(next func(http.ResponseWriter, *http.Request, uint64)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		cluster, err1 := strconv.ParseUint(r.Header.Get(headerCluster), 16, 64)
-		from, err2 := strconv.ParseUint(r.Header.Get(headerFrom), 16, 64)
-		to, err3 := strconv.ParseUint(r.Header.Get(headerTo), 16, 64)
+		cluster, err1 := strconv.ParseUint(r.Header.Get(headerClusterID), 16, 64)
+		from, err2 := strconv.ParseUint(r.Header.Get(headerFromMemberID), 16, 64)
+		to, err3 := strconv.ParseUint(r.Header.Get(headerToMemberID), 16, 64)
 		switch {
 		case errors.Join(err1, err2, err3) != nil:
 			http.Error(w, "the cluster, from and to headers must be hexadecimal IDs", http.StatusBadRequest)
-		case cluster != t.cfg.ClusterID && SameBootstrap(cluster, t.cfg.ClusterID):
-			if urls := r.Header.Get(headerURLs); urls != "" && to == t.cfg.ID && t.cfg.OnRestoreMismatch != nil {
+		case cluster != t.cfg.ClusterID && HaveSameBootstrapConfig(cluster, t.cfg.ClusterID):
+			if urls := r.Header.Get(headerPeerURLs); urls != "" && to == t.cfg.ID && t.cfg.OnRestoreMismatch != nil {
 				t.cfg.OnRestoreMismatch(from, strings.Split(urls, ","))
 			}
 			http.Error(w, fmt.Sprintf("this is cluster %x, not %x: the members were restored from different data, or only one of them was restored",
@@ -39,16 +39,16 @@ func (t *Transport) validatePeer(next func(http.ResponseWriter, *http.Request, u
 			http.Error(w, fmt.Sprintf("this is cluster %x, not %x", t.cfg.ClusterID, cluster), http.StatusPreconditionFailed)
 		case to != t.cfg.ID:
 			http.Error(w, fmt.Sprintf("this is member %x, not %x", t.cfg.ID, to), http.StatusPreconditionFailed)
-		case t.cfg.Handler.RejectsAsRemoved(from):
+		case t.cfg.Handler.ShouldRejectRemovedMember(from):
 			http.Error(w, fmt.Sprintf("member %x was removed", from), http.StatusGone)
-		case RejectIfTooOld(w, r, t.cfg.Handler.Level()):
+		case RejectIfVersionTooOld(w, r, t.cfg.Handler.FeatureLevel()):
 			// This member may be the one that is wrong, if it lost its data and bootstrapped a new cluster at
 			// the latest feature level. The handler can detect that from the request alone, even from the
 			// first release, which sends no URLs.
-			t.cfg.Handler.LearnURLs(from, strings.FieldsFunc(r.Header.Get(headerURLs), func(c rune) bool { return c == ',' }))
+			t.cfg.Handler.RecordPeerURLs(from, strings.FieldsFunc(r.Header.Get(headerPeerURLs), func(c rune) bool { return c == ',' }))
 		default:
-			if urls := r.Header.Get(headerURLs); urls != "" {
-				t.cfg.Handler.LearnURLs(from, strings.Split(urls, ","))
+			if urls := r.Header.Get(headerPeerURLs); urls != "" {
+				t.cfg.Handler.RecordPeerURLs(from, strings.Split(urls, ","))
 			}
 			next(w, r, from)
 		}
@@ -56,8 +56,8 @@ func (t *Transport) validatePeer(next func(http.ResponseWriter, *http.Request, u
 }
 
 func (t *Transport) handleStream(w http.ResponseWriter, r *http.Request, from uint64) {
-	if !strings.EqualFold(r.Header.Get("Upgrade"), upgradeToken) {
-		http.Error(w, "an upgrade to "+upgradeToken+" is expected", http.StatusBadRequest)
+	if !strings.EqualFold(r.Header.Get("Upgrade"), httpUpgradeProtocol) {
+		http.Error(w, "an upgrade to "+httpUpgradeProtocol+" is expected", http.StatusBadRequest)
 		return
 	}
 	h, ok := w.(http.Hijacker)
@@ -70,47 +70,47 @@ func (t *Transport) handleStream(w http.ResponseWriter, r *http.Request, from ui
 		t.cfg.Logger.Warn("failed to accept a connection from a peer", "peer", fmt.Sprintf("%x", from), "error", err)
 		return
 	}
-	if !t.trackInbound(conn, from) {
+	if !t.trackInboundConn(conn, from) {
 		_ = conn.Close() // the transport is closed
 		return
 	}
-	defer t.streams.Done()
-	_, err = conn.Write([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + upgradeToken + "\r\n\r\n"))
+	defer t.inboundStreamWG.Done()
+	_, err = conn.Write([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + httpUpgradeProtocol + "\r\n\r\n"))
 	if err == nil {
-		err = t.receive(conn, rw.Reader, from)
+		err = t.receiveMessages(conn, rw.Reader, from)
 	}
 	if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
 		t.cfg.Logger.Debug("a connection from a peer was closed", "peer", fmt.Sprintf("%x", from), "error", err)
 	}
-	t.closeInbound(conn, from)
+	t.closeInboundConn(conn, from)
 }
 
-func (t *Transport) trackInbound(conn net.Conn, from uint64) bool {
+func (t *Transport) trackInboundConn(conn net.Conn, from uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
 		return false
 	}
-	t.inbound[conn] = from
-	t.streams.Add(1)
+	t.peerIDByInboundConn[conn] = from
+	t.inboundStreamWG.Add(1)
 	return true
 }
 
-// closeInbound closes a connection from a peer, and checks whether the peer's process has exited.
-func (t *Transport) closeInbound(conn net.Conn, from uint64) {
+// closeInboundConn closes a connection from a peer, and checks whether the peer's process has exited.
+func (t *Transport) closeInboundConn(conn net.Conn, from uint64) {
 	_ = conn.Close() // it may already be closed
 	t.mu.Lock()
-	delete(t.inbound, conn)
+	delete(t.peerIDByInboundConn, conn)
 	t.mu.Unlock()
-	t.checkExited(from)
+	t.checkPeerExited(from)
 }
 
 // readBufferBytes is the size of the read buffer of an inbound connection.
 const readBufferBytes = 64 << 10
 
-// receive passes incoming messages to the handler until the connection fails, and sends keepalives in the
+// receiveMessages passes incoming messages to the handler until the connection fails, and sends keepalives in the
 // meantime.
-func (t *Transport) receive(conn net.Conn, r *bufio.Reader, from uint64) error {
+func (t *Transport) receiveMessages(conn net.Conn, r *bufio.Reader, from uint64) error {
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -118,32 +118,32 @@ func (t *Transport) receive(conn net.Conn, r *bufio.Reader, from uint64) error {
 	}()
 	defer func() { close(stop); <-stopped }()
 	stream := newDeadlineReader(conn, r)
-	observer, counted := t.cfg.Observer.Peer(from), &countingReader{r: bufio.NewReaderSize(stream, readBufferBytes)}
-	frames := frameReader{r: counted, onProgress: func() { t.cfg.Handler.MessageInProgress(from) }}
+	observer, counted := t.cfg.Observer.ForPeer(from), &countingReader{source: bufio.NewReaderSize(stream, readBufferBytes)}
+	frames := frameReader{source: counted, onProgress: func() { t.cfg.Handler.HandlePartialMessage(from) }}
 	for {
-		group, m, err := frames.next()
-		observer.Received(counted.n, ignoreClosed(err))
-		counted.n = 0
+		group, m, err := frames.readMessage()
+		observer.ObserveReceive(counted.bytesRead, ignoreConnClosedError(err))
+		counted.bytesRead = 0
 		if err != nil {
 			return err
 		}
 		if stream.isExpired() {
 			return errStaleStream
 		}
-		if t.cfg.Handler.RejectsAsRemoved(from) {
+		if t.cfg.Handler.ShouldRejectRemovedMember(from) {
 			return ErrRemoved // the peer is notified when it reconnects
 		}
 		if m == nil {
 			continue
 		}
-		if g := t.cfg.Handler.Group(group); g != nil { // messages for an unopened group are dropped; Raft resends them
-			g.Receive(m)
+		if g := t.cfg.Handler.GroupHandler(group); g != nil { // messages for an unopened group are dropped; Raft resends them
+			g.ReceiveMessage(m)
 		}
 	}
 }
 
-// ignoreClosed returns nil if err only means that either side closed the connection.
-func ignoreClosed(err error) error {
+// ignoreConnClosedError returns nil if err only means that either side closed the connection.
+func ignoreConnClosedError(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
 		return nil
 	}
@@ -170,7 +170,7 @@ func sendKeepalives(conn net.Conn, stop <-chan struct{}) {
 }
 
 func (t *Transport) handleCall(w http.ResponseWriter, r *http.Request, _ uint64) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxCallBytes))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxPeerCallBodyBytes))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -179,7 +179,7 @@ func (t *Transport) handleCall(w http.ResponseWriter, r *http.Request, _ uint64)
 	if group == nil {
 		return
 	}
-	response, err := group.Call(r.Context(), r.PathValue("kind"), body)
+	response, err := group.ServeCall(r.Context(), r.PathValue("kind"), body)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return

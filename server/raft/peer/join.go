@@ -18,24 +18,24 @@ import (
 type ClusterInfo struct {
 	ClusterID string       `json:"cluster_id"` // hexadecimal
 	Members   []MemberInfo `json:"members"`
-	// Level is the cluster's feature level. 0 means the first level.
-	Level state.Level `json:"level,omitempty"`
+	// FeatureLevel is the cluster's feature level. 0 means the first level.
+	FeatureLevel state.FeatureLevel `json:"level,omitempty"`
 	// InitialFeatureLevel is the highest feature level that the cluster may reach without an explicit
 	// upgrade. A new member stores it in its data directory.
-	InitialLevel state.Level `json:"initialLevel,omitempty"`
-	// SinceMillis is when the cluster first started after it was created, restored or forced. A new member
+	InitialFeatureLevel state.FeatureLevel `json:"initialLevel,omitempty"`
+	// ClusterStartUnixMillis is when the cluster first started after it was created, restored or forced. A new member
 	// stores it in its data directory.
-	SinceMillis int64 `json:"sinceMillis,omitempty"`
+	ClusterStartUnixMillis int64 `json:"sinceMillis,omitempty"`
 	// Responder describes the responding member. It is nil if that member's version does not report it.
-	Responder *Responder `json:"answerer,omitempty"`
+	Responder *ResponderInfo `json:"answerer,omitempty"`
 }
 
-// Responder describes the member that responds to a member list request. A member with an empty data
+// ResponderInfo describes the member that responds to a member list request. A member with an empty data
 // directory needs this to decide whether it may participate in Raft.
-type Responder struct {
-	ID string `json:"id"` // hexadecimal
-	// Empty is set if the member's Raft log holds nothing but the cluster's initial state.
-	Empty bool `json:"empty,omitempty"`
+type ResponderInfo struct {
+	MemberID string `json:"id"` // hexadecimal
+	// HasEmptyLog is set if the member's Raft log holds nothing but the cluster's initial state.
+	HasEmptyLog bool `json:"empty,omitempty"`
 	// IsLeader is set if the member is the leader, and has confirmed it since receiving the request.
 	IsLeader bool `json:"leads,omitempty"`
 	// Term is the highest Raft term that the member knows.
@@ -44,12 +44,12 @@ type Responder struct {
 
 // MemberInfo describes one member in ClusterInfo. Name is empty until the member has started.
 type MemberInfo struct {
-	ID       string   `json:"id"` // hexadecimal
-	Name     string   `json:"name"`
-	PeerURLs []string `json:"peer_urls"`
-	Learner  bool     `json:"learner"`
-	// Started is set if the responder has received a message from this member, or knows its name.
-	Started bool `json:"started,omitempty"`
+	ID        string   `json:"id"` // hexadecimal
+	Name      string   `json:"name"`
+	PeerURLs  []string `json:"peer_urls"`
+	IsLearner bool     `json:"learner"`
+	// HasStarted is set if the responder has received a message from this member, or knows its name.
+	HasStarted bool `json:"started,omitempty"`
 }
 
 // memberListTimeout limits how long a connected peer may take to return the member list.
@@ -60,7 +60,7 @@ func FetchCluster(ctx context.Context, d Dialer, urls []string) (info ClusterInf
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	succeeded := false
-	fetchAll(ctx, d, urls, func(url string, i ClusterInfo, e error) {
+	fetchClusterFromAllURLs(ctx, d, urls, func(url string, i ClusterInfo, e error) {
 		switch {
 		case succeeded: // the remaining requests were canceled
 		case e == nil:
@@ -76,13 +76,13 @@ func FetchCluster(ctx context.Context, d Dialer, urls []string) (info ClusterInf
 	return info, nil
 }
 
-// fetchAll requests the member list from all URLs, and calls onResult sequentially with each outcome. The
+// fetchClusterFromAllURLs requests the member list from all URLs, and calls onResult sequentially with each outcome. The
 // requests run concurrently, because an unresolvable host name can take a long time to fail.
-func fetchAll(ctx context.Context, d Dialer, urls []string, onResult func(url string, info ClusterInfo, err error)) {
-	t := d.httpTransport(d.stallDetectingDialer(snapshotStallTimeout))
+func fetchClusterFromAllURLs(ctx context.Context, d Dialer, urls []string, onResult func(url string, info ClusterInfo, err error)) {
+	t := d.newHTTPTransport(d.newStallDetectingDialFunc(snapshotStallTimeout))
 	defer t.CloseIdleConnections()
 	t.ResponseHeaderTimeout = memberListTimeout
-	client := &http.Client{Transport: t, Timeout: lookupTimeout + memberListTimeout}
+	client := &http.Client{Transport: t, Timeout: dnsLookupTimeout + memberListTimeout}
 	results := make(chan func(), len(urls))
 	for _, u := range urls {
 		go func() {
@@ -96,7 +96,7 @@ func fetchAll(ctx context.Context, d Dialer, urls []string, onResult func(url st
 }
 
 func fetchCluster(ctx context.Context, client *http.Client, d Dialer, url string) (ClusterInfo, error) {
-	client, base, err := d.clientFor(client, url)
+	client, base, err := d.httpClientForURL(client, url)
 	if err != nil {
 		return ClusterInfo{}, err
 	}
@@ -104,18 +104,18 @@ func fetchCluster(ctx context.Context, client *http.Client, d Dialer, url string
 	if err != nil {
 		return ClusterInfo{}, err
 	}
-	setLevelHeader(req)
+	setFeatureLevelHeader(req)
 	resp, err := client.Do(req)
 	if err != nil {
 		return ClusterInfo{}, err
 	}
 	defer func() { _ = resp.Body.Close() }() // read-only
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxCallBytes))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxPeerCallBodyBytes))
 	if err != nil {
 		return ClusterInfo{}, err
 	}
 	if resp.StatusCode == http.StatusUpgradeRequired {
-		return ClusterInfo{}, fmt.Errorf("%w: %s", ErrTooOld, strings.TrimSpace(string(body)))
+		return ClusterInfo{}, fmt.Errorf("%w: %s", ErrVersionTooOld, strings.TrimSpace(string(body)))
 	}
 	if resp.StatusCode != http.StatusOK {
 		return ClusterInfo{}, fmt.Errorf("%s: %s", resp.Status, strings.TrimSpace(string(body)))
@@ -127,17 +127,17 @@ func fetchCluster(ctx context.Context, client *http.Client, d Dialer, url string
 	return info, nil
 }
 
-// Members requests the member list from all URLs of all peers, and returns the peer URLs of every member that
+// FetchMemberPeerURLs requests the member list from all URLs of all peers, and returns the peer URLs of every member that
 // any of them knows. A response also counts if it comes from a different member of the cluster than expected.
-func (t *Transport) Members(ctx context.Context) (map[uint64][]string, error) {
+func (t *Transport) FetchMemberPeerURLs(ctx context.Context) (map[uint64][]string, error) {
 	t.mu.Lock()
 	var urls []string
-	for _, s := range t.peers {
-		urls = append(urls, s.urls...)
+	for _, s := range t.sendersByPeerID {
+		urls = append(urls, s.peerURLs...)
 	}
 	t.mu.Unlock()
 	members, errs := map[uint64][]string{}, []error(nil)
-	fetchAll(ctx, t.cfg.Dialer, urls, func(u string, info ClusterInfo, err error) {
+	fetchClusterFromAllURLs(ctx, t.cfg.Dialer, urls, func(u string, info ClusterInfo, err error) {
 		if err == nil && info.ClusterID != strconv.FormatUint(t.cfg.ClusterID, 16) {
 			err = fmt.Errorf("%w: it belongs to cluster %s", ErrIDMismatch, info.ClusterID)
 		}

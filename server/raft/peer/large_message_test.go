@@ -24,7 +24,7 @@ func TestLargeMessageProgress(t *testing.T) {
 		defer near.Close()
 		var running sync.WaitGroup
 		defer running.Wait()
-		running.Go(func() { _ = s.receive(far, bufio.NewReader(far), 2) })
+		running.Go(func() { _ = s.receiveMessages(far, bufio.NewReader(far), 2) })
 		running.Go(func() { // the keepalives of the receiver
 			for b := make([]byte, 1); ; {
 				if _, err := near.Read(b); err != nil {

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// roundTrip returns the round-trip time that the kernel has measured for a TCP
+// roundTripTime returns the round-trip time that the kernel has measured for a TCP
 // connection.
-func roundTrip(conn net.Conn) (took time.Duration, ok bool) {
+func roundTripTime(conn net.Conn) (took time.Duration, ok bool) {
 	if t, secure := conn.(*tls.Conn); secure {
 		conn = t.NetConn()
 	}
@@ -23,10 +23,10 @@ func roundTrip(conn net.Conn) (took time.Duration, ok bool) {
 	if err != nil {
 		return 0, false
 	}
-	return kernelRoundTrip(raw)
+	return kernelRoundTripTime(raw)
 }
 
-func kernelRoundTrip(raw syscall.RawConn) (took time.Duration, ok bool) {
+func kernelRoundTripTime(raw syscall.RawConn) (took time.Duration, ok bool) {
 	err := raw.Control(func(fd uintptr) {
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 		if err == nil && info.Rtt > 0 {

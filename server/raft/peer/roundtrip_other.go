@@ -7,5 +7,5 @@ import (
 	"time"
 )
 
-// roundTrip is implemented only on Linux.
-func roundTrip(net.Conn) (time.Duration, bool) { return 0, false }
+// roundTripTime is implemented only on Linux.
+func roundTripTime(net.Conn) (time.Duration, bool) { return 0, false }

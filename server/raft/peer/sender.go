@@ -19,44 +19,44 @@ const (
 	// size is accepted, because a single request may exceed it.
 	maxQueueMessages = 4096
 	maxQueueBytes    = 128 << 20
-	// maxProposalWait limits how long a forwarded proposal may stay in the queue. A write must not take
+	// maxProposalQueueTime limits how long a forwarded proposal may stay in the queue. A write must not take
 	// effect long after its client has timed out.
-	maxProposalWait = 2 * time.Second
+	maxProposalQueueTime = 2 * time.Second
 	// keepaliveInterval is how often each side sends a keepalive, and keepaliveTimeout
 	// how long the other side waits for one.
 	keepaliveInterval = 500 * time.Millisecond
 	keepaliveTimeout  = 3 * time.Second
 	writeTimeout      = 5 * time.Second
-	// minBackoff and maxBackoff bound the delay between connection attempts. There is no delay after a
-	// connection that lasted at least maxBackoff.
-	minBackoff = exitGracePeriod
-	maxBackoff = time.Second
-	// refusedBackoff caps the delay while connections are refused, since attempts are cheap then. These
+	// minReconnectBackoff and maxReconnectBackoff bound the delay between connection attempts. There is no delay after a
+	// connection that lasted at least maxReconnectBackoff.
+	minReconnectBackoff = peerExitGracePeriod
+	maxReconnectBackoff = time.Second
+	// maxConnRefusedBackoff caps the delay while connections are refused, since attempts are cheap then. These
 	// attempts also show a member that has lost its data that it has peers, in case it originally
 	// bootstrapped the cluster alone.
-	refusedBackoff = 50 * time.Millisecond
+	maxConnRefusedBackoff = 50 * time.Millisecond
 	// urlSwitchTimeout is how long the connection to a peer's old URLs stays in use while there is none to
 	// its new URLs. It is long enough to connect, but too short to delay an election if the new URLs are
 	// wrong.
 	urlSwitchTimeout = 500 * time.Millisecond
 )
 
-// errDropped means that a message was dropped because the queue is full or there is no connection.
-var errDropped = errors.New("peer: message dropped")
+// errMessageDropped means that a message was dropped because the queue is full or there is no connection.
+var errMessageDropped = errors.New("peer: message dropped")
 
-// errReplaced means that a sender has stopped because another one serves the peer's new URLs.
-var errReplaced = errors.New("peer: the peer's URLs have changed")
+// errSenderReplaced means that a sender has stopped because another one serves the peer's new URLs.
+var errSenderReplaced = errors.New("peer: the peer's URLs have changed")
 
-// sender owns the outgoing stream connection to one peer.
-type sender struct {
+// streamSender owns the outgoing stream connection to one peer.
+type streamSender struct {
 	transport *Transport
-	id        uint64
-	urls      []string
+	peerID    uint64
+	peerURLs  []string
 	observer  PeerObserver
 	cancel    context.CancelFunc
 	ctx       context.Context
-	done      chan struct{}
-	wake      chan struct{}
+	doneCh    chan struct{}
+	wakeCh    chan struct{}
 
 	mu sync.Mutex
 	// queue holds the messages to write, oldest first.
@@ -64,90 +64,90 @@ type sender struct {
 	queueBytes int
 	// connectedAt is when the connection was established, or zero if there is none.
 	connectedAt time.Time
-	// exitEvidence is collected while there is no connection.
-	exitEvidence exitEvidence
-	// attempts counts the connection attempts, and selects the URL for the next one.
-	attempts int
-	// predecessor is the sender for the peer's old URLs, or nil. It carries the messages until this sender is
+	// exitDetector is collected while there is no connection.
+	exitDetector peerExitDetector
+	// dialAttemptCount counts the connection attempts, and selects the URL for the next one.
+	dialAttemptCount int
+	// previousSender is the sender for the peer's old URLs, or nil. It carries the messages until this sender is
 	// connected. Lock order: this sender's mu before the predecessor's.
-	predecessor *sender
+	previousSender *streamSender
 	// isDraining is set if the sender stops once its queue is empty.
-	draining bool
+	isDraining bool
 	// outage is owned by the goroutine that executes run.
-	outage outage
+	outage connectionOutage
 }
 
 // queuedMessage is a message that is waiting to be written.
 type queuedMessage struct {
-	message
+	groupMessage
 	sizeBytes int
 	queuedAt  time.Time
 }
 
 // isExpired reports whether the message is a proposal that is too old to be sent.
 func (q queuedMessage) isExpired() bool {
-	return q.GetType() == raftpb.MsgProp && time.Since(q.queuedAt) > maxProposalWait
+	return q.GetType() == raftpb.MsgProp && time.Since(q.queuedAt) > maxProposalQueueTime
 }
 
-// startSender starts a sender. old is the sender for the peer's old URLs, or nil; it still sends the messages
+// startStreamSender starts a sender. old is the sender for the peer's old URLs, or nil; it still sends the messages
 // in its queue.
-func startSender(t *Transport, id uint64, urls []string, old *sender) *sender {
-	s := &sender{transport: t, id: id, urls: urls, predecessor: old, observer: t.cfg.Observer.Peer(id), done: make(chan struct{}), wake: make(chan struct{}, 1)}
+func startStreamSender(t *Transport, id uint64, urls []string, old *streamSender) *streamSender {
+	s := &streamSender{transport: t, peerID: id, peerURLs: urls, previousSender: old, observer: t.cfg.Observer.ForPeer(id), doneCh: make(chan struct{}), wakeCh: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancel(t.ctx)
 	if old != nil {
 		context.AfterFunc(s.ctx, old.stop)
-		switchTimer := time.AfterFunc(t.switchTimeout, s.takeOver)
+		switchTimer := time.AfterFunc(t.urlSwitchTimeout, s.replacePreviousSender)
 		context.AfterFunc(s.ctx, func() { switchTimer.Stop() })
 	}
 	go s.run(old)
 	return s
 }
 
-func (s *sender) stop() { s.cancel() }
+func (s *streamSender) stop() { s.cancel() }
 
-func (s *sender) url() string {
+func (s *streamSender) currentURL() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.urls[s.attempts%len(s.urls)]
+	return s.peerURLs[s.dialAttemptCount%len(s.peerURLs)]
 }
 
-func (s *sender) connectedSince() time.Time {
+func (s *streamSender) connectedSince() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.predecessor != nil {
-		return s.predecessor.connectedSince()
+	if s.previousSender != nil {
+		return s.previousSender.connectedSince()
 	}
 	return s.connectedAt
 }
 
 // send queues a message, or drops it if the peer is disconnected or too slow.
-func (s *sender) send(m message) {
+func (s *streamSender) send(m groupMessage) {
 	if s.enqueue(m) {
 		return
 	}
-	s.observer.Sent(0, errDropped)
-	if g := s.transport.cfg.Handler.Group(m.group); g != nil {
-		g.Unreachable(s.id) // only this group has lost a message
+	s.observer.ObserveSend(0, errMessageDropped)
+	if g := s.transport.cfg.Handler.GroupHandler(m.groupID); g != nil {
+		g.ReportUnreachable(s.peerID) // only this group has lost a message
 	}
-	s.returnProposal(m)
+	s.returnUnsentProposal(m)
 }
 
-// returnProposal hands an unsent proposal back to the handler, because Raft does not resend proposals. It
+// returnUnsentProposal hands an unsent proposal back to the handler, because Raft does not resend proposals. It
 // ignores other messages.
-func (s *sender) returnProposal(m message) {
+func (s *streamSender) returnUnsentProposal(m groupMessage) {
 	if m.GetType() != raftpb.MsgProp {
 		return
 	}
-	if g := s.transport.cfg.Handler.Group(m.group); g != nil {
-		g.ProposalNotSent(m.Message)
+	if g := s.transport.cfg.Handler.GroupHandler(m.groupID); g != nil {
+		g.HandleUnsentProposal(m.Message)
 	}
 }
 
-func (s *sender) enqueue(m message) bool {
+func (s *streamSender) enqueue(m groupMessage) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.predecessor != nil {
-		return s.predecessor.enqueue(m)
+	if s.previousSender != nil {
+		return s.previousSender.enqueue(m)
 	}
 	size := proto.Size(m.Message)
 	full := len(s.queue) >= maxQueueMessages || s.queueBytes >= maxQueueBytes
@@ -160,34 +160,34 @@ func (s *sender) enqueue(m message) bool {
 	return true
 }
 
-func (s *sender) wakeUp() {
+func (s *streamSender) wakeUp() {
 	select {
-	case s.wake <- struct{}{}:
+	case s.wakeCh <- struct{}{}:
 	default: // a wakeup is already pending
 	}
 }
 
-// takeOver routes all further messages to this sender. Its predecessor stops after writing its queue.
-func (s *sender) takeOver() {
+// replacePreviousSender routes all further messages to this sender. Its predecessor stops after writing its queue.
+func (s *streamSender) replacePreviousSender() {
 	s.mu.Lock()
-	old := s.predecessor
-	s.predecessor = nil
+	old := s.previousSender
+	s.previousSender = nil
 	down := s.connectedAt.IsZero()
 	s.mu.Unlock()
 	if old == nil {
 		return
 	}
-	old.drain()
+	old.stopAfterDraining()
 	if down {
-		s.observer.Connected(false) // the predecessor had reported a connection
+		s.observer.SetConnected(false) // the predecessor had reported a connection
 	}
 }
 
-// drain stops the sender once its queue is empty, or immediately if it has no connection.
-func (s *sender) drain() {
-	s.takeOver() // it may still have a predecessor of its own
+// stopAfterDraining stops the sender once its queue is empty, or immediately if it has no connection.
+func (s *streamSender) stopAfterDraining() {
+	s.replacePreviousSender() // it may still have a predecessor of its own
 	s.mu.Lock()
-	s.draining = true
+	s.isDraining = true
 	down := s.connectedAt.IsZero()
 	s.mu.Unlock()
 	if down {
@@ -197,9 +197,9 @@ func (s *sender) drain() {
 	s.wakeUp()
 }
 
-// dequeue returns the oldest messages, up to about writeChunkBytes. The rest stay in the queue, where
+// dequeueBatch returns the oldest messages, up to about writeChunkBytes. The rest stay in the queue, where
 // proposals can still expire.
-func (s *sender) dequeue() []queuedMessage {
+func (s *streamSender) dequeueBatch() []queuedMessage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n, bytes := 0, 0
@@ -215,21 +215,21 @@ func (s *sender) dequeue() []queuedMessage {
 }
 
 // run keeps reconnecting until stop is called. It returns only after the old sender has stopped.
-func (s *sender) run(old *sender) {
+func (s *streamSender) run(old *streamSender) {
 	defer func() {
 		if old != nil {
-			<-old.done
+			<-old.doneCh
 		}
-		close(s.done)
+		close(s.doneCh)
 	}()
-	backoff := minBackoff
+	backoff := minReconnectBackoff
 	for s.ctx.Err() == nil {
 		conn, err := s.dial()
 		if err == nil {
 			began := time.Now()
-			err = s.stream(conn)
-			backoff = minBackoff
-			if time.Since(began) >= maxBackoff {
+			err = s.streamMessages(conn)
+			backoff = minReconnectBackoff
+			if time.Since(began) >= maxReconnectBackoff {
 				backoff = 0
 			}
 		}
@@ -238,56 +238,56 @@ func (s *sender) run(old *sender) {
 		case <-s.ctx.Done():
 		case <-time.After(backoff):
 		}
-		if backoff = min(max(2*backoff, minBackoff), maxBackoff); errors.Is(err, syscall.ECONNREFUSED) {
-			backoff = min(backoff, refusedBackoff)
+		if backoff = min(max(2*backoff, minReconnectBackoff), maxReconnectBackoff); errors.Is(err, syscall.ECONNREFUSED) {
+			backoff = min(backoff, maxConnRefusedBackoff)
 		}
 	}
 }
 
 // handleDisconnect handles a lost connection or a failed attempt, and drops the queue. Raft resends what it
 // needs.
-func (s *sender) handleDisconnect(err error) {
+func (s *streamSender) handleDisconnect(err error) {
 	s.mu.Lock()
 	wasConnected := !s.connectedAt.IsZero()
 	s.mu.Unlock()
-	if wasConnected && !errors.Is(err, errReplaced) {
-		s.transport.cfg.Handler.Disconnected(s.id) // before returnUnsentProposal, which marks the proposals that were never sent as safe to retry
+	if wasConnected && !errors.Is(err, errSenderReplaced) {
+		s.transport.cfg.Handler.HandleDisconnect(s.peerID) // before returnUnsentProposal, which marks the proposals that were never sent as safe to retry
 	}
 	s.mu.Lock()
 	s.connectedAt = time.Time{}
 	if wasConnected {
-		s.exitEvidence = exitEvidence{disconnectedAt: time.Now()}
+		s.exitDetector = peerExitDetector{disconnectedAt: time.Now()}
 	} else {
-		s.exitEvidence.recordDial(err)
+		s.exitDetector.recordDialResult(err)
 	}
 	waiting := s.queue
 	s.queue, s.queueBytes = nil, 0
-	s.attempts++
-	draining := s.draining
+	s.dialAttemptCount++
+	draining := s.isDraining
 	s.mu.Unlock()
 	for _, m := range waiting {
-		s.returnProposal(m.message)
+		s.returnUnsentProposal(m.groupMessage)
 	}
 	if draining {
 		s.cancel() // the new sender now reports the peer's state
 		return
 	}
 	if wasConnected {
-		s.observer.Connected(false)
+		s.observer.SetConnected(false)
 	}
 	if !wasConnected && s.ctx.Err() == nil {
-		s.transport.checkExited(s.id)
-		s.reportOutage(err)
+		s.transport.checkPeerExited(s.peerID)
+		s.logOutage(err)
 	}
 	if wasConnected && s.ctx.Err() == nil {
-		s.outage = outage{}
-		s.transport.cfg.Logger.Warn("lost connection to peer", "peer", fmt.Sprintf("%x", s.id), "error", err)
-		s.transport.cfg.Handler.Unreachable(s.id)
+		s.outage = connectionOutage{}
+		s.transport.cfg.Logger.Warn("lost connection to peer", "peer", fmt.Sprintf("%x", s.peerID), "error", err)
+		s.transport.cfg.Handler.ReportUnreachable(s.peerID)
 	}
 }
 
-// stream writes messages until the connection fails or stop is called.
-func (s *sender) stream(conn net.Conn) error {
+// streamMessages writes messages until the connection fails or stop is called.
+func (s *streamSender) streamMessages(conn net.Conn) error {
 	failed := make(chan error, 1)
 	ctx, cancel := context.WithCancel(s.ctx)
 	listening := make(chan struct{})
@@ -298,12 +298,12 @@ func (s *sender) stream(conn net.Conn) error {
 	// Closing the connection stops readKeepalives; wait for it to return.
 	defer func() { cancel(); _ = conn.Close(); <-listening }()
 	s.mu.Lock()
-	s.connectedAt, s.exitEvidence = time.Now(), exitEvidence{}
+	s.connectedAt, s.exitDetector = time.Now(), peerExitDetector{}
 	s.mu.Unlock()
-	s.observer.Connected(true)
-	s.takeOver()
+	s.observer.SetConnected(true)
+	s.replacePreviousSender()
 	// Startup scripts wait for this etcd log line.
-	s.transport.cfg.Logger.Info("established TCP streaming connection with remote peer", "local-member-id", fmt.Sprintf("%x", s.transport.cfg.ID), "remote-peer-id", fmt.Sprintf("%x", s.id))
+	s.transport.cfg.Logger.Info("established TCP streaming connection with remote peer", "local-member-id", fmt.Sprintf("%x", s.transport.cfg.ID), "remote-peer-id", fmt.Sprintf("%x", s.peerID))
 	keepalive := time.NewTicker(keepaliveInterval)
 	defer keepalive.Stop()
 	var buf []byte
@@ -316,25 +316,25 @@ func (s *sender) stream(conn net.Conn) error {
 			return err
 		case <-keepalive.C:
 			buf = append(buf, 0, 0, 0, 0)
-			if took, ok := roundTrip(conn); ok {
-				s.observer.RoundTrip(took)
+			if took, ok := roundTripTime(conn); ok {
+				s.observer.ObserveRoundTripTime(took)
 			}
-		case <-s.wake:
+		case <-s.wakeCh:
 			runtime.Gosched() // let Raft queue more messages for the same write
 			var err error
-			if buf, err = s.encode(buf); err != nil {
+			if buf, err = s.encodeNextBatch(buf); err != nil {
 				return err
 			}
 		}
 		drained := s.isDrained()
 		n, err := writeChunked(ctx, conn, buf)
-		s.observer.Sent(n, err)
+		s.observer.ObserveSend(n, err)
 		if err != nil {
 			return err
 		}
 		if drained {
 			s.closeGracefully(conn, failed)
-			return errReplaced
+			return errSenderReplaced
 		}
 		if cap(buf) > 8<<20 {
 			buf = nil
@@ -343,34 +343,34 @@ func (s *sender) stream(conn net.Conn) error {
 }
 
 // isDrained reports whether the sender is draining and its queue is empty.
-func (s *sender) isDrained() bool {
+func (s *streamSender) isDrained() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.draining && len(s.queue) == 0
+	return s.isDraining && len(s.queue) == 0
 }
 
 // closeGracefully half-closes the connection, so that the peer reads all messages before it closes its side.
-func (s *sender) closeGracefully(conn net.Conn, closed <-chan error) {
+func (s *streamSender) closeGracefully(conn net.Conn, closed <-chan error) {
 	s.cancel()
 	half, ok := conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
 	// This blocks for at most keepaliveTimeout.
-	s.transport.cfg.Logger.Debug("closed the connection to a peer's old URLs", "peer", fmt.Sprintf("%x", s.id), "error", <-closed)
+	s.transport.cfg.Logger.Debug("closed the connection to a peer's old URLs", "peer", fmt.Sprintf("%x", s.peerID), "error", <-closed)
 }
 
-// encode appends the next queued messages to buf. Expired proposals are returned to the handler instead.
-func (s *sender) encode(buf []byte) ([]byte, error) {
+// encodeNextBatch appends the next queued messages to buf. Expired proposals are returned to the handler instead.
+func (s *streamSender) encodeNextBatch(buf []byte) ([]byte, error) {
 	var err error
-	batch := s.dequeue()
+	batch := s.dequeueBatch()
 	defer clear(batch) // the queue may keep the backing array alive
 	for _, m := range batch {
 		if m.isExpired() {
-			s.returnProposal(m.message)
+			s.returnUnsentProposal(m.groupMessage)
 			continue
 		}
-		if buf, err = appendFrame(buf, m.group, m.Message); err != nil {
+		if buf, err = appendFrame(buf, m.groupID, m.Message); err != nil {
 			return nil, err
 		}
 	}

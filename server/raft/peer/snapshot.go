@@ -27,7 +27,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, write f
 	return t.ForGroup(state.FirstGroup).SendSnapshot(ctx, m, write)
 }
 
-func (g Group) sendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error {
+func (g GroupTransport) sendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error {
 	header, err := appendSnapshotHeader(nil, m)
 	if err != nil {
 		return err
@@ -42,7 +42,7 @@ func (g Group) sendSnapshot(ctx context.Context, m *raftpb.Message, write func(i
 		}
 		pw.CloseWithError(err) // the reader gets io.EOF if err is nil
 	}()
-	_, err = g.post(ctx, m.GetTo(), pathSnapshot, pr)
+	_, err = g.postToPeer(ctx, m.GetTo(), pathSnapshot, pr)
 	pr.CloseWithError(errors.New("peer: the snapshot request has finished"))
 	<-done
 	return err
@@ -53,8 +53,8 @@ func (t *Transport) handleSnapshot(w http.ResponseWriter, r *http.Request, from 
 	if group == nil {
 		return
 	}
-	finished := t.cfg.Observer.Peer(from).SnapshotReceiveStarted()
-	body := &stallReader{r: r.Body, c: http.NewResponseController(w)}
+	finished := t.cfg.Observer.ForPeer(from).SnapshotReceiveStarted()
+	body := &stallTimeoutReader{body: r.Body, responseController: http.NewResponseController(w)}
 	m, err := readSnapshotHeader(body)
 	defer func() { finished(err) }()
 	if err != nil {
@@ -72,7 +72,7 @@ func appendSnapshotHeader(b []byte, m *raftpb.Message) ([]byte, error) {
 	if err != nil {
 		return b, fmt.Errorf("encode snapshot message: %w", err)
 	}
-	b = fmt.Appendf(b, "%08x%08x", len(message), crc32.Checksum(message, castagnoli))
+	b = fmt.Appendf(b, "%08x%08x", len(message), crc32.Checksum(message, crc32cTable))
 	return append(b, message...), nil
 }
 
@@ -90,7 +90,7 @@ func readSnapshotHeader(r io.Reader) (*raftpb.Message, error) {
 	if _, err := io.ReadFull(r, b); err != nil {
 		return nil, fmt.Errorf("%w: %w", errCorruptFrame, err)
 	}
-	if crc32.Checksum(b, castagnoli) != uint32(sum) {
+	if crc32.Checksum(b, crc32cTable) != uint32(sum) {
 		return nil, fmt.Errorf("%w: checksum mismatch in the snapshot header", errCorruptFrame)
 	}
 	m := &raftpb.Message{}
@@ -100,23 +100,23 @@ func readSnapshotHeader(r io.Reader) (*raftpb.Message, error) {
 	return m, nil
 }
 
-// stallReader fails if no data arrives for snapshotStallTimeout.
-type stallReader struct {
-	r io.Reader
-	c *http.ResponseController
+// stallTimeoutReader fails if no data arrives for snapshotStallTimeout.
+type stallTimeoutReader struct {
+	body               io.Reader
+	responseController *http.ResponseController
 }
 
-func (r *stallReader) Read(b []byte) (int, error) {
-	if err := r.c.SetReadDeadline(time.Now().Add(snapshotStallTimeout)); err != nil {
+func (r *stallTimeoutReader) Read(b []byte) (int, error) {
+	if err := r.responseController.SetReadDeadline(time.Now().Add(snapshotStallTimeout)); err != nil {
 		return 0, err
 	}
-	return r.r.Read(b)
+	return r.body.Read(b)
 }
 
-// stallConn fails a write that makes no progress for snapshotStallTimeout.
-type stallConn struct{ net.Conn }
+// stallTimeoutConn fails a write that makes no progress for snapshotStallTimeout.
+type stallTimeoutConn struct{ net.Conn }
 
-func (c stallConn) Write(b []byte) (int, error) {
+func (c stallTimeoutConn) Write(b []byte) (int, error) {
 	if err := c.SetWriteDeadline(time.Now().Add(snapshotStallTimeout)); err != nil {
 		return 0, err
 	}

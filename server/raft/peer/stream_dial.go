@@ -22,8 +22,8 @@ const (
 )
 
 // dial opens a stream connection for Raft messages.
-func (s *sender) dial() (net.Conn, error) {
-	u, err := url.Parse(s.url())
+func (s *streamSender) dial() (net.Conn, error) {
+	u, err := url.Parse(s.currentURL())
 	if err != nil {
 		return nil, err
 	}
@@ -31,28 +31,28 @@ func (s *sender) dial() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if isSecure(u) {
-		conn, err = s.transport.cfg.Dialer.tlsHandshake(s.ctx, conn, httpURL(u).Hostname())
+	if isTLSURL(u) {
+		conn, err = s.transport.cfg.Dialer.tlsHandshake(s.ctx, conn, httpBaseURL(u).Hostname())
 		if err != nil {
 			return nil, err
 		}
 	}
-	if err := s.upgrade(conn, u); err != nil {
+	if err := s.upgradeToRaftStream(conn, u); err != nil {
 		_ = conn.Close() // err is the more useful error
 		return nil, err
 	}
 	return conn, nil
 }
 
-// upgrade performs the HTTP upgrade to the framed Raft protocol.
-func (s *sender) upgrade(conn net.Conn, u *url.URL) error {
-	req, err := http.NewRequest(http.MethodPost, httpURL(u).String()+pathRaft, nil)
+// upgradeToRaftStream performs the HTTP upgrade to the framed Raft protocol.
+func (s *streamSender) upgradeToRaftStream(conn net.Conn, u *url.URL) error {
+	req, err := http.NewRequest(http.MethodPost, httpBaseURL(u).String()+pathRaftStream, nil)
 	if err != nil {
 		return err
 	}
-	s.transport.setHeaders(req, s.id)
+	s.transport.setPeerHeaders(req, s.peerID)
 	req.Header.Set("Connection", "Upgrade")
-	req.Header.Set("Upgrade", upgradeToken)
+	req.Header.Set("Upgrade", httpUpgradeProtocol)
 	if err := conn.SetDeadline(time.Now().Add(keepaliveTimeout)); err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (s *sender) upgrade(conn net.Conn, u *url.URL) error {
 	}
 	switch resp.StatusCode {
 	case http.StatusGone:
-		s.transport.cfg.Handler.RemovedByPeers()
+		s.transport.cfg.Handler.HandleOwnRemoval()
 		return ErrRemoved
 	case http.StatusPreconditionFailed:
 		return fmt.Errorf("%w: %s", ErrIDMismatch, strings.TrimSpace(string(text)))
@@ -81,31 +81,31 @@ func (s *sender) upgrade(conn net.Conn, u *url.URL) error {
 	return fmt.Errorf("the peer responded with %s: %s", resp.Status, strings.TrimSpace(string(text)))
 }
 
-// outage tracks a period without a connection, and what was last logged about it.
-type outage struct {
-	startedAt, loggedAt time.Time
-	reason              string
+// connectionOutage tracks a period without a connection, and what was last logged about it.
+type connectionOutage struct {
+	startedAt, lastLoggedAt time.Time
+	lastLoggedReason        string
 }
 
-// reportOutage logs why the peer is unreachable, once that has lasted for outageLogDelay. This log line is
+// logOutage logs why the peer is unreachable, once that has lasted for outageLogDelay. This log line is
 // where to look if a cluster does not form.
-func (s *sender) reportOutage(err error) {
+func (s *streamSender) logOutage(err error) {
 	o, now := &s.outage, time.Now()
 	if o.startedAt.IsZero() {
 		o.startedAt = now
 	}
 	interval := outageLogDelay // the cause may differ between URLs
-	if o.reason == err.Error() {
+	if o.lastLoggedReason == err.Error() {
 		interval = outageLogInterval
 	}
-	if now.Sub(o.startedAt) < outageLogDelay || now.Sub(o.loggedAt) < interval {
+	if now.Sub(o.startedAt) < outageLogDelay || now.Sub(o.lastLoggedAt) < interval {
 		return
 	}
-	o.loggedAt, o.reason = now, err.Error()
+	o.lastLoggedAt, o.lastLoggedReason = now, err.Error()
 	advice := "check that the member is running and that its peer URLs are correct"
 	if errors.Is(err, ErrIDMismatch) {
 		advice = "all members of a cluster must start with the same --initial-cluster and --initial-cluster-token, and be restored " +
 			"from the same snapshot or point in time with the same --bump-revision"
 	}
-	s.transport.cfg.Logger.Warn("peer is unreachable", "peer", fmt.Sprintf("%x", s.id), "urls", s.urls, "error", err, "advice", advice)
+	s.transport.cfg.Logger.Warn("peer is unreachable", "peer", fmt.Sprintf("%x", s.peerID), "urls", s.peerURLs, "error", err, "advice", advice)
 }

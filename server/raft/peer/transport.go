@@ -20,31 +20,31 @@ import (
 )
 
 const (
-	pathRaft     = "/metastore/v1/raft"
-	pathSnapshot = "/metastore/v1/snapshot"
-	pathCall     = "/metastore/v1/call/"
+	pathRaftStream = "/metastore/v1/raft"
+	pathSnapshot   = "/metastore/v1/snapshot"
+	pathPeerCall   = "/metastore/v1/call/"
 	// PathMembers serves the member list to joining members.
 	PathMembers = "/members"
 
-	headerCluster = "X-Metastore-Cluster"
-	headerFrom    = "X-Metastore-From"
-	headerTo      = "X-Metastore-To"
-	headerURLs    = "X-Metastore-Peer-Urls"
-	// headerGroup carries the ID of the group that a request is addressed to, in decimal. It is omitted for
+	headerClusterID    = "X-Metastore-Cluster"
+	headerFromMemberID = "X-Metastore-From"
+	headerToMemberID   = "X-Metastore-To"
+	headerPeerURLs     = "X-Metastore-Peer-Urls"
+	// headerGroupID carries the ID of the group that a request is addressed to, in decimal. It is omitted for
 	// the first group.
-	headerGroup  = "X-Metastore-Group"
-	upgradeToken = "metastore-raft"
+	headerGroupID       = "X-Metastore-Group"
+	httpUpgradeProtocol = "metastore-raft"
 
 	dialTimeout      = time.Second
 	handshakeTimeout = 5 * time.Second
-	// lookupTimeout limits a DNS lookup. Go waits 5 seconds per search domain for a dead name server before
+	// dnsLookupTimeout limits a DNS lookup. Go waits 5 seconds per search domain for a dead name server before
 	// it tries the next one.
-	lookupTimeout = 20 * time.Second
+	dnsLookupTimeout = 20 * time.Second
 	// snapshotStallTimeout aborts a snapshot transfer that makes no progress, or whose peer's kernel does not
 	// respond, for this long. After the last byte, the peer may take much longer to store the snapshot.
 	snapshotStallTimeout = 10 * time.Second
-	// maxCallBytes limits the size of a forwarded request and of its response.
-	maxCallBytes = 1 << 20
+	// maxPeerCallBodyBytes limits the size of a forwarded request and of its response.
+	maxPeerCallBodyBytes = 1 << 20
 	// maxIdleConnsPerPeer limits the idle connections that are kept for forwarded requests. A follower may
 	// forward hundreds of lease keep-alives concurrently.
 	maxIdleConnsPerPeer = 1024
@@ -65,78 +65,78 @@ var (
 // GroupHandler receives what peers send to one Raft group. *driver.Driver implements it. Its methods are
 // called concurrently.
 type GroupHandler interface {
-	// Receive handles a Raft message. It must not block.
-	Receive(m *raftpb.Message)
+	// ReceiveMessage handles a Raft message. It must not block.
+	ReceiveMessage(m *raftpb.Message)
 	// ReceiveSnapshot reads a whole snapshot, whose MsgSnap is m.
 	ReceiveSnapshot(ctx context.Context, m *raftpb.Message, r io.Reader) error
-	// Call serves a request that a peer has forwarded.
-	Call(ctx context.Context, kind string, body []byte) ([]byte, error)
-	// Unreachable is called when a message of this group to a peer was dropped.
-	Unreachable(id uint64)
-	// ProposalNotSent hands back a forwarded proposal that was not sent. Raft does not resend it.
-	ProposalNotSent(m *raftpb.Message)
+	// ServeCall serves a request that a peer has forwarded.
+	ServeCall(ctx context.Context, kind string, body []byte) ([]byte, error)
+	// ReportUnreachable is called when a message of this group to a peer was dropped.
+	ReportUnreachable(id uint64)
+	// HandleUnsentProposal hands back a forwarded proposal that was not sent. Raft does not resend it.
+	HandleUnsentProposal(m *raftpb.Message)
 }
 
 // Handler receives the transport's events that concern all groups, and looks up the handler of each group.
 // Its methods are called concurrently.
 type Handler interface {
-	// Group returns the handler of a group, or nil if this member has not opened the group yet.
-	Group(id state.GroupID) GroupHandler
-	// Unreachable is called when messages of any group to a peer may have been lost because the connection
+	// GroupHandler returns the handler of a group, or nil if this member has not opened the group yet.
+	GroupHandler(id state.GroupID) GroupHandler
+	// ReportUnreachable is called when messages of any group to a peer may have been lost because the connection
 	// closed.
-	Unreachable(id uint64)
-	// Disconnected is called when the connection to a peer closes. Messages in flight may be lost.
-	Disconnected(id uint64)
-	// MessageInProgress is called periodically while a large message from a peer is arriving, which blocks
+	ReportUnreachable(id uint64)
+	// HandleDisconnect is called when the connection to a peer closes. Messages in flight may be lost.
+	HandleDisconnect(id uint64)
+	// HandlePartialMessage is called periodically while a large message from a peer is arriving, which blocks
 	// that peer's other messages.
-	MessageInProgress(id uint64)
-	// ProcessExited is called when a peer's process has exited. All messages from that peer have already been
+	HandlePartialMessage(id uint64)
+	// HandlePeerExit is called when a peer's process has exited. All messages from that peer have already been
 	// passed to ReceiveMessage.
-	ProcessExited(id uint64)
-	// RejectsAsRemoved reports whether to reject a member's requests and tell it that it was removed.
-	RejectsAsRemoved(id uint64) bool
-	// Level returns the cluster's feature level. Members that do not support it are rejected.
-	Level() state.Level
-	// RemovedByPeers is called when a peer reports that this member was removed.
-	RemovedByPeers()
-	// LearnURLs is called with the peer URLs that a peer advertised in a request. They may be empty if the
+	HandlePeerExit(id uint64)
+	// ShouldRejectRemovedMember reports whether to reject a member's requests and tell it that it was removed.
+	ShouldRejectRemovedMember(id uint64) bool
+	// FeatureLevel returns the cluster's feature level. Members that do not support it are rejected.
+	FeatureLevel() state.FeatureLevel
+	// HandleOwnRemoval is called when a peer reports that this member was removed.
+	HandleOwnRemoval()
+	// RecordPeerURLs is called with the peer URLs that a peer advertised in a request. They may be empty if the
 	// request was rejected because the peer's version is too old.
-	LearnURLs(id uint64, urls []string)
+	RecordPeerURLs(id uint64, urls []string)
 }
 
 // Config configures a transport.
 type Config struct {
 	ID, ClusterID uint64
-	// URLs are this member's peer URLs. They are sent with every request, because the peer may have been down
+	// AdvertisedPeerURLs are this member's peer URLs. They are sent with every request, because the peer may have been down
 	// when this member joined.
-	URLs    []string
-	Dialer  Dialer
-	Handler Handler
-	Logger  *slog.Logger
+	AdvertisedPeerURLs []string
+	Dialer             Dialer
+	Handler            Handler
+	Logger             *slog.Logger
 	// Observer is optional.
 	Observer Observer
 	// OnRestoreMismatch is called for each request that is addressed to this member and rejected only because
-	// its sender was restored from different data; see SameBootstrap. It may be nil.
+	// its sender was restored from different data; see HaveSameBootstrapConfig. It may be nil.
 	OnRestoreMismatch func(from uint64, urls []string)
 }
 
 // Transport manages a member's connections to its peers, which all groups share. Its own Send, SendSnapshot
 // and Call are for the first group; use ForGroup for the others.
 type Transport struct {
-	cfg    Config
-	client *http.Client
-	ctx    context.Context
-	cancel context.CancelFunc
+	cfg        Config
+	httpClient *http.Client
+	ctx        context.Context
+	cancel     context.CancelFunc
 	// urlSwitchTimeout has the value of the constant of the same name, except in tests.
-	switchTimeout time.Duration
+	urlSwitchTimeout time.Duration
 
 	mu sync.Mutex
-	// peers holds the senders by member ID.
-	peers map[uint64]*sender
-	// inbound maps the stream connections from peers to their member IDs.
-	inbound map[net.Conn]uint64
-	streams sync.WaitGroup
-	closed  bool
+	// sendersByPeerID holds the senders by member ID.
+	sendersByPeerID map[uint64]*streamSender
+	// peerIDByInboundConn maps the stream connections from peers to their member IDs.
+	peerIDByInboundConn map[net.Conn]uint64
+	inboundStreamWG     sync.WaitGroup
+	closed              bool
 }
 
 // New returns a transport without peers.
@@ -145,8 +145,8 @@ func New(c Config) *Transport {
 		c.Observer = nopObserver{}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	t := &Transport{cfg: c, ctx: ctx, cancel: cancel, switchTimeout: urlSwitchTimeout, peers: map[uint64]*sender{}, inbound: map[net.Conn]uint64{}}
-	t.client = &http.Client{Transport: c.Dialer.httpTransport(c.Dialer.stallDetectingDialer(snapshotStallTimeout))}
+	t := &Transport{cfg: c, ctx: ctx, cancel: cancel, urlSwitchTimeout: urlSwitchTimeout, sendersByPeerID: map[uint64]*streamSender{}, peerIDByInboundConn: map[net.Conn]uint64{}}
+	t.httpClient = &http.Client{Transport: c.Dialer.newHTTPTransport(c.Dialer.newStallDetectingDialFunc(snapshotStallTimeout))}
 	return t
 }
 
@@ -158,18 +158,18 @@ func (t *Transport) SetPeers(urls map[uint64][]string) {
 	if t.closed {
 		return
 	}
-	for id, s := range t.peers {
+	for id, s := range t.sendersByPeerID {
 		switch want, ok := urls[id]; {
 		case !ok:
-			delete(t.peers, id)
+			delete(t.sendersByPeerID, id)
 			s.stop()
-		case !slices.Equal(want, s.urls):
-			t.peers[id] = startSender(t, id, slices.Clone(want), s)
+		case !slices.Equal(want, s.peerURLs):
+			t.sendersByPeerID[id] = startStreamSender(t, id, slices.Clone(want), s)
 		}
 	}
 	for id, u := range urls {
-		if id != t.cfg.ID && t.peers[id] == nil {
-			t.peers[id] = startSender(t, id, slices.Clone(u), nil)
+		if id != t.cfg.ID && t.sendersByPeerID[id] == nil {
+			t.sendersByPeerID[id] = startStreamSender(t, id, slices.Clone(u), nil)
 		}
 	}
 }
@@ -178,18 +178,18 @@ func (t *Transport) SetPeers(urls map[uint64][]string) {
 // handler.
 func (t *Transport) Send(messages []*raftpb.Message) { t.ForGroup(state.FirstGroup).Send(messages) }
 
-// Connected returns when the connection to a member was established, or the zero time if there is none.
-func (t *Transport) Connected(id uint64) time.Time {
-	if s := t.peer(id); s != nil {
+// ConnectedSince returns when the connection to a member was established, or the zero time if there is none.
+func (t *Transport) ConnectedSince(id uint64) time.Time {
+	if s := t.senderForPeer(id); s != nil {
 		return s.connectedSince()
 	}
 	return time.Time{}
 }
 
-func (t *Transport) peer(id uint64) *sender {
+func (t *Transport) senderForPeer(id uint64) *streamSender {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.peers[id]
+	return t.sendersByPeerID[id]
 }
 
 // Call sends a request to another member and returns its response.
@@ -197,13 +197,13 @@ func (t *Transport) Call(ctx context.Context, to uint64, kind string, body []byt
 	return t.ForGroup(state.FirstGroup).Call(ctx, to, kind, body)
 }
 
-func (g Group) post(ctx context.Context, to uint64, path string, body io.Reader) ([]byte, error) {
+func (g GroupTransport) postToPeer(ctx context.Context, to uint64, path string, body io.Reader) ([]byte, error) {
 	t := g.Transport
-	s := t.peer(to)
+	s := t.senderForPeer(to)
 	if s == nil {
 		return nil, fmt.Errorf("%w %x", ErrUnknownPeer, to)
 	}
-	client, base, err := t.cfg.Dialer.clientFor(t.client, s.url())
+	client, base, err := t.cfg.Dialer.httpClientForURL(t.httpClient, s.currentURL())
 	if err != nil {
 		return nil, err
 	}
@@ -211,42 +211,42 @@ func (g Group) post(ctx context.Context, to uint64, path string, body io.Reader)
 	if err != nil {
 		return nil, err
 	}
-	t.setHeaders(req, to)
-	if g.id != state.FirstGroup {
-		req.Header.Set(headerGroup, strconv.FormatUint(uint64(g.id), 10))
+	t.setPeerHeaders(req, to)
+	if g.groupID != state.FirstGroup {
+		req.Header.Set(headerGroupID, strconv.FormatUint(uint64(g.groupID), 10))
 	}
 	resp, err := client.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }() // the outcome is already known
-	response, err := io.ReadAll(io.LimitReader(resp.Body, maxCallBytes))
+	response, err := io.ReadAll(io.LimitReader(resp.Body, maxPeerCallBodyBytes))
 	if err != nil {
 		return nil, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, &CallError{Status: resp.StatusCode, Text: string(response)}
+		return nil, &CallError{StatusCode: resp.StatusCode, Message: string(response)}
 	}
 	return response, nil
 }
 
 // CallError is a peer's error response to a request.
 type CallError struct {
-	Status int
-	Text   string
+	StatusCode int
+	Message    string
 }
 
 func (e *CallError) Error() string {
-	return fmt.Sprintf("peer: %s: %s", http.StatusText(e.Status), e.Text)
+	return fmt.Sprintf("peer: %s: %s", http.StatusText(e.StatusCode), e.Message)
 }
 
-// setHeaders sets the headers that every request to a peer carries.
-func (t *Transport) setHeaders(req *http.Request, to uint64) {
-	req.Header.Set(headerCluster, strconv.FormatUint(t.cfg.ClusterID, 16))
-	req.Header.Set(headerFrom, strconv.FormatUint(t.cfg.ID, 16))
-	req.Header.Set(headerTo, strconv.FormatUint(to, 16))
-	req.Header.Set(headerURLs, strings.Join(t.cfg.URLs, ","))
-	setLevelHeader(req)
+// setPeerHeaders sets the headers that every request to a peer carries.
+func (t *Transport) setPeerHeaders(req *http.Request, to uint64) {
+	req.Header.Set(headerClusterID, strconv.FormatUint(t.cfg.ClusterID, 16))
+	req.Header.Set(headerFromMemberID, strconv.FormatUint(t.cfg.ID, 16))
+	req.Header.Set(headerToMemberID, strconv.FormatUint(to, 16))
+	req.Header.Set(headerPeerURLs, strings.Join(t.cfg.AdvertisedPeerURLs, ","))
+	setFeatureLevelHeader(req)
 }
 
 // Close closes all connections and waits for their goroutines to exit.
@@ -254,19 +254,19 @@ func (t *Transport) Close() {
 	t.cancel()
 	t.mu.Lock()
 	t.closed = true
-	senders := make([]*sender, 0, len(t.peers))
-	for _, s := range t.peers {
+	senders := make([]*streamSender, 0, len(t.sendersByPeerID))
+	for _, s := range t.sendersByPeerID {
 		senders = append(senders, s)
 	}
-	clear(t.peers)
-	for c := range t.inbound {
+	clear(t.sendersByPeerID)
+	for c := range t.peerIDByInboundConn {
 		_ = c.Close() // this makes its reader return
 	}
 	t.mu.Unlock()
 	for _, s := range senders {
 		s.stop()
-		<-s.done
+		<-s.doneCh
 	}
-	t.streams.Wait()
-	t.client.CloseIdleConnections()
+	t.inboundStreamWG.Wait()
+	t.httpClient.CloseIdleConnections()
 }

@@ -42,10 +42,10 @@ type testMember struct {
 	unreachable    int
 	parts          int
 	met            map[uint64][]string
-	level          state.Level
+	level          state.FeatureLevel
 }
 
-func (s *testMember) Receive(m *raftpb.Message) { s.received <- m }
+func (s *testMember) ReceiveMessage(m *raftpb.Message) { s.received <- m }
 
 func (s *testMember) ReceiveSnapshot(_ context.Context, _ *raftpb.Message, r io.Reader) error {
 	b, err := io.ReadAll(r)
@@ -55,15 +55,15 @@ func (s *testMember) ReceiveSnapshot(_ context.Context, _ *raftpb.Message, r io.
 	return err
 }
 
-func (s *testMember) Call(_ context.Context, kind string, body []byte) ([]byte, error) {
+func (s *testMember) ServeCall(_ context.Context, kind string, body []byte) ([]byte, error) {
 	if kind == "bad/kind" {
 		return nil, errors.New("refused")
 	}
 	return fmt.Appendf(nil, "%s(%s)", kind, body), nil
 }
 
-// Group implements Handler. The second group, if there is one, is another testMember.
-func (s *testMember) Group(id state.GroupID) GroupHandler {
+// GroupHandler implements Handler. The second group, if there is one, is another testMember.
+func (s *testMember) GroupHandler(id state.GroupID) GroupHandler {
 	switch {
 	case id == state.FirstGroup:
 		return s
@@ -73,55 +73,55 @@ func (s *testMember) Group(id state.GroupID) GroupHandler {
 	return nil
 }
 
-func (s *testMember) Unreachable(uint64) {
+func (s *testMember) ReportUnreachable(uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unreachable++
 }
 
-func (s *testMember) Disconnected(uint64) {
+func (s *testMember) HandleDisconnect(uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.disconnected++
 }
 
-func (s *testMember) MessageInProgress(uint64) {
+func (s *testMember) HandlePartialMessage(uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.parts++
 }
 
-func (s *testMember) ProcessExited(id uint64) {
+func (s *testMember) HandlePeerExit(id uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ended = append(s.ended, id)
 }
 
-func (s *testMember) ProposalNotSent(m *raftpb.Message) {
+func (s *testMember) HandleUnsentProposal(m *raftpb.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unsent = append(s.unsent, m)
 }
 
-func (s *testMember) Level() state.Level {
+func (s *testMember) FeatureLevel() state.FeatureLevel {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.level
 }
 
-func (s *testMember) RejectsAsRemoved(id uint64) bool {
+func (s *testMember) ShouldRejectRemovedMember(id uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.removed[id]
 }
 
-func (s *testMember) LearnURLs(id uint64, urls []string) {
+func (s *testMember) RecordPeerURLs(id uint64, urls []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.met[id] = urls
 }
 
-func (s *testMember) RemovedByPeers() {
+func (s *testMember) HandleOwnRemoval() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removedByPeers = true
@@ -187,7 +187,7 @@ func TestPeersOnSockets(t *testing.T) {
 		}
 		b := newTestMemberAt(t, id, 7, l, url)
 		a.setPeers(b)
-		waitFor(t, "the connection", func() bool { return !a.Connected(id).IsZero() })
+		waitFor(t, "the connection", func() bool { return !a.ConnectedSince(id).IsZero() })
 		a.Send([]*raftpb.Message{heartbeat(1, id, 5)})
 		select {
 		case <-b.received:
@@ -206,7 +206,7 @@ func TestPeersOnSockets(t *testing.T) {
 func TestMessagesArriveInOrder(t *testing.T) {
 	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
 	a.setPeers(b)
-	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
+	waitFor(t, "the connection", func() bool { return !a.ConnectedSince(2).IsZero() })
 	for i := range uint64(500) {
 		a.Send([]*raftpb.Message{heartbeat(1, 2, i)})
 	}
@@ -259,7 +259,7 @@ func TestUnknownSendersAreRejected(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	var refused *CallError
-	if _, err := foreign.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) || refused.Status != http.StatusPreconditionFailed {
+	if _, err := foreign.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) || refused.StatusCode != http.StatusPreconditionFailed {
 		t.Fatalf("a member of another cluster: %v", err)
 	}
 	gone := newTestMember(t, 3, 7)
@@ -270,7 +270,7 @@ func TestUnknownSendersAreRejected(t *testing.T) {
 		defer gone.mu.Unlock()
 		return gone.removedByPeers
 	})
-	if !gone.Connected(2).IsZero() {
+	if !gone.ConnectedSince(2).IsZero() {
 		t.Fatal("a removed member is connected")
 	}
 }
@@ -278,14 +278,14 @@ func TestUnknownSendersAreRejected(t *testing.T) {
 func TestMembersOfOlderVersionsAreRefused(t *testing.T) {
 	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
 	a.setPeers(b)
-	waitFor(t, "a connection at a level that both know", func() bool { return !a.Connected(2).IsZero() })
+	waitFor(t, "a connection at a level that both know", func() bool { return !a.ConnectedSince(2).IsZero() })
 	b.mu.Lock()
-	b.level = state.NewestLevel + 1
+	b.level = state.MaxSupportedFeatureLevel + 1
 	b.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	var refused *CallError
-	if _, err := a.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) || refused.Status != http.StatusUpgradeRequired || !strings.Contains(refused.Text, "run a newer version") {
+	if _, err := a.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) || refused.StatusCode != http.StatusUpgradeRequired || !strings.Contains(refused.Message, "run a newer version") {
 		t.Errorf("a call of an older version: %v", err)
 	}
 }
@@ -295,7 +295,7 @@ func TestMembersOfOlderVersionsAreRefused(t *testing.T) {
 func TestRefusedOlderMemberIsReported(t *testing.T) {
 	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
 	b.mu.Lock()
-	b.level = state.NewestLevel + 1
+	b.level = state.MaxSupportedFeatureLevel + 1
 	b.mu.Unlock()
 	a.setPeers(b)
 	waitFor(t, "the report of the refused member", func() bool {
@@ -310,9 +310,9 @@ func TestRefusedOlderMemberIsReported(t *testing.T) {
 func TestReconnect(t *testing.T) {
 	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
 	a.setPeers(b)
-	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
+	waitFor(t, "the connection", func() bool { return !a.ConnectedSince(2).IsZero() })
 	b.Transport.mu.Lock()
-	for c := range b.inbound {
+	for c := range b.peerIDByInboundConn {
 		_ = c.Close()
 	}
 	b.Transport.mu.Unlock()

@@ -26,10 +26,10 @@ func (s *testMember) alsoAt(t *testing.T) string {
 // because forwarded proposals are sent only once.
 func TestURLChangeLosesNoMessages(t *testing.T) {
 	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
-	a.switchTimeout = time.Minute // connecting may be slow on a busy machine
+	a.urlSwitchTimeout = time.Minute // connecting may be slow on a busy machine
 	urls := []string{b.alsoAt(t), b.url}
 	a.setPeers(b)
-	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
+	waitFor(t, "the connection", func() bool { return !a.ConnectedSince(2).IsZero() })
 	sent := map[uint64]bool{}
 	for i := range uint64(600) {
 		if i%100 == 50 {
@@ -52,7 +52,7 @@ func TestURLChangeLosesNoMessages(t *testing.T) {
 	waitFor(t, "the end of the connections to old URLs", func() bool {
 		b.Transport.mu.Lock()
 		defer b.Transport.mu.Unlock()
-		return len(b.inbound) == 1
+		return len(b.peerIDByInboundConn) == 1
 	})
 }
 
@@ -60,18 +60,18 @@ func TestURLChangeLosesNoMessages(t *testing.T) {
 func TestURLChangeToUnreachableAddress(t *testing.T) {
 	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
 	a.setPeers(b)
-	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
+	waitFor(t, "the connection", func() bool { return !a.ConnectedSince(2).IsZero() })
 	began := time.Now()
 	a.SetPeers(map[uint64][]string{2: {"http://127.0.0.1:1"}})
-	if a.Connected(2).IsZero() {
+	if a.ConnectedSince(2).IsZero() {
 		t.Error("the connection was given up at once")
 	}
-	waitFor(t, "the loss", func() bool { return a.Connected(2).IsZero() })
+	waitFor(t, "the loss", func() bool { return a.ConnectedSince(2).IsZero() })
 	if took := time.Since(began); took > 4*urlSwitchTimeout {
 		t.Errorf("it took %s", took)
 	}
 	a.setPeers(b)
-	waitFor(t, "the way back", func() bool { return !a.Connected(2).IsZero() })
+	waitFor(t, "the way back", func() bool { return !a.ConnectedSince(2).IsZero() })
 }
 
 // Proposals, which Raft does not resend, are handed back when there is no connection.

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setUserTimeout returns a net.Dialer.Control function that sets TCP_USER_TIMEOUT, so that the kernel closes
+// tcpUserTimeoutControl returns a net.Dialer.Control function that sets TCP_USER_TIMEOUT, so that the kernel closes
 // a connection whose data stays unacknowledged for the given time.
-func setUserTimeout(after time.Duration) func(network, address string, raw syscall.RawConn) error {
+func tcpUserTimeoutControl(after time.Duration) func(network, address string, raw syscall.RawConn) error {
 	return func(_, _ string, raw syscall.RawConn) error {
 		var err error
 		cerr := raw.Control(func(fd uintptr) {

@@ -34,7 +34,7 @@ func TestReceiverIsSilentAfterTheLastByte(t *testing.T) {
 				time.Sleep(3 * silence) // it writes to its disk
 			})
 			a := newTestMember(t, 1, 7)
-			a.client = &http.Client{Transport: Dialer{}.httpTransport(Dialer{}.stallDetectingDialer(silence))}
+			a.httpClient = &http.Client{Transport: Dialer{}.newHTTPTransport(Dialer{}.newStallDetectingDialFunc(silence))}
 			a.SetPeers(map[uint64][]string{2: {url}})
 			ctx, cancel := context.WithTimeout(t.Context(), 10*silence)
 			defer cancel()

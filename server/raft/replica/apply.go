@@ -13,17 +13,17 @@ import (
 // Applier is the part of a replica that the apply goroutine owns. It applies committed entries to the state
 // machine in order, and completes the proposals and reads that wait for them.
 type Applier struct {
-	machine   *atomic.Pointer[state.Machine]
-	proposals *Proposals
-	reads     *Reads
-	events    Events
-	// skipPrevKV reports whether no watcher needs the previous key-value pairs in a keyspace's upcoming
+	stateMachine *atomic.Pointer[state.Machine]
+	proposals    *ProposalTracker
+	reads        *ReadIndexTracker
+	eventSink    WatchEventSink
+	// canSkipPrevKV reports whether no watcher needs the previous key-value pairs in a keyspace's upcoming
 	// events.
-	skipPrevKV func(state.KeyspaceID) bool
+	canSkipPrevKV func(state.KeyspaceID) bool
 }
 
-// Events receives the watch events of applied entries.
-type Events interface {
+// WatchEventSink receives the watch events of applied entries.
+type WatchEventSink interface {
 	// Publish receives the events of each revision of the default keyspace exactly once and in order, after
 	// the revision is readable (invariant 5 in ARCHITECTURE.md).
 	Publish([]state.RevisionEvents)
@@ -36,24 +36,24 @@ type Events interface {
 	KeyspaceNeedsPrevKV(id state.KeyspaceID) bool
 }
 
-// Applied is the result of Applier.Apply, which the raft goroutine passes to Replica.ApplyDone.
-type Applied struct {
-	// Index is the highest applied index.
-	Index uint64
-	// Changes are the membership changes that took effect, in order.
-	Changes []state.MemberChange
-	// MembersUpdated is set if a member's attributes, such as its peer URLs, have changed.
-	MembersUpdated bool
-	// Superseded is set if proposals were requeued because their entries were overwritten, so that the raft
+// ApplyResult is the result of Applier.Apply, which the raft goroutine passes to Replica.ApplyDone.
+type ApplyResult struct {
+	// AppliedIndex is the highest applied index.
+	AppliedIndex uint64
+	// MemberChanges are the membership changes that took effect, in order.
+	MemberChanges []state.MemberChange
+	// MemberAttributesChanged is set if a member's attributes, such as its peer URLs, have changed.
+	MemberAttributesChanged bool
+	// HasRequeuedProposals is set if proposals were requeued because their entries were overwritten, so that the raft
 	// goroutine has to propose them again.
-	Superseded bool
+	HasRequeuedProposals bool
 }
 
-// Applier returns the Applier of this replica, which publishes to events.
-func (r *Replica) Applier(events Events) *Applier {
+// NewApplier returns the Applier of this replica, which publishes to events.
+func (r *Replica) NewApplier(events WatchEventSink) *Applier {
 	return &Applier{
-		machine: r.storage.machine, events: events, proposals: r.Proposals, reads: r.Reads,
-		skipPrevKV: func(id state.KeyspaceID) bool {
+		stateMachine: r.storage.stateMachine, eventSink: events, proposals: r.Proposals, reads: r.Reads,
+		canSkipPrevKV: func(id state.KeyspaceID) bool {
 			if id == state.DefaultKeyspace {
 				return !events.NeedsPrevKV()
 			}
@@ -64,75 +64,75 @@ func (r *Replica) Applier(events Events) *Applier {
 
 // proposalID identifies the proposal that an entry came from.
 type proposalID struct {
-	origin       state.Origin
+	proposer     state.ProposerID
 	seq          uint64
 	isConfChange bool
 }
 
 // Apply applies a batch of committed entries. An error means that the engine failed or an entry cannot be
 // decoded, and the member must stop.
-func (a *Applier) Apply(w *Apply) (Applied, error) {
+func (a *Applier) Apply(w *ApplyBatch) (ApplyResult, error) {
 	entries := make([]state.Entry, len(w.Entries))
 	ids := make([]proposalID, len(w.Entries))
 	for i, e := range w.Entries {
 		var err error
 		if entries[i], ids[i], err = decodeEntry(e); err != nil {
-			return Applied{}, fmt.Errorf("decode entry %d: %w", e.GetIndex(), err)
+			return ApplyResult{}, fmt.Errorf("decode entry %d: %w", e.GetIndex(), err)
 		}
-		entries[i].NoWaiter = !a.proposals.hasWaiters(ids[i])
+		entries[i].NoClientWaiting = !a.proposals.hasWaiters(ids[i])
 	}
-	m := a.machine.Load()
-	m.SkipPrevValues(a.skipPrevKV)
-	done := Applied{Index: entries[len(entries)-1].Index}
+	m := a.stateMachine.Load()
+	m.SetSkipPrevValuesFunc(a.canSkipPrevKV)
+	done := ApplyResult{AppliedIndex: entries[len(entries)-1].Index}
 	for len(entries) > 0 {
 		out, err := m.Apply(entries)
 		if err != nil {
-			return Applied{}, fmt.Errorf("apply entries %d–%d: %w", entries[0].Index, done.Index, err)
+			return ApplyResult{}, fmt.Errorf("apply entries %d–%d: %w", entries[0].Index, done.AppliedIndex, err)
 		}
-		n := len(out.Entries)
-		a.publish(out, entries[:n], ids[:n], &done)
+		n := len(out.EntryResults)
+		a.publishBatchResults(out, entries[:n], ids[:n], &done)
 		entries, ids = entries[n:], ids[n:]
 	}
-	done.Superseded = a.proposals.requeueSuperseded(done.Index)
-	a.reads.advance(done.Index)
+	done.HasRequeuedProposals = a.proposals.requeueOverwrittenEntries(done.AppliedIndex)
+	a.reads.advanceAppliedIndex(done.AppliedIndex)
 	return done, nil
 }
 
-// publish publishes the events of an engine batch and completes its proposals.
-func (a *Applier) publish(out state.Outcome, entries []state.Entry, ids []proposalID, done *Applied) {
-	if len(out.Events) > 0 {
-		a.events.Publish(out.Events)
+// publishBatchResults publishes the events of an engine batch and completes its proposals.
+func (a *Applier) publishBatchResults(out state.ApplyResult, entries []state.Entry, ids []proposalID, done *ApplyResult) {
+	if len(out.DefaultKeyspaceEvents) > 0 {
+		a.eventSink.Publish(out.DefaultKeyspaceEvents)
 	}
-	if len(out.Keyspaces)+len(out.Deleted) > 0 {
-		a.events.PublishKeyspaces(out.Keyspaces, out.Deleted)
+	if len(out.EventsByKeyspace)+len(out.DeletedKeyspaces) > 0 {
+		a.eventSink.PublishKeyspaces(out.EventsByKeyspace, out.DeletedKeyspaces)
 	}
 	for i, e := range entries {
-		a.completeProposal(ids[i], e, out.Entries[i])
+		a.completeProposal(ids[i], e, out.EntryResults[i])
 		for _, c := range e.Commands {
-			done.MembersUpdated = done.MembersUpdated || c.Kind == state.KindMemberUpdate
+			done.MemberAttributesChanged = done.MemberAttributesChanged || c.Kind == state.KindMemberUpdate
 		}
-		if e.Change != nil && out.Entries[i].Change.Applied {
-			done.Changes = append(done.Changes, *e.Change)
+		if e.MemberChange != nil && out.EntryResults[i].MemberChangeResult.Applied {
+			done.MemberChanges = append(done.MemberChanges, *e.MemberChange)
 		}
 	}
 }
 
-// Installed updates the pending proposals and reads after a snapshot has replaced the state machine.
-func (a *Applier) Installed(index uint64) {
-	a.proposals.forgetIndexes()
-	a.reads.advance(index)
+// HandleSnapshotInstalled updates the pending proposals and reads after a snapshot has replaced the state machine.
+func (a *Applier) HandleSnapshotInstalled(index uint64) {
+	a.proposals.clearEntryIndexes()
+	a.reads.advanceAppliedIndex(index)
 }
 
 func (a *Applier) completeProposal(id proposalID, e state.Entry, r state.EntryResult) {
-	if e.Change == nil && len(e.Commands) == 0 {
+	if e.MemberChange == nil && len(e.Commands) == 0 {
 		return
 	}
-	a.proposals.resolve(id.origin, id.seq, func(i int) Reply {
-		reply := Reply{Term: e.Term, Index: e.Index}
+	a.proposals.deliverEntryResults(id.proposer, id.seq, func(i int) ProposalReply {
+		reply := ProposalReply{Term: e.Term, Index: e.Index}
 		if id.isConfChange {
-			reply.Change = r.Change
+			reply.MemberChangeResult = r.MemberChangeResult
 		} else {
-			reply.Result = r.Results[i]
+			reply.CommandResult = r.CommandResults[i]
 		}
 		return reply
 	})
@@ -149,13 +149,13 @@ func decodeEntry(e *raftpb.Entry) (state.Entry, proposalID, error) {
 			return out, id, err
 		}
 		var c state.MemberChange
-		id.origin, id.seq, c, err = decodeChange(cc.GetContext())
+		id.proposer, id.seq, c, err = decodeConfChangeContext(cc.GetContext())
 		id.isConfChange = true
-		out.Change = &c
+		out.MemberChange = &c
 	case e.GetType() != raftpb.EntryNormal:
 		err = fmt.Errorf("unknown entry type %s", e.GetType())
 	case len(e.GetData()) > 0:
-		id.origin, id.seq, out.Commands, err = state.DecodeCommands(e.GetData())
+		id.proposer, id.seq, out.Commands, err = state.DecodeCommands(e.GetData())
 	}
 	return out, id, err
 }

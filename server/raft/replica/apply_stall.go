@@ -21,56 +21,56 @@ import (
 // use there. Older versions omit it, and so are never chosen.
 type applyStallDetector struct {
 	electionTicks int
-	// peerApplied holds the applied index of each member that has responded to this leader, or 0 if the
+	// appliedIndexByPeer holds the applied index of each member that has responded to this leader, or 0 if the
 	// member does not report it.
-	peerApplied map[uint64]uint64
+	appliedIndexByPeer map[uint64]uint64
 	// lastAppliedIndex is this member's applied index at the last tick. stalledTargetIndex is the last index
 	// that it could have applied when it stalled, or 0 if it is not stalled.
-	applied, targetIndex uint64
-	// ticks counts the ticks since another voter was first known to have applied stalledTargetIndex.
-	ticks int
+	lastAppliedIndex, stalledTargetIndex uint64
+	// ticksBehindPeer counts the ticks since another voter was first known to have applied stalledTargetIndex.
+	ticksBehindPeer int
 }
 
 // attachAppliedIndex adds this member's applied index to a heartbeat response.
 func (r *Replica) attachAppliedIndex(m *raftpb.Message) {
-	applied, _ := r.storage.machine.Load().Applied()
+	applied, _ := r.storage.stateMachine.Load().AppliedIndexAndTerm()
 	m.Index = proto.Uint64(applied)
 }
 
-// MayHaveApplied reports whether a member has responded to this leader, and either has applied index or does
+// MemberMayHaveApplied reports whether a member has responded to this leader, and either has applied index or does
 // not report its applied index.
-func (r *Replica) MayHaveApplied(id, index uint64) bool {
-	applied, answered := r.applyStall.peerApplied[id]
+func (r *Replica) MemberMayHaveApplied(id, index uint64) bool {
+	applied, answered := r.applyStallDetector.appliedIndexByPeer[id]
 	return answered && (applied == 0 || applied >= index)
 }
 
 func (d *applyStallDetector) tick(r *Replica) {
 	if !r.isLeader {
-		clear(d.peerApplied)
+		clear(d.appliedIndexByPeer)
 	}
-	applied, _ := r.storage.machine.Load().Applied()
+	applied, _ := r.storage.stateMachine.Load().AppliedIndexAndTerm()
 	// An entry can be applied only once it is in this member's WAL. A stalled WAL is handled by
 	// diskStallDetector.
-	applicable := min(r.node.BasicStatus().GetCommit(), r.storage.log.LastIndex())
-	if !r.isLeader || applied != d.applied || applied >= applicable || r.diskStall.isStalled() {
-		d.applied, d.targetIndex, d.ticks = applied, 0, 0
+	applicable := min(r.rawNode.BasicStatus().GetCommit(), r.storage.log.LastIndex())
+	if !r.isLeader || applied != d.lastAppliedIndex || applied >= applicable || r.diskStallDetector.isStalled() {
+		d.lastAppliedIndex, d.stalledTargetIndex, d.ticksBehindPeer = applied, 0, 0
 		return
 	}
-	if d.targetIndex == 0 {
-		d.targetIndex = applicable
+	if d.stalledTargetIndex == 0 {
+		d.stalledTargetIndex = applicable
 	}
-	candidates := r.votersAtIndex(d.targetIndex, func(id, _ uint64) uint64 { return d.peerApplied[id] })
+	candidates := r.votersWithMinIndex(d.stalledTargetIndex, func(id, _ uint64) uint64 { return d.appliedIndexByPeer[id] })
 	if len(candidates) == 0 {
 		return
 	}
-	d.ticks++
+	d.ticksBehindPeer++
 	// Raft accepts no writes during a transfer, and aborts it after an election timeout. Attempts therefore
 	// back off, to 1, 2, 4, 8, ... election timeouts.
-	timeouts := d.ticks / d.electionTicks
-	if d.ticks%d.electionTicks != 0 || bits.OnesCount(uint(timeouts)) != 1 {
+	timeouts := d.ticksBehindPeer / d.electionTicks
+	if d.ticksBehindPeer%d.electionTicks != 0 || bits.OnesCount(uint(timeouts)) != 1 {
 		return
 	}
 	to := candidates[bits.TrailingZeros(uint(timeouts))%len(candidates)]
-	r.logger.Warn("apply is stalled; transferring leadership to another member", "member", idString(r.id), "to", idString(to))
+	r.logger.Warn("apply is stalled; transferring leadership to another member", "member", formatMemberID(r.memberID), "to", formatMemberID(to))
 	r.TransferLeader(to)
 }

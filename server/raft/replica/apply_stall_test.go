@@ -31,8 +31,8 @@ func TestApplyStallTransfersLeadership(t *testing.T) {
 			}
 			g.put(last)
 			g.tick(20)
-			if got := g.leaders(); !slices.Equal(got, []uint64{last.id}) {
-				t.Fatalf("%v lead after two election timeouts, want %d", got, last.id)
+			if got := g.leaders(); !slices.Equal(got, []uint64{last.memberID}) {
+				t.Fatalf("%v lead after two election timeouts, want %d", got, last.memberID)
 			}
 			term := last.Status().Term
 			g.slow[second] = false
@@ -40,7 +40,7 @@ func TestApplyStallTransfersLeadership(t *testing.T) {
 			g.slow[old] = false
 			g.tick(50)
 			if s := last.Status(); !s.IsLeader() || s.Term != term {
-				t.Errorf("after the hang %d leads in term %d, want %d in term %d", s.Leader, s.Term, last.id, term)
+				t.Errorf("after the hang %d leads in term %d, want %d in term %d", s.LeaderID, s.Term, last.memberID, term)
 			}
 		})
 	}
@@ -66,7 +66,7 @@ func TestLeaderStaysWhileAllApplySlowly(t *testing.T) {
 			g.tick(4)
 		}
 		if s := leader.Status(); !s.IsLeader() || s.Term != term {
-			t.Fatalf("round %d: %d leads in term %d, want 1 in term %d", round, s.Leader, s.Term, term)
+			t.Fatalf("round %d: %d leads in term %d, want 1 in term %d", round, s.LeaderID, s.Term, term)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func TestApplyStallTransfersBackOff(t *testing.T) {
 	trying, ticks := 0, 320
 	for range ticks {
 		g.tick(1)
-		if leader.node.BasicStatus().LeadTransferee != 0 {
+		if leader.rawNode.BasicStatus().LeadTransferee != 0 {
 			trying++
 		}
 	}

@@ -11,9 +11,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-func addLearner(t *testing.T, r *Replica, id uint64) *Waiter {
+func addLearner(t *testing.T, r *Replica, id uint64) *ProposalWaiter {
 	t.Helper()
-	w, err := r.Proposals.AddChange(state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: id}})
+	w, err := r.Proposals.AddMemberChange(state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: id}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,7 +25,7 @@ func addLearner(t *testing.T, r *Replica, id uint64) *Waiter {
 func startSoleLeader(t *testing.T, change func(*Config)) (r *Replica, inLog func() (changes int), apply func()) {
 	t.Helper()
 	r, log := newReplicaAndLog(t, change, 1)
-	var applies []*Apply
+	var applies []*ApplyBatch
 	inLog = func() (changes int) {
 		for w, ok := r.Ready(); ok; w, ok = r.Ready() {
 			if w.Apply != nil {
@@ -34,12 +34,12 @@ func startSoleLeader(t *testing.T, change func(*Config)) (r *Replica, inLog func
 			if w.Append == nil {
 				continue
 			}
-			for _, e := range w.Append.Write.Entries {
+			for _, e := range w.Append.WALWrite.Entries {
 				if e.GetType() == raftpb.EntryConfChange {
 					changes++
 				}
 			}
-			if err := log.Append([]wal.Write{w.Append.Write}); err != nil {
+			if err := log.Append([]wal.Write{w.Append.WALWrite}); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := r.AppendDone(w.Append); err != nil {
@@ -50,7 +50,7 @@ func startSoleLeader(t *testing.T, change func(*Config)) (r *Replica, inLog func
 	}
 	apply = func() {
 		for _, a := range applies {
-			if err := r.ApplyDone(a, Applied{Index: a.Entries[len(a.Entries)-1].GetIndex()}); err != nil {
+			if err := r.ApplyDone(a, ApplyResult{AppliedIndex: a.Entries[len(a.Entries)-1].GetIndex()}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -86,7 +86,7 @@ func TestChangesWaitUntilRaftAcceptsThem(t *testing.T) {
 // Raft rejects a membership change while too many bytes are unapplied. It then silently drops the next
 // change, because it considers the rejected one pending.
 func TestChangeThatWasRefusedForItsSize(t *testing.T) {
-	r, inLog, apply := startSoleLeader(t, func(c *Config) { c.MaxPendingBytes = 10 })
+	r, inLog, apply := startSoleLeader(t, func(c *Config) { c.MaxPendingProposalBytes = 10 })
 	apply()
 	if _, err := r.Proposals.Add(put("a")); err != nil {
 		t.Fatal(err)
@@ -130,18 +130,18 @@ func TestSnapshotDuringAChange(t *testing.T) {
 	leader, term, index := uint64(1), uint64(2), uint64(4)
 	r, log := newReplicaAndLog(t, func(c *Config) { c.ID = 2 }, 1, 2, 3)
 	followLeader(t, r, leader, term)
-	change, err := proto.Marshal(confChange(state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: 4}}, nil))
+	change, err := proto.Marshal(newRaftConfChange(state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: 4}}, nil))
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = r.Step(&raftpb.Message{
-		Type: raftpb.MsgApp.Enum(), From: &leader, To: &r.id, Term: &term, Index: new(uint64(3)), LogTerm: new(uint64(1)), Commit: &index,
+		Type: raftpb.MsgApp.Enum(), From: &leader, To: &r.memberID, Term: &term, Index: new(uint64(3)), LogTerm: new(uint64(1)), Commit: &index,
 		Entries: []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum(), Term: &term, Index: &index, Data: change}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var apply *Apply
+	var apply *ApplyBatch
 	installs := func() bool {
 		for w, ok := r.Ready(); ok; w, ok = r.Ready() {
 			if w.Apply != nil {
@@ -151,7 +151,7 @@ func TestSnapshotDuringAChange(t *testing.T) {
 				if w.Append.Snapshot != nil {
 					return true
 				}
-				if err := log.Append([]wal.Write{w.Append.Write}); err != nil {
+				if err := log.Append([]wal.Write{w.Append.WALWrite}); err != nil {
 					t.Fatal(err)
 				}
 				if _, err := r.AppendDone(w.Append); err != nil {
@@ -161,7 +161,7 @@ func TestSnapshotDuringAChange(t *testing.T) {
 		}
 		return false
 	}
-	snapshot := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: &leader, To: &r.id, Term: &term, Snapshot: &raftpb.Snapshot{
+	snapshot := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: &leader, To: &r.memberID, Term: &term, Snapshot: &raftpb.Snapshot{
 		Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(9)), Term: &term, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3, 4}}},
 	}}
 	installs()
@@ -171,7 +171,7 @@ func TestSnapshotDuringAChange(t *testing.T) {
 	if err := r.Step(snapshot); err != nil || installs() {
 		t.Errorf("the snapshot is installed during the change: %v", err)
 	}
-	if err := r.ApplyDone(apply, Applied{Index: index, Changes: []state.MemberChange{{Kind: state.AddLearner, Member: state.Member{ID: 4}}}}); err != nil {
+	if err := r.ApplyDone(apply, ApplyResult{AppliedIndex: index, MemberChanges: []state.MemberChange{{Kind: state.AddLearner, Member: state.Member{ID: 4}}}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.Step(snapshot); err != nil || !installs() {
@@ -189,9 +189,9 @@ func TestStatusHasLearnerProgress(t *testing.T) {
 	addLearner(t, r, 2)
 	g.settle()
 	s := r.Status()
-	last := s.Progress[1]
+	last := s.MatchIndexByMember[1]
 	err := r.Step(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: &s.Term, Index: &last})
-	if got := r.Status().Progress[2]; err != nil || got != last || last == 0 {
+	if got := r.Status().MatchIndexByMember[2]; err != nil || got != last || last == 0 {
 		t.Errorf("the learner has acknowledged index %d, and the status shows %d (%v)", last, got, err)
 	}
 }

@@ -16,57 +16,57 @@ import (
 // member could do better, and linearizable reads would lose their leader.
 type diskStallDetector struct {
 	electionTicks int
-	// ticks counts the ticks since an append last completed, while appends are pending.
-	ticks int
+	// ticksSinceLastAppend counts the ticks since an append last completed, while appends are pending.
+	ticksSinceLastAppend int
 }
 
 // isStalled reports whether no append has completed for an election timeout.
-func (d *diskStallDetector) isStalled() bool { return d.ticks >= d.electionTicks }
+func (d *diskStallDetector) isStalled() bool { return d.ticksSinceLastAppend >= d.electionTicks }
 
 func (d *diskStallDetector) tick(r *Replica) {
-	if r.pendingAppends == 0 {
-		d.ticks = 0
+	if r.pendingAppendCount == 0 {
+		d.ticksSinceLastAppend = 0
 		return
 	}
-	d.ticks++
+	d.ticksSinceLastAppend++
 	if !r.isLeader {
 		return
 	}
-	if d.ticks%d.electionTicks == d.electionTicks/2 {
+	if d.ticksSinceLastAppend%d.electionTicks == d.electionTicks/2 {
 		// The pending appends may contain no entries, and this member's commands wait for them. An empty
 		// entry tests whether the other members can write. Raft never drops it because of its size.
-		_ = r.node.Propose(nil) // fails during a leadership transfer, and is retried later
+		_ = r.rawNode.Propose(nil) // fails during a leadership transfer, and is retried later
 	}
 	// Make two attempts in quick succession and then pause, because each attempt resets the timer with which
 	// Raft detects that this leader has lost its quorum.
-	late := d.ticks - d.electionTicks
+	late := d.ticksSinceLastAppend - d.electionTicks
 	if round, phase := late/(3*d.electionTicks), late%(3*d.electionTicks); late >= 0 && (phase == 0 || phase == d.electionTicks/2) {
-		r.transferFromStalledDisk(2*round + min(phase, 1))
+		r.transferLeaderOnDiskStall(2*round + min(phase, 1))
 	}
 }
 
-// transferFromStalledDisk transfers leadership to a voter that has stored committed entries that this member
+// transferLeaderOnDiskStall transfers leadership to a voter that has stored committed entries that this member
 // has not. Voters with the longest logs are tried first; attempt selects among them.
-func (r *Replica) transferFromStalledDisk(attempt int) {
-	committed := r.node.BasicStatus().GetCommit()
+func (r *Replica) transferLeaderOnDiskStall(attempt int) {
+	committed := r.rawNode.BasicStatus().GetCommit()
 	if committed <= r.storage.log.LastIndex() {
 		return
 	}
-	candidates := r.votersAtIndex(committed, func(_, match uint64) uint64 { return match })
+	candidates := r.votersWithMinIndex(committed, func(_, match uint64) uint64 { return match })
 	if len(candidates) == 0 {
 		return
 	}
 	to := candidates[attempt%len(candidates)]
-	r.logger.Warn("the disk is stalled; transferring leadership to another member", "member", idString(r.id), "to", idString(to))
+	r.logger.Warn("the disk is stalled; transferring leadership to another member", "member", formatMemberID(r.memberID), "to", formatMemberID(to))
 	r.TransferLeader(to)
 }
 
-// votersAtIndex returns the other voters whose index is at least minIndex, highest first. index returns the
+// votersWithMinIndex returns the other voters whose index is at least minIndex, highest first. index returns the
 // index to compare for a voter, given its ID and match index.
-func (r *Replica) votersAtIndex(minIndex uint64, index func(id, match uint64) uint64) (ids []uint64) {
+func (r *Replica) votersWithMinIndex(minIndex uint64, index func(id, match uint64) uint64) (ids []uint64) {
 	indexes := map[uint64]uint64{}
-	r.node.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
-		if i := index(id, pr.Match); id != r.id && kind == raft.ProgressTypePeer && i >= minIndex {
+	r.rawNode.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
+		if i := index(id, pr.Match); id != r.memberID && kind == raft.ProgressTypePeer && i >= minIndex {
 			indexes[id] = i
 			ids = append(ids, id)
 		}

@@ -32,7 +32,7 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 				if len(next) != 1 || next[0] == 1 {
 					t.Fatalf("%v lead after two election timeouts", next)
 				}
-				if waiting := old.Proposals.queued.len(); waiting != 0 {
+				if waiting := old.Proposals.queuedCommands.len(); waiting != 0 {
 					t.Errorf("%d commands still wait at the old leader", waiting)
 				}
 				term := g.members[next[0]-1].Status().Term
@@ -43,8 +43,8 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 				}
 				g.resumeDisk(old)
 				g.tick(30)
-				if s := old.Status(); s.Leader != next[0] || s.Term != term {
-					t.Errorf("after the hang, member 1 knows leader %d of term %d, want %d of %d", s.Leader, s.Term, next[0], term)
+				if s := old.Status(); s.LeaderID != next[0] || s.Term != term {
+					t.Errorf("after the hang, member 1 knows leader %d of term %d, want %d of %d", s.LeaderID, s.Term, next[0], term)
 				}
 			})
 		}
@@ -73,7 +73,7 @@ func TestLeaderCommandsDoNotStarve(t *testing.T) {
 		g.store(leader, oldest)
 		g.settle()
 	}
-	if n := leader.Proposals.queued.len(); n != 0 {
+	if n := leader.Proposals.queuedCommands.len(); n != 0 {
 		t.Errorf("%d commands of the leader still wait after three appends", n)
 	}
 }
@@ -83,7 +83,7 @@ func TestDiskStallWithoutEntries(t *testing.T) {
 	g := newGroup(t, 3)
 	old := g.members[0]
 	g.hanging[old] = nil
-	var w Work
+	var w ReadyWork
 	old.ensureAppend(&w)
 	if _, err := old.Proposals.Add(put("a")); err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func TestDiskStallAfterFailedTransfer(t *testing.T) {
 	g := newGroup(t, 5)
 	old := g.members[0]
 	g.hanging[old], g.cut[g.members[1]] = nil, true
-	var w Work
+	var w ReadyWork
 	old.ensureAppend(&w)
 	old.TransferLeader(2)
 	g.tick(50)

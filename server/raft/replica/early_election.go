@@ -9,9 +9,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// campaignTicks is how many ticks a candidate has before others may campaign. On a busy machine, a round of
+// campaignWindowTicks is how many ticks a candidate has before others may campaign. On a busy machine, a round of
 // voting can take longer than one tick.
-const campaignTicks = 5
+const campaignWindowTicks = 5
 
 // earlyElection replaces a leader whose process has exited, without waiting for the election timeout. All
 // followers detect the exit at about the same time, so they campaign in order of their IDs, one tick apart.
@@ -19,55 +19,55 @@ const campaignTicks = 5
 //
 // On a busy machine several may campaign before one is elected, and a split vote would leave the group
 // without a leader for an election timeout. A member therefore supports only one candidate at a time, and
-// gives it campaignTicks before considering another. Support affects only pre-votes, never a term or a vote,
+// gives it campaignWindowTicks before considering another. Support affects only pre-votes, never a term or a vote,
 // so supporting a candidate that cannot win merely delays the election.
 //
 // If this member wrongly concludes that the leader has exited, its campaign is also harmless: the others
 // still hear from the leader and reject the pre-vote before the term changes. Early elections therefore
 // require PreVote.
 type earlyElection struct {
-	preVote bool
-	// maxTicks is the number of ticks after which the member falls back to Raft's election timeout.
-	maxTicks int
-	// remainingTicks counts down from maxTicks. It is 0 if no early election is in progress.
+	preVoteEnabled bool
+	// timeoutTicks is the number of ticks after which the member falls back to Raft's election timeout.
+	timeoutTicks int
+	// remainingTicks counts down from timeoutTicks. It is 0 if no early election is in progress.
 	remainingTicks int
 	// campaignOrderIDs lists the remaining voters in the order in which they campaign. ticksUntilCampaign
 	// counts down until this member campaigns.
-	order     []uint64
-	waitTicks int
-	// supported is the candidate that this member supports for another supportTicks ticks.
-	supported    candidate
-	supportTicks int
+	campaignOrderIDs   []uint64
+	ticksUntilCampaign int
+	// supportedCandidate is the candidate that this member supports for another remainingSupportTicks ticks.
+	supportedCandidate    electionCandidate
+	remainingSupportTicks int
 	// pendingPreVote is a pre-vote request that arrived before this member detected the leader's exit, or
-	// nil. It expires after pendingPreVoteTicks ticks.
-	pendingPreVote      *raftpb.Message
-	pendingPreVoteTicks int
+	// nil. It expires after pendingPreVoteTicksLeft ticks.
+	pendingPreVote          *raftpb.Message
+	pendingPreVoteTicksLeft int
 }
 
-// candidate is a campaigning member and the position of its last log entry.
-type candidate struct{ id, logTerm, logIndex uint64 }
+// electionCandidate is a campaigning member and the position of its last log entry.
+type electionCandidate struct{ id, logTerm, logIndex uint64 }
 
-func candidateOf(m *raftpb.Message) candidate {
-	return candidate{m.GetFrom(), m.GetLogTerm(), m.GetIndex()}
+func candidateFromMessage(m *raftpb.Message) electionCandidate {
+	return electionCandidate{m.GetFrom(), m.GetLogTerm(), m.GetIndex()}
 }
 
-// ProcessExited starts an early election if the peer whose process has exited was the leader.
-func (r *Replica) ProcessExited(id uint64) error {
+// HandlePeerExit starts an early election if the peer whose process has exited was the leader.
+func (r *Replica) HandlePeerExit(id uint64) error {
 	e := &r.earlyElection
-	if !e.preVote || r.node.BasicStatus().Lead != id || id == r.id {
+	if !e.preVoteEnabled || r.rawNode.BasicStatus().Lead != id || id == r.memberID {
 		return nil
 	}
 	// After forgetting the leader, this member also grants the pre-votes of other candidates.
-	if err := r.node.ForgetLeader(); err != nil {
+	if err := r.rawNode.ForgetLeader(); err != nil {
 		return err
 	}
-	voters := slices.Sorted(slices.Values(r.storage.machine.Load().ConfState().Voters))
-	e.order = slices.DeleteFunc(voters, func(v uint64) bool { return v == id })
-	if !slices.Contains(e.order, r.id) {
+	voters := slices.Sorted(slices.Values(r.storage.stateMachine.Load().ConfState().Voters))
+	e.campaignOrderIDs = slices.DeleteFunc(voters, func(v uint64) bool { return v == id })
+	if !slices.Contains(e.campaignOrderIDs, r.memberID) {
 		return nil
 	}
-	r.logger.Info("the leader's process has exited; starting an election", "member", idString(r.id), "leader", idString(id))
-	e.remainingTicks, e.waitTicks, e.supportTicks = e.maxTicks, e.rank(r.id), 0
+	r.logger.Info("the leader's process has exited; starting an election", "member", formatMemberID(r.memberID), "leader", formatMemberID(id))
+	e.remainingTicks, e.ticksUntilCampaign, e.remainingSupportTicks = e.timeoutTicks, e.campaignRank(r.memberID), 0
 	if m := e.pendingPreVote; m != nil {
 		return r.Step(m)
 	}
@@ -75,19 +75,19 @@ func (r *Replica) ProcessExited(id uint64) error {
 	return nil
 }
 
-// rank returns a member's position in the campaign order.
-func (e *earlyElection) rank(id uint64) int { return slices.Index(e.order, id) }
+// campaignRank returns a member's position in the campaign order.
+func (e *earlyElection) campaignRank(id uint64) int { return slices.Index(e.campaignOrderIDs, id) }
 
 func (e *earlyElection) tick(r *Replica) {
-	if e.pendingPreVoteTicks--; e.pendingPreVoteTicks <= 0 {
+	if e.pendingPreVoteTicksLeft--; e.pendingPreVoteTicksLeft <= 0 {
 		e.pendingPreVote = nil
 	}
 	if e.remainingTicks == 0 {
 		return
 	}
 	e.remainingTicks--
-	e.supportTicks--
-	e.waitTicks--
+	e.remainingSupportTicks--
+	e.ticksUntilCampaign--
 	e.campaign(r)
 }
 
@@ -96,79 +96,81 @@ func (e *earlyElection) campaign(r *Replica) {
 	if e.remainingTicks == 0 {
 		return
 	}
-	if r.node.BasicStatus().Lead != raft.None {
+	if r.rawNode.BasicStatus().Lead != raft.None {
 		e.remainingTicks = 0
 		return
 	}
-	if e.waitTicks > 0 || r.node.BasicStatus().RaftState == raft.StateCandidate {
+	if e.ticksUntilCampaign > 0 || r.rawNode.BasicStatus().RaftState == raft.StateCandidate {
 		return // campaigning again would discard the votes in flight
 	}
-	e.postpone(r) // schedule the next attempt
+	e.postponeCampaign(r) // schedule the next attempt
 	if err := r.Campaign(); err != nil {
-		r.logger.Warn("failed to start an election", "member", idString(r.id), "error", err)
+		r.logger.Warn("failed to start an election", "member", formatMemberID(r.memberID), "error", err)
 	}
 }
 
-// admits reports whether a peer's message should be passed to Raft. It filters out pre-vote requests while
+// shouldPassMessage reports whether a peer's message should be passed to Raft. It filters out pre-vote requests while
 // this member supports another candidate.
-func (e *earlyElection) admits(r *Replica, m *raftpb.Message) bool {
+func (e *earlyElection) shouldPassMessage(r *Replica, m *raftpb.Message) bool {
 	switch {
-	case !e.preVote:
+	case !e.preVoteEnabled:
 	case m.GetType() == raftpb.MsgVote:
-		e.postpone(r)
+		e.postponeCampaign(r)
 	case m.GetType() != raftpb.MsgPreVote:
 	case e.remainingTicks == 0:
 		if e.pendingPreVote == nil {
-			e.pendingPreVote, e.pendingPreVoteTicks = m, campaignTicks
+			e.pendingPreVote, e.pendingPreVoteTicksLeft = m, campaignWindowTicks
 		}
-	case !e.prefers(r, candidateOf(m)):
+	case !e.prefersCandidate(r, candidateFromMessage(m)):
 		return false
 	default:
-		e.support(r, candidateOf(m))
+		e.supportCandidate(r, candidateFromMessage(m))
 	}
 	return true
 }
 
-// prefers reports whether c should get this member's support instead of the currently supported candidate.
-func (e *earlyElection) prefers(r *Replica, c candidate) bool {
-	s := e.supported
-	if e.supportTicks <= 0 || c.id == s.id {
+// prefersCandidate reports whether c should get this member's support instead of the currently supported candidate.
+func (e *earlyElection) prefersCandidate(r *Replica, c electionCandidate) bool {
+	s := e.supportedCandidate
+	if e.remainingSupportTicks <= 0 || c.id == s.id {
 		return true
 	}
 	if n := cmp.Or(cmp.Compare(c.logTerm, s.logTerm), cmp.Compare(c.logIndex, s.logIndex)); n != 0 {
 		return n > 0
 	}
-	return s.id == r.id && e.rank(c.id) < e.rank(r.id)
+	return s.id == r.memberID && e.campaignRank(c.id) < e.campaignRank(r.memberID)
 }
 
-func (e *earlyElection) support(r *Replica, c candidate) {
-	e.supported, e.supportTicks = c, campaignTicks
-	e.postpone(r)
+func (e *earlyElection) supportCandidate(r *Replica, c electionCandidate) {
+	e.supportedCandidate, e.remainingSupportTicks = c, campaignWindowTicks
+	e.postponeCampaign(r)
 }
 
-// postpone delays this member's next campaign, to give another candidate time to win.
-func (e *earlyElection) postpone(r *Replica) { e.waitTicks = campaignTicks + e.rank(r.id) }
+// postponeCampaign delays this member's next campaign, to give another candidate time to win.
+func (e *earlyElection) postponeCampaign(r *Replica) {
+	e.ticksUntilCampaign = campaignWindowTicks + e.campaignRank(r.memberID)
+}
 
-// observeOutgoing inspects a message that Raft sends, either immediately or after an append is durable.
-func (e *earlyElection) observeOutgoing(r *Replica, m *raftpb.Message) {
+// observeOutgoingMessage inspects a message that Raft sends, either immediately or after an append is durable.
+func (e *earlyElection) observeOutgoingMessage(r *Replica, m *raftpb.Message) {
 	switch {
 	case e.remainingTicks == 0:
 	case m.GetType() == raftpb.MsgPreVote:
-		e.support(r, candidateOf(m))
+		e.supportCandidate(r, candidateFromMessage(m))
 	case m.GetType() == raftpb.MsgVote:
-		e.postpone(r)
-	case m.GetType() == raftpb.MsgPreVoteResp && m.GetReject() && m.GetTo() == e.supported.id:
+		e.postponeCampaign(r)
+	case m.GetType() == raftpb.MsgPreVoteResp && m.GetReject() && m.GetTo() == e.supportedCandidate.id:
 		// The candidate lacks entries that this member has, so this member is more likely to win.
-		e.waitTicks = 0
+		e.ticksUntilCampaign = 0
 	}
 }
 
 // forgetLeader forgets a leader that requests pre-votes itself, which shows that it has stepped down.
 func (r *Replica) forgetLeader(m *raftpb.Message) error {
-	if s := r.node.BasicStatus(); m.GetFrom() != s.Lead || m.GetTerm() <= s.GetTerm() {
+	if s := r.rawNode.BasicStatus(); m.GetFrom() != s.Lead || m.GetTerm() <= s.GetTerm() {
 		return nil
 	}
-	if err := r.node.ForgetLeader(); err != nil {
+	if err := r.rawNode.ForgetLeader(); err != nil {
 		return fmt.Errorf("forget the leader: %w", err)
 	}
 	return nil

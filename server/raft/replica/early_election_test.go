@@ -25,18 +25,18 @@ func TestEarlyElection(t *testing.T) {
 	}
 	followLeader(t, r, 1, 2)
 	exitProcess(t, r, 2)
-	if n := asks(); n != 0 || r.Status().Leader != 1 {
-		t.Fatalf("a follower has ended: %d asked, leader %d", n, r.Status().Leader)
+	if n := asks(); n != 0 || r.Status().LeaderID != 1 {
+		t.Fatalf("a follower has ended: %d asked, leader %d", n, r.Status().LeaderID)
 	}
 
 	exitProcess(t, r, 1) // 2 campaigns first, then 3
-	if n := asks(); n != 0 || r.Status().Leader != 0 {
-		t.Fatalf("before its turn: %d asked, leader %d", n, r.Status().Leader)
+	if n := asks(); n != 0 || r.Status().LeaderID != 0 {
+		t.Fatalf("before its turn: %d asked, leader %d", n, r.Status().LeaderID)
 	}
 	for tick := 1; tick < 10; tick++ { // after that, Raft's own election timeout may expire
 		r.Tick()
 		want := 0
-		if tick == 1 || tick == 1+campaignTicks+1 || tick == 1+2*(campaignTicks+1) {
+		if tick == 1 || tick == 1+campaignWindowTicks+1 || tick == 1+2*(campaignWindowTicks+1) {
 			want = 3
 		}
 		if n := asks(); n != want {
@@ -48,8 +48,8 @@ func TestEarlyElection(t *testing.T) {
 	exitProcess(t, r, 2) // 1, 3, 4
 	followLeader(t, r, 4, 2)
 	r.Tick()
-	if n := asks(); n != 0 || r.Status().Leader != 4 {
-		t.Errorf("there is a leader: %d asked, leader %d", n, r.Status().Leader)
+	if n := asks(); n != 0 || r.Status().LeaderID != 4 {
+		t.Errorf("there is a leader: %d asked, leader %d", n, r.Status().LeaderID)
 	}
 }
 
@@ -61,7 +61,7 @@ func TestFormerLeaderAsksForVotes(t *testing.T) {
 	ask := func(term uint64) (granted bool) {
 		t.Helper()
 		err := r.Step(&raftpb.Message{
-			Type: raftpb.MsgPreVote.Enum(), From: new(uint64(1)), To: &r.id, Term: &term, Index: new(uint64(9)), LogTerm: new(uint64(2)),
+			Type: raftpb.MsgPreVote.Enum(), From: new(uint64(1)), To: &r.memberID, Term: &term, Index: new(uint64(9)), LogTerm: new(uint64(2)),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -71,7 +71,7 @@ func TestFormerLeaderAsksForVotes(t *testing.T) {
 		}
 		return granted
 	}
-	if ask(2) || r.Status().Leader != 1 {
+	if ask(2) || r.Status().LeaderID != 1 {
 		t.Error("an old request for votes has ended a leader")
 	}
 	if !ask(3) {
@@ -82,18 +82,18 @@ func TestFormerLeaderAsksForVotes(t *testing.T) {
 // followLeader delivers a leader's heartbeat to a replica.
 func followLeader(t *testing.T, r *Replica, leader, term uint64) {
 	t.Helper()
-	if err := r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader, To: &r.id, Term: &term}); err != nil {
+	if err := r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader, To: &r.memberID, Term: &term}); err != nil {
 		t.Fatal(err)
 	}
 	sent(t, r)
-	if got := r.Status().Leader; got != leader {
+	if got := r.Status().LeaderID; got != leader {
 		t.Fatalf("leader %d, want %d", got, leader)
 	}
 }
 
 func exitProcess(t *testing.T, r *Replica, id uint64) {
 	t.Helper()
-	if err := r.ProcessExited(id); err != nil {
+	if err := r.HandlePeerExit(id); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -137,11 +137,11 @@ func electAfterExit(t *testing.T, voters []uint64, random *rand.Rand) (ticks int
 			if ticks > 0 {
 				r.Tick()
 			}
-			if hears[r.id] == ticks {
+			if hears[r.memberID] == ticks {
 				exitProcess(t, r, voters[0])
 			}
 			post = slices.DeleteFunc(post, func(l letter) bool {
-				if l.GetTo() != r.id || l.due > ticks {
+				if l.GetTo() != r.memberID || l.due > ticks {
 					return false
 				}
 				if err := r.Step(l.Message); err != nil {
@@ -152,7 +152,7 @@ func electAfterExit(t *testing.T, voters []uint64, random *rand.Rand) (ticks int
 			for _, m := range sent(t, r) {
 				post = append(post, letter{m, ticks + random.IntN(3)})
 			}
-			if leader := r.Status().Leader; leader > voters[0] && leader == all[0].Status().Leader {
+			if leader := r.Status().LeaderID; leader > voters[0] && leader == all[0].Status().LeaderID {
 				following++
 			}
 		}
@@ -212,7 +212,7 @@ func TestEarlyElectionWithSlowDisks(t *testing.T) {
 	exitProcess(t, three, 1)
 	exitProcess(t, two, 1)
 	g.settle()
-	g.tick(campaignTicks)
+	g.tick(campaignWindowTicks)
 	g.resumeDisk(three)
 	if !two.Status().IsLeader() {
 		t.Error("member 2 does not lead once it has a vote")
@@ -226,11 +226,11 @@ func TestNoEarlyElectionWithoutPreVote(t *testing.T) {
 	if err := r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &two, To: &one, Term: &two}); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.ProcessExited(2); err != nil {
+	if err := r.HandlePeerExit(2); err != nil {
 		t.Fatal(err)
 	}
 	sent(t, r)
-	if s := r.Status(); s.Leader != 2 || s.Term != 2 {
+	if s := r.Status(); s.LeaderID != 2 || s.Term != 2 {
 		t.Errorf("status %+v", s)
 	}
 }

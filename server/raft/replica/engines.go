@@ -38,13 +38,13 @@ type Engines struct {
 	opener engine.Opener
 
 	mu sync.Mutex
-	// current is the number in CURRENT. Invariant: that engine is complete.
-	current uint64
-	// next is the number of the next imported engine.
-	next uint64
+	// currentEngineNumber is the number in CURRENT. Invariant: that engine is complete.
+	currentEngineNumber uint64
+	// nextEngineNumber is the number of the next imported engine.
+	nextEngineNumber uint64
 }
 
-const currentFile = "CURRENT"
+const currentEngineFileName = "CURRENT"
 
 // OpenEngines opens the current engine in dir, creating the directory if necessary. It removes the leftovers
 // of an interrupted import; see CleanupErr.
@@ -53,7 +53,7 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 	if err := f.MkdirAll(dir); err != nil {
 		return nil, nil, fmt.Errorf("open engines: %w", err)
 	}
-	n, err := e.readCurrent()
+	n, err := e.readCurrentFile()
 	if err == nil {
 		// CURRENT may not be durable yet if the previous process was killed during Activate. Sync it before
 		// the old engine is removed below.
@@ -61,121 +61,121 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		n = 1
-		err = e.writeCurrent(n)
+		err = e.writeCurrentFile(n)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("open engines: %w", err)
 	}
 	names, err := f.List(dir)
 	if err == nil {
-		err = e.checkPresent(n, names)
+		err = e.checkEngineExists(n, names)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("open engines: %w", err)
 	}
 	newest := n
-	e.CleanupErr = e.remove(names, func(other uint64) bool {
+	e.CleanupErr = e.removeMatchingEngines(names, func(other uint64) bool {
 		newest = max(newest, other)
 		return other != n
 	})
-	e.current, e.next = n, n+1
+	e.currentEngineNumber, e.nextEngineNumber = n, n+1
 	if e.CleanupErr != nil {
-		e.next = newest + 1 // an import needs an empty directory
+		e.nextEngineNumber = newest + 1 // an import needs an empty directory
 	}
-	eng, err := opener.Open(e.path(n))
+	eng, err := opener.Open(e.engineDir(n))
 	if err != nil {
-		return nil, nil, fmt.Errorf("open engine %s: %w", e.path(n), err)
+		return nil, nil, fmt.Errorf("open engine %s: %w", e.engineDir(n), err)
 	}
 	return e, eng, nil
 }
 
-// Import opens an empty engine next to the current one.
-func (e *Engines) Import() (*Import, error) {
+// BeginImport opens an empty engine next to the current one.
+func (e *Engines) BeginImport() (*EngineImport, error) {
 	e.mu.Lock()
-	n := e.next
-	e.next++
+	n := e.nextEngineNumber
+	e.nextEngineNumber++
 	e.mu.Unlock()
-	eng, err := e.opener.Open(e.path(n))
+	eng, err := e.opener.Open(e.engineDir(n))
 	if err != nil {
 		return nil, fmt.Errorf("create an engine for the import: %w", err)
 	}
-	return &Import{Engine: eng, engines: e, number: n}, nil
+	return &EngineImport{Engine: eng, engines: e, engineNumber: n}, nil
 }
 
-// Import is a new engine that is being filled, for example from a snapshot.
-type Import struct {
-	Engine  engine.Engine
-	engines *Engines
-	number  uint64
-	// replaced is the number of the engine that was current before Activate.
-	replaced uint64
+// EngineImport is a new engine that is being filled, for example from a snapshot.
+type EngineImport struct {
+	Engine       engine.Engine
+	engines      *Engines
+	engineNumber uint64
+	// replacedEngineNumber is the number of the engine that was current before Activate.
+	replacedEngineNumber uint64
 }
 
 // Activate durably makes the imported engine the current one. The caller must have flushed it, and afterwards
-// closes the old engine and calls RemoveReplaced.
-func (i *Import) Activate() error {
+// closes the old engine and calls RemoveReplacedEngines.
+func (i *EngineImport) Activate() error {
 	if err := i.engines.fs.SyncDir(i.engines.dir); err != nil {
 		return fmt.Errorf("switch to the imported engine: %w", err)
 	}
-	i.replaced = i.engines.currentNumber()
-	if err := i.engines.setCurrent(i.number); err != nil {
+	i.replacedEngineNumber = i.engines.loadCurrentEngineNumber()
+	if err := i.engines.setCurrentEngine(i.engineNumber); err != nil {
 		return fmt.Errorf("switch to the imported engine: %w", err)
 	}
 	return nil
 }
 
-// Revert undoes Activate, and must be called before RemoveReplaced. If it fails, the next startup may use
+// Revert undoes Activate, and must be called before RemoveReplacedEngines. If it fails, the next startup may use
 // either engine.
-func (i *Import) Revert() error {
-	if err := i.engines.setCurrent(i.replaced); err != nil {
+func (i *EngineImport) Revert() error {
+	if err := i.engines.setCurrentEngine(i.replacedEngineNumber); err != nil {
 		return fmt.Errorf("switch back to the previous engine: %w", err)
 	}
 	return nil
 }
 
 // Discard closes and removes an imported engine that will not be used.
-func (i *Import) Discard() error {
-	return errors.Join(i.Engine.Close(), i.engines.fs.RemoveAll(i.engines.path(i.number)))
+func (i *EngineImport) Discard() error {
+	return errors.Join(i.Engine.Close(), i.engines.fs.RemoveAll(i.engines.engineDir(i.engineNumber)))
 }
 
-// RemoveReplaced removes the engines that preceded the current one. An import in progress is not affected.
-func (e *Engines) RemoveReplaced() error {
+// RemoveReplacedEngines removes the engines that preceded the current one. An import in progress is not affected.
+func (e *Engines) RemoveReplacedEngines() error {
 	names, err := e.fs.List(e.dir)
 	if err != nil {
 		return err
 	}
-	current := e.currentNumber()
-	return e.remove(names, func(n uint64) bool { return n < current })
+	current := e.loadCurrentEngineNumber()
+	return e.removeMatchingEngines(names, func(n uint64) bool { return n < current })
 }
 
-func (e *Engines) currentNumber() uint64 {
+func (e *Engines) loadCurrentEngineNumber() uint64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.current
+	return e.currentEngineNumber
 }
 
-// setCurrent durably makes engine n the current one.
-func (e *Engines) setCurrent(n uint64) error {
-	if err := e.writeCurrent(n); err != nil {
+// setCurrentEngine durably makes engine n the current one.
+func (e *Engines) setCurrentEngine(n uint64) error {
+	if err := e.writeCurrentFile(n); err != nil {
 		return err
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.current = n
+	e.currentEngineNumber = n
 	return nil
 }
 
-func (e *Engines) path(n uint64) string {
+func (e *Engines) engineDir(n uint64) string {
 	return path.Join(e.dir, strconv.FormatUint(n, 10))
 }
 
-// remove removes those of the named files and directories that belong to an engine for which match returns
+// removeMatchingEngines removes those of the named files and directories that belong to an engine for which match returns
 // true. It also removes all incomplete index checkpoints.
-func (e *Engines) remove(names []string, match func(n uint64) bool) error {
+func (e *Engines) removeMatchingEngines(names []string, match func(n uint64) bool) error {
 	var errs []error
 	for _, name := range names {
-		digits, unfinished := strings.CutSuffix(name, checkpointSuffix+tempSuffix)
-		n, err := strconv.ParseUint(strings.TrimSuffix(digits, checkpointSuffix), 10, 64)
+		digits, unfinished := strings.CutSuffix(name, indexCheckpointSuffix+tempFileSuffix)
+		n, err := strconv.ParseUint(strings.TrimSuffix(digits, indexCheckpointSuffix), 10, 64)
 		if err != nil || !unfinished && !match(n) {
 			continue
 		}
@@ -184,43 +184,43 @@ func (e *Engines) remove(names []string, match func(n uint64) bool) error {
 	return errors.Join(errs...)
 }
 
-// checkPresent returns an error if the current engine is missing. Otherwise an empty engine would be created
+// checkEngineExists returns an error if the current engine is missing. Otherwise an empty engine would be created
 // in its place, and the others would be removed.
-func (e *Engines) checkPresent(n uint64, names []string) error {
+func (e *Engines) checkEngineExists(n uint64, names []string) error {
 	if slices.Contains(names, strconv.FormatUint(n, 10)) {
 		return nil
 	}
 	for _, name := range names {
 		if _, err := strconv.ParseUint(name, 10, 64); err == nil || n != 1 {
-			return e.corrupt("the file names engine %d, which does not exist", n)
+			return e.newCorruptionError("the file names engine %d, which does not exist", n)
 		}
 	}
 	return nil
 }
 
-func (e *Engines) corrupt(format string, args ...any) error {
-	return fmt.Errorf("%s: offset 0: %w: %s", path.Join(e.dir, currentFile), engine.ErrCorrupt, fmt.Sprintf(format, args...))
+func (e *Engines) newCorruptionError(format string, args ...any) error {
+	return fmt.Errorf("%s: offset 0: %w: %s", path.Join(e.dir, currentEngineFileName), engine.ErrCorrupt, fmt.Sprintf(format, args...))
 }
 
-func (e *Engines) readCurrent() (uint64, error) {
-	b, err := disk.ReadFile(e.fs, path.Join(e.dir, currentFile), 64)
+func (e *Engines) readCurrentFile() (uint64, error) {
+	b, err := disk.ReadFile(e.fs, path.Join(e.dir, currentEngineFileName), 64)
 	if err != nil {
 		return 0, err
 	}
 	text, newline := strings.CutSuffix(string(b), "\n")
 	digits, sum, summed := strings.Cut(text, " ")
 	n, err := strconv.ParseUint(digits, 10, 64)
-	if err != nil || n == 0 || !newline || (summed && sum != currentChecksum(digits)) {
-		return 0, e.corrupt("the file contains %q instead of an engine number and its checksum", b)
+	if err != nil || n == 0 || !newline || (summed && sum != currentFileChecksum(digits)) {
+		return 0, e.newCorruptionError("the file contains %q instead of an engine number and its checksum", b)
 	}
 	return n, nil
 }
 
-func (e *Engines) writeCurrent(n uint64) error {
+func (e *Engines) writeCurrentFile(n uint64) error {
 	digits := strconv.FormatUint(n, 10)
-	return disk.WriteFile(e.fs, e.dir, currentFile, []byte(digits+" "+currentChecksum(digits)+"\n"))
+	return disk.WriteFileAtomic(e.fs, e.dir, currentEngineFileName, []byte(digits+" "+currentFileChecksum(digits)+"\n"))
 }
 
-func currentChecksum(digits string) string {
-	return fmt.Sprintf("%08x", crc32.Checksum([]byte(digits), castagnoli))
+func currentFileChecksum(digits string) string {
+	return fmt.Sprintf("%08x", crc32.Checksum([]byte(digits), crc32cTable))
 }

@@ -16,7 +16,7 @@ import (
 func mark(t *testing.T, e engine.Engine, s string) {
 	t.Helper()
 	b := engine.NewBatch()
-	b.Put(engine.Meta, []byte("mark"), []byte(s))
+	b.Put(engine.MetaSpace, []byte("mark"), []byte(s))
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func mark(t *testing.T, e engine.Engine, s string) {
 
 func marked(t *testing.T, e engine.Engine) string {
 	t.Helper()
-	v, _, err := e.Get(engine.Meta, []byte("mark"))
+	v, _, err := e.Get(engine.MetaSpace, []byte("mark"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestEnginesImport(t *testing.T) {
 	}
 	es, e := reopen()
 	mark(t, e, "old")
-	imp, err := es.Import()
+	imp, err := es.BeginImport()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestEnginesImport(t *testing.T) {
 	if err != nil || !slices.Equal(names, []string{"1", "CURRENT"}) {
 		t.Fatalf("an unfinished import was left: %q, %v", names, err)
 	}
-	if imp, err = es.Import(); err != nil {
+	if imp, err = es.BeginImport(); err != nil {
 		t.Fatal(err)
 	}
 	mark(t, imp.Engine, "new")
@@ -102,12 +102,12 @@ func TestEnginesRejectCorruptCurrent(t *testing.T) {
 		}
 		mark(t, e, "old")
 		for range 2 {
-			imp, err := es.Import()
+			imp, err := es.BeginImport()
 			if err != nil {
 				t.Fatal(err)
 			}
 			mark(t, imp.Engine, "new")
-			if err := errors.Join(imp.Activate(), es.RemoveReplaced()); err != nil {
+			if err := errors.Join(imp.Activate(), es.RemoveReplacedEngines()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -120,7 +120,7 @@ func TestEnginesRejectCorruptCurrent(t *testing.T) {
 		}
 		for bit := range int64(8 * len(content)) {
 			c := f.Clone(1)
-			if err := disk.WriteFile(c, "engine", "CURRENT", []byte(content)); err != nil {
+			if err := disk.WriteFileAtomic(c, "engine", "CURRENT", []byte(content)); err != nil {
 				t.Fatal(err)
 			}
 			if err := c.FlipBit("engine/CURRENT", bit); err != nil {
@@ -149,12 +149,12 @@ func TestInterruptedActivateIsDurable(t *testing.T) {
 			t.Fatal(err)
 		}
 		mark(t, e, "old")
-		imp, err := es.Import()
+		imp, err := es.BeginImport()
 		if err != nil {
 			t.Fatal(err)
 		}
 		mark(t, imp.Engine, "new")
-		f.FailSync(2) // the directory, the content of CURRENT, the directory again
+		f.FailSyncAfter(2) // the directory, the content of CURRENT, the directory again
 		if err := imp.Activate(); err == nil {
 			t.Fatal("the last sync of Adopt succeeds, so that this tests nothing")
 		}
@@ -192,7 +192,7 @@ func TestEnginesOpenWithUnremovableImport(t *testing.T) {
 	}
 	mark(t, e, "old")
 	for range 2 {
-		imp, err := es.Import()
+		imp, err := es.BeginImport()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -204,7 +204,7 @@ func TestEnginesOpenWithUnremovableImport(t *testing.T) {
 	if got := marked(t, e); got != "old" || !errors.Is(es.CleanupErr, errBusy) {
 		t.Errorf("the engine in use is %q, not removed: %v", got, es.CleanupErr)
 	}
-	imp, err := es.Import()
+	imp, err := es.BeginImport()
 	if err != nil {
 		t.Fatal(err)
 	}

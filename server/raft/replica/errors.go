@@ -27,12 +27,12 @@ var (
 
 	// ErrLearnerNotReady means that the learner is too far behind the leader to be promoted.
 	ErrLearnerNotReady = errors.New("replica: learner is not in sync with the leader")
-	// ErrUnhealthy means that too few voters are connected to change the membership safely.
-	ErrUnhealthy = errors.New("replica: unhealthy cluster")
-	// ErrNotEnoughStarted means that a membership change would leave fewer started members than a quorum.
-	ErrNotEnoughStarted = errors.New("replica: not enough started members")
+	// ErrUnhealthyCluster means that too few voters are connected to change the membership safely.
+	ErrUnhealthyCluster = errors.New("replica: unhealthy cluster")
+	// ErrNotEnoughStartedMembers means that a membership change would leave fewer started members than a quorum.
+	ErrNotEnoughStartedMembers = errors.New("replica: not enough started members")
 	// ErrBadTransferee means that the target of a leadership transfer is not a voter.
 	ErrBadTransferee = errors.New("replica: leadership cannot be transferred to this member")
-	// ErrTransferTimeout means that a leadership transfer did not complete in time.
-	ErrTransferTimeout = errors.New("replica: leadership transfer timed out")
+	// ErrLeaderTransferTimeout means that a leadership transfer did not complete in time.
+	ErrLeaderTransferTimeout = errors.New("replica: leadership transfer timed out")
 )

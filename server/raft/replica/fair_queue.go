@@ -8,85 +8,85 @@ import (
 )
 
 const (
-	// If several keyspaces have queued commands, each adds up to quantumBytes to an entry in round-robin
+	// If several keyspaces have queued commands, each adds up to roundRobinQuantumBytes to an entry in round-robin
 	// order. A command costs the length of its body plus commandOverheadBytes.
-	quantumBytes         = 32 << 10
-	commandOverheadBytes = 256
-	// A keyspace other than the default one may use 1/keyspaceLimitDivisor of the limits on pending
+	roundRobinQuantumBytes = 32 << 10
+	commandOverheadBytes   = 256
+	// A keyspace other than the default one may use 1/keyspacePendingLimitDivisor of the limits on pending
 	// proposals.
-	keyspaceLimitDivisor = 8
+	keyspacePendingLimitDivisor = 8
 )
 
-// fairQueue holds the commands that are waiting to be proposed, in one FIFO queue per keyspace. An entry is
+// fairProposalQueue holds the commands that are waiting to be proposed, in one FIFO queue per keyspace. An entry is
 // filled from the queues in round-robin order, so that one keyspace's backlog does not starve the others.
-type fairQueue struct {
-	// queues starts with the queue of the default keyspace. Invariant: the other queues are not empty.
-	queues []*keyspaceQueue
-	// next is the index of the queue that contributes first to the next entry.
-	next int
-	// pending counts the unfinished waiters of each keyspace except the default one.
-	pending map[state.KeyspaceID]*pendingUsage
+type fairProposalQueue struct {
+	// keyspaceQueues starts with the queue of the default keyspace. Invariant: the other queues are not empty.
+	keyspaceQueues []*keyspaceProposalQueue
+	// nextQueueIndex is the index of the queue that contributes first to the next entry.
+	nextQueueIndex int
+	// pendingUsageByKeyspace counts the unfinished waiters of each keyspace except the default one.
+	pendingUsageByKeyspace map[state.KeyspaceID]*pendingProposalUsage
 }
 
-type keyspaceQueue struct {
-	keyspace state.KeyspaceID
-	waiters  []*Waiter
+type keyspaceProposalQueue struct {
+	keyspaceID state.KeyspaceID
+	waiters    []*ProposalWaiter
 }
 
-type pendingUsage struct{ count, bytes int }
+type pendingProposalUsage struct{ commandCount, sizeBytes int }
 
-func newFairQueue() fairQueue {
-	return fairQueue{queues: []*keyspaceQueue{{}}, pending: map[state.KeyspaceID]*pendingUsage{}}
+func newFairQueue() fairProposalQueue {
+	return fairProposalQueue{keyspaceQueues: []*keyspaceProposalQueue{{}}, pendingUsageByKeyspace: map[state.KeyspaceID]*pendingProposalUsage{}}
 }
 
-// admits reports whether a keyspace may have another pending command.
-func (l *fairQueue) admits(id state.KeyspaceID, limitBytes int) bool {
+// hasCapacityFor reports whether a keyspace may have another pending command.
+func (l *fairProposalQueue) hasCapacityFor(id state.KeyspaceID, limitBytes int) bool {
 	if id == state.DefaultKeyspace {
 		return true
 	}
-	p := l.pending[id]
-	return p == nil || p.count < maxPending/keyspaceLimitDivisor && p.bytes < limitBytes/keyspaceLimitDivisor
+	p := l.pendingUsageByKeyspace[id]
+	return p == nil || p.commandCount < maxPendingProposals/keyspacePendingLimitDivisor && p.sizeBytes < limitBytes/keyspacePendingLimitDivisor
 }
 
-// account adds a waiter to pendingUsageByKeyspace if n is 1, and removes it if n is -1.
-func (l *fairQueue) account(w *Waiter, n int) {
+// updatePendingUsage adds a waiter to pendingUsageByKeyspace if n is 1, and removes it if n is -1.
+func (l *fairProposalQueue) updatePendingUsage(w *ProposalWaiter, n int) {
 	id := w.command.Keyspace
 	if id == state.DefaultKeyspace {
 		return
 	}
-	p := l.pending[id]
+	p := l.pendingUsageByKeyspace[id]
 	if p == nil {
-		p = &pendingUsage{}
-		l.pending[id] = p
+		p = &pendingProposalUsage{}
+		l.pendingUsageByKeyspace[id] = p
 	}
-	p.count += n
-	p.bytes += n * w.command.SizeBytes()
-	if p.count == 0 {
-		delete(l.pending, id)
+	p.commandCount += n
+	p.sizeBytes += n * w.command.SizeBytes()
+	if p.commandCount == 0 {
+		delete(l.pendingUsageByKeyspace, id)
 	}
 }
 
-func (l *fairQueue) queueFor(id state.KeyspaceID) *keyspaceQueue {
-	for _, a := range l.queues {
-		if a.keyspace == id {
+func (l *fairProposalQueue) queueForKeyspace(id state.KeyspaceID) *keyspaceProposalQueue {
+	for _, a := range l.keyspaceQueues {
+		if a.keyspaceID == id {
 			return a
 		}
 	}
-	a := &keyspaceQueue{keyspace: id}
-	l.queues = append(l.queues, a)
+	a := &keyspaceProposalQueue{keyspaceID: id}
+	l.keyspaceQueues = append(l.keyspaceQueues, a)
 	return a
 }
 
-func (l *fairQueue) push(w *Waiter) {
-	a := l.queueFor(w.command.Keyspace)
+func (l *fairProposalQueue) push(w *ProposalWaiter) {
+	a := l.queueForKeyspace(w.command.Keyspace)
 	a.waiters = append(a.waiters, w)
 }
 
 // pushFront requeues waiters at the front of their keyspaces' queues.
-func (l *fairQueue) pushFront(waiters []*Waiter) {
+func (l *fairProposalQueue) pushFront(waiters []*ProposalWaiter) {
 	for len(waiters) > 0 {
 		id := waiters[0].command.Keyspace
-		var same, others []*Waiter
+		var same, others []*ProposalWaiter
 		for _, w := range waiters {
 			if w.command.Keyspace == id {
 				same = append(same, w)
@@ -94,48 +94,48 @@ func (l *fairQueue) pushFront(waiters []*Waiter) {
 				others = append(others, w)
 			}
 		}
-		a := l.queueFor(id)
+		a := l.queueForKeyspace(id)
 		a.waiters, waiters = append(same, a.waiters...), others
 	}
 }
 
-func (l *fairQueue) len() (n int) {
-	for _, a := range l.queues {
+func (l *fairProposalQueue) len() (n int) {
+	for _, a := range l.keyspaceQueues {
 		n += len(a.waiters)
 	}
 	return n
 }
 
-// removeFinished removes the finished waiters.
-func (l *fairQueue) removeFinished() {
-	for _, a := range l.queues {
-		a.waiters = withoutFinished(a.waiters)
+// removeFinishedWaiters removes the finished waiters.
+func (l *fairProposalQueue) removeFinishedWaiters() {
+	for _, a := range l.keyspaceQueues {
+		a.waiters = removeFinishedWaiters(a.waiters)
 	}
-	l.dropEmpty()
+	l.dropEmptyQueues()
 }
 
-func (l *fairQueue) takeAll() (all []*Waiter) {
-	for _, a := range l.queues {
+func (l *fairProposalQueue) takeAll() (all []*ProposalWaiter) {
+	for _, a := range l.keyspaceQueues {
 		all = append(all, a.waiters...)
 		a.waiters = nil
 	}
-	l.dropEmpty()
+	l.dropEmptyQueues()
 	return all
 }
 
-func (l *fairQueue) dropEmpty() {
-	if len(l.queues) > 1 {
-		first := l.queues[0]
-		l.queues = append(l.queues[:1], slices.DeleteFunc(l.queues[1:], func(a *keyspaceQueue) bool { return len(a.waiters) == 0 })...)
-		l.queues[0] = first
+func (l *fairProposalQueue) dropEmptyQueues() {
+	if len(l.keyspaceQueues) > 1 {
+		first := l.keyspaceQueues[0]
+		l.keyspaceQueues = append(l.keyspaceQueues[:1], slices.DeleteFunc(l.keyspaceQueues[1:], func(a *keyspaceProposalQueue) bool { return len(a.waiters) == 0 })...)
+		l.keyspaceQueues[0] = first
 	}
 }
 
 // entryBuilder collects the commands of one Raft entry.
 type entryBuilder struct {
-	cmds    []state.Command
-	waiters []*Waiter
-	bytes   int
+	commands  []state.Command
+	waiters   []*ProposalWaiter
+	sizeBytes int
 }
 
 // An entryBuilder's buffers are reused if their capacity is at most maxReusedCommands.
@@ -143,57 +143,57 @@ const maxReusedCommands = 1024
 
 // reset empties the builder.
 func (e *entryBuilder) reset() {
-	clear(e.cmds)
+	clear(e.commands)
 	clear(e.waiters)
-	if e.cmds, e.waiters, e.bytes = e.cmds[:0], e.waiters[:0], 0; cap(e.cmds) > maxReusedCommands {
+	if e.commands, e.waiters, e.sizeBytes = e.commands[:0], e.waiters[:0], 0; cap(e.commands) > maxReusedCommands {
 		*e = entryBuilder{}
 	}
 }
 
-// fits reports whether a command fits into the entry. Any command fits into an empty entry.
-func (e *entryBuilder) fits(w *Waiter) bool {
-	return len(e.cmds) == 0 || e.bytes+w.command.SizeBytes() <= maxEntryBytes && len(e.cmds) < maxEntryCommands
+// hasRoomFor reports whether a command fits into the entry. Any command fits into an empty entry.
+func (e *entryBuilder) hasRoomFor(w *ProposalWaiter) bool {
+	return len(e.commands) == 0 || e.sizeBytes+w.command.SizeBytes() <= maxEntryBytes && len(e.commands) < maxEntryCommands
 }
 
-// take moves queued commands to an entry until it is full, and returns the number of finished waiters that it
+// fillEntry moves queued commands to an entry until it is full, and returns the number of finished waiters that it
 // discarded.
-func (l *fairQueue) take(e *entryBuilder) (discarded int) {
-	n := len(l.queues)
+func (l *fairProposalQueue) fillEntry(e *entryBuilder) (discarded int) {
+	n := len(l.keyspaceQueues)
 	if n == 1 {
-		_, discarded = l.queues[0].take(e, math.MaxInt)
+		_, discarded = l.keyspaceQueues[0].fillEntry(e, math.MaxInt)
 		return discarded
 	}
 	for more := true; more; {
 		more = false
 		for i := range n {
-			hasMore, dropped := l.queues[(l.next+i)%n].take(e, quantumBytes)
+			hasMore, dropped := l.keyspaceQueues[(l.nextQueueIndex+i)%n].fillEntry(e, roundRobinQuantumBytes)
 			more = more || hasMore
 			discarded += dropped
 		}
 	}
-	l.next = (l.next + 1) % n
-	l.dropEmpty()
+	l.nextQueueIndex = (l.nextQueueIndex + 1) % n
+	l.dropEmptyQueues()
 	return discarded
 }
 
-// take moves about maxBytes of commands to an entry. more reports whether the next command would also fit.
-func (a *keyspaceQueue) take(e *entryBuilder, maxBytes int) (more bool, discarded int) {
+// fillEntry moves about maxBytes of commands to an entry. more reports whether the next command would also fit.
+func (a *keyspaceProposalQueue) fillEntry(e *entryBuilder, maxBytes int) (more bool, discarded int) {
 	taken := 0
 	for _, w := range a.waiters {
-		if w.finished {
+		if w.isFinished {
 			discarded++
 			taken++
 			continue
 		}
-		if more = e.fits(w); !more || maxBytes <= 0 {
+		if more = e.hasRoomFor(w); !more || maxBytes <= 0 {
 			break
 		}
-		e.cmds, e.waiters = append(e.cmds, w.command), append(e.waiters, w)
-		e.bytes += w.command.SizeBytes()
+		e.commands, e.waiters = append(e.commands, w.command), append(e.waiters, w)
+		e.sizeBytes += w.command.SizeBytes()
 		maxBytes -= w.command.SizeBytes() + commandOverheadBytes
 		taken++
 		more = false
 	}
-	a.waiters = dropFirst(a.waiters, taken)
+	a.waiters = dropLeadingElements(a.waiters, taken)
 	return more, discarded
 }

@@ -10,7 +10,7 @@ import (
 
 const quiet, loud = state.KeyspaceID(70_001), state.KeyspaceID(70_000)
 
-func addCommand(t *testing.T, p *Proposals, in state.KeyspaceID, body ...byte) {
+func addCommand(t *testing.T, p *ProposalTracker, in state.KeyspaceID, body ...byte) {
 	t.Helper()
 	if _, err := p.Add(state.Command{Keyspace: in, Kind: state.KindPut, Body: body}); err != nil {
 		t.Fatal(err)
@@ -18,9 +18,9 @@ func addCommand(t *testing.T, p *Proposals, in state.KeyspaceID, body ...byte) {
 }
 
 // nextEntry returns the commands of the next entry.
-func nextEntry(t *testing.T, p *Proposals) []state.Command {
+func nextEntry(t *testing.T, p *ProposalTracker) []state.Command {
 	t.Helper()
-	data, _ := p.takeEntry()
+	data, _ := p.buildNextEntry()
 	if data == nil {
 		return nil
 	}
@@ -34,7 +34,7 @@ func nextEntry(t *testing.T, p *Proposals) []state.Command {
 // TestKeyspacesAreServedRoundRobin checks that waiting commands of one keyspace do not delay other
 // keyspaces.
 func TestKeyspacesAreServedRoundRobin(t *testing.T) {
-	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
+	p := NewProposalTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1})
 	for i := range 2 * maxEntryBytes / 1000 {
 		addCommand(t, p, loud, append(make([]byte, 1000), byte(i))...)
 	}
@@ -61,8 +61,8 @@ func TestKeyspacesAreServedRoundRobin(t *testing.T) {
 
 // One keyspace's proposals are rejected at its limit while other keyspaces can still propose.
 func TestKeyspaceCannotFillTheQueue(t *testing.T) {
-	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
-	p.limitBytes = 8000
+	p := NewProposalTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1})
+	p.pendingBytesLimit = 8000
 	var err error
 	n := 0
 	for ; err == nil; n++ {
@@ -74,22 +74,22 @@ func TestKeyspaceCannotFillTheQueue(t *testing.T) {
 	addCommand(t, p, quiet, 1)
 	addCommand(t, p, state.DefaultKeyspace, 1)
 	cmds := nextEntry(t, p)
-	p.resolve(p.origin, 1, func(int) Reply { return Reply{} })
-	if len(p.queued.pending) != 0 || len(cmds) != n+1 {
-		t.Errorf("%d commands were resolved, and %d keyspaces are counted", len(cmds), len(p.queued.pending))
+	p.deliverEntryResults(p.proposer, 1, func(int) ProposalReply { return ProposalReply{} })
+	if len(p.queuedCommands.pendingUsageByKeyspace) != 0 || len(cmds) != n+1 {
+		t.Errorf("%d commands were resolved, and %d keyspaces are counted", len(cmds), len(p.queuedCommands.pendingUsageByKeyspace))
 	}
 }
 
 // An entry that Raft dropped is proposed again before newer commands.
 func TestRequeuedCommandsGoFirst(t *testing.T) {
-	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
+	p := NewProposalTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1})
 	addCommand(t, p, loud, 1)
 	addCommand(t, p, quiet, 2)
 	addCommand(t, p, loud, 3)
-	_, seq := p.takeEntry()
+	_, seq := p.buildNextEntry()
 	addCommand(t, p, loud, 4)
 	addCommand(t, p, quiet, 5)
-	p.requeue(seq)
+	p.requeueEntry(seq)
 	var of [2][]byte
 	for _, c := range nextEntry(t, p) {
 		i := slices.Index([]state.KeyspaceID{loud, quiet}, c.Keyspace)

@@ -53,9 +53,9 @@ func sampleSnapshot(t testing.TB) (b []byte, rows []string) {
 	e := fuzzEngine(t)
 	batch := engine.NewBatch()
 	for i := range 30 {
-		batch.Put(engine.Meta, fuzzGroup.Prefix().Key([]byte{byte(i)}), bytes.Repeat([]byte{byte(i)}, i))
-		batch.Put(engine.Revisions, fuzzGroup.Prefix().Key([]byte{byte(i), 1}), nil)
-		batch.Put(engine.Revisions, (engine.FirstKeyspace + engine.Prefix(i)).Key([]byte{1}), nil)
+		batch.Put(engine.MetaSpace, fuzzGroup.Prefix().NewKey([]byte{byte(i)}), bytes.Repeat([]byte{byte(i)}, i))
+		batch.Put(engine.RevisionsSpace, fuzzGroup.Prefix().NewKey([]byte{byte(i), 1}), nil)
+		batch.Put(engine.RevisionsSpace, (engine.FirstKeyspacePrefix + engine.KeyPrefix(i)).NewKey([]byte{1}), nil)
 	}
 	if err := e.Apply(batch); err != nil {
 		t.Fatal(err)
@@ -102,11 +102,11 @@ func singleBlockSnapshot(payload []byte, rows uint64) []byte {
 	h = binary.BigEndian.AppendUint32(h, uint32(fuzzGroup))
 	h = binary.BigEndian.AppendUint64(h, 9)
 	h = binary.BigEndian.AppendUint64(h, 4)
-	b := binary.BigEndian.AppendUint32(h, crc32.Checksum(h, castagnoli))
+	b := binary.BigEndian.AppendUint32(h, crc32.Checksum(h, crc32cTable))
 	var sums uint32
 	if len(payload) > 0 {
-		sum := crc32.Checksum(payload, castagnoli)
-		sums = crc32.Update(0, castagnoli, binary.BigEndian.AppendUint32(nil, sum))
+		sum := crc32.Checksum(payload, crc32cTable)
+		sums = crc32.Update(0, crc32cTable, binary.BigEndian.AppendUint32(nil, sum))
 		b = binary.BigEndian.AppendUint32(b, uint32(len(payload)))
 		b = append(binary.BigEndian.AppendUint32(b, sum), payload...)
 	}
@@ -121,14 +121,14 @@ func FuzzSnapshotBlock(f *testing.F) {
 	row := func(s engine.Space, key, value string) []byte {
 		w := &snapshotWriter{}
 		w.writeRow(s, []byte(key), []byte(value))
-		return w.block
+		return w.blockBuf
 	}
-	prefix := string(fuzzGroup.Prefix().Append(nil))
-	f.Add(row(engine.Meta, prefix+"k", "v"), uint64(1))
-	f.Add(append(row(engine.Revisions, prefix, ""), row(engine.Meta, prefix+"a", "x")...), uint64(2))
-	f.Add(row(engine.Meta, "\x00\x00\x00\x04k", "v"), uint64(1))
-	f.Add(row(engine.Meta, string(engine.FirstKeyspace.Key([]byte("k"))), "v"), uint64(1))
-	f.Add(row(engine.Meta, string(engine.LocalRows.Key([]byte("k"))), "v"), uint64(1))
+	prefix := string(fuzzGroup.Prefix().AppendTo(nil))
+	f.Add(row(engine.MetaSpace, prefix+"k", "v"), uint64(1))
+	f.Add(append(row(engine.RevisionsSpace, prefix, ""), row(engine.MetaSpace, prefix+"a", "x")...), uint64(2))
+	f.Add(row(engine.MetaSpace, "\x00\x00\x00\x04k", "v"), uint64(1))
+	f.Add(row(engine.MetaSpace, string(engine.FirstKeyspacePrefix.NewKey([]byte("k"))), "v"), uint64(1))
+	f.Add(row(engine.MetaSpace, string(engine.UnreplicatedRowsPrefix.NewKey([]byte("k"))), "v"), uint64(1))
 	f.Add(row(9, prefix+"k", "v"), uint64(1))
 	f.Add([]byte{0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1}, uint64(1))
 	f.Add([]byte{}, uint64(0))
@@ -172,14 +172,14 @@ func FuzzReadSnapshot(f *testing.F) {
 // FuzzDecodeEntry decodes committed entries. An accepted entry encodes to the same
 // bytes.
 func FuzzDecodeEntry(f *testing.F) {
-	origin := state.Origin{Member: 1, Incarnation: 2}
+	origin := state.ProposerID{MemberID: 1, ProcessIncarnation: 2}
 	change := state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: 5, PeerURLs: []string{"http://a:1"}}}
-	cc, err := proto.Marshal(&raftpb.ConfChange{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: proto.Uint64(5), Context: encodeChange(origin, 3, change)})
+	cc, err := proto.Marshal(&raftpb.ConfChange{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: proto.Uint64(5), Context: encodeConfChangeContext(origin, 3, change)})
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(int32(raftpb.EntryNormal), state.EncodeCommands(origin, 3, []state.Command{{Kind: state.KindPut, Body: []byte("b")}}))
-	f.Add(int32(raftpb.EntryNormal), state.EncodeCommands(origin, 3, []state.Command{{Keyspace: 1 << 16, Kind: state.KindPut, Body: []byte("b")}, state.DeleteKeyspace(1 << 16)}))
+	f.Add(int32(raftpb.EntryNormal), state.EncodeCommands(origin, 3, []state.Command{{Keyspace: 1 << 16, Kind: state.KindPut, Body: []byte("b")}, state.NewDeleteKeyspaceCommand(1 << 16)}))
 	f.Add(int32(raftpb.EntryNormal), []byte{})
 	f.Add(int32(raftpb.EntryConfChange), cc)
 	f.Add(int32(raftpb.EntryConfChange), []byte{})
@@ -190,15 +190,15 @@ func FuzzDecodeEntry(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if got.Index != math.MaxUint64 || got.Term != 6 || id.isConfChange != (got.Change != nil) || id.isConfChange && len(got.Commands) > 0 {
+		if got.Index != math.MaxUint64 || got.Term != 6 || id.isConfChange != (got.MemberChange != nil) || id.isConfChange && len(got.Commands) > 0 {
 			t.Fatalf("entry %+v of %+v", got, id)
 		}
-		if got.Change != nil {
+		if got.MemberChange != nil {
 			var cc raftpb.ConfChange
-			if err := proto.Unmarshal(data, &cc); err != nil || !bytes.Equal(encodeChange(id.origin, id.seq, *got.Change), cc.Context) {
-				t.Fatalf("%x gives %+v of %+v: %v", data, got.Change, id, err)
+			if err := proto.Unmarshal(data, &cc); err != nil || !bytes.Equal(encodeConfChangeContext(id.proposer, id.seq, *got.MemberChange), cc.Context) {
+				t.Fatalf("%x gives %+v of %+v: %v", data, got.MemberChange, id, err)
 			}
-		} else if len(data) > 0 && !bytes.Equal(state.EncodeCommands(id.origin, id.seq, got.Commands), data) {
+		} else if len(data) > 0 && !bytes.Equal(state.EncodeCommands(id.proposer, id.seq, got.Commands), data) {
 			t.Fatalf("%x gives %+v of %+v", data, got.Commands, id)
 		}
 	})
@@ -217,20 +217,20 @@ func FuzzCurrent(f *testing.F) {
 		}
 		d := memdisk.New(1)
 		e := &Engines{fs: d, dir: "/"}
-		if err := disk.WriteFile(d, "/", currentFile, content); err != nil {
+		if err := disk.WriteFileAtomic(d, "/", currentEngineFileName, content); err != nil {
 			t.Fatal(err)
 		}
-		n, err := e.readCurrent()
+		n, err := e.readCurrentFile()
 		if err != nil {
 			if !errors.Is(err, engine.ErrCorrupt) {
 				t.Fatal(err)
 			}
 			return
 		}
-		if err := e.writeCurrent(n); err != nil {
+		if err := e.writeCurrentFile(n); err != nil {
 			t.Fatal(err)
 		}
-		if again, err := e.readCurrent(); err != nil || again != n || n == 0 {
+		if again, err := e.readCurrentFile(); err != nil || again != n || n == 0 {
 			t.Fatalf("%q is %d, and that %d: %v", content, n, again, err)
 		}
 	})

@@ -17,12 +17,12 @@ type testCluster struct {
 	members []*Replica
 	logs    map[*Replica]*wal.Log
 	// hanging holds the pending appends of the members whose disks are stalled.
-	hanging map[*Replica][]*Append
+	hanging map[*Replica][]*AppendBatch
 	// appliers apply committed entries, except on the members in slow, which queue them in applies. Without
 	// appliers nothing is applied.
 	appliers map[*Replica]*Applier
 	slow     map[*Replica]bool
-	applies  map[*Replica][]*Apply
+	applies  map[*Replica][]*ApplyBatch
 	// cut is the set of partitioned members.
 	cut map[*Replica]bool
 	// seen is called for each delivered message.
@@ -32,7 +32,7 @@ type testCluster struct {
 // newGroup creates members 1 to n, with member 1 as the leader.
 func newGroup(t *testing.T, n int) *testCluster {
 	t.Helper()
-	g := &testCluster{t: t, logs: map[*Replica]*wal.Log{}, hanging: map[*Replica][]*Append{}, applies: map[*Replica][]*Apply{}, cut: map[*Replica]bool{}, seen: func(*raftpb.Message) {}}
+	g := &testCluster{t: t, logs: map[*Replica]*wal.Log{}, hanging: map[*Replica][]*AppendBatch{}, applies: map[*Replica][]*ApplyBatch{}, cut: map[*Replica]bool{}, seen: func(*raftpb.Message) {}}
 	var voters []uint64
 	for id := range uint64(n) {
 		voters = append(voters, id+1)
@@ -64,7 +64,7 @@ func (g *testCluster) startApplying() {
 	g.t.Helper()
 	g.appliers, g.slow = map[*Replica]*Applier{}, map[*Replica]bool{}
 	for _, r := range g.members {
-		g.appliers[r] = r.Applier(noEvents{})
+		g.appliers[r] = r.NewApplier(noEvents{})
 	}
 	g.settle()
 }
@@ -114,10 +114,10 @@ func (g *testCluster) settle() {
 	}
 }
 
-func (g *testCluster) store(r *Replica, a *Append) {
+func (g *testCluster) store(r *Replica, a *AppendBatch) {
 	g.t.Helper()
-	if !a.Empty() {
-		if err := g.logs[r].Append([]wal.Write{a.Write}); err != nil {
+	if !a.IsEmpty() {
+		if err := g.logs[r].Append([]wal.Write{a.WALWrite}); err != nil {
 			g.t.Fatal(err)
 		}
 	}
@@ -169,7 +169,7 @@ func (g *testCluster) tick(ticks int) {
 func (g *testCluster) leaders() (ids []uint64) {
 	for _, r := range g.members {
 		if r.Status().IsLeader() {
-			ids = append(ids, r.id)
+			ids = append(ids, r.memberID)
 		}
 	}
 	slices.Sort(ids)

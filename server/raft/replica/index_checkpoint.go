@@ -13,28 +13,28 @@ import (
 // An index checkpoint may be stored next to an engine. Unless a compaction has removed rows since it was
 // written, startup loads the checkpoint and scans only the newer rows, instead of all rows.
 const (
-	checkpointSuffix = ".index"
-	// tempSuffix marks a checkpoint that is still being written.
-	tempSuffix = ".new"
+	indexCheckpointSuffix = ".index"
+	// tempFileSuffix marks a checkpoint that is still being written.
+	tempFileSuffix = ".new"
 )
 
 // ErrNoCheckpointSpace means that the volume has no space for an index checkpoint. The only consequence is a
 // slower next startup.
 var ErrNoCheckpointSpace = errors.New("replica: not enough free space on the volume for an index checkpoint")
 
-// OpenState opens the state machine on the current engine, using its index checkpoint if that is valid.
-func (e *Engines) OpenState(o state.Options) (*state.Machine, error) {
+// OpenStateMachine opens the state machine on the current engine, using its index checkpoint if that is valid.
+func (e *Engines) OpenStateMachine(o state.Options) (*state.Machine, error) {
 	checkpoint, err := e.OpenCheckpoint()
 	if err != nil {
-		if o.OnCheckpoint != nil {
-			o.OnCheckpoint(err)
+		if o.OnCheckpointLoad != nil {
+			o.OnCheckpointLoad(err)
 		}
 		return state.Open(o)
 	}
 	if checkpoint == nil {
 		return state.Open(o)
 	}
-	o.Checkpoint = checkpoint
+	o.IndexCheckpoint = checkpoint
 	m, err := state.Open(o)
 	_ = checkpoint.Close() // read-only
 	return m, err
@@ -42,7 +42,7 @@ func (e *Engines) OpenState(o state.Options) (*state.Machine, error) {
 
 // OpenCheckpoint opens the current engine's index checkpoint. It returns nil if there is none.
 func (e *Engines) OpenCheckpoint() (io.ReadCloser, error) {
-	f, err := e.fs.Open(e.path(e.current) + checkpointSuffix)
+	f, err := e.fs.Open(e.engineDir(e.currentEngineNumber) + indexCheckpointSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -81,29 +81,29 @@ func (e *Engines) RemoveCheckpointIfFull() error {
 	return ErrNoCheckpointSpace
 }
 
-// Checkpoint is a new index checkpoint for an engine. It is written to a temporary file, and then committed
+// IndexCheckpoint is a new index checkpoint for an engine. It is written to a temporary file, and then committed
 // or discarded.
-type Checkpoint struct {
-	fs       disk.FS
-	dir      string
-	name     string
-	hasSpace func() bool
+type IndexCheckpoint struct {
+	fs           disk.FS
+	dir          string
+	filePath     string
+	hasFreeSpace func() bool
 }
 
 // NewCheckpoint returns an IndexCheckpoint for the current engine. It does not write anything yet.
-func (e *Engines) NewCheckpoint() Checkpoint {
+func (e *Engines) NewCheckpoint() IndexCheckpoint {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return Checkpoint{e.fs, e.dir, e.path(e.current) + checkpointSuffix, e.HasCheckpointSpace}
+	return IndexCheckpoint{e.fs, e.dir, e.engineDir(e.currentEngineNumber) + indexCheckpointSuffix, e.HasCheckpointSpace}
 }
 
 // Write writes the content that write produces to the temporary file, and syncs it.
-func (c Checkpoint) Write(write func(io.WriterAt) error) error {
-	f, err := c.fs.Create(c.name + tempSuffix)
+func (c IndexCheckpoint) Write(write func(io.WriterAt) error) error {
+	f, err := c.fs.Create(c.filePath + tempFileSuffix)
 	if err != nil {
 		return fmt.Errorf("write the index checkpoint: %w", err)
 	}
-	if err = write(&incrementalSyncFile{File: f, hasSpace: c.hasSpace}); err == nil {
+	if err = write(&incrementalSyncFile{File: f, hasFreeSpace: c.hasFreeSpace}); err == nil {
 		err = f.Sync()
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
@@ -113,8 +113,8 @@ func (c Checkpoint) Write(write func(io.WriterAt) error) error {
 }
 
 // Commit durably replaces the previous checkpoint with the one that was written.
-func (c Checkpoint) Commit() error {
-	err := c.fs.Rename(c.name+tempSuffix, c.name)
+func (c IndexCheckpoint) Commit() error {
+	err := c.fs.Rename(c.filePath+tempFileSuffix, c.filePath)
 	if err == nil {
 		err = c.fs.SyncDir(c.dir)
 	}
@@ -125,33 +125,33 @@ func (c Checkpoint) Commit() error {
 }
 
 // RemovePrevious removes the checkpoint that Commit would replace, if there is one.
-func (c Checkpoint) RemovePrevious() error {
-	if err := c.fs.Remove(c.name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (c IndexCheckpoint) RemovePrevious() error {
+	if err := c.fs.Remove(c.filePath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the index checkpoint: %w", err)
 	}
 	return nil
 }
 
 // Discard removes the temporary file of a written checkpoint.
-func (c Checkpoint) Discard() error { return c.fs.Remove(c.name + tempSuffix) }
+func (c IndexCheckpoint) Discard() error { return c.fs.Remove(c.filePath + tempFileSuffix) }
 
-// syncEveryBytes is how much of a checkpoint is written between syncs. Syncing much more at once would delay
+// checkpointSyncIntervalBytes is how much of a checkpoint is written between syncs. Syncing much more at once would delay
 // the WAL's syncs.
-const syncEveryBytes = 1 << 20
+const checkpointSyncIntervalBytes = 1 << 20
 
-// incrementalSyncFile syncs after every syncEveryBytes, and fails when the volume runs low on space.
+// incrementalSyncFile syncs after every checkpointSyncIntervalBytes, and fails when the volume runs low on space.
 type incrementalSyncFile struct {
 	disk.File
-	hasSpace      func() bool
+	hasFreeSpace  func() bool
 	unsyncedBytes int
 }
 
 // WriteAt implements io.WriterAt.
 func (f *incrementalSyncFile) WriteAt(b []byte, at int64) (int, error) {
 	n, err := f.File.WriteAt(b, at)
-	if f.unsyncedBytes += n; err == nil && f.unsyncedBytes >= syncEveryBytes {
+	if f.unsyncedBytes += n; err == nil && f.unsyncedBytes >= checkpointSyncIntervalBytes {
 		f.unsyncedBytes = 0
-		if f.hasSpace != nil && !f.hasSpace() {
+		if f.hasFreeSpace != nil && !f.hasFreeSpace() {
 			return n, ErrNoCheckpointSpace
 		}
 		err = f.Sync()

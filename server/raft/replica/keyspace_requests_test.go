@@ -30,8 +30,8 @@ func (g *requestGenerator) observe(m *state.Machine) {
 	g.all = g.all[:0]
 	for _, k := range keyspacesOf(m) {
 		i := k.Info()
-		s := keyspaceFacts{id: k.ID(), filling: i.Importing && i.Group == 0 && i.Replaces == 0}
-		if k.Ready() {
+		s := keyspaceFacts{id: k.ID(), filling: i.Importing && i.Group == 0 && i.ReplacesID == 0}
+		if k.IsServable() {
 			s.rev, s.compacted = k.KV().Rev(), k.KV().CompactRev()
 			s.authRevision, s.authEnabled = k.Auth().Revision(), k.Auth().Enabled()
 		}
@@ -68,31 +68,31 @@ func (g *requestGenerator) keyspaceCommand() state.Command {
 	case n < 8 && g.group != state.FirstGroup:
 		g.home += g.rng.Uint64N(3)
 		g.placed++ // an ID is never reused
-		id := state.KeyspaceID(engine.FirstKeyspace) + g.placed
+		id := state.KeyspaceID(engine.FirstKeyspacePrefix) + g.placed
 		return g.place(g.home-g.rng.Uint64N(min(g.home, 1)+1), &state.KeyspaceInfo{ID: id, Name: name, Importing: g.oneIn(2)})
 	case n < 8:
-		return state.CreateKeyspace(name, state.KeyspaceSettings{QuotaBytes: g.rng.Int64N(9)}, g.oneIn(2))
+		return state.NewCreateKeyspaceCommand(name, state.KeyspaceSettings{QuotaBytes: g.rng.Int64N(9)}, g.oneIn(2))
 	case n < 12:
-		return state.ImportRows(importing, g.contents(importing))
+		return state.NewImportRowsCommand(importing, g.contents(importing))
 	case n < 16:
-		return state.FinishImport(importing)
+		return state.NewFinishImportCommand(importing)
 	case g.group != state.FirstGroup && g.oneIn(2):
 		return g.retireCommand(id)
 	case g.group != state.FirstGroup:
 		return g.displace(id)
 	case n < 17:
 		quota := g.rng.Int64N(9)
-		return state.ChangeKeyspace(name, state.SettingsChange{QuotaBytes: &quota})
+		return state.NewChangeSettingsCommand(name, state.SettingsChange{QuotaBytes: &quota})
 	case n < 18:
-		return state.SetKeyspace(name, state.KeyspaceSettings{Watchers: g.rng.Int64N(9), ClientCA: []byte("ca")})
+		return state.NewSetSettingsCommand(name, state.KeyspaceSettings{MaxWatchers: g.rng.Int64N(9), ClientCA: []byte("ca")})
 	}
 	switch g.rng.IntN(4) {
 	case 0:
-		return state.DeleteKeyspaceAtRev(id, g.rng.Int64N(9))
+		return state.NewDeleteKeyspaceAtRevCommand(id, g.rng.Int64N(9))
 	case 1, 2:
 		return g.retireCommand(id)
 	}
-	return state.DeleteKeyspace(id)
+	return state.NewDeleteKeyspaceCommand(id)
 }
 
 // displace returns the command that permanently deletes a keyspace, and records the index of the deletion.
@@ -101,7 +101,7 @@ func (g *requestGenerator) displace(id state.KeyspaceID) state.Command {
 	if g.deletedAt[id] == 0 {
 		g.deletedAt[id] = g.home
 	}
-	return state.RemovePlacement(g.home, id)
+	return state.NewRemovePlacementCommand(g.home, id)
 }
 
 // place returns the command that creates a keyspace in this group. For a deleted keyspace it uses an index
@@ -110,50 +110,50 @@ func (g *requestGenerator) place(at uint64, i *state.KeyspaceInfo) state.Command
 	if deleted := g.deletedAt[i.ID]; deleted != 0 {
 		at = min(at, deleted-1)
 	}
-	return state.PlaceKeyspace(at, i)
+	return state.NewPlaceKeyspaceCommand(at, i)
 }
 
 // retireCommand soft-deletes or undeletes a keyspace.
 func (g *requestGenerator) retireCommand(id state.KeyspaceID) state.Command {
 	if g.oneIn(2) {
 		// Soft-deleted keyspaces are not in g.all.
-		id = state.KeyspaceID(engine.FirstKeyspace) + state.KeyspaceID(g.rng.IntN(20))
+		id = state.KeyspaceID(engine.FirstKeyspacePrefix) + state.KeyspaceID(g.rng.IntN(20))
 		i := &state.KeyspaceInfo{ID: id, Name: fmt.Sprintf("t%d", g.rng.IntN(9))}
 		if g.group != state.FirstGroup {
 			return g.place(g.home, i)
 		}
-		return state.UndeleteKeyspace(id, i.Name)
+		return state.NewUndeleteKeyspaceCommand(id, i.Name)
 	}
 	if g.group != state.FirstGroup {
-		return state.SoftDeletePlacement(g.home, &state.KeyspaceInfo{ID: id, DeletedAt: 1})
+		return state.NewSoftDeletePlacementCommand(g.home, &state.KeyspaceInfo{ID: id, DeletedAtUnixMillis: 1})
 	}
-	return state.SoftDeleteKeyspace(id, g.rng.Int64N(9), time.UnixMilli(g.rng.Int64N(9)))
+	return state.NewSoftDeleteKeyspaceCommand(id, g.rng.Int64N(9), time.UnixMilli(g.rng.Int64N(9)))
 }
 
 // moveCommand returns one of the commands of a keyspace move.
 func (g *requestGenerator) moveCommand(id state.KeyspaceID) state.Command {
 	target := g.all[len(g.all)-1].id // the newest one may be the copy of a move
 	if g.group != state.FirstGroup {
-		return state.FreezeKeyspace(id, target, g.oneIn(4))
+		return state.NewFreezeKeyspaceCommand(id, target, g.oneIn(4))
 	}
 	group := state.GroupID(1 + g.rng.IntN(4))
 	switch g.rng.IntN(14) {
 	case 0, 1:
-		return state.AddGroup(group)
+		return state.NewAddGroupCommand(group)
 	case 2:
-		return state.LeaveMember(uint64(1+g.rng.IntN(6)) * 10)
+		return state.NewMemberLeaveCommand(uint64(1+g.rng.IntN(6)) * 10)
 	case 3:
-		return state.CreateKeyspaceIn(group, fmt.Sprintf("t%d", g.rng.IntN(5)), state.KeyspaceSettings{}, g.oneIn(2))
+		return state.NewCreateKeyspaceInGroupCommand(group, fmt.Sprintf("t%d", g.rng.IntN(5)), state.KeyspaceSettings{}, g.oneIn(2))
 	case 4, 5:
-		return state.MoveKeyspace(id, group)
+		return state.NewMoveKeyspaceCommand(id, group)
 	case 6:
-		return state.RestoreKeyspace(id)
+		return state.NewRestoreKeyspaceCommand(id)
 	case 7, 8:
-		return state.SwitchKeyspace(target, g.rng.Uint64N(9))
+		return state.NewSwitchKeyspaceCommand(target, g.rng.Uint64N(9))
 	case 9:
-		return state.AbortImport(target)
+		return state.NewAbortImportCommand(target)
 	}
-	return state.FreezeKeyspace(id, target, g.oneIn(4))
+	return state.NewFreezeKeyspaceCommand(id, target, g.oneIn(4))
 }
 
 // contents returns random pairs, and sometimes the lease that some of them are attached to.
@@ -170,16 +170,16 @@ func (g *requestGenerator) contents(id state.KeyspaceID) (f state.ImportChunk) {
 			panic(err) // the input is always valid
 		}
 		key := append(binary.BigEndian.AppendUint64(nil, uint64(rev)), '_')
-		f.Revisions = append(f.Revisions, mvcc.Row{Key: binary.BigEndian.AppendUint64(key, 0), Value: value})
+		f.RevisionRows = append(f.RevisionRows, mvcc.Row{Key: binary.BigEndian.AppendUint64(key, 0), Value: value})
 	}
 	if g.oneIn(2) {
 		b := engine.NewBatch()
-		lease.Lease{ID: 1, TTLSeconds: 9}.Stage(b, state.KeyspacePrefix(id))
-		others, err := state.MetaRows(b)
+		lease.Lease{ID: 1, TTLSeconds: 9}.WriteToBatch(b, state.KeyspacePrefix(id))
+		others, err := state.MetadataRowsFromBatch(b)
 		if err != nil {
 			panic(err) // it has only such rows
 		}
-		f.Meta = others
+		f.MetadataRows = others
 	}
 	return f
 }

@@ -6,30 +6,30 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// MessageInProgress handles the arrival of part of a large message from a peer. Everything that the peer
+// HandlePartialMessage handles the arrival of part of a large message from a peer. Everything that the peer
 // sends later is queued behind that message, including heartbeats and their responses. Without this method
 // the members would elect another leader, which would have to send the large message again, and so on.
 //
-// MessageInProgress therefore feeds Raft a stale message whose only effect is to show that the peer is alive.
+// HandlePartialMessage therefore feeds Raft a stale message whose only effect is to show that the peer is alive.
 // A follower gets an empty MsgApp at index 0 from its leader, and responds with its commit index, after which
 // a new leader may send the large message a second time. A leader gets a rejection of an append that it never
 // sent.
-func (r *Replica) MessageInProgress(from uint64) error {
-	s := r.node.Status()
-	m := &raftpb.Message{From: &from, To: &r.id, Term: new(s.GetTerm())}
+func (r *Replica) HandlePartialMessage(from uint64) error {
+	s := r.rawNode.Status()
+	m := &raftpb.Message{From: &from, To: &r.memberID, Term: new(s.GetTerm())}
 	switch progress, isTracked := s.Progress[from]; {
 	case s.RaftState == raft.StateFollower && s.Lead == from:
 		m.Type = raftpb.MsgApp.Enum()
 	case isTracked: // only a leader tracks progress
-		m.Type, m.Reject, m.Index = raftpb.MsgAppResp.Enum(), new(true), new(staleRejectIndex(progress))
+		m.Type, m.Reject, m.Index = raftpb.MsgAppResp.Enum(), new(true), new(ignoredRejectionIndex(progress))
 	default:
 		return nil
 	}
 	return r.Step(m)
 }
 
-// staleRejectIndex returns an index for which Raft ignores a rejected append as stale.
-func staleRejectIndex(p tracker.Progress) uint64 {
+// ignoredRejectionIndex returns an index for which Raft ignores a rejected append as stale.
+func ignoredRejectionIndex(p tracker.Progress) uint64 {
 	if p.State == tracker.StateReplicate {
 		return 0 // not above the follower's match index
 	}

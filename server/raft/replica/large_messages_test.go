@@ -16,7 +16,7 @@ func TestLargeMessageCountsAsHeartbeat(t *testing.T) {
 		for range 100 {
 			follower.Tick()
 			if arrives {
-				if err := follower.MessageInProgress(1); err != nil {
+				if err := follower.HandlePartialMessage(1); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -26,7 +26,7 @@ func TestLargeMessageCountsAsHeartbeat(t *testing.T) {
 				}
 			}
 		}
-		if keeps := follower.Status().Leader == 1; keeps != arrives || arrives != (answers > 0) {
+		if keeps := follower.Status().LeaderID == 1; keeps != arrives || arrives != (answers > 0) {
 			t.Errorf("a message arrives: %t; the follower keeps its leader: %t, after %d answers", arrives, keeps, answers)
 		}
 
@@ -35,9 +35,9 @@ func TestLargeMessageCountsAsHeartbeat(t *testing.T) {
 			t.Fatal(err)
 		}
 		sent(t, leader)
-		term := leader.node.BasicStatus().GetTerm()
+		term := leader.rawNode.BasicStatus().GetTerm()
 		for _, from := range []uint64{2, 3} {
-			if err := leader.Step(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: &from, To: &leader.id, Term: &term}); err != nil {
+			if err := leader.Step(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: &from, To: &leader.memberID, Term: &term}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -48,7 +48,7 @@ func TestLargeMessageCountsAsHeartbeat(t *testing.T) {
 		for range 100 {
 			leader.Tick()
 			if arrives {
-				if err := leader.MessageInProgress(3); err != nil {
+				if err := leader.HandlePartialMessage(3); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -24,7 +24,7 @@ func newFollower(t *testing.T) follower {
 }
 
 // forward proposes a command, and returns the entry that is forwarded to the leader.
-func (f follower) forward(body string) (*Waiter, *raftpb.Entry) {
+func (f follower) forward(body string) (*ProposalWaiter, *raftpb.Entry) {
 	f.t.Helper()
 	w, err := f.Proposals.Add(put(body))
 	if err != nil {
@@ -46,7 +46,7 @@ func (f follower) appendFromLeader(leader, term uint64, entries ...*raftpb.Entry
 		e.Index, e.Term = proto.Uint64(uint64(4+i)), proto.Uint64(term)
 	}
 	err := f.Step(&raftpb.Message{
-		Type: raftpb.MsgApp.Enum(), From: &leader, To: &f.id, Term: &term, Index: proto.Uint64(3), LogTerm: proto.Uint64(1), Entries: entries, Commit: proto.Uint64(3),
+		Type: raftpb.MsgApp.Enum(), From: &leader, To: &f.memberID, Term: &term, Index: proto.Uint64(3), LogTerm: proto.Uint64(1), Entries: entries, Commit: proto.Uint64(3),
 	})
 	if err != nil {
 		f.t.Fatal(err)
@@ -55,7 +55,7 @@ func (f follower) appendFromLeader(leader, term uint64, entries ...*raftpb.Entry
 }
 
 // wantLost checks that exactly these waiters failed with ErrConnectionLost.
-func (f follower) wantLost(all []*Waiter, lost ...*Waiter) {
+func (f follower) wantLost(all []*ProposalWaiter, lost ...*ProposalWaiter) {
 	f.t.Helper()
 	for i, w := range all {
 		select {
@@ -78,10 +78,10 @@ func TestForwardedProposalsAreLost(t *testing.T) {
 	arrived, a := f.forward("arrived")
 	lost, _ := f.forward("lost")
 	unsent, u := f.forward("unsent")
-	f.Disconnected(2)
-	f.ProposalNotSent([]*raftpb.Entry{u})
+	f.HandleDisconnect(2)
+	f.HandleUnsentProposal([]*raftpb.Entry{u})
 	later, l := f.forward("later")
-	all := []*Waiter{arrived, lost, unsent, later}
+	all := []*ProposalWaiter{arrived, lost, unsent, later}
 	f.appendFromLeader(2, 2, a)
 	f.wantLost(all)
 	f.appendFromLeader(2, 2, a, l)
@@ -93,13 +93,13 @@ func TestForwardedProposalsAreLostWithTheLeader(t *testing.T) {
 	f := newFollower(t)
 	arrived, a := f.forward("arrived")
 	lost, _ := f.forward("lost")
-	f.Disconnected(2)
+	f.HandleDisconnect(2)
 	f.appendFromLeader(2, 2, a)
-	f.wantLost([]*Waiter{arrived, lost})
+	f.wantLost([]*ProposalWaiter{arrived, lost})
 	f.appendFromLeader(3, 3, &raftpb.Entry{})
-	f.wantLost([]*Waiter{arrived, lost}, lost)
+	f.wantLost([]*ProposalWaiter{arrived, lost}, lost)
 	// The new leader has overwritten the entry that had arrived, so it is proposed again.
-	if !f.Proposals.requeueSuperseded(4) {
+	if !f.Proposals.requeueOverwrittenEntries(4) {
 		t.Fatal("not superseded")
 	}
 	for _, m := range sent(t, f.Replica) {
@@ -118,25 +118,25 @@ func TestForwardedProposalsAreLostWithTheLeader(t *testing.T) {
 func TestInDoubtProposalsTimeOut(t *testing.T) {
 	f := newFollower(t)
 	lost, _ := f.forward("lost")
-	f.Disconnected(2)
-	for range maxDoubtTicks {
+	f.HandleDisconnect(2)
+	for range lostProposalTimeoutTicks {
 		f.Tick()
 	}
-	f.wantLost([]*Waiter{lost})
+	f.wantLost([]*ProposalWaiter{lost})
 	f.Tick()
-	f.wantLost([]*Waiter{lost}, lost)
+	f.wantLost([]*ProposalWaiter{lost}, lost)
 }
 
 // Losing the connection to another follower puts no proposal in doubt, even if the leader is slow.
 func TestForwardedProposalsOutliveOtherConnections(t *testing.T) {
 	f := newFollower(t)
 	w, _ := f.forward("a")
-	f.Disconnected(3)
-	for range 2 * maxDoubtTicks {
+	f.HandleDisconnect(3)
+	for range 2 * lostProposalTimeoutTicks {
 		heartbeat(t, f.Replica, 2, 2)
 		f.Tick()
 	}
-	f.wantLost([]*Waiter{w})
+	f.wantLost([]*ProposalWaiter{w})
 }
 
 // A leader transfers leadership and then stops, as in a removal or an upgrade. Only what was sent to it is in
@@ -144,7 +144,7 @@ func TestForwardedProposalsOutliveOtherConnections(t *testing.T) {
 func TestProposalsForTheNewLeaderOutliveTheOldOne(t *testing.T) {
 	for name, goOn := range map[string]func(follower){
 		"the new leader is slow": func(f follower) {
-			for range 2 * maxDoubtTicks {
+			for range 2 * lostProposalTimeoutTicks {
 				heartbeat(f.t, f.Replica, 3, 3)
 				f.Tick()
 			}
@@ -156,9 +156,9 @@ func TestProposalsForTheNewLeaderOutliveTheOldOne(t *testing.T) {
 			forOld, _ := f.forward("for the old leader")
 			f.appendFromLeader(3, 3)
 			forNew, _ := f.forward("for the new leader")
-			f.Disconnected(2)
+			f.HandleDisconnect(2)
 			goOn(f)
-			f.wantLost([]*Waiter{forOld, forNew}, forOld)
+			f.wantLost([]*ProposalWaiter{forOld, forNew}, forOld)
 		})
 	}
 }
@@ -168,9 +168,9 @@ func TestFirstProposalForTheNewLeaderOutlivesTheOldOne(t *testing.T) {
 	f := newFollower(t)
 	heartbeat(t, f.Replica, 3, 3)
 	w, _ := f.forward("a")
-	f.Disconnected(2)
+	f.HandleDisconnect(2)
 	f.appendFromLeader(3, 4, &raftpb.Entry{})
-	f.wantLost([]*Waiter{w})
+	f.wantLost([]*ProposalWaiter{w})
 }
 
 // The old leader has forwarded a proposal, so it follows the new leader's first entry. It is not lost if it
@@ -179,7 +179,7 @@ func TestReforwardedProposalsAreNotLost(t *testing.T) {
 	f := newFollower(t)
 	passed, p := f.forward("passed on")
 	lost, _ := f.forward("lost")
-	f.Disconnected(2)
+	f.HandleDisconnect(2)
 	f.appendFromLeader(3, 3, &raftpb.Entry{}, p)
-	f.wantLost([]*Waiter{passed, lost}, lost)
+	f.wantLost([]*ProposalWaiter{passed, lost}, lost)
 }

@@ -24,8 +24,8 @@ type revision struct {
 func (r *metamorphic) inBoth(id state.KeyspaceID) (both [2]*state.Keyspace, ok bool) {
 	var usable [2]bool
 	for i, s := range r.sides {
-		both[i] = s.machine.FindID(id)
-		usable[i] = both[i] != nil && both[i].Ready()
+		both[i] = s.machine.KeyspaceByID(id)
+		usable[i] = both[i] != nil && both[i].IsServable()
 	}
 	if usable[0] != usable[1] {
 		r.failf("the keyspace %d can be used: %v", id, usable)
@@ -39,10 +39,10 @@ func (r *metamorphic) compareCatalogs() {
 	for i, s := range r.sides {
 		for _, k := range s.machine.Keyspaces() {
 			texts[i] += fmt.Sprintf("%+v", *k.Info())
-			if k.Ready() {
+			if k.IsServable() {
 				hash, err := k.Hash()
 				r.must(err)
-				texts[i] += fmt.Sprintf(" with hash %x, %d bytes, leases %v", hash, k.Size().UsedBytes, k.Leases().List())
+				texts[i] += fmt.Sprintf(" with hash %x, %d bytes, leases %v", hash, k.Size().UsedBytes, k.Leases().ListIDs())
 			}
 			texts[i] += "\n"
 		}
@@ -83,7 +83,7 @@ func (r *metamorphic) compareHashKV(id state.KeyspaceID, rev int64) {
 	for i, k := range in {
 		hash, c, current, err := k.KV().HashKV(rev)
 		for errors.Is(err, mvcc.ErrDeletePending) {
-			_, err = r.sides[i].machine.Step(10, nil)
+			_, err = r.sides[i].machine.BackgroundStep(10, nil)
 			r.must(err)
 			hash, c, current, err = k.KV().HashKV(rev)
 		}
@@ -126,14 +126,14 @@ func (r *metamorphic) compareStates() {
 // checkResults checks that an entry has the same results on whichever side and whenever it is applied.
 func (r *metamorphic) checkResults(l *logged, got state.EntryResult) {
 	h := fnv.New64a()
-	fmt.Fprint(h, got.Change.Applied, got.Change.Err)
-	for _, res := range got.Results {
+	fmt.Fprint(h, got.MemberChangeResult.Applied, got.MemberChangeResult.Err)
+	for _, res := range got.CommandResults {
 		if res.Err != nil {
 			fmt.Fprint(h, res.Err)
 			continue
 		}
-		if res.Deferred != nil {
-			r.must(res.Deferred.Read(nil))
+		if res.DeferredReads != nil {
+			r.must(res.DeferredReads.CompleteResponse(nil))
 		}
 		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(res.Response)
 		r.must(err)
@@ -141,7 +141,7 @@ func (r *metamorphic) checkResults(l *logged, got state.EntryResult) {
 	}
 	if d := digest(h.Sum64()); !l.known {
 		l.answer, l.known = d, true
-		for i, res := range got.Results {
+		for i, res := range got.CommandResults {
 			if res.Err != nil {
 				r.refused++
 			} else if l.entry.Commands[i].Kind == state.KindImportFinish {
@@ -175,7 +175,7 @@ func (r *metamorphic) checkEvents(in state.KeyspaceID, e state.RevisionEvents) {
 // forgetEvents deletes the events of compacted revisions and of deleted keyspaces.
 func (r *metamorphic) forgetEvents() {
 	for e := range r.events {
-		if k := r.sides[0].machine.FindID(e.in); k == nil || e.rev < k.KV().CompactRev() {
+		if k := r.sides[0].machine.KeyspaceByID(e.in); k == nil || e.rev < k.KV().CompactRev() {
 			delete(r.events, e)
 		}
 	}

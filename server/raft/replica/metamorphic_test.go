@@ -116,7 +116,7 @@ func (o randomRocksDB) Open(dir string) (engine.Engine, error) {
 		MaxWriteBufferNumber:           int(pick(2, 3, 6)),
 		MaxBackgroundJobs:              int(pick(1, 2, 4)),
 		BloomBitsPerKey:                int(pick(0, 1, 10, 20)),
-		Compression:                    []rocksdb.Compression{rocksdb.None, rocksdb.Snappy, rocksdb.LZ4, rocksdb.ZSTD}[o.rng.IntN(4)],
+		Compression:                    []rocksdb.Compression{rocksdb.NoCompression, rocksdb.SnappyCompression, rocksdb.LZ4Compression, rocksdb.ZSTDCompression}[o.rng.IntN(4)],
 		Level0FileNumCompactionTrigger: trigger,
 		Level0SlowdownWritesTrigger:    slowdown,
 		Level0StopWritesTrigger:        slowdown + int(pick(1, 16)),
@@ -130,7 +130,7 @@ func newMetamorphic(t *testing.T, seed uint64) *metamorphic {
 	gen := &requestGenerator{rng: random(1), group: metamorphicGroup(seed), deletedAt: map[state.KeyspaceID]uint64{}}
 	r := &metamorphic{t: t, seed: seed, gen: gen, fate: random(2), events: map[revision]digest{}}
 	openers := [2]engine.Opener{memory.Opener{}, memory.Opener{}}
-	if rocksdb.Built {
+	if rocksdb.IsCompiledIn {
 		openers[1] = randomRocksDB{random(3)}
 	}
 	for i, o := range openers {
@@ -144,7 +144,7 @@ func newMetamorphic(t *testing.T, seed uint64) *metamorphic {
 		s.durable = 1
 	}
 	r.index, r.logStart = 2, 1
-	r.log = []logged{{entry: state.Entry{Index: 2, Term: 1, Commands: []state.Command{state.RaiseLevel(state.NewestLevel, []uint64{10, 20})}}}}
+	r.log = []logged{{entry: state.Entry{Index: 2, Term: 1, Commands: []state.Command{state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{10, 20})}}}}
 	return r
 }
 
@@ -263,7 +263,7 @@ func (s *side) open() {
 func (s *side) use(e engine.Engine) {
 	o := state.Options{Engine: e, Group: metamorphicGroup(s.run.seed)}
 	if s == s.run.sides[1] {
-		o.MaxDeletedKeys, o.ReadBudgetBytes = 1+s.rng.IntN(3), 1+s.rng.IntN(100)
+		o.MaxTombstonesPerBatch, o.ReadBudgetBytes = 1+s.rng.IntN(3), 1+s.rng.IntN(100)
 	}
 	m, err := state.Open(o)
 	s.run.must(err)
@@ -280,7 +280,7 @@ func (s *side) flush() {
 func (s *side) sweep() {
 	for more := true; more; {
 		var err error
-		more, err = s.machine.Step(1000, nil)
+		more, err = s.machine.BackgroundStep(1000, nil)
 		s.run.must(err)
 	}
 }
@@ -298,7 +298,7 @@ func (s *side) defragment() {
 func (s *side) reopen() {
 	s.run.must(s.machine.Close())
 	s.open()
-	if index, _ := s.machine.Applied(); index < s.durable || index > s.run.index {
+	if index, _ := s.machine.AppliedIndexAndTerm(); index < s.durable || index > s.run.index {
 		s.run.failf("%s opens at index %d, durable was %d", s.opener.Name(), index, s.durable)
 	}
 }
@@ -310,13 +310,13 @@ func (s *side) install(from *side) {
 	s.run.must(err)
 	var stream bytes.Buffer
 	s.run.must(errors.Join(WriteSnapshot(&stream, metamorphicGroup(s.run.seed), snap.Index, snap.Term, snap), snap.Close()))
-	imported, err := s.engines.Import()
+	imported, err := s.engines.BeginImport()
 	s.run.must(err)
 	index, _, err := ReadSnapshot(&stream, metamorphicGroup(s.run.seed), imported.Engine)
 	s.run.must(err)
-	s.run.must(errors.Join(imported.Activate(), s.machine.Close(), s.engines.RemoveReplaced()))
+	s.run.must(errors.Join(imported.Activate(), s.machine.Close(), s.engines.RemoveReplacedEngines()))
 	s.use(imported.Engine)
-	if applied, _ := s.machine.Applied(); applied != index {
+	if applied, _ := s.machine.AppliedIndexAndTerm(); applied != index {
 		s.run.failf("a snapshot of index %d opens at %d", index, applied)
 	}
 	s.durable = index
@@ -324,7 +324,7 @@ func (s *side) install(from *side) {
 
 // catchUp applies the log from the side's applied index, in its own batches.
 func (s *side) catchUp() {
-	index, _ := s.machine.Applied()
+	index, _ := s.machine.AppliedIndexAndTerm()
 	for todo := s.run.log[index-s.run.logStart:]; len(todo) > 0; {
 		n := min(1+s.rng.IntN(6), len(todo))
 		batch := make([]state.Entry, n)
@@ -333,21 +333,21 @@ func (s *side) catchUp() {
 		}
 		out, err := s.machine.Apply(batch)
 		s.run.must(err)
-		n = len(out.Entries)
+		n = len(out.EntryResults)
 		for i := range n {
-			s.run.checkResults(&todo[i], out.Entries[i])
+			s.run.checkResults(&todo[i], out.EntryResults[i])
 		}
-		for _, e := range out.Events {
+		for _, e := range out.DefaultKeyspaceEvents {
 			s.run.checkEvents(state.DefaultKeyspace, e)
 		}
-		for _, k := range out.Keyspaces {
+		for _, k := range out.EventsByKeyspace {
 			for _, e := range k.Events {
 				s.run.checkEvents(k.Keyspace.ID(), e)
 			}
 		}
 		todo = todo[n:]
 		if s.rng.IntN(3) == 0 {
-			_, err := s.machine.Step(1+s.rng.IntN(60), nil)
+			_, err := s.machine.BackgroundStep(1+s.rng.IntN(60), nil)
 			s.run.must(err)
 		}
 	}

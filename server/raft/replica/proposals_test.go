@@ -15,31 +15,31 @@ func put(body string) state.Command {
 }
 
 func TestEntriesOfEarlierRunAreIgnored(t *testing.T) {
-	p := NewProposals(state.Origin{Member: 1, Incarnation: 2})
+	p := NewProposalTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 2})
 	w, err := p.Add(put("a"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, seq := p.takeEntry()
-	reply := func(int) Reply { return Reply{Index: 7} }
-	for _, other := range []state.Origin{{Member: 1, Incarnation: 1}, {Member: 2, Incarnation: 2}} {
-		p.resolve(other, seq, reply)
+	_, seq := p.buildNextEntry()
+	reply := func(int) ProposalReply { return ProposalReply{Index: 7} }
+	for _, other := range []state.ProposerID{{MemberID: 1, ProcessIncarnation: 1}, {MemberID: 2, ProcessIncarnation: 2}} {
+		p.deliverEntryResults(other, seq, reply)
 		select {
 		case r := <-w.Done():
 			t.Fatalf("an entry of %+v woke a waiter of another run: %+v", other, r)
 		default:
 		}
 	}
-	p.resolve(state.Origin{Member: 1, Incarnation: 2}, seq, reply)
+	p.deliverEntryResults(state.ProposerID{MemberID: 1, ProcessIncarnation: 2}, seq, reply)
 	if r := <-w.Done(); r.Index != 7 {
 		t.Fatalf("got %+v", r)
 	}
 }
 
 func TestProposalsBatchInOrder(t *testing.T) {
-	origin := state.Origin{Member: 1, Incarnation: 1}
-	p := NewProposals(origin)
-	var waiters []*Waiter
+	origin := state.ProposerID{MemberID: 1, ProcessIncarnation: 1}
+	p := NewProposalTracker(origin)
+	var waiters []*ProposalWaiter
 	for _, b := range []string{"a", "b", "c"} {
 		w, err := p.Add(put(b))
 		if err != nil {
@@ -48,7 +48,7 @@ func TestProposalsBatchInOrder(t *testing.T) {
 		waiters = append(waiters, w)
 	}
 	p.Abandon(waiters[1])
-	data, seq := p.takeEntry()
+	data, seq := p.buildNextEntry()
 	gotOrigin, gotSeq, cmds, err := state.DecodeCommands(data)
 	if err != nil || gotOrigin != origin || gotSeq != seq {
 		t.Fatalf("origin %+v, seq %d, %v", gotOrigin, gotSeq, err)
@@ -56,14 +56,14 @@ func TestProposalsBatchInOrder(t *testing.T) {
 	if len(cmds) != 2 || string(cmds[0].Body) != "a" || string(cmds[1].Body) != "c" {
 		t.Fatalf("a forgotten command is not left out, or the order changed: %v", cmds)
 	}
-	p.resolve(origin, seq, func(i int) Reply { return Reply{Index: uint64(i + 1)} })
+	p.deliverEntryResults(origin, seq, func(i int) ProposalReply { return ProposalReply{Index: uint64(i + 1)} })
 	if r := <-waiters[0].Done(); r.Index != 1 {
 		t.Fatalf("first waiter got %+v", r)
 	}
 	if r := <-waiters[2].Done(); r.Index != 2 {
 		t.Fatalf("third waiter got %+v", r)
 	}
-	if n, _ := p.Counts(); n != 0 {
+	if n, _ := p.PendingAndFailedCounts(); n != 0 {
 		t.Fatalf("%d proposals are still pending", n)
 	}
 }
@@ -77,50 +77,50 @@ func entryWith(data []byte, index uint64) *raftpb.Entry {
 // If a different entry is applied at the index where this member's log had a proposal, that proposal is
 // requeued. A proposal whose index is unknown is not, because it may still be committed.
 func TestProposalsSuperseded(t *testing.T) {
-	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
+	p := NewProposalTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1})
 	if _, err := p.Add(put("placed")); err != nil {
 		t.Fatal(err)
 	}
-	placed, _ := p.takeEntry()
+	placed, _ := p.buildNextEntry()
 	if _, err := p.Add(put("forwarded")); err != nil {
 		t.Fatal(err)
 	}
-	p.takeEntry()
+	p.buildNextEntry()
 	p.observeAppend(entryWith(placed, 10))
-	if p.requeueSuperseded(9) {
+	if p.requeueOverwrittenEntries(9) {
 		t.Fatal("superseded below its index")
 	}
-	if !p.requeueSuperseded(10) {
+	if !p.requeueOverwrittenEntries(10) {
 		t.Fatal("not superseded at its index")
 	}
-	data, _ := p.takeEntry()
+	data, _ := p.buildNextEntry()
 	_, _, cmds, err := state.DecodeCommands(data)
 	if err != nil || len(cmds) != 1 || string(cmds[0].Body) != "placed" {
 		t.Fatalf("proposed again: %v, %v", cmds, err)
 	}
 	p.observeAppend(entryWith(data, 12))
-	p.forgetIndexes()
-	if p.requeueSuperseded(100) {
+	p.clearEntryIndexes()
+	if p.requeueOverwrittenEntries(100) {
 		t.Fatal("after a snapshot an entry's fate is unknown, so it must not be proposed again")
 	}
 }
 
 // Entries that are superseded together are proposed again in the order of Add.
 func TestProposalsSupersededInOrder(t *testing.T) {
-	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
+	p := NewProposalTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1})
 	var want []string
 	for i := range 20 {
 		want = append(want, string(rune('a'+i)))
 		if _, err := p.Add(put(want[i])); err != nil {
 			t.Fatal(err)
 		}
-		data, _ := p.takeEntry()
+		data, _ := p.buildNextEntry()
 		p.observeAppend(entryWith(data, uint64(10+i)))
 	}
-	if !p.requeueSuperseded(100) {
+	if !p.requeueOverwrittenEntries(100) {
 		t.Fatal("not superseded")
 	}
-	data, _ := p.takeEntry()
+	data, _ := p.buildNextEntry()
 	_, _, cmds, err := state.DecodeCommands(data)
 	if err != nil {
 		t.Fatal(err)
@@ -135,8 +135,8 @@ func TestProposalsSupersededInOrder(t *testing.T) {
 }
 
 func TestProposalsLimit(t *testing.T) {
-	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
-	for range maxPending {
+	p := NewProposalTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1})
+	for range maxPendingProposals {
 		if _, err := p.Add(put("x")); err != nil {
 			t.Fatal(err)
 		}
@@ -152,8 +152,8 @@ func TestProposalsLimit(t *testing.T) {
 
 // Entries that were lost on the way to the leader, and abandoned commands, do not leak memory.
 func TestAbandonedProposalsDoNotLeak(t *testing.T) {
-	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
-	var waiters []*Waiter
+	p := NewProposalTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1})
+	var waiters []*ProposalWaiter
 	for range 10 {
 		w, err := p.Add(put("lost"))
 		if err != nil {
@@ -161,43 +161,43 @@ func TestAbandonedProposalsDoNotLeak(t *testing.T) {
 		}
 		waiters = append(waiters, w)
 	}
-	_, seq := p.takeEntry()
+	_, seq := p.buildNextEntry()
 	for i, w := range waiters {
 		p.Abandon(w)
 		p.Abandon(w)
-		if n, _ := p.Counts(); n != len(waiters)-i-1 {
+		if n, _ := p.PendingAndFailedCounts(); n != len(waiters)-i-1 {
 			t.Fatalf("%d pending after %d were forgotten", n, i+1)
 		}
 	}
-	if len(p.inflight) != 0 || p.pendingBytes != 0 {
-		t.Fatalf("%d tickets and %d bytes are left", len(p.inflight), p.pendingBytes)
+	if len(p.inflightEntriesBySeq) != 0 || p.pendingBytes != 0 {
+		t.Fatalf("%d tickets and %d bytes are left", len(p.inflightEntriesBySeq), p.pendingBytes)
 	}
-	p.resolve(p.origin, seq, func(int) Reply { t.Error("a forgotten proposal is replied to"); return Reply{} })
+	p.deliverEntryResults(p.proposer, seq, func(int) ProposalReply { t.Error("a forgotten proposal is replied to"); return ProposalReply{} })
 
 	// Without a leader, no entry is proposed.
 	kept, err := p.Add(put("kept"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 10 * minAbandoned {
+	for range 10 * abandonedWaiterSweepThreshold {
 		w, err := p.Add(put("given up"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		p.Abandon(w)
 	}
-	if n := p.queued.len(); n > 2*minAbandoned+2 {
+	if n := p.queuedCommands.len(); n > 2*abandonedWaiterSweepThreshold+2 {
 		t.Fatalf("%d commands wait, 1 of them for somebody", n)
 	}
-	data, seq := p.takeEntry()
+	data, seq := p.buildNextEntry()
 	if _, _, cmds, err := state.DecodeCommands(data); err != nil || len(cmds) != 1 {
 		t.Fatalf("the entry holds %d commands, %v", len(cmds), err)
 	}
-	p.resolve(p.origin, seq, func(int) Reply { return Reply{Index: 3} })
+	p.deliverEntryResults(p.proposer, seq, func(int) ProposalReply { return ProposalReply{Index: 3} })
 	if r := <-kept.Done(); r.Index != 3 {
 		t.Fatalf("got %+v", r)
 	}
-	if n, failed := p.Counts(); n != 0 || failed != 10+10*minAbandoned || p.abandoned != 0 {
-		t.Fatalf("pending %d, failed %d, abandoned %d", n, failed, p.abandoned)
+	if n, failed := p.PendingAndFailedCounts(); n != 0 || failed != 10+10*abandonedWaiterSweepThreshold || p.abandonedWaiterCount != 0 {
+		t.Fatalf("pending %d, failed %d, abandoned %d", n, failed, p.abandonedWaiterCount)
 	}
 }

@@ -8,40 +8,40 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Reads determines when linearizable reads may be served. One ReadIndex round serves all reads that are
+// ReadIndexTracker determines when linearizable reads may be served. One ReadIndex round serves all reads that are
 // queued when it starts. A read that arrives during a round waits for the next one, because the running
 // round's index may be older than writes that were acknowledged before the read (invariant 7 in
 // ARCHITECTURE.md). All methods are safe for concurrent use.
-type Reads struct {
-	origin state.Origin
+type ReadIndexTracker struct {
+	requester state.ProposerID
 
 	mu sync.Mutex
-	// waiting holds the reads for the next round.
-	waiting []chan error
+	// queuedReadChs holds the reads for the next round.
+	queuedReadChs []chan error
 	// inflightReadChs holds the reads of the round in flight, and inflightRoundSeq is its sequence number.
-	round    []chan error
-	roundSeq uint64
-	// roundTicks counts the ticks since the round started.
-	roundTicks int
-	// confirmed holds the rounds whose read index is known but not yet applied.
-	confirmed []confirmedRound
-	// abandoned holds the abandoned reads until they are removed from queuedReadChs, inflightReadChs and
+	inflightReadChs  []chan error
+	inflightRoundSeq uint64
+	// inflightRoundTicks counts the ticks since the round started.
+	inflightRoundTicks int
+	// confirmedRounds holds the rounds whose read index is known but not yet applied.
+	confirmedRounds []confirmedReadRound
+	// abandonedReadChs holds the abandoned reads until they are removed from queuedReadChs, inflightReadChs and
 	// confirmedRounds.
-	abandoned map[<-chan error]struct{}
-	applied   uint64
+	abandonedReadChs map[<-chan error]struct{}
+	appliedIndex     uint64
 	// isSoleVoter is set if this member is the only voter and, as the leader, has committed an entry in its
 	// term, so that no other member can commit entries. commitIndex is at least the commit index that any
 	// other member knows.
 	isSoleVoter bool
-	committed   uint64
+	commitIndex uint64
 	stopped     bool
-	// retries counts the rounds that were retried.
-	retries uint64
+	// retryCount counts the rounds that were retried.
+	retryCount uint64
 }
 
-type confirmedRound struct {
-	index   uint64
-	waiters []chan error
+type confirmedReadRound struct {
+	readIndex uint64
+	waiterChs []chan error
 }
 
 // readRetryTicks is the number of ticks without a response after which a round is retried. Its messages may
@@ -52,183 +52,183 @@ const readRetryTicks = 5
 // leader or the disk is stalled.
 const maxAbandonedReads = 1024
 
-// NewReads returns the ReadIndexTracker for one run of a member.
-func NewReads(origin state.Origin, applied uint64) *Reads {
-	return &Reads{origin: origin, applied: applied, abandoned: map[<-chan error]struct{}{}}
+// NewReadIndexTracker returns the ReadIndexTracker for one run of a member.
+func NewReadIndexTracker(origin state.ProposerID, applied uint64) *ReadIndexTracker {
+	return &ReadIndexTracker{requester: origin, appliedIndex: applied, abandonedReadChs: map[<-chan error]struct{}{}}
 }
 
-// immediateRead is the closed channel of a read that does not have to wait.
-var immediateRead = func() chan error { c := make(chan error); close(c); return c }()
+// completedReadCh is the closed channel of a read that does not have to wait.
+var completedReadCh = func() chan error { c := make(chan error); close(c); return c }()
 
 // Add queues a linearizable read. The channel receives nil once the read may be served from the state
 // machine, or an error if it failed. Unless the channel is ready immediately, the caller must wake the raft
 // goroutine.
-func (r *Reads) Add() (<-chan error, error) {
+func (r *ReadIndexTracker) Add() (<-chan error, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stopped {
 		return nil, ErrStopped
 	}
 	if r.canReadNow() {
-		return immediateRead, nil
+		return completedReadCh, nil
 	}
 	c := make(chan error, 1)
-	r.waiting = append(r.waiting, c)
+	r.queuedReadChs = append(r.queuedReadChs, c)
 	return c, nil
 }
 
 // CanReadNow reports whether a linearizable read needs no ReadIndex round, which is the case on a leader that
 // is the only voter and has applied all committed entries.
-func (r *Reads) CanReadNow() bool {
+func (r *ReadIndexTracker) CanReadNow() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return !r.stopped && r.canReadNow()
 }
 
-func (r *Reads) canReadNow() bool { return r.isSoleVoter && r.committed <= r.applied }
+func (r *ReadIndexTracker) canReadNow() bool { return r.isSoleVoter && r.commitIndex <= r.appliedIndex }
 
 // Abandon stops waiting for a read.
-func (r *Reads) Abandon(c <-chan error) {
+func (r *ReadIndexTracker) Abandon(c <-chan error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.abandoned[c] = struct{}{}
-	if len(r.abandoned) <= maxAbandonedReads {
+	r.abandonedReadChs[c] = struct{}{}
+	if len(r.abandonedReadChs) <= maxAbandonedReads {
 		return
 	}
 	isAbandoned := func(c chan error) bool {
-		_, isAbandoned := r.abandoned[c]
+		_, isAbandoned := r.abandonedReadChs[c]
 		return isAbandoned
 	}
-	r.waiting, r.round = slices.DeleteFunc(r.waiting, isAbandoned), slices.DeleteFunc(r.round, isAbandoned)
-	for i := range r.confirmed {
-		r.confirmed[i].waiters = slices.DeleteFunc(r.confirmed[i].waiters, isAbandoned)
+	r.queuedReadChs, r.inflightReadChs = slices.DeleteFunc(r.queuedReadChs, isAbandoned), slices.DeleteFunc(r.inflightReadChs, isAbandoned)
+	for i := range r.confirmedRounds {
+		r.confirmedRounds[i].waiterChs = slices.DeleteFunc(r.confirmedRounds[i].waiterChs, isAbandoned)
 	}
-	r.confirmed = slices.DeleteFunc(r.confirmed, func(c confirmedRound) bool { return len(c.waiters) == 0 })
-	clear(r.abandoned)
+	r.confirmedRounds = slices.DeleteFunc(r.confirmedRounds, func(c confirmedReadRound) bool { return len(c.waiterChs) == 0 })
+	clear(r.abandonedReadChs)
 }
 
 // WaitApplied returns a channel that receives nil once this member has applied index. The entry must be known
 // to be committed, so no ReadIndex round is needed.
-func (r *Reads) WaitApplied(index uint64) (<-chan error, error) {
+func (r *ReadIndexTracker) WaitApplied(index uint64) (<-chan error, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stopped {
 		return nil, ErrStopped
 	}
 	c := make(chan error, 1)
-	if index <= r.applied {
+	if index <= r.appliedIndex {
 		c <- nil
 	} else {
-		r.confirmed = append(r.confirmed, confirmedRound{index, []chan error{c}})
+		r.confirmedRounds = append(r.confirmedRounds, confirmedReadRound{index, []chan error{c}})
 	}
 	return c, nil
 }
 
-// Retries returns the number of rounds that were retried after a timeout or a leader change.
-func (r *Reads) Retries() uint64 {
+// RetryCount returns the number of rounds that were retried after a timeout or a leader change.
+func (r *ReadIndexTracker) RetryCount() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.retries
+	return r.retryCount
 }
 
 // Stop fails every read with ErrStopped.
-func (r *Reads) Stop() {
+func (r *ReadIndexTracker) Stop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stopped = true
-	for _, c := range append(r.waiting, r.round...) {
+	for _, c := range append(r.queuedReadChs, r.inflightReadChs...) {
 		c <- ErrStopped
 	}
-	for _, w := range r.confirmed {
-		for _, c := range w.waiters {
+	for _, w := range r.confirmedRounds {
+		for _, c := range w.waiterChs {
 			c <- ErrStopped
 		}
 	}
-	r.waiting, r.round, r.confirmed = nil, nil, nil
+	r.queuedReadChs, r.inflightReadChs, r.confirmedRounds = nil, nil, nil
 }
 
-// start starts a round if reads are queued and no round is in flight. With retry, it also resends the round
+// startRound starts a round if reads are queued and no round is in flight. With retry, it also resends the round
 // in flight. It returns the request context for raft's ReadIndex, or nil if there is nothing to send.
-func (r *Reads) start(retry bool) []byte {
+func (r *ReadIndexTracker) startRound(retry bool) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.round) > 0 && !retry {
+	if len(r.inflightReadChs) > 0 && !retry {
 		return nil
 	}
-	if len(r.round) == 0 && len(r.waiting) == 0 {
+	if len(r.inflightReadChs) == 0 && len(r.queuedReadChs) == 0 {
 		return nil
 	}
-	if len(r.round) > 0 {
-		r.retries++ // the response to the first attempt may still arrive, and is equally valid
+	if len(r.inflightReadChs) > 0 {
+		r.retryCount++ // the response to the first attempt may still arrive, and is equally valid
 	} else {
-		r.round, r.waiting = r.waiting, nil
-		r.roundSeq++
+		r.inflightReadChs, r.queuedReadChs = r.queuedReadChs, nil
+		r.inflightRoundSeq++
 	}
-	r.roundTicks = 0
-	b := binary.BigEndian.AppendUint64(nil, r.origin.Member)
-	b = binary.BigEndian.AppendUint64(b, r.origin.Incarnation)
-	return binary.BigEndian.AppendUint64(b, r.roundSeq)
+	r.inflightRoundTicks = 0
+	b := binary.BigEndian.AppendUint64(nil, r.requester.MemberID)
+	b = binary.BigEndian.AppendUint64(b, r.requester.ProcessIncarnation)
+	return binary.BigEndian.AppendUint64(b, r.inflightRoundSeq)
 }
 
 // setSoleVoter sets isSoleVoter and the commit index. It must be called before any message reveals that index
 // to other members.
-func (r *Reads) setSoleVoter(alone bool, committed uint64) {
+func (r *ReadIndexTracker) setSoleVoter(alone bool, committed uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.isSoleVoter, r.committed = alone, committed
+	r.isSoleVoter, r.commitIndex = alone, committed
 }
 
 // tick counts a tick, and reports whether the round in flight should be retried.
-func (r *Reads) tick() bool {
+func (r *ReadIndexTracker) tick() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.round) == 0 {
+	if len(r.inflightReadChs) == 0 {
 		return false
 	}
-	r.roundTicks++
-	return r.roundTicks >= readRetryTicks
+	r.inflightRoundTicks++
+	return r.inflightRoundTicks >= readRetryTicks
 }
 
-// confirm handles Raft's response to the round with the given request context. Responses to earlier rounds or
+// confirmRound handles Raft's response to the round with the given request context. Responses to earlier rounds or
 // to an earlier run of this member are ignored.
-func (r *Reads) confirm(context []byte, index uint64) {
+func (r *ReadIndexTracker) confirmRound(context []byte, index uint64) {
 	if len(context) != 24 ||
-		binary.BigEndian.Uint64(context) != r.origin.Member ||
-		binary.BigEndian.Uint64(context[8:]) != r.origin.Incarnation {
+		binary.BigEndian.Uint64(context) != r.requester.MemberID ||
+		binary.BigEndian.Uint64(context[8:]) != r.requester.ProcessIncarnation {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if binary.BigEndian.Uint64(context[16:]) != r.roundSeq || len(r.round) == 0 {
+	if binary.BigEndian.Uint64(context[16:]) != r.inflightRoundSeq || len(r.inflightReadChs) == 0 {
 		return
 	}
-	waiters := r.round
-	r.round = nil
-	if index <= r.applied {
-		release(waiters)
+	waiters := r.inflightReadChs
+	r.inflightReadChs = nil
+	if index <= r.appliedIndex {
+		releaseReadWaiters(waiters)
 		return
 	}
-	r.confirmed = append(r.confirmed, confirmedRound{index, waiters})
+	r.confirmedRounds = append(r.confirmedRounds, confirmedReadRound{index, waiters})
 }
 
-// advance records the applied index, and releases the reads that were waiting for it.
-func (r *Reads) advance(applied uint64) {
+// advanceAppliedIndex records the applied index, and releases the reads that were waiting for it.
+func (r *ReadIndexTracker) advanceAppliedIndex(applied uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.applied = applied
-	pending := r.confirmed[:0]
-	for _, c := range r.confirmed {
-		if c.index <= applied {
-			release(c.waiters)
+	r.appliedIndex = applied
+	pending := r.confirmedRounds[:0]
+	for _, c := range r.confirmedRounds {
+		if c.readIndex <= applied {
+			releaseReadWaiters(c.waiterChs)
 		} else {
 			pending = append(pending, c)
 		}
 	}
-	clear(r.confirmed[len(pending):])
-	r.confirmed = pending
+	clear(r.confirmedRounds[len(pending):])
+	r.confirmedRounds = pending
 }
 
-func release(waiters []chan error) {
+func releaseReadWaiters(waiters []chan error) {
 	for _, c := range waiters {
 		c <- nil
 	}

@@ -7,7 +7,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-func add(t *testing.T, r *Reads) <-chan error {
+func add(t *testing.T, r *ReadIndexTracker) <-chan error {
 	t.Helper()
 	c, err := r.Add()
 	if err != nil {
@@ -26,35 +26,35 @@ func served(c <-chan error) bool {
 }
 
 func TestReadsJoinTheNextRound(t *testing.T) {
-	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	first := add(t, r)
-	round1 := r.start(false)
+	round1 := r.startRound(false)
 	second := add(t, r)
-	if r.start(false) != nil {
+	if r.startRound(false) != nil {
 		t.Fatal("a round started while another was in flight")
 	}
-	r.confirm(round1, 5)
+	r.confirmRound(round1, 5)
 	if !served(first) {
 		t.Fatal("the first read was not served at an index that is applied")
 	}
 	if served(second) {
 		t.Fatal("a read was served by a round that began before it")
 	}
-	r.confirm(r.start(false), 5)
+	r.confirmRound(r.startRound(false), 5)
 	if !served(second) {
 		t.Fatal("the second read was not served by its own round")
 	}
 }
 
 func TestReadsWaitForTheIndex(t *testing.T) {
-	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	c := add(t, r)
-	r.confirm(r.start(false), 7)
-	r.advance(6)
+	r.confirmRound(r.startRound(false), 7)
+	r.advanceAppliedIndex(6)
 	if served(c) {
 		t.Fatal("a read was served before its index was applied")
 	}
-	r.advance(7)
+	r.advanceAppliedIndex(7)
 	if !served(c) {
 		t.Fatal("a read was not served at its index")
 	}
@@ -62,7 +62,7 @@ func TestReadsWaitForTheIndex(t *testing.T) {
 
 // A read at an index that is known to be committed needs no round.
 func TestReadsAtAnIndex(t *testing.T) {
-	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	at := func(index uint64) <-chan error {
 		c, err := r.WaitApplied(index)
 		if err != nil {
@@ -74,11 +74,11 @@ func TestReadsAtAnIndex(t *testing.T) {
 		t.Fatal("an applied index was waited for")
 	}
 	c := at(7)
-	r.advance(6)
+	r.advanceAppliedIndex(6)
 	if served(c) {
 		t.Fatal("a read was served before its index was applied")
 	}
-	r.advance(7)
+	r.advanceAppliedIndex(7)
 	if !served(c) {
 		t.Fatal("a read was not served at its index")
 	}
@@ -92,7 +92,7 @@ func TestReadsAtAnIndex(t *testing.T) {
 // A leader that is the only voter serves reads immediately, once it has applied everything that others may
 // know to be committed.
 func TestReadsOnSoleVoter(t *testing.T) {
-	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	r.setSoleVoter(true, 5)
 	if !served(add(t, r)) {
 		t.Fatal("a leader alone waits for a round")
@@ -102,8 +102,8 @@ func TestReadsOnSoleVoter(t *testing.T) {
 	if served(late) {
 		t.Fatal("a read was served before what is committed was applied")
 	}
-	r.confirm(r.start(false), 6)
-	r.advance(6)
+	r.confirmRound(r.startRound(false), 6)
+	r.advanceAppliedIndex(6)
 	if !served(late) || !served(add(t, r)) {
 		t.Fatal("a read was not served at what is committed")
 	}
@@ -114,18 +114,18 @@ func TestReadsOnSoleVoter(t *testing.T) {
 }
 
 func TestReadsIgnoreStaleResponses(t *testing.T) {
-	before := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	before := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	add(t, before)
-	old := before.start(false)
+	old := before.startRound(false)
 
-	r := NewReads(state.Origin{Member: 1, Incarnation: 2}, 5)
+	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 2}, 5)
 	c := add(t, r)
-	own := r.start(false)
-	r.confirm(old, 5) // a response to an earlier run
+	own := r.startRound(false)
+	r.confirmRound(old, 5) // a response to an earlier run
 	if served(c) {
 		t.Fatal("a read was served by an answer that is not its own")
 	}
-	r.confirm(own, 5)
+	r.confirmRound(own, 5)
 	if !served(c) {
 		t.Fatal("a read was not served")
 	}
@@ -133,19 +133,19 @@ func TestReadsIgnoreStaleResponses(t *testing.T) {
 
 // If the leader is far away, each round is retried before its response arrives.
 func TestLateResponseToRetriedRound(t *testing.T) {
-	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	first := add(t, r)
-	answer := r.start(false)
+	answer := r.startRound(false)
 	second := add(t, r)
-	r.start(true)
-	r.confirm(answer, 5)
+	r.startRound(true)
+	r.confirmRound(answer, 5)
 	if !served(first) {
 		t.Error("a read was not served by the answer to its round")
 	}
 	if served(second) {
 		t.Error("a read was served by a round that began before it")
 	}
-	r.confirm(r.start(false), 5)
+	r.confirmRound(r.startRound(false), 5)
 	if !served(second) {
 		t.Error("the second read was not served by its own round")
 	}
@@ -153,18 +153,18 @@ func TestLateResponseToRetriedRound(t *testing.T) {
 
 // Reads that were abandoned while there was no leader do not leak memory, and the other reads are served.
 func TestAbandonedReadsDoNotLeak(t *testing.T) {
-	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	first := add(t, r)
-	r.start(false)
+	r.startRound(false)
 	second := add(t, r)
 	for range 5 * maxAbandonedReads {
 		r.Abandon(add(t, r))
 	}
-	if n := len(r.waiting) + len(r.round) + len(r.abandoned); n > 2*maxAbandonedReads+2 {
+	if n := len(r.queuedReadChs) + len(r.inflightReadChs) + len(r.abandonedReadChs); n > 2*maxAbandonedReads+2 {
 		t.Fatalf("%d reads are kept, 2 of them for somebody", n)
 	}
-	r.confirm(r.start(true), 5)
-	r.confirm(r.start(false), 5)
+	r.confirmRound(r.startRound(true), 5)
+	r.confirmRound(r.startRound(false), 5)
 	if !served(first) || !served(second) {
 		t.Fatal("a read was forgotten that somebody waits for")
 	}
@@ -172,17 +172,17 @@ func TestAbandonedReadsDoNotLeak(t *testing.T) {
 
 // Reads that were abandoned while the disk was stalled do not accumulate, and the other reads are served.
 func TestAbandonedReadsDuringDiskStall(t *testing.T) {
-	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	kept := add(t, r)
 	for range 5 * maxAbandonedReads {
 		c := add(t, r)
-		r.confirm(r.start(false), 7)
+		r.confirmRound(r.startRound(false), 7)
 		r.Abandon(c)
 	}
-	if n := len(r.confirmed); n > maxAbandonedReads+1 {
+	if n := len(r.confirmedRounds); n > maxAbandonedReads+1 {
 		t.Errorf("%d rounds are kept, 1 of them for somebody", n)
 	}
-	r.advance(7)
+	r.advanceAppliedIndex(7)
 	if !served(kept) {
 		t.Error("a read was forgotten that somebody waits for")
 	}
@@ -190,16 +190,16 @@ func TestAbandonedReadsDuringDiskStall(t *testing.T) {
 
 // A retried round is counted as slow, and the next one is not.
 func TestSlowReads(t *testing.T) {
-	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	add(t, r)
-	r.start(false)
-	r.confirm(r.start(true), 5)
-	if n := r.Retries(); n != 1 {
+	r.startRound(false)
+	r.confirmRound(r.startRound(true), 5)
+	if n := r.RetryCount(); n != 1 {
 		t.Fatalf("%d rounds were slow, want 1", n)
 	}
 	add(t, r)
-	r.confirm(r.start(false), 5)
-	if n := r.Retries(); n != 1 {
+	r.confirmRound(r.startRound(false), 5)
+	if n := r.RetryCount(); n != 1 {
 		t.Errorf("%d rounds were slow, want 1", n)
 	}
 }
@@ -218,8 +218,8 @@ func TestReadsContinueWithNewLeader(t *testing.T) {
 	}
 	g.settle()
 	for _, r := range g.members[1:] {
-		if len(r.Reads.round) > 0 {
-			t.Errorf("a read of member %d still waits for the leader", r.id)
+		if len(r.Reads.inflightReadChs) > 0 {
+			t.Errorf("a read of member %d still waits for the leader", r.memberID)
 		}
 	}
 }

@@ -21,9 +21,9 @@ var ErrDataLost = errors.New("replica: this member has started before and its da
 // ReconcileLogWithState checks that the WAL and the state machine are consistent. It repairs one case: if the
 // member crashed after installing a snapshot but before resetting its log, ReconcileLogWithState resets the
 // log.
-func Recover(log *wal.Log, m *state.Machine) error {
+func ReconcileLogWithState(log *wal.Log, m *state.Machine) error {
 	group := GroupLog(log, m.Group())
-	applied, appliedTerm := m.Applied()
+	applied, appliedTerm := m.AppliedIndexAndTerm()
 	if applied == 0 {
 		// Only a member that is waiting for its first snapshot has an empty state machine, and it has no
 		// entries either.
@@ -51,29 +51,29 @@ func Recover(log *wal.Log, m *state.Machine) error {
 	commit := max(hard.GetCommit(), applied)
 	hard.Commit = &commit
 	return log.Append([]wal.Write{{
-		Group: group.ID(), Reset: &wal.Position{Index: applied, Term: appliedTerm}, HardState: hard,
+		GroupID: group.ID(), ResetTo: &wal.Position{Index: applied, Term: appliedTerm}, HardState: hard,
 	}})
 }
 
 // replayBatchBytes limits the entries that ReplayLog and CheckLog hold in memory.
 const replayBatchBytes = 4 << 20
 
-// Replay applies the log's entries up to last, even if they are not known to be committed. It is used to
+// ReplayLog applies the log's entries up to last, even if they are not known to be committed. It is used to
 // force a new cluster, and to check a data directory.
-func Replay(log *wal.Group, m *state.Machine, last uint64) error {
-	applied, _ := m.Applied()
-	return forEachBatch(log, applied+1, last, func(entries []state.Entry) error {
+func ReplayLog(log *wal.Group, m *state.Machine, last uint64) error {
+	applied, _ := m.AppliedIndexAndTerm()
+	return forEachEntryBatch(log, applied+1, last, func(entries []state.Entry) error {
 		for i := range entries {
-			entries[i].NoWaiter = true
+			entries[i].NoClientWaiting = true
 		}
 		for len(entries) > 0 {
 			out, err := m.Apply(entries)
 			if err != nil {
 				return fmt.Errorf("apply entries from %d: %w", entries[0].Index, err)
 			}
-			entries = entries[len(out.Entries):]
+			entries = entries[len(out.EntryResults):]
 		}
-		return m.FinishDeletes()
+		return m.FinishLargeDeletes()
 	})
 }
 
@@ -82,7 +82,7 @@ func Replay(log *wal.Group, m *state.Machine, last uint64) error {
 func CheckLog(log *wal.Group) error {
 	first, last := log.FirstIndex(), log.LastIndex()
 	var term uint64
-	err := forEachBatch(log, first, last, func(entries []state.Entry) error {
+	err := forEachEntryBatch(log, first, last, func(entries []state.Entry) error {
 		for _, e := range entries {
 			if e.Term < term {
 				return fmt.Errorf("%w: entry %d has term %d, but the previous entry has term %d", ErrLogInconsistent, e.Index, e.Term, term)
@@ -101,8 +101,8 @@ func CheckLog(log *wal.Group) error {
 	return nil
 }
 
-// forEachBatch decodes the entries from first to last, and passes them to fn in batches of limited size.
-func forEachBatch(group *wal.Group, first, last uint64, fn func([]state.Entry) error) error {
+// forEachEntryBatch decodes the entries from first to last, and passes them to fn in batches of limited size.
+func forEachEntryBatch(group *wal.Group, first, last uint64, fn func([]state.Entry) error) error {
 	for first <= last {
 		stored, err := group.Entries(first, last+1, replayBatchBytes)
 		if err != nil {

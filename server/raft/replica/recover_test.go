@@ -20,13 +20,13 @@ const logGroup = wal.GroupID(testGroup)
 // appendOne writes entry 1 with some data to a log that caches nothing.
 func appendOne(t *testing.T, f *memdisk.FS, data string) *wal.Log {
 	t.Helper()
-	log, err := wal.Open(wal.Options{FS: f, Dir: "log", SegmentSizeBytes: 8 << 10, CacheBytes: 1})
+	log, err := wal.Open(wal.Options{FS: f, Dir: "log", SegmentSizeBytes: 8 << 10, EntryCacheBytes: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	one := uint64(1)
 	err = log.Append([]wal.Write{{
-		Group: logGroup, HardState: &raftpb.HardState{Term: &one, Commit: &one},
+		GroupID: logGroup, HardState: &raftpb.HardState{Term: &one, Commit: &one},
 		Entries: []*raftpb.Entry{{Index: &one, Term: &one, Data: []byte(data)}},
 	}})
 	if err != nil {
@@ -48,7 +48,7 @@ func TestRecoverRefusesALogWithoutState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := Recover(log, m); !errors.Is(err, ErrLogInconsistent) {
+	if err := ReconcileLogWithState(log, m); !errors.Is(err, ErrLogInconsistent) {
 		t.Errorf("got %v, want %v", err, ErrLogInconsistent)
 	}
 }
@@ -66,7 +66,7 @@ func TestCorruptEntryIsReported(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &Replica{storage: &storage{log: log.Group(logGroup)}}
+	r := &Replica{storage: &raftStorage{log: log.Group(logGroup)}}
 	read := func() error { _, err := r.storage.Entries(1, 2, 1<<20); return err }
 	if err := errors.Join(read(), r.Err()); err != nil {
 		t.Fatal(err)
@@ -88,7 +88,7 @@ func TestCheckLog(t *testing.T) {
 	entry := func(index, term uint64, data string) *raftpb.Entry {
 		return &raftpb.Entry{Index: &index, Term: &term, Data: []byte(data)}
 	}
-	whole := string(state.EncodeCommands(state.Origin{}, 1, nil))
+	whole := string(state.EncodeCommands(state.ProposerID{}, 1, nil))
 	for name, c := range map[string]struct {
 		term, commit uint64
 		entries      []*raftpb.Entry
@@ -107,7 +107,7 @@ func TestCheckLog(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = log.Append([]wal.Write{{Group: logGroup, HardState: &raftpb.HardState{Term: &c.term, Commit: &c.commit}, Durable: true, Entries: c.entries}})
+		err = log.Append([]wal.Write{{GroupID: logGroup, HardState: &raftpb.HardState{Term: &c.term, Commit: &c.commit}, SyncCommitIndex: true, Entries: c.entries}})
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}

@@ -51,9 +51,9 @@ func newReplicaAndLog(t *testing.T, change func(*Config), voters ...uint64) (*Re
 	one, two, three := uint64(1), uint64(2), uint64(3)
 	group := wal.GroupID(testGroup)
 	err = log.Append([]wal.Write{{
-		Group: group, Reset: &wal.Position{Index: 1, Term: 1}, HardState: &raftpb.HardState{Term: &one, Commit: &one},
+		GroupID: group, ResetTo: &wal.Position{Index: 1, Term: 1}, HardState: &raftpb.HardState{Term: &one, Commit: &one},
 	}, {
-		Group: group, Entries: []*raftpb.Entry{{Index: &two, Term: &one}, {Index: &three, Term: &one}},
+		GroupID: group, Entries: []*raftpb.Entry{{Index: &two, Term: &one}, {Index: &three, Term: &one}},
 	}})
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func newReplicaAndLog(t *testing.T, change func(*Config), voters ...uint64) (*Re
 	var machine atomic.Pointer[state.Machine]
 	machine.Store(m)
 	c := Config{
-		ID: 1, ClusterID: 7, Log: log.Group(group), Machine: &machine, Incarnation: 1,
+		ID: 1, ClusterID: 7, Log: log.Group(group), StateMachine: &machine, IncarnationID: 1,
 		ElectionTicks: 10, HeartbeatTicks: 1, Logger: slog.New(slog.DiscardHandler),
 	}
 	change(&c)
@@ -73,7 +73,7 @@ func newReplicaAndLog(t *testing.T, change func(*Config), voters ...uint64) (*Re
 }
 
 // drainReady handles all pending work, and returns the appends.
-func drainReady(r *Replica) (appends []*Append) {
+func drainReady(r *Replica) (appends []*AppendBatch) {
 	for {
 		w, ok := r.Ready()
 		if !ok {
@@ -104,7 +104,7 @@ func TestAppendDoneAfterRemoval(t *testing.T) {
 	if !r.Status().IsLeader() || len(appends) == 0 {
 		t.Fatalf("leads: %v, with %d appends under way", r.Status().IsLeader(), len(appends))
 	}
-	r.node.ApplyConfChange(confChange(state.MemberChange{Kind: state.Remove, Member: state.Member{ID: 1}}, nil))
+	r.rawNode.ApplyConfChange(newRaftConfChange(state.MemberChange{Kind: state.RemoveMember, Member: state.Member{ID: 1}}, nil))
 	for _, a := range appends {
 		if _, err := r.AppendDone(a); err != nil {
 			t.Fatal(err)

@@ -20,12 +20,12 @@ import (
 // Limits for the Raft library.
 const (
 	maxMessageBytes     = 1 << 20
-	maxApplyBytes       = 16 << 20
+	maxApplyBatchBytes  = 16 << 20
 	maxUncommittedBytes = 256 << 20
 	maxInflightMessages = 256
 	maxInflightBytes    = 64 << 20
-	// The leader accepts as many uncommitted bytes as typicalVoters members may have pending.
-	typicalVoters = 3
+	// The leader accepts as many uncommitted bytes as typicalVoterCount members may have pending.
+	typicalVoterCount = 3
 )
 
 // Config configures a replica.
@@ -33,65 +33,65 @@ type Config struct {
 	ID, ClusterID uint64
 	// Log is the group's part of the WAL.
 	Log *wal.Group
-	// Machine points to the current state machine. Installing a snapshot replaces it.
-	Machine *atomic.Pointer[state.Machine]
-	// Incarnation identifies this run of the member, and must never have been used before.
-	Incarnation                   uint64
+	// StateMachine points to the current state machine. Installing a snapshot replaces it.
+	StateMachine *atomic.Pointer[state.Machine]
+	// IncarnationID identifies this run of the member, and must never have been used before.
+	IncarnationID                 uint64
 	ElectionTicks, HeartbeatTicks int
 	PreVote                       bool
-	// MaxPendingBytes limits the total size of pending proposals. 0 selects the default.
-	MaxPendingBytes int
-	Logger          *slog.Logger
+	// MaxPendingProposalBytes limits the total size of pending proposals. 0 selects the default.
+	MaxPendingProposalBytes int
+	Logger                  *slog.Logger
 }
 
 // Replica wraps a raft.RawNode. It is owned by the raft goroutine, except where a method says otherwise.
 type Replica struct {
-	Proposals *Proposals
-	Reads     *Reads
+	Proposals *ProposalTracker
+	Reads     *ReadIndexTracker
 
-	id      uint64
-	group   wal.GroupID
-	node    *raft.RawNode
-	storage *storage
-	logger  *slog.Logger
+	memberID uint64
+	groupID  wal.GroupID
+	rawNode  *raft.RawNode
+	storage  *raftStorage
+	logger   *slog.Logger
 
-	// pendingAppends counts the append batches that were returned by Ready and are not durable yet.
-	pendingAppends int
-	// pendingConfChanges counts the outstanding apply batches that contain a membership change.
-	pendingConfChanges int
-	// mayPropose is set on a leader when an append with entries completes while another is pending. It is
+	// pendingAppendCount counts the append batches that were returned by Ready and are not durable yet.
+	pendingAppendCount int
+	// pendingConfChangeCount counts the outstanding apply batches that contain a membership change.
+	pendingConfChangeCount int
+	// mayProposeDuringAppend is set on a leader when an append with entries completes while another is pending. It is
 	// cleared when the leader proposes commands.
-	mayPropose bool
-	diskStall  diskStallDetector
-	applyStall applyStallDetector
+	mayProposeDuringAppend bool
+	diskStallDetector      diskStallDetector
+	applyStallDetector     applyStallDetector
 	// committedTerm is the highest term of any committed entry seen so far.
 	committedTerm uint64
-	// appliedTerm is the term of the last applied entry, and lastChangeIndex is the index of the last
+	// appliedTerm is the term of the last applied entry, and lastConfChangeIndex is the index of the last
 	// membership change in the log.
-	appliedTerm, lastChangeIndex uint64
-	// proposedChangeSeq is the sequence number of a membership change that should appear in the next append,
+	appliedTerm, lastConfChangeIndex uint64
+	// proposedConfChangeSeq is the sequence number of a membership change that should appear in the next append,
 	// or 0.
-	proposedChangeSeq uint64
+	proposedConfChangeSeq uint64
 	// leaderID is the current leader's ID, or 0 if none is known. previousLeader is its predecessor.
-	leader        uint64
-	lastLeader    formerLeader
-	leaderChanges uint64
-	isLeader      bool
+	leaderID          uint64
+	previousLeader    formerLeader
+	leaderChangeCount uint64
+	isLeader          bool
 	// isSoleVoter is set if this member is the leader and the only voter.
 	isSoleVoter bool
 	clusterID   uint64
 	// term and votedForID are taken from the last append that had a hard state.
-	term, vote uint64
-	// retries holds the proposals that Raft dropped or the transport could not send.
-	retries       retryQueue
-	earlyElection earlyElection
-	status        atomic.Pointer[Status]
+	term, votedForID uint64
+	// proposalRetries holds the proposals that Raft dropped or the transport could not send.
+	proposalRetries proposalRetryQueue
+	earlyElection   earlyElection
+	status          atomic.Pointer[Status]
 }
 
 // New creates a replica from a log and a state machine that ReconcileLogWithState has made consistent.
 func New(c Config) (*Replica, error) {
-	m := c.Machine.Load()
-	applied, _ := m.Applied()
+	m := c.StateMachine.Load()
+	applied, _ := m.AppliedIndexAndTerm()
 	hard := c.Log.HardState()
 	if hard == nil {
 		hard = &raftpb.HardState{}
@@ -100,13 +100,13 @@ func New(c Config) (*Replica, error) {
 	if commit > c.Log.LastIndex() {
 		return nil, fmt.Errorf("%w: index %d was committed, but the log ends at %d", ErrLogInconsistent, commit, c.Log.LastIndex())
 	}
-	st := &storage{
-		log:         c.Log,
-		machine:     c.Machine,
-		initialHard: &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit},
-		initialConf: confStateOf(m.ConfState()),
+	st := &raftStorage{
+		log:              c.Log,
+		stateMachine:     c.StateMachine,
+		initialHardState: &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit},
+		initialConfState: newRaftConfState(m.ConfState()),
 	}
-	pending := cmp.Or(c.MaxPendingBytes, maxPendingBytes)
+	pending := cmp.Or(c.MaxPendingProposalBytes, maxPendingProposalBytes)
 	node, err := raft.NewRawNode(&raft.Config{
 		ID:                        c.ID,
 		ElectionTick:              c.ElectionTicks,
@@ -115,8 +115,8 @@ func New(c Config) (*Replica, error) {
 		Applied:                   applied,
 		AsyncStorageWrites:        true,
 		MaxSizePerMsg:             maxMessageBytes,
-		MaxCommittedSizePerReady:  maxApplyBytes,
-		MaxUncommittedEntriesSize: uint64(min(maxUncommittedBytes, typicalVoters*pending)),
+		MaxCommittedSizePerReady:  maxApplyBatchBytes,
+		MaxUncommittedEntriesSize: uint64(min(maxUncommittedBytes, typicalVoterCount*pending)),
 		MaxInflightMsgs:           maxInflightMessages,
 		MaxInflightBytes:          uint64(max(maxMessageBytes, min(maxInflightBytes, pending))),
 		CheckQuorum:               true,
@@ -127,18 +127,18 @@ func New(c Config) (*Replica, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
-	origin := state.Origin{Member: c.ID, Incarnation: c.Incarnation}
-	proposals := NewProposals(origin)
-	proposals.limitBytes = pending
+	origin := state.ProposerID{MemberID: c.ID, ProcessIncarnation: c.IncarnationID}
+	proposals := NewProposalTracker(origin)
+	proposals.pendingBytesLimit = pending
 	r := &Replica{
 		Proposals: proposals,
-		Reads:     NewReads(origin, applied),
-		id:        c.ID, group: c.Log.ID(), node: node, storage: st, logger: c.Logger,
-		clusterID:     c.ClusterID,
-		diskStall:     diskStallDetector{electionTicks: c.ElectionTicks},
-		applyStall:    applyStallDetector{electionTicks: c.ElectionTicks, peerApplied: map[uint64]uint64{}},
-		retries:       retryQueue{electionTicks: c.ElectionTicks},
-		earlyElection: earlyElection{preVote: c.PreVote, maxTicks: 3 * c.ElectionTicks},
+		Reads:     NewReadIndexTracker(origin, applied),
+		memberID:  c.ID, groupID: c.Log.ID(), rawNode: node, storage: st, logger: c.Logger,
+		clusterID:          c.ClusterID,
+		diskStallDetector:  diskStallDetector{electionTicks: c.ElectionTicks},
+		applyStallDetector: applyStallDetector{electionTicks: c.ElectionTicks, appliedIndexByPeer: map[uint64]uint64{}},
+		proposalRetries:    proposalRetryQueue{electionTicks: c.ElectionTicks},
+		earlyElection:      earlyElection{preVoteEnabled: c.PreVote, timeoutTicks: 3 * c.ElectionTicks},
 	}
 	r.publishStatus()
 	return r, nil
@@ -146,16 +146,16 @@ func New(c Config) (*Replica, error) {
 
 // Tick advances Raft's logical clock by one tick.
 func (r *Replica) Tick() {
-	r.node.Tick()
+	r.rawNode.Tick()
 	r.earlyElection.tick(r)
-	if r.leader != 0 {
+	if r.leaderID != 0 {
 		r.Proposals.tick()
 	}
-	r.diskStall.tick(r)
-	r.applyStall.tick(r)
-	r.retries.tick(r.Proposals)
+	r.diskStallDetector.tick(r)
+	r.applyStallDetector.tick(r)
+	r.proposalRetries.tick(r.Proposals)
 	if r.Reads.tick() {
-		r.readIndex(true)
+		r.requestReadIndex(true)
 	}
 }
 
@@ -164,53 +164,53 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	if m.GetType() == raftpb.MsgReadIndex && r.isReadIndexUnsafe() {
 		return nil // the sender will retry
 	}
-	if m.GetType() == raftpb.MsgTimeoutNow && r.diskStall.isStalled() {
+	if m.GetType() == raftpb.MsgTimeoutNow && r.diskStallDetector.isStalled() {
 		return nil // this member could not even persist its own vote
 	}
 	if m.GetType() == raftpb.MsgHeartbeatResp && r.isLeader {
-		r.applyStall.peerApplied[m.GetFrom()] = m.GetIndex()
+		r.applyStallDetector.appliedIndexByPeer[m.GetFrom()] = m.GetIndex()
 	}
 	if m.GetType() == raftpb.MsgPreVote {
 		if err := r.forgetLeader(m); err != nil {
 			return err
 		}
 	}
-	if !r.earlyElection.admits(r, m) {
+	if !r.earlyElection.shouldPassMessage(r, m) {
 		return nil
 	}
 	if r.storage.detectLostEntries(m) {
 		return r.Err()
 	}
-	if m.GetType() == raftpb.MsgSnap && r.pendingConfChanges > 0 {
+	if m.GetType() == raftpb.MsgSnap && r.pendingConfChangeCount > 0 {
 		return nil // Raft would apply the old changes to the snapshot's membership; the leader will resend
 	}
-	err := r.node.Step(r.favorOnlyVoter(m))
+	err := r.rawNode.Step(r.favorLastRemainingVoter(m))
 	if errors.Is(err, raft.ErrProposalDropped) && m.GetType() == raftpb.MsgProp {
-		r.retries.addDropped(r.Proposals, m.GetEntries())
+		r.proposalRetries.addDroppedEntries(r.Proposals, m.GetEntries())
 		return nil
 	}
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
 		return nil // a response from a member that has since been removed
 	}
-	if m.GetType() == raftpb.MsgAppResp && r.storage.machine.Load().IsLearner(m.GetFrom()) {
+	if m.GetType() == raftpb.MsgAppResp && r.storage.stateMachine.Load().IsLearner(m.GetFrom()) {
 		r.publishStatus() // a learner's response commits nothing, so no Ready would publish its progress
 	}
 	return err
 }
 
-// Disconnected handles the loss of the connection to a member. Proposals that were forwarded to it while it
+// HandleDisconnect handles the loss of the connection to a member. Proposals that were forwarded to it while it
 // was the leader may be lost.
-func (r *Replica) Disconnected(id uint64) {
-	switch s := r.node.BasicStatus(); id {
-	case s.Lead, r.leader:
-		r.Proposals.disconnected(s.GetTerm(), r.Proposals.nextSeq)
-	case r.lastLeader.id:
-		r.Proposals.disconnected(s.GetTerm(), r.lastLeader.endSeq)
+func (r *Replica) HandleDisconnect(id uint64) {
+	switch s := r.rawNode.BasicStatus(); id {
+	case s.Lead, r.leaderID:
+		r.Proposals.markInFlightAsPossiblyLost(s.GetTerm(), r.Proposals.nextSeq)
+	case r.previousLeader.id:
+		r.Proposals.markInFlightAsPossiblyLost(s.GetTerm(), r.previousLeader.endProposalSeq)
 	}
 }
 
 // ReportUnreachable notifies Raft that messages to a member were dropped.
-func (r *Replica) ReportUnreachable(id uint64) { r.node.ReportUnreachable(id) }
+func (r *Replica) ReportUnreachable(id uint64) { r.rawNode.ReportUnreachable(id) }
 
 // ReportSnapshot notifies Raft whether a snapshot reached a member.
 func (r *Replica) ReportSnapshot(id uint64, ok bool) {
@@ -218,38 +218,38 @@ func (r *Replica) ReportSnapshot(id uint64, ok bool) {
 	if !ok {
 		s = raft.SnapshotFailure
 	}
-	r.node.ReportSnapshot(id, s)
+	r.rawNode.ReportSnapshot(id, s)
 }
 
 // TransferLeader asks the leader to transfer leadership to the given member.
-func (r *Replica) TransferLeader(to uint64) { r.node.TransferLeader(to) }
+func (r *Replica) TransferLeader(to uint64) { r.rawNode.TransferLeader(to) }
 
 // Campaign starts an election without waiting for the election timeout.
-func (r *Replica) Campaign() error { return r.node.Campaign() }
+func (r *Replica) Campaign() error { return r.rawNode.Campaign() }
 
 // Ready proposes the queued commands and returns Raft's next work, or false if there is none.
-func (r *Replica) Ready() (Work, bool) {
+func (r *Replica) Ready() (ReadyWork, bool) {
 	firstSeq := r.Proposals.nextSeq
-	r.proposeQueued()
-	if !r.node.HasReady() {
-		return Work{}, false
+	r.submitQueuedRequests()
+	if !r.rawNode.HasReady() {
+		return ReadyWork{}, false
 	}
-	rd := r.node.Ready()
+	rd := r.rawNode.Ready()
 	if rd.SoftState != nil {
 		r.updateSoftState(*rd.SoftState, firstSeq)
 	}
-	var w Work
+	var w ReadyWork
 	var votes []*raftpb.Message
 	for _, m := range rd.Messages {
-		if m.GetType() == raftpb.MsgPreVote && r.diskStall.isStalled() {
+		if m.GetType() == raftpb.MsgPreVote && r.diskStallDetector.isStalled() {
 			continue // a member that cannot write should not be elected
 		}
-		r.earlyElection.observeOutgoing(r, m)
+		r.earlyElection.observeOutgoingMessage(r, m)
 		switch {
 		case m.GetTo() == raft.LocalAppendThread:
-			w.Append = r.appendWork(m)
+			w.Append = r.newAppendBatch(m)
 		case m.GetTo() == raft.LocalApplyThread:
-			w.Apply = r.applyWork(m)
+			w.Apply = r.newApplyBatch(m)
 		case m.GetType() == raftpb.MsgVote:
 			votes = append(votes, m)
 		case m.GetType() == raftpb.MsgHeartbeatResp:
@@ -259,72 +259,72 @@ func (r *Replica) Ready() (Work, bool) {
 			w.Messages = append(w.Messages, m)
 		}
 	}
-	r.holdVotes(&w, votes)
+	r.delayVoteRequests(&w, votes)
 	r.delayMemberChange(&w)
 	r.publishStatus()
 	for _, rs := range rd.ReadStates {
-		r.Reads.confirm(rs.RequestCtx, rs.Index)
+		r.Reads.confirmRound(rs.RequestCtx, rs.Index)
 	}
 	r.earlyElection.campaign(r) // Raft may have rejected another candidate
 	return w, true
 }
 
 // ensureAppend adds an append of the current hard state to w, unless w already has an append.
-func (r *Replica) ensureAppend(w *Work) {
+func (r *Replica) ensureAppend(w *ReadyWork) {
 	if w.Append == nil {
-		w.Append = &Append{voteChanged: true, Write: wal.Write{Group: r.group, HardState: proto.CloneOf(r.node.BasicStatus().HardState)}}
-		r.pendingAppends++
+		w.Append = &AppendBatch{termOrVoteChanged: true, WALWrite: wal.Write{GroupID: r.groupID, HardState: proto.CloneOf(r.rawNode.BasicStatus().HardState)}}
+		r.pendingAppendCount++
 	}
 }
 
-// proposeQueued proposes the queued commands and membership changes, and starts a ReadIndex round.
-func (r *Replica) proposeQueued() {
-	if r.leader == 0 {
+// submitQueuedRequests proposes the queued commands and membership changes, and starts a ReadIndex round.
+func (r *Replica) submitQueuedRequests() {
+	if r.leaderID == 0 {
 		return // they stay queued until there is a leader or they time out
 	}
-	r.retries.propose(r)
-	if !r.retries.paused() {
+	r.proposalRetries.reproposeForwardedEntries(r)
+	if !r.proposalRetries.isPaused() {
 		r.proposeCommands()
-		r.proposeChanges()
+		r.proposeNextMemberChange()
 	}
-	r.readIndex(false)
+	r.requestReadIndex(false)
 }
 
 func (r *Replica) proposeCommands() {
 	// On the leader, commands stay queued while an append is pending, and then share the next entry. This is
 	// group commit without a timer. Entries from other members may keep appends pending indefinitely, so the
-	// commands wait only until one append completes (mayPropose).
-	for (r.pendingAppends == 0 || r.mayPropose || !r.isLeader) && !r.retries.probed {
-		data, seq := r.Proposals.takeEntry()
+	// commands wait only until one append completes (mayProposeDuringAppend).
+	for (r.pendingAppendCount == 0 || r.mayProposeDuringAppend || !r.isLeader) && !r.proposalRetries.sentProbeThisTick {
+		data, seq := r.Proposals.buildNextEntry()
 		if data == nil {
 			break
 		}
-		if r.node.Propose(data) != nil {
-			r.Proposals.requeue(seq)
+		if r.rawNode.Propose(data) != nil {
+			r.Proposals.requeueEntry(seq)
 			break
 		}
 		if r.isLeader {
-			r.mayPropose = false
+			r.mayProposeDuringAppend = false
 			break // commands for the next entry accumulate while this one is synced
 		}
-		r.retries.probed = r.retries.blocked
+		r.proposalRetries.sentProbeThisTick = r.proposalRetries.isLeaderUnreachable
 	}
 }
 
-// readIndex starts a ReadIndex round if reads are queued. With retry, it also resends the round in flight.
-func (r *Replica) readIndex(retry bool) {
-	if r.leader == 0 || r.isReadIndexUnsafe() {
+// requestReadIndex starts a ReadIndex round if reads are queued. With retry, it also resends the round in flight.
+func (r *Replica) requestReadIndex(retry bool) {
+	if r.leaderID == 0 || r.isReadIndexUnsafe() {
 		return
 	}
-	if context := r.Reads.start(retry); context != nil {
-		r.node.ReadIndex(context)
+	if context := r.Reads.startRound(retry); context != nil {
+		r.rawNode.ReadIndex(context)
 	}
 }
 
 // awaitsFirstCommit reports whether this member is the leader but has not yet committed an entry in its term.
 // Until it has, its commit index may not cover all acknowledged writes.
 func (r *Replica) awaitsFirstCommit() bool {
-	s := r.node.BasicStatus()
+	s := r.rawNode.BasicStatus()
 	return s.RaftState == raft.StateLeader && r.committedTerm != s.GetTerm()
 }
 
@@ -336,7 +336,7 @@ func (r *Replica) isReadIndexUnsafe() bool {
 		return false
 	}
 	voters := 0
-	r.node.WithProgress(func(_ uint64, kind raft.ProgressType, _ tracker.Progress) {
+	r.rawNode.WithProgress(func(_ uint64, kind raft.ProgressType, _ tracker.Progress) {
 		if kind == raft.ProgressTypePeer {
 			voters++
 		}
@@ -346,15 +346,15 @@ func (r *Replica) isReadIndexUnsafe() bool {
 
 // logLeaderChange logs a leader change with the same wording as etcd, which operators search for.
 func (r *Replica) logLeaderChange(to uint64) {
-	change, who := "changed leader from "+idString(r.leader)+" to", to
+	change, who := "changed leader from "+formatMemberID(r.leaderID)+" to", to
 	switch {
-	case r.leader == 0:
+	case r.leaderID == 0:
 		change = "elected leader"
 	case to == 0:
-		change, who = "lost leader", r.leader
+		change, who = "lost leader", r.leaderID
 	}
-	term := r.node.BasicStatus().HardState.GetTerm()
-	r.logger.Info(fmt.Sprintf("raft.node: %s %s %s at term %d", idString(r.id), change, idString(who), term), "group", r.group)
+	term := r.rawNode.BasicStatus().HardState.GetTerm()
+	r.logger.Info(fmt.Sprintf("raft.node: %s %s %s at term %d", formatMemberID(r.memberID), change, formatMemberID(who), term), "group", r.groupID)
 }
 
 // updateSoftState records Raft's role and leader. The entries from firstSeq on were proposed in this step,
@@ -362,66 +362,66 @@ func (r *Replica) logLeaderChange(to uint64) {
 func (r *Replica) updateSoftState(s raft.SoftState, firstSeq uint64) {
 	isLeader := s.RaftState == raft.StateLeader
 	if isLeader && !r.isLeader {
-		r.lastChangeIndex = 0 // it was either overwritten, or is applied with the first entry of this term
+		r.lastConfChangeIndex = 0 // it was either overwritten, or is applied with the first entry of this term
 	}
 	r.isLeader = isLeader
-	if s.Lead == r.leader {
+	if s.Lead == r.leaderID {
 		return
 	}
 	r.logLeaderChange(s.Lead)
-	if r.leader != 0 {
-		r.lastLeader = formerLeader{id: r.leader, endSeq: firstSeq}
+	if r.leaderID != 0 {
+		r.previousLeader = formerLeader{id: r.leaderID, endProposalSeq: firstSeq}
 	}
-	r.leader = s.Lead
-	r.leaderChanges++
-	r.retries.blocked, r.retries.probed = false, false
+	r.leaderID = s.Lead
+	r.leaderChangeCount++
+	r.proposalRetries.isLeaderUnreachable, r.proposalRetries.sentProbeThisTick = false, false
 	r.earlyElection.pendingPreVote = nil // that request was to replace the previous leader
-	r.readIndex(true)
+	r.requestReadIndex(true)
 }
 
-func (r *Replica) appendWork(m *raftpb.Message) *Append {
-	a := &Append{responses: m.GetResponses(), Snapshot: m.GetSnapshot()}
-	a.Write = wal.Write{Group: r.group, Entries: m.GetEntries()}
+func (r *Replica) newAppendBatch(m *raftpb.Message) *AppendBatch {
+	a := &AppendBatch{messagesAfterSync: m.GetResponses(), Snapshot: m.GetSnapshot()}
+	a.WALWrite = wal.Write{GroupID: r.groupID, Entries: m.GetEntries()}
 	if m.Term != nil {
-		a.Write.HardState = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
-		a.voteChanged = m.GetTerm() != r.term || m.GetVote() != r.vote
-		r.term, r.vote = m.GetTerm(), m.GetVote()
+		a.WALWrite.HardState = &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
+		a.termOrVoteChanged = m.GetTerm() != r.term || m.GetVote() != r.votedForID
+		r.term, r.votedForID = m.GetTerm(), m.GetVote()
 	}
 	if raft.IsEmptySnap(a.Snapshot) {
 		a.Snapshot = nil
 	} else {
 		md := a.Snapshot.GetMetadata()
-		a.Write.Reset = &wal.Position{Index: md.GetIndex(), Term: md.GetTerm()}
+		a.WALWrite.ResetTo = &wal.Position{Index: md.GetIndex(), Term: md.GetTerm()}
 	}
-	for _, m := range a.responses {
-		r.earlyElection.observeOutgoing(r, m)
+	for _, m := range a.messagesAfterSync {
+		r.earlyElection.observeOutgoingMessage(r, m)
 	}
-	r.Proposals.observeAppend(a.Write.Entries...)
-	r.trackConfChanges(a.Write.Entries)
-	r.pendingAppends++
+	r.Proposals.observeAppend(a.WALWrite.Entries...)
+	r.trackConfChanges(a.WALWrite.Entries)
+	r.pendingAppendCount++
 	return a
 }
 
-func (r *Replica) applyWork(m *raftpb.Message) *Apply {
+func (r *Replica) newApplyBatch(m *raftpb.Message) *ApplyBatch {
 	entries := m.GetEntries()
 	r.committedTerm = max(r.committedTerm, entries[len(entries)-1].GetTerm())
-	return &Apply{Entries: entries, response: m.GetResponses()[0]}
+	return &ApplyBatch{Entries: entries, raftResponse: m.GetResponses()[0]}
 }
 
 // AppendDone notifies Raft that an AppendBatch is durable, and returns the messages to peers that were
 // waiting for it.
-func (r *Replica) AppendDone(a *Append) ([]*raftpb.Message, error) {
-	r.pendingAppends--
-	r.mayPropose = r.pendingAppends > 0 && (r.mayPropose || len(a.Write.Entries) > 0)
-	r.diskStall.ticks = 0
+func (r *Replica) AppendDone(a *AppendBatch) ([]*raftpb.Message, error) {
+	r.pendingAppendCount--
+	r.mayProposeDuringAppend = r.pendingAppendCount > 0 && (r.mayProposeDuringAppend || len(a.WALWrite.Entries) > 0)
+	r.diskStallDetector.ticksSinceLastAppend = 0
 	var out []*raftpb.Message
-	for _, m := range a.responses {
-		if m.GetTo() != r.id {
+	for _, m := range a.messagesAfterSync {
+		if m.GetTo() != r.memberID {
 			out = append(out, m)
 			continue
 		}
 		// Raft no longer tracks a leader that has applied its own removal in the meantime.
-		if err := r.node.Step(m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) {
+		if err := r.rawNode.Step(m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) {
 			return nil, fmt.Errorf("report a durable append to raft: %w", err)
 		}
 	}
@@ -430,15 +430,15 @@ func (r *Replica) AppendDone(a *Append) ([]*raftpb.Message, error) {
 
 // ApplyDone notifies Raft that an ApplyBatch was applied and published, and applies its membership changes to
 // Raft's configuration.
-func (r *Replica) ApplyDone(a *Apply, done Applied) error {
-	if a.after != nil {
-		r.pendingConfChanges--
+func (r *Replica) ApplyDone(a *ApplyBatch, done ApplyResult) error {
+	if a.prerequisiteAppend != nil {
+		r.pendingConfChangeCount--
 	}
-	for _, c := range done.Changes {
-		cs := r.node.ApplyConfChange(confChange(c, nil))
-		r.logger.Info("membership changed", "change", c.Kind.String(), "member", idString(c.Member.ID), "voters", len(cs.GetVoters()))
+	for _, c := range done.MemberChanges {
+		cs := r.rawNode.ApplyConfChange(newRaftConfChange(c, nil))
+		r.logger.Info("membership changed", "change", c.Kind.String(), "member", formatMemberID(c.Member.ID), "voters", len(cs.GetVoters()))
 	}
-	if err := r.node.Step(a.response); err != nil {
+	if err := r.rawNode.Step(a.raftResponse); err != nil {
 		return fmt.Errorf("report applied entries to raft: %w", err)
 	}
 	r.appliedTerm = a.Entries[len(a.Entries)-1].GetTerm()
@@ -449,41 +449,41 @@ func (r *Replica) ApplyDone(a *Apply, done Applied) error {
 // Err returns an error once the WAL could not be read or has lost entries, after which the member must stop.
 // The raft goroutine calls Err after every step, and after a panic, because Raft panics when it cannot read
 // an entry that it needs.
-func (r *Replica) Err() error { return r.storage.err }
+func (r *Replica) Err() error { return r.storage.fatalErr }
 
 // Status returns the most recently published status. It may be called from any goroutine.
 func (r *Replica) Status() Status { return *r.status.Load() }
 
 // publishStatus updates the status that Status returns.
 func (r *Replica) publishStatus() {
-	bs := r.node.BasicStatus()
-	m := r.storage.machine.Load()
-	applied, _ := m.Applied()
+	bs := r.rawNode.BasicStatus()
+	m := r.storage.stateMachine.Load()
+	applied, _ := m.AppliedIndexAndTerm()
 	s := Status{
-		ClusterID: r.clusterID, ID: r.id, Leader: r.leader, Term: bs.GetTerm(),
-		Committed: max(bs.GetCommit(), applied), Applied: applied, LeaderChanges: r.leaderChanges,
+		ClusterID: r.clusterID, ID: r.memberID, LeaderID: r.leaderID, Term: bs.GetTerm(),
+		CommitIndex: max(bs.GetCommit(), applied), AppliedIndex: applied, LeaderChangeCount: r.leaderChangeCount,
 	}
 	conf := m.ConfState()
 	for _, l := range conf.Learners {
-		s.Learner = s.Learner || l == r.id
+		s.IsLearner = s.IsLearner || l == r.memberID
 	}
 	voters := 0
 	if r.isLeader {
 		progress := make(map[uint64]uint64, len(conf.Voters)+len(conf.Learners))
-		r.node.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
+		r.rawNode.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 			progress[id] = pr.Match
 			if kind == raft.ProgressTypePeer {
 				voters++
 			}
 		})
-		if old := r.status.Load(); old != nil && maps.Equal(old.Progress, progress) {
-			progress = old.Progress
+		if old := r.status.Load(); old != nil && maps.Equal(old.MatchIndexByMember, progress) {
+			progress = old.MatchIndexByMember
 		}
-		s.Progress = progress
+		s.MatchIndexByMember = progress
 	}
 	r.status.Store(&s)
 	// Entries that are applied here and replicated to all members need not stay cached.
-	for _, match := range s.Progress {
+	for _, match := range s.MatchIndexByMember {
 		applied = min(applied, match)
 	}
 	r.storage.log.EvictCache(applied)
@@ -492,4 +492,4 @@ func (r *Replica) publishStatus() {
 	r.Reads.setSoleVoter(r.isSoleVoter && s.IsLeader() && !r.awaitsFirstCommit() && bs.RaftState == raft.StateLeader, bs.GetCommit())
 }
 
-func idString(id uint64) string { return fmt.Sprintf("%x", id) }
+func formatMemberID(id uint64) string { return fmt.Sprintf("%x", id) }

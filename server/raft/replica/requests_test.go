@@ -95,7 +95,7 @@ func (g *requestGenerator) entry(index uint64) state.Entry {
 	e := state.Entry{Index: index, Term: 1 + index/5000}
 	if g.oneIn(400) {
 		id := uint64(1+g.rng.IntN(6)) * 10
-		e.Change = &state.MemberChange{
+		e.MemberChange = &state.MemberChange{
 			Kind:   state.MemberChangeKind(1 + g.rng.IntN(4)),
 			Member: state.Member{ID: id, PeerURLs: []string{fmt.Sprintf("http://%d:1", id)}},
 		}
@@ -152,7 +152,7 @@ func (g *requestGenerator) command(term uint64) state.Command {
 	case n < 955:
 		return encode(state.KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: g.lease()})
 	case n < 965:
-		return state.LeaseExpire(term-uint64(g.rng.IntN(2)), []lease.ID{lease.ID(g.lease()), lease.ID(g.lease())})
+		return state.NewLeaseExpireCommand(term-uint64(g.rng.IntN(2)), []lease.ID{lease.ID(g.lease()), lease.ID(g.lease())})
 	case n < 971:
 		on, kind := pb.AlarmRequest_DEACTIVATE, pb.AlarmType(1+g.rng.IntN(2))
 		if g.oneIn(10) && (kind == pb.AlarmType_NOSPACE || g.oneIn(4)) {
@@ -199,7 +199,7 @@ func (g *requestGenerator) authCommand() state.Command {
 	return encode(state.KindRoleGrantPermission, &pb.AuthRoleGrantPermissionRequest{Name: g.role(), Perm: perm})
 }
 
-func encode(k state.Kind, m proto.Message) state.Command {
+func encode(k state.CommandKind, m proto.Message) state.Command {
 	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
 		panic(err) // the input is always valid

@@ -12,10 +12,10 @@ const (
 	// maxShutdownFlushBytes limits how much PrepareRestart writes, because a graceful shutdown has only a few
 	// seconds.
 	maxShutdownFlushBytes = 1 << 30
-	// PrepareRestart keeps an existing checkpoint if startup would then replay at most minReplayBytes of the
-	// log, or at most 1/replayCostDivisor of what a flush would write.
-	minReplayBytes    = 1 << 20
-	replayCostDivisor = 8
+	// PrepareRestart keeps an existing checkpoint if startup would then replay at most negligibleReplayBytes of the
+	// log, or at most 1/replayToFlushSizeDivisor of what a flush would write.
+	negligibleReplayBytes    = 1 << 20
+	replayToFlushSizeDivisor = 8
 )
 
 // Log is the subset of wal.Log that GroupLog and PrepareRestart use.
@@ -64,13 +64,13 @@ func PrepareRestart(log Log, engines *Engines, m *state.Machine, flushed uint64,
 }
 
 func isWorthFlushing(log *wal.Group, m *state.Machine, flushed uint64) bool {
-	applied, _ := m.Applied()
-	cost, unflushed := m.FlushCostBytes(), log.BytesSince(flushed)
+	applied, _ := m.AppliedIndexAndTerm()
+	cost, unflushed := m.FlushCostBytes(), log.EntryBytesAfter(flushed)
 	switch {
-	case applied == 0, applied == m.CheckpointIndex(), cost > maxShutdownFlushBytes:
+	case applied == 0, applied == m.CheckpointAppliedIndex(), cost > maxShutdownFlushBytes:
 		return false
-	case flushed == m.CheckpointIndex():
-		return unflushed > max(minReplayBytes, cost/replayCostDivisor)
+	case flushed == m.CheckpointAppliedIndex():
+		return unflushed > max(negligibleReplayBytes, cost/replayToFlushSizeDivisor)
 	}
 	return true
 }

@@ -49,18 +49,18 @@ func (r *restartableMember) open() {
 	r.engines, r.engine, err = OpenEngines(r.disk, "engine", memory.Opener{FS: r.disk})
 	check(errors.Join(err, r.disk.SyncDir("."))) // as node does with its marker
 	r.image = errNotAsked
-	r.machine, err = r.engines.OpenState(state.Options{Engine: r.engine, Group: testGroup, OnCheckpoint: func(err error) { r.image = err }})
+	r.machine, err = r.engines.OpenStateMachine(state.Options{Engine: r.engine, Group: testGroup, OnCheckpointLoad: func(err error) { r.image = err }})
 	check(err)
-	if index, _ := r.machine.Applied(); index == 0 {
+	if index, _ := r.machine.AppliedIndexAndTerm(); index == 0 {
 		one := uint64(1)
 		check(r.machine.Bootstrap(7, []state.Member{{ID: 1, PeerURLs: []string{"http://a"}}}))
 		check(r.log.Append([]wal.Write{{
-			Group: logGroup, Reset: &wal.Position{Index: 1, Term: 1}, HardState: &raftpb.HardState{Term: &one, Commit: &one},
+			GroupID: logGroup, ResetTo: &wal.Position{Index: 1, Term: 1}, HardState: &raftpb.HardState{Term: &one, Commit: &one},
 		}}))
 	}
-	check(Recover(r.log, r.machine))
-	r.flushed, _ = r.machine.Applied()
-	check(Replay(r.log.Group(logGroup), r.machine, r.log.Group(logGroup).LastIndex()))
+	check(ReconcileLogWithState(r.log, r.machine))
+	r.flushed, _ = r.machine.AppliedIndexAndTerm()
+	check(ReplayLog(r.log.Group(logGroup), r.machine, r.log.Group(logGroup).LastIndex()))
 }
 
 // put appends and applies entries of one put each.
@@ -72,13 +72,13 @@ func (r *restartableMember) put(keys ...string) {
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		data := state.EncodeCommands(state.Origin{}, 1, []state.Command{{Kind: state.KindPut, Body: body}})
+		data := state.EncodeCommands(state.ProposerID{}, 1, []state.Command{{Kind: state.KindPut, Body: body}})
 		err = r.log.Append([]wal.Write{{
-			Group: logGroup, HardState: &raftpb.HardState{Term: &one, Commit: &index},
+			GroupID: logGroup, HardState: &raftpb.HardState{Term: &one, Commit: &index},
 			Entries: []*raftpb.Entry{{Index: &index, Term: &one, Data: data}},
 		}})
 		if err == nil {
-			err = Replay(r.log.Group(logGroup), r.machine, index)
+			err = ReplayLog(r.log.Group(logGroup), r.machine, index)
 		}
 		if err != nil {
 			r.t.Fatal(err)
@@ -103,9 +103,9 @@ func TestPrepareRestart(t *testing.T) {
 	}
 	for range 2 { // the second time nothing has changed
 		r.open()
-		if index, _ := r.machine.Applied(); r.image != nil || r.machine.CheckpointIndex() != 4 || index != 4 || r.flushed != 4 ||
+		if index, _ := r.machine.AppliedIndexAndTerm(); r.image != nil || r.machine.CheckpointAppliedIndex() != 4 || index != 4 || r.flushed != 4 ||
 			r.log.Group(logGroup).FirstIndex() != 5 || r.machine.KV().Rev() != 4 {
-			t.Fatalf("opened at index %d, %d of it flushed, image %v of %d, log from %d", index, r.flushed, r.image, r.machine.CheckpointIndex(), r.log.Group(logGroup).FirstIndex())
+			t.Fatalf("opened at index %d, %d of it flushed, image %v of %d, log from %d", index, r.flushed, r.image, r.machine.CheckpointAppliedIndex(), r.log.Group(logGroup).FirstIndex())
 		}
 		if err := errors.Join(r.prepareRestart(), r.close()); err != nil {
 			t.Fatal(err)
@@ -128,8 +128,8 @@ func TestPrepareRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.open()
-	if c, err := r.machine.KV().Range([]byte("c"), nil, mvcc.RangeOptions{}); err != nil || r.image != nil || r.flushed != 5 || r.machine.CheckpointIndex() != 4 || len(c.KVs) != 1 || c.KVs[0].ModRevision != 5 {
-		t.Errorf("%d is flushed, image: %v of %d; c is %v, %v", r.flushed, r.image, r.machine.CheckpointIndex(), c.KVs, err)
+	if c, err := r.machine.KV().Range([]byte("c"), nil, mvcc.RangeOptions{}); err != nil || r.image != nil || r.flushed != 5 || r.machine.CheckpointAppliedIndex() != 4 || len(c.KVs) != 1 || c.KVs[0].ModRevision != 5 {
+		t.Errorf("%d is flushed, image: %v of %d; c is %v, %v", r.flushed, r.image, r.machine.CheckpointAppliedIndex(), c.KVs, err)
 	}
 }
 
@@ -144,7 +144,7 @@ func TestCheckpointYieldsSpaceToFlush(t *testing.T) {
 	}
 	r.open()
 	r.put(manyKeys...)
-	applied, _ := r.machine.Applied()
+	applied, _ := r.machine.AppliedIndexAndTerm()
 	r.engines.HasCheckpointSpace = func() bool { return false }
 	if err := r.prepareRestart(); !errors.Is(err, ErrNoCheckpointSpace) {
 		t.Errorf("without room for an image: %v", err)
@@ -173,17 +173,17 @@ func TestCheckpointAbortsWithoutSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	written := 0
-	r.engines.HasCheckpointSpace = func() bool { return written < 4*syncEveryBytes }
+	r.engines.HasCheckpointSpace = func() bool { return written < 4*checkpointSyncIntervalBytes }
 	err := r.engines.WriteCheckpoint(func(w io.WriterAt) error {
-		for written < 100*syncEveryBytes {
-			n, err := w.WriteAt(make([]byte, syncEveryBytes/4), int64(written))
+		for written < 100*checkpointSyncIntervalBytes {
+			n, err := w.WriteAt(make([]byte, checkpointSyncIntervalBytes/4), int64(written))
 			if written += n; err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	if !errors.Is(err, ErrNoCheckpointSpace) || written > 5*syncEveryBytes {
+	if !errors.Is(err, ErrNoCheckpointSpace) || written > 5*checkpointSyncIntervalBytes {
 		t.Errorf("%d bytes are written: %v", written, err)
 	}
 	names, err := r.disk.List("engine")
@@ -231,7 +231,7 @@ func TestPowerCutWhilePreparingRestart(t *testing.T) {
 			r.put(manyKeys...)
 		}
 		rev := r.machine.KV().Rev()
-		r.disk.CrashAfter(cut / 2)
+		r.disk.CrashAfterOperations(cut / 2)
 		err := errors.Join(r.prepareRestart(), r.close())
 		r.disk.Crash()
 		r.open()

@@ -20,7 +20,7 @@ func followerOf2(t *testing.T) *Replica {
 // heartbeat delivers a leader's heartbeat without processing the resulting work.
 func heartbeat(t *testing.T, r *Replica, leader, term uint64) {
 	t.Helper()
-	if err := r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader, To: &r.id, Term: &term}); err != nil {
+	if err := r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader, To: &r.memberID, Term: &term}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -58,7 +58,7 @@ func wantBodies(t *testing.T, entries []*raftpb.Entry, want ...string) {
 	}
 }
 
-func propose(t *testing.T, r *Replica, bodies ...string) (waiters []*Waiter) {
+func propose(t *testing.T, r *Replica, bodies ...string) (waiters []*ProposalWaiter) {
 	t.Helper()
 	for _, b := range bodies {
 		w, err := r.Proposals.Add(put(b))
@@ -80,14 +80,14 @@ func TestUnsentAbandonedCommandsAreDropped(t *testing.T) {
 	entries = append(entries, forwarded(t, r)...)
 	for range 5 {
 		wantBodies(t, entries, "a", "b", "c")
-		r.ProposalNotSent(entries)
+		r.HandleUnsentProposal(entries)
 		if again := forwarded(t, r); len(again) != 0 {
 			t.Fatalf("proposed again before a tick: %v", again)
 		}
 		r.Tick()
 		entries = forwarded(t, r)
 	}
-	r.ProposalNotSent(entries)
+	r.HandleUnsentProposal(entries)
 	r.Proposals.Abandon(w[0])
 	r.Tick()
 	wantBodies(t, forwarded(t, r), "b", "c")
@@ -106,7 +106,7 @@ func TestOneProbePerTickWithoutConnection(t *testing.T) {
 		if len(got) != want {
 			t.Errorf("%d entries are proposed, want %d", len(got), want)
 		}
-		r.ProposalNotSent(got)
+		r.HandleUnsentProposal(got)
 		r.Tick()
 	}
 	offered(entries)
@@ -124,15 +124,15 @@ func TestOneProbePerTickWithoutConnection(t *testing.T) {
 // A member that drops forwarded entries because it is not the leader forwards them to the next leader, but
 // only for a short time.
 func TestRefusedEntriesAreDroppedAfterAWhile(t *testing.T) {
-	other := NewProposals(state.Origin{Member: 3, Incarnation: 1})
+	other := NewProposalTracker(state.ProposerID{MemberID: 3, ProcessIncarnation: 1})
 	from := uint64(3)
 	refuse := func(r *Replica, body string) {
 		t.Helper()
 		if _, err := other.Add(put(body)); err != nil {
 			t.Fatal(err)
 		}
-		data, _ := other.takeEntry()
-		if err := r.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &from, To: &r.id, Entries: []*raftpb.Entry{{Data: data}}}); err != nil {
+		data, _ := other.buildNextEntry()
+		if err := r.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &from, To: &r.memberID, Entries: []*raftpb.Entry{{Data: data}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -147,8 +147,8 @@ func TestRefusedEntriesAreDroppedAfterAWhile(t *testing.T) {
 	}
 	heartbeat(t, r, 2, 9)
 	wantBodies(t, forwarded(t, r), "new")
-	if r.retries.forwardedBytes != 0 {
-		t.Errorf("%d bytes are counted of entries that are gone", r.retries.forwardedBytes)
+	if r.proposalRetries.forwardedBytes != 0 {
+		t.Errorf("%d bytes are counted of entries that are gone", r.proposalRetries.forwardedBytes)
 	}
 }
 
@@ -156,7 +156,7 @@ func TestRefusedEntriesAreDroppedAfterAWhile(t *testing.T) {
 func TestCommandsWaitAfterAPause(t *testing.T) {
 	r := followerOf2(t)
 	w := propose(t, r, "a", "b")
-	r.Paused()
+	r.HandleProcessPause()
 	if got := forwarded(t, r); len(got) != 0 {
 		t.Errorf("proposed at once: %q", bodies(t, got))
 	}
@@ -170,9 +170,9 @@ func TestCommandsWaitAfterAPause(t *testing.T) {
 // A leader keeps at least one dropped entry from other members, whatever its size.
 func TestLargeRefusedEntryIsKept(t *testing.T) {
 	r := followerOf2(t)
-	r.Proposals.limitBytes = 10
-	r.retries.addDropped(r.Proposals, []*raftpb.Entry{{Data: make([]byte, 20)}, {Data: make([]byte, 1)}})
-	if n := len(r.retries.forwarded); n != 1 {
+	r.Proposals.pendingBytesLimit = 10
+	r.proposalRetries.addDroppedEntries(r.Proposals, []*raftpb.Entry{{Data: make([]byte, 20)}, {Data: make([]byte, 1)}})
+	if n := len(r.proposalRetries.forwardedEntries); n != 1 {
 		t.Errorf("%d entries are kept, want the first one", n)
 	}
 }

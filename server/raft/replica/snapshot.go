@@ -29,27 +29,27 @@ const (
 	snapshotMagic       = "MSSNAP"
 	snapshotVersion     = 1
 	snapshotHeaderBytes = len(snapshotMagic) + 1 + 4 + 8 + 8
-	// blockBytes is the target size of a block. The last row may exceed it.
-	blockBytes = 256 << 10
-	// maxBlockBytes exceeds any block that a sender writes, so a longer block indicates corruption.
-	maxBlockBytes = 512 << 20
+	// snapshotBlockBytes is the target size of a block. The last row may exceed it.
+	snapshotBlockBytes = 256 << 10
+	// maxSnapshotBlockBytes exceeds any block that a sender writes, so a longer block indicates corruption.
+	maxSnapshotBlockBytes = 512 << 20
 )
 
 // ErrSnapshotCorrupt means that a received snapshot is corrupt or incomplete. None of it is used.
 var ErrSnapshotCorrupt = errors.New("replica: the snapshot is corrupt")
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
 // groupKeyRanges returns the engine key ranges of a group's rows: the group's own prefix, and the prefixes of
 // its keyspaces.
 func groupKeyRanges(g state.GroupID) [][2][]byte {
-	own := g.Prefix().Key()
-	return [][2][]byte{{own, engine.PrefixEnd(own)}, {engine.FirstKeyspace.Key(), engine.LocalRows.Key()}}
+	own := g.Prefix().NewKey()
+	return [][2][]byte{{own, engine.PrefixEnd(own)}, {engine.FirstKeyspacePrefix.NewKey(), engine.UnreplicatedRowsPrefix.NewKey()}}
 }
 
 // WriteSnapshot streams all rows of a group from an immutable view of the engine.
 func WriteSnapshot(dst io.Writer, g state.GroupID, index, term uint64, view engine.Reader) error {
-	w := &snapshotWriter{w: bufio.NewWriterSize(dst, blockBytes)}
+	w := &snapshotWriter{dst: bufio.NewWriterSize(dst, snapshotBlockBytes)}
 	w.writeHeader(g, index, term)
 	for s := engine.Space(0); s < engine.SpaceCount; s++ {
 		for _, span := range groupKeyRanges(g) {
@@ -62,20 +62,20 @@ func WriteSnapshot(dst io.Writer, g state.GroupID, index, term uint64, view engi
 			}
 		}
 	}
-	return w.finish()
+	return w.flushAndWriteTrailer()
 }
 
 type snapshotWriter struct {
-	w        *bufio.Writer
-	block    []byte
-	rows     uint64
-	checksum uint32
-	err      error
+	dst               *bufio.Writer
+	blockBuf          []byte
+	rowCount          uint64
+	blockCRCsChecksum uint32
+	err               error
 }
 
 func (w *snapshotWriter) write(b []byte) {
 	if w.err == nil {
-		_, w.err = w.w.Write(b)
+		_, w.err = w.dst.Write(b)
 	}
 }
 
@@ -84,37 +84,37 @@ func (w *snapshotWriter) writeHeader(g state.GroupID, index, term uint64) {
 	b = binary.BigEndian.AppendUint32(b, uint32(g))
 	b = binary.BigEndian.AppendUint64(b, index)
 	b = binary.BigEndian.AppendUint64(b, term)
-	w.write(binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)))
+	w.write(binary.BigEndian.AppendUint32(b, crc32.Checksum(b, crc32cTable)))
 }
 
 func (w *snapshotWriter) writeRow(s engine.Space, key, value []byte) {
-	w.block = append(w.block, byte(s))
-	w.block = append(binary.AppendUvarint(w.block, uint64(len(key))), key...)
-	w.block = append(binary.AppendUvarint(w.block, uint64(len(value))), value...)
-	w.rows++
-	if len(w.block) >= blockBytes {
+	w.blockBuf = append(w.blockBuf, byte(s))
+	w.blockBuf = append(binary.AppendUvarint(w.blockBuf, uint64(len(key))), key...)
+	w.blockBuf = append(binary.AppendUvarint(w.blockBuf, uint64(len(value))), value...)
+	w.rowCount++
+	if len(w.blockBuf) >= snapshotBlockBytes {
 		w.flushBlock()
 	}
 }
 
 func (w *snapshotWriter) flushBlock() {
-	if len(w.block) == 0 {
+	if len(w.blockBuf) == 0 {
 		return
 	}
-	sum := crc32.Checksum(w.block, castagnoli)
-	w.checksum = crc32.Update(w.checksum, castagnoli, binary.BigEndian.AppendUint32(nil, sum))
-	w.write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(len(w.block))), sum))
-	w.write(w.block)
-	w.block = w.block[:0]
+	sum := crc32.Checksum(w.blockBuf, crc32cTable)
+	w.blockCRCsChecksum = crc32.Update(w.blockCRCsChecksum, crc32cTable, binary.BigEndian.AppendUint32(nil, sum))
+	w.write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(len(w.blockBuf))), sum))
+	w.write(w.blockBuf)
+	w.blockBuf = w.blockBuf[:0]
 }
 
-func (w *snapshotWriter) finish() error {
+func (w *snapshotWriter) flushAndWriteTrailer() error {
 	w.flushBlock()
 	b := binary.BigEndian.AppendUint32(nil, 0)
-	b = binary.BigEndian.AppendUint64(b, w.rows)
-	w.write(binary.BigEndian.AppendUint32(b, w.checksum))
+	b = binary.BigEndian.AppendUint64(b, w.rowCount)
+	w.write(binary.BigEndian.AppendUint32(b, w.blockCRCsChecksum))
 	if w.err == nil {
-		w.err = w.w.Flush()
+		w.err = w.dst.Flush()
 	}
 	if w.err != nil {
 		return fmt.Errorf("stream snapshot: %w", w.err)
@@ -125,8 +125,8 @@ func (w *snapshotWriter) finish() error {
 // ReadSnapshot reads a snapshot into an empty engine, verifies it, and flushes the engine. It returns the
 // snapshot's applied index and term.
 func ReadSnapshot(src io.Reader, g state.GroupID, into engine.Engine) (index, term uint64, err error) {
-	r := bufio.NewReaderSize(src, blockBytes)
-	index, term, err = readHeader(r, g)
+	r := bufio.NewReaderSize(src, snapshotBlockBytes)
+	index, term, err = readSnapshotHeader(r, g)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -134,16 +134,16 @@ func ReadSnapshot(src io.Reader, g state.GroupID, into engine.Engine) (index, te
 	var rows uint64
 	var sums uint32
 	for {
-		block, sum, err := readBlock(r)
+		block, sum, err := readSnapshotBlock(r)
 		if err != nil {
 			return 0, 0, err
 		}
 		if block == nil {
 			break
 		}
-		sums = crc32.Update(sums, castagnoli, binary.BigEndian.AppendUint32(nil, sum))
+		sums = crc32.Update(sums, crc32cTable, binary.BigEndian.AppendUint32(nil, sum))
 		batch.Reset()
-		n, err := readRows(block, g, batch)
+		n, err := decodeSnapshotRows(block, g, batch)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -165,7 +165,7 @@ func ReadSnapshot(src io.Reader, g state.GroupID, into engine.Engine) (index, te
 	return index, term, nil
 }
 
-func readHeader(r io.Reader, g state.GroupID) (index, term uint64, err error) {
+func readSnapshotHeader(r io.Reader, g state.GroupID) (index, term uint64, err error) {
 	var h [snapshotHeaderBytes + 4]byte
 	if _, err := io.ReadFull(r, h[:]); err != nil {
 		return 0, 0, fmt.Errorf("%w: no header: %w", ErrSnapshotCorrupt, err)
@@ -173,7 +173,7 @@ func readHeader(r io.Reader, g state.GroupID) (index, term uint64, err error) {
 	b := h[:snapshotHeaderBytes]
 	n := len(snapshotMagic)
 	switch {
-	case string(b[:n]) != snapshotMagic || crc32.Checksum(b, castagnoli) != binary.BigEndian.Uint32(h[snapshotHeaderBytes:]):
+	case string(b[:n]) != snapshotMagic || crc32.Checksum(b, crc32cTable) != binary.BigEndian.Uint32(h[snapshotHeaderBytes:]):
 		return 0, 0, fmt.Errorf("%w: the header has a wrong magic number or checksum", ErrSnapshotCorrupt)
 	case b[n] != snapshotVersion:
 		return 0, 0, fmt.Errorf("replica: the snapshot has format %d, but this version reads format %d", b[n], snapshotVersion)
@@ -183,8 +183,8 @@ func readHeader(r io.Reader, g state.GroupID) (index, term uint64, err error) {
 	return binary.BigEndian.Uint64(b[n+5:]), binary.BigEndian.Uint64(b[n+13:]), nil
 }
 
-// readBlock returns the next block's verified payload, or nil at the end of the snapshot.
-func readBlock(r io.Reader) (block []byte, sum uint32, err error) {
+// readSnapshotBlock returns the next block's verified payload, or nil at the end of the snapshot.
+func readSnapshotBlock(r io.Reader) (block []byte, sum uint32, err error) {
 	var h [4]byte
 	if _, err := io.ReadFull(r, h[:]); err != nil {
 		return nil, 0, fmt.Errorf("%w: truncated: %w", ErrSnapshotCorrupt, err)
@@ -193,7 +193,7 @@ func readBlock(r io.Reader) (block []byte, sum uint32, err error) {
 	if n == 0 {
 		return nil, 0, nil
 	}
-	if n > maxBlockBytes {
+	if n > maxSnapshotBlockBytes {
 		return nil, 0, fmt.Errorf("%w: invalid block length %d", ErrSnapshotCorrupt, n)
 	}
 	if _, err := io.ReadFull(r, h[:]); err != nil {
@@ -202,27 +202,27 @@ func readBlock(r io.Reader) (block []byte, sum uint32, err error) {
 	sum = binary.BigEndian.Uint32(h[:])
 	// Read incrementally, so that a corrupt length cannot allocate much more memory than was received.
 	for len(block) < int(n) {
-		step := min(int(n)-len(block), 4*blockBytes)
+		step := min(int(n)-len(block), 4*snapshotBlockBytes)
 		at := len(block)
 		block = append(block, make([]byte, step)...)
 		if _, err := io.ReadFull(r, block[at:]); err != nil {
 			return nil, 0, fmt.Errorf("%w: truncated: %w", ErrSnapshotCorrupt, err)
 		}
 	}
-	if crc32.Checksum(block, castagnoli) != sum {
+	if crc32.Checksum(block, crc32cTable) != sum {
 		return nil, 0, fmt.Errorf("%w: block checksum mismatch", ErrSnapshotCorrupt)
 	}
 	return block, sum, nil
 }
 
-func readRows(block []byte, g state.GroupID, into *engine.Batch) (rows uint64, err error) {
+func decodeSnapshotRows(block []byte, g state.GroupID, into *engine.Batch) (rows uint64, err error) {
 	ranges := groupKeyRanges(g)
 	for len(block) > 0 {
 		s := engine.Space(block[0])
-		key, rest, ok := cutBytes(block[1:])
+		key, rest, ok := cutLengthPrefixed(block[1:])
 		var value []byte
 		if ok {
-			value, rest, ok = cutBytes(rest)
+			value, rest, ok = cutLengthPrefixed(rest)
 		}
 		if !ok || s >= engine.SpaceCount || !slices.ContainsFunc(ranges, func(span [2][]byte) bool {
 			return bytes.Compare(key, span[0]) >= 0 && bytes.Compare(key, span[1]) < 0
@@ -236,7 +236,7 @@ func readRows(block []byte, g state.GroupID, into *engine.Batch) (rows uint64, e
 	return rows, nil
 }
 
-func cutBytes(b []byte) (v, rest []byte, ok bool) {
+func cutLengthPrefixed(b []byte) (v, rest []byte, ok bool) {
 	n, w := binary.Uvarint(b)
 	if w <= 0 || n > uint64(len(b)-w) {
 		return nil, nil, false

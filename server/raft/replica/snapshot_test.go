@@ -32,9 +32,9 @@ func fill(t *testing.T, e engine.Engine, rows int) {
 	t.Helper()
 	b := engine.NewBatch()
 	for i := range rows {
-		b.Put(engine.Space(i%engine.SpaceCount), testGroup.Prefix().Key(fmt.Appendf(nil, "%06d", i)), bytes.Repeat([]byte{byte(i)}, i%700))
+		b.Put(engine.Space(i%engine.SpaceCount), testGroup.Prefix().NewKey(fmt.Appendf(nil, "%06d", i)), bytes.Repeat([]byte{byte(i)}, i%700))
 	}
-	b.Put(engine.Meta, engine.Prefix(8).Key([]byte("other group")), []byte("x"))
+	b.Put(engine.MetaSpace, engine.KeyPrefix(8).NewKey([]byte("other group")), []byte("x"))
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	}
 	fill(t, want, 5000)
 	b := engine.NewBatch()
-	b.Delete(engine.Meta, engine.Prefix(8).Key([]byte("other group")))
+	b.Delete(engine.MetaSpace, engine.KeyPrefix(8).NewKey([]byte("other group")))
 	if err := want.Apply(b); err != nil {
 		t.Fatal(err)
 	}

@@ -12,25 +12,25 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// storage implements raft.Storage on top of the WAL and the state machine. Only the raft goroutine calls it,
+// raftStorage implements raft.Storage on top of the WAL and the state machine. Only the raft goroutine calls it,
 // concurrently with writes by the WAL and apply goroutines.
-type storage struct {
+type raftStorage struct {
 	log *wal.Group
-	// initialHard and initialConf are read once, when Raft starts.
-	initialHard *raftpb.HardState
-	initialConf *raftpb.ConfState
-	// machine is the state machine from which snapshots are taken.
-	machine *atomic.Pointer[state.Machine]
-	// err is the first error from reading the WAL, or reports lost entries. It is kept here because Raft does
+	// initialHardState and initialConfState are read once, when Raft starts.
+	initialHardState *raftpb.HardState
+	initialConfState *raftpb.ConfState
+	// stateMachine is the state machine from which snapshots are taken.
+	stateMachine *atomic.Pointer[state.Machine]
+	// fatalErr is the first error from reading the WAL, or reports lost entries. It is kept here because Raft does
 	// not return such errors: it sends a snapshot instead, or panics.
-	err error
+	fatalErr error
 }
 
 // detectLostEntries reports whether a leader's message shows that this member has lost entries, for example
 // because its disk was rolled back to older contents, and if so sets fatalErr. A heartbeat's commit index
 // never exceeds the last entry that this member acknowledged in the leader's term. Raft would panic on such a
 // message.
-func (s *storage) detectLostEntries(m *raftpb.Message) bool {
+func (s *raftStorage) detectLostEntries(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgHeartbeat {
 		return false
 	}
@@ -42,33 +42,33 @@ func (s *storage) detectLostEntries(m *raftpb.Message) bool {
 	if last == 0 {
 		cause = ErrDataLost
 	}
-	s.err = fmt.Errorf("%w: this member has acknowledged the entries up to index %d, but its log ends at %d", cause, m.GetCommit(), last)
+	s.fatalErr = fmt.Errorf("%w: this member has acknowledged the entries up to index %d, but its log ends at %d", cause, m.GetCommit(), last)
 	return true
 }
 
-func (s *storage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
-	return s.initialHard, s.initialConf, nil
+func (s *raftStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
+	return s.initialHardState, s.initialConfState, nil
 }
 
-func (s *storage) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+func (s *raftStorage) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	entries, err := s.log.Entries(lo, hi, maxBytes)
-	if err != nil && s.err == nil && !errors.Is(err, raft.ErrCompacted) && !errors.Is(err, raft.ErrUnavailable) {
-		s.err = fmt.Errorf("read the WAL: %w", err)
+	if err != nil && s.fatalErr == nil && !errors.Is(err, raft.ErrCompacted) && !errors.Is(err, raft.ErrUnavailable) {
+		s.fatalErr = fmt.Errorf("read the WAL: %w", err)
 	}
 	return entries, err
 }
 
-func (s *storage) Term(i uint64) (uint64, error) { return s.log.Term(i) }
+func (s *raftStorage) Term(i uint64) (uint64, error) { return s.log.Term(i) }
 
-func (s *storage) LastIndex() (uint64, error) { return s.log.LastIndex(), nil }
+func (s *raftStorage) LastIndex() (uint64, error) { return s.log.LastIndex(), nil }
 
-func (s *storage) FirstIndex() (uint64, error) { return s.log.FirstIndex(), nil }
+func (s *raftStorage) FirstIndex() (uint64, error) { return s.log.FirstIndex(), nil }
 
 // Snapshot returns only the metadata of the applied state. The driver takes the actual snapshot later, of
-// this state or a newer one, and corrects the metadata with SnapshotMessage. Raft tolerates a follower that
+// this state or a newer one, and corrects the metadata with NewSnapshotMessage. Raft tolerates a follower that
 // ends up further ahead than expected.
-func (s *storage) Snapshot() (*raftpb.Snapshot, error) {
-	m := s.machine.Load()
+func (s *raftStorage) Snapshot() (*raftpb.Snapshot, error) {
+	m := s.stateMachine.Load()
 	snap, err := m.Snapshot()
 	if err != nil {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
@@ -77,23 +77,23 @@ func (s *storage) Snapshot() (*raftpb.Snapshot, error) {
 	if snap.Index == 0 {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	return snapshotOf(snap.Index, snap.Term, snap.ConfState), nil
+	return newRaftSnapshot(snap.Index, snap.Term, snap.ConfState), nil
 }
 
-// SnapshotMessage returns a copy of Raft's MsgSnap with the metadata of the snapshot that is actually sent,
+// NewSnapshotMessage returns a copy of Raft's MsgSnap with the metadata of the snapshot that is actually sent,
 // which may be newer than the state that Raft saw.
-func SnapshotMessage(m *raftpb.Message, index, term uint64, c state.ConfState) *raftpb.Message {
+func NewSnapshotMessage(m *raftpb.Message, index, term uint64, c state.ConfState) *raftpb.Message {
 	return &raftpb.Message{
-		Type: m.Type, To: m.To, From: m.From, Term: m.Term, Snapshot: snapshotOf(index, term, c),
+		Type: m.Type, To: m.To, From: m.From, Term: m.Term, Snapshot: newRaftSnapshot(index, term, c),
 	}
 }
 
-func snapshotOf(index, term uint64, c state.ConfState) *raftpb.Snapshot {
+func newRaftSnapshot(index, term uint64, c state.ConfState) *raftpb.Snapshot {
 	return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-		Index: &index, Term: &term, ConfState: confStateOf(c),
+		Index: &index, Term: &term, ConfState: newRaftConfState(c),
 	}}
 }
 
-func confStateOf(c state.ConfState) *raftpb.ConfState {
+func newRaftConfState(c state.ConfState) *raftpb.ConfState {
 	return raftpb.EnsureConfState(&raftpb.ConfState{Voters: c.Voters, Learners: c.Learners})
 }

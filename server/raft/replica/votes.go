@@ -10,19 +10,19 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// holdVotes delays a candidate's vote requests until its term is durable. Raft would send them immediately
+// delayVoteRequests delays a candidate's vote requests until its term is durable. Raft would send them immediately
 // and delay only the candidate's own vote, but the other votes may suffice to elect it. If it then lost
 // power, it would forget its term, could win the same term again, and could write different entries at the
 // same indexes.
-func (r *Replica) holdVotes(w *Work, votes []*raftpb.Message) {
+func (r *Replica) delayVoteRequests(w *ReadyWork, votes []*raftpb.Message) {
 	if len(votes) == 0 {
 		return
 	}
 	r.ensureAppend(w)
-	w.Append.responses = slices.Concat(w.Append.responses, votes)
+	w.Append.messagesAfterSync = slices.Concat(w.Append.messagesAfterSync, votes)
 }
 
-// favorOnlyVoter makes a removed member vote for the only remaining voter, even if its own log is longer.
+// favorLastRemainingVoter makes a removed member vote for the only remaining voter, even if its own log is longer.
 //
 // Suppose there were two voters, and this member was the leader and has applied its own removal. The other
 // voter does not know yet that the removal is committed, so it needs this member's vote. Its log has all
@@ -31,12 +31,12 @@ func (r *Replica) holdVotes(w *Work, votes []*raftpb.Message) {
 // can no longer be elected.
 //
 // Only a removed member does this. Any other member might simply not have applied later membership changes.
-func (r *Replica) favorOnlyVoter(m *raftpb.Message) *raftpb.Message {
+func (r *Replica) favorLastRemainingVoter(m *raftpb.Message) *raftpb.Message {
 	if m.GetType() != raftpb.MsgVote && m.GetType() != raftpb.MsgPreVote {
 		return m
 	}
-	machine := r.storage.machine.Load()
-	if v := machine.ConfState().Voters; len(v) != 1 || v[0] != m.GetFrom() || !machine.Removed(r.id) {
+	machine := r.storage.stateMachine.Load()
+	if v := machine.ConfState().Voters; len(v) != 1 || v[0] != m.GetFrom() || !machine.IsMemberRemoved(r.memberID) {
 		return m
 	}
 	m = proto.CloneOf(m)
@@ -44,10 +44,10 @@ func (r *Replica) favorOnlyVoter(m *raftpb.Message) *raftpb.Message {
 	return m
 }
 
-// ShouldNotifyRemoved reports whether member id must tell member other that it was removed, which makes it
+// ShouldNotifyRemovedMember reports whether member id must tell member other that it was removed, which makes it
 // stop. Until it is told, a removed member keeps voting, because the remaining voters may need its vote to
 // learn that the removal is committed. Only voters notify it, since they know of the removal durably (see
 // delayMemberChange). A learner may learn of it before the only remaining voter does.
-func ShouldNotifyRemoved(m *state.Machine, id, other uint64) bool {
-	return m.Removed(other) && slices.Contains(m.ConfState().Voters, id)
+func ShouldNotifyRemovedMember(m *state.Machine, id, other uint64) bool {
+	return m.IsMemberRemoved(other) && slices.Contains(m.ConfState().Voters, id)
 }

@@ -35,7 +35,7 @@ func TestVoteRequestsWaitForDurableTerm(t *testing.T) {
 		if w.Append == nil {
 			continue
 		}
-		term := w.Append.Write.HardState.GetTerm()
+		term := w.Append.WALWrite.HardState.GetTerm()
 		out, err := r.AppendDone(w.Append)
 		if err != nil {
 			t.Fatal(err)
@@ -67,8 +67,8 @@ func TestTheOnlyVoterIsElected(t *testing.T) {
 			raftpb.MsgPreVote: raftpb.MsgPreVoteResp, raftpb.MsgVote: raftpb.MsgVoteResp,
 		} {
 			r := newReplica(t, c.voters...)
-			removal := state.MemberChange{Kind: state.Remove, Member: state.Member{ID: c.removed}}
-			if _, err := r.storage.machine.Load().Apply([]state.Entry{{Index: 2, Term: 1, Change: &removal}}); err != nil {
+			removal := state.MemberChange{Kind: state.RemoveMember, Member: state.Member{ID: c.removed}}
+			if _, err := r.storage.stateMachine.Load().Apply([]state.Entry{{Index: 2, Term: 1, MemberChange: &removal}}); err != nil {
 				t.Fatal(err)
 			}
 			// The candidate's log ends with the removal.
@@ -104,23 +104,23 @@ func sent(t *testing.T, r *Replica) (messages []*raftpb.Message) {
 // Only a voter notifies a member of its removal, because it knows durably that the removal is committed. A
 // learner, or a voter that was also removed, does not.
 func TestOnlyVotersNotifyRemovedMembers(t *testing.T) {
-	m := newReplica(t, 1, 2, 3).storage.machine.Load()
+	m := newReplica(t, 1, 2, 3).storage.stateMachine.Load()
 	changes := []state.MemberChange{
 		{Kind: state.AddLearner, Member: state.Member{ID: 4}},
-		{Kind: state.Remove, Member: state.Member{ID: 2}},
-		{Kind: state.Remove, Member: state.Member{ID: 1}},
+		{Kind: state.RemoveMember, Member: state.Member{ID: 2}},
+		{Kind: state.RemoveMember, Member: state.Member{ID: 1}},
 	}
 	for i := range changes {
-		if _, err := m.Apply([]state.Entry{{Index: uint64(i) + 2, Term: 1, Change: &changes[i]}}); err != nil {
+		if _, err := m.Apply([]state.Entry{{Index: uint64(i) + 2, Term: 1, MemberChange: &changes[i]}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for id, want := range map[uint64]bool{1: false, 2: false, 3: true, 4: false} {
-		if got := ShouldNotifyRemoved(m, id, 1); got != want {
+		if got := ShouldNotifyRemovedMember(m, id, 1); got != want {
 			t.Errorf("%d tells 1 that it was removed: %v", id, got)
 		}
 	}
-	if ShouldNotifyRemoved(m, 3, 4) {
+	if ShouldNotifyRemovedMember(m, 3, 4) {
 		t.Error("a member that stays is told that it was removed")
 	}
 }

@@ -32,7 +32,7 @@ func BenchmarkAppend(b *testing.B) {
 						next++
 					}
 					start := time.Now()
-					must(b, l.Append([]Write{{Group: 1, HardState: hard(1, 1, commit), Entries: entries}}))
+					must(b, l.Append([]Write{{GroupID: 1, HardState: hard(1, 1, commit), Entries: entries}}))
 					took = append(took, time.Since(start))
 					commit = next - 1
 					if commit > 10000 {

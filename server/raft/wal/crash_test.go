@@ -24,10 +24,10 @@ func (m *model) last() uint64 { return m.reset.Index + uint64(len(m.entries)) }
 func (m *model) applyTo(w Write) model {
 	c := *m
 	if w.HardState != nil {
-		c.hard = hardStateOf(w.HardState)
+		c.hard = hardStateFromProto(w.HardState)
 	}
-	if w.Reset != nil {
-		c.reset, c.compacted, c.entries = *w.Reset, w.Reset.Index, nil
+	if w.ResetTo != nil {
+		c.reset, c.compacted, c.entries = *w.ResetTo, w.ResetTo.Index, nil
 	}
 	if len(w.Entries) > 0 {
 		keep := w.Entries[0].GetIndex() - c.reset.Index - 1
@@ -101,10 +101,10 @@ func (r *crashRun) step() {
 	case p < 20:
 		r.crash(nil)
 	case p < 26:
-		r.d.CrashAfter(r.rng.IntN(8)) // in one of the next steps
+		r.d.CrashAfterOperations(r.rng.IntN(8)) // in one of the next steps
 		r.append()
 	case p < 27:
-		r.d.FailSync(r.rng.IntN(3))
+		r.d.FailSyncAfter(r.rng.IntN(3))
 		r.append()
 	default:
 		r.append()
@@ -117,7 +117,7 @@ func (r *crashRun) append() {
 	for range 1 + r.rng.IntN(3) {
 		g := r.rng.IntN(len(r.models))
 		w := r.write(&after[g])
-		w.Group = GroupID(g)
+		w.GroupID = GroupID(g)
 		writes = append(writes, w)
 		after[g] = after[g].applyTo(w)
 	}
@@ -133,7 +133,7 @@ func (r *crashRun) append() {
 func (r *crashRun) write(m *model) (w Write) {
 	if r.rng.IntN(25) == 0 {
 		at := m.last() + uint64(r.rng.IntN(5))
-		w.Reset = &Position{Index: at, Term: m.hard.term + 1}
+		w.ResetTo = &Position{Index: at, Term: m.hard.term + 1}
 	}
 	n := m.applyTo(w)
 	if r.rng.IntN(4) > 0 {
@@ -166,7 +166,7 @@ func (r *crashRun) compact() {
 }
 
 func (r *crashRun) failed(err error) {
-	if !errors.Is(err, memdisk.ErrCrashed) && !errors.Is(err, memdisk.ErrSync) {
+	if !errors.Is(err, memdisk.ErrCrashed) && !errors.Is(err, memdisk.ErrInjectedSyncFailure) {
 		r.t.Fatal(err)
 	}
 }
@@ -183,7 +183,7 @@ func (r *crashRun) crash(after *[3]model) {
 func (r *crashRun) reopen(after *[3]model) {
 	r.recoveries++
 	for r.rng.IntN(4) == 0 { // recovery is interrupted
-		r.d.CrashAfter(r.rng.IntN(6))
+		r.d.CrashAfterOperations(r.rng.IntN(6))
 		_, err := Open(testOptions(r.d))
 		if err == nil {
 			break // unused, and discarded by the crash
@@ -252,15 +252,15 @@ func TestBitFlips(t *testing.T) {
 			a := writeLog(t, d, 9)
 			l := mustOpen(t, testOptions(d))
 			must(t, l.Compact(2, 2))
-			must(t, l.Append([]Write{{Group: 2, HardState: hard(4, 4, 4), Entries: makeEntries(17, 2, 4, 40)}}))
+			must(t, l.Append([]Write{{GroupID: 2, HardState: hard(4, 4, 4), Entries: makeEntries(17, 2, 4, 40)}}))
 			before := [2]content{mustContent(t, l.Group(1)), mustContent(t, l.Group(2))}
-			must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(10, 4, 1, 30)}}))
+			must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(10, 4, 1, 30)}}))
 			after := [2]content{mustContent(t, l.Group(1)), mustContent(t, l.Group(2))}
 			switch end {
 			case "closed":
 				must(t, l.Close())
 			case "power failed":
-				removeMark(t, d, appendLocation{seg: l.tail().path, end: l.tail().end})
+				removeMark(t, d, appendLocation{seg: l.tailSegment().path, end: l.tailSegment().endOffset})
 			}
 			names := []string{a[0].seg, a[8].seg}
 			if names[0] == names[1] {
@@ -314,13 +314,13 @@ func TestNewSegmentSurvivesInterruptedAppend(t *testing.T) {
 	for seed := range uint64(30) {
 		d := newDisk(t, seed)
 		l := mustOpen(t, testOptions(d))
-		must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 3, 1000)}}))
-		d.FailSync(1) // the new segment's header, then the directory
-		if err := l.Append([]Write{{Group: 1, Entries: makeEntries(4, 1, 1, 2000)}}); err == nil {
+		must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(1, 1, 3, 1000)}}))
+		d.FailSyncAfter(1) // the new segment's header, then the directory
+		if err := l.Append([]Write{{GroupID: 1, Entries: makeEntries(4, 1, 1, 2000)}}); err == nil {
 			t.Fatal("the sync of the folder succeeds, so that this tests nothing")
 		}
 		l = mustOpen(t, testOptions(d))
-		must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(4, 1, 1, 100)}}))
+		must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(4, 1, 1, 100)}}))
 		d.Crash()
 		l = mustOpen(t, testOptions(d))
 		if last := l.Group(1).LastIndex(); last != 4 {

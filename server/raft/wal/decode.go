@@ -7,114 +7,116 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// decodePayload decodes the output of appendPayload, and returns errMalformed for anything else. base is the
+// decodePayload decodes the output of appendPayload, and returns errMalformedRecord for anything else. base is the
 // payload's offset in its segment. The returned entries alias payload.
 func decodePayload(h recordHeader, payload []byte, base int64) (record, error) {
-	d := decoder{rest: payload, offset: base}
-	c := record{kind: h.kind, group: h.group}
-	if h.flags&flagHardState != 0 {
-		c.hard = &hardState{d.uint64(), d.uint64(), d.uint64()}
+	d := payloadDecoder{unread: payload, segmentOffset: base}
+	c := record{kind: h.kind, groupID: h.groupID}
+	if h.flags&flagHasHardState != 0 {
+		c.hardState = &hardState{d.readUint64(), d.readUint64(), d.readUint64()}
 	}
 	switch h.kind {
 	case recordEntries:
-		d.entries(&c)
+		d.readEntries(&c)
 	case recordReset, recordCompact:
-		c.pos = d.position()
+		c.logPosition = d.readPosition()
 	case recordCheckpoint:
-		c.pos = d.position()
-		c.lastIndex = d.uint64()
-		d.malformed = d.malformed || c.lastIndex < c.pos.Index || c.lastIndex-c.pos.Index > maxEntries
+		c.logPosition = d.readPosition()
+		c.lastIndex = d.readUint64()
+		d.isMalformed = d.isMalformed || c.lastIndex < c.logPosition.Index || c.lastIndex-c.logPosition.Index > maxCheckpointEntries
 	case recordHardState:
-		d.malformed = d.malformed || c.hard == nil
-	case recordMark:
-		d.malformed = d.malformed || c.hard != nil || c.group != 0
+		d.isMalformed = d.isMalformed || c.hardState == nil
+	case recordSyncMark:
+		d.isMalformed = d.isMalformed || c.hardState != nil || c.groupID != 0
 	default:
-		d.malformed = true
+		d.isMalformed = true
 	}
-	if d.malformed || len(d.rest) != 0 {
-		return record{}, errMalformed
+	if d.isMalformed || len(d.unread) != 0 {
+		return record{}, errMalformedRecord
 	}
 	return c, nil
 }
 
 // payloadDecoder decodes a payload. Once isMalformed is set, all its methods return zero values.
-type decoder struct {
-	rest      []byte
-	offset    int64
-	malformed bool
+type payloadDecoder struct {
+	unread        []byte
+	segmentOffset int64
+	isMalformed   bool
 }
 
-func (d *decoder) take(n int) []byte {
-	if d.malformed || n < 0 || n > len(d.rest) {
-		d.malformed = true
+func (d *payloadDecoder) readBytes(n int) []byte {
+	if d.isMalformed || n < 0 || n > len(d.unread) {
+		d.isMalformed = true
 		return nil
 	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
-	d.offset += int64(n)
+	b := d.unread[:n:n]
+	d.unread = d.unread[n:]
+	d.segmentOffset += int64(n)
 	return b
 }
 
-func (d *decoder) uint64() uint64 {
-	b := d.take(8)
+func (d *payloadDecoder) readUint64() uint64 {
+	b := d.readBytes(8)
 	if b == nil {
 		return 0
 	}
 	return binary.LittleEndian.Uint64(b)
 }
 
-func (d *decoder) uint32() uint32 {
-	b := d.take(4)
+func (d *payloadDecoder) readUint32() uint32 {
+	b := d.readBytes(4)
 	if b == nil {
 		return 0
 	}
 	return binary.LittleEndian.Uint32(b)
 }
 
-func (d *decoder) position() Position { return Position{Index: d.uint64(), Term: d.uint64()} }
+func (d *payloadDecoder) readPosition() Position {
+	return Position{Index: d.readUint64(), Term: d.readUint64()}
+}
 
-func (d *decoder) entries(c *record) {
-	first, count, zero := d.uint64(), d.uint32(), d.uint32()
-	if d.malformed || zero != 0 || count == 0 || int64(count) > int64(len(d.rest)/entryHeaderBytes) || first == 0 || first+uint64(count) < first {
-		d.malformed = true
+func (d *payloadDecoder) readEntries(c *record) {
+	first, count, zero := d.readUint64(), d.readUint32(), d.readUint32()
+	if d.isMalformed || zero != 0 || count == 0 || int64(count) > int64(len(d.unread)/entryHeaderBytes) || first == 0 || first+uint64(count) < first {
+		d.isMalformed = true
 		return
 	}
 	c.entries = make([]*raftpb.Entry, count)
-	c.extents = make([]extent, count)
+	c.entryExtents = make([]entryExtent, count)
 	for i := range c.entries {
-		before, offset := d.rest, d.offset
-		c.entries[i] = d.entry(first + uint64(i))
-		if d.malformed {
+		before, offset := d.unread, d.segmentOffset
+		c.entries[i] = d.readEntry(first + uint64(i))
+		if d.isMalformed {
 			return
 		}
-		raw := before[:len(before)-len(d.rest)]
-		c.extents[i] = extent{offset, uint32(len(raw)), crc32.Checksum(raw, castagnoli)}
+		raw := before[:len(before)-len(d.unread)]
+		c.entryExtents[i] = entryExtent{offset, uint32(len(raw)), crc32.Checksum(raw, crc32cTable)}
 	}
 }
 
-// entryBox holds an entry and the values that it points to, so that they share one allocation.
-type entryBox struct {
+// entryAllocation holds an entry and the values that it points to, so that they share one allocation.
+type entryAllocation struct {
 	entry       raftpb.Entry
 	term, index uint64
-	kind        raftpb.EntryType
+	entryType   raftpb.EntryType
 }
 
-func (d *decoder) entry(index uint64) *raftpb.Entry {
-	term, length, meta := d.uint64(), d.uint32(), d.take(4)
-	if d.malformed || meta[1]&^entryFlagsKnown != 0 || meta[2] != 0 || meta[3] != 0 {
-		d.malformed = true
+func (d *payloadDecoder) readEntry(index uint64) *raftpb.Entry {
+	term, length, meta := d.readUint64(), d.readUint32(), d.readBytes(4)
+	if d.isMalformed || meta[1]&^knownEntryFlags != 0 || meta[2] != 0 || meta[3] != 0 {
+		d.isMalformed = true
 		return nil
 	}
-	data := d.take(int(length))
-	hasType, hasData := meta[1]&entryHasType != 0, meta[1]&entryHasData != 0
-	if d.malformed || length > 0 && !hasData || meta[0] != 0 && !hasType {
-		d.malformed = true
+	data := d.readBytes(int(length))
+	hasType, hasData := meta[1]&entryFlagHasType != 0, meta[1]&entryFlagHasData != 0
+	if d.isMalformed || length > 0 && !hasData || meta[0] != 0 && !hasType {
+		d.isMalformed = true
 		return nil
 	}
-	box := &entryBox{term: term, index: index, kind: raftpb.EntryType(meta[0])}
+	box := &entryAllocation{term: term, index: index, entryType: raftpb.EntryType(meta[0])}
 	box.entry.Term, box.entry.Index = &box.term, &box.index
 	if hasType {
-		box.entry.Type = &box.kind
+		box.entry.Type = &box.entryType
 	}
 	if hasData {
 		box.entry.Data = data
@@ -122,9 +124,9 @@ func (d *decoder) entry(index uint64) *raftpb.Entry {
 	return &box.entry
 }
 
-// entrySize returns the proto.Size of an entry without using reflection.
-func entrySize(e *raftpb.Entry) uint64 {
-	n := minEntrySize(e.GetTerm(), e.GetIndex(), len(e.Data))
+// entryProtoSize returns the proto.Size of an entry without using reflection.
+func entryProtoSize(e *raftpb.Entry) uint64 {
+	n := minEntryProtoSize(e.GetTerm(), e.GetIndex(), len(e.Data))
 	if e.Type != nil {
 		n += 1 + varintBytes(uint64(e.GetType()))
 	}
@@ -134,8 +136,8 @@ func entrySize(e *raftpb.Entry) uint64 {
 	return n
 }
 
-// minEntrySize returns the smallest proto.Size that an entry with these values can have.
-func minEntrySize(term, index uint64, dataBytes int) uint64 {
+// minEntryProtoSize returns the smallest proto.Size that an entry with these values can have.
+func minEntryProtoSize(term, index uint64, dataBytes int) uint64 {
 	n := 2 + varintBytes(term) + varintBytes(index)
 	if dataBytes > 0 {
 		n += 1 + varintBytes(uint64(dataBytes)) + uint64(dataBytes)

@@ -15,7 +15,7 @@ var update = flag.Bool("update", false, "write testdata anew")
 
 // fixHeaderChecksum recomputes the checksum of a modified segment header.
 func fixHeaderChecksum(b []byte) {
-	binary.LittleEndian.PutUint32(b[headerCRCOffset:], crc32.Checksum(b[:headerCRCOffset], castagnoli))
+	binary.LittleEndian.PutUint32(b[headerCRCOffset:], crc32.Checksum(b[:headerCRCOffset], crc32cTable))
 }
 
 func testChanges() []record {
@@ -24,13 +24,13 @@ func testChanges() []record {
 	empty.Data = nil
 	conf.Type = raftpb.EntryConfChangeV2.Enum()
 	return []record{
-		{kind: recordEntries, group: 1, hard: h, entries: []*raftpb.Entry{plain, empty, conf}},
-		{kind: recordEntries, group: 1 << 31, entries: []*raftpb.Entry{entry(1, 0, "")}},
-		{kind: recordHardState, group: 2, hard: h},
-		{kind: recordReset, group: 3, pos: Position{9, 8}},
-		{kind: recordCompact, group: 3, hard: h, pos: Position{9, 8}},
-		{kind: recordCheckpoint, group: 3, pos: Position{9, 8}, lastIndex: 12},
-		{kind: recordMark},
+		{kind: recordEntries, groupID: 1, hardState: h, entries: []*raftpb.Entry{plain, empty, conf}},
+		{kind: recordEntries, groupID: 1 << 31, entries: []*raftpb.Entry{entry(1, 0, "")}},
+		{kind: recordHardState, groupID: 2, hardState: h},
+		{kind: recordReset, groupID: 3, logPosition: Position{9, 8}},
+		{kind: recordCompact, groupID: 3, hardState: h, logPosition: Position{9, 8}},
+		{kind: recordCheckpoint, groupID: 3, logPosition: Position{9, 8}, lastIndex: 12},
+		{kind: recordSyncMark},
 	}
 }
 
@@ -42,17 +42,17 @@ func TestRecordsRoundTrip(t *testing.T) {
 		if !ok || h.appendNumber != uint64(i) || h.sizeBytes() != int64(len(b)) {
 			t.Fatalf("record %d: header %+v of %d bytes", i, h, len(b))
 		}
-		got, err := decodePayload(h, b[recordHeaderBytes:][:h.length], base+8+recordHeaderBytes)
+		got, err := decodePayload(h, b[recordHeaderBytes:][:h.payloadBytes], base+8+recordHeaderBytes)
 		must(t, err)
-		if got.kind != c.kind || got.group != c.group || got.pos != c.pos || got.lastIndex != c.lastIndex || (got.hard == nil) != (c.hard == nil) || got.hard != nil && *got.hard != *c.hard {
+		if got.kind != c.kind || got.groupID != c.groupID || got.logPosition != c.logPosition || got.lastIndex != c.lastIndex || (got.hardState == nil) != (c.hardState == nil) || got.hardState != nil && *got.hardState != *c.hardState {
 			t.Fatalf("record %d: %+v, want %+v", i, got, c)
 		}
 		if diff := diffEntries(got.entries, c.entries); diff != "" {
 			t.Fatalf("record %d: %s", i, diff)
 		}
-		for j := range c.extents {
-			if got.extents[j] != c.extents[j] {
-				t.Fatalf("record %d: entry %d at %+v, want %+v", i, j, got.extents[j], c.extents[j])
+		for j := range c.entryExtents {
+			if got.entryExtents[j] != c.entryExtents[j] {
+				t.Fatalf("record %d: entry %d at %+v, want %+v", i, j, got.entryExtents[j], c.entryExtents[j])
 			}
 		}
 	}
@@ -61,13 +61,13 @@ func TestRecordsRoundTrip(t *testing.T) {
 func TestEntrySize(t *testing.T) {
 	for _, c := range testChanges() {
 		for _, e := range c.entries {
-			if got, want := entrySize(e), uint64(proto.Size(e)); got != want {
+			if got, want := entryProtoSize(e), uint64(proto.Size(e)); got != want {
 				t.Errorf("%v: %d, want %d", e, got, want)
 			}
 		}
 	}
 	big := entry(1<<63, 1<<40, string(make([]byte, 1000)))
-	if got, want := entrySize(big), uint64(proto.Size(big)); got != want {
+	if got, want := entryProtoSize(big), uint64(proto.Size(big)); got != want {
 		t.Errorf("%d, want %d", got, want)
 	}
 }
@@ -82,15 +82,15 @@ func FuzzDecodeRecord(f *testing.F) {
 			return
 		}
 		h, ok := decodeRecordHeader(b)
-		if !ok || int64(h.length) > int64(len(b)-recordHeaderBytes) {
+		if !ok || int64(h.payloadBytes) > int64(len(b)-recordHeaderBytes) {
 			return
 		}
-		payload := b[recordHeaderBytes:][:h.length]
+		payload := b[recordHeaderBytes:][:h.payloadBytes]
 		c, err := decodePayload(h, payload, recordHeaderBytes)
 		if err != nil {
 			return
 		}
-		again := appendRecord(nil, 0, 0, h.appendNumber, h.flags&flagLast != 0, &c)
+		again := appendRecord(nil, 0, 0, h.appendNumber, h.flags&flagLastInAppend != 0, &c)
 		if !bytes.Equal(again[4:recordHeaderBytes+len(payload)], b[4:recordHeaderBytes+len(payload)]) {
 			t.Fatalf("%x was decoded to %+v and encoded to %x", b, c, again)
 		}

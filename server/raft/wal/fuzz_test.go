@@ -19,12 +19,12 @@ func damageLog(f *testing.F, closed bool) (d *memdisk.FS, complete, torn content
 	d = newDisk(f, 1)
 	l := mustOpen(f, testOptions(d))
 	g := l.Group(7)
-	must(f, l.Append([]Write{{Group: 7, HardState: hard(1, 2, 0), Entries: makeEntries(1, 1, 6, 300)}}))
-	must(f, l.Append([]Write{{Group: 7, HardState: hard(1, 2, 5), Durable: true}, {Group: 9, Entries: makeEntries(1, 1, 2, 10)}}))
-	must(f, l.Append([]Write{{Group: 7, Entries: makeEntries(7, 2, 8, 200)}}))
-	must(f, l.Append([]Write{{Group: 7, Entries: makeEntries(12, 3, 2, 100)}}))
+	must(f, l.Append([]Write{{GroupID: 7, HardState: hard(1, 2, 0), Entries: makeEntries(1, 1, 6, 300)}}))
+	must(f, l.Append([]Write{{GroupID: 7, HardState: hard(1, 2, 5), SyncCommitIndex: true}, {GroupID: 9, Entries: makeEntries(1, 1, 2, 10)}}))
+	must(f, l.Append([]Write{{GroupID: 7, Entries: makeEntries(7, 2, 8, 200)}}))
+	must(f, l.Append([]Write{{GroupID: 7, Entries: makeEntries(12, 3, 2, 100)}}))
 	torn = mustContent(f, g)
-	must(f, l.Append([]Write{{Group: 7, Entries: makeEntries(14, 3, 3, 50)}}))
+	must(f, l.Append([]Write{{GroupID: 7, Entries: makeEntries(14, 3, 3, 50)}}))
 	complete = mustContent(f, g)
 	if closed {
 		must(f, l.Close())
@@ -95,17 +95,17 @@ func sameContent(got, want content) string {
 // four bytes for its kind, flags, group and payload length, followed by the payload. small is false if a
 // checkpoint claims so many entries that repeated runs would exhaust memory.
 func replaySegment(script []byte) (b []byte, small bool) {
-	h := segmentHeader{seq: 1, epoch: segmentEpoch(5, 1), firstAppend: 1}
+	h := segmentHeader{seq: 1, checksumEpoch: segmentEpoch(5, 1), firstAppendNumber: 1}
 	b, small = h.encode(), true
 	number := uint64(1)
 	for len(script) >= 4 {
 		kind, flags, group, n := script[0], script[1], script[2], int(script[3])
 		payload := script[4:min(4+n, len(script))]
 		script = script[4+len(payload):]
-		b = appendRaw(b, recordType(kind), flags, GroupID(group), number, h.epoch, payload)
+		b = appendRaw(b, recordType(kind), flags, GroupID(group), number, h.checksumEpoch, payload)
 		c, err := decodePayload(recordHeader{kind: recordType(kind), flags: flags}, payload, 0)
-		small = small && (err != nil || c.lastIndex < c.pos.Index+1<<16)
-		if flags&flagLast != 0 {
+		small = small && (err != nil || c.lastIndex < c.logPosition.Index+1<<16)
+		if flags&flagLastInAppend != 0 {
 			number++
 		}
 	}
@@ -115,7 +115,7 @@ func replaySegment(script []byte) (b []byte, small bool) {
 // appendRaw appends a record with an arbitrary payload.
 func appendRaw(dst []byte, kind recordType, flags uint8, group GroupID, number, epoch uint64, payload []byte) []byte {
 	start := len(dst)
-	c := record{kind: recordMark, group: group}
+	c := record{kind: recordSyncMark, groupID: group}
 	dst = appendRecord(dst, 0, 0, number, false, &c)
 	dst[start+8], dst[start+9] = byte(kind), flags
 	dst = append(dst[:start+recordHeaderBytes], payload...)
@@ -132,8 +132,8 @@ func scriptOf(changes ...record) (script []byte) {
 	for _, c := range changes {
 		r := appendRecord(nil, 0, 0, 1, true, &c)
 		h, _ := decodeRecordHeader(r)
-		script = append(script, byte(h.kind), h.flags, byte(h.group), byte(h.length))
-		script = append(script, r[recordHeaderBytes:][:h.length]...)
+		script = append(script, byte(h.kind), h.flags, byte(h.groupID), byte(h.payloadBytes))
+		script = append(script, r[recordHeaderBytes:][:h.payloadBytes]...)
 	}
 	return script
 }
@@ -143,20 +143,20 @@ func scriptOf(changes ...record) (script []byte) {
 func FuzzReplay(f *testing.F) {
 	hs := &hardState{5, 6, 2}
 	f.Add(scriptOf(
-		record{kind: recordEntries, group: 1, hard: hs, entries: makeEntries(1, 4, 3, 2)},
-		record{kind: recordEntries, group: 1, entries: makeEntries(3, 5, 2, 2)},
-		record{kind: recordCompact, group: 1, pos: Position{2, 4}},
-		record{kind: recordHardState, group: 2, hard: hs},
-		record{kind: recordMark}))
+		record{kind: recordEntries, groupID: 1, hardState: hs, entries: makeEntries(1, 4, 3, 2)},
+		record{kind: recordEntries, groupID: 1, entries: makeEntries(3, 5, 2, 2)},
+		record{kind: recordCompact, groupID: 1, logPosition: Position{2, 4}},
+		record{kind: recordHardState, groupID: 2, hardState: hs},
+		record{kind: recordSyncMark}))
 	f.Add(scriptOf(
-		record{kind: recordReset, group: 1, pos: Position{9, 8}},
-		record{kind: recordEntries, group: 1, entries: makeEntries(10, 8, 1, 0)},
-		record{kind: recordCheckpoint, group: 1, pos: Position{9, 8}, lastIndex: 10}))
-	f.Add(scriptOf(record{kind: recordCheckpoint, group: 3, pos: Position{9, 8}, lastIndex: 12}))
+		record{kind: recordReset, groupID: 1, logPosition: Position{9, 8}},
+		record{kind: recordEntries, groupID: 1, entries: makeEntries(10, 8, 1, 0)},
+		record{kind: recordCheckpoint, groupID: 1, logPosition: Position{9, 8}, lastIndex: 10}))
+	f.Add(scriptOf(record{kind: recordCheckpoint, groupID: 3, logPosition: Position{9, 8}, lastIndex: 12}))
 	f.Add(scriptOf(
-		record{kind: recordEntries, group: 1, entries: makeEntries(1, 4, 3, 2)},
-		record{kind: recordReset, group: 1, hard: hs, pos: Position{1, 9}},
-		record{kind: recordEntries, group: 1, entries: makeEntries(2, 9, 3, 2)}))
+		record{kind: recordEntries, groupID: 1, entries: makeEntries(1, 4, 3, 2)},
+		record{kind: recordReset, groupID: 1, hardState: hs, logPosition: Position{1, 9}},
+		record{kind: recordEntries, groupID: 1, entries: makeEntries(2, 9, 3, 2)}))
 	f.Fuzz(func(t *testing.T, script []byte) {
 		segment, small := replaySegment(script)
 		if !small {
@@ -164,7 +164,7 @@ func FuzzReplay(f *testing.F) {
 		}
 		d := newDisk(t, 1)
 		must(t, d.MkdirAll(testDir))
-		name := filepath.Join(testDir, segmentName(1))
+		name := filepath.Join(testDir, segmentFileName(1))
 		file, err := d.Create(name)
 		must(t, err)
 		_, err = file.WriteAt(segment, 0)
@@ -191,7 +191,7 @@ func FuzzReplay(f *testing.F) {
 
 // FuzzSegmentHeader checks that every header that the decoder accepts re-encodes to the same bytes.
 func FuzzSegmentHeader(f *testing.F) {
-	f.Add(segmentHeader{seq: 1, epoch: segmentEpoch(5, 1), firstAppend: 9}.encode(), false)
+	f.Add(segmentHeader{seq: 1, checksumEpoch: segmentEpoch(5, 1), firstAppendNumber: 9}.encode(), false)
 	f.Add(make([]byte, segmentHeaderBytes), true)
 	f.Fuzz(func(t *testing.T, b []byte, sum bool) {
 		if sum && len(b) >= segmentHeaderBytes {
@@ -219,5 +219,5 @@ func putLength(record []byte, n int) { binary.LittleEndian.PutUint32(record[4:],
 
 // fixRecordChecksum recomputes the checksum of a modified record, which must be the last in its buffer.
 func fixRecordChecksum(record []byte, epoch uint64) {
-	binary.LittleEndian.PutUint32(record, crc32.Update(epochCRC(epoch), castagnoli, record[4:]))
+	binary.LittleEndian.PutUint32(record, crc32.Update(epochCRC(epoch), crc32cTable, record[4:]))
 }

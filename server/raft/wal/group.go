@@ -29,23 +29,23 @@ type Group struct {
 	// latest hard state, whose commit index may not be on disk yet. firstNeededSegmentSeq is the first
 	// segment with entries that durableState needs, or 0 if there is none. All three are owned by the
 	// goroutine that runs Append, Open or Close.
-	recorded     groupState
-	latestHard   hardState
-	firstSegment uint64
+	durableState          groupLogState
+	latestHardState       hardState
+	firstNeededSegmentSeq uint64
 
-	mu        sync.RWMutex // guards the fields below; never held across I/O
-	hard      hardState
-	compacted Position // at or after durableState.lastCompacted
+	mu               sync.RWMutex // guards the fields below; never held across I/O
+	visibleHardState hardState
+	lastCompacted    Position // at or after durableState.lastCompacted
 	// entryLocations[i] locates entry lastCompacted.Index+1+i. Invariant: no entry is in an earlier segment
 	// than its predecessor, because overwriting an entry removes all later ones.
-	locations []entryLocation
+	entryLocations []entryLocation
 	// compactedBytes is the cumulativeBytes of the last compacted entry.
 	compactedBytes int64
-	// cache holds a suffix of the log in memory.
-	cache      []*raftpb.Entry
-	cacheBytes int64
-	// compacting is set while the group is in Log.groupsWithPendingCompaction.
-	compacting bool
+	// entryCache holds a suffix of the log in memory.
+	entryCache      []*raftpb.Entry
+	entryCacheBytes int64
+	// hasPendingCompaction is set while the group is in Log.groupsWithPendingCompaction.
+	hasPendingCompaction bool
 }
 
 // ID returns the ID of the group.
@@ -56,14 +56,14 @@ type entryLocation struct {
 	term            uint64
 	seg             *segment // nil only during recovery, if the segment was removed
 	cumulativeBytes int64    // the total size of the group's entries up to and including this one
-	extent
+	entryExtent
 }
 
 // HardState returns a copy of the latest hard state, or nil if there is none.
 func (g *Group) HardState() *raftpb.HardState {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	h := g.hard
+	h := g.visibleHardState
 	if h == (hardState{}) {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (g *Group) HardState() *raftpb.HardState {
 func (g *Group) FirstIndex() uint64 {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	return g.compacted.Index + 1
+	return g.lastCompacted.Index + 1
 }
 
 // LastIndex returns the index of the last entry, or FirstIndex-1 if the log is empty.
@@ -84,7 +84,7 @@ func (g *Group) LastIndex() uint64 {
 	return g.lastIndex()
 }
 
-func (g *Group) lastIndex() uint64 { return g.compacted.Index + uint64(len(g.locations)) }
+func (g *Group) lastIndex() uint64 { return g.lastCompacted.Index + uint64(len(g.entryLocations)) }
 
 // Term returns the term of entry i, which may also be FirstIndex-1. It returns raft.ErrCompacted or
 // raft.ErrUnavailable if i is out of range.
@@ -92,7 +92,7 @@ func (g *Group) Term(i uint64) (uint64, error) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	switch {
-	case i < g.compacted.Index:
+	case i < g.lastCompacted.Index:
 		return 0, raft.ErrCompacted
 	case i > g.lastIndex():
 		return 0, raft.ErrUnavailable
@@ -101,152 +101,152 @@ func (g *Group) Term(i uint64) (uint64, error) {
 }
 
 func (g *Group) termAt(i uint64) uint64 {
-	if i == g.compacted.Index {
-		return g.compacted.Term
+	if i == g.lastCompacted.Index {
+		return g.lastCompacted.Term
 	}
-	return g.locations[i-g.compacted.Index-1].term
+	return g.entryLocations[i-g.lastCompacted.Index-1].term
 }
 
-// BytesSince returns the approximate size of the entries after index.
-func (g *Group) BytesSince(index uint64) int64 {
+// EntryBytesAfter returns the approximate size of the entries after index.
+func (g *Group) EntryBytesAfter(index uint64) int64 {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	return g.cumulativeBytesAt(g.lastIndex()) - g.cumulativeBytesAt(min(max(index, g.compacted.Index), g.lastIndex()))
+	return g.cumulativeBytesAt(g.lastIndex()) - g.cumulativeBytesAt(min(max(index, g.lastCompacted.Index), g.lastIndex()))
 }
 
 // cumulativeBytesAt returns the cumulativeBytes of entry i, which may also be the last compacted entry.
 func (g *Group) cumulativeBytesAt(i uint64) int64 {
-	if i == g.compacted.Index {
+	if i == g.lastCompacted.Index {
 		return g.compactedBytes
 	}
-	return g.locations[i-g.compacted.Index-1].cumulativeBytes
+	return g.entryLocations[i-g.lastCompacted.Index-1].cumulativeBytes
 }
 
 // publishRecord makes a record in seg visible to readers. The record must already have been applied to
 // g.durableState. publishRecord fails only if entries that the record overwrites were compacted concurrently.
-func (g *Group) publish(c *record, seg *segment, cacheLimit int64) error {
+func (g *Group) publishRecord(c *record, seg *segment, cacheLimit int64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch c.kind {
 	case recordEntries:
-		if first := c.entries[0].GetIndex(); first <= g.compacted.Index {
-			return fmt.Errorf("entries from index %d were being appended while the log was compacted to index %d", first, g.compacted.Index)
+		if first := c.entries[0].GetIndex(); first <= g.lastCompacted.Index {
+			return fmt.Errorf("entries from index %d were being appended while the log was compacted to index %d", first, g.lastCompacted.Index)
 		}
 		g.addEntries(c, seg, cacheLimit)
-		if g.firstSegment == 0 {
-			g.firstSegment = seg.seq
+		if g.firstNeededSegmentSeq == 0 {
+			g.firstNeededSegmentSeq = seg.seq
 		}
 	case recordReset:
-		g.dropAll(c.pos)
-		g.firstSegment = 0
+		g.dropAllEntries(c.logPosition)
+		g.firstNeededSegmentSeq = 0
 	case recordCompact:
-		if c.pos.Index > g.compacted.Index { // otherwise it is already visible to readers
-			g.dropTo(c.pos)
+		if c.logPosition.Index > g.lastCompacted.Index { // otherwise it is already visible to readers
+			g.dropEntriesThrough(c.logPosition)
 		}
 	case recordCheckpoint:
 		g.initFromCheckpoint(c)
 	}
-	if c.hard != nil {
-		g.hard = *c.hard
+	if c.hardState != nil {
+		g.visibleHardState = *c.hardState
 	}
-	g.hard = g.hard.withMinCommit(g.compacted.Index)
+	g.visibleHardState = g.visibleHardState.withMinCommitIndex(g.lastCompacted.Index)
 	return nil
 }
 
-// setLatestHard sets the latest hard state, with a commit index of at least the compacted index.
-func (g *Group) setLatestHard(hard hardState) {
-	g.latestHard = hard.withMinCommit(g.recorded.compacted.Index)
+// setLatestHardState sets the latest hard state, with a commit index of at least the compacted index.
+func (g *Group) setLatestHardState(hard hardState) {
+	g.latestHardState = hard.withMinCommitIndex(g.durableState.lastCompacted.Index)
 }
 
-// publishHard makes the latest hard state visible to readers, even if it is not on disk.
-func (g *Group) publishHard() {
+// publishHardState makes the latest hard state visible to readers, even if it is not on disk.
+func (g *Group) publishHardState() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.hard = g.latestHard.withMinCommit(g.compacted.Index)
+	g.visibleHardState = g.latestHardState.withMinCommitIndex(g.lastCompacted.Index)
 }
 
 // initFromCheckpoint allocates placeholders for the entries that a checkpoint says the group has. This has an
 // effect only in the first segment of a recovery; afterwards the entries exist.
 func (g *Group) initFromCheckpoint(c *record) {
-	if len(g.locations) == 0 && g.compacted == (Position{}) {
-		g.compacted = c.pos
-		g.locations = make([]entryLocation, c.lastIndex-c.pos.Index)
+	if len(g.entryLocations) == 0 && g.lastCompacted == (Position{}) {
+		g.lastCompacted = c.logPosition
+		g.entryLocations = make([]entryLocation, c.lastIndex-c.logPosition.Index)
 	}
 }
 
 func (g *Group) addEntries(c *record, seg *segment, cacheLimit int64) {
-	g.dropFrom(c.entries[0].GetIndex())
+	g.dropEntriesFrom(c.entries[0].GetIndex())
 	total := g.cumulativeBytesAt(g.lastIndex())
 	for i, e := range c.entries {
-		total += int64(c.extents[i].length)
-		g.locations = append(g.locations, entryLocation{term: e.GetTerm(), seg: seg, cumulativeBytes: total, extent: c.extents[i]})
-		g.cacheBytes += cacheCost(e)
+		total += int64(c.entryExtents[i].sizeBytes)
+		g.entryLocations = append(g.entryLocations, entryLocation{term: e.GetTerm(), seg: seg, cumulativeBytes: total, entryExtent: c.entryExtents[i]})
+		g.entryCacheBytes += cachedEntryBytes(e)
 	}
-	g.cache = append(g.cache, c.entries...)
+	g.entryCache = append(g.entryCache, c.entries...)
 	n := 0
-	for g.cacheBytes > cacheLimit {
-		g.cacheBytes -= cacheCost(g.cache[n])
+	for g.entryCacheBytes > cacheLimit {
+		g.entryCacheBytes -= cachedEntryBytes(g.entryCache[n])
 		n++
 	}
-	g.trimCache(n)
+	g.evictOldestEntries(n)
 }
 
-// trimCache evicts the n oldest entries. The caller must have subtracted them from entryCacheBytes.
-func (g *Group) trimCache(n int) {
-	clear(g.cache[:n])
-	if n == len(g.cache) {
-		n, g.cache = 0, g.cache[:0] // reuse the slice's capacity
+// evictOldestEntries evicts the n oldest entries. The caller must have subtracted them from entryCacheBytes.
+func (g *Group) evictOldestEntries(n int) {
+	clear(g.entryCache[:n])
+	if n == len(g.entryCache) {
+		n, g.entryCache = 0, g.entryCache[:0] // reuse the slice's capacity
 	}
-	g.cache = g.cache[n:]
+	g.entryCache = g.entryCache[n:]
 }
 
 // EvictCache evicts the entries up to index from the cache. They can still be read from disk.
 func (g *Group) EvictCache(index uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	first := g.lastIndex() + 1 - uint64(len(g.cache))
+	first := g.lastIndex() + 1 - uint64(len(g.entryCache))
 	if index < first {
 		return
 	}
-	n := min(int(index-first)+1, len(g.cache))
-	for _, e := range g.cache[:n] {
-		g.cacheBytes -= cacheCost(e)
+	n := min(int(index-first)+1, len(g.entryCache))
+	for _, e := range g.entryCache[:n] {
+		g.entryCacheBytes -= cachedEntryBytes(e)
 	}
-	g.trimCache(n)
+	g.evictOldestEntries(n)
 }
 
-func cacheCost(e *raftpb.Entry) int64 { return int64(len(e.Data)) + entryOverheadBytes }
+func cachedEntryBytes(e *raftpb.Entry) int64 { return int64(len(e.Data)) + entryOverheadBytes }
 
-// dropFrom discards entry i and all later entries.
-func (g *Group) dropFrom(i uint64) {
+// dropEntriesFrom discards entry i and all later entries.
+func (g *Group) dropEntriesFrom(i uint64) {
 	if i > g.lastIndex() {
 		return
 	}
-	dropped := min(g.lastIndex()-i+1, uint64(len(g.cache)))
-	kept := len(g.cache) - int(dropped)
-	for _, e := range g.cache[kept:] {
-		g.cacheBytes -= cacheCost(e)
+	dropped := min(g.lastIndex()-i+1, uint64(len(g.entryCache)))
+	kept := len(g.entryCache) - int(dropped)
+	for _, e := range g.entryCache[kept:] {
+		g.entryCacheBytes -= cachedEntryBytes(e)
 	}
-	clear(g.cache[kept:])
-	g.cache = g.cache[:kept]
-	g.locations = g.locations[:i-g.compacted.Index-1]
+	clear(g.entryCache[kept:])
+	g.entryCache = g.entryCache[:kept]
+	g.entryLocations = g.entryLocations[:i-g.lastCompacted.Index-1]
 }
 
-// dropTo discards the entries up to and including at.
-func (g *Group) dropTo(at Position) {
+// dropEntriesThrough discards the entries up to and including at.
+func (g *Group) dropEntriesThrough(at Position) {
 	g.compactedBytes = g.cumulativeBytesAt(at.Index)
-	g.locations = g.locations[at.Index-g.compacted.Index:]
-	g.compacted = at
-	surplus := max(0, len(g.cache)-len(g.locations))
-	for _, e := range g.cache[:surplus] {
-		g.cacheBytes -= cacheCost(e)
+	g.entryLocations = g.entryLocations[at.Index-g.lastCompacted.Index:]
+	g.lastCompacted = at
+	surplus := max(0, len(g.entryCache)-len(g.entryLocations))
+	for _, e := range g.entryCache[:surplus] {
+		g.entryCacheBytes -= cachedEntryBytes(e)
 	}
-	g.trimCache(surplus)
+	g.evictOldestEntries(surplus)
 }
 
-func (g *Group) dropAll(at Position) {
-	g.compacted, g.locations, g.compactedBytes = at, nil, 0
-	g.cache, g.cacheBytes = nil, 0
+func (g *Group) dropAllEntries(at Position) {
+	g.lastCompacted, g.entryLocations, g.compactedBytes = at, nil, 0
+	g.entryCache, g.entryCacheBytes = nil, 0
 }
 
 // compact hides the entries up to index from readers. If enqueue is set, the caller must add the group to
@@ -257,31 +257,31 @@ func (g *Group) compact(index uint64) (enqueue bool, err error) {
 	if index > g.lastIndex() {
 		return false, fmt.Errorf("compact group %d to index %d, which is beyond its last index %d: %w", g.id, index, g.lastIndex(), raft.ErrUnavailable)
 	}
-	if index <= g.compacted.Index {
+	if index <= g.lastCompacted.Index {
 		return false, nil
 	}
-	g.dropTo(Position{Index: index, Term: g.termAt(index)})
-	g.hard = g.hard.withMinCommit(index)
-	enqueue = !g.compacting
-	g.compacting = true
+	g.dropEntriesThrough(Position{Index: index, Term: g.termAt(index)})
+	g.visibleHardState = g.visibleHardState.withMinCommitIndex(index)
+	enqueue = !g.hasPendingCompaction
+	g.hasPendingCompaction = true
 	return enqueue, nil
 }
 
-// Compacting reports whether a compaction is waiting for the next Append to record it and reclaim its space.
-func (g *Group) Compacting() bool {
+// HasPendingCompaction reports whether a compaction is waiting for the next Append to record it and reclaim its space.
+func (g *Group) HasPendingCompaction() bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
-	return g.compacting
+	return g.hasPendingCompaction
 }
 
-// takeCompaction returns the compacted position that readers see, and the first segment with an entry after
+// takePendingCompaction returns the compacted position that readers see, and the first segment with an entry after
 // it, or 0 if there is none.
-func (g *Group) takeCompaction() (at Position, firstSegment uint64) {
+func (g *Group) takePendingCompaction() (at Position, firstSegment uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.compacting = false
-	if len(g.locations) > 0 {
-		firstSegment = g.locations[0].seg.seq
+	g.hasPendingCompaction = false
+	if len(g.entryLocations) > 0 {
+		firstSegment = g.entryLocations[0].seg.seq
 	}
-	return g.compacted, firstSegment
+	return g.lastCompacted, firstSegment
 }

@@ -6,18 +6,18 @@ import "sync"
 // are batched into one append with one fsync.
 type groupCommit struct {
 	mu sync.Mutex
-	// busy is set while an append is in progress.
-	busy bool
-	// next collects the appends that are waiting for the current one, and is nil if there are none.
-	next *appendBatch
+	// appendInProgress is set while an append is in progress.
+	appendInProgress bool
+	// nextBatch collects the appends that are waiting for the current one, and is nil if there are none.
+	nextBatch *appendBatch
 }
 
 // appendBatch is the combined append of several callers. The first caller performs it for all.
 type appendBatch struct {
 	writes []Write
 	// startCh is closed when the batch may be written, and doneCh when it has completed with err.
-	start, done chan struct{}
-	err         error
+	startCh, doneCh chan struct{}
+	err             error
 }
 
 // Append makes all writes durable with one write and one fsync. They are visible to readers once it returns
@@ -25,26 +25,26 @@ type appendBatch struct {
 func (l *Log) Append(writes []Write) error {
 	s := &l.groupCommit
 	s.mu.Lock()
-	if !s.busy {
-		s.busy = true
+	if !s.appendInProgress {
+		s.appendInProgress = true
 		s.mu.Unlock()
-		defer s.release()
+		defer s.finishAppend()
 		return l.append(writes)
 	}
-	a := s.next
+	a := s.nextBatch
 	if a != nil {
 		a.writes = append(a.writes, writes...)
 		s.mu.Unlock()
-		<-a.done
+		<-a.doneCh
 		return a.err
 	}
-	a = &appendBatch{writes: append([]Write(nil), writes...), start: make(chan struct{}), done: make(chan struct{})}
-	s.next = a
+	a = &appendBatch{writes: append([]Write(nil), writes...), startCh: make(chan struct{}), doneCh: make(chan struct{})}
+	s.nextBatch = a
 	s.mu.Unlock()
-	<-a.start
-	defer s.release()
+	<-a.startCh
+	defer s.finishAppend()
 	a.err = l.append(a.writes)
-	close(a.done)
+	close(a.doneCh)
 	return a.err
 }
 
@@ -53,24 +53,24 @@ func (l *Log) Append(writes []Write) error {
 func (l *Log) TryAppend(writes []Write) (done bool, err error) {
 	s := &l.groupCommit
 	s.mu.Lock()
-	if s.busy {
+	if s.appendInProgress {
 		s.mu.Unlock()
 		return false, nil
 	}
-	s.busy = true
+	s.appendInProgress = true
 	s.mu.Unlock()
-	defer s.release()
+	defer s.finishAppend()
 	return true, l.append(writes)
 }
 
-// release finishes the current append, and starts the next batch if there is one.
-func (s *groupCommit) release() {
+// finishAppend finishes the current append, and starts the next batch if there is one.
+func (s *groupCommit) finishAppend() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.next == nil {
-		s.busy = false
+	if s.nextBatch == nil {
+		s.appendInProgress = false
 		return
 	}
-	close(s.next.start)
-	s.next = nil
+	close(s.nextBatch.startCh)
+	s.nextBatch = nil
 }

@@ -15,7 +15,7 @@ import (
 // slowSyncs counts the WAL's syncs and delays each of them.
 type slowSyncs struct{ n atomic.Int32 }
 
-func (s *slowSyncs) Appended(int, time.Duration, time.Duration) {
+func (s *slowSyncs) ObserveAppend(int, time.Duration, time.Duration) {
 	s.n.Add(1)
 	time.Sleep(5 * time.Millisecond)
 }
@@ -38,7 +38,7 @@ func TestGroupsShareSyncs(t *testing.T) {
 	for g := GroupID(1); g <= groups; g++ {
 		all.Go(func() {
 			for i := uint64(1); i <= each; i++ {
-				if err := l.Append([]Write{{Group: g, Entries: []*raftpb.Entry{entry(i, 1, "value")}}}); err != nil {
+				if err := l.Append([]Write{{GroupID: g, Entries: []*raftpb.Entry{entry(i, 1, "value")}}}); err != nil {
 					t.Error(err)
 				}
 				if got := l.Group(g).LastIndex(); got != i {
@@ -66,7 +66,7 @@ func TestGroupsShareSyncs(t *testing.T) {
 // stalledDisk blocks an append until the test releases it.
 type stalledDisk struct{ started, resume chan struct{} }
 
-func (h stalledDisk) Appended(int, time.Duration, time.Duration) {
+func (h stalledDisk) ObserveAppend(int, time.Duration, time.Duration) {
 	h.started <- struct{}{}
 	<-h.resume
 }
@@ -82,13 +82,13 @@ func TestTryAppendDoesNotWait(t *testing.T) {
 	<-disk.started
 	var appending sync.WaitGroup
 	appending.Go(func() {
-		if err := l.Append([]Write{{Group: 1, Entries: []*raftpb.Entry{entry(1, 1, "value")}}}); err != nil {
+		if err := l.Append([]Write{{GroupID: 1, Entries: []*raftpb.Entry{entry(1, 1, "value")}}}); err != nil {
 			t.Error(err)
 		}
 	})
 	<-disk.started
 	term, commit := uint64(1), uint64(0)
-	write := []Write{{Group: 2, HardState: &raftpb.HardState{Term: &term, Commit: &commit}}}
+	write := []Write{{GroupID: 2, HardState: &raftpb.HardState{Term: &term, Commit: &commit}}}
 	if done, err := l.TryAppend(write); done || err != nil {
 		t.Errorf("while another append is under way: done %v, %v", done, err)
 	}
@@ -113,7 +113,7 @@ func TestIdleGroupsPinSegments(t *testing.T) {
 	}
 	put := func(g GroupID, i uint64, bytes int) {
 		t.Helper()
-		if err := l.Append([]Write{{Group: g, Entries: []*raftpb.Entry{entry(i, 1, string(make([]byte, bytes)))}}}); err != nil {
+		if err := l.Append([]Write{{GroupID: g, Entries: []*raftpb.Entry{entry(i, 1, string(make([]byte, bytes)))}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -140,14 +140,14 @@ func TestIdleGroupsPinSegments(t *testing.T) {
 	compact(1, 20) // the busy group needs half of the log
 	put(1, 41, 10)
 	holds(2, 3)
-	before := l.Segments()
+	before := l.SegmentCount()
 	compact(2, 1)
 	put(1, 42, 10)
 	holds(3)
 	compact(3, 1)
 	put(1, 43, 10)
 	holds()
-	if after := l.Segments(); after >= before-1 {
+	if after := l.SegmentCount(); after >= before-1 {
 		t.Errorf("%d segments before and %d after the compactions", before, after)
 	}
 }

@@ -27,7 +27,7 @@ func newDisk(t testing.TB, seed uint64) *memdisk.FS {
 }
 
 func testOptions(d disk.FS) Options {
-	return Options{FS: d, Dir: testDir, SegmentSizeBytes: 4096, CacheBytes: 1024, Rand: bytes.NewReader([]byte{1, 2, 3, 4})}
+	return Options{FS: d, Dir: testDir, SegmentSizeBytes: 4096, EntryCacheBytes: 1024, SaltSource: bytes.NewReader([]byte{1, 2, 3, 4})}
 }
 
 func mustOpen(t testing.TB, o Options) *Log {
@@ -75,7 +75,7 @@ func contentOf(g *Group) (content, error) {
 	if err != nil {
 		return content{}, err
 	}
-	c := content{hard: hardStateOf(g.HardState()), compacted: Position{first - 1, term}}
+	c := content{hard: hardStateFromProto(g.HardState()), compacted: Position{first - 1, term}}
 	if first > last {
 		return c, nil
 	}

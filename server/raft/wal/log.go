@@ -18,7 +18,7 @@ import (
 
 const (
 	defaultSegmentSizeBytes = 64 << 20
-	defaultCacheBytes       = 4 << 20
+	defaultEntryCacheBytes  = 4 << 20
 	minSegmentSizeBytes     = 4 << 10
 	// maxIdleBufferBytes is the capacity of the largest encoding buffer that is reused between appends.
 	maxIdleBufferBytes = 4 << 20
@@ -31,72 +31,72 @@ type Options struct {
 	FS               disk.FS
 	Dir              string       // the WAL's own directory; created if it is missing
 	SegmentSizeBytes int64        // default 64 MiB, minimum 4 KiB
-	CacheBytes       int64        // size of each group's entry cache; default 4 MiB
+	EntryCacheBytes  int64        // size of each group's entry cache; default 4 MiB
 	Logger           *slog.Logger // optional
-	Rand             io.Reader    // source of a new log's salt; default crypto/rand
+	SaltSource       io.Reader    // source of a new log's salt; default crypto/rand
 	Observer         Observer     // optional
 }
 
 // Observer receives disk latencies. Append and Close call it synchronously.
 type Observer interface {
-	// Appended reports the size of an append, and the durations of its write and its fsync.
-	Appended(sizeBytes int, write, sync time.Duration)
+	// ObserveAppend reports the size of an append, and the durations of its write and its fsync.
+	ObserveAppend(sizeBytes int, write, sync time.Duration)
 }
 
 type nopObserver struct{}
 
-func (nopObserver) Appended(int, time.Duration, time.Duration) {}
+func (nopObserver) ObserveAppend(int, time.Duration, time.Duration) {}
 
 // Write is a change to one group's log. An Append may contain several for the same group.
 type Write struct {
-	Group GroupID
+	GroupID GroupID
 	// HardState is nil if it is unchanged. If only the commit index has changed, it is not written to disk
 	// immediately unless SyncCommitIndex is set; see the package documentation.
 	HardState *raftpb.HardState
-	// Durable forces the commit index of HardState to disk.
-	Durable bool
+	// SyncCommitIndex forces the commit index of HardState to disk.
+	SyncCommitIndex bool
 	// Entries have consecutive indexes, and overwrite the log from the first of them. The log retains them,
 	// so the caller must not modify them.
 	Entries []*raftpb.Entry
 	// ResetTo, if set, removes all entries before Entries are added, and restarts the log after this
 	// position. The hard state is kept.
-	Reset *Position
+	ResetTo *Position
 }
 
 // Log is an open WAL.
 type Log struct {
 	opts      Options
-	salt      uint32
+	epochSalt uint32
 	sizeBytes atomic.Int64
 
-	mu     sync.Mutex // guards the fields up to the blank line; never held across I/O
-	groups map[GroupID]*Group
-	// compactions lists the groups with a compaction that is visible to readers but not yet on disk.
-	compactions []*Group
-	failure     error // the first failure, after which the log is unusable
+	mu         sync.Mutex // guards the fields up to the blank line; never held across I/O
+	groupsByID map[GroupID]*Group
+	// groupsWithPendingCompaction lists the groups with a compaction that is visible to readers but not yet on disk.
+	groupsWithPendingCompaction []*Group
+	firstErr                    error // the first failure, after which the log is unusable
 
-	torn        TornTail // set by Open
+	tornTail    TornTail // set by Open
 	groupCommit groupCommit
 
 	// The fields below are owned by the goroutine that runs Open, append or Close.
 
-	segments   []*segment // live segments, consecutive and in order; the last is written to
-	spares     []string   // paths of the files that are kept for reuse
-	nextAppend uint64     // the number of the next append
-	sealed     bool       // the last append is a sync mark, and nothing is waiting to be written
-	mayReclaim bool       // some segments may no longer be needed
-	buf        []byte
-	records    []record
+	segments           []*segment // live segments, consecutive and in order; the last is written to
+	sparePaths         []string   // paths of the files that are kept for reuse
+	nextAppendNumber   uint64     // the number of the next append
+	endsWithSyncMark   bool       // the last append is a sync mark, and nothing is waiting to be written
+	mayReclaimSegments bool       // some segments may no longer be needed
+	encodeBuf          []byte
+	plannedRecords     []record
 }
 
 // Group returns a group's log, which is empty if the group is new.
 func (l *Log) Group(id GroupID) *Group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	g := l.groups[id]
+	g := l.groupsByID[id]
 	if g == nil {
 		g = &Group{id: id}
-		l.groups[id] = g
+		l.groupsByID[id] = g
 	}
 	return g
 }
@@ -112,28 +112,28 @@ type TornTail struct {
 }
 
 // TornTail returns the incomplete append that Open removed, if any.
-func (l *Log) TornTail() TornTail { return l.torn }
+func (l *Log) TornTail() TornTail { return l.tornTail }
 
-// Segments returns the number of live segments. Only the goroutine that calls Append
+// SegmentCount returns the number of live segments. Only the goroutine that calls Append
 // may call it.
-func (l *Log) Segments() int { return len(l.segments) }
+func (l *Log) SegmentCount() int { return len(l.segments) }
 
 func (l *Log) append(writes []Write) error {
 	if err := l.err(); err != nil {
 		return err
 	}
-	if l.needsDisk(writes) {
-		if err := l.write(writes); err != nil {
-			return l.fail(err)
+	if l.needsDiskWrite(writes) {
+		if err := l.writeAppend(writes); err != nil {
+			return l.recordFailure(err)
 		}
 	}
 	for i := range writes {
 		w := &writes[i]
-		if hard := hardStateOf(w.HardState); hard != (hardState{}) {
-			g := l.Group(w.Group)
-			g.setLatestHard(hard)
-			g.publishHard()
-			l.sealed = l.sealed && g.latestHard == g.recorded.hard
+		if hard := hardStateFromProto(w.HardState); hard != (hardState{}) {
+			g := l.Group(w.GroupID)
+			g.setLatestHardState(hard)
+			g.publishHardState()
+			l.endsWithSyncMark = l.endsWithSyncMark && g.latestHardState == g.durableState.hardState
 		}
 	}
 	return nil
@@ -151,7 +151,7 @@ func (l *Log) Compact(id GroupID, index uint64) error {
 	if enqueue {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.compactions = append(l.compactions, g)
+		l.groupsWithPendingCompaction = append(l.groupsWithPendingCompaction, g)
 	}
 	return err
 }
@@ -161,10 +161,10 @@ func (l *Log) Compact(id GroupID, index uint64) error {
 func (l *Log) Close() error {
 	err := l.err()
 	if err == nil {
-		err = l.seal()
+		err = l.flushAndMarkSynced()
 	}
 	err = errors.Join(err, l.closeFiles())
-	_ = l.fail(errClosed) // an earlier failure takes precedence
+	_ = l.recordFailure(errClosed) // an earlier failure takes precedence
 	return err
 }
 
@@ -179,36 +179,36 @@ func (l *Log) closeFiles() (err error) {
 func (l *Log) err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.failure
+	return l.firstErr
 }
 
-// fail makes the log reject all further writes, and returns its first failure.
-func (l *Log) fail(err error) error {
+// recordFailure makes the log reject all further writes, and returns its first failure.
+func (l *Log) recordFailure(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.failure == nil {
-		l.failure = fmt.Errorf("raft log: %w", err)
+	if l.firstErr == nil {
+		l.firstErr = fmt.Errorf("raft log: %w", err)
 	}
-	return l.failure
+	return l.firstErr
 }
 
-func (l *Log) tail() *segment { return l.segments[len(l.segments)-1] }
+func (l *Log) tailSegment() *segment { return l.segments[len(l.segments)-1] }
 
 func (l *Log) sortedGroups() []*Group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	groups := make([]*Group, 0, len(l.groups))
-	for _, g := range l.groups {
+	groups := make([]*Group, 0, len(l.groupsByID))
+	for _, g := range l.groupsByID {
 		groups = append(groups, g)
 	}
 	slices.SortFunc(groups, func(a, b *Group) int { return cmp.Compare(a.id, b.id) })
 	return groups
 }
 
-func (l *Log) takeCompactions() []*Group {
+func (l *Log) takePendingCompactions() []*Group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	groups := l.compactions
-	l.compactions = nil
+	groups := l.groupsWithPendingCompaction
+	l.groupsWithPendingCompaction = nil
 	return groups
 }

@@ -21,7 +21,7 @@ import (
 func TestEmptyLog(t *testing.T) {
 	l := mustOpen(t, testOptions(newDisk(t, 1)))
 	g := l.Group(1)
-	if g.FirstIndex() != 1 || g.LastIndex() != 0 || g.HardState() != nil || g.BytesSince(0) != 0 {
+	if g.FirstIndex() != 1 || g.LastIndex() != 0 || g.HardState() != nil || g.EntryBytesAfter(0) != 0 {
 		t.Fatalf("first %d, last %d, hard state %v", g.FirstIndex(), g.LastIndex(), g.HardState())
 	}
 	if term, err := g.Term(0); term != 0 || err != nil {
@@ -45,13 +45,13 @@ func TestReadsAgreeWithRaftsMemoryStorage(t *testing.T) {
 	for _, cacheBytes := range []int64{1, 400, 1 << 20} {
 		t.Run(fmt.Sprint(cacheBytes), func(t *testing.T) {
 			o := testOptions(newDisk(t, 1))
-			o.CacheBytes = cacheBytes
+			o.EntryCacheBytes = cacheBytes
 			l := mustOpen(t, o)
 			g, want := l.Group(3), raft.NewMemoryStorage()
 			confChange := entry(7, 3, "")
 			confChange.Type, confChange.Data = raftpb.EntryConfChange.Enum(), nil
 			for _, entries := range [][]*raftpb.Entry{makeEntries(1, 1, 8, 20), makeEntries(5, 2, 2, 300), {confChange}, makeEntries(8, 3, 4, 0)} {
-				must(t, l.Append([]Write{{Group: 9, Entries: entries}, {Group: 3, Entries: entries}}))
+				must(t, l.Append([]Write{{GroupID: 9, Entries: entries}, {GroupID: 3, Entries: entries}}))
 				must(t, want.Append(entries))
 			}
 			compareReads(t, g, want)
@@ -62,11 +62,11 @@ func TestReadsAgreeWithRaftsMemoryStorage(t *testing.T) {
 				g.EvictCache(index)
 				compareReads(t, g, want)
 			}
-			if g.cacheBytes != 0 || len(g.cache) != 0 {
-				t.Errorf("%d entries of %d bytes are still in memory", len(g.cache), g.cacheBytes)
+			if g.entryCacheBytes != 0 || len(g.entryCache) != 0 {
+				t.Errorf("%d entries of %d bytes are still in memory", len(g.entryCache), g.entryCacheBytes)
 			}
 			entries := makeEntries(12, 3, 2, 30)
-			must(t, l.Append([]Write{{Group: 3, Entries: entries}}))
+			must(t, l.Append([]Write{{GroupID: 3, Entries: entries}}))
 			must(t, want.Append(entries))
 			compareReads(t, g, want)
 			must(t, l.Close())
@@ -107,21 +107,21 @@ func compareReads(t *testing.T, g *Group, want *raft.MemoryStorage) {
 func TestHardStateAndReset(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 7, 0), Entries: makeEntries(1, 2, 5, 10)}}))
-	before := d.Operations()
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 7, 4)}}))
-	if d.Operations() != before {
+	must(t, l.Append([]Write{{GroupID: 1, HardState: hard(2, 7, 0), Entries: makeEntries(1, 2, 5, 10)}}))
+	before := d.OperationCount()
+	must(t, l.Append([]Write{{GroupID: 1, HardState: hard(2, 7, 4)}}))
+	if d.OperationCount() != before {
 		t.Fatal("a commit index alone went to the disk")
 	}
-	if h := hardStateOf(l.Group(1).HardState()); h != (hardState{2, 7, 4}) {
+	if h := hardStateFromProto(l.Group(1).HardState()); h != (hardState{2, 7, 4}) {
 		t.Fatalf("hard state %+v", h)
 	}
-	syncs := d.Syncs()
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(3, 0, 4)}, {Group: 2, Entries: makeEntries(1, 1, 1, 1)}}))
-	if d.Syncs() != syncs+1 || d.Operations() != before+3 {
-		t.Fatalf("%d syncs, %d operations for an append", d.Syncs()-syncs, d.Operations()-before)
+	syncs := d.SyncCount()
+	must(t, l.Append([]Write{{GroupID: 1, HardState: hard(3, 0, 4)}, {GroupID: 2, Entries: makeEntries(1, 1, 1, 1)}}))
+	if d.SyncCount() != syncs+1 || d.OperationCount() != before+3 {
+		t.Fatalf("%d syncs, %d operations for an append", d.SyncCount()-syncs, d.OperationCount()-before)
 	}
-	must(t, l.Append([]Write{{Group: 1, Reset: &Position{100, 5}, Entries: makeEntries(101, 6, 2, 10)}}))
+	must(t, l.Append([]Write{{GroupID: 1, ResetTo: &Position{100, 5}, Entries: makeEntries(101, 6, 2, 10)}}))
 	check := func(l *Log) {
 		t.Helper()
 		c := mustContent(t, l.Group(1))
@@ -140,21 +140,21 @@ func TestHardStateAndReset(t *testing.T) {
 func TestCommitIndexIsWrittenByClose(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 7, 0), Entries: makeEntries(1, 2, 5, 10)}}))
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 7, 5)}}))
+	must(t, l.Append([]Write{{GroupID: 1, HardState: hard(2, 7, 0), Entries: makeEntries(1, 2, 5, 10)}}))
+	must(t, l.Append([]Write{{GroupID: 1, HardState: hard(2, 7, 5)}}))
 	must(t, l.Close())
-	if h := hardStateOf(mustOpen(t, testOptions(d)).Group(1).HardState()); h != (hardState{2, 7, 5}) {
+	if h := hardStateFromProto(mustOpen(t, testOptions(d)).Group(1).HardState()); h != (hardState{2, 7, 5}) {
 		t.Fatalf("hard state %+v", h)
 	}
 }
 
 func TestBytesSince(t *testing.T) {
 	l := mustOpen(t, testOptions(newDisk(t, 1)))
-	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 10, 96)}}))
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(1, 1, 10, 96)}}))
 	g := l.Group(1)
 	must(t, l.Compact(1, 4))
-	all, half := g.BytesSince(0), g.BytesSince(7)
-	if all < 600 || all > 800 || all < 2*half-2 || all > 2*half+2 || g.BytesSince(10) != 0 || g.BytesSince(99) != 0 {
+	all, half := g.EntryBytesAfter(0), g.EntryBytesAfter(7)
+	if all < 600 || all > 800 || all < 2*half-2 || all > 2*half+2 || g.EntryBytesAfter(10) != 0 || g.EntryBytesAfter(99) != 0 {
 		t.Fatalf("6 entries: %d bytes, 3 entries: %d bytes", all, half)
 	}
 }
@@ -163,30 +163,30 @@ func TestBytesSince(t *testing.T) {
 func TestCompactRecyclesSegments(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 2, Entries: makeEntries(1, 1, 1, 10)}}))
+	must(t, l.Append([]Write{{GroupID: 2, Entries: makeEntries(1, 1, 1, 10)}}))
 	for i := range uint64(200) {
-		must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(i+1, 1, 1, 500)}}))
+		must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(i+1, 1, 1, 500)}}))
 		if i >= 5 && i < 100 {
 			must(t, l.Compact(1, i-5))
 		}
 	}
 	names, err := d.List(testDir)
 	must(t, err)
-	if names[0] != segmentName(1) {
+	if names[0] != segmentFileName(1) {
 		t.Fatalf("group 2 still needs segment 1: %v", names)
 	}
 	must(t, l.Compact(2, 1))
 	must(t, l.Compact(1, 195))
-	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(201, 1, 1, 500)}}))
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(201, 1, 1, 500)}}))
 	names, err = d.List(testDir)
 	must(t, err)
 	spares := 0
 	for _, name := range names {
-		if strings.HasPrefix(name, sparePrefix) {
+		if strings.HasPrefix(name, spareFilePrefix) {
 			spares++
 		}
 	}
-	if spares != maxSpares || len(names) > spares+3 || l.SizeBytes() > 3*4096 {
+	if spares != maxSpareFiles || len(names) > spares+3 || l.SizeBytes() > 3*4096 {
 		t.Fatalf("%d bytes in %v", l.SizeBytes(), names)
 	}
 	must(t, l.Compact(1, 250-51)) // hidden from readers immediately
@@ -207,15 +207,15 @@ func TestOversizedAppend(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
 	entries := makeEntries(1, 1, 3, 5000)
-	must(t, l.Append([]Write{{Group: 1, Entries: entries[:1]}}))
-	must(t, l.Append([]Write{{Group: 1, Entries: entries[1:]}}))
+	must(t, l.Append([]Write{{GroupID: 1, Entries: entries[:1]}}))
+	must(t, l.Append([]Write{{GroupID: 1, Entries: entries[1:]}}))
 	must(t, l.Close())
 	l = mustOpen(t, testOptions(d))
 	wantEntries(t, l.Group(1), entries)
 	must(t, l.Compact(1, 3))
-	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(4, 1, 1, 4000)}}))
-	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(5, 1, 1, 100)}}))
-	for _, spare := range l.spares {
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(4, 1, 1, 4000)}}))
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(5, 1, 1, 100)}}))
+	for _, spare := range l.sparePaths {
 		f, err := d.Open(spare)
 		must(t, err)
 		if size, _ := f.SizeBytes(); size > 4096 {
@@ -229,20 +229,20 @@ func TestOpenDropsSpares(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
 	for i := range uint64(40) {
-		must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(i+1, 1, 1, 3000)}}))
+		must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(i+1, 1, 1, 3000)}}))
 	}
 	must(t, l.Compact(1, 39))
 	must(t, l.Close())
 	names, err := d.List(testDir)
 	must(t, err)
-	if !strings.HasPrefix(names[len(names)-maxSpares], sparePrefix) {
+	if !strings.HasPrefix(names[len(names)-maxSpareFiles], spareFilePrefix) {
 		t.Fatalf("too few spare files in %v", names)
 	}
 	l = mustOpen(t, testOptions(d))
 	wantEntries(t, l.Group(1), makeEntries(40, 1, 1, 3000))
 	names, err = d.List(testDir)
 	must(t, err)
-	if strings.HasPrefix(names[len(names)-1], sparePrefix) {
+	if strings.HasPrefix(names[len(names)-1], spareFilePrefix) {
 		t.Errorf("a spare file stays: %v", names)
 	}
 }
@@ -254,11 +254,11 @@ func TestLongSegmentIsUsedUp(t *testing.T) {
 	o := testOptions(d)
 	o.SegmentSizeBytes = 8 * 4096
 	l := mustOpen(t, o)
-	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 3, 4000)}}))
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(1, 1, 3, 4000)}}))
 	must(t, l.Close())
 	d.SetCapacity(8*4096 + 500)
 	l = mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(4, 1, 1, 4000)}}))
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(4, 1, 1, 4000)}}))
 	must(t, l.Close())
 	l = mustOpen(t, testOptions(d))
 	wantEntries(t, l.Group(1), makeEntries(1, 1, 4, 4000))
@@ -271,17 +271,17 @@ func TestFailuresPoison(t *testing.T) {
 		write Write
 		want  string
 	}{
-		"sync fails":       {func(d *memdisk.FS) { d.FailSync(0) }, Write{Group: 1, Entries: makeEntries(1, 1, 1, 10)}, "input/output"},
-		"disk is full":     {func(d *memdisk.FS) { d.SetCapacity(5000) }, Write{Group: 1, Entries: makeEntries(2, 1, 1, 3000)}, "create log segment /data/wal/00000000000000000002.log of 4096 bytes"},
-		"gap":              {func(*memdisk.FS) {}, Write{Group: 1, Entries: makeEntries(3, 1, 1, 10)}, "are not contiguous"},
-		"not contiguous":   {func(*memdisk.FS) {}, Write{Group: 1, Entries: []*raftpb.Entry{entry(2, 1, ""), entry(4, 1, "")}}, "found entry 4 where entry 3 was expected"},
-		"before the first": {func(*memdisk.FS) {}, Write{Group: 1, Reset: &Position{5, 5}, Entries: makeEntries(5, 1, 1, 1)}, "are not contiguous"},
+		"sync fails":       {func(d *memdisk.FS) { d.FailSyncAfter(0) }, Write{GroupID: 1, Entries: makeEntries(1, 1, 1, 10)}, "input/output"},
+		"disk is full":     {func(d *memdisk.FS) { d.SetCapacity(5000) }, Write{GroupID: 1, Entries: makeEntries(2, 1, 1, 3000)}, "create log segment /data/wal/00000000000000000002.log of 4096 bytes"},
+		"gap":              {func(*memdisk.FS) {}, Write{GroupID: 1, Entries: makeEntries(3, 1, 1, 10)}, "are not contiguous"},
+		"not contiguous":   {func(*memdisk.FS) {}, Write{GroupID: 1, Entries: []*raftpb.Entry{entry(2, 1, ""), entry(4, 1, "")}}, "found entry 4 where entry 3 was expected"},
+		"before the first": {func(*memdisk.FS) {}, Write{GroupID: 1, ResetTo: &Position{5, 5}, Entries: makeEntries(5, 1, 1, 1)}, "are not contiguous"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			d := newDisk(t, 1)
 			l := mustOpen(t, testOptions(d))
-			must(t, l.Append([]Write{{Group: 1, Entries: entries}}))
+			must(t, l.Append([]Write{{GroupID: 1, Entries: entries}}))
 			tt.fault(d)
 			first := l.Append([]Write{tt.write})
 			if first == nil || !strings.Contains(first.Error(), tt.want) {
@@ -292,7 +292,7 @@ func TestFailuresPoison(t *testing.T) {
 			}
 			wantEntries(t, l.Group(1), entries)
 			d.SetCapacity(-1)
-			for _, again := range []error{l.Append([]Write{{Group: 1, Entries: makeEntries(2, 1, 1, 1)}}), l.Compact(1, 1), l.Close()} {
+			for _, again := range []error{l.Append([]Write{{GroupID: 1, Entries: makeEntries(2, 1, 1, 1)}}), l.Compact(1, 1), l.Close()} {
 				if !errors.Is(again, first) {
 					t.Fatalf("later: %v, want %v", again, first)
 				}
@@ -306,9 +306,9 @@ func TestFailuresPoison(t *testing.T) {
 func TestRecoveryWritesTheLastAppendAgain(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 1, 600)}}))
-	d.FailSync(0)
-	if err := l.Append([]Write{{Group: 1, Entries: makeEntries(2, 1, 3, 600)}}); err == nil {
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(1, 1, 1, 600)}}))
+	d.FailSyncAfter(0)
+	if err := l.Append([]Write{{GroupID: 1, Entries: makeEntries(2, 1, 3, 600)}}); err == nil {
 		t.Fatal("the sync did not fail")
 	}
 	l = mustOpen(t, testOptions(d))
@@ -323,13 +323,13 @@ func TestRecoveryWritesTheLastAppendAgain(t *testing.T) {
 func TestReaderDetectsCorruption(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 1, 600)}}))
-	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(2, 1, 1, 1000)}})) // evicts entry 1
-	p := l.Group(1).locations[0]
-	must(t, d.FlipBit(p.seg.path, (p.offset+300)*8))
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(1, 1, 1, 600)}}))
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(2, 1, 1, 1000)}})) // evicts entry 1
+	p := l.Group(1).entryLocations[0]
+	must(t, d.FlipBit(p.seg.path, (p.segmentOffset+300)*8))
 	_, err := l.Group(1).Entries(1, 2, 10)
 	wantCorrupt(t, err)
-	if !strings.Contains(err.Error(), fmt.Sprintf("%s: offset %d", p.seg.path, p.offset)) {
+	if !strings.Contains(err.Error(), fmt.Sprintf("%s: offset %d", p.seg.path, p.segmentOffset)) {
 		t.Fatalf("the error names no file and offset: %v", err)
 	}
 }
@@ -344,7 +344,7 @@ func TestConcurrentReaders(t *testing.T) {
 			}
 			l := mustOpen(t, o)
 			defer func() { must(t, l.Close()) }()
-			must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(1, 1, 3, 100)}}))
+			must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(1, 1, 3, 100)}}))
 			stop := make(chan struct{})
 			var readers sync.WaitGroup
 			var reads atomic.Int64
@@ -354,7 +354,7 @@ func TestConcurrentReaders(t *testing.T) {
 			rng := rand.New(rand.NewPCG(2, 2))
 			for next := uint64(4); next < count || reads.Load() < 100 && !t.Failed(); {
 				n := 1 + rng.IntN(5)
-				must(t, l.Append([]Write{{Group: 1, HardState: hard(1, 1, next-1), Entries: makeEntries(next, 1, n, 100)}}))
+				must(t, l.Append([]Write{{GroupID: 1, HardState: hard(1, 1, next-1), Entries: makeEntries(next, 1, n, 100)}}))
 				next += uint64(n)
 				if next > 40 {
 					must(t, l.Compact(1, next-20-rng.Uint64N(20)))

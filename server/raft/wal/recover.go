@@ -17,7 +17,7 @@ func Open(o Options) (*Log, error) {
 	if err := o.setDefaults(); err != nil {
 		return nil, err
 	}
-	l := &Log{opts: o, groups: map[GroupID]*Group{}, nextAppend: 1}
+	l := &Log{opts: o, groupsByID: map[GroupID]*Group{}, nextAppendNumber: 1}
 	if err := l.open(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open raft log: %w", err), l.closeFiles())
 	}
@@ -31,14 +31,14 @@ func (o *Options) setDefaults() error {
 	if o.SegmentSizeBytes < minSegmentSizeBytes {
 		return fmt.Errorf("raft log: segment size %d is below the minimum of %d bytes", o.SegmentSizeBytes, minSegmentSizeBytes)
 	}
-	if o.CacheBytes == 0 {
-		o.CacheBytes = defaultCacheBytes
+	if o.EntryCacheBytes == 0 {
+		o.EntryCacheBytes = defaultEntryCacheBytes
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.Rand == nil {
-		o.Rand = rand.Reader
+	if o.SaltSource == nil {
+		o.SaltSource = rand.Reader
 	}
 	if o.Observer == nil {
 		o.Observer = nopObserver{}
@@ -55,15 +55,15 @@ func (l *Log) open() error {
 		return err
 	}
 	if len(seqs) == 0 {
-		err = l.create()
+		err = l.createEmpty()
 	} else {
-		err = l.recover(seqs)
+		err = l.recoverSegments(seqs)
 	}
 	if err != nil {
 		return err
 	}
-	l.mayReclaim = true
-	return l.seal()
+	l.mayReclaimSegments = true
+	return l.flushAndMarkSynced()
 }
 
 // listSegments returns the sequence numbers of the segments. It also removes the spare files, because the
@@ -76,8 +76,8 @@ func (l *Log) listSegments() (seqs []uint64, err error) {
 	for _, name := range names {
 		if seq, ok := parseSegmentName(name); ok {
 			seqs = append(seqs, seq)
-		} else if strings.HasPrefix(name, sparePrefix) {
-			if err := l.opts.FS.Remove(l.path(name)); err != nil {
+		} else if strings.HasPrefix(name, spareFilePrefix) {
+			if err := l.opts.FS.Remove(l.filePath(name)); err != nil {
 				return nil, err
 			}
 		}
@@ -85,17 +85,17 @@ func (l *Log) listSegments() (seqs []uint64, err error) {
 	return seqs, nil
 }
 
-// create initializes a new WAL.
-func (l *Log) create() error {
+// createEmpty initializes a new WAL.
+func (l *Log) createEmpty() error {
 	var salt [4]byte
-	if _, err := io.ReadFull(l.opts.Rand, salt[:]); err != nil {
+	if _, err := io.ReadFull(l.opts.SaltSource, salt[:]); err != nil {
 		return fmt.Errorf("generate a salt: %w", err)
 	}
-	l.salt = binary.LittleEndian.Uint32(salt[:])
+	l.epochSalt = binary.LittleEndian.Uint32(salt[:])
 	if err := l.opts.FS.SyncDir(filepath.Dir(filepath.Clean(l.opts.Dir))); err != nil {
 		return err
 	}
-	s, err := l.newSegment(1, l.nextAppend)
+	s, err := l.newSegment(1, l.nextAppendNumber)
 	if err != nil {
 		return err
 	}
@@ -103,16 +103,16 @@ func (l *Log) create() error {
 	return nil
 }
 
-// recover replays the segments in order, and removes a torn tail. It first syncs the directory, because the
+// recoverSegments replays the segments in order, and removes a torn tail. It first syncs the directory, because the
 // previous process may have been killed between renaming a new segment and syncing the directory.
-func (l *Log) recover(seqs []uint64) error {
+func (l *Log) recoverSegments(seqs []uint64) error {
 	if err := l.opts.FS.SyncDir(l.opts.Dir); err != nil {
 		return err
 	}
-	var r *replayer
+	var r *segmentReplayer
 	for i, seq := range seqs {
 		if seq != seqs[0]+uint64(i) {
-			return corruptionError(l.path(segmentName(seqs[0]+uint64(i))), 0, "the segment is missing, but a later segment exists")
+			return corruptionError(l.filePath(segmentFileName(seqs[0]+uint64(i))), 0, "the segment is missing, but a later segment exists")
 		}
 		next, err := l.openSegment(seq, i == 0, r)
 		if err != nil {
@@ -123,23 +123,23 @@ func (l *Log) recover(seqs []uint64) error {
 			return err
 		}
 	}
-	if err := r.cutTornTail(); err != nil {
+	if err := r.repairTornTail(); err != nil {
 		return err
 	}
 	if err := r.resyncLastAppend(); err != nil {
 		return err
 	}
-	if err := l.checkComplete(); err != nil {
+	if err := l.checkNoEntriesMissing(); err != nil {
 		return err
 	}
-	l.opts.Logger.Info("raft log recovered", "segments", len(l.segments), "size_bytes", l.SizeBytes(), "appends", l.nextAppend-1)
+	l.opts.Logger.Info("raft log recovered", "segments", len(l.segments), "size_bytes", l.SizeBytes(), "appends", l.nextAppendNumber-1)
 	return nil
 }
 
 // openSegment verifies a segment's header, and that its appends continue those of the previous segment. prev
 // is the segmentReplayer of the previous segment, or nil.
-func (l *Log) openSegment(seq uint64, first bool, prev *replayer) (*replayer, error) {
-	s := &segment{seq: seq, path: l.path(segmentName(seq)), end: segmentHeaderBytes}
+func (l *Log) openSegment(seq uint64, first bool, prev *segmentReplayer) (*segmentReplayer, error) {
+	s := &segment{seq: seq, path: l.filePath(segmentFileName(seq)), endOffset: segmentHeaderBytes}
 	var err error
 	if s.file, err = l.opts.FS.Open(s.path); err != nil {
 		return nil, err
@@ -149,8 +149,8 @@ func (l *Log) openSegment(seq uint64, first bool, prev *replayer) (*replayer, er
 		return nil, err
 	}
 	l.sizeBytes.Add(s.sizeBytes)
-	r := &replayer{log: l, seg: s, reader: readAheadBuffer{file: s.file, sizeBytes: s.sizeBytes}}
-	b, err := r.reader.bytes(0, int(min(segmentHeaderBytes, s.sizeBytes)))
+	r := &segmentReplayer{log: l, seg: s, reader: readAheadBuffer{file: s.file, fileSizeBytes: s.sizeBytes}}
+	b, err := r.reader.readBytesAt(0, int(min(segmentHeaderBytes, s.sizeBytes)))
 	if err != nil {
 		return nil, err
 	}
@@ -159,34 +159,34 @@ func (l *Log) openSegment(seq uint64, first bool, prev *replayer) (*replayer, er
 		return nil, fmt.Errorf("%s: offset 0: %w", s.path, err)
 	}
 	if first {
-		l.salt, l.nextAppend = uint32(h.epoch>>32), h.firstAppend
+		l.epochSalt, l.nextAppendNumber = uint32(h.checksumEpoch>>32), h.firstAppendNumber
 	}
-	if prev != nil && prev.endsWithMark && h.firstAppend == l.nextAppend-1 {
-		l.nextAppend-- // the append after a sync mark reuses the mark's number
+	if prev != nil && prev.endsWithSyncMark && h.firstAppendNumber == l.nextAppendNumber-1 {
+		l.nextAppendNumber-- // the append after a sync mark reuses the mark's number
 	}
-	if h.seq != seq || h.epoch != segmentEpoch(l.salt, seq) {
+	if h.seq != seq || h.checksumEpoch != segmentEpoch(l.epochSalt, seq) {
 		return nil, corruptionError(s.path, 0, "the segment belongs to another log or has a different sequence number (%d)", h.seq)
 	}
-	if h.firstAppend != l.nextAppend {
-		return nil, corruptionError(prev.seg.path, prev.invalidOffset, "append %d is corrupt or missing: the next segment begins with append %d", l.nextAppend, h.firstAppend)
+	if h.firstAppendNumber != l.nextAppendNumber {
+		return nil, corruptionError(prev.seg.path, prev.firstInvalidOffset, "append %d is corrupt or missing: the next segment begins with append %d", l.nextAppendNumber, h.firstAppendNumber)
 	}
-	s.checksumSeed = epochCRC(h.epoch)
+	s.checksumSeed = epochCRC(h.checksumEpoch)
 	return r, nil
 }
 
-// checkComplete finishes a recovery by checking that no uncompacted entry is missing.
-func (l *Log) checkComplete() error {
+// checkNoEntriesMissing finishes a recovery by checking that no uncompacted entry is missing.
+func (l *Log) checkNoEntriesMissing() error {
 	for _, g := range l.sortedGroups() {
-		g.latestHard = g.recorded.hard
-		g.firstSegment = 0
-		if len(g.locations) == 0 {
+		g.latestHardState = g.durableState.hardState
+		g.firstNeededSegmentSeq = 0
+		if len(g.entryLocations) == 0 {
 			continue
 		}
-		first := g.locations[0].seg
+		first := g.entryLocations[0].seg
 		if first == nil {
-			return corruptionError(l.segments[0].path, segmentHeaderBytes, "entry %d of group %d is in an earlier segment, which is missing", g.compacted.Index+1, g.id)
+			return corruptionError(l.segments[0].path, segmentHeaderBytes, "entry %d of group %d is in an earlier segment, which is missing", g.lastCompacted.Index+1, g.id)
 		}
-		g.firstSegment = first.seq
+		g.firstNeededSegmentSeq = first.seq
 	}
 	return nil
 }

@@ -26,12 +26,12 @@ func writeLog(t testing.TB, d disk.FS, count int) []appendLocation {
 	var all []appendLocation
 	for i := range uint64(count) {
 		must(t, l.Append([]Write{
-			{Group: 1, HardState: hard(1, 1, i), Entries: makeEntries(i+1, 1, 1, 300)},
-			{Group: 2, Entries: makeEntries(2*i+1, 1, 2, 100)},
+			{GroupID: 1, HardState: hard(1, 1, i), Entries: makeEntries(i+1, 1, 1, 300)},
+			{GroupID: 2, Entries: makeEntries(2*i+1, 1, 2, 100)},
 		}))
-		one, two := l.Group(1).locations[i], l.Group(2).locations[2*i]
-		first := one.offset - entriesHeaderBytes - hardStateBytes - recordHeaderBytes
-		all = append(all, appendLocation{one.seg.path, first, l.tail().end, []int64{first, two.offset - entriesHeaderBytes - recordHeaderBytes}})
+		one, two := l.Group(1).entryLocations[i], l.Group(2).entryLocations[2*i]
+		first := one.segmentOffset - entriesHeaderBytes - encodedHardStateBytes - recordHeaderBytes
+		all = append(all, appendLocation{one.seg.path, first, l.tailSegment().endOffset, []int64{first, two.segmentOffset - entriesHeaderBytes - recordHeaderBytes}})
 	}
 	return all
 }
@@ -116,7 +116,7 @@ func TestRecovery(t *testing.T) {
 			want:   "0003.log: offset 0"},
 		"middle segment missing": {
 			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
-				must(t, d.Remove(filepath.Join(testDir, segmentName(2))))
+				must(t, d.Remove(filepath.Join(testDir, segmentFileName(2))))
 			},
 			want: "0002.log: offset 0"},
 		"first segment missing": {
@@ -130,7 +130,7 @@ func TestRecovery(t *testing.T) {
 			}, want: "0001.log: offset 0"},
 		"foreign files": {
 			damage: func(t *testing.T, d *memdisk.FS, a []appendLocation) {
-				for _, name := range []string{"LOCK", "1.log", "00000000000000000009.log.bak", sparePrefix + "x"} {
+				for _, name := range []string{"LOCK", "1.log", "00000000000000000009.log.bak", spareFilePrefix + "x"} {
 					_, err := d.Create(filepath.Join(testDir, name))
 					must(t, err)
 				}
@@ -140,7 +140,7 @@ func TestRecovery(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := newDisk(t, 1)
 			a := writeLog(t, d, count)
-			if a[last].seg != filepath.Join(testDir, segmentName(3)) || a[last-1].seg != a[last].seg {
+			if a[last].seg != filepath.Join(testDir, segmentFileName(3)) || a[last-1].seg != a[last].seg {
 				t.Fatalf("the last two appends are in %s and %s", a[last-1].seg, a[last].seg)
 			}
 			tt.damage(t, d, a)
@@ -172,7 +172,7 @@ func checkWritable(t *testing.T, d *memdisk.FS, l *Log, count int) {
 	n := uint64(count)
 	wantEntries(t, l.Group(1), makeEntries(1, 1, count, 300))
 	wantEntries(t, l.Group(2), makeEntries(1, 1, 2*count, 100))
-	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(n+1, 2, 1, 30)}}))
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(n+1, 2, 1, 30)}}))
 	d.Crash()
 	l = mustOpen(t, testOptions(d))
 	wantEntries(t, l.Group(1), append(makeEntries(1, 1, count, 300), makeEntries(n+1, 2, 1, 30)...))
@@ -189,7 +189,7 @@ func TestTornAppendDoesNotMixWithTheNext(t *testing.T) {
 	must(t, d.FlipBit(torn.seg, (torn.records[0]+60)*8)) // its second record stays valid
 	l := mustOpen(t, testOptions(d))
 	b := make([]byte, recordHeaderBytes)
-	_, err := l.tail().file.ReadAt(b, torn.records[1])
+	_, err := l.tailSegment().file.ReadAt(b, torn.records[1])
 	must(t, err)
 	if h, ok := decodeRecordHeader(b); ok {
 		t.Fatalf("a record of the torn append %d is left where the next one goes", h.appendNumber)
@@ -203,17 +203,17 @@ func TestStaleRecordsNeverReplay(t *testing.T) {
 	l := mustOpen(t, testOptions(d))
 	next := uint64(1)
 	add := func() {
-		must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(next, 1, 1, 400)}}))
+		must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(next, 1, 1, 400)}}))
 		next++
 	}
-	for l.tail().seq < 8 {
+	for l.tailSegment().seq < 8 {
 		add()
 		must(t, l.Compact(1, max(next, 4)-4))
 	}
 	stale := 0
 	for range 24 {
-		b := make([]byte, l.tail().sizeBytes-l.tail().end)
-		_, err := l.tail().file.ReadAt(b, l.tail().end)
+		b := make([]byte, l.tailSegment().sizeBytes-l.tailSegment().endOffset)
+		_, err := l.tailSegment().file.ReadAt(b, l.tailSegment().endOffset)
 		must(t, err)
 		if strings.Contains(string(b), "xxxx") {
 			stale++
@@ -247,10 +247,10 @@ func TestForeignRecordsNeverReplay(t *testing.T) {
 			d := newDisk(t, 1)
 			writeLog(t, d, 3)
 			l := mustOpen(t, testOptions(d))
-			s := l.tail()
-			c := record{kind: recordEntries, group: 1, entries: makeEntries(4, 1, 1, 10)}
-			epoch := segmentEpoch(l.salt, s.seq+tt.seqOff)
-			overwrite(t, d, s.path, s.end, appendRecord(nil, s.end, epochCRC(epoch), l.nextAppend+tt.numberOff, true, &c))
+			s := l.tailSegment()
+			c := record{kind: recordEntries, groupID: 1, entries: makeEntries(4, 1, 1, 10)}
+			epoch := segmentEpoch(l.epochSalt, s.seq+tt.seqOff)
+			overwrite(t, d, s.path, s.endOffset, appendRecord(nil, s.endOffset, epochCRC(epoch), l.nextAppendNumber+tt.numberOff, true, &c))
 			l = mustOpen(t, testOptions(d))
 			if got := l.Group(1).LastIndex() == 4; got != tt.replayed {
 				t.Fatalf("replayed: %v, want %v", got, tt.replayed)
@@ -290,22 +290,22 @@ func writeGolden(t *testing.T, dir string) {
 	o := testOptions(disk.OS())
 	o.Dir = dir
 	l := mustOpen(t, o)
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(1, 0, 0), Entries: makeEntries(1, 1, 6, 200)}, {Group: 2, Entries: makeEntries(1, 1, 1, 9)}}))
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(2, 1, 4), Entries: makeEntries(5, 2, 4, 200)}}))
-	must(t, l.Append([]Write{{Group: 2, Reset: &Position{10, 4}, Entries: makeEntries(11, 4, 1, 0)}, {Group: 1, HardState: hard(3, 2, 4)}}))
+	must(t, l.Append([]Write{{GroupID: 1, HardState: hard(1, 0, 0), Entries: makeEntries(1, 1, 6, 200)}, {GroupID: 2, Entries: makeEntries(1, 1, 1, 9)}}))
+	must(t, l.Append([]Write{{GroupID: 1, HardState: hard(2, 1, 4), Entries: makeEntries(5, 2, 4, 200)}}))
+	must(t, l.Append([]Write{{GroupID: 2, ResetTo: &Position{10, 4}, Entries: makeEntries(11, 4, 1, 0)}, {GroupID: 1, HardState: hard(3, 2, 4)}}))
 	must(t, l.Compact(1, 4))
-	must(t, l.Append([]Write{{Group: 1, Entries: makeEntries(9, 3, 12, 200)}}))
-	must(t, l.Append([]Write{{Group: 1, HardState: hard(3, 2, 20)}}))
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(9, 3, 12, 200)}}))
+	must(t, l.Append([]Write{{GroupID: 1, HardState: hard(3, 2, 20)}}))
 	must(t, l.Close())
 }
 
 func TestUnknownFormat(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
-	b := segmentHeader{seq: 1, epoch: segmentEpoch(l.salt, 1), firstAppend: 1}.encode()
+	b := segmentHeader{seq: 1, checksumEpoch: segmentEpoch(l.epochSalt, 1), firstAppendNumber: 1}.encode()
 	b[8] = formatVersion + 1
 	fixHeaderChecksum(b)
-	overwrite(t, d, l.tail().path, 0, b)
+	overwrite(t, d, l.tailSegment().path, 0, b)
 	if _, err := Open(testOptions(d)); err == nil || !strings.Contains(err.Error(), "format 2 is not supported") {
 		t.Fatalf("error %v", err)
 	}

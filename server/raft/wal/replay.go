@@ -9,71 +9,71 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// replayer applies one segment's appends to the log that is being opened.
-type replayer struct {
+// segmentReplayer applies one segment's appends to the log that is being opened.
+type segmentReplayer struct {
 	log    *Log
 	seg    *segment
 	reader readAheadBuffer
 	// firstInvalidOffset is the offset of the first missing or invalid record after the complete appends. It
 	// is at least seg.endOffset, where the incomplete append starts.
-	invalidOffset int64
+	firstInvalidOffset int64
 	// lastAppendOffset is the offset of the last complete append, or seg.endOffset if there is none.
 	lastAppendOffset int64
-	// endsWithMark is set if the last complete append is a sync mark.
-	endsWithMark bool
-	pending      []record // the records of the append that is being read
+	// endsWithSyncMark is set if the last complete append is a sync mark.
+	endsWithSyncMark bool
+	pendingRecords   []record // the records of the append that is being read
 }
 
 // replay applies all complete appends, and sets seg.endOffset to the end of the last one.
-func (r *replayer) replay() error {
-	r.lastAppendOffset = r.seg.end
+func (r *segmentReplayer) replay() error {
+	r.lastAppendOffset = r.seg.endOffset
 	for {
 		end, complete, err := r.readAppend()
 		if err != nil || !complete {
 			return err
 		}
-		for i := range r.pending {
-			if err := r.apply(&r.pending[i]); err != nil {
-				return corruptionError(r.seg.path, r.seg.end, "append %d, group %d: %v", r.log.nextAppend, r.pending[i].group, err)
+		for i := range r.pendingRecords {
+			if err := r.applyRecord(&r.pendingRecords[i]); err != nil {
+				return corruptionError(r.seg.path, r.seg.endOffset, "append %d, group %d: %v", r.log.nextAppendNumber, r.pendingRecords[i].groupID, err)
 			}
 		}
-		r.endsWithMark = len(r.pending) == 1 && r.pending[0].kind == recordMark
-		r.lastAppendOffset, r.seg.end = r.seg.end, end
-		r.log.nextAppend++
+		r.endsWithSyncMark = len(r.pendingRecords) == 1 && r.pendingRecords[0].kind == recordSyncMark
+		r.lastAppendOffset, r.seg.endOffset = r.seg.endOffset, end
+		r.log.nextAppendNumber++
 	}
 }
 
-func (r *replayer) apply(c *record) error {
-	if c.kind == recordMark {
+func (r *segmentReplayer) applyRecord(c *record) error {
+	if c.kind == recordSyncMark {
 		return nil
 	}
-	g := r.log.Group(c.group)
-	if err := g.recorded.apply(c); err != nil {
+	g := r.log.Group(c.groupID)
+	if err := g.durableState.applyRecord(c); err != nil {
 		return err
 	}
-	return g.publish(c, r.seg, r.log.opts.CacheBytes)
+	return g.publishRecord(c, r.seg, r.log.opts.EntryCacheBytes)
 }
 
 // readAppend reads the records of the next append into pendingRecords. complete is false if one of them is
 // missing or corrupt, and firstInvalidOffset is then set to its offset.
-func (r *replayer) readAppend() (end int64, complete bool, err error) {
-	r.pending = r.pending[:0]
-	for at := r.seg.end; ; {
-		h, payload, ok, err := r.readRecord(at, r.log.nextAppend, r.log.nextAppend)
+func (r *segmentReplayer) readAppend() (end int64, complete bool, err error) {
+	r.pendingRecords = r.pendingRecords[:0]
+	for at := r.seg.endOffset; ; {
+		h, payload, ok, err := r.readRecord(at, r.log.nextAppendNumber, r.log.nextAppendNumber)
 		if err != nil {
 			return 0, false, err
 		}
 		if !ok {
-			r.invalidOffset = at
+			r.firstInvalidOffset = at
 			return 0, false, nil
 		}
 		c, err := decodePayload(h, bytes.Clone(payload), at+recordHeaderBytes)
 		if err != nil {
 			return 0, false, corruptionError(r.seg.path, at, "%v", err)
 		}
-		r.pending = append(r.pending, c)
+		r.pendingRecords = append(r.pendingRecords, c)
 		at += h.sizeBytes()
-		if h.flags&flagLast != 0 {
+		if h.flags&flagLastInAppend != 0 {
 			return at, true, nil
 		}
 	}
@@ -81,44 +81,44 @@ func (r *replayer) readAppend() (end int64, complete bool, err error) {
 
 // readRecord reads the record at an offset. ok is false unless there is a valid record with an append number
 // between lowest and highest. The payload is valid until the next call.
-func (r *replayer) readRecord(at int64, lowest, highest uint64) (h recordHeader, payload []byte, ok bool, err error) {
+func (r *segmentReplayer) readRecord(at int64, lowest, highest uint64) (h recordHeader, payload []byte, ok bool, err error) {
 	maxPayload := r.seg.sizeBytes - at - recordHeaderBytes
 	if maxPayload < 0 {
 		return h, nil, false, nil
 	}
-	b, err := r.reader.bytes(at, recordHeaderBytes)
+	b, err := r.reader.readBytesAt(at, recordHeaderBytes)
 	if err != nil {
 		return h, nil, false, err
 	}
 	h, ok = decodeRecordHeader(b)
-	if !ok || h.appendNumber < lowest || h.appendNumber > highest || int64(h.length) > maxPayload {
+	if !ok || h.appendNumber < lowest || h.appendNumber > highest || int64(h.payloadBytes) > maxPayload {
 		return h, nil, false, nil
 	}
-	b, err = r.reader.bytes(at, recordHeaderBytes+int(h.length))
+	b, err = r.reader.readBytesAt(at, recordHeaderBytes+int(h.payloadBytes))
 	if err != nil {
 		return h, nil, false, err
 	}
-	ok = crc32.Update(r.seg.checksumSeed, castagnoli, b[4:]) == h.crc
+	ok = crc32.Update(r.seg.checksumSeed, crc32cTable, b[4:]) == h.crc
 	return h, b[recordHeaderBytes:], ok, nil
 }
 
-// cutTornTail examines what follows the complete appends of the last segment. It overwrites a torn append
+// repairTornTail examines what follows the complete appends of the last segment. It overwrites a torn append
 // with zeros, and returns an error for a corrupt one.
-func (r *replayer) cutTornTail() error {
-	torn := r.log.nextAppend
+func (r *segmentReplayer) repairTornTail() error {
+	torn := r.log.nextAppendNumber
 	if err := r.recordTornTail(torn); err != nil {
 		return err
 	}
 	// The segment cannot hold an append with a higher number.
 	highest := torn + uint64(r.seg.sizeBytes/recordHeaderBytes)
-	tornEnd := r.seg.end
-	for at := r.seg.end; ; at += recordAlignBytes {
+	tornEnd := r.seg.endOffset
+	for at := r.seg.endOffset; ; at += recordAlignBytes {
 		var err error
-		if at, err = r.nextCandidate(at, torn, highest); err != nil {
+		if at, err = r.findNextRecordCandidate(at, torn, highest); err != nil {
 			return err
 		}
 		if at < 0 {
-			return r.zero(r.seg.end, min(tornEnd, r.seg.sizeBytes))
+			return r.zeroFileRange(r.seg.endOffset, min(tornEnd, r.seg.sizeBytes))
 		}
 		h, _, ok, err := r.readRecord(at, torn, highest)
 		if err != nil {
@@ -128,7 +128,7 @@ func (r *replayer) cutTornTail() error {
 			continue
 		}
 		if h.appendNumber > torn {
-			return corruptionError(r.seg.path, r.invalidOffset, "append %d is corrupt: it must have been synced, because append %d follows it at offset %d", torn, h.appendNumber, at)
+			return corruptionError(r.seg.path, r.firstInvalidOffset, "append %d is corrupt: it must have been synced, because append %d follows it at offset %d", torn, h.appendNumber, at)
 		}
 		tornEnd = max(tornEnd, at+h.sizeBytes())
 	}
@@ -136,10 +136,10 @@ func (r *replayer) cutTornTail() error {
 
 // recordTornTail records the position of a torn append, provided that part of it was demonstrably written: a
 // valid record, or the header of an invalid one.
-func (r *replayer) recordTornTail(torn uint64) error {
-	started := r.invalidOffset > r.seg.end
-	if !started && r.invalidOffset+recordHeaderBytes <= r.seg.sizeBytes {
-		b, err := r.reader.bytes(r.invalidOffset, recordHeaderBytes)
+func (r *segmentReplayer) recordTornTail(torn uint64) error {
+	started := r.firstInvalidOffset > r.seg.endOffset
+	if !started && r.firstInvalidOffset+recordHeaderBytes <= r.seg.sizeBytes {
+		b, err := r.reader.readBytesAt(r.firstInvalidOffset, recordHeaderBytes)
 		if err != nil {
 			return err
 		}
@@ -147,17 +147,17 @@ func (r *replayer) recordTornTail(torn uint64) error {
 		started = ok && h.appendNumber == torn
 	}
 	if started {
-		r.log.torn = TornTail{File: r.seg.path, Offset: r.seg.end}
+		r.log.tornTail = TornTail{File: r.seg.path, Offset: r.seg.endOffset}
 	}
 	return nil
 }
 
-// nextCandidate returns the first offset, starting from at, where a record may have an append number between
+// findNextRecordCandidate returns the first offset, starting from at, where a record may have an append number between
 // lowest and highest, or -1 if there is none. It checks nothing else, because it has to scan whole segments
 // of stale bytes at every startup.
-func (r *replayer) nextCandidate(at int64, lowest, highest uint64) (int64, error) {
+func (r *segmentReplayer) findNextRecordCandidate(at int64, lowest, highest uint64) (int64, error) {
 	for at+recordHeaderBytes <= r.seg.sizeBytes {
-		b, err := r.reader.buffered(at)
+		b, err := r.reader.bufferedBytesAt(at)
 		if err != nil {
 			return 0, err
 		}
@@ -171,13 +171,13 @@ func (r *replayer) nextCandidate(at int64, lowest, highest uint64) (int64, error
 	return -1, nil
 }
 
-func (r *replayer) zero(from, to int64) error {
+func (r *segmentReplayer) zeroFileRange(from, to int64) error {
 	if from == to {
 		return nil
 	}
 	r.log.opts.Logger.Warn("raft log: removed a torn write at the end of the WAL; it was never acknowledged, so no data is lost", "segment", r.seg.path, "offset", from, "size_bytes", to-from)
-	for at := from; at < to; at += zeroBytes {
-		if _, err := r.seg.file.WriteAt(zeros[:min(zeroBytes, to-at)], at); err != nil {
+	for at := from; at < to; at += zeroBufferBytes {
+		if _, err := r.seg.file.WriteAt(zeroBuffer[:min(zeroBufferBytes, to-at)], at); err != nil {
 			return fmt.Errorf("remove a torn write from %s: %w", r.seg.path, err)
 		}
 	}
@@ -187,8 +187,8 @@ func (r *replayer) zero(from, to int64) error {
 // resyncLastAppend makes the recovered appends durable. It rewrites the last one first: if the previous
 // process exited because its fsync failed, the append is in the page cache but not on disk, and another fsync
 // alone would not write it.
-func (r *replayer) resyncLastAppend() error {
-	b, err := r.reader.bytes(r.lastAppendOffset, int(r.seg.end-r.lastAppendOffset))
+func (r *segmentReplayer) resyncLastAppend() error {
+	b, err := r.reader.readBytesAt(r.lastAppendOffset, int(r.seg.endOffset-r.lastAppendOffset))
 	if err != nil {
 		return err
 	}
@@ -206,36 +206,36 @@ const readAheadBytes = 1 << 20
 
 // readAheadBuffer reads a file sequentially with few system calls.
 type readAheadBuffer struct {
-	file      disk.File
-	sizeBytes int64
-	start     int64
-	buf       []byte
+	file           disk.File
+	fileSizeBytes  int64
+	bufStartOffset int64
+	buf            []byte
 }
 
-// buffered returns the buffered bytes from offset at. They include at least a record header, so the file must
+// bufferedBytesAt returns the buffered bytes from offset at. They include at least a record header, so the file must
 // be long enough for one.
-func (w *readAheadBuffer) buffered(at int64) ([]byte, error) {
-	if _, err := w.bytes(at, recordHeaderBytes); err != nil {
+func (w *readAheadBuffer) bufferedBytesAt(at int64) ([]byte, error) {
+	if _, err := w.readBytesAt(at, recordHeaderBytes); err != nil {
 		return nil, err
 	}
-	return w.buf[at-w.start:], nil
+	return w.buf[at-w.bufStartOffset:], nil
 }
 
-// bytes returns n bytes at offset at, which must be within the file. They are valid until the next call.
-func (w *readAheadBuffer) bytes(at int64, n int) ([]byte, error) {
+// readBytesAt returns n bytes at offset at, which must be within the file. They are valid until the next call.
+func (w *readAheadBuffer) readBytesAt(at int64, n int) ([]byte, error) {
 	if n == 0 {
 		return nil, nil
 	}
-	if at < w.start || at+int64(n) > w.start+int64(len(w.buf)) {
-		length := min(max(int64(n), readAheadBytes), w.sizeBytes-at)
+	if at < w.bufStartOffset || at+int64(n) > w.bufStartOffset+int64(len(w.buf)) {
+		length := min(max(int64(n), readAheadBytes), w.fileSizeBytes-at)
 		if int64(cap(w.buf)) < length {
 			w.buf = make([]byte, length)
 		}
-		w.start, w.buf = at, w.buf[:length]
+		w.bufStartOffset, w.buf = at, w.buf[:length]
 		if _, err := w.file.ReadAt(w.buf, at); err != nil {
 			w.buf = w.buf[:0]
 			return nil, fmt.Errorf("read log segment: %w", err)
 		}
 	}
-	return w.buf[at-w.start:][:n], nil
+	return w.buf[at-w.bufStartOffset:][:n], nil
 }

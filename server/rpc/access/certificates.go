@@ -12,41 +12,41 @@ import (
 )
 
 var (
-	errNoCertificate = status.Error(codes.Unauthenticated, "this keyspace requires TLS and a client certificate signed by its own CA")
-	// ErrReconnect means that the connection's certificate is no longer trusted, but the client may be
+	errNoClientCertificate = status.Error(codes.Unauthenticated, "this keyspace requires TLS and a client certificate signed by its own CA")
+	// ErrReconnectRequired means that the connection's certificate is no longer trusted, but the client may be
 	// accepted if it reconnects with its current certificate.
-	ErrReconnect = status.Error(codes.Unavailable, "the keyspace's client CAs have changed since this connection was established; reconnect")
+	ErrReconnectRequired = status.Error(codes.Unavailable, "the keyspace's client CAs have changed since this connection was established; reconnect")
 )
 
 // CATracker distinguishes the client CAs of keyspaces from those of the members. A TLS handshake verifies a
 // client against one of the two, and later checks need to know which.
 type CATracker struct {
-	// isTrusted reports whether a CA is in the member's client CA bundle. If it is nil, no CA is.
-	isTrusted func(*x509.Certificate) bool
-	// keyspaceCAs holds the DER encoding of every CA that any keyspace has ever used for a handshake. The map
+	// isInMemberCABundle reports whether a CA is in the member's client CA bundle. If it is nil, no CA is.
+	isInMemberCABundle func(*x509.Certificate) bool
+	// keyspaceCADERSet holds the DER encoding of every CA that any keyspace has ever used for a handshake. The map
 	// is copy-on-write, and nil if there is no such CA.
-	keyspaceCAs atomic.Pointer[map[string]bool]
+	keyspaceCADERSet atomic.Pointer[map[string]bool]
 }
 
 // NewCATracker returns a tracker that has seen no keyspace CAs yet. isTrusted reports whether a CA is in the
 // member's client CA bundle; if it is nil, no CA is.
 func NewCATracker(isTrusted func(*x509.Certificate) bool) *CATracker {
-	return &CATracker{isTrusted: isTrusted}
+	return &CATracker{isInMemberCABundle: isTrusted}
 }
 
-// record adds a keyspace's CAs. It must be called before they are used in a handshake.
-func (a *CATracker) record(cas map[string]bool) {
-	for !a.containsAll(cas) {
-		old, all := a.keyspaceCAs.Load(), maps.Clone(cas)
+// recordKeyspaceCAs adds a keyspace's CAs. It must be called before they are used in a handshake.
+func (a *CATracker) recordKeyspaceCAs(cas map[string]bool) {
+	for !a.hasRecordedAllCAs(cas) {
+		old, all := a.keyspaceCADERSet.Load(), maps.Clone(cas)
 		if old != nil {
 			maps.Copy(all, *old)
 		}
-		a.keyspaceCAs.CompareAndSwap(old, &all)
+		a.keyspaceCADERSet.CompareAndSwap(old, &all)
 	}
 }
 
-func (a *CATracker) containsAll(cas map[string]bool) bool {
-	known := a.keyspaceCAs.Load()
+func (a *CATracker) hasRecordedAllCAs(cas map[string]bool) bool {
+	known := a.keyspaceCADERSet.Load()
 	for ca := range cas {
 		if known == nil || !(*known)[ca] {
 			return false
@@ -58,45 +58,45 @@ func (a *CATracker) containsAll(cas map[string]bool) bool {
 // ClientCAs returns the CA pool for TLS handshakes with this keyspace, or nil if the member's own bundle
 // applies.
 func (r *Policy) ClientCAs() *x509.CertPool {
-	if r.caSet != nil {
-		r.caTracker.record(r.caSet)
+	if r.clientCADERSet != nil {
+		r.caTracker.recordKeyspaceCAs(r.clientCADERSet)
 	}
-	return r.caPool
+	return r.clientCAPool
 }
 
-// CheckTLS checks the client certificate of a connection. s is nil for a plaintext connection. The error is
-// ErrReconnect if a new connection could be accepted.
-func (r *Policy) CheckTLS(s *tls.ConnectionState) error {
+// CheckClientCertificate checks the client certificate of a connection. s is nil for a plaintext connection. The error is
+// ErrReconnectRequired if a new connection could be accepted.
+func (r *Policy) CheckClientCertificate(s *tls.ConnectionState) error {
 	switch {
-	case s == nil && r.caSet != nil:
-		return errNoCertificate
-	case s == nil, r.caSet == nil && len(s.VerifiedChains) == 0:
+	case s == nil && r.clientCADERSet != nil:
+		return errNoClientCertificate
+	case s == nil, r.clientCADERSet == nil && len(s.VerifiedChains) == 0:
 		return nil
 	}
 	for _, chain := range s.VerifiedChains {
 		root := chain[len(chain)-1]
-		if r.caSet[string(root.Raw)] || r.caSet == nil && r.isMemberCA(root) {
+		if r.clientCADERSet[string(root.Raw)] || r.clientCADERSet == nil && r.isMemberCA(root) {
 			return nil
 		}
 	}
-	return ErrReconnect
+	return ErrReconnectRequired
 }
 
 // isMemberCA reports whether root is one of the member's client CAs. If no keyspace has ever used root, it
 // must be, because the client passed the TLS handshake with it. A CA can also belong to both a keyspace and
 // the member.
 func (r *Policy) isMemberCA(root *x509.Certificate) bool {
-	if known := r.caTracker.keyspaceCAs.Load(); known == nil || !(*known)[string(root.Raw)] {
+	if known := r.caTracker.keyspaceCADERSet.Load(); known == nil || !(*known)[string(root.Raw)] {
 		return true
 	}
-	if v := r.lastMemberCA.Load(); v != nil && *v == string(root.Raw) {
+	if v := r.lastMemberCADER.Load(); v != nil && *v == string(root.Raw) {
 		return true
 	}
-	if r.caTracker.isTrusted == nil || !r.caTracker.isTrusted(root) {
+	if r.caTracker.isInMemberCABundle == nil || !r.caTracker.isInMemberCABundle(root) {
 		return false
 	}
 	raw := string(root.Raw)
-	r.lastMemberCA.Store(&raw)
+	r.lastMemberCADER.Store(&raw)
 	return true
 }
 

@@ -32,55 +32,55 @@ const (
 	// copies all of them and blocks other commands meanwhile. As in etcd, the default keyspace has
 	// no such limit.
 	MaxAuthStoreBytes = 1 << 20
-	// LeaseMemoryBytes is the approximate memory that one lease takes on each member.
-	LeaseMemoryBytes = 200
+	// MemoryBytesPerLease is the approximate memory that one lease takes on each member.
+	MemoryBytesPerLease = 200
 )
 
 // Policy is a keyspace's settings with defaults filled in, plus the state that enforces them. It is safe for
 // concurrent use.
 type Policy struct {
 	state.KeyspaceSettings
-	// Info is the catalog entry from which the Policy was created.
-	Info *state.KeyspaceInfo
+	// KeyspaceInfo is the catalog entry from which the Policy was created.
+	KeyspaceInfo *state.KeyspaceInfo
 
 	// requestLimiter rate-limits unary RPCs, and streamMessageLimiter rate-limits stream messages.
 	// responseSizeLimiter is charged for large responses after they are built, and delays later range
 	// requests until its tokens have refilled. All three are nil if there is no rate limit.
-	requests, messages, responses *rate.Limiter
+	requestLimiter, streamMessageLimiter, responseSizeLimiter *rate.Limiter
 
 	caTracker *CATracker
-	// caPool and caSet hold the keyspace's own client CAs, the latter keyed by DER encoding. Both are nil if
+	// clientCAPool and clientCADERSet hold the keyspace's own client CAs, the latter keyed by DER encoding. Both are nil if
 	// the member's bundle applies.
-	caPool *x509.CertPool
-	caSet  map[string]bool
-	// lastMemberCA caches the DER encoding of the last CA that isMemberCA confirmed.
-	lastMemberCA atomic.Pointer[string]
+	clientCAPool   *x509.CertPool
+	clientCADERSet map[string]bool
+	// lastMemberCADER caches the DER encoding of the last CA that isMemberCA confirmed.
+	lastMemberCADER atomic.Pointer[string]
 }
 
 // NewPolicy creates the Policy of a keyspace. tracker is shared by all keyspaces.
 func NewPolicy(info *state.KeyspaceInfo, membersQuota int64, tracker *CATracker) *Policy {
-	r := &Policy{KeyspaceSettings: info.Settings, Info: info, caTracker: tracker}
-	r.QuotaBytes = Quota(info.Settings, membersQuota)
+	r := &Policy{KeyspaceSettings: info.Settings, KeyspaceInfo: info, caTracker: tracker}
+	r.QuotaBytes = EffectiveQuotaBytes(info.Settings, membersQuota)
 	r.RequestsPerSecond = cmp.Or(r.RequestsPerSecond, defaultRequestsPerSecond)
-	r.Watchers = cmp.Or(r.Watchers, defaultMaxWatchers)
+	r.MaxWatchers = cmp.Or(r.MaxWatchers, defaultMaxWatchers)
 	if n := r.RequestsPerSecond; n > 0 {
-		r.requests = rate.NewLimiter(rate.Limit(n), int(max(n/20, 1)))
-		r.messages = rate.NewLimiter(rate.Limit(n), int(max(n/20, 1)))
-		r.responses = rate.NewLimiter(rate.Limit(n), int(min(n, math.MaxInt32)*responseBurstSeconds))
+		r.requestLimiter = rate.NewLimiter(rate.Limit(n), int(max(n/20, 1)))
+		r.streamMessageLimiter = rate.NewLimiter(rate.Limit(n), int(max(n/20, 1)))
+		r.responseSizeLimiter = rate.NewLimiter(rate.Limit(n), int(min(n, math.MaxInt32)*responseBurstSeconds))
 	}
 	if len(r.ClientCA) > 0 {
-		r.caPool, r.caSet = x509.NewCertPool(), map[string]bool{}
+		r.clientCAPool, r.clientCADERSet = x509.NewCertPool(), map[string]bool{}
 		certs, _ := ParseCertificates(r.ClientCA) // the bundle was validated when it was set
 		for _, c := range certs {
-			r.caPool.AddCert(c)
-			r.caSet[string(c.Raw)] = true
+			r.clientCAPool.AddCert(c)
+			r.clientCADERSet[string(c.Raw)] = true
 		}
 	}
 	return r
 }
 
-// Quota returns the effective storage quota of a keyspace, which is negative if there is none.
-func Quota(s state.KeyspaceSettings, membersQuota int64) int64 {
+// EffectiveQuotaBytes returns the effective storage quota of a keyspace, which is negative if there is none.
+func EffectiveQuotaBytes(s state.KeyspaceSettings, membersQuota int64) int64 {
 	switch {
 	case s.QuotaBytes != 0:
 		return s.QuotaBytes

@@ -20,20 +20,20 @@ func TestQuotaOfKeyspaces(t *testing.T) {
 	}
 }
 
-// However large the earlier responses were, a range request waits at most maxResponseDelay.
+// However large the earlier responses were, a range request waits at most maxRangeThrottleDelay.
 func TestResponseDelayIsBounded(t *testing.T) {
 	r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 2}}, 0, nil)
 	for _, c := range []struct {
 		bytes int64
 		debt  time.Duration
 	}{
-		{RequestUnitBytes * 2 * responseBurstSeconds, 0},
-		{RequestUnitBytes * 2 * 10, 10 * time.Second},
-		{1 << 40, maxResponseDelay},
-		{1 << 40, maxResponseDelay},
+		{BytesPerRateLimitToken * 2 * responseBurstSeconds, 0},
+		{BytesPerRateLimitToken * 2 * 10, 10 * time.Second},
+		{1 << 40, maxRangeThrottleDelay},
+		{1 << 40, maxRangeThrottleDelay},
 	} {
-		r.ChargeResponse(c.bytes)
-		if d := r.ResponseDelay(); d > c.debt || d < c.debt-time.Second {
+		r.ChargeResponseBytes(c.bytes)
+		if d := r.RangeThrottleDelay(); d > c.debt || d < c.debt-time.Second {
 			t.Errorf("after %d bytes more, a list waits for %v, want %v", c.bytes, d, c.debt)
 		}
 	}
@@ -45,7 +45,7 @@ func TestCanceledRequestsRefundTokens(t *testing.T) {
 		r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}, 0, nil)
 		take := func(want time.Duration) (tokens int) {
 			t.Helper()
-			tokens, d, err := r.ReserveRequest(0)
+			tokens, d, err := r.ReserveRequestTokens(0)
 			if err != nil || d != want {
 				t.Errorf("waits for %v, %v, want %v", d, err, want)
 			}
@@ -54,11 +54,11 @@ func TestCanceledRequestsRefundTokens(t *testing.T) {
 		take(0)
 		first, second := take(time.Second), take(2*time.Second)
 		take(3 * time.Second)
-		if _, _, err := r.ReserveRequest(0); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
+		if _, _, err := r.ReserveRequestTokens(0); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
 			t.Errorf("the fourth that has to wait: %v", err)
 		}
-		r.Refund(first)
-		r.Refund(second)
+		r.RefundRequestTokens(first)
+		r.RefundRequestTokens(second)
 		take(2 * time.Second)
 	})
 }
@@ -67,13 +67,13 @@ func TestCanceledRequestsRefundTokens(t *testing.T) {
 func TestKnownCAsDoNotAllocate(t *testing.T) {
 	var all CATracker
 	a, b := map[string]bool{"a": true}, map[string]bool{"b": true}
-	all.record(a)
-	all.record(b)
-	if n := testing.AllocsPerRun(1000, func() { all.record(a) }); n > 0 {
+	all.recordKeyspaceCAs(a)
+	all.recordKeyspaceCAs(b)
+	if n := testing.AllocsPerRun(1000, func() { all.recordKeyspaceCAs(a) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
-	if !all.containsAll(a) || !all.containsAll(b) {
-		t.Errorf("known: %v", *all.keyspaceCAs.Load())
+	if !all.hasRecordedAllCAs(a) || !all.hasRecordedAllCAs(b) {
+		t.Errorf("known: %v", *all.keyspaceCADERSet.Load())
 	}
 }
 
@@ -81,30 +81,30 @@ func TestKnownCAsDoNotAllocate(t *testing.T) {
 func TestRefund(t *testing.T) {
 	r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 20}}, 0, nil)
 	waits := func() bool {
-		_, wait, err := r.ReserveRequest(0)
+		_, wait, err := r.ReserveRequestTokens(0)
 		return err != nil || wait > 0
 	}
 	for i := range 100 {
 		if waits() {
 			t.Fatalf("request %d has to wait", i)
 		}
-		r.Refund(1)
+		r.RefundRequestTokens(1)
 	}
 	if waits() || !waits() {
 		t.Error("a turn was returned twice, or not at all")
 	}
-	NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: -1}}, 0, nil).Refund(1) // no limit
+	NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: -1}}, 0, nil).RefundRequestTokens(1) // no limit
 }
 
 // If stream messages queued behind unary requests, a client could not renew its leases in time.
 func TestMessagesDoNotQueueBehindRequests(t *testing.T) {
 	r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 20}}, 0, nil)
 	for range 40 {
-		if _, _, err := r.ReserveRequest(0); err != nil {
+		if _, _, err := r.ReserveRequestTokens(0); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if wait := r.ReserveMessage(); wait > 100*time.Millisecond {
+	if wait := r.ReserveStreamMessageToken(); wait > 100*time.Millisecond {
 		t.Errorf("a message waits for %s", wait)
 	}
 }
@@ -113,7 +113,7 @@ func TestMessagesDoNotQueueBehindRequests(t *testing.T) {
 func TestLargeRequestsCostMoreTokens(t *testing.T) {
 	for perSecond, want := range map[int64]time.Duration{2000: 140 * time.Millisecond, 1: 0} {
 		r := NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: perSecond}}, 0, nil)
-		if _, wait, err := r.ReserveRequest(400 * RequestUnitBytes); err != nil || wait < want {
+		if _, wait, err := r.ReserveRequestTokens(400 * BytesPerRateLimitToken); err != nil || wait < want {
 			t.Errorf("at %d a second, it waits for %s: %v", perSecond, wait, err)
 		}
 	}

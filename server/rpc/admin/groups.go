@@ -19,15 +19,15 @@ type GroupsServer struct {
 func NewGroupsServer(o Options) *GroupsServer { return &GroupsServer{opts: o} }
 
 func (s *GroupsServer) Add(ctx context.Context, _ *metastorepb.GroupAddRequest) (*metastorepb.GroupAddResponse, error) {
-	if err := s.opts.Host.RequireAdmin(ctx); err != nil {
+	if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
 		return nil, err
 	}
-	if s.opts.Backend.Keyspace().Level() < state.GroupsLevel {
+	if s.opts.Backend.Keyspace().FeatureLevel() < state.FeatureLevelRaftGroups {
 		if _, err := s.opts.Backend.FinishUpgrade(ctx); err != nil {
 			return nil, rpcerr.ToGRPC(wrapUpgradeError("adding a second Raft group", err))
 		}
 	}
-	identity, err := s.opts.Host.Identify(ctx)
+	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
@@ -35,23 +35,23 @@ func (s *GroupsServer) Add(ctx context.Context, _ *metastorepb.GroupAddRequest) 
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	return &metastorepb.GroupAddResponse{Group: describeGroup(g)}, nil
+	return &metastorepb.GroupAddResponse{Group: groupToProto(g)}, nil
 }
 
 func (s *GroupsServer) List(ctx context.Context, _ *metastorepb.GroupListRequest) (*metastorepb.GroupListResponse, error) {
-	if _, err := s.opts.Host.ReadState(ctx, true); err != nil {
+	if _, err := s.opts.DefaultServer.KeyspaceForRead(ctx, true); err != nil {
 		return nil, err
 	}
 	resp := &metastorepb.GroupListResponse{}
 	for _, g := range s.opts.Catalog.GroupStatus() {
-		resp.Groups = append(resp.Groups, describeGroup(g))
+		resp.Groups = append(resp.Groups, groupToProto(g))
 	}
 	return resp, nil
 }
 
-func describeGroup(g replica.GroupStatus) *metastorepb.Group {
+func groupToProto(g replica.GroupStatus) *metastorepb.Group {
 	return &metastorepb.Group{
-		Id: uint32(g.Group), Leader: g.Leader, RaftTerm: g.Term, RaftAppliedIndex: g.Applied,
-		Keyspaces: int64(g.Keyspaces), SizeBytes: g.SizeBytes,
+		Id: uint32(g.GroupID), Leader: g.LeaderID, RaftTerm: g.Term, RaftAppliedIndex: g.AppliedIndex,
+		Keyspaces: int64(g.KeyspaceCount), SizeBytes: g.SizeBytes,
 	}
 }

@@ -31,30 +31,30 @@ const importCPUShare = 0.1
 // deletes abandoned imports. If it cannot, the import fails before that leader considers it abandoned.
 const catalogCheckInterval = time.Minute
 
-// cleanupTimeout limits the time spent removing a failed import.
-const cleanupTimeout = 10 * time.Second
+// importCleanupTimeout limits the time spent removing a failed import.
+const importCleanupTimeout = 10 * time.Second
 
 // Import first spools the snapshot to this member's disk and validates all of it. It then proposes the
 // contents in small batches, so that other writes are not delayed for long.
 func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]) (err error) {
-	ctx := s.opts.Host.WithCallerCache(stream.Context()) // the upload can outlast the token
+	ctx := s.opts.DefaultServer.WithCallerCache(stream.Context()) // the upload can outlast the token
 	if err := s.authorizeImport(ctx); err != nil {
 		return err
 	}
 	if s.tenantRestore != nil {
-		end, err := s.tenantRestore.acquire(ctx)
+		end, err := s.tenantRestore.acquireRestoreLock(ctx)
 		if err != nil {
 			return err
 		}
 		defer end()
-		stream = &timedUpload{importStream: stream, startedAt: time.Now()}
+		stream = &deadlineImportStream{importStream: stream, startedAt: time.Now()}
 	}
 	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
 	if s.tenantRestore != nil {
-		if err := s.tenantRestore.resolveName(first); err != nil {
+		if err := s.tenantRestore.resolveKeyspaceName(first); err != nil {
 			return err
 		}
 	} else if first.Restore && first.Name == "" {
@@ -64,7 +64,7 @@ func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 	if err := state.CheckKeyspaceName(first.Name); err != nil {
 		return rpcerr.ToGRPC(err)
 	}
-	path, err := s.spool(stream, first)
+	path, err := s.spoolUploadToFile(stream, first)
 	defer func() {
 		if path != "" {
 			_ = os.Remove(path) // leftovers are removed at the next start
@@ -73,25 +73,25 @@ func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 	if err != nil {
 		return err
 	}
-	leaseless, err := s.importFile(ctx, path, first)
+	leaseless, err := s.importSnapshotFile(ctx, path, first)
 	if err != nil {
 		return err
 	}
-	k, err := s.find(first.Name)
+	k, err := s.findKeyspace(first.Name)
 	if err != nil {
 		return err
 	}
-	return stream.SendAndClose(&metastorepb.KeyspaceImportResponse{Keyspace: s.describe(k), Leaseless: int64(leaseless)})
+	return stream.SendAndClose(&metastorepb.KeyspaceImportResponse{Keyspace: s.keyspaceToProto(k), Leaseless: int64(leaseless)})
 }
 
-// importFile validates a snapshot file and loads it into the keyspace. It returns the number of keys whose
+// importSnapshotFile validates a snapshot file and loads it into the keyspace. It returns the number of keys whose
 // lease is missing from the snapshot.
-func (s *KeyspacesServer) importFile(ctx context.Context, path string, r *metastorepb.KeyspaceImportRequest) (leaseless int, err error) {
+func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, path string, r *metastorepb.KeyspaceImportRequest) (leaseless int, err error) {
 	check := etcdsnap.HashRequired
 	if r.SkipHashCheck {
 		check = etcdsnap.HashSkipped
 	}
-	pacer := pace.New(importCPUShare, s.opts.Host.Activity)
+	pacer := pace.New(importCPUShare, s.opts.DefaultServer.ActivityCounter)
 	rowBytes := 0
 	if s.tenantRestore != nil {
 		rowBytes = s.opts.MaxMessageBytes
@@ -105,7 +105,7 @@ func (s *KeyspacesServer) importFile(ctx context.Context, path string, r *metast
 	}
 	defer func() { _ = file.Close() }() // the file is read-only
 	if s.tenantRestore != nil {
-		if err := s.tenantRestore.checkLimits(ctx, file); err != nil {
+		if err := s.tenantRestore.checkSnapshotLimits(ctx, file); err != nil {
 			return 0, err
 		}
 	}
@@ -115,26 +115,26 @@ func (s *KeyspacesServer) importFile(ctx context.Context, path string, r *metast
 	k, end, err := s.beginImport(ctx, r)
 	defer end()
 	if err == nil {
-		err = s.Load(ctx, k, file)
+		err = s.LoadSnapshot(ctx, k, file)
 	}
 	if err == nil || k == nil {
-		return file.KeysWithMissingLease(), err
+		return file.MissingLeaseKeyCount(), err
 	}
-	abandonErr := s.abandon(ctx, k, r.Restore)
-	if status.Code(err) == codes.NotFound && (!r.Restore || s.opts.Catalog.Find(r.Name) != nil) { // only the staging keyspace was deleted
-		return 0, errCopyAborted
+	abandonErr := s.abandonImport(ctx, k, r.Restore)
+	if status.Code(err) == codes.NotFound && (!r.Restore || s.opts.Catalog.FindKeyspace(r.Name) != nil) { // only the staging keyspace was deleted
+		return 0, errKeyspaceCopyAborted
 	}
 	if abandonErr != nil {
-		return 0, status.Errorf(status.Code(err), "%s; %s", status.Convert(err).Message(), unknownOutcomeHint(r.Restore))
+		return 0, status.Errorf(status.Code(err), "%s; %s", status.Convert(err).Message(), unknownImportOutcomeHint(r.Restore))
 	}
 	return 0, err
 }
 
-var errCopyAborted = status.Error(codes.Aborted,
+var errKeyspaceCopyAborted = status.Error(codes.Aborted,
 	"the cluster aborted the copy of the keyspace, usually because a member is out of space; see the members' logs for the cause")
 
-// unknownOutcomeHint returns advice for an import or restore whose outcome is unknown.
-func unknownOutcomeHint(restore bool) string {
+// unknownImportOutcomeHint returns advice for an import or restore whose outcome is unknown.
+func unknownImportOutcomeHint(restore bool) string {
 	if restore {
 		return "the keyspace may have been restored anyway or may be unchanged; check it before you retry the restore"
 	}
@@ -147,30 +147,30 @@ func (s *KeyspacesServer) beginImport(ctx context.Context, r *metastorepb.Keyspa
 	for since := time.Now(); ; {
 		end = s.opts.Catalog.BeginImport(r.Name)
 		// Ignore cancellation, so that this member always learns which keyspace to clean up.
-		k, err = s.createTarget(context.WithoutCancel(ctx), r)
-		if s.tenantRestore == nil || k != nil || !isKeyspaceBusy(err) || time.Since(since) > busyTimeout {
+		k, err = s.createImportTarget(context.WithoutCancel(ctx), r)
+		if s.tenantRestore == nil || k != nil || !isKeyspaceBusy(err) || time.Since(since) > keyspaceBusyTimeout {
 			return k, end, err
 		}
 		end() // while any member is registered as importer, the cluster does not abandon a stale restore of this name
 		select {
-		case <-time.After(busyRetryInterval):
+		case <-time.After(keyspaceBusyRetryInterval):
 		case <-ctx.Done():
 			return nil, func() {}, rpcerr.FromContext(ctx)
 		}
 	}
 }
 
-// createTarget creates the keyspace to load: a new keyspace for an import, or a staging keyspace for a
+// createImportTarget creates the keyspace to load: a new keyspace for an import, or a staging keyspace for a
 // restore.
-func (s *KeyspacesServer) createTarget(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (*state.Keyspace, error) {
+func (s *KeyspacesServer) createImportTarget(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (*state.Keyspace, error) {
 	if !r.Restore {
-		return s.create(ctx, r.Name, r.Settings, true)
+		return s.createKeyspace(ctx, r.Name, r.Settings, true)
 	}
 	if r.Settings != nil {
 		return nil, status.Error(codes.InvalidArgument, "settings cannot be specified for a restore, because the keyspace keeps its current settings")
 	}
-	if s.opts.Backend.Keyspace().Level() < state.HostingLevel {
-		return nil, errNotUpgraded("restoring a keyspace in place")
+	if s.opts.Backend.Keyspace().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
+		return nil, errFeatureNeedsUpgrade("restoring a keyspace in place")
 	}
 	identity, err := s.importIdentity(ctx)
 	if err != nil {
@@ -181,40 +181,40 @@ func (s *KeyspacesServer) createTarget(ctx context.Context, r *metastorepb.Keysp
 		err = state.ErrKeyspaceNotFound
 	}
 	if err != nil {
-		return k, withKeyspaceName(rpcerr.ToGRPC(err), r.Name)
+		return k, addKeyspaceNameToError(rpcerr.ToGRPC(err), r.Name)
 	}
 	return k, nil
 }
 
-// errNotUpgraded returns the error for a feature that the cluster's feature level does not include.
-func errNotUpgraded(what string) error {
+// errFeatureNeedsUpgrade returns the error for a feature that the cluster's feature level does not include.
+func errFeatureNeedsUpgrade(what string) error {
 	return status.Errorf(codes.FailedPrecondition, "%s requires all members to run this version; upgrade them, then run: metastore upgrade finish", what)
 }
 
-// spool writes the uploaded snapshot to a temporary file. It enforces the quota during the upload, because
+// spoolUploadToFile writes the uploaded snapshot to a temporary file. It enforces the quota during the upload, because
 // the volume must also hold the imported data.
-func (s *KeyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], r *metastorepb.KeyspaceImportRequest) (path string, err error) {
-	if s.opts.SnapshotDir != "" {
-		if err := os.MkdirAll(s.opts.SnapshotDir, 0o700); err != nil {
+func (s *KeyspacesServer) spoolUploadToFile(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], r *metastorepb.KeyspaceImportRequest) (path string, err error) {
+	if s.opts.SnapshotUploadDir != "" {
+		if err := os.MkdirAll(s.opts.SnapshotUploadDir, 0o700); err != nil {
 			return "", rpcerr.ToGRPC(err)
 		}
 	}
-	f, err := os.CreateTemp(s.opts.SnapshotDir, "import-*.db")
+	f, err := os.CreateTemp(s.opts.SnapshotUploadDir, "import-*.db")
 	if err != nil {
 		return "", rpcerr.ToGRPC(err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	size := int64(0)
 	ownActivity := uint64(0) // the part of the activity counter that the import itself causes
-	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.Host.Activity() - ownActivity })
+	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.DefaultServer.ActivityCounter() - ownActivity })
 	for {
 		size += int64(len(r.Blob))
 		if s.tenantRestore != nil {
 			if err := s.tenantRestore.addUploadedBytes(len(r.Blob)); err != nil {
 				return f.Name(), err
 			}
-		} else if used := s.opts.Backend.Keyspace().Size().CountedBytes(); s.opts.QuotaBytes >= 0 && used+size > s.opts.QuotaBytes {
-			return f.Name(), status.Errorf(codes.ResourceExhausted, "the snapshot does not fit into the members' quota: %d of %d bytes are in use%s", used, s.opts.QuotaBytes, s.purgeHint())
+		} else if used := s.opts.Backend.Keyspace().Size().QuotaUsageBytes(); s.opts.QuotaBytes >= 0 && used+size > s.opts.QuotaBytes {
+			return f.Name(), status.Errorf(codes.ResourceExhausted, "the snapshot does not fit into the members' quota: %d of %d bytes are in use%s", used, s.opts.QuotaBytes, s.softDeletedPurgeHint())
 		}
 		if _, err := f.Write(r.Blob); err != nil {
 			return f.Name(), rpcerr.ToGRPC(err)
@@ -238,22 +238,22 @@ func (s *KeyspacesServer) checkPasswordHashes(file *etcdsnap.File) error {
 		return rpcerr.ToGRPC(fmt.Errorf("import: %w", err))
 	}
 	for _, u := range users {
-		if err := s.opts.Host.CheckPasswordHash(string(u.Name), u.Password); err != nil {
+		if err := s.opts.DefaultServer.CheckPasswordHash(string(u.Name), u.Password); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Load proposes the contents of a snapshot file to the keyspace k in batches, and then opens k to clients. It
+// LoadSnapshot proposes the contents of a snapshot file to the keyspace k in batches, and then opens k to clients. It
 // is the last step of Import.
-func (s *KeyspacesServer) Load(ctx context.Context, k *state.Keyspace, file *etcdsnap.File) error {
+func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, file *etcdsnap.File) error {
 	ownActivity := uint64(0) // the entries that the import itself adds to the first group
-	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.Host.Activity() - ownActivity })
+	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.DefaultServer.ActivityCounter() - ownActivity })
 	lastCatalogCheck := time.Now()
-	settings := s.opts.Catalog.InfoOf(k).Settings // only the first group stores the settings
-	quota, size, count := access.Quota(settings, s.opts.QuotaBytes), int64(0), 0
-	err := file.Export(state.KeyspacePrefix(k.ID()), func(revisions []mvcc.Row, others *engine.Batch) error {
+	settings := s.opts.Catalog.CatalogEntry(k).Settings // only the first group stores the settings
+	quota, size, count := access.EffectiveQuotaBytes(settings, s.opts.QuotaBytes), int64(0), 0
+	err := file.ExportRows(state.KeyspacePrefix(k.ID()), func(revisions []mvcc.Row, others *engine.Batch) error {
 		for _, r := range revisions {
 			size += int64(len(r.Key) + len(r.Value))
 		}
@@ -263,19 +263,19 @@ func (s *KeyspacesServer) Load(ctx context.Context, k *state.Keyspace, file *etc
 		if quota >= 0 && size > quota {
 			return errQuotaExceeded(quota)
 		}
-		if err := s.checkSpace(ctx); err != nil {
+		if err := s.checkImportSpace(ctx); err != nil {
 			return err
 		}
-		f := state.ImportChunk{Revisions: revisions}
+		f := state.ImportChunk{RevisionRows: revisions}
 		var err error
-		if f.Meta, err = state.MetaRows(others); err != nil {
+		if f.MetadataRows, err = state.MetadataRowsFromBatch(others); err != nil {
 			return err
 		}
-		before := s.opts.Backend.Status().Applied
-		if err := s.proposeImportStep(ctx, k, state.ImportRows(k.ID(), f)); err != nil {
+		before := s.opts.Backend.Status().AppliedIndex
+		if err := s.proposeImportStep(ctx, k, state.NewImportRowsCommand(k.ID(), f)); err != nil {
 			return err
 		}
-		if s.opts.Backend.Status().Applied > before { // otherwise the keyspace is in another group
+		if s.opts.Backend.Status().AppliedIndex > before { // otherwise the keyspace is in another group
 			ownActivity++
 		}
 		if time.Since(lastCatalogCheck) > catalogCheckInterval {
@@ -289,8 +289,8 @@ func (s *KeyspacesServer) Load(ctx context.Context, k *state.Keyspace, file *etc
 	if err != nil {
 		return rpcerr.ToGRPC(fmt.Errorf("import: %w", err))
 	}
-	if k.Info().Replaces == 0 {
-		return s.proposeImportStep(ctx, k, state.FinishImport(k.ID()))
+	if k.Info().ReplacesID == 0 {
+		return s.proposeImportStep(ctx, k, state.NewFinishImportCommand(k.ID()))
 	}
 	identity, err := s.importIdentity(ctx)
 	if err == nil {
@@ -302,13 +302,13 @@ func (s *KeyspacesServer) Load(ctx context.Context, k *state.Keyspace, file *etc
 	return nil
 }
 
-// checkSpace rejects the next batch of an import if the members are out of space. Batches are applied
+// checkImportSpace rejects the next batch of an import if the members are out of space. Batches are applied
 // regardless of alarms, and other members may be importing concurrently.
-func (s *KeyspacesServer) checkSpace(ctx context.Context) error {
-	if err := s.opts.Host.CheckNoSpaceAlarm(ctx, &pb.PutRequest{}); err != nil { // a batch adds data, like a put
+func (s *KeyspacesServer) checkImportSpace(ctx context.Context) error {
+	if err := s.opts.DefaultServer.CheckNoSpaceAlarm(ctx, &pb.PutRequest{}); err != nil { // a batch adds data, like a put
 		return err
 	}
-	if s.tenantRestore != nil && s.tenantRestore.freeBytes() < 0 {
+	if s.tenantRestore != nil && s.tenantRestore.freeQuotaBytes() < 0 {
 		return errTemporarilyNoSpace
 	}
 	return nil
@@ -332,17 +332,17 @@ func (s *KeyspacesServer) proposeImportStep(ctx context.Context, k *state.Keyspa
 	return nil
 }
 
-// abandon deletes the keyspace of a failed import so that the client can retry immediately. If that fails,
+// abandonImport deletes the keyspace of a failed import so that the client can retry immediately. If that fails,
 // the cluster deletes the incomplete keyspace later (see KeyspaceCatalog.BeginImport).
-func (s *KeyspacesServer) abandon(ctx context.Context, k *state.Keyspace, restore bool) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+func (s *KeyspacesServer) abandonImport(ctx context.Context, k *state.Keyspace, restore bool) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), importCleanupTimeout)
 	defer cancel()
 	if restore { // the restore may have completed anyway, so Delete could remove the live keyspace
 		return s.opts.Catalog.AbortRestore(ctx, k)
 	}
-	identity, err := s.opts.Host.Identify(ctx)
+	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)
 	if err == nil {
-		err = s.opts.Catalog.Delete(ctx, identity, k.ID())
+		err = s.opts.Catalog.DeleteKeyspace(ctx, identity, k.ID())
 	}
 	return err
 }

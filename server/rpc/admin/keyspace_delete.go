@@ -16,46 +16,46 @@ import (
 )
 
 func (s *KeyspacesServer) Delete(ctx context.Context, r *metastorepb.KeyspaceDeleteRequest) (*metastorepb.KeyspaceDeleteResponse, error) {
-	if _, err := s.opts.Host.ReadState(ctx, false); err != nil {
+	if _, err := s.opts.DefaultServer.KeyspaceForRead(ctx, false); err != nil {
 		return nil, err
 	}
 	resp := &metastorepb.KeyspaceDeleteResponse{}
-	identity, err := s.opts.Host.Identify(ctx)
+	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	k, err := s.find(r.Name)
+	k, err := s.findKeyspace(r.Name)
 	isLive := err == nil && (r.Id == 0 || r.Id == uint32(k.ID()))
-	deleted := s.findSoftDeleted(r.Name, state.KeyspaceID(r.Id))
+	deleted := s.findSoftDeletedKeyspace(r.Name, state.KeyspaceID(r.Id))
 	switch {
 	case isLive && r.Now:
-		err = s.opts.Catalog.Delete(ctx, identity, k.ID())
+		err = s.opts.Catalog.DeleteKeyspace(ctx, identity, k.ID())
 	case isLive:
 		var until time.Time
-		if until, err = s.opts.Catalog.SoftDelete(ctx, identity, k.ID()); !until.IsZero() {
+		if until, err = s.opts.Catalog.SoftDeleteKeyspace(ctx, identity, k.ID()); !until.IsZero() {
 			resp.KeptUntil = until.Unix()
 		}
 	case r.Now && r.Id != 0 && deleted != nil:
-		if err := s.opts.Host.RequireAdmin(ctx); err != nil { // recheck against the latest auth state, because the purge command carries no identity
+		if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil { // recheck against the latest auth state, because the purge command carries no identity
 			return nil, err
 		}
-		err = s.opts.Catalog.Purge(ctx, deleted.ID)
+		err = s.opts.Catalog.PurgeKeyspace(ctx, deleted.ID)
 	case r.Id != 0:
 		return nil, status.Errorf(codes.NotFound, "keyspace %q with ID %d not found", r.Name, r.Id)
 	case r.Now && deleted != nil: // this may be a retry, which must not purge an older keyspace of the same name
 		return nil, status.Errorf(codes.NotFound, "keyspace %q not found, but a soft-deleted keyspace has that name; to purge it, specify its ID, %d", r.Name, deleted.ID)
 	}
 	if err != nil {
-		return nil, withKeyspaceName(rpcerr.ToGRPC(err), r.Name)
+		return nil, addKeyspaceNameToError(rpcerr.ToGRPC(err), r.Name)
 	}
 	return resp, nil
 }
 
 func (s *KeyspacesServer) Undelete(ctx context.Context, r *metastorepb.KeyspaceUndeleteRequest) (*metastorepb.KeyspaceUndeleteResponse, error) {
-	if _, err := s.opts.Host.ReadState(ctx, false); err != nil {
+	if _, err := s.opts.DefaultServer.KeyspaceForRead(ctx, false); err != nil {
 		return nil, err
 	}
-	last := s.findSoftDeleted(r.Name, state.KeyspaceID(r.Id))
+	last := s.findSoftDeletedKeyspace(r.Name, state.KeyspaceID(r.Id))
 	if last == nil {
 		return nil, status.Errorf(codes.NotFound, "soft-deleted keyspace %q not found", r.Name)
 	}
@@ -63,27 +63,27 @@ func (s *KeyspacesServer) Undelete(ctx context.Context, r *metastorepb.KeyspaceU
 	if name == "" {
 		name = r.Name
 	}
-	identity, err := s.opts.Host.Identify(ctx)
+	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	k, err := s.opts.Catalog.Undelete(ctx, identity, last.ID, name)
+	k, err := s.opts.Catalog.UndeleteKeyspace(ctx, identity, last.ID, name)
 	switch {
 	case errors.Is(err, state.ErrKeyspaceExists):
 		return nil, status.Errorf(codes.AlreadyExists, "keyspace %q already exists; undelete the keyspace under a different name", name)
-	case errors.Is(err, state.ErrFormerName):
+	case errors.Is(err, state.ErrNameOfDeletedKeyspace):
 		return nil, status.Errorf(codes.FailedPrecondition, "another keyspace has used the name %q since the deletion; undelete the "+
 			"keyspace under a name that has never been used", name)
 	case err != nil:
-		return nil, withKeyspaceName(rpcerr.ToGRPC(err), name)
+		return nil, addKeyspaceNameToError(rpcerr.ToGRPC(err), name)
 	}
-	return &metastorepb.KeyspaceUndeleteResponse{Keyspace: s.describe(k)}, nil
+	return &metastorepb.KeyspaceUndeleteResponse{Keyspace: s.keyspaceToProto(k)}, nil
 }
 
-// findSoftDeleted returns the most recently soft-deleted keyspace with the given name and, unless id is 0,
+// findSoftDeletedKeyspace returns the most recently soft-deleted keyspace with the given name and, unless id is 0,
 // the given ID. It returns nil if there is none.
-func (s *KeyspacesServer) findSoftDeleted(name string, id state.KeyspaceID) (last *replica.SoftDeletedKeyspace) {
-	for _, k := range s.opts.Catalog.SoftDeleted() {
+func (s *KeyspacesServer) findSoftDeletedKeyspace(name string, id state.KeyspaceID) (last *replica.SoftDeletedKeyspace) {
+	for _, k := range s.opts.Catalog.SoftDeletedKeyspaces() {
 		if k.Name == name && (id == 0 || id == k.ID) {
 			last = &k
 		}
@@ -91,10 +91,10 @@ func (s *KeyspacesServer) findSoftDeleted(name string, id state.KeyspaceID) (las
 	return last
 }
 
-// purgeHint returns a suffix for quota errors that explains how to free the space of soft-deleted keyspaces.
+// softDeletedPurgeHint returns a suffix for quota errors that explains how to free the space of soft-deleted keyspaces.
 // It is empty if there are none.
-func (s *KeyspacesServer) purgeHint() string {
-	all := s.opts.Catalog.SoftDeleted()
+func (s *KeyspacesServer) softDeletedPurgeHint() string {
+	all := s.opts.Catalog.SoftDeletedKeyspaces()
 	if len(all) == 0 {
 		return ""
 	}
@@ -105,11 +105,11 @@ func (s *KeyspacesServer) purgeHint() string {
 	return fmt.Sprintf(", %d of them by soft-deleted keyspaces; to purge the oldest, run: metastore keyspace delete %s --now --id=%d", size, all[0].Name, all[0].ID)
 }
 
-// listSoftDeleted describes all soft-deleted keyspaces.
-func (s *KeyspacesServer) listSoftDeleted() (all []*metastorepb.DeletedKeyspace) {
-	for _, k := range s.opts.Catalog.SoftDeleted() {
+// listSoftDeletedKeyspaces describes all soft-deleted keyspaces.
+func (s *KeyspacesServer) listSoftDeletedKeyspaces() (all []*metastorepb.DeletedKeyspace) {
+	for _, k := range s.opts.Catalog.SoftDeletedKeyspaces() {
 		all = append(all, &metastorepb.DeletedKeyspace{
-			Name: k.Name, Id: uint32(k.ID), SizeBytes: k.SizeBytes, DeletedAt: k.DeletedAt / 1000, KeptUntil: k.Until.Unix(),
+			Name: k.Name, Id: uint32(k.ID), SizeBytes: k.SizeBytes, DeletedAt: k.DeletedAtUnixMillis / 1000, KeptUntil: k.PurgeAt.Unix(),
 		})
 	}
 	return all

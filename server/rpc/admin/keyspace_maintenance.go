@@ -24,13 +24,13 @@ func (s *KeyspacesServer) Compact(ctx context.Context, r *metastorepb.KeyspaceCo
 	rev := r.Revision
 	if rev == 0 {
 		if rev = k.KV().Rev(); rev == k.KV().CompactRev() {
-			return &metastorepb.KeyspaceCompactResponse{Keyspace: s.describe(k)}, nil
+			return &metastorepb.KeyspaceCompactResponse{Keyspace: s.keyspaceToProto(k)}, nil
 		}
 	}
 	if err := s.proposeInKeyspace(ctx, k, state.KindCompact, &pb.CompactionRequest{Revision: rev}); err != nil {
 		return nil, err
 	}
-	return &metastorepb.KeyspaceCompactResponse{Keyspace: s.describe(k)}, nil
+	return &metastorepb.KeyspaceCompactResponse{Keyspace: s.keyspaceToProto(k)}, nil
 }
 
 func (s *KeyspacesServer) Disarm(ctx context.Context, r *metastorepb.KeyspaceDisarmRequest) (*metastorepb.KeyspaceDisarmResponse, error) {
@@ -41,15 +41,15 @@ func (s *KeyspacesServer) Disarm(ctx context.Context, r *metastorepb.KeyspaceDis
 	if err != nil {
 		return nil, err
 	}
-	return &metastorepb.KeyspaceDisarmResponse{Keyspace: s.describe(k)}, nil
+	return &metastorepb.KeyspaceDisarmResponse{Keyspace: s.keyspaceToProto(k)}, nil
 }
 
 // readKeyspace authorizes a cluster administrator and returns the named keyspace after a read barrier.
 func (s *KeyspacesServer) readKeyspace(ctx context.Context, name string) (*state.Keyspace, error) {
-	if err := s.opts.Host.RequireAdmin(ctx); err != nil {
+	if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
 		return nil, err
 	}
-	api, err := s.opts.Host.AwaitTenant(ctx, name)
+	api, err := s.opts.DefaultServer.AwaitTenant(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -74,12 +74,12 @@ func (s *KeyspacesServer) disarmAlarms(ctx context.Context, k *state.Keyspace, k
 
 // proposeInKeyspace proposes a command in a tenant's keyspace, bypassing the tenant's permissions. The caller
 // must already be authorized.
-func (s *KeyspacesServer) proposeInKeyspace(ctx context.Context, k *state.Keyspace, kind state.Kind, m proto.Message) error {
+func (s *KeyspacesServer) proposeInKeyspace(ctx context.Context, k *state.Keyspace, kind state.CommandKind, m proto.Message) error {
 	body, err := proto.Marshal(m)
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
-	r, _, err := s.opts.Host.Tenant(k).Backend().Propose(ctx, state.Command{Kind: kind, Body: body})
+	r, _, err := s.opts.DefaultServer.TenantServerFor(k).Backend().Propose(ctx, state.Command{Kind: kind, Body: body})
 	if err := errors.Join(err, r.Err); err != nil {
 		return rpcerr.ToGRPC(err)
 	}

@@ -24,36 +24,36 @@ type KeyspacesServer struct {
 	opts Options
 	// settingsLock serializes replaceSettings on this member.
 	settingsLock chan struct{}
-	// uploadedBytes is the total size of the snapshots that this member holds for tenant restores.
-	uploadedBytes *atomic.Int64
+	// totalUploadedBytes is the total size of the snapshots that this member holds for tenant restores.
+	totalUploadedBytes *atomic.Int64
 	// tenantRestore is set if a tenant called Import on its own endpoint, and nil for cluster administrators.
 	tenantRestore *tenantRestore
 }
 
 // NewKeyspacesServer creates the Keyspaces service for cluster administrators.
 func NewKeyspacesServer(o Options) *KeyspacesServer {
-	return &KeyspacesServer{opts: o, settingsLock: make(chan struct{}, 1), uploadedBytes: new(atomic.Int64)}
+	return &KeyspacesServer{opts: o, settingsLock: make(chan struct{}, 1), totalUploadedBytes: new(atomic.Int64)}
 }
 
-// ForTenant returns a server for a single Import RPC that a tenant sends to its own endpoint. That RPC
+// ForTenantRestore returns a server for a single Import RPC that a tenant sends to its own endpoint. That RPC
 // can only restore the tenant's keyspace.
-func (s *KeyspacesServer) ForTenant(t Tenant) *KeyspacesServer {
+func (s *KeyspacesServer) ForTenantRestore(t TenantServer) *KeyspacesServer {
 	server := *s
-	server.tenantRestore = &tenantRestore{tenant: t, opts: s.opts, totalUploadedBytes: s.uploadedBytes}
+	server.tenantRestore = &tenantRestore{tenant: t, opts: s.opts, totalUploadedBytes: s.totalUploadedBytes}
 	return &server
 }
 
 func (s *KeyspacesServer) Create(ctx context.Context, r *metastorepb.KeyspaceCreateRequest) (*metastorepb.KeyspaceCreateResponse, error) {
-	k, err := s.create(ctx, r.Name, r.Settings, false)
+	k, err := s.createKeyspace(ctx, r.Name, r.Settings, false)
 	if err != nil {
 		return nil, err
 	}
-	return &metastorepb.KeyspaceCreateResponse{Keyspace: s.describe(k)}, nil
+	return &metastorepb.KeyspaceCreateResponse{Keyspace: s.keyspaceToProto(k)}, nil
 }
 
 // createKeyspace creates a keyspace. If the cluster's feature level does not support keyspaces yet,
 // createKeyspace raises it first.
-func (s *KeyspacesServer) create(ctx context.Context, name string, requested *metastorepb.KeyspaceSettings, importing bool) (*state.Keyspace, error) {
+func (s *KeyspacesServer) createKeyspace(ctx context.Context, name string, requested *metastorepb.KeyspaceSettings, importing bool) (*state.Keyspace, error) {
 	if err := state.CheckKeyspaceName(name); err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
@@ -61,7 +61,7 @@ func (s *KeyspacesServer) create(ctx context.Context, name string, requested *me
 	if err != nil {
 		return nil, err
 	}
-	if s.opts.Backend.Keyspace().Level() < state.KeyspacesLevel {
+	if s.opts.Backend.Keyspace().FeatureLevel() < state.FeatureLevelKeyspaces {
 		if _, err := s.opts.Backend.FinishUpgrade(ctx); err != nil {
 			return nil, rpcerr.ToGRPC(wrapUpgradeError("creating the first keyspace", err))
 		}
@@ -69,13 +69,13 @@ func (s *KeyspacesServer) create(ctx context.Context, name string, requested *me
 	if err := s.checkHistorySupported(settings); err != nil {
 		return nil, err
 	}
-	identity, err := s.opts.Host.Identify(ctx)
+	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	k, err := s.opts.Catalog.Create(ctx, identity, state.KeyspaceInfo{Name: name, Settings: settings.ApplyTo(state.KeyspaceSettings{}), Importing: importing})
+	k, err := s.opts.Catalog.CreateKeyspace(ctx, identity, state.KeyspaceInfo{Name: name, Settings: settings.ApplyTo(state.KeyspaceSettings{}), Importing: importing})
 	if err != nil {
-		return k, withKeyspaceName(rpcerr.ToGRPC(err), name)
+		return k, addKeyspaceNameToError(rpcerr.ToGRPC(err), name)
 	}
 	return k, nil
 }
@@ -84,8 +84,8 @@ func wrapUpgradeError(what string, err error) error {
 	return fmt.Errorf("%s requires all members to run this version: %w", what, err)
 }
 
-// withKeyspaceName adds the keyspace's name to NotFound and AlreadyExists errors.
-func withKeyspaceName(err error, name string) error {
+// addKeyspaceNameToError adds the keyspace's name to NotFound and AlreadyExists errors.
+func addKeyspaceNameToError(err error, name string) error {
 	switch st := status.Convert(err); st.Code() {
 	case codes.NotFound:
 		return status.Errorf(codes.NotFound, "keyspace %q not found", name)
@@ -95,11 +95,11 @@ func withKeyspaceName(err error, name string) error {
 	return err
 }
 
-func (s *KeyspacesServer) find(name string) (*state.Keyspace, error) {
-	if k := s.opts.Catalog.Find(name); k != nil {
+func (s *KeyspacesServer) findKeyspace(name string) (*state.Keyspace, error) {
+	if k := s.opts.Catalog.FindKeyspace(name); k != nil {
 		return k, nil
 	}
-	return nil, withKeyspaceName(rpcerr.ToGRPC(state.ErrKeyspaceNotFound), name)
+	return nil, addKeyspaceNameToError(rpcerr.ToGRPC(state.ErrKeyspaceNotFound), name)
 }
 
 // parseSettingsChange validates the requested settings and converts them into a change.
@@ -113,48 +113,48 @@ func parseSettingsChange(r *metastorepb.KeyspaceSettings, current state.Keyspace
 	if certs, err := access.ParseCertificates(r.ClientCa); err != nil || len(certs) == 0 && len(r.ClientCa) > 0 {
 		return c, status.Error(codes.InvalidArgument, "client_ca is invalid: it must be empty or contain PEM-encoded certificates")
 	}
-	return state.SettingsChange{QuotaBytes: r.QuotaBytes, RequestsPerSecond: r.RequestsPerSecond, Watchers: r.Watchers, ClientCA: r.ClientCa, HistorySeconds: r.HistorySeconds}, nil
+	return state.SettingsChange{QuotaBytes: r.QuotaBytes, RequestsPerSecond: r.RequestsPerSecond, MaxWatchers: r.Watchers, ClientCA: r.ClientCa, HistoryRetentionSeconds: r.HistorySeconds}, nil
 }
 
 // checkHistorySupported rejects history_seconds until the feature level guarantees that all members support
 // it.
 func (s *KeyspacesServer) checkHistorySupported(c state.SettingsChange) error {
-	if c.HistorySeconds != nil && s.opts.Backend.Keyspace().Level() < state.HostingLevel {
-		return errNotUpgraded("the history_seconds setting")
+	if c.HistoryRetentionSeconds != nil && s.opts.Backend.Keyspace().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
+		return errFeatureNeedsUpgrade("the history_seconds setting")
 	}
 	return nil
 }
 
 func (s *KeyspacesServer) Get(ctx context.Context, r *metastorepb.KeyspaceGetRequest) (*metastorepb.KeyspaceGetResponse, error) {
-	if _, err := s.opts.Host.ReadState(ctx, r.Serializable); err != nil {
+	if _, err := s.opts.DefaultServer.KeyspaceForRead(ctx, r.Serializable); err != nil {
 		return nil, err
 	}
-	k, err := s.find(r.Name)
+	k, err := s.findKeyspace(r.Name)
 	if err != nil {
 		return nil, err
 	}
-	if k.Ready() && !r.Serializable { // this member may lag in the keyspace's own Raft group
-		b := s.opts.Host.Tenant(k).Backend()
+	if k.IsServable() && !r.Serializable { // this member may lag in the keyspace's own Raft group
+		b := s.opts.DefaultServer.TenantServerFor(k).Backend()
 		if err := b.ReadBarrier(ctx); err != nil {
 			return nil, rpcerr.ToGRPC(err)
 		}
 		if k = b.Keyspace(); k.IsDeleted() {
-			return nil, withKeyspaceName(rpcerr.ToGRPC(state.ErrKeyspaceNotFound), r.Name)
+			return nil, addKeyspaceNameToError(rpcerr.ToGRPC(state.ErrKeyspaceNotFound), r.Name)
 		}
 	}
-	return &metastorepb.KeyspaceGetResponse{Keyspace: s.describe(k)}, nil
+	return &metastorepb.KeyspaceGetResponse{Keyspace: s.keyspaceToProto(k)}, nil
 }
 
 func (s *KeyspacesServer) List(ctx context.Context, r *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
-	if _, err := s.opts.Host.ReadState(ctx, r.Serializable); err != nil {
+	if _, err := s.opts.DefaultServer.KeyspaceForRead(ctx, r.Serializable); err != nil {
 		return nil, err
 	}
 	if r.Deleted {
-		return &metastorepb.KeyspaceListResponse{Deleted: s.listSoftDeleted()}, nil
+		return &metastorepb.KeyspaceListResponse{Deleted: s.listSoftDeletedKeyspaces()}, nil
 	}
 	resp := &metastorepb.KeyspaceListResponse{}
 	for _, k := range s.opts.Catalog.Keyspaces() {
-		d := s.describe(k)
+		d := s.keyspaceToProto(k)
 		if r.OmitClientCa {
 			d.Settings.ClientCa = nil
 		}
@@ -164,48 +164,48 @@ func (s *KeyspacesServer) List(ctx context.Context, r *metastorepb.KeyspaceListR
 }
 
 func (s *KeyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetRequest) (*metastorepb.KeyspaceSetResponse, error) {
-	m, err := s.opts.Host.ReadState(ctx, false)
+	m, err := s.opts.DefaultServer.KeyspaceForRead(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	k, err := s.find(r.Name)
+	k, err := s.findKeyspace(r.Name)
 	if err != nil {
 		return nil, err
 	}
-	change, err := parseSettingsChange(r.Settings, s.opts.Catalog.InfoOf(k).Settings)
+	change, err := parseSettingsChange(r.Settings, s.opts.Catalog.CatalogEntry(k).Settings)
 	if err == nil {
 		err = s.checkHistorySupported(change)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if m.Level() >= state.SettingsLevel {
-		_, err = s.proposeSettings(ctx, state.ChangeKeyspace(r.Name, change))
+	if m.FeatureLevel() >= state.FeatureLevelPartialSettings {
+		_, err = s.proposeSettings(ctx, state.NewChangeSettingsCommand(r.Name, change))
 	} else {
 		err = s.replaceSettings(ctx, k, r.Name, change)
 	}
 	if err != nil {
-		return nil, withKeyspaceName(rpcerr.ToGRPC(err), r.Name)
+		return nil, addKeyspaceNameToError(rpcerr.ToGRPC(err), r.Name)
 	}
-	if k.Ready() && s.opts.Host.Tenant(k).BelowQuota() {
+	if k.IsServable() && s.opts.DefaultServer.TenantServerFor(k).IsBelowQuota() {
 		if err := s.disarmAlarms(ctx, k, pb.AlarmType_NOSPACE); err != nil {
 			return nil, err
 		}
 	}
-	return &metastorepb.KeyspaceSetResponse{Keyspace: s.describe(k)}, nil
+	return &metastorepb.KeyspaceSetResponse{Keyspace: s.keyspaceToProto(k)}, nil
 }
 
 func (s *KeyspacesServer) proposeSettings(ctx context.Context, c state.Command) (proto.Message, error) {
-	identity, err := s.opts.Host.Identify(ctx)
+	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)
 	if err != nil {
 		return nil, err
 	}
 	c.Caller = identity
 	r, _, err := s.opts.Backend.Propose(ctx, c)
-	return s.opts.Host.ProposalResponse(r, err)
+	return s.opts.DefaultServer.ProposalResponse(r, err)
 }
 
-// replaceSettings changes individual settings below state.SettingsLevel. Older members only understand a
+// replaceSettings changes individual settings below state.FeatureLevelPartialSettings. Older members only understand a
 // command that replaces all settings, which can overwrite a concurrent change made through another member.
 // The command returns the settings that it replaced. If they are not the expected ones, replaceSettings
 // proposes again with both changes merged. A change can still be lost if this member stops in between, or if
@@ -217,14 +217,14 @@ func (s *KeyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	expected := s.opts.Catalog.InfoOf(k).Settings
+	expected := s.opts.Catalog.CatalogEntry(k).Settings
 	for actual := expected; ; {
 		settings := change.ApplyTo(actual)
-		replaced, err := s.proposeSettings(ctx, state.SetKeyspace(name, settings))
+		replaced, err := s.proposeSettings(ctx, state.NewSetSettingsCommand(name, settings))
 		if err != nil {
 			return err
 		}
-		if actual = state.ReplacedSettings(replaced); actual.Equal(expected) {
+		if actual = state.PrevSettingsFromResponse(replaced); actual.Equal(expected) {
 			return nil
 		}
 		expected, ctx = settings, context.WithoutCancel(ctx) // the overwritten change must be restored even if the client cancels
@@ -232,57 +232,57 @@ func (s *KeyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace
 }
 
 func (s *KeyspacesServer) Move(ctx context.Context, r *metastorepb.KeyspaceMoveRequest) (*metastorepb.KeyspaceMoveResponse, error) {
-	if err := s.opts.Host.RequireAdmin(ctx); err != nil {
+	if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
 		return nil, err
 	}
-	identity, err := s.opts.Host.Identify(ctx)
+	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)
 	if err == nil {
-		err = s.opts.Catalog.Move(ctx, identity, r.Name, state.GroupID(r.Group))
+		err = s.opts.Catalog.MoveKeyspace(ctx, identity, r.Name, state.GroupID(r.Group))
 	}
 	if err != nil {
-		return nil, withKeyspaceName(rpcerr.ToGRPC(err), r.Name)
+		return nil, addKeyspaceNameToError(rpcerr.ToGRPC(err), r.Name)
 	}
 	if err := s.opts.Catalog.AwaitKeyspace(ctx, r.Name); err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	k, err := s.find(r.Name)
+	k, err := s.findKeyspace(r.Name)
 	if err != nil {
 		return nil, err
 	}
-	return &metastorepb.KeyspaceMoveResponse{Keyspace: s.describe(k)}, nil
+	return &metastorepb.KeyspaceMoveResponse{Keyspace: s.keyspaceToProto(k)}, nil
 }
 
-// describe returns this member's view of a keyspace.
-func (s *KeyspacesServer) describe(k *state.Keyspace) *metastorepb.Keyspace {
-	i := s.opts.Catalog.InfoOf(k)
+// keyspaceToProto returns this member's view of a keyspace.
+func (s *KeyspacesServer) keyspaceToProto(k *state.Keyspace) *metastorepb.Keyspace {
+	i := s.opts.Catalog.CatalogEntry(k)
 	out := &metastorepb.Keyspace{
 		Name: i.Name, Id: uint32(i.ID), Importing: i.Importing, Group: uint32(max(i.Group, state.FirstGroup)),
 		ClientCaBytes: int64(len(i.Settings.ClientCA)),
 		Settings: &metastorepb.KeyspaceSettings{
-			QuotaBytes: &i.Settings.QuotaBytes, RequestsPerSecond: &i.Settings.RequestsPerSecond, Watchers: &i.Settings.Watchers,
-			ClientCa: i.Settings.ClientCA, HistorySeconds: &i.Settings.HistorySeconds,
+			QuotaBytes: &i.Settings.QuotaBytes, RequestsPerSecond: &i.Settings.RequestsPerSecond, Watchers: &i.Settings.MaxWatchers,
+			ClientCa: i.Settings.ClientCA, HistorySeconds: &i.Settings.HistoryRetentionSeconds,
 		},
 	}
-	if !k.Ready() {
+	if !k.IsServable() {
 		return out
 	}
-	api := s.opts.Host.Tenant(k)
+	api := s.opts.DefaultServer.TenantServerFor(k)
 	out.QuotaBytes = api.QuotaBytes()
 	out.Revision, out.CompactRevision, out.SizeBytes = k.KV().Rev(), k.KV().CompactRev(), k.Size().UsedBytes
 	if all, err := k.KV().Range([]byte{0}, []byte{0}, mvcc.RangeOptions{CountOnly: true}); err == nil {
 		out.Keys = all.Count
 	}
-	out.UsersRevision = UsersRevision(k)
-	out.Leases, out.Watchers = int64(k.Leases().Len()), int64(api.Backend().Hub().Watchers())
+	out.UsersRevision = AuthStateVersion(k)
+	out.Leases, out.Watchers = int64(k.Leases().Len()), int64(api.Backend().Hub().WatcherCount())
 	for _, a := range k.Alarms() {
 		out.Alarms = append(out.Alarms, a.Alarm.String())
 	}
 	return out
 }
 
-// UsersRevision returns a value that changes whenever users or roles change, or authentication is
+// AuthStateVersion returns a value that changes whenever users or roles change, or authentication is
 // enabled or disabled. It is never 0.
-func UsersRevision(k *state.Keyspace) uint64 {
+func AuthStateVersion(k *state.Keyspace) uint64 {
 	users := k.Auth()
 	revision := 2 * users.Revision()
 	if users.Enabled() { // enabling authentication does not change etcd's auth revision
@@ -293,11 +293,11 @@ func UsersRevision(k *state.Keyspace) uint64 {
 
 // Export streams the same snapshot that the tenant would get from Maintenance.Snapshot.
 func (s *KeyspacesServer) Export(r *metastorepb.KeyspaceExportRequest, stream grpc.ServerStreamingServer[metastorepb.KeyspaceExportResponse]) error {
-	ctx := s.opts.Host.WithCallerCache(stream.Context())
-	if err := s.opts.Host.RequireAdmin(ctx); err != nil {
+	ctx := s.opts.DefaultServer.WithCallerCache(stream.Context())
+	if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
 		return err
 	}
-	api, err := s.opts.Host.AwaitTenant(ctx, r.Name)
+	api, err := s.opts.DefaultServer.AwaitTenant(ctx, r.Name)
 	if err != nil {
 		return err
 	}
@@ -306,9 +306,9 @@ func (s *KeyspacesServer) Export(r *metastorepb.KeyspaceExportRequest, stream gr
 			return rpcerr.ToGRPC(err)
 		}
 	}
-	return api.Export(ctx, func() error { return s.opts.Host.RequireAdmin(ctx) }, func(chunk []byte, remaining int64) error {
-		if s.opts.Host.RequiresAdminCA(ctx) {
-			if err := s.opts.Host.RequireAdmin(ctx); err != nil {
+	return api.ExportSnapshot(ctx, func() error { return s.opts.DefaultServer.RequireAdmin(ctx) }, func(chunk []byte, remaining int64) error {
+		if s.opts.DefaultServer.RequiresAdminCA(ctx) {
+			if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
 				return err
 			}
 		}

@@ -34,18 +34,18 @@ import (
 const (
 	// uploadIdleTimeout is how long a client may pause its upload. Other restores may be queued behind it.
 	uploadIdleTimeout = time.Minute
-	// After uploadGracePeriod, an upload must average minUploadBytesPerSecond, because it occupies space that
+	// After uploadRateGracePeriod, an upload must average minUploadBytesPerSecond, because it occupies space that
 	// other uploads may need.
-	uploadGracePeriod       = 10 * time.Minute
+	uploadRateGracePeriod   = 10 * time.Minute
 	minUploadBytesPerSecond = 256 << 10
-	// An upload may be maxUploadQuotaFactor times the keyspace's quota plus uploadSlackBytes, because an etcd
+	// An upload may be maxUploadQuotaFactor times the keyspace's quota plus uploadSizeAllowanceBytes, because an etcd
 	// database file also contains free pages.
-	maxUploadQuotaFactor = 2
-	uploadSlackBytes     = 64 << 20
-	// busyTimeout is how long a restore waits, retrying every busyRetryInterval, while its keyspace is being
+	maxUploadQuotaFactor     = 2
+	uploadSizeAllowanceBytes = 64 << 20
+	// keyspaceBusyTimeout is how long a restore waits, retrying every keyspaceBusyRetryInterval, while its keyspace is being
 	// moved or restored through another member. If that member has stopped, the cluster abandons its restore
 	// after five minutes, so a client's retry succeeds within the timeout.
-	busyTimeout, busyRetryInterval = 6 * time.Minute, time.Second
+	keyspaceBusyTimeout, keyspaceBusyRetryInterval = 6 * time.Minute, time.Second
 	// maxSnapshotRevision is the highest revision to which a restore may raise a keyspace. Reaching it takes
 	// nine years at a million writes per second. It is far below the largest int64 because it affects other
 	// tenants: after a cluster restore, new keyspaces start above the revisions of all existing ones.
@@ -56,7 +56,7 @@ var errTemporarilyNoSpace = status.Error(codes.Unavailable, metastorepb.NoRoomNo
 
 // tenantRestore is the state of one Import RPC that a tenant sent to its own endpoint.
 type tenantRestore struct {
-	tenant Tenant
+	tenant TenantServer
 	opts   Options
 	// uploadedBytes is the size of this upload so far. totalUploadedBytes is the size of all tenant uploads
 	// on this member.
@@ -64,9 +64,9 @@ type tenantRestore struct {
 	totalUploadedBytes *atomic.Int64
 }
 
-// acquire waits until no other restore of the keyspace is running on this member. end releases the lock and
+// acquireRestoreLock waits until no other restore of the keyspace is running on this member. end releases the lock and
 // the upload's share of totalUploadedBytes.
-func (r *tenantRestore) acquire(ctx context.Context) (end func(), err error) {
+func (r *tenantRestore) acquireRestoreLock(ctx context.Context) (end func(), err error) {
 	select {
 	case r.tenant.RestoreLock() <- struct{}{}:
 	case <-ctx.Done():
@@ -78,9 +78,9 @@ func (r *tenantRestore) acquire(ctx context.Context) (end func(), err error) {
 	}, nil
 }
 
-// resolveName sets the tenant's keyspace name in the first message. The client may omit the name, but may not
+// resolveKeyspaceName sets the tenant's keyspace name in the first message. The client may omit the name, but may not
 // name another keyspace or request a plain import.
-func (r *tenantRestore) resolveName(first *metastorepb.KeyspaceImportRequest) error {
+func (r *tenantRestore) resolveKeyspaceName(first *metastorepb.KeyspaceImportRequest) error {
 	name := r.tenant.Backend().Info().Name
 	if !first.Restore {
 		return status.Error(codes.PermissionDenied, "only cluster administrators may import keyspaces; this endpoint can only restore its own keyspace")
@@ -92,24 +92,24 @@ func (r *tenantRestore) resolveName(first *metastorepb.KeyspaceImportRequest) er
 	return nil
 }
 
-// freeBytes returns how much data tenant restores may still add, which can be negative. The last 10% of the
+// freeQuotaBytes returns how much data tenant restores may still add, which can be negative. The last 10% of the
 // quota is reserved for regular writes, so that restores do not trigger the NOSPACE alarm.
-func (r *tenantRestore) freeBytes() int64 {
+func (r *tenantRestore) freeQuotaBytes() int64 {
 	if r.opts.QuotaBytes < 0 {
 		return math.MaxInt64
 	}
-	return r.opts.QuotaBytes/10*9 - r.opts.Backend.Keyspace().Size().CountedBytes()
+	return r.opts.QuotaBytes/10*9 - r.opts.Backend.Keyspace().Size().QuotaUsageBytes()
 }
 
 // addUploadedBytes accounts for a received chunk and enforces the upload limits.
 func (r *tenantRestore) addUploadedBytes(chunkBytes int) error {
 	r.uploadedBytes += int64(chunkBytes)
 	total := r.totalUploadedBytes.Add(int64(chunkBytes))
-	if quota := r.tenant.QuotaBytes(); quota >= 0 && r.uploadedBytes > maxUploadQuotaFactor*quota+uploadSlackBytes {
+	if quota := r.tenant.QuotaBytes(); quota >= 0 && r.uploadedBytes > maxUploadQuotaFactor*quota+uploadSizeAllowanceBytes {
 		return status.Errorf(codes.ResourceExhausted, "the snapshot is too large for a keyspace with a quota of %d bytes", quota)
 	}
 	isImporting := func(k *state.Keyspace) bool { return k.Info().Importing } // a running restore may soon free the old contents
-	switch free := r.freeBytes(); {
+	switch free := r.freeQuotaBytes(); {
 	case total <= free:
 		return nil
 	case r.uploadedBytes <= free, slices.ContainsFunc(r.opts.Catalog.Keyspaces(), isImporting):
@@ -118,10 +118,10 @@ func (r *tenantRestore) addUploadedBytes(chunkBytes int) error {
 	return status.Error(codes.ResourceExhausted, "the members do not have enough free quota for the snapshot")
 }
 
-// checkLimits rejects a snapshot that holds more than the tenant could store through regular requests. Every
+// checkSnapshotLimits rejects a snapshot that holds more than the tenant could store through regular requests. Every
 // member loads the contents, so an oversized snapshot could crash all of them.
-func (r *tenantRestore) checkLimits(ctx context.Context, file *etcdsnap.File) error {
-	d, err := file.Requirements(access.MaxAuthStoreBytes)
+func (r *tenantRestore) checkSnapshotLimits(ctx context.Context, file *etcdsnap.File) error {
+	d, err := file.MeasureRequirements(access.MaxAuthStoreBytes)
 	if errors.Is(err, engine.ErrCorrupt) {
 		return status.Errorf(codes.InvalidArgument, "cannot import the snapshot: %v", errors.Unwrap(err))
 	}
@@ -132,21 +132,21 @@ func (r *tenantRestore) checkLimits(ctx context.Context, file *etcdsnap.File) er
 	switch {
 	case d.AuthBytes > access.MaxAuthStoreBytes:
 		return status.Errorf(codes.ResourceExhausted, "the users and roles in the snapshot exceed the limit of %d bytes per keyspace", access.MaxAuthStoreBytes)
-	case d.Rows > mvcc.MaxKeys:
+	case d.RowCount > mvcc.MaxKeys:
 		return errTooManyRevisions
-	case quota >= 0 && d.RowBytes > quota:
+	case quota >= 0 && d.TotalRowBytes > quota:
 		return errQuotaExceeded(quota)
-	case quota >= 0 && int64(d.Leases+d.RowsWithMissingLease)*access.LeaseMemoryBytes > quota:
+	case quota >= 0 && int64(d.LeaseCount+d.MissingLeaseRowCount)*access.MemoryBytesPerLease > quota:
 		return status.Errorf(codes.ResourceExhausted, "the snapshot has %d leases and %d revisions whose lease is missing, which is "+
 			"too many for a keyspace with a quota of %d bytes",
-			d.Leases, d.RowsWithMissingLease, quota)
+			d.LeaseCount, d.MissingLeaseRowCount, quota)
 	}
-	return r.checkRevision(ctx, d.Revision)
+	return r.checkSnapshotRevision(ctx, d.Revision)
 }
 
-// checkRevision rejects a snapshot that would raise the keyspace's revision above maxSnapshotRevision. A
+// checkSnapshotRevision rejects a snapshot that would raise the keyspace's revision above maxSnapshotRevision. A
 // keyspace that is already above that limit can still restore its own backups.
-func (r *tenantRestore) checkRevision(ctx context.Context, rev int64) error {
+func (r *tenantRestore) checkSnapshotRevision(ctx context.Context, rev int64) error {
 	if rev <= maxSnapshotRevision {
 		return nil
 	}
@@ -169,7 +169,7 @@ func isKeyspaceBusy(err error) bool {
 // because the name may belong to another keyspace by now.
 func (r *tenantRestore) isStagingKeyspace(k *state.Keyspace) bool {
 	catalog := r.opts.Catalog
-	return catalog.Origin(k.Info().Replaces) == catalog.Origin(r.tenant.Backend().Keyspace().ID())
+	return catalog.OriginalKeyspaceID(k.Info().ReplacesID) == catalog.OriginalKeyspaceID(r.tenant.Backend().Keyspace().ID())
 }
 
 // authorizeImport checks that the caller may import keyspaces or, for a tenant, restore its own.
@@ -177,7 +177,7 @@ func (s *KeyspacesServer) authorizeImport(ctx context.Context) error {
 	if s.tenantRestore != nil {
 		return s.tenantRestore.tenant.RequireAdmin(ctx)
 	}
-	return s.opts.Host.RequireAdmin(ctx)
+	return s.opts.DefaultServer.RequireAdmin(ctx)
 }
 
 // importIdentity returns the user of the default keyspace under which the next import step is proposed. A
@@ -187,13 +187,13 @@ func (s *KeyspacesServer) importIdentity(ctx context.Context) (auth.Identity, er
 	if s.tenantRestore != nil {
 		return auth.Identity{User: "root"}, s.tenantRestore.tenant.RequireAdmin(ctx)
 	}
-	return s.opts.Host.Identify(ctx)
+	return s.opts.DefaultServer.IdentifyCaller(ctx)
 }
 
 type importStream = grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]
 
-// timedUpload fails an upload whose client stalls or sends too slowly.
-type timedUpload struct {
+// deadlineImportStream fails an upload whose client stalls or sends too slowly.
+type deadlineImportStream struct {
 	importStream
 	startedAt     time.Time
 	receivedBytes int
@@ -201,12 +201,12 @@ type timedUpload struct {
 
 // minRateDeadline returns the time at which the upload falls below the minimum average rate if no more data
 // arrives.
-func (u *timedUpload) deadline() time.Time {
-	return u.startedAt.Add(uploadGracePeriod + time.Duration(u.receivedBytes/minUploadBytesPerSecond)*time.Second)
+func (u *deadlineImportStream) minRateDeadline() time.Time {
+	return u.startedAt.Add(uploadRateGracePeriod + time.Duration(u.receivedBytes/minUploadBytesPerSecond)*time.Second)
 }
 
 // Recv implements importStream.
-func (u *timedUpload) Recv() (*metastorepb.KeyspaceImportRequest, error) {
+func (u *deadlineImportStream) Recv() (*metastorepb.KeyspaceImportRequest, error) {
 	type received struct {
 		request *metastorepb.KeyspaceImportRequest
 		err     error
@@ -221,7 +221,7 @@ func (u *timedUpload) Recv() (*metastorepb.KeyspaceImportRequest, error) {
 	select {
 	case r := <-next:
 		u.receivedBytes += len(r.request.GetBlob())
-		if r.err == nil && time.Now().After(u.deadline()) {
+		if r.err == nil && time.Now().After(u.minRateDeadline()) {
 			return nil, status.Errorf(codes.DeadlineExceeded, "the snapshot upload is too slow: received %d bytes in %v", u.receivedBytes, time.Since(u.startedAt).Round(time.Second))
 		}
 		return r.request, r.err

@@ -31,14 +31,14 @@ func TestSlowUploadTimesOut(t *testing.T) {
 		after time.Duration // 0 if the upload must not time out
 	}{
 		{"a pause", steadyUpload{pause: uploadIdleTimeout + time.Second, bytes: 1}, uploadIdleTimeout},
-		{"a byte now and then", steadyUpload{pause: 50 * time.Second, bytes: 1}, uploadGracePeriod + 50*time.Second},
+		{"a byte now and then", steadyUpload{pause: 50 * time.Second, bytes: 1}, uploadRateGracePeriod + 50*time.Second},
 		{"a large file", steadyUpload{pause: time.Second, bytes: 300 << 10}, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			u := &timedUpload{importStream: c.from, startedAt: began}
+			u := &deadlineImportStream{importStream: c.from, startedAt: began}
 			var err error
-			for err == nil && time.Since(began) < 3*uploadGracePeriod {
+			for err == nil && time.Since(began) < 3*uploadRateGracePeriod {
 				_, err = u.Recv()
 			}
 			if took := time.Since(began); c.after == 0 && err != nil || c.after > 0 && (status.Code(err) != codes.DeadlineExceeded || took > c.after) {

@@ -14,12 +14,12 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// ExemptBytes is the size up to which a request or response needs no reservation, so that small messages
+// MaxUnreservedMessageBytes is the size up to which a request or response needs no reservation, so that small messages
 // never wait behind large ones.
-const ExemptBytes = 16 << 10
+const MaxUnreservedMessageBytes = 16 << 10
 
-// defaultTimeout is the default for Budget.WaitTimeout.
-const defaultTimeout = 3 * time.Second
+// defaultWaitTimeout is the default for Budget.WaitTimeout.
+const defaultWaitTimeout = 3 * time.Second
 
 // Budget bounds the in-flight bytes of all clients together. It is safe for concurrent use.
 //
@@ -43,35 +43,35 @@ const defaultTimeout = 3 * time.Second
 type Budget struct {
 	// WaitTimeout is how long an RPC waits for memory. A large response that is queued for the large-read
 	// token waits ten times as long. WaitTimeout may be changed only before the first reservation.
-	Timeout time.Duration
+	WaitTimeout time.Duration
 
 	limitBytes int64
-	// activity is a counter that grows while requests are served, and makes long reads yield to them. If it
+	// activityCounter is a counter that grows while requests are served, and makes long reads yield to them. If it
 	// is nil, reads are not paced.
-	activity func() uint64
+	activityCounter func() uint64
 
 	mu sync.Mutex
 	// usedBytes is the sum of bytesByClient. bytesByKeyspace omits the default keyspace. Neither map has zero
 	// entries.
 	usedBytes       int64
-	bytesByClient   map[client]int64
+	bytesByClient   map[clientKey]int64
 	bytesByKeyspace map[uint32]int64
 	// largeReadToken is nil while no RPC is reading a large response. tokenlessBytes is what the RPCs without
 	// the token have reserved beyond their first chunk, and is the sum of tokenlessBytesByKeyspace.
-	token             *largeReadToken
-	partialBytes      int64
-	partialByKeyspace map[uint32]int64
+	largeReadToken           *largeReadToken
+	tokenlessBytes           int64
+	tokenlessBytesByKeyspace map[uint32]int64
 	// waitingBytes is the total that blocked RPCs have asked for. It never exceeds maxWaitingBytes.
 	waitingBytes, maxWaitingBytes int64
-	freed                         chan struct{} // closed when memory is released; nil if no RPC is blocked
+	memoryFreedCh                 chan struct{} // closed when memory is released; nil if no RPC is blocked
 }
 
 // New creates a Budget. Blocked RPCs may ask for maxWaitingBytes in total, and further ones are rejected. If
 // activity is not nil, long reads are paced while its value keeps changing.
 func New(limitBytes, maxWaitingBytes int64, activity func() uint64) *Budget {
 	return &Budget{
-		limitBytes: limitBytes, maxWaitingBytes: maxWaitingBytes, activity: activity, Timeout: defaultTimeout,
-		bytesByClient: map[client]int64{}, bytesByKeyspace: map[uint32]int64{}, partialByKeyspace: map[uint32]int64{},
+		limitBytes: limitBytes, maxWaitingBytes: maxWaitingBytes, activityCounter: activity, WaitTimeout: defaultWaitTimeout,
+		bytesByClient: map[clientKey]int64{}, bytesByKeyspace: map[uint32]int64{}, tokenlessBytesByKeyspace: map[uint32]int64{},
 	}
 }
 
@@ -85,75 +85,75 @@ func (b *Budget) UsedBytes() int64 {
 	return b.usedBytes
 }
 
-// client identifies a connection and the keyspace that it uses. Keyspace 0 is the default keyspace.
-type client struct {
-	conn     string
-	keyspace uint32
+// clientKey identifies a connection and the keyspace that it uses. Keyspace 0 is the default keyspace.
+type clientKey struct {
+	remoteAddr string
+	keyspaceID uint32
 }
 
 // largeReadToken is the exclusive right of one RPC to read a large response.
 type largeReadToken struct {
-	keyspace uint32
-	// protectedUntil is the earliest time at which another RPC may take the token.
-	protectedUntil time.Time
-	// preemptible is set while the holder is blocked and an RPC of another keyspace may take the token.
-	preemptible bool
+	holderKeyspaceID uint32
+	// preemptibleAfter is the earliest time at which another RPC may take the token.
+	preemptibleAfter time.Time
+	// isPreemptible is set while the holder is blocked and an RPC of another keyspace may take the token.
+	isPreemptible bool
 }
 
-// reserve adds n bytes to a reservation. It blocks until memory is available, unless too many bytes are
+// reserveBytes adds n bytes to a reservation. It blocks until memory is available, unless too many bytes are
 // already being waited for.
-func (b *Budget) reserve(d *Reservation, n int64) error {
-	freed, err := b.tryReserve(d, n, false)
+func (b *Budget) reserveBytes(d *Reservation, n int64) error {
+	freed, err := b.tryReserveBytes(d, n, false)
 	if freed == nil {
 		return err
 	}
-	defer b.endWait(n)
-	wait := b.Timeout
+	defer b.subtractWaitingBytes(n)
+	wait := b.WaitTimeout
 	if d.heldBytes > 0 && d.heldBytes <= b.limitBytes/64 { // queued for the large-read token behind other RPCs
 		wait *= 10
 	}
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
-	preempt := b.preemptionTimer(d)
+	preempt := b.tokenPreemptionTimer(d)
 	for freed != nil {
 		select {
 		case <-freed:
 		case <-preempt:
-			b.allowPreemption(d)
+			b.allowTokenPreemption(d)
 		case <-timeout.C:
 			return rpctypes.ErrGRPCRequestTooManyRequests
 		case <-d.ctx.Done():
 			return context.Cause(d.ctx)
 		}
-		freed, _ = b.tryReserve(d, n, true)
+		freed, _ = b.tryReserveBytes(d, n, true)
 	}
 	return nil
 }
 
-// tryReserve reserves n bytes if possible. Otherwise, it returns a channel that is closed when the caller
+// tryReserveBytes reserves n bytes if possible. Otherwise, it returns a channel that is closed when the caller
 // should retry. isRetry is false on the first attempt, which is the only one that can fail.
-func (b *Budget) tryReserve(d *Reservation, n int64, isRetry bool) (freed <-chan struct{}, err error) {
+func (b *Budget) tryReserveBytes(d *Reservation, n int64, isRetry bool) (freed <-chan struct{}, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	needsToken := d.heldBytes > 0 && (d.heldBytes+n > b.limitBytes/64 || !b.canReadWithoutToken(d.keyspace, n))
-	hasToken := b.holdsToken(d)
+	needsToken := d.heldBytes > 0 && (d.heldBytes+n > b.limitBytes/64 || !b.canReadWithoutToken(d.keyspaceID, n))
+	hasToken := b.holdsLargeReadToken(d)
 	switch {
-	case !b.withinLimits(d.client, n):
-		if hasToken && b.bytesByClient[d.client] > d.heldBytes { // the client has not read an earlier response yet
-			b.finishReading(d)
+	case !b.fitsClientLimits(d.clientKey, n):
+		if hasToken && b.bytesByClient[d.clientKey] > d.heldBytes { // the client has not read an earlier response yet
+			b.finishLargeRead(d)
 		}
-	case needsToken && !hasToken && !b.canTakeToken(d.keyspace):
+	case needsToken && !hasToken && !b.canTakeLargeReadToken(d.keyspaceID):
 	default:
-		b.add(d.client, n)
+		b.addUsedBytes(d.clientKey, n)
 		switch {
 		case hasToken:
-			b.token.preemptible = false
+			b.largeReadToken.isPreemptible = false
 		case needsToken:
-			b.finishReading(d)
-			d.token = &largeReadToken{keyspace: d.keyspace, protectedUntil: time.Now().Add(b.Timeout / 10)}
-			b.token = d.token
+			b.finishLargeRead(d)
+			d.largeReadToken = &largeReadToken{holderKeyspaceID: d.keyspaceID, preemptibleAfter: time.Now().Add(b.WaitTimeout / 10)}
+			b.largeReadToken = d.largeReadToken
 		case d.heldBytes > 0:
-			b.addPartialBytes(d, n)
+			b.addTokenlessBytes(d, n)
 		}
 		d.heldBytes += n
 		return nil, nil
@@ -164,106 +164,108 @@ func (b *Budget) tryReserve(d *Reservation, n int64, isRetry bool) (freed <-chan
 		}
 		b.waitingBytes += n
 	}
-	if b.freed == nil {
-		b.freed = make(chan struct{})
+	if b.memoryFreedCh == nil {
+		b.memoryFreedCh = make(chan struct{})
 	}
-	return b.freed, nil
+	return b.memoryFreedCh, nil
 }
 
-func (b *Budget) withinLimits(c client, n int64) bool {
+func (b *Budget) fitsClientLimits(c clientKey, n int64) bool {
 	free := b.limitBytes - b.usedBytes
 	if n > free || b.bytesByClient[c]+n > max(b.limitBytes/64, free-b.limitBytes/4) {
 		return false
 	}
-	return c.keyspace == 0 || b.bytesByKeyspace[c.keyspace]+n <= max(b.limitBytes/64, free-b.limitBytes/8)
+	return c.keyspaceID == 0 || b.bytesByKeyspace[c.keyspaceID]+n <= max(b.limitBytes/64, free-b.limitBytes/8)
 }
 
 // canReadWithoutToken reports whether an RPC that lacks the large-read token may read n more bytes. The
 // caller holds mu.
 func (b *Budget) canReadWithoutToken(keyspace uint32, n int64) bool {
-	free := b.limitBytes/8 - b.partialBytes
-	return n <= free && (keyspace == 0 || b.partialByKeyspace[keyspace]+n <= free)
+	free := b.limitBytes/8 - b.tokenlessBytes
+	return n <= free && (keyspace == 0 || b.tokenlessBytesByKeyspace[keyspace]+n <= free)
 }
 
-// addPartialBytes accounts for bytes read without the large-read token. A negative n releases them. The
+// addTokenlessBytes accounts for bytes read without the large-read token. A negative n releases them. The
 // caller holds mu.
-func (b *Budget) addPartialBytes(d *Reservation, n int64) {
-	d.partialBytes += n
-	b.partialBytes += n
-	if b.partialByKeyspace[d.keyspace] += n; b.partialByKeyspace[d.keyspace] <= 0 {
-		delete(b.partialByKeyspace, d.keyspace)
+func (b *Budget) addTokenlessBytes(d *Reservation, n int64) {
+	d.tokenlessBytes += n
+	b.tokenlessBytes += n
+	if b.tokenlessBytesByKeyspace[d.keyspaceID] += n; b.tokenlessBytesByKeyspace[d.keyspaceID] <= 0 {
+		delete(b.tokenlessBytesByKeyspace, d.keyspaceID)
 	}
 }
 
-// holdsToken reports whether the reservation holds the large-read token. The caller holds mu.
-func (b *Budget) holdsToken(d *Reservation) bool { return d.token != nil && d.token == b.token }
-
-// canTakeToken reports whether an RPC of the given keyspace can take the large-read token now. The caller
-// holds mu.
-func (b *Budget) canTakeToken(keyspace uint32) bool {
-	return b.token == nil || b.token.preemptible && b.token.keyspace != keyspace
+// holdsLargeReadToken reports whether the reservation holds the large-read token. The caller holds mu.
+func (b *Budget) holdsLargeReadToken(d *Reservation) bool {
+	return d.largeReadToken != nil && d.largeReadToken == b.largeReadToken
 }
 
-// preemptionTimer returns a channel that fires when the blocked holder of the large-read token must make its
+// canTakeLargeReadToken reports whether an RPC of the given keyspace can take the large-read token now. The caller
+// holds mu.
+func (b *Budget) canTakeLargeReadToken(keyspace uint32) bool {
+	return b.largeReadToken == nil || b.largeReadToken.isPreemptible && b.largeReadToken.holderKeyspaceID != keyspace
+}
+
+// tokenPreemptionTimer returns a channel that fires when the blocked holder of the large-read token must make its
 // token preemptible. It returns nil if the reservation does not hold the token.
-func (b *Budget) preemptionTimer(d *Reservation) <-chan time.Time {
+func (b *Budget) tokenPreemptionTimer(d *Reservation) <-chan time.Time {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.holdsToken(d) {
+	if !b.holdsLargeReadToken(d) {
 		return nil
 	}
-	return time.After(time.Until(d.token.protectedUntil))
+	return time.After(time.Until(d.largeReadToken.preemptibleAfter))
 }
 
-// allowPreemption lets other keyspaces take the large-read token from a blocked holder, provided that other
+// allowTokenPreemption lets other keyspaces take the large-read token from a blocked holder, provided that other
 // RPCs of the holder's keyspace hold memory.
-func (b *Budget) allowPreemption(d *Reservation) {
+func (b *Budget) allowTokenPreemption(d *Reservation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.holdsToken(d) && b.bytesByKeyspace[d.keyspace] > d.heldBytes {
-		b.token.preemptible = true
-		b.wake()
+	if b.holdsLargeReadToken(d) && b.bytesByKeyspace[d.keyspaceID] > d.heldBytes {
+		b.largeReadToken.isPreemptible = true
+		b.wakeBlockedRPCs()
 	}
 }
 
-// finishReading releases the large-read token and the reservation's share of tokenlessBytes. The caller holds
+// finishLargeRead releases the large-read token and the reservation's share of tokenlessBytes. The caller holds
 // mu.
-func (b *Budget) finishReading(d *Reservation) {
-	if b.holdsToken(d) {
-		b.token = nil
-	} else if d.partialBytes == 0 {
+func (b *Budget) finishLargeRead(d *Reservation) {
+	if b.holdsLargeReadToken(d) {
+		b.largeReadToken = nil
+	} else if d.tokenlessBytes == 0 {
 		return
 	}
-	b.addPartialBytes(d, -d.partialBytes)
-	b.wake()
+	b.addTokenlessBytes(d, -d.tokenlessBytes)
+	b.wakeBlockedRPCs()
 }
 
-// wake makes all blocked RPCs retry. The caller holds mu.
-func (b *Budget) wake() {
-	if b.freed != nil {
-		close(b.freed)
-		b.freed = nil
+// wakeBlockedRPCs makes all blocked RPCs retry. The caller holds mu.
+func (b *Budget) wakeBlockedRPCs() {
+	if b.memoryFreedCh != nil {
+		close(b.memoryFreedCh)
+		b.memoryFreedCh = nil
 	}
 }
 
-func (b *Budget) endWait(n int64) {
+func (b *Budget) subtractWaitingBytes(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.waitingBytes -= n
 }
 
-// add accounts for n bytes without checking any limit. A negative n releases bytes. The caller holds mu.
-func (b *Budget) add(c client, n int64) {
+// addUsedBytes accounts for n bytes without checking any limit. A negative n releases bytes. The caller holds mu.
+func (b *Budget) addUsedBytes(c clientKey, n int64) {
 	b.usedBytes += n
 	if b.bytesByClient[c] += n; b.bytesByClient[c] <= 0 {
 		delete(b.bytesByClient, c)
 	}
-	if c.keyspace != 0 {
-		if b.bytesByKeyspace[c.keyspace] += n; b.bytesByKeyspace[c.keyspace] <= 0 {
-			delete(b.bytesByKeyspace, c.keyspace)
+	if c.keyspaceID != 0 {
+		if b.bytesByKeyspace[c.keyspaceID] += n; b.bytesByKeyspace[c.keyspaceID] <= 0 {
+			delete(b.bytesByKeyspace, c.keyspaceID)
 		}
 	}
 	if n < 0 {
-		b.wake()
+		b.wakeBlockedRPCs()
 	}
 }

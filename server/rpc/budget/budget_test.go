@@ -15,15 +15,15 @@ import (
 // Connections that never release memory leave some for later connections.
 func TestConnectionsCannotExhaustBudget(t *testing.T) {
 	b := New(1<<20, 1<<20, nil)
-	b.Timeout = time.Nanosecond
+	b.WaitTimeout = time.Nanosecond
 	for i := range 20 {
 		conn := b.NewReservationForConn(t.Context(), fmt.Sprint(i))
-		for b.reserve(&conn, 1<<10) == nil {
+		for b.reserveBytes(&conn, 1<<10) == nil {
 		}
 		if conn.heldBytes < 16<<10 {
 			t.Errorf("connection %d got %d bytes", i, conn.heldBytes)
 		}
-		conn.Detach(int(conn.heldBytes)) // it is never sent
+		conn.DetachWithSize(int(conn.heldBytes)) // it is never sent
 	}
 	if b.usedBytes > b.limitBytes {
 		t.Errorf("%d bytes are used of %d", b.usedBytes, b.limitBytes)
@@ -33,18 +33,18 @@ func TestConnectionsCannotExhaustBudget(t *testing.T) {
 // Many clients of one keyspace that do not read their responses leave memory for other keyspaces.
 func TestKeyspaceCannotExhaustBudget(t *testing.T) {
 	b := New(1<<20, 1<<20, nil)
-	b.Timeout = time.Nanosecond
+	b.WaitTimeout = time.Nanosecond
 	for i := range 200 {
 		d := b.NewReservationForConn(t.Context(), fmt.Sprint(i))
-		d.SetKeyspace(1)
-		for b.reserve(&d, 1<<10) == nil {
+		d.SetKeyspaceID(1)
+		for b.reserveBytes(&d, 1<<10) == nil {
 		}
-		d.Detach(int(d.heldBytes)) // it is never sent
+		d.DetachWithSize(int(d.heldBytes)) // it is never sent
 	}
 	for conn, keyspace := range map[string]uint32{"of another keyspace": 2, "of the default keyspace": 0} {
 		d := b.NewReservationForConn(t.Context(), conn)
-		d.SetKeyspace(keyspace)
-		if err := b.reserve(&d, 100<<10); err != nil {
+		d.SetKeyspaceID(keyspace)
+		if err := b.reserveBytes(&d, 100<<10); err != nil {
 			t.Errorf("no room for a client %s: %v", conn, err)
 		}
 	}
@@ -68,7 +68,7 @@ func TestLargeResponsesFinish(t *testing.T) {
 				running.Go(func() {
 					d := b.NewReservationForConn(t.Context(), fmt.Sprint(i))
 					if tc.keyspaces > 0 {
-						d.SetKeyspace(uint32(1 + i%tc.keyspaces))
+						d.SetKeyspaceID(uint32(1 + i%tc.keyspaces))
 					}
 					for range tc.bytesOfOne >> 20 {
 						if err := d.Grow(1 << 20); err != nil {
@@ -77,14 +77,14 @@ func TestLargeResponsesFinish(t *testing.T) {
 						}
 						time.Sleep(time.Millisecond) // reads
 					}
-					answer := d.Detach(tc.bytesOfOne)
+					answer := d.DetachWithSize(tc.bytesOfOne)
 					time.Sleep(50 * time.Millisecond) // sends
 					answer.Release()
 				})
 			}
 			running.Wait()
-			if b.UsedBytes() != 0 || b.token != nil || b.partialBytes != 0 || len(b.partialByKeyspace) != 0 {
-				t.Errorf("%+v: %d bytes are used at last, %d begun, %v; the turn: %+v", tc, b.UsedBytes(), b.partialBytes, b.partialByKeyspace, b.token)
+			if b.UsedBytes() != 0 || b.largeReadToken != nil || b.tokenlessBytes != 0 || len(b.tokenlessBytesByKeyspace) != 0 {
+				t.Errorf("%+v: %d bytes are used at last, %d begun, %v; the turn: %+v", tc, b.UsedBytes(), b.tokenlessBytes, b.tokenlessBytesByKeyspace, b.largeReadToken)
 			}
 		})
 	}
@@ -103,7 +103,7 @@ func TestSlowClientLosesToken(t *testing.T) {
 					return nil, err
 				}
 			}
-			return d.Detach(size), nil
+			return d.DetachWithSize(size), nil
 		}
 		first, err := list("slow", 60<<20)
 		if err != nil {
@@ -125,14 +125,14 @@ func TestSlowClientLosesToken(t *testing.T) {
 // readList reserves a response in chunks of 64 KiB.
 func readList(ctx context.Context, b *Budget, keyspace uint32, conn string, size int) (*Reservation, error) {
 	d := b.NewReservationForConn(ctx, conn)
-	d.SetKeyspace(keyspace)
+	d.SetKeyspaceID(keyspace)
 	defer d.Release()
 	for range size >> 16 {
 		if err := d.Grow(1 << 16); err != nil {
 			return nil, err
 		}
 	}
-	return d.Detach(size), nil
+	return d.DetachWithSize(size), nil
 }
 
 // A keyspace with an unread response cannot finish its next range. Other keyspaces do not have to wait for
@@ -153,7 +153,7 @@ func TestBlockedKeyspaceLosesToken(t *testing.T) {
 			synctest.Wait() // it holds the token and blocks on the budget
 			began := time.Now()
 			other, err := readList(t.Context(), b, 2, "other", 20<<20)
-			if took := time.Since(began); err != nil || took > defaultTimeout/10 {
+			if took := time.Since(began); err != nil || took > defaultWaitTimeout/10 {
 				t.Fatalf("%s: the list of another keyspace took %s: %v", name, took, err)
 			}
 			other.Release()
@@ -214,11 +214,11 @@ func TestBudgetWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(1000, 1000, nil)
 		call := b.NewReservationForConn(t.Context(), "a")
-		first := call.Detach(900)
+		first := call.DetachWithSize(900)
 		got := make(chan error, 1)
 		reserve := func(ctx context.Context, conn string, n int64) error {
 			d := b.NewReservationForConn(ctx, conn)
-			return b.reserve(&d, n)
+			return b.reserveBytes(&d, n)
 		}
 		go func() { got <- reserve(t.Context(), "b", 300) }()
 		synctest.Wait()
@@ -232,7 +232,7 @@ func TestBudgetWaits(t *testing.T) {
 			t.Errorf("after there was room: %v", err)
 		}
 		began := time.Now()
-		if err := reserve(t.Context(), "d", 800); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) || time.Since(began) != defaultTimeout {
+		if err := reserve(t.Context(), "d", 800); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) || time.Since(began) != defaultWaitTimeout {
 			t.Errorf("without room: %v after %s", err, time.Since(began))
 		}
 		ctx, cancel := context.WithCancel(t.Context())

@@ -13,40 +13,40 @@ import (
 // GRPCMetrics holds the gRPC server metrics, with the names and labels of go-grpc-middleware, which etcd
 // uses. That library looks up a counter by label for every message, which takes as long as renewing a lease,
 // so GRPCMetrics resolves each method's counters in advance.
-type Methods struct {
-	started, handled, received, sent *prometheus.CounterVec
-	latency                          *prometheus.HistogramVec // nil if histograms are disabled
-	// methods is keyed by full method name. AddServices fills it before the first RPC, and it is read-only
+type GRPCMetrics struct {
+	rpcsStarted, rpcsHandled, messagesReceived, messagesSent *prometheus.CounterVec
+	handlingSeconds                                          *prometheus.HistogramVec // nil if histograms are disabled
+	// metricsByMethod is keyed by full method name. AddServices fills it before the first RPC, and it is read-only
 	// afterwards.
-	methods map[string]*Method
+	metricsByMethod map[string]*MethodMetrics
 }
 
-// Method holds the counters of a single gRPC method.
-type Method struct {
-	Name string // "/package.Service/Method"
+// MethodMetrics holds the counters of a single gRPC method.
+type MethodMetrics struct {
+	FullMethodName string // "/package.Service/Method"
 	// RPCsStarted counts RPCs. MessagesReceived and MessagesSent count messages.
-	Started, Received, Sent prometheus.Counter
+	RPCsStarted, MessagesReceived, MessagesSent prometheus.Counter
 
-	labels    []string
-	parent    *Methods
-	succeeded prometheus.Counter
-	latency   prometheus.Observer // may be nil
+	labelValues     []string
+	grpcMetrics     *GRPCMetrics
+	rpcsSucceeded   prometheus.Counter
+	handlingSeconds prometheus.Observer // may be nil
 }
 
-// NewMethods creates the metrics. histograms enables the latency histogram.
-func NewMethods(histograms bool) *Methods {
+// NewGRPCMetrics creates the metrics. histograms enables the latency histogram.
+func NewGRPCMetrics(histograms bool) *GRPCMetrics {
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, append([]string{"grpc_type", "grpc_service", "grpc_method"}, labels...))
 	}
-	m := &Methods{
-		started:  counter("grpc_server_started_total", "Total number of RPCs started on the server."),
-		handled:  counter("grpc_server_handled_total", "Total number of RPCs completed on the server, regardless of success or failure.", "grpc_code"),
-		received: counter("grpc_server_msg_received_total", "Total number of RPC stream messages received on the server."),
-		sent:     counter("grpc_server_msg_sent_total", "Total number of gRPC stream messages sent by the server."),
-		methods:  map[string]*Method{},
+	m := &GRPCMetrics{
+		rpcsStarted:      counter("grpc_server_started_total", "Total number of RPCs started on the server."),
+		rpcsHandled:      counter("grpc_server_handled_total", "Total number of RPCs completed on the server, regardless of success or failure.", "grpc_code"),
+		messagesReceived: counter("grpc_server_msg_received_total", "Total number of RPC stream messages received on the server."),
+		messagesSent:     counter("grpc_server_msg_sent_total", "Total number of gRPC stream messages sent by the server."),
+		metricsByMethod:  map[string]*MethodMetrics{},
 	}
 	if histograms {
-		m.latency = prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		m.handlingSeconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "grpc_server_handling_seconds", Buckets: prometheus.DefBuckets,
 			Help: "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server.",
 		}, []string{"grpc_type", "grpc_service", "grpc_method"})
@@ -55,32 +55,32 @@ func NewMethods(histograms bool) *Methods {
 }
 
 // Register adds the metrics to a registry.
-func (m *Methods) Register(r *prometheus.Registry) error {
-	err := errors.Join(r.Register(m.started), r.Register(m.handled), r.Register(m.received), r.Register(m.sent))
-	if m.latency != nil {
-		err = errors.Join(err, r.Register(m.latency))
+func (m *GRPCMetrics) Register(r *prometheus.Registry) error {
+	err := errors.Join(r.Register(m.rpcsStarted), r.Register(m.rpcsHandled), r.Register(m.messagesReceived), r.Register(m.messagesSent))
+	if m.handlingSeconds != nil {
+		err = errors.Join(err, r.Register(m.handlingSeconds))
 	}
 	return err
 }
 
-// Add creates the counters for all methods of the services, so that they are exported before the first RPC.
+// AddServices creates the counters for all methods of the services, so that they are exported before the first RPC.
 // Methods that are already known keep their counters.
-func (m *Methods) Add(services map[string]grpc.ServiceInfo) {
+func (m *GRPCMetrics) AddServices(services map[string]grpc.ServiceInfo) {
 	for service, info := range services {
 		for _, method := range info.Methods {
 			name := "/" + service + "/" + method.Name
-			if m.methods[name] == nil {
-				m.methods[name] = m.newMethod(methodType(method), service, method.Name)
-				m.methods[name].Name = name
+			if m.metricsByMethod[name] == nil {
+				m.metricsByMethod[name] = m.newMethodMetrics(grpcTypeLabel(method), service, method.Name)
+				m.metricsByMethod[name].FullMethodName = name
 			}
 		}
 	}
 }
 
-// Method returns the counters for a full method name.
-func (m *Methods) Method(name string) *Method { return m.methods[name] }
+// ForMethod returns the counters for a full method name.
+func (m *GRPCMetrics) ForMethod(name string) *MethodMetrics { return m.metricsByMethod[name] }
 
-func methodType(m grpc.MethodInfo) string {
+func grpcTypeLabel(m grpc.MethodInfo) string {
 	switch {
 	case m.IsClientStream && m.IsServerStream:
 		return "bidi_stream"
@@ -92,64 +92,64 @@ func methodType(m grpc.MethodInfo) string {
 	return "unary"
 }
 
-func (m *Methods) newMethod(labels ...string) *Method {
-	c := &Method{
-		labels: labels, parent: m,
-		Started: m.started.WithLabelValues(labels...), Received: m.received.WithLabelValues(labels...), Sent: m.sent.WithLabelValues(labels...),
+func (m *GRPCMetrics) newMethodMetrics(labels ...string) *MethodMetrics {
+	c := &MethodMetrics{
+		labelValues: labels, grpcMetrics: m,
+		RPCsStarted: m.rpcsStarted.WithLabelValues(labels...), MessagesReceived: m.messagesReceived.WithLabelValues(labels...), MessagesSent: m.messagesSent.WithLabelValues(labels...),
 	}
 	for code := codes.OK; code <= codes.Unauthenticated; code++ {
-		handled := m.handled.WithLabelValues(append(labels, code.String())...)
+		handled := m.rpcsHandled.WithLabelValues(append(labels, code.String())...)
 		if code == codes.OK {
-			c.succeeded = handled
+			c.rpcsSucceeded = handled
 		}
 	}
-	if m.latency != nil {
-		c.latency = m.latency.WithLabelValues(labels...)
+	if m.handlingSeconds != nil {
+		c.handlingSeconds = m.handlingSeconds.WithLabelValues(labels...)
 	}
 	return c
 }
 
 // ObserveHandled records the status code and latency of a finished RPC.
-func (c *Method) ObserveHandled(took time.Duration, err error) {
+func (c *MethodMetrics) ObserveHandled(took time.Duration, err error) {
 	if err == nil {
-		c.succeeded.Inc()
+		c.rpcsSucceeded.Inc()
 	} else {
 		s, ok := status.FromError(err)
 		if !ok {
 			s = status.FromContextError(err)
 		}
-		c.parent.handled.WithLabelValues(append(c.labels[:3:3], s.Code().String())...).Inc()
+		c.grpcMetrics.rpcsHandled.WithLabelValues(append(c.labelValues[:3:3], s.Code().String())...).Inc()
 	}
-	if c.latency != nil {
-		c.latency.Observe(took.Seconds())
+	if c.handlingSeconds != nil {
+		c.handlingSeconds.Observe(took.Seconds())
 	}
 }
 
-// CountStream serves a stream with next, and counts the RPC and its messages.
-func (m *Methods) CountStream(srv any, stream grpc.ServerStream, method string, next grpc.StreamHandler) error {
-	c := m.methods[method]
+// ServeAndCountStream serves a stream with next, and counts the RPC and its messages.
+func (m *GRPCMetrics) ServeAndCountStream(srv any, stream grpc.ServerStream, method string, next grpc.StreamHandler) error {
+	c := m.metricsByMethod[method]
 	begin := time.Now()
-	c.Started.Inc()
-	err := next(srv, &countedStream{stream, c})
+	c.RPCsStarted.Inc()
+	err := next(srv, &messageCountingStream{stream, c})
 	c.ObserveHandled(time.Since(begin), err)
 	return err
 }
 
-type countedStream struct {
+type messageCountingStream struct {
 	grpc.ServerStream
-	method *Method
+	methodMetrics *MethodMetrics
 }
 
 // SendMsg implements grpc.ServerStream.
-func (s *countedStream) SendMsg(m any) error {
+func (s *messageCountingStream) SendMsg(m any) error {
 	err := s.ServerStream.SendMsg(m)
-	s.method.Sent.Inc()
+	s.methodMetrics.MessagesSent.Inc()
 	return err
 }
 
 // RecvMsg implements grpc.ServerStream.
-func (s *countedStream) RecvMsg(m any) error {
+func (s *messageCountingStream) RecvMsg(m any) error {
 	err := s.ServerStream.RecvMsg(m)
-	s.method.Received.Inc()
+	s.methodMetrics.MessagesReceived.Inc()
 	return err
 }

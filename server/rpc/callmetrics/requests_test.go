@@ -14,22 +14,22 @@ import (
 
 // However many versions clients make up, there are only a few labels.
 func TestClientVersionsAreBounded(t *testing.T) {
-	c := NewRequests()
-	c.Counter("unary", nil).Inc()
+	c := NewRequestMetrics()
+	c.RequestCounter("unary", nil).Inc()
 	for i := range 10 * maxClientVersions {
-		c.Counter("unary", []string{fmt.Sprint("3.", i)}).Inc()
+		c.RequestCounter("unary", []string{fmt.Sprint("3.", i)}).Inc()
 	}
-	if n := testutil.CollectAndCount(c.requests); n != maxClientVersions+2 {
+	if n := testutil.CollectAndCount(c.clientRequestsTotal); n != maxClientVersions+2 {
 		t.Errorf("%d labels, want %d and unknown and other", n, maxClientVersions)
 	}
-	if n := testutil.ToFloat64(c.requests.WithLabelValues("unary", "3.0")); n != 1 {
+	if n := testutil.ToFloat64(c.clientRequestsTotal.WithLabelValues("unary", "3.0")); n != 1 {
 		t.Errorf("version 3.0 called %v times, want once", n)
 	}
 }
 
 // A stream that its client ends has not failed.
 func TestStreamFailures(t *testing.T) {
-	c := NewRequests()
+	c := NewRequestMetrics()
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	c.ObserveStreamError(t.Context(), "send", "watch", errors.New("broken pipe"))
@@ -44,7 +44,7 @@ func TestStreamFailures(t *testing.T) {
 func TestRequestTypesHaveNames(t *testing.T) {
 	for kind := state.KindPut; kind <= state.KindDowngrade; kind++ {
 		internal := kind == state.KindMemberPublish || kind == state.KindClusterVersion || kind == state.KindLeaseExpire
-		if name := commandNames[kind]; (name == "") != internal {
+		if name := requestTypeByCommandKind[kind]; (name == "") != internal {
 			t.Errorf("kind %d is called %q", kind, name)
 		}
 	}
@@ -52,13 +52,13 @@ func TestRequestTypesHaveNames(t *testing.T) {
 
 // Measuring a call allocates nothing.
 func TestCallMetricsAllocateNothing(t *testing.T) {
-	c := NewRequests()
+	c := NewRequestMetrics()
 	version := []string{"3.7"}
 	begin := time.Now()
 	n := testing.AllocsPerRun(100, func() {
 		c.ObserveRequest("Put", time.Since(begin), nil)
 		c.ObserveRange(time.Since(begin), nil)
-		c.Counter("unary", version).Inc()
+		c.RequestCounter("unary", version).Inc()
 	})
 	if n != 0 {
 		t.Errorf("got %v allocations a call, want 0", n)
@@ -66,10 +66,10 @@ func TestCallMetricsAllocateNothing(t *testing.T) {
 }
 
 func BenchmarkCallMetrics(b *testing.B) {
-	c := NewRequests()
+	c := NewRequestMetrics()
 	version := []string{"3.7"}
 	for b.Loop() {
-		c.Counter("unary", version).Inc()
+		c.RequestCounter("unary", version).Inc()
 		begin := time.Now()
 		c.ObserveRange(time.Since(begin), nil)
 		c.ObserveRequest("Range", time.Since(begin), nil)

@@ -10,14 +10,14 @@ import (
 )
 
 var (
-	keyspacesField = (*metastorepb.ChangesResponse)(nil).ProtoReflect().Descriptor().Fields().ByName("keyspaces").Number()
-	rowsField      = (*metastorepb.KeyspaceChanges)(nil).ProtoReflect().Descriptor().Fields().ByName("rows").Number()
+	keyspacesFieldNumber = (*metastorepb.ChangesResponse)(nil).ProtoReflect().Descriptor().Fields().ByName("keyspaces").Number()
+	rowsFieldNumber      = (*metastorepb.KeyspaceChanges)(nil).ProtoReflect().Descriptor().Fields().ByName("rows").Number()
 )
 
 // canSendRowsInPlace reports whether a keyspace's rows are sent without copying. Rows that use only a small
 // part of their buffer are copied, because the budget accounts only for their length.
 func canSendRowsInPlace(k *metastorepb.KeyspaceChanges) bool {
-	return len(k.Rows) > budget.ExemptBytes && cap(k.Rows) <= 4*len(k.Rows)
+	return len(k.Rows) > budget.MaxUnreservedMessageBytes && cap(k.Rows) <= 4*len(k.Rows)
 }
 
 // marshalChanges encodes a response in which canSendRowsInPlace holds for some keyspace. Those rows are sent
@@ -25,20 +25,20 @@ func canSendRowsInPlace(k *metastorepb.KeyspaceChanges) bool {
 // busy member (make bench WORKLOAD=changes).
 func (r *largeResponse) marshalChanges(m *metastorepb.ChangesResponse) (out mem.BufferSlice, err error) {
 	keyspaces := m.Keyspaces
-	r.m, r.preEncoded, m.Keyspaces = nil, true, nil
+	r.message, r.hasPreEncodedBuffers, m.Keyspaces = nil, true, nil
 	b, err := proto.Marshal(m)
 	for _, k := range keyspaces {
 		if err != nil {
 			break
 		}
-		b = protowire.AppendVarint(protowire.AppendTag(b, keyspacesField, protowire.BytesType), uint64(proto.Size(k)))
+		b = protowire.AppendVarint(protowire.AppendTag(b, keyspacesFieldNumber, protowire.BytesType), uint64(proto.Size(k)))
 		var rows []byte
 		if canSendRowsInPlace(k) {
 			rows, k.Rows = k.Rows, nil
 		}
 		if b, err = (proto.MarshalOptions{}).MarshalAppend(b, k); rows != nil {
-			b = protowire.AppendVarint(protowire.AppendTag(b, rowsField, protowire.BytesType), uint64(len(rows)))
-			r.unsentBuffers.Add(1)
+			b = protowire.AppendVarint(protowire.AppendTag(b, rowsFieldNumber, protowire.BytesType), uint64(len(rows)))
+			r.unsentBufferCount.Add(1)
 			out, b = append(out, mem.SliceBuffer(b), mem.NewBuffer(&rows, r)), nil
 		}
 	}
@@ -47,7 +47,7 @@ func (r *largeResponse) marshalChanges(m *metastorepb.ChangesResponse) (out mem.
 		return nil, err
 	}
 	if !mem.IsBelowBufferPoolingThreshold(cap(b)) { // hold the reservation until a large remainder has been sent too
-		r.unsentBuffers.Add(1)
+		r.unsentBufferCount.Add(1)
 	}
 	return append(out, mem.NewBuffer(&b, r)), nil
 }

@@ -12,8 +12,8 @@ import (
 
 // Rows that are sent without a copy are the same on the wire, and count for the budget until they are sent.
 func TestChangesOnTheWire(t *testing.T) {
-	const few, many = 10, 2 * budget.ExemptBytes
-	for _, sizes := range [][]int{{many}, {few, many}, {many, few}, {many, budget.ExemptBytes}, {many, 0, many, many}, {budget.ExemptBytes, budget.ExemptBytes}} {
+	const few, many = 10, 2 * budget.MaxUnreservedMessageBytes
+	for _, sizes := range [][]int{{many}, {few, many}, {many, few}, {many, budget.MaxUnreservedMessageBytes}, {many, 0, many, many}, {budget.MaxUnreservedMessageBytes, budget.MaxUnreservedMessageBytes}} {
 		want := &metastorepb.ChangesResponse{ClusterId: 7, More: true, Deleted: []uint32{3}}
 		for i, n := range sizes {
 			want.Keyspaces = append(want.Keyspaces, &metastorepb.KeyspaceChanges{
@@ -23,7 +23,7 @@ func TestChangesOnTheWire(t *testing.T) {
 		}
 		memory := budget.New(1<<30, 1<<30, func() uint64 { return 0 })
 		room := memory.NewReservation(t.Context())
-		b, err := New().Marshal(WithReservation(proto.CloneOf(want), nil, &room))
+		b, err := New().Marshal(WrapWithReservation(proto.CloneOf(want), nil, &room))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +32,7 @@ func TestChangesOnTheWire(t *testing.T) {
 			t.Errorf("rows of %v bytes: another response came, error %v", sizes, err)
 		}
 		last := len(b) - 1
-		for b[last].Len() < budget.ExemptBytes {
+		for b[last].Len() < budget.MaxUnreservedMessageBytes {
 			last--
 		}
 		size := int64(b.Len())

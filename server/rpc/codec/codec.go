@@ -22,7 +22,7 @@ import (
 type Codec struct {
 	encoding.CodecV2
 	// SentBytes and ReceivedBytes count the uncompressed bytes of all messages.
-	Sent, Received atomic.Uint64
+	SentBytes, ReceivedBytes atomic.Uint64
 }
 
 // New creates a Codec.
@@ -31,13 +31,13 @@ func New() *Codec { return &Codec{CodecV2: encoding.GetCodecV2(grpcproto.Name)} 
 // Marshal implements encoding.CodecV2.
 func (c *Codec) Marshal(v any) (mem.BufferSlice, error) {
 	b, err := c.marshal(v)
-	c.Sent.Add(uint64(b.Len()))
+	c.SentBytes.Add(uint64(b.Len()))
 	return b, err
 }
 
 func (c *Codec) marshal(v any) (mem.BufferSlice, error) {
 	switch m := v.(type) {
-	case *Events:
+	case *WatchEventsResponse:
 		return m.marshal(), nil
 	case *pb.SnapshotResponse:
 		return marshalSnapshot(m)
@@ -47,42 +47,42 @@ func (c *Codec) marshal(v any) (mem.BufferSlice, error) {
 	return c.CodecV2.Marshal(v)
 }
 
-// AppendSmall implements grpcserver.CopyingCodec.
-func (c *Codec) AppendSmall(to []byte, v any) ([]byte, bool) {
+// AppendSmallResponse implements grpcserver.CopyingCodec.
+func (c *Codec) AppendSmallResponse(to []byte, v any) ([]byte, bool) {
 	m, ok := v.(proto.Message)
-	if !ok || !IsSmall(m) {
+	if !ok || !IsSmallResponse(m) {
 		return to, false
 	}
-	b, err := appendMessage(to, m)
+	b, err := appendEncodedResponse(to, m)
 	if err != nil {
 		return to, false // the caller falls back to Marshal, which reports the error
 	}
-	c.Sent.Add(uint64(len(b)))
+	c.SentBytes.Add(uint64(len(b)))
 	return b, true
 }
 
-// Parts implements grpcserver.CopyingCodec.
-func (c *Codec) Parts(v any) [][]byte {
-	e, ok := v.(*Events)
+// EncodeParts implements grpcserver.CopyingCodec.
+func (c *Codec) EncodeParts(v any) [][]byte {
+	e, ok := v.(*WatchEventsResponse)
 	if !ok {
 		return nil
 	}
-	parts := e.encode()
+	parts := e.encodeParts()
 	for _, p := range parts {
-		c.Sent.Add(uint64(len(p)))
+		c.SentBytes.Add(uint64(len(p)))
 	}
 	return parts
 }
 
 // Unmarshal implements encoding.CodecV2.
 func (c *Codec) Unmarshal(data mem.BufferSlice, v any) error {
-	c.Received.Add(uint64(data.Len()))
+	c.ReceivedBytes.Add(uint64(data.Len()))
 	return c.CodecV2.Unmarshal(data, v)
 }
 
-// DecodeRange decodes a RangeRequest into r, and may reuse the memory of r.Key. It bypasses the protobuf
+// DecodeRangeRequest decodes a RangeRequest into r, and may reuse the memory of r.Key. It bypasses the protobuf
 // library for the common request that has only a key.
-func DecodeRange(message []byte, r *pb.RangeRequest) error {
+func DecodeRangeRequest(message []byte, r *pb.RangeRequest) error {
 	const keyTag, serializable = 1<<3 | byte(protowire.BytesType), "\x38\x01"
 	if len(message) > 0 && message[0] == keyTag {
 		if key, n := protowire.ConsumeBytes(message[1:]); n > 0 {
@@ -95,22 +95,22 @@ func DecodeRange(message []byte, r *pb.RangeRequest) error {
 	return proto.Unmarshal(message, r)
 }
 
-// appendMessage encodes a response, by hand for the most frequent types. The protobuf library would add 5%
-// CPU to a put and 10% to a lease renewal. For a get, it would add 7% here and in DecodeRange together (make
+// appendEncodedResponse encodes a response, by hand for the most frequent types. The protobuf library would add 5%
+// CPU to a put and 10% to a lease renewal. For a get, it would add 7% here and in DecodeRangeRequest together (make
 // bench WORKLOAD=put-1000,get-1000,lease-keepalive).
-func appendMessage(to []byte, m proto.Message) ([]byte, error) {
+func appendEncodedResponse(to []byte, m proto.Message) ([]byte, error) {
 	switch r := m.(type) {
 	case *pb.RangeResponse:
 		if len(r.Kvs) == 0 && r.Header != nil {
-			to = append(AppendHeader(to, r.Header), r.ProtoReflect().GetUnknown()...)
+			to = append(AppendResponseHeader(to, r.Header), r.ProtoReflect().GetUnknown()...)
 			return appendVarintField(appendVarintField(to, 3, protowire.EncodeBool(r.More)), 4, uint64(r.Count)), nil
 		}
 	case *pb.PutResponse:
 		if r.PrevKv == nil && r.Header != nil {
-			return AppendHeader(to, r.Header), nil
+			return AppendResponseHeader(to, r.Header), nil
 		}
 	case *pb.LeaseKeepAliveResponse:
-		return appendVarintField(appendVarintField(AppendHeader(to, r.Header), 2, uint64(r.ID)), 3, uint64(r.TTL)), nil
+		return appendVarintField(appendVarintField(AppendResponseHeader(to, r.Header), 2, uint64(r.ID)), 3, uint64(r.TTL)), nil
 	}
 	return proto.MarshalOptions{}.MarshalAppend(to, m)
 }
@@ -122,8 +122,8 @@ func appendVarintField(to []byte, field protowire.Number, n uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(to, field, protowire.VarintType), n)
 }
 
-// AppendHeader encodes a header as field 1 of a response.
-func AppendHeader(b []byte, h *pb.ResponseHeader) []byte {
+// AppendResponseHeader encodes a header as field 1 of a response.
+func AppendResponseHeader(b []byte, h *pb.ResponseHeader) []byte {
 	b = append(protowire.AppendTag(b, 1, protowire.BytesType), 0)
 	from := len(b)
 	for i, v := range [...]uint64{h.ClusterId, h.MemberId, uint64(h.Revision), h.RaftTerm} {

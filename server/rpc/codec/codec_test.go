@@ -33,7 +33,7 @@ func TestSmallResponsesOnTheWire(t *testing.T) {
 		withEncodedPairs,
 	} {
 		got, want := sent.ProtoReflect().New().Interface(), sent.ProtoReflect().New().Interface()
-		b, small := New().AppendSmall(nil, sent)
+		b, small := New().AppendSmallResponse(nil, sent)
 		if !small || proto.Unmarshal(b, got) != nil || proto.Unmarshal(encoded(t, sent), want) != nil || !proto.Equal(got, want) {
 			t.Errorf("got %v, small: %t; want %v", got, small, want)
 		}
@@ -49,7 +49,7 @@ func FuzzDecodeRange(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, message []byte) {
 		got, want := &pb.RangeRequest{Key: []byte("before"), Limit: 1, Serializable: true}, new(pb.RangeRequest)
-		err, wantErr := DecodeRange(message, got), proto.Unmarshal(message, want)
+		err, wantErr := DecodeRangeRequest(message, got), proto.Unmarshal(message, want)
 		if (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(got, want) {
 			t.Fatalf("%x gives %v, %v; want %v, %v", message, got, err, want, wantErr)
 		}

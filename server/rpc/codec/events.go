@@ -12,45 +12,45 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// Events is a WatchResponse whose events are encoded once and shared by all watchers. Only the fields before
+// WatchEventsResponse is a WatchResponse whose events are encoded once and shared by all watchers. Only the fields before
 // the events are encoded per watcher.
-type Events struct {
+type WatchEventsResponse struct {
 	Header  *pb.ResponseHeader
 	WatchID int64
-	Parts   []*watch.Events
+	Parts   []*watch.SharedEvents
 	// encodedPrefix and encodedParts are buffers that encodeParts reuses.
-	prefix  []byte
-	encoded [][]byte
+	encodedPrefix []byte
+	encodedParts  [][]byte
 }
 
-// encode returns the response as a list of parts. The first part holds the fields before the events and is
+// encodeParts returns the response as a list of parts. The first part holds the fields before the events and is
 // overwritten by the next call. The other parts hold the events.
-func (e *Events) encode() [][]byte {
-	e.prefix = protowire.AppendTag(AppendHeader(e.prefix[:0], e.Header), 2, protowire.VarintType)
-	e.prefix = protowire.AppendVarint(e.prefix, uint64(e.WatchID))
-	e.encoded = append(e.encoded[:0], e.prefix)
+func (e *WatchEventsResponse) encodeParts() [][]byte {
+	e.encodedPrefix = protowire.AppendTag(AppendResponseHeader(e.encodedPrefix[:0], e.Header), 2, protowire.VarintType)
+	e.encodedPrefix = protowire.AppendVarint(e.encodedPrefix, uint64(e.WatchID))
+	e.encodedParts = append(e.encodedParts[:0], e.encodedPrefix)
 	for _, p := range e.Parts {
-		e.encoded = append(e.encoded, p.Encoded(encodeEvents))
+		e.encodedParts = append(e.encodedParts, p.Encoded(encodeEvents))
 	}
-	return e.encoded
+	return e.encodedParts
 }
 
-// maxReusedParts is the largest capacity at which WatchEventsResponse.encodedParts is reused.
-const maxReusedParts = 64
+// maxReusedPartsCapacity is the largest capacity at which WatchEventsResponse.encodedParts is reused.
+const maxReusedPartsCapacity = 64
 
-// Release drops the references to the events, so that an idle stream does not retain them.
-func (e *Events) Release() {
+// ReleaseEvents drops the references to the events, so that an idle stream does not retain them.
+func (e *WatchEventsResponse) ReleaseEvents() {
 	e.Parts = nil
-	clear(e.encoded)
-	if cap(e.encoded) > maxReusedParts {
-		e.encoded = nil
+	clear(e.encodedParts)
+	if cap(e.encodedParts) > maxReusedPartsCapacity {
+		e.encodedParts = nil
 	}
 }
 
 // marshal encodes the response with a copy of the first part, for servers that retain the parts until they
 // are sent.
-func (e *Events) marshal() mem.BufferSlice {
-	parts := e.encode()
+func (e *WatchEventsResponse) marshal() mem.BufferSlice {
+	parts := e.encodeParts()
 	out := mem.BufferSlice{mem.SliceBuffer(bytes.Clone(parts[0]))}
 	for _, p := range parts[1:] {
 		out = append(out, mem.SliceBuffer(p))

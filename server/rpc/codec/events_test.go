@@ -24,7 +24,7 @@ func TestSharedEventsOnTheWire(t *testing.T) {
 		{Header: &pb.ResponseHeader{ClusterId: 1, Revision: 1}, WatchId: 128, Events: events(8, 9)},
 	} {
 		last := len(want.Events) - 1
-		coded := &Events{Header: want.Header, WatchID: want.WatchId, Parts: []*watch.Events{{List: want.Events[:last]}, {List: want.Events[last:]}}}
+		coded := &WatchEventsResponse{Header: want.Header, WatchID: want.WatchId, Parts: []*watch.SharedEvents{{List: want.Events[:last]}, {List: want.Events[last:]}}}
 		b, err := New().Marshal(coded)
 		if err != nil {
 			t.Fatal(err)

@@ -31,16 +31,16 @@ func (p EncodedKVs) SizeBytes() (n int) {
 	return n
 }
 
-// WithReservation returns the value to pass to gRPC for a response: a small response unchanged, and a large
+// WrapWithReservation returns the value to pass to gRPC for a response: a small response unchanged, and a large
 // one wrapped with its reservation. It never fails for lack of memory, because a write has already taken
 // effect at this point.
-func WithReservation(m proto.Message, extraKVs EncodedKVs, d *budget.Reservation) any {
+func WrapWithReservation(m proto.Message, extraKVs EncodedKVs, d *budget.Reservation) any {
 	size := proto.Size(m) + extraKVs.SizeBytes()
-	if size <= budget.ExemptBytes && len(extraKVs) == 0 {
+	if size <= budget.MaxUnreservedMessageBytes && len(extraKVs) == 0 {
 		d.Release()
 		return m
 	}
-	r := &largeResponse{m: m, sizeBytes: size, extraKVs: extraKVs, reservation: d.Detach(size)}
+	r := &largeResponse{message: m, sizeBytes: size, trailingKVs: extraKVs, reservation: d.DetachWithSize(size)}
 	// gRPC drops buffers without freeing them when a connection breaks.
 	runtime.AddCleanup(r, (*budget.Reservation).Release, r.reservation)
 	return r
@@ -49,15 +49,15 @@ func WithReservation(m proto.Message, extraKVs EncodedKVs, d *budget.Reservation
 // largeResponse is a response with a memory reservation. It also acts as the mem.BufferPool of its buffers,
 // to learn when they are freed.
 type largeResponse struct {
-	m           proto.Message
+	message     proto.Message
 	sizeBytes   int
 	reservation *budget.Reservation
-	// preEncoded is set if the buffers hold pairs or rows that were encoded as they were read. trailingKVs
+	// hasPreEncodedBuffers is set if the buffers hold pairs or rows that were encoded as they were read. trailingKVs
 	// holds the pairs that follow the message.
-	preEncoded bool
-	extraKVs   EncodedKVs
-	// unsentBuffers counts the buffers that gRPC has not freed yet.
-	unsentBuffers atomic.Int32
+	hasPreEncodedBuffers bool
+	trailingKVs          EncodedKVs
+	// unsentBufferCount counts the buffers that gRPC has not freed yet.
+	unsentBufferCount atomic.Int32
 }
 
 // Get implements mem.BufferPool.
@@ -68,37 +68,37 @@ func (r *largeResponse) Get(n int) *[]byte {
 
 // Put implements mem.BufferPool. gRPC calls it when it has finished with a buffer.
 func (r *largeResponse) Put(b *[]byte) {
-	if r.unsentBuffers.Add(-1) == 0 {
+	if r.unsentBufferCount.Add(-1) == 0 {
 		r.reservation.Release()
 	}
-	if r.preEncoded {
+	if r.hasPreEncodedBuffers {
 		mvcc.ReleaseResponseBuffer(*b)
 		*b = nil // otherwise r.trailingKVs would retain the buffer
 	}
 }
 
 func (r *largeResponse) marshal(c encoding.CodecV2) (mem.BufferSlice, error) {
-	if pairs := takeEncodedKVs(r.m); pairs != nil {
-		b, err := c.Marshal(r.m)
-		r.m, r.preEncoded = nil, true
-		r.unsentBuffers.Store(int32(1 + len(r.extraKVs)))
+	if pairs := takeEncodedKVs(r.message); pairs != nil {
+		b, err := c.Marshal(r.message)
+		r.message, r.hasPreEncodedBuffers = nil, true
+		r.unsentBufferCount.Store(int32(1 + len(r.trailingKVs)))
 		b = append(b, mem.NewBuffer(&pairs, r))
-		for i := range r.extraKVs {
-			b = append(b, mem.NewBuffer(&r.extraKVs[i], r))
+		for i := range r.trailingKVs {
+			b = append(b, mem.NewBuffer(&r.trailingKVs[i], r))
 		}
 		return b, err
 	}
-	if m, ok := r.m.(*metastorepb.ChangesResponse); ok && slices.ContainsFunc(m.Keyspaces, canSendRowsInPlace) {
+	if m, ok := r.message.(*metastorepb.ChangesResponse); ok && slices.ContainsFunc(m.Keyspaces, canSendRowsInPlace) {
 		return r.marshalChanges(m)
 	}
-	// WithReservation has just computed the size. gRPC's own codec also uses the cached size.
-	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, r.sizeBytes), r.m)
+	// WrapWithReservation has just computed the size. gRPC's own codec also uses the cached size.
+	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, r.sizeBytes), r.message)
 	if err != nil {
 		r.reservation.Release()
 		return nil, err
 	}
-	r.m = nil // from here on, only the encoded bytes are needed
-	r.unsentBuffers.Store(1)
+	r.message = nil // from here on, only the encoded bytes are needed
+	r.unsentBufferCount.Store(1)
 	return mem.BufferSlice{mem.NewBuffer(&b, r)}, nil
 }
 
@@ -116,27 +116,27 @@ func takeEncodedKVs(m proto.Message) []byte {
 	return pairs
 }
 
-// IsSmall recognizes most responses that need no reservation. It avoids computing the exact size, which would
+// IsSmallResponse recognizes most responses that need no reservation. It avoids computing the exact size, which would
 // take as long as encoding the response.
-func IsSmall(m proto.Message) bool {
-	size, ok := quickSize(m)
-	return ok && size < budget.ExemptBytes/2
+func IsSmallResponse(m proto.Message) bool {
+	size, ok := tryEstimateResponseBytes(m)
+	return ok && size < budget.MaxUnreservedMessageBytes/2
 }
 
-// EstimateSize returns the approximate encoded size of a response.
-func EstimateSize(m proto.Message) int {
-	if size, ok := quickSize(m); ok {
+// EstimateResponseBytes returns the approximate encoded size of a response.
+func EstimateResponseBytes(m proto.Message) int {
+	if size, ok := tryEstimateResponseBytes(m); ok {
 		return size
 	}
 	return proto.Size(m)
 }
 
-// maxSmallTxnResponses is the largest number of operations in a transaction response that IsSmall inspects.
+// maxSmallTxnResponses is the largest number of operations in a transaction response that IsSmallResponse inspects.
 const maxSmallTxnResponses = 16
 
-// quickSize cheaply estimates the size of a response. ok is false if the response may hold more than one
+// tryEstimateResponseBytes cheaply estimates the size of a response. ok is false if the response may hold more than one
 // unencoded key-value pair, or has an unsupported type.
-func quickSize(m proto.Message) (bytes int, ok bool) {
+func tryEstimateResponseBytes(m proto.Message) (bytes int, ok bool) {
 	switch r := m.(type) {
 	case *pb.LeaseKeepAliveResponse:
 		return 0, r != nil
@@ -158,7 +158,7 @@ func quickSize(m proto.Message) (bytes int, ok bool) {
 			return 0, false
 		}
 		for _, op := range r.Responses {
-			n, ok := quickSize(opResponse(op))
+			n, ok := tryEstimateResponseBytes(unwrapResponseOp(op))
 			if !ok {
 				return 0, false
 			}
@@ -169,8 +169,8 @@ func quickSize(m proto.Message) (bytes int, ok bool) {
 	return 0, false
 }
 
-// opResponse unwraps the response to one operation of a transaction.
-func opResponse(op *pb.ResponseOp) proto.Message {
+// unwrapResponseOp unwraps the response to one operation of a transaction.
+func unwrapResponseOp(op *pb.ResponseOp) proto.Message {
 	switch r := op.GetResponse().(type) {
 	case *pb.ResponseOp_ResponsePut:
 		return r.ResponsePut

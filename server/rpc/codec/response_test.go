@@ -13,7 +13,7 @@ import (
 )
 
 func TestIsSmall(t *testing.T) {
-	pair := &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, budget.ExemptBytes/3)}
+	pair := &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, budget.MaxUnreservedMessageBytes/3)}
 	one := &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{pair}}
 	got := &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: one}}
 	put := &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: &pb.PutResponse{}}}
@@ -41,10 +41,10 @@ func TestIsSmall(t *testing.T) {
 		"transaction with many parts": {txn(many...), false},
 		"another response":            {&pb.LeaseGrantResponse{}, false},
 	} {
-		if got := IsSmall(c.m); got != c.want {
+		if got := IsSmallResponse(c.m); got != c.want {
 			t.Errorf("%s: IsSmall = %v, want %v", name, got, c.want)
 		}
-		if c.want && proto.Size(c.m) > budget.ExemptBytes {
+		if c.want && proto.Size(c.m) > budget.MaxUnreservedMessageBytes {
 			t.Errorf("%s: it has %d bytes, which need a budget", name, proto.Size(c.m))
 		}
 	}

@@ -9,21 +9,21 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// snapshotPool provides the buffers for encoded snapshot chunks. gRPC's own pool zeroes buffers before reuse,
+// snapshotBufferPool provides the buffers for encoded snapshot chunks. gRPC's own pool zeroes buffers before reuse,
 // which took 10% of a snapshot's time.
-type snapshotPool struct{ sync.Pool }
+type snapshotBufferPool struct{ sync.Pool }
 
-var snapshotBuffers = &snapshotPool{sync.Pool{New: func() any { return new([]byte) }}}
+var snapshotBuffers = &snapshotBufferPool{sync.Pool{New: func() any { return new([]byte) }}}
 
 // Get implements mem.BufferPool. The buffer is not zeroed, because marshalSnapshot overwrites all of it.
-func (p *snapshotPool) Get(length int) *[]byte {
+func (p *snapshotBufferPool) Get(length int) *[]byte {
 	b := p.Pool.Get().(*[]byte)
 	*b = slices.Grow((*b)[:0], length)[:length]
 	return b
 }
 
 // Put implements mem.BufferPool.
-func (p *snapshotPool) Put(b *[]byte) { p.Pool.Put(b) }
+func (p *snapshotBufferPool) Put(b *[]byte) { p.Pool.Put(b) }
 
 func marshalSnapshot(m *pb.SnapshotResponse) (mem.BufferSlice, error) {
 	b := snapshotBuffers.Get(proto.Size(m))

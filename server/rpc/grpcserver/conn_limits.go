@@ -18,32 +18,32 @@ const (
 	// maxAbandonedHandlers limits the handlers that are still running after the client reset their stream. At
 	// the limit, no new RPC starts.
 	maxAbandonedHandlers = 100
-	// maxRequestBytes limits the memory of all requests, from their first byte until their handlers return.
+	// maxConnRequestBytes limits the memory of all requests, from their first byte until their handlers return.
 	// Above half of this limit, large requests are received one at a time.
-	maxRequestBytes = 64 << 20
+	maxConnRequestBytes = 64 << 20
 	// maxUnreadResponseBytes limits the finished responses that the client has not read yet. Above it, no new
 	// RPC starts. The largest response is excluded, so that a single large range blocks nothing.
 	maxUnreadResponseBytes = 16 << 20
 )
 
-// usage tracks a connection's resources against the limits above. conn.mu guards it.
-type usage struct {
-	incompleteRequests int
-	abandonedHandlers  int
-	requestBytes       int
+// connResourceUsage tracks a connection's resources against the limits above. conn.mu guards it.
+type connResourceUsage struct {
+	incompleteRequestCount int
+	abandonedHandlerCount  int
+	requestBytes           int
 	// completeRequestBytes is the part of requestBytes that belongs to complete requests. Their handlers will
 	// free it without further data from the client.
 	completeRequestBytes int
 	// unreadResponseBytes is the unsent part of all finished responses. unreservedBytes is the part of that
 	// for which the handlers hold no memory reservation.
-	unreadResponseBytes, unreservedBytes int
-	// sendTimer calls resetStalledResponses. It is nil if no response is waiting for the client.
-	sendTimer *time.Timer
-	// largeWindows counts the requests whose receive window exceeds streamWindow.
-	largeWindows int
+	unreadResponseBytes, unreservedResponseBytes int
+	// sendTimeoutTimer calls resetStalledResponses. It is nil if no response is waiting for the client.
+	sendTimeoutTimer *time.Timer
+	// largeWindowStreamCount counts the requests whose receive window exceeds streamRecvWindowBytes.
+	largeWindowStreamCount int
 	// streamsAwaitingAdmission queues the RPCs that may not start yet. streamsAwaitingWindow queues the
 	// requests whose window update is being withheld. Both are ordered oldest first.
-	waiting, stalled []*stream
+	streamsAwaitingAdmission, streamsAwaitingWindow []*stream
 }
 
 // removeStream removes a stream from a list. It searches from the end, because clients usually reset their
@@ -57,91 +57,91 @@ func removeStream(list []*stream, x *stream) []*stream {
 	return list
 }
 
-// updateUsage recomputes the request's memory usage. It must be called after every change to recvBuf.
-func (x *stream) updateUsage() {
-	c, usedBytes, hasLargeWindow := x.c, 0, false
-	if !x.closed || x.running {
-		usedBytes = x.fieldBytes + x.recvBuf.sizeBytes()
-		hasLargeWindow = x.recvBuf.window > streamWindow
+// updateRequestMemoryUsage recomputes the request's memory usage. It must be called after every change to recvBuf.
+func (x *stream) updateRequestMemoryUsage() {
+	c, usedBytes, hasLargeWindow := x.conn, 0, false
+	if !x.closed || x.handlerRunning {
+		usedBytes = x.headerFieldBytes + x.recvBuf.sizeBytes()
+		hasLargeWindow = x.recvBuf.recvWindowBytes > streamRecvWindowBytes
 	}
-	freed := usedBytes < x.countedBytes || x.largeWindow && !hasLargeWindow
-	c.requestBytes += usedBytes - x.countedBytes
-	if x.complete {
-		c.completeRequestBytes += usedBytes - x.countedBytes
+	freed := usedBytes < x.accountedRequestBytes || x.hasLargeRecvWindow && !hasLargeWindow
+	c.requestBytes += usedBytes - x.accountedRequestBytes
+	if x.requestComplete {
+		c.completeRequestBytes += usedBytes - x.accountedRequestBytes
 	}
-	x.countedBytes = usedBytes
-	if hasLargeWindow != x.largeWindow {
-		x.largeWindow = hasLargeWindow
+	x.accountedRequestBytes = usedBytes
+	if hasLargeWindow != x.hasLargeRecvWindow {
+		x.hasLargeRecvWindow = hasLargeWindow
 		if hasLargeWindow {
-			c.largeWindows++
+			c.largeWindowStreamCount++
 		} else {
-			c.largeWindows--
+			c.largeWindowStreamCount--
 		}
 	}
-	if freed && len(c.stalled) > 0 {
-		c.resumeStalled()
+	if freed && len(c.streamsAwaitingWindow) > 0 {
+		c.resumeStalledRequests()
 	}
 }
 
-func (x *stream) markComplete() {
-	x.complete = true
-	x.c.completeRequestBytes += x.countedBytes
+func (x *stream) markRequestComplete() {
+	x.requestComplete = true
+	x.conn.completeRequestBytes += x.accountedRequestBytes
 }
 
-// canGrantWindow reports whether the client may send n more bytes of a request. A regular window is always
+// canGrantRecvWindow reports whether the client may send n more bytes of a request. A regular window is always
 // granted. When memory is short, only one large request may proceed at a time, and even that one waits while
 // complete requests hold a lot of memory, because their handlers will free it.
-func (c *conn) canGrantWindow(n int) bool {
-	return n <= streamWindow || c.requestBytes+n <= maxRequestBytes/2 || c.largeWindows == 0 && c.completeRequestBytes <= maxRequestBytes/4
+func (c *conn) canGrantRecvWindow(n int) bool {
+	return n <= streamRecvWindowBytes || c.requestBytes+n <= maxConnRequestBytes/2 || c.largeWindowStreamCount == 0 && c.completeRequestBytes <= maxConnRequestBytes/4
 }
 
-// extendWindow grants the client more receive window on a stream, either now or once memory is available.
-func (c *conn) extendWindow(x *stream) {
+// extendRecvWindow grants the client more receive window on a stream, either now or once memory is available.
+func (c *conn) extendRecvWindow(x *stream) {
 	n := x.recvBuf.windowIncrement()
 	switch {
-	case n == 0 || x.closed || x.stalled:
-	case c.canGrantWindow(n):
-		x.recvBuf.window += n
-		x.updateUsage()
+	case n == 0 || x.closed || x.awaitingWindowUpdate:
+	case c.canGrantRecvWindow(n):
+		x.recvBuf.recvWindowBytes += n
+		x.updateRequestMemoryUsage()
 		c.sendWindowUpdate(x.id, n)
 	default:
-		x.stalled = true
-		c.stalled = append(c.stalled, x)
+		x.awaitingWindowUpdate = true
+		c.streamsAwaitingWindow = append(c.streamsAwaitingWindow, x)
 	}
 }
 
-// resumeStalled extends the windows of stalled requests while memory is available.
-func (c *conn) resumeStalled() {
-	for len(c.stalled) > 0 {
-		x := c.stalled[0]
-		if !c.canGrantWindow(x.recvBuf.windowIncrement()) {
+// resumeStalledRequests extends the windows of stalled requests while memory is available.
+func (c *conn) resumeStalledRequests() {
+	for len(c.streamsAwaitingWindow) > 0 {
+		x := c.streamsAwaitingWindow[0]
+		if !c.canGrantRecvWindow(x.recvBuf.windowIncrement()) {
 			return
 		}
-		c.stalled = c.stalled[1:]
-		x.stalled = false
-		c.extendWindow(x)
+		c.streamsAwaitingWindow = c.streamsAwaitingWindow[1:]
+		x.awaitingWindowUpdate = false
+		c.extendRecvWindow(x)
 	}
-	c.stalled = nil
+	c.streamsAwaitingWindow = nil
 }
 
-// admit reports whether an RPC may start now. If not, it queues the RPC.
-func (c *conn) admit(x *stream) bool {
-	if len(c.waiting) == 0 && !c.isOverLimit() {
-		x.start()
+// admitOrQueueRPC reports whether an RPC may start now. If not, it queues the RPC.
+func (c *conn) admitOrQueueRPC(x *stream) bool {
+	if len(c.streamsAwaitingAdmission) == 0 && !c.exceedsResourceLimits() {
+		x.markHandlerRunning()
 		return true
 	}
-	c.waiting = append(c.waiting, x)
+	c.streamsAwaitingAdmission = append(c.streamsAwaitingAdmission, x)
 	x.watchDeadline()
 	return false
 }
 
-func (c *conn) isOverLimit() bool {
-	return c.abandonedHandlers >= maxAbandonedHandlers || c.unreadResponseBytes > maxUnreadResponseBytes && c.unreadResponseBytes-c.largestUnreadResponse() > maxUnreadResponseBytes ||
-		c.unreservedBytes > unreservedAllowanceBytes && c.s.unreservedBytes.Load() > c.s.opts.MaxUnreservedBytes
+func (c *conn) exceedsResourceLimits() bool {
+	return c.abandonedHandlerCount >= maxAbandonedHandlers || c.unreadResponseBytes > maxUnreadResponseBytes && c.unreadResponseBytes-c.largestUnreadResponseBytes() > maxUnreadResponseBytes ||
+		c.unreservedResponseBytes > unreservedBytesPerConn && c.server.unreservedResponseBytes.Load() > c.server.opts.MaxUnreservedResponseBytes
 }
 
-func (c *conn) largestUnreadResponse() (n int) {
-	for _, x := range c.parked {
+func (c *conn) largestUnreadResponseBytes() (n int) {
+	for _, x := range c.sendBlockedStreams {
 		if x.finalStatus != nil {
 			n = max(n, x.unsentBytes)
 		}
@@ -149,36 +149,36 @@ func (c *conn) largestUnreadResponse() (n int) {
 	return n
 }
 
-// admitWaiting starts queued RPCs while the limits allow it.
-func (c *conn) admitWaiting() {
-	for len(c.waiting) > 0 && !c.isOverLimit() {
-		x := c.waiting[0]
-		c.waiting = c.waiting[1:]
-		x.start()
-		c.s.workers.submit(x)
+// admitWaitingRPCs starts queued RPCs while the limits allow it.
+func (c *conn) admitWaitingRPCs() {
+	for len(c.streamsAwaitingAdmission) > 0 && !c.exceedsResourceLimits() {
+		x := c.streamsAwaitingAdmission[0]
+		c.streamsAwaitingAdmission = c.streamsAwaitingAdmission[1:]
+		x.markHandlerRunning()
+		c.server.workers.submit(x)
 	}
-	if len(c.waiting) == 0 {
-		c.waiting = nil
+	if len(c.streamsAwaitingAdmission) == 0 {
+		c.streamsAwaitingAdmission = nil
 	}
 }
 
-func (x *stream) start() {
-	x.running = true
+func (x *stream) markHandlerRunning() {
+	x.handlerRunning = true
 	if x.stopDeadlineWatch != nil {
 		x.stopDeadlineWatch()
 		x.stopDeadlineWatch = nil
 	}
 }
 
-// handlerReturned releases the resources of the RPC's request.
-func (x *stream) handlerReturned() {
-	x.running, x.request = false, nil
+// onHandlerReturned releases the resources of the RPC's request.
+func (x *stream) onHandlerReturned() {
+	x.handlerRunning, x.unaryRequest = false, nil
 	x.recvBuf.clear()
-	x.updateUsage()
-	if x.abandoned {
-		x.abandoned = false
-		x.c.abandonedHandlers--
-		x.c.admitWaiting()
+	x.updateRequestMemoryUsage()
+	if x.handlerAbandoned {
+		x.handlerAbandoned = false
+		x.conn.abandonedHandlerCount--
+		x.conn.admitWaitingRPCs()
 	}
 }
 
@@ -187,46 +187,46 @@ func (x *stream) handlerReturned() {
 func (x *stream) watchDeadline() {
 	if !x.deadline.IsZero() && x.stopDeadlineWatch == nil {
 		x.ensureContext()
-		x.stopDeadlineWatch = context.AfterFunc(x.ctx, x.expire)
+		x.stopDeadlineWatch = context.AfterFunc(x.ctx, x.failOnDeadline)
 	}
 }
 
-func (x *stream) expire() {
-	c := x.c
+func (x *stream) failOnDeadline() {
+	c := x.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !x.running && !x.closed && x.finalStatus == nil {
-		c.reject(x, status.FromContextError(x.ctx.Err()))
+	if !x.handlerRunning && !x.closed && x.finalStatus == nil {
+		c.rejectStream(x, status.FromContextError(x.ctx.Err()))
 		c.scheduleWrite()
 	}
 }
 
-// reject ends an RPC with a status from the transport itself. A plain HTTP response cannot carry a status
+// rejectStream ends an RPC with a status from the transport itself. A plain HTTP response cannot carry a status
 // after its body and would look complete, so its stream is reset instead.
-func (c *conn) reject(x *stream, st *status.Status) {
-	if x.reqHeader.isHTTP {
-		c.resetCall(x, http2.ErrCodeInternal)
+func (c *conn) rejectStream(x *stream, st *status.Status) {
+	if x.reqHeader.isPlainHTTP {
+		c.resetRPCStream(x, http2.ErrCodeInternal)
 		return
 	}
-	x.drop()
+	x.closeWithoutSending()
 	x.finalStatus = st
-	x.finish()
+	x.sendStatusAndClose()
 }
 
-// resetCall ends an RPC without a response by resetting its stream.
-func (c *conn) resetCall(x *stream, code http2.ErrCode) {
-	x.drop()
-	c.queueReset(x.id, code)
+// resetRPCStream ends an RPC without a response by resetting its stream.
+func (c *conn) resetRPCStream(x *stream, code http2.ErrCode) {
+	x.closeWithoutSending()
+	c.queueRSTStream(x.id, code)
 	c.deleteStream(x)
 }
 
-// checkRequestBytes returns a stream error for x if the connection's requests exceed maxRequestBytes.
+// checkRequestBytes returns a stream error for x if the connection's requests exceed maxConnRequestBytes.
 func (c *conn) checkRequestBytes(x *stream) error {
-	if c.requestBytes <= maxRequestBytes {
+	if c.requestBytes <= maxConnRequestBytes {
 		return nil
 	}
 	code := http2.ErrCodeRefusedStream // no handler has started, so the client may retry
-	if x.running {
+	if x.handlerRunning {
 		code = http2.ErrCodeEnhanceYourCalm
 	}
 	return http2.StreamError{StreamID: x.id, Code: code}

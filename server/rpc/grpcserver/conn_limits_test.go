@@ -49,18 +49,18 @@ func (r *testServer) blockedCalls() (n int) {
 	return n
 }
 
-func (c *conn) usageNow() usage {
+func (c *conn) usageNow() connResourceUsage {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.usage
+	return c.connResourceUsage
 }
 
 // blockedCalls counts the RPCs that may not start yet, and those whose response is not fully sent.
 func (c *conn) blockedCalls() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := len(c.waiting)
-	for _, x := range c.streams {
+	n := len(c.streamsAwaitingAdmission)
+	for _, x := range c.streamByID {
 		if x.finalStatus != nil {
 			n++
 		}
@@ -100,16 +100,19 @@ func TestAbandonedHandlersBlockNewRPCs(t *testing.T) {
 	w.headers(next, false)
 	w.must(w.WriteData(next, true, emptyMessage))
 	c := r.onlyConn(t)
-	eventually(t, "the next call waits", func() bool { u := c.usageNow(); return len(u.waiting) == 1 && u.waiting[0].id == next })
+	eventually(t, "the next call waits", func() bool {
+		u := c.usageNow()
+		return len(u.streamsAwaitingAdmission) == 1 && u.streamsAwaitingAdmission[0].id == next
+	})
 	eventually(t, "the handlers run", func() bool { return r.defragments.Load() == maxAbandonedHandlers })
-	if n := c.usageNow().abandonedHandlers; n != maxAbandonedHandlers {
+	if n := c.usageNow().abandonedHandlerCount; n != maxAbandonedHandlers {
 		t.Errorf("%d handlers are counted", n)
 	}
 	close(r.release)
 	if heard := w.readReply(); heard != ":status=200 data:7 grpc-status=0" {
 		t.Errorf("the next call: %s", heard)
 	}
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlers == 0 && u.requestBytes == 0 })
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlerCount == 0 && u.requestBytes == 0 })
 }
 
 // A call ends at its deadline even if its request is incomplete, or if it may not start yet.
@@ -162,38 +165,38 @@ func TestRequestMemoryFollowsData(t *testing.T) {
 	message := append(binary.BigEndian.AppendUint32([]byte{0}, 1<<20), make([]byte, 1<<20)...)
 	sent := 0
 	for _, n := range []int{6, 1, 100, 16 << 10, 100_000, 400_000} {
-		if st := in.add(message[sent:sent+n], 2<<20); st != nil {
+		if st := in.appendData(message[sent:sent+n], 2<<20); st != nil {
 			t.Fatal(st)
 		}
 		if sent += n; in.sizeBytes() > 2*sent+messageOverheadBytes {
 			t.Errorf("%d bytes of memory for %d received bytes", in.sizeBytes(), sent)
 		}
 	}
-	if st := in.add(message[sent:], 2<<20); st != nil || len(in.messages) != 1 || !bytes.Equal(in.messages[0].data, message[messagePrefixBytes:]) {
+	if st := in.appendData(message[sent:], 2<<20); st != nil || len(in.messages) != 1 || !bytes.Equal(in.messages[0].data, message[messagePrefixBytes:]) {
 		t.Errorf("%d messages, %v", len(in.messages), st)
 	}
 }
 
-// Incomplete requests of more than maxRequestBytes are refused so that clients may retry them.
+// Incomplete requests of more than maxConnRequestBytes are refused so that clients may retry them.
 func TestRequestBytes(t *testing.T) {
 	r := startWith(t, func(o *Options) { o.MaxConcurrentStreams = 1 << 20 })
 	w := dialRaw(t, r.addr)
 	heard := make(chan string, 1)
 	go func() { heard <- w.readReply() }()
-	part := make([]byte, initialMaxFrame)
+	part := make([]byte, initialMaxFrameBytes)
 	copy(part, binary.BigEndian.AppendUint32([]byte{0}, maxReceiveBytes))
 	sent := 0
 	for id := uint32(1); len(heard) == 0; id += 2 {
 		w.headers(id, false)
-		for range streamWindow / initialMaxFrame { // fill the initial window
+		for range streamRecvWindowBytes / initialMaxFrameBytes { // fill the initial window
 			w.must(w.WriteData(id, false, part))
 			sent += len(part)
 		}
 	}
-	if got := <-heard; got != "reset:REFUSED_STREAM" || sent < maxRequestBytes/8 {
+	if got := <-heard; got != "reset:REFUSED_STREAM" || sent < maxConnRequestBytes/8 {
 		t.Errorf("after %d bytes: %s", sent, got)
 	}
-	if used := r.onlyConn(t).usageNow().requestBytes; used > maxRequestBytes+maxReceiveBytes {
+	if used := r.onlyConn(t).usageNow().requestBytes; used > maxConnRequestBytes+maxReceiveBytes {
 		t.Errorf("%d bytes are held", used)
 	}
 }
@@ -218,7 +221,7 @@ func TestConcurrentLargeRequests(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.unreadResponseBytes != 0 || u.largeWindows != 0 {
+	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.unreadResponseBytes != 0 || u.largeWindowStreamCount != 0 {
 		t.Errorf("at last, %+v", u)
 	}
 }
@@ -236,14 +239,17 @@ func TestLargeRequestsWaitForHandlers(t *testing.T) {
 		}()
 	}
 	c := r.onlyConn(t)
-	eventually(t, "a request waits for the handlers", func() bool { u := c.usageNow(); return len(u.stalled) > 0 && u.largeWindows == 0 })
+	eventually(t, "a request waits for the handlers", func() bool {
+		u := c.usageNow()
+		return len(u.streamsAwaitingWindow) > 0 && u.largeWindowStreamCount == 0
+	})
 	close(r.release)
 	for range maxStreams {
 		if err := <-failed; err != nil {
 			t.Error(err)
 		}
 	}
-	if u := c.usageNow(); u.requestBytes != 0 || u.completeRequestBytes != 0 || u.largeWindows != 0 {
+	if u := c.usageNow(); u.requestBytes != 0 || u.completeRequestBytes != 0 || u.largeWindowStreamCount != 0 {
 		t.Errorf("at last, %+v", u)
 	}
 }
@@ -266,15 +272,15 @@ func testUnreadResponseLimit(t *testing.T, cancelled bool) {
 		w.send(2*i+1, large)
 		eventually(t, "the call was answered or waits", func() bool { return c.blockedCalls() == int(i)+1 })
 	}
-	if u := c.usageNow(); len(u.waiting) == 0 || u.unreadResponseBytes > maxUnreadResponseBytes+2*size {
+	if u := c.usageNow(); len(u.streamsAwaitingAdmission) == 0 || u.unreadResponseBytes > maxUnreadResponseBytes+2*size {
 		t.Errorf("%d bytes of answers are held", u.unreadResponseBytes)
 	}
 	if cancelled {
-		wait := len(c.usageNow().waiting)
+		wait := len(c.usageNow().streamsAwaitingAdmission)
 		for i := range uint32(3) {
 			w.must(w.WriteRSTStream(2*i+1, http2.ErrCodeCancel))
 		}
-		eventually(t, "another call begins", func() bool { return len(c.usageNow().waiting) < wait })
+		eventually(t, "another call begins", func() bool { return len(c.usageNow().streamsAwaitingAdmission) < wait })
 		return
 	}
 	w.must(w.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 2 * size}))
@@ -290,7 +296,7 @@ func testUnreadResponseLimit(t *testing.T, cancelled bool) {
 
 // A single large unread response does not block the client's other RPCs.
 func TestLargeUnreadResponse(t *testing.T) {
-	r := startWith(t, func(o *Options) { o.MaxReceiveBytes = 2 * maxUnreadResponseBytes })
+	r := startWith(t, func(o *Options) { o.MaxRecvMessageBytes = 2 * maxUnreadResponseBytes })
 	w := dialRaw(t, r.addr)
 	c := r.onlyConn(t)
 	w.headers(1, false)
@@ -311,8 +317,8 @@ func TestLargeUnreadResponse(t *testing.T) {
 
 // send sends the body of a request, and never opens the client's own window.
 func (w *rawClient) send(id uint32, body []byte) {
-	for credit := streamWindow; len(body) > 0; {
-		n := min(len(body), initialMaxFrame)
+	for credit := streamRecvWindowBytes; len(body) > 0; {
+		n := min(len(body), initialMaxFrameBytes)
 		for credit < n { // read until the server's window allows more
 			f, err := w.ReadFrame()
 			w.must(err)
@@ -344,10 +350,10 @@ func TestHeaderCacheIsBounded(t *testing.T) {
 	w := dialRaw(t, r.addr)
 	call := func(id uint32, path, said string) {
 		b := slices.Clone(w.fields(":path", path, "said", said))
-		n := min(len(b), initialMaxFrame)
+		n := min(len(b), initialMaxFrameBytes)
 		w.must(w.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: b[:n], EndHeaders: n == len(b)}))
 		for b = b[n:]; len(b) > 0; b = b[n:] {
-			n = min(len(b), initialMaxFrame)
+			n = min(len(b), initialMaxFrameBytes)
 			w.must(w.WriteContinuation(id, n == len(b), b[:n]))
 		}
 		w.must(w.WriteData(id, true, emptyMessage))
@@ -370,13 +376,13 @@ func TestHeaderCacheIsBounded(t *testing.T) {
 	}
 }
 
-// Many consecutive rejections are written out before the server stops reading at pauseReadingBytes.
+// Many consecutive rejections are written out before the server stops reading at pauseReadThresholdBytes.
 func TestManyRefusalsInOnePacket(t *testing.T) {
 	r := start(t, "transport")
 	w := dialRaw(t, r.addr)
-	path := "/" + strings.Repeat("%", maxRejectionBytes) // the response escapes each as three bytes
+	path := "/" + strings.Repeat("%", maxRejectionMessageBytes) // the response escapes each as three bytes
 	var packet bytes.Buffer
-	framer, n := http2.NewFramer(&packet, nil), uint32(2*pauseReadingBytes/maxRejectionBytes)
+	framer, n := http2.NewFramer(&packet, nil), uint32(2*pauseReadThresholdBytes/maxRejectionMessageBytes)
 	for i := range n {
 		w.must(framer.WriteHeaders(http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: w.fields(":path", path), EndHeaders: true, EndStream: true}))
 	}
@@ -394,7 +400,7 @@ func TestLateCallIsCancelled(t *testing.T) {
 	w := dialRaw(t, r.addr)
 	w.headers(1, false)
 	c := r.onlyConn(t)
-	eventually(t, "the call is here", func() bool { return c.usageNow().incompleteRequests == 1 })
+	eventually(t, "the call is here", func() bool { return c.usageNow().incompleteRequestCount == 1 })
 	go r.GracefulStop()
 	for {
 		f, err := w.ReadFrame()
@@ -477,13 +483,13 @@ func TestClientPings(t *testing.T) {
 func TestStatusFitsClient(t *testing.T) {
 	f := headerEncoder{}
 	f.init()
-	h := &requestHeader{contentType: contentType}
-	f.trailers(0, h, status.New(codes.Unknown, strings.Repeat("x", 1000)), nil)
-	whole := f.size
-	f.limit = 200
-	f.trailers(0, h, status.New(codes.Unknown, strings.Repeat("x", 1000)), nil)
-	if whole < 1000 || f.size > f.limit || f.size == 0 {
-		t.Errorf("%d bytes, and %d where %d are taken", whole, f.size, f.limit)
+	h := &requestHeader{responseContentType: grpcContentType}
+	f.encodeTrailers(0, h, status.New(codes.Unknown, strings.Repeat("x", 1000)), nil)
+	whole := f.headerListBytes
+	f.maxHeaderListBytes = 200
+	f.encodeTrailers(0, h, status.New(codes.Unknown, strings.Repeat("x", 1000)), nil)
+	if whole < 1000 || f.headerListBytes > f.maxHeaderListBytes || f.headerListBytes == 0 {
+		t.Errorf("%d bytes, and %d where %d are taken", whole, f.headerListBytes, f.maxHeaderListBytes)
 	}
 	if got := encodeStatusMessage("50% ü \xff\n"); got != "50%25 %C3%BC %EF%BF%BD%0A" {
 		t.Errorf("got %s", got)

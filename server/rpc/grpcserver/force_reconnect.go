@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// statusReconnect ends the streaming RPCs of a connection that is forced to reconnect. Clients react as if
+// statusForcedReconnect ends the streaming RPCs of a connection that is forced to reconnect. Clients react as if
 // the member had stopped, and continue on a new connection.
-var statusReconnect = status.New(codes.Unavailable, "the connection was closed because the client must authenticate again")
+var statusForcedReconnect = status.New(codes.Unavailable, "the connection was closed because the client must authenticate again")
 
 // reconnectGracePeriod is how long running RPCs may continue after a forced reconnect. A write waits for the
 // rate limiter and then for a quorum, and both waits have shorter timeouts.
@@ -26,9 +26,9 @@ func ForceReconnect(ctx context.Context, started bool) {
 	switch {
 	case x == nil:
 	case started:
-		x.c.forceReconnect(nil)
+		x.conn.forceReconnect(nil)
 	default:
-		x.c.forceReconnect(x)
+		x.conn.forceReconnect(x)
 	}
 }
 
@@ -53,7 +53,7 @@ func (s *Server) ForceReconnect(stale func(context.Context) bool) {
 // that has started but has had no effect.
 func (c *conn) forceReconnect(retryable *stream) {
 	c.mu.Lock()
-	if !c.prefaceDone {
+	if !c.prefaceExchanged {
 		c.mu.Unlock()
 		c.close()
 		return
@@ -63,26 +63,26 @@ func (c *conn) forceReconnect(retryable *stream) {
 		c.reconnectForced = true
 		time.AfterFunc(reconnectGracePeriod, c.close)
 	}
-	ended := make([]*stream, 0, len(c.streams))
-	for _, x := range c.streams {
+	ended := make([]*stream, 0, len(c.streamByID))
+	for _, x := range c.streamByID {
 		switch {
-		case x == retryable, !x.running && x.finalStatus == nil:
-			c.resetCall(x, http2.ErrCodeRefusedStream) // gRPC clients retry it
+		case x == retryable, !x.handlerRunning && x.finalStatus == nil:
+			c.resetRPCStream(x, http2.ErrCodeRefusedStream) // gRPC clients retry it
 		case x.isUnary():
 			continue
-		case x.unsentBytes > 0 && !x.reqHeader.isHTTP:
+		case x.unsentBytes > 0 && !x.reqHeader.isPlainHTTP:
 			// A client treats a status in the middle of a message as an internal error, but a closed
 			// connection as retryable.
-			x.drop()
+			x.closeWithoutSending()
 			c.deleteStream(x)
 		default:
-			c.reject(x, statusReconnect)
+			c.rejectStream(x, statusForcedReconnect)
 		}
 		ended = append(ended, x)
 	}
 	c.scheduleWrite()
 	c.mu.Unlock()
 	for _, x := range ended {
-		x.abort()
+		x.cancelHandler()
 	}
 }

@@ -66,7 +66,7 @@ func TestForceReconnectMidMessage(t *testing.T) {
 	eventually(t, "the window ends in the second message", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return len(c.parked) == 1 && c.parked[0].sendWindow == 0
+		return len(c.sendBlockedStreams) == 1 && c.sendBlockedStreams[0].sendWindowBytes == 0
 	})
 	forceReconnectAll(r.server)
 	for err == nil {
@@ -83,7 +83,7 @@ func TestForceReconnectBeforeRPCStarts(t *testing.T) {
 	w := dialRaw(t, r.addr)
 	w.headers(1, false)
 	c := r.onlyConn(t)
-	eventually(t, "the call waits for its request", func() bool { return c.usageNow().incompleteRequests == 1 })
+	eventually(t, "the call waits for its request", func() bool { return c.usageNow().incompleteRequestCount == 1 })
 	forceReconnectAll(r.server)
 	for _, want := range []string{"away:NO_ERROR", "reset:REFUSED_STREAM"} {
 		if heard := w.readReply(); heard != want {

@@ -144,14 +144,14 @@ var kinds = map[string]func() server{
 func options() Options {
 	return Options{
 		Credentials: insecure.NewCredentials(), Codec: encoding.GetCodecV2(grpcproto.Name),
-		MaxReceiveBytes: maxReceiveBytes, MaxConcurrentStreams: maxStreams, MaxUnreservedBytes: 1 << 20,
-		Enforcement:    keepalive.EnforcementPolicy{MinTime: time.Second},
-		Keepalive:      keepalive.ServerParameters{Time: time.Hour, Timeout: time.Minute},
-		InlineHandlers: map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: deleteInline}, MaxInlineBytes: 100,
-		Unary: func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+		MaxRecvMessageBytes: maxReceiveBytes, MaxConcurrentStreams: maxStreams, MaxUnreservedResponseBytes: 1 << 20,
+		KeepaliveEnforcement:  keepalive.EnforcementPolicy{MinTime: time.Second},
+		Keepalive:             keepalive.ServerParameters{Time: time.Hour, Timeout: time.Minute},
+		InlineFactoryByMethod: map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: deleteInline}, MaxInlineRequestBytes: 100,
+		UnaryInterceptor: func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 			return next(ctx, r)
 		},
-		Stream: func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+		StreamInterceptor: func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 			return next(srv, s)
 		},
 	}
@@ -185,10 +185,10 @@ func deleteInline(ctx context.Context) InlineHandler {
 		case "now":
 			return dst, InlineResponded
 		case "later":
-			d.Go(func() { d.Respond(&pb.DeleteRangeResponse{Deleted: int64(len(r.Key))}, nil) })
+			d.RunOnWorker(func() { d.Respond(&pb.DeleteRangeResponse{Deleted: int64(len(r.Key))}, nil) })
 			return nil, InlineDeferred
 		case "fail":
-			d.Go(func() { d.Respond(nil, status.Error(codes.DataLoss, "as asked")) })
+			d.RunOnWorker(func() { d.Respond(nil, status.Error(codes.DataLoss, "as asked")) })
 			return nil, InlineDeferred
 		}
 		return nil, InlineDeclined

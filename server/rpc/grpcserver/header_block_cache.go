@@ -1,9 +1,9 @@
 package grpcserver
 
 const (
-	// maxCachedBlockBytes limits the length of a cached header block, and maxCachedBlocks limits their
+	// maxCachedHeaderBlockBytes limits the length of a cached header block, and maxCachedHeaderBlocks limits their
 	// number.
-	maxCachedBlockBytes, maxCachedBlocks = 64, 64
+	maxCachedHeaderBlockBytes, maxCachedHeaderBlocks = 64, 64
 )
 
 // headerBlockCache maps HPACK-encoded header blocks to their parsed headers. Most clients send all fields of
@@ -11,27 +11,27 @@ const (
 // changes.
 type headerBlockCache map[string]*requestHeader
 
-func (p headerBlockCache) find(block []byte) *requestHeader {
-	if len(block) > maxCachedBlockBytes {
+func (p headerBlockCache) findHeader(block []byte) *requestHeader {
+	if len(block) > maxCachedHeaderBlockBytes {
 		return nil
 	}
 	return p[string(block)]
 }
 
-// add must be called after every decoded header block. h is the block's parsed header, or nil if the reader
+// recordDecodedBlock must be called after every decoded header block. h is the block's parsed header, or nil if the reader
 // has not cached that header.
-func (p headerBlockCache) add(block []byte, h *requestHeader, timeout string) {
+func (p headerBlockCache) recordDecodedBlock(block []byte, h *requestHeader, timeout string) {
 	switch {
-	case !allIndexed(block):
+	case !hasOnlyIndexedFields(block):
 		clear(p) // the HPACK table may have changed
-	case h == nil || timeout != "" || len(block) > maxCachedBlockBytes || len(p) >= maxCachedBlocks:
+	case h == nil || timeout != "" || len(block) > maxCachedHeaderBlockBytes || len(p) >= maxCachedHeaderBlocks:
 	default:
 		p[string(block)] = h
 	}
 }
 
-// allIndexed reports whether a header block consists only of indexed fields (RFC 7541, 6.1).
-func allIndexed(block []byte) bool {
+// hasOnlyIndexedFields reports whether a header block consists only of indexed fields (RFC 7541, 6.1).
+func hasOnlyIndexedFields(block []byte) bool {
 	for i := 0; i < len(block); i++ {
 		if block[i] < 0x80 {
 			return false

@@ -17,7 +17,7 @@ func TestHeaderBlockCacheInvalidation(t *testing.T) {
 		w.encoder = hpack.NewEncoder(&w.block) // with an empty table, so it adds all fields to the server's table again
 		for again := range 3 {
 			block := string(w.fields(":path", "/etcdserverpb.KV/"+c.method))
-			if allIndexed([]byte(block)) != (again > 0) {
+			if hasOnlyIndexedFields([]byte(block)) != (again > 0) {
 				t.Fatalf("%s, %d: the fields came as %x", c.method, again, block)
 			}
 			w.must(w.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: []byte(block), EndHeaders: true}))
@@ -41,7 +41,7 @@ func TestAllIndexed(t *testing.T) {
 		"": true, "\x82\xbe": true, "\xff\x80\x01\x82": true,
 		"\x82\x40": false, "\x82\x00\x01a": false, "\x20": false, "\xff\x80\x01\x10": false,
 	} {
-		if got := allIndexed([]byte(block)); got != want {
+		if got := hasOnlyIndexedFields([]byte(block)); got != want {
 			t.Errorf("%x: got %v", block, got)
 		}
 	}

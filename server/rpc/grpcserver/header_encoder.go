@@ -14,109 +14,111 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-const contentType = "application/grpc"
+const grpcContentType = "application/grpc"
 
 // headerEncoder encodes response headers and trailers with HPACK. Only the fields that nearly all responses
 // share are added to the dynamic table. Once they are in it, all successful RPCs have identical header
 // blocks, which headerEncoder caches. The client decodes blocks in wire order, so the caller must hold
 // conn.mu from encoding a block until it is appended.
 type headerEncoder struct {
-	encoder *hpack.Encoder
-	buffer  bytes.Buffer
-	// okHeaders and okTrailers are the cached blocks of a successful response. They are nil until the dynamic
+	hpackEncoder *hpack.Encoder
+	buffer       bytes.Buffer
+	// cachedOKHeaderBlock and cachedOKTrailerBlock are the cached blocks of a successful response. They are nil until the dynamic
 	// table holds their fields.
-	okHeaders, okTrailers []byte
+	cachedOKHeaderBlock, cachedOKTrailerBlock []byte
 	// maxHeaderListBytes is the largest header list that the client accepts, or 0 for no limit.
 	// headerListBytes is the size of the block in buffer. Both are uncompressed sizes.
-	limit, size int
+	maxHeaderListBytes, headerListBytes int
 }
 
-func (f *headerEncoder) init() { f.encoder = hpack.NewEncoder(&f.buffer) }
+func (f *headerEncoder) init() { f.hpackEncoder = hpack.NewEncoder(&f.buffer) }
 
-// resize limits the HPACK dynamic table to the size that the client allows.
-func (f *headerEncoder) resize(limit uint32) {
-	f.encoder.SetMaxDynamicTableSizeLimit(limit)
-	f.okHeaders, f.okTrailers = nil, nil
+// resizeDynamicTable limits the HPACK dynamic table to the size that the client allows.
+func (f *headerEncoder) resizeDynamicTable(limit uint32) {
+	f.hpackEncoder.SetMaxDynamicTableSizeLimit(limit)
+	f.cachedOKHeaderBlock, f.cachedOKTrailerBlock = nil, nil
 }
 
-func (f *headerEncoder) write(name, value string, common bool) {
+func (f *headerEncoder) writeField(name, value string, common bool) {
 	field := hpack.HeaderField{Name: name, Value: value, Sensitive: !common}
-	f.size += int(field.Size())
-	_ = f.encoder.WriteField(field) // writing to a bytes.Buffer cannot fail
+	f.headerListBytes += int(field.Size())
+	_ = f.hpackEncoder.WriteField(field) // writing to a bytes.Buffer cannot fail
 }
 
 func (f *headerEncoder) reset() {
 	f.buffer.Reset()
-	f.size = 0
+	f.headerListBytes = 0
 }
 
-// isTooLarge reports whether the block exceeds the client's limit.
-func (f *headerEncoder) isTooLarge() bool { return f.limit > 0 && f.size > f.limit }
+// exceedsHeaderListLimit reports whether the block exceeds the client's limit.
+func (f *headerEncoder) exceedsHeaderListLimit() bool {
+	return f.maxHeaderListBytes > 0 && f.headerListBytes > f.maxHeaderListBytes
+}
 
-// commonBlock encodes fields that nearly all responses share. Once each field encodes to a single byte, all
+// encodeCommonFields encodes fields that nearly all responses share. Once each field encodes to a single byte, all
 // of them are in the HPACK table, and the block is stored in cache.
-func (f *headerEncoder) commonBlock(cache *[]byte, fields ...string) []byte {
+func (f *headerEncoder) encodeCommonFields(cache *[]byte, fields ...string) []byte {
 	f.reset()
 	for i := 0; i < len(fields); i += 2 {
-		f.write(fields[i], fields[i+1], true)
+		f.writeField(fields[i], fields[i+1], true)
 	}
 	b := f.buffer.Bytes()
 	if len(b) == len(fields)/2 {
 		*cache = bytes.Clone(b)
 	} else { // the table has changed, so the indexes in the cached blocks are stale
-		f.okHeaders, f.okTrailers = nil, nil
+		f.cachedOKHeaderBlock, f.cachedOKTrailerBlock = nil, nil
 	}
 	return b
 }
 
-// headers returns the header block of a response.
-func (f *headerEncoder) headers(h *requestHeader, md metadata.MD) []byte {
-	plain := h.contentType == contentType && h.compressor == nil && len(md) == 0
-	if plain && f.okHeaders != nil {
-		return f.okHeaders
+// encodeHeaders returns the header block of a response.
+func (f *headerEncoder) encodeHeaders(h *requestHeader, md metadata.MD) []byte {
+	plain := h.responseContentType == grpcContentType && h.compressor == nil && len(md) == 0
+	if plain && f.cachedOKHeaderBlock != nil {
+		return f.cachedOKHeaderBlock
 	}
 	if plain {
-		return f.commonBlock(&f.okHeaders, ":status", "200", "content-type", contentType)
+		return f.encodeCommonFields(&f.cachedOKHeaderBlock, ":status", "200", "content-type", grpcContentType)
 	}
 	f.reset()
-	f.write(":status", "200", false)
-	f.write("content-type", h.contentType, false)
+	f.writeField(":status", "200", false)
+	f.writeField("content-type", h.responseContentType, false)
 	if h.compressor != nil {
-		f.write("grpc-encoding", h.compressor.Name(), false)
+		f.writeField("grpc-encoding", h.compressor.Name(), false)
 	}
-	if f.writeMetadata(md); f.isTooLarge() && len(md) > 0 {
-		return f.headers(h, nil)
+	if f.writeMetadata(md); f.exceedsHeaderListLimit() && len(md) > 0 {
+		return f.encodeHeaders(h, nil)
 	}
 	return f.buffer.Bytes()
 }
 
-// trailers returns the trailer block of a response. For a trailers-only response, httpStatus is its HTTP
+// encodeTrailers returns the trailer block of a response. For a trailers-only response, httpStatus is its HTTP
 // status; otherwise it is 0. If the block is too large for the client, the status message and the metadata
 // are omitted.
-func (f *headerEncoder) trailers(httpStatus int, h *requestHeader, st *status.Status, md metadata.MD) []byte {
+func (f *headerEncoder) encodeTrailers(httpStatus int, h *requestHeader, st *status.Status, md metadata.MD) []byte {
 	if httpStatus == 0 && st.Code() == codes.OK && len(md) == 0 {
-		if f.okTrailers != nil {
-			return f.okTrailers
+		if f.cachedOKTrailerBlock != nil {
+			return f.cachedOKTrailerBlock
 		}
-		return f.commonBlock(&f.okTrailers, "grpc-status", "0")
+		return f.encodeCommonFields(&f.cachedOKTrailerBlock, "grpc-status", "0")
 	}
 	f.reset()
 	if httpStatus != 0 {
-		f.write(":status", strconv.Itoa(httpStatus), false)
-		f.write("content-type", h.contentType, false)
+		f.writeField(":status", strconv.Itoa(httpStatus), false)
+		f.writeField("content-type", h.responseContentType, false)
 	}
-	f.write("grpc-status", strconv.Itoa(int(st.Code())), false)
+	f.writeField("grpc-status", strconv.Itoa(int(st.Code())), false)
 	if m := st.Message(); m != "" {
-		f.write("grpc-message", encodeStatusMessage(m), false)
+		f.writeField("grpc-message", encodeStatusMessage(m), false)
 	}
 	if p := st.Proto(); len(p.GetDetails()) > 0 {
 		if b, err := proto.Marshal(p); err == nil {
-			f.write("grpc-status-details-bin", base64.RawStdEncoding.EncodeToString(b), false)
+			f.writeField("grpc-status-details-bin", base64.RawStdEncoding.EncodeToString(b), false)
 		}
 	}
 	f.writeMetadata(md)
-	if f.isTooLarge() && (len(md) > 0 || st.Message() != "") {
-		return f.trailers(httpStatus, h, status.New(st.Code(), ""), nil)
+	if f.exceedsHeaderListLimit() && (len(md) > 0 || st.Message() != "") {
+		return f.encodeTrailers(httpStatus, h, status.New(st.Code(), ""), nil)
 	}
 	return f.buffer.Bytes()
 }
@@ -130,13 +132,13 @@ func (f *headerEncoder) writeMetadata(md metadata.MD) {
 			if strings.HasSuffix(name, "-bin") {
 				v = base64.RawStdEncoding.EncodeToString([]byte(v))
 			}
-			f.write(name, v, false)
+			f.writeField(name, v, false)
 		}
 	}
 }
 
-// appendHeaders appends a block as a HEADERS frame, with CONTINUATION frames if it is large.
-func appendHeaders(out, block []byte, maxFrame int, flags http2.Flags, id uint32) []byte {
+// appendHeadersFrames appends a block as a HEADERS frame, with CONTINUATION frames if it is large.
+func appendHeadersFrames(out, block []byte, maxFrame int, flags http2.Flags, id uint32) []byte {
 	kind := http2.FrameHeaders
 	for {
 		n := min(len(block), maxFrame)

@@ -13,180 +13,180 @@ import (
 )
 
 // handleHeaderFragment adds a fragment of a header block, and handles the block after the last fragment.
-func (r *reader) handleHeaderFragment(id uint32, b []byte, last bool) error {
-	if r.blockBytes += frameHeaderBytes + len(b); r.blockBytes > maxHeaderBytes { // frame headers count too, so that empty CONTINUATION frames cannot go on forever
+func (r *connReader) handleHeaderFragment(id uint32, b []byte, last bool) error {
+	if r.headerBlockBytes += frameHeaderBytes + len(b); r.headerBlockBytes > maxHeaderBytes { // frame headers count too, so that empty CONTINUATION frames cannot go on forever
 		return http2.ConnectionError(http2.ErrCodeEnhanceYourCalm)
 	}
-	if !last || len(r.block) > 0 { // fed in fragments, the decoder would retain the block's memory
-		r.block = append(r.block, b...)
-		b = r.block
+	if !last || len(r.partialHeaderBlock) > 0 { // fed in fragments, the decoder would retain the block's memory
+		r.partialHeaderBlock = append(r.partialHeaderBlock, b...)
+		b = r.partialHeaderBlock
 	}
 	if !last {
 		return nil
 	}
-	r.block = nil
-	if h := r.blockCache.find(b); h != nil && id > r.c.lastID && id%2 == 1 && !r.c.closing {
+	r.partialHeaderBlock = nil
+	if h := r.headerBlockCache.findHeader(b); h != nil && id > r.conn.lastStreamID && id%2 == 1 && !r.conn.sentFinalGoAway {
 		return r.acceptStream(id, h)
 	}
-	if _, err := r.decoder.Write(b); err != nil {
+	if _, err := r.hpackDecoder.Write(b); err != nil {
 		return http2.ConnectionError(http2.ErrCodeCompression)
 	}
-	if err := r.decoder.Close(); err != nil {
+	if err := r.hpackDecoder.Close(); err != nil {
 		return http2.ConnectionError(http2.ErrCodeCompression)
 	}
-	r.cachedHeader = nil
+	r.currentCachedHeader = nil
 	err := r.handleHeaders(id)
-	r.blockCache.add(b, r.cachedHeader, r.timeout)
-	clear(r.fields) // an idle connection must not retain the strings of old fields
-	if cap(r.fields) > maxReusedFields {
-		r.fields = nil
+	r.headerBlockCache.recordDecodedBlock(b, r.currentCachedHeader, r.grpcTimeoutValue)
+	clear(r.headerFields) // an idle connection must not retain the strings of old fields
+	if cap(r.headerFields) > maxReusedHeaderFields {
+		r.headerFields = nil
 	}
 	return err
 }
 
 // onHeaderField is the HPACK decoder's callback for each field.
-func (r *reader) onHeaderField(f hpack.HeaderField) {
-	r.fieldBytes += int(f.Size())
+func (r *connReader) onHeaderField(f hpack.HeaderField) {
+	r.headerFieldBytes += int(f.Size())
 	if f.Name == "grpc-timeout" {
-		r.timeout = f.Value
-	} else if r.fieldBytes <= maxHeaderBytes {
-		r.fields = append(r.fields, f)
+		r.grpcTimeoutValue = f.Value
+	} else if r.headerFieldBytes <= maxHeaderBytes {
+		r.headerFields = append(r.headerFields, f)
 	}
 }
 
 // handleHeaders handles a decoded header block, which either opens a stream or holds the trailers of a
 // request.
-func (r *reader) handleHeaders(id uint32) error {
-	c := r.c
-	if x := c.streams[id]; x != nil {
-		if x.recvBuf.ended {
+func (r *connReader) handleHeaders(id uint32) error {
+	c := r.conn
+	if x := c.streamByID[id]; x != nil {
+		if x.recvBuf.receivedEndStream {
 			return http2.StreamError{StreamID: id, Code: http2.ErrCodeStreamClosed}
 		}
-		if !r.endsStream || r.fieldBytes > maxHeaderBytes || !areValidTrailers(r.fields) || x.reqHeader.contentLength > x.receivedBytes {
+		if !r.headerEndsStream || r.headerFieldBytes > maxHeaderBytes || !areValidTrailers(r.headerFields) || x.reqHeader.contentLength > x.receivedBytes {
 			return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
 		}
 		r.handleEndStream(x)
 		return nil
 	}
 	switch {
-	case id <= c.lastID && r.endsStream && areValidTrailers(r.fields), id > c.lastID && c.closing:
+	case id <= c.lastStreamID && r.headerEndsStream && areValidTrailers(r.headerFields), id > c.lastStreamID && c.sentFinalGoAway:
 		return nil // the client sent this before it learned that the stream or connection was closed
 	case id%2 == 0:
 		return http2.ConnectionError(http2.ErrCodeProtocol)
-	case id <= c.lastID:
+	case id <= c.lastStreamID:
 		return http2.ConnectionError(http2.ErrCodeStreamClosed)
 	}
-	if r.fieldBytes > maxHeaderBytes {
-		c.lastID = id
+	if r.headerFieldBytes > maxHeaderBytes {
+		c.lastStreamID = id
 		return http2.StreamError{StreamID: id, Code: http2.ErrCodeFrameSize}
 	}
-	return r.acceptStream(id, r.lookupHeader())
+	return r.acceptStream(id, r.lookupOrParseHeader())
 }
 
 // acceptStream opens a stream for a new RPC, unless its header is malformed or there are too many streams.
-func (r *reader) acceptStream(id uint32, h *requestHeader) error {
-	c := r.c
-	c.lastID = id
+func (r *connReader) acceptStream(id uint32, h *requestHeader) error {
+	c := r.conn
+	c.lastStreamID = id
 	switch {
-	case h.malformed:
+	case h.isMalformed:
 		return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
-	case uint32(len(c.streams)) >= c.s.opts.MaxConcurrentStreams, c.incompleteRequests >= maxIncompleteRequests:
+	case uint32(len(c.streamByID)) >= c.server.opts.MaxConcurrentStreams, c.incompleteRequestCount >= maxIncompleteRequests:
 		return http2.StreamError{StreamID: id, Code: http2.ErrCodeRefusedStream}
 	}
 	return r.openStream(id, h)
 }
 
-// lookupHeader returns the requestHeader for r.headerFields. If the previous RPC to the same path had the
+// lookupOrParseHeader returns the requestHeader for r.headerFields. If the previous RPC to the same path had the
 // same fields, its header is reused without parsing.
-func (r *reader) lookupHeader() *requestHeader {
+func (r *connReader) lookupOrParseHeader() *requestHeader {
 	path := ""
-	if i := slices.IndexFunc(r.fields, func(f hpack.HeaderField) bool { return f.Name == ":path" }); i >= 0 {
-		path = r.fields[i].Value
+	if i := slices.IndexFunc(r.headerFields, func(f hpack.HeaderField) bool { return f.Name == ":path" }); i >= 0 {
+		path = r.headerFields[i].Value
 	}
-	if h := r.headerCache[path]; h != nil && slices.Equal(h.fields, r.fields) {
-		r.cachedHeader = h
+	if h := r.lastHeaderByPath[path]; h != nil && slices.Equal(h.fields, r.headerFields) {
+		r.currentCachedHeader = h
 		return h
 	}
-	h := parseRequestHeader(r.c, r.fields)
-	h.size = r.fieldBytes
+	h := parseRequestHeader(r.conn, r.headerFields)
+	h.headerListBytes = r.headerFieldBytes
 	r.cacheHeader(path, h)
 	return h
 }
 
 // cacheHeader caches a header for the next RPC, unless the header is large or names no known method. If the
 // cache is full, it is cleared first.
-func (r *reader) cacheHeader(path string, h *requestHeader) {
-	if h.method == nil || h.size > maxCachedHeaderBytes/2 {
+func (r *connReader) cacheHeader(path string, h *requestHeader) {
+	if h.method == nil || h.headerListBytes > maxCachedHeaderBytes/2 {
 		return
 	}
-	if old := r.headerCache[path]; old != nil {
-		r.headerCacheBytes -= old.size
-		clear(r.blockCache)
+	if old := r.lastHeaderByPath[path]; old != nil {
+		r.cachedHeaderBytes -= old.headerListBytes
+		clear(r.headerBlockCache)
 	}
-	if len(r.headerCache) == maxCachedHeaders || r.headerCacheBytes+h.size > maxCachedHeaderBytes {
-		clear(r.headerCache)
-		clear(r.blockCache)
-		r.headerCacheBytes = 0
+	if len(r.lastHeaderByPath) == maxCachedHeaders || r.cachedHeaderBytes+h.headerListBytes > maxCachedHeaderBytes {
+		clear(r.lastHeaderByPath)
+		clear(r.headerBlockCache)
+		r.cachedHeaderBytes = 0
 	}
-	r.headerCache[path], r.cachedHeader = h, h
-	r.headerCacheBytes += h.size
+	r.lastHeaderByPath[path], r.currentCachedHeader = h, h
+	r.cachedHeaderBytes += h.headerListBytes
 }
 
 // openStream creates the stream of an RPC. The RPC starts either now or when its request is complete.
-func (r *reader) openStream(id uint32, h *requestHeader) error {
-	c := r.c
+func (r *connReader) openStream(id uint32, h *requestHeader) error {
+	c := r.conn
 	x := streamPool.Get().(*stream)
-	*x = stream{c: c, id: id, reqHeader: h, sendWindow: c.peer.window, fieldBytes: h.size}
-	x.recvBuf.isHTTPBody, x.recvBuf.ended = h.isHTTP, r.endsStream
-	if h.isHTTP {
-		x.recvBuf.missingBytes = int(min(max(h.contentLength, 0), int64(c.s.opts.MaxReceiveBytes)))
-		if r.timeout != "" { // the field has a meaning only in gRPC, so pass it on to the HTTP handler
-			h.fields = append(h.fields, hpack.HeaderField{Name: "grpc-timeout", Value: r.timeout})
+	*x = stream{conn: c, id: id, reqHeader: h, sendWindowBytes: c.peerSettings.initialWindowBytes, headerFieldBytes: h.headerListBytes}
+	x.recvBuf.isHTTPBody, x.recvBuf.receivedEndStream = h.isPlainHTTP, r.headerEndsStream
+	if h.isPlainHTTP {
+		x.recvBuf.remainingMessageBytes = int(min(max(h.contentLength, 0), int64(c.server.opts.MaxRecvMessageBytes)))
+		if r.grpcTimeoutValue != "" { // the field has a meaning only in gRPC, so pass it on to the HTTP handler
+			h.fields = append(h.fields, hpack.HeaderField{Name: "grpc-timeout", Value: r.grpcTimeoutValue})
 		}
 	}
-	if !r.endsStream {
-		x.recvBuf.window = streamWindow
+	if !r.headerEndsStream {
+		x.recvBuf.recvWindowBytes = streamRecvWindowBytes
 	} else if h.contentLength > 0 {
 		return http2.StreamError{StreamID: id, Code: http2.ErrCodeProtocol}
 	}
-	c.streams[id] = x
-	if h.rejection != nil {
-		r.reject(x, h.rejection)
+	c.streamByID[id] = x
+	if h.rejectionStatus != nil {
+		r.rejectStream(x, h.rejectionStatus)
 		return nil
 	}
-	if x.updateUsage(); c.requestBytes > maxRequestBytes {
+	if x.updateRequestMemoryUsage(); c.requestBytes > maxConnRequestBytes {
 		return c.checkRequestBytes(x)
 	}
-	if r.timeout != "" && !h.isHTTP {
-		limit, err := parseTimeout(r.timeout)
+	if r.grpcTimeoutValue != "" && !h.isPlainHTTP {
+		limit, err := parseGRPCTimeout(r.grpcTimeoutValue)
 		if err != nil {
 			bad := *h
-			bad.httpStatus = http.StatusBadRequest
+			bad.rejectionHTTPStatus = http.StatusBadRequest
 			x.reqHeader = &bad
-			r.reject(x, status.Newf(codes.Internal, "malformed grpc-timeout: %v", err))
+			r.rejectStream(x, status.Newf(codes.Internal, "malformed grpc-timeout: %v", err))
 			return nil
 		}
 		if limit == 0 {
-			r.reject(x, status.FromContextError(context.DeadlineExceeded))
+			r.rejectStream(x, status.FromContextError(context.DeadlineExceeded))
 			return nil
 		}
 		x.deadline = time.Now().Add(limit)
 	}
 	if !x.isUnary() {
-		x.arrived, x.sent = make(chan struct{}, 1), make(chan struct{}, 1)
+		x.messageArrivedCh, x.allDataSentCh = make(chan struct{}, 1), make(chan struct{}, 1)
 	}
 	switch {
-	case r.endsStream || !x.isUnary() && !h.isHTTP:
+	case r.headerEndsStream || !x.isUnary() && !h.isPlainHTTP:
 		x.ensureContext()
-		r.toStart = x
+		r.streamToStart = x
 	default:
-		if h.expectsContinue {
-			*c.writeBuf = appendHeaders(c.writeBuffer(), c.headerEncoder.httpHeaders(http.StatusContinue, nil), c.peer.maxFrame, 0, id)
+		if h.expects100Continue {
+			*c.writeBuf = appendHeadersFrames(c.writeBufContents(), c.headerEncoder.encodeHTTPHeaders(http.StatusContinue, nil), c.peerSettings.maxFrameBytes, 0, id)
 		}
 		x.awaitingRequest = true
-		c.incompleteRequests++
-		if r.timeout != "" {
-			r.withDeadline = append(r.withDeadline, x)
+		c.incompleteRequestCount++
+		if r.grpcTimeoutValue != "" {
+			r.streamsNeedingDeadline = append(r.streamsNeedingDeadline, x)
 		}
 	}
 	return nil

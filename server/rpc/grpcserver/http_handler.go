@@ -17,17 +17,17 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// maxBufferedBytes is how much of an HTTP response is buffered before its headers are sent. A response that
+// maxBufferedHTTPBodyBytes is how much of an HTTP response is buffered before its headers are sent. A response that
 // fits gets a Content-Length.
-const maxBufferedBytes = 4 << 10
+const maxBufferedHTTPBodyBytes = 4 << 10
 
 // serveHTTP passes a request that is not gRPC to the HTTP handler.
 func (x *stream) serveHTTP() {
-	w := &httpResponseWriter{x: x, header: http.Header{}}
+	w := &httpResponseWriter{stream: x, header: http.Header{}}
 	defer func() {
 		if p := recover(); p != nil {
 			if err, ok := p.(error); !ok || !errors.Is(err, http.ErrAbortHandler) {
-				x.c.s.httpLog.Printf("http2: panic serving %s: %v\n%s", w.path, p, debug.Stack())
+				x.conn.server.httpPanicLogger.Printf("http2: panic serving %s: %v\n%s", w.requestPath, p, debug.Stack())
 			}
 			x.resetAfterPanic()
 		}
@@ -36,19 +36,19 @@ func (x *stream) serveHTTP() {
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	} else {
-		w.path, w.isHead = r.URL.Path, r.Method == http.MethodHead
-		x.c.s.httpHandler.ServeHTTP(w, r)
+		w.requestPath, w.isHeadRequest = r.URL.Path, r.Method == http.MethodHead
+		x.conn.server.httpHandler.ServeHTTP(w, r)
 	}
-	w.end()
+	w.finishResponse()
 }
 
 // resetAfterPanic resets the stream of an HTTP handler that has panicked.
 func (x *stream) resetAfterPanic() {
-	c := x.c
+	c := x.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if x.handlerReturned(); !x.closed {
-		c.resetCall(x, http2.ErrCodeInternal)
+	if x.onHandlerReturned(); !x.closed {
+		c.resetRPCStream(x, http2.ErrCodeInternal)
 	}
 	c.scheduleWrite()
 }
@@ -89,34 +89,34 @@ func (x *stream) newHTTPRequest() (*http.Request, error) {
 		}
 	}
 	r.Body = http.NoBody
-	if !x.requestEnded() {
-		r.Body = &httpRequestBody{x: x}
+	if !x.hasRequestEnded() {
+		r.Body = &httpRequestBody{stream: x}
 	}
 	return r, nil
 }
 
-func (x *stream) requestEnded() bool {
-	x.c.mu.Lock()
-	defer x.c.mu.Unlock()
-	return x.recvBuf.ended && len(x.recvBuf.messages) == 0
+func (x *stream) hasRequestEnded() bool {
+	x.conn.mu.Lock()
+	defer x.conn.mu.Unlock()
+	return x.recvBuf.receivedEndStream && len(x.recvBuf.messages) == 0
 }
 
 // httpRequestBody reads the body of a plain HTTP request from its stream.
 type httpRequestBody struct {
-	x    *stream
-	rest []byte
+	stream     *stream
+	unreadData []byte
 }
 
 func (b *httpRequestBody) Read(p []byte) (int, error) {
-	for len(b.rest) == 0 {
-		m, err := b.x.receive()
+	for len(b.unreadData) == 0 {
+		m, err := b.stream.receiveMessage()
 		if err != nil {
 			return 0, err
 		}
-		b.rest = m.data
+		b.unreadData = m.data
 	}
-	n := copy(p, b.rest)
-	b.rest = b.rest[n:]
+	n := copy(p, b.unreadData)
+	b.unreadData = b.unreadData[n:]
 	return n, nil
 }
 
@@ -124,44 +124,44 @@ func (*httpRequestBody) Close() error { return nil }
 
 // httpResponseWriter implements http.ResponseWriter and http.Flusher on a stream.
 type httpResponseWriter struct {
-	x           *stream
-	path        string
-	isHead      bool
-	header      http.Header
-	status      int // 0 until the handler sets it or writes
-	headersSent bool
-	buffered    []byte
+	stream        *stream
+	requestPath   string
+	isHeadRequest bool
+	header        http.Header
+	statusCode    int // 0 until the handler sets it or writes
+	headersSent   bool
+	bufferedBody  []byte
 }
 
 func (w *httpResponseWriter) Header() http.Header { return w.header }
 
 func (w *httpResponseWriter) WriteHeader(status int) {
-	if w.status == 0 && status >= http.StatusOK { // informational responses (1xx) are not sent
-		w.status = status
+	if w.statusCode == 0 && status >= http.StatusOK { // informational responses (1xx) are not sent
+		w.statusCode = status
 	}
 }
 
 func (w *httpResponseWriter) Write(b []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
-	if w.status == http.StatusNoContent || w.status == http.StatusNotModified {
+	if w.statusCode == http.StatusNoContent || w.statusCode == http.StatusNotModified {
 		return 0, http.ErrBodyNotAllowed
 	}
-	if w.header.Get("Content-Type") == "" && len(w.buffered) == 0 && !w.headersSent {
+	if w.header.Get("Content-Type") == "" && len(w.bufferedBody) == 0 && !w.headersSent {
 		w.header.Set("Content-Type", http.DetectContentType(b))
 	}
-	if !w.headersSent && len(w.buffered)+len(b) <= maxBufferedBytes {
-		w.buffered = append(w.buffered, b...)
+	if !w.headersSent && len(w.bufferedBody)+len(b) <= maxBufferedHTTPBodyBytes {
+		w.bufferedBody = append(w.bufferedBody, b...)
 		return len(b), nil
 	}
 	w.Flush()
-	return len(b), w.send(b)
+	return len(b), w.sendBody(b)
 }
 
 // Flush implements http.Flusher.
 func (w *httpResponseWriter) Flush() {
 	w.sendHeaders()
-	_ = w.send(w.buffered) // after an error, the next write fails as well
-	w.buffered = nil
+	_ = w.sendBody(w.bufferedBody) // after an error, the next write fails as well
+	w.bufferedBody = nil
 }
 
 func (w *httpResponseWriter) sendHeaders() {
@@ -173,59 +173,59 @@ func (w *httpResponseWriter) sendHeaders() {
 	if w.header.Get("Date") == "" {
 		w.header.Set("Date", time.Now().UTC().Format(http.TimeFormat))
 	}
-	c := w.x.c
+	c := w.stream.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w.x.closed {
+	if w.stream.closed {
 		return
 	}
 	if strings.EqualFold(w.header.Get("Connection"), "close") { // as in net/http
 		c.sendFinalGoAway()
 	}
-	w.x.headersSent, c.keepalive.sentSincePing = true, true
-	out := c.writeBuffer()
-	*c.writeBuf = appendHeaders(out, c.headerEncoder.httpHeaders(w.status, w.header), c.peer.maxFrame, 0, w.x.id)
+	w.stream.headersSent, c.keepalive.sentDataSinceClientPing = true, true
+	out := c.writeBufContents()
+	*c.writeBuf = appendHeadersFrames(out, c.headerEncoder.encodeHTTPHeaders(w.statusCode, w.header), c.peerSettings.maxFrameBytes, 0, w.stream.id)
 	c.scheduleWrite()
 }
 
-func (w *httpResponseWriter) send(b []byte) error {
-	if w.isHead {
+func (w *httpResponseWriter) sendBody(b []byte) error {
+	if w.isHeadRequest {
 		return nil
 	}
-	for chunk := range slices.Chunk(b, maxUnsentBytes) { // sendEncodedMessage applies backpressure after each chunk
-		if err := w.x.send(mem.BufferSlice{mem.SliceBuffer(slices.Clone(chunk))}); err != nil {
+	for chunk := range slices.Chunk(b, maxUnsentBytesPerStream) { // sendEncodedMessage applies backpressure after each chunk
+		if err := w.stream.sendEncodedMessage(mem.BufferSlice{mem.SliceBuffer(slices.Clone(chunk))}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// end sends the rest of the response.
-func (w *httpResponseWriter) end() {
-	hasBody := w.status != http.StatusNoContent && w.status != http.StatusNotModified && (!w.isHead || len(w.buffered) > 0)
+// finishResponse sends the rest of the response.
+func (w *httpResponseWriter) finishResponse() {
+	hasBody := w.statusCode != http.StatusNoContent && w.statusCode != http.StatusNotModified && (!w.isHeadRequest || len(w.bufferedBody) > 0)
 	if !w.headersSent && w.header.Get("Content-Length") == "" && hasBody {
-		w.header.Set("Content-Length", strconv.Itoa(len(w.buffered)))
+		w.header.Set("Content-Length", strconv.Itoa(len(w.bufferedBody)))
 	}
 	w.Flush()
-	w.x.end(finalMessage{}, nil, true)
+	w.stream.endRPC(finalMessage{}, nil, true)
 }
 
-// finishHTTP closes the stream after the last byte of an HTTP response.
-func (x *stream) finishHTTP() {
-	c := x.c
-	*c.writeBuf = appendFrameHeader(c.writeBuffer(), 0, http2.FrameData, http2.FlagDataEndStream, x.id)
-	if !x.recvBuf.ended {
-		c.queueReset(x.id, http2.ErrCodeNo)
+// finishHTTPResponse closes the stream after the last byte of an HTTP response.
+func (x *stream) finishHTTPResponse() {
+	c := x.conn
+	*c.writeBuf = appendFrameHeader(c.writeBufContents(), 0, http2.FrameData, http2.FlagDataEndStream, x.id)
+	if !x.recvBuf.receivedEndStream {
+		c.queueRSTStream(x.id, http2.ErrCodeNo)
 	}
 	x.closed = true
-	x.updateUsage()
+	x.updateRequestMemoryUsage()
 	c.deleteStream(x)
 }
 
-// httpHeaders returns the header block of an HTTP response.
-func (f *headerEncoder) httpHeaders(status int, header http.Header) []byte {
+// encodeHTTPHeaders returns the header block of an HTTP response.
+func (f *headerEncoder) encodeHTTPHeaders(status int, header http.Header) []byte {
 	f.reset()
-	f.write(":status", strconv.Itoa(status), false)
+	f.writeField(":status", strconv.Itoa(status), false)
 	for _, name := range slices.Sorted(maps.Keys(header)) {
 		lower := strings.ToLower(name)
 		switch lower {
@@ -234,7 +234,7 @@ func (f *headerEncoder) httpHeaders(status int, header http.Header) []byte {
 		}
 		for _, v := range header[name] {
 			if isValidFieldName(lower) && isValidFieldValue(v) {
-				f.write(lower, v, false)
+				f.writeField(lower, v, false)
 			}
 		}
 	}

@@ -40,7 +40,7 @@ func TestHTTP(t *testing.T) {
 		}
 	})
 	mux.HandleFunc("/abort", func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, strings.Repeat("x", 2*maxBufferedBytes))
+		_, _ = io.WriteString(w, strings.Repeat("x", 2*maxBufferedHTTPBodyBytes))
 		panic(http.ErrAbortHandler)
 	})
 	mux.HandleFunc("/panic", func(http.ResponseWriter, *http.Request) { panic("as asked") })
@@ -118,7 +118,7 @@ func TestHTTP(t *testing.T) {
 func TestWindowGrowsForLongBody(t *testing.T) {
 	const size = 1 << 20
 	o := options()
-	o.Credentials, o.MaxReceiveBytes = secure{o.Credentials}, size
+	o.Credentials, o.MaxRecvMessageBytes = secure{o.Credentials}, size
 	s := NewServer(o)
 	read := make(chan struct{})
 	s.HandleHTTP(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -128,8 +128,8 @@ func TestWindowGrowsForLongBody(t *testing.T) {
 	defer close(read)
 	w := dialRaw(t, serve(t, "transport", s).addr)
 	w.headers(1, false, "content-type", "", "te", "", "content-length", strconv.Itoa(size))
-	w.must(w.WriteData(1, false, make([]byte, initialMaxFrame)))
-	for allowed := streamWindow; allowed < size; {
+	w.must(w.WriteData(1, false, make([]byte, initialMaxFrameBytes)))
+	for allowed := streamRecvWindowBytes; allowed < size; {
 		f, err := w.ReadFrame()
 		w.must(err)
 		if f, ok := f.(*http2.WindowUpdateFrame); ok && f.StreamID == 1 {

@@ -35,8 +35,8 @@ const (
 // DeferredCall is a unary RPC whose response is sent after its InlineHandler has returned.
 type DeferredCall stream
 
-// Go runs f on a worker goroutine, which the server waits for when it stops.
-func (d *DeferredCall) Go(f func()) { d.c.s.workers.submit(taskFunc(f)) }
+// RunOnWorker runs f on a worker goroutine, which the server waits for when it stops.
+func (d *DeferredCall) RunOnWorker(f func()) { d.conn.server.workers.submit(workerTaskFunc(f)) }
 
 // Deadline returns the RPC's deadline, or the zero time if it has none.
 func (d *DeferredCall) Deadline() time.Time { return d.deadline }
@@ -44,7 +44,9 @@ func (d *DeferredCall) Deadline() time.Time { return d.deadline }
 // Respond ends the RPC with a response or an error, without blocking on the client. Once both NotifyOnCancel
 // and Respond have been called, the stream may be reused for another RPC. Respond may be called twice only
 // for an RPC whose CancelListener was invoked.
-func (d *DeferredCall) Respond(response any, err error) { (*stream)(d).respond(response, err, false) }
+func (d *DeferredCall) Respond(response any, err error) {
+	(*stream)(d).sendUnaryResponse(response, err, false)
+}
 
 // CancelListener is notified when the client no longer waits for a response. OnCancel is called at most once.
 type CancelListener interface{ OnCancel() }
@@ -53,21 +55,21 @@ type CancelListener interface{ OnCancel() }
 // takes over. If the RPC has already ended, OnCancel is called immediately. Call NotifyOnCancel at most once,
 // and afterwards use d only to end the RPC.
 func (d *DeferredCall) NotifyOnCancel(f CancelListener) {
-	d.c.mu.Lock()
-	ended := d.closed && !d.continued
-	if !d.closed && !d.continued { // for a closed stream, f is called below, so cancelHandler must not call it too
+	d.conn.mu.Lock()
+	ended := d.closed && !d.continuedOnWorker
+	if !d.closed && !d.continuedOnWorker { // for a closed stream, f is called below, so cancelHandler must not call it too
 		d.cancelListener = f
 	}
-	d.c.mu.Unlock()
+	d.conn.mu.Unlock()
 	if ended { // the client has reset the stream or already has its response
 		f.OnCancel()
 	}
 }
 
-// singleMessage returns the message in a frame if the frame holds exactly one uncompressed message.
-func (in *recvBuffer) singleMessage(f *http2.DataFrame, limit int) ([]byte, bool) {
+// extractSingleMessage returns the message in a frame if the frame holds exactly one uncompressed message.
+func (in *recvBuffer) extractSingleMessage(f *http2.DataFrame, limit int) ([]byte, bool) {
 	b := f.Data()
-	if len(in.messages) > 0 || in.prefixLen > 0 || len(b) < messagePrefixBytes || len(b)-messagePrefixBytes > limit ||
+	if len(in.messages) > 0 || in.receivedPrefixBytes > 0 || len(b) < messagePrefixBytes || len(b)-messagePrefixBytes > limit ||
 		b[0] != 0 || binary.BigEndian.Uint32(b[1:]) != uint32(len(b)-messagePrefixBytes) {
 		return nil, false
 	}
@@ -76,48 +78,48 @@ func (in *recvBuffer) singleMessage(f *http2.DataFrame, limit int) ([]byte, bool
 
 // beginInlineCall starts an RPC for inline handling if the frame holds its whole request. If it returns true,
 // serveInlineCall must follow. The caller holds conn.mu.
-func (r *reader) beginInlineCall(x *stream, f *http2.DataFrame) bool {
-	c := r.c
-	if x.reqHeader.inlineHandler == nil || !f.StreamEnded() || len(c.waiting) > 0 || c.isOverLimit() {
+func (r *connReader) beginInlineCall(x *stream, f *http2.DataFrame) bool {
+	c := r.conn
+	if x.reqHeader.inlineHandler == nil || !f.StreamEnded() || len(c.streamsAwaitingAdmission) > 0 || c.exceedsResourceLimits() {
 		return false
 	}
-	message, ok := x.recvBuf.singleMessage(f, c.s.opts.MaxInlineBytes)
+	message, ok := x.recvBuf.extractSingleMessage(f, c.server.opts.MaxInlineRequestBytes)
 	if !ok {
 		return false
 	}
 	x.stopAwaitingRequest()
-	r.withDeadline = removeStream(r.withDeadline, x)
-	x.recvBuf.ended, x.recvBuf.window, x.recvBuf.unreadBytes = true, 0, messageOverheadBytes+len(message)
-	x.markComplete()
-	x.start()
-	x.updateUsage()
-	r.toServeInline, r.inlineMessage = x, message
+	r.streamsNeedingDeadline = removeStream(r.streamsNeedingDeadline, x)
+	x.recvBuf.receivedEndStream, x.recvBuf.recvWindowBytes, x.recvBuf.unreadBytes = true, 0, messageOverheadBytes+len(message)
+	x.markRequestComplete()
+	x.markHandlerRunning()
+	x.updateRequestMemoryUsage()
+	r.streamToServeInline, r.inlineMessage = x, message
 	return true
 }
 
 // serveInlineCall runs the RPC's InlineHandler, and falls back to the regular handler if that declines.
-func (r *reader) serveInlineCall(x *stream) {
-	response, o := x.reqHeader.inlineHandler((*DeferredCall)(x), r.inlineMessage, r.response[:0])
+func (r *connReader) serveInlineCall(x *stream) {
+	response, o := x.reqHeader.inlineHandler((*DeferredCall)(x), r.inlineMessage, r.inlineResponseBuf[:0])
 	if o == InlineDeferred {
 		return
 	}
-	c := r.c
+	c := r.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case o == InlineResponded:
-		r.response = response
+		r.inlineResponseBuf = response
 		wasOpen := !x.closed
-		if x.endLocked(finalMessage{borrowed: response}, statusOK); wasOpen && x.closed {
+		if x.endRPCLocked(finalMessage{borrowedBytes: response}, statusOK); wasOpen && x.closed {
 			x.recycle()
 		}
 	case x.closed:
-		x.handlerReturned()
+		x.onHandlerReturned()
 	default:
-		x.running = false
-		x.request = []message{{data: bytes.Clone(r.inlineMessage)}}
+		x.handlerRunning = false
+		x.unaryRequest = []encodedMessage{{data: bytes.Clone(r.inlineMessage)}}
 		x.ensureContext()
-		r.toStart = x
+		r.streamToStart = x
 		r.admitNewCall()
 	}
 	if !r.hasNextFrame() {
@@ -137,22 +139,22 @@ func (x *stream) recycle() {
 	}
 }
 
-// Continue runs rest, which may block, on a worker goroutine and ends the RPC with its result. rest receives
+// ContinueOnWorker runs rest, which may block, on a worker goroutine and ends the RPC with its result. rest receives
 // the same context as a regular handler, and the CancelListener is no longer called. If the client has
 // already reset the stream, Continue ends the RPC and returns false.
-func (d *DeferredCall) Continue(rest func(context.Context) (response any, err error)) bool {
-	x, c := (*stream)(d), d.c
+func (d *DeferredCall) ContinueOnWorker(rest func(context.Context) (response any, err error)) bool {
+	x, c := (*stream)(d), d.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if x.closed {
-		x.handlerReturned()
+		x.onHandlerReturned()
 		return false
 	}
-	x.cancelListener, x.continued = nil, true
+	x.cancelListener, x.continuedOnWorker = nil, true
 	x.ensureContext()
-	c.s.workers.submit(taskFunc(func() {
+	c.server.workers.submit(workerTaskFunc(func() {
 		response, err := rest(x.handlerContext())
-		x.respond(response, err, true)
+		x.sendUnaryResponse(response, err, true)
 	}))
 	return true
 }

@@ -39,7 +39,7 @@ func TestInlineHandler(t *testing.T) {
 			}
 		}
 	}
-	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.completeRequestBytes != 0 || u.unreadResponseBytes != 0 || u.abandonedHandlers != 0 || u.incompleteRequests != 0 {
+	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.completeRequestBytes != 0 || u.unreadResponseBytes != 0 || u.abandonedHandlerCount != 0 || u.incompleteRequestCount != 0 {
 		t.Errorf("at last, %+v", u)
 	}
 }
@@ -62,7 +62,7 @@ func TestResponseWaitsForClientWindow(t *testing.T) {
 func TestRespondAfterConnectionCloses(t *testing.T) {
 	calls := make(chan *DeferredCall)
 	r := startWith(t, func(o *Options) {
-		o.InlineHandlers = map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: func(context.Context) InlineHandler {
+		o.InlineFactoryByMethod = map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: func(context.Context) InlineHandler {
 			return func(d *DeferredCall, _, _ []byte) ([]byte, InlineResult) {
 				calls <- d
 				return nil, InlineDeferred
@@ -79,7 +79,7 @@ func TestRespondAfterConnectionCloses(t *testing.T) {
 	w.must(w.nc.Close())
 	<-forgotten
 	held.Respond(&pb.DeleteRangeResponse{}, nil)
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlers == 0 && u.requestBytes == 0 })
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlerCount == 0 && u.requestBytes == 0 })
 }
 
 // If the client cancels after Continue, the CancelListener must not end the RPC, because the handler counts
@@ -95,10 +95,10 @@ func TestCancelAfterContinue(t *testing.T) {
 func testCancelAfterContinue(t *testing.T, before, after func(*DeferredCall)) {
 	began, release := make(chan struct{}), make(chan struct{})
 	r := startWith(t, func(o *Options) {
-		o.InlineHandlers = map[string]InlineHandlerFactory{pb.Maintenance_Defragment_FullMethodName: func(context.Context) InlineHandler {
+		o.InlineFactoryByMethod = map[string]InlineHandlerFactory{pb.Maintenance_Defragment_FullMethodName: func(context.Context) InlineHandler {
 			return func(d *DeferredCall, _, _ []byte) ([]byte, InlineResult) {
 				before(d)
-				d.Continue(func(context.Context) (any, error) {
+				d.ContinueOnWorker(func(context.Context) (any, error) {
 					close(began)
 					<-release
 					return &pb.DefragmentResponse{}, nil
@@ -117,11 +117,11 @@ func testCancelAfterContinue(t *testing.T, before, after func(*DeferredCall)) {
 	w.must(w.WriteData(3, true, emptyMessage))
 	w.readReply()
 	c := r.onlyConn(t)
-	if n := c.usageNow().abandonedHandlers; n != 1 {
+	if n := c.usageNow().abandonedHandlerCount; n != 1 {
 		t.Errorf("%d handlers are counted", n)
 	}
 	close(release)
-	eventually(t, "nothing is counted any more", func() bool { return c.usageNow().abandonedHandlers == 0 })
+	eventually(t, "nothing is counted any more", func() bool { return c.usageNow().abandonedHandlerCount == 0 })
 }
 
 type cancelCounter int
@@ -130,10 +130,10 @@ func (n *cancelCounter) OnCancel() { *n++ }
 
 // OnCancel is called once, even if the RPC ends concurrently with NotifyOnCancel.
 func TestOnCancelIsCalledOnce(t *testing.T) {
-	x := &stream{c: new(conn), closed: true}
+	x := &stream{conn: new(conn), closed: true}
 	var told cancelCounter
 	(*DeferredCall)(x).NotifyOnCancel(&told)
-	x.abort()
+	x.cancelHandler()
 	if told != 1 {
 		t.Errorf("told %d times", told)
 	}
@@ -143,10 +143,10 @@ func TestOnCancelIsCalledOnce(t *testing.T) {
 // canceled.
 func TestRecycledStreamsGetOwnResponses(t *testing.T) {
 	r := startWith(t, func(o *Options) {
-		o.InlineHandlers = map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: func(context.Context) InlineHandler {
+		o.InlineFactoryByMethod = map[string]InlineHandlerFactory{pb.KV_DeleteRange_FullMethodName: func(context.Context) InlineHandler {
 			return func(d *DeferredCall, request, _ []byte) ([]byte, InlineResult) {
 				answer := &pb.DeleteRangeResponse{Deleted: int64(len(request))}
-				d.Go(func() { d.Respond(answer, nil) })
+				d.RunOnWorker(func() { d.Respond(answer, nil) })
 				d.NotifyOnCancel(cancelListenerFunc(func() { d.Respond(nil, context.Canceled) }))
 				return nil, InlineDeferred
 			}
@@ -173,5 +173,5 @@ func TestRecycledStreamsGetOwnResponses(t *testing.T) {
 	}
 	clients.Wait()
 	c := r.onlyConn(t)
-	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlers == 0 && u.requestBytes == 0 })
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlerCount == 0 && u.requestBytes == 0 })
 }

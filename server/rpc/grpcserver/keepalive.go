@@ -15,15 +15,15 @@ const (
 
 // keepaliveState tracks the client's pings and the server's own keepalive pings. conn.mu guards it.
 type keepaliveState struct {
-	// pingStrikeCount counts the client's pings that came too early, and lastPing is the time of its last
-	// ping. sentSincePing is set if the server has sent data since then, which permits the next ping.
-	strikes       int
-	lastPing      time.Time
-	sentSincePing bool
-	// probedAt is when the server last pinged an idle client, relative to conn.createdAt. It is 0 if the
+	// pingStrikeCount counts the client's pings that came too early, and lastClientPingAt is the time of its last
+	// ping. sentDataSinceClientPing is set if the server has sent data since then, which permits the next ping.
+	pingStrikeCount         int
+	lastClientPingAt        time.Time
+	sentDataSinceClientPing bool
+	// lastServerPingElapsed is when the server last pinged an idle client, relative to conn.createdAt. It is 0 if the
 	// client has sent data since. checkTimer calls checkKeepalive.
-	probedAt time.Duration
-	timer    *time.Timer
+	lastServerPingElapsed time.Duration
+	checkTimer            *time.Timer
 }
 
 type tooManyPingsError struct{}
@@ -32,30 +32,30 @@ func (tooManyPingsError) Error() string { return "too_many_pings" }
 
 // handlePing acknowledges a PING frame. On a plaintext connection, it returns an error if the client pings
 // too often. Over TLS there is no limit, which matches etcd, where Go's HTTP server handles TLS connections.
-func (r *reader) handlePing(f *http2.PingFrame) error {
-	c := r.c
+func (r *connReader) handlePing(f *http2.PingFrame) error {
+	c := r.conn
 	if f.IsAck() {
-		if f.Data == drainPing && c.draining {
+		if f.Data == drainPingPayload && c.sentFirstGoAway {
 			c.sendFinalGoAway()
-			c.linger()
+			c.armLingerTimeout()
 		}
 		return nil
 	}
 	c.queueFrame(func(fr *http2.Framer) error { return fr.WritePing(true, f.Data) })
-	if c.secure {
+	if c.usesTLS {
 		return nil
 	}
 	now := time.Now()
-	minInterval := c.s.opts.Enforcement.MinTime
-	if len(c.streams) == 0 && !c.s.opts.Enforcement.PermitWithoutStream {
+	minInterval := c.server.opts.KeepaliveEnforcement.MinTime
+	if len(c.streamByID) == 0 && !c.server.opts.KeepaliveEnforcement.PermitWithoutStream {
 		minInterval = minIdlePingInterval
 	}
-	if c.keepalive.sentSincePing {
-		c.keepalive.strikes, c.keepalive.sentSincePing = 0, false
-	} else if now.Sub(c.keepalive.lastPing) < minInterval {
-		c.keepalive.strikes++
+	if c.keepalive.sentDataSinceClientPing {
+		c.keepalive.pingStrikeCount, c.keepalive.sentDataSinceClientPing = 0, false
+	} else if now.Sub(c.keepalive.lastClientPingAt) < minInterval {
+		c.keepalive.pingStrikeCount++
 	}
-	if c.keepalive.lastPing = now; c.keepalive.strikes > maxPingStrikes {
+	if c.keepalive.lastClientPingAt = now; c.keepalive.pingStrikeCount > maxPingStrikes {
 		return tooManyPingsError{}
 	}
 	return nil
@@ -65,22 +65,22 @@ func (r *reader) handlePing(f *http2.PingFrame) error {
 // not respond.
 func (c *conn) checkKeepalive() {
 	c.mu.Lock()
-	k, now, lastRead := &c.s.opts.Keepalive, time.Since(c.createdAt), time.Duration(c.lastRead.Load())
-	if lastRead >= c.keepalive.probedAt {
-		c.keepalive.probedAt = 0
+	k, now, lastRead := &c.server.opts.Keepalive, time.Since(c.createdAt), time.Duration(c.lastReadElapsedNanos.Load())
+	if lastRead >= c.keepalive.lastServerPingElapsed {
+		c.keepalive.lastServerPingElapsed = 0
 	}
-	dead := c.keepalive.probedAt > 0 && now-c.keepalive.probedAt >= k.Timeout
+	dead := c.keepalive.lastServerPingElapsed > 0 && now-c.keepalive.lastServerPingElapsed >= k.Timeout
 	switch {
 	case c.closed || dead:
-	case c.keepalive.probedAt > 0:
-		c.keepalive.timer.Reset(k.Timeout - (now - c.keepalive.probedAt))
+	case c.keepalive.lastServerPingElapsed > 0:
+		c.keepalive.checkTimer.Reset(k.Timeout - (now - c.keepalive.lastServerPingElapsed))
 	case now-lastRead < k.Time:
-		c.keepalive.timer.Reset(k.Time - (now - lastRead))
+		c.keepalive.checkTimer.Reset(k.Time - (now - lastRead))
 	default:
-		c.keepalive.probedAt = now
+		c.keepalive.lastServerPingElapsed = now
 		c.queueFrame(func(fr *http2.Framer) error { return fr.WritePing(false, [8]byte{}) })
 		c.scheduleWrite()
-		c.keepalive.timer.Reset(k.Timeout)
+		c.keepalive.checkTimer.Reset(k.Timeout)
 	}
 	c.mu.Unlock()
 	if dead {

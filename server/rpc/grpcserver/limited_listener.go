@@ -11,32 +11,32 @@ import (
 
 // LimitListener returns a listener that accepts at most n connections at a time.
 func LimitListener(l net.Listener, n int) *LimitedListener {
-	return &LimitedListener{Listener: l, slots: make(chan struct{}, n), conns: map[*limitedConn]struct{}{}}
+	return &LimitedListener{Listener: l, connSemaphore: make(chan struct{}, n), openConns: map[*limitedConn]struct{}{}}
 }
 
 // LimitedListener limits and tracks its connections. The connections implement syscall.Conn, because the
 // server's reader uses the underlying socket.
 type LimitedListener struct {
 	net.Listener
-	slots chan struct{} // semaphore with one slot per open connection
+	connSemaphore chan struct{} // semaphore with one slot per open connection
 
 	mu sync.Mutex
 	// openConns holds the open connections. Once closed is set, new connections are closed immediately.
-	conns  map[*limitedConn]struct{}
-	closed bool
+	openConns map[*limitedConn]struct{}
+	closed    bool
 }
 
 // Accept implements net.Listener.
 func (l *LimitedListener) Accept() (net.Conn, error) {
-	l.slots <- struct{}{}
+	l.connSemaphore <- struct{}{}
 	nc, err := l.Listener.Accept()
 	if err != nil {
-		<-l.slots
+		<-l.connSemaphore
 		return nil, err
 	}
-	c := &limitedConn{Conn: nc, l: l}
+	c := &limitedConn{Conn: nc, listener: l}
 	l.mu.Lock()
-	l.conns[c] = struct{}{}
+	l.openConns[c] = struct{}{}
 	ended := l.closed
 	l.mu.Unlock()
 	if ended {
@@ -51,7 +51,7 @@ func (l *LimitedListener) CloseAll() {
 	_ = l.Close() // may already be closed
 	l.mu.Lock()
 	l.closed = true
-	open := slices.Collect(maps.Keys(l.conns))
+	open := slices.Collect(maps.Keys(l.openConns))
 	l.mu.Unlock()
 	for _, c := range open {
 		_ = c.Close() // may already be closed
@@ -60,17 +60,17 @@ func (l *LimitedListener) CloseAll() {
 
 type limitedConn struct {
 	net.Conn
-	l *LimitedListener
+	listener *LimitedListener
 }
 
 // Close implements net.Conn.
 func (c *limitedConn) Close() error {
 	err := c.Conn.Close()
-	c.l.mu.Lock()
-	defer c.l.mu.Unlock()
-	if _, open := c.l.conns[c]; open {
-		delete(c.l.conns, c)
-		<-c.l.slots
+	c.listener.mu.Lock()
+	defer c.listener.mu.Unlock()
+	if _, open := c.listener.openConns[c]; open {
+		delete(c.listener.openConns, c)
+		<-c.listener.connSemaphore
 	}
 	return err
 }

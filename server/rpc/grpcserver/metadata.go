@@ -12,12 +12,12 @@ var errHeadersSent = errors.New("response headers have already been sent")
 
 // SetHeader implements grpc.ServerStream.
 func (x *stream) SetHeader(md metadata.MD) error {
-	x.c.mu.Lock()
-	defer x.c.mu.Unlock()
+	x.conn.mu.Lock()
+	defer x.conn.mu.Unlock()
 	if x.headersSent || x.closed {
 		return errHeadersSent
 	}
-	x.header = metadata.Join(x.header, md)
+	x.responseHeader = metadata.Join(x.responseHeader, md)
 	return nil
 }
 
@@ -26,20 +26,20 @@ func (x *stream) SendHeader(md metadata.MD) error {
 	if err := x.SetHeader(md); err != nil {
 		return err
 	}
-	x.c.mu.Lock()
-	defer x.c.mu.Unlock()
+	x.conn.mu.Lock()
+	defer x.conn.mu.Unlock()
 	if !x.closed {
 		x.sendHeaders()
-		x.c.scheduleWrite()
+		x.conn.scheduleWrite()
 	}
 	return nil
 }
 
 // SetTrailer implements grpc.ServerStream.
 func (x *stream) SetTrailer(md metadata.MD) {
-	x.c.mu.Lock()
-	defer x.c.mu.Unlock()
-	x.trailer = metadata.Join(x.trailer, md)
+	x.conn.mu.Lock()
+	defer x.conn.mu.Unlock()
+	x.responseTrailer = metadata.Join(x.responseTrailer, md)
 }
 
 // transportStream implements grpc.ServerTransportStream for a stream. grpc.SetHeader and similar functions
@@ -53,7 +53,7 @@ func streamFromContext(ctx context.Context) *stream {
 	return (*stream)(f)
 }
 
-func (f *transportStream) Method() string                  { return f.reqHeader.method.name }
+func (f *transportStream) Method() string                  { return f.reqHeader.method.fullName }
 func (f *transportStream) SetHeader(md metadata.MD) error  { return (*stream)(f).SetHeader(md) }
 func (f *transportStream) SendHeader(md metadata.MD) error { return (*stream)(f).SendHeader(md) }
 func (f *transportStream) SetTrailer(md metadata.MD) error {

@@ -22,44 +22,44 @@ import (
 // connection share a requestHeader.
 type requestHeader struct {
 	fields []hpack.HeaderField // excluding grpc-timeout
-	method *method
+	method *registeredMethod
 	// inlineHandler is what the method's InlineHandlerFactory returned for these fields.
 	inlineHandler InlineHandler
 	ctx           context.Context // carries the peer and metadata, and is the parent of these RPCs' contexts
-	// contentType is the content type of the response. compressor is the client's compressor, which is used
+	// responseContentType is the content type of the response. compressor is the client's compressor, which is used
 	// for both request and response, or nil.
-	contentType string
-	compressor  encoding.Compressor
+	responseContentType string
+	compressor          encoding.Compressor
 	// rejectionStatus is the status with which the request is rejected, or nil if it is served.
 	// rejectionHTTPStatus is the corresponding HTTP status.
-	rejection  *status.Status
-	httpStatus int
-	// malformed is set if the fields violate HTTP/2.
-	malformed bool
-	// isHTTP is set if the request is not gRPC and goes to the HTTP handler.
-	isHTTP bool
-	// contentLength is -1 if the request has no content-length. expectsContinue is set if the client waits
+	rejectionStatus     *status.Status
+	rejectionHTTPStatus int
+	// isMalformed is set if the fields violate HTTP/2.
+	isMalformed bool
+	// isPlainHTTP is set if the request is not gRPC and goes to the HTTP handler.
+	isPlainHTTP bool
+	// contentLength is -1 if the request has no content-length. expects100Continue is set if the client waits
 	// for "100 Continue" before it sends the body.
-	contentLength   int64
-	expectsContinue bool
-	// size is the uncompressed size of all fields.
-	size int
+	contentLength      int64
+	expects100Continue bool
+	// headerListBytes is the uncompressed size of all fields.
+	headerListBytes int
 }
 
-// maxRejectionBytes limits the message of a rejection, which may quote the request.
-const maxRejectionBytes = 1 << 10
+// maxRejectionMessageBytes limits the message of a rejection, which may quote the request.
+const maxRejectionMessageBytes = 1 << 10
 
-func (h *requestHeader) reject(httpStatus int, code codes.Code, format string, args ...any) {
-	if h.rejection == nil {
+func (h *requestHeader) setRejection(httpStatus int, code codes.Code, format string, args ...any) {
+	if h.rejectionStatus == nil {
 		text := fmt.Sprintf(format, args...)
-		h.rejection, h.httpStatus = status.New(code, text[:min(len(text), maxRejectionBytes)]), httpStatus
+		h.rejectionStatus, h.rejectionHTTPStatus = status.New(code, text[:min(len(text), maxRejectionMessageBytes)]), httpStatus
 	}
 }
 
 // parseRequestHeader validates the fields of a request in the same way as grpc.Server.
 func parseRequestHeader(c *conn, fields []hpack.HeaderField) *requestHeader {
-	s, ctx := c.s, c.ctx
-	h := &requestHeader{fields: slices.Clone(fields), contentType: contentType, httpStatus: http.StatusOK, malformed: !wellFormed(fields), contentLength: -1}
+	s, ctx := c.server, c.ctx
+	h := &requestHeader{fields: slices.Clone(fields), responseContentType: grpcContentType, rejectionHTTPStatus: http.StatusOK, isMalformed: !areHeaderFieldsWellFormed(fields), contentLength: -1}
 	md, pseudo := metadata.MD{}, map[string]string{}
 	for _, f := range fields {
 		switch f.Name {
@@ -67,40 +67,40 @@ func parseRequestHeader(c *conn, fields []hpack.HeaderField) *requestHeader {
 			pseudo[f.Name] = f.Value
 		case "grpc-encoding":
 			if h.compressor = encoding.GetCompressor(f.Value); h.compressor == nil && f.Value != encoding.Identity && f.Value != "" {
-				h.reject(http.StatusOK, codes.Unimplemented, "grpc: Decompressor is not installed for grpc-encoding %q", f.Value)
+				h.setRejection(http.StatusOK, codes.Unimplemented, "grpc: Decompressor is not installed for grpc-encoding %q", f.Value)
 			}
 		case "content-length":
 			n, err := strconv.ParseInt(f.Value, 10, 64)
-			h.malformed = h.malformed || err != nil || n < 0 || h.contentLength >= 0 && h.contentLength != n
+			h.isMalformed = h.isMalformed || err != nil || n < 0 || h.contentLength >= 0 && h.contentLength != n
 			h.contentLength = n
 			h.addMetadata(md, f)
 		default:
 			h.addMetadata(md, f)
 		}
 	}
-	if s.httpHandler != nil && c.secure && !isGRPC(md["content-type"]) { // like etcd, serve only gRPC over plaintext HTTP/2
-		h.isHTTP, h.rejection, h.ctx = true, nil, ctx
-		h.expectsContinue = slices.Contains(md["expect"], "100-continue")
+	if s.httpHandler != nil && c.usesTLS && !isGRPCContentType(md["content-type"]) { // like etcd, serve only gRPC over plaintext HTTP/2
+		h.isPlainHTTP, h.rejectionStatus, h.ctx = true, nil, ctx
+		h.expects100Continue = slices.Contains(md["expect"], "100-continue")
 		return h
 	}
 	h.checkContentType(md["content-type"])
 	h.checkAuthority(md)
 	if m := pseudo[":method"]; m != http.MethodPost {
-		h.reject(http.StatusMethodNotAllowed, codes.Internal, "Received a HEADERS frame with :method %q which should be POST", m)
+		h.setRejection(http.StatusMethodNotAllowed, codes.Internal, "Received a HEADERS frame with :method %q which should be POST", m)
 	}
-	if h.method = s.methods[pseudo[":path"]]; h.method == nil {
-		h.reject(http.StatusOK, codes.Unimplemented, "%s", s.unknownMethodMessage(pseudo[":path"]))
+	if h.method = s.methodByFullName[pseudo[":path"]]; h.method == nil {
+		h.setRejection(http.StatusOK, codes.Unimplemented, "%s", s.unknownMethodMessage(pseudo[":path"]))
 	}
 	h.ctx = metadata.NewIncomingContext(ctx, md)
-	if h.method != nil && h.method.inlineFactory != nil && h.rejection == nil && !h.malformed && h.compressor == nil {
-		h.inlineHandler = h.method.inlineFactory(h.ctx)
+	if h.method != nil && h.method.inlineHandlerFactory != nil && h.rejectionStatus == nil && !h.isMalformed && h.compressor == nil {
+		h.inlineHandler = h.method.inlineHandlerFactory(h.ctx)
 	}
 	return h
 }
 
-// wellFormed reports whether fields conform to RFC 9113, 8.2 and 8.3: pseudo-headers come first and are
+// areHeaderFieldsWellFormed reports whether fields conform to RFC 9113, 8.2 and 8.3: pseudo-headers come first and are
 // unique, names are lowercase, and no field is connection-specific.
-func wellFormed(fields []hpack.HeaderField) bool {
+func areHeaderFieldsWellFormed(fields []hpack.HeaderField) bool {
 	pseudo, regular := map[string]bool{}, false
 	for _, f := range fields {
 		if !isValidFieldValue(f.Value) {
@@ -151,7 +151,7 @@ func (h *requestHeader) addMetadata(md metadata.MD, f hpack.HeaderField) {
 	if strings.HasSuffix(f.Name, "-bin") {
 		b, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(v, "="))
 		if err != nil {
-			h.reject(http.StatusBadRequest, codes.Internal, "malformed binary metadata %q in header %q: %v", v, f.Name, err)
+			h.setRejection(http.StatusBadRequest, codes.Internal, "malformed binary metadata %q in header %q: %v", v, f.Name, err)
 		}
 		v = string(b)
 	}
@@ -161,11 +161,11 @@ func (h *requestHeader) addMetadata(md metadata.MD, f hpack.HeaderField) {
 // contentSubtype returns the part of a content type after "application/grpc". ok is false if the content type
 // is not gRPC.
 func contentSubtype(types []string) (rest string, ok bool) {
-	rest, ok = strings.CutPrefix(strings.ToLower(strings.Join(types, ", ")), contentType)
+	rest, ok = strings.CutPrefix(strings.ToLower(strings.Join(types, ", ")), grpcContentType)
 	return rest, ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
 }
 
-func isGRPC(types []string) bool {
+func isGRPCContentType(types []string) bool {
 	_, ok := contentSubtype(types)
 	return ok
 }
@@ -173,9 +173,9 @@ func isGRPC(types []string) bool {
 func (h *requestHeader) checkContentType(types []string) {
 	t := strings.Join(types, ", ")
 	if rest, ok := contentSubtype(types); !ok {
-		h.reject(http.StatusUnsupportedMediaType, codes.InvalidArgument, "invalid gRPC request content-type %q", t)
+		h.setRejection(http.StatusUnsupportedMediaType, codes.InvalidArgument, "invalid gRPC request content-type %q", t)
 	} else if len(rest) > 1 {
-		h.contentType = contentType + "+" + rest[1:]
+		h.responseContentType = grpcContentType + "+" + rest[1:]
 	}
 }
 
@@ -183,9 +183,9 @@ func (h *requestHeader) checkContentType(types []string) {
 func (h *requestHeader) checkAuthority(md metadata.MD) {
 	switch a, host := md[":authority"], md["host"]; {
 	case len(a) > 1 || len(host) > 1:
-		h.reject(http.StatusBadRequest, codes.Internal, "num values of :authority: %v, num values of host: %v, both must only have 1 value as per HTTP/2 spec", len(a), len(host))
+		h.setRejection(http.StatusBadRequest, codes.Internal, "num values of :authority: %v, num values of host: %v, both must only have 1 value as per HTTP/2 spec", len(a), len(host))
 	case len(a)+len(host) == 0:
-		h.reject(http.StatusBadRequest, codes.Internal, "no host or :authority header present")
+		h.setRejection(http.StatusBadRequest, codes.Internal, "no host or :authority header present")
 	case len(a) == 0:
 		md[":authority"] = host
 	}
@@ -199,7 +199,7 @@ func (s *Server) unknownMethodMessage(path string) string {
 	if !ok || slash < 0 {
 		return fmt.Sprintf("malformed method name: %q", path)
 	}
-	if service := name[:slash]; s.services[service].Methods != nil {
+	if service := name[:slash]; s.serviceInfoByName[service].Methods != nil {
 		return fmt.Sprintf("unknown method %v for service %v", name[slash+1:], service)
 	}
 	return fmt.Sprintf("unknown service %v", name[:slash])
@@ -217,21 +217,21 @@ func isReservedHeader(name string) bool {
 	return false
 }
 
-// timeoutUnits holds the units of the grpc-timeout field.
-var timeoutUnits = map[byte]time.Duration{
+// durationByTimeoutUnit holds the units of the grpc-timeout field.
+var durationByTimeoutUnit = map[byte]time.Duration{
 	'H': time.Hour, 'M': time.Minute, 'S': time.Second, 'm': time.Millisecond, 'u': time.Microsecond, 'n': time.Nanosecond,
 }
 
-// parseTimeout parses a grpc-timeout value: up to eight digits and a unit. Its error texts match
+// parseGRPCTimeout parses a grpc-timeout value: up to eight digits and a unit. Its error texts match
 // grpc.Server's.
-func parseTimeout(s string) (time.Duration, error) {
+func parseGRPCTimeout(s string) (time.Duration, error) {
 	switch {
 	case len(s) < 2:
 		return 0, fmt.Errorf("transport: timeout string is too short: %q", s)
 	case len(s) > 9:
 		return 0, fmt.Errorf("transport: timeout string is too long: %q", s)
 	}
-	unit, ok := timeoutUnits[s[len(s)-1]]
+	unit, ok := durationByTimeoutUnit[s[len(s)-1]]
 	if !ok {
 		return 0, fmt.Errorf("transport: timeout unit is not recognized: %q", s)
 	}

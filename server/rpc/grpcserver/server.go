@@ -29,70 +29,70 @@ type Options struct {
 	Credentials credentials.TransportCredentials
 	// Codec may also implement CopyingCodec.
 	Codec encoding.CodecV2
-	// MaxReceiveBytes limits the size of a message from a client.
-	MaxReceiveBytes int
+	// MaxRecvMessageBytes limits the size of a message from a client.
+	MaxRecvMessageBytes int
 	// MaxConcurrentStreams limits the open streams per connection. The other per-connection limits are
 	// constants in conn_limits.go.
 	MaxConcurrentStreams uint32
 	// KeepaliveEnforcement and Keepalive work as in grpc.Server, with two exceptions: only Time and Timeout
 	// of Keepalive are used, and over TLS clients may ping as often as they like.
-	Enforcement keepalive.EnforcementPolicy
-	Keepalive   keepalive.ServerParameters
-	// InlineHandlers maps the full names of unary methods to the factories of their inline handlers. Only
-	// requests of at most MaxInlineBytes are served inline.
-	InlineHandlers map[string]InlineHandlerFactory
-	MaxInlineBytes int
-	// MaxUnreservedBytes limits the total size, across all connections, of unread responses that have no
+	KeepaliveEnforcement keepalive.EnforcementPolicy
+	Keepalive            keepalive.ServerParameters
+	// InlineFactoryByMethod maps the full names of unary methods to the factories of their inline handlers. Only
+	// requests of at most MaxInlineRequestBytes are served inline.
+	InlineFactoryByMethod map[string]InlineHandlerFactory
+	MaxInlineRequestBytes int
+	// MaxUnreservedResponseBytes limits the total size, across all connections, of unread responses that have no
 	// memory reservation. Above it, connections with many such responses start no new RPCs.
-	MaxUnreservedBytes int64
+	MaxUnreservedResponseBytes int64
 	// SendTimeout is how long a client may stop reading the response to a unary RPC or an HTTP request before
 	// the stream is reset, which frees the response's memory for others. The default is one minute.
-	// SendTimeoutStreams lists the full names of the streaming methods to which the timeout also applies.
-	SendTimeout        time.Duration
-	SendTimeoutStreams []string
-	Unary              grpc.UnaryServerInterceptor
-	Stream             grpc.StreamServerInterceptor
+	// SendTimeoutStreamMethods lists the full names of the streaming methods to which the timeout also applies.
+	SendTimeout              time.Duration
+	SendTimeoutStreamMethods []string
+	UnaryInterceptor         grpc.UnaryServerInterceptor
+	StreamInterceptor        grpc.StreamServerInterceptor
 }
 
 // CopyingCodec is implemented by codecs that can encode some messages with fewer copies.
 type CopyingCodec interface {
 	// EncodeParts returns a stream message as a list of encoded parts, or nil if the message has no such
 	// form. The first part must not be modified until SendMsg returns, and the others never.
-	Parts(m any) [][]byte
-	// AppendSmall appends the encoded response of a unary RPC to dst. It returns false if the response is not
+	EncodeParts(m any) [][]byte
+	// AppendSmallResponse appends the encoded response of a unary RPC to dst. It returns false if the response is not
 	// small.
-	AppendSmall(dst []byte, m any) ([]byte, bool)
+	AppendSmallResponse(dst []byte, m any) ([]byte, bool)
 }
 
-// method is a registered unary or streaming method.
-type method struct {
-	name          string // "/package.Service/Method"
-	impl          any
-	unary         grpc.MethodHandler
-	stream        grpc.StreamHandler
-	info          grpc.StreamServerInfo
-	inlineFactory InlineHandlerFactory
+// registeredMethod is a registered unary or streaming method.
+type registeredMethod struct {
+	fullName             string // "/package.Service/Method"
+	serviceImpl          any
+	unaryHandler         grpc.MethodHandler
+	streamHandler        grpc.StreamHandler
+	streamInfo           grpc.StreamServerInfo
+	inlineHandlerFactory InlineHandlerFactory
 }
 
 // Server serves gRPC, and other HTTP/2 requests if HandleHTTP was called. Register all services
 // before the first call of Serve.
 type Server struct {
-	opts         Options
-	copyingCodec CopyingCodec // the codec, or nil if it does not implement this
-	methods      map[string]*method
-	services     map[string]grpc.ServiceInfo
-	httpHandler  http.Handler // nil if only gRPC is served
-	httpLog      *log.Logger
-	workers      workerPool
-	running      sync.WaitGroup // counts the connection goroutines
-	// unreservedBytes is the sum of connResourceUsage.unreservedResponseBytes over all connections.
-	unreservedBytes atomic.Int64
+	opts              Options
+	copyingCodec      CopyingCodec // the codec, or nil if it does not implement this
+	methodByFullName  map[string]*registeredMethod
+	serviceInfoByName map[string]grpc.ServiceInfo
+	httpHandler       http.Handler // nil if only gRPC is served
+	httpPanicLogger   *log.Logger
+	workers           workerPool
+	connWaitGroup     sync.WaitGroup // counts the connection goroutines
+	// unreservedResponseBytes is the sum of connResourceUsage.unreservedResponseBytes over all connections.
+	unreservedResponseBytes atomic.Int64
 
-	mu        sync.Mutex
-	listeners map[net.Listener]struct{}
-	conns     map[*conn]struct{}
-	stopping  bool
-	stopped   chan struct{} // closed when stopping is set
+	mu         sync.Mutex
+	listeners  map[net.Listener]struct{}
+	conns      map[*conn]struct{}
+	stopping   bool
+	stoppingCh chan struct{} // closed when stopping is set
 }
 
 // NewServer returns a server without services.
@@ -100,8 +100,8 @@ func NewServer(o Options) *Server {
 	copying, _ := o.Codec.(CopyingCodec)
 	o.SendTimeout = cmp.Or(o.SendTimeout, time.Minute)
 	return &Server{
-		opts: o, copyingCodec: copying, methods: map[string]*method{}, services: map[string]grpc.ServiceInfo{},
-		listeners: map[net.Listener]struct{}{}, conns: map[*conn]struct{}{}, stopped: make(chan struct{}),
+		opts: o, copyingCodec: copying, methodByFullName: map[string]*registeredMethod{}, serviceInfoByName: map[string]grpc.ServiceInfo{},
+		listeners: map[net.Listener]struct{}{}, conns: map[*conn]struct{}{}, stoppingCh: make(chan struct{}),
 	}
 }
 
@@ -110,26 +110,26 @@ func (s *Server) RegisterService(d *grpc.ServiceDesc, impl any) {
 	info := grpc.ServiceInfo{Metadata: d.Metadata}
 	for _, m := range d.Methods {
 		name := "/" + d.ServiceName + "/" + m.MethodName
-		s.methods[name] = &method{name: name, impl: impl, unary: m.Handler, inlineFactory: s.opts.InlineHandlers[name]}
+		s.methodByFullName[name] = &registeredMethod{fullName: name, serviceImpl: impl, unaryHandler: m.Handler, inlineHandlerFactory: s.opts.InlineFactoryByMethod[name]}
 		info.Methods = append(info.Methods, grpc.MethodInfo{Name: m.MethodName})
 	}
 	for _, m := range d.Streams {
 		name := "/" + d.ServiceName + "/" + m.StreamName
-		s.methods[name] = &method{
-			name: name, impl: impl, stream: m.Handler,
-			info: grpc.StreamServerInfo{FullMethod: name, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams},
+		s.methodByFullName[name] = &registeredMethod{
+			fullName: name, serviceImpl: impl, streamHandler: m.Handler,
+			streamInfo: grpc.StreamServerInfo{FullMethod: name, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams},
 		}
 		info.Methods = append(info.Methods, grpc.MethodInfo{Name: m.StreamName, IsClientStream: m.ClientStreams, IsServerStream: m.ServerStreams})
 	}
-	s.services[d.ServiceName] = info
+	s.serviceInfoByName[d.ServiceName] = info
 }
 
 // GetServiceInfo lists the services and their methods, as grpc.Server does.
-func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo { return s.services }
+func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo { return s.serviceInfoByName }
 
 // HandleHTTP sets the handler for requests that are not gRPC. As in etcd, such requests are served only over
 // TLS and are rejected otherwise. Panics in h are logged to l. HandleHTTP must be called before Serve.
-func (s *Server) HandleHTTP(h http.Handler, l *log.Logger) { s.httpHandler, s.httpLog = h, l }
+func (s *Server) HandleHTTP(h http.Handler, l *log.Logger) { s.httpHandler, s.httpPanicLogger = h, l }
 
 // Serve accepts connections until the listener fails or the server stops. It returns nil if the
 // server was stopped. It closes the listener.
@@ -143,11 +143,11 @@ func (s *Server) Serve(l net.Listener) error {
 		nc, err := l.Accept()
 		if err == nil {
 			backoff = 0
-			s.running.Go(func() { s.serveConn(nc) })
+			s.connWaitGroup.Go(func() { s.serveConn(nc) })
 			continue
 		}
 		select {
-		case <-s.stopped:
+		case <-s.stoppingCh:
 			return nil
 		default:
 		}
@@ -158,7 +158,7 @@ func (s *Server) Serve(l net.Listener) error {
 		}
 		backoff = min(max(2*backoff, 5*time.Millisecond), maxAcceptBackoff)
 		select {
-		case <-s.stopped:
+		case <-s.stoppingCh:
 			return nil
 		case <-time.After(backoff):
 		}
@@ -204,7 +204,7 @@ func (s *Server) addConn(c *conn) bool {
 
 // GracefulStop stops accepting connections and RPCs, and returns when all running RPCs have finished. A
 // concurrent call to Stop cancels them.
-func (s *Server) GracefulStop() { s.stop((*conn).drain) }
+func (s *Server) GracefulStop() { s.stop((*conn).startGracefulShutdown) }
 
 // Stop closes all connections, cancels their RPCs, and waits for all handlers to return.
 func (s *Server) Stop() { s.stop((*conn).close) }
@@ -213,7 +213,7 @@ func (s *Server) stop(end func(*conn)) {
 	s.mu.Lock()
 	if !s.stopping {
 		s.stopping = true
-		close(s.stopped)
+		close(s.stoppingCh)
 	}
 	for l := range s.listeners {
 		_ = l.Close() // fails if Serve has closed it already
@@ -226,6 +226,6 @@ func (s *Server) stop(end func(*conn)) {
 	for _, c := range conns {
 		end(c)
 	}
-	s.running.Wait()
+	s.connWaitGroup.Wait()
 	s.workers.close()
 }

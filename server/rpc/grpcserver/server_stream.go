@@ -13,52 +13,52 @@ import (
 // Context implements grpc.ServerStream.
 func (x *stream) Context() context.Context { return x.ctx }
 
-// SendMsg implements grpc.ServerStream. It blocks while the stream has more than maxUnsentBytes queued.
+// SendMsg implements grpc.ServerStream. It blocks while the stream has more than maxUnsentBytesPerStream queued.
 func (x *stream) SendMsg(m any) error {
-	if copying := x.c.s.copyingCodec; copying != nil && x.reqHeader.compressor == nil {
-		if parts := copying.Parts(m); parts != nil {
-			return x.sendParts(parts)
+	if copying := x.conn.server.copyingCodec; copying != nil && x.reqHeader.compressor == nil {
+		if parts := copying.EncodeParts(m); parts != nil {
+			return x.sendMessageParts(parts)
 		}
 	}
-	data, err := x.encode(m)
+	data, err := x.encodeMessage(m)
 	if err != nil {
 		return err
 	}
-	return x.send(data)
+	return x.sendEncodedMessage(data)
 }
 
-func (x *stream) send(data mem.BufferSlice) error {
-	x.c.mu.Lock()
+func (x *stream) sendEncodedMessage(data mem.BufferSlice) error {
+	x.conn.mu.Lock()
 	if x.closed {
-		x.c.mu.Unlock()
+		x.conn.mu.Unlock()
 		data.Free()
 		return x.closedError()
 	}
-	x.queue(data)
-	return x.sendQueued()
+	x.queueMessage(data)
+	return x.sendQueuedAndUnlock()
 }
 
-func (x *stream) sendParts(parts [][]byte) error {
-	x.c.mu.Lock()
+func (x *stream) sendMessageParts(parts [][]byte) error {
+	x.conn.mu.Lock()
 	if x.closed {
-		x.c.mu.Unlock()
+		x.conn.mu.Unlock()
 		return x.closedError()
 	}
-	x.queueParts(parts...)
-	return x.sendQueued()
+	x.queueMessageParts(parts...)
+	return x.sendQueuedAndUnlock()
 }
 
-// sendQueued sends the data that was just queued. The caller holds conn.mu, and sendQueued releases it.
-func (x *stream) sendQueued() error {
-	c := x.c
-	x.transmit()
+// sendQueuedAndUnlock sends the data that was just queued. The caller holds conn.mu, and sendQueuedAndUnlock releases it.
+func (x *stream) sendQueuedAndUnlock() error {
+	c := x.conn
+	x.sendUnsentData()
 	// A handler that replies to a message writes the reply itself. A handler that sends unprompted usually
 	// sends several messages, so a worker writes them in one batch.
-	isWriter, hasOtherStreams := x.replyPending && c.tryBecomeWriter(), len(c.streams) > 1
+	isWriter, hasOtherStreams := x.replyPending && c.tryBecomeWriter(), len(c.streamByID) > 1
 	if x.replyPending = false; !isWriter {
 		c.scheduleWrite()
 	}
-	wait := isWriter || x.unsentBytes > maxUnsentBytes
+	wait := isWriter || x.unsentBytes > maxUnsentBytesPerStream
 	c.mu.Unlock()
 	if isWriter {
 		c.yieldAndWrite(hasOtherStreams)
@@ -66,22 +66,22 @@ func (x *stream) sendQueued() error {
 	if !wait {
 		return nil
 	}
-	return x.waitSent()
+	return x.waitUntilDataSent()
 }
 
-func (x *stream) waitSent() error {
+func (x *stream) waitUntilDataSent() error {
 	for {
-		x.c.mu.Lock()
+		x.conn.mu.Lock()
 		n, closed := x.unsentBytes, x.closed
-		x.c.mu.Unlock()
+		x.conn.mu.Unlock()
 		switch {
 		case closed:
 			return x.closedError()
-		case n <= maxUnsentBytes:
+		case n <= maxUnsentBytesPerStream:
 			return nil
 		}
 		select {
-		case <-x.sent:
+		case <-x.allDataSentCh:
 		case <-x.ctx.Done():
 			return x.closedError()
 		}
@@ -98,54 +98,54 @@ func (x *stream) closedError() error {
 
 // RecvMsg implements grpc.ServerStream.
 func (x *stream) RecvMsg(m any) error {
-	message, err := x.receive()
+	message, err := x.receiveMessage()
 	if err != nil {
 		return err
 	}
-	return x.decode(*message, m)
+	return x.decodeMessage(*message, m)
 }
 
-// receive blocks until a message arrives.
-func (x *stream) receive() (*message, error) {
+// receiveMessage blocks until a message arrives.
+func (x *stream) receiveMessage() (*encodedMessage, error) {
 	for {
-		message, err := x.tryReceive()
+		message, err := x.tryReceiveMessage()
 		if err != nil || message != nil {
 			return message, err
 		}
 		select {
-		case <-x.arrived:
+		case <-x.messageArrivedCh:
 		case <-x.ctx.Done():
 			return nil, x.closedError()
 		}
 	}
 }
 
-// tryReceive returns the next buffered message, or nil if none has arrived yet.
-func (x *stream) tryReceive() (*message, error) {
-	c := x.c
+// tryReceiveMessage returns the next buffered message, or nil if none has arrived yet.
+func (x *stream) tryReceiveMessage() (*encodedMessage, error) {
+	c := x.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(x.recvBuf.messages) == 0 && x.recvBuf.ended {
-		return nil, x.recvBuf.endError()
+	if len(x.recvBuf.messages) == 0 && x.recvBuf.receivedEndStream {
+		return nil, x.recvBuf.endOfStreamError()
 	}
-	if x.receiving = len(x.recvBuf.messages) == 0; x.receiving {
+	if x.isBlockedInRecvMsg = len(x.recvBuf.messages) == 0; x.isBlockedInRecvMsg {
 		return nil, nil
 	}
 	x.replyPending = true
-	before := c.bufferedBytes()
+	before := c.writeBufLen()
 	next := x.popMessage()
-	if c.extendWindow(x); c.bufferedBytes() > before {
+	if c.extendRecvWindow(x); c.writeBufLen() > before {
 		c.scheduleWrite()
 	}
 	return &next, nil
 }
 
 // popMessage removes the first message from recvBuf.
-func (x *stream) popMessage() message {
+func (x *stream) popMessage() encodedMessage {
 	first := x.recvBuf.messages[0]
 	x.recvBuf.messages = x.recvBuf.messages[1:]
 	x.recvBuf.unreadBytes -= first.sizeBytes()
-	x.updateUsage()
+	x.updateRequestMemoryUsage()
 	return first
 }
 
@@ -163,7 +163,7 @@ func SetInlineMessageHandler(ctx context.Context, handler func(message, dst []by
 	if x == nil || x.reqHeader.compressor != nil {
 		return
 	}
-	x.c.mu.Lock()
-	defer x.c.mu.Unlock()
+	x.conn.mu.Lock()
+	defer x.conn.mu.Unlock()
 	x.inlineMessageHandler = handler
 }

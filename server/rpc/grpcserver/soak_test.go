@@ -84,7 +84,7 @@ func TestClumsyClients(t *testing.T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
-		if u := c.usageNow(); u.abandonedHandlers+u.incompleteRequests+u.requestBytes+u.unreadResponseBytes+u.unreservedBytes+u.largeWindows+len(u.waiting)+len(u.stalled) != 0 {
+		if u := c.usageNow(); u.abandonedHandlerCount+u.incompleteRequestCount+u.requestBytes+u.unreadResponseBytes+u.unreservedResponseBytes+u.largeWindowStreamCount+len(u.streamsAwaitingAdmission)+len(u.streamsAwaitingWindow) != 0 {
 			t.Errorf("a connection without calls uses %+v", u)
 		}
 	}
@@ -104,7 +104,7 @@ func (r *testServer) leftBehind(t *testing.T) [3]int {
 	w := &r.server.(*Server).workers
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return [3]int{runtime.NumGoroutine() - len(w.idle), len(files), int(m.HeapAlloc)}
+	return [3]int{runtime.NumGoroutine() - len(w.idleWorkerChans), len(files), int(m.HeapAlloc)}
 }
 
 // behaveWell sends RPCs until stop is done, and checks each response.
@@ -206,7 +206,7 @@ func (c *clumsyClient) step() {
 		path := []string{pb.KV_Put_FullMethodName, pb.KV_Range_FullMethodName, pb.KV_Compact_FullMethodName, pb.Watch_Watch_FullMethodName, pb.Maintenance_Snapshot_FullMethodName, "/no/such"}[c.rng.IntN(6)]
 		c.last += 2
 		c.block.Reset()
-		for _, f := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":path", path}, {":authority", "a"}, {"content-type", contentType}, {"grpc-timeout", fmt.Sprint(1+c.rng.IntN(50), "m")}} {
+		for _, f := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":path", path}, {":authority", "a"}, {"content-type", grpcContentType}, {"grpc-timeout", fmt.Sprint(1+c.rng.IntN(50), "m")}} {
 			_ = c.fields.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]})
 		}
 		_ = c.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: c.last, BlockFragment: c.block.Bytes(), EndHeaders: true, EndStream: c.rng.IntN(9) == 0})

@@ -18,18 +18,18 @@ const maxReadsPerFlush = 4
 // The reader flushes just before it would block. Its writes are non-blocking, because otherwise both sides
 // could deadlock waiting for each other to read. Only the reader uses a socket.
 type socket struct {
-	raw syscall.RawConn
-	// flush writes the queued responses.
-	flush func() error
-	// reads counts the reads since the last flush.
-	reads int
+	rawConn syscall.RawConn
+	// flushResponses writes the queued responses.
+	flushResponses func() error
+	// readsSinceFlush counts the reads since the last flush.
+	readsSinceFlush int
 
 	// tryReceiveFunc and trySendFunc are the method values tryReceive and trySend, stored to avoid an
 	// allocation per call. The fields after them hold their arguments and results.
-	receive, send      func(fd uintptr) bool
-	in, out            []byte
-	received, sent     int
-	receiveErr, outErr error
+	tryReceiveFunc, trySendFunc func(fd uintptr) bool
+	readBuf, writeBuf           []byte
+	receivedBytes, sentBytes    int
+	receiveErr, sendErr         error
 }
 
 // newSocket returns the socket of a plaintext connection, or nil if nc does not expose one.
@@ -45,34 +45,34 @@ func newSocket(nc net.Conn, flush func() error) *socket {
 	if err != nil {
 		return nil
 	}
-	s := &socket{raw: raw, flush: flush}
-	s.receive, s.send = s.tryReceive, s.trySend
+	s := &socket{rawConn: raw, flushResponses: flush}
+	s.tryReceiveFunc, s.trySendFunc = s.tryReceive, s.trySend
 	return s
 }
 
 // Read implements io.Reader.
 func (s *socket) Read(b []byte) (int, error) {
-	s.in, s.received, s.receiveErr = b, 0, nil // tryReceive is not called on a closed connection
-	err := s.raw.Read(s.receive)
-	s.in = nil
+	s.readBuf, s.receivedBytes, s.receiveErr = b, 0, nil // tryReceive is not called on a closed connection
+	err := s.rawConn.Read(s.tryReceiveFunc)
+	s.readBuf = nil
 	if err == nil {
 		err = s.receiveErr
 	}
-	if err == nil && s.received == 0 {
+	if err == nil && s.receivedBytes == 0 {
 		err = io.EOF
 	}
-	return s.received, err
+	return s.receivedBytes, err
 }
 
 // tryReceive returns false if no data is available. The runtime then waits for data and calls it again.
 func (s *socket) tryReceive(fd uintptr) bool {
-	s.received, s.receiveErr = retryInterrupted(syscall.Read, fd, s.in)
-	if s.reads++; s.received > 0 && s.reads < maxReadsPerFlush {
+	s.receivedBytes, s.receiveErr = retryOnEINTR(syscall.Read, fd, s.readBuf)
+	if s.readsSinceFlush++; s.receivedBytes > 0 && s.readsSinceFlush < maxReadsPerFlush {
 		return true
 	}
-	s.reads = 0
-	if err := s.flush(); err != nil {
-		s.received, s.receiveErr = 0, err
+	s.readsSinceFlush = 0
+	if err := s.flushResponses(); err != nil {
+		s.receivedBytes, s.receiveErr = 0, err
 	}
 	if errors.Is(s.receiveErr, syscall.EAGAIN) {
 		return false
@@ -82,21 +82,21 @@ func (s *socket) tryReceive(fd uintptr) bool {
 
 // write writes as much of b as possible without blocking.
 func (s *socket) write(b []byte) (int, error) {
-	s.out, s.sent, s.outErr = b, 0, nil
-	err := s.raw.Write(s.send)
-	s.out = nil
-	return s.sent, errors.Join(err, s.outErr)
+	s.writeBuf, s.sentBytes, s.sendErr = b, 0, nil
+	err := s.rawConn.Write(s.trySendFunc)
+	s.writeBuf = nil
+	return s.sentBytes, errors.Join(err, s.sendErr)
 }
 
 func (s *socket) trySend(fd uintptr) bool {
-	if s.sent, s.outErr = retryInterrupted(syscall.Write, fd, s.out); errors.Is(s.outErr, syscall.EAGAIN) {
-		s.outErr = nil
+	if s.sentBytes, s.sendErr = retryOnEINTR(syscall.Write, fd, s.writeBuf); errors.Is(s.sendErr, syscall.EAGAIN) {
+		s.sendErr = nil
 	}
 	return true
 }
 
-// retryInterrupted retries a system call while it fails with EINTR. The returned count is never negative.
-func retryInterrupted(call func(int, []byte) (int, error), fd uintptr, b []byte) (int, error) {
+// retryOnEINTR retries a system call while it fails with EINTR. The returned count is never negative.
+func retryOnEINTR(call func(int, []byte) (int, error), fd uintptr, b []byte) (int, error) {
 	for {
 		n, err := call(int(fd), b)
 		if !errors.Is(err, syscall.EINTR) {

@@ -91,8 +91,8 @@ func TestClosedSocket(t *testing.T) {
 
 // watchRaw opens a stream with the largest windows, and waits until its handler is in RecvMsg.
 func watchRaw(t *testing.T, addr string, e echo) *rawClient {
-	w := dialRaw(t, addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: maxWindow})
-	w.must(w.WriteWindowUpdate(0, maxWindow-initialWindow))
+	w := dialRaw(t, addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: maxWindowBytes})
+	w.must(w.WriteWindowUpdate(0, maxWindowBytes-initialWindowBytes))
 	w.headers(1, false, ":path", pb.Watch_Watch_FullMethodName)
 	for e.servedInline.Load() == 0 { // until then, the handler has answered every request
 		w.must(w.WriteData(1, false, watchRequest(t, "brief")))

@@ -283,7 +283,7 @@ func TestStop(t *testing.T) {
 func TestDeferredResponse(t *testing.T) {
 	later := make(chan *DeferredCall)
 	r := startWith(t, func(o *Options) {
-		o.InlineHandlers = map[string]InlineHandlerFactory{pb.KV_Txn_FullMethodName: func(context.Context) InlineHandler {
+		o.InlineFactoryByMethod = map[string]InlineHandlerFactory{pb.KV_Txn_FullMethodName: func(context.Context) InlineHandler {
 			return func(d *DeferredCall, _, _ []byte) ([]byte, InlineResult) {
 				later <- d
 				return nil, InlineDeferred

@@ -36,8 +36,8 @@ func testSendTimeout(t *testing.T, slow bool) {
 	w := newRawClient(t, nc, http2.Setting{ID: http2.SettingInitialWindowSize, Val: window})
 	w.headers(1, false)
 	b := request(t, &pb.PutRequest{Value: make([]byte, size)})
-	for ; len(b) > initialMaxFrame; b = b[initialMaxFrame:] {
-		w.must(w.WriteData(1, false, b[:initialMaxFrame]))
+	for ; len(b) > initialMaxFrameBytes; b = b[initialMaxFrameBytes:] {
+		w.must(w.WriteData(1, false, b[:initialMaxFrameBytes]))
 	}
 	w.must(w.WriteData(1, true, b))
 	c := r.onlyConn(t)
@@ -65,7 +65,7 @@ func testSendTimeout(t *testing.T, slow bool) {
 func (c *conn) unsentBytes() (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, x := range c.streams {
+	for _, x := range c.streamByID {
 		n += x.unsentBytes
 	}
 	return n
@@ -88,8 +88,8 @@ func TestClientThatNeverReadsIsDisconnected(t *testing.T) {
 // limit, it must read them before its next RPC starts.
 func TestUnreservedResponseLimit(t *testing.T) {
 	const size = 8 << 10
-	const calls = 2 * unreservedAllowanceBytes / size
-	r := startWith(t, func(o *Options) { o.MaxUnreservedBytes = unreservedAllowanceBytes * 3 / 2 })
+	const calls = 2 * unreservedBytesPerConn / size
+	r := startWith(t, func(o *Options) { o.MaxUnreservedResponseBytes = unreservedBytesPerConn * 3 / 2 })
 	clients := []*rawClient{dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0}), dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})}
 	blocked := 0
 	for _, w := range clients {
@@ -101,7 +101,7 @@ func TestUnreservedResponseLimit(t *testing.T) {
 		}
 	}
 	s := r.server.(*Server)
-	if n := s.unreservedBytes.Load(); n < unreservedAllowanceBytes*3/2 || n > unreservedAllowanceBytes*5/2+2*size {
+	if n := s.unreservedResponseBytes.Load(); n < unreservedBytesPerConn*3/2 || n > unreservedBytesPerConn*5/2+2*size {
 		t.Errorf("%d bytes wait", n)
 	}
 	w := clients[0]
@@ -113,5 +113,5 @@ func TestUnreservedResponseLimit(t *testing.T) {
 		}
 	}
 	w.must(clients[1].nc.Close())
-	eventually(t, "nothing is counted", func() bool { return s.unreservedBytes.Load() == 0 })
+	eventually(t, "nothing is counted", func() bool { return s.unreservedResponseBytes.Load() == 0 })
 }

@@ -38,7 +38,7 @@ func dialRaw(t *testing.T, addr string, settings ...http2.Setting) *rawClient {
 func newRawClient(t *testing.T, nc net.Conn, settings ...http2.Setting) *rawClient {
 	t.Helper()
 	t.Cleanup(func() { _ = nc.Close() })
-	w := &rawClient{t: t, nc: nc, Framer: http2.NewFramer(nc, nc), decoder: hpack.NewDecoder(initialTableSize, nil)}
+	w := &rawClient{t: t, nc: nc, Framer: http2.NewFramer(nc, nc), decoder: hpack.NewDecoder(initialHPACKTableBytes, nil)}
 	w.encoder = hpack.NewEncoder(&w.block)
 	w.AllowIllegalWrites = true
 	w.must(nc.SetDeadline(time.Now().Add(waitLimit)))
@@ -199,9 +199,9 @@ func TestRulesOfHTTP2(t *testing.T) {
 		"a connection field": {func(w *rawClient) { w.headers(1, true, "connection", "close") }, "reset:PROTOCOL_ERROR"},
 		"headers too large": {func(w *rawClient) {
 			b := w.fields("large", strings.Repeat("x", maxHeaderBytes))
-			w.must(w.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: b[:initialMaxFrame]}))
-			for b = b[initialMaxFrame:]; len(b) > 0; {
-				n := min(len(b), initialMaxFrame)
+			w.must(w.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: b[:initialMaxFrameBytes]}))
+			for b = b[initialMaxFrameBytes:]; len(b) > 0; {
+				n := min(len(b), initialMaxFrameBytes)
 				if w.WriteContinuation(1, n == len(b), b[:n]) != nil {
 					return // the server may have hung up
 				}
@@ -210,12 +210,15 @@ func TestRulesOfHTTP2(t *testing.T) {
 		}, "reset:FRAME_SIZE_ERROR"},
 		"an even stream":        {func(w *rawClient) { w.headers(2, true) }, "away:PROTOCOL_ERROR"},
 		"data without a stream": {func(w *rawClient) { w.must(w.WriteData(1, true, emptyMessage)) }, "away:PROTOCOL_ERROR"},
-		"a frame too large":     {func(w *rawClient) { w.headers(1, false); w.must(w.WriteData(1, true, make([]byte, initialMaxFrame+1))) }, "away:FRAME_SIZE_ERROR"},
+		"a frame too large": {func(w *rawClient) {
+			w.headers(1, false)
+			w.must(w.WriteData(1, true, make([]byte, initialMaxFrameBytes+1)))
+		}, "away:FRAME_SIZE_ERROR"},
 		"fields that are none": {func(w *rawClient) {
 			w.must(w.WriteRawFrame(http2.FrameHeaders, http2.FlagHeadersEndHeaders, 1, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff}))
 		}, "away:COMPRESSION_ERROR"},
-		"a window too large":     {func(w *rawClient) { w.must(w.WriteWindowUpdate(0, maxWindow)) }, "away:FLOW_CONTROL_ERROR"},
-		"a stream's, too":        {func(w *rawClient) { w.headers(1, false); w.must(w.WriteWindowUpdate(1, maxWindow)) }, "reset:FLOW_CONTROL_ERROR"},
+		"a window too large":     {func(w *rawClient) { w.must(w.WriteWindowUpdate(0, maxWindowBytes)) }, "away:FLOW_CONTROL_ERROR"},
+		"a stream's, too":        {func(w *rawClient) { w.headers(1, false); w.must(w.WriteWindowUpdate(1, maxWindowBytes)) }, "reset:FLOW_CONTROL_ERROR"},
 		"a continuation of none": {func(w *rawClient) { w.must(w.WriteContinuation(1, true, nil)) }, "away:PROTOCOL_ERROR"},
 		"data after the end": {func(w *rawClient) {
 			w.headers(1, false, ":path", "/etcdserverpb.KV/Compact") // its handler waits for the client
@@ -305,7 +308,7 @@ func FuzzConnection(f *testing.F) {
 		s := kinds["transport"]().(*Server)
 		registerEcho(s, newEcho())
 		client, served := net.Pipe()
-		s.running.Go(func() { s.serveConn(served) })
+		s.connWaitGroup.Go(func() { s.serveConn(served) })
 		heard := make(chan struct{})
 		go func() {
 			defer close(heard)

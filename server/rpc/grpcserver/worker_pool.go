@@ -8,54 +8,54 @@ const maxIdleWorkers = 1024
 // workerPool is a pool of goroutines. Without it, each RPC would spend 10% of its time growing a new stack. A
 // task goes to the most recently idle goroutine, whose stack is probably still in the CPU cache.
 type workerPool struct {
-	running sync.WaitGroup
+	workerWaitGroup sync.WaitGroup
 
-	mu     sync.Mutex
-	idle   []chan task
-	closed bool
+	mu              sync.Mutex
+	idleWorkerChans []chan workerTask
+	closed          bool
 }
 
-type task interface{ run() }
+type workerTask interface{ run() }
 
-// taskFunc adapts a function to the workerTask interface.
-type taskFunc func()
+// workerTaskFunc adapts a function to the workerTask interface.
+type workerTaskFunc func()
 
-func (f taskFunc) run() { f() }
+func (f workerTaskFunc) run() { f() }
 
 // submit starts a task immediately, on an idle goroutine or a new one.
-func (w *workerPool) submit(t task) {
+func (w *workerPool) submit(t workerTask) {
 	w.mu.Lock()
-	if last := len(w.idle) - 1; last >= 0 {
-		next := w.idle[last]
-		w.idle = w.idle[:last]
+	if last := len(w.idleWorkerChans) - 1; last >= 0 {
+		next := w.idleWorkerChans[last]
+		w.idleWorkerChans = w.idleWorkerChans[:last]
 		w.mu.Unlock()
 		next <- t
 		return
 	}
 	w.mu.Unlock()
-	w.running.Go(func() { w.work(t) })
+	w.workerWaitGroup.Go(func() { w.runWorker(t) })
 }
 
-func (w *workerPool) work(t task) {
-	next := make(chan task, 1)
+func (w *workerPool) runWorker(t workerTask) {
+	next := make(chan workerTask, 1)
 	for t != nil {
 		t.run()
-		if !w.becomeIdle(next) {
+		if !w.registerIdleWorker(next) {
 			return
 		}
 		t = <-next
 	}
 }
 
-// becomeIdle registers a goroutine to receive its next task through next. It returns false if the goroutine
+// registerIdleWorker registers a goroutine to receive its next task through next. It returns false if the goroutine
 // should exit.
-func (w *workerPool) becomeIdle(next chan task) bool {
+func (w *workerPool) registerIdleWorker(next chan workerTask) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed || len(w.idle) == maxIdleWorkers {
+	if w.closed || len(w.idleWorkerChans) == maxIdleWorkers {
 		return false
 	}
-	w.idle = append(w.idle, next)
+	w.idleWorkerChans = append(w.idleWorkerChans, next)
 	return true
 }
 
@@ -63,10 +63,10 @@ func (w *workerPool) becomeIdle(next chan task) bool {
 func (w *workerPool) close() {
 	w.mu.Lock()
 	w.closed = true
-	for _, next := range w.idle {
+	for _, next := range w.idleWorkerChans {
 		close(next)
 	}
-	w.idle = nil
+	w.idleWorkerChans = nil
 	w.mu.Unlock()
-	w.running.Wait()
+	w.workerWaitGroup.Wait()
 }

@@ -11,10 +11,10 @@ import (
 	"metastore.io/metastore/server/rpc/access"
 )
 
-// WriteError writes a gRPC status error as an HTTP response. It closes the connection if the client has to
+// WriteGRPCError writes a gRPC status error as an HTTP response. It closes the connection if the client has to
 // reconnect.
-func WriteError(w http.ResponseWriter, err error) {
-	if errors.Is(err, access.ErrReconnect) {
+func WriteGRPCError(w http.ResponseWriter, err error) {
+	if errors.Is(err, access.ErrReconnectRequired) {
 		w.Header().Set("Connection", "close")
 	}
 	st := status.Convert(err)
@@ -24,31 +24,31 @@ func WriteError(w http.ResponseWriter, err error) {
 // certCheckingWriter aborts a response once the keyspace no longer trusts the client's certificate.
 type certCheckingWriter struct {
 	http.ResponseWriter
-	check   func() error       // fails once the client is no longer trusted
-	cancel  context.CancelFunc // cancels the request
-	started bool
+	checkClientCert func() error       // fails once the client is no longer trusted
+	cancelRequest   context.CancelFunc // cancels the request
+	responseStarted bool
 }
 
 var errResponseAborted = errors.New("response aborted: the client certificate is no longer trusted")
 
 // Write implements http.ResponseWriter.
 func (w *certCheckingWriter) Write(b []byte) (int, error) {
-	if w.check() != nil {
-		if !w.started {
-			WriteError(w.ResponseWriter, access.ErrReconnect)
+	if w.checkClientCert() != nil {
+		if !w.responseStarted {
+			WriteGRPCError(w.ResponseWriter, access.ErrReconnectRequired)
 		}
-		w.started = true
-		w.cancel()
+		w.responseStarted = true
+		w.cancelRequest()
 		return 0, errResponseAborted
 	}
-	w.started = true
+	w.responseStarted = true
 	return w.ResponseWriter.Write(b)
 }
 
 // Flush implements http.Flusher.
 func (w *certCheckingWriter) Flush() {
 	if f, ok := w.ResponseWriter.(http.Flusher); ok {
-		w.started = true
+		w.responseStarted = true
 		f.Flush()
 	}
 }

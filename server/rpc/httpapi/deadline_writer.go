@@ -18,12 +18,12 @@ const (
 // grpcserver enforces the same timeout.
 type deadlineWriter struct {
 	http.ResponseWriter
-	control *http.ResponseController
-	timeout time.Duration
+	responseController *http.ResponseController
+	chunkWriteTimeout  time.Duration
 }
 
 func newDeadlineWriter(w http.ResponseWriter, limit time.Duration) *deadlineWriter {
-	return &deadlineWriter{ResponseWriter: w, control: http.NewResponseController(w), timeout: limit}
+	return &deadlineWriter{ResponseWriter: w, responseController: http.NewResponseController(w), chunkWriteTimeout: limit}
 }
 
 // Write implements http.ResponseWriter.
@@ -32,7 +32,7 @@ func (w *deadlineWriter) Write(b []byte) (n int, err error) {
 		return w.ResponseWriter.Write(b)
 	}
 	for chunk := range slices.Chunk(b, writeChunkBytes) {
-		_ = w.control.SetWriteDeadline(time.Now().Add(w.timeout)) // unsupported over HTTP/2, where it is not needed
+		_ = w.responseController.SetWriteDeadline(time.Now().Add(w.chunkWriteTimeout)) // unsupported over HTTP/2, where it is not needed
 		k, err := w.ResponseWriter.Write(chunk)
 		if n += k; err != nil {
 			return n, err
@@ -42,7 +42,7 @@ func (w *deadlineWriter) Write(b []byte) (n int, err error) {
 }
 
 // Flush implements http.Flusher.
-func (w *deadlineWriter) Flush() { _ = w.control.Flush() } // on failure, the next Write fails too
+func (w *deadlineWriter) Flush() { _ = w.responseController.Flush() } // on failure, the next Write fails too
 
 // clearDeadline removes the write deadline so that the connection can serve its next request.
-func (w *deadlineWriter) clearDeadline() { _ = w.control.SetWriteDeadline(time.Time{}) }
+func (w *deadlineWriter) clearDeadline() { _ = w.responseController.SetWriteDeadline(time.Time{}) }

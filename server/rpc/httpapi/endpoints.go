@@ -32,19 +32,19 @@ type Member interface {
 	Keyspace() *state.Keyspace
 	// ReadBarrier blocks until Keyspace contains every write that was acknowledged before the call.
 	ReadBarrier(ctx context.Context) error
-	// Probe reads one key, and returns the error that a client would get.
-	Probe(ctx context.Context, serializable bool) error
+	// ProbeRead reads one key, and returns the error that a client would get.
+	ProbeRead(ctx context.Context, serializable bool) error
 }
 
 // Options holds the dependencies of Endpoints.
 type Options struct {
 	Member Member
-	// Registry is exposed at /metrics.
-	Registry *prometheus.Registry
-	// Checks counts the health checks of all keyspaces.
-	Checks CheckMetrics
+	// MetricsRegistry is exposed at /metrics.
+	MetricsRegistry *prometheus.Registry
+	// HealthCheckMetrics counts the health checks of all keyspaces.
+	HealthCheckMetrics HealthCheckMetrics
 	// EtcdVersion and MetaStoreVersion are reported at /version.
-	EtcdVersion, Version string
+	EtcdVersion, MetaStoreVersion string
 	// IsKeyspaceHost reports whether a host name routes to a keyspace. WithHostAndCORSChecks accepts such
 	// names.
 	IsKeyspaceHost func(host string) bool
@@ -55,7 +55,7 @@ type Options struct {
 type Endpoints struct {
 	opts Options
 	// healthyCount and unhealthyCount count the results of /health.
-	healthy, unhealthy atomic.Uint64
+	healthyCount, unhealthyCount atomic.Uint64
 }
 
 // New creates the endpoints of a keyspace.
@@ -63,32 +63,32 @@ func New(o Options) *Endpoints { return &Endpoints{opts: o} }
 
 // HTTPHandler serves /health, /livez, /readyz, /version, /metrics and /debug/vars on the client URLs.
 func (e *Endpoints) HTTPHandler() http.Handler {
-	mux := e.metricsMux()
-	mux.Handle("/version", getOnly(e.serveVersion))
-	mux.Handle("/debug/vars", getOnly(e.serveVars))
+	mux := e.newMetricsMux()
+	mux.Handle("/version", allowOnlyGET(e.serveVersion))
+	mux.Handle("/debug/vars", allowOnlyGET(e.serveExpvars))
 	return mux
 }
 
 // KeyspaceHandler is like HTTPHandler, but omits /debug/vars, which describes the process.
 func (e *Endpoints) KeyspaceHandler() http.Handler {
-	mux := e.metricsMux()
-	mux.Handle("/version", getOnly(e.serveVersion))
+	mux := e.newMetricsMux()
+	mux.Handle("/version", allowOnlyGET(e.serveVersion))
 	return mux
 }
 
 // MetricsHandler serves only the metrics and the health checks.
-func (e *Endpoints) MetricsHandler() http.Handler { return e.metricsMux() }
+func (e *Endpoints) MetricsHandler() http.Handler { return e.newMetricsMux() }
 
-func (e *Endpoints) metricsMux() *http.ServeMux {
+func (e *Endpoints) newMetricsMux() *http.ServeMux {
 	mux := http.NewServeMux()
-	mux.Handle("/health", getOnly(e.serveHealth))
-	mux.Handle("/metrics", promhttp.InstrumentMetricHandler(e.opts.Registry, promhttp.HandlerFor(e.opts.Registry, promhttp.HandlerOpts{})))
+	mux.Handle("/health", allowOnlyGET(e.serveHealth))
+	mux.Handle("/metrics", promhttp.InstrumentMetricHandler(e.opts.MetricsRegistry, promhttp.HandlerFor(e.opts.MetricsRegistry, promhttp.HandlerOpts{})))
 	e.registerProbes(mux)
 	return mux
 }
 
-// getOnly rejects all methods except GET.
-func getOnly(h http.HandlerFunc) http.Handler {
+// allowOnlyGET rejects all methods except GET.
+func allowOnlyGET(h http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet {
 			w.Header().Set("Allow", http.MethodGet)
@@ -102,11 +102,11 @@ func getOnly(h http.HandlerFunc) http.Handler {
 // serveVersion responds with etcd's version fields in the body and MetaStore's version in a header.
 func (e *Endpoints) serveVersion(w http.ResponseWriter, _ *http.Request) {
 	cluster := e.opts.Member.Keyspace().ClusterVersion()
-	storage := etcdsnap.StorageVersionOf(cluster)
+	storage := etcdsnap.StorageVersionForCluster(cluster)
 	if cluster == "" {
 		cluster = "not_decided"
 	}
-	w.Header().Set("X-MetaStore-Version", e.opts.Version)
+	w.Header().Set("X-MetaStore-Version", e.opts.MetaStoreVersion)
 	writeJSON(w, http.StatusOK, struct {
 		Server  string `json:"etcdserver"`
 		Cluster string `json:"etcdcluster"`
@@ -125,12 +125,12 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 	_, _ = w.Write(b) // fails only if the client has disconnected
 }
 
-// PathDowngrade is the peer endpoint that reports whether a downgrade is enabled.
-const PathDowngrade = "/downgrade/enabled"
+// DowngradeEnabledPath is the peer endpoint that reports whether a downgrade is enabled.
+const DowngradeEnabledPath = "/downgrade/enabled"
 
-// DowngradeHandler serves PathDowngrade. It responds with "true" or "false" after a linearizable read.
+// DowngradeHandler serves DowngradeEnabledPath. It responds with "true" or "false" after a linearizable read.
 func (e *Endpoints) DowngradeHandler() http.Handler {
-	return getOnly(func(w http.ResponseWriter, r *http.Request) {
+	return allowOnlyGET(func(w http.ResponseWriter, r *http.Request) {
 		m := e.opts.Member
 		w.Header().Set("X-Etcd-Cluster-ID", strconv.FormatUint(m.Status().ClusterID, 16))
 		if err := m.ReadBarrier(r.Context()); err != nil {
@@ -138,6 +138,6 @@ func (e *Endpoints) DowngradeHandler() http.Handler {
 			return
 		}
 		w.Header().Set("Content-Type", "text/plain")
-		_, _ = io.WriteString(w, strconv.FormatBool(m.Keyspace().Downgrade() != "")) // fails only if the peer has disconnected
+		_, _ = io.WriteString(w, strconv.FormatBool(m.Keyspace().DowngradeTargetVersion() != "")) // fails only if the peer has disconnected
 	})
 }

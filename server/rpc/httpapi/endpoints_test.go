@@ -22,10 +22,10 @@ type testMember struct {
 	m      *state.Machine
 }
 
-func (m *testMember) Status() replica.Status            { return m.status }
-func (m *testMember) Keyspace() *state.Keyspace         { return m.m.Keyspace }
-func (m *testMember) ReadBarrier(context.Context) error { return nil }
-func (m *testMember) Probe(context.Context, bool) error { return nil }
+func (m *testMember) Status() replica.Status                { return m.status }
+func (m *testMember) Keyspace() *state.Keyspace             { return m.m.Keyspace }
+func (m *testMember) ReadBarrier(context.Context) error     { return nil }
+func (m *testMember) ProbeRead(context.Context, bool) error { return nil }
 
 func newEndpoints(t *testing.T) (*Endpoints, *testMember) {
 	t.Helper()
@@ -38,13 +38,13 @@ func newEndpoints(t *testing.T) (*Endpoints, *testMember) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = machine.Close() })
-	m := &testMember{m: machine, status: replica.Status{ID: 0xa1, Leader: 0xa1, Term: 5, Committed: 1, Applied: 1}}
-	registry, checks := prometheus.NewRegistry(), NewCheckMetrics()
+	m := &testMember{m: machine, status: replica.Status{ID: 0xa1, LeaderID: 0xa1, Term: 5, CommitIndex: 1, AppliedIndex: 1}}
+	registry, checks := prometheus.NewRegistry(), NewHealthCheckMetrics()
 	if err := checks.Register(registry); err != nil {
 		t.Fatal(err)
 	}
 	return New(Options{
-		Member: m, Registry: registry, Checks: checks, Logger: slog.New(slog.DiscardHandler),
+		Member: m, MetricsRegistry: registry, HealthCheckMetrics: checks, Logger: slog.New(slog.DiscardHandler),
 		IsKeyspaceHost: func(string) bool { return false },
 	}), m
 }
@@ -67,24 +67,24 @@ func TestGuard(t *testing.T) {
 	e, _ := newEndpoints(t)
 	for _, c := range []struct {
 		name           string
-		o              GuardOptions
+		o              HostAndCORSOptions
 		method, target string
 		header         map[string]string
 		status         int
 		origin         string
 	}{
-		{"anything by default", GuardOptions{}, "GET", "http://any.test/version", nil, 200, "*"},
-		{"stars", GuardOptions{CORS: []string{"*"}, HostWhitelist: []string{"*"}}, "GET", "http://any.test/version", nil, 200, "*"},
-		{"a listed host", GuardOptions{HostWhitelist: []string{"a.test", "b.test"}}, "GET", "http://b.test:2379/version", nil, 200, "*"},
-		{"a listed IPv6 host", GuardOptions{HostWhitelist: []string{"::1"}}, "GET", "http://[::1]:2379/version", nil, 200, "*"},
-		{"a strange host", GuardOptions{HostWhitelist: []string{"a.test"}}, "GET", "http://b.test/version", nil, 421, ""},
-		{"a strange host with TLS", GuardOptions{HostWhitelist: []string{"a.test"}}, "GET", "https://b.test/version", nil, 200, "*"},
-		{"a listed origin", GuardOptions{CORS: []string{"http://a.test:80"}}, "GET", "http://x/version", map[string]string{"Origin": "http://a.test:80"}, 200, "http://a.test:80"},
-		{"a strange origin", GuardOptions{CORS: []string{"http://a.test:80"}}, "GET", "http://x/version", map[string]string{"Origin": "http://b.test:80"}, 200, ""},
-		{"a browser asks first", GuardOptions{CORS: []string{"http://a.test:80"}}, "OPTIONS", "http://x/v3/kv/range", map[string]string{"Origin": "http://a.test:80"}, 200, "http://a.test:80"},
+		{"anything by default", HostAndCORSOptions{}, "GET", "http://any.test/version", nil, 200, "*"},
+		{"stars", HostAndCORSOptions{AllowedCORSOrigins: []string{"*"}, HostWhitelist: []string{"*"}}, "GET", "http://any.test/version", nil, 200, "*"},
+		{"a listed host", HostAndCORSOptions{HostWhitelist: []string{"a.test", "b.test"}}, "GET", "http://b.test:2379/version", nil, 200, "*"},
+		{"a listed IPv6 host", HostAndCORSOptions{HostWhitelist: []string{"::1"}}, "GET", "http://[::1]:2379/version", nil, 200, "*"},
+		{"a strange host", HostAndCORSOptions{HostWhitelist: []string{"a.test"}}, "GET", "http://b.test/version", nil, 421, ""},
+		{"a strange host with TLS", HostAndCORSOptions{HostWhitelist: []string{"a.test"}}, "GET", "https://b.test/version", nil, 200, "*"},
+		{"a listed origin", HostAndCORSOptions{AllowedCORSOrigins: []string{"http://a.test:80"}}, "GET", "http://x/version", map[string]string{"Origin": "http://a.test:80"}, 200, "http://a.test:80"},
+		{"a strange origin", HostAndCORSOptions{AllowedCORSOrigins: []string{"http://a.test:80"}}, "GET", "http://x/version", map[string]string{"Origin": "http://b.test:80"}, 200, ""},
+		{"a browser asks first", HostAndCORSOptions{AllowedCORSOrigins: []string{"http://a.test:80"}}, "OPTIONS", "http://x/v3/kv/range", map[string]string{"Origin": "http://a.test:80"}, 200, "http://a.test:80"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := doRequest(e.Guard(e.HTTPHandler(), c.o), c.method, c.target, c.header)
+			w := doRequest(e.WithHostAndCORSChecks(e.HTTPHandler(), c.o), c.method, c.target, c.header)
 			if w.Code != c.status || w.Header().Get("Access-Control-Allow-Origin") != c.origin {
 				t.Errorf("status %d, origin %q; want %d, %q", w.Code, w.Header().Get("Access-Control-Allow-Origin"), c.status, c.origin)
 			}
@@ -94,7 +94,7 @@ func TestGuard(t *testing.T) {
 
 func TestDebugVars(t *testing.T) {
 	e, m := newEndpoints(t)
-	m.status.Leader, m.status.Term = 0xbeef, 7
+	m.status.LeaderID, m.status.Term = 0xbeef, 7
 	var vars struct {
 		Raft   raftStatus     `json:"raft.status"`
 		Limit  uint64         `json:"file_descriptor_limit"`
@@ -127,7 +127,7 @@ func TestCheckMetrics(t *testing.T) {
 	e, m := newEndpoints(t)
 	h := e.HTTPHandler()
 	doRequest(h, "GET", "/readyz", nil)
-	m.status.Learner = true
+	m.status.IsLearner = true
 	doRequest(h, "GET", "/readyz", nil)
 	text := doRequest(h, "GET", "/metrics", nil).Body.String()
 	for _, line := range []string{

@@ -35,23 +35,23 @@ const gatewayBufferBytes = 1 << 20
 // Gateway translates JSON requests (POST /v3/...) into gRPC calls. The calls use an in-process connection, so
 // that they pass the same checks as any other RPC.
 type Gateway struct {
-	defaultTarget Target
-	responses     *budget.Budget
-	http          http.Handler
-	lis           *bufconn.Listener
-	conn          *grpc.ClientConn
-	done          chan struct{} // closed when Serve has returned for inProcessListener
+	defaultTarget     GatewayTarget
+	responseBudget    *budget.Budget
+	httpHandler       http.Handler
+	inProcessListener *bufconn.Listener
+	grpcConn          *grpc.ClientConn
+	serveDoneCh       chan struct{} // closed when Serve has returned for inProcessListener
 }
 
-// Target describes the keyspace that a request addresses.
-type Target struct {
+// GatewayTarget describes the keyspace that a request addresses.
+type GatewayTarget struct {
 	// Host is the host name that routes to the keyspace. It is empty for the default keyspace.
 	Host string
-	// Keyspace is the ID under which responses are accounted in the budget.
-	Keyspace uint32
-	// CheckClient returns an error if the keyspace does not trust the client's certificate. If it is nil, all
+	// KeyspaceID is the ID under which responses are accounted in the budget.
+	KeyspaceID uint32
+	// CheckClientCert returns an error if the keyspace does not trust the client's certificate. If it is nil, all
 	// clients are accepted.
-	CheckClient func(*tls.ConnectionState) error
+	CheckClientCert func(*tls.ConnectionState) error
 	// IgnoresCommonName reports whether the client could expect to be authenticated by its certificate's
 	// common name, which the gateway does not forward.
 	IgnoresCommonName func(*tls.ConnectionState) bool
@@ -59,7 +59,7 @@ type Target struct {
 
 // NewGateway creates a gateway to the gRPC services of g. ServeHTTP serves defaultTarget, and response memory
 // is reserved from responses. Close the gateway before stopping g.
-func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget Target, responses *budget.Budget, l *slog.Logger) (*Gateway, error) {
+func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget GatewayTarget, responses *budget.Budget, l *slog.Logger) (*Gateway, error) {
 	lis := bufconn.Listen(gatewayBufferBytes)
 	conn, err := grpc.NewClient("passthrough:///gateway",
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return lis.DialContext(ctx) }),
@@ -71,8 +71,8 @@ func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget Target, 
 	}
 	mux := newGatewayMux()
 	w := &Gateway{
-		defaultTarget: defaultTarget, responses: responses, http: withWebSockets(guardResponses(mux), l),
-		lis: lis, conn: conn, done: make(chan struct{}),
+		defaultTarget: defaultTarget, responseBudget: responses, httpHandler: withWebSockets(withResponseAborts(mux), l),
+		inProcessListener: lis, grpcConn: conn, serveDoneCh: make(chan struct{}),
 	}
 	for _, register := range []func(context.Context, *runtime.ServeMux, *grpc.ClientConn) error{
 		gw.RegisterKVHandler, gw.RegisterWatchHandler, gw.RegisterLeaseHandler,
@@ -85,7 +85,7 @@ func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget Target, 
 		}
 	}
 	go func() {
-		defer close(w.done)
+		defer close(w.serveDoneCh)
 		_ = g.Serve(lis) // returns when the listener is closed
 	}()
 	return w, nil
@@ -111,73 +111,73 @@ func withWebSockets(h http.Handler, l *slog.Logger) http.Handler {
 			return out
 		}),
 		wsproxy.WithMaxRespBodyBufferSize(math.MaxInt32),
-		wsproxy.WithLogger(websocketLog{l}))
+		wsproxy.WithLogger(websocketLogger{l}))
 }
 
-// guardResponses aborts a response if the client stops reading it, or if the keyspace no longer trusts the
+// withResponseAborts aborts a response if the client stops reading it, or if the keyspace no longer trusts the
 // client.
-func guardResponses(next http.Handler) http.Handler {
+func withResponseAborts(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(to http.ResponseWriter, r *http.Request) {
 		timed := newDeadlineWriter(to, sendTimeout)
 		defer timed.clearDeadline()
 		w := http.ResponseWriter(timed)
-		if p, _ := r.Context().Value(requestInfoKey{}).(requestInfo); p.checkClient != nil {
+		if p, _ := r.Context().Value(requestInfoKey{}).(gatewayRequestInfo); p.checkClientCert != nil {
 			ctx, cancel := context.WithCancel(r.Context())
 			defer cancel()
-			w, r = &certCheckingWriter{ResponseWriter: w, check: p.checkClient, cancel: cancel}, r.WithContext(ctx)
+			w, r = &certCheckingWriter{ResponseWriter: w, checkClientCert: p.checkClientCert, cancelRequest: cancel}, r.WithContext(ctx)
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-type websocketLog struct{ l *slog.Logger }
+type websocketLogger struct{ logger *slog.Logger }
 
-func (w websocketLog) Warnln(v ...any) { w.l.Warn("websocket", "error", fmt.Sprint(v...)) }
+func (w websocketLogger) Warnln(v ...any) { w.logger.Warn("websocket", "error", fmt.Sprint(v...)) }
 
 // Debugln discards its input, because debug lines contain client messages, including tokens.
-func (w websocketLog) Debugln(...any) {}
+func (w websocketLogger) Debugln(...any) {}
 
-// requestInfo holds the properties of an HTTP request that its gRPC call would otherwise lose.
-type requestInfo struct {
-	host   string // see GatewayTarget
-	secure bool   // the request arrived over TLS
-	// checkClient returns an error once the keyspace no longer trusts the client. If it is nil, all clients
+// gatewayRequestInfo holds the properties of an HTTP request that its gRPC call would otherwise lose.
+type gatewayRequestInfo struct {
+	keyspaceHost   string // see GatewayTarget
+	arrivedOverTLS bool   // the request arrived over TLS
+	// checkClientCert returns an error once the keyspace no longer trusts the client. If it is nil, all clients
 	// are accepted.
-	checkClient func() error
-	// reservation holds the memory for the JSON response.
-	reservation *budget.Reservation
+	checkClientCert func() error
+	// responseReservation holds the memory for the JSON response.
+	responseReservation *budget.Reservation
 	// maxReservationBytes is the most that responseReservation can hold.
 	maxReservationBytes int64
 }
 
 type requestInfoKey struct{}
 
-// headerSecure tells the services that the request reached the gateway over TLS.
-const headerSecure = "metastore-secure"
+// headerArrivedOverTLS tells the services that the request reached the gateway over TLS.
+const headerArrivedOverTLS = "metastore-secure"
 
-// errNoRequestInfo rejects a call whose context has no requestInfo. Such a call would wrongly reach the
+// errNoRequestInfo rejects a call whose context has no gatewayRequestInfo. Such a call would wrongly reach the
 // default keyspace.
 var errNoRequestInfo = status.Error(codes.Internal, "the gateway cannot determine the keyspace of the request")
 
 // forwardRequestInfo rechecks the client and sets the request's host name as the :authority of the gRPC call,
 // by which the services select the keyspace.
 func forwardRequestInfo(ctx context.Context, opts []grpc.CallOption) (context.Context, []grpc.CallOption, error) {
-	p, ok := ctx.Value(requestInfoKey{}).(requestInfo)
+	p, ok := ctx.Value(requestInfoKey{}).(gatewayRequestInfo)
 	if !ok {
 		return ctx, nil, errNoRequestInfo
 	}
-	if p.checkClient != nil { // the body may have arrived long after the headers
-		if err := p.checkClient(); err != nil {
+	if p.checkClientCert != nil { // the body may have arrived long after the headers
+		if err := p.checkClientCert(); err != nil {
 			return ctx, nil, err
 		}
 	}
-	if p.host == "" {
+	if p.keyspaceHost == "" {
 		return ctx, opts, nil
 	}
-	if p.secure {
-		ctx = metadata.AppendToOutgoingContext(ctx, headerSecure, "1")
+	if p.arrivedOverTLS {
+		ctx = metadata.AppendToOutgoingContext(ctx, headerArrivedOverTLS, "1")
 	}
-	return ctx, append(opts, grpc.CallAuthority(p.host)), nil
+	return ctx, append(opts, grpc.CallAuthority(p.keyspaceHost)), nil
 }
 
 func unaryClientInterceptor(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
@@ -189,8 +189,8 @@ func unaryClientInterceptor(ctx context.Context, method string, req, reply any, 
 		return err
 	}
 	// A response that exceeds the largest reservation is still sent.
-	p := ctx.Value(requestInfoKey{}).(requestInfo)
-	err = p.reservation.Grow(int(min(jsonMemoryFactor*int64(proto.Size(reply.(proto.Message))), p.maxReservationBytes)))
+	p := ctx.Value(requestInfoKey{}).(gatewayRequestInfo)
+	err = p.responseReservation.Grow(int(min(jsonToProtoSizeFactor*int64(proto.Size(reply.(proto.Message))), p.maxReservationBytes)))
 	if err == nil || method != pb.KV_Range_FullMethodName {
 		return nil // a write may have taken effect, so the client must get its response
 	}
@@ -200,9 +200,9 @@ func unaryClientInterceptor(ctx context.Context, method string, req, reply any, 
 	return err
 }
 
-// jsonMemoryFactor is the memory needed to send a response as JSON, as a multiple of its protobuf size.
+// jsonToProtoSizeFactor is the memory needed to send a response as JSON, as a multiple of its protobuf size.
 // Base64 adds a third, and the text is copied.
-const jsonMemoryFactor = 4
+const jsonToProtoSizeFactor = 4
 
 func streamClientInterceptor(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	ctx, opts, err := forwardRequestInfo(ctx, opts)
@@ -212,29 +212,31 @@ func streamClientInterceptor(ctx context.Context, d *grpc.StreamDesc, conn *grpc
 	return next(ctx, d, conn, method, opts...)
 }
 
-// IsGateway reports whether an RPC arrived over the gateway's in-process connection.
-func IsGateway(p *peer.Peer) bool { return p.Addr != nil && p.Addr.Network() == gatewayNetwork }
+// IsGatewayPeer reports whether an RPC arrived over the gateway's in-process connection.
+func IsGatewayPeer(p *peer.Peer) bool { return p.Addr != nil && p.Addr.Network() == gatewayNetwork }
 
-// IsSecure reports whether the HTTP request behind a gateway RPC arrived over TLS. Any client can set the
-// header, so check IsGateway first.
-func IsSecure(ctx context.Context) bool {
-	return len(metadata.ValueFromIncomingContext(ctx, headerSecure)) > 0
+// GatewayRequestUsedTLS reports whether the HTTP request behind a gateway RPC arrived over TLS. Any client can set the
+// header, so check IsGatewayPeer first.
+func GatewayRequestUsedTLS(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, headerArrivedOverTLS)) > 0
 }
 
 // gatewayNetwork is the network name of bufconn addresses.
 const gatewayNetwork = "bufconn"
 
 // ServeHTTP serves the default keyspace, under /v3/ and the legacy prefix /v3beta/.
-func (w *Gateway) ServeHTTP(rw http.ResponseWriter, r *http.Request) { w.Serve(rw, r, w.defaultTarget) }
+func (w *Gateway) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
+	w.ServeKeyspace(rw, r, w.defaultTarget)
+}
 
-// Serve serves a request for the given keyspace.
-func (w *Gateway) Serve(rw http.ResponseWriter, r *http.Request, target Target) {
-	reservation := w.responses.NewReservationForConn(r.Context(), r.RemoteAddr)
-	reservation.SetKeyspace(target.Keyspace)
+// ServeKeyspace serves a request for the given keyspace.
+func (w *Gateway) ServeKeyspace(rw http.ResponseWriter, r *http.Request, target GatewayTarget) {
+	reservation := w.responseBudget.NewReservationForConn(r.Context(), r.RemoteAddr)
+	reservation.SetKeyspaceID(target.KeyspaceID)
 	defer reservation.Release()
-	p := requestInfo{host: target.Host, secure: r.TLS != nil, reservation: &reservation, maxReservationBytes: w.responses.MaxReservationBytes()}
-	if client := r.TLS; target.CheckClient != nil {
-		p.checkClient = func() error { return target.CheckClient(client) }
+	p := gatewayRequestInfo{keyspaceHost: target.Host, arrivedOverTLS: r.TLS != nil, responseReservation: &reservation, maxReservationBytes: w.responseBudget.MaxReservationBytes()}
+	if client := r.TLS; target.CheckClientCert != nil {
+		p.checkClientCert = func() error { return target.CheckClientCert(client) }
 	}
 	r = r.WithContext(context.WithValue(r.Context(), requestInfoKey{}, p))
 	if rest, ok := strings.CutPrefix(r.URL.Path, "/v3beta/"); ok {
@@ -244,13 +246,13 @@ func (w *Gateway) Serve(rw http.ResponseWriter, r *http.Request, target Target) 
 		http.Error(rw, "CommonName of client sending a request against gateway will be ignored and not used as expected", http.StatusBadRequest)
 		return
 	}
-	w.http.ServeHTTP(rw, r)
+	w.httpHandler.ServeHTTP(rw, r)
 }
 
 // Close cancels all RPCs of the gateway and closes its connection.
 func (w *Gateway) Close() error {
-	err := w.conn.Close()
-	_ = w.lis.Close()
-	<-w.done
+	err := w.grpcConn.Close()
+	_ = w.inProcessListener.Close()
+	<-w.serveDoneCh
 	return err
 }

@@ -22,9 +22,9 @@ type healthReport struct {
 	Reason string `json:"reason"`
 }
 
-// HealthChecks returns how many /health requests reported the member as healthy and as unhealthy.
-func (e *Endpoints) HealthChecks() (healthy, unhealthy uint64) {
-	return e.healthy.Load(), e.unhealthy.Load()
+// HealthCheckCounts returns how many /health requests reported the member as healthy and as unhealthy.
+func (e *Endpoints) HealthCheckCounts() (healthy, unhealthy uint64) {
+	return e.healthyCount.Load(), e.unhealthyCount.Load()
 }
 
 // serveHealth serves etcd's legacy health check. It requires a leader, a successful read, and no alarms other
@@ -38,12 +38,12 @@ func (e *Endpoints) serveHealth(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if reason != "" {
-		e.unhealthy.Add(1)
+		e.unhealthyCount.Add(1)
 		e.opts.Logger.Warn("/health error", "output", string(body), "status-code", http.StatusServiceUnavailable)
 		http.Error(w, string(body), http.StatusServiceUnavailable)
 		return
 	}
-	e.healthy.Add(1)
+	e.healthyCount.Add(1)
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	_, _ = w.Write(body) // fails only if the client has disconnected
 }
@@ -59,10 +59,10 @@ func (e *Endpoints) unhealthyReason(ctx context.Context, exclude []string, seria
 			return "ALARM " + name
 		}
 	}
-	if !serializable && e.opts.Member.Status().Leader == 0 {
+	if !serializable && e.opts.Member.Status().LeaderID == 0 {
 		return "RAFT NO LEADER"
 	}
-	if err := e.opts.Member.Probe(ctx, serializable); err != nil {
+	if err := e.opts.Member.ProbeRead(ctx, serializable); err != nil {
 		return "RANGE ERROR:" + status.Convert(err).Message()
 	}
 	return ""
@@ -74,41 +74,41 @@ type healthCheck struct {
 	run  func(context.Context) error
 }
 
-func (e *Endpoints) checkSerializable(ctx context.Context) error {
-	return e.opts.Member.Probe(ctx, true)
+func (e *Endpoints) checkSerializableRead(ctx context.Context) error {
+	return e.opts.Member.ProbeRead(ctx, true)
 }
-func (e *Endpoints) checkLinearizable(ctx context.Context) error {
-	return e.opts.Member.Probe(ctx, false)
+func (e *Endpoints) checkLinearizableRead(ctx context.Context) error {
+	return e.opts.Member.ProbeRead(ctx, false)
 }
 
-func (e *Endpoints) checkCorruption(context.Context) error {
+func (e *Endpoints) checkNoCorruptAlarm(context.Context) error {
 	if e.opts.Member.Keyspace().HasAlarm(pb.AlarmType_CORRUPT) {
 		return errors.New("alarm activated: CORRUPT")
 	}
 	return nil
 }
 
-func (e *Endpoints) checkVoter(context.Context) error {
-	if e.opts.Member.Status().Learner {
+func (e *Endpoints) checkIsVoter(context.Context) error {
+	if e.opts.Member.Status().IsLearner {
 		return errors.New("not supported for learner")
 	}
 	return nil
 }
 
 func (e *Endpoints) registerProbes(mux *http.ServeMux) {
-	e.registerChecks(mux, "livez", []healthCheck{{"serializable_read", e.checkSerializable}})
-	e.registerChecks(mux, "readyz", []healthCheck{
-		{"data_corruption", e.checkCorruption},
-		{"serializable_read", e.checkSerializable},
-		{"linearizable_read", e.checkLinearizable},
-		{"non_learner", e.checkVoter},
+	e.registerHealthChecks(mux, "livez", []healthCheck{{"serializable_read", e.checkSerializableRead}})
+	e.registerHealthChecks(mux, "readyz", []healthCheck{
+		{"data_corruption", e.checkNoCorruptAlarm},
+		{"serializable_read", e.checkSerializableRead},
+		{"linearizable_read", e.checkLinearizableRead},
+		{"non_learner", e.checkIsVoter},
 	})
 }
 
-// registerChecks serves all checks at /kind, and each of them at /kind/name.
-func (e *Endpoints) registerChecks(mux *http.ServeMux, kind string, checks []healthCheck) {
+// registerHealthChecks serves all checks at /kind, and each of them at /kind/name.
+func (e *Endpoints) registerHealthChecks(mux *http.ServeMux, kind string, checks []healthCheck) {
 	path := "/" + kind
-	mux.Handle(path, getOnly(func(w http.ResponseWriter, r *http.Request) {
+	mux.Handle(path, allowOnlyGET(func(w http.ResponseWriter, r *http.Request) {
 		excluded := make(map[string]bool)
 		for _, name := range r.URL.Query()["exclude"] {
 			if name != "" {
@@ -125,21 +125,21 @@ func (e *Endpoints) registerChecks(mux *http.ServeMux, kind string, checks []hea
 		if len(excluded) > 0 {
 			e.opts.Logger.Warn("some health checks cannot be excluded", "missing-health-checks", slices.Sorted(maps.Keys(excluded)))
 		}
-		e.serveChecks(w, r, kind, wanted)
+		e.serveHealthChecks(w, r, kind, wanted)
 	}))
 	for _, c := range checks {
-		mux.Handle(path+"/"+c.name, getOnly(func(w http.ResponseWriter, r *http.Request) { e.serveChecks(w, r, kind, []healthCheck{c}) }))
+		mux.Handle(path+"/"+c.name, allowOnlyGET(func(w http.ResponseWriter, r *http.Request) { e.serveHealthChecks(w, r, kind, []healthCheck{c}) }))
 	}
 }
 
-// serveChecks runs the checks. The response lists each result if a check failed or the request has the
+// serveHealthChecks runs the checks. The response lists each result if a check failed or the request has the
 // verbose parameter.
-func (e *Endpoints) serveChecks(w http.ResponseWriter, r *http.Request, kind string, checks []healthCheck) {
+func (e *Endpoints) serveHealthChecks(w http.ResponseWriter, r *http.Request, kind string, checks []healthCheck) {
 	var report strings.Builder
 	failed := false
 	for _, c := range checks {
 		err := c.run(r.Context())
-		e.opts.Checks.record(kind, c.name, err == nil)
+		e.opts.HealthCheckMetrics.recordResult(kind, c.name, err == nil)
 		if err != nil {
 			failed = true
 			fmt.Fprintf(&report, "[-]%s failed: %s\n", c.name, status.Convert(err).Message())
@@ -160,34 +160,34 @@ func (e *Endpoints) serveChecks(w http.ResponseWriter, r *http.Request, kind str
 	_, _ = io.WriteString(w, "ok\n")
 }
 
-// CheckMetrics counts the health checks by endpoint and name.
-type CheckMetrics struct {
-	result *prometheus.GaugeVec
-	total  *prometheus.CounterVec
+// HealthCheckMetrics counts the health checks by endpoint and name.
+type HealthCheckMetrics struct {
+	lastResultGauge *prometheus.GaugeVec
+	checksTotal     *prometheus.CounterVec
 }
 
-// NewCheckMetrics creates the metrics. They are not exposed until Register is called.
-func NewCheckMetrics() CheckMetrics {
-	return CheckMetrics{
-		result: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+// NewHealthCheckMetrics creates the metrics. They are not exposed until Register is called.
+func NewHealthCheckMetrics() HealthCheckMetrics {
+	return HealthCheckMetrics{
+		lastResultGauge: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "etcd_server_healthcheck", Help: "The result of each kind of healthcheck.",
 		}, []string{"type", "name"}),
-		total: prometheus.NewCounterVec(prometheus.CounterOpts{
+		checksTotal: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "etcd_server_healthchecks_total", Help: "The total number of each kind of healthcheck.",
 		}, []string{"type", "name", "status"}),
 	}
 }
 
 // Register adds the metrics to a registry.
-func (m CheckMetrics) Register(r *prometheus.Registry) error {
-	return errors.Join(r.Register(m.result), r.Register(m.total))
+func (m HealthCheckMetrics) Register(r *prometheus.Registry) error {
+	return errors.Join(r.Register(m.lastResultGauge), r.Register(m.checksTotal))
 }
 
-func (m CheckMetrics) record(kind, name string, ok bool) {
+func (m HealthCheckMetrics) recordResult(kind, name string, ok bool) {
 	value, result := 0.0, "error"
 	if ok {
 		value, result = 1, "success"
 	}
-	m.result.WithLabelValues(kind, name).Set(value)
-	m.total.WithLabelValues(kind, name, result).Inc()
+	m.lastResultGauge.WithLabelValues(kind, name).Set(value)
+	m.checksTotal.WithLabelValues(kind, name, result).Inc()
 }

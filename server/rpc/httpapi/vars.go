@@ -11,12 +11,12 @@ import (
 	"go.etcd.io/etcd/pkg/v3/runtime"
 )
 
-// serveVars serves the process's expvar variables, plus two that etcd also has. Those two are not published
+// serveExpvars serves the process's expvar variables, plus two that etcd also has. Those two are not published
 // through expvar, because they belong to this server and a process may run several servers.
-func (e *Endpoints) serveVars(w http.ResponseWriter, _ *http.Request) {
+func (e *Endpoints) serveExpvars(w http.ResponseWriter, _ *http.Request) {
 	var lines []string
 	expvar.Do(func(v expvar.KeyValue) { lines = append(lines, fmt.Sprintf("%q: %s", v.Key, v.Value)) })
-	for name, value := range map[string]any{"file_descriptor_limit": fileLimit(), "raft.status": e.raftStatus()} {
+	for name, value := range map[string]any{"file_descriptor_limit": fileDescriptorLimit(), "raft.status": e.raftStatus()} {
 		if b, err := json.Marshal(value); err == nil {
 			lines = append(lines, fmt.Sprintf("%q: %s", name, b))
 		}
@@ -25,7 +25,7 @@ func (e *Endpoints) serveVars(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintf(w, "{\n%s\n}\n", strings.Join(lines, ",\n"))
 }
 
-func fileLimit() uint64 {
+func fileDescriptorLimit() uint64 {
 	n, _ := runtime.FDLimit() // 0 if unknown
 	return n
 }
@@ -46,5 +46,5 @@ func (e *Endpoints) raftStatus() raftStatus {
 	if st.IsLeader() {
 		name = "StateLeader"
 	}
-	return raftStatus{ID: hex(st.ID), Term: st.Term, Commit: st.Committed, Lead: hex(st.Leader), State: name, Applied: st.Applied}
+	return raftStatus{ID: hex(st.ID), Term: st.Term, Commit: st.CommitIndex, Lead: hex(st.LeaderID), State: name, Applied: st.AppliedIndex}
 }

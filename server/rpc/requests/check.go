@@ -63,14 +63,14 @@ func CheckDeleteRange(r *pb.DeleteRangeRequest) error {
 	return nil
 }
 
-// maxNameBytes limits the length of user and role names. In a snapshot, the name is a bbolt key, and etcd
+// maxUserOrRoleNameBytes limits the length of user and role names. In a snapshot, the name is a bbolt key, and etcd
 // crashes on a longer key.
-const maxNameBytes = 32 << 10
+const maxUserOrRoleNameBytes = 32 << 10
 
-// CheckName validates the name of a new user or role.
-func CheckName(name string) error {
-	if len(name) > maxNameBytes {
-		return status.Errorf(codes.InvalidArgument, "etcdserver: name is longer than %d bytes", maxNameBytes)
+// CheckUserOrRoleName validates the name of a new user or role.
+func CheckUserOrRoleName(name string) error {
+	if len(name) > maxUserOrRoleNameBytes {
+		return status.Errorf(codes.InvalidArgument, "etcdserver: name is longer than %d bytes", maxUserOrRoleNameBytes)
 	}
 	return nil
 }
@@ -97,7 +97,7 @@ func CheckTxn(r *pb.TxnRequest, maxOps int) error {
 	}
 	for _, ops := range [][]*pb.RequestOp{r.Success, r.Failure} {
 		for _, op := range ops {
-			if err := checkOp(op, maxOps-longest); err != nil {
+			if err := checkTxnOp(op, maxOps-longest); err != nil {
 				return err
 			}
 		}
@@ -105,7 +105,7 @@ func CheckTxn(r *pb.TxnRequest, maxOps int) error {
 	return nil
 }
 
-func checkOp(op *pb.RequestOp, maxOps int) error {
+func checkTxnOp(op *pb.RequestOp, maxOps int) error {
 	switch o := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
 		return CheckRange(o.RequestRange)

@@ -18,14 +18,14 @@ import (
 //     second.
 //   - A delete without an upper bound conflicts with nothing.
 
-// writeSet holds the keys that a list of operations puts and deletes, including in nested transactions.
-type writeSet struct {
-	puts map[string]struct{}
-	dels adt.IntervalTree
+// txnWriteSet holds the keys that a list of operations puts and deletes, including in nested transactions.
+type txnWriteSet struct {
+	putKeys       map[string]struct{}
+	deletedRanges adt.IntervalTree
 }
 
-// allKeys is the interval that covers every key.
-var allKeys = adt.NewStringAffineInterval("\x00", "")
+// allKeysInterval is the interval that covers every key.
+var allKeysInterval = adt.NewStringAffineInterval("\x00", "")
 
 // CheckDuplicateKeys rejects a transaction branch that puts a key twice, or both puts and deletes it.
 func CheckDuplicateKeys(ops []*pb.RequestOp) error {
@@ -36,11 +36,11 @@ func CheckDuplicateKeys(ops []*pb.RequestOp) error {
 	return err
 }
 
-func buildWriteSet(ops []*pb.RequestOp) (writeSet, error) {
-	t := writeSet{puts: make(map[string]struct{}), dels: adt.NewIntervalTree()}
+func buildWriteSet(ops []*pb.RequestOp) (txnWriteSet, error) {
+	t := txnWriteSet{putKeys: make(map[string]struct{}), deletedRanges: adt.NewIntervalTree()}
 	for _, op := range ops {
 		if d := op.GetRequestDeleteRange(); d != nil {
-			t.dels.Insert(deleteInterval(d), struct{}{})
+			t.deletedRanges.Insert(deletedKeyInterval(d), struct{}{})
 		}
 	}
 	for _, op := range ops {
@@ -60,7 +60,7 @@ func buildWriteSet(ops []*pb.RequestOp) (writeSet, error) {
 	return t, nil
 }
 
-func (t *writeSet) addTxn(r *pb.TxnRequest) error {
+func (t *txnWriteSet) addTxn(r *pb.TxnRequest) error {
 	success, err := buildWriteSet(r.Success)
 	if err != nil {
 		return err
@@ -69,35 +69,35 @@ func (t *writeSet) addTxn(r *pb.TxnRequest) error {
 	if err != nil {
 		return err
 	}
-	for key := range success.puts {
+	for key := range success.putKeys {
 		if err := t.addPut(key, nil); err != nil {
 			return err
 		}
 	}
-	for key := range failure.puts {
-		if err := t.addPut(key, success.puts); err != nil {
+	for key := range failure.putKeys {
+		if err := t.addPut(key, success.putKeys); err != nil {
 			return err
 		}
 	}
-	t.dels.Union(success.dels, allKeys)
-	t.dels.Union(failure.dels, allKeys)
+	t.deletedRanges.Union(success.deletedRanges, allKeysInterval)
+	t.deletedRanges.Union(failure.deletedRanges, allKeysInterval)
 	return nil
 }
 
 // addPut adds the key of a put. A duplicate is allowed if it comes from otherBranch of the same nested
 // transaction.
-func (t *writeSet) addPut(key string, otherBranch map[string]struct{}) error {
-	_, twice := t.puts[key]
+func (t *txnWriteSet) addPut(key string, otherBranch map[string]struct{}) error {
+	_, twice := t.putKeys[key]
 	_, exclusive := otherBranch[key]
-	if twice && !exclusive || t.dels.Intersects(adt.NewStringAffinePoint(key)) {
+	if twice && !exclusive || t.deletedRanges.Intersects(adt.NewStringAffinePoint(key)) {
 		return rpctypes.ErrGRPCDuplicateKey
 	}
-	t.puts[key] = struct{}{}
+	t.putKeys[key] = struct{}{}
 	return nil
 }
 
-// deleteInterval returns the key interval that a request deletes.
-func deleteInterval(d *pb.DeleteRangeRequest) adt.Interval {
+// deletedKeyInterval returns the key interval that a request deletes.
+func deletedKeyInterval(d *pb.DeleteRangeRequest) adt.Interval {
 	if len(d.RangeEnd) == 0 {
 		return adt.NewStringAffinePoint(string(d.Key))
 	}

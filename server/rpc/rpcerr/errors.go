@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// translations maps internal errors to the errors that clients receive. The first match wins.
-var translations = []struct{ domain, wire error }{
+// grpcErrorTranslations maps internal errors to the errors that clients receive. The first match wins.
+var grpcErrorTranslations = []struct{ internalErr, grpcErr error }{
 	{state.ErrKeyNotFound, rpctypes.ErrGRPCKeyNotFound},
 	{state.ErrNoSpace, rpctypes.ErrGRPCNoSpace},
 	{state.ErrCorrupt, rpctypes.ErrGRPCCorrupt},
@@ -42,26 +42,26 @@ var translations = []struct{ domain, wire error }{
 	{auth.ErrPermissionNotGranted, rpctypes.ErrGRPCPermissionNotGranted},
 	{auth.ErrNotEnabled, rpctypes.ErrGRPCAuthNotEnabled},
 	{auth.ErrInvalidToken, rpctypes.ErrGRPCInvalidAuthToken},
-	{auth.ErrInvalidMgmt, rpctypes.ErrGRPCInvalidAuthMgmt},
-	{auth.ErrOldRevision, rpctypes.ErrGRPCAuthOldRevision},
+	{auth.ErrInvalidAuthMgmt, rpctypes.ErrGRPCInvalidAuthMgmt},
+	{auth.ErrOldAuthRevision, rpctypes.ErrGRPCAuthOldRevision},
 
 	{lease.ErrNotFound, rpctypes.ErrGRPCLeaseNotFound},
 	{lease.ErrExists, rpctypes.ErrGRPCLeaseExist},
 	{lease.ErrTTLTooLarge, rpctypes.ErrGRPCLeaseTTLTooLarge},
 	{lease.ErrNotPrimary, rpctypes.ErrGRPCLeaderChanged},
 
-	{state.ErrIDExists, rpctypes.ErrGRPCMemberExist},
-	{state.ErrIDRemoved, rpctypes.ErrGRPCMemberNotFound},
+	{state.ErrMemberIDExists, rpctypes.ErrGRPCMemberExist},
+	{state.ErrMemberIDRemoved, rpctypes.ErrGRPCMemberNotFound},
 	{state.ErrMemberNotFound, rpctypes.ErrGRPCMemberNotFound},
 	{state.ErrPeerURLExists, rpctypes.ErrGRPCPeerURLExist},
 	{state.ErrNotLearner, rpctypes.ErrGRPCMemberNotLearner},
 	{state.ErrTooManyLearners, rpctypes.ErrGRPCTooManyLearners},
 	{state.ErrLastVoter, rpctypes.ErrGRPCMemberNotEnoughStarted},
-	{replica.ErrNotEnoughStarted, rpctypes.ErrGRPCMemberNotEnoughStarted},
+	{replica.ErrNotEnoughStartedMembers, rpctypes.ErrGRPCMemberNotEnoughStarted},
 	{replica.ErrLearnerNotReady, rpctypes.ErrGRPCLearnerNotReady},
-	{replica.ErrUnhealthy, rpctypes.ErrGRPCUnhealthy},
+	{replica.ErrUnhealthyCluster, rpctypes.ErrGRPCUnhealthy},
 	{replica.ErrBadTransferee, rpctypes.ErrGRPCBadLeaderTransferee},
-	{replica.ErrTransferTimeout, status.Error(codes.Unknown, "etcdserver: request timed out, leader transfer took too long")},
+	{replica.ErrLeaderTransferTimeout, status.Error(codes.Unknown, "etcdserver: request timed out, leader transfer took too long")},
 
 	{replica.ErrTooManyRequests, rpctypes.ErrGRPCRequestTooManyRequests},
 	{replica.ErrStopped, rpctypes.ErrGRPCStopped},
@@ -81,22 +81,22 @@ func ToGRPC(err error) error {
 		return status.FromContextError(err).Err()
 	case errors.Is(err, replica.ErrTimeout) && errors.Is(err, replica.ErrNoLeader):
 		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
-	case errors.Is(err, state.ErrNoDefragmentSpace), errors.Is(err, state.ErrResponseUnavailable), errors.Is(err, state.ErrNoCopySpace):
+	case errors.Is(err, state.ErrNoDefragmentSpace), errors.Is(err, state.ErrResponseUnavailable), errors.Is(err, state.ErrNoSpaceForKeyspaceCopy):
 		return status.Error(codes.ResourceExhausted, err.Error())
 	case errors.Is(err, state.ErrKeyspaceNotFound):
 		return status.Error(codes.NotFound, state.ErrKeyspaceNotFound.Error())
 	case errors.Is(err, state.ErrKeyspaceExists):
 		return status.Error(codes.AlreadyExists, state.ErrKeyspaceExists.Error())
-	case errors.Is(err, state.ErrNotDefault):
+	case errors.Is(err, state.ErrNotDefaultKeyspace):
 		return status.Error(codes.PermissionDenied, err.Error())
-	case errors.Is(err, state.ErrNotUpgraded), errors.Is(err, state.ErrKeyspaceMoving), errors.Is(err, state.ErrTooManyGroups):
+	case errors.Is(err, state.ErrMembersNotUpgraded), errors.Is(err, state.ErrKeyspaceMoving), errors.Is(err, state.ErrTooManyGroups):
 		return status.Error(codes.FailedPrecondition, err.Error())
-	case errors.Is(err, state.ErrMalformed), errors.Is(err, state.ErrKeyspaceName), errors.Is(err, state.ErrGroupNotFound):
+	case errors.Is(err, state.ErrMalformedCommand), errors.Is(err, state.ErrInvalidKeyspaceName), errors.Is(err, state.ErrGroupNotFound):
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
-	for _, e := range translations {
-		if errors.Is(err, e.domain) {
-			return e.wire
+	for _, e := range grpcErrorTranslations {
+		if errors.Is(err, e.internalErr) {
+			return e.grpcErr
 		}
 	}
 	return status.Error(codes.Unknown, err.Error())

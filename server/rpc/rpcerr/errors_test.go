@@ -14,10 +14,10 @@ import (
 )
 
 func TestErrorTexts(t *testing.T) {
-	for _, e := range translations {
-		got := ToGRPC(fmt.Errorf("somewhere: %w", e.domain))
-		if status.Code(got) == codes.OK || status.Convert(got).Message() != status.Convert(e.wire).Message() {
-			t.Errorf("%v became %v", e.domain, got)
+	for _, e := range grpcErrorTranslations {
+		got := ToGRPC(fmt.Errorf("somewhere: %w", e.internalErr))
+		if status.Code(got) == codes.OK || status.Convert(got).Message() != status.Convert(e.grpcErr).Message() {
+			t.Errorf("%v became %v", e.internalErr, got)
 		}
 	}
 	both := fmt.Errorf("%w: %w", replica.ErrTimeout, replica.ErrNoLeader)

@@ -15,27 +15,27 @@ type Identity struct {
 	Revision uint64
 }
 
-// Account is a snapshot of a user at the time of authentication. The zero value is no user.
-type Account struct{ user *authpb.User }
+// UserSnapshot is a snapshot of a user at the time of authentication. The zero value is no user.
+type UserSnapshot struct{ user *authpb.User }
 
-func (a Account) name() string { return string(a.user.GetName()) }
+func (a UserSnapshot) name() string { return string(a.user.GetName()) }
 
-// Account returns the current snapshot of a user, or the zero value if the user does not exist.
-func (s *State) Account(name string) Account { return Account{s.users[name]} }
+// SnapshotUser returns the current snapshot of a user, or the zero value if the user does not exist.
+func (s *State) SnapshotUser(name string) UserSnapshot { return UserSnapshot{s.usersByName[name]} }
 
-// IsCurrent reports whether the snapshot's user still exists with the same password.
-func (s *State) IsCurrent(a Account) bool {
+// IsUserSnapshotCurrent reports whether the snapshot's user still exists with the same password.
+func (s *State) IsUserSnapshotCurrent(a UserSnapshot) bool {
 	if a.user == nil {
 		return false
 	}
-	current, ok := s.users[string(a.user.Name)]
+	current, ok := s.usersByName[string(a.user.Name)]
 	return ok && bytes.Equal(current.Password, a.user.Password)
 }
 
-// LeaseKeys returns the keys that are attached to a lease.
-type LeaseKeys func(id int64) [][]byte
+// LeaseKeysFunc returns the keys that are attached to a lease.
+type LeaseKeysFunc func(id int64) [][]byte
 
-// checkPermission verifies that the caller has a permission for the whole range. It returns ErrOldRevision if
+// checkPermission verifies that the caller has a permission for the whole range. It returns ErrOldAuthRevision if
 // users or roles have changed since the caller was authenticated.
 func (s *State) checkPermission(caller Identity, key, end []byte, need authpb.Permission_Type) error {
 	switch {
@@ -44,13 +44,13 @@ func (s *State) checkPermission(caller Identity, key, end []byte, need authpb.Pe
 	case caller.Revision == 0:
 		return ErrUserEmpty
 	case caller.Revision < s.revision:
-		return ErrOldRevision
+		return ErrOldAuthRevision
 	}
-	u, ok := s.users[caller.User]
+	u, ok := s.usersByName[caller.User]
 	if !ok {
 		return ErrPermissionDenied
 	}
-	if hasRole(u, rootRole) || s.allowed[caller.User].forType(need).cover(newSpan(key, end)) {
+	if hasRole(u, rootRole) || s.keyRangesByUser[caller.User].rangesForPermissionType(need).covers(newKeyRange(key, end)) {
 		return nil
 	}
 	return ErrPermissionDenied
@@ -66,16 +66,16 @@ func (s *State) CheckWrite(caller Identity, key, end []byte) error {
 	return s.checkPermission(caller, key, end, authpb.Permission_WRITE)
 }
 
-// Unwritable returns, in order, the ranges in which CheckWrite denies every key. A nil range end is
+// UnwritableRanges returns, in order, the ranges in which CheckWrite denies every key. A nil range end is
 // unbounded.
-func (s *State) Unwritable(caller Identity) iter.Seq2[[]byte, []byte] {
+func (s *State) UnwritableRanges(caller Identity) iter.Seq2[[]byte, []byte] {
 	if s.CheckWrite(caller, nil, []byte{0}) == nil {
-		return spans{{unbounded: true}}.gaps
+		return mergedKeyRanges{{unbounded: true}}.forEachGap
 	}
-	if _, known := s.users[caller.User]; !known || caller.Revision == 0 || caller.Revision < s.revision {
-		return spans(nil).gaps
+	if _, known := s.usersByName[caller.User]; !known || caller.Revision == 0 || caller.Revision < s.revision {
+		return mergedKeyRanges(nil).forEachGap
 	}
-	return s.allowed[caller.User].forType(authpb.Permission_WRITE).gaps
+	return s.keyRangesByUser[caller.User].rangesForPermissionType(authpb.Permission_WRITE).forEachGap
 }
 
 // CheckAdmin returns an error if authentication is enabled and the caller lacks the root role.
@@ -86,7 +86,7 @@ func (s *State) CheckAdmin(caller Identity) error {
 	if caller.User == "" {
 		return ErrUserEmpty
 	}
-	u, ok := s.users[caller.User]
+	u, ok := s.usersByName[caller.User]
 	if !ok {
 		return ErrUserNotFound
 	}
@@ -96,26 +96,26 @@ func (s *State) CheckAdmin(caller Identity) error {
 	return nil
 }
 
-// CheckIdentified returns an error if authentication is enabled and the caller is unauthenticated.
-func (s *State) CheckIdentified(caller Identity) error {
+// CheckCallerAuthenticated returns an error if authentication is enabled and the caller is unauthenticated.
+func (s *State) CheckCallerAuthenticated(caller Identity) error {
 	if s.enabled && caller == (Identity{}) {
 		return ErrUserEmpty
 	}
 	return nil
 }
 
-// CheckRevision returns ErrOldRevision if users or roles have changed since the caller was authenticated.
+// CheckAuthRevision returns ErrOldAuthRevision if users or roles have changed since the caller was authenticated.
 // Call it after a read, before sending the response.
-func (s *State) CheckRevision(caller Identity) error {
+func (s *State) CheckAuthRevision(caller Identity) error {
 	if caller.Revision != 0 && caller.Revision != s.revision {
-		return ErrOldRevision
+		return ErrOldAuthRevision
 	}
 	return nil
 }
 
 // CheckPut authorizes a put. If the put uses a lease, the caller must be allowed to write every key of that
 // lease, as for revoking it.
-func (s *State) CheckPut(caller Identity, r *pb.PutRequest, keys LeaseKeys) error {
+func (s *State) CheckPut(caller Identity, r *pb.PutRequest, keys LeaseKeysFunc) error {
 	if err := s.CheckWrite(caller, r.Key, nil); err != nil {
 		return err
 	}
@@ -140,16 +140,16 @@ func (s *State) CheckDelete(caller Identity, r *pb.DeleteRangeRequest) error {
 }
 
 // CheckLeaseWrite authorizes revoking or renewing a lease, which requires write permission for all its keys.
-func (s *State) CheckLeaseWrite(caller Identity, id int64, keys LeaseKeys) error {
-	return s.checkLease(caller, id, keys, authpb.Permission_WRITE)
+func (s *State) CheckLeaseWrite(caller Identity, id int64, keys LeaseKeysFunc) error {
+	return s.checkLeasePermission(caller, id, keys, authpb.Permission_WRITE)
 }
 
 // CheckLeaseRead authorizes listing the keys of a lease, which requires read permission for all of them.
-func (s *State) CheckLeaseRead(caller Identity, id int64, keys LeaseKeys) error {
-	return s.checkLease(caller, id, keys, authpb.Permission_READ)
+func (s *State) CheckLeaseRead(caller Identity, id int64, keys LeaseKeysFunc) error {
+	return s.checkLeasePermission(caller, id, keys, authpb.Permission_READ)
 }
 
-func (s *State) checkLease(caller Identity, id int64, keys LeaseKeys, need authpb.Permission_Type) error {
+func (s *State) checkLeasePermission(caller Identity, id int64, keys LeaseKeysFunc, need authpb.Permission_Type) error {
 	if id == 0 || s.CheckAdmin(caller) == nil {
 		return nil
 	}
@@ -162,11 +162,11 @@ func (s *State) checkLease(caller Identity, id int64, keys LeaseKeys, need authp
 }
 
 // CheckTxn authorizes all compares and the operations of both branches, including nested transactions.
-func (s *State) CheckTxn(caller Identity, t *pb.TxnRequest, keys LeaseKeys) error {
+func (s *State) CheckTxn(caller Identity, t *pb.TxnRequest, keys LeaseKeysFunc) error {
 	if !s.enabled {
 		return nil
 	}
-	keys = oncePerLease(keys)
+	keys = leaseKeysOncePerLease(keys)
 	for _, c := range t.Compare {
 		if err := s.CheckRead(caller, c.Key, c.RangeEnd); err != nil {
 			return err
@@ -174,7 +174,7 @@ func (s *State) CheckTxn(caller Identity, t *pb.TxnRequest, keys LeaseKeys) erro
 	}
 	for _, ops := range [][]*pb.RequestOp{t.Success, t.Failure} {
 		for _, op := range ops {
-			if err := s.checkOp(caller, op, keys); err != nil {
+			if err := s.checkTxnOp(caller, op, keys); err != nil {
 				return err
 			}
 		}
@@ -182,9 +182,9 @@ func (s *State) CheckTxn(caller Identity, t *pb.TxnRequest, keys LeaseKeys) erro
 	return nil
 }
 
-// oncePerLease wraps keys so that it returns each lease's keys only on the first call. All puts of a
+// leaseKeysOncePerLease wraps keys so that it returns each lease's keys only on the first call. All puts of a
 // transaction need the same permission for them, and a lease may have very many.
-func oncePerLease(keys LeaseKeys) LeaseKeys {
+func leaseKeysOncePerLease(keys LeaseKeysFunc) LeaseKeysFunc {
 	var seen map[int64]bool // allocated lazily, because few transactions use a lease
 	return func(id int64) [][]byte {
 		if seen[id] {
@@ -198,7 +198,7 @@ func oncePerLease(keys LeaseKeys) LeaseKeys {
 	}
 }
 
-func (s *State) checkOp(caller Identity, op *pb.RequestOp, keys LeaseKeys) error {
+func (s *State) checkTxnOp(caller Identity, op *pb.RequestOp, keys LeaseKeysFunc) error {
 	switch o := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
 		return s.CheckRead(caller, o.RequestRange.GetKey(), o.RequestRange.GetRangeEnd())

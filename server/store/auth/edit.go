@@ -9,59 +9,59 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// edit is a mutable copy of a State. Each change stages its row immediately, so a request must finish all
+// stateEditor is a mutable copy of a State. Each change stages its row immediately, so a request must finish all
 // validation before it creates a stateEditor.
-type edit struct {
+type stateEditor struct {
 	*State
-	b *engine.Batch
+	batch *engine.Batch
 }
 
-func (s *State) edit(b *engine.Batch) edit {
+func (s *State) newEditor(b *engine.Batch) stateEditor {
 	next := *s
-	next.users, next.roles = maps.Clone(s.users), maps.Clone(s.roles)
-	next.ranges, next.allowed = maps.Clone(s.ranges), maps.Clone(s.allowed)
-	return edit{&next, b}
+	next.usersByName, next.rolesByName = maps.Clone(s.usersByName), maps.Clone(s.rolesByName)
+	next.keyRangesByRole, next.keyRangesByUser = maps.Clone(s.keyRangesByRole), maps.Clone(s.keyRangesByUser)
+	return stateEditor{&next, b}
 }
 
 // commit increments the auth revision and returns the new State.
-func (e edit) commit() *State {
+func (e stateEditor) commit() *State {
 	e.revision++
-	putStatus(e.b, e.prefix, e.enabled, e.revision)
+	putAuthStatus(e.batch, e.prefix, e.enabled, e.revision)
 	return e.State
 }
 
-func (e edit) putUser(u *authpb.User) {
+func (e stateEditor) putUser(u *authpb.User) {
 	name := string(u.Name)
-	e.users[name] = u
-	e.allowed[name] = userPermissions(u, e.ranges)
-	putUser(e.b, e.prefix, u)
+	e.usersByName[name] = u
+	e.keyRangesByUser[name] = mergeUserKeyRanges(u, e.keyRangesByRole)
+	putUser(e.batch, e.prefix, u)
 }
 
-func (e edit) deleteUser(name string) {
-	delete(e.users, name)
-	delete(e.allowed, name)
-	e.b.Delete(engine.Meta, rowKey(e.prefix, rowUser, name))
+func (e stateEditor) deleteUser(name string) {
+	delete(e.usersByName, name)
+	delete(e.keyRangesByUser, name)
+	e.batch.Delete(engine.MetaSpace, rowKey(e.prefix, userRowPrefix, name))
 }
 
-func (e edit) putRole(r *authpb.Role) {
+func (e stateEditor) putRole(r *authpb.Role) {
 	name := string(r.Name)
-	e.roles[name], e.ranges[name] = r, newRoleRanges(r)
-	for user, u := range e.users {
+	e.rolesByName[name], e.keyRangesByRole[name] = r, newRoleKeyRanges(r)
+	for user, u := range e.usersByName {
 		if hasRole(u, name) {
-			e.allowed[user] = userPermissions(u, e.ranges)
+			e.keyRangesByUser[user] = mergeUserKeyRanges(u, e.keyRangesByRole)
 		}
 	}
-	putRole(e.b, e.prefix, r)
+	putRole(e.batch, e.prefix, r)
 }
 
 // deleteRole deletes a role and revokes it from all users, in name order for determinism.
-func (e edit) deleteRole(name string) {
-	delete(e.roles, name)
-	delete(e.ranges, name)
-	e.b.Delete(engine.Meta, rowKey(e.prefix, rowRole, name))
-	for _, user := range sortedNames(e.users) {
-		if u := e.users[user]; hasRole(u, name) {
-			e.putUser(withRoles(u, without(u.Roles, name)))
+func (e stateEditor) deleteRole(name string) {
+	delete(e.rolesByName, name)
+	delete(e.keyRangesByRole, name)
+	e.batch.Delete(engine.MetaSpace, rowKey(e.prefix, roleRowPrefix, name))
+	for _, user := range sortedNames(e.usersByName) {
+		if u := e.usersByName[user]; hasRole(u, name) {
+			e.putUser(withRoles(u, withoutRole(u.Roles, name)))
 		}
 	}
 }
@@ -71,7 +71,7 @@ func withRoles(u *authpb.User, roles []string) *authpb.User {
 	return &authpb.User{Name: u.Name, Password: u.Password, Options: u.Options, Roles: roles}
 }
 
-func without(roles []string, name string) []string {
+func withoutRole(roles []string, name string) []string {
 	return slices.DeleteFunc(slices.Clone(roles), func(r string) bool { return r == name })
 }
 
@@ -81,7 +81,7 @@ func (s *State) Enable(b *engine.Batch) (*State, error) {
 	if s.enabled {
 		return s, nil
 	}
-	root, ok := s.users[rootUser]
+	root, ok := s.usersByName[rootUser]
 	if !ok {
 		return nil, ErrRootUserNotExist
 	}
@@ -90,7 +90,7 @@ func (s *State) Enable(b *engine.Batch) (*State, error) {
 	}
 	next := *s
 	next.enabled = true
-	putStatus(b, s.prefix, true, s.revision)
+	putAuthStatus(b, s.prefix, true, s.revision)
 	return &next, nil
 }
 
@@ -99,7 +99,7 @@ func (s *State) Disable(b *engine.Batch) *State {
 	if !s.enabled {
 		return s
 	}
-	e := s.edit(b)
+	e := s.newEditor(b)
 	e.enabled = false
 	return e.commit()
 }

@@ -19,17 +19,17 @@ var (
 	ErrRoleNotGranted       = errors.New("auth: role is not granted to the user")
 	ErrPermissionNotGranted = errors.New("auth: permission is not granted to the role")
 	ErrNotEnabled           = errors.New("auth: authentication is not enabled")
-	// ErrOldRevision means that users or roles have changed since the caller was authenticated.
-	ErrOldRevision  = errors.New("auth: revision in header is old")
-	ErrInvalidToken = errors.New("auth: invalid auth token")
-	// ErrInvalidMgmt means that a change is invalid or would lock out the root user.
-	ErrInvalidMgmt = errors.New("auth: invalid auth management")
+	// ErrOldAuthRevision means that users or roles have changed since the caller was authenticated.
+	ErrOldAuthRevision = errors.New("auth: revision in header is old")
+	ErrInvalidToken    = errors.New("auth: invalid auth token")
+	// ErrInvalidAuthMgmt means that a change is invalid or would lock out the root user.
+	ErrInvalidAuthMgmt = errors.New("auth: invalid auth management")
 
-	ErrInvalidOptions = errors.New("auth: invalid auth options")
-	ErrInvalidMethod  = errors.New("auth: invalid auth signature method")
-	ErrMissingKey     = errors.New("auth: missing key data")
-	ErrKeyMismatch    = errors.New("auth: public and private keys don't match")
-	ErrVerifyOnly     = errors.New("auth: token signing attempted with verify-only key")
+	ErrInvalidOptions       = errors.New("auth: invalid auth options")
+	ErrInvalidSigningMethod = errors.New("auth: invalid auth signature method")
+	ErrMissingJWTKey        = errors.New("auth: missing key data")
+	ErrKeyMismatch          = errors.New("auth: public and private keys don't match")
+	ErrVerifyOnlyKey        = errors.New("auth: token signing attempted with verify-only key")
 )
 
 // commandErrors are the errors with which every member deterministically rejects a command.
@@ -37,7 +37,7 @@ var commandErrors = []error{
 	ErrRootUserNotExist, ErrRootRoleNotExist, ErrUserAlreadyExist, ErrUserEmpty, ErrUserNotFound,
 	ErrRoleAlreadyExist, ErrRoleNotFound, ErrRoleEmpty, ErrPermissionNotGiven, ErrAuthFailed,
 	ErrNoPasswordUser, ErrPermissionDenied, ErrRoleNotGranted, ErrPermissionNotGranted,
-	ErrNotEnabled, ErrOldRevision, ErrInvalidMgmt,
+	ErrNotEnabled, ErrOldAuthRevision, ErrInvalidAuthMgmt,
 }
 
 // IsCommandError reports whether err is a deterministic rejection of a command. Any other error is a local

@@ -16,7 +16,7 @@ import (
 // JWT signs and verifies JSON Web Tokens. A token contains the user name and the auth revision, so members do
 // not have to store it.
 type JWT struct {
-	method jwt.SigningMethod
+	signingMethod jwt.SigningMethod
 	// signingKey is nil if only the public key is configured.
 	signingKey, verificationKey any
 	ttl                         time.Duration
@@ -25,7 +25,7 @@ type JWT struct {
 // newJWT parses the options sign-method, priv-key, pub-key and ttl. The key options are file paths. Unknown
 // options are ignored, as in etcd.
 func newJWT(options map[string]string) (*JWT, error) {
-	j := &JWT{ttl: DefaultTokenTTL, method: jwt.GetSigningMethod(options["sign-method"])}
+	j := &JWT{ttl: DefaultTokenTTL, signingMethod: jwt.GetSigningMethod(options["sign-method"])}
 	if v := options["ttl"]; v != "" {
 		ttl, err := time.ParseDuration(v)
 		if err != nil {
@@ -33,24 +33,24 @@ func newJWT(options map[string]string) (*JWT, error) {
 		}
 		j.ttl = ttl
 	}
-	private, err := readKey(options["priv-key"])
+	private, err := readKeyFile(options["priv-key"])
 	if err != nil {
 		return nil, err
 	}
-	public, err := readKey(options["pub-key"])
+	public, err := readKeyFile(options["pub-key"])
 	if err != nil {
 		return nil, err
 	}
-	if j.method == nil {
-		return nil, fmt.Errorf("%w: %w: %q", ErrInvalidOptions, ErrInvalidMethod, options["sign-method"])
+	if j.signingMethod == nil {
+		return nil, fmt.Errorf("%w: %w: %q", ErrInvalidOptions, ErrInvalidSigningMethod, options["sign-method"])
 	}
 	if err := j.setKeys(private, public); err != nil {
-		return nil, fmt.Errorf("load the keys for %s: %w", j.method.Alg(), err)
+		return nil, fmt.Errorf("load the keys for %s: %w", j.signingMethod.Alg(), err)
 	}
 	return j, nil
 }
 
-func readKey(file string) ([]byte, error) {
+func readKeyFile(file string) ([]byte, error) {
 	if file == "" {
 		return nil, nil
 	}
@@ -62,24 +62,24 @@ func readKey(file string) ([]byte, error) {
 }
 
 func (j *JWT) setKeys(private, public []byte) error {
-	switch j.method.(type) {
+	switch j.signingMethod.(type) {
 	case *jwt.SigningMethodRSA, *jwt.SigningMethodRSAPSS:
 		return setKeyPair(j, private, public, jwt.ParseRSAPrivateKeyFromPEM, jwt.ParseRSAPublicKeyFromPEM)
 	case *jwt.SigningMethodECDSA:
 		return setKeyPair(j, private, public, jwt.ParseECPrivateKeyFromPEM, jwt.ParseECPublicKeyFromPEM)
 	case *jwt.SigningMethodEd25519:
-		return setKeyPair(j, private, public, parseEdPrivate, parseEdPublic)
+		return setKeyPair(j, private, public, parseEd25519PrivateKey, parseEd25519PublicKey)
 	case *jwt.SigningMethodHMAC:
 		if len(private) == 0 {
-			return ErrMissingKey
+			return ErrMissingJWTKey
 		}
 		j.signingKey, j.verificationKey = private, private
 		return nil
 	}
-	return fmt.Errorf("unsupported signing method: %T", j.method)
+	return fmt.Errorf("unsupported signing method: %T", j.signingMethod)
 }
 
-func parseEdPrivate(pem []byte) (ed25519.PrivateKey, error) {
+func parseEd25519PrivateKey(pem []byte) (ed25519.PrivateKey, error) {
 	k, err := jwt.ParseEdPrivateKeyFromPEM(pem)
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func parseEdPrivate(pem []byte) (ed25519.PrivateKey, error) {
 	return private, nil
 }
 
-func parseEdPublic(pem []byte) (ed25519.PublicKey, error) {
+func parseEd25519PublicKey(pem []byte) (ed25519.PublicKey, error) {
 	k, err := jwt.ParseEdPublicKeyFromPEM(pem)
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func setKeyPair[K crypto.Signer, P publicKey](j *JWT, private, public []byte,
 		j.verificationKey = p
 	}
 	if j.verificationKey == nil {
-		return ErrMissingKey
+		return ErrMissingJWTKey
 	}
 	return nil
 }
@@ -138,13 +138,13 @@ func setKeyPair[K crypto.Signer, P publicKey](j *JWT, private, public []byte,
 // the token carries a keyspace claim, except for the default keyspace, 0.
 func (j *JWT) Sign(user string, revision uint64, keyspace uint32, now time.Time) (string, error) {
 	if j.signingKey == nil {
-		return "", ErrVerifyOnly
+		return "", ErrVerifyOnlyKey
 	}
 	claims := jwt.MapClaims{"username": user, "revision": revision, "exp": now.Add(j.ttl).Unix()}
 	if keyspace != 0 {
 		claims["keyspace"] = keyspace
 	}
-	token := jwt.NewWithClaims(j.method, claims)
+	token := jwt.NewWithClaims(j.signingMethod, claims)
 	signed, err := token.SignedString(j.signingKey)
 	if err != nil {
 		return "", fmt.Errorf("sign token: %w", err)
@@ -152,12 +152,12 @@ func (j *JWT) Sign(user string, revision uint64, keyspace uint32, now time.Time)
 	return signed, nil
 }
 
-// Identify verifies that a token was issued for the keyspace and returns its identity. It returns
+// VerifyToken verifies that a token was issued for the keyspace and returns its identity. It returns
 // ErrInvalidToken for any failure.
-func (j *JWT) Identify(token string, keyspace uint32, now time.Time) (Identity, error) {
+func (j *JWT) VerifyToken(token string, keyspace uint32, now time.Time) (Identity, error) {
 	parser := jwt.NewParser(jwt.WithTimeFunc(func() time.Time { return now }))
 	parsed, err := parser.Parse(token, func(t *jwt.Token) (any, error) {
-		if t.Method.Alg() != j.method.Alg() {
+		if t.Method.Alg() != j.signingMethod.Alg() {
 			return nil, errors.New("unexpected signing method")
 		}
 		return j.verificationKey, nil

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// BcryptCost returns requested if it is a valid bcrypt cost, and bcrypt's default otherwise, as etcd does.
-func BcryptCost(requested int) int {
+// BcryptCostOrDefault returns requested if it is a valid bcrypt cost, and bcrypt's default otherwise, as etcd does.
+func BcryptCostOrDefault(requested int) int {
 	if requested < bcrypt.MinCost || requested > bcrypt.MaxCost {
 		return bcrypt.DefaultCost
 	}
@@ -25,14 +25,14 @@ func HashPassword(password string, cost int) (string, error) {
 	return base64.StdEncoding.EncodeToString(hash), nil
 }
 
-// maxClientHashCost is the highest bcrypt cost accepted for a client-supplied hash. Verifying a password at
+// maxClientBcryptCost is the highest bcrypt cost accepted for a client-supplied hash. Verifying a password at
 // this cost takes about a second of CPU, and each increment doubles that.
-const maxClientHashCost = 14
+const maxClientBcryptCost = 14
 
-// CheckHash rejects a password hash whose bcrypt cost exceeds both maxClientHashCost and this member's
+// CheckPasswordHashCost rejects a password hash whose bcrypt cost exceeds both maxClientBcryptCost and this member's
 // configured cost.
-func CheckHash(user string, hash []byte, configuredCost int) error {
-	maxCost := max(configuredCost, maxClientHashCost)
+func CheckPasswordHashCost(user string, hash []byte, configuredCost int) error {
+	maxCost := max(configuredCost, maxClientBcryptCost)
 	if cost, err := bcrypt.Cost(hash); err == nil && cost > maxCost { // an unparsable hash is harmless: no password matches it
 		return fmt.Errorf("the password hash of user %q has bcrypt cost %d; the maximum is %d", user, cost, maxCost)
 	}
@@ -44,7 +44,7 @@ func (s *State) CheckPassword(user, password string) error {
 	if !s.enabled {
 		return ErrNotEnabled
 	}
-	u, ok := s.users[user]
+	u, ok := s.usersByName[user]
 	if !ok {
 		return ErrAuthFailed
 	}
@@ -57,13 +57,13 @@ func (s *State) CheckPassword(user, password string) error {
 	return nil
 }
 
-// CheckAuthenticated verifies that a user may still be issued a token, after CheckPassword succeeded on an
+// CheckMayIssueToken verifies that a user may still be issued a token, after CheckPassword succeeded on an
 // earlier State.
-func (s *State) CheckAuthenticated(user string) error {
+func (s *State) CheckMayIssueToken(user string) error {
 	if !s.enabled {
 		return ErrNotEnabled
 	}
-	if u, ok := s.users[user]; !ok || u.Options.GetNoPassword() {
+	if u, ok := s.usersByName[user]; !ok || u.Options.GetNoPassword() {
 		return ErrAuthFailed
 	}
 	return nil

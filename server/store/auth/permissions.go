@@ -9,48 +9,48 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 )
 
-// span is the key range from <= key < to. If unbounded is set, to is ignored.
-type span struct {
+// keyRange is the key range from <= key < to. If unbounded is set, to is ignored.
+type keyRange struct {
 	from, to  string
 	unbounded bool
 }
 
-// newSpan converts a range in etcd's API convention: an empty end means a single key, and a single zero byte
+// newKeyRange converts a range in etcd's API convention: an empty end means a single key, and a single zero byte
 // means unbounded.
-func newSpan(key, end []byte) span {
+func newKeyRange(key, end []byte) keyRange {
 	switch {
 	case len(end) == 0:
-		return span{from: string(key), to: string(key) + "\x00"}
-	case isUnbounded(end):
-		return span{from: string(key), unbounded: true}
+		return keyRange{from: string(key), to: string(key) + "\x00"}
+	case isUnboundedRangeEnd(end):
+		return keyRange{from: string(key), unbounded: true}
 	}
-	return span{from: string(key), to: string(end)}
+	return keyRange{from: string(key), to: string(end)}
 }
 
-func isUnbounded(end []byte) bool { return len(end) == 1 && end[0] == 0 }
+func isUnboundedRangeEnd(end []byte) bool { return len(end) == 1 && end[0] == 0 }
 
-// validRange reports whether a permission may be granted for the range.
-func validRange(key, end []byte) bool {
+// isValidPermissionRange reports whether a permission may be granted for the range.
+func isValidPermissionRange(key, end []byte) bool {
 	switch {
 	case len(key) == 0:
 		return false
-	case len(end) == 0, isUnbounded(end):
+	case len(end) == 0, isUnboundedRangeEnd(end):
 		return true
 	}
 	return bytes.Compare(key, end) < 0
 }
 
 // endsBefore reports whether s ends before o.
-func (s span) endsBefore(o span) bool { return !s.unbounded && (o.unbounded || s.to < o.to) }
+func (s keyRange) endsBefore(o keyRange) bool { return !s.unbounded && (o.unbounded || s.to < o.to) }
 
-// spans is a sorted list of key ranges that neither overlap nor touch. A range is therefore covered only if a
+// mergedKeyRanges is a sorted list of key ranges that neither overlap nor touch. A range is therefore covered only if a
 // single element covers it.
-type spans []span
+type mergedKeyRanges []keyRange
 
-// merge sorts a list and joins key ranges that overlap or touch.
-func merge(list []span) spans {
-	slices.SortFunc(list, func(a, b span) int { return strings.Compare(a.from, b.from) })
-	var out spans
+// mergeKeyRanges sorts a list and joins key ranges that overlap or touch.
+func mergeKeyRanges(list []keyRange) mergedKeyRanges {
+	slices.SortFunc(list, func(a, b keyRange) int { return strings.Compare(a.from, b.from) })
+	var out mergedKeyRanges
 	for _, s := range list {
 		if !s.unbounded && s.from >= s.to {
 			continue
@@ -67,9 +67,9 @@ func merge(list []span) spans {
 	return out
 }
 
-// cover reports whether every key of s is in the list. If s is empty because its end is not after its start,
+// covers reports whether every key of s is in the list. If s is empty because its end is not after its start,
 // only the start has to be covered, as in etcd.
-func (list spans) cover(s span) bool {
+func (list mergedKeyRanges) covers(s keyRange) bool {
 	i := sort.Search(len(list), func(i int) bool { return list[i].from > s.from }) - 1
 	if i < 0 || (!list[i].unbounded && list[i].to <= s.from) {
 		return false
@@ -77,8 +77,8 @@ func (list spans) cover(s span) bool {
 	return !list[i].endsBefore(s)
 }
 
-// gaps calls yield for the ranges that the list does not cover. A nil to is unbounded.
-func (list spans) gaps(yield func(from, to []byte) bool) {
+// forEachGap calls yield for the ranges that the list does not cover. A nil to is unbounded.
+func (list mergedKeyRanges) forEachGap(yield func(from, to []byte) bool) {
 	from := ""
 	for _, s := range list {
 		if from < s.from && !yield([]byte(from), []byte(s.from)) || s.unbounded {
@@ -89,44 +89,44 @@ func (list spans) gaps(yield func(from, to []byte) bool) {
 	yield([]byte(from), nil)
 }
 
-// permissions holds the merged ranges that a user may read and write.
-type permissions struct {
-	read, write spans
-	// grantedRanges is the number of ranges before merging.
-	grantedRanges int
+// userKeyRanges holds the merged ranges that a user may read and write.
+type userKeyRanges struct {
+	readable, writable mergedKeyRanges
+	// unmergedRangeCount is the number of ranges before merging.
+	unmergedRangeCount int
 }
 
-func (p *permissions) forType(need authpb.Permission_Type) spans {
+func (p *userKeyRanges) rangesForPermissionType(need authpb.Permission_Type) mergedKeyRanges {
 	if need == authpb.Permission_READ {
-		return p.read
+		return p.readable
 	}
-	return p.write
+	return p.writable
 }
 
-// roleRanges holds the unmerged ranges that a role may read and write.
-type roleRanges struct{ read, write []span }
+// roleKeyRanges holds the unmerged ranges that a role may read and write.
+type roleKeyRanges struct{ readable, writable []keyRange }
 
-func newRoleRanges(role *authpb.Role) *roleRanges {
-	var r roleRanges
+func newRoleKeyRanges(role *authpb.Role) *roleKeyRanges {
+	var r roleKeyRanges
 	for _, p := range role.GetKeyPermission() {
-		s := newSpan(p.Key, p.RangeEnd)
+		s := newKeyRange(p.Key, p.RangeEnd)
 		if p.PermType == authpb.Permission_READ || p.PermType == authpb.Permission_READWRITE {
-			r.read = append(r.read, s)
+			r.readable = append(r.readable, s)
 		}
 		if p.PermType == authpb.Permission_WRITE || p.PermType == authpb.Permission_READWRITE {
-			r.write = append(r.write, s)
+			r.writable = append(r.writable, s)
 		}
 	}
 	return &r
 }
 
-// userPermissions merges the ranges of all of a user's roles. Roles that do not exist are ignored.
-func userPermissions(u *authpb.User, roles map[string]*roleRanges) *permissions {
-	var read, write []span
+// mergeUserKeyRanges merges the ranges of all of a user's roles. Roles that do not exist are ignored.
+func mergeUserKeyRanges(u *authpb.User, roles map[string]*roleKeyRanges) *userKeyRanges {
+	var read, write []keyRange
 	for _, name := range u.Roles {
 		if r := roles[name]; r != nil {
-			read, write = append(read, r.read...), append(write, r.write...)
+			read, write = append(read, r.readable...), append(write, r.writable...)
 		}
 	}
-	return &permissions{read: merge(read), write: merge(write), grantedRanges: len(read) + len(write)}
+	return &userKeyRanges{readable: mergeKeyRanges(read), writable: mergeKeyRanges(write), unmergedRangeCount: len(read) + len(write)}
 }

@@ -71,12 +71,12 @@ func TestPermissionMustCoverWholeRange(t *testing.T) {
 		}},
 	} {
 		u := &authpb.User{Roles: []string{"r", "missing"}}
-		p := userPermissions(u, map[string]*roleRanges{"r": newRoleRanges(&authpb.Role{KeyPermission: c.perms})})
+		p := mergeUserKeyRanges(u, map[string]*roleKeyRanges{"r": newRoleKeyRanges(&authpb.Role{KeyPermission: c.perms})})
 		for _, a := range c.asks {
-			if got := p.read.cover(newSpan([]byte(a.key), []byte(a.end))); got != a.allowed {
+			if got := p.readable.covers(newKeyRange([]byte(a.key), []byte(a.end))); got != a.allowed {
 				t.Errorf("%s: [%q, %q) is allowed: %v", c.name, a.key, a.end, got)
 			}
-			if p.write.cover(newSpan([]byte(a.key), []byte(a.end))) {
+			if p.writable.covers(newKeyRange([]byte(a.key), []byte(a.end))) {
 				t.Errorf("%s: [%q, %q) may be written", c.name, a.key, a.end)
 			}
 		}
@@ -85,20 +85,20 @@ func TestPermissionMustCoverWholeRange(t *testing.T) {
 
 // The permissions of all roles are merged, separately for reading and writing.
 func TestRolePermissionsAreMerged(t *testing.T) {
-	roles := map[string]*roleRanges{
-		"one": newRoleRanges(&authpb.Role{KeyPermission: []*authpb.Permission{perm(readWrite, "a", "c"), perm(write, "x", "")}}),
-		"two": newRoleRanges(&authpb.Role{KeyPermission: []*authpb.Permission{perm(read, "c", "e")}}),
+	roles := map[string]*roleKeyRanges{
+		"one": newRoleKeyRanges(&authpb.Role{KeyPermission: []*authpb.Permission{perm(readWrite, "a", "c"), perm(write, "x", "")}}),
+		"two": newRoleKeyRanges(&authpb.Role{KeyPermission: []*authpb.Permission{perm(read, "c", "e")}}),
 	}
-	p := userPermissions(&authpb.User{Roles: []string{"one", "two"}}, roles)
+	p := mergeUserKeyRanges(&authpb.User{Roles: []string{"one", "two"}}, roles)
 	for _, c := range []struct {
 		key, end string
 		r, w     bool
 	}{
 		{"a", "e", true, false}, {"a", "c", true, true}, {"x", "", false, true}, {"d", "", true, false},
 	} {
-		s := newSpan([]byte(c.key), []byte(c.end))
-		if p.read.cover(s) != c.r || p.write.cover(s) != c.w {
-			t.Errorf("[%q, %q): read %v, write %v", c.key, c.end, p.read.cover(s), p.write.cover(s))
+		s := newKeyRange([]byte(c.key), []byte(c.end))
+		if p.readable.covers(s) != c.r || p.writable.covers(s) != c.w {
+			t.Errorf("[%q, %q): read %v, write %v", c.key, c.end, p.readable.covers(s), p.writable.covers(s))
 		}
 	}
 }
@@ -112,7 +112,7 @@ func TestPermissionRangeValidation(t *testing.T) {
 		{"a", "", true}, {"a", "b", true}, {"a", open, true}, {"\x00", open, true},
 		{"a", "a", false}, {"b", "a", false}, {"a", "\x00\x00", false},
 	} {
-		if got := validRange([]byte(c.key), []byte(c.end)); got != c.valid {
+		if got := isValidPermissionRange([]byte(c.key), []byte(c.end)); got != c.valid {
 			t.Errorf("[%q, %q) is valid: %v", c.key, c.end, got)
 		}
 	}
@@ -121,7 +121,7 @@ func TestPermissionRangeValidation(t *testing.T) {
 // Users share the keys of their roles, which may be long.
 func TestUsersShareTheKeysOfTheirRoles(t *testing.T) {
 	s := newState(0)
-	e := s.edit(engine.NewBatch())
+	e := s.newEditor(engine.NewBatch())
 	const users, keyBytes = 1000, 1 << 20
 	for i := range users {
 		e.putUser(&authpb.User{Name: fmt.Append(nil, i), Roles: []string{"r"}})

@@ -16,10 +16,10 @@ func (s *State) AddRole(b *engine.Batch, r *pb.AuthRoleAddRequest) (*State, erro
 	if r.Name == "" {
 		return nil, ErrRoleEmpty
 	}
-	if _, ok := s.roles[r.Name]; ok {
+	if _, ok := s.rolesByName[r.Name]; ok {
 		return nil, ErrRoleAlreadyExist
 	}
-	e := s.edit(b)
+	e := s.newEditor(b)
 	e.putRole(&authpb.Role{Name: []byte(r.Name)})
 	return e.commit(), nil
 }
@@ -28,12 +28,12 @@ func (s *State) AddRole(b *engine.Batch, r *pb.AuthRoleAddRequest) (*State, erro
 // authentication is enabled.
 func (s *State) DeleteRole(b *engine.Batch, r *pb.AuthRoleDeleteRequest) (*State, error) {
 	if s.enabled && r.Role == rootRole {
-		return nil, ErrInvalidMgmt
+		return nil, ErrInvalidAuthMgmt
 	}
-	if _, ok := s.roles[r.Role]; !ok {
+	if _, ok := s.rolesByName[r.Role]; !ok {
 		return nil, ErrRoleNotFound
 	}
-	e := s.edit(b)
+	e := s.newEditor(b)
 	e.deleteRole(r.Role)
 	return e.commit(), nil
 }
@@ -41,30 +41,30 @@ func (s *State) DeleteRole(b *engine.Batch, r *pb.AuthRoleDeleteRequest) (*State
 // GrantPermission grants a role a permission for a range. If the role already has one for that range, its
 // type is replaced.
 func (s *State) GrantPermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest) (*State, error) {
-	return s.grant(b, r, func(perms []*authpb.Permission) []*authpb.Permission { return perms })
+	return s.grantPermission(b, r, func(perms []*authpb.Permission) []*authpb.Permission { return perms })
 }
 
 // ReplacePermission is like GrantPermission, but also removes all other permissions that the role has for
 // exactly the same range.
 func (s *State) ReplacePermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest) (*State, error) {
-	return s.grant(b, r, func(perms []*authpb.Permission) []*authpb.Permission {
-		return withoutRange(perms, r.Perm.Key, r.Perm.RangeEnd)
+	return s.grantPermission(b, r, func(perms []*authpb.Permission) []*authpb.Permission {
+		return withoutPermissionsForRange(perms, r.Perm.Key, r.Perm.RangeEnd)
 	})
 }
 
-// grant adds a permission to those of the role's existing permissions that keep returns.
-func (s *State) grant(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest, keep func([]*authpb.Permission) []*authpb.Permission) (*State, error) {
+// grantPermission adds a permission to those of the role's existing permissions that keep returns.
+func (s *State) grantPermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest, keep func([]*authpb.Permission) []*authpb.Permission) (*State, error) {
 	if r.Perm == nil {
 		return nil, ErrPermissionNotGiven
 	}
-	if !validRange(r.Perm.Key, r.Perm.RangeEnd) {
-		return nil, ErrInvalidMgmt
+	if !isValidPermissionRange(r.Perm.Key, r.Perm.RangeEnd) {
+		return nil, ErrInvalidAuthMgmt
 	}
-	old, ok := s.roles[r.Name]
+	old, ok := s.rolesByName[r.Name]
 	if !ok {
 		return nil, ErrRoleNotFound
 	}
-	e := s.edit(b)
+	e := s.newEditor(b)
 	e.putRole(&authpb.Role{Name: old.Name, KeyPermission: withPermission(keep(old.KeyPermission), r.Perm)})
 	return e.commit(), nil
 }
@@ -75,16 +75,16 @@ func (s *State) grant(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest, kee
 func withPermission(perms []*authpb.Permission, p *authpb.Permission) []*authpb.Permission {
 	given := &authpb.Permission{PermType: p.PermType, Key: p.Key, RangeEnd: p.RangeEnd}
 	out := slices.Clone(perms)
-	if i := firstWithKey(out, p.Key); i < len(out) && sameRange(out[i], p.Key, p.RangeEnd) {
+	if i := indexOfPermissionWithKey(out, p.Key); i < len(out) && hasSameRange(out[i], p.Key, p.RangeEnd) {
 		out[i] = given
 		return out
 	}
 	out = append(out, given)
-	sort.Sort(byKey(out))
+	sort.Sort(permissionsByKey(out))
 	return out
 }
 
-func firstWithKey(perms []*authpb.Permission, key []byte) int {
+func indexOfPermissionWithKey(perms []*authpb.Permission, key []byte) int {
 	return sort.Search(len(perms), func(i int) bool { return bytes.Compare(perms[i].Key, key) >= 0 })
 }
 
@@ -93,44 +93,44 @@ func firstWithKey(perms []*authpb.Permission, key []byte) int {
 // ReplacePermission does replace it, but the first release lacks that command. While a cluster may have such
 // members, the caller revokes the old permission before granting the new one.
 func (s *State) GrantLeavesDuplicate(role string, p *authpb.Permission) bool {
-	r, ok := s.roles[role]
+	r, ok := s.rolesByName[role]
 	if !ok || p == nil {
 		return false
 	}
-	first := firstWithKey(r.KeyPermission, p.Key)
+	first := indexOfPermissionWithKey(r.KeyPermission, p.Key)
 	for i, o := range r.KeyPermission {
-		if i != first && sameRange(o, p.Key, p.RangeEnd) {
+		if i != first && hasSameRange(o, p.Key, p.RangeEnd) {
 			return true
 		}
 	}
 	return false
 }
 
-func withoutRange(perms []*authpb.Permission, key, end []byte) []*authpb.Permission {
-	return slices.DeleteFunc(slices.Clone(perms), func(p *authpb.Permission) bool { return sameRange(p, key, end) })
+func withoutPermissionsForRange(perms []*authpb.Permission, key, end []byte) []*authpb.Permission {
+	return slices.DeleteFunc(slices.Clone(perms), func(p *authpb.Permission) bool { return hasSameRange(p, key, end) })
 }
 
-type byKey []*authpb.Permission
+type permissionsByKey []*authpb.Permission
 
-func (p byKey) Len() int           { return len(p) }
-func (p byKey) Less(i, j int) bool { return bytes.Compare(p[i].Key, p[j].Key) < 0 }
-func (p byKey) Swap(i, j int)      { p[i], p[j] = p[j], p[i] }
+func (p permissionsByKey) Len() int           { return len(p) }
+func (p permissionsByKey) Less(i, j int) bool { return bytes.Compare(p[i].Key, p[j].Key) < 0 }
+func (p permissionsByKey) Swap(i, j int)      { p[i], p[j] = p[j], p[i] }
 
-func sameRange(p *authpb.Permission, key, end []byte) bool {
+func hasSameRange(p *authpb.Permission, key, end []byte) bool {
 	return bytes.Equal(p.Key, key) && bytes.Equal(p.RangeEnd, end)
 }
 
 // RevokePermission removes every permission of a role for exactly this range.
 func (s *State) RevokePermission(b *engine.Batch, r *pb.AuthRoleRevokePermissionRequest) (*State, error) {
-	old, ok := s.roles[r.Role]
+	old, ok := s.rolesByName[r.Role]
 	if !ok {
 		return nil, ErrRoleNotFound
 	}
-	remaining := withoutRange(old.KeyPermission, r.Key, r.RangeEnd)
+	remaining := withoutPermissionsForRange(old.KeyPermission, r.Key, r.RangeEnd)
 	if len(remaining) == len(old.KeyPermission) {
 		return nil, ErrPermissionNotGranted
 	}
-	e := s.edit(b)
+	e := s.newEditor(b)
 	e.putRole(&authpb.Role{Name: old.Name, KeyPermission: remaining})
 	return e.commit(), nil
 }

@@ -5,17 +5,17 @@ import (
 	"strings"
 )
 
-// Scheme is the token type selected by --auth-token. The zero value means simple tokens.
-type Scheme struct {
+// TokenScheme is the token type selected by --auth-token. The zero value means simple tokens.
+type TokenScheme struct {
 	// JWT is set if tokens are JSON Web Tokens.
 	JWT *JWT
-	// None is set if tokens are disabled, so that password authentication is impossible.
-	None bool
+	// TokensDisabled is set if tokens are disabled, so that password authentication is impossible.
+	TokensDisabled bool
 }
 
-// ParseScheme parses the value of --auth-token: "simple", "jwt" followed by comma-separated options, or an
+// ParseTokenScheme parses the value of --auth-token: "simple", "jwt" followed by comma-separated options, or an
 // empty string.
-func ParseScheme(value string) (Scheme, error) {
+func ParseTokenScheme(value string) (TokenScheme, error) {
 	kind, rest, more := strings.Cut(value, ",")
 	options := map[string]string{}
 	for more {
@@ -23,21 +23,21 @@ func ParseScheme(value string) (Scheme, error) {
 		pair, rest, more = strings.Cut(rest, ",")
 		parts := strings.Split(pair, "=")
 		if len(parts) != 2 {
-			return Scheme{}, fmt.Errorf("%w: option %q must have the form name=value", ErrInvalidOptions, pair)
+			return TokenScheme{}, fmt.Errorf("%w: option %q must have the form name=value", ErrInvalidOptions, pair)
 		}
 		if _, twice := options[parts[0]]; twice {
-			return Scheme{}, fmt.Errorf("%w: duplicate option %s", ErrInvalidOptions, parts[0])
+			return TokenScheme{}, fmt.Errorf("%w: duplicate option %s", ErrInvalidOptions, parts[0])
 		}
 		options[parts[0]] = parts[1]
 	}
 	switch kind {
 	case "simple":
-		return Scheme{}, nil
+		return TokenScheme{}, nil
 	case "jwt":
 		j, err := newJWT(options)
-		return Scheme{JWT: j}, err
+		return TokenScheme{JWT: j}, err
 	case "":
-		return Scheme{None: true}, nil
+		return TokenScheme{TokensDisabled: true}, nil
 	}
-	return Scheme{}, fmt.Errorf("%w: unknown token type %q", ErrInvalidOptions, kind)
+	return TokenScheme{}, fmt.Errorf("%w: unknown token type %q", ErrInvalidOptions, kind)
 }

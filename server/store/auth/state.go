@@ -9,34 +9,34 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// spanBytes is the memory used by a keyRange, excluding its keys, which belong to the role.
-const spanBytes = 40
+// keyRangeOverheadBytes is the memory used by a keyRange, excluding its keys, which belong to the role.
+const keyRangeOverheadBytes = 40
 
 const (
 	rootUser = "root"
 	rootRole = "root"
-	// firstRevision is the revision before any change.
-	firstRevision = 1
+	// initialAuthRevision is the revision before any change.
+	initialAuthRevision = 1
 )
 
 // State holds the users and roles of one keyspace at one auth revision. It is immutable, as are the protobuf
 // messages in it; a change replaces them.
 type State struct {
-	prefix   engine.Prefix
-	enabled  bool
-	revision uint64
-	users    map[string]*authpb.User // Roles sorted
-	roles    map[string]*authpb.Role // KeyPermission sorted by key
-	// ranges holds the key ranges of each role, and keyRangesByUser the merged key ranges of each user's
+	prefix      engine.KeyPrefix
+	enabled     bool
+	revision    uint64
+	usersByName map[string]*authpb.User // Roles sorted
+	rolesByName map[string]*authpb.Role // KeyPermission sorted by key
+	// keyRangesByRole holds the key ranges of each role, and keyRangesByUser the merged key ranges of each user's
 	// roles. They share the memory of their keys.
-	ranges  map[string]*roleRanges
-	allowed map[string]*permissions
+	keyRangesByRole map[string]*roleKeyRanges
+	keyRangesByUser map[string]*userKeyRanges
 }
 
-func newState(prefix engine.Prefix) *State {
+func newState(prefix engine.KeyPrefix) *State {
 	return &State{
-		prefix: prefix, revision: firstRevision,
-		users: map[string]*authpb.User{}, roles: map[string]*authpb.Role{}, ranges: map[string]*roleRanges{}, allowed: map[string]*permissions{},
+		prefix: prefix, revision: initialAuthRevision,
+		usersByName: map[string]*authpb.User{}, rolesByName: map[string]*authpb.Role{}, keyRangesByRole: map[string]*roleKeyRanges{}, keyRangesByUser: map[string]*userKeyRanges{},
 	}
 }
 
@@ -48,21 +48,21 @@ func (s *State) Enabled() bool { return s.enabled }
 func (s *State) Revision() uint64 { return s.revision }
 
 // Users returns all users, sorted by name. The caller must not modify them.
-func (s *State) Users() []*authpb.User { return sortedValues(s.users) }
+func (s *State) Users() []*authpb.User { return sortedValues(s.usersByName) }
 
 // Roles returns all roles, sorted by name. The caller must not modify them.
-func (s *State) Roles() []*authpb.Role { return sortedValues(s.roles) }
+func (s *State) Roles() []*authpb.Role { return sortedValues(s.rolesByName) }
 
 // SizeBytes estimates the memory of the users and roles, including the ranges that each user inherits from
 // each role.
 func (s *State) SizeBytes() (n int) {
-	for _, p := range s.allowed {
-		n += spanBytes * p.grantedRanges
+	for _, p := range s.keyRangesByUser {
+		n += keyRangeOverheadBytes * p.unmergedRangeCount
 	}
-	for _, u := range s.users {
+	for _, u := range s.usersByName {
 		n += proto.Size(u)
 	}
-	for _, r := range s.roles {
+	for _, r := range s.rolesByName {
 		n += proto.Size(r)
 	}
 	return n
@@ -86,14 +86,14 @@ func sortedNames[T any](m map[string]T) []string {
 }
 
 // UserNames returns the names of all users, sorted.
-func (s *State) UserNames() []string { return sortedNames(s.users) }
+func (s *State) UserNames() []string { return sortedNames(s.usersByName) }
 
 // RoleNames returns the names of all roles, sorted.
-func (s *State) RoleNames() []string { return sortedNames(s.roles) }
+func (s *State) RoleNames() []string { return sortedNames(s.rolesByName) }
 
 // UserRoles returns the roles of a user.
 func (s *State) UserRoles(name string) ([]string, error) {
-	u, ok := s.users[name]
+	u, ok := s.usersByName[name]
 	if !ok {
 		return nil, ErrUserNotFound
 	}
@@ -103,7 +103,7 @@ func (s *State) UserRoles(name string) ([]string, error) {
 // RolePermissions returns the permissions of a role. For the root role, it returns read-write access to all
 // keys.
 func (s *State) RolePermissions(name string) ([]*authpb.Permission, error) {
-	r, ok := s.roles[name]
+	r, ok := s.rolesByName[name]
 	switch {
 	case !ok:
 		return nil, ErrRoleNotFound
@@ -115,7 +115,7 @@ func (s *State) RolePermissions(name string) ([]*authpb.Permission, error) {
 
 // HasRole reports whether the user exists and has the role.
 func (s *State) HasRole(user, role string) bool {
-	u, ok := s.users[user]
+	u, ok := s.usersByName[user]
 	return ok && hasRole(u, role)
 }
 

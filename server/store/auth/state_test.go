@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/store/engine/memory"
 )
 
-const testPrefix engine.Prefix = 9
+const testPrefix engine.KeyPrefix = 9
 
 // testStore applies changes to a State and their rows to an engine.
 type testStore struct {
@@ -61,7 +61,7 @@ func (k *testStore) try(change func(s *State, b *engine.Batch) (*State, error)) 
 	if got, want := (&testStore{State: stored}).snapshot(), k.snapshot(); !reflect.DeepEqual(got, want) {
 		k.t.Fatalf("the rows say\n%v\nthe state says\n%v", got, want)
 	}
-	if !reflect.DeepEqual(stored.allowed, next.allowed) {
+	if !reflect.DeepEqual(stored.keyRangesByUser, next.keyRangesByUser) {
 		k.t.Fatal("permissions differ after opening")
 	}
 	return nil
@@ -152,7 +152,7 @@ func TestRevisions(t *testing.T) {
 		{"permission", allow("r", perm(read, "a", "")), true, nil},
 		{"same permission", allow("r", perm(write, "a", "")), true, nil},
 		{"no permission", allow("r", nil), false, ErrPermissionNotGiven},
-		{"bad range", allow("r", perm(read, "b", "a")), false, ErrInvalidMgmt},
+		{"bad range", allow("r", perm(read, "b", "a")), false, ErrInvalidAuthMgmt},
 		{"no role", allow("x", perm(read, "a", "")), false, ErrRoleNotFound},
 	} {
 		rev := k.Revision()
@@ -195,7 +195,7 @@ func TestRootCannotBeLockedOut(t *testing.T) {
 		"role": op((*State).DeleteRole, &pb.AuthRoleDeleteRequest{Role: "root"}),
 		"its":  op((*State).RevokeRole, &pb.AuthUserRevokeRoleRequest{Name: "root", Role: "root"}),
 	} {
-		if err := k.try(change); !errors.Is(err, ErrInvalidMgmt) {
+		if err := k.try(change); !errors.Is(err, ErrInvalidAuthMgmt) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -220,8 +220,8 @@ func TestChecks(t *testing.T) {
 		{"more than allowed", me, "d", ErrPermissionDenied},
 		{"root", Identity{User: "root", Revision: now}, open, nil},
 		{"nobody", Identity{}, "c", ErrUserEmpty},
-		{"old", Identity{User: "u", Revision: now - 1}, "c", ErrOldRevision},
-		{"old root", Identity{User: "root", Revision: now - 1}, "c", ErrOldRevision},
+		{"old", Identity{User: "u", Revision: now - 1}, "c", ErrOldAuthRevision},
+		{"old root", Identity{User: "root", Revision: now - 1}, "c", ErrOldAuthRevision},
 		{"stranger", Identity{User: "x", Revision: now}, "c", ErrPermissionDenied},
 	} {
 		if err := k.CheckRead(c.caller, []byte("a"), []byte(c.end)); !errors.Is(err, c.want) {
@@ -336,7 +336,7 @@ func TestPasswords(t *testing.T) {
 	if err := k.try(op((*State).ChangePassword, change)); !errors.Is(err, ErrNoPasswordUser) {
 		t.Errorf("a hash that is none: %v", err)
 	}
-	if BcryptCost(0) != bcrypt.DefaultCost || BcryptCost(5) != 5 || BcryptCost(99) != bcrypt.DefaultCost {
+	if BcryptCostOrDefault(0) != bcrypt.DefaultCost || BcryptCostOrDefault(5) != 5 || BcryptCostOrDefault(99) != bcrypt.DefaultCost {
 		t.Error("unknown costs are not replaced")
 	}
 }
@@ -344,7 +344,7 @@ func TestPasswords(t *testing.T) {
 // Data in the first formats must remain decodable forever.
 func TestRowFormats(t *testing.T) {
 	b := engine.NewBatch()
-	Import(b, 1, true, 5,
+	ImportUsersAndRoles(b, 1, true, 5,
 		[]*authpb.User{{Name: []byte("n"), Password: []byte("h"), Roles: []string{"r1", "r2"}}, {Name: []byte("c"), Options: &authpb.UserAddOptions{NoPassword: true}}},
 		[]*authpb.Role{{Name: []byte("r"), KeyPermission: []*authpb.Permission{perm(readWrite, "a", open)}}})
 	want := map[string]string{
@@ -353,7 +353,7 @@ func TestRowFormats(t *testing.T) {
 		"\x00\x00\x00\x01auth/user/c": "\x01\x01\x00\x00",
 		"\x00\x00\x00\x01auth/role/r": "\x01\x01\x02\x01a\x01\x00",
 	}
-	err := b.Each(func(op engine.Op) error {
+	err := b.ForEachOp(func(op engine.Op) error {
 		if want[string(op.Key)] != string(op.Value) {
 			t.Errorf("row %q is %q, want %q", op.Key, op.Value, want[string(op.Key)])
 		}
@@ -376,16 +376,16 @@ func FuzzRow(f *testing.F) {
 			return
 		}
 		b := engine.NewBatch()
-		for _, u := range s.users {
+		for _, u := range s.usersByName {
 			putUser(b, testPrefix, u)
 		}
-		for _, r := range s.roles {
+		for _, r := range s.rolesByName {
 			putRole(b, testPrefix, r)
 		}
-		if string(key) == rowStatus {
-			putStatus(b, testPrefix, s.enabled, s.revision)
+		if string(key) == statusRowName {
+			putAuthStatus(b, testPrefix, s.enabled, s.revision)
 		}
-		_ = b.Each(func(op engine.Op) error {
+		_ = b.ForEachOp(func(op engine.Op) error {
 			if again := string(op.Value); again != string(value) {
 				t.Fatalf("%q encodes to %q", value, again)
 			}

@@ -20,34 +20,34 @@ import (
 
 func TestTokensLiveWhileUsed(t *testing.T) {
 	k := enabled(t)
-	u, root := k.Account("u"), k.Account("root")
+	u, root := k.SnapshotUser("u"), k.SnapshotUser("root")
 	now := time.Unix(1000, 0)
-	tokens := NewTokens(10*time.Second, func() time.Time { return now })
-	tokens.Assign("a.1", u)
-	tokens.Assign("b.2", u)
-	tokens.Assign("c.3", root)
+	tokens := NewSimpleTokenStore(10*time.Second, func() time.Time { return now })
+	tokens.AddToken("a.1", u)
+	tokens.AddToken("b.2", u)
+	tokens.AddToken("c.3", root)
 	for range 3 {
 		now = now.Add(9 * time.Second)
-		if user, ok := tokens.Lookup("a.1", k.State); !ok || user != "u" {
+		if user, ok := tokens.LookupUser("a.1", k.State); !ok || user != "u" {
 			t.Fatalf("the token in use stands for %q, %v", user, ok)
 		}
 	}
-	if _, ok := tokens.Lookup("b.2", k.State); ok {
+	if _, ok := tokens.LookupUser("b.2", k.State); ok {
 		t.Error("a token outlives its time")
 	}
-	tokens.Assign("d.4", root)
-	if len(tokens.tokens) != 2 {
-		t.Errorf("%d tokens are kept, want the one in use and the new one", len(tokens.tokens))
+	tokens.AddToken("d.4", root)
+	if len(tokens.entriesByToken) != 2 {
+		t.Errorf("%d tokens are kept, want the one in use and the new one", len(tokens.entriesByToken))
 	}
 	tokens.InvalidateUser("u")
-	if _, ok := tokens.Lookup("a.1", k.State); ok {
+	if _, ok := tokens.LookupUser("a.1", k.State); ok {
 		t.Error("a forgotten user has a token")
 	}
-	if _, ok := tokens.Lookup("d.4", k.State); !ok {
+	if _, ok := tokens.LookupUser("d.4", k.State); !ok {
 		t.Error("another user's token is gone")
 	}
 	tokens.Clear()
-	if _, ok := tokens.Lookup("d.4", k.State); ok {
+	if _, ok := tokens.LookupUser("d.4", k.State); ok {
 		t.Error("a token is left")
 	}
 }
@@ -56,35 +56,35 @@ func TestTokensLiveWhileUsed(t *testing.T) {
 func TestInheritedTokens(t *testing.T) {
 	k := enabled(t)
 	k.must(op((*State).AddUser, &pb.AuthUserAddRequest{Name: "w", HashedPassword: "b25l"}))
-	from := NewTokens(0, time.Now)
-	from.Assign("w.1", k.Account("w"))
-	from.Assign("root.2", k.Account("root"))
-	now := from.NewSibling()
-	now.Inherit(from)
+	from := NewSimpleTokenStore(0, time.Now)
+	from.AddToken("w.1", k.SnapshotUser("w"))
+	from.AddToken("root.2", k.SnapshotUser("root"))
+	now := from.NewEmptyWithSameTTL()
+	now.InheritFrom(from)
 	k.must(op((*State).ChangePassword, &pb.AuthUserChangePasswordRequest{Name: "w", HashedPassword: "dHdv"}))
 	now.InvalidateUser("w")
-	now.Inherit(from)
-	if user, ok := now.Lookup("w.1", k.State); ok {
+	now.InheritFrom(from)
+	if user, ok := now.LookupUser("w.1", k.State); ok {
 		t.Errorf("a token from before the new password stands for %s", user)
 	}
-	if user, ok := now.Lookup("root.2", k.State); !ok || user != "root" {
+	if user, ok := now.LookupUser("root.2", k.State); !ok || user != "root" {
 		t.Errorf("the token of another user stands for %q, %v", user, ok)
 	}
 	now.Clear()
-	now.Inherit(from)
-	if _, ok := now.Lookup("root.2", k.State); ok {
+	now.InheritFrom(from)
+	if _, ok := now.LookupUser("root.2", k.State); ok {
 		t.Error("a token is back after all had ended")
 	}
 }
 
 func TestTokenIndex(t *testing.T) {
-	for token, want := range map[string]uint64{SimpleToken(NewTokenSecret(), 42): 42, "x.0": 0} {
-		if got, ok := TokenIndex(token); !ok || got != want {
+	for token, want := range map[string]uint64{FormatSimpleToken(NewTokenSecret(), 42): 42, "x.0": 0} {
+		if got, ok := SimpleTokenRaftIndex(token); !ok || got != want {
 			t.Errorf("%s: %d, %v", token, got, ok)
 		}
 	}
 	for _, token := range []string{"", "x", ".1", "x.", "x.y", "x.1.2", "x.-1", "x.99999999999999999999"} {
-		if _, ok := TokenIndex(token); ok {
+		if _, ok := SimpleTokenRaftIndex(token); ok {
 			t.Errorf("%q passes for a token", token)
 		}
 	}
@@ -123,24 +123,24 @@ func TestJWT(t *testing.T) {
 		"ES256": {ecKey, ecKey.Public()}, "EdDSA": {edKey, edPublic},
 	} {
 		private, public := keyFiles(t, pair[0], pair[1])
-		both := must(ParseScheme("jwt,sign-method=" + method + ",priv-key=" + private + ",pub-key=" + public + ",ttl=10s")).JWT
-		verifier := must(ParseScheme("jwt,sign-method=" + method + ",pub-key=" + public)).JWT
+		both := must(ParseTokenScheme("jwt,sign-method=" + method + ",priv-key=" + private + ",pub-key=" + public + ",ttl=10s")).JWT
+		verifier := must(ParseTokenScheme("jwt,sign-method=" + method + ",pub-key=" + public)).JWT
 		token, err := both.Sign("me", 7, 0, now)
 		if err != nil {
 			t.Fatalf("%s: %v", method, err)
 		}
 		for _, j := range []*JWT{both, verifier} {
-			if id, err := j.Identify(token, 0, now.Add(9*time.Second)); err != nil || id != (Identity{"me", 7}) {
+			if id, err := j.VerifyToken(token, 0, now.Add(9*time.Second)); err != nil || id != (Identity{"me", 7}) {
 				t.Errorf("%s: %v, %v", method, id, err)
 			}
-			if _, err := j.Identify(token, 0, now.Add(11*time.Second)); !errors.Is(err, ErrInvalidToken) {
+			if _, err := j.VerifyToken(token, 0, now.Add(11*time.Second)); !errors.Is(err, ErrInvalidToken) {
 				t.Errorf("%s: over: %v", method, err)
 			}
-			if _, err := j.Identify(token[:len(token)-6]+"AAAAAA", 0, now); !errors.Is(err, ErrInvalidToken) {
+			if _, err := j.VerifyToken(token[:len(token)-6]+"AAAAAA", 0, now); !errors.Is(err, ErrInvalidToken) {
 				t.Errorf("%s: forged: %v", method, err)
 			}
 		}
-		if _, err := verifier.Sign("me", 7, 0, now); !errors.Is(err, ErrVerifyOnly) {
+		if _, err := verifier.Sign("me", 7, 0, now); !errors.Is(err, ErrVerifyOnlyKey) {
 			t.Errorf("%s: signed by a public key: %v", method, err)
 		}
 	}
@@ -149,13 +149,13 @@ func TestJWT(t *testing.T) {
 	if err := os.WriteFile(secret, []byte("s3cret"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	hmac := must(ParseScheme("jwt,sign-method=HS256,priv-key=" + secret)).JWT
-	other := must(ParseScheme("jwt,sign-method=HS512,priv-key=" + secret)).JWT
+	hmac := must(ParseTokenScheme("jwt,sign-method=HS256,priv-key=" + secret)).JWT
+	other := must(ParseTokenScheme("jwt,sign-method=HS512,priv-key=" + secret)).JWT
 	token := must(hmac.Sign("me", 1, 0, now))
-	if _, err := other.Identify(token, 0, now); !errors.Is(err, ErrInvalidToken) {
+	if _, err := other.VerifyToken(token, 0, now); !errors.Is(err, ErrInvalidToken) {
 		t.Errorf("another method's token: %v", err)
 	}
-	if id, err := hmac.Identify(token, 0, now); err != nil || id.User != "me" {
+	if id, err := hmac.VerifyToken(token, 0, now); err != nil || id.User != "me" {
 		t.Errorf("HMAC: %v, %v", id, err)
 	}
 }
@@ -164,25 +164,25 @@ func TestSchemes(t *testing.T) {
 	ecKey := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	otherKey := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	private, public := keyFiles(t, ecKey, otherKey.Public())
-	if s, err := ParseScheme("simple"); err != nil || s != (Scheme{}) {
+	if s, err := ParseTokenScheme("simple"); err != nil || s != (TokenScheme{}) {
 		t.Errorf("simple: %v, %v", s, err)
 	}
-	if s, err := ParseScheme(""); err != nil || !s.None {
+	if s, err := ParseTokenScheme(""); err != nil || !s.TokensDisabled {
 		t.Errorf("none: %v, %v", s, err)
 	}
 	for value, want := range map[string]error{
 		"paper":                                ErrInvalidOptions,
-		"jwt":                                  ErrInvalidMethod,
-		"jwt,sign-method=XX1":                  ErrInvalidMethod,
+		"jwt":                                  ErrInvalidSigningMethod,
+		"jwt,sign-method=XX1":                  ErrInvalidSigningMethod,
 		"jwt,sign-method":                      ErrInvalidOptions,
 		"jwt,sign-method=ES256,sign-method=E":  ErrInvalidOptions,
-		"jwt,sign-method=ES256":                ErrMissingKey,
-		"jwt,sign-method=HS256":                ErrMissingKey,
+		"jwt,sign-method=ES256":                ErrMissingJWTKey,
+		"jwt,sign-method=HS256":                ErrMissingJWTKey,
 		"jwt,sign-method=ES256,ttl=long":       ErrInvalidOptions,
 		"jwt,sign-method=ES256,priv-key=/none": ErrInvalidOptions,
 		"jwt,sign-method=ES256,priv-key=" + private + ",pub-key=" + public: ErrKeyMismatch,
 	} {
-		if _, err := ParseScheme(value); !errors.Is(err, want) {
+		if _, err := ParseTokenScheme(value); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", strings.ReplaceAll(value, private, "…"), err, want)
 		}
 	}
@@ -205,7 +205,7 @@ func TestTokenOfAKeyspace(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, at := range []uint32{0, 65536, 65537} {
-			if _, err := j.Identify(token, at, now); (err == nil) != (at == of) {
+			if _, err := j.VerifyToken(token, at, now); (err == nil) != (at == of) {
 				t.Errorf("a token of keyspace %d at keyspace %d: %v", of, at, err)
 			}
 		}

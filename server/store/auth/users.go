@@ -15,14 +15,14 @@ func (s *State) AddUser(b *engine.Batch, r *pb.AuthUserAddRequest) (*State, erro
 	if r.Name == "" {
 		return nil, ErrUserEmpty
 	}
-	if _, ok := s.users[r.Name]; ok {
+	if _, ok := s.usersByName[r.Name]; ok {
 		return nil, ErrUserAlreadyExist
 	}
 	u := &authpb.User{Name: []byte(r.Name), Options: &authpb.UserAddOptions{NoPassword: r.GetOptions().GetNoPassword()}}
 	if err := setPassword(u, r.HashedPassword); err != nil {
 		return nil, err
 	}
-	e := s.edit(b)
+	e := s.newEditor(b)
 	e.putUser(u)
 	return e.commit(), nil
 }
@@ -44,19 +44,19 @@ func setPassword(u *authpb.User, hash string) error {
 // DeleteUser deletes a user. The root user cannot be deleted while authentication is enabled.
 func (s *State) DeleteUser(b *engine.Batch, r *pb.AuthUserDeleteRequest) (*State, error) {
 	if s.enabled && r.Name == rootUser {
-		return nil, ErrInvalidMgmt
+		return nil, ErrInvalidAuthMgmt
 	}
-	if _, ok := s.users[r.Name]; !ok {
+	if _, ok := s.usersByName[r.Name]; !ok {
 		return nil, ErrUserNotFound
 	}
-	e := s.edit(b)
+	e := s.newEditor(b)
 	e.deleteUser(r.Name)
 	return e.commit(), nil
 }
 
 // ChangePassword replaces the hash of a user's password.
 func (s *State) ChangePassword(b *engine.Batch, r *pb.AuthUserChangePasswordRequest) (*State, error) {
-	old, ok := s.users[r.Name]
+	old, ok := s.usersByName[r.Name]
 	if !ok {
 		return nil, ErrUserNotFound
 	}
@@ -64,7 +64,7 @@ func (s *State) ChangePassword(b *engine.Batch, r *pb.AuthUserChangePasswordRequ
 	if err := setPassword(u, r.HashedPassword); err != nil {
 		return nil, err
 	}
-	e := s.edit(b)
+	e := s.newEditor(b)
 	e.putUser(u)
 	return e.commit(), nil
 }
@@ -72,18 +72,18 @@ func (s *State) ChangePassword(b *engine.Batch, r *pb.AuthUserChangePasswordRequ
 // GrantRole grants a role to a user. The root role can be granted even if it does not exist. If the user
 // already has the role, the auth revision does not change.
 func (s *State) GrantRole(b *engine.Batch, r *pb.AuthUserGrantRoleRequest) (*State, error) {
-	u, ok := s.users[r.User]
+	u, ok := s.usersByName[r.User]
 	if !ok {
 		return nil, ErrUserNotFound
 	}
-	if _, ok := s.roles[r.Role]; !ok && r.Role != rootRole {
+	if _, ok := s.rolesByName[r.Role]; !ok && r.Role != rootRole {
 		return nil, ErrRoleNotFound
 	}
 	i, ok := slices.BinarySearch(u.Roles, r.Role)
 	if ok {
 		return s, nil
 	}
-	e := s.edit(b)
+	e := s.newEditor(b)
 	e.putUser(withRoles(u, slices.Insert(slices.Clone(u.Roles), i, r.Role)))
 	return e.commit(), nil
 }
@@ -92,16 +92,16 @@ func (s *State) GrantRole(b *engine.Batch, r *pb.AuthUserGrantRoleRequest) (*Sta
 // enabled.
 func (s *State) RevokeRole(b *engine.Batch, r *pb.AuthUserRevokeRoleRequest) (*State, error) {
 	if s.enabled && r.Name == rootUser && r.Role == rootRole {
-		return nil, ErrInvalidMgmt
+		return nil, ErrInvalidAuthMgmt
 	}
-	u, ok := s.users[r.Name]
+	u, ok := s.usersByName[r.Name]
 	if !ok {
 		return nil, ErrUserNotFound
 	}
 	if !hasRole(u, r.Role) {
 		return nil, ErrRoleNotGranted
 	}
-	e := s.edit(b)
-	e.putUser(withRoles(u, without(u.Roles, r.Role)))
+	e := s.newEditor(b)
+	e.putUser(withRoles(u, withoutRole(u.Roles, r.Role)))
 	return e.commit(), nil
 }

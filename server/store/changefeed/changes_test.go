@@ -28,11 +28,11 @@ func newMember(t *testing.T) *member {
 	m := &member{t: t}
 	e, err := memory.Opener{}.Open(t.TempDir())
 	m.must(err)
-	m.Machine, err = state.Open(state.Options{Engine: e, Group: state.FirstGroup, MaxDeletedKeys: 4})
+	m.Machine, err = state.Open(state.Options{Engine: e, Group: state.FirstGroup, MaxTombstonesPerBatch: 4})
 	m.must(err)
 	t.Cleanup(func() { m.must(m.Close()) })
 	m.must(m.Bootstrap(7, []state.Member{{ID: 1}}))
-	m.apply(state.RaiseLevel(state.NewestLevel, []uint64{1}))
+	m.apply(state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, []uint64{1}))
 	return m
 }
 
@@ -45,12 +45,12 @@ func (m *member) must(err error) {
 
 func (m *member) apply(c state.Command) {
 	m.t.Helper()
-	index, term := m.Applied()
+	index, term := m.AppliedIndexAndTerm()
 	_, err := m.Apply([]state.Entry{{Index: index + 1, Term: term, Commands: []state.Command{c}}})
 	m.must(err)
 }
 
-func (m *member) do(kind state.Kind, r proto.Message) {
+func (m *member) do(kind state.CommandKind, r proto.Message) {
 	m.t.Helper()
 	body, err := proto.Marshal(r)
 	m.must(err)
@@ -67,21 +67,21 @@ func (m *member) compact() {
 	m.t.Helper()
 	m.do(state.KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
 	for range 10 {
-		_, err := m.Step(1000, nil)
+		_, err := m.BackgroundStep(1000, nil)
 		m.must(err)
 	}
 }
 
 // read reads the next response and adds it to c.
-func (m *member) read(c *Contents, maxBytes int, now time.Time) *metastorepb.ChangesResponse {
+func (m *member) read(c *Replayer, maxBytes int, now time.Time) *metastorepb.ChangesResponse {
 	m.t.Helper()
-	r, err := Read([]Source{{Name: DefaultName, Keyspace: m.Keyspace}}, c.Request(1), ReadOptions{ClusterID: 7, MaxBytes: maxBytes, Now: now})
+	r, err := ReadChanges([]KeyspaceSource{{Name: DefaultKeyspaceName, Keyspace: m.Keyspace}}, c.NextRequest(1), ReadOptions{ClusterID: 7, MaxResponseBytes: maxBytes, Now: now})
 	m.must(err)
-	m.must(c.Add(r))
+	m.must(c.ApplyResponse(r))
 	return r
 }
 
-func (m *member) wantSame(c *Contents) {
+func (m *member) wantSame(c *Replayer) {
 	m.t.Helper()
 	all, err := m.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 	m.must(err)
@@ -92,9 +92,9 @@ func (m *member) wantSame(c *Contents) {
 	for _, kv := range all.Kvs {
 		want[string(kv.Key)] = show(kv)
 	}
-	p, err := c.Export(0)
+	p, err := c.ExportKeyspace(0)
 	m.must(err)
-	m.must(p.Rows(func(_ int64, row []byte) error {
+	m.must(p.ForEachRow(func(_ int64, row []byte) error {
 		var kv mvccpb.KeyValue
 		err := proto.Unmarshal(row, &kv)
 		got[string(kv.Key)] = show(&kv)
@@ -105,8 +105,8 @@ func (m *member) wantSame(c *Contents) {
 	}
 }
 
-func newContents(t *testing.T) *Contents {
-	c := NewContents(ContentsOptions{Dir: t.TempDir()})
+func newContents(t *testing.T) *Replayer {
+	c := NewReplayer(ReplayerOptions{TempDir: t.TempDir()})
 	c.ClusterID = 7
 	t.Cleanup(func() { _ = c.Close() }) // nothing is to be kept
 	return c
@@ -117,7 +117,7 @@ func TestContentsFollowAChangingStore(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r, m, c := rand.New(rand.NewPCG(seed, 1)), newMember(t), newContents(t)
-	c.byKey.bufferBytes, c.byRevision.bufferBytes = 2000, 2000
+	c.keySorter.maxBufferBytes, c.revisionSorter.maxBufferBytes = 2000, 2000
 	key := func() string { return fmt.Sprintf("k%03d", r.IntN(200)) }
 	for range 200 {
 		m.put(key(), "first")
@@ -132,29 +132,29 @@ func TestContentsFollowAChangingStore(t *testing.T) {
 		case 1:
 			m.compact()
 		case 2:
-			c.BeginCopy()
+			c.BeginBaseSnapshot()
 		}
-		m.must(m.KV().DeleteStep(5))
+		m.must(m.KV().LargeDeleteStep(5))
 		maxBytes := 1 + r.IntN(600)
 		answer := m.read(c, maxBytes, time.Now())
 		if size := proto.Size(answer); size > maxBytes+500 {
 			t.Fatalf("an answer has %d bytes where %d are wanted", size, maxBytes)
 		}
-		if !answer.More && c.Complete() {
+		if !answer.More && c.HasAllKeys() {
 			moments++
 			m.wantSame(c)
 		}
 	}
-	if c.byKey.runBytes() > 100<<10 {
-		t.Errorf("the files have %d bytes for at most 200 small keys", c.byKey.runBytes())
+	if c.keySorter.totalRunBytes() > 100<<10 {
+		t.Errorf("the files have %d bytes for at most 200 small keys", c.keySorter.totalRunBytes())
 	}
 }
 
 // A compaction waits for a client that has just read, but not for one that last read long ago.
 func TestCompactionWaitsForAShortTime(t *testing.T) {
 	for ago, want := range map[time.Duration]metastorepb.ChangesBeginning{
-		0:                       metastorepb.ChangesBeginning_CHANGES_GO_ON,
-		state.MaxCompactionHold: metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP,
+		0:                        metastorepb.ChangesBeginning_CHANGES_GO_ON,
+		state.MaxCompactionDelay: metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP,
 	} {
 		m, c := newMember(t), newContents(t)
 		m.read(c, 1<<20, time.Now().Add(-ago))
@@ -175,7 +175,7 @@ func TestCompactionWaitsForAShortTime(t *testing.T) {
 // A client that stays behind cannot delay a compaction any longer.
 func TestSlowClientDoesNotBlockCompaction(t *testing.T) {
 	m, c := newMember(t), newContents(t)
-	m.read(c, 1<<20, time.Now().Add(-state.MaxCompactionHold))
+	m.read(c, 1<<20, time.Now().Add(-state.MaxCompactionDelay))
 	for _, value := range []string{"1", "2", "3", "4"} {
 		m.put("k", value)
 	}
@@ -190,13 +190,13 @@ func TestAlternatingClientsDoNotBlockCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t)
 		for caller := range uint64(3) {
-			m.HoldChanges(state.ChangesReader{ID: caller}, m.KV().Rev()+1, time.Now())
+			m.HoldCompactionForReader(state.ChangeFeedReader{ID: caller}, m.KV().Rev()+1, time.Now())
 			m.put("k", "1")
 			m.put("k", "2")
 			if m.compact(); m.BackgroundWorkDone() != (caller == 2) {
 				t.Errorf("after %d times half of the longest wait, the compaction is finished: %v", caller, m.BackgroundWorkDone())
 			}
-			time.Sleep(state.MaxCompactionHold / 2)
+			time.Sleep(state.MaxCompactionDelay / 2)
 		}
 	})
 }
@@ -206,19 +206,19 @@ func TestNextCompactionWaitsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t)
 		keepAndCompact := func() {
-			m.HoldChanges(state.ChangesReader{ID: 1}, m.KV().Rev()+1, time.Now())
+			m.HoldCompactionForReader(state.ChangeFeedReader{ID: 1}, m.KV().Rev()+1, time.Now())
 			for i := range 50 {
 				m.put("k", fmt.Sprint(i))
 			}
 			m.do(state.KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
 		}
 		step := func() {
-			_, err := m.Step(1, nil)
+			_, err := m.BackgroundStep(1, nil)
 			m.must(err)
 		}
 		keepAndCompact()
 		step()
-		time.Sleep(state.MaxCompactionHold)
+		time.Sleep(state.MaxCompactionDelay)
 		step()
 		first := m.KV().OldestRetainedRev()
 		if first != m.KV().Rev() || m.BackgroundWorkDone() {
@@ -238,9 +238,9 @@ func TestTenantClientsDoNotStarveClusterClients(t *testing.T) {
 	m := newMember(t)
 	const manyCallers, tenant = 100, 1
 	for caller := range uint64(manyCallers) {
-		m.HoldChanges(state.ChangesReader{ID: caller}, 1<<40, time.Now())
+		m.HoldCompactionForReader(state.ChangeFeedReader{ID: caller}, 1<<40, time.Now())
 	}
-	_, err := Read([]Source{{Origin: tenant, Keyspace: m.Keyspace}}, &metastorepb.ChangesRequest{ClusterId: 7, Caller: manyCallers}, ReadOptions{ClusterID: 7, MaxBytes: 1 << 20, Now: time.Now()})
+	_, err := ReadChanges([]KeyspaceSource{{OriginalID: tenant, Keyspace: m.Keyspace}}, &metastorepb.ChangesRequest{ClusterId: 7, Caller: manyCallers}, ReadOptions{ClusterID: 7, MaxResponseBytes: 1 << 20, Now: time.Now()})
 	m.must(err)
 	m.put("k", "1")
 	m.put("k", "2")

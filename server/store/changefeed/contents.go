@@ -17,74 +17,74 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-// unknownTTLSeconds is the TTL given to a lease that had already expired when its keys were read.
-const unknownTTLSeconds = 60
+// expiredLeaseTTLSeconds is the TTL given to a lease that had already expired when its keys were read.
+const expiredLeaseTTLSeconds = 60
 
 // Replayer replays the responses of ReadChanges and keeps the newest row of each key. Its memory does not
 // grow with the number of keys: rows are sorted externally, first by key to drop the superseded ones, and
 // then by revision for a snapshot. Its temporary files take up to about three times the largest size that the
 // live rows had during the replay, regardless of the volume of changes. After an error, only Close may be
 // called.
-type Contents struct {
+type Replayer struct {
 	Cursor
-	opts ContentsOptions
+	opts ReplayerOptions
 	// generationByKeyspaceOrigin holds the current generation of each selected keyspace, by the ID that the
 	// keyspace was created with.
-	generations    map[uint32]*generation
-	lastGeneration uint32
-	// byKey holds the rows of all keyspaces, in the format described in record.go.
-	byKey sorter
+	generationByKeyspaceOrigin map[uint32]*rowGeneration
+	lastGenerationID           uint32
+	// keySorter holds the rows of all keyspaces, in the format described in record.go.
+	keySorter externalSorter
 	// compactedRecords is the result of the last compaction of keySorter.
-	compacted *spool
-	dirty     bool
+	compactedRecords       *recordSpool
+	changedSinceCompaction bool
 	// revisionSorter holds the rows of the last call to ExportKeyspace.
-	byRevision sorter
+	revisionSorter externalSorter
 }
 
 // ReplayerOptions configures what a Replayer retains.
-type ContentsOptions struct {
-	// Filter reports whether to retain the keys of a keyspace. If it is nil, all keyspaces are retained.
-	Filter func(origin uint32) bool
-	// Dir is the directory for temporary files, or empty for the system default. Small contents need no
+type ReplayerOptions struct {
+	// ShouldRetainKeyspace reports whether to retain the keys of a keyspace. If it is nil, all keyspaces are retained.
+	ShouldRetainKeyspace func(origin uint32) bool
+	// TempDir is the directory for temporary files, or empty for the system default. Small contents need no
 	// files.
-	Dir string
+	TempDir string
 	// TrackSizesOnly retains only a hash of each key and the size of its row. ExportKeyspace must not be
 	// called.
-	SizesOnly bool
+	TrackSizesOnly bool
 }
 
-// generation holds a keyspace's rows since its change stream last restarted. Dropping a generation discards
+// rowGeneration holds a keyspace's rows since its change stream last restarted. Dropping a generation discards
 // its rows without touching them: the next compaction skips unknown generation IDs.
-type generation struct {
+type rowGeneration struct {
 	id uint32
 	// firstRecordOffset is the offset of the generation's records in Replayer.compactedRecords. keyCount and
 	// totalRowBytes are their count and size.
-	start, keys, rowBytes int64
+	firstRecordOffset, keyCount, totalRowBytes int64
 }
 
 // NewReplayer returns an empty Replayer. The caller must close it.
-func NewContents(o ContentsOptions) *Contents {
-	empty := sorter{dir: o.Dir, bufferBytes: sortBufferBytes}
-	return &Contents{opts: o, generations: map[uint32]*generation{}, byKey: empty, compacted: &spool{}, byRevision: empty}
+func NewReplayer(o ReplayerOptions) *Replayer {
+	empty := externalSorter{tempDir: o.TempDir, maxBufferBytes: sortBufferBytes}
+	return &Replayer{opts: o, generationByKeyspaceOrigin: map[uint32]*rowGeneration{}, keySorter: empty, compactedRecords: &recordSpool{}, revisionSorter: empty}
 }
 
 // Close releases the buffers and temporary files.
-func (c *Contents) Close() error { return errors.Join(c.byKey.close(), c.byRevision.close()) }
+func (c *Replayer) Close() error { return errors.Join(c.keySorter.close(), c.revisionSorter.close()) }
 
-// Add applies the next response.
-func (c *Contents) Add(r *metastorepb.ChangesResponse) error {
+// ApplyResponse applies the next response.
+func (c *Replayer) ApplyResponse(r *metastorepb.ChangesResponse) error {
 	if r.ClusterId != c.ClusterID {
-		clear(c.generations)
+		clear(c.generationByKeyspaceOrigin)
 	}
-	if err := c.Cursor.Add(r); err != nil {
+	if err := c.Cursor.ApplyResponse(r); err != nil {
 		return err
 	}
 	for _, origin := range r.Deleted {
-		delete(c.generations, origin)
+		delete(c.generationByKeyspaceOrigin, origin)
 	}
 	for _, changed := range r.Keyspaces {
-		if Restarts(changed) {
-			delete(c.generations, changed.Position.Origin)
+		if RestartsStream(changed) {
+			delete(c.generationByKeyspaceOrigin, changed.Position.Origin)
 		}
 		if err := c.addRows(changed, math.MaxInt64); err != nil {
 			return err
@@ -93,15 +93,15 @@ func (c *Contents) Add(r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
-// AddUpTo applies only one keyspace's rows from the next response, up to revision rev, and reports whether
+// ApplyUpToRevision applies only one keyspace's rows from the next response, up to revision rev, and reports whether
 // rev was reached. The keyspace's change stream must not restart before rev.
-func (c *Contents) AddUpTo(r *metastorepb.ChangesResponse, origin uint32, rev int64) (reached bool, err error) {
-	k := c.Get(origin)
+func (c *Replayer) ApplyUpToRevision(r *metastorepb.ChangesResponse, origin uint32, rev int64) (reached bool, err error) {
+	k := c.KeyspaceByOrigin(origin)
 	for _, changed := range r.Keyspaces {
 		if changed.GetPosition().GetOrigin() != origin {
 			continue
 		}
-		if Restarts(changed) || changed.AfterRevision != k.Position.Revision {
+		if RestartsStream(changed) || changed.AfterRevision != k.Position.Revision {
 			return false, fmt.Errorf("%w: the changes end at revision %d", ErrCorrupt, k.Position.Revision)
 		}
 		k.Position = proto.CloneOf(k.Position)
@@ -111,23 +111,23 @@ func (c *Contents) AddUpTo(r *metastorepb.ChangesResponse, origin uint32, rev in
 	return k.Position.Revision == rev, err
 }
 
-// Size returns the number of keys in a keyspace and the total size of their rows.
-func (c *Contents) Size(origin uint32) (keys, rowBytes int64, err error) {
+// KeyspaceSize returns the number of keys in a keyspace and the total size of their rows.
+func (c *Replayer) KeyspaceSize(origin uint32) (keys, rowBytes int64, err error) {
 	g, err := c.compactedGeneration(origin)
-	return g.keys, g.rowBytes, err
+	return g.keyCount, g.totalRowBytes, err
 }
 
 // ExportKeyspace returns a complete keyspace in the form that package etcdsnap writes. It has no history, and
 // only the leases that have keys. Its row iterator can be called repeatedly, until the next call to
 // ExportKeyspace or Close.
-func (c *Contents) Export(origin uint32) (p etcdsnap.KeyspaceData, err error) {
-	k := c.Get(origin)
+func (c *Replayer) ExportKeyspace(origin uint32) (p etcdsnap.KeyspaceData, err error) {
+	k := c.KeyspaceByOrigin(origin)
 	d := k.Description
 	p = etcdsnap.KeyspaceData{Revision: k.Position.Revision, AuthEnabled: d.GetAuthEnabled(), AuthRevision: d.GetAuthRevision()}
-	if p.Users, err = decodeAll[authpb.User](d.GetUsers()); err != nil {
+	if p.Users, err = unmarshalAll[authpb.User](d.GetUsers()); err != nil {
 		return p, err
 	}
-	if p.Roles, err = decodeAll[authpb.Role](d.GetRoles()); err != nil {
+	if p.Roles, err = unmarshalAll[authpb.Role](d.GetRoles()); err != nil {
 		return p, err
 	}
 	ttls, err := c.sortByRevision(origin)
@@ -135,89 +135,89 @@ func (c *Contents) Export(origin uint32) (p etcdsnap.KeyspaceData, err error) {
 		return p, err
 	}
 	for id, ttl := range ttls {
-		p.Leases = append(p.Leases, lease.Lease{ID: lease.ID(id), TTLSeconds: cmp.Or(ttl, unknownTTLSeconds)})
+		p.Leases = append(p.Leases, lease.Lease{ID: lease.ID(id), TTLSeconds: cmp.Or(ttl, expiredLeaseTTLSeconds)})
 	}
-	p.Rows = func(put func(rev int64, row []byte) error) error {
-		return c.byRevision.each(func(key, row []byte) error { return put(int64(binary.BigEndian.Uint64(key)), row) })
+	p.ForEachRow = func(put func(rev int64, row []byte) error) error {
+		return c.revisionSorter.forEachRecord(func(key, row []byte) error { return put(int64(binary.BigEndian.Uint64(key)), row) })
 	}
 	return p, nil
 }
 
-// compactionSlack is the number of sort buffers by which byKey may exceed twice its compacted size.
-const compactionSlack = 4
+// compactionSlackBuffers is the number of sort buffers by which keySorter may exceed twice its compacted size.
+const compactionSlackBuffers = 4
 
-func (c *Contents) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) error {
+func (c *Replayer) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) error {
 	origin := changed.GetPosition().GetOrigin()
-	if c.opts.Filter != nil && !c.opts.Filter(origin) {
+	if c.opts.ShouldRetainKeyspace != nil && !c.opts.ShouldRetainKeyspace(origin) {
 		return nil
 	}
-	g := c.generations[origin]
+	g := c.generationByKeyspaceOrigin[origin]
 	if g == nil {
-		c.lastGeneration++
-		g = &generation{id: c.lastGeneration}
-		c.generations[origin] = g
+		c.lastGenerationID++
+		g = &rowGeneration{id: c.lastGenerationID}
+		c.generationByKeyspaceOrigin[origin] = g
 	}
 	var kv mvccpb.KeyValue
 	var key, value []byte
-	err := eachRow(changed.Rows, func(rev int64, deleted bool, row []byte) error {
+	err := forEachRow(changed.Rows, func(rev int64, deleted bool, row []byte) error {
 		if err := decodeRow(row, &kv); err != nil || rev > upTo {
 			return err
 		}
-		key, value = appendRecordKey(key[:0], g.id, kv.Key, c.opts.SizesOnly), value[:0]
+		key, value = appendRecordKey(key[:0], g.id, kv.Key, c.opts.TrackSizesOnly), value[:0]
 		if !deleted {
-			value = appendRecordValue(value, rev, changed.Leases[kv.Lease], row, kv.Key, c.opts.SizesOnly)
+			value = appendRecordValue(value, rev, changed.Leases[kv.Lease], row, kv.Key, c.opts.TrackSizesOnly)
 		}
-		c.dirty = true
-		return c.byKey.add(key, value)
+		c.changedSinceCompaction = true
+		return c.keySorter.addRecord(key, value)
 	})
-	if err != nil || c.byKey.runBytes() <= 2*c.compacted.sizeBytes+compactionSlack*int64(c.byKey.bufferBytes) {
+	if err != nil || c.keySorter.totalRunBytes() <= 2*c.compactedRecords.sizeBytes+compactionSlackBuffers*int64(c.keySorter.maxBufferBytes) {
 		return err
 	}
-	return c.compact()
+	return c.dropObsoleteRows()
 }
 
-// compact drops the superseded rows, the tombstones and the old generations, and measures the current generations.
-func (c *Contents) compact() (err error) {
-	current := make(map[uint32]*generation, len(c.generations))
-	for _, g := range c.generations {
-		*g = generation{id: g.id}
+// dropObsoleteRows drops the superseded rows, the tombstones and the old generations, and measures the current generations.
+func (c *Replayer) dropObsoleteRows() (err error) {
+	current := make(map[uint32]*rowGeneration, len(c.generationByKeyspaceOrigin))
+	for _, g := range c.generationByKeyspaceOrigin {
+		*g = rowGeneration{id: g.id}
 		current[g.id] = g
 	}
-	c.dirty = false
-	c.compacted, err = c.byKey.compact(func(key, value []byte, offset int64) bool {
-		g := current[recordGeneration(key)]
+	c.changedSinceCompaction = false
+	c.compactedRecords, err = c.keySorter.mergeIntoSingleRun(func(key, value []byte, offset int64) bool {
+		g := current[recordGenerationID(key)]
 		if g == nil || len(value) == 0 {
 			return false
 		}
-		if g.keys++; g.keys == 1 {
-			g.start = offset
+		if g.keyCount++; g.keyCount == 1 {
+			g.firstRecordOffset = offset
 		}
-		g.rowBytes += recordRowBytes(value)
+		g.totalRowBytes += recordRowBytes(value)
 		return true
 	})
 	return err
 }
 
 // compactedGeneration returns the generation of a keyspace with up-to-date counts; an empty one if there is none.
-func (c *Contents) compactedGeneration(origin uint32) (g *generation, err error) {
-	if c.dirty {
-		err = c.compact()
+func (c *Replayer) compactedGeneration(origin uint32) (g *rowGeneration, err error) {
+	if c.changedSinceCompaction {
+		err = c.dropObsoleteRows()
 	}
-	return cmp.Or(c.generations[origin], &generation{}), err
+	return cmp.Or(c.generationByKeyspaceOrigin[origin], &rowGeneration{}), err
 }
 
-// sortByRevision fills byRevision with the rows of a keyspace, and returns the TTLs of their leases. Rows of one
+// sortByRevision fills revisionSorter with the rows of a keyspace, and returns the TTLs of their leases. Rows of one
 // revision stay in key order: each member restores by itself, and all must get the same rows.
-func (c *Contents) sortByRevision(origin uint32) (ttls map[int64]int64, err error) {
+func (c *Replayer) sortByRevision(origin uint32) (ttls map[int64]int64, err error) {
 	g, err := c.compactedGeneration(origin)
-	if err = errors.Join(err, c.byRevision.close()); err != nil {
+	if err = errors.Join(err, c.revisionSorter.close()); err != nil {
 		return nil, err
 	}
 	ttls = map[int64]int64{}
 	var kv mvccpb.KeyValue
 	var key, row []byte
-	records := c.compacted.read(g.start)
-	for i := range uint64(g.keys) {
+	records := c.compactedRecords.newReader(g.firstRecordOffset)
+	for i := range uint64(g.keyCount) {
 		if !records.next() {
 			return nil, cmp.Or(records.err, io.ErrUnexpectedEOF)
 		}
@@ -230,14 +230,14 @@ func (c *Contents) sortByRevision(origin uint32) (ttls map[int64]int64, err erro
 			ttls[kv.Lease] = max(ttls[kv.Lease], ttlSeconds)
 		}
 		key = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(key[:0], uint64(rev)), i)
-		if err := c.byRevision.add(key, row); err != nil {
+		if err := c.revisionSorter.addRecord(key, row); err != nil {
 			return nil, err
 		}
 	}
 	return ttls, nil
 }
 
-func decodeAll[M any, P interface {
+func unmarshalAll[M any, P interface {
 	*M
 	proto.Message
 }](encoded [][]byte) (all []P, err error) {

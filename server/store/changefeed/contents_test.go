@@ -39,10 +39,10 @@ func (f *feed) must(err error) {
 }
 
 // open returns contents with a sort buffer of the given size.
-func (f *feed) open(o ContentsOptions, bufferBytes int) *Contents {
-	o.Dir = cmp.Or(o.Dir, f.t.TempDir())
-	c := NewContents(o)
-	c.byKey.bufferBytes, c.byRevision.bufferBytes = bufferBytes, bufferBytes
+func (f *feed) open(o ReplayerOptions, bufferBytes int) *Replayer {
+	o.TempDir = cmp.Or(o.TempDir, f.t.TempDir())
+	c := NewReplayer(o)
+	c.keySorter.maxBufferBytes, c.revisionSorter.maxBufferBytes = bufferBytes, bufferBytes
 	f.t.Cleanup(func() { f.must(c.Close()) })
 	return c
 }
@@ -72,7 +72,7 @@ func TestContentsMatchAMap(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r, f := rand.New(rand.NewPCG(seed, 1)), newFeed(t)
-	all := []*Contents{f.open(ContentsOptions{}, sortBufferBytes), f.open(ContentsOptions{}, 1500), f.open(ContentsOptions{SizesOnly: true}, 1500)}
+	all := []*Replayer{f.open(ReplayerOptions{}, sortBufferBytes), f.open(ReplayerOptions{}, 1500), f.open(ReplayerOptions{TrackSizesOnly: true}, 1500)}
 	model := map[uint32]map[string]*mvccpb.KeyValue{}
 	for rev := range int64(300) {
 		origin := uint32(r.IntN(4))
@@ -91,7 +91,7 @@ func TestContentsMatchAMap(t *testing.T) {
 		}
 		response := f.response()
 		for _, c := range all {
-			f.must(c.Add(response))
+			f.must(c.ApplyResponse(response))
 			if rev%100 == 99 {
 				for origin, keys := range model {
 					f.wantKeyspace(c, origin, slices.Collect(maps.Values(keys)))
@@ -101,7 +101,7 @@ func TestContentsMatchAMap(t *testing.T) {
 	}
 }
 
-func (f *feed) wantKeyspace(c *Contents, origin uint32, want []*mvccpb.KeyValue) {
+func (f *feed) wantKeyspace(c *Replayer, origin uint32, want []*mvccpb.KeyValue) {
 	f.t.Helper()
 	slices.SortFunc(want, func(a, b *mvccpb.KeyValue) int {
 		return cmp.Or(cmp.Compare(a.ModRevision, b.ModRevision), bytes.Compare(a.Key, b.Key))
@@ -112,13 +112,13 @@ func (f *feed) wantKeyspace(c *Contents, origin uint32, want []*mvccpb.KeyValue)
 			wantTTLs[kv.Lease] = 100 + kv.Lease
 		}
 	}
-	if keys, size, err := c.Size(origin); err != nil || keys != int64(len(want)) || size != int64(wantBytes) {
+	if keys, size, err := c.KeyspaceSize(origin); err != nil || keys != int64(len(want)) || size != int64(wantBytes) {
 		f.t.Fatalf("keyspace %d has %d keys of %d bytes, want %d of %d: %v", origin, keys, size, len(want), wantBytes, err)
 	}
-	if c.opts.SizesOnly {
+	if c.opts.TrackSizesOnly {
 		return
 	}
-	p, err := c.Export(origin)
+	p, err := c.ExportKeyspace(origin)
 	f.must(err)
 	ttls := map[int64]int64{}
 	for _, l := range p.Leases {
@@ -129,7 +129,7 @@ func (f *feed) wantKeyspace(c *Contents, origin uint32, want []*mvccpb.KeyValue)
 	}
 	for pass := range 2 {
 		var got []*mvccpb.KeyValue
-		f.must(p.Rows(func(rev int64, row []byte) error {
+		f.must(p.ForEachRow(func(rev int64, row []byte) error {
 			kv := &mvccpb.KeyValue{}
 			if got = append(got, kv); proto.Unmarshal(row, kv) != nil || kv.ModRevision != rev {
 				return fmt.Errorf("revision %d has the row %x", rev, row)
@@ -152,17 +152,17 @@ func liveHeapBytes() int64 {
 func TestContentsMemoryDoesNotGrowWithKeys(t *testing.T) {
 	const keys, bufferBytes = 100_000, 32 << 10
 	f, before := newFeed(t), liveHeapBytes()
-	c := f.open(ContentsOptions{}, bufferBytes)
+	c := f.open(ReplayerOptions{}, bufferBytes)
 	for i := range int64(keys) {
 		f.add(0, &mvccpb.KeyValue{Key: fmt.Appendf(nil, "%032d", i*7919%keys), ModRevision: i}, false)
 		if i%1000 == 999 {
-			f.must(c.Add(f.response()))
+			f.must(c.ApplyResponse(f.response()))
 		}
 	}
-	p, err := c.Export(0)
+	p, err := c.ExportKeyspace(0)
 	f.must(err)
 	var next int64
-	f.must(p.Rows(func(rev int64, _ []byte) error {
+	f.must(p.ForEachRow(func(rev int64, _ []byte) error {
 		if rev != next {
 			return fmt.Errorf("revision %d, want %d", rev, next)
 		}
@@ -176,10 +176,10 @@ func TestContentsMemoryDoesNotGrowWithKeys(t *testing.T) {
 	if next != keys {
 		t.Errorf("%d rows, want %d", next, keys)
 	}
-	if files := len(c.byKey.runs) + len(c.byRevision.runs); files > 2*mergeFanIn {
+	if files := len(c.keySorter.sortedRuns) + len(c.revisionSorter.sortedRuns); files > 2*mergeFanIn {
 		t.Errorf("%d files are open", files)
 	}
-	if names, err := os.ReadDir(c.opts.Dir); runtime.GOOS != "windows" && (err != nil || len(names) > 0) {
+	if names, err := os.ReadDir(c.opts.TempDir); runtime.GOOS != "windows" && (err != nil || len(names) > 0) {
 		t.Errorf("a crash would leave %v behind: %v", names, err)
 	}
 }
@@ -203,11 +203,11 @@ func TestContentsDiskDoesNotGrowWithChanges(t *testing.T) {
 		},
 	} {
 		f := newFeed(t)
-		c := f.open(ContentsOptions{}, bufferBytes)
+		c := f.open(ReplayerOptions{}, bufferBytes)
 		for rev := range int64(50 * keys) {
 			change(f, &mvccpb.KeyValue{Key: fmt.Append(nil, rev), ModRevision: rev, Value: make([]byte, valueBytes)})
-			f.must(c.Add(f.response()))
-			if size := c.byKey.runBytes(); size > 3*keys*valueBytes+compactionSlack*bufferBytes {
+			f.must(c.ApplyResponse(f.response()))
+			if size := c.keySorter.totalRunBytes(); size > 3*keys*valueBytes+compactionSlackBuffers*bufferBytes {
 				t.Fatalf("%s: %d bytes on disk at revision %d", name, size, rev)
 			}
 		}
@@ -217,14 +217,14 @@ func TestContentsDiskDoesNotGrowWithChanges(t *testing.T) {
 func TestManySmallKeyspacesNeedNoFiles(t *testing.T) {
 	const keyspaces = 10_000
 	f := newFeed(t)
-	c := f.open(ContentsOptions{Dir: filepath.Join(t.TempDir(), "missing")}, sortBufferBytes)
+	c := f.open(ReplayerOptions{TempDir: filepath.Join(t.TempDir(), "missing")}, sortBufferBytes)
 	row := func(origin uint32) *mvccpb.KeyValue {
 		return &mvccpb.KeyValue{Key: []byte("k"), ModRevision: int64(origin)}
 	}
 	for origin := range uint32(keyspaces) {
 		f.add(origin, row(origin), false)
 	}
-	f.must(c.Add(f.response()))
+	f.must(c.ApplyResponse(f.response()))
 	for origin := range uint32(keyspaces) {
 		f.wantKeyspace(c, origin, []*mvccpb.KeyValue{row(origin)})
 	}
@@ -232,10 +232,10 @@ func TestManySmallKeyspacesNeedNoFiles(t *testing.T) {
 
 func TestContentsReportAnUnusableDirectory(t *testing.T) {
 	f := newFeed(t)
-	c := f.open(ContentsOptions{Dir: filepath.Join(t.TempDir(), "missing")}, 1000)
+	c := f.open(ReplayerOptions{TempDir: filepath.Join(t.TempDir(), "missing")}, 1000)
 	f.add(0, &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, 500)}, false)
-	f.must(c.Add(f.response()))
-	if _, _, err := c.Size(0); !errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrCorrupt) {
+	f.must(c.ApplyResponse(f.response()))
+	if _, _, err := c.KeyspaceSize(0); !errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrCorrupt) {
 		t.Errorf("Size: %v", err)
 	}
 }

@@ -28,8 +28,8 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// DefaultName is the name of the default keyspace. It is also used for a keyspace that is read on its own.
-const DefaultName = "default"
+// DefaultKeyspaceName is the name of the default keyspace. It is also used for a keyspace that is read on its own.
+const DefaultKeyspaceName = "default"
 
 // ErrCorrupt is wrapped by errors about responses that no member would produce.
 var ErrCorrupt = errors.New("the changes are corrupt")
@@ -46,11 +46,11 @@ func appendRow(rows []byte, rev int64, deleted bool, row []byte) []byte {
 // maxRowHeaderBytes is the maximum overhead that appendRow adds to a row.
 const maxRowHeaderBytes = 2 * binary.MaxVarintLen64
 
-// CheckRows returns an error unless all rows of a response can be decoded.
-func CheckRows(r *metastorepb.ChangesResponse) error {
+// ValidateResponseRows returns an error unless all rows of a response can be decoded.
+func ValidateResponseRows(r *metastorepb.ChangesResponse) error {
 	var kv mvccpb.KeyValue
 	for _, k := range r.Keyspaces {
-		if err := eachRow(k.Rows, func(_ int64, _ bool, row []byte) error { return decodeRow(row, &kv) }); err != nil {
+		if err := forEachRow(k.Rows, func(_ int64, _ bool, row []byte) error { return decodeRow(row, &kv) }); err != nil {
 			return err
 		}
 	}
@@ -66,8 +66,8 @@ func decodeRow(row []byte, kv *mvccpb.KeyValue) error {
 	return nil
 }
 
-// eachRow calls fn for the rows of KeyspaceChanges.Rows.
-func eachRow(rows []byte, fn func(rev int64, deleted bool, row []byte) error) error {
+// forEachRow calls fn for the rows of KeyspaceChanges.Rows.
+func forEachRow(rows []byte, fn func(rev int64, deleted bool, row []byte) error) error {
 	for len(rows) > 0 {
 		head, n := binary.Uvarint(rows)
 		length, m := binary.Uvarint(rows[max(n, 0):])

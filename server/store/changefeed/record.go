@@ -15,8 +15,8 @@ import (
 // replaces the key and the value ends after the row length, so that verifying an archive needs little disk
 // space and writes no decrypted data.
 const (
-	generationBytes = 4
-	keyHashBytes    = 16
+	generationIDBytes = 4
+	keyHashBytes      = 16
 )
 
 func appendRecordKey(b []byte, generation uint32, key []byte, sizesOnly bool) []byte {
@@ -40,19 +40,19 @@ func appendRecordValue(b []byte, rev, ttlSeconds int64, row, key []byte, sizesOn
 	return append(append(b, before...), after...)
 }
 
-func recordGeneration(key []byte) uint32 { return binary.BigEndian.Uint32(key) }
+func recordGenerationID(key []byte) uint32 { return binary.BigEndian.Uint32(key) }
 
-func recordRowBytes(value []byte) int64 { return cutUvarint(&value) }
+func recordRowBytes(value []byte) int64 { return consumeUvarint(&value) }
 
 // decodeRecord appends the row of a record to b.
 func decodeRecord(b, key, value []byte) (rev, ttlSeconds int64, row []byte) {
-	cutUvarint(&value) // the row length
-	rev, ttlSeconds = cutUvarint(&value), cutUvarint(&value)
-	keyOffset := cutUvarint(&value)
-	return rev, ttlSeconds, append(append(append(b, value[:keyOffset]...), key[generationBytes:]...), value[keyOffset:]...)
+	consumeUvarint(&value) // the row length
+	rev, ttlSeconds = consumeUvarint(&value), consumeUvarint(&value)
+	keyOffset := consumeUvarint(&value)
+	return rev, ttlSeconds, append(append(append(b, value[:keyOffset]...), key[generationIDBytes:]...), value[keyOffset:]...)
 }
 
-func cutUvarint(b *[]byte) int64 {
+func consumeUvarint(b *[]byte) int64 {
 	v, n := binary.Uvarint(*b)
 	*b = (*b)[n:]
 	return int64(v)

@@ -14,158 +14,158 @@ const (
 	// buffers: 8 GiB need three levels, with up to 15 runs each.
 	mergeFanIn = 16
 	// recordOffsetsBytes is the size of a recordOffsets.
-	entryBytes = 12
+	recordOffsetsBytes = 12
 )
 
-// sorter is an external merge sort of key-value records. Of the records with the same key, the last one added wins.
+// externalSorter is an external merge sort of key-value records. Of the records with the same key, the last one added wins.
 // After an error, only close may be called.
-type sorter struct {
-	dir         string
-	bufferBytes int
+type externalSorter struct {
+	tempDir        string
+	maxBufferBytes int
 	// recordBuffer holds the keys and values that are not in a run yet, and bufferedRecords locates them.
-	buffer  []byte
-	entries []entry
-	// runs are ordered from oldest to newest.
-	runs []run
+	recordBuffer    []byte
+	bufferedRecords []recordOffsets
+	// sortedRuns are ordered from oldest to newest.
+	sortedRuns []sortedRun
 }
 
 // recordOffsets locates a record in externalSorter.recordBuffer: its key is at [keyOffset:valueOffset], and
 // its value at [valueOffset:endOffset].
-type entry struct{ key, value, end uint32 }
+type recordOffsets struct{ keyOffset, valueOffset, endOffset uint32 }
 
 // sortedRun is a recordSpool with unique keys in ascending order. mergeLevel counts the merges that produced
 // it.
-type run struct {
-	*spool
-	level int
+type sortedRun struct {
+	*recordSpool
+	mergeLevel int
 }
 
-// add copies a record.
-func (s *sorter) add(key, value []byte) error {
-	start := len(s.buffer)
-	s.buffer = append(append(s.buffer, key...), value...)
-	s.entries = append(s.entries, entry{uint32(start), uint32(start + len(key)), uint32(len(s.buffer))})
-	if len(s.buffer)+len(s.entries)*entryBytes < s.bufferBytes {
+// addRecord copies a record.
+func (s *externalSorter) addRecord(key, value []byte) error {
+	start := len(s.recordBuffer)
+	s.recordBuffer = append(append(s.recordBuffer, key...), value...)
+	s.bufferedRecords = append(s.bufferedRecords, recordOffsets{uint32(start), uint32(start + len(key)), uint32(len(s.recordBuffer))})
+	if len(s.recordBuffer)+len(s.bufferedRecords)*recordOffsetsBytes < s.maxBufferBytes {
 		return nil
 	}
-	return s.flush()
+	return s.flushBufferToRun()
 }
 
-// each calls fn for the newest record of each key, in key order. It can be called repeatedly.
-func (s *sorter) each(fn func(key, value []byte) error) error {
-	if err := s.flush(); err != nil {
+// forEachRecord calls fn for the newest record of each key, in key order. It can be called repeatedly.
+func (s *externalSorter) forEachRecord(fn func(key, value []byte) error) error {
+	if err := s.flushBufferToRun(); err != nil {
 		return err
 	}
-	return merge(s.runs, fn)
+	return mergeRuns(s.sortedRuns, fn)
 }
 
-// compact merges all records into one run and returns it. keep selects the records to retain, and receives
+// mergeIntoSingleRun merges all records into one run and returns it. keep selects the records to retain, and receives
 // the offset that each would have.
-func (s *sorter) compact(keep func(key, value []byte, offset int64) bool) (*spool, error) {
-	if err := s.flush(); err != nil {
+func (s *externalSorter) mergeIntoSingleRun(keep func(key, value []byte, offset int64) bool) (*recordSpool, error) {
+	if err := s.flushBufferToRun(); err != nil {
 		return nil, err
 	}
-	err := s.replaceRuns(0, -1, func(to *spool) error { // no other run has this level, so flushBufferToRun does not merge this run
-		return merge(s.runs, func(key, value []byte) error {
+	err := s.replaceRuns(0, -1, func(to *recordSpool) error { // no other run has this level, so flushBufferToRun does not merge this run
+		return mergeRuns(s.sortedRuns, func(key, value []byte) error {
 			if !keep(key, value, to.sizeBytes) {
 				return nil
 			}
-			return to.add(key, value)
+			return to.appendRecord(key, value)
 		})
 	})
 	if err != nil {
 		return nil, err
 	}
-	return s.runs[0].spool, nil
+	return s.sortedRuns[0].recordSpool, nil
 }
 
-// runBytes returns the total size of the runs.
-func (s *sorter) runBytes() (n int64) {
-	for _, r := range s.runs {
+// totalRunBytes returns the total size of the runs.
+func (s *externalSorter) totalRunBytes() (n int64) {
+	for _, r := range s.sortedRuns {
 		n += r.sizeBytes
 	}
 	return n
 }
 
 // close releases all memory and files. The sorter is empty afterwards.
-func (s *sorter) close() error {
-	err := closeRuns(s.runs)
-	s.buffer, s.entries, s.runs = nil, nil, nil
+func (s *externalSorter) close() error {
+	err := closeRuns(s.sortedRuns)
+	s.recordBuffer, s.bufferedRecords, s.sortedRuns = nil, nil, nil
 	return err
 }
 
-// flush writes the buffer as a new run, and merges each level that is full.
-func (s *sorter) flush() error {
-	if len(s.entries) == 0 {
+// flushBufferToRun writes the buffer as a new run, and merges each level that is full.
+func (s *externalSorter) flushBufferToRun() error {
+	if len(s.bufferedRecords) == 0 {
 		return nil
 	}
-	err := s.replaceRuns(len(s.runs), 0, s.writeBuffer)
+	err := s.replaceRuns(len(s.sortedRuns), 0, s.writeSortedBuffer)
 	for level := 0; err == nil; level++ {
-		first := len(s.runs) - mergeFanIn
-		if first < 0 || s.runs[first].level != level {
+		first := len(s.sortedRuns) - mergeFanIn
+		if first < 0 || s.sortedRuns[first].mergeLevel != level {
 			break
 		}
-		err = s.replaceRuns(first, level+1, func(to *spool) error { return merge(s.runs[first:], to.add) })
+		err = s.replaceRuns(first, level+1, func(to *recordSpool) error { return mergeRuns(s.sortedRuns[first:], to.appendRecord) })
 	}
 	return err
 }
 
-func (s *sorter) writeBuffer(to *spool) error {
-	key := func(e entry) []byte { return s.buffer[e.key:e.value] }
-	slices.SortFunc(s.entries, func(a, b entry) int {
-		return cmp.Or(bytes.Compare(key(a), key(b)), cmp.Compare(b.key, a.key)) // newest first
+func (s *externalSorter) writeSortedBuffer(to *recordSpool) error {
+	key := func(e recordOffsets) []byte { return s.recordBuffer[e.keyOffset:e.valueOffset] }
+	slices.SortFunc(s.bufferedRecords, func(a, b recordOffsets) int {
+		return cmp.Or(bytes.Compare(key(a), key(b)), cmp.Compare(b.keyOffset, a.keyOffset)) // newest first
 	})
-	for _, e := range slices.CompactFunc(s.entries, func(a, b entry) bool { return bytes.Equal(key(a), key(b)) }) {
-		if err := to.add(key(e), s.buffer[e.value:e.end]); err != nil {
+	for _, e := range slices.CompactFunc(s.bufferedRecords, func(a, b recordOffsets) bool { return bytes.Equal(key(a), key(b)) }) {
+		if err := to.appendRecord(key(e), s.recordBuffer[e.valueOffset:e.endOffset]); err != nil {
 			return err
 		}
 	}
-	s.buffer, s.entries = s.buffer[:0], s.entries[:0]
+	s.recordBuffer, s.bufferedRecords = s.recordBuffer[:0], s.bufferedRecords[:0]
 	return nil
 }
 
 // replaceRuns replaces sortedRuns[first:] with the run that write produces.
-func (s *sorter) replaceRuns(first, level int, write func(to *spool) error) error {
-	to := &spool{dir: s.dir, bufferBytes: s.bufferBytes / 4}
+func (s *externalSorter) replaceRuns(first, level int, write func(to *recordSpool) error) error {
+	to := &recordSpool{tempDir: s.tempDir, maxBufferBytes: s.maxBufferBytes / 4}
 	err := write(to)
 	if err == nil {
-		err = to.finish()
+		err = to.finishWriting()
 	}
 	if err != nil {
 		return errors.Join(err, to.close())
 	}
-	err = closeRuns(s.runs[first:])
-	s.runs = append(slices.Delete(s.runs, first, len(s.runs)), run{to, level})
+	err = closeRuns(s.sortedRuns[first:])
+	s.sortedRuns = append(slices.Delete(s.sortedRuns, first, len(s.sortedRuns)), sortedRun{to, level})
 	return err
 }
 
-func closeRuns(runs []run) (err error) {
+func closeRuns(runs []sortedRun) (err error) {
 	for _, r := range runs {
 		err = errors.Join(err, r.close())
 	}
 	return err
 }
 
-// merge calls fn once for each key of the runs, in order, with the value from the newest run that has the key.
-func merge(runs []run, fn func(key, value []byte) error) error {
+// mergeRuns calls fn once for each key of the runs, in order, with the value from the newest run that has the key.
+func mergeRuns(runs []sortedRun, fn func(key, value []byte) error) error {
 	// heads are the readers that have a record, sorted by key. No two have the same key.
-	var heads []head
+	var heads []mergeCursor
 	// advance moves h to its next record and inserts it into heads. On a tie, the older reader advances again.
-	advance := func(h head) error {
+	advance := func(h mergeCursor) error {
 		for h.next() {
-			i, tie := slices.BinarySearchFunc(heads, h.key, func(other head, key []byte) int { return bytes.Compare(other.key, key) })
+			i, tie := slices.BinarySearchFunc(heads, h.key, func(other mergeCursor, key []byte) int { return bytes.Compare(other.key, key) })
 			if !tie {
 				heads = slices.Insert(heads, i, h)
 				return nil
 			}
-			if h.run > heads[i].run {
+			if h.runIndex > heads[i].runIndex {
 				h, heads[i] = heads[i], h
 			}
 		}
 		return h.err
 	}
 	for i, r := range runs {
-		if err := advance(head{r.read(0), i}); err != nil {
+		if err := advance(mergeCursor{r.newReader(0), i}); err != nil {
 			return err
 		}
 	}
@@ -182,8 +182,8 @@ func merge(runs []run, fn func(key, value []byte) error) error {
 	return nil
 }
 
-// head is a reader in a merge, with the index of its run.
-type head struct {
-	*spoolReader
-	run int
+// mergeCursor is a reader in a merge, with the index of its run.
+type mergeCursor struct {
+	*recordSpoolReader
+	runIndex int
 }

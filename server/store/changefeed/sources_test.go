@@ -15,20 +15,20 @@ import (
 // replacedCatalog lists a keyspace, and has forgotten it by the next call.
 type replacedCatalog struct{ listed *state.Keyspace }
 
-func (c replacedCatalog) Keyspaces() []*state.Keyspace               { return []*state.Keyspace{c.listed} }
-func (replacedCatalog) Find(string) *state.Keyspace                  { return nil }
-func (replacedCatalog) InfoOf(k *state.Keyspace) *state.KeyspaceInfo { return k.Info() }
-func (replacedCatalog) Origin(id state.KeyspaceID) state.KeyspaceID  { return id }
+func (c replacedCatalog) Keyspaces() []*state.Keyspace                          { return []*state.Keyspace{c.listed} }
+func (replacedCatalog) FindKeyspace(string) *state.Keyspace                     { return nil }
+func (replacedCatalog) CatalogEntry(k *state.Keyspace) *state.KeyspaceInfo      { return k.Info() }
+func (replacedCatalog) OriginalKeyspaceID(id state.KeyspaceID) state.KeyspaceID { return id }
 
 // A keyspace that moves during a request loses the ID by which the member would find its origin.
 func TestReplacedKeyspaceIsNotDeleted(t *testing.T) {
 	const origin = 65536
 	m := newMember(t)
-	read := func(catalog Catalog) *metastorepb.ChangesResponse {
-		sources, err := Sources(t.Context(), m.Keyspace, catalog, func(context.Context, *state.Keyspace) error { return nil })
+	read := func(catalog KeyspaceCatalog) *metastorepb.ChangesResponse {
+		sources, err := ListKeyspaceSources(t.Context(), m.Keyspace, catalog, func(context.Context, *state.Keyspace) error { return nil })
 		m.must(err)
 		request := &metastorepb.ChangesRequest{ClusterId: 7, Positions: []*metastorepb.ChangesPosition{{Origin: origin}}}
-		r, err := Read(sources, request, ReadOptions{ClusterID: 7, MaxBytes: 1000})
+		r, err := ReadChanges(sources, request, ReadOptions{ClusterID: 7, MaxResponseBytes: 1000})
 		m.must(err)
 		return r
 	}
@@ -43,17 +43,17 @@ func TestReplacedKeyspaceIsNotDeleted(t *testing.T) {
 // A request has found its sources and is queued. Meanwhile, the rows of one source are removed.
 func TestKeyspaceIsRemovedDuringACall(t *testing.T) {
 	m := newMember(t)
-	m.apply(state.CreateKeyspace("one", state.KeyspaceSettings{}, false))
-	k := m.Find("one")
+	m.apply(state.NewCreateKeyspaceCommand("one", state.KeyspaceSettings{}, false))
+	k := m.KeyspaceByName("one")
 	body, err := proto.Marshal(&pb.PutRequest{Key: []byte("a")})
 	m.must(err)
 	m.apply(state.Command{Kind: state.KindPut, Keyspace: k.ID(), Body: body})
-	m.apply(state.DeleteKeyspace(k.ID()))
+	m.apply(state.NewDeleteKeyspaceCommand(k.ID()))
 	for more := true; more; {
-		more, err = m.Step(1000, nil)
+		more, err = m.BackgroundStep(1000, nil)
 		m.must(err)
 	}
-	r, err := Read([]Source{{Origin: k.ID(), Name: "one", Keyspace: k}}, &metastorepb.ChangesRequest{ClusterId: 7}, ReadOptions{ClusterID: 7, MaxBytes: 1000})
+	r, err := ReadChanges([]KeyspaceSource{{OriginalID: k.ID(), Name: "one", Keyspace: k}}, &metastorepb.ChangesRequest{ClusterId: 7}, ReadOptions{ClusterID: 7, MaxResponseBytes: 1000})
 	if err != nil || !r.More || len(r.Keyspaces) > 0 {
 		t.Errorf("got %v, %v; want an answer without keyspaces that promises more", r, err)
 	}

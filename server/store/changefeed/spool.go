@@ -11,44 +11,44 @@ import (
 	"slices"
 )
 
-// readBufferBytes is the maximum buffer size of a spoolReader. A merge has one reader per run.
-const readBufferBytes = 32 << 10
+// spoolReadBufferBytes is the maximum buffer size of a recordSpoolReader. A merge has one reader per run.
+const spoolReadBufferBytes = 32 << 10
 
-// spool is a sequence of records that is written once and then read any number of times. It stays in memory while it
+// recordSpool is a sequence of records that is written once and then read any number of times. It stays in memory while it
 // is small, and otherwise moves to an unlinked temporary file, which vanishes with the process. A record is:
 //
 //	| key length (uvarint) | value length (uvarint) | key | value |
-type spool struct {
-	dir         string
-	bufferBytes int
-	sizeBytes   int64
+type recordSpool struct {
+	tempDir        string
+	maxBufferBytes int
+	sizeBytes      int64
 	// buffer holds the records that are not in tempFile. tempFile is nil until buffer first exceeds
 	// maxBufferBytes.
-	buffer []byte
-	file   *os.File
-	// linked is set if the operating system cannot unlink an open file.
-	linked bool
+	buffer   []byte
+	tempFile *os.File
+	// needsRemoveOnClose is set if the operating system cannot unlink an open file.
+	needsRemoveOnClose bool
 }
 
-// add appends a record.
-func (s *spool) add(key, value []byte) error {
+// appendRecord appends a record.
+func (s *recordSpool) appendRecord(key, value []byte) error {
 	before := len(s.buffer)
 	s.buffer = binary.AppendUvarint(binary.AppendUvarint(s.buffer, uint64(len(key))), uint64(len(value)))
 	s.buffer = append(append(s.buffer, key...), value...)
-	if s.sizeBytes += int64(len(s.buffer) - before); len(s.buffer) <= s.bufferBytes {
+	if s.sizeBytes += int64(len(s.buffer) - before); len(s.buffer) <= s.maxBufferBytes {
 		return nil
 	}
-	return s.flush()
+	return s.flushToTempFile()
 }
 
-func (s *spool) flush() (err error) {
-	if s.file == nil {
-		if s.file, err = os.CreateTemp(s.dir, "changes-*"); err != nil {
+func (s *recordSpool) flushToTempFile() (err error) {
+	if s.tempFile == nil {
+		if s.tempFile, err = os.CreateTemp(s.tempDir, "changes-*"); err != nil {
 			return fmt.Errorf("create a temporary file: %w", err)
 		}
-		s.linked = os.Remove(s.file.Name()) != nil
+		s.needsRemoveOnClose = os.Remove(s.tempFile.Name()) != nil
 	}
-	if _, err := s.file.Write(s.buffer); err != nil {
+	if _, err := s.tempFile.Write(s.buffer); err != nil {
 		return fmt.Errorf("write a temporary file: %w", err)
 	}
 	s.buffer = s.buffer[:0]
@@ -56,38 +56,38 @@ func (s *spool) flush() (err error) {
 }
 
 // finishWriting must be called after the last appendRecord and before the first newReader.
-func (s *spool) finish() error {
-	if s.file == nil {
+func (s *recordSpool) finishWriting() error {
+	if s.tempFile == nil {
 		return nil
 	}
-	err := s.flush()
+	err := s.flushToTempFile()
 	s.buffer = nil
 	return err
 }
 
-// read returns a reader of the records starting at offset, which must be an earlier value of sizeBytes.
-func (s *spool) read(offset int64) *spoolReader {
-	var from io.ReaderAt = s.file
-	if s.file == nil {
+// newReader returns a reader of the records starting at offset, which must be an earlier value of sizeBytes.
+func (s *recordSpool) newReader(offset int64) *recordSpoolReader {
+	var from io.ReaderAt = s.tempFile
+	if s.tempFile == nil {
 		from = bytes.NewReader(s.buffer)
 	}
 	left := s.sizeBytes - offset
-	return &spoolReader{reader: bufio.NewReaderSize(io.NewSectionReader(from, offset, left), int(min(left, readBufferBytes)))}
+	return &recordSpoolReader{reader: bufio.NewReaderSize(io.NewSectionReader(from, offset, left), int(min(left, spoolReadBufferBytes)))}
 }
 
-func (s *spool) close() error {
-	if s.file == nil {
+func (s *recordSpool) close() error {
+	if s.tempFile == nil {
 		return nil
 	}
-	err := s.file.Close()
-	if s.linked {
-		err = errors.Join(err, os.Remove(s.file.Name()))
+	err := s.tempFile.Close()
+	if s.needsRemoveOnClose {
+		err = errors.Join(err, os.Remove(s.tempFile.Name()))
 	}
 	return err
 }
 
-// spoolReader iterates over records. key and value are valid until the next call of next.
-type spoolReader struct {
+// recordSpoolReader iterates over records. key and value are valid until the next call of next.
+type recordSpoolReader struct {
 	reader     *bufio.Reader
 	key, value []byte
 	// err is set if next returned false because of a failure.
@@ -95,7 +95,7 @@ type spoolReader struct {
 }
 
 // next advances to the next record and reports whether there is one.
-func (r *spoolReader) next() bool {
+func (r *recordSpoolReader) next() bool {
 	keyBytes, err := binary.ReadUvarint(r.reader)
 	if errors.Is(err, io.EOF) {
 		return false

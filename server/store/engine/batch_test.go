@@ -9,7 +9,7 @@ import (
 func collect(t *testing.T, b *Batch) []Op {
 	t.Helper()
 	var ops []Op
-	if err := b.Each(func(op Op) error { ops = append(ops, op); return nil }); err != nil {
+	if err := b.ForEachOp(func(op Op) error { ops = append(ops, op); return nil }); err != nil {
 		t.Fatal(err)
 	}
 	return ops
@@ -18,21 +18,21 @@ func collect(t *testing.T, b *Batch) []Op {
 func TestBatchKeepsOperationsInOrderAndCopies(t *testing.T) {
 	b := NewBatch()
 	key, value := []byte("k1"), []byte("v1")
-	b.Put(Meta, key, value)
+	b.Put(MetaSpace, key, value)
 	copy(key, "xx")
 	copy(value, "yy")
-	b.Delete(Revisions, []byte("k2"))
-	b.DeleteRange(Meta, []byte("a"), []byte("c"))
-	b.DeleteRange(Revisions, nil, nil)
-	b.Put(Meta, []byte("empty"), nil)
+	b.Delete(RevisionsSpace, []byte("k2"))
+	b.DeleteRange(MetaSpace, []byte("a"), []byte("c"))
+	b.DeleteRange(RevisionsSpace, nil, nil)
+	b.Put(MetaSpace, []byte("empty"), nil)
 
 	ops := collect(t, b)
 	want := []Op{
-		{Kind: OpPut, Space: Meta, Key: []byte("k1"), Value: []byte("v1")},
-		{Kind: OpDelete, Space: Revisions, Key: []byte("k2")},
-		{Kind: OpDeleteRange, Space: Meta, Key: []byte("a"), To: []byte("c")},
-		{Kind: OpDeleteRange, Space: Revisions},
-		{Kind: OpPut, Space: Meta, Key: []byte("empty"), Value: []byte{}},
+		{Kind: OpPut, Space: MetaSpace, Key: []byte("k1"), Value: []byte("v1")},
+		{Kind: OpDelete, Space: RevisionsSpace, Key: []byte("k2")},
+		{Kind: OpDeleteRange, Space: MetaSpace, Key: []byte("a"), RangeEnd: []byte("c")},
+		{Kind: OpDeleteRange, Space: RevisionsSpace},
+		{Kind: OpPut, Space: MetaSpace, Key: []byte("empty"), Value: []byte{}},
 	}
 	if len(ops) != len(want) || b.Len() != len(want) {
 		t.Fatalf("got %d operations (Len %d), want %d", len(ops), b.Len(), len(want))
@@ -40,8 +40,8 @@ func TestBatchKeepsOperationsInOrderAndCopies(t *testing.T) {
 	for i, w := range want {
 		g := ops[i]
 		if g.Kind != w.Kind || g.Space != w.Space || !bytes.Equal(g.Key, w.Key) ||
-			!bytes.Equal(g.Value, w.Value) || !bytes.Equal(g.To, w.To) ||
-			(g.Value == nil) != (w.Value == nil) || (g.To == nil) != (w.To == nil) {
+			!bytes.Equal(g.Value, w.Value) || !bytes.Equal(g.RangeEnd, w.RangeEnd) ||
+			(g.Value == nil) != (w.Value == nil) || (g.RangeEnd == nil) != (w.RangeEnd == nil) {
 			t.Errorf("operation %d: got %+v, want %+v", i, g, w)
 		}
 	}
@@ -57,9 +57,9 @@ func TestBatchKeepsOperationsInOrderAndCopies(t *testing.T) {
 func TestBatchSharesValues(t *testing.T) {
 	b := NewBatch()
 	key, value := []byte("k1"), []byte("v1")
-	b.PutShared(Revisions, key, value)
-	b.PutShared(Revisions, []byte("empty"), []byte{})
-	b.Put(Meta, []byte("k2"), []byte("v2"))
+	b.PutWithoutCopy(RevisionsSpace, key, value)
+	b.PutWithoutCopy(RevisionsSpace, []byte("empty"), []byte{})
+	b.Put(MetaSpace, []byte("k2"), []byte("v2"))
 	copy(key, "xx")
 
 	ops := collect(t, b)
@@ -71,16 +71,16 @@ func TestBatchSharesValues(t *testing.T) {
 		t.Errorf("SizeBytes: got %d, want %d", got, want)
 	}
 	b.Reset()
-	if b.SizeBytes() != 0 || b.ops[:1][0].shared != nil {
+	if b.SizeBytes() != 0 || b.ops[:1][0].sharedValue != nil {
 		t.Error("Reset left a value behind")
 	}
 }
 
 func TestBatchDropsEmptyRanges(t *testing.T) {
 	b := NewBatch()
-	b.DeleteRange(Meta, []byte("b"), []byte("b"))
-	b.DeleteRange(Meta, []byte("b"), []byte("a"))
-	b.DeleteRange(Meta, nil, []byte{})
+	b.DeleteRange(MetaSpace, []byte("b"), []byte("b"))
+	b.DeleteRange(MetaSpace, []byte("b"), []byte("a"))
+	b.DeleteRange(MetaSpace, nil, []byte{})
 	if b.Len() != 0 {
 		t.Errorf("got %d operations, want none", b.Len())
 	}
@@ -88,10 +88,10 @@ func TestBatchDropsEmptyRanges(t *testing.T) {
 
 func TestBatchEachStopsAtAnError(t *testing.T) {
 	b := NewBatch()
-	b.Put(Meta, []byte("a"), nil)
-	b.Put(Meta, []byte("b"), nil)
+	b.Put(MetaSpace, []byte("a"), nil)
+	b.Put(MetaSpace, []byte("b"), nil)
 	stop, calls := errors.New("stop"), 0
-	err := b.Each(func(Op) error { calls++; return stop })
+	err := b.ForEachOp(func(Op) error { calls++; return stop })
 	if err != stop || calls != 1 {
 		t.Errorf("got error %v after %d calls, want %v after 1", err, calls, stop)
 	}
@@ -103,7 +103,7 @@ func TestBatchAllocatesNothingWhenReused(t *testing.T) {
 	fill := func() {
 		b.Reset()
 		for range 64 {
-			b.Put(Revisions, key, value)
+			b.Put(RevisionsSpace, key, value)
 		}
 	}
 	fill()
@@ -113,11 +113,11 @@ func TestBatchAllocatesNothingWhenReused(t *testing.T) {
 }
 
 func TestKeysAreOrderedByPrefix(t *testing.T) {
-	got := Prefix(0x01020304).Key([]byte("ab"), nil, []byte("c"))
+	got := KeyPrefix(0x01020304).NewKey([]byte("ab"), nil, []byte("c"))
 	if want := []byte("\x01\x02\x03\x04abc"); !bytes.Equal(got, want) {
 		t.Errorf("got %x, want %x", got, want)
 	}
-	if bytes.Compare(Prefix(1).Key([]byte{0xff, 0xff}), Prefix(2).Key()) >= 0 {
+	if bytes.Compare(KeyPrefix(1).NewKey([]byte{0xff, 0xff}), KeyPrefix(2).NewKey()) >= 0 {
 		t.Error("a key with prefix 1 is not before the keys with prefix 2")
 	}
 }

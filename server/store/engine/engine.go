@@ -14,18 +14,18 @@ import "errors"
 type Space uint8
 
 const (
-	// Meta holds a few small, mutable rows: the applied index, members, leases, users and alarms.
-	Meta Space = 0
-	// Revisions holds one row per revision of a key. Rows are added mostly in ascending order and are never
+	// MetaSpace holds a few small, mutable rows: the applied index, members, leases, users and alarms.
+	MetaSpace Space = 0
+	// RevisionsSpace holds one row per revision of a key. Rows are added mostly in ascending order and are never
 	// overwritten. Only compaction deletes them.
-	Revisions Space = 1
+	RevisionsSpace Space = 1
 	// SpaceCount is the number of spaces.
 	SpaceCount = 2
 )
 
-// Prefix is the four-byte, big-endian prefix of all row keys of a keyspace. It allows one engine to hold the
+// KeyPrefix is the four-byte, big-endian prefix of all row keys of a keyspace. It allows one engine to hold the
 // rows of a Raft group and of many keyspaces.
-type Prefix uint32
+type KeyPrefix uint32
 
 // ErrCorrupt is wrapped by errors about stored data that fails verification.
 var ErrCorrupt = errors.New("engine: stored data is corrupt")
@@ -48,7 +48,7 @@ type Reader interface {
 	//
 	// It returns the number of keys that it looked up. That is at least one, but fewer than len(keys) if it
 	// would have to copy more than about MaxGetManyBytes.
-	GetMany(s Space, keys, values [][]byte, mem *Scratch) (n int, err error)
+	GetMany(s Space, keys, values [][]byte, mem *ScratchAllocator) (n int, err error)
 	// Scan calls fn for the rows in [from, to) in ascending order, until fn returns false or an error. A nil
 	// bound means unbounded. The slices are valid only during the call to fn.
 	Scan(s Space, from, to []byte, fn func(key, value []byte) (more bool, err error)) error
@@ -61,33 +61,33 @@ type Snapshot interface {
 	Close() error
 }
 
-// Size describes the space usage of an engine.
-type Size struct {
+// SpaceUsage describes the space usage of an engine.
+type SpaceUsage struct {
 	// TotalBytes is the size on disk, or in memory for an in-memory engine. UsedBytes is the part occupied by
 	// live rows, which is roughly the size after Defragment.
 	TotalBytes, UsedBytes int64
-	// SpareBytes is how much unused space the engine may hold temporarily. The engine eventually reclaims
+	// AllowedUnusedBytes is how much unused space the engine may hold temporarily. The engine eventually reclaims
 	// that space by itself.
-	SpareBytes int64
+	AllowedUnusedBytes int64
 }
 
-// CountedBytes returns the size that counts toward the quota: UsedBytes plus any unused space beyond
-// SpareBytes.
-func (s Size) CountedBytes() int64 {
-	return s.TotalBytes - min(s.TotalBytes-s.UsedBytes, s.SpareBytes)
+// QuotaUsageBytes returns the size that counts toward the quota: UsedBytes plus any unused space beyond
+// AllowedUnusedBytes.
+func (s SpaceUsage) QuotaUsageBytes() int64 {
+	return s.TotalBytes - min(s.TotalBytes-s.UsedBytes, s.AllowedUnusedBytes)
 }
 
 // MaxGetManyBytes is how many bytes of values GetMany copies before it returns.
 const MaxGetManyBytes = 4 << 20
 
-// MaxScanStepBytes is how many bytes of rows ScanStep reads before it returns.
-const MaxScanStepBytes = 512 << 10
+// MaxBoundedScanBytes is how many bytes of rows ScanBounded reads before it returns.
+const MaxBoundedScanBytes = 512 << 10
 
 // LoadPartition produces one partition of the rows for BulkLoad by calling put for each row in ascending
 // order. put does not retain the key or value. If put returns an error, the function must return, because
 // another partition may have failed. Partitions may run concurrently, on goroutines that exit before BulkLoad
 // returns.
-type Part func(put func(key, value []byte) error) error
+type LoadPartition func(put func(key, value []byte) error) error
 
 // Engine is an open storage engine. Its Reader sees all batches for which Apply has returned. All methods are
 // safe for concurrent use, with two exceptions: each of Apply, BulkLoad, Flush and Defragment allows only one
@@ -96,30 +96,30 @@ type Engine interface {
 	Reader
 	// Apply writes a batch atomically. It does not retain the batch's memory.
 	Apply(b *Batch) error
-	// ScanStep is a bounded Scan of the latest rows, for incremental work. It stops after examining about
-	// maxRows rows or MaxScanStepBytes bytes, and returns the key to resume from, or nil at the end. Deleted
+	// ScanBounded is a bounded Scan of the latest rows, for incremental work. It stops after examining about
+	// maxRows rows or MaxBoundedScanBytes bytes, and returns the key to resume from, or nil at the end. Deleted
 	// rows count if the engine has to skip over them. The slices are valid only during the call to fn.
-	ScanStep(s Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error)
+	ScanBounded(s Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error)
 	// BulkLoad loads the rows of a space into an empty engine. All keys of a partition must be greater than
 	// all keys of the previous one, and keys out of order are an error. The rows are visible when BulkLoad
 	// returns, and become durable like a batch. After an error, the engine may hold some of the rows and must
 	// not be used.
-	Load(s Space, parts ...Part) error
+	BulkLoad(s Space, parts ...LoadPartition) error
 	// Snapshot returns a view of all applied batches. It neither waits for nor blocks writers, and its cost
 	// does not depend on the size of the data.
 	Snapshot() (Snapshot, error)
 	// Flush makes durable every batch for which Apply returned before the call. It does not block writers.
 	Flush() error
-	// FlushCostBytes estimates how much Flush writes in addition to the batches applied since the last Flush.
+	// FlushOverheadBytes estimates how much Flush writes in addition to the batches applied since the last Flush.
 	// It is 0 for an engine that flushes incrementally. For an engine that rewrites all rows, it is the size
 	// of the last snapshot file.
-	FlushCostBytes() int64
+	FlushOverheadBytes() int64
 	// InMemory reports whether the engine keeps its rows in memory, in which case caching them is pointless.
 	InMemory() bool
 	// Size returns the engine's space usage, cheaply enough to call on every request. rowBytes is the total
 	// length of the keys and values in RevisionsSpace. The caller tracks it because an engine that removes
 	// deleted rows lazily cannot.
-	Size(rowBytes int64) Size
+	Size(rowBytes int64) SpaceUsage
 	// Defragment returns unused space to the operating system, without blocking reads or writes. rowBytes is
 	// the same as for Size. The error wraps ErrNoSpace if the volume has too little free space.
 	Defragment(rowBytes int64) error

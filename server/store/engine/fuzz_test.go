@@ -55,8 +55,8 @@ func FuzzBatch(f *testing.F) {
 			clear(rest)
 		}
 		var got []step
-		err := b.Each(func(op Op) error {
-			got = append(got, step{op.Kind, op.Space, string(op.Key), string(op.Value) + string(op.To)})
+		err := b.ForEachOp(func(op Op) error {
+			got = append(got, step{op.Kind, op.Space, string(op.Key), string(op.Value) + string(op.RangeEnd)})
 			if op.Kind == OpPut && op.Value == nil {
 				t.Error("a put without a value")
 			}

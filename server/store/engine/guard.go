@@ -2,90 +2,94 @@ package engine
 
 import "errors"
 
-// ReportCorruption wraps an opener so that its engines call report whenever an operation finds corrupt data.
+// WithCorruptionReporting wraps an opener so that its engines call report whenever an operation finds corrupt data.
 // Failing the request is not enough in that case: the member must stop. report may be called repeatedly and
 // concurrently.
-func ReportCorruption(o Opener, report func(error)) Opener {
-	return guardedOpener{o, guard{report}}
+func WithCorruptionReporting(o Opener, report func(error)) Opener {
+	return corruptionReportingOpener{o, corruptionReporter{report}}
 }
 
-type guard struct{ report func(error) }
+type corruptionReporter struct{ onCorruption func(error) }
 
-func (g guard) check(err error) error {
+func (g corruptionReporter) reportIfCorrupt(err error) error {
 	if err != nil && errors.Is(err, ErrCorrupt) {
-		g.report(err)
+		g.onCorruption(err)
 	}
 	return err
 }
 
-type guardedOpener struct {
+type corruptionReportingOpener struct {
 	Opener
-	guard guard
+	reporter corruptionReporter
 }
 
-func (o guardedOpener) Open(dir string) (Engine, error) {
+func (o corruptionReportingOpener) Open(dir string) (Engine, error) {
 	e, err := o.Opener.Open(dir)
 	if err != nil {
 		return nil, err
 	}
-	return &guardedEngine{e, guardedReader{e, o.guard}}, nil
+	return &corruptionReportingEngine{e, corruptionReportingReader{e, o.reporter}}, nil
 }
 
-// guardedReader reports the corruption errors of an engine or a snapshot.
-type guardedReader struct {
-	r     Reader
-	guard guard
+// corruptionReportingReader reports the corruption errors of an engine or a snapshot.
+type corruptionReportingReader struct {
+	reader   Reader
+	reporter corruptionReporter
 }
 
-func (r guardedReader) Get(s Space, key []byte) ([]byte, bool, error) {
-	v, ok, err := r.r.Get(s, key)
-	return v, ok, r.guard.check(err)
+func (r corruptionReportingReader) Get(s Space, key []byte) ([]byte, bool, error) {
+	v, ok, err := r.reader.Get(s, key)
+	return v, ok, r.reporter.reportIfCorrupt(err)
 }
 
-func (r guardedReader) GetMany(s Space, keys, values [][]byte, mem *Scratch) (int, error) {
-	n, err := r.r.GetMany(s, keys, values, mem)
-	return n, r.guard.check(err)
+func (r corruptionReportingReader) GetMany(s Space, keys, values [][]byte, mem *ScratchAllocator) (int, error) {
+	n, err := r.reader.GetMany(s, keys, values, mem)
+	return n, r.reporter.reportIfCorrupt(err)
 }
 
-func (r guardedReader) Scan(s Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
-	return r.guard.check(r.r.Scan(s, from, to, fn))
+func (r corruptionReportingReader) Scan(s Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+	return r.reporter.reportIfCorrupt(r.reader.Scan(s, from, to, fn))
 }
 
-type guardedEngine struct {
-	e Engine
-	guardedReader
+type corruptionReportingEngine struct {
+	engine Engine
+	corruptionReportingReader
 }
 
-func (e *guardedEngine) Apply(b *Batch) error     { return e.guard.check(e.e.Apply(b)) }
-func (e *guardedEngine) Flush() error             { return e.guard.check(e.e.Flush()) }
-func (e *guardedEngine) FlushCostBytes() int64    { return e.e.FlushCostBytes() }
-func (e *guardedEngine) InMemory() bool           { return e.e.InMemory() }
-func (e *guardedEngine) Size(rowBytes int64) Size { return e.e.Size(rowBytes) }
-func (e *guardedEngine) Defragment(rowBytes int64) error {
-	return e.guard.check(e.e.Defragment(rowBytes))
+func (e *corruptionReportingEngine) Apply(b *Batch) error {
+	return e.reporter.reportIfCorrupt(e.engine.Apply(b))
 }
-func (e *guardedEngine) Close() error { return e.e.Close() }
+func (e *corruptionReportingEngine) Flush() error {
+	return e.reporter.reportIfCorrupt(e.engine.Flush())
+}
+func (e *corruptionReportingEngine) FlushOverheadBytes() int64      { return e.engine.FlushOverheadBytes() }
+func (e *corruptionReportingEngine) InMemory() bool                 { return e.engine.InMemory() }
+func (e *corruptionReportingEngine) Size(rowBytes int64) SpaceUsage { return e.engine.Size(rowBytes) }
+func (e *corruptionReportingEngine) Defragment(rowBytes int64) error {
+	return e.reporter.reportIfCorrupt(e.engine.Defragment(rowBytes))
+}
+func (e *corruptionReportingEngine) Close() error { return e.engine.Close() }
 
-func (e *guardedEngine) ScanStep(s Space, from, to []byte, maxRows int, fn func(key, value []byte) error) ([]byte, error) {
-	next, err := e.e.ScanStep(s, from, to, maxRows, fn)
-	return next, e.guard.check(err)
+func (e *corruptionReportingEngine) ScanBounded(s Space, from, to []byte, maxRows int, fn func(key, value []byte) error) ([]byte, error) {
+	next, err := e.engine.ScanBounded(s, from, to, maxRows, fn)
+	return next, e.reporter.reportIfCorrupt(err)
 }
 
-func (e *guardedEngine) Load(s Space, parts ...Part) error {
-	return e.guard.check(e.e.Load(s, parts...))
+func (e *corruptionReportingEngine) BulkLoad(s Space, parts ...LoadPartition) error {
+	return e.reporter.reportIfCorrupt(e.engine.BulkLoad(s, parts...))
 }
 
-func (e *guardedEngine) Snapshot() (Snapshot, error) {
-	s, err := e.e.Snapshot()
+func (e *corruptionReportingEngine) Snapshot() (Snapshot, error) {
+	s, err := e.engine.Snapshot()
 	if err != nil {
-		return nil, e.guard.check(err)
+		return nil, e.reporter.reportIfCorrupt(err)
 	}
-	return guardedSnapshot{guardedReader{s, e.guard}, s}, nil
+	return corruptionReportingSnapshot{corruptionReportingReader{s, e.reporter}, s}, nil
 }
 
-type guardedSnapshot struct {
-	guardedReader
-	s Snapshot
+type corruptionReportingSnapshot struct {
+	corruptionReportingReader
+	snapshot Snapshot
 }
 
-func (s guardedSnapshot) Close() error { return s.s.Close() }
+func (s corruptionReportingSnapshot) Close() error { return s.snapshot.Close() }

@@ -9,26 +9,28 @@ import (
 // failingEngine returns the same error from every call.
 type failingEngine struct{ err error }
 
-func (f failingEngine) Get(Space, []byte) ([]byte, bool, error)                  { return nil, false, f.err }
-func (f failingEngine) GetMany(Space, [][]byte, [][]byte, *Scratch) (int, error) { return 0, f.err }
-func (f failingEngine) Apply(*Batch) error                                       { return f.err }
-func (f failingEngine) Flush() error                                             { return f.err }
-func (f failingEngine) FlushCostBytes() int64                                    { return 0 }
-func (f failingEngine) InMemory() bool                                           { return false }
-func (f failingEngine) Size(int64) Size                                          { return Size{} }
-func (f failingEngine) Defragment(int64) error                                   { return f.err }
-func (f failingEngine) Close() error                                             { return nil }
-func (f failingEngine) Snapshot() (Snapshot, error)                              { return f, nil }
-func (f failingEngine) Name() string                                             { return "failing" }
-func (f failingEngine) Open(string) (Engine, error)                              { return f, nil }
-func (f failingEngine) Load(Space, ...Part) error {
+func (f failingEngine) Get(Space, []byte) ([]byte, bool, error) { return nil, false, f.err }
+func (f failingEngine) GetMany(Space, [][]byte, [][]byte, *ScratchAllocator) (int, error) {
+	return 0, f.err
+}
+func (f failingEngine) Apply(*Batch) error          { return f.err }
+func (f failingEngine) Flush() error                { return f.err }
+func (f failingEngine) FlushOverheadBytes() int64   { return 0 }
+func (f failingEngine) InMemory() bool              { return false }
+func (f failingEngine) Size(int64) SpaceUsage       { return SpaceUsage{} }
+func (f failingEngine) Defragment(int64) error      { return f.err }
+func (f failingEngine) Close() error                { return nil }
+func (f failingEngine) Snapshot() (Snapshot, error) { return f, nil }
+func (f failingEngine) Name() string                { return "failing" }
+func (f failingEngine) Open(string) (Engine, error) { return f, nil }
+func (f failingEngine) BulkLoad(Space, ...LoadPartition) error {
 	return f.err
 }
 func (f failingEngine) Scan(Space, []byte, []byte, func(key, value []byte) (bool, error)) error {
 	return f.err
 }
 
-func (f failingEngine) ScanStep(Space, []byte, []byte, int, func(key, value []byte) error) ([]byte, error) {
+func (f failingEngine) ScanBounded(Space, []byte, []byte, int, func(key, value []byte) error) ([]byte, error) {
 	return nil, f.err
 }
 
@@ -39,7 +41,7 @@ func TestReportCorruption(t *testing.T) {
 		want int
 	}{{fmt.Errorf("block 7: %w", ErrCorrupt), 1}, {errors.New("no memory"), 0}, {nil, 0}} {
 		reported := 0
-		e, err := ReportCorruption(failingEngine{c.err}, func(err error) {
+		e, err := WithCorruptionReporting(failingEngine{c.err}, func(err error) {
 			if !errors.Is(err, c.err) {
 				t.Errorf("told of %v instead of %v", err, c.err)
 			}
@@ -53,16 +55,16 @@ func TestReportCorruption(t *testing.T) {
 			t.Fatal(err)
 		}
 		for name, call := range map[string]func() error{
-			"get":         func() error { _, _, err := e.Get(Meta, nil); return err },
-			"get many":    func() error { _, err := e.GetMany(Meta, nil, nil, nil); return err },
-			"scan":        func() error { return e.Scan(Meta, nil, nil, nil) },
-			"scan step":   func() error { _, err := e.ScanStep(Meta, nil, nil, 1, nil); return err },
+			"get":         func() error { _, _, err := e.Get(MetaSpace, nil); return err },
+			"get many":    func() error { _, err := e.GetMany(MetaSpace, nil, nil, nil); return err },
+			"scan":        func() error { return e.Scan(MetaSpace, nil, nil, nil) },
+			"scan step":   func() error { _, err := e.ScanBounded(MetaSpace, nil, nil, 1, nil); return err },
 			"apply":       func() error { return e.Apply(nil) },
-			"load":        func() error { return e.Load(Meta, nil) },
+			"load":        func() error { return e.BulkLoad(MetaSpace, nil) },
 			"flush":       e.Flush,
 			"defragment":  func() error { return e.Defragment(0) },
-			"frozen get":  func() error { _, _, err := snap.Get(Meta, nil); return err },
-			"frozen scan": func() error { return snap.Scan(Meta, nil, nil, nil) },
+			"frozen get":  func() error { _, _, err := snap.Get(MetaSpace, nil); return err },
+			"frozen scan": func() error { return snap.Scan(MetaSpace, nil, nil, nil) },
 		} {
 			reported = 0
 			if err := call(); !errors.Is(err, c.err) || reported != c.want {

@@ -6,27 +6,27 @@ import (
 )
 
 // keyPrefixBytes is the length of a KeyPrefix in a key.
-const prefixBytes = 4
+const keyPrefixBytes = 4
 
-// Prefixes from FirstKeyspace upward belong to keyspaces. Lower prefixes are Raft group IDs, and hold the
-// group's own rows and its default keyspace. LocalRows is for rows that are not replicated.
+// Prefixes from FirstKeyspacePrefix upward belong to keyspaces. Lower prefixes are Raft group IDs, and hold the
+// group's own rows and its default keyspace. UnreplicatedRowsPrefix is for rows that are not replicated.
 const (
-	FirstKeyspace Prefix = 1 << 16
-	LocalRows     Prefix = math.MaxUint32
+	FirstKeyspacePrefix    KeyPrefix = 1 << 16
+	UnreplicatedRowsPrefix KeyPrefix = math.MaxUint32
 )
 
-// Append appends the prefix to dst.
-func (p Prefix) Append(dst []byte) []byte {
+// AppendTo appends the prefix to dst.
+func (p KeyPrefix) AppendTo(dst []byte) []byte {
 	return binary.BigEndian.AppendUint32(dst, uint32(p))
 }
 
-// Key returns a newly allocated key that consists of the prefix followed by the parts.
-func (p Prefix) Key(parts ...[]byte) []byte {
-	n := prefixBytes
+// NewKey returns a newly allocated key that consists of the prefix followed by the parts.
+func (p KeyPrefix) NewKey(parts ...[]byte) []byte {
+	n := keyPrefixBytes
 	for _, part := range parts {
 		n += len(part)
 	}
-	key := p.Append(make([]byte, 0, n))
+	key := p.AppendTo(make([]byte, 0, n))
 	for _, part := range parts {
 		key = append(key, part...)
 	}

@@ -10,7 +10,7 @@ const loadBatchBytes = 1 << 20
 
 // LoadInBatches implements Engine.BulkLoad with ordinary batches. Engines use it if they have no faster
 // method or are not empty.
-func LoadInBatches(e Engine, s Space, parts ...Part) error {
+func LoadInBatches(e Engine, s Space, parts ...LoadPartition) error {
 	b := NewBatch()
 	var last []byte
 	put := func(key, value []byte) error {

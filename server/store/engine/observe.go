@@ -8,23 +8,23 @@ import (
 // Observer is notified of engine operations and their durations. Its methods are called concurrently, and
 // synchronously with the operation.
 type Observer interface {
-	// Applied is called after each Apply.
-	Applied(duration time.Duration)
-	// DefragmentBegins and DefragmentEnds are called before and after each Defragment.
-	DefragmentBegins()
-	DefragmentEnds(duration time.Duration)
+	// BatchApplied is called after each Apply.
+	BatchApplied(duration time.Duration)
+	// DefragmentStarted and DefragmentFinished are called before and after each Defragment.
+	DefragmentStarted()
+	DefragmentFinished(duration time.Duration)
 	// SnapshotOpened and SnapshotClosed are called once for each snapshot.
 	SnapshotOpened()
 	SnapshotClosed()
 }
 
-// Observe wraps an opener so that its engines report their operations to o. Reads are not reported, so they
+// WithObserver wraps an opener so that its engines report their operations to o. Reads are not reported, so they
 // have no overhead.
-func Observe(opener Opener, o Observer) Opener { return observedOpener{opener, o} }
+func WithObserver(opener Opener, o Observer) Opener { return observedOpener{opener, o} }
 
 type observedOpener struct {
 	Opener
-	o Observer
+	observer Observer
 }
 
 func (o observedOpener) Open(dir string) (Engine, error) {
@@ -32,26 +32,26 @@ func (o observedOpener) Open(dir string) (Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	return observedEngine{e, o.o}, nil
+	return observedEngine{e, o.observer}, nil
 }
 
 type observedEngine struct {
 	Engine
-	o Observer
+	observer Observer
 }
 
 func (e observedEngine) Apply(b *Batch) error {
 	start := time.Now()
 	err := e.Engine.Apply(b)
-	e.o.Applied(time.Since(start))
+	e.observer.BatchApplied(time.Since(start))
 	return err
 }
 
 func (e observedEngine) Defragment(rowBytes int64) error {
-	e.o.DefragmentBegins()
+	e.observer.DefragmentStarted()
 	start := time.Now()
 	err := e.Engine.Defragment(rowBytes)
-	e.o.DefragmentEnds(time.Since(start))
+	e.observer.DefragmentFinished(time.Since(start))
 	return err
 }
 
@@ -60,17 +60,17 @@ func (e observedEngine) Snapshot() (Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.o.SnapshotOpened()
-	return &observedSnapshot{Snapshot: s, o: e.o}, nil
+	e.observer.SnapshotOpened()
+	return &observedSnapshot{Snapshot: s, observer: e.observer}, nil
 }
 
 type observedSnapshot struct {
 	Snapshot
-	o    Observer
-	once sync.Once
+	observer  Observer
+	closeOnce sync.Once
 }
 
 func (s *observedSnapshot) Close() error {
-	s.once.Do(s.o.SnapshotClosed)
+	s.closeOnce.Do(s.observer.SnapshotClosed)
 	return s.Snapshot.Close()
 }

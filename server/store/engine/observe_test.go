@@ -17,9 +17,9 @@ func (d *recordingObserver) add(line string, duration time.Duration) {
 	d.lines = append(d.lines, line)
 }
 
-func (d *recordingObserver) Applied(duration time.Duration) { d.add("applied", duration) }
-func (d *recordingObserver) DefragmentBegins()              { d.add("defragment begins", 0) }
-func (d *recordingObserver) DefragmentEnds(duration time.Duration) {
+func (d *recordingObserver) BatchApplied(duration time.Duration) { d.add("applied", duration) }
+func (d *recordingObserver) DefragmentStarted()                  { d.add("defragment begins", 0) }
+func (d *recordingObserver) DefragmentFinished(duration time.Duration) {
 	d.add("defragment ends", duration)
 }
 func (d *recordingObserver) SnapshotOpened() { d.add("view opened", 0) }
@@ -29,7 +29,7 @@ func (d *recordingObserver) SnapshotClosed() { d.add("view closed", 0) }
 func TestObserve(t *testing.T) {
 	for _, fails := range []error{nil, fmt.Errorf("disk on fire")} {
 		d := &recordingObserver{}
-		e, err := Observe(failingEngine{fails}, d).Open("")
+		e, err := WithObserver(failingEngine{fails}, d).Open("")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,7 +5,7 @@ import "testing"
 // Allocations since the last Reset never overlap. Reset makes the memory available again, but retains only a
 // limited amount.
 func TestScratch(t *testing.T) {
-	var s Scratch
+	var s ScratchAllocator
 	sizes := []int{100, 2000, 50, 2000, 1}
 	for round := range 3 {
 		taken := make([][]byte, len(sizes))
@@ -35,17 +35,17 @@ func TestScratch(t *testing.T) {
 		t.Errorf("%v allocations with memory that is there", n)
 	}
 	for range 3 {
-		s.Alloc(maxScratchBytes / 2)
+		s.Alloc(maxRetainedScratchBytes / 2)
 	}
 	s.Reset()
 	kept := 0
 	for _, b := range s.blocks {
 		kept += cap(b)
 	}
-	if kept > maxScratchBytes {
+	if kept > maxRetainedScratchBytes {
 		t.Errorf("%d bytes are kept", kept)
 	}
-	if b := (*Scratch)(nil).Alloc(3); len(b) != 3 {
+	if b := (*ScratchAllocator)(nil).Alloc(3); len(b) != 3 {
 		t.Errorf("nil gives %d bytes, want 3", len(b))
 	}
 }

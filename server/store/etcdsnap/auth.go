@@ -13,68 +13,68 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// authRows returns the bucket rows for the users, the roles and the authentication state.
-func authRows(s *state.Snapshot) ([]bucketRow, error) {
+// authBucketRows returns the bucket rows for the users, the roles and the authentication state.
+func authBucketRows(s *state.Snapshot) ([]bucketRow, error) {
 	a, err := auth.Open(s, s.Prefix)
 	if err != nil {
 		return nil, err
 	}
-	return usersRows(a.Enabled(), a.Revision(), a.Users(), a.Roles())
+	return encodeAuthRows(a.Enabled(), a.Revision(), a.Users(), a.Roles())
 }
 
-func usersRows(isEnabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) ([]bucketRow, error) {
+func encodeAuthRows(isEnabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) ([]bucketRow, error) {
 	enabled := []byte{0}
 	if isEnabled {
 		enabled[0] = 1
 	}
 	puts := []bucketRow{
-		{bucketAuth, authEnabled, enabled},
-		{bucketAuth, authRevision, uint64Bytes(revision)},
+		{authBucketName, authEnabledKey, enabled},
+		{authBucketName, authRevisionKey, encodeUint64(revision)},
 	}
 	for _, u := range users {
 		v, err := proto.Marshal(u)
 		if err != nil {
 			return nil, fmt.Errorf("encode user %q: %w", u.Name, err)
 		}
-		puts = append(puts, bucketRow{bucketAuthUsers, u.Name, v})
+		puts = append(puts, bucketRow{authUsersBucketName, u.Name, v})
 	}
 	for _, r := range roles {
 		v, err := proto.Marshal(r)
 		if err != nil {
 			return nil, fmt.Errorf("encode role %q: %w", r.Name, err)
 		}
-		puts = append(puts, bucketRow{bucketAuthRoles, r.Name, v})
+		puts = append(puts, bucketRow{authRolesBucketName, r.Name, v})
 	}
 	return puts, nil
 }
 
 // copyAuth adds the users and roles to the batch.
-func (c *copier) copyAuth(tx *bbolt.Tx) error {
-	b := tx.Bucket(bucketAuth)
+func (c *engineImporter) copyAuth(tx *bbolt.Tx) error {
+	b := tx.Bucket(authBucketName)
 	if b == nil {
 		return nil
 	}
-	v := b.Get(authEnabled)
+	v := b.Get(authEnabledKey)
 	enabled := len(v) == 1 && v[0] == 1
 	var revision uint64
-	if v = b.Get(authRevision); len(v) == 8 {
+	if v = b.Get(authRevisionKey); len(v) == 8 {
 		revision = binary.BigEndian.Uint64(v)
 	}
 	users, err := readUsers(tx)
 	if err != nil {
 		return err
 	}
-	roles, err := readMessages(tx.Bucket(bucketAuthRoles), func() *authpb.Role { return &authpb.Role{} })
+	roles, err := readMessages(tx.Bucket(authRolesBucketName), func() *authpb.Role { return &authpb.Role{} })
 	if err != nil {
 		return fmt.Errorf("role %w", err)
 	}
-	auth.Import(c.batch, c.prefix, enabled, revision, users, roles)
+	auth.ImportUsersAndRoles(c.batch, c.keyPrefix, enabled, revision, users, roles)
 	return nil
 }
 
 // Users returns the users with their password hashes.
 func (f *File) Users() (users []*authpb.User, err error) {
-	err = f.view(func(tx *bbolt.Tx) error {
+	err = f.withReadTx(func(tx *bbolt.Tx) error {
 		users, err = readUsers(tx)
 		return err
 	})
@@ -82,7 +82,7 @@ func (f *File) Users() (users []*authpb.User, err error) {
 }
 
 func readUsers(tx *bbolt.Tx) ([]*authpb.User, error) {
-	users, err := readMessages(tx.Bucket(bucketAuthUsers), func() *authpb.User { return &authpb.User{} })
+	users, err := readMessages(tx.Bucket(authUsersBucketName), func() *authpb.User { return &authpb.User{} })
 	if err != nil {
 		return nil, fmt.Errorf("user %w", err)
 	}

@@ -19,8 +19,8 @@ import (
 // KeyspaceData is the content of a keyspace at one revision, without its history.
 type KeyspaceData struct {
 	Revision int64
-	// Rows calls put with the encoded mvccpb.KeyValue of each key, in revision order.
-	Rows         func(put func(rev int64, row []byte) error) error
+	// ForEachRow calls put with the encoded mvccpb.KeyValue of each key, in revision order.
+	ForEachRow   func(put func(rev int64, row []byte) error) error
 	Leases       []lease.Lease
 	AuthEnabled  bool
 	AuthRevision uint64
@@ -38,60 +38,60 @@ func (p *KeyspaceData) CompactRevision() int64 {
 
 // WriteKeyspaceSnapshot writes a snapshot file, followed by its SHA-256 hash. It calls p.ForEachRow once.
 // After an error, the file is incomplete.
-func Compose(ctx context.Context, path string, p KeyspaceData) error {
-	metadata, err := usersRows(p.AuthEnabled, p.AuthRevision, p.Users, p.Roles)
+func WriteKeyspaceSnapshot(ctx context.Context, path string, p KeyspaceData) error {
+	metadata, err := encodeAuthRows(p.AuthEnabled, p.AuthRevision, p.Users, p.Roles)
 	if err != nil {
 		return err
 	}
-	metadata = append(metadata, bucketRow{bucketMeta, metaStorageVersion, []byte(StorageVersion)})
+	metadata = append(metadata, bucketRow{metaBucketName, storageVersionKey, []byte(StorageVersion)})
 	if rev := p.CompactRevision(); rev > 0 {
-		metadata = append(metadata, bucketRow{bucketMeta, metaScheduled, appendRevision(nil, rev)}, bucketRow{bucketMeta, metaFinished, appendRevision(nil, rev)})
+		metadata = append(metadata, bucketRow{metaBucketName, scheduledCompactRevKey, appendRevision(nil, rev)}, bucketRow{metaBucketName, finishedCompactRevKey, appendRevision(nil, rev)})
 	}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(p.write(ctx, f, metadata), f.Close()); err != nil {
+	if err := errors.Join(p.writeSnapshotFile(ctx, f, metadata), f.Close()); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	return nil
 }
 
-// write writes the pages in one pass, fills in the meta pages, and rereads the file to compute its SHA-256
+// writeSnapshotFile writes the pages in one pass, fills in the meta pages, and rereads the file to compute its SHA-256
 // hash.
-func (p *KeyspaceData) write(ctx context.Context, f *os.File, metadata []bucketRow) error {
-	w := newTreeWriter(pageBytes, false)
-	w.out = make([]byte, metaPages*pageBytes)
+func (p *KeyspaceData) writeSnapshotFile(ctx context.Context, f *os.File, metadata []bucketRow) error {
+	w := newBoltTreeWriter(pageSizeBytes, false)
+	w.emittedPages = make([]byte, metaPageCount*pageSizeBytes)
 	flush := func() error {
-		_, err := f.Write(w.out)
-		w.out = w.out[:0]
+		_, err := f.Write(w.emittedPages)
+		w.emittedPages = w.emittedPages[:0]
 		return cmp.Or(err, ctx.Err())
 	}
 	flushIfFull := func(err error) error {
-		if err != nil || len(w.out) < stepBytes {
+		if err != nil || len(w.emittedPages) < scanStepBytes {
 			return err
 		}
 		return flush()
 	}
-	l, err := source{
-		metadata: metadata,
-		leases: func(fn func(lease.Lease) error) error {
-			return p.eachLease(func(l lease.Lease) error { return flushIfFull(fn(l)) })
+	l, err := databaseRows{
+		metadataRows: metadata,
+		forEachLease: func(fn func(lease.Lease) error) error {
+			return p.forEachLease(func(l lease.Lease) error { return flushIfFull(fn(l)) })
 		},
-		keys: func(fn func(key, row []byte) error) error {
-			return p.eachKey(func(key, row []byte) error { return flushIfFull(fn(key, row)) })
+		forEachKey: func(fn func(key, row []byte) error) error {
+			return p.forEachKeyBucketRow(func(key, row []byte) error { return flushIfFull(fn(key, row)) })
 		},
-	}.write(w)
+	}.writeBuckets(w)
 	if err != nil {
 		return err
 	}
 	if err := flush(); err != nil {
 		return err
 	}
-	if _, err := f.WriteAt(l.encodeMeta(pageBytes), 0); err != nil {
+	if _, err := f.WriteAt(l.encodeMetaPages(pageSizeBytes), 0); err != nil {
 		return err
 	}
-	sum, database := sha256.New(), io.NewSectionReader(f, 0, int64(l.pages)*pageBytes)
+	sum, database := sha256.New(), io.NewSectionReader(f, 0, int64(l.pageCount)*pageSizeBytes)
 	if _, err := io.Copy(sum, database); err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (p *KeyspaceData) write(ctx context.Context, f *os.File, metadata []bucketR
 	return err
 }
 
-func (p *KeyspaceData) eachLease(fn func(lease.Lease) error) error {
+func (p *KeyspaceData) forEachLease(fn func(lease.Lease) error) error {
 	for _, l := range slices.SortedFunc(slices.Values(p.Leases), func(a, b lease.Lease) int { return cmp.Compare(uint64(a.ID), uint64(b.ID)) }) {
 		if err := fn(l); err != nil {
 			return err
@@ -108,17 +108,17 @@ func (p *KeyspaceData) eachLease(fn func(lease.Lease) error) error {
 	return nil
 }
 
-// eachKey calls fn for each row with its bucket key, assigning sub-revisions within each revision.
-func (p *KeyspaceData) eachKey(fn func(key, row []byte) error) error {
+// forEachKeyBucketRow calls fn for each row with its bucket key, assigning sub-revisions within each revision.
+func (p *KeyspaceData) forEachKeyBucketRow(fn func(key, row []byte) error) error {
 	var key []byte
 	var last int64
 	var sub uint64
-	return p.Rows(func(rev int64, row []byte) error {
+	return p.ForEachRow(func(rev int64, row []byte) error {
 		if sub++; rev != last {
 			last, sub = rev, 0
 		}
 		key = appendRevision(key[:0], rev)
-		binary.BigEndian.PutUint64(key[revisionBytes-8:], sub)
+		binary.BigEndian.PutUint64(key[encodedRevisionBytes-8:], sub)
 		return fn(key, row)
 	})
 }

@@ -7,23 +7,23 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Counters summarizes the state that can change without changing the revision.
-type Counters struct {
+// AuthAndLeaseSummary summarizes the state that can change without changing the revision.
+type AuthAndLeaseSummary struct {
 	AuthEnabled  bool   `json:"authEnabled"`
 	AuthRevision uint64 `json:"authRevision"`
-	Leases       int    `json:"leases"`
+	LeaseCount   int    `json:"leases"`
 }
 
 // AuthAndLeaseSummary reads the file's authentication state and counts its leases.
-func (f *File) Counters() (c Counters, err error) {
-	err = f.view(func(tx *bbolt.Tx) error {
-		if b := tx.Bucket(bucketAuth); b != nil {
-			c.AuthEnabled = bytes.Equal(b.Get(authEnabled), []byte{1})
-			if v := b.Get(authRevision); len(v) == 8 {
+func (f *File) AuthAndLeaseSummary() (c AuthAndLeaseSummary, err error) {
+	err = f.withReadTx(func(tx *bbolt.Tx) error {
+		if b := tx.Bucket(authBucketName); b != nil {
+			c.AuthEnabled = bytes.Equal(b.Get(authEnabledKey), []byte{1})
+			if v := b.Get(authRevisionKey); len(v) == 8 {
 				c.AuthRevision = binary.BigEndian.Uint64(v)
 			}
 		}
-		return f.eachRow(tx, bucketLease, func(_, _ []byte) error { c.Leases++; return nil })
+		return f.forEachBucketRow(tx, leaseBucketName, func(_, _ []byte) error { c.LeaseCount++; return nil })
 	})
 	return c, err
 }

@@ -13,10 +13,10 @@ import (
 func digestOf(t *testing.T, path string, bump uint64) uint64 {
 	t.Helper()
 	f := open(t, path, HashIfPresent)
-	if _, err := f.CopyTo(t.Context(), newEngine(t), testPrefix, bump, nil); err != nil {
+	if _, err := f.CopyToEngine(t.Context(), newEngine(t), testPrefix, bump, nil); err != nil {
 		t.Fatal(err)
 	}
-	return f.Digest()
+	return f.CopiedContentDigest()
 }
 
 func TestDigestCoversAllRestoredContent(t *testing.T) {

@@ -1,11 +1,11 @@
 // Package etcdsnap reads and writes snapshots in etcd's format: the bbolt database that the Snapshot RPC of
 // etcd v3.7 streams and that etcdutl restores. This lets users migrate from etcd to MetaStore and back.
 // A Streamer generates such a file from an immutable view of the state, and WriteKeyspaceSnapshot writes one from a
-// KeyspaceData. Open and CopyTo load a file from etcd v3.5 to v3.7, or from this package, into an engine.
-// Both directions keep only one batch of rows in memory, apart from the keys that CopyTo sorts.
+// KeyspaceData. Open and CopyToEngine load a file from etcd v3.5 to v3.7, or from this package, into an engine.
+// Both directions keep only one batch of rows in memory, apart from the keys that CopyToEngine sorts.
 //
 // Packages rpc and backup write these files, packages storage and backup read them, and cmd/metastore shows
-// their status. CopyTo starts goroutines and waits for them. The buckets are:
+// their status. CopyToEngine starts goroutines and waits for them. The buckets are:
 //
 //	key              main 8 | '_' | sub 8 | 't' for a tombstone    mvccpb.KeyValue
 //	meta             consistent_index, term                        8 bytes
@@ -34,45 +34,45 @@ import "crypto/sha256"
 const StorageVersion = "3.7.0"
 
 var (
-	bucketKey            = []byte("key")
-	bucketMeta           = []byte("meta")
-	bucketLease          = []byte("lease")
-	bucketAlarm          = []byte("alarm")
-	bucketCluster        = []byte("cluster")
-	bucketMembers        = []byte("members")
-	bucketMembersRemoved = []byte("members_removed")
-	bucketAuth           = []byte("auth")
-	bucketAuthUsers      = []byte("authUsers")
-	bucketAuthRoles      = []byte("authRoles")
+	keyBucketName            = []byte("key")
+	metaBucketName           = []byte("meta")
+	leaseBucketName          = []byte("lease")
+	alarmBucketName          = []byte("alarm")
+	clusterBucketName        = []byte("cluster")
+	membersBucketName        = []byte("members")
+	membersRemovedBucketName = []byte("members_removed")
+	authBucketName           = []byte("auth")
+	authUsersBucketName      = []byte("authUsers")
+	authRolesBucketName      = []byte("authRoles")
 
-	buckets = [][]byte{
-		bucketKey, bucketMeta, bucketLease, bucketAlarm, bucketCluster, bucketMembers, bucketMembersRemoved,
-		bucketAuth, bucketAuthUsers, bucketAuthRoles,
+	allBucketNames = [][]byte{
+		keyBucketName, metaBucketName, leaseBucketName, alarmBucketName, clusterBucketName, membersBucketName, membersRemovedBucketName,
+		authBucketName, authUsersBucketName, authRolesBucketName,
 	}
 
-	metaIndex          = []byte("consistent_index")
-	metaTerm           = []byte("term")
-	metaConfState      = []byte("confState")
-	metaScheduled      = []byte("scheduledCompactRev")
-	metaFinished       = []byte("finishedCompactRev")
-	metaStorageVersion = []byte("storageVersion")
-	clusterVersion     = []byte("clusterVersion")
-	clusterDowngrade   = []byte("downgrade")
-	authEnabled        = []byte("authEnabled")
-	authRevision       = []byte("authRevision")
+	consistentIndexKey     = []byte("consistent_index")
+	raftTermKey            = []byte("term")
+	confStateKey           = []byte("confState")
+	scheduledCompactRevKey = []byte("scheduledCompactRev")
+	finishedCompactRevKey  = []byte("finishedCompactRev")
+	storageVersionKey      = []byte("storageVersion")
+	clusterVersionKey      = []byte("clusterVersion")
+	downgradeKey           = []byte("downgrade")
+	authEnabledKey         = []byte("authEnabled")
+	authRevisionKey        = []byte("authRevision")
 )
 
 const (
-	// hashBytes is the length of the SHA-256 hash at the end of a snapshot. A file has a hash if its size is
-	// a multiple of sectorBytes plus hashBytes.
-	hashBytes   = sha256.Size
-	sectorBytes = 512
+	// sha256TrailerBytes is the length of the SHA-256 hash at the end of a snapshot. A file has a hash if its size is
+	// a multiple of dbSizeAlignmentBytes plus sha256TrailerBytes.
+	sha256TrailerBytes   = sha256.Size
+	dbSizeAlignmentBytes = 512
 
-	// batchBytes limits the size of one batch in CopyTo.
-	batchBytes = 4 << 20
+	// maxCopyBatchBytes limits the size of one batch in CopyToEngine.
+	maxCopyBatchBytes = 4 << 20
 	// rowOverheadBytes estimates the memory of a row in a batch, without its key and value.
 	rowOverheadBytes = 96
 
-	// revisionBytes is the length of a revision: main 8, '_', sub 8.
-	revisionBytes = 8 + 1 + 8
+	// encodedRevisionBytes is the length of a revision: main 8, '_', sub 8.
+	encodedRevisionBytes = 8 + 1 + 8
 )

@@ -17,28 +17,28 @@ const exportChunkBytes = 32 << 10
 
 // ExportRows calls put, in chunks, with everything that CopyToEngine would copy: the key revisions in order,
 // and the engine.MetaSpace rows for a keyspace with the given prefix. put must not retain its arguments.
-func (f *File) Export(prefix engine.Prefix, put func(revisions []mvcc.Row, others *engine.Batch) error) error {
-	return f.view(func(tx *bbolt.Tx) error {
-		c := copier{prefix: prefix, batch: engine.NewBatch(), store: func(b *engine.Batch) error { return put(nil, b) }}
+func (f *File) ExportRows(prefix engine.KeyPrefix, put func(revisions []mvcc.Row, others *engine.Batch) error) error {
+	return f.withReadTx(func(tx *bbolt.Tx) error {
+		c := engineImporter{keyPrefix: prefix, batch: engine.NewBatch(), applyBatch: func(b *engine.Batch) error { return put(nil, b) }}
 		var err error
-		if c.contents, err = readContents(tx); err != nil {
+		if c.metadata, err = readSnapshotMetadata(tx); err != nil {
 			return err
 		}
-		c.contents.Compaction.Stage(c.batch, prefix)
+		c.metadata.Compaction.WriteToBatch(c.batch, prefix)
 		if err := c.copyAuth(tx); err != nil {
 			return err
 		}
 		if err := c.copyLeases(tx); err != nil {
 			return err
 		}
-		if err := c.flush(); err != nil {
+		if err := c.flushBatch(); err != nil {
 			return err
 		}
 		detach, err := f.rowsWithMissingLease(tx)
 		if err != nil {
 			return err
 		}
-		f.keysWithMissingLease = len(detach)
+		f.missingLeaseKeyCount = len(detach)
 		return exportKeys(tx, detach, put)
 	})
 }
@@ -47,7 +47,7 @@ func (f *File) Export(prefix engine.Prefix, put func(revisions []mvcc.Row, other
 func exportKeys(tx *bbolt.Tx, detach map[string]bool, put func([]mvcc.Row, *engine.Batch) error) error {
 	var part []mvcc.Row
 	size, none := 0, engine.NewBatch()
-	err := tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
+	err := tx.Bucket(keyBucketName).ForEach(func(k, v []byte) error {
 		if detach[string(k)] {
 			var err error
 			if v, err = withoutLease(v); err != nil {
@@ -70,8 +70,8 @@ func exportKeys(tx *bbolt.Tx, detach map[string]bool, put func([]mvcc.Row, *engi
 
 // rowsWithMissingLease returns the latest rows of the live keys whose lease is not in the file.
 func (f *File) rowsWithMissingLease(tx *bbolt.Tx) (map[string]bool, error) {
-	leases, attached := tx.Bucket(bucketLease), map[string][]byte{}
-	err := tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
+	leases, attached := tx.Bucket(leaseBucketName), map[string][]byte{}
+	err := tx.Bucket(keyBucketName).ForEach(func(k, v []byte) error {
 		if err := f.maybePause(len(k) + len(v)); err != nil {
 			return err
 		}

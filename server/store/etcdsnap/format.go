@@ -7,13 +7,13 @@ import (
 	"io"
 )
 
-// format is a file format that users may pass instead of a plain snapshot.
-type format struct {
-	name   string
-	offset int
-	magic  string
-	// advice is the error message for a format that OpenSource cannot decompress.
-	advice string
+// fileFormat is a file format that users may pass instead of a plain snapshot.
+type fileFormat struct {
+	name        string
+	magicOffset int
+	magic       string
+	// unsupportedMessage is the error message for a format that OpenDecompressingReader cannot decompress.
+	unsupportedMessage string
 }
 
 const (
@@ -21,56 +21,56 @@ const (
 	formatZip  = "zip"
 	formatZstd = "zstd"
 
-	// headerBytes covers the magic number of every format.
-	headerBytes = 512
+	// formatDetectionBytes covers the magic number of every format.
+	formatDetectionBytes = 512
 
 	decryptAdvice = "the file is encrypted with age; decrypt it first (age --decrypt --identity KEY), or restore the backup by " +
 		"name with metastore backup restore"
 )
 
 var (
-	formatBolt = format{name: "bbolt", offset: 16, magic: "\xed\xda\x0c\xed"}
+	formatBolt = fileFormat{name: "bbolt", magicOffset: 16, magic: "\xed\xda\x0c\xed"}
 
-	// formats lists bbolt first, because its content could match the magic number of another format.
-	formats = []format{
+	// knownFileFormats lists bbolt first, because its content could match the magic number of another format.
+	knownFileFormats = []fileFormat{
 		formatBolt,
 		{name: formatGzip, magic: "\x1f\x8b"},
 		{name: formatZip, magic: "PK\x03\x04"},
 		{name: formatZstd, magic: "\x28\xb5\x2f\xfd"},
 		{name: formatZstd, magic: "\x50\x2a\x4d\x18"}, // pzstd begins with a skippable frame
-		{name: "xz", magic: "\xfd7zXZ\x00", advice: "the file is compressed with xz; decompress it first"},
-		{name: "bzip2", magic: "BZh", advice: "the file is compressed with bzip2; decompress it first"},
-		{name: "tar", offset: 257, magic: "ustar", advice: "the file is a tar archive; extract the snapshot first"},
-		{name: "age", magic: "age-encryption.org/", advice: decryptAdvice},
-		{name: "age", magic: "-----BEGIN AGE ENCRYPTED FILE-----", advice: decryptAdvice},
-		{name: "placeholder", magic: "This data dir is MetaStore's", advice: "the file is the placeholder from a MetaStore data " +
+		{name: "xz", magic: "\xfd7zXZ\x00", unsupportedMessage: "the file is compressed with xz; decompress it first"},
+		{name: "bzip2", magic: "BZh", unsupportedMessage: "the file is compressed with bzip2; decompress it first"},
+		{name: "tar", magicOffset: 257, magic: "ustar", unsupportedMessage: "the file is a tar archive; extract the snapshot first"},
+		{name: "age", magic: "age-encryption.org/", unsupportedMessage: decryptAdvice},
+		{name: "age", magic: "-----BEGIN AGE ENCRYPTED FILE-----", unsupportedMessage: decryptAdvice},
+		{name: "placeholder", magic: "This data dir is MetaStore's", unsupportedMessage: "the file is the placeholder from a MetaStore data " +
 			"directory and has no data; take snapshots with metastore ctl snapshot save"},
 	}
 )
 
 // detectFormat returns the format of a file that begins with header, or the zero format.
-func detectFormat(header []byte) format {
-	for _, f := range formats {
-		if len(header) > f.offset && bytes.HasPrefix(header[f.offset:], []byte(f.magic)) {
+func detectFormat(header []byte) fileFormat {
+	for _, f := range knownFileFormats {
+		if len(header) > f.magicOffset && bytes.HasPrefix(header[f.magicOffset:], []byte(f.magic)) {
 			return f
 		}
 	}
-	return format{}
+	return fileFormat{}
 }
 
-// rejectOtherFormat returns an error that names the format of a non-bbolt file, which would otherwise be
+// rejectNonBoltFormat returns an error that names the format of a non-bbolt file, which would otherwise be
 // reported as corrupt.
-func rejectOtherFormat(file io.ReaderAt) error {
-	header := make([]byte, headerBytes)
+func rejectNonBoltFormat(file io.ReaderAt) error {
+	header := make([]byte, formatDetectionBytes)
 	n, err := file.ReadAt(header, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return pathlessError{err}
 	}
 	switch f := detectFormat(header[:n]); {
-	case f == formatBolt, f == format{}:
+	case f == formatBolt, f == fileFormat{}:
 		return nil
-	case f.advice != "":
-		return errors.New(f.advice)
+	case f.unsupportedMessage != "":
+		return errors.New(f.unsupportedMessage)
 	default:
 		return fmt.Errorf("the file is compressed with %s; decompress it first", f.name)
 	}

@@ -23,7 +23,7 @@ func openAny(t *testing.T, path string, check HashCheck) (taken bool) {
 		}
 	}()
 	_, _ = f.Status() // it must only not panic
-	if _, err := f.Inspect(3); err != nil {
+	if _, err := f.ValidateForRestore(3); err != nil {
 		return true
 	}
 	e, err := memory.Opener{FS: memdisk.New(1)}.Open("/engine")
@@ -31,7 +31,7 @@ func openAny(t *testing.T, path string, check HashCheck) (taken bool) {
 		t.Fatal(err)
 	}
 	defer func() { _ = e.Close() }()
-	if _, err := f.CopyTo(t.Context(), e, testPrefix, 3, nil); err != nil {
+	if _, err := f.CopyToEngine(t.Context(), e, testPrefix, 3, nil); err != nil {
 		return true
 	}
 	_, _ = state.Open(state.Options{Engine: e, Group: testGroup}) // it must only not panic
@@ -48,7 +48,7 @@ func FuzzOpenDamaged(f *testing.F) {
 	f.Add(uint32(0), uint64(0))
 	f.Add(uint32(4096*2+8), uint64(1))
 	f.Add(uint32(4096*3+16), uint64(0xff00ff00))
-	f.Add(uint32(len(good)-hashBytes), uint64(1))
+	f.Add(uint32(len(good)-sha256TrailerBytes), uint64(1))
 	f.Fuzz(func(t *testing.T, offset uint32, xor uint64) {
 		bad := bytes.Clone(good)
 		at := int(offset) % len(bad)
@@ -76,7 +76,7 @@ func FuzzOpen(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		path := writeFile(t, b)
 		if openAny(t, path, HashRequired) {
-			end := len(b) - hashBytes
+			end := len(b) - sha256TrailerBytes
 			if sum := sha256.Sum256(b[:end]); !bytes.Equal(sum[:], b[end:]) {
 				t.Fatal("taken with a hash that is not right")
 			}
@@ -92,7 +92,7 @@ func FuzzRevision(f *testing.F) {
 	f.Add(append(appendRevision(nil, 1<<62), 't'))
 	f.Add(appendRevision(nil, -1))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		main, err := revisionMain(b)
+		main, err := parseMainRevision(b)
 		if err != nil {
 			return
 		}

@@ -19,7 +19,7 @@ import (
 
 const (
 	testGroup  state.GroupID = 3
-	testPrefix               = engine.Prefix(testGroup)
+	testPrefix               = engine.KeyPrefix(testGroup)
 )
 
 // store is a state machine to which tests apply commands.
@@ -51,29 +51,29 @@ func newEngine(t testing.TB) engine.Engine {
 
 func (s *store) apply(e state.Entry) state.EntryResult {
 	s.t.Helper()
-	index, _ := s.Applied()
+	index, _ := s.AppliedIndexAndTerm()
 	e.Index, e.Term = index+1, 4
 	out, err := s.Apply([]state.Entry{e})
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return out.Entries[0]
+	return out.EntryResults[0]
 }
 
-func (s *store) do(k state.Kind, m proto.Message) {
+func (s *store) do(k state.CommandKind, m proto.Message) {
 	s.t.Helper()
 	body, err := proto.Marshal(m)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if r := s.apply(state.Entry{Commands: []state.Command{{Kind: k, Body: body}}}).Results[0]; r.Err != nil {
+	if r := s.apply(state.Entry{Commands: []state.Command{{Kind: k, Body: body}}}).CommandResults[0]; r.Err != nil {
 		s.t.Fatalf("command %d: %v", k, r.Err)
 	}
 }
 
 func (s *store) change(c state.MemberChange) {
 	s.t.Helper()
-	if r := s.apply(state.Entry{Change: &c}).Change; r.Err != nil {
+	if r := s.apply(state.Entry{MemberChange: &c}).MemberChangeResult; r.Err != nil {
 		s.t.Fatalf("%v: %v", c.Kind, r.Err)
 	}
 }
@@ -93,7 +93,7 @@ func newFullStore(t testing.TB) *store {
 	s.apply(state.Entry{Commands: []state.Command{{Kind: state.KindClusterVersion, Body: []byte("3.7.0")}}})
 	s.do(state.KindMemberPublish, &pb.Member{ID: 0xa, Name: "one", ClientURLs: []string{"http://a:2379"}})
 	s.change(state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: 0xc, PeerURLs: []string{"http://c:2380"}}})
-	s.change(state.MemberChange{Kind: state.Remove, Member: state.Member{ID: 0xb}})
+	s.change(state.MemberChange{Kind: state.RemoveMember, Member: state.Member{ID: 0xb}})
 	s.do(state.KindLeaseGrant, &pb.LeaseGrantRequest{ID: 7, TTL: 60})
 	s.do(state.KindLeaseGrant, &pb.LeaseGrantRequest{ID: -7, TTL: 9_000_000_000})
 	for i := range 50 {
@@ -103,7 +103,7 @@ func newFullStore(t testing.TB) *store {
 	s.put("also", "", -7)
 	s.do(state.KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k0"), RangeEnd: []byte("k1")})
 	s.do(state.KindCompact, &pb.CompactionRequest{Revision: 30})
-	if _, err := s.Step(1000, nil); err != nil {
+	if _, err := s.BackgroundStep(1000, nil); err != nil {
 		t.Fatal(err)
 	}
 	s.do(state.KindCompact, &pb.CompactionRequest{Revision: 40})
@@ -138,7 +138,7 @@ func (s *store) snapshot() *state.Snapshot {
 // file has the contents that its writer reports.
 func (s *store) file() string {
 	s.t.Helper()
-	tmp, err := Prepare(s.t.Context(), s.snapshot(), nil)
+	tmp, err := NewStreamer(s.t.Context(), s.snapshot(), nil)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -155,9 +155,9 @@ func (s *store) file() string {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	holds, err := f.Inspect(0)
-	if err = errors.Join(err, f.Close()); err != nil || holds != tmp.Contents() {
-		s.t.Errorf("the file holds %+v, its writer says %+v: %v", holds, tmp.Contents(), err)
+	holds, err := f.ValidateForRestore(0)
+	if err = errors.Join(err, f.Close()); err != nil || holds != tmp.Metadata() {
+		s.t.Errorf("the file holds %+v, its writer says %+v: %v", holds, tmp.Metadata(), err)
 	}
 	return name
 }
@@ -185,7 +185,7 @@ func open(t testing.TB, path string, check HashCheck) *File {
 func rows(t testing.TB, r engine.Reader, s engine.Space, under string) []string {
 	t.Helper()
 	var all []string
-	from := testPrefix.Key([]byte(under))
+	from := testPrefix.NewKey([]byte(under))
 	err := r.Scan(s, from, engine.PrefixEnd(from), func(k, v []byte) (bool, error) {
 		all = append(all, fmt.Sprintf("%q = %q", k, v))
 		return true, nil

@@ -10,93 +10,93 @@ import (
 // leafReadBytes is how much is read at once when leaf pages are consecutive.
 const leafReadBytes = 256 << 10
 
-// leaves returns the leaf page IDs of a tree in key order. All leaves are on the same level, so it reads only
+// leafPageIDs returns the leaf page IDs of a tree in key order. All leaves are on the same level, so it reads only
 // the branch pages and the first leaf.
-func (w *pageWalker) leaves(root uint64) ([]uint64, error) {
-	var p page
+func (w *pageWalker) leafPageIDs(root uint64) ([]uint64, error) {
+	var p boltPage
 	for level := []uint64{root}; ; {
 		var below []uint64
 		for i, id := range level {
 			var err error
-			if p, err = w.read(id, p); err != nil {
+			if p, err = w.readUnvisitedPage(id, p); err != nil {
 				return nil, err
 			}
-			if i == 0 && p.flags() == leafPage {
+			if i == 0 && p.flags() == leafPageFlag {
 				return level, nil
 			}
-			if p.flags() != branchPage || p.count() == 0 {
+			if p.flags() != branchPageFlag || p.elementCount() == 0 {
 				return nil, fmt.Errorf("%w: page %d is not a branch", errCorruptPage, id)
 			}
-			for e := range p.count() {
-				below = append(below, p.u64(p.element(e)+8))
+			for e := range p.elementCount() {
+				below = append(below, p.uint64At(p.elementOffset(e)+8))
 			}
 		}
 		level = below
 	}
 }
 
-// leafReader reads the rows of leaf pages into a reused buffer. That is much cheaper than mmap, which incurs
+// leafPageReader reads the rows of leaf pages into a reused buffer. That is much cheaper than mmap, which incurs
 // a page fault on the first access to each page.
-type leafReader struct {
+type leafPageReader struct {
 	file io.ReaderAt
-	// pages is the number of pages in the file.
-	pages, pageSize uint64
-	// ids lists the leaves that remain to be read.
-	ids []uint64
+	// filePageCount is the number of pages in the file.
+	filePageCount, pageSize uint64
+	// remainingLeafIDs lists the leaves that remain to be read.
+	remainingLeafIDs []uint64
 	// buffer holds consecutive pages of the file, starting at firstBufferedPageID.
-	buffer []byte
-	first  uint64
+	buffer              []byte
+	firstBufferedPageID uint64
 }
 
-// rows calls fn for all rows. fn must not retain the slices.
-func (r *leafReader) rows(fn func(key, value []byte) error) error {
-	for ; len(r.ids) > 0; r.ids = r.ids[1:] {
-		p, err := r.page()
+// forEachRow calls fn for all rows. fn must not retain the slices.
+func (r *leafPageReader) forEachRow(fn func(key, value []byte) error) error {
+	for ; len(r.remainingLeafIDs) > 0; r.remainingLeafIDs = r.remainingLeafIDs[1:] {
+		p, err := r.nextPage()
 		if err != nil {
 			return err
 		}
-		if err := p.rows(fn); err != nil {
+		if err := p.forEachRow(fn); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// page returns the next page, including its overflow pages.
-func (r *leafReader) page() (page, error) {
-	id := r.ids[0]
-	if p, ok := r.buffered(id); ok {
-		return p, r.check(p, id)
+// nextPage returns the next page, including its overflow pages.
+func (r *leafPageReader) nextPage() (boltPage, error) {
+	id := r.remainingLeafIDs[0]
+	if p, ok := r.bufferedPage(id); ok {
+		return p, r.checkIsLeafPage(p, id)
 	}
-	if err := r.fill(id, r.readAheadPages()); err != nil {
+	if err := r.fillBuffer(id, r.readAheadPageCount()); err != nil {
 		return nil, err
 	}
-	if p, ok := r.buffered(id); ok {
-		return p, r.check(p, id)
+	if p, ok := r.bufferedPage(id); ok {
+		return p, r.checkIsLeafPage(p, id)
 	}
-	if err := r.fill(id, 1+uint64(page(r.buffer).u32(12))); err != nil {
+	if err := r.fillBuffer(id, 1+uint64(boltPage(r.buffer).uint32At(12))); err != nil {
 		return nil, err
 	}
-	return r.buffer, r.check(r.buffer, id)
+	return r.buffer, r.checkIsLeafPage(r.buffer, id)
 }
 
-// buffered returns a page if it is entirely in the buffer.
-func (r *leafReader) buffered(id uint64) (page, bool) {
-	if id < r.first || id-r.first >= uint64(len(r.buffer))/r.pageSize {
+// bufferedPage returns a page if it is entirely in the buffer.
+func (r *leafPageReader) bufferedPage(id uint64) (boltPage, bool) {
+	if id < r.firstBufferedPageID || id-r.firstBufferedPageID >= uint64(len(r.buffer))/r.pageSize {
 		return nil, false
 	}
-	rest := page(r.buffer[(id-r.first)*r.pageSize:])
-	size := (1 + uint64(rest.u32(12))) * r.pageSize
+	rest := boltPage(r.buffer[(id-r.firstBufferedPageID)*r.pageSize:])
+	size := (1 + uint64(rest.uint32At(12))) * r.pageSize
 	if size > uint64(len(rest)) {
 		return nil, false
 	}
 	return rest[:size], true
 }
 
-// readAheadPages returns how many pages to read at once: the next leaf and the leaves that closely follow it.
-func (r *leafReader) readAheadPages() uint64 {
-	first, end := r.ids[0], r.ids[0]+1
-	for _, id := range r.ids[1:] {
+// readAheadPageCount returns how many pages to read at once: the next leaf and the leaves that closely follow it.
+func (r *leafPageReader) readAheadPageCount() uint64 {
+	first, end := r.remainingLeafIDs[0], r.remainingLeafIDs[0]+1
+	for _, id := range r.remainingLeafIDs[1:] {
 		if id < end || (id-first+1)*r.pageSize > leafReadBytes {
 			break
 		}
@@ -105,16 +105,16 @@ func (r *leafReader) readAheadPages() uint64 {
 	return end - first
 }
 
-// fill reads n pages into the buffer, starting at page id.
-func (r *leafReader) fill(id, n uint64) error {
-	if id >= r.pages || n > r.pages-id {
-		return fmt.Errorf("%w: page %d is out of range (%d pages)", errCorruptPage, id+n-1, r.pages)
+// fillBuffer reads n pages into the buffer, starting at page id.
+func (r *leafPageReader) fillBuffer(id, n uint64) error {
+	if id >= r.filePageCount || n > r.filePageCount-id {
+		return fmt.Errorf("%w: page %d is out of range (%d pages)", errCorruptPage, id+n-1, r.filePageCount)
 	}
 	size := n * r.pageSize
 	if uint64(cap(r.buffer)) < size {
 		r.buffer = make([]byte, max(size, leafReadBytes))
 	}
-	r.buffer, r.first = r.buffer[:size], id
+	r.buffer, r.firstBufferedPageID = r.buffer[:size], id
 	if _, err := r.file.ReadAt(r.buffer, int64(id*r.pageSize)); err != nil {
 		r.buffer = r.buffer[:0]
 		return fmt.Errorf("read page %d: %w", id, err)
@@ -122,22 +122,22 @@ func (r *leafReader) fill(id, n uint64) error {
 	return nil
 }
 
-func (r *leafReader) check(p page, id uint64) error {
-	if p.u64(0) != id || p.flags() != leafPage || !p.fitsElements(p.count()) {
+func (r *leafPageReader) checkIsLeafPage(p boltPage, id uint64) error {
+	if p.uint64At(0) != id || p.flags() != leafPageFlag || !p.fitsElements(p.elementCount()) {
 		return fmt.Errorf("%w: page %d is not a leaf", errCorruptPage, id)
 	}
 	return nil
 }
 
-// rows calls fn for the rows of a leaf.
-func (p page) rows(fn func(key, value []byte) error) error {
-	for i := range p.count() {
-		at := p.element(i)
-		pos, keyLen, valueLen := p.u32(at+4), p.u32(at+8), p.u32(at+12)
-		key, ok := p.slice(at, pos, keyLen)
-		value, ok2 := p.slice(at, pos+keyLen, valueLen)
+// forEachRow calls fn for the rows of a leaf.
+func (p boltPage) forEachRow(fn func(key, value []byte) error) error {
+	for i := range p.elementCount() {
+		at := p.elementOffset(i)
+		pos, keyLen, valueLen := p.uint32At(at+4), p.uint32At(at+8), p.uint32At(at+12)
+		key, ok := p.elementData(at, pos, keyLen)
+		value, ok2 := p.elementData(at, pos+keyLen, valueLen)
 		if !ok || !ok2 {
-			return fmt.Errorf("%w: row %d of page %d is invalid", errCorruptPage, i, p.u64(0))
+			return fmt.Errorf("%w: row %d of page %d is invalid", errCorruptPage, i, p.uint64At(0))
 		}
 		if err := fn(key, value); err != nil {
 			return err
@@ -146,29 +146,29 @@ func (p page) rows(fn func(key, value []byte) error) error {
 	return nil
 }
 
-// rowSource calls fn for its rows in ascending order. fn must not retain the slices.
-type rowSource func(fn func(key, value []byte) error) error
+// rowIterator calls fn for its rows in ascending order. fn must not retain the slices.
+type rowIterator func(fn func(key, value []byte) error) error
 
 // leafPagesPerIterator is the number of leaf pages that justifies another rowIterator and its goroutine.
-const leavesPerSource = 1 << 10
+const leafPagesPerIterator = 1 << 10
 
-// sources splits the rows of a bucket into up to maxSources consecutive ranges, which can be read
+// splitBucketRows splits the rows of a bucket into up to maxSources consecutive ranges, which can be read
 // concurrently.
-func (f *File) sources(tx *bbolt.Tx, b *bbolt.Bucket, maxSources int) ([]rowSource, error) {
+func (f *File) splitBucketRows(tx *bbolt.Tx, b *bbolt.Bucket, maxSources int) ([]rowIterator, error) {
 	root := uint64(b.Root())
 	if root == 0 { // an inline bucket has no page of its own
-		return []rowSource{b.ForEach}, nil
+		return []rowIterator{b.ForEach}, nil
 	}
 	w := newPageWalker(f.file, tx)
-	ids, err := w.leaves(root)
+	ids, err := w.leafPageIDs(root)
 	if err != nil {
 		return nil, err
 	}
-	n := min(maxSources, 1+len(ids)/leavesPerSource)
-	all := make([]rowSource, n)
+	n := min(maxSources, 1+len(ids)/leafPagesPerIterator)
+	all := make([]rowIterator, n)
 	for i := range all {
-		r := &leafReader{file: f.file, pages: uint64(len(w.seen)), pageSize: w.pageSize, ids: ids[i*len(ids)/n : (i+1)*len(ids)/n]}
-		all[i] = r.rows
+		r := &leafPageReader{file: f.file, filePageCount: uint64(len(w.visitedByPageID)), pageSize: w.pageSize, remainingLeafIDs: ids[i*len(ids)/n : (i+1)*len(ids)/n]}
+		all[i] = r.forEachRow
 	}
 	return all, nil
 }

@@ -27,17 +27,17 @@ func TestSourcesMatchBucketCursor(t *testing.T) {
 			}
 			defer func() { _ = tx.Rollback() }()
 			for _, most := range []int{1, 3} {
-				sources, err := f.sources(tx, tx.Bucket(bucketKey), most)
+				sources, err := f.splitBucketRows(tx, tx.Bucket(keyBucketName), most)
 				if err != nil || len(sources) > most || rows > 10_000 && len(sources) < most {
 					t.Fatalf("%d sources of at most %d: %v", len(sources), most, err)
 				}
-				wantBucket(t, tx.Bucket(bucketKey), sources)
+				wantBucket(t, tx.Bucket(keyBucketName), sources)
 			}
 		})
 	}
 }
 
-func wantBucket(t *testing.T, b *bbolt.Bucket, sources []rowSource) {
+func wantBucket(t *testing.T, b *bbolt.Bucket, sources []rowIterator) {
 	t.Helper()
 	cursor := b.Cursor()
 	k, v := cursor.First()
@@ -68,7 +68,7 @@ func scatter(t *testing.T, name string, rows int) {
 	r := rand.New(rand.NewPCG(uint64(rows), 0))
 	for from := 0; from < rows; from += 1000 {
 		err := db.Update(func(tx *bbolt.Tx) error {
-			b := tx.Bucket(bucketKey)
+			b := tx.Bucket(keyBucketName)
 			for i := from; i < min(from+1000, rows); i++ {
 				size := r.IntN(500)
 				if rows > 100 && i%500 == 0 {

@@ -20,27 +20,27 @@ import (
 // bucketRow is a row for one of the metadata buckets.
 type bucketRow struct{ bucket, key, value []byte }
 
-func metaRows(s *state.Snapshot) ([]bucketRow, error) {
+func metaBucketRows(s *state.Snapshot) ([]bucketRow, error) {
 	joint := false
 	conf, err := json.Marshal(&raftpb.ConfState{Voters: s.ConfState.Voters, Learners: s.ConfState.Learners, AutoLeave: &joint})
 	if err != nil {
 		return nil, fmt.Errorf("encode the membership: %w", err)
 	}
 	puts := []bucketRow{
-		{bucketMeta, metaIndex, uint64Bytes(s.Index)},
-		{bucketMeta, metaTerm, uint64Bytes(s.Term)},
-		{bucketMeta, metaConfState, conf},
-		{bucketMeta, metaStorageVersion, []byte(StorageVersionOf(s.Cluster.Version))},
+		{metaBucketName, consistentIndexKey, encodeUint64(s.Index)},
+		{metaBucketName, raftTermKey, encodeUint64(s.Term)},
+		{metaBucketName, confStateKey, conf},
+		{metaBucketName, storageVersionKey, []byte(StorageVersionForCluster(s.Cluster.Version))},
 	}
-	c, err := mvcc.ReadCompaction(s, s.Prefix)
+	c, err := mvcc.ReadCompactionState(s, s.Prefix)
 	if err != nil {
 		return nil, err
 	}
-	if c.Scheduled >= 0 {
-		puts = append(puts, bucketRow{bucketMeta, metaScheduled, appendRevision(nil, c.Scheduled)})
+	if c.ScheduledRev >= 0 {
+		puts = append(puts, bucketRow{metaBucketName, scheduledCompactRevKey, appendRevision(nil, c.ScheduledRev)})
 	}
-	if c.Finished >= 0 {
-		puts = append(puts, bucketRow{bucketMeta, metaFinished, appendRevision(nil, c.Finished)})
+	if c.FinishedRev >= 0 {
+		puts = append(puts, bucketRow{metaBucketName, finishedCompactRevKey, appendRevision(nil, c.FinishedRev)})
 	}
 	return puts, nil
 }
@@ -56,54 +56,54 @@ type memberJSON struct {
 
 // downgradeJSON is the downgrade state as etcd stores it.
 type downgradeJSON struct {
-	Target  string `json:"target-version"`
-	Enabled bool   `json:"enabled"`
+	TargetVersion string `json:"target-version"`
+	Enabled       bool   `json:"enabled"`
 }
 
-// StorageVersionOf returns the storage version for a cluster version. A cluster that is being downgraded to
+// StorageVersionForCluster returns the storage version for a cluster version. A cluster that is being downgraded to
 // v3.6 has storage version 3.6; the files do not differ otherwise.
-func StorageVersionOf(cluster string) string {
+func StorageVersionForCluster(cluster string) string {
 	if strings.HasPrefix(cluster, "3.6.") {
 		return "3.6.0"
 	}
 	return StorageVersion
 }
 
-func clusterRows(s *state.Snapshot) ([]bucketRow, error) {
+func clusterBucketRows(s *state.Snapshot) ([]bucketRow, error) {
 	var puts []bucketRow
 	if v := s.Cluster.Version; v != "" {
-		puts = append(puts, bucketRow{bucketCluster, clusterVersion, []byte(v)})
+		puts = append(puts, bucketRow{clusterBucketName, clusterVersionKey, []byte(v)})
 	}
-	if target := s.Cluster.Downgrade; target != "" {
-		v, err := json.Marshal(downgradeJSON{Target: target, Enabled: true})
+	if target := s.Cluster.DowngradeTargetVersion; target != "" {
+		v, err := json.Marshal(downgradeJSON{TargetVersion: target, Enabled: true})
 		if err != nil {
 			return nil, fmt.Errorf("encode downgrade: %w", err)
 		}
-		puts = append(puts, bucketRow{bucketCluster, clusterDowngrade, v})
+		puts = append(puts, bucketRow{clusterBucketName, downgradeKey, v})
 	}
 	for _, m := range s.Cluster.Members {
 		v, err := json.Marshal(memberJSON{ID: m.ID, PeerURLs: m.PeerURLs, IsLearner: m.Learner, Name: m.Name, ClientURLs: m.ClientURLs})
 		if err != nil {
 			return nil, fmt.Errorf("encode member %x: %w", m.ID, err)
 		}
-		puts = append(puts, bucketRow{bucketMembers, memberKey(m.ID), v})
+		puts = append(puts, bucketRow{membersBucketName, memberKey(m.ID), v})
 	}
-	for _, id := range s.Cluster.Removed {
-		puts = append(puts, bucketRow{bucketMembersRemoved, memberKey(id), []byte("removed")})
+	for _, id := range s.Cluster.RemovedMemberIDs {
+		puts = append(puts, bucketRow{membersRemovedBucketName, memberKey(id), []byte("removed")})
 	}
 	for _, a := range s.Cluster.Alarms {
 		k, err := proto.Marshal(a)
 		if err != nil {
 			return nil, fmt.Errorf("encode alarm: %w", err)
 		}
-		puts = append(puts, bucketRow{bucketAlarm, k, nil})
+		puts = append(puts, bucketRow{alarmBucketName, k, nil})
 	}
 	return puts, nil
 }
 
 func memberKey(id uint64) []byte { return strconv.AppendUint(nil, id, 16) }
 
-func uint64Bytes(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }
+func encodeUint64(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }
 
 // appendRevision appends a revision as etcd writes it.
 func appendRevision(b []byte, main int64) []byte {
@@ -111,10 +111,10 @@ func appendRevision(b []byte, main int64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, '_'), 0)
 }
 
-// revisionMain decodes the main revision from an encoded revision or from a key of the key bucket.
-func revisionMain(b []byte) (int64, error) {
-	tombstone := len(b) == revisionBytes+1 && b[revisionBytes] == 't'
-	if len(b) != revisionBytes && !tombstone || b[8] != '_' {
+// parseMainRevision decodes the main revision from an encoded revision or from a key of the key bucket.
+func parseMainRevision(b []byte) (int64, error) {
+	tombstone := len(b) == encodedRevisionBytes+1 && b[encodedRevisionBytes] == 't'
+	if len(b) != encodedRevisionBytes && !tombstone || b[8] != '_' {
 		return 0, fmt.Errorf("revision %x is malformed: %w", b, engine.ErrCorrupt)
 	}
 	main := int64(binary.BigEndian.Uint64(b))
@@ -131,7 +131,7 @@ const (
 	leaseFieldTTL protowire.Number = 2
 )
 
-func leaseKey(id lease.ID) []byte { return uint64Bytes(uint64(id)) }
+func leaseKey(id lease.ID) []byte { return encodeUint64(uint64(id)) }
 
 func appendLease(b []byte, l lease.Lease) []byte {
 	b = protowire.AppendVarint(protowire.AppendTag(b, leaseFieldID, protowire.VarintType), uint64(l.ID))

@@ -22,8 +22,8 @@ import (
 
 // detachMissingLeases removes the leases that are not in the file from the copied keys, and returns the
 // number of affected keys.
-func (c *copier) detachMissingLeases(tx *bbolt.Tx) (keys int, err error) {
-	missing := c.missingLeases(tx)
+func (c *engineImporter) detachMissingLeases(tx *bbolt.Tx) (keys int, err error) {
+	missing := c.findMissingLeaseIDs(tx)
 	if len(missing) == 0 {
 		return 0, nil
 	}
@@ -35,19 +35,19 @@ func (c *copier) detachMissingLeases(tx *bbolt.Tx) (keys int, err error) {
 		if err := c.detachLease(rows[key]); err != nil {
 			return 0, fmt.Errorf("key %q: %w", key, err)
 		}
-		if err := c.flushIfFull(); err != nil {
+		if err := c.flushBatchIfFull(); err != nil {
 			return 0, err
 		}
 	}
-	if err := c.flush(); err != nil {
+	if err := c.flushBatch(); err != nil {
 		return 0, err
 	}
-	return len(rows), c.rewriteCheckpoint()
+	return len(rows), c.rewriteIndexCheckpoint()
 }
 
-func (c *copier) missingLeases(tx *bbolt.Tx) map[int64]bool {
-	b, missing := tx.Bucket(bucketLease), map[int64]bool{}
-	for id := range c.loader.Attached() {
+func (c *engineImporter) findMissingLeaseIDs(tx *bbolt.Tx) map[int64]bool {
+	b, missing := tx.Bucket(leaseBucketName), map[int64]bool{}
+	for id := range c.mvccLoader.SampleKeyByLease() {
 		if b == nil || b.Get(leaseKey(lease.ID(id))) == nil {
 			missing[id] = true
 		}
@@ -57,14 +57,14 @@ func (c *copier) missingLeases(tx *bbolt.Tx) map[int64]bool {
 
 // keysWithLeases returns the live keys that are attached to one of the leases, each with the engine key of
 // its latest row.
-func (c *copier) keysWithLeases(leases map[int64]bool) (map[string][]byte, error) {
+func (c *engineImporter) keysWithLeases(leases map[int64]bool) (map[string][]byte, error) {
 	attached := map[string][]byte{}
-	return attached, c.eachRow(func(key, row []byte) error {
+	return attached, c.forEachCopiedRow(func(key, row []byte) error {
 		var kv mvccpb.KeyValue
 		if err := proto.Unmarshal(row, &kv); err != nil {
 			return fmt.Errorf("row %x: %w: %w", key, err, engine.ErrCorrupt)
 		}
-		if tombstone := len(key) > len(c.prefix.Key())+revisionBytes; tombstone || !leases[kv.Lease] {
+		if tombstone := len(key) > len(c.keyPrefix.NewKey())+encodedRevisionBytes; tombstone || !leases[kv.Lease] {
 			delete(attached, string(kv.Key))
 		} else {
 			attached[string(kv.Key)] = bytes.Clone(key)
@@ -73,22 +73,22 @@ func (c *copier) keysWithLeases(leases map[int64]bool) (map[string][]byte, error
 	})
 }
 
-func (c *copier) eachRow(fn func(key, row []byte) error) error {
-	prefix := c.prefix.Key()
-	return c.engine.Scan(engine.Revisions, prefix, engine.PrefixEnd(prefix), func(key, row []byte) (bool, error) {
+func (c *engineImporter) forEachCopiedRow(fn func(key, row []byte) error) error {
+	prefix := c.keyPrefix.NewKey()
+	return c.engine.Scan(engine.RevisionsSpace, prefix, engine.PrefixEnd(prefix), func(key, row []byte) (bool, error) {
 		err := fn(key, row)
 		return err == nil, err
 	})
 }
 
 // detachLease rewrites a row without its lease.
-func (c *copier) detachLease(key []byte) error {
-	row, ok, err := c.engine.Get(engine.Revisions, key)
+func (c *engineImporter) detachLease(key []byte) error {
+	row, ok, err := c.engine.Get(engine.RevisionsSpace, key)
 	if err != nil || !ok {
 		return fmt.Errorf("read row %x: %w", key, err)
 	}
 	if row, err = withoutLease(row); err == nil {
-		c.batch.Put(engine.Revisions, key, row)
+		c.batch.Put(engine.RevisionsSpace, key, row)
 	}
 	return err
 }
@@ -102,18 +102,18 @@ func withoutLease(row []byte) ([]byte, error) {
 	return proto.Marshal(&kv)
 }
 
-// rewriteCheckpoint regenerates the index checkpoint and the stored total row size after rows have changed.
-func (c *copier) rewriteCheckpoint() error {
-	c.loader = mvcc.NewLoader(c.prefix)
-	part := c.loader.Part()
-	if err := c.eachRow(part.Add); err != nil {
+// rewriteIndexCheckpoint regenerates the index checkpoint and the stored total row size after rows have changed.
+func (c *engineImporter) rewriteIndexCheckpoint() error {
+	c.mvccLoader = mvcc.NewBulkLoadIndexer(c.keyPrefix)
+	part := c.mvccLoader.AddPart()
+	if err := c.forEachCopiedRow(part.AddRow); err != nil {
 		return err
 	}
 	part.End()
-	c.loader.StageSize(c.batch, c.contents.Compaction)
-	if err := c.flush(); err != nil {
+	c.mvccLoader.StageSizeRecord(c.batch, c.metadata.Compaction)
+	if err := c.flushBatch(); err != nil {
 		return err
 	}
-	c.writeCheckpoint()
+	c.writeIndexCheckpoint()
 	return c.checkpointErr
 }

@@ -25,7 +25,7 @@ func TestKeysWhoseLeaseIsMissing(t *testing.T) {
 	s.put("leased too", "value", 7)
 	for more := true; more; { // an index checkpoint requires a finished compaction
 		var err error
-		if more, err = s.Step(1000, nil); err != nil {
+		if more, err = s.BackgroundStep(1000, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -34,7 +34,7 @@ func TestKeysWhoseLeaseIsMissing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := db.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketLease).Delete(leaseKey(7)) }); err != nil {
+	if err := db.Update(func(tx *bbolt.Tx) error { return tx.Bucket(leaseBucketName).Delete(leaseKey(7)) }); err != nil {
 		t.Fatal(err)
 	}
 	if err := db.Close(); err != nil {
@@ -46,7 +46,7 @@ func TestKeysWhoseLeaseIsMissing(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer checkpoint.Close()
-	rev, err := f.CopyTo(t.Context(), into, testPrefix, 0, func(write func(io.WriterAt) error) error {
+	rev, err := f.CopyToEngine(t.Context(), into, testPrefix, 0, func(write func(io.WriterAt) error) error {
 		if err := checkpoint.Truncate(0); err != nil {
 			return err
 		}
@@ -55,8 +55,8 @@ func TestKeysWhoseLeaseIsMissing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f.KeysWithMissingLease() != 2 { // "leased" and "leased too"
-		t.Errorf("%d keys came without their lease", f.KeysWithMissingLease())
+	if f.MissingLeaseKeyCount() != 2 { // "leased" and "leased too"
+		t.Errorf("%d keys came without their lease", f.MissingLeaseKeyCount())
 	}
 	if err := state.BootstrapEngine(into, testGroup, rev, 1, []state.Member{{ID: 1, PeerURLs: []string{"http://a:2380"}}}); err != nil {
 		t.Fatal(err)

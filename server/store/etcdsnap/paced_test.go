@@ -33,7 +33,7 @@ func TestOpenPaced(t *testing.T) {
 		}
 		pauses = 0
 		rows, before := 0, 0
-		err = f.Export(testPrefix, func(revisions []mvcc.Row, _ *engine.Batch) error {
+		err = f.ExportRows(testPrefix, func(revisions []mvcc.Row, _ *engine.Batch) error {
 			if rows += len(revisions); before == 0 && rows > 0 {
 				before = pauses
 			}

@@ -19,8 +19,8 @@ var ErrNewerVersion = errors.New("the file was written by a newer version")
 
 var errNotAFile = errors.New("not a regular file")
 
-// openTimeout is how long Open waits for a database that a server has locked.
-const openTimeout = time.Second
+// fileLockTimeout is how long Open waits for a database that a server has locked.
+const fileLockTimeout = time.Second
 
 // These constants are the newest supported storage version.
 const maxStorageMajor, maxStorageMinor = 3, 7
@@ -31,17 +31,17 @@ type File struct {
 	// file and db refer to the same file. Each is nil until it is opened.
 	file *os.File
 	db   *bbolt.DB
-	// pause is the callback passed to OpenPaced, or nil. bytesSincePause is how much was read since it was
+	// pauseFunc is the callback passed to OpenPaced, or nil. bytesSincePause is how much was read since it was
 	// last called.
-	pause           func() error
+	pauseFunc       func() error
 	bytesSincePause int
 	// isUntrusted and maxRowBytes are set by OpenUntrusted.
-	untrusted   bool
+	isUntrusted bool
 	maxRowBytes int
 	// missingLeaseKeyCount is the result of MissingLeaseKeyCount.
-	keysWithMissingLease int
+	missingLeaseKeyCount int
 	// copiedContentDigest is the result of CopiedContentDigest.
-	digest digest
+	copiedContentDigest contentDigest
 }
 
 // HashCheck specifies how a file's SHA-256 hash is verified.
@@ -54,14 +54,16 @@ const (
 	HashIfPresent
 	// HashSkipped does not verify the hash.
 	HashSkipped
-	// HashVerified skips all integrity checks, because the caller has verified the whole file against its own
+	// HashVerifiedByCaller skips all integrity checks, because the caller has verified the whole file against its own
 	// SHA-256 hash.
-	HashVerified
+	HashVerifiedByCaller
 )
 
-// HasHash reports whether a file of this size ends with a SHA-256 hash, as a snapshot does. A database copied
+// SizeImpliesHashTrailer reports whether a file of this size ends with a SHA-256 hash, as a snapshot does. A database copied
 // from a data directory does not.
-func HasHash(sizeBytes int64) bool { return sizeBytes%sectorBytes == hashBytes }
+func SizeImpliesHashTrailer(sizeBytes int64) bool {
+	return sizeBytes%dbSizeAlignmentBytes == sha256TrailerBytes
+}
 
 // Open opens and verifies a snapshot or a database from an etcd data directory. If no SHA-256 hash verifies
 // the file, Open validates its page structure. Errors start with the path.
@@ -72,18 +74,18 @@ func Open(path string, check HashCheck) (*File, error) {
 // OpenPaced is like Open, for a member that is serving requests. It calls pause between short units of work,
 // and so does ExportRows before it has anything to put. An error from pause aborts the work.
 func OpenPaced(path string, check HashCheck, pause func() error) (*File, error) {
-	return openFile(&File{path: path, pause: pause}, check)
+	return openFile(&File{path: path, pauseFunc: pause}, check)
 }
 
 // OpenUntrusted is like OpenPaced, for a file that a client uploaded. Its SHA-256 hash does not prove that
 // the pages are valid, because the client can compute a hash of any bytes, so the pages are validated too. No
 // row may exceed maxRowBytes; 0 means no limit.
 func OpenUntrusted(path string, check HashCheck, maxRowBytes int, pause func() error) (*File, error) {
-	return openFile(&File{path: path, pause: pause, untrusted: true, maxRowBytes: maxRowBytes}, check)
+	return openFile(&File{path: path, pauseFunc: pause, isUntrusted: true, maxRowBytes: maxRowBytes}, check)
 }
 
 func openFile(f *File, check HashCheck) (*File, error) {
-	if err := recoverFaults(func() error { return f.open(check) }); err != nil {
+	if err := runRecoveringFromFaults(func() error { return f.openAndVerify(check) }); err != nil {
 		return nil, fmt.Errorf("%s: %w", f.path, errors.Join(err, f.Close()))
 	}
 	return f, nil
@@ -103,9 +105,9 @@ func (f *File) Close() error {
 	return nil
 }
 
-// recoverFaults runs work on a memory-mapped file. If corruption causes a memory fault or a bbolt panic, it
+// runRecoveringFromFaults runs work on a memory-mapped file. If corruption causes a memory fault or a bbolt panic, it
 // returns that as an error.
-func recoverFaults(work func() error) (err error) {
+func runRecoveringFromFaults(work func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
@@ -115,8 +117,8 @@ func recoverFaults(work func() error) (err error) {
 	return work()
 }
 
-// openPath opens f.file, unless it is already set to an open, decompressed copy.
-func (f *File) openPath() error {
+// openOSFile opens f.file, unless it is already set to an open, decompressed copy.
+func (f *File) openOSFile() error {
 	if f.file != nil {
 		return nil
 	}
@@ -133,8 +135,8 @@ func (f *File) openPath() error {
 	return nil
 }
 
-func (f *File) open(check HashCheck) error {
-	if err := f.openPath(); err != nil {
+func (f *File) openAndVerify(check HashCheck) error {
+	if err := f.openOSFile(); err != nil {
 		return err
 	}
 	info, err := f.file.Stat()
@@ -144,11 +146,11 @@ func (f *File) open(check HashCheck) error {
 	if info.Size() == 0 {
 		return errors.New("the file is empty, not a bbolt file")
 	}
-	if err := rejectOtherFormat(f.file); err != nil {
+	if err := rejectNonBoltFormat(f.file); err != nil {
 		return err
 	}
 	options := &bbolt.Options{
-		ReadOnly: true, Timeout: openTimeout, NoStatistics: true,
+		ReadOnly: true, Timeout: fileLockTimeout, NoStatistics: true,
 		OpenFile: func(string, int, os.FileMode) (*os.File, error) { return f.file, nil },
 	}
 	if f.db, err = bbolt.Open(f.path, 0, options); errors.Is(err, bolterrors.ErrTimeout) {
@@ -167,10 +169,10 @@ func (f *File) open(check HashCheck) error {
 	if info.Size() < tx.Size() {
 		return fmt.Errorf("the file is truncated: it has %d bytes of %d", info.Size(), tx.Size())
 	}
-	file := pausingFile{f}
+	file := pacedFileReader{f}
 	verified, err := verifyHash(file, info.Size(), check)
-	if err == nil && (!verified || f.untrusted) {
-		err = checkPages(file, tx, f.maxRowBytes)
+	if err == nil && (!verified || f.isUntrusted) {
+		err = validatePages(file, tx, f.maxRowBytes)
 	}
 	if err != nil {
 		return err
@@ -183,28 +185,28 @@ const pauseIntervalBytes = 128 << 10
 
 // maybePause must be called after each read. It pauses once per pauseIntervalBytes.
 func (f *File) maybePause(read int) error {
-	if f.bytesSincePause += read; f.pause == nil || f.bytesSincePause < pauseIntervalBytes {
+	if f.bytesSincePause += read; f.pauseFunc == nil || f.bytesSincePause < pauseIntervalBytes {
 		return nil
 	}
 	f.bytesSincePause = 0
-	return f.pause()
+	return f.pauseFunc()
 }
 
-// pausingFile reads the file during verification, pausing periodically.
-type pausingFile struct{ f *File }
+// pacedFileReader reads the file during verification, pausing periodically.
+type pacedFileReader struct{ file *File }
 
-func (p pausingFile) Read(b []byte) (int, error) {
-	if err := p.f.maybePause(len(b)); err != nil {
+func (p pacedFileReader) Read(b []byte) (int, error) {
+	if err := p.file.maybePause(len(b)); err != nil {
 		return 0, err
 	}
-	return p.f.file.Read(b)
+	return p.file.file.Read(b)
 }
 
-func (p pausingFile) ReadAt(b []byte, at int64) (int, error) {
-	if err := p.f.maybePause(len(b)); err != nil {
+func (p pacedFileReader) ReadAt(b []byte, at int64) (int, error) {
+	if err := p.file.maybePause(len(b)); err != nil {
 		return 0, err
 	}
-	return p.f.file.ReadAt(b, at)
+	return p.file.file.ReadAt(b, at)
 }
 
 // pathlessError is an OS error whose text omits the path, because Open prefixes every error with the path.
@@ -223,10 +225,10 @@ func (u pathlessError) Unwrap() error { return u.error }
 // verifyHash compares the file with the SHA-256 hash at its end. verified is true if there is a hash and it
 // matches.
 func verifyHash(file io.Reader, size int64, check HashCheck) (verified bool, err error) {
-	if check == HashSkipped || check == HashVerified {
-		return check == HashVerified, nil
+	if check == HashSkipped || check == HashVerifiedByCaller {
+		return check == HashVerifiedByCaller, nil
 	}
-	if !HasHash(size) {
+	if !SizeImpliesHashTrailer(size) {
 		if check == HashIfPresent {
 			return false, nil
 		}
@@ -234,10 +236,10 @@ func verifyHash(file io.Reader, size int64, check HashCheck) (verified bool, err
 			"copied from a data directory")
 	}
 	sum := sha256.New()
-	if _, err := io.CopyN(sum, file, size-hashBytes); err != nil {
+	if _, err := io.CopyN(sum, file, size-sha256TrailerBytes); err != nil {
 		return false, err
 	}
-	var want [hashBytes]byte
+	var want [sha256TrailerBytes]byte
 	if _, err := io.ReadFull(file, want[:]); err != nil {
 		return false, err
 	}
@@ -249,12 +251,12 @@ func verifyHash(file io.Reader, size int64, check HashCheck) (verified bool, err
 
 // checkSchema verifies that the database was written by a supported version of etcd.
 func checkSchema(tx *bbolt.Tx) error {
-	for _, name := range [][]byte{bucketKey, bucketMeta} {
+	for _, name := range [][]byte{keyBucketName, metaBucketName} {
 		if tx.Bucket(name) == nil {
 			return fmt.Errorf("the file is a bbolt file, but not an etcd database: it has no bucket %q", name)
 		}
 	}
-	v := tx.Bucket(bucketMeta).Get(metaStorageVersion)
+	v := tx.Bucket(metaBucketName).Get(storageVersionKey)
 	if v == nil {
 		return nil // before v3.6
 	}

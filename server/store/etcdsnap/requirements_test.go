@@ -15,12 +15,12 @@ import (
 func TestRequirements(t *testing.T) {
 	s := newFullStore(t)
 	f := open(t, s.file(), HashRequired)
-	d, err := f.Requirements(1 << 20)
-	want := Requirements{Revision: s.KV().Rev(), Rows: d.Rows, RowBytes: d.RowBytes, Leases: 2, AuthBytes: s.Auth().SizeBytes()}
-	if err != nil || d != want || d.Rows < 12 || d.RowBytes < 12*revisionBytes {
+	d, err := f.MeasureRequirements(1 << 20)
+	want := ResourceRequirements{Revision: s.KV().Rev(), RowCount: d.RowCount, TotalRowBytes: d.TotalRowBytes, LeaseCount: 2, AuthBytes: s.Auth().SizeBytes()}
+	if err != nil || d != want || d.RowCount < 12 || d.TotalRowBytes < 12*encodedRevisionBytes {
 		t.Errorf("got %+v, want %+v: %v", d, want, err)
 	}
-	if d, err := f.Requirements(20); err != nil || d.AuthBytes <= 20 {
+	if d, err := f.MeasureRequirements(20); err != nil || d.AuthBytes <= 20 {
 		t.Errorf("users and roles take %d bytes, and 20 are allowed: %v", d.AuthBytes, err)
 	}
 }
@@ -28,14 +28,14 @@ func TestRequirements(t *testing.T) {
 // A small file can have users that would take all of a member's memory.
 func TestRequirementsOfManyUsersWithManyRanges(t *testing.T) {
 	f := open(t, bolt(t, func(tx *bbolt.Tx) error {
-		roles, err1 := tx.CreateBucket(bucketAuthRoles)
-		users, err2 := tx.CreateBucket(bucketAuthUsers)
+		roles, err1 := tx.CreateBucket(authRolesBucketName)
+		users, err2 := tx.CreateBucket(authUsersBucketName)
 		if err := errors.Join(err1, err2); err != nil {
 			return err
 		}
 		role := &authpb.Role{Name: []byte("r")}
 		for i := range 1000 {
-			role.KeyPermission = append(role.KeyPermission, permission(authpb.Permission_READWRITE, "k"+string(uint64Bytes(uint64(i))), ""))
+			role.KeyPermission = append(role.KeyPermission, permission(authpb.Permission_READWRITE, "k"+string(encodeUint64(uint64(i))), ""))
 		}
 		v, err := proto.Marshal(role)
 		if err != nil {
@@ -43,13 +43,13 @@ func TestRequirementsOfManyUsersWithManyRanges(t *testing.T) {
 		}
 		err = roles.Put(role.Name, v)
 		for i := range 1000 {
-			u := &authpb.User{Name: uint64Bytes(uint64(i)), Roles: []string{"r"}}
+			u := &authpb.User{Name: encodeUint64(uint64(i)), Roles: []string{"r"}}
 			v, err1 := proto.Marshal(u)
 			err = errors.Join(err, err1, users.Put(u.Name, v))
 		}
 		return err
 	}), HashSkipped)
-	if d, err := f.Requirements(1 << 20); err != nil || d.AuthBytes <= 1<<20 {
+	if d, err := f.MeasureRequirements(1 << 20); err != nil || d.AuthBytes <= 1<<20 {
 		t.Errorf("a million ranges take %d bytes: %v", d.AuthBytes, err)
 	}
 }
@@ -63,9 +63,9 @@ func TestImpossibleRowsAreRejected(t *testing.T) {
 	} {
 		f := open(t, bolt(t, func(tx *bbolt.Tx) error {
 			v, err := proto.Marshal(kv)
-			return errors.Join(err, tx.Bucket(bucketKey).Put(appendRevision(nil, 5), v))
+			return errors.Join(err, tx.Bucket(keyBucketName).Put(appendRevision(nil, 5), v))
 		}), HashSkipped)
-		if _, err := f.Requirements(0); !errors.Is(err, engine.ErrCorrupt) {
+		if _, err := f.MeasureRequirements(0); !errors.Is(err, engine.ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -78,9 +78,9 @@ func TestLeaseWithoutALiveKey(t *testing.T) {
 	} {
 		f := open(t, bolt(t, func(tx *bbolt.Tx) error {
 			v, err := proto.Marshal(&mvccpb.KeyValue{Key: c.key, Lease: 7})
-			return errors.Join(err, tx.Bucket(bucketKey).Put(c.at, v))
+			return errors.Join(err, tx.Bucket(keyBucketName).Put(c.at, v))
 		}), HashSkipped)
-		if _, err := f.Requirements(0); !errors.Is(err, engine.ErrCorrupt) {
+		if _, err := f.MeasureRequirements(0); !errors.Is(err, engine.ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -19,20 +19,20 @@ import (
 )
 
 // SnapshotMetadata describes a snapshot file, as returned by ValidateForRestore.
-type Contents struct {
+type SnapshotMetadata struct {
 	// Revision is the latest revision.
 	Revision   int64
-	Compaction mvcc.Compaction
+	Compaction mvcc.CompactionState
 	// RaftIndex and RaftTerm identify the last Raft entry that the file includes. They are 0 for files from
 	// old etcd versions, which did not store them.
-	Index, Term uint64
+	RaftIndex, RaftTerm uint64
 }
 
-// Inspect describes what CopyTo would copy. It returns an error if CopyTo could not copy the file, or if bump
+// ValidateForRestore describes what CopyToEngine would copy. It returns an error if CopyToEngine could not copy the file, or if bump
 // is too large.
-func (f *File) Inspect(bump uint64) (c Contents, err error) {
-	err = f.view(func(tx *bbolt.Tx) error {
-		if c, err = readContents(tx); err != nil {
+func (f *File) ValidateForRestore(bump uint64) (c SnapshotMetadata, err error) {
+	err = f.withReadTx(func(tx *bbolt.Tx) error {
+		if c, err = readSnapshotMetadata(tx); err != nil {
 			return err
 		}
 		if bump > uint64(math.MaxInt64-1-c.Revision) {
@@ -43,8 +43,8 @@ func (f *File) Inspect(bump uint64) (c Contents, err error) {
 	return c, err
 }
 
-// CheckpointWriter calls write with a new index checkpoint file, and returns once that file is durable.
-type CheckpointWriter func(write func(io.WriterAt) error) error
+// IndexCheckpointWriter calls write with a new index checkpoint file, and returns once that file is durable.
+type IndexCheckpointWriter func(write func(io.WriterAt) error) error
 
 // CopyToEngine loads a file that ValidateForRestore accepted into an empty engine: the keys and their
 // history, the compaction state, the leases, the users and the roles. It returns the revision. It does not
@@ -56,18 +56,18 @@ type CheckpointWriter func(write func(io.WriterAt) error) error
 // bump increases the revision by that amount and marks everything up to the new revision as compacted, as
 // etcdutl does. Watchers and informers that have seen revisions newer than the file's then resynchronize,
 // instead of seeing revisions go backwards.
-func (f *File) CopyTo(ctx context.Context, into engine.Engine, prefix engine.Prefix, bump uint64, checkpoint CheckpointWriter) (rev int64, err error) {
-	err = f.view(func(tx *bbolt.Tx) error {
-		c := copier{engine: into, store: into.Apply, prefix: prefix, batch: engine.NewBatch(), loader: mvcc.NewLoader(prefix), checkpoint: checkpoint}
+func (f *File) CopyToEngine(ctx context.Context, into engine.Engine, prefix engine.KeyPrefix, bump uint64, checkpoint IndexCheckpointWriter) (rev int64, err error) {
+	err = f.withReadTx(func(tx *bbolt.Tx) error {
+		c := engineImporter{engine: into, applyBatch: into.Apply, keyPrefix: prefix, batch: engine.NewBatch(), mvccLoader: mvcc.NewBulkLoadIndexer(prefix), checkpointWriter: checkpoint}
 		defer c.checkpointWG.Wait()
-		if c.contents, err = readContents(tx); err != nil {
+		if c.metadata, err = readSnapshotMetadata(tx); err != nil {
 			return err
 		}
 		if bump > 0 {
-			c.contents.Revision += int64(bump)
-			c.contents.Compaction.Scheduled = c.contents.Revision
+			c.metadata.Revision += int64(bump)
+			c.metadata.Compaction.ScheduledRev = c.metadata.Revision
 		}
-		sources, err := f.sources(tx, tx.Bucket(bucketKey), runtime.GOMAXPROCS(0))
+		sources, err := f.splitBucketRows(tx, tx.Bucket(keyBucketName), runtime.GOMAXPROCS(0))
 		if err != nil {
 			return err
 		}
@@ -81,88 +81,88 @@ func (f *File) CopyTo(ctx context.Context, into engine.Engine, prefix engine.Pre
 		if c.checkpointErr != nil {
 			return c.checkpointErr
 		}
-		if f.keysWithMissingLease, err = c.detachMissingLeases(tx); err != nil {
+		if f.missingLeaseKeyCount, err = c.detachMissingLeases(tx); err != nil {
 			return fmt.Errorf("detach keys from missing leases: %w", err)
 		}
-		rev = c.loader.Rev(c.contents.Compaction)
-		f.digest = digest(c.keysDigest.Load())
-		return f.digest.addMetadata(tx, c.contents)
+		rev = c.mvccLoader.Rev(c.metadata.Compaction)
+		f.copiedContentDigest = contentDigest(c.keysDigest.Load())
+		return f.copiedContentDigest.addMetadata(tx, c.metadata)
 	})
 	return rev, err
 }
 
-// KeysWithMissingLease returns the number of keys that the last CopyTo copied without their lease, because
+// MissingLeaseKeyCount returns the number of keys that the last CopyToEngine copied without their lease, because
 // the lease is not in the file.
-func (f *File) KeysWithMissingLease() int { return f.keysWithMissingLease }
+func (f *File) MissingLeaseKeyCount() int { return f.missingLeaseKeyCount }
 
-func (f *File) view(read func(tx *bbolt.Tx) error) error {
-	err := recoverFaults(func() error { return f.db.View(read) })
+func (f *File) withReadTx(read func(tx *bbolt.Tx) error) error {
+	err := runRecoveringFromFaults(func() error { return f.db.View(read) })
 	if err != nil {
 		return fmt.Errorf("%s: %w", f.path, err)
 	}
 	return nil
 }
 
-func readContents(tx *bbolt.Tx) (Contents, error) {
-	c, err := readMeta(tx)
+func readSnapshotMetadata(tx *bbolt.Tx) (SnapshotMetadata, error) {
+	c, err := readMetaBucket(tx)
 	if err == nil {
-		newest, _ := tx.Bucket(bucketKey).Cursor().Last()
-		err = c.includeLatestRow(newest)
+		newest, _ := tx.Bucket(keyBucketName).Cursor().Last()
+		err = c.raiseRevisionToLatestRow(newest)
 	}
 	return c, err
 }
 
-// includeLatestRow raises c.Revision to the revision of the latest row's key. key is nil if there are no
+// raiseRevisionToLatestRow raises c.Revision to the revision of the latest row's key. key is nil if there are no
 // rows.
-func (c *Contents) includeLatestRow(key []byte) error {
+func (c *SnapshotMetadata) raiseRevisionToLatestRow(key []byte) error {
 	if key == nil {
 		return nil
 	}
-	rev, err := revisionMain(key)
+	rev, err := parseMainRevision(key)
 	c.Revision = max(c.Revision, rev)
 	return err
 }
 
 // readMetaBucket reads the SnapshotMetadata fields that are stored in the meta bucket.
-func readMeta(tx *bbolt.Tx) (c Contents, err error) {
-	meta := tx.Bucket(bucketMeta)
-	c.Index, c.Term = metaUint64(meta.Get(metaIndex)), metaUint64(meta.Get(metaTerm))
-	c.Compaction = mvcc.Compaction{Scheduled: -1, Finished: -1}
-	if v := meta.Get(metaScheduled); v != nil {
-		if c.Compaction.Scheduled, err = revisionMain(v); err != nil {
+func readMetaBucket(tx *bbolt.Tx) (c SnapshotMetadata, err error) {
+	meta := tx.Bucket(metaBucketName)
+	c.RaftIndex, c.RaftTerm = decodeUint64OrZero(meta.Get(consistentIndexKey)), decodeUint64OrZero(meta.Get(raftTermKey))
+	c.Compaction = mvcc.CompactionState{ScheduledRev: -1, FinishedRev: -1}
+	if v := meta.Get(scheduledCompactRevKey); v != nil {
+		if c.Compaction.ScheduledRev, err = parseMainRevision(v); err != nil {
 			return c, err
 		}
 	}
-	if v := meta.Get(metaFinished); v != nil {
-		if c.Compaction.Finished, err = revisionMain(v); err != nil {
+	if v := meta.Get(finishedCompactRevKey); v != nil {
+		if c.Compaction.FinishedRev, err = parseMainRevision(v); err != nil {
 			return c, err
 		}
 	}
 	// etcd may have finished an older compaction without recording it.
-	c.Compaction.Scheduled = max(c.Compaction.Scheduled, c.Compaction.Finished)
+	c.Compaction.ScheduledRev = max(c.Compaction.ScheduledRev, c.Compaction.FinishedRev)
 	// The rows of the newest revisions may have been compacted away.
-	c.Revision = max(c.Compaction.Scheduled, 0)
+	c.Revision = max(c.Compaction.ScheduledRev, 0)
 	return c, nil
 }
 
-// metaUint64 decodes an integer from the meta bucket. It returns 0 if the value is missing.
-func metaUint64(v []byte) uint64 {
+// decodeUint64OrZero decodes an integer from the meta bucket. It returns 0 if the value is missing.
+func decodeUint64OrZero(v []byte) uint64 {
 	if len(v) != 8 {
 		return 0
 	}
 	return binary.BigEndian.Uint64(v)
 }
 
-// copier loads an engine, first with the keys and then with the metadata.
-type copier struct {
+// engineImporter loads an engine, first with the keys and then with the metadata.
+type engineImporter struct {
 	engine engine.Engine
-	// store writes a batch of rows other than key revisions.
-	store      func(*engine.Batch) error
-	prefix     engine.Prefix
-	contents   Contents
-	batch      *engine.Batch
-	loader     *mvcc.Loader
-	checkpoint CheckpointWriter
+	// applyBatch writes a batch of rows other than key revisions.
+	applyBatch       func(*engine.Batch) error
+	keyPrefix        engine.KeyPrefix
+	metadata         SnapshotMetadata
+	batch            *engine.Batch
+	mvccLoader       *mvcc.BulkLoadIndexer
+	checkpointWriter IndexCheckpointWriter
 	// checkpointWG tracks the goroutine that writes the index checkpoint after all rows have been read.
 	// checkpointErr is its result.
 	checkpointWG  sync.WaitGroup
@@ -171,66 +171,66 @@ type copier struct {
 	keysDigest atomic.Uint64
 }
 
-// flushIfFull writes the batch if it has reached batchBytes.
-func (c *copier) flushIfFull() error {
-	if c.batch.SizeBytes()+c.batch.Len()*rowOverheadBytes < batchBytes {
+// flushBatchIfFull writes the batch if it has reached maxCopyBatchBytes.
+func (c *engineImporter) flushBatchIfFull() error {
+	if c.batch.SizeBytes()+c.batch.Len()*rowOverheadBytes < maxCopyBatchBytes {
 		return nil
 	}
-	return c.flush()
+	return c.flushBatch()
 }
 
-func (c *copier) flush() error {
-	if err := c.store(c.batch); err != nil {
+func (c *engineImporter) flushBatch() error {
+	if err := c.applyBatch(c.batch); err != nil {
 		return fmt.Errorf("store rows: %w", err)
 	}
 	c.batch.Reset()
 	return nil
 }
 
-// cancelCheckRows is how many rows are copied between checks of the context.
-const cancelCheckRows = 10_000
+// rowsPerContextCheck is how many rows are copied between checks of the context.
+const rowsPerContextCheck = 10_000
 
 // copyKeys copies the keys and their history, using all CPUs. With a revision bump, it adds an empty row at
 // the new revision, as etcdutl does. That row belongs to the empty key, which clients cannot use.
-func (c *copier) copyKeys(ctx context.Context, sources []rowSource, bumped bool) error {
+func (c *engineImporter) copyKeys(ctx context.Context, sources []rowIterator, bumped bool) error {
 	if bumped {
 		sources = append(sources, func(fn func(k, v []byte) error) error {
-			return fn(appendRevision(nil, c.contents.Revision), nil)
+			return fn(appendRevision(nil, c.metadata.Revision), nil)
 		})
 	}
 	var remaining atomic.Int64
 	remaining.Store(int64(len(sources)))
-	parts := make([]engine.Part, len(sources))
+	parts := make([]engine.LoadPartition, len(sources))
 	for i, rows := range sources {
-		sorted := c.loader.Part()
+		sorted := c.mvccLoader.AddPart()
 		parts[i] = func(put func(key, value []byte) error) error {
-			err := recoverFaults(func() error { return c.copyPart(ctx, rows, sorted, put) })
+			err := runRecoveringFromFaults(func() error { return c.copyPartition(ctx, rows, sorted, put) })
 			if err == nil && remaining.Add(-1) == 0 {
-				c.checkpointWG.Go(c.writeCheckpoint) // concurrently with the engine making the last rows durable
+				c.checkpointWG.Go(c.writeIndexCheckpoint) // concurrently with the engine making the last rows durable
 			}
 			return err
 		}
 	}
-	if err := c.engine.Load(engine.Revisions, parts...); err != nil {
+	if err := c.engine.BulkLoad(engine.RevisionsSpace, parts...); err != nil {
 		return fmt.Errorf("store keys: %w", err)
 	}
 	return nil
 }
 
-func (c *copier) copyPart(ctx context.Context, rows rowSource, sorted *mvcc.LoaderPart, put func(key, value []byte) error) error {
+func (c *engineImporter) copyPartition(ctx context.Context, rows rowIterator, sorted *mvcc.BulkLoadPart, put func(key, value []byte) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	key, n := c.prefix.Key(), 0
+	key, n := c.keyPrefix.NewKey(), 0
 	prefix := len(key)
-	var sum digest
+	var sum contentDigest
 	err := rows(func(k, v []byte) error {
-		if n++; n%cancelCheckRows == 0 && ctx.Err() != nil {
+		if n++; n%rowsPerContextCheck == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
-		sum.add(bucketKey, k, v)
+		sum.addRow(keyBucketName, k, v)
 		key = append(key[:prefix], k...)
-		if err := sorted.Add(key, v); err != nil {
+		if err := sorted.AddRow(key, v); err != nil {
 			return err
 		}
 		return put(key, v)
@@ -240,15 +240,15 @@ func (c *copier) copyPart(ctx context.Context, rows rowSource, sorted *mvcc.Load
 	return err
 }
 
-// writeCheckpoint writes the index checkpoint. Even if none is wanted, it reads all keys, because
-// missingLeases needs the leases that it finds. A missing checkpoint only slows down the first start.
-func (c *copier) writeCheckpoint() {
-	checkpoint := c.checkpoint
-	if to := c.contents.Compaction; checkpoint == nil || to.Scheduled != to.Finished {
+// writeIndexCheckpoint writes the index checkpoint. Even if none is wanted, it reads all keys, because
+// findMissingLeaseIDs needs the leases that it finds. A missing checkpoint only slows down the first start.
+func (c *engineImporter) writeIndexCheckpoint() {
+	checkpoint := c.checkpointWriter
+	if to := c.metadata.Compaction; checkpoint == nil || to.ScheduledRev != to.FinishedRev {
 		checkpoint = func(write func(io.WriterAt) error) error { return write(discardWriterAt{}) }
 	}
 	c.checkpointErr = checkpoint(func(w io.WriterAt) error {
-		return c.loader.WriteCheckpoint(w, state.BootstrapEntry, c.contents.Compaction)
+		return c.mvccLoader.WriteCheckpoint(w, state.BootstrapEntry, c.metadata.Compaction)
 	})
 	if errors.Is(c.checkpointErr, mvcc.ErrKeyHistoryTooLarge) {
 		c.checkpointErr = nil
@@ -261,19 +261,19 @@ type discardWriterAt struct{}
 func (discardWriterAt) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 
 // copyMetadata copies everything except the keys.
-func (c *copier) copyMetadata(tx *bbolt.Tx) error {
-	c.contents.Compaction.Stage(c.batch, c.prefix)
-	c.loader.StageSize(c.batch, c.contents.Compaction)
+func (c *engineImporter) copyMetadata(tx *bbolt.Tx) error {
+	c.metadata.Compaction.WriteToBatch(c.batch, c.keyPrefix)
+	c.mvccLoader.StageSizeRecord(c.batch, c.metadata.Compaction)
 	for _, rows := range []func(*bbolt.Tx) error{c.copyLeases, c.copyAuth} {
 		if err := rows(tx); err != nil {
 			return err
 		}
 	}
-	return c.flush()
+	return c.flushBatch()
 }
 
-func (c *copier) copyLeases(tx *bbolt.Tx) error {
-	b := tx.Bucket(bucketLease)
+func (c *engineImporter) copyLeases(tx *bbolt.Tx) error {
+	b := tx.Bucket(leaseBucketName)
 	if b == nil {
 		return nil
 	}
@@ -282,7 +282,7 @@ func (c *copier) copyLeases(tx *bbolt.Tx) error {
 		if err != nil {
 			return err
 		}
-		l.Stage(c.batch, c.prefix)
-		return c.flushIfFull()
+		l.WriteToBatch(c.batch, c.keyPrefix)
+		return c.flushBatchIfFull()
 	})
 }

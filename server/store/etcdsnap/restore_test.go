@@ -27,13 +27,13 @@ func TestRestoreRoundTrip(t *testing.T) {
 	s := newFullStore(t)
 	f := open(t, s.file(), HashRequired)
 	into := newEngine(t)
-	if _, err := f.CopyTo(t.Context(), into, testPrefix, 0, nil); err != nil {
+	if _, err := f.CopyToEngine(t.Context(), into, testPrefix, 0, nil); err != nil {
 		t.Fatal(err)
 	}
 	for _, of := range []struct {
 		space engine.Space
 		under string
-	}{{engine.Revisions, ""}, {engine.Meta, "mvcc/"}, {engine.Meta, "lease/"}, {engine.Meta, "auth/"}} {
+	}{{engine.RevisionsSpace, ""}, {engine.MetaSpace, "mvcc/"}, {engine.MetaSpace, "lease/"}, {engine.MetaSpace, "auth/"}} {
 		got, want := rows(t, into, of.space, of.under), rows(t, s.engine, of.space, of.under)
 		if !slices.Equal(got, want) || len(want) == 0 {
 			t.Errorf("rows %q: got\n%s\nwant\n%s", of.under, strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -43,7 +43,7 @@ func TestRestoreRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if index, _ := m.Applied(); index != 0 || len(m.Members()) != 0 || m.ClusterID() != 0 {
+	if index, _ := m.AppliedIndexAndTerm(); index != 0 || len(m.Members()) != 0 || m.ClusterID() != 0 {
 		t.Errorf("the copy has index %d, cluster %x and members %v", index, m.ClusterID(), m.Members())
 	}
 }
@@ -52,14 +52,14 @@ func TestBump(t *testing.T) {
 	s := newFullStore(t)
 	f := open(t, s.file(), HashRequired)
 	rev := s.KV().Rev()
-	if c, err := f.Inspect(9); err != nil || c.Revision != rev || c.Compaction != (mvcc.Compaction{Scheduled: 40, Finished: 30}) {
+	if c, err := f.ValidateForRestore(9); err != nil || c.Revision != rev || c.Compaction != (mvcc.CompactionState{ScheduledRev: 40, FinishedRev: 30}) {
 		t.Errorf("the file has %+v: %v", c, err)
 	}
-	if _, err := f.Inspect(math.MaxInt64); err == nil || !strings.Contains(err.Error(), "--bump-revision=9223372036854775807 is not valid") {
+	if _, err := f.ValidateForRestore(math.MaxInt64); err == nil || !strings.Contains(err.Error(), "--bump-revision=9223372036854775807 is not valid") {
 		t.Errorf("a bump beyond all revisions: %v", err)
 	}
 	into := newEngine(t)
-	if _, err := f.CopyTo(t.Context(), into, testPrefix, 9, nil); err != nil {
+	if _, err := f.CopyToEngine(t.Context(), into, testPrefix, 9, nil); err != nil {
 		t.Fatal(err)
 	}
 	kv, err := mvcc.Open(into, testPrefix)
@@ -78,10 +78,10 @@ func TestBump(t *testing.T) {
 // A bump is added to the newest revision even if that has no row any more.
 func TestBumpCountsFromTheCompaction(t *testing.T) {
 	f := open(t, bolt(t, func(tx *bbolt.Tx) error {
-		return tx.Bucket(bucketMeta).Put(metaFinished, appendRevision(nil, 50))
+		return tx.Bucket(metaBucketName).Put(finishedCompactRevKey, appendRevision(nil, 50))
 	}), HashSkipped)
 	into := newEngine(t)
-	if _, err := f.CopyTo(t.Context(), into, testPrefix, 5, nil); err != nil {
+	if _, err := f.CopyToEngine(t.Context(), into, testPrefix, 5, nil); err != nil {
 		t.Fatal(err)
 	}
 	kv, err := mvcc.Open(into, testPrefix)
@@ -99,7 +99,7 @@ func bolt(t testing.TB, fill func(tx *bbolt.Tx) error) string {
 		t.Fatal(err)
 	}
 	err = db.Update(func(tx *bbolt.Tx) error {
-		for _, b := range [][]byte{bucketKey, bucketMeta} {
+		for _, b := range [][]byte{keyBucketName, metaBucketName} {
 			if _, err := tx.CreateBucket(b); err != nil {
 				return err
 			}
@@ -123,8 +123,8 @@ func TestBadFiles(t *testing.T) {
 	}
 	flipped := bytes.Clone(content)
 	flipped[len(flipped)/2] ^= 1
-	noKeys := bolt(t, func(tx *bbolt.Tx) error { return tx.DeleteBucket(bucketKey) })
-	newer := bolt(t, func(tx *bbolt.Tx) error { return tx.Bucket(bucketMeta).Put(metaStorageVersion, []byte("3.8.0")) })
+	noKeys := bolt(t, func(tx *bbolt.Tx) error { return tx.DeleteBucket(keyBucketName) })
+	newer := bolt(t, func(tx *bbolt.Tx) error { return tx.Bucket(metaBucketName).Put(storageVersionKey, []byte("3.8.0")) })
 	for _, c := range []struct {
 		name, path string
 		check      HashCheck
@@ -136,8 +136,8 @@ func TestBadFiles(t *testing.T) {
 		{"text", writeFile(t, bytes.Repeat([]byte("text\n"), 4000)), HashRequired, "the file is not a bbolt file"},
 		{"truncated", writeFile(t, content[:len(content)-5000]), HashRequired, "the file is truncated: it has "},
 		{"truncated without hash", writeFile(t, content[:len(content)-5000]), HashSkipped, "the file is truncated: it has "},
-		{"without hash", writeFile(t, content[:len(content)-hashBytes]), HashRequired, "the file does not end with a sha256"},
-		{"half a hash", writeFile(t, content[:len(content)-hashBytes/2]), HashRequired, "the file does not end with a sha256"},
+		{"without hash", writeFile(t, content[:len(content)-sha256TrailerBytes]), HashRequired, "the file does not end with a sha256"},
+		{"half a hash", writeFile(t, content[:len(content)-sha256TrailerBytes/2]), HashRequired, "the file does not end with a sha256"},
 		{"flipped bit", writeFile(t, flipped), HashRequired, "the file is corrupt: its sha256 is "},
 		{"flipped bit in status", writeFile(t, flipped), HashIfPresent, "the file is corrupt: its sha256 is "},
 		{"other bbolt file", noKeys, HashSkipped, `not an etcd database: it has no bucket "key"`},
@@ -151,7 +151,7 @@ func TestBadFiles(t *testing.T) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
 	}
-	for _, ok := range []string{good, writeFile(t, content[:len(content)-hashBytes])} {
+	for _, ok := range []string{good, writeFile(t, content[:len(content)-sha256TrailerBytes])} {
 		open(t, ok, HashSkipped)
 		open(t, ok, HashIfPresent)
 	}
@@ -166,19 +166,19 @@ func TestSoakKeyTooLongForCheckpoint(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if err := tx.Bucket(bucketKey).Put(appendRevision(nil, int64(i+2)), row); err != nil {
+			if err := tx.Bucket(keyBucketName).Put(appendRevision(nil, int64(i+2)), row); err != nil {
 				return err
 			}
 		}
 		return nil
 	}), HashSkipped)
 	var imageErr error
-	_, err := f.CopyTo(t.Context(), newEngine(t), testPrefix, 0, func(write func(io.WriterAt) error) error {
+	_, err := f.CopyToEngine(t.Context(), newEngine(t), testPrefix, 0, func(write func(io.WriterAt) error) error {
 		imageErr = write(discardWriterAt{})
 		return imageErr
 	})
-	if err != nil || !errors.Is(imageErr, mvcc.ErrKeyHistoryTooLarge) || f.KeysWithMissingLease() != 2 {
-		t.Errorf("%v; image: %v; %d keys without their lease", err, imageErr, f.KeysWithMissingLease())
+	if err != nil || !errors.Is(imageErr, mvcc.ErrKeyHistoryTooLarge) || f.MissingLeaseKeyCount() != 2 {
+		t.Errorf("%v; image: %v; %d keys without their lease", err, imageErr, f.MissingLeaseKeyCount())
 	}
 }
 
@@ -188,13 +188,13 @@ func TestBadRows(t *testing.T) {
 		fill   func(tx *bbolt.Tx) error
 		refuse string
 	}{
-		{"short revision", func(tx *bbolt.Tx) error { return tx.Bucket(bucketKey).Put([]byte("short"), nil) }, "malformed"},
+		{"short revision", func(tx *bbolt.Tx) error { return tx.Bucket(keyBucketName).Put([]byte("short"), nil) }, "malformed"},
 		{"negative revision", func(tx *bbolt.Tx) error {
-			return tx.Bucket(bucketKey).Put(appendRevision(nil, -1), nil)
+			return tx.Bucket(keyBucketName).Put(appendRevision(nil, -1), nil)
 		}, "out of bounds"},
-		{"compaction", func(tx *bbolt.Tx) error { return tx.Bucket(bucketMeta).Put(metaScheduled, []byte{1}) }, "malformed"},
+		{"compaction", func(tx *bbolt.Tx) error { return tx.Bucket(metaBucketName).Put(scheduledCompactRevKey, []byte{1}) }, "malformed"},
 		{"lease", func(tx *bbolt.Tx) error {
-			b, err := tx.CreateBucket(bucketLease)
+			b, err := tx.CreateBucket(leaseBucketName)
 			if err != nil {
 				return err
 			}
@@ -202,7 +202,7 @@ func TestBadRows(t *testing.T) {
 		}, "invalid row with ID 2"},
 	} {
 		f := open(t, bolt(t, c.fill), HashSkipped)
-		if _, err := f.CopyTo(t.Context(), newEngine(t), testPrefix, 0, nil); err == nil || !strings.Contains(err.Error(), c.refuse) {
+		if _, err := f.CopyToEngine(t.Context(), newEngine(t), testPrefix, 0, nil); err == nil || !strings.Contains(err.Error(), c.refuse) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.refuse)
 		}
 	}
@@ -241,7 +241,7 @@ func TestDamageIsFound(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		if _, err := f.CopyTo(t.Context(), newEngine(t), testPrefix, 0, nil); err == nil {
+		if _, err := f.CopyToEngine(t.Context(), newEngine(t), testPrefix, 0, nil); err == nil {
 			_, _ = f.Status() // it must only not panic
 		}
 		if err := f.Close(); err != nil {

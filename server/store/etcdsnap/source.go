@@ -15,39 +15,39 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Source reads a user-supplied snapshot file, and decompresses it if it is gzip, zip or zstd. Only CLI
+// DecompressingReader reads a user-supplied snapshot file, and decompresses it if it is gzip, zip or zstd. Only CLI
 // commands use it. A server must not decompress client uploads, because a small upload could fill its volume.
-type Source struct {
-	// Compression is the name of the file's compression format, or empty if it is uncompressed.
-	Compression string
+type DecompressingReader struct {
+	// CompressionFormat is the name of the file's compression format, or empty if it is uncompressed.
+	CompressionFormat string
 
-	path  string
-	file  *os.File
-	plain io.ReadCloser
+	path         string
+	file         *os.File
+	uncompressed io.ReadCloser
 }
 
-// OpenSource opens a snapshot file, which may be a pipe unless it is a zip archive. It rejects the database
-// in an etcd data directory with ErrBehindWAL if the WAL has newer writes.
-func OpenSource(path string) (*Source, error) {
-	if err := checkWAL(path); err != nil {
+// OpenDecompressingReader opens a snapshot file, which may be a pipe unless it is a zip archive. It rejects the database
+// in an etcd data directory with ErrDatabaseBehindWAL if the WAL has newer writes.
+func OpenDecompressingReader(path string) (*DecompressingReader, error) {
+	if err := checkDatabaseCoversWAL(path); err != nil {
 		return nil, err
 	}
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, pathlessError{err})
 	}
-	s := &Source{path: path, file: file}
-	if err := s.detect(); err != nil {
+	s := &DecompressingReader{path: path, file: file}
+	if err := s.detectCompression(); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, errors.Join(err, file.Close()))
 	}
 	return s, nil
 }
 
 // Read reads the uncompressed snapshot.
-func (s *Source) Read(b []byte) (int, error) {
-	n, err := s.plain.Read(b)
+func (s *DecompressingReader) Read(b []byte) (int, error) {
+	n, err := s.uncompressed.Read(b)
 	if errors.Is(err, io.ErrUnexpectedEOF) { // callers of io.ReadFull would mistake this error for a normal end of file
-		return n, fmt.Errorf("%s: the %s stream is truncated", s.path, s.Compression)
+		return n, fmt.Errorf("%s: the %s stream is truncated", s.path, s.CompressionFormat)
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		return n, fmt.Errorf("%s: %w", s.path, err)
@@ -56,11 +56,13 @@ func (s *Source) Read(b []byte) (int, error) {
 }
 
 // Close closes the file.
-func (s *Source) Close() error { return errors.Join(s.plain.Close(), s.file.Close()) }
+func (s *DecompressingReader) Close() error {
+	return errors.Join(s.uncompressed.Close(), s.file.Close())
+}
 
-func (s *Source) detect() error {
+func (s *DecompressingReader) detectCompression() error {
 	r := bufio.NewReader(s.file)
-	header, err := r.Peek(headerBytes)
+	header, err := r.Peek(formatDetectionBytes)
 	if errors.Is(err, syscall.EISDIR) {
 		return errNotAFile
 	}
@@ -69,29 +71,29 @@ func (s *Source) detect() error {
 	}
 	f := detectFormat(header)
 	switch {
-	case f.advice != "":
-		return errors.New(f.advice)
+	case f.unsupportedMessage != "":
+		return errors.New(f.unsupportedMessage)
 	case f.name == formatGzip:
-		s.plain, err = gzip.NewReader(r)
+		s.uncompressed, err = gzip.NewReader(r)
 	case f.name == formatZip:
-		s.plain, err = openInZip(s.file)
+		s.uncompressed, err = openSnapshotInZip(s.file)
 	case f.name == formatZstd:
 		var d *zstd.Decoder
 		if d, err = zstd.NewReader(r, zstd.WithDecoderConcurrency(1)); err == nil {
-			s.plain = d.IOReadCloser()
+			s.uncompressed = d.IOReadCloser()
 		}
 	default:
-		s.plain = io.NopCloser(r)
+		s.uncompressed = io.NopCloser(r)
 		return nil
 	}
-	if s.Compression = f.name; err != nil {
+	if s.CompressionFormat = f.name; err != nil {
 		return fmt.Errorf("decompress %s: %w", f.name, err)
 	}
 	return nil
 }
 
-// openInZip opens the only bbolt database in a zip archive. RKE's archives also contain other files.
-func openInZip(file *os.File) (io.ReadCloser, error) {
+// openSnapshotInZip opens the only bbolt database in a zip archive. RKE's archives also contain other files.
+func openSnapshotInZip(file *os.File) (io.ReadCloser, error) {
 	info, err := file.Stat()
 	if err != nil {
 		return nil, err
@@ -110,7 +112,7 @@ func openInZip(file *os.File) (io.ReadCloser, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", entry.Name, err)
 		}
-		header, err := io.ReadAll(io.LimitReader(r, headerBytes))
+		header, err := io.ReadAll(io.LimitReader(r, formatDetectionBytes))
 		if err := errors.Join(err, r.Close()); err != nil {
 			return nil, fmt.Errorf("%s: %w", entry.Name, err)
 		}
@@ -127,28 +129,28 @@ func openInZip(file *os.File) (io.ReadCloser, error) {
 	return nil, fmt.Errorf("the archive holds several snapshots; extract one of %s", strings.Join(names, ", "))
 }
 
-// OpenInput is like Open, for a user-supplied file; see OpenSource. It decompresses into the first of
+// OpenMaybeCompressed is like Open, for a user-supplied file; see OpenDecompressingReader. It decompresses into the first of
 // tempDirs that is writable and has enough free space.
-func OpenInput(ctx context.Context, path string, check HashCheck, tempDirs ...string) (*File, error) {
+func OpenMaybeCompressed(ctx context.Context, path string, check HashCheck, tempDirs ...string) (*File, error) {
 	var errs []error
 	for _, dir := range tempDirs {
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 			return Open(path, check) // reports the reason, and does not block on a pipe
 		}
-		s, err := OpenSource(path)
+		s, err := OpenDecompressingReader(path)
 		if err != nil {
 			return nil, err
 		}
-		if s.Compression == "" {
+		if s.CompressionFormat == "" {
 			_ = s.Close() // the file was only read
 			return Open(path, check)
 		}
-		temp, err := s.spool(ctx, dir)
+		temp, err := s.copyToTempFile(ctx, dir)
 		_ = s.Close() // the file was only read
 		if err == nil {
 			return openFile(&File{path: path, file: temp}, check)
 		}
-		if !errors.Is(err, errTempDir) {
+		if !errors.Is(err, errTempDirNotWritable) {
 			return nil, err
 		}
 		errs = append(errs, err)
@@ -156,14 +158,14 @@ func OpenInput(ctx context.Context, path string, check HashCheck, tempDirs ...st
 	return nil, fmt.Errorf("%s: set TMPDIR to a writable directory with enough free space, or decompress the file first: %w", path, errors.Join(errs...))
 }
 
-var errTempDir = errors.New("cannot write a temporary file")
+var errTempDirNotWritable = errors.New("cannot write a temporary file")
 
-// spool copies the snapshot to a file in dir. The file is unlinked immediately, so a killed process leaves
+// copyToTempFile copies the snapshot to a file in dir. The file is unlinked immediately, so a killed process leaves
 // nothing behind.
-func (s *Source) spool(ctx context.Context, dir string) (_ *os.File, err error) {
+func (s *DecompressingReader) copyToTempFile(ctx context.Context, dir string) (_ *os.File, err error) {
 	temp, err := os.CreateTemp(dir, ".metastore-decompress-*")
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errTempDir, err)
+		return nil, fmt.Errorf("%w: %w", errTempDirNotWritable, err)
 	}
 	defer func() {
 		if err != nil {
@@ -171,13 +173,13 @@ func (s *Source) spool(ctx context.Context, dir string) (_ *os.File, err error) 
 		}
 	}()
 	if err := os.Remove(temp.Name()); err != nil {
-		return nil, fmt.Errorf("%w: %w", errTempDir, err)
+		return nil, fmt.Errorf("%w: %w", errTempDirNotWritable, err)
 	}
 	buffer := make([]byte, leafReadBytes)
 	for ctx.Err() == nil {
 		n, readErr := s.Read(buffer)
 		if _, err := temp.Write(buffer[:n]); err != nil {
-			return nil, fmt.Errorf("%w: %w", errTempDir, err)
+			return nil, fmt.Errorf("%w: %w", errTempDirNotWritable, err)
 		}
 		if errors.Is(readErr, io.EOF) {
 			_, err := temp.Seek(0, io.SeekStart)

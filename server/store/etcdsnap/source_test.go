@@ -57,7 +57,7 @@ func TestCompressedInput(t *testing.T) {
 		"zip":  zipped(t, map[string][]byte{"backup/": nil, "backup/2026-01-02T03:04:05Z_etcd": plain, "etc/kubernetes/x.rkestate": []byte("{}")}),
 	} {
 		path, temp := writeFile(t, content), t.TempDir()
-		f, err := OpenInput(t.Context(), path, HashRequired, filepath.Join(temp, "missing"), temp)
+		f, err := OpenMaybeCompressed(t.Context(), path, HashRequired, filepath.Join(temp, "missing"), temp)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -89,7 +89,7 @@ func TestUnusableInput(t *testing.T) {
 		"its sha256 is":            gzipped(t, append(bytes.Clone(plain[:len(plain)-1]), plain[len(plain)-1]^1)),
 	} {
 		path := writeFile(t, content)
-		_, err := OpenInput(t.Context(), path, HashRequired, t.TempDir())
+		_, err := OpenMaybeCompressed(t.Context(), path, HashRequired, t.TempDir())
 		if err == nil || !strings.HasPrefix(err.Error(), path+": ") || !strings.Contains(err.Error(), want) || errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("got %v, want %q", err, want)
 		}

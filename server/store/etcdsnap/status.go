@@ -26,49 +26,49 @@ type Status struct {
 
 // Status scans the whole file. It holds all keys in memory while it runs.
 func (f *File) Status() (Status, error) {
-	s := summary{sum: crc32.New(crc32.MakeTable(crc32.Castagnoli)), live: map[string]struct{}{}}
-	err := f.view(func(tx *bbolt.Tx) error {
+	s := statusCalculator{crc: crc32.New(crc32.MakeTable(crc32.Castagnoli)), liveKeys: map[string]struct{}{}}
+	err := f.withReadTx(func(tx *bbolt.Tx) error {
 		s.TotalSize = tx.Size()
-		s.Version = string(tx.Bucket(bucketMeta).Get(metaStorageVersion))
-		return tx.ForEach(s.bucket)
+		s.Version = string(tx.Bucket(metaBucketName).Get(storageVersionKey))
+		return tx.ForEach(s.addBucket)
 	})
-	s.Status.Hash, s.TotalKey = s.sum.Sum32(), len(s.live)
+	s.Status.Hash, s.TotalKey = s.crc.Sum32(), len(s.liveKeys)
 	return s.Status, err
 }
 
-type summary struct {
+type statusCalculator struct {
 	Status
-	sum  hash.Hash32
-	live map[string]struct{}
+	crc      hash.Hash32
+	liveKeys map[string]struct{}
 }
 
-func (s *summary) bucket(name []byte, b *bbolt.Bucket) error {
-	s.add(name)
-	keys := string(name) == string(bucketKey)
+func (s *statusCalculator) addBucket(name []byte, b *bbolt.Bucket) error {
+	s.updateHash(name)
+	keys := string(name) == string(keyBucketName)
 	return b.ForEach(func(k, v []byte) error {
-		s.add(k)
-		s.add(v)
+		s.updateHash(k)
+		s.updateHash(v)
 		if keys {
-			return s.row(k, v)
+			return s.addRevisionRow(k, v)
 		}
 		return nil
 	})
 }
 
-func (s *summary) add(b []byte) { _, _ = s.sum.Write(b) } // never fails
+func (s *statusCalculator) updateHash(b []byte) { _, _ = s.crc.Write(b) } // never fails
 
-func (s *summary) row(k, v []byte) (err error) {
-	if s.Revision, err = revisionMain(k); err != nil {
+func (s *statusCalculator) addRevisionRow(k, v []byte) (err error) {
+	if s.Revision, err = parseMainRevision(k); err != nil {
 		return err
 	}
 	kv := &mvccpb.KeyValue{}
 	if err := proto.Unmarshal(v, kv); err != nil {
 		return fmt.Errorf("revision %x: %w", k, err)
 	}
-	if len(k) > revisionBytes {
-		delete(s.live, string(kv.Key))
+	if len(k) > encodedRevisionBytes {
+		delete(s.liveKeys, string(kv.Key))
 	} else {
-		s.live[string(kv.Key)] = struct{}{}
+		s.liveKeys[string(kv.Key)] = struct{}{}
 	}
 	return nil
 }

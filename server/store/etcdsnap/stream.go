@@ -14,13 +14,13 @@ import (
 	"metastore.io/metastore/server/sys/pace"
 )
 
-// ChunkBytes is the maximum size of a chunk of Stream, as in etcd.
-const ChunkBytes = 32 << 10
+// MaxStreamChunkBytes is the maximum size of a chunk of Stream, as in etcd.
+const MaxStreamChunkBytes = 32 << 10
 
-// stepBytes is roughly how much is read between two writes or pauses. It limits the memory of a writer.
-const stepBytes = 512 << 10
+// scanStepBytes is roughly how much is read between two writes or pauses. It limits the memory of a writer.
+const scanStepBytes = 512 << 10
 
-var errViewChanged = errors.New("the rows of an immutable view changed between two scans")
+var errViewChangedBetweenScans = errors.New("the rows of an immutable view changed between two scans")
 
 // Streamer generates a database from an immutable view of the state, without storing it anywhere.
 //
@@ -29,58 +29,58 @@ var errViewChanged = errors.New("the rows of an immutable view changed between t
 // it is uncompressed, and so can be several times as large as the store and its quota.
 //
 // A Streamer is not safe for concurrent use.
-type Snapshot struct {
-	view     *state.Snapshot
-	pacer    *pace.Pacer
-	metadata []bucketRow
-	layout   layout
-	contents Contents
+type Streamer struct {
+	stateSnapshot    *state.Snapshot
+	pacer            *pace.Pacer
+	metadataRows     []bucketRow
+	layout           databaseLayout
+	snapshotMetadata SnapshotMetadata
 }
 
 // NewStreamer computes the layout of the database for a view, which must stay open until Stream has returned.
 // pacer throttles NewStreamer and Stream, and may be nil. The error is mvcc.ErrDeletePending if a large range
 // delete has not yet written all its rows to the view.
-func Prepare(ctx context.Context, view *state.Snapshot, pacer *pace.Pacer) (*Snapshot, error) {
-	if err := mvcc.CheckDeletesWritten(view, view.Prefix); err != nil {
+func NewStreamer(ctx context.Context, view *state.Snapshot, pacer *pace.Pacer) (*Streamer, error) {
+	if err := mvcc.CheckNoPendingLargeDeletes(view, view.Prefix); err != nil {
 		return nil, err
 	}
-	s := &Snapshot{view: view, pacer: pacer}
-	if err := s.prepare(ctx); err != nil {
+	s := &Streamer{stateSnapshot: view, pacer: pacer}
+	if err := s.computeLayout(ctx); err != nil {
 		return nil, fmt.Errorf("prepare snapshot: %w", err)
 	}
 	return s, nil
 }
 
 // Metadata returns what ValidateForRestore would report for the database.
-func (s *Snapshot) Contents() Contents { return s.contents }
+func (s *Streamer) Metadata() SnapshotMetadata { return s.snapshotMetadata }
 
 // SizeBytes returns the size of the database, excluding the SHA-256 hash.
-func (s *Snapshot) SizeBytes() int64 { return int64(s.layout.pages) * pageBytes }
+func (s *Streamer) SizeBytes() int64 { return int64(s.layout.pageCount) * pageSizeBytes }
 
 // Stream calls send for each chunk of the database with the number of bytes that remain after it,
 // and then for the SHA-256. send must not keep the chunk. It may block: no scan of the engine is
 // open while it runs.
-func (s *Snapshot) Stream(ctx context.Context, send func(chunk []byte, remaining int64) error) error {
+func (s *Streamer) Stream(ctx context.Context, send func(chunk []byte, remaining int64) error) error {
 	sum, remaining := sha256.New(), s.SizeBytes()
-	w := newTreeWriter(pageBytes, false)
-	w.out = s.layout.encodeMeta(pageBytes)
+	w := newBoltTreeWriter(pageSizeBytes, false)
+	w.emittedPages = s.layout.encodeMetaPages(pageSizeBytes)
 	flush := func() error {
-		if int64(len(w.out)) > remaining {
-			return errViewChanged
+		if int64(len(w.emittedPages)) > remaining {
+			return errViewChangedBetweenScans
 		}
-		sum.Write(w.out) // never fails
-		for chunk := range slices.Chunk(w.out, ChunkBytes) {
+		sum.Write(w.emittedPages) // never fails
+		for chunk := range slices.Chunk(w.emittedPages, MaxStreamChunkBytes) {
 			remaining -= int64(len(chunk))
 			if err := send(chunk, remaining); err != nil {
 				return err
 			}
 		}
-		w.out = w.out[:0]
+		w.emittedPages = w.emittedPages[:0]
 		return s.pacer.Pause(ctx)
 	}
-	written, err := s.source(flush).write(w)
+	written, err := s.newDatabaseRows(flush).writeBuckets(w)
 	if err == nil && written != s.layout {
-		err = errViewChanged
+		err = errViewChangedBetweenScans
 	}
 	if err == nil {
 		err = flush()
@@ -91,44 +91,44 @@ func (s *Snapshot) Stream(ctx context.Context, send func(chunk []byte, remaining
 	return send(sum.Sum(nil), 0)
 }
 
-func (s *Snapshot) prepare(ctx context.Context) error {
-	for _, rows := range []func(*state.Snapshot) ([]bucketRow, error){metaRows, clusterRows, authRows} {
-		puts, err := rows(s.view)
+func (s *Streamer) computeLayout(ctx context.Context) error {
+	for _, rows := range []func(*state.Snapshot) ([]bucketRow, error){metaBucketRows, clusterBucketRows, authBucketRows} {
+		puts, err := rows(s.stateSnapshot)
 		if err != nil {
 			return err
 		}
-		s.metadata = append(s.metadata, puts...)
+		s.metadataRows = append(s.metadataRows, puts...)
 	}
-	c, err := mvcc.ReadCompaction(s.view, s.view.Prefix)
+	c, err := mvcc.ReadCompactionState(s.stateSnapshot, s.stateSnapshot.Prefix)
 	if err != nil {
 		return err
 	}
-	c.Scheduled = max(c.Scheduled, c.Finished)
-	s.contents = Contents{Revision: max(c.Scheduled, 0), Compaction: c, Index: s.view.Index, Term: s.view.Term}
+	c.ScheduledRev = max(c.ScheduledRev, c.FinishedRev)
+	s.snapshotMetadata = SnapshotMetadata{Revision: max(c.ScheduledRev, 0), Compaction: c, RaftIndex: s.stateSnapshot.Index, RaftTerm: s.stateSnapshot.Term}
 
 	var newest []byte
-	from := s.source(func() error { return s.pacer.Pause(ctx) })
-	keys := from.keys
-	from.keys = func(fn func(key, row []byte) error) error {
+	from := s.newDatabaseRows(func() error { return s.pacer.Pause(ctx) })
+	keys := from.forEachKey
+	from.forEachKey = func(fn func(key, row []byte) error) error {
 		return keys(func(key, row []byte) error {
 			newest = append(newest[:0], key...)
 			return fn(key, row)
 		})
 	}
-	if s.layout, err = from.write(newTreeWriter(pageBytes, true)); err != nil {
+	if s.layout, err = from.writeBuckets(newBoltTreeWriter(pageSizeBytes, true)); err != nil {
 		return err
 	}
-	return s.contents.includeLatestRow(newest)
+	return s.snapshotMetadata.raiseRevisionToLatestRow(newest)
 }
 
-// source returns the rows of the view. It calls afterStep after every step of a scan.
-func (s *Snapshot) source(afterStep func() error) source {
-	r, prefix := steppedReader{s.view, afterStep}, s.view.Prefix.Key()
-	return source{
-		metadata: s.metadata,
-		leases:   func(fn func(lease.Lease) error) error { return lease.Scan(r, s.view.Prefix, fn) },
-		keys: func(fn func(key, row []byte) error) error {
-			return r.Scan(engine.Revisions, prefix, engine.PrefixEnd(prefix), func(key, row []byte) (bool, error) {
+// newDatabaseRows returns the rows of the view. It calls afterStep after every step of a scan.
+func (s *Streamer) newDatabaseRows(afterStep func() error) databaseRows {
+	r, prefix := steppedReader{s.stateSnapshot, afterStep}, s.stateSnapshot.Prefix.NewKey()
+	return databaseRows{
+		metadataRows: s.metadataRows,
+		forEachLease: func(fn func(lease.Lease) error) error { return lease.ForEachStoredLease(r, s.stateSnapshot.Prefix, fn) },
+		forEachKey: func(fn func(key, row []byte) error) error {
+			return r.Scan(engine.RevisionsSpace, prefix, engine.PrefixEnd(prefix), func(key, row []byte) (bool, error) {
 				err := fn(key[len(prefix):], row)
 				return err == nil, err
 			})
@@ -136,7 +136,7 @@ func (s *Snapshot) source(afterStep func() error) source {
 	}
 }
 
-// steppedReader splits each scan of an immutable view into scans of about stepBytes, and calls afterStep
+// steppedReader splits each scan of an immutable view into scans of about scanStepBytes, and calls afterStep
 // while none of them is open. An open RocksDB scan keeps replaced SST files on disk and blocks closing the
 // engine, so it must never wait for a client.
 type steppedReader struct {
@@ -150,7 +150,7 @@ func (r steppedReader) Scan(s engine.Space, from, to []byte, fn func(key, value 
 		read := 0
 		err := r.Reader.Scan(s, from, to, func(key, value []byte) (bool, error) {
 			more, err := fn(key, value)
-			if read += elementBytes + len(key) + len(value); more && read >= stepBytes {
+			if read += pageElementBytes + len(key) + len(value); more && read >= scanStepBytes {
 				next = slices.Concat(key, []byte{0})
 				return false, err
 			}

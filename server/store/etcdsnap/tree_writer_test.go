@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-// bbolt itself reads and checks what treeWriter makes, and writes to it.
+// bbolt itself reads and checks what boltTreeWriter makes, and writes to it.
 func TestTreeWriter(t *testing.T) {
 	size := func(n int) func(int) int { return func(int) int { return n } }
 	for name, c := range map[string]struct {
@@ -38,7 +38,7 @@ func TestTreeWriter(t *testing.T) {
 			check(t, db)
 			i := 0
 			err = db.View(func(tx *bbolt.Tx) error {
-				return tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
+				return tx.Bucket(keyBucketName).ForEach(func(k, v []byte) error {
 					if !bytes.Equal(k, testKey(i)) || len(v) != c.size(i) || len(v) > 0 && v[len(v)-1] != byte(i) {
 						return fmt.Errorf("row %d is %x with %d bytes", i, k, len(v))
 					}
@@ -50,7 +50,7 @@ func TestTreeWriter(t *testing.T) {
 				t.Fatalf("%d of %d rows: %v", i, c.rows, err)
 			}
 			err = db.Update(func(tx *bbolt.Tx) error {
-				b := tx.Bucket(bucketKey)
+				b := tx.Bucket(keyBucketName)
 				for i := 0; i < c.rows; i += 3 {
 					if err := b.Delete(testKey(i)); err != nil {
 						return err
@@ -73,16 +73,16 @@ func TestTreeWriterBranches(t *testing.T) {
 	const pageSize = 256
 	for padding, most := range map[int]int{0: 1000, pageSize: 100} {
 		for rows := range most {
-			w := newTreeWriter(pageSize, false)
+			w := newBoltTreeWriter(pageSize, false)
 			for i := range rows {
-				if err := w.put(0, append(testKey(i), make([]byte, padding)...), []byte{1}); err != nil {
+				if err := w.addRow(0, append(testKey(i), make([]byte, padding)...), []byte{1}); err != nil {
 					t.Fatal(err)
 				}
 			}
-			w.finish()
-			for p := page(w.out); len(p) > 0; p = p[(1+p.u32(12))*pageSize:] {
-				if p.flags() == branchPage && p.count() < 2 {
-					t.Fatalf("with %d rows, a branch has %d children", rows, p.count())
+			w.finishTree()
+			for p := boltPage(w.emittedPages); len(p) > 0; p = p[(1+p.uint32At(12))*pageSize:] {
+				if p.flags() == branchPageFlag && p.elementCount() < 2 {
+					t.Fatalf("with %d rows, a branch has %d children", rows, p.elementCount())
 				}
 			}
 		}
@@ -91,11 +91,11 @@ func TestTreeWriterBranches(t *testing.T) {
 
 func TestTreeWriterRejectsInvalidKeys(t *testing.T) {
 	for _, key := range []string{"", "a", "b", strings.Repeat("c", bbolt.MaxKeySize+1)} {
-		w := newTreeWriter(pageBytes, false)
-		if err := w.put(0, []byte("b"), nil); err != nil {
+		w := newBoltTreeWriter(pageSizeBytes, false)
+		if err := w.addRow(0, []byte("b"), nil); err != nil {
 			t.Fatal(err)
 		}
-		if err := w.put(0, []byte(key), nil); err == nil {
+		if err := w.addRow(0, []byte(key), nil); err == nil {
 			t.Errorf("key %.10q was accepted after key b", key)
 		}
 	}
@@ -107,9 +107,9 @@ func testKey(i int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(i)
 func writeTree(t *testing.T, path string, rows int, value func(i int) []byte) {
 	t.Helper()
 	const pageSize = 1024
-	from := source{
-		leases: func(func(lease.Lease) error) error { return nil },
-		keys: func(fn func(key, value []byte) error) error {
+	from := databaseRows{
+		forEachLease: func(func(lease.Lease) error) error { return nil },
+		forEachKey: func(fn func(key, value []byte) error) error {
 			for i := range rows {
 				if err := fn(testKey(i), value(i)); err != nil {
 					return err
@@ -118,15 +118,15 @@ func writeTree(t *testing.T, path string, rows int, value func(i int) []byte) {
 			return nil
 		},
 	}
-	planned, err := from.write(newTreeWriter(pageSize, true))
+	planned, err := from.writeBuckets(newBoltTreeWriter(pageSize, true))
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := newTreeWriter(pageSize, false)
-	if written, err := from.write(w); err != nil || written != planned {
+	w := newBoltTreeWriter(pageSize, false)
+	if written, err := from.writeBuckets(w); err != nil || written != planned {
 		t.Fatalf("wrote %+v, planned %+v: %v", written, planned, err)
 	}
-	if err := os.WriteFile(path, append(planned.encodeMeta(pageSize), w.out...), 0o600); err != nil {
+	if err := os.WriteFile(path, append(planned.encodeMetaPages(pageSize), w.emittedPages...), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -157,7 +157,7 @@ func TestWriteFewRows(t *testing.T) {
 		}
 		check(t, db)
 		err = db.Update(func(tx *bbolt.Tx) error {
-			b := tx.Bucket(bucketKey)
+			b := tx.Bucket(keyBucketName)
 			if n := b.Stats().KeyN; n != len(sizes) {
 				t.Errorf("values of %v bytes: %d rows", sizes, n)
 			}

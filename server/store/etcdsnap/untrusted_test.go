@@ -29,8 +29,8 @@ func openUntrusted(t *testing.T, path string, check HashCheck, rowBytes int) (*F
 func pageSizeOf(t *testing.T, path string) (size int, root uint64) {
 	t.Helper()
 	f := open(t, path, HashRequired)
-	err := f.view(func(tx *bbolt.Tx) error {
-		size, root = tx.DB().Info().PageSize, uint64(tx.Bucket(bucketKey).Root())
+	err := f.withReadTx(func(tx *bbolt.Tx) error {
+		size, root = tx.DB().Info().PageSize, uint64(tx.Bucket(keyBucketName).Root())
 		return nil
 	})
 	if err != nil {
@@ -54,13 +54,13 @@ func TestCircularPagesWithTheRightHash(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	branch := page(content[int(root)*size:])
-	if branch.flags() != branchPage {
+	branch := boltPage(content[int(root)*size:])
+	if branch.flags() != branchPageFlag {
 		t.Fatal("the bucket has one page only")
 	}
-	binary.LittleEndian.PutUint64(branch[branch.element(0)+8:], root) // it is its own child
-	sum := sha256.Sum256(content[:len(content)-hashBytes])
-	copy(content[len(content)-hashBytes:], sum[:])
+	binary.LittleEndian.PutUint64(branch[branch.elementOffset(0)+8:], root) // it is its own child
+	sum := sha256.Sum256(content[:len(content)-sha256TrailerBytes])
+	copy(content[len(content)-sha256TrailerBytes:], sum[:])
 	if _, err := openUntrusted(t, writeFile(t, content), HashRequired, 0); !errors.Is(err, errCorruptPage) {
 		t.Errorf("a page that is its own child: %v", err)
 	}
@@ -78,13 +78,13 @@ func TestEmptyLeaves(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	branch := page(content[int(root)*size:])
-	if branch.flags() != branchPage {
+	branch := boltPage(content[int(root)*size:])
+	if branch.flags() != branchPageFlag {
 		t.Fatal("the bucket has one page only")
 	}
-	for i := range branch.count() {
-		leaf := page(content[int(branch.u64(branch.element(i)+8))*size:])
-		if leaf.flags() != leafPage {
+	for i := range branch.elementCount() {
+		leaf := boltPage(content[int(branch.uint64At(branch.elementOffset(i)+8))*size:])
+		if leaf.flags() != leafPageFlag {
 			t.Fatal("the bucket has more than two levels")
 		}
 		binary.LittleEndian.PutUint16(leaf[10:], 0) // its count
@@ -121,22 +121,22 @@ func TestUntrustedPages(t *testing.T) {
 		want error
 	}{
 		{"a small bucket inside a bucket", func(tx *bbolt.Tx) error {
-			_, err := tx.Bucket(bucketMeta).CreateBucket([]byte("inner"))
+			_, err := tx.Bucket(metaBucketName).CreateBucket([]byte("inner"))
 			return err
 		}, errCorruptPage},
 		{"a large bucket inside a bucket", func(tx *bbolt.Tx) error {
-			b, err := tx.Bucket(bucketMeta).CreateBucket([]byte("inner"))
+			b, err := tx.Bucket(metaBucketName).CreateBucket([]byte("inner"))
 			return errors.Join(err, b.Put([]byte("k"), make([]byte, 8000)))
 		}, errCorruptPage},
 		{"a long row", func(tx *bbolt.Tx) error {
-			return tx.Bucket(bucketKey).Put(appendRevision(nil, 2), make([]byte, 10_000))
+			return tx.Bucket(keyBucketName).Put(appendRevision(nil, 2), make([]byte, 10_000))
 		}, errRowTooLong},
 		{"a very long row", func(tx *bbolt.Tx) error {
-			return tx.Bucket(bucketKey).Put(appendRevision(nil, 2), make([]byte, 100_000))
+			return tx.Bucket(keyBucketName).Put(appendRevision(nil, 2), make([]byte, 100_000))
 		}, errRowTooLong},
 		{"rows that are just short enough", func(tx *bbolt.Tx) error {
 			for i := range int64(9) {
-				if err := tx.Bucket(bucketKey).Put(appendRevision(nil, i), make([]byte, 9000-revisionBytes)); err != nil {
+				if err := tx.Bucket(keyBucketName).Put(appendRevision(nil, i), make([]byte, 9000-encodedRevisionBytes)); err != nil {
 					return err
 				}
 			}
@@ -155,13 +155,13 @@ func TestAlarmsAreNotRestored(t *testing.T) {
 	s.raise()
 	f := open(t, s.file(), HashRequired)
 	restored, imported := newEngine(t), newEngine(t)
-	_, err := f.CopyTo(t.Context(), restored, testPrefix, 0, nil)
-	err = errors.Join(err, f.Export(testPrefix, func(_ []mvcc.Row, others *engine.Batch) error { return imported.Apply(others) }))
+	_, err := f.CopyToEngine(t.Context(), restored, testPrefix, 0, nil)
+	err = errors.Join(err, f.ExportRows(testPrefix, func(_ []mvcc.Row, others *engine.Batch) error { return imported.Apply(others) }))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for e, want := range map[engine.Engine]int{s.engine: 1, restored: 0, imported: 0} {
-		if got := rows(t, e, engine.Meta, "state/alarm/"); len(got) != want {
+		if got := rows(t, e, engine.MetaSpace, "state/alarm/"); len(got) != want {
 			t.Errorf("got alarms %q, want %d", got, want)
 		}
 	}

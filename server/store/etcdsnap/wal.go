@@ -19,34 +19,34 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// ErrBehindWAL is wrapped by the error for a database in an etcd data directory whose WAL has newer
+// ErrDatabaseBehindWAL is wrapped by the error for a database in an etcd data directory whose WAL has newer
 // writes, or cannot be read. etcd acknowledges a write once it is in the WAL and commits its
 // database only periodically, so the database lacks the last writes after a crash.
-var ErrBehindWAL = errors.New("the database may lack acknowledged writes")
+var ErrDatabaseBehindWAL = errors.New("the database may lack acknowledged writes")
 
-// checkWAL compares member/snap/db of an etcd data directory with member/wal. It accepts any other
+// checkDatabaseCoversWAL compares member/snap/db of an etcd data directory with member/wal. It accepts any other
 // file, and a database whose WAL is elsewhere.
-func checkWAL(path string) error {
-	segments, err := walSegments(path)
+func checkDatabaseCoversWAL(path string) error {
+	segments, err := listWALSegments(path)
 	if err == nil && len(segments) == 0 {
 		return nil
 	}
 	if err == nil {
 		var index uint64
-		if index, err = consistentIndex(path); err != nil {
+		if index, err = readConsistentIndex(path); err != nil {
 			return err
 		}
-		err = requireApplied(segments, index)
+		err = checkNoWritesAfterIndex(segments, index)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w: %w; start etcd on this data directory, then run etcdctl snapshot save, or stop its clients and shut it down with SIGTERM; "+
-			"to accept the loss instead, copy the file out of the data directory and use the copy", path, ErrBehindWAL, err)
+			"to accept the loss instead, copy the file out of the data directory and use the copy", path, ErrDatabaseBehindWAL, err)
 	}
 	return nil
 }
 
-// walSegments returns the WAL files that belong to a database, oldest first.
-func walSegments(path string) ([]string, error) {
+// listWALSegments returns the WAL files that belong to a database, oldest first.
+func listWALSegments(path string) ([]string, error) {
 	abs, err := filepath.Abs(path)
 	if err != nil {
 		return nil, err
@@ -72,22 +72,22 @@ func walSegments(path string) ([]string, error) {
 	return segments, err
 }
 
-// consistentIndex returns the index of the last Raft entry that a database includes.
-func consistentIndex(path string) (index uint64, err error) {
-	f, err := Open(path, HashVerified) // the caller checks the rest of the file later
+// readConsistentIndex returns the index of the last Raft entry that a database includes.
+func readConsistentIndex(path string) (index uint64, err error) {
+	f, err := Open(path, HashVerifiedByCaller) // the caller checks the rest of the file later
 	if err != nil {
 		return 0, err
 	}
-	err = f.view(func(tx *bbolt.Tx) error {
-		index = metaUint64(tx.Bucket(bucketMeta).Get(metaIndex))
+	err = f.withReadTx(func(tx *bbolt.Tx) error {
+		index = decodeUint64OrZero(tx.Bucket(metaBucketName).Get(consistentIndexKey))
 		return nil
 	})
 	return index, errors.Join(err, f.Close())
 }
 
-// requireApplied returns an error if the WAL has writes after index. Entries beyond the WAL's commit
+// checkNoWritesAfterIndex returns an error if the WAL has writes after index. Entries beyond the WAL's commit
 // index are included, because etcd does not sync that index before it responds.
-func requireApplied(segments []string, index uint64) error {
+func checkNoWritesAfterIndex(segments []string, index uint64) error {
 	var files []fileutil.FileReader
 	for _, name := range segments {
 		f, err := os.Open(name)
@@ -133,15 +133,15 @@ func scanWAL(d wal.Decoder, index uint64) (writes []uint64, snapshotIndex uint64
 				return nil, 0, err
 			}
 			kept, _ := slices.BinarySearch(writes, e.GetIndex()) // a new leader overwrites the end of the log
-			if writes = writes[:kept]; e.GetIndex() > index && changesData(&e) {
+			if writes = writes[:kept]; e.GetIndex() > index && entryChangesData(&e) {
 				writes = append(writes, e.GetIndex())
 			}
 		}
 	}
 }
 
-// changesData reports whether an entry can change keys, leases, users or roles.
-func changesData(e *raftpb.Entry) bool {
+// entryChangesData reports whether an entry can change keys, leases, users or roles.
+func entryChangesData(e *raftpb.Entry) bool {
 	var r pb.InternalRaftRequest
 	if e.GetType() != raftpb.EntryNormal || proto.Unmarshal(e.Data, &r) != nil { // the latter is a v2 request
 		return false

@@ -46,17 +46,19 @@ func TestDatabaseBehindWAL(t *testing.T) {
 		if c.snapshot > 0 {
 			err = errors.Join(err, w.SaveSnapshot(&walpb.Snapshot{Index: &c.snapshot, Term: new(uint64(1)), ConfState: &raftpb.ConfState{}}))
 		}
-		copied := bolt(t, func(tx *bbolt.Tx) error { return tx.Bucket(bucketMeta).Put(metaIndex, uint64Bytes(applied)) })
+		copied := bolt(t, func(tx *bbolt.Tx) error {
+			return tx.Bucket(metaBucketName).Put(consistentIndexKey, encodeUint64(applied))
+		})
 		db := filepath.Join(member, "snap", "db")
 		if err := errors.Join(err, w.Close(), os.Mkdir(filepath.Dir(db), 0o700), os.Link(copied, db)); err != nil {
 			t.Fatal(err)
 		}
 		for path, behind := range map[string]bool{db: c.behind, copied: false} {
-			s, err := OpenSource(path)
+			s, err := OpenDecompressingReader(path)
 			if err == nil {
 				err = s.Close()
 			}
-			if behind && !errors.Is(err, ErrBehindWAL) || !behind && err != nil {
+			if behind && !errors.Is(err, ErrDatabaseBehindWAL) || !behind && err != nil {
 				t.Errorf("%s: %s: %v", name, path, err)
 			}
 		}

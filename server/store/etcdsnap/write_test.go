@@ -39,7 +39,7 @@ func TestEtcdReadsWhatIsWritten(t *testing.T) {
 	if v, err := schema.DetectSchemaVersion(lg, be.ReadTx()); err != nil || v.String() != StorageVersion {
 		t.Errorf("storage version %v: %v", v, err)
 	}
-	index, term := s.Applied()
+	index, term := s.AppliedIndexAndTerm()
 	if i, tm := schema.ReadConsistentIndex(be.ReadTx()); i != index || tm != term {
 		t.Errorf("index %d of term %d, want %d of %d", i, tm, index, term)
 	}
@@ -118,7 +118,7 @@ func TestStreamChunks(t *testing.T) {
 	for range 200 {
 		s.put("big", string(make([]byte, 10_000)), 0)
 	}
-	tmp, err := Prepare(t.Context(), s.snapshot(), nil)
+	tmp, err := NewStreamer(t.Context(), s.snapshot(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +127,7 @@ func TestStreamChunks(t *testing.T) {
 		if want := max(tmp.SizeBytes()-int64(len(all)+len(chunk)), 0); remaining != want {
 			t.Errorf("after %d bytes %d remain, want %d", len(all)+len(chunk), remaining, want)
 		}
-		if len(chunk) > ChunkBytes {
+		if len(chunk) > MaxStreamChunkBytes {
 			t.Errorf("a chunk of %d bytes", len(chunk))
 		}
 		all, last = append(all, chunk...), chunk
@@ -136,8 +136,8 @@ func TestStreamChunks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	db := all[:len(all)-hashBytes]
-	if sum := sha256.Sum256(db); !bytes.Equal(sum[:], last) || int64(len(db)) != tmp.SizeBytes() || len(all)%sectorBytes != hashBytes {
+	db := all[:len(all)-sha256TrailerBytes]
+	if sum := sha256.Sum256(db); !bytes.Equal(sum[:], last) || int64(len(db)) != tmp.SizeBytes() || len(all)%dbSizeAlignmentBytes != sha256TrailerBytes {
 		t.Errorf("%d bytes end with the sha256 %x, want %x after %d", len(all), last, sum, tmp.SizeBytes())
 	}
 	stop := errors.New("the client left")
@@ -157,7 +157,7 @@ func (h *hookedView) Scan(s engine.Space, from, to []byte, fn func(k, v []byte) 
 	h.scanning = true
 	defer func() { h.scanning = false }()
 	return h.Snapshot.Scan(s, from, to, func(k, v []byte) (bool, error) {
-		if h.onRow != nil && s == engine.Revisions {
+		if h.onRow != nil && s == engine.RevisionsSpace {
 			v = h.onRow(v)
 		}
 		return fn(k, v)
@@ -168,7 +168,7 @@ func (h *hookedView) Scan(s engine.Space, from, to []byte, fn func(k, v []byte) 
 func newHookedView(t *testing.T) (*state.Snapshot, *hookedView) {
 	s := newFullStore(t)
 	for range 20 {
-		s.put("big", string(make([]byte, stepBytes/5)), 0)
+		s.put("big", string(make([]byte, scanStepBytes/5)), 0)
 	}
 	view := *s.snapshot()
 	hooked := &hookedView{Snapshot: view.Snapshot}
@@ -181,7 +181,7 @@ func TestPrepareCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	hooked.onRow = func(v []byte) []byte { cancel(); return v }
-	if _, err := Prepare(ctx, view, nil); !errors.Is(err, context.Canceled) {
+	if _, err := NewStreamer(ctx, view, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -189,7 +189,7 @@ func TestPrepareCanceled(t *testing.T) {
 // A send can block for minutes, and an open scan would block closing the engine for as long.
 func TestStreamSendsBetweenScans(t *testing.T) {
 	view, hooked := newHookedView(t)
-	snapshot, err := Prepare(t.Context(), view, nil)
+	snapshot, err := NewStreamer(t.Context(), view, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,18 +211,18 @@ func TestStreamDetectsChangedView(t *testing.T) {
 		"longer":  func(v []byte) []byte { return slices.Concat(v, v) },
 	} {
 		view, hooked := newHookedView(t)
-		snapshot, err := Prepare(t.Context(), view, nil)
+		snapshot, err := NewStreamer(t.Context(), view, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		hooked.onRow = change
 		err = snapshot.Stream(t.Context(), func(chunk []byte, remaining int64) error {
-			if len(chunk) == hashBytes || remaining < 0 {
+			if len(chunk) == sha256TrailerBytes || remaining < 0 {
 				t.Errorf("%s rows: sent %d bytes with %d remaining", name, len(chunk), remaining)
 			}
 			return nil
 		})
-		if !errors.Is(err, errViewChanged) {
+		if !errors.Is(err, errViewChangedBetweenScans) {
 			t.Errorf("%s rows: got %v", name, err)
 		}
 	}
@@ -233,7 +233,7 @@ func TestStreamLargeBuckets(t *testing.T) {
 	const leases, users = 30_000, 300
 	s := newStore(t)
 	var commands []state.Command
-	add := func(kind state.Kind, m proto.Message) {
+	add := func(kind state.CommandKind, m proto.Message) {
 		body, err := proto.Marshal(m)
 		if err != nil {
 			t.Fatal(err)
@@ -255,14 +255,14 @@ func TestComposeWritesOneFile(t *testing.T) {
 	const keys = 3000
 	dir, passes := t.TempDir(), 0
 	path := filepath.Join(dir, "snapshot.db")
-	err := Compose(t.Context(), path, KeyspaceData{Revision: keys, Rows: func(put func(int64, []byte) error) error {
+	err := WriteKeyspaceSnapshot(t.Context(), path, KeyspaceData{Revision: keys, ForEachRow: func(put func(int64, []byte) error) error {
 		passes++
 		for i := range int64(keys) {
 			if err := put(2+i/2, make([]byte, 500)); err != nil {
 				return err
 			}
 		}
-		if info, err := os.Stat(path); err != nil || info.Size() < stepBytes {
+		if info, err := os.Stat(path); err != nil || info.Size() < scanStepBytes {
 			t.Errorf("the rows are not written to the file as they arrive: %v", err)
 		}
 		return nil
@@ -274,7 +274,7 @@ func TestComposeWritesOneFile(t *testing.T) {
 	wantRows(t, path, map[string]int{"key": keys, "lease": 0})
 }
 
-// wantRows checks a database with bbolt and with checkPages, and counts the rows of buckets.
+// wantRows checks a database with bbolt and with validatePages, and counts the rows of buckets.
 func wantRows(t *testing.T, path string, want map[string]int) {
 	t.Helper()
 	open(t, path, HashSkipped)

@@ -10,18 +10,18 @@ const (
 	tagCompareKey = 3<<3 | 2
 )
 
-// PutKey returns the key of an encoded PutRequest without decoding the rest. The result is only a hint:
+// PeekPutKey returns the key of an encoded PutRequest without decoding the rest. The result is only a hint:
 // it may be empty or truncated if body is malformed or unusually encoded.
-func PutKey(body []byte) []byte { return bytesField(body, tagPutKey) }
+func PeekPutKey(body []byte) []byte { return peekBytesField(body, tagPutKey) }
 
-// FirstCompareKey is like PutKey for the first compare of an encoded TxnRequest.
-func FirstCompareKey(body []byte) []byte {
-	return bytesField(bytesField(body, tagTxnCompare), tagCompareKey)
+// PeekFirstCompareKey is like PeekPutKey for the first compare of an encoded TxnRequest.
+func PeekFirstCompareKey(body []byte) []byte {
+	return peekBytesField(peekBytesField(body, tagTxnCompare), tagCompareKey)
 }
 
-// bytesField returns the length-delimited field with the given tag, provided that only varint fields precede
+// peekBytesField returns the length-delimited field with the given tag, provided that only varint fields precede
 // it.
-func bytesField(message []byte, tag byte) []byte {
+func peekBytesField(message []byte, tag byte) []byte {
 	for len(message) > 1 {
 		at := message[0]
 		v, n := binary.Uvarint(message[1:])

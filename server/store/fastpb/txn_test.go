@@ -31,7 +31,7 @@ func kubernetesTxns(t testing.TB) (bodies [][]byte) {
 
 func TestKubernetesTxnsUseFastPath(t *testing.T) {
 	for _, body := range kubernetesTxns(t) {
-		if !new(smallTxn).decode(body) {
+		if !new(singleCompareTxn).decode(body) {
 			t.Errorf("%x is left to protobuf", body)
 		}
 	}

@@ -11,19 +11,19 @@ import (
 // The goroutine that polls for expired leases also sends Raft heartbeats, so it must not wait for a call that
 // lists a million keys.
 func TestExpiryDoesNotWait(t *testing.T) {
-	r, now := NewEmpty(1), time.Now()
+	r, now := NewEmptyRegistry(1), time.Now()
 	r.Promote(now, 0)
 	if err := r.Grant(engine.NewBatch(), 1, 1); err != nil {
 		t.Fatal(err)
 	}
 	later := now.Add(time.Hour)
-	r.Expired(now, 1) // starts the lease's timer
+	r.PollExpired(now, 1) // starts the lease's timer
 	r.mu.Lock()
-	if _, any := r.NextExpiry(); any || len(expired(r, later, 1)) > 0 {
+	if _, any := r.NextExpiryCheckTime(); any || len(expired(r, later, 1)) > 0 {
 		t.Error("there is an answer though the registry is in use")
 	}
 	r.mu.Unlock()
-	if at, any := r.NextExpiry(); !any || at.After(later) || len(expired(r, later, 1)) != 1 {
+	if at, any := r.NextExpiryCheckTime(); !any || at.After(later) || len(expired(r, later, 1)) != 1 {
 		t.Errorf("the next lease expires at %v, %t", at, any)
 	}
 }
@@ -32,7 +32,7 @@ func TestExpiryDoesNotWait(t *testing.T) {
 // deadlines are the same, even while leases are granted, revoked and renewed.
 func TestTimersStartInBatches(t *testing.T) {
 	const leases, ttl, extend = 10 * maxTimersStartedPerCall, 100, 5 * time.Second
-	r, b, now := NewEmpty(1), engine.NewBatch(), time.Now()
+	r, b, now := NewEmptyRegistry(1), engine.NewBatch(), time.Now()
 	for id := range ID(leases) {
 		if err := r.Grant(b, id+1, ttl); err != nil {
 			t.Fatal(err)
@@ -41,11 +41,11 @@ func TestTimersStartInBatches(t *testing.T) {
 	for range 2 { // the second time, all timers were running before
 		r.Promote(now, extend)
 		calls := 1
-		for before := r.queue.Len(); r.pendingTimers > 0; calls++ {
-			if n := r.queue.Len() - before; n > 2*maxTimersStartedPerCall {
+		for before := r.expiryQueue.Len(); r.pendingTimerCount > 0; calls++ {
+			if n := r.expiryQueue.Len() - before; n > 2*maxTimersStartedPerCall {
 				t.Fatalf("%d clocks started at once", n)
 			}
-			before = r.queue.Len()
+			before = r.expiryQueue.Len()
 			for _, id := range []ID{ID(calls), leases - ID(calls)} {
 				if _, err := r.Revoke(b, id); err != nil {
 					t.Fatal(err)
@@ -54,15 +54,15 @@ func TestTimersStartInBatches(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if left, err := r.Remaining(leases/2, now.Add(time.Second)); err != nil || left != ttl*time.Second+extend-time.Second {
+			if left, err := r.RemainingTTL(leases/2, now.Add(time.Second)); err != nil || left != ttl*time.Second+extend-time.Second {
 				t.Fatalf("%v left, %v", left, err)
 			}
 			if ids := expired(r, now, leases); len(ids) > 0 {
 				t.Fatalf("%d leases have expired", len(ids))
 			}
 		}
-		if calls < leases/maxTimersStartedPerCall || r.queue.Len() != leases {
-			t.Errorf("%d of %d clocks run after %d calls", r.queue.Len(), leases, calls)
+		if calls < leases/maxTimersStartedPerCall || r.expiryQueue.Len() != leases {
+			t.Errorf("%d of %d clocks run after %d calls", r.expiryQueue.Len(), leases, calls)
 		}
 		now = now.Add(time.Minute)
 	}
@@ -75,21 +75,21 @@ func TestTimersStartInBatches(t *testing.T) {
 // listed all keys of a large lease.
 func TestAttachWhileListingKeys(t *testing.T) {
 	const keys = 200_000
-	r := NewEmpty(1)
+	r := NewEmptyRegistry(1)
 	for id := range ID(2) {
 		if err := r.Grant(engine.NewBatch(), id+1, 10); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for i := range keys {
-		if err := r.Attach(1, fmt.Append(nil, i)); err != nil {
+		if err := r.AttachKey(1, fmt.Append(nil, i)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	// The scheduler decides how often the reader yields the lock to this goroutine.
 	for range 100 {
 		if attachedBeside(t, r, func() {
-			if got := len(r.Keys(1)); got != keys {
+			if got := len(r.AttachedKeys(1)); got != keys {
 				t.Errorf("%d keys, want %d", got, keys)
 			}
 		}) > 2 {
@@ -116,7 +116,7 @@ func attachedBeside(t *testing.T, r *Registry, read func()) (attached int) {
 			r.mu.Unlock()
 			continue
 		}
-		if err := r.Attach(2, []byte("k")); err != nil {
+		if err := r.AttachKey(2, []byte("k")); err != nil {
 			t.Fatal(err)
 		}
 		attached++
@@ -125,9 +125,9 @@ func attachedBeside(t *testing.T, r *Registry, read func()) (attached int) {
 
 // A lease that is restored twice exists only once, and renewals still work.
 func TestLeaseImportedTwice(t *testing.T) {
-	r := NewEmpty(1)
+	r := NewEmptyRegistry(1)
 	for range 2 {
-		r.restore(Lease{ID: 1, TTLSeconds: 10})
+		r.addStoredLease(Lease{ID: 1, TTLSeconds: 10})
 	}
 	now := time.Unix(1000, 0)
 	r.Promote(now, 0)
@@ -141,6 +141,6 @@ func TestLeaseImportedTwice(t *testing.T) {
 
 // expired returns the leases that Expired lists.
 func expired(r *Registry, now time.Time, limit int) []ID {
-	ids, _ := r.Expired(now, limit)
+	ids, _ := r.PollExpired(now, limit)
 	return ids
 }

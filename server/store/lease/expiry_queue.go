@@ -5,22 +5,22 @@ import (
 	"container/heap"
 )
 
-// expiryQueue is a min-heap of leases ordered by checkAt. A renewal does not touch it: the lease is
-// repositioned when checkAt arrives, which is at most once per TTL. A timing wheel was rejected because it
+// expiryQueue is a min-heap of leases ordered by nextCheckAt. A renewal does not touch it: the lease is
+// repositioned when nextCheckAt arrives, which is at most once per TTL. A timing wheel was rejected because it
 // rounds deadlines. Entries record their heap index, so that a revoked lease can be removed.
 type expiryQueue struct {
 	// entries is a heap. Invariant: entries[i].heapIndex == i.
-	entries []*entry
+	entries []*leaseEntry
 }
 
-func (d *expiryQueue) push(e *entry) { heap.Push(d, e) }
+func (d *expiryQueue) push(e *leaseEntry) { heap.Push(d, e) }
 
-func (d *expiryQueue) fix(e *entry) { heap.Fix(d, int(e.heapIndex)) }
+func (d *expiryQueue) fix(e *leaseEntry) { heap.Fix(d, int(e.heapIndex)) }
 
-func (d *expiryQueue) remove(e *entry) { heap.Remove(d, int(e.heapIndex)) }
+func (d *expiryQueue) remove(e *leaseEntry) { heap.Remove(d, int(e.heapIndex)) }
 
-// first returns the entry with the earliest checkAt, or nil if the queue is empty.
-func (d *expiryQueue) first() *entry {
+// peek returns the entry with the earliest nextCheckAt, or nil if the queue is empty.
+func (d *expiryQueue) peek() *leaseEntry {
 	if len(d.entries) == 0 {
 		return nil
 	}
@@ -33,7 +33,7 @@ func (d *expiryQueue) Len() int { return len(d.entries) }
 
 func (d *expiryQueue) Less(i, j int) bool {
 	a, b := d.entries[i], d.entries[j]
-	return cmp.Or(a.checkAt.Compare(b.checkAt), cmp.Compare(a.ID, b.ID)) < 0
+	return cmp.Or(a.nextCheckAt.Compare(b.nextCheckAt), cmp.Compare(a.ID, b.ID)) < 0
 }
 
 func (d *expiryQueue) Swap(i, j int) {
@@ -43,7 +43,7 @@ func (d *expiryQueue) Swap(i, j int) {
 
 // Push appends an *entry.
 func (d *expiryQueue) Push(x any) {
-	e := x.(*entry)
+	e := x.(*leaseEntry)
 	e.heapIndex = int32(len(d.entries))
 	d.entries = append(d.entries, e)
 }

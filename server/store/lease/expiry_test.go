@@ -20,7 +20,7 @@ func at(seconds float64) time.Time {
 
 // expired returns the leases that Expired lists.
 func expired(r *lease.Registry, now time.Time, limit int) []lease.ID {
-	ids, _ := r.Expired(now, limit)
+	ids, _ := r.PollExpired(now, limit)
 	return ids
 }
 
@@ -39,10 +39,10 @@ func TestFollowerHasNoTimers(t *testing.T) {
 		if _, err := r.Renew(1, at(0)); !errors.Is(err, lease.ErrNotPrimary) {
 			t.Errorf("renew: %v", err)
 		}
-		if _, err := r.Remaining(1, at(0)); !errors.Is(err, lease.ErrNotPrimary) {
+		if _, err := r.RemainingTTL(1, at(0)); !errors.Is(err, lease.ErrNotPrimary) {
 			t.Errorf("remaining: %v", err)
 		}
-		if _, ok := r.NextExpiry(); ok {
+		if _, ok := r.NextExpiryCheckTime(); ok {
 			t.Error("there is a next expiry")
 		}
 		if r.IsPrimary() {
@@ -61,7 +61,7 @@ func TestListByExpiry(t *testing.T) {
 	r := newRegistry(t, 50, 10, 90)
 	want := func(what string, ids ...lease.ID) {
 		t.Helper()
-		if got := r.ByExpiry(at(0)); !slices.Equal(got, ids) {
+		if got := r.IDsSortedByExpiry(at(0)); !slices.Equal(got, ids) {
 			t.Errorf("%s: %v, want %v", what, got, ids)
 		}
 	}
@@ -72,7 +72,7 @@ func TestListByExpiry(t *testing.T) {
 	grant(t, r, 8, 30)
 	grant(t, r, 7, 30)
 	want("new ones", 9, 2, 8, 7, 1, 3)
-	r.Expired(at(0), 1) // starts both timers at the same time
+	r.PollExpired(at(0), 1) // starts both timers at the same time
 	want("equal ones", 9, 2, 8, 7, 1, 3)
 	if _, err := r.Renew(2, at(45)); err == nil {
 		t.Error("lease 2 was renewed after its end")
@@ -88,7 +88,7 @@ func TestListByExpiry(t *testing.T) {
 func TestPromotionExtends(t *testing.T) {
 	r := newRegistry(t, 10, 5)
 	r.Promote(at(0), 2*time.Second)
-	if next, ok := r.NextExpiry(); !ok || !next.Equal(at(7)) {
+	if next, ok := r.NextExpiryCheckTime(); !ok || !next.Equal(at(7)) {
 		t.Errorf("next expiry at %v, %v", next.Sub(start), ok)
 	}
 	wantExpired(t, r, 6.999)
@@ -110,7 +110,7 @@ func TestRenew(t *testing.T) {
 		t.Errorf("renewed %d, %v", ttl, err)
 	}
 	// The renewal does not take the extension away.
-	if left, _ := r.Remaining(1, at(1)); left != 14*time.Second {
+	if left, _ := r.RemainingTTL(1, at(1)); left != 14*time.Second {
 		t.Errorf("%v are left", left)
 	}
 	if _, err := r.Renew(1, at(14.9)); err != nil {
@@ -121,7 +121,7 @@ func TestRenew(t *testing.T) {
 	if _, err := r.Renew(1, at(25)); !errors.Is(err, lease.ErrExpired) {
 		t.Errorf("renewing an expired lease: %v", err)
 	}
-	if left, err := r.Remaining(1, at(30)); err != nil || left != 0 {
+	if left, err := r.RemainingTTL(1, at(30)); err != nil || left != 0 {
 		t.Errorf("an expired lease has %v left, %v", left, err)
 	}
 	if _, err := r.Renew(2, at(0)); !errors.Is(err, lease.ErrNotFound) {
@@ -144,17 +144,17 @@ func TestTimerStartsAtFirstCallAfterGrant(t *testing.T) {
 	for id := range lease.ID(3) {
 		grant(t, r, id+1, 10)
 	}
-	if next, ok := r.NextExpiry(); !ok || next.After(at(0)) {
+	if next, ok := r.NextExpiryCheckTime(); !ok || next.After(at(0)) {
 		t.Errorf("Expired has to be called at once, not at %v", next)
 	}
-	if left, _ := r.Remaining(1, at(4)); left != 10*time.Second {
+	if left, _ := r.RemainingTTL(1, at(4)); left != 10*time.Second {
 		t.Errorf("%v are left", left)
 	}
 	if _, err := r.Renew(2, at(5)); err != nil {
 		t.Error(err)
 	}
 	wantExpired(t, r, 6)
-	if next, _ := r.NextExpiry(); !next.Equal(at(14)) {
+	if next, _ := r.NextExpiryCheckTime(); !next.Equal(at(14)) {
 		t.Errorf("next expiry %v", next.Sub(start))
 	}
 	wantExpired(t, r, 100, 1, 2, 3)
@@ -183,7 +183,7 @@ func TestReportedLeaseStaysExpired(t *testing.T) {
 	if _, err := r.Renew(1, at(8)); !errors.Is(err, lease.ErrExpired) {
 		t.Errorf("renewing it: %v", err)
 	}
-	if left, err := r.Remaining(1, at(8)); err != nil || left != 0 {
+	if left, err := r.RemainingTTL(1, at(8)); err != nil || left != 0 {
 		t.Errorf("%v are left, %v", left, err)
 	}
 	// A new primary does not know that the lease was reported.
@@ -205,7 +205,7 @@ func TestManyLeases(t *testing.T) {
 			switch _, held := deadline[id]; {
 			case !held:
 				grant(t, r, id, ttl)
-				if _, err := r.Remaining(id, at(now)); err != nil {
+				if _, err := r.RemainingTTL(id, at(now)); err != nil {
 					t.Fatal(err)
 				}
 				deadline[id] = at(now).Add(time.Duration(ttl) * time.Second)
@@ -248,7 +248,7 @@ func TestManyLeases(t *testing.T) {
 func TestLongestTTL(t *testing.T) {
 	r := newRegistry(t, lease.MaxTTLSeconds)
 	r.Promote(at(0), time.Hour)
-	if left, err := r.Remaining(1, at(0)); err != nil || left != lease.MaxTTLSeconds*time.Second+time.Hour {
+	if left, err := r.RemainingTTL(1, at(0)); err != nil || left != lease.MaxTTLSeconds*time.Second+time.Hour {
 		t.Errorf("%v left, %v", left, err)
 	}
 	wantExpired(t, r, 1e9)
@@ -262,16 +262,16 @@ func TestConcurrentUse(t *testing.T) {
 		for i := range 2000 {
 			r.Promote(at(float64(i)), 0)
 			_, _ = r.Renew(1, at(float64(i)))
-			r.Expired(at(float64(i)), 10)
-			r.NextExpiry()
-			r.Keys(1)
-			r.List()
+			r.PollExpired(at(float64(i)), 10)
+			r.NextExpiryCheckTime()
+			r.AttachedKeys(1)
+			r.ListIDs()
 		}
 	}()
 	for i := range 2000 {
 		id := lease.ID(i + 2)
 		grant(t, r, id, 1)
-		if err := r.Attach(id, []byte("k")); err != nil {
+		if err := r.AttachKey(id, []byte("k")); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := r.Revoke(engine.NewBatch(), id); err != nil {
@@ -352,14 +352,14 @@ func TestKeysCountForExpiry(t *testing.T) {
 	for id := range lease.ID(5) {
 		grant(t, r, id+1, 10)
 		for key := range 30 {
-			if err := r.Attach(id+1, fmt.Appendf(nil, "%d/%d", id, key)); err != nil {
+			if err := r.AttachKey(id+1, fmt.Appendf(nil, "%d/%d", id, key)); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	r.Expired(at(0), 1) // starts the timers
+	r.PollExpired(at(0), 1) // starts the timers
 	for want := 5; want > 0; want -= 2 {
-		if ids, keys := r.Expired(at(11), 50); len(ids) != min(want, 2) || keys != 30*len(ids) {
+		if ids, keys := r.PollExpired(at(11), 50); len(ids) != min(want, 2) || keys != 30*len(ids) {
 			t.Errorf("with %d left, leases %v with %d keys expire", want, ids, keys)
 		}
 	}

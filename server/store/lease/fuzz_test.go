@@ -21,8 +21,8 @@ func FuzzRow(f *testing.F) {
 			return
 		}
 		b := engine.NewBatch()
-		l.Stage(b, 3)
-		_ = b.Each(func(op engine.Op) error {
+		l.WriteToBatch(b, 3)
+		_ = b.ForEachOp(func(op engine.Op) error {
 			if string(op.Key[4+len(rowPrefix):]) != string(id) || string(op.Value) != string(value) {
 				t.Fatalf("%x = %x gives %+v, and that %x = %x", id, value, l, op.Key, op.Value)
 			}

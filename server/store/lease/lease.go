@@ -48,30 +48,30 @@ type Lease struct {
 	TTLSeconds int64
 }
 
-// entry is the registry's state for one lease. deadline, checkAt, reportedExpired and heapIndex are valid
+// leaseEntry is the registry's state for one lease. deadline, nextCheckAt, reportedExpired and heapIndex are valid
 // only while its timer runs; see Registry.isTimerRunning.
-type entry struct {
+type leaseEntry struct {
 	Lease
-	// order is the sequence number of the grant since startup.
-	order uint64
-	// keys is nil until a key is attached.
-	keys Keys
+	// grantSeq is the sequence number of the grant since startup.
+	grantSeq uint64
+	// attachedKeys is nil until a key is attached.
+	attachedKeys KeySet
 
 	// deadline is when the lease expires.
 	deadline time.Time
-	// checkAt is when PollExpired next examines the lease: the deadline, an earlier deadline if the lease has
+	// nextCheckAt is when PollExpired next examines the lease: the deadline, an earlier deadline if the lease has
 	// been renewed since, or the retry time if it has already been reported.
-	checkAt time.Time
-	// reported is set once PollExpired has reported the lease.
-	reported bool
-	// promotion is the value of Registry.promotionCount when the timer was started.
-	promotion uint32
+	nextCheckAt time.Time
+	// reportedExpired is set once PollExpired has reported the lease.
+	reportedExpired bool
+	// timerPromotionCount is the value of Registry.promotionCount when the timer was started.
+	timerPromotionCount uint32
 	// heapIndex is the index in Registry.expiryQueue, and listIndex the index in Registry.leaseList.
 	heapIndex, listIndex int32
 }
 
 // ttl returns the TTL as a Duration, which can hold MaxTTLSeconds plus an extension of several years.
-func (e *entry) ttl() time.Duration {
+func (e *leaseEntry) ttl() time.Duration {
 	return time.Duration(min(e.TTLSeconds, MaxTTLSeconds)) * time.Second
 }
 
@@ -91,88 +91,88 @@ func (noopObserver) Renewed()      {}
 
 // Registry holds the leases of one keyspace.
 type Registry struct {
-	prefix   engine.Prefix
+	prefix   engine.KeyPrefix
 	observer Observer
 
-	mu     sync.RWMutex
-	leases map[ID]*entry
-	// list holds the same leases as the map, in arbitrary order. Invariant: leaseList[i].listIndex == i.
-	list []*entry
-	// granted counts the grants since startup.
-	granted uint64
+	mu         sync.RWMutex
+	leasesByID map[ID]*leaseEntry
+	// leaseList holds the same leases as the map, in arbitrary order. Invariant: leaseList[i].listIndex == i.
+	leaseList []*leaseEntry
+	// grantCount counts the grants since startup.
+	grantCount uint64
 
-	// primary is true between Promote and Demote.
-	primary bool
-	// queue holds every lease whose timer is running.
-	queue expiryQueue
-	// pendingTimers is the number of leases at the start of leaseList whose timers may not have started since
+	// isPrimary is true between Promote and Demote.
+	isPrimary bool
+	// expiryQueue holds every lease whose timer is running.
+	expiryQueue expiryQueue
+	// pendingTimerCount is the number of leases at the start of leaseList whose timers may not have started since
 	// Promote.
-	pendingTimers int
-	// unstarted holds leases granted on the primary whose timers have not started. Grant does not read the
+	pendingTimerCount int
+	// leasesAwaitingTimer holds leases granted on the primary whose timers have not started. Grant does not read the
 	// clock, so the next call that receives the time starts them.
-	unstarted map[ID]*entry
+	leasesAwaitingTimer map[ID]*leaseEntry
 	// promotedAt and promotionTTLExtension are the arguments of the last Promote call, and promotionCount
 	// counts the calls.
-	promotedAt time.Time
-	extension  time.Duration
-	promotions uint32
+	promotedAt            time.Time
+	promotionTTLExtension time.Duration
+	promotionCount        uint32
 }
 
-// Each lease is one row in engine.Meta:
+// Each lease is one row in engine.MetaSpace:
 //
 //	key:   keyspace prefix (4 bytes, BE) | "lease/" | ID (8 bytes, BE)
 //	value: version (1 byte: 1) | TTL in seconds (8 bytes, BE)
 const (
-	rowPrefix  = "lease/"
-	rowVersion = 1
-	rowBytes   = 9
+	rowPrefix        = "lease/"
+	rowFormatVersion = 1
+	rowValueBytes    = 9
 )
 
-func rowKey(prefix engine.Prefix, id ID) []byte {
-	key := append(prefix.Append(make([]byte, 0, 4+len(rowPrefix)+8)), rowPrefix...)
+func rowKey(prefix engine.KeyPrefix, id ID) []byte {
+	key := append(prefix.AppendTo(make([]byte, 0, 4+len(rowPrefix)+8)), rowPrefix...)
 	return binary.BigEndian.AppendUint64(key, uint64(id))
 }
 
 // Open loads the leases of a keyspace. Attachments are stored with the keys in mvcc, so the caller must
 // attach the keys afterwards.
-func Open(e engine.Engine, prefix engine.Prefix) (*Registry, error) {
-	r := NewEmpty(prefix)
-	err := Scan(e, prefix, func(l Lease) error { r.restore(l); return nil })
+func Open(e engine.Engine, prefix engine.KeyPrefix) (*Registry, error) {
+	r := NewEmptyRegistry(prefix)
+	err := ForEachStoredLease(e, prefix, func(l Lease) error { r.addStoredLease(l); return nil })
 	if err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// restore adds a lease whose row is already stored.
-func (r *Registry) restore(l Lease) {
+// addStoredLease adds a lease whose row is already stored.
+func (r *Registry) addStoredLease(l Lease) {
 	r.add(l)
 }
 
-func (r *Registry) add(l Lease) *entry {
-	if e, exists := r.leases[l.ID]; exists {
+func (r *Registry) add(l Lease) *leaseEntry {
+	if e, exists := r.leasesByID[l.ID]; exists {
 		e.Lease = l
 		return e
 	}
-	r.granted++
-	e := &entry{Lease: l, order: r.granted, listIndex: int32(len(r.list))}
-	r.leases[l.ID] = e
-	r.list = append(r.list, e)
+	r.grantCount++
+	e := &leaseEntry{Lease: l, grantSeq: r.grantCount, listIndex: int32(len(r.leaseList))}
+	r.leasesByID[l.ID] = e
+	r.leaseList = append(r.leaseList, e)
 	return e
 }
 
-// NewEmpty returns an empty registry without reading the engine.
-func NewEmpty(prefix engine.Prefix) *Registry {
-	return &Registry{prefix: prefix, observer: noopObserver{}, leases: make(map[ID]*entry), unstarted: make(map[ID]*entry)}
+// NewEmptyRegistry returns an empty registry without reading the engine.
+func NewEmptyRegistry(prefix engine.KeyPrefix) *Registry {
+	return &Registry{prefix: prefix, observer: noopObserver{}, leasesByID: make(map[ID]*leaseEntry), leasesAwaitingTimer: make(map[ID]*leaseEntry)}
 }
 
 // SetObserver sets the observer. It must be called before anything else uses the registry.
 func (r *Registry) SetObserver(o Observer) { r.observer = o }
 
-// Scan calls fn for every lease stored in r, in row order, until fn returns an error.
-func Scan(r engine.Reader, prefix engine.Prefix, fn func(Lease) error) error {
-	from := prefix.Key([]byte(rowPrefix))
-	err := r.Scan(engine.Meta, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
+// ForEachStoredLease calls fn for every lease stored in r, in row order, until fn returns an error.
+func ForEachStoredLease(r engine.Reader, prefix engine.KeyPrefix, fn func(Lease) error) error {
+	from := prefix.NewKey([]byte(rowPrefix))
+	err := r.Scan(engine.MetaSpace, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
 		l, err := decodeRow(key[len(from):], value)
 		if err == nil {
 			err = fn(l)
@@ -185,19 +185,19 @@ func Scan(r engine.Reader, prefix engine.Prefix, fn func(Lease) error) error {
 	return nil
 }
 
-// Stage adds the lease's row to b.
-func (l Lease) Stage(b *engine.Batch, prefix engine.Prefix) {
-	value := make([]byte, 1, rowBytes)
-	value[0] = rowVersion
-	b.Put(engine.Meta, rowKey(prefix, l.ID), binary.BigEndian.AppendUint64(value, uint64(l.TTLSeconds)))
+// WriteToBatch adds the lease's row to b.
+func (l Lease) WriteToBatch(b *engine.Batch, prefix engine.KeyPrefix) {
+	value := make([]byte, 1, rowValueBytes)
+	value[0] = rowFormatVersion
+	b.Put(engine.MetaSpace, rowKey(prefix, l.ID), binary.BigEndian.AppendUint64(value, uint64(l.TTLSeconds)))
 }
 
 func decodeRow(id, value []byte) (Lease, error) {
 	if len(id) != 8 {
 		return Lease{}, fmt.Errorf("lease row has an ID of %d bytes instead of 8: %w", len(id), engine.ErrCorrupt)
 	}
-	if len(value) != rowBytes || value[0] != rowVersion {
-		return Lease{}, fmt.Errorf("lease row %x is not valid in format version %d: %w", id, rowVersion, engine.ErrCorrupt)
+	if len(value) != rowValueBytes || value[0] != rowFormatVersion {
+		return Lease{}, fmt.Errorf("lease row %x is not valid in format version %d: %w", id, rowFormatVersion, engine.ErrCorrupt)
 	}
 	return Lease{
 		ID:         ID(binary.BigEndian.Uint64(id)),
@@ -216,72 +216,72 @@ func (r *Registry) Grant(b *engine.Batch, id ID, ttlSeconds int64) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, ok := r.leases[id]; ok {
+	if _, ok := r.leasesByID[id]; ok {
 		return ErrExists
 	}
 	e := r.add(Lease{ID: id, TTLSeconds: max(ttlSeconds, 1)})
-	if r.primary {
-		r.unstarted[id] = e
+	if r.isPrimary {
+		r.leasesAwaitingTimer[id] = e
 	}
-	e.Lease.Stage(b, r.prefix)
+	e.Lease.WriteToBatch(b, r.prefix)
 	r.observer.Granted(e.TTLSeconds)
 	return nil
 }
 
 // Revoke removes a lease and stages the deletion of its row. It returns the attached keys, which the caller
 // must delete.
-func (r *Registry) Revoke(b *engine.Batch, id ID) (Keys, error) {
+func (r *Registry) Revoke(b *engine.Batch, id ID) (KeySet, error) {
 	e := r.remove(id)
 	if e == nil {
 		return nil, ErrNotFound
 	}
-	b.Delete(engine.Meta, rowKey(r.prefix, id))
-	return e.keys, nil // safe without the lock: the entry is no longer reachable
+	b.Delete(engine.MetaSpace, rowKey(r.prefix, id))
+	return e.attachedKeys, nil // safe without the lock: the entry is no longer reachable
 }
 
 // remove removes a lease from the registry and returns it, or nil if it does not exist.
-func (r *Registry) remove(id ID) *entry {
+func (r *Registry) remove(id ID) *leaseEntry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e := r.leases[id]
+	e := r.leasesByID[id]
 	if e == nil {
 		return nil
 	}
-	delete(r.leases, id)
-	delete(r.unstarted, id)
-	last := len(r.list) - 1
-	r.list[e.listIndex], r.list[last].listIndex = r.list[last], e.listIndex
-	r.list[last] = nil
-	r.list, r.pendingTimers = r.list[:last], min(r.pendingTimers, last)
-	if r.timerRunning(e) {
-		r.queue.remove(e)
+	delete(r.leasesByID, id)
+	delete(r.leasesAwaitingTimer, id)
+	last := len(r.leaseList) - 1
+	r.leaseList[e.listIndex], r.leaseList[last].listIndex = r.leaseList[last], e.listIndex
+	r.leaseList[last] = nil
+	r.leaseList, r.pendingTimerCount = r.leaseList[:last], min(r.pendingTimerCount, last)
+	if r.isTimerRunning(e) {
+		r.expiryQueue.remove(e)
 	}
 	r.observer.Revoked()
 	return e
 }
 
 // AttachKey attaches a key to a lease.
-func (r *Registry) Attach(id ID, key []byte) error {
+func (r *Registry) AttachKey(id ID, key []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e, ok := r.leases[id]
+	e, ok := r.leasesByID[id]
 	if !ok {
 		return ErrNotFound
 	}
-	if e.keys == nil {
-		e.keys = make(Keys, 1)
+	if e.attachedKeys == nil {
+		e.attachedKeys = make(KeySet, 1)
 	}
-	e.keys[string(key)] = struct{}{}
+	e.attachedKeys[string(key)] = struct{}{}
 	return nil
 }
 
 // DetachKey detaches a key from a lease. It does nothing if the lease does not exist or the key is not
 // attached.
-func (r *Registry) Detach(id ID, key []byte) {
+func (r *Registry) DetachKey(id ID, key []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if e, ok := r.leases[id]; ok {
-		delete(e.keys, string(key))
+	if e, ok := r.leasesByID[id]; ok {
+		delete(e.attachedKeys, string(key))
 	}
 }
 
@@ -289,25 +289,25 @@ func (r *Registry) Detach(id ID, key []byte) {
 func (r *Registry) Lookup(id ID) (Lease, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	e, ok := r.leases[id]
+	e, ok := r.leasesByID[id]
 	if !ok {
 		return Lease{}, false
 	}
 	return e.Lease, true
 }
 
-// Keys returns the sorted keys attached to a lease. Keys attached or detached during the call may be missing.
-func (r *Registry) Keys(id ID) [][]byte { return sorted(r.unsortedKeys(id)) }
+// AttachedKeys returns the sorted keys attached to a lease. Keys attached or detached during the call may be missing.
+func (r *Registry) AttachedKeys(id ID) [][]byte { return sortKeys(r.unsortedKeys(id)) }
 
 func (r *Registry) unsortedKeys(id ID) (keys [][]byte) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	e, ok := r.leases[id]
+	e, ok := r.leasesByID[id]
 	if !ok {
 		return nil
 	}
-	keys = make([][]byte, 0, len(e.keys))
-	for k := range e.keys {
+	keys = make([][]byte, 0, len(e.attachedKeys))
+	for k := range e.attachedKeys {
 		keys = append(keys, []byte(k))
 		if len(keys)%1000 == 0 { // yield the lock to waiting writers
 			r.mu.RUnlock()
@@ -321,22 +321,22 @@ func (r *Registry) unsortedKeys(id ID) (keys [][]byte) {
 func (r *Registry) KeyCount(id ID) int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if e, ok := r.leases[id]; ok {
-		return len(e.keys)
+	if e, ok := r.leasesByID[id]; ok {
+		return len(e.attachedKeys)
 	}
 	return 0
 }
 
-// Find returns an arbitrary key of the lease for which match returns true.
-func (r *Registry) Find(id ID, match func(key []byte) bool) (key []byte, found bool) {
+// FindAttachedKey returns an arbitrary key of the lease for which match returns true.
+func (r *Registry) FindAttachedKey(id ID, match func(key []byte) bool) (key []byte, found bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	e, ok := r.leases[id]
+	e, ok := r.leasesByID[id]
 	if !ok {
 		return nil, false
 	}
 	visited := 0
-	for k := range e.keys {
+	for k := range e.attachedKeys {
 		if key = append(key[:0], k...); match(key) {
 			return key, true
 		}
@@ -348,12 +348,12 @@ func (r *Registry) Find(id ID, match func(key []byte) bool) (key []byte, found b
 	return nil, false
 }
 
-// List returns the IDs of all leases in ascending order.
-func (r *Registry) List() []ID {
+// ListIDs returns the IDs of all leases in ascending order.
+func (r *Registry) ListIDs() []ID {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	ids := make([]ID, 0, len(r.leases))
-	for id := range r.leases {
+	ids := make([]ID, 0, len(r.leasesByID))
+	for id := range r.leasesByID {
 		ids = append(ids, id)
 	}
 	slices.Sort(ids)
@@ -364,25 +364,25 @@ func (r *Registry) List() []ID {
 func (r *Registry) Len() int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return len(r.leases)
+	return len(r.leasesByID)
 }
 
-// Keys is the set of keys attached to a lease.
-type Keys map[string]struct{}
+// KeySet is the set of keys attached to a lease.
+type KeySet map[string]struct{}
 
 // Len returns the number of keys.
-func (k Keys) Len() int { return len(k) }
+func (k KeySet) Len() int { return len(k) }
 
 // Sorted returns the keys in order.
-func (k Keys) Sorted() [][]byte {
+func (k KeySet) Sorted() [][]byte {
 	keys := make([][]byte, 0, len(k))
 	for key := range k {
 		keys = append(keys, []byte(key))
 	}
-	return sorted(keys)
+	return sortKeys(keys)
 }
 
-func sorted(keys [][]byte) [][]byte {
+func sortKeys(keys [][]byte) [][]byte {
 	slices.SortFunc(keys, bytes.Compare)
 	return keys
 }

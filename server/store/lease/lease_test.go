@@ -19,7 +19,7 @@ func openEngine(t testing.TB, dir string) engine.Engine {
 	return e
 }
 
-func openRegistry(t *testing.T, e engine.Engine, prefix engine.Prefix) *lease.Registry {
+func openRegistry(t *testing.T, e engine.Engine, prefix engine.KeyPrefix) *lease.Registry {
 	t.Helper()
 	r, err := lease.Open(e, prefix)
 	if err != nil {
@@ -107,19 +107,19 @@ func TestGrantsSurviveReopenPerPrefix(t *testing.T) {
 	e = openEngine(t, dir)
 	defer e.Close()
 	one, two = openRegistry(t, e, 1), openRegistry(t, e, 2)
-	if got := one.List(); !slices.Equal(got, []lease.ID{1, 3}) {
+	if got := one.ListIDs(); !slices.Equal(got, []lease.ID{1, 3}) {
 		t.Errorf("prefix 1 holds %v", got)
 	}
 	if l, ok := one.Lookup(3); !ok || l.TTLSeconds != 62 {
 		t.Errorf("lease 3 is %+v, %v", l, ok)
 	}
-	if got := two.List(); !slices.Equal(got, []lease.ID{-7}) {
+	if got := two.ListIDs(); !slices.Equal(got, []lease.ID{-7}) {
 		t.Errorf("prefix 2 holds %v", got)
 	}
 }
 
 func TestOpenRejectsCorruptRows(t *testing.T) {
-	prefix := engine.Prefix(1).Key([]byte("lease/"))
+	prefix := engine.KeyPrefix(1).NewKey([]byte("lease/"))
 	for name, row := range map[string][2][]byte{
 		"short ID":       {append(slices.Clone(prefix), 1, 2), append([]byte{1}, make([]byte, 8)...)},
 		"newer format":   {append(slices.Clone(prefix), make([]byte, 8)...), append([]byte{2}, make([]byte, 8)...)},
@@ -130,7 +130,7 @@ func TestOpenRejectsCorruptRows(t *testing.T) {
 			e := openEngine(t, t.TempDir())
 			defer e.Close()
 			b := engine.NewBatch()
-			b.Put(engine.Meta, row[0], row[1])
+			b.Put(engine.MetaSpace, row[0], row[1])
 			if err := e.Apply(b); err != nil {
 				t.Fatal(err)
 			}
@@ -146,7 +146,7 @@ func TestRowFormat(t *testing.T) {
 	e := openEngine(t, t.TempDir())
 	defer e.Close()
 	b := engine.NewBatch()
-	b.Put(engine.Meta, []byte("\x00\x00\x00\x09lease/\x00\x00\x00\x00\x00\x00\x01\x02"), []byte("\x01\x00\x00\x00\x00\x00\x00\x00\x3c"))
+	b.Put(engine.MetaSpace, []byte("\x00\x00\x00\x09lease/\x00\x00\x00\x00\x00\x00\x01\x02"), []byte("\x01\x00\x00\x00\x00\x00\x00\x00\x3c"))
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
 	}
@@ -159,18 +159,18 @@ func TestRowFormat(t *testing.T) {
 func TestKeysAreSortedAndDetach(t *testing.T) {
 	r := newRegistry(t, 10, 10)
 	for _, k := range []string{"b", "a\x00", "a", "c"} {
-		if err := r.Attach(1, []byte(k)); err != nil {
+		if err := r.AttachKey(1, []byte(k)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	r.Detach(1, []byte("c"))
-	r.Detach(1, []byte("never attached"))
-	r.Detach(99, []byte("a"))
-	if err := r.Attach(99, []byte("a")); !errors.Is(err, lease.ErrNotFound) {
+	r.DetachKey(1, []byte("c"))
+	r.DetachKey(1, []byte("never attached"))
+	r.DetachKey(99, []byte("a"))
+	if err := r.AttachKey(99, []byte("a")); !errors.Is(err, lease.ErrNotFound) {
 		t.Errorf("attach to no lease: %v", err)
 	}
 	want := []string{"a", "a\x00", "b"}
-	if got := texts(r.Keys(1)); !slices.Equal(got, want) {
+	if got := texts(r.AttachedKeys(1)); !slices.Equal(got, want) {
 		t.Errorf("keys are %q", got)
 	}
 	b := engine.NewBatch()
@@ -185,7 +185,7 @@ func TestKeysAreSortedAndDetach(t *testing.T) {
 	if _, err := r.Revoke(b, 1); !errors.Is(err, lease.ErrNotFound) || b.Len() != 0 {
 		t.Errorf("second revoke: %v, %d operations", err, b.Len())
 	}
-	if r.Len() != 1 || r.Keys(1) != nil {
+	if r.Len() != 1 || r.AttachedKeys(1) != nil {
 		t.Error("the lease is still there")
 	}
 }

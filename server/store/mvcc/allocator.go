@@ -7,72 +7,72 @@ import "go.etcd.io/etcd/api/v3/mvccpb"
 // small.
 
 const (
-	// copyChunkLen is the maximum size of a chunkedByteCopier's chunk. A copy of at least separateCopyLen
+	// maxCopyChunkBytes is the maximum size of a chunkedByteCopier's chunk. A copy of at least minSeparateCopyBytes
 	// bytes gets its own allocation.
-	copyChunkLen    = 16 << 10
-	separateCopyLen = copyChunkLen / 4
-	// maxSlabLen is the maximum number of key-value pairs or events in one allocation.
-	maxSlabLen = 64
+	maxCopyChunkBytes    = 16 << 10
+	minSeparateCopyBytes = maxCopyChunkBytes / 4
+	// maxObjectsPerSlab is the maximum number of key-value pairs or events in one allocation.
+	maxObjectsPerSlab = 64
 )
 
-// allocator hands out zero values from slabs. Slabs double in size, so that a small response uses little
+// slabAllocator hands out zero values from slabs. Slabs double in size, so that a small response uses little
 // memory.
-type allocator[T any] struct {
-	free []T
-	size int
+type slabAllocator[T any] struct {
+	unusedObjects []T
+	slabLen       int
 }
 
-func (s *allocator[T]) next() *T {
-	if len(s.free) == 0 {
-		s.size = min(max(1, 2*s.size), maxSlabLen)
-		s.free = make([]T, s.size)
+func (s *slabAllocator[T]) allocate() *T {
+	if len(s.unusedObjects) == 0 {
+		s.slabLen = min(max(1, 2*s.slabLen), maxObjectsPerSlab)
+		s.unusedObjects = make([]T, s.slabLen)
 	}
-	v := &s.free[0]
-	s.free = s.free[1:]
+	v := &s.unusedObjects[0]
+	s.unusedObjects = s.unusedObjects[1:]
 	return v
 }
 
-// copier copies bytes into shared chunks. Chunks double in size up to copyChunkLen, so that a store with few
+// chunkedByteCopier copies bytes into shared chunks. Chunks double in size up to maxCopyChunkBytes, so that a store with few
 // keys uses little memory.
-type copier struct {
-	chunk []byte
-	size  int
+type chunkedByteCopier struct {
+	currentChunk []byte
+	chunkBytes   int
 }
 
 // ensureCapacity allocates a new chunk if the current one has fewer than n bytes free.
-func (c *copier) ensureCapacity(n int) {
-	if len(c.chunk) < n {
-		c.size = min(max(2*c.size, 4*n, 512), copyChunkLen)
-		c.chunk = make([]byte, c.size)
+func (c *chunkedByteCopier) ensureCapacity(n int) {
+	if len(c.currentChunk) < n {
+		c.chunkBytes = min(max(2*c.chunkBytes, 4*n, 512), maxCopyChunkBytes)
+		c.currentChunk = make([]byte, c.chunkBytes)
 	}
 }
 
-func (c *copier) copy(b []byte) []byte {
+func (c *chunkedByteCopier) copy(b []byte) []byte {
 	n := len(b)
-	if n >= separateCopyLen {
+	if n >= minSeparateCopyBytes {
 		return append(make([]byte, 0, n), b...)
 	}
 	c.ensureCapacity(n)
-	to := c.chunk[:n:n]
-	c.chunk = c.chunk[n:]
+	to := c.currentChunk[:n:n]
+	c.currentChunk = c.currentChunk[n:]
 	copy(to, b)
 	return to
 }
 
 // encodeRow returns the encoded row of kv, and makes kv's key and value alias it.
-func (c *copier) encodeRow(kv *mvccpb.KeyValue) []byte {
-	n := rowOverheadLen + len(kv.Key) + len(kv.Value)
-	if n >= separateCopyLen {
+func (c *chunkedByteCopier) encodeRow(kv *mvccpb.KeyValue) []byte {
+	n := maxRowOverheadBytes + len(kv.Key) + len(kv.Value)
+	if n >= minSeparateCopyBytes {
 		return appendRow(make([]byte, 0, n), kv)
 	}
 	c.ensureCapacity(n)
-	row := appendRow(c.chunk[:0], kv)
-	c.chunk = c.chunk[len(row):]
+	row := appendRow(c.currentChunk[:0], kv)
+	c.currentChunk = c.currentChunk[len(row):]
 	return row[:len(row):len(row)]
 }
 
-// eventSlot lets an event and its key-value pair share one allocation.
-type eventSlot struct {
+// eventWithKV lets an event and its key-value pair share one allocation.
+type eventWithKV struct {
 	event mvccpb.Event
 	kv    mvccpb.KeyValue
 }

@@ -5,17 +5,17 @@ import "sync/atomic"
 // BackgroundScan is a read-only task that must finish before rows are removed. It can take long on a slow
 // volume, so the apply goroutine hands it to another goroutine if one is available.
 type BackgroundScan struct {
-	step      func(maxRows int) (done bool, err error)
-	offloaded bool
-	done      atomic.Bool
+	scanRows             func(maxRows int) (done bool, err error)
+	runsOnOtherGoroutine bool
+	done                 atomic.Bool
 }
 
 // NewBackgroundScan returns a scan whose step function reads up to about maxRows rows and reports whether it
 // is done. offload hands the scan to another goroutine, which calls Step. If offload is nil, PollDone runs
 // the steps instead.
 func NewBackgroundScan(step func(maxRows int) (done bool, err error), offload func(*BackgroundScan)) *BackgroundScan {
-	r := &BackgroundScan{step: step, offloaded: offload != nil}
-	if r.offloaded {
+	r := &BackgroundScan{scanRows: step, runsOnOtherGoroutine: offload != nil}
+	if r.runsOnOtherGoroutine {
 		offload(r)
 	}
 	return r
@@ -23,7 +23,7 @@ func NewBackgroundScan(step func(maxRows int) (done bool, err error), offload fu
 
 // Step runs one step of the scan and reports whether it was the last. Any error comes from the engine.
 func (r *BackgroundScan) Step(maxRows int) (done bool, err error) {
-	done, err = r.step(max(maxRows, 1))
+	done, err = r.scanRows(max(maxRows, 1))
 	if err != nil {
 		return false, err
 	}
@@ -31,10 +31,10 @@ func (r *BackgroundScan) Step(maxRows int) (done bool, err error) {
 	return done, nil
 }
 
-// Done reports whether the scan has finished, running one step first if it was not offloaded. Only the apply
+// PollDone reports whether the scan has finished, running one step first if it was not offloaded. Only the apply
 // goroutine may call it.
-func (r *BackgroundScan) Done(maxRows int) (bool, error) {
-	if r.offloaded {
+func (r *BackgroundScan) PollDone(maxRows int) (bool, error) {
+	if r.runsOnOtherGoroutine {
 		return r.done.Load(), nil
 	}
 	return r.Step(maxRows)

@@ -32,13 +32,13 @@ func fill(b *testing.B, s *Store, keys [][]byte) {
 
 func putBatch(b *testing.B, s *Store, eb *engine.Batch, keys [][]byte) {
 	eb.Reset()
-	w := s.Writer(eb)
+	w := s.BeginBatch(eb)
 	for _, k := range keys {
-		w.Begin()
+		w.BeginCommand()
 		w.Put(k, benchValue, 0)
-		w.End()
+		w.EndCommand()
 	}
-	_, err := w.Finish(math.MaxInt)
+	_, err := w.LoadPrevValues(math.MaxInt)
 	if err := errors.Join(err, s.engine.Apply(eb)); err != nil {
 		b.Fatal(err)
 	}
@@ -79,15 +79,15 @@ func BenchmarkStage(b *testing.B) {
 	keys := benchKeys(10000)
 	fill(b, s, keys)
 	eb := engine.NewBatch()
-	w := s.Writer(eb)
+	w := s.BeginBatch(eb)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		if i%10000 == 0 {
 			eb.Reset()
 		}
-		w.Begin()
+		w.BeginCommand()
 		w.Put(keys[i%len(keys)], benchValue, 0)
-		w.End()
+		w.EndCommand()
 	}
 }
 

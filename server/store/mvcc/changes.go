@@ -10,20 +10,20 @@ import (
 // Revision identifies one change of one key.
 type Revision = keyindex.Revision
 
-// Changes calls fn for each row from the change from up to revision to, until fn returns false. A row is
+// ScanChanges calls fn for each row from the change from up to revision to, until fn returns false. A row is
 // valid only during the call. Changes returns the last revision available for reading, which is lower than to
 // if a large delete still has tombstones to write.
 //
 // Unlike History, it also reads compacted revisions as long as their rows still exist; see OldestRetainedRev.
 // Otherwise it returns ErrCompacted, and the caller must discard what fn received.
-func (s *Store) Changes(from Revision, to int64, fn func(at Revision, row []byte) (more bool)) (last int64, err error) {
+func (s *Store) ScanChanges(from Revision, to int64, fn func(at Revision, row []byte) (more bool)) (last int64, err error) {
 	to = min(to, s.Rev())
-	if pendingRev := s.firstPendingRev(from.Main); pendingRev != 0 {
+	if pendingRev := s.firstPendingDeleteRev(from.Main); pendingRev != 0 {
 		to = min(to, pendingRev-1)
 	}
 	if from.Main <= to && from.Main >= s.OldestRetainedRev() {
 		from.Tombstone = false
-		err = s.engine.Scan(engine.Revisions, appendRowKey(nil, s.prefix, from), appendRevisionPrefix(nil, s.prefix, to+1), func(key, row []byte) (bool, error) {
+		err = s.engine.Scan(engine.RevisionsSpace, appendRowKey(nil, s.prefix, from), appendRevisionPrefix(nil, s.prefix, to+1), func(key, row []byte) (bool, error) {
 			at, err := parseRowKey(key)
 			return err == nil && fn(at, row), err
 		})
@@ -39,4 +39,4 @@ func (s *Store) Changes(from Revision, to int64, fn func(at Revision, row []byte
 
 // OldestRetainedRev returns the oldest revision whose rows are guaranteed to exist. It catches up with
 // CompactRev when CompactStep starts on that compaction.
-func (s *Store) OldestRetainedRev() int64 { return s.oldestRetained.Load() }
+func (s *Store) OldestRetainedRev() int64 { return s.oldestRetainedRev.Load() }

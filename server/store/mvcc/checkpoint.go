@@ -25,54 +25,54 @@ var (
 	errBatchNotPublished     = errors.New("mvcc: the index checkpoint includes a write batch that was not applied in time")
 )
 
-// Applied identifies the last Raft entry whose effects are in the engine.
-type Applied struct{ Index, Term uint64 }
+// AppliedEntryID identifies the last Raft entry whose effects are in the engine.
+type AppliedEntryID struct{ Index, Term uint64 }
 
-func checkpointHeader(prefix engine.Prefix, applied Applied, rev, compactRev int64) keyindex.CheckpointHeader {
+func newCheckpointHeader(prefix engine.KeyPrefix, applied AppliedEntryID, rev, compactRev int64) keyindex.CheckpointHeader {
 	return keyindex.CheckpointHeader{
-		Prefix: uint32(prefix), AppliedIndex: applied.Index, AppliedTerm: applied.Term, Revision: rev, CompactRevision: compactRev,
+		KeyspacePrefix: uint32(prefix), AppliedIndex: applied.Index, AppliedTerm: applied.Term, Revision: rev, CompactRevision: compactRev,
 	}
 }
 
 // BackgroundWorkDone reports whether all large deletes have written their tombstones and all compactions have
 // removed their rows.
 func (s *Store) BackgroundWorkDone() bool {
-	return s.finished.Load() >= s.CompactRev() && !s.HasPendingDeletes()
+	return s.finishedCompactRev.Load() >= s.CompactRev() && !s.HasPendingDeletes()
 }
 
 // maxPublishWaitMillis is how long a completed checkpoint waits for the batch in progress to be published.
 const maxPublishWaitMillis = 1000
 
-// checkpointStepRevisions is how many revisions a checkpoint reads per lock acquisition. The writer may be
+// revisionsPerCheckpointStep is how many revisions a checkpoint reads per lock acquisition. The writer may be
 // blocked for that long.
-const checkpointStepRevisions = 256
+const revisionsPerCheckpointStep = 256
 
 // WriteCheckpoint writes an index checkpoint, from which OpenCheckpoint can open the store without scanning
 // all rows. applied must return the last applied entry. Entries may be applied concurrently; OpenCheckpoint
 // replays the rows of those revisions. WriteCheckpoint fails unless BackgroundWorkDone holds throughout.
-func (s *Store) WriteCheckpoint(w io.WriterAt, applied func() Applied) error {
+func (s *Store) WriteCheckpoint(w io.WriterAt, applied func() AppliedEntryID) error {
 	compacted := s.CompactRev()
 	if !s.BackgroundWorkDone() {
 		return errBackgroundWorkPending
 	}
-	m := keyindex.NewCheckpointWriter(w, keyindex.CheckpointHeader{Prefix: uint32(s.prefix), Revision: s.Rev(), CompactRevision: compacted})
+	m := keyindex.NewCheckpointWriter(w, keyindex.CheckpointHeader{KeyspacePrefix: uint32(s.prefix), Revision: s.Rev(), CompactRevision: compacted})
 	for more := true; more; {
 		s.mu.RLock()
 		// A compaction could remove the key at which EncodeNextKeys resumes.
 		interrupted := s.CompactRev() != compacted || s.HasPendingDeletes()
 		if !interrupted {
-			more = m.Read(s.index, checkpointStepRevisions)
+			more = m.EncodeNextKeys(s.index, revisionsPerCheckpointStep)
 		}
 		s.mu.RUnlock()
 		if interrupted {
 			return errBackgroundWorkPending
 		}
-		if err := m.Write(); err != nil {
+		if err := m.WriteEncodedKeys(); err != nil {
 			return err
 		}
 	}
 	// The checkpoint may have seen staged revisions. Wait until their batch is published.
-	for tries := 0; m.RequiredRev > s.Rev(); tries++ {
+	for tries := 0; m.LastRequiredRev > s.Rev(); tries++ {
 		if tries == maxPublishWaitMillis {
 			return errBatchNotPublished
 		}
@@ -80,63 +80,63 @@ func (s *Store) WriteCheckpoint(w io.WriterAt, applied func() Applied) error {
 	}
 	at := applied()
 	m.Header.AppliedIndex, m.Header.AppliedTerm = at.Index, at.Term
-	return m.End()
+	return m.Finish()
 }
 
-// A checkpoint is used only if the rows written after it number at most 1/replayRowsDivisor of its keys, or
-// minReplayRows. Beyond that, scanning all rows is faster.
+// A checkpoint is used only if the rows written after it number at most 1/checkpointKeysPerReplayedRow of its keys, or
+// minReplayRowLimit. Beyond that, scanning all rows is faster.
 const (
-	replayRowsDivisor = 3
-	minReplayRows     = 1 << 10
+	checkpointKeysPerReplayedRow = 3
+	minReplayRowLimit            = 1 << 10
 )
 
 // OpenCheckpoint is like Open, but loads the index from a checkpoint instead of scanning all rows. applied is
 // the engine's last applied entry, and checkpointAt the entry at which the checkpoint was written. If the
 // error wraps ErrCheckpointMismatch or ErrCheckpointCorrupt, the checkpoint is unusable but Open may still
 // succeed.
-func OpenCheckpoint(e engine.Engine, prefix engine.Prefix, checkpoint io.Reader, applied Applied) (s *Store, checkpointAt Applied, err error) {
+func OpenCheckpoint(e engine.Engine, prefix engine.KeyPrefix, checkpoint io.Reader, applied AppliedEntryID) (s *Store, checkpointAt AppliedEntryID, err error) {
 	h, err := keyindex.ReadCheckpointHeader(checkpoint)
 	if err != nil {
 		return nil, checkpointAt, err
 	}
-	c, err := ReadCompaction(e, prefix)
+	c, err := ReadCompactionState(e, prefix)
 	if err != nil {
 		return nil, checkpointAt, err
 	}
-	checkpointAt = Applied{h.AppliedIndex, h.AppliedTerm}
+	checkpointAt = AppliedEntryID{h.AppliedIndex, h.AppliedTerm}
 	isLater := checkpointAt.Index > applied.Index || checkpointAt.Index == applied.Index && checkpointAt.Term != applied.Term
-	if h.Prefix != uint32(prefix) || isLater || c.Scheduled != h.CompactRevision || c.Finished != h.CompactRevision {
-		return nil, checkpointAt, fmt.Errorf("%w: it was written for prefix %d at entry %d of term %d, compact revision %d", ErrCheckpointMismatch, h.Prefix, checkpointAt.Index, checkpointAt.Term, h.CompactRevision)
+	if h.KeyspacePrefix != uint32(prefix) || isLater || c.ScheduledRev != h.CompactRevision || c.FinishedRev != h.CompactRevision {
+		return nil, checkpointAt, fmt.Errorf("%w: it was written for prefix %d at entry %d of term %d, compact revision %d", ErrCheckpointMismatch, h.KeyspacePrefix, checkpointAt.Index, checkpointAt.Term, h.CompactRevision)
 	}
-	if err := CheckDeletesWritten(e, prefix); errors.Is(err, ErrDeletePending) {
+	if err := CheckNoPendingLargeDeletes(e, prefix); errors.Is(err, ErrDeletePending) {
 		return nil, checkpointAt, fmt.Errorf("%w: %w", ErrCheckpointMismatch, err)
 	} else if err != nil {
 		return nil, checkpointAt, err
 	}
-	newer, rev, err := newerRows(e, prefix, h.Revision, c, max(h.Keys()/replayRowsDivisor, minReplayRows))
+	newer, rev, err := sortRowsAfterCheckpoint(e, prefix, h.Revision, c, max(h.KeyCount()/checkpointKeysPerReplayedRow, minReplayRowLimit))
 	if err != nil {
 		return nil, checkpointAt, err
 	}
 	x, err := keyindex.ReadCheckpoint(checkpoint, h)
 	if err == nil {
-		err = newer.AddTo(x)
+		err = newer.AddToIndex(x)
 	}
 	if err != nil {
 		return nil, checkpointAt, err
 	}
 	s = newStore(e, prefix, c, x, new(WriterMemory))
-	s.publishLoaded(rev)
+	s.publishLoadedIndex(rev)
 	return s, checkpointAt, s.loadRowBytes()
 }
 
-// newerRows sorts the rows after the checkpoint revision rev, and returns the latest revision. It fails if
+// sortRowsAfterCheckpoint sorts the rows after the checkpoint revision rev, and returns the latest revision. It fails if
 // there are more than maxRows of them, or if the engine lacks the rows of rev itself.
-func newerRows(e engine.Engine, prefix engine.Prefix, rev int64, c Compaction, maxRows int) (newer *keyindex.Sorter, newest int64, err error) {
+func sortRowsAfterCheckpoint(e engine.Engine, prefix engine.KeyPrefix, rev int64, c CompactionState, maxRows int) (newer *keyindex.RevisionSorter, newest int64, err error) {
 	var kv mvccpb.KeyValue
-	newer, newest = keyindex.NewSorter(), rev
-	found := rev <= max(c.Scheduled, firstRevision) // rev may have been compacted away, or never have had rows
-	err = e.Scan(engine.Revisions, appendRevisionPrefix(nil, prefix, rev), engine.PrefixEnd(prefix.Key()), func(key, row []byte) (bool, error) {
-		at, err := readRow(key, row, &kv)
+	newer, newest = keyindex.NewRevisionSorter(), rev
+	found := rev <= max(c.ScheduledRev, firstRevision) // rev may have been compacted away, or never have had rows
+	err = e.Scan(engine.RevisionsSpace, appendRevisionPrefix(nil, prefix, rev), engine.PrefixEnd(prefix.NewKey()), func(key, row []byte) (bool, error) {
+		at, err := decodeKeyAndRow(key, row, &kv)
 		if err != nil {
 			return false, err
 		}
@@ -144,7 +144,7 @@ func newerRows(e engine.Engine, prefix engine.Prefix, rev int64, c Compaction, m
 			found = true
 			return true, nil
 		}
-		if maxRows--; maxRows < 0 || newer.SizeBytes() >= maxSortedBytes {
+		if maxRows--; maxRows < 0 || newer.SizeBytes() >= maxStartupSortBytes {
 			return false, fmt.Errorf("%w: it ends at revision %d, and too many rows were written since", ErrCheckpointMismatch, rev)
 		}
 		newest = at.Main
@@ -154,7 +154,7 @@ func newerRows(e engine.Engine, prefix engine.Prefix, rev int64, c Compaction, m
 	if err == nil && !found {
 		err = fmt.Errorf("%w: its revision %d is missing from the stored rows", ErrCheckpointMismatch, rev)
 	}
-	newer.End()
+	newer.Finish()
 	return newer, newest, err
 }
 

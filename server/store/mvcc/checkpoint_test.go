@@ -13,9 +13,9 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-var imageAt = Applied{Index: 77, Term: 5}
+var imageAt = AppliedEntryID{Index: 77, Term: 5}
 
-func atImage() Applied { return imageAt }
+func atImage() AppliedEntryID { return imageAt }
 
 // memoryFile is a file in memory.
 type memoryFile struct{ data []byte }
@@ -120,23 +120,23 @@ func mutateAndCompare(t *testing.T, s *Store, seed uint64) {
 func TestCheckpointMismatch(t *testing.T) {
 	s := busyStore(t, 1, 50)
 	image := imageOf(t, s)
-	refused := func(what string, e engine.Engine, prefix engine.Prefix, at Applied) {
+	refused := func(what string, e engine.Engine, prefix engine.KeyPrefix, at AppliedEntryID) {
 		t.Helper()
 		if _, _, err := OpenCheckpoint(e, prefix, bytes.NewReader(image), at); !errors.Is(err, ErrCheckpointMismatch) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	refused("an earlier entry", s.engine, 1, Applied{imageAt.Index - 1, imageAt.Term})
-	refused("another term", s.engine, 1, Applied{imageAt.Index, imageAt.Term + 1})
+	refused("an earlier entry", s.engine, 1, AppliedEntryID{imageAt.Index - 1, imageAt.Term})
+	refused("another term", s.engine, 1, AppliedEntryID{imageAt.Index, imageAt.Term + 1})
 	refused("another prefix", s.engine, 2, imageAt)
 	last := s.engine
-	for range minReplayRows + 1 {
+	for range minReplayRowLimit + 1 {
 		put(t, s, "many", "more")
 	}
 	refused("many revisions more", last, 1, imageAt)
 	image = imageOf(t, s)
 	b := engine.NewBatch()
-	b.DeleteRange(engine.Revisions, appendRevisionPrefix(nil, 1, s.Rev()), nil)
+	b.DeleteRange(engine.RevisionsSpace, appendRevisionPrefix(nil, 1, s.Rev()), nil)
 	if err := last.Apply(b); err != nil {
 		t.Fatal(err)
 	}
@@ -179,7 +179,7 @@ func testImageOfAChangingStore(t *testing.T, firstSeed, endSeed uint64) {
 		s := busyStore(t, seed, 3000)
 		r := rand.New(rand.NewPCG(seed, 3))
 		const long = "/reg/long" // it has more revisions than are read at once
-		for range 3 * checkpointStepRevisions {
+		for range 3 * revisionsPerCheckpointStep {
 			put(t, s, long, "")
 		}
 		change := func() {
@@ -198,7 +198,7 @@ func testImageOfAChangingStore(t *testing.T, firstSeed, endSeed uint64) {
 			t.Fatal(err)
 		}
 		change()
-		later := Applied{imageAt.Index + seed%2, imageAt.Term + seed%2}
+		later := AppliedEntryID{imageAt.Index + seed%2, imageAt.Term + seed%2}
 		read, of, err := OpenCheckpoint(s.engine, 1, bytes.NewReader(f.data), later)
 		if err != nil || of != imageAt {
 			t.Fatalf("seed %d: image of %v, %v", seed, of, err)
@@ -233,9 +233,9 @@ func testImageAmidABatch(t *testing.T) {
 		put(t, s, "a", "")
 	}
 	batch(t, s, func(w *Writer) {
-		w.Begin()
+		w.BeginCommand()
 		w.Put([]byte("a"), nil, 0)
-		w.End()
+		w.EndCommand()
 		if err := s.WriteCheckpoint(new(memoryFile), atImage); !errors.Is(err, errBatchNotPublished) {
 			t.Errorf("got %v", err)
 		}

@@ -8,73 +8,77 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// These are the keys in engine.Meta that store the scheduled and the finished compact revision, like etcd's
+// These are the keys in engine.MetaSpace that store the scheduled and the finished compact revision, like etcd's
 // scheduledCompactRev and finishedCompactRev. Each value is a format version (1 byte) and a revision (8
 // bytes, big endian).
 var (
-	scheduledName = []byte("mvcc/compact-scheduled")
-	finishedName  = []byte("mvcc/compact-finished")
+	scheduledCompactionKey = []byte("mvcc/compact-scheduled")
+	finishedCompactionKey  = []byte("mvcc/compact-finished")
 )
 
-const markerVersion = 1
+const compactionRevFormatVersion = 1
 
-// Compaction is the compaction progress of a keyspace. A negative revision means that it was never compacted.
-type Compaction struct {
+// CompactionState is the compaction progress of a keyspace. A negative revision means that it was never compacted.
+type CompactionState struct {
 	// ScheduledRev is the revision of the latest compaction; older revisions cannot be read. FinishedRev is
 	// the revision of the latest compaction that has removed all its rows. Invariant: FinishedRev <=
 	// ScheduledRev.
-	Scheduled, Finished int64
+	ScheduledRev, FinishedRev int64
 }
 
 // currentRev returns the revision of a store whose last row has revision last. The result can be higher,
 // because the rows of later revisions may have been compacted away.
-func (c Compaction) currentRev(last int64) int64 { return max(last, c.Scheduled, firstRevision) }
+func (c CompactionState) currentRev(last int64) int64 {
+	return max(last, c.ScheduledRev, firstRevision)
+}
 
-// ReadCompaction reads the scheduled and finished compact revisions of a keyspace without opening a Store.
-func ReadCompaction(r engine.Reader, prefix engine.Prefix) (c Compaction, err error) {
-	if c.Scheduled, err = readMarker(r, prefix, scheduledName); err != nil {
-		return Compaction{}, err
+// ReadCompactionState reads the scheduled and finished compact revisions of a keyspace without opening a Store.
+func ReadCompactionState(r engine.Reader, prefix engine.KeyPrefix) (c CompactionState, err error) {
+	if c.ScheduledRev, err = readCompactionRev(r, prefix, scheduledCompactionKey); err != nil {
+		return CompactionState{}, err
 	}
-	c.Finished, err = readMarker(r, prefix, finishedName)
+	c.FinishedRev, err = readCompactionRev(r, prefix, finishedCompactionKey)
 	return c, err
 }
 
-// Stage adds the scheduled and finished compact revisions to b, for an engine without an open Store.
-func (c Compaction) Stage(b *engine.Batch, prefix engine.Prefix) {
+// WriteToBatch adds the scheduled and finished compact revisions to b, for an engine without an open Store.
+func (c CompactionState) WriteToBatch(b *engine.Batch, prefix engine.KeyPrefix) {
 	for _, m := range []struct {
 		name []byte
 		rev  int64
-	}{{scheduledName, c.Scheduled}, {finishedName, c.Finished}} {
+	}{{scheduledCompactionKey, c.ScheduledRev}, {finishedCompactionKey, c.FinishedRev}} {
 		if m.rev >= 0 {
-			putMarker(b, prefix, m.name, m.rev)
+			putCompactionRev(b, prefix, m.name, m.rev)
 		}
 	}
 }
 
-// readMarker returns the revision stored under the key name, or notCompacted if the key does not exist.
-func readMarker(r engine.Reader, prefix engine.Prefix, name []byte) (int64, error) {
-	v, ok, err := r.Get(engine.Meta, prefix.Key(name))
+// readCompactionRev returns the revision stored under the key name, or neverCompactedRev if the key does not exist.
+func readCompactionRev(r engine.Reader, prefix engine.KeyPrefix, name []byte) (int64, error) {
+	v, ok, err := r.Get(engine.MetaSpace, prefix.NewKey(name))
 	if err != nil {
 		return 0, fmt.Errorf("read %s: %w", name, err)
 	}
 	if !ok {
-		return notCompacted, nil
+		return neverCompactedRev, nil
 	}
-	if len(v) != 9 || v[0] != markerVersion {
+	if len(v) != 9 || v[0] != compactionRevFormatVersion {
 		return 0, fmt.Errorf("read %s: invalid value %x: %w", name, v, engine.ErrCorrupt)
 	}
 	return int64(binary.BigEndian.Uint64(v[1:])), nil
 }
 
-func putMarker(b *engine.Batch, prefix engine.Prefix, name []byte, rev int64) {
-	v := binary.BigEndian.AppendUint64([]byte{markerVersion}, uint64(rev))
-	b.Put(engine.Meta, prefix.Key(name), v)
+func putCompactionRev(b *engine.Batch, prefix engine.KeyPrefix, name []byte, rev int64) {
+	v := binary.BigEndian.AppendUint64([]byte{compactionRevFormatVersion}, uint64(rev))
+	b.Put(engine.MetaSpace, prefix.NewKey(name), v)
 }
 
-func (s *Store) putMarker(b *engine.Batch, name []byte, rev int64) { putMarker(b, s.prefix, name, rev) }
+func (s *Store) putCompactionRev(b *engine.Batch, name []byte, rev int64) {
+	putCompactionRev(b, s.prefix, name, rev)
+}
 
-// IsCompactionMarker reports whether an engine.Meta key, without its keyspace prefix, stores the scheduled or
+// IsCompactionStateKey reports whether an engine.MetaSpace key, without its keyspace prefix, stores the scheduled or
 // finished compact revision.
-func IsCompactionMarker(key []byte) bool {
-	return bytes.Equal(key, scheduledName) || bytes.Equal(key, finishedName)
+func IsCompactionStateKey(key []byte) bool {
+	return bytes.Equal(key, scheduledCompactionKey) || bytes.Equal(key, finishedCompactionKey)
 }

@@ -55,10 +55,10 @@ func TestReadersDuringWritesAndCompaction(t *testing.T) {
 	}
 	for n := range commands {
 		b := engine.NewBatch()
-		w := s.Writer(b)
+		w := s.BeginBatch(b)
 		for j := range 3 {
 			i := (n*3 + j) * 7 % pairs
-			w.Begin()
+			w.BeginCommand()
 			side := 0
 			if res, err := w.Range(key(i, 0), nil, RangeOptions{CountOnly: true}); err != nil {
 				t.Fatal(err)
@@ -67,14 +67,14 @@ func TestReadersDuringWritesAndCompaction(t *testing.T) {
 			}
 			w.DeleteRange(key(i, side), nil)
 			w.Put(key(i, 1-side), []byte("v"), 0)
-			w.End()
+			w.EndCommand()
 		}
 		if n%5 == 0 {
 			if err := w.Compact(w.Rev()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		_, err := w.Finish(math.MaxInt)
+		_, err := w.LoadPrevValues(math.MaxInt)
 		if err := errors.Join(err, s.engine.Apply(b)); err != nil {
 			t.Fatal(err)
 		}
@@ -132,7 +132,7 @@ func (c *readerCheck) ok() bool {
 // value and a put without one.
 func (c *readerCheck) historyOK() bool {
 	from := c.s.Rev() - 4
-	_, err := c.s.History(from, from+10, 1<<20, AnySize, HistoryFilter{Prev: EveryKey}, func(rev int64, evs []*mvccpb.Event) error {
+	_, err := c.s.History(from, from+10, 1<<20, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, func(rev int64, evs []*mvccpb.Event) error {
 		if rev <= max(2, from) {
 			return nil
 		}
@@ -163,7 +163,7 @@ func TestSweepWaitsForOlderReaders(t *testing.T) {
 	put(t, s, "a", "1")
 	put(t, s, "a", "2")
 	s.mu.RLock()
-	older := s.pin()
+	older := s.pinReader()
 	s.mu.RUnlock()
 	compact(t, s, 3)
 	for range 3 {
@@ -175,7 +175,7 @@ func TestSweepWaitsForOlderReaders(t *testing.T) {
 		t.Fatalf("%d rows beside an older reader, want 2", n)
 	}
 	s.mu.RLock()
-	later := s.pin()
+	later := s.pinReader()
 	s.mu.RUnlock()
 	older.unpin()
 	if done, err := s.CompactStep(10, nil); !done || err != nil {
@@ -190,7 +190,7 @@ func TestSweepWaitsForOlderReaders(t *testing.T) {
 func TestCompactStepInsideOfABatch(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	put(t, s, "a", "1")
-	s.Writer(engine.NewBatch())
+	s.BeginBatch(engine.NewBatch())
 	if _, err := s.CompactStep(1, nil); !errors.Is(err, errBatchOpen) {
 		t.Fatalf("step inside of a batch: %v", err)
 	}
@@ -246,15 +246,15 @@ func TestCorruptRowsStopOpen(t *testing.T) {
 	for name, row := range map[string]struct{ space, key, value []byte }{
 		"key":    {key: good[:10], value: nil},
 		"value":  {key: good, value: []byte{0x0a, 0x05, 'a'}},
-		"marker": {space: scheduledName, value: []byte{9}},
+		"marker": {space: scheduledCompactionKey, value: []byte{9}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := openEngine(t, t.TempDir())
 			b := engine.NewBatch()
 			if row.space != nil {
-				b.Put(engine.Meta, engine.Prefix(1).Key(row.space), row.value)
+				b.Put(engine.MetaSpace, engine.KeyPrefix(1).NewKey(row.space), row.value)
 			} else {
-				b.Put(engine.Revisions, row.key, row.value)
+				b.Put(engine.RevisionsSpace, row.key, row.value)
 			}
 			if err := e.Apply(b); err != nil {
 				t.Fatal(err)

@@ -4,8 +4,8 @@
 //
 // # Storage
 //
-// The package owns the keyspace's rows in engine.Revisions; its compact revisions, size record and large
-// delete intents in engine.Meta; and the in-memory key index (package keyindex). Open rebuilds the index from
+// The package owns the keyspace's rows in engine.RevisionsSpace; its compact revisions, size record and large
+// delete intents in engine.MetaSpace; and the in-memory key index (package keyindex). Open rebuilds the index from
 // the rows, and OpenCheckpoint loads it from an index checkpoint.
 //
 // After the keyspace prefix, a row is identical to one in etcd's key bucket, so hashes match and rows can be
@@ -26,7 +26,7 @@
 // # Concurrency
 //
 // Range, History, HashKV, Rev and CompactRev may be called from any goroutine. Writer and its methods,
-// DeleteStep and CompactStep must be called from a single apply goroutine, which can hand a BackgroundScan to
+// LargeDeleteStep and CompactStep must be called from a single apply goroutine, which can hand a BackgroundScan to
 // another goroutine. The package does not read the clock. Only OpenCheckpoint starts a goroutine, and it
 // waits for it to exit.
 package mvcc
@@ -49,9 +49,9 @@ var (
 // firstRevision is the revision of a store without any writes.
 const firstRevision = 1
 
-// notCompacted is the compact revision of a store that was never compacted, as
+// neverCompactedRev is the compact revision of a store that was never compacted, as
 // etcd reports it.
-const notCompacted = -1
+const neverCompactedRev = -1
 
 // RangeOptions configures a range read.
 type RangeOptions struct {
@@ -67,17 +67,17 @@ type RangeOptions struct {
 	CountOnly bool
 	// KeysOnly omits values and leases, as etcd does since 3.7.
 	KeysOnly bool
-	// EncodeTag, if nonzero, returns the pairs of a published range as a repeated protobuf field with this
+	// ProtobufFieldTag, if nonzero, returns the pairs of a published range as a repeated protobuf field with this
 	// tag: for each pair, the tag, a varint length and the encoded pair. KeysOnly is then ignored.
-	EncodeTag byte
-	// EncodeTo is an optional empty buffer for the encoded result of a single-key read.
-	EncodeTo []byte
+	ProtobufFieldTag byte
+	// EncodeBuffer is an optional empty buffer for the encoded result of a single-key read.
+	EncodeBuffer []byte
 	// NonBlockingMaxBytes, if positive, makes the read fail with ErrWouldBlock unless it asks for one
 	// complete key-value pair that is in memory and at most this large.
 	NonBlockingMaxBytes int
 	// Reserve, if set, is called repeatedly during the read with the number of bytes added to the result.
 	// Returning an error aborts the read. No lock is held during the call.
-	Reserve func(sizeBytes int) error
+	ReserveBytes func(sizeBytes int) error
 }
 
 // RangeResult is the result of Range.
@@ -85,10 +85,10 @@ type RangeResult struct {
 	// KVs is in ascending key order. Keys and values share memory with the engine and with watch events, and
 	// must not be modified.
 	KVs []*mvccpb.KeyValue
-	// Encoded holds the pairs instead of KVs if EncodeTag was set. A large result continues in the buffers of
+	// EncodedKVs holds the pairs instead of KVs if ProtobufFieldTag was set. A large result continues in the buffers of
 	// MoreEncodedKVs.
-	Encoded []byte
-	More    [][]byte
+	EncodedKVs     []byte
+	MoreEncodedKVs [][]byte
 	// Count is the number of keys in the range, including those beyond the limit.
 	Count int64
 	// Rev is the store's revision when the read began.

@@ -47,14 +47,14 @@ func TestLargePairsAfterSmallOnesAreCounted(t *testing.T) {
 			}
 			return nil
 		}
-		_, err := s.Range([]byte("a"), []byte("c"), RangeOptions{EncodeTag: tag, Reserve: reserve})
+		_, err := s.Range([]byte("a"), []byte("c"), RangeOptions{ProtobufFieldTag: tag, ReserveBytes: reserve})
 		if !errors.Is(err, errReadLimit) || counted > limit+2*engine.MaxGetManyBytes {
 			t.Errorf("tag %d: %d bytes were read for an answer of at most %d, error %v", tag, counted, limit, err)
 		}
 		counted = 0
 		everything := func(n int) error { counted += n; return nil }
-		r, err := s.Range([]byte("a"), []byte("c"), RangeOptions{EncodeTag: tag, Reserve: everything})
-		if want := small*(pairOverheadBytes+7) + large*(pairOverheadBytes+7+1<<20); err != nil || r.Count != small+large ||
+		r, err := s.Range([]byte("a"), []byte("c"), RangeOptions{ProtobufFieldTag: tag, ReserveBytes: everything})
+		if want := small*(kvOverheadBytes+7) + large*(kvOverheadBytes+7+1<<20); err != nil || r.Count != small+large ||
 			counted < want || counted > want+want/100 {
 			t.Errorf("tag %d: %d bytes were counted for %d pairs, want %d, error %v", tag, counted, r.Count, want, err)
 		}
@@ -67,7 +67,7 @@ type copying struct {
 	rows [][]byte
 }
 
-func (e *copying) GetMany(s engine.Space, keys, values [][]byte, mem *engine.Scratch) (int, error) {
+func (e *copying) GetMany(s engine.Space, keys, values [][]byte, mem *engine.ScratchAllocator) (int, error) {
 	n, err := e.Engine.GetMany(s, keys, values, mem)
 	for i := range values[:n] {
 		values[i] = bytes.Clone(values[i])
@@ -119,12 +119,12 @@ func TestLargeResponsesUseSeveralBuffers(t *testing.T) {
 	old := s.Rev()
 	put(t, s, "l", "v")
 	for _, rev := range []int64{0, old} { // at an old revision, the number of pairs is not known at first
-		r, err := s.Range([]byte("k"), []byte("l"), RangeOptions{Rev: rev, EncodeTag: 1<<3 | 2})
+		r, err := s.Range([]byte("k"), []byte("l"), RangeOptions{Rev: rev, ProtobufFieldTag: 1<<3 | 2})
 		if err != nil {
 			t.Fatal(err)
 		}
 		n := 0
-		for i, piece := range append([][]byte{r.Encoded}, r.More...) {
+		for i, piece := range append([][]byte{r.EncodedKVs}, r.MoreEncodedKVs...) {
 			if cap(piece) > responseBufferBytes && (cap(piece) > largest+100 || len(piece) < largest) {
 				t.Errorf("piece %d has %d bytes, and takes %d", i, len(piece), cap(piece))
 			}
@@ -136,8 +136,8 @@ func TestLargeResponsesUseSeveralBuffers(t *testing.T) {
 				piece = piece[1+size:]
 			}
 		}
-		if n != keys || len(r.More) < 3 {
-			t.Errorf("%d pairs in %d pieces", n, 1+len(r.More))
+		if n != keys || len(r.MoreEncodedKVs) < 3 {
+			t.Errorf("%d pairs in %d pieces", n, 1+len(r.MoreEncodedKVs))
 		}
 	}
 }
@@ -147,9 +147,9 @@ func TestPreviousValuesAreCopies(t *testing.T) {
 	e := openEngine(t, t.TempDir()).(*slow).Engine
 	s := openStore(t, e)
 	put(t, s, "k", "old")
-	old := s.index.Newest(s.index.Find([]byte("k")))
+	old := s.index.NewestRevision(s.index.Find([]byte("k")))
 	_, evs := command(t, s, func(w *Writer) { w.Put([]byte("k"), []byte("new"), 0) })
-	row, _, err := e.Get(engine.Revisions, appendRowKey(nil, s.prefix, old))
+	row, _, err := e.Get(engine.RevisionsSpace, appendRowKey(nil, s.prefix, old))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,11 +174,11 @@ func TestPreviousValuesAreCountedWhileTheyAreCopied(t *testing.T) {
 			w.Put(fmt.Appendf(nil, "b%d", i), make([]byte, 200<<10), 0)
 		}
 	})
-	w := s.Writer(engine.NewBatch())
-	w.Begin()
+	w := s.BeginBatch(engine.NewBatch())
+	w.BeginCommand()
 	w.DeleteRange([]byte("a"), []byte("c"))
-	w.End()
-	if bytes, err := w.Finish(limit); err != nil || bytes > limit+fetchBatchBytes+200<<10 {
+	w.EndCommand()
+	if bytes, err := w.LoadPrevValues(limit); err != nil || bytes > limit+fetchBatchBytes+200<<10 {
 		t.Errorf("%d bytes were read, %v; the limit is %d", bytes, err, limit)
 	}
 }

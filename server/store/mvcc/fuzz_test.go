@@ -17,7 +17,7 @@ import (
 // FuzzRowKey checks that a key that parses is encoded to the same bytes again.
 func FuzzRowKey(f *testing.F) {
 	f.Add(appendRowKey(nil, 7, keyindex.Revision{Main: 2, Sub: 1, Tombstone: true}))
-	f.Add(appendRowKey(nil, 7, keyindex.Revision{Main: 1 << 62, Sub: keyindex.MaxSub}))
+	f.Add(appendRowKey(nil, 7, keyindex.Revision{Main: 1 << 62, Sub: keyindex.MaxSubRevision}))
 	f.Add([]byte("\x00\x00\x00\x07\xff\xff\xff\xff\xff\xff\xff\xff_\x00\x00\x00\x00\x00\x00\x00\x00"))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, key []byte) {
@@ -28,7 +28,7 @@ func FuzzRowKey(f *testing.F) {
 			}
 			return
 		}
-		prefix := engine.Prefix(binary.BigEndian.Uint32(key))
+		prefix := engine.KeyPrefix(binary.BigEndian.Uint32(key))
 		if again := appendRowKey(nil, prefix, at); !bytes.Equal(again, key) {
 			t.Fatalf("%x gives %+v, and that %x", key, at, again)
 		}
@@ -42,8 +42,8 @@ func fuzzRows(t testing.TB, fn func(s *Store)) []byte {
 	s := openStore(t, e)
 	fn(s)
 	var script []byte
-	prefix := s.prefix.Key()
-	err := e.Scan(engine.Revisions, prefix, engine.PrefixEnd(prefix), func(k, v []byte) (bool, error) {
+	prefix := s.prefix.NewKey()
+	err := e.Scan(engine.RevisionsSpace, prefix, engine.PrefixEnd(prefix), func(k, v []byte) (bool, error) {
 		k = k[len(prefix):]
 		script = append(script, byte(len(k)), byte(len(v)))
 		script = append(append(script, k...), v...)
@@ -70,14 +70,14 @@ func FuzzOpenRows(f *testing.F) {
 		b := engine.NewBatch()
 		for len(script) >= 2 {
 			n, m := min(int(script[0]), len(script)-2), int(script[1])
-			key := engine.Prefix(1).Key(script[2 : 2+n])
+			key := engine.KeyPrefix(1).NewKey(script[2 : 2+n])
 			script = script[2+n:]
 			value := script[:min(m, len(script))]
 			script = script[len(value):]
-			b.Put(engine.Revisions, key, value)
+			b.Put(engine.RevisionsSpace, key, value)
 		}
 		if compacted >= 0 {
-			Compaction{Scheduled: compacted, Finished: -1}.Stage(b, 1)
+			CompactionState{ScheduledRev: compacted, FinishedRev: -1}.WriteToBatch(b, 1)
 		}
 		if err := e.Apply(b); err != nil {
 			t.Fatal(err)
@@ -115,7 +115,7 @@ func readAll(t *testing.T, s *Store) (all string, hash uint32) {
 		}
 		all += showRange(r, err)
 	}
-	_, err := s.History(max(s.CompactRev(), 1), s.Rev(), 100, AnySize, HistoryFilter{Prev: EveryKey}, func(rev int64, evs []*mvccpb.Event) error {
+	_, err := s.History(max(s.CompactRev(), 1), s.Rev(), 100, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, func(rev int64, evs []*mvccpb.Event) error {
 		all += showEvents(evs)
 		return nil
 	})

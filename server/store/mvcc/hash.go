@@ -11,22 +11,22 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
-// hashSeed is the name of etcd's key bucket, which etcd hashes first.
-const hashSeed = "key"
+// etcdKeyBucketName is the name of etcd's key bucket, which etcd hashes first.
+const etcdKeyBucketName = "key"
 
-// maxHashes is the number of compaction hashes to keep, as in etcd.
-const maxHashes = 10
+// maxCompactionHashes is the number of compaction hashes to keep, as in etcd.
+const maxCompactionHashes = 10
 
-// hashStepRows is the number of rows hashed per step, which takes about half a millisecond.
-const hashStepRows = 1024
+// rowsPerHashStep is the number of rows hashed per step, which takes about half a millisecond.
+const rowsPerHashStep = 1024
 
 // compactionHash is the hash of the rows up to rev, taken before the compaction to rev removed any.
 // prevCompactRev is the compact revision at that time.
 type compactionHash struct {
-	rev, compacted int64
-	hash           uint32
+	rev, prevCompactRev int64
+	hash                uint32
 }
 
 // HashKV returns the CRC-32C of the rows up to rev (0 for the latest) as etcd computes it
@@ -42,19 +42,19 @@ func (s *Store) HashKV(rev int64) (hash uint32, compactRev, currentRev int64, er
 	return s.HashKVInSteps(rev, func() error { return nil })
 }
 
-// HashKVInSteps is like HashKV, but calls pause after every hashStepRows rows and aborts if it returns an
+// HashKVInSteps is like HashKV, but calls pause after every rowsPerHashStep rows and aborts if it returns an
 // error. A new compaction removes no rows until HashKVInSteps returns.
 func (s *Store) HashKVInSteps(rev int64, pause func() error) (hash uint32, compactRev, currentRev int64, err error) {
 	s.mu.RLock()
-	h := hasher{store: s, compacted: s.compacted.Load()}
-	currentRev = s.published.Load()
-	if i := slices.IndexFunc(s.hashes, func(c compactionHash) bool { return c.rev == rev }); i >= 0 {
-		c := s.hashes[i]
+	h := kvHasher{store: s, compactRev: s.compactRev.Load()}
+	currentRev = s.publishedRev.Load()
+	if i := slices.IndexFunc(s.compactionHashes, func(c compactionHash) bool { return c.rev == rev }); i >= 0 {
+		c := s.compactionHashes[i]
 		s.mu.RUnlock()
-		return c.hash, c.compacted, currentRev, nil
+		return c.hash, c.prevCompactRev, currentRev, nil
 	}
 	switch {
-	case rev > 0 && rev < h.compacted:
+	case rev > 0 && rev < h.compactRev:
 		err = ErrCompacted
 	case rev > currentRev:
 		err = ErrFutureRev
@@ -62,144 +62,144 @@ func (s *Store) HashKVInSteps(rev int64, pause func() error) (hash uint32, compa
 	if rev == 0 {
 		rev = currentRev
 	}
-	if pendingRev := s.index.FirstPendingRev(0); err == nil && pendingRev != 0 && pendingRev <= rev {
+	if pendingRev := s.index.FirstPendingDeleteRev(0); err == nil && pendingRev != 0 && pendingRev <= rev {
 		err = ErrDeletePending
 	}
 	if err != nil {
 		s.mu.RUnlock()
-		return 0, h.compacted, currentRev, err
+		return 0, h.compactRev, currentRev, err
 	}
-	defer s.pin().unpin()
+	defer s.pinReader().unpin()
 	s.mu.RUnlock()
 
-	h.begin(rev)
+	h.startAtRevision(rev)
 	for done := false; !done; {
-		if done, err = h.run(hashStepRows); err == nil && !done {
+		if done, err = h.hashRows(rowsPerHashStep); err == nil && !done {
 			err = pause()
 		}
 		if err != nil {
-			return 0, h.compacted, currentRev, err
+			return 0, h.compactRev, currentRev, err
 		}
 	}
-	return h.sum, h.compacted, currentRev, nil
+	return h.crc, h.compactRev, currentRev, nil
 }
 
-// Hash is the hash of the rows up to Rev, computed when the compact revision was CompactRev.
-type Hash struct {
+// KVHash is the hash of the rows up to Rev, computed when the compact revision was CompactRev.
+type KVHash struct {
 	Rev, CompactRev int64
-	Sum             uint32
+	CRC32           uint32
 }
 
 // CompactionHashes returns the hashes of the latest compactions since startup, newest first.
-func (s *Store) CompactionHashes() []Hash {
+func (s *Store) CompactionHashes() []KVHash {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	hashes := make([]Hash, len(s.hashes))
-	for i, c := range s.hashes {
-		hashes[len(hashes)-1-i] = Hash{Rev: c.rev, CompactRev: c.compacted, Sum: c.hash}
+	hashes := make([]KVHash, len(s.compactionHashes))
+	for i, c := range s.compactionHashes {
+		hashes[len(hashes)-1-i] = KVHash{Rev: c.rev, CompactRev: c.prevCompactRev, CRC32: c.hash}
 	}
 	return hashes
 }
 
-// storeHash records the hash of a compaction, evicting the oldest if necessary. It skips a compaction to
+// recordCompactionHash records the hash of a compaction, evicting the oldest if necessary. It skips a compaction to
 // revision 0, because HashKV(0) means the latest revision. etcd does not skip it, and from then on returns
 // the hash of no rows for HashKV(0).
-func (s *Store) storeHash(c compactionHash) {
+func (s *Store) recordCompactionHash(c compactionHash) {
 	if c.rev == 0 {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.hashes) == maxHashes {
-		s.hashes = slices.Delete(s.hashes, 0, 1)
+	if len(s.compactionHashes) == maxCompactionHashes {
+		s.compactionHashes = slices.Delete(s.compactionHashes, 0, 1)
 	}
-	s.hashes = append(s.hashes, c)
+	s.compactionHashes = append(s.compactionHashes, c)
 }
 
-// hasher computes one hash incrementally. Its rows cannot disappear, because it belongs either to a
+// kvHasher computes one hash incrementally. Its rows cannot disappear, because it belongs either to a
 // registered reader (see Store.pinReader) or to a compactionSweep, which waits for it.
-type hasher struct {
-	store     *Store
-	compacted int64
+type kvHasher struct {
+	store      *Store
+	compactRev int64
 	// hashRev is the revision to hash. Rows at or below compactRev are hashed only if they are visible at
-	// keepAt. As in etcd, keepAt is hashRev if any key is visible at hashRev, and compactRev otherwise.
-	// visibleKeySearch searches for such a key until probeDone is set.
-	rev, keepAt int64
-	probe       walker
-	probeDone   bool
-	sum         uint32
-	// freedBytes is the size of the rows that a compaction to sweepTo removes. It is not computed if sweepTo
+	// visibilityRev. As in etcd, visibilityRev is hashRev if any key is visible at hashRev, and compactRev otherwise.
+	// visibleKeySearch searches for such a key until visibleKeySearchDone is set.
+	hashRev, visibilityRev int64
+	visibleKeySearch       chunkedIndexIterator
+	visibleKeySearchDone   bool
+	crc                    uint32
+	// freedBytes is the size of the rows that a compaction to sweepTargetRev removes. It is not computed if sweepTargetRev
 	// is 0.
-	sweepTo, freedBytes int64
+	sweepTargetRev, reclaimableBytes int64
 	// nextKey and endKey bound the engine keys that remain to be hashed.
-	next, end []byte
+	nextKey, endKey []byte
 }
 
-func (h *hasher) begin(rev int64) {
-	h.rev, h.keepAt = rev, h.compacted
-	h.sum = crc32.Update(0, castagnoli, []byte(hashSeed))
+func (h *kvHasher) startAtRevision(rev int64) {
+	h.hashRev, h.visibilityRev = rev, h.compactRev
+	h.crc = crc32.Update(0, crc32cTable, []byte(etcdKeyBucketName))
 	prefix := h.store.prefix
-	h.next, h.end = prefix.Key(), appendRevisionPrefix(nil, prefix, rev+1)
+	h.nextKey, h.endKey = prefix.NewKey(), appendRevisionPrefix(nil, prefix, rev+1)
 	if rev < 0 {
-		h.end = h.next
+		h.endKey = h.nextKey
 	}
 }
 
-// run hashes up to maxRows rows and reports whether the hash is complete.
-func (h *hasher) run(maxRows int) (done bool, err error) {
-	for visits := maxRows * visitsPerRow; !h.probeDone; visits -= maxKeysPerLock {
+// hashRows hashes up to maxRows rows and reports whether the hash is complete.
+func (h *kvHasher) hashRows(maxRows int) (done bool, err error) {
+	for visits := maxRows * maxKeyVisitsPerRemovedRow; !h.visibleKeySearchDone; visits -= maxKeysPerLock {
 		if visits <= 0 {
 			return false, nil
 		}
-		h.probeNextChunk()
+		h.searchChunkForVisibleKey()
 	}
-	h.next, err = h.store.engine.ScanStep(engine.Revisions, h.next, h.end, maxRows, h.hashRow)
+	h.nextKey, err = h.store.engine.ScanBounded(engine.RevisionsSpace, h.nextKey, h.endKey, maxRows, h.hashRow)
 	if err != nil {
 		return false, fmt.Errorf("hash rows: %w", err)
 	}
-	return h.next == nil, nil
+	return h.nextKey == nil, nil
 }
 
-// probeNextChunk searches the next chunk of the index for a key that is visible at h.hashRev.
-func (h *hasher) probeNextChunk() {
+// searchChunkForVisibleKey searches the next chunk of the index for a key that is visible at h.hashRev.
+func (h *kvHasher) searchChunkForVisibleKey() {
 	x, found := h.store.index, false
 	h.store.mu.RLock()
-	more := h.probe.chunk(x, func(id keyindex.ID, _ bool) bool {
-		_, found = x.Visible(id, h.rev)
+	more := h.visibleKeySearch.visitNextChunk(x, func(id keyindex.KeyID, _ bool) bool {
+		_, found = x.VisibleRevision(id, h.hashRev)
 		return !found
 	})
 	h.store.mu.RUnlock()
 	if found {
-		h.keepAt = h.rev
+		h.visibilityRev = h.hashRev
 	}
-	h.probeDone = found || !more
+	h.visibleKeySearchDone = found || !more
 }
 
-func (h *hasher) hashRow(key, row []byte) error {
+func (h *kvHasher) hashRow(key, row []byte) error {
 	at, err := parseRowKey(key)
 	if err != nil {
 		return err
 	}
-	if h.sweepTo > 0 {
-		if err := h.countFreed(at, key, row); err != nil {
+	if h.sweepTargetRev > 0 {
+		if err := h.addReclaimableBytes(at, key, row); err != nil {
 			return err
 		}
 	}
 	hashed := true
-	if at.Main <= h.compacted {
+	if at.Main <= h.compactRev {
 		if hashed, err = h.survivesCompaction(at, row); err != nil {
 			return err
 		}
 	}
 	if hashed {
-		h.sum = crc32.Update(h.sum, castagnoli, key[prefixLen:])
-		h.sum = crc32.Update(h.sum, castagnoli, row)
+		h.crc = crc32.Update(h.crc, crc32cTable, key[keyspacePrefixLen:])
+		h.crc = crc32.Update(h.crc, crc32cTable, row)
 	}
 	return nil
 }
 
-// countFreed adds a row to freedBytes if the compaction removes it.
-func (h *hasher) countFreed(at keyindex.Revision, key, row []byte) error {
+// addReclaimableBytes adds a row to freedBytes if the compaction removes it.
+func (h *kvHasher) addReclaimableBytes(at keyindex.Revision, key, row []byte) error {
 	var kv mvccpb.KeyValue
 	if err := DecodeRow(row, &kv); err != nil {
 		return fmt.Errorf("revision %d.%d: %w", at.Main, at.Sub, err)
@@ -207,8 +207,8 @@ func (h *hasher) countFreed(at keyindex.Revision, key, row []byte) error {
 	h.store.mu.RLock()
 	defer h.store.mu.RUnlock()
 	x := h.store.index
-	if id := x.Find(kv.Key); id == 0 || x.IsGarbage(id, at, h.sweepTo) {
-		h.freedBytes += rowLen(key, row)
+	if id := x.Find(kv.Key); id == 0 || x.IsRevisionCompactable(id, at, h.sweepTargetRev) {
+		h.reclaimableBytes += rowSizeBytes(key, row)
 	}
 	return nil
 }
@@ -216,7 +216,7 @@ func (h *hasher) countFreed(at keyindex.Revision, key, row []byte) error {
 // survivesCompaction reports whether a row at or below the compact revision is included in the hash. A
 // tombstone never is: compaction removes it below the compact revision, and etcd omits it at the compact
 // revision.
-func (h *hasher) survivesCompaction(at keyindex.Revision, row []byte) (bool, error) {
+func (h *kvHasher) survivesCompaction(at keyindex.Revision, row []byte) (bool, error) {
 	if at.Tombstone {
 		return false, nil
 	}
@@ -231,6 +231,6 @@ func (h *hasher) survivesCompaction(at keyindex.Revision, row []byte) (bool, err
 	if id == 0 {
 		return false, nil
 	}
-	seen, ok := x.Visible(id, h.keepAt)
-	return ok && seen.Same(at), nil
+	seen, ok := x.VisibleRevision(id, h.visibilityRev)
+	return ok && seen.EqualIgnoringTombstone(at), nil
 }

@@ -20,7 +20,7 @@ func TestHashOutlivesItsCompaction(t *testing.T) {
 	}
 	before := map[int64]answer{}
 	var revs []int64
-	for i := range maxHashes + 2 {
+	for i := range maxCompactionHashes + 2 {
 		put(t, s, "a", fmt.Sprint(i))
 		put(t, s, fmt.Sprint("b", i), "x")
 		rev := del(t, s, "a", "")
@@ -34,7 +34,7 @@ func TestHashOutlivesItsCompaction(t *testing.T) {
 	}
 	for i, rev := range revs {
 		got, err := ask(rev)
-		if i < len(revs)-maxHashes {
+		if i < len(revs)-maxCompactionHashes {
 			if !errors.Is(err, ErrCompacted) {
 				t.Errorf("a compaction too far back: %+v, %v", got, err)
 			}
@@ -61,14 +61,14 @@ func TestHashOfResumedSweepIsNotRemembered(t *testing.T) {
 	}
 	s = openStore(t, e)
 	sweepAll(t, s, 3)
-	if len(s.hashes) != 0 {
-		t.Fatalf("remembered %+v", s.hashes)
+	if len(s.compactionHashes) != 0 {
+		t.Fatalf("remembered %+v", s.compactionHashes)
 	}
 	put(t, s, "a", "new")
 	compact(t, s, s.Rev())
 	sweepAll(t, s, 3)
-	if len(s.hashes) != 1 || s.hashes[0].compacted != rev {
-		t.Fatalf("the next compaction remembered %+v", s.hashes)
+	if len(s.compactionHashes) != 1 || s.compactionHashes[0].prevCompactRev != rev {
+		t.Fatalf("the next compaction remembered %+v", s.compactionHashes)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestHashOfTheNewestAfterCompactionTo0(t *testing.T) {
 // meanwhile. An error of a pause ends it.
 func TestHashInSteps(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
-	for i := range 3*hashStepRows + 1 {
+	for i := range 3*rowsPerHashStep + 1 {
 		put(t, s, fmt.Sprint("key", i%1000), fmt.Sprint(i))
 	}
 	rev := s.Rev()

@@ -38,9 +38,9 @@ func openStore(t testing.TB, e engine.Engine) *Store {
 func batch(t testing.TB, s *Store, fn func(w *Writer)) {
 	t.Helper()
 	b := engine.NewBatch()
-	w := s.Writer(b)
+	w := s.BeginBatch(b)
 	fn(w)
-	if _, err := w.Finish(math.MaxInt); err != nil {
+	if _, err := w.LoadPrevValues(math.MaxInt); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.engine.Apply(b); err != nil {
@@ -53,9 +53,9 @@ func batch(t testing.TB, s *Store, fn func(w *Writer)) {
 func command(t testing.TB, s *Store, fn func(w *Writer)) (rev int64, evs []*mvccpb.Event) {
 	t.Helper()
 	batch(t, s, func(w *Writer) {
-		w.Begin()
+		w.BeginCommand()
 		fn(w)
-		rev, evs, _ = w.End()
+		rev, evs, _ = w.EndCommand()
 	})
 	return rev, evs
 }
@@ -134,8 +134,8 @@ func showRange(r RangeResult, err error) string {
 // rowCount is how many rows the store has in the engine.
 func rowCount(t testing.TB, s *Store) (n int) {
 	t.Helper()
-	from := s.prefix.Key()
-	err := s.engine.Scan(engine.Revisions, from, engine.PrefixEnd(from), func(_, _ []byte) (bool, error) {
+	from := s.prefix.NewKey()
+	err := s.engine.Scan(engine.RevisionsSpace, from, engine.PrefixEnd(from), func(_, _ []byte) (bool, error) {
 		n++
 		return true, nil
 	})

@@ -11,11 +11,11 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// ErrLargeRevision is returned by History for a revision that exceeds the caller's size limit.
-var ErrLargeRevision = errors.New("mvcc: revision exceeds the size limit of the history read")
+// ErrRevisionTooLarge is returned by History for a revision that exceeds the caller's size limit.
+var ErrRevisionTooLarge = errors.New("mvcc: revision exceeds the size limit of the history read")
 
-// AnySize allows History to read revisions of any size.
-const AnySize = math.MaxInt
+// NoRevisionSizeLimit allows History to read revisions of any size.
+const NoRevisionSizeLimit = math.MaxInt
 
 // History calls fn, in ascending order, for each revision in from..to that has events matching the filter,
 // and returns the next revision to read. It stops at the latest revision, when fn returns an error, or after
@@ -23,7 +23,7 @@ const AnySize = math.MaxInt
 // and must not be modified. All events are read before fn is called, so a slow fn blocks nothing.
 //
 // If the first revision has several events and exceeds both maxBytes and largeBytes, History returns that
-// revision and ErrLargeRevision. This lets the caller limit how many large revisions are in memory at a time.
+// revision and ErrRevisionTooLarge. This lets the caller limit how many large revisions are in memory at a time.
 //
 // History also stops before a large delete with unwritten tombstones, and returns ErrDeletePending if that is
 // revision from.
@@ -38,17 +38,17 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, filter History
 	if from > to {
 		return from, nil
 	}
-	switch pendingRev := s.firstPendingRev(from); {
+	switch pendingRev := s.firstPendingDeleteRev(from); {
 	case pendingRev == 0:
 	case pendingRev == from:
 		return from, ErrDeletePending
 	default:
 		to = min(to, pendingRev-1)
 	}
-	h := historyRead{store: s, filter: filter, next: to + 1, maxBytes: maxBytes, largeBytes: largeBytes}
+	h := historyReader{store: s, filter: filter, nextRev: to + 1, maxBytes: maxBytes, maxRevisionBytes: largeBytes}
 	var evs []*mvccpb.Event
-	if err = h.read(from); err == nil {
-		evs, err = h.events()
+	if err = h.readRows(from); err == nil {
+		evs, err = h.decodeEvents()
 	}
 	// A compaction raises the compact revision before it removes anything. If from is still readable, no row
 	// was missing from the scan.
@@ -58,10 +58,10 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, filter History
 	if err != nil {
 		return from, err
 	}
-	if len(evs) == 0 && h.skippedLarge {
-		return h.next, ErrLargeRevision
+	if len(evs) == 0 && h.skippedLargeRevision {
+		return h.nextRev, ErrRevisionTooLarge
 	}
-	return h.deliver(evs, fn)
+	return h.deliverEvents(evs, fn)
 }
 
 // HistoryFilter selects the events and previous values that History reads.
@@ -70,135 +70,135 @@ type HistoryFilter struct {
 	Keys *KeySet
 	// NeedsPrevKV reports whether a key's events need PrevKv. If NeedsPrevKV is nil, none do. PrevKv is
 	// omitted if the revision before the event is compacted.
-	Prev func(key []byte) bool
+	NeedsPrevKV func(key []byte) bool
 }
 
-// EveryKey is a HistoryFilter.NeedsPrevKV that requests previous values for all keys.
-func EveryKey([]byte) bool { return true }
+// PrevKVForAllKeys is a HistoryFilter.NeedsPrevKV that requests previous values for all keys.
+func PrevKVForAllKeys([]byte) bool { return true }
 
-// historyRead is the state of one History call.
-type historyRead struct {
+// historyReader is the state of one History call.
+type historyReader struct {
 	store  *Store
 	filter HistoryFilter
 	// rows holds copies of the matching rows, in revision order.
-	rows   []historyRow
-	copies copier
-	// bytes is the size of the rows and, in the second phase, of their previous values.
-	bytes                int
-	maxBytes, largeBytes int
-	// skipBudget is the cost that the scan may still spend on rows that do not match. lookupFrom is the
-	// revision at which the budget ran out, or 0. See lookupCost.
-	skipBudget int
-	lookupFrom int64
-	// next is the next revision to read.
-	next int64
-	// skippedLarge is set if revision nextRev was left out because of its size.
-	skippedLarge bool
+	rows      []historyRow
+	rowCopier chunkedByteCopier
+	// sizeBytes is the size of the rows and, in the second phase, of their previous values.
+	sizeBytes                  int
+	maxBytes, maxRevisionBytes int
+	// remainingScanCost is the cost that the scan may still spend on rows that do not match. indexLookupFromRev is the
+	// revision at which the budget ran out, or 0. See estimateIndexLookupCost.
+	remainingScanCost  int
+	indexLookupFromRev int64
+	// nextRev is the next revision to read.
+	nextRev int64
+	// skippedLargeRevision is set if revision nextRev was left out because of its size.
+	skippedLargeRevision bool
 }
 
 type historyRow struct {
-	at   keyindex.Revision
-	data []byte
+	revision  keyindex.Revision
+	encodedKV []byte
 }
 
-// eventBytes estimates the memory of an event, excluding its row and previous value.
-const eventBytes = 256
+// eventOverheadBytes estimates the memory of an event, excluding its row and previous value.
+const eventOverheadBytes = 256
 
-// read collects the matching rows, starting at revision from.
-func (h *historyRead) read(from int64) error {
+// readRows collects the matching rows, starting at revision from.
+func (h *historyReader) readRows(from int64) error {
 	s := h.store
 	if h.filter.Keys != nil {
-		h.skipBudget = s.lookupCost(h.filter.Keys)
+		h.remainingScanCost = s.estimateIndexLookupCost(h.filter.Keys)
 	}
-	if err := s.engine.Scan(engine.Revisions, appendRevisionPrefix(nil, s.prefix, max(from, 0)), appendRevisionPrefix(nil, s.prefix, h.next), h.scanRow); err != nil {
+	if err := s.engine.Scan(engine.RevisionsSpace, appendRevisionPrefix(nil, s.prefix, max(from, 0)), appendRevisionPrefix(nil, s.prefix, h.nextRev), h.scanRow); err != nil {
 		return fmt.Errorf("scan revisions from %d: %w", from, err)
 	}
-	if h.lookupFrom == 0 {
+	if h.indexLookupFromRev == 0 {
 		return nil
 	}
-	h.dropRevision(h.lookupFrom)
-	return h.lookUp(h.lookupFrom)
+	h.dropRevisionsFrom(h.indexLookupFromRev)
+	return h.readRowsViaIndex(h.indexLookupFromRev)
 }
 
 // scanRow adds a scanned row if it matches the filter.
-func (h *historyRead) scanRow(key, row []byte) (more bool, err error) {
+func (h *historyReader) scanRow(key, row []byte) (more bool, err error) {
 	at, err := parseRowKey(key)
-	if err != nil || h.endsBefore(at) {
+	if err != nil || h.stopIfFullBefore(at) {
 		return false, err
 	}
 	if h.filter.Keys == nil {
-		return h.add(at, row), nil
+		return h.addRow(at, row), nil
 	}
 	var kv mvccpb.KeyValue
 	if err := DecodeRow(row, &kv); err != nil {
 		return false, fmt.Errorf("revision %d.%d: %w", at.Main, at.Sub, err)
 	}
 	if h.filter.Keys.Contains(kv.Key) {
-		return h.add(at, row), nil
+		return h.addRow(at, row), nil
 	}
-	if h.skipBudget -= scanRowCost + len(row); h.skipBudget < 0 {
-		h.lookupFrom = at.Main
+	if h.remainingScanCost -= scanRowCost + len(row); h.remainingScanCost < 0 {
+		h.indexLookupFromRev = at.Main
 	}
-	return h.lookupFrom == 0, nil
+	return h.indexLookupFromRev == 0, nil
 }
 
-// endsBefore ends the read and returns true if maxBytes is reached and at starts a new revision.
-func (h *historyRead) endsBefore(at Revision) bool {
-	if n := len(h.rows); n == 0 || h.bytes < h.maxBytes || h.rows[n-1].at.Main == at.Main {
+// stopIfFullBefore ends the read and returns true if maxBytes is reached and at starts a new revision.
+func (h *historyReader) stopIfFullBefore(at Revision) bool {
+	if n := len(h.rows); n == 0 || h.sizeBytes < h.maxBytes || h.rows[n-1].revision.Main == at.Main {
 		return false
 	}
-	h.next = at.Main
+	h.nextRev = at.Main
 	return true
 }
 
-// add copies a row into the result. It returns false if the row's revision is dropped for being too large.
-func (h *historyRead) add(at Revision, row []byte) bool {
-	if n := len(h.rows); n > 0 && h.bytes >= h.maxBytes && h.dropIfLarge(n) {
+// addRow copies a row into the result. It returns false if the row's revision is dropped for being too large.
+func (h *historyReader) addRow(at Revision, row []byte) bool {
+	if n := len(h.rows); n > 0 && h.sizeBytes >= h.maxBytes && h.dropRevisionIfTooLarge(n) {
 		return false
 	}
-	h.rows = append(h.rows, historyRow{at, h.copies.copy(row)})
-	h.bytes += len(row)
+	h.rows = append(h.rows, historyRow{at, h.rowCopier.copy(row)})
+	h.sizeBytes += len(row)
 	return true
 }
 
-// dropRevision removes the rows of revision main and all later revisions.
-func (h *historyRead) dropRevision(main int64) {
+// dropRevisionsFrom removes the rows of revision main and all later revisions.
+func (h *historyReader) dropRevisionsFrom(main int64) {
 	n := len(h.rows)
-	for ; n > 0 && h.rows[n-1].at.Main >= main; n-- {
-		h.bytes -= len(h.rows[n-1].data)
+	for ; n > 0 && h.rows[n-1].revision.Main >= main; n-- {
+		h.sizeBytes -= len(h.rows[n-1].encodedKV)
 	}
 	clear(h.rows[n:])
 	h.rows = h.rows[:n]
 }
 
-// dropIfLarge checks whether the first n rows exceed maxRevisionBytes. If so, it drops the revision of the
+// dropRevisionIfTooLarge checks whether the first n rows exceed maxRevisionBytes. If so, it drops the revision of the
 // n-th row and all later ones, and returns true.
-func (h *historyRead) dropIfLarge(n int) bool {
-	if h.bytes+n*eventBytes <= h.largeBytes {
+func (h *historyReader) dropRevisionIfTooLarge(n int) bool {
+	if h.sizeBytes+n*eventOverheadBytes <= h.maxRevisionBytes {
 		return false
 	}
-	h.next, h.skippedLarge = h.rows[n-1].at.Main, true
-	h.dropRevision(h.next)
+	h.nextRev, h.skippedLargeRevision = h.rows[n-1].revision.Main, true
+	h.dropRevisionsFrom(h.nextRev)
 	return true
 }
 
-// events decodes the rows into events and loads the requested previous values.
-func (h *historyRead) events() ([]*mvccpb.Event, error) {
+// decodeEvents decodes the rows into events and loads the requested previous values.
+func (h *historyReader) decodeEvents() ([]*mvccpb.Event, error) {
 	evs := make([]*mvccpb.Event, len(h.rows))
-	slots := make([]eventSlot, len(h.rows))
+	slots := make([]eventWithKV, len(h.rows))
 	for i, r := range h.rows {
 		slot := &slots[i]
-		if err := DecodeRow(r.data, &slot.kv); err != nil {
-			return nil, fmt.Errorf("revision %d.%d: %w", r.at.Main, r.at.Sub, err)
+		if err := DecodeRow(r.encodedKV, &slot.kv); err != nil {
+			return nil, fmt.Errorf("revision %d.%d: %w", r.revision.Main, r.revision.Sub, err)
 		}
 		slot.event.Kv = &slot.kv
-		if r.at.Tombstone {
+		if r.revision.Tombstone {
 			slot.event.Type = mvccpb.Event_DELETE
-			slot.kv.ModRevision = r.at.Main
+			slot.kv.ModRevision = r.revision.Main
 		}
 		evs[i] = &slot.event
 	}
-	if h.filter.Prev != nil {
+	if h.filter.NeedsPrevKV != nil {
 		if err := h.loadPrevValues(slots); err != nil {
 			return nil, err
 		}
@@ -207,14 +207,14 @@ func (h *historyRead) events() ([]*mvccpb.Event, error) {
 }
 
 // loadPrevValues loads the previous values. Once they reach maxBytes, it drops all later revisions.
-func (h *historyRead) loadPrevValues(slots []eventSlot) error {
-	h.bytes = 0
+func (h *historyReader) loadPrevValues(slots []eventWithKV) error {
+	h.sizeBytes = 0
 	for i, part := 0, maxKeysPerLock; i < len(h.rows); {
-		left := h.maxBytes - h.bytes
+		left := h.maxBytes - h.sizeBytes
 		if left <= 0 { // the current revision must be completed anyway
 			left = fetchBatchBytes
 		}
-		n, err := h.store.loadPrevValues(slots[i:min(i+part, len(h.rows))], h.filter.Prev, left)
+		n, err := h.store.loadPrevValues(slots[i:min(i+part, len(h.rows))], h.filter.NeedsPrevKV, left)
 		if err != nil {
 			return err
 		}
@@ -223,42 +223,42 @@ func (h *historyRead) loadPrevValues(slots []eventSlot) error {
 			continue
 		}
 		for ; n > 0; n-- {
-			h.bytes += len(slots[i].event.PrevKv.GetValue())
+			h.sizeBytes += len(slots[i].event.PrevKv.GetValue())
 			i++
 		}
-		if h.bytes < h.maxBytes {
+		if h.sizeBytes < h.maxBytes {
 			continue
 		}
-		if h.endAfter(i - 1); i < len(h.rows) {
-			h.dropIfLarge(i)
+		if h.dropRevisionsAfterRow(i - 1); i < len(h.rows) {
+			h.dropRevisionIfTooLarge(i)
 		}
 	}
 	return nil
 }
 
-// endAfter drops everything after the revision of the i-th row. It is called repeatedly for a large revision,
+// dropRevisionsAfterRow drops everything after the revision of the i-th row. It is called repeatedly for a large revision,
 // so it returns in constant time if there is nothing to drop.
-func (h *historyRead) endAfter(i int) {
-	main := h.rows[i].at.Main
-	if h.rows[len(h.rows)-1].at.Main == main {
+func (h *historyReader) dropRevisionsAfterRow(i int) {
+	main := h.rows[i].revision.Main
+	if h.rows[len(h.rows)-1].revision.Main == main {
 		return
 	}
-	for h.rows[i].at.Main == main {
+	for h.rows[i].revision.Main == main {
 		i++
 	}
-	h.next, h.rows = h.rows[i].at.Main, h.rows[:i]
+	h.nextRev, h.rows = h.rows[i].revision.Main, h.rows[:i]
 }
 
 // loadPrevValues loads the previous values of events, stopping after about maxBytes, and returns how many
 // leading events are complete. That can be 0, because values are loaded in revision order, not in event
 // order.
-func (s *Store) loadPrevValues(slots []eventSlot, wantsPrev func(key []byte) bool, maxBytes int) (n int, err error) {
-	f := fetchPool.Get().(*fetch)
-	f.copies, f.stepBytes = new(copier), min(maxBytes, fetchBatchBytes)
+func (s *Store) loadPrevValues(slots []eventWithKV, wantsPrev func(key []byte) bool, maxBytes int) (n int, err error) {
+	f := rowFetcherPool.Get().(*rowFetcher)
+	f.rowCopier, f.bytesPerLoadStep = new(chunkedByteCopier), min(maxBytes, fetchBatchBytes)
 	defer f.release()
 	s.mu.RLock()
-	defer s.pin().unpin()
-	compacted := s.compacted.Load()
+	defer s.pinReader().unpin()
+	compacted := s.compactRev.Load()
 	for i := range slots {
 		slot := &slots[i]
 		slot.event.PrevKv = nil
@@ -271,9 +271,9 @@ func (s *Store) loadPrevValues(slots []eventSlot, wantsPrev func(key []byte) boo
 		if id == 0 {
 			continue
 		}
-		if at, ok := s.index.Visible(id, main-1); ok {
-			slot.event.PrevKv = f.pairs.next()
-			f.pending = append(f.pending, pendingPair{kv: slot.event.PrevKv, at: at})
+		if at, ok := s.index.VisibleRevision(id, main-1); ok {
+			slot.event.PrevKv = f.kvAllocator.allocate()
+			f.pendingKVs = append(f.pendingKVs, pendingKV{kv: slot.event.PrevKv, revision: at})
 		}
 	}
 	s.mu.RUnlock()
@@ -287,8 +287,8 @@ func (s *Store) loadPrevValues(slots []eventSlot, wantsPrev func(key []byte) boo
 	if err != nil && !errors.Is(err, errReadLimit) {
 		return 0, err
 	}
-	for i := range f.pending {
-		if p := &f.pending[i]; p.row == nil {
+	for i := range f.pendingKVs {
+		if p := &f.pendingKVs[i]; p.encodedRow == nil {
 			for slots[n].event.PrevKv != p.kv {
 				n++
 			}
@@ -298,12 +298,12 @@ func (s *Store) loadPrevValues(slots []eventSlot, wantsPrev func(key []byte) boo
 	return len(slots), nil
 }
 
-// deliver calls fn with the events of each revision.
-func (h *historyRead) deliver(evs []*mvccpb.Event, fn func(int64, []*mvccpb.Event) error) (int64, error) {
+// deliverEvents calls fn with the events of each revision.
+func (h *historyReader) deliverEvents(evs []*mvccpb.Event, fn func(int64, []*mvccpb.Event) error) (int64, error) {
 	for i := 0; i < len(evs); {
-		main := h.rows[i].at.Main
+		main := h.rows[i].revision.Main
 		end := i + 1
-		for end < len(evs) && h.rows[end].at.Main == main {
+		for end < len(evs) && h.rows[end].revision.Main == main {
 			end++
 		}
 		if err := fn(main, evs[i:end:end]); err != nil {
@@ -311,5 +311,5 @@ func (h *historyRead) deliver(evs []*mvccpb.Event, fn func(int64, []*mvccpb.Even
 		}
 		i = end
 	}
-	return h.next, nil
+	return h.nextRev, nil
 }

@@ -21,48 +21,48 @@ const (
 	seekRangeCost = 256
 )
 
-// lookupCost estimates the cost of finding the changes of keys in the index.
-func (s *Store) lookupCost(keys *KeySet) (cost int) {
+// estimateIndexLookupCost estimates the cost of finding the changes of keys in the index.
+func (s *Store) estimateIndexLookupCost(keys *KeySet) (cost int) {
 	for part := range slices.Chunk(keys.ranges, maxKeysPerLock) {
 		s.mu.RLock()
 		for _, r := range part {
-			cost += seekRangeCost + visitKeyCost*s.index.EstimateLen(r.From, r.To)
+			cost += seekRangeCost + visitKeyCost*s.index.EstimateKeysInRange(r.From, r.To)
 		}
 		s.mu.RUnlock()
 	}
 	return cost
 }
 
-// lookUp uses the index to add the matching rows of revisions from..h.nextRev-1, without reading any other
+// readRowsViaIndex uses the index to add the matching rows of revisions from..h.nextRev-1, without reading any other
 // rows.
-func (h *historyRead) lookUp(from int64) error {
+func (h *historyReader) readRowsViaIndex(from int64) error {
 	s := h.store
 	s.mu.RLock()
-	l := lookup{from: from, to: h.next - 1, compacted: s.compacted.Load(), limit: max(h.maxBytes/eventBytes, 1)}
-	defer s.pin().unpin()
+	l := indexChangeLookup{fromRev: from, toRev: h.nextRev - 1, compactRev: s.compactRev.Load(), maxChanges: max(h.maxBytes/eventOverheadBytes, 1)}
+	defer s.pinReader().unpin()
 	s.mu.RUnlock()
-	if from < l.compacted {
+	if from < l.compactRev {
 		return ErrCompacted
 	}
 	for _, r := range h.filter.Keys.ranges {
 		for more := true; more; {
 			s.mu.RLock()
-			r.From, more = l.visitChunk(s.index, r)
+			r.From, more = l.collectChunkChanges(s.index, r)
 			s.mu.RUnlock()
-			if len(l.changes) > 2*max(l.limit, l.trimmedLen) {
-				l.trim()
+			if len(l.changes) > 2*max(l.maxChanges, l.lenAfterLastTrim) {
+				l.sortAndTrimToLimit()
 			}
 		}
 	}
-	l.trim()
-	h.next = l.to + 1
-	return h.fetch(l.changes)
+	l.sortAndTrimToLimit()
+	h.nextRev = l.toRev + 1
+	return h.fetchRows(l.changes)
 }
 
-// fetch loads the rows of changes until maxBytes is reached. The batch size starts small and doubles, so that
+// fetchRows loads the rows of changes until maxBytes is reached. The batch size starts small and doubles, so that
 // little is read in vain if the rows are large.
-func (h *historyRead) fetch(changes []Revision) error {
-	var mem engine.Scratch
+func (h *historyReader) fetchRows(changes []Revision) error {
+	var mem engine.ScratchAllocator
 	for part := firstFetchBatchRows; len(changes) > 0; part = min(2*part, maxKeysPerLock) {
 		keys := make([][]byte, min(part, len(changes)))
 		for i := range keys {
@@ -75,9 +75,9 @@ func (h *historyRead) fetch(changes []Revision) error {
 		}
 		for i, row := range rows[:n] {
 			if row == nil {
-				return missingRow(changes[i])
+				return newMissingRowError(changes[i])
 			}
-			if h.endsBefore(changes[i]) || !h.add(changes[i], row) {
+			if h.stopIfFullBefore(changes[i]) || !h.addRow(changes[i], row) {
 				return nil
 			}
 		}
@@ -87,57 +87,57 @@ func (h *historyRead) fetch(changes []Revision) error {
 	return nil
 }
 
-// lookup collects the oldest changes of a set of keys in the revisions fromRev..toRev. It lowers toRev rather
+// indexChangeLookup collects the oldest changes of a set of keys in the revisions fromRev..toRev. It lowers toRev rather
 // than collect many more than maxChanges changes, but never splits a revision.
-type lookup struct {
-	from, to  int64
-	compacted int64
-	limit     int
+type indexChangeLookup struct {
+	fromRev, toRev int64
+	compactRev     int64
+	maxChanges     int
 	// changes holds all changes of the visited keys in fromRev..toRev. Until sortAndTrimToLimit is called, it
-	// is unsorted and may include later changes. trimmedLen is its length after the last trim.
-	changes    []Revision
-	trimmedLen int
+	// is unsorted and may include later changes. lenAfterLastTrim is its length after the last trim.
+	changes          []Revision
+	lenAfterLastTrim int
 }
 
-// visitChunk collects the changes of the first keys in r, and returns the key to resume at. The caller holds
+// collectChunkChanges collects the changes of the first keys in r, and returns the key to resume at. The caller holds
 // Store.mu, so both keys and changes count toward the chunk size.
-func (l *lookup) visitChunk(x *keyindex.Index, r KeyRange) (next []byte, more bool) {
+func (l *indexChangeLookup) collectChunkChanges(x *keyindex.Index, r KeyRange) (next []byte, more bool) {
 	keys, before := 0, len(l.changes)
-	x.Ascend(r.From, r.To, func(id keyindex.ID, _ bool) bool {
+	x.Ascend(r.From, r.To, func(id keyindex.KeyID, _ bool) bool {
 		if keys+len(l.changes)-before >= maxKeysPerLock {
 			next, more = x.AppendKey(nil, id), true
 			return false
 		}
 		keys++
-		l.visit(x, id)
+		l.collectKeyChanges(x, id)
 		return true
 	})
 	return next, more
 }
 
-func (l *lookup) visit(x *keyindex.Index, id keyindex.ID) {
-	first, end := x.RevisionsSince(id, l.from)
+func (l *indexChangeLookup) collectKeyChanges(x *keyindex.Index, id keyindex.KeyID) {
+	first, end := x.RevisionPositionsSince(id, l.fromRev)
 	for i := first; i < end; i++ {
-		at := x.Revision(id, i)
-		if at.Main > l.to {
+		at := x.NthRevision(id, i)
+		if at.Main > l.toRev {
 			return
 		}
-		if at.Main == l.compacted && x.IsGarbage(id, at, l.compacted) {
+		if at.Main == l.compactRev && x.IsRevisionCompactable(id, at, l.compactRev) {
 			continue // the compaction may have removed its row already
 		}
 		l.changes = append(l.changes, at)
-		if i-first >= l.limit {
-			l.to = at.Main
+		if i-first >= l.maxChanges {
+			l.toRev = at.Main
 		}
 	}
 }
 
-// trim sorts the changes, and drops the revisions after the one that reaches the limit.
-func (l *lookup) trim() {
+// sortAndTrimToLimit sorts the changes, and drops the revisions after the one that reaches the limit.
+func (l *indexChangeLookup) sortAndTrimToLimit() {
 	slices.SortFunc(l.changes, Revision.Compare)
-	if len(l.changes) > l.limit {
-		l.to = min(l.to, l.changes[l.limit-1].Main)
+	if len(l.changes) > l.maxChanges {
+		l.toRev = min(l.toRev, l.changes[l.maxChanges-1].Main)
 	}
-	l.trimmedLen, _ = slices.BinarySearchFunc(l.changes, Revision{Main: l.to + 1}, Revision.Compare)
-	l.changes = l.changes[:l.trimmedLen]
+	l.lenAfterLastTrim, _ = slices.BinarySearchFunc(l.changes, Revision{Main: l.toRev + 1}, Revision.Compare)
+	l.changes = l.changes[:l.lenAfterLastTrim]
 }

@@ -24,7 +24,7 @@ func TestHistoryReadsFewUnwantedRows(t *testing.T) {
 	key := func(i int) []byte { return fmt.Appendf(nil, "k%05d", i) }
 	for name, remove := range map[string]func(*Writer){
 		"range delete":     func(w *Writer) { w.DeleteRange(key(0), key(keys)) },
-		"lease revocation": func(w *Writer) { w.DeleteLeased(lease, keyCount(keys), true) },
+		"lease revocation": func(w *Writer) { w.DeleteLeaseKeys(lease, keyCount(keys), true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := countedScans{&slow{Engine: openEngine(t, t.TempDir())}}
@@ -34,27 +34,27 @@ func TestHistoryReadsFewUnwantedRows(t *testing.T) {
 					w.Put(key(i), []byte("v"), lease)
 				}
 			})
-			deleted, _ := command(t, s, func(w *Writer) { w.LimitDeletes(100); remove(w) })
+			deleted, _ := command(t, s, func(w *Writer) { w.SetMaxTombstones(100); remove(w) })
 			for s.HasPendingDeletes() {
-				if err := s.DeleteStep(keys); err != nil {
+				if err := s.LargeDeleteStep(keys); err != nil {
 					t.Fatal(err)
 				}
 			}
 			batch(t, s, func(w *Writer) {
 				for range otherWrites {
-					w.Begin()
+					w.BeginCommand()
 					w.Put([]byte("other"), nil, 0)
-					w.End()
+					w.EndCommand()
 				}
 			})
 			for _, n := range []int{1, 300, 3000, keys} {
 				first := (keys - n) / 2
-				wanted := HistoryFilter{Keys: NewKeySet(KeyRange{key(first), key(first + n)}), Prev: EveryKey}
+				wanted := HistoryFilter{Keys: NewKeySet(KeyRange{key(first), key(first + n)}), NeedsPrevKV: PrevKVForAllKeys}
 				e.asked.Store(0)
 				var got replayed
 				for from := deleted; from <= s.Rev(); {
 					var err error
-					if from, err = s.History(from, s.Rev(), 128<<10, AnySize, wanted, got.add); err != nil {
+					if from, err = s.History(from, s.Rev(), 128<<10, NoRevisionSizeLimit, wanted, got.add); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -94,7 +94,7 @@ func TestLookupDuringSweep(t *testing.T) {
 	var got replayed
 	e.fn = func() {
 		got = replayed{}
-		if _, err := s.History(rev, rev, 1<<20, AnySize, HistoryFilter{Keys: NewKeySet(KeyRange{[]byte("k"), []byte("l")})}, got.add); err != nil {
+		if _, err := s.History(rev, rev, 1<<20, NoRevisionSizeLimit, HistoryFilter{Keys: NewKeySet(KeyRange{[]byte("k"), []byte("l")})}, got.add); err != nil {
 			t.Error(err)
 		}
 	}

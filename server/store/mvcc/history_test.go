@@ -35,7 +35,7 @@ func TestHistoryCountsPreviousValues(t *testing.T) {
 	all := 0
 	for from <= s.Rev() {
 		var step replayed
-		next, err := s.History(from, s.Rev(), stepBytes, AnySize, HistoryFilter{Prev: EveryKey}, step.add)
+		next, err := s.History(from, s.Rev(), stepBytes, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, step.add)
 		if err != nil || next != from+int64(step.revisions) || step.events == 0 {
 			t.Fatalf("history from %d: %+v, next %d, %v", from, step, next, err)
 		}
@@ -68,24 +68,24 @@ func TestLargeRevisions(t *testing.T) {
 			command(t, s, func(w *Writer) { w.Put([]byte("a"), nil, 0) })
 
 			var step replayed
-			next, err := s.History(before, s.Rev(), 128<<10, 4<<20, HistoryFilter{Prev: EveryKey}, step.add)
+			next, err := s.History(before, s.Rev(), 128<<10, 4<<20, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, step.add)
 			if err != nil || next != large || step.events != 1 {
 				t.Errorf("before the large one: %+v, next %d, %v", step, next, err)
 			}
-			next, err = s.History(large, s.Rev(), 128<<10, 4<<20, HistoryFilter{Prev: EveryKey}, step.add)
-			if !errors.Is(err, ErrLargeRevision) || next != large || step.events != 1 {
+			next, err = s.History(large, s.Rev(), 128<<10, 4<<20, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, step.add)
+			if !errors.Is(err, ErrRevisionTooLarge) || next != large || step.events != 1 {
 				t.Errorf("the large one: %+v, next %d, %v", step, next, err)
 			}
 			// It is not large for a watcher of one key.
 			one := NewKeySet(KeyRange{[]byte("k7"), []byte("k7\x00")})
 			step = replayed{}
-			next, err = s.History(large, large, 128<<10, 4<<20, HistoryFilter{Keys: one, Prev: EveryKey}, step.add)
+			next, err = s.History(large, large, 128<<10, 4<<20, HistoryFilter{Keys: one, NeedsPrevKV: PrevKVForAllKeys}, step.add)
 			if err != nil || next != large+1 || step != (replayed{1, 1, c.valueBytes}) {
 				t.Errorf("one key of the large one: %+v, next %d, %v", step, next, err)
 			}
-			for _, largeBytes := range []int{16 << 20, AnySize} {
+			for _, largeBytes := range []int{16 << 20, NoRevisionSizeLimit} {
 				step = replayed{}
-				next, err = s.History(large, s.Rev(), 128<<10, largeBytes, HistoryFilter{Prev: EveryKey}, step.add)
+				next, err = s.History(large, s.Rev(), 128<<10, largeBytes, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, step.add)
 				if err != nil || next != large+1 || step != (replayed{1, c.keys, c.keys * c.valueBytes}) {
 					t.Errorf("the large one, read whole: %+v, next %d, %v", step, next, err)
 				}
@@ -99,11 +99,11 @@ func TestLargeRevisions(t *testing.T) {
 func TestPreviousValuesOfManyEvents(t *testing.T) {
 	const events = 400_000
 	s := openStore(t, openEngine(t, t.TempDir()))
-	slots := make([]eventSlot, events)
+	slots := make([]eventWithKV, events)
 	fastest := func(maxBytes int) time.Duration {
 		best := time.Hour
 		for range 5 {
-			h := historyRead{store: s, filter: HistoryFilter{Prev: EveryKey}, rows: make([]historyRow, events), maxBytes: maxBytes, largeBytes: AnySize}
+			h := historyReader{store: s, filter: HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, rows: make([]historyRow, events), maxBytes: maxBytes, maxRevisionBytes: NoRevisionSizeLimit}
 			begin := time.Now()
 			if err := h.loadPrevValues(slots); err != nil || len(h.rows) != events {
 				t.Fatalf("%d of %d events are left, %v", len(h.rows), events, err)
@@ -112,7 +112,7 @@ func TestPreviousValuesOfManyEvents(t *testing.T) {
 		}
 		return best
 	}
-	within, beyond := fastest(AnySize), fastest(0)
+	within, beyond := fastest(NoRevisionSizeLimit), fastest(0)
 	if beyond > 20*within {
 		t.Errorf("%d events took %v in one step, and %v beyond a step", events, within, beyond)
 	}

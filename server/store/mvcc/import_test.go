@@ -22,9 +22,9 @@ func TestImportedTombstoneHasNoLease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	key := appendRowKey(nil, 1, keyindex.Revision{Main: 2, Tombstone: true})[prefixLen:]
+	key := appendRowKey(nil, 1, keyindex.Revision{Main: 2, Tombstone: true})[keyspacePrefixLen:]
 	b := engine.NewBatch()
-	err = f.Add(b, []Row{{Key: key, Value: value}}, func(key []byte, _, to int64) { t.Errorf("%q gets the lease %d", key, to) })
+	err = f.AddRows(b, []Row{{Key: key, Value: value}}, func(key []byte, _, to int64) { t.Errorf("%q gets the lease %d", key, to) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,6 +32,6 @@ func TestImportedTombstoneHasNoLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	attached := func(lease int64, key []byte) { t.Errorf("%q has the lease %d", key, lease) }
-	f.AttachedKeys(attached)
-	openStore(t, e).AttachedKeys(attached)
+	f.ForEachLeasedKey(attached)
+	openStore(t, e).ForEachLeasedKey(attached)
 }

@@ -13,12 +13,12 @@ import (
 )
 
 // A delete writes one tombstone per key, which takes seconds for a million keys. A large delete therefore
-// takes effect in the index immediately, and DeleteStep writes its tombstones between later batches. The
+// takes effect in the index immediately, and LargeDeleteStep writes its tombstones between later batches. The
 // final rows are the same as if they had been written at once. Reads and later writes are not delayed. Only
 // operations that need every row of the revision have to wait: history, hashes, copies, index checkpoints and
 // compactions.
 //
-// Until its last tombstone is written, a large delete has an intent record in engine.Meta, so that Open can
+// Until its last tombstone is written, a large delete has an intent record in engine.MetaSpace, so that Open can
 // finish it after a crash or after receiving a Raft snapshot:
 //
 //	key    prefix 4 | "mvcc/deleting/" | main 8 | first sub 4                      big endian
@@ -28,11 +28,11 @@ import (
 //
 //	value  version 2 | keys 4 | length of from 4 | lease 8 | from | to
 const (
-	rangeIntentVersion, leaseIntentVersion = 1, 2
-	intentHeaderLen                        = 1 + 4 + 4
+	rangeDeleteIntentVersion, leaseDeleteIntentVersion = 1, 2
+	deleteIntentHeaderBytes                            = 1 + 4 + 4
 )
 
-var deleteIntentName = []byte("mvcc/deleting/")
+var deleteIntentKeyPrefix = []byte("mvcc/deleting/")
 
 // ErrDeletePending means that a large delete has not written all its tombstones yet. The caller should retry
 // shortly.
@@ -43,59 +43,59 @@ var ErrDeletePending = errors.New("mvcc: a large delete is still in progress")
 type LargeDelete = keyindex.LargeDelete
 
 const (
-	// A delete of at most 1/smallDeleteDivisor of the batch's limit is never deferred, because each pending
+	// A delete of at most 1/smallDeleteLimitDivisor of the batch's limit is never deferred, because each pending
 	// delete slows down reads slightly.
-	smallDeleteDivisor = 16
-	// A step writes catchUpFactor extra tombstones, up to maxCatchUpRows, for each row that batches have
+	smallDeleteLimitDivisor = 16
+	// A step writes extraTombstonesPerWrittenRow extra tombstones, up to maxExtraTombstonesPerStep, for each row that batches have
 	// written since the previous step. That keeps it ahead of clients that put and delete continuously.
-	catchUpFactor, maxCatchUpRows = 2, 16 << 10
+	extraTombstonesPerWrittenRow, maxExtraTombstonesPerStep = 2, 16 << 10
 )
 
-// LimitDeletes limits the batch to about maxKeys tombstones. Further deletes become large deletes, whose
-// tombstones DeleteStep writes. It must be called before the first command.
-func (w *Writer) LimitDeletes(maxKeys int) { w.maxDeleted = maxKeys }
+// SetMaxTombstones limits the batch to about maxKeys tombstones. Further deletes become large deletes, whose
+// tombstones LargeDeleteStep writes. It must be called before the first command.
+func (w *Writer) SetMaxTombstones(maxKeys int) { w.maxTombstones = maxKeys }
 
-// shouldDeferDelete reports whether the tombstones for this many keys are left to DeleteStep.
+// shouldDeferDelete reports whether the tombstones for this many keys are left to LargeDeleteStep.
 func (w *Writer) shouldDeferDelete(keys int) bool {
-	return w.maxDeleted > 0 && keys > w.maxDeleted/smallDeleteDivisor && w.deleted+keys > w.maxDeleted
+	return w.maxTombstones > 0 && keys > w.maxTombstones/smallDeleteLimitDivisor && w.stagedTombstoneCount+keys > w.maxTombstones
 }
 
 // beginLargeDelete deletes keys without writing their tombstones. ids must be all keys that d covers, in
 // order.
-func (w *Writer) beginLargeDelete(d LargeDelete, ids []keyindex.ID) {
-	d.First, d.Keys = w.allocRevisions(len(ids), true), len(ids)
-	w.s.mu.Lock()
-	w.s.index.BeginLargeDelete(d, ids)
-	w.s.pendingDeletes.Add(1)
-	w.s.mu.Unlock()
-	w.b.Put(engine.Meta, deleteIntentKey(w.s.prefix, d.First), appendDeleteIntent(nil, d))
+func (w *Writer) beginLargeDelete(d LargeDelete, ids []keyindex.KeyID) {
+	d.FirstTombstoneRev, d.KeyCount = w.allocRevisions(len(ids), true), len(ids)
+	w.store.mu.Lock()
+	w.store.index.BeginLargeDelete(d, ids)
+	w.store.pendingLargeDeleteCount.Add(1)
+	w.store.mu.Unlock()
+	w.batch.Put(engine.MetaSpace, deleteIntentKey(w.store.prefix, d.FirstTombstoneRev), appendDeleteIntent(nil, d))
 	w.largeDeletes = append(w.largeDeletes, d)
 }
 
 // LargeDeletes returns the large deletes of the last command, for which EndCommand returned no events.
 func (w *Writer) LargeDeletes() []LargeDelete { return w.largeDeletes }
 
-// HasPendingDeletes reports whether DeleteStep has tombstones left to write.
-func (s *Store) HasPendingDeletes() bool { return s.pendingDeletes.Load() > 0 }
+// HasPendingDeletes reports whether LargeDeleteStep has tombstones left to write.
+func (s *Store) HasPendingDeletes() bool { return s.pendingLargeDeleteCount.Load() > 0 }
 
-// DeleteStep writes about the given number of tombstones for large deletes, and more under write load. It
+// LargeDeleteStep writes about the given number of tombstones for large deletes, and more under write load. It
 // applies its own engine batches, so it must not be called between Store.BeginBatch and Publish.
-func (s *Store) DeleteStep(rows int) error {
-	if s.writer.open {
+func (s *Store) LargeDeleteStep(rows int) error {
+	if s.writer.batchOpen {
 		return errBatchOpen
 	}
-	rows = max(rows, 1) + min(catchUpFactor*s.writtenSinceStep, maxCatchUpRows)
-	s.writtenSinceStep = 0
-	for ; rows > 0 && s.HasPendingDeletes(); rows -= deleteBatchRows {
-		if err := s.writeTombstones(min(rows, deleteBatchRows)); err != nil {
+	rows = max(rows, 1) + min(extraTombstonesPerWrittenRow*s.rowsSinceDeleteStep, maxExtraTombstonesPerStep)
+	s.rowsSinceDeleteStep = 0
+	for ; rows > 0 && s.HasPendingDeletes(); rows -= maxTombstonesPerLock {
+		if err := s.writeTombstones(min(rows, maxTombstonesPerLock)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// deleteBatchRows limits how many tombstones are added to the index while readers are locked out.
-const deleteBatchRows = 512
+// maxTombstonesPerLock limits how many tombstones are added to the index while readers are locked out.
+const maxTombstonesPerLock = 512
 
 // writeTombstones writes the tombstones for up to n more keys of the oldest large delete.
 func (s *Store) writeTombstones(n int) error {
@@ -108,21 +108,21 @@ func (s *Store) writeTombstones(n int) error {
 		addedBytes += s.stageTombstone(b, t)
 	}
 	if complete {
-		b.Delete(engine.Meta, deleteIntentKey(s.prefix, d.First))
+		b.Delete(engine.MetaSpace, deleteIntentKey(s.prefix, d.FirstTombstoneRev))
 		s.lastSizeRecord = sizeRecord{} // force a new size record: the last one misses rows of this delete
-		s.maybeStageSize(b, sizeRecord{rev: s.Rev(), finished: s.finished.Load(), bytes: s.RowBytes() + addedBytes})
+		s.maybeStageSizeRecord(b, sizeRecord{rev: s.Rev(), finishedCompactRev: s.finishedCompactRev.Load(), totalRowBytes: s.RowBytes() + addedBytes})
 	}
 	if b.Len() > 0 {
 		if err := s.engine.Apply(b); err != nil {
-			return fmt.Errorf("write the tombstones of revision %d: %w", d.First.Main, err)
+			return fmt.Errorf("write the tombstones of revision %d: %w", d.FirstTombstoneRev.Main, err)
 		}
 	}
 	s.rowBytes.Add(addedBytes)
-	s.rowsWritten.Add(int64(len(tombstones)))
+	s.writtenRowCount.Add(int64(len(tombstones)))
 	if complete {
 		s.mu.Lock()
 		s.index.EndLargeDelete()
-		s.pendingDeletes.Add(-1)
+		s.pendingLargeDeleteCount.Add(-1)
 		s.mu.Unlock()
 	}
 	return nil
@@ -130,36 +130,36 @@ func (s *Store) writeTombstones(n int) error {
 
 // stageTombstone stages one tombstone of a large delete and returns its size.
 func (s *Store) stageTombstone(b *engine.Batch, t keyindex.Tombstone) int64 {
-	mem := s.writer.mem
-	mem.key = s.index.AppendKey(mem.key[:0], t.ID)
-	kv := mvccpb.KeyValue{Key: mem.key}
-	row := mem.copies.encodeRow(&kv)
-	s.detach(t.Lease, kv.Key)
-	mem.key = appendRowKey(mem.key[:0], s.prefix, t.At)
-	b.PutShared(engine.Revisions, mem.key, row)
-	return rowLen(mem.key, row)
+	mem := s.writer.buffers
+	mem.scratchKey = s.index.AppendKey(mem.scratchKey[:0], t.ID)
+	kv := mvccpb.KeyValue{Key: mem.scratchKey}
+	row := mem.rowCopier.encodeRow(&kv)
+	s.notifyLeaseDetach(t.Lease, kv.Key)
+	mem.scratchKey = appendRowKey(mem.scratchKey[:0], s.prefix, t.Revision)
+	b.PutWithoutCopy(engine.RevisionsSpace, mem.scratchKey, row)
+	return rowSizeBytes(mem.scratchKey, row)
 }
 
-// firstPendingRev returns the first revision at or after rev that has unwritten tombstones, or 0.
-func (s *Store) firstPendingRev(rev int64) int64 {
+// firstPendingDeleteRev returns the first revision at or after rev that has unwritten tombstones, or 0.
+func (s *Store) firstPendingDeleteRev(rev int64) int64 {
 	if !s.HasPendingDeletes() {
 		return 0
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.index.FirstPendingRev(rev)
+	return s.index.FirstPendingDeleteRev(rev)
 }
 
 // finishLargeDeletes writes the tombstones that are missing according to the intents. The index must have
 // been rebuilt from all rows.
 func (s *Store) finishLargeDeletes(intents []LargeDelete) error {
 	for _, d := range intents {
-		if keys := s.index.ResumeLargeDelete(d); keys != d.Keys {
-			return fmt.Errorf("the large delete at revision %d covers %d keys, but the stored rows have %d: %w", d.First.Main, d.Keys, keys, engine.ErrCorrupt)
+		if keys := s.index.ResumeLargeDelete(d); keys != d.KeyCount {
+			return fmt.Errorf("the large delete at revision %d covers %d keys, but the stored rows have %d: %w", d.FirstTombstoneRev.Main, d.KeyCount, keys, engine.ErrCorrupt)
 		}
 		s.index.Publish()
-		for s.pendingDeletes.Add(1); s.HasPendingDeletes(); {
-			if err := s.writeTombstones(deleteBatchRows); err != nil {
+		for s.pendingLargeDeleteCount.Add(1); s.HasPendingDeletes(); {
+			if err := s.writeTombstones(maxTombstonesPerLock); err != nil {
 				return err
 			}
 		}
@@ -167,9 +167,9 @@ func (s *Store) finishLargeDeletes(intents []LargeDelete) error {
 	return nil
 }
 
-// CheckDeletesWritten returns ErrDeletePending if r has an unfinished large delete for the keyspace. It needs
+// CheckNoPendingLargeDeletes returns ErrDeletePending if r has an unfinished large delete for the keyspace. It needs
 // no open Store.
-func CheckDeletesWritten(r engine.Reader, prefix engine.Prefix) error {
+func CheckNoPendingLargeDeletes(r engine.Reader, prefix engine.KeyPrefix) error {
 	intents, err := readDeleteIntents(r, prefix)
 	if len(intents) > 0 {
 		return ErrDeletePending
@@ -178,9 +178,9 @@ func CheckDeletesWritten(r engine.Reader, prefix engine.Prefix) error {
 }
 
 // readDeleteIntents returns the intents of unfinished large deletes, oldest first.
-func readDeleteIntents(r engine.Reader, prefix engine.Prefix) (intents []LargeDelete, err error) {
-	from := prefix.Key(deleteIntentName)
-	err = r.Scan(engine.Meta, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
+func readDeleteIntents(r engine.Reader, prefix engine.KeyPrefix) (intents []LargeDelete, err error) {
+	from := prefix.NewKey(deleteIntentKeyPrefix)
+	err = r.Scan(engine.MetaSpace, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
 		d, err := decodeDeleteIntent(key[len(from):], value)
 		intents = append(intents, d)
 		return err == nil, err
@@ -191,43 +191,43 @@ func readDeleteIntents(r engine.Reader, prefix engine.Prefix) (intents []LargeDe
 	return intents, nil
 }
 
-func deleteIntentKey(prefix engine.Prefix, first keyindex.Revision) []byte {
-	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(prefix.Key(deleteIntentName), uint64(first.Main)), first.Sub)
+func deleteIntentKey(prefix engine.KeyPrefix, first keyindex.Revision) []byte {
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(prefix.NewKey(deleteIntentKeyPrefix), uint64(first.Main)), first.Sub)
 }
 
 func appendDeleteIntent(dst []byte, d LargeDelete) []byte {
-	version := byte(rangeIntentVersion)
+	version := byte(rangeDeleteIntentVersion)
 	if d.Lease != 0 {
-		version = leaseIntentVersion
+		version = leaseDeleteIntentVersion
 	}
-	dst = binary.BigEndian.AppendUint32(append(dst, version), uint32(d.Keys))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(len(d.From)))
-	if version == leaseIntentVersion {
+	dst = binary.BigEndian.AppendUint32(append(dst, version), uint32(d.KeyCount))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(len(d.FromKey)))
+	if version == leaseDeleteIntentVersion {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(d.Lease))
 	}
-	return append(append(dst, d.From...), d.To...)
+	return append(append(dst, d.FromKey...), d.ToKey...)
 }
 
-// decodeDeleteIntent decodes an intent. at is the part of its key after deleteIntentName.
+// decodeDeleteIntent decodes an intent. at is the part of its key after deleteIntentKeyPrefix.
 func decodeDeleteIntent(at, value []byte) (d LargeDelete, err error) {
-	errCorrupt := fmt.Errorf("large delete record %x is not valid in format %d or %d: %w", at, rangeIntentVersion, leaseIntentVersion, engine.ErrCorrupt)
-	if len(at) != 8+4 || len(value) < intentHeaderLen || value[0] != rangeIntentVersion && value[0] != leaseIntentVersion {
+	errCorrupt := fmt.Errorf("large delete record %x is not valid in format %d or %d: %w", at, rangeDeleteIntentVersion, leaseDeleteIntentVersion, engine.ErrCorrupt)
+	if len(at) != 8+4 || len(value) < deleteIntentHeaderBytes || value[0] != rangeDeleteIntentVersion && value[0] != leaseDeleteIntentVersion {
 		return d, errCorrupt
 	}
-	d.First = keyindex.Revision{Main: int64(binary.BigEndian.Uint64(at)), Sub: binary.BigEndian.Uint32(at[8:]), Tombstone: true}
-	keys, fromLen, rest := binary.BigEndian.Uint32(value[1:]), binary.BigEndian.Uint32(value[5:]), value[intentHeaderLen:]
-	if value[0] == leaseIntentVersion {
+	d.FirstTombstoneRev = keyindex.Revision{Main: int64(binary.BigEndian.Uint64(at)), Sub: binary.BigEndian.Uint32(at[8:]), Tombstone: true}
+	keys, fromLen, rest := binary.BigEndian.Uint32(value[1:]), binary.BigEndian.Uint32(value[5:]), value[deleteIntentHeaderBytes:]
+	if value[0] == leaseDeleteIntentVersion {
 		if len(rest) < 8 || binary.BigEndian.Uint64(rest) == 0 {
 			return LargeDelete{}, errCorrupt
 		}
 		d.Lease, rest = int64(binary.BigEndian.Uint64(rest)), rest[8:]
 	}
-	if d.First.Main <= firstRevision || keys == 0 || uint64(d.First.Sub)+uint64(keys) > keyindex.MaxSub || uint64(fromLen) > uint64(len(rest)) {
+	if d.FirstTombstoneRev.Main <= firstRevision || keys == 0 || uint64(d.FirstTombstoneRev.Sub)+uint64(keys) > keyindex.MaxSubRevision || uint64(fromLen) > uint64(len(rest)) {
 		return LargeDelete{}, errCorrupt
 	}
-	d.Keys, d.From = int(keys), bytes.Clone(rest[:fromLen])
+	d.KeyCount, d.FromKey = int(keys), bytes.Clone(rest[:fromLen])
 	if to := rest[fromLen:]; len(to) > 0 {
-		d.To = bytes.Clone(to)
+		d.ToKey = bytes.Clone(to)
 	}
 	return d, nil
 }

@@ -30,8 +30,8 @@ func openTwin(t *testing.T, e engine.Engine) *twin {
 
 func newTwin(t *testing.T, s *Store) *twin {
 	w := &twin{Store: s, leases: map[string]int64{}}
-	s.AttachedKeys(func(lease int64, key []byte) { w.leases[string(key)] = lease })
-	s.OnDetach(func(lease int64, key []byte) {
+	s.ForEachLeasedKey(func(lease int64, key []byte) { w.leases[string(key)] = lease })
+	s.OnLeaseDetach(func(lease int64, key []byte) {
 		if w.leases[string(key)] != lease {
 			t.Errorf("%q is detached from lease %d, but it has %d", key, lease, w.leases[string(key)])
 		}
@@ -67,9 +67,9 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (_ string, 
 		})
 	}
 	batch(t, s.Store, func(w *Writer) {
-		w.LimitDeletes(maxDeleted)
+		w.SetMaxTombstones(maxDeleted)
 		for range 1 + r.IntN(4) {
-			w.Begin()
+			w.BeginCommand()
 			changes := 1 + r.IntN(3)
 			if readStaged(w); r.IntN(5) == 0 {
 				changes = 0
@@ -81,24 +81,24 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (_ string, 
 				} else {
 					for range 1 + r.IntN(keys/4) {
 						lease := r.Int64N(3)
-						if r.IntN(4*keyindex.VisitsPerLookup) == 0 {
+						if r.IntN(4*keyindex.KeyVisitsPerLookup) == 0 {
 							lease = 3 // it has so few keys that they are looked up
 						}
 						answers.WriteString(s.put(w, key(), lease))
 					}
 				}
 				left := 5
-				w.EachKey(key(), end(), func(kv *mvccpb.KeyValue) bool {
+				w.ForEachKey(key(), end(), func(kv *mvccpb.KeyValue) bool {
 					fmt.Fprintln(&answers, showKV(kv), kv.Lease)
 					left--
 					return left > 0
 				})
-				leased, _ := w.FindLeased(func(yield func(from, to []byte) bool) { yield(key(), nil) }, 1)
+				leased, _ := w.FindKeyWithLease(func(yield func(from, to []byte) bool) { yield(key(), nil) }, 1)
 				fmt.Fprintln(&answers, string(leased), s.LeaseOf(key()))
 				readStaged(w)
 				read(s.Range)
 			}
-			rev, _, _ := w.End()
+			rev, _, _ := w.EndCommand()
 			fmt.Fprintln(&answers, "revision", rev)
 			deletions += len(w.LargeDeletes())
 		}
@@ -127,7 +127,7 @@ func (s *twin) put(w *Writer, key []byte, lease int64) string {
 // revoke deletes the keys of a lease, and returns their number.
 func (s *twin) revoke(w *Writer, lease int64) (deleted int) {
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(s.leases)), func(key string) bool { return s.leases[key] != lease })
-	return w.DeleteLeased(lease, listed(keys), true)
+	return w.DeleteLeaseKeys(lease, listed(keys), true)
 }
 
 // listed is a LeaseKeys that returns its keys in order.
@@ -152,7 +152,7 @@ func (s searched) Sorted() [][]byte { panic("the keys of a large lease are liste
 func TestLeaseOfDeletedKeys(t *testing.T) {
 	s := deleting(t)
 	command(t, s, func(w *Writer) {
-		if n := w.DeleteLeased(7, searched(1000), true); n != 0 {
+		if n := w.DeleteLeaseKeys(7, searched(1000), true); n != 0 {
 			t.Errorf("%d keys are deleted", n)
 		}
 	})
@@ -168,8 +168,8 @@ func TestSmallLeasesOfAnEmptyStore(t *testing.T) {
 		}
 	})
 	command(t, s, func(w *Writer) {
-		w.LimitDeletes(1)
-		if w.DeleteRange([]byte("k"), []byte("l")); w.IsScanFaster(0, 1) || w.IsScanFaster(0, 0) {
+		w.SetMaxTombstones(1)
+		if w.DeleteRange([]byte("k"), []byte("l")); w.IsIndexScanFasterThanLookups(0, 1) || w.IsIndexScanFasterThanLookups(0, 0) {
 			t.Error("the index is searched for a lease with one key or none")
 		}
 	})
@@ -178,7 +178,7 @@ func TestSmallLeasesOfAnEmptyStore(t *testing.T) {
 func finishDeletes(t *testing.T, s *Store) {
 	t.Helper()
 	for s.HasPendingDeletes() {
-		if err := s.DeleteStep(100); err != nil {
+		if err := s.LargeDeleteStep(100); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -191,8 +191,8 @@ func sameRows(t *testing.T, got, want *twin) {
 	var rows [2][]string
 	for i, s := range []*twin{got, want} {
 		sweepAll(t, s.Store, 1000)
-		for _, space := range []engine.Space{engine.Meta, engine.Revisions} {
-			rows[i] = append(rows[i], rowsIn(t, s.engine, space, s.prefix.Key())...)
+		for _, space := range []engine.Space{engine.MetaSpace, engine.RevisionsSpace} {
+			rows[i] = append(rows[i], rowsIn(t, s.engine, space, s.prefix.NewKey())...)
 		}
 	}
 	if !slices.Equal(rows[0], rows[1]) {
@@ -250,7 +250,7 @@ func TestLargeDeletesMatchImmediateDeletes(t *testing.T) {
 					}
 				default:
 					_, err := inSteps.CompactStep(1+r.IntN(keys), nil)
-					if err := errors.Join(err, inSteps.DeleteStep(1+r.IntN(keys/2))); err != nil {
+					if err := errors.Join(err, inSteps.LargeDeleteStep(1+r.IntN(keys/2))); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -269,10 +269,10 @@ func deleting(t *testing.T) *Store {
 		put(t, s, key, "v")
 	}
 	command(t, s, func(w *Writer) {
-		w.LimitDeletes(1)
+		w.SetMaxTombstones(1)
 		w.DeleteRange([]byte("b"), []byte("e"))
 	})
-	if err := s.DeleteStep(1); err != nil {
+	if err := s.LargeDeleteStep(1); err != nil {
 		t.Fatal(err)
 	}
 	put(t, s, "x", "v")
@@ -282,7 +282,7 @@ func deleting(t *testing.T) *Store {
 func TestOnlyCompleteRevisionsAreRead(t *testing.T) {
 	s := deleting(t)
 	history := func(from int64) (events string, next int64, err error) {
-		next, err = s.History(from, 8, 1<<20, AnySize, HistoryFilter{Prev: EveryKey}, func(_ int64, evs []*mvccpb.Event) error {
+		next, err = s.History(from, 8, 1<<20, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, func(_ int64, evs []*mvccpb.Event) error {
 			events += showEvents(evs)
 			return nil
 		})
@@ -298,7 +298,7 @@ func TestOnlyCompleteRevisionsAreRead(t *testing.T) {
 	}
 	_, _, historyErr := history(7)
 	_, _, _, hashErr := s.HashKV(0)
-	for what, err := range map[string]error{"history": historyErr, "hash": hashErr, "copy": CheckDeletesWritten(s.engine, s.prefix)} {
+	for what, err := range map[string]error{"history": historyErr, "hash": hashErr, "copy": CheckNoPendingLargeDeletes(s.engine, s.prefix)} {
 		if !errors.Is(err, ErrDeletePending) {
 			t.Errorf("the %s: %v, want %v", what, err, ErrDeletePending)
 		}
@@ -319,12 +319,12 @@ func TestOnlyCompleteRevisionsAreRead(t *testing.T) {
 func TestRangeDeleteIntentFormat(t *testing.T) {
 	s := deleting(t)
 	const key, value = "\x00\x00\x00\x01mvcc/deleting/\x00\x00\x00\x00\x00\x00\x00\x07\x00\x00\x00\x00", "\x01\x00\x00\x00\x03\x00\x00\x00\x01be"
-	if got := rowsIn(t, s.engine, engine.Meta, s.prefix.Key()); !slices.Equal(got, []string{key + "=" + value}) {
+	if got := rowsIn(t, s.engine, engine.MetaSpace, s.prefix.NewKey()); !slices.Equal(got, []string{key + "=" + value}) {
 		t.Fatalf("the rows are %q", got)
 	}
 
 	b := engine.NewBatch()
-	b.Delete(engine.Revisions, appendRowKey(nil, s.prefix, keyindex.Revision{Main: 4}))
+	b.Delete(engine.RevisionsSpace, appendRowKey(nil, s.prefix, keyindex.Revision{Main: 4}))
 	if err := s.engine.Apply(b); err != nil {
 		t.Fatal(err)
 	}
@@ -342,14 +342,14 @@ func TestLeaseDeleteIntentFormat(t *testing.T) {
 		}
 	})
 	command(t, s, func(w *Writer) {
-		w.LimitDeletes(1)
-		if n := w.DeleteLeased(7, listed{"b", "d"}, true); n != 2 || w.b.Len() != 1 {
-			t.Errorf("%d keys are deleted with %d rows, want 2 with 1", n, w.b.Len())
+		w.SetMaxTombstones(1)
+		if n := w.DeleteLeaseKeys(7, listed{"b", "d"}, true); n != 2 || w.batch.Len() != 1 {
+			t.Errorf("%d keys are deleted with %d rows, want 2 with 1", n, w.batch.Len())
 		}
 	})
 	const key, value = "\x00\x00\x00\x01mvcc/deleting/\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00",
 		"\x02\x00\x00\x00\x02\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x07bd\x00"
-	if got := rowsIn(t, s.engine, engine.Meta, s.prefix.Key()); !slices.Equal(got, []string{key + "=" + value}) {
+	if got := rowsIn(t, s.engine, engine.MetaSpace, s.prefix.NewKey()); !slices.Equal(got, []string{key + "=" + value}) {
 		t.Fatalf("the rows are %q", got)
 	}
 }
@@ -383,9 +383,9 @@ func TestLargeDeleteStagesOneRow(t *testing.T) {
 		}
 	})
 	command(t, s, func(w *Writer) {
-		w.LimitDeletes(4096)
-		if n := w.DeleteRange([]byte("k"), []byte("l")); n != keys || w.b.Len() != 1 {
-			t.Errorf("%d keys are deleted with %d rows, want %d with 1", n, w.b.Len(), keys)
+		w.SetMaxTombstones(4096)
+		if n := w.DeleteRange([]byte("k"), []byte("l")); n != keys || w.batch.Len() != 1 {
+			t.Errorf("%d keys are deleted with %d rows, want %d with 1", n, w.batch.Len(), keys)
 		}
 	})
 }
@@ -401,21 +401,21 @@ func TestStepsKeepUpWithDeletes(t *testing.T) {
 				w.Put(fmt.Appendf(nil, "k%d/%d", round, i), nil, 0)
 			}
 		})
-		if err := s.DeleteStep(1); err != nil || s.HasPendingDeletes() {
+		if err := s.LargeDeleteStep(1); err != nil || s.HasPendingDeletes() {
 			t.Fatalf("after %d more puts and a step, the last delete is not finished: %v", keys, err)
 		}
 		command(t, s, func(w *Writer) {
-			w.LimitDeletes(1)
+			w.SetMaxTombstones(1)
 			w.DeleteRange([]byte("k"), []byte("l"))
 		})
 	}
 }
 
 func FuzzDeletionNote(f *testing.F) {
-	d := LargeDelete{From: []byte("a"), To: []byte("b"), First: keyindex.Revision{Main: 9, Sub: 2}, Keys: 5000}
-	f.Add(deleteIntentKey(0, d.First)[prefixLen+len(deleteIntentName):], appendDeleteIntent(nil, d))
+	d := LargeDelete{FromKey: []byte("a"), ToKey: []byte("b"), FirstTombstoneRev: keyindex.Revision{Main: 9, Sub: 2}, KeyCount: 5000}
+	f.Add(deleteIntentKey(0, d.FirstTombstoneRev)[keyspacePrefixLen+len(deleteIntentKeyPrefix):], appendDeleteIntent(nil, d))
 	d.Lease = -3
-	f.Add(deleteIntentKey(0, d.First)[prefixLen+len(deleteIntentName):], appendDeleteIntent(nil, d))
+	f.Add(deleteIntentKey(0, d.FirstTombstoneRev)[keyspacePrefixLen+len(deleteIntentKeyPrefix):], appendDeleteIntent(nil, d))
 	f.Fuzz(func(t *testing.T, at, value []byte) {
 		d, err := decodeDeleteIntent(at, value)
 		if err != nil {
@@ -424,7 +424,7 @@ func FuzzDeletionNote(f *testing.F) {
 			}
 			return
 		}
-		if !bytes.HasSuffix(deleteIntentKey(0, d.First), at) || !bytes.Equal(appendDeleteIntent(nil, d), value) {
+		if !bytes.HasSuffix(deleteIntentKey(0, d.FirstTombstoneRev), at) || !bytes.Equal(appendDeleteIntent(nil, d), value) {
 			t.Fatalf("%x, %x gives %+v, which has other bytes", at, value, d)
 		}
 	})

@@ -9,16 +9,16 @@ import (
 // The index does not list the keys of each lease. They can be found either by scanning the index, or by
 // looking up each key of a list that the caller supplies.
 
-// Count returns the number of live keys in from <= key < to. A nil to is unbounded.
-func (w *Writer) Count(from, to []byte) int64 { return w.s.index.Count(from, to) }
+// CountLiveKeys returns the number of live keys in from <= key < to. A nil to is unbounded.
+func (w *Writer) CountLiveKeys(from, to []byte) int64 { return w.store.index.CountLiveKeys(from, to) }
 
-// FindLeased returns a key in one of the ranges that is attached to lease. Each range is from <= key < to; a
+// FindKeyWithLease returns a key in one of the ranges that is attached to lease. Each range is from <= key < to; a
 // nil to is unbounded.
-func (w *Writer) FindLeased(ranges iter.Seq2[[]byte, []byte], lease int64) (key []byte, found bool) {
-	leased := w.s.index.LeaseBitmap(lease)
+func (w *Writer) FindKeyWithLease(ranges iter.Seq2[[]byte, []byte], lease int64) (key []byte, found bool) {
+	leased := w.store.index.LeaseBitmap(lease)
 	for from, to := range ranges {
-		leased.Each(from, to, func(id keyindex.ID) bool {
-			key, found = w.s.index.AppendKey(nil, id), true
+		leased.ForEachKey(from, to, func(id keyindex.KeyID) bool {
+			key, found = w.store.index.AppendKey(nil, id), true
 			return false
 		})
 		if found {
@@ -28,10 +28,10 @@ func (w *Writer) FindLeased(ranges iter.Seq2[[]byte, []byte], lease int64) (key 
 	return key, found
 }
 
-// IsScanFaster reports whether scanning scannedKeys index entries for a lease is faster than looking up its
+// IsIndexScanFasterThanLookups reports whether scanning scannedKeys index entries for a lease is faster than looking up its
 // leaseKeys keys individually.
-func (w *Writer) IsScanFaster(scannedKeys int64, leaseKeys int) bool {
-	return scannedKeys+w.s.index.LeaseBitmapCost() < int64(leaseKeys)*keyindex.VisitsPerLookup
+func (w *Writer) IsIndexScanFasterThanLookups(scannedKeys int64, leaseKeys int) bool {
+	return scannedKeys+w.store.index.LeaseBitmapCost() < int64(leaseKeys)*keyindex.KeyVisitsPerLookup
 }
 
 // LeaseKeys lists the keys of a lease. It may include keys that are already deleted.
@@ -40,23 +40,23 @@ type LeaseKeys interface {
 	Sorted() [][]byte
 }
 
-// DeleteLeased deletes the keys of a lease and returns their number. If allowLarge is set, this may become a
+// DeleteLeaseKeys deletes the keys of a lease and returns their number. If allowLarge is set, this may become a
 // large delete. The current command must make no other changes.
-func (w *Writer) DeleteLeased(lease int64, keys LeaseKeys, allowLarge bool) (deleted int) {
-	x, ids := w.s.index, w.leasedKeys(lease, keys)
+func (w *Writer) DeleteLeaseKeys(lease int64, keys LeaseKeys, allowLarge bool) (deleted int) {
+	x, ids := w.store.index, w.leaseKeyIDs(lease, keys)
 	if allowLarge && w.shouldDeferDelete(len(ids)) {
-		w.beginLargeDelete(LargeDelete{From: x.AppendKey(nil, ids[0]), To: append(x.AppendKey(nil, ids[len(ids)-1]), 0), Lease: lease}, ids)
+		w.beginLargeDelete(LargeDelete{FromKey: x.AppendKey(nil, ids[0]), ToKey: append(x.AppendKey(nil, ids[len(ids)-1]), 0), Lease: lease}, ids)
 	} else {
 		w.deleteImmediately(ids)
 	}
 	return len(ids)
 }
 
-// leasedKeys returns the IDs of a lease's live keys, in key order.
-func (w *Writer) leasedKeys(lease int64, keys LeaseKeys) []keyindex.ID {
-	x, ids := w.s.index, make([]keyindex.ID, 0, keys.Len())
-	if w.IsScanFaster(w.Count(nil, nil), keys.Len()) {
-		x.LeaseBitmap(lease).Each(nil, nil, func(id keyindex.ID) bool {
+// leaseKeyIDs returns the IDs of a lease's live keys, in key order.
+func (w *Writer) leaseKeyIDs(lease int64, keys LeaseKeys) []keyindex.KeyID {
+	x, ids := w.store.index, make([]keyindex.KeyID, 0, keys.Len())
+	if w.IsIndexScanFasterThanLookups(w.CountLiveKeys(nil, nil), keys.Len()) {
+		x.LeaseBitmap(lease).ForEachKey(nil, nil, func(id keyindex.KeyID) bool {
 			ids = append(ids, id)
 			return true
 		})

@@ -31,13 +31,13 @@ func testLoaderWritesTheImageOfTheStore(t *testing.T, firstSeed, endSeed uint64)
 // loadedCheckpoint returns the checkpoint that a Loader builds from a store's rows, in parts of partRows.
 func loadedCheckpoint(t *testing.T, s *Store, partRows int) []byte {
 	t.Helper()
-	l, n := NewLoader(s.prefix), 0
-	part := l.Part()
-	err := s.engine.Scan(engine.Revisions, nil, nil, func(key, row []byte) (bool, error) {
-		err := part.Add(key, row)
+	l, n := NewBulkLoadIndexer(s.prefix), 0
+	part := l.AddPart()
+	err := s.engine.Scan(engine.RevisionsSpace, nil, nil, func(key, row []byte) (bool, error) {
+		err := part.AddRow(key, row)
 		if n++; n%partRows == 0 {
 			part.End()
-			part = l.Part()
+			part = l.AddPart()
 		}
 		return true, err
 	})
@@ -45,20 +45,20 @@ func loadedCheckpoint(t *testing.T, s *Store, partRows int) []byte {
 		t.Fatal(err)
 	}
 	part.End()
-	c, err := ReadCompaction(s.engine, s.prefix)
+	c, err := ReadCompactionState(s.engine, s.prefix)
 	if err != nil {
 		t.Fatal(err)
 	}
 	image := writtenImage(t, l, c)
 	attached := map[int64]bool{}
-	s.AttachedKeys(func(lease int64, _ []byte) { attached[lease] = true })
-	if got := l.Attached(); len(got) != len(attached) || l.Rev(c) != s.Rev() {
+	s.ForEachLeasedKey(func(lease int64, _ []byte) { attached[lease] = true })
+	if got := l.SampleKeyByLease(); len(got) != len(attached) || l.Rev(c) != s.Rev() {
 		t.Fatalf("leases %v at revision %d, want %v at %d", got, l.Rev(c), attached, s.Rev())
 	}
 	return image
 }
 
-func writtenImage(t *testing.T, l *Loader, c Compaction) []byte {
+func writtenImage(t *testing.T, l *BulkLoadIndexer, c CompactionState) []byte {
 	t.Helper()
 	f, err := os.Create(filepath.Join(t.TempDir(), "image"))
 	if err != nil {
@@ -81,7 +81,7 @@ func TestRestoreSortsTheFirstRows(t *testing.T) {
 	if n := rowCount(t, s); n < 2*32<<10 {
 		t.Fatalf("%d rows are too few to be sorted in several runs", n)
 	}
-	c, err := ReadCompaction(s.engine, s.prefix)
+	c, err := ReadCompactionState(s.engine, s.prefix)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestRestoreSortsTheFirstRows(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		read.publishLoaded(c.currentRev(last.Main))
+		read.publishLoadedIndex(c.currentRev(last.Main))
 		if err := s.CompareIndex(read); err != nil {
 			t.Errorf("with %d bytes for sorting: %v", sortedBytes, err)
 		}

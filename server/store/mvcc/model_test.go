@@ -32,7 +32,7 @@ func newModel() *model {
 		at:        map[int64]map[string]*mvccpb.KeyValue{1: {}},
 		events:    map[int64][]*mvccpb.Event{},
 		rev:       1,
-		compacted: notCompacted,
+		compacted: neverCompactedRev,
 	}
 }
 
@@ -231,7 +231,7 @@ func (r *modelRun) batch() {
 			w.SkipPrevValues()
 		}
 		for range 1 + r.rnd.IntN(8) {
-			w.Begin()
+			w.BeginCommand()
 			r.m.begin()
 			state = r.m.rev
 			for range r.rnd.IntN(4) {
@@ -246,7 +246,7 @@ func (r *modelRun) batch() {
 				r.readPublished(published)
 			}
 			r.m.end()
-			rev, evs, _ := w.End()
+			rev, evs, _ := w.EndCommand()
 			if rev != r.m.rev {
 				r.t.Fatalf("revision %d, want %d", rev, r.m.rev)
 			}
@@ -330,8 +330,8 @@ func (r *modelRun) history() {
 	from, to := r.rnd.Int64N(r.m.rev+2), r.rnd.Int64N(r.m.rev+3)
 	last := from - 1
 	odd := func(key []byte) bool { return key[len(key)-1]%2 == 1 }
-	wantsPrev := []func([]byte) bool{nil, EveryKey, odd}[r.rnd.IntN(3)]
-	next, err := r.s.History(from, to, r.rnd.IntN(500), AnySize, HistoryFilter{Prev: wantsPrev}, func(rev int64, evs []*mvccpb.Event) error {
+	wantsPrev := []func([]byte) bool{nil, PrevKVForAllKeys, odd}[r.rnd.IntN(3)]
+	next, err := r.s.History(from, to, r.rnd.IntN(500), NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: wantsPrev}, func(rev int64, evs []*mvccpb.Event) error {
 		want := withPrevs(r.m.events[rev], wantsPrev)
 		if rev == r.m.compacted {
 			// The values before are compacted, and so may be all but the last
@@ -360,7 +360,7 @@ func (r *modelRun) historyOfKeys() {
 	var ranges []KeyRange
 	for range 1 + r.rnd.IntN(3) {
 		key := r.key()
-		to := UpperBound([]byte(cmp.Or(r.ends(key), key+"\x00")))
+		to := RangeEndToUpperBound([]byte(cmp.Or(r.ends(key), key+"\x00")))
 		if to == nil || key < string(to) {
 			ranges = append(ranges, KeyRange{[]byte(key), to})
 		}
@@ -370,10 +370,10 @@ func (r *modelRun) historyOfKeys() {
 			return string(ev.Kv.Key) >= string(k.From) && (k.To == nil || string(ev.Kv.Key) < string(k.To))
 		})
 	}
-	wanted := HistoryFilter{Keys: NewKeySet(slices.Clone(ranges)...), Prev: EveryKey}
+	wanted := HistoryFilter{Keys: NewKeySet(slices.Clone(ranges)...), NeedsPrevKV: PrevKVForAllKeys}
 	for from := max(r.m.compacted, 1, r.m.rev-r.rnd.Int64N(40)); from <= r.m.rev; {
 		got, last := map[int64][]*mvccpb.Event{}, from-1
-		next, err := r.s.History(from, r.m.rev, r.rnd.IntN(1500), AnySize, wanted, func(rev int64, evs []*mvccpb.Event) error {
+		next, err := r.s.History(from, r.m.rev, r.rnd.IntN(1500), NoRevisionSizeLimit, wanted, func(rev int64, evs []*mvccpb.Event) error {
 			if rev <= last {
 				r.t.Fatalf("history of %q: revision %d after %d", ranges, rev, last)
 			}
@@ -459,7 +459,7 @@ func (r *modelRun) checkLeases() {
 		key   string
 	}
 	var got, want []attached
-	r.s.AttachedKeys(func(lease int64, key []byte) { got = append(got, attached{lease, string(key)}) })
+	r.s.ForEachLeasedKey(func(lease int64, key []byte) { got = append(got, attached{lease, string(key)}) })
 	for k, kv := range r.m.at[r.m.rev] {
 		if kv.Lease != 0 {
 			want = append(want, attached{kv.Lease, k})

@@ -127,11 +127,11 @@ func (o *oracle) deleteRange(w *Writer, tx etcd.TxnWrite, key, end []byte) {
 }
 
 func anyVisible(s *Store, rev int64) bool {
-	h := hasher{store: s, rev: rev, keepAt: -1}
-	for !h.probeDone {
-		h.probeNextChunk()
+	h := kvHasher{store: s, hashRev: rev, visibilityRev: -1}
+	for !h.visibleKeySearchDone {
+		h.searchChunkForVisibleKey()
 	}
-	return h.keepAt == rev
+	return h.visibilityRev == rev
 }
 
 func (o *oracle) compact() {
@@ -139,7 +139,7 @@ func (o *oracle) compact() {
 	if o.rnd.IntN(2) == 0 {
 		rev = o.ours.Rev()
 	}
-	// For revision 0, see Store.storeHash. If the last key was deleted at rev, the hash that etcd computes
+	// For revision 0, see Store.recordCompactionHash. If the last key was deleted at rev, the hash that etcd computes
 	// during the compaction covers different rows than HashByRev did before it.
 	etcdDiffers := !anyVisible(o.ours, rev)
 	done, want := o.theirs.Compact(traceutil.TODO(), rev)
@@ -226,9 +226,9 @@ func (o *oracle) rows() {
 	defer tx.RUnlock()
 	keys, values := tx.UnsafeRange(schema.Key, make([]byte, 17), bytes.Repeat([]byte{0xff}, 18), math.MaxInt64)
 	i := 0
-	from := o.ours.prefix.Key()
-	err := o.ours.engine.Scan(engine.Revisions, from, engine.PrefixEnd(from), func(key, row []byte) (bool, error) {
-		if i >= len(keys) || !bytes.Equal(key[prefixLen:], keys[i]) || !bytes.Equal(row, values[i]) {
+	from := o.ours.prefix.NewKey()
+	err := o.ours.engine.Scan(engine.RevisionsSpace, from, engine.PrefixEnd(from), func(key, row []byte) (bool, error) {
+		if i >= len(keys) || !bytes.Equal(key[keyspacePrefixLen:], keys[i]) || !bytes.Equal(row, values[i]) {
 			o.t.Fatalf("row %d: %x %x differs from etcd's", i, key, row)
 		}
 		i++

@@ -11,32 +11,32 @@ import (
 
 // Tags of mvccpb.KeyValue's fields: number << 3 | wire type.
 const (
-	tagKey     = 1<<3 | 2
-	tagCreated = 2<<3 | 0
-	tagMod     = 3<<3 | 0
-	tagVersion = 4<<3 | 0
-	tagValue   = 5<<3 | 2
-	tagLease   = 6<<3 | 0
+	protoTagKey            = 1<<3 | 2
+	protoTagCreateRevision = 2<<3 | 0
+	protoTagModRevision    = 3<<3 | 0
+	protoTagVersion        = 4<<3 | 0
+	protoTagValue          = 5<<3 | 2
+	protoTagLease          = 6<<3 | 0
 )
 
-// rowOverheadLen is the maximum length of a row, excluding its key and value.
-const rowOverheadLen = 6 * (1 + binary.MaxVarintLen64)
+// maxRowOverheadBytes is the maximum length of a row, excluding its key and value.
+const maxRowOverheadBytes = 6 * (1 + binary.MaxVarintLen64)
 
 // appendRow appends kv in the same encoding as proto.Marshal. If dst has enough capacity, kv's Key and Value
 // alias dst afterwards.
 func appendRow(dst []byte, kv *mvccpb.KeyValue) []byte {
-	dst = appendBytesField(dst, tagKey, kv.Key)
-	kv.Key = tail(dst, len(kv.Key))
-	dst = appendIntField(dst, tagCreated, kv.CreateRevision)
-	dst = appendIntField(dst, tagMod, kv.ModRevision)
-	dst = appendIntField(dst, tagVersion, kv.Version)
-	dst = appendBytesField(dst, tagValue, kv.Value)
-	kv.Value = tail(dst, len(kv.Value))
-	return appendIntField(dst, tagLease, kv.Lease)
+	dst = appendBytesField(dst, protoTagKey, kv.Key)
+	kv.Key = lastNBytes(dst, len(kv.Key))
+	dst = appendIntField(dst, protoTagCreateRevision, kv.CreateRevision)
+	dst = appendIntField(dst, protoTagModRevision, kv.ModRevision)
+	dst = appendIntField(dst, protoTagVersion, kv.Version)
+	dst = appendBytesField(dst, protoTagValue, kv.Value)
+	kv.Value = lastNBytes(dst, len(kv.Value))
+	return appendIntField(dst, protoTagLease, kv.Lease)
 }
 
-// tail returns the last n bytes of b.
-func tail(b []byte, n int) []byte { return b[len(b)-n : len(b) : len(b)] }
+// lastNBytes returns the last n bytes of b.
+func lastNBytes(b []byte, n int) []byte { return b[len(b)-n : len(b) : len(b)] }
 
 func appendIntField(dst []byte, tag byte, v int64) []byte {
 	if v == 0 {
@@ -60,16 +60,16 @@ func DecodeRow(row []byte, kv *mvccpb.KeyValue) error {
 		tag := rest[0]
 		v, n := binary.Uvarint(rest[1:])
 		if n <= 0 {
-			return errRow(row, tag)
+			return newRowDecodeError(row, tag)
 		}
 		rest = rest[1+n:]
-		if tag == tagKey || tag == tagValue {
+		if tag == protoTagKey || tag == protoTagValue {
 			if v > uint64(len(rest)) {
-				return errRow(row, tag)
+				return newRowDecodeError(row, tag)
 			}
 			part := rest[:v:v]
 			rest = rest[v:]
-			if tag == tagKey {
+			if tag == protoTagKey {
 				kv.Key = part
 			} else {
 				kv.Value = part
@@ -77,7 +77,7 @@ func DecodeRow(row []byte, kv *mvccpb.KeyValue) error {
 			continue
 		}
 		if !setIntField(kv, tag, int64(v)) {
-			return errRow(row, tag)
+			return newRowDecodeError(row, tag)
 		}
 	}
 	return nil
@@ -85,13 +85,13 @@ func DecodeRow(row []byte, kv *mvccpb.KeyValue) error {
 
 func setIntField(kv *mvccpb.KeyValue, tag byte, v int64) bool {
 	switch tag {
-	case tagCreated:
+	case protoTagCreateRevision:
 		kv.CreateRevision = v
-	case tagMod:
+	case protoTagModRevision:
 		kv.ModRevision = v
-	case tagVersion:
+	case protoTagVersion:
 		kv.Version = v
-	case tagLease:
+	case protoTagLease:
 		kv.Lease = v
 	default:
 		return false
@@ -99,6 +99,6 @@ func setIntField(kv *mvccpb.KeyValue, tag byte, v int64) bool {
 	return true
 }
 
-func errRow(row []byte, tag byte) error {
+func newRowDecodeError(row []byte, tag byte) error {
 	return fmt.Errorf("mvcc: cannot decode a row of %d bytes at tag %d: %w", len(row), tag, engine.ErrCorrupt)
 }

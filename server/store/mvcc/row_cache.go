@@ -10,19 +10,19 @@ import (
 )
 
 const (
-	// rowCacheBytes limits the row cache of a store, and sharedCacheBytes that of a shared store. Rows are
-	// evicted in chunks of rowChunkBytes; the first chunks are smaller. Rows larger than a quarter of
-	// rowChunkBytes are not cached.
-	rowCacheBytes    = 64 << 20
-	sharedCacheBytes = 1 << 20
-	rowChunkBytes    = 64 << 10
+	// maxRowCacheBytes limits the row cache of a store, and maxSharedStoreCacheBytes that of a shared store. Rows are
+	// evicted in chunks of rowCacheChunkBytes; the first chunks are smaller. Rows larger than a quarter of
+	// rowCacheChunkBytes are not cached.
+	maxRowCacheBytes         = 64 << 20
+	maxSharedStoreCacheBytes = 1 << 20
+	rowCacheChunkBytes       = 64 << 10
 	// The cache shrinks while the process uses more than 1/memoryPressureDivisor of the Go memory limit.
 	memoryPressureDivisor = 2
-	// The cache holds at most twice as many rows as the store has keys, plus extraRows. Most rows beyond that
+	// The cache holds at most twice as many rows as the store has keys, plus rowCacheHeadroomRows. Most rows beyond that
 	// have been overwritten.
-	extraRows = 1 << 10
-	// maxEvictedChunks limits the chunks evicted for one new chunk, because eviction blocks readers.
-	maxEvictedChunks = 8
+	rowCacheHeadroomRows = 1 << 10
+	// maxChunksPerEviction limits the chunks evicted for one new chunk, because eviction blocks readers.
+	maxChunksPerEviction = 8
 )
 
 // rowCache is a FIFO cache of rows read from an on-disk engine. It needs no invalidation: the row of a
@@ -33,61 +33,61 @@ type rowCache struct {
 	locations shardedRowTable
 	// chunks holds the rows, oldest chunk first. Chunks are numbered consecutively, and firstChunkNumber is
 	// the number of chunks[0].
-	chunks []rowChunk
-	first  uint32
-	// keys returns the number of keys in the store.
-	keys     func() int
-	maxBytes int
+	chunks           []rowCacheChunk
+	firstChunkNumber uint32
+	// countStoreKeys returns the number of keys in the store.
+	countStoreKeys func() int
+	maxBytes       int
 }
 
-// rowID is the revision of a row.
-type rowID struct {
-	main int64
-	sub  uint32
+// rowRevision is the revision of a row.
+type rowRevision struct {
+	mainRev int64
+	subRev  uint32
 }
 
-type rowLocation struct{ chunk, from, to uint32 }
+type cachedRowLocation struct{ chunkNumber, startOffset, endOffset uint32 }
 
-type rowChunk struct {
-	data []byte
-	rows []rowID
+type rowCacheChunk struct {
+	data         []byte
+	rowRevisions []rowRevision
 }
 
 // cachedRow is a row to add to the cache.
 type cachedRow struct {
-	id  rowID
-	row []byte
+	revision rowRevision
+	row      []byte
 }
 
 func newRowCache(keys func() int) *rowCache {
-	return &rowCache{keys: keys, maxBytes: rowCacheBytes}
+	return &rowCache{countStoreKeys: keys, maxBytes: maxRowCacheBytes}
 }
 
-func toRowID(at keyindex.Revision) rowID { return rowID{at.Main, at.Sub} }
+func toRowRevision(at keyindex.Revision) rowRevision { return rowRevision{at.Main, at.Sub} }
 
 // get returns a cached row, or nil. The row pins its whole chunk, so the caller must copy it to retain it.
-func (c *rowCache) get(id rowID) []byte {
+func (c *rowCache) get(id rowRevision) []byte {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.find(id)
+	return c.getLocked(id)
 }
 
-// find is like get, but the caller must hold mu.
-func (c *rowCache) find(id rowID) []byte {
+// getLocked is like get, but the caller must hold mu.
+func (c *rowCache) getLocked(id rowRevision) []byte {
 	p, ok := c.locations.get(id)
 	if !ok {
 		return nil
 	}
-	return c.chunks[p.chunk-c.first].data[p.from:p.to:p.to]
+	return c.chunks[p.chunkNumber-c.firstChunkNumber].data[p.startOffset:p.endOffset:p.endOffset]
 }
 
-// fill sets the rows of those pairs that are cached.
-func (c *rowCache) fill(part []pendingPair) error {
+// fillFromCache sets the rows of those pairs that are cached.
+func (c *rowCache) fillFromCache(part []pendingKV) error {
 	size := 0
 	c.mu.RLock()
 	for i := range part {
-		part[i].row = c.find(toRowID(part[i].at))
-		size += len(part[i].row)
+		part[i].encodedRow = c.getLocked(toRowRevision(part[i].revision))
+		size += len(part[i].encodedRow)
 	}
 	c.mu.RUnlock()
 	if size == 0 || part[0].kv == nil {
@@ -95,9 +95,9 @@ func (c *rowCache) fill(part []pendingPair) error {
 	}
 	all := make([]byte, 0, size)
 	for i := range part {
-		if row := part[i].row; row != nil {
+		if row := part[i].encodedRow; row != nil {
 			all = append(all, row...)
-			if err := part[i].setRow(tail(all, len(row))); err != nil {
+			if err := part[i].setRow(lastNBytes(all, len(row))); err != nil {
 				return err
 			}
 		}
@@ -113,17 +113,17 @@ func (c *rowCache) add(rows []cachedRow) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range rows {
-		if _, known := c.locations.get(r.id); known || len(r.row) > rowChunkBytes/4 {
+		if _, known := c.locations.get(r.revision); known || len(r.row) > rowCacheChunkBytes/4 {
 			continue
 		}
 		if n := len(c.chunks); n == 0 || cap(c.chunks[n-1].data)-len(c.chunks[n-1].data) < len(r.row) {
-			c.evict()
-			c.chunks = append(c.chunks, rowChunk{data: make([]byte, 0, c.nextChunkBytes(len(r.row)))})
+			c.evictOldestChunks()
+			c.chunks = append(c.chunks, rowCacheChunk{data: make([]byte, 0, c.nextChunkBytes(len(r.row)))})
 		}
 		last := &c.chunks[len(c.chunks)-1]
 		from := len(last.data)
-		last.data, last.rows = append(last.data, r.row...), append(last.rows, r.id)
-		c.locations.put(r.id, rowLocation{c.first + uint32(len(c.chunks)) - 1, uint32(from), uint32(len(last.data))})
+		last.data, last.rowRevisions = append(last.data, r.row...), append(last.rowRevisions, r.revision)
+		c.locations.put(r.revision, cachedRowLocation{c.firstChunkNumber + uint32(len(c.chunks)) - 1, uint32(from), uint32(len(last.data))})
 	}
 }
 
@@ -134,23 +134,23 @@ func (c *rowCache) nextChunkBytes(row int) int {
 	if n := len(c.chunks); n > 0 {
 		last = cap(c.chunks[n-1].data)
 	}
-	return min(max(2*last, 4*row), rowChunkBytes)
+	return min(max(2*last, 4*row), rowCacheChunkBytes)
 }
 
-// evict drops the oldest chunks before a new one is added.
-func (c *rowCache) evict() {
-	maxChunks := c.maxBytes/rowChunkBytes - 1
+// evictOldestChunks drops the oldest chunks before a new one is added.
+func (c *rowCache) evictOldestChunks() {
+	maxChunks := c.maxBytes/rowCacheChunkBytes - 1
 	if underMemoryPressure() {
 		maxChunks = len(c.chunks) / 2
 	}
-	maxRows := 2*c.keys() + extraRows
-	for n := 0; n < maxEvictedChunks && len(c.chunks) > 0 && (len(c.chunks) > maxChunks || c.locations.count > maxRows); n++ {
-		for _, id := range c.chunks[0].rows {
+	maxRows := 2*c.countStoreKeys() + rowCacheHeadroomRows
+	for n := 0; n < maxChunksPerEviction && len(c.chunks) > 0 && (len(c.chunks) > maxChunks || c.locations.rowCount > maxRows); n++ {
+		for _, id := range c.chunks[0].rowRevisions {
 			c.locations.remove(id)
 		}
-		c.chunks[0] = rowChunk{}
+		c.chunks[0] = rowCacheChunk{}
 		c.chunks = c.chunks[1:]
-		c.first++
+		c.firstChunkNumber++
 	}
 }
 

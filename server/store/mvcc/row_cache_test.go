@@ -26,7 +26,7 @@ func (e *slow) Get(s engine.Space, key []byte) ([]byte, bool, error) {
 	return e.Engine.Get(s, key)
 }
 
-func (e *slow) GetMany(s engine.Space, keys, values [][]byte, mem *engine.Scratch) (int, error) {
+func (e *slow) GetMany(s engine.Space, keys, values [][]byte, mem *engine.ScratchAllocator) (int, error) {
 	n, err := e.Engine.GetMany(s, keys, values, mem)
 	size := 0
 	for i := range values[:n] {
@@ -59,7 +59,7 @@ func TestRowsAreReadOnce(t *testing.T) {
 		if n := e.asked.Load(); n != want {
 			t.Errorf("%s: the engine was asked for %d rows, want %d", when, n, want)
 		}
-		if o.EncodeTag != 0 {
+		if o.ProtobufFieldTag != 0 {
 			return
 		}
 		for i, kv := range r.KVs {
@@ -70,7 +70,7 @@ func TestRowsAreReadOnce(t *testing.T) {
 	}
 	check("at first", keys, RangeOptions{})
 	check("again", 0, RangeOptions{})
-	check("encoded", 0, RangeOptions{EncodeTag: 1})
+	check("encoded", 0, RangeOptions{ProtobufFieldTag: 1})
 	put(t, s, "k0007", "new")
 	check("after a put", 1, RangeOptions{})
 	check("the past", 0, RangeOptions{Rev: 2})
@@ -87,7 +87,7 @@ func numberedRows(from, n, size int) []cachedRow {
 	rows := make([]cachedRow, n)
 	for i := range rows {
 		row := binary.BigEndian.AppendUint64(make([]byte, 0, size), uint64(from+i))
-		rows[i] = cachedRow{rowID{main: int64(from + i)}, row[:size]}
+		rows[i] = cachedRow{rowRevision{mainRev: int64(from + i)}, row[:size]}
 	}
 	return rows
 }
@@ -108,25 +108,25 @@ func TestRowCacheIsBounded(t *testing.T) {
 		for i := from; i < from+n; i += 100 {
 			c.add(numberedRows(i, 100, size))
 		}
-		if got := c.get(rowID{main: int64(from + n - 1)}); len(got) != size || binary.BigEndian.Uint64(got) != uint64(from+n-1) {
+		if got := c.get(rowRevision{mainRev: int64(from + n - 1)}); len(got) != size || binary.BigEndian.Uint64(got) != uint64(from+n-1) {
 			t.Errorf("the last row is not there: %d bytes", len(got))
 		}
 	}
-	fill(0, 2*rowCacheBytes/size)
-	if n := c.bytes(); n > rowCacheBytes || n < rowCacheBytes*9/10 {
-		t.Errorf("%d bytes are kept, at most %d are allowed", n, rowCacheBytes)
+	fill(0, 2*maxRowCacheBytes/size)
+	if n := c.bytes(); n > maxRowCacheBytes || n < maxRowCacheBytes*9/10 {
+		t.Errorf("%d bytes are kept, at most %d are allowed", n, maxRowCacheBytes)
 	}
-	if c.get(rowID{main: 0}) != nil {
+	if c.get(rowRevision{mainRev: 0}) != nil {
 		t.Error("the oldest row is still there")
 	}
-	c.add([]cachedRow{{rowID{main: -1}, make([]byte, rowChunkBytes)}})
-	if c.get(rowID{main: -1}) != nil {
+	c.add([]cachedRow{{rowRevision{mainRev: -1}, make([]byte, rowCacheChunkBytes)}})
+	if c.get(rowRevision{mainRev: -1}) != nil {
 		t.Error("a row as large as a chunk was kept")
 	}
 
 	keys = 10
 	fill(1<<20, 2000)
-	if n := c.locations.count; n > 2*keys+extraRows+rowChunkBytes/size {
+	if n := c.locations.rowCount; n > 2*keys+rowCacheHeadroomRows+rowCacheChunkBytes/size {
 		t.Errorf("%d rows are kept of %d keys", n, keys)
 	}
 
@@ -147,7 +147,7 @@ func TestRowCacheConcurrently(t *testing.T) {
 			for i := range 20_000 {
 				id := i / 2 * (g%2 + 1) // some IDs collide
 				rows := numberedRows(id, 1, 100)
-				if row := c.get(rows[0].id); row != nil && !bytes.Equal(row, rows[0].row) {
+				if row := c.get(rows[0].revision); row != nil && !bytes.Equal(row, rows[0].row) {
 					t.Errorf("row %d is %x", id, row)
 					return
 				}

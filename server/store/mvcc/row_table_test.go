@@ -7,14 +7,14 @@ import (
 
 func TestRowTableAsAMap(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	var table rowTable
-	want := map[rowID]rowLocation{}
+	var table rowLocationTable
+	want := map[rowRevision]cachedRowLocation{}
 	for i := range 200_000 {
 		most := int64(300)
 		if i%40_000 > 30_000 { // it becomes nearly empty in between
 			most = 5
 		}
-		id := rowID{rng.Int64N(most), uint32(rng.IntN(3))}
+		id := rowRevision{rng.Int64N(most), uint32(rng.IntN(3))}
 		got, ok := table.get(id)
 		if p, known := want[id]; ok != known || got != p {
 			t.Fatalf("step %d: %v is at %v, %v; want %v, %v", i, id, got, ok, p, known)
@@ -24,7 +24,7 @@ func TestRowTableAsAMap(t *testing.T) {
 			table.remove(id)
 			delete(want, id)
 		case rng.IntN(3) > 0:
-			p := rowLocation{uint32(i), uint32(i), uint32(i) + 1}
+			p := cachedRowLocation{uint32(i), uint32(i), uint32(i) + 1}
 			table.put(id, p)
 			want[id] = p
 		}
@@ -35,8 +35,8 @@ func TestRowTableAsAMap(t *testing.T) {
 				break
 			}
 		}
-		if table.count != len(want) {
-			t.Fatalf("step %d: %d rows, want %d", i, table.count, len(want))
+		if table.rowCount != len(want) {
+			t.Fatalf("step %d: %d rows, want %d", i, table.rowCount, len(want))
 		}
 	}
 	for id := range want {
@@ -52,12 +52,12 @@ func TestRowTableShardsGrowAtDifferentTimes(t *testing.T) {
 	var all shardedRowTable
 	const rows = 300_000
 	most := 0
-	var before [tableShards]int // slots of each table after the previous put
+	var before [rowTableShardCount]int // slots of each table after the previous put
 	for i := range rows {
-		all.put(rowID{main: int64(i)}, rowLocation{0, uint32(i), uint32(i) + 1})
+		all.put(rowRevision{mainRev: int64(i)}, cachedRowLocation{0, uint32(i), uint32(i) + 1})
 		grown := 0
-		for n := range all.tables {
-			slots := len(all.tables[n].slots)
+		for n := range all.shards {
+			slots := len(all.shards[n].slots)
 			if slots > before[n] {
 				grown += before[n]
 			}
@@ -67,18 +67,18 @@ func TestRowTableShardsGrowAtDifferentTimes(t *testing.T) {
 			most = max(most, grown)
 		}
 	}
-	if most > rows/tableShards*2 {
+	if most > rows/rowTableShardCount*2 {
 		t.Errorf("a single put moved up to %d slots", most)
 	}
 	for i := range rows {
-		id := rowID{main: int64(i)}
-		if p, ok := all.get(id); !ok || p.from != uint32(i) {
+		id := rowRevision{mainRev: int64(i)}
+		if p, ok := all.get(id); !ok || p.startOffset != uint32(i) {
 			t.Fatalf("row %d is at %v, %v", i, p, ok)
 		}
 		all.remove(id)
 	}
-	if all.tables != nil || all.count != 0 {
-		t.Errorf("%d rows are left", all.count)
+	if all.shards != nil || all.rowCount != 0 {
+		t.Errorf("%d rows are left", all.rowCount)
 	}
 }
 
@@ -87,13 +87,13 @@ func TestRowTableHasFewCollisions(t *testing.T) {
 	for _, rows := range []int64{3000, 10_000, 100_000} {
 		var all shardedRowTable
 		for main := range rows {
-			all.put(rowID{main: main}, rowLocation{to: 1})
+			all.put(rowRevision{mainRev: main}, cachedRowLocation{endOffset: 1})
 		}
 		steps := 0
-		for _, table := range all.tables {
+		for _, table := range all.shards {
 			for i, s := range table.slots {
 				if !s.isFree() {
-					steps += (i - table.home(s.id)) & (len(table.slots) - 1)
+					steps += (i - table.homeSlotIndex(s.revision)) & (len(table.slots) - 1)
 				}
 			}
 		}

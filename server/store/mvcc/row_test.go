@@ -74,7 +74,7 @@ func FuzzDecodeRow(f *testing.F) {
 func TestRowKeysOrderAndParse(t *testing.T) {
 	revisions := []keyindex.Revision{
 		{Main: 1}, {Main: 2}, {Main: 2, Sub: 1, Tombstone: true}, {Main: 2, Sub: 256}, {Main: 3, Tombstone: true}, {Main: 256},
-		{Main: math.MaxInt64, Sub: keyindex.MaxSub, Tombstone: true},
+		{Main: math.MaxInt64, Sub: keyindex.MaxSubRevision, Tombstone: true},
 	}
 	var last []byte
 	for _, want := range revisions {
@@ -89,7 +89,7 @@ func TestRowKeysOrderAndParse(t *testing.T) {
 		}
 	}
 	good := appendRowKey(nil, 7, keyindex.Revision{Main: 2, Sub: 1, Tombstone: true})
-	for _, bad := range [][]byte{nil, good[:20], append(append([]byte(nil), good[:21]...), 'x'), bytes.Replace(good, []byte{separator}, []byte{'-'}, 1)} {
+	for _, bad := range [][]byte{nil, good[:20], append(append([]byte(nil), good[:21]...), 'x'), bytes.Replace(good, []byte{mainSubRevSeparator}, []byte{'-'}, 1)} {
 		if _, err := parseRowKey(bad); !errors.Is(err, engine.ErrCorrupt) {
 			t.Fatalf("key %x: error %v", bad, err)
 		}

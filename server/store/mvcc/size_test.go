@@ -11,8 +11,8 @@ import (
 func wantRowBytes(t *testing.T, when string, s *Store) {
 	t.Helper()
 	var want int64
-	err := s.engine.Scan(engine.Revisions, nil, nil, func(key, row []byte) (bool, error) {
-		want += rowLen(key, row)
+	err := s.engine.Scan(engine.RevisionsSpace, nil, nil, func(key, row []byte) (bool, error) {
+		want += rowSizeBytes(key, row)
 		return true, nil
 	})
 	if got := s.RowBytes(); err != nil || got != want {
@@ -54,13 +54,13 @@ func TestRowBytesFromCheckpoint(t *testing.T) {
 	}
 	open("with a note")
 	b := engine.NewBatch()
-	sizeRecord{rev: s.Rev(), finished: s.finished.Load() - 1, bytes: 1}.stage(b, 1)
+	sizeRecord{rev: s.Rev(), finishedCompactRev: s.finishedCompactRev.Load() - 1, totalRowBytes: 1}.writeToBatch(b, 1)
 	if err := s.engine.Apply(b); err != nil {
 		t.Fatal(err)
 	}
 	open("with the note of another compaction")
 	b.Reset()
-	b.DeleteRange(engine.Meta, engine.LocalRows.Key(), nil)
+	b.DeleteRange(engine.MetaSpace, engine.UnreplicatedRowsPrefix.NewKey(), nil)
 	if err := s.engine.Apply(b); err != nil {
 		t.Fatal(err)
 	}
@@ -72,17 +72,17 @@ func TestFull(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	s.maxKeys = 2
 	put(t, s, "a", "v")
-	if s.Full() {
+	if s.IsKeyLimitReached() {
 		t.Error("one key of two is enough")
 	}
 	put(t, s, "b", "v")
-	if !s.Full() {
+	if !s.IsKeyLimitReached() {
 		t.Error("two keys of two are not enough")
 	}
 	del(t, s, "a", "")
 	compact(t, s, put(t, s, "b", "v"))
 	sweepAll(t, s, 10)
-	if s.Full() {
+	if s.IsKeyLimitReached() {
 		t.Error("no room after a compaction")
 	}
 }

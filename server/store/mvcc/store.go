@@ -14,11 +14,11 @@ import (
 // Store is the multi-version key-value store of one keyspace.
 type Store struct {
 	engine engine.Engine
-	prefix engine.Prefix
-	// cache is nil for a memory engine.
-	cache *rowCache
-	// shared is set if this is one of many stores in the engine; see OpenShared.
-	shared bool
+	prefix engine.KeyPrefix
+	// rowCache is nil for a memory engine.
+	rowCache *rowCache
+	// sharesEngine is set if this is one of many stores in the engine; see OpenShared.
+	sharesEngine bool
 
 	// mu guards index, publishedRev, compactRev and readerEpoch. The writer holds it for a bounded number of
 	// index changes, and a reader for a bounded number of keys. It is never held during an engine call.
@@ -27,61 +27,61 @@ type Store struct {
 	// publishedRev is the latest revision visible to readers, and compactRev the oldest one that they may
 	// request. The writer updates both together under mu; Rev and CompactRev load them without it. Invariant:
 	// compactRev <= publishedRev, and neither ever decreases.
-	published, compacted atomic.Int64
+	publishedRev, compactRev atomic.Int64
 
-	// finished is the revision of the latest completed compaction. Only the apply goroutine writes it.
-	finished atomic.Int64
+	// finishedCompactRev is the revision of the latest completed compaction. Only the apply goroutine writes it.
+	finishedCompactRev atomic.Int64
 
-	// oldestRetained is the value of OldestRetainedRev. The apply goroutine writes it under mu.
-	oldestRetained atomic.Int64
+	// oldestRetainedRev is the value of OldestRetainedRev. The apply goroutine writes it under mu.
+	oldestRetainedRev atomic.Int64
 
-	// pendingDeletes counts the large deletes with unwritten tombstones. The apply goroutine writes it under
+	// pendingLargeDeleteCount counts the large deletes with unwritten tombstones. The apply goroutine writes it under
 	// mu.
-	pendingDeletes atomic.Int32
+	pendingLargeDeleteCount atomic.Int32
 
-	// rowsWritten counts the rows written since the store was opened.
-	rowsWritten atomic.Int64
+	// writtenRowCount counts the rows written since the store was opened.
+	writtenRowCount atomic.Int64
 
 	// maxKeys is MaxKeys, or less in tests.
-	maxKeys int
-	full    atomic.Bool
+	maxKeys         int
+	keyLimitReached atomic.Bool
 
 	// rowBytes is the size of the rows' keys and values; see size.go. Only the apply goroutine writes it.
 	rowBytes atomic.Int64
 
-	// hashes holds the hashes of the latest compactions, oldest first. A compactionSweep appends to it under
+	// compactionHashes holds the hashes of the latest compactions, oldest first. A compactionSweep appends to it under
 	// mu.
-	hashes []compactionHash
+	compactionHashes []compactionHash
 
-	// pinned counts the active readers by the epoch in which they started. A reader checks its revision
-	// against compactRev or oldestRetained and pins itself without releasing mu in between. A compactionSweep
+	// readerCountByEpoch counts the active readers by the epoch in which they started. A reader checks its revision
+	// against compactRev or oldestRetainedRev and pins itself without releasing mu in between. A compactionSweep
 	// starts a new epoch and waits until the old one has no readers. All readers that run concurrently with a
 	// sweep therefore read at or above the compact revision, where the sweep removes nothing visible.
 	//
 	// Invariant: readerCountByEpoch[1-readerEpoch] is 0 except while a sweep waits.
-	pinned [2]atomic.Int64
-	epoch  int
+	readerCountByEpoch [2]atomic.Int64
+	readerEpoch        int
 
 	// The apply goroutine owns all remaining fields.
 	writer Writer
-	// writtenSinceStep counts the rows that batches have written since the last DeleteStep, while a large
+	// rowsSinceDeleteStep counts the rows that batches have written since the last LargeDeleteStep, while a large
 	// delete was pending.
-	writtenSinceStep int
-	// onDetach is the optional callback set by OnDetach.
-	onDetach func(lease int64, key []byte)
-	// sweep is the compaction in progress, or nil. compactedAtOpen is the compact revision when the store was
+	rowsSinceDeleteStep int
+	// onLeaseDetach is the optional callback set by OnLeaseDetach.
+	onLeaseDetach func(lease int64, key []byte)
+	// activeSweep is the compaction in progress, or nil. compactRevAtOpen is the compact revision when the store was
 	// opened; some rows of that compaction may already have been removed.
-	sweep           *sweep
-	sweepStats      SweepStats
-	compactedAtOpen int64
+	activeSweep      *compactionSweep
+	compactionStats  CompactionStats
+	compactRevAtOpen int64
 	// lastSizeRecord is the size record most recently written to the engine.
 	lastSizeRecord sizeRecord
 }
 
 // Open rebuilds the index from the rows under prefix. An unfinished compaction takes effect immediately, and
 // CompactStep resumes it. Unfinished large deletes are completed before Open returns.
-func Open(e engine.Engine, prefix engine.Prefix) (*Store, error) {
-	c, err := ReadCompaction(e, prefix)
+func Open(e engine.Engine, prefix engine.KeyPrefix) (*Store, error) {
+	c, err := ReadCompactionState(e, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -90,32 +90,32 @@ func Open(e engine.Engine, prefix engine.Prefix) (*Store, error) {
 
 // OpenShared is like Open for one of many stores in an engine. Such a store tracks its size with either
 // engine, and has a small row cache.
-func OpenShared(e engine.Engine, prefix engine.Prefix, m *WriterMemory) (*Store, error) {
-	c, err := ReadCompaction(e, prefix)
+func OpenShared(e engine.Engine, prefix engine.KeyPrefix, m *WriterMemory) (*Store, error) {
+	c, err := ReadCompactionState(e, prefix)
 	if err != nil {
 		return nil, err
 	}
-	return newShared(e, prefix, c, m).open(c)
+	return newSharedStore(e, prefix, c, m).open(c)
 }
 
-func newShared(e engine.Engine, prefix engine.Prefix, c Compaction, m *WriterMemory) *Store {
+func newSharedStore(e engine.Engine, prefix engine.KeyPrefix, c CompactionState, m *WriterMemory) *Store {
 	s := newStore(e, prefix, c, keyindex.New(), m)
-	s.shared = true
-	if s.cache != nil {
-		s.cache.maxBytes = sharedCacheBytes
+	s.sharesEngine = true
+	if s.rowCache != nil {
+		s.rowCache.maxBytes = maxSharedStoreCacheBytes
 	}
 	return s
 }
 
 // EmptyCopy returns a store at the same revision as s, but without keys.
 func (s *Store) EmptyCopy() *Store {
-	e := newShared(s.engine, s.prefix, Compaction{Scheduled: s.CompactRev(), Finished: s.finished.Load()}, new(WriterMemory))
-	e.published.Store(s.Rev())
+	e := newSharedStore(s.engine, s.prefix, CompactionState{ScheduledRev: s.CompactRev(), FinishedRev: s.finishedCompactRev.Load()}, new(WriterMemory))
+	e.publishedRev.Store(s.Rev())
 	return e
 }
 
-func (s *Store) open(c Compaction) (*Store, error) {
-	last, err := s.rebuildIndex(maxSortedBytes)
+func (s *Store) open(c CompactionState) (*Store, error) {
+	last, err := s.rebuildIndex(maxStartupSortBytes)
 	if err != nil {
 		return nil, fmt.Errorf("rebuild the key index for prefix %d: %w", s.prefix, err)
 	}
@@ -124,45 +124,45 @@ func (s *Store) open(c Compaction) (*Store, error) {
 		return nil, err
 	}
 	for _, d := range intents { // the delete's revision may not have any row yet
-		last.Main = max(last.Main, d.First.Main)
+		last.Main = max(last.Main, d.FirstTombstoneRev.Main)
 	}
-	s.publishLoaded(c.currentRev(last.Main))
+	s.publishLoadedIndex(c.currentRev(last.Main))
 	if err := s.finishLargeDeletes(intents); err != nil {
 		return nil, fmt.Errorf("finish pending large deletes for prefix %d: %w", s.prefix, err)
 	}
 	return s, nil
 }
 
-// publishLoaded makes the rebuilt index visible at revision rev.
-func (s *Store) publishLoaded(rev int64) {
+// publishLoadedIndex makes the rebuilt index visible at revision rev.
+func (s *Store) publishLoadedIndex(rev int64) {
 	s.index.Publish()
-	s.updateFull()
-	s.published.Store(rev)
+	s.updateKeyLimitReached()
+	s.publishedRev.Store(rev)
 }
 
-// maxSortedBytes limits the memory used for sorting at startup. A member must be able to start within the
+// maxStartupSortBytes limits the memory used for sorting at startup. A member must be able to start within the
 // memory that it needs to run, so the limit is about the size of a running member's garbage.
-const maxSortedBytes = 48 << 20
+const maxStartupSortBytes = 48 << 20
 
 // rebuildIndex builds the index from the stored rows. It sorts as many rows as fit into about sortedBytes of
 // memory, which is fastest, and inserts the rest one by one.
 func (s *Store) rebuildIndex(sortedBytes int) (last keyindex.Revision, err error) {
 	var kv mvccpb.KeyValue
 	var sizeBytes int64
-	prefix := s.prefix.Key()
-	var sorter *keyindex.Sorter
-	if !s.shared { // shared stores are small
-		sorter = keyindex.NewSorter()
+	prefix := s.prefix.NewKey()
+	var sorter *keyindex.RevisionSorter
+	if !s.sharesEngine { // shared stores are small
+		sorter = keyindex.NewRevisionSorter()
 	}
-	err = s.engine.Scan(engine.Revisions, prefix, engine.PrefixEnd(prefix), func(key, row []byte) (bool, error) {
-		at, err := readRow(key, row, &kv)
+	err = s.engine.Scan(engine.RevisionsSpace, prefix, engine.PrefixEnd(prefix), func(key, row []byte) (bool, error) {
+		at, err := decodeKeyAndRow(key, row, &kv)
 		if err != nil {
 			return false, err
 		}
 		last = at
-		sizeBytes += rowLen(key, row)
+		sizeBytes += rowSizeBytes(key, row)
 		if sorter == nil {
-			s.index.Restore(kv.Key, at, kv.CreateRevision, kv.Version, kv.Lease)
+			s.index.RestoreRevision(kv.Key, at, kv.CreateRevision, kv.Version, kv.Lease)
 			return true, nil
 		}
 		sorter.Add(kv.Key, at, kv.CreateRevision, kv.Version, kv.Lease)
@@ -180,16 +180,16 @@ func (s *Store) rebuildIndex(sortedBytes int) (last keyindex.Revision, err error
 }
 
 // setIndexFromSorted builds the index of an empty store from sorted rows.
-func (s *Store) setIndexFromSorted(rows *keyindex.Sorter) (err error) {
-	rows.End()
-	if s.index, err = rows.Index(); err != nil { // for example, two rows of a key have the same revision
+func (s *Store) setIndexFromSorted(rows *keyindex.RevisionSorter) (err error) {
+	rows.Finish()
+	if s.index, err = rows.BuildIndex(); err != nil { // for example, two rows of a key have the same revision
 		return fmt.Errorf("%w: %w", engine.ErrCorrupt, err)
 	}
 	return nil
 }
 
-// readRow decodes an engine key and row. kv aliases the row afterwards.
-func readRow(key, row []byte, kv *mvccpb.KeyValue) (keyindex.Revision, error) {
+// decodeKeyAndRow decodes an engine key and row. kv aliases the row afterwards.
+func decodeKeyAndRow(key, row []byte, kv *mvccpb.KeyValue) (keyindex.Revision, error) {
 	at, err := parseRowKey(key)
 	if err != nil {
 		return keyindex.Revision{}, err
@@ -204,20 +204,20 @@ func readRow(key, row []byte, kv *mvccpb.KeyValue) (keyindex.Revision, error) {
 	return at, nil
 }
 
-func newStore(e engine.Engine, prefix engine.Prefix, c Compaction, x *keyindex.Index, m *WriterMemory) *Store {
-	s := &Store{engine: e, prefix: prefix, index: x, compactedAtOpen: c.Scheduled, maxKeys: MaxKeys}
-	s.finished.Store(c.Finished)
+func newStore(e engine.Engine, prefix engine.KeyPrefix, c CompactionState, x *keyindex.Index, m *WriterMemory) *Store {
+	s := &Store{engine: e, prefix: prefix, index: x, compactRevAtOpen: c.ScheduledRev, maxKeys: MaxKeys}
+	s.finishedCompactRev.Store(c.FinishedRev)
 	s.writer.init(s, m)
-	s.compacted.Store(c.Scheduled)
-	s.oldestRetained.Store(c.Scheduled)
+	s.compactRev.Store(c.ScheduledRev)
+	s.oldestRetainedRev.Store(c.ScheduledRev)
 	if !e.InMemory() {
-		s.cache = newRowCache(s.Keys)
+		s.rowCache = newRowCache(s.KeyCount)
 	}
 	return s
 }
 
-// Keys returns the number of keys in the index, including deleted keys that have not been compacted.
-func (s *Store) Keys() int {
+// KeyCount returns the number of keys in the index, including deleted keys that have not been compacted.
+func (s *Store) KeyCount() int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.index.Len()
@@ -227,33 +227,33 @@ func (s *Store) Keys() int {
 // already in flight.
 const MaxKeys = keyindex.MaxKeys / 8 * 7
 
-// Full reports whether the store has reached MaxKeys and must not accept new keys.
-func (s *Store) Full() bool { return s.full.Load() }
+// IsKeyLimitReached reports whether the store has reached MaxKeys and must not accept new keys.
+func (s *Store) IsKeyLimitReached() bool { return s.keyLimitReached.Load() }
 
-// updateFull must be called after the number of keys has changed.
-func (s *Store) updateFull() {
-	if full := s.index.Len() >= s.maxKeys; full != s.full.Load() {
-		s.full.Store(full)
+// updateKeyLimitReached must be called after the number of keys has changed.
+func (s *Store) updateKeyLimitReached() {
+	if full := s.index.Len() >= s.maxKeys; full != s.keyLimitReached.Load() {
+		s.keyLimitReached.Store(full)
 	}
 }
 
 // Rev returns the latest published revision.
-func (s *Store) Rev() int64 { return s.published.Load() }
+func (s *Store) Rev() int64 { return s.publishedRev.Load() }
 
 // RowsWritten returns the number of rows written since the store was opened.
-func (s *Store) RowsWritten() int64 { return s.rowsWritten.Load() }
+func (s *Store) RowsWritten() int64 { return s.writtenRowCount.Load() }
 
 // CompactRev returns the revision of the latest compaction, which is the oldest readable revision, or -1 if
 // there was none.
-func (s *Store) CompactRev() int64 { return s.compacted.Load() }
+func (s *Store) CompactRev() int64 { return s.compactRev.Load() }
 
-// AttachedKeys calls fn, in key order, for every live key that has a lease. fn may retain key. Only the apply
+// ForEachLeasedKey calls fn, in key order, for every live key that has a lease. fn may retain key. Only the apply
 // goroutine may call it.
-func (s *Store) AttachedKeys(fn func(lease int64, key []byte)) {
+func (s *Store) ForEachLeasedKey(fn func(lease int64, key []byte)) {
 	if !s.index.HasLeases() {
 		return
 	}
-	s.index.Ascend(nil, nil, func(id keyindex.ID, _ bool) bool {
+	s.index.Ascend(nil, nil, func(id keyindex.KeyID, _ bool) bool {
 		if lease := s.index.Lease(id); lease != 0 {
 			fn(lease, s.index.AppendKey(nil, id))
 		}
@@ -261,14 +261,14 @@ func (s *Store) AttachedKeys(fn func(lease int64, key []byte)) {
 	})
 }
 
-// OnDetach sets the callback for deleted keys that had a lease. It runs on the apply goroutine when the
+// OnLeaseDetach sets the callback for deleted keys that had a lease. It runs on the apply goroutine when the
 // tombstone is staged, and must not retain key. For a large delete, that is after DeleteRange returns but
 // before the key is put again.
-func (s *Store) OnDetach(fn func(lease int64, key []byte)) { s.onDetach = fn }
+func (s *Store) OnLeaseDetach(fn func(lease int64, key []byte)) { s.onLeaseDetach = fn }
 
-func (s *Store) detach(lease int64, key []byte) {
-	if lease != 0 && s.onDetach != nil {
-		s.onDetach(lease, key)
+func (s *Store) notifyLeaseDetach(lease int64, key []byte) {
+	if lease != 0 && s.onLeaseDetach != nil {
+		s.onLeaseDetach(lease, key)
 	}
 }
 
@@ -279,15 +279,15 @@ func (s *Store) LeaseOf(key []byte) int64 {
 	return s.index.Lease(s.index.Find(key))
 }
 
-// pin is the registration of an active reader; see Store.readerCountByEpoch.
-type pin struct{ count *atomic.Int64 }
+// readerPin is the registration of an active reader; see Store.readerCountByEpoch.
+type readerPin struct{ readerCount *atomic.Int64 }
 
-// pin registers a reader. The caller must have held mu since it validated the reader's revision. unpin needs
+// pinReader registers a reader. The caller must have held mu since it validated the reader's revision. unpin needs
 // no lock.
-func (s *Store) pin() pin {
-	p := pin{&s.pinned[s.epoch]}
-	p.count.Add(1)
+func (s *Store) pinReader() readerPin {
+	p := readerPin{&s.readerCountByEpoch[s.readerEpoch]}
+	p.readerCount.Add(1)
 	return p
 }
 
-func (p pin) unpin() { p.count.Add(-1) }
+func (p readerPin) unpin() { p.readerCount.Add(-1) }

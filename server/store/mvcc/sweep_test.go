@@ -13,9 +13,9 @@ func TestLongHistoryIsCutOnce(t *testing.T) {
 	put(t, s, "a", "")
 	batch(t, s, func(w *Writer) {
 		for i := range revisions {
-			w.Begin()
+			w.BeginCommand()
 			w.Put([]byte("k"), fmt.Append(nil, i), 0)
-			w.End()
+			w.EndCommand()
 		}
 	})
 	compact(t, s, s.Rev())
@@ -25,7 +25,7 @@ func TestLongHistoryIsCutOnce(t *testing.T) {
 		if done, err = s.CompactStep(step, nil); err != nil {
 			t.Fatal(err)
 		}
-		if s.sweep != nil && len(s.sweep.removals) > 0 {
+		if s.activeSweep != nil && len(s.activeSweep.indexRemovals) > 0 {
 			cuts++
 		}
 		r, err := s.Range([]byte("k"), nil, RangeOptions{})

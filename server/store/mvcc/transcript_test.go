@@ -105,14 +105,14 @@ func (s *scene) write(verb, line, rest string) (out string) {
 	say := func(text string) { parts = append(parts, func() string { return text }) }
 	batch(s.t, s.store, func(w *Writer) {
 		finish := func() {
-			rev, evs, _ := w.End()
+			rev, evs, _ := w.EndCommand()
 			parts = append(parts, func() string { return fmt.Sprintf("rev %d\n%s", rev, showEvents(evs)) })
 		}
-		w.Begin()
+		w.BeginCommand()
 		for i, op := range ops {
 			if verb == "batch" && i > 0 {
 				finish()
-				w.Begin()
+				w.BeginCommand()
 			}
 			say(s.op(w, op))
 		}
@@ -143,7 +143,7 @@ func (s *scene) op(w *Writer, op string) string {
 			end = args[1]
 		}
 		leases, before := map[string]int64{}, len(w.events)
-		s.store.OnDetach(func(lease int64, key []byte) { leases[string(key)] = lease })
+		s.store.OnLeaseDetach(func(lease int64, key []byte) { leases[string(key)] = lease })
 		out := fmt.Sprintf("deleted %d", w.DeleteRange([]byte(args[0]), []byte(end)))
 		for _, e := range w.events[before:] {
 			out += fmt.Sprintf(" %s/%d", show(e.Kv.Key), leases[string(e.Kv.Key)])
@@ -205,7 +205,7 @@ func (s *scene) history(args []string) (out string) {
 	if len(args) > 2 {
 		bytes = int(s.num(args[2]))
 	}
-	next, err := s.store.History(s.num(args[0]), s.num(args[1]), bytes, AnySize, HistoryFilter{Prev: EveryKey}, func(rev int64, evs []*mvccpb.Event) error {
+	next, err := s.store.History(s.num(args[0]), s.num(args[1]), bytes, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, func(rev int64, evs []*mvccpb.Event) error {
 		out += fmt.Sprintf("rev %d\n%s", rev, showEvents(evs))
 		return nil
 	})
@@ -216,8 +216,8 @@ func (s *scene) history(args []string) (out string) {
 }
 
 func (s *scene) rows() (out string) {
-	from := s.store.prefix.Key()
-	err := s.store.engine.Scan(engine.Revisions, from, engine.PrefixEnd(from), func(key, row []byte) (bool, error) {
+	from := s.store.prefix.NewKey()
+	err := s.store.engine.Scan(engine.RevisionsSpace, from, engine.PrefixEnd(from), func(key, row []byte) (bool, error) {
 		at, err := parseRowKey(key)
 		if err != nil {
 			return false, err

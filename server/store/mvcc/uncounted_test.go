@@ -50,10 +50,10 @@ func TestReserveErrorAbortsRange(t *testing.T) {
 	put(t, s, "l", "v")
 	gone := errors.New("nobody waits")
 	for name, o := range map[string]RangeOptions{
-		"values": {}, "keys": {KeysOnly: true}, "an old count": {Rev: old, CountOnly: true}, "beyond the limit": {Rev: old, Limit: 1}, "encoded": {EncodeTag: 0x12},
+		"values": {}, "keys": {KeysOnly: true}, "an old count": {Rev: old, CountOnly: true}, "beyond the limit": {Rev: old, Limit: 1}, "encoded": {ProtobufFieldTag: 0x12},
 	} {
 		asked := 0
-		o.Reserve = func(int) error {
+		o.ReserveBytes = func(int) error {
 			if asked++; asked == 3 {
 				return gone
 			}

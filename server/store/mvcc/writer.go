@@ -22,85 +22,89 @@ import (
 // Every batch must be published; there is no rollback. After an error, the store is unusable and must be
 // reopened.
 type Writer struct {
-	s *Store
-	b *engine.Batch
-	// base is the published revision at the start of the batch. Rows above it are staged here, and rows up to
+	store *Store
+	batch *engine.Batch
+	// batchStartRev is the published revision at the start of the batch. Rows above it are staged here, and rows up to
 	// it are in the engine.
-	base int64
+	batchStartRev int64
 	// rev and compactRev are the revision and the compact revision after the completed commands. Invariant:
 	// batchStartRev <= rev.
-	rev, compacted int64
-	// addedBytes is the size of the staged rows.
-	addedBytes int64
-	// sub is the number of changes made by the current command, whose revision is rev+1.
-	sub uint32
-	// open is set from Store.BeginBatch to Publish.
-	open bool
-	// rows holds the staged revisions in ascending order.
-	rows []stagedRow
+	rev, compactRev int64
+	// stagedBytes is the size of the staged rows.
+	stagedBytes int64
+	// nextSubRev is the number of changes made by the current command, whose revision is rev+1.
+	nextSubRev uint32
+	// batchOpen is set from Store.BeginBatch to Publish.
+	batchOpen bool
+	// stagedRows holds the staged revisions in ascending order.
+	stagedRows []stagedRow
 	// events holds the events of the current command. It is backed by buffers.eventBuffer.
 	events []*mvccpb.Event
-	// prevs lists the previous values to load for the current command's events. It stays empty if
+	// pendingPrevKVs lists the previous values to load for the current command's events. It stays empty if
 	// skipPrevValues is set.
-	prevs          []prevRef
+	pendingPrevKVs []pendingPrevKV
 	skipPrevValues bool
-	mem            *WriterMemory
-	// deleted counts the tombstones staged for range deletes and lease revocations. maxDeleted is their
+	buffers        *WriterMemory
+	// stagedTombstoneCount counts the tombstones staged for range deletes and lease revocations. maxDeleted is their
 	// limit, or 0 for none. largeDeletes holds the current command's deletes that exceeded it.
-	deleted, maxDeleted int
-	largeDeletes        []LargeDelete
-	// fetch collects the previous values that LoadPrevValues loads.
-	fetch fetch
+	stagedTombstoneCount, maxTombstones int
+	largeDeletes                        []LargeDelete
+	// prevKVFetcher collects the previous values that LoadPrevValues loads.
+	prevKVFetcher rowFetcher
 }
 
 // WriterMemory holds the reusable buffers of a Writer. Stores that are written by the same goroutine can
 // share one, so that none of them retains memory between batches.
 type WriterMemory struct {
-	slots  allocator[eventSlot]
-	pairs  allocator[mvccpb.KeyValue]
-	copies copier
-	events []*mvccpb.Event
-	// changes is scratch space for deleteKeys.
-	changes []keyindex.Change
-	// pair is scratch space for EachKey.
-	pair mvccpb.KeyValue
-	// rows holds spare slices for later batches.
-	rows [][]stagedRow
-	// key is scratch space for the user key or engine key being written.
-	key []byte
+	eventAllocator slabAllocator[eventWithKV]
+	kvAllocator    slabAllocator[mvccpb.KeyValue]
+	rowCopier      chunkedByteCopier
+	eventBuffer    []*mvccpb.Event
+	// scratchChanges is scratch space for deleteKeys.
+	scratchChanges []keyindex.KeyChange
+	// scratchKV is scratch space for ForEachKey.
+	scratchKV mvccpb.KeyValue
+	// spareRowSlices holds spare slices for later batches.
+	spareRowSlices [][]stagedRow
+	// scratchKey is scratch space for the user key or engine key being written.
+	scratchKey []byte
 }
 
-// maxSpareRows limits the number of slices in WriterMemory.spareRowSlices.
-const maxSpareRows = 16
+// maxSpareRowSlices limits the number of slices in WriterMemory.spareRowSlices.
+const maxSpareRowSlices = 16
 
 // stagedRow is a revision written by the current batch.
 type stagedRow struct {
-	at keyindex.Revision
-	kv *mvccpb.KeyValue
+	revision keyindex.Revision
+	kv       *mvccpb.KeyValue
 }
 
-// prevRef is an event whose previous value has not been loaded yet.
-type prevRef struct {
-	event *mvccpb.Event
-	at    keyindex.Revision
+// pendingPrevKV is an event whose previous value has not been loaded yet.
+type pendingPrevKV struct {
+	event        *mvccpb.Event
+	prevRevision keyindex.Revision
 }
 
-func (w *Writer) init(s *Store, m *WriterMemory) { w.s, w.mem, w.fetch = s, m, m.newPrevFetch() }
+func (w *Writer) init(s *Store, m *WriterMemory) {
+	w.store, w.buffers, w.prevKVFetcher = s, m, m.newPrevKVFetcher()
+}
 
-// newPrevFetch returns a rowFetcher for loading previous values.
-func (m *WriterMemory) newPrevFetch() fetch { return fetch{skipCache: true, copies: &m.copies} }
+// newPrevKVFetcher returns a rowFetcher for loading previous values.
+func (m *WriterMemory) newPrevKVFetcher() rowFetcher {
+	return rowFetcher{skipCache: true, rowCopier: &m.rowCopier}
+}
 
-// Writer starts a batch. The previous batch must have been published.
-func (s *Store) Writer(b *engine.Batch) *Writer {
+// BeginBatch starts a batch. The previous batch must have been published.
+func (s *Store) BeginBatch(b *engine.Batch) *Writer {
 	w := &s.writer
-	w.b, w.open = b, true
-	if n := len(w.mem.rows); n > 0 && w.rows == nil {
-		w.rows, w.mem.rows = w.mem.rows[n-1], w.mem.rows[:n-1]
+	w.batch, w.batchOpen = b, true
+	if n := len(w.buffers.spareRowSlices); n > 0 && w.stagedRows == nil {
+		w.stagedRows, w.buffers.spareRowSlices = w.buffers.spareRowSlices[n-1], w.buffers.spareRowSlices[:n-1]
 	}
-	w.base, w.rev, w.compacted = s.published.Load(), s.published.Load(), s.compacted.Load()
-	w.sub, w.events, w.skipPrevValues, w.addedBytes = 0, nil, false, 0
-	w.deleted, w.maxDeleted = 0, 0
-	w.fetch.reset()
+	w.batchStartRev, w.rev, w.compactRev = s.publishedRev.Load(), s.publishedRev.Load(), s.compactRev.Load()
+	w.nextSubRev, w.events, w.skipPrevValues, w.stagedBytes = 0, nil, false, 0
+	w.stagedTombstoneCount, w.maxTombstones = 0, 0
+	w.prevKVFetcher.reset()
 	return w
 }
 
@@ -108,11 +112,11 @@ func (s *Store) Writer(b *engine.Batch) *Writer {
 // command.
 func (w *Writer) SkipPrevValues() { w.skipPrevValues = true }
 
-// Begin starts a command.
-func (w *Writer) Begin() {
-	w.sub, w.largeDeletes = 0, nil
-	w.events = w.mem.events[:0:cap(w.mem.events)]
-	w.prevs = w.prevs[:0]
+// BeginCommand starts a command.
+func (w *Writer) BeginCommand() {
+	w.nextSubRev, w.largeDeletes = 0, nil
+	w.events = w.buffers.eventBuffer[:0:cap(w.buffers.eventBuffer)]
+	w.pendingPrevKVs = w.pendingPrevKVs[:0]
 }
 
 // Rev returns the revision before the current command's changes.
@@ -122,73 +126,73 @@ func (w *Writer) Rev() int64 { return w.rev }
 const MaxPrefetchKeys = keyindex.MaxPrefetchKeys
 
 // Prefetch loads the index entries of keys into the CPU cache, to speed up the next puts.
-func (w *Writer) Prefetch(keys [][]byte) { w.s.index.Prefetch(keys) }
+func (w *Writer) Prefetch(keys [][]byte) { w.store.index.Prefetch(keys) }
 
 // Put sets a key and returns its previous lease, or 0. It retains neither key nor value.
 func (w *Writer) Put(key, value []byte, lease int64) (prevLease int64) {
 	at := w.allocRevisions(1, false)
-	w.s.mu.Lock()
-	tombstone, wasPending := w.s.index.AddTombstoneIfPending(key)
-	c := w.s.index.Put(key, at, lease)
-	w.s.mu.Unlock()
+	w.store.mu.Lock()
+	tombstone, wasPending := w.store.index.AddTombstoneIfPending(key)
+	c := w.store.index.Put(key, at, lease)
+	w.store.mu.Unlock()
 	if wasPending {
-		w.addedBytes += w.s.stageTombstone(w.b, tombstone)
+		w.stagedBytes += w.store.stageTombstone(w.batch, tombstone)
 	}
 
-	slot := w.mem.slots.next()
+	slot := w.buffers.eventAllocator.allocate()
 	slot.kv.Key, slot.kv.Value, slot.kv.Lease = key, value, lease
-	slot.kv.CreateRevision, slot.kv.ModRevision, slot.kv.Version = c.Created, at.Main, c.Version
-	w.stage(at, slot)
-	w.emit(slot, mvccpb.Event_PUT, c)
+	slot.kv.CreateRevision, slot.kv.ModRevision, slot.kv.Version = c.CreateRev, at.Main, c.Version
+	w.stageRow(at, slot)
+	w.addWatchEvent(slot, mvccpb.Event_PUT, c)
 	return c.PrevLease
 }
 
 // allocRevisions allocates sub revisions for the current command's next n changes, and returns the first.
 func (w *Writer) allocRevisions(n int, tombstone bool) keyindex.Revision {
-	if n > int(keyindex.MaxSub-w.sub) {
+	if n > int(keyindex.MaxSubRevision-w.nextSubRev) {
 		panic("mvcc: more than 2^31 changes in one command")
 	}
-	at := keyindex.Revision{Main: w.rev + 1, Sub: w.sub, Tombstone: tombstone}
-	w.sub += uint32(n)
+	at := keyindex.Revision{Main: w.rev + 1, Sub: w.nextSubRev, Tombstone: tombstone}
+	w.nextSubRev += uint32(n)
 	return at
 }
 
-// stage adds the slot's key-value pair to the batch as the row of a revision. The pair's key and value alias
+// stageRow adds the slot's key-value pair to the batch as the row of a revision. The pair's key and value alias
 // the row afterwards.
-func (w *Writer) stage(at keyindex.Revision, slot *eventSlot) {
-	row := w.mem.copies.encodeRow(&slot.kv)
-	w.mem.key = appendRowKey(w.mem.key[:0], w.s.prefix, at)
-	w.b.PutShared(engine.Revisions, w.mem.key, row)
-	w.addedBytes += rowLen(w.mem.key, row)
-	w.rows = append(w.rows, stagedRow{at, &slot.kv})
+func (w *Writer) stageRow(at keyindex.Revision, slot *eventWithKV) {
+	row := w.buffers.rowCopier.encodeRow(&slot.kv)
+	w.buffers.scratchKey = appendRowKey(w.buffers.scratchKey[:0], w.store.prefix, at)
+	w.batch.PutWithoutCopy(engine.RevisionsSpace, w.buffers.scratchKey, row)
+	w.stagedBytes += rowSizeBytes(w.buffers.scratchKey, row)
+	w.stagedRows = append(w.stagedRows, stagedRow{at, &slot.kv})
 }
 
-func (w *Writer) emit(slot *eventSlot, kind mvccpb.Event_EventType, c keyindex.Change) {
+func (w *Writer) addWatchEvent(slot *eventWithKV, kind mvccpb.Event_EventType, c keyindex.KeyChange) {
 	slot.event.Type = kind
 	slot.event.Kv = &slot.kv
 	w.events = append(w.events, &slot.event)
-	if c.HasPrev && !w.skipPrevValues && len(w.prevs) <= maxPrevs {
-		w.prevs = append(w.prevs, prevRef{&slot.event, c.Prev})
+	if c.HasPrevRev && !w.skipPrevValues && len(w.pendingPrevKVs) <= maxPrevKVsPerCommand {
+		w.pendingPrevKVs = append(w.pendingPrevKVs, pendingPrevKV{&slot.event, c.PrevRev})
 	}
 }
 
 // DeleteRange deletes the keys in key <= k < end, with the same conventions for end as Range, and returns
 // their number. See also Store.OnLeaseDetach.
 func (w *Writer) DeleteRange(key, end []byte) int64 {
-	x := w.s.index // only this goroutine writes the index, so it can read without the lock
+	x := w.store.index // only this goroutine writes the index, so it can read without the lock
 	if len(end) == 0 {
 		id := x.Find(key)
-		if id == 0 || !x.Live(id) {
+		if id == 0 || !x.IsLive(id) {
 			return 0
 		}
-		w.deleteKeys([]keyindex.ID{id})
+		w.deleteKeys([]keyindex.KeyID{id})
 		return 1
 	}
-	to := UpperBound(end)
-	keys := int(x.Count(key, to))
-	ids := x.AppendLive(make([]keyindex.ID, 0, keys), key, to)
+	to := RangeEndToUpperBound(end)
+	keys := int(x.CountLiveKeys(key, to))
+	ids := x.AppendLiveKeyIDs(make([]keyindex.KeyID, 0, keys), key, to)
 	if w.shouldDeferDelete(keys) {
-		w.beginLargeDelete(LargeDelete{From: bytes.Clone(key), To: bytes.Clone(to)}, ids)
+		w.beginLargeDelete(LargeDelete{FromKey: bytes.Clone(key), ToKey: bytes.Clone(to)}, ids)
 		return int64(keys)
 	}
 	w.deleteImmediately(ids)
@@ -196,8 +200,8 @@ func (w *Writer) DeleteRange(key, end []byte) int64 {
 }
 
 // deleteImmediately deletes keys and stages their tombstones, which count toward the batch's limit.
-func (w *Writer) deleteImmediately(ids []keyindex.ID) {
-	w.deleted += len(ids)
+func (w *Writer) deleteImmediately(ids []keyindex.KeyID) {
+	w.stagedTombstoneCount += len(ids)
 	for part := range slices.Chunk(ids, maxKeysPerLock) {
 		w.deleteKeys(part)
 	}
@@ -205,55 +209,55 @@ func (w *Writer) deleteImmediately(ids []keyindex.ID) {
 
 // deleteKeys deletes up to maxKeysPerLock keys. It takes the lock only once, because each acquisition may
 // have to wait for readers.
-func (w *Writer) deleteKeys(ids []keyindex.ID) {
-	changes := w.mem.changes[:0]
+func (w *Writer) deleteKeys(ids []keyindex.KeyID) {
+	changes := w.buffers.scratchChanges[:0]
 	at := w.allocRevisions(len(ids), true)
-	w.s.mu.Lock()
+	w.store.mu.Lock()
 	for i, id := range ids {
-		changes = append(changes, w.s.index.Delete(id, keyindex.Revision{Main: at.Main, Sub: at.Sub + uint32(i), Tombstone: true}))
+		changes = append(changes, w.store.index.Delete(id, keyindex.Revision{Main: at.Main, Sub: at.Sub + uint32(i), Tombstone: true}))
 	}
-	w.s.mu.Unlock()
-	w.mem.changes = changes
+	w.store.mu.Unlock()
+	w.buffers.scratchChanges = changes
 	for i, id := range ids {
-		slot := w.mem.slots.next()
-		w.mem.key = w.s.index.AppendKey(w.mem.key[:0], id)
-		slot.kv.Key = w.mem.key
-		w.stage(at, slot)
+		slot := w.buffers.eventAllocator.allocate()
+		w.buffers.scratchKey = w.store.index.AppendKey(w.buffers.scratchKey[:0], id)
+		slot.kv.Key = w.buffers.scratchKey
+		w.stageRow(at, slot)
 		// The tombstone row holds only the key, but the event also needs the revision.
 		slot.kv.ModRevision = at.Main
-		w.emit(slot, mvccpb.Event_DELETE, changes[i])
-		w.s.detach(changes[i].PrevLease, slot.kv.Key)
+		w.addWatchEvent(slot, mvccpb.Event_DELETE, changes[i])
+		w.store.notifyLeaseDetach(changes[i].PrevLease, slot.kv.Key)
 		at.Sub++
 	}
 }
 
 // Range is like Store.Range, but also sees all staged changes, including those of the current command.
 func (w *Writer) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
-	v := view{store: w.s, current: w.rev, compacted: w.compacted, staged: w}
-	if w.sub > 0 {
-		v.current++
+	v := readView{store: w.store, currentRev: w.rev, compactRev: w.compactRev, stagingWriter: w}
+	if w.nextSubRev > 0 {
+		v.currentRev++
 	}
-	rev, err := v.resolve(o.Rev)
+	rev, err := v.resolveRevision(o.Rev)
 	if err != nil {
-		return RangeResult{Rev: v.current}, err
+		return RangeResult{Rev: v.currentRev}, err
 	}
-	w.s.mu.RLock()
+	w.store.mu.RLock()
 	return v.read(key, end, rev, o)
 }
 
-// EachKey calls fn for each key in a range, in order, until fn returns false, and reports whether the range
+// ForEachKey calls fn for each key in a range, in order, until fn returns false, and reports whether the range
 // has any key. It reads only the index, so fn receives the metadata without key and value, and must not
 // retain it.
-func (w *Writer) EachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (found bool) {
-	x, kv := w.s.index, &w.mem.pair
-	visit := func(id keyindex.ID) bool {
-		kv.ModRevision, kv.Lease, found = x.Newest(id).Main, x.Lease(id), true
-		kv.CreateRevision, kv.Version = x.Generation(id)
+func (w *Writer) ForEachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (found bool) {
+	x, kv := w.store.index, &w.buffers.scratchKV
+	visit := func(id keyindex.KeyID) bool {
+		kv.ModRevision, kv.Lease, found = x.NewestRevision(id).Main, x.Lease(id), true
+		kv.CreateRevision, kv.Version = x.CreateRevAndVersion(id)
 		return fn(kv)
 	}
 	if len(end) > 0 {
-		x.EachLive(key, UpperBound(end), visit)
-	} else if id := x.Find(key); id != 0 && x.Live(id) {
+		x.ForEachLiveKey(key, RangeEndToUpperBound(end), visit)
+	} else if id := x.Find(key); id != 0 && x.IsLive(id) {
 		visit(id)
 	}
 	return found
@@ -261,57 +265,57 @@ func (w *Writer) EachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (found
 
 // stagedKV returns the key-value pair staged at a revision.
 func (w *Writer) stagedKV(at keyindex.Revision) *mvccpb.KeyValue {
-	i := sort.Search(len(w.rows), func(i int) bool {
-		r := &w.rows[i].at
+	i := sort.Search(len(w.stagedRows), func(i int) bool {
+		r := &w.stagedRows[i].revision
 		return r.Main > at.Main || r.Main == at.Main && r.Sub >= at.Sub
 	})
-	return w.rows[i].kv
+	return w.stagedRows[i].kv
 }
 
-// maxPrevs limits the previous values loaded for one command's events. Loading more would delay other
+// maxPrevKVsPerCommand limits the previous values loaded for one command's events. Loading more would delay other
 // commands.
-const maxPrevs = 1024
+const maxPrevKVsPerCommand = 1024
 
-// End finishes a command and returns the resulting revision and the command's events, in order. The caller
+// EndCommand finishes a command and returns the resulting revision and the command's events, in order. The caller
 // may retain the events but must not modify them. hasPrevs reports whether LoadPrevValues will fill in their
 // PrevKv. Keys of LargeDeletes have no events.
-func (w *Writer) End() (rev int64, evs []*mvccpb.Event, hasPrevs bool) {
-	if w.sub == 0 {
+func (w *Writer) EndCommand() (rev int64, evs []*mvccpb.Event, hasPrevs bool) {
+	if w.nextSubRev == 0 {
 		return w.rev, nil, false
 	}
-	hasPrevs = !w.skipPrevValues && len(w.prevs) <= maxPrevs
+	hasPrevs = !w.skipPrevValues && len(w.pendingPrevKVs) <= maxPrevKVsPerCommand
 	if !hasPrevs {
-		w.prevs = w.prevs[:0]
+		w.pendingPrevKVs = w.pendingPrevKVs[:0]
 	}
-	for _, p := range w.prevs {
-		if p.at.Main > w.base {
-			p.event.PrevKv = w.stagedKV(p.at)
+	for _, p := range w.pendingPrevKVs {
+		if p.prevRevision.Main > w.batchStartRev {
+			p.event.PrevKv = w.stagedKV(p.prevRevision)
 			continue
 		}
-		p.event.PrevKv = w.mem.pairs.next()
-		w.fetch.pending = append(w.fetch.pending, pendingPair{kv: p.event.PrevKv, at: p.at})
+		p.event.PrevKv = w.buffers.kvAllocator.allocate()
+		w.prevKVFetcher.pendingKVs = append(w.prevKVFetcher.pendingKVs, pendingKV{kv: p.event.PrevKv, revision: p.prevRevision})
 	}
 	w.rev++
-	w.sub = 0
+	w.nextSubRev = 0
 	evs = w.events[:len(w.events):len(w.events)]
-	w.mem.events = w.events[len(w.events):]
-	if cap(w.mem.events) == 0 || cap(w.events) > maxReusedLen { // reusing the tail of a large array would retain all of it
-		w.mem.events = make([]*mvccpb.Event, 0, eventMemLen)
+	w.buffers.eventBuffer = w.events[len(w.events):]
+	if cap(w.buffers.eventBuffer) == 0 || cap(w.events) > maxReusedSliceCap { // reusing the tail of a large array would retain all of it
+		w.buffers.eventBuffer = make([]*mvccpb.Event, 0, eventPointersPerAlloc)
 	}
 	return w.rev, evs, hasPrevs
 }
 
 const (
-	// eventMemLen is the number of event pointers in one allocation.
-	eventMemLen = 64
-	// maxReusedLen is the capacity above which event and row slices are not reused.
-	maxReusedLen = 16 << 10
+	// eventPointersPerAlloc is the number of event pointers in one allocation.
+	eventPointersPerAlloc = 64
+	// maxReusedSliceCap is the capacity above which event and row slices are not reused.
+	maxReusedSliceCap = 16 << 10
 )
 
 // LoadPrevValues loads the previous values for the batch's events and returns the number of bytes read. If
 // that exceeds maxBytes, some values are missing. If LoadPrevValues fails, the batch must not be applied.
-func (w *Writer) Finish(maxBytes int) (bytes int, err error) {
-	err = w.s.loadRows(&w.fetch, func(n int) error {
+func (w *Writer) LoadPrevValues(maxBytes int) (bytes int, err error) {
+	err = w.store.loadRows(&w.prevKVFetcher, func(n int) error {
 		if bytes += n; bytes > maxBytes {
 			return errReadLimit
 		}
@@ -320,8 +324,8 @@ func (w *Writer) Finish(maxBytes int) (bytes int, err error) {
 	if err != nil && !errors.Is(err, errReadLimit) {
 		return bytes, err
 	}
-	w.fetch.reset()
-	w.s.maybeStageSize(w.b, sizeRecord{rev: w.rev, finished: w.s.finished.Load(), bytes: w.s.RowBytes() + w.addedBytes})
+	w.prevKVFetcher.reset()
+	w.store.maybeStageSizeRecord(w.batch, sizeRecord{rev: w.rev, finishedCompactRev: w.store.finishedCompactRev.Load(), totalRowBytes: w.store.RowBytes() + w.stagedBytes})
 	return bytes, nil
 }
 
@@ -331,49 +335,49 @@ var errReadLimit = errors.New("mvcc: read limit reached")
 // removes the rows later, even after a restart.
 func (w *Writer) Compact(rev int64) error {
 	switch {
-	case rev <= w.compacted:
+	case rev <= w.compactRev:
 		return ErrCompacted
 	case rev > w.rev:
 		return ErrFutureRev
 	}
-	w.compacted = rev
-	w.s.putMarker(w.b, scheduledName, rev)
+	w.compactRev = rev
+	w.store.putCompactionRev(w.batch, scheduledCompactionKey, rev)
 	return nil
 }
 
-var errPrevsNotLoaded = errors.New("mvcc: Publish called before LoadPrevValues")
+var errPrevValuesNotLoaded = errors.New("mvcc: Publish called before LoadPrevValues")
 
 // Publish makes the batch visible to readers. The engine must have applied it.
 func (w *Writer) Publish() {
-	if len(w.fetch.pending) > 0 {
-		panic(errPrevsNotLoaded)
+	if len(w.prevKVFetcher.pendingKVs) > 0 {
+		panic(errPrevValuesNotLoaded)
 	}
-	s := w.s
-	s.rowBytes.Add(w.addedBytes)
-	s.rowsWritten.Add(int64(len(w.rows)))
+	s := w.store
+	s.rowBytes.Add(w.stagedBytes)
+	s.writtenRowCount.Add(int64(len(w.stagedRows)))
 	if s.HasPendingDeletes() {
-		s.writtenSinceStep += len(w.rows)
+		s.rowsSinceDeleteStep += len(w.stagedRows)
 	}
 	s.mu.Lock()
 	s.index.Publish()
-	s.published.Store(w.rev)
-	s.compacted.Store(w.compacted)
-	s.updateFull()
+	s.publishedRev.Store(w.rev)
+	s.compactRev.Store(w.compactRev)
+	s.updateKeyLimitReached()
 	s.mu.Unlock()
-	w.open = false
-	w.base = w.rev
+	w.batchOpen = false
+	w.batchStartRev = w.rev
 	w.releaseMemory()
 }
 
 // releaseMemory drops or recycles the buffers that are needed only during a batch.
 func (w *Writer) releaseMemory() {
-	clear(w.rows)
-	clear(w.prevs)
-	if len(w.mem.rows) < maxSpareRows && cap(w.rows) <= maxReusedLen {
-		w.mem.rows = append(w.mem.rows, w.rows[:0])
+	clear(w.stagedRows)
+	clear(w.pendingPrevKVs)
+	if len(w.buffers.spareRowSlices) < maxSpareRowSlices && cap(w.stagedRows) <= maxReusedSliceCap {
+		w.buffers.spareRowSlices = append(w.buffers.spareRowSlices, w.stagedRows[:0])
 	}
-	w.rows, w.events, w.largeDeletes, w.b = nil, nil, nil, nil
-	if w.s.shared {
-		w.prevs, w.fetch = nil, w.mem.newPrevFetch()
+	w.stagedRows, w.events, w.largeDeletes, w.batch = nil, nil, nil, nil
+	if w.store.sharesEngine {
+		w.pendingPrevKVs, w.prevKVFetcher = nil, w.buffers.newPrevKVFetcher()
 	}
 }

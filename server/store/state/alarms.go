@@ -12,21 +12,23 @@ import (
 
 // alarm is an active alarm and the member that raised it.
 type alarm struct {
-	kind   pb.AlarmType
-	member uint64
+	alarmType pb.AlarmType
+	memberID  uint64
 }
 
-func (a alarm) proto() *pb.AlarmMember { return &pb.AlarmMember{MemberID: a.member, Alarm: a.kind} }
+func (a alarm) toProto() *pb.AlarmMember {
+	return &pb.AlarmMember{MemberID: a.memberID, Alarm: a.alarmType}
+}
 
 // alarmList is the immutable list of a keyspace's active alarms, sorted by compareAlarms.
-type alarms []alarm
+type alarmList []alarm
 
 func compareAlarms(a, b alarm) int {
-	return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.member, b.member))
+	return cmp.Or(cmp.Compare(a.alarmType, b.alarmType), cmp.Compare(a.memberID, b.memberID))
 }
 
-// with returns a list in which a is activated or deactivated, and reports whether that changed anything.
-func (l alarms) with(a alarm, active bool) (next alarms, changed bool) {
+// withAlarm returns a list in which a is activated or deactivated, and reports whether that changed anything.
+func (l alarmList) withAlarm(a alarm, active bool) (next alarmList, changed bool) {
 	i, found := slices.BinarySearchFunc(l, a, compareAlarms)
 	if found == active {
 		return l, false
@@ -37,46 +39,46 @@ func (l alarms) with(a alarm, active bool) (next alarms, changed bool) {
 	return slices.Delete(slices.Clone(l), i, i+1), true
 }
 
-func (l alarms) has(t pb.AlarmType) bool {
-	return slices.ContainsFunc(l, func(a alarm) bool { return a.kind == t })
+func (l alarmList) hasType(t pb.AlarmType) bool {
+	return slices.ContainsFunc(l, func(a alarm) bool { return a.alarmType == t })
 }
 
-// list returns the alarms of type t, or all alarms for AlarmType_NONE.
-func (l alarms) list(t pb.AlarmType) []*pb.AlarmMember {
+// listByType returns the alarms of type t, or all alarms for AlarmType_NONE.
+func (l alarmList) listByType(t pb.AlarmType) []*pb.AlarmMember {
 	var out []*pb.AlarmMember
 	for _, a := range l {
-		if t == pb.AlarmType_NONE || t == a.kind {
-			out = append(out, a.proto())
+		if t == pb.AlarmType_NONE || t == a.alarmType {
+			out = append(out, a.toProto())
 		}
 	}
 	return out
 }
 
-// check returns the error with which an active alarm rejects a command. CORRUPT rejects every command,
+// checkCommandAllowed returns the error with which an active alarm rejects a command. CORRUPT rejects every command,
 // NOSPACE only those that add data.
-func (l alarms) check(addsData bool) error {
-	if l.has(pb.AlarmType_CORRUPT) {
+func (l alarmList) checkCommandAllowed(addsData bool) error {
+	if l.hasType(pb.AlarmType_CORRUPT) {
 		return ErrCorrupt
 	}
-	if addsData && l.has(pb.AlarmType_NOSPACE) {
+	if addsData && l.hasType(pb.AlarmType_NOSPACE) {
 		return ErrNoSpace
 	}
 	return nil
 }
 
 // HasAlarm reports whether any member has raised an alarm of type t.
-func (k *Keyspace) HasAlarm(t pb.AlarmType) bool { return k.meta.Load().alarms.has(t) }
+func (k *Keyspace) HasAlarm(t pb.AlarmType) bool { return k.authAndAlarms.Load().alarms.hasType(t) }
 
-// IsFull reports whether requests that add data are rejected. That is the case if this keyspace has the
+// IsOutOfSpace reports whether requests that add data are rejected. That is the case if this keyspace has the
 // NOSPACE alarm, or if the default keyspace has it, which means that a member is out of space.
-func (k *Keyspace) IsFull() bool {
-	return k.HasAlarm(pb.AlarmType_NOSPACE) || k.noSpace.Load()
+func (k *Keyspace) IsOutOfSpace() bool {
+	return k.HasAlarm(pb.AlarmType_NOSPACE) || k.hasNoSpaceAlarm.Load()
 }
 
 // CheckAlarms returns the error with which an active alarm would reject the request, or nil.
 func (k *Keyspace) CheckAlarms(r proto.Message) error {
 	adds := AddsData(r)
-	if err := k.meta.Load().alarms.check(adds); err != nil || !adds || !k.noSpace.Load() {
+	if err := k.authAndAlarms.Load().alarms.checkCommandAllowed(adds); err != nil || !adds || !k.hasNoSpaceAlarm.Load() {
 		return err
 	}
 	return ErrNoSpace

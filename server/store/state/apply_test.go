@@ -72,7 +72,7 @@ func TestFailedCommandsChangeNothing(t *testing.T) {
 	keepValue := func(key string) *pb.PutRequest { return &pb.PutRequest{Key: []byte(key), IgnoreValue: true} }
 	for _, c := range []struct {
 		name string
-		kind Kind
+		kind CommandKind
 		body proto.Message
 		want error
 	}{
@@ -100,17 +100,17 @@ func TestFailedCommandsChangeNothing(t *testing.T) {
 			m := seeded(t)
 			before := rowsOf(t, m)
 			out := m.runAll(command(t, c.kind, c.body))
-			r := out.Entries[0].Results[0]
+			r := out.EntryResults[0].CommandResults[0]
 			if !errors.Is(r.Err, c.want) || r.Response != nil {
 				t.Errorf("got %v, %v; want %v", r.Response, r.Err, c.want)
 			}
-			if len(out.Events) != 0 || out.Rev != 4 || m.KV().Rev() != 4 {
-				t.Errorf("it made events %v, revision %d", out.Events, out.Rev)
+			if len(out.DefaultKeyspaceEvents) != 0 || out.DefaultKeyspaceRev != 4 || m.KV().Rev() != 4 {
+				t.Errorf("it made events %v, revision %d", out.DefaultKeyspaceEvents, out.DefaultKeyspaceRev)
 			}
 			if after := rowsOf(t, m); !slices.Equal(before, after) {
 				t.Errorf("rows were\n%q, are\n%q", before, after)
 			}
-			if keys := m.Leases().Keys(1); len(keys) != 1 {
+			if keys := m.Leases().AttachedKeys(1); len(keys) != 1 {
 				t.Errorf("lease 1 holds %q", keys)
 			}
 		})
@@ -120,7 +120,7 @@ func TestFailedCommandsChangeNothing(t *testing.T) {
 // rowsOf lists all rows but the applied index.
 func rowsOf(t *testing.T, m *testMachine) (rows []string) {
 	t.Helper()
-	applied := string(rowKey(testGroup.Prefix(), rowApplied))
+	applied := string(rowKey(testGroup.Prefix(), appliedIndexRowName))
 	for s := engine.Space(0); s < engine.SpaceCount; s++ {
 		err := m.engine.Scan(s, nil, nil, func(key, value []byte) (bool, error) {
 			if string(key) != applied {
@@ -140,7 +140,7 @@ func TestMalformedBodies(t *testing.T) {
 	before := rowsOf(t, m)
 	for k := KindPut; k <= KindLeaseExpire; k++ {
 		out := m.runAll(Command{Kind: k, Body: []byte{0xff, 0xff, 0xff}})
-		if err := out.Entries[0].Results[0].Err; !errors.Is(err, ErrMalformed) {
+		if err := out.EntryResults[0].CommandResults[0].Err; !errors.Is(err, ErrMalformedCommand) {
 			t.Errorf("kind %d: %v", k, err)
 		}
 	}
@@ -187,12 +187,12 @@ func TestTxn(t *testing.T) {
 		return []*mvccpb.KeyValue{{Key: []byte("a"), Value: []byte(value), CreateRevision: 2, ModRevision: mod, Version: version}}
 	}
 	wantText(t, got, &pb.TxnResponse{Header: at(5), Succeeded: true, Responses: []*pb.ResponseOp{
-		txn.RangeOp(&pb.RangeResponse{Header: at(4), Kvs: pair("1", 2, 1), Count: 1}),
+		txn.NewRangeResponseOp(&pb.RangeResponse{Header: at(4), Kvs: pair("1", 2, 1), Count: 1}),
 		{Response: &pb.ResponseOp_ResponsePut{ResponsePut: &pb.PutResponse{Header: at(5)}}},
-		txn.RangeOp(&pb.RangeResponse{Header: at(5), Kvs: pair("9", 5, 2), Count: 1}),
-		txnOp(&pb.TxnResponse{Header: at(0), Succeeded: true, Responses: []*pb.ResponseOp{
+		txn.NewRangeResponseOp(&pb.RangeResponse{Header: at(5), Kvs: pair("9", 5, 2), Count: 1}),
+		newTxnResponseOp(&pb.TxnResponse{Header: at(0), Succeeded: true, Responses: []*pb.ResponseOp{
 			{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: &pb.DeleteRangeResponse{Header: at(5), Deleted: 1}}},
-			txn.RangeOp(&pb.RangeResponse{Header: at(5), Count: 1}),
+			txn.NewRangeResponseOp(&pb.RangeResponse{Header: at(5), Count: 1}),
 		}}),
 	}})
 }
@@ -200,15 +200,15 @@ func TestTxn(t *testing.T) {
 func TestOverwriteDetachesLease(t *testing.T) {
 	m := seeded(t)
 	m.do(KindPut, putLeased("l", 2))
-	if len(m.Leases().Keys(1)) != 0 || len(m.Leases().Keys(2)) != 1 {
+	if len(m.Leases().AttachedKeys(1)) != 0 || len(m.Leases().AttachedKeys(2)) != 1 {
 		t.Error("the key did not move to lease 2")
 	}
 	m.do(KindPut, &pb.PutRequest{Key: []byte("l"), Value: []byte("w"), IgnoreLease: true})
-	if len(m.Leases().Keys(2)) != 1 {
+	if len(m.Leases().AttachedKeys(2)) != 1 {
 		t.Error("ignore_lease detached the key")
 	}
 	m.do(KindPut, put("l", "x"))
-	if len(m.Leases().Keys(2)) != 0 {
+	if len(m.Leases().AttachedKeys(2)) != 0 {
 		t.Error("a put without a lease left the key attached")
 	}
 	m.do(KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: 1})
@@ -223,17 +223,17 @@ func TestLeaseExpire(t *testing.T) {
 	for _, key := range []string{"z", "c", "m"} {
 		m.do(KindPut, putLeased(key, 2))
 	}
-	_, term := m.Applied()
-	out := m.runAll(LeaseExpire(term+1, []lease.ID{1, 2}))
-	if out.Rev != 7 || m.Leases().Len() != 2 {
-		t.Errorf("an expiry of another term revoked leases: revision %d", out.Rev)
+	_, term := m.AppliedIndexAndTerm()
+	out := m.runAll(NewLeaseExpireCommand(term+1, []lease.ID{1, 2}))
+	if out.DefaultKeyspaceRev != 7 || m.Leases().Len() != 2 {
+		t.Errorf("an expiry of another term revoked leases: revision %d", out.DefaultKeyspaceRev)
 	}
-	out = m.runAll(LeaseExpire(term, []lease.ID{2, 99, 1, 2}))
-	if err := out.Entries[0].Results[0].Err; err != nil {
+	out = m.runAll(NewLeaseExpireCommand(term, []lease.ID{2, 99, 1, 2}))
+	if err := out.EntryResults[0].CommandResults[0].Err; err != nil {
 		t.Fatal(err)
 	}
 	var got []string
-	for _, r := range out.Events {
+	for _, r := range out.DefaultKeyspaceEvents {
 		for _, e := range r.Events {
 			got = append(got, fmt.Sprintf("%d %v %s was %d", r.Rev, e.Type, e.Kv.Key, e.PrevKv.GetModRevision()))
 		}
@@ -252,7 +252,7 @@ func TestAlarms(t *testing.T) {
 	alarm := func(a pb.AlarmRequest_AlarmAction, k pb.AlarmType) []*pb.AlarmMember {
 		return m.do(KindAlarm, &pb.AlarmRequest{Action: a, Alarm: k, MemberID: 10}).(*pb.AlarmResponse).Alarms
 	}
-	errOf := func(k Kind, body proto.Message) error { return m.run(k, body).Err }
+	errOf := func(k CommandKind, body proto.Message) error { return m.run(k, body).Err }
 	grant := func(id int64) error { return errOf(KindLeaseGrant, &pb.LeaseGrantRequest{ID: id, TTL: 1}) }
 	putIn := func(b bool) *pb.TxnRequest {
 		nested := []*pb.RequestOp{opTxn(&pb.TxnRequest{Failure: []*pb.RequestOp{opPut(put("a", "x"))}})}
@@ -285,12 +285,12 @@ func TestAlarms(t *testing.T) {
 	if got := m.Alarms(); len(got) != 2 || !m.HasAlarm(pb.AlarmType_CORRUPT) {
 		t.Errorf("alarms are %v", got)
 	}
-	_, term := m.Applied()
+	_, term := m.AppliedIndexAndTerm()
 	for name, err := range map[string]error{
 		"put": errOf(KindPut, put("a", "x")), "delete": errOf(KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("a")}),
 		"txn": errOf(KindTxn, putIn(false)), "compact": errOf(KindCompact, &pb.CompactionRequest{Revision: 3}),
 		"grant": grant(6), "revoke": errOf(KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: 2}),
-		"expire": m.runAll(LeaseExpire(term, []lease.ID{2})).Entries[0].Results[0].Err,
+		"expire": m.runAll(NewLeaseExpireCommand(term, []lease.ID{2})).EntryResults[0].CommandResults[0].Err,
 	} {
 		if !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s while corrupt: %v", name, err)
@@ -313,10 +313,10 @@ func TestAlarms(t *testing.T) {
 
 func TestClusterVersion(t *testing.T) {
 	m := newMachine(t)
-	if err := m.runAll(Command{Kind: KindClusterVersion, Body: []byte("3.7.0")}).Entries[0].Results[0].Err; err != nil {
+	if err := m.runAll(Command{Kind: KindClusterVersion, Body: []byte("3.7.0")}).EntryResults[0].CommandResults[0].Err; err != nil {
 		t.Fatal(err)
 	}
-	if err := m.runAll(Command{Kind: KindClusterVersion, Body: []byte("three")}).Entries[0].Results[0].Err; !errors.Is(err, ErrMalformed) {
+	if err := m.runAll(Command{Kind: KindClusterVersion, Body: []byte("three")}).EntryResults[0].CommandResults[0].Err; !errors.Is(err, ErrMalformedCommand) {
 		t.Errorf("got %v", err)
 	}
 	if v := m.ClusterVersion(); v != "3.7.0" {
@@ -327,24 +327,24 @@ func TestClusterVersion(t *testing.T) {
 func TestDowngrade(t *testing.T) {
 	m := newMachine(t)
 	run := func(on bool, target string) error {
-		return m.runAll(command(t, KindDowngrade, &pb.DowngradeInfo{Enabled: on, TargetVersion: target})).Entries[0].Results[0].Err
+		return m.runAll(command(t, KindDowngrade, &pb.DowngradeInfo{Enabled: on, TargetVersion: target})).EntryResults[0].CommandResults[0].Err
 	}
-	if err := run(true, "3.6.0"); err != nil || m.Downgrade() != "3.6.0" {
-		t.Errorf("enabled: %q, %v", m.Downgrade(), err)
+	if err := run(true, "3.6.0"); err != nil || m.DowngradeTargetVersion() != "3.6.0" {
+		t.Errorf("enabled: %q, %v", m.DowngradeTargetVersion(), err)
 	}
-	if err := run(true, "three"); !errors.Is(err, ErrMalformed) || m.Downgrade() != "3.6.0" {
-		t.Errorf("enabled for nonsense: %q, %v", m.Downgrade(), err)
+	if err := run(true, "three"); !errors.Is(err, ErrMalformedCommand) || m.DowngradeTargetVersion() != "3.6.0" {
+		t.Errorf("enabled for nonsense: %q, %v", m.DowngradeTargetVersion(), err)
 	}
 	stored, err := m.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stored.Close()
-	if stored.Cluster.Downgrade != "3.6.0" {
-		t.Errorf("stored: %q", stored.Cluster.Downgrade)
+	if stored.Cluster.DowngradeTargetVersion != "3.6.0" {
+		t.Errorf("stored: %q", stored.Cluster.DowngradeTargetVersion)
 	}
-	if err := run(false, ""); err != nil || m.Downgrade() != "" {
-		t.Errorf("cancelled: %q, %v", m.Downgrade(), err)
+	if err := run(false, ""); err != nil || m.DowngradeTargetVersion() != "" {
+		t.Errorf("cancelled: %q, %v", m.DowngradeTargetVersion(), err)
 	}
 }
 
@@ -398,14 +398,14 @@ func TestCompactionReducesUsedSize(t *testing.T) {
 				_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(value) // RocksDB counts compressed bytes once it has flushed them
 				m.do(KindPut, put(fmt.Sprint("k", i), string(value)))
 			}
-			if full := m.Size().CountedBytes(); full < keys*valueBytes/2 {
+			if full := m.Size().QuotaUsageBytes(); full < keys*valueBytes/2 {
 				t.Fatalf("%d bytes count before", full)
 			}
 			deleted := m.do(KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}).(*pb.DeleteRangeResponse)
 			m.do(KindCompact, &pb.CompactionRequest{Revision: deleted.Header.Revision})
 			m.settle()
-			if left := m.Size(); left.CountedBytes() > 4*valueBytes {
-				t.Errorf("after all was compacted %d bytes count, %+v", left.CountedBytes(), left)
+			if left := m.Size(); left.QuotaUsageBytes() > 4*valueBytes {
+				t.Errorf("after all was compacted %d bytes count, %+v", left.QuotaUsageBytes(), left)
 			}
 		})
 	}

@@ -39,15 +39,15 @@ func (m *testMachine) as(user string) auth.Identity {
 }
 
 // commandAs returns a command issued by the given user.
-func commandAs(t *testing.T, id auth.Identity, k Kind, body proto.Message) Command {
+func commandAs(t *testing.T, id auth.Identity, k CommandKind, body proto.Message) Command {
 	c := command(t, k, body)
 	c.Caller = id
 	return c
 }
 
-func (m *testMachine) runAs(id auth.Identity, k Kind, body proto.Message) error {
+func (m *testMachine) runAs(id auth.Identity, k CommandKind, body proto.Message) error {
 	m.t.Helper()
-	return m.runAll(commandAs(m.t.(*testing.T), id, k, body)).Entries[0].Results[0].Err
+	return m.runAll(commandAs(m.t.(*testing.T), id, k, body)).EntryResults[0].CommandResults[0].Err
 }
 
 // Permissions are checked when the command is applied.
@@ -64,7 +64,7 @@ func TestPermissionsAreCheckedAtApply(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		by   auth.Identity
-		kind Kind
+		kind CommandKind
 		body proto.Message
 		want error
 	}{
@@ -74,7 +74,7 @@ func TestPermissionsAreCheckedAtApply(t *testing.T) {
 		{"branch not taken", u, KindTxn, txn, auth.ErrPermissionDenied},
 		{"admin", u, KindUserDelete, &pb.AuthUserDeleteRequest{Name: "root"}, auth.ErrPermissionDenied},
 		{"nobody admin", auth.Identity{}, KindAuthDisable, &pb.AuthDisableRequest{}, auth.ErrUserEmpty},
-		{"old", auth.Identity{User: "u", Revision: u.Revision - 1}, KindPut, put("a"), auth.ErrOldRevision},
+		{"old", auth.Identity{User: "u", Revision: u.Revision - 1}, KindPut, put("a"), auth.ErrOldAuthRevision},
 	} {
 		if err := m.runAs(c.by, c.kind, c.body); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
@@ -104,8 +104,8 @@ func TestRevokedBeforeApplied(t *testing.T) {
 	u := m.as("u")
 	put := commandAs(t, u, KindPut, &pb.PutRequest{Key: []byte("a")})
 	revoke := commandAs(t, m.as("root"), KindUserRevokeRole, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"})
-	results := m.runAll(put, revoke, put).Entries[0].Results
-	if results[0].Err != nil || results[1].Err != nil || !errors.Is(results[2].Err, auth.ErrOldRevision) {
+	results := m.runAll(put, revoke, put).EntryResults[0].CommandResults
+	if results[0].Err != nil || results[1].Err != nil || !errors.Is(results[2].Err, auth.ErrOldAuthRevision) {
 		t.Errorf("got %v, %v, %v", results[0].Err, results[1].Err, results[2].Err)
 	}
 	if err := m.runAs(m.as("u"), KindPut, &pb.PutRequest{Key: []byte("a")}); !errors.Is(err, auth.ErrPermissionDenied) {
@@ -155,8 +155,8 @@ func TestUsersChangeBetweenWrites(t *testing.T) {
 		seen = append(seen, fmt.Sprint(value, ", u may read: ", m.Auth().CheckRead(m.as("u"), []byte("a"), nil) == nil))
 	}
 	m.groupState.engine = &watchedEngine{m.groupState.engine, look}
-	for _, e := range m.apply(entries...).Entries {
-		if err := e.Results[0].Err; err != nil {
+	for _, e := range m.apply(entries...).EntryResults {
+		if err := e.CommandResults[0].Err; err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -173,7 +173,7 @@ func TestUsersSurviveRestart(t *testing.T) {
 	m.bootstrap()
 	withUsers(t, m)
 	r := m.do(KindAuthenticate, &pb.InternalAuthenticateRequest{Name: "u", SimpleToken: "secret"}).(*pb.AuthenticateResponse)
-	if user, ok := m.Tokens().Lookup(r.Token, m.Auth()); !ok || user != "u" {
+	if user, ok := m.Tokens().LookupUser(r.Token, m.Auth()); !ok || user != "u" {
 		t.Errorf("token %q stands for %q, %v", r.Token, user, ok)
 	}
 	hash, rev := m.hash(), m.Auth().Revision()
@@ -193,7 +193,7 @@ func TestUsersSurviveRestart(t *testing.T) {
 	if err := again.Auth().CheckPassword("u", "pw"); err != nil {
 		t.Error(err)
 	}
-	if _, ok := again.Tokens().Lookup(r.Token, again.Auth()); ok {
+	if _, ok := again.Tokens().LookupUser(r.Token, again.Auth()); ok {
 		t.Error("a token outlived the machine")
 	}
 }
@@ -215,7 +215,7 @@ func TestAuthChangesInvalidateTokens(t *testing.T) {
 		if err := end(m); err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := m.Tokens().Lookup(r.Token, m.Auth()); ok {
+		if _, ok := m.Tokens().LookupUser(r.Token, m.Auth()); ok {
 			t.Errorf("%s: the token is good still", name)
 		}
 	}
@@ -238,10 +238,10 @@ func TestKeysOfALeaseAreCheckedOnce(t *testing.T) {
 	// wantKnown checks the cached permission of u for the lease.
 	wantKnown := func(denied string) {
 		t.Helper()
-		m.applier.reset(&m.batchState, m.Keyspace, nil)
-		m.applier.caller = m.as("u")
-		if c := (leasePermission{m.applier.currentCaller(), denied}); !slices.Contains(m.applier.k.leasePermissions[1], c) {
-			t.Errorf("known are %v, want %v", m.applier.k.leasePermissions[1], c)
+		m.applier.resetForBatch(&m.batchState, m.Keyspace, nil)
+		m.applier.callerIdentity = m.as("u")
+		if c := (leasePermissionCheck{m.applier.currentCaller(), denied}); !slices.Contains(m.applier.keyspace.permissionChecksByLease[1], c) {
+			t.Errorf("known are %v, want %v", m.applier.keyspace.permissionChecksByLease[1], c)
 		}
 	}
 	wantKnown("")

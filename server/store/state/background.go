@@ -17,9 +17,9 @@ type BackgroundScan = mvcc.BackgroundScan
 //
 // BackgroundStep must run on the apply goroutine. It passes long scans to offload, which runs them on another
 // goroutine. If offload is nil, BackgroundStep runs them itself.
-func (m *Machine) Step(maxRows int, offload func(*BackgroundScan)) (more bool, err error) {
-	if m.failed != nil {
-		return false, m.failed
+func (m *Machine) BackgroundStep(maxRows int, offload func(*BackgroundScan)) (more bool, err error) {
+	if m.fatalErr != nil {
+		return false, m.fatalErr
 	}
 	done, err := m.backgroundStep(maxRows, offload)
 	if err != nil {
@@ -28,24 +28,24 @@ func (m *Machine) Step(maxRows int, offload func(*BackgroundScan)) (more bool, e
 	if err := m.stepNextKeyspace(maxRows, offload); err != nil {
 		return false, err
 	}
-	if len(m.purgeQueue) > 0 {
+	if len(m.keyspaceIDsToPurge) > 0 {
 		if err := m.purgeStep(maxRows, offload); err != nil {
 			return false, fmt.Errorf("purge a deleted keyspace: %w", err)
 		}
 	}
-	done = done && !slices.ContainsFunc(m.workQueue, (*Keyspace).canStep)
-	m.compacting.set(!done)
-	return !done || len(m.purgeQueue) > 0, nil
+	done = done && !slices.ContainsFunc(m.backgroundWorkQueue, (*Keyspace).canRunBackgroundStep)
+	m.compactionSignal.setPending(!done)
+	return !done || len(m.keyspaceIDsToPurge) > 0, nil
 }
 
 // backgroundStep advances a large delete or, if there is none, a compaction. done reports whether both have
 // finished.
 func (k *Keyspace) backgroundStep(maxRows int, offload func(*BackgroundScan)) (done bool, err error) {
 	if k.kv.HasPendingDeletes() {
-		err := k.kv.DeleteStep(maxRows)
+		err := k.kv.LargeDeleteStep(maxRows)
 		return k.kv.BackgroundWorkDone(), err
 	}
-	if k.compactionDelayed() {
+	if k.isCompactionDelayed() {
 		return false, nil
 	}
 	sweptTo := k.kv.OldestRetainedRev()
@@ -53,36 +53,38 @@ func (k *Keyspace) backgroundStep(maxRows int, offload func(*BackgroundScan)) (d
 		return false, fmt.Errorf("compact: %w", err)
 	}
 	if k.kv.OldestRetainedRev() != sweptTo {
-		k.holds.waitingSince = time.Time{}
+		k.compactionHolds.compactionDelayedSince = time.Time{}
 	}
 	return done, nil
 }
 
-// canStep reports whether backgroundStep may be called. PauseCompaction does not stop large deletes.
-func (k *Keyspace) canStep() bool { return k.compactionPauses.Load() == 0 || k.kv.HasPendingDeletes() }
+// canRunBackgroundStep reports whether backgroundStep may be called. PauseCompaction does not stop large deletes.
+func (k *Keyspace) canRunBackgroundStep() bool {
+	return k.compactionPauseCount.Load() == 0 || k.kv.HasPendingDeletes()
+}
 
 // stepNextKeyspace does one step for the next non-default keyspace, round robin.
 func (m *Machine) stepNextKeyspace(maxRows int, offload func(*BackgroundScan)) error {
-	for range len(m.workQueue) {
-		k := m.workQueue[0]
-		m.workQueue[0] = nil // do not retain a deleted keyspace
-		m.workQueue = m.workQueue[1:]
-		k.workQueued = false
+	for range len(m.backgroundWorkQueue) {
+		k := m.backgroundWorkQueue[0]
+		m.backgroundWorkQueue[0] = nil // do not retain a deleted keyspace
+		m.backgroundWorkQueue = m.backgroundWorkQueue[1:]
+		k.inBackgroundQueue = false
 		if k.IsDeleted() {
 			continue
 		}
-		if !k.canStep() {
+		if !k.canRunBackgroundStep() {
 			m.queueBackgroundWork(k)
 			continue
 		}
-		before := k.kv.SweepStats()
+		before := k.kv.CompactionStats()
 		done, err := k.backgroundStep(maxRows, offload)
 		if err != nil {
 			return fmt.Errorf("keyspace %q: %w", k.Info().Name, err)
 		}
-		after := k.kv.SweepStats()
-		m.sweepStats.Sweeps += after.Sweeps - before.Sweeps
-		m.sweepStats.Rows += after.Rows - before.Rows
+		after := k.kv.CompactionStats()
+		m.compactionStats.FinishedCount += after.FinishedCount - before.FinishedCount
+		m.compactionStats.RemovedRowCount += after.RemovedRowCount - before.RemovedRowCount
 		k.setRowBytes(k.kv.RowBytes())
 		if !done {
 			m.queueBackgroundWork(k)
@@ -92,77 +94,77 @@ func (m *Machine) stepNextKeyspace(maxRows int, offload func(*BackgroundScan)) e
 	return nil
 }
 
-// queueBackgroundWork adds a keyspace to workQueue, unless it is already there.
+// queueBackgroundWork adds a keyspace to backgroundWorkQueue, unless it is already there.
 func (m *Machine) queueBackgroundWork(k *Keyspace) {
-	if !k.workQueued {
-		k.workQueued = true
-		m.workQueue = append(m.workQueue, k)
+	if !k.inBackgroundQueue {
+		k.inBackgroundQueue = true
+		m.backgroundWorkQueue = append(m.backgroundWorkQueue, k)
 	}
 }
 
-// purgeProgress tracks the removal of a deleted keyspace's rows.
-type purgeProgress struct {
+// keyspacePurgeProgress tracks the removal of a deleted keyspace's rows.
+type keyspacePurgeProgress struct {
 	// rowScan finds the next rows to delete. It owns the other fields until it is done.
-	scan  *BackgroundScan
-	space engine.Space
-	// next is the key at which rowScan resumes, or nil for the start of engineSpace.
-	next []byte
-	// deletes is the batch that deletes the rows found by rowScan.
-	deletes *engine.Batch
+	rowScan     *BackgroundScan
+	engineSpace engine.Space
+	// resumeKey is the key at which rowScan resumes, or nil for the start of engineSpace.
+	resumeKey []byte
+	// deleteBatch is the batch that deletes the rows found by rowScan.
+	deleteBatch *engine.Batch
 }
 
 // purgeStep removes up to maxRows rows of the first keyspace in keyspaceIDsToPurge. After a restart it scans
 // from the first key again, skipping the deleted rows that the engine has not yet dropped.
 func (m *Machine) purgeStep(maxRows int, offload func(*BackgroundScan)) error {
-	p := &m.purging
-	if p.scan == nil {
+	p := &m.purgeProgress
+	if p.rowScan == nil {
 		m.startPurgeScan(offload)
 	}
-	if found, err := p.scan.Done(maxRows); err != nil || !found {
+	if found, err := p.rowScan.PollDone(maxRows); err != nil || !found {
 		return err
 	}
-	b := p.deletes
-	if p.next == nil {
-		p.space++
+	b := p.deleteBatch
+	if p.resumeKey == nil {
+		p.engineSpace++
 	}
-	if p.space == engine.SpaceCount {
-		b.Delete(engine.Meta, rowKey(m.prefix, rowKeyspaceGone, uint64(m.purgeQueue[0])))
-		m.purgeQueue, m.purging = m.purgeQueue[1:], purgeProgress{}
+	if p.engineSpace == engine.SpaceCount {
+		b.Delete(engine.MetaSpace, rowKey(m.keyPrefix, pendingPurgeRowPrefix, uint64(m.keyspaceIDsToPurge[0])))
+		m.keyspaceIDsToPurge, m.purgeProgress = m.keyspaceIDsToPurge[1:], keyspacePurgeProgress{}
 	}
-	if len(m.purgeQueue) > 0 {
+	if len(m.keyspaceIDsToPurge) > 0 {
 		m.startPurgeScan(offload) // scan ahead for the next step
 	}
 	if err := m.engine.Apply(b); err != nil {
 		return err
 	}
-	m.isPurging.Store(len(m.purgeQueue) > 0)
+	m.hasKeyspacesToPurge.Store(len(m.keyspaceIDsToPurge) > 0)
 	return nil
 }
 
-// Purging reports whether any deleted keyspace still has rows.
-func (m *Machine) Purging() bool { return m.isPurging.Load() }
+// IsPurgingKeyspaces reports whether any deleted keyspace still has rows.
+func (m *Machine) IsPurgingKeyspaces() bool { return m.hasKeyspacesToPurge.Load() }
 
 // startPurgeScan starts looking for the next rows of the first keyspace in purgeQueue. An on-disk engine
 // reads the values too, which can take long on a slow volume.
 func (m *Machine) startPurgeScan(offload func(*BackgroundScan)) {
-	p, b, prefix := &m.purging, engine.NewBatch(), prefixOf(m.group, m.purgeQueue[0]).Key()
-	p.deletes = b
-	p.scan = mvcc.NewBackgroundScan(func(maxRows int) (done bool, err error) {
-		from := p.next
+	p, b, prefix := &m.purgeProgress, engine.NewBatch(), keyspaceRowPrefix(m.group, m.keyspaceIDsToPurge[0]).NewKey()
+	p.deleteBatch = b
+	p.rowScan = mvcc.NewBackgroundScan(func(maxRows int) (done bool, err error) {
+		from := p.resumeKey
 		if from == nil {
 			from = prefix
 		}
-		p.next, err = m.engine.ScanStep(p.space, from, engine.PrefixEnd(prefix), maxRows, func(key, _ []byte) error {
-			b.Delete(p.space, key)
+		p.resumeKey, err = m.engine.ScanBounded(p.engineSpace, from, engine.PrefixEnd(prefix), maxRows, func(key, _ []byte) error {
+			b.Delete(p.engineSpace, key)
 			return nil
 		})
 		return true, err
 	}, offload)
 }
 
-// SweepStats returns the compaction totals of all keyspaces since Open. It must be called on the apply
+// CompactionStats returns the compaction totals of all keyspaces since Open. It must be called on the apply
 // goroutine.
-func (m *Machine) SweepStats() SweepStats {
-	s := SweepStats(m.kv.SweepStats())
-	return SweepStats{Sweeps: s.Sweeps + m.sweepStats.Sweeps, Rows: s.Rows + m.sweepStats.Rows}
+func (m *Machine) CompactionStats() CompactionStats {
+	s := CompactionStats(m.kv.CompactionStats())
+	return CompactionStats{FinishedCount: s.FinishedCount + m.compactionStats.FinishedCount, RemovedRowCount: s.RemovedRowCount + m.compactionStats.RemovedRowCount}
 }

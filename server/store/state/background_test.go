@@ -17,7 +17,7 @@ import (
 // rowsOf counts the rows of a keyspace, whether it was deleted or not.
 func (m *testMachine) rowsOf(id KeyspaceID) (n int) {
 	m.t.Helper()
-	prefix := KeyspacePrefix(id).Key()
+	prefix := KeyspacePrefix(id).NewKey()
 	for s := range engine.Space(engine.SpaceCount) {
 		err := m.engine.Scan(s, prefix, engine.PrefixEnd(prefix), func(_, _ []byte) (bool, error) { n++; return true, nil })
 		if err != nil {
@@ -30,13 +30,13 @@ func (m *testMachine) rowsOf(id KeyspaceID) (n int) {
 // manyRows returns a chunk with one put per revision.
 func manyRows(t testing.TB, first, n int) (f ImportChunk) {
 	t.Helper()
-	for rev := int64(first + 2); len(f.Revisions) < n; rev++ {
+	for rev := int64(first + 2); len(f.RevisionRows) < n; rev++ {
 		row, err := proto.Marshal(&mvccpb.KeyValue{Key: fmt.Append(nil, rev), CreateRevision: rev, ModRevision: rev, Version: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
 		key := append(binary.BigEndian.AppendUint64(nil, uint64(rev)), '_')
-		f.Revisions = append(f.Revisions, mvcc.Row{Key: binary.BigEndian.AppendUint64(key, 0), Value: row})
+		f.RevisionRows = append(f.RevisionRows, mvcc.Row{Key: binary.BigEndian.AppendUint64(key, 0), Value: row})
 	}
 	return f
 }
@@ -47,11 +47,11 @@ func TestPurgeIsIncremental(t *testing.T) {
 	const rows, stepRows = 2000, 100
 	ways := map[string]func(m *testMachine) (KeyspaceID, Command){
 		"deleted": func(m *testMachine) (KeyspaceID, Command) {
-			m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
-			id := m.Find("one").ID()
+			m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+			id := m.KeyspaceByName("one").ID()
 			var cmds []Command
 			for i := range rows / 2 {
-				for kind, body := range map[Kind]proto.Message{
+				for kind, body := range map[CommandKind]proto.Message{
 					KindPut: put(fmt.Sprint(i), "v"), KindLeaseGrant: &pb.LeaseGrantRequest{ID: int64(i + 1), TTL: 60},
 				} {
 					c := command(m.t, kind, body)
@@ -60,15 +60,15 @@ func TestPurgeIsIncremental(t *testing.T) {
 				}
 			}
 			m.runAll(cmds...)
-			return id, DeleteKeyspace(id)
+			return id, NewDeleteKeyspaceCommand(id)
 		},
 		"import given up": func(m *testMachine) (KeyspaceID, Command) {
-			m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
-			id := m.Find("one").ID()
+			m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, true))
+			id := m.KeyspaceByName("one").ID()
 			for first := 0; first < rows; first += 100 {
-				m.must(ImportRows(id, manyRows(m.t, first, 100)))
+				m.must(NewImportRowsCommand(id, manyRows(m.t, first, 100)))
 			}
-			return id, AbortImport(id)
+			return id, NewAbortImportCommand(id)
 		},
 	}
 	for name, opener := range testEngines() {
@@ -91,12 +91,12 @@ func TestPurgeIsIncremental(t *testing.T) {
 					}
 				}
 				step(func() { m.must(end) })
-				m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
-				again := m.Find("one").ID()
+				m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+				again := m.KeyspaceByName("one").ID()
 				for n, more := 0, true; more; n++ {
 					step(func() {
 						var err error
-						if more, err = m.Step(stepRows, nil); err != nil {
+						if more, err = m.BackgroundStep(stepRows, nil); err != nil {
 							t.Fatal(err)
 						}
 					})
@@ -113,10 +113,10 @@ func TestPurgeIsIncremental(t *testing.T) {
 						m = openMachine(t, opener, dir)
 					}
 				}
-				if left > 0 || len(m.purgeQueue) > 0 {
-					t.Errorf("%d rows are left, and %d marks", left, len(m.purgeQueue))
+				if left > 0 || len(m.keyspaceIDsToPurge) > 0 {
+					t.Errorf("%d rows are left, and %d marks", left, len(m.keyspaceIDsToPurge))
 				}
-				if r, err := m.Find("one").Range(&pb.RangeRequest{Key: []byte("a")}); err != nil || r.Count != 1 {
+				if r, err := m.KeyspaceByName("one").Range(&pb.RangeRequest{Key: []byte("a")}); err != nil || r.Count != 1 {
 					t.Errorf("the new keyspace has %v, %v", r, err)
 				}
 			})

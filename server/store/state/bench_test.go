@@ -53,7 +53,7 @@ func (m *testMachine) applyBench(b *testing.B, cmds []Command) {
 func BenchmarkApplyBatch(b *testing.B) {
 	likeMember()
 	m := newMachine(b)
-	m.SkipPrevValues(func(KeyspaceID) bool { return true })
+	m.SetSkipPrevValuesFunc(func(KeyspaceID) bool { return true })
 	cmds := benchCommands(b, benchKeys)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
@@ -67,7 +67,7 @@ func BenchmarkApplyBatch(b *testing.B) {
 func BenchmarkApplySingle(b *testing.B) {
 	eachSize(b, func(b *testing.B, keys int) {
 		m := newMachine(b)
-		m.SkipPrevValues(func(KeyspaceID) bool { return true })
+		m.SetSkipPrevValuesFunc(func(KeyspaceID) bool { return true })
 		cmds := benchCommands(b, keys)
 		b.ReportAllocs()
 		for i := 0; b.Loop(); i++ {
@@ -82,7 +82,7 @@ func BenchmarkApplyRandom(b *testing.B) {
 	likeMember()
 	const keys, batch = 300_000, 200
 	m := newMachine(b)
-	m.SkipPrevValues(func(KeyspaceID) bool { return true })
+	m.SetSkipPrevValuesFunc(func(KeyspaceID) bool { return true })
 	cmds := benchCommands(b, keys)
 	for part := range slices.Chunk(cmds, benchBatch) {
 		m.applyBench(b, part)
@@ -169,8 +169,8 @@ func BenchmarkDeletedKeyspace(b *testing.B) {
 			var steps int
 			for b.Loop() {
 				b.StopTimer()
-				m.must(CreateKeyspace("large", KeyspaceSettings{}, false))
-				id := m.Find("large").ID()
+				m.must(NewCreateKeyspaceCommand("large", KeyspaceSettings{}, false))
+				id := m.KeyspaceByName("large").ID()
 				for i := range cmds {
 					cmds[i].Keyspace = id
 				}
@@ -178,11 +178,11 @@ func BenchmarkDeletedKeyspace(b *testing.B) {
 					m.applyBench(b, part)
 				}
 				b.StartTimer()
-				m.must(DeleteKeyspace(id))
+				m.must(NewDeleteKeyspaceCommand(id))
 				for more := true; more; steps++ {
 					began := time.Now()
 					var err error
-					if more, err = m.Step(stepRows, nil); err != nil {
+					if more, err = m.BackgroundStep(stepRows, nil); err != nil {
 						b.Fatal(err)
 					}
 					m.applyBench(b, one)

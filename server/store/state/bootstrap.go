@@ -11,7 +11,7 @@ import (
 )
 
 // BootstrapEntry is the Raft log position that represents the initial state of a cluster.
-var BootstrapEntry = mvcc.Applied{Index: 1, Term: 1}
+var BootstrapEntry = mvcc.AppliedEntryID{Index: 1, Term: 1}
 
 // BootstrapEngine is like Machine.Bootstrap for an engine without an open Machine, into which rows up to
 // revision rev have been loaded.
@@ -24,13 +24,13 @@ func writeInitialState(e engine.Engine, g GroupID, rev int64, clusterID uint64, 
 	c, b, prefix := &cluster{id: clusterID}, engine.NewBatch(), g.Prefix()
 	putClusterID(b, prefix, clusterID)
 	for _, member := range members {
-		if _, found := c.find(member.ID); found {
-			return nil, fmt.Errorf("bootstrap: member %x is listed twice: %w", member.ID, ErrIDExists)
+		if _, found := c.findMemberIndex(member.ID); found {
+			return nil, fmt.Errorf("bootstrap: member %x is listed twice: %w", member.ID, ErrMemberIDExists)
 		}
 		c = c.withMember(member.Clone())
 		putMember(b, prefix, member)
 	}
-	putApplied(b, prefix, BootstrapEntry.Index, BootstrapEntry.Term, rev)
+	putAppliedIndex(b, prefix, BootstrapEntry.Index, BootstrapEntry.Term, rev)
 	if err := e.Apply(b); err != nil {
 		return nil, fmt.Errorf("write initial state: %w", err)
 	}
@@ -47,9 +47,9 @@ type RestoredKeyspace struct {
 	Rev int64
 }
 
-// restoredIDGap exceeds the number of keyspace IDs that a cluster can plausibly allocate between a backup and
+// keyspaceIDGapAfterRestore exceeds the number of keyspace IDs that a cluster can plausibly allocate between a backup and
 // its restore. Skipping that many IDs keeps the tokens of lost keyspaces from being valid for new ones.
-const restoredIDGap = 1 << 20
+const keyspaceIDGapAfterRestore = 1 << 20
 
 // BootstrapKeyspaces writes the catalog for keyspaces whose rows have been loaded into the engine. If there
 // are any, the cluster starts at the newest feature level. The caller must then call BootstrapEngine, which
@@ -61,21 +61,21 @@ const restoredIDGap = 1 << 20
 func BootstrapKeyspaces(e engine.Engine, g GroupID, all []RestoredKeyspace, lowestRev int64) error {
 	b := engine.NewBatch()
 	if lowestRev != 0 {
-		putLowestRev(b, g.Prefix(), lowestRev)
+		putPreRestoreMaxRev(b, g.Prefix(), lowestRev)
 	}
 	// Without restored keyspaces, the members negotiate the feature level at startup and may settle on
-	// FirstLevel. Older versions reject the last-ID row at that level, so it is omitted and IDs are allocated
+	// FeatureLevelInitial. Older versions reject the last-ID row at that level, so it is omitted and IDs are allocated
 	// from the beginning.
 	if len(all) > 0 {
-		last, err := putRestored(b, g, all)
+		last, err := putRestoredKeyspaces(b, g, all)
 		if err != nil {
 			return err
 		}
 		if lowestRev != 0 { // skip at most half of the remaining IDs, so that repeated restores cannot exhaust them
-			last += min(restoredIDGap, (KeyspaceID(engine.LocalRows)-last)/2)
+			last += min(keyspaceIDGapAfterRestore, (KeyspaceID(engine.UnreplicatedRowsPrefix)-last)/2)
 		}
 		putLastKeyspaceID(b, g.Prefix(), last)
-		putLevel(b, g.Prefix(), NewestLevel)
+		putFeatureLevel(b, g.Prefix(), MaxSupportedFeatureLevel)
 	}
 	if err := e.Apply(b); err != nil {
 		return fmt.Errorf("write the keyspace catalog: %w", err)
@@ -83,45 +83,45 @@ func BootstrapKeyspaces(e engine.Engine, g GroupID, all []RestoredKeyspace, lowe
 	return nil
 }
 
-// putRestored stages the catalog entries and applied rows of restored keyspaces, and returns the highest ID.
-func putRestored(b *engine.Batch, g GroupID, all []RestoredKeyspace) (last KeyspaceID, err error) {
+// putRestoredKeyspaces stages the catalog entries and applied rows of restored keyspaces, and returns the highest ID.
+func putRestoredKeyspaces(b *engine.Batch, g GroupID, all []RestoredKeyspace) (last KeyspaceID, err error) {
 	sorted := slices.SortedFunc(slices.Values(all), func(a, b RestoredKeyspace) int { return cmp.Compare(a.ID, b.ID) })
 	names := map[string]bool{}
-	last = KeyspaceID(engine.FirstKeyspace) - 1
+	last = KeyspaceID(engine.FirstKeyspacePrefix) - 1
 	for _, k := range sorted {
 		if err := CheckKeyspaceName(k.Name); err != nil {
 			return 0, err
 		}
-		if k.ID <= last || k.ID >= KeyspaceID(engine.LocalRows) || names[k.Name] {
+		if k.ID <= last || k.ID >= KeyspaceID(engine.UnreplicatedRowsPrefix) || names[k.Name] {
 			return 0, fmt.Errorf("restore keyspace %q with ID %d: %w", k.Name, k.ID, ErrKeyspaceExists)
 		}
 		last, names[k.Name] = k.ID, true
-		putKeyspace(b, g.Prefix(), &k.KeyspaceInfo)
-		putApplied(b, prefixOf(g, k.ID), BootstrapEntry.Index, BootstrapEntry.Term, k.Rev)
+		putKeyspaceInfo(b, g.Prefix(), &k.KeyspaceInfo)
+		putAppliedIndex(b, keyspaceRowPrefix(g, k.ID), BootstrapEntry.Index, BootstrapEntry.Term, k.Rev)
 	}
 	return last, nil
 }
 
-// rowLowestRev is the engine.Meta row that holds the lowest revision for new keyspaces: a format version (1
+// preRestoreMaxRevRowName is the engine.MetaSpace row that holds the lowest revision for new keyspaces: a format version (1
 // B) and the revision (8 B). It may exist at any feature level, because older versions ignore it. For the
 // same reason, applying a command must not depend on it.
-const rowLowestRev = "restored/revision"
+const preRestoreMaxRevRowName = "restored/revision"
 
-func putLowestRev(b *engine.Batch, prefix engine.Prefix, rev int64) {
-	b.Put(engine.Meta, prefix.Key([]byte(rowLowestRev)), binary.BigEndian.AppendUint64([]byte{rowVersion}, uint64(rev)))
+func putPreRestoreMaxRev(b *engine.Batch, prefix engine.KeyPrefix, rev int64) {
+	b.Put(engine.MetaSpace, prefix.NewKey([]byte(preRestoreMaxRevRowName)), binary.BigEndian.AppendUint64([]byte{rowFormatVersion}, uint64(rev)))
 }
 
-// readLowestRev returns the value of rowLowestRev, or 0 if the row does not exist.
-func readLowestRev(r engine.Reader, prefix engine.Prefix) (rev int64, err error) {
-	v, ok, err := r.Get(engine.Meta, prefix.Key([]byte(rowLowestRev)))
+// readPreRestoreMaxRev returns the value of preRestoreMaxRevRowName, or 0 if the row does not exist.
+func readPreRestoreMaxRev(r engine.Reader, prefix engine.KeyPrefix) (rev int64, err error) {
+	v, ok, err := r.Get(engine.MetaSpace, prefix.NewKey([]byte(preRestoreMaxRevRowName)))
 	if err != nil || !ok {
 		return 0, err
 	}
-	d := decoder{b: v}
-	d.version(rowVersion)
-	rev = int64(d.uint64())
-	if err := d.end(); err != nil {
-		return 0, fmt.Errorf("row %q: %w: %w", rowLowestRev, err, engine.ErrCorrupt)
+	d := decoder{remaining: v}
+	d.expectVersion(rowFormatVersion)
+	rev = int64(d.readUint64())
+	if err := d.checkFullyRead(); err != nil {
+		return 0, fmt.Errorf("row %q: %w: %w", preRestoreMaxRevRowName, err, engine.ErrCorrupt)
 	}
 	return rev, nil
 }
@@ -132,6 +132,6 @@ func WithBatchedLoad(e engine.Engine) engine.Engine { return batchedLoadEngine{e
 
 type batchedLoadEngine struct{ engine.Engine }
 
-func (e batchedLoadEngine) Load(s engine.Space, parts ...engine.Part) error {
+func (e batchedLoadEngine) BulkLoad(s engine.Space, parts ...engine.LoadPartition) error {
 	return engine.LoadInBatches(e.Engine, s, parts...)
 }

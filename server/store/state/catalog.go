@@ -23,22 +23,22 @@ type KeyspaceInfo struct {
 	Group GroupID
 	// ReplacesID is the ID of the source keyspace if this one is the target of a move or an in-place restore
 	// (see move.go), and 0 otherwise. In a source that has already been replaced, it is the source's own ID.
-	Replaces KeyspaceID
+	ReplacesID KeyspaceID
 	// OriginalID is the ID that the keyspace had before its first move, or 0 if it never moved.
 	// RaftTermOffset is added to the Raft term in responses, so that clients never see the term decrease
 	// after a move.
-	Origin   KeyspaceID
-	TermBase uint64
-	// FrozenFor is the ID of the move target for which the keyspace is frozen, or 0. A frozen keyspace
+	OriginalID     KeyspaceID
+	RaftTermOffset uint64
+	// FrozenForTargetID is the ID of the move target for which the keyspace is frozen, or 0. A frozen keyspace
 	// rejects commands. The keyspace's own ID means that it is about to be deleted.
-	FrozenFor KeyspaceID
-	Settings  KeyspaceSettings
-	// DeletedAt is the time of the soft deletion in Unix milliseconds, or 0 if the keyspace is not deleted.
-	// It requires SoftDeleteLevel.
-	DeletedAt int64
+	FrozenForTargetID KeyspaceID
+	Settings          KeyspaceSettings
+	// DeletedAtUnixMillis is the time of the soft deletion in Unix milliseconds, or 0 if the keyspace is not deleted.
+	// It requires FeatureLevelSoftDelete.
+	DeletedAtUnixMillis int64
 }
 
-// The catalog is stored in these rows, whose keys follow rowKeyspace:
+// The catalog is stored in these rows, whose keys follow catalogRowPrefix:
 //
 //	"last"                 the last allocated ID (8 B)
 //	"info/" | ID (8 B)     flags (1 B) | name | quota (8 B) | requests (8 B) | watchers (8 B) | client CA
@@ -57,191 +57,191 @@ type KeyspaceInfo struct {
 //	6  DeletedAt (8 B), requires SoftDeleteLevel
 //	7  reserved, always 0
 const (
-	rowKeyspaceLast = rowKeyspace + "last"
-	rowKeyspaceInfo = rowKeyspace + "info/"
-	rowKeyspaceGone = rowKeyspace + "gone/"
-	// rowKeyspaceFormer requires HostingLevel.
-	rowKeyspaceFormer = rowKeyspace + formerRowName
-	formerRowName     = "former/"
-	// rowKeyspaceDisplaced exists only in Raft groups other than the first.
-	rowKeyspaceDisplaced = rowKeyspace + "displaced"
+	lastKeyspaceIDRowName = catalogRowPrefix + "last"
+	keyspaceInfoRowPrefix = catalogRowPrefix + "info/"
+	pendingPurgeRowPrefix = catalogRowPrefix + "gone/"
+	// deletedNameRowPrefix requires FeatureLevelHostedControlPlanes.
+	deletedNameRowPrefix  = catalogRowPrefix + deletedNameRowSegment
+	deletedNameRowSegment = "former/"
+	// minPlacementIndexRowName exists only in Raft groups other than the first.
+	minPlacementIndexRowName = catalogRowPrefix + "displaced"
 
-	flagImporting   = 1
-	flagGroup       = 2
-	flagReplaces    = 4
-	flagOrigin      = 8
-	flagFrozen      = 16
-	flagHistory     = 32
-	flagSoftDeleted = 64
+	keyspaceFlagImporting         = 1
+	keyspaceFlagHasGroup          = 2
+	keyspaceFlagHasReplacesID     = 4
+	keyspaceFlagHasOriginalID     = 8
+	keyspaceFlagFrozen            = 16
+	keyspaceFlagHasHistorySeconds = 32
+	keyspaceFlagSoftDeleted       = 64
 )
 
-func putKeyspace(b *engine.Batch, prefix engine.Prefix, i *KeyspaceInfo) {
-	b.Put(engine.Meta, rowKey(prefix, rowKeyspaceInfo, uint64(i.ID)), appendKeyspace([]byte{rowVersion}, i))
+func putKeyspaceInfo(b *engine.Batch, prefix engine.KeyPrefix, i *KeyspaceInfo) {
+	b.Put(engine.MetaSpace, rowKey(prefix, keyspaceInfoRowPrefix, uint64(i.ID)), appendKeyspaceInfo([]byte{rowFormatVersion}, i))
 }
 
-// appendKeyspace appends the encoding of a catalog entry.
-func appendKeyspace(b []byte, i *KeyspaceInfo) []byte {
+// appendKeyspaceInfo appends the encoding of a catalog entry.
+func appendKeyspaceInfo(b []byte, i *KeyspaceInfo) []byte {
 	at := len(b)
 	b = appendSettings(appendString(append(b, 0), i.Name), i.Settings)
 	if i.Importing {
-		b[at] |= flagImporting
+		b[at] |= keyspaceFlagImporting
 	}
 	if i.Group != 0 {
-		b[at] |= flagGroup
-		b = appendID(b, i.Group)
+		b[at] |= keyspaceFlagHasGroup
+		b = appendUint32ID(b, i.Group)
 	}
-	if i.Replaces != 0 {
-		b[at] |= flagReplaces
-		b = appendID(b, i.Replaces)
+	if i.ReplacesID != 0 {
+		b[at] |= keyspaceFlagHasReplacesID
+		b = appendUint32ID(b, i.ReplacesID)
 	}
-	if i.Origin != 0 {
-		b[at] |= flagOrigin
-		b = binary.BigEndian.AppendUint64(appendID(b, i.Origin), i.TermBase)
+	if i.OriginalID != 0 {
+		b[at] |= keyspaceFlagHasOriginalID
+		b = binary.BigEndian.AppendUint64(appendUint32ID(b, i.OriginalID), i.RaftTermOffset)
 	}
-	if i.FrozenFor != 0 {
-		b[at] |= flagFrozen
-		b = appendID(b, i.FrozenFor)
+	if i.FrozenForTargetID != 0 {
+		b[at] |= keyspaceFlagFrozen
+		b = appendUint32ID(b, i.FrozenForTargetID)
 	}
-	if i.Settings.HistorySeconds != 0 {
-		b[at] |= flagHistory
-		b = binary.BigEndian.AppendUint64(b, uint64(i.Settings.HistorySeconds))
+	if i.Settings.HistoryRetentionSeconds != 0 {
+		b[at] |= keyspaceFlagHasHistorySeconds
+		b = binary.BigEndian.AppendUint64(b, uint64(i.Settings.HistoryRetentionSeconds))
 	}
-	if i.DeletedAt != 0 {
-		b[at] |= flagSoftDeleted
-		b = binary.BigEndian.AppendUint64(b, uint64(i.DeletedAt))
+	if i.DeletedAtUnixMillis != 0 {
+		b[at] |= keyspaceFlagSoftDeleted
+		b = binary.BigEndian.AppendUint64(b, uint64(i.DeletedAtUnixMillis))
 	}
 	return b
 }
 
-func (d *decoder) keyspace(i *KeyspaceInfo) {
-	flags := d.byte()
-	if flags >= 2*flagSoftDeleted {
-		d.fail("unknown keyspace flags %#x", flags)
+func (d *decoder) readKeyspaceInfo(i *KeyspaceInfo) {
+	flags := d.readByte()
+	if flags >= 2*keyspaceFlagSoftDeleted {
+		d.setError("unknown keyspace flags %#x", flags)
 	}
-	i.Importing = flags&flagImporting != 0
-	i.Name, i.Settings = string(d.bytes()), d.settings()
-	if flags&flagGroup != 0 {
-		i.Group = GroupID(d.uint32())
+	i.Importing = flags&keyspaceFlagImporting != 0
+	i.Name, i.Settings = string(d.readBytes()), d.readKeyspaceSettings()
+	if flags&keyspaceFlagHasGroup != 0 {
+		i.Group = GroupID(d.readUint32())
 	}
-	if flags&flagReplaces != 0 {
-		i.Replaces = KeyspaceID(d.uint32())
+	if flags&keyspaceFlagHasReplacesID != 0 {
+		i.ReplacesID = KeyspaceID(d.readUint32())
 	}
-	if flags&flagOrigin != 0 {
-		i.Origin, i.TermBase = KeyspaceID(d.uint32()), d.uint64()
+	if flags&keyspaceFlagHasOriginalID != 0 {
+		i.OriginalID, i.RaftTermOffset = KeyspaceID(d.readUint32()), d.readUint64()
 	}
-	if flags&flagFrozen != 0 {
-		i.FrozenFor = KeyspaceID(d.uint32())
+	if flags&keyspaceFlagFrozen != 0 {
+		i.FrozenForTargetID = KeyspaceID(d.readUint32())
 	}
-	if flags&flagHistory != 0 {
-		i.Settings.HistorySeconds = int64(d.uint64())
+	if flags&keyspaceFlagHasHistorySeconds != 0 {
+		i.Settings.HistoryRetentionSeconds = int64(d.readUint64())
 	}
-	if flags&flagSoftDeleted != 0 {
-		i.DeletedAt = int64(d.uint64())
+	if flags&keyspaceFlagSoftDeleted != 0 {
+		i.DeletedAtUnixMillis = int64(d.readUint64())
 	}
 }
 
-func putLastKeyspaceID(b *engine.Batch, prefix engine.Prefix, id KeyspaceID) {
-	b.Put(engine.Meta, rowKey(prefix, rowKeyspaceLast), binary.BigEndian.AppendUint64([]byte{rowVersion}, uint64(id)))
+func putLastKeyspaceID(b *engine.Batch, prefix engine.KeyPrefix, id KeyspaceID) {
+	b.Put(engine.MetaSpace, rowKey(prefix, lastKeyspaceIDRowName), binary.BigEndian.AppendUint64([]byte{rowFormatVersion}, uint64(id)))
 }
 
 // catalogRows is the catalog as loaded from the engine.
 type catalogRows struct {
-	lastID     KeyspaceID
-	infos      []KeyspaceInfo
-	purgeQueue []KeyspaceID
+	lastKeyspaceID     KeyspaceID
+	keyspaceInfos      []KeyspaceInfo
+	keyspaceIDsToPurge []KeyspaceID
 	// deletedByName records the names of deleted keyspaces.
-	deletedNames deletedNames
-	// placementFence is the stored value of Machine.MinPlacementIndex.
-	placementFence uint64
+	deletedByName deletedKeyspacesByName
+	// minPlacementIndex is the stored value of Machine.MinPlacementIndex.
+	minPlacementIndex uint64
 }
 
-// decodeRow adds one stored row. name is the part of its key after rowKeyspace.
+// decodeRow adds one stored row. name is the part of its key after catalogRowPrefix.
 func (c *catalogRows) decodeRow(name, v *decoder) {
 	const info, gone, last, displaced = "info/", "gone/", "last", "displaced"
-	if string(name.b) == displaced {
-		name.take(len(displaced))
-		c.placementFence = v.uint64()
+	if string(name.remaining) == displaced {
+		name.readN(len(displaced))
+		c.minPlacementIndex = v.readUint64()
 		return
 	}
-	if bytes.HasPrefix(name.b, []byte(formerRowName)) {
-		name.take(len(formerRowName))
-		c.deletedNames = c.deletedNames.with(deletedName{id: name.keyspaceID(name.uint64()), rev: int64(v.uint64()), deleteIndex: v.uint64(), name: string(v.bytes())})
+	if bytes.HasPrefix(name.remaining, []byte(deletedNameRowSegment)) {
+		name.readN(len(deletedNameRowSegment))
+		c.deletedByName = c.deletedByName.withRecord(deletedKeyspaceRecord{id: name.toKeyspaceID(name.readUint64()), lastRev: int64(v.readUint64()), deletionRaftIndex: v.readUint64(), name: string(v.readBytes())})
 		return
 	}
-	switch kind := string(name.b[:min(len(name.b), len(info))]); kind {
+	switch kind := string(name.remaining[:min(len(name.remaining), len(info))]); kind {
 	case last:
-		name.take(len(last))
-		c.lastID = v.keyspaceID(v.uint64())
+		name.readN(len(last))
+		c.lastKeyspaceID = v.toKeyspaceID(v.readUint64())
 	case info:
-		name.take(len(info))
-		i := KeyspaceInfo{ID: name.keyspaceID(name.uint64())}
-		v.keyspace(&i)
-		c.infos = append(c.infos, i)
+		name.readN(len(info))
+		i := KeyspaceInfo{ID: name.toKeyspaceID(name.readUint64())}
+		v.readKeyspaceInfo(&i)
+		c.keyspaceInfos = append(c.keyspaceInfos, i)
 	case gone:
-		name.take(len(gone))
-		c.purgeQueue = append(c.purgeQueue, name.keyspaceID(name.uint64()))
+		name.readN(len(gone))
+		c.keyspaceIDsToPurge = append(c.keyspaceIDsToPurge, name.toKeyspaceID(name.readUint64()))
 	default:
-		name.fail("unknown catalog row %q", kind)
+		name.setError("unknown catalog row %q", kind)
 	}
 }
 
-// catalog is the readers' view of all keyspaces except the default one.
-type catalog struct {
+// keyspaceCatalog is the readers' view of all keyspaces except the default one.
+type keyspaceCatalog struct {
 	mu sync.RWMutex
 	// keyspacesByName and keyspacesByID include keyspaces that are still importing and have no key store yet.
-	names map[string]*Keyspace
-	ids   map[KeyspaceID]*Keyspace
-	// softDeleted holds the keyspaces that can still be undeleted. The map is replaced, never modified.
-	softDeleted map[KeyspaceID]*Keyspace
-	// origins indexes moved keyspaces by KeyspaceInfo.OriginalID.
-	origins map[KeyspaceID]*Keyspace
-	// changes is incremented when keyspacesByID or settings change, and when a keyspace is frozen or
+	keyspacesByName map[string]*Keyspace
+	keyspacesByID   map[KeyspaceID]*Keyspace
+	// softDeletedByID holds the keyspaces that can still be undeleted. The map is replaced, never modified.
+	softDeletedByID map[KeyspaceID]*Keyspace
+	// keyspacesByOriginalID indexes moved keyspaces by KeyspaceInfo.OriginalID.
+	keyspacesByOriginalID map[KeyspaceID]*Keyspace
+	// changeCount is incremented when keyspacesByID or settings change, and when a keyspace is frozen or
 	// unfrozen.
-	changes atomic.Uint64
+	changeCount atomic.Uint64
 	// deletedByName records the names of deleted keyspaces.
-	deletedNames deletedNames
-	// lastDeletion is the applied index of the latest deletion in deletedByName.
-	lastDeletion uint64
+	deletedByName deletedKeyspacesByName
+	// lastDeletionIndex is the applied index of the latest deletion in deletedByName.
+	lastDeletionIndex uint64
 }
 
-func (c *catalog) put(k *Keyspace) {
+func (c *keyspaceCatalog) put(k *Keyspace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	i := k.Info()
-	if c.ids[k.id] = k; i.Replaces == 0 {
-		c.names[i.Name] = k
+	if c.keyspacesByID[k.id] = k; i.ReplacesID == 0 {
+		c.keyspacesByName[i.Name] = k
 	}
-	if i.Origin != 0 {
-		c.origins[i.Origin] = k
+	if i.OriginalID != 0 {
+		c.keyspacesByOriginalID[i.OriginalID] = k
 	}
-	c.changes.Add(1)
+	c.changeCount.Add(1)
 }
 
-func (c *catalog) remove(k *Keyspace) {
+func (c *keyspaceCatalog) remove(k *Keyspace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if name := k.Info().Name; c.names[name] == k { // the same batch may have created a new keyspace with this name
-		delete(c.names, name)
+	if name := k.Info().Name; c.keyspacesByName[name] == k { // the same batch may have created a new keyspace with this name
+		delete(c.keyspacesByName, name)
 	}
-	if origin := k.Info().Origin; c.origins[origin] == k {
-		delete(c.origins, origin)
+	if origin := k.Info().OriginalID; c.keyspacesByOriginalID[origin] == k {
+		delete(c.keyspacesByOriginalID, origin)
 	}
-	if c.ids[k.id] == k {
-		delete(c.ids, k.id)
+	if c.keyspacesByID[k.id] == k {
+		delete(c.keyspacesByID, k.id)
 	}
-	c.changes.Add(1)
+	c.changeCount.Add(1)
 }
 
-func (c *catalog) find(name string) *Keyspace {
+func (c *keyspaceCatalog) findByName(name string) *Keyspace {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.names[name]
+	return c.keyspacesByName[name]
 }
 
-func (c *catalog) list() []*Keyspace {
+func (c *keyspaceCatalog) list() []*Keyspace {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	all := slices.Collect(maps.Values(c.ids))
+	all := slices.Collect(maps.Values(c.keyspacesByID))
 	slices.SortFunc(all, func(a, b *Keyspace) int { return int(int64(a.id) - int64(b.id)) })
 	return all
 }
@@ -249,7 +249,7 @@ func (c *catalog) list() []*Keyspace {
 // Info returns the keyspace's catalog entry, which is empty for the default keyspace. The caller must not
 // modify it.
 func (k *Keyspace) Info() *KeyspaceInfo {
-	if i := k.info.Load(); i != nil {
+	if i := k.catalogEntry.Load(); i != nil {
 		return i
 	}
 	return &KeyspaceInfo{}
@@ -257,59 +257,59 @@ func (k *Keyspace) Info() *KeyspaceInfo {
 
 // IsServable reports whether this Raft group can serve the keyspace: the group stores its keys, and no import
 // or move is writing to it.
-func (k *Keyspace) Ready() bool {
+func (k *Keyspace) IsServable() bool {
 	i := k.Info()
-	return !i.Importing && i.Group == 0 && i.Replaces == 0
+	return !i.Importing && i.Group == 0 && i.ReplacesID == 0
 }
 
-// Find returns the keyspace with the given name, or nil. The keyspace may not be IsServable.
-func (m *Machine) Find(name string) *Keyspace { return m.catalog.find(name) }
+// KeyspaceByName returns the keyspace with the given name, or nil. The keyspace may not be IsServable.
+func (m *Machine) KeyspaceByName(name string) *Keyspace { return m.catalog.findByName(name) }
 
-// FindID returns the keyspace with the given ID, including the default keyspace, or nil.
-func (m *Machine) FindID(id KeyspaceID) *Keyspace {
+// KeyspaceByID returns the keyspace with the given ID, including the default keyspace, or nil.
+func (m *Machine) KeyspaceByID(id KeyspaceID) *Keyspace {
 	if id == DefaultKeyspace {
 		return m.Keyspace
 	}
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
-	return m.catalog.ids[id]
+	return m.catalog.keyspacesByID[id]
 }
 
-// CatalogChanges returns a counter that increases whenever a keyspace is opened, deleted, frozen or unfrozen,
+// CatalogChangeCount returns a counter that increases whenever a keyspace is opened, deleted, frozen or unfrozen,
 // or its settings change.
-func (m *Machine) CatalogChanges() uint64 { return m.catalog.changes.Load() }
+func (m *Machine) CatalogChangeCount() uint64 { return m.catalog.changeCount.Load() }
 
-// CatalogIndex returns an applied index at or after the latest catalog change. It is updated before the
+// CatalogAppliedIndex returns an applied index at or after the latest catalog change. It is updated before the
 // change becomes visible to readers.
-func (m *Machine) CatalogIndex() uint64 { return m.catalogIndex.Load() }
+func (m *Machine) CatalogAppliedIndex() uint64 { return m.catalogAppliedIndex.Load() }
 
-// Deleted reports whether the keyspace once existed and has been deleted permanently.
-func (m *Machine) Deleted(id KeyspaceID) bool {
-	if id == DefaultKeyspace || id > KeyspaceID(m.publishedLastID.Load()) {
+// IsPermanentlyDeleted reports whether the keyspace once existed and has been deleted permanently.
+func (m *Machine) IsPermanentlyDeleted(id KeyspaceID) bool {
+	if id == DefaultKeyspace || id > KeyspaceID(m.publishedLastKeyspaceID.Load()) {
 		return false
 	}
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
-	return m.catalog.ids[id] == nil && m.catalog.softDeleted[id] == nil
+	return m.catalog.keyspacesByID[id] == nil && m.catalog.softDeletedByID[id] == nil
 }
 
 // Keyspaces returns all keyspaces except the default one, sorted by ID.
 func (m *Machine) Keyspaces() []*Keyspace { return m.catalog.list() }
 
-// MaxKeyspaceName is the maximum length of a keyspace name, which is used as a DNS label.
-const MaxKeyspaceName = 63
+// MaxKeyspaceNameLen is the maximum length of a keyspace name, which is used as a DNS label.
+const MaxKeyspaceNameLen = 63
 
 // CheckKeyspaceName rejects names that are not valid DNS labels, and the name of the default keyspace.
 func CheckKeyspaceName(name string) error {
-	valid := name != "" && len(name) <= MaxKeyspaceName && name[0] != '-' && name[len(name)-1] != '-'
+	valid := name != "" && len(name) <= MaxKeyspaceNameLen && name[0] != '-' && name[len(name)-1] != '-'
 	for _, c := range []byte(name) {
 		valid = valid && (c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-')
 	}
 	if !valid {
-		return fmt.Errorf("%w: %q: use up to %d lowercase letters, digits and hyphens, and do not start or end with a hyphen", ErrKeyspaceName, name, MaxKeyspaceName)
+		return fmt.Errorf("%w: %q: use up to %d lowercase letters, digits and hyphens, and do not start or end with a hyphen", ErrInvalidKeyspaceName, name, MaxKeyspaceNameLen)
 	}
 	if name == "default" {
-		return fmt.Errorf("%w: %q is reserved for the default keyspace", ErrKeyspaceName, name)
+		return fmt.Errorf("%w: %q is reserved for the default keyspace", ErrInvalidKeyspaceName, name)
 	}
 	return nil
 }

@@ -9,13 +9,13 @@ import (
 // batch finds the new one.
 func TestNameOfDeletedKeyspace(t *testing.T) {
 	m := newMachine(t)
-	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
-	old := m.Find("one")
-	m.runAll(DeleteKeyspace(old.ID()), CreateKeyspace("one", KeyspaceSettings{}, false))
-	if now := m.Find("one"); now == nil || now.ID() == old.ID() {
+	m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+	old := m.KeyspaceByName("one")
+	m.runAll(NewDeleteKeyspaceCommand(old.ID()), NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+	if now := m.KeyspaceByName("one"); now == nil || now.ID() == old.ID() {
 		t.Fatalf("the name is that of %v", now)
 	}
-	if r := m.runAll(CreateKeyspace("one", KeyspaceSettings{}, false)).Entries[0].Results[0]; !errors.Is(r.Err, ErrKeyspaceExists) {
+	if r := m.runAll(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrKeyspaceExists) {
 		t.Errorf("the name is taken twice: %v", r.Err)
 	}
 }
@@ -24,14 +24,14 @@ func TestNameOfDeletedKeyspace(t *testing.T) {
 // rows yet.
 func TestImportCannotFinishInItsLastEntry(t *testing.T) {
 	m := newMachine(t)
-	m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
-	id := m.Find("one").ID()
-	out := m.runAll(ImportRows(id, importChunk(t, id, 0, 2)), FinishImport(id))
-	if r := out.Entries[0].Results[1]; !errors.Is(r.Err, ErrMalformed) || m.Find("one").Ready() {
-		t.Errorf("it is opened: %v, with %d leases", r.Err, m.Find("one").Leases().Len())
+	m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, true))
+	id := m.KeyspaceByName("one").ID()
+	out := m.runAll(NewImportRowsCommand(id, importChunk(t, id, 0, 2)), NewFinishImportCommand(id))
+	if r := out.EntryResults[0].CommandResults[1]; !errors.Is(r.Err, ErrMalformedCommand) || m.KeyspaceByName("one").IsServable() {
+		t.Errorf("it is opened: %v, with %d leases", r.Err, m.KeyspaceByName("one").Leases().Len())
 	}
-	m.must(FinishImport(id))
-	if n := m.Find("one").Leases().Len(); n != 1 {
+	m.must(NewFinishImportCommand(id))
+	if n := m.KeyspaceByName("one").Leases().Len(); n != 1 {
 		t.Errorf("it has %d leases", n)
 	}
 }

@@ -17,21 +17,21 @@ var ErrKeyHistoryTooLarge = mvcc.ErrKeyHistoryTooLarge
 // durable.
 func (m *Machine) WriteCheckpoint(w io.WriterAt) error { return m.kv.WriteCheckpoint(w, m.lastApplied) }
 
-func (m *Machine) lastApplied() mvcc.Applied {
-	index, term := m.Applied()
-	return mvcc.Applied{Index: index, Term: term}
+func (m *Machine) lastApplied() mvcc.AppliedEntryID {
+	index, term := m.AppliedIndexAndTerm()
+	return mvcc.AppliedEntryID{Index: index, Term: term}
 }
 
 // BackgroundWorkDone reports whether all compactions and large deletes of the default keyspace have finished.
 func (m *Machine) BackgroundWorkDone() bool { return m.kv.BackgroundWorkDone() }
 
-// CheckpointIndex returns the applied index of the index checkpoint that Open loaded, or 0 if it loaded none.
-func (m *Machine) CheckpointIndex() uint64 { return m.checkpointIndex }
+// CheckpointAppliedIndex returns the applied index of the index checkpoint that Open loaded, or 0 if it loaded none.
+func (m *Machine) CheckpointAppliedIndex() uint64 { return m.checkpointAppliedIndex }
 
 // VerifyCheckpoint compares an index checkpoint with the machine's index, which must have been built from the
 // rows. The error wraps engine.ErrCorrupt if Open would accept the checkpoint although it is wrong.
 func (m *Machine) VerifyCheckpoint(r io.Reader) error {
-	kv, _, err := mvcc.OpenCheckpoint(m.engine, m.prefix, r, m.lastApplied())
+	kv, _, err := mvcc.OpenCheckpoint(m.engine, m.keyPrefix, r, m.lastApplied())
 	if err != nil {
 		return err
 	}
@@ -41,17 +41,17 @@ func (m *Machine) VerifyCheckpoint(r io.Reader) error {
 	return nil
 }
 
-// openKeys opens the key store of the default keyspace, from the index checkpoint if that matches the stored
+// openDefaultKeyStore opens the key store of the default keyspace, from the index checkpoint if that matches the stored
 // state. checkpointIndex is then the checkpoint's applied index.
-func openKeys(o Options, s *storedState) (kv *mvcc.Store, checkpointIndex uint64, err error) {
-	if o.Checkpoint != nil {
-		var checkpointAt mvcc.Applied
-		kv, checkpointAt, err = mvcc.OpenCheckpoint(o.Engine, o.Group.Prefix(), o.Checkpoint, mvcc.Applied{Index: s.index, Term: s.term})
+func openDefaultKeyStore(o Options, s *storedState) (kv *mvcc.Store, checkpointIndex uint64, err error) {
+	if o.IndexCheckpoint != nil {
+		var checkpointAt mvcc.AppliedEntryID
+		kv, checkpointAt, err = mvcc.OpenCheckpoint(o.Engine, o.Group.Prefix(), o.IndexCheckpoint, mvcc.AppliedEntryID{Index: s.appliedIndex, Term: s.appliedTerm})
 		if err == nil && kv.Rev() != s.rev {
 			err = fmt.Errorf("%w: the checkpoint ends at revision %d, but the state is at revision %d", mvcc.ErrCheckpointMismatch, kv.Rev(), s.rev)
 		}
-		if o.OnCheckpoint != nil {
-			o.OnCheckpoint(err)
+		if o.OnCheckpointLoad != nil {
+			o.OnCheckpointLoad(err)
 		}
 		if err == nil {
 			return kv, checkpointAt.Index, nil
@@ -60,13 +60,13 @@ func openKeys(o Options, s *storedState) (kv *mvcc.Store, checkpointIndex uint64
 	if kv, err = mvcc.Open(o.Engine, o.Group.Prefix()); err != nil {
 		return nil, 0, fmt.Errorf("open key store: %w", err)
 	}
-	return kv, 0, s.checkRev(kv)
+	return kv, 0, s.checkStoreRevision(kv)
 }
 
-// checkRev verifies that the key store ends at the revision recorded with the applied index.
-func (s *storedState) checkRev(kv *mvcc.Store) error {
+// checkStoreRevision verifies that the key store ends at the revision recorded with the applied index.
+func (s *storedState) checkStoreRevision(kv *mvcc.Store) error {
 	if s.rev != 0 && kv.Rev() != s.rev {
-		return fmt.Errorf("applied index %d records revision %d, but the stored rows end at revision %d: %w", s.index, s.rev, kv.Rev(), engine.ErrCorrupt)
+		return fmt.Errorf("applied index %d records revision %d, but the stored rows end at revision %d: %w", s.appliedIndex, s.rev, kv.Rev(), engine.ErrCorrupt)
 	}
 	return nil
 }

@@ -10,21 +10,21 @@ import (
 // cluster is the membership and the cluster-wide metadata. It is immutable: a change creates a copy, so
 // readers need no lock.
 type cluster struct {
-	id      uint64
-	members []Member // sorted by ID
-	removed []uint64 // sorted; these IDs are never reused
-	version string   // empty until the first KindClusterVersion
-	// downgrade is the target version of an enabled downgrade, or empty.
-	downgrade string
-	// leaving holds the sorted IDs of the members whose removal is in progress.
-	leaving []uint64
-	// groups holds all Raft groups except the first, sorted by ID.
-	groups []GroupInfo
-	// level is the feature level, or 0 if it was never raised.
-	level Level
+	id               uint64
+	members          []Member // sorted by ID
+	removedMemberIDs []uint64 // sorted; these IDs are never reused
+	version          string   // empty until the first KindClusterVersion
+	// downgradeTargetVersion is the target version of an enabled downgrade, or empty.
+	downgradeTargetVersion string
+	// leavingMemberIDs holds the sorted IDs of the members whose removal is in progress.
+	leavingMemberIDs []uint64
+	// additionalGroups holds all Raft groups except the first, sorted by ID.
+	additionalGroups []GroupInfo
+	// storedFeatureLevel is the feature level, or 0 if it was never raised.
+	storedFeatureLevel FeatureLevel
 }
 
-func (c *cluster) find(id uint64) (int, bool) {
+func (c *cluster) findMemberIndex(id uint64) (int, bool) {
 	i := 0
 	for i < len(c.members) && c.members[i].ID < id { // a linear search is enough for a few members
 		i++
@@ -32,8 +32,8 @@ func (c *cluster) find(id uint64) (int, bool) {
 	return i, i < len(c.members) && c.members[i].ID == id
 }
 
-func (c *cluster) isRemoved(id uint64) bool {
-	_, ok := slices.BinarySearch(c.removed, id)
+func (c *cluster) isMemberRemoved(id uint64) bool {
+	_, ok := slices.BinarySearch(c.removedMemberIDs, id)
 	return ok
 }
 
@@ -51,24 +51,24 @@ func (c *cluster) confState() ConfState {
 	return s
 }
 
-// check validates a membership change against the current members, with the checks in the same order as in
+// checkMemberChange validates a membership change against the current members, with the checks in the same order as in
 // etcd.
-func (c *cluster) check(ch MemberChange) error {
+func (c *cluster) checkMemberChange(ch MemberChange) error {
 	id := ch.Member.ID
 	if id == 0 && (ch.Kind == AddVoter || ch.Kind == AddLearner) {
-		return fmt.Errorf("member ID 0: %w", ErrMalformed)
+		return fmt.Errorf("member ID 0: %w", ErrMalformedCommand)
 	}
-	if c.isRemoved(id) {
-		return ErrIDRemoved
+	if c.isMemberRemoved(id) {
+		return ErrMemberIDRemoved
 	}
-	i, found := c.find(id)
+	i, found := c.findMemberIndex(id)
 	switch ch.Kind {
 	case AddVoter, AddLearner:
 		if found {
-			return ErrIDExists
+			return ErrMemberIDExists
 		}
-		return c.checkAdd(ch)
-	case Promote:
+		return c.checkMemberAdd(ch)
+	case PromoteLearner:
 		if !found {
 			return ErrMemberNotFound
 		}
@@ -76,7 +76,7 @@ func (c *cluster) check(ch MemberChange) error {
 			return ErrNotLearner
 		}
 		return nil
-	case Remove:
+	case RemoveMember:
 		if !found {
 			return ErrMemberNotFound
 		}
@@ -85,11 +85,11 @@ func (c *cluster) check(ch MemberChange) error {
 		}
 		return nil
 	}
-	return fmt.Errorf("%v: %w", ch.Kind, ErrMalformed)
+	return fmt.Errorf("%v: %w", ch.Kind, ErrMalformedCommand)
 }
 
-func (c *cluster) checkAdd(ch MemberChange) error {
-	if c.peerURLTaken(ch.Member.ID, ch.Member.PeerURLs) {
+func (c *cluster) checkMemberAdd(ch MemberChange) error {
+	if c.isPeerURLInUse(ch.Member.ID, ch.Member.PeerURLs) {
 		return ErrPeerURLExists
 	}
 	if ch.Kind == AddLearner && !ch.mayAddLearner(len(c.confState().Learners)) {
@@ -98,8 +98,8 @@ func (c *cluster) checkAdd(ch MemberChange) error {
 	return nil
 }
 
-// peerURLTaken reports whether a member other than id uses one of the URLs.
-func (c *cluster) peerURLTaken(id uint64, urls []string) bool {
+// isPeerURLInUse reports whether a member other than id uses one of the URLs.
+func (c *cluster) isPeerURLInUse(id uint64, urls []string) bool {
 	return slices.ContainsFunc(c.members, func(m Member) bool {
 		return m.ID != id && slices.ContainsFunc(m.PeerURLs, func(u string) bool { return slices.Contains(urls, u) })
 	})
@@ -109,7 +109,7 @@ func (c *cluster) peerURLTaken(id uint64, urls []string) bool {
 func (c *cluster) withMember(m Member) *cluster {
 	next := *c
 	next.members = slices.Clone(c.members)
-	if i, found := c.find(m.ID); found {
+	if i, found := c.findMemberIndex(m.ID); found {
 		next.members[i] = m
 	} else {
 		next.members = slices.Insert(next.members, i, m)
@@ -120,14 +120,14 @@ func (c *cluster) withMember(m Member) *cluster {
 // withoutMember returns a copy of the cluster with the member permanently removed.
 func (c *cluster) withoutMember(id uint64) *cluster {
 	next := *c
-	if i, found := c.find(id); found {
+	if i, found := c.findMemberIndex(id); found {
 		next.members = slices.Delete(slices.Clone(c.members), i, i+1)
 	}
-	if i, found := slices.BinarySearch(c.removed, id); !found {
-		next.removed = slices.Insert(slices.Clone(c.removed), i, id)
+	if i, found := slices.BinarySearch(c.removedMemberIDs, id); !found {
+		next.removedMemberIDs = slices.Insert(slices.Clone(c.removedMemberIDs), i, id)
 	}
-	if i, found := slices.BinarySearch(c.leaving, id); found {
-		next.leaving = slices.Delete(slices.Clone(c.leaving), i, i+1)
+	if i, found := slices.BinarySearch(c.leavingMemberIDs, id); found {
+		next.leavingMemberIDs = slices.Delete(slices.Clone(c.leavingMemberIDs), i, i+1)
 	}
 	return &next
 }
@@ -140,11 +140,11 @@ func (c *cluster) withVersion(v string) *cluster {
 
 func (c *cluster) withDowngrade(target string) *cluster {
 	next := *c
-	next.downgrade = target
+	next.downgradeTargetVersion = target
 	return &next
 }
 
-func (m Member) proto() *pb.Member {
+func (m Member) toProto() *pb.Member {
 	m = m.Clone()
 	return &pb.Member{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.Learner}
 }
@@ -152,7 +152,7 @@ func (m Member) proto() *pb.Member {
 func (c *cluster) protoMembers() []*pb.Member {
 	out := make([]*pb.Member, len(c.members))
 	for i, m := range c.members {
-		out[i] = m.proto()
+		out[i] = m.toProto()
 	}
 	return out
 }

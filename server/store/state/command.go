@@ -14,110 +14,110 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// Kind identifies a command and the encoding of its body. The values are stored in the Raft log and must not
+// CommandKind identifies a command and the encoding of its body. The values are stored in the Raft log and must not
 // change.
-type Kind uint8
+type CommandKind uint8
 
 // Unless noted otherwise, the body of a command is the marshaled etcd request of the same name.
 const (
-	KindPut         Kind = 1
-	KindDeleteRange Kind = 2
-	KindTxn         Kind = 3
-	KindCompact     Kind = 4
+	KindPut         CommandKind = 1
+	KindDeleteRange CommandKind = 2
+	KindTxn         CommandKind = 3
+	KindCompact     CommandKind = 4
 	// KindLeaseGrant carries a LeaseGrantRequest with an ID chosen by the proposer.
-	KindLeaseGrant  Kind = 5
-	KindLeaseRevoke Kind = 6
-	KindAlarm       Kind = 7
+	KindLeaseGrant  CommandKind = 5
+	KindLeaseRevoke CommandKind = 6
+	KindAlarm       CommandKind = 7
 	// KindMemberPublish carries an etcdserverpb.Member: ID, Name, ClientURLs.
-	KindMemberPublish Kind = 8
+	KindMemberPublish CommandKind = 8
 	// KindMemberUpdate carries an etcdserverpb.Member: ID, PeerURLs.
-	KindMemberUpdate Kind = 9
+	KindMemberUpdate CommandKind = 9
 	// KindClusterVersion carries the version as text, for example "3.7.0".
-	KindClusterVersion Kind = 10
-	// KindLeaseExpire carries a Raft term and a list of lease IDs; see LeaseExpire.
-	KindLeaseExpire Kind = 11
+	KindClusterVersion CommandKind = 10
+	// KindLeaseExpire carries a Raft term and a list of lease IDs; see NewLeaseExpireCommand.
+	KindLeaseExpire CommandKind = 11
 
-	KindAuthEnable  Kind = 12
-	KindAuthDisable Kind = 13
+	KindAuthEnable  CommandKind = 12
+	KindAuthDisable CommandKind = 13
 	// KindAuthenticate carries an InternalAuthenticateRequest: a user whose password the proposer has
 	// verified, and the secret part of the new token.
-	KindAuthenticate Kind = 14
+	KindAuthenticate CommandKind = 14
 	// KindUserAdd and KindUserChangePassword carry the password hash. The password itself never enters the
 	// Raft log.
-	KindUserAdd              Kind = 15
-	KindUserDelete           Kind = 16
-	KindUserChangePassword   Kind = 17
-	KindUserGrantRole        Kind = 18
-	KindUserRevokeRole       Kind = 19
-	KindRoleAdd              Kind = 20
-	KindRoleDelete           Kind = 21
-	KindRoleGrantPermission  Kind = 22
-	KindRoleRevokePermission Kind = 23
+	KindUserAdd              CommandKind = 15
+	KindUserDelete           CommandKind = 16
+	KindUserChangePassword   CommandKind = 17
+	KindUserGrantRole        CommandKind = 18
+	KindUserRevokeRole       CommandKind = 19
+	KindRoleAdd              CommandKind = 20
+	KindRoleDelete           CommandKind = 21
+	KindRoleGrantPermission  CommandKind = 22
+	KindRoleRevokePermission CommandKind = 23
 
 	// KindDowngrade carries a DowngradeInfo that enables or cancels a downgrade.
-	KindDowngrade Kind = 24
-	// KindLevel raises the cluster's feature level; see RaiseLevel.
-	KindLevel Kind = 25
+	KindDowngrade CommandKind = 24
+	// KindRaiseFeatureLevel raises the cluster's feature level; see NewRaiseFeatureLevelCommand.
+	KindRaiseFeatureLevel CommandKind = 25
 	// KindRoleReplacePermission carries an AuthRoleGrantPermissionRequest and replaces all of the role's
-	// permissions for the same range. It requires ReplacingGrantLevel.
-	KindRoleReplacePermission Kind = 26
+	// permissions for the same range. It requires FeatureLevelReplacePermission.
+	KindRoleReplacePermission CommandKind = 26
 
-	// Keyspace commands require KeyspacesLevel. The constructor next to each kind documents its body.
-	KindKeyspaceCreate Kind = 27 // CreateKeyspace
-	KindKeyspaceSet    Kind = 28 // SetKeyspace
-	KindKeyspaceDelete Kind = 29 // DeleteKeyspace
-	KindImportRows     Kind = 30 // ImportRows
-	KindImportFinish   Kind = 31 // FinishImport
+	// Keyspace commands require FeatureLevelKeyspaces. The constructor next to each kind documents its body.
+	KindKeyspaceCreate      CommandKind = 27 // NewCreateKeyspaceCommand
+	KindKeyspaceSetSettings CommandKind = 28 // NewSetSettingsCommand
+	KindKeyspaceDelete      CommandKind = 29 // NewDeleteKeyspaceCommand
+	KindImportRows          CommandKind = 30 // NewImportRowsCommand
+	KindImportFinish        CommandKind = 31 // NewFinishImportCommand
 
-	// Commands for multiple Raft groups require GroupsLevel.
-	KindGroupAdd        Kind = 32 // AddGroup
-	KindMemberLeave     Kind = 33 // LeaveMember
-	KindKeyspacePlace   Kind = 34 // PlaceKeyspace
-	KindPlacementRemove Kind = 35 // RemovePlacement
-	KindKeyspaceMove    Kind = 36 // MoveKeyspace
-	KindKeyspaceSwitch  Kind = 37 // SwitchKeyspace
-	KindKeyspaceFreeze  Kind = 38 // FreezeKeyspace
-	KindImportAbort     Kind = 39 // AbortImport
+	// Commands for multiple Raft groups require FeatureLevelRaftGroups.
+	KindGroupAdd        CommandKind = 32 // NewAddGroupCommand
+	KindMemberLeave     CommandKind = 33 // NewMemberLeaveCommand
+	KindKeyspacePlace   CommandKind = 34 // NewPlaceKeyspaceCommand
+	KindPlacementRemove CommandKind = 35 // NewRemovePlacementCommand
+	KindKeyspaceMove    CommandKind = 36 // NewMoveKeyspaceCommand
+	KindKeyspaceSwitch  CommandKind = 37 // NewSwitchKeyspaceCommand
+	KindKeyspaceFreeze  CommandKind = 38 // NewFreezeKeyspaceCommand
+	KindImportAbort     CommandKind = 39 // NewAbortImportCommand
 
-	// KindKeyspaceChange requires SettingsLevel.
-	KindKeyspaceChange Kind = 40 // ChangeKeyspace
+	// KindKeyspaceChangeSettings requires FeatureLevelPartialSettings.
+	KindKeyspaceChangeSettings CommandKind = 40 // NewChangeSettingsCommand
 
-	// The next two kinds require HostingLevel.
-	KindKeyspaceRestore     Kind = 41 // RestoreKeyspace
-	KindKeyspaceDeleteAtRev Kind = 42 // DeleteKeyspaceAtRev
+	// The next two kinds require FeatureLevelHostedControlPlanes.
+	KindKeyspaceRestore     CommandKind = 41 // NewRestoreKeyspaceCommand
+	KindKeyspaceDeleteAtRev CommandKind = 42 // NewDeleteKeyspaceAtRevCommand
 
-	// The next four kinds require SoftDeleteLevel.
-	KindKeyspaceSoftDelete  Kind = 43 // SoftDeleteKeyspace
-	KindKeyspaceUndelete    Kind = 44 // UndeleteKeyspace
-	KindPlacementSoftDelete Kind = 45 // SoftDeletePlacement
-	KindKeyspacePurge       Kind = 46 // PurgeKeyspace
+	// The next four kinds require FeatureLevelSoftDelete.
+	KindKeyspaceSoftDelete  CommandKind = 43 // NewSoftDeleteKeyspaceCommand
+	KindKeyspaceUndelete    CommandKind = 44 // NewUndeleteKeyspaceCommand
+	KindPlacementSoftDelete CommandKind = 45 // NewSoftDeletePlacementCommand
+	KindKeyspacePurge       CommandKind = 46 // NewPurgeKeyspaceCommand
 
-	lastKind = KindKeyspacePurge
+	maxCommandKind = KindKeyspacePurge
 )
 
 // Command is one request to the state machine.
 type Command struct {
 	// Keyspace is the keyspace that the command applies to. Any keyspace other than the default one requires
-	// KeyspacesLevel.
+	// FeatureLevelKeyspaces.
 	Keyspace KeyspaceID
-	Kind     Kind
+	Kind     CommandKind
 	// Caller is the user who issued the request. Permissions are checked when the command is applied.
 	Caller auth.Identity
 	Body   []byte
-	// RewrittenBytes is the size of the stored values that the command writes again, as a put with
+	// RewrittenValueBytes is the size of the stored values that the command writes again, as a put with
 	// ignore_value does. It is not encoded, so only the proposing member knows it.
-	RewrittenBytes int
+	RewrittenValueBytes int
 }
 
 // SizeBytes estimates how many bytes the command writes.
-func (c *Command) SizeBytes() int { return len(c.Body) + c.RewrittenBytes }
+func (c *Command) SizeBytes() int { return len(c.Body) + c.RewrittenValueBytes }
 
-// Result is the outcome of one command.
-type Result struct {
+// CommandResult is the outcome of one command.
+type CommandResult struct {
 	// Response is the etcd response, with only Revision set in its header. It is nil if Err is set.
 	Response proto.Message
-	// Deferred is set if Response still lacks key-value pairs. Call its CompleteResponse method to add them.
-	Deferred *DeferredReads
+	// DeferredReads is set if Response still lacks key-value pairs. Call its CompleteResponse method to add them.
+	DeferredReads *DeferredReads
 	// Err wraps a sentinel error of state, mvcc, lease or auth. If it is set, the command changed nothing.
 	Err error
 }
@@ -125,23 +125,23 @@ type Result struct {
 // Entry is a committed Raft entry. It carries either commands or a membership change. An entry with neither
 // is the empty entry of a new leader.
 type Entry struct {
-	Index, Term uint64
-	Commands    []Command
-	Change      *MemberChange
-	// NoWaiter is set if no client of this member waits for the results. Commands then skip the reads that
+	Index, Term  uint64
+	Commands     []Command
+	MemberChange *MemberChange
+	// NoClientWaiting is set if no client of this member waits for the results. Commands then skip the reads that
 	// only their responses need.
-	NoWaiter bool
+	NoClientWaiting bool
 }
 
 // EntryResult is the outcome of one entry. CommandResults[i] belongs to Commands[i].
 type EntryResult struct {
-	Results []Result
-	Change  ChangeResult
+	CommandResults     []CommandResult
+	MemberChangeResult MemberChangeResult
 }
 
-// ChangeResult is the outcome of a membership change. If the change was invalid at apply time, Applied is
+// MemberChangeResult is the outcome of a membership change. If the change was invalid at apply time, Applied is
 // false and Err gives the reason.
-type ChangeResult struct {
+type MemberChangeResult struct {
 	Applied bool
 	Err     error
 }
@@ -150,26 +150,26 @@ type ChangeResult struct {
 type RevisionEvents struct {
 	Rev    int64
 	Events []*mvccpb.Event
-	// NoPrevValues is set if the previous values were not read, because no watcher needs them or because
+	// PrevValuesOmitted is set if the previous values were not read, because no watcher needs them or because
 	// there are too many.
-	NoPrevValues bool
+	PrevValuesOmitted bool
 	// LargeDeletes lists the revision's large deletes, whose events are not in Events. mvcc.Store.History
 	// returns those events once the tombstones are written.
 	LargeDeletes []mvcc.LargeDelete
 }
 
 // ApplyResult is the result of one Apply call.
-type Outcome struct {
+type ApplyResult struct {
 	// EntryResults[i] belongs to the i-th entry passed to Apply.
-	Entries []EntryResult
-	// Events holds the events of the default keyspace, in revision order.
-	Events []RevisionEvents
-	// Rev is the latest revision of the default keyspace.
-	Rev int64
+	EntryResults []EntryResult
+	// DefaultKeyspaceEvents holds the events of the default keyspace, in revision order.
+	DefaultKeyspaceEvents []RevisionEvents
+	// DefaultKeyspaceRev is the latest revision of the default keyspace.
+	DefaultKeyspaceRev int64
 	// EventsByKeyspace holds the events of the other keyspaces. DeletedKeyspaces lists the keyspaces that
 	// were deleted or soft-deleted.
-	Keyspaces []KeyspaceEvents
-	Deleted   []*Keyspace
+	EventsByKeyspace []KeyspaceEvents
+	DeletedKeyspaces []*Keyspace
 }
 
 // KeyspaceEvents holds the events of one keyspace, in revision order.
@@ -178,11 +178,11 @@ type KeyspaceEvents struct {
 	Events   []RevisionEvents
 }
 
-// Origin identifies one process lifetime of one member. Together with a sequence number, it identifies a
+// ProposerID identifies one process lifetime of one member. Together with a sequence number, it identifies a
 // proposal across members and restarts.
-type Origin struct {
-	Member      uint64
-	Incarnation uint64
+type ProposerID struct {
+	MemberID           uint64
+	ProcessIncarnation uint64
 }
 
 // The commands of one Raft entry are encoded as follows:
@@ -204,31 +204,31 @@ type Origin struct {
 // i-th command has the sequence number firstSeq+i. The encoding is canonical: uvarints are minimal and
 // nothing follows the last command.
 const (
-	commandsVersion  = 1
-	keyspacesVersion = 2
+	commandsFormatVersion         = 1
+	keyspaceCommandsFormatVersion = 2
 )
 
 // EncodeCommands encodes the payload of one Raft entry.
-func EncodeCommands(origin Origin, firstSeq uint64, cmds []Command) []byte {
+func EncodeCommands(origin ProposerID, firstSeq uint64, cmds []Command) []byte {
 	size := 1 + 8 + 8 + 2*binary.MaxVarintLen64
-	version := byte(commandsVersion)
+	version := byte(commandsFormatVersion)
 	for _, c := range cmds {
 		size += 1 + 2*binary.MaxVarintLen32 + len(c.Caller.User) + binary.MaxVarintLen64 + len(c.Body)
 		if c.Keyspace != DefaultKeyspace {
-			version = keyspacesVersion
+			version = keyspaceCommandsFormatVersion
 		}
 	}
-	if version == keyspacesVersion {
+	if version == keyspaceCommandsFormatVersion {
 		size += len(cmds) * binary.MaxVarintLen32
 	}
 	b := make([]byte, 0, size)
 	b = append(b, version)
-	b = binary.BigEndian.AppendUint64(b, origin.Member)
-	b = binary.BigEndian.AppendUint64(b, origin.Incarnation)
+	b = binary.BigEndian.AppendUint64(b, origin.MemberID)
+	b = binary.BigEndian.AppendUint64(b, origin.ProcessIncarnation)
 	b = binary.AppendUvarint(b, firstSeq)
 	b = binary.AppendUvarint(b, uint64(len(cmds)))
 	for _, c := range cmds {
-		if version == keyspacesVersion {
+		if version == keyspaceCommandsFormatVersion {
 			b = binary.AppendUvarint(b, uint64(c.Keyspace))
 		}
 		b = append(b, byte(c.Kind))
@@ -240,72 +240,72 @@ func EncodeCommands(origin Origin, firstSeq uint64, cmds []Command) []byte {
 }
 
 // DecodeCommands is the inverse of EncodeCommands. The bodies alias data.
-// Errors wrap ErrFormat.
-func DecodeCommands(data []byte) (origin Origin, firstSeq uint64, cmds []Command, err error) {
-	d := decoder{b: data}
-	withKeyspaces, hasNonDefault := d.commandsVersion(), false
-	origin = Origin{Member: d.uint64(), Incarnation: d.uint64()}
-	firstSeq = d.uvarint()
-	n := d.count(4) // a command is at least four bytes long
+// Errors wrap ErrInvalidEncoding.
+func DecodeCommands(data []byte) (origin ProposerID, firstSeq uint64, cmds []Command, err error) {
+	d := decoder{remaining: data}
+	withKeyspaces, hasNonDefault := d.readCommandsVersion(), false
+	origin = ProposerID{MemberID: d.readUint64(), ProcessIncarnation: d.readUint64()}
+	firstSeq = d.readUvarint()
+	n := d.readListLen(4) // a command is at least four bytes long
 	if d.err == nil {
 		cmds = make([]Command, n)
 	}
 	for i := range cmds {
 		if withKeyspaces {
-			cmds[i].Keyspace = d.keyspaceID(d.uvarint())
+			cmds[i].Keyspace = d.toKeyspaceID(d.readUvarint())
 			hasNonDefault = hasNonDefault || cmds[i].Keyspace != DefaultKeyspace
 		}
-		cmds[i].Kind = Kind(d.byte())
-		cmds[i].Caller = auth.Identity{User: string(d.bytes()), Revision: d.uvarint()}
-		cmds[i].Body = d.bytes()
+		cmds[i].Kind = CommandKind(d.readByte())
+		cmds[i].Caller = auth.Identity{User: string(d.readBytes()), Revision: d.readUvarint()}
+		cmds[i].Body = d.readBytes()
 	}
 	if withKeyspaces && !hasNonDefault {
-		d.fail("format version %d is not allowed if all commands are for the default keyspace", keyspacesVersion)
+		d.setError("format version %d is not allowed if all commands are for the default keyspace", keyspaceCommandsFormatVersion)
 	}
-	if err := d.end(); err != nil {
-		return Origin{}, 0, nil, fmt.Errorf("decode commands: %w", err)
+	if err := d.checkFullyRead(); err != nil {
+		return ProposerID{}, 0, nil, fmt.Errorf("decode commands: %w", err)
 	}
 	return origin, firstSeq, cmds, nil
 }
 
-// commandsVersion reads the format version and reports whether each command carries a keyspace ID.
-func (d *decoder) commandsVersion() (withKeyspaces bool) {
-	if len(d.b) > 0 && d.b[0] == keyspacesVersion {
-		d.take(1)
+// readCommandsVersion reads the format version and reports whether each command carries a keyspace ID.
+func (d *decoder) readCommandsVersion() (withKeyspaces bool) {
+	if len(d.remaining) > 0 && d.remaining[0] == keyspaceCommandsFormatVersion {
+		d.readN(1)
 		return true
 	}
-	d.version(commandsVersion)
+	d.expectVersion(commandsFormatVersion)
 	return false
 }
 
-// appendID appends a keyspace or group ID as 4 big-endian bytes.
-func appendID[ID KeyspaceID | GroupID](b []byte, id ID) []byte {
+// appendUint32ID appends a keyspace or group ID as 4 big-endian bytes.
+func appendUint32ID[ID KeyspaceID | GroupID](b []byte, id ID) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(id))
 }
 
-// keyspaceID converts a decoded number to a KeyspaceID, and fails the decoder if it is out of range.
-func (d *decoder) keyspaceID(id uint64) KeyspaceID {
+// toKeyspaceID converts a decoded number to a KeyspaceID, and fails the decoder if it is out of range.
+func (d *decoder) toKeyspaceID(id uint64) KeyspaceID {
 	if id > math.MaxUint32 {
-		d.fail("keyspace ID %d is out of range", id)
+		d.setError("keyspace ID %d is out of range", id)
 	}
 	return KeyspaceID(id)
 }
 
-// PeekOrigin decodes only the proposer of an entry. ok is false if data does not start with a header written
+// PeekProposerID decodes only the proposer of an entry. ok is false if data does not start with a header written
 // by EncodeCommands.
-func PeekOrigin(data []byte) (origin Origin, firstSeq uint64, ok bool) {
-	d := decoder{b: data}
-	d.commandsVersion()
-	origin = Origin{Member: d.uint64(), Incarnation: d.uint64()}
-	firstSeq = d.uvarint()
+func PeekProposerID(data []byte) (origin ProposerID, firstSeq uint64, ok bool) {
+	d := decoder{remaining: data}
+	d.readCommandsVersion()
+	origin = ProposerID{MemberID: d.readUint64(), ProcessIncarnation: d.readUint64()}
+	firstSeq = d.readUvarint()
 	return origin, firstSeq, d.err == nil
 }
 
-// LeaseExpire returns the command that revokes leases which the leader of the given term saw expire. The
+// NewLeaseExpireCommand returns the command that revokes leases which the leader of the given term saw expire. The
 // command has no effect in an entry of another term, because that term's leader may have renewed the leases.
 //
 // The body is the term (8 bytes), a uvarint count, and that many lease IDs (8 bytes each), all big endian.
-func LeaseExpire(term uint64, ids []lease.ID) Command {
+func NewLeaseExpireCommand(term uint64, ids []lease.ID) Command {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 8+binary.MaxVarintLen32+8*len(ids)), term)
 	b = binary.AppendUvarint(b, uint64(len(ids)))
 	for _, id := range ids {
@@ -314,15 +314,15 @@ func LeaseExpire(term uint64, ids []lease.ID) Command {
 	return Command{Kind: KindLeaseExpire, Body: b}
 }
 
-// decodeLeaseExpire is the inverse of LeaseExpire.
+// decodeLeaseExpire is the inverse of NewLeaseExpireCommand.
 func decodeLeaseExpire(data []byte) (term uint64, ids []lease.ID, err error) {
-	d := decoder{b: data}
-	term = d.uint64()
-	n := d.count(8)
+	d := decoder{remaining: data}
+	term = d.readUint64()
+	n := d.readListLen(8)
 	for i := 0; i < n && d.err == nil; i++ {
-		ids = append(ids, lease.ID(d.uint64()))
+		ids = append(ids, lease.ID(d.readUint64()))
 	}
-	if err := d.end(); err != nil {
+	if err := d.checkFullyRead(); err != nil {
 		return 0, nil, fmt.Errorf("decode expired leases: %w", err)
 	}
 	return term, ids, nil

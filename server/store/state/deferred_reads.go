@@ -20,9 +20,9 @@ const (
 	// defaultReadBudgetBytes is the default of Options.ReadBudgetBytes. Reading this much takes a few
 	// milliseconds.
 	defaultReadBudgetBytes = 2 << 20
-	// minReadStepBytes is the minimum charge for one step of a range read, because a step may visit many keys
+	// minReadStepCostBytes is the minimum charge for one step of a range read, because a step may visit many keys
 	// and return none.
-	minReadStepBytes = 16 << 10
+	minReadStepCostBytes = 16 << 10
 	// kvOverheadBytes is charged for each key-value pair of a range, in addition to its size.
 	kvOverheadBytes = 512
 )
@@ -36,37 +36,37 @@ var errReadBudgetExceeded = errors.New("state: the read budget of the batch is e
 
 // responseReads tracks the reads that one batch does for the responses of its commands.
 type responseReads struct {
-	// noWaiter is set if no client of this member waits for the current entry.
-	noWaiter bool
-	// budgetBytes is the remaining read budget of the batch.
-	budgetBytes int
-	// deferred holds the deferred reads of the current command. It is nil if the response is complete.
-	deferred *DeferredReads
+	// noClientWaiting is set if no client of this member waits for the current entry.
+	noClientWaiting bool
+	// remainingBudgetBytes is the remaining read budget of the batch.
+	remainingBudgetBytes int
+	// deferredReads holds the deferred reads of the current command. It is nil if the response is complete.
+	deferredReads *DeferredReads
 }
 
 // DeferredReads holds the reads that are still needed to complete a response.
 type DeferredReads struct {
-	k     *Keyspace
-	reads []deferredRead
-	// changed is set if the command created a revision.
-	changed bool
-	// hold delays compactions until CompleteResponse starts.
-	hold *responseHold
+	keyspace *Keyspace
+	reads    []deferredRead
+	// commandCreatedRevision is set if the command created a revision.
+	commandCreatedRevision bool
+	// compactionHold delays compactions until CompleteResponse starts.
+	compactionHold *responseCompactionHold
 }
 
 // deferredRead is a range read whose result goes into a response; see setResponseKVs.
 type deferredRead struct {
-	request  *pb.RangeRequest
-	at       mvcc.ReadPoint
-	response proto.Message
+	request   *pb.RangeRequest
+	readPoint mvcc.ReadPoint
+	response  proto.Message
 }
 
-// Read performs the deferred reads and completes the response. It may be slow and must be called at most
+// CompleteResponse performs the deferred reads and completes the response. It may be slow and must be called at most
 // once. Its errors wrap ErrResponseUnavailable.
-func (u *DeferredReads) Read(reserve ReserveFunc) error {
-	u.k.holds.activeReads.Add(1)
-	defer u.k.holds.activeReads.Add(-1)
-	u.hold.started.Store(true)
+func (u *DeferredReads) CompleteResponse(reserve ReserveBytesFunc) error {
+	u.keyspace.compactionHolds.activeReadCount.Add(1)
+	defer u.keyspace.compactionHolds.activeReadCount.Add(-1)
+	u.compactionHold.readStarted.Store(true)
 	reserveWithAdvice := func(sizeBytes int) error {
 		if reserve == nil {
 			return nil
@@ -77,8 +77,8 @@ func (u *DeferredReads) Read(reserve ReserveFunc) error {
 		return nil
 	}
 	for _, r := range u.reads {
-		pairs, err := txn.Range(reservingReader{r.at, reserveWithAdvice}, r.request)
-		if err != nil && u.k.IsDeleted() { // the keyspace's rows are being purged
+		pairs, err := txn.Range(memoryReservingReader{r.readPoint, reserveWithAdvice}, r.request)
+		if err != nil && u.keyspace.IsDeleted() { // the keyspace's rows are being purged
 			err = ErrKeyspaceNotFound
 		}
 		if err != nil {
@@ -92,20 +92,20 @@ func (u *DeferredReads) Read(reserve ReserveFunc) error {
 // wrapError keeps only the text of err, so that a client cannot mistake the failure for a retryable one.
 func (u *DeferredReads) wrapError(err error) error {
 	effect := "and nothing was changed"
-	if u.changed {
+	if u.commandCreatedRevision {
 		effect = "but the change took effect"
 	}
 	return fmt.Errorf("%w, %s: %s", ErrResponseUnavailable, effect, err)
 }
 
-// reservingReader reports the size of everything it reads to a ReserveFunc.
-type reservingReader struct {
-	reader  txn.Reader
-	reserve ReserveFunc
+// memoryReservingReader reports the size of everything it reads to a ReserveBytesFunc.
+type memoryReservingReader struct {
+	reader       txn.Reader
+	reserveBytes ReserveBytesFunc
 }
 
-func (g reservingReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
-	o.Reserve = g.reserve
+func (g memoryReservingReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
+	o.ReserveBytes = g.reserveBytes
 	return g.reader.Range(key, end, o)
 }
 
@@ -113,11 +113,11 @@ func (g reservingReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.Range
 // DeferredReads.CompleteResponse if the batch's budget is used up. It reads nothing if no client waits for
 // the response.
 func (c *writeTxn) readForResponse(r *pb.RangeRequest, into proto.Message) error {
-	a := &c.reads
-	if a.noWaiter {
+	a := &c.responseReads
+	if a.noClientWaiting {
 		return nil
 	}
-	if a.budgetBytes > 0 {
+	if a.remainingBudgetBytes > 0 {
 		pairs, err := txn.Range(budgetedReader{c}, r)
 		if err == nil {
 			setResponseKVs(into, pairs)
@@ -126,11 +126,11 @@ func (c *writeTxn) readForResponse(r *pb.RangeRequest, into proto.Message) error
 			return err
 		}
 	}
-	if a.deferred == nil {
-		a.deferred = &DeferredReads{k: c.k, hold: c.k.holds.holdForResponse(c.k.kv.CompactRev())}
+	if a.deferredReads == nil {
+		a.deferredReads = &DeferredReads{keyspace: c.keyspace, compactionHold: c.keyspace.compactionHolds.addResponseHold(c.keyspace.kv.CompactRev())}
 	}
 	// Clone r, because its keys may alias the Raft entry, whose memory may be reused before the read.
-	a.deferred.reads = append(a.deferred.reads, deferredRead{request: proto.CloneOf(r), at: c.w.ReadPoint(), response: into})
+	a.deferredReads.reads = append(a.deferredReads.reads, deferredRead{request: proto.CloneOf(r), readPoint: c.kvWriter.ReadPoint(), response: into})
 	return nil
 }
 
@@ -138,31 +138,31 @@ func (c *writeTxn) readForResponse(r *pb.RangeRequest, into proto.Message) error
 type budgetedReader struct{ *writeTxn }
 
 func (c budgetedReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
-	a := &c.reads
+	a := &c.responseReads
 	if len(end) == 0 { // the size of a single key is known only after the read
-		res, err := c.w.Range(key, end, o)
+		res, err := c.kvWriter.Range(key, end, o)
 		for _, kv := range res.KVs {
-			a.budgetBytes -= len(kv.Key) + len(kv.Value)
+			a.remainingBudgetBytes -= len(kv.Key) + len(kv.Value)
 		}
 		return res, err
 	}
 	if !o.CountOnly {
-		keys := c.w.Count(key, mvcc.UpperBound(end))
+		keys := c.kvWriter.CountLiveKeys(key, mvcc.RangeEndToUpperBound(end))
 		if o.Limit > 0 {
 			keys = min(keys, o.Limit)
 		}
-		if keys*kvOverheadBytes > int64(a.budgetBytes) {
+		if keys*kvOverheadBytes > int64(a.remainingBudgetBytes) {
 			return mvcc.RangeResult{}, errReadBudgetExceeded
 		}
-		a.budgetBytes -= int(keys) * kvOverheadBytes
+		a.remainingBudgetBytes -= int(keys) * kvOverheadBytes
 	}
-	o.Reserve = func(sizeBytes int) error {
-		if a.budgetBytes -= max(sizeBytes, minReadStepBytes); a.budgetBytes < 0 {
+	o.ReserveBytes = func(sizeBytes int) error {
+		if a.remainingBudgetBytes -= max(sizeBytes, minReadStepCostBytes); a.remainingBudgetBytes < 0 {
 			return errReadBudgetExceeded
 		}
 		return nil
 	}
-	return c.w.Range(key, end, o)
+	return c.kvWriter.Range(key, end, o)
 }
 
 // setResponseKVs copies the result of a range read into a put, delete or range response.

@@ -40,7 +40,7 @@ func TestResponseReadsAreDeferred(t *testing.T) {
 	}
 	fails := &pb.Compare{Key: []byte("k"), Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{Version: 1}}
 	for name, c := range map[string]struct {
-		kind       Kind
+		kind       CommandKind
 		body       proto.Message
 		limitBytes int
 		unanswered bool
@@ -62,20 +62,20 @@ func TestResponseReadsAreDeferred(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := withValues(t, keys, c.limitBytes)
 			e := m.entry(command(t, c.kind, c.body))
-			e.NoWaiter = c.unanswered
-			r := m.apply(e).Entries[0].Results[0]
-			if r.Err != nil || (r.Deferred != nil) != c.later {
-				t.Fatalf("the error is %v, and %v is left to read", r.Err, r.Deferred)
+			e.NoClientWaiting = c.unanswered
+			r := m.apply(e).EntryResults[0].CommandResults[0]
+			if r.Err != nil || (r.DeferredReads != nil) != c.later {
+				t.Fatalf("the error is %v, and %v is left to read", r.Err, r.DeferredReads)
 			}
 			m.do(KindPut, put("k0", "newer"))
 			m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
 			for range 10 {
-				if _, err := m.Step(100, nil); err != nil {
+				if _, err := m.BackgroundStep(100, nil); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if c.later {
-				if err := r.Deferred.Read(nil); err != nil {
+				if err := r.DeferredReads.CompleteResponse(nil); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -83,7 +83,7 @@ func TestResponseReadsAreDeferred(t *testing.T) {
 			if len(pairs) != c.pairs || slices.ContainsFunc(pairs, func(kv *mvccpb.KeyValue) bool { return len(kv.Value) != 10_000 }) {
 				t.Errorf("the answer has %d pairs, want %d with their old values", len(pairs), c.pairs)
 			}
-			if _, err := m.Step(100, nil); err != nil || m.KV().OldestRetainedRev() != m.KV().CompactRev() {
+			if _, err := m.BackgroundStep(100, nil); err != nil || m.KV().OldestRetainedRev() != m.KV().CompactRev() {
 				t.Errorf("the compaction still waits: %v", err)
 			}
 		})
@@ -124,51 +124,51 @@ func TestDeferredReadFailure(t *testing.T) {
 		"the change took effect": command(t, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}),
 		"nothing was changed":    command(t, KindTxn, &pb.TxnRequest{Success: []*pb.RequestOp{list}}),
 	} {
-		r := withValues(t, 3, 1).runAll(c).Entries[0].Results[0]
-		err := r.Deferred.Read(func(int) error { return full })
+		r := withValues(t, 3, 1).runAll(c).EntryResults[0].CommandResults[0]
+		err := r.DeferredReads.CompleteResponse(func(int) error { return full })
 		if !errors.Is(err, ErrResponseUnavailable) || errors.Is(err, full) || !strings.Contains(err.Error(), effect) {
 			t.Errorf("the error is %v, want %v and %q", err, ErrResponseUnavailable, effect)
 		}
 	}
 }
 
-// If a client goes away, its deferred reads never start. A compaction waits only maxResponseHold for them.
+// If a client goes away, its deferred reads never start. A compaction waits only maxCompactionDelayForResponse for them.
 func TestAbandonedResponseHoldExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := withValues(t, 3, 1)
 		m.do(KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
 		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
 		for _, waits := range []bool{true, false} {
-			if _, err := m.Step(100, nil); err != nil || (m.KV().OldestRetainedRev() < m.KV().CompactRev()) != waits {
+			if _, err := m.BackgroundStep(100, nil); err != nil || (m.KV().OldestRetainedRev() < m.KV().CompactRev()) != waits {
 				t.Errorf("want that the compaction waits: %t; %v", waits, err)
 			}
-			time.Sleep(maxResponseHold)
+			time.Sleep(maxCompactionDelayForResponse)
 		}
 	})
 }
 
-// A response gets maxResponseHold from the time it blocks a compaction, within MaxCompactionHold. Neither the
+// A response gets maxCompactionDelayForResponse from the time it blocks a compaction, within MaxCompactionDelay. Neither the
 // wait for another reader nor the duration of its batch counts against that.
 func TestResponseHoldAfterSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := withValues(t, 3, 1)
 		step := func() {
-			if _, err := m.Step(100, nil); err != nil {
+			if _, err := m.BackgroundStep(100, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
-		reader := ChangesReader{ID: 1}
-		m.HoldChanges(reader, 1, time.Now())
+		reader := ChangeFeedReader{ID: 1}
+		m.HoldCompactionForReader(reader, 1, time.Now())
 		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
 		step()
-		time.Sleep(2 * maxResponseHold)
+		time.Sleep(2 * maxCompactionDelayForResponse)
 
 		r := m.run(KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
-		time.Sleep(2 * maxResponseHold)
+		time.Sleep(2 * maxCompactionDelayForResponse)
 		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
-		m.HoldChanges(reader, m.KV().Rev(), time.Now()) // the reader has caught up
+		m.HoldCompactionForReader(reader, m.KV().Rev(), time.Now()) // the reader has caught up
 		step()
-		if err := r.Deferred.Read(nil); err != nil || len(responseKVs(r.Response)) != 3 {
+		if err := r.DeferredReads.CompleteResponse(nil); err != nil || len(responseKVs(r.Response)) != 3 {
 			t.Errorf("the answer has %d pairs, want 3; %v", len(responseKVs(r.Response)), err)
 		}
 		if step(); m.KV().OldestRetainedRev() != m.KV().CompactRev() {
@@ -179,13 +179,13 @@ func TestResponseHoldAfterSlowReader(t *testing.T) {
 
 // Visiting deleted keys uses up the read budget, although they add nothing to the response.
 func TestRangeOverDeletedKeysIsDeferred(t *testing.T) {
-	m := withValues(t, 0, 2*minReadStepBytes)
+	m := withValues(t, 0, 2*minReadStepCostBytes)
 	for i := range 2000 {
 		m.do(KindPut, put(fmt.Sprint("k", i), ""))
 	}
 	all := &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 	m.do(KindDeleteRange, all)
-	if all.PrevKv = true; m.run(KindDeleteRange, all).Deferred == nil {
+	if all.PrevKv = true; m.run(KindDeleteRange, all).DeferredReads == nil {
 		t.Error("the batch has gone through all deleted keys")
 	}
 }
@@ -199,33 +199,33 @@ func TestEventsOfALargeDelete(t *testing.T) {
 			m.do(KindPut, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: []byte("v")})
 		}
 		out := m.runAll(command(t, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
-		r := out.Events[len(out.Events)-1]
-		if len(r.Events) != keys || r.NoPrevValues == want || (r.Events[keys-1].PrevKv != nil) != want {
-			t.Errorf("%d events without previous values: %t; the last one has %v", len(r.Events), r.NoPrevValues, r.Events[keys-1].PrevKv)
+		r := out.DefaultKeyspaceEvents[len(out.DefaultKeyspaceEvents)-1]
+		if len(r.Events) != keys || r.PrevValuesOmitted == want || (r.Events[keys-1].PrevKv != nil) != want {
+			t.Errorf("%d events without previous values: %t; the last one has %v", len(r.Events), r.PrevValuesOmitted, r.Events[keys-1].PrevKv)
 		}
 	}
 }
 
 // The events of a command that overwrites large values have no previous values either.
 func TestEventsOfLargeValues(t *testing.T) {
-	const keys = 3 * maxPrevBytes >> 20
+	const keys = 3 * maxPrevValueBytes >> 20
 	m := newMachine(t)
 	for i := range keys {
 		m.do(KindPut, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, 1<<20)})
 	}
 	small := m.runAll(command(t, KindPut, &pb.PutRequest{Key: []byte("k0")}))
 	large := m.runAll(command(t, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
-	if r := small.Events[0]; r.NoPrevValues || len(r.Events[0].PrevKv.GetValue()) != 1<<20 {
+	if r := small.DefaultKeyspaceEvents[0]; r.PrevValuesOmitted || len(r.Events[0].PrevKv.GetValue()) != 1<<20 {
 		t.Error("the event of one put lacks the value before it")
 	}
-	if r := large.Events[0]; !r.NoPrevValues || len(r.Events) != keys || r.Events[0].PrevKv != nil {
-		t.Errorf("%d events without previous values: %t; the first one has any: %t", len(r.Events), r.NoPrevValues, r.Events[0].PrevKv != nil)
+	if r := large.DefaultKeyspaceEvents[0]; !r.PrevValuesOmitted || len(r.Events) != keys || r.Events[0].PrevKv != nil {
+		t.Errorf("%d events without previous values: %t; the first one has any: %t", len(r.Events), r.PrevValuesOmitted, r.Events[0].PrevKv != nil)
 	}
 }
 
 // A range compare covers all keys, even if they span several pages.
 func TestComparesOfManyKeys(t *testing.T) {
-	const keys = 3*txn.ComparePageSize + 1
+	const keys = 3*txn.KeysPerComparePage + 1
 	m := newMachine(t)
 	for i := range keys {
 		m.do(KindPut, &pb.PutRequest{Key: fmt.Appendf(nil, "k%04d", i), Value: []byte("v")})
@@ -257,10 +257,10 @@ func TestLargeBatchesAreDivided(t *testing.T) {
 		entries[i].Index += uint64(i)
 	}
 	out := m.apply(entries...)
-	if len(out.Entries) != len(entries) || len(out.Events) != len(entries) || out.Rev != m.KV().Rev() || out.Rev != 1+int64(len(entries)) {
-		t.Errorf("%d entries and %d revisions up to %d, want %d", len(out.Entries), len(out.Events), out.Rev, len(entries))
+	if len(out.EntryResults) != len(entries) || len(out.DefaultKeyspaceEvents) != len(entries) || out.DefaultKeyspaceRev != m.KV().Rev() || out.DefaultKeyspaceRev != 1+int64(len(entries)) {
+		t.Errorf("%d entries and %d revisions up to %d, want %d", len(out.EntryResults), len(out.DefaultKeyspaceEvents), out.DefaultKeyspaceRev, len(entries))
 	}
-	if n := m.batch.SizeBytes(); n > maxBatchBytes {
+	if n := m.reusedEngineBatch.SizeBytes(); n > maxBatchBytes {
 		t.Errorf("the last batch has %d bytes", n)
 	}
 }
@@ -268,7 +268,7 @@ func TestLargeBatchesAreDivided(t *testing.T) {
 // A retried read reserves only as much as its largest attempt.
 func TestReserveAcrossRetries(t *testing.T) {
 	total, reserved := 0, 0
-	reserve := ReserveFunc(func(n int) error { total += n; return nil })
+	reserve := ReserveBytesFunc(func(n int) error { total += n; return nil })
 	for _, try := range [][]int{{3, 4}, {5}, {6, 3, 1}} {
 		again := reserve.forAttempt(&reserved)
 		for _, n := range try {
@@ -280,7 +280,7 @@ func TestReserveAcrossRetries(t *testing.T) {
 	if total != 10 {
 		t.Errorf("%d bytes were counted, want 10", total)
 	}
-	if ReserveFunc(nil).forAttempt(&reserved) != nil {
+	if ReserveBytesFunc(nil).forAttempt(&reserved) != nil {
 		t.Error("a read without a limit has one now")
 	}
 }

@@ -12,9 +12,9 @@ const maxCompactionWait = 10 * time.Second
 // compactions to remove their rows, because a client that compacts and then defragments expects that space to
 // be reclaimed.
 func (m *Machine) Defragment() error {
-	m.defragmenting.Lock()
-	defer m.defragmenting.Unlock()
-	if compacted := m.compacting.wait(); compacted != nil {
+	m.defragmentMu.Lock()
+	defer m.defragmentMu.Unlock()
+	if compacted := m.compactionSignal.doneChan(); compacted != nil {
 		timeout := time.NewTimer(maxCompactionWait)
 		defer timeout.Stop()
 		select {
@@ -22,38 +22,38 @@ func (m *Machine) Defragment() error {
 		case <-timeout.C: // reclaim whatever is free by now
 		}
 	}
-	return m.engine.Defragment(m.rowBytes())
+	return m.engine.Defragment(m.totalRowBytes())
 }
 
 // compactionSignal lets other goroutines wait until compactions have removed their rows.
 type compactionSignal struct {
-	// pending is the last value passed to setPending. The apply goroutine owns it.
-	pending bool
+	// compactionPending is the last value passed to setPending. The apply goroutine owns it.
+	compactionPending bool
 
 	mu sync.Mutex
-	// done is closed when no rows are left to remove. It is nil while no work is pending.
-	done chan struct{}
+	// doneCh is closed when no rows are left to remove. It is nil while no work is pending.
+	doneCh chan struct{}
 }
 
-// set records whether work is pending. It is called after every batch and step, so it takes the lock only
+// setPending records whether work is pending. It is called after every batch and step, so it takes the lock only
 // when the value changes.
-func (s *compactionSignal) set(pending bool) {
-	if pending == s.pending {
+func (s *compactionSignal) setPending(pending bool) {
+	if pending == s.compactionPending {
 		return
 	}
-	s.pending = pending
+	s.compactionPending = pending
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if pending {
-		s.done = make(chan struct{})
+		s.doneCh = make(chan struct{})
 	} else {
-		close(s.done)
-		s.done = nil
+		close(s.doneCh)
+		s.doneCh = nil
 	}
 }
 
-func (s *compactionSignal) wait() <-chan struct{} {
+func (s *compactionSignal) doneChan() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.done
+	return s.doneCh
 }

@@ -165,7 +165,7 @@ func (d *differ) step() {
 		d.alarmed()
 	default:
 		d.flush()
-		if _, err := d.m.Step(g.rng.Intn(20)+1, nil); err != nil {
+		if _, err := d.m.BackgroundStep(g.rng.Intn(20)+1, nil); err != nil {
 			d.t.Fatal(err)
 		}
 	}
@@ -201,7 +201,7 @@ func (d *differ) alarmed() {
 type call[Q, R proto.Message] func(context.Context, Q, ...grpc.CallOption) (R, error)
 
 // send asks etcd and queues the command for the machine.
-func send[Q, R proto.Message](d *differ, k Kind, r Q, do call[Q, R]) {
+func send[Q, R proto.Message](d *differ, k CommandKind, r Q, do call[Q, R]) {
 	d.t.Helper()
 	want, err := do(d.ctx, r)
 	wantErr, refused := d.kindOf(err)
@@ -247,14 +247,14 @@ func (d *differ) flush() {
 	}
 	d.m.opts.ReadBudgetBytes = []int{1, 100, defaultReadBudgetBytes}[len(d.events)%3] // so that some reads are deferred
 	out := d.m.apply(entries...)
-	d.events = append(d.events, out.Events...)
-	var results []Result
-	for _, e := range out.Entries {
-		results = append(results, e.Results...)
+	d.events = append(d.events, out.DefaultKeyspaceEvents...)
+	var results []CommandResult
+	for _, e := range out.EntryResults {
+		results = append(results, e.CommandResults...)
 	}
 	for i, p := range d.queue {
-		if u := results[i].Deferred; u != nil {
-			results[i].Err = u.Read(nil)
+		if u := results[i].DeferredReads; u != nil {
+			results[i].Err = u.CompleteResponse(nil)
 		}
 		d.compare(p.request, results[i].Response, results[i].Err, p.want, p.wantErr)
 	}
@@ -316,12 +316,12 @@ func (d *differ) compareLeases() {
 			d.t.Errorf("lease %d has TTL %d, want %d", l.ID, got.TTLSeconds, want.GrantedTTL)
 		}
 		slices.SortFunc(want.Keys, slices.Compare)
-		if keys := d.m.Leases().Keys(lease.ID(l.ID)); !slices.EqualFunc(keys, want.Keys, slices.Equal) {
+		if keys := d.m.Leases().AttachedKeys(lease.ID(l.ID)); !slices.EqualFunc(keys, want.Keys, slices.Equal) {
 			d.t.Errorf("lease %d holds %q, want %q", l.ID, keys, want.Keys)
 		}
 	}
 	slices.Sort(ids)
-	if got := d.m.Leases().List(); !slices.Equal(got, ids) {
+	if got := d.m.Leases().ListIDs(); !slices.Equal(got, ids) {
 		d.t.Errorf("leases are %v, want %v", got, ids)
 	}
 }

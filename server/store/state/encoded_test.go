@@ -34,12 +34,12 @@ func TestRangeEncoded(t *testing.T) {
 		for _, rev := range []int64{0, old} {
 			for _, limit := range []int64{0, 1, 200, keys, math.MaxInt64} {
 				r.Revision, r.Limit = rev, limit
-				want, err := m.RangeWithin(r, nil)
+				want, err := m.RangeWithReserve(r, nil)
 				if err != nil {
 					t.Fatal(err)
 				}
 				sum := 0
-				got, more, err := m.RangeEncoded(r, func(n int) error { sum += n; return nil }, new(RangeMemory))
+				got, more, err := m.RangeEncoded(r, func(n int) error { sum += n; return nil }, new(RangeResponseBuffer))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -68,7 +68,7 @@ func TestRangeEncoded(t *testing.T) {
 	if encoded < 20 {
 		t.Errorf("%d answers were encoded", encoded)
 	}
-	if _, _, err := m.RangeEncoded(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: 1 << 40}, nil, new(RangeMemory)); err == nil {
+	if _, _, err := m.RangeEncoded(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: 1 << 40}, nil, new(RangeResponseBuffer)); err == nil {
 		t.Error("a revision that is not there was read")
 	}
 }

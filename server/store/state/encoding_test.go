@@ -23,7 +23,7 @@ var sampleMember = Member{
 
 // Data in the first formats must remain decodable forever.
 func TestFormats(t *testing.T) {
-	cmds := EncodeCommands(Origin{Member: 1, Incarnation: 0x0203}, 300, sampleCommands[:2])
+	cmds := EncodeCommands(ProposerID{MemberID: 1, ProcessIncarnation: 0x0203}, 300, sampleCommands[:2])
 	want := "\x01" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x00\x00\x00\x02\x03" +
 		"\xac\x02" + "\x02" + "\x01\x02me\xac\x02\x04body" + "\x03\x00\x00\x00"
 	if string(cmds) != want {
@@ -34,7 +34,7 @@ func TestFormats(t *testing.T) {
 	if got := change.Encode(); string(got) != want {
 		t.Errorf("the change is\n%q, want\n%q", got, want)
 	}
-	expire := LeaseExpire(7, []lease.ID{1, -1})
+	expire := NewLeaseExpireCommand(7, []lease.ID{1, -1})
 	want = "\x00\x00\x00\x00\x00\x00\x00\x07\x02\x00\x00\x00\x00\x00\x00\x00\x01\xff\xff\xff\xff\xff\xff\xff\xff"
 	if string(expire.Body) != want || expire.Kind != KindLeaseExpire {
 		t.Errorf("the expiry is\n%q, want\n%q", expire.Body, want)
@@ -42,33 +42,33 @@ func TestFormats(t *testing.T) {
 }
 
 func TestRoundTrips(t *testing.T) {
-	origin := Origin{Member: 1 << 63, Incarnation: 42}
+	origin := ProposerID{MemberID: 1 << 63, ProcessIncarnation: 42}
 	data := EncodeCommands(origin, 1<<64-1, sampleCommands)
 	o, seq, cmds, err := DecodeCommands(data)
 	if err != nil || o != origin || seq != 1<<64-1 || !reflect.DeepEqual(cmds, sampleCommands) {
 		t.Errorf("got %v %d %v, %v", o, seq, cmds, err)
 	}
-	if o, seq, ok := PeekOrigin(data); !ok || o != origin || seq != 1<<64-1 {
+	if o, seq, ok := PeekProposerID(data); !ok || o != origin || seq != 1<<64-1 {
 		t.Errorf("peeked %v %d %v", o, seq, ok)
 	}
 	if _, _, cmds, err := DecodeCommands(EncodeCommands(origin, 0, nil)); err != nil || len(cmds) != 0 {
 		t.Errorf("no commands: %v, %v", cmds, err)
 	}
-	for _, k := range []MemberChangeKind{AddVoter, AddLearner, Promote, Remove} {
+	for _, k := range []MemberChangeKind{AddVoter, AddLearner, PromoteLearner, RemoveMember} {
 		c := MemberChange{Kind: k, Member: sampleMember}
 		if got, err := DecodeMemberChange(c.Encode()); err != nil || !reflect.DeepEqual(got, c) {
 			t.Errorf("got %+v, %v", got, err)
 		}
 	}
 	ids := []lease.ID{3, -9, 1 << 62}
-	if term, got, err := decodeLeaseExpire(LeaseExpire(9, ids).Body); err != nil || term != 9 || !reflect.DeepEqual(got, ids) {
+	if term, got, err := decodeLeaseExpire(NewLeaseExpireCommand(9, ids).Body); err != nil || term != 9 || !reflect.DeepEqual(got, ids) {
 		t.Errorf("got %d %v, %v", term, got, err)
 	}
 }
 
 // TestDecodeAliases keeps decoding free of copies.
 func TestDecodeAliases(t *testing.T) {
-	data := EncodeCommands(Origin{}, 0, sampleCommands[:1])
+	data := EncodeCommands(ProposerID{}, 0, sampleCommands[:1])
 	_, _, cmds, err := DecodeCommands(data)
 	if err != nil {
 		t.Fatal(err)
@@ -84,28 +84,28 @@ func TestDecodeAliases(t *testing.T) {
 
 // TestTruncation cuts valid encodings at every length.
 func TestTruncation(t *testing.T) {
-	cmds := EncodeCommands(Origin{1, 2}, 3, sampleCommands)
-	change := MemberChange{Kind: Promote, Member: sampleMember}.Encode()
+	cmds := EncodeCommands(ProposerID{1, 2}, 3, sampleCommands)
+	change := MemberChange{Kind: PromoteLearner, Member: sampleMember}.Encode()
 	for i := range cmds {
-		if _, _, _, err := DecodeCommands(cmds[:i]); !errors.Is(err, ErrFormat) {
+		if _, _, _, err := DecodeCommands(cmds[:i]); !errors.Is(err, ErrInvalidEncoding) {
 			t.Fatalf("%d bytes of commands: %v", i, err)
 		}
 	}
 	for i := range change {
-		if _, err := DecodeMemberChange(change[:i]); !errors.Is(err, ErrFormat) {
+		if _, err := DecodeMemberChange(change[:i]); !errors.Is(err, ErrInvalidEncoding) {
 			t.Fatalf("%d bytes of a change: %v", i, err)
 		}
 	}
-	if _, _, _, err := DecodeCommands(append(cmds, 0)); !errors.Is(err, ErrFormat) {
+	if _, _, _, err := DecodeCommands(append(cmds, 0)); !errors.Is(err, ErrInvalidEncoding) {
 		t.Errorf("a byte too many: %v", err)
 	}
-	if _, err := DecodeMemberChange(append(change, 0)); !errors.Is(err, ErrFormat) {
+	if _, err := DecodeMemberChange(append(change, 0)); !errors.Is(err, ErrInvalidEncoding) {
 		t.Errorf("a byte too many: %v", err)
 	}
 	for _, flip := range []int{0, 1} { // version, kind
 		bad := bytes.Clone(change)
 		bad[flip] = 99
-		if _, err := DecodeMemberChange(bad); !errors.Is(err, ErrFormat) {
+		if _, err := DecodeMemberChange(bad); !errors.Is(err, ErrInvalidEncoding) {
 			t.Errorf("byte %d wrong: %v", flip, err)
 		}
 	}
@@ -113,20 +113,20 @@ func TestTruncation(t *testing.T) {
 
 // FuzzDecodeCommands: whatever decodes encodes to the same bytes.
 func FuzzDecodeCommands(f *testing.F) {
-	f.Add(EncodeCommands(Origin{1, 2}, 3, sampleCommands))
-	f.Add(EncodeCommands(Origin{1, 2}, 3, []Command{{Keyspace: firstKeyspace, Kind: KindPut, Body: []byte("body")}, DeleteKeyspace(firstKeyspace)}))
-	f.Add(EncodeCommands(Origin{}, 1<<40, nil))
-	f.Add([]byte{commandsVersion})
+	f.Add(EncodeCommands(ProposerID{1, 2}, 3, sampleCommands))
+	f.Add(EncodeCommands(ProposerID{1, 2}, 3, []Command{{Keyspace: firstKeyspace, Kind: KindPut, Body: []byte("body")}, NewDeleteKeyspaceCommand(firstKeyspace)}))
+	f.Add(EncodeCommands(ProposerID{}, 1<<40, nil))
+	f.Add([]byte{commandsFormatVersion})
 	f.Add(append(make([]byte, 18), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		o, seq, cmds, err := DecodeCommands(data)
 		if err != nil {
-			if !errors.Is(err, ErrFormat) {
+			if !errors.Is(err, ErrInvalidEncoding) {
 				t.Fatalf("foreign error %v", err)
 			}
 			return
 		}
-		if o2, seq2, ok := PeekOrigin(data); !ok || o2 != o || seq2 != seq {
+		if o2, seq2, ok := PeekProposerID(data); !ok || o2 != o || seq2 != seq {
 			t.Fatalf("%x is of %v %d, and PeekOrigin says %v %d %v", data, o, seq, o2, seq2, ok)
 		}
 		if again := EncodeCommands(o, seq, cmds); !bytes.Equal(again, data) {
@@ -138,11 +138,11 @@ func FuzzDecodeCommands(f *testing.F) {
 // FuzzDecodeMemberChange: as above.
 func FuzzDecodeMemberChange(f *testing.F) {
 	f.Add(MemberChange{Kind: AddVoter, Member: sampleMember}.Encode())
-	f.Add(MemberChange{Kind: Remove, Member: Member{ID: 1}}.Encode())
+	f.Add(MemberChange{Kind: RemoveMember, Member: Member{ID: 1}}.Encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c, err := DecodeMemberChange(data)
 		if err != nil {
-			if !errors.Is(err, ErrFormat) {
+			if !errors.Is(err, ErrInvalidEncoding) {
 				t.Fatalf("foreign error %v", err)
 			}
 			return
@@ -155,17 +155,17 @@ func FuzzDecodeMemberChange(f *testing.F) {
 
 // FuzzDecodeLeaseExpire: as above.
 func FuzzDecodeLeaseExpire(f *testing.F) {
-	f.Add(LeaseExpire(1, []lease.ID{1, 2}).Body)
-	f.Add(LeaseExpire(1, nil).Body)
+	f.Add(NewLeaseExpireCommand(1, []lease.ID{1, 2}).Body)
+	f.Add(NewLeaseExpireCommand(1, nil).Body)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		term, ids, err := decodeLeaseExpire(data)
 		if err != nil {
-			if !errors.Is(err, ErrFormat) {
+			if !errors.Is(err, ErrInvalidEncoding) {
 				t.Fatalf("foreign error %v", err)
 			}
 			return
 		}
-		if again := LeaseExpire(term, ids).Body; !bytes.Equal(again, data) {
+		if again := NewLeaseExpireCommand(term, ids).Body; !bytes.Equal(again, data) {
 			t.Fatalf("%x encodes to %x", data, again)
 		}
 	})

@@ -16,14 +16,14 @@ var (
 	ErrNoSpace = errors.New("etcdserver: mvcc: database space exceeded")
 	// ErrCorrupt means that the CORRUPT alarm is active, which rejects all writes.
 	ErrCorrupt = errors.New("etcdserver: corrupt cluster")
-	// ErrMalformed means that the body of a command cannot be decoded. All members run the same decoder, so
+	// ErrMalformedCommand means that the body of a command cannot be decoded. All members run the same decoder, so
 	// this is a deterministic command error.
-	ErrMalformed = errors.New("state: malformed command")
+	ErrMalformedCommand = errors.New("state: malformed command")
 
-	// ErrIDExists means that a member with this ID already exists.
-	ErrIDExists = errors.New("membership: ID exists")
-	// ErrIDRemoved means that the member with this ID was permanently removed.
-	ErrIDRemoved = errors.New("membership: ID removed")
+	// ErrMemberIDExists means that a member with this ID already exists.
+	ErrMemberIDExists = errors.New("membership: ID exists")
+	// ErrMemberIDRemoved means that the member with this ID was permanently removed.
+	ErrMemberIDRemoved = errors.New("membership: ID removed")
 	// ErrMemberNotFound means that no member has this ID.
 	ErrMemberNotFound = errors.New("membership: ID not found")
 	// ErrPeerURLExists means that another member uses one of the peer URLs.
@@ -43,20 +43,20 @@ var (
 	// ErrKeyspaceExists means that the name is taken, or that the keyspace is already open and cannot be
 	// imported into.
 	ErrKeyspaceExists = errors.New("keyspace already exists")
-	// ErrFormerName means that the name belonged to a deleted keyspace. A new keyspace with this name must be
+	// ErrNameOfDeletedKeyspace means that the name belonged to a deleted keyspace. A new keyspace with this name must be
 	// created by an import, so that its revisions continue after the old ones; see
 	// Keyspace.RevisionBumpChunk.
-	ErrFormerName = errors.New("state: the name belonged to a deleted keyspace")
-	// ErrKeyspaceName is wrapped by the error of CheckKeyspaceName.
-	ErrKeyspaceName = errors.New("invalid keyspace name")
+	ErrNameOfDeletedKeyspace = errors.New("state: the name belonged to a deleted keyspace")
+	// ErrInvalidKeyspaceName is wrapped by the error of CheckKeyspaceName.
+	ErrInvalidKeyspaceName = errors.New("invalid keyspace name")
 	// ErrTooManyKeyspaces means that all keyspace IDs have been allocated.
 	ErrTooManyKeyspaces = errors.New("cannot create more keyspaces: all keyspace IDs are used up")
 	// ErrKeyspaceMoving means that the keyspace is being moved to another Raft group, or imported.
 	ErrKeyspaceMoving = errors.New("the keyspace is moving")
-	// ErrNoCopySpace aborts a move, an import or a restore. Commands never return it.
-	ErrNoCopySpace = errors.New("not enough space for a copy of the keyspace; raise the members' quota, delete data, or purge deleted keyspaces")
-	// ErrNotLeaving means that the member must first be removed from the other Raft groups; see LeaveMember.
-	ErrNotLeaving = errors.New("the member still belongs to other Raft groups")
+	// ErrNoSpaceForKeyspaceCopy aborts a move, an import or a restore. Commands never return it.
+	ErrNoSpaceForKeyspaceCopy = errors.New("not enough space for a copy of the keyspace; raise the members' quota, delete data, or purge deleted keyspaces")
+	// ErrMemberStillInOtherGroups means that the member must first be removed from the other Raft groups; see NewMemberLeaveCommand.
+	ErrMemberStillInOtherGroups = errors.New("the member still belongs to other Raft groups")
 	// ErrStalePlacement means that a placement command is based on outdated state of the first group.
 	ErrStalePlacement = errors.New("stale keyspace placement: the first Raft group may have changed it since")
 	// ErrGroupExists means that the group ID is taken, or is not the next one in sequence.
@@ -65,17 +65,17 @@ var (
 	ErrGroupNotFound = errors.New("group not found")
 	// ErrTooManyGroups means that the cluster already has MaxGroups Raft groups.
 	ErrTooManyGroups = errors.New("the cluster already has the maximum number of Raft groups")
-	// ErrNotDefault means that the command is valid only in the default keyspace.
-	ErrNotDefault = errors.New("this operation is allowed only in the default keyspace")
+	// ErrNotDefaultKeyspace means that the command is valid only in the default keyspace.
+	ErrNotDefaultKeyspace = errors.New("this operation is allowed only in the default keyspace")
 
-	// ErrReplay is returned by Apply for an entry that was already applied or that skips an index. The state
+	// ErrEntryOutOfOrder is returned by Apply for an entry that was already applied or that skips an index. The state
 	// is unchanged.
-	ErrReplay = errors.New("state: entry does not follow the applied index")
+	ErrEntryOutOfOrder = errors.New("state: entry does not follow the applied index")
 	// ErrUnknownCommand is returned by Apply for a command from a newer version. The member must stop,
 	// because skipping the command would make its state diverge.
 	ErrUnknownCommand = errors.New("state: the Raft log contains a command that this version does not support")
-	// ErrNotEmpty is returned by Bootstrap if the engine already holds state.
-	ErrNotEmpty = errors.New("state: engine is not empty")
-	// ErrFormat is wrapped by decoding errors.
-	ErrFormat = errors.New("state: invalid encoding")
+	// ErrEngineNotEmpty is returned by Bootstrap if the engine already holds state.
+	ErrEngineNotEmpty = errors.New("state: engine is not empty")
+	// ErrInvalidEncoding is wrapped by decoding errors.
+	ErrInvalidEncoding = errors.New("state: invalid encoding")
 )

@@ -15,26 +15,26 @@ import (
 // the first group's catalog, and refer to first-group indexes that do not exist. No other member can supply
 // the missing entries, so this file reconciles the groups locally.
 
-// MissedKeyspaces returns the keyspaces of another Raft group that are missing from the catalog of m, the
+// KeyspacesMissingFromCatalog returns the keyspaces of another Raft group that are missing from the catalog of m, the
 // first group. It omits unfinished imports.
-func (m *Machine) MissedKeyspaces(other *Machine) (missed []*Keyspace) {
-	for _, k := range slices.Concat(other.Keyspaces(), other.SoftDeleted()) {
-		if k.id > m.lastID && m.softDeleted[k.id] == nil && !k.Info().Importing {
+func (m *Machine) KeyspacesMissingFromCatalog(other *Machine) (missed []*Keyspace) {
+	for _, k := range slices.Concat(other.Keyspaces(), other.SoftDeletedKeyspaces()) {
+		if k.id > m.lastKeyspaceID && m.softDeletedByID[k.id] == nil && !k.Info().Importing {
 			missed = append(missed, k)
 		}
 	}
 	return missed
 }
 
-// MissedUndeletes returns the keyspaces that are soft-deleted in m, the first group, but that another Raft
+// KeyspacesUndeletedInGroup returns the keyspaces that are soft-deleted in m, the first group, but that another Raft
 // group has since undeleted. Some of them may have been deleted again.
-func (m *Machine) MissedUndeletes(other *Machine) (missed []*Keyspace) {
-	if at, _ := m.Applied(); other.PlacementFence() <= at { // the other group is not ahead, so it may just have missed the deletion
+func (m *Machine) KeyspacesUndeletedInGroup(other *Machine) (missed []*Keyspace) {
+	if at, _ := m.AppliedIndexAndTerm(); other.MinPlacementIndex() <= at { // the other group is not ahead, so it may just have missed the deletion
 		return nil
 	}
-	for _, k := range m.SoftDeleted() {
-		again := other.softDeleted[k.id]
-		if other.byID[k.id] != nil || again != nil && again.Info().DeletedAt > k.Info().DeletedAt {
+	for _, k := range m.SoftDeletedKeyspaces() {
+		again := other.softDeletedByID[k.id]
+		if other.keyspacesByID[k.id] != nil || again != nil && again.Info().DeletedAtUnixMillis > k.Info().DeletedAtUnixMillis {
 			missed = append(missed, k)
 		}
 	}
@@ -43,68 +43,68 @@ func (m *Machine) MissedUndeletes(other *Machine) (missed []*Keyspace) {
 
 // ReconcileGroups makes m, the first group, consistent with the other Raft groups after forcing a new
 // cluster. Keyspaces whose creation or undeletion m missed become soft-deleted as of now, so they can be
-// undeleted and their IDs are not reused. The feature level must be at least SoftDeleteLevel.
+// undeleted and their IDs are not reused. The feature level must be at least FeatureLevelSoftDelete.
 //
 // A crash in between is harmless if the next start calls ReconcileGroups again. It must not run concurrently
 // with any other method.
 func (m *Machine) ReconcileGroups(others []*Machine, now time.Time) error {
 	for _, o := range others {
-		for _, k := range m.MissedUndeletes(o) {
-			if err := m.restartRetention(k, now); err != nil {
+		for _, k := range m.KeyspacesUndeletedInGroup(o) {
+			if err := m.restartSoftDeleteRetention(k, now); err != nil {
 				return err
 			}
 		}
 	}
-	if err := m.applyLocally(m.missedImportCompletions(others)); err != nil {
+	if err := m.applyWithoutRaft(m.finishMissedImportCommands(others)); err != nil {
 		return fmt.Errorf("open a keyspace whose import is complete in its Raft group: %w", err)
 	}
-	if err := m.applyLocally(m.missedDeletions(others)); err != nil {
+	if err := m.applyWithoutRaft(m.missedDeletionCommands(others)); err != nil {
 		return fmt.Errorf("delete a keyspace that its Raft group has already deleted: %w", err)
 	}
-	softDeletes, err := m.softDeleteMissed(others, now)
+	softDeletes, err := m.softDeleteMissingKeyspaces(others, now)
 	if err == nil {
-		err = m.applyLocally(softDeletes)
+		err = m.applyWithoutRaft(softDeletes)
 	}
 	if err != nil {
 		return fmt.Errorf("soft-delete a keyspace that is missing from the first Raft group: %w", err)
 	}
-	last := m.lastID
+	last := m.lastKeyspaceID
 	for _, o := range others {
-		last = max(last, o.highestID())
+		last = max(last, o.highestKeyspaceID())
 	}
-	if err := m.skipIDs(last); err != nil {
+	if err := m.reserveKeyspaceIDsUpTo(last); err != nil {
 		return err
 	}
-	index, _ := m.Applied()
+	index, _ := m.AppliedIndexAndTerm()
 	for _, o := range others {
-		if err := o.lowerPlacementFence(index); err != nil {
+		if err := o.lowerMinPlacementIndex(index); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// restartRetention restarts the retention period of a soft-deleted keyspace. It writes the catalog row
+// restartSoftDeleteRetention restarts the retention period of a soft-deleted keyspace. It writes the catalog row
 // directly: no command does this, and undeleting and deleting again would fail if another keyspace has taken
 // the name.
-func (m *Machine) restartRetention(k *Keyspace, now time.Time) error {
+func (m *Machine) restartSoftDeleteRetention(k *Keyspace, now time.Time) error {
 	i := *k.Info()
-	i.DeletedAt = max(i.DeletedAt, now.UnixMilli())
+	i.DeletedAtUnixMillis = max(i.DeletedAtUnixMillis, now.UnixMilli())
 	b := engine.NewBatch()
-	putKeyspace(b, m.prefix, &i)
+	putKeyspaceInfo(b, m.keyPrefix, &i)
 	if err := m.engine.Apply(b); err != nil {
 		return fmt.Errorf("extend the retention of soft-deleted keyspace %q: %w", i.Name, err)
 	}
-	k.info.Store(&i)
+	k.catalogEntry.Store(&i)
 	return nil
 }
 
-// applyLocally applies commands as if the first group had committed them.
-func (m *Machine) applyLocally(commands []Command) error {
+// applyWithoutRaft applies commands as if the first group had committed them.
+func (m *Machine) applyWithoutRaft(commands []Command) error {
 	if len(commands) == 0 {
 		return nil
 	}
-	index, term := m.Applied()
+	index, term := m.AppliedIndexAndTerm()
 	for i := range commands {
 		commands[i].Caller = auth.Identity{User: "root", Revision: m.Auth().Revision()}
 	}
@@ -112,7 +112,7 @@ func (m *Machine) applyLocally(commands []Command) error {
 	if err != nil {
 		return err
 	}
-	for _, r := range out.Entries[0].Results {
+	for _, r := range out.EntryResults[0].CommandResults {
 		if r.Err != nil {
 			return r.Err
 		}
@@ -120,34 +120,34 @@ func (m *Machine) applyLocally(commands []Command) error {
 	return nil
 }
 
-// missedImportCompletions returns the commands that finish imports and moves whose last step the first group
+// finishMissedImportCommands returns the commands that finish imports and moves whose last step the first group
 // missed. Without them, the first group would abort the new keyspace, which may be the only copy by now. A
 // keyspace is complete once its own group has opened it.
-func (m *Machine) missedImportCompletions(others []*Machine) (commands []Command) {
+func (m *Machine) finishMissedImportCommands(others []*Machine) (commands []Command) {
 	for _, k := range m.Keyspaces() {
-		i, targetGroup := k.Info(), m.groupOf(k, others)
-		if targetGroup == nil || targetGroup.FindID(k.id) == nil || targetGroup.FindID(k.id).Info().Importing {
+		i, targetGroup := k.Info(), m.machineHostingKeyspace(k, others)
+		if targetGroup == nil || targetGroup.KeyspaceByID(k.id) == nil || targetGroup.KeyspaceByID(k.id).Info().Importing {
 			continue
 		}
-		switch source := m.byID[i.Replaces]; {
-		case i.Replaces == 0 && i.Importing:
-			commands = append(commands, FinishImport(k.id))
+		switch source := m.keyspacesByID[i.ReplacesID]; {
+		case i.ReplacesID == 0 && i.Importing:
+			commands = append(commands, NewFinishImportCommand(k.id))
 		case source != nil && source != k: // k is the target of a move or a restore
-			sourceGroup := m.groupOf(source, others)
-			if sourceGroup == nil || sourceGroup == m && targetGroup == m || sourceGroup.sourceResumed(source.id, targetGroup.FindID(k.id)) {
+			sourceGroup := m.machineHostingKeyspace(source, others)
+			if sourceGroup == nil || sourceGroup == m && targetGroup == m || sourceGroup.isMoveSourceResumed(source.id, targetGroup.KeyspaceByID(k.id)) {
 				continue
 			}
-			_, sourceTerm := sourceGroup.Applied()
-			_, targetTerm := targetGroup.Applied()
-			commands = append(commands, SwitchKeyspace(k.id, TermBase(sourceTerm+source.Info().TermBase, targetTerm)))
+			_, sourceTerm := sourceGroup.AppliedIndexAndTerm()
+			_, targetTerm := targetGroup.AppliedIndexAndTerm()
+			commands = append(commands, NewSwitchKeyspaceCommand(k.id, ComputeRaftTermOffset(sourceTerm+source.Info().RaftTermOffset, targetTerm)))
 		}
 	}
 	return commands
 }
 
-// groupOf returns the machine of the Raft group that a catalog entry is placed in, or nil if this member does
+// machineHostingKeyspace returns the machine of the Raft group that a catalog entry is placed in, or nil if this member does
 // not have that group.
-func (m *Machine) groupOf(k *Keyspace, others []*Machine) *Machine {
+func (m *Machine) machineHostingKeyspace(k *Keyspace, others []*Machine) *Machine {
 	if k.Info().Group == 0 {
 		return m
 	}
@@ -161,12 +161,12 @@ func (m *Machine) groupOf(k *Keyspace, others []*Machine) *Machine {
 
 // isMoveSourceResumed reports whether the source keyspace id was used again after target was opened to
 // replace it, which means that the move or restore was aborted.
-func (m *Machine) sourceResumed(id KeyspaceID, target *Keyspace) bool {
-	source := m.FindID(id)
+func (m *Machine) isMoveSourceResumed(id KeyspaceID, target *Keyspace) bool {
+	source := m.KeyspaceByID(id)
 	switch {
 	case source == nil:
-		return m.FindSoftDeleted(id) != nil // otherwise it was deleted because target replaced it
-	case source.Info().FrozenFor == target.id:
+		return m.SoftDeletedKeyspaceByID(id) != nil // otherwise it was deleted because target replaced it
+	case source.Info().FrozenForTargetID == target.id:
 		return false
 	case target.group == m.group: // the freeze came earlier in the same Raft log, so it has been lifted
 		return true
@@ -175,88 +175,88 @@ func (m *Machine) sourceResumed(id KeyspaceID, target *Keyspace) bool {
 	return source.kv != nil && source.kv.Rev() > target.kv.Rev()
 }
 
-// missedDeletions returns the commands that delete keyspaces which their own Raft group has already deleted;
+// missedDeletionCommands returns the commands that delete keyspaces which their own Raft group has already deleted;
 // a group does that only after the first group. Such a group is either still purging the rows, or has none
 // left and has seen a newer state of the first group. The latter also matches a keyspace that was never
 // placed, which has no data.
-func (m *Machine) missedDeletions(others []*Machine) (commands []Command) {
-	at, _ := m.Applied()
-	for _, k := range slices.Concat(m.Keyspaces(), m.SoftDeleted()) {
-		o := m.groupOf(k, others)
-		if o == nil || o == m || o.byID[k.id] != nil || o.softDeleted[k.id] != nil ||
-			o.PlacementFence() <= at && !slices.Contains(o.purgeQueue, k.id) {
+func (m *Machine) missedDeletionCommands(others []*Machine) (commands []Command) {
+	at, _ := m.AppliedIndexAndTerm()
+	for _, k := range slices.Concat(m.Keyspaces(), m.SoftDeletedKeyspaces()) {
+		o := m.machineHostingKeyspace(k, others)
+		if o == nil || o == m || o.keyspacesByID[k.id] != nil || o.softDeletedByID[k.id] != nil ||
+			o.MinPlacementIndex() <= at && !slices.Contains(o.keyspaceIDsToPurge, k.id) {
 			continue
 		}
 		switch i := k.Info(); {
-		case m.softDeleted[k.id] != nil:
-			commands = append(commands, PurgeKeyspace(i))
-		case i.Importing || i.Replaces != 0:
-			commands = append(commands, AbortImport(k.id))
+		case m.softDeletedByID[k.id] != nil:
+			commands = append(commands, NewPurgeKeyspaceCommand(i))
+		case i.Importing || i.ReplacesID != 0:
+			commands = append(commands, NewAbortImportCommand(k.id))
 		default:
-			commands = append(commands, DeleteKeyspace(k.id))
+			commands = append(commands, NewDeleteKeyspaceCommand(k.id))
 		}
 	}
 	return commands
 }
 
-// softDeleteMissed adds the missed keyspaces to the first group, and returns the commands that soft-delete
+// softDeleteMissingKeyspaces adds the missed keyspaces to the first group, and returns the commands that soft-delete
 // them.
-func (m *Machine) softDeleteMissed(others []*Machine, now time.Time) (commands []Command, err error) {
+func (m *Machine) softDeleteMissingKeyspaces(others []*Machine, now time.Time) (commands []Command, err error) {
 	var missed []*Keyspace
 	for _, o := range others {
-		missed = append(missed, m.MissedKeyspaces(o)...)
+		missed = append(missed, m.KeyspacesMissingFromCatalog(o)...)
 	}
 	// Delete in ID order, so that the newest keyspace with a name is its last owner and can be undeleted
 	// under that name.
 	slices.SortFunc(missed, func(a, b *Keyspace) int { return cmp.Compare(a.id, b.id) })
 	for _, k := range missed {
-		entry, err := m.openFromCatalog(KeyspaceInfo{ID: k.id, Name: k.Info().Name, Group: k.group})
+		entry, err := m.openKeyspaceFromCatalog(KeyspaceInfo{ID: k.id, Name: k.Info().Name, Group: k.group})
 		if err != nil {
 			return nil, err
 		}
-		m.byID[k.id] = entry // never published to readers
-		commands = append(commands, SoftDeleteKeyspace(k.id, k.kv.Rev(), now))
+		m.keyspacesByID[k.id] = entry // never published to readers
+		commands = append(commands, NewSoftDeleteKeyspaceCommand(k.id, k.kv.Rev(), now))
 	}
 	return commands, nil
 }
 
-// highestID returns the highest keyspace ID that the group knows or still has rows for.
-func (m *Machine) highestID() (highest KeyspaceID) {
-	for _, k := range slices.Concat(m.Keyspaces(), m.SoftDeleted()) {
+// highestKeyspaceID returns the highest keyspace ID that the group knows or still has rows for.
+func (m *Machine) highestKeyspaceID() (highest KeyspaceID) {
+	for _, k := range slices.Concat(m.Keyspaces(), m.SoftDeletedKeyspaces()) {
 		highest = max(highest, k.id)
 	}
-	for _, id := range m.purgeQueue {
+	for _, id := range m.keyspaceIDsToPurge {
 		highest = max(highest, id)
 	}
 	return highest
 }
 
-// skipIDs marks all keyspace IDs up to last as allocated.
-func (m *Machine) skipIDs(last KeyspaceID) error {
-	if last == m.lastID {
+// reserveKeyspaceIDsUpTo marks all keyspace IDs up to last as allocated.
+func (m *Machine) reserveKeyspaceIDsUpTo(last KeyspaceID) error {
+	if last == m.lastKeyspaceID {
 		return nil
 	}
 	b := engine.NewBatch()
-	putLastKeyspaceID(b, m.prefix, last)
+	putLastKeyspaceID(b, m.keyPrefix, last)
 	if err := m.engine.Apply(b); err != nil {
 		return fmt.Errorf("reserve the keyspace IDs used by other Raft groups: %w", err)
 	}
-	m.lastID = last
-	m.publishedLastID.Store(uint32(last))
+	m.lastKeyspaceID = last
+	m.publishedLastKeyspaceID.Store(uint32(last))
 	return nil
 }
 
 // lowerMinPlacementIndex makes the group accept keyspace placements again after forcing a new cluster has
 // rolled the first Raft group back to index.
-func (m *Machine) lowerPlacementFence(index uint64) error {
-	if m.placementFence.Load() <= index {
+func (m *Machine) lowerMinPlacementIndex(index uint64) error {
+	if m.minPlacementIndex.Load() <= index {
 		return nil
 	}
 	b := engine.NewBatch()
-	putPlacementFence(b, m.prefix, index)
+	putMinPlacementIndex(b, m.keyPrefix, index)
 	if err := m.engine.Apply(b); err != nil {
 		return fmt.Errorf("reset the minimum index for keyspace placements to index %d of the first Raft group: %w", index, err)
 	}
-	m.placementFence.Store(index)
+	m.minPlacementIndex.Store(index)
 	return nil
 }

@@ -18,9 +18,9 @@ func newSurvivor(t *testing.T) *survivor {
 	t.Helper()
 	a := &survivor{testMachine: openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: FirstGroup})}
 	a.bootstrap()
-	a.must(RaiseLevel(NewestLevel, []uint64{10, 20, 30}))
+	a.must(NewRaiseFeatureLevelCommand(MaxSupportedFeatureLevel, []uint64{10, 20, 30}))
 	for g := GroupID(2); g <= 3; g++ {
-		a.must(AddGroup(g))
+		a.must(NewAddGroupCommand(g))
 		o := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: g, FirstGroupMachine: func() *Machine { return a.Machine }})
 		o.bootstrap()
 		a.others = append(a.others, o)
@@ -42,11 +42,11 @@ func (a *survivor) forceNewCluster() {
 // make creates a keyspace with some keys in a group.
 func (a *survivor) make(name string, in *testMachine, importing bool) KeyspaceID {
 	a.t.Helper()
-	a.must(CreateKeyspaceIn(in.group, name, KeyspaceSettings{}, importing))
-	k := a.Find(name)
-	in.must(PlaceKeyspace(1, k.Info()))
+	a.must(NewCreateKeyspaceInGroupCommand(in.group, name, KeyspaceSettings{}, importing))
+	k := a.KeyspaceByName(name)
+	in.must(NewPlaceKeyspaceCommand(1, k.Info()))
 	if importing {
-		in.must(FinishImport(k.id))
+		in.must(NewFinishImportCommand(k.id))
 	}
 	in.mustPut(k.id)
 	return k.id
@@ -65,7 +65,7 @@ func TestReconcileKeepsCompleteKeyspace(t *testing.T) {
 	a := newSurvivor(t)
 	imported := a.make("imported", a.others[0], true)
 	a.forceNewCluster()
-	if k := a.FindID(imported); k == nil || k.Info().Importing {
+	if k := a.KeyspaceByID(imported); k == nil || k.Info().Importing {
 		t.Errorf("the first group still takes it for an import: %+v", k)
 	}
 	for name, c := range map[string]struct {
@@ -73,9 +73,9 @@ func TestReconcileKeepsCompleteKeyspace(t *testing.T) {
 		replaced bool
 	}{
 		"frozen":          {func(KeyspaceID, KeyspaceID) {}, true},
-		"already-deleted": {func(source, _ KeyspaceID) { a.others[0].must(RemovePlacement(1, source)) }, true},
+		"already-deleted": {func(source, _ KeyspaceID) { a.others[0].must(NewRemovePlacementCommand(1, source)) }, true},
 		"given-up": {func(source, target KeyspaceID) {
-			a.others[0].must(FreezeKeyspace(source, target, false))
+			a.others[0].must(NewFreezeKeyspaceCommand(source, target, false))
 			a.others[0].mustPut(source)
 		}, false},
 	} {
@@ -89,7 +89,7 @@ func TestReconcileKeepsCompleteKeyspace(t *testing.T) {
 		if c.replaced {
 			want = m.target
 		}
-		if k := a.Find(name); k == nil || k.id != want || k.Info().Replaces != 0 || k.Info().Importing {
+		if k := a.KeyspaceByName(name); k == nil || k.id != want || k.Info().ReplacesID != 0 || k.Info().Importing {
 			t.Errorf("%s: the first group has %+v, want the ID %d", name, k.Info(), want)
 		}
 	}
@@ -107,18 +107,18 @@ func testReconcileDropsDeletedKeyspace(t *testing.T, remove func(*testMachine)) 
 	a := newSurvivor(t)
 	in := a.others[0]
 	live, retired, unfinished := a.make("live", in, false), a.make("retired", in, false), a.make("unfinished", in, true)
-	a.must(SoftDeleteKeyspace(retired, 5, deletedAt))
+	a.must(NewSoftDeleteKeyspaceCommand(retired, 5, deletedAt))
 	for _, id := range []KeyspaceID{live, retired, unfinished} {
-		in.must(RemovePlacement(900, id))
+		in.must(NewRemovePlacementCommand(900, id))
 	}
 	remove(in)
 	a.forceNewCluster()
 	for _, id := range []KeyspaceID{live, retired, unfinished} {
-		if !a.Deleted(id) {
-			t.Errorf("keyspace %d is placed again: %+v, %+v", id, a.FindID(id), a.FindSoftDeleted(id))
+		if !a.IsPermanentlyDeleted(id) {
+			t.Errorf("keyspace %d is placed again: %+v, %+v", id, a.KeyspaceByID(id), a.SoftDeletedKeyspaceByID(id))
 		}
 	}
-	if at := in.PlacementFence(); at >= 900 {
+	if at := in.MinPlacementIndex(); at >= 900 {
 		t.Errorf("the group takes no keyspace before index %d", at)
 	}
 }
@@ -129,11 +129,11 @@ func TestNewestMissedKeyspaceCanBeUndeleted(t *testing.T) {
 	t.Parallel()
 	a := newSurvivor(t)
 	for i, in := range a.others { // the first of the groups has the newest keyspace
-		id := KeyspaceID(engine.FirstKeyspace) + KeyspaceID(20-i)
-		in.must(PlaceKeyspace(1, &KeyspaceInfo{ID: id, Name: "one"}))
+		id := KeyspaceID(engine.FirstKeyspacePrefix) + KeyspaceID(20-i)
+		in.must(NewPlaceKeyspaceCommand(1, &KeyspaceInfo{ID: id, Name: "one"}))
 	}
 	a.forceNewCluster()
-	a.must(UndeleteKeyspace(KeyspaceID(engine.FirstKeyspace)+20, "one"))
+	a.must(NewUndeleteKeyspaceCommand(KeyspaceID(engine.FirstKeyspacePrefix)+20, "one"))
 }
 
 // If the first group missed an undelete, the keyspace's retention period restarts.
@@ -146,17 +146,17 @@ func TestReconcileAfterMissedUndelete(t *testing.T) {
 		ids[name] = a.make(name, in, false)
 	}
 	for _, id := range ids {
-		a.must(SoftDeleteKeyspace(id, 2, earlier))
-		at, _ := a.Applied()
-		in.must(SoftDeletePlacement(at, a.FindSoftDeleted(id).Info()))
+		a.must(NewSoftDeleteKeyspaceCommand(id, 2, earlier))
+		at, _ := a.AppliedIndexAndTerm()
+		in.must(NewSoftDeletePlacementCommand(at, a.SoftDeletedKeyspaceByID(id).Info()))
 	}
 	for _, name := range []string{"back", "deleted-again"} {
-		in.must(PlaceKeyspace(900, &KeyspaceInfo{ID: ids[name], Name: name}))
+		in.must(NewPlaceKeyspaceCommand(900, &KeyspaceInfo{ID: ids[name], Name: name}))
 	}
-	in.must(SoftDeletePlacement(901, &KeyspaceInfo{ID: ids["deleted-again"], DeletedAt: earlier.UnixMilli() + 1}))
+	in.must(NewSoftDeletePlacementCommand(901, &KeyspaceInfo{ID: ids["deleted-again"], DeletedAtUnixMillis: earlier.UnixMilli() + 1}))
 	a.forceNewCluster()
 	for name, want := range map[string]time.Time{"back": deletedAt, "deleted-again": deletedAt, "deleted": earlier} {
-		if got := a.FindSoftDeleted(ids[name]).Info().DeletedAt; got != want.UnixMilli() {
+		if got := a.SoftDeletedKeyspaceByID(ids[name]).Info().DeletedAtUnixMillis; got != want.UnixMilli() {
 			t.Errorf("%s counts as deleted at %d, want %d", name, got, want.UnixMilli())
 		}
 	}

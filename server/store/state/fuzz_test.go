@@ -19,25 +19,25 @@ import (
 // FuzzRow: a row that decodes is written again with the same bytes.
 func FuzzRow(f *testing.F) {
 	b := engine.NewBatch()
-	putApplied(b, testGroup.Prefix(), 9, 3, 7)
+	putAppliedIndex(b, testGroup.Prefix(), 9, 3, 7)
 	putClusterID(b, testGroup.Prefix(), 77)
 	putClusterVersion(b, testGroup.Prefix(), "3.7.0")
-	putLevel(b, testGroup.Prefix(), NewestLevel)
+	putFeatureLevel(b, testGroup.Prefix(), MaxSupportedFeatureLevel)
 	putMember(b, testGroup.Prefix(), sampleMember)
-	putRemoved(b, testGroup.Prefix(), 5)
-	putAlarm(b, testGroup.Prefix(), alarm{kind: pb.AlarmType_NOSPACE, member: 10}, true)
+	putRemovedMember(b, testGroup.Prefix(), 5)
+	putAlarm(b, testGroup.Prefix(), alarm{alarmType: pb.AlarmType_NOSPACE, memberID: 10}, true)
 	putDowngrade(b, testGroup.Prefix(), "3.6.0")
 	putCatalog(b, &sampleCatalog)
 	prefix := len(rowKey(testGroup.Prefix(), ""))
-	_ = b.Each(func(op engine.Op) error {
+	_ = b.ForEachOp(func(op engine.Op) error {
 		f.Add(op.Key[prefix:], op.Value)
 		return nil
 	})
-	f.Add([]byte(rowMember), []byte{rowVersion})
+	f.Add([]byte(memberRowPrefix), []byte{rowFormatVersion})
 	f.Fuzz(func(t *testing.T, name, value []byte) {
 		s := &storedState{}
 		if err := s.decodeRow(name, value); err != nil {
-			if !errors.Is(err, ErrFormat) {
+			if !errors.Is(err, ErrInvalidEncoding) {
 				t.Fatalf("%q = %q: %v", name, value, err)
 			}
 			return
@@ -45,30 +45,30 @@ func FuzzRow(f *testing.F) {
 		b := engine.NewBatch()
 		c := &s.cluster
 		switch {
-		case string(name) == rowApplied:
-			if value[0] == rowVersion {
+		case string(name) == appliedIndexRowName:
+			if value[0] == rowFormatVersion {
 				return // the first format is read only
 			}
-			putApplied(b, testGroup.Prefix(), s.index, s.term, s.rev)
-		case string(name) == rowCluster:
+			putAppliedIndex(b, testGroup.Prefix(), s.appliedIndex, s.appliedTerm, s.rev)
+		case string(name) == clusterIDRowName:
 			putClusterID(b, testGroup.Prefix(), c.id)
-		case string(name) == rowVersionTag:
+		case string(name) == clusterVersionRowName:
 			putClusterVersion(b, testGroup.Prefix(), c.version)
-		case string(name) == rowLevel:
-			putLevel(b, testGroup.Prefix(), c.level)
-		case string(name) == rowDowngrade:
-			putDowngrade(b, testGroup.Prefix(), c.downgrade)
-		case strings.HasPrefix(string(name), rowKeyspace):
+		case string(name) == featureLevelRowName:
+			putFeatureLevel(b, testGroup.Prefix(), c.storedFeatureLevel)
+		case string(name) == downgradeRowName:
+			putDowngrade(b, testGroup.Prefix(), c.downgradeTargetVersion)
+		case strings.HasPrefix(string(name), catalogRowPrefix):
 			putCatalog(b, &s.catalog)
 		case len(c.members) == 1:
 			putMember(b, testGroup.Prefix(), c.members[0])
-		case len(c.removed) == 1:
-			putRemoved(b, testGroup.Prefix(), c.removed[0])
+		case len(c.removedMemberIDs) == 1:
+			putRemovedMember(b, testGroup.Prefix(), c.removedMemberIDs[0])
 		case len(s.alarms) == 1:
 			putAlarm(b, testGroup.Prefix(), s.alarms[0], true)
 		}
 		found := false
-		_ = b.Each(func(op engine.Op) error {
+		_ = b.ForEachOp(func(op engine.Op) error {
 			found = found || bytes.Equal(op.Key[prefix:], name) && bytes.Equal(op.Value, value)
 			return nil
 		})
@@ -97,7 +97,7 @@ func fuzzMachine(t testing.TB) *testMachine {
 func FuzzApply(f *testing.F) {
 	add := func(c Command) { f.Add(uint8(c.Kind), c.Body, uint8(KindPut), []byte("\x0a\x01a\x12\x01w")) }
 	for _, c := range []struct {
-		kind Kind
+		kind CommandKind
 		body proto.Message
 	}{
 		{KindPut, &pb.PutRequest{Key: []byte("a"), IgnoreValue: true, PrevKv: true, Lease: 1}},
@@ -123,24 +123,24 @@ func FuzzApply(f *testing.F) {
 		body, _ := proto.Marshal(c.body) // a name with invalid UTF-8 yields an empty body
 		add(Command{Kind: c.kind, Body: body})
 	}
-	add(LeaseExpire(1, []lease.ID{1, 1, 2}))
+	add(NewLeaseExpireCommand(1, []lease.ID{1, 1, 2}))
 	add(Command{Kind: KindClusterVersion, Body: []byte("x")})
 	add(Command{Kind: KindAuthEnable})
 	addKeyspaceCommands(f)
 	f.Fuzz(func(t *testing.T, kind1 uint8, body1 []byte, kind2 uint8, body2 []byte) {
 		cmds := []Command{fuzzCommand(kind1, body1), fuzzCommand(kind2, body2)}
 		one, two := fuzzMachine(t), fuzzMachine(t)
-		index, term := one.Applied()
+		index, term := one.AppliedIndexAndTerm()
 		out, err := one.applyAll([]Entry{{Index: index + 1, Term: term, Commands: cmds[:1]}, {Index: index + 2, Term: term, Commands: cmds[1:]}})
 		if err != nil {
-			if !errors.Is(err, ErrUnknownCommand) || one.failed != nil {
+			if !errors.Is(err, ErrUnknownCommand) || one.fatalErr != nil {
 				t.Fatalf("%d %q: %v", kind1, body1, err)
 			}
 			return
 		}
 		for i, c := range cmds {
-			r := two.runAll(c).Entries[0].Results[0]
-			want := out.Entries[i].Results[0]
+			r := two.runAll(c).EntryResults[0].CommandResults[0]
+			want := out.EntryResults[i].CommandResults[0]
 			if fmt.Sprint(r.Err) != fmt.Sprint(want.Err) || !proto.Equal(r.Response, want.Response) {
 				t.Fatalf("command %d gives %v, %v, and elsewhere %v, %v", i, want.Response, want.Err, r.Response, r.Err)
 			}

@@ -16,14 +16,14 @@ func TestAddGroup(t *testing.T) {
 			m := openMachineOf(t, opener, dir, Options{Group: FirstGroup})
 			m.bootstrap()
 			m.change(MemberChange{Kind: AddLearner, Member: Member{ID: 25, PeerURLs: []string{"http://25"}}})
-			m.must(LeaveMember(30))
-			if r := m.runAll(AddGroup(3)).Entries[0].Results[0]; !errors.Is(r.Err, ErrGroupExists) {
+			m.must(NewMemberLeaveCommand(30))
+			if r := m.runAll(NewAddGroupCommand(3)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrGroupExists) {
 				t.Errorf("group 3 comes before group 2: %v", r.Err)
 			}
-			m.must(AddGroup(2))
-			m.must(AddGroup(3))
-			m.must(CreateKeyspaceIn(2, "there", KeyspaceSettings{QuotaBytes: 5}, true))
-			if r := m.runAll(CreateKeyspaceIn(4, "nowhere", KeyspaceSettings{}, false)).Entries[0].Results[0]; !errors.Is(r.Err, ErrGroupNotFound) {
+			m.must(NewAddGroupCommand(2))
+			m.must(NewAddGroupCommand(3))
+			m.must(NewCreateKeyspaceInGroupCommand(2, "there", KeyspaceSettings{QuotaBytes: 5}, true))
+			if r := m.runAll(NewCreateKeyspaceInGroupCommand(4, "nowhere", KeyspaceSettings{}, false)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrGroupNotFound) {
 				t.Errorf("a keyspace in a group that is missing: %v", r.Err)
 			}
 			check := func(m *testMachine) {
@@ -34,14 +34,14 @@ func TestAddGroup(t *testing.T) {
 						first = append(first, Member{ID: v.ID, Learner: v.Learner})
 					}
 				}
-				if want := []GroupInfo{{2, first}, {3, first}}; !reflect.DeepEqual(m.Groups(), want) {
-					t.Errorf("got the groups %+v, want %+v", m.Groups(), want)
+				if want := []GroupInfo{{2, first}, {3, first}}; !reflect.DeepEqual(m.AdditionalGroups(), want) {
+					t.Errorf("got the groups %+v, want %+v", m.AdditionalGroups(), want)
 				}
-				if l := m.Leaving(); !reflect.DeepEqual(l, []uint64{30}) {
+				if l := m.LeavingMemberIDs(); !reflect.DeepEqual(l, []uint64{30}) {
 					t.Errorf("leaving: %x", l)
 				}
-				k := m.Find("there")
-				if i := k.Info(); i.Group != 2 || !i.Importing || i.Settings.QuotaBytes != 5 || k.Ready() {
+				k := m.KeyspaceByName("there")
+				if i := k.Info(); i.Group != 2 || !i.Importing || i.Settings.QuotaBytes != 5 || k.IsServable() {
 					t.Errorf("the keyspace is %+v", i)
 				}
 				if r := m.runIn(k.ID(), KindPut, put("a", "b")); !errors.Is(r.Err, ErrKeyspaceNotFound) {
@@ -57,30 +57,30 @@ func TestAddGroup(t *testing.T) {
 			}
 			m = openMachineOf(t, opener, dir, Options{Group: FirstGroup})
 			check(m)
-			m.must(FinishImport(m.Find("there").ID()))
-			if m.Find("there").Info().Importing {
+			m.must(NewFinishImportCommand(m.KeyspaceByName("there").ID()))
+			if m.KeyspaceByName("there").Info().Importing {
 				t.Error("it is still being filled")
 			}
-			if r := m.change(MemberChange{Kind: Remove, Member: Member{ID: 20}}); !errors.Is(r.Err, ErrNotLeaving) {
+			if r := m.change(MemberChange{Kind: RemoveMember, Member: Member{ID: 20}}); !errors.Is(r.Err, ErrMemberStillInOtherGroups) {
 				t.Errorf("a member is removed that other groups have: %v", r.Err)
 			}
-			m.change(MemberChange{Kind: Remove, Member: Member{ID: 30}})
-			if l := m.Leaving(); len(l) > 0 {
+			m.change(MemberChange{Kind: RemoveMember, Member: Member{ID: 30}})
+			if l := m.LeavingMemberIDs(); len(l) > 0 {
 				t.Errorf("a removed member is still leaving: %x", l)
 			}
-			m.must(LeaveMember(10))
+			m.must(NewMemberLeaveCommand(10))
 			for id, want := range map[uint64]error{10: nil, 20: ErrLastVoter, 25: nil} {
-				if err := m.CheckChange(MemberChange{Kind: Remove, Member: Member{ID: id}}); !errors.Is(err, want) {
+				if err := m.CheckMemberChange(MemberChange{Kind: RemoveMember, Member: Member{ID: id}}); !errors.Is(err, want) {
 					t.Errorf("removing %d while the voter 10 leaves: %v, want %v", id, err, want)
 				}
 			}
 			for _, id := range []uint64{20, 25} {
-				m.must(LeaveMember(id))
-				if r := m.change(MemberChange{Kind: Remove, Member: Member{ID: id}}); r.Err != nil {
+				m.must(NewMemberLeaveCommand(id))
+				if r := m.change(MemberChange{Kind: RemoveMember, Member: Member{ID: id}}); r.Err != nil {
 					t.Error(r.Err)
 				}
 			}
-			if l := m.Leaving(); len(l) > 0 {
+			if l := m.LeavingMemberIDs(); len(l) > 0 {
 				t.Errorf("the last member is still leaving: %x", l)
 			}
 		})
@@ -98,20 +98,20 @@ func TestPlacement(t *testing.T) {
 			}
 			m := open()
 			m.bootstrap()
-			one := &KeyspaceInfo{ID: KeyspaceID(engine.FirstKeyspace) + 7, Name: "one"}
-			m.must(PlaceKeyspace(10, one))
-			m.must(PlaceKeyspace(11, one)) // a retry after a lost response
+			one := &KeyspaceInfo{ID: KeyspaceID(engine.FirstKeyspacePrefix) + 7, Name: "one"}
+			m.must(NewPlaceKeyspaceCommand(10, one))
+			m.must(NewPlaceKeyspaceCommand(11, one)) // a retry after a lost response
 			if r := m.runIn(one.ID, KindPut, put("a", "b")); r.Err != nil {
 				t.Fatal(r.Err)
 			}
-			m.must(RemovePlacement(20, one.ID))
+			m.must(NewRemovePlacementCommand(20, one.ID))
 			for range 2 {
-				if r := m.runAll(PlaceKeyspace(19, one)).Entries[0].Results[0]; !errors.Is(r.Err, ErrStalePlacement) || m.FindID(one.ID) != nil {
+				if r := m.runAll(NewPlaceKeyspaceCommand(19, one)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrStalePlacement) || m.KeyspaceByID(one.ID) != nil {
 					t.Errorf("a keyspace that was taken away came back: %v", r.Err)
 				}
-				m.must(PlaceKeyspace(20, &KeyspaceInfo{ID: one.ID + 1, Name: "two"}))
-				if k := m.Find("two"); k == nil || !k.Ready() || m.PlacementFence() != 20 {
-					t.Fatalf("the next keyspace is %+v, displaced at %d", k, m.PlacementFence())
+				m.must(NewPlaceKeyspaceCommand(20, &KeyspaceInfo{ID: one.ID + 1, Name: "two"}))
+				if k := m.KeyspaceByName("two"); k == nil || !k.IsServable() || m.MinPlacementIndex() != 20 {
+					t.Fatalf("the next keyspace is %+v, displaced at %d", k, m.MinPlacementIndex())
 				}
 				if _, err := m.Flush(); err != nil {
 					t.Fatal(err)
@@ -122,7 +122,7 @@ func TestPlacement(t *testing.T) {
 				m = open()
 			}
 			home.runAll(Command{Kind: KindClusterVersion, Body: []byte("3.7.0")})
-			if v := m.Find("two").ClusterVersion(); v != "3.7.0" {
+			if v := m.KeyspaceByName("two").ClusterVersion(); v != "3.7.0" {
 				t.Errorf("the cluster's version is %q in the second group", v)
 			}
 		})

@@ -2,18 +2,18 @@ package state
 
 import "slices"
 
-// Applied returns the applied index and its term. A read that starts afterwards sees all effects up to that
+// AppliedIndexAndTerm returns the applied index and its term. A read that starts afterwards sees all effects up to that
 // index.
-func (g *groupState) Applied() (index, term uint64) {
+func (g *groupState) AppliedIndexAndTerm() (index, term uint64) {
 	p := g.published.Load()
-	return p.index, p.term
+	return p.appliedIndex, p.appliedTerm
 }
 
 // clusterInfo returns the cluster-wide metadata: member names and URLs, the version and the feature level.
 // Only the first Raft group stores it; the other groups store just the member IDs that Raft needs.
 func (g *groupState) clusterInfo() *cluster {
-	if g.firstGroup != nil {
-		return g.firstGroup().published.Load().cluster
+	if g.firstGroupMachine != nil {
+		return g.firstGroupMachine().published.Load().cluster
 	}
 	return g.published.Load().cluster
 }
@@ -27,11 +27,11 @@ func (g *groupState) ClusterID() uint64 { return g.published.Load().cluster.id }
 // ClusterVersion returns the cluster version, or "" if it has not been set.
 func (g *groupState) ClusterVersion() string { return g.clusterInfo().version }
 
-// Downgrade returns the target version of an enabled downgrade, or "".
-func (g *groupState) Downgrade() string { return g.clusterInfo().downgrade }
+// DowngradeTargetVersion returns the target version of an enabled downgrade, or "".
+func (g *groupState) DowngradeTargetVersion() string { return g.clusterInfo().downgradeTargetVersion }
 
-// Level returns the cluster's feature level.
-func (g *groupState) Level() Level { return g.clusterInfo().featureLevel() }
+// FeatureLevel returns the cluster's feature level.
+func (g *groupState) FeatureLevel() FeatureLevel { return g.clusterInfo().featureLevel() }
 
 // Members returns copies of all members, sorted by ID.
 func (g *groupState) Members() []Member {
@@ -45,7 +45,7 @@ func (g *groupState) Members() []Member {
 // Member returns a copy of the member with the given ID.
 func (g *groupState) Member(id uint64) (Member, bool) {
 	c := g.clusterInfo()
-	i, found := c.find(id)
+	i, found := c.findMemberIndex(id)
 	if !found {
 		return Member{}, false
 	}
@@ -56,27 +56,29 @@ func (g *groupState) Member(id uint64) (Member, bool) {
 // present nor removed counts as a learner, because that member joined after this state.
 func (g *groupState) IsLearner(id uint64) bool {
 	c := g.published.Load().cluster
-	i, found := c.find(id)
+	i, found := c.findMemberIndex(id)
 	if !found {
-		return !c.isRemoved(id)
+		return !c.isMemberRemoved(id)
 	}
 	return c.members[i].Learner
 }
 
-// Removed reports whether the member with this ID was permanently removed.
-func (g *groupState) Removed(id uint64) bool { return g.published.Load().cluster.isRemoved(id) }
+// IsMemberRemoved reports whether the member with this ID was permanently removed.
+func (g *groupState) IsMemberRemoved(id uint64) bool {
+	return g.published.Load().cluster.isMemberRemoved(id)
+}
 
 // ConfState returns the Raft configuration.
 func (g *groupState) ConfState() ConfState { return g.published.Load().cluster.confState() }
 
-// CheckChange validates a membership change before it is proposed; Apply validates it again. Unlike Apply, it
+// CheckMemberChange validates a membership change before it is proposed; Apply validates it again. Unlike Apply, it
 // does not count voters that are leaving, because some voter must remain to lead their removal.
-func (g *groupState) CheckChange(ch MemberChange) error {
+func (g *groupState) CheckMemberChange(ch MemberChange) error {
 	c := g.published.Load().cluster
-	if err := c.check(ch); err != nil || ch.Kind != Remove {
+	if err := c.checkMemberChange(ch); err != nil || ch.Kind != RemoveMember {
 		return err
 	}
-	stays := func(id uint64) bool { return id != ch.Member.ID && !slices.Contains(c.leaving, id) }
+	stays := func(id uint64) bool { return id != ch.Member.ID && !slices.Contains(c.leavingMemberIDs, id) }
 	if voters := c.confState().Voters; slices.Contains(voters, ch.Member.ID) && !slices.ContainsFunc(voters, stays) {
 		return ErrLastVoter
 	}

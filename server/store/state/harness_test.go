@@ -60,11 +60,11 @@ func (m *testMachine) bootstrap() {
 
 // entry makes the next entry.
 func (m *testMachine) entry(cmds ...Command) Entry {
-	index, term := m.Applied()
+	index, term := m.AppliedIndexAndTerm()
 	return Entry{Index: index + 1, Term: term, Commands: cmds}
 }
 
-func (m *testMachine) apply(entries ...Entry) Outcome {
+func (m *testMachine) apply(entries ...Entry) ApplyResult {
 	m.t.Helper()
 	out, err := m.applyAll(entries)
 	if err != nil {
@@ -74,30 +74,30 @@ func (m *testMachine) apply(entries ...Entry) Outcome {
 }
 
 // applyAll applies entries, in several batches if need be.
-func (m *testMachine) applyAll(entries []Entry) (Outcome, error) {
+func (m *testMachine) applyAll(entries []Entry) (ApplyResult, error) {
 	all, err := m.Apply(entries)
-	for n := len(all.Entries); n < len(entries) && err == nil; n = len(all.Entries) {
-		var out Outcome
+	for n := len(all.EntryResults); n < len(entries) && err == nil; n = len(all.EntryResults) {
+		var out ApplyResult
 		out, err = m.Apply(entries[n:])
-		all.Entries, all.Events, all.Rev = append(all.Entries, out.Entries...), append(all.Events, out.Events...), out.Rev
-		all.Keyspaces, all.Deleted = append(all.Keyspaces, out.Keyspaces...), append(all.Deleted, out.Deleted...)
+		all.EntryResults, all.DefaultKeyspaceEvents, all.DefaultKeyspaceRev = append(all.EntryResults, out.EntryResults...), append(all.DefaultKeyspaceEvents, out.DefaultKeyspaceEvents...), out.DefaultKeyspaceRev
+		all.EventsByKeyspace, all.DeletedKeyspaces = append(all.EventsByKeyspace, out.EventsByKeyspace...), append(all.DeletedKeyspaces, out.DeletedKeyspaces...)
 	}
 	return all, err
 }
 
 // run applies one request as an entry of its own.
-func (m *testMachine) run(k Kind, body proto.Message) Result {
+func (m *testMachine) run(k CommandKind, body proto.Message) CommandResult {
 	m.t.Helper()
-	return m.runAll(command(m.t, k, body)).Entries[0].Results[0]
+	return m.runAll(command(m.t, k, body)).EntryResults[0].CommandResults[0]
 }
 
-func (m *testMachine) runAll(cmds ...Command) Outcome {
+func (m *testMachine) runAll(cmds ...Command) ApplyResult {
 	m.t.Helper()
 	return m.apply(m.entry(cmds...))
 }
 
 // do is like run, but fails the test if the request fails.
-func (m *testMachine) do(k Kind, body proto.Message) proto.Message {
+func (m *testMachine) do(k CommandKind, body proto.Message) proto.Message {
 	m.t.Helper()
 	r := m.run(k, body)
 	if r.Err != nil {
@@ -106,11 +106,11 @@ func (m *testMachine) do(k Kind, body proto.Message) proto.Message {
 	return r.Response
 }
 
-func (m *testMachine) change(c MemberChange) ChangeResult {
+func (m *testMachine) change(c MemberChange) MemberChangeResult {
 	m.t.Helper()
 	e := m.entry()
-	e.Change = &c
-	return m.apply(e).Entries[0].Change
+	e.MemberChange = &c
+	return m.apply(e).EntryResults[0].MemberChangeResult
 }
 
 func (m *testMachine) hash() uint32 {
@@ -136,13 +136,13 @@ func (m *testMachine) settle() {
 	m.t.Helper()
 	for more := true; more; {
 		var err error
-		if more, err = m.Step(100, nil); err != nil {
+		if more, err = m.BackgroundStep(100, nil); err != nil {
 			m.t.Fatal(err)
 		}
 	}
 }
 
-func command(t testing.TB, k Kind, body proto.Message) Command {
+func command(t testing.TB, k CommandKind, body proto.Message) Command {
 	t.Helper()
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(body)
 	if err != nil {

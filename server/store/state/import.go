@@ -11,24 +11,24 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// FinishImport returns the command that completes an import and opens the keyspace for clients.
-func FinishImport(id KeyspaceID) Command {
-	return Command{Kind: KindImportFinish, Body: appendID(nil, id)}
+// NewFinishImportCommand returns the command that completes an import and opens the keyspace for clients.
+func NewFinishImportCommand(id KeyspaceID) Command {
+	return Command{Kind: KindImportFinish, Body: appendUint32ID(nil, id)}
 }
 
 // ImportChunk is one batch of rows to import into a keyspace.
 type ImportChunk struct {
-	// Revisions holds the next MVCC rows, in revision order.
-	Revisions []mvcc.Row
-	// Meta holds rows of engine.Meta. Their keys include the keyspace's prefix.
-	Meta []mvcc.Row
+	// RevisionRows holds the next MVCC rows, in revision order.
+	RevisionRows []mvcc.Row
+	// MetadataRows holds rows of engine.MetaSpace. Their keys include the keyspace's prefix.
+	MetadataRows []mvcc.Row
 }
 
-// ImportRows returns the command that adds rows to a keyspace that is importing. The body is the keyspace ID
+// NewImportRowsCommand returns the command that adds rows to a keyspace that is importing. The body is the keyspace ID
 // (4 bytes, big endian) followed by both lists of the chunk. Each list is a uvarint count and that many keys
 // and values, each with a uvarint length prefix.
-func ImportRows(id KeyspaceID, f ImportChunk) Command {
-	parts := [][]mvcc.Row{f.Revisions, f.Meta}
+func NewImportRowsCommand(id KeyspaceID, f ImportChunk) Command {
+	parts := [][]mvcc.Row{f.RevisionRows, f.MetadataRows}
 	size := 4 + len(parts)*binary.MaxVarintLen64
 	for _, rows := range parts {
 		for _, r := range rows {
@@ -45,18 +45,18 @@ func ImportRows(id KeyspaceID, f ImportChunk) Command {
 	return Command{Kind: KindImportRows, Body: b}
 }
 
-func (d *decoder) rows() []mvcc.Row {
-	rows := make([]mvcc.Row, d.count(2))
+func (d *decoder) readRows() []mvcc.Row {
+	rows := make([]mvcc.Row, d.readListLen(2))
 	for i := range rows {
-		rows[i] = mvcc.Row{Key: d.bytes(), Value: d.bytes()}
+		rows[i] = mvcc.Row{Key: d.readBytes(), Value: d.readBytes()}
 	}
 	return rows
 }
 
-// MetaRows converts a batch of puts to engine.Meta into rows for ImportChunk.MetadataRows.
-func MetaRows(b *engine.Batch) (rows []mvcc.Row, err error) {
-	return rows, b.Each(func(op engine.Op) error {
-		if op.Kind != engine.OpPut || op.Space != engine.Meta {
+// MetadataRowsFromBatch converts a batch of puts to engine.MetaSpace into rows for ImportChunk.MetadataRows.
+func MetadataRowsFromBatch(b *engine.Batch) (rows []mvcc.Row, err error) {
+	return rows, b.ForEachOp(func(op engine.Op) error {
+		if op.Kind != engine.OpPut || op.Space != engine.MetaSpace {
 			return errors.New("state: the import batch may contain only puts of metadata rows")
 		}
 		rows = append(rows, mvcc.Row{Key: op.Key, Value: op.Value})
@@ -64,14 +64,14 @@ func MetaRows(b *engine.Batch) (rows []mvcc.Row, err error) {
 	})
 }
 
-// importer indexes the keys and leases of a keyspace while its rows are imported, so that FinishImport does
+// keyspaceImporter indexes the keys and leases of a keyspace while its rows are imported, so that NewFinishImportCommand does
 // not have to read them all again.
-type importer struct {
+type keyspaceImporter struct {
 	*mvcc.Importer
-	leases *lease.Importer
+	leaseImporter *lease.Importer
 }
 
-func newImporter(e engine.Engine, prefix engine.Prefix, m *mvcc.WriterMemory) (*importer, error) {
+func newKeyspaceImporter(e engine.Engine, prefix engine.KeyPrefix, m *mvcc.WriterMemory) (*keyspaceImporter, error) {
 	keys, err := mvcc.NewImporter(e, prefix, m)
 	if err != nil {
 		return nil, err
@@ -80,77 +80,77 @@ func newImporter(e engine.Engine, prefix engine.Prefix, m *mvcc.WriterMemory) (*
 	if err != nil {
 		return nil, err
 	}
-	f := &importer{keys, leases}
-	keys.AttachedKeys(func(lease int64, key []byte) { f.moveLease(key, 0, lease) })
+	f := &keyspaceImporter{keys, leases}
+	keys.ForEachLeasedKey(func(lease int64, key []byte) { f.moveKeyBetweenLeases(key, 0, lease) })
 	return f, nil
 }
 
-func (f *importer) moveLease(key []byte, from, to int64) {
-	f.leases.Move(key, lease.ID(from), lease.ID(to))
+func (f *keyspaceImporter) moveKeyBetweenLeases(key []byte, from, to int64) {
+	f.leaseImporter.MoveKey(key, lease.ID(from), lease.ID(to))
 }
 
 func (a *applier) importRows(k *Keyspace, d *decoder) error {
-	f := ImportChunk{Revisions: d.rows(), Meta: d.rows()}
-	if err := d.endCommand(); err != nil {
+	f := ImportChunk{RevisionRows: d.readRows(), MetadataRows: d.readRows()}
+	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
-	imp := a.m.importing[k.id]
+	imp := a.machine.importersByKeyspace[k.id]
 	if imp == nil {
 		return ErrKeyspaceExists // the import has finished
 	}
-	prefix := string(k.prefix.Key())
-	for _, r := range f.Meta {
+	prefix := string(k.keyPrefix.NewKey())
+	for _, r := range f.MetadataRows {
 		if len(r.Key) < len(prefix) || string(r.Key[:len(prefix)]) != prefix {
-			return fmt.Errorf("%w: an imported row belongs to another keyspace", ErrMalformed)
+			return fmt.Errorf("%w: an imported row belongs to another keyspace", ErrMalformedCommand)
 		}
 	}
-	if err := imp.Add(a.batch, f.Revisions, imp.moveLease); err != nil {
-		return fmt.Errorf("%w: %w", ErrMalformed, err)
+	if err := imp.AddRows(a.engineBatch, f.RevisionRows, imp.moveKeyBetweenLeases); err != nil {
+		return fmt.Errorf("%w: %w", ErrMalformedCommand, err)
 	}
-	for _, r := range f.Meta {
-		a.batch.Put(engine.Meta, r.Key, r.Value)
-		imp.leases.Add(r.Key, r.Value)
+	for _, r := range f.MetadataRows {
+		a.engineBatch.Put(engine.MetaSpace, r.Key, r.Value)
+		imp.leaseImporter.AddRow(r.Key, r.Value)
 	}
 	k.setRowBytes(imp.RowBytes())
-	a.imported = append(a.imported, k.id)
+	a.importedKeyspaceIDs = append(a.importedKeyspaceIDs, k.id)
 	return nil
 }
 
 // finishImport opens a keyspace from its imported rows. All of them are in the engine by now, because an
 // entry with this command starts a new batch and must not import rows into the same keyspace.
 func (a *applier) finishImport(k *Keyspace, d *decoder) error {
-	if err := d.endCommand(); err != nil {
+	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
-	if i := *k.Info(); i.Group != 0 && i.Importing && i.Replaces == 0 { // the keyspace's own group has already opened it
+	if i := *k.Info(); i.Group != 0 && i.Importing && i.ReplacesID == 0 { // the keyspace's own group has already opened it
 		i.Importing = false
-		putKeyspace(a.batch, a.prefix, &i)
-		k.info.Store(&i)
+		putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
+		k.catalogEntry.Store(&i)
 		return nil
 	}
-	imp := a.m.importing[k.id]
+	imp := a.machine.importersByKeyspace[k.id]
 	if imp == nil {
 		return ErrKeyspaceExists
 	}
-	if slices.Contains(a.imported, k.id) {
-		return fmt.Errorf("%w: one entry cannot both import rows and finish the import", ErrMalformed)
+	if slices.Contains(a.importedKeyspaceIDs, k.id) {
+		return fmt.Errorf("%w: one entry cannot both import rows and finish the import", ErrMalformedCommand)
 	}
-	kv, err := imp.Store()
+	kv, err := imp.Finish()
 	if err != nil {
 		return asMalformedImport(err)
 	}
-	opened, err := a.m.openWithStore(k.id, kv, imp.leases.Registry())
+	opened, err := a.machine.openKeyspaceWithStore(k.id, kv, imp.leaseImporter.BuildRegistry())
 	if err != nil {
 		return asMalformedImport(err)
 	}
 	i := *k.Info()
 	i.Importing = false
-	opened.info.Store(&i)
-	opened.countedBytes = k.countedBytes
-	putKeyspace(a.batch, a.prefix, &i)
-	delete(a.m.importing, k.id)
-	a.m.byID[k.id] = opened
-	a.created = append(a.created, opened)
+	opened.catalogEntry.Store(&i)
+	opened.accountedRowBytes = k.accountedRowBytes
+	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
+	delete(a.machine.importersByKeyspace, k.id)
+	a.machine.keyspacesByID[k.id] = opened
+	a.createdKeyspaces = append(a.createdKeyspaces, opened)
 	return nil
 }
 
@@ -158,7 +158,7 @@ func (a *applier) finishImport(k *Keyspace, d *decoder) error {
 // rows, so the failure is deterministic. Any other error remains an engine failure.
 func asMalformedImport(err error) error {
 	if errors.Is(err, engine.ErrCorrupt) {
-		return fmt.Errorf("%w: cannot open the keyspace from the imported data: %v", ErrMalformed, err)
+		return fmt.Errorf("%w: cannot open the keyspace from the imported data: %v", ErrMalformedCommand, err)
 	}
 	return err
 }

@@ -55,7 +55,7 @@ func leasedRows(t testing.TB, first, n, leases int) (f ImportChunk) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.Revisions = append(f.Revisions, mvcc.Row{Key: name, Value: row})
+		f.RevisionRows = append(f.RevisionRows, mvcc.Row{Key: name, Value: row})
 	}
 	return f
 }
@@ -80,17 +80,17 @@ func TestLargeImportOpensAtOnce(t *testing.T) {
 					}
 					m = openMachine(t, countingOpener{opener}, dir)
 				}
-				m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
-				id := m.Find("one").ID()
+				m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, true))
+				id := m.KeyspaceByName("one").ID()
 				b := engine.NewBatch()
 				for i := range leases {
-					lease.Lease{ID: lease.ID(i + 1), TTLSeconds: 60}.Stage(b, KeyspacePrefix(id))
+					lease.Lease{ID: lease.ID(i + 1), TTLSeconds: 60}.WriteToBatch(b, KeyspacePrefix(id))
 				}
-				others, err := MetaRows(b)
+				others, err := MetadataRowsFromBatch(b)
 				if err != nil {
 					t.Fatal(err)
 				}
-				parts := []ImportChunk{{Meta: others}}
+				parts := []ImportChunk{{MetadataRows: others}}
 				for first := 0; first < rows; first += 100 {
 					parts = append(parts, leasedRows(t, first, 100, leases))
 				}
@@ -99,21 +99,21 @@ func TestLargeImportOpensAtOnce(t *testing.T) {
 					slices.Reverse(parts)
 				}
 				for i, f := range parts {
-					m.must(ImportRows(id, f))
+					m.must(NewImportRowsCommand(id, f))
 					if i == len(parts)/2 {
 						restart()
 					}
 				}
 				e := m.engine.(*countingEngine)
 				e.scanned = 0
-				m.must(FinishImport(id))
+				m.must(NewFinishImportCommand(id))
 				if e.scanned > 10 {
 					t.Errorf("it reads %d rows", e.scanned)
 				}
 				held := func() (all string) {
-					k, n := m.Find("one"), 0
-					for _, id := range k.Leases().List() {
-						keys := k.Leases().Keys(id)
+					k, n := m.KeyspaceByName("one"), 0
+					for _, id := range k.Leases().ListIDs() {
+						keys := k.Leases().AttachedKeys(id)
 						all += fmt.Sprintf("%d %s\n", id, keys)
 						n += len(keys)
 					}

@@ -24,31 +24,31 @@ const DefaultKeyspace KeyspaceID = 0
 type Keyspace struct {
 	*groupState
 	id KeyspaceID
-	// prefix is the key prefix of the keyspace's rows.
-	prefix engine.Prefix
-	kv     *mvcc.Store
-	leases *lease.Registry
-	// leasePermissions caches recent permission checks for leases with many keys. The apply goroutine owns
+	// keyPrefix is the key prefix of the keyspace's rows.
+	keyPrefix engine.KeyPrefix
+	kv        *mvcc.Store
+	leases    *lease.Registry
+	// permissionChecksByLease caches recent permission checks for leases with many keys. The apply goroutine owns
 	// it.
-	leasePermissions map[lease.ID][]leasePermission
-	tokens           *auth.Tokens
-	// meta is replaced by each batch that changes it, before the applied index is published.
-	meta atomic.Pointer[keyspaceMeta]
-	info atomic.Pointer[KeyspaceInfo]
-	// deleted is set once the keyspace is deleted or soft-deleted.
-	deleted atomic.Bool
-	// compactionPauses counts the active PauseCompaction calls.
-	compactionPauses atomic.Int32
-	// holds delays compactions for a limited time; see HoldChanges.
-	holds compactionHolds
-	// countedBytes is this keyspace's share of groupState.nonDefaultKeyspaceBytes. The apply goroutine owns
+	permissionChecksByLease map[lease.ID][]leasePermissionCheck
+	tokens                  *auth.SimpleTokenStore
+	// authAndAlarms is replaced by each batch that changes it, before the applied index is published.
+	authAndAlarms atomic.Pointer[authAndAlarms]
+	catalogEntry  atomic.Pointer[KeyspaceInfo]
+	// isDeleted is set once the keyspace is deleted or soft-deleted.
+	isDeleted atomic.Bool
+	// compactionPauseCount counts the active PauseCompaction calls.
+	compactionPauseCount atomic.Int32
+	// compactionHolds delays compactions for a limited time; see HoldCompactionForReader.
+	compactionHolds compactionHolds
+	// accountedRowBytes is this keyspace's share of groupState.nonDefaultKeyspaceBytes. The apply goroutine owns
 	// it.
-	countedBytes int64
+	accountedRowBytes int64
 	// applierIndex is the position of the keyspace's applier in batchState.keyspaceAppliers, if the batch has
 	// commands for it. inBackgroundQueue is set while the keyspace is in Machine.backgroundWorkQueue. The
 	// apply goroutine owns both.
-	applierIndex int
-	workQueued   bool
+	applierIndex      int
+	inBackgroundQueue bool
 	// softDeleteIndex is the Raft index of the soft deletion, or 0 if there was none since startup. The apply
 	// goroutine owns it until the soft deletion is published.
 	softDeleteIndex uint64
@@ -57,83 +57,83 @@ type Keyspace struct {
 	undeleteIndex uint64
 }
 
-// keyspaceMeta is the immutable auth state and alarm list of a keyspace.
-type keyspaceMeta struct {
+// authAndAlarms is the immutable auth state and alarm list of a keyspace.
+type authAndAlarms struct {
 	auth   *auth.State
-	alarms alarms
+	alarms alarmList
 }
 
 // groupState is shared by all keyspaces of a Raft group.
 type groupState struct {
 	engine engine.Engine
 	group  GroupID
-	// firstGroup is Options.FirstGroupMachine.
-	firstGroup func() *Machine
+	// firstGroupMachine is Options.FirstGroupMachine.
+	firstGroupMachine func() *Machine
 
 	// published is replaced after the engine and mvcc have made a batch visible, so a reader that sees an
 	// applied index also sees its effects.
-	published atomic.Pointer[published]
-	// noSpace is set while the default keyspace has the NOSPACE alarm.
-	noSpace atomic.Bool
-	// memory is shared by the writers of all non-default keyspaces.
-	memory mvcc.WriterMemory
-	// keyspaceBytes is the total row size of all non-default keyspaces.
-	keyspaceBytes atomic.Int64
+	published atomic.Pointer[publishedGroupState]
+	// hasNoSpaceAlarm is set while the default keyspace has the NOSPACE alarm.
+	hasNoSpaceAlarm atomic.Bool
+	// sharedWriterMemory is shared by the writers of all non-default keyspaces.
+	sharedWriterMemory mvcc.WriterMemory
+	// nonDefaultKeyspaceBytes is the total row size of all non-default keyspaces.
+	nonDefaultKeyspaceBytes atomic.Int64
 }
 
-// published is the immutable group-level state that readers see.
-type published struct {
-	index, term uint64
-	cluster     *cluster
+// publishedGroupState is the immutable group-level state that readers see.
+type publishedGroupState struct {
+	appliedIndex, appliedTerm uint64
+	cluster                   *cluster
 }
 
 // openKeyspace assembles a keyspace from its key store kv and its state rows s. It loads the auth state, and
 // also the leases if leases is nil.
 func openKeyspace(o Options, g *groupState, id KeyspaceID, s *storedState, kv *mvcc.Store, leases *lease.Registry) (*Keyspace, error) {
-	k := &Keyspace{groupState: g, id: id, prefix: prefixOf(g.group, id), kv: kv, leases: leases}
+	k := &Keyspace{groupState: g, id: id, keyPrefix: keyspaceRowPrefix(g.group, id), kv: kv, leases: leases}
 	var err error
 	if leases == nil {
-		if k.leases, err = openLeases(g.engine, k.prefix, kv); err != nil {
+		if k.leases, err = openLeases(g.engine, k.keyPrefix, kv); err != nil {
 			return nil, err
 		}
 	}
 	leases = k.leases
-	kv.OnDetach(func(id int64, key []byte) { leases.Detach(lease.ID(id), key) })
-	if o.Leases != nil {
-		k.leases.SetObserver(o.Leases)
+	kv.OnLeaseDetach(func(id int64, key []byte) { leases.DetachKey(lease.ID(id), key) })
+	if o.LeaseObserver != nil {
+		k.leases.SetObserver(o.LeaseObserver)
 	}
-	users, err := auth.Open(g.engine, k.prefix)
+	users, err := auth.Open(g.engine, k.keyPrefix)
 	if err != nil {
 		return nil, fmt.Errorf("load users and roles: %w", err)
 	}
-	k.setMeta(&keyspaceMeta{auth: users, alarms: s.alarms})
+	k.setAuthAndAlarms(&authAndAlarms{auth: users, alarms: s.alarms})
 	return k, nil
 }
 
-func (k *Keyspace) setMeta(o *keyspaceMeta) {
-	k.meta.Store(o)
+func (k *Keyspace) setAuthAndAlarms(o *authAndAlarms) {
+	k.authAndAlarms.Store(o)
 	if k.id == DefaultKeyspace {
-		k.noSpace.Store(o.alarms.has(pb.AlarmType_NOSPACE))
+		k.hasNoSpaceAlarm.Store(o.alarms.hasType(pb.AlarmType_NOSPACE))
 	}
 }
 
-// prefixOf returns the key prefix of a keyspace's rows.
-func prefixOf(g GroupID, id KeyspaceID) engine.Prefix {
+// keyspaceRowPrefix returns the key prefix of a keyspace's rows.
+func keyspaceRowPrefix(g GroupID, id KeyspaceID) engine.KeyPrefix {
 	if id == DefaultKeyspace {
 		return g.Prefix()
 	}
-	return engine.Prefix(id)
+	return engine.KeyPrefix(id)
 }
 
 // openLeases loads the leases and attaches their keys. A put and its lease check are in the same batch, so a
 // key whose lease is missing indicates corruption.
-func openLeases(e engine.Engine, prefix engine.Prefix, kv *mvcc.Store) (*lease.Registry, error) {
+func openLeases(e engine.Engine, prefix engine.KeyPrefix, kv *mvcc.Store) (*lease.Registry, error) {
 	leases, err := lease.Open(e, prefix)
 	if err != nil {
 		return nil, fmt.Errorf("open leases: %w", err)
 	}
-	kv.AttachedKeys(func(id int64, key []byte) {
-		if aerr := leases.Attach(lease.ID(id), key); aerr != nil && err == nil {
+	kv.ForEachLeasedKey(func(id int64, key []byte) {
+		if aerr := leases.AttachKey(lease.ID(id), key); aerr != nil && err == nil {
 			err = fmt.Errorf("key %q is attached to lease %x: %w: %w", key, id, aerr, engine.ErrCorrupt)
 		}
 	})
@@ -144,15 +144,15 @@ func openLeases(e engine.Engine, prefix engine.Prefix, kv *mvcc.Store) (*lease.R
 func (k *Keyspace) ID() KeyspaceID { return k.id }
 
 // IsDeleted reports whether the keyspace was deleted or soft-deleted, in which case its rows may be missing.
-func (k *Keyspace) IsDeleted() bool { return k.deleted.Load() }
+func (k *Keyspace) IsDeleted() bool { return k.isDeleted.Load() }
 
-// DeletedStub returns a stand-in for a deleted keyspace, for callers that have not yet noticed the deletion.
+// NewDeletedStub returns a stand-in for a deleted keyspace, for callers that have not yet noticed the deletion.
 // It has the same users, but no keys or leases.
-func (k *Keyspace) DeletedStub() *Keyspace {
-	r := &Keyspace{groupState: k.groupState, id: k.id, prefix: k.prefix, kv: k.kv.EmptyCopy(), leases: lease.NewEmpty(k.prefix), tokens: k.tokens}
-	r.meta.Store(k.meta.Load())
-	r.info.Store(k.Info())
-	r.deleted.Store(true)
+func (k *Keyspace) NewDeletedStub() *Keyspace {
+	r := &Keyspace{groupState: k.groupState, id: k.id, keyPrefix: k.keyPrefix, kv: k.kv.EmptyCopy(), leases: lease.NewEmptyRegistry(k.keyPrefix), tokens: k.tokens}
+	r.authAndAlarms.Store(k.authAndAlarms.Load())
+	r.catalogEntry.Store(k.Info())
+	r.isDeleted.Store(true)
 	return r
 }
 
@@ -163,23 +163,25 @@ func (k *Keyspace) KV() *mvcc.Store { return k.kv }
 func (k *Keyspace) Leases() *lease.Registry { return k.leases }
 
 // Auth returns the current users and roles.
-func (k *Keyspace) Auth() *auth.State { return k.meta.Load().auth }
+func (k *Keyspace) Auth() *auth.State { return k.authAndAlarms.Load().auth }
 
 // Tokens returns the simple tokens known to this member.
-func (k *Keyspace) Tokens() *auth.Tokens { return k.tokens }
+func (k *Keyspace) Tokens() *auth.SimpleTokenStore { return k.tokens }
 
 // Alarms returns all active alarms.
-func (k *Keyspace) Alarms() []*pb.AlarmMember { return k.meta.Load().alarms.list(pb.AlarmType_NONE) }
+func (k *Keyspace) Alarms() []*pb.AlarmMember {
+	return k.authAndAlarms.Load().alarms.listByType(pb.AlarmType_NONE)
+}
 
 // Size returns the size of the whole engine for the default keyspace, and the size of its own rows for any
 // other keyspace.
-func (k *Keyspace) Size() engine.Size {
+func (k *Keyspace) Size() engine.SpaceUsage {
 	if k.id != DefaultKeyspace {
 		n := k.kv.RowBytes()
-		return engine.Size{TotalBytes: n, UsedBytes: n}
+		return engine.SpaceUsage{TotalBytes: n, UsedBytes: n}
 	}
-	return k.engine.Size(k.rowBytes())
+	return k.engine.Size(k.totalRowBytes())
 }
 
-// rowBytes returns the total row size of all keyspaces. k must be the default keyspace.
-func (k *Keyspace) rowBytes() int64 { return k.kv.RowBytes() + k.keyspaceBytes.Load() }
+// totalRowBytes returns the total row size of all keyspaces. k must be the default keyspace.
+func (k *Keyspace) totalRowBytes() int64 { return k.kv.RowBytes() + k.nonDefaultKeyspaceBytes.Load() }

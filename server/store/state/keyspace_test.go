@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-const firstKeyspace = KeyspaceID(engine.FirstKeyspace)
+const firstKeyspace = KeyspaceID(engine.FirstKeyspacePrefix)
 
 // anyCommand returns a command for a random keyspace, or one that creates, imports or deletes a keyspace.
 func (g *generator) anyCommand(t *testing.T, term uint64) Command {
@@ -31,28 +31,28 @@ func (g *generator) anyCommand(t *testing.T, term uint64) Command {
 		c.Keyspace = id
 		return c
 	case n < 95:
-		return CreateKeyspace(name, KeyspaceSettings{QuotaBytes: int64(n)}, g.chance(40))
+		return NewCreateKeyspaceCommand(name, KeyspaceSettings{QuotaBytes: int64(n)}, g.chance(40))
 	case n < 96 && g.chance(50):
 		watchers := int64(n)
-		return ChangeKeyspace(name, SettingsChange{Watchers: &watchers, HistorySeconds: &watchers, ClientCA: []byte("ca")})
+		return NewChangeSettingsCommand(name, SettingsChange{MaxWatchers: &watchers, HistoryRetentionSeconds: &watchers, ClientCA: []byte("ca")})
 	case n < 96:
-		return SetKeyspace(name, KeyspaceSettings{Watchers: int64(n), ClientCA: []byte("ca")})
+		return NewSetSettingsCommand(name, KeyspaceSettings{MaxWatchers: int64(n), ClientCA: []byte("ca")})
 	case n < 97:
-		return ImportRows(id, importChunk(t, id, g.rng.Intn(3), g.rng.Intn(3)))
+		return NewImportRowsCommand(id, importChunk(t, id, g.rng.Intn(3), g.rng.Intn(3)))
 	case n < 99:
-		return FinishImport(id)
+		return NewFinishImportCommand(id)
 	}
 	switch g.rng.Intn(6) {
 	case 0:
-		return DeleteKeyspaceAtRev(id, int64(g.rng.Intn(9)))
+		return NewDeleteKeyspaceAtRevCommand(id, int64(g.rng.Intn(9)))
 	case 1, 2:
-		return SoftDeleteKeyspace(id, int64(g.rng.Intn(9)), time.UnixMilli(int64(g.rng.Intn(9))))
+		return NewSoftDeleteKeyspaceCommand(id, int64(g.rng.Intn(9)), time.UnixMilli(int64(g.rng.Intn(9))))
 	case 3:
-		return UndeleteKeyspace(id, name)
+		return NewUndeleteKeyspaceCommand(id, name)
 	case 4:
-		return PurgeKeyspace(&KeyspaceInfo{ID: id, DeletedAt: int64(g.rng.Intn(9))})
+		return NewPurgeKeyspaceCommand(&KeyspaceInfo{ID: id, DeletedAtUnixMillis: int64(g.rng.Intn(9))})
 	}
-	return DeleteKeyspace(id)
+	return NewDeleteKeyspaceCommand(id)
 }
 
 // importChunk returns a chunk with one row per revision, starting at first, and a lease.
@@ -61,15 +61,15 @@ func importChunk(t testing.TB, id KeyspaceID, first, rows int) (f ImportChunk) {
 	for rev := first + 2; rev < first+2+rows; rev++ {
 		value := fmt.Sprintf("\x0a\x01k\x10%c\x18%c\x20\x01\x2a\x01v", rev, rev)
 		key := fmt.Sprintf("%s%c_%s", strings.Repeat("\x00", 7), rev, strings.Repeat("\x00", 8))
-		f.Revisions = append(f.Revisions, mvcc.Row{Key: []byte(key), Value: []byte(value)})
+		f.RevisionRows = append(f.RevisionRows, mvcc.Row{Key: []byte(key), Value: []byte(value)})
 	}
 	b := engine.NewBatch()
-	lease.Lease{ID: 1, TTLSeconds: 9}.Stage(b, KeyspacePrefix(id))
-	others, err := MetaRows(b)
+	lease.Lease{ID: 1, TTLSeconds: 9}.WriteToBatch(b, KeyspacePrefix(id))
+	others, err := MetadataRowsFromBatch(b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.Meta = others
+	f.MetadataRows = others
 	return f
 }
 
@@ -77,15 +77,15 @@ func importChunk(t testing.TB, id KeyspaceID, first, rows int) (f ImportChunk) {
 func (m *testMachine) describeKeyspaces() string {
 	m.t.Helper()
 	var s strings.Builder
-	for _, k := range append(m.Keyspaces(), m.SoftDeleted()...) {
+	for _, k := range append(m.Keyspaces(), m.SoftDeletedKeyspaces()...) {
 		fmt.Fprintf(&s, "%+v", *k.Info())
-		if k.Ready() {
+		if k.IsServable() {
 			hash, err := k.Hash()
 			hashKV, _, _, err2 := k.KV().HashKV(0)
 			if err := errors.Join(err, err2); err != nil {
 				m.t.Fatal(err)
 			}
-			fmt.Fprintf(&s, " %x %x %d %d %v %v %d", hash, hashKV, k.KV().Rev(), k.KV().CompactRev(), k.Leases().List(), k.Alarms(), k.Size().UsedBytes)
+			fmt.Fprintf(&s, " %x %x %d %d %v %v %d", hash, hashKV, k.KV().Rev(), k.KV().CompactRev(), k.Leases().ListIDs(), k.Alarms(), k.Size().UsedBytes)
 		}
 		s.WriteString("\n")
 	}
@@ -93,11 +93,11 @@ func (m *testMachine) describeKeyspaces() string {
 }
 
 // runIn is like run for a non-default keyspace.
-func (m *testMachine) runIn(id KeyspaceID, k Kind, body proto.Message) Result {
+func (m *testMachine) runIn(id KeyspaceID, k CommandKind, body proto.Message) CommandResult {
 	m.t.Helper()
 	c := command(m.t, k, body)
 	c.Keyspace = id
-	return m.runAll(c).Entries[0].Results[0]
+	return m.runAll(c).EntryResults[0].CommandResults[0]
 }
 
 // Changes to one keyspace are invisible in the others, and survive a restart.
@@ -108,9 +108,9 @@ func TestKeyspaces(t *testing.T) {
 			m := openMachine(t, opener, dir)
 			m.bootstrap()
 			m.do(KindPut, put("a", "default"))
-			m.must(CreateKeyspace("one", KeyspaceSettings{QuotaBytes: 5}, false))
-			m.must(CreateKeyspace("two", KeyspaceSettings{}, false))
-			one, two := m.Find("one"), m.Find("two")
+			m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{QuotaBytes: 5}, false))
+			m.must(NewCreateKeyspaceCommand("two", KeyspaceSettings{}, false))
+			one, two := m.KeyspaceByName("one"), m.KeyspaceByName("two")
 			for i := range 20 {
 				m.runIn(one.ID(), KindPut, put("a", fmt.Sprint(i)))
 			}
@@ -127,7 +127,7 @@ func TestKeyspaces(t *testing.T) {
 			m.settle()
 			check := func(m *testMachine) {
 				t.Helper()
-				one, two := m.Find("one"), m.Find("two")
+				one, two := m.KeyspaceByName("one"), m.KeyspaceByName("two")
 				if m.KV().Rev() != 2 || one.KV().Rev() != 21 || two.KV().Rev() != 1 || one.KV().CompactRev() != 20 {
 					t.Errorf("revisions %d, %d and %d", m.KV().Rev(), one.KV().Rev(), two.KV().Rev())
 				}
@@ -161,7 +161,7 @@ func TestKeyspaces(t *testing.T) {
 
 func (m *testMachine) must(c Command) {
 	m.t.Helper()
-	if r := m.runAll(c).Entries[0].Results[0]; r.Err != nil {
+	if r := m.runAll(c).EntryResults[0].CommandResults[0]; r.Err != nil {
 		m.t.Fatal(r.Err)
 	}
 }
@@ -172,20 +172,20 @@ func TestDeletedKeyspace(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := openMachine(t, opener, t.TempDir())
 			m.bootstrap()
-			m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
-			k := m.Find("one")
+			m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+			k := m.KeyspaceByName("one")
 			for i := range 500 {
 				m.runIn(k.ID(), KindPut, put(fmt.Sprint(i), "v"))
 			}
-			m.must(DeleteKeyspace(k.ID()))
-			if m.Find("one") != nil || !k.IsDeleted() {
+			m.must(NewDeleteKeyspaceCommand(k.ID()))
+			if m.KeyspaceByName("one") != nil || !k.IsDeleted() {
 				t.Error("it is still there")
 			}
 			if r := m.runIn(k.ID(), KindPut, put("a", "x")); !errors.Is(r.Err, ErrKeyspaceNotFound) {
 				t.Errorf("it takes a put: %v", r.Err)
 			}
 			m.settle()
-			from := k.prefix.Key()
+			from := k.keyPrefix.NewKey()
 			for s := engine.Space(0); s < engine.SpaceCount; s++ {
 				err := m.engine.Scan(s, from, engine.PrefixEnd(from), func(key, _ []byte) (bool, error) {
 					return false, fmt.Errorf("row %x is left", key)
@@ -194,11 +194,11 @@ func TestDeletedKeyspace(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			if m.keyspaceBytes.Load() != 0 {
-				t.Errorf("%d bytes are counted", m.keyspaceBytes.Load())
+			if m.nonDefaultKeyspaceBytes.Load() != 0 {
+				t.Errorf("%d bytes are counted", m.nonDefaultKeyspaceBytes.Load())
 			}
-			m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
-			if again := m.Find("one"); again.ID() == k.ID() || again.KV().Rev() != 1 {
+			m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+			if again := m.KeyspaceByName("one"); again.ID() == k.ID() || again.KV().Rev() != 1 {
 				t.Errorf("the new one has the ID %d and revision %d", again.ID(), again.KV().Rev())
 			}
 		})
@@ -212,10 +212,10 @@ func TestImportedKeyspace(t *testing.T) {
 			dir := t.TempDir()
 			m := openMachine(t, opener, dir)
 			m.bootstrap()
-			m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
-			id := m.Find("one").ID()
-			m.must(ImportRows(id, importChunk(t, id, 0, 2)))
-			if r := m.runIn(id, KindPut, put("a", "x")); !errors.Is(r.Err, ErrKeyspaceNotFound) || m.Find("one").Ready() {
+			m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, true))
+			id := m.KeyspaceByName("one").ID()
+			m.must(NewImportRowsCommand(id, importChunk(t, id, 0, 2)))
+			if r := m.runIn(id, KindPut, put("a", "x")); !errors.Is(r.Err, ErrKeyspaceNotFound) || m.KeyspaceByName("one").IsServable() {
 				t.Errorf("it takes a put: %v", r.Err)
 			}
 			if _, err := m.Flush(); err != nil {
@@ -225,19 +225,19 @@ func TestImportedKeyspace(t *testing.T) {
 				t.Fatal(err)
 			}
 			m = openMachine(t, opener, dir)
-			if r := m.runAll(ImportRows(id, importChunk(t, id, 1, 2))).Entries[0].Results[0]; !errors.Is(r.Err, ErrMalformed) {
+			if r := m.runAll(NewImportRowsCommand(id, importChunk(t, id, 1, 2))).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrMalformedCommand) {
 				t.Errorf("it takes a revision again: %v", r.Err)
 			}
-			m.must(ImportRows(id, importChunk(t, id, 2, 2)))
-			m.must(FinishImport(id))
-			k := m.Find("one")
-			if !k.Ready() || k.KV().Rev() != 5 || k.Leases().Len() != 1 {
-				t.Fatalf("ready %v at revision %d with %d leases", k.Ready(), k.KV().Rev(), k.Leases().Len())
+			m.must(NewImportRowsCommand(id, importChunk(t, id, 2, 2)))
+			m.must(NewFinishImportCommand(id))
+			k := m.KeyspaceByName("one")
+			if !k.IsServable() || k.KV().Rev() != 5 || k.Leases().Len() != 1 {
+				t.Fatalf("ready %v at revision %d with %d leases", k.IsServable(), k.KV().Rev(), k.Leases().Len())
 			}
 			if r := m.runIn(id, KindPut, put("a", "x")); r.Err != nil || k.KV().Rev() != 6 {
 				t.Errorf("a put: %v, revision %d", r.Err, k.KV().Rev())
 			}
-			if r := m.runAll(ImportRows(id, ImportChunk{})).Entries[0].Results[0]; !errors.Is(r.Err, ErrKeyspaceExists) {
+			if r := m.runAll(NewImportRowsCommand(id, ImportChunk{})).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrKeyspaceExists) {
 				t.Errorf("an open keyspace can be filled: %v", r.Err)
 			}
 		})
@@ -269,13 +269,13 @@ func TestIdleKeyspaceIsSmall(t *testing.T) {
 	before := heap()
 	for i := range count {
 		name := fmt.Sprint("k", i)
-		m.must(CreateKeyspace(name, KeyspaceSettings{}, false))
+		m.must(NewCreateKeyspaceCommand(name, KeyspaceSettings{}, false))
 		txn := &pb.TxnRequest{}
 		for k := range 100 {
 			put := &pb.PutRequest{Key: fmt.Appendf(nil, "/registry/things/%d", k), Value: make([]byte, 256)}
 			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 		}
-		if r := m.runIn(m.Find(name).ID(), KindTxn, txn); r.Err != nil {
+		if r := m.runIn(m.KeyspaceByName(name).ID(), KindTxn, txn); r.Err != nil {
 			t.Fatal(r.Err)
 		}
 	}
@@ -292,10 +292,10 @@ func TestCommandsOfManyKeyspaces(t *testing.T) {
 	m := newMachine(t)
 	var ids []KeyspaceID
 	for i := range keyspaces {
-		m.must(CreateKeyspace(fmt.Sprint("k", i), KeyspaceSettings{}, false))
-		ids = append(ids, m.Find(fmt.Sprint("k", i)).ID())
+		m.must(NewCreateKeyspaceCommand(fmt.Sprint("k", i), KeyspaceSettings{}, false))
+		ids = append(ids, m.KeyspaceByName(fmt.Sprint("k", i)).ID())
 	}
-	a := m.begin(m.published.Load(), nil)
+	a := m.beginBatch(m.published.Load(), nil)
 	for _, id := range ids {
 		a.forKeyspace(id)
 	}
@@ -304,7 +304,7 @@ func TestCommandsOfManyKeyspaces(t *testing.T) {
 		for range 20 {
 			began := time.Now()
 			for range calls {
-				if a.forKeyspace(id).k.id != id {
+				if a.forKeyspace(id).keyspace.id != id {
 					t.Fatal("it is another one's")
 				}
 			}

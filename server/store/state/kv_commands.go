@@ -15,54 +15,58 @@ import (
 // writeTxn collects the key changes of one command, which form one revision.
 type writeTxn struct {
 	*applier
-	// dirty is set once a change is staged, so that the command creates a revision.
-	dirty bool
+	// hasChanges is set once a change is staged, so that the command creates a revision.
+	hasChanges bool
 }
 
-func (a *applier) beginWrite() *writeTxn {
-	a.w.Begin()
-	a.write = writeTxn{applier: a}
-	return &a.write
+func (a *applier) beginWriteTxn() *writeTxn {
+	a.kvWriter.BeginCommand()
+	a.reusedWriteTxn = writeTxn{applier: a}
+	return &a.reusedWriteTxn
 }
 
 // end finishes the command and queues its events for publication (invariant 5 in ARCHITECTURE.md).
 func (c *writeTxn) end() {
-	rev, evs, prevs := c.w.End()
-	c.rev = rev
-	if u := c.reads.deferred; u != nil {
-		u.changed = c.dirty
+	rev, evs, prevs := c.kvWriter.EndCommand()
+	c.currentRev = rev
+	if u := c.responseReads.deferredReads; u != nil {
+		u.commandCreatedRevision = c.hasChanges
 	}
-	if c.dirty {
-		c.events = append(c.events, RevisionEvents{Rev: rev, Events: evs, NoPrevValues: !prevs, LargeDeletes: c.w.LargeDeletes()})
+	if c.hasChanges {
+		c.events = append(c.events, RevisionEvents{Rev: rev, Events: evs, PrevValuesOmitted: !prevs, LargeDeletes: c.kvWriter.LargeDeletes()})
 	}
 }
 
-// revision returns the revision for the command's response headers: the new revision once the command has
+// responseRev returns the revision for the command's response headers: the new revision once the command has
 // changed something, and the current one before.
-func (c *writeTxn) revision() int64 {
-	if c.dirty {
-		return c.w.Rev() + 1
+func (c *writeTxn) responseRev() int64 {
+	if c.hasChanges {
+		return c.kvWriter.Rev() + 1
 	}
-	return c.w.Rev()
+	return c.kvWriter.Rev()
 }
 
-func (c *writeTxn) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: c.revision()} }
+func (c *writeTxn) newResponseHeader() *pb.ResponseHeader {
+	return &pb.ResponseHeader{Revision: c.responseRev()}
+}
 
-// header returns the response header for a command that changes no keys.
-func (a *applier) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: a.rev} }
+// newResponseHeader returns the response header for a command that changes no keys.
+func (a *applier) newResponseHeader() *pb.ResponseHeader {
+	return &pb.ResponseHeader{Revision: a.currentRev}
+}
 
-func (a *applier) put(body []byte) (proto.Message, error) {
-	r := &a.request
+func (a *applier) applyPut(body []byte) (proto.Message, error) {
+	r := &a.reusedPutRequest
 	if err := fastpb.DecodePut(body, r); err != nil {
-		return nil, malformed(r, err)
+		return nil, wrapMalformed(r, err)
 	}
 	if err := a.checkAlarms(true); err != nil {
 		return nil, err
 	}
-	if err := a.auth.CheckPut(a.caller, r, a.leaseKeys); err != nil {
+	if err := a.authState.CheckPut(a.callerIdentity, r, a.leaseKeysToAuthorize); err != nil {
 		return nil, err
 	}
-	c := a.beginWrite()
+	c := a.beginWriteTxn()
 	defer c.end()
 	if err := c.checkPut(r); err != nil {
 		return nil, err
@@ -73,10 +77,10 @@ func (a *applier) put(body []byte) (proto.Message, error) {
 // checkAlarms rejects a command if an alarm forbids it. NOSPACE in the default keyspace means that a member
 // is out of space, so it applies to all keyspaces.
 func (a *applier) checkAlarms(addsData bool) error {
-	if err := a.alarms.check(addsData); err != nil || a.k.id == DefaultKeyspace {
+	if err := a.alarms.checkCommandAllowed(addsData); err != nil || a.keyspace.id == DefaultKeyspace {
 		return err
 	}
-	if addsData && a.m.applier.alarms.has(pb.AlarmType_NOSPACE) {
+	if addsData && a.machine.applier.alarms.hasType(pb.AlarmType_NOSPACE) {
 		return ErrNoSpace
 	}
 	return nil
@@ -93,16 +97,16 @@ func (c *writeTxn) checkPut(r *pb.PutRequest) error {
 	if !r.IgnoreValue && !r.IgnoreLease {
 		return nil
 	}
-	prev, err := c.previous(r.Key)
+	prev, err := c.currentKeyValue(r.Key)
 	if err == nil && prev == nil {
 		return ErrKeyNotFound
 	}
 	return err
 }
 
-// previous returns the current key-value pair of key, or nil.
-func (c *writeTxn) previous(key []byte) (*mvccpb.KeyValue, error) {
-	res, err := c.w.Range(key, nil, mvcc.RangeOptions{})
+// currentKeyValue returns the current key-value pair of key, or nil.
+func (c *writeTxn) currentKeyValue(key []byte) (*mvccpb.KeyValue, error) {
+	res, err := c.kvWriter.Range(key, nil, mvcc.RangeOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("read previous value: %w", err)
 	}
@@ -117,7 +121,7 @@ func (c *writeTxn) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 	resp := c.newPutResponse()
 	value, leaseID := r.Value, r.Lease
 	if r.IgnoreValue || r.IgnoreLease {
-		prev, err := c.previous(r.Key)
+		prev, err := c.currentKeyValue(r.Key)
 		if err != nil {
 			return nil, err
 		}
@@ -136,27 +140,27 @@ func (c *writeTxn) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 	if r.Lease != 0 {
 		c.updateLeasePermissions(lease.ID(r.Lease), r.Key)
 	}
-	before := c.w.Put(r.Key, value, leaseID)
-	c.dirty = true
-	if err := c.moveLease(r.Key, lease.ID(before), lease.ID(leaseID)); err != nil {
+	before := c.kvWriter.Put(r.Key, value, leaseID)
+	c.hasChanges = true
+	if err := c.moveKeyBetweenLeases(r.Key, lease.ID(before), lease.ID(leaseID)); err != nil {
 		return nil, err
 	}
-	resp.Header.Revision = c.revision()
+	resp.Header.Revision = c.responseRev()
 	return resp, nil
 }
 
-// moveLease detaches a key from its old lease and attaches it to the new one.
-func (c *writeTxn) moveLease(key []byte, from, to lease.ID) error {
+// moveKeyBetweenLeases detaches a key from its old lease and attaches it to the new one.
+func (c *writeTxn) moveKeyBetweenLeases(key []byte, from, to lease.ID) error {
 	if from == to {
 		return nil
 	}
 	if from != 0 {
-		c.leases.Detach(from, key)
+		c.leases.DetachKey(from, key)
 	}
 	if to == 0 {
 		return nil
 	}
-	if err := c.leases.Attach(to, key); err != nil {
+	if err := c.leases.AttachKey(to, key); err != nil {
 		// The put is already validated and staged, so this must not become a command error. Keep only the
 		// text of err, so that isCommandError does not match it.
 		return fmt.Errorf("attach key %q to validated lease %x: %s", key, int64(to), err)
@@ -164,18 +168,18 @@ func (c *writeTxn) moveLease(key []byte, from, to lease.ID) error {
 	return nil
 }
 
-func (a *applier) deleteRange(body []byte) (proto.Message, error) {
+func (a *applier) applyDeleteRange(body []byte) (proto.Message, error) {
 	r := &pb.DeleteRangeRequest{}
-	if err := decode(body, r); err != nil {
+	if err := decodeCommandBody(body, r); err != nil {
 		return nil, err
 	}
 	if err := a.checkAlarms(false); err != nil {
 		return nil, err
 	}
-	if err := a.auth.CheckDelete(a.caller, r); err != nil {
+	if err := a.authState.CheckDelete(a.callerIdentity, r); err != nil {
 		return nil, err
 	}
-	c := a.beginWrite()
+	c := a.beginWriteTxn()
 	defer c.end()
 	return c.deleteRange(r)
 }
@@ -187,31 +191,31 @@ func (c *writeTxn) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeRespons
 			return nil, fmt.Errorf("read previous values: %w", err)
 		}
 	}
-	resp.Deleted = c.delete(r.Key, r.RangeEnd)
-	resp.Header = c.header()
+	resp.Deleted = c.deleteKeys(r.Key, r.RangeEnd)
+	resp.Header = c.newResponseHeader()
 	return resp, nil
 }
 
-// delete deletes a range. The key store detaches the keys from their leases; see openKeyspace.
-func (c *writeTxn) delete(key, end []byte) int64 {
-	n := c.w.DeleteRange(key, end)
-	c.dirty = c.dirty || n > 0
+// deleteKeys deletes a range. The key store detaches the keys from their leases; see openKeyspace.
+func (c *writeTxn) deleteKeys(key, end []byte) int64 {
+	n := c.kvWriter.DeleteRange(key, end)
+	c.hasChanges = c.hasChanges || n > 0
 	return n
 }
 
-func (a *applier) compact(body []byte) (proto.Message, error) {
+func (a *applier) applyCompact(body []byte) (proto.Message, error) {
 	r := &pb.CompactionRequest{}
-	if err := decode(body, r); err != nil {
+	if err := decodeCommandBody(body, r); err != nil {
 		return nil, err
 	}
 	if err := a.checkAlarms(false); err != nil {
 		return nil, err
 	}
-	if err := a.w.Compact(r.Revision); err != nil {
+	if err := a.kvWriter.Compact(r.Revision); err != nil {
 		return nil, err
 	}
-	a.compacted = r.Revision
-	return &pb.CompactionResponse{Header: a.header()}, nil
+	a.compactRev = r.Revision
+	return &pb.CompactionResponse{Header: a.newResponseHeader()}, nil
 }
 
 // putResponseSlot lets a put response and its header share one allocation.
@@ -225,11 +229,11 @@ type putResponseSlot struct {
 const putResponsesPerAlloc = 32
 
 func (a *applier) newPutResponse() *pb.PutResponse {
-	if len(a.putResponses) == 0 {
-		a.putResponses = make([]putResponseSlot, putResponsesPerAlloc)
+	if len(a.spareResponseSlots) == 0 {
+		a.spareResponseSlots = make([]putResponseSlot, putResponsesPerAlloc)
 	}
-	slot := &a.putResponses[0]
-	a.putResponses = a.putResponses[1:]
+	slot := &a.spareResponseSlots[0]
+	a.spareResponseSlots = a.spareResponseSlots[1:]
 	slot.resp.Header = &slot.header
 	return &slot.resp
 }
@@ -237,32 +241,32 @@ func (a *applier) newPutResponse() *pb.PutResponse {
 // minPrefetchKeys is the smallest number of keys for which prefetching pays off.
 const minPrefetchKeys = 4
 
-// prefetch loads the index entries for the next commands into the CPU cache; see mvcc.Writer.Prefetch.
-func (a *applier) prefetch(next []Command) {
+// prefetchIndexEntries loads the index entries for the next commands into the CPU cache; see mvcc.Writer.Prefetch.
+func (a *applier) prefetchIndexEntries(next []Command) {
 	var keys [mvcc.MaxPrefetchKeys][]byte
 	n := 0
 	for _, c := range next[:min(len(next), len(keys))] {
-		if c.Keyspace != a.k.id {
+		if c.Keyspace != a.keyspace.id {
 			continue
 		}
-		if key := changedKey(c); key != nil {
+		if key := guessWrittenKey(c); key != nil {
 			keys[n] = key
 			n++
 		}
 	}
 	if n >= minPrefetchKeys {
-		a.w.Prefetch(keys[:n])
+		a.kvWriter.Prefetch(keys[:n])
 	}
 }
 
-// changedKey returns the key that a command will probably write, or nil if there is no cheap guess. For a
+// guessWrittenKey returns the key that a command will probably write, or nil if there is no cheap guess. For a
 // transaction, that is the key of the first compare.
-func changedKey(c Command) []byte {
+func guessWrittenKey(c Command) []byte {
 	switch c.Kind {
 	case KindPut:
-		return fastpb.PutKey(c.Body)
+		return fastpb.PeekPutKey(c.Body)
 	case KindTxn:
-		return fastpb.FirstCompareKey(c.Body)
+		return fastpb.PeekFirstCompareKey(c.Body)
 	}
 	return nil
 }

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// maxDeletedKeys is the default of Options.MaxTombstonesPerBatch. Writing this many tombstones takes a
+	// defaultMaxTombstonesPerBatch is the default of Options.MaxTombstonesPerBatch. Writing this many tombstones takes a
 	// few milliseconds.
-	maxDeletedKeys = 4096
-	// DeleteRetryInterval is the delay before retrying a read that failed with mvcc.ErrDeletePending.
-	DeleteRetryInterval = 10 * time.Millisecond
+	defaultMaxTombstonesPerBatch = 4096
+	// PendingDeleteRetryInterval is the delay before retrying a read that failed with mvcc.ErrDeletePending.
+	PendingDeleteRetryInterval = 10 * time.Millisecond
 )
 
 // RetryWhileDeleting calls read until it no longer fails with mvcc.ErrDeletePending. The apply goroutine must
@@ -31,23 +31,23 @@ func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) er
 		if k.IsDeleted() {
 			return ErrKeyspaceNotFound
 		}
-		if _, _, err := k.engine.Get(engine.Meta, rowKey(k.prefix, rowApplied)); err != nil { // reading any row detects a closed engine
+		if _, _, err := k.engine.Get(engine.MetaSpace, rowKey(k.keyPrefix, appliedIndexRowName)); err != nil { // reading any row detects a closed engine
 			return err
 		}
 		select {
-		case <-time.After(DeleteRetryInterval):
+		case <-time.After(PendingDeleteRetryInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// FinishDeletes writes all outstanding tombstones of large deletes. It is for callers that use Apply without
+// FinishLargeDeletes writes all outstanding tombstones of large deletes. It is for callers that use Apply without
 // BackgroundStep.
-func (m *Machine) FinishDeletes() error {
-	for _, k := range slices.Concat([]*Keyspace{m.Keyspace}, m.Keyspaces(), m.SoftDeleted()) {
-		for k.HasKeys() && k.kv.HasPendingDeletes() {
-			if err := k.kv.DeleteStep(maxDeletedKeys); err != nil {
+func (m *Machine) FinishLargeDeletes() error {
+	for _, k := range slices.Concat([]*Keyspace{m.Keyspace}, m.Keyspaces(), m.SoftDeletedKeyspaces()) {
+		for k.HasKeyStore() && k.kv.HasPendingDeletes() {
+			if err := k.kv.LargeDeleteStep(defaultMaxTombstonesPerBatch); err != nil {
 				return err
 			}
 			if k.id != DefaultKeyspace {
@@ -62,10 +62,12 @@ func (m *Machine) FinishDeletes() error {
 // tombstones are not written yet.
 func (k *Keyspace) LeaseKeys(id lease.ID) [][]byte {
 	if !k.kv.HasPendingDeletes() {
-		return k.leases.Keys(id)
+		return k.leases.AttachedKeys(id)
 	}
-	return slices.DeleteFunc(k.leases.Keys(id), func(key []byte) bool { return !k.hasLease(key, id) })
+	return slices.DeleteFunc(k.leases.AttachedKeys(id), func(key []byte) bool { return !k.isKeyAttachedToLease(key, id) })
 }
 
-// hasLease reports whether key exists and is attached to the lease.
-func (k *Keyspace) hasLease(key []byte, id lease.ID) bool { return k.kv.LeaseOf(key) == int64(id) }
+// isKeyAttachedToLease reports whether key exists and is attached to the lease.
+func (k *Keyspace) isKeyAttachedToLease(key []byte, id lease.ID) bool {
+	return k.kv.LeaseOf(key) == int64(id)
+}

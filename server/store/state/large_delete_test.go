@@ -17,11 +17,11 @@ import (
 
 // withLeasedKeys returns a machine that uses large deletes if its feature level allows them. Lease 1 has the
 // key a and the given number of keys that start with z.
-func withLeasedKeys(t *testing.T, level Level, keys int) *testMachine {
+func withLeasedKeys(t *testing.T, level FeatureLevel, keys int) *testMachine {
 	t.Helper()
-	m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, MaxDeletedKeys: 1})
+	m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, MaxTombstonesPerBatch: 1})
 	m.bootstrap()
-	m.runAll(RaiseLevel(level, []uint64{10, 20, 30}))
+	m.runAll(NewRaiseFeatureLevelCommand(level, []uint64{10, 20, 30}))
 	m.do(KindLeaseGrant, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
 	m.do(KindPut, putLeased("a", 1))
 	for i := range keys {
@@ -34,9 +34,9 @@ var deleteZ = &pb.DeleteRangeRequest{Key: []byte("z"), RangeEnd: []byte{0}}
 
 // Members of older versions would not finish such a delete.
 func TestLargeDeletesRequireFeatureLevel(t *testing.T) {
-	for level, inSteps := range map[Level]bool{LargeDeletesLevel - 1: false, LargeDeletesLevel: true} {
+	for level, inSteps := range map[FeatureLevel]bool{FeatureLevelLargeDeletes - 1: false, FeatureLevelLargeDeletes: true} {
 		m := withLeasedKeys(t, level, 3)
-		r := m.runAll(command(t, KindDeleteRange, deleteZ)).Events[0]
+		r := m.runAll(command(t, KindDeleteRange, deleteZ)).DefaultKeyspaceEvents[0]
 		if m.KV().HasPendingDeletes() != inSteps || (len(r.LargeDeletes) == 1) != inSteps || (len(r.Events) == 3) == inSteps {
 			t.Errorf("at level %d, a delete is published as %+v", level, r)
 		}
@@ -44,10 +44,10 @@ func TestLargeDeletesRequireFeatureLevel(t *testing.T) {
 }
 
 func TestLargeRevokesRequireFeatureLevel(t *testing.T) {
-	for level, inSteps := range map[Level]bool{LargeLeasesLevel - 1: false, LargeLeasesLevel: true} {
+	for level, inSteps := range map[FeatureLevel]bool{FeatureLevelLargeLeaseRevokes - 1: false, FeatureLevelLargeLeaseRevokes: true} {
 		m := withLeasedKeys(t, level, 3)
 		m.do(KindPut, put("other", "stays"))
-		r := m.runAll(command(t, KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: 1})).Events[0]
+		r := m.runAll(command(t, KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: 1})).DefaultKeyspaceEvents[0]
 		if m.KV().HasPendingDeletes() != inSteps || (len(r.LargeDeletes) == 1) != inSteps || (len(r.Events) == 4) == inSteps {
 			t.Errorf("at level %d, a revocation is published as %+v", level, r)
 		}
@@ -68,14 +68,14 @@ func TestLargeRevokesRequireFeatureLevel(t *testing.T) {
 // tombstones a member has written.
 func TestLeasesOfALargeDelete(t *testing.T) {
 	for _, keys := range []int{3, 2 * maxUncachedLeaseKeys} {
-		m := withLeasedKeys(t, NewestLevel, keys)
+		m := withLeasedKeys(t, MaxSupportedFeatureLevel, keys)
 		wantKeys := func(want string) {
 			t.Helper()
 			if got := fmt.Sprintf("%s", m.LeaseKeys(1)); got != want {
 				t.Errorf("with %d keys, the lease has %s, want %s", keys, got, want)
 			}
 		}
-		asRoot := func(k Kind, r proto.Message) {
+		asRoot := func(k CommandKind, r proto.Message) {
 			t.Helper()
 			if err := m.runAs(m.as("root"), k, r); err != nil {
 				t.Fatal(err)
@@ -113,11 +113,11 @@ func TestRetryWhileDeleting(t *testing.T) {
 		want      error
 	}{
 		"the delete is finished": {t.Context(), (*testMachine).settle, nil},
-		"there are no steps":     {t.Context(), func(m *testMachine) { _ = m.FinishDeletes() }, nil},
+		"there are no steps":     {t.Context(), func(m *testMachine) { _ = m.FinishLargeDeletes() }, nil},
 		"the caller gives up":    {stopped, func(*testMachine) {}, context.Canceled},
 		"the state is closed":    {t.Context(), func(m *testMachine) { _ = m.Close() }, engine.ErrClosed},
 	} {
-		m := withLeasedKeys(t, NewestLevel, 3)
+		m := withLeasedKeys(t, MaxSupportedFeatureLevel, 3)
 		m.do(KindDeleteRange, deleteZ)
 		tries := 0
 		err := m.RetryWhileDeleting(c.ctx, func() error {

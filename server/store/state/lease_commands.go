@@ -13,153 +13,159 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-func (a *applier) leaseGrant(body []byte) (proto.Message, error) {
+func (a *applier) applyLeaseGrant(body []byte) (proto.Message, error) {
 	r := &pb.LeaseGrantRequest{}
-	if err := decode(body, r); err != nil {
+	if err := decodeCommandBody(body, r); err != nil {
 		return nil, err
 	}
 	if err := a.checkAlarms(true); err != nil {
 		return nil, err
 	}
 	id := lease.ID(r.ID)
-	if err := a.leases.Grant(a.batch, id, r.TTL); err != nil {
+	if err := a.leases.Grant(a.engineBatch, id, r.TTL); err != nil {
 		return nil, err
 	}
 	granted, _ := a.leases.Lookup(id)
-	return &pb.LeaseGrantResponse{Header: a.header(), ID: r.ID, TTL: granted.TTLSeconds}, nil
+	return &pb.LeaseGrantResponse{Header: a.newResponseHeader(), ID: r.ID, TTL: granted.TTLSeconds}, nil
 }
 
-func (a *applier) leaseRevoke(body []byte) (proto.Message, error) {
+func (a *applier) applyLeaseRevoke(body []byte) (proto.Message, error) {
 	r := &pb.LeaseRevokeRequest{}
-	if err := decode(body, r); err != nil {
+	if err := decodeCommandBody(body, r); err != nil {
 		return nil, err
 	}
 	if err := a.checkAlarms(false); err != nil {
 		return nil, err
 	}
-	if err := a.auth.CheckLeaseWrite(a.caller, r.ID, a.leaseKeys); err != nil {
+	if err := a.authState.CheckLeaseWrite(a.callerIdentity, r.ID, a.leaseKeysToAuthorize); err != nil {
 		return nil, err
 	}
-	if err := a.revoke(lease.ID(r.ID)); err != nil {
+	if err := a.revokeLease(lease.ID(r.ID)); err != nil {
 		return nil, err
 	}
-	return &pb.LeaseRevokeResponse{Header: a.header()}, nil
+	return &pb.LeaseRevokeResponse{Header: a.newResponseHeader()}, nil
 }
 
-// callerID is a caller together with the auth revision at which its command is applied.
-type callerID struct {
+// callerAtAuthRevision is a caller together with the auth revision at which its command is applied.
+type callerAtAuthRevision struct {
 	auth.Identity
 	authRevision uint64
 }
 
-func (a *applier) currentCaller() callerID { return callerID{a.caller, a.auth.Revision()} }
+func (a *applier) currentCaller() callerAtAuthRevision {
+	return callerAtAuthRevision{a.callerIdentity, a.authState.Revision()}
+}
 
 const (
 	// maxUncachedLeaseKeys is the largest lease for which all keys are checked on every use.
 	maxUncachedLeaseKeys = 64
-	// maxLeasePermissions is the number of callers whose check is cached for a larger lease.
-	maxLeasePermissions = 16
+	// maxCachedChecksPerLease is the number of callers whose check is cached for a larger lease.
+	maxCachedChecksPerLease = 16
 )
 
-// leasePermission is the cached result of checking whether a caller may write all keys of a lease.
-type leasePermission struct {
-	callerID
-	// deniedKey is a key of the lease that the caller may not write, or empty if there is none.
-	deniedKey string
+// leasePermissionCheck is the cached result of checking whether a caller may write all keys of a lease.
+type leasePermissionCheck struct {
+	callerAtAuthRevision
+	// unwritableKey is a key of the lease that the caller may not write, or empty if there is none.
+	unwritableKey string
 }
 
-// leaseKeys returns the keys of a lease for which the caller's write permission must be checked. For a large
+// leaseKeysToAuthorize returns the keys of a lease for which the caller's write permission must be checked. For a large
 // lease, it returns at most one key that the caller may not write and caches the result, because checking all
 // keys on every use would stall the apply goroutine.
-func (a *applier) leaseKeys(id int64) [][]byte {
+func (a *applier) leaseKeysToAuthorize(id int64) [][]byte {
 	l := lease.ID(id)
 	if a.leases.KeyCount(l) <= maxUncachedLeaseKeys {
-		return a.k.LeaseKeys(l)
+		return a.keyspace.LeaseKeys(l)
 	}
-	c := leasePermission{callerID: a.currentCaller()}
-	callers := a.k.leasePermissions[l]
+	c := leasePermissionCheck{callerAtAuthRevision: a.currentCaller()}
+	callers := a.keyspace.permissionChecksByLease[l]
 	for _, o := range callers {
 		switch {
-		case o.callerID != c.callerID:
-		case o.deniedKey == "":
+		case o.callerAtAuthRevision != c.callerAtAuthRevision:
+		case o.unwritableKey == "":
 			return nil
-		case a.k.hasLease([]byte(o.deniedKey), l):
-			return [][]byte{[]byte(o.deniedKey)}
+		case a.keyspace.isKeyAttachedToLease([]byte(o.unwritableKey), l):
+			return [][]byte{[]byte(o.unwritableKey)}
 		}
 	}
 	var denied [][]byte
-	if key, found := a.findDeniedKey(l); found {
-		c.deniedKey, denied = string(key), [][]byte{key}
+	if key, found := a.findUnwritableLeaseKey(l); found {
+		c.unwritableKey, denied = string(key), [][]byte{key}
 	}
-	callers = slices.DeleteFunc(callers, func(o leasePermission) bool { return o.callerID == c.callerID || o.authRevision != c.authRevision })
-	if len(callers) == maxLeasePermissions {
+	callers = slices.DeleteFunc(callers, func(o leasePermissionCheck) bool {
+		return o.callerAtAuthRevision == c.callerAtAuthRevision || o.authRevision != c.authRevision
+	})
+	if len(callers) == maxCachedChecksPerLease {
 		callers = slices.Delete(callers, 0, 1)
 	}
-	if a.k.leasePermissions == nil {
-		a.k.leasePermissions = map[lease.ID][]leasePermission{}
+	if a.keyspace.permissionChecksByLease == nil {
+		a.keyspace.permissionChecksByLease = map[lease.ID][]leasePermissionCheck{}
 	}
-	a.k.leasePermissions[l] = append(callers, c)
+	a.keyspace.permissionChecksByLease[l] = append(callers, c)
 	return denied
 }
 
-// findDeniedKey returns a key of the lease that the caller may not write. It scans either the lease's keys or
+// findUnwritableLeaseKey returns a key of the lease that the caller may not write. It scans either the lease's keys or
 // the ranges that the caller may not write, whichever is faster.
-func (a *applier) findDeniedKey(id lease.ID) (key []byte, found bool) {
-	denied, deniedCount := a.auth.Unwritable(a.caller), int64(0)
+func (a *applier) findUnwritableLeaseKey(id lease.ID) (key []byte, found bool) {
+	denied, deniedCount := a.authState.UnwritableRanges(a.callerIdentity), int64(0)
 	for from, to := range denied {
-		deniedCount += a.w.Count(from, to)
+		deniedCount += a.kvWriter.CountLiveKeys(from, to)
 	}
 	if deniedCount == 0 {
 		return nil, false
 	}
-	if !a.w.IsScanFaster(deniedCount, a.leases.KeyCount(id)) {
-		return a.leases.Find(id, func(key []byte) bool { return a.auth.CheckWrite(a.caller, key, nil) != nil && a.k.hasLease(key, id) })
+	if !a.kvWriter.IsIndexScanFasterThanLookups(deniedCount, a.leases.KeyCount(id)) {
+		return a.leases.FindAttachedKey(id, func(key []byte) bool {
+			return a.authState.CheckWrite(a.callerIdentity, key, nil) != nil && a.keyspace.isKeyAttachedToLease(key, id)
+		})
 	}
-	return a.w.FindLeased(denied, int64(id))
+	return a.kvWriter.FindKeyWithLease(denied, int64(id))
 }
 
 // updateLeasePermissions updates the cached permission checks of a lease for a newly attached key.
 func (a *applier) updateLeasePermissions(id lease.ID, key []byte) {
-	callers := a.k.leasePermissions[id]
+	callers := a.keyspace.permissionChecksByLease[id]
 	for i := range callers {
-		if c := &callers[i]; c.deniedKey == "" && a.auth.CheckWrite(c.Identity, key, nil) != nil {
-			c.deniedKey = string(key)
+		if c := &callers[i]; c.unwritableKey == "" && a.authState.CheckWrite(c.Identity, key, nil) != nil {
+			c.unwritableKey = string(key)
 		}
 	}
 }
 
-// leaseExpire revokes a list of leases, each in its own revision. It skips leases that no longer exist
+// applyLeaseExpire revokes a list of leases, each in its own revision. It skips leases that no longer exist
 // because they were revoked or proposed twice. It skips all of them if the entry's term is not the one whose
 // leader saw them expire.
-func (a *applier) leaseExpire(body []byte) (proto.Message, error) {
+func (a *applier) applyLeaseExpire(body []byte) (proto.Message, error) {
 	term, ids, err := decodeLeaseExpire(body)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
+		return nil, fmt.Errorf("%w: %w", ErrMalformedCommand, err)
 	}
 	if err := a.checkAlarms(false); err != nil {
 		return nil, err
 	}
-	if term != a.term {
+	if term != a.entryTerm {
 		ids = nil
 	}
 	for _, id := range ids {
-		if err := a.revoke(id); err != nil && !errors.Is(err, lease.ErrNotFound) {
+		if err := a.revokeLease(id); err != nil && !errors.Is(err, lease.ErrNotFound) {
 			return nil, err
 		}
 	}
-	return &pb.LeaseRevokeResponse{Header: a.header()}, nil
+	return &pb.LeaseRevokeResponse{Header: a.newResponseHeader()}, nil
 }
 
-// revoke removes a lease and deletes its keys in one revision. The keys are deleted in sorted order, so that
+// revokeLease removes a lease and deletes its keys in one revision. The keys are deleted in sorted order, so that
 // every member writes the same rows.
-func (a *applier) revoke(id lease.ID) error {
-	delete(a.k.leasePermissions, id)
-	revoked, err := a.leases.Revoke(a.batch, id)
+func (a *applier) revokeLease(id lease.ID) error {
+	delete(a.keyspace.permissionChecksByLease, id)
+	revoked, err := a.leases.Revoke(a.engineBatch, id)
 	if err != nil {
 		return err
 	}
-	c := a.beginWrite()
-	c.dirty = c.w.DeleteLeased(int64(id), revoked, a.k.Level() >= LargeLeasesLevel) > 0
+	c := a.beginWriteTxn()
+	c.hasChanges = c.kvWriter.DeleteLeaseKeys(int64(id), revoked, a.keyspace.FeatureLevel() >= FeatureLevelLargeLeaseRevokes) > 0
 	c.end()
 	return nil
 }

@@ -15,21 +15,21 @@ func TestLevel(t *testing.T) {
 	dir := t.TempDir()
 	m := openMachine(t, memory.Opener{}, dir)
 	m.bootstrap()
-	raise := func(to Level, members ...uint64) error {
-		return m.runAll(RaiseLevel(to, members)).Entries[0].Results[0].Err
+	raise := func(to FeatureLevel, members ...uint64) error {
+		return m.runAll(NewRaiseFeatureLevelCommand(to, members)).EntryResults[0].CommandResults[0].Err
 	}
 	before := m.hash()
-	if err := raise(NewestLevel, 10, 20); !errors.Is(err, ErrMembersChanged) {
+	if err := raise(MaxSupportedFeatureLevel, 10, 20); !errors.Is(err, ErrMembersChanged) {
 		t.Errorf("with a member that was not asked: %v", err)
 	}
-	if m.Level() != FirstLevel || m.hash() != before {
-		t.Errorf("a refused change changed the state: level %d", m.Level())
+	if m.FeatureLevel() != FeatureLevelInitial || m.hash() != before {
+		t.Errorf("a refused change changed the state: level %d", m.FeatureLevel())
 	}
-	if err := raise(NewestLevel, 30, 10, 20); err != nil || m.Level() != NewestLevel {
-		t.Errorf("raised to %d, %v", m.Level(), err)
+	if err := raise(MaxSupportedFeatureLevel, 30, 10, 20); err != nil || m.FeatureLevel() != MaxSupportedFeatureLevel {
+		t.Errorf("raised to %d, %v", m.FeatureLevel(), err)
 	}
-	if err := raise(FirstLevel, 10, 20, 30); err != nil || m.Level() != NewestLevel {
-		t.Errorf("it went back to %d, %v", m.Level(), err)
+	if err := raise(FeatureLevelInitial, 10, 20, 30); err != nil || m.FeatureLevel() != MaxSupportedFeatureLevel {
+		t.Errorf("it went back to %d, %v", m.FeatureLevel(), err)
 	}
 	if _, err := m.Flush(); err != nil {
 		t.Fatal(err)
@@ -38,10 +38,10 @@ func TestLevel(t *testing.T) {
 		t.Fatal(err)
 	}
 	m = openMachine(t, memory.Opener{}, dir)
-	if m.Level() != NewestLevel {
-		t.Errorf("level %d after a restart", m.Level())
+	if m.FeatureLevel() != MaxSupportedFeatureLevel {
+		t.Errorf("level %d after a restart", m.FeatureLevel())
 	}
-	if _, err := m.Apply([]Entry{m.entry(RaiseLevel(NewestLevel+1, []uint64{10, 20, 30}))}); !errors.Is(err, ErrUnknownCommand) {
+	if _, err := m.Apply([]Entry{m.entry(NewRaiseFeatureLevelCommand(MaxSupportedFeatureLevel+1, []uint64{10, 20, 30}))}); !errors.Is(err, ErrUnknownCommand) {
 		t.Errorf("a level that nobody knows: %v", err)
 	}
 }
@@ -50,13 +50,13 @@ func TestLevel(t *testing.T) {
 func TestNewerLevel(t *testing.T) {
 	m := newMachine(t)
 	b := engine.NewBatch()
-	b.Put(engine.Meta, rowKey(testGroup.Prefix(), "a row that comes later"), []byte{9})
-	putLevel(b, testGroup.Prefix(), NewestLevel+1)
+	b.Put(engine.MetaSpace, rowKey(testGroup.Prefix(), "a row that comes later"), []byte{9})
+	putFeatureLevel(b, testGroup.Prefix(), MaxSupportedFeatureLevel+1)
 	if err := m.engine.Apply(b); err != nil {
 		t.Fatal(err)
 	}
 	_, err := Open(Options{Engine: m.engine, Group: testGroup})
-	if !errors.Is(err, ErrNewerLevel) || errors.Is(err, engine.ErrCorrupt) {
+	if !errors.Is(err, ErrUnsupportedFeatureLevel) || errors.Is(err, engine.ErrCorrupt) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -65,7 +65,7 @@ func TestNewerLevel(t *testing.T) {
 func TestReplacePermission(t *testing.T) {
 	m := newMachine(t)
 	m.do(KindRoleAdd, &pb.AuthRoleAddRequest{Name: "r"})
-	grant := func(k Kind, end string, p authpb.Permission_Type) {
+	grant := func(k CommandKind, end string, p authpb.Permission_Type) {
 		m.do(k, &pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: &authpb.Permission{Key: []byte("a"), RangeEnd: []byte(end), PermType: p}})
 	}
 	grant(KindRoleGrantPermission, "b", authpb.READWRITE)

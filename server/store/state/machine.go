@@ -19,31 +19,31 @@ import (
 type Options struct {
 	Engine engine.Engine
 	Group  GroupID
-	// Tokens holds this member's simple tokens, which survive the replacement of a machine by a Raft
+	// AuthTokens holds this member's simple tokens, which survive the replacement of a machine by a Raft
 	// snapshot. If it is nil, Open creates an empty set with etcd's default TTL.
-	Tokens *auth.Tokens
+	AuthTokens *auth.SimpleTokenStore
 	// FirstGroupMachine returns the machine of the first Raft group, which stores member names and URLs, the
 	// cluster version and the feature level. It is nil for the first group itself.
 	FirstGroupMachine func() *Machine
-	// Leases is notified of lease grants, renewals and revocations. It may be nil.
-	Leases lease.Observer
+	// LeaseObserver is notified of lease grants, renewals and revocations. It may be nil.
+	LeaseObserver lease.Observer
 	// IndexCheckpoint is an optional index checkpoint from WriteCheckpoint, possibly of an earlier state.
-	// Only Open reads it. If OnCheckpoint is set, Open calls it with the reason why the checkpoint is
+	// Only Open reads it. If OnCheckpointLoad is set, Open calls it with the reason why the checkpoint is
 	// unusable, or with nil if it was used.
-	Checkpoint   io.Reader
-	OnCheckpoint func(error)
+	IndexCheckpoint  io.Reader
+	OnCheckpointLoad func(error)
 	// ReadBudgetBytes is approximately how much the commands of one batch may read for their responses.
 	// Further reads are returned in CommandResult.DeferredReads. The default is defaultReadBudgetBytes.
 	ReadBudgetBytes int
-	// MaxDeletedKeys is approximately how many tombstones one batch writes for the range deletes and lease
+	// MaxTombstonesPerBatch is approximately how many tombstones one batch writes for the range deletes and lease
 	// revocations of a keyspace. BackgroundStep writes the tombstones of further deletes. Responses do not
-	// depend on this limit. The default is maxDeletedKeys.
-	MaxDeletedKeys int
+	// depend on this limit. The default is defaultMaxTombstonesPerBatch.
+	MaxTombstonesPerBatch int
 }
 
-// SweepStats counts finished compactions and the rows that they removed.
-type SweepStats struct {
-	Sweeps, Rows uint64
+// CompactionStats counts finished compactions and the rows that they removed.
+type CompactionStats struct {
+	FinishedCount, RemovedRowCount uint64
 }
 
 // Machine is the state machine of one Raft group. Apply, BackgroundStep and Bootstrap must be called from one
@@ -54,49 +54,49 @@ type Machine struct {
 	*Keyspace
 	opts Options
 
-	// defragmenting serializes calls of Defragment.
-	defragmenting sync.Mutex
-	compacting    compactionSignal
+	// defragmentMu serializes calls of Defragment.
+	defragmentMu     sync.Mutex
+	compactionSignal compactionSignal
 	// catalog is the readers' view of the non-default keyspaces.
-	catalog        catalog
-	placementFence atomic.Uint64
-	// lowestRev is the immutable value of LowestRev.
-	lowestRev int64
-	// catalogIndex is the value of CatalogIndex. publishedLastID is the readers' copy of lastID.
-	catalogIndex    atomic.Uint64
-	publishedLastID atomic.Uint32
-	// isPurging is set while purgeQueue is not empty.
-	isPurging atomic.Bool
+	catalog           keyspaceCatalog
+	minPlacementIndex atomic.Uint64
+	// preRestoreMaxRev is the immutable value of PreRestoreMaxRev.
+	preRestoreMaxRev int64
+	// catalogAppliedIndex is the value of CatalogAppliedIndex. publishedLastKeyspaceID is the readers' copy of lastID.
+	catalogAppliedIndex     atomic.Uint64
+	publishedLastKeyspaceID atomic.Uint32
+	// hasKeyspacesToPurge is set while purgeQueue is not empty.
+	hasKeyspacesToPurge atomic.Bool
 
 	// The apply goroutine owns all remaining fields.
 	//
 	// keyspacesByID holds the non-default keyspaces, softDeletedByID those that can be undeleted, and
 	// importersByKeyspace the state of each import in progress. lastKeyspaceID is the last allocated keyspace
 	// ID.
-	byID        map[KeyspaceID]*Keyspace
-	softDeleted map[KeyspaceID]*Keyspace
-	importing   map[KeyspaceID]*importer
-	lastID      KeyspaceID
+	keyspacesByID       map[KeyspaceID]*Keyspace
+	softDeletedByID     map[KeyspaceID]*Keyspace
+	importersByKeyspace map[KeyspaceID]*keyspaceImporter
+	lastKeyspaceID      KeyspaceID
 	// keyspaceIDsToPurge lists the deleted keyspaces that still have rows, and purgeProgress is the progress
 	// on the first of them. backgroundWorkQueue lists the keyspaces with unfinished compactions or large
 	// deletes. compactionStats sums up their compactions.
-	purgeQueue []KeyspaceID
-	purging    purgeProgress
-	workQueue  []*Keyspace
-	sweepStats SweepStats
+	keyspaceIDsToPurge  []KeyspaceID
+	purgeProgress       keyspacePurgeProgress
+	backgroundWorkQueue []*Keyspace
+	compactionStats     CompactionStats
 
 	// reusedEngineBatch, batchState and applier are reused by each Apply call.
-	batch      *engine.Batch
-	batchState batchState
-	applier    applier
-	// failed is the engine error that interrupted a batch. The in-memory state may be partly updated, so
+	reusedEngineBatch *engine.Batch
+	batchState        batchState
+	applier           applier
+	// fatalErr is the engine error that interrupted a batch. The in-memory state may be partly updated, so
 	// nothing more may be applied.
-	failed error
-	// skipPrevValues reports whether a keyspace's events may omit previous values. If it is nil, no
+	fatalErr error
+	// canSkipPrevValues reports whether a keyspace's events may omit previous values. If it is nil, no
 	// keyspace's may.
-	skipPrevValues func(KeyspaceID) bool
-	// checkpointIndex is the value of CheckpointIndex.
-	checkpointIndex uint64
+	canSkipPrevValues func(KeyspaceID) bool
+	// checkpointAppliedIndex is the value of CheckpointAppliedIndex.
+	checkpointAppliedIndex uint64
 }
 
 // Open loads the state of a Raft group from its engine. An empty engine yields a machine with applied index 0
@@ -106,29 +106,29 @@ func Open(o Options) (*Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	kv, checkpointIndex, err := openKeys(o, s)
+	kv, checkpointIndex, err := openDefaultKeyStore(o, s)
 	if err != nil {
 		return nil, err
 	}
-	o.Checkpoint, o.OnCheckpoint = nil, nil
+	o.IndexCheckpoint, o.OnCheckpointLoad = nil, nil
 	if o.ReadBudgetBytes <= 0 {
 		o.ReadBudgetBytes = defaultReadBudgetBytes
 	}
-	if o.MaxDeletedKeys <= 0 {
-		o.MaxDeletedKeys = maxDeletedKeys
+	if o.MaxTombstonesPerBatch <= 0 {
+		o.MaxTombstonesPerBatch = defaultMaxTombstonesPerBatch
 	}
-	if o.Tokens == nil {
-		o.Tokens = auth.NewTokens(auth.DefaultTokenTTL, time.Now)
+	if o.AuthTokens == nil {
+		o.AuthTokens = auth.NewSimpleTokenStore(auth.DefaultTokenTTL, time.Now)
 	}
-	g := &groupState{engine: o.Engine, group: o.Group, firstGroup: o.FirstGroupMachine}
-	g.published.Store(&published{index: s.index, term: s.term, cluster: &s.cluster})
+	g := &groupState{engine: o.Engine, group: o.Group, firstGroupMachine: o.FirstGroupMachine}
+	g.published.Store(&publishedGroupState{appliedIndex: s.appliedIndex, appliedTerm: s.appliedTerm, cluster: &s.cluster})
 	k, err := openKeyspace(o, g, DefaultKeyspace, s, kv, nil)
 	if err != nil {
 		return nil, err
 	}
-	k.tokens = o.Tokens
-	m := &Machine{Keyspace: k, opts: o, batch: engine.NewBatch(), checkpointIndex: checkpointIndex}
-	if m.lowestRev, err = readLowestRev(o.Engine, o.Group.Prefix()); err != nil {
+	k.tokens = o.AuthTokens
+	m := &Machine{Keyspace: k, opts: o, reusedEngineBatch: engine.NewBatch(), checkpointAppliedIndex: checkpointIndex}
+	if m.preRestoreMaxRev, err = readPreRestoreMaxRev(o.Engine, o.Group.Prefix()); err != nil {
 		return nil, err
 	}
 	return m, m.openCatalog(&s.catalog)
@@ -136,89 +136,89 @@ func Open(o Options) (*Machine, error) {
 
 // openCatalog opens the non-default keyspaces.
 func (m *Machine) openCatalog(rows *catalogRows) error {
-	m.byID, m.importing, m.catalog.names = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*importer{}, map[string]*Keyspace{}
-	m.catalog.ids, m.catalog.origins = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*Keyspace{}
-	m.softDeleted = map[KeyspaceID]*Keyspace{}
-	m.lastID, m.purgeQueue, m.catalog.deletedNames = rows.lastID, rows.purgeQueue, rows.deletedNames
-	for _, f := range rows.deletedNames {
-		m.catalog.lastDeletion = max(m.catalog.lastDeletion, f.deleteIndex)
+	m.keyspacesByID, m.importersByKeyspace, m.catalog.keyspacesByName = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*keyspaceImporter{}, map[string]*Keyspace{}
+	m.catalog.keyspacesByID, m.catalog.keyspacesByOriginalID = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*Keyspace{}
+	m.softDeletedByID = map[KeyspaceID]*Keyspace{}
+	m.lastKeyspaceID, m.keyspaceIDsToPurge, m.catalog.deletedByName = rows.lastKeyspaceID, rows.keyspaceIDsToPurge, rows.deletedByName
+	for _, f := range rows.deletedByName {
+		m.catalog.lastDeletionIndex = max(m.catalog.lastDeletionIndex, f.deletionRaftIndex)
 	}
-	m.isPurging.Store(len(m.purgeQueue) > 0)
-	m.placementFence.Store(rows.placementFence)
-	m.catalogIndex.Store(m.published.Load().index)
-	m.publishedLastID.Store(uint32(rows.lastID))
-	for _, i := range rows.infos {
-		k, err := m.openFromCatalog(i)
+	m.hasKeyspacesToPurge.Store(len(m.keyspaceIDsToPurge) > 0)
+	m.minPlacementIndex.Store(rows.minPlacementIndex)
+	m.catalogAppliedIndex.Store(m.published.Load().appliedIndex)
+	m.publishedLastKeyspaceID.Store(uint32(rows.lastKeyspaceID))
+	for _, i := range rows.keyspaceInfos {
+		k, err := m.openKeyspaceFromCatalog(i)
 		if err != nil {
 			return fmt.Errorf("open keyspace %q: %w", i.Name, err)
 		}
-		if i.DeletedAt != 0 {
-			k.deleted.Store(true)
-			m.softDeleted[i.ID] = k
+		if i.DeletedAtUnixMillis != 0 {
+			k.isDeleted.Store(true)
+			m.softDeletedByID[i.ID] = k
 			continue
 		}
-		m.byID[i.ID] = k
+		m.keyspacesByID[i.ID] = k
 		m.catalog.put(k)
 	}
-	m.catalog.softDeleted = maps.Clone(m.softDeleted)
+	m.catalog.softDeletedByID = maps.Clone(m.softDeletedByID)
 	return nil
 }
 
 // publishCatalog makes the batch's catalog changes visible to readers.
 func (m *Machine) publishCatalog(s *batchState) {
-	if len(s.created)+len(s.deleted)+len(s.softDeleted)+len(s.purged) == 0 {
+	if len(s.createdKeyspaces)+len(s.deletedKeyspaces)+len(s.softDeletedKeyspaces)+len(s.purgedKeyspaces) == 0 {
 		return
 	}
-	m.catalogIndex.Store(s.index)
-	for _, k := range s.created {
+	m.catalogAppliedIndex.Store(s.entryIndex)
+	for _, k := range s.createdKeyspaces {
 		// Do not publish a keyspace that this batch undeleted and then deleted again. A reader could propose
-		// PlaceKeyspace with the index of the deletion, and the keyspace's group would accept it.
-		if k.undeleteIndex == 0 || m.byID[k.id] == k {
+		// NewPlaceKeyspaceCommand with the index of the deletion, and the keyspace's group would accept it.
+		if k.undeleteIndex == 0 || m.keyspacesByID[k.id] == k {
 			m.catalog.put(k)
 		}
 	}
-	m.catalog.setSoftDeleted(m.softDeleted)
-	for _, k := range slices.Concat(s.deleted, s.softDeleted) {
-		k.deleted.Store(true)
+	m.catalog.setSoftDeleted(m.softDeletedByID)
+	for _, k := range slices.Concat(s.deletedKeyspaces, s.softDeletedKeyspaces) {
+		k.isDeleted.Store(true)
 		m.catalog.remove(k)
 	}
-	for _, k := range slices.Concat(s.deleted, s.purged) {
+	for _, k := range slices.Concat(s.deletedKeyspaces, s.purgedKeyspaces) {
 		k.setRowBytes(0)
-		m.purgeQueue = append(m.purgeQueue, k.id)
-		m.isPurging.Store(true)
+		m.keyspaceIDsToPurge = append(m.keyspaceIDsToPurge, k.id)
+		m.hasKeyspacesToPurge.Store(true)
 	}
-	m.publishedLastID.Store(uint32(m.lastID))
+	m.publishedLastKeyspaceID.Store(uint32(m.lastKeyspaceID))
 }
 
 // Bootstrap durably writes the initial state of a new cluster to an empty engine: the members, and
 // BootstrapEntry as the applied entry.
 func (m *Machine) Bootstrap(clusterID uint64, members []Member) error {
-	if m.published.Load().index != 0 {
-		return ErrNotEmpty
+	if m.published.Load().appliedIndex != 0 {
+		return ErrEngineNotEmpty
 	}
 	c, err := writeInitialState(m.engine, m.group, m.kv.Rev(), clusterID, members)
 	if err != nil {
 		return err
 	}
-	m.published.Store(&published{index: BootstrapEntry.Index, term: BootstrapEntry.Term, cluster: c})
+	m.published.Store(&publishedGroupState{appliedIndex: BootstrapEntry.Index, appliedTerm: BootstrapEntry.Term, cluster: c})
 	return nil
 }
 
-// SkipPrevValues selects the keyspaces whose events may omit previous values, which saves reading them. It
+// SetSkipPrevValuesFunc selects the keyspaces whose events may omit previous values, which saves reading them. It
 // must be called on the apply goroutine.
-func (m *Machine) SkipPrevValues(skip func(KeyspaceID) bool) { m.skipPrevValues = skip }
+func (m *Machine) SetSkipPrevValuesFunc(skip func(KeyspaceID) bool) { m.canSkipPrevValues = skip }
 
 // Options returns the options that the machine was opened with.
 func (m *Machine) Options() Options { return m.opts }
 
 // FlushCostBytes estimates how much Flush would write in addition to the batches applied since the last
 // flush.
-func (m *Machine) FlushCostBytes() int64 { return m.engine.FlushCostBytes() }
+func (m *Machine) FlushCostBytes() int64 { return m.engine.FlushOverheadBytes() }
 
 // Flush makes the state durable up to the index that it returns. It may run concurrently with Apply. The WAL
 // must keep all later entries (invariant 4 in ARCHITECTURE.md).
 func (m *Machine) Flush() (durableIndex uint64, err error) {
-	index, _ := m.Applied()
+	index, _ := m.AppliedIndexAndTerm()
 	if err := m.engine.Flush(); err != nil {
 		return 0, fmt.Errorf("flush up to index %d: %w", index, err)
 	}

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// MaxLearners is the default limit on the number of learners, as in etcd.
-const MaxLearners = 1
+// DefaultMaxLearners is the default limit on the number of learners, as in etcd.
+const DefaultMaxLearners = 1
 
 // Member is one member of the cluster.
 type Member struct {
@@ -32,10 +32,10 @@ type MemberChangeKind uint8
 const (
 	AddVoter   MemberChangeKind = 1
 	AddLearner MemberChangeKind = 2
-	// Promote turns a learner into a voter. Only Member.ID is used.
-	Promote MemberChangeKind = 3
-	// Remove removes a member permanently. Only Member.ID is used.
-	Remove MemberChangeKind = 4
+	// PromoteLearner turns a learner into a voter. Only Member.ID is used.
+	PromoteLearner MemberChangeKind = 3
+	// RemoveMember removes a member permanently. Only Member.ID is used.
+	RemoveMember MemberChangeKind = 4
 )
 
 func (k MemberChangeKind) String() string {
@@ -44,9 +44,9 @@ func (k MemberChangeKind) String() string {
 		return "add voter"
 	case AddLearner:
 		return "add learner"
-	case Promote:
+	case PromoteLearner:
 		return "promote"
-	case Remove:
+	case RemoveMember:
 		return "remove"
 	}
 	return fmt.Sprintf("member change %d", uint8(k))
@@ -64,7 +64,7 @@ type MemberChange struct {
 // mayAddLearner reports whether the limit allows one more learner.
 func (c MemberChange) mayAddLearner(learners int) bool {
 	if c.MaxLearners == 0 {
-		return learners < MaxLearners
+		return learners < DefaultMaxLearners
 	}
 	return learners < int(c.MaxLearners)
 }
@@ -88,46 +88,46 @@ func (c ConfState) Clone() ConfState {
 //
 // The limit is MaxLearners in two's complement. Only version 2 has it.
 const (
-	changeVersion          = 1
-	changeWithLimitVersion = 2
+	memberChangeFormatVersion    = 1
+	memberChangeWithLimitVersion = 2
 )
 
 // Encode encodes the change for the Raft log.
 func (c MemberChange) Encode() []byte {
 	if c.MaxLearners == 0 {
-		return appendMember([]byte{changeVersion, byte(c.Kind)}, c.Member)
+		return appendMember([]byte{memberChangeFormatVersion, byte(c.Kind)}, c.Member)
 	}
-	b := appendMember([]byte{changeWithLimitVersion, byte(c.Kind)}, c.Member)
+	b := appendMember([]byte{memberChangeWithLimitVersion, byte(c.Kind)}, c.Member)
 	return binary.BigEndian.AppendUint32(b, uint32(c.MaxLearners))
 }
 
-// DecodeMemberChange is the inverse of Encode. Errors wrap ErrFormat.
+// DecodeMemberChange is the inverse of Encode. Errors wrap ErrInvalidEncoding.
 func DecodeMemberChange(data []byte) (MemberChange, error) {
-	d := decoder{b: data}
-	limited := len(data) > 0 && data[0] == changeWithLimitVersion
+	d := decoder{remaining: data}
+	limited := len(data) > 0 && data[0] == memberChangeWithLimitVersion
 	if limited {
-		d.version(changeWithLimitVersion)
+		d.expectVersion(memberChangeWithLimitVersion)
 	} else {
-		d.version(changeVersion)
+		d.expectVersion(memberChangeFormatVersion)
 	}
-	c := MemberChange{Kind: MemberChangeKind(d.byte())}
-	if d.err == nil && (c.Kind < AddVoter || c.Kind > Remove) {
-		d.fail("unknown kind %d", uint8(c.Kind))
+	c := MemberChange{Kind: MemberChangeKind(d.readByte())}
+	if d.err == nil && (c.Kind < AddVoter || c.Kind > RemoveMember) {
+		d.setError("unknown kind %d", uint8(c.Kind))
 	}
-	c.Member = d.member()
+	c.Member = d.readMember()
 	if limited {
-		if c.MaxLearners = int32(d.uint32()); d.err == nil && c.MaxLearners == 0 {
-			d.fail("format version 2 requires a nonzero learner limit")
+		if c.MaxLearners = int32(d.readUint32()); d.err == nil && c.MaxLearners == 0 {
+			d.setError("format version 2 requires a nonzero learner limit")
 		}
 	}
-	if err := d.end(); err != nil {
+	if err := d.checkFullyRead(); err != nil {
 		return MemberChange{}, fmt.Errorf("decode member change: %w", err)
 	}
 	return c, nil
 }
 
-// memberLearner is bit 0 of a member's flags; the other bits are 0.
-const memberLearner = 1
+// memberFlagLearner is bit 0 of a member's flags; the other bits are 0.
+const memberFlagLearner = 1
 
 // appendMember appends a member:
 //
@@ -141,7 +141,7 @@ const memberLearner = 1
 func appendMember(b []byte, m Member) []byte {
 	var flags byte
 	if m.Learner {
-		flags |= memberLearner
+		flags |= memberFlagLearner
 	}
 	b = binary.BigEndian.AppendUint64(b, m.ID)
 	b = append(b, flags)
@@ -150,15 +150,15 @@ func appendMember(b []byte, m Member) []byte {
 	return appendStrings(b, m.ClientURLs)
 }
 
-func (d *decoder) member() Member {
-	m := Member{ID: d.uint64()}
-	flags := d.byte()
-	if d.err == nil && flags&^memberLearner != 0 {
-		d.fail("unknown member flags %#x", flags)
+func (d *decoder) readMember() Member {
+	m := Member{ID: d.readUint64()}
+	flags := d.readByte()
+	if d.err == nil && flags&^memberFlagLearner != 0 {
+		d.setError("unknown member flags %#x", flags)
 	}
-	m.Learner = flags&memberLearner != 0
-	m.Name = string(d.bytes())
-	m.PeerURLs = d.strings()
-	m.ClientURLs = d.strings()
+	m.Learner = flags&memberFlagLearner != 0
+	m.Name = string(d.readBytes())
+	m.PeerURLs = d.readStrings()
+	m.ClientURLs = d.readStrings()
 	return m
 }

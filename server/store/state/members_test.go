@@ -30,21 +30,21 @@ func (m *testMachine) wantConf(voters, learners []uint64) {
 func TestBootstrap(t *testing.T) {
 	dir := t.TempDir()
 	m := openMachine(t, memory.Opener{}, dir)
-	if index, term := m.Applied(); index != 0 || term != 0 || m.ClusterID() != 0 || len(m.Members()) != 0 {
+	if index, term := m.AppliedIndexAndTerm(); index != 0 || term != 0 || m.ClusterID() != 0 || len(m.Members()) != 0 {
 		t.Error("an empty engine holds something")
 	}
-	if err := m.Bootstrap(1, []Member{{ID: 5}, {ID: 5}}); !errors.Is(err, ErrIDExists) {
+	if err := m.Bootstrap(1, []Member{{ID: 5}, {ID: 5}}); !errors.Is(err, ErrMemberIDExists) {
 		t.Errorf("a member twice: %v", err)
 	}
 	m.bootstrap()
-	if err := m.Bootstrap(77, firstMembers); !errors.Is(err, ErrNotEmpty) {
+	if err := m.Bootstrap(77, firstMembers); !errors.Is(err, ErrEngineNotEmpty) {
 		t.Errorf("a second bootstrap: %v", err)
 	}
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
 	}
 	m = openMachine(t, memory.Opener{}, dir) // nothing but Bootstrap flushed it
-	if index, term := m.Applied(); index != 1 || term != 1 || m.ClusterID() != 77 {
+	if index, term := m.AppliedIndexAndTerm(); index != 1 || term != 1 || m.ClusterID() != 77 {
 		t.Errorf("reopened at %d/%d of cluster %d", index, term, m.ClusterID())
 	}
 	m.wantConf([]uint64{10, 20, 30}, nil)
@@ -91,28 +91,28 @@ func TestMembershipRules(t *testing.T) {
 		change MemberChange
 		want   error
 	}{
-		{"add a voter that is there", changeOf(AddVoter, 10, "http://n"), ErrIDExists},
-		{"add a learner that is there", changeOf(AddLearner, 40, "http://n"), ErrIDExists},
-		{"add a removed member", changeOf(AddVoter, 30, "http://n"), ErrIDRemoved},
-		{"promote a removed member", changeOf(Promote, 30), ErrIDRemoved},
-		{"remove a removed member", changeOf(Remove, 30), ErrIDRemoved},
+		{"add a voter that is there", changeOf(AddVoter, 10, "http://n"), ErrMemberIDExists},
+		{"add a learner that is there", changeOf(AddLearner, 40, "http://n"), ErrMemberIDExists},
+		{"add a removed member", changeOf(AddVoter, 30, "http://n"), ErrMemberIDRemoved},
+		{"promote a removed member", changeOf(PromoteLearner, 30), ErrMemberIDRemoved},
+		{"remove a removed member", changeOf(RemoveMember, 30), ErrMemberIDRemoved},
 		{"take a member's URL", changeOf(AddVoter, 50, "http://n", "http://a:2380"), ErrPeerURLExists},
 		{"take a learner's URL", changeOf(AddLearner, 50, "http://d:2380"), ErrPeerURLExists},
 		{"too many learners", changeOf(AddLearner, 50, "http://n"), ErrTooManyLearners},
-		{"promote no member", changeOf(Promote, 50), ErrMemberNotFound},
-		{"promote a voter", changeOf(Promote, 10), ErrNotLearner},
-		{"remove no member", changeOf(Remove, 50), ErrMemberNotFound},
-		{"no ID", changeOf(AddVoter, 0), ErrMalformed},
-		{"remove no ID", changeOf(Remove, 0), ErrMemberNotFound},
-		{"promote no ID", changeOf(Promote, 0), ErrMemberNotFound},
-		{"unknown kind", changeOf(9, 50), ErrMalformed},
+		{"promote no member", changeOf(PromoteLearner, 50), ErrMemberNotFound},
+		{"promote a voter", changeOf(PromoteLearner, 10), ErrNotLearner},
+		{"remove no member", changeOf(RemoveMember, 50), ErrMemberNotFound},
+		{"no ID", changeOf(AddVoter, 0), ErrMalformedCommand},
+		{"remove no ID", changeOf(RemoveMember, 0), ErrMemberNotFound},
+		{"promote no ID", changeOf(PromoteLearner, 0), ErrMemberNotFound},
+		{"unknown kind", changeOf(9, 50), ErrMalformedCommand},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := newMachine(t)
-			m.change(changeOf(Remove, 30))
+			m.change(changeOf(RemoveMember, 30))
 			m.change(changeOf(AddLearner, 40, "http://d:2380"))
 			before := rowsOf(t, m)
-			if err := m.CheckChange(c.change); !errors.Is(err, c.want) {
+			if err := m.CheckMemberChange(c.change); !errors.Is(err, c.want) {
 				t.Errorf("before the proposal: %v, want %v", err, c.want)
 			}
 			if r := m.change(c.change); r.Applied || !errors.Is(r.Err, c.want) {
@@ -121,7 +121,7 @@ func TestMembershipRules(t *testing.T) {
 			if !slices.Equal(before, rowsOf(t, m)) {
 				t.Error("it changed something")
 			}
-			if index, _ := m.Applied(); index != 4 {
+			if index, _ := m.AppliedIndexAndTerm(); index != 4 {
 				t.Errorf("the applied index is %d", index)
 			}
 		})
@@ -142,9 +142,9 @@ func TestMembershipLifecycle(t *testing.T) {
 	m.wantConf([]uint64{10, 20, 30}, []uint64{15})
 	m.do(KindMemberPublish, &pb.Member{ID: 15, Name: "lima", ClientURLs: []string{"http://l:2379"}, PeerURLs: []string{"ignored"}})
 	m.do(KindMemberUpdate, &pb.Member{ID: 15, Name: "ignored", PeerURLs: []string{"http://l2:2380"}})
-	apply(changeOf(Promote, 15))
+	apply(changeOf(PromoteLearner, 15))
 	m.wantConf([]uint64{10, 15, 20, 30}, nil)
-	apply(changeOf(Remove, 10))
+	apply(changeOf(RemoveMember, 10))
 	apply(changeOf(AddVoter, 40, "http://a:2380")) // the URL is free again
 	m.wantConf([]uint64{15, 20, 30, 40}, nil)
 
@@ -154,7 +154,7 @@ func TestMembershipLifecycle(t *testing.T) {
 		if got, ok := m.Member(15); !ok || !reflect.DeepEqual(got, want) {
 			t.Errorf("member 15 is %+v", got)
 		}
-		if !m.Removed(10) || m.Removed(15) {
+		if !m.IsMemberRemoved(10) || m.IsMemberRemoved(15) {
 			t.Error("removed members are wrong")
 		}
 		if _, ok := m.Member(10); ok {
@@ -171,13 +171,13 @@ func TestMembershipLifecycle(t *testing.T) {
 	}
 	m = openMachine(t, memory.Opener{}, dir)
 	check()
-	if r := m.run(KindMemberPublish, &pb.Member{ID: 10}); !errors.Is(r.Err, ErrIDRemoved) {
+	if r := m.run(KindMemberPublish, &pb.Member{ID: 10}); !errors.Is(r.Err, ErrMemberIDRemoved) {
 		t.Errorf("publishing a removed member: %v", r.Err)
 	}
 	for _, id := range []uint64{15, 20, 30} {
-		apply(changeOf(Remove, id))
+		apply(changeOf(RemoveMember, id))
 	}
-	if r := m.change(changeOf(Remove, 40)); !errors.Is(r.Err, ErrLastVoter) {
+	if r := m.change(changeOf(RemoveMember, 40)); !errors.Is(r.Err, ErrLastVoter) {
 		t.Errorf("removing the last voter: %+v", r)
 	}
 }
@@ -207,11 +207,11 @@ func TestRowFormats(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if index, term := m.Applied(); index != 9 || term != 4 || m.ClusterID() != 256 || m.ClusterVersion() != "3.7.0" {
+	if index, term := m.AppliedIndexAndTerm(); index != 9 || term != 4 || m.ClusterID() != 256 || m.ClusterVersion() != "3.7.0" {
 		t.Errorf("read %d/%d, cluster %d, version %q", index, term, m.ClusterID(), m.ClusterVersion())
 	}
 	want := []Member{{ID: 5, Name: "n", PeerURLs: []string{"u"}, Learner: true}}
-	if got := m.Members(); !reflect.DeepEqual(got, want) || !m.Removed(6) || !m.HasAlarm(pb.AlarmType_NOSPACE) {
+	if got := m.Members(); !reflect.DeepEqual(got, want) || !m.IsMemberRemoved(6) || !m.HasAlarm(pb.AlarmType_NOSPACE) {
 		t.Errorf("read %+v, alarms %v", got, m.Alarms())
 	}
 	for name := range rows {
@@ -251,7 +251,7 @@ func openWithRows(t *testing.T, rows map[string]string) (*Machine, error) {
 	}
 	b := engine.NewBatch()
 	for name, value := range rows {
-		b.Put(engine.Meta, rowKey(testGroup.Prefix(), name), []byte(value))
+		b.Put(engine.MetaSpace, rowKey(testGroup.Prefix(), name), []byte(value))
 	}
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
@@ -270,10 +270,10 @@ func TestKeyWithoutItsLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := engine.NewBatch()
-	w := kv.Writer(b)
-	w.Begin()
+	w := kv.BeginBatch(b)
+	w.BeginCommand()
 	w.Put([]byte("k"), []byte("v"), 5)
-	w.End()
+	w.EndCommand()
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
 	}

@@ -25,92 +25,92 @@ import (
 // Until the last step, KindImportAbort can delete the target. The leader of the source group then notices the
 // deletion and unfreezes the source.
 
-// MoveKeyspace returns the command that creates the target of a keyspace move. The body is the keyspace ID
+// NewMoveKeyspaceCommand returns the command that creates the target of a keyspace move. The body is the keyspace ID
 // and the target group ID, 4 bytes each, big endian.
-func MoveKeyspace(id KeyspaceID, to GroupID) Command {
-	return Command{Kind: KindKeyspaceMove, Body: appendID(appendID(nil, id), to)}
+func NewMoveKeyspaceCommand(id KeyspaceID, to GroupID) Command {
+	return Command{Kind: KindKeyspaceMove, Body: appendUint32ID(appendUint32ID(nil, id), to)}
 }
 
-// SwitchKeyspace returns the command that replaces a source keyspace with its target. The body is the
+// NewSwitchKeyspaceCommand returns the command that replaces a source keyspace with its target. The body is the
 // target's ID (4 bytes) and KeyspaceInfo.RaftTermOffset (8 bytes), both big endian.
-func SwitchKeyspace(target KeyspaceID, termBase uint64) Command {
-	return Command{Kind: KindKeyspaceSwitch, Body: binary.BigEndian.AppendUint64(appendID(nil, target), termBase)}
+func NewSwitchKeyspaceCommand(target KeyspaceID, termBase uint64) Command {
+	return Command{Kind: KindKeyspaceSwitch, Body: binary.BigEndian.AppendUint64(appendUint32ID(nil, target), termBase)}
 }
 
-// termSlack exceeds the number of elections that can plausibly happen while a moved keyspace is switched to
+// raftTermSafetyMargin exceeds the number of elections that can plausibly happen while a moved keyspace is switched to
 // its target Raft group.
-const termSlack = 100
+const raftTermSafetyMargin = 100
 
-// TermBase returns the KeyspaceInfo.RaftTermOffset for a target keyspace, given the highest term that clients
+// ComputeRaftTermOffset returns the KeyspaceInfo.RaftTermOffset for a target keyspace, given the highest term that clients
 // may have seen and the current term of the target group.
-func TermBase(seenTerm, targetTerm uint64) uint64 {
-	return max(seenTerm+termSlack, targetTerm) - targetTerm
+func ComputeRaftTermOffset(seenTerm, targetTerm uint64) uint64 {
+	return max(seenTerm+raftTermSafetyMargin, targetTerm) - targetTerm
 }
 
-// FreezeKeyspace returns the command that freezes a keyspace for a move to target, or unfreezes it. The body
+// NewFreezeKeyspaceCommand returns the command that freezes a keyspace for a move to target, or unfreezes it. The body
 // is both IDs (4 bytes each, big endian) and one byte: 1 to freeze, 0 to unfreeze.
-func FreezeKeyspace(id, target KeyspaceID, on bool) Command {
-	b := append(appendID(appendID(nil, id), target), 0)
+func NewFreezeKeyspaceCommand(id, target KeyspaceID, on bool) Command {
+	b := append(appendUint32ID(appendUint32ID(nil, id), target), 0)
 	if on {
 		b[len(b)-1] = 1
 	}
 	return Command{Kind: KindKeyspaceFreeze, Body: b}
 }
 
-// AbortImport returns the command that deletes a keyspace whose import, move or restore has not finished.
+// NewAbortImportCommand returns the command that deletes a keyspace whose import, move or restore has not finished.
 // Members propose it on their own. The body is the ID (4 bytes, big endian).
-func AbortImport(id KeyspaceID) Command {
-	return Command{Kind: KindImportAbort, Body: appendID(nil, id)}
+func NewAbortImportCommand(id KeyspaceID) Command {
+	return Command{Kind: KindImportAbort, Body: appendUint32ID(nil, id)}
 }
 
-// Target returns the keyspace that is going to replace source, or nil.
-func (m *Machine) Target(source KeyspaceID) *Keyspace {
+// ReplacementKeyspace returns the keyspace that is going to replace source, or nil.
+func (m *Machine) ReplacementKeyspace(source KeyspaceID) *Keyspace {
 	for _, k := range m.Keyspaces() {
-		if k.Info().Replaces == source && k.id != source {
+		if k.Info().ReplacesID == source && k.id != source {
 			return k
 		}
 	}
 	return nil
 }
 
-// FindByOrigin returns the keyspace whose ID before its first move was origin, or nil. Clients know a
+// KeyspaceByOriginalID returns the keyspace whose ID before its first move was origin, or nil. Clients know a
 // keyspace by that ID.
-func (m *Machine) FindByOrigin(origin KeyspaceID) *Keyspace {
+func (m *Machine) KeyspaceByOriginalID(origin KeyspaceID) *Keyspace {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
-	return m.catalog.findByOrigin(origin)
+	return m.catalog.findByOriginalID(origin)
 }
 
-// findByOrigin implements Machine.KeyspaceByOriginalID. The caller must hold mu.
-func (c *catalog) findByOrigin(origin KeyspaceID) *Keyspace {
-	if k := c.origins[origin]; k != nil {
+// findByOriginalID implements Machine.KeyspaceByOriginalID. The caller must hold mu.
+func (c *keyspaceCatalog) findByOriginalID(origin KeyspaceID) *Keyspace {
+	if k := c.keyspacesByOriginalID[origin]; k != nil {
 		return k
 	}
-	if k := c.ids[origin]; k != nil && k.Info().Replaces == 0 {
+	if k := c.keyspacesByID[origin]; k != nil && k.Info().ReplacesID == 0 {
 		return k
 	}
 	return nil
 }
 
-// HasKeys reports whether this Raft group has a key store for the keyspace, even one that is only left over
+// HasKeyStore reports whether this Raft group has a key store for the keyspace, even one that is only left over
 // from a move.
-func (k *Keyspace) HasKeys() bool { return k.kv != nil }
+func (k *Keyspace) HasKeyStore() bool { return k.kv != nil }
 
 func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
-	if err := a.auth.CheckAdmin(a.caller); err != nil {
+	if err := a.authState.CheckAdmin(a.callerIdentity); err != nil {
 		return nil, err
 	}
-	d := decoder{b: body}
-	source, to := a.m.byID[KeyspaceID(d.uint32())], GroupID(d.uint32())
-	if err := d.endCommand(); err != nil {
+	d := decoder{remaining: body}
+	source, to := a.machine.keyspacesByID[KeyspaceID(d.readUint32())], GroupID(d.readUint32())
+	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
-	if source == nil || source.Info().Replaces != 0 {
+	if source == nil || source.Info().ReplacesID != 0 {
 		return nil, ErrKeyspaceNotFound
 	}
 	from := source.Info()
 	switch {
-	case from.Importing || a.targetOf(source.id) != nil:
+	case from.Importing || a.findReplacementKeyspace(source.id) != nil:
 		return nil, ErrKeyspaceMoving
 	case to == FirstGroup:
 		to = 0
@@ -120,101 +120,101 @@ func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
 	if to == from.Group {
 		return nil, ErrKeyspaceExists
 	}
-	return a.addTarget(source, to)
+	return a.addReplacementKeyspace(source, to)
 }
 
-// addTarget creates the keyspace that is going to replace source.
-func (a *applier) addTarget(source *Keyspace, in GroupID) (proto.Message, error) {
+// addReplacementKeyspace creates the keyspace that is going to replace source.
+func (a *applier) addReplacementKeyspace(source *Keyspace, in GroupID) (proto.Message, error) {
 	from := source.Info()
-	if err := a.addKeyspace(&KeyspaceInfo{Name: from.Name, Settings: from.Settings, Importing: true, Group: in, Replaces: source.id}); err != nil {
+	if err := a.addKeyspace(&KeyspaceInfo{Name: from.Name, Settings: from.Settings, Importing: true, Group: in, ReplacesID: source.id}); err != nil {
 		return nil, err
 	}
-	return &pb.StatusResponse{Header: a.header()}, nil
+	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
 }
 
-// targetOf is like Machine.ReplacementKeyspace, but also finds a target created by the current batch.
-func (a *applier) targetOf(source KeyspaceID) *Keyspace {
-	for _, k := range a.m.byID {
-		if k.Info().Replaces == source {
+// findReplacementKeyspace is like Machine.ReplacementKeyspace, but also finds a target created by the current batch.
+func (a *applier) findReplacementKeyspace(source KeyspaceID) *Keyspace {
+	for _, k := range a.machine.keyspacesByID {
+		if k.Info().ReplacesID == source {
 			return k
 		}
 	}
 	return nil
 }
 
-func (a *applier) switchKeyspace(body []byte) (proto.Message, error) {
-	d := decoder{b: body}
-	k, base := a.m.byID[KeyspaceID(d.uint32())], d.uint64()
-	if err := d.endCommand(); err != nil {
+func (a *applier) applyKeyspaceSwitch(body []byte) (proto.Message, error) {
+	d := decoder{remaining: body}
+	k, base := a.machine.keyspacesByID[KeyspaceID(d.readUint32())], d.readUint64()
+	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
-	if k == nil || k.Info().Replaces == 0 || a.m.importing[k.id] != nil {
+	if k == nil || k.Info().ReplacesID == 0 || a.machine.importersByKeyspace[k.id] != nil {
 		return nil, ErrKeyspaceNotFound
 	}
 	i := *k.Info()
-	source := a.m.byID[i.Replaces]
+	source := a.machine.keyspacesByID[i.ReplacesID]
 	if source == nil {
 		return nil, ErrKeyspaceNotFound
 	}
 	sourceInfo := source.Info()
-	i.Settings, i.Importing, i.Replaces, i.TermBase = sourceInfo.Settings, false, 0, base
-	if i.Origin = sourceInfo.Origin; i.Origin == 0 {
-		i.Origin = source.id
+	i.Settings, i.Importing, i.ReplacesID, i.RaftTermOffset = sourceInfo.Settings, false, 0, base
+	if i.OriginalID = sourceInfo.OriginalID; i.OriginalID == 0 {
+		i.OriginalID = source.id
 	}
-	k.info.Store(&i)
-	putKeyspace(a.batch, a.prefix, &i)
-	a.created = append(a.created, k) // publishes the target under its name
+	k.catalogEntry.Store(&i)
+	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
+	a.createdKeyspaces = append(a.createdKeyspaces, k) // publishes the target under its name
 	if sourceInfo.Group != 0 {
 		a.dropKeyspace(source)
 	} else { // keep the source's rows until all members can have learned of the switch
 		replaced := *sourceInfo
-		replaced.Replaces = source.id
-		a.m.catalog.put(k) // so that FindByOrigin always finds the source or the target
-		source.info.Store(&replaced)
-		putKeyspace(a.batch, a.prefix, &replaced)
+		replaced.ReplacesID = source.id
+		a.machine.catalog.put(k) // so that KeyspaceByOriginalID always finds the source or the target
+		source.catalogEntry.Store(&replaced)
+		putKeyspaceInfo(a.engineBatch, a.keyPrefix, &replaced)
 	}
-	return &pb.StatusResponse{Header: a.header()}, nil
+	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
 }
 
 func (a *applier) freezeKeyspace(body []byte) (proto.Message, error) {
-	d := decoder{b: body}
-	k, target, on := a.m.byID[KeyspaceID(d.uint32())], KeyspaceID(d.uint32()), d.byte() == 1
-	if err := d.endCommand(); err != nil {
+	d := decoder{remaining: body}
+	k, target, on := a.machine.keyspacesByID[KeyspaceID(d.readUint32())], KeyspaceID(d.readUint32()), d.readByte() == 1
+	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
-	if k == nil || !k.Ready() {
+	if k == nil || !k.IsServable() {
 		return nil, ErrKeyspaceNotFound
 	}
 	i := *k.Info()
-	if i.FrozenFor != 0 && i.FrozenFor != target {
+	if i.FrozenForTargetID != 0 && i.FrozenForTargetID != target {
 		return nil, ErrKeyspaceMoving
 	}
-	if i.FrozenFor = 0; on {
-		i.FrozenFor = target
+	if i.FrozenForTargetID = 0; on {
+		i.FrozenForTargetID = target
 	}
-	k.info.Store(&i)
-	a.m.catalog.changes.Add(1) // the leader may have to unfreeze the keyspace
-	putKeyspace(a.batch, a.prefix, &i)
-	return &pb.StatusResponse{Header: a.header()}, nil
+	k.catalogEntry.Store(&i)
+	a.machine.catalog.changeCount.Add(1) // the leader may have to unfreeze the keyspace
+	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
+	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
 }
 
 func (a *applier) abortImport(body []byte) (proto.Message, error) {
-	d := decoder{b: body}
-	k := a.m.byID[KeyspaceID(d.uint32())]
-	if err := d.endCommand(); err != nil {
+	d := decoder{remaining: body}
+	k := a.machine.keyspacesByID[KeyspaceID(d.readUint32())]
+	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
-	if k == nil || !k.Info().Importing && k.Info().Replaces == 0 {
+	if k == nil || !k.Info().Importing && k.Info().ReplacesID == 0 {
 		return nil, ErrKeyspaceNotFound
 	}
 	a.dropKeyspace(k)
-	return &pb.StatusResponse{Header: a.header()}, nil
+	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
 }
 
 // PauseCompaction stops compactions on this member from removing the keyspace's rows until release is called.
 func (k *Keyspace) PauseCompaction() (release func()) {
-	k.compactionPauses.Add(1)
-	return func() { k.compactionPauses.Add(-1) }
+	k.compactionPauseCount.Add(1)
+	return func() { k.compactionPauseCount.Add(-1) }
 }
 
 // CopyRevisions passes the rows of all revisions newer than after to put, in chunks of about chunkBytes, and
@@ -229,41 +229,41 @@ func (k *Keyspace) CopyRevisions(after int64, chunkBytes int, put func(ImportChu
 		return after, err
 	}
 	defer func() { _ = view.Close() }() // read-only, so the error does not matter
-	if err := mvcc.CheckDeletesWritten(view, k.prefix); err != nil {
+	if err := mvcc.CheckNoPendingLargeDeletes(view, k.keyPrefix); err != nil {
 		return after, err
 	}
-	p := chunker{maxBytes: chunkBytes, put: put}
-	err = mvcc.EachRow(view, k.prefix, after+1, last, func(r mvcc.Row) error { return p.add(&p.chunk.Revisions, r) })
+	p := importChunker{maxChunkBytes: chunkBytes, emitChunk: put}
+	err = mvcc.ForEachRow(view, k.keyPrefix, after+1, last, func(r mvcc.Row) error { return p.addRow(&p.chunk.RevisionRows, r) })
 	if err == nil {
 		err = p.flush()
 	}
 	return last, err
 }
 
-// CopyMeta passes the leases, users, alarms and compaction state of a frozen keyspace to put, with their keys
+// CopyMetadataRows passes the leases, users, alarms and compaction state of a frozen keyspace to put, with their keys
 // rewritten for the target keyspace.
-func (k *Keyspace) CopyMeta(target KeyspaceID, chunkBytes int, put func(ImportChunk) error) error {
+func (k *Keyspace) CopyMetadataRows(target KeyspaceID, chunkBytes int, put func(ImportChunk) error) error {
 	view, err := k.engine.Snapshot()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = view.Close() }() // read-only, so the error does not matter
-	compacted, err := mvcc.ReadCompaction(view, k.prefix)
+	compacted, err := mvcc.ReadCompactionState(view, k.keyPrefix)
 	if err != nil {
 		return err
 	}
-	compacted.Finished = -1 // the copy may still have rows that were compacted away here
-	b, p := engine.NewBatch(), chunker{maxBytes: chunkBytes, put: put}
-	compacted.Stage(b, prefixOf(k.group, target))
-	if p.chunk.Meta, err = MetaRows(b); err != nil {
+	compacted.FinishedRev = -1 // the copy may still have rows that were compacted away here
+	b, p := engine.NewBatch(), importChunker{maxChunkBytes: chunkBytes, emitChunk: put}
+	compacted.WriteToBatch(b, keyspaceRowPrefix(k.group, target))
+	if p.chunk.MetadataRows, err = MetadataRowsFromBatch(b); err != nil {
 		return err
 	}
-	prefix, appliedKey := k.prefix.Key(), string(rowKey(k.prefix, rowApplied))
-	err = view.Scan(engine.Meta, prefix, engine.PrefixEnd(prefix), func(key, value []byte) (bool, error) {
-		if string(key) == appliedKey || mvcc.IsCompactionMarker(key[len(prefix):]) {
+	prefix, appliedKey := k.keyPrefix.NewKey(), string(rowKey(k.keyPrefix, appliedIndexRowName))
+	err = view.Scan(engine.MetaSpace, prefix, engine.PrefixEnd(prefix), func(key, value []byte) (bool, error) {
+		if string(key) == appliedKey || mvcc.IsCompactionStateKey(key[len(prefix):]) {
 			return true, nil
 		}
-		return true, p.add(&p.chunk.Meta, mvcc.Row{Key: prefixOf(k.group, target).Key(key[len(prefix):]), Value: value})
+		return true, p.addRow(&p.chunk.MetadataRows, mvcc.Row{Key: keyspaceRowPrefix(k.group, target).NewKey(key[len(prefix):]), Value: value})
 	})
 	if err != nil {
 		return fmt.Errorf("copy leases and users: %w", err)
@@ -271,26 +271,26 @@ func (k *Keyspace) CopyMeta(target KeyspaceID, chunkBytes int, put func(ImportCh
 	return p.flush()
 }
 
-// chunker groups rows into ImportChunks of limited size.
-type chunker struct {
-	maxBytes, bytes int
-	chunk           ImportChunk
-	put             func(ImportChunk) error
+// importChunker groups rows into ImportChunks of limited size.
+type importChunker struct {
+	maxChunkBytes, chunkBytes int
+	chunk                     ImportChunk
+	emitChunk                 func(ImportChunk) error
 }
 
-func (p *chunker) add(to *[]mvcc.Row, r mvcc.Row) error {
+func (p *importChunker) addRow(to *[]mvcc.Row, r mvcc.Row) error {
 	*to = append(*to, mvcc.Row{Key: slices.Clone(r.Key), Value: slices.Clone(r.Value)})
-	if p.bytes += len(r.Key) + len(r.Value); p.bytes < p.maxBytes {
+	if p.chunkBytes += len(r.Key) + len(r.Value); p.chunkBytes < p.maxChunkBytes {
 		return nil
 	}
 	return p.flush()
 }
 
-func (p *chunker) flush() error {
-	if len(p.chunk.Revisions)+len(p.chunk.Meta) == 0 {
+func (p *importChunker) flush() error {
+	if len(p.chunk.RevisionRows)+len(p.chunk.MetadataRows) == 0 {
 		return nil
 	}
-	err := p.put(p.chunk)
-	p.chunk, p.bytes = ImportChunk{}, 0
+	err := p.emitChunk(p.chunk)
+	p.chunk, p.chunkBytes = ImportChunk{}, 0
 	return err
 }

@@ -24,25 +24,25 @@ type mover struct {
 
 func (m *mover) put(f ImportChunk) error {
 	m.puts++
-	m.to.must(ImportRows(m.target, f))
+	m.to.must(NewImportRowsCommand(m.target, f))
 	return nil
 }
 
 func (m *mover) begin(to GroupID) {
 	m.t.Helper()
-	m.home.must(MoveKeyspace(m.source, to))
-	target := m.home.Target(m.source)
+	m.home.must(NewMoveKeyspaceCommand(m.source, to))
+	target := m.home.ReplacementKeyspace(m.source)
 	m.target = target.ID()
 	if m.to != m.home {
-		m.to.must(PlaceKeyspace(1, target.Info()))
+		m.to.must(NewPlaceKeyspaceCommand(1, target.Info()))
 	}
-	m.release = m.from.FindID(m.source).PauseCompaction()
+	m.release = m.from.KeyspaceByID(m.source).PauseCompaction()
 }
 
 func (m *mover) copyMore() {
 	m.t.Helper()
 	var err error
-	if m.copied, err = m.from.FindID(m.source).CopyRevisions(m.copied, m.partBytes, m.put); err != nil {
+	if m.copied, err = m.from.KeyspaceByID(m.source).CopyRevisions(m.copied, m.partBytes, m.put); err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -50,9 +50,9 @@ func (m *mover) copyMore() {
 func (m *mover) end() {
 	m.t.Helper()
 	m.copyAll()
-	m.home.must(SwitchKeyspace(m.target, 7))
+	m.home.must(NewSwitchKeyspaceCommand(m.target, 7))
 	if m.from != m.home {
-		m.from.must(RemovePlacement(m.home.CatalogIndex(), m.source))
+		m.from.must(NewRemovePlacementCommand(m.home.CatalogAppliedIndex(), m.source))
 	}
 	m.release()
 }
@@ -60,15 +60,15 @@ func (m *mover) end() {
 // copyAll ends the copy, and opens the target.
 func (m *mover) copyAll() {
 	m.t.Helper()
-	m.from.must(FreezeKeyspace(m.source, m.target, true))
+	m.from.must(NewFreezeKeyspaceCommand(m.source, m.target, true))
 	if r := m.from.runIn(m.source, KindPut, put("late", "x")); !errors.Is(r.Err, ErrKeyspaceMoving) {
 		m.t.Errorf("a frozen keyspace takes a put: %v", r.Err)
 	}
 	m.copyMore()
-	if err := m.from.FindID(m.source).CopyMeta(m.target, m.partBytes, m.put); err != nil {
+	if err := m.from.KeyspaceByID(m.source).CopyMetadataRows(m.target, m.partBytes, m.put); err != nil {
 		m.t.Fatal(err)
 	}
-	m.to.must(FinishImport(m.target))
+	m.to.must(NewFinishImportCommand(m.target))
 }
 
 // clientView returns what clients can read from a keyspace at all revisions.
@@ -100,15 +100,15 @@ func TestMoveKeyspace(t *testing.T) {
 			dir := t.TempDir()
 			home := openMachineOf(t, opener, t.TempDir(), Options{Group: FirstGroup})
 			home.bootstrap()
-			home.must(AddGroup(2))
+			home.must(NewAddGroupCommand(2))
 			open := func() *testMachine {
 				return openMachineOf(t, opener, dir, Options{Group: 2, FirstGroupMachine: func() *Machine { return home.Machine }})
 			}
 			other := open()
 			other.bootstrap()
-			home.must(CreateKeyspace("one", KeyspaceSettings{QuotaBytes: 9}, false))
-			first := home.Find("one")
-			do := func(m *testMachine, id KeyspaceID, k Kind, r proto.Message) {
+			home.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{QuotaBytes: 9}, false))
+			first := home.KeyspaceByName("one")
+			do := func(m *testMachine, id KeyspaceID, k CommandKind, r proto.Message) {
 				t.Helper()
 				if r := m.runIn(id, k, r); r.Err != nil {
 					t.Fatal(r.Err)
@@ -141,17 +141,17 @@ func TestMoveKeyspace(t *testing.T) {
 			if there.puts < 10 {
 				t.Errorf("all came in %d parts", there.puts)
 			}
-			moved := other.FindID(there.target)
+			moved := other.KeyspaceByID(there.target)
 			if now := clientView(t, moved); now != before {
 				t.Errorf("before\n%s\nafter\n%s", before, now)
 			}
 			check := func(group GroupID, id KeyspaceID) {
 				t.Helper()
-				i := home.Find("one").Info()
-				if i.ID != id || i.Group != group || i.Origin != first.ID() || i.TermBase != 7 || i.Settings.QuotaBytes != 9 || i.Importing || i.Replaces != 0 {
+				i := home.KeyspaceByName("one").Info()
+				if i.ID != id || i.Group != group || i.OriginalID != first.ID() || i.RaftTermOffset != 7 || i.Settings.QuotaBytes != 9 || i.Importing || i.ReplacesID != 0 {
 					t.Errorf("the catalogue says %+v", i)
 				}
-				if home.FindByOrigin(first.ID()) != home.Find("one") || home.Find("one").ID() != id {
+				if home.KeyspaceByOriginalID(first.ID()) != home.KeyspaceByName("one") || home.KeyspaceByName("one").ID() != id {
 					t.Error("its first ID does not lead to it")
 				}
 			}
@@ -167,16 +167,16 @@ func TestMoveKeyspace(t *testing.T) {
 			}
 			other = open()
 			fill(other, there.target, 150)
-			before = clientView(t, other.FindID(there.target))
+			before = clientView(t, other.KeyspaceByID(there.target))
 			back := &mover{t: t, home: home, from: other, to: home, source: there.target, partBytes: 300}
 			back.begin(1)
 			back.copyMore()
-			if home.FindID(back.target).Ready() {
+			if home.KeyspaceByID(back.target).IsServable() {
 				t.Error("the target is ready before its time")
 			}
 			back.end()
 			home.settle()
-			if now := clientView(t, home.Find("one")); now != before {
+			if now := clientView(t, home.KeyspaceByName("one")); now != before {
 				t.Errorf("before\n%s\nafter\n%s", before, now)
 			}
 			check(0, back.target)
@@ -205,23 +205,23 @@ func (o observedOpener) Open(dir string) (engine.Engine, error) {
 	return observed{e, o.observe}, err
 }
 
-// FindByOrigin finds a keyspace at every point of its move.
+// KeyspaceByOriginalID finds a keyspace at every point of its move.
 func TestFindByOriginDuringMove(t *testing.T) {
 	observe := func() {}
 	home := openMachineOf(t, observedOpener{testEngines()["memory"], &observe}, t.TempDir(), Options{Group: FirstGroup})
 	home.bootstrap()
-	home.must(AddGroup(2))
-	home.must(CreateKeyspace("one", KeyspaceSettings{}, false))
-	one := home.Find("one").ID()
-	home.must(MoveKeyspace(one, 2))
+	home.must(NewAddGroupCommand(2))
+	home.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+	one := home.KeyspaceByName("one").ID()
+	home.must(NewMoveKeyspaceCommand(one, 2))
 	looks := 0
 	observe = func() {
-		if looks++; home.FindByOrigin(one) == nil {
+		if looks++; home.KeyspaceByOriginalID(one) == nil {
 			t.Error("it is gone while the move ends")
 		}
 	}
-	home.must(SwitchKeyspace(home.Target(one).ID(), 7))
-	if looks == 0 || home.FindByOrigin(one) != home.Find("one") {
+	home.must(NewSwitchKeyspaceCommand(home.ReplacementKeyspace(one).ID(), 7))
+	if looks == 0 || home.KeyspaceByOriginalID(one) != home.KeyspaceByName("one") {
 		t.Errorf("looked %d times; the keyspace has not moved", looks)
 	}
 }
@@ -230,33 +230,33 @@ func TestFindByOriginDuringMove(t *testing.T) {
 func TestAbandonedMove(t *testing.T) {
 	home := openMachineOf(t, testEngines()["memory"], t.TempDir(), Options{Group: FirstGroup})
 	home.bootstrap()
-	home.must(AddGroup(2))
-	home.must(CreateKeyspace("one", KeyspaceSettings{}, false))
-	one := home.Find("one")
-	home.must(MoveKeyspace(one.ID(), 2))
-	if r := home.runAll(MoveKeyspace(one.ID(), 2)).Entries[0].Results[0]; !errors.Is(r.Err, ErrKeyspaceMoving) {
+	home.must(NewAddGroupCommand(2))
+	home.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+	one := home.KeyspaceByName("one")
+	home.must(NewMoveKeyspaceCommand(one.ID(), 2))
+	if r := home.runAll(NewMoveKeyspaceCommand(one.ID(), 2)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrKeyspaceMoving) {
 		t.Errorf("it moves twice: %v", r.Err)
 	}
-	target := home.Target(one.ID()).ID()
-	home.must(FreezeKeyspace(one.ID(), target, true))
-	home.must(AbortImport(target))
-	if !home.Deleted(target) || home.Find("one") != one {
+	target := home.ReplacementKeyspace(one.ID()).ID()
+	home.must(NewFreezeKeyspaceCommand(one.ID(), target, true))
+	home.must(NewAbortImportCommand(target))
+	if !home.IsPermanentlyDeleted(target) || home.KeyspaceByName("one") != one {
 		t.Error("the target is still there")
 	}
-	if r := home.runAll(SwitchKeyspace(target, 0)).Entries[0].Results[0]; !errors.Is(r.Err, ErrKeyspaceNotFound) {
+	if r := home.runAll(NewSwitchKeyspaceCommand(target, 0)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrKeyspaceNotFound) {
 		t.Errorf("a target that was given up takes the place: %v", r.Err)
 	}
-	home.must(FreezeKeyspace(one.ID(), target, false))
-	before := home.CatalogChanges()
-	home.must(FreezeKeyspace(one.ID(), target, true)) // a late command from a mover that has already aborted
-	if home.CatalogChanges() == before {
+	home.must(NewFreezeKeyspaceCommand(one.ID(), target, false))
+	before := home.CatalogChangeCount()
+	home.must(NewFreezeKeyspaceCommand(one.ID(), target, true)) // a late command from a mover that has already aborted
+	if home.CatalogChangeCount() == before {
 		t.Error("a leader cannot see that it has to end a freeze")
 	}
-	home.must(FreezeKeyspace(one.ID(), target, false))
+	home.must(NewFreezeKeyspaceCommand(one.ID(), target, false))
 	if r := home.runIn(one.ID(), KindPut, put("a", "b")); r.Err != nil {
 		t.Error(r.Err)
 	}
-	if r := home.runAll(AbortImport(one.ID())).Entries[0].Results[0]; !errors.Is(r.Err, ErrKeyspaceNotFound) {
+	if r := home.runAll(NewAbortImportCommand(one.ID())).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrKeyspaceNotFound) {
 		t.Errorf("a keyspace in use can be given up: %v", r.Err)
 	}
 }

@@ -22,21 +22,21 @@ func TestPutsDoNotAliasCommands(t *testing.T) {
 		clear(c.Body)
 	}
 	for i, want := range []*pb.PutRequest{put, large, put, put} {
-		kv := out.Events[i].Events[0].Kv
+		kv := out.DefaultKeyspaceEvents[i].Events[0].Kv
 		if !bytes.Equal(kv.Key, want.Key) || !bytes.Equal(kv.Value, want.Value) {
 			t.Errorf("event %d changed: %q", i, kv.Key)
 		}
-		found, err := m.KV().Range(want.Key, nil, mvcc.RangeOptions{Rev: out.Events[i].Rev})
+		found, err := m.KV().Range(want.Key, nil, mvcc.RangeOptions{Rev: out.DefaultKeyspaceEvents[i].Rev})
 		if err != nil || len(found.KVs) != 1 || !proto.Equal(found.KVs[0], kv) {
 			t.Errorf("row %d changed: %v", i, err)
 		}
 	}
-	if prev := out.Entries[0].Results[3].Response.(*pb.PutResponse).PrevKv; string(prev.GetValue()) != "value" {
+	if prev := out.EntryResults[0].CommandResults[3].Response.(*pb.PutResponse).PrevKv; string(prev.GetValue()) != "value" {
 		t.Errorf("previous value changed: %v", prev)
 	}
 }
 
-// changedKey finds the key in well-formed requests, and returns nothing for malformed ones.
+// guessWrittenKey finds the key in well-formed requests, and returns nothing for malformed ones.
 func TestChangedKey(t *testing.T) {
 	encode := func(m proto.Message) []byte {
 		b, err := proto.Marshal(m)
@@ -59,7 +59,7 @@ func TestChangedKey(t *testing.T) {
 		{Command{Kind: KindTxn, Body: encode(&pb.TxnRequest{Success: []*pb.RequestOp{change}})}, ""},
 		{Command{Kind: KindDeleteRange, Body: put}, ""},
 	} {
-		if got := changedKey(c.command); string(got) != c.want {
+		if got := guessWrittenKey(c.command); string(got) != c.want {
 			t.Errorf("kind %d, %x: got %q, want %q", c.command.Kind, c.command.Body, got, c.want)
 		}
 	}

@@ -12,20 +12,20 @@ import (
 // Range serves a range request from the published state, with all of etcd's options. It returns
 // mvcc.ErrCompacted, mvcc.ErrFutureRev or an engine error on failure.
 func (k *Keyspace) Range(r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return k.RangeWithin(r, nil)
+	return k.RangeWithReserve(r, nil)
 }
 
-// ReserveFunc is called during a read with the number of bytes added to the response. Returning an error
+// ReserveBytesFunc is called during a read with the number of bytes added to the response. Returning an error
 // aborts the read.
-type ReserveFunc func(sizeBytes int) error
+type ReserveBytesFunc func(sizeBytes int) error
 
-// RangeWithin is like Range, but lets reserve limit the size of the response.
-func (k *Keyspace) RangeWithin(r *pb.RangeRequest, reserve ReserveFunc) (*pb.RangeResponse, error) {
-	return txn.Range(publishedReader{kv: k.kv, reserve: reserve}, r)
+// RangeWithReserve is like Range, but lets reserve limit the size of the response.
+func (k *Keyspace) RangeWithReserve(r *pb.RangeRequest, reserve ReserveBytesFunc) (*pb.RangeResponse, error) {
+	return txn.Range(latestRevisionReader{kv: k.kv, reserveBytes: reserve}, r)
 }
 
-// RangeMemory holds the response of RangeEncoded. It can be reused once the response has been sent.
-type RangeMemory struct {
+// RangeResponseBuffer holds the response of RangeEncoded. It can be reused once the response has been sent.
+type RangeResponseBuffer struct {
 	// NonBlockingMaxBytes is for callers that must not block; see mvcc.RangeOptions.
 	NonBlockingMaxBytes int
 
@@ -34,49 +34,49 @@ type RangeMemory struct {
 	encodedKV []byte
 }
 
-// RangeEncoded is like RangeWithin for a response that will only be sent, not inspected. If the request
+// RangeEncoded is like RangeWithReserve for a response that will only be sent, not inspected. If the request
 // allows it, the key-value pairs are placed in the message's unknown fields, in their stored encoding,
 // instead of in Kvs. That avoids decoding and re-encoding them, and is identical on the wire. A large
 // response continues in the buffers of more, which the caller must send after the message.
-func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, reserve ReserveFunc, m *RangeMemory) (resp *pb.RangeResponse, more [][]byte, err error) {
-	if !txn.IsPlainRange(r) {
-		resp, err = txn.Range(publishedReader{kv: k.kv, reserve: reserve, nonBlockingMaxBytes: m.NonBlockingMaxBytes}, r)
+func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, reserve ReserveBytesFunc, m *RangeResponseBuffer) (resp *pb.RangeResponse, more [][]byte, err error) {
+	if !txn.ReturnsKVsAsStored(r) {
+		resp, err = txn.Range(latestRevisionReader{kv: k.kv, reserveBytes: reserve, nonBlockingMaxBytes: m.NonBlockingMaxBytes}, r)
 		return resp, nil, err
 	}
 	res, err := k.kv.Range(r.Key, r.RangeEnd, mvcc.RangeOptions{
-		Rev: r.Revision, Limit: r.Limit, EncodeTag: kvsTag, EncodeTo: m.encodedKV[:0], NonBlockingMaxBytes: m.NonBlockingMaxBytes, Reserve: reserve,
+		Rev: r.Revision, Limit: r.Limit, ProtobufFieldTag: rangeResponseKVsTag, EncodeBuffer: m.encodedKV[:0], NonBlockingMaxBytes: m.NonBlockingMaxBytes, ReserveBytes: reserve,
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	if m.NonBlockingMaxBytes > 0 && res.Encoded != nil { // only non-blocking callers reuse m
-		m.encodedKV = res.Encoded
+	if m.NonBlockingMaxBytes > 0 && res.EncodedKVs != nil { // only non-blocking callers reuse m
+		m.encodedKV = res.EncodedKVs
 	}
 	resp, m.header.Revision = &m.resp, res.Rev
 	resp.Header, resp.Count, resp.More = &m.header, res.Count, r.Limit > 0 && res.Count > r.Limit
-	resp.ProtoReflect().SetUnknown(res.Encoded)
-	return resp, res.More, nil
+	resp.ProtoReflect().SetUnknown(res.EncodedKVs)
+	return resp, res.MoreEncodedKVs, nil
 }
 
-// kvsTag is the tag of RangeResponse.kvs: number << 3 | wire type.
-const kvsTag = 2<<3 | 2
+// rangeResponseKVsTag is the tag of RangeResponse.kvs: number << 3 | wire type.
+const rangeResponseKVsTag = 2<<3 | 2
 
-// RangeWithoutCount is like RangeWithin, but leaves Count undefined. That lets a read at an old revision stop
+// RangeWithoutCount is like RangeWithReserve, but leaves Count undefined. That lets a read at an old revision stop
 // at its limit.
-func (k *Keyspace) RangeWithoutCount(r *pb.RangeRequest, reserve ReserveFunc) (*pb.RangeResponse, error) {
-	return txn.Range(publishedReader{kv: k.kv, reserve: reserve, skipCount: true}, r)
+func (k *Keyspace) RangeWithoutCount(r *pb.RangeRequest, reserve ReserveBytesFunc) (*pb.RangeResponse, error) {
+	return txn.Range(latestRevisionReader{kv: k.kv, reserveBytes: reserve, skipCount: true}, r)
 }
 
-// publishedReader reads the latest published state.
-type publishedReader struct {
+// latestRevisionReader reads the latest published state.
+type latestRevisionReader struct {
 	kv                  *mvcc.Store
-	reserve             ReserveFunc
+	reserveBytes        ReserveBytesFunc
 	skipCount           bool
 	nonBlockingMaxBytes int
 }
 
-func (c publishedReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
-	o.SkipCount, o.Reserve, o.NonBlockingMaxBytes = o.SkipCount || c.skipCount, c.reserve, c.nonBlockingMaxBytes
+func (c latestRevisionReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
+	o.SkipCount, o.ReserveBytes, o.NonBlockingMaxBytes = o.SkipCount || c.skipCount, c.reserveBytes, c.nonBlockingMaxBytes
 	return c.kv.Range(key, end, o)
 }
 
@@ -86,17 +86,17 @@ var errNotReadOnly = errors.New("state: transaction is not read-only")
 // ReadTxn serves a read-only transaction from a single published revision. It returns the same errors as
 // Range.
 func (k *Keyspace) ReadTxn(t *pb.TxnRequest) (*pb.TxnResponse, error) {
-	return k.ReadTxnWithin(t, nil)
+	return k.ReadTxnWithReserve(t, nil)
 }
 
-// ReadTxnWithin is like ReadTxn, but lets reserve limit the size of the response.
-func (k *Keyspace) ReadTxnWithin(t *pb.TxnRequest, reserve ReserveFunc) (*pb.TxnResponse, error) {
+// ReadTxnWithReserve is like ReadTxn, but lets reserve limit the size of the response.
+func (k *Keyspace) ReadTxnWithReserve(t *pb.TxnRequest, reserve ReserveBytesFunc) (*pb.TxnResponse, error) {
 	if !txn.IsReadOnly(t) {
 		return nil, errNotReadOnly
 	}
 	reserved := 0
 	for {
-		view := pinnedReader{kv: k.kv, rev: k.kv.Rev(), reserve: reserve.forAttempt(&reserved)}
+		view := fixedRevisionReader{kv: k.kv, rev: k.kv.Rev(), reserveBytes: reserve.forAttempt(&reserved)}
 		resp, err := readTxn(view, t, k.kv.CompactRev())
 		if errors.Is(err, mvcc.ErrCompacted) && view.rev < k.kv.CompactRev() {
 			continue // a concurrent compaction passed the pinned revision: retry at a newer one
@@ -105,9 +105,9 @@ func (k *Keyspace) ReadTxnWithin(t *pb.TxnRequest, reserve ReserveFunc) (*pb.Txn
 	}
 }
 
-// forAttempt returns a ReserveFunc for one attempt of a read that may be retried. It reserves only the bytes
+// forAttempt returns a ReserveBytesFunc for one attempt of a read that may be retried. It reserves only the bytes
 // by which the attempt exceeds *reserved, the size of the largest attempt so far.
-func (g ReserveFunc) forAttempt(reserved *int) ReserveFunc {
+func (g ReserveBytesFunc) forAttempt(reserved *int) ReserveBytesFunc {
 	if g == nil {
 		return nil
 	}
@@ -120,7 +120,7 @@ func (g ReserveFunc) forAttempt(reserved *int) ReserveFunc {
 	}
 }
 
-func readTxn(view pinnedReader, t *pb.TxnRequest, compacted int64) (*pb.TxnResponse, error) {
+func readTxn(view fixedRevisionReader, t *pb.TxnRequest, compacted int64) (*pb.TxnResponse, error) {
 	b, err := txn.ChooseBranch(view, t)
 	if err != nil {
 		return nil, err
@@ -137,54 +137,54 @@ func readTxn(view pinnedReader, t *pb.TxnRequest, compacted int64) (*pb.TxnRespo
 		if err != nil {
 			return nil, err
 		}
-		resp.Responses[i] = txn.RangeOp(r)
+		resp.Responses[i] = txn.NewRangeResponseOp(r)
 	}
 	return resp, nil
 }
 
-// pinnedReader reads a store as of one revision.
-type pinnedReader struct {
-	kv      *mvcc.Store
-	rev     int64
-	reserve ReserveFunc
+// fixedRevisionReader reads a store as of one revision.
+type fixedRevisionReader struct {
+	kv           *mvcc.Store
+	rev          int64
+	reserveBytes ReserveBytesFunc
 }
 
-func (p pinnedReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
+func (p fixedRevisionReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
 	if o.Rev <= 0 {
 		o.Rev = p.rev
 	}
 	if o.Rev > p.rev {
 		return mvcc.RangeResult{}, mvcc.ErrFutureRev
 	}
-	o.Reserve = p.reserve
+	o.ReserveBytes = p.reserveBytes
 	res, err := p.kv.Range(key, end, o)
 	res.Rev = p.rev
 	return res, err
 }
 
-// ScannedKeys estimates how many keys the range compares and range reads of a transaction will visit. It
+// EstimateScannedKeys estimates how many keys the range compares and range reads of a transaction will visit. It
 // counts only the more expensive branch.
-func (k *Keyspace) ScannedKeys(t *pb.TxnRequest) int64 {
-	return k.scannedByCompares(t.Compare) + max(k.scannedByOps(t.Success), k.scannedByOps(t.Failure))
+func (k *Keyspace) EstimateScannedKeys(t *pb.TxnRequest) int64 {
+	return k.countKeysInCompares(t.Compare) + max(k.countKeysInOps(t.Success), k.countKeysInOps(t.Failure))
 }
 
-func (k *Keyspace) scannedByCompares(compares []*pb.Compare) (n int64) {
+func (k *Keyspace) countKeysInCompares(compares []*pb.Compare) (n int64) {
 	for _, c := range compares {
-		n += k.countRange(c.Key, c.RangeEnd)
+		n += k.countKeysInRange(c.Key, c.RangeEnd)
 	}
 	return n
 }
 
-func (k *Keyspace) scannedByOps(ops []*pb.RequestOp) (n int64) {
+func (k *Keyspace) countKeysInOps(ops []*pb.RequestOp) (n int64) {
 	for _, op := range ops {
 		if inner := op.GetRequestTxn(); inner != nil {
-			n += k.ScannedKeys(inner)
+			n += k.EstimateScannedKeys(inner)
 		}
 		r := op.GetRequestRange()
 		if r == nil || r.CountOnly && r.Revision <= 0 { // the index has the current count without a scan
 			continue
 		}
-		keys := k.countRange(r.Key, r.RangeEnd)
+		keys := k.countKeysInRange(r.Key, r.RangeEnd)
 		if limit := txn.ReadLimit(r); limit > 0 && r.Revision <= 0 {
 			keys = min(keys, limit)
 		}
@@ -193,8 +193,8 @@ func (k *Keyspace) scannedByOps(ops []*pb.RequestOp) (n int64) {
 	return n
 }
 
-// countRange returns the number of keys in a range. A single-key request counts as 0.
-func (k *Keyspace) countRange(key, end []byte) int64 {
+// countKeysInRange returns the number of keys in a range. A single-key request counts as 0.
+func (k *Keyspace) countKeysInRange(key, end []byte) int64 {
 	if len(end) == 0 {
 		return 0
 	}

@@ -23,10 +23,10 @@ func randomEntries(t *testing.T, seed int64, n int) []Entry {
 	for i := range entries {
 		e := Entry{Index: uint64(i) + 2, Term: uint64(i)/50 + 1}
 		if g.chance(4) {
-			e.Change = g.memberChange()
+			e.MemberChange = g.memberChange()
 		}
 		for range g.rng.Intn(4) {
-			if e.Change == nil {
+			if e.MemberChange == nil {
 				e.Commands = append(e.Commands, g.anyCommand(t, e.Term))
 			}
 		}
@@ -58,7 +58,7 @@ func (g *generator) command(t *testing.T, term uint64) Command {
 	case n < 89:
 		return command(t, KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: g.lease()})
 	case n < 92:
-		return LeaseExpire(term-uint64(g.rng.Intn(2)), []lease.ID{lease.ID(g.lease()), lease.ID(g.lease())})
+		return NewLeaseExpireCommand(term-uint64(g.rng.Intn(2)), []lease.ID{lease.ID(g.lease()), lease.ID(g.lease())})
 	case n < 94:
 		on := pb.AlarmRequest_DEACTIVATE
 		if g.chance(25) {
@@ -83,7 +83,7 @@ func (m *testMachine) applyInBatches(rng *rand.Rand, maxBatch int, entries []Ent
 		n := min(rng.Intn(maxBatch)+1, len(entries))
 		m.apply(entries[:n]...)
 		entries = entries[n:]
-		if _, err := m.Step(rng.Intn(50)+1, nil); err != nil {
+		if _, err := m.BackgroundStep(rng.Intn(50)+1, nil); err != nil {
 			m.t.Fatal(err)
 		}
 	}
@@ -94,8 +94,8 @@ func sameState(t *testing.T, name string, a, b *testMachine) {
 	t.Helper()
 	a.settle()
 	b.settle()
-	ai, at := a.Applied()
-	bi, bt := b.Applied()
+	ai, at := a.AppliedIndexAndTerm()
+	bi, bt := b.AppliedIndexAndTerm()
 	if ai != bi || at != bt {
 		t.Errorf("%s: applied %d/%d and %d/%d", name, ai, at, bi, bt)
 	}
@@ -109,13 +109,13 @@ func sameState(t *testing.T, name string, a, b *testMachine) {
 		func(m *testMachine) string { return m.describeKeyspaces() },
 		func(m *testMachine) string { return fmt.Sprint(m.KV().Rev(), m.KV().CompactRev()) },
 		func(m *testMachine) string {
-			return fmt.Sprint(m.Members(), m.ConfState(), m.ClusterVersion(), m.Downgrade(), m.Alarms())
+			return fmt.Sprint(m.Members(), m.ConfState(), m.ClusterVersion(), m.DowngradeTargetVersion(), m.Alarms())
 		},
 		func(m *testMachine) string {
-			s := fmt.Sprint(m.Leases().List())
-			for _, id := range m.Leases().List() {
+			s := fmt.Sprint(m.Leases().ListIDs())
+			for _, id := range m.Leases().ListIDs() {
 				l, _ := m.Leases().Lookup(id)
-				s += fmt.Sprintf(" %v %q", l, m.Leases().Keys(id))
+				s += fmt.Sprintf(" %v %q", l, m.Leases().AttachedKeys(id))
 			}
 			return s
 		},
@@ -143,8 +143,8 @@ func TestDeterminism(t *testing.T) {
 	if reference.KV().Rev() < 300 || reference.KV().CompactRev() < 100 {
 		t.Errorf("the entries made little: revision %d, compacted %d", reference.KV().Rev(), reference.KV().CompactRev())
 	}
-	used := slices.ContainsFunc(reference.Keyspaces(), func(k *Keyspace) bool { return k.Ready() && k.KV().Rev() > 5 })
-	if reference.lastID < firstKeyspace+5 || !used {
+	used := slices.ContainsFunc(reference.Keyspaces(), func(k *Keyspace) bool { return k.IsServable() && k.KV().Rev() > 5 })
+	if reference.lastKeyspaceID < firstKeyspace+5 || !used {
 		t.Errorf("the entries made little of keyspaces:\n%s", reference.describeKeyspaces())
 	}
 }
@@ -163,7 +163,7 @@ func TestCrash(t *testing.T) {
 			m := openMachine(t, opener, dir)
 			m.bootstrap()
 			for _, stop := range []int{150, 151, 400} {
-				index, _ := m.Applied()
+				index, _ := m.AppliedIndexAndTerm()
 				m.applyInBatches(rng, 20, entries[index-1:stop])
 				durable, err := m.Flush()
 				if err != nil {
@@ -174,11 +174,11 @@ func TestCrash(t *testing.T) {
 					t.Fatal(err)
 				}
 				m = openMachine(t, opener, dir)
-				if index, _ := m.Applied(); durable != uint64(stop)+1 || index < durable {
+				if index, _ := m.AppliedIndexAndTerm(); durable != uint64(stop)+1 || index < durable {
 					t.Fatalf("applied is %d after a flush up to %d at entry %d", index, durable, stop+1)
 				}
 			}
-			index, _ := m.Applied()
+			index, _ := m.AppliedIndexAndTerm()
 			m.applyInBatches(rng, 20, entries[index-1:])
 			sameState(t, "after crashes", reference, m)
 		})
@@ -195,7 +195,7 @@ func TestReplayIsRefused(t *testing.T) {
 		for _, i := range indexes {
 			entries = append(entries, Entry{Index: i, Term: 1, Commands: []Command{command(t, KindPut, put("a", "2"))}})
 		}
-		if _, err := m.Apply(entries); !errors.Is(err, ErrReplay) {
+		if _, err := m.Apply(entries); !errors.Is(err, ErrEntryOutOfOrder) {
 			t.Errorf("entries %v after index 2: %v", indexes, err)
 		}
 	}
@@ -205,7 +205,7 @@ func TestReplayIsRefused(t *testing.T) {
 	if m.hash() != before {
 		t.Error("something was changed")
 	}
-	if out := m.apply(); len(out.Entries) != 0 || out.Rev != 2 {
+	if out := m.apply(); len(out.EntryResults) != 0 || out.DefaultKeyspaceRev != 2 {
 		t.Errorf("no entries gave %+v", out)
 	}
 	m.do(KindPut, put("a", "3"))
@@ -235,10 +235,10 @@ func TestEngineFailureStopsTheMachine(t *testing.T) {
 	if _, err := m.Apply([]Entry{m.entry()}); !errors.Is(err, errBroken) {
 		t.Errorf("it goes on: %v", err)
 	}
-	if _, err := m.Step(1, nil); !errors.Is(err, errBroken) {
+	if _, err := m.BackgroundStep(1, nil); !errors.Is(err, errBroken) {
 		t.Errorf("it goes on: %v", err)
 	}
-	index, _ := m.Applied()
+	index, _ := m.AppliedIndexAndTerm()
 	r, err := m.Range(&pb.RangeRequest{Key: []byte("a")})
 	if err != nil || index != 2 || string(r.Kvs[0].Value) != "1" {
 		t.Errorf("readers see index %d, %v, %v", index, r, err)
@@ -267,7 +267,7 @@ func TestReadersSeeWholeBatches(t *testing.T) {
 	go func() {
 		defer close(done)
 		for {
-			index, _ := m.Applied()
+			index, _ := m.AppliedIndexAndTerm()
 			r, err := m.ReadTxn(&pb.TxnRequest{Success: []*pb.RequestOp{
 				opRange(&pb.RangeRequest{Key: []byte("a")}), opRange(&pb.RangeRequest{Key: []byte("b")}),
 			}})

@@ -17,37 +17,37 @@ func TestRestoreKeyspace(t *testing.T) {
 			open := func() *testMachine { return openMachineOf(t, opener, dir, Options{Group: FirstGroup}) }
 			m := open()
 			m.bootstrap()
-			m.must(CreateKeyspace("one", KeyspaceSettings{QuotaBytes: 9}, false))
-			source := m.Find("one")
+			m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{QuotaBytes: 9}, false))
+			source := m.KeyspaceByName("one")
 			for i := range 9 {
 				if r := m.runIn(source.ID(), KindPut, put("now", fmt.Sprint(i))); r.Err != nil {
 					t.Fatal(r.Err)
 				}
 			}
 			known := source.KV().Rev()
-			m.must(RestoreKeyspace(source.ID()))
-			target := m.Target(source.ID())
-			if !m.IsRestoreTarget(target) || m.IsRestoreTarget(source) || m.Find("one") != source {
+			m.must(NewRestoreKeyspaceCommand(source.ID()))
+			target := m.ReplacementKeyspace(source.ID())
+			if !m.IsRestoreTarget(target) || m.IsRestoreTarget(source) || m.KeyspaceByName("one") != source {
 				t.Fatalf("the target is %+v", target.Info())
 			}
-			for _, c := range []Command{RestoreKeyspace(source.ID()), MoveKeyspace(source.ID(), FirstGroup)} {
-				if r := m.runAll(c).Entries[0].Results[0]; !errors.Is(r.Err, ErrKeyspaceMoving) {
+			for _, c := range []Command{NewRestoreKeyspaceCommand(source.ID()), NewMoveKeyspaceCommand(source.ID(), FirstGroup)} {
+				if r := m.runAll(c).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrKeyspaceMoving) {
 					t.Errorf("a second replacement: %v", r.Err)
 				}
 			}
-			m.must(ImportRows(target.ID(), importChunk(t, target.ID(), 0, 3)))
-			m.must(FreezeKeyspace(source.ID(), target.ID(), true))
-			after, err := m.FindID(target.ID()).RevisionBumpChunk(known)
+			m.must(NewImportRowsCommand(target.ID(), importChunk(t, target.ID(), 0, 3)))
+			m.must(NewFreezeKeyspaceCommand(source.ID(), target.ID(), true))
+			after, err := m.KeyspaceByID(target.ID()).RevisionBumpChunk(known)
 			if err != nil {
 				t.Fatal(err)
 			}
-			m.must(ImportRows(target.ID(), after))
-			m.must(FinishImport(target.ID()))
-			m.must(SwitchKeyspace(target.ID(), 0))
+			m.must(NewImportRowsCommand(target.ID(), after))
+			m.must(NewFinishImportCommand(target.ID()))
+			m.must(NewSwitchKeyspaceCommand(target.ID(), 0))
 			check := func() {
 				t.Helper()
-				k := m.Find("one")
-				if k.ID() != target.ID() || !k.Ready() || k.Info().Settings.QuotaBytes != 9 || m.FindByOrigin(source.ID()) != k || m.IsRestoreTarget(k) {
+				k := m.KeyspaceByName("one")
+				if k.ID() != target.ID() || !k.IsServable() || k.Info().Settings.QuotaBytes != 9 || m.KeyspaceByOriginalID(source.ID()) != k || m.IsRestoreTarget(k) {
 					t.Fatalf("the catalogue says %+v", k.Info())
 				}
 				if k.KV().Rev() <= known+1 || k.KV().CompactRev() <= known+1 {
@@ -62,7 +62,7 @@ func TestRestoreKeyspace(t *testing.T) {
 				}
 			}
 			check()
-			m.must(AbortImport(source.ID()))
+			m.must(NewAbortImportCommand(source.ID()))
 			m.settle()
 			check()
 			if _, err := m.Flush(); err != nil {
@@ -86,13 +86,13 @@ func TestFormerRevisions(t *testing.T) {
 			m.bootstrap()
 			discard := func(name string, rev int64) {
 				t.Helper()
-				m.must(CreateKeyspace(name, KeyspaceSettings{}, m.FormerRev(name) != 0))
-				m.must(DeleteKeyspaceAtRev(m.Find(name).ID(), rev))
+				m.must(NewCreateKeyspaceCommand(name, KeyspaceSettings{}, m.LastRevOfDeletedName(name) != 0))
+				m.must(NewDeleteKeyspaceAtRevCommand(m.KeyspaceByName(name).ID(), rev))
 			}
-			m.must(CreateKeyspace("lasting", KeyspaceSettings{}, false))
+			m.must(NewCreateKeyspaceCommand("lasting", KeyspaceSettings{}, false))
 			discard("one", 7)
 			discard("two", 8)
-			if r := m.runAll(CreateKeyspace("one", KeyspaceSettings{}, false)).Entries[0].Results[0]; !errors.Is(r.Err, ErrFormerName) {
+			if r := m.runAll(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false)).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, ErrNameOfDeletedKeyspace) {
 				t.Errorf("a keyspace that begins at revision 1 gets the name of a deleted one: %v", r.Err)
 			}
 			discard("one", 5)
@@ -104,15 +104,15 @@ func TestFormerRevisions(t *testing.T) {
 			}
 			m = openMachineOf(t, opener, dir, Options{Group: FirstGroup})
 			for name, want := range map[string]int64{"one": 5, "two": 8, "three": 0} {
-				if got := m.FormerRev(name); got != want {
+				if got := m.LastRevOfDeletedName(name); got != want {
 					t.Errorf("%s was at revision %d, want %d", name, got, want)
 				}
 			}
-			for i := range maxDeletedNames - 2 {
-				m.catalog.deletedNames = m.catalog.deletedNames.with(deletedName{id: KeyspaceID(1e6 + i), name: fmt.Sprint(i), rev: 1, deleteIndex: 1e6})
+			for i := range maxDeletedKeyspaceNames - 2 {
+				m.catalog.deletedByName = m.catalog.deletedByName.withRecord(deletedKeyspaceRecord{id: KeyspaceID(1e6 + i), name: fmt.Sprint(i), lastRev: 1, deletionRaftIndex: 1e6})
 			}
-			m.must(DeleteKeyspaceAtRev(m.Find("lasting").ID(), 9)) // it has the lowest ID
-			if m.FormerRev("two") != 0 || m.FormerRev("one") != 5 || m.FormerRev("lasting") != 9 {
+			m.must(NewDeleteKeyspaceAtRevCommand(m.KeyspaceByName("lasting").ID(), 9)) // it has the lowest ID
+			if m.LastRevOfDeletedName("two") != 0 || m.LastRevOfDeletedName("one") != 5 || m.LastRevOfDeletedName("lasting") != 9 {
 				t.Error("beyond the limit, another name was forgotten than the one deleted first")
 			}
 		})

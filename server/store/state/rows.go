@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// The group's state is stored in engine.Meta. Each key is GroupID.Prefix (4 bytes), "state/" and one of:
+// The group's state is stored in engine.MetaSpace. Each key is GroupID.Prefix (4 bytes), "state/" and one of:
 //
 //	"applied"                               index (8 B) | term (8 B) | revision (8 B)
 //	"cluster"                               cluster ID (8 B)
@@ -33,97 +33,97 @@ import (
 // 1 lacks the revision. Integers are big endian. The Raft configuration has no row, because it is derived
 // from the members.
 const (
-	rowVersion     = 1
-	appliedVersion = 2
+	rowFormatVersion        = 1
+	appliedRowFormatVersion = 2
 
-	rowsPrefix    = "state/"
-	rowApplied    = "applied"
-	rowCluster    = "cluster"
-	rowVersionTag = "version"
-	rowDowngrade  = "downgrade"
-	rowLevel      = "level"
-	rowMember     = "member/"
-	rowRemoved    = "removed/"
-	rowAlarm      = "alarm/"
-	rowKeyspace   = "keyspace/"
-	rowLeaving    = "leaving/"
-	rowGroup      = "group/"
+	stateRowPrefix         = "state/"
+	appliedIndexRowName    = "applied"
+	clusterIDRowName       = "cluster"
+	clusterVersionRowName  = "version"
+	downgradeRowName       = "downgrade"
+	featureLevelRowName    = "level"
+	memberRowPrefix        = "member/"
+	removedMemberRowPrefix = "removed/"
+	alarmRowPrefix         = "alarm/"
+	catalogRowPrefix       = "keyspace/"
+	leavingMemberRowPrefix = "leaving/"
+	groupRowPrefix         = "group/"
 )
 
-func rowKey(prefix engine.Prefix, name string, ids ...uint64) []byte {
-	key := prefix.Append(make([]byte, 0, 4+len(rowsPrefix)+len(name)+8*len(ids)))
-	key = append(append(key, rowsPrefix...), name...)
+func rowKey(prefix engine.KeyPrefix, name string, ids ...uint64) []byte {
+	key := prefix.AppendTo(make([]byte, 0, 4+len(stateRowPrefix)+len(name)+8*len(ids)))
+	key = append(append(key, stateRowPrefix...), name...)
 	for _, id := range ids {
 		key = binary.BigEndian.AppendUint64(key, id)
 	}
 	return key
 }
 
-func alarmKey(prefix engine.Prefix, a alarm) []byte {
-	key := binary.BigEndian.AppendUint32(rowKey(prefix, rowAlarm), uint32(a.kind))
-	return binary.BigEndian.AppendUint64(key, a.member)
+func alarmKey(prefix engine.KeyPrefix, a alarm) []byte {
+	key := binary.BigEndian.AppendUint32(rowKey(prefix, alarmRowPrefix), uint32(a.alarmType))
+	return binary.BigEndian.AppendUint64(key, a.memberID)
 }
 
-func putApplied(b *engine.Batch, prefix engine.Prefix, index, term uint64, rev int64) {
-	v := append(make([]byte, 0, 1+3*8), appliedVersion)
+func putAppliedIndex(b *engine.Batch, prefix engine.KeyPrefix, index, term uint64, rev int64) {
+	v := append(make([]byte, 0, 1+3*8), appliedRowFormatVersion)
 	v = binary.BigEndian.AppendUint64(v, index)
 	v = binary.BigEndian.AppendUint64(v, term)
-	b.Put(engine.Meta, rowKey(prefix, rowApplied), binary.BigEndian.AppendUint64(v, uint64(rev)))
+	b.Put(engine.MetaSpace, rowKey(prefix, appliedIndexRowName), binary.BigEndian.AppendUint64(v, uint64(rev)))
 }
 
-func putClusterID(b *engine.Batch, prefix engine.Prefix, id uint64) {
-	b.Put(engine.Meta, rowKey(prefix, rowCluster), binary.BigEndian.AppendUint64([]byte{rowVersion}, id))
+func putClusterID(b *engine.Batch, prefix engine.KeyPrefix, id uint64) {
+	b.Put(engine.MetaSpace, rowKey(prefix, clusterIDRowName), binary.BigEndian.AppendUint64([]byte{rowFormatVersion}, id))
 }
 
-func putClusterVersion(b *engine.Batch, prefix engine.Prefix, v string) {
-	b.Put(engine.Meta, rowKey(prefix, rowVersionTag), append([]byte{rowVersion}, v...))
+func putClusterVersion(b *engine.Batch, prefix engine.KeyPrefix, v string) {
+	b.Put(engine.MetaSpace, rowKey(prefix, clusterVersionRowName), append([]byte{rowFormatVersion}, v...))
 }
 
-func putDowngrade(b *engine.Batch, prefix engine.Prefix, target string) {
+func putDowngrade(b *engine.Batch, prefix engine.KeyPrefix, target string) {
 	if target == "" {
-		b.Delete(engine.Meta, rowKey(prefix, rowDowngrade))
+		b.Delete(engine.MetaSpace, rowKey(prefix, downgradeRowName))
 	} else {
-		b.Put(engine.Meta, rowKey(prefix, rowDowngrade), append([]byte{rowVersion}, target...))
+		b.Put(engine.MetaSpace, rowKey(prefix, downgradeRowName), append([]byte{rowFormatVersion}, target...))
 	}
 }
 
-func putMember(b *engine.Batch, prefix engine.Prefix, m Member) {
-	b.Put(engine.Meta, rowKey(prefix, rowMember, m.ID), appendMember([]byte{rowVersion}, m))
+func putMember(b *engine.Batch, prefix engine.KeyPrefix, m Member) {
+	b.Put(engine.MetaSpace, rowKey(prefix, memberRowPrefix, m.ID), appendMember([]byte{rowFormatVersion}, m))
 }
 
-func putRemoved(b *engine.Batch, prefix engine.Prefix, id uint64) {
-	b.Delete(engine.Meta, rowKey(prefix, rowMember, id))
-	b.Delete(engine.Meta, rowKey(prefix, rowLeaving, id))
-	b.Put(engine.Meta, rowKey(prefix, rowRemoved, id), []byte{rowVersion})
+func putRemovedMember(b *engine.Batch, prefix engine.KeyPrefix, id uint64) {
+	b.Delete(engine.MetaSpace, rowKey(prefix, memberRowPrefix, id))
+	b.Delete(engine.MetaSpace, rowKey(prefix, leavingMemberRowPrefix, id))
+	b.Put(engine.MetaSpace, rowKey(prefix, removedMemberRowPrefix, id), []byte{rowFormatVersion})
 }
 
-func putAlarm(b *engine.Batch, prefix engine.Prefix, a alarm, on bool) {
+func putAlarm(b *engine.Batch, prefix engine.KeyPrefix, a alarm, on bool) {
 	if on {
-		b.Put(engine.Meta, alarmKey(prefix, a), []byte{rowVersion})
+		b.Put(engine.MetaSpace, alarmKey(prefix, a), []byte{rowFormatVersion})
 	} else {
-		b.Delete(engine.Meta, alarmKey(prefix, a))
+		b.Delete(engine.MetaSpace, alarmKey(prefix, a))
 	}
 }
 
 // storedState is the decoded content of the state rows.
 type storedState struct {
-	index, term uint64
+	appliedIndex, appliedTerm uint64
 	// rev is the latest revision at appliedIndex, or 0 if it was not recorded. If the MVCC rows end before
 	// rev, data has been lost.
 	rev     int64
 	cluster cluster
-	alarms  alarms
+	alarms  alarmList
 	catalog catalogRows
 }
 
 // loadState reads all state rows under prefix. The error wraps engine.ErrCorrupt if a row cannot be decoded.
-func loadState(r engine.Reader, prefix engine.Prefix) (*storedState, error) {
-	if err := checkLevel(r, prefix); err != nil {
+func loadState(r engine.Reader, prefix engine.KeyPrefix) (*storedState, error) {
+	if err := checkStoredFeatureLevel(r, prefix); err != nil {
 		return nil, fmt.Errorf("read state: %w", err)
 	}
 	s := &storedState{}
 	from := rowKey(prefix, "")
-	err := r.Scan(engine.Meta, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
+	err := r.Scan(engine.MetaSpace, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
 		name := key[len(from):]
 		if err := s.decodeRow(name, value); err != nil {
 			return false, fmt.Errorf("row %q: %w: %w", name, err, engine.ErrCorrupt)
@@ -139,62 +139,62 @@ func loadState(r engine.Reader, prefix engine.Prefix) (*storedState, error) {
 
 // decodeRow adds one stored row. Rows arrive in key order, so the ID lists end up sorted.
 func (s *storedState) decodeRow(name, value []byte) error {
-	id := decoder{b: name}
-	v := decoder{b: value}
-	withRev := string(name) == rowApplied && len(value) > 0 && value[0] == appliedVersion
+	id := decoder{remaining: name}
+	v := decoder{remaining: value}
+	withRev := string(name) == appliedIndexRowName && len(value) > 0 && value[0] == appliedRowFormatVersion
 	if withRev {
-		v.version(appliedVersion)
+		v.expectVersion(appliedRowFormatVersion)
 	} else {
-		v.version(rowVersion)
+		v.expectVersion(rowFormatVersion)
 	}
 	switch {
-	case string(name) == rowApplied:
-		id.take(len(name))
-		s.index, s.term = v.uint64(), v.uint64()
+	case string(name) == appliedIndexRowName:
+		id.readN(len(name))
+		s.appliedIndex, s.appliedTerm = v.readUint64(), v.readUint64()
 		if withRev {
-			s.rev = int64(v.uint64())
+			s.rev = int64(v.readUint64())
 		}
-	case string(name) == rowCluster:
-		id.take(len(name))
-		s.cluster.id = v.uint64()
-	case string(name) == rowVersionTag:
-		id.take(len(name))
-		s.cluster.version = string(v.take(len(v.b)))
-	case string(name) == rowDowngrade:
-		id.take(len(name))
-		s.cluster.downgrade = string(v.take(len(v.b)))
-	case string(name) == rowLevel:
-		id.take(len(name))
-		s.cluster.level = Level(v.uint32())
-	case bytes.HasPrefix(name, []byte(rowMember)):
-		id.take(len(rowMember))
-		m := v.member()
-		if id.uint64() != m.ID {
-			id.fail("the key does not match the stored member ID %x", m.ID)
+	case string(name) == clusterIDRowName:
+		id.readN(len(name))
+		s.cluster.id = v.readUint64()
+	case string(name) == clusterVersionRowName:
+		id.readN(len(name))
+		s.cluster.version = string(v.readN(len(v.remaining)))
+	case string(name) == downgradeRowName:
+		id.readN(len(name))
+		s.cluster.downgradeTargetVersion = string(v.readN(len(v.remaining)))
+	case string(name) == featureLevelRowName:
+		id.readN(len(name))
+		s.cluster.storedFeatureLevel = FeatureLevel(v.readUint32())
+	case bytes.HasPrefix(name, []byte(memberRowPrefix)):
+		id.readN(len(memberRowPrefix))
+		m := v.readMember()
+		if id.readUint64() != m.ID {
+			id.setError("the key does not match the stored member ID %x", m.ID)
 		}
 		s.cluster.members = append(s.cluster.members, m)
-	case bytes.HasPrefix(name, []byte(rowRemoved)):
-		id.take(len(rowRemoved))
-		s.cluster.removed = append(s.cluster.removed, id.uint64())
-	case bytes.HasPrefix(name, []byte(rowLeaving)):
-		id.take(len(rowLeaving))
-		s.cluster.leaving = append(s.cluster.leaving, id.uint64())
-	case bytes.HasPrefix(name, []byte(rowGroup)):
-		id.take(len(rowGroup))
-		s.cluster.groups = append(s.cluster.groups, v.group(id.uint64()))
-	case bytes.HasPrefix(name, []byte(rowAlarm)):
-		id.take(len(rowAlarm))
-		a := alarm{kind: pb.AlarmType(id.uint32())}
-		a.member = id.uint64()
+	case bytes.HasPrefix(name, []byte(removedMemberRowPrefix)):
+		id.readN(len(removedMemberRowPrefix))
+		s.cluster.removedMemberIDs = append(s.cluster.removedMemberIDs, id.readUint64())
+	case bytes.HasPrefix(name, []byte(leavingMemberRowPrefix)):
+		id.readN(len(leavingMemberRowPrefix))
+		s.cluster.leavingMemberIDs = append(s.cluster.leavingMemberIDs, id.readUint64())
+	case bytes.HasPrefix(name, []byte(groupRowPrefix)):
+		id.readN(len(groupRowPrefix))
+		s.cluster.additionalGroups = append(s.cluster.additionalGroups, v.readGroupInfo(id.readUint64()))
+	case bytes.HasPrefix(name, []byte(alarmRowPrefix)):
+		id.readN(len(alarmRowPrefix))
+		a := alarm{alarmType: pb.AlarmType(id.readUint32())}
+		a.memberID = id.readUint64()
 		s.alarms = append(s.alarms, a)
-	case bytes.HasPrefix(name, []byte(rowKeyspace)):
-		id.take(len(rowKeyspace))
+	case bytes.HasPrefix(name, []byte(catalogRowPrefix)):
+		id.readN(len(catalogRowPrefix))
 		s.catalog.decodeRow(&id, &v)
 	default:
-		return fmt.Errorf("%w: unknown row name", ErrFormat)
+		return fmt.Errorf("%w: unknown row name", ErrInvalidEncoding)
 	}
-	if err := id.end(); err != nil {
+	if err := id.checkFullyRead(); err != nil {
 		return err
 	}
-	return v.end()
+	return v.checkFullyRead()
 }

@@ -15,9 +15,9 @@ type KeyspaceSettings struct {
 	// QuotaBytes limits the total size of the keyspace's rows.
 	QuotaBytes int64
 	// RequestsPerSecond and MaxWatchers are per-member limits.
-	RequestsPerSecond, Watchers int64
-	// HistorySeconds is how long overwritten and deleted values are retained. It requires HostingLevel.
-	HistorySeconds int64
+	RequestsPerSecond, MaxWatchers int64
+	// HistoryRetentionSeconds is how long overwritten and deleted values are retained. It requires FeatureLevelHostedControlPlanes.
+	HistoryRetentionSeconds int64
 	// ClientCA is the PEM CA bundle that verifies the keyspace's client certificates. If it is empty, the
 	// members' own client CAs are used.
 	ClientCA []byte
@@ -25,30 +25,30 @@ type KeyspaceSettings struct {
 
 // Equal reports whether s and o are the same settings.
 func (s KeyspaceSettings) Equal(o KeyspaceSettings) bool {
-	return bytes.Equal(appendSettings(nil, s), appendSettings(nil, o)) && s.HistorySeconds == o.HistorySeconds
+	return bytes.Equal(appendSettings(nil, s), appendSettings(nil, o)) && s.HistoryRetentionSeconds == o.HistoryRetentionSeconds
 }
 
 // appendSettings appends all settings except HistorySeconds, which older formats lack.
 func appendSettings(b []byte, s KeyspaceSettings) []byte {
-	for _, n := range []int64{s.QuotaBytes, s.RequestsPerSecond, s.Watchers} {
+	for _, n := range []int64{s.QuotaBytes, s.RequestsPerSecond, s.MaxWatchers} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
 	}
 	return appendBytes(b, s.ClientCA)
 }
 
-func (d *decoder) settings() (s KeyspaceSettings) {
-	for _, n := range []*int64{&s.QuotaBytes, &s.RequestsPerSecond, &s.Watchers} {
-		*n = int64(d.uint64())
+func (d *decoder) readKeyspaceSettings() (s KeyspaceSettings) {
+	for _, n := range []*int64{&s.QuotaBytes, &s.RequestsPerSecond, &s.MaxWatchers} {
+		*n = int64(d.readUint64())
 	}
-	s.ClientCA = slices.Clone(d.bytes())
+	s.ClientCA = slices.Clone(d.readBytes())
 	return s
 }
 
 // SettingsChange is a partial update of KeyspaceSettings. Nil fields are left unchanged.
 type SettingsChange struct {
-	QuotaBytes, RequestsPerSecond, Watchers *int64
-	ClientCA                                []byte
-	HistorySeconds                          *int64
+	QuotaBytes, RequestsPerSecond, MaxWatchers *int64
+	ClientCA                                   []byte
+	HistoryRetentionSeconds                    *int64
 }
 
 // ApplyTo returns s with the change applied.
@@ -56,7 +56,7 @@ func (c SettingsChange) ApplyTo(s KeyspaceSettings) KeyspaceSettings {
 	for _, n := range []struct {
 		from *int64
 		to   *int64
-	}{{c.QuotaBytes, &s.QuotaBytes}, {c.RequestsPerSecond, &s.RequestsPerSecond}, {c.Watchers, &s.Watchers}, {c.HistorySeconds, &s.HistorySeconds}} {
+	}{{c.QuotaBytes, &s.QuotaBytes}, {c.RequestsPerSecond, &s.RequestsPerSecond}, {c.MaxWatchers, &s.MaxWatchers}, {c.HistoryRetentionSeconds, &s.HistoryRetentionSeconds}} {
 		if n.from != nil {
 			*n.to = *n.from
 		}
@@ -69,102 +69,102 @@ func (c SettingsChange) ApplyTo(s KeyspaceSettings) KeyspaceSettings {
 
 // These flags mark the presence of SettingsChange.ClientCA and SettingsChange.HistoryRetentionSeconds.
 const (
-	flagChangeClientCA = 8
-	flagChangeHistory  = 16
+	settingsFlagHasClientCA = 8
+	settingsFlagHasHistory  = 16
 )
 
-// ChangeKeyspace returns the command that updates some settings of a keyspace. Because the update is partial,
+// NewChangeSettingsCommand returns the command that updates some settings of a keyspace. Because the update is partial,
 // concurrent changes through different members do not overwrite each other. The body is
 //
 //	name | flags (1 B) | quota (8 B) | requests (8 B) | watchers (8 B) | client CA | history (8 B)
 //
 // A setting is present if its flag is set: bit 0 for the quota, and so on. The history setting requires
-// HostingLevel.
-func ChangeKeyspace(name string, c SettingsChange) Command {
+// FeatureLevelHostedControlPlanes.
+func NewChangeSettingsCommand(name string, c SettingsChange) Command {
 	b := append(appendString(nil, name), 0)
 	flags := len(b) - 1
-	for i, n := range []*int64{c.QuotaBytes, c.RequestsPerSecond, c.Watchers} {
+	for i, n := range []*int64{c.QuotaBytes, c.RequestsPerSecond, c.MaxWatchers} {
 		if n != nil {
 			b[flags] |= 1 << i
 			b = binary.BigEndian.AppendUint64(b, uint64(*n))
 		}
 	}
 	if c.ClientCA != nil {
-		b[flags] |= flagChangeClientCA
+		b[flags] |= settingsFlagHasClientCA
 		b = appendBytes(b, c.ClientCA)
 	}
-	if c.HistorySeconds != nil {
-		b[flags] |= flagChangeHistory
-		b = binary.BigEndian.AppendUint64(b, uint64(*c.HistorySeconds))
+	if c.HistoryRetentionSeconds != nil {
+		b[flags] |= settingsFlagHasHistory
+		b = binary.BigEndian.AppendUint64(b, uint64(*c.HistoryRetentionSeconds))
 	}
-	return Command{Kind: KindKeyspaceChange, Body: b}
+	return Command{Kind: KindKeyspaceChangeSettings, Body: b}
 }
 
-func (d *decoder) settingsChange() (c SettingsChange) {
-	flags := d.byte()
-	if flags >= 2*flagChangeHistory {
-		d.fail("unknown settings flags %#x", flags)
+func (d *decoder) readSettingsChange() (c SettingsChange) {
+	flags := d.readByte()
+	if flags >= 2*settingsFlagHasHistory {
+		d.setError("unknown settings flags %#x", flags)
 	}
-	for i, n := range []**int64{&c.QuotaBytes, &c.RequestsPerSecond, &c.Watchers} {
+	for i, n := range []**int64{&c.QuotaBytes, &c.RequestsPerSecond, &c.MaxWatchers} {
 		if flags&(1<<i) != 0 {
-			value := int64(d.uint64())
+			value := int64(d.readUint64())
 			*n = &value
 		}
 	}
-	if flags&flagChangeClientCA != 0 {
-		c.ClientCA = append([]byte{}, d.bytes()...)
+	if flags&settingsFlagHasClientCA != 0 {
+		c.ClientCA = append([]byte{}, d.readBytes()...)
 	}
-	if flags&flagChangeHistory != 0 {
-		seconds := int64(d.uint64())
-		c.HistorySeconds = &seconds
+	if flags&settingsFlagHasHistory != 0 {
+		seconds := int64(d.readUint64())
+		c.HistoryRetentionSeconds = &seconds
 	}
 	return c
 }
 
-func (a *applier) changeKeyspace(d *decoder) error {
-	name, c := string(d.bytes()), d.settingsChange()
-	if err := d.endCommand(); err != nil {
+func (a *applier) applySettingsChange(d *decoder) error {
+	name, c := string(d.readBytes()), d.readSettingsChange()
+	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
-	k := a.findByName(name)
+	k := a.findKeyspaceByName(name)
 	if k == nil {
 		return ErrKeyspaceNotFound
 	}
-	a.putSettings(k, c.ApplyTo(k.Info().Settings))
+	a.stageKeyspaceSettings(k, c.ApplyTo(k.Info().Settings))
 	return nil
 }
 
-// SetKeyspace returns the command that replaces all settings of a keyspace. ChangeKeyspace supersedes it from
-// SettingsLevel on.
-func SetKeyspace(name string, s KeyspaceSettings) Command {
-	return Command{Kind: KindKeyspaceSet, Body: appendSettings(appendString(nil, name), s)}
+// NewSetSettingsCommand returns the command that replaces all settings of a keyspace. NewChangeSettingsCommand supersedes it from
+// FeatureLevelPartialSettings on.
+func NewSetSettingsCommand(name string, s KeyspaceSettings) Command {
+	return Command{Kind: KindKeyspaceSetSettings, Body: appendSettings(appendString(nil, name), s)}
 }
 
-func (a *applier) setKeyspace(d *decoder) (proto.Message, error) {
-	name, s := string(d.bytes()), d.settings()
-	if err := d.endCommand(); err != nil {
+func (a *applier) applySettingsReplacement(d *decoder) (proto.Message, error) {
+	name, s := string(d.readBytes()), d.readKeyspaceSettings()
+	if err := d.checkCommandFullyRead(); err != nil {
 		return nil, err
 	}
-	k := a.findByName(name)
+	k := a.findKeyspaceByName(name)
 	if k == nil {
 		return nil, ErrKeyspaceNotFound
 	}
 	replaced := appendSettings(nil, k.Info().Settings)
-	a.putSettings(k, s)
+	a.stageKeyspaceSettings(k, s)
 	return wrapperspb.Bytes(replaced), nil
 }
 
-// ReplacedSettings returns the previous settings from the response to SetKeyspace.
-func ReplacedSettings(r proto.Message) KeyspaceSettings {
+// PrevSettingsFromResponse returns the previous settings from the response to NewSetSettingsCommand.
+func PrevSettingsFromResponse(r proto.Message) KeyspaceSettings {
 	b, _ := r.(*wrapperspb.BytesValue)
-	d := decoder{b: b.GetValue()}
-	return d.settings()
+	d := decoder{remaining: b.GetValue()}
+	return d.readKeyspaceSettings()
 }
 
-func (a *applier) putSettings(k *Keyspace, s KeyspaceSettings) {
+func (a *applier) stageKeyspaceSettings(k *Keyspace, s KeyspaceSettings) {
 	i := *k.Info()
 	i.Settings = s
-	putKeyspace(a.batch, a.prefix, &i)
-	k.info.Store(&i)
-	a.m.catalog.changes.Add(1) // client connections may have to be closed
+	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
+	k.catalogEntry.Store(&i)
+	a.machine.catalog.changeCount.Add(1) // client connections may have to be closed
 }

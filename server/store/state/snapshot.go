@@ -18,21 +18,21 @@ type Snapshot struct {
 	engine.Snapshot
 	// Prefix is the key prefix of the snapshot's rows: that of the group and its default keyspace, or that of
 	// another keyspace.
-	Prefix      engine.Prefix
+	Prefix      engine.KeyPrefix
 	Index, Term uint64
 	ConfState   ConfState
-	Cluster     Cluster
+	Cluster     ClusterMetadata
 }
 
-// Cluster is the cluster metadata and the alarms in a Snapshot, for callers that export it.
-type Cluster struct {
+// ClusterMetadata is the cluster metadata and the alarms in a Snapshot, for callers that export it.
+type ClusterMetadata struct {
 	ID      uint64
 	Version string // empty if not set yet
-	// Downgrade is the target version of an enabled downgrade, or empty.
-	Downgrade string
-	Members   []Member // sorted by ID
-	Removed   []uint64 // sorted
-	Alarms    []*pb.AlarmMember
+	// DowngradeTargetVersion is the target version of an enabled downgrade, or empty.
+	DowngradeTargetVersion string
+	Members                []Member // sorted by ID
+	RemovedMemberIDs       []uint64 // sorted
+	Alarms                 []*pb.AlarmMember
 }
 
 // Snapshot returns a view of the applied state without blocking Apply. The log position and the membership
@@ -45,9 +45,9 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 	s, err := loadState(view, k.group.Prefix())
 	if err == nil && k.id != DefaultKeyspace {
 		// A tenant may download this snapshot, but must not learn the members.
-		s.cluster.members, s.cluster.removed = nil, nil
+		s.cluster.members, s.cluster.removedMemberIDs = nil, nil
 		var keyspaceRows *storedState
-		if keyspaceRows, err = loadState(view, k.prefix); err == nil {
+		if keyspaceRows, err = loadState(view, k.keyPrefix); err == nil {
 			s.alarms = keyspaceRows.alarms
 		}
 	}
@@ -57,22 +57,22 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 	}
 	c := &s.cluster
 	return &Snapshot{
-		Snapshot: view, Prefix: k.prefix, Index: s.index, Term: s.term, ConfState: c.confState(),
-		Cluster: Cluster{
-			ID: c.id, Version: c.version, Downgrade: c.downgrade, Members: c.members, Removed: c.removed,
-			Alarms: s.alarms.list(pb.AlarmType_NONE),
+		Snapshot: view, Prefix: k.keyPrefix, Index: s.appliedIndex, Term: s.appliedTerm, ConfState: c.confState(),
+		Cluster: ClusterMetadata{
+			ID: c.id, Version: c.version, DowngradeTargetVersion: c.downgradeTargetVersion, Members: c.members, RemovedMemberIDs: c.removedMemberIDs,
+			Alarms: s.alarms.listByType(pb.AlarmType_NONE),
 		},
 	}, nil
 }
 
-// ReadApplied returns the stored applied index of a Raft group without opening its state machine. It fails if
+// ReadAppliedIndex returns the stored applied index of a Raft group without opening its state machine. It fails if
 // this version cannot read the state.
-func ReadApplied(r engine.Reader, g GroupID) (index uint64, err error) {
+func ReadAppliedIndex(r engine.Reader, g GroupID) (index uint64, err error) {
 	s, err := loadState(r, g.Prefix())
 	if err != nil {
 		return 0, err
 	}
-	return s.index, nil
+	return s.appliedIndex, nil
 }
 
 // Hash returns a CRC-32C of all rows of the keyspace except the applied index, which restarts and elections
@@ -82,8 +82,8 @@ func (k *Keyspace) Hash() (hash uint32, err error) {
 	return k.HashInSteps(func() error { return nil })
 }
 
-// hashStepRows is the number of rows that HashInSteps hashes between pauses.
-const hashStepRows = 4096
+// rowsPerHashStep is the number of rows that HashInSteps hashes between pauses.
+const rowsPerHashStep = 4096
 
 // HashInSteps is like Hash, but calls pause between steps and aborts if it returns an error.
 func (k *Keyspace) HashInSteps(pause func() error) (hash uint32, err error) {
@@ -96,19 +96,19 @@ func (k *Keyspace) HashInSteps(pause func() error) (hash uint32, err error) {
 			err = fmt.Errorf("close snapshot: %w", cerr)
 		}
 	}()
-	if err := mvcc.CheckDeletesWritten(view, k.prefix); err != nil {
+	if err := mvcc.CheckNoPendingLargeDeletes(view, k.keyPrefix); err != nil {
 		return 0, err
 	}
 	table := crc32.MakeTable(crc32.Castagnoli)
-	prefix, applied := k.prefix.Key(), rowKey(k.prefix, rowApplied)
+	prefix, applied := k.keyPrefix.NewKey(), rowKey(k.keyPrefix, appliedIndexRowName)
 	var head []byte
 	rows := 0
 	for s := engine.Space(0); s < engine.SpaceCount; s++ {
 		err := view.Scan(s, prefix, engine.PrefixEnd(prefix), func(key, value []byte) (bool, error) {
-			if s == engine.Meta && bytes.Equal(key, applied) {
+			if s == engine.MetaSpace && bytes.Equal(key, applied) {
 				return true, nil
 			}
-			if rows++; rows%hashStepRows == 0 {
+			if rows++; rows%rowsPerHashStep == 0 {
 				if err := pause(); err != nil {
 					return false, err
 				}

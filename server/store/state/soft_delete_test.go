@@ -33,7 +33,7 @@ func (m *testMachine) fillSome(id KeyspaceID) {
 
 func (m *testMachine) wantError(c Command, want error) {
 	m.t.Helper()
-	if r := m.runAll(c).Entries[0].Results[0]; !errors.Is(r.Err, want) {
+	if r := m.runAll(c).EntryResults[0].CommandResults[0]; !errors.Is(r.Err, want) {
 		m.t.Errorf("got %v, want %v", r.Err, want)
 	}
 }
@@ -47,26 +47,26 @@ func TestUndeleteKeyspace(t *testing.T) {
 			dir := t.TempDir()
 			m := openMachineOf(t, opener, dir, Options{Group: FirstGroup})
 			m.bootstrap()
-			m.must(CreateKeyspace("one", KeyspaceSettings{Watchers: 5}, false))
-			k := m.Find("one")
+			m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{MaxWatchers: 5}, false))
+			k := m.KeyspaceByName("one")
 			id := k.ID()
 			m.fillSome(id)
 			before := clientView(t, k)
 			for i, as := range []string{"one", "other"} {
-				m.must(SoftDeleteKeyspace(id, k.KV().Rev(), deletedAt))
-				if m.Find(k.Info().Name) != nil || m.FindID(id) != nil || m.FindByOrigin(id) != nil || !k.IsDeleted() || m.Deleted(id) {
+				m.must(NewSoftDeleteKeyspaceCommand(id, k.KV().Rev(), deletedAt))
+				if m.KeyspaceByName(k.Info().Name) != nil || m.KeyspaceByID(id) != nil || m.KeyspaceByOriginalID(id) != nil || !k.IsDeleted() || m.IsPermanentlyDeleted(id) {
 					t.Error("readers find it, or it cannot come back")
 				}
-				if at, _ := m.Applied(); m.FindSoftDeleted(id).SoftDeleteIndex() != at {
-					t.Errorf("it was retired at %d, want %d", m.FindSoftDeleted(id).SoftDeleteIndex(), at)
+				if at, _ := m.AppliedIndexAndTerm(); m.SoftDeletedKeyspaceByID(id).SoftDeleteIndex() != at {
+					t.Errorf("it was retired at %d, want %d", m.SoftDeletedKeyspaceByID(id).SoftDeleteIndex(), at)
 				}
 				c := command(t, KindPut, put("a", "x"))
 				c.Keyspace = id
 				m.wantError(c, ErrKeyspaceNotFound)
 				m.settle()
 				if i == 1 {
-					m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
-					m.wantError(UndeleteKeyspace(id, "one"), ErrKeyspaceExists)
+					m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, true))
+					m.wantError(NewUndeleteKeyspaceCommand(id, "one"), ErrKeyspaceExists)
 					if _, err := m.Flush(); err != nil {
 						t.Fatal(err)
 					}
@@ -75,11 +75,11 @@ func TestUndeleteKeyspace(t *testing.T) {
 					}
 					m = openMachineOf(t, opener, dir, Options{Group: FirstGroup})
 				}
-				if all := m.SoftDeleted(); len(all) != 1 || all[0].ID() != id || all[0].Info().DeletedAt != deletedAt.UnixMilli() {
+				if all := m.SoftDeletedKeyspaces(); len(all) != 1 || all[0].ID() != id || all[0].Info().DeletedAtUnixMillis != deletedAt.UnixMilli() {
 					t.Fatalf("retired: %v", all)
 				}
-				m.must(UndeleteKeyspace(id, as))
-				if k = m.Find(as); k == nil || k.ID() != id || k.IsDeleted() || k.Info().Settings.Watchers != 5 || len(m.SoftDeleted()) != 0 {
+				m.must(NewUndeleteKeyspaceCommand(id, as))
+				if k = m.KeyspaceByName(as); k == nil || k.ID() != id || k.IsDeleted() || k.Info().Settings.MaxWatchers != 5 || len(m.SoftDeletedKeyspaces()) != 0 {
 					t.Fatalf("it comes back as %+v", k)
 				}
 				if now := clientView(t, k); now != before {
@@ -89,7 +89,7 @@ func TestUndeleteKeyspace(t *testing.T) {
 			if r := m.runIn(id, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("a")}); r.Err != nil {
 				t.Errorf("it takes no commands: %v", r.Err)
 			}
-			if size := m.keyspaceBytes.Load(); size != k.Size().UsedBytes {
+			if size := m.nonDefaultKeyspaceBytes.Load(); size != k.Size().UsedBytes {
 				t.Errorf("%d bytes are counted, and it has %d", size, k.Size().UsedBytes)
 			}
 		})
@@ -100,28 +100,28 @@ func TestUndeleteKeyspace(t *testing.T) {
 // it was issued for.
 func TestPurgeSoftDeletedKeyspace(t *testing.T) {
 	m := newMachine(t)
-	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
-	id := m.Find("one").ID()
+	m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+	id := m.KeyspaceByName("one").ID()
 	m.fillSome(id)
-	leases := m.Find("one").Leases()
+	leases := m.KeyspaceByName("one").Leases()
 	leases.Promote(time.Now(), 0)
-	m.must(SoftDeleteKeyspace(id, 4, deletedAt))
+	m.must(NewSoftDeleteKeyspaceCommand(id, 4, deletedAt))
 	if leases.IsPrimary() {
 		t.Error("its leases may expire")
 	}
 	m.settle()
-	if m.keyspaceBytes.Load() == 0 {
+	if m.nonDefaultKeyspaceBytes.Load() == 0 {
 		t.Error("its rows do not count")
 	}
-	m.wantError(AbortImport(id), ErrKeyspaceNotFound) // may arrive late, for a restore that has already ended
-	m.wantError(PurgeKeyspace(&KeyspaceInfo{ID: id, DeletedAt: 999}), ErrKeyspaceNotFound)
-	m.must(PurgeKeyspace(m.FindSoftDeleted(id).Info()))
-	m.wantError(UndeleteKeyspace(id, "one"), ErrKeyspaceNotFound)
+	m.wantError(NewAbortImportCommand(id), ErrKeyspaceNotFound) // may arrive late, for a restore that has already ended
+	m.wantError(NewPurgeKeyspaceCommand(&KeyspaceInfo{ID: id, DeletedAtUnixMillis: 999}), ErrKeyspaceNotFound)
+	m.must(NewPurgeKeyspaceCommand(m.SoftDeletedKeyspaceByID(id).Info()))
+	m.wantError(NewUndeleteKeyspaceCommand(id, "one"), ErrKeyspaceNotFound)
 	m.settle()
-	if n := m.keyspaceBytes.Load(); n != 0 || !m.Deleted(id) || len(m.SoftDeleted()) != 0 {
+	if n := m.nonDefaultKeyspaceBytes.Load(); n != 0 || !m.IsPermanentlyDeleted(id) || len(m.SoftDeletedKeyspaces()) != 0 {
 		t.Errorf("%d bytes are counted, or it is still there", n)
 	}
-	from := engine.Prefix(id).Key()
+	from := engine.KeyPrefix(id).NewKey()
 	for s := engine.Space(0); s < engine.SpaceCount; s++ {
 		if err := m.engine.Scan(s, from, engine.PrefixEnd(from), func(key, _ []byte) (bool, error) {
 			t.Errorf("row %x is left", key)
@@ -138,23 +138,23 @@ func TestUndeleteRejectsReusedName(t *testing.T) {
 	dir := t.TempDir()
 	m := openMachine(t, memory.Opener{}, dir)
 	m.bootstrap()
-	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
-	first := m.Find("one").ID()
-	m.must(SoftDeleteKeyspace(first, 5, deletedAt))
-	m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
-	second := m.Find("one").ID()
-	m.must(FinishImport(second))
-	m.must(SoftDeleteKeyspace(second, 9, deletedAt))
-	m.wantError(UndeleteKeyspace(first, "one"), ErrFormerName)
-	m.must(UndeleteKeyspace(second, "one"))
-	m.must(UndeleteKeyspace(first, "another"))
-	m.must(SoftDeleteKeyspace(first, 6, deletedAt))
-	m.must(UndeleteKeyspace(first, "third"))
-	m.must(SoftDeleteKeyspace(first, 7, deletedAt))
+	m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+	first := m.KeyspaceByName("one").ID()
+	m.must(NewSoftDeleteKeyspaceCommand(first, 5, deletedAt))
+	m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, true))
+	second := m.KeyspaceByName("one").ID()
+	m.must(NewFinishImportCommand(second))
+	m.must(NewSoftDeleteKeyspaceCommand(second, 9, deletedAt))
+	m.wantError(NewUndeleteKeyspaceCommand(first, "one"), ErrNameOfDeletedKeyspace)
+	m.must(NewUndeleteKeyspaceCommand(second, "one"))
+	m.must(NewUndeleteKeyspaceCommand(first, "another"))
+	m.must(NewSoftDeleteKeyspaceCommand(first, 6, deletedAt))
+	m.must(NewUndeleteKeyspaceCommand(first, "third"))
+	m.must(NewSoftDeleteKeyspaceCommand(first, 7, deletedAt))
 	check := func() {
 		t.Helper()
 		for name, want := range map[string]int64{"one": 9, "another": 6, "third": 7} {
-			if got := m.FormerRev(name); got != want {
+			if got := m.LastRevOfDeletedName(name); got != want {
 				t.Errorf("%s was at revision %d, want %d", name, got, want)
 			}
 		}
@@ -168,8 +168,8 @@ func TestUndeleteRejectsReusedName(t *testing.T) {
 	}
 	m = openMachine(t, memory.Opener{}, dir)
 	check()
-	m.must(CreateKeyspace("new", KeyspaceSettings{}, false))
-	if id := m.Find("new").ID(); id != second+2 {
+	m.must(NewCreateKeyspaceCommand("new", KeyspaceSettings{}, false))
+	if id := m.KeyspaceByName("new").ID(); id != second+2 {
 		t.Errorf("a new keyspace has the ID %d", id)
 	}
 }
@@ -191,10 +191,10 @@ func TestUndeleteThenDeleteIsNeverVisible(t *testing.T) {
 	})
 	for round := 0; round < 500 && !seen.Load(); round++ {
 		name := fmt.Sprint("k", round)
-		m.must(CreateKeyspace(name, KeyspaceSettings{}, false))
-		id := m.Find(name).ID()
-		m.must(SoftDeleteKeyspace(id, 1, deletedAt))
-		for _, r := range m.runAll(UndeleteKeyspace(id, name), DeleteKeyspace(id)).Entries[0].Results {
+		m.must(NewCreateKeyspaceCommand(name, KeyspaceSettings{}, false))
+		id := m.KeyspaceByName(name).ID()
+		m.must(NewSoftDeleteKeyspaceCommand(id, 1, deletedAt))
+		for _, r := range m.runAll(NewUndeleteKeyspaceCommand(id, name), NewDeleteKeyspaceCommand(id)).EntryResults[0].CommandResults {
 			if r.Err != nil {
 				t.Fatal(r.Err)
 			}
@@ -209,15 +209,15 @@ func TestUndeleteThenDeleteIsNeverVisible(t *testing.T) {
 func TestSoftDeleteAbortsMove(t *testing.T) {
 	m := openMachineOf(t, testEngines()["memory"], t.TempDir(), Options{Group: FirstGroup})
 	m.bootstrap()
-	m.must(AddGroup(2))
-	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
-	id := m.Find("one").ID()
-	m.must(MoveKeyspace(id, 2))
-	target := m.Target(id).ID()
-	m.must(FreezeKeyspace(id, target, true))
-	m.must(SoftDeleteKeyspace(id, 5, deletedAt))
-	m.must(UndeleteKeyspace(id, "one"))
-	m.wantError(SwitchKeyspace(target, 0), ErrKeyspaceNotFound)
+	m.must(NewAddGroupCommand(2))
+	m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+	id := m.KeyspaceByName("one").ID()
+	m.must(NewMoveKeyspaceCommand(id, 2))
+	target := m.ReplacementKeyspace(id).ID()
+	m.must(NewFreezeKeyspaceCommand(id, target, true))
+	m.must(NewSoftDeleteKeyspaceCommand(id, 5, deletedAt))
+	m.must(NewUndeleteKeyspaceCommand(id, "one"))
+	m.wantError(NewSwitchKeyspaceCommand(target, 0), ErrKeyspaceNotFound)
 	if r := m.runIn(id, KindPut, put("a", "x")); r.Err != nil {
 		t.Errorf("it takes no puts: %v", r.Err)
 	}
@@ -227,26 +227,26 @@ func TestSoftDeleteAbortsMove(t *testing.T) {
 func TestSoftDeletePlacement(t *testing.T) {
 	m := newMachine(t)
 	i := &KeyspaceInfo{ID: firstKeyspace, Name: "one"}
-	m.must(PlaceKeyspace(5, i))
+	m.must(NewPlaceKeyspaceCommand(5, i))
 	m.fillSome(i.ID)
-	before := clientView(t, m.Find("one"))
+	before := clientView(t, m.KeyspaceByName("one"))
 	deleted := *i
-	deleted.DeletedAt = 7
-	m.must(SoftDeletePlacement(10, &deleted))
-	if m.Find("one") != nil || m.FindSoftDeleted(i.ID) == nil {
+	deleted.DeletedAtUnixMillis = 7
+	m.must(NewSoftDeletePlacementCommand(10, &deleted))
+	if m.KeyspaceByName("one") != nil || m.SoftDeletedKeyspaceByID(i.ID) == nil {
 		t.Error("it is not retired")
 	}
-	m.wantError(PlaceKeyspace(9, i), ErrStalePlacement)
+	m.wantError(NewPlaceKeyspaceCommand(9, i), ErrStalePlacement)
 	i.Name = "other"
-	m.must(PlaceKeyspace(11, i))
-	m.wantError(SoftDeletePlacement(10, &deleted), ErrStalePlacement)
-	if now := clientView(t, m.Find("other")); now != before {
+	m.must(NewPlaceKeyspaceCommand(11, i))
+	m.wantError(NewSoftDeletePlacementCommand(10, &deleted), ErrStalePlacement)
+	if now := clientView(t, m.KeyspaceByName("other")); now != before {
 		t.Errorf("it had\n%s\nand has\n%s", before, now)
 	}
-	m.must(SoftDeletePlacement(12, &deleted))
-	m.must(RemovePlacement(13, i.ID))
+	m.must(NewSoftDeletePlacementCommand(12, &deleted))
+	m.must(NewRemovePlacementCommand(13, i.ID))
 	m.settle()
-	if n := m.keyspaceBytes.Load(); n != 0 || len(m.SoftDeleted()) != 0 {
+	if n := m.nonDefaultKeyspaceBytes.Load(); n != 0 || len(m.SoftDeletedKeyspaces()) != 0 {
 		t.Errorf("%d bytes are left", n)
 	}
 }
@@ -255,24 +255,24 @@ func TestSoftDeletePlacement(t *testing.T) {
 // batched.
 func TestSoftDeleteAndUndeleteInOneEntry(t *testing.T) {
 	m := newMachine(t)
-	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
-	id := m.Find("one").ID()
+	m.must(NewCreateKeyspaceCommand("one", KeyspaceSettings{}, false))
+	id := m.KeyspaceByName("one").ID()
 	write := command(t, KindPut, put("a", "x"))
 	write.Keyspace = id
-	out := m.runAll(write, SoftDeleteKeyspace(id, 2, deletedAt), UndeleteKeyspace(id, "one"))
-	if err := out.Entries[0].Results[2].Err; !errors.Is(err, ErrKeyspaceMoving) {
+	out := m.runAll(write, NewSoftDeleteKeyspaceCommand(id, 2, deletedAt), NewUndeleteKeyspaceCommand(id, "one"))
+	if err := out.EntryResults[0].CommandResults[2].Err; !errors.Is(err, ErrKeyspaceMoving) {
 		t.Errorf("got %v", err)
 	}
-	m.must(UndeleteKeyspace(id, "one"))
-	index, term := m.Applied()
+	m.must(NewUndeleteKeyspaceCommand(id, "one"))
+	index, term := m.AppliedIndexAndTerm()
 	out = m.apply(
-		Entry{Index: index + 1, Term: term, Commands: []Command{write, SoftDeleteKeyspace(id, 3, deletedAt)}},
-		Entry{Index: index + 2, Term: term, Commands: []Command{UndeleteKeyspace(id, "one"), write}},
+		Entry{Index: index + 1, Term: term, Commands: []Command{write, NewSoftDeleteKeyspaceCommand(id, 3, deletedAt)}},
+		Entry{Index: index + 2, Term: term, Commands: []Command{NewUndeleteKeyspaceCommand(id, "one"), write}},
 	)
-	if err := out.Entries[1].Results[1].Err; err != nil {
+	if err := out.EntryResults[1].CommandResults[1].Err; err != nil {
 		t.Error(err)
 	}
-	if k := m.Find("one"); k == nil || k.KV().Rev() != 4 || m.keyspaceBytes.Load() != k.Size().UsedBytes {
+	if k := m.KeyspaceByName("one"); k == nil || k.KV().Rev() != 4 || m.nonDefaultKeyspaceBytes.Load() != k.Size().UsedBytes {
 		t.Errorf("a write is lost, or not counted: %+v", k)
 	}
 }

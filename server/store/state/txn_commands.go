@@ -16,20 +16,20 @@ import (
 // against that state, so that a failing transaction changes nothing. Third, the operations are executed in
 // order, and each sees the effects of the earlier ones.
 
-func (a *applier) txn(body []byte) (proto.Message, error) {
+func (a *applier) applyTxn(body []byte) (proto.Message, error) {
 	r, err := fastpb.DecodeTxn(body)
 	if err != nil {
-		return nil, malformed(r, err)
+		return nil, wrapMalformed(r, err)
 	}
 	if err := a.checkAlarms(txn.HasPut(r)); err != nil {
 		return nil, err
 	}
-	if err := a.auth.CheckTxn(a.caller, r, a.leaseKeys); err != nil {
+	if err := a.authState.CheckTxn(a.callerIdentity, r, a.leaseKeysToAuthorize); err != nil {
 		return nil, err
 	}
-	c := a.beginWrite()
+	c := a.beginWriteTxn()
 	defer c.end()
-	b, err := txn.ChooseBranch(c.w, r)
+	b, err := txn.ChooseBranch(c.kvWriter, r)
 	if err != nil {
 		return nil, err
 	}
@@ -41,19 +41,19 @@ func (a *applier) txn(body []byte) (proto.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp.Header.Revision = c.revision()
+	resp.Header.Revision = c.responseRev()
 	return resp, nil
 }
 
 // checkBranch validates the operations of a branch against the state before the transaction. It collects the
 // deletes seen so far in deletes.
 func (c *writeTxn) checkBranch(b *txn.Branch, deletes *[]*pb.DeleteRangeRequest) error {
-	nested := b.Nested
+	nested := b.NestedBranches
 	for _, op := range b.Ops {
 		var err error
 		switch o := op.Request.(type) {
 		case *pb.RequestOp_RequestRange:
-			err = txn.CheckRevision(o.RequestRange.Revision, c.w.Rev(), c.compacted)
+			err = txn.CheckRevision(o.RequestRange.Revision, c.kvWriter.Rev(), c.compactRev)
 		case *pb.RequestOp_RequestPut:
 			err = c.checkTxnPut(o.RequestPut, *deletes)
 		case *pb.RequestOp_RequestDeleteRange:
@@ -97,7 +97,7 @@ func rangeContains(from, end, key []byte) bool {
 // executeBranch executes the operations of a branch that checkBranch accepted.
 func (c *writeTxn) executeBranch(b *txn.Branch) (*pb.TxnResponse, error) {
 	resp := txn.NewResponse(b)
-	nested := b.Nested
+	nested := b.NestedBranches
 	for i, op := range b.Ops {
 		if op.GetRequestTxn() != nil {
 			inner, err := c.executeBranch(nested[0])
@@ -105,7 +105,7 @@ func (c *writeTxn) executeBranch(b *txn.Branch) (*pb.TxnResponse, error) {
 				return nil, err
 			}
 			nested = nested[1:]
-			resp.Responses[i] = txnOp(inner)
+			resp.Responses[i] = newTxnResponseOp(inner)
 			continue
 		}
 		r, err := c.executeOp(op)
@@ -122,11 +122,11 @@ func (c *writeTxn) executeBranch(b *txn.Branch) (*pb.TxnResponse, error) {
 func (c *writeTxn) executeOp(op *pb.RequestOp) (*pb.ResponseOp, error) {
 	switch o := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
-		r := &pb.RangeResponse{Header: c.header()}
+		r := &pb.RangeResponse{Header: c.newResponseHeader()}
 		if err := c.readForResponse(o.RequestRange, r); err != nil {
 			return nil, fmt.Errorf("range in a validated transaction: %s", err)
 		}
-		return txn.RangeOp(r), nil
+		return txn.NewRangeResponseOp(r), nil
 	case *pb.RequestOp_RequestPut:
 		r, err := c.put(o.RequestPut)
 		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: r}}, err
@@ -137,6 +137,6 @@ func (c *writeTxn) executeOp(op *pb.RequestOp) (*pb.ResponseOp, error) {
 	return &pb.ResponseOp{}, nil // an empty operation is a no-op
 }
 
-func txnOp(r *pb.TxnResponse) *pb.ResponseOp {
+func newTxnResponseOp(r *pb.TxnResponse) *pb.ResponseOp {
 	return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: r}}
 }

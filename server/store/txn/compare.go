@@ -13,10 +13,10 @@ import (
 
 // Branch is the list of operations that a transaction's compares selected.
 type Branch struct {
-	Succeeded bool
-	Ops       []*pb.RequestOp
-	// Nested holds the chosen branch of each nested transaction in Ops, in order.
-	Nested []*Branch
+	ComparesSucceeded bool
+	Ops               []*pb.RequestOp
+	// NestedBranches holds the chosen branch of each nested transaction in Ops, in order.
+	NestedBranches []*Branch
 }
 
 // ChooseBranch evaluates the compares of a transaction, and recursively those of the transactions nested in
@@ -26,7 +26,7 @@ func ChooseBranch(from Reader, t *pb.TxnRequest) (*Branch, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Branch{Succeeded: ok, Ops: t.Failure}
+	b := &Branch{ComparesSucceeded: ok, Ops: t.Failure}
 	if ok {
 		b.Ops = t.Success
 	}
@@ -39,7 +39,7 @@ func ChooseBranch(from Reader, t *pb.TxnRequest) (*Branch, error) {
 		if err != nil {
 			return nil, err
 		}
-		b.Nested = append(b.Nested, n)
+		b.NestedBranches = append(b.NestedBranches, n)
 	}
 	return b, nil
 }
@@ -58,13 +58,13 @@ func evalCompares(from Reader, compares []*pb.Compare) (bool, error) {
 func evalCompare(from Reader, c *pb.Compare) (bool, error) {
 	if w, ok := from.(*mvcc.Writer); ok && c.Target != pb.Compare_VALUE {
 		all := true
-		found := w.EachKey(c.Key, c.RangeEnd, func(kv *mvccpb.KeyValue) bool {
+		found := w.ForEachKey(c.Key, c.RangeEnd, func(kv *mvccpb.KeyValue) bool {
 			all = compareKV(c, kv)
 			return all
 		})
 		return all && (found || compareKV(c, &mvccpb.KeyValue{})), nil
 	}
-	o := mvcc.RangeOptions{KeysOnly: needsKeyOnly(c.Target), Limit: ComparePageSize, SkipCount: true}
+	o := mvcc.RangeOptions{KeysOnly: isComparableWithoutValue(c.Target), Limit: KeysPerComparePage, SkipCount: true}
 	for key := c.Key; ; {
 		res, err := from.Range(key, c.RangeEnd, o)
 		if err != nil {
@@ -78,18 +78,18 @@ func evalCompare(from Reader, c *pb.Compare) (bool, error) {
 				return false, nil
 			}
 		}
-		if len(res.KVs) < ComparePageSize || len(c.RangeEnd) == 0 {
+		if len(res.KVs) < KeysPerComparePage || len(c.RangeEnd) == 0 {
 			return true, nil
 		}
-		key = append(bytes.Clone(res.KVs[ComparePageSize-1].Key), 0)
+		key = append(bytes.Clone(res.KVs[KeysPerComparePage-1].Key), 0)
 	}
 }
 
-// ComparePageSize is how many key-value pairs a range compare holds in memory at a time.
-const ComparePageSize = 128
+// KeysPerComparePage is how many key-value pairs a range compare holds in memory at a time.
+const KeysPerComparePage = 128
 
-// needsKeyOnly reports whether a keys-only read returns the compared field.
-func needsKeyOnly(t pb.Compare_CompareTarget) bool {
+// isComparableWithoutValue reports whether a keys-only read returns the compared field.
+func isComparableWithoutValue(t pb.Compare_CompareTarget) bool {
 	return t == pb.Compare_VERSION || t == pb.Compare_CREATE || t == pb.Compare_MOD
 }
 

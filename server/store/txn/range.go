@@ -30,7 +30,7 @@ func Range(from Reader, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	kvs := SortAndStrip(filterKVs(res.KVs, r), r)
+	kvs := SortAndStripValues(filterKVs(res.KVs, r), r)
 	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: res.Rev}, Count: res.Count}
 	if r.Limit > 0 && int64(len(kvs)) > r.Limit {
 		all := len(kvs)
@@ -51,9 +51,9 @@ func cloneKVs(kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
 	return out
 }
 
-// IsPlainRange reports whether the response to r holds the key-value pairs exactly as they are stored:
+// ReturnsKVsAsStored reports whether the response to r holds the key-value pairs exactly as they are stored:
 // complete, unfiltered and in ascending key order.
-func IsPlainRange(r *pb.RangeRequest) bool {
+func ReturnsKVsAsStored(r *pb.RangeRequest) bool {
 	return !r.CountOnly && !r.KeysOnly && !hasRevisionFilter(r) && r.SortTarget == pb.RangeRequest_KEY && isDefaultOrder(r.SortTarget, r.SortOrder)
 }
 
@@ -63,9 +63,9 @@ func ReadsKeysOnly(r *pb.RangeRequest) bool {
 	return r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE
 }
 
-// SortAndStrip sorts key-ordered pairs as the request specifies, and strips values that were read only for
+// SortAndStripValues sorts key-ordered pairs as the request specifies, and strips values that were read only for
 // sorting.
-func SortAndStrip(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
+func SortAndStripValues(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	kvs = sortKVs(kvs, r)
 	if r.KeysOnly && !ReadsKeysOnly(r) {
 		return withoutValues(kvs)
@@ -102,16 +102,16 @@ func filterKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	}
 	matches := make([]*mvccpb.KeyValue, 0, len(kvs))
 	for _, kv := range kvs {
-		if between(kv.ModRevision, r.MinModRevision, r.MaxModRevision) &&
-			between(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
+		if isRevisionInBounds(kv.ModRevision, r.MinModRevision, r.MaxModRevision) &&
+			isRevisionInBounds(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
 			matches = append(matches, kv)
 		}
 	}
 	return matches
 }
 
-// between reports whether low <= rev <= high. A bound of 0 is ignored.
-func between(rev, low, high int64) bool {
+// isRevisionInBounds reports whether low <= rev <= high. A bound of 0 is ignored.
+func isRevisionInBounds(rev, low, high int64) bool {
 	return (low == 0 || rev >= low) && (high == 0 || rev <= high)
 }
 
@@ -125,7 +125,7 @@ func sortKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	if isDefaultOrder(r.SortTarget, order) {
 		return kvs
 	}
-	sorter := &kvSort{kvs: append([]*mvccpb.KeyValue(nil), kvs...), compare: comparison(r.SortTarget)}
+	sorter := &keyValueSorter{kvs: append([]*mvccpb.KeyValue(nil), kvs...), compare: comparatorForTarget(r.SortTarget)}
 	if order == pb.RangeRequest_DESCEND {
 		sort.Sort(sort.Reverse(sorter))
 	} else {
@@ -134,16 +134,16 @@ func sortKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	return sorter.kvs
 }
 
-type kvSort struct {
+type keyValueSorter struct {
 	kvs     []*mvccpb.KeyValue
 	compare func(a, b *mvccpb.KeyValue) int
 }
 
-func (s *kvSort) Len() int           { return len(s.kvs) }
-func (s *kvSort) Less(i, j int) bool { return s.compare(s.kvs[i], s.kvs[j]) < 0 }
-func (s *kvSort) Swap(i, j int)      { s.kvs[i], s.kvs[j] = s.kvs[j], s.kvs[i] }
+func (s *keyValueSorter) Len() int           { return len(s.kvs) }
+func (s *keyValueSorter) Less(i, j int) bool { return s.compare(s.kvs[i], s.kvs[j]) < 0 }
+func (s *keyValueSorter) Swap(i, j int)      { s.kvs[i], s.kvs[j] = s.kvs[j], s.kvs[i] }
 
-func comparison(t pb.RangeRequest_SortTarget) func(a, b *mvccpb.KeyValue) int {
+func comparatorForTarget(t pb.RangeRequest_SortTarget) func(a, b *mvccpb.KeyValue) int {
 	switch t {
 	case pb.RangeRequest_VERSION:
 		return func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.Version, b.Version) }

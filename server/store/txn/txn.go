@@ -22,10 +22,10 @@ func CheckRevision(rev, current, compacted int64) error {
 // IsReadOnly reports whether a transaction contains only ranges, so that it can be served without a Raft
 // proposal. As in etcd, any nested transaction makes it a write, which is rejected during a CORRUPT alarm.
 func IsReadOnly(t *pb.TxnRequest) bool {
-	return rangesOnly(t.Success) && rangesOnly(t.Failure)
+	return containsOnlyRanges(t.Success) && containsOnlyRanges(t.Failure)
 }
 
-func rangesOnly(ops []*pb.RequestOp) bool {
+func containsOnlyRanges(ops []*pb.RequestOp) bool {
 	for _, op := range ops {
 		if op.GetRequestRange() == nil {
 			return false
@@ -54,11 +54,11 @@ func HasPut(t *pb.TxnRequest) bool {
 func NewResponse(b *Branch) *pb.TxnResponse {
 	return &pb.TxnResponse{
 		Header:    &pb.ResponseHeader{},
-		Succeeded: b.Succeeded,
+		Succeeded: b.ComparesSucceeded,
 		Responses: make([]*pb.ResponseOp, len(b.Ops)),
 	}
 }
 
-func RangeOp(r *pb.RangeResponse) *pb.ResponseOp {
+func NewRangeResponseOp(r *pb.RangeResponse) *pb.ResponseOp {
 	return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: r}}
 }

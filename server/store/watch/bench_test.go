@@ -11,7 +11,7 @@ import (
 )
 
 // staticSource is a Source whose history is never read.
-type staticSource struct{ Source }
+type staticSource struct{ HistorySource }
 
 func (staticSource) Rev() int64 { return 1 }
 
@@ -30,7 +30,7 @@ func BenchmarkPublish(b *testing.B) {
 			for range c.streams {
 				s := h.NewStream()
 				go s.Run(b.Context(), nil, func(r Response) error {
-					if n := int64(r.Count()); n > 0 && left.Add(-n) == 0 {
+					if n := int64(r.EventCount()); n > 0 && left.Add(-n) == 0 {
 						all <- struct{}{}
 					}
 					return nil
@@ -40,7 +40,7 @@ func BenchmarkPublish(b *testing.B) {
 					if i*c.streams >= c.matching {
 						key = fmt.Sprint("other", i)
 					}
-					if err := s.Create(b.Context(), Request{ID: int64(i + 1), Key: []byte(key)}); err != nil {
+					if err := s.CreateWatcher(b.Context(), CreateRequest{WatchID: int64(i + 1), Key: []byte(key)}); err != nil {
 						b.Fatal(err)
 					}
 				}

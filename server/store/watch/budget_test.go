@@ -13,11 +13,11 @@ func TestOutboxesShareABudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const streams, revisions, valueBytes, budget = 20, 30, 400, 4000
 		st := newStore()
-		h := NewHub(st, Options{TotalOutboxBytes: budget, ReplayBytes: 1 << 20, TotalReplayBytes: 1})
+		h := NewHub(st, Options{MaxTotalOutboxBytes: budget, MaxReplayStepBytes: 1 << 20, MaxTotalReplayBytes: 1})
 		var clients []*client
 		for i := range streams {
 			c := connect(t, h)
-			c.create(Request{Key: fmt.Appendf(nil, "k%d", i)})
+			c.create(CreateRequest{Key: fmt.Appendf(nil, "k%d", i)})
 			c.want("0@1 created")
 			clients = append(clients, c)
 		}
@@ -29,12 +29,12 @@ func TestOutboxesShareABudget(t *testing.T) {
 			synctest.Wait()
 			// In addition to the budget, each stream may hold the response that it is sending,
 			// and the events that it got while it held nothing.
-			if got := h.unsent.Load(); got > budget+streams*2*(valueBytes+2*eventOverheadBytes) {
+			if got := h.totalUnsentBytes.Load(); got > budget+streams*2*(valueBytes+2*eventOverheadBytes) {
 				t.Fatalf("%d bytes wait after round %d", got, r)
 			}
 		}
-		if h.Stats().Unsynced != streams {
-			t.Errorf("%d of %d streams lag", h.Stats().Unsynced, streams)
+		if h.Stats().UnsyncedWatcherCount != streams {
+			t.Errorf("%d of %d streams lag", h.Stats().UnsyncedWatcherCount, streams)
 		}
 		for _, c := range clients[1:] {
 			for r := 0; r < revisions; {
@@ -49,7 +49,7 @@ func TestOutboxesShareABudget(t *testing.T) {
 		}
 		clients[0].close()
 		synctest.Wait()
-		if got, n := h.unsent.Load(), h.replaying.Load(); got != 0 || n != 0 {
+		if got, n := h.totalUnsentBytes.Load(), h.replayingStreamCount.Load(); got != 0 || n != 0 {
 			t.Errorf("%d bytes and %d replays are left", got, n)
 		}
 	})
@@ -59,18 +59,18 @@ func TestOutboxesShareABudget(t *testing.T) {
 func TestSharedEventsCountOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
-		h := NewHub(st, Options{TotalOutboxBytes: 5000})
+		h := NewHub(st, Options{MaxTotalOutboxBytes: 5000})
 		for range 50 {
 			c := connect(t, h)
-			c.create(Request{Key: []byte("k")})
+			c.create(CreateRequest{Key: []byte("k")})
 			c.want("0@1 created")
 		}
 		for range 5 {
 			publish(h, st.write(put("k", strings.Repeat("v", 400))))
 			synctest.Wait()
 		}
-		if st := h.Stats(); st.Unsynced != 0 || h.unsent.Load() > 5000 {
-			t.Errorf("%d streams lag, %d bytes wait", st.Unsynced, h.unsent.Load())
+		if st := h.Stats(); st.UnsyncedWatcherCount != 0 || h.totalUnsentBytes.Load() > 5000 {
+			t.Errorf("%d streams lag, %d bytes wait", st.UnsyncedWatcherCount, h.totalUnsentBytes.Load())
 		}
 	})
 }
@@ -80,27 +80,27 @@ func TestStalledHubDoesNotStarveOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit, valueBytes, streams = 1 << 20, 200 << 10, 10
 		stuck, busy := newStore(), newStore()
-		h := NewHub(stuck, Options{TotalOutboxBytes: limit, ReplayBytes: 1 << 20, TotalReplayBytes: 1})
-		other := h.NewSibling(busy)
+		h := NewHub(stuck, Options{MaxTotalOutboxBytes: limit, MaxReplayStepBytes: 1 << 20, MaxTotalReplayBytes: 1})
+		other := h.NewHubWithSharedLimits(busy)
 		for i := range streams {
 			c := connect(t, h)
-			c.create(Request{Key: fmt.Appendf(nil, "k%d", i)})
+			c.create(CreateRequest{Key: fmt.Appendf(nil, "k%d", i)})
 			c.want("0@1 created")
 		}
 		c := connect(t, other)
-		c.create(Request{Key: []byte("k")})
+		c.create(CreateRequest{Key: []byte("k")})
 		c.want("0@1 created")
 		for i := range streams { // each stream takes an event while it has none
 			publish(h, stuck.write(put(fmt.Sprintf("k%d", i), strings.Repeat("v", valueBytes))))
 		}
-		if h.unsent.Load() < limit {
-			t.Fatalf("%d bytes wait, want more than %d", h.unsent.Load(), limit)
+		if h.totalUnsentBytes.Load() < limit {
+			t.Fatalf("%d bytes wait, want more than %d", h.totalUnsentBytes.Load(), limit)
 		}
 		for range 2 {
 			publish(other, busy.write(put("k", "v")))
 			synctest.Wait()
 		}
-		if other.Stats().Unsynced != 0 {
+		if other.Stats().UnsyncedWatcherCount != 0 {
 			t.Error("a client of another keyspace lags with it")
 		}
 	})

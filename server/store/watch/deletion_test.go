@@ -27,16 +27,16 @@ func (u *deletingStore) History(from, to int64, maxBytes, largeBytes int, wanted
 func TestLargeDeleteIsReplayed(t *testing.T) {
 	const all = "0@4 b=1/2 c=1/2 -b/3 -c/3 b=2/4"
 	for name, c := range map[string]struct {
-		r    Request
+		r    CreateRequest
 		want string
 	}{
-		"one of its keys":  {Request{Key: []byte("c")}, "0@4 c=1/2 -c/3"},
-		"a range in it":    {Request{Key: []byte("b"), End: []byte("c")}, "0@4 b=1/2 -b/3 b=2/4"},
-		"a range around":   {Request{Key: []byte("a1"), End: []byte("cc")}, all},
-		"all keys":         {Request{End: []byte{0}}, "0@4 b=1/2 c=1/2 -b/3 -c/3 d=1/3 b=2/4"},
-		"no deletes":       {Request{Key: []byte("c"), NoDelete: true}, "0@2 c=1/2"},
-		"the key after it": {Request{Key: []byte("d")}, "0@3 d=1/3"},
-		"a range after it": {Request{Key: []byte("d"), End: []byte{0}}, "0@3 d=1/3"},
+		"one of its keys":  {CreateRequest{Key: []byte("c")}, "0@4 c=1/2 -c/3"},
+		"a range in it":    {CreateRequest{Key: []byte("b"), RangeEnd: []byte("c")}, "0@4 b=1/2 -b/3 b=2/4"},
+		"a range around":   {CreateRequest{Key: []byte("a1"), RangeEnd: []byte("cc")}, all},
+		"all keys":         {CreateRequest{RangeEnd: []byte{0}}, "0@4 b=1/2 c=1/2 -b/3 -c/3 d=1/3 b=2/4"},
+		"no deletes":       {CreateRequest{Key: []byte("c"), NoDelete: true}, "0@2 c=1/2"},
+		"the key after it": {CreateRequest{Key: []byte("d")}, "0@3 d=1/3"},
+		"a range after it": {CreateRequest{Key: []byte("d"), RangeEnd: []byte{0}}, "0@3 d=1/3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			st := &deletingStore{store: newStore()}
@@ -47,13 +47,13 @@ func TestLargeDeleteIsReplayed(t *testing.T) {
 			client.want("0@1 created")
 
 			before, large := st.write(put("b", "1"), put("c", "1")), st.write(del("b"), del("c"), put("d", "1"))
-			large = state.RevisionEvents{Rev: large.Rev, Events: large.Events[2:], LargeDeletes: []mvcc.LargeDelete{{From: []byte("b"), To: []byte("d"), Keys: 2}}}
+			large = state.RevisionEvents{Rev: large.Rev, Events: large.Events[2:], LargeDeletes: []mvcc.LargeDelete{{FromKey: []byte("b"), ToKey: []byte("d"), KeyCount: 2}}}
 			publish(h, before, large, st.write(put("b", "2")))
 			client.want(c.want)
 			if replayed := st.refusals.Load() < 3; replayed == (string(c.r.Key) == "d" || c.r.NoDelete) {
 				t.Errorf("the watcher has replayed: %v", replayed)
 			}
-			if n := h.Stats().Deletes; n != 2 {
+			if n := h.Stats().DeleteEventCount; n != 2 {
 				t.Errorf("%d deletes are counted, want 2", n)
 			}
 		})

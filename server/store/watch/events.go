@@ -9,62 +9,62 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// Events holds the events of one batch that a watcher receives. They are shared between watchers and must not
+// SharedEvents holds the events of one batch that a watcher receives. They are shared between watchers and must not
 // be modified.
-type Events struct {
+type SharedEvents struct {
 	List []*mvccpb.Event
-	// bytes is the approximate memory usage of List.
-	bytes int
-	// memory accounts for the batch's memory. It is nil for replayed events.
-	memory *batchMemory
+	// memoryUsageBytes is the approximate memory usage of List.
+	memoryUsageBytes int
+	// memoryRefCount accounts for the batch's memory. It is nil for replayed events.
+	memoryRefCount *batchMemoryRefCount
 
-	once    sync.Once
-	encoded []byte
+	encodeOnce    sync.Once
+	encodedEvents []byte
 }
 
 // Encoded returns the result of calling encode on the events. Only the first call encodes them; later calls
 // share the result.
-func (e *Events) Encoded(encode func([]*mvccpb.Event) []byte) []byte {
-	e.once.Do(func() {
-		e.encoded = encode(e.List)
-		if e.memory != nil {
-			e.memory.grow(len(e.encoded))
+func (e *SharedEvents) Encoded(encode func([]*mvccpb.Event) []byte) []byte {
+	e.encodeOnce.Do(func() {
+		e.encodedEvents = encode(e.List)
+		if e.memoryRefCount != nil {
+			e.memoryRefCount.addBytes(len(e.encodedEvents))
 		}
 	})
-	return e.encoded
+	return e.encodedEvents
 }
 
-// positions is an ascending list of indexes into a batch's events. It does not allocate while the indexes are
+// eventIndexList is an ascending list of indexes into a batch's events. It does not allocate while the indexes are
 // contiguous.
-type positions struct {
-	first, n int
-	list     []int // all indexes, or nil if they are the count consecutive ones starting at firstIndex
+type eventIndexList struct {
+	firstIndex, count int
+	explicitIndexes   []int // all indexes, or nil if they are the count consecutive ones starting at firstIndex
 }
 
 // add appends an index and reports whether it is the first one.
-func (p *positions) add(i int) bool {
+func (p *eventIndexList) add(i int) bool {
 	switch {
-	case p.n == 0:
-		p.first = i
-	case p.list == nil && i != p.first+p.n:
-		for j := range p.n {
-			p.list = append(p.list, p.first+j)
+	case p.count == 0:
+		p.firstIndex = i
+	case p.explicitIndexes == nil && i != p.firstIndex+p.count:
+		for j := range p.count {
+			p.explicitIndexes = append(p.explicitIndexes, p.firstIndex+j)
 		}
-		p.list = append(p.list, i)
-	case p.list != nil:
-		p.list = append(p.list, i)
+		p.explicitIndexes = append(p.explicitIndexes, i)
+	case p.explicitIndexes != nil:
+		p.explicitIndexes = append(p.explicitIndexes, i)
 	}
-	p.n++
-	return p.n == 1
+	p.count++
+	return p.count == 1
 }
 
-// selectFrom returns the events of list at these indexes.
-func (p *positions) selectFrom(list []*mvccpb.Event) []*mvccpb.Event {
-	if p.list == nil {
-		return list[p.first : p.first+p.n : p.first+p.n]
+// selectEvents returns the events of list at these indexes.
+func (p *eventIndexList) selectEvents(list []*mvccpb.Event) []*mvccpb.Event {
+	if p.explicitIndexes == nil {
+		return list[p.firstIndex : p.firstIndex+p.count : p.firstIndex+p.count]
 	}
-	out := make([]*mvccpb.Event, len(p.list))
-	for i, at := range p.list {
+	out := make([]*mvccpb.Event, len(p.explicitIndexes))
+	for i, at := range p.explicitIndexes {
 		out[i] = list[at]
 	}
 	return out
@@ -72,16 +72,16 @@ func (p *positions) selectFrom(list []*mvccpb.Event) []*mvccpb.Event {
 
 // eventBatch holds the events of one or more revisions that are published together.
 type eventBatch struct {
-	first         int64 // the first revision
-	withPrevKV    []*mvccpb.Event
-	withoutPrevKV []*mvccpb.Event // built on first use
-	memory        *batchMemory    // nil for a replay
-	// missingPrevKVs is true if some events in eventsWithPrevKV lack their previous value.
-	missingPrevKVs bool
+	firstRev            int64 // the first revision
+	eventsWithPrevKV    []*mvccpb.Event
+	eventsWithoutPrevKV []*mvccpb.Event      // built on first use
+	memoryRefCount      *batchMemoryRefCount // nil for a replay
+	// hasMissingPrevKVs is true if some events in eventsWithPrevKV lack their previous value.
+	hasMissingPrevKVs bool
 }
 
 func newEventBatch(revs []state.RevisionEvents) *eventBatch {
-	r := &eventBatch{first: revs[0].Rev, withPrevKV: revs[0].Events, missingPrevKVs: revs[0].NoPrevValues}
+	r := &eventBatch{firstRev: revs[0].Rev, eventsWithPrevKV: revs[0].Events, hasMissingPrevKVs: revs[0].PrevValuesOmitted}
 	if len(revs) == 1 {
 		return r
 	}
@@ -89,36 +89,36 @@ func newEventBatch(revs []state.RevisionEvents) *eventBatch {
 	for i := range revs {
 		events += len(revs[i].Events)
 	}
-	r.withPrevKV = make([]*mvccpb.Event, 0, events)
+	r.eventsWithPrevKV = make([]*mvccpb.Event, 0, events)
 	for i := range revs {
-		r.missingPrevKVs = r.missingPrevKVs || revs[i].NoPrevValues
-		r.withPrevKV = append(r.withPrevKV, revs[i].Events...)
+		r.hasMissingPrevKVs = r.hasMissingPrevKVs || revs[i].PrevValuesOmitted
+		r.eventsWithPrevKV = append(r.eventsWithPrevKV, revs[i].Events...)
 	}
 	return r
 }
 
-// offer adds the events for one watcher of the group to its stream's outbox, or to its liveEventBuffer. It
+// offerToWatcher adds the events for one watcher of the group to its stream's outbox, or to its liveEventBuffer. It
 // returns false if that buffer is full.
-func (r *eventBatch) offer(g *watcherGroup, w *watcher) bool {
-	evs := g.shared[w.variant()]
+func (r *eventBatch) offerToWatcher(g *watcherGroup, w *watcher) bool {
+	evs := g.sharedEventsByVariant[w.optionVariant()]
 	if evs == nil {
-		evs = r.share(w.filter(g.matches.selectFrom(r.allFor(w))))
-		g.shared[w.variant()] = evs
+		evs = r.newSharedEvents(w.filterEvents(g.matchedEventIndexes.selectEvents(r.allEventsForWatcher(w))))
+		g.sharedEventsByVariant[w.optionVariant()] = evs
 	}
-	if w.tail != nil {
-		return w.stream.hub.appendTail(w, evs)
+	if w.liveBuffer != nil {
+		return w.stream.hub.appendToLiveBuffer(w, evs)
 	}
-	evs = evs.since(w.next)
-	return len(evs.List) == 0 || w.stream.offer(w, evs)
+	evs = evs.sinceRevision(w.nextRev)
+	return len(evs.List) == 0 || w.stream.tryEnqueueEvents(w, evs)
 }
 
-// share wraps a list of events so that all watchers with the same filters can share it.
-func (r *eventBatch) share(list []*mvccpb.Event) *Events {
-	return &Events{List: list, bytes: sizeBytes(list), memory: r.memory}
+// newSharedEvents wraps a list of events so that all watchers with the same filters can share it.
+func (r *eventBatch) newSharedEvents(list []*mvccpb.Event) *SharedEvents {
+	return &SharedEvents{List: list, memoryUsageBytes: eventsSizeBytes(list), memoryRefCount: r.memoryRefCount}
 }
 
-// since returns the events at or after rev.
-func (e *Events) since(rev int64) *Events {
+// sinceRevision returns the events at or after rev.
+func (e *SharedEvents) sinceRevision(rev int64) *SharedEvents {
 	list := e.List
 	for len(list) > 0 && list[0].Kv.ModRevision < rev {
 		list = list[1:]
@@ -126,59 +126,59 @@ func (e *Events) since(rev int64) *Events {
 	if len(list) == len(e.List) {
 		return e
 	}
-	return &Events{List: list, bytes: sizeBytes(list), memory: e.memory}
+	return &SharedEvents{List: list, memoryUsageBytes: eventsSizeBytes(list), memoryRefCount: e.memoryRefCount}
 }
 
-// allFor returns all events of the batch, with previous values if the watcher requested them.
-func (r *eventBatch) allFor(w *watcher) []*mvccpb.Event {
+// allEventsForWatcher returns all events of the batch, with previous values if the watcher requested them.
+func (r *eventBatch) allEventsForWatcher(w *watcher) []*mvccpb.Event {
 	if w.prevKV {
-		return r.withPrevKV
+		return r.eventsWithPrevKV
 	}
-	if r.withoutPrevKV == nil {
-		r.withoutPrevKV = make([]*mvccpb.Event, len(r.withPrevKV))
-		for i, ev := range r.withPrevKV {
-			r.withoutPrevKV[i] = dropPrev(ev)
+	if r.eventsWithoutPrevKV == nil {
+		r.eventsWithoutPrevKV = make([]*mvccpb.Event, len(r.eventsWithPrevKV))
+		for i, ev := range r.eventsWithPrevKV {
+			r.eventsWithoutPrevKV[i] = stripPrevKV(ev)
 		}
 	}
-	return r.withoutPrevKV
+	return r.eventsWithoutPrevKV
 }
 
-// dropPrev returns ev without its previous value. The other fields are shared with ev.
-func dropPrev(ev *mvccpb.Event) *mvccpb.Event {
+// stripPrevKV returns ev without its previous value. The other fields are shared with ev.
+func stripPrevKV(ev *mvccpb.Event) *mvccpb.Event {
 	if ev.PrevKv == nil {
 		return ev
 	}
 	return &mvccpb.Event{Type: ev.Type, Kv: ev.Kv}
 }
 
-// batchMemory reference-counts the events of a published batch, which Publish and the outboxes use. Their
+// batchMemoryRefCount reference-counts the events of a published batch, which Publish and the outboxes use. Their
 // size counts toward Hub.totalUnsentBytes and Hub.hubUnsentBytes until the last reference is released.
-type batchMemory struct {
-	hub   *Hub
-	bytes atomic.Int64
-	refs  atomic.Int64
+type batchMemoryRefCount struct {
+	hub       *Hub
+	sizeBytes atomic.Int64
+	refCount  atomic.Int64
 }
 
-func (p *batchMemory) retain() { p.refs.Add(1) }
+func (p *batchMemoryRefCount) retain() { p.refCount.Add(1) }
 
-// grow accounts for n more bytes. The caller must hold a reference.
-func (p *batchMemory) grow(n int) {
-	p.bytes.Add(int64(n))
-	p.hub.unsent.Add(int64(n))
-	p.hub.ownUnsent.Add(int64(n))
+// addBytes accounts for n more bytes. The caller must hold a reference.
+func (p *batchMemoryRefCount) addBytes(n int) {
+	p.sizeBytes.Add(int64(n))
+	p.hub.totalUnsentBytes.Add(int64(n))
+	p.hub.hubUnsentBytes.Add(int64(n))
 }
 
-func (p *batchMemory) release() {
-	if p.refs.Add(-1) == 0 {
-		p.hub.unsent.Add(-p.bytes.Load())
-		p.hub.ownUnsent.Add(-p.bytes.Load())
+func (p *batchMemoryRefCount) release() {
+	if p.refCount.Add(-1) == 0 {
+		p.hub.totalUnsentBytes.Add(-p.sizeBytes.Load())
+		p.hub.hubUnsentBytes.Add(-p.sizeBytes.Load())
 	}
 }
 
 // eventOverheadBytes is the approximate memory usage of an event, excluding its key and values.
 const eventOverheadBytes = 96
 
-func sizeBytes(evs []*mvccpb.Event) int {
+func eventsSizeBytes(evs []*mvccpb.Event) int {
 	n := 0
 	for _, ev := range evs {
 		n += eventOverheadBytes + len(ev.Kv.Key) + len(ev.Kv.Value)

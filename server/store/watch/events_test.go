@@ -49,8 +49,8 @@ func TestQueuedEventsAreCoalesced(t *testing.T) {
 		st := newStore()
 		h := NewHub(st, Options{})
 		c := connect(t, h)
-		c.create(Request{Key: []byte("a")})
-		c.create(Request{Key: []byte("b")})
+		c.create(CreateRequest{Key: []byte("a")})
+		c.create(CreateRequest{Key: []byte("b")})
 		c.want("0@1 created", "1@1 created")
 		write := func(key, value string) { publish(h, st.write(put(key, value))) }
 		write("a", "1")
@@ -58,7 +58,7 @@ func TestQueuedEventsAreCoalesced(t *testing.T) {
 		write("a", "2")
 		write("b", "3")
 		write("a", "4")
-		c.create(Request{Key: []byte("c")})
+		c.create(CreateRequest{Key: []byte("c")})
 		write("b", "5")
 		write("b", "6")
 		c.want("0@2 a=1/2", "0@5 a=2/3 a=4/5", "1@4 b=3/4", "2@5 created", "1@7 b=5/6 b=6/7")
@@ -66,16 +66,16 @@ func TestQueuedEventsAreCoalesced(t *testing.T) {
 		write("a", "7")
 		synctest.Wait()
 		for range 9 {
-			write("a", strings.Repeat("v", maxCoalescedBytes/8))
+			write("a", strings.Repeat("v", maxCoalescedResponseBytes/8))
 		}
 		c.want("0@8 a=7/8")
-		sizes := [2]int{len((<-c.resp).Parts), len((<-c.resp).Parts)}
+		sizes := [2]int{len((<-c.resp).EventBatches), len((<-c.resp).EventBatches)}
 		if sizes != [2]int{7, 2} {
 			t.Errorf("parts %v", sizes)
 		}
 		c.close()
 		synctest.Wait()
-		if n := h.unsent.Load(); n != 0 {
+		if n := h.totalUnsentBytes.Load(); n != 0 {
 			t.Errorf("%d bytes are left", n)
 		}
 	})
@@ -93,11 +93,11 @@ func TestEventsAreEncodedOnce(t *testing.T) {
 		sent := make(chan struct{})
 		for i := range 6 {
 			s := h.NewStream()
-			if err := s.Create(t.Context(), Request{Key: []byte("a"), PrevKV: i%2 == 0}); err != nil {
+			if err := s.CreateWatcher(t.Context(), CreateRequest{Key: []byte("a"), PrevKV: i%2 == 0}); err != nil {
 				t.Fatal(err)
 			}
 			go s.Run(t.Context(), nil, func(r Response) error {
-				for _, p := range r.Parts {
+				for _, p := range r.EventBatches {
 					p.Encoded(encode)
 					<-sent
 				}
@@ -106,13 +106,13 @@ func TestEventsAreEncodedOnce(t *testing.T) {
 		}
 		publish(h, st.write(put("a", "1")))
 		synctest.Wait()
-		bytes := int64(sizeBytes(st.revs[len(st.revs)-1].Events))
-		if got := h.unsent.Load(); encoded.Load() != 2 || got != bytes+2*codedBytes {
+		bytes := int64(eventsSizeBytes(st.revs[len(st.revs)-1].Events))
+		if got := h.totalUnsentBytes.Load(); encoded.Load() != 2 || got != bytes+2*codedBytes {
 			t.Errorf("encoded %d times for two kinds of watchers; %d bytes wait, of which %d are no codes", encoded.Load(), got, bytes)
 		}
 		close(sent)
 		synctest.Wait()
-		if got := h.unsent.Load(); got != 0 {
+		if got := h.totalUnsentBytes.Load(); got != 0 {
 			t.Errorf("%d bytes are left", got)
 		}
 		h.Close()
@@ -130,20 +130,20 @@ func TestEventsWithoutPrevKVAreReplayed(t *testing.T) {
 	}
 	publish(h, st.write(put("a", "1")))
 	plain, full := connect(t, h), connect(t, h)
-	plain.create(Request{Key: []byte("a")})
-	full.create(Request{Key: []byte("a"), PrevKV: true})
+	plain.create(CreateRequest{Key: []byte("a")})
+	full.create(CreateRequest{Key: []byte("a"), PrevKV: true})
 	plain.want("0@2 created")
 	full.want("0@2 created")
 	if !h.NeedsPrevKV() {
 		t.Error("previous values are not wanted")
 	}
 	bare := st.write(put("a", "2"))
-	bare.NoPrevValues, bare.Events = true, []*mvccpb.Event{dropPrev(bare.Events[0])}
+	bare.PrevValuesOmitted, bare.Events = true, []*mvccpb.Event{stripPrevKV(bare.Events[0])}
 	publish(h, bare)
 	plain.want("0@3 a=2/3")
 	full.want("0@3 a=2/3(was 1)")
 	full.close()
-	if err := full.s.Create(t.Context(), Request{}); err == nil || h.NeedsPrevKV() {
+	if err := full.s.CreateWatcher(t.Context(), CreateRequest{}); err == nil || h.NeedsPrevKV() {
 		t.Errorf("the stream was closed (%v), and previous values are wanted: %t", err, h.NeedsPrevKV())
 	}
 }

@@ -15,9 +15,9 @@ func TestLargeRevisionsAreSentOneAtATime(t *testing.T) {
 		st.large = st.write(put("k", "v")).Rev
 		h := NewHub(st, Options{})
 		var clients []*client
-		for _, hub := range []*Hub{h, h, h.NewSibling(st), h} {
+		for _, hub := range []*Hub{h, h, h.NewHubWithSharedLimits(st), h} {
 			c := connect(t, hub)
-			c.create(Request{Key: []byte("k"), StartRevision: 2, PrevKV: true})
+			c.create(CreateRequest{Key: []byte("k"), StartRevision: 2, PrevKV: true})
 			c.want("0@2 created")
 			synctest.Wait()
 			clients = append(clients, c)
@@ -31,14 +31,14 @@ func TestLargeRevisionsAreSentOneAtATime(t *testing.T) {
 		}
 		synctest.Wait() // the last stream holds the slot, and its client does not read
 		late := connect(t, h)
-		late.create(Request{Key: []byte("k"), StartRevision: 2})
+		late.create(CreateRequest{Key: []byte("k"), StartRevision: 2})
 		late.want("0@2 created", "0@2 k=v/2")
-		if took := time.Since(begin); took != largeSlotTimeout {
-			t.Errorf("a client waited %v for one that reads nothing, want %v", took, largeSlotTimeout)
+		if took := time.Since(begin); took != largeRevisionSlotTimeout {
+			t.Errorf("a client waited %v for one that reads nothing, want %v", took, largeRevisionSlotTimeout)
 		}
 		clients[3].want("0@2 k=v/2")
 		synctest.Wait()
-		if n := len(h.largeSlot) + len(h.sharedLimits.largeSlot); n != 0 {
+		if n := len(h.hubLargeRevisionSem) + len(h.sharedHubResources.largeRevisionSem); n != 0 {
 			t.Errorf("%d turns are left", n)
 		}
 	})
@@ -51,16 +51,16 @@ func TestLargeSlotRotatesAmongHubs(t *testing.T) {
 		st.large = st.write(put("k", "v")).Rev
 		h := NewHub(st, Options{})
 		var last *client
-		for _, hub := range []*Hub{h, h, h, h, h.NewSibling(st)} {
+		for _, hub := range []*Hub{h, h, h, h, h.NewHubWithSharedLimits(st)} {
 			last = connect(t, hub)
-			last.create(Request{Key: []byte("k"), StartRevision: 2})
+			last.create(CreateRequest{Key: []byte("k"), StartRevision: 2})
 			last.want("0@2 created")
 			synctest.Wait()
 		}
 		begin := time.Now()
 		last.want("0@2 k=v/2")
-		if took := time.Since(begin); took != largeSlotTimeout {
-			t.Errorf("a client of another store waited for %v, want %v", took, largeSlotTimeout)
+		if took := time.Since(begin); took != largeRevisionSlotTimeout {
+			t.Errorf("a client of another store waited for %v, want %v", took, largeRevisionSlotTimeout)
 		}
 	})
 }
@@ -69,13 +69,13 @@ func TestLargeSlotRotatesAmongHubs(t *testing.T) {
 func TestLargeSlotIsHeldWhileReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
-		st.large, st.largeTime = st.write(put("k", "v")).Rev, largeSlotTimeout*3/2
+		st.large, st.largeTime = st.write(put("k", "v")).Rev, largeRevisionSlotTimeout*3/2
 		h := NewHub(st, Options{})
 		begin := time.Now()
 		var clients []*client
 		for range 3 {
 			c := connect(t, h)
-			c.create(Request{Key: []byte("k"), StartRevision: 2})
+			c.create(CreateRequest{Key: []byte("k"), StartRevision: 2})
 			c.want("0@2 created")
 			synctest.Wait()
 			clients = append(clients, c)
@@ -94,20 +94,20 @@ func TestLargeThresholdShrinksWithManyStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		st.write(put("k", strings.Repeat("v", 400<<10)))
-		h := NewHub(st, Options{TotalReplayBytes: 1 << 20})
+		h := NewHub(st, Options{MaxTotalReplayBytes: 1 << 20})
 		var last *client
 		for i := range 4 {
 			last = connect(t, h)
-			last.create(Request{Key: []byte("k"), StartRevision: 2})
+			last.create(CreateRequest{Key: []byte("k"), StartRevision: 2})
 			last.want("0@2 created")
 			synctest.Wait() // it reads nothing more
-			if turns, want := len(h.sharedLimits.largeSlot), i/2; turns != want {
+			if turns, want := len(h.sharedHubResources.largeRevisionSem), i/2; turns != want {
 				t.Errorf("%d turns are taken with %d streams, want %d", turns, i+1, want)
 			}
 		}
 		begin := time.Now()
-		if r := <-last.resp; r.Count() != 1 || time.Since(begin) != largeSlotTimeout {
-			t.Errorf("the last stream had %d events after %v, want 1 after %v", r.Count(), time.Since(begin), largeSlotTimeout)
+		if r := <-last.resp; r.EventCount() != 1 || time.Since(begin) != largeRevisionSlotTimeout {
+			t.Errorf("the last stream had %d events after %v, want 1 after %v", r.EventCount(), time.Since(begin), largeRevisionSlotTimeout)
 		}
 	})
 }
@@ -119,8 +119,8 @@ func TestOtherWatchersAreServedWhileWaitingForLargeSlot(t *testing.T) {
 		st := newStore()
 		st.large = st.write(put("k", "v")).Rev
 		st.write(put("old", "v"))
-		h := NewHub(st, Options{ProgressInterval: largeSlotTimeout / 4})
-		k := Request{Key: []byte("k"), StartRevision: 2}
+		h := NewHub(st, Options{ProgressNotifyInterval: largeRevisionSlotTimeout / 4})
+		k := CreateRequest{Key: []byte("k"), StartRevision: 2}
 		stalled := connect(t, h)
 		stalled.create(k)
 		stalled.want("0@3 created")
@@ -132,13 +132,13 @@ func TestOtherWatchersAreServedWhileWaitingForLargeSlot(t *testing.T) {
 		c.create(k)
 		c.want("0@3 created", "1@3 created")
 		synctest.Wait()
-		c.create(Request{Key: []byte("old"), StartRevision: 3})
+		c.create(CreateRequest{Key: []byte("old"), StartRevision: 3})
 		c.want("2@3 created", "2@3 old=v/3")
-		c.create(Request{Key: []byte("new"), Progress: true})
+		c.create(CreateRequest{Key: []byte("new"), ProgressNotify: true})
 		c.want("3@3 created")
 		publish(h, st.write(put("new", "1"), put("k", "1")))
 		c.want("3@4 new=1/4")
-		if err := c.s.Cancel(t.Context(), 1); err != nil {
+		if err := c.s.CancelWatcher(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
 		c.want("1@4 canceled")
@@ -147,8 +147,8 @@ func TestOtherWatchersAreServedWhileWaitingForLargeSlot(t *testing.T) {
 		}
 		c.want("3@4", "3@4") // progress
 		c.want("0@4 k=v/2 k=1/4")
-		if took := time.Since(begin); took != largeSlotTimeout {
-			t.Errorf("the turn came after %v, want %v", took, largeSlotTimeout)
+		if took := time.Since(begin); took != largeRevisionSlotTimeout {
+			t.Errorf("the turn came after %v, want %v", took, largeRevisionSlotTimeout)
 		}
 		publish(h, st.write(put("k", "2")))
 		c.want("0@5 k=2/5")
@@ -165,8 +165,8 @@ func TestStalledStreamLosesLargeSlot(t *testing.T) {
 		var clients []*client
 		for range 3 {
 			c := connect(t, h)
-			c.create(Request{Key: []byte("k"), StartRevision: 2})
-			c.create(Request{Key: []byte("new")})
+			c.create(CreateRequest{Key: []byte("k"), StartRevision: 2})
+			c.create(CreateRequest{Key: []byte("new")})
 			c.want("0@2 created", "1@2 created")
 			synctest.Wait()
 			clients = append(clients, c)
@@ -176,15 +176,15 @@ func TestStalledStreamLosesLargeSlot(t *testing.T) {
 		begin := time.Now()
 		clients[0].want("0@2 k=v/2", "1@3 new=1/3")
 		clients[2].want("1@3 new=1/3", "0@3 k=v/2")
-		if took := time.Since(begin); took != largeSlotTimeout {
-			t.Errorf("a client waited %v for one that reads nothing, want %v", took, largeSlotTimeout)
+		if took := time.Since(begin); took != largeRevisionSlotTimeout {
+			t.Errorf("a client waited %v for one that reads nothing, want %v", took, largeRevisionSlotTimeout)
 		}
 		clients[1].want("1@3 new=1/3", "0@3 k=v/2")
-		if took := time.Since(begin); took != largeSlotTimeout {
-			t.Errorf("the lost turn came after %v, want %v", took, largeSlotTimeout)
+		if took := time.Since(begin); took != largeRevisionSlotTimeout {
+			t.Errorf("the lost turn came after %v, want %v", took, largeRevisionSlotTimeout)
 		}
 		synctest.Wait()
-		if n := len(h.largeSlot) + len(h.sharedLimits.largeSlot); n != 0 {
+		if n := len(h.hubLargeRevisionSem) + len(h.sharedHubResources.largeRevisionSem); n != 0 {
 			t.Errorf("%d turns are left", n)
 		}
 	})
@@ -200,10 +200,10 @@ func TestBlockedStreamDoesNotKeepLargeSlot(t *testing.T) {
 					st := newStore()
 					st.large, st.gate = st.write(put("k", "v")).Rev, make(chan struct{})
 					h := NewHub(st, Options{})
-					k := Request{Key: []byte("k"), StartRevision: 2}
+					k := CreateRequest{Key: []byte("k"), StartRevision: 2}
 					blocked := connect(t, h)
 					blocked.create(k)
-					blocked.create(Request{Key: []byte("new")})
+					blocked.create(CreateRequest{Key: []byte("new")})
 					blocked.want("0@2 created", "1@2 created")
 					for _, value := range []string{"1", "2"} {
 						publish(h, st.write(put("new", value)))
@@ -216,7 +216,7 @@ func TestBlockedStreamDoesNotKeepLargeSlot(t *testing.T) {
 					if disconnect {
 						blocked.close()
 					}
-					other := connect(t, h.NewSibling(st))
+					other := connect(t, h.NewHubWithSharedLimits(st))
 					other.create(k)
 					other.want("0@4 created", "0@4 k=v/2")
 				})

@@ -31,9 +31,9 @@ func TestModel(t *testing.T) {
 	m := &model{st: newStore()}
 	m.st.large = 2 + rng.Int64N(50)
 	m.hub = NewHub(m.st, Options{
-		OutboxEvents: 1 + rng.IntN(40),
-		OutboxBytes:  200 + rng.IntN(20000),
-		ReplayBytes:  1 + rng.IntN(4000),
+		MaxOutboxEvents:    1 + rng.IntN(40),
+		MaxOutboxBytes:     200 + rng.IntN(20000),
+		MaxReplayStepBytes: 1 + rng.IntN(4000),
 	})
 	var wg sync.WaitGroup
 	for i := range watchers {
@@ -57,7 +57,7 @@ func TestModel(t *testing.T) {
 	}
 	m.hub.Publish(batch)
 	wg.Wait()
-	if got := m.hub.Stats(); got.Streams != 0 || got.Watchers != 0 || got.Unsynced != 0 {
+	if got := m.hub.Stats(); got.StreamCount != 0 || got.WatcherCount != 0 || got.UnsyncedWatcherCount != 0 {
 		t.Errorf("left over: %+v", got)
 	}
 }
@@ -82,19 +82,19 @@ func randomTxn(rng *rand.Rand) []op {
 
 // watch follows one random range to revision last, over several connections.
 func (m *model) watch(t *testing.T, rng *rand.Rand, last int64) {
-	r := Request{Key: fmt.Appendf(nil, "k%02d", rng.IntN(12)), PrevKV: rng.IntN(2) == 0}
+	r := CreateRequest{Key: fmt.Appendf(nil, "k%02d", rng.IntN(12)), PrevKV: rng.IntN(2) == 0}
 	switch rng.IntN(4) {
 	case 0:
-		r.End = fmt.Appendf(nil, "k%02d", rng.IntN(12))
+		r.RangeEnd = fmt.Appendf(nil, "k%02d", rng.IntN(12))
 	case 1:
-		r.End = []byte{0}
+		r.RangeEnd = []byte{0}
 	case 2:
-		r.Key, r.End = nil, []byte{0}
+		r.Key, r.RangeEnd = nil, []byte{0}
 	}
-	if isEmptyRange(r.Key, r.End) {
-		r.Key, r.End = r.End, r.Key
-		if bytes.Equal(r.Key, r.End) {
-			r.End = nil
+	if isEmptyRange(r.Key, r.RangeEnd) {
+		r.Key, r.RangeEnd = r.RangeEnd, r.Key
+		if bytes.Equal(r.Key, r.RangeEnd) {
+			r.RangeEnd = nil
 		}
 	}
 	r.NoPut, r.NoDelete = rng.IntN(4) == 0, rng.IntN(4) == 0
@@ -111,7 +111,7 @@ func (m *model) watch(t *testing.T, rng *rand.Rand, last int64) {
 	for i := range max(len(got), len(want)) {
 		if i >= len(got) || i >= len(want) || got[i] != want[i] {
 			t.Errorf("watch %q %q: event %d of %d differs from %d expected ones:\n got %.200q\nwant %.200q",
-				r.Key, r.End, i, len(got), len(want), got[min(i, len(got)):], want[min(i, len(want)):])
+				r.Key, r.RangeEnd, i, len(got), len(want), got[min(i, len(got)):], want[min(i, len(want)):])
 			return
 		}
 	}
@@ -119,12 +119,12 @@ func (m *model) watch(t *testing.T, rng *rand.Rand, last int64) {
 
 // connection watches from r.StartRevision until a progress notification reaches until, and returns the
 // revision to resume from.
-func (m *model) connection(t *testing.T, r Request, until int64, slow bool, got *[]string) int64 {
+func (m *model) connection(t *testing.T, r CreateRequest, until int64, slow bool, got *[]string) int64 {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	s := m.hub.NewStream()
 	next := r.StartRevision
-	if err := s.Create(ctx, r); err != nil {
+	if err := s.CreateWatcher(ctx, r); err != nil {
 		t.Errorf("create: %v", err)
 	}
 	ask := make(chan struct{}, 1)
@@ -152,7 +152,7 @@ func (m *model) connection(t *testing.T, r Request, until int64, slow bool, got 
 			}
 			next = ev.Kv.ModRevision
 		}
-		if resp.WatchID == InvalidID || len(resp.Parts) > 0 {
+		if resp.WatchID == InvalidWatchID || len(resp.EventBatches) > 0 {
 			// Both promise that everything up to the revision was sent.
 			next = max(next, resp.Revision+1)
 		}
@@ -160,7 +160,7 @@ func (m *model) connection(t *testing.T, r Request, until int64, slow bool, got 
 			cancel()
 			return ctx.Err()
 		}
-		if resp.WatchID == InvalidID {
+		if resp.WatchID == InvalidWatchID {
 			select {
 			case ask <- struct{}{}:
 			default:
@@ -173,22 +173,22 @@ func (m *model) connection(t *testing.T, r Request, until int64, slow bool, got 
 
 // expected returns the watcher's events in the final history, from revision first to the one
 // before next.
-func (m *model) expected(r Request, first, next int64) []string {
+func (m *model) expected(r CreateRequest, first, next int64) []string {
 	w := newWatcher(nil, r)
 	var want []string
 	m.st.mu.Lock()
 	defer m.st.mu.Unlock()
 	for _, rev := range m.st.revs {
 		for _, ev := range rev.Events {
-			in := bytes.Compare(ev.Kv.Key, w.key) >= 0 && (w.end == nil || bytes.Compare(ev.Kv.Key, w.end) < 0)
-			if w.singleKey {
+			in := bytes.Compare(ev.Kv.Key, w.key) >= 0 && (w.rangeEnd == nil || bytes.Compare(ev.Kv.Key, w.rangeEnd) < 0)
+			if w.isSingleKey {
 				in = bytes.Equal(ev.Kv.Key, w.key)
 			}
-			if !in || w.excludes(ev) || rev.Rev < first || rev.Rev >= next {
+			if !in || w.excludesEvent(ev) || rev.Rev < first || rev.Rev >= next {
 				continue
 			}
 			if !r.PrevKV {
-				ev = dropPrev(ev)
+				ev = stripPrevKV(ev)
 			}
 			want = append(want, showEvent(ev))
 		}

@@ -13,7 +13,7 @@ import (
 // One stream has a watcher that is far behind and a synced watcher. Each response takes a millisecond to
 // send.
 func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
-	const share, behind, sending = 0.2, 3 * farBehindRevisions, time.Millisecond
+	const share, behind, sending = 0.2, 3 * replayThrottleLagRevisions, time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		for range behind {
@@ -21,9 +21,9 @@ func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
 		}
 		h := NewHub(st, Options{})
 		s := h.NewStream()
-		for id, r := range []Request{{Key: []byte("old"), StartRevision: 2}, {Key: []byte("new")}} {
-			r.ID = int64(id + 1)
-			if err := s.Create(t.Context(), r); err != nil {
+		for id, r := range []CreateRequest{{Key: []byte("old"), StartRevision: 2}, {Key: []byte("new")}} {
+			r.WatchID = int64(id + 1)
+			if err := s.CreateWatcher(t.Context(), r); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -45,7 +45,7 @@ func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
 					if wait := time.Since(published); wait > 2*sending {
 						t.Errorf("the live watcher waited %v for its event", wait)
 					}
-				case behind-r.Revision > farBehindRevisions:
+				case behind-r.Revision > replayThrottleLagRevisions:
 					farSteps++
 					far = time.Since(begin)
 				default:
@@ -74,7 +74,7 @@ func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
 // Writers are faster than a throttled replay, but slower than an unthrottled one. The watcher catches up
 // before they have written as many revisions as it was behind.
 func TestReplayGainsOnWriters(t *testing.T) {
-	const behind, sending, writesPerSending = 2 * farBehindRevisions, time.Millisecond, 200
+	const behind, sending, writesPerSending = 2 * replayThrottleLagRevisions, time.Millisecond, 200
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
 		for range behind {
@@ -82,7 +82,7 @@ func TestReplayGainsOnWriters(t *testing.T) {
 		}
 		h := NewHub(st, Options{})
 		s := h.NewStream()
-		if err := s.Create(t.Context(), Request{Key: []byte("k"), StartRevision: 2}); err != nil {
+		if err := s.CreateWatcher(t.Context(), CreateRequest{Key: []byte("k"), StartRevision: 2}); err != nil {
 			t.Fatal(err)
 		}
 		var running sync.WaitGroup
@@ -90,13 +90,13 @@ func TestReplayGainsOnWriters(t *testing.T) {
 			pacer := pace.New(0.05, func() uint64 { return uint64(st.Rev()) })
 			_ = s.Run(t.Context(), pacer, func(Response) error { time.Sleep(sending); return nil })
 		})
-		for h.Stats().Unsynced > 0 && st.Rev() < 2*behind {
+		for h.Stats().UnsyncedWatcherCount > 0 && st.Rev() < 2*behind {
 			for range writesPerSending {
 				publish(h, st.write(put("k", "v")))
 			}
 			time.Sleep(sending)
 		}
-		if h.Stats().Unsynced > 0 {
+		if h.Stats().UnsyncedWatcherCount > 0 {
 			t.Errorf("the watcher still lags at revision %d", st.Rev())
 		}
 		s.Close()

@@ -23,7 +23,7 @@ func TestReplayEndsWhileWritesContinue(t *testing.T) {
 				h := NewHub(st, Options{})
 				c := connect(t, h)
 				defer close(st.gate)
-				c.create(Request{Key: []byte("a"), StartRevision: 2})
+				c.create(CreateRequest{Key: []byte("a"), StartRevision: 2})
 				c.want("0@2 created")
 				synctest.Wait()
 				publish(h, st.write(put(written, "2")))
@@ -33,7 +33,7 @@ func TestReplayEndsWhileWritesContinue(t *testing.T) {
 					c.want("0@3 a=2/3")
 				}
 				synctest.Wait()
-				if lagging, unsent := h.Stats().Unsynced, h.unsent.Load(); lagging != 0 || unsent != 0 {
+				if lagging, unsent := h.Stats().UnsyncedWatcherCount, h.totalUnsentBytes.Load(); lagging != 0 || unsent != 0 {
 					t.Errorf("%d watchers lag, and %d bytes are held", lagging, unsent)
 				}
 			})
@@ -49,11 +49,11 @@ func TestReadersAreLimited(t *testing.T) {
 		st.write(put("old", "v"))
 		other := st.clone()
 		st.reads, st.gate = make(chan struct{}, 100), make(chan struct{})
-		h := NewHub(st, Options{Readers: 1})
+		h := NewHub(st, Options{MaxHistoryReaders: 1})
 		var clients []*client
-		for _, hub := range []*Hub{h, h, h, h.NewSibling(other)} {
+		for _, hub := range []*Hub{h, h, h, h.NewHubWithSharedLimits(other)} {
 			c := connect(t, hub)
-			c.create(Request{Key: []byte("old"), StartRevision: 2})
+			c.create(CreateRequest{Key: []byte("old"), StartRevision: 2})
 			c.want("0@2 created")
 			synctest.Wait()
 			clients = append(clients, c)
@@ -62,11 +62,11 @@ func TestReadersAreLimited(t *testing.T) {
 			t.Errorf("%d streams read, want 1", n)
 		}
 		waiting := clients[2]
-		waiting.create(Request{Key: []byte("new")})
+		waiting.create(CreateRequest{Key: []byte("new")})
 		waiting.want("1@2 created")
 		publish(h, st.write(put("new", "1")))
 		waiting.want("1@3 new=1/3")
-		if err := waiting.s.Cancel(t.Context(), 0); err != nil {
+		if err := waiting.s.CancelWatcher(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}
 		waiting.want("0@3 canceled")
@@ -89,9 +89,9 @@ func TestTailsAreBounded(t *testing.T) {
 		st := newStore()
 		st.write(put("a", "v"))
 		st.gate = make(chan struct{})
-		h := NewHub(st, Options{OutboxEvents: outboxEvents})
+		h := NewHub(st, Options{MaxOutboxEvents: outboxEvents})
 		c := connect(t, h)
-		c.create(Request{Key: []byte("a"), StartRevision: 2})
+		c.create(CreateRequest{Key: []byte("a"), StartRevision: 2})
 		c.want("0@2 created")
 		synctest.Wait()
 		var want strings.Builder
@@ -100,7 +100,7 @@ func TestTailsAreBounded(t *testing.T) {
 			publish(h, r)
 			fmt.Fprintf(&want, " a=v/%d", r.Rev)
 		}
-		if n := h.unsent.Load(); n != 0 {
+		if n := h.totalUnsentBytes.Load(); n != 0 {
 			t.Errorf("a tail that is too long holds %d bytes", n)
 		}
 		close(st.gate)
@@ -111,24 +111,24 @@ func TestTailsAreBounded(t *testing.T) {
 // Many watchers that wait for the rows of a large delete poll no more often in total than a few watchers do.
 func TestWaitingForALargeDeleteHasAFixedCost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const streams, refusals, pauses = 5 * pollersPerPause, 1 << 30, 30
+		const streams, refusals, pauses = 5 * maxDeletePollersPerInterval, 1 << 30, 30
 		st := &deletingStore{store: newStore()}
 		st.refusals.Store(refusals)
 		h := NewHub(st, Options{})
 		var delivered atomic.Int32
 		for range streams {
 			c := connect(t, h)
-			c.create(Request{Key: []byte("a")})
+			c.create(CreateRequest{Key: []byte("a")})
 			c.want("0@1 created")
 			go func() { <-c.resp; delivered.Add(1) }()
 		}
 		deleted := st.write(del("a"))
-		publish(h, state.RevisionEvents{Rev: deleted.Rev, LargeDeletes: []mvcc.LargeDelete{{From: []byte("a"), Keys: 1}}})
-		time.Sleep(pauses * state.DeleteRetryInterval)
-		if n, most := refusals-st.refusals.Swap(0), int32(streams+pauses*pollersPerPause); n > most {
+		publish(h, state.RevisionEvents{Rev: deleted.Rev, LargeDeletes: []mvcc.LargeDelete{{FromKey: []byte("a"), KeyCount: 1}}})
+		time.Sleep(pauses * state.PendingDeleteRetryInterval)
+		if n, most := refusals-st.refusals.Swap(0), int32(streams+pauses*maxDeletePollersPerInterval); n > most {
 			t.Errorf("%d reads failed, want at most %d", n, most)
 		}
-		time.Sleep(pauses * state.DeleteRetryInterval)
+		time.Sleep(pauses * state.PendingDeleteRetryInterval)
 		if n := delivered.Load(); n != streams {
 			t.Errorf("%d of %d watchers got the event", n, streams)
 		}

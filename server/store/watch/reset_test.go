@@ -9,8 +9,8 @@ func TestReset(t *testing.T) {
 	st := newStore()
 	h := NewHub(st, Options{})
 	c := connect(t, h)
-	c.create(Request{Key: []byte("a"), PrevKV: true})
-	c.create(Request{Key: []byte("f"), StartRevision: 8})
+	c.create(CreateRequest{Key: []byte("a"), PrevKV: true})
+	c.create(CreateRequest{Key: []byte("f"), StartRevision: 8})
 	c.want("0@1 created", "1@1 created")
 	publish(h, st.write(put("a", "1")))
 	c.want("0@2 a=1/2")
@@ -43,7 +43,7 @@ func replaying(t *testing.T) (*store, *Hub, *client) {
 	st.fail = errors.New("closed")
 	h := NewHub(st, Options{})
 	c := connect(t, h)
-	c.create(Request{Key: []byte("a"), StartRevision: 2})
+	c.create(CreateRequest{Key: []byte("a"), StartRevision: 2})
 	c.want("0@2 created")
 	<-st.reads
 	return st, h, c
@@ -61,7 +61,7 @@ func TestSuspendReplay(t *testing.T) {
 	st, h, c := replaying(t)
 	h.SuspendReplay()
 	close(st.gate) // the replay in progress fails
-	c.create(Request{Key: []byte("b"), StartRevision: 2})
+	c.create(CreateRequest{Key: []byte("b"), StartRevision: 2})
 	c.want("1@2 created")
 	if !h.IsReplaySuspended() {
 		t.Error("the hub is not held")

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxCoalescedBytes limits the size of the events that are coalesced into one response.
-	maxCoalescedBytes = 256 << 10
+	// maxCoalescedResponseBytes limits the size of the events that are coalesced into one response.
+	maxCoalescedResponseBytes = 256 << 10
 	// maxReusedOutboxItems is the largest outbox capacity that is kept for reuse.
 	maxReusedOutboxItems = 256
 )
@@ -19,29 +19,29 @@ const (
 // cannot be read. It then closes the stream. Call it only once. send may block without affecting other
 // streams. pacer, if not nil, throttles the replay of watchers that are far behind.
 func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response) error) error {
-	defer s.slotWaiter.Wait()
-	defer s.abandonStep()
+	defer s.slotAcquirerWG.Wait()
+	defer s.abandonReplayStep()
 	defer s.Close()
-	c := streamTimers{progress: time.NewTimer(s.hub.opts.progressInterval()), pacer: pacer}
-	defer c.progress.Stop()
+	c := streamTimers{progressTimer: time.NewTimer(s.hub.opts.progressInterval()), replayPacer: pacer}
+	defer c.progressTimer.Stop()
 	for {
 		items := s.drainOutbox()
-		if err := s.deliverAll(items, send); err != nil {
+		if err := s.sendOutboxItems(items, send); err != nil {
 			return err
 		}
 		// All events that the unsynced watchers received while they were synced have now been sent, because
 		// drainOutbox returned them together with the watchers.
-		if s.step == nil {
+		if s.runningReplayStep == nil {
 			select {
-			case releaseSlot := <-s.slotGranted: // has priority, because other streams are waiting for the slot
-				s.useLargeSlot(ctx, releaseSlot)
+			case releaseSlot := <-s.largeRevisionSlotCh: // has priority, because other streams are waiting for the slot
+				s.replayLargeRevision(ctx, releaseSlot)
 			default:
-				if len(s.unsynced) > 0 && !c.paused {
-					s.beginStep(ctx, nil)
+				if len(s.unsyncedWatchers) > 0 && !c.isReplayPaused {
+					s.beginReplayStep(ctx, nil)
 				}
 			}
 		}
-		if err := s.wait(ctx, &c, len(items) == 0, send); err != nil {
+		if err := s.waitForWork(ctx, &c, len(items) == 0, send); err != nil {
 			return err
 		}
 	}
@@ -49,43 +49,45 @@ func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response)
 
 // streamTimers holds a stream's timers.
 type streamTimers struct {
-	progress *time.Timer
-	pacer    *pace.Pacer
-	// resumeReplay fires when a replay pause is over. It is nil before the first pause.
-	resumeReplay <-chan time.Time
-	paused       bool // the replay is waiting for resumeReplay
+	progressTimer *time.Timer
+	replayPacer   *pace.Pacer
+	// resumeReplayCh fires when a replay pause is over. It is nil before the first pause.
+	resumeReplayCh <-chan time.Time
+	isReplayPaused bool // the replay is waiting for resumeReplayCh
 }
 
-// pause delays the next replay step by d.
-func (c *streamTimers) pause(d time.Duration) { c.resumeReplay, c.paused = time.After(d), true }
+// pauseReplay delays the next replay step by d.
+func (c *streamTimers) pauseReplay(d time.Duration) {
+	c.resumeReplayCh, c.isReplayPaused = time.After(d), true
+}
 
-// wait handles one timer, slot grant or completed step, and returns an error if the stream must terminate. If
+// waitForWork handles one timer, slot grant or completed step, and returns an error if the stream must terminate. If
 // the stream is idle, it blocks until there is work.
-func (s *Stream) wait(ctx context.Context, c *streamTimers, idle bool, send func(Response) error) error {
-	wake, slotGranted := s.wake, s.slotGranted
+func (s *Stream) waitForWork(ctx context.Context, c *streamTimers, idle bool, send func(Response) error) error {
+	wake, slotGranted := s.wakeCh, s.largeRevisionSlotCh
 	if !idle {
-		wake = alwaysReady
+		wake = alwaysReadyCh
 	}
 	var stepDone <-chan struct{}
-	if s.step != nil {
-		stepDone, slotGranted = s.step.done, nil
+	if s.runningReplayStep != nil {
+		stepDone, slotGranted = s.runningReplayStep.doneCh, nil
 	}
 	select {
-	case <-s.hub.done:
+	case <-s.hub.closedCh:
 		return ErrClosed
-	case <-s.done:
+	case <-s.closedCh:
 		return ErrClosed
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-c.progress.C:
-		s.progressTick()
-		c.progress.Reset(s.hub.opts.progressInterval())
+	case <-c.progressTimer.C:
+		s.notifyIdleWatchers()
+		c.progressTimer.Reset(s.hub.opts.progressInterval())
 	case releaseSlot := <-slotGranted:
-		s.useLargeSlot(ctx, releaseSlot)
+		s.replayLargeRevision(ctx, releaseSlot)
 	case <-stepDone:
-		return s.finishStep(ctx, c, send)
-	case <-c.resumeReplay:
-		c.paused = false
+		return s.finishReplayStep(ctx, c, send)
+	case <-c.resumeReplayCh:
+		c.isReplayPaused = false
 	case <-wake:
 		// Yield first, so that more responses accumulate and can be sent together.
 		runtime.Gosched()
@@ -93,48 +95,48 @@ func (s *Stream) wait(ctx context.Context, c *streamTimers, idle bool, send func
 	return nil
 }
 
-// alwaysReady is a closed channel. A stream that has pending work selects on it instead of wakeCh.
-var alwaysReady = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
+// alwaysReadyCh is a closed channel. A stream that has pending work selects on it instead of wakeCh.
+var alwaysReadyCh = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // drainOutbox removes and returns the responses in the outbox, and takes over the newly unsynced watchers.
 func (s *Stream) drainOutbox() []outboxItem {
-	if cap(s.spare) > maxReusedOutboxItems {
-		s.spare = nil
+	if cap(s.spareOutbox) > maxReusedOutboxItems {
+		s.spareOutbox = nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	items := s.outbox
-	s.outbox, s.spare = s.spare[:0], items
-	s.sending = len(items) > 0
-	s.outboxBytes, s.outboxEvents, s.replies = 0, 0, 0
-	s.unsynced = append(s.unsynced, s.newlyUnsynced...)
-	clear(s.newlyUnsynced)
-	s.newlyUnsynced = s.newlyUnsynced[:0]
-	if s.drained != nil {
-		close(s.drained)
-		s.drained = nil
+	s.outbox, s.spareOutbox = s.spareOutbox[:0], items
+	s.isSending = len(items) > 0
+	s.outboxBytes, s.outboxEventCount, s.controlResponseCount = 0, 0, 0
+	s.unsyncedWatchers = append(s.unsyncedWatchers, s.newlyUnsyncedWatchers...)
+	clear(s.newlyUnsyncedWatchers)
+	s.newlyUnsyncedWatchers = s.newlyUnsyncedWatchers[:0]
+	if s.outboxDrainedCh != nil {
+		close(s.outboxDrainedCh)
+		s.outboxDrainedCh = nil
 	}
 	return items
 }
 
-// deliverAll sends items and releases their events.
-func (s *Stream) deliverAll(items []outboxItem, send func(Response) error) error {
-	s.coalesce(items)
+// sendOutboxItems sends items and releases their events.
+func (s *Stream) sendOutboxItems(items []outboxItem, send func(Response) error) error {
+	s.coalesceEventItems(items)
 	for i := range items {
-		if err := s.deliver(items, i, send); err != nil {
-			releaseAll(items[i:])
+		if err := s.sendOutboxItem(items, i, send); err != nil {
+			releaseItemEvents(items[i:])
 			return err
 		}
-		releaseAll(items[i : i+1])
+		releaseItemEvents(items[i : i+1])
 		items[i] = outboxItem{}
 	}
 	return nil
 }
 
-// coalesce merges the event items of each watcher into its first item, so that a slow client gets fewer and
+// coalesceEventItems merges the event items of each watcher into its first item, so that a slow client gets fewer and
 // larger responses. It never moves events past a create or cancel response or a progress notification,
 // because those make guarantees about the events sent before them.
-func (s *Stream) coalesce(items []outboxItem) {
+func (s *Stream) coalesceEventItems(items []outboxItem) {
 	s.coalesceRound++
 	for i := range items {
 		it := &items[i]
@@ -142,57 +144,57 @@ func (s *Stream) coalesce(items []outboxItem) {
 			s.coalesceRound++
 			continue
 		}
-		if it.w.coalesceRound == s.coalesceRound {
-			if head := &items[it.w.coalesceInto]; head.bytes+it.evs.bytes <= maxCoalescedBytes {
-				items[head.last].next = i
-				head.coalesced, head.last, head.rev = head.coalesced+1, i, it.rev
-				head.bytes += it.evs.bytes
+		if it.watcher.coalesceRound == s.coalesceRound {
+			if head := &items[it.watcher.coalesceTargetIndex]; head.coalescedBytes+it.events.memoryUsageBytes <= maxCoalescedResponseBytes {
+				items[head.lastCoalescedIndex].nextCoalescedIndex = i
+				head.coalescedItemCount, head.lastCoalescedIndex, head.rev = head.coalescedItemCount+1, i, it.rev
+				head.coalescedBytes += it.events.memoryUsageBytes
 				it.kind = coalescedItem
 				continue
 			}
 		}
-		it.last, it.bytes = i, it.evs.bytes
-		it.w.coalesceRound, it.w.coalesceInto = s.coalesceRound, i
+		it.lastCoalescedIndex, it.coalescedBytes = i, it.events.memoryUsageBytes
+		it.watcher.coalesceRound, it.watcher.coalesceTargetIndex = s.coalesceRound, i
 	}
 }
 
-// parts returns the events of an item and of the items that were coalesced into it.
-func (it *outboxItem) parts(items []outboxItem) []*Events {
-	parts := make([]*Events, 0, 1+it.coalesced)
+// coalescedEvents returns the events of an item and of the items that were coalesced into it.
+func (it *outboxItem) coalescedEvents(items []outboxItem) []*SharedEvents {
+	parts := make([]*SharedEvents, 0, 1+it.coalescedItemCount)
 	for {
-		parts = append(parts, it.evs)
-		if it.next == 0 {
+		parts = append(parts, it.events)
+		if it.nextCoalescedIndex == 0 {
 			return parts
 		}
-		it = &items[it.next]
+		it = &items[it.nextCoalescedIndex]
 	}
 }
 
-// deliver sends items[at].
-func (s *Stream) deliver(items []outboxItem, at int, send func(Response) error) error {
+// sendOutboxItem sends items[at].
+func (s *Stream) sendOutboxItem(items []outboxItem, at int, send func(Response) error) error {
 	it := &items[at]
-	r := Response{WatchID: it.id, Revision: it.rev}
+	r := Response{WatchID: it.watchID, Revision: it.rev}
 	switch it.kind {
 	case eventsItem:
-		return s.sendEvents(it.w, it.rev, it.parts(items), send)
+		return s.sendEvents(it.watcher, it.rev, it.coalescedEvents(items), send)
 	case coalescedItem:
 		return nil
 	case createdItem:
-		r.Created, r.Err, r.Watcher = true, it.err, it.w
-		r.Canceled = it.err != nil
+		r.Created, r.Err, r.Watcher = true, it.createErr, it.watcher
+		r.Canceled = it.createErr != nil
 	case canceledItem:
 		r.Canceled = true
-		it.w.dropped = true // a replay step may still be reading its events
+		it.watcher.isDropped = true // a replay step may still be reading its events
 	}
 	return send(r)
 }
 
-func (s *Stream) sendEvents(w *watcher, rev int64, parts []*Events, send func(Response) error) error {
-	if w.dropped {
+func (s *Stream) sendEvents(w *watcher, rev int64, parts []*SharedEvents, send func(Response) error) error {
+	if w.isDropped {
 		return nil
 	}
-	w.sentSinceTick = true
-	r := Response{WatchID: w.id, Watcher: w, Revision: rev, Parts: parts, Fragment: w.fragment}
-	s.sent.Add(uint64(r.Count()))
+	w.sentSinceProgressTick = true
+	r := Response{WatchID: w.id, Watcher: w, Revision: rev, EventBatches: parts, AllowFragment: w.allowFragment}
+	s.sentEventCount.Add(uint64(r.EventCount()))
 	return send(r)
 }

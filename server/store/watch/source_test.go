@@ -111,21 +111,21 @@ func (s *store) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.Hi
 		evs := revs[from-2].Events
 		large := s.large > 0 && from%s.large == 0
 		switch {
-		case largeBytes == mvcc.AnySize:
+		case largeBytes == mvcc.NoRevisionSizeLimit:
 			if large {
 				time.Sleep(s.largeTime)
 			}
-		case large || sizeBytes(evs) > largeBytes:
+		case large || eventsSizeBytes(evs) > largeBytes:
 			if from == first {
-				return from, mvcc.ErrLargeRevision
+				return from, mvcc.ErrRevisionTooLarge
 			}
 			return from, nil
 		}
-		size += sizeBytes(evs)
-		without := (&eventBatch{withPrevKV: evs}).allFor(&watcher{})
+		size += eventsSizeBytes(evs)
+		without := (&eventBatch{eventsWithPrevKV: evs}).allEventsForWatcher(&watcher{})
 		evs = slices.Clone(evs)
 		for i, ev := range evs {
-			if wanted.Prev == nil || !wanted.Prev(ev.Kv.Key) {
+			if wanted.NeedsPrevKV == nil || !wanted.NeedsPrevKV(ev.Kv.Key) {
 				evs[i] = without[i]
 			}
 		}

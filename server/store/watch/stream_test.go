@@ -42,12 +42,12 @@ func connect(t *testing.T, h *Hub) *client {
 
 func (c *client) close() {
 	c.cancel()
-	<-c.s.done
+	<-c.s.closedCh
 }
 
-func (c *client) create(r Request) {
+func (c *client) create(r CreateRequest) {
 	c.t.Helper()
-	if err := c.s.Create(c.t.Context(), r); err != nil {
+	if err := c.s.CreateWatcher(c.t.Context(), r); err != nil {
 		c.t.Fatalf("create %+v: %v", r, err)
 	}
 }
@@ -90,7 +90,7 @@ func show(r Response) string {
 	if r.Err != nil {
 		fmt.Fprintf(&b, " %q", r.Err)
 	}
-	if r.Fragment {
+	if r.AllowFragment {
 		b.WriteString(" fragment")
 	}
 	for _, ev := range r.Events() {
@@ -116,14 +116,14 @@ func TestSyncedEvents(t *testing.T) {
 	st := newStore()
 	h := NewHub(st, Options{})
 	c := connect(t, h)
-	c.create(Request{Key: []byte("a")})
-	c.create(Request{Key: []byte("a"), End: []byte("c"), PrevKV: true, Fragment: true})
-	c.create(Request{Key: []byte("b"), End: []byte{0}, NoPut: true})
-	c.create(Request{End: []byte{0}, NoDelete: true, ID: 9})
+	c.create(CreateRequest{Key: []byte("a")})
+	c.create(CreateRequest{Key: []byte("a"), RangeEnd: []byte("c"), PrevKV: true, AllowFragment: true})
+	c.create(CreateRequest{Key: []byte("b"), RangeEnd: []byte{0}, NoPut: true})
+	c.create(CreateRequest{RangeEnd: []byte{0}, NoDelete: true, WatchID: 9})
 	c.want("0@1 created", "1@1 created", "2@1 created", "9@1 created")
 
 	one := connect(t, h)
-	one.create(Request{Key: []byte("a"), End: []byte("c")})
+	one.create(CreateRequest{Key: []byte("a"), RangeEnd: []byte("c")})
 	one.want("0@1 created")
 	publish(h, st.write(put("a", "1")))
 	one.want("0@2 a=1/2")
@@ -137,7 +137,7 @@ func TestSyncedEvents(t *testing.T) {
 	})
 	publish(h, st.write(put("a", "6")))
 	for range 3 {
-		if r := <-c.resp; r.Fragment != (r.WatchID == 1) {
+		if r := <-c.resp; r.AllowFragment != (r.WatchID == 1) {
 			t.Errorf("response %s", show(r))
 		}
 	}
@@ -150,16 +150,16 @@ func TestStartRevisions(t *testing.T) {
 	st.write(del("a"))
 	h := NewHub(st, Options{})
 	c := connect(t, h)
-	c.create(Request{Key: []byte("a"), StartRevision: 1, PrevKV: true})
+	c.create(CreateRequest{Key: []byte("a"), StartRevision: 1, PrevKV: true})
 	c.want("0@4 created", "0@4 a=1/2 a=2/3(was 1) -a/4(was 2)")
-	c.create(Request{Key: []byte("a"), StartRevision: 3})
+	c.create(CreateRequest{Key: []byte("a"), StartRevision: 3})
 	c.want("1@4 created", "1@4 a=2/3 -a/4")
-	c.create(Request{Key: []byte("a"), StartRevision: 6, ID: 7})
+	c.create(CreateRequest{Key: []byte("a"), StartRevision: 6, WatchID: 7})
 	c.want("7@4 created")
 	// A watcher that was still replaying would get both revisions at once.
-	for deadline := time.Now().Add(20 * time.Second); h.Stats().Unsynced != 0; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(20 * time.Second); h.Stats().UnsyncedWatcherCount != 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("%d watchers still look back", h.Stats().Unsynced)
+			t.Fatalf("%d watchers still look back", h.Stats().UnsyncedWatcherCount)
 		}
 	}
 	publish(h, st.write(put("a", "5")), st.write(put("a", "6")))
@@ -168,8 +168,8 @@ func TestStartRevisions(t *testing.T) {
 	// This revision is already readable but only now published. It must be neither lost nor sent twice.
 	unpublished := st.write(put("n", "7"))
 	d := connect(t, h)
-	d.create(Request{Key: []byte("n"), StartRevision: 7})
-	d.create(Request{Key: []byte("n")})
+	d.create(CreateRequest{Key: []byte("n"), StartRevision: 7})
+	d.create(CreateRequest{Key: []byte("n")})
 	d.want("0@7 created", "1@7 created")
 	publish(h, unpublished, st.write(put("n", "8")))
 	d.wantEvents(3, map[int64]string{0: " n=7/7 n=8/8", 1: " n=8/8"})
@@ -178,19 +178,19 @@ func TestStartRevisions(t *testing.T) {
 func TestCreateRejections(t *testing.T) {
 	h := NewHub(newStore(), Options{})
 	c := connect(t, h)
-	c.create(Request{Key: []byte("b"), End: []byte("b")})
+	c.create(CreateRequest{Key: []byte("b"), RangeEnd: []byte("b")})
 	c.want(`-1@1 created canceled "mvcc: watcher range is empty"`)
-	c.create(Request{Key: []byte("b"), ID: 3})
-	c.create(Request{Key: []byte("c"), ID: 3})
+	c.create(CreateRequest{Key: []byte("b"), WatchID: 3})
+	c.create(CreateRequest{Key: []byte("c"), WatchID: 3})
 	c.want("3@1 created", `-1@1 created canceled "mvcc: duplicate watch ID provided on the WatchStream"`)
-	if err := c.s.Reject(t.Context(), errors.New("no")); err != nil {
+	if err := c.s.RejectCreateRequest(t.Context(), errors.New("no")); err != nil {
 		t.Fatal(err)
 	}
 	c.want(`-1@1 created canceled "no"`)
 	for range 3 {
-		c.create(Request{Key: []byte("d")})
+		c.create(CreateRequest{Key: []byte("d")})
 	}
-	c.create(Request{Key: []byte("d")})
+	c.create(CreateRequest{Key: []byte("d")})
 	c.want("0@1 created", "1@1 created", "2@1 created", "4@1 created") // 3 is taken
 }
 
@@ -200,29 +200,29 @@ func TestCancel(t *testing.T) {
 	c := connect(t, h)
 	cancel := func(id int64) {
 		t.Helper()
-		if err := c.s.Cancel(t.Context(), id); err != nil {
+		if err := c.s.CancelWatcher(t.Context(), id); err != nil {
 			t.Fatal(err)
 		}
 	}
 	cancel(17) // unknown ID: no response
-	c.create(Request{Key: []byte("a")})
+	c.create(CreateRequest{Key: []byte("a")})
 	c.want("0@1 created")
 	publish(h, st.write(put("a", "1")))
 	cancel(0)
 	publish(h, st.write(put("a", "2")))
 	cancel(0)
 	c.want("0@2 a=1/2", "0@2 canceled")
-	c.create(Request{Key: []byte("a"), ID: 5})
+	c.create(CreateRequest{Key: []byte("a"), WatchID: 5})
 	c.want("5@3 created") // watcher 0 got nothing after it was canceled
 
 	// A watcher that is compacted before it can replay gets a compaction response, and one response to its
 	// cancellation.
 	st.setCompact(3)
-	c.create(Request{Key: []byte("a"), StartRevision: 2, ID: 6})
+	c.create(CreateRequest{Key: []byte("a"), StartRevision: 2, WatchID: 6})
 	c.want("6@3 created", "6@3 canceled compacted 3")
 	cancel(6)
 	c.want("6@3 canceled")
-	if got := h.Stats(); got.Watchers != 1 || got.Unsynced != 0 {
+	if got := h.Stats(); got.WatcherCount != 1 || got.UnsyncedWatcherCount != 0 {
 		t.Errorf("stats %+v", got)
 	}
 }
@@ -233,14 +233,14 @@ func TestCancelWhileUnsynced(t *testing.T) {
 	for range 10 {
 		st.write(put("a", "v"))
 	}
-	h := NewHub(st, Options{ReplayBytes: 1})
+	h := NewHub(st, Options{MaxReplayStepBytes: 1})
 	c := connect(t, h)
-	c.create(Request{Key: []byte("a"), StartRevision: 2})
+	c.create(CreateRequest{Key: []byte("a"), StartRevision: 2})
 	c.want("0@11 created")
 	<-st.reads
 	c.want("0@2 a=v/2")
 	<-st.reads // a step is in progress
-	if err := c.s.Cancel(t.Context(), 0); err != nil {
+	if err := c.s.CancelWatcher(t.Context(), 0); err != nil {
 		t.Fatal(err)
 	}
 	got := c.next()
@@ -250,25 +250,25 @@ func TestCancelWhileUnsynced(t *testing.T) {
 	if got != "0@11 canceled" {
 		t.Fatalf("got %s", got)
 	}
-	if st := h.Stats(); st.Unsynced != 0 || st.Watchers != 0 {
+	if st := h.Stats(); st.UnsyncedWatcherCount != 0 || st.WatcherCount != 0 {
 		t.Errorf("stats %+v", st)
 	}
-	c.create(Request{Key: []byte("b")})
+	c.create(CreateRequest{Key: []byte("b")})
 	c.want("1@11 created")
 }
 
 func TestFullOutboxUnsyncsAndRecovers(t *testing.T) {
 	st := newStore()
-	h := NewHub(st, Options{OutboxEvents: 3})
+	h := NewHub(st, Options{MaxOutboxEvents: 3})
 	c := connect(t, h)
-	c.create(Request{Key: []byte("a"), PrevKV: true})
-	c.create(Request{Key: []byte("b")})
+	c.create(CreateRequest{Key: []byte("a"), PrevKV: true})
+	c.create(CreateRequest{Key: []byte("b")})
 	c.want("0@1 created", "1@1 created")
 	const n = 50
 	for i := range n { // the client does not read
 		publish(h, st.write(put("a", fmt.Sprint(i)), put("b", "x")))
 	}
-	if got := h.Stats().Unsynced; got != 2 {
+	if got := h.Stats().UnsyncedWatcherCount; got != 2 {
 		t.Errorf("%d watchers lag, want 2", got)
 	}
 	next := map[int64]int64{0: 2, 1: 2}
@@ -289,14 +289,14 @@ func TestFullOutboxUnsyncsAndRecovers(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.want(fmt.Sprintf("1@%d b=live/%d", n+2, n+2), fmt.Sprintf("-1@%d", n+2))
-	if got := h.Stats().Unsynced; got != 0 {
+	if got := h.Stats().UnsyncedWatcherCount; got != 0 {
 		t.Errorf("%d watchers lag after catching up", got)
 	}
 }
 
 func TestProgress(t *testing.T) {
 	st := newStore()
-	h := NewHub(st, Options{OutboxEvents: 1})
+	h := NewHub(st, Options{MaxOutboxEvents: 1})
 	c := connect(t, h)
 	ask := func() {
 		t.Helper()
@@ -305,7 +305,7 @@ func TestProgress(t *testing.T) {
 		}
 	}
 	ask() // no watchers: no response
-	c.create(Request{Key: []byte("a")})
+	c.create(CreateRequest{Key: []byte("a")})
 	c.want("0@1 created")
 	ask()
 	c.want("-1@1")
@@ -318,7 +318,7 @@ func TestProgress(t *testing.T) {
 	seen := int64(1)
 	for {
 		r := <-c.resp
-		if r.WatchID == InvalidID {
+		if r.WatchID == InvalidWatchID {
 			if seen != 6 || r.Revision != 6 {
 				t.Fatalf("progress %d after events up to %d", r.Revision, seen)
 			}
@@ -336,19 +336,19 @@ func TestProgress(t *testing.T) {
 	c.want("-1@7")
 
 	// A watcher at a future revision gets no progress response.
-	c.create(Request{Key: []byte("a"), StartRevision: 100})
+	c.create(CreateRequest{Key: []byte("a"), StartRevision: 100})
 	ask()
-	c.create(Request{Key: []byte("z")})
+	c.create(CreateRequest{Key: []byte("z")})
 	c.want("1@7 created", "2@7 created")
 }
 
 func TestProgressTicks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
-		h := NewHub(st, Options{ProgressInterval: time.Minute})
+		h := NewHub(st, Options{ProgressNotifyInterval: time.Minute})
 		c := connect(t, h)
-		c.create(Request{Key: []byte("a"), Progress: true})
-		c.create(Request{Key: []byte("a")})
+		c.create(CreateRequest{Key: []byte("a"), ProgressNotify: true})
+		c.create(CreateRequest{Key: []byte("a")})
 		c.want("0@1 created", "1@1 created")
 		start := time.Now()
 		read := func() string { return show(<-c.resp) }
@@ -380,12 +380,12 @@ func TestStoreFailureEndsTheStream(t *testing.T) {
 	st.fail = errors.New("disk is gone")
 	h := NewHub(st, Options{})
 	c := connect(t, h)
-	c.create(Request{Key: []byte("a"), StartRevision: 2})
+	c.create(CreateRequest{Key: []byte("a"), StartRevision: 2})
 	c.want("0@2 created")
 	if err := <-c.ended; !errors.Is(err, st.fail) {
 		t.Errorf("stream ended with %v", err)
 	}
-	if err := c.s.Create(t.Context(), Request{}); !errors.Is(err, ErrClosed) {
+	if err := c.s.CreateWatcher(t.Context(), CreateRequest{}); !errors.Is(err, ErrClosed) {
 		t.Errorf("create on an ended stream: %v", err)
 	}
 }
@@ -393,7 +393,7 @@ func TestStoreFailureEndsTheStream(t *testing.T) {
 func TestClose(t *testing.T) {
 	h := NewHub(newStore(), Options{})
 	c := connect(t, h)
-	c.create(Request{Key: []byte("a")})
+	c.create(CreateRequest{Key: []byte("a")})
 	c.want("0@1 created")
 	h.Close()
 	h.Close()
@@ -401,7 +401,7 @@ func TestClose(t *testing.T) {
 		t.Errorf("stream ended with %v", err)
 	}
 	publish(h, newStore().write(put("a", "1")))
-	if got := h.Stats(); got.Streams != 0 || got.Watchers != 0 {
+	if got := h.Stats(); got.StreamCount != 0 || got.WatcherCount != 0 {
 		t.Errorf("stats %+v", got)
 	}
 }
@@ -414,15 +414,15 @@ func TestRequestsWaitForAReader(t *testing.T) {
 	done := make(chan int)
 	go func() {
 		n := 0
-		for c.s.Reject(ctx, errors.New("no")) == nil {
+		for c.s.RejectCreateRequest(ctx, errors.New("no")) == nil {
 			n++
-			if n == maxReplies {
+			if n == maxQueuedControlResponses {
 				cancel()
 			}
 		}
 		done <- n
 	}()
-	if n := <-done; n < maxReplies || n > 2*maxReplies+2 {
+	if n := <-done; n < maxQueuedControlResponses || n > 2*maxQueuedControlResponses+2 {
 		t.Errorf("%d requests were taken", n)
 	}
 }

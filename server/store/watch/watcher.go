@@ -20,67 +20,67 @@ const (
 
 // watcher is one watched key or range of a stream.
 type watcher struct {
-	stream    *Stream
-	id        int64
-	key       []byte
-	end       []byte // nil means unbounded, unless isSingleKey is set
-	singleKey bool   // watches only key, not a range
-	start     int64  // the start revision that the client requested
+	stream      *Stream
+	id          int64
+	key         []byte
+	rangeEnd    []byte // nil means unbounded, unless isSingleKey is set
+	isSingleKey bool   // watches only key, not a range
+	startRev    int64  // the start revision that the client requested
 
-	noPut, noDelete            bool
-	prevKV, progress, fragment bool
+	noPut, noDelete                       bool
+	prevKV, progressNotify, allowFragment bool
 
 	// state is guarded by Hub.mu.
 	state watcherState
 	// nextRev is the first revision that the watcher still needs. While the watcher is unsynced, the stream's
 	// goroutine owns nextRev. While it is synced, nextRev is guarded by Hub.mu and may be stale, because the
 	// watcher has all events up to Hub.publishedRev.
-	next int64
+	nextRev int64
 	// unsyncedFromRev and unsyncedAtHubRev are the values of nextRev and Hub.publishedRev when the watcher
 	// last became unsynced. They are guarded like nextRev.
 	unsyncedFromRev, unsyncedAtHubRev int64
-	// tail is guarded by Hub.mu. Only an unsynced watcher may have one.
-	tail *tail
+	// liveBuffer is guarded by Hub.mu. Only an unsynced watcher may have one.
+	liveBuffer *liveEventBuffer
 
 	// The stream's goroutine owns the fields below.
 
 	// UserData is reserved for the send function passed to Run.
 	UserData any
-	// dropped is true once DropWatcher has been called or the cancel response has been sent.
-	dropped bool
-	// sentSinceTick is true if events were sent since the last progress tick.
-	sentSinceTick bool
+	// isDropped is true once DropWatcher has been called or the cancel response has been sent.
+	isDropped bool
+	// sentSinceProgressTick is true if events were sent since the last progress tick.
+	sentSinceProgressTick bool
 	// replayedEvents holds the events of the current replay step, which owns it until the step is done.
-	replayed []*mvccpb.Event
-	// coalesceInto is the index of the item into which Stream.coalesceEventItems merges the watcher's later
+	replayedEvents []*mvccpb.Event
+	// coalesceTargetIndex is the index of the item into which Stream.coalesceEventItems merges the watcher's later
 	// events. It is valid only during round coalesceRound.
-	coalesceRound uint64
-	coalesceInto  int
+	coalesceRound       uint64
+	coalesceTargetIndex int
 }
 
 // Range returns the watched key range. As in a request, end is empty for a single key and {0} for no upper
 // bound.
 func (w *watcher) Range() (key, end []byte) {
-	if !w.singleKey && w.end == nil {
+	if !w.isSingleKey && w.rangeEnd == nil {
 		return w.key, []byte{0}
 	}
-	return w.key, w.end
+	return w.key, w.rangeEnd
 }
 
 // keyRange returns the watched keys as an mvcc.KeyRange.
 func (w *watcher) keyRange() mvcc.KeyRange {
-	if w.singleKey {
+	if w.isSingleKey {
 		return mvcc.KeyRange{From: w.key, To: append(slices.Clip(w.key), 0)}
 	}
-	return mvcc.KeyRange{From: w.key, To: w.end}
+	return mvcc.KeyRange{From: w.key, To: w.rangeEnd}
 }
 
-// numVariants is the number of combinations of the noPut, noDelete and prevKV options.
-const numVariants = 8
+// numWatchOptionVariants is the number of combinations of the noPut, noDelete and prevKV options.
+const numWatchOptionVariants = 8
 
-// variant returns the index of the watcher's combination of options. Watchers with the same keys and variant
+// optionVariant returns the index of the watcher's combination of options. Watchers with the same keys and variant
 // receive the same events.
-func (w *watcher) variant() (kind int) {
+func (w *watcher) optionVariant() (kind int) {
 	for i, on := range []bool{w.noPut, w.noDelete, w.prevKV} {
 		if on {
 			kind |= 1 << i
@@ -89,22 +89,22 @@ func (w *watcher) variant() (kind int) {
 	return kind
 }
 
-// filter returns the events that pass the watcher's filters.
-func (w *watcher) filter(list []*mvccpb.Event) []*mvccpb.Event {
+// filterEvents returns the events that pass the watcher's filters.
+func (w *watcher) filterEvents(list []*mvccpb.Event) []*mvccpb.Event {
 	if !w.noPut && !w.noDelete {
 		return list
 	}
 	var out []*mvccpb.Event
 	for _, ev := range list {
-		if !w.excludes(ev) {
+		if !w.excludesEvent(ev) {
 			out = append(out, ev)
 		}
 	}
 	return out
 }
 
-// excludes reports whether the watcher filters out this type of event.
-func (w *watcher) excludes(ev *mvccpb.Event) bool {
+// excludesEvent reports whether the watcher filters out this type of event.
+func (w *watcher) excludesEvent(ev *mvccpb.Event) bool {
 	if ev.Type == mvccpb.Event_DELETE {
 		return w.noDelete
 	}

@@ -1,4 +1,4 @@
-// Package crash makes a crashed process exit with 134 instead of Go's 2, which is also exit.Usage.
+// Package crash makes a crashed process exit with 134 instead of Go's 2, which is also exit.InvalidUsage.
 // systemd and Kubernetes Jobs do not restart a process that exits with 2.
 //
 // With the traceback mode "crash", the Go runtime raises SIGABRT after the traceback. That alone is

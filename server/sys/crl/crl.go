@@ -11,23 +11,23 @@ import (
 	"os"
 )
 
-// Verifier returns a function for tls.Config.VerifyConnection, or nil if path is empty. The file
+// NewVerifier returns a function for tls.Config.VerifyConnection, or nil if path is empty. The file
 // holds one CRL in DER or any number in PEM, and must be valid now.
 //
 // The function reads the file at every handshake, and rejects all certificates while the file is
 // invalid. As in etcd, it compares only serial numbers.
-func Verifier(path string) (func(tls.ConnectionState) error, error) {
+func NewVerifier(path string) (func(tls.ConnectionState) error, error) {
 	if path == "" {
 		return nil, nil
 	}
-	if _, err := revokedSerials(path); err != nil {
+	if _, err := readRevokedSerials(path); err != nil {
 		return nil, err
 	}
 	return func(s tls.ConnectionState) error {
 		if len(s.PeerCertificates) == 0 {
 			return nil
 		}
-		revoked, err := revokedSerials(path)
+		revoked, err := readRevokedSerials(path)
 		if err != nil {
 			return fmt.Errorf("read the CRL: %w", err)
 		}
@@ -40,7 +40,7 @@ func Verifier(path string) (func(tls.ConnectionState) error, error) {
 	}, nil
 }
 
-func revokedSerials(path string) (map[string]bool, error) {
+func readRevokedSerials(path string) (map[string]bool, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err

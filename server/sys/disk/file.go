@@ -7,11 +7,11 @@ import (
 	"path"
 )
 
-// WriteFile atomically replaces the content of a small file: after a crash, the file has either the old or
+// WriteFileAtomic atomically replaces the content of a small file: after a crash, the file has either the old or
 // the new content. The new content is durable when WriteFile returns.
-func WriteFile(f FS, dir, name string, content []byte) error {
+func WriteFileAtomic(f FS, dir, name string, content []byte) error {
 	target := path.Join(dir, name)
-	if err := writeNew(f, target+".new", content); err != nil {
+	if err := createAndSyncFile(f, target+".new", content); err != nil {
 		return fmt.Errorf("write %s: %w", target, err)
 	}
 	if err := f.Rename(target+".new", target); err != nil {
@@ -23,7 +23,7 @@ func WriteFile(f FS, dir, name string, content []byte) error {
 	return nil
 }
 
-func writeNew(f FS, name string, content []byte) error {
+func createAndSyncFile(f FS, name string, content []byte) error {
 	file, err := f.Create(name)
 	if err != nil {
 		return err

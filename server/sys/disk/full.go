@@ -6,9 +6,9 @@ import (
 	"syscall"
 )
 
-// IsFull reports whether an error means that the file system is full or the user's disk quota is exceeded.
+// IsDiskFullError reports whether an error means that the file system is full or the user's disk quota is exceeded.
 // RocksDB errors are recognized by their text.
-func IsFull(err error) bool {
+func IsDiskFullError(err error) bool {
 	if err == nil {
 		return false
 	}

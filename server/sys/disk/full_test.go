@@ -20,7 +20,7 @@ func TestIsFull(t *testing.T) {
 		{errors.New("IO error: No space left on device: While appending to file: engine/1/000012.log"), true},
 		{errors.New("IO error: Disk quota exceeded: While appending to file: engine/1/000012.log"), true},
 	} {
-		if got := IsFull(c.err); got != c.full {
+		if got := IsDiskFullError(c.err); got != c.full {
 			t.Errorf("%v: got %t", c.err, got)
 		}
 	}

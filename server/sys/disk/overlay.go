@@ -15,60 +15,60 @@ import (
 // files on open run without modifying them. Lock locks an existing file as OS does. If the file does not
 // exist, nobody holds the lock, and Lock succeeds without creating it.
 func Overlay() FS {
-	return &overlay{files: map[string]*overlayFile{}, dirs: map[string]bool{}}
+	return &overlayFS{fileByPath: map[string]*overlayFile{}, createdDirs: map[string]bool{}}
 }
 
-type overlay struct {
+type overlayFS struct {
 	mu sync.Mutex // guards all fields and the files' contents
-	// files holds the files that were opened or created, by clean path. A nil entry marks a removed file, or
+	// fileByPath holds the files that were opened or created, by clean path. A nil entry marks a removed file, or
 	// a removed directory with all its contents.
-	files map[string]*overlayFile
-	dirs  map[string]bool
+	fileByPath  map[string]*overlayFile
+	createdDirs map[string]bool
 }
 
 // overlayFile is the content of one file in the overlay.
 type overlayFile struct {
-	// basePath is the path of the underlying file on disk, or "" for a new file. Only its first baseBytes are
+	// basePath is the path of the underlying file on disk, or "" for a new file. Only its first validBaseBytes are
 	// still valid.
-	basePath             string
-	baseBytes, sizeBytes int64
+	basePath                  string
+	validBaseBytes, sizeBytes int64
 	// writes override the bytes of the underlying file. Later writes override earlier ones.
 	writes []overlayWrite
 }
 
 type overlayWrite struct {
 	offset int64
-	bytes  []byte
+	data   []byte
 }
 
-func (o *overlay) Create(name string) (File, error) {
+func (o *overlayFS) Create(name string) (File, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	f := &overlayFile{}
-	o.files[path.Clean(name)] = f
-	return &overlayHandle{o: o, file: f}, nil
+	o.fileByPath[path.Clean(name)] = f
+	return &overlayHandle{fs: o, file: f}, nil
 }
 
-func (o *overlay) Open(name string) (File, error) {
+func (o *overlayFS) Open(name string) (File, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	f, err := o.find(name)
+	f, err := o.findFile(name)
 	if err != nil {
 		return nil, err
 	}
-	h := &overlayHandle{o: o, file: f}
+	h := &overlayHandle{fs: o, file: f}
 	if f.basePath != "" {
-		if h.base, err = os.Open(f.basePath); err != nil {
+		if h.baseFile, err = os.Open(f.basePath); err != nil {
 			return nil, err
 		}
 	}
 	return h, nil
 }
 
-// find returns an existing file. The caller must hold mu.
-func (o *overlay) find(name string) (*overlayFile, error) {
+// findFile returns an existing file. The caller must hold mu.
+func (o *overlayFS) findFile(name string) (*overlayFile, error) {
 	name = path.Clean(name)
-	if f := o.files[name]; f != nil {
+	if f := o.fileByPath[name]; f != nil {
 		return f, nil
 	}
 	if o.isRemoved(name) {
@@ -78,15 +78,15 @@ func (o *overlay) find(name string) (*overlayFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &overlayFile{basePath: name, baseBytes: info.Size(), sizeBytes: info.Size()}
-	o.files[name] = f
+	f := &overlayFile{basePath: name, validBaseBytes: info.Size(), sizeBytes: info.Size()}
+	o.fileByPath[name] = f
 	return f, nil
 }
 
 // isRemoved reports whether a path, or one of its parent directories, was removed.
-func (o *overlay) isRemoved(name string) bool {
+func (o *overlayFS) isRemoved(name string) bool {
 	for {
-		if f, known := o.files[name]; known && f == nil {
+		if f, known := o.fileByPath[name]; known && f == nil {
 			return true
 		}
 		parent := path.Dir(name)
@@ -97,21 +97,21 @@ func (o *overlay) isRemoved(name string) bool {
 	}
 }
 
-func (o *overlay) MkdirAll(dir string) error {
+func (o *overlayFS) MkdirAll(dir string) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.dirs[path.Clean(dir)] = true
+	o.createdDirs[path.Clean(dir)] = true
 	return nil
 }
 
-func (o *overlay) List(dir string) ([]string, error) {
+func (o *overlayFS) List(dir string) ([]string, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	dir = path.Clean(dir)
 	var names []string
 	if !o.isRemoved(dir) {
 		entries, err := os.ReadDir(dir)
-		if err != nil && !(o.dirs[dir] && errors.Is(err, fs.ErrNotExist)) {
+		if err != nil && !(o.createdDirs[dir] && errors.Is(err, fs.ErrNotExist)) {
 			return nil, err
 		}
 		for _, e := range entries {
@@ -120,7 +120,7 @@ func (o *overlay) List(dir string) ([]string, error) {
 			}
 		}
 	}
-	for name, f := range o.files {
+	for name, f := range o.fileByPath {
 		if f != nil && path.Dir(name) == dir {
 			names = append(names, path.Base(name))
 		}
@@ -129,46 +129,46 @@ func (o *overlay) List(dir string) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-func (o *overlay) Rename(oldName, newName string) error {
+func (o *overlayFS) Rename(oldName, newName string) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	f, err := o.find(oldName)
+	f, err := o.findFile(oldName)
 	if err != nil {
 		return err
 	}
-	o.files[path.Clean(oldName)] = nil
-	o.files[path.Clean(newName)] = f
+	o.fileByPath[path.Clean(oldName)] = nil
+	o.fileByPath[path.Clean(newName)] = f
 	return nil
 }
 
-func (o *overlay) Remove(name string) error {
+func (o *overlayFS) Remove(name string) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if _, err := o.find(name); err != nil {
+	if _, err := o.findFile(name); err != nil {
 		return err
 	}
-	o.files[path.Clean(name)] = nil
+	o.fileByPath[path.Clean(name)] = nil
 	return nil
 }
 
-func (o *overlay) RemoveAll(name string) error {
+func (o *overlayFS) RemoveAll(name string) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	name = path.Clean(name)
-	for other := range o.files {
+	for other := range o.fileByPath {
 		for parent := other; parent != path.Dir(parent); parent = path.Dir(parent) {
 			if parent == name {
-				delete(o.files, other)
+				delete(o.fileByPath, other)
 			}
 		}
 	}
-	o.files[name] = nil
+	o.fileByPath[name] = nil
 	return nil
 }
 
-func (o *overlay) SyncDir(string) error { return nil }
+func (o *overlayFS) SyncDir(string) error { return nil }
 
-func (o *overlay) Lock(name string) (io.Closer, error) {
+func (o *overlayFS) Lock(name string) (io.Closer, error) {
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return io.NopCloser(nil), nil
@@ -185,28 +185,28 @@ func (o *overlay) Lock(name string) (io.Closer, error) {
 
 // overlayHandle is an open file.
 type overlayHandle struct {
-	o    *overlay
-	file *overlayFile
-	base *os.File // nil for a new file
+	fs       *overlayFS
+	file     *overlayFile
+	baseFile *os.File // nil for a new file
 }
 
 func (h *overlayHandle) ReadAt(b []byte, offset int64) (int, error) {
-	h.o.mu.Lock()
-	defer h.o.mu.Unlock()
+	h.fs.mu.Lock()
+	defer h.fs.mu.Unlock()
 	f := h.file
 	n := int(min(int64(len(b)), max(f.sizeBytes-offset, 0)))
 	short := n < len(b)
 	b = b[:n]
 	clear(b)
-	if fromBase := min(int64(n), f.baseBytes-offset); fromBase > 0 {
-		if _, err := h.base.ReadAt(b[:fromBase], offset); err != nil {
+	if fromBase := min(int64(n), f.validBaseBytes-offset); fromBase > 0 {
+		if _, err := h.baseFile.ReadAt(b[:fromBase], offset); err != nil {
 			return 0, err
 		}
 	}
 	for _, w := range f.writes {
-		from, to := max(w.offset, offset), min(w.offset+int64(len(w.bytes)), offset+int64(n))
+		from, to := max(w.offset, offset), min(w.offset+int64(len(w.data)), offset+int64(n))
 		if from < to {
-			copy(b[from-offset:to-offset], w.bytes[from-w.offset:])
+			copy(b[from-offset:to-offset], w.data[from-w.offset:])
 		}
 	}
 	if short {
@@ -216,26 +216,26 @@ func (h *overlayHandle) ReadAt(b []byte, offset int64) (int, error) {
 }
 
 func (h *overlayHandle) WriteAt(b []byte, offset int64) (int, error) {
-	h.o.mu.Lock()
-	defer h.o.mu.Unlock()
+	h.fs.mu.Lock()
+	defer h.fs.mu.Unlock()
 	h.file.writes = append(h.file.writes, overlayWrite{offset, slices.Clone(b)})
 	h.file.sizeBytes = max(h.file.sizeBytes, offset+int64(len(b)))
 	return len(b), nil
 }
 
 func (h *overlayHandle) SizeBytes() (int64, error) {
-	h.o.mu.Lock()
-	defer h.o.mu.Unlock()
+	h.fs.mu.Lock()
+	defer h.fs.mu.Unlock()
 	return h.file.sizeBytes, nil
 }
 
 func (h *overlayHandle) Truncate(sizeBytes int64) error {
-	h.o.mu.Lock()
-	defer h.o.mu.Unlock()
+	h.fs.mu.Lock()
+	defer h.fs.mu.Unlock()
 	f := h.file
-	f.baseBytes, f.sizeBytes = min(f.baseBytes, sizeBytes), sizeBytes
+	f.validBaseBytes, f.sizeBytes = min(f.validBaseBytes, sizeBytes), sizeBytes
 	for i, w := range f.writes {
-		f.writes[i].bytes = w.bytes[:min(max(sizeBytes-w.offset, 0), int64(len(w.bytes)))]
+		f.writes[i].data = w.data[:min(max(sizeBytes-w.offset, 0), int64(len(w.data)))]
 	}
 	return nil
 }
@@ -243,8 +243,8 @@ func (h *overlayHandle) Truncate(sizeBytes int64) error {
 func (h *overlayHandle) Sync() error { return nil }
 
 func (h *overlayHandle) Close() error {
-	if h.base == nil {
+	if h.baseFile == nil {
 		return nil
 	}
-	return h.base.Close()
+	return h.baseFile.Close()
 }

@@ -29,8 +29,8 @@ func TestOverlayKeepsWritesInMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	check(WriteFile(o, dir, "made", []byte("new")))
-	check(WriteFile(o, dir, "kept", []byte("other")))
+	check(WriteFileAtomic(o, dir, "made", []byte("new")))
+	check(WriteFileAtomic(o, dir, "kept", []byte("other")))
 	check(o.Rename(at("renamed"), at("moved")))
 	check(o.Remove(at("removed")))
 	check(o.RemoveAll(at("tree")))

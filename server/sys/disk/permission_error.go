@@ -12,7 +12,7 @@ import (
 // ExplainPermissionError adds details to a permission error: who owns the file, which user the process runs
 // as, and how to fix it. It returns other errors unchanged.
 func ExplainPermissionError(err error) error {
-	path := deniedPath(err)
+	path := permissionDeniedPath(err)
 	if path == "" {
 		return err
 	}
@@ -25,7 +25,7 @@ func ExplainPermissionError(err error) error {
 	if statErr != nil {
 		return err
 	}
-	user, groups := os.Getuid(), processGroups()
+	user, groups := os.Getuid(), processGroupIDs()
 	if user < 0 { // this system has no user IDs
 		return err
 	}
@@ -37,8 +37,8 @@ func ExplainPermissionError(err error) error {
 		err, path, info.Mode().Perm(), ownerOf(info), user, groups, action, user)
 }
 
-// deniedPath returns the path in a permission error, or "" for any other error.
-func deniedPath(err error) string {
+// permissionDeniedPath returns the path in a permission error, or "" for any other error.
+func permissionDeniedPath(err error) string {
 	switch e := err.(type) { //nolint:errorlint // it looks at all wrapped errors itself
 	case *fs.PathError:
 		if errors.Is(e.Err, fs.ErrPermission) {
@@ -49,10 +49,10 @@ func deniedPath(err error) string {
 			return e.New
 		}
 	case interface{ Unwrap() error }:
-		return deniedPath(e.Unwrap())
+		return permissionDeniedPath(e.Unwrap())
 	case interface{ Unwrap() []error }:
 		for _, one := range e.Unwrap() {
-			if path := deniedPath(one); path != "" {
+			if path := permissionDeniedPath(one); path != "" {
 				return path
 			}
 		}
@@ -60,7 +60,7 @@ func deniedPath(err error) string {
 	return ""
 }
 
-func processGroups() []int {
+func processGroupIDs() []int {
 	groups, _ := os.Getgroups() // if this fails, only the primary group is reported
 	groups = append(groups, os.Getgid())
 	slices.Sort(groups)

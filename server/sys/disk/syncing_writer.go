@@ -10,16 +10,16 @@ const syncIntervalBytes = 1 << 20
 // last write.
 type SyncingWriter struct {
 	File *os.File
-	// unsynced is how much was written since the last sync.
-	unsynced int
+	// unsyncedBytes is how much was written since the last sync.
+	unsyncedBytes int
 }
 
 // Write implements io.Writer.
 func (w *SyncingWriter) Write(b []byte) (int, error) {
 	n, err := w.File.Write(b)
-	if w.unsynced += n; err != nil || w.unsynced < syncIntervalBytes {
+	if w.unsyncedBytes += n; err != nil || w.unsyncedBytes < syncIntervalBytes {
 		return n, err
 	}
-	w.unsynced = 0
+	w.unsyncedBytes = 0
 	return n, w.File.Sync()
 }

@@ -18,8 +18,8 @@ func TestSyncingWriter(t *testing.T) {
 		if n, err := w.Write(part); n != len(part) || err != nil {
 			t.Fatalf("wrote %d of %d bytes: %v", n, len(part), err)
 		}
-		if want = append(want, part...); w.unsynced >= syncIntervalBytes {
-			t.Errorf("%d bytes are not synced", w.unsynced)
+		if want = append(want, part...); w.unsyncedBytes >= syncIntervalBytes {
+			t.Errorf("%d bytes are not synced", w.unsyncedBytes)
 		}
 	}
 	if got, err := os.ReadFile(f.Name()); err != nil || !bytes.Equal(got, want) {

@@ -3,4 +3,4 @@
 package disk
 
 // VolumeOf returns unknown sizes on this platform.
-func VolumeOf(string) (Volume, error) { return Volume{}, nil }
+func VolumeOf(string) (VolumeCapacity, error) { return VolumeCapacity{}, nil }

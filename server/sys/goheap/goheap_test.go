@@ -19,7 +19,7 @@ func TestGCPercent(t *testing.T) {
 		{450 * mib, 40 * mib, 10}, {100000 * mib, 40 * mib, 10}, // a large heap
 		{0, 40 * mib, 1000},
 	} {
-		if got := gcPercent(tc.live, tc.room); got != tc.want {
+		if got := gcPercentForHeadroom(tc.live, tc.room); got != tc.want {
 			t.Errorf("%d MiB alive, room for %d MiB: got %d, want %d", tc.live/mib, tc.room/mib, got, tc.want)
 		}
 	}
@@ -39,7 +39,7 @@ func TestNextHeadroom(t *testing.T) {
 		{32 * mib, 0, 2 * time.Second, 24 * mib}, // one with little to do
 		{5 * mib, 0, 2 * time.Second, 4 * mib},
 	} {
-		if got := nextHeadroom(tc.room, tc.limit, tc.interval); got != tc.want {
+		if got := nextGCHeadroomBytes(tc.room, tc.limit, tc.interval); got != tc.want {
 			t.Errorf("room for %d MiB, limit %d MiB, %v: got %d MiB, want %d", tc.room/mib, tc.limit/mib, tc.interval, got/mib, tc.want/mib)
 		}
 	}
@@ -50,7 +50,7 @@ func TestPaceFollowsTheHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
 	runtime.GC()
-	started, stop := startPacer(0)
+	started, stop := startGCPacer(0)
 	defer stop()
 	percent := func() int {
 		now := []metrics.Sample{{Name: "/gc/gogc:percent"}}
@@ -77,7 +77,7 @@ func TestPaceFollowsTheHeap(t *testing.T) {
 func TestIdleMemberFreesMemory(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
-	started, stop := startPacer(0)
+	started, stop := startGCPacer(0)
 	defer stop()
 	started()
 	runtime.GC()

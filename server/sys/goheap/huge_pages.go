@@ -27,7 +27,7 @@ func useHugePages(size, limitBytes, liveBytes int64) {
 		// be as much garbage.
 		size = min(size, limitBytes/4*3-2*liveBytes)
 	}
-	if limitBytes > 0 && limitBytes < minLimitBytesForHugePages || size <= 0 || !canMap(size) {
+	if limitBytes > 0 && limitBytes < minLimitBytesForHugePages || size <= 0 || !canMapAddressSpace(size) {
 		return
 	}
 	// Go may zero all memory of a new slice, which would not fit in a small container. It does not zero a
@@ -41,9 +41,9 @@ func useHugePages(size, limitBytes, liveBytes int64) {
 	debug.FreeOSMemory()
 }
 
-// canMap reports whether the process can map size bytes of address space. If the Go runtime failed to map it,
+// canMapAddressSpace reports whether the process can map size bytes of address space. If the Go runtime failed to map it,
 // the process would crash.
-func canMap(size int64) bool {
+func canMapAddressSpace(size int64) bool {
 	b, err := unix.Mmap(-1, 0, int(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	return err == nil && unix.Munmap(b) == nil
 }

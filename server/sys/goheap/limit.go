@@ -1,17 +1,17 @@
 package goheap
 
 const (
-	// reservePercent is the share of a container's memory that belongs to no budget. It covers C stacks,
+	// nativeOverheadPercent is the share of a container's memory that belongs to no budget. It covers C stacks,
 	// RocksDB iterators and malloc overhead.
-	reservePercent = 15
-	// minGoPercent is the share of a container's memory that the Go heap always gets, however large RocksDB's
+	nativeOverheadPercent = 15
+	// minGoHeapPercent is the share of a container's memory that the Go heap always gets, however large RocksDB's
 	// caches are.
-	minGoPercent = 25
+	minGoHeapPercent = 25
 )
 
-// Limit returns the Go heap limit for a container with totalBytes of memory, rounded down to whole MiB.
+// HeapLimitBytes returns the Go heap limit for a container with totalBytes of memory, rounded down to whole MiB.
 // nativeBytes is the memory that RocksDB uses.
-func Limit(totalBytes, nativeBytes int64) int64 {
+func HeapLimitBytes(totalBytes, nativeBytes int64) int64 {
 	percent := func(p int64) int64 { return totalBytes/100*p + totalBytes%100*p/100 }
-	return max(percent(100-reservePercent)-nativeBytes, percent(minGoPercent)) &^ (1<<20 - 1)
+	return max(percent(100-nativeOverheadPercent)-nativeBytes, percent(minGoHeapPercent)) &^ (1<<20 - 1)
 }

@@ -13,7 +13,7 @@ func TestLimit(t *testing.T) {
 		{1024 * mib, 176 * mib, 694 * mib}, // RocksDB's defaults
 		{256 * mib, 176 * mib, 64 * mib},   // too small: the heap keeps its minimum share
 	} {
-		if got := Limit(tc.total, tc.native); got != tc.want {
+		if got := HeapLimitBytes(tc.total, tc.native); got != tc.want {
 			t.Errorf("of %d MiB with %d of RocksDB the heap gets %d, want %d", tc.total/mib, tc.native/mib, got/mib, tc.want/mib)
 		}
 	}

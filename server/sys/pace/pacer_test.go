@@ -37,7 +37,7 @@ func TestPauses(t *testing.T) {
 		"nobody else":             {0.2, 100, 2 * time.Millisecond, 0, 200 * time.Millisecond},
 		"all of the time":         {1, 100, 2 * time.Millisecond, 3, 200 * time.Millisecond},
 		"small pieces add up":     {0.2, 1000, 50 * time.Microsecond, 1, 250 * time.Millisecond},
-		"a piece that was waited": {0.2, 3, 30 * time.Second, 1, 90*time.Second + 3*maxPause},
+		"a piece that was waited": {0.2, 3, 30 * time.Second, 1, 90*time.Second + 3*maxPauseDuration},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -79,12 +79,12 @@ func TestPausesAfterARequest(t *testing.T) {
 		const piece = 5 * time.Millisecond
 		served := uint64(0)
 		count := func() uint64 { return served }
-		plain, crowded := New(0.5, count), NewLingering(0.5, count)
+		plain, crowded := New(0.5, count), NewWithHoldPeriod(0.5, count)
 		served++
 		var plainPauses, crowdedPauses time.Duration
 		for range 100 {
-			plainPauses += plain.After(piece)
-			crowdedPauses += crowded.After(piece)
+			plainPauses += plain.PauseDurationAfter(piece)
+			crowdedPauses += crowded.PauseDurationAfter(piece)
 			time.Sleep(piece)
 		}
 		if plainPauses != piece || crowdedPauses != 50*time.Millisecond {

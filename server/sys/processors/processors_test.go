@@ -10,62 +10,62 @@ import (
 )
 
 // after feeds the same sample for a duration, and reports whether a single CPU is then used.
-func after(c *governor, d time.Duration, s sample) bool {
+func after(c *gomaxprocsGovernor, d time.Duration, s cpuLoadSample) bool {
 	for ; d > 0; d -= sampleInterval {
-		c.update(s)
+		c.observeSample(s)
 	}
-	return c.singleCPU
+	return c.usingSingleCPU
 }
 
 func TestGovernor(t *testing.T) {
-	var c governor
-	quiet, crowded := sample{runnable: 0.2, usedCPUs: 0.8}, sample{runnable: 5, usedCPUs: 0.8}
-	step := func(what string, d time.Duration, s sample, want bool) {
+	var c gomaxprocsGovernor
+	quiet, crowded := cpuLoadSample{avgRunnableGoroutines: 0.2, usedCPUs: 0.8}, cpuLoadSample{avgRunnableGoroutines: 5, usedCPUs: 0.8}
+	step := func(what string, d time.Duration, s cpuLoadSample, want bool) {
 		t.Helper()
 		if singleCPU := after(&c, d, s); singleCPU != want {
 			t.Errorf("%s: one processor %v, want %v", what, singleCPU, want)
 		}
 	}
-	step("soon after the start", lowUsageDuration/2, quiet, false)
-	step("with much to do", time.Minute, sample{usedCPUs: 1.5}, false)
-	step("with little to do", lowUsageDuration, quiet, true)
+	step("soon after the start", minLowCPUUsageDuration/2, quiet, false)
+	step("with much to do", time.Minute, cpuLoadSample{usedCPUs: 1.5}, false)
+	step("with little to do", minLowCPUUsageDuration, quiet, true)
 	step("while one is enough", time.Hour, quiet, true)
 	step("when many wait", sampleInterval, crowded, false)
-	step("after a calm second", lowUsageDuration, quiet, true)
+	step("after a calm second", minLowCPUUsageDuration, quiet, true)
 	step("when many wait again", sampleInterval, crowded, false)
-	step("the second try takes longer", lowUsageDuration, quiet, false)
-	step("and comes", lowUsageDuration, quiet, true)
+	step("the second try takes longer", minLowCPUUsageDuration, quiet, false)
+	step("and comes", minLowCPUUsageDuration, quiet, true)
 	for range 20 {
 		after(&c, sampleInterval, crowded)
-		after(&c, maxBackoff-sampleInterval, quiet)
+		after(&c, maxSingleCPURetryBackoff-sampleInterval, quiet)
 	}
 	step("never longer than the longest pause", sampleInterval, quiet, true)
-	step("with a large heap", sampleInterval, sample{heapBytes: largeHeapBytes + 1}, false)
-	step("as long as the heap is large", time.Hour, sample{heapBytes: largeHeapBytes + 1}, false)
+	step("with a large heap", sampleInterval, cpuLoadSample{liveHeapBytes: maxSingleCPUHeapBytes + 1}, false)
+	step("as long as the heap is large", time.Hour, cpuLoadSample{liveHeapBytes: maxSingleCPUHeapBytes + 1}, false)
 }
 
 // A member leaves single-CPU mode when it could use more CPUs, even if few goroutines are waiting.
 func TestSaturatedCPUSwitchesToAllCPUs(t *testing.T) {
 	for what, c := range map[string]struct {
-		s      sample
+		s      cpuLoadSample
 		within time.Duration
 	}{
-		"the processor is full": {sample{runnable: 1, usedCPUs: 1}, 1200 * time.Millisecond},
-		"a large list is read":  {sample{usedCPUs: 0.3, longTask: true}, sampleInterval},
+		"the processor is full": {cpuLoadSample{avgRunnableGoroutines: 1, usedCPUs: 1}, 1200 * time.Millisecond},
+		"a large list is read":  {cpuLoadSample{usedCPUs: 0.3, longTaskActive: true}, sampleInterval},
 	} {
-		var choice governor
-		if !after(&choice, time.Minute, sample{}) || after(&choice, c.within, c.s) {
+		var choice gomaxprocsGovernor
+		if !after(&choice, time.Minute, cpuLoadSample{}) || after(&choice, c.within, c.s) {
 			t.Errorf("one processor is still used %v after %s", c.within, what)
 		}
 	}
 }
 
 func TestPacedWorkIsNoticed(t *testing.T) {
-	m := newMeter()
+	m := newCPULoadMeter()
 	if err := pace.New(1, func() uint64 { return 0 }).Pause(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if !m.read().longTask || m.read().longTask {
+	if !m.readSample().longTaskActive || m.readSample().longTaskActive {
 		t.Error("a step of long work was not noticed, or twice")
 	}
 }
@@ -77,7 +77,7 @@ func TestAutoTune(t *testing.T) {
 		t.Skip("there is one processor")
 	}
 	t.Setenv("GOMAXPROCS", "")
-	stop := AutoTune()
+	stop := AutoTuneGOMAXPROCS()
 	await := func(what string, n int) {
 		t.Helper()
 		for deadline := time.Now().Add(30 * time.Second); runtime.GOMAXPROCS(0) != n; time.Sleep(sampleInterval) {
@@ -111,8 +111,8 @@ func TestAutoTuneRespectsGOMAXPROCS(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "2")
 	defer runtime.SetDefaultGOMAXPROCS()
 	runtime.GOMAXPROCS(2)
-	defer AutoTune()()
-	time.Sleep(lowUsageDuration + 3*sampleInterval)
+	defer AutoTuneGOMAXPROCS()()
+	time.Sleep(minLowCPUUsageDuration + 3*sampleInterval)
 	if n := runtime.GOMAXPROCS(0); n != 2 {
 		t.Errorf("%d processors are used, want 2", n)
 	}

@@ -66,7 +66,7 @@ func startServers(t testing.TB, l serverOptions) []*server {
 
 // engines returns the storage engines in this build.
 func engines() []string {
-	if rocksdb.Built {
+	if rocksdb.IsCompiledIn {
 		return []string{config.EngineRocksDB, config.EngineMemory}
 	}
 	return []string{config.EngineMemory}
@@ -135,7 +135,7 @@ func startMember(t testing.TB, engine string, l serverOptions) *server {
 	c, dir := config.Default(), dataDir(t)
 	c.StorageEngine, c.DataDir = engine, filepath.Join(dir, "data")
 	c.Logger = slog.New(slog.DiscardHandler)
-	c.HeartbeatMillis, c.ElectionMillis = tickMillis, electionMillis
+	c.HeartbeatIntervalMillis, c.ElectionTimeoutMillis = tickMillis, electionMillis
 	c.BcryptCost, c.AuthTokenTTLSeconds = uint(bcrypt.MinCost), tokenSeconds
 	if l.maxStreams != 0 {
 		c.MaxConcurrentStreams = l.maxStreams

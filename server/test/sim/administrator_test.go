@@ -49,7 +49,7 @@ func (w *world) raiseFeatureLevel() {
 		for _, m := range r.first.machine().Members() {
 			ids = append(ids, m.ID)
 		}
-		result, _, err := r.first.driver.Propose(ctx, state.RaiseLevel(state.NewestLevel, ids))
+		result, _, err := r.first.driver.Propose(ctx, state.NewRaiseFeatureLevelCommand(state.MaxSupportedFeatureLevel, ids))
 		return cmp.Or(err, result.Err)
 	}, func(err error) {
 		if err != nil {
@@ -88,7 +88,7 @@ func (w *world) addGroup() {
 	}
 	r.request("add a group", func(ctx context.Context) error {
 		s, err := r.all.AddGroup(ctx, auth.Identity{})
-		if err == nil && s.Leader == 0 {
+		if err == nil && s.LeaderID == 0 {
 			err = errors.New("it has no leader")
 		}
 		return err
@@ -147,7 +147,7 @@ func (r *process) createKeyspace(filling bool) {
 	}
 	var made *state.Keyspace
 	r.request("create "+i.Name, func(ctx context.Context) (err error) {
-		made, err = r.all.Create(ctx, auth.Identity{}, i)
+		made, err = r.all.CreateKeyspace(ctx, auth.Identity{}, i)
 		return err
 	}, func(err error) {
 		var k *keyspace
@@ -173,19 +173,19 @@ func (w *world) abortOrphanedImports() {
 	if r == nil || w.bug == bugOrphanedImports || len(r.requests[importsLane]) > 0 {
 		return
 	}
-	if slices.ContainsFunc(r.first.machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().Replaces != 0 }) {
+	if slices.ContainsFunc(r.first.machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().ReplacesID != 0 }) {
 		r.requestInLane(importsLane, "end imports", r.all.AbortOrphanedImports, func(error) {})
 	}
 }
 
 // deleteKeyspace deletes a keyspace. Once the deletion is acknowledged, no client can use the keyspace.
 func (r *process) deleteKeyspace(k *keyspace) {
-	s := r.all.Machine().Find(k.name)
+	s := r.all.Machine().KeyspaceByName(k.name)
 	if s == nil || r.w.oracle.placements[s.ID()] == nil || r.w.oracle.placements[s.ID()].keyspace != k {
 		return
 	}
 	r.request("delete "+k.name, func(ctx context.Context) error {
-		return r.all.Delete(ctx, auth.Identity{}, s.ID())
+		return r.all.DeleteKeyspace(ctx, auth.Identity{}, s.ID())
 	}, func(err error) {
 		if err == nil && k.deletedAt == 0 {
 			k.deletedAt = r.w.nextTimestamp()
@@ -196,15 +196,15 @@ func (r *process) deleteKeyspace(k *keyspace) {
 // runImport imports the parts in order, opens the keyspace, and calls end. It stops early if the outcome of a
 // proposal is unknown.
 func (r *process) runImport(k *keyspace, target *state.Keyspace, parts []state.ImportChunk, end func()) {
-	next := state.FinishImport(k.id)
+	next := state.NewFinishImportCommand(k.id)
 	if len(parts) > 0 {
-		next = state.ImportRows(k.id, parts[0])
+		next = state.NewImportRowsCommand(k.id, parts[0])
 	}
 	r.request("import "+k.name, func(ctx context.Context) error {
 		return r.all.ProposeImport(ctx, auth.Identity{}, target, next)
 	}, func(err error) {
 		w := r.w
-		refused := errors.Is(err, state.ErrKeyspaceNotFound) || errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrMalformed)
+		refused := errors.Is(err, state.ErrKeyspaceNotFound) || errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrMalformedCommand)
 		switch {
 		case refused && !k.mayHaveBeenMissing(0):
 			w.failf("member %d refuses to import%s: %v", r.m.id, k, err)
@@ -223,12 +223,12 @@ func (r *process) runImport(k *keyspace, target *state.Keyspace, parts []state.I
 func (w *world) randomImport(k *keyspace) (parts []state.ImportChunk) {
 	h := w.newLease(k, 1+w.rng.Int64N(3))
 	b := engine.NewBatch()
-	lease.Lease{ID: h.id, TTLSeconds: h.ttl / second}.Stage(b, state.KeyspacePrefix(k.id))
-	others, err := state.MetaRows(b)
+	lease.Lease{ID: h.id, TTLSeconds: h.ttl / second}.WriteToBatch(b, state.KeyspacePrefix(k.id))
+	others, err := state.MetadataRowsFromBatch(b)
 	if err != nil {
 		w.failf("stage a lease: %v", err)
 	}
-	parts = []state.ImportChunk{{Meta: others}}
+	parts = []state.ImportChunk{{MetadataRows: others}}
 	for range w.rng.IntN(12) {
 		i := w.rng.IntN(w.p.keys)
 		kv := &mvccpb.KeyValue{Key: []byte(keyName(i)), Value: []byte(w.freshValue())}
@@ -242,7 +242,7 @@ func (w *world) randomImport(k *keyspace) (parts []state.ImportChunk) {
 			parts = append(parts, state.ImportChunk{})
 		}
 		last := &parts[len(parts)-1]
-		last.Revisions = append(last.Revisions, row)
+		last.RevisionRows = append(last.RevisionRows, row)
 	}
 	return parts
 }
@@ -285,8 +285,8 @@ func (r *process) findKeyspace(k *keyspace) *state.Keyspace {
 		return r.first.machine().Keyspace
 	}
 	home := r.first.applied()
-	s, p := r.all.Find(k.nameAt(home)), k.placementAt(home)
-	if s != nil && (s.ID() != p.id || !s.Ready()) {
+	s, p := r.all.FindKeyspace(k.nameAt(home)), k.placementAt(home)
+	if s != nil && (s.ID() != p.id || !s.IsServable()) {
 		s = nil
 	}
 	in := r.group(p.group.id).applied()
@@ -314,8 +314,8 @@ func (r *process) canServe(k *keyspace) bool {
 func (g *groupDriver) checkPurged() {
 	m := g.machine()
 	for s := range engine.Space(engine.SpaceCount) {
-		err := m.Options().Engine.Scan(s, engine.FirstKeyspace.Key(), engine.LocalRows.Key(), func(key, _ []byte) (bool, error) {
-			if id := state.KeyspaceID(binary.BigEndian.Uint32(key)); m.FindID(id) == nil && m.FindSoftDeleted(id) == nil {
+		err := m.Options().Engine.Scan(s, engine.FirstKeyspacePrefix.NewKey(), engine.UnreplicatedRowsPrefix.NewKey(), func(key, _ []byte) (bool, error) {
+			if id := state.KeyspaceID(binary.BigEndian.Uint32(key)); m.KeyspaceByID(id) == nil && m.SoftDeletedKeyspaceByID(id) == nil {
 				return false, fmt.Errorf("row %x of a deleted keyspace is left", key)
 			}
 			return true, nil

@@ -119,7 +119,7 @@ func (q *admissionCheck) query(id uint64) {
 	switch {
 	case w.isSilent(r.m.id, id) || peer != nil && peer.pausedUntil > w.now:
 		if w.bug == bugSilentPeerIsEmpty {
-			end(&admissionResponse{Response: admission.Response{Empty: true}})
+			end(&admissionResponse{Response: admission.Response{HasEmptyLog: true}})
 			return
 		}
 	case w.dropsMessage(r.m.id, id):
@@ -153,14 +153,14 @@ func (r *process) answerAdmission(about uint64, reply func(*admissionResponse)) 
 			reply(nil)
 			return
 		}
-		a.Removed = true
+		a.RequesterWasRemoved = true
 		for _, m := range r.first.machine().Members() {
 			a.members = append(a.members, m.ID)
 			if !m.Learner {
-				a.Voters++
+				a.VoterCount++
 			}
 			if m.ID == about {
-				a.Removed, a.Started = false, m.Name != "" || r.callers[about]
+				a.RequesterWasRemoved, a.RequesterHasStarted = false, m.Name != "" || r.callers[about]
 			}
 		}
 		reply(&a)
@@ -176,7 +176,7 @@ func (q *admissionCheck) handleResponse(id uint64, a *admissionResponse) {
 	for _, m := range a.members {
 		q.addPeer(m)
 	}
-	q.decider.Record(id, a.Response)
+	q.decider.RecordResponse(id, a.Response)
 	does := q.decider.Decide()
 	q.r.w.tracef("%d has an empty disk, and %d answers %+v: %d", q.r.m.id, id, a.Response, does)
 	if does == admission.Undecided {
@@ -185,10 +185,10 @@ func (q *admissionCheck) handleResponse(id uint64, a *admissionResponse) {
 	q.decided = true
 	switch does {
 	case admission.Admitted:
-		q.r.admit(q.decider.Term())
-	case admission.DataLost:
+		q.r.admit(q.decider.HighestKnownTerm())
+	case admission.RejectedDataLost:
 		q.r.stopAfterDataLoss()
-	case admission.Removed:
+	case admission.RejectedRemoved:
 		q.r.removedByPeers()
 	}
 }
@@ -202,7 +202,7 @@ func (r *process) connect() {
 			continue
 		}
 		w.after(w.messageLatency(), func() {
-			if r.m.process == r && w.connected(r.m.id, to.m.id) && !to.first.driver.RejectsAsRemoved(r.m.id) {
+			if r.m.process == r && w.connected(r.m.id, to.m.id) && !to.first.driver.ShouldRejectRemovedMember(r.m.id) {
 				to.run(func() { w.establish(r, to) })
 			}
 		})

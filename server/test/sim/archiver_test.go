@@ -19,7 +19,7 @@ import (
 // checked in recovery_points_test.go.
 
 const (
-	// compactionHoldTime replaces state.MaxCompactionHold, which is longer than a run.
+	// compactionHoldTime replaces state.MaxCompactionDelay, which is longer than a run.
 	compactionHoldTime = 2 * time.Second
 	// heldCompactionPause is the delay between two steps of a compaction that may be waiting for the
 	// archiver.
@@ -37,7 +37,7 @@ type archiver struct {
 	// target is the process that received the last request.
 	target *process
 	// all accumulates every response, and builds the next request.
-	all   *changefeed.Contents
+	all   *changefeed.Replayer
 	chain *archiveChain
 	// holds has the compaction holds that members have granted.
 	holds map[*state.Keyspace]compactionHold
@@ -47,7 +47,7 @@ type archiver struct {
 // chain.
 type archiveChain struct {
 	responses []*metastorepb.ChangesResponse
-	contents  *changefeed.Contents
+	contents  *changefeed.Replayer
 	// last is the chain's latest recovery point.
 	last recoveryPoint
 }
@@ -62,7 +62,7 @@ type changesCall struct {
 	acked  map[*keyspace]int64
 	usable []*keyspace
 	// sources is owned by the request's goroutine until that goroutine exits.
-	sources []changefeed.Source
+	sources []changefeed.KeyspaceSource
 }
 
 // startArchiver starts an archiver for a fraction of the seeds. Running one for every seed would make the
@@ -83,7 +83,7 @@ func (w *world) startArchiver() {
 }
 
 // newContents returns contents that do not need to be closed, because all rows of a run fit in memory.
-func newContents() *changefeed.Contents { return changefeed.NewContents(changefeed.ContentsOptions{}) }
+func newContents() *changefeed.Replayer { return changefeed.NewReplayer(changefeed.ReplayerOptions{}) }
 
 // poll sends the next request and reschedules itself, until fault injection stops.
 func (a *archiver) poll() {
@@ -92,7 +92,7 @@ func (a *archiver) poll() {
 		return
 	}
 	if a.rng.IntN(25) == 0 {
-		a.all.BeginCopy()
+		a.all.BeginBaseSnapshot()
 		a.chain = &archiveChain{contents: newContents()}
 	}
 	a.send(1<<a.rng.IntN(12), func(more bool) {
@@ -124,7 +124,7 @@ func (a *archiver) finish() {
 		if a.target = w.leader(); a.target == nil {
 			w.runUntil(w.now+second, nil)
 		}
-		a.send(1<<20, func(more bool) { answered, done = true, !more && a.chain.contents.Complete() })
+		a.send(1<<20, func(more bool) { answered, done = true, !more && a.chain.contents.HasAllKeys() })
 		if !w.runUntil(deadline, func() bool { return answered }) {
 			w.failf("the archiver does not catch up")
 		}
@@ -158,7 +158,7 @@ func (a *archiver) send(maxBytes int, then func(more bool)) {
 
 func (a *archiver) newCall(r *process) *changesCall {
 	w := a.w
-	c := &changesCall{r: r, request: a.all.Request(archiverID), began: w.nextTimestamp(), acked: map[*keyspace]int64{}}
+	c := &changesCall{r: r, request: a.all.NextRequest(archiverID), began: w.nextTimestamp(), acked: map[*keyspace]int64{}}
 	c.timeout = second/2 + a.rng.Int64N(second)
 	for _, k := range w.oracle.keyspaces {
 		c.acked[k] = k.ackedRev
@@ -181,11 +181,11 @@ func (c *changesCall) collect(ctx context.Context) (err error) {
 	if err := r.first.driver.ReadBarrier(ctx); err != nil {
 		return err
 	}
-	c.sources, err = changefeed.Sources(ctx, r.first.machine().Keyspace, r.all, func(ctx context.Context, k *state.Keyspace) error {
+	c.sources, err = changefeed.ListKeyspaceSources(ctx, r.first.machine().Keyspace, r.all, func(ctx context.Context, k *state.Keyspace) error {
 		if r.w.bug == bugStaleChanges {
 			return nil
 		}
-		return r.all.Handle(k).ReadBarrier(ctx)
+		return r.all.KeyspaceHandle(k).ReadBarrier(ctx)
 	})
 	return err
 }
@@ -196,7 +196,7 @@ func (a *archiver) read(c *changesCall, maxBytes int) (more bool) {
 	w := a.w
 	w.syncClock()
 	a.checkHolds(c)
-	resp, err := changefeed.Read(c.sources, c.request, changefeed.ReadOptions{ClusterID: clusterID, MaxBytes: maxBytes, Now: time.Now().Add(compactionHoldTime - state.MaxCompactionHold)})
+	resp, err := changefeed.ReadChanges(c.sources, c.request, changefeed.ReadOptions{ClusterID: clusterID, MaxResponseBytes: maxBytes, Now: time.Now().Add(compactionHoldTime - state.MaxCompactionDelay)})
 	if errors.Is(err, engine.ErrClosed) { // A snapshot has replaced the state.
 		return true
 	}
@@ -207,7 +207,7 @@ func (a *archiver) read(c *changesCall, maxBytes int) (more bool) {
 	a.checkResponse(c, resp)
 	a.recordHolds(c, resp)
 	a.chain.responses = append(a.chain.responses, resp)
-	if err := errors.Join(changefeed.CheckRows(resp), a.all.Add(resp), a.chain.contents.Add(resp)); err != nil {
+	if err := errors.Join(changefeed.ValidateResponseRows(resp), a.all.ApplyResponse(resp), a.chain.contents.ApplyResponse(resp)); err != nil {
 		w.failf("the archiver refuses the answer of member %d: %v", c.r.m.id, err)
 	}
 	if !resp.More {
@@ -222,9 +222,11 @@ func (g *groupDriver) mayWaitForArchiver() bool {
 	if g.r.w.archiver == nil {
 		return false
 	}
-	waits := func(k *state.Keyspace) bool { return k.HasKeys() && k.KV().CompactRev() > k.KV().OldestRetainedRev() }
+	waits := func(k *state.Keyspace) bool {
+		return k.HasKeyStore() && k.KV().CompactRev() > k.KV().OldestRetainedRev()
+	}
 	m := g.machine()
-	return waits(m.Keyspace) || slices.ContainsFunc(m.Keyspaces(), waits) || slices.ContainsFunc(m.SoftDeleted(), waits)
+	return waits(m.Keyspace) || slices.ContainsFunc(m.Keyspaces(), waits) || slices.ContainsFunc(m.SoftDeletedKeyspaces(), waits)
 }
 
 // stepLater schedules the next apply step after a delay. Compaction holds expire by the synctest clock.

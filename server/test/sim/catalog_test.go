@@ -59,7 +59,7 @@ func (t *groupOracle) usableOn(m *state.Machine) iter.Seq2[*placement, *state.Ke
 			return
 		}
 		for _, s := range m.Keyspaces() {
-			if p := t.placements[s.ID()]; p != nil && !p.isPending() && s.Ready() && !yield(p, s) {
+			if p := t.placements[s.ID()]; p != nil && !p.isPending() && s.IsServable() && !yield(p, s) {
 				return
 			}
 		}
@@ -72,7 +72,7 @@ func (t *groupOracle) syncKeyspaces(w *world, m *state.Machine) {
 		t.current = t.current[:0]
 	}
 	for _, s := range m.Keyspaces() {
-		p, from := t.placements[s.ID()], s.Info().Replaces
+		p, from := t.placements[s.ID()], s.Info().ReplacesID
 		switch {
 		case p != nil || !t.isFirst():
 		case from != 0:
@@ -95,7 +95,7 @@ func (t *groupOracle) syncKeyspaces(w *world, m *state.Machine) {
 		}
 		// An aborted move or restore leaves a keyspace behind, possibly under an earlier name. Its group may
 		// have opened that keyspace before learning of the abort.
-		remains := from != 0 || s.Info().FrozenFor != 0 || !t.isFirst() && (s.Info().Importing || p.inCatalog.deleted != never)
+		remains := from != 0 || s.Info().FrozenForTargetID != 0 || !t.isFirst() && (s.Info().Importing || p.inCatalog.deleted != never)
 		if l.deleted <= t.index {
 			w.failf("the keyspace %q has the ID of %q, which was deleted at %d", s.Info().Name, p.keyspace.name, l.deleted)
 		}
@@ -117,7 +117,7 @@ func (t *groupOracle) discover(w *world, s *state.Keyspace) *keyspace {
 		k.inGroup = &lifetime{opened: never, deleted: never}
 		w.stats[placedCount]++
 	}
-	k.inCatalog.seen, k.termBase = t.index, i.TermBase
+	k.inCatalog.seen, k.termBase = t.index, i.RaftTermOffset
 	if i.Importing {
 		k.inCatalog.opened = never
 	}
@@ -179,7 +179,7 @@ func (t *groupOracle) recordLifecycle(g *groupDriver, index uint64, data []byte)
 	}
 }
 
-// open records a state.FinishImport command.
+// open records a state.NewFinishImportCommand command.
 func (t *groupOracle) open(index uint64, p *placement) {
 	l := t.lifetimeOf(p)
 	if p.group == t && p.from == nil && l.opened == never && p.compacted > p.keyspace.rev {
@@ -188,7 +188,7 @@ func (t *groupOracle) open(index uint64, p *placement) {
 	l.opened = min(l.opened, index)
 }
 
-// compactedBy returns the revision to which a state.ImportRows command compacts a keyspace, or 0 if it does
+// compactedBy returns the revision to which a state.NewImportRowsCommand command compacts a keyspace, or 0 if it does
 // not compact. The row's value starts with its length and its version.
 func compactedBy(body []byte) int64 {
 	_, value, ok := bytes.Cut(body, []byte("mvcc/compact-scheduled"))

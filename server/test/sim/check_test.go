@@ -30,8 +30,8 @@ func (w *world) heal() {
 		m.pausedUntil = 0
 		m.freeBytes = noLimit
 		m.clock.set(w.now, 0, m.clock.drift)
-		m.disk.FailSync(-1)
-		m.disk.CrashAfter(-1)
+		m.disk.FailSyncAfter(-1)
+		m.disk.CrashAfterOperations(-1)
 		if m.process != nil {
 			m.process.fs.opsUntilKill = -1
 			for _, g := range m.process.groups {
@@ -128,10 +128,10 @@ func (r *process) pendingWorkIn(t *groupOracle) string {
 	m := g.machine()
 	for p, s := range t.usableOn(m) {
 		if s.Leases().Len() > 0 {
-			return fmt.Sprintf("member %s holds the leases %v%s", g, s.Leases().List(), p.keyspace)
+			return fmt.Sprintf("member %s holds the leases %v%s", g, s.Leases().ListIDs(), p.keyspace)
 		}
 	}
-	if more, err := m.Step(1, nil); more || err != nil {
+	if more, err := m.BackgroundStep(1, nil); more || err != nil {
 		return fmt.Sprintf("member %s compacts, %v", g, err)
 	}
 	return ""

@@ -230,7 +230,7 @@ func skippedReadIndex() <-chan error {
 	return c
 }
 
-func command(w *world, k state.Kind, m proto.Message) state.Command {
+func command(w *world, k state.CommandKind, m proto.Message) state.Command {
 	b, err := proto.Marshal(m)
 	if err != nil {
 		w.failf("encode a command: %v", err)

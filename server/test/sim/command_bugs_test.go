@@ -20,7 +20,7 @@ var commandBugs = []injectedBug{
 
 // alterCommands returns the entries with their commands altered by the injected bug, if it is one of
 // commandBugs.
-func (w *world) alterCommands(a *replica.Apply) *replica.Apply {
+func (w *world) alterCommands(a *replica.ApplyBatch) *replica.ApplyBatch {
 	if !slices.Contains(commandBugs, w.bug) {
 		return a
 	}

@@ -19,7 +19,7 @@ var errKilled = errors.New("sim: killed")
 
 // isInjectedError reports whether the simulator caused err.
 func isInjectedError(err error) bool {
-	for _, made := range []error{errKilled, memdisk.ErrCrashed, memdisk.ErrSync, syscall.ENOSPC} {
+	for _, made := range []error{errKilled, memdisk.ErrCrashed, memdisk.ErrInjectedSyncFailure, syscall.ENOSPC} {
 		if errors.Is(err, made) {
 			return true
 		}

@@ -111,7 +111,7 @@
 //
 // The archiver keeps the responses in memory, so the simulator does not cover how backups store them or find
 // the recovery point for a target time. Compactions wait for the archiver for two seconds instead of
-// state.MaxCompactionHold.
+// state.MaxCompactionDelay.
 //
 // A member that bootstrapped its cluster alone detects the loss of its data only when other members contact
 // it. It therefore loses its disk only in a trial in which they can reach it. A member that joined later is
@@ -132,7 +132,7 @@
 //     appends with it (wal.Log.recover syncs the directory).
 //   - One of two voters was removed and stopped. The other lost the committed removal in a crash, or had not
 //     learned of it yet, and could never be elected again (replica.delayMemberChange,
-//     driver.Driver.RemovedByPeers).
+//     driver.Driver.HandleOwnRemoval).
 //   - CURRENT had no checksum. After a bit flip it named another engine, so the real engine was removed and
 //     an empty one opened (replica.TestEnginesRejectCorruptCurrent).
 //   - A lease was renewed after its revocation had been proposed, because the clock had jumped back. The
@@ -142,7 +142,7 @@
 //   - The leader of two voters was removed while it had a longer log than the other voter. The other did not
 //     know the commit index, and never got the vote that it needed (replica.favorOnlyVoter).
 //   - One of two voters was removed, and stopped because a learner told it so. The other lost power before it
-//     learned that the removal was committed (replica.ShouldNotifyRemoved).
+//     learned that the removal was committed (replica.ShouldNotifyRemovedMember).
 //   - A member deleted a keyspace and created another with the same name in one batch. It could not find the
 //     new keyspace by name, and let a third take the name, which the other members rejected
 //     (state.TestNameOfDeletedKeyspace).
@@ -154,7 +154,7 @@
 //   - A lagging member deleted a keyspace without recording its latest revision. The next keyspace with that
 //     name started at a lower revision (driver.TestDeleteRecordsLatestRevision).
 //   - A keyspace moved again while a change feed request was waiting. The member mistook the keyspace's last
-//     ID for its original one, and told the archiver that it was deleted (changefeed.Read reports no deletion
+//     ID for its original one, and told the archiver that it was deleted (changefeed.ReadChanges reports no deletion
 //     while a source lacks its keyspace).
 //   - The rows of a moved keyspace were removed while a change feed request was waiting, which then failed on
 //     a missing row (changefeed.TestKeyspaceIsRemovedDuringACall).

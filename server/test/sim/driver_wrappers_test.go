@@ -59,7 +59,7 @@ func (l *checkedLog) Append(writes []wal.Write) error {
 		if h := done.HardState; h != nil {
 			g.durable.hard.Term, g.durable.hard.Vote = h.Term, h.Vote
 		}
-		if done.Reset != nil {
+		if done.ResetTo != nil {
 			g.installing = false
 		}
 	}
@@ -80,7 +80,7 @@ type checkedApplier struct {
 	g *groupDriver
 }
 
-func (a checkedApplier) Apply(entries *replica.Apply) (replica.Applied, error) {
+func (a checkedApplier) Apply(entries *replica.ApplyBatch) (replica.ApplyResult, error) {
 	g, w := a.g, a.g.r.w
 	g.oracle.beforeApply(g, entries)
 	done, err := a.Applier.Apply(w.alterCommands(w.injectReorder(entries)))
@@ -88,16 +88,16 @@ func (a checkedApplier) Apply(entries *replica.Apply) (replica.Applied, error) {
 	if err != nil {
 		return done, err
 	}
-	w.tracef("%s applied up to %d, revision %d", g, done.Index, g.machine().KV().Rev())
+	w.tracef("%s applied up to %d, revision %d", g, done.AppliedIndex, g.machine().KV().Rev())
 	g.oracle.afterApply(g, termsOf(entries), done)
-	g.appliedIndex = done.Index
+	g.appliedIndex = done.AppliedIndex
 	return done, g.r.suspend(w.between(5, 100)) // Let the other loops run.
 }
 
-func (a checkedApplier) Installed(index uint64) {
+func (a checkedApplier) HandleSnapshotInstalled(index uint64) {
 	g, w := a.g, a.g.r.w
 	g.machine().Options().Engine.(*checkedEngine).enableChecks()
-	a.Applier.Installed(index)
+	a.Applier.HandleSnapshotInstalled(index)
 	w.tracef("%s installs snapshot %d, revision %d", g, index, g.machine().KV().Rev())
 	w.stats[snapshotsCount]++
 	g.installing, g.appliedIndex = true, index
@@ -106,7 +106,7 @@ func (a checkedApplier) Installed(index uint64) {
 	g.oracle.afterSnapshotInstall(g, index)
 }
 
-func termsOf(entries *replica.Apply) (terms []uint64) {
+func termsOf(entries *replica.ApplyBatch) (terms []uint64) {
 	for _, e := range entries.Entries {
 		if n := len(terms); n == 0 || terms[n-1] != e.GetTerm() {
 			terms = append(terms, e.GetTerm())
@@ -136,7 +136,7 @@ func (e checkedEvents) Publish(revisions []state.RevisionEvents) {
 // NeedsPrevKV sometimes wrongly returns false, as if a watcher had been created just after the call.
 func (e checkedEvents) NeedsPrevKV() bool { return e.Hub.NeedsPrevKV() && !e.g.r.w.chance(0.1) }
 
-func (e checkedEvents) Reset(watch.Source) {
+func (e checkedEvents) Reset(watch.HistorySource) {
 	if e.g.r.w.bug != bugWatchOldStore {
 		e.Hub.Reset(e.g.source(e.g.machine()))
 	}
@@ -144,7 +144,7 @@ func (e checkedEvents) Reset(watch.Source) {
 
 // checkedKeyspaceEvents is like checkedEvents, for keyspaces other than the default one.
 type checkedKeyspaceEvents struct {
-	replica.Events
+	replica.WatchEventSink
 	g *groupDriver
 }
 
@@ -160,7 +160,7 @@ func (e checkedKeyspaceEvents) PublishKeyspaces(events []state.KeyspaceEvents, d
 		}
 		p.recordPublished(e.g, of.Events)
 	}
-	e.Events.PublishKeyspaces(e.g.misdirectEvents(events), deleted)
+	e.WatchEventSink.PublishKeyspaces(e.g.misdirectEvents(events), deleted)
 }
 
 // expiryObserver records when a leader proposes to revoke expired leases.
@@ -169,7 +169,7 @@ type expiryObserver struct {
 	g *groupDriver
 }
 
-func (o expiryObserver) LeasesExpired(in state.KeyspaceID, term uint64, ids []lease.ID) {
+func (o expiryObserver) ObserveExpiredLeases(in state.KeyspaceID, term uint64, ids []lease.ID) {
 	o.g.recordExpiry(o.g.oracle.placements[in], term, ids)
 }
 
@@ -178,11 +178,11 @@ var errLost = errors.New("sim: lost on the way")
 // stopIfRemoved simulates the transport of a removed member. It stops the member once a voter that knows of
 // the removal would refuse its connection.
 func (r *process) stopIfRemoved() {
-	if !r.first.machine().Removed(r.m.id) {
+	if !r.first.machine().IsMemberRemoved(r.m.id) {
 		return
 	}
 	for _, m := range r.w.members {
-		if m != r.m && m.process != nil && r.w.connected(r.m.id, m.id) && replica.ShouldNotifyRemoved(m.process.first.machine(), m.id, r.m.id) {
+		if m != r.m && m.process != nil && r.w.connected(r.m.id, m.id) && replica.ShouldNotifyRemovedMember(m.process.first.machine(), m.id, r.m.id) {
 			r.removedByPeers()
 			return
 		}

@@ -39,13 +39,13 @@ func (o checkedOpener) Open(dir string) (engine.Engine, error) {
 // it.
 func (e *checkedEngine) enableChecks() {
 	e.inUse = true
-	if v, ok, err := e.Get(engine.Meta, e.g.appliedKey()); ok && err == nil {
+	if v, ok, err := e.Get(engine.MetaSpace, e.g.appliedKey()); ok && err == nil {
 		e.applied = binary.BigEndian.Uint64(v[1:]) // Skip the version byte.
 	}
 }
 
 // appliedKey returns the key under which package state stores the applied index.
-func (g *groupDriver) appliedKey() []byte { return g.id.Prefix().Key([]byte("state/applied")) }
+func (g *groupDriver) appliedKey() []byte { return g.id.Prefix().NewKey([]byte("state/applied")) }
 
 func (e *checkedEngine) Apply(b *engine.Batch) error {
 	if !e.inUse {
@@ -54,11 +54,11 @@ func (e *checkedEngine) Apply(b *engine.Batch) error {
 	w := e.g.r.w
 	var index uint64
 	var revs [][]byte
-	if err := b.Each(func(op engine.Op) error {
+	if err := b.ForEachOp(func(op engine.Op) error {
 		switch {
-		case op.Space == engine.Meta && bytes.Equal(op.Key, e.g.appliedKey()):
+		case op.Space == engine.MetaSpace && bytes.Equal(op.Key, e.g.appliedKey()):
 			index = binary.BigEndian.Uint64(op.Value[1:]) // Skip the version byte.
-		case op.Space == engine.Revisions && op.Kind == engine.OpPut:
+		case op.Space == engine.RevisionsSpace && op.Kind == engine.OpPut:
 			revs = append(revs, bytes.Clone(op.Key))
 		}
 		return nil
@@ -111,13 +111,13 @@ func (e *checkedEngine) split(b *engine.Batch) *engine.Batch {
 		out.Put(op.Space, op.Key, op.Value)
 	}
 	e.held = nil
-	_ = b.Each(func(op engine.Op) error { // The callback never fails.
+	_ = b.ForEachOp(func(op engine.Op) error { // The callback never fails.
 		switch {
 		case op.Kind == engine.OpDelete:
 			out.Delete(op.Space, op.Key)
 		case op.Kind == engine.OpDeleteRange:
-			out.DeleteRange(op.Space, op.Key, op.To)
-		case op.Space == engine.Meta && bytes.Equal(op.Key, e.g.appliedKey()):
+			out.DeleteRange(op.Space, op.Key, op.RangeEnd)
+		case op.Space == engine.MetaSpace && bytes.Equal(op.Key, e.g.appliedKey()):
 			op.Key, op.Value = bytes.Clone(op.Key), bytes.Clone(op.Value)
 			e.held = append(e.held, op)
 		default:

@@ -74,8 +74,8 @@ func (g *groupDriver) forgeIndexCheckpoint(e engine.Engine) {
 		return
 	}
 	names, err := g.r.m.disk.List(groupDir(g.id))
-	applied, ok, err1 := e.Get(engine.Meta, g.appliedKey())
-	c, err2 := mvcc.ReadCompaction(e, g.id.Prefix())
+	applied, ok, err1 := e.Get(engine.MetaSpace, g.appliedKey())
+	c, err2 := mvcc.ReadCompactionState(e, g.id.Prefix())
 	if err != nil || err1 != nil || err2 != nil || !ok {
 		return
 	}
@@ -95,7 +95,7 @@ func (g *groupDriver) forgeIndexCheckpoint(e engine.Engine) {
 		le.PutUint64(h[16:], be.Uint64(applied[1:]))
 		le.PutUint64(h[24:], be.Uint64(applied[9:]))
 		le.PutUint64(h[32:], be.Uint64(applied[17:]))
-		le.PutUint64(h[40:], uint64(c.Scheduled))
+		le.PutUint64(h[40:], uint64(c.ScheduledRev))
 		le.PutUint32(h[56:], crc32.Checksum(h[:56], crc32.MakeTable(crc32.Castagnoli)))
 		if _, err := f.WriteAt(h[:], 0); err != nil {
 			return

@@ -44,7 +44,7 @@ func (w *world) pendingGroupSync() string {
 func (r *process) unfinishedKeyspace() string {
 	for _, g := range r.groups {
 		for _, k := range g.machine().Keyspaces() {
-			if i := k.Info(); i.Replaces != 0 || i.FrozenFor != 0 || i.Importing {
+			if i := k.Info(); i.ReplacesID != 0 || i.FrozenForTargetID != 0 || i.Importing {
 				return fmt.Sprintf("member %s has a keyspace that is not finished: %+v", g, *i)
 			}
 		}
@@ -56,7 +56,7 @@ func (r *process) unfinishedKeyspace() string {
 // still being removed. It returns "" if there is neither.
 func (r *process) misplacedKeyspace() string {
 	home := r.first.machine()
-	if ids := home.Leaving(); len(ids) > 0 {
+	if ids := home.LeavingMemberIDs(); len(ids) > 0 {
 		return fmt.Sprintf("the members %v are leaving", ids)
 	}
 	for _, g := range r.groups[1:] {
@@ -65,15 +65,15 @@ func (r *process) misplacedKeyspace() string {
 			if k.Info().Group != g.id {
 				continue
 			}
-			if listed++; here.FindID(k.ID()) == nil {
+			if listed++; here.KeyspaceByID(k.ID()) == nil {
 				return fmt.Sprintf("member %s does not have the keyspace %q", g, k.Info().Name)
 			}
 		}
 		if n := len(here.Keyspaces()); n != listed {
 			return fmt.Sprintf("member %s has %d keyspaces, and the catalogue %d", g, n, listed)
 		}
-		for _, k := range here.SoftDeleted() {
-			if home.FindSoftDeleted(k.ID()) == nil {
+		for _, k := range here.SoftDeletedKeyspaces() {
+			if home.SoftDeletedKeyspaceByID(k.ID()) == nil {
 				return fmt.Sprintf("member %s keeps the deleted keyspace %q", g, k.Info().Name)
 			}
 		}
@@ -104,7 +104,7 @@ func (w *world) leaderImbalance() string {
 // checkMembers checks that an additional group has not removed a member that remains in the cluster.
 func (t *groupOracle) checkMembers(w *world, m *state.Machine) {
 	for _, id := range t.groups[0].conf.Voters {
-		if m.Removed(id) && !slices.Contains(t.leaving, id) {
+		if m.IsMemberRemoved(id) && !slices.Contains(t.leaving, id) {
 			w.failf("group %d has removed member %d, which stays in the cluster", t.id, id)
 		}
 	}

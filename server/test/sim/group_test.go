@@ -39,7 +39,7 @@ type groupDriver struct {
 	// opened is the state machine that was opened at startup. See machine for the current one.
 	opened  *state.Machine
 	hub     *watch.Hub
-	driver  driver.Manual
+	driver  driver.ManualDriver
 	replica *replica.Replica
 
 	// busy is set while a loop runs a step, and scheduled while a step is queued. rerun is set if the loop
@@ -86,7 +86,7 @@ func (g *groupDriver) applied() uint64 {
 	if g == nil {
 		return 0
 	}
-	index, _ := g.machine().Applied()
+	index, _ := g.machine().AppliedIndexAndTerm()
 	return index
 }
 
@@ -169,14 +169,14 @@ func (g *groupDriver) step(o loop) (more bool, err error) {
 		g.flushNow = false
 		err = cmp.Or(g.driver.StepFlush(now), g.truncateWholeLog())
 	case readLoop:
-		err = g.driver.StepScan()
+		err = g.driver.StepCompactionScan()
 	}
 	return more, err
 }
 
 // doInRaftLoop queues f for the next Raft step.
 func (g *groupDriver) doInRaftLoop(f func(*replica.Replica) error) {
-	g.driver.Do(f)
+	g.driver.ScheduleOnReplica(f)
 	g.wakeLoops()
 }
 
@@ -210,14 +210,14 @@ func (g *groupDriver) tick() {
 // checkState checks the invariants that must hold between any two steps.
 func (g *groupDriver) checkState() {
 	w, s, m, log := g.r.w, g.replica.Status(), g.machine(), g.log()
-	applied, _ := m.Applied()
+	applied, _ := m.AppliedIndexAndTerm()
 	switch {
 	case applied < g.appliedIndex:
 		w.failf("member %s: the applied index fell from %d to %d", g, g.appliedIndex, applied)
 	case !g.installing && applied > log.LastIndex():
 		w.failf("member %s: applied %d, beyond the log's last index %d", g, applied, log.LastIndex())
-	case s.Applied > s.Committed:
-		w.failf("member %s: applied %d, committed %d", g, s.Applied, s.Committed)
+	case s.AppliedIndex > s.CommitIndex:
+		w.failf("member %s: applied %d, committed %d", g, s.AppliedIndex, s.CommitIndex)
 	case log.FirstIndex() > g.durable.flushedIndex+1:
 		w.failf("member %s: the log begins at %d, but only %d is durable in the engine", g, log.FirstIndex(), g.durable.flushedIndex)
 	case g.hub.Rev() != m.KV().Rev():
@@ -240,15 +240,15 @@ func (g *groupDriver) config() driver.Config {
 	r := g.r
 	p := &r.w.p
 	return driver.Config{
-		ID: r.m.id, ClusterID: clusterID, Group: g.id, Groups: r.all, Incarnation: r.incarnation, NeedsAdmission: r.needsAdmission && g.id == firstGroup, NoVoteTerm: g.noVoteTerm(),
-		Log: &checkedLog{Log: r.log, g: g}, Engines: g.engines, Machine: g.opened, Hub: g.hub, Events: checkedEvents{g.hub, g},
+		ID: r.m.id, ClusterID: clusterID, GroupID: g.id, Groups: r.all, IncarnationID: r.incarnation, NeedsAdmission: r.needsAdmission && g.id == firstGroup, LastNonVotingTerm: g.noVoteTerm(),
+		Log: &checkedLog{Log: r.log, g: g}, Engines: g.engines, StateMachine: g.opened, WatchHub: g.hub, EventSink: checkedEvents{g.hub, g},
 		Runtime: simRuntime{r}, Observer: expiryObserver{driver.NopObserver{}, g}, Logger: discardLogger,
-		WrapApplier:  func(a driver.Applier) driver.Applier { return checkedApplier{a, g} },
-		WrapEvents:   func(e replica.Events) replica.Events { return checkedKeyspaceEvents{e, g} },
-		TickInterval: time.Duration(p.tick) * time.Microsecond, ElectionTicks: electionTicks,
+		WrapApplier:   func(a driver.Applier) driver.Applier { return checkedApplier{a, g} },
+		WrapEventSink: func(e replica.WatchEventSink) replica.WatchEventSink { return checkedKeyspaceEvents{e, g} },
+		TickInterval:  time.Duration(p.tick) * time.Microsecond, ElectionTicks: electionTicks,
 		PreVote: p.preVote, InitialElectionTickAdvance: true,
-		SnapshotEntries: p.snapshotEntries, CatchUpEntries: p.catchUpEntries, CompactionBatchRows: p.compactRows, MinCheckpointKeys: p.minCheckpointKeys, LogLimits: p.logLimits,
+		FlushAfterEntries: p.snapshotEntries, SnapshotCatchUpEntries: p.catchUpEntries, CompactionBatchRows: p.compactRows, MinKeysForIndexCheckpoint: p.minCheckpointKeys, LogLimits: p.logLimits,
 		RequestTimeout: time.Duration(requestTimeout) * time.Microsecond,
-		OnGroupAdded:   r.openMissing, OnRemoved: r.removedByPeers,
+		OnGroupAdded:   r.openMissing, OnMemberRemoved: r.removedByPeers,
 	}
 }

@@ -133,7 +133,7 @@ var allInjectedBugs = []injectedBug{
 func (w *world) injectLogBugs(write wal.Write) wal.Write {
 	switch {
 	case w.bug == bugNoLogReset:
-		write.Reset = nil
+		write.ResetTo = nil
 	case w.bug == bugForgetVote && write.HardState != nil:
 		write.HardState = &raftpb.HardState{Term: write.HardState.Term, Vote: new(uint64), Commit: write.HardState.Commit}
 	}
@@ -141,7 +141,7 @@ func (w *world) injectLogBugs(write wal.Write) wal.Write {
 }
 
 // injectReorder implements bugReorder.
-func (w *world) injectReorder(a *replica.Apply) *replica.Apply {
+func (w *world) injectReorder(a *replica.ApplyBatch) *replica.ApplyBatch {
 	if w.bug != bugReorder || len(a.Entries) < 2 || !w.chance(0.3) {
 		return a
 	}
@@ -180,7 +180,7 @@ func (g *groupDriver) omitKeyspaces(stream []byte) []byte {
 	index, term, err := replica.ReadSnapshot(bytes.NewReader(stream), g.id, e)
 	b := engine.NewBatch()
 	for s := range engine.Space(engine.SpaceCount) {
-		b.DeleteRange(s, engine.FirstKeyspace.Key(), engine.LocalRows.Key())
+		b.DeleteRange(s, engine.FirstKeyspacePrefix.NewKey(), engine.UnreplicatedRowsPrefix.NewKey())
 	}
 	var out bytes.Buffer
 	if err := errors.Join(err, e.Apply(b), replica.WriteSnapshot(&out, g.id, index, term, e), e.Close()); err != nil {
@@ -197,7 +197,7 @@ func (g *groupDriver) removeUnknown() {
 	conf := g.machine().ConfState()
 	for _, id := range slices.Concat(conf.Learners, conf.Voters) {
 		if !confHasMember(g.confAtOpen, id) {
-			if _, err := g.replica.Proposals.AddChange(state.MemberChange{Kind: state.Remove, Member: state.Member{ID: id}}); err != nil {
+			if _, err := g.replica.Proposals.AddMemberChange(state.MemberChange{Kind: state.RemoveMember, Member: state.Member{ID: id}}); err != nil {
 				g.r.w.failf("propose: %v", err)
 			}
 			return

@@ -102,8 +102,8 @@ func (k *keyspace) skipToRev(rev int64) {
 }
 
 // checkRejection checks that a command was rejected if and only if its keyspace was unusable, frozen or full.
-func (w *world) checkRejection(o *op, reply replica.Reply) (refused bool) {
-	err := reply.Result.Err
+func (w *world) checkRejection(o *op, reply replica.ProposalReply) (refused bool) {
+	err := reply.CommandResult.Err
 	missing, noSpace, moving := errors.Is(err, state.ErrKeyspaceNotFound), errors.Is(err, state.ErrNoSpace), errors.Is(err, state.ErrKeyspaceMoving)
 	if usable, sure := o.placement.inGroup.usable(reply.Index); sure && missing == usable {
 		w.failf("%s on member %d gives %v at index %d; the keyspace is opened at %d and deleted at %d",

@@ -167,9 +167,9 @@ func (g *groupDriver) injectLeaseClockBugs(ticked bool) {
 		g.strayLeases = leases
 		leases.Promote(now, 0)
 	case g.strayLeases != nil && ticked:
-		if ids, _ := leases.Expired(now, 100); len(ids) > 0 {
+		if ids, _ := leases.PollExpired(now, 100); len(ids) > 0 {
 			g.recordExpiry(w.oracle.defaultKeyspace.placement, s.Term, ids)
-			if _, err := g.replica.Proposals.Add(state.LeaseExpire(s.Term, ids)); err != nil {
+			if _, err := g.replica.Proposals.Add(state.NewLeaseExpireCommand(s.Term, ids)); err != nil {
 				w.failf("propose: %v", err)
 			}
 		}
@@ -233,12 +233,12 @@ func (w *world) checkAttachedIn(g *groupDriver, in *keyspace, m *state.Keyspace)
 	for _, kv := range res.Kvs {
 		id := lease.ID(kv.Lease)
 		attached[id]++
-		if !slices.ContainsFunc(m.Leases().Keys(id), func(k []byte) bool { return string(k) == string(kv.Key) }) {
+		if !slices.ContainsFunc(m.Leases().AttachedKeys(id), func(k []byte) bool { return string(k) == string(kv.Key) }) {
 			w.failf("member %s: lease %x%s does not know its key %s", g, id, in, kv.Key)
 		}
 	}
-	for _, id := range m.Leases().List() {
-		if keys := m.Leases().Keys(id); len(keys) != attached[id] {
+	for _, id := range m.Leases().ListIDs() {
+		if keys := m.Leases().AttachedKeys(id); len(keys) != attached[id] {
 			w.failf("member %s: lease %x%s holds %d keys, %d are there", g, id, in, len(keys), attached[id])
 		}
 	}

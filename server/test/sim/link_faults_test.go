@@ -54,7 +54,7 @@ func (p simTransport) reportLost(m *raftpb.Message) {
 		}
 	}
 	if how == refused {
-		g.driver.Unreachable(to)
+		g.driver.ReportUnreachable(to)
 	} else if w.chance(0.5) { // The connection has closed.
 		r.all.Unreachable(to)
 	}
@@ -64,7 +64,7 @@ func (p simTransport) reportLost(m *raftpb.Message) {
 // proposal instead.
 func (p simTransport) returnUnsent(m *raftpb.Message) {
 	if p.g.r.w.bug != bugLateWrites {
-		p.g.driver.ProposalNotSent(m)
+		p.g.driver.HandleUnsentProposal(m)
 		return
 	}
 	p.g.r.after(second, func() { p.Send([]*raftpb.Message{m}) })

@@ -189,9 +189,9 @@ func (r *process) crash(powerCut bool) {
 	if powerCut {
 		m.disk.Crash()
 	} else {
-		m.disk.CrashAfter(-1)
+		m.disk.CrashAfterOperations(-1)
 	}
-	m.disk.FailSync(-1)
+	m.disk.FailSyncAfter(-1)
 	m.restartLater()
 }
 

@@ -12,7 +12,7 @@ type pendingChange struct {
 	what   state.MemberChange
 	began  int64
 	read   <-chan error
-	waiter *replica.Waiter
+	waiter *replica.ProposalWaiter
 	// leaving is set if waiter belongs to the command that marks the member for removal.
 	leaving bool
 }
@@ -44,12 +44,12 @@ func (w *world) chooseChange(r *process) (state.MemberChange, bool) {
 	fresh := memberWithID(uint64(len(w.members)) + 1)
 	for _, m := range w.members {
 		if m.lost && (slices.Contains(conf.Voters, m.id) || slices.Contains(conf.Learners, m.id)) {
-			return state.MemberChange{Kind: state.Remove, Member: state.Member{ID: m.id}}, true
+			return state.MemberChange{Kind: state.RemoveMember, Member: state.Member{ID: m.id}}, true
 		}
 	}
 	switch n := w.rng.IntN(10); {
 	case len(conf.Learners) > 0 && n < 6:
-		return state.MemberChange{Kind: state.Promote, Member: state.Member{ID: conf.Learners[0]}}, true
+		return state.MemberChange{Kind: state.PromoteLearner, Member: state.Member{ID: conf.Learners[0]}}, true
 	case len(conf.Voters)+len(conf.Learners) < 5 && len(w.members) < 12 && n < 7:
 		kind := state.AddLearner
 		if w.chance(0.3) {
@@ -65,7 +65,7 @@ func (w *world) chooseChange(r *process) (state.MemberChange, bool) {
 			r.first.transferTo(to)
 			return state.MemberChange{}, false
 		}
-		return state.MemberChange{Kind: state.Remove, Member: state.Member{ID: id}}, true
+		return state.MemberChange{Kind: state.RemoveMember, Member: state.Member{ID: id}}, true
 	}
 	return state.MemberChange{}, false
 }
@@ -171,7 +171,7 @@ func (r *process) advanceChange() {
 		if c.waiter != nil {
 			r.first.replica.Proposals.Abandon(c.waiter)
 		}
-	case c.leaving && r.first.machine().Removed(c.what.Member.ID):
+	case c.leaving && r.first.machine().IsMemberRemoved(c.what.Member.ID):
 		r.pendingChange = nil
 		r.w.stats[changesCount]++
 	case c.waiter == nil:
@@ -183,12 +183,12 @@ func (r *process) advanceChange() {
 	default:
 		select {
 		case reply := <-c.waiter.Done():
-			if c.leaving && reply.Err == nil && reply.Result.Err == nil {
+			if c.leaving && reply.Err == nil && reply.CommandResult.Err == nil {
 				return
 			}
 			r.pendingChange = nil
-			r.w.tracef("%d: %s %d: %v, %v", r.m.id, c.what.Kind, c.what.Member.ID, reply.Change, reply.Err)
-			if reply.Change.Applied {
+			r.w.tracef("%d: %s %d: %v, %v", r.m.id, c.what.Kind, c.what.Member.ID, reply.MemberChangeResult, reply.Err)
+			if reply.MemberChangeResult.Applied {
 				r.w.stats[changesCount]++
 			}
 		default: // not yet
@@ -203,7 +203,7 @@ func (w *world) caughtUpInOtherGroups(id uint64) bool {
 		if g == nil {
 			return false
 		}
-		if s := g.replica.Status(); s.Progress[id]*100 < s.Progress[s.ID]*90 {
+		if s := g.replica.Status(); s.MatchIndexByMember[id]*100 < s.MatchIndexByMember[s.ID]*90 {
 			return false
 		}
 	}
@@ -213,19 +213,19 @@ func (w *world) caughtUpInOtherGroups(id uint64) bool {
 func (r *process) proposeChange(c *pendingChange) {
 	w, id := r.w, c.what.Member.ID
 	s := r.first.replica.Status()
-	match := s.Progress[id]
-	late := c.what.Kind == state.Promote && match*100 < s.Progress[s.ID]*90
-	late = late || c.what.Kind == state.Promote && !w.caughtUpInOtherGroups(id)
-	if r.first.machine().CheckChange(c.what) != nil || late || !s.IsLeader() {
+	match := s.MatchIndexByMember[id]
+	late := c.what.Kind == state.PromoteLearner && match*100 < s.MatchIndexByMember[s.ID]*90
+	late = late || c.what.Kind == state.PromoteLearner && !w.caughtUpInOtherGroups(id)
+	if r.first.machine().CheckMemberChange(c.what) != nil || late || !s.IsLeader() {
 		r.pendingChange = nil
 		return
 	}
 	var err error
-	if c.what.Kind == state.Remove && len(r.groups) > 1 && w.bug != bugRemovalOrder {
+	if c.what.Kind == state.RemoveMember && len(r.groups) > 1 && w.bug != bugRemovalOrder {
 		c.leaving = true // The groups then remove the member; see package driver.
-		c.waiter, err = r.first.replica.Proposals.Add(state.LeaveMember(id))
+		c.waiter, err = r.first.replica.Proposals.Add(state.NewMemberLeaveCommand(id))
 	} else {
-		c.waiter, err = r.first.replica.Proposals.AddChange(c.what)
+		c.waiter, err = r.first.replica.Proposals.AddMemberChange(c.what)
 	}
 	if err != nil {
 		w.failf("propose: %v", err)

@@ -25,7 +25,7 @@ func (w *world) moveRandom() {
 	k, to := all[w.adminRand.IntN(len(all))], state.GroupID(1+w.adminRand.IntN(len(w.oracle.groups)))
 	w.moving = true
 	r.requestInLane(moveLane, fmt.Sprintf("move %s to group %d", k.name, to), func(ctx context.Context) error {
-		return r.all.Move(ctx, auth.Identity{}, k.name, to)
+		return r.all.MoveKeyspace(ctx, auth.Identity{}, k.name, to)
 	}, func(error) {})
 }
 
@@ -34,7 +34,7 @@ func (w *world) moveRandom() {
 func (r *process) handleFor(k *keyspace) *driver.Keyspace {
 	s := r.findKeyspace(k)
 	if r.handles[k.id] == nil && s != nil {
-		r.handles[k.id] = r.all.Handle(s)
+		r.handles[k.id] = r.all.KeyspaceHandle(s)
 	}
 	return r.handles[k.id]
 }
@@ -45,7 +45,7 @@ func (r *process) clientView(k *keyspace) *state.Keyspace {
 		return r.first.machine().Keyspace
 	}
 	h := r.handleFor(k)
-	if h == nil || r.all.Machine().FindByOrigin(k.id) == nil || h.Keyspace().IsDeleted() {
+	if h == nil || r.all.Machine().KeyspaceByOriginalID(k.id) == nil || h.Keyspace().IsDeleted() {
 		return nil
 	}
 	return h.Keyspace()
@@ -57,15 +57,15 @@ func (o *op) keyspaceLeft() bool {
 		return false
 	}
 	s := o.placement.keyspaceOn(o.process.group(o.placement.group.id).machine())
-	return s == nil || s.Info().FrozenFor != 0
+	return s == nil || s.Info().FrozenForTargetID != 0
 }
 
 // retryProposal retries a rejected command at the keyspace's current placement.
 func (r *process) retryProposal(o *op) {
 	o.retrying = true
-	var reply replica.Reply
+	var reply replica.ProposalReply
 	r.requestInLane(clientLane, "go on with "+o.String(), func(ctx context.Context) (err error) {
-		reply.Result, reply.Term, err = o.handle.Propose(ctx, o.proposed)
+		reply.CommandResult, reply.Term, err = o.handle.Propose(ctx, o.proposed)
 		return err
 	}, func(err error) {
 		switch {

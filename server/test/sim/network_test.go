@@ -60,8 +60,8 @@ type simTransport struct{ g *groupDriver }
 
 func (p simTransport) SetPeers(urls map[uint64][]string) { p.g.r.urls = urls }
 
-// Connected returns since when the two processes have been connected, or the zero time.
-func (p simTransport) Connected(id uint64) time.Time {
+// ConnectedSince returns since when the two processes have been connected, or the zero time.
+func (p simTransport) ConnectedSince(id uint64) time.Time {
 	r := p.g.r
 	w, other := r.w, r.w.member(id)
 	if !r.knowsAddress(id) || other == nil || other.process == nil || !w.connected(r.m.id, id) || !w.connected(id, r.m.id) {
@@ -71,8 +71,8 @@ func (p simTransport) Connected(id uint64) time.Time {
 	return r.m.time().Add(-time.Duration(w.now-since) * time.Microsecond)
 }
 
-// Members requests the member list from each member whose address is known.
-func (p simTransport) Members(context.Context) (map[uint64][]string, error) {
+// FetchMemberPeerURLs requests the member list from each member whose address is known.
+func (p simTransport) FetchMemberPeerURLs(context.Context) (map[uint64][]string, error) {
 	r, members := p.g.r, map[uint64][]string{}
 	for _, id := range slices.Sorted(maps.Keys(r.urls)) {
 		wait := 2 * r.w.messageLatency()
@@ -177,7 +177,7 @@ func (w *world) deliver(sender *groupDriver, to uint64, b []byte) {
 		return
 	}
 	r := target.process
-	if r.first.driver.RejectsAsRemoved(from) {
+	if r.first.driver.ShouldRejectRemovedMember(from) {
 		// The sender is told that it was removed, and stops permanently.
 		if s := w.member(from); s != nil && s.process != nil {
 			s.process.removedByPeers()
@@ -192,7 +192,7 @@ func (w *world) deliver(sender *groupDriver, to uint64, b []byte) {
 	r.run(func() {
 		w.establish(w.member(from).process, r)
 		if g := r.group(sender.id); g != nil { // Otherwise the message is dropped, and Raft retries.
-			g.driver.Receive(m)
+			g.driver.ReceiveMessage(m)
 		}
 	})
 }

@@ -72,7 +72,7 @@ type op struct {
 	placement *placement
 	retrying  bool
 	proposed  state.Command
-	waiter    *replica.Waiter
+	waiter    *replica.ProposalWaiter
 	read      <-chan error
 	// minRev is the highest revision that any client had seen under the keyspace's name when the operation
 	// was submitted, and minIndex is the highest index of an acknowledged write.

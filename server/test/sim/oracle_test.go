@@ -51,7 +51,7 @@ type groupOracle struct {
 	conf              state.ConfState
 	// votersSince is the index since which the group has had its current voters.
 	votersSince uint64
-	// placementFence is state.Machine.PlacementFence after the newest entry.
+	// placementFence is state.Machine.MinPlacementIndex after the newest entry.
 	placementFence uint64
 
 	// placementLeases has the leases that existed before the entries being applied. leasesWithDeletes has the
@@ -72,7 +72,7 @@ type placementLease struct {
 
 // proposal identifies what a member proposed (invariant 6).
 type proposal struct {
-	origin state.Origin
+	origin state.ProposerID
 	seq    uint64
 }
 
@@ -117,7 +117,7 @@ func (t *groupOracle) recordLeader(w *world, term, id uint64) {
 }
 
 // beforeApply checks that all members apply the same entries.
-func (t *groupOracle) beforeApply(g *groupDriver, a *replica.Apply) {
+func (t *groupOracle) beforeApply(g *groupDriver, a *replica.ApplyBatch) {
 	w := g.r.w
 	for _, e := range a.Entries {
 		h := fnv.New64a()
@@ -138,13 +138,13 @@ func (t *groupOracle) beforeApply(g *groupDriver, a *replica.Apply) {
 	}
 	t.leasesBefore, t.leasesWithDeletes = t.leasesBefore[:0], nil
 	for p, s := range t.usableOn(g.machine()) {
-		t.leasesBefore = append(t.leasesBefore, placementLeases{p, s.Leases().List()})
+		t.leasesBefore = append(t.leasesBefore, placementLeases{p, s.Leases().ListIDs()})
 	}
 }
 
 // checkUniqueProposal checks that no proposal ID is used twice.
 func (t *groupOracle) checkUniqueProposal(g *groupDriver, e *raftpb.Entry) {
-	origin, seq, ok := state.PeekOrigin(e.GetData())
+	origin, seq, ok := state.PeekProposerID(e.GetData())
 	if !ok {
 		g.r.w.failf("member %s applies index %d, which nobody proposed", g, e.GetIndex())
 	}
@@ -156,17 +156,17 @@ func (t *groupOracle) checkUniqueProposal(g *groupDriver, e *raftpb.Entry) {
 }
 
 // afterApply checks the invariants that must hold after each apply.
-func (t *groupOracle) afterApply(g *groupDriver, terms []uint64, done replica.Applied) {
+func (t *groupOracle) afterApply(g *groupDriver, terms []uint64, done replica.ApplyResult) {
 	m, w := g.machine(), g.r.w
-	g.durable.appliedIndex = max(g.durable.appliedIndex, done.Index)
-	if done.Index > t.index {
+	g.durable.appliedIndex = max(g.durable.appliedIndex, done.AppliedIndex)
+	if done.AppliedIndex > t.index {
 		if !slices.Equal(t.conf.Voters, m.ConfState().Voters) {
-			t.votersSince = done.Index
+			t.votersSince = done.AppliedIndex
 		}
-		t.index, t.conf = done.Index, m.ConfState()
+		t.index, t.conf = done.AppliedIndex, m.ConfState()
 		t.syncKeyspaces(w, m)
 		if t.isFirst() {
-			t.leaving = m.Leaving()
+			t.leaving = m.LeavingMemberIDs()
 		}
 		t.checkMembers(w, m)
 	}
@@ -190,8 +190,8 @@ func (t *groupOracle) afterApply(g *groupDriver, terms []uint64, done replica.Ap
 			w.failf("member %s deletes a key of lease %x%s, which goes on", g, d.id, d.in.keyspace)
 		}
 	}
-	if done.Index%4 == 0 {
-		t.compare(g, done.Index)
+	if done.AppliedIndex%4 == 0 {
+		t.compare(g, done.AppliedIndex)
 		w.checkAttached(g)
 	}
 }
@@ -208,18 +208,18 @@ func (t *groupOracle) compare(g *groupDriver, index uint64) {
 	h := fnv.New64a()
 	fmt.Fprint(h, m.ConfState(), m.ClusterID())
 	if t.isFirst() {
-		fmt.Fprint(h, m.Members(), m.Leaving(), m.Groups())
+		fmt.Fprint(h, m.Members(), m.LeavingMemberIDs(), m.AdditionalGroups())
 	}
-	for _, s := range slices.Concat([]*state.Keyspace{m.Keyspace}, m.Keyspaces(), m.SoftDeleted()) {
+	for _, s := range slices.Concat([]*state.Keyspace{m.Keyspace}, m.Keyspaces(), m.SoftDeletedKeyspaces()) {
 		fmt.Fprint(h, *s.Info())
-		if !s.Ready() {
+		if !s.IsServable() {
 			continue
 		}
 		hash, _, _, err := s.KV().HashKV(0)
 		if err != nil {
 			w.failf("member %s: hash of the keys: %v", g, err)
 		}
-		fmt.Fprint(h, hash, s.KV().Rev(), s.KV().CompactRev(), s.Leases().List(), s.Alarms())
+		fmt.Fprint(h, hash, s.KV().Rev(), s.KV().CompactRev(), s.Leases().ListIDs(), s.Alarms())
 	}
 	digest := h.Sum64()
 	if was, ok := t.digests[index]; ok && was != digest {

@@ -77,7 +77,7 @@ func (w *world) deliverCall(c *peerCall) {
 		g := target.process.group(id)
 		var answer []byte
 		g.r.requestInLane(callLane, fmt.Sprintf("answer %s %s of %s", c.kind, c.body, c.from), func(ctx context.Context) (err error) {
-			answer, err = g.driver.Call(ctx, c.kind, c.body)
+			answer, err = g.driver.ServeCall(ctx, c.kind, c.body)
 			return err
 		}, func(err error) {
 			if err != nil || w.dropsMessage(c.to, from.m.id) {

@@ -82,7 +82,7 @@ func (p *placement) isRestore() bool { return p.from != nil && p.from.group == p
 
 // keyspaceOn returns a member's copy of the keyspace at this placement, or nil if it is not usable there.
 func (p *placement) keyspaceOn(m *state.Machine) *state.Keyspace {
-	if s := m.FindID(p.id); s != nil && s.Ready() {
+	if s := m.KeyspaceByID(p.id); s != nil && s.IsServable() {
 		return s
 	}
 	return nil
@@ -102,7 +102,7 @@ func (k *keyspace) placementAt(index uint64) *placement {
 // keyspace.
 func (t *groupOracle) recordTarget(w *world, s *state.Keyspace) *placement {
 	i := s.Info()
-	from := t.placements[i.Replaces]
+	from := t.placements[i.ReplacesID]
 	if from == nil {
 		return nil
 	}

@@ -100,7 +100,7 @@ func newProfile(w *world) profile {
 	}
 	if w.chance(0.3) {
 		most := int64(pick(200, 1000, 5000))
-		p.logLimits = driver.LogLimits{FlushBytes: most / 4, CatchUpBytes: most / 4, MaxUnflushedBytes: most}
+		p.logLimits = driver.LogLimits{FlushThresholdBytes: most / 4, MaxCatchUpBytes: most / 4, MaxUnflushedBytes: most}
 	}
 	for _, d := range faults {
 		weight := d.weight

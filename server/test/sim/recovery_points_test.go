@@ -46,7 +46,7 @@ func (a *archiver) keyspaceOf(origin uint32) *keyspace {
 
 // source returns the member's copy of a keyspace that the response was read from.
 func (c *changesCall) source(origin uint32) *state.Keyspace {
-	i := slices.IndexFunc(c.sources, func(s changefeed.Source) bool { return uint32(s.Origin) == origin })
+	i := slices.IndexFunc(c.sources, func(s changefeed.KeyspaceSource) bool { return uint32(s.OriginalID) == origin })
 	return c.sources[i].Keyspace
 }
 
@@ -62,7 +62,7 @@ func (a *archiver) checkResponse(c *changesCall, resp *metastorepb.ChangesRespon
 	for _, changed := range resp.Keyspaces {
 		now := changed.Position
 		w.tracef("  keyspace %d: %s, revision %d.%d, %d bytes, copying %v", now.Origin, changed.Beginning, now.Revision, now.Sub, len(changed.Rows), now.Copying)
-		k, was := a.keyspaceOf(now.Origin), a.all.Get(now.Origin)
+		k, was := a.keyspaceOf(now.Origin), a.all.KeyspaceByOrigin(now.Origin)
 		if k == nil || was == nil {
 			continue
 		}
@@ -71,7 +71,7 @@ func (a *archiver) checkResponse(c *changesCall, resp *metastorepb.ChangesRespon
 		switch {
 		case slices.ContainsFunc(k.revGaps, func(at int64) bool { return from < at && at <= now.Revision }):
 			want = metastorepb.ChangesBeginning_CHANGES_BEGIN_RESTORED
-		case changefeed.Restarts(changed) && compacted > from+1:
+		case changefeed.RestartsStream(changed) && compacted > from+1:
 			want = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP
 			w.stats[gapsCount]++
 		}
@@ -85,8 +85,8 @@ func (a *archiver) checkResponse(c *changesCall, resp *metastorepb.ChangesRespon
 // recordHolds records the compaction holds that the member has after a response.
 func (a *archiver) recordHolds(c *changesCall, resp *metastorepb.ChangesResponse) {
 	for _, s := range c.sources { // The member also reads keyspaces that its response omits.
-		if kept, ok := a.holds[s.Keyspace]; ok && a.all.Get(uint32(s.Origin)) != nil {
-			a.holds[s.Keyspace] = compactionHold{a.all.Get(uint32(s.Origin)).Position.Revision + 1, kept.until}
+		if kept, ok := a.holds[s.Keyspace]; ok && a.all.KeyspaceByOrigin(uint32(s.OriginalID)) != nil {
+			a.holds[s.Keyspace] = compactionHold{a.all.KeyspaceByOrigin(uint32(s.OriginalID)).Position.Revision + 1, kept.until}
 		}
 	}
 	for _, changed := range resp.Keyspaces {
@@ -117,7 +117,7 @@ func (a *archiver) checkRecoveryPoint(c *changesCall) {
 	}
 	now := recoveryPoint{responses: len(a.chain.responses)}
 	for _, got := range a.chain.contents.Keyspaces() {
-		if got.Complete {
+		if got.HasAllKeys {
 			now.complete = append(now.complete, got.Position)
 		}
 	}
@@ -126,10 +126,10 @@ func (a *archiver) checkRecoveryPoint(c *changesCall) {
 
 // checkCluster checks that the contents have the right keyspaces, and every write that was acknowledged
 // before the request.
-func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Contents) {
+func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Replayer) {
 	w, id := a.w, c.r.m.id
 	for _, k := range c.usable {
-		if contents.Get(uint32(k.id)) == nil && !k.mayHaveBeenMissing(c.began) {
+		if contents.KeyspaceByOrigin(uint32(k.id)) == nil && !k.mayHaveBeenMissing(c.began) {
 			w.failf("the moment from member %d lacks the keyspace%s", id, k)
 		}
 	}
@@ -143,7 +143,7 @@ func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Contents) {
 			w.failf("the moment from member %d has the keyspace%s as %q", id, k, got.Description.GetName())
 		case got.Position.Revision < c.acked[k]:
 			w.failf("the moment from member %d has revision %d%s, but %d was acknowledged before the call", id, got.Position.Revision, k, c.acked[k])
-		case got.Complete:
+		case got.HasAllKeys:
 			a.checkKeys(k, contents)
 		}
 	}
@@ -153,19 +153,19 @@ func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Contents) {
 // a point-in-time recovery does.
 func (a *archiver) checkBetween(last recoveryPoint, from *metastorepb.ChangesPosition) {
 	w, origin, later := a.w, from.Origin, a.chain.responses[last.responses:]
-	k, to := a.keyspaceOf(origin), a.chain.contents.Get(origin)
+	k, to := a.keyspaceOf(origin), a.chain.contents.KeyspaceByOrigin(origin)
 	if k == nil || to == nil || to.Position.Revision == from.Revision || restartsIn(later, origin) {
 		return
 	}
 	rev := from.Revision + 1 + a.rng.Int64N(to.Position.Revision-from.Revision)
-	contents := changefeed.NewContents(changefeed.ContentsOptions{Filter: func(o uint32) bool { return o == origin }})
+	contents := changefeed.NewReplayer(changefeed.ReplayerOptions{ShouldRetainKeyspace: func(o uint32) bool { return o == origin }})
 	for _, resp := range a.chain.responses[:last.responses] {
-		if err := contents.Add(resp); err != nil {
+		if err := contents.ApplyResponse(resp); err != nil {
 			w.failf("replay a round: %v", err)
 		}
 	}
 	for _, resp := range later {
-		reached, err := contents.AddUpTo(resp, origin, rev)
+		reached, err := contents.ApplyUpToRevision(resp, origin, rev)
 		if err != nil {
 			w.failf("replay a round up to revision %d%s: %v", rev, k, err)
 		}
@@ -182,17 +182,17 @@ func (a *archiver) checkBetween(last recoveryPoint, from *metastorepb.ChangesPos
 func restartsIn(responses []*metastorepb.ChangesResponse, origin uint32) bool {
 	return slices.ContainsFunc(responses, func(resp *metastorepb.ChangesResponse) bool {
 		return slices.ContainsFunc(resp.Keyspaces, func(c *metastorepb.KeyspaceChanges) bool {
-			return c.Position.Origin == origin && changefeed.Restarts(c)
+			return c.Position.Origin == origin && changefeed.RestartsStream(c)
 		})
 	})
 }
 
 // checkKeys compares a completely archived keyspace with the history at its revision.
-func (a *archiver) checkKeys(k *keyspace, contents *changefeed.Contents) {
+func (a *archiver) checkKeys(k *keyspace, contents *changefeed.Replayer) {
 	w, got := a.w, map[string]string{}
-	parts, err := contents.Export(uint32(k.id))
+	parts, err := contents.ExportKeyspace(uint32(k.id))
 	if err == nil {
-		err = parts.Rows(func(rev int64, row []byte) error {
+		err = parts.ForEachRow(func(rev int64, row []byte) error {
 			kv := &mvccpb.KeyValue{}
 			if err := proto.Unmarshal(row, kv); err != nil {
 				return err

@@ -67,7 +67,7 @@ func (r *process) read(o *op) {
 	r.w.finishOp(o)
 }
 
-func (r *process) completeWrite(o *op, reply replica.Reply) {
+func (r *process) completeWrite(o *op, reply replica.ProposalReply) {
 	w := r.w
 	if errors.Is(reply.Err, replica.ErrConnectionLost) {
 		w.finishOp(o) // The outcome is unknown.
@@ -78,7 +78,7 @@ func (r *process) completeWrite(o *op, reply replica.Reply) {
 	}
 	o.placement.group.ackedIndex = max(o.placement.group.ackedIndex, reply.Index)
 	refused := o.keyspace != w.oracle.defaultKeyspace && w.checkRejection(o, reply)
-	if refused && !errors.Is(reply.Result.Err, state.ErrNoSpace) {
+	if refused && !errors.Is(reply.CommandResult.Err, state.ErrNoSpace) {
 		r.retryProposal(o)
 		return
 	}
@@ -97,9 +97,9 @@ func (r *process) rejectNotFound(o *op) {
 }
 
 // completeAppliedWrite completes a write that was applied. reply.Term is the term that clients see.
-func (r *process) completeAppliedWrite(o *op, reply replica.Reply) {
+func (r *process) completeAppliedWrite(o *op, reply replica.ProposalReply) {
 	w := r.w
-	if errors.Is(reply.Result.Err, state.ErrKeyspaceNotFound) {
+	if errors.Is(reply.CommandResult.Err, state.ErrKeyspaceNotFound) {
 		r.rejectNotFound(o)
 		return
 	}
@@ -107,11 +107,11 @@ func (r *process) completeAppliedWrite(o *op, reply replica.Reply) {
 		w.failf("%s on member %d is answered in term %d, but %d was answered before the call", o, r.m.id, reply.Term, o.minTerm)
 	}
 	o.outcomeKnown, o.keyspace.ackedTerm = true, max(o.keyspace.ackedTerm, reply.Term)
-	if o.rejected = o.keyspace != w.oracle.defaultKeyspace && errors.Is(reply.Result.Err, state.ErrNoSpace); o.rejected {
+	if o.rejected = o.keyspace != w.oracle.defaultKeyspace && errors.Is(reply.CommandResult.Err, state.ErrNoSpace); o.rejected {
 		w.finishOp(o)
 		return
 	}
-	switch resp := reply.Result.Response.(type) {
+	switch resp := reply.CommandResult.Response.(type) {
 	case *pb.PutResponse:
 		o.rev, o.succeeded = resp.Header.Revision, true
 	case *pb.DeleteRangeResponse:
@@ -122,10 +122,10 @@ func (r *process) completeAppliedWrite(o *op, reply replica.Reply) {
 			r.readKVs(&o.got, resp.Responses[len(resp.Responses)-1].GetResponseRange())
 		}
 	default:
-		o.err = reply.Result.Err
+		o.err = reply.CommandResult.Err
 		o.succeeded = o.err == nil
 		if o.kind != opOther {
-			w.failf("member %d answers %s with %v and %v", r.m.id, o, resp, reply.Result.Err)
+			w.failf("member %d answers %s with %v and %v", r.m.id, o, resp, reply.CommandResult.Err)
 		}
 	}
 	if o.kind != opOther {

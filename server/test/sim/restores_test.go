@@ -45,7 +45,7 @@ func (w *world) restoreRandom() {
 func (w *world) takeBackup(k *keyspace, s *state.Keyspace) *keyspaceBackup {
 	c := &keyspaceBackup{values: map[string]string{}}
 	rev, err := s.CopyRevisions(0, noLimit, func(f state.ImportChunk) error {
-		c.rows = append(c.rows, f.Revisions...)
+		c.rows = append(c.rows, f.RevisionRows...)
 		return nil
 	})
 	if err != nil {
@@ -54,7 +54,7 @@ func (w *world) takeBackup(k *keyspace, s *state.Keyspace) *keyspaceBackup {
 	for key := range k.versions {
 		c.values[key] = k.valueAt(key, rev)
 	}
-	for _, id := range s.Leases().List() {
+	for _, id := range s.Leases().ListIDs() {
 		l, _ := s.Leases().Lookup(id)
 		c.leases = append(c.leases, l)
 	}
@@ -65,15 +65,15 @@ func (w *world) takeBackup(k *keyspace, s *state.Keyspace) *keyspaceBackup {
 func (c *keyspaceBackup) parts(w *world, target state.KeyspaceID) (parts []state.ImportChunk) {
 	b := engine.NewBatch()
 	for _, l := range c.leases {
-		l.Stage(b, state.KeyspacePrefix(target))
+		l.WriteToBatch(b, state.KeyspacePrefix(target))
 	}
-	others, err := state.MetaRows(b)
+	others, err := state.MetadataRowsFromBatch(b)
 	if err != nil {
 		w.failf("stage leases: %v", err)
 	}
-	parts = []state.ImportChunk{{Meta: others}}
+	parts = []state.ImportChunk{{MetadataRows: others}}
 	for rows := range slices.Chunk(c.rows, 10) {
-		parts = append(parts, state.ImportChunk{Revisions: rows})
+		parts = append(parts, state.ImportChunk{RevisionRows: rows})
 	}
 	return parts
 }
@@ -137,7 +137,7 @@ func (x *restore) fill(parts []state.ImportChunk) {
 		return
 	}
 	x.step("fill the target of the restore", func(ctx context.Context) error {
-		return x.r.all.ProposeImport(ctx, auth.Identity{}, x.target, state.ImportRows(x.target.ID(), parts[0]))
+		return x.r.all.ProposeImport(ctx, auth.Identity{}, x.target, state.NewImportRowsCommand(x.target.ID(), parts[0]))
 	}, func() { x.fill(parts[1:]) })
 }
 

@@ -137,7 +137,7 @@ func (t *groupOracle) undelete(w *world, index uint64, p *placement, name string
 	w.tracef("the keyspace%s is back, and was %s", k, was.name)
 }
 
-// softDeletePlacement records a state.SoftDeletePlacement command, which has no effect if a newer decision
+// softDeletePlacement records a state.NewSoftDeletePlacementCommand command, which has no effect if a newer decision
 // was already applied.
 func (t *groupOracle) softDeletePlacement(index uint64, body []byte) {
 	at := binary.BigEndian.Uint64(body)
@@ -159,12 +159,12 @@ func (l *leases) restartClocks() {
 
 // softDelete soft-deletes a keyspace.
 func (r *process) softDelete(k *keyspace) {
-	s := r.all.Machine().Find(k.name)
+	s := r.all.Machine().KeyspaceByName(k.name)
 	if s == nil || r.w.oracle.placements[s.ID()] == nil || r.w.oracle.placements[s.ID()].keyspace != k {
 		return
 	}
 	r.request("retire "+k.name, func(ctx context.Context) error {
-		_, err := r.all.SoftDelete(ctx, auth.Identity{}, s.ID())
+		_, err := r.all.SoftDeleteKeyspace(ctx, auth.Identity{}, s.ID())
 		return err
 	}, func(err error) {
 		if err == nil && k.deletedAt == 0 && k.inCatalog.softDeleted.last() {
@@ -183,7 +183,7 @@ func (w *world) undeleteRandom() {
 	if r == nil {
 		return
 	}
-	all := r.all.SoftDeleted()
+	all := r.all.SoftDeletedKeyspaces()
 	if len(all) == 0 {
 		return
 	}
@@ -198,10 +198,10 @@ func (w *world) undeleteRandom() {
 	w.undeletes++
 	name := fmt.Sprint("back-", w.undeletes)
 	r.request(fmt.Sprintf("bring back %d as %s", id, name), func(ctx context.Context) error {
-		_, err := r.all.Undelete(ctx, auth.Identity{}, id, name)
+		_, err := r.all.UndeleteKeyspace(ctx, auth.Identity{}, id, name)
 		return err
 	}, func(err error) {
-		if errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrFormerName) {
+		if errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrNameOfDeletedKeyspace) {
 			w.failf("the keyspace %d cannot come back under a new name: %v", id, err)
 		}
 	})

@@ -65,7 +65,7 @@ func (r *process) open() error {
 	if err := r.writeMarker(!r.needsAdmission); err != nil {
 		return err
 	}
-	g.hub = watch.NewHub(g.source(g.opened), watch.Options{OutboxEvents: r.w.p.outboxEvents, ReplayBytes: r.w.p.replayBytes})
+	g.hub = watch.NewHub(g.source(g.opened), watch.Options{MaxOutboxEvents: r.w.p.outboxEvents, MaxReplayStepBytes: r.w.p.replayBytes})
 	return g.start()
 }
 
@@ -82,15 +82,15 @@ func (r *process) readMarker() (ready bool, starts uint64, err error) {
 
 // writeMarker persists the incarnation, and whether the data directory is initialized.
 func (r *process) writeMarker(ready bool) error {
-	return disk.WriteFile(r.fs, dataDir, marker, fmt.Appendf(nil, "%t %d\n", ready, r.incarnation))
+	return disk.WriteFileAtomic(r.fs, dataDir, marker, fmt.Appendf(nil, "%t %d\n", ready, r.incarnation))
 }
 
 func (r *process) openLog() (err error) {
 	w := r.w
 	r.forgeWALChecksums()
 	r.log, err = wal.Open(wal.Options{
-		FS: r.fs, Dir: logDir, SegmentSizeBytes: w.p.segmentBytes, CacheBytes: w.p.cacheBytes,
-		Rand: saltReader{w},
+		FS: r.fs, Dir: logDir, SegmentSizeBytes: w.p.segmentBytes, EntryCacheBytes: w.p.cacheBytes,
+		SaltSource: saltReader{w},
 	})
 	if err != nil {
 		return fmt.Errorf("open the log: %w", err)
@@ -121,7 +121,7 @@ func (g *groupDriver) openState(o state.Options) (err error) {
 	g.forgeIndexCheckpoint(o.Engine)
 	o.Engine.(*checkedEngine).enableChecks()
 	o.Group = g.id
-	if g.opened, err = g.engines.OpenState(o); err != nil {
+	if g.opened, err = g.engines.OpenStateMachine(o); err != nil {
 		return fmt.Errorf("open the state: %w", err)
 	}
 	return g.checkIndexCheckpoint(o.Engine)
@@ -129,7 +129,7 @@ func (g *groupDriver) openState(o state.Options) (err error) {
 
 // checkIndexCheckpoint compares an index that was loaded from a checkpoint with one rebuilt from the rows.
 func (g *groupDriver) checkIndexCheckpoint(e engine.Engine) error {
-	if g.opened.CheckpointIndex() == 0 {
+	if g.opened.CheckpointAppliedIndex() == 0 {
 		return nil
 	}
 	g.r.w.stats[checkpointsCount]++
@@ -160,7 +160,7 @@ func (r *process) openMissing() {
 	r.spawn(func() {
 		for r.openAgain {
 			r.openAgain = false
-			if err := r.all.OpenMissing(); err != nil {
+			if err := r.all.OpenMissingGroups(); err != nil {
 				r.fail(err)
 				return
 			}
@@ -188,7 +188,7 @@ func (r *process) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	g.hub = r.first.hub.NewSibling(g.opened.KV())
+	g.hub = r.first.hub.NewHubWithSharedLimits(g.opened.KV())
 	if err := g.start(); err != nil {
 		return nil, err
 	}
@@ -201,7 +201,7 @@ func (r *process) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 // Any other member receives its state from the group's leader.
 func (g *groupDriver) join(first []state.Member) error {
 	log := g.log()
-	applied, _ := g.opened.Applied()
+	applied, _ := g.opened.AppliedIndexAndTerm()
 	began := slices.ContainsFunc(first, func(m state.Member) bool { return m.ID == g.r.m.id })
 	switch {
 	case !began || log.HardState() != nil || log.LastIndex() > 0 || applied > state.BootstrapEntry.Index:
@@ -217,16 +217,16 @@ func (g *groupDriver) bootstrap(first []state.Member) error {
 	if err := g.opened.Bootstrap(clusterID, first); err != nil {
 		return err
 	}
-	g.durable.flushedIndex, _ = g.opened.Applied()
+	g.durable.flushedIndex, _ = g.opened.AppliedIndexAndTerm()
 	return g.initLog()
 }
 
 // initLog positions the empty Raft log after the initial state.
 func (g *groupDriver) initLog() error {
-	index, term := g.opened.Applied()
+	index, term := g.opened.AppliedIndexAndTerm()
 	return g.r.log.Append([]wal.Write{{
-		Group:     g.log().ID(),
-		Reset:     &wal.Position{Index: index, Term: term},
+		GroupID:   g.log().ID(),
+		ResetTo:   &wal.Position{Index: index, Term: term},
 		HardState: &raftpb.HardState{Term: &term, Commit: &index},
 	}})
 }
@@ -234,9 +234,9 @@ func (g *groupDriver) initLog() error {
 // recover reconciles the Raft log with the state machine, and checks that nothing durable is missing.
 func (g *groupDriver) recover() error {
 	g.checkRecovered()
-	applied, _ := g.opened.Applied() // Everything in a newly opened engine is durable.
+	applied, _ := g.opened.AppliedIndexAndTerm() // Everything in a newly opened engine is durable.
 	g.durable.flushedIndex = max(g.durable.flushedIndex, applied)
-	if err := replica.Recover(g.r.log, g.opened); err != nil {
+	if err := replica.ReconcileLogWithState(g.r.log, g.opened); err != nil {
 		return err
 	}
 	// Recover may have reset the log to an installed snapshot, which is then durable.
@@ -247,7 +247,7 @@ func (g *groupDriver) recover() error {
 // checkRecovered checks that everything that was durable has survived the restart.
 func (g *groupDriver) checkRecovered() {
 	w, d := g.r.w, g.durable
-	applied, _ := g.opened.Applied()
+	applied, _ := g.opened.AppliedIndexAndTerm()
 	if applied < d.flushedIndex {
 		w.failf("member %s starts at applied index %d, but %d was made durable", g, applied, d.flushedIndex)
 	}
@@ -266,7 +266,7 @@ func (g *groupDriver) checkRecovered() {
 // start creates the driver in manual mode, in which the world runs its steps.
 func (g *groupDriver) start() error {
 	r := g.r
-	g.appliedIndex, _ = g.opened.Applied()
+	g.appliedIndex, _ = g.opened.AppliedIndexAndTerm()
 	h, err := driver.New(g.config())
 	if err != nil {
 		return err

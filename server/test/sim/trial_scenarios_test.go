@@ -135,7 +135,7 @@ const maxCatchUpSnapshots = 2
 // smallLog makes members retain few Raft log entries relative to their data, as large stores do.
 func smallLog(p *profile) {
 	p.snapshotEntries, p.catchUpEntries = 20, 20
-	p.logLimits = driver.LogLimits{FlushBytes: 4 << 10, CatchUpBytes: 4 << 10}
+	p.logLimits = driver.LogLimits{FlushThresholdBytes: 4 << 10, MaxCatchUpBytes: 4 << 10}
 }
 
 // returningFollower checks that a member that was down catches up with few snapshots while clients write.

@@ -71,7 +71,7 @@ func (w *world) growTo(voters int) bool {
 			continue
 		}
 		if learners := l.first.machine().ConfState().Learners; len(learners) > 0 {
-			w.requestChange(l, state.MemberChange{Kind: state.Promote, Member: state.Member{ID: learners[0]}})
+			w.requestChange(l, state.MemberChange{Kind: state.PromoteLearner, Member: state.Member{ID: learners[0]}})
 			continue
 		}
 		w.requestChange(l, state.MemberChange{Kind: state.AddVoter, Member: memberWithID(w.members[len(w.members)-1].id + 1)})

@@ -51,7 +51,7 @@ func (w *world) oversizedWAL() string {
 		if m.process == nil || !w.isMember(m.id) {
 			continue
 		}
-		if n := m.process.log.Segments(); n > maxRetainedSegments {
+		if n := m.process.log.SegmentCount(); n > maxRetainedSegments {
 			return fmt.Sprintf("member %d has %d segments", m.id, n)
 		}
 	}

@@ -82,12 +82,12 @@ func (x *watcher) connectTo(r *process) {
 		return
 	}
 	x.process, x.hub, x.stream = r, hub, hub.NewStream()
-	req := watch.Request{Key: []byte(x.prefix), End: []byte{0}, StartRevision: x.nextRev, PrevKV: x.prevKV}
+	req := watch.CreateRequest{Key: []byte(x.prefix), RangeEnd: []byte{0}, StartRevision: x.nextRev, PrevKV: x.prevKV}
 	if x.prefix != "" {
-		req.End = []byte(x.prefix[:len(x.prefix)-1] + string(x.prefix[len(x.prefix)-1]+1))
+		req.RangeEnd = []byte(x.prefix[:len(x.prefix)-1] + string(x.prefix[len(x.prefix)-1]+1))
 	}
 	x.w.tracef("watcher of %q%s goes on at %d on %d", x.prefix, x.keyspace, x.nextRev, r.m.id)
-	if err := x.stream.Create(context.Background(), req); err != nil {
+	if err := x.stream.CreateWatcher(context.Background(), req); err != nil {
 		x.w.failf("watch on member %d: %v", r.m.id, err)
 	}
 }
@@ -138,7 +138,7 @@ func (x *watcher) collect(responses int) {
 		case resp.Canceled:
 			x.checkCompacted(got, resp.CompactRevision)
 			return errStopWatching
-		case resp.WatchID == watch.InvalidID:
+		case resp.WatchID == watch.InvalidWatchID:
 			x.checkComplete(got, resp.Revision)
 			return errStopWatching
 		case responses <= 0 && len(got) > 0:
@@ -235,13 +235,13 @@ func (x *watcher) comparePrev(ev *mvccpb.Event) {
 // lossySource implements bugDropLagging: its history sometimes omits the first revision that an unsynced
 // watcher needs.
 type lossySource struct {
-	watch.Source
+	watch.HistorySource
 	w *world
 }
 
 func (f lossySource) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error) (int64, error) {
 	dropped := f.w.chance(0.1)
-	return f.Source.History(from, to, maxBytes, largeBytes, wanted, func(rev int64, evs []*mvccpb.Event) error {
+	return f.HistorySource.History(from, to, maxBytes, largeBytes, wanted, func(rev int64, evs []*mvccpb.Event) error {
 		if dropped && rev == from {
 			return nil
 		}
@@ -250,7 +250,7 @@ func (f lossySource) History(from, to int64, maxBytes, largeBytes int, wanted mv
 }
 
 // source returns the source from which the hub reads history.
-func (g *groupDriver) source(m *state.Machine) watch.Source {
+func (g *groupDriver) source(m *state.Machine) watch.HistorySource {
 	if g.r.w.bug == bugDropLagging {
 		return lossySource{m.KV(), g.r.w}
 	}

@@ -44,8 +44,8 @@ func TestFaultsCorruptFile(t *testing.T) {
 				flipBit(t, file, damage.offset)
 				victim.Start()
 				readUntilExit(t, victim)
-				if code := victim.ExitCode(member.RequestTimeout); code != exit.Corrupt {
-					t.Errorf("exit code %d, want %d", code, exit.Corrupt)
+				if code := victim.ExitCode(member.RequestTimeout); code != exit.DataCorrupt {
+					t.Errorf("exit code %d, want %d", code, exit.DataCorrupt)
 				}
 				_, last, _ := strings.Cut(victim.Output.String(), "metastore: ")
 				if !strings.Contains(last, file) || !strings.Contains(last, "offset") || !strings.Contains(last, "replace it") {

@@ -38,7 +38,7 @@ func corruptValue(t *testing.T, m *member.Member, key string) {
 		t.Fatal(err)
 	}
 	b := engine.NewBatch()
-	err = e.Scan(engine.Revisions, nil, nil, func(rowKey, row []byte) (bool, error) {
+	err = e.Scan(engine.RevisionsSpace, nil, nil, func(rowKey, row []byte) (bool, error) {
 		var kv mvccpb.KeyValue
 		if err := proto.Unmarshal(row, &kv); err != nil {
 			return false, err
@@ -49,7 +49,7 @@ func corruptValue(t *testing.T, m *member.Member, key string) {
 			if err != nil {
 				return false, err
 			}
-			b.Put(engine.Revisions, append([]byte(nil), rowKey...), changed)
+			b.Put(engine.RevisionsSpace, append([]byte(nil), rowKey...), changed)
 		}
 		return true, nil
 	})
@@ -111,8 +111,8 @@ func TestCorruptAlarmNamesMember(t *testing.T) {
 func checkInitialCorruptCheckFails(t *testing.T, m *member.Member) {
 	t.Helper()
 	m.StartArgs(append(m.Args(), "--feature-gates=InitialCorruptCheck=true"))
-	if code := m.ExitCode(30 * time.Second); code != exit.Corrupt {
-		t.Errorf("the exit code is %d, want %d", code, exit.Corrupt)
+	if code := m.ExitCode(30 * time.Second); code != exit.DataCorrupt {
+		t.Errorf("the exit code is %d, want %d", code, exit.DataCorrupt)
 	}
 	if out := m.Output.String(); !strings.Contains(out, "those members are a majority, so this member must not serve requests: replace it") ||
 		strings.Count(out, "ready to serve client requests") != 1 {

@@ -53,12 +53,12 @@ func TestFinishUpgrade(t *testing.T) {
 		}
 		put()
 	}
-	if out := upgradeCommand(t, newest, "status", true); !strings.Contains(out, fmt.Sprint("all members support level ", state.NewestLevel)) {
+	if out := upgradeCommand(t, newest, "status", true); !strings.Contains(out, fmt.Sprint("all members support level ", state.MaxSupportedFeatureLevel)) {
 		t.Errorf("status before: %s", out)
 	}
 	runCLI(t, newest, true, "keyspace", "create", "a") // This implicitly finishes the upgrade.
 	upgradeCommand(t, newest, "finish", true)
-	if out := upgradeCommand(t, members[0], "status", true); !strings.Contains(out, fmt.Sprintf("All features that the members support are enabled (feature level %d)", state.NewestLevel)) {
+	if out := upgradeCommand(t, members[0], "status", true); !strings.Contains(out, fmt.Sprintf("All features that the members support are enabled (feature level %d)", state.MaxSupportedFeatureLevel)) {
 		t.Errorf("status after: %s", out)
 	}
 	put()

@@ -115,7 +115,7 @@ func regrow(t *testing.T, self, old *member.Member) {
 		}
 	}
 	old.Start()
-	if code := old.ExitCode(30 * time.Second); code != exit.Removed {
+	if code := old.ExitCode(30 * time.Second); code != exit.MemberRemoved {
 		t.Errorf("a member of the lost cluster ends with %d:\n%s", code, member.Tail(old.Output.String(), 10))
 	}
 }

@@ -105,7 +105,7 @@ func removeMember(t *testing.T, c *clientv3.Client, id uint64) {
 // checkExitsAsRemoved checks that a member exits because it was removed.
 func checkExitsAsRemoved(t *testing.T, m *member.Member) {
 	t.Helper()
-	if code := m.ExitCode(member.StartTimeout); code != exit.Removed {
+	if code := m.ExitCode(member.StartTimeout); code != exit.MemberRemoved {
 		t.Fatalf("the removed member %s ended with code %d", m.Name, code)
 	}
 }

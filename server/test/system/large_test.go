@@ -39,7 +39,7 @@ func testLarge(t *testing.T, engine string) {
 	c := member.Connect(t, m)
 
 	load := runBench(t, "get", m, fmt.Sprint("--key-space=", *largeKeys), "--count=200000", "--duration=10m", "--connections=8")
-	t.Logf("%d keys loaded and %d read at random: p50 %.0f µs, p99 %.0f µs; RSS %d MiB", *largeKeys, load.Total.Operations, load.Total.P50, load.Total.P99, load.Server.RSSBytes>>20)
+	t.Logf("%d keys loaded and %d read at random: p50 %.0f µs, p99 %.0f µs; RSS %d MiB", *largeKeys, load.TotalStats.OperationCount, load.TotalStats.P50Micros, load.TotalStats.P99Micros, load.ServerUsage.RSSBytes>>20)
 	again := runBench(t, "put", m, fmt.Sprint("--key-space=", *largeKeys), fmt.Sprint("--count=", *largeKeys/10), "--duration=10m", "--connections=8")
 	status, err := c.Status(ctx, m.ClientAddr)
 	if err != nil {
@@ -58,7 +58,7 @@ func testLarge(t *testing.T, engine string) {
 	scanned := time.Since(began)
 	logical := float64(*largeKeys+*largeKeys/10) * (keyBytes + valueBytes)
 	t.Logf("a tenth written again: p99 %.0f µs; compacted in %s; read at random after it: p99 %s; scanned in %s; %.1f bytes written for each of keys and values",
-		again.Total.P99, compacted.Round(time.Millisecond), p99, scanned.Round(time.Millisecond), float64(writtenBytes(t, m))/logical)
+		again.TotalStats.P99Micros, compacted.Round(time.Millisecond), p99, scanned.Round(time.Millisecond), float64(writtenBytes(t, m))/logical)
 	checkPeakMemory(t, m, "loaded")
 
 	// A shutdown during a compaction writes no index checkpoint, and the next start would read all rows.

@@ -63,7 +63,7 @@ func TestNoStaleMemberListAfterRestart(t *testing.T) {
 			return err
 		}
 		for _, m := range info.Members {
-			if !m.Started {
+			if !m.HasStarted {
 				t.Fatalf("it says that member %s has never started", m.ID)
 			}
 		}

@@ -55,12 +55,12 @@ func TestGrowAndShrink(t *testing.T) {
 			}
 			return err
 		})
-		if code := gone.ExitCode(10 * time.Second); code != exit.Removed {
+		if code := gone.ExitCode(10 * time.Second); code != exit.MemberRemoved {
 			t.Fatalf("the removed member ended with code %d", code)
 		}
 		// The removed member must not be able to rejoin.
 		gone.Start()
-		if code := gone.ExitCode(20 * time.Second); code != exit.Removed {
+		if code := gone.ExitCode(20 * time.Second); code != exit.MemberRemoved {
 			t.Fatalf("the removed member, started again, ended with code %d:\n%s", code, member.Tail(gone.Output.String(), 5))
 		}
 		l.Stop()

@@ -124,9 +124,9 @@ func testOverload(t *testing.T, engine string, n int) {
 func limitMemory(t *testing.T, m *member.Member, engine string) {
 	t.Helper()
 	c := config.Default()
-	c.StorageEngine, c.RocksDB = engine, rocksdb.DefaultOptions()
+	c.StorageEngine, c.RocksDBOptions = engine, rocksdb.DefaultOptions()
 	if *overloadCgroup == "" {
-		m.Env = append(m.Env, fmt.Sprint("GOMEMLIMIT=", goheap.Limit(*overloadMiB<<20, c.NativeBytes())))
+		m.Env = append(m.Env, fmt.Sprint("GOMEMLIMIT=", goheap.HeapLimitBytes(*overloadMiB<<20, c.RocksDBMemoryBytes())))
 		return
 	}
 	dir := filepath.Join(*overloadCgroup, fmt.Sprintf("metastore-%d-%s", os.Getpid(), m.Name))

@@ -68,7 +68,7 @@ func runScenario(t *testing.T, name string, flags ...string) (*Report, error) {
 	s := Scenarios()[at]
 	var c Config
 	fs := pflag.NewFlagSet(name, pflag.ContinueOnError)
-	s.Flags(&c, fs)
+	s.AddFlags(&c, fs)
 	if err := fs.Parse(flags); err != nil {
 		t.Fatal(err)
 	}
@@ -131,14 +131,14 @@ func testScenarios(t *testing.T, client string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if p.Total.Operations != c.operations || p.Total.P50 <= 0 || p.Total.Max < p.Total.P99 {
-				t.Errorf("%d operations expected, got %+v", c.operations, p.Total)
+			if p.TotalStats.OperationCount != c.operations || p.TotalStats.P50Micros <= 0 || p.TotalStats.MaxMicros < p.TotalStats.P99Micros {
+				t.Errorf("%d operations expected, got %+v", c.operations, p.TotalStats)
 			}
-			if p.ClientCPU <= 0 || withServerUsage && p.Server.RSSBytes <= 0 {
-				t.Errorf("client CPU %v, server %+v", p.ClientCPU, p.Server)
+			if p.ClientCPUMicrosPerOp <= 0 || withServerUsage && p.ServerUsage.RSSBytes <= 0 {
+				t.Errorf("client CPU %v, server %+v", p.ClientCPUMicrosPerOp, p.ServerUsage)
 			}
 			var table, svg bytes.Buffer
-			if err := errors.Join(p.Print(&table), p.Plot(&svg)); err != nil {
+			if err := errors.Join(p.PrintTable(&table), p.WriteSVGPlot(&svg)); err != nil {
 				t.Error(err)
 			}
 			checkXML(t, svg.Bytes())
@@ -148,7 +148,7 @@ func testScenarios(t *testing.T, client string) {
 
 func TestDurationLimitsRun(t *testing.T) {
 	p, err := runScenario(t, "put", "--endpoints="+startMember(t), "--duration=100ms")
-	if err != nil || p.Total.Operations == 0 || p.Seconds < 0.1 || p.Seconds > 30 {
+	if err != nil || p.TotalStats.OperationCount == 0 || p.DurationSeconds < 0.1 || p.DurationSeconds > 30 {
 		t.Errorf("got %+v, %v", p, err)
 	}
 }
@@ -158,14 +158,14 @@ func TestRate(t *testing.T) {
 	for _, client := range []string{ClientLean, ClientGRPC} {
 		flags := []string{"--endpoints=" + startMember(t), "--client=" + client, "--count=50"}
 		report, err := runScenario(t, "put", append(flags, "--rate=100", "--in-flight=8")...)
-		if err != nil || report.Total.Operations != 50 || report.Seconds < 0.49 {
-			t.Fatalf("%s: %v, 50 puts at 100 a second took %g s", client, err, report.Seconds)
+		if err != nil || report.TotalStats.OperationCount != 50 || report.DurationSeconds < 0.49 {
+			t.Fatalf("%s: %v, 50 puts at 100 a second took %g s", client, err, report.DurationSeconds)
 		}
 		report, err = runScenario(t, "put", append(flags, "--rate=1000000", "--in-flight=1")...)
 		// Only one put is in flight, so 25 of them can take longer than the run only if their latencies
 		// include the delays.
-		if err != nil || 25*report.Total.P50 < 1e6*report.Seconds {
-			t.Fatalf("%s: %v, half of 50 puts took %g µs or more, the run took %g s", client, err, report.Total.P50, report.Seconds)
+		if err != nil || 25*report.TotalStats.P50Micros < 1e6*report.DurationSeconds {
+			t.Fatalf("%s: %v, half of 50 puts took %g µs or more, the run took %g s", client, err, report.TotalStats.P50Micros, report.DurationSeconds)
 		}
 	}
 }

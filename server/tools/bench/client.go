@@ -13,19 +13,19 @@ import (
 	"metastore.io/metastore/server/tools/bench/lean"
 )
 
-// client is one connection to a server. It is safe for concurrent use.
-type client interface {
+// rpcClient is one connection to a server. It is safe for concurrent use.
+type rpcClient interface {
 	Invoke(ctx context.Context, method string, request, reply proto.Message) error
-	open(ctx context.Context, method string) (stream, error)
+	openStream(ctx context.Context, method string) (rpcStream, error)
 	// runWorker sends the worker's requests in the background until its prepareNextRequest method returns
 	// false, and then calls ended.
 	runWorker(s *worker, ended func())
 	Close() error
 }
 
-// stream is a gRPC stream. One goroutine may send while another receives. The stream terminates on Close or
+// rpcStream is a gRPC stream. One goroutine may send while another receives. The stream terminates on Close or
 // when its context is canceled.
-type stream interface {
+type rpcStream interface {
 	Send(m proto.Message) error
 	// Receive returns io.EOF after the server has closed the stream without an error.
 	Receive(m proto.Message) error
@@ -33,11 +33,11 @@ type stream interface {
 	Close()
 }
 
-func (c *Config) dial(ctx context.Context, endpoint string, tls *tls.Config) (client, error) {
-	if c.Client == ClientGRPC {
-		return dialGRPC(ctx, endpoint, c.HostName, tls)
+func (c *Config) dial(ctx context.Context, endpoint string, tls *tls.Config) (rpcClient, error) {
+	if c.ClientKind == ClientGRPC {
+		return dialGRPC(ctx, endpoint, c.KeyspaceHostName, tls)
 	}
-	conn, err := lean.Dial(ctx, endpoint, lean.Options{TLS: tls, Authority: c.HostName})
+	conn, err := lean.Dial(ctx, endpoint, lean.Options{TLS: tls, Authority: c.KeyspaceHostName})
 	if err != nil {
 		return nil, err
 	}
@@ -48,26 +48,26 @@ type leanClient struct{ *lean.Conn }
 
 // runWorker sends each request from the goroutine that read the previous response.
 func (c leanClient) runWorker(s *worker, ended func()) {
-	call := &lean.Call{}
+	call := &lean.UnaryCall{}
 	next := func() {
-		if !s.next() {
+		if !s.prepareNextRequest() {
 			ended()
 			return
 		}
-		call.Method, call.Request, call.Reply = s.method, s.request, s.reply
-		if err := c.Start(call); err != nil {
-			s.abort(err)
+		call.Method, call.Request, call.Reply = s.rpcMethod, s.request, s.reply
+		if err := c.StartCall(call); err != nil {
+			s.abortLoop(err)
 			ended()
 		}
 	}
-	call.Done = func(err error) {
-		s.done(err)
-		s.whenScheduled(next)
+	call.OnDone = func(err error) {
+		s.finishRequest(err)
+		s.runWhenScheduled(next)
 	}
-	s.whenScheduled(next)
+	s.runWhenScheduled(next)
 }
 
-func (c leanClient) open(ctx context.Context, method string) (stream, error) {
+func (c leanClient) openStream(ctx context.Context, method string) (rpcStream, error) {
 	return &leanStream{c.NewStream(method), ctx}, nil
 }
 
@@ -91,7 +91,7 @@ type grpcClient struct {
 	conn *grpc.ClientConn
 }
 
-func dialGRPC(ctx context.Context, endpoint, authority string, tls *tls.Config) (client, error) {
+func dialGRPC(ctx context.Context, endpoint, authority string, tls *tls.Config) (rpcClient, error) {
 	config := clientv3.Config{Endpoints: []string{endpoint}, TLS: tls, Context: context.WithoutCancel(ctx), Logger: zap.NewNop()}
 	if authority != "" {
 		config.DialOptions = []grpc.DialOption{grpc.WithAuthority(authority)}
@@ -112,13 +112,13 @@ func (c grpcClient) Invoke(ctx context.Context, method string, request, reply pr
 func (c grpcClient) runWorker(s *worker, ended func()) {
 	go func() {
 		defer ended()
-		for s.nextScheduled() {
-			s.done(c.Invoke(s.ctx, s.method, s.request, s.reply))
+		for s.waitAndPrepareRequest() {
+			s.finishRequest(c.Invoke(s.ctx, s.rpcMethod, s.request, s.reply))
 		}
 	}()
 }
 
-func (c grpcClient) open(ctx context.Context, method string) (stream, error) {
+func (c grpcClient) openStream(ctx context.Context, method string) (rpcStream, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	s, err := c.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, unlimitedCallOptions...)
 	if err != nil {
@@ -129,11 +129,11 @@ func (c grpcClient) open(ctx context.Context, method string) (stream, error) {
 }
 
 type grpcStream struct {
-	s      grpc.ClientStream
-	cancel context.CancelFunc
+	clientStream grpc.ClientStream
+	cancel       context.CancelFunc
 }
 
-func (s *grpcStream) Send(m proto.Message) error    { return s.s.SendMsg(m) }
-func (s *grpcStream) Receive(m proto.Message) error { return s.s.RecvMsg(m) }
-func (s *grpcStream) CloseSend() error              { return s.s.CloseSend() }
+func (s *grpcStream) Send(m proto.Message) error    { return s.clientStream.SendMsg(m) }
+func (s *grpcStream) Receive(m proto.Message) error { return s.clientStream.RecvMsg(m) }
+func (s *grpcStream) CloseSend() error              { return s.clientStream.CloseSend() }
 func (s *grpcStream) Close()                        { s.cancel() }

@@ -10,32 +10,32 @@ import (
 // minValueSize is the size of the timestamp in a value, from which a watcher computes an event's latency.
 const minValueSize = 8
 
-// valueVariants is the number of distinct values.
-const valueVariants = 4096
+// distinctValueCount is the number of distinct values.
+const distinctValueCount = 4096
 
 // dataset generates keys and values. It is immutable and safe for concurrent use.
 type dataset struct {
-	prefix, zeros []byte
-	valueSize     int
-	block         []byte // random bytes; every value is a slice of this block
+	keyPrefix, keyZeroPadding []byte
+	valueSizeBytes            int
+	randomValueBytes          []byte // random bytes; every value is a slice of this block
 }
 
 func newDataset(c *Config) *dataset {
-	d := &dataset{prefix: []byte(c.Prefix), valueSize: c.ValueSize}
-	d.zeros = bytes.Repeat([]byte("0"), c.KeySize-len(c.Prefix))
-	d.block = make([]byte, c.ValueSize+valueVariants)
+	d := &dataset{keyPrefix: []byte(c.KeyPrefix), valueSizeBytes: c.ValueSizeBytes}
+	d.keyZeroPadding = bytes.Repeat([]byte("0"), c.KeySizeBytes-len(c.KeyPrefix))
+	d.randomValueBytes = make([]byte, c.ValueSizeBytes+distinctValueCount)
 	rng := rand.New(rand.NewPCG(c.Seed, 0))
-	for i := range d.block {
-		d.block[i] = byte(rng.Uint32())
+	for i := range d.randomValueBytes {
+		d.randomValueBytes[i] = byte(rng.Uint32())
 	}
 	return d
 }
 
-func digits(n int) int { return len(strconv.Itoa(n)) }
+func decimalDigitCount(n int) int { return len(strconv.Itoa(n)) }
 
-// key appends key i to b. A key is the prefix followed by the zero-padded index, so keys sort in index order.
-func (d *dataset) key(b []byte, i int) []byte {
-	b = append(append(b, d.prefix...), d.zeros...)
+// appendKey appends key i to b. A key is the prefix followed by the zero-padded index, so keys sort in index order.
+func (d *dataset) appendKey(b []byte, i int) []byte {
+	b = append(append(b, d.keyPrefix...), d.keyZeroPadding...)
 	for at := len(b) - 1; i > 0; at-- {
 		b[at] = byte('0' + i%10)
 		i /= 10
@@ -43,23 +43,23 @@ func (d *dataset) key(b []byte, i int) []byte {
 	return b
 }
 
-// keyIndex parses the index from a key.
-func (d *dataset) keyIndex(key []byte) (int, bool) {
-	rest, ok := bytes.CutPrefix(key, d.prefix)
+// parseKeyIndex parses the index from a key.
+func (d *dataset) parseKeyIndex(key []byte) (int, bool) {
+	rest, ok := bytes.CutPrefix(key, d.keyPrefix)
 	i, err := strconv.Atoi(string(rest))
 	return i, ok && err == nil && i >= 0
 }
 
-// value returns the value of the nth write to key i. The caller must not modify it.
-func (d *dataset) value(i, n int) []byte {
+// valueForWrite returns the value of the nth write to key i. The caller must not modify it.
+func (d *dataset) valueForWrite(i, n int) []byte {
 	at := (uint64(i)*0x9E3779B97F4A7C15 + uint64(n)*0xBF58476D1CE4E5B9) >> 52
-	return d.block[at : at+uint64(d.valueSize)]
+	return d.randomValueBytes[at : at+uint64(d.valueSizeBytes)]
 }
 
 // rangeEnd returns the range end that covers all keys with the prefix.
-func (d *dataset) rangeEnd() []byte { return prefixEnd(d.prefix) }
+func (d *dataset) rangeEnd() []byte { return prefixRangeEnd(d.keyPrefix) }
 
-func prefixEnd(prefix []byte) []byte {
+func prefixRangeEnd(prefix []byte) []byte {
 	end := bytes.Clone(prefix)
 	for i := len(end) - 1; i >= 0; i-- {
 		if end[i] < 0xff {
@@ -75,7 +75,7 @@ func verifyBytes(what string, got, want []byte) error {
 	if bytes.Equal(got, want) {
 		return nil
 	}
-	return badResponse("%s does not match what was written", what)
+	return newBadResponseError("%s does not match what was written", what)
 }
 
 // badResponseError reports a response that a correct server would not have sent.
@@ -83,8 +83,8 @@ type badResponseError struct{ text string }
 
 func (e *badResponseError) Error() string { return "incorrect response: " + e.text }
 
-// badResponse creates a badResponseError. Errors are grouped by message, so errors of the same kind should
+// newBadResponseError creates a badResponseError. Errors are grouped by message, so errors of the same kind should
 // have identical messages.
-func badResponse(format string, args ...any) error {
+func newBadResponseError(format string, args ...any) error {
 	return &badResponseError{fmt.Sprintf(format, args...)}
 }

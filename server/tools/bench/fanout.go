@@ -13,49 +13,51 @@ import (
 func watchScenarios() []Scenario {
 	return []Scenario{
 		{
-			Name: "watch", Short: "Write keys with many watchers, and measure the latency from each write to its event",
-			flags:  func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.watchFlags} },
-			create: func(r *run) scenario { return &fanOutScenario{r: r, watches: newWatchSet(r)} },
+			Name: "watch", ShortHelp: "Write keys with many watchers, and measure the latency from each write to its event",
+			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addWatchFlags} },
+			newRunner: func(r *benchmarkRun) scenarioRunner {
+				return &watchFanOutScenario{run: r, watches: newWatchStreamSet(r)}
+			},
 		},
 	}
 }
 
 const (
-	kindEvent = iota
-	kindPut
+	opKindWatchEvent = iota
+	opKindPut
 )
 
-// fanOutScenario writes keys round-robin. Each key has one or more watchers.
-type fanOutScenario struct {
-	r         *run
-	watches   *watchSet
+// watchFanOutScenario writes keys round-robin. Each key has one or more watchers.
+type watchFanOutScenario struct {
+	run       *benchmarkRun
+	watches   *watchStreamSet
 	startTime time.Time
 }
 
-func (f *fanOutScenario) kinds() ([]string, int) { return []string{"event", "put"}, 1 }
+func (f *watchFanOutScenario) operationKinds() ([]string, int) { return []string{"event", "put"}, 1 }
 
-func (f *fanOutScenario) close() { f.watches.close() }
+func (f *watchFanOutScenario) close() { f.watches.close() }
 
 // watcherCount returns the number of watchers on a key.
-func (f *fanOutScenario) watcherCount(key int) int {
-	c := f.r.config
-	return (c.Watchers - key + c.WatchedKeys - 1) / c.WatchedKeys
+func (f *watchFanOutScenario) watcherCount(key int) int {
+	c := f.run.config
+	return (c.WatcherCount - key + c.WatchedKeyCount - 1) / c.WatchedKeyCount
 }
 
-func (f *fanOutScenario) prepare(ctx context.Context, rec *recorder) error {
-	c := f.r.config
-	if c.Streams < 1 || c.Streams > max(1, c.Watchers) {
-		return invalidFlag("streams", c.Streams, "1 to --watchers")
+func (f *watchFanOutScenario) prepare(ctx context.Context, rec *latencyRecorder) error {
+	c := f.run.config
+	if c.WatchStreamCount < 1 || c.WatchStreamCount > max(1, c.WatcherCount) {
+		return invalidFlagError("streams", c.WatchStreamCount, "1 to --watchers")
 	}
-	if c.WatchedKeys < 1 || c.WatchedKeys > max(1, c.Watchers) {
-		return invalidFlag("watched-keys", c.WatchedKeys, "1 to --watchers")
+	if c.WatchedKeyCount < 1 || c.WatchedKeyCount > max(1, c.WatcherCount) {
+		return invalidFlagError("watched-keys", c.WatchedKeyCount, "1 to --watchers")
 	}
 	f.startTime = time.Now()
-	lists := make([][]*watcher, c.Streams)
-	for i := range c.Watchers {
-		key := i % c.WatchedKeys
-		one := &watcher{key: key, shard: rec.shard(i % c.Streams), request: &pb.WatchCreateRequest{Key: f.r.data.key(nil, key)}}
-		lists[i%c.Streams] = append(lists[i%c.Streams], one)
+	lists := make([][]*watcher, c.WatchStreamCount)
+	for i := range c.WatcherCount {
+		key := i % c.WatchedKeyCount
+		one := &watcher{keyIndex: key, latencyShard: rec.shardForWorker(i % c.WatchStreamCount), request: &pb.WatchCreateRequest{Key: f.run.dataset.appendKey(nil, key)}}
+		lists[i%c.WatchStreamCount] = append(lists[i%c.WatchStreamCount], one)
 	}
 	f.watches.onEvent = f.onEvent
 	for _, list := range lists {
@@ -66,32 +68,32 @@ func (f *fanOutScenario) prepare(ctx context.Context, rec *recorder) error {
 	return nil
 }
 
-func (f *fanOutScenario) onEvent(w *watcher, e *mvccpb.Event) error {
-	sent, err := f.r.data.parseTimestamp(e.Kv.Value, w.key)
+func (f *watchFanOutScenario) onEvent(w *watcher, e *mvccpb.Event) error {
+	sent, err := f.run.dataset.parseTimestamp(e.Kv.Value, w.keyIndex)
 	if err == nil {
-		w.shard.record(kindEvent, time.Since(f.startTime)-sent)
+		w.latencyShard.recordLatency(opKindWatchEvent, time.Since(f.startTime)-sent)
 	}
 	return err
 }
 
-func (f *fanOutScenario) measure(ctx context.Context, rec *recorder) ([]Metric, error) {
-	err := f.r.runLoop(ctx, f.r.newMeasuredLoop(f, rec), f.r.config.InFlight)
-	if f.r.errors.err() != nil { // after a failed write, the expected number of events is unknown
+func (f *watchFanOutScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
+	err := f.run.runLoop(ctx, f.run.newMeasuredLoop(f, rec), f.run.config.InFlightRequests)
+	if f.run.errorCounter.summaryError() != nil { // after a failed write, the expected number of events is unknown
 		return nil, err
 	}
-	return nil, errors.Join(err, f.watches.wait(ctx, 0))
+	return nil, errors.Join(err, f.watches.waitForExpectedEvents(ctx, 0))
 }
 
-func (f *fanOutScenario) next(s *worker) bool {
+func (f *watchFanOutScenario) prepareNextRequest(s *worker) bool {
 	c := workerMessages[pb.PutRequest, pb.PutResponse](s)
-	s.key, s.kind = int(s.seq%int64(f.r.config.WatchedKeys)), kindPut
-	s.keyBytes = f.r.data.key(s.keyBytes[:0], s.key)
-	c.request.Key, c.request.Value = s.keyBytes, f.r.data.timestampedValue(c.request.Value, s.key, time.Since(f.startTime))
-	s.method, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
+	s.keyIndex, s.opKind = int(s.opSequenceNumber%int64(f.run.config.WatchedKeyCount)), opKindPut
+	s.keyBuf = f.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
+	c.request.Key, c.request.Value = s.keyBuf, f.run.dataset.timestampedValue(c.request.Value, s.keyIndex, time.Since(f.startTime))
+	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
 	return true
 }
 
-func (f *fanOutScenario) check(s *worker) error {
-	f.watches.expect(f.watcherCount(s.key))
-	return putWorkload{f.r}.check(s)
+func (f *watchFanOutScenario) checkResponse(s *worker) error {
+	f.watches.addExpectedEvents(f.watcherCount(s.keyIndex))
+	return putWorkload{f.run}.checkResponse(s)
 }

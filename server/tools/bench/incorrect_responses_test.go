@@ -343,7 +343,7 @@ func TestErrorsAreCounted(t *testing.T) {
 	})
 	flags := []string{"--endpoints=" + proxy, "--count=100", "--in-flight=8"}
 	p, err := runScenario(t, "put", flags...)
-	if err == nil || !strings.Contains(err.Error(), "10 operations failed") || p.Total.Operations != 90 {
+	if err == nil || !strings.Contains(err.Error(), "10 operations failed") || p.TotalStats.OperationCount != 90 {
 		t.Errorf("got %v, %+v", err, p)
 	}
 	if _, err := runScenario(t, "put", append(flags, "--allow-errors")...); err != nil {

@@ -18,81 +18,83 @@ import (
 func interferenceScenarios() []Scenario {
 	return []Scenario{
 		{
-			Name: "watch-lag", Short: "Measure write latency with and without a watcher that repeatedly catches up from far behind",
-			flags:  func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.lagFlags} },
-			create: func(r *run) scenario { return &watchLagScenario{r: r} },
+			Name: "watch-lag", ShortHelp: "Measure write latency with and without a watcher that repeatedly catches up from far behind",
+			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addWatchLagFlags} },
+			newRunner:      func(r *benchmarkRun) scenarioRunner { return &watchLagScenario{run: r} },
 		},
 		{
-			Name: "snapshot", Short: "Measure write latency with and without continuous snapshots",
-			create: func(r *run) scenario { return &snapshotScenario{r: r} },
+			Name: "snapshot", ShortHelp: "Measure write latency with and without continuous snapshots",
+			newRunner: func(r *benchmarkRun) scenarioRunner { return &snapshotScenario{run: r} },
 		},
 	}
 }
 
 // The kinds of writes that measureInterference records separately.
 const (
-	kindConcurrent = iota
-	kindBaseline
+	opKindPutWithBackground = iota
+	opKindPutBaseline
 )
 
-var interferenceKinds = []string{"put beside", "put alone"}
+var interferenceOpKindNames = []string{"put beside", "put alone"}
 
 // measureInterference first measures writes alone, and then while background runs. It stops background by
 // closing quit.
-func (r *run) measureInterference(ctx context.Context, rec *recorder, name string, background func(quit chan struct{}) error) ([]Metric, error) {
+func (r *benchmarkRun) measureInterference(ctx context.Context, rec *latencyRecorder, name string, background func(quit chan struct{}) error) ([]ScenarioMetric, error) {
 	half := func(kind int) error {
-		l := r.newMeasuredLoop(taggedPuts{putWorkload{r}, kind}, rec)
-		l.limit = (r.config.Count + 1) / 2
+		l := r.newMeasuredLoop(putWorkloadWithOpKind{putWorkload{r}, kind}, rec)
+		l.maxOperations = (r.config.OperationCount + 1) / 2
 		l.deadline = time.Now().Add(r.config.Duration / 2)
-		return r.runLoop(ctx, l, r.config.InFlight)
+		return r.runLoop(ctx, l, r.config.InFlightRequests)
 	}
-	if err := half(kindBaseline); err != nil {
+	if err := half(opKindPutBaseline); err != nil {
 		return nil, err
 	}
 	quit := make(chan struct{})
 	ended := make(chan error, 1)
 	go func() { ended <- background(quit) }()
-	err := half(kindConcurrent)
+	err := half(opKindPutWithBackground)
 	close(quit)
 	err = errors.Join(err, <-ended)
-	rec.tick()
-	p99, longest := rec.percentileMicros(kindConcurrent, 99), rec.percentileMicros(kindConcurrent, 100)
-	return []Metric{
-		{"p99 beside " + name + ", to p99 alone", p99 / max(1, rec.percentileMicros(kindBaseline, 99)), "times"},
+	rec.closeInterval()
+	p99, longest := rec.percentileMicros(opKindPutWithBackground, 99), rec.percentileMicros(opKindPutWithBackground, 100)
+	return []ScenarioMetric{
+		{"p99 beside " + name + ", to p99 alone", p99 / max(1, rec.percentileMicros(opKindPutBaseline, 99)), "times"},
 		{"longest put beside " + name, longest / 1000, "ms"},
-		{"longest put alone", rec.percentileMicros(kindBaseline, 100) / 1000, "ms"},
+		{"longest put alone", rec.percentileMicros(opKindPutBaseline, 100) / 1000, "ms"},
 	}, err
 }
 
-// taggedPuts is the put workload, with its latencies recorded under the given kind.
-type taggedPuts struct {
+// putWorkloadWithOpKind is the put workload, with its latencies recorded under the given kind.
+type putWorkloadWithOpKind struct {
 	putWorkload
-	kind int
+	opKind int
 }
 
-func (p taggedPuts) next(s *worker) bool {
-	s.kind = p.kind
-	return p.putWorkload.next(s)
+func (p putWorkloadWithOpKind) prepareNextRequest(s *worker) bool {
+	s.opKind = p.opKind
+	return p.putWorkload.prepareNextRequest(s)
 }
 
 // snapshotScenario streams snapshots continuously during the writes. It completes at least one.
 type snapshotScenario struct {
-	r         *run
-	completed int
-	bytes     int64
+	run                    *benchmarkRun
+	completedSnapshotCount int
+	receivedBytes          int64
 }
 
-func (n *snapshotScenario) kinds() ([]string, int) { return interferenceKinds, len(interferenceKinds) }
+func (n *snapshotScenario) operationKinds() ([]string, int) {
+	return interferenceOpKindNames, len(interferenceOpKindNames)
+}
 
 func (n *snapshotScenario) close() {}
 
-func (n *snapshotScenario) prepare(ctx context.Context, _ *recorder) error {
-	return n.r.preload(ctx, n.r.config.KeySpace)
+func (n *snapshotScenario) prepare(ctx context.Context, _ *latencyRecorder) error {
+	return n.run.preloadKeys(ctx, n.run.config.DistinctKeyCount)
 }
 
-func (n *snapshotScenario) measure(ctx context.Context, rec *recorder) ([]Metric, error) {
+func (n *snapshotScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
 	var elapsed time.Duration
-	metrics, err := n.r.measureInterference(ctx, rec, "snapshots", func(quit chan struct{}) error {
+	metrics, err := n.run.measureInterference(ctx, rec, "snapshots", func(quit chan struct{}) error {
 		start := time.Now()
 		defer func() { elapsed = time.Since(start) }()
 		for {
@@ -107,13 +109,13 @@ func (n *snapshotScenario) measure(ctx context.Context, rec *recorder) ([]Metric
 		}
 	})
 	return append(metrics,
-		Metric{"snapshots", float64(n.completed), ""},
-		Metric{"of them", float64(n.bytes) / 1e6 / max(elapsed.Seconds(), 1e-6), "MB a second"}), err
+		ScenarioMetric{"snapshots", float64(n.completedSnapshotCount), ""},
+		ScenarioMetric{"of them", float64(n.receivedBytes) / 1e6 / max(elapsed.Seconds(), 1e-6), "MB a second"}), err
 }
 
 // readSnapshot reads one whole snapshot and verifies the SHA-256 checksum at its end.
 func (n *snapshotScenario) readSnapshot(ctx context.Context) error {
-	st, err := n.r.clients[0].open(ctx, pb.Maintenance_Snapshot_FullMethodName)
+	st, err := n.run.workerClients[0].openStream(ctx, pb.Maintenance_Snapshot_FullMethodName)
 	if err != nil {
 		return err
 	}
@@ -130,72 +132,74 @@ func (n *snapshotScenario) readSnapshot(ctx context.Context) error {
 		} else if err != nil {
 			return fmt.Errorf("snapshot: %w", err)
 		}
-		n.bytes += int64(len(part.Blob))
+		n.receivedBytes += int64(len(part.Blob))
 		last = append(last, part.Blob...)
 		hashable := max(0, len(last)-sha256.Size)
 		sum.Write(last[:hashable])
 		last = append(last[:0], last[hashable:]...)
 	}
-	n.completed++
+	n.completedSnapshotCount++
 	return verifyBytes("the snapshot checksum", last, sum.Sum(nil))
 }
 
 // watchLagScenario measures how a watcher that is far behind affects writes.
 type watchLagScenario struct {
-	r *run
-	// fromRev is the watcher's start revision, and toRev is the last revision written before the measurement.
-	fromRev, toRev int64
-	rounds         int
-	events         int64
+	run *benchmarkRun
+	// watchStartRev is the watcher's start revision, and catchUpRev is the last revision written before the measurement.
+	watchStartRev, catchUpRev int64
+	completedReplayCount      int
+	replayedEventCount        int64
 }
 
-func (g *watchLagScenario) kinds() ([]string, int) { return interferenceKinds, len(interferenceKinds) }
+func (g *watchLagScenario) operationKinds() ([]string, int) {
+	return interferenceOpKindNames, len(interferenceOpKindNames)
+}
 
 func (g *watchLagScenario) close() {}
 
-func (g *watchLagScenario) prepare(ctx context.Context, _ *recorder) error {
-	c := g.r.config
-	if c.LagRevisions < 1 {
-		return invalidFlag("behind", c.LagRevisions, "at least 1")
+func (g *watchLagScenario) prepare(ctx context.Context, _ *latencyRecorder) error {
+	c := g.run.config
+	if c.WatcherLagRevisions < 1 {
+		return invalidFlagError("behind", c.WatcherLagRevisions, "at least 1")
 	}
 	var before, after pb.RangeResponse
-	one := &pb.RangeRequest{Key: g.r.data.prefix}
-	l := &loop{workload: putWorkload{g.r}, errors: &g.r.errors, limit: int64(c.LagRevisions)}
-	err := errors.Join(g.r.clients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &before),
-		g.r.runLoop(ctx, l, max(preloadWorkers, c.InFlight)),
-		g.r.clients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &after))
-	g.fromRev, g.toRev = before.Header.GetRevision()+1, after.Header.GetRevision()
-	if err == nil && g.toRev-g.fromRev+1 != int64(c.LagRevisions) {
-		return badResponse("%d writes created %d revisions; is another client writing?", c.LagRevisions, g.toRev-g.fromRev+1)
+	one := &pb.RangeRequest{Key: g.run.dataset.keyPrefix}
+	l := &workloadLoop{workload: putWorkload{g.run}, errorCounter: &g.run.errorCounter, maxOperations: int64(c.WatcherLagRevisions)}
+	err := errors.Join(g.run.workerClients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &before),
+		g.run.runLoop(ctx, l, max(preloadWorkerCount, c.InFlightRequests)),
+		g.run.workerClients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &after))
+	g.watchStartRev, g.catchUpRev = before.Header.GetRevision()+1, after.Header.GetRevision()
+	if err == nil && g.catchUpRev-g.watchStartRev+1 != int64(c.WatcherLagRevisions) {
+		return newBadResponseError("%d writes created %d revisions; is another client writing?", c.WatcherLagRevisions, g.catchUpRev-g.watchStartRev+1)
 	}
 	return err
 }
 
-func (g *watchLagScenario) measure(ctx context.Context, rec *recorder) ([]Metric, error) {
+func (g *watchLagScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
 	var elapsed time.Duration
-	metrics, err := g.r.measureInterference(ctx, rec, "a watcher behind", func(quit chan struct{}) error {
+	metrics, err := g.run.measureInterference(ctx, rec, "a watcher behind", func(quit chan struct{}) error {
 		start := time.Now()
 		defer func() { elapsed = time.Since(start) }()
-		return g.replay(ctx, quit)
+		return g.replayHistory(ctx, quit)
 	})
 	return append(metrics,
-		Metric{"events replayed", float64(g.events) / max(elapsed.Seconds(), 1e-6), "a second"},
-		Metric{"whole replays", float64(g.rounds), ""}), err
+		ScenarioMetric{"events replayed", float64(g.replayedEventCount) / max(elapsed.Seconds(), 1e-6), "a second"},
+		ScenarioMetric{"whole replays", float64(g.completedReplayCount), ""}), err
 }
 
-// replay repeatedly watches from fromRev until the watcher reaches toRev. It stops when quit is closed.
-func (g *watchLagScenario) replay(ctx context.Context, quit chan struct{}) error {
+// replayHistory repeatedly watches from watchStartRev until the watcher reaches catchUpRev. It stops when quit is closed.
+func (g *watchLagScenario) replayHistory(ctx context.Context, quit chan struct{}) error {
 	for {
-		w := newWatchSet(g.r)
+		w := newWatchStreamSet(g.run)
 		caughtUp := make(chan struct{})
 		w.onEvent = func(_ *watcher, e *mvccpb.Event) error {
-			if e.Kv.ModRevision == g.toRev {
+			if e.Kv.ModRevision == g.catchUpRev {
 				close(caughtUp)
 			}
 			return nil
 		}
-		one := &watcher{consecutive: true, lastRev: g.fromRev - 1, request: &pb.WatchCreateRequest{
-			Key: g.r.data.prefix, RangeEnd: g.r.data.rangeEnd(), StartRevision: g.fromRev,
+		one := &watcher{expectsEveryRevision: true, lastEventRev: g.watchStartRev - 1, request: &pb.WatchCreateRequest{
+			Key: g.run.dataset.keyPrefix, RangeEnd: g.run.dataset.rangeEnd(), StartRevision: g.watchStartRev,
 		}}
 		if err := w.openStream(ctx, []*watcher{one}); err != nil {
 			w.close()
@@ -203,7 +207,7 @@ func (g *watchLagScenario) replay(ctx context.Context, quit chan struct{}) error
 		}
 		again := g.waitForCatchUp(w, caughtUp, quit)
 		w.close()
-		g.events += w.count()
+		g.replayedEventCount += w.eventCount()
 		if !again {
 			return nil
 		}
@@ -212,28 +216,28 @@ func (g *watchLagScenario) replay(ctx context.Context, quit chan struct{}) error
 
 // waitForCatchUp waits until the watcher has caught up or quit is closed, and reports whether to start
 // another round. It ignores quit in the first round, so that at least one replay completes.
-func (g *watchLagScenario) waitForCatchUp(w *watchSet, caughtUp, quit chan struct{}) bool {
-	if g.rounds == 0 {
+func (g *watchLagScenario) waitForCatchUp(w *watchStreamSet, caughtUp, quit chan struct{}) bool {
+	if g.completedReplayCount == 0 {
 		quit = nil
 	}
-	timeout := time.NewTimer(g.r.config.Timeout)
+	timeout := time.NewTimer(g.run.config.ResponseTimeout)
 	defer timeout.Stop()
 	for before := int64(0); ; {
 		select {
 		case <-caughtUp:
-			g.rounds++
+			g.completedReplayCount++
 			return true
 		case <-quit:
 			return false
-		case <-w.failed:
+		case <-w.failedCh:
 			return false
 		case <-timeout.C:
-			if w.count() == before {
-				w.fail(fmt.Errorf("the lagging watcher received no event within %v", g.r.config.Timeout))
+			if w.eventCount() == before {
+				w.fail(fmt.Errorf("the lagging watcher received no event within %v", g.run.config.ResponseTimeout))
 				return false
 			}
-			before = w.count()
-			timeout.Reset(g.r.config.Timeout)
+			before = w.eventCount()
+			timeout.Reset(g.run.config.ResponseTimeout)
 		}
 	}
 }

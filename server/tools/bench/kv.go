@@ -10,36 +10,38 @@ import (
 func kvScenarios() []Scenario {
 	return []Scenario{
 		{
-			Name: "put", Short: "Write keys",
-			flags: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.orderFlags} },
-			create: func(r *run) scenario {
-				return &closedLoopScenario{r: r, workload: putWorkload{r}, names: []string{"put"}}
+			Name: "put", ShortHelp: "Write keys",
+			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addKeyOrderFlags} },
+			newRunner: func(r *benchmarkRun) scenarioRunner {
+				return &closedLoopScenario{run: r, workload: putWorkload{r}, opKindNames: []string{"put"}}
 			},
 		},
 		{
-			Name: "get", Short: "Read single keys",
-			flags: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.orderFlags, c.readFlags} },
-			create: func(r *run) scenario {
-				return &closedLoopScenario{r: r, workload: getWorkload{r}, names: []string{"get"}, preloadKeys: r.config.KeySpace}
+			Name: "get", ShortHelp: "Read single keys",
+			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) {
+				return []func(*pflag.FlagSet){c.addKeyOrderFlags, c.addReadFlags}
+			},
+			newRunner: func(r *benchmarkRun) scenarioRunner {
+				return &closedLoopScenario{run: r, workload: getWorkload{r}, opKindNames: []string{"get"}, preloadKeyCount: r.config.DistinctKeyCount}
 			},
 		},
 		{
-			Name: "delete", Short: "Delete single keys until none is left",
-			create: func(r *run) scenario {
-				return &closedLoopScenario{r: r, workload: deleteWorkload{r}, names: []string{"delete"}, preloadKeys: r.config.KeySpace, limit: int64(r.config.KeySpace)}
+			Name: "delete", ShortHelp: "Delete single keys until none is left",
+			newRunner: func(r *benchmarkRun) scenarioRunner {
+				return &closedLoopScenario{run: r, workload: deleteWorkload{r}, opKindNames: []string{"delete"}, preloadKeyCount: r.config.DistinctKeyCount, maxOperations: int64(r.config.DistinctKeyCount)}
 			},
 		},
 	}
 }
 
 // pickKey chooses the key for the worker's next operation.
-func (r *run) pickKey(s *worker) {
-	if r.config.Sequential {
-		s.key = int(s.seq % int64(r.config.KeySpace))
+func (r *benchmarkRun) pickKey(s *worker) {
+	if r.config.SequentialKeys {
+		s.keyIndex = int(s.opSequenceNumber % int64(r.config.DistinctKeyCount))
 	} else {
-		s.key = s.rng.IntN(r.config.KeySpace)
+		s.keyIndex = s.rng.IntN(r.config.DistinctKeyCount)
 	}
-	s.keyBytes = r.data.key(s.keyBytes[:0], s.key)
+	s.keyBuf = r.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
 }
 
 // rpcMessages holds the request and response of one RPC method, which a worker reuses.
@@ -50,112 +52,112 @@ type rpcMessages[Q, A any] struct {
 
 // workerMessages returns the worker's reusable messages, allocating them on first use.
 func workerMessages[Q, A any](s *worker) *rpcMessages[Q, A] {
-	if c, ok := s.state.(*rpcMessages[Q, A]); ok {
+	if c, ok := s.workloadState.(*rpcMessages[Q, A]); ok {
 		return c
 	}
 	c := &rpcMessages[Q, A]{}
-	s.state = c
+	s.workloadState = c
 	return c
 }
 
-type putWorkload struct{ r *run }
+type putWorkload struct{ run *benchmarkRun }
 
-func (p putWorkload) next(s *worker) bool {
+func (p putWorkload) prepareNextRequest(s *worker) bool {
 	c := workerMessages[pb.PutRequest, pb.PutResponse](s)
-	p.r.pickKey(s)
-	c.request.Key, c.request.Value = s.keyBytes, p.r.data.value(s.key, 0)
-	s.method, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
+	p.run.pickKey(s)
+	c.request.Key, c.request.Value = s.keyBuf, p.run.dataset.valueForWrite(s.keyIndex, 0)
+	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
 	return true
 }
 
-func (p putWorkload) check(s *worker) error {
-	return s.checkHeader(s.reply.(*pb.PutResponse).Header, true)
+func (p putWorkload) checkResponse(s *worker) error {
+	return s.checkHeaderRevision(s.reply.(*pb.PutResponse).Header, true)
 }
 
-type getWorkload struct{ r *run }
+type getWorkload struct{ run *benchmarkRun }
 
-func (g getWorkload) next(s *worker) bool {
+func (g getWorkload) prepareNextRequest(s *worker) bool {
 	c := workerMessages[pb.RangeRequest, pb.RangeResponse](s)
-	g.r.pickKey(s)
-	c.request.Key, c.request.Serializable = s.keyBytes, g.r.config.Serializable
-	s.method, s.request, s.reply = pb.KV_Range_FullMethodName, &c.request, &c.reply
+	g.run.pickKey(s)
+	c.request.Key, c.request.Serializable = s.keyBuf, g.run.config.SerializableReads
+	s.rpcMethod, s.request, s.reply = pb.KV_Range_FullMethodName, &c.request, &c.reply
 	return true
 }
 
-func (g getWorkload) check(s *worker) error {
+func (g getWorkload) checkResponse(s *worker) error {
 	reply := s.reply.(*pb.RangeResponse)
-	if err := s.checkHeader(reply.Header, false); err != nil {
+	if err := s.checkHeaderRevision(reply.Header, false); err != nil {
 		return err
 	}
 	if reply.Count != 1 || len(reply.Kvs) != 1 {
-		return badResponse("a key that was written is missing")
+		return newBadResponseError("a key that was written is missing")
 	}
-	if err := verifyBytes("the key", reply.Kvs[0].Key, s.keyBytes); err != nil {
+	if err := verifyBytes("the key", reply.Kvs[0].Key, s.keyBuf); err != nil {
 		return err
 	}
-	return verifyBytes("the value", reply.Kvs[0].Value, g.r.data.value(s.key, 0))
+	return verifyBytes("the value", reply.Kvs[0].Value, g.run.dataset.valueForWrite(s.keyIndex, 0))
 }
 
-type deleteWorkload struct{ r *run }
+type deleteWorkload struct{ run *benchmarkRun }
 
-func (d deleteWorkload) next(s *worker) bool {
+func (d deleteWorkload) prepareNextRequest(s *worker) bool {
 	c := workerMessages[pb.DeleteRangeRequest, pb.DeleteRangeResponse](s)
-	s.key = int(s.seq)
-	s.keyBytes = d.r.data.key(s.keyBytes[:0], s.key)
-	c.request.Key = s.keyBytes
-	s.method, s.request, s.reply = pb.KV_DeleteRange_FullMethodName, &c.request, &c.reply
+	s.keyIndex = int(s.opSequenceNumber)
+	s.keyBuf = d.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
+	c.request.Key = s.keyBuf
+	s.rpcMethod, s.request, s.reply = pb.KV_DeleteRange_FullMethodName, &c.request, &c.reply
 	return true
 }
 
-func (d deleteWorkload) check(s *worker) error {
+func (d deleteWorkload) checkResponse(s *worker) error {
 	reply := s.reply.(*pb.DeleteRangeResponse)
 	if reply.Deleted != 1 {
-		return badResponse("an existing key was not deleted")
+		return newBadResponseError("an existing key was not deleted")
 	}
-	return s.checkHeader(reply.Header, true)
+	return s.checkHeaderRevision(reply.Header, true)
 }
 
 const (
 	// preloadBatchKeys and preloadBatchBytes keep a transaction within the server's default limits of 128
 	// operations and the maximum request size.
-	preloadBatchKeys  = 100
-	preloadBatchBytes = 512 << 10
-	preloadWorkers    = 64
+	preloadBatchKeys   = 100
+	preloadBatchBytes  = 512 << 10
+	preloadWorkerCount = 64
 )
 
 // preloadWorkload writes every key once, in batched transactions.
 type preloadWorkload struct {
-	r           *run
-	keys, batch int
+	run                  *benchmarkRun
+	keyCount, keysPerTxn int
 }
 
-// preload writes the first n keys.
-func (r *run) preload(ctx context.Context, n int) error {
+// preloadKeys writes the first n keys.
+func (r *benchmarkRun) preloadKeys(ctx context.Context, n int) error {
 	if n == 0 {
 		return nil
 	}
-	r.revisions = make([]int64, n)
-	f := preloadWorkload{r: r, keys: n, batch: max(1, min(preloadBatchKeys, preloadBatchBytes/(r.config.KeySize+r.config.ValueSize)))}
-	l := &loop{workload: f, errors: &r.errors, limit: int64((n + f.batch - 1) / f.batch)}
-	return r.runLoop(ctx, l, preloadWorkers)
+	r.modRevByKeyIndex = make([]int64, n)
+	f := preloadWorkload{run: r, keyCount: n, keysPerTxn: max(1, min(preloadBatchKeys, preloadBatchBytes/(r.config.KeySizeBytes+r.config.ValueSizeBytes)))}
+	l := &workloadLoop{workload: f, errorCounter: &r.errorCounter, maxOperations: int64((n + f.keysPerTxn - 1) / f.keysPerTxn)}
+	return r.runLoop(ctx, l, preloadWorkerCount)
 }
 
-func (f preloadWorkload) next(s *worker) bool {
+func (f preloadWorkload) prepareNextRequest(s *worker) bool {
 	request := &pb.TxnRequest{}
-	first := int(s.seq) * f.batch
-	for i := first; i < min(first+f.batch, f.keys); i++ {
-		put := &pb.PutRequest{Key: f.r.data.key(nil, i), Value: f.r.data.value(i, 0)}
+	first := int(s.opSequenceNumber) * f.keysPerTxn
+	for i := first; i < min(first+f.keysPerTxn, f.keyCount); i++ {
+		put := &pb.PutRequest{Key: f.run.dataset.appendKey(nil, i), Value: f.run.dataset.valueForWrite(i, 0)}
 		request.Success = append(request.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 	}
-	s.method, s.request, s.reply = pb.KV_Txn_FullMethodName, request, &pb.TxnResponse{}
+	s.rpcMethod, s.request, s.reply = pb.KV_Txn_FullMethodName, request, &pb.TxnResponse{}
 	return true
 }
 
-func (f preloadWorkload) check(s *worker) error {
+func (f preloadWorkload) checkResponse(s *worker) error {
 	revision := s.reply.(*pb.TxnResponse).GetHeader().GetRevision()
-	first := int(s.seq) * f.batch
-	for i := first; i < min(first+f.batch, f.keys); i++ {
-		f.r.revisions[i] = revision
+	first := int(s.opSequenceNumber) * f.keysPerTxn
+	for i := first; i < min(first+f.keysPerTxn, f.keyCount); i++ {
+		f.run.modRevByKeyIndex[i] = revision
 	}
-	return s.checkHeader(s.reply.(*pb.TxnResponse).Header, true)
+	return s.checkHeaderRevision(s.reply.(*pb.TxnResponse).Header, true)
 }

@@ -13,191 +13,195 @@ import (
 func leaseScenarios() []Scenario {
 	return []Scenario{
 		{
-			Name: "lease-grant", Short: "Grant leases",
-			flags: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.ttlFlags(60)} },
-			create: func(r *run) scenario {
-				return &closedLoopScenario{r: r, workload: grantWorkload{r: r, ttl: func() int64 { return r.config.TTLSeconds }}, names: []string{"grant"}}
+			Name: "lease-grant", ShortHelp: "Grant leases",
+			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.ttlFlagRegistrar(60)} },
+			newRunner: func(r *benchmarkRun) scenarioRunner {
+				return &closedLoopScenario{run: r, workload: leaseGrantWorkload{run: r, nextTTLSeconds: func() int64 { return r.config.LeaseTTLSeconds }}, opKindNames: []string{"grant"}}
 			},
 		},
 		{
-			Name: "lease-keepalive", Short: "Send lease keep-alives, on one stream per concurrent request",
-			flags: func(c *Config) []func(*pflag.FlagSet) {
-				return []func(*pflag.FlagSet){c.leaseFlags, c.ttlFlags(3600)}
+			Name: "lease-keepalive", ShortHelp: "Send lease keep-alives, on one stream per concurrent request",
+			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) {
+				return []func(*pflag.FlagSet){c.addLeaseFlags, c.ttlFlagRegistrar(3600)}
 			},
-			create: func(r *run) scenario { return newKeepAliveScenario(r) },
+			newRunner: func(r *benchmarkRun) scenarioRunner { return newLeaseKeepAliveScenario(r) },
 		},
 		{
-			Name: "lease-expiry", Short: "Expire many leases, each with one key, in the same second during other writes, and measure " +
+			Name: "lease-expiry", ShortHelp: "Expire many leases, each with one key, in the same second during other writes, and measure " +
 				"how late the keys are deleted",
-			flags: func(c *Config) []func(*pflag.FlagSet) {
-				return []func(*pflag.FlagSet){c.leaseFlags, c.ttlFlags(10)}
+			flagRegistrars: func(c *Config) []func(*pflag.FlagSet) {
+				return []func(*pflag.FlagSet){c.addLeaseFlags, c.ttlFlagRegistrar(10)}
 			},
-			create: func(r *run) scenario { return &expiryScenario{r: r, watches: newWatchSet(r)} },
+			newRunner: func(r *benchmarkRun) scenarioRunner {
+				return &leaseExpiryScenario{run: r, watches: newWatchStreamSet(r)}
+			},
 		},
 	}
 }
 
-// grantWorkload grants leases, and calls onGranted for each if it is not nil.
-type grantWorkload struct {
-	r         *run
-	ttl       func() int64
-	onGranted func(s *worker, id, ttl int64)
+// leaseGrantWorkload grants leases, and calls onGranted for each if it is not nil.
+type leaseGrantWorkload struct {
+	run            *benchmarkRun
+	nextTTLSeconds func() int64
+	onGranted      func(s *worker, id, ttl int64)
 }
 
-func (g grantWorkload) next(s *worker) bool {
+func (g leaseGrantWorkload) prepareNextRequest(s *worker) bool {
 	c := workerMessages[pb.LeaseGrantRequest, pb.LeaseGrantResponse](s)
-	c.request.TTL = g.ttl()
-	s.method, s.request, s.reply = pb.Lease_LeaseGrant_FullMethodName, &c.request, &c.reply
+	c.request.TTL = g.nextTTLSeconds()
+	s.rpcMethod, s.request, s.reply = pb.Lease_LeaseGrant_FullMethodName, &c.request, &c.reply
 	return true
 }
 
-func (g grantWorkload) check(s *worker) error {
+func (g leaseGrantWorkload) checkResponse(s *worker) error {
 	reply, requestedTTL := s.reply.(*pb.LeaseGrantResponse), s.request.(*pb.LeaseGrantRequest).TTL
 	switch {
 	case reply.ID == 0 || reply.Error != "":
-		return badResponse("a lease was not granted")
+		return newBadResponseError("a lease was not granted")
 	case reply.TTL < requestedTTL:
-		return badResponse("the granted TTL is shorter than requested")
+		return newBadResponseError("the granted TTL is shorter than requested")
 	}
 	if g.onGranted != nil {
 		g.onGranted(s, reply.ID, reply.TTL)
 	}
-	return s.checkHeader(reply.Header, false)
+	return s.checkHeaderRevision(reply.Header, false)
 }
 
-// grantAll grants the number of leases set by --leases.
-func (r *run) grantAll(ctx context.Context, g grantWorkload) error {
-	l := &loop{workload: g, errors: &r.errors, limit: int64(r.config.Leases)}
-	return errors.Join(r.runLoop(ctx, l, preloadWorkers), r.errors.err())
+// grantAllLeases grants the number of leases set by --leases.
+func (r *benchmarkRun) grantAllLeases(ctx context.Context, g leaseGrantWorkload) error {
+	l := &workloadLoop{workload: g, errorCounter: &r.errorCounter, maxOperations: int64(r.config.LeaseCount)}
+	return errors.Join(r.runLoop(ctx, l, preloadWorkerCount), r.errorCounter.summaryError())
 }
 
-// keepAliveScenario renews leases round-robin.
-type keepAliveScenario struct {
+// leaseKeepAliveScenario renews leases round-robin.
+type leaseKeepAliveScenario struct {
 	closedLoopScenario
-	ids     []int64
-	streams []stream // indexed by worker; nil until the worker opens its stream
+	leaseIDs       []int64
+	streamByWorker []rpcStream // indexed by worker; nil until the worker opens its stream
 }
 
-func newKeepAliveScenario(r *run) *keepAliveScenario {
-	n := &keepAliveScenario{closedLoopScenario: closedLoopScenario{r: r, names: []string{"renewal"}}}
-	n.workload, n.do = n, n.renew
-	n.streams = make([]stream, r.config.InFlight)
-	n.ids = make([]int64, r.config.Leases)
+func newLeaseKeepAliveScenario(r *benchmarkRun) *leaseKeepAliveScenario {
+	n := &leaseKeepAliveScenario{closedLoopScenario: closedLoopScenario{run: r, opKindNames: []string{"renewal"}}}
+	n.workload, n.runCustomOperation = n, n.renewLease
+	n.streamByWorker = make([]rpcStream, r.config.InFlightRequests)
+	n.leaseIDs = make([]int64, r.config.LeaseCount)
 	return n
 }
 
-func (n *keepAliveScenario) prepare(ctx context.Context, _ *recorder) error {
-	if n.r.config.Leases < 1 {
-		return invalidFlag("leases", n.r.config.Leases, "at least 1")
+func (n *leaseKeepAliveScenario) prepare(ctx context.Context, _ *latencyRecorder) error {
+	if n.run.config.LeaseCount < 1 {
+		return invalidFlagError("leases", n.run.config.LeaseCount, "at least 1")
 	}
-	ttl := func() int64 { return n.r.config.TTLSeconds }
-	return n.r.grantAll(ctx, grantWorkload{r: n.r, ttl: ttl, onGranted: func(s *worker, id, _ int64) { n.ids[s.seq] = id }})
+	ttl := func() int64 { return n.run.config.LeaseTTLSeconds }
+	return n.run.grantAllLeases(ctx, leaseGrantWorkload{run: n.run, nextTTLSeconds: ttl, onGranted: func(s *worker, id, _ int64) { n.leaseIDs[s.opSequenceNumber] = id }})
 }
 
-func (n *keepAliveScenario) close() {
-	for _, s := range n.streams {
+func (n *leaseKeepAliveScenario) close() {
+	for _, s := range n.streamByWorker {
 		if s != nil {
 			s.Close()
 		}
 	}
 }
 
-func (n *keepAliveScenario) next(s *worker) bool {
+func (n *leaseKeepAliveScenario) prepareNextRequest(s *worker) bool {
 	c := workerMessages[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse](s)
-	c.request.ID = n.ids[s.seq%int64(len(n.ids))]
+	c.request.ID = n.leaseIDs[s.opSequenceNumber%int64(len(n.leaseIDs))]
 	s.request, s.reply = &c.request, &c.reply
 	return true
 }
 
-func (n *keepAliveScenario) renew(s *worker) error {
-	st := n.streams[s.id]
+func (n *leaseKeepAliveScenario) renewLease(s *worker) error {
+	st := n.streamByWorker[s.id]
 	if st == nil {
 		var err error
-		if st, err = s.client.open(s.ctx, pb.Lease_LeaseKeepAlive_FullMethodName); err != nil {
+		if st, err = s.client.openStream(s.ctx, pb.Lease_LeaseKeepAlive_FullMethodName); err != nil {
 			return err
 		}
-		n.streams[s.id] = st
+		n.streamByWorker[s.id] = st
 	}
 	err := errors.Join(st.Send(s.request), st.Receive(s.reply))
 	if err != nil {
 		st.Close()
-		n.streams[s.id] = nil
+		n.streamByWorker[s.id] = nil
 	}
 	return err
 }
 
-func (n *keepAliveScenario) check(s *worker) error {
+func (n *leaseKeepAliveScenario) checkResponse(s *worker) error {
 	reply := s.reply.(*pb.LeaseKeepAliveResponse)
 	switch {
 	case reply.ID != s.request.(*pb.LeaseKeepAliveRequest).ID:
-		return badResponse("the keep-alive response is for a different lease")
+		return newBadResponseError("the keep-alive response is for a different lease")
 	case reply.TTL <= 0:
-		return badResponse("an active lease was not renewed")
+		return newBadResponseError("an active lease was not renewed")
 	}
-	return s.checkHeader(reply.Header, false)
+	return s.checkHeaderRevision(reply.Header, false)
 }
 
-// expiryScenario grants leases that are all due to expire within the same second. It attaches one key to each
+// leaseExpiryScenario grants leases that are all due to expire within the same second. It attaches one key to each
 // lease and watches for the keys' deletions.
-type expiryScenario struct {
-	r          *run
-	watches    *watchSet
-	targetTime time.Time // start of the second in which the leases expire
-	ids        []int64
+type leaseExpiryScenario struct {
+	run              *benchmarkRun
+	watches          *watchStreamSet
+	targetExpiryTime time.Time // start of the second in which the leases expire
+	leaseIDs         []int64
 	// earliestExpiryTimes holds the earliest valid expiry time of each lease: its TTL after the grant request
 	// was sent. expectedExpiryTimes holds when it should have expired: its TTL after the response arrived.
-	earliest, deadlines           []time.Time
-	deleted                       []bool
-	firstDeletedAt, lastDeletedAt time.Time
-	shard                         *shard
+	earliestExpiryTimes, expectedExpiryTimes []time.Time
+	deletedByKeyIndex                        []bool
+	firstDeletedAt, lastDeletedAt            time.Time
+	latencyShard                             *latencyShard
 }
 
-func (x *expiryScenario) kinds() ([]string, int) { return []string{"expiry", "put beside"}, 1 }
+func (x *leaseExpiryScenario) operationKinds() ([]string, int) {
+	return []string{"expiry", "put beside"}, 1
+}
 
-func (x *expiryScenario) close() { x.watches.close() }
+func (x *leaseExpiryScenario) close() { x.watches.close() }
 
-func (x *expiryScenario) prepare(ctx context.Context, rec *recorder) error {
-	c := x.r.config
-	if c.Leases < 1 || c.Leases > c.KeySpace {
-		return invalidFlag("leases", c.Leases, "1 to --key-space")
+func (x *leaseExpiryScenario) prepare(ctx context.Context, rec *latencyRecorder) error {
+	c := x.run.config
+	if c.LeaseCount < 1 || c.LeaseCount > c.DistinctKeyCount {
+		return invalidFlagError("leases", c.LeaseCount, "1 to --key-space")
 	}
-	x.ids, x.deleted = make([]int64, c.Leases), make([]bool, c.Leases)
-	x.earliest, x.deadlines = make([]time.Time, c.Leases), make([]time.Time, c.Leases)
-	x.shard = rec.shard(0)
-	ttl := time.Duration(c.TTLSeconds) * time.Second
-	x.targetTime = time.Now().Add(ttl)
-	remainingTTL := func() int64 { return max(1, int64((time.Until(x.targetTime)+time.Second-1)/time.Second)) }
+	x.leaseIDs, x.deletedByKeyIndex = make([]int64, c.LeaseCount), make([]bool, c.LeaseCount)
+	x.earliestExpiryTimes, x.expectedExpiryTimes = make([]time.Time, c.LeaseCount), make([]time.Time, c.LeaseCount)
+	x.latencyShard = rec.shardForWorker(0)
+	ttl := time.Duration(c.LeaseTTLSeconds) * time.Second
+	x.targetExpiryTime = time.Now().Add(ttl)
+	remainingTTL := func() int64 { return max(1, int64((time.Until(x.targetExpiryTime)+time.Second-1)/time.Second)) }
 	granted := func(s *worker, id, ttl int64) {
 		lifetime := time.Duration(ttl) * time.Second
-		x.ids[s.seq], x.earliest[s.seq], x.deadlines[s.seq] = id, s.startTime.Add(lifetime), time.Now().Add(lifetime)
+		x.leaseIDs[s.opSequenceNumber], x.earliestExpiryTimes[s.opSequenceNumber], x.expectedExpiryTimes[s.opSequenceNumber] = id, s.requestStartTime.Add(lifetime), time.Now().Add(lifetime)
 	}
-	attach := &loop{workload: leasedPuts{putWorkload{x.r}, x.ids}, errors: &x.r.errors, limit: int64(c.Leases)}
+	attach := &workloadLoop{workload: leasedPutWorkload{putWorkload{x.run}, x.leaseIDs}, errorCounter: &x.run.errorCounter, maxOperations: int64(c.LeaseCount)}
 	x.watches.onEvent = x.onEvent
 	everything := &pb.WatchCreateRequest{
-		Key: x.r.data.prefix, RangeEnd: x.r.data.rangeEnd(), Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT},
+		Key: x.run.dataset.keyPrefix, RangeEnd: x.run.dataset.rangeEnd(), Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT},
 	}
-	x.watches.expect(c.Leases)
-	err := errors.Join(x.r.grantAll(ctx, grantWorkload{r: x.r, ttl: remainingTTL, onGranted: granted}),
-		x.r.runLoop(ctx, attach, preloadWorkers), x.watches.openStream(ctx, []*watcher{{request: everything}}))
-	if err == nil && time.Now().After(x.targetTime) {
-		return invalidFlag("ttl", c.TTLSeconds, "at least the time needed to grant the leases")
+	x.watches.addExpectedEvents(c.LeaseCount)
+	err := errors.Join(x.run.grantAllLeases(ctx, leaseGrantWorkload{run: x.run, nextTTLSeconds: remainingTTL, onGranted: granted}),
+		x.run.runLoop(ctx, attach, preloadWorkerCount), x.watches.openStream(ctx, []*watcher{{request: everything}}))
+	if err == nil && time.Now().After(x.targetExpiryTime) {
+		return invalidFlagError("ttl", c.LeaseTTLSeconds, "at least the time needed to grant the leases")
 	}
 	return err
 }
 
-func (x *expiryScenario) onEvent(_ *watcher, e *mvccpb.Event) error {
+func (x *leaseExpiryScenario) onEvent(_ *watcher, e *mvccpb.Event) error {
 	now := time.Now()
-	i, ok := x.r.data.keyIndex(e.Kv.Key)
+	i, ok := x.run.dataset.parseKeyIndex(e.Kv.Key)
 	switch {
-	case !ok || i >= len(x.ids) || e.Type != mvccpb.Event_DELETE:
-		return badResponse("unexpected event for a key without a lease")
-	case x.deleted[i]:
-		return badResponse("a key was deleted twice")
-	case now.Before(x.earliest[i]):
-		return badResponse("a lease expired early")
+	case !ok || i >= len(x.leaseIDs) || e.Type != mvccpb.Event_DELETE:
+		return newBadResponseError("unexpected event for a key without a lease")
+	case x.deletedByKeyIndex[i]:
+		return newBadResponseError("a key was deleted twice")
+	case now.Before(x.earliestExpiryTimes[i]):
+		return newBadResponseError("a lease expired early")
 	}
-	x.deleted[i] = true
-	x.shard.record(0, now.Sub(x.deadlines[i]))
+	x.deletedByKeyIndex[i] = true
+	x.latencyShard.recordLatency(0, now.Sub(x.expectedExpiryTimes[i]))
 	if x.firstDeletedAt.IsZero() {
 		x.firstDeletedAt = now
 	}
@@ -205,61 +209,61 @@ func (x *expiryScenario) onEvent(_ *watcher, e *mvccpb.Event) error {
 	return nil
 }
 
-func (x *expiryScenario) measure(ctx context.Context, rec *recorder) ([]Metric, error) {
-	writes, written := x.r.newMeasuredLoop(unleasedPuts{putWorkload{x.r}}, rec), make(chan error, 1)
-	writes.limit, writes.deadline = 0, time.Time{}
+func (x *leaseExpiryScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
+	writes, written := x.run.newMeasuredLoop(unleasedPutWorkload{putWorkload{x.run}}, rec), make(chan error, 1)
+	writes.maxOperations, writes.deadline = 0, time.Time{}
 	go func() { written <- x.writeDuringExpiry(ctx, writes) }()
-	err := x.watches.wait(ctx, time.Until(x.targetTime)+time.Second)
+	err := x.watches.waitForExpectedEvents(ctx, time.Until(x.targetExpiryTime)+time.Second)
 	writes.stopped.Store(true)
 	err = errors.Join(err, <-written)
 	x.watches.close() // until close returns, the reader goroutine owns firstDeletedAt and lastDeletedAt
 	elapsed := x.lastDeletedAt.Sub(x.firstDeletedAt)
-	rec.tick()
-	return []Metric{
+	rec.closeInterval()
+	return []ScenarioMetric{
 		{"first to last key", elapsed.Seconds(), "s"},
-		{"keys gone", float64(len(x.ids)) / max(elapsed.Seconds(), 1e-6), "a second"},
+		{"keys gone", float64(len(x.leaseIDs)) / max(elapsed.Seconds(), 1e-6), "a second"},
 		{"longest put beside", rec.percentileMicros(1, 100) / 1000, "ms"},
 	}, err
 }
 
 // writeDuringExpiry writes to the keys that have no lease, if there are any. It starts when the first lease
 // can expire, and continues until the loop is stopped.
-func (x *expiryScenario) writeDuringExpiry(ctx context.Context, writes *loop) error {
-	if x.r.config.KeySpace == x.r.config.Leases {
+func (x *leaseExpiryScenario) writeDuringExpiry(ctx context.Context, writes *workloadLoop) error {
+	if x.run.config.DistinctKeyCount == x.run.config.LeaseCount {
 		return nil
 	}
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(time.Until(x.targetTime)):
-		return x.r.runLoop(ctx, writes, x.r.config.InFlight)
+	case <-time.After(time.Until(x.targetExpiryTime)):
+		return x.run.runLoop(ctx, writes, x.run.config.InFlightRequests)
 	}
 }
 
-// unleasedPuts writes the keys that have no lease.
-type unleasedPuts struct{ putWorkload }
+// unleasedPutWorkload writes the keys that have no lease.
+type unleasedPutWorkload struct{ putWorkload }
 
-func (b unleasedPuts) next(s *worker) bool {
+func (b unleasedPutWorkload) prepareNextRequest(s *worker) bool {
 	c := workerMessages[pb.PutRequest, pb.PutResponse](s)
-	first := b.r.config.Leases
-	s.kind, s.key = 1, first+int(s.seq)%(b.r.config.KeySpace-first)
-	s.keyBytes = b.r.data.key(s.keyBytes[:0], s.key)
-	c.request.Key, c.request.Value = s.keyBytes, b.r.data.value(s.key, 0)
-	s.method, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
+	first := b.run.config.LeaseCount
+	s.opKind, s.keyIndex = 1, first+int(s.opSequenceNumber)%(b.run.config.DistinctKeyCount-first)
+	s.keyBuf = b.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
+	c.request.Key, c.request.Value = s.keyBuf, b.run.dataset.valueForWrite(s.keyIndex, 0)
+	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
 	return true
 }
 
-// leasedPuts attaches one key to each lease.
-type leasedPuts struct {
+// leasedPutWorkload attaches one key to each lease.
+type leasedPutWorkload struct {
 	putWorkload
-	ids []int64
+	leaseIDs []int64
 }
 
-func (a leasedPuts) next(s *worker) bool {
+func (a leasedPutWorkload) prepareNextRequest(s *worker) bool {
 	c := workerMessages[pb.PutRequest, pb.PutResponse](s)
-	s.key = int(s.seq)
-	s.keyBytes = a.r.data.key(s.keyBytes[:0], s.key)
-	c.request.Key, c.request.Value, c.request.Lease = s.keyBytes, a.r.data.value(s.key, 0), a.ids[s.seq]
-	s.method, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
+	s.keyIndex = int(s.opSequenceNumber)
+	s.keyBuf = a.run.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
+	c.request.Key, c.request.Value, c.request.Lease = s.keyBuf, a.run.dataset.valueForWrite(s.keyIndex, 0), a.leaseIDs[s.opSequenceNumber]
+	s.rpcMethod, s.request, s.reply = pb.KV_Put_FullMethodName, &c.request, &c.reply
 	return true
 }

@@ -16,122 +16,122 @@ import (
 // workload generates the workers' requests and verifies the responses. Its methods may run concurrently for
 // different workers, but not for the same worker.
 type workload interface {
-	// next prepares the worker's next request. It returns false if there are no more requests.
-	next(s *worker) bool
-	// check verifies the worker's response.
-	check(s *worker) error
+	// prepareNextRequest prepares the worker's next request. It returns false if there are no more requests.
+	prepareNextRequest(s *worker) bool
+	// checkResponse verifies the worker's response.
+	checkResponse(s *worker) error
 }
 
 // worker sends one request at a time; --in-flight sets the number of workers. A worker need not have its own
 // goroutine, but only one goroutine uses it at a time.
 type worker struct {
 	ctx    context.Context
-	loop   *loop
-	client client
+	loop   *workloadLoop
+	client rpcClient
 	id     int
 	rng    *rand.Rand
 
 	// workload.prepareNextRequest sets the following fields.
-	method         string
-	request, reply proto.Message
-	kind           int // index into latencyRecorder.opKindNames
-	key            int
-	seq            int64 // sequence number of the operation, in start order
-	keyBytes       []byte
-	endBytes       []byte
-	state          any // per-worker data owned by the workload
+	rpcMethod        string
+	request, reply   proto.Message
+	opKind           int // index into latencyRecorder.opKindNames
+	keyIndex         int
+	opSequenceNumber int64 // sequence number of the operation, in start order
+	keyBuf           []byte
+	rangeEndBuf      []byte
+	workloadState    any // per-worker data owned by the workload
 
-	revision  int64 // highest revision seen in a response
-	startTime time.Time
-	shard     *shard
+	highestSeenRev   int64 // highest revision seen in a response
+	requestStartTime time.Time
+	latencyShard     *latencyShard
 }
 
-// loop runs a workload on a set of workers until there are no more requests.
-type loop struct {
+// workloadLoop runs a workload on a set of workers until there are no more requests.
+type workloadLoop struct {
 	workload workload
 	// runCustomOperation, if not nil, performs an operation that is not a single unary RPC, and blocks until
 	// it finishes.
-	do       func(s *worker) error
-	recorder *recorder // nil disables recording
-	errors   *errorCounter
-	limit    int64     // maximum number of operations; 0 means unlimited
-	deadline time.Time // zero means no deadline
-	pacer    *pacer    // nil means that workers send requests as fast as possible
+	runCustomOperation func(s *worker) error
+	recorder           *latencyRecorder // nil disables recording
+	errorCounter       *errorCounter
+	maxOperations      int64         // maximum number of operations; 0 means unlimited
+	deadline           time.Time     // zero means no deadline
+	pacer              *requestPacer // nil means that workers send requests as fast as possible
 
-	issued, finished atomic.Int64
-	stopped          atomic.Bool
-	abortErr         atomic.Pointer[error] // the error that aborted the loop
+	issuedOpCount, finishedOpCount atomic.Int64
+	stopped                        atomic.Bool
+	abortErr                       atomic.Pointer[error] // the error that aborted the loop
 }
 
-// next prepares the next request. It returns false if the loop is over.
-func (s *worker) next() bool {
+// prepareNextRequest prepares the next request. It returns false if the loop is over.
+func (s *worker) prepareNextRequest() bool {
 	l := s.loop
 	if l.stopped.Load() {
 		return false
 	}
-	if s.startTime.IsZero() {
-		s.startTime = time.Now()
+	if s.requestStartTime.IsZero() {
+		s.requestStartTime = time.Now()
 	}
-	if !l.deadline.IsZero() && s.startTime.After(l.deadline) {
+	if !l.deadline.IsZero() && s.requestStartTime.After(l.deadline) {
 		return false
 	}
-	s.seq = l.issued.Add(1) - 1
-	return (l.limit == 0 || s.seq < l.limit) && l.workload.next(s)
+	s.opSequenceNumber = l.issuedOpCount.Add(1) - 1
+	return (l.maxOperations == 0 || s.opSequenceNumber < l.maxOperations) && l.workload.prepareNextRequest(s)
 }
 
-// done verifies and records the result of the request.
-func (s *worker) done(err error) {
+// finishRequest verifies and records the result of the request.
+func (s *worker) finishRequest(err error) {
 	if err == nil {
-		err = s.loop.workload.check(s)
+		err = s.loop.workload.checkResponse(s)
 	}
 	now := time.Now()
 	if err != nil {
-		s.loop.errors.add(err)
-	} else if s.shard != nil {
-		s.shard.record(s.kind, now.Sub(s.startTime))
+		s.loop.errorCounter.add(err)
+	} else if s.latencyShard != nil {
+		s.latencyShard.recordLatency(s.opKind, now.Sub(s.requestStartTime))
 	}
-	s.startTime = now
-	s.loop.finished.Add(1)
+	s.requestStartTime = now
+	s.loop.finishedOpCount.Add(1)
 }
 
-// abort stops the loop because the worker's connection accepts no more requests.
-func (s *worker) abort(err error) {
+// abortLoop stops the loop because the worker's connection accepts no more requests.
+func (s *worker) abortLoop(err error) {
 	s.loop.abortErr.CompareAndSwap(nil, &err)
 	s.loop.stopped.Store(true)
 }
 
-// checkHeader verifies that the revisions that a worker sees never decrease, and that each write increases
+// checkHeaderRevision verifies that the revisions that a worker sees never decrease, and that each write increases
 // the revision.
-func (s *worker) checkHeader(h *pb.ResponseHeader, wrote bool) error {
-	switch before := s.revision; {
+func (s *worker) checkHeaderRevision(h *pb.ResponseHeader, wrote bool) error {
+	switch before := s.highestSeenRev; {
 	case h.GetRevision() <= 0:
-		return badResponse("no revision in the header")
+		return newBadResponseError("no revision in the header")
 	case wrote && h.Revision <= before:
-		return badResponse("a write did not increase the revision")
+		return newBadResponseError("a write did not increase the revision")
 	case h.Revision < before:
-		return badResponse("the revision decreased")
+		return newBadResponseError("the revision decreased")
 	}
-	s.revision = h.Revision
+	s.highestSeenRev = h.Revision
 	return nil
 }
 
 // runLoop runs the loop on n workers and waits for it to finish.
-func (r *run) runLoop(ctx context.Context, l *loop, n int) error {
+func (r *benchmarkRun) runLoop(ctx context.Context, l *workloadLoop, n int) error {
 	var workers sync.WaitGroup
 	workers.Add(n)
 	for i := range n {
-		s := &worker{ctx: ctx, loop: l, client: r.clients[i%len(r.clients)], id: i, rng: rand.New(rand.NewPCG(r.config.Seed, uint64(i)+1))}
+		s := &worker{ctx: ctx, loop: l, client: r.workerClients[i%len(r.workerClients)], id: i, rng: rand.New(rand.NewPCG(r.config.Seed, uint64(i)+1))}
 		if l.recorder != nil {
-			s.shard = l.recorder.shard(i)
+			s.latencyShard = l.recorder.shardForWorker(i)
 		}
-		if l.do == nil {
+		if l.runCustomOperation == nil {
 			s.client.runWorker(s, workers.Done)
 			continue
 		}
 		go func() {
 			defer workers.Done()
-			for s.nextScheduled() {
-				s.done(l.do(s))
+			for s.waitAndPrepareRequest() {
+				s.finishRequest(l.runCustomOperation(s))
 			}
 		}()
 	}
@@ -150,10 +150,10 @@ func (r *run) runLoop(ctx context.Context, l *loop, n int) error {
 
 // superviseLoop stops the loop when ctx is canceled. If no response arrives within the timeout, it also
 // closes all connections.
-func (r *run) superviseLoop(ctx context.Context, l *loop, done chan struct{}) {
-	stalled := time.NewTicker(r.config.Timeout)
+func (r *benchmarkRun) superviseLoop(ctx context.Context, l *workloadLoop, done chan struct{}) {
+	stalled := time.NewTicker(r.config.ResponseTimeout)
 	defer stalled.Stop()
-	before, cancelled := l.finished.Load(), ctx.Done()
+	before, cancelled := l.finishedOpCount.Load(), ctx.Done()
 	for {
 		select {
 		case <-done:
@@ -162,12 +162,12 @@ func (r *run) superviseLoop(ctx context.Context, l *loop, done chan struct{}) {
 			l.stopped.Store(true)
 			cancelled = nil
 		case <-stalled.C:
-			now := l.finished.Load()
+			now := l.finishedOpCount.Load()
 			if now != before {
 				before = now
 				continue
 			}
-			err := fmt.Errorf("no response within %v", r.config.Timeout)
+			err := fmt.Errorf("no response within %v", r.config.ResponseTimeout)
 			l.abortErr.CompareAndSwap(nil, &err)
 			l.stopped.Store(true)
 			r.close()
@@ -177,33 +177,33 @@ func (r *run) superviseLoop(ctx context.Context, l *loop, done chan struct{}) {
 
 // errorCounter counts errors by message.
 type errorCounter struct {
-	mu     sync.Mutex
-	byText map[string]int64
+	mu             sync.Mutex
+	countByMessage map[string]int64
 }
 
-// maxErrorTexts limits the number of distinct messages that are kept.
-const maxErrorTexts = 100
+// maxDistinctErrorMessages limits the number of distinct messages that are kept.
+const maxDistinctErrorMessages = 100
 
 func (e *errorCounter) add(err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	text := err.Error()
-	if e.byText == nil {
-		e.byText = map[string]int64{}
+	if e.countByMessage == nil {
+		e.countByMessage = map[string]int64{}
 	}
-	if _, known := e.byText[text]; !known && len(e.byText) >= maxErrorTexts {
+	if _, known := e.countByMessage[text]; !known && len(e.countByMessage) >= maxDistinctErrorMessages {
 		text = "others"
 	}
-	e.byText[text]++
+	e.countByMessage[text]++
 }
 
-// err summarizes the errors with the most frequent message. It returns nil if there were none.
-func (e *errorCounter) err() error {
+// summaryError summarizes the errors with the most frequent message. It returns nil if there were none.
+func (e *errorCounter) summaryError() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	var sum, maxCount int64
 	var text string
-	for t, n := range e.byText {
+	for t, n := range e.countByMessage {
 		if sum += n; n > maxCount || n == maxCount && t < text {
 			maxCount, text = n, t
 		}

@@ -10,27 +10,27 @@ import (
 
 // Dimensions of the SVG image and its two plots, in pixels.
 const (
-	plotWidth, plotHeight = 560, 220
-	plotLeft, plotTop     = 80, 50
-	plotGap               = 90
-	pictureWidth          = plotLeft + plotWidth + 40
-	pictureHeight         = plotTop + 2*plotHeight + plotGap + 50
+	plotWidth, plotHeight         = 560, 220
+	plotMarginLeft, plotMarginTop = 80, 50
+	gapBetweenPlots               = 90
+	svgWidth                      = plotMarginLeft + plotWidth + 40
+	svgHeight                     = plotMarginTop + 2*plotHeight + gapBetweenPlots + 50
 )
 
 const (
-	colorMain  = "#1f6feb"
-	colorOther = "#d1580a"
+	primaryLineColor   = "#1f6feb"
+	secondaryLineColor = "#d1580a"
 )
 
-// Plot writes an SVG: latency by percentile, and throughput and p99 over time.
-func (p *Report) Plot(out io.Writer) error {
+// WriteSVGPlot writes an SVG: latency by percentile, and throughput and p99 over time.
+func (p *Report) WriteSVGPlot(out io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n", pictureWidth, pictureHeight)
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="12">`+"\n", svgWidth, svgHeight)
 	fmt.Fprintf(&b, `<rect width="100%%" height="100%%" fill="white"/>`+"\n")
-	title := fmt.Sprintf("%s: %.0f/s, p50 %s, p99 %s", p.Scenario, p.Total.Throughput, formatMicros(p.Total.P50), formatMicros(p.Total.P99))
-	drawText(&b, plotLeft, 22, "start", title)
-	p.plotPercentiles(&b, plotTop)
-	p.plotSeries(&b, plotTop+plotHeight+plotGap)
+	title := fmt.Sprintf("%s: %.0f/s, p50 %s, p99 %s", p.ScenarioName, p.TotalStats.OpsPerSecond, formatMicros(p.TotalStats.P50Micros), formatMicros(p.TotalStats.P99Micros))
+	drawText(&b, plotMarginLeft, 22, "start", title)
+	p.plotPercentiles(&b, plotMarginTop)
+	p.plotTimeSeries(&b, plotMarginTop+plotHeight+gapBetweenPlots)
 	b.WriteString("</svg>\n")
 	_, err := io.WriteString(out, b.String())
 	return err
@@ -39,9 +39,9 @@ func (p *Report) Plot(out io.Writer) error {
 // plotPercentiles plots latency on a logarithmic axis against the percentile's number of nines.
 func (p *Report) plotPercentiles(b *strings.Builder, top float64) {
 	low, high := math.Inf(1), 1.0
-	for _, at := range p.Percentiles {
-		if at.Micros > 0 {
-			low, high = min(low, at.Micros), max(high, at.Micros)
+	for _, at := range p.LatencyPercentiles {
+		if at.LatencyMicros > 0 {
+			low, high = min(low, at.LatencyMicros), max(high, at.LatencyMicros)
 		}
 	}
 	low, high = math.Floor(math.Log10(min(low, high))), math.Ceil(math.Log10(high*1.0001))
@@ -50,54 +50,54 @@ func (p *Report) plotPercentiles(b *strings.Builder, top float64) {
 	}
 	const maxNines = 5
 	x := func(percentile float64) float64 {
-		return plotLeft + plotWidth*min(-math.Log10(max(1-percentile/100, 1e-9)), maxNines)/maxNines
+		return plotMarginLeft + plotWidth*min(-math.Log10(max(1-percentile/100, 1e-9)), maxNines)/maxNines
 	}
 	drawAxes(b, top, "latency by percentile")
 	for e := low; e <= high; e++ {
 		at := y(math.Pow(10, e))
-		drawGridLine(b, plotLeft, at, plotLeft+plotWidth, at)
-		drawText(b, plotLeft-6, at+4, "end", formatMicros(math.Pow(10, e)))
+		drawGridLine(b, plotMarginLeft, at, plotMarginLeft+plotWidth, at)
+		drawText(b, plotMarginLeft-6, at+4, "end", formatMicros(math.Pow(10, e)))
 	}
 	for _, at := range []float64{0, 50, 90, 99, 99.9, 99.99, 99.999} {
 		drawGridLine(b, x(at), top, x(at), top+plotHeight)
 		drawText(b, x(at), top+plotHeight+16, "middle", fmt.Sprintf("%g%%", at))
 	}
 	var points []string
-	for _, at := range p.Percentiles {
-		if at.Micros > 0 {
-			points = append(points, fmt.Sprintf("%.1f,%.1f", x(at.Percentile), y(at.Micros)))
+	for _, at := range p.LatencyPercentiles {
+		if at.LatencyMicros > 0 {
+			points = append(points, fmt.Sprintf("%.1f,%.1f", x(at.Percentile), y(at.LatencyMicros)))
 		}
 	}
-	drawLine(b, points, colorMain)
+	drawPolyline(b, points, primaryLineColor)
 }
 
-// plotSeries plots throughput (left axis) and p99 latency (right axis) over time.
-func (p *Report) plotSeries(b *strings.Builder, top float64) {
+// plotTimeSeries plots throughput (left axis) and p99 latency (right axis) over time.
+func (p *Report) plotTimeSeries(b *strings.Builder, top float64) {
 	end, maxThroughput, maxP99 := 1e-3, 1.0, 1.0
-	for _, s := range p.Series {
-		end, maxThroughput, maxP99 = max(end, s.At), max(maxThroughput, s.Throughput), max(maxP99, s.P99)
+	for _, s := range p.IntervalSeries {
+		end, maxThroughput, maxP99 = max(end, s.ElapsedSeconds), max(maxThroughput, s.OpsPerSecond), max(maxP99, s.P99Micros)
 	}
 	drawAxes(b, top, "throughput and p99 latency over time")
 	for _, part := range []float64{0, 0.25, 0.5, 0.75, 1} {
 		at := top + plotHeight*(1-part)
-		drawGridLine(b, plotLeft, at, plotLeft+plotWidth, at)
-		drawText(b, plotLeft-6, at+4, "end", fmt.Sprintf("%.0f", part*maxThroughput))
-		drawText(b, plotLeft+plotWidth-4, at-3, "end", formatMicros(part*maxP99))
-		drawText(b, plotLeft+plotWidth*part, top+plotHeight+16, "middle", fmt.Sprintf("%.3g s", part*end))
+		drawGridLine(b, plotMarginLeft, at, plotMarginLeft+plotWidth, at)
+		drawText(b, plotMarginLeft-6, at+4, "end", fmt.Sprintf("%.0f", part*maxThroughput))
+		drawText(b, plotMarginLeft+plotWidth-4, at-3, "end", formatMicros(part*maxP99))
+		drawText(b, plotMarginLeft+plotWidth*part, top+plotHeight+16, "middle", fmt.Sprintf("%.3g s", part*end))
 	}
 	var rate, p99 []string
-	for _, s := range p.Series {
-		x := plotLeft + plotWidth*s.At/end
-		rate = append(rate, fmt.Sprintf("%.1f,%.1f", x, top+plotHeight*(1-s.Throughput/maxThroughput)))
-		p99 = append(p99, fmt.Sprintf("%.1f,%.1f", x, top+plotHeight*(1-s.P99/maxP99)))
+	for _, s := range p.IntervalSeries {
+		x := plotMarginLeft + plotWidth*s.ElapsedSeconds/end
+		rate = append(rate, fmt.Sprintf("%.1f,%.1f", x, top+plotHeight*(1-s.OpsPerSecond/maxThroughput)))
+		p99 = append(p99, fmt.Sprintf("%.1f,%.1f", x, top+plotHeight*(1-s.P99Micros/maxP99)))
 	}
-	drawLine(b, rate, colorMain)
-	drawLine(b, p99, colorOther)
+	drawPolyline(b, rate, primaryLineColor)
+	drawPolyline(b, p99, secondaryLineColor)
 }
 
 func drawAxes(b *strings.Builder, top float64, title string) {
-	drawText(b, plotLeft, top-8, "start", title)
-	fmt.Fprintf(b, `<rect x="%d" y="%.0f" width="%d" height="%d" fill="none" stroke="#888"/>`+"\n", plotLeft, top, plotWidth, plotHeight)
+	drawText(b, plotMarginLeft, top-8, "start", title)
+	fmt.Fprintf(b, `<rect x="%d" y="%.0f" width="%d" height="%d" fill="none" stroke="#888"/>`+"\n", plotMarginLeft, top, plotWidth, plotHeight)
 }
 
 func drawText(b *strings.Builder, x, y float64, anchor, s string) {
@@ -108,6 +108,6 @@ func drawGridLine(b *strings.Builder, x1, y1, x2, y2 float64) {
 	fmt.Fprintf(b, `<line x1="%.1f" y1="%.1f" x2="%.1f" y2="%.1f" stroke="#ddd"/>`+"\n", x1, y1, x2, y2)
 }
 
-func drawLine(b *strings.Builder, points []string, color string) {
+func drawPolyline(b *strings.Builder, points []string, color string) {
 	fmt.Fprintf(b, `<polyline points="%s" fill="none" stroke="%s" stroke-width="2"/>`+"\n", strings.Join(points, " "), color)
 }

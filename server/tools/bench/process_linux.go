@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// clockTick is the unit of CPU times in /proc (USER_HZ). It is the same on all Linux architectures that Go
+// procClockTick is the unit of CPU times in /proc (USER_HZ). It is the same on all Linux architectures that Go
 // supports.
-const clockTick = time.Second / 100
+const procClockTick = time.Second / 100
 
-// readProcess reads a process's resource usage from /proc. The number of bytes written stays 0 if reading it
+// readProcessUsage reads a process's resource usage from /proc. The number of bytes written stays 0 if reading it
 // is not permitted, as for another user's process.
-func readProcess(pid int) (p processUsage, err error) {
+func readProcessUsage(pid int) (p processUsage, err error) {
 	dir := fmt.Sprintf("/proc/%d/", pid)
 	stat, err := os.ReadFile(dir + "stat")
 	if err != nil {
@@ -30,20 +30,20 @@ func readProcess(pid int) (p processUsage, err error) {
 	}
 	user, err1 := strconv.ParseInt(string(fields[11]), 10, 64)
 	system, err2 := strconv.ParseInt(string(fields[12]), 10, 64)
-	status, err3 := readFields(dir + "status")
+	status, err3 := readProcNumericFields(dir + "status")
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return p, fmt.Errorf("--server-pid=%d: %w", pid, err)
 	}
-	p.cpu = time.Duration(user+system) * clockTick
-	p.rss, p.rssPeak = status["VmRSS"]<<10, status["VmHWM"]<<10
-	if io, err := readFields(dir + "io"); err == nil {
+	p.cpuTime = time.Duration(user+system) * procClockTick
+	p.rssBytes, p.rssPeakBytes = status["VmRSS"]<<10, status["VmHWM"]<<10
+	if io, err := readProcNumericFields(dir + "io"); err == nil {
 		p.writtenBytes = io["write_bytes"]
 	}
 	return p, nil
 }
 
-// readFields parses the "name: number" lines of a file and skips all others.
-func readFields(name string) (map[string]int64, error) {
+// readProcNumericFields parses the "name: number" lines of a file and skips all others.
+func readProcNumericFields(name string) (map[string]int64, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {
 		return nil, err

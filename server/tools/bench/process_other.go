@@ -4,6 +4,6 @@ package bench
 
 import "errors"
 
-func readProcess(int) (processUsage, error) {
+func readProcessUsage(int) (processUsage, error) {
 	return processUsage{}, errors.New("--server-pid is supported only on Linux")
 }

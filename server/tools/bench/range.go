@@ -11,16 +11,16 @@ import (
 
 func rangeScenarios() []Scenario {
 	return []Scenario{{
-		Name: "range", Short: "Read ranges of keys",
-		flags: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.rangeFlags} },
-		create: func(r *run) scenario {
-			load := rangeWorkload{r: r, size: r.config.RangeSize}
-			if r.config.WholePrefix {
-				load.size = r.config.KeySpace
+		Name: "range", ShortHelp: "Read ranges of keys",
+		flagRegistrars: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.addRangeFlags} },
+		newRunner: func(r *benchmarkRun) scenarioRunner {
+			load := rangeWorkload{run: r, keysPerRange: r.config.KeysPerRange}
+			if r.config.RangeWholePrefix {
+				load.keysPerRange = r.config.DistinctKeyCount
 			}
-			s := &closedLoopScenario{r: r, workload: load, names: []string{"range"}, preloadKeys: r.config.KeySpace}
-			if r.config.Stream {
-				s.do = load.stream
+			s := &closedLoopScenario{run: r, workload: load, opKindNames: []string{"range"}, preloadKeyCount: r.config.DistinctKeyCount}
+			if r.config.UseRangeStream {
+				s.runCustomOperation = load.runRangeStream
 			}
 			return s
 		},
@@ -28,28 +28,28 @@ func rangeScenarios() []Scenario {
 }
 
 type rangeWorkload struct {
-	r    *run
-	size int
+	run          *benchmarkRun
+	keysPerRange int
 }
 
-func (g rangeWorkload) next(s *worker) bool {
-	c, d := g.r.config, g.r.data
+func (g rangeWorkload) prepareNextRequest(s *worker) bool {
+	c, d := g.run.config, g.run.dataset
 	q := workerMessages[pb.RangeRequest, pb.RangeResponse](s)
-	s.key = s.rng.IntN(c.KeySpace - g.size + 1)
-	s.keyBytes = d.key(s.keyBytes[:0], s.key)
-	s.endBytes = d.key(s.endBytes[:0], s.key+g.size)
-	q.request.Key, q.request.RangeEnd = s.keyBytes, s.endBytes
-	if c.WholePrefix {
-		q.request.Key, q.request.RangeEnd = d.prefix, d.rangeEnd()
+	s.keyIndex = s.rng.IntN(c.DistinctKeyCount - g.keysPerRange + 1)
+	s.keyBuf = d.appendKey(s.keyBuf[:0], s.keyIndex)
+	s.rangeEndBuf = d.appendKey(s.rangeEndBuf[:0], s.keyIndex+g.keysPerRange)
+	q.request.Key, q.request.RangeEnd = s.keyBuf, s.rangeEndBuf
+	if c.RangeWholePrefix {
+		q.request.Key, q.request.RangeEnd = d.keyPrefix, d.rangeEnd()
 	}
-	q.request.Serializable, q.request.CountOnly, q.request.KeysOnly = c.Serializable, c.CountOnly, c.KeysOnly
-	s.method, s.request, s.reply = pb.KV_Range_FullMethodName, &q.request, &q.reply
+	q.request.Serializable, q.request.CountOnly, q.request.KeysOnly = c.SerializableReads, c.CountOnly, c.KeysOnly
+	s.rpcMethod, s.request, s.reply = pb.KV_Range_FullMethodName, &q.request, &q.reply
 	return true
 }
 
-// stream performs a RangeStream RPC and merges its chunks into the worker's response.
-func (g rangeWorkload) stream(s *worker) error {
-	st, err := s.client.open(s.ctx, pb.KV_RangeStream_FullMethodName)
+// runRangeStream performs a RangeStream RPC and merges its chunks into the worker's response.
+func (g rangeWorkload) runRangeStream(s *worker) error {
+	st, err := s.client.openStream(s.ctx, pb.KV_RangeStream_FullMethodName)
 	if err != nil {
 		return err
 	}
@@ -66,12 +66,12 @@ func (g rangeWorkload) stream(s *worker) error {
 		} else if err != nil {
 			return err
 		}
-		mergeChunk(merged, part.RangeResponse)
+		mergeRangeChunk(merged, part.RangeResponse)
 	}
 }
 
-// mergeChunk appends a chunk to the merged response. Unlike proto.Merge, it does not copy keys and values.
-func mergeChunk(merged, part *pb.RangeResponse) {
+// mergeRangeChunk appends a chunk to the merged response. Unlike proto.Merge, it does not copy keys and values.
+func mergeRangeChunk(merged, part *pb.RangeResponse) {
 	merged.Kvs = append(merged.Kvs, part.GetKvs()...)
 	if part.GetHeader() != nil {
 		merged.Header = part.Header
@@ -80,35 +80,35 @@ func mergeChunk(merged, part *pb.RangeResponse) {
 	merged.More = merged.More || part.GetMore()
 }
 
-func (g rangeWorkload) check(s *worker) error {
+func (g rangeWorkload) checkResponse(s *worker) error {
 	reply := s.reply.(*pb.RangeResponse)
-	if err := s.checkHeader(reply.Header, false); err != nil {
+	if err := s.checkHeaderRevision(reply.Header, false); err != nil {
 		return err
 	}
-	rows := g.size
-	if g.r.config.CountOnly {
+	rows := g.keysPerRange
+	if g.run.config.CountOnly {
 		rows = 0
 	}
-	return g.r.checkRows(s, reply, s.key, rows, g.size)
+	return g.run.checkRangeResponse(s, reply, s.keyIndex, rows, g.keysPerRange)
 }
 
-// checkRows verifies a range response over preloaded keys. The response must contain rows keys starting at
+// checkRangeResponse verifies a range response over preloaded keys. The response must contain rows keys starting at
 // index first, and its Count and More must match a range of total keys.
-func (r *run) checkRows(s *worker, reply *pb.RangeResponse, first, rows, total int) error {
+func (r *benchmarkRun) checkRangeResponse(s *worker, reply *pb.RangeResponse, first, rows, total int) error {
 	switch {
 	case reply.Count != int64(total):
-		return badResponse("the count does not match the number of keys in the range")
+		return newBadResponseError("the count does not match the number of keys in the range")
 	case len(reply.Kvs) != rows:
-		return badResponse("the response has the wrong number of keys")
+		return newBadResponseError("the response has the wrong number of keys")
 	case reply.More != (rows > 0 && rows < total):
-		return badResponse("the response has the wrong value for More")
+		return newBadResponseError("the response has the wrong value for More")
 	}
 	for i, kv := range reply.Kvs {
-		s.endBytes = r.data.key(s.endBytes[:0], first+i)
-		if err := verifyBytes("a key in the range", kv.Key, s.endBytes); err != nil {
+		s.rangeEndBuf = r.dataset.appendKey(s.rangeEndBuf[:0], first+i)
+		if err := verifyBytes("a key in the range", kv.Key, s.rangeEndBuf); err != nil {
 			return err
 		}
-		want := r.data.value(first+i, 0)
+		want := r.dataset.valueForWrite(first+i, 0)
 		if r.config.KeysOnly {
 			want = nil
 		}

@@ -11,53 +11,53 @@ import (
 // Range and precision of the latency histograms. The resolution is half a microsecond, or three significant
 // digits.
 const (
-	minLatency        = time.Microsecond
-	maxLatency        = 100 * time.Second
-	significantDigits = 3
+	minLatency                 = time.Microsecond
+	maxLatency                 = 100 * time.Second
+	histogramSignificantDigits = 3
 )
 
 func newHistogram() *hdrhistogram.Histogram {
-	return hdrhistogram.New(int64(minLatency), int64(maxLatency), significantDigits)
+	return hdrhistogram.New(int64(minLatency), int64(maxLatency), histogramSignificantDigits)
 }
 
-// recorder collects latencies by kind of operation.
-type recorder struct {
-	kinds  []string
-	shards []*shard
+// latencyRecorder collects latencies by kind of operation.
+type latencyRecorder struct {
+	opKindNames []string
+	shards      []*latencyShard
 
 	// mu guards the fields below.
-	mu                  sync.Mutex
-	startTime, lastTick time.Time
-	totals              []*hdrhistogram.Histogram
-	interval            *hdrhistogram.Histogram
-	series              []Interval
+	mu                           sync.Mutex
+	startTime, intervalStartTime time.Time
+	totalHistogramByOpKind       []*hdrhistogram.Histogram
+	intervalHistogram            *hdrhistogram.Histogram
+	completedIntervals           []IntervalStats
 }
 
-// shard collects the latencies of a subset of the workers since the current interval began, to reduce lock
+// latencyShard collects the latencies of a subset of the workers since the current interval began, to reduce lock
 // contention.
-type shard struct {
-	mu     sync.Mutex
-	counts []*hdrhistogram.Histogram
+type latencyShard struct {
+	mu                sync.Mutex
+	histogramByOpKind []*hdrhistogram.Histogram
 }
 
-func newRecorder(kinds []string) *recorder {
-	r := &recorder{kinds: kinds, interval: newHistogram()}
-	r.totals = histograms(len(kinds))
+func newLatencyRecorder(kinds []string) *latencyRecorder {
+	r := &latencyRecorder{opKindNames: kinds, intervalHistogram: newHistogram()}
+	r.totalHistogramByOpKind = newHistograms(len(kinds))
 	for range min(8, runtime.GOMAXPROCS(0)) {
-		r.shards = append(r.shards, &shard{counts: histograms(len(kinds))})
+		r.shards = append(r.shards, &latencyShard{histogramByOpKind: newHistograms(len(kinds))})
 	}
 	return r
 }
 
 // start marks the start of the measurement.
-func (r *recorder) start() {
+func (r *latencyRecorder) start() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.startTime = time.Now()
-	r.lastTick = r.startTime
+	r.intervalStartTime = r.startTime
 }
 
-func histograms(n int) []*hdrhistogram.Histogram {
+func newHistograms(n int) []*hdrhistogram.Histogram {
 	list := make([]*hdrhistogram.Histogram, n)
 	for i := range list {
 		list[i] = newHistogram()
@@ -65,56 +65,56 @@ func histograms(n int) []*hdrhistogram.Histogram {
 	return list
 }
 
-func (r *recorder) shard(i int) *shard { return r.shards[i%len(r.shards)] }
+func (r *latencyRecorder) shardForWorker(i int) *latencyShard { return r.shards[i%len(r.shards)] }
 
-func (s *shard) record(kind int, d time.Duration) {
+func (s *latencyShard) recordLatency(kind int, d time.Duration) {
 	s.mu.Lock()
-	_ = s.counts[kind].RecordValue(int64(min(max(d, 0), maxLatency))) // cannot fail: the value is clamped to the histogram's range
+	_ = s.histogramByOpKind[kind].RecordValue(int64(min(max(d, 0), maxLatency))) // cannot fail: the value is clamped to the histogram's range
 	s.mu.Unlock()
 }
 
-// tick closes the current interval of the time series, which covers all kinds of operations.
-func (r *recorder) tick() Interval {
+// closeInterval closes the current interval of the time series, which covers all kinds of operations.
+func (r *latencyRecorder) closeInterval() IntervalStats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	r.interval.Reset()
+	r.intervalHistogram.Reset()
 	for _, s := range r.shards {
 		s.mu.Lock()
-		for kind, h := range s.counts {
+		for kind, h := range s.histogramByOpKind {
 			if h.TotalCount() > 0 {
-				r.totals[kind].Merge(h)
-				r.interval.Merge(h)
+				r.totalHistogramByOpKind[kind].Merge(h)
+				r.intervalHistogram.Merge(h)
 				h.Reset()
 			}
 		}
 		s.mu.Unlock()
 	}
-	n := r.interval.TotalCount()
-	last := Interval{
-		At: now.Sub(r.startTime).Seconds(), Operations: n,
-		Throughput: float64(n) / max(now.Sub(r.lastTick).Seconds(), 1e-6),
-		P50:        micros(r.interval.ValueAtQuantile(50)), P99: micros(r.interval.ValueAtQuantile(99)),
+	n := r.intervalHistogram.TotalCount()
+	last := IntervalStats{
+		ElapsedSeconds: now.Sub(r.startTime).Seconds(), OperationCount: n,
+		OpsPerSecond: float64(n) / max(now.Sub(r.intervalStartTime).Seconds(), 1e-6),
+		P50Micros:    nanosToMicros(r.intervalHistogram.ValueAtQuantile(50)), P99Micros: nanosToMicros(r.intervalHistogram.ValueAtQuantile(99)),
 	}
-	r.lastTick = now
-	r.series = append(r.series, last)
+	r.intervalStartTime = now
+	r.completedIntervals = append(r.completedIntervals, last)
 	return last
 }
 
 // percentileMicros returns a latency percentile of one kind of operation, up to the last closed interval.
-func (r *recorder) percentileMicros(kind int, percentile float64) float64 {
+func (r *latencyRecorder) percentileMicros(kind int, percentile float64) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return micros(r.totals[kind].ValueAtQuantile(percentile))
+	return nanosToMicros(r.totalHistogramByOpKind[kind].ValueAtQuantile(percentile))
 }
 
-// merged returns the combined latencies of the operation kinds in [from, to), up to the last closed interval.
-func (r *recorder) merged(from, to int) *hdrhistogram.Histogram {
+// mergedHistogram returns the combined latencies of the operation kinds in [from, to), up to the last closed interval.
+func (r *latencyRecorder) mergedHistogram(from, to int) *hdrhistogram.Histogram {
 	sum := newHistogram()
-	for _, h := range r.totals[from:to] {
+	for _, h := range r.totalHistogramByOpKind[from:to] {
 		sum.Merge(h)
 	}
 	return sum
 }
 
-func micros(nanos int64) float64 { return float64(nanos) / 1000 }
+func nanosToMicros(nanos int64) float64 { return float64(nanos) / 1000 }

@@ -13,130 +13,130 @@ import (
 
 // Report is the result of a run, and defines the JSON output. Latencies are in microseconds.
 type Report struct {
-	Scenario    string           `json:"scenario"`
-	Client      string           `json:"client"`
-	Began       time.Time        `json:"began"`
-	Connections int              `json:"connections"`
-	InFlight    int              `json:"inFlight"`
-	Rate        int              `json:"rate,omitempty"`
-	KeySize     int              `json:"keySize"`
-	ValueSize   int              `json:"valueSize"`
-	KeySpace    int              `json:"keySpace"`
-	Seed        uint64           `json:"seed"`
-	Seconds     float64          `json:"seconds"`
-	Errors      map[string]int64 `json:"errors,omitempty"`
-	Total       OperationStats   `json:"total"`
+	ScenarioName            string           `json:"scenario"`
+	ClientKind              string           `json:"client"`
+	StartTime               time.Time        `json:"began"`
+	ConnectionCount         int              `json:"connections"`
+	InFlightRequests        int              `json:"inFlight"`
+	TargetRequestsPerSecond int              `json:"rate,omitempty"`
+	KeySizeBytes            int              `json:"keySize"`
+	ValueSizeBytes          int              `json:"valueSize"`
+	DistinctKeyCount        int              `json:"keySpace"`
+	Seed                    uint64           `json:"seed"`
+	DurationSeconds         float64          `json:"seconds"`
+	ErrorCountByMessage     map[string]int64 `json:"errors,omitempty"`
+	TotalStats              OperationStats   `json:"total"`
 	// StatsByOpKind breaks TotalStats down if it covers several kinds of operations. It also lists the kinds
 	// that TotalStats excludes.
-	Kinds []OperationStats `json:"kinds,omitempty"`
-	// ClientCPU is the load generator's own CPU time per operation in TotalStats.
-	ClientCPU float64      `json:"clientCPUMicrosPerOperation"`
-	Server    *ServerUsage `json:"server,omitempty"`
-	// Metrics holds the scenario-specific results.
-	Metrics     []Metric   `json:"figures,omitempty"`
-	Percentiles []Point    `json:"percentiles"`
-	Series      []Interval `json:"series"`
+	StatsByOpKind []OperationStats `json:"kinds,omitempty"`
+	// ClientCPUMicrosPerOp is the load generator's own CPU time per operation in TotalStats.
+	ClientCPUMicrosPerOp float64      `json:"clientCPUMicrosPerOperation"`
+	ServerUsage          *ServerUsage `json:"server,omitempty"`
+	// ScenarioMetrics holds the scenario-specific results.
+	ScenarioMetrics    []ScenarioMetric    `json:"figures,omitempty"`
+	LatencyPercentiles []PercentileLatency `json:"percentiles"`
+	IntervalSeries     []IntervalStats     `json:"series"`
 }
 
 // OperationStats holds the throughput and latency of one kind of operation. Name is part of the
 // JSON output, so its values must not change.
 type OperationStats struct {
-	Name       string  `json:"name"`
-	Operations int64   `json:"operations"`
-	Throughput float64 `json:"perSecond"`
-	Mean       float64 `json:"meanMicros"`
-	P50        float64 `json:"p50Micros"`
-	P90        float64 `json:"p90Micros"`
-	P99        float64 `json:"p99Micros"`
-	P999       float64 `json:"p999Micros"`
-	Max        float64 `json:"maxMicros"`
+	Name           string  `json:"name"`
+	OperationCount int64   `json:"operations"`
+	OpsPerSecond   float64 `json:"perSecond"`
+	MeanMicros     float64 `json:"meanMicros"`
+	P50Micros      float64 `json:"p50Micros"`
+	P90Micros      float64 `json:"p90Micros"`
+	P99Micros      float64 `json:"p99Micros"`
+	P999Micros     float64 `json:"p999Micros"`
+	MaxMicros      float64 `json:"maxMicros"`
 }
 
 // ServerUsage describes the resources that the server processes used during the measurement.
 type ServerUsage struct {
-	CPU          float64 `json:"cpuMicrosPerOperation"`
-	CPUSeconds   float64 `json:"cpuSeconds"`
-	RSSBytes     int64   `json:"rssBytes"`     // at the end of the run
-	RSSPeakBytes int64   `json:"rssPeakBytes"` // since the process started
+	CPUMicrosPerOp float64 `json:"cpuMicrosPerOperation"`
+	CPUSeconds     float64 `json:"cpuSeconds"`
+	RSSBytes       int64   `json:"rssBytes"`     // at the end of the run
+	RSSPeakBytes   int64   `json:"rssPeakBytes"` // since the process started
 	// WrittenBytes is the kernel's count of dirtied page cache bytes. It can be many times the amount that
 	// reaches the disk.
 	WrittenBytes int64 `json:"writtenBytes"`
 }
 
-// Metric is a named, scenario-specific result. Name and Unit are part of the JSON output, so their
+// ScenarioMetric is a named, scenario-specific result. Name and Unit are part of the JSON output, so their
 // values must not change.
-type Metric struct {
+type ScenarioMetric struct {
 	Name  string  `json:"name"`
 	Value float64 `json:"value"`
 	Unit  string  `json:"unit"`
 }
 
-// Point is the latency at a percentile from 0 to 100.
-type Point struct {
-	Percentile float64 `json:"percentile"`
-	Micros     float64 `json:"micros"`
+// PercentileLatency is the latency at a percentile from 0 to 100.
+type PercentileLatency struct {
+	Percentile    float64 `json:"percentile"`
+	LatencyMicros float64 `json:"micros"`
 }
 
-// Interval holds the results of about one second of the run, for all kinds of operations together.
-type Interval struct {
-	At         float64 `json:"at"` // seconds since the start of the run
-	Operations int64   `json:"operations"`
-	Throughput float64 `json:"perSecond"`
-	P50        float64 `json:"p50Micros"`
-	P99        float64 `json:"p99Micros"`
+// IntervalStats holds the results of about one second of the run, for all kinds of operations together.
+type IntervalStats struct {
+	ElapsedSeconds float64 `json:"at"` // seconds since the start of the run
+	OperationCount int64   `json:"operations"`
+	OpsPerSecond   float64 `json:"perSecond"`
+	P50Micros      float64 `json:"p50Micros"`
+	P99Micros      float64 `json:"p99Micros"`
 }
 
-// percentiles are the points of the latency plot, which are denser in the tail.
-var percentiles = []float64{0, 5, 10, 20, 30, 40, 50, 60, 70, 75, 80, 85, 90, 92.5, 95, 97, 98, 99, 99.5, 99.9, 99.95, 99.99, 99.999, 100}
+// plottedPercentiles are the points of the latency plot, which are denser in the tail.
+var plottedPercentiles = []float64{0, 5, 10, 20, 30, 40, 50, 60, 70, 75, 80, 85, 90, 92.5, 95, 97, 98, 99, 99.5, 99.9, 99.95, 99.99, 99.999, 100}
 
-func (r *run) report(name string, rec *recorder, totalKinds int, before, after usage) *Report {
+func (r *benchmarkRun) buildReport(name string, rec *latencyRecorder, totalKinds int, before, after resourceUsage) *Report {
 	c := r.config
-	seconds := after.at.Sub(before.at).Seconds()
-	total := rec.merged(0, totalKinds)
+	seconds := after.sampledAt.Sub(before.sampledAt).Seconds()
+	total := rec.mergedHistogram(0, totalKinds)
 	p := &Report{
-		Scenario: name, Client: c.Client, Began: before.at.UTC(), Connections: c.Connections, InFlight: c.InFlight, Rate: c.Rate,
-		KeySize: c.KeySize, ValueSize: c.ValueSize, KeySpace: c.KeySpace, Seed: c.Seed,
-		Seconds: seconds, Errors: maps.Clone(r.errors.byText), Series: rec.series,
-		Total: newOperationStats("all", total, seconds),
+		ScenarioName: name, ClientKind: c.ClientKind, StartTime: before.sampledAt.UTC(), ConnectionCount: c.ConnectionCount, InFlightRequests: c.InFlightRequests, TargetRequestsPerSecond: c.RequestsPerSecond,
+		KeySizeBytes: c.KeySizeBytes, ValueSizeBytes: c.ValueSizeBytes, DistinctKeyCount: c.DistinctKeyCount, Seed: c.Seed,
+		DurationSeconds: seconds, ErrorCountByMessage: maps.Clone(r.errorCounter.countByMessage), IntervalSeries: rec.completedIntervals,
+		TotalStats: newOperationStats("all", total, seconds),
 	}
 	first := 0
 	if totalKinds == 1 {
-		p.Total.Name, first = rec.kinds[0], 1
+		p.TotalStats.Name, first = rec.opKindNames[0], 1
 	}
-	for i := first; i < len(rec.kinds); i++ {
-		p.Kinds = append(p.Kinds, newOperationStats(rec.kinds[i], rec.totals[i], seconds))
+	for i := first; i < len(rec.opKindNames); i++ {
+		p.StatsByOpKind = append(p.StatsByOpKind, newOperationStats(rec.opKindNames[i], rec.totalHistogramByOpKind[i], seconds))
 	}
-	for _, at := range percentiles {
-		p.Percentiles = append(p.Percentiles, Point{at, micros(total.ValueAtQuantile(at))})
+	for _, at := range plottedPercentiles {
+		p.LatencyPercentiles = append(p.LatencyPercentiles, PercentileLatency{at, nanosToMicros(total.ValueAtQuantile(at))})
 	}
 	operations := float64(max(1, total.TotalCount()))
-	p.ClientCPU = float64((after.client - before.client).Microseconds()) / operations
+	p.ClientCPUMicrosPerOp = float64((after.clientCPUTime - before.clientCPUTime).Microseconds()) / operations
 	if len(c.ServerPIDs) > 0 {
-		cpu := after.server.cpu - before.server.cpu
-		p.Server = &ServerUsage{
-			CPU: float64(cpu.Microseconds()) / operations, CPUSeconds: cpu.Seconds(),
-			RSSBytes: after.server.rss, RSSPeakBytes: after.server.rssPeak,
-			WrittenBytes: after.server.writtenBytes - before.server.writtenBytes,
+		cpu := after.serverUsage.cpuTime - before.serverUsage.cpuTime
+		p.ServerUsage = &ServerUsage{
+			CPUMicrosPerOp: float64(cpu.Microseconds()) / operations, CPUSeconds: cpu.Seconds(),
+			RSSBytes: after.serverUsage.rssBytes, RSSPeakBytes: after.serverUsage.rssPeakBytes,
+			WrittenBytes: after.serverUsage.writtenBytes - before.serverUsage.writtenBytes,
 		}
 	}
 	return p
 }
 
 func newOperationStats(name string, h *hdrhistogram.Histogram, seconds float64) OperationStats {
-	at := func(q float64) float64 { return micros(h.ValueAtQuantile(q)) }
+	at := func(q float64) float64 { return nanosToMicros(h.ValueAtQuantile(q)) }
 	return OperationStats{
-		Name: name, Operations: h.TotalCount(), Throughput: float64(h.TotalCount()) / max(seconds, 1e-6),
-		Mean: h.Mean() / 1000, P50: at(50), P90: at(90), P99: at(99), P999: at(99.9), Max: micros(h.Max()),
+		Name: name, OperationCount: h.TotalCount(), OpsPerSecond: float64(h.TotalCount()) / max(seconds, 1e-6),
+		MeanMicros: h.Mean() / 1000, P50Micros: at(50), P90Micros: at(90), P99Micros: at(99), P999Micros: at(99.9), MaxMicros: nanosToMicros(h.Max()),
 	}
 }
 
-// Print writes the report as a table.
-func (p *Report) Print(out io.Writer) error {
+// PrintTable writes the report as a table.
+func (p *Report) PrintTable(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "\toperations\tops/s\tmean\tp50\tp90\tp99\tp99.9\tmax\t")
-	for _, k := range append([]OperationStats{p.Total}, p.Kinds...) {
-		fmt.Fprintf(w, "%s\t%d\t%.0f\t%s\t%s\t%s\t%s\t%s\t%s\t\n", k.Name, k.Operations, k.Throughput,
-			formatMicros(k.Mean), formatMicros(k.P50), formatMicros(k.P90), formatMicros(k.P99), formatMicros(k.P999), formatMicros(k.Max))
+	for _, k := range append([]OperationStats{p.TotalStats}, p.StatsByOpKind...) {
+		fmt.Fprintf(w, "%s\t%d\t%.0f\t%s\t%s\t%s\t%s\t%s\t%s\t\n", k.Name, k.OperationCount, k.OpsPerSecond,
+			formatMicros(k.MeanMicros), formatMicros(k.P50Micros), formatMicros(k.P90Micros), formatMicros(k.P99Micros), formatMicros(k.P999Micros), formatMicros(k.MaxMicros))
 	}
 	if err := w.Flush(); err != nil { // also reports earlier write errors
 		return err
@@ -145,18 +145,18 @@ func (p *Report) Print(out io.Writer) error {
 	w = tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	line := func(name, format string, args ...any) { fmt.Fprintf(w, name+":\t"+format+"\n", args...) }
 	line("load", "%s with the %s client, %d in flight, %d connections, %d keys of %d bytes, values of %d bytes, %.1f s",
-		p.Scenario, p.Client, p.InFlight, p.Connections, p.KeySpace, p.KeySize, p.ValueSize, p.Seconds)
-	line("client CPU", "%.1f µs per operation", p.ClientCPU)
-	if s := p.Server; s != nil {
-		line("server CPU", "%.1f µs per operation, %.2f s in total", s.CPU, s.CPUSeconds)
+		p.ScenarioName, p.ClientKind, p.InFlightRequests, p.ConnectionCount, p.DistinctKeyCount, p.KeySizeBytes, p.ValueSizeBytes, p.DurationSeconds)
+	line("client CPU", "%.1f µs per operation", p.ClientCPUMicrosPerOp)
+	if s := p.ServerUsage; s != nil {
+		line("server CPU", "%.1f µs per operation, %.2f s in total", s.CPUMicrosPerOp, s.CPUSeconds)
 		line("server memory", "%s, peak %s", formatBytes(s.RSSBytes), formatBytes(s.RSSPeakBytes))
 		line("server writes", "%s of dirtied file pages", formatBytes(s.WrittenBytes))
 	}
-	for _, f := range p.Metrics {
+	for _, f := range p.ScenarioMetrics {
 		line(f.Name, "%.6g %s", f.Value, f.Unit)
 	}
-	for _, text := range slices.Sorted(maps.Keys(p.Errors)) {
-		line("errors", "%d: %s", p.Errors[text], text)
+	for _, text := range slices.Sorted(maps.Keys(p.ErrorCountByMessage)) {
+		line("errors", "%d: %s", p.ErrorCountByMessage[text], text)
 	}
 	return w.Flush()
 }

@@ -13,32 +13,32 @@ import (
 
 // Scenario is a named benchmark.
 type Scenario struct {
-	Name, Short string
-	flags       func(*Config) []func(*pflag.FlagSet)
-	create      func(*run) scenario
+	Name, ShortHelp string
+	flagRegistrars  func(*Config) []func(*pflag.FlagSet)
+	newRunner       func(*benchmarkRun) scenarioRunner
 }
 
-// Flags adds the common flags and the scenario's own flags to fs.
-func (s *Scenario) Flags(c *Config, fs *pflag.FlagSet) {
-	c.Flags(fs)
-	if s.flags != nil {
-		for _, add := range s.flags(c) {
+// AddFlags adds the common flags and the scenario's own flags to fs.
+func (s *Scenario) AddFlags(c *Config, fs *pflag.FlagSet) {
+	c.AddFlags(fs)
+	if s.flagRegistrars != nil {
+		for _, add := range s.flagRegistrars(c) {
 			add(fs)
 		}
 	}
 }
 
-// scenario is the state of a Scenario during one run.
-type scenario interface {
-	// kinds returns the names of the kinds of operations. The first totalKinds of them make up the report's
+// scenarioRunner is the state of a Scenario during one run.
+type scenarioRunner interface {
+	// operationKinds returns the names of the kinds of operations. The first totalKinds of them make up the report's
 	// total.
-	kinds() (names []string, totalKinds int)
-	prepare(ctx context.Context, rec *recorder) error
+	operationKinds() (names []string, totalKinds int)
+	prepare(ctx context.Context, rec *latencyRecorder) error
 	// close stops anything that prepare and measure left running.
 	close()
 	// measure runs the workload and returns the results other than latencies. If ctx is canceled, it returns
 	// early with an error.
-	measure(ctx context.Context, rec *recorder) ([]Metric, error)
+	measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error)
 }
 
 // Scenarios returns all scenarios.
@@ -46,17 +46,17 @@ func Scenarios() []Scenario {
 	return slices.Concat(kvScenarios(), rangeScenarios(), txnScenarios(), watchScenarios(), interferenceScenarios(), leaseScenarios(), kubernetesScenarios())
 }
 
-// run holds the state shared by all parts of a running benchmark.
-type run struct {
-	config  *Config
-	data    *dataset
-	errors  errorCounter
-	clients []client // the workers' connections
-	// revisions holds the mod revision of each preloaded key. Each element is accessed by only one worker.
-	revisions []int64
+// benchmarkRun holds the state shared by all parts of a running benchmark.
+type benchmarkRun struct {
+	config        *Config
+	dataset       *dataset
+	errorCounter  errorCounter
+	workerClients []rpcClient // the workers' connections
+	// modRevByKeyIndex holds the mod revision of each preloaded key. Each element is accessed by only one worker.
+	modRevByKeyIndex []int64
 
 	mu         sync.Mutex
-	allClients []client // all connections, including those of watch streams
+	allClients []rpcClient // all connections, including those of watch streams
 }
 
 // Run runs a scenario. Once the measurement has started, it returns a report even if it also returns an
@@ -65,48 +65,48 @@ func Run(ctx context.Context, s Scenario, c Config) (report *Report, err error) 
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	r := &run{config: &c, data: newDataset(&c)}
+	r := &benchmarkRun{config: &c, dataset: newDataset(&c)}
 	defer r.close()
-	if r.clients, err = r.connect(ctx, c.Connections); err != nil {
+	if r.workerClients, err = r.openConnections(ctx, c.ConnectionCount); err != nil {
 		return nil, err
 	}
-	load := s.create(r)
+	load := s.newRunner(r)
 	defer load.close()
-	names, totalKinds := load.kinds()
-	rec := newRecorder(names)
+	names, totalKinds := load.operationKinds()
+	rec := newLatencyRecorder(names)
 	if err := load.prepare(ctx, rec); err != nil {
 		return nil, fmt.Errorf("prepare: %w", err)
 	}
-	if err := r.errors.err(); err != nil {
+	if err := r.errorCounter.summaryError(); err != nil {
 		return nil, fmt.Errorf("prepare: %w", err)
 	}
-	before, err := readUsage(c.ServerPIDs)
+	before, err := readResourceUsage(c.ServerPIDs)
 	if err != nil {
 		return nil, err
 	}
 	rec.start()
-	stop := r.startProgress(rec)
+	stop := r.startProgressTicker(rec)
 	extra, err := load.measure(ctx, rec)
 	stop()
-	after, usageErr := readUsage(c.ServerPIDs)
+	after, usageErr := readResourceUsage(c.ServerPIDs)
 	err = errors.Join(err, usageErr)
-	report = r.report(s.Name, rec, totalKinds, before, after)
-	report.Metrics = append(report.Metrics, extra...)
+	report = r.buildReport(s.Name, rec, totalKinds, before, after)
+	report.ScenarioMetrics = append(report.ScenarioMetrics, extra...)
 	if !c.AllowErrors {
-		err = errors.Join(err, r.errors.err())
+		err = errors.Join(err, r.errorCounter.summaryError())
 	}
 	return report, err
 }
 
-// connect opens n connections, distributed round-robin over the endpoints.
-func (r *run) connect(ctx context.Context, n int) ([]client, error) {
+// openConnections opens n connections, distributed round-robin over the endpoints.
+func (r *benchmarkRun) openConnections(ctx context.Context, n int) ([]rpcClient, error) {
 	tls, err := r.config.tlsConfig()
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.config.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, r.config.ResponseTimeout)
 	defer cancel()
-	var list []client
+	var list []rpcClient
 	for i := range n {
 		c, err := r.config.dial(ctx, r.config.Endpoints[i%len(r.config.Endpoints)], tls)
 		if err != nil {
@@ -121,7 +121,7 @@ func (r *run) connect(ctx context.Context, n int) ([]client, error) {
 }
 
 // close closes all connections. It is idempotent.
-func (r *run) close() {
+func (r *benchmarkRun) close() {
 	r.mu.Lock()
 	list := r.allClients
 	r.allClients = nil
@@ -131,9 +131,9 @@ func (r *run) close() {
 	}
 }
 
-// startProgress closes an interval and prints it once per second. The returned function stops the ticker and
+// startProgressTicker closes an interval and prints it once per second. The returned function stops the ticker and
 // closes the last interval.
-func (r *run) startProgress(rec *recorder) (stop func()) {
+func (r *benchmarkRun) startProgressTicker(rec *latencyRecorder) (stop func()) {
 	quit := make(chan struct{})
 	var end sync.WaitGroup
 	end.Go(func() {
@@ -142,9 +142,9 @@ func (r *run) startProgress(rec *recorder) (stop func()) {
 		for {
 			select {
 			case <-t.C:
-				r.printProgress(rec.tick())
+				r.printProgress(rec.closeInterval())
 			case <-quit:
-				rec.tick()
+				rec.closeInterval()
 				return
 			}
 		}
@@ -152,48 +152,50 @@ func (r *run) startProgress(rec *recorder) (stop func()) {
 	return func() { close(quit); end.Wait() }
 }
 
-func (r *run) printProgress(s Interval) {
-	if r.config.Progress != nil {
-		fmt.Fprintf(r.config.Progress, "%5.0f s %10.0f/s   p50 %s   p99 %s\n", s.At, s.Throughput, formatMicros(s.P50), formatMicros(s.P99))
+func (r *benchmarkRun) printProgress(s IntervalStats) {
+	if r.config.ProgressWriter != nil {
+		fmt.Fprintf(r.config.ProgressWriter, "%5.0f s %10.0f/s   p50 %s   p99 %s\n", s.ElapsedSeconds, s.OpsPerSecond, formatMicros(s.P50Micros), formatMicros(s.P99Micros))
 	}
 }
 
 // closedLoopScenario is a scenario in which each worker sends one request after another.
 type closedLoopScenario struct {
-	r             *run
-	workload      workload
-	names         []string
-	preloadKeys   int // number of keys to write before the measurement
-	limit         int64
-	exclusiveKeys bool // each worker has keys that no other worker writes
-	do            func(*worker) error
+	run                    *benchmarkRun
+	workload               workload
+	opKindNames            []string
+	preloadKeyCount        int // number of keys to write before the measurement
+	maxOperations          int64
+	keysExclusivePerWorker bool // each worker has keys that no other worker writes
+	runCustomOperation     func(*worker) error
 }
 
-func (s *closedLoopScenario) kinds() ([]string, int) { return s.names, len(s.names) }
+func (s *closedLoopScenario) operationKinds() ([]string, int) {
+	return s.opKindNames, len(s.opKindNames)
+}
 
-func (s *closedLoopScenario) prepare(ctx context.Context, _ *recorder) error {
-	if s.exclusiveKeys && s.r.config.KeySpace < s.r.config.InFlight {
-		return invalidFlag("key-space", s.r.config.KeySpace, "at least --in-flight")
+func (s *closedLoopScenario) prepare(ctx context.Context, _ *latencyRecorder) error {
+	if s.keysExclusivePerWorker && s.run.config.DistinctKeyCount < s.run.config.InFlightRequests {
+		return invalidFlagError("key-space", s.run.config.DistinctKeyCount, "at least --in-flight")
 	}
-	return s.r.preload(ctx, s.preloadKeys)
+	return s.run.preloadKeys(ctx, s.preloadKeyCount)
 }
 
 func (s *closedLoopScenario) close() {}
 
-func (s *closedLoopScenario) measure(ctx context.Context, rec *recorder) ([]Metric, error) {
-	l := s.r.newMeasuredLoop(s.workload, rec)
-	l.do = s.do
-	if s.limit > 0 && (l.limit == 0 || l.limit > s.limit) {
-		l.limit = s.limit
+func (s *closedLoopScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
+	l := s.run.newMeasuredLoop(s.workload, rec)
+	l.runCustomOperation = s.runCustomOperation
+	if s.maxOperations > 0 && (l.maxOperations == 0 || l.maxOperations > s.maxOperations) {
+		l.maxOperations = s.maxOperations
 	}
-	return nil, s.r.runLoop(ctx, l, s.r.config.InFlight)
+	return nil, s.run.runLoop(ctx, l, s.run.config.InFlightRequests)
 }
 
 // newMeasuredLoop returns a loop that records latencies and stops after --duration or --count.
-func (r *run) newMeasuredLoop(load workload, rec *recorder) *loop {
-	l := &loop{workload: load, recorder: rec, errors: &r.errors, limit: r.config.Count, deadline: time.Now().Add(r.config.Duration)}
-	if r.config.Rate > 0 {
-		l.pacer = newPacer(r.config.Rate, r.config.InFlight)
+func (r *benchmarkRun) newMeasuredLoop(load workload, rec *latencyRecorder) *workloadLoop {
+	l := &workloadLoop{workload: load, recorder: rec, errorCounter: &r.errorCounter, maxOperations: r.config.OperationCount, deadline: time.Now().Add(r.config.Duration)}
+	if r.config.RequestsPerSecond > 0 {
+		l.pacer = newRequestPacer(r.config.RequestsPerSecond, r.config.InFlightRequests)
 	}
 	return l
 }

@@ -2,32 +2,32 @@ package bench
 
 import "time"
 
-// usage holds the resources that processes have used so far.
-type usage struct {
-	at     time.Time
-	client time.Duration // CPU time of this process
-	server processUsage  // sum over all server processes
+// resourceUsage holds the resources that processes have used so far.
+type resourceUsage struct {
+	sampledAt     time.Time
+	clientCPUTime time.Duration // CPU time of this process
+	serverUsage   processUsage  // sum over all server processes
 }
 
 // processUsage holds the resources that a server process has used.
 type processUsage struct {
-	cpu          time.Duration
-	rss, rssPeak int64 // bytes
-	writtenBytes int64 // bytes written to storage
+	cpuTime                time.Duration
+	rssBytes, rssPeakBytes int64 // bytes
+	writtenBytes           int64 // bytes written to storage
 }
 
-func readUsage(pids []int) (u usage, err error) {
-	u.at = time.Now()
-	u.client = selfCPUTime()
+func readResourceUsage(pids []int) (u resourceUsage, err error) {
+	u.sampledAt = time.Now()
+	u.clientCPUTime = selfCPUTime()
 	for _, pid := range pids {
-		p, err := readProcess(pid)
+		p, err := readProcessUsage(pid)
 		if err != nil {
 			return u, err
 		}
-		u.server.cpu += p.cpu
-		u.server.rss += p.rss
-		u.server.rssPeak += p.rssPeak
-		u.server.writtenBytes += p.writtenBytes
+		u.serverUsage.cpuTime += p.cpuTime
+		u.serverUsage.rssBytes += p.rssBytes
+		u.serverUsage.rssPeakBytes += p.rssPeakBytes
+		u.serverUsage.writtenBytes += p.writtenBytes
 	}
 	return u, nil
 }

@@ -29,41 +29,41 @@ import (
 // Options configures Run.
 type Options struct {
 	DataDir string
-	// Revision is the revision to hash; 0 means the latest. Hashes of two members are comparable only for the
+	// HashRevision is the revision to hash; 0 means the latest. Hashes of two members are comparable only for the
 	// same revision and the same compact revision.
-	Revision int64
+	HashRevision int64
 	// OnStateVerified, if not nil, is called with the first group's state machine after all checks have
 	// passed.
-	Read func(*state.Machine) error
+	OnStateVerified func(*state.Machine) error
 }
 
 // Report describes a data directory that passed the check. IDs are hexadecimal.
 type Report struct {
-	DataDir      string `json:"dataDir"`
-	Engine       string `json:"engine"`
-	ClusterID    string `json:"clusterID"`
-	MemberID     string `json:"memberID"`
-	Incarnations uint64 `json:"incarnations"`
-	// Started is false if the member never finished bootstrapping. The following fields are then unset,
+	DataDir          string `json:"dataDir"`
+	StorageEngine    string `json:"engine"`
+	ClusterID        string `json:"clusterID"`
+	MemberID         string `json:"memberID"`
+	MemberStartCount uint64 `json:"incarnations"`
+	// Bootstrapped is false if the member never finished bootstrapping. The following fields are then unset,
 	// except Notes.
-	Started bool `json:"started"`
-	Members int  `json:"members"`
+	Bootstrapped bool `json:"started"`
+	MemberCount  int  `json:"members"`
 
 	Log
-	// Segments is the number of WAL segment files, which all groups share.
-	Segments int `json:"segments"`
+	// WALSegmentCount is the number of WAL segment files, which all groups share.
+	WALSegmentCount int `json:"segments"`
 
 	Content
 	// Keyspaces lists all keyspaces except the default one, sorted by ID.
-	Keyspaces []Keyspace `json:"keyspaces,omitempty"`
-	// Groups lists all Raft groups except the first, which the embedded Log describes.
-	Groups []Group `json:"groups,omitempty"`
+	Keyspaces []KeyspaceReport `json:"keyspaces,omitempty"`
+	// OtherRaftGroups lists all Raft groups except the first, which the embedded Log describes.
+	OtherRaftGroups []RaftGroupReport `json:"groups,omitempty"`
 
 	// Notes lists findings that are unusual but harmless.
 	Notes []string `json:"notes,omitempty"`
 }
 
-func (r *Report) note(format string, args ...any) {
+func (r *Report) addNote(format string, args ...any) {
 	r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
 }
 
@@ -71,39 +71,39 @@ func (r *Report) note(format string, args ...any) {
 // code, and then reads all remaining blocks and rows. Its errors carry the exit code with which startup would
 // fail.
 func Run(o Options) (*Report, error) {
-	k, err := newChecker(o.DataDir)
+	k, err := newDataDirChecker(o.DataDir)
 	if err != nil {
 		return nil, err
 	}
-	if err := k.close(k.run(o)); err != nil {
+	if err := k.close(k.runChecks(o)); err != nil {
 		return nil, err
 	}
 	return k.report, nil
 }
 
-// checker opens a data directory as a member does, but through an overlay file system. Repairs made by
+// dataDirChecker opens a data directory as a member does, but through an overlay file system. Repairs made by
 // recovery and the effects of replayed entries stay in memory or in the scratch directory.
-type checker struct {
-	config  *config.Config
-	storage *storage.Storage // nil until the data directory is open
-	scratch string
-	report  *Report
+type dataDirChecker struct {
+	config     *config.Config
+	storage    *storage.Storage // nil until the data directory is open
+	scratchDir string
+	report     *Report
 }
 
-func newChecker(dataDir string) (*checker, error) {
+func newDataDirChecker(dataDir string) (*dataDirChecker, error) {
 	c := config.Default()
 	c.DataDir, c.Logger = path.Clean(dataDir), slog.New(slog.DiscardHandler)
-	scratch, err := makeScratch(os.TempDir(), "/dev/shm")
+	scratch, err := createScratchDir(os.TempDir(), "/dev/shm")
 	if err != nil {
 		return nil, err
 	}
-	return &checker{config: &c, scratch: scratch, report: &Report{DataDir: c.DataDir}}, nil
+	return &dataDirChecker{config: &c, scratchDir: scratch, report: &Report{DataDir: c.DataDir}}, nil
 }
 
-// makeScratch creates a scratch directory in the first of dirs that is writable. A container image with only
+// createScratchDir creates a scratch directory in the first of dirs that is writable. A container image with only
 // the binary has no /tmp, but every container has /dev/shm. The directory receives the data of replayed
 // entries and RocksDB's small files.
-func makeScratch(dirs ...string) (scratch string, err error) {
+func createScratchDir(dirs ...string) (scratch string, err error) {
 	var errs error
 	for _, dir := range dirs {
 		if scratch, err = os.MkdirTemp(dir, "metastore-check-"); err == nil {
@@ -116,89 +116,89 @@ func makeScratch(dirs ...string) (scratch string, err error) {
 
 // close releases the checker's resources. It returns err, the result of the check, with an exit code
 // attached.
-func (k *checker) close(err error) error {
+func (k *dataDirChecker) close(err error) error {
 	var closeErr error
 	if k.storage != nil {
 		closeErr = k.storage.Close()
 	}
-	closeErr = errors.Join(closeErr, os.RemoveAll(k.scratch))
+	closeErr = errors.Join(closeErr, os.RemoveAll(k.scratchDir))
 	if err == nil {
 		return closeErr
 	}
-	return k.withDataDirPaths(exit.WithCode(err))
+	return k.rewriteScratchPaths(exit.WithCode(err))
 }
 
-func (k *checker) run(o Options) (err error) {
-	if err := k.open(); err != nil || !k.report.Started {
+func (k *dataDirChecker) runChecks(o Options) (err error) {
+	if err := k.openStorage(); err != nil || !k.report.Bootstrapped {
 		return err
 	}
-	k.report.Segments = k.storage.Log.Segments()
-	if k.report.Log, err = k.replay(k.storage.FirstMachine()); err != nil {
+	k.report.WALSegmentCount = k.storage.WAL.SegmentCount()
+	if k.report.Log, err = k.replayCommittedEntries(k.storage.FirstGroupStateMachine()); err != nil {
 		return err
 	}
-	if err := k.readState(o.Revision); err != nil {
+	if err := k.readFirstGroupRows(o.HashRevision); err != nil {
 		return err
 	}
-	if err := k.checkGroups(); err != nil || o.Read == nil {
+	if err := k.checkGroups(); err != nil || o.OnStateVerified == nil {
 		return err
 	}
-	return o.Read(k.storage.FirstMachine())
+	return o.OnStateVerified(k.storage.FirstGroupStateMachine())
 }
 
-// open opens the WAL and the storage engine, and verifies that they are consistent with each other.
-func (k *checker) open() (err error) {
+// openStorage opens the WAL and the storage engine, and verifies that they are consistent with each other.
+func (k *dataDirChecker) openStorage() (err error) {
 	c := k.config
 	if info, err := os.Stat(c.DataDir); err != nil {
-		return &exit.Error{Code: exit.Usage, Err: err}
+		return &exit.Error{Code: exit.InvalidUsage, Err: err}
 	} else if !info.IsDir() {
-		return exit.Errorf(exit.Usage, "%s is not a directory", c.DataDir)
+		return exit.Errorf(exit.InvalidUsage, "%s is not a directory", c.DataDir)
 	}
 	dir, err := datadir.Open(disk.Overlay(), c.DataDir)
 	if err != nil {
 		return err
 	}
-	k.storage = storage.New(dir, storage.Options{Config: c, Budgets: sizing.New(c), Metrics: metrics.New(), WrapOpener: k.opener, OpenState: k.openState})
-	if err := dir.RequireMember(); err != nil {
+	k.storage = storage.New(dir, storage.Options{Config: c, ResourceBudgets: sizing.New(c), Metrics: metrics.New(), WrapEngineOpener: k.readOnlyEngineOpener, OpenStateMachine: k.openStateMachine})
+	if err := dir.RequireUsedByMember(); err != nil {
 		return err
 	}
-	m, r := dir.Marker(), k.report
-	r.Engine, r.ClusterID, r.MemberID, r.Incarnations = m.Engine, m.ClusterID, m.MemberID, m.Starts
+	m, r := dir.Metadata(), k.report
+	r.StorageEngine, r.ClusterID, r.MemberID, r.MemberStartCount = m.StorageEngine, m.ClusterID, m.MemberID, m.StartCount
 	switch {
-	case m.Engine != config.EngineMemory && m.Engine != config.EngineRocksDB:
-		return exit.Errorf(exit.VersionTooOld, "data directory %s was written by engine %q, which this version does not support; run a newer version", c.DataDir, m.Engine)
-	case m.Restoring:
-		return exit.Errorf(exit.Corrupt, "a restore into data directory %s was interrupted; run the restore again", c.DataDir)
-	case !m.Ready:
-		r.note("the member's first start was interrupted; the next start will bootstrap it again")
+	case m.StorageEngine != config.EngineMemory && m.StorageEngine != config.EngineRocksDB:
+		return exit.Errorf(exit.VersionTooOld, "data directory %s was written by engine %q, which this version does not support; run a newer version", c.DataDir, m.StorageEngine)
+	case m.RestoreInProgress:
+		return exit.Errorf(exit.DataCorrupt, "a restore into data directory %s was interrupted; run the restore again", c.DataDir)
+	case !m.IsInitialized:
+		r.addNote("the member's first start was interrupted; the next start will bootstrap it again")
 		return nil
 	}
-	r.Started = true
-	c.StorageEngine = m.Engine
+	r.Bootstrapped = true
+	c.StorageEngine = m.StorageEngine
 	if err := k.storage.Open(); err != nil {
-		return errors.Join(err, k.tryEngine())
+		return errors.Join(err, k.checkEngineWithoutWAL())
 	}
-	if torn := k.storage.Log.TornTail(); torn.File != "" {
-		r.note("%s: offset %d: the last WAL append is incomplete; it was never acknowledged, and the next start will truncate it", torn.File, torn.Offset)
+	if torn := k.storage.WAL.TornTail(); torn.File != "" {
+		r.addNote("%s: offset %d: the last WAL append is incomplete; it was never acknowledged, and the next start will truncate it", torn.File, torn.Offset)
 	}
 	return k.storage.Recover()
 }
 
-// tryEngine opens the engine after the WAL has failed to open, so that one run reports corruption in both.
-func (k *checker) tryEngine() error {
-	if k.storage.Log != nil {
+// checkEngineWithoutWAL opens the engine after the WAL has failed to open, so that one run reports corruption in both.
+func (k *dataDirChecker) checkEngineWithoutWAL() error {
+	if k.storage.WAL != nil {
 		return nil
 	}
-	dir := k.storage.Dir
-	_, e, err := replica.OpenEngines(dir.FS(), dir.EnginePath(state.FirstGroup), k.opener(state.FirstGroup, nil))
+	dir := k.storage.DataDir
+	_, e, err := replica.OpenEngines(dir.FS(), dir.EnginePath(state.FirstGroup), k.readOnlyEngineOpener(state.FirstGroup, nil))
 	if e != nil {
 		err = errors.Join(err, e.Close())
 	}
 	return err
 }
 
-// openState builds the state machine from the engine's rows, and verifies it against the index checkpoint
+// openStateMachine builds the state machine from the engine's rows, and verifies it against the index checkpoint
 // that startup could use instead.
-func (k *checker) openState(engines *replica.Engines, o state.Options) (*state.Machine, error) {
+func (k *dataDirChecker) openStateMachine(engines *replica.Engines, o state.Options) (*state.Machine, error) {
 	m, err := state.Open(o)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open the state machine: %w", err), o.Engine.Close())
@@ -208,23 +208,23 @@ func (k *checker) openState(engines *replica.Engines, o state.Options) (*state.M
 		return m, err
 	}
 	defer func() { _ = checkpoint.Close() }() // opened read-only
-	dir := k.storage.Dir.EnginePath(o.Group)
+	dir := k.storage.DataDir.EnginePath(o.Group)
 	switch err := m.VerifyCheckpoint(checkpoint); {
 	case errors.Is(err, mvcc.ErrCheckpointMismatch):
 	case errors.Is(err, mvcc.ErrCheckpointCorrupt):
-		k.report.note("%s: the index checkpoint is corrupt; the next start will rebuild the index from all rows: %v", dir, err)
+		k.report.addNote("%s: the index checkpoint is corrupt; the next start will rebuild the index from all rows: %v", dir, err)
 	case err != nil:
 		return m, fmt.Errorf("%s: %w", dir, err)
 	}
 	return m, nil
 }
 
-// opener returns an engine.Opener that does not modify the engine's files.
-func (k *checker) opener(id state.GroupID, _ engine.Opener) engine.Opener {
+// readOnlyEngineOpener returns an engine.Opener that does not modify the engine's files.
+func (k *dataDirChecker) readOnlyEngineOpener(id state.GroupID, _ engine.Opener) engine.Opener {
 	if k.config.StorageEngine == config.EngineRocksDB {
-		return rocksdb.Inspector{Opener: rocksdb.Opener{Options: k.config.RocksDB, Logger: k.config.Logger}, ScratchDir: path.Join(k.scratch, datadir.EngineDir(id))}
+		return rocksdb.NonModifyingOpener{Opener: rocksdb.Opener{Options: k.config.RocksDBOptions, Logger: k.config.Logger}, ScratchDir: path.Join(k.scratchDir, datadir.GroupEngineDirName(id))}
 	}
-	return memory.Opener{FS: k.storage.Dir.FS()}
+	return memory.Opener{FS: k.storage.DataDir.FS()}
 }
 
 // Log describes a group's Raft log, which holds the entries from FirstIndex to LastIndex. The engine has
@@ -238,47 +238,47 @@ type Log struct {
 	AppliedTerm  uint64 `json:"appliedTerm"`
 }
 
-// replay applies the entries that startup would apply without contacting other members: those known to be
+// replayCommittedEntries applies the entries that startup would apply without contacting other members: those known to be
 // committed, or the whole log if the member is the only voter.
-func (k *checker) replay(m *state.Machine) (r Log, err error) {
-	log := replica.GroupLog(k.storage.Log, m.Group())
+func (k *dataDirChecker) replayCommittedEntries(m *state.Machine) (r Log, err error) {
+	log := replica.GroupLog(k.storage.WAL, m.Group())
 	if err := replica.CheckLog(log); err != nil {
 		return r, err
 	}
 	r.FirstIndex, r.LastIndex, r.CommitIndex = log.FirstIndex(), log.LastIndex(), log.HardState().GetCommit()
-	r.FlushedIndex, _ = m.Applied()
+	r.FlushedIndex, _ = m.AppliedIndexAndTerm()
 	last := r.CommitIndex
 	if len(m.ConfState().Voters) == 1 {
 		last = r.LastIndex
 	}
-	err = replica.Replay(log, m, last)
-	r.AppliedIndex, r.AppliedTerm = m.Applied()
+	err = replica.ReplayLog(log, m, last)
+	r.AppliedIndex, r.AppliedTerm = m.AppliedIndexAndTerm()
 	return r, err
 }
 
-// readState reads every row of the first group that a client could request.
-func (k *checker) readState(rev int64) (err error) {
-	m, r := k.storage.FirstMachine(), k.report
-	r.Members = len(m.Members())
-	_, self, err := k.storage.Dir.Marker().IDs()
+// readFirstGroupRows reads every row of the first group that a client could request.
+func (k *dataDirChecker) readFirstGroupRows(rev int64) (err error) {
+	m, r := k.storage.FirstGroupStateMachine(), k.report
+	r.MemberCount = len(m.Members())
+	_, self, err := k.storage.DataDir.Metadata().ParseClusterAndMemberID()
 	if err != nil {
 		return err
 	}
 	if _, ok := m.Member(self); !ok && r.AppliedIndex > 0 {
-		r.note("according to its own data, this member has been removed from the cluster")
+		r.addNote("according to its own data, this member has been removed from the cluster")
 	}
-	if r.Content, err = ReadContent(m.Keyspace, rev); err != nil {
+	if r.Content, err = ReadKeyspaceContent(m.Keyspace, rev); err != nil {
 		return err
 	}
 	r.Keyspaces, err = checkKeyspaces(m, m)
 	return err
 }
 
-// withDataDirPaths rewrites the paths in err so that they refer to the data directory. RocksDB reports the
+// rewriteScratchPaths rewrites the paths in err so that they refer to the data directory. RocksDB reports the
 // paths of the links in the scratch directory.
-func (k *checker) withDataDirPaths(err error) error {
+func (k *dataDirChecker) rewriteScratchPaths(err error) error {
 	var coded *exit.Error
-	text := strings.ReplaceAll(err.Error(), k.scratch, k.config.DataDir)
+	text := strings.ReplaceAll(err.Error(), k.scratchDir, k.config.DataDir)
 	if !errors.As(err, &coded) || text == err.Error() {
 		return err
 	}

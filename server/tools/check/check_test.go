@@ -8,10 +8,10 @@ import (
 
 func TestScratchDirFallback(t *testing.T) {
 	missing, there := filepath.Join(t.TempDir(), "missing"), t.TempDir()
-	if got, err := makeScratch(missing, there); err != nil || filepath.Dir(got) != there {
+	if got, err := createScratchDir(missing, there); err != nil || filepath.Dir(got) != there {
 		t.Errorf("it takes %s, %v", got, err)
 	}
-	if _, err := makeScratch(missing); err == nil || !strings.Contains(err.Error(), "TMPDIR") {
+	if _, err := createScratchDir(missing); err == nil || !strings.Contains(err.Error(), "TMPDIR") {
 		t.Errorf("without any folder: %v", err)
 	}
 }

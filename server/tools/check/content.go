@@ -16,90 +16,90 @@ import (
 type Content struct {
 	Revision        int64 `json:"revision"`
 	CompactRevision int64 `json:"compactRevision"`
-	Keys            int64 `json:"keys"`
-	Leases          int   `json:"leases"`
+	KeyCount        int64 `json:"keys"`
+	LeaseCount      int   `json:"leases"`
 	AuthEnabled     bool  `json:"authEnabled"`
-	Users           int   `json:"users"`
-	Roles           int   `json:"roles"`
+	UserCount       int   `json:"users"`
+	RoleCount       int   `json:"roles"`
 
 	// KVHash is the result of HashKV at HashRevision.
-	Hash         uint32 `json:"hash"`
+	KVHash       uint32 `json:"hash"`
 	HashRevision int64  `json:"hashRevision"`
 }
 
-// Keyspace describes a keyspace other than the default one.
-type Keyspace struct {
+// KeyspaceReport describes a keyspace other than the default one.
+type KeyspaceReport struct {
 	Name string `json:"name"`
 	ID   uint32 `json:"id"`
-	// Group is the Raft group that stores the keyspace, or 0 for the first group.
-	Group uint32 `json:"group,omitempty"`
-	// Importing is set if the keyspace's import has not finished. Content is then unset.
-	Importing bool `json:"importing"`
+	// GroupID is the Raft group that stores the keyspace, or 0 for the first group.
+	GroupID uint32 `json:"group,omitempty"`
+	// ImportInProgress is set if the keyspace's import has not finished. Content is then unset.
+	ImportInProgress bool `json:"importing"`
 	Content
 }
 
 // checkKeyspaces reads the rows of all keyspaces in m's group, except the default one. firstGroup is the
 // state machine of the first group.
-func checkKeyspaces(firstGroup, m *state.Machine) (all []Keyspace, err error) {
+func checkKeyspaces(firstGroup, m *state.Machine) (all []KeyspaceReport, err error) {
 	for _, k := range m.Keyspaces() {
-		if i := k.Info(); i.Group != 0 || i.Replaces != 0 || firstGroup.Deleted(i.ID) || firstGroup.FindSoftDeleted(i.ID) != nil {
+		if i := k.Info(); i.Group != 0 || i.ReplacesID != 0 || firstGroup.IsPermanentlyDeleted(i.ID) || firstGroup.SoftDeletedKeyspaceByID(i.ID) != nil {
 			continue // the rows are in another group, or are left over from a keyspace move
 		}
-		c := Keyspace{Name: k.Info().Name, ID: uint32(k.ID()), Importing: !k.Ready()}
+		c := KeyspaceReport{Name: k.Info().Name, ID: uint32(k.ID()), ImportInProgress: !k.IsServable()}
 		if m.Group() != state.FirstGroup {
-			c.Group = uint32(m.Group())
+			c.GroupID = uint32(m.Group())
 		}
-		if k.Ready() {
-			if c.Content, err = ReadContent(k, 0); err != nil {
+		if k.IsServable() {
+			if c.Content, err = ReadKeyspaceContent(k, 0); err != nil {
 				return nil, fmt.Errorf("keyspace %q: %w", c.Name, err)
 			}
 		}
 		all = append(all, c)
 	}
-	for _, k := range m.SoftDeleted() { // soft-deleted keyspaces are not reported, but they can still be undeleted
-		if !k.HasKeys() {
+	for _, k := range m.SoftDeletedKeyspaces() { // soft-deleted keyspaces are not reported, but they can still be undeleted
+		if !k.HasKeyStore() {
 			continue
 		}
-		if _, err := ReadContent(k, 0); err != nil {
+		if _, err := ReadKeyspaceContent(k, 0); err != nil {
 			return nil, fmt.Errorf("deleted keyspace %q: %w", k.Info().Name, err)
 		}
 	}
 	return all, nil
 }
 
-// ReadContent reads every row that a client of the keyspace could request. rev is the revision to hash; 0
+// ReadKeyspaceContent reads every row that a client of the keyspace could request. rev is the revision to hash; 0
 // means the latest.
-func ReadContent(k *state.Keyspace, rev int64) (c Content, err error) {
+func ReadKeyspaceContent(k *state.Keyspace, rev int64) (c Content, err error) {
 	kv, users := k.KV(), k.Auth()
-	c.Revision, c.CompactRevision, c.Leases = kv.Rev(), kv.CompactRev(), k.Leases().Len()
-	c.AuthEnabled, c.Users, c.Roles = users.Enabled(), len(users.UserNames()), len(users.RoleNames())
-	if c.Keys, err = readPairs(kv); err != nil {
+	c.Revision, c.CompactRevision, c.LeaseCount = kv.Rev(), kv.CompactRev(), k.Leases().Len()
+	c.AuthEnabled, c.UserCount, c.RoleCount = users.Enabled(), len(users.UserNames()), len(users.RoleNames())
+	if c.KeyCount, err = readAllKeyValues(kv); err != nil {
 		return c, fmt.Errorf("read the keys: %w", err)
 	}
-	if err := readHistory(kv); err != nil {
+	if err := readAllRevisions(kv); err != nil {
 		return c, fmt.Errorf("read the history: %w", err)
 	}
 	c.HashRevision = c.Revision
 	if rev != 0 {
 		c.HashRevision = rev
 	}
-	c.Hash, _, _, err = kv.HashKV(rev)
+	c.KVHash, _, _, err = kv.HashKV(rev)
 	if errors.Is(err, mvcc.ErrCompacted) || errors.Is(err, mvcc.ErrFutureRev) {
-		return c, exit.Errorf(exit.Usage, "cannot hash revision %d: this member has revisions %d to %d", rev, max(c.CompactRevision, 1), c.Revision)
+		return c, exit.Errorf(exit.InvalidUsage, "cannot hash revision %d: this member has revisions %d to %d", rev, max(c.CompactRevision, 1), c.Revision)
 	}
 	return c, err
 }
 
-// maxBatchKeys and maxBatchBytes limit the size of a single read.
+// maxReadBatchKeys and maxReadBatchBytes limit the size of a single read.
 const (
-	maxBatchKeys  = 1000
-	maxBatchBytes = 4 << 20
+	maxReadBatchKeys  = 1000
+	maxReadBatchBytes = 4 << 20
 )
 
-// readPairs reads all key-value pairs at the latest revision and returns their number.
-func readPairs(kv *mvcc.Store) (n int64, err error) {
+// readAllKeyValues reads all key-value pairs at the latest revision and returns their number.
+func readAllKeyValues(kv *mvcc.Store) (n int64, err error) {
 	for from := []byte{0}; ; {
-		result, err := kv.Range(from, []byte{0}, mvcc.RangeOptions{Limit: maxBatchKeys})
+		result, err := kv.Range(from, []byte{0}, mvcc.RangeOptions{Limit: maxReadBatchKeys})
 		if err != nil {
 			return n, err
 		}
@@ -112,10 +112,10 @@ func readPairs(kv *mvcc.Store) (n int64, err error) {
 	}
 }
 
-// readHistory reads all revisions that have not been compacted.
-func readHistory(kv *mvcc.Store) (err error) {
+// readAllRevisions reads all revisions that have not been compacted.
+func readAllRevisions(kv *mvcc.Store) (err error) {
 	for from := max(kv.CompactRev(), 1); from <= kv.Rev(); {
-		from, err = kv.History(from, kv.Rev(), maxBatchBytes, mvcc.AnySize, mvcc.HistoryFilter{Prev: mvcc.EveryKey}, func(int64, []*mvccpb.Event) error { return nil })
+		from, err = kv.History(from, kv.Rev(), maxReadBatchBytes, mvcc.NoRevisionSizeLimit, mvcc.HistoryFilter{NeedsPrevKV: mvcc.PrevKVForAllKeys}, func(int64, []*mvccpb.Event) error { return nil })
 		if err != nil {
 			return err
 		}

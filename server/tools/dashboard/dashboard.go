@@ -22,59 +22,59 @@ import (
 const minRefreshInterval = time.Second
 
 //go:embed page.html page.css page.js
-var files embed.FS
+var embeddedAssets embed.FS
 
-var page = template.Must(template.ParseFS(files, "page.html"))
+var pageTemplate = template.Must(template.ParseFS(embeddedAssets, "page.html"))
 
 // Options configures how a dashboard connects to its cluster, and which host names it serves.
 type Options struct {
 	// Client must stay open until Close returns. TLS is the client's TLS configuration, or nil without TLS.
 	Client *clientv3.Client
 	TLS    *tls.Config
-	// Hosts lists the values of the Host header that are accepted in addition to localhost and IP addresses.
-	Hosts []string
+	// AllowedHosts lists the values of the Host header that are accepted in addition to localhost and IP addresses.
+	AllowedHosts []string
 }
 
 // Dashboard is the http.Handler that serves the page.
 type Dashboard struct {
-	hosts  []string
-	routes *http.ServeMux
+	allowedHosts []string
+	mux          *http.ServeMux
 
-	// sem guards the fields below. It is a channel rather than a mutex so that a canceled request can stop
+	// pollLock guards the fields below. It is a channel rather than a mutex so that a canceled request can stop
 	// waiting.
-	sem    chan struct{}
-	poller poller
+	pollLock chan struct{}
+	poller   clusterPoller
 	// lastPoll is the most recent poll result, and cachedPage is its rendered page, which is served until
-	// freshUntil.
-	lastPoll   *pollResult
-	cachedPage []byte
-	freshUntil time.Time
-	closeOnce  sync.Once
+	// cachedPageExpiresAt.
+	lastPoll            *pollResult
+	cachedPage          []byte
+	cachedPageExpiresAt time.Time
+	closeOnce           sync.Once
 }
 
 // New creates a dashboard. It does not contact the cluster until the first request.
 func New(o Options) *Dashboard {
-	d := &Dashboard{hosts: o.Hosts, routes: http.NewServeMux(), sem: make(chan struct{}, 1), poller: poller{
-		client: o.Client, seedEndpoints: o.Client.Endpoints(), scheme: "http", conns: map[string]*grpc.ClientConn{},
+	d := &Dashboard{allowedHosts: o.AllowedHosts, mux: http.NewServeMux(), pollLock: make(chan struct{}, 1), poller: clusterPoller{
+		client: o.Client, seedEndpoints: o.Client.Endpoints(), urlScheme: "http", connByURL: map[string]*grpc.ClientConn{},
 		httpClient: &http.Client{
 			Transport:     &http.Transport{TLSClientConfig: o.TLS, IdleConnTimeout: time.Minute},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 	}}
 	if o.TLS != nil {
-		d.poller.scheme = "https"
+		d.poller.urlScheme = "https"
 	}
-	d.routes.HandleFunc("GET /{$}", d.servePage)
-	d.routes.Handle("GET /page.css", http.FileServerFS(files))
-	d.routes.Handle("GET /page.js", http.FileServerFS(files))
+	d.mux.HandleFunc("GET /{$}", d.servePage)
+	d.mux.Handle("GET /page.css", http.FileServerFS(embeddedAssets))
+	d.mux.Handle("GET /page.js", http.FileServerFS(embeddedAssets))
 	return d
 }
 
 // Close waits for a running poll and closes the connections to the members. No page is served afterwards.
 func (d *Dashboard) Close() {
 	d.closeOnce.Do(func() {
-		d.sem <- struct{}{}
-		d.poller.closeAllExcept(nil)
+		d.pollLock <- struct{}{}
+		d.poller.closeConnsExcept(nil)
 		d.poller.httpClient.CloseIdleConnections()
 	})
 }
@@ -89,7 +89,7 @@ func (d *Dashboard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "The dashboard does not accept the host name "+host+". Use localhost or an IP address, or start it with --allow-host="+host+".", http.StatusForbidden)
 		return
 	}
-	d.routes.ServeHTTP(w, r)
+	d.mux.ServeHTTP(w, r)
 }
 
 func requestHost(r *http.Request) string {
@@ -101,7 +101,7 @@ func requestHost(r *http.Request) string {
 
 // isAllowedHost rejects unknown host names. Otherwise any website could read the page through DNS rebinding.
 func (d *Dashboard) isAllowedHost(host string) bool {
-	return net.ParseIP(host) != nil || slices.ContainsFunc(append([]string{"localhost"}, d.hosts...), func(name string) bool { return strings.EqualFold(name, host) })
+	return net.ParseIP(host) != nil || slices.ContainsFunc(append([]string{"localhost"}, d.allowedHosts...), func(name string) bool { return strings.EqualFold(name, host) })
 }
 
 func (d *Dashboard) servePage(w http.ResponseWriter, r *http.Request) {
@@ -116,19 +116,19 @@ func (d *Dashboard) servePage(w http.ResponseWriter, r *http.Request) {
 
 func (d *Dashboard) currentPage(ctx context.Context) ([]byte, error) {
 	select {
-	case d.sem <- struct{}{}:
-		defer func() { <-d.sem }()
+	case d.pollLock <- struct{}{}:
+		defer func() { <-d.pollLock }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if time.Now().Before(d.freshUntil) {
+	if time.Now().Before(d.cachedPageExpiresAt) {
 		return d.cachedPage, nil
 	}
 	now := d.poller.poll(context.WithoutCancel(ctx)) // the result is shared, so finish even if this browser disconnects
 	var text bytes.Buffer
-	if err := page.Execute(&text, buildView(now, d.lastPoll)); err != nil {
+	if err := pageTemplate.Execute(&text, buildPageView(now, d.lastPoll)); err != nil {
 		return nil, err
 	}
-	d.lastPoll, d.cachedPage, d.freshUntil = now, text.Bytes(), time.Now().Add(minRefreshInterval)
+	d.lastPoll, d.cachedPage, d.cachedPageExpiresAt = now, text.Bytes(), time.Now().Add(minRefreshInterval)
 	return d.cachedPage, nil
 }

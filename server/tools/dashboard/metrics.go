@@ -9,17 +9,17 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// metrics holds the values read from a member's /metrics endpoint, which requires no authentication.
-type metrics struct {
+// memberMetrics holds the values read from a member's /metrics endpoint, which requires no authentication.
+type memberMetrics struct {
 	// readRPCCount and writeRPCCount count the KV RPCs since the member started.
-	reads, writes float64
-	hasLeader     bool
+	readRPCCount, writeRPCCount float64
+	hasLeader                   bool
 }
 
 // readMetrics fetches a member's metrics. It returns nil if they are unavailable.
-func (s *poller) readMetrics(ctx context.Context, url string) *metrics {
+func (s *clusterPoller) readMetrics(ctx context.Context, url string) *memberMetrics {
 	if !strings.Contains(url, "://") {
-		url = s.scheme + "://" + url
+		url = s.urlScheme + "://" + url
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(url, "/")+"/metrics", nil)
 	if err != nil {
@@ -36,7 +36,7 @@ func (s *poller) readMetrics(ctx context.Context, url string) *metrics {
 	if err != nil || handled == nil {
 		return nil
 	}
-	c := &metrics{}
+	c := &memberMetrics{}
 	for _, m := range families["etcd_server_has_leader"].GetMetric() {
 		c.hasLeader = m.GetGauge().GetValue() == 1
 	}
@@ -44,9 +44,9 @@ func (s *poller) readMetrics(ctx context.Context, url string) *metrics {
 		for _, label := range m.Label {
 			switch label.GetName() + "=" + label.GetValue() {
 			case "grpc_method=Range", "grpc_method=RangeStream":
-				c.reads += m.GetCounter().GetValue()
+				c.readRPCCount += m.GetCounter().GetValue()
 			case "grpc_method=Put", "grpc_method=DeleteRange", "grpc_method=Txn":
-				c.writes += m.GetCounter().GetValue()
+				c.writeRPCCount += m.GetCounter().GetValue()
 			}
 		}
 	}

@@ -26,19 +26,19 @@ const requestTimeout = 2 * time.Second
 
 // pollResult is the state of the cluster as its members reported it in one poll.
 type pollResult struct {
-	at time.Time
+	polledAt time.Time
 	// members is the member list. If no member responds, it is the last known list.
 	members []*pb.Member
 	// statusByMemberID holds the members that responded, by member ID. errorByURL holds the errors of the
 	// others, by URL.
-	statuses map[uint64]*memberStatus
-	failures map[string]error
-	// source is the member that provided the groups and keyspaces. It is nil if no member responded.
-	source    *memberStatus
-	groups    []*metastorepb.Group
-	keyspaces []*metastorepb.Keyspace
-	// problems describes the data that could not be read, and why.
-	problems []string
+	statusByMemberID map[uint64]*memberStatus
+	errorByURL       map[string]error
+	// listingMember is the member that provided the groups and keyspaces. It is nil if no member responded.
+	listingMember *memberStatus
+	groups        []*metastorepb.Group
+	keyspaces     []*metastorepb.Keyspace
+	// listErrorMessages describes the data that could not be read, and why.
+	listErrorMessages []string
 }
 
 // memberStatus is one member's response to the Status RPC, with its metrics.
@@ -47,66 +47,66 @@ type memberStatus struct {
 	url  string
 	conn *grpc.ClientConn
 	// metrics is nil if the member does not serve metrics on its client URL.
-	metrics *metrics
+	metrics *memberMetrics
 }
 
 // errNoLeader is the error for a member that is running but cannot serve the Status RPC, because
 // authentication requires a leader.
 var errNoLeader = errors.New("the member is running but has no leader, so authentication is unavailable")
 
-// poller polls the members. It is not safe for concurrent use.
-type poller struct {
+// clusterPoller polls the members. It is not safe for concurrent use.
+type clusterPoller struct {
 	// client authenticates if a user is configured. seedEndpoints are the endpoints that it was created with.
 	client        *clientv3.Client
 	seedEndpoints []string
 	httpClient    *http.Client
-	// scheme is "https" if the client uses TLS, and otherwise "http".
-	scheme string
-	// conns holds the connections of the last poll, by URL.
-	conns   map[string]*grpc.ClientConn
-	members []*pb.Member
+	// urlScheme is "https" if the client uses TLS, and otherwise "http".
+	urlScheme string
+	// connByURL holds the connections of the last poll, by URL.
+	connByURL        map[string]*grpc.ClientConn
+	lastKnownMembers []*pb.Member
 	// clusterID is the cluster ID that the seed endpoints last reported.
 	clusterID uint64
 }
 
 // poll queries the seed endpoints, and then the remaining members at their advertised client URLs.
-func (s *poller) poll(ctx context.Context) *pollResult {
-	v := &pollResult{at: time.Now(), statuses: map[uint64]*memberStatus{}, failures: map[string]error{}}
+func (s *clusterPoller) poll(ctx context.Context) *pollResult {
+	v := &pollResult{polledAt: time.Now(), statusByMemberID: map[uint64]*memberStatus{}, errorByURL: map[string]error{}}
 	queried := slices.Clone(s.seedEndpoints)
-	for _, a := range s.queryAll(ctx, queried, v.failures) {
+	for _, a := range s.queryAllMembers(ctx, queried, v.errorByURL) {
 		s.clusterID = a.Header.ClusterId
-		v.statuses[a.Header.MemberId] = a
+		v.statusByMemberID[a.Header.MemberId] = a
 	}
 	listed := s.listMembers(ctx, v)
 	var others []string
-	for _, m := range s.members {
-		if v.statuses[m.ID] == nil {
+	for _, m := range s.lastKnownMembers {
+		if v.statusByMemberID[m.ID] == nil {
 			others = append(others, slices.DeleteFunc(slices.Clone(m.ClientURLs), func(url string) bool { return slices.Contains(queried, url) })...)
 		}
 	}
-	for _, a := range s.queryAll(ctx, others, v.failures) {
+	for _, a := range s.queryAllMembers(ctx, others, v.errorByURL) {
 		if a.Header.ClusterId == s.clusterID { // an advertised URL such as localhost may reach a different cluster from this machine
-			v.statuses[a.Header.MemberId] = a
+			v.statusByMemberID[a.Header.MemberId] = a
 		}
 	}
 	if !listed {
 		s.listMembers(ctx, v)
 	}
-	v.members = s.members
+	v.members = s.lastKnownMembers
 	s.updateClientEndpoints(v)
 	s.listKeyspaces(ctx, v)
-	s.closeAllExcept(append(queried, others...))
+	s.closeConnsExcept(append(queried, others...))
 	return v
 }
 
 // updateClientEndpoints adds every member that responded to the client's endpoints, so that the client can
 // renew its token even if the seed endpoints go down.
-func (s *poller) updateClientEndpoints(v *pollResult) {
+func (s *clusterPoller) updateClientEndpoints(v *pollResult) {
 	known := s.client.Endpoints()
 	urls := slices.Clone(s.seedEndpoints)
-	for _, m := range s.members {
+	for _, m := range s.lastKnownMembers {
 		for _, url := range m.ClientURLs {
-			if a := v.statuses[m.ID]; !slices.Contains(urls, url) && (a != nil && a.url == url || slices.Contains(known, url)) {
+			if a := v.statusByMemberID[m.ID]; !slices.Contains(urls, url) && (a != nil && a.url == url || slices.Contains(known, url)) {
 				urls = append(urls, url)
 			}
 		}
@@ -116,23 +116,23 @@ func (s *poller) updateClientEndpoints(v *pollResult) {
 	}
 }
 
-// queryAll queries all URLs concurrently and records the errors in failures.
-func (s *poller) queryAll(ctx context.Context, urls []string, failures map[string]error) []*memberStatus {
+// queryAllMembers queries all URLs concurrently and records the errors in failures.
+func (s *clusterPoller) queryAllMembers(ctx context.Context, urls []string, failures map[string]error) []*memberStatus {
 	statuses, errs := make([]*memberStatus, len(urls)), make([]error, len(urls))
 	var wg sync.WaitGroup
 	for i, url := range urls {
-		if s.scheme == "https" && strings.HasPrefix(url, "http://") { // the user's token would be sent in plaintext
+		if s.urlScheme == "https" && strings.HasPrefix(url, "http://") { // the user's token would be sent in plaintext
 			errs[i] = errors.New("the endpoint does not use TLS: " + url)
 			continue
 		}
-		if s.conns[url] == nil {
+		if s.connByURL[url] == nil {
 			conn, err := s.client.Dial(url)
 			if errs[i] = err; err != nil {
 				continue
 			}
-			s.conns[url] = conn
+			s.connByURL[url] = conn
 		}
-		conn := s.conns[url]
+		conn := s.connByURL[url]
 		wg.Go(func() { statuses[i], errs[i] = s.queryMember(ctx, url, conn) })
 	}
 	wg.Wait()
@@ -145,10 +145,10 @@ func (s *poller) queryAll(ctx context.Context, urls []string, failures map[strin
 	return slices.DeleteFunc(statuses, func(a *memberStatus) bool { return a == nil })
 }
 
-func (s *poller) queryMember(ctx context.Context, url string, conn *grpc.ClientConn) (*memberStatus, error) {
+func (s *clusterPoller) queryMember(ctx context.Context, url string, conn *grpc.ClientConn) (*memberStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	var m *metrics
+	var m *memberMetrics
 	var wg sync.WaitGroup
 	wg.Go(func() { m = s.readMetrics(ctx, url) })
 	r, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
@@ -166,8 +166,8 @@ func (s *poller) queryMember(ctx context.Context, url string, conn *grpc.ClientC
 
 // listMembers reads the member list from the most up-to-date member, which requires no quorum. It returns
 // false if no member has responded.
-func (s *poller) listMembers(ctx context.Context, v *pollResult) (listed bool) {
-	source := mostUpToDate(v.statuses)
+func (s *clusterPoller) listMembers(ctx context.Context, v *pollResult) (listed bool) {
+	source := mostUpToDateMember(v.statusByMemberID)
 	if source == nil {
 		return false
 	}
@@ -175,28 +175,28 @@ func (s *poller) listMembers(ctx context.Context, v *pollResult) (listed bool) {
 	defer cancel()
 	r, err := pb.NewClusterClient(source.conn).MemberList(ctx, &pb.MemberListRequest{})
 	if err != nil {
-		v.addProblem("members", err)
+		v.addListError("members", err)
 		return true
 	}
-	s.members = r.Members
+	s.lastKnownMembers = r.Members
 	return true
 }
 
-func (s *poller) listKeyspaces(ctx context.Context, v *pollResult) {
-	if v.source = mostUpToDate(v.statuses); v.source == nil {
+func (s *clusterPoller) listKeyspaces(ctx context.Context, v *pollResult) {
+	if v.listingMember = mostUpToDateMember(v.statusByMemberID); v.listingMember == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	groups, err := metastorepb.NewGroupsClient(v.source.conn).List(ctx, &metastorepb.GroupListRequest{})
-	v.addProblem("Raft groups", err)
-	keyspaces, err := metastorepb.NewKeyspacesClient(v.source.conn).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
-	v.addProblem("keyspaces", err)
+	groups, err := metastorepb.NewGroupsClient(v.listingMember.conn).List(ctx, &metastorepb.GroupListRequest{})
+	v.addListError("Raft groups", err)
+	keyspaces, err := metastorepb.NewKeyspacesClient(v.listingMember.conn).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
+	v.addListError("keyspaces", err)
 	v.groups, v.keyspaces = groups.GetGroups(), keyspaces.GetKeyspaces()
 }
 
-// mostUpToDate returns the member with the highest applied index, or nil if there is none.
-func mostUpToDate(statuses map[uint64]*memberStatus) *memberStatus {
+// mostUpToDateMember returns the member with the highest applied index, or nil if there is none.
+func mostUpToDateMember(statuses map[uint64]*memberStatus) *memberStatus {
 	if len(statuses) == 0 {
 		return nil
 	}
@@ -205,11 +205,11 @@ func mostUpToDate(statuses map[uint64]*memberStatus) *memberStatus {
 	})
 }
 
-// addProblem records a failed list request. It ignores Unimplemented, because etcd and older versions have
+// addListError records a failed list request. It ignores Unimplemented, because etcd and older versions have
 // neither groups nor keyspaces.
-func (v *pollResult) addProblem(what string, err error) {
+func (v *pollResult) addListError(what string, err error) {
 	if err != nil && status.Code(err) != codes.Unimplemented {
-		v.problems = append(v.problems, fmt.Sprintf("Cannot list the %s: %s", what, describeError(err)))
+		v.listErrorMessages = append(v.listErrorMessages, fmt.Sprintf("Cannot list the %s: %s", what, describeError(err)))
 	}
 }
 
@@ -227,18 +227,18 @@ func isAuthError(err error) bool {
 	return code == codes.PermissionDenied || code == codes.Unauthenticated || strings.Contains(err.Error(), "user name is empty")
 }
 
-// closeAllExcept closes the connections to all URLs other than the given ones.
-func (s *poller) closeAllExcept(urls []string) {
-	for url := range s.conns {
+// closeConnsExcept closes the connections to all URLs other than the given ones.
+func (s *clusterPoller) closeConnsExcept(urls []string) {
+	for url := range s.connByURL {
 		if !slices.Contains(urls, url) {
 			s.closeConn(url)
 		}
 	}
 }
 
-func (s *poller) closeConn(url string) {
-	if conn := s.conns[url]; conn != nil {
+func (s *clusterPoller) closeConn(url string) {
+	if conn := s.connByURL[url]; conn != nil {
 		_ = conn.Close() // a close error is not actionable
-		delete(s.conns, url)
+		delete(s.connByURL, url)
 	}
 }

@@ -14,27 +14,27 @@ import (
 )
 
 const (
-	// unknown is displayed in place of an unavailable value.
-	unknown = "–"
-	// maxRateAge is the maximum age of the previous poll for computing a rate.
-	maxRateAge = time.Minute
+	// unknownValuePlaceholder is displayed in place of an unavailable value.
+	unknownValuePlaceholder = "–"
+	// maxPollAgeForRate is the maximum age of the previous poll for computing a rate.
+	maxPollAgeForRate = time.Minute
 	// quotaWarningPercent is the quota usage at which the page shows a warning.
 	quotaWarningPercent = 80
 )
 
-// health is the severity of the summary. Its values are CSS class names.
-type health string
+// healthSeverity is the severity of the summary. Its values are CSS class names.
+type healthSeverity string
 
 const (
-	healthGood    health = "good"
-	healthWarning health = "warning"
-	healthBad     health = "bad"
+	healthGood    healthSeverity = "good"
+	healthWarning healthSeverity = "warning"
+	healthBad     healthSeverity = "bad"
 )
 
-// view is the data for the page template.
-type view struct {
+// pageView is the data for the page template.
+type pageView struct {
 	Time, ClusterID, Summary string
-	Health                   health
+	Health                   healthSeverity
 	Alarms, Problems         []string
 	Members                  []memberRow
 	Groups                   []groupRow
@@ -74,43 +74,43 @@ func newQuotaUsage(sizeBytes, quotaBytes int64) quotaUsage {
 
 func formatSize(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
 
-// viewBuilder builds a view. It computes rates from the difference between two polls.
-type viewBuilder struct{ now, before *pollResult }
+// pageViewBuilder builds a view. It computes rates from the difference between two polls.
+type pageViewBuilder struct{ currentPoll, previousPoll *pollResult }
 
-func buildView(now, before *pollResult) view {
-	if before == nil || now.at.Sub(before.at) > maxRateAge {
+func buildPageView(now, before *pollResult) pageView {
+	if before == nil || now.polledAt.Sub(before.polledAt) > maxPollAgeForRate {
 		before = &pollResult{}
 	}
-	w := viewBuilder{now, before}
-	v := view{
-		Time: now.at.UTC().Format(time.DateTime) + " UTC", Problems: slices.Clone(now.problems),
-		Alarms: w.alarms(), Members: w.members(), Groups: w.groups(), Keyspaces: w.keyspaces(),
+	w := pageViewBuilder{now, before}
+	v := pageView{
+		Time: now.polledAt.UTC().Format(time.DateTime) + " UTC", Problems: slices.Clone(now.listErrorMessages),
+		Alarms: w.describeAlarms(), Members: w.buildMemberRows(), Groups: w.buildGroupRows(), Keyspaces: w.buildKeyspaceRows(),
 	}
-	if now.source != nil {
-		v.ClusterID = fmt.Sprintf("%x", now.source.Header.ClusterId)
+	if now.listingMember != nil {
+		v.ClusterID = fmt.Sprintf("%x", now.listingMember.Header.ClusterId)
 	} else {
-		for _, url := range slices.Sorted(maps.Keys(now.failures)) {
-			v.Problems = append(v.Problems, url+": "+describeError(now.failures[url]))
+		for _, url := range slices.Sorted(maps.Keys(now.errorByURL)) {
+			v.Problems = append(v.Problems, url+": "+describeError(now.errorByURL[url]))
 		}
 	}
-	v.Health, v.Summary = w.summary(&v)
+	v.Health, v.Summary = w.summarizeHealth(&v)
 	return v
 }
 
-func (w viewBuilder) summary(v *view) (health, string) {
+func (w pageViewBuilder) summarizeHealth(v *pageView) (healthSeverity, string) {
 	unreachable := 0
 	for _, m := range v.Members {
 		if m.Failure != "" {
 			unreachable++
 		}
 	}
-	failures := slices.Collect(maps.Values(w.now.failures))
+	failures := slices.Collect(maps.Values(w.currentPoll.errorByURL))
 	switch {
-	case w.now.source == nil && slices.ContainsFunc(failures, isAuthError):
+	case w.currentPoll.listingMember == nil && slices.ContainsFunc(failures, isAuthError):
 		return healthBad, "The members denied access to the dashboard"
-	case w.now.source == nil && !slices.Contains(failures, errNoLeader):
+	case w.currentPoll.listingMember == nil && !slices.Contains(failures, errNoLeader):
 		return healthBad, "No member is responding"
-	case !slices.ContainsFunc(slices.Collect(maps.Values(w.now.statuses)), func(a *memberStatus) bool { return a.Leader != 0 }):
+	case !slices.ContainsFunc(slices.Collect(maps.Values(w.currentPoll.statusByMemberID)), func(a *memberStatus) bool { return a.Leader != 0 }):
 		return healthBad, "The cluster has no leader"
 	case len(v.Alarms) > 0:
 		return healthBad, "The cluster has an active alarm"
@@ -127,13 +127,13 @@ func (w viewBuilder) summary(v *view) (health, string) {
 	return healthGood, "All members are healthy"
 }
 
-// rate formats a counter's increase per second. A decrease means that the member restarted, so the rate is
+// formatRate formats a counter's increase per second. A decrease means that the member restarted, so the rate is
 // unknown.
-func (w viewBuilder) rate(now, before float64) string {
+func (w pageViewBuilder) formatRate(now, before float64) string {
 	if now < before {
-		return unknown
+		return unknownValuePlaceholder
 	}
-	perSecond := (now - before) / w.now.at.Sub(w.before.at).Seconds()
+	perSecond := (now - before) / w.currentPoll.polledAt.Sub(w.previousPoll.polledAt).Seconds()
 	if perSecond > 0 && perSecond < 10 {
 		return fmt.Sprintf("%.1f", perSecond)
 	}
@@ -141,8 +141,8 @@ func (w viewBuilder) rate(now, before float64) string {
 }
 
 // memberName returns a member's name, or its ID if it has no name.
-func (w viewBuilder) memberName(id uint64) string {
-	for _, m := range w.now.members {
+func (w pageViewBuilder) memberName(id uint64) string {
+	for _, m := range w.currentPoll.members {
 		if m.ID == id && m.Name != "" {
 			return m.Name
 		}
@@ -159,12 +159,12 @@ func parseAlarm(text string) *pb.AlarmMember {
 	return a
 }
 
-// alarms describes the active alarms of the cluster and its keyspaces.
-func (w viewBuilder) alarms() (all []string) {
-	if w.now.source == nil {
+// describeAlarms describes the active alarms of the cluster and its keyspaces.
+func (w pageViewBuilder) describeAlarms() (all []string) {
+	if w.currentPoll.listingMember == nil {
 		return nil
 	}
-	for _, text := range w.now.source.Errors {
+	for _, text := range w.currentPoll.listingMember.Errors {
 		a := parseAlarm(text)
 		if a == nil {
 			continue
@@ -175,7 +175,7 @@ func (w viewBuilder) alarms() (all []string) {
 		}
 		all = append(all, describeAlarm(a.Alarm.String(), where))
 	}
-	for _, k := range w.now.keyspaces {
+	for _, k := range w.currentPoll.keyspaces {
 		for _, alarm := range k.Alarms {
 			all = append(all, describeAlarm(alarm, "keyspace "+k.Name))
 		}
@@ -191,10 +191,10 @@ func describeAlarm(alarm, where string) string {
 	return alarm + " in " + where + meaning[alarm]
 }
 
-func (w viewBuilder) members() (rows []memberRow) {
-	for _, m := range w.now.members {
-		row := memberRow{Name: w.memberName(m.ID), ID: fmt.Sprintf("%x", m.ID), URL: strings.Join(m.ClientURLs, " "), Role: unknown}
-		a := w.now.statuses[m.ID]
+func (w pageViewBuilder) buildMemberRows() (rows []memberRow) {
+	for _, m := range w.currentPoll.members {
+		row := memberRow{Name: w.memberName(m.ID), ID: fmt.Sprintf("%x", m.ID), URL: strings.Join(m.ClientURLs, " "), Role: unknownValuePlaceholder}
+		a := w.currentPoll.statusByMemberID[m.ID]
 		switch {
 		case m.IsLearner:
 			row.Role = "learner"
@@ -206,11 +206,11 @@ func (w viewBuilder) members() (rows []memberRow) {
 		if a == nil {
 			row.Failure = w.describeFailure(m)
 		} else {
-			row.Use, row.Reads, row.Writes = newQuotaUsage(a.DbSizeInUse, a.DbSizeQuota), unknown, unknown
+			row.Use, row.Reads, row.Writes = newQuotaUsage(a.DbSizeInUse, a.DbSizeQuota), unknownValuePlaceholder, unknownValuePlaceholder
 			row.Complaints = slices.DeleteFunc(slices.Clone(a.Errors), func(text string) bool { return parseAlarm(text) != nil })
-			row.Lag = humanize.Comma(int64(w.now.source.RaftAppliedIndex - a.RaftAppliedIndex))
-			if prev := w.before.statuses[m.ID]; prev != nil && prev.metrics != nil && a.metrics != nil {
-				row.Reads, row.Writes = w.rate(a.metrics.reads, prev.metrics.reads), w.rate(a.metrics.writes, prev.metrics.writes)
+			row.Lag = humanize.Comma(int64(w.currentPoll.listingMember.RaftAppliedIndex - a.RaftAppliedIndex))
+			if prev := w.previousPoll.statusByMemberID[m.ID]; prev != nil && prev.metrics != nil && a.metrics != nil {
+				row.Reads, row.Writes = w.formatRate(a.metrics.readRPCCount, prev.metrics.readRPCCount), w.formatRate(a.metrics.writeRPCCount, prev.metrics.writeRPCCount)
 			}
 		}
 		rows = append(rows, row)
@@ -219,25 +219,25 @@ func (w viewBuilder) members() (rows []memberRow) {
 	return rows
 }
 
-func (w viewBuilder) describeFailure(m *pb.Member) string {
+func (w pageViewBuilder) describeFailure(m *pb.Member) string {
 	if len(m.ClientURLs) == 0 {
 		return "has not started yet"
 	}
 	for _, url := range m.ClientURLs {
-		if err := w.now.failures[url]; err != nil {
+		if err := w.currentPoll.errorByURL[url]; err != nil {
 			return "not responding: " + describeError(err)
 		}
 	}
 	return "not responding: its URL reaches a different member"
 }
 
-func (w viewBuilder) groups() (rows []groupRow) {
+func (w pageViewBuilder) buildGroupRows() (rows []groupRow) {
 	before := map[uint32]uint64{}
-	for _, g := range w.before.groups {
+	for _, g := range w.previousPoll.groups {
 		before[g.Id] = g.RaftAppliedIndex
 	}
-	for _, g := range w.now.groups {
-		row := groupRow{ID: fmt.Sprint(g.Id), Leader: "none", Keyspaces: humanize.Comma(g.Keyspaces), Size: formatSize(g.SizeBytes), Entries: unknown}
+	for _, g := range w.currentPoll.groups {
+		row := groupRow{ID: fmt.Sprint(g.Id), Leader: "none", Keyspaces: humanize.Comma(g.Keyspaces), Size: formatSize(g.SizeBytes), Entries: unknownValuePlaceholder}
 		if g.Id == 1 { // the count excludes the default keyspace
 			row.Keyspaces = humanize.Comma(g.Keyspaces + 1)
 		}
@@ -245,45 +245,45 @@ func (w viewBuilder) groups() (rows []groupRow) {
 			row.Leader = w.memberName(g.Leader)
 		}
 		if prev, ok := before[g.Id]; ok {
-			row.Entries = w.rate(float64(g.RaftAppliedIndex), float64(prev))
+			row.Entries = w.formatRate(float64(g.RaftAppliedIndex), float64(prev))
 		}
 		rows = append(rows, row)
 	}
 	return rows
 }
 
-func (w viewBuilder) keyspaces() (rows []keyspaceRow) {
-	if w.now.source == nil {
+func (w pageViewBuilder) buildKeyspaceRows() (rows []keyspaceRow) {
+	if w.currentPoll.listingMember == nil {
 		return nil
 	}
 	before := map[uint32]int64{}
-	for _, k := range w.before.keyspaces {
+	for _, k := range w.previousPoll.keyspaces {
 		before[k.Id] = k.Revision
 	}
-	for _, k := range w.now.keyspaces {
+	for _, k := range w.currentPoll.keyspaces {
 		row := keyspaceRow{
-			Name: k.Name, Group: fmt.Sprint(k.Group), Keys: humanize.Comma(k.Keys), Revision: humanize.Comma(k.Revision), Writes: unknown,
+			Name: k.Name, Group: fmt.Sprint(k.Group), Keys: humanize.Comma(k.Keys), Revision: humanize.Comma(k.Revision), Writes: unknownValuePlaceholder,
 			Leases: humanize.Comma(k.Leases), State: strings.Join(k.Alarms, " "), Use: newQuotaUsage(k.SizeBytes, k.QuotaBytes),
 		}
 		if k.Importing {
 			row.State = "being imported"
 		}
 		if prev, ok := before[k.Id]; ok {
-			row.Writes = w.rate(float64(k.Revision), float64(prev))
+			row.Writes = w.formatRate(float64(k.Revision), float64(prev))
 		}
 		rows = append(rows, row)
 	}
 	slices.SortFunc(rows, func(a, b keyspaceRow) int { return cmp.Compare(a.Name, b.Name) })
-	return append([]keyspaceRow{w.defaultKeyspace()}, rows...)
+	return append([]keyspaceRow{w.buildDefaultKeyspaceRow()}, rows...)
 }
 
-// defaultKeyspace returns the default keyspace's row, from the Status response. It omits the key count, which
+// buildDefaultKeyspaceRow returns the default keyspace's row, from the Status response. It omits the key count, which
 // would require permission to read the keys.
-func (w viewBuilder) defaultKeyspace() keyspaceRow {
-	now := w.now.source.Header
-	row := keyspaceRow{Name: "default", Group: "1", Keys: unknown, Revision: humanize.Comma(now.Revision), Writes: unknown, Leases: unknown, Use: quotaUsage{unknown, -1}}
-	if prev := w.before.source; prev != nil && prev.Header.ClusterId == now.ClusterId {
-		row.Writes = w.rate(float64(now.Revision), float64(prev.Header.Revision))
+func (w pageViewBuilder) buildDefaultKeyspaceRow() keyspaceRow {
+	now := w.currentPoll.listingMember.Header
+	row := keyspaceRow{Name: "default", Group: "1", Keys: unknownValuePlaceholder, Revision: humanize.Comma(now.Revision), Writes: unknownValuePlaceholder, Leases: unknownValuePlaceholder, Use: quotaUsage{unknownValuePlaceholder, -1}}
+	if prev := w.previousPoll.listingMember; prev != nil && prev.Header.ClusterId == now.ClusterId {
+		row.Writes = w.formatRate(float64(now.Revision), float64(prev.Header.Revision))
 	}
 	return row
 }

@@ -17,9 +17,9 @@ import (
 
 const dialTimeout = 5 * time.Second
 
-// newClient creates the client for the members. It forwards each caller's authentication token.
-func (p *GRPC) newClient(lg *zap.Logger) (*clientv3.Client, error) {
-	endpoints, _, err := p.Discovery.discover(lg)
+// newMemberClient creates the client for the members. It forwards each caller's authentication token.
+func (p *GRPCProxy) newMemberClient(lg *zap.Logger) (*clientv3.Client, error) {
+	endpoints, _, err := p.Discovery.discoverEndpoints(lg)
 	if err != nil {
 		return nil, err
 	}
@@ -36,19 +36,19 @@ func (p *GRPC) newClient(lg *zap.Logger) (*clientv3.Client, error) {
 			grpc.WithStreamInterceptor(grpcproxy.AuthStreamClientInterceptor),
 		},
 	}
-	if c.TLS, err = p.memberTLS(lg); err != nil {
+	if c.TLS, err = p.memberTLSConfig(lg); err != nil {
 		return nil, err
 	}
 	return clientv3.New(c)
 }
 
-// memberTLS returns the TLS configuration for connections to members, or nil if TLS is not configured. The
+// memberTLSConfig returns the TLS configuration for connections to members, or nil if TLS is not configured. The
 // proxy's certificate must have an empty common name, or all forwarded requests would run as that user.
-func (p *GRPC) memberTLS(lg *zap.Logger) (*tls.Config, error) {
-	if p.Cert == "" && p.Key == "" && p.CACert == "" && !p.InsecureSkipTLSVerify {
+func (p *GRPCProxy) memberTLSConfig(lg *zap.Logger) (*tls.Config, error) {
+	if p.ClientCertFile == "" && p.ClientKeyFile == "" && p.MemberCAFile == "" && !p.InsecureSkipTLSVerify {
 		return nil, nil
 	}
-	info := transport.TLSInfo{TrustedCAFile: p.CACert, CertFile: p.Cert, KeyFile: p.Key, EmptyCN: p.Cert != ""}
+	info := transport.TLSInfo{TrustedCAFile: p.MemberCAFile, CertFile: p.ClientCertFile, KeyFile: p.ClientKeyFile, EmptyCN: p.ClientCertFile != ""}
 	c, err := info.ClientConfig()
 	if err != nil {
 		return nil, fmt.Errorf("configure TLS for connections to members: %w", err)
@@ -59,9 +59,9 @@ func (p *GRPC) memberTLS(lg *zap.Logger) (*tls.Config, error) {
 	return c, nil
 }
 
-// newSelfClient creates a client that connects to the proxy itself, for health checks. It returns nil if
+// newHealthCheckClient creates a client that connects to the proxy itself, for health checks. It returns nil if
 // AdvertiseClientURL is not set.
-func (p *GRPC) newSelfClient(lg *zap.Logger, listenTLS *transport.TLSInfo) (*clientv3.Client, error) {
+func (p *GRPCProxy) newHealthCheckClient(lg *zap.Logger, listenTLS *transport.TLSInfo) (*clientv3.Client, error) {
 	if p.AdvertiseClientURL == "" {
 		return nil, nil
 	}
@@ -75,16 +75,16 @@ func (p *GRPC) newSelfClient(lg *zap.Logger, listenTLS *transport.TLSInfo) (*cli
 	return clientv3.New(c)
 }
 
-// httpClient creates the client that fetches the members' metrics.
-func (p *GRPC) httpClient() (*http.Client, error) {
+// newMetricsHTTPClient creates the client that fetches the members' metrics.
+func (p *GRPCProxy) newMetricsHTTPClient() (*http.Client, error) {
 	t := &http.Transport{}
 	switch {
-	case p.CACert != "" && p.Cert != "" && p.Key != "":
-		ca, err := os.ReadFile(p.CACert)
+	case p.MemberCAFile != "" && p.ClientCertFile != "" && p.ClientKeyFile != "":
+		ca, err := os.ReadFile(p.MemberCAFile)
 		if err != nil {
 			return nil, err
 		}
-		pair, err := tls.LoadX509KeyPair(p.Cert, p.Key)
+		pair, err := tls.LoadX509KeyPair(p.ClientCertFile, p.ClientKeyFile)
 		if err != nil {
 			return nil, err
 		}

@@ -11,19 +11,19 @@ import (
 // transport package, which completes the handshake before Accept returns.
 type crlListener struct {
 	net.Listener
-	// verify is nil if no CRL is configured.
-	verify func(tls.ConnectionState) error
-	lg     *zap.Logger
+	// checkCRL is nil if no CRL is configured.
+	checkCRL func(tls.ConnectionState) error
+	lg       *zap.Logger
 }
 
 func (l crlListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
 		secure, ok := conn.(*tls.Conn)
-		if err != nil || !ok || l.verify == nil {
+		if err != nil || !ok || l.checkCRL == nil {
 			return conn, err
 		}
-		if err = l.verify(secure.ConnectionState()); err == nil {
+		if err = l.checkCRL(secure.ConnectionState()); err == nil {
 			return conn, nil
 		}
 		l.lg.Warn("rejected connection", zap.Stringer("remote-addr", conn.RemoteAddr()), zap.Error(err))

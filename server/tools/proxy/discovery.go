@@ -11,29 +11,29 @@ import (
 	"go.uber.org/zap"
 )
 
-// srvService is the service name of the DNS SRV records that list client URLs.
-const srvService = "etcd-client"
+// clientSRVServiceName is the service name of the DNS SRV records that list client URLs.
+const clientSRVServiceName = "etcd-client"
 
-// Discovery finds endpoints through DNS SRV records. It is disabled if Domain is empty.
-type Discovery struct {
+// SRVDiscovery finds endpoints through DNS SRV records. It is disabled if Domain is empty.
+type SRVDiscovery struct {
 	Domain, ServiceName string
-	// Insecure accepts all records. Otherwise each endpoint must present a certificate for Domain that is
+	// SkipEndpointValidation accepts all records. Otherwise each endpoint must present a certificate for Domain that is
 	// signed by a CA in TrustedCAFile.
-	Insecure      bool
-	TrustedCAFile string
+	SkipEndpointValidation bool
+	TrustedCAFile          string
 }
 
-// discover returns the discovered endpoints and the SRV record of each.
-func (d Discovery) discover(lg *zap.Logger) (endpoints []string, records []*net.SRV, err error) {
+// discoverEndpoints returns the discovered endpoints and the SRV record of each.
+func (d SRVDiscovery) discoverEndpoints(lg *zap.Logger) (endpoints []string, records []*net.SRV, err error) {
 	if d.Domain == "" {
 		return nil, nil, nil
 	}
-	result, err := srv.GetClient(srvService, d.Domain, d.ServiceName)
+	result, err := srv.GetClient(clientSRVServiceName, d.Domain, d.ServiceName)
 	if err != nil {
 		return nil, nil, fmt.Errorf("discover endpoints of %s: %w", d.Domain, err)
 	}
 	lg.Info("discovered cluster from SRV", zap.String("srv-server", d.Domain), zap.Strings("endpoints", result.Endpoints))
-	if d.Insecure {
+	if d.SkipEndpointValidation {
 		return result.Endpoints, result.SRVs, nil
 	}
 	valid, err := transport.ValidateSecureEndpoints(transport.TLSInfo{TrustedCAFile: d.TrustedCAFile, ServerName: d.Domain}, result.Endpoints)

@@ -13,10 +13,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// Gateway forwards TCP connections to reachable members.
-type Gateway struct {
+// TCPGateway forwards TCP connections to reachable members.
+type TCPGateway struct {
 	ListenAddr string
-	Discovery  Discovery
+	Discovery  SRVDiscovery
 	// Endpoints are used if discovery finds none.
 	Endpoints []string
 	// RetryDelay is how long to wait before retrying a member that was unreachable.
@@ -26,12 +26,12 @@ type Gateway struct {
 }
 
 // Run forwards connections until ctx is canceled.
-func (g Gateway) Run(ctx context.Context, lg *zap.Logger) error {
-	records, err := g.records(lg)
+func (g TCPGateway) Run(ctx context.Context, lg *zap.Logger) error {
+	records, err := g.resolveEndpointRecords(lg)
 	if err != nil {
 		return err
 	}
-	if err := checkLoop(g.ListenAddr, records); err != nil {
+	if err := checkNoForwardingLoop(g.ListenAddr, records); err != nil {
 		return err
 	}
 	l, err := net.Listen("tcp", g.ListenAddr)
@@ -54,8 +54,8 @@ func (g Gateway) Run(ctx context.Context, lg *zap.Logger) error {
 	}
 }
 
-func (g Gateway) records(lg *zap.Logger) ([]*net.SRV, error) {
-	_, records, err := g.Discovery.discover(lg)
+func (g TCPGateway) resolveEndpointRecords(lg *zap.Logger) ([]*net.SRV, error) {
+	_, records, err := g.Discovery.discoverEndpoints(lg)
 	if err != nil || len(records) > 0 {
 		return records, err
 	}
@@ -72,8 +72,8 @@ func (g Gateway) records(lg *zap.Logger) ([]*net.SRV, error) {
 	return records, nil
 }
 
-// checkLoop returns an error if an endpoint resolves to the gateway's own listen address.
-func checkLoop(listen string, records []*net.SRV) error {
+// checkNoForwardingLoop returns an error if an endpoint resolves to the gateway's own listen address.
+func checkNoForwardingLoop(listen string, records []*net.SRV) error {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
 		return fmt.Errorf("invalid --listen-addr=%s: %w", listen, err)

@@ -24,40 +24,40 @@ import (
 	"metastore.io/metastore/server/sys/crl"
 )
 
-// GRPC is a proxy that serves the etcd API and forwards requests to members.
-type GRPC struct {
+// GRPCProxy is a proxy that serves the etcd API and forwards requests to members.
+type GRPCProxy struct {
 	ListenAddr  string
 	MetricsAddr string // a URL; empty disables the metrics listener
 	// OnServing, if not nil, is called once the listener accepts connections.
 	OnServing func()
-	Discovery Discovery
+	Discovery SRVDiscovery
 	// Endpoints are used if discovery finds none.
 	Endpoints        []string
 	AutoSyncInterval time.Duration // 0 disables endpoint synchronization
 	// Settings for connections to the members.
-	DialKeepAliveTime, DialKeepAliveTimeout time.Duration
-	PermitWithoutStream                     bool
-	MaxSendBytes, MaxRecvBytes              int
-	Cert, Key, CACert                       string
-	InsecureSkipTLSVerify                   bool
+	DialKeepAliveTime, DialKeepAliveTimeout     time.Duration
+	PermitWithoutStream                         bool
+	MaxSendBytes, MaxRecvBytes                  int
+	ClientCertFile, ClientKeyFile, MemberCAFile string
+	InsecureSkipTLSVerify                       bool
 	// Settings for connections from clients.
 	KeepAliveMinTime, KeepAliveInterval, KeepAliveTimeout time.Duration
 	MaxConcurrentStreams                                  uint32
 	ListenTLS                                             transport.TLSInfo
 	ListenCipherSuites                                    []string
-	ListenTLSMin, ListenTLSMax                            string
+	ListenTLSMinVersion, ListenTLSMaxVersion              string
 	AutoTLS                                               bool
 	SelfSignedCertYears                                   uint
-	DataDir                                               string // directory for the certificate that AutoTLS generates
+	AutoTLSCertDir                                        string // directory for the certificate that AutoTLS generates
 	// AdvertiseClientURL is the URL of this proxy. Each proxy registers its URL under the key prefix
 	// ResolverPrefix, with a lease of ResolverTTL seconds.
 	AdvertiseClientURL, ResolverPrefix string
-	ResolverTTL                        int
+	ResolverTTLSeconds                 int
 
-	// Namespace is prepended to every key. LeasingPrefix enables etcd's leasing layer, in which the proxy
+	// KeyNamespace is prepended to every key. LeasingPrefix enables etcd's leasing layer, in which the proxy
 	// acquires ownership of keys and serves reads of them from its cache. Ownership is recorded under this
 	// prefix.
-	Namespace, LeasingPrefix          string
+	KeyNamespace, LeasingPrefix       string
 	SerializableOrdering, LogRequests bool
 	EnablePprof                       bool
 
@@ -66,27 +66,27 @@ type GRPC struct {
 }
 
 // Validate returns an error if a setting is not valid.
-func (p *GRPC) Validate() error {
+func (p *GRPCProxy) Validate() error {
 	switch {
-	case p.ResolverPrefix != "" && p.ResolverTTL < 1:
-		return fmt.Errorf("invalid --resolver-ttl=%d: must be at least 1 with --resolver-prefix", p.ResolverTTL)
-	case p.ResolverPrefix == "" && p.ResolverTTL > 0:
+	case p.ResolverPrefix != "" && p.ResolverTTLSeconds < 1:
+		return fmt.Errorf("invalid --resolver-ttl=%d: must be at least 1 with --resolver-prefix", p.ResolverTTLSeconds)
+	case p.ResolverPrefix == "" && p.ResolverTTLSeconds > 0:
 		return errors.New("--resolver-ttl requires --resolver-prefix")
-	case p.ResolverPrefix != "" && p.ResolverTTL > 0 && p.AdvertiseClientURL == "":
+	case p.ResolverPrefix != "" && p.ResolverTTLSeconds > 0 && p.AdvertiseClientURL == "":
 		return errors.New("--resolver-prefix requires --advertise-client-url")
 	case p.AutoTLS && p.SelfSignedCertYears == 0:
 		return errors.New("invalid --self-signed-cert-validity=0: must be at least 1 year with --auto-tls")
 	}
-	minVersion, err := tlsutil.GetTLSVersion(p.ListenTLSMin)
+	minVersion, err := tlsutil.GetTLSVersion(p.ListenTLSMinVersion)
 	if err != nil {
-		return fmt.Errorf("invalid --tls-min-version=%s: must be TLS1.2 or TLS1.3", p.ListenTLSMin)
+		return fmt.Errorf("invalid --tls-min-version=%s: must be TLS1.2 or TLS1.3", p.ListenTLSMinVersion)
 	}
-	maxVersion, err := tlsutil.GetTLSVersion(p.ListenTLSMax)
+	maxVersion, err := tlsutil.GetTLSVersion(p.ListenTLSMaxVersion)
 	if err != nil {
-		return fmt.Errorf("invalid --tls-max-version=%s: must be TLS1.2 or TLS1.3", p.ListenTLSMax)
+		return fmt.Errorf("invalid --tls-max-version=%s: must be TLS1.2 or TLS1.3", p.ListenTLSMaxVersion)
 	}
 	if maxVersion != 0 && minVersion > maxVersion {
-		return fmt.Errorf("--tls-min-version=%s is above --tls-max-version=%s", p.ListenTLSMin, p.ListenTLSMax)
+		return fmt.Errorf("--tls-min-version=%s is above --tls-max-version=%s", p.ListenTLSMinVersion, p.ListenTLSMaxVersion)
 	}
 	if v, _ := tlsutil.GetTLSVersion(string(tlsutil.TLSVersion13)); minVersion == v && len(p.ListenCipherSuites) > 0 {
 		return errors.New("--listen-cipher-suites cannot be used with --tls-min-version=TLS1.3, whose cipher suites are not configurable")
@@ -99,21 +99,21 @@ func (p *GRPC) Validate() error {
 }
 
 // Run serves clients until ctx is canceled.
-func (p *GRPC) Run(ctx context.Context, lg *zap.Logger) error {
+func (p *GRPCProxy) Run(ctx context.Context, lg *zap.Logger) error {
 	if err := p.Validate(); err != nil {
 		return err
 	}
-	p.Discovery.TrustedCAFile = p.CACert
-	listenTLS, err := p.listenTLS(lg)
+	p.Discovery.TrustedCAFile = p.MemberCAFile
+	listenTLS, err := p.buildListenTLSInfo(lg)
 	if err != nil {
 		return err
 	}
-	l, err := p.listen(lg, listenTLS)
+	l, err := p.listenForClients(lg, listenTLS)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = l.Close() }() // the server may already have closed it
-	client, err := p.newClient(lg)
+	client, err := p.newMemberClient(lg)
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (p *GRPC) Run(ctx context.Context, lg *zap.Logger) error {
 		return fmt.Errorf("register metrics: %w", err)
 	}
 	defer prometheus.DefaultRegisterer.Unregister(metrics)
-	server, err := p.newServer(ctx, lg, metrics, client)
+	server, err := p.newGRPCServer(ctx, lg, metrics, client)
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (p *GRPC) Run(ctx context.Context, lg *zap.Logger) error {
 
 // serve runs the gRPC and HTTP servers until ctx is canceled. It starts gRPC first, because the health check
 // client connects to it.
-func (p *GRPC) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listenTLS *transport.TLSInfo, client *clientv3.Client, server *grpc.Server) error {
+func (p *GRPCProxy) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listenTLS *transport.TLSInfo, client *clientv3.Client, server *grpc.Server) error {
 	failed := make(chan error, 4)
 	m := cmux.New(l)
 	m.SetReadTimeout(firstByteTimeout) // shutdown waits for clients that have not sent anything yet
@@ -147,28 +147,28 @@ func (p *GRPC) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listen
 	run(m.Serve)
 	defer server.Stop()
 
-	self, err := p.newSelfClient(lg, listenTLS)
+	self, err := p.newHealthCheckClient(lg, listenTLS)
 	if err != nil {
 		return err
 	}
 	if self != nil {
 		defer func() { _ = self.Close() }() // a close error does not matter during shutdown
 	}
-	members, err := p.httpClient()
+	members, err := p.newMetricsHTTPClient()
 	if err != nil {
 		return err
 	}
-	h := &handlers{lg: lg, client: client, selfClient: self, metricsClient: members}
-	httpServer := &http.Server{Handler: h.clientMux(p.EnablePprof), ReadHeaderTimeout: readHeaderTimeout}
+	h := &httpHandlers{lg: lg, memberClient: client, proxyHealthClient: self, metricsClient: members}
+	httpServer := &http.Server{Handler: h.newClientMux(p.EnablePprof), ReadHeaderTimeout: readHeaderTimeout}
 	defer func() { _ = httpServer.Close() }() // aborts in-flight requests
 	run(func() error { return httpServer.Serve(httpListener) })
 	if p.MetricsAddr != "" {
-		ml, err := p.listenMetrics(listenTLS)
+		ml, err := p.listenForMetrics(listenTLS)
 		if err != nil {
 			return err
 		}
 		lg.Info("gRPC proxy listening for metrics", zap.String("address", p.MetricsAddr))
-		metrics := &http.Server{Handler: h.healthAndMetricsMux(), ReadHeaderTimeout: readHeaderTimeout}
+		metrics := &http.Server{Handler: h.newHealthAndMetricsMux(), ReadHeaderTimeout: readHeaderTimeout}
 		defer func() { _ = metrics.Close() }() // aborts in-flight requests
 		run(func() error { return metrics.Serve(crlListener{ml, p.checkCRL, lg}) })
 	}
@@ -191,14 +191,14 @@ const (
 	firstByteTimeout = 10 * time.Second
 )
 
-// listenTLS returns the TLS settings of the client listener, or nil if TLS is not configured.
-func (p *GRPC) listenTLS(lg *zap.Logger) (*transport.TLSInfo, error) {
+// buildListenTLSInfo returns the TLS settings of the client listener, or nil if TLS is not configured.
+func (p *GRPCProxy) buildListenTLSInfo(lg *zap.Logger) (*transport.TLSInfo, error) {
 	t := p.ListenTLS
 	if t.CertFile == "" && t.KeyFile == "" && t.TrustedCAFile == "" {
 		if !p.AutoTLS {
 			return nil, nil
 		}
-		selfSigned, err := transport.SelfCert(lg, filepath.Join(p.DataDir, "fixtures", "proxy"), []string{"https://" + p.ListenAddr}, p.SelfSignedCertYears)
+		selfSigned, err := transport.SelfCert(lg, filepath.Join(p.AutoTLSCertDir, "fixtures", "proxy"), []string{"https://" + p.ListenAddr}, p.SelfSignedCertYears)
 		if err != nil {
 			return nil, fmt.Errorf("generate a self-signed certificate: %w", err)
 		}
@@ -207,14 +207,14 @@ func (p *GRPC) listenTLS(lg *zap.Logger) (*transport.TLSInfo, error) {
 	}
 	lg.Info("gRPC proxy server TLS", zap.String("tls-info", t.String()))
 	var err error
-	if p.checkCRL, err = crl.Verifier(t.CRLFile); err != nil {
+	if p.checkCRL, err = crl.NewVerifier(t.CRLFile); err != nil {
 		return nil, fmt.Errorf("--client-crl-file=%s: %w", t.CRLFile, err)
 	}
 	t.CRLFile = "" // crlListener checks the CRL instead
 	return &t, nil
 }
 
-func (p *GRPC) listen(lg *zap.Logger, t *transport.TLSInfo) (net.Listener, error) {
+func (p *GRPCProxy) listenForClients(lg *zap.Logger, t *transport.TLSInfo) (net.Listener, error) {
 	l, err := net.Listen("tcp", p.ListenAddr)
 	if err != nil {
 		return nil, err
@@ -229,7 +229,7 @@ func (p *GRPC) listen(lg *zap.Logger, t *transport.TLSInfo) (net.Listener, error
 	return crlListener{l, p.checkCRL, lg}, nil
 }
 
-func (p *GRPC) listenMetrics(t *transport.TLSInfo) (net.Listener, error) {
+func (p *GRPCProxy) listenForMetrics(t *transport.TLSInfo) (net.Listener, error) {
 	u, err := url.Parse(p.MetricsAddr)
 	if err != nil {
 		return nil, fmt.Errorf("cannot parse %q: %w", p.MetricsAddr, err)

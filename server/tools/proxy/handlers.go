@@ -9,24 +9,24 @@ import (
 	"go.uber.org/zap"
 )
 
-// handlers serves the HTTP health and metrics endpoints of the members and of the proxy itself.
-type handlers struct {
-	lg                 *zap.Logger
-	client, selfClient *clientv3.Client
-	metricsClient      *http.Client
+// httpHandlers serves the HTTP health and metrics endpoints of the members and of the proxy itself.
+type httpHandlers struct {
+	lg                              *zap.Logger
+	memberClient, proxyHealthClient *clientv3.Client
+	metricsClient                   *http.Client
 }
 
-func (h *handlers) healthAndMetricsMux() *http.ServeMux {
+func (h *httpHandlers) newHealthAndMetricsMux() *http.ServeMux {
 	mux := http.NewServeMux()
-	grpcproxy.HandleMetrics(mux, h.metricsClient, h.client.Endpoints())
-	grpcproxy.HandleHealth(h.lg, mux, h.client)
+	grpcproxy.HandleMetrics(mux, h.metricsClient, h.memberClient.Endpoints())
+	grpcproxy.HandleHealth(h.lg, mux, h.memberClient)
 	grpcproxy.HandleProxyMetrics(mux)
-	grpcproxy.HandleProxyHealth(h.lg, mux, h.selfClient)
+	grpcproxy.HandleProxyHealth(h.lg, mux, h.proxyHealthClient)
 	return mux
 }
 
-func (h *handlers) clientMux(profiles bool) *http.ServeMux {
-	mux := h.healthAndMetricsMux()
+func (h *httpHandlers) newClientMux(profiles bool) *http.ServeMux {
+	mux := h.newHealthAndMetricsMux()
 	if profiles {
 		mux.HandleFunc("/debug/pprof/", pprof.Index)
 		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)

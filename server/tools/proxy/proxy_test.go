@@ -48,11 +48,11 @@ func TestRunStopsOnCancel(t *testing.T) {
 	member := startMember(t)
 	for name, run := range map[string]func(ctx context.Context, listen string) error{
 		"grpc-proxy": func(ctx context.Context, listen string) error {
-			p := &GRPC{ListenAddr: listen, Endpoints: []string{member}, MaxConcurrentStreams: 100, AdvertiseClientURL: listen}
+			p := &GRPCProxy{ListenAddr: listen, Endpoints: []string{member}, MaxConcurrentStreams: 100, AdvertiseClientURL: listen}
 			return p.Run(ctx, zap.NewNop())
 		},
 		"gateway": func(ctx context.Context, listen string) error {
-			return Gateway{ListenAddr: listen, Endpoints: []string{member}, RetryDelay: time.Second}.Run(ctx, zap.NewNop())
+			return TCPGateway{ListenAddr: listen, Endpoints: []string{member}, RetryDelay: time.Second}.Run(ctx, zap.NewNop())
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -20,9 +20,9 @@ import (
 	"google.golang.org/grpc/keepalive"
 )
 
-// newServer creates a gRPC server with etcd's proxy for each service, backed by the client c.
-func (p *GRPC) newServer(ctx context.Context, lg *zap.Logger, metrics *grpcprom.ServerMetrics, c *clientv3.Client) (*grpc.Server, error) {
-	if err := p.wrapClient(ctx, lg, c); err != nil {
+// newGRPCServer creates a gRPC server with etcd's proxy for each service, backed by the client c.
+func (p *GRPCProxy) newGRPCServer(ctx context.Context, lg *zap.Logger, metrics *grpcprom.ServerMetrics, c *clientv3.Client) (*grpc.Server, error) {
+	if err := p.addClientLayers(ctx, lg, c); err != nil {
 		return nil, err
 	}
 	g := grpc.NewServer(p.serverOptions(lg, metrics)...)
@@ -30,7 +30,7 @@ func (p *GRPC) newServer(ctx context.Context, lg *zap.Logger, metrics *grpcprom.
 	kv, _ := grpcproxy.NewKvProxy(c)
 	watch, _ := grpcproxy.NewWatchProxy(c.Ctx(), lg, c)
 	if p.ResolverPrefix != "" {
-		grpcproxy.Register(lg, c, p.ResolverPrefix, p.AdvertiseClientURL, p.ResolverTTL)
+		grpcproxy.Register(lg, c, p.ResolverPrefix, p.AdvertiseClientURL, p.ResolverTTLSeconds)
 	}
 	cluster, _ := grpcproxy.NewClusterProxy(lg, c, p.AdvertiseClientURL, p.ResolverPrefix)
 	lease, _ := grpcproxy.NewLeaseProxy(c.Ctx(), c)
@@ -48,8 +48,8 @@ func (p *GRPC) newServer(ctx context.Context, lg *zap.Logger, metrics *grpcprom.
 // orderingRetryInterval is the delay between attempts at the initial linearizable read.
 const orderingRetryInterval = time.Second
 
-// wrapClient adds the layers that the flags enable to the client: read ordering, key namespacing and leasing.
-func (p *GRPC) wrapClient(ctx context.Context, lg *zap.Logger, c *clientv3.Client) error {
+// addClientLayers adds the layers that the flags enable to the client: read ordering, key namespacing and leasing.
+func (p *GRPCProxy) addClientLayers(ctx context.Context, lg *zap.Logger, c *clientv3.Client) error {
 	if p.SerializableOrdering {
 		c.KV = ordering.NewKV(c.KV, ordering.NewOrderViolationSwitchEndpointClosure(c))
 		lg.Info("waiting for linearized read from cluster to recover ordering")
@@ -66,10 +66,10 @@ func (p *GRPC) wrapClient(ctx context.Context, lg *zap.Logger, c *clientv3.Clien
 			}
 		}
 	}
-	if p.Namespace != "" {
-		c.KV = namespace.NewKV(c.KV, p.Namespace)
-		c.Watcher = namespace.NewWatcher(c.Watcher, p.Namespace)
-		c.Lease = namespace.NewLease(c.Lease, p.Namespace)
+	if p.KeyNamespace != "" {
+		c.KV = namespace.NewKV(c.KV, p.KeyNamespace)
+		c.Watcher = namespace.NewWatcher(c.Watcher, p.KeyNamespace)
+		c.Lease = namespace.NewLease(c.Lease, p.KeyNamespace)
 	}
 	if p.LeasingPrefix != "" {
 		kv, _, err := leasing.NewKV(c, p.LeasingPrefix)
@@ -81,11 +81,11 @@ func (p *GRPC) wrapClient(ctx context.Context, lg *zap.Logger, c *clientv3.Clien
 	return nil
 }
 
-func (p *GRPC) serverOptions(lg *zap.Logger, metrics *grpcprom.ServerMetrics) []grpc.ServerOption {
+func (p *GRPCProxy) serverOptions(lg *zap.Logger, metrics *grpcprom.ServerMetrics) []grpc.ServerOption {
 	unary := []grpc.UnaryServerInterceptor{metrics.UnaryServerInterceptor()}
 	stream := []grpc.StreamServerInterceptor{metrics.StreamServerInterceptor()}
 	if p.LogRequests {
-		log, events := requestLog(lg), logging.WithLogOnEvents(logging.StartCall, logging.PayloadReceived, logging.PayloadSent, logging.FinishCall)
+		log, events := newRequestLogger(lg), logging.WithLogOnEvents(logging.StartCall, logging.PayloadReceived, logging.PayloadSent, logging.FinishCall)
 		unary = append(unary, logging.UnaryServerInterceptor(log, events))
 		stream = append(stream, logging.StreamServerInterceptor(log, events))
 	}
@@ -102,7 +102,7 @@ func (p *GRPC) serverOptions(lg *zap.Logger, metrics *grpcprom.ServerMetrics) []
 	return options
 }
 
-func requestLog(lg *zap.Logger) logging.Logger {
+func newRequestLogger(lg *zap.Logger) logging.Logger {
 	return logging.LoggerFunc(func(_ context.Context, _ logging.Level, text string, fields ...any) {
 		lg.Sugar().Infow(text, fields...)
 	})

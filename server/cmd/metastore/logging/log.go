@@ -30,17 +30,17 @@ const (
 	OutputStdout  = "stdout"
 	OutputJournal = "systemd/journal"
 
-	FormatJSON      = "json"
-	FormatConsole   = "console"
-	DefaultLevel    = "info"
-	DefaultRotation = `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`
+	FormatJSON            = "json"
+	FormatConsole         = "console"
+	DefaultLevel          = "info"
+	DefaultRotationConfig = `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`
 )
 
 // Options holds the values of the logging flags.
 type Options struct {
 	Level, Format, Outputs string
-	Rotate                 bool
-	Rotation               string // a lumberjack.Logger in JSON
+	EnableRotation         bool
+	RotationConfigJSON     string // a lumberjack.Logger in JSON
 }
 
 // Loggers provides two interfaces to the same log: Slog for the server, and Zap for etcd's libraries. As in
@@ -64,11 +64,11 @@ func New(o Options) (Loggers, error) {
 	default:
 		return Loggers{}, invalidFlagError("log-format", o.Format, "json or console")
 	}
-	sink, err := o.open(encodedDropNotice(encoder))
+	sink, err := o.openOutputs(newDropNoticeFormatter(encoder))
 	if err != nil {
 		return Loggers{}, err
 	}
-	log.SetOutput(openOutput(os.Stderr, plainDropNotice)) // for libraries that use the standard logger
+	log.SetOutput(openOutput(os.Stderr, formatPlainDropNotice)) // for libraries that use the standard logger
 	core := zapcore.NewCore(encoder, sink, level)
 	l := Loggers{
 		Zap:  zap.New(core, zap.AddCaller(), zap.ErrorOutput(sink)),
@@ -82,13 +82,13 @@ func New(o Options) (Loggers, error) {
 	return l, nil
 }
 
-// plainDropNotice formats the notice about dropped lines for an output that has no log encoder.
-func plainDropNotice(dropped int) []byte {
+// formatPlainDropNotice formats the notice about dropped lines for an output that has no log encoder.
+func formatPlainDropNotice(dropped int) []byte {
 	return fmt.Appendf(nil, "metastore: %d log lines were dropped\n", dropped)
 }
 
-// encodedDropNotice returns a function that formats the notice about dropped lines as a log entry.
-func encodedDropNotice(encoder zapcore.Encoder) func(dropped int) []byte {
+// newDropNoticeFormatter returns a function that formats the notice about dropped lines as a log entry.
+func newDropNoticeFormatter(encoder zapcore.Encoder) func(dropped int) []byte {
 	return func(dropped int) []byte {
 		e := zapcore.Entry{
 			Level: zapcore.WarnLevel, Time: time.Now(), Caller: zapcore.NewEntryCaller(runtime.Caller(0)),
@@ -96,21 +96,21 @@ func encodedDropNotice(encoder zapcore.Encoder) func(dropped int) []byte {
 		}
 		text, err := encoder.Clone().EncodeEntry(e, []zapcore.Field{zap.Int("lines", dropped)})
 		if err != nil {
-			return plainDropNotice(dropped)
+			return formatPlainDropNotice(dropped)
 		}
 		return text.Bytes()
 	}
 }
 
-// open opens the configured outputs. An output that blocks does not affect the others. dropNotice formats the
+// openOutputs opens the configured outputs. An output that blocks does not affect the others. dropNotice formats the
 // notice about dropped lines.
-func (o Options) open(dropNotice func(dropped int) []byte) (zapcore.WriteSyncer, error) {
+func (o Options) openOutputs(dropNotice func(dropped int) []byte) (zapcore.WriteSyncer, error) {
 	names := slices.Compact(slices.Sorted(slices.Values(strings.Split(o.Outputs, ","))))
 	isOnlyOutput := len(names) == 1
 	if slices.Contains(names, "/dev/null") {
 		return zapcore.AddSync(io.Discard), nil
 	}
-	file, err := o.rotatingFile(names)
+	file, err := o.newRotatingFile(names)
 	if err != nil {
 		return nil, err
 	}
@@ -152,9 +152,9 @@ func openLogFile(name string) (io.Writer, error) {
 	return sink, err
 }
 
-// rotatingFile returns the rotating log file, with its file name still unset, or nil if rotation is disabled.
-func (o Options) rotatingFile(names []string) (*lumberjack.Logger, error) {
-	if !o.Rotate {
+// newRotatingFile returns the rotating log file, with its file name still unset, or nil if rotation is disabled.
+func (o Options) newRotatingFile(names []string) (*lumberjack.Logger, error) {
+	if !o.EnableRotation {
 		return nil, nil
 	}
 	files := 0
@@ -167,7 +167,7 @@ func (o Options) rotatingFile(names []string) (*lumberjack.Logger, error) {
 		return nil, invalidFlagError("log-outputs", o.Outputs, "exactly one file when --enable-log-rotation is set")
 	}
 	l := &lumberjack.Logger{}
-	if err := json.Unmarshal([]byte(o.Rotation), l); err != nil {
+	if err := json.Unmarshal([]byte(o.RotationConfigJSON), l); err != nil {
 		var syntaxErr *json.SyntaxError
 		var typeErr *json.UnmarshalTypeError
 		switch {
@@ -176,13 +176,13 @@ func (o Options) rotatingFile(names []string) (*lumberjack.Logger, error) {
 		case errors.As(err, &typeErr):
 			err = fmt.Errorf("invalid log rotation config: %w", err)
 		}
-		return nil, fmt.Errorf("--log-rotation-config-json=%s is not valid: %w; expected JSON such as %s", o.Rotation, err, DefaultRotation)
+		return nil, fmt.Errorf("--log-rotation-config-json=%s is not valid: %w; expected JSON such as %s", o.RotationConfigJSON, err, DefaultRotationConfig)
 	}
 	return l, nil
 }
 
-// NewStderr returns a logger for subcommands, which writes JSON to standard error.
-func NewStderr(level string) (*slog.Logger, error) {
+// NewStderrLogger returns a logger for subcommands, which writes JSON to standard error.
+func NewStderrLogger(level string) (*slog.Logger, error) {
 	l, err := New(Options{Level: level, Outputs: OutputStderr})
 	return l.Slog, err
 }
@@ -204,4 +204,6 @@ func invalidFlagError(flag string, value any, allowed string) error {
 }
 
 // WriteExitMessage queues the last line of the process for standard error, even if the queue is full.
-func WriteExitMessage(text string) { openOutput(os.Stderr, plainDropNotice).WriteLast(text) }
+func WriteExitMessage(text string) {
+	openOutput(os.Stderr, formatPlainDropNotice).WriteExitMessage(text)
+}

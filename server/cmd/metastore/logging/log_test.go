@@ -81,8 +81,8 @@ func TestLogRotation(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "log")
 	l, err := New(Options{
-		Level: "info", Outputs: file, Rotate: true,
-		Rotation: `{"maxsize": 1, "maxbackups": 1, "compress": false}`,
+		Level: "info", Outputs: file, EnableRotation: true,
+		RotationConfigJSON: `{"maxsize": 1, "maxbackups": 1, "compress": false}`,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -17,45 +17,45 @@ const (
 	maxQueuedBytes = 1 << 20
 	// At process exit, Sync gives up after syncStallTimeout without progress, or after syncTimeout in total.
 	syncStallTimeout, syncTimeout = 3 * time.Second, 20 * time.Second
-	// retryDelay is the delay before retrying the rest of a partially written line.
-	retryDelay = 50 * time.Millisecond
+	// partialWriteRetryDelay is the delay before retrying the rest of a partially written line.
+	partialWriteRetryDelay = 50 * time.Millisecond
 )
 
-// output writes lines to one log destination, in order. The destination may block, for example a pipe that
+// queuedOutput writes lines to one log destination, in order. The destination may block, for example a pipe that
 // nobody reads, a suspended terminal or a failed disk. Lines are then queued, and dropped once the queue is
 // full, so that the server keeps running. The number of dropped lines is reported when writing resumes. All
 // methods are safe for concurrent use.
-type output struct {
+type queuedOutput struct {
 	w io.Writer
-	// dropNotice formats the notice about dropped lines.
-	dropNotice func(dropped int) []byte
+	// formatDropNotice formats the notice about dropped lines.
+	formatDropNotice func(dropped int) []byte
 
 	mu          sync.Mutex
 	queue       []queuedLine
 	queuedBytes int
-	// dropped counts the lines dropped after the last queued line.
-	dropped int
-	// slow is set after a line took longer than lineWriteTimeout. Callers then stop waiting until the queue
+	// droppedLineCount counts the lines dropped after the last queued line.
+	droppedLineCount int
+	// isWriterSlow is set after a line took longer than lineWriteTimeout. Callers then stop waiting until the queue
 	// is empty.
-	slow bool
-	// writing reports that the drainQueue goroutine is running. It exits when the queue is empty.
-	writing   bool
-	processed int
+	isWriterSlow bool
+	// isDrainingQueue reports that the drainQueue goroutine is running. It exits when the queue is empty.
+	isDrainingQueue    bool
+	processedLineCount int
 
-	// unreported counts the dropped or failed lines for which no notice has been written yet. It is owned by
+	// unreportedDropCount counts the dropped or failed lines for which no notice has been written yet. It is owned by
 	// the drainQueue goroutine.
-	unreported int
+	unreportedDropCount int
 }
 
 type queuedLine struct {
 	text []byte
-	// droppedBefore counts the lines dropped immediately before this one.
-	droppedBefore int
-	done          chan struct{}
+	// precedingDropCount counts the lines dropped immediately before this one.
+	precedingDropCount int
+	done               chan struct{}
 }
 
 // Write queues one complete line. It never fails.
-func (o *output) Write(text []byte) (int, error) {
+func (o *queuedOutput) Write(text []byte) (int, error) {
 	l := queuedLine{text: slices.Clone(text), done: make(chan struct{})}
 	if !o.enqueue(l, maxQueuedBytes) {
 		return len(text), nil
@@ -66,56 +66,56 @@ func (o *output) Write(text []byte) (int, error) {
 	case <-l.done:
 	case <-timer.C:
 		o.mu.Lock()
-		o.slow = o.writing
+		o.isWriterSlow = o.isDrainingQueue
 		o.mu.Unlock()
 	}
 	return len(text), nil
 }
 
-// WriteLast queues the process's exit message, even if the queue is full.
-func (o *output) WriteLast(text string) {
+// WriteExitMessage queues the process's exit message, even if the queue is full.
+func (o *queuedOutput) WriteExitMessage(text string) {
 	o.enqueue(queuedLine{text: []byte(text), done: make(chan struct{})}, math.MaxInt)
 }
 
 // enqueue queues a line if it fits within limitBytes, and reports whether the caller should wait for it.
 // After a line was dropped, the queue must drain to half the limit first. Otherwise every other line would be
 // a drop notice.
-func (o *output) enqueue(l queuedLine, limitBytes int) (wait bool) {
+func (o *queuedOutput) enqueue(l queuedLine, limitBytes int) (wait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.dropped > 0 {
+	if o.droppedLineCount > 0 {
 		limitBytes /= 2
 	}
 	if o.queuedBytes > 0 && o.queuedBytes+len(l.text) > limitBytes {
-		o.dropped++
+		o.droppedLineCount++
 		return false
 	}
-	l.droppedBefore, o.dropped = o.dropped, 0
+	l.precedingDropCount, o.droppedLineCount = o.droppedLineCount, 0
 	o.queue = append(o.queue, l)
 	o.queuedBytes += len(l.text)
-	if !o.writing {
-		o.writing = true
+	if !o.isDrainingQueue {
+		o.isDrainingQueue = true
 		go o.drainQueue()
 	}
-	return !o.slow
+	return !o.isWriterSlow
 }
 
-func (o *output) drainQueue() {
+func (o *queuedOutput) drainQueue() {
 	for {
 		l, ok := o.dequeue()
 		if !ok {
 			return
 		}
-		o.unreported += l.droppedBefore
-		if o.unreported > 0 && o.write(o.dropNotice(o.unreported)) {
-			o.unreported = 0
+		o.unreportedDropCount += l.precedingDropCount
+		if o.unreportedDropCount > 0 && o.writeWholeLine(o.formatDropNotice(o.unreportedDropCount)) {
+			o.unreportedDropCount = 0
 		}
-		if l.text != nil && !o.write(l.text) {
-			o.unreported++
+		if l.text != nil && !o.writeWholeLine(l.text) {
+			o.unreportedDropCount++
 		}
 		o.mu.Lock()
 		o.queuedBytes -= len(l.text)
-		o.processed++
+		o.processedLineCount++
 		o.mu.Unlock()
 		close(l.done)
 	}
@@ -123,30 +123,30 @@ func (o *output) drainQueue() {
 
 // dequeue removes the first queued line. If the queue is empty but lines were dropped, it returns a line
 // without text that carries their count.
-func (o *output) dequeue() (l queuedLine, ok bool) {
+func (o *queuedOutput) dequeue() (l queuedLine, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
 	case len(o.queue) > 0:
 		l, o.queue = o.queue[0], o.queue[1:]
-	case o.dropped > 0:
-		l, o.dropped = queuedLine{droppedBefore: o.dropped, done: make(chan struct{})}, 0
+	case o.droppedLineCount > 0:
+		l, o.droppedLineCount = queuedLine{precedingDropCount: o.droppedLineCount, done: make(chan struct{})}, 0
 	default:
-		o.queue, o.writing, o.slow = nil, false, false
+		o.queue, o.isDrainingQueue, o.isWriterSlow = nil, false, false
 		return l, false
 	}
 	return l, true
 }
 
-// write writes either the whole line or nothing. After a partial write, it retries until the rest is written.
-func (o *output) write(text []byte) bool {
+// writeWholeLine writes either the whole line or nothing. After a partial write, it retries until the rest is written.
+func (o *queuedOutput) writeWholeLine(text []byte) bool {
 	waitForPipeSpace(o.w, len(text))
 	n, err := o.w.Write(text)
 	for partial := n > 0; err != nil && n < len(text); {
 		if !partial {
 			return false
 		}
-		time.Sleep(retryDelay)
+		time.Sleep(partialWriteRetryDelay)
 		text = text[n:]
 		n, err = o.w.Write(text)
 	}
@@ -154,11 +154,11 @@ func (o *output) write(text []byte) bool {
 }
 
 // Sync waits until all queued lines are written, within the limits of syncStallTimeout and syncTimeout.
-func (o *output) Sync() error {
+func (o *queuedOutput) Sync() error {
 	begin := time.Now()
 	for last, since := 0, begin; time.Since(since) < syncStallTimeout && time.Since(begin) < syncTimeout; time.Sleep(time.Millisecond) {
 		o.mu.Lock()
-		writing, written := o.writing, o.processed
+		writing, written := o.isDrainingQueue, o.processedLineCount
 		o.mu.Unlock()
 		if !writing {
 			return nil
@@ -170,31 +170,31 @@ func (o *output) Sync() error {
 	return os.ErrDeadlineExceeded
 }
 
-// outputs holds all outputs that the process has opened.
-var outputs struct {
+// openedOutputs holds all outputs that the process has opened.
+var openedOutputs struct {
 	sync.Mutex
-	all []*output
+	all []*queuedOutput
 }
 
 // openOutput returns the output for w. Outputs for the same *os.File are shared.
-func openOutput(w io.Writer, dropNotice func(dropped int) []byte) *output {
-	outputs.Lock()
-	defer outputs.Unlock()
-	for _, o := range outputs.all {
+func openOutput(w io.Writer, dropNotice func(dropped int) []byte) *queuedOutput {
+	openedOutputs.Lock()
+	defer openedOutputs.Unlock()
+	for _, o := range openedOutputs.all {
 		if file, ok := o.w.(*os.File); ok && w == io.Writer(file) {
 			return o
 		}
 	}
-	o := &output{w: w, dropNotice: dropNotice}
-	outputs.all = append(outputs.all, o)
+	o := &queuedOutput{w: w, formatDropNotice: dropNotice}
+	openedOutputs.all = append(openedOutputs.all, o)
 	return o
 }
 
 // Sync waits until all outputs have written their queued lines, and gives up on outputs that are blocked.
 func Sync() {
-	outputs.Lock()
-	all := slices.Clone(outputs.all)
-	outputs.Unlock()
+	openedOutputs.Lock()
+	all := slices.Clone(openedOutputs.all)
+	openedOutputs.Unlock()
 	var wg sync.WaitGroup
 	for _, o := range all {
 		wg.Go(func() { _ = o.Sync() }) // there is nowhere left to report the error

@@ -37,7 +37,7 @@ func fullPipe(t *testing.T) (r, w *os.File) {
 // Lines that do not fit into a blocked pipe are dropped and counted. The others arrive complete and in order.
 func TestBlockedOutput(t *testing.T) {
 	r, w := fullPipe(t)
-	o := &output{w: w, dropNotice: func(dropped int) []byte { return fmt.Appendf(nil, "lost %d\n", dropped) }}
+	o := &queuedOutput{w: w, formatDropNotice: func(dropped int) []byte { return fmt.Appendf(nil, "lost %d\n", dropped) }}
 	const lines = 1000
 	begin := time.Now()
 	for i := range lines {
@@ -111,7 +111,7 @@ func (r *fullDiskWriter) free(n int) {
 // A partially written line is completed once there is space. Lines that could not be written are counted.
 func TestOutputOnFullDisk(t *testing.T) {
 	r := &fullDiskWriter{}
-	o := &output{w: r, dropNotice: func(dropped int) []byte { return fmt.Appendf(nil, "lost %d\n", dropped) }}
+	o := &queuedOutput{w: r, formatDropNotice: func(dropped int) []byte { return fmt.Appendf(nil, "lost %d\n", dropped) }}
 	fmt.Fprintln(o, "one")
 	fmt.Fprintln(o, "two")
 	r.free(9)

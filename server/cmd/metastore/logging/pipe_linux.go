@@ -8,14 +8,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pipeBufBytes is PIPE_BUF, the largest write to a pipe that is atomic.
-const pipeBufBytes = 4096
+// maxAtomicPipeWriteBytes is PIPE_BUF, the largest write to a pipe that is atomic.
+const maxAtomicPipeWriteBytes = 4096
 
 // waitForPipeSpace blocks until a long line fits into the pipe. Otherwise the line would be truncated if the
 // process exited before the pipe was read. It returns immediately if w is not a pipe.
 func waitForPipeSpace(w io.Writer, lineBytes int) {
 	file, ok := w.(*os.File)
-	if !ok || lineBytes <= pipeBufBytes {
+	if !ok || lineBytes <= maxAtomicPipeWriteBytes {
 		return
 	}
 	conn, err := file.SyscallConn()
@@ -29,7 +29,7 @@ func waitForPipeSpace(w io.Writer, lineBytes int) {
 			return
 		}
 		if !fits {
-			time.Sleep(retryDelay / 5)
+			time.Sleep(partialWriteRetryDelay / 5)
 		}
 	}
 }
@@ -43,5 +43,5 @@ func fitsIntoPipe(fd, lineBytes int) bool {
 		return true // not a pipe
 	}
 	unreadBytes, err := unix.IoctlGetInt(fd, unix.TIOCINQ)
-	return err != nil || unreadBytes == 0 || 2*unreadBytes+2*pipeBufBytes+lineBytes <= size
+	return err != nil || unreadBytes == 0 || 2*unreadBytes+2*maxAtomicPipeWriteBytes+lineBytes <= size
 }

@@ -20,50 +20,50 @@ import (
 
 // configFileSection is a nested mapping in etcd's config file. Each of its keys is either a flag or a
 // subsection.
-type section struct {
-	flags    map[string]string
-	sections map[string]section
+type configFileSection struct {
+	flagNameByKey   map[string]string
+	subsectionByKey map[string]configFileSection
 }
 
-var sections = map[string]section{
-	"client-transport-security": {flags: map[string]string{
+var configFileSectionByKey = map[string]configFileSection{
+	"client-transport-security": {flagNameByKey: map[string]string{
 		"cert-file": "cert-file", "key-file": "key-file", "client-cert-file": "client-cert-file", "client-key-file": "client-key-file",
 		"client-cert-auth": "client-cert-auth", "trusted-ca-file": "trusted-ca-file", "auto-tls": "auto-tls",
 		"crl-file": "client-crl-file", "client-crl-file": "client-crl-file",
-		"allowed-cn": clientCNsFlag, "allowed-hostname": "client-cert-allowed-hostname",
+		"allowed-cn": allowedClientCNsFlag, "allowed-hostname": "client-cert-allowed-hostname",
 		"skip-client-san-verification": clientSkipSANFlag,
 	}},
-	"peer-transport-security": {flags: map[string]string{
+	"peer-transport-security": {flagNameByKey: map[string]string{
 		"cert-file": "peer-cert-file", "key-file": "peer-key-file", "client-cert-file": "peer-client-cert-file", "client-key-file": "peer-client-key-file",
 		"client-cert-auth": "peer-client-cert-auth", "trusted-ca-file": "peer-trusted-ca-file", "auto-tls": "peer-auto-tls",
 		"crl-file": "peer-crl-file", "peer-crl-file": "peer-crl-file",
 		"allowed-cn": "peer-cert-allowed-cn", "allowed-hostname": "peer-cert-allowed-hostname",
 		"skip-client-san-verification": "peer-skip-client-san-verification",
 	}},
-	"socket-options": {flags: map[string]string{"reuse-port": "socket-reuse-port", "reuse-address": "socket-reuse-address"}},
+	"socket-options": {flagNameByKey: map[string]string{"reuse-port": "socket-reuse-port", "reuse-address": "socket-reuse-address"}},
 	"discovery-config": {
-		flags: map[string]string{"token": "discovery-token"},
-		sections: map[string]section{"client": {
-			flags: map[string]string{
+		flagNameByKey: map[string]string{"token": "discovery-token"},
+		subsectionByKey: map[string]configFileSection{"client": {
+			flagNameByKey: map[string]string{
 				"endpoints": "discovery-endpoints", "dial-timeout": "discovery-dial-timeout", "request-timeout": "discovery-request-timeout",
 				"keepalive-time": "discovery-keepalive-time", "keepalive-timeout": "discovery-keepalive-timeout",
 			},
-			sections: map[string]section{
-				"secure": {flags: map[string]string{
+			subsectionByKey: map[string]configFileSection{
+				"secure": {flagNameByKey: map[string]string{
 					"cert": "discovery-cert", "key": "discovery-key", "cacert": "discovery-cacert",
 					"insecure-transport": "discovery-insecure-transport", "insecure-skip-tls-verify": "discovery-insecure-skip-tls-verify",
 				}},
-				"auth": {flags: map[string]string{"username": "discovery-user", "password": "discovery-password"}},
+				"auth": {flagNameByKey: map[string]string{"username": "discovery-user", "password": "discovery-password"}},
 			},
 		}},
 	},
 }
 
-// listFlags are the comma-separated flags that may be written as YAML sequences in a config file.
-var listFlags = []string{
+// listValuedFlags are the comma-separated flags that may be written as YAML sequences in a config file.
+var listValuedFlags = []string{
 	"log-outputs", "cipher-suites", "discovery-endpoints", "cors", "host-whitelist", "feature-gates",
 	"listen-client-urls", "listen-client-http-urls", "advertise-client-urls", "listen-peer-urls", "initial-advertise-peer-urls",
-	"listen-metrics-urls", "initial-cluster", "peer-cert-allowed-cn", "peer-cert-allowed-hostname", "client-cert-allowed-hostname", clientCNsFlag,
+	"listen-metrics-urls", "initial-cluster", "peer-cert-allowed-cn", "peer-cert-allowed-hostname", "client-cert-allowed-hostname", allowedClientCNsFlag,
 }
 
 // blankLinePattern matches whitespace-only lines, which the YAML parser can reject.
@@ -86,8 +86,8 @@ func (f *Flags) readConfigFile(fs *pflag.FlagSet, name string) error {
 	if err != nil {
 		return fmt.Errorf("--config-file=%s is not a valid YAML mapping: %w%s", name, err, locateSyntaxError(b))
 	}
-	top := section{sections: sections}
-	if err := f.readSection(fs, "", top, keys); err != nil {
+	top := configFileSection{subsectionByKey: configFileSectionByKey}
+	if err := f.readConfigFileSection(fs, "", top, keys); err != nil {
 		return fmt.Errorf("--config-file=%s: %w", name, err)
 	}
 	return nil
@@ -104,7 +104,7 @@ func (f *Flags) dropDuplicateKeys(n *yaml.Node) {
 		var unique []*yaml.Node
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			if key := n.Content[i]; last[key.Value] != i {
-				f.logLater(slog.LevelWarn, "duplicate key in the config file - using the last value", "key", key.Value, "line", key.Line)
+				f.queueLogMessage(slog.LevelWarn, "duplicate key in the config file - using the last value", "key", key.Value, "line", key.Line)
 				continue
 			}
 			unique = append(unique, n.Content[i:i+2]...)
@@ -141,11 +141,11 @@ func locateSyntaxError(file []byte) string {
 	return ""
 }
 
-func (f *Flags) readSection(fs *pflag.FlagSet, path string, s section, keys map[string]yaml.Node) error {
+func (f *Flags) readConfigFileSection(fs *pflag.FlagSet, path string, s configFileSection, keys map[string]yaml.Node) error {
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		value := keys[key]
-		inner, nested := s.sections[key]
+		inner, nested := s.subsectionByKey[key]
 		switch {
 		case nested:
 			var nestedKeys map[string]yaml.Node
@@ -153,22 +153,22 @@ func (f *Flags) readSection(fs *pflag.FlagSet, path string, s section, keys map[
 				errs = append(errs, invalidValueError(path+key, &value, "a section with nested keys"))
 				continue
 			}
-			errs = append(errs, f.readSection(fs, path+key+".", inner, nestedKeys))
+			errs = append(errs, f.readConfigFileSection(fs, path+key+".", inner, nestedKeys))
 		case path == "":
-			isLegacy, err := f.readLegacyKey(fs, key, &value)
+			isLegacy, err := f.readLegacyConfigFileKey(fs, key, &value)
 			if !isLegacy {
-				err = f.setFromFile(fs, key, key, &value)
+				err = f.setFlagFromConfigFile(fs, key, key, &value)
 			}
 			errs = append(errs, err)
 		default:
-			errs = append(errs, f.setFromFile(fs, path+key, s.flags[key], &value))
+			errs = append(errs, f.setFlagFromConfigFile(fs, path+key, s.flagNameByKey[key], &value))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// setFromFile sets a flag from a YAML value of a matching type. As in etcd, an unknown key is ignored.
-func (f *Flags) setFromFile(fs *pflag.FlagSet, key, flag string, v *yaml.Node) error {
+// setFlagFromConfigFile sets a flag from a YAML value of a matching type. As in etcd, an unknown key is ignored.
+func (f *Flags) setFlagFromConfigFile(fs *pflag.FlagSet, key, flag string, v *yaml.Node) error {
 	fl := fs.Lookup(flag)
 	if fl == nil || fl.Hidden || slices.Contains(commandLineOnlyFlags, flag) {
 		if prefix := key[:min(len(key), 4)]; slices.ContainsFunc(metaStoreFlags, func(s string) bool { return strings.HasPrefix(s, prefix) }) {
@@ -176,13 +176,13 @@ func (f *Flags) setFromFile(fs *pflag.FlagSet, key, flag string, v *yaml.Node) e
 			// reject it.
 			return fmt.Errorf("line %d: unknown setting %q; see metastore --help for the available settings", v.Line, key)
 		}
-		f.logLater(slog.LevelWarn, "unknown key in the config file - ignoring; see metastore --help for the available settings", "key", key, "line", v.Line)
+		f.queueLogMessage(slog.LevelWarn, "unknown key in the config file - ignoring; see metastore --help for the available settings", "key", key, "line", v.Line)
 		return nil
 	}
-	text, allowed, ok := scalarText(fl, v)
+	text, allowed, ok := flagValueFromYAML(fl, v)
 	if !ok {
 		plain := yaml.Node{Kind: v.Kind, Value: v.Value}
-		if _, _, fits := scalarText(fl, &plain); fits && isQuoted(v) {
+		if _, _, fits := flagValueFromYAML(fl, &plain); fits && isQuoted(v) {
 			allowed += ", without quotes"
 		}
 		return invalidValueError(key, v, allowed)
@@ -196,16 +196,16 @@ func (f *Flags) setFromFile(fs *pflag.FlagSet, key, flag string, v *yaml.Node) e
 	return nil
 }
 
-// scalarText converts a YAML value to a flag value. If the value has the wrong type, ok is false and allowed
+// flagValueFromYAML converts a YAML value to a flag value. If the value has the wrong type, ok is false and allowed
 // describes the expected type.
-func scalarText(fl *pflag.Flag, v *yaml.Node) (text, allowed string, ok bool) {
+func flagValueFromYAML(fl *pflag.Flag, v *yaml.Node) (text, allowed string, ok bool) {
 	if v.Kind == yaml.AliasNode {
 		v = v.Alias
 	}
 	if v.Kind == yaml.ScalarNode && (v.Tag == "!!null" || v.Value == "") {
 		return "", "", true
 	}
-	isInteger := v.ShortTag() == "!!int" || v.ShortTag() == "!!float" && withoutExponent(v.Value) != v.Value
+	isInteger := v.ShortTag() == "!!int" || v.ShortTag() == "!!float" && expandScientificNotation(v.Value) != v.Value
 	switch fl.Value.Type() {
 	case "bool":
 		var b bool
@@ -228,7 +228,7 @@ func scalarText(fl *pflag.Flag, v *yaml.Node) (text, allowed string, ok bool) {
 		d, err := time.ParseDuration(v.Value)
 		return d.String(), "an integer number of nanoseconds or a duration such as 10s", err == nil
 	}
-	if v.Kind == yaml.SequenceNode && slices.Contains(listFlags, fl.Name) {
+	if v.Kind == yaml.SequenceNode && slices.Contains(listValuedFlags, fl.Name) {
 		var list []string
 		err := v.Decode(&list)
 		text = strings.Join(list, ",")

@@ -89,7 +89,7 @@ feature-gates: CompactHashCheck=true
 			t.Errorf("a warning names %s", key)
 		}
 	}
-	if c.Name != "old" || c.CorruptCheckTime.Minutes() != 1 || !c.Features.Enabled(config.InitialCorruptCheck) || !c.Features.Enabled(config.CompactHashCheck) {
+	if c.Name != "old" || c.CorruptCheckInterval.Minutes() != 1 || !c.FeatureGates.Enabled(config.InitialCorruptCheck) || !c.FeatureGates.Enabled(config.CompactHashCheck) {
 		t.Errorf("the rest does not count: %+v", c)
 	}
 }

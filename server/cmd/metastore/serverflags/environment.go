@@ -21,13 +21,13 @@ func envVarName(flag string) string {
 // readEnvironment sets flags from their environment variables, and queues a warning for each unrecognized
 // ETCD_* variable.
 func (f *Flags) readEnvironment(fs *pflag.FlagSet) error {
-	if err := f.readEnvironmentFor(fs, func(string) bool { return true }); err != nil {
+	if err := f.readEnvironmentForFlags(fs, func(string) bool { return true }); err != nil {
 		return err
 	}
 	known := map[string]bool{envVarName("version"): true, envVarName("config-file"): true}
 	fs.VisitAll(func(fl *pflag.Flag) { known[envVarName(fl.Name)] = true })
 	if os.Getenv(envVarName("version")) != "" {
-		f.logLater(slog.LevelWarn, "cannot set special environment variable", "key", envVarName("version"))
+		f.queueLogMessage(slog.LevelWarn, "cannot set special environment variable", "key", envVarName("version"))
 	}
 	for _, env := range os.Environ() {
 		name, value, _ := strings.Cut(env, "=")
@@ -40,18 +40,18 @@ func (f *Flags) readEnvironment(fs *pflag.FlagSet) error {
 			replacement, value, _ := strings.Cut(replacement, "=")
 			attrs = append(attrs, "now", strings.TrimSuffix(envVarName(replacement)+"="+value, "="))
 		}
-		f.logLater(slog.LevelWarn, "unrecognized environment variable", attrs...)
+		f.queueLogMessage(slog.LevelWarn, "unrecognized environment variable", attrs...)
 	}
 	return nil
 }
 
-// readEnvironmentFor sets the flags for which wanted returns true from their environment variables. Setting
+// readEnvironmentForFlags sets the flags for which wanted returns true from their environment variables. Setting
 // both a flag and its variable is an error, even with the same value, because one of the two was probably
 // overlooked.
-func (f *Flags) readEnvironmentFor(fs *pflag.FlagSet, wanted func(name string) bool) error {
+func (f *Flags) readEnvironmentForFlags(fs *pflag.FlagSet, wanted func(name string) bool) error {
 	var errs []error
 	fs.VisitAll(func(fl *pflag.Flag) {
-		if !wanted(fl.Name) || slices.Contains(commandLineOnlyFlags, fl.Name) || slices.Contains(retiredFlags, fl.Name) {
+		if !wanted(fl.Name) || slices.Contains(commandLineOnlyFlags, fl.Name) || slices.Contains(flagsIgnoredByEtcd, fl.Name) {
 			return
 		}
 		name := envVarName(fl.Name)
@@ -65,7 +65,7 @@ func (f *Flags) readEnvironmentFor(fs *pflag.FlagSet, wanted func(name string) b
 				errs = append(errs, fmt.Errorf("%s=%s is not valid: %w", name, v, err))
 				return
 			}
-			f.logLater(slog.LevelInfo, "recognized and used environment variable", "variable-name", name, "variable-value", v)
+			f.queueLogMessage(slog.LevelInfo, "recognized and used environment variable", "variable-name", name, "variable-value", v)
 		}
 	})
 	return errors.Join(errs...)

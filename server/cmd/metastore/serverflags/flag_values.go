@@ -13,11 +13,11 @@ import (
 type integerValue struct{ pflag.Value }
 
 // Set implements pflag.Value.
-func (i integerValue) Set(s string) error { return i.Value.Set(withoutExponent(s)) }
+func (i integerValue) Set(s string) error { return i.Value.Set(expandScientificNotation(s)) }
 
-// withoutExponent rewrites an integer given in floating-point notation as plain digits. It returns any other
+// expandScientificNotation rewrites an integer given in floating-point notation as plain digits. It returns any other
 // input unchanged.
-func withoutExponent(s string) string {
+func expandScientificNotation(s string) string {
 	const maxExactInteger = 1 << 53 // float64 cannot represent all larger integers
 	n, err := strconv.ParseFloat(s, 64)
 	if err != nil || !strings.ContainsAny(s, ".eE") || n != math.Trunc(n) || math.Abs(n) > maxExactInteger {
@@ -26,8 +26,8 @@ func withoutExponent(s string) string {
 	return strconv.FormatFloat(n, 'f', 0, 64)
 }
 
-// acceptExponents wraps all integer flags in integerValue.
-func acceptExponents(fs *pflag.FlagSet) {
+// acceptScientificNotation wraps all integer flags in integerValue.
+func acceptScientificNotation(fs *pflag.FlagSet) {
 	fs.VisitAll(func(fl *pflag.Flag) {
 		switch fl.Value.Type() {
 		case "int", "int64", "uint", "uint32", "uint64":
@@ -39,12 +39,12 @@ func acceptExponents(fs *pflag.FlagSet) {
 // enumValue is a flag value from a fixed set of words. It also accepts the spellings that the
 // MetaStoreCluster and MetaStoreBackup resources use, such as RocksDB, Periodic and RestoreTest.
 type enumValue struct {
-	value   *string
-	allowed []string
+	value         *string
+	allowedValues []string
 }
 
-// Enum returns a flag value that stores one of the allowed words in value. See enumValue for the accepted spellings.
-func Enum(value *string, allowed ...string) pflag.Value { return enumValue{value, allowed} }
+// NewEnumValue returns a flag value that stores one of the allowed words in value. See enumValue for the accepted spellings.
+func NewEnumValue(value *string, allowed ...string) pflag.Value { return enumValue{value, allowed} }
 
 func (c enumValue) String() string {
 	if c.value == nil { // pflag also calls String on a zero value
@@ -60,7 +60,7 @@ func (c enumValue) Type() string { return "string" }
 // list of allowed words.
 func (c enumValue) Set(s string) error {
 	*c.value = s
-	for _, word := range c.allowed {
+	for _, word := range c.allowedValues {
 		if strings.EqualFold(strings.ReplaceAll(word, "-", ""), s) {
 			*c.value = word
 		}
@@ -69,13 +69,13 @@ func (c enumValue) Set(s string) error {
 }
 
 // featureGatesValue is the value of --feature-gates. As in etcd, repeated flags accumulate.
-type featureGatesValue struct{ list *string }
+type featureGatesValue struct{ commaSeparatedGates *string }
 
 func (g featureGatesValue) String() string {
-	if g.list == nil {
+	if g.commaSeparatedGates == nil {
 		return ""
 	}
-	return *g.list
+	return *g.commaSeparatedGates
 }
 
 // Type implements pflag.Value. Config files treat the flag as a string.
@@ -83,6 +83,6 @@ func (g featureGatesValue) Type() string { return "string" }
 
 // Set implements pflag.Value. Unknown gates are rejected later.
 func (g featureGatesValue) Set(s string) error {
-	*g.list = strings.Trim(*g.list+","+s, ",")
+	*g.commaSeparatedGates = strings.Trim(*g.commaSeparatedGates+","+s, ",")
 	return nil
 }

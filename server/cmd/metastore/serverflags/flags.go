@@ -25,18 +25,18 @@ import (
 // the package documentation for the precedence of flags, environment variables and the config file.
 type Flags struct {
 	configFile string
-	log        logging.Options
+	logOptions logging.Options
 	cfg        config.Config
 
 	// Raw flag values, which parseRawValues converts.
-	listenClient, listenClientHTTP, advertiseClient, listenPeer, advertisePeer, listenMetrics string
-	cors, hostWhitelist, cipherSuites                                                         string
-	clientHosts, clientCNs, peerHosts, peerCNs                                                string
-	discoveryEndpoints                                                                        string
-	featureGates, compression                                                                 string
+	listenClientURLs, listenClientHTTPURLs, advertiseClientURLs, listenPeerURLs, advertisePeerURLs, listenMetricsURLs string
+	corsOrigins, hostWhitelist, cipherSuites                                                                          string
+	allowedClientHostnames, allowedClientCNs, allowedPeerHostnames, allowedPeerCNs                                    string
+	discoveryEndpoints                                                                                                string
+	featureGates, rocksDBCompression                                                                                  string
 
-	// legacyGates holds the feature gates that a config file sets through their former experimental-* keys.
-	legacyGates []string
+	// legacyFeatureGates holds the feature gates that a config file sets through their former experimental-* keys.
+	legacyFeatureGates []string
 
 	// pendingLogs holds messages to be logged once the logger exists.
 	pendingLogs []pendingLog
@@ -44,46 +44,46 @@ type Flags struct {
 
 // pendingLog is a log message produced before the logger exists.
 type pendingLog struct {
-	level slog.Level
-	text  string
-	attrs []any
+	level   slog.Level
+	message string
+	attrs   []any
 }
 
-func (f *Flags) logLater(level slog.Level, text string, attrs ...any) {
+func (f *Flags) queueLogMessage(level slog.Level, text string, attrs ...any) {
 	f.pendingLogs = append(f.pendingLogs, pendingLog{level, text, attrs})
 }
 
 // Config returns the member's validated configuration, and opens its log. fs must be the parsed flag set that
 // was passed to Register.
 func (f *Flags) Config(fs *pflag.FlagSet) (config.Config, error) {
-	f, fs, err := f.mergeSources(fs)
+	f, fs, err := f.mergeConfigSources(fs)
 	if err != nil {
 		return config.Config{}, err
 	}
-	return f.build(fs)
+	return f.buildConfig(fs)
 }
 
 // ParseWithoutValidation returns the settings that a member with this command line has, given the current
 // environment. Unlike Flags.Config, it opens no log and neither completes nor validates the configuration.
-func Inspect(args []string) (config.Config, error) {
+func ParseWithoutValidation(args []string) (config.Config, error) {
 	var parsed Flags
 	fs := pflag.NewFlagSet("metastore", pflag.ContinueOnError)
 	parsed.Register(fs)
 	if err := fs.Parse(NormalizeDashes(fs, args)); err != nil {
 		return config.Config{}, err
 	}
-	f, _, err := parsed.mergeSources(fs)
+	f, _, err := parsed.mergeConfigSources(fs)
 	if err != nil {
 		return config.Config{}, err
 	}
 	c := f.cfg
-	err = f.parse(&c)
+	err = f.parseRawValues(&c)
 	return c, err
 }
 
-// mergeSources merges flags, environment variables and the config file. If there is a config file, the result
+// mergeConfigSources merges flags, environment variables and the config file. If there is a config file, the result
 // is a new Flags and flag set.
-func (f *Flags) mergeSources(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, error) {
+func (f *Flags) mergeConfigSources(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, error) {
 	file := f.configFile
 	if file == "" {
 		file = os.Getenv(envVarName("config-file"))
@@ -100,15 +100,15 @@ func (f *Flags) mergeSources(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, error) 
 	fromFile := &Flags{}
 	all := pflag.NewFlagSet("file", pflag.ContinueOnError)
 	fromFile.Register(all)
-	if err := errors.Join(f.readEnvironmentFor(fs, isMetaStoreFlag), copyMetaStoreFlags(fs, all)); err != nil {
+	if err := errors.Join(f.readEnvironmentForFlags(fs, isMetaStoreFlag), copyMetaStoreFlags(fs, all)); err != nil {
 		return nil, nil, err
 	}
 	if err := fromFile.readConfigFile(all, file); err != nil {
 		return nil, nil, err
 	}
-	fromFile.logLater(slog.LevelInfo, "loaded server configuration, other configuration command line flags and environment variables will be ignored if provided", "path", file)
-	if names := flagsIgnoredWithFile(fs); len(names) > 0 {
-		fromFile.logLater(slog.LevelWarn, "these flags are ignored because a config file is used; move them into the file", "flags", names, "path", file)
+	fromFile.queueLogMessage(slog.LevelInfo, "loaded server configuration, other configuration command line flags and environment variables will be ignored if provided", "path", file)
+	if names := flagsOverriddenByConfigFile(fs); len(names) > 0 {
+		fromFile.queueLogMessage(slog.LevelWarn, "these flags are ignored because a config file is used; move them into the file", "flags", names, "path", file)
 	}
 	return fromFile, all, nil
 }
@@ -122,10 +122,10 @@ func isMetaStoreFlag(name string) bool {
 // rocksDBFlagPrefix is the prefix of all RocksDB flags.
 const rocksDBFlagPrefix = "rocksdb-"
 
-var metaStoreFlags = []string{EngineFlag, "admin-trusted-ca-file", "force-new-cluster-once", "keyspace-domain", "raft-groups", rocksDBFlagPrefix}
+var metaStoreFlags = []string{StorageEngineFlag, "admin-trusted-ca-file", "force-new-cluster-once", "keyspace-domain", "raft-groups", rocksDBFlagPrefix}
 
-// flagsIgnoredWithFile returns the flags on the command line that a config file overrides.
-func flagsIgnoredWithFile(fs *pflag.FlagSet) (names []string) {
+// flagsOverriddenByConfigFile returns the flags on the command line that a config file overrides.
+func flagsOverriddenByConfigFile(fs *pflag.FlagSet) (names []string) {
 	fs.Visit(func(fl *pflag.Flag) {
 		if !isMetaStoreFlag(fl.Name) && fl.Name != "config-file" {
 			names = append(names, "--"+fl.Name)
@@ -144,20 +144,20 @@ func copyMetaStoreFlags(from, to *pflag.FlagSet) error {
 	return errors.Join(errs...)
 }
 
-// build creates the configuration from the merged flag values.
-func (f *Flags) build(fs *pflag.FlagSet) (config.Config, error) {
+// buildConfig creates the configuration from the merged flag values.
+func (f *Flags) buildConfig(fs *pflag.FlagSet) (config.Config, error) {
 	c := f.cfg
-	logs, err := logging.New(f.log)
+	logs, err := logging.New(f.logOptions)
 	if err != nil {
 		return c, err
 	}
 	c.Logger, c.ClientTLS.Logger, c.PeerTLS.Logger = logs.Slog, logs.Zap, logs.Zap
-	c.Debug = f.log.Level == "debug"
+	c.EnableDebug = f.logOptions.Level == "debug"
 	for _, n := range f.pendingLogs {
-		c.Logger.Log(context.Background(), n.level, n.text, n.attrs...)
+		c.Logger.Log(context.Background(), n.level, n.message, n.attrs...)
 	}
 	if c.DataDir == "" {
-		if c.DataDir, err = datadir.Default(disk.OS(), c.Name); err != nil {
+		if c.DataDir, err = datadir.DefaultPath(disk.OS(), c.Name); err != nil {
 			return c, err
 		}
 		c.Logger.Warn("'data-dir' was empty; using default", "data-dir", c.DataDir)
@@ -165,30 +165,30 @@ func (f *Flags) build(fs *pflag.FlagSet) (config.Config, error) {
 	if c.WatchProgressInterval == 0 { // as in etcd, 0 means the default
 		c.WatchProgressInterval = config.Default().WatchProgressInterval
 	}
-	c.InitialTokenExplicit = fs.Changed("initial-cluster-token")
-	c.EtcdSettingsOnly = true
-	fs.Visit(func(fl *pflag.Flag) { c.EtcdSettingsOnly = c.EtcdSettingsOnly && !isMetaStoreFlag(fl.Name) })
-	if err := errors.Join(f.parse(&c), validateIgnoredFlags(fs)); err != nil {
+	c.IsClusterTokenExplicit = fs.Changed("initial-cluster-token")
+	c.UsesOnlyEtcdSettings = true
+	fs.Visit(func(fl *pflag.Flag) { c.UsesOnlyEtcdSettings = c.UsesOnlyEtcdSettings && !isMetaStoreFlag(fl.Name) })
+	if err := errors.Join(f.parseRawValues(&c), validateIgnoredFlags(fs)); err != nil {
 		return c, err
 	}
-	f.useDefaultHost(&c, fs)
+	f.advertiseDefaultHost(&c, fs)
 	logIgnoredFlags(&c, fs)
 	WarnIfMemoryFallback(c.Logger, fs)
 	return c, c.Validate()
 }
 
-func (f *Flags) parse(c *config.Config) error {
+func (f *Flags) parseRawValues(c *config.Config) error {
 	var errs []error
 	for _, l := range []struct {
 		flag, list string
 		into       *[]url.URL
 	}{
-		{"listen-client-urls", f.listenClient, &c.ListenClientURLs},
-		{"listen-client-http-urls", f.listenClientHTTP, &c.ListenClientHTTPURLs},
-		{"advertise-client-urls", f.advertiseClient, &c.AdvertiseClientURLs},
-		{"listen-peer-urls", f.listenPeer, &c.ListenPeerURLs},
-		{"initial-advertise-peer-urls", f.advertisePeer, &c.AdvertisePeerURLs},
-		{"listen-metrics-urls", f.listenMetrics, &c.ListenMetricsURLs},
+		{"listen-client-urls", f.listenClientURLs, &c.ListenClientURLs},
+		{"listen-client-http-urls", f.listenClientHTTPURLs, &c.ListenClientHTTPURLs},
+		{"advertise-client-urls", f.advertiseClientURLs, &c.AdvertiseClientURLs},
+		{"listen-peer-urls", f.listenPeerURLs, &c.ListenPeerURLs},
+		{"initial-advertise-peer-urls", f.advertisePeerURLs, &c.AdvertisePeerURLs},
+		{"listen-metrics-urls", f.listenMetricsURLs, &c.ListenMetricsURLs},
 	} {
 		urls, err := config.ParseURLs(l.flag, l.list)
 		*l.into = urls
@@ -200,23 +200,23 @@ func (f *Flags) parse(c *config.Config) error {
 	}{
 		{"host-whitelist", f.hostWhitelist, &c.HostWhitelist},
 		{"cipher-suites", f.cipherSuites, &c.CipherSuites},
-		{"client-cert-allowed-hostname", f.clientHosts, &c.ClientTLS.AllowedHostnames},
-		{clientCNsFlag, f.clientCNs, &c.ClientTLS.AllowedCNs},
-		{"peer-cert-allowed-hostname", f.peerHosts, &c.PeerTLS.AllowedHostnames},
-		{"peer-cert-allowed-cn", f.peerCNs, &c.PeerTLS.AllowedCNs},
+		{"client-cert-allowed-hostname", f.allowedClientHostnames, &c.ClientTLS.AllowedHostnames},
+		{allowedClientCNsFlag, f.allowedClientCNs, &c.ClientTLS.AllowedCNs},
+		{"peer-cert-allowed-hostname", f.allowedPeerHostnames, &c.PeerTLS.AllowedHostnames},
+		{"peer-cert-allowed-cn", f.allowedPeerCNs, &c.PeerTLS.AllowedCNs},
 	} {
 		if *l.into = splitList(l.list); len(*l.into) == 0 && l.list != "" { // an empty list would allow everyone
 			errs = append(errs, invalidFlagError(l.flag, l.list, "a list with at least one name"))
 		}
 	}
-	c.Discovery.Spec.Endpoints = splitList(f.discoveryEndpoints)
-	c.RocksDB.Compression = rocksdb.Compression(f.compression)
-	if err := c.Features.Set(strings.Join(append(f.legacyGates, splitList(f.featureGates)...), ",")); err != nil {
+	c.Discovery.ClientConfig.Endpoints = splitList(f.discoveryEndpoints)
+	c.RocksDBOptions.Compression = rocksdb.Compression(f.rocksDBCompression)
+	if err := c.FeatureGates.Set(strings.Join(append(f.legacyFeatureGates, splitList(f.featureGates)...), ",")); err != nil {
 		errs = append(errs, fmt.Errorf("--feature-gates=%s is not valid: %w; expected NAME=true|false pairs for these gates: %s",
-			f.featureGates, err, strings.Join(c.Features.KnownFeatures(), ", ")))
+			f.featureGates, err, strings.Join(c.FeatureGates.KnownFeatures(), ", ")))
 	}
-	origins, err := parseOrigins(f.cors)
-	c.CORS = origins
+	origins, err := parseCORSOrigins(f.corsOrigins)
+	c.CORSOrigins = origins
 	return errors.Join(append(errs, err)...)
 }
 
@@ -230,8 +230,8 @@ func splitList(list string) (parts []string) {
 	return parts
 }
 
-// parseOrigins parses the value of --cors: a list of URLs, or "*".
-func parseOrigins(list string) ([]string, error) {
+// parseCORSOrigins parses the value of --cors: a list of URLs, or "*".
+func parseCORSOrigins(list string) ([]string, error) {
 	if list == "" || list == "*" {
 		return splitList(list), nil
 	}
@@ -242,9 +242,9 @@ func parseOrigins(list string) ([]string, error) {
 	return slices.Compact(urls.StringSlice()), nil
 }
 
-// useDefaultHost advertises the host's default address if the member listens on 0.0.0.0 and no advertise URL
+// advertiseDefaultHost advertises the host's default address if the member listens on 0.0.0.0 and no advertise URL
 // was specified, as etcd does.
-func (f *Flags) useDefaultHost(c *config.Config, fs *pflag.FlagSet) {
+func (f *Flags) advertiseDefaultHost(c *config.Config, fs *pflag.FlagSet) {
 	for _, l := range []struct {
 		flag      string
 		listen    []url.URL
@@ -271,7 +271,7 @@ func (f *Flags) useDefaultHost(c *config.Config, fs *pflag.FlagSet) {
 // logIgnoredFlags warns about flags that were set but have no effect.
 func logIgnoredFlags(c *config.Config, fs *pflag.FlagSet) {
 	fs.Visit(func(fl *pflag.Flag) {
-		if text, ok := deprecationWarnings[fl.Name]; ok {
+		if text, ok := deprecationWarningByFlag[fl.Name]; ok {
 			c.Logger.Warn(text)
 		} else if i, ok := ignoredFlags[fl.Name]; ok && fl.Value.String() != fl.DefValue {
 			level := slog.LevelWarn
@@ -279,7 +279,7 @@ func logIgnoredFlags(c *config.Config, fs *pflag.FlagSet) {
 				level = slog.LevelError
 			}
 			c.Logger.Log(context.Background(), level, "--"+fl.Name+" has no effect: "+i.reason, "flag", fl.Name, "value", fl.Value.String())
-		} else if slices.Contains(retiredFlags, fl.Name) {
+		} else if slices.Contains(flagsIgnoredByEtcd, fl.Name) {
 			c.Logger.Warn("flag is no longer supported - ignoring", "flag-name", fl.Name)
 		}
 	})

@@ -200,26 +200,26 @@ peer-transport-security:
 		"name":           {c.Name, "from-the-file"},
 		"engine":         {c.StorageEngine, config.EngineMemory},
 		"learners":       {c.MaxLearners, 1},
-		"heartbeat":      {c.HeartbeatMillis, uint(50)},
+		"heartbeat":      {c.HeartbeatIntervalMillis, uint(50)},
 		"streams":        {c.MaxConcurrentStreams, uint32(7)},
 		"pre-vote":       {c.PreVote, false},
 		"progress":       {c.WatchProgressInterval, 10 * time.Minute},
-		"warning":        {c.WarnApplyAfter, 2 * time.Second},
+		"warning":        {c.SlowApplyThreshold, 2 * time.Second},
 		"retention":      {c.AutoCompactionRetention, "5"},
 		"pprof":          {c.EnablePprof, true},
 		"suites":         {len(c.CipherSuites), 2},
-		"gate":           {c.Features.Enabled(config.StopGRPCServiceOnDefrag), true},
-		"gate untouched": {c.Features.Enabled(config.InitialCorruptCheck), false},
-		"origins":        {c.CORS, []string{"http://a.test:80", "http://b.test:80"}},
+		"gate":           {c.FeatureGates.Enabled(config.StopGRPCServiceOnDefrag), true},
+		"gate untouched": {c.FeatureGates.Enabled(config.InitialCorruptCheck), false},
+		"origins":        {c.CORSOrigins, []string{"http://a.test:80", "http://b.test:80"}},
 		"hosts":          {c.HostWhitelist, []string{"a.test"}},
-		"port reuse":     {c.Socket.ReusePort, true},
+		"port reuse":     {c.SocketOptions.ReusePort, true},
 		"client files":   {[]string{client.CertFile, client.KeyFile, client.ClientCertFile, client.ClientKeyFile, client.TrustedCAFile}, []string{"c.crt", "c.key", "cc.crt", "cc.key", "ca.crt"}},
 		"client auth":    {client.ClientCertAuth, true},
 		"client names":   {client.AllowedCNs, []string{"x", "y"}},
 		"peer files":     {[]string{peer.CertFile, peer.KeyFile, peer.ClientCertFile, peer.ClientKeyFile, peer.TrustedCAFile}, []string{"p.crt", "p.key", "pc.crt", "pc.key", "pca.crt"}},
 		"peer hosts":     {peer.AllowedHostnames, []string{"a.test", "b.test"}},
 		"peer addresses": {peer.SkipClientSANVerify, true},
-		"default":        {c.ElectionMillis, uint(1000)},
+		"default":        {c.ElectionTimeoutMillis, uint(1000)},
 	} {
 		if !reflect.DeepEqual(got[0], got[1]) {
 			t.Errorf("%s: %v, want %v", what, got[0], got[1])
@@ -241,8 +241,8 @@ discovery-config:
 		t.Fatal(err)
 	}
 	d := c.Discovery
-	if d.Token != "abc" || len(d.Spec.Endpoints) != 2 || d.Spec.DialTimeout != 3*time.Second ||
-		d.Spec.Secure.InsecureTransport || d.Spec.Secure.Cacert != "ca.crt" || d.Spec.Auth.Username != "u" || d.Spec.Auth.Password != "p" {
+	if d.Token != "abc" || len(d.ClientConfig.Endpoints) != 2 || d.ClientConfig.DialTimeout != 3*time.Second ||
+		d.ClientConfig.Secure.InsecureTransport || d.ClientConfig.Secure.Cacert != "ca.crt" || d.ClientConfig.Auth.Username != "u" || d.ClientConfig.Auth.Password != "p" {
 		t.Errorf("got %+v", d)
 	}
 }
@@ -279,7 +279,7 @@ func TestWithoutExponent(t *testing.T) {
 		"8.589934592e+09": "8589934592", "1E3": "1000", "-2.0": "-2", "12": "12", "9223372036854775807": "9223372036854775807",
 		"1.5": "1.5", "1e300": "1e300", "0x1e": "0x1e", "many": "many", "": "", "Inf": "Inf",
 	} {
-		if got := withoutExponent(text); got != want {
+		if got := expandScientificNotation(text); got != want {
 			t.Errorf("%q becomes %q, want %q", text, got, want)
 		}
 	}
@@ -404,7 +404,7 @@ func TestEnvironmentRules(t *testing.T) {
 	}
 	var texts []string
 	for _, n := range f.pendingLogs {
-		texts = append(texts, fmt.Sprint(n.text, n.attrs))
+		texts = append(texts, fmt.Sprint(n.message, n.attrs))
 	}
 	for _, want := range []string{
 		"recognized and used environment variable[variable-name ETCD_MAX_LEARNERS variable-value 3]",
@@ -422,7 +422,7 @@ func TestEnvironmentRules(t *testing.T) {
 		t.Errorf("variable and flag: %v", err)
 	}
 	t.Setenv("ETCD_RAFT_GROUPS", "3")
-	if c, err := build(t, []string{"--storage-engine=memory"}, "name: a\n"); err != nil || c.MaxLearners != 1 || c.RaftGroups != 3 {
+	if c, err := build(t, []string{"--storage-engine=memory"}, "name: a\n"); err != nil || c.MaxLearners != 1 || c.MinRaftGroups != 3 {
 		t.Errorf("with a file %d learners, %v", c.MaxLearners, err)
 	}
 	t.Setenv("ETCD_MAX_LEARNERS", "many")

@@ -41,20 +41,20 @@ var ignoredFlags = map[string]ignoredFlag{
 	"wal-dir":                           {"", "the WAL is always in the data directory, on the same disk as all other data"},
 }
 
-// deprecationWarnings holds etcd's own warnings for deprecated flags.
-var deprecationWarnings = map[string]string{
+// deprecationWarningByFlag holds etcd's own warnings for deprecated flags.
+var deprecationWarningByFlag = map[string]string{
 	"max-snapshots":  "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
 	"v2-deprecation": "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, ignoring user input.",
 }
 
-// retiredFlags lists the flags that etcd itself accepts and ignores.
-var retiredFlags = []string{
+// flagsIgnoredByEtcd lists the flags that etcd itself accepts and ignores.
+var flagsIgnoredByEtcd = []string{
 	"cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force", "max-result-buffer",
 	"max-retry-attempts", "peer-heartbeat-interval", "peer-election-timeout", "retry-interval", "snapshot", "v", "vv",
 	"test.coverprofile", "test.outputdir",
 }
 
-func registerIgnored(fs *pflag.FlagSet) {
+func registerIgnoredFlags(fs *pflag.FlagSet) {
 	for _, name := range slices.Sorted(maps.Keys(ignoredFlags)) {
 		f := ignoredFlags[name]
 		usage := "Accepted for etcd compatibility, but has no effect: " + f.reason + "."
@@ -73,7 +73,7 @@ func registerIgnored(fs *pflag.FlagSet) {
 			panic(fmt.Sprintf("flag %s has unsupported type %T", name, v))
 		}
 	}
-	for _, name := range retiredFlags {
+	for _, name := range flagsIgnoredByEtcd {
 		fs.String(name, "", "")
 		fs.Lookup(name).NoOptDefVal = "true"
 		fs.Lookup(name).Hidden = true

@@ -11,15 +11,15 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// retiredKeys are config file keys of older etcd releases (v3.4 and later) that the current etcd release
+// obsoleteConfigFileKeys are config file keys of older etcd releases (v3.4 and later) that the current etcd release
 // ignores.
-var retiredKeys = []string{
+var obsoleteConfigFileKeys = []string{
 	"debug", "discovery", "discovery-proxy", "enable-v2", "experimental-enable-v2v3", "log-output", "log-package-levels",
 	"proxy", "proxy-dial-timeout", "proxy-failure-wait", "proxy-read-timeout", "proxy-refresh-interval", "proxy-write-timeout",
 }
 
-// retiredValues holds the formerly valid values of keys that now have only one valid value.
-var retiredValues = map[string]string{"discovery-fallback": "proxy", "logger": "capnslog"}
+// obsoleteValueByKey holds the formerly valid values of keys that now have only one valid value.
+var obsoleteValueByKey = map[string]string{"discovery-fallback": "proxy", "logger": "capnslog"}
 
 // experimentalPrefix is the former prefix of settings that have since dropped it or become feature gates.
 const experimentalPrefix = "experimental-"
@@ -33,14 +33,14 @@ var featureGateByKey = map[string]string{
 	"experimental-txn-mode-write-with-shared-buffer": "TxnModeWriteWithSharedBuffer",
 }
 
-// readLegacyKey handles a key from an older etcd release and logs a warning. ok is false for any other key.
-func (f *Flags) readLegacyKey(fs *pflag.FlagSet, key string, v *yaml.Node) (ok bool, err error) {
-	if slices.Contains(retiredKeys, key) {
-		f.logLater(slog.LevelWarn, "key is no longer supported - ignoring", "key", key)
+// readLegacyConfigFileKey handles a key from an older etcd release and logs a warning. ok is false for any other key.
+func (f *Flags) readLegacyConfigFileKey(fs *pflag.FlagSet, key string, v *yaml.Node) (ok bool, err error) {
+	if slices.Contains(obsoleteConfigFileKeys, key) {
+		f.queueLogMessage(slog.LevelWarn, "key is no longer supported - ignoring", "key", key)
 		return true, nil
 	}
-	if old := retiredValues[key]; old != "" && v.Value == old {
-		f.logLater(slog.LevelWarn, "value is no longer supported - ignoring", "key", key, "value", old)
+	if old := obsoleteValueByKey[key]; old != "" && v.Value == old {
+		f.queueLogMessage(slog.LevelWarn, "value is no longer supported - ignoring", "key", key, "value", old)
 		return true, nil
 	}
 	if gate := featureGateByKey[key]; gate != "" {
@@ -48,20 +48,20 @@ func (f *Flags) readLegacyKey(fs *pflag.FlagSet, key string, v *yaml.Node) (ok b
 		if err := v.Decode(&on); err != nil {
 			return true, invalidValueError(key, v, "true or false")
 		}
-		f.legacyGates = append(f.legacyGates, fmt.Sprintf("%s=%v", gate, on))
-		f.logLater(slog.LevelWarn, "key has been replaced by a feature gate", "key", key, "feature-gate", gate)
+		f.legacyFeatureGates = append(f.legacyFeatureGates, fmt.Sprintf("%s=%v", gate, on))
+		f.queueLogMessage(slog.LevelWarn, "key has been replaced by a feature gate", "key", key, "feature-gate", gate)
 		return true, nil
 	}
 	name, found := strings.CutPrefix(key, experimentalPrefix)
 	if !found || fs.Lookup(name) == nil {
 		return false, nil
 	}
-	f.logLater(slog.LevelWarn, "key has been renamed", "key", key, "name", name)
-	return true, f.setFromFile(fs, key, name, v)
+	f.queueLogMessage(slog.LevelWarn, "key has been renamed", "key", key, "name", name)
+	return true, f.setFlagFromConfigFile(fs, key, name, v)
 }
 
-// renamedFlags maps flags of older etcd releases to their replacement, as NAME or NAME=VALUE.
-var renamedFlags = map[string]string{
+// replacementByOldFlag maps flags of older etcd releases to their replacement, as NAME or NAME=VALUE.
+var replacementByOldFlag = map[string]string{
 	"ca-file": "trusted-ca-file", "peer-ca-file": "peer-trusted-ca-file",
 	"debug": "log-level=debug", "log-output": "log-outputs",
 }
@@ -72,13 +72,13 @@ func replacementFlag(fs *pflag.FlagSet, name, value string) (replacement string,
 	if gate := featureGateByKey[name]; gate != "" {
 		return fmt.Sprintf("feature-gates=%s=%s", gate, cmp.Or(value, "true")), true
 	}
-	if replacement := renamedFlags[name]; replacement != "" {
+	if replacement := replacementByOldFlag[name]; replacement != "" {
 		return replacement, true
 	}
 	if replacement, found := strings.CutPrefix(name, experimentalPrefix); found && fs.Lookup(replacement) != nil {
 		return replacement, true
 	}
-	return "", slices.Contains(retiredKeys, name)
+	return "", slices.Contains(obsoleteConfigFileKeys, name)
 }
 
 // CheckRemovedFlags returns an error that lists all flags of older etcd releases in args, along with their

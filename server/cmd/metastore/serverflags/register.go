@@ -14,66 +14,66 @@ func (f *Flags) Register(fs *pflag.FlagSet) {
 	f.cfg = config.Default()
 	fs.StringVar(&f.configFile, "config-file", "", "Path to the server configuration file. If set, etcd's flags and environment "+
 		"variables are ignored. Durations in the file may also be integers in nanoseconds.")
-	f.registerMember(fs)
-	f.registerCluster(fs)
-	f.registerDiscovery(fs)
-	f.registerRaft(fs)
-	f.registerLimits(fs)
-	f.registerChecks(fs)
-	f.registerTLS(fs)
-	f.registerAuth(fs)
-	f.registerLog(fs)
-	f.registerRocksDB(fs)
-	registerIgnored(fs)
-	acceptExponents(fs)
+	f.registerMemberFlags(fs)
+	f.registerClusterFlags(fs)
+	f.registerDiscoveryFlags(fs)
+	f.registerRaftFlags(fs)
+	f.registerLimitFlags(fs)
+	f.registerDataCheckFlags(fs)
+	f.registerTLSFlags(fs)
+	f.registerAuthFlags(fs)
+	f.registerLogFlags(fs)
+	f.registerRocksDBFlags(fs)
+	registerIgnoredFlags(fs)
+	acceptScientificNotation(fs)
 }
 
-func (f *Flags) registerMember(fs *pflag.FlagSet) {
+func (f *Flags) registerMemberFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
 	fs.StringVar(&c.Name, "name", c.Name, "Human-readable name for this member.")
 	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the data directory (default ${name}.metastore).")
-	RegisterEngine(fs, &c.StorageEngine)
-	fs.StringVar(&f.listenClient, "listen-client-urls", "http://localhost:2379", "List of URLs to listen on for client traffic.")
-	fs.StringVar(&f.listenClientHTTP, "listen-client-http-urls", "", "List of URLs to listen on for HTTP client traffic. If set, "+
+	RegisterStorageEngineFlag(fs, &c.StorageEngine)
+	fs.StringVar(&f.listenClientURLs, "listen-client-urls", "http://localhost:2379", "List of URLs to listen on for client traffic.")
+	fs.StringVar(&f.listenClientHTTPURLs, "listen-client-http-urls", "", "List of URLs to listen on for HTTP client traffic. If set, "+
 		"--listen-client-urls serves only gRPC.")
-	fs.StringVar(&f.advertiseClient, "advertise-client-urls", "http://localhost:2379", "List of this member's client URLs to advertise to clients.")
+	fs.StringVar(&f.advertiseClientURLs, "advertise-client-urls", "http://localhost:2379", "List of this member's client URLs to advertise to clients.")
 	fs.StringVar(&c.KeyspaceDomain, "keyspace-domain", "", "Comma-separated list of DNS domains for keyspace routing: "+
 		"NAME.DOMAIN routes to the keyspace NAME.")
-	fs.StringVar(&f.listenPeer, "listen-peer-urls", "http://localhost:2380", "List of URLs to listen on for peer traffic.")
-	fs.StringVar(&f.advertisePeer, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to "+
+	fs.StringVar(&f.listenPeerURLs, "listen-peer-urls", "http://localhost:2380", "List of URLs to listen on for peer traffic.")
+	fs.StringVar(&f.advertisePeerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to "+
 		"the rest of the cluster.")
-	fs.StringVar(&f.listenMetrics, "listen-metrics-urls", "", "List of additional URLs that serve /metrics, /health, /livez and /readyz.")
-	fs.BoolVar(&c.Socket.ReusePort, "socket-reuse-port", false, "Set SO_REUSEPORT on listeners.")
-	fs.BoolVar(&c.Socket.ReuseAddress, "socket-reuse-address", false, "Set SO_REUSEADDR on listeners.")
+	fs.StringVar(&f.listenMetricsURLs, "listen-metrics-urls", "", "List of additional URLs that serve /metrics, /health, /livez and /readyz.")
+	fs.BoolVar(&c.SocketOptions.ReusePort, "socket-reuse-port", false, "Set SO_REUSEPORT on listeners.")
+	fs.BoolVar(&c.SocketOptions.ReuseAddress, "socket-reuse-address", false, "Set SO_REUSEADDR on listeners.")
 	fs.BoolVar(&c.EnableGRPCGateway, "enable-grpc-gateway", c.EnableGRPCGateway, "Enable the gRPC gateway, which serves JSON over HTTP under /v3/.")
 	fs.BoolVar(&c.EnablePprof, "enable-pprof", false, "Serve runtime profiles under /debug/pprof/ on the client URLs.")
-	fs.StringVar(&c.Metrics, "metrics", c.Metrics, "Level of detail of the metrics: basic, or extensive to include gRPC histograms.")
+	fs.StringVar(&c.MetricsLevel, "metrics", c.MetricsLevel, "Level of detail of the metrics: basic, or extensive to include gRPC histograms.")
 	fs.Var(featureGatesValue{&f.featureGates}, "feature-gates", "Comma-separated list of etcd feature gates, as NAME=true|false pairs.")
-	fs.StringVar(&f.cors, "cors", "*", "Comma-separated list of origins allowed for CORS (* or empty allows all).")
+	fs.StringVar(&f.corsOrigins, "cors", "*", "Comma-separated list of origins allowed for CORS (* or empty allows all).")
 	fs.StringVar(&f.hostWhitelist, "host-whitelist", "*", "Comma-separated list of host names accepted in HTTP requests without "+
 		"TLS (* or empty allows all).")
 }
 
-func (f *Flags) registerCluster(fs *pflag.FlagSet) {
+func (f *Flags) registerClusterFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
 	fs.StringVar(&c.InitialCluster, "initial-cluster", "", "Initial cluster members for bootstrapping, as name=URL pairs (default: only this member).")
 	fs.StringVar(&c.InitialClusterState, "initial-cluster-state", c.InitialClusterState, "Initial cluster state: new, or existing to join a running cluster.")
 	fs.StringVar(&c.InitialClusterToken, "initial-cluster-token", c.InitialClusterToken, "Initial cluster token for bootstrapping. Use a "+
 		"unique token for each cluster.")
 	fs.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "Force a new one-member cluster from this member's data. All other members are removed.")
-	fs.StringVar(&c.ForceNewClusterOnce, "force-new-cluster-once", "", "Like --force-new-cluster, but applied only once per "+
+	fs.StringVar(&c.ForceNewClusterToken, "force-new-cluster-once", "", "Like --force-new-cluster, but applied only once per "+
 		"token: later starts with the same token have no effect.")
 	fs.BoolVar(&c.StrictReconfigCheck, "strict-reconfig-check", c.StrictReconfigCheck, "Reject membership changes that would cause quorum loss.")
 	fs.IntVar(&c.MaxLearners, "max-learners", c.MaxLearners, "Maximum number of learners in the cluster.")
-	fs.IntVar(&c.RaftGroups, "raft-groups", c.RaftGroups, "Minimum number of Raft groups. Missing groups are added once all "+
+	fs.IntVar(&c.MinRaftGroups, "raft-groups", c.MinRaftGroups, "Minimum number of Raft groups. Missing groups are added once all "+
 		"members run this version; after that, members cannot be downgraded.")
 }
 
-func (f *Flags) registerDiscovery(fs *pflag.FlagSet) {
+func (f *Flags) registerDiscoveryFlags(fs *pflag.FlagSet) {
 	d := &f.cfg.Discovery
-	s := &d.Spec
-	fs.StringVar(&d.SRV, "discovery-srv", "", "DNS domain whose SRV records list the initial cluster members.")
-	fs.StringVar(&d.SRVName, "discovery-srv-name", "", "Suffix of the service name in DNS SRV discovery.")
+	s := &d.ClientConfig
+	fs.StringVar(&d.SRVDomain, "discovery-srv", "", "DNS domain whose SRV records list the initial cluster members.")
+	fs.StringVar(&d.SRVServiceSuffix, "discovery-srv-name", "", "Suffix of the service name in DNS SRV discovery.")
 	fs.StringVar(&d.Token, "discovery-token", "", "Token under which the initial members register with the discovery cluster.")
 	fs.StringVar(&f.discoveryEndpoints, "discovery-endpoints", "", "Client URLs of the discovery cluster.")
 	fs.DurationVar(&s.DialTimeout, "discovery-dial-timeout", s.DialTimeout, "Dial timeout for the discovery cluster.")
@@ -89,27 +89,27 @@ func (f *Flags) registerDiscovery(fs *pflag.FlagSet) {
 	fs.StringVar(&s.Auth.Password, "discovery-password", "", "Password for --discovery-user.")
 }
 
-func (f *Flags) registerRaft(fs *pflag.FlagSet) {
+func (f *Flags) registerRaftFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
-	fs.UintVar(&c.HeartbeatMillis, "heartbeat-interval", c.HeartbeatMillis, "Interval between the leader's heartbeats, in milliseconds.")
-	fs.UintVar(&c.ElectionMillis, "election-timeout", c.ElectionMillis, "Time without a heartbeat after which a member starts an "+
+	fs.UintVar(&c.HeartbeatIntervalMillis, "heartbeat-interval", c.HeartbeatIntervalMillis, "Interval between the leader's heartbeats, in milliseconds.")
+	fs.UintVar(&c.ElectionTimeoutMillis, "election-timeout", c.ElectionTimeoutMillis, "Time without a heartbeat after which a member starts an "+
 		"election, in milliseconds.")
 	fs.BoolVar(&c.PreVote, "pre-vote", c.PreVote, "Enable Raft pre-vote: a member starts an election only if a quorum would vote for it.")
-	fs.BoolVar(&c.ElectionTickAdvance, "initial-election-tick-advance", c.ElectionTickAdvance, "Fast-forward the election timer at startup, so "+
+	fs.BoolVar(&c.InitialElectionTickAdvance, "initial-election-tick-advance", c.InitialElectionTickAdvance, "Fast-forward the election timer at startup, so "+
 		"that the first election happens sooner.")
 	fs.Uint64Var(&c.SnapshotCount, "snapshot-count", c.SnapshotCount, "Number of log entries after which the storage engine is "+
 		"flushed and the Raft log is truncated.")
-	fs.Uint64Var(&c.SnapshotCatchUp, "snapshot-catchup-entries", c.SnapshotCatchUp, "Number of log entries retained for slow followers to catch up.")
+	fs.Uint64Var(&c.SnapshotCatchUpEntries, "snapshot-catchup-entries", c.SnapshotCatchUpEntries, "Number of log entries retained for slow followers to catch up.")
 }
 
-func (f *Flags) registerLimits(fs *pflag.FlagSet) {
+func (f *Flags) registerLimitFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
 	fs.Int64Var(&c.QuotaBackendBytes, "quota-backend-bytes", 0, "Storage quota in bytes. Exceeding it raises the NOSPACE alarm, "+
 		"which blocks writes (0 means 2 GiB; negative disables the quota).")
 	fs.UintVar(&c.MaxTxnOps, "max-txn-ops", c.MaxTxnOps, "Maximum number of operations in a transaction.")
 	fs.UintVar(&c.MaxRequestBytes, "max-request-bytes", c.MaxRequestBytes, "Maximum client request size, in bytes.")
 	fs.Uint32Var(&c.MaxConcurrentStreams, "max-concurrent-streams", math.MaxUint32, "Maximum number of concurrent streams per client connection.")
-	fs.Var(Enum(&c.AutoCompactionMode, "periodic", "revision"), "auto-compaction-mode",
+	fs.Var(NewEnumValue(&c.AutoCompactionMode, "periodic", "revision"), "auto-compaction-mode",
 		"How to interpret --auto-compaction-retention: periodic (a duration) or revision (a number of revisions).")
 	fs.StringVar(&c.AutoCompactionRetention, "auto-compaction-retention", c.AutoCompactionRetention, "History retained by auto-compaction: hours or a "+
 		"duration such as 30m in periodic mode, or a number of revisions in revision mode (0 disables auto-compaction).")
@@ -119,20 +119,20 @@ func (f *Flags) registerLimits(fs *pflag.FlagSet) {
 		"uses gRPC's default).")
 	fs.DurationVar(&c.KeepAliveTimeout, "grpc-keepalive-timeout", c.KeepAliveTimeout, "Time to wait for a response to a keepalive ping "+
 		"(0 uses gRPC's default).")
-	fs.DurationVar(&c.WarnApplyAfter, "warning-apply-duration", c.WarnApplyAfter, "Log a warning when applying entries takes longer than this.")
-	fs.DurationVar(&c.WarnRequestAfter, "warning-unary-request-duration", c.WarnRequestAfter, "Log a warning when a unary request takes longer than this.")
+	fs.DurationVar(&c.SlowApplyThreshold, "warning-apply-duration", c.SlowApplyThreshold, "Log a warning when applying entries takes longer than this.")
+	fs.DurationVar(&c.SlowRequestThreshold, "warning-unary-request-duration", c.SlowRequestThreshold, "Log a warning when a unary request takes longer than this.")
 }
 
-func (f *Flags) registerChecks(fs *pflag.FlagSet) {
+func (f *Flags) registerDataCheckFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
-	fs.DurationVar(&c.CorruptCheckTime, "corrupt-check-time", 0, "Interval between corruption checks, which compare the members' data (0 disables them).")
-	fs.DurationVar(&c.CompactHashCheckTime, "compact-hash-check-time", c.CompactHashCheckTime, "Interval between comparisons of the members' "+
+	fs.DurationVar(&c.CorruptCheckInterval, "corrupt-check-time", 0, "Interval between corruption checks, which compare the members' data (0 disables them).")
+	fs.DurationVar(&c.CompactHashCheckInterval, "compact-hash-check-time", c.CompactHashCheckInterval, "Interval between comparisons of the members' "+
 		"compaction hashes. Requires the CompactHashCheck feature gate.")
-	fs.UintVar(&c.DefragMegabytes, "bootstrap-defrag-threshold-megabytes", 0, "Defragment at startup if that frees at least this "+
+	fs.UintVar(&c.StartupDefragThresholdMB, "bootstrap-defrag-threshold-megabytes", 0, "Defragment at startup if that frees at least this "+
 		"many megabytes (0 disables it).")
 }
 
-func (f *Flags) registerTLS(fs *pflag.FlagSet) {
+func (f *Flags) registerTLSFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
 	client, peer := &c.ClientTLS, &c.PeerTLS
 	fs.StringVar(&client.CertFile, "cert-file", "", "Path to the TLS certificate for the client URLs.")
@@ -141,7 +141,7 @@ func (f *Flags) registerTLS(fs *pflag.FlagSet) {
 	fs.StringVar(&client.ClientKeyFile, "client-key-file", "", "Path to the private key for --client-cert-file.")
 	fs.BoolVar(&client.ClientCertAuth, "client-cert-auth", false, "Require clients to present a valid certificate.")
 	fs.StringVar(&client.CRLFile, "client-crl-file", "", "Path to the certificate revocation list for client certificates.")
-	fs.StringVar(&f.clientHosts, "client-cert-allowed-hostname", "", "Accept only client certificates that contain one of these host names.")
+	fs.StringVar(&f.allowedClientHostnames, "client-cert-allowed-hostname", "", "Accept only client certificates that contain one of these host names.")
 	fs.StringVar(&client.TrustedCAFile, "trusted-ca-file", "", "Path to the CA bundle that verifies client certificates.")
 	fs.StringVar(&c.AdminCAFile, "admin-trusted-ca-file", "", "Path to the CA bundle for administrators. If set, only clients "+
 		"with a certificate from this CA and the root user can manage keyspaces, Raft groups and upgrades.")
@@ -153,27 +153,27 @@ func (f *Flags) registerTLS(fs *pflag.FlagSet) {
 	fs.StringVar(&peer.ClientKeyFile, "peer-client-key-file", "", "Path to the private key for --peer-client-cert-file.")
 	fs.BoolVar(&peer.ClientCertAuth, "peer-client-cert-auth", false, "Require peers to present a valid certificate.")
 	fs.StringVar(&peer.CRLFile, "peer-crl-file", "", "Path to the certificate revocation list for peer certificates.")
-	fs.StringVar(&f.peerCNs, "peer-cert-allowed-cn", "", "Accept only peer certificates with one of these common names.")
-	fs.StringVar(&f.peerHosts, "peer-cert-allowed-hostname", "", "Accept only peer certificates that contain one of these host names.")
+	fs.StringVar(&f.allowedPeerCNs, "peer-cert-allowed-cn", "", "Accept only peer certificates with one of these common names.")
+	fs.StringVar(&f.allowedPeerHostnames, "peer-cert-allowed-hostname", "", "Accept only peer certificates that contain one of these host names.")
 	fs.BoolVar(&peer.SkipClientSANVerify, "peer-skip-client-san-verification", false, "Skip checking that a peer's certificate matches "+
 		"the address it connects from.")
 	fs.StringVar(&peer.TrustedCAFile, "peer-trusted-ca-file", "", "Path to the CA bundle that verifies peer certificates.")
 	fs.BoolVar(&c.PeerAutoTLS, "peer-auto-tls", false, "Use TLS for the peer URLs, with a self-signed certificate generated at startup.")
-	fs.UintVar(&c.SelfSignedYears, "self-signed-cert-validity", c.SelfSignedYears, "Validity of generated self-signed certificates, in years.")
+	fs.UintVar(&c.SelfSignedCertValidityYears, "self-signed-cert-validity", c.SelfSignedCertValidityYears, "Validity of generated self-signed certificates, in years.")
 	fs.StringVar(&f.cipherSuites, "cipher-suites", "", "Comma-separated list of TLS cipher suites, by their Go names (default: Go's defaults).")
 	fs.StringVar(&c.TLSMinVersion, "tls-min-version", c.TLSMinVersion, "Minimum TLS version: TLS1.2 or TLS1.3.")
 	fs.StringVar(&c.TLSMaxVersion, "tls-max-version", "", "Maximum TLS version: TLS1.2 or TLS1.3 (default: Go's default).")
 	// In etcd, these settings exist only in the config file.
-	fs.StringVar(&f.clientCNs, clientCNsFlag, "", "Accept only client certificates with one of these common names.")
+	fs.StringVar(&f.allowedClientCNs, allowedClientCNsFlag, "", "Accept only client certificates with one of these common names.")
 	fs.BoolVar(&client.SkipClientSANVerify, clientSkipSANFlag, false, "Skip checking that a client's certificate matches the address it connects from.")
 }
 
 const (
-	clientCNsFlag     = "client-cert-allowed-cn"
-	clientSkipSANFlag = "client-skip-client-san-verification"
+	allowedClientCNsFlag = "client-cert-allowed-cn"
+	clientSkipSANFlag    = "client-skip-client-san-verification"
 )
 
-func (f *Flags) registerAuth(fs *pflag.FlagSet) {
+func (f *Flags) registerAuthFlags(fs *pflag.FlagSet) {
 	c := &f.cfg
 	fs.StringVar(&c.AuthToken, "auth-token", c.AuthToken, "Authentication token type: simple, or "+
 		"jwt,pub-key=FILE,priv-key=FILE,sign-method=METHOD,ttl=DURATION.")
@@ -181,26 +181,26 @@ func (f *Flags) registerAuth(fs *pflag.FlagSet) {
 	fs.UintVar(&c.BcryptCost, "bcrypt-cost", c.BcryptCost, "bcrypt cost for hashing passwords, from 4 to 31. Any other value means 10.")
 }
 
-func (f *Flags) registerLog(fs *pflag.FlagSet) {
-	l := &f.log
+func (f *Flags) registerLogFlags(fs *pflag.FlagSet) {
+	l := &f.logOptions
 	fs.StringVar(&l.Level, "log-level", logging.DefaultLevel, "Log level: debug, info, warn, error, dpanic, panic or fatal.")
 	fs.StringVar(&l.Outputs, "log-outputs", logging.OutputDefault, "Comma-separated list of log outputs: default (same as "+
 		"stderr), stderr, stdout, systemd/journal or file paths.")
 	fs.StringVar(&l.Format, "log-format", logging.FormatJSON, "Log format: json or console.")
-	fs.BoolVar(&l.Rotate, "enable-log-rotation", false, "Enable rotation of the log file. --log-outputs must contain exactly one file.")
-	fs.StringVar(&l.Rotation, "log-rotation-config-json", logging.DefaultRotation, "Log rotation settings in JSON: maximum size in "+
+	fs.BoolVar(&l.EnableRotation, "enable-log-rotation", false, "Enable rotation of the log file. --log-outputs must contain exactly one file.")
+	fs.StringVar(&l.RotationConfigJSON, "log-rotation-config-json", logging.DefaultRotationConfig, "Log rotation settings in JSON: maximum size in "+
 		"megabytes, and the days and number of files to keep (0 means no limit).")
 }
 
-func (f *Flags) registerRocksDB(fs *pflag.FlagSet) {
-	o := &f.cfg.RocksDB
+func (f *Flags) registerRocksDBFlags(fs *pflag.FlagSet) {
+	o := &f.cfg.RocksDBOptions
 	fs.Int64Var(&o.BlockCacheBytes, "rocksdb-block-cache-bytes", o.BlockCacheBytes, "Size of the RocksDB block cache, in bytes.")
 	fs.Int64Var(&o.WriteBufferBytes, "rocksdb-write-buffer-bytes", o.WriteBufferBytes, "Size of each RocksDB write buffer (memtable), in bytes.")
 	fs.IntVar(&o.MaxWriteBufferNumber, "rocksdb-max-write-buffer-number", o.MaxWriteBufferNumber, "Maximum number of write buffers per column family.")
 	fs.IntVar(&o.MaxBackgroundJobs, "rocksdb-max-background-jobs", o.MaxBackgroundJobs, "Maximum number of concurrent RocksDB flushes and compactions.")
 	fs.IntVar(&o.BloomBitsPerKey, "rocksdb-bloom-bits-per-key", o.BloomBitsPerKey, "Bloom filter bits per key (0 disables bloom filters).")
-	f.compression = string(o.Compression)
-	fs.Var(Enum(&f.compression, "none", "lz4", "zstd", "snappy"), "rocksdb-compression", "RocksDB compression: none, lz4, zstd or snappy.")
+	f.rocksDBCompression = string(o.Compression)
+	fs.Var(NewEnumValue(&f.rocksDBCompression, "none", "lz4", "zstd", "snappy"), "rocksdb-compression", "RocksDB compression: none, lz4, zstd or snappy.")
 	fs.IntVar(&o.MaxOpenFiles, "rocksdb-max-open-files", o.MaxOpenFiles, "Maximum number of files that RocksDB keeps open (-1 means no limit).")
 	fs.IntVar(&o.Level0FileNumCompactionTrigger, "rocksdb-level0-file-num-compaction-trigger", o.Level0FileNumCompactionTrigger, "Number of level-0 files that triggers a RocksDB compaction.")
 	fs.IntVar(&o.Level0SlowdownWritesTrigger, "rocksdb-level0-slowdown-writes-trigger", o.Level0SlowdownWritesTrigger, "Number of level-0 files at which RocksDB slows down writes.")

@@ -48,8 +48,8 @@ func buildLog(t *testing.T, args []string, file string) string {
 // Enum flags accept the spellings that MetaStoreCluster uses.
 func TestEnumSpellingsFromCRD(t *testing.T) {
 	c, err := build(t, []string{"--storage-engine=Memory", "--auto-compaction-mode=Revision", "--rocksdb-compression=ZSTD"}, "")
-	if err != nil || c.StorageEngine != config.EngineMemory || c.AutoCompactionMode != "revision" || c.RocksDB.Compression != rocksdb.ZSTD {
-		t.Errorf("engine %q, compaction %q, compression %q, %v", c.StorageEngine, c.AutoCompactionMode, c.RocksDB.Compression, err)
+	if err != nil || c.StorageEngine != config.EngineMemory || c.AutoCompactionMode != "revision" || c.RocksDBOptions.Compression != rocksdb.ZSTDCompression {
+		t.Errorf("engine %q, compaction %q, compression %q, %v", c.StorageEngine, c.AutoCompactionMode, c.RocksDBOptions.Compression, err)
 	}
 	f, fs := newFlags()
 	if err := fs.Parse([]string{"--storage-engine=RocksDB"}); err != nil || f.cfg.StorageEngine != config.EngineRocksDB {
@@ -63,8 +63,8 @@ func TestEnumSpellingsFromCRD(t *testing.T) {
 // A binary without RocksDB logs a warning, unless the memory engine was requested explicitly.
 func TestMemoryFallbackIsLogged(t *testing.T) {
 	const told = "built without RocksDB"
-	if log := buildLog(t, nil, ""); strings.Contains(log, told) == rocksdb.Built {
-		t.Errorf("RocksDB is built in: %v; the log is %s", rocksdb.Built, log)
+	if log := buildLog(t, nil, ""); strings.Contains(log, told) == rocksdb.IsCompiledIn {
+		t.Errorf("RocksDB is built in: %v; the log is %s", rocksdb.IsCompiledIn, log)
 	}
 	if log := buildLog(t, []string{"--storage-engine=memory"}, ""); strings.Contains(log, told) {
 		t.Errorf("the memory engine was asked for, and the log is %s", log)
@@ -87,13 +87,13 @@ func TestWALDirIsAnError(t *testing.T) {
 // own flags.
 func TestFlagsWithConfigFile(t *testing.T) {
 	c, err := build(t, []string{"--storage-engine=memory", "--force-new-cluster-once=word"}, "name: a\n")
-	if err != nil || c.ForceNewClusterOnce != "word" {
-		t.Errorf("the word is %q, %v", c.ForceNewClusterOnce, err)
+	if err != nil || c.ForceNewClusterToken != "word" {
+		t.Errorf("the word is %q, %v", c.ForceNewClusterToken, err)
 	}
 	etcd := etcdFlags()
 	_, fs := newFlags()
 	fs.VisitAll(func(fl *pflag.Flag) {
-		inFile := []string{clientCNsFlag, clientSkipSANFlag} // etcd has these only as config file keys
+		inFile := []string{allowedClientCNsFlag, clientSkipSANFlag} // etcd has these only as config file keys
 		ofEtcd := etcd.Lookup(fl.Name) != nil || fl.Hidden || slices.Contains(inFile, fl.Name)
 		if isMetaStoreFlag(fl.Name) == ofEtcd {
 			t.Errorf("--%s is etcd's: %v", fl.Name, ofEtcd)
@@ -107,8 +107,8 @@ func TestFlagsWithConfigFile(t *testing.T) {
 
 func TestFeatureGatesAccumulate(t *testing.T) {
 	c, err := build(t, []string{"--storage-engine=memory", "--feature-gates=InitialCorruptCheck=true", "--feature-gates=CompactHashCheck=true"}, "")
-	if err != nil || !c.Features.Enabled(config.InitialCorruptCheck) || !c.Features.Enabled(config.CompactHashCheck) {
-		t.Errorf("the gates are %v, %v", c.Features, err)
+	if err != nil || !c.FeatureGates.Enabled(config.InitialCorruptCheck) || !c.FeatureGates.Enabled(config.CompactHashCheck) {
+		t.Errorf("the gates are %v, %v", c.FeatureGates, err)
 	}
 }
 

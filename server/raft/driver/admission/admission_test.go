@@ -4,12 +4,12 @@ import "testing"
 
 func TestDecide(t *testing.T) {
 	var (
-		empty   = Response{Empty: true}
+		empty   = Response{HasEmptyLog: true}
 		follows = Response{}
 		leads   = Response{IsLeader: true}
-		started = Response{Started: true}
-		removed = Response{Removed: true}
-		older   = Response{Legacy: true}
+		started = Response{RequesterHasStarted: true}
+		removed = Response{RequesterWasRemoved: true}
+		older   = Response{IsLegacyVersion: true}
 	)
 	of := func(a ...Response) []Response { return a }
 	for _, c := range []struct {
@@ -36,23 +36,23 @@ func TestDecide(t *testing.T) {
 		{"a late first start", 5, of(empty, leads, empty), Admitted},
 		{"a late first start", 5, of(follows, leads), Admitted},
 		{"a late first start", 7, of(leads), Admitted},
-		{"lost data", 3, of(empty, started), DataLost},
-		{"lost data", 5, of(leads, empty, empty, started), DataLost},
-		{"lost data", 7, of(empty, empty, empty, older, started), DataLost},
-		{"removed", 3, of(started, removed), Removed},
+		{"lost data", 3, of(empty, started), RejectedDataLost},
+		{"lost data", 5, of(leads, empty, empty, started), RejectedDataLost},
+		{"lost data", 7, of(empty, empty, empty, older, started), RejectedDataLost},
+		{"removed", 3, of(started, removed), RejectedRemoved},
 		{"an older version", 3, of(older), Admitted},
 		{"two members, of which one waits for this vote", 2, of(follows), Admitted},
 		{"four members, of which two wait for this vote", 4, of(follows, follows), Admitted},
 		{"four members", 4, of(follows), Undecided},
-		{"four members that have become five", 4, of(follows, Response{Voters: 5}), Undecided},
-		{"four members that have become three", 4, of(Response{Voters: 3}, Response{Voters: 3}), Undecided},
-		{"four members, of which one does not know it yet", 3, of(Response{Voters: 4}, Response{Voters: 3}), Undecided},
-		{"three members that have become four, which the last one may not know", 3, of(Response{Voters: 4}, Response{Voters: 4}), Undecided},
+		{"four members that have become five", 4, of(follows, Response{VoterCount: 5}), Undecided},
+		{"four members that have become three", 4, of(Response{VoterCount: 3}, Response{VoterCount: 3}), Undecided},
+		{"four members, of which one does not know it yet", 3, of(Response{VoterCount: 4}, Response{VoterCount: 3}), Undecided},
+		{"three members that have become four, which the last one may not know", 3, of(Response{VoterCount: 4}, Response{VoterCount: 4}), Undecided},
 		{"alone", 1, nil, Admitted},
 	} {
 		d := NewDecider(c.voters)
 		for i, a := range c.answers {
-			d.Record(uint64(i+2), a)
+			d.RecordResponse(uint64(i+2), a)
 		}
 		if got := d.Decide(); got != c.want {
 			t.Errorf("%s of %d: %v, not %v", c.name, c.voters, got, c.want)
@@ -64,13 +64,13 @@ func TestDecide(t *testing.T) {
 // has entries now.
 func TestDeciderRemembersResponses(t *testing.T) {
 	d := NewDecider(5)
-	d.Record(2, Response{Empty: true, Term: 1})
-	d.Record(2, Response{Term: 4})
+	d.RecordResponse(2, Response{HasEmptyLog: true, Term: 1})
+	d.RecordResponse(2, Response{Term: 4})
 	if got := d.Decide(); got != Undecided {
 		t.Errorf("one member alone decides: %v", got)
 	}
-	d.Record(3, Response{Empty: true, Term: 3})
-	if got := d.Decide(); got != Admitted || d.Term() != 4 {
-		t.Errorf("%v, term %d", got, d.Term())
+	d.RecordResponse(3, Response{HasEmptyLog: true, Term: 3})
+	if got := d.Decide(); got != Admitted || d.HighestKnownTerm() != 4 {
+		t.Errorf("%v, term %d", got, d.HighestKnownTerm())
 	}
 }

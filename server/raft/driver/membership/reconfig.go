@@ -16,7 +16,7 @@ type Voter struct {
 	ID uint64
 	// HasStarted is set if the member has run at least once, IsConnected if it is connected now, and
 	// IsHealthy if it has been connected for several seconds.
-	Started, Connected, Healthy bool
+	HasStarted, IsConnected, IsHealthy bool
 }
 
 // CheckStrictReconfig applies etcd's rules for --strict-reconfig-check: a quorum of the voters after the
@@ -29,55 +29,55 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 		if v.ID == target {
 			leaving = &voters[i]
 		}
-		if v.Started {
+		if v.HasStarted {
 			started++
 		}
-		if v.Healthy {
+		if v.IsHealthy {
 			healthy++
 		}
 	}
 	switch kind {
 	case state.AddVoter:
 		// A single member may always add a second one, which cannot have started yet.
-		if started < quorum(n+1) && (started != 1 || n != 1) {
-			return replica.ErrNotEnoughStarted
+		if started < quorumSize(n+1) && (started != 1 || n != 1) {
+			return replica.ErrNotEnoughStartedMembers
 		}
-		return checkAddition(n, healthy)
+		return checkQuorumForAddition(n, healthy)
 	case state.AddLearner:
-		return checkAddition(n, healthy)
-	case state.Promote:
-		if started+1 < quorum(n+1) { // the learner counts as started
-			return replica.ErrNotEnoughStarted
+		return checkQuorumForAddition(n, healthy)
+	case state.PromoteLearner:
+		if started+1 < quorumSize(n+1) { // the learner counts as started
+			return replica.ErrNotEnoughStartedMembers
 		}
-	case state.Remove:
+	case state.RemoveMember:
 		if leaving != nil {
-			return checkRemoval(*leaving, n, started, healthy)
+			return checkQuorumForRemoval(*leaving, n, started, healthy)
 		}
 	}
 	return nil
 }
 
-// checkAddition requires that the healthy voters form a quorum even if the new member never starts.
-func checkAddition(n, healthy int) error {
-	if n > 1 && healthy < quorum(n+1) {
-		return replica.ErrUnhealthy
+// checkQuorumForAddition requires that the healthy voters form a quorum even if the new member never starts.
+func checkQuorumForAddition(n, healthy int) error {
+	if n > 1 && healthy < quorumSize(n+1) {
+		return replica.ErrUnhealthyCluster
 	}
 	return nil
 }
 
-// checkRemoval allows removing a disconnected member. It allows removing a connected member only if the
+// checkQuorumForRemoval allows removing a disconnected member. It allows removing a connected member only if the
 // remaining healthy voters form a quorum.
-func checkRemoval(leaving Voter, n, started, healthy int) error {
-	if leaving.Started {
+func checkQuorumForRemoval(leaving Voter, n, started, healthy int) error {
+	if leaving.HasStarted {
 		started--
 	}
 	switch {
-	case n > 1 && started < quorum(n-1):
-		return replica.ErrNotEnoughStarted
-	case !leaving.Connected:
+	case n > 1 && started < quorumSize(n-1):
+		return replica.ErrNotEnoughStartedMembers
+	case !leaving.IsConnected:
 		return nil
-	case healthy-1 < quorum(n-1):
-		return replica.ErrUnhealthy
+	case healthy-1 < quorumSize(n-1):
+		return replica.ErrUnhealthyCluster
 	}
 	return nil
 }
@@ -88,26 +88,26 @@ func CheckLearnerReady(s replica.Status, learner uint64) error {
 	if !s.IsLeader() {
 		return ErrLeadershipLost
 	}
-	match, known := s.Progress[learner]
-	if !known || match*100 < s.Progress[s.ID]*minLearnerProgressPercent {
+	match, known := s.MatchIndexByMember[learner]
+	if !known || match*100 < s.MatchIndexByMember[s.ID]*minLearnerProgressPercent {
 		return replica.ErrLearnerNotReady
 	}
 	return nil
 }
 
-func quorum(voters int) int { return voters/2 + 1 }
+func quorumSize(voters int) int { return voters/2 + 1 }
 
 // ErrLeadershipLost means that this member lost leadership before it changed anything, so the request can
 // be retried on the new leader.
 var ErrLeadershipLost = errors.New("driver: this member is no longer the leader")
 
-// IsApplied reports whether the state machine already reflects a membership change.
-func IsApplied(m *state.Machine, c state.MemberChange) bool {
+// IsChangeApplied reports whether the state machine already reflects a membership change.
+func IsChangeApplied(m *state.Machine, c state.MemberChange) bool {
 	member, ok := m.Member(c.Member.ID)
 	switch c.Kind {
-	case state.Remove:
-		return m.Removed(c.Member.ID)
-	case state.Promote:
+	case state.RemoveMember:
+		return m.IsMemberRemoved(c.Member.ID)
+	case state.PromoteLearner:
 		return ok && !member.Learner
 	}
 	return ok && slices.Equal(member.PeerURLs, c.Member.PeerURLs)

@@ -18,33 +18,33 @@ func TestReconfigRules(t *testing.T) {
 	}{
 		{state.AddVoter, "h", nil},
 		{state.AddVoter, "hh", nil},
-		{state.AddVoter, "hu", replica.ErrNotEnoughStarted},
-		{state.AddVoter, "hd", replica.ErrUnhealthy},
-		{state.AddVoter, "hhc", replica.ErrUnhealthy},
+		{state.AddVoter, "hu", replica.ErrNotEnoughStartedMembers},
+		{state.AddVoter, "hd", replica.ErrUnhealthyCluster},
+		{state.AddVoter, "hhc", replica.ErrUnhealthyCluster},
 		{state.AddVoter, "hhh", nil},
 		{state.AddVoter, "hhhd", nil},
-		{state.AddVoter, "hhuu", replica.ErrNotEnoughStarted},
+		{state.AddVoter, "hhuu", replica.ErrNotEnoughStartedMembers},
 		{state.AddLearner, "h", nil},
-		{state.AddLearner, "hhd", replica.ErrUnhealthy},
+		{state.AddLearner, "hhd", replica.ErrUnhealthyCluster},
 		{state.AddLearner, "hhhd", nil},
-		{state.AddLearner, "hhhdd", replica.ErrUnhealthy},
+		{state.AddLearner, "hhhdd", replica.ErrUnhealthyCluster},
 		{state.AddLearner, "hhhhd", nil},
-		{state.Promote, "h", nil},
-		{state.Promote, "hu", nil},
-		{state.Promote, "huu", replica.ErrNotEnoughStarted},
-		{state.Remove, "hhh", nil},
-		{state.Remove, "chh", replica.ErrUnhealthy},
-		{state.Remove, "ccc", replica.ErrUnhealthy},
-		{state.Remove, "dhh", nil},
-		{state.Remove, "hhd", replica.ErrUnhealthy},
-		{state.Remove, "uh", nil},
-		{state.Remove, "hu", replica.ErrNotEnoughStarted},
-		{state.Remove, "uuh", replica.ErrNotEnoughStarted},
-		{state.Remove, "hh", nil},
+		{state.PromoteLearner, "h", nil},
+		{state.PromoteLearner, "hu", nil},
+		{state.PromoteLearner, "huu", replica.ErrNotEnoughStartedMembers},
+		{state.RemoveMember, "hhh", nil},
+		{state.RemoveMember, "chh", replica.ErrUnhealthyCluster},
+		{state.RemoveMember, "ccc", replica.ErrUnhealthyCluster},
+		{state.RemoveMember, "dhh", nil},
+		{state.RemoveMember, "hhd", replica.ErrUnhealthyCluster},
+		{state.RemoveMember, "uh", nil},
+		{state.RemoveMember, "hu", replica.ErrNotEnoughStartedMembers},
+		{state.RemoveMember, "uuh", replica.ErrNotEnoughStartedMembers},
+		{state.RemoveMember, "hh", nil},
 	} {
 		var voters []Voter
 		for i, s := range tc.voters {
-			voters = append(voters, Voter{ID: uint64(i + 1), Started: s != 'u', Connected: s == 'h' || s == 'c', Healthy: s == 'h'})
+			voters = append(voters, Voter{ID: uint64(i + 1), HasStarted: s != 'u', IsConnected: s == 'h' || s == 'c', IsHealthy: s == 'h'})
 		}
 		if err := CheckStrictReconfig(tc.kind, 1, voters); !errors.Is(err, tc.want) {
 			t.Errorf("%v with %s: %v, want %v", tc.kind, tc.voters, err, tc.want)
@@ -54,7 +54,7 @@ func TestReconfigRules(t *testing.T) {
 
 // Removing a learner or an unknown member does not affect the quorum.
 func TestRemovingNonVoterIsAllowed(t *testing.T) {
-	if err := CheckStrictReconfig(state.Remove, 9, []Voter{{ID: 1, Started: true}}); err != nil {
+	if err := CheckStrictReconfig(state.RemoveMember, 9, []Voter{{ID: 1, HasStarted: true}}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -74,7 +74,7 @@ func TestLearnerReady(t *testing.T) {
 		{"added a moment ago", self, map[uint64]uint64{self: 100}, replica.ErrLearnerNotReady},
 		{"another member leads now", 3, nil, ErrLeadershipLost},
 	} {
-		s := replica.Status{ID: self, Leader: tc.leader, Progress: tc.progress}
+		s := replica.Status{ID: self, LeaderID: tc.leader, MatchIndexByMember: tc.progress}
 		if err := CheckLearnerReady(s, learner); !errors.Is(err, tc.want) {
 			t.Errorf("%s: %v, want %v", tc.name, err, tc.want)
 		}

@@ -24,25 +24,25 @@ func TestSyncerNextChange(t *testing.T) {
 		},
 		"it votes once it has the log": {
 			home: voters, own: state.ConfState{Voters: []uint64{1, 2, old}, Learners: []uint64{newcomer}}, ready: []uint64{newcomer}, gone: []uint64{old},
-			want: state.MemberChange{Kind: state.Promote, Member: state.Member{ID: newcomer}}, any: true,
+			want: state.MemberChange{Kind: state.PromoteLearner, Member: state.Member{ID: newcomer}}, any: true,
 		},
 		"until then, no voter leaves": {
 			home: voters, own: state.ConfState{Voters: []uint64{1, 2, old}, Learners: []uint64{newcomer}}, gone: []uint64{old},
 		},
 		"nobody waits for one that does not run": {
 			home: voters, own: state.ConfState{Voters: []uint64{1, 2, old}, Learners: []uint64{newcomer}}, gone: []uint64{old}, stops: []uint64{newcomer},
-			want: Removal(old), any: true,
+			want: NewRemoveMemberChange(old), any: true,
 		},
 		"a learner leaves at any time": {
 			home: voters, own: state.ConfState{Voters: []uint64{1, 2}, Learners: []uint64{old, newcomer}}, gone: []uint64{old},
-			want: Removal(old), any: true,
+			want: NewRemoveMemberChange(old), any: true,
 		},
 		"the last voter stays": {
 			home: voters[:1], own: state.ConfState{Voters: []uint64{1}}, gone: []uint64{1},
 		},
 	} {
 		isIn := func(ids []uint64) func(uint64) bool { return func(id uint64) bool { return slices.Contains(ids, id) } }
-		n := Syncer{Desired: c.home, Current: c.own, IsLeaving: isIn(c.gone), IsCaughtUp: isIn(c.ready), IsAlive: func(id uint64) bool { return !slices.Contains(c.stops, id) }}
+		n := Syncer{DesiredMembers: c.home, CurrentConfState: c.own, IsLeaving: isIn(c.gone), IsCaughtUp: isIn(c.ready), IsAlive: func(id uint64) bool { return !slices.Contains(c.stops, id) }}
 		got, any := n.NextChange()
 		if any != c.any || any && (got.Kind != c.want.Kind || got.Member.ID != c.want.Member.ID) {
 			t.Errorf("%s: %s of %d (%t), want %s of %d (%t)", name, got.Kind, got.Member.ID, any, c.want.Kind, c.want.Member.ID, c.any)

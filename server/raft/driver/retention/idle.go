@@ -3,27 +3,27 @@ package retention
 import "time"
 
 const (
-	// A member is idle if it applies less than IdleBytes in IdleInterval. An idle member flushes after
-	// 1/IdleFlushDivisor of the bytes that trigger a regular flush, but at least IdleBytes, so that a restart
+	// A member is idle if it applies less than IdleThresholdBytes in IdleDetectionInterval. An idle member flushes after
+	// 1/IdleFlushDivisor of the bytes that trigger a regular flush, but at least IdleThresholdBytes, so that a restart
 	// after a crash has little to replay. Flushing that often would cost a busy member too much I/O.
-	IdleInterval     = time.Second
-	IdleBytes        = 1 << 20
-	IdleFlushDivisor = 8
+	IdleDetectionInterval = time.Second
+	IdleThresholdBytes    = 1 << 20
+	IdleFlushDivisor      = 8
 )
 
 // idleDetector detects that a member has applied little recently.
 type idleDetector struct {
 	isIdle bool
 	// appliedBytesInInterval is the size of the entries that were applied since intervalStartedAt.
-	since time.Time
-	bytes int64
+	intervalStartedAt      time.Time
+	appliedBytesInInterval int64
 }
 
 func (q *idleDetector) tick(now time.Time) {
-	if q.bytes >= IdleBytes || q.since.IsZero() {
-		q.since, q.bytes = now, 0
+	if q.appliedBytesInInterval >= IdleThresholdBytes || q.intervalStartedAt.IsZero() {
+		q.intervalStartedAt, q.appliedBytesInInterval = now, 0
 	}
-	q.isIdle = now.Sub(q.since) >= IdleInterval
+	q.isIdle = now.Sub(q.intervalStartedAt) >= IdleDetectionInterval
 }
 
 // Tick updates the idle state, and reports whether a flush may be due because the member is idle. It is
@@ -31,19 +31,19 @@ func (q *idleDetector) tick(now time.Time) {
 func (tr *Tracker) Tick(now time.Time) bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	tr.idle.tick(now)
+	tr.idleDetector.tick(now)
 	return tr.isIdleFlushDue()
 }
 
 // isIdleFlushDue reports whether the member is idle and has applied enough for an early flush. The caller
 // must hold mu.
 func (tr *Tracker) isIdleFlushDue() bool {
-	return tr.idle.isIdle && tr.unflushedBytes >= max(tr.Limits.FlushBytes/IdleFlushDivisor, IdleBytes)
+	return tr.idleDetector.isIdle && tr.unflushedBytes >= max(tr.Limits.FlushThresholdBytes/IdleFlushDivisor, IdleThresholdBytes)
 }
 
 // IsIdle reports whether the member was idle at the last Tick.
 func (tr *Tracker) IsIdle() bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	return tr.idle.isIdle
+	return tr.idleDetector.isIdle
 }

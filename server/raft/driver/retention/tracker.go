@@ -9,12 +9,12 @@ import (
 
 // Limits bounds the size of a group's Raft log, in bytes.
 type Limits struct {
-	// FlushBytes is the size of applied entries that triggers an engine flush, however few entries there are.
+	// FlushThresholdBytes is the size of applied entries that triggers an engine flush, however few entries there are.
 	// The log retains them until that flush. The default is 64 MiB.
-	FlushBytes int64
-	// CatchUpBytes limits the entries that are retained for slow followers. More are retained for a follower
+	FlushThresholdBytes int64
+	// MaxCatchUpBytes limits the entries that are retained for slow followers. More are retained for a follower
 	// that was sent a snapshot. The default is 64 MiB.
-	CatchUpBytes int64
+	MaxCatchUpBytes int64
 	// MaxUnflushedBytes limits the applied entries that are not yet durable in the engine. At the limit,
 	// apply waits for a flush, and so do clients. 0 means no limit.
 	MaxUnflushedBytes int64
@@ -22,15 +22,15 @@ type Limits struct {
 
 func (l *Limits) setDefaults() {
 	const defaultBytes = 64 << 20
-	l.FlushBytes = cmp.Or(l.FlushBytes, defaultBytes)
-	l.CatchUpBytes = cmp.Or(l.CatchUpBytes, defaultBytes)
+	l.FlushThresholdBytes = cmp.Or(l.FlushThresholdBytes, defaultBytes)
+	l.MaxCatchUpBytes = cmp.Or(l.MaxCatchUpBytes, defaultBytes)
 }
 
 // Tracker tracks what is applied but not flushed, and which entries followers need after a snapshot. Call
 // Init before any other method. All other methods are safe for concurrent use.
 type Tracker struct {
-	// Wake is signaled when a flush may be due. The flush goroutine receives from it.
-	Wake chan struct{}
+	// FlushWakeCh is signaled when a flush may be due. The flush goroutine receives from it.
+	FlushWakeCh chan struct{}
 	// Limits must not change while the Tracker is in use.
 	Limits Limits
 
@@ -40,21 +40,21 @@ type Tracker struct {
 	appliedIndex, flushedIndex uint64
 	// unflushedBytes is the approximate size of the entries between flushedIndex and appliedIndex.
 	unflushedBytes int64
-	idle           idleDetector
-	// flushDone is closed after the next flush and log truncation. It is nil while there is no waiter.
-	flushDone chan struct{}
-	// transfers holds the last snapshot transfer to each member.
-	transfers map[uint64]transfer
-	// retaining is set while the log retains extra entries for snapshot transfers.
-	retaining bool
+	idleDetector   idleDetector
+	// flushDoneCh is closed after the next flush and log truncation. It is nil while there is no waiter.
+	flushDoneCh chan struct{}
+	// transfersByMember holds the last snapshot transfer to each member.
+	transfersByMember map[uint64]snapshotTransfer
+	// isRetainingForTransfers is set while the log retains extra entries for snapshot transfers.
+	isRetainingForTransfers bool
 }
 
 // Init initializes the Tracker for a state machine that is durable up to the index applied.
 func (tr *Tracker) Init(applied uint64, limits Limits) {
 	limits.setDefaults()
 	tr.Limits = limits
-	tr.Wake = make(chan struct{}, 1)
-	tr.transfers = map[uint64]transfer{}
+	tr.FlushWakeCh = make(chan struct{}, 1)
+	tr.transfersByMember = map[uint64]snapshotTransfer{}
 	tr.appliedIndex = applied
 	tr.flushedIndex = tr.appliedIndex
 }
@@ -68,7 +68,7 @@ func (tr *Tracker) RecordApplied(index uint64, entries []*raftpb.Entry, flushEnt
 	tr.mu.Lock()
 	tr.appliedIndex = index
 	tr.unflushedBytes += bytes
-	tr.idle.bytes += bytes
+	tr.idleDetector.appliedBytesInInterval += bytes
 	due := tr.isFlushDue(flushEntries)
 	tr.mu.Unlock()
 	if due {
@@ -87,7 +87,7 @@ type FlushState struct {
 	// IsFlushDue is set if enough was applied for a regular flush, and IsIdleFlushDue if the member is idle
 	// and enough was applied for an early one. HasFlushWaiter is set if the apply goroutine waits for a
 	// flush.
-	Due, DueWhenIdle, HasWaiter bool
+	IsFlushDue, IsIdleFlushDue, HasFlushWaiter bool
 }
 
 // FlushState returns the current FlushState. flushEntries is the number of entries that makes a flush due.
@@ -96,34 +96,34 @@ func (tr *Tracker) FlushState(flushEntries uint64) FlushState {
 	defer tr.mu.Unlock()
 	return FlushState{
 		FlushedIndex: tr.flushedIndex, UnflushedBytes: tr.unflushedBytes, MaxUnflushedBytes: tr.maxUnflushedBytes(),
-		Due: tr.isFlushDue(flushEntries), DueWhenIdle: tr.isIdleFlushDue(), HasWaiter: tr.flushDone != nil,
+		IsFlushDue: tr.isFlushDue(flushEntries), IsIdleFlushDue: tr.isIdleFlushDue(), HasFlushWaiter: tr.flushDoneCh != nil,
 	}
 }
 
 // isFlushDue reports whether enough was applied for a regular flush. The caller must hold mu.
 func (tr *Tracker) isFlushDue(flushEntries uint64) bool {
-	return tr.appliedIndex-tr.flushedIndex >= flushEntries || tr.unflushedBytes >= tr.Limits.FlushBytes
+	return tr.appliedIndex-tr.flushedIndex >= flushEntries || tr.unflushedBytes >= tr.Limits.FlushThresholdBytes
 }
 
-// WaitForFlush returns nil if apply may continue. If too much is unflushed, it returns a channel that is
+// FlushWaitChannel returns nil if apply may continue. If too much is unflushed, it returns a channel that is
 // closed after the next flush.
-func (tr *Tracker) WaitForFlush() <-chan struct{} {
+func (tr *Tracker) FlushWaitChannel() <-chan struct{} {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if limit := tr.maxUnflushedBytes(); limit == 0 || tr.unflushedBytes < limit {
 		return nil
 	}
-	if tr.flushDone == nil {
-		tr.flushDone = make(chan struct{})
+	if tr.flushDoneCh == nil {
+		tr.flushDoneCh = make(chan struct{})
 		tr.wakeFlusher() // the flush goroutine may have just found that there is no waiter
 	}
-	return tr.flushDone
+	return tr.flushDoneCh
 }
 
 // maxUnflushedBytes returns Limits.MaxUnflushedBytes, or half of it while the log also retains entries for
 // snapshot transfers. The caller must hold mu.
 func (tr *Tracker) maxUnflushedBytes() int64 {
-	if tr.retaining {
+	if tr.isRetainingForTransfers {
 		return tr.Limits.MaxUnflushedBytes / 2
 	}
 	return tr.Limits.MaxUnflushedBytes
@@ -133,7 +133,7 @@ func (tr *Tracker) maxUnflushedBytes() int64 {
 func (tr *Tracker) HasFlushWaiter() bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	return tr.flushDone != nil
+	return tr.flushDoneCh != nil
 }
 
 // RecordFlush records a completed flush and releases a waiting apply. durable is the index that is now
@@ -143,9 +143,9 @@ func (tr *Tracker) RecordFlush(durable uint64, coveredBytes int64) {
 	defer tr.mu.Unlock()
 	tr.flushedIndex = max(tr.flushedIndex, durable)
 	tr.unflushedBytes = max(0, tr.unflushedBytes-coveredBytes)
-	if tr.flushDone != nil {
-		close(tr.flushDone)
-		tr.flushDone = nil
+	if tr.flushDoneCh != nil {
+		close(tr.flushDoneCh)
+		tr.flushDoneCh = nil
 	}
 }
 
@@ -170,23 +170,23 @@ func (tr *Tracker) FlushedIndex() uint64 {
 	return tr.flushedIndex
 }
 
-// While apply waits for a flush, the log may grow by another 1/backlogDivisor of MaxUnflushedBytes. A normal
+// While apply waits for a flush, the log may grow by another 1/applyBacklogMarginDivisor of MaxUnflushedBytes. A normal
 // flush completes within that margin.
-const backlogDivisor = 4
+const applyBacklogMarginDivisor = 4
 
-// BacklogLimit returns the applied index and the maximum size of the committed entries that may be queued
+// ApplyBacklogLimit returns the applied index and the maximum size of the committed entries that may be queued
 // after it: the unused part of MaxUnflushedBytes, plus a margin. isLimited is false if there is no limit.
-func (tr *Tracker) BacklogLimit() (applied uint64, maxBytes int64, isLimited bool) {
+func (tr *Tracker) ApplyBacklogLimit() (applied uint64, maxBytes int64, isLimited bool) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	limit := tr.maxUnflushedBytes()
-	return tr.appliedIndex, max(limit-tr.unflushedBytes, 0) + limit/backlogDivisor, limit > 0
+	return tr.appliedIndex, max(limit-tr.unflushedBytes, 0) + limit/applyBacklogMarginDivisor, limit > 0
 }
 
 // wakeFlusher signals FlushWakeCh without blocking.
 func (tr *Tracker) wakeFlusher() {
 	select {
-	case tr.Wake <- struct{}{}:
+	case tr.FlushWakeCh <- struct{}{}:
 	default: // a signal is already pending
 	}
 }

@@ -10,7 +10,7 @@ import (
 func TestFlushIsDueByEntriesAndByBytes(t *testing.T) {
 	var tr Tracker
 	tr.Init(1, Limits{})
-	large := []*raftpb.Entry{{Data: make([]byte, tr.Limits.FlushBytes/2)}}
+	large := []*raftpb.Entry{{Data: make([]byte, tr.Limits.FlushThresholdBytes/2)}}
 	const entries = 1000
 	if tr.RecordApplied(2, large, entries); tr.isFlushDue(entries) {
 		t.Error("half the bytes are enough")
@@ -32,11 +32,11 @@ func TestApplyWaitsForFlush(t *testing.T) {
 	var tr Tracker
 	tr.Init(1, Limits{MaxUnflushedBytes: 100})
 	entries := []*raftpb.Entry{{Data: make([]byte, 60)}}
-	if tr.RecordApplied(2, entries, 1000); tr.WaitForFlush() != nil {
+	if tr.RecordApplied(2, entries, 1000); tr.FlushWaitChannel() != nil {
 		t.Error("it waits although there is room")
 	}
 	tr.RecordApplied(3, entries, 1000)
-	flushed := tr.WaitForFlush()
+	flushed := tr.FlushWaitChannel()
 	if flushed == nil {
 		t.Fatal("it does not wait")
 	}
@@ -46,7 +46,7 @@ func TestApplyWaitsForFlush(t *testing.T) {
 	default:
 		t.Error("the end of a flush is not told")
 	}
-	if tr.WaitForFlush() != nil {
+	if tr.FlushWaitChannel() != nil {
 		t.Error("it waits after a flush")
 	}
 }

@@ -24,29 +24,29 @@ func TestEntriesAreRetainedForSnapshots(t *testing.T) {
 	}
 	step("no snapshot", 50, 50, nil)
 	tr.RecordApplied(100, nil, 0)
-	tr.BeginTransfer(2)
+	tr.BeginSnapshotTransfer(2)
 	tr.RecordApplied(300, nil, 0)
 	step("before it", 50, 50, map[uint64]uint64{2: 3})
 	step("on its way", 200, 101, map[uint64]uint64{2: 3})
-	tr.RetainAfter(2, 98)
+	tr.RetainEntriesAfter(2, 98)
 	step("raft has seen an older state", 200, 99, map[uint64]uint64{2: 3})
-	tr.BeginTransfer(3)
-	tr.EndTransfer(2, nil, now, time.Minute)
+	tr.BeginSnapshotTransfer(3)
+	tr.EndSnapshotTransfer(2, nil, now, time.Minute)
 	step("sent, and another later one", 280, 101, map[uint64]uint64{2: 100, 3: 3})
 	step("catching up", 280, 251, map[uint64]uint64{2: 250, 3: 3})
 	step("caught up", 280, 280, map[uint64]uint64{2: 290, 3: 3})
 	tr.RecordApplied(500, nil, 0)
 	step("caught up for good", 480, 301, map[uint64]uint64{2: 290, 3: 3})
-	tr.EndTransfer(3, errors.New("lost"), now, time.Minute)
+	tr.EndSnapshotTransfer(3, errors.New("lost"), now, time.Minute)
 	step("lost", 480, 480, map[uint64]uint64{2: 490, 3: 3})
-	tr.BeginTransfer(3)
-	tr.EndTransfer(3, nil, now, time.Minute)
+	tr.BeginSnapshotTransfer(3)
+	tr.EndSnapshotTransfer(3, nil, now, time.Minute)
 	tr.RecordApplied(900, nil, 0)
 	step("another member leads", 880, 880, nil)
 
-	tr.BeginTransfer(2)
+	tr.BeginSnapshotTransfer(2)
 	tr.RecordApplied(1000, nil, 0)
-	tr.BeginTransfer(3)
+	tr.BeginSnapshotTransfer(3)
 	tr.RecordApplied(2000, nil, 0)
 	oldest = 950
 	step("no room for both", 1900, 1001, map[uint64]uint64{2: 3, 3: 3}, 2)
@@ -60,25 +60,25 @@ func TestExpireDisconnected(t *testing.T) {
 	var tr Tracker
 	tr.Init(1, Limits{})
 	now, there := time.Now(), true
-	tr.BeginTransfer(2)
+	tr.BeginSnapshotTransfer(2)
 	look := func(after time.Duration) bool {
 		now = now.Add(after)
-		tr.ExpireDisconnected(func(uint64) bool { return there }, now)
-		_, waits := tr.transfers[2]
+		tr.ExpireDisconnectedTransfers(func(uint64) bool { return there }, now)
+		_, waits := tr.transfersByMember[2]
 		return waits
 	}
-	tr.EndTransfer(2, nil, now, time.Minute)
-	if !look(2 * maxDisconnectedDuration) {
+	tr.EndSnapshotTransfer(2, nil, now, time.Minute)
+	if !look(2 * disconnectedRetentionTimeout) {
 		t.Error("a member that is there is forgotten")
 	}
 	there = false
-	if !look(2*maxDisconnectedDuration) || !look(10*time.Minute) { // as long as a startup may take
+	if !look(2*disconnectedRetentionTimeout) || !look(10*time.Minute) { // as long as a startup may take
 		t.Error("a member that has just gone is forgotten")
 	}
 	there = true
 	look(0)
 	there = false
-	if first, second := look(maxDisconnectedDuration), look(maxDisconnectedDuration); !first || !second || look(1) {
+	if first, second := look(disconnectedRetentionTimeout), look(disconnectedRetentionTimeout); !first || !second || look(1) {
 		t.Error("the time away does not count from when the member was last there")
 	}
 }
@@ -89,51 +89,51 @@ func TestSnapshotBackoff(t *testing.T) {
 	tr.Init(1, Limits{})
 	now, full := time.Now(), errors.New("full")
 	var delay time.Duration
-	for want := MinRetryDelay; delay < maxRetryDelay; want *= 2 {
+	for want := MinSnapshotRetryDelay; delay < maxSnapshotRetryDelay; want *= 2 {
 		if !tr.MaySendSnapshot(2, 0, now) {
 			t.Fatal("no snapshot after the pause")
 		}
-		tr.BeginTransfer(2)
-		if tr.MaySendSnapshot(2, 0, now) || len(tr.DueRetries(now)) != 0 {
+		tr.BeginSnapshotTransfer(2)
+		if tr.MaySendSnapshot(2, 0, now) || len(tr.MembersDueForSnapshotRetry(now)) != 0 {
 			t.Fatal("two snapshots at a time")
 		}
-		if delay = tr.EndTransfer(2, full, now, time.Minute); delay != min(want, maxRetryDelay) {
-			t.Fatalf("a pause of %s, want %s", delay, min(want, maxRetryDelay))
+		if delay = tr.EndSnapshotTransfer(2, full, now, time.Minute); delay != min(want, maxSnapshotRetryDelay) {
+			t.Fatalf("a pause of %s, want %s", delay, min(want, maxSnapshotRetryDelay))
 		}
 		if tr.MaySendSnapshot(2, 0, now) || !tr.MaySendSnapshot(3, 0, now) {
 			t.Fatal("the pause is not for that member alone")
 		}
-		if ids := tr.DueRetries(now.Add(delay - 1)); len(ids) != 0 {
+		if ids := tr.MembersDueForSnapshotRetry(now.Add(delay - 1)); len(ids) != 0 {
 			t.Fatal("the pause ends too early")
 		}
 		now = now.Add(delay)
-		if ids := tr.DueRetries(now); !slices.Equal(ids, []uint64{2}) || len(tr.DueRetries(now)) != 0 {
+		if ids := tr.MembersDueForSnapshotRetry(now); !slices.Equal(ids, []uint64{2}) || len(tr.MembersDueForSnapshotRetry(now)) != 0 {
 			t.Fatalf("after the pause raft may try %v", ids)
 		}
 	}
 
 	// A snapshot that arrives but does not let the member catch up also counts as a failure.
-	tr.BeginTransfer(2)
-	tr.EndTransfer(2, nil, now, time.Minute)
-	tr.transfers[2] = transfer{state: transferDone, index: 5, dropped: true}
+	tr.BeginSnapshotTransfer(2)
+	tr.EndSnapshotTransfer(2, nil, now, time.Minute)
+	tr.transfersByMember[2] = snapshotTransfer{state: transferDone, minSnapshotIndex: 5, neededEntriesDropped: true}
 	if tr.MaySendSnapshot(2, 9, now) {
 		t.Error("no pause after a snapshot whose next entries were dropped")
 	}
-	tr.transfers[2] = transfer{state: transferDone, index: 5, failures: 7}
+	tr.transfersByMember[2] = snapshotTransfer{state: transferDone, minSnapshotIndex: 5, consecutiveFailures: 7}
 	if !tr.MaySendSnapshot(2, 9, now) {
 		t.Error("a pause after a snapshot that has helped")
 	}
-	tr.BeginTransfer(2)
-	if delay := tr.EndTransfer(2, full, now, time.Minute); delay != MinRetryDelay {
+	tr.BeginSnapshotTransfer(2)
+	if delay := tr.EndSnapshotTransfer(2, full, now, time.Minute); delay != MinSnapshotRetryDelay {
 		t.Errorf("after a snapshot that has helped, the first pause is %s", delay)
 	}
 
 	// After a short attempt, the backoff stays short.
 	for range 10 {
-		tr.BeginTransfer(3)
-		delay = tr.EndTransfer(3, full, now, 2*time.Second)
+		tr.BeginSnapshotTransfer(3)
+		delay = tr.EndSnapshotTransfer(3, full, now, 2*time.Second)
 	}
-	if delay != retryDurationFactor*2*time.Second {
+	if delay != maxRetryDelayFactor*2*time.Second {
 		t.Errorf("the pause grows to %s after tries of two seconds", delay)
 	}
 }

@@ -8,29 +8,29 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// benchRows is the number of rows in the engine that the read benchmarks use.
-const benchRows = 100_000
+// benchRowCount is the number of rows in the engine that the read benchmarks use.
+const benchRowCount = 100_000
 
 // revisionKey returns a key with the same length and ordering as the keys of package mvcc.
 func revisionKey(i uint64) []byte {
 	var rest [17]byte
 	binary.BigEndian.PutUint64(rest[:], i)
 	rest[8] = '_'
-	return engine.Prefix(1).Key(rest[:])
+	return engine.KeyPrefix(1).NewKey(rest[:])
 }
 
-// Bench measures the operations that dominate a server's performance, with mvcc-style keys and 128-byte
+// RunBenchmarks measures the operations that dominate a server's performance, with mvcc-style keys and 128-byte
 // values.
-func Bench(b *testing.B, o engine.Opener) {
+func RunBenchmarks(b *testing.B, o engine.Opener) {
 	value := make([]byte, 128)
 	for _, rows := range []int{1, 256} {
 		b.Run(fmt.Sprintf("Apply%d", rows), func(b *testing.B) { benchApply(b, o, rows, value) })
 	}
-	e := benchEngine(b, o, value)
+	e := newFilledBenchEngine(b, o, value)
 	b.Run("Get", func(b *testing.B) {
 		b.ReportAllocs()
 		for i := range b.N {
-			if _, ok, err := e.Get(revisions, revisionKey(shuffled(i))); !ok || err != nil {
+			if _, ok, err := e.Get(revisionsSpace, revisionKey(shuffledRowNumber(i))); !ok || err != nil {
 				b.Fatal(ok, err)
 			}
 		}
@@ -40,9 +40,9 @@ func Bench(b *testing.B, o engine.Opener) {
 		keys, values := make([][]byte, 64), make([][]byte, 64)
 		for i := range b.N {
 			for j := range keys {
-				keys[j] = revisionKey(shuffled(i*64 + j))
+				keys[j] = revisionKey(shuffledRowNumber(i*64 + j))
 			}
-			if _, err := e.GetMany(revisions, keys, values, nil); err != nil || values[63] == nil {
+			if _, err := e.GetMany(revisionsSpace, keys, values, nil); err != nil || values[63] == nil {
 				b.Fatal(err)
 			}
 		}
@@ -62,10 +62,10 @@ func Bench(b *testing.B, o engine.Opener) {
 	})
 }
 
-// shuffled maps i to a row number, so that rows are visited in non-sequential order.
-func shuffled(i int) uint64 { return uint64(i) * 7919 % benchRows }
+// shuffledRowNumber maps i to a row number, so that rows are visited in non-sequential order.
+func shuffledRowNumber(i int) uint64 { return uint64(i) * 7919 % benchRowCount }
 
-func openBench(b *testing.B, o engine.Opener) engine.Engine {
+func openEmptyBenchEngine(b *testing.B, o engine.Opener) engine.Engine {
 	b.Helper()
 	e, err := o.Open(b.TempDir() + "/engine")
 	if err != nil {
@@ -75,12 +75,12 @@ func openBench(b *testing.B, o engine.Opener) engine.Engine {
 	return e
 }
 
-func benchEngine(b *testing.B, o engine.Opener, value []byte) engine.Engine {
+func newFilledBenchEngine(b *testing.B, o engine.Opener, value []byte) engine.Engine {
 	b.Helper()
-	e := openBench(b, o)
+	e := openEmptyBenchEngine(b, o)
 	batch := engine.NewBatch()
-	for i := range uint64(benchRows) {
-		batch.Put(revisions, revisionKey(i), value)
+	for i := range uint64(benchRowCount) {
+		batch.Put(revisionsSpace, revisionKey(i), value)
 		if batch.Len() == 1000 {
 			if err := e.Apply(batch); err != nil {
 				b.Fatal(err)
@@ -95,7 +95,7 @@ func benchEngine(b *testing.B, o engine.Opener, value []byte) engine.Engine {
 }
 
 func benchApply(b *testing.B, o engine.Opener, rows int, value []byte) {
-	e := openBench(b, o)
+	e := openEmptyBenchEngine(b, o)
 	batch := engine.NewBatch()
 	next := uint64(0)
 	b.ReportAllocs()
@@ -103,10 +103,10 @@ func benchApply(b *testing.B, o engine.Opener, rows int, value []byte) {
 	for range b.N {
 		batch.Reset()
 		for range rows {
-			batch.Put(revisions, revisionKey(next), value)
+			batch.Put(revisionsSpace, revisionKey(next), value)
 			next++
 		}
-		batch.Put(meta, []byte("applied"), binary.BigEndian.AppendUint64(nil, next))
+		batch.Put(metaSpace, []byte("applied"), binary.BigEndian.AppendUint64(nil, next))
 		if err := e.Apply(batch); err != nil {
 			b.Fatal(err)
 		}
@@ -117,7 +117,7 @@ func benchScan(b *testing.B, e engine.Engine, rows int) {
 	b.ReportAllocs()
 	for i := range b.N {
 		n := 0
-		err := e.Scan(revisions, revisionKey(shuffled(i)%(benchRows-1000)), nil, func(_, _ []byte) (bool, error) {
+		err := e.Scan(revisionsSpace, revisionKey(shuffledRowNumber(i)%(benchRowCount-1000)), nil, func(_, _ []byte) (bool, error) {
 			n++
 			return n < rows, nil
 		})

@@ -19,7 +19,7 @@ func testFlushAndReopen(t *testing.T, o engine.Opener) {
 	dir := t.TempDir() + "/a/b/engine"
 	var want [engine.SpaceCount][]string
 	for round := range 3 {
-		e := openDir(t, o, dir)
+		e := openEngineInDir(t, o, dir)
 		for s := range want {
 			if got := scanRows(t, e, engine.Space(s), nil, nil); fmt.Sprint(got) != fmt.Sprint(want[s]) {
 				t.Fatalf("round %d, space %d: got %d rows, want %d", round, s, len(got), len(want[s]))
@@ -27,15 +27,15 @@ func testFlushAndReopen(t *testing.T, o engine.Opener) {
 		}
 		e.apply(func(b *engine.Batch) {
 			for i := range 3000 {
-				b.Put(revisions, fmt.Appendf(nil, "%d-%05d", round, i), bytes.Repeat([]byte{byte(i)}, i%700))
+				b.Put(revisionsSpace, fmt.Appendf(nil, "%d-%05d", round, i), bytes.Repeat([]byte{byte(i)}, i%700))
 			}
-			b.Put(revisions, nil, nil)
-			b.Put(meta, []byte("applied"), []byte{byte(round)})
-			b.Put(meta, fmt.Appendf(nil, "%d", round), []byte("x"))
+			b.Put(revisionsSpace, nil, nil)
+			b.Put(metaSpace, []byte("applied"), []byte{byte(round)})
+			b.Put(metaSpace, fmt.Appendf(nil, "%d", round), []byte("x"))
 		})
 		e.apply(func(b *engine.Batch) {
-			b.DeleteRange(revisions, fmt.Appendf(nil, "%d-00100", round), fmt.Appendf(nil, "%d-00200", round))
-			b.Delete(meta, fmt.Appendf(nil, "%d", round-1))
+			b.DeleteRange(revisionsSpace, fmt.Appendf(nil, "%d-00100", round), fmt.Appendf(nil, "%d-00200", round))
+			b.Delete(metaSpace, fmt.Appendf(nil, "%d", round-1))
 		})
 		for s := range want {
 			want[s] = scanRows(t, e, engine.Space(s), nil, nil)
@@ -47,12 +47,12 @@ func testFlushAndReopen(t *testing.T, o engine.Opener) {
 
 func testReopenWithoutFlush(t *testing.T, o engine.Opener) {
 	dir := t.TempDir() + "/engine"
-	e := openDir(t, o, dir)
+	e := openEngineInDir(t, o, dir)
 	const batches, flushed = 200, 120
 	b := engine.NewBatch()
 	for i := range uint64(batches) {
 		b.Reset()
-		addGeneration(b, i+1)
+		fillNumberedBatch(b, i+1)
 		if err := e.Apply(b); err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +61,7 @@ func testReopenWithoutFlush(t *testing.T, o engine.Opener) {
 		}
 	}
 	e.close()
-	state, err := checkGeneration(openDir(t, o, dir))
+	state, err := readConsistentBatchNumber(openEngineInDir(t, o, dir))
 	if err != nil || state < flushed || state > batches {
 		t.Errorf("got state %d and error %v, want one of %d to %d", state, err, flushed, batches)
 	}
@@ -71,12 +71,12 @@ func testReopenWithoutFlush(t *testing.T, o engine.Opener) {
 // batches applied before the flush, and no part of a batch.
 func testFlushUnderWrites(t *testing.T, o engine.Opener) {
 	dir := t.TempDir() + "/engine"
-	e := openDir(t, o, dir)
+	e := openEngineInDir(t, o, dir)
 	stop := make(chan struct{})
 	var done atomic.Uint64
 	var writer sync.WaitGroup
 	writer.Go(func() {
-		if err := writeGenerations(e, stop, &done); err != nil {
+		if err := applyNumberedBatches(e, stop, &done); err != nil {
 			t.Errorf("write: %v", err)
 		}
 	})
@@ -88,7 +88,7 @@ func testFlushUnderWrites(t *testing.T, o engine.Opener) {
 	close(stop)
 	writer.Wait()
 	e.close()
-	state, err := checkGeneration(openDir(t, o, dir))
+	state, err := readConsistentBatchNumber(openEngineInDir(t, o, dir))
 	if err != nil || state < before || state > done.Load() {
 		t.Errorf("got state %d and error %v, want one of %d to %d", state, err, before, done.Load())
 	}
@@ -106,8 +106,8 @@ func testKilledWhileWriting(t *testing.T, o engine.Opener, killAfter ...int) {
 	name, _, _ := strings.Cut(t.Name(), "/")
 	for round, reports := range killAfter {
 		flushed := runUntilKilled(t, name, dir, reports)
-		e := openDir(t, o, dir)
-		state, err := checkGeneration(e)
+		e := openEngineInDir(t, o, dir)
+		state, err := readConsistentBatchNumber(e)
 		if err != nil || state < flushed {
 			t.Fatalf("round %d: got state %d and error %v, want %d or later", round, state, err, flushed)
 		}
@@ -140,7 +140,7 @@ func runUntilKilled(t *testing.T, name, dir string, reports int) (flushed uint64
 		} else if n, _ := fmt.Sscanf(lines.Text(), "applied %d", &state); n != 1 {
 			continue
 		}
-		if seen++; !killed && seen >= reports && (flushed > 0 || reports < flushEvery) {
+		if seen++; !killed && seen >= reports && (flushed > 0 || reports < progressReportsPerFlush) {
 			killed = true
 			if err := cmd.Process.Kill(); err != nil {
 				t.Fatal(err)
@@ -154,19 +154,19 @@ func runUntilKilled(t *testing.T, name, dir string, reports int) (flushed uint64
 	return flushed
 }
 
-// reportEvery is the number of batches between the writer process's reports, and flushEvery is the number of
+// batchesPerProgressReport is the number of batches between the writer process's reports, and progressReportsPerFlush is the number of
 // reports between its flushes. In between, an engine that flushes by itself is ahead of the last explicit
 // flush.
 const (
-	reportEvery = 500
-	flushEvery  = 4
+	batchesPerProgressReport = 500
+	progressReportsPerFlush  = 4
 )
 
 // writeUntilKilled is the body of the writer process. It applies batches, and flushes concurrently in another
 // goroutine.
 func writeUntilKilled(t *testing.T, o engine.Opener, dir string) {
-	e := openDir(t, o, dir)
-	state, err := checkGeneration(e)
+	e := openEngineInDir(t, o, dir)
+	state, err := readConsistentBatchNumber(e)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,15 +180,15 @@ func writeUntilKilled(t *testing.T, o engine.Opener, dir string) {
 	b := engine.NewBatch()
 	for i := state + 1; ; i++ {
 		b.Reset()
-		addGeneration(b, i)
+		fillNumberedBatch(b, i)
 		if err := e.Apply(b); err != nil {
 			t.Fatal(err)
 		}
-		if i%reportEvery != 0 {
+		if i%batchesPerProgressReport != 0 {
 			continue
 		}
 		fmt.Printf("applied %d\n", i)
-		if i%(flushEvery*reportEvery) == 0 {
+		if i%(progressReportsPerFlush*batchesPerProgressReport) == 0 {
 			select {
 			case flush <- i:
 			default: // the previous flush is still running

@@ -21,8 +21,8 @@ type subtest struct {
 // has its own directory. Run must be called from a top-level test, because the crash test re-executes the
 // test binary to run only that test.
 func Run(t *testing.T, open func(t *testing.T) engine.Opener) {
-	run(t, open, append([]subtest{
-		{"EmptyEngine", testEmpty},
+	runSubtests(t, open, append([]subtest{
+		{"EmptyEngine", testEmptyEngine},
 		{"PutOverwriteDelete", testPutOverwriteDelete},
 		{"OrderWithinABatch", testOrderWithinABatch},
 		{"BatchMayBeReused", testBatchMayBeReused},
@@ -30,8 +30,8 @@ func Run(t *testing.T, open func(t *testing.T) engine.Opener) {
 		{"DeleteLargeRange", testDeleteLargeRange},
 		{"BinaryKeysAndEmptyValues", testBinaryKeys},
 		{"ScanBounds", testScanBounds},
-		{"ScanStops", testScanStops},
-		{"ScanCallsBack", testScanCallsBack},
+		{"ScanStops", testScanStopsEarly},
+		{"ScanCallsBack", testScanCallbackUsesEngine},
 		{"ScanManyRows", testScanManyRows},
 		{"ScanStep", testScanStep},
 		{"GetMany", testGetMany},
@@ -39,42 +39,42 @@ func Run(t *testing.T, open func(t *testing.T) engine.Opener) {
 		{"GetManyLarge", testGetManyLarge},
 		{"ValuesMayBeKept", testValuesMayBeRetained},
 		{"UnknownSpace", testUnknownSpace},
-		{"SnapshotIsFrozen", testSnapshotIsFrozen},
+		{"SnapshotIsFrozen", testSnapshotIsImmutable},
 		{"CloseDuringASlowScan", testCloseDuringASlowScan},
 		{"SnapshotsUnderWrites", testSnapshotsUnderWrites},
 		{"ReadersSeeWholeBatches", testReadersSeeWholeBatches},
 		{"Size", testSize},
-		{"Closed", testClosed},
-	}, durability...))
+		{"Closed", testClosedEngine},
+	}, durabilitySubtests...))
 }
 
 // RunDurability runs the subset of Run that depends on when an engine writes to disk. Use it for engine
 // configurations that write at other times.
 func RunDurability(t *testing.T, open func(t *testing.T) engine.Opener) {
-	run(t, open, durability)
+	runSubtests(t, open, durabilitySubtests)
 }
 
-var durability = []subtest{
+var durabilitySubtests = []subtest{
 	{"Load", testLoad},
-	{"LoadOfNothing", testLoadOfNothing},
+	{"LoadOfNothing", testLoadWithNoRows},
 	{"LoadFails", testLoadFails},
 	{"FlushAndReopen", testFlushAndReopen},
 	{"ReopenWithoutFlush", testReopenWithoutFlush},
 	{"FlushUnderWrites", testFlushUnderWrites},
 	{"KilledWhileWriting", func(t *testing.T, o engine.Opener) { testKilledWhileWriting(t, o, 2, 7) }},
-	{"Model", func(t *testing.T, o engine.Opener) { testModel(t, o, 500) }},
+	{"Model", func(t *testing.T, o engine.Opener) { testAgainstReferenceModel(t, o, 500) }},
 }
 
 // RunSoak runs the long variants of the crash test and the model test. Like Run, it must be called
 // from a top-level test.
 func RunSoak(t *testing.T, open func(t *testing.T) engine.Opener) {
-	run(t, open, []subtest{
+	runSubtests(t, open, []subtest{
 		{"KilledWhileWriting", func(t *testing.T, o engine.Opener) { testKilledWhileWriting(t, o, 2, 9, 17, 30) }},
-		{"Model", func(t *testing.T, o engine.Opener) { testModel(t, o, 1500) }},
+		{"Model", func(t *testing.T, o engine.Opener) { testAgainstReferenceModel(t, o, 1500) }},
 	})
 }
 
-func run(t *testing.T, open func(t *testing.T) engine.Opener, checks []subtest) {
+func runSubtests(t *testing.T, open func(t *testing.T) engine.Opener, checks []subtest) {
 	if dir := os.Getenv(crashDirEnv); dir != "" {
 		writeUntilKilled(t, open(t), dir)
 		return
@@ -84,8 +84,8 @@ func run(t *testing.T, open func(t *testing.T) engine.Opener, checks []subtest) 
 	}
 }
 
-// openDir opens an engine and closes it at the end of the test, unless the test has already closed it.
-func openDir(t *testing.T, o engine.Opener, dir string) *testEngine {
+// openEngineInDir opens an engine and closes it at the end of the test, unless the test has already closed it.
+func openEngineInDir(t *testing.T, o engine.Opener, dir string) *testEngine {
 	t.Helper()
 	e, err := o.Open(dir)
 	if err != nil {
@@ -96,10 +96,10 @@ func openDir(t *testing.T, o engine.Opener, dir string) *testEngine {
 	return te
 }
 
-// openNew opens an engine in a new directory.
-func openNew(t *testing.T, o engine.Opener) *testEngine {
+// openEngineInTempDir opens an engine in a new directory.
+func openEngineInTempDir(t *testing.T, o engine.Opener) *testEngine {
 	t.Helper()
-	return openDir(t, o, t.TempDir()+"/engine")
+	return openEngineInDir(t, o, t.TempDir()+"/engine")
 }
 
 // testEngine wraps an engine with test helpers.
@@ -173,13 +173,13 @@ func scanRows(t *testing.T, r engine.Reader, s engine.Space, from, to []byte) []
 
 func formatRow(key, value []byte) string { return fmt.Sprintf("%q=%q", key, value) }
 
-// wantRows checks the content of a whole space. Each row has the form "key=value".
-func wantRows(t *testing.T, r engine.Reader, s engine.Space, rows ...string) {
+// assertRows checks the content of a whole space. Each row has the form "key=value".
+func assertRows(t *testing.T, r engine.Reader, s engine.Space, rows ...string) {
 	t.Helper()
-	wantScan(t, r, s, nil, nil, rows...)
+	assertScanResult(t, r, s, nil, nil, rows...)
 }
 
-func wantScan(t *testing.T, r engine.Reader, s engine.Space, from, to []byte, rows ...string) {
+func assertScanResult(t *testing.T, r engine.Reader, s engine.Space, from, to []byte, rows ...string) {
 	t.Helper()
 	want := make([]string, len(rows))
 	for i, row := range rows {
@@ -192,8 +192,8 @@ func wantScan(t *testing.T, r engine.Reader, s engine.Space, from, to []byte, ro
 	}
 }
 
-// wantGet checks one key.
-func wantGet(t *testing.T, r engine.Reader, s engine.Space, key, value string) {
+// assertValue checks one key.
+func assertValue(t *testing.T, r engine.Reader, s engine.Space, key, value string) {
 	t.Helper()
 	got, ok, err := r.Get(s, []byte(key))
 	if err != nil || !ok || got == nil || string(got) != value {
@@ -201,7 +201,7 @@ func wantGet(t *testing.T, r engine.Reader, s engine.Space, key, value string) {
 	}
 }
 
-func wantMissing(t *testing.T, r engine.Reader, s engine.Space, key string) {
+func assertKeyMissing(t *testing.T, r engine.Reader, s engine.Space, key string) {
 	t.Helper()
 	if got, ok, err := r.Get(s, []byte(key)); err != nil || ok || got != nil {
 		t.Errorf("get %q: got %q, %v, %v, want no row", key, got, ok, err)

@@ -11,9 +11,9 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// loadRows returns more rows than an engine buffers: many small ones, a large one and an empty
+// makeBulkLoadRows returns more rows than an engine buffers: many small ones, a large one and an empty
 // one.
-func loadRows() (keys, values [][]byte) {
+func makeBulkLoadRows() (keys, values [][]byte) {
 	for i := range 30_000 {
 		keys = append(keys, fmt.Appendf(nil, "row-%06d", i))
 		values = append(values, bytes.Repeat([]byte{byte(i)}, i%90))
@@ -23,7 +23,7 @@ func loadRows() (keys, values [][]byte) {
 }
 
 // newLoadPartition returns a partition that reuses its key and value buffers, so the engine must copy them.
-func loadPart(keys, values [][]byte) engine.Part {
+func newLoadPartition(keys, values [][]byte) engine.LoadPartition {
 	return func(put func(key, value []byte) error) error {
 		var key, value []byte
 		for i := range keys {
@@ -38,16 +38,16 @@ func loadPart(keys, values [][]byte) engine.Part {
 
 func testLoad(t *testing.T, o engine.Opener) {
 	dir := t.TempDir() + "/engine"
-	e := openDir(t, o, dir)
-	keys, values := loadRows()
-	nothing := loadPart(nil, nil)
-	if err := e.Load(revisions, loadPart(keys[:9000], values), nothing, loadPart(keys[9000:9001], values[9000:]), loadPart(keys[9001:], values[9001:]), nothing); err != nil {
+	e := openEngineInDir(t, o, dir)
+	keys, values := makeBulkLoadRows()
+	nothing := newLoadPartition(nil, nil)
+	if err := e.BulkLoad(revisionsSpace, newLoadPartition(keys[:9000], values), nothing, newLoadPartition(keys[9000:9001], values[9000:]), newLoadPartition(keys[9001:], values[9001:]), nothing); err != nil {
 		t.Fatal(err)
 	}
 	check := func(when string) {
 		t.Helper()
 		i := 0
-		err := e.Scan(revisions, nil, nil, func(k, v []byte) (bool, error) {
+		err := e.Scan(revisionsSpace, nil, nil, func(k, v []byte) (bool, error) {
 			if i >= len(keys) || !bytes.Equal(k, keys[i]) || !bytes.Equal(v, values[i]) {
 				return false, fmt.Errorf("row %d is %q", i, k)
 			}
@@ -57,46 +57,46 @@ func testLoad(t *testing.T, o engine.Opener) {
 		if err != nil || i != len(keys) {
 			t.Fatalf("%s: %d rows of %d: %v", when, i, len(keys), err)
 		}
-		wantGet(t, e, revisions, string(keys[17_000]), string(values[17_000]))
-		wantMissing(t, e, revisions, "row-0000005")
+		assertValue(t, e, revisionsSpace, string(keys[17_000]), string(values[17_000]))
+		assertKeyMissing(t, e, revisionsSpace, "row-0000005")
 	}
 	check("loaded")
-	wantRows(t, e, meta)
-	e.put(meta, "applied", "1")
+	assertRows(t, e, metaSpace)
+	e.put(metaSpace, "applied", "1")
 	e.flush()
 	e.close()
-	e = openDir(t, o, dir)
+	e = openEngineInDir(t, o, dir)
 	check("opened again")
-	e.put(revisions, "row-0000031", "new")
-	e.apply(func(b *engine.Batch) { b.DeleteRange(revisions, keys[10], nil) })
+	e.put(revisionsSpace, "row-0000031", "new")
+	e.apply(func(b *engine.Batch) { b.DeleteRange(revisionsSpace, keys[10], nil) })
 	e.flush()
 	if err := e.Defragment(0); err != nil {
 		t.Fatal(err)
 	}
-	if got := scanRows(t, e, revisions, nil, nil); len(got) != 10+1 {
+	if got := scanRows(t, e, revisionsSpace, nil, nil); len(got) != 10+1 {
 		t.Errorf("after changes: %d rows: %q", len(got), got)
 	}
-	wantGet(t, e, revisions, "row-0000031", "new")
+	assertValue(t, e, revisionsSpace, "row-0000031", "new")
 }
 
-func testLoadOfNothing(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
-	if err := e.Load(revisions, func(func(key, value []byte) error) error { return nil }); err != nil {
+func testLoadWithNoRows(t *testing.T, o engine.Opener) {
+	e := openEngineInTempDir(t, o)
+	if err := e.BulkLoad(revisionsSpace, func(func(key, value []byte) error) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	wantRows(t, e, revisions)
-	e.put(revisions, "a", "1")
-	wantRows(t, e, revisions, "a=1")
+	assertRows(t, e, revisionsSpace)
+	e.put(revisionsSpace, "a", "1")
+	assertRows(t, e, revisionsSpace, "a=1")
 }
 
 // testLoadFails checks that BulkLoad returns an error, whether the failure comes early or late, and does not
 // hang.
 func testLoadFails(t *testing.T, o engine.Opener) {
 	broken := errors.New("broken")
-	keys, values := loadRows()
+	keys, values := makeBulkLoadRows()
 	for _, n := range []int{0, 1, len(keys)} {
-		e := openNew(t, o)
-		err := e.Load(revisions, func(put func(key, value []byte) error) error {
+		e := openEngineInTempDir(t, o)
+		err := e.BulkLoad(revisionsSpace, func(put func(key, value []byte) error) error {
 			for i := range n {
 				if err := put(keys[i], values[i]); err != nil {
 					return err
@@ -108,33 +108,33 @@ func testLoadFails(t *testing.T, o engine.Opener) {
 			t.Errorf("Load with a part that fails after %d rows: got %v", n, err)
 		}
 		e.close()
-		e = openNew(t, o)
-		err = e.Load(revisions, loadPart(keys[:n], values), func(func(key, value []byte) error) error { return broken })
+		e = openEngineInTempDir(t, o)
+		err = e.BulkLoad(revisionsSpace, newLoadPartition(keys[:n], values), func(func(key, value []byte) error) error { return broken })
 		if !errors.Is(err, broken) || strings.Contains(err.Error(), "another") {
 			t.Errorf("the second part fails after %d rows: %v", n, err)
 		}
 		e.close()
 	}
 	for _, at := range []int{1, len(keys) / 2, len(keys) - 1} {
-		e := openNew(t, o)
+		e := openEngineInTempDir(t, o)
 		bad := slices.Clone(keys)
 		bad[at] = bad[at-1]
-		if err := e.Load(revisions, loadPart(bad, values)); err == nil {
+		if err := e.BulkLoad(revisionsSpace, newLoadPartition(bad, values)); err == nil {
 			t.Errorf("Load accepted a duplicate key at row %d", at)
 		}
 		e.close()
-		e = openNew(t, o)
-		if err := e.Load(revisions, loadPart(bad[:at], values), loadPart(bad[at:], values)); err == nil {
+		e = openEngineInTempDir(t, o)
+		if err := e.BulkLoad(revisionsSpace, newLoadPartition(bad[:at], values), newLoadPartition(bad[at:], values)); err == nil {
 			t.Errorf("Load accepted a key that is in two parts")
 		}
 		e.close()
 	}
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	e.close()
-	if err := e.Load(revisions, func(put func(key, value []byte) error) error { return put(keys[0], values[0]) }); !errors.Is(err, engine.ErrClosed) {
+	if err := e.BulkLoad(revisionsSpace, func(put func(key, value []byte) error) error { return put(keys[0], values[0]) }); !errors.Is(err, engine.ErrClosed) {
 		t.Errorf("Load on a closed engine: got %v", err)
 	}
-	if err := openNew(t, o).Load(engine.SpaceCount, func(put func(key, value []byte) error) error { return put(keys[0], values[0]) }); err == nil {
+	if err := openEngineInTempDir(t, o).BulkLoad(engine.SpaceCount, func(put func(key, value []byte) error) error { return put(keys[0], values[0]) }); err == nil {
 		t.Error("Load accepted an invalid space")
 	}
 }

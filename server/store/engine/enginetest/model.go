@@ -13,26 +13,26 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// model is the expected content of an engine, as a map for each space.
-type model [engine.SpaceCount]map[string]string
+// referenceModel is the expected content of an engine, as a map for each space.
+type referenceModel [engine.SpaceCount]map[string]string
 
-func newModel() model {
-	var m model
+func newReferenceModel() referenceModel {
+	var m referenceModel
 	for s := range m {
 		m[s] = map[string]string{}
 	}
 	return m
 }
 
-func (m model) clone() model {
+func (m referenceModel) clone() referenceModel {
 	for s := range m {
 		m[s] = maps.Clone(m[s])
 	}
 	return m
 }
 
-func (m model) apply(b *engine.Batch) {
-	_ = b.Each(func(op engine.Op) error {
+func (m referenceModel) apply(b *engine.Batch) {
+	_ = b.ForEachOp(func(op engine.Op) error {
 		rows := m[op.Space]
 		switch op.Kind {
 		case engine.OpPut:
@@ -41,7 +41,7 @@ func (m model) apply(b *engine.Batch) {
 			delete(rows, string(op.Key))
 		case engine.OpDeleteRange:
 			maps.DeleteFunc(rows, func(k, _ string) bool {
-				return k >= string(op.Key) && (op.To == nil || k < string(op.To))
+				return k >= string(op.Key) && (op.RangeEnd == nil || k < string(op.RangeEnd))
 			})
 		}
 		return nil
@@ -49,7 +49,7 @@ func (m model) apply(b *engine.Batch) {
 }
 
 // scan returns rows in the same form as scanRows.
-func (m model) scan(s engine.Space, from, to []byte) []string {
+func (m referenceModel) scan(s engine.Space, from, to []byte) []string {
 	var rows []string
 	for _, k := range slices.Sorted(maps.Keys(m[s])) {
 		if k >= string(from) && (to == nil || k < string(to)) {
@@ -59,118 +59,118 @@ func (m model) scan(s engine.Space, from, to []byte) []string {
 	return rows
 }
 
-// testModel runs random operations against both an engine and the model, and compares them.
-func testModel(t *testing.T, o engine.Opener, steps int) {
+// testAgainstReferenceModel runs random operations against both an engine and the model, and compares them.
+func testAgainstReferenceModel(t *testing.T, o engine.Opener, steps int) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
-	r := &modelRun{
-		t: t, o: o, dir: t.TempDir() + "/engine", want: newModel(),
+	r := &modelTestRun{
+		t: t, opener: o, dir: t.TempDir() + "/engine", expected: newReferenceModel(),
 		rand: rand.New(rand.NewPCG(seed, 0)),
 	}
-	r.e = openDir(t, o, r.dir)
+	r.engine = openEngineInDir(t, o, r.dir)
 	for range steps {
-		r.step()
+		r.runRandomOperation()
 		if t.Failed() {
 			return
 		}
 	}
-	r.check(r.e, r.want)
+	r.checkAllRows(r.engine, r.expected)
 }
 
-type modelRun struct {
-	t    *testing.T
-	o    engine.Opener
-	dir  string
-	rand *rand.Rand
-	e    *testEngine
-	want model
-	// snaps holds the open snapshots and their expected content.
-	snaps []modelSnap
-	// next generates ascending keys for RevisionsSpace.
-	next int
+type modelTestRun struct {
+	t        *testing.T
+	opener   engine.Opener
+	dir      string
+	rand     *rand.Rand
+	engine   *testEngine
+	expected referenceModel
+	// openSnapshots holds the open snapshots and their expected content.
+	openSnapshots []snapshotWithModel
+	// nextRevisionKey generates ascending keys for RevisionsSpace.
+	nextRevisionKey int
 }
 
-type modelSnap struct {
+type snapshotWithModel struct {
 	engine.Snapshot
-	want model
+	expected referenceModel
 }
 
-func (r *modelRun) step() {
+func (r *modelTestRun) runRandomOperation() {
 	switch n := r.rand.IntN(100); {
 	case n < 60:
-		b := r.batch()
-		r.want.apply(b)
-		if err := r.e.Apply(b); err != nil {
+		b := r.randomBatch()
+		r.expected.apply(b)
+		if err := r.engine.Apply(b); err != nil {
 			r.t.Fatalf("apply: %v", err)
 		}
 	case n < 80:
-		r.read(r.e, r.want)
-	case n < 87 && len(r.snaps) < 6:
-		s, err := r.e.Snapshot()
+		r.checkRandomRead(r.engine, r.expected)
+	case n < 87 && len(r.openSnapshots) < 6:
+		s, err := r.engine.Snapshot()
 		if err != nil {
 			r.t.Fatalf("snapshot: %v", err)
 		}
-		r.snaps = append(r.snaps, modelSnap{s, r.want.clone()})
-	case n < 93 && len(r.snaps) > 0:
-		i := r.rand.IntN(len(r.snaps))
-		r.check(r.snaps[i], r.snaps[i].want)
-		if err := r.snaps[i].Close(); err != nil {
+		r.openSnapshots = append(r.openSnapshots, snapshotWithModel{s, r.expected.clone()})
+	case n < 93 && len(r.openSnapshots) > 0:
+		i := r.rand.IntN(len(r.openSnapshots))
+		r.checkAllRows(r.openSnapshots[i], r.openSnapshots[i].expected)
+		if err := r.openSnapshots[i].Close(); err != nil {
 			r.t.Fatalf("close snapshot: %v", err)
 		}
-		r.snaps = slices.Delete(r.snaps, i, i+1)
+		r.openSnapshots = slices.Delete(r.openSnapshots, i, i+1)
 	case n < 97:
-		r.e.flush()
+		r.engine.flush()
 	case n == 97:
-		if err := r.e.Defragment(0); err != nil {
+		if err := r.engine.Defragment(0); err != nil {
 			r.t.Fatalf("defragment: %v", err)
 		}
 	case n == 98:
-		r.check(r.e, r.want)
+		r.checkAllRows(r.engine, r.expected)
 	default:
-		r.reopen()
+		r.reopenEngine()
 	}
 }
 
-func (r *modelRun) reopen() {
-	for _, s := range r.snaps {
-		r.check(s, s.want)
+func (r *modelTestRun) reopenEngine() {
+	for _, s := range r.openSnapshots {
+		r.checkAllRows(s, s.expected)
 		if err := s.Close(); err != nil {
 			r.t.Fatalf("close snapshot: %v", err)
 		}
 	}
-	r.snaps = nil
-	r.e.flush()
-	r.e.close()
-	r.e = openDir(r.t, r.o, r.dir)
-	r.check(r.e, r.want)
+	r.openSnapshots = nil
+	r.engine.flush()
+	r.engine.close()
+	r.engine = openEngineInDir(r.t, r.opener, r.dir)
+	r.checkAllRows(r.engine, r.expected)
 }
 
-func (r *modelRun) batch() *engine.Batch {
+func (r *modelTestRun) randomBatch() *engine.Batch {
 	b := engine.NewBatch()
 	for range 1 + r.rand.IntN(40) {
 		s := engine.Space(r.rand.IntN(engine.SpaceCount))
 		switch n := r.rand.IntN(20); {
 		case n < 6:
-			r.next++
-			b.Put(revisions, fmt.Appendf(nil, "r%08d", r.next), r.value())
+			r.nextRevisionKey++
+			b.Put(revisionsSpace, fmt.Appendf(nil, "r%08d", r.nextRevisionKey), r.randomValue())
 		case n < 12:
-			b.Put(s, r.key(s), r.value())
+			b.Put(s, r.randomKey(s), r.randomValue())
 		case n < 19:
-			b.Delete(s, r.key(s))
+			b.Delete(s, r.randomKey(s))
 		case r.rand.IntN(20) == 0:
-			b.DeleteRange(s, r.key(s), nil)
+			b.DeleteRange(s, r.randomKey(s), nil)
 		default:
-			key := r.key(s)
+			key := r.randomKey(s)
 			b.DeleteRange(s, key, engine.PrefixEnd(key[:max(1, len(key)-1)]))
 		}
 	}
 	return b
 }
 
-// key returns either one of a few short keys, so that steps collide, or a previously appended key.
-func (r *modelRun) key(s engine.Space) []byte {
-	if s == revisions && r.next > 0 && r.rand.IntN(2) == 0 {
-		return fmt.Appendf(nil, "r%08d", 1+r.rand.IntN(r.next))
+// randomKey returns either one of a few short keys, so that steps collide, or a previously appended key.
+func (r *modelTestRun) randomKey(s engine.Space) []byte {
+	if s == revisionsSpace && r.nextRevisionKey > 0 && r.rand.IntN(2) == 0 {
+		return fmt.Appendf(nil, "r%08d", 1+r.rand.IntN(r.nextRevisionKey))
 	}
 	key := make([]byte, 1+r.rand.IntN(3))
 	for i := range key {
@@ -179,24 +179,24 @@ func (r *modelRun) key(s engine.Space) []byte {
 	return key
 }
 
-func (r *modelRun) value() []byte {
+func (r *modelTestRun) randomValue() []byte {
 	return bytes.Repeat([]byte{byte(r.rand.Uint32())}, r.rand.IntN(40))
 }
 
-// read checks one random read.
-func (r *modelRun) read(e engine.Reader, want model) {
+// checkRandomRead checks one random read.
+func (r *modelTestRun) checkRandomRead(e engine.Reader, want referenceModel) {
 	r.t.Helper()
 	s := engine.Space(r.rand.IntN(engine.SpaceCount))
-	from, to := r.key(s), r.key(s)
+	from, to := r.randomKey(s), r.randomKey(s)
 	if r.rand.IntN(5) == 0 {
 		to = nil
 	}
-	r.compare(s, scanRows(r.t, e, s, from, to), want.scan(s, from, to))
+	r.compareRows(s, scanRows(r.t, e, s, from, to), want.scan(s, from, to))
 	keys, values := make([][]byte, 5), make([][]byte, 5)
 	for i := range keys {
-		keys[i] = r.key(s)
+		keys[i] = r.randomKey(s)
 	}
-	if err := getAll(e, s, keys, values, nil); err != nil {
+	if err := getManyUntilDone(e, s, keys, values, nil); err != nil {
 		r.t.Fatalf("get many: %v", err)
 	}
 	for i, k := range keys {
@@ -208,15 +208,15 @@ func (r *modelRun) read(e engine.Reader, want model) {
 	}
 }
 
-// check compares all rows with the model.
-func (r *modelRun) check(e engine.Reader, want model) {
+// checkAllRows compares all rows with the model.
+func (r *modelTestRun) checkAllRows(e engine.Reader, want referenceModel) {
 	r.t.Helper()
 	for s := range engine.Space(engine.SpaceCount) {
-		r.compare(s, scanRows(r.t, e, s, nil, nil), want.scan(s, nil, nil))
+		r.compareRows(s, scanRows(r.t, e, s, nil, nil), want.scan(s, nil, nil))
 	}
 }
 
-func (r *modelRun) compare(s engine.Space, got, want []string) {
+func (r *modelTestRun) compareRows(s engine.Space, got, want []string) {
 	r.t.Helper()
 	for i := range min(len(got), len(want)) {
 		if got[i] != want[i] {
@@ -229,7 +229,7 @@ func (r *modelRun) compare(s engine.Space, got, want []string) {
 }
 
 func testSize(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	check := func(when string, low, high int64) {
 		t.Helper()
 		s := e.Size(0)
@@ -239,7 +239,7 @@ func testSize(t *testing.T, o engine.Opener) {
 		if s.TotalBytes < low || s.UsedBytes > high {
 			t.Errorf("%s: got size %+v, want at least %d in all and at most %d used", when, s, low, high)
 		}
-		if cost := e.FlushCostBytes(); cost < 0 || cost > 2*s.TotalBytes {
+		if cost := e.FlushOverheadBytes(); cost < 0 || cost > 2*s.TotalBytes {
 			t.Errorf("%s: a flush costs %d bytes, the size is %+v", when, cost, s)
 		}
 	}
@@ -250,13 +250,13 @@ func testSize(t *testing.T, o engine.Opener) {
 		for j := range value {
 			value[j] = byte(random.Uint32())
 		}
-		e.apply(func(b *engine.Batch) { b.Put(revisions, fmt.Appendf(nil, "%06d", i), value) })
+		e.apply(func(b *engine.Batch) { b.Put(revisionsSpace, fmt.Appendf(nil, "%06d", i), value) })
 	}
 	const all = rows * valueBytes
 	check("after writes", all, 2*all)
 	e.flush()
 	check("after a flush", all, 2*all)
-	e.apply(func(b *engine.Batch) { b.DeleteRange(revisions, nil, nil) })
+	e.apply(func(b *engine.Batch) { b.DeleteRange(revisionsSpace, nil, nil) })
 	e.flush()
 	if err := e.Defragment(0); err != nil {
 		t.Fatalf("defragment: %v", err)
@@ -267,26 +267,26 @@ func testSize(t *testing.T, o engine.Opener) {
 	}
 }
 
-func testClosed(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
-	e.put(meta, "a", "1")
+func testClosedEngine(t *testing.T, o engine.Opener) {
+	e := openEngineInTempDir(t, o)
+	e.put(metaSpace, "a", "1")
 	s, err := e.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
 	e.close()
 	b := engine.NewBatch()
-	b.Put(meta, []byte("b"), nil)
+	b.Put(metaSpace, []byte("b"), nil)
 	_, snapErr := e.Snapshot()
-	_, stepErr := e.ScanStep(meta, nil, nil, 1, nil)
+	_, stepErr := e.ScanBounded(metaSpace, nil, nil, 1, nil)
 	calls := map[string]error{
 		"apply": e.Apply(b), "flush": e.Flush(), "defragment": e.Defragment(0),
 		"snapshot": snapErr, "scan step": stepErr, "close": e.Close(),
 	}
 	for name, r := range map[string]engine.Reader{"engine": e, "snapshot": s} {
-		_, _, calls[name+" get"] = r.Get(meta, []byte("a"))
-		calls[name+" get many"] = getAll(r, meta, [][]byte{[]byte("a")}, make([][]byte, 1), nil)
-		calls[name+" scan"] = r.Scan(meta, nil, nil, func(_, _ []byte) (bool, error) { return true, nil })
+		_, _, calls[name+" get"] = r.Get(metaSpace, []byte("a"))
+		calls[name+" get many"] = getManyUntilDone(r, metaSpace, [][]byte{[]byte("a")}, make([][]byte, 1), nil)
+		calls[name+" scan"] = r.Scan(metaSpace, nil, nil, func(_, _ []byte) (bool, error) { return true, nil })
 	}
 	for what, err := range calls {
 		if !errors.Is(err, engine.ErrClosed) {
@@ -297,5 +297,5 @@ func testClosed(t *testing.T, o engine.Opener) {
 		t.Errorf("close a snapshot of a closed engine: %v", err)
 	}
 	_ = e.Size(0)
-	_ = e.FlushCostBytes()
+	_ = e.FlushOverheadBytes()
 }

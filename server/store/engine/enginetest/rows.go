@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	meta      = engine.Meta
-	revisions = engine.Revisions
+	metaSpace      = engine.MetaSpace
+	revisionsSpace = engine.RevisionsSpace
 )
 
-func testEmpty(t *testing.T, o engine.Opener) {
+func testEmptyEngine(t *testing.T, o engine.Opener) {
 	if o.Name() == "" {
 		t.Error("the engine has no name")
 	}
-	e := openNew(t, o)
-	wantRows(t, e, meta)
-	wantRows(t, e, revisions)
-	wantMissing(t, e, meta, "a")
+	e := openEngineInTempDir(t, o)
+	assertRows(t, e, metaSpace)
+	assertRows(t, e, revisionsSpace)
+	assertKeyMissing(t, e, metaSpace, "a")
 	e.apply(func(*engine.Batch) {})
 	e.flush()
 	if err := e.Defragment(0); err != nil {
@@ -31,52 +31,52 @@ func testEmpty(t *testing.T, o engine.Opener) {
 }
 
 func testPutOverwriteDelete(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
-	e.put(meta, "a", "1")
-	e.put(revisions, "a", "other space")
-	wantGet(t, e, meta, "a", "1")
-	e.put(meta, "a", "longer than before")
-	wantGet(t, e, meta, "a", "longer than before")
-	e.put(meta, "b", "2")
-	e.apply(func(b *engine.Batch) { b.Delete(meta, []byte("a")); b.Delete(meta, []byte("not there")) })
-	wantMissing(t, e, meta, "a")
-	wantRows(t, e, meta, "b=2")
-	wantRows(t, e, revisions, "a=other space")
-	e.put(meta, "a", "again")
-	wantRows(t, e, meta, "a=again", "b=2")
+	e := openEngineInTempDir(t, o)
+	e.put(metaSpace, "a", "1")
+	e.put(revisionsSpace, "a", "other space")
+	assertValue(t, e, metaSpace, "a", "1")
+	e.put(metaSpace, "a", "longer than before")
+	assertValue(t, e, metaSpace, "a", "longer than before")
+	e.put(metaSpace, "b", "2")
+	e.apply(func(b *engine.Batch) { b.Delete(metaSpace, []byte("a")); b.Delete(metaSpace, []byte("not there")) })
+	assertKeyMissing(t, e, metaSpace, "a")
+	assertRows(t, e, metaSpace, "b=2")
+	assertRows(t, e, revisionsSpace, "a=other space")
+	e.put(metaSpace, "a", "again")
+	assertRows(t, e, metaSpace, "a=again", "b=2")
 }
 
 func testOrderWithinABatch(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	e.apply(func(b *engine.Batch) {
-		b.Put(meta, []byte("put-delete"), []byte("x"))
-		b.Delete(meta, []byte("put-delete"))
-		b.Delete(meta, []byte("delete-put"))
-		b.Put(meta, []byte("delete-put"), []byte("y"))
-		b.Put(meta, []byte("twice"), []byte("first"))
-		b.Put(meta, []byte("twice"), []byte("second"))
-		b.Put(revisions, []byte("r1"), []byte("x"))
-		b.Put(revisions, []byte("r2"), []byte("x"))
-		b.DeleteRange(revisions, []byte("r1"), []byte("r2"))
-		b.DeleteRange(revisions, []byte("s"), nil)
-		b.Put(revisions, []byte("s1"), []byte("kept"))
+		b.Put(metaSpace, []byte("put-delete"), []byte("x"))
+		b.Delete(metaSpace, []byte("put-delete"))
+		b.Delete(metaSpace, []byte("delete-put"))
+		b.Put(metaSpace, []byte("delete-put"), []byte("y"))
+		b.Put(metaSpace, []byte("twice"), []byte("first"))
+		b.Put(metaSpace, []byte("twice"), []byte("second"))
+		b.Put(revisionsSpace, []byte("r1"), []byte("x"))
+		b.Put(revisionsSpace, []byte("r2"), []byte("x"))
+		b.DeleteRange(revisionsSpace, []byte("r1"), []byte("r2"))
+		b.DeleteRange(revisionsSpace, []byte("s"), nil)
+		b.Put(revisionsSpace, []byte("s1"), []byte("kept"))
 	})
-	wantRows(t, e, meta, "delete-put=y", "twice=second")
-	wantRows(t, e, revisions, "r2=x", "s1=kept")
+	assertRows(t, e, metaSpace, "delete-put=y", "twice=second")
+	assertRows(t, e, revisionsSpace, "r2=x", "s1=kept")
 }
 
 func testBatchMayBeReused(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	b := engine.NewBatch()
 	for i := range 10 {
 		b.Reset()
-		b.Put(meta, fmt.Appendf(nil, "k%d", i), fmt.Appendf(nil, "v%d", i))
+		b.Put(metaSpace, fmt.Appendf(nil, "k%d", i), fmt.Appendf(nil, "v%d", i))
 		if err := e.Apply(b); err != nil {
 			t.Fatalf("apply: %v", err)
 		}
 	}
 	for i := range 10 {
-		wantGet(t, e, meta, fmt.Sprintf("k%d", i), fmt.Sprintf("v%d", i))
+		assertValue(t, e, metaSpace, fmt.Sprintf("k%d", i), fmt.Sprintf("v%d", i))
 	}
 }
 
@@ -94,16 +94,16 @@ func testDeleteRange(t *testing.T, o engine.Opener) {
 		{"empty range", "b", "b", []string{"a=1", "b=1", "c=1", "d=1", "e=1"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			e := openNew(t, o)
+			e := openEngineInTempDir(t, o)
 			e.apply(func(b *engine.Batch) {
 				for _, k := range []string{"a", "b", "c", "d", "e"} {
-					b.Put(revisions, []byte(k), []byte("1"))
+					b.Put(revisionsSpace, []byte(k), []byte("1"))
 				}
-				b.Put(meta, []byte("b"), []byte("other space"))
+				b.Put(metaSpace, []byte("b"), []byte("other space"))
 			})
-			e.apply(func(b *engine.Batch) { b.DeleteRange(revisions, bound(c.from), bound(c.to)) })
-			wantRows(t, e, revisions, c.want...)
-			wantRows(t, e, meta, "b=other space")
+			e.apply(func(b *engine.Batch) { b.DeleteRange(revisionsSpace, rangeBoundOrNil(c.from), rangeBoundOrNil(c.to)) })
+			assertRows(t, e, revisionsSpace, c.want...)
+			assertRows(t, e, metaSpace, "b=other space")
 		})
 	}
 }
@@ -111,47 +111,47 @@ func testDeleteRange(t *testing.T, o engine.Opener) {
 // testDeleteLargeRange deletes a range that is large enough for an engine to use a bulk deletion path.
 func testDeleteLargeRange(t *testing.T, o engine.Opener) {
 	const rows = 3000
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	fill := func() {
 		e.apply(func(b *engine.Batch) {
 			for i := range rows {
-				b.Put(revisions, fmt.Appendf(nil, "m%05d", i), []byte("1"))
+				b.Put(revisionsSpace, fmt.Appendf(nil, "m%05d", i), []byte("1"))
 			}
-			b.Put(revisions, []byte("a"), []byte("1"))
-			b.Put(revisions, []byte("z"), []byte("1"))
-			b.Put(meta, []byte("m"), []byte("other space"))
+			b.Put(revisionsSpace, []byte("a"), []byte("1"))
+			b.Put(revisionsSpace, []byte("z"), []byte("1"))
+			b.Put(metaSpace, []byte("m"), []byte("other space"))
 		})
 	}
 	fill()
 	e.apply(func(b *engine.Batch) {
-		b.Put(revisions, []byte("mx"), []byte("put before"))
-		b.DeleteRange(revisions, []byte("m"), []byte("n"))
-		b.Put(revisions, []byte("m00001"), []byte("put after"))
+		b.Put(revisionsSpace, []byte("mx"), []byte("put before"))
+		b.DeleteRange(revisionsSpace, []byte("m"), []byte("n"))
+		b.Put(revisionsSpace, []byte("m00001"), []byte("put after"))
 	})
-	wantRows(t, e, revisions, "a=1", "m00001=put after", "z=1")
+	assertRows(t, e, revisionsSpace, "a=1", "m00001=put after", "z=1")
 	fill()
 	e.apply(func(b *engine.Batch) {
-		b.Put(revisions, []byte("zz"), []byte("put before"))
-		b.DeleteRange(revisions, []byte("m"), nil)
-		b.Put(revisions, []byte("zzz"), []byte("put after"))
+		b.Put(revisionsSpace, []byte("zz"), []byte("put before"))
+		b.DeleteRange(revisionsSpace, []byte("m"), nil)
+		b.Put(revisionsSpace, []byte("zzz"), []byte("put after"))
 	})
-	wantRows(t, e, revisions, "a=1", "zzz=put after")
+	assertRows(t, e, revisionsSpace, "a=1", "zzz=put after")
 	e.flush()
-	e.apply(func(b *engine.Batch) { b.DeleteRange(revisions, nil, nil) })
-	wantRows(t, e, revisions)
-	wantRows(t, e, meta, "m=other space")
+	e.apply(func(b *engine.Batch) { b.DeleteRange(revisionsSpace, nil, nil) })
+	assertRows(t, e, revisionsSpace)
+	assertRows(t, e, metaSpace, "m=other space")
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
-			b.Put(revisions, fmt.Appendf(nil, "n%05d", i), []byte("1"))
+			b.Put(revisionsSpace, fmt.Appendf(nil, "n%05d", i), []byte("1"))
 		}
-		b.DeleteRange(revisions, []byte("n"), []byte("n02990"))
-		b.DeleteRange(revisions, []byte("n02995"), nil)
+		b.DeleteRange(revisionsSpace, []byte("n"), []byte("n02990"))
+		b.DeleteRange(revisionsSpace, []byte("n02995"), nil)
 	})
-	wantRows(t, e, revisions, "n02990=1", "n02991=1", "n02992=1", "n02993=1", "n02994=1")
+	assertRows(t, e, revisionsSpace, "n02990=1", "n02991=1", "n02992=1", "n02993=1", "n02994=1")
 }
 
-// bound converts "" to nil, which means unbounded.
-func bound(s string) []byte {
+// rangeBoundOrNil converts "" to nil, which means unbounded.
+func rangeBoundOrNil(s string) []byte {
 	if s == "" {
 		return nil
 	}
@@ -159,7 +159,7 @@ func bound(s string) []byte {
 }
 
 func testBinaryKeys(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	keys := []string{
 		"", "\x00", "\x00\x00", "\x00\x01", "\x00\xff", "\x01", "a", "a\x00", "a\x00\x00", "a\x01",
 		"\x7f", "\x80", "\xfe", "\xff", "\xff\x00", "\xff\xff", "\xff\xff\xff\xff\xff\xff\xff\xff",
@@ -169,42 +169,42 @@ func testBinaryKeys(t *testing.T, o engine.Opener) {
 	e.apply(func(b *engine.Batch) {
 		for i, k := range keys {
 			v := values[i%len(values)]
-			b.Put(revisions, []byte(k), []byte(v))
+			b.Put(revisionsSpace, []byte(k), []byte(v))
 			want = append(want, formatRow([]byte(k), []byte(v)))
 		}
 	})
 	check := func(e *testEngine) {
 		t.Helper()
-		if got := scanRows(t, e, revisions, nil, nil); !slices.Equal(got, want) {
+		if got := scanRows(t, e, revisionsSpace, nil, nil); !slices.Equal(got, want) {
 			t.Errorf("got rows %v, want %v", got, want)
 		}
 		for i, k := range keys {
-			wantGet(t, e, revisions, k, values[i%len(values)])
+			assertValue(t, e, revisionsSpace, k, values[i%len(values)])
 			from := engine.PrefixEnd([]byte(k))
-			if got := scanRows(t, e, revisions, []byte(k), append([]byte(k), 0)); len(got) != 1 || got[0] != want[i] {
+			if got := scanRows(t, e, revisionsSpace, []byte(k), append([]byte(k), 0)); len(got) != 1 || got[0] != want[i] {
 				t.Errorf("scan of the key %q alone: got %v, want %s", k, got, want[i])
 			}
-			if from != nil && len(scanRows(t, e, revisions, []byte(k), from)) == 0 {
+			if from != nil && len(scanRows(t, e, revisionsSpace, []byte(k), from)) == 0 {
 				t.Errorf("scan of the prefix %q found nothing", k)
 			}
 		}
 	}
 	check(e)
-	e.apply(func(b *engine.Batch) { b.Delete(revisions, []byte("a\x00")) })
-	wantMissing(t, e, revisions, "a\x00")
-	wantGet(t, e, revisions, "a", values[slices.Index(keys, "a")%len(values)])
-	e.apply(func(b *engine.Batch) { b.DeleteRange(revisions, []byte("\x80"), nil) })
+	e.apply(func(b *engine.Batch) { b.Delete(revisionsSpace, []byte("a\x00")) })
+	assertKeyMissing(t, e, revisionsSpace, "a\x00")
+	assertValue(t, e, revisionsSpace, "a", values[slices.Index(keys, "a")%len(values)])
+	e.apply(func(b *engine.Batch) { b.DeleteRange(revisionsSpace, []byte("\x80"), nil) })
 	i := slices.Index(keys, "a\x00")
 	want = slices.Delete(slices.Clone(want[:slices.Index(keys, "\x80")]), i, i+1)
-	if got := scanRows(t, e, revisions, nil, nil); !slices.Equal(got, want) {
+	if got := scanRows(t, e, revisionsSpace, nil, nil); !slices.Equal(got, want) {
 		t.Errorf("after deletes: got rows %v, want %v", got, want)
 	}
 }
 
 func testScanBounds(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	for _, k := range []string{"d", "b", "a", "c"} {
-		e.put(meta, k, "1")
+		e.put(metaSpace, k, "1")
 	}
 	all := []string{"a=1", "b=1", "c=1", "d=1"}
 	for _, c := range []struct {
@@ -223,22 +223,22 @@ func testScanBounds(t *testing.T, o engine.Opener) {
 		{nil, []byte{}, nil},
 		{[]byte("x"), nil, nil},
 	} {
-		wantScan(t, e, meta, c.from, c.to, c.want...)
+		assertScanResult(t, e, metaSpace, c.from, c.to, c.want...)
 	}
 }
 
-func testScanStops(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+func testScanStopsEarly(t *testing.T, o engine.Opener) {
+	e := openEngineInTempDir(t, o)
 	for i := range 50 {
-		e.put(revisions, fmt.Sprintf("%03d", i), "x")
+		e.put(revisionsSpace, fmt.Sprintf("%03d", i), "x")
 	}
 	stop := errors.New("stop")
 	for _, at := range []int{1, 2, 20, 50} {
 		for _, wantErr := range []error{nil, stop} {
 			calls := 0
-			err := e.Scan(revisions, nil, nil, func(_, _ []byte) (bool, error) {
+			err := e.Scan(revisionsSpace, nil, nil, func(_, _ []byte) (bool, error) {
 				calls++
-				return calls != at || wantErr != nil, errAt(calls == at, wantErr)
+				return calls != at || wantErr != nil, errorIf(calls == at, wantErr)
 			})
 			if calls != at || err != wantErr {
 				t.Errorf("stop at row %d with %v: got %d calls and error %v", at, wantErr, calls, err)
@@ -247,31 +247,31 @@ func testScanStops(t *testing.T, o engine.Opener) {
 	}
 }
 
-func errAt(here bool, err error) error {
+func errorIf(here bool, err error) error {
 	if here {
 		return err
 	}
 	return nil
 }
 
-// testScanCallsBack uses the engine from within a scan callback, which requires that no lock is held.
-func testScanCallsBack(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+// testScanCallbackUsesEngine uses the engine from within a scan callback, which requires that no lock is held.
+func testScanCallbackUsesEngine(t *testing.T, o engine.Opener) {
+	e := openEngineInTempDir(t, o)
 	for i := range 40 {
-		e.put(meta, fmt.Sprintf("%03d", i), "old")
+		e.put(metaSpace, fmt.Sprintf("%03d", i), "old")
 	}
 	n := 0
-	err := e.Scan(meta, nil, nil, func(key, value []byte) (bool, error) {
+	err := e.Scan(metaSpace, nil, nil, func(key, value []byte) (bool, error) {
 		n++
 		if string(value) != "old" {
 			t.Errorf("%q: the scan sees the later value %q", key, value)
 		}
-		e.put(meta, string(key), "new")
-		e.put(meta, string(key)+"a", "new")
-		e.apply(func(b *engine.Batch) { b.Delete(meta, []byte("039")) })
-		wantGet(t, e, meta, string(key)+"a", "new")
+		e.put(metaSpace, string(key), "new")
+		e.put(metaSpace, string(key)+"a", "new")
+		e.apply(func(b *engine.Batch) { b.Delete(metaSpace, []byte("039")) })
+		assertValue(t, e, metaSpace, string(key)+"a", "new")
 		inner := 0
-		return true, e.Scan(meta, nil, nil, func(_, _ []byte) (bool, error) { inner++; return inner < 3, nil })
+		return true, e.Scan(metaSpace, nil, nil, func(_, _ []byte) (bool, error) { inner++; return inner < 3, nil })
 	})
 	if err != nil || n != 40 {
 		t.Errorf("got %d rows and error %v, want the 40 rows that existed when the scan started", n, err)
@@ -280,7 +280,7 @@ func testScanCallsBack(t *testing.T, o engine.Opener) {
 
 func testScanManyRows(t *testing.T, o engine.Opener) {
 	const rows = 5000
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	big := bytes.Repeat([]byte("v"), 300_000)
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
@@ -288,12 +288,12 @@ func testScanManyRows(t *testing.T, o engine.Opener) {
 			if i%1000 == 500 {
 				value = big
 			}
-			b.Put(revisions, fmt.Appendf(nil, "%06d", i), value)
+			b.Put(revisionsSpace, fmt.Appendf(nil, "%06d", i), value)
 		}
 	})
 	for _, from := range []int{0, 1, 499, rows - 1} {
 		i := from
-		err := e.Scan(revisions, fmt.Appendf(nil, "%06d", from), nil, func(key, value []byte) (bool, error) {
+		err := e.Scan(revisionsSpace, fmt.Appendf(nil, "%06d", from), nil, func(key, value []byte) (bool, error) {
 			want := fmt.Appendf(nil, "v%d", i)
 			if i%1000 == 500 {
 				want = big
@@ -310,8 +310,8 @@ func testScanManyRows(t *testing.T, o engine.Opener) {
 	}
 }
 
-// getAll calls GetMany until it has looked up all keys.
-func getAll(r engine.Reader, s engine.Space, keys, values [][]byte, mem *engine.Scratch) error {
+// getManyUntilDone calls GetMany until it has looked up all keys.
+func getManyUntilDone(r engine.Reader, s engine.Space, keys, values [][]byte, mem *engine.ScratchAllocator) error {
 	for len(keys) > 0 {
 		n, err := r.GetMany(s, keys, values, mem)
 		if err != nil {
@@ -326,13 +326,13 @@ func getAll(r engine.Reader, s engine.Space, keys, values [][]byte, mem *engine.
 }
 
 func testGetMany(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	const rows = 1000
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
-			b.Put(revisions, fmt.Appendf(nil, "%04d", i), fmt.Appendf(nil, "v%d", i))
+			b.Put(revisionsSpace, fmt.Appendf(nil, "%04d", i), fmt.Appendf(nil, "v%d", i))
 		}
-		b.Put(revisions, []byte("empty"), nil)
+		b.Put(revisionsSpace, []byte("empty"), nil)
 	})
 	var keys [][]byte
 	for i := range rows {
@@ -344,7 +344,7 @@ func testGetMany(t *testing.T, o engine.Opener) {
 		for i := range values {
 			values[i] = []byte("stale")
 		}
-		if err := getAll(r, revisions, keys, values, nil); err != nil {
+		if err := getManyUntilDone(r, revisionsSpace, keys, values, nil); err != nil {
 			t.Fatalf("%s: get many: %v", name, err)
 		}
 		for i, k := range keys {
@@ -358,7 +358,7 @@ func testGetMany(t *testing.T, o engine.Opener) {
 				t.Errorf("%s: key %q: got %q (nil: %v), want %q", name, k, got, got == nil, want)
 			}
 		}
-		if n, err := r.GetMany(revisions, nil, nil, nil); n != 0 || err != nil {
+		if n, err := r.GetMany(revisionsSpace, nil, nil, nil); n != 0 || err != nil {
 			t.Errorf("%s: get many of no keys: %d, %v", name, n, err)
 		}
 	}
@@ -367,33 +367,33 @@ func testGetMany(t *testing.T, o engine.Opener) {
 // testGetManyInOrder looks up ascending keys with small and large gaps, including missing keys. Engines may
 // use a different lookup path for these.
 func testGetManyInOrder(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	const rows = 9000
 	value := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, i%700) }
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
-			b.Put(revisions, fmt.Appendf(nil, "%05d", 2*i), value(i))
+			b.Put(revisionsSpace, fmt.Appendf(nil, "%05d", 2*i), value(i))
 		}
-		b.Put(revisions, []byte("long"), bytes.Repeat([]byte("x"), 3<<20))
+		b.Put(revisionsSpace, []byte("long"), bytes.Repeat([]byte("x"), 3<<20))
 	})
 	deleted := func(i int) bool { return i >= 4000 && i < 5000 || i >= 6000 && i < 6200 }
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
 			if deleted(i) {
-				b.Delete(revisions, fmt.Appendf(nil, "%05d", 2*i))
+				b.Delete(revisionsSpace, fmt.Appendf(nil, "%05d", 2*i))
 			}
 		}
 	})
-	var scratch engine.Scratch
+	var scratch engine.ScratchAllocator
 	for _, step := range []int{1, 2, 3, 5, 16, 200} {
-		for r, mem := range map[engine.Reader]*engine.Scratch{e: &scratch, e.snapshot(): nil} {
+		for r, mem := range map[engine.Reader]*engine.ScratchAllocator{e: &scratch, e.snapshot(): nil} {
 			var keys [][]byte
 			for i := 0; i < 2*rows+2*step; i += step {
 				keys = append(keys, fmt.Appendf(nil, "%05d", i))
 			}
 			keys = append(keys, []byte("long"), []byte("z"))
 			values := make([][]byte, len(keys))
-			if err := getAll(r, revisions, keys, values, mem); err != nil {
+			if err := getManyUntilDone(r, revisionsSpace, keys, values, mem); err != nil {
 				t.Fatalf("step %d: %v", step, err)
 			}
 			for n, i := 0, 0; i < 2*rows+2*step; n, i = n+1, i+step {
@@ -419,12 +419,12 @@ func testGetManyLarge(t *testing.T, o engine.Opener) {
 
 func testGetManyWithValueSize(t *testing.T, o engine.Opener, rows, valueBytes int) {
 	t.Helper()
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	for i := range rows {
 		e.apply(func(b *engine.Batch) {
-			b.Put(revisions, fmt.Appendf(nil, "%04d", i), bytes.Repeat([]byte{byte(i)}, valueBytes))
+			b.Put(revisionsSpace, fmt.Appendf(nil, "%04d", i), bytes.Repeat([]byte{byte(i)}, valueBytes))
 			for j := range 20 {
-				b.Put(revisions, fmt.Appendf(nil, "%04d.%d", i, j), nil)
+				b.Put(revisionsSpace, fmt.Appendf(nil, "%04d.%d", i, j), nil)
 			}
 		})
 	}
@@ -432,11 +432,11 @@ func testGetManyWithValueSize(t *testing.T, o engine.Opener, rows, valueBytes in
 	for i := range keys {
 		keys[i] = fmt.Appendf(nil, "%04d", i)
 	}
-	n, err := e.GetMany(revisions, keys, values, nil)
+	n, err := e.GetMany(revisionsSpace, keys, values, nil)
 	if err != nil || !e.InMemory() && n*valueBytes > 4*engine.MaxGetManyBytes {
 		t.Errorf("one call has looked up %d values of %d bytes, %v", n, valueBytes, err)
 	}
-	if err := getAll(e, revisions, keys, values, nil); err != nil {
+	if err := getManyUntilDone(e, revisionsSpace, keys, values, nil); err != nil {
 		t.Fatal(err)
 	}
 	for i, v := range values {
@@ -447,20 +447,20 @@ func testGetManyWithValueSize(t *testing.T, o engine.Opener, rows, valueBytes in
 }
 
 func testValuesMayBeRetained(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	value := bytes.Repeat([]byte("a"), 1000)
-	e.apply(func(b *engine.Batch) { b.Put(meta, []byte("k"), value) })
-	one, _, err := e.Get(meta, []byte("k"))
+	e.apply(func(b *engine.Batch) { b.Put(metaSpace, []byte("k"), value) })
+	one, _, err := e.Get(metaSpace, []byte("k"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	many := make([][]byte, 2)
-	if err := getAll(e, meta, [][]byte{[]byte("k"), []byte("k")}, many, nil); err != nil {
+	if err := getManyUntilDone(e, metaSpace, [][]byte{[]byte("k"), []byte("k")}, many, nil); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 100 {
-		e.apply(func(b *engine.Batch) { b.Put(meta, []byte("k"), bytes.Repeat([]byte{byte(i)}, 1000)) })
-		_, _, _ = e.Get(meta, []byte("k"))
+		e.apply(func(b *engine.Batch) { b.Put(metaSpace, []byte("k"), bytes.Repeat([]byte{byte(i)}, 1000)) })
+		_, _, _ = e.Get(metaSpace, []byte("k"))
 	}
 	e.flush()
 	e.close()
@@ -472,16 +472,16 @@ func testValuesMayBeRetained(t *testing.T, o engine.Opener) {
 }
 
 func testUnknownSpace(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	const unknown = engine.Space(engine.SpaceCount)
 	b := engine.NewBatch()
-	b.Put(meta, []byte("a"), []byte("1"))
+	b.Put(metaSpace, []byte("a"), []byte("1"))
 	b.Put(unknown, []byte("a"), []byte("1"))
 	_, _, getErr := e.Get(unknown, []byte("a"))
-	_, stepErr := e.ScanStep(unknown, nil, nil, 1, nil)
+	_, stepErr := e.ScanBounded(unknown, nil, nil, 1, nil)
 	for what, err := range map[string]error{
 		"apply": e.Apply(b), "get": getErr,
-		"get many":  getAll(e, unknown, make([][]byte, 1), make([][]byte, 1), nil),
+		"get many":  getManyUntilDone(e, unknown, make([][]byte, 1), make([][]byte, 1), nil),
 		"scan":      e.Scan(unknown, nil, nil, func(_, _ []byte) (bool, error) { return true, nil }),
 		"scan step": stepErr,
 	} {
@@ -489,5 +489,5 @@ func testUnknownSpace(t *testing.T, o engine.Opener) {
 			t.Errorf("%s accepted an invalid space", what)
 		}
 	}
-	wantRows(t, e, meta)
+	assertRows(t, e, metaSpace)
 }

@@ -12,40 +12,40 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-func testSnapshotIsFrozen(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+func testSnapshotIsImmutable(t *testing.T, o engine.Opener) {
+	e := openEngineInTempDir(t, o)
 	e.apply(func(b *engine.Batch) {
 		for _, k := range []string{"changed", "deleted", "kept", "range1", "range2"} {
-			b.Put(meta, []byte(k), []byte("1"))
+			b.Put(metaSpace, []byte(k), []byte("1"))
 		}
 	})
 	first := e.snapshot()
 	e.apply(func(b *engine.Batch) {
-		b.Put(meta, []byte("changed"), []byte("2"))
-		b.Delete(meta, []byte("deleted"))
-		b.DeleteRange(meta, []byte("range"), []byte("rangf"))
-		b.Put(meta, []byte("added"), []byte("2"))
+		b.Put(metaSpace, []byte("changed"), []byte("2"))
+		b.Delete(metaSpace, []byte("deleted"))
+		b.DeleteRange(metaSpace, []byte("range"), []byte("rangf"))
+		b.Put(metaSpace, []byte("added"), []byte("2"))
 	})
 	second := e.snapshot()
 	e.apply(func(b *engine.Batch) {
-		b.Put(meta, []byte("changed"), []byte("3"))
-		b.Put(meta, []byte("deleted"), []byte("3"))
-		b.Delete(meta, []byte("added"))
-		b.DeleteRange(meta, []byte("kept"), []byte("keptz"))
+		b.Put(metaSpace, []byte("changed"), []byte("3"))
+		b.Put(metaSpace, []byte("deleted"), []byte("3"))
+		b.Delete(metaSpace, []byte("added"))
+		b.DeleteRange(metaSpace, []byte("kept"), []byte("keptz"))
 	})
 	e.flush()
 	if err := e.Defragment(0); err != nil {
 		t.Fatalf("defragment: %v", err)
 	}
 
-	wantRows(t, first, meta, "changed=1", "deleted=1", "kept=1", "range1=1", "range2=1")
-	wantRows(t, second, meta, "added=2", "changed=2", "kept=1")
-	wantRows(t, e, meta, "changed=3", "deleted=3")
-	wantGet(t, first, meta, "deleted", "1")
-	wantMissing(t, first, meta, "added")
-	wantGet(t, second, meta, "added", "2")
-	wantMissing(t, second, meta, "deleted")
-	wantScan(t, first, meta, []byte("d"), []byte("l"), "deleted=1", "kept=1")
+	assertRows(t, first, metaSpace, "changed=1", "deleted=1", "kept=1", "range1=1", "range2=1")
+	assertRows(t, second, metaSpace, "added=2", "changed=2", "kept=1")
+	assertRows(t, e, metaSpace, "changed=3", "deleted=3")
+	assertValue(t, first, metaSpace, "deleted", "1")
+	assertKeyMissing(t, first, metaSpace, "added")
+	assertValue(t, second, metaSpace, "added", "2")
+	assertKeyMissing(t, second, metaSpace, "deleted")
+	assertScanResult(t, first, metaSpace, []byte("d"), []byte("l"), "deleted=1", "kept=1")
 
 	if err := first.Close(); err != nil {
 		t.Fatalf("close snapshot: %v", err)
@@ -53,24 +53,24 @@ func testSnapshotIsFrozen(t *testing.T, o engine.Opener) {
 	if err := first.Close(); err != nil {
 		t.Errorf("second close of a snapshot: %v", err)
 	}
-	if _, _, err := first.Get(meta, []byte("kept")); !errors.Is(err, engine.ErrClosed) {
+	if _, _, err := first.Get(metaSpace, []byte("kept")); !errors.Is(err, engine.ErrClosed) {
 		t.Errorf("get from a closed snapshot: got %v, want %v", err, engine.ErrClosed)
 	}
-	e.put(meta, "changed", "4")
-	wantRows(t, second, meta, "added=2", "changed=2", "kept=1")
+	e.put(metaSpace, "changed", "4")
+	assertRows(t, second, metaSpace, "added=2", "changed=2", "kept=1")
 }
 
 // testCloseDuringASlowScan checks that a slow scan of many rows, such as a backup, does not block Close.
 func testCloseDuringASlowScan(t *testing.T, o engine.Opener) {
 	const rows = 9000 // enough rows to detect, even on a slow machine, that Close waits for the scan
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
-			b.Put(meta, fmt.Appendf(nil, "%04d", i), []byte("1"))
+			b.Put(metaSpace, fmt.Appendf(nil, "%04d", i), []byte("1"))
 		}
 	})
 	s, read, closed := e.snapshot(), 0, make(chan struct{})
-	err := s.Scan(meta, nil, nil, func(_, _ []byte) (bool, error) {
+	err := s.Scan(metaSpace, nil, nil, func(_, _ []byte) (bool, error) {
 		if read++; read == 1 {
 			go func() {
 				defer close(closed)
@@ -93,9 +93,9 @@ func testCloseDuringASlowScan(t *testing.T, o engine.Opener) {
 	<-closed
 }
 
-// writeGenerations applies batches until stop is closed. Each batch sets all MetaSpace rows to the same new
+// applyNumberedBatches applies batches until stop is closed. Each batch sets all MetaSpace rows to the same new
 // number, and advances a sliding window of RevisionsSpace rows.
-func writeGenerations(e *testEngine, stop <-chan struct{}, done *atomic.Uint64) error {
+func applyNumberedBatches(e *testEngine, stop <-chan struct{}, done *atomic.Uint64) error {
 	b := engine.NewBatch()
 	for i := uint64(1); ; i++ {
 		select {
@@ -104,7 +104,7 @@ func writeGenerations(e *testEngine, stop <-chan struct{}, done *atomic.Uint64) 
 		default:
 		}
 		b.Reset()
-		addGeneration(b, i)
+		fillNumberedBatch(b, i)
 		if err := e.Apply(b); err != nil {
 			return err
 		}
@@ -113,32 +113,32 @@ func writeGenerations(e *testEngine, stop <-chan struct{}, done *atomic.Uint64) 
 }
 
 const (
-	generationRows = 20
-	windowRows     = 50
+	metaRowsPerBatch   = 20
+	revisionWindowRows = 50
 )
 
-// addGeneration adds the operations that turn state i-1 into state i to b.
-func addGeneration(b *engine.Batch, i uint64) {
+// fillNumberedBatch adds the operations that turn state i-1 into state i to b.
+func fillNumberedBatch(b *engine.Batch, i uint64) {
 	number := binary.BigEndian.AppendUint64(nil, i)
-	for row := range generationRows {
-		b.Put(meta, []byte{byte(row)}, number)
+	for row := range metaRowsPerBatch {
+		b.Put(metaSpace, []byte{byte(row)}, number)
 	}
-	b.Put(revisions, number, number)
-	if i > windowRows {
-		last := binary.BigEndian.AppendUint64(nil, i-windowRows)
+	b.Put(revisionsSpace, number, number)
+	if i > revisionWindowRows {
+		last := binary.BigEndian.AppendUint64(nil, i-revisionWindowRows)
 		if i%2 == 0 {
-			b.DeleteRange(revisions, binary.BigEndian.AppendUint64(nil, i-windowRows-1), append(last, 0))
+			b.DeleteRange(revisionsSpace, binary.BigEndian.AppendUint64(nil, i-revisionWindowRows-1), append(last, 0))
 		} else {
-			b.Delete(revisions, last)
+			b.Delete(revisionsSpace, last)
 		}
 	}
 }
 
-// checkGeneration checks that a reader sees the complete state of a single batch, and returns
+// readConsistentBatchNumber checks that a reader sees the complete state of a single batch, and returns
 // its number.
-func checkGeneration(r engine.Reader) (uint64, error) {
+func readConsistentBatchNumber(r engine.Reader) (uint64, error) {
 	var states []uint64
-	err := r.Scan(meta, nil, nil, func(_, value []byte) (bool, error) {
+	err := r.Scan(metaSpace, nil, nil, func(_, value []byte) (bool, error) {
 		states = append(states, binary.BigEndian.Uint64(value))
 		return true, nil
 	})
@@ -147,16 +147,16 @@ func checkGeneration(r engine.Reader) (uint64, error) {
 	}
 	state := states[0]
 	for _, s := range states {
-		if s != state || len(states) != generationRows {
+		if s != state || len(states) != metaRowsPerBatch {
 			return 0, fmt.Errorf("rows of different batches: %v", states)
 		}
 	}
 	low := uint64(1)
-	if state > windowRows {
-		low = state - windowRows + 1
+	if state > revisionWindowRows {
+		low = state - revisionWindowRows + 1
 	}
 	next := low
-	err = r.Scan(revisions, nil, nil, func(key, value []byte) (bool, error) {
+	err = r.Scan(revisionsSpace, nil, nil, func(key, value []byte) (bool, error) {
 		if k := binary.BigEndian.Uint64(key); k != next || string(value) != string(key) {
 			return false, fmt.Errorf("state %d: found row %d, want %d", state, k, next)
 		}
@@ -172,19 +172,19 @@ func checkGeneration(r engine.Reader) (uint64, error) {
 // testSnapshotsUnderWrites checks that snapshots are consistent, up to date and immutable while a writer is
 // running.
 func testSnapshotsUnderWrites(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	stop := make(chan struct{})
 	var done atomic.Uint64
 	var readers, writer sync.WaitGroup
 	writer.Go(func() {
-		if err := writeGenerations(e, stop, &done); err != nil {
+		if err := applyNumberedBatches(e, stop, &done); err != nil {
 			t.Errorf("write: %v", err)
 		}
 	})
 	for range 3 {
 		readers.Go(func() {
 			for range 60 {
-				if err := checkSnapshot(e, &done); err != nil {
+				if err := checkSnapshotConsistency(e, &done); err != nil {
 					t.Error(err)
 					return
 				}
@@ -194,19 +194,19 @@ func testSnapshotsUnderWrites(t *testing.T, o engine.Opener) {
 	readers.Wait()
 	close(stop)
 	writer.Wait()
-	if err := checkSnapshot(e, &done); err != nil {
+	if err := checkSnapshotConsistency(e, &done); err != nil {
 		t.Error(err)
 	}
 }
 
-func checkSnapshot(e *testEngine, done *atomic.Uint64) (err error) {
+func checkSnapshotConsistency(e *testEngine, done *atomic.Uint64) (err error) {
 	before := done.Load()
 	s, err := e.Snapshot()
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	first, err := checkGeneration(s)
+	first, err := readConsistentBatchNumber(s)
 	if err != nil {
 		return err
 	}
@@ -214,7 +214,7 @@ func checkSnapshot(e *testEngine, done *atomic.Uint64) (err error) {
 		return fmt.Errorf("the snapshot shows state %d, but %d was applied before", first, before)
 	}
 	for range 3 {
-		if again, err := checkGeneration(s); err != nil || again != first {
+		if again, err := readConsistentBatchNumber(s); err != nil || again != first {
 			return fmt.Errorf("the snapshot moved from state %d to %d (%v)", first, again, err)
 		}
 	}
@@ -224,23 +224,23 @@ func checkSnapshot(e *testEngine, done *atomic.Uint64) (err error) {
 // testReadersSeeWholeBatches checks that reads of the engine itself see only whole batches while a writer is
 // running.
 func testReadersSeeWholeBatches(t *testing.T, o engine.Opener) {
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	stop := make(chan struct{})
 	var done atomic.Uint64
 	var readers, writer sync.WaitGroup
 	writer.Go(func() {
-		if err := writeGenerations(e, stop, &done); err != nil {
+		if err := applyNumberedBatches(e, stop, &done); err != nil {
 			t.Errorf("write: %v", err)
 		}
 	})
-	keys, values := make([][]byte, generationRows), make([][]byte, generationRows)
+	keys, values := make([][]byte, metaRowsPerBatch), make([][]byte, metaRowsPerBatch)
 	for i := range keys {
 		keys[i] = []byte{byte(i)}
 	}
 	readers.Go(func() {
 		for range 300 {
 			before := done.Load()
-			if _, err := e.GetMany(meta, keys, values, nil); err != nil {
+			if _, err := e.GetMany(metaSpace, keys, values, nil); err != nil {
 				t.Errorf("get many: %v", err)
 				return
 			}
@@ -255,7 +255,7 @@ func testReadersSeeWholeBatches(t *testing.T, o engine.Opener) {
 	readers.Go(func() {
 		for range 300 {
 			before := done.Load()
-			v, ok, err := e.Get(meta, keys[3])
+			v, ok, err := e.Get(metaSpace, keys[3])
 			if err != nil || (before > 0 && (!ok || binary.BigEndian.Uint64(v) < before)) {
 				t.Errorf("get: %x, %v, %v, applied before: %d", v, ok, err, before)
 				return

@@ -14,7 +14,7 @@ import (
 // where the engine still holds deleted rows.
 func testScanStep(t *testing.T, o engine.Opener) {
 	const rows, stepRows = 5000, 100
-	e := openNew(t, o)
+	e := openEngineInTempDir(t, o)
 	key := func(i int) string { return fmt.Sprintf("%06d", i) }
 	number := func(key []byte) int {
 		n, _ := strconv.Atoi(string(key)) // 0 for the bound ""
@@ -22,7 +22,7 @@ func testScanStep(t *testing.T, o engine.Opener) {
 	}
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
-			b.Put(revisions, []byte(key(i)), []byte("v"))
+			b.Put(revisionsSpace, []byte(key(i)), []byte("v"))
 		}
 	})
 	pinned, err := e.Snapshot() // pins the deleted rows
@@ -36,16 +36,16 @@ func testScanStep(t *testing.T, o engine.Opener) {
 			if i > 1000 && i < 1300 || i%1900 == 7 {
 				want = append(want, key(i))
 			} else {
-				b.Delete(revisions, []byte(key(i)))
+				b.Delete(revisionsSpace, []byte(key(i)))
 			}
 		}
 	})
 	steps := func(from, to string) (got []string) {
 		t.Helper()
-		for next := bound(from); ; {
+		for next := rangeBoundOrNil(from); ; {
 			last, found := number(next), 0
 			var err error
-			next, err = e.ScanStep(revisions, next, bound(to), stepRows, func(k, v []byte) error {
+			next, err = e.ScanBounded(revisionsSpace, next, rangeBoundOrNil(to), stepRows, func(k, v []byte) error {
 				if string(v) != "v" {
 					t.Errorf("row %s has the value %q", k, v)
 				}
@@ -77,16 +77,16 @@ func testScanStep(t *testing.T, o engine.Opener) {
 	}
 	e.apply(func(b *engine.Batch) {
 		for i := range 3 {
-			b.Put(meta, []byte{byte(i)}, make([]byte, engine.MaxScanStepBytes))
+			b.Put(metaSpace, []byte{byte(i)}, make([]byte, engine.MaxBoundedScanBytes))
 		}
 	})
 	large := 0
-	next, err := e.ScanStep(meta, nil, nil, stepRows, func(_, _ []byte) error { large++; return nil })
+	next, err := e.ScanBounded(metaSpace, nil, nil, stepRows, func(_, _ []byte) error { large++; return nil })
 	if err != nil || large != 1 || string(next) != "\x01" {
 		t.Errorf("ScanStep returned %d large rows, next key %x and error %v", large, next, err)
 	}
 	refused := errors.New("refused")
-	if _, err := e.ScanStep(revisions, nil, nil, stepRows, func(_, _ []byte) error { return refused }); !errors.Is(err, refused) {
+	if _, err := e.ScanBounded(revisionsSpace, nil, nil, stepRows, func(_, _ []byte) error { return refused }); !errors.Is(err, refused) {
 		t.Errorf("got error %v, want the callback's error", err)
 	}
 }

@@ -13,28 +13,28 @@ import (
 )
 
 // checkArena checks that the chunks account for exactly the existing rows.
-func checkArena(t *testing.T, s *space) {
+func checkArena(t *testing.T, s *versionedTable) {
 	t.Helper()
 	chunks := *s.arena.chunks.Load()
 	live := make([]int, len(chunks))
-	count := func(r *row) int64 {
-		var buf keyBuffer
-		_, _, size := s.arena.row(r.location, &buf)
-		live[r.chunk] += size
+	count := func(r *rowVersion) int64 {
+		var buf revisionKeyBuffer
+		_, _, size := s.arena.decodeRowAt(r.arenaLocation, &buf)
+		live[r.chunkIndex] += size
 		return int64(size)
 	}
 	var held int64
-	for l, _ := s.tree.seek(nil); l != nil; l = l.next {
-		for i := range l.n {
-			if size := count(&l.rows[i]); !l.rows[i].deleted() {
+	for l, _ := s.latestVersions.seek(nil); l != nil; l = l.nextLeaf {
+		for i := range l.rowCount {
+			if size := count(&l.rows[i]); !l.rows[i].isTombstone() {
 				held += size
 			}
 		}
 	}
-	if held != s.arenaBytes {
-		t.Errorf("the live rows have %d bytes, counted are %d", held, s.arenaBytes)
+	if held != s.liveArenaBytes {
+		t.Errorf("the live rows have %d bytes, counted are %d", held, s.liveArenaBytes)
 	}
-	for _, versions := range s.older {
+	for _, versions := range s.olderVersionsByKey {
 		for i := range versions {
 			count(&versions[i])
 		}
@@ -42,11 +42,11 @@ func checkArena(t *testing.T, s *space) {
 	var all int64
 	for i, c := range chunks {
 		all += int64(len(c.data))
-		if c.live != live[i] || c.live > c.used || c.used > len(c.data) {
-			t.Errorf("chunk %d: %d of %d bytes live, %d used; its rows have %d", i, c.live, len(c.data), c.used, live[i])
+		if c.liveBytes != live[i] || c.liveBytes > c.usedBytes || c.usedBytes > len(c.data) {
+			t.Errorf("chunk %d: %d of %d bytes live, %d used; its rows have %d", i, c.liveBytes, len(c.data), c.usedBytes, live[i])
 		}
 	}
-	if bytes := s.arena.bytes.Load(); all != bytes {
+	if bytes := s.arena.totalBytes.Load(); all != bytes {
 		t.Errorf("the heap counts %d bytes, has %d", bytes, all)
 	}
 }
@@ -59,7 +59,7 @@ func TestArenaEvacuatesSparseChunks(t *testing.T) {
 	value := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, 100+i%3000+i%7/6*(40<<10)) }
 	const rows = 2000
 	for i := range rows {
-		apply(t, e, func(b *engine.Batch) { b.Put(engine.Revisions, fmt.Appendf(nil, "%05d", i), value(i)) })
+		apply(t, e, func(b *engine.Batch) { b.Put(engine.RevisionsSpace, fmt.Appendf(nil, "%05d", i), value(i)) })
 	}
 	snap, err := e.Snapshot()
 	if err != nil {
@@ -67,12 +67,12 @@ func TestArenaEvacuatesSparseChunks(t *testing.T) {
 	}
 	kept := make([][]byte, rows)
 	for i := range kept {
-		kept[i], _, _ = snap.Get(engine.Revisions, fmt.Appendf(nil, "%05d", i))
+		kept[i], _, _ = snap.Get(engine.RevisionsSpace, fmt.Appendf(nil, "%05d", i))
 	}
 	for n := range 10 * rows {
 		if n == 5*rows {
 			for i := range kept {
-				if got, _, err := snap.Get(engine.Revisions, fmt.Appendf(nil, "%05d", i)); err != nil || !bytes.Equal(got, value(i)) {
+				if got, _, err := snap.Get(engine.RevisionsSpace, fmt.Appendf(nil, "%05d", i)); err != nil || !bytes.Equal(got, value(i)) {
 					t.Fatalf("row %d of the snapshot: %d bytes, %v", i, len(got), err)
 				}
 			}
@@ -82,13 +82,13 @@ func TestArenaEvacuatesSparseChunks(t *testing.T) {
 			i := rng.IntN(rows)
 			key := fmt.Appendf(nil, "%05d", i)
 			if n%3 == 0 {
-				b.Delete(engine.Revisions, key)
+				b.Delete(engine.RevisionsSpace, key)
 			} else {
-				b.Put(engine.Revisions, key, value(i+n))
+				b.Put(engine.RevisionsSpace, key, value(i+n))
 			}
 		})
 		if n%2000 == 0 {
-			checkArena(t, e.spaces[engine.Revisions])
+			checkArena(t, e.tableBySpace[engine.RevisionsSpace])
 		}
 	}
 	for i := range kept {
@@ -96,16 +96,16 @@ func TestArenaEvacuatesSparseChunks(t *testing.T) {
 			t.Fatalf("value %d changed in a reader's hands", i)
 		}
 	}
-	s := e.spaces[engine.Revisions]
-	if bytes, most := s.arena.bytes.Load(), 5*s.liveBytes/2+4*chunkBytes; bytes > most {
-		t.Errorf("%d bytes for %d live ones", bytes, s.liveBytes)
+	s := e.tableBySpace[engine.RevisionsSpace]
+	if bytes, most := s.arena.totalBytes.Load(), 5*s.liveKeyValueBytes/2+4*maxChunkBytes; bytes > most {
+		t.Errorf("%d bytes for %d live ones", bytes, s.liveKeyValueBytes)
 	}
 	if err := e.Defragment(0); err != nil {
 		t.Fatal(err)
 	}
 	checkArena(t, s)
-	if bytes, most := s.arena.bytes.Load(), 5*s.liveBytes/4+2*chunkBytes; bytes > most {
-		t.Errorf("%d bytes for %d live ones after a defragmentation", bytes, s.liveBytes)
+	if bytes, most := s.arena.totalBytes.Load(), 5*s.liveKeyValueBytes/4+2*maxChunkBytes; bytes > most {
+		t.Errorf("%d bytes for %d live ones after a defragmentation", bytes, s.liveKeyValueBytes)
 	}
 }
 
@@ -115,14 +115,14 @@ func TestApplyMovesALittleAtATime(t *testing.T) {
 	e := openMemory(t)
 	const rows, valueBytes = 2000, 20 << 10
 	for i := range rows {
-		apply(t, e, func(b *engine.Batch) { b.Put(engine.Revisions, number(i), make([]byte, valueBytes)) })
+		apply(t, e, func(b *engine.Batch) { b.Put(engine.RevisionsSpace, number(i), make([]byte, valueBytes)) })
 	}
-	s := e.spaces[engine.Revisions]
-	places := func() map[location]bool {
-		all := map[location]bool{}
-		for l, _ := s.tree.seek(nil); l != nil; l = l.next {
-			for i := range l.n {
-				all[l.rows[i].location] = true
+	s := e.tableBySpace[engine.RevisionsSpace]
+	places := func() map[arenaLocation]bool {
+		all := map[arenaLocation]bool{}
+		for l, _ := s.latestVersions.seek(nil); l != nil; l = l.nextLeaf {
+			for i := range l.rowCount {
+				all[l.rows[i].arenaLocation] = true
 			}
 		}
 		return all
@@ -131,11 +131,11 @@ func TestApplyMovesALittleAtATime(t *testing.T) {
 	garbage := func(b *engine.Batch) {
 		for i := range rows {
 			if i%3 > 0 {
-				b.Delete(engine.Revisions, number(i))
+				b.Delete(engine.RevisionsSpace, number(i))
 			}
 		}
 	}
-	for steps := 0; len(s.arena.sparse) > 0 || steps == 0; steps++ {
+	for steps := 0; len(s.arena.sparseChunkIndexes) > 0 || steps == 0; steps++ {
 		apply(t, e, garbage)
 		garbage = func(*engine.Batch) {}
 		now, moved := places(), 0
@@ -155,8 +155,8 @@ func TestApplyMovesALittleAtATime(t *testing.T) {
 // bytes.
 func TestArenaRoundTripsKeys(t *testing.T) {
 	numbers := func(prefix uint32, main, sub uint64, end string) []byte {
-		n := revisionKey{main: main, prefix: prefix, sub: sub << 1}
-		return append(n.key(new(keyBuffer)), end...)
+		n := revisionKey{mainRevision: main, prefix: prefix, subRevisionAndTombstone: sub << 1}
+		return append(n.encode(new(revisionKeyBuffer)), end...)
 	}
 	const most = math.MaxUint64
 	for name, keys := range map[string][][]byte{
@@ -169,30 +169,30 @@ func TestArenaRoundTripsKeys(t *testing.T) {
 		"other separators": {bytes.Repeat([]byte{'t'}, revisionKeyLen), bytes.Repeat([]byte{'t'}, maxRevisionKeyLen), numbers(1, 5, 0, "")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := newArena()
-			var places []location
+			h := newRowArena()
+			var places []arenaLocation
 			for i, key := range keys {
-				places = append(places, h.put(key, bytes.Repeat([]byte{byte(i)}, i*100)).location)
+				places = append(places, h.appendRow(key, bytes.Repeat([]byte{byte(i)}, i*100)).arenaLocation)
 			}
 			size := 0
 			for i, p := range places {
-				var buf keyBuffer
-				key, value, n := h.row(p, &buf)
+				var buf revisionKeyBuffer
+				key, value, n := h.decodeRowAt(p, &buf)
 				if !bytes.Equal(key, keys[i]) || !bytes.Equal(value, bytes.Repeat([]byte{byte(i)}, i*100)) || value == nil {
 					t.Errorf("key %x came back as %x with %d bytes", keys[i], key, len(value))
 				}
 				size += n
 			}
-			if used := h.chunk(places[0].chunk).used; size != used {
+			if used := h.chunkAt(places[0].chunkIndex).usedBytes; size != used {
 				t.Errorf("rows take %d bytes, the chunk has %d", size, used)
 			}
 		})
 	}
-	h := newArena()
+	h := newRowArena()
 	for i := range uint64(1000) {
-		h.put(numbers(3, 1<<40+i, 0, ""), []byte("v"))
+		h.appendRow(numbers(3, 1<<40+i, 0, ""), []byte("v"))
 	}
-	if used := h.chunk(h.active).used; used > 5*1000 {
+	if used := h.chunkAt(h.activeChunkIndex).usedBytes; used > 5*1000 {
 		t.Errorf("1000 rows that count up take %d bytes", used)
 	}
 }
@@ -201,12 +201,14 @@ func TestArenaRoundTripsKeys(t *testing.T) {
 func TestDefragmentWithConcurrentWritersAndReaders(t *testing.T) {
 	e := openMemory(t)
 	const rows, rounds = 500, 200
-	key := func(i int) []byte { return revisionKey{main: uint64(i), prefix: 1}.key(new(keyBuffer)) }
+	key := func(i int) []byte {
+		return revisionKey{mainRevision: uint64(i), prefix: 1}.encode(new(revisionKeyBuffer))
+	}
 	value := func(i, round int) []byte { return bytes.Repeat([]byte{byte(i), byte(round)}, 200+i) }
 	write := func(round int) {
 		apply(t, e, func(b *engine.Batch) {
 			for i := round % 3; i < rows; i += 3 {
-				b.Put(engine.Revisions, key(i), value(i, round))
+				b.Put(engine.RevisionsSpace, key(i), value(i, round))
 			}
 		})
 	}
@@ -224,7 +226,7 @@ func TestDefragmentWithConcurrentWritersAndReaders(t *testing.T) {
 	})
 	others.Go(func() {
 		for i := 0; !done.Load(); i = (i + 1) % rows {
-			got, ok, err := e.Get(engine.Revisions, key(i))
+			got, ok, err := e.Get(engine.RevisionsSpace, key(i))
 			if err != nil || !ok || len(got) < 2 || !bytes.Equal(got, value(i, int(got[1]))) {
 				t.Errorf("row %d: %d bytes, %v", i, len(got), err)
 				return
@@ -236,21 +238,21 @@ func TestDefragmentWithConcurrentWritersAndReaders(t *testing.T) {
 	}
 	done.Store(true)
 	others.Wait()
-	checkArena(t, e.spaces[engine.Revisions])
+	checkArena(t, e.tableBySpace[engine.RevisionsSpace])
 }
 
 // A batch that names an unknown space leaves nothing behind.
 func TestRefusedBatchTakesNoMemory(t *testing.T) {
 	e := openMemory(t)
 	b := engine.NewBatch()
-	b.Put(engine.Meta, []byte("a"), []byte("1"))
-	b.Put(engine.Revisions, []byte("b"), []byte("2"))
+	b.Put(engine.MetaSpace, []byte("a"), []byte("1"))
+	b.Put(engine.RevisionsSpace, []byte("b"), []byte("2"))
 	b.Put(engine.SpaceCount, []byte("c"), []byte("3"))
-	b.Put(engine.Meta, []byte("d"), []byte("4"))
+	b.Put(engine.MetaSpace, []byte("d"), []byte("4"))
 	if err := e.Apply(b); err == nil {
 		t.Fatal("a batch for an unknown space was applied")
 	}
-	for _, s := range e.spaces {
+	for _, s := range e.tableBySpace {
 		checkArena(t, s)
 	}
 	if size := e.Size(0); size.UsedBytes != 0 {

@@ -32,7 +32,7 @@ func TestDefragmentWaitsForFlush(t *testing.T) {
 		defer e.Close()
 		b := engine.NewBatch()
 		for i := range byte(100) {
-			b.Put(engine.Revisions, []byte{i}, make([]byte, 100<<10))
+			b.Put(engine.RevisionsSpace, []byte{i}, make([]byte, 100<<10))
 		}
 		if err := e.Apply(b); err != nil {
 			t.Fatal(err)
@@ -41,7 +41,7 @@ func TestDefragmentWaitsForFlush(t *testing.T) {
 		go func() { flushed <- e.Flush() }()
 		synctest.Wait()
 		b.Reset()
-		b.DeleteRange(engine.Revisions, []byte{0}, []byte{100})
+		b.DeleteRange(engine.RevisionsSpace, []byte{0}, []byte{100})
 		if err := e.Apply(b); err != nil {
 			t.Fatal(err)
 		}

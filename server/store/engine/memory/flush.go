@@ -15,21 +15,21 @@ import (
 )
 
 const (
-	fileName = "dump"
-	// tempFileName is the name of a snapshot file while it is being written. A crash may leave it behind.
-	tempFileName = "dump.part"
+	snapshotFileName = "dump"
+	// tempSnapshotFileName is the name of a snapshot file while it is being written. A crash may leave it behind.
+	tempSnapshotFileName = "dump.part"
 
-	// syncChunkBytes is how much is written per fsync. The WAL on the same disk waits for each fsync, so a
+	// bytesPerFsync is how much is written per fsync. The WAL on the same disk waits for each fsync, so a
 	// single fsync would stall it for the whole file.
-	syncChunkBytes = 1 << 20
+	bytesPerFsync = 1 << 20
 )
 
 // Flush writes a new snapshot file and atomically replaces the old one. It needs memory only for one block
 // and a write buffer.
-func (e *memory) Flush() error {
+func (e *memoryEngine) Flush() error {
 	e.flushMu.Lock()
 	defer e.flushMu.Unlock()
-	snap, err := e.snapshot()
+	snap, err := e.openSnapshot()
 	if err != nil {
 		return err
 	}
@@ -41,94 +41,94 @@ func (e *memory) Flush() error {
 	return nil
 }
 
-func (e *memory) writeSnapshotFile(snap *snapshot) error {
-	tempPath := path.Join(e.dir, tempFileName)
+func (e *memoryEngine) writeSnapshotFile(snap *snapshot) error {
+	tempPath := path.Join(e.dir, tempSnapshotFileName)
 	f, err := e.fs.Create(tempPath)
 	if err != nil {
 		return err
 	}
-	w := &fileWriter{f: f}
-	if err := errors.Join(w.write(snap), f.Close()); err != nil {
+	w := &snapshotFileWriter{file: f}
+	if err := errors.Join(w.writeSnapshot(snap), f.Close()); err != nil {
 		return fmt.Errorf("write %s: %w", tempPath, err)
 	}
-	if err := e.fs.Rename(tempPath, path.Join(e.dir, fileName)); err != nil {
+	if err := e.fs.Rename(tempPath, path.Join(e.dir, snapshotFileName)); err != nil {
 		return err
 	}
-	e.fileBytes.Store(w.offset)
+	e.snapshotFileBytes.Store(w.writtenBytes)
 	return e.fs.SyncDir(e.dir)
 }
 
-// fileWriter writes a snapshot file sequentially.
-type fileWriter struct {
-	f disk.File
-	// offset is the number of bytes written.
-	offset int64
-	// out buffers complete blocks that have not been written yet.
-	out []byte
-	sum uint32
+// snapshotFileWriter writes a snapshot file sequentially.
+type snapshotFileWriter struct {
+	file disk.File
+	// writtenBytes is the number of bytes written.
+	writtenBytes int64
+	// pendingBlocks buffers complete blocks that have not been written yet.
+	pendingBlocks []byte
+	fileChecksum  uint32
 	// totalRowCount is the number of rows in the file. blockRowCount and blockPayload belong to the current
 	// block.
-	totalRows uint64
-	rows      uint32
-	payload   []byte
+	totalRowCount uint64
+	blockRowCount uint32
+	blockPayload  []byte
 }
 
-func (w *fileWriter) write(snap *snapshot) error {
-	w.out = appendHeader(w.out)
+func (w *snapshotFileWriter) writeSnapshot(snap *snapshot) error {
+	w.pendingBlocks = appendFileHeader(w.pendingBlocks)
 	for s := range engine.Space(engine.SpaceCount) {
 		err := snap.Scan(s, nil, nil, func(key, value []byte) (bool, error) {
-			return true, w.row(s, key, value)
+			return true, w.addRow(s, key, value)
 		})
 		if err != nil {
 			return err
 		}
-		if err := w.endBlock(s); err != nil {
+		if err := w.finishBlock(s); err != nil {
 			return err
 		}
 	}
-	trailer := binary.LittleEndian.AppendUint64(nil, w.totalRows)
-	trailer = binary.LittleEndian.AppendUint32(trailer, w.sum)
-	w.out, _ = appendBlock(w.out, kindTrailer, 0, 0, trailer)
-	return w.flush()
+	trailer := binary.LittleEndian.AppendUint64(nil, w.totalRowCount)
+	trailer = binary.LittleEndian.AppendUint32(trailer, w.fileChecksum)
+	w.pendingBlocks, _ = appendBlock(w.pendingBlocks, blockKindTrailer, 0, 0, trailer)
+	return w.writePendingBlocks()
 }
 
-func (w *fileWriter) row(s engine.Space, key, value []byte) error {
-	if rowLen := len(key) + len(value); len(w.payload) > 0 && len(w.payload)+rowLen > targetBlockBytes {
-		if err := w.endBlock(s); err != nil {
+func (w *snapshotFileWriter) addRow(s engine.Space, key, value []byte) error {
+	if rowLen := len(key) + len(value); len(w.blockPayload) > 0 && len(w.blockPayload)+rowLen > targetBlockBytes {
+		if err := w.finishBlock(s); err != nil {
 			return err
 		}
 	}
-	w.payload = appendRow(w.payload, key, value)
-	if uint64(len(w.payload)) > math.MaxUint32 {
-		return fmt.Errorf("a row of %d bytes does not fit in a block", len(w.payload))
+	w.blockPayload = appendRow(w.blockPayload, key, value)
+	if uint64(len(w.blockPayload)) > math.MaxUint32 {
+		return fmt.Errorf("a row of %d bytes does not fit in a block", len(w.blockPayload))
 	}
-	w.rows++
-	w.totalRows++
+	w.blockRowCount++
+	w.totalRowCount++
 	return nil
 }
 
-func (w *fileWriter) endBlock(s engine.Space) error {
-	if w.rows == 0 {
+func (w *snapshotFileWriter) finishBlock(s engine.Space) error {
+	if w.blockRowCount == 0 {
 		return nil
 	}
 	var crc uint32
-	w.out, crc = appendBlock(w.out, kindRows, s, w.rows, w.payload)
-	w.sum = addCRC(w.sum, crc)
-	w.rows, w.payload = 0, w.payload[:0]
-	if len(w.out) < syncChunkBytes {
+	w.pendingBlocks, crc = appendBlock(w.pendingBlocks, blockKindRows, s, w.blockRowCount, w.blockPayload)
+	w.fileChecksum = updateFileChecksum(w.fileChecksum, crc)
+	w.blockRowCount, w.blockPayload = 0, w.blockPayload[:0]
+	if len(w.pendingBlocks) < bytesPerFsync {
 		return nil
 	}
-	return w.flush()
+	return w.writePendingBlocks()
 }
 
-func (w *fileWriter) flush() error {
-	n, err := w.f.WriteAt(w.out, w.offset)
-	w.offset += int64(n)
-	w.out = w.out[:0]
+func (w *snapshotFileWriter) writePendingBlocks() error {
+	n, err := w.file.WriteAt(w.pendingBlocks, w.writtenBytes)
+	w.writtenBytes += int64(n)
+	w.pendingBlocks = w.pendingBlocks[:0]
 	if err != nil {
 		return err
 	}
-	return w.f.Sync()
+	return w.file.Sync()
 }
 
 func appendBlock(dst []byte, kind byte, s engine.Space, rows uint32, payload []byte) ([]byte, uint32) {
@@ -141,12 +141,12 @@ func appendBlock(dst []byte, kind byte, s engine.Space, rows uint32, payload []b
 	return append(dst, payload...), crc
 }
 
-// load fills an empty engine from its snapshot file, if there is one.
-func (e *memory) load() error {
+// loadSnapshotFile fills an empty engine from its snapshot file, if there is one.
+func (e *memoryEngine) loadSnapshotFile() error {
 	if err := e.prepareDir(); err != nil {
 		return err
 	}
-	name := path.Join(e.dir, fileName)
+	name := path.Join(e.dir, snapshotFileName)
 	f, err := e.fs.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -154,14 +154,14 @@ func (e *memory) load() error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(e.read(f), f.Close()); err != nil {
+	if err := errors.Join(e.readSnapshotFile(f), f.Close()); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	return nil
 }
 
 // prepareDir creates the directory durably and removes the temporary file of an interrupted Flush.
-func (e *memory) prepareDir() error {
+func (e *memoryEngine) prepareDir() error {
 	if err := e.fs.MkdirAll(e.dir); err != nil {
 		return err
 	}
@@ -174,21 +174,21 @@ func (e *memory) prepareDir() error {
 		return err
 	}
 	names, err := e.fs.List(e.dir)
-	if err != nil || !slices.Contains(names, tempFileName) {
+	if err != nil || !slices.Contains(names, tempSnapshotFileName) {
 		return err
 	}
-	return e.fs.Remove(path.Join(e.dir, tempFileName))
+	return e.fs.Remove(path.Join(e.dir, tempSnapshotFileName))
 }
 
-func (e *memory) read(f disk.File) error {
+func (e *memoryEngine) readSnapshotFile(f disk.File) error {
 	size, err := f.SizeBytes()
 	if err != nil {
 		return err
 	}
-	e.fileBytes.Store(size)
-	w := e.begin()
-	return decodeFile(io.NewSectionReader(f, 0, size), size, func(r fileRow) {
-		s := e.spaces[r.space]
-		s.put(w, s.arena.put(r.key, r.value), r.key, r.value)
+	e.snapshotFileBytes.Store(size)
+	w := e.beginBatch()
+	return decodeSnapshotFile(io.NewSectionReader(f, 0, size), size, func(r snapshotFileRow) {
+		s := e.tableBySpace[r.space]
+		s.put(w, s.arena.appendRow(r.key, r.value), r.key, r.value)
 	})
 }

@@ -18,8 +18,8 @@ func FuzzDumpDamage(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(uint32(0), uint32(1), uint32(0))
-	f.Add(uint32(headerBytes+4), uint32(0xff), uint32(0))
-	f.Add(uint32(headerBytes+blockHeaderBytes), uint32(1<<31), uint32(0))
+	f.Add(uint32(fileHeaderBytes+4), uint32(0xff), uint32(0))
+	f.Add(uint32(fileHeaderBytes+blockHeaderBytes), uint32(1<<31), uint32(0))
 	f.Add(uint32(0), uint32(0), uint32(trailerBytes))
 	f.Fuzz(func(t *testing.T, offset, xor, cut uint32) {
 		bad := bytes.Clone(good)
@@ -28,7 +28,7 @@ func FuzzDumpDamage(f *testing.F) {
 			bad[at+i] ^= byte(xor >> (8 * i))
 		}
 		bad = bad[:len(bad)-int(cut)%len(bad)]
-		err := decodeFile(bytes.NewReader(bad), int64(len(bad)), func(fileRow) {})
+		err := decodeSnapshotFile(bytes.NewReader(bad), int64(len(bad)), func(snapshotFileRow) {})
 		if bytes.Equal(bad, good) {
 			if err != nil {
 				t.Fatalf("the whole dump: %v", err)

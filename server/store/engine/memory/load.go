@@ -3,6 +3,6 @@ package memory
 import "metastore.io/metastore/server/store/engine"
 
 // BulkLoad applies the rows in batches, one partition at a time.
-func (e *memory) Load(s engine.Space, parts ...engine.Part) error {
+func (e *memoryEngine) BulkLoad(s engine.Space, parts ...engine.LoadPartition) error {
 	return engine.LoadInBatches(e, s, parts...)
 }

@@ -37,18 +37,18 @@ func (o Opener) Open(dir string) (engine.Engine, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	e := &memory{fs: o.FS, dir: dir, log: o.Logger}
-	for i := range e.spaces {
-		e.spaces[i] = newSpace()
+	e := &memoryEngine{fs: o.FS, dir: dir, log: o.Logger}
+	for i := range e.tableBySpace {
+		e.tableBySpace[i] = newVersionedTable()
 	}
-	if err := e.load(); err != nil {
+	if err := e.loadSnapshotFile(); err != nil {
 		return nil, fmt.Errorf("open memory engine: %w", err)
 	}
 	return e, nil
 }
 
-// memory implements engine.Engine.
-type memory struct {
+// memoryEngine implements engine.Engine.
+type memoryEngine struct {
 	fs  disk.FS
 	dir string
 	log *slog.Logger
@@ -64,19 +64,19 @@ type memory struct {
 	// to rows, so a reader sees all of a batch or none of it. It is never held during a callback or I/O. A
 	// batch's bytes are copied to the arena before mu is taken.
 	mu sync.RWMutex
-	// spaces is guarded by mu.
-	spaces [engine.SpaceCount]*space
-	// seq is the sequence number of the latest batch. It is guarded by mu.
-	seq uint64
+	// tableBySpace is guarded by mu.
+	tableBySpace [engine.SpaceCount]*versionedTable
+	// lastBatchSeq is the sequence number of the latest batch. It is guarded by mu.
+	lastBatchSeq uint64
 	// closed is guarded by mu.
 	closed bool
-	// fileBytes is the size of the latest snapshot file, or 0 if there is none.
-	fileBytes atomic.Int64
+	// snapshotFileBytes is the size of the latest snapshot file, or 0 if there is none.
+	snapshotFileBytes atomic.Int64
 
-	snapshots snapshotSet
+	openSnapshots snapshotSet
 	// currentApply and batchAllocations are scratch state of Apply, kept to avoid allocating.
-	current     writeContext
-	allocations []allocation
+	currentApply     applyContext
+	batchAllocations []arenaAllocation
 }
 
 // gcRowsPerApply is how many old versions each Apply frees, in addition to four per operation. That is enough
@@ -93,10 +93,10 @@ const gcMoveBytesPerApply = 1 << 20
 const maxRetainedAllocations = 16 << 10
 
 // Apply writes a batch atomically.
-func (e *memory) Apply(b *engine.Batch) error {
+func (e *memoryEngine) Apply(b *engine.Batch) error {
 	e.writeMu.Lock()
 	defer e.writeMu.Unlock()
-	if err := e.allocate(b); err != nil {
+	if err := e.copyRowsToArenas(b); err != nil {
 		return fmt.Errorf("apply: %w", err)
 	}
 	e.mu.Lock()
@@ -104,9 +104,9 @@ func (e *memory) Apply(b *engine.Batch) error {
 	if e.closed {
 		return engine.ErrClosed
 	}
-	w, rows := e.begin(), e.allocations
-	_ = b.Each(func(op engine.Op) error { // the callback never fails
-		s := e.spaces[op.Space]
+	w, rows := e.beginBatch(), e.batchAllocations
+	_ = b.ForEachOp(func(op engine.Op) error { // the callback never fails
+		s := e.tableBySpace[op.Space]
 		switch op.Kind {
 		case engine.OpPut:
 			s.put(w, rows[0], op.Key, op.Value)
@@ -114,7 +114,7 @@ func (e *memory) Apply(b *engine.Batch) error {
 		case engine.OpDelete:
 			s.remove(w, op.Key)
 		case engine.OpDeleteRange:
-			s.removeRange(w, op.Key, op.To)
+			s.removeRange(w, op.Key, op.RangeEnd)
 		}
 		return nil
 	})
@@ -124,49 +124,49 @@ func (e *memory) Apply(b *engine.Batch) error {
 
 // copyRowsToArenas copies a batch's rows into the arenas. Readers cannot see them until they are in the tree.
 // If the batch refers to an unknown space, it discards the copied rows and returns an error.
-func (e *memory) allocate(b *engine.Batch) error {
-	if cap(e.allocations) > maxRetainedAllocations {
-		e.allocations = nil
+func (e *memoryEngine) copyRowsToArenas(b *engine.Batch) error {
+	if cap(e.batchAllocations) > maxRetainedAllocations {
+		e.batchAllocations = nil
 	}
-	e.allocations = e.allocations[:0]
-	err := b.Each(func(op engine.Op) error {
-		if err := checkSpace(op.Space); err != nil {
+	e.batchAllocations = e.batchAllocations[:0]
+	err := b.ForEachOp(func(op engine.Op) error {
+		if err := validateSpace(op.Space); err != nil {
 			return err
 		}
 		if op.Kind == engine.OpPut {
-			e.allocations = append(e.allocations, e.spaces[op.Space].arena.put(op.Key, op.Value))
+			e.batchAllocations = append(e.batchAllocations, e.tableBySpace[op.Space].arena.appendRow(op.Key, op.Value))
 		}
 		return nil
 	})
 	if err != nil {
-		e.undoAllocate(b)
+		e.discardCopiedRows(b)
 	}
 	return err
 }
 
 // discardCopiedRows marks as garbage the rows that copyRowsToArenas copied before it failed.
-func (e *memory) undoAllocate(b *engine.Batch) {
+func (e *memoryEngine) discardCopiedRows(b *engine.Batch) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	rows := e.allocations
-	_ = b.Each(func(op engine.Op) error { // the callback never fails
+	rows := e.batchAllocations
+	_ = b.ForEachOp(func(op engine.Op) error { // the callback never fails
 		if op.Kind == engine.OpPut && len(rows) > 0 {
-			e.spaces[op.Space].arena.drop(rows[0].location, rows[0].size)
+			e.tableBySpace[op.Space].arena.markRowAsGarbage(rows[0].arenaLocation, rows[0].sizeBytes)
 			rows = rows[1:]
 		}
 		return nil
 	})
 }
 
-// begin starts the next batch. The caller must hold mu for writing.
-func (e *memory) begin() *writeContext {
-	e.seq++
-	e.current = writeContext{seq: e.seq, openSnapshots: e.snapshots.list(e.current.openSnapshots[:0])}
-	return &e.current
+// beginBatch starts the next batch. The caller must hold mu for writing.
+func (e *memoryEngine) beginBatch() *applyContext {
+	e.lastBatchSeq++
+	e.currentApply = applyContext{batchSeq: e.lastBatchSeq, openSnapshotSeqs: e.openSnapshots.appendOpenSeqs(e.currentApply.openSnapshotSeqs[:0])}
+	return &e.currentApply
 }
 
-func (e *memory) collectGarbage(w *writeContext, limit, maxBytes int) (more bool) {
-	for _, s := range e.spaces {
+func (e *memoryEngine) collectGarbage(w *applyContext, limit, maxBytes int) (more bool) {
+	for _, s := range e.tableBySpace {
 		more = s.collectGarbage(w, limit, maxBytes) || more
 	}
 	return more
@@ -174,47 +174,47 @@ func (e *memory) collectGarbage(w *writeContext, limit, maxBytes int) (more bool
 
 // Size counts the keys, the values and the tree. The engine may additionally hold unused space of up to a
 // quarter of the used size.
-func (e *memory) Size(int64) engine.Size {
+func (e *memoryEngine) Size(int64) engine.SpaceUsage {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
-	var size engine.Size
-	for _, s := range e.spaces {
+	var size engine.SpaceUsage
+	for _, s := range e.tableBySpace {
 		size.TotalBytes += s.totalBytes()
 		size.UsedBytes += s.usedBytes()
 	}
-	size.SpareBytes = size.UsedBytes / 4
+	size.AllowedUnusedBytes = size.UsedBytes / 4
 	return size
 }
 
-// FlushCostBytes estimates how much of the next snapshot file is already in the current one. If it returned
+// FlushOverheadBytes estimates how much of the next snapshot file is already in the current one. If it returned
 // the full size of the next file, an engine that only grows would never be flushed, and a restart would have
 // to replay everything.
-func (e *memory) FlushCostBytes() int64 {
+func (e *memoryEngine) FlushOverheadBytes() int64 {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	var n int64
-	for _, s := range e.spaces {
-		n += s.liveBytes
+	for _, s := range e.tableBySpace {
+		n += s.liveKeyValueBytes
 	}
-	return min(n, e.fileBytes.Load())
+	return min(n, e.snapshotFileBytes.Load())
 }
 
 // InMemory returns true.
-func (e *memory) InMemory() bool { return true }
+func (e *memoryEngine) InMemory() bool { return true }
 
 // Defragment incrementally frees old versions that no snapshot needs and evacuates fragmented chunks. Go's
 // garbage collector then releases the memory. Defragment waits for a Flush in progress.
-func (e *memory) Defragment(int64) error {
+func (e *memoryEngine) Defragment(int64) error {
 	e.flushMu.Lock()
 	defer e.flushMu.Unlock()
-	more, err := e.defragment(true)
+	more, err := e.defragmentStep(true)
 	for more && err == nil {
-		more, err = e.defragment(false)
+		more, err = e.defragmentStep(false)
 	}
 	return err
 }
 
-func (e *memory) defragment(first bool) (more bool, err error) {
+func (e *memoryEngine) defragmentStep(first bool) (more bool, err error) {
 	e.writeMu.Lock()
 	defer e.writeMu.Unlock()
 	e.mu.Lock()
@@ -223,29 +223,29 @@ func (e *memory) defragment(first bool) (more bool, err error) {
 		return false, engine.ErrClosed
 	}
 	if first {
-		for _, s := range e.spaces {
+		for _, s := range e.tableBySpace {
 			s.arena.queueFragmentedChunks()
 		}
 	}
-	return e.collectGarbage(&writeContext{seq: e.seq, openSnapshots: e.snapshots.list(nil)}, gcRowsPerApply, gcMoveBytesPerApply), nil
+	return e.collectGarbage(&applyContext{batchSeq: e.lastBatchSeq, openSnapshotSeqs: e.openSnapshots.appendOpenSeqs(nil)}, gcRowsPerApply, gcMoveBytesPerApply), nil
 }
 
 // Close frees the rows. Open snapshots return ErrClosed afterwards.
-func (e *memory) Close() error {
+func (e *memoryEngine) Close() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.closed {
 		return engine.ErrClosed
 	}
 	e.closed = true
-	for i := range e.spaces {
-		e.spaces[i].arena.close()
-		e.spaces[i] = newSpace()
+	for i := range e.tableBySpace {
+		e.tableBySpace[i].arena.close()
+		e.tableBySpace[i] = newVersionedTable()
 	}
 	return nil
 }
 
-func checkSpace(s engine.Space) error {
+func validateSpace(s engine.Space) error {
 	if s >= engine.SpaceCount {
 		return fmt.Errorf("invalid space %d: there are only %d spaces", s, engine.SpaceCount)
 	}

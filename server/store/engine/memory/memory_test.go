@@ -17,5 +17,5 @@ func TestSoakContract(t *testing.T) {
 }
 
 func BenchmarkMemory(b *testing.B) {
-	enginetest.Bench(b, Opener{})
+	enginetest.RunBenchmarks(b, Opener{})
 }

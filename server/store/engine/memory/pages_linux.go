@@ -2,8 +2,8 @@ package memory
 
 import "golang.org/x/sys/unix"
 
-// prefault asks the kernel to populate all pages of new memory at once. On a virtual machine, faulting them
+// prefaultPages asks the kernel to populate all pages of new memory at once. On a virtual machine, faulting them
 // in one by one costs several times as much.
-func prefault(b []byte) {
+func prefaultPages(b []byte) {
 	_ = unix.Madvise(b, unix.MADV_POPULATE_WRITE) // older kernels reject this and fault pages in on demand
 }

@@ -2,4 +2,4 @@
 
 package memory
 
-func prefault([]byte) {}
+func prefaultPages([]byte) {}

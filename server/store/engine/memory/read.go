@@ -8,28 +8,28 @@ import (
 )
 
 const (
-	// A scan reads firstChunkRows rows under its first lock acquisition, because many scans stop early, and
-	// then more each time, up to maxChunkRows.
-	firstChunkRows, maxChunkRows = 16, 512
-	// getChunkKeys is how many keys GetMany looks up per lock acquisition.
-	getChunkKeys = 256
+	// A scan reads firstScanBatchRows rows under its first lock acquisition, because many scans stop early, and
+	// then more each time, up to maxScanBatchRows.
+	firstScanBatchRows, maxScanBatchRows = 16, 512
+	// maxKeysPerReadLock is how many keys GetMany looks up per lock acquisition.
+	maxKeysPerReadLock = 256
 )
 
 // latestSeq is a sequence number at which reads see the latest version.
 const latestSeq = seqMask
 
 // Get reads the latest value of a key.
-func (e *memory) Get(s engine.Space, key []byte) ([]byte, bool, error) {
-	return e.get(s, key, latestSeq)
+func (e *memoryEngine) Get(s engine.Space, key []byte) ([]byte, bool, error) {
+	return e.getAtSeq(s, key, latestSeq)
 }
 
 // GetMany reads several keys from one consistent view. It does not copy values, so it always looks up all
 // keys.
-func (e *memory) GetMany(s engine.Space, keys, values [][]byte, _ *engine.Scratch) (int, error) {
-	if len(keys) <= getChunkKeys {
-		return len(keys), e.getMany(s, keys, values, latestSeq)
+func (e *memoryEngine) GetMany(s engine.Space, keys, values [][]byte, _ *engine.ScratchAllocator) (int, error) {
+	if len(keys) <= maxKeysPerReadLock {
+		return len(keys), e.getManyAtSeq(s, keys, values, latestSeq)
 	}
-	snap, err := e.snapshot()
+	snap, err := e.openSnapshot()
 	if err != nil {
 		return 0, err
 	}
@@ -38,8 +38,8 @@ func (e *memory) GetMany(s engine.Space, keys, values [][]byte, _ *engine.Scratc
 }
 
 // Scan reads rows from a temporary snapshot.
-func (e *memory) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
-	snap, err := e.snapshot()
+func (e *memoryEngine) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+	snap, err := e.openSnapshot()
 	if err != nil {
 		return err
 	}
@@ -47,19 +47,19 @@ func (e *memory) Scan(s engine.Space, from, to []byte, fn func(key, value []byte
 	return snap.Scan(s, from, to, fn)
 }
 
-// ScanStep implements engine.Engine. It takes no snapshot, which would retain deleted rows.
-func (e *memory) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
-	if err := checkSpace(s); err != nil {
+// ScanBounded implements engine.Engine. It takes no snapshot, which would retain deleted rows.
+func (e *memoryEngine) ScanBounded(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
+	if err := validateSpace(s); err != nil {
 		return nil, err
 	}
-	n := max(min(maxRows, maxChunkRows), 1)
-	rows, buffers := make([]keyValue, 0, n), make([]keyBuffer, n)
+	n := max(min(maxRows, maxScanBatchRows), 1)
+	rows, buffers := make([]keyValue, 0, n), make([]revisionKeyBuffer, n)
 	for bytes := 0; ; {
-		if rows, from, err = e.scanChunk(s, rows[:0], buffers, from, to, latestSeq, n); err != nil {
+		if rows, from, err = e.scanNextRows(s, rows[:0], buffers, from, to, latestSeq, n); err != nil {
 			return nil, err
 		}
 		for _, r := range rows {
-			if bytes >= engine.MaxScanStepBytes {
+			if bytes >= engine.MaxBoundedScanBytes {
 				return slices.Clone(r.key), nil
 			}
 			if err := fn(r.key, r.value); err != nil {
@@ -74,26 +74,26 @@ func (e *memory) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(
 }
 
 // Snapshot returns a view of the current state.
-func (e *memory) Snapshot() (engine.Snapshot, error) {
-	s, err := e.snapshot()
+func (e *memoryEngine) Snapshot() (engine.Snapshot, error) {
+	s, err := e.openSnapshot()
 	if err != nil {
 		return nil, err // not s: it would be a non-nil interface
 	}
 	return s, nil
 }
 
-func (e *memory) snapshot() (*snapshot, error) {
+func (e *memoryEngine) openSnapshot() (*snapshot, error) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	if e.closed {
 		return nil, engine.ErrClosed
 	}
-	e.snapshots.add(e.seq)
-	return &snapshot{e: e, seq: e.seq}, nil
+	e.openSnapshots.add(e.lastBatchSeq)
+	return &snapshot{engine: e, batchSeq: e.lastBatchSeq}, nil
 }
 
-func (e *memory) get(s engine.Space, key []byte, seq uint64) ([]byte, bool, error) {
-	if err := checkSpace(s); err != nil {
+func (e *memoryEngine) getAtSeq(s engine.Space, key []byte, seq uint64) ([]byte, bool, error) {
+	if err := validateSpace(s); err != nil {
 		return nil, false, err
 	}
 	e.mu.RLock()
@@ -101,20 +101,20 @@ func (e *memory) get(s engine.Space, key []byte, seq uint64) ([]byte, bool, erro
 	if e.closed {
 		return nil, false, engine.ErrClosed
 	}
-	sp := e.spaces[s]
-	if r := sp.tree.get(key); r != nil {
-		if r = sp.versionAt(r, seq); r != nil {
-			var buf keyBuffer
-			_, value, _ := sp.arena.row(r.location, &buf)
+	sp := e.tableBySpace[s]
+	if r := sp.latestVersions.get(key); r != nil {
+		if r = sp.versionVisibleAt(r, seq); r != nil {
+			var buf revisionKeyBuffer
+			_, value, _ := sp.arena.decodeRowAt(r.arenaLocation, &buf)
 			return value, true, nil
 		}
 	}
 	return nil, false, nil
 }
 
-// getMany looks up keys under one lock acquisition.
-func (e *memory) getMany(s engine.Space, keys, values [][]byte, seq uint64) error {
-	if err := checkSpace(s); err != nil {
+// getManyAtSeq looks up keys under one lock acquisition.
+func (e *memoryEngine) getManyAtSeq(s engine.Space, keys, values [][]byte, seq uint64) error {
+	if err := validateSpace(s); err != nil {
 		return err
 	}
 	e.mu.RLock()
@@ -122,35 +122,35 @@ func (e *memory) getMany(s engine.Space, keys, values [][]byte, seq uint64) erro
 	if e.closed {
 		return engine.ErrClosed
 	}
-	sp := e.spaces[s]
-	var near cursor
-	var buf keyBuffer
+	sp := e.tableBySpace[s]
+	var near treeCursor
+	var buf revisionKeyBuffer
 	for i, key := range keys {
 		values[i] = nil
-		if r := sp.tree.getNear(&near, key); r != nil {
-			if r = sp.versionAt(r, seq); r != nil {
-				_, values[i], _ = sp.arena.row(r.location, &buf)
+		if r := sp.latestVersions.getWithCursor(&near, key); r != nil {
+			if r = sp.versionVisibleAt(r, seq); r != nil {
+				_, values[i], _ = sp.arena.decodeRowAt(r.arenaLocation, &buf)
 			}
 		}
 	}
 	return nil
 }
 
-// scanChunk returns references to the next rows of a scan. It examines up to limit rows.
-func (e *memory) scanChunk(s engine.Space, dst []keyValue, buffers []keyBuffer, from, to []byte, seq uint64, limit int) (rows []keyValue, next []byte, err error) {
+// scanNextRows returns references to the next rows of a scan. It examines up to limit rows.
+func (e *memoryEngine) scanNextRows(s engine.Space, dst []keyValue, buffers []revisionKeyBuffer, from, to []byte, seq uint64, limit int) (rows []keyValue, next []byte, err error) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	if e.closed {
 		return nil, nil, engine.ErrClosed
 	}
-	rows, next = e.spaces[s].scanChunk(dst, buffers, from, to, seq, limit)
+	rows, next = e.tableBySpace[s].scanNextRows(dst, buffers, from, to, seq, limit)
 	return rows, next, nil
 }
 
 // snapshot implements engine.Snapshot.
 type snapshot struct {
-	e   *memory
-	seq uint64
+	engine   *memoryEngine
+	batchSeq uint64
 	// closed makes Close idempotent.
 	closed atomic.Bool
 }
@@ -159,16 +159,16 @@ func (s *snapshot) Get(sp engine.Space, key []byte) ([]byte, bool, error) {
 	if s.closed.Load() {
 		return nil, false, engine.ErrClosed
 	}
-	return s.e.get(sp, key, s.seq)
+	return s.engine.getAtSeq(sp, key, s.batchSeq)
 }
 
-func (s *snapshot) GetMany(sp engine.Space, keys, values [][]byte, _ *engine.Scratch) (int, error) {
+func (s *snapshot) GetMany(sp engine.Space, keys, values [][]byte, _ *engine.ScratchAllocator) (int, error) {
 	for done := 0; done < len(keys); {
 		if s.closed.Load() {
 			return done, engine.ErrClosed
 		}
-		to := min(len(keys), done+getChunkKeys)
-		if err := s.e.getMany(sp, keys[done:to], values[done:to], s.seq); err != nil {
+		to := min(len(keys), done+maxKeysPerReadLock)
+		if err := s.engine.getManyAtSeq(sp, keys[done:to], values[done:to], s.batchSeq); err != nil {
 			return done, err
 		}
 		done = to
@@ -179,16 +179,16 @@ func (s *snapshot) GetMany(sp engine.Space, keys, values [][]byte, _ *engine.Scr
 // Scan repeatedly collects references to a chunk of rows under the lock, and calls fn for them without the
 // lock. This is safe because row bytes are immutable.
 func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
-	if err := checkSpace(sp); err != nil {
+	if err := validateSpace(sp); err != nil {
 		return err
 	}
-	rows, buffers := make([]keyValue, 0, firstChunkRows), make([]keyBuffer, firstChunkRows)
+	rows, buffers := make([]keyValue, 0, firstScanBatchRows), make([]revisionKeyBuffer, firstScanBatchRows)
 	for {
 		if s.closed.Load() {
 			return engine.ErrClosed
 		}
 		var err error
-		rows, from, err = s.e.scanChunk(sp, rows[:0], buffers, from, to, s.seq, maxChunkRows)
+		rows, from, err = s.engine.scanNextRows(sp, rows[:0], buffers, from, to, s.batchSeq, maxScanBatchRows)
 		if err != nil {
 			return err
 		}
@@ -200,9 +200,9 @@ func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []b
 		if from == nil {
 			return nil
 		}
-		if n := cap(rows); n < maxChunkRows {
-			n = min(4*n, maxChunkRows)
-			rows, buffers = make([]keyValue, 0, n), make([]keyBuffer, n)
+		if n := cap(rows); n < maxScanBatchRows {
+			n = min(4*n, maxScanBatchRows)
+			rows, buffers = make([]keyValue, 0, n), make([]revisionKeyBuffer, n)
 		}
 	}
 }
@@ -215,6 +215,6 @@ func (s *snapshot) Close() error {
 
 func (s *snapshot) release() {
 	if s.closed.CompareAndSwap(false, true) {
-		s.e.snapshots.remove(s.seq)
+		s.engine.openSnapshots.remove(s.batchSeq)
 	}
 }

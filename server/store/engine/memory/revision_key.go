@@ -14,40 +14,40 @@ const (
 	revisionKeyLen    = 4 + 8 + 1 + 8
 	maxRevisionKeyLen = revisionKeyLen + 1
 
-	separator       = '_'
-	tombstoneSuffix = 't'
+	subRevisionSeparator = '_'
+	tombstoneSuffix      = 't'
 )
 
-// keyBuffer holds a revision key decoded from the compact encoding.
-type keyBuffer [maxRevisionKeyLen]byte
+// revisionKeyBuffer holds a revision key decoded from the compact encoding.
+type revisionKeyBuffer [maxRevisionKeyLen]byte
 
 // revisionKey is a parsed revision key.
 type revisionKey struct {
-	main   uint64
-	prefix uint32
-	// sub is twice the key's sub-revision, plus one for a tombstone (suffix 't'). It is usually 0.
-	sub uint64
+	mainRevision uint64
+	prefix       uint32
+	// subRevisionAndTombstone is twice the key's sub-revision, plus one for a tombstone (suffix 't'). It is usually 0.
+	subRevisionAndTombstone uint64
 }
 
 // parseRevisionKey parses key. ok reports whether it is a revision key.
 func parseRevisionKey(key []byte) (n revisionKey, ok bool) {
-	if len(key) != revisionKeyLen && (len(key) != maxRevisionKeyLen || key[revisionKeyLen] != tombstoneSuffix) || key[12] != separator {
+	if len(key) != revisionKeyLen && (len(key) != maxRevisionKeyLen || key[revisionKeyLen] != tombstoneSuffix) || key[12] != subRevisionSeparator {
 		return revisionKey{}, false
 	}
 	sub := binary.BigEndian.Uint64(key[13:])
 	n = revisionKey{
-		main: binary.BigEndian.Uint64(key[4:]), prefix: binary.BigEndian.Uint32(key),
-		sub: sub<<1 | uint64(len(key)-revisionKeyLen),
+		mainRevision: binary.BigEndian.Uint64(key[4:]), prefix: binary.BigEndian.Uint32(key),
+		subRevisionAndTombstone: sub<<1 | uint64(len(key)-revisionKeyLen),
 	}
 	return n, sub < 1<<32
 }
 
-// key encodes the key into buf.
-func (n revisionKey) key(buf *keyBuffer) []byte {
+// encode encodes the key into buf.
+func (n revisionKey) encode(buf *revisionKeyBuffer) []byte {
 	binary.BigEndian.PutUint32(buf[:], n.prefix)
-	binary.BigEndian.PutUint64(buf[4:], n.main)
-	buf[12] = separator
-	binary.BigEndian.PutUint64(buf[13:], n.sub>>1)
+	binary.BigEndian.PutUint64(buf[4:], n.mainRevision)
+	buf[12] = subRevisionSeparator
+	binary.BigEndian.PutUint64(buf[13:], n.subRevisionAndTombstone>>1)
 	buf[revisionKeyLen] = tombstoneSuffix
-	return buf[:revisionKeyLen+n.sub&1]
+	return buf[:revisionKeyLen+n.subRevisionAndTombstone&1]
 }

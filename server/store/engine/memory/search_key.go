@@ -12,8 +12,8 @@ type searchKey struct {
 	key []byte
 	// bytes0To3 and bytes4To11 hold those bytes of the key, big endian. A shorter key is padded with zeros.
 	// In a revision key, they are the keyspace prefix and the main revision.
-	head   uint64
-	prefix uint32
+	bytes4To11 uint64
+	bytes0To3  uint32
 }
 
 // separatorKey is a key that separates two children of a node.
@@ -28,25 +28,25 @@ func newSearchKey(key []byte) searchKey {
 	return searchKey{key, binary.BigEndian.Uint64(b[4:]), binary.BigEndian.Uint32(b[:])}
 }
 
-func head(key []byte) uint64 {
+func keyBytes4To11(key []byte) uint64 {
 	t := newSearchKey(key)
-	return t.head
+	return t.bytes4To11
 }
 
 // compare compares a separator with a key in byte order.
 func (s *separatorKey) compare(key *searchKey) int {
-	if s.prefix != key.prefix {
-		return cmp.Compare(s.prefix, key.prefix)
+	if s.bytes0To3 != key.bytes0To3 {
+		return cmp.Compare(s.bytes0To3, key.bytes0To3)
 	}
-	if s.head != key.head {
-		return cmp.Compare(s.head, key.head)
+	if s.bytes4To11 != key.bytes4To11 {
+		return cmp.Compare(s.bytes4To11, key.bytes4To11)
 	}
 	return bytes.Compare(s.key, key.key)
 }
 
 // interpolateKeyIndex estimates the index of a key among n keys, assuming that their bytes 4 to 11 are evenly
 // distributed from low to high. The estimate is only the starting point of a search, so it need not be exact.
-func interpolate(low, high uint64, n int, head uint64) int {
+func interpolateKeyIndex(low, high uint64, n int, head uint64) int {
 	switch {
 	case head <= low:
 		return 0

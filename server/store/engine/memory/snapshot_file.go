@@ -40,69 +40,69 @@ import (
 // payload. sum is the CRC32C of all block crcs, which detects a missing or misplaced block.
 // Nothing follows the trailer.
 const (
-	fileMagic   = "MSMEMDMP"
-	fileVersion = 1
+	snapshotFileMagic   = "MSMEMDMP"
+	snapshotFileVersion = 1
 
-	headerBytes      = 16
+	fileHeaderBytes  = 16
 	blockHeaderBytes = 16
 	trailerBytes     = 12
 
-	kindRows    = 1
-	kindTrailer = 2
+	blockKindRows    = 1
+	blockKindTrailer = 2
 
 	// targetBlockBytes is the maximum size of a block that has more than one row.
 	targetBlockBytes = 256 << 10
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
-// appendHeader appends a file header.
-func appendHeader(dst []byte) []byte {
+// appendFileHeader appends a file header.
+func appendFileHeader(dst []byte) []byte {
 	start := len(dst)
-	dst = append(dst, fileMagic...)
-	dst = binary.LittleEndian.AppendUint32(dst, fileVersion)
-	return binary.LittleEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+	dst = append(dst, snapshotFileMagic...)
+	dst = binary.LittleEndian.AppendUint32(dst, snapshotFileVersion)
+	return binary.LittleEndian.AppendUint32(dst, crc32.Checksum(dst[start:], crc32cTable))
 }
 
 // blockCRC returns the checksum of a block's header (excluding the crc field) and payload.
 func blockCRC(header, payload []byte) uint32 {
-	return crc32.Update(crc32.Checksum(header[:12], castagnoli), castagnoli, payload)
+	return crc32.Update(crc32.Checksum(header[:12], crc32cTable), crc32cTable, payload)
 }
 
-// addCRC folds a block's crc into the file checksum.
-func addCRC(sum, crc uint32) uint32 {
-	return crc32.Update(sum, castagnoli, binary.LittleEndian.AppendUint32(nil, crc))
+// updateFileChecksum folds a block's crc into the file checksum.
+func updateFileChecksum(sum, crc uint32) uint32 {
+	return crc32.Update(sum, crc32cTable, binary.LittleEndian.AppendUint32(nil, crc))
 }
 
-// decoder reads a snapshot file sequentially.
-type decoder struct {
-	r io.Reader
+// snapshotFileDecoder reads a snapshot file sequentially.
+type snapshotFileDecoder struct {
+	reader io.Reader
 	// offset is the position of the next unread byte. A length field that exceeds remainingBytes is treated
 	// as corruption.
-	offset, remaining int64
-	sum               uint32
-	rows              uint64
-	space             engine.Space
+	offset, remainingBytes int64
+	fileChecksum           uint32
+	decodedRowCount        uint64
+	currentSpace           engine.Space
 	// lastKey is the previous key in the current space, or nil before the first.
-	lastKey []byte
-	payload []byte
+	lastKey      []byte
+	blockPayload []byte
 }
 
-// fileRow is one row of a snapshot file. key and value are valid only during the callback.
-type fileRow struct {
+// snapshotFileRow is one row of a snapshot file. key and value are valid only during the callback.
+type snapshotFileRow struct {
 	space      engine.Space
 	key, value []byte
 }
 
-// decodeFile verifies a snapshot file of the given size and calls fn for each row in order. Corruption errors
+// decodeSnapshotFile verifies a snapshot file of the given size and calls fn for each row in order. Corruption errors
 // wrap engine.ErrCorrupt and include the offset.
-func decodeFile(r io.Reader, size int64, fn func(fileRow)) error {
-	d := &decoder{r: r, remaining: size}
-	if err := d.header(); err != nil {
+func decodeSnapshotFile(r io.Reader, size int64, fn func(snapshotFileRow)) error {
+	d := &snapshotFileDecoder{reader: r, remainingBytes: size}
+	if err := d.readFileHeader(); err != nil {
 		return err
 	}
 	for {
-		if done, err := d.block(fn); err != nil || done {
+		if done, err := d.readBlock(fn); err != nil || done {
 			return err
 		}
 	}
@@ -112,86 +112,86 @@ func corruptionError(offset int64, format string, args ...any) error {
 	return fmt.Errorf("offset %d: %s: %w", offset, fmt.Sprintf(format, args...), engine.ErrCorrupt)
 }
 
-// read fills buf from the file.
-func (d *decoder) read(buf []byte, what string) error {
-	if int64(len(buf)) > d.remaining {
+// readFull fills buf from the file.
+func (d *snapshotFileDecoder) readFull(buf []byte, what string) error {
+	if int64(len(buf)) > d.remainingBytes {
 		return corruptionError(d.offset, "unexpected end of file in a %s", what)
 	}
-	if _, err := io.ReadFull(d.r, buf); err != nil {
+	if _, err := io.ReadFull(d.reader, buf); err != nil {
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return corruptionError(d.offset, "unexpected end of file in a %s", what)
 		}
 		return fmt.Errorf("read a %s at offset %d: %w", what, d.offset, err)
 	}
 	d.offset += int64(len(buf))
-	d.remaining -= int64(len(buf))
+	d.remainingBytes -= int64(len(buf))
 	return nil
 }
 
-func (d *decoder) header() error {
-	var h [headerBytes]byte
-	if err := d.read(h[:], "file header"); err != nil {
+func (d *snapshotFileDecoder) readFileHeader() error {
+	var h [fileHeaderBytes]byte
+	if err := d.readFull(h[:], "file header"); err != nil {
 		return err
 	}
-	if string(h[:8]) != fileMagic {
+	if string(h[:8]) != snapshotFileMagic {
 		return corruptionError(0, "not a memory-engine snapshot file")
 	}
-	if crc32.Checksum(h[:12], castagnoli) != binary.LittleEndian.Uint32(h[12:]) {
+	if crc32.Checksum(h[:12], crc32cTable) != binary.LittleEndian.Uint32(h[12:]) {
 		return corruptionError(0, "the file header does not match its checksum")
 	}
-	if v := binary.LittleEndian.Uint32(h[8:]); v != fileVersion {
-		return fmt.Errorf("the snapshot file has format version %d, but this binary supports only version %d", v, fileVersion)
+	if v := binary.LittleEndian.Uint32(h[8:]); v != snapshotFileVersion {
+		return fmt.Errorf("the snapshot file has format version %d, but this binary supports only version %d", v, snapshotFileVersion)
 	}
 	return nil
 }
 
-func (d *decoder) block(fn func(fileRow)) (done bool, err error) {
+func (d *snapshotFileDecoder) readBlock(fn func(snapshotFileRow)) (done bool, err error) {
 	start := d.offset
 	var h [blockHeaderBytes]byte
-	if err := d.read(h[:], "block header"); err != nil {
+	if err := d.readFull(h[:], "block header"); err != nil {
 		return false, err
 	}
 	size := binary.LittleEndian.Uint32(h[4:])
-	if int64(size) > d.remaining {
-		return false, corruptionError(start, "a block has a size of %d bytes, but only %d bytes remain", size, d.remaining)
+	if int64(size) > d.remainingBytes {
+		return false, corruptionError(start, "a block has a size of %d bytes, but only %d bytes remain", size, d.remainingBytes)
 	}
-	d.payload = slices.Grow(d.payload[:0], int(size))[:size]
-	if err := d.read(d.payload, "block"); err != nil {
+	d.blockPayload = slices.Grow(d.blockPayload[:0], int(size))[:size]
+	if err := d.readFull(d.blockPayload, "block"); err != nil {
 		return false, err
 	}
 	crc := binary.LittleEndian.Uint32(h[12:])
-	if blockCRC(h[:], d.payload) != crc {
+	if blockCRC(h[:], d.blockPayload) != crc {
 		return false, corruptionError(start, "a block does not match its checksum")
 	}
 	rows := binary.LittleEndian.Uint32(h[8:])
 	switch h[0] {
-	case kindRows:
-		d.sum = addCRC(d.sum, crc)
-		return false, d.rowsBlock(start, engine.Space(h[1]), rows, fn)
-	case kindTrailer:
-		return true, d.trailer(start)
+	case blockKindRows:
+		d.fileChecksum = updateFileChecksum(d.fileChecksum, crc)
+		return false, d.decodeRowsBlock(start, engine.Space(h[1]), rows, fn)
+	case blockKindTrailer:
+		return true, d.verifyTrailer(start)
 	}
 	return false, corruptionError(start, "unknown block kind %d", h[0])
 }
 
-func (d *decoder) rowsBlock(start int64, s engine.Space, rows uint32, fn func(fileRow)) error {
-	if s >= engine.SpaceCount || s < d.space {
-		return corruptionError(start, "invalid space %d after space %d", s, d.space)
+func (d *snapshotFileDecoder) decodeRowsBlock(start int64, s engine.Space, rows uint32, fn func(snapshotFileRow)) error {
+	if s >= engine.SpaceCount || s < d.currentSpace {
+		return corruptionError(start, "invalid space %d after space %d", s, d.currentSpace)
 	}
-	if s != d.space {
-		d.space, d.lastKey = s, nil
+	if s != d.currentSpace {
+		d.currentSpace, d.lastKey = s, nil
 	}
-	rest := d.payload
+	rest := d.blockPayload
 	for range rows {
-		key, value, n := cutRow(rest)
-		at := start + blockHeaderBytes + int64(len(d.payload)-len(rest))
-		if n == 0 || n != rowLen(len(key), len(value)) {
+		key, value, n := decodeFirstRow(rest)
+		at := start + blockHeaderBytes + int64(len(d.blockPayload)-len(rest))
+		if n == 0 || n != encodedRowLen(len(key), len(value)) {
 			return corruptionError(at, "a row does not fit in its block")
 		}
 		if d.lastKey != nil && string(key) <= string(d.lastKey) {
 			return corruptionError(at, "keys are not in ascending order")
 		}
-		fn(fileRow{s, key, value})
+		fn(snapshotFileRow{s, key, value})
 		d.lastKey = append(d.lastKey[:0], key...)
 		if d.lastKey == nil {
 			d.lastKey = []byte{}
@@ -201,7 +201,7 @@ func (d *decoder) rowsBlock(start int64, s engine.Space, rows uint32, fn func(fi
 	if len(rest) != 0 {
 		return corruptionError(start, "%d unexpected bytes follow the last row of a block", len(rest))
 	}
-	d.rows += uint64(rows)
+	d.decodedRowCount += uint64(rows)
 	return nil
 }
 
@@ -212,8 +212,8 @@ func appendRow(dst, key, value []byte) []byte {
 	return append(append(dst, key...), value...)
 }
 
-// cutRow decodes the row at the start of b. n is its encoded length, or 0 if there is no valid row.
-func cutRow(b []byte) (key, value []byte, n int) {
+// decodeFirstRow decodes the row at the start of b. n is its encoded length, or 0 if there is no valid row.
+func decodeFirstRow(b []byte) (key, value []byte, n int) {
 	keyLen, i := binary.Uvarint(b)
 	if i <= 0 {
 		return nil, nil, 0
@@ -232,25 +232,25 @@ func cutRow(b []byte) (key, value []byte, n int) {
 	return b[k:v:v], b[v:n:n], n
 }
 
-// rowLen returns the encoded length of a row.
-func rowLen(keyLen, valLen int) int {
+// encodedRowLen returns the encoded length of a row.
+func encodedRowLen(keyLen, valLen int) int {
 	return uvarintLen(keyLen) + uvarintLen(valLen) + keyLen + valLen
 }
 
 func uvarintLen(n int) int { return max(1, (bits.Len(uint(n))+6)/7) }
 
-func (d *decoder) trailer(start int64) error {
-	if len(d.payload) != trailerBytes {
-		return corruptionError(start, "the trailer has %d bytes, want %d", len(d.payload), trailerBytes)
+func (d *snapshotFileDecoder) verifyTrailer(start int64) error {
+	if len(d.blockPayload) != trailerBytes {
+		return corruptionError(start, "the trailer has %d bytes, want %d", len(d.blockPayload), trailerBytes)
 	}
-	if n := binary.LittleEndian.Uint64(d.payload); n != d.rows {
-		return corruptionError(start, "the trailer counts %d rows, but the file holds %d", n, d.rows)
+	if n := binary.LittleEndian.Uint64(d.blockPayload); n != d.decodedRowCount {
+		return corruptionError(start, "the trailer counts %d rows, but the file holds %d", n, d.decodedRowCount)
 	}
-	if binary.LittleEndian.Uint32(d.payload[8:]) != d.sum {
+	if binary.LittleEndian.Uint32(d.blockPayload[8:]) != d.fileChecksum {
 		return corruptionError(start, "the blocks do not match the checksum of the trailer")
 	}
-	if d.remaining != 0 {
-		return corruptionError(d.offset, "%d unexpected bytes follow the trailer", d.remaining)
+	if d.remainingBytes != 0 {
+		return corruptionError(d.offset, "%d unexpected bytes follow the trailer", d.remainingBytes)
 	}
 	return nil
 }

@@ -23,16 +23,16 @@ func writeDump(t testing.TB, rows, valueBytes int) (dir, file string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	apply(t, e.(*memory), func(b *engine.Batch) {
-		b.Put(engine.Meta, []byte("a"), []byte("1"))
+	apply(t, e.(*memoryEngine), func(b *engine.Batch) {
+		b.Put(engine.MetaSpace, []byte("a"), []byte("1"))
 		for i := range rows {
-			b.Put(engine.Revisions, number(i), bytes.Repeat([]byte{byte(i)}, valueBytes))
+			b.Put(engine.RevisionsSpace, number(i), bytes.Repeat([]byte{byte(i)}, valueBytes))
 		}
 	})
 	if err := errors.Join(e.Flush(), e.Close()); err != nil {
 		t.Fatal(err)
 	}
-	return dir, filepath.Join(dir, fileName)
+	return dir, filepath.Join(dir, snapshotFileName)
 }
 
 func TestSnapshotFileDetectsEveryBitFlip(t *testing.T) {
@@ -63,7 +63,7 @@ func TestSnapshotFileDetectsMisplacedBlocks(t *testing.T) {
 		t.Fatalf("the dump has %d blocks, want several", len(blocks))
 	}
 	join := func(order ...int) []byte {
-		out := bytes.Clone(good[:headerBytes])
+		out := bytes.Clone(good[:fileHeaderBytes])
 		for _, i := range order {
 			out = append(out, blocks[i]...)
 		}
@@ -78,7 +78,7 @@ func TestSnapshotFileDetectsMisplacedBlocks(t *testing.T) {
 
 // cutBlocks splits a valid snapshot file into the blocks after its header.
 func cutBlocks(dump []byte) (blocks [][]byte) {
-	for rest := dump[headerBytes:]; len(rest) > 0; {
+	for rest := dump[fileHeaderBytes:]; len(rest) > 0; {
 		n := blockHeaderBytes + int(binary.LittleEndian.Uint32(rest[4:]))
 		blocks, rest = append(blocks, rest[:n]), rest[n:]
 	}
@@ -106,7 +106,7 @@ func TestNewerSnapshotFileIsNotReportedAsCorrupt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	content = append(newerHeader(), content[headerBytes:]...)
+	content = append(newerHeader(), content[fileHeaderBytes:]...)
 	if err := os.WriteFile(file, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -117,8 +117,8 @@ func TestNewerSnapshotFileIsNotReportedAsCorrupt(t *testing.T) {
 }
 
 func newerHeader() []byte {
-	h := binary.LittleEndian.AppendUint32([]byte(fileMagic), fileVersion+1)
-	return binary.LittleEndian.AppendUint32(h, crc32.Checksum(h, castagnoli))
+	h := binary.LittleEndian.AppendUint32([]byte(snapshotFileMagic), snapshotFileVersion+1)
+	return binary.LittleEndian.AppendUint32(h, crc32.Checksum(h, crc32cTable))
 }
 
 // TestVersionOneDumpOpens keeps the format: the file under testdata was written
@@ -129,7 +129,7 @@ func TestVersionOneDumpOpens(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, fileName), content, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, snapshotFileName), content, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	e, err := Opener{}.Open(dir)
@@ -153,7 +153,7 @@ func TestVersionOneDumpOpens(t *testing.T) {
 	if err := errors.Join(e.Flush(), e.Close()); err != nil {
 		t.Fatal(err)
 	}
-	again, err := os.ReadFile(filepath.Join(dir, fileName))
+	again, err := os.ReadFile(filepath.Join(dir, snapshotFileName))
 	if err != nil || !bytes.Equal(again, content) {
 		t.Errorf("the dump written today differs (%v)", err)
 	}
@@ -161,7 +161,7 @@ func TestVersionOneDumpOpens(t *testing.T) {
 
 func TestInterruptedFlushLeavesTheOldDump(t *testing.T) {
 	dir, _ := writeDump(t, 3, 10)
-	part := filepath.Join(dir, tempFileName)
+	part := filepath.Join(dir, tempSnapshotFileName)
 	if err := os.WriteFile(part, []byte("half a dump"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -169,7 +169,7 @@ func TestInterruptedFlushLeavesTheOldDump(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := e.(*memory).spaces[engine.Revisions].tree.rows; n != 3 {
+	if n := e.(*memoryEngine).tableBySpace[engine.RevisionsSpace].latestVersions.rowCount; n != 3 {
 		t.Errorf("got %d rows, want the 3 of the old dump", n)
 	}
 	if _, err := os.Stat(part); !errors.Is(err, os.ErrNotExist) {
@@ -229,7 +229,7 @@ func TestFlushReportsEveryFailure(t *testing.T) {
 		if err := e.Flush(); !errors.Is(err, errDisk) {
 			t.Errorf("%s: got %v, want %v", step, err, errDisk)
 		}
-		if n := len(e.snapshots.open); n != 0 {
+		if n := len(e.openSnapshots.refCountsInSeqOrder); n != 0 {
 			t.Errorf("%s: the failed flush left %d snapshots open", step, n)
 		}
 	}
@@ -243,10 +243,10 @@ func FuzzDump(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(good)
-	f.Add(good[:headerBytes])
+	f.Add(good[:fileHeaderBytes])
 	f.Add(newerHeader())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		_ = decodeFile(bytes.NewReader(b), int64(len(b)), func(fileRow) {})
+		_ = decodeSnapshotFile(bytes.NewReader(b), int64(len(b)), func(snapshotFileRow) {})
 	})
 }
 
@@ -258,12 +258,12 @@ func FuzzDumpBlock(f *testing.F) {
 	f.Add(uint32(0), uint8(1), []byte{})
 	f.Add(uint32(1), uint8(0), []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 0})
 	f.Fuzz(func(t *testing.T, rows uint32, space uint8, payload []byte) {
-		file, blockSum := appendBlock(appendHeader(nil), kindRows, engine.Space(space), rows, payload)
+		file, blockSum := appendBlock(appendFileHeader(nil), blockKindRows, engine.Space(space), rows, payload)
 		trailer := binary.LittleEndian.AppendUint64(nil, uint64(rows))
-		trailer = binary.LittleEndian.AppendUint32(trailer, addCRC(0, blockSum))
-		file, _ = appendBlock(file, kindTrailer, 0, 0, trailer)
+		trailer = binary.LittleEndian.AppendUint32(trailer, updateFileChecksum(0, blockSum))
+		file, _ = appendBlock(file, blockKindTrailer, 0, 0, trailer)
 		last, total := "", 0
-		err := decodeFile(bytes.NewReader(file), int64(len(file)), func(r fileRow) {
+		err := decodeSnapshotFile(bytes.NewReader(file), int64(len(file)), func(r snapshotFileRow) {
 			if total > 0 && string(r.key) <= last {
 				t.Fatalf("key %q after %q", r.key, last)
 			}
@@ -289,7 +289,7 @@ func TestFlushCostIsLastFileSize(t *testing.T) {
 	add := func(rows int, first byte) {
 		b := engine.NewBatch()
 		for i := range rows {
-			b.Put(engine.Revisions, []byte{first, byte(i)}, make([]byte, 1000))
+			b.Put(engine.RevisionsSpace, []byte{first, byte(i)}, make([]byte, 1000))
 		}
 		if err := e.Apply(b); err != nil {
 			t.Fatal(err)
@@ -297,7 +297,7 @@ func TestFlushCostIsLastFileSize(t *testing.T) {
 	}
 	about := func(want int64) {
 		t.Helper()
-		if cost := e.FlushCostBytes(); cost < want || cost > want+want/10 {
+		if cost := e.FlushOverheadBytes(); cost < want || cost > want+want/10 {
 			t.Errorf("a flush costs %d bytes, want about %d", cost, want)
 		}
 	}
@@ -317,7 +317,7 @@ func TestFlushCostIsLastFileSize(t *testing.T) {
 	defer e.Close()
 	about(100_000)
 	b := engine.NewBatch()
-	b.DeleteRange(engine.Revisions, []byte{1, 10}, nil)
+	b.DeleteRange(engine.RevisionsSpace, []byte{1, 10}, nil)
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
 	}

@@ -9,13 +9,13 @@ import (
 // snapshotSet tracks the sequence numbers of the open snapshots.
 type snapshotSet struct {
 	mu sync.Mutex
-	// open is in ascending order. Snapshots with the same sequence number share an element.
-	open []openSeq
+	// refCountsInSeqOrder is in ascending order. Snapshots with the same sequence number share an element.
+	refCountsInSeqOrder []snapshotRefCount
 }
 
-type openSeq struct {
-	seq  uint64
-	refs int
+type snapshotRefCount struct {
+	batchSeq uint64
+	refCount int
 }
 
 // add registers a snapshot at the latest sequence number. The caller must hold the engine's read lock, so
@@ -23,34 +23,34 @@ type openSeq struct {
 func (s *snapshotSet) add(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n := len(s.open); n > 0 && s.open[n-1].seq == seq {
-		s.open[n-1].refs++
+	if n := len(s.refCountsInSeqOrder); n > 0 && s.refCountsInSeqOrder[n-1].batchSeq == seq {
+		s.refCountsInSeqOrder[n-1].refCount++
 		return
 	}
-	s.open = append(s.open, openSeq{seq, 1})
+	s.refCountsInSeqOrder = append(s.refCountsInSeqOrder, snapshotRefCount{seq, 1})
 }
 
 func (s *snapshotSet) remove(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := s.lowerBound(seq)
-	if s.open[i].refs--; s.open[i].refs == 0 {
-		s.open = slices.Delete(s.open, i, i+1)
+	if s.refCountsInSeqOrder[i].refCount--; s.refCountsInSeqOrder[i].refCount == 0 {
+		s.refCountsInSeqOrder = slices.Delete(s.refCountsInSeqOrder, i, i+1)
 	}
 }
 
 // lowerBound returns the index of the first open sequence number that is at least seq.
 func (s *snapshotSet) lowerBound(seq uint64) int {
-	return sort.Search(len(s.open), func(i int) bool { return s.open[i].seq >= seq })
+	return sort.Search(len(s.refCountsInSeqOrder), func(i int) bool { return s.refCountsInSeqOrder[i].batchSeq >= seq })
 }
 
-// list appends the open sequence numbers to dst, for use by Apply. No snapshot can be opened during an Apply.
+// appendOpenSeqs appends the open sequence numbers to dst, for use by Apply. No snapshot can be opened during an Apply.
 // If one is closed meanwhile, its rows are retained slightly longer.
-func (s *snapshotSet) list(dst []uint64) []uint64 {
+func (s *snapshotSet) appendOpenSeqs(dst []uint64) []uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, o := range s.open {
-		dst = append(dst, o.seq)
+	for _, o := range s.refCountsInSeqOrder {
+		dst = append(dst, o.batchSeq)
 	}
 	return dst
 }

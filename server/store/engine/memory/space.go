@@ -5,41 +5,41 @@ import "sort"
 // versionedTable holds the rows of one engine.Space. A B+ tree holds the latest version of every key. Older
 // versions that are still visible to an open snapshot are kept in a separate map, so that rows stay small and
 // versioning is free while no snapshot is open.
-type space struct {
-	arena *arena
-	tree  tree
-	// older holds the older versions of each key, oldest first. A key is in the map if and only if its row
-	// has olderFlag.
-	older map[string][]row
+type versionedTable struct {
+	arena          *rowArena
+	latestVersions bPlusTree
+	// olderVersionsByKey holds the older versions of each key, oldest first. A key is in the map if and only if its row
+	// has hasOlderVersionsFlag.
+	olderVersionsByKey map[string][]rowVersion
 	// supersededVersions queues the keys of olderVersionsByKey in the order in which their versions were
 	// replaced. A key may appear more often than it has versions.
-	retired retiredQueue
-	// liveRows is the number of rows that are not deleted, liveBytes is the length of their keys and values,
+	supersededVersions supersededVersionQueue
+	// liveRowCount is the number of rows that are not deleted, liveBytes is the length of their keys and values,
 	// and arenaBytes is their encoded size in the arena.
-	liveRows, liveBytes, arenaBytes int64
-	// sweepOffset is the offset up to which the first sparse chunk has been evacuated.
-	sweepOffset int
+	liveRowCount, liveKeyValueBytes, liveArenaBytes int64
+	// evacuationOffset is the offset up to which the first sparse chunk has been evacuated.
+	evacuationOffset int
 }
 
-type retiredKey struct {
+type supersededVersion struct {
 	key string
-	// seq is the sequence number of the batch that replaced the version.
-	seq uint64
+	// supersededAtSeq is the sequence number of the batch that replaced the version.
+	supersededAtSeq uint64
 }
 
-// retiredQueue is a FIFO queue. It is stored in segments of retiredSegmentLen keys, so that a long queue is
+// supersededVersionQueue is a FIFO queue. It is stored in segments of supersededQueueSegmentLen keys, so that a long queue is
 // never copied while readers are blocked.
-type retiredQueue struct {
-	segments [][]retiredKey
-	// head is the number of keys already removed from the first segment.
-	head, len int
+type supersededVersionQueue struct {
+	segments [][]supersededVersion
+	// headIndex is the number of keys already removed from the first segment.
+	headIndex, len int
 }
 
-const retiredSegmentLen = 1 << 10
+const supersededQueueSegmentLen = 1 << 10
 
-func (q *retiredQueue) push(r retiredKey) {
+func (q *supersededVersionQueue) push(r supersededVersion) {
 	n := len(q.segments)
-	if n == 0 || len(q.segments[n-1]) == retiredSegmentLen {
+	if n == 0 || len(q.segments[n-1]) == supersededQueueSegmentLen {
 		q.segments = append(q.segments, nil)
 		n++
 	}
@@ -47,92 +47,92 @@ func (q *retiredQueue) push(r retiredKey) {
 	q.len++
 }
 
-func (q *retiredQueue) first() *retiredKey { return &q.segments[0][q.head] }
+func (q *supersededVersionQueue) peek() *supersededVersion { return &q.segments[0][q.headIndex] }
 
 // pop removes and returns the first key.
-func (q *retiredQueue) pop() (r retiredKey) {
-	r, *q.first() = *q.first(), retiredKey{}
+func (q *supersededVersionQueue) pop() (r supersededVersion) {
+	r, *q.peek() = *q.peek(), supersededVersion{}
 	q.len--
-	if q.head++; q.head == len(q.segments[0]) {
-		q.segments[0], q.head = nil, 0
+	if q.headIndex++; q.headIndex == len(q.segments[0]) {
+		q.segments[0], q.headIndex = nil, 0
 		q.segments = q.segments[1:]
 	}
 	return r
 }
 
-func newSpace() *space {
-	h := newArena()
-	return &space{arena: h, tree: newTree(h), older: map[string][]row{}}
+func newVersionedTable() *versionedTable {
+	h := newRowArena()
+	return &versionedTable{arena: h, latestVersions: newBPlusTree(h), olderVersionsByKey: map[string][]rowVersion{}}
 }
 
-// writeContext describes the batch that is being applied.
-type writeContext struct {
-	seq uint64
+// applyContext describes the batch that is being applied.
+type applyContext struct {
+	batchSeq uint64
 	// openSnapshotSeqs holds the sequence numbers of the open snapshots, in ascending order. All are less
 	// than batchSeq.
-	openSnapshots []uint64
+	openSnapshotSeqs []uint64
 }
 
-// isVisible reports whether any open snapshot can see a version that was written by batch seq and replaced by
+// isVisibleToSnapshot reports whether any open snapshot can see a version that was written by batch seq and replaced by
 // batch next.
-func (w *writeContext) isVisible(seq, next uint64) bool {
-	i := sort.Search(len(w.openSnapshots), func(i int) bool { return w.openSnapshots[i] >= seq })
-	return i < len(w.openSnapshots) && w.openSnapshots[i] < next
+func (w *applyContext) isVisibleToSnapshot(seq, next uint64) bool {
+	i := sort.Search(len(w.openSnapshotSeqs), func(i int) bool { return w.openSnapshotSeqs[i] >= seq })
+	return i < len(w.openSnapshotSeqs) && w.openSnapshotSeqs[i] < next
 }
 
 // put sets a key whose row has already been written to the arena.
-func (s *space) put(w *writeContext, p allocation, key, value []byte) {
-	r := row{p.location, w.seq}
-	s.count(1, len(key)+len(value), p.size)
-	if s.tree.append(key, r) {
+func (s *versionedTable) put(w *applyContext, p arenaAllocation, key, value []byte) {
+	r := rowVersion{p.arenaLocation, w.batchSeq}
+	s.adjustLiveTotals(1, len(key)+len(value), p.sizeBytes)
+	if s.latestVersions.tryAppend(key, r) {
 		return
 	}
-	old := s.tree.get(key)
+	old := s.latestVersions.get(key)
 	if old == nil {
-		s.tree.insert(key, r)
+		s.latestVersions.insert(key, r)
 		return
 	}
-	previous := old.location
-	hasOlder, retained := s.retire(w, key, old)
+	previous := old.arenaLocation
+	hasOlder, retained := s.supersedeVersion(w, key, old)
 	if hasOlder {
-		r.seqFlags |= olderFlag
+		r.batchSeqAndFlags |= hasOlderVersionsFlag
 	}
 	*old = r
 	if !retained {
-		s.drop(previous)
+		s.markRowAsGarbage(previous)
 	}
 }
 
-// count adds a live row to the totals if n is 1, and subtracts it if n is -1.
-func (s *space) count(n, dataBytes, arenaBytes int) {
-	s.liveRows += int64(n)
-	s.liveBytes += int64(n * dataBytes)
-	s.arenaBytes += int64(n * arenaBytes)
+// adjustLiveTotals adds a live row to the totals if n is 1, and subtracts it if n is -1.
+func (s *versionedTable) adjustLiveTotals(n, dataBytes, arenaBytes int) {
+	s.liveRowCount += int64(n)
+	s.liveKeyValueBytes += int64(n * dataBytes)
+	s.liveArenaBytes += int64(n * arenaBytes)
 }
 
-// drop marks the bytes of a row as garbage.
-func (s *space) drop(p location) {
-	var buf keyBuffer
-	_, _, size := s.arena.row(p, &buf)
-	s.arena.drop(p, size)
+// markRowAsGarbage marks the bytes of a row as garbage.
+func (s *versionedTable) markRowAsGarbage(p arenaLocation) {
+	var buf revisionKeyBuffer
+	_, _, size := s.arena.decodeRowAt(p, &buf)
+	s.arena.markRowAsGarbage(p, size)
 }
 
 // remove deletes a key.
-func (s *space) remove(w *writeContext, key []byte) {
-	old := s.tree.get(key)
-	if old == nil || old.deleted() {
+func (s *versionedTable) remove(w *applyContext, key []byte) {
+	old := s.latestVersions.get(key)
+	if old == nil || old.isTombstone() {
 		return
 	}
-	previous := old.location
-	hasOlder, retained := s.retire(w, key, old)
+	previous := old.arenaLocation
+	hasOlder, retained := s.supersedeVersion(w, key, old)
 	if hasOlder {
 		// The tree still needs a row for the key, since it has older versions.
-		*old = row{s.arena.put(key, nil).location, w.seq | deletedFlag | olderFlag}
+		*old = rowVersion{s.arena.appendRow(key, nil).arenaLocation, w.batchSeq | tombstoneFlag | hasOlderVersionsFlag}
 	} else {
-		s.tree.remove(key)
+		s.latestVersions.remove(key)
 	}
 	if !retained {
-		s.drop(previous)
+		s.markRowAsGarbage(previous)
 	}
 }
 
@@ -140,128 +140,128 @@ func (s *space) remove(w *writeContext, key []byte) {
 // s.olderVersionsByKey and retained is true; otherwise the caller must mark its bytes as garbage.
 // supersedeVersion also drops the older versions that no snapshot can see, and hasOlder reports whether any
 // remain.
-func (s *space) retire(w *writeContext, key []byte, old *row) (hasOlder, retained bool) {
-	if !old.deleted() {
-		var buf keyBuffer
-		key, value, size := s.arena.row(old.location, &buf)
-		s.count(-1, len(key)+len(value), size)
+func (s *versionedTable) supersedeVersion(w *applyContext, key []byte, old *rowVersion) (hasOlder, retained bool) {
+	if !old.isTombstone() {
+		var buf revisionKeyBuffer
+		key, value, size := s.arena.decodeRowAt(old.arenaLocation, &buf)
+		s.adjustLiveTotals(-1, len(key)+len(value), size)
 	}
-	var versions []row
-	if old.hasOlder() {
-		versions = s.older[string(key)]
+	var versions []rowVersion
+	if old.hasOlderVersions() {
+		versions = s.olderVersionsByKey[string(key)]
 	}
-	retained = w.isVisible(old.seq(), w.seq)
+	retained = w.isVisibleToSnapshot(old.batchSeq(), w.batchSeq)
 	if !retained && len(versions) == 0 {
 		return false, false
 	}
 	if retained {
 		r := *old
-		r.seqFlags &^= olderFlag
+		r.batchSeqAndFlags &^= hasOlderVersionsFlag
 		versions = append(versions, r)
-		s.retired.push(retiredKey{string(key), w.seq})
+		s.supersededVersions.push(supersededVersion{string(key), w.batchSeq})
 	}
-	return s.prune(w, key, versions, w.seq), retained
+	return s.dropInvisibleVersions(w, key, versions, w.batchSeq), retained
 }
 
-// prune drops the versions of a key that no open snapshot can see, and reports whether any remain. next is
+// dropInvisibleVersions drops the versions of a key that no open snapshot can see, and reports whether any remain. next is
 // the batch that replaced the last of the versions.
-func (s *space) prune(w *writeContext, key []byte, versions []row, next uint64) bool {
+func (s *versionedTable) dropInvisibleVersions(w *applyContext, key []byte, versions []rowVersion, next uint64) bool {
 	firstRetained := len(versions)
 	for i := len(versions) - 1; i >= 0; i-- {
 		v := versions[i]
-		if w.isVisible(v.seq(), next) {
+		if w.isVisibleToSnapshot(v.batchSeq(), next) {
 			firstRetained--
 			versions[firstRetained] = v
 		} else {
-			s.drop(v.location)
+			s.markRowAsGarbage(v.arenaLocation)
 		}
-		next = v.seq()
+		next = v.batchSeq()
 	}
 	if firstRetained == len(versions) {
-		delete(s.older, string(key))
+		delete(s.olderVersionsByKey, string(key))
 		return false
 	}
 	n := copy(versions, versions[firstRetained:])
 	clear(versions[n:])
-	s.older[string(key)] = versions[:n]
+	s.olderVersionsByKey[string(key)] = versions[:n]
 	return true
 }
 
 // collectGarbage frees versions that were replaced before the oldest snapshot, and evacuates sparse chunks,
 // handling up to limit rows in each phase. It moves at most about maxBytes, and reports whether more work
 // remains.
-func (s *space) collectGarbage(w *writeContext, limit, maxBytes int) (more bool) {
-	oldest := w.seq
-	if len(w.openSnapshots) > 0 {
-		oldest = w.openSnapshots[0]
+func (s *versionedTable) collectGarbage(w *applyContext, limit, maxBytes int) (more bool) {
+	oldest := w.batchSeq
+	if len(w.openSnapshotSeqs) > 0 {
+		oldest = w.openSnapshotSeqs[0]
 	}
-	for n := 0; s.retired.len > 0 && s.retired.first().seq <= oldest; n++ {
+	for n := 0; s.supersededVersions.len > 0 && s.supersededVersions.peek().supersededAtSeq <= oldest; n++ {
 		if n == limit {
 			more = true
 			break
 		}
-		s.collectKey(w, []byte(s.retired.pop().key))
+		s.collectOldVersionsOfKey(w, []byte(s.supersededVersions.pop().key))
 	}
-	return s.sweep(limit, maxBytes) || more
+	return s.evacuateSparseChunks(limit, maxBytes) || more
 }
 
-func (s *space) collectKey(w *writeContext, key []byte) {
-	r := s.tree.get(key)
-	if r == nil || !r.hasOlder() || s.prune(w, key, s.older[string(key)], r.seq()) {
+func (s *versionedTable) collectOldVersionsOfKey(w *applyContext, key []byte) {
+	r := s.latestVersions.get(key)
+	if r == nil || !r.hasOlderVersions() || s.dropInvisibleVersions(w, key, s.olderVersionsByKey[string(key)], r.batchSeq()) {
 		return
 	}
-	r.seqFlags &^= olderFlag
-	if r.deleted() {
-		previous := r.location
-		s.tree.remove(key)
-		s.drop(previous)
+	r.batchSeqAndFlags &^= hasOlderVersionsFlag
+	if r.isTombstone() {
+		previous := r.arenaLocation
+		s.latestVersions.remove(key)
+		s.markRowAsGarbage(previous)
 	}
 }
 
-// versionAt returns the version of r that is visible at seq, or nil.
-func (s *space) versionAt(r *row, seq uint64) *row {
-	if r.seq() <= seq {
-		return undeleted(r)
+// versionVisibleAt returns the version of r that is visible at seq, or nil.
+func (s *versionedTable) versionVisibleAt(r *rowVersion, seq uint64) *rowVersion {
+	if r.batchSeq() <= seq {
+		return nilIfTombstone(r)
 	}
-	if !r.hasOlder() {
+	if !r.hasOlderVersions() {
 		return nil
 	}
-	var buf keyBuffer
-	key, _, _ := s.arena.row(r.location, &buf)
-	versions := s.older[string(key)]
+	var buf revisionKeyBuffer
+	key, _, _ := s.arena.decodeRowAt(r.arenaLocation, &buf)
+	versions := s.olderVersionsByKey[string(key)]
 	for i := len(versions) - 1; i >= 0; i-- {
-		if versions[i].seq() <= seq {
-			return undeleted(&versions[i])
+		if versions[i].batchSeq() <= seq {
+			return nilIfTombstone(&versions[i])
 		}
 	}
 	return nil
 }
 
-func undeleted(r *row) *row {
-	if r.deleted() {
+func nilIfTombstone(r *rowVersion) *rowVersion {
+	if r.isTombstone() {
 		return nil
 	}
 	return r
 }
 
-// scanChunk fills the empty slice dst with the rows in [from, to) that are visible at seq. It stops when dst
+// scanNextRows fills the empty slice dst with the rows in [from, to) that are visible at seq. It stops when dst
 // is full or after examining limit rows, and returns the key to resume from, or nil at the end. Keys may be
 // stored in buffers, whose length must equal the capacity of dst.
-func (s *space) scanChunk(dst []keyValue, buffers []keyBuffer, from, to []byte, seq uint64, limit int) (rows []keyValue, next []byte) {
-	l, i := s.tree.seek(from)
-	for examined := 0; l != nil; l, i = l.next, 0 {
-		for ; i < l.n; i++ {
+func (s *versionedTable) scanNextRows(dst []keyValue, buffers []revisionKeyBuffer, from, to []byte, seq uint64, limit int) (rows []keyValue, next []byte) {
+	l, i := s.latestVersions.seek(from)
+	for examined := 0; l != nil; l, i = l.nextLeaf, 0 {
+		for ; i < l.rowCount; i++ {
 			r := &l.rows[i]
-			if to != nil && s.tree.compare(r, to) >= 0 {
+			if to != nil && s.latestVersions.compareRowKey(r, to) >= 0 {
 				return dst, nil
 			}
 			n := len(dst)
 			if examined == limit || n == cap(dst) {
-				return dst, s.tree.keyOf(r)
+				return dst, s.latestVersions.copyRowKey(r)
 			}
 			examined++
-			if v := s.versionAt(r, seq); v != nil {
-				key, value, _ := s.arena.row(v.location, &buffers[n])
+			if v := s.versionVisibleAt(r, seq); v != nil {
+				key, value, _ := s.arena.decodeRowAt(v.arenaLocation, &buffers[n])
 				dst = append(dst, keyValue{key, value})
 			}
 		}
@@ -270,22 +270,22 @@ func (s *space) scanChunk(dst []keyValue, buffers []keyBuffer, from, to []byte, 
 }
 
 // removeRange deletes the keys in [from, to).
-func (s *space) removeRange(w *writeContext, from, to []byte) {
-	rows, buffers := make([]keyValue, 0, rangeChunkRows), make([]keyBuffer, rangeChunkRows)
+func (s *versionedTable) removeRange(w *applyContext, from, to []byte) {
+	rows, buffers := make([]keyValue, 0, rangeDeleteBatchRows), make([]revisionKeyBuffer, rangeDeleteBatchRows)
 	for more := true; more; more = from != nil {
-		rows, from = s.scanChunk(rows[:0], buffers, from, to, w.seq, rangeChunkRows)
+		rows, from = s.scanNextRows(rows[:0], buffers, from, to, w.batchSeq, rangeDeleteBatchRows)
 		for i := range rows {
 			s.remove(w, rows[i].key)
 		}
 	}
 }
 
-// rangeChunkRows limits the memory used by a range delete.
-const rangeChunkRows = 256
+// rangeDeleteBatchRows limits the memory used by a range delete.
+const rangeDeleteBatchRows = 256
 
 // totalBytes returns the memory used by the space. usedBytes returns the part used by live rows.
-func (s *space) totalBytes() int64 {
-	return s.arena.bytes.Load() + int64(s.tree.leaves)*leafBytes
+func (s *versionedTable) totalBytes() int64 {
+	return s.arena.totalBytes.Load() + int64(s.latestVersions.leafCount)*leafBytes
 }
 
-func (s *space) usedBytes() int64 { return s.arenaBytes + s.liveRows*rowBytes }
+func (s *versionedTable) usedBytes() int64 { return s.liveArenaBytes + s.liveRowCount*rowBytes }

@@ -7,16 +7,16 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-func openMemory(t testing.TB) *memory {
+func openMemory(t testing.TB) *memoryEngine {
 	t.Helper()
 	e, err := Opener{}.Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return e.(*memory)
+	return e.(*memoryEngine)
 }
 
-func apply(t testing.TB, e *memory, fill func(b *engine.Batch)) {
+func apply(t testing.TB, e *memoryEngine, fill func(b *engine.Batch)) {
 	t.Helper()
 	b := engine.NewBatch()
 	fill(b)
@@ -26,11 +26,11 @@ func apply(t testing.TB, e *memory, fill func(b *engine.Batch)) {
 }
 
 // retainedVersions counts the versions that are retained for snapshots.
-func retainedVersions(e *memory) (keys, versions, retired int) {
-	for _, s := range e.spaces {
-		keys += len(s.older)
-		retired += s.retired.len
-		for _, v := range s.older {
+func retainedVersions(e *memoryEngine) (keys, versions, retired int) {
+	for _, s := range e.tableBySpace {
+		keys += len(s.olderVersionsByKey)
+		retired += s.supersededVersions.len
+		for _, v := range s.olderVersionsByKey {
 			versions += len(v)
 		}
 	}
@@ -41,15 +41,15 @@ func TestNothingIsKeptWithoutSnapshots(t *testing.T) {
 	e := openMemory(t)
 	for i := range 100 {
 		apply(t, e, func(b *engine.Batch) {
-			b.Put(engine.Meta, []byte("hot"), fmt.Append(nil, i))
-			b.Put(engine.Revisions, number(i), nil)
-			b.Delete(engine.Revisions, number(i-1))
+			b.Put(engine.MetaSpace, []byte("hot"), fmt.Append(nil, i))
+			b.Put(engine.RevisionsSpace, number(i), nil)
+			b.Delete(engine.RevisionsSpace, number(i-1))
 		})
 	}
 	if k, v, r := retainedVersions(e); k != 0 || v != 0 || r != 0 {
 		t.Errorf("kept %d versions of %d keys and %d notes", v, k, r)
 	}
-	if n := e.spaces[engine.Revisions].tree.rows; n != 1 {
+	if n := e.tableBySpace[engine.RevisionsSpace].latestVersions.rowCount; n != 1 {
 		t.Errorf("got %d rows, want 1", n)
 	}
 }
@@ -59,7 +59,7 @@ func TestHotRowKeepsOneVersionPerSnapshot(t *testing.T) {
 	var snaps []engine.Snapshot
 	for range 3 {
 		for i := range 50 {
-			apply(t, e, func(b *engine.Batch) { b.Put(engine.Meta, []byte("hot"), fmt.Append(nil, i)) })
+			apply(t, e, func(b *engine.Batch) { b.Put(engine.MetaSpace, []byte("hot"), fmt.Append(nil, i)) })
 		}
 		s, err := e.Snapshot()
 		if err != nil {
@@ -67,7 +67,7 @@ func TestHotRowKeepsOneVersionPerSnapshot(t *testing.T) {
 		}
 		snaps = append(snaps, s)
 	}
-	apply(t, e, func(b *engine.Batch) { b.Put(engine.Meta, []byte("hot"), nil) })
+	apply(t, e, func(b *engine.Batch) { b.Put(engine.MetaSpace, []byte("hot"), nil) })
 	if _, v, _ := retainedVersions(e); v != 3 {
 		t.Errorf("kept %d versions for 3 snapshots", v)
 	}
@@ -76,7 +76,7 @@ func TestHotRowKeepsOneVersionPerSnapshot(t *testing.T) {
 		if err := snaps[i].Close(); err != nil {
 			t.Fatal(err)
 		}
-		apply(t, e, func(b *engine.Batch) { b.Put(engine.Meta, []byte("hot"), nil) })
+		apply(t, e, func(b *engine.Batch) { b.Put(engine.MetaSpace, []byte("hot"), nil) })
 		if _, v, _ := retainedVersions(e); v != want {
 			t.Errorf("kept %d versions, want %d", v, want)
 		}
@@ -93,7 +93,7 @@ func TestDeletedRowsAreFreedWithTheirSnapshot(t *testing.T) {
 	const rows = 5000
 	apply(t, e, func(b *engine.Batch) {
 		for i := range rows {
-			b.Put(engine.Revisions, number(i), []byte("value"))
+			b.Put(engine.RevisionsSpace, number(i), []byte("value"))
 		}
 	})
 	before := e.Size(0)
@@ -101,7 +101,7 @@ func TestDeletedRowsAreFreedWithTheirSnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	apply(t, e, func(b *engine.Batch) { b.DeleteRange(engine.Revisions, nil, nil) })
+	apply(t, e, func(b *engine.Batch) { b.DeleteRange(engine.RevisionsSpace, nil, nil) })
 	if size := e.Size(0); size.UsedBytes != 0 || size.TotalBytes < before.UsedBytes-rows*rowBytes {
 		t.Errorf("with the rows deleted and a snapshot open the size is %+v, before %+v", size, before)
 	}
@@ -111,10 +111,10 @@ func TestDeletedRowsAreFreedWithTheirSnapshot(t *testing.T) {
 	if err := e.Defragment(0); err != nil {
 		t.Fatal(err)
 	}
-	if k, v, r := retainedVersions(e); k != 0 || v != 0 || r != 0 || e.spaces[engine.Revisions].tree.rows != 0 {
-		t.Errorf("kept %d versions of %d keys, %d notes and %d rows", v, k, r, e.spaces[engine.Revisions].tree.rows)
+	if k, v, r := retainedVersions(e); k != 0 || v != 0 || r != 0 || e.tableBySpace[engine.RevisionsSpace].latestVersions.rowCount != 0 {
+		t.Errorf("kept %d versions of %d keys, %d notes and %d rows", v, k, r, e.tableBySpace[engine.RevisionsSpace].latestVersions.rowCount)
 	}
-	if got, most := e.Size(0).TotalBytes, int64(engine.SpaceCount)*(leafBytes+chunkBytes); got > most {
+	if got, most := e.Size(0).TotalBytes, int64(engine.SpaceCount)*(leafBytes+maxChunkBytes); got > most {
 		t.Errorf("the empty engine takes %d bytes, want at most %d", got, most)
 	}
 }
@@ -124,22 +124,22 @@ func TestApplyFreesALittleAtATime(t *testing.T) {
 	const rows = 3000
 	apply(t, e, func(b *engine.Batch) {
 		for i := range rows {
-			b.Put(engine.Revisions, number(i), nil)
+			b.Put(engine.RevisionsSpace, number(i), nil)
 		}
 	})
 	s, err := e.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
-	apply(t, e, func(b *engine.Batch) { b.DeleteRange(engine.Revisions, nil, nil) })
+	apply(t, e, func(b *engine.Batch) { b.DeleteRange(engine.RevisionsSpace, nil, nil) })
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	steps := 0
-	for ; e.spaces[engine.Revisions].tree.rows > 0; steps++ {
-		before := e.spaces[engine.Revisions].tree.rows
+	for ; e.tableBySpace[engine.RevisionsSpace].latestVersions.rowCount > 0; steps++ {
+		before := e.tableBySpace[engine.RevisionsSpace].latestVersions.rowCount
 		apply(t, e, func(*engine.Batch) {})
-		if freed := before - e.spaces[engine.Revisions].tree.rows; freed != min(before, gcRowsPerApply) {
+		if freed := before - e.tableBySpace[engine.RevisionsSpace].latestVersions.rowCount; freed != min(before, gcRowsPerApply) {
 			t.Fatalf("step %d freed %d rows, want %d", steps, freed, gcRowsPerApply)
 		}
 	}

@@ -6,63 +6,63 @@ import (
 	"unsafe"
 )
 
-// tree is a B+ tree of rows, ordered by key. Rows are stored only in the leaves, which are linked in order.
+// bPlusTree is a B+ tree of rows, ordered by key. Rows are stored only in the leaves, which are linked in order.
 // Keys inserted in ascending order fill each leaf completely and cost one comparison each, because the tree
 // tracks its last leaf. The tree does no locking.
-type tree struct {
+type bPlusTree struct {
 	// arena holds the rows' keys.
-	arena *arena
-	root  *node
-	// last is the rightmost leaf.
-	last         *leaf
-	rows, leaves int
+	arena *rowArena
+	root  *innerNode
+	// lastLeaf is the rightmost leaf.
+	lastLeaf            *leafNode
+	rowCount, leafCount int
 }
 
 const (
-	// leafRows is how many rows fit into a leaf of 4 KiB.
-	leafRows = (4096 - 32) / int(unsafe.Sizeof(row{}))
-	// nodeChildren is the fan-out of an inner node.
-	nodeChildren = 64
+	// maxLeafRows is how many rows fit into a leaf of 4 KiB.
+	maxLeafRows = (4096 - 32) / int(unsafe.Sizeof(rowVersion{}))
+	// maxNodeChildren is the fan-out of an inner node.
+	maxNodeChildren = 64
 
-	leafBytes = int64(unsafe.Sizeof(leaf{}))
+	leafBytes = int64(unsafe.Sizeof(leafNode{}))
 )
 
-type leaf struct {
-	next *leaf
+type leafNode struct {
+	nextLeaf *leafNode
 	// Invariant: rows[:rowCount] are in strictly ascending key order, and rowCount > 0 unless the tree is
 	// empty.
-	n int
+	rowCount int
 	// These are the searchKey.bytes4To11 values of the first and last keys, for interpolation search.
-	low, high uint64
-	rows      [leafRows]row
+	firstKeyBytes4To11, lastKeyBytes4To11 uint64
+	rows                                  [maxLeafRows]rowVersion
 }
 
-// node is an inner node. Its children are nodes or, at the lowest level, leaves.
-type node struct {
+// innerNode is an inner node. Its children are nodes or, at the lowest level, leaves.
+type innerNode struct {
 	// Invariant: separatorKeys[i] is greater than every key under child i and not greater than any under
 	// child i+1; len(separatorKeys) is the number of children - 1.
-	seps       []separatorKey
-	childNodes []*node
-	leaves     []*leaf
+	separatorKeys []separatorKey
+	childNodes    []*innerNode
+	childLeaves   []*leafNode
 }
 
-func newTree(h *arena) tree {
-	l := &leaf{}
-	return tree{arena: h, root: &node{leaves: []*leaf{l}}, last: l, leaves: 1}
+func newBPlusTree(h *rowArena) bPlusTree {
+	l := &leafNode{}
+	return bPlusTree{arena: h, root: &innerNode{childLeaves: []*leafNode{l}}, lastLeaf: l, leafCount: 1}
 }
 
 // childIndex returns the index of the only child that can contain key, which equals the number of separators
 // <= key.
-func (n *node) childIndex(key *searchKey) int {
-	lo, hi := 0, len(n.seps)
+func (n *innerNode) childIndex(key *searchKey) int {
+	lo, hi := 0, len(n.separatorKeys)
 	if hi == 0 {
 		return 0
 	}
 	// The keys in RevisionsSpace are increasing numbers with few gaps, so interpolation gives a good starting
 	// point.
-	at := interpolate(n.seps[0].head, n.seps[hi-1].head, hi, key.head)
+	at := interpolateKeyIndex(n.separatorKeys[0].bytes4To11, n.separatorKeys[hi-1].bytes4To11, hi, key.bytes4To11)
 	for step := 1; lo < hi; step *= 2 {
-		if n.seps[at].compare(key) <= 0 {
+		if n.separatorKeys[at].compare(key) <= 0 {
 			lo = at + 1
 			at = lo + step - 1
 		} else {
@@ -76,32 +76,32 @@ func (n *node) childIndex(key *searchKey) int {
 	return lo
 }
 
-func (t *tree) compare(r *row, key []byte) int {
-	var buf keyBuffer
-	have, _, _ := t.arena.row(r.location, &buf)
+func (t *bPlusTree) compareRowKey(r *rowVersion, key []byte) int {
+	var buf revisionKeyBuffer
+	have, _, _ := t.arena.decodeRowAt(r.arenaLocation, &buf)
 	return bytes.Compare(have, key)
 }
 
-// keyOf returns a copy of a row's key.
-func (t *tree) keyOf(r *row) []byte {
-	var buf keyBuffer
-	key, _, _ := t.arena.row(r.location, &buf)
+// copyRowKey returns a copy of a row's key.
+func (t *bPlusTree) copyRowKey(r *rowVersion) []byte {
+	var buf revisionKeyBuffer
+	key, _, _ := t.arena.decodeRowAt(r.arenaLocation, &buf)
 	return append(make([]byte, 0, len(key)), key...)
 }
 
-// search returns the position of the first row in a leaf whose key is >= key. The search starts at position
+// searchLeaf returns the position of the first row in a leaf whose key is >= key. The search starts at position
 // hint, if that is within the leaf.
-func (t *tree) search(l *leaf, key *searchKey, hint int) (i int, found bool) {
-	lo, hi := 0, l.n
+func (t *bPlusTree) searchLeaf(l *leafNode, key *searchKey, hint int) (i int, found bool) {
+	lo, hi := 0, l.rowCount
 	if hi == 0 {
 		return 0, false
 	}
 	at := hint
 	if at < 0 || at >= hi {
-		at = interpolate(l.low, l.high, hi, key.head)
+		at = interpolateKeyIndex(l.firstKeyBytes4To11, l.lastKeyBytes4To11, hi, key.bytes4To11)
 	}
 	for step := 1; lo < hi; step *= 2 {
-		c := t.compare(&l.rows[at], key.key)
+		c := t.compareRowKey(&l.rows[at], key.key)
 		switch {
 		case c == 0:
 			return at, true
@@ -120,175 +120,175 @@ func (t *tree) search(l *leaf, key *searchKey, hint int) (i int, found bool) {
 }
 
 // updateLeafKeyBounds refreshes the cached bytes of a leaf's first and last keys.
-func (t *tree) setBounds(l *leaf) {
-	if l.n > 0 {
-		var buf keyBuffer
-		key, _, _ := t.arena.row(l.rows[0].location, &buf)
-		l.low = head(key)
-		key, _, _ = t.arena.row(l.rows[l.n-1].location, &buf)
-		l.high = head(key)
+func (t *bPlusTree) updateLeafKeyBounds(l *leafNode) {
+	if l.rowCount > 0 {
+		var buf revisionKeyBuffer
+		key, _, _ := t.arena.decodeRowAt(l.rows[0].arenaLocation, &buf)
+		l.firstKeyBytes4To11 = keyBytes4To11(key)
+		key, _, _ = t.arena.decodeRowAt(l.rows[l.rowCount-1].arenaLocation, &buf)
+		l.lastKeyBytes4To11 = keyBytes4To11(key)
 	}
 }
 
 // findLeaf returns the only leaf that can contain key. at is the position of key assuming that the leaf's
 // keys have no gaps, or -1 if they appear to have gaps. findLeaf does not read the leaf, so the CPU can fetch
 // the row at that position right away.
-func (t *tree) findLeaf(key *searchKey) (l *leaf, at int) {
+func (t *bPlusTree) findLeaf(key *searchKey) (l *leafNode, at int) {
 	n := t.root
 	for n.childNodes != nil {
 		n = n.childNodes[n.childIndex(key)]
 	}
 	i := n.childIndex(key)
-	l = n.leaves[i]
-	if i == 0 || i < len(n.seps) && n.seps[i].head-n.seps[i-1].head != uint64(leafRows) {
+	l = n.childLeaves[i]
+	if i == 0 || i < len(n.separatorKeys) && n.separatorKeys[i].bytes4To11-n.separatorKeys[i-1].bytes4To11 != uint64(maxLeafRows) {
 		return l, -1
 	}
-	return l, int(min(key.head-n.seps[i-1].head, uint64(leafRows)))
+	return l, int(min(key.bytes4To11-n.separatorKeys[i-1].bytes4To11, uint64(maxLeafRows)))
 }
 
 // get returns the row of a key, or nil. The pointer is valid until the tree changes.
-func (t *tree) get(key []byte) *row {
+func (t *bPlusTree) get(key []byte) *rowVersion {
 	k := newSearchKey(key)
 	l, at := t.findLeaf(&k)
-	if i, ok := t.search(l, &k, at); ok {
+	if i, ok := t.searchLeaf(l, &k, at); ok {
 		return &l.rows[i]
 	}
 	return nil
 }
 
-// cursor is the position after the last key that getNear found.
-type cursor struct {
-	leaf *leaf
-	next int
+// treeCursor is the position after the last key that getWithCursor found.
+type treeCursor struct {
+	leaf         *leafNode
+	nextRowIndex int
 }
 
-// getNear is like get, but optimized for ascending keys: a key that directly follows the previous one in the
+// getWithCursor is like get, but optimized for ascending keys: a key that directly follows the previous one in the
 // tree costs a single comparison.
-func (t *tree) getNear(f *cursor, key []byte) *row {
-	if f.leaf != nil && f.next == f.leaf.n {
-		f.leaf, f.next = f.leaf.next, 0
+func (t *bPlusTree) getWithCursor(f *treeCursor, key []byte) *rowVersion {
+	if f.leaf != nil && f.nextRowIndex == f.leaf.rowCount {
+		f.leaf, f.nextRowIndex = f.leaf.nextLeaf, 0
 	}
-	if f.leaf == nil || f.next == f.leaf.n || t.compare(&f.leaf.rows[f.next], key) != 0 {
+	if f.leaf == nil || f.nextRowIndex == f.leaf.rowCount || t.compareRowKey(&f.leaf.rows[f.nextRowIndex], key) != 0 {
 		k := newSearchKey(key)
 		l, at := t.findLeaf(&k)
-		i, ok := t.search(l, &k, at)
-		if f.leaf, f.next = l, i; !ok {
+		i, ok := t.searchLeaf(l, &k, at)
+		if f.leaf, f.nextRowIndex = l, i; !ok {
 			return nil
 		}
 	}
-	f.next++
-	return &f.leaf.rows[f.next-1]
+	f.nextRowIndex++
+	return &f.leaf.rows[f.nextRowIndex-1]
 }
 
 // seek returns the position of the first row whose key is >= key. The position may be past the last row of
 // the leaf.
-func (t *tree) seek(key []byte) (*leaf, int) {
+func (t *bPlusTree) seek(key []byte) (*leafNode, int) {
 	k := newSearchKey(key)
 	l, at := t.findLeaf(&k)
-	i, _ := t.search(l, &k, at)
+	i, _ := t.searchLeaf(l, &k, at)
 	return l, i
 }
 
-// append adds a row if its key is greater than all others and the last leaf is not full. Otherwise it returns
+// tryAppend adds a row if its key is greater than all others and the last leaf is not full. Otherwise it returns
 // false.
-func (t *tree) append(key []byte, r row) bool {
-	l := t.last
-	if l.n == leafRows || (l.n > 0 && t.compare(&l.rows[l.n-1], key) >= 0) {
+func (t *bPlusTree) tryAppend(key []byte, r rowVersion) bool {
+	l := t.lastLeaf
+	if l.rowCount == maxLeafRows || (l.rowCount > 0 && t.compareRowKey(&l.rows[l.rowCount-1], key) >= 0) {
 		return false
 	}
-	l.rows[l.n] = r
-	l.n++
-	t.rows++
-	l.high = head(key)
-	if l.n == 1 {
-		l.low = l.high
+	l.rows[l.rowCount] = r
+	l.rowCount++
+	t.rowCount++
+	l.lastKeyBytes4To11 = keyBytes4To11(key)
+	if l.rowCount == 1 {
+		l.firstKeyBytes4To11 = l.lastKeyBytes4To11
 	}
 	return true
 }
 
 // insert adds a row whose key is not in the tree.
-func (t *tree) insert(key []byte, r row) {
-	t.rows++
+func (t *bPlusTree) insert(key []byte, r rowVersion) {
+	t.rowCount++
 	k := newSearchKey(key)
-	if s, right := t.insertUnder(t.root, &k, r); right != nil {
-		t.root = &node{seps: []separatorKey{s}, childNodes: []*node{t.root, right}}
+	if s, right := t.insertIntoSubtree(t.root, &k, r); right != nil {
+		t.root = &innerNode{separatorKeys: []separatorKey{s}, childNodes: []*innerNode{t.root, right}}
 	}
 }
 
-// insertUnder adds a row below n. If n had to be split, it returns the new right half and
+// insertIntoSubtree adds a row below n. If n had to be split, it returns the new right half and
 // the separator before it.
-func (t *tree) insertUnder(n *node, key *searchKey, r row) (separatorKey, *node) {
+func (t *bPlusTree) insertIntoSubtree(n *innerNode, key *searchKey, r rowVersion) (separatorKey, *innerNode) {
 	i := n.childIndex(key)
 	if n.childNodes == nil {
-		s, right := t.insertLeaf(n.leaves[i], key, r)
+		s, right := t.insertIntoLeaf(n.childLeaves[i], key, r)
 		if right != nil {
-			n.seps = slices.Insert(n.seps, i, s)
-			n.leaves = slices.Insert(n.leaves, i+1, right)
+			n.separatorKeys = slices.Insert(n.separatorKeys, i, s)
+			n.childLeaves = slices.Insert(n.childLeaves, i+1, right)
 		}
 	} else {
-		s, right := t.insertUnder(n.childNodes[i], key, r)
+		s, right := t.insertIntoSubtree(n.childNodes[i], key, r)
 		if right != nil {
-			n.seps = slices.Insert(n.seps, i, s)
+			n.separatorKeys = slices.Insert(n.separatorKeys, i, s)
 			n.childNodes = slices.Insert(n.childNodes, i+1, right)
 		}
 	}
-	if len(n.seps) < nodeChildren {
+	if len(n.separatorKeys) < maxNodeChildren {
 		return separatorKey{}, nil
 	}
 	return n.split()
 }
 
-// insertLeaf adds a row to a leaf. A full leaf is split in half, unless the row is the largest in the tree,
+// insertIntoLeaf adds a row to a leaf. A full leaf is split in half, unless the row is the largest in the tree,
 // in which case it starts a new leaf.
-func (t *tree) insertLeaf(l *leaf, key *searchKey, r row) (separatorKey, *leaf) {
-	i, _ := t.search(l, key, -1)
-	if l.n < leafRows {
+func (t *bPlusTree) insertIntoLeaf(l *leafNode, key *searchKey, r rowVersion) (separatorKey, *leafNode) {
+	i, _ := t.searchLeaf(l, key, -1)
+	if l.rowCount < maxLeafRows {
 		l.insertAt(i, r)
-		t.setBounds(l)
+		t.updateLeafKeyBounds(l)
 		return separatorKey{}, nil
 	}
-	right := &leaf{next: l.next}
-	l.next = right
-	t.leaves++
-	half := leafRows / 2
-	if t.last == l {
-		t.last = right
-		if i == l.n {
-			half = l.n
+	right := &leafNode{nextLeaf: l.nextLeaf}
+	l.nextLeaf = right
+	t.leafCount++
+	half := maxLeafRows / 2
+	if t.lastLeaf == l {
+		t.lastLeaf = right
+		if i == l.rowCount {
+			half = l.rowCount
 		}
 	}
-	right.n = copy(right.rows[:], l.rows[half:l.n])
-	clear(l.rows[half:l.n])
-	l.n = half
-	if i < half || (i == half && right.n > 0) {
+	right.rowCount = copy(right.rows[:], l.rows[half:l.rowCount])
+	clear(l.rows[half:l.rowCount])
+	l.rowCount = half
+	if i < half || (i == half && right.rowCount > 0) {
 		l.insertAt(i, r)
 	} else {
 		right.insertAt(i-half, r)
 	}
-	t.setBounds(l)
-	t.setBounds(right)
-	return separatorKey(newSearchKey(t.keyOf(&right.rows[0]))), right
+	t.updateLeafKeyBounds(l)
+	t.updateLeafKeyBounds(right)
+	return separatorKey(newSearchKey(t.copyRowKey(&right.rows[0]))), right
 }
 
-func (l *leaf) insertAt(i int, r row) {
-	copy(l.rows[i+1:l.n+1], l.rows[i:l.n])
+func (l *leafNode) insertAt(i int, r rowVersion) {
+	copy(l.rows[i+1:l.rowCount+1], l.rows[i:l.rowCount])
 	l.rows[i] = r
-	l.n++
+	l.rowCount++
 }
 
 // split moves the upper half of a node to a new node. With ascending keys, the left half stays half full,
 // which matters little because there are few inner nodes.
-func (n *node) split() (separatorKey, *node) {
-	mid := len(n.seps) / 2
-	middle := n.seps[mid]
-	right := &node{seps: slices.Clone(n.seps[mid+1:])}
+func (n *innerNode) split() (separatorKey, *innerNode) {
+	mid := len(n.separatorKeys) / 2
+	middle := n.separatorKeys[mid]
+	right := &innerNode{separatorKeys: slices.Clone(n.separatorKeys[mid+1:])}
 	if n.childNodes != nil {
 		right.childNodes = slices.Clone(n.childNodes[mid+1:])
 		n.childNodes = slices.Delete(n.childNodes, mid+1, len(n.childNodes))
 	} else {
-		right.leaves = slices.Clone(n.leaves[mid+1:])
-		n.leaves = slices.Delete(n.leaves, mid+1, len(n.leaves))
+		right.childLeaves = slices.Clone(n.childLeaves[mid+1:])
+		n.childLeaves = slices.Delete(n.childLeaves, mid+1, len(n.childLeaves))
 	}
-	n.seps = slices.Delete(n.seps, mid, len(n.seps))
+	n.separatorKeys = slices.Delete(n.separatorKeys, mid, len(n.separatorKeys))
 	return middle, right
 }

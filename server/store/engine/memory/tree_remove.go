@@ -6,100 +6,100 @@ import "slices"
 // a sibling, so that a tree that loses most of its rows also frees most of its leaves. The thresholds are
 // well below half, so that alternating deletes and inserts do not cause alternating merges and splits.
 const (
-	minLeafRows     = leafRows / 4
-	minNodeChildren = nodeChildren / 4
+	minLeafRows     = maxLeafRows / 4
+	minNodeChildren = maxNodeChildren / 4
 )
 
 // remove removes the row of a key and reports whether it existed.
-func (t *tree) remove(key []byte) bool {
+func (t *bPlusTree) remove(key []byte) bool {
 	k := newSearchKey(key)
-	if !t.removeUnder(t.root, &k) {
+	if !t.removeFromSubtree(t.root, &k) {
 		return false
 	}
-	t.rows--
+	t.rowCount--
 	for len(t.root.childNodes) == 1 {
 		t.root = t.root.childNodes[0]
 	}
 	return true
 }
 
-func (t *tree) removeUnder(n *node, key *searchKey) bool {
+func (t *bPlusTree) removeFromSubtree(n *innerNode, key *searchKey) bool {
 	i := n.childIndex(key)
 	if n.childNodes != nil {
-		if !t.removeUnder(n.childNodes[i], key) {
+		if !t.removeFromSubtree(n.childNodes[i], key) {
 			return false
 		}
-		n.mergeChildren(i)
+		n.mergeChildIfUnderfull(i)
 		return true
 	}
-	l := n.leaves[i]
-	at, found := t.search(l, key, -1)
+	l := n.childLeaves[i]
+	at, found := t.searchLeaf(l, key, -1)
 	if !found {
 		return false
 	}
 	l.removeAt(at)
-	t.setBounds(l)
-	t.mergeLeaves(n, i)
+	t.updateLeafKeyBounds(l)
+	t.mergeLeafIfUnderfull(n, i)
 	return true
 }
 
-func (l *leaf) removeAt(i int) {
-	copy(l.rows[i:], l.rows[i+1:l.n])
-	l.n--
-	l.rows[l.n] = row{}
+func (l *leafNode) removeAt(i int) {
+	copy(l.rows[i:], l.rows[i+1:l.rowCount])
+	l.rowCount--
+	l.rows[l.rowCount] = rowVersion{}
 }
 
-// mergeLeaves merges leaf i with a sibling if it is underfull and the result is at most three quarters full.
+// mergeLeafIfUnderfull merges leaf i with a sibling if it is underfull and the result is at most three quarters full.
 // An empty leaf is always merged. It has a sibling, because every node except the root has several children
-// (see mergeChildren).
-func (t *tree) mergeLeaves(n *node, i int) {
-	if n.leaves[i].n >= minLeafRows {
+// (see mergeChildIfUnderfull).
+func (t *bPlusTree) mergeLeafIfUnderfull(n *innerNode, i int) {
+	if n.childLeaves[i].rowCount >= minLeafRows {
 		return
 	}
 	for _, left := range [2]int{i - 1, i} {
-		if left < 0 || left+1 >= len(n.leaves) {
+		if left < 0 || left+1 >= len(n.childLeaves) {
 			continue
 		}
-		l, r := n.leaves[left], n.leaves[left+1]
-		if l.n != 0 && r.n != 0 && l.n+r.n > 3*leafRows/4 {
+		l, r := n.childLeaves[left], n.childLeaves[left+1]
+		if l.rowCount != 0 && r.rowCount != 0 && l.rowCount+r.rowCount > 3*maxLeafRows/4 {
 			continue
 		}
-		t.joinLeaves(l, r)
-		n.leaves = slices.Delete(n.leaves, left+1, left+2)
-		n.seps = slices.Delete(n.seps, left, left+1)
+		t.mergeLeafPair(l, r)
+		n.childLeaves = slices.Delete(n.childLeaves, left+1, left+2)
+		n.separatorKeys = slices.Delete(n.separatorKeys, left, left+1)
 		return
 	}
 }
 
-// joinLeaves moves the rows of r, which follows l, to l and unlinks r.
-func (t *tree) joinLeaves(l, r *leaf) {
-	l.n += copy(l.rows[l.n:], r.rows[:r.n])
-	l.next = r.next
-	t.setBounds(l)
-	if t.last == r {
-		t.last = l
+// mergeLeafPair moves the rows of r, which follows l, to l and unlinks r.
+func (t *bPlusTree) mergeLeafPair(l, r *leafNode) {
+	l.rowCount += copy(l.rows[l.rowCount:], r.rows[:r.rowCount])
+	l.nextLeaf = r.nextLeaf
+	t.updateLeafKeyBounds(l)
+	if t.lastLeaf == r {
+		t.lastLeaf = l
 	}
-	t.leaves--
+	t.leafCount--
 }
 
 // childCount returns the number of children.
-func (n *node) childCount() int { return len(n.seps) + 1 }
+func (n *innerNode) childCount() int { return len(n.separatorKeys) + 1 }
 
-// mergeChildren merges child i with a sibling if it is underfull. If the two do not fit in one node, it
+// mergeChildIfUnderfull merges child i with a sibling if it is underfull. If the two do not fit in one node, it
 // rebalances them instead. So every node except the root keeps at least minNodeChildren children.
-func (n *node) mergeChildren(i int) {
+func (n *innerNode) mergeChildIfUnderfull(i int) {
 	if n.childNodes[i].childCount() >= minNodeChildren || len(n.childNodes) == 1 {
 		return
 	}
 	left := max(i-1, 0)
 	l, r := n.childNodes[left], n.childNodes[left+1]
-	l.seps = append(append(l.seps, n.seps[left]), r.seps...)
+	l.separatorKeys = append(append(l.separatorKeys, n.separatorKeys[left]), r.separatorKeys...)
 	l.childNodes = append(l.childNodes, r.childNodes...)
-	l.leaves = append(l.leaves, r.leaves...)
-	if l.childCount() <= nodeChildren*3/4 {
+	l.childLeaves = append(l.childLeaves, r.childLeaves...)
+	if l.childCount() <= maxNodeChildren*3/4 {
 		n.childNodes = slices.Delete(n.childNodes, left+1, left+2)
-		n.seps = slices.Delete(n.seps, left, left+1)
+		n.separatorKeys = slices.Delete(n.separatorKeys, left, left+1)
 		return
 	}
-	n.seps[left], n.childNodes[left+1] = l.split()
+	n.separatorKeys[left], n.childNodes[left+1] = l.split()
 }

@@ -9,32 +9,32 @@ import (
 )
 
 // checkTree checks the tree's invariants and returns its keys.
-func checkTree(t *testing.T, tr *tree) []string {
+func checkTree(t *testing.T, tr *bPlusTree) []string {
 	t.Helper()
-	var leaves []*leaf
-	var walk func(n *node, low, high []byte, depth int) int
-	walk = func(n *node, low, high []byte, depth int) int {
-		if n.childNodes != nil && len(n.childNodes) != n.childCount() || n.childNodes == nil && len(n.leaves) != n.childCount() {
-			t.Fatalf("a node has %d kids and %d leaves for %d separators", len(n.childNodes), len(n.leaves), len(n.seps))
+	var leaves []*leafNode
+	var walk func(n *innerNode, low, high []byte, depth int) int
+	walk = func(n *innerNode, low, high []byte, depth int) int {
+		if n.childNodes != nil && len(n.childNodes) != n.childCount() || n.childNodes == nil && len(n.childLeaves) != n.childCount() {
+			t.Fatalf("a node has %d kids and %d leaves for %d separators", len(n.childNodes), len(n.childLeaves), len(n.separatorKeys))
 		}
-		if n != tr.root && n.childCount() < minNodeChildren || n.childCount() > nodeChildren {
+		if n != tr.root && n.childCount() < minNodeChildren || n.childCount() > maxNodeChildren {
 			t.Fatalf("a node has %d children", n.childCount())
 		}
 		height := -1
 		for i := range n.childCount() {
 			lo, hi := low, high
 			if i > 0 {
-				lo = n.seps[i-1].key
+				lo = n.separatorKeys[i-1].key
 			}
-			if i < len(n.seps) {
-				hi = n.seps[i].key
+			if i < len(n.separatorKeys) {
+				hi = n.separatorKeys[i].key
 			}
 			h := 0
 			if n.childNodes != nil {
 				h = walk(n.childNodes[i], lo, hi, depth+1)
 			} else {
-				checkLeaf(t, tr, n.leaves[i], lo, hi, len(n.seps) == 0 && n == tr.root)
-				leaves = append(leaves, n.leaves[i])
+				checkLeaf(t, tr, n.childLeaves[i], lo, hi, len(n.separatorKeys) == 0 && n == tr.root)
+				leaves = append(leaves, n.childLeaves[i])
 			}
 			if height >= 0 && h != height {
 				t.Fatalf("leaves lie %d and %d deep", h, height)
@@ -47,63 +47,63 @@ func checkTree(t *testing.T, tr *tree) []string {
 
 	var keys []string
 	for i, l := range leaves {
-		var next *leaf
+		var next *leafNode
 		if i+1 < len(leaves) {
 			next = leaves[i+1]
 		}
-		if l.next != next {
+		if l.nextLeaf != next {
 			t.Fatalf("leaf %d of %d is not linked to the next", i, len(leaves))
 		}
-		for j := range l.n {
-			keys = append(keys, string(tr.keyOf(&l.rows[j])))
+		for j := range l.rowCount {
+			keys = append(keys, string(tr.copyRowKey(&l.rows[j])))
 		}
 	}
-	if tr.last != leaves[len(leaves)-1] || tr.leaves != len(leaves) || tr.rows != len(keys) {
-		t.Fatalf("the tree counts %d leaves and %d rows, has %d and %d", tr.leaves, tr.rows, len(leaves), len(keys))
+	if tr.lastLeaf != leaves[len(leaves)-1] || tr.leafCount != len(leaves) || tr.rowCount != len(keys) {
+		t.Fatalf("the tree counts %d leaves and %d rows, has %d and %d", tr.leafCount, tr.rowCount, len(leaves), len(keys))
 	}
 	return keys
 }
 
-func checkLeaf(t *testing.T, tr *tree, l *leaf, low, high []byte, mayBeEmpty bool) {
+func checkLeaf(t *testing.T, tr *bPlusTree, l *leafNode, low, high []byte, mayBeEmpty bool) {
 	t.Helper()
-	if l.n == 0 && !mayBeEmpty {
+	if l.rowCount == 0 && !mayBeEmpty {
 		t.Fatal("a leaf is empty")
 	}
-	for i := range l.n {
-		key := tr.keyOf(&l.rows[i])
+	for i := range l.rowCount {
+		key := tr.copyRowKey(&l.rows[i])
 		if low != nil && bytes.Compare(key, low) < 0 || high != nil && bytes.Compare(key, high) >= 0 {
 			t.Fatalf("key %x outside its leaf's bounds %x to %x", key, low, high)
 		}
-		if i > 0 && tr.compare(&l.rows[i-1], key) >= 0 {
-			t.Fatalf("key %x after %x", key, tr.keyOf(&l.rows[i-1]))
+		if i > 0 && tr.compareRowKey(&l.rows[i-1], key) >= 0 {
+			t.Fatalf("key %x after %x", key, tr.copyRowKey(&l.rows[i-1]))
 		}
 	}
-	if l.n > 0 && (l.low != head(tr.keyOf(&l.rows[0])) || l.high != head(tr.keyOf(&l.rows[l.n-1]))) {
-		t.Fatalf("a leaf of keys from %x to %x has the bounds %x and %x", tr.keyOf(&l.rows[0]), tr.keyOf(&l.rows[l.n-1]), l.low, l.high)
+	if l.rowCount > 0 && (l.firstKeyBytes4To11 != keyBytes4To11(tr.copyRowKey(&l.rows[0])) || l.lastKeyBytes4To11 != keyBytes4To11(tr.copyRowKey(&l.rows[l.rowCount-1]))) {
+		t.Fatalf("a leaf of keys from %x to %x has the bounds %x and %x", tr.copyRowKey(&l.rows[0]), tr.copyRowKey(&l.rows[l.rowCount-1]), l.firstKeyBytes4To11, l.lastKeyBytes4To11)
 	}
-	for i := l.n; i < leafRows; i++ {
-		if l.rows[i] != (row{}) {
-			t.Fatalf("a leaf of %d rows keeps row %d alive", l.n, i)
+	for i := l.rowCount; i < maxLeafRows; i++ {
+		if l.rows[i] != (rowVersion{}) {
+			t.Fatalf("a leaf of %d rows keeps row %d alive", l.rowCount, i)
 		}
 	}
 }
 
-func putKey(tr *tree, key []byte) {
-	if r := (row{location: tr.arena.put(key, nil).location}); !tr.append(key, r) && tr.get(key) == nil {
+func putKey(tr *bPlusTree, key []byte) {
+	if r := (rowVersion{arenaLocation: tr.arena.appendRow(key, nil).arenaLocation}); !tr.tryAppend(key, r) && tr.get(key) == nil {
 		tr.insert(key, r)
 	}
 }
 
 // spread returns ascending keys whose heads are unevenly spread. Some have the same head.
 func spread(i int) []byte {
-	n := revisionKey{main: uint64(i/8) * uint64(i/8), prefix: uint32(i / 10_000), sub: uint64(i % 8)}
-	return bytes.Clone(n.key(new(keyBuffer)))
+	n := revisionKey{mainRevision: uint64(i/8) * uint64(i/8), prefix: uint32(i / 10_000), subRevisionAndTombstone: uint64(i % 8)}
+	return bytes.Clone(n.encode(new(revisionKeyBuffer)))
 }
 
 func number(i int) []byte { return binary.BigEndian.AppendUint32(nil, uint32(i)) }
 
 func TestTreeAppendsFillLeaves(t *testing.T) {
-	tr := newTree(newArena())
+	tr := newBPlusTree(newRowArena())
 	const rows = 50_000
 	for i := range rows {
 		putKey(&tr, number(i))
@@ -111,8 +111,8 @@ func TestTreeAppendsFillLeaves(t *testing.T) {
 	if keys := checkTree(t, &tr); len(keys) != rows {
 		t.Fatalf("got %d rows, want %d", len(keys), rows)
 	}
-	if most := rows/leafRows + 1; tr.leaves > most {
-		t.Errorf("got %d leaves of %d rows, want at most %d", tr.leaves, rows, most)
+	if most := rows/maxLeafRows + 1; tr.leafCount > most {
+		t.Errorf("got %d leaves of %d rows, want at most %d", tr.leafCount, rows, most)
 	}
 }
 
@@ -124,7 +124,7 @@ func TestTreeShrinksOnDelete(t *testing.T) {
 		"spread":         func(i int) int { return i * 7919 % rows },
 	} {
 		t.Run(name, func(t *testing.T) {
-			tr := newTree(newArena())
+			tr := newBPlusTree(newRowArena())
 			for i := range rows {
 				putKey(&tr, number(i))
 			}
@@ -137,13 +137,13 @@ func TestTreeShrinksOnDelete(t *testing.T) {
 				}
 				if left := rows - i - 1; i%5003 == 0 || left == 100 {
 					checkTree(t, &tr)
-					if most := 4*left/leafRows + 4; left == 100 && tr.leaves > most {
-						t.Errorf("%d rows are left in %d leaves, want at most %d", left, tr.leaves, most)
+					if most := 4*left/maxLeafRows + 4; left == 100 && tr.leafCount > most {
+						t.Errorf("%d rows are left in %d leaves, want at most %d", left, tr.leafCount, most)
 					}
 				}
 			}
-			if keys := checkTree(t, &tr); len(keys) != 0 || tr.leaves != 1 {
-				t.Errorf("got %d rows in %d leaves, want an empty tree", len(keys), tr.leaves)
+			if keys := checkTree(t, &tr); len(keys) != 0 || tr.leafCount != 1 {
+				t.Errorf("got %d rows in %d leaves, want an empty tree", len(keys), tr.leafCount)
 			}
 			putKey(&tr, number(1))
 			checkTree(t, &tr)
@@ -161,7 +161,7 @@ func testTreeRandom(t *testing.T, chunkIndex func(int) []byte) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
-	tr, want := newTree(newArena()), map[string]bool{}
+	tr, want := newBPlusTree(newRowArena()), map[string]bool{}
 	for phase := range 6 {
 		for range 12_000 {
 			key := chunkIndex(r.IntN(30_000))
@@ -185,10 +185,10 @@ func testTreeRandom(t *testing.T, chunkIndex func(int) []byte) {
 			}
 		}
 		l, i := tr.seek(chunkIndex(15_000))
-		for ; l != nil && i == l.n; l, i = l.next, 0 {
+		for ; l != nil && i == l.rowCount; l, i = l.nextLeaf, 0 {
 		}
-		if l != nil && fmt.Sprintf("%x", tr.keyOf(&l.rows[i])) < fmt.Sprintf("%x", chunkIndex(15_000)) {
-			t.Fatalf("seek found %x, which is below the key", tr.keyOf(&l.rows[i]))
+		if l != nil && fmt.Sprintf("%x", tr.copyRowKey(&l.rows[i])) < fmt.Sprintf("%x", chunkIndex(15_000)) {
+			t.Fatalf("seek found %x, which is below the key", tr.copyRowKey(&l.rows[i]))
 		}
 	}
 }

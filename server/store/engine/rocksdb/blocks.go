@@ -10,27 +10,27 @@ import (
 	"time"
 )
 
-// blockRetention is the minimum time for which the arena blocks of a flushed memtable are kept for reuse.
+// arenaBlockRetentionTime is the minimum time for which the arena blocks of a flushed memtable are kept for reuse.
 // They are returned to the OS within twice this time.
-const blockRetention = 3 * time.Second
+const arenaBlockRetentionTime = 3 * time.Second
 
-// freeScheduled is true while a call to freeBlocks is scheduled.
-var freeScheduled atomic.Bool
+// isBlockReleaseScheduled is true while a call to runArenaBlockRelease is scheduled.
+var isBlockReleaseScheduled atomic.Bool
 
-// freeBlocksLater schedules freeBlocks. It is called whenever memtables may have changed.
-func freeBlocksLater() {
-	if !freeScheduled.Load() && !freeScheduled.Swap(true) {
-		time.AfterFunc(blockRetention, freeBlocks)
+// scheduleArenaBlockRelease schedules runArenaBlockRelease. It is called whenever memtables may have changed.
+func scheduleArenaBlockRelease() {
+	if !isBlockReleaseScheduled.Load() && !isBlockReleaseScheduled.Swap(true) {
+		time.AfterFunc(arenaBlockRetentionTime, runArenaBlockRelease)
 	}
 }
 
-func freeBlocks() {
-	freeScheduled.Store(false)
-	if freeUnusedBlocks() > 0 {
-		freeBlocksLater()
+func runArenaBlockRelease() {
+	isBlockReleaseScheduled.Store(false)
+	if freeUnusedArenaBlocks() > 0 {
+		scheduleArenaBlockRelease()
 	}
 }
 
-// freeUnusedBlocks frees the arena blocks that no memtable has used since the previous call, and returns the
+// freeUnusedArenaBlocks frees the arena blocks that no memtable has used since the previous call, and returns the
 // number of remaining blocks.
-func freeUnusedBlocks() int { return int(C.ms_free_blocks()) }
+func freeUnusedArenaBlocks() int { return int(C.ms_free_blocks()) }

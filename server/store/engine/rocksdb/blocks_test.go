@@ -16,18 +16,18 @@ func TestArenaBlocksAreReused(t *testing.T) {
 	}
 	putRows(t, e, rows)
 	flush()
-	freeUnusedBlocks()
-	spare := freeUnusedBlocks() // blocks unused since the last call are now freed
+	freeUnusedArenaBlocks()
+	spare := freeUnusedArenaBlocks() // blocks unused since the last call are now freed
 	if spare != 0 {
 		t.Errorf("%d blocks are left that nobody uses", spare)
 	}
 	putRows(t, e, rows)
 	flush()
-	if spare = freeUnusedBlocks(); spare == 0 {
+	if spare = freeUnusedArenaBlocks(); spare == 0 {
 		t.Fatal("no block is kept")
 	}
 	putRows(t, e, rows)
-	if left := freeUnusedBlocks(); left >= spare {
+	if left := freeUnusedArenaBlocks(); left >= spare {
 		t.Errorf("of %d blocks, %d were not used again", spare, left)
 	}
 	if err := e.Close(); err != nil {

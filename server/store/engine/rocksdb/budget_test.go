@@ -13,7 +13,7 @@ import (
 // no more memory for new rows than a single engine: when another engine opens, the open ones get
 // smaller buffers.
 func TestEnginesShareABudget(t *testing.T) {
-	b, o := NewBudget(), Opener{Options: DefaultOptions(), VolumeBytes: 64 << 30}
+	b, o := NewSharedBudget(), Opener{Options: DefaultOptions(), VolumeBytes: 64 << 30}
 	o.Budget = b
 	var engines []*rocksEngine
 	var dirs []string
@@ -28,7 +28,7 @@ func TestEnginesShareABudget(t *testing.T) {
 	}
 	add()
 	alone := fileOptions(t, dirs[0])
-	if err := b.Divide(2); err != nil {
+	if err := b.SetShareCount(2); err != nil {
 		t.Fatal(err)
 	}
 	add()
@@ -42,11 +42,11 @@ func TestEnginesShareABudget(t *testing.T) {
 	if err := engines[0].Flush(); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := engines[0].Get(engine.Revisions, []byte("000001")); err != nil {
+	if _, _, err := engines[0].Get(engine.RevisionsSpace, []byte("000001")); err != nil {
 		t.Fatal(err)
 	}
 	usage := func(e *rocksEngine) uint64 {
-		n, _ := e.db.GetIntPropertyCF("rocksdb.block-cache-usage", e.cfs[2])
+		n, _ := e.db.GetIntPropertyCF("rocksdb.block-cache-usage", e.columnFamilies[2])
 		return n
 	}
 	if a, b := usage(engines[0]), usage(engines[1]); a == 0 || a != b {
@@ -57,10 +57,10 @@ func TestEnginesShareABudget(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if b.refs != 0 || len(b.open) != 0 {
-		t.Errorf("of closed engines the budget has %d, %d", b.refs, len(b.open))
+	if b.engineCount != 0 || len(b.openerByEngine) != 0 {
+		t.Errorf("of closed engines the budget has %d, %d", b.engineCount, len(b.openerByEngine))
 	}
-	if err := b.Divide(1); err != nil {
+	if err := b.SetShareCount(1); err != nil {
 		t.Fatal(err)
 	}
 	add() // the cache is recreated

@@ -2,20 +2,20 @@
 
 package rocksdb
 
-// compactionSizes limits how much RocksDB rewrites at a time. RocksDB deletes the old files only when the new
+// compactionLimits limits how much RocksDB rewrites at a time. RocksDB deletes the old files only when the new
 // ones are complete, so the volume needs that much space in addition to the data.
-type compactionSizes struct {
-	// fileBytes is the target size of an SST file. levelBytes is the size of the base level (the first below
+type compactionLimits struct {
+	// targetFileBytes is the target size of an SST file. baseLevelBytes is the size of the base level (the first below
 	// level 0), which is rewritten as a whole.
-	fileBytes, levelBytes int64
-	// compactionBytes is the maximum input size of a compaction of the lower levels.
-	compactionBytes int64
-	// bufferBytes is the maximum size of a memtable, which becomes one level-0 file. level0Bytes limits the
+	targetFileBytes, baseLevelBytes int64
+	// maxCompactionBytes is the maximum input size of a compaction of the lower levels.
+	maxCompactionBytes int64
+	// maxMemtableBytes is the maximum size of a memtable, which becomes one level-0 file. maxLevel0Bytes limits the
 	// total size of the level-0 files, because one compaction rewrites them together. At that limit, writes
 	// stall until the compaction finishes.
-	bufferBytes, level0Bytes int64
-	// reserveBytes is left free for the WAL and for concurrent writes.
-	reserveBytes int64
+	maxMemtableBytes, maxLevel0Bytes int64
+	// reservedFreeBytes is left free for the WAL and for concurrent writes.
+	reservedFreeBytes int64
 }
 
 const (
@@ -26,25 +26,25 @@ const (
 	minCompactionBytes = 2 << 20
 )
 
-// defaultCompactionSizes holds RocksDB's defaults, which apply on a large enough volume.
-var defaultCompactionSizes = compactionSizes{
-	fileBytes: 64 << 20, levelBytes: 256 << 20, compactionBytes: 25 * 64 << 20,
-	bufferBytes: 64 << 30, level0Bytes: 1 << 50, reserveBytes: 64 << 20,
+// defaultCompactionLimits holds RocksDB's defaults, which apply on a large enough volume.
+var defaultCompactionLimits = compactionLimits{
+	targetFileBytes: 64 << 20, baseLevelBytes: 256 << 20, maxCompactionBytes: 25 * 64 << 20,
+	maxMemtableBytes: 64 << 30, maxLevel0Bytes: 1 << 50, reservedFreeBytes: 64 << 20,
 }
 
-// compactionSizesFor returns the sizes for a volume of volumeBytes, which is 0 if unknown.
-func compactionSizesFor(volumeBytes int64) compactionSizes {
+// compactionLimitsForVolume returns the sizes for a volume of volumeBytes, which is 0 if unknown.
+func compactionLimitsForVolume(volumeBytes int64) compactionLimits {
 	if volumeBytes == 0 {
-		return defaultCompactionSizes
+		return defaultCompactionLimits
 	}
 	limit := max(volumeBytes/compactionVolumeDivisor, minCompactionBytes)
-	return compactionSizes{
-		fileBytes:       min(limit/4, defaultCompactionSizes.fileBytes),
-		levelBytes:      min(limit, defaultCompactionSizes.levelBytes),
-		compactionBytes: min(limit, defaultCompactionSizes.compactionBytes),
-		bufferBytes:     limit / 4,
-		level0Bytes:     3 * limit,
-		reserveBytes:    min(2*limit, defaultCompactionSizes.reserveBytes),
+	return compactionLimits{
+		targetFileBytes:    min(limit/4, defaultCompactionLimits.targetFileBytes),
+		baseLevelBytes:     min(limit, defaultCompactionLimits.baseLevelBytes),
+		maxCompactionBytes: min(limit, defaultCompactionLimits.maxCompactionBytes),
+		maxMemtableBytes:   limit / 4,
+		maxLevel0Bytes:     3 * limit,
+		reservedFreeBytes:  min(2*limit, defaultCompactionLimits.reservedFreeBytes),
 	}
 }
 
@@ -54,15 +54,15 @@ const arenaBlockBytes = 256 << 10
 
 // dynamicOptions returns the RocksDB options derived from the sizes. They can be changed while the database
 // is open.
-func (p compactionSizes) dynamicOptions(o Options) map[string]int64 {
-	buffer := min(o.WriteBufferBytes, p.bufferBytes)
-	files := p.level0Bytes / buffer
+func (p compactionLimits) dynamicOptions(o Options) map[string]int64 {
+	buffer := min(o.WriteBufferBytes, p.maxMemtableBytes)
+	files := p.maxLevel0Bytes / buffer
 	return map[string]int64{
 		"write_buffer_size":              buffer,
 		"arena_block_size":               min(arenaBlockBytes, buffer/8),
-		"target_file_size_base":          p.fileBytes,
-		"max_bytes_for_level_base":       p.levelBytes,
-		"max_compaction_bytes":           p.compactionBytes,
+		"target_file_size_base":          p.targetFileBytes,
+		"max_bytes_for_level_base":       p.baseLevelBytes,
+		"max_compaction_bytes":           p.maxCompactionBytes,
 		"level0_stop_writes_trigger":     min(int64(o.Level0StopWritesTrigger), files),
 		"level0_slowdown_writes_trigger": min(int64(o.Level0SlowdownWritesTrigger), files*2/3),
 	}

@@ -49,7 +49,7 @@ func fill(t *testing.T, e engine.Engine, from, to int) {
 	for i := from; i < to; i++ {
 		_, _ = r.Read(value) // never fails
 		b := engine.NewBatch()
-		b.Put(engine.Revisions, []byte{byte(i)}, value)
+		b.Put(engine.RevisionsSpace, []byte{byte(i)}, value)
 		if err := e.Apply(b); err != nil {
 			t.Fatalf("put %d: %v", i, err)
 		}
@@ -83,7 +83,7 @@ func TestDefragmentWithoutFreeSpace(t *testing.T) {
 		}
 	}
 	fill(t, e, 100, 110)
-	if got := e.Size(110 << 20); got.UsedBytes < 100<<20 || got.SpareBytes > 30<<20 {
+	if got := e.Size(110 << 20); got.UsedBytes < 100<<20 || got.AllowedUnusedBytes > 30<<20 {
 		t.Errorf("size %+v", got)
 	}
 }
@@ -95,7 +95,7 @@ func TestDefragmentIncrementally(t *testing.T) {
 	e, dir := onSmallVolume(t, volumeMiB, rowsMiB, volumeMiB<<20)
 	b := engine.NewBatch()
 	for i := 0; i < rowsMiB; i += 4 {
-		b.Delete(engine.Revisions, []byte{byte(i)})
+		b.Delete(engine.RevisionsSpace, []byte{byte(i)})
 	}
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
@@ -148,7 +148,7 @@ func TestSoakDefragmentDuringSlowScan(t *testing.T) {
 	}
 	defer func() { _ = snap.Close() }() // closing a snapshot cannot fail
 	rows, defragmented := 0, make(chan error, 1)
-	err = snap.Scan(engine.Revisions, nil, nil, func(key, _ []byte) (bool, error) {
+	err = snap.Scan(engine.RevisionsSpace, nil, nil, func(key, _ []byte) (bool, error) {
 		if int(key[0]) != rows {
 			t.Fatalf("row %d comes after %d others", key[0], rows)
 		}
@@ -170,13 +170,13 @@ func TestSoakDefragmentDuringSlowScan(t *testing.T) {
 func TestSizeExcludesDeletedRows(t *testing.T) {
 	e, _ := onSmallVolume(t, 400, 60, 0)
 	b := engine.NewBatch()
-	b.DeleteRange(engine.Revisions, []byte{3}, nil)
+	b.DeleteRange(engine.RevisionsSpace, []byte{3}, nil)
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
 	}
 	const rowBytes = 3 << 20
 	told := e.Size(rowBytes)
-	if told.TotalBytes < 50<<20 || told.CountedBytes() != told.UsedBytes {
+	if told.TotalBytes < 50<<20 || told.QuotaUsageBytes() != told.UsedBytes {
 		t.Errorf("before: %+v", told)
 	}
 	if err := e.Defragment(rowBytes); err != nil {

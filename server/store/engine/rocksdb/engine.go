@@ -15,72 +15,72 @@ import (
 
 // rocksEngine implements engine.Engine.
 type rocksEngine struct {
-	db  *grocksdb.DB
-	cfs []*grocksdb.ColumnFamilyHandle
-	h   handle
+	db             *grocksdb.DB
+	columnFamilies []*grocksdb.ColumnFamilyHandle
+	native         nativeDB
 	// budget is shared with the member's other engines. compactionSizes changes whenever the budget is
 	// divided.
-	budget          *Budget
-	compactionSizes atomic.Pointer[compactionSizes]
-	// gate makes Close wait for in-flight calls before it frees the database.
-	gate gate
-	// closing is set before the gate closes, so that defragmentation and scans stop early.
-	closing atomic.Bool
+	budget           *SharedBudget
+	compactionLimits atomic.Pointer[compactionLimits]
+	// callGate makes Close wait for in-flight calls before it frees the database.
+	callGate inFlightCallGate
+	// isClosing is set before the gate closes, so that defragmentation and scans stop early.
+	isClosing atomic.Bool
 	// Only Apply uses batchEncoder.
-	batch batchBuilder
-	sizes sizeCache
+	batchEncoder writeBatchEncoder
+	sizeCache    sizeCache
 
 	mu sync.Mutex
-	// snapshots holds the open snapshots, which Close releases. It is guarded by mu.
-	snapshots map[*snapshot]struct{}
+	// openSnapshots holds the open snapshots, which Close releases. It is guarded by mu.
+	openSnapshots map[*snapshot]struct{}
 }
 
-func newRocksEngine(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writeBarrier, p compactionSizes) (*rocksEngine, error) {
-	e := &rocksEngine{db: db, cfs: cfs, gate: newGate(), snapshots: map[*snapshot]struct{}{}}
-	e.compactionSizes.Store(&p)
+func newRocksEngine(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writeBarrier, p compactionLimits) (*rocksEngine, error) {
+	e := &rocksEngine{db: db, columnFamilies: cfs, callGate: newInFlightCallGate(), openSnapshots: map[*snapshot]struct{}{}}
+	e.compactionLimits.Store(&p)
 	for s, cf := range cfs[1:] {
-		e.batch.families[s] = cf.ID()
+		e.batchEncoder.columnFamilyIDBySpace[s] = cf.ID()
 	}
 	var err error
-	if e.h, err = newHandle(db, cfs, w); err != nil {
+	if e.native, err = newNativeDB(db, cfs, w); err != nil {
 		return nil, err
 	}
-	e.sizes = sizeCache{measure: e.measure, now: time.Now}
+	e.sizeCache = sizeCache{measureStats: e.measureSizeStats, now: time.Now}
 	return e, nil
 }
 
 // Apply writes a batch with a single call into RocksDB, bypassing RocksDB's WAL.
 func (e *rocksEngine) Apply(b *engine.Batch) error {
-	if !e.gate.enter() {
+	if !e.callGate.tryEnter() {
 		return engine.ErrClosed
 	}
-	defer e.gate.leave()
-	rep, err := e.batch.build(b, &e.h)
+	defer e.callGate.leave()
+	rep, err := e.batchEncoder.encode(b, &e.native)
 	if err == nil {
-		err = e.h.write(rep)
+		err = e.native.writeBatch(rep)
 	}
 	if err != nil {
 		return fmt.Errorf("apply: %w", err)
 	}
-	e.sizes.added.Add(int64(b.SizeBytes()))
-	e.batch.shrink()
+	e.sizeCache.bytesSinceMeasurement.Add(int64(b.SizeBytes()))
+	e.batchEncoder.releaseOversizedBuffer()
 	return nil
 }
 
 // Flush atomically writes the memtables of both spaces to SST files.
 func (e *rocksEngine) Flush() error {
-	if !e.gate.enter() {
+	if !e.callGate.tryEnter() {
 		return engine.ErrClosed
 	}
-	defer e.gate.leave()
-	if err := e.h.flush(); err != nil {
+	defer e.callGate.leave()
+	if err := e.native.flush(); err != nil {
 		return fmt.Errorf("flush RocksDB: %w", err)
 	}
 	return nil
 }
 
-// FlushCostBytes returns 0, because a flush writes only the new rows.
-func (e *rocksEngine) FlushCostBytes() int64 { return 0 }
+// FlushOverheadBytes returns 0, because a flush writes only the new rows.
+func (e *rocksEngine) FlushOverheadBytes() int64 { return 0 }
 
 // InMemory returns false. RocksDB has a block cache, but lookups in it are comparatively slow.
 func (e *rocksEngine) InMemory() bool { return false }
@@ -88,26 +88,26 @@ func (e *rocksEngine) InMemory() bool { return false }
 // Close waits for in-flight calls, releases the snapshots and closes the database. It does not flush, because
 // the Raft log has the unflushed rows.
 func (e *rocksEngine) Close() error {
-	if e.closing.Swap(true) {
+	if e.isClosing.Swap(true) {
 		return engine.ErrClosed
 	}
-	e.h.cancelCompactions()
-	e.gate.close()
+	e.native.cancelCompactions()
+	e.callGate.closeAndWait()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for s := range e.snapshots {
-		e.h.release(s.at)
+	for s := range e.openSnapshots {
+		e.native.releaseSnapshot(s.native)
 	}
-	e.snapshots = nil
-	for _, cf := range e.cfs {
+	e.openSnapshots = nil
+	for _, cf := range e.columnFamilies {
 		cf.Destroy()
 	}
 	e.db.Close()
-	e.budget.release(e)
+	e.budget.releaseEngine(e)
 	return nil
 }
 
-func checkSpace(s engine.Space) error {
+func validateSpace(s engine.Space) error {
 	if s >= engine.SpaceCount {
 		return fmt.Errorf("invalid space %d: there are only %d spaces", s, engine.SpaceCount)
 	}

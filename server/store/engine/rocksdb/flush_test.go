@@ -15,7 +15,7 @@ import (
 // property returns a numeric RocksDB property of a space.
 func property(t *testing.T, e *rocksEngine, s engine.Space, name string) (n int) {
 	t.Helper()
-	if _, err := fmt.Sscan(e.db.GetPropertyCF("rocksdb."+name, e.cfs[1+s]), &n); err != nil {
+	if _, err := fmt.Sscan(e.db.GetPropertyCF("rocksdb."+name, e.columnFamilies[1+s]), &n); err != nil {
 		t.Fatalf("%s: %v", name, err)
 	}
 	return n
@@ -38,7 +38,7 @@ func TestCompactionFlushesWholeBatches(t *testing.T) {
 		go func() { applied <- e.Apply(b) }()
 		for property(t, e, first, "num-entries-active-mem-table") == 0 {
 		}
-		_, err := e.h.compact(engine.Meta, 0)
+		_, err := e.native.compact(engine.MetaSpace, 0)
 		if err := errors.Join(err, <-applied, e.Close()); err != nil { // Close does not flush
 			t.Fatal(err)
 		}
@@ -62,9 +62,9 @@ func TestFlushesKeepTheirOrder(t *testing.T) {
 	e := openRocks(t, o, t.TempDir())
 	large, small := engine.NewBatch(), engine.NewBatch()
 	for i := range 20 { // more than a buffer, so that the next batch begins a flush
-		large.Put(engine.Meta, []byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, 1<<20))
+		large.Put(engine.MetaSpace, []byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, 1<<20))
 	}
-	small.Put(engine.Revisions, []byte("second"), nil)
+	small.Put(engine.RevisionsSpace, []byte("second"), nil)
 	if err := errors.Join(e.Apply(large), e.Apply(small)); err != nil {
 		t.Fatal(err)
 	}
@@ -79,8 +79,8 @@ func TestFlushesKeepTheirOrder(t *testing.T) {
 			return
 		case <-time.After(100 * time.Microsecond):
 		}
-		second := property(t, e, engine.Revisions, "num-files-at-level0") // read first, since both grow
-		if first := property(t, e, engine.Meta, "num-files-at-level0"); first < second {
+		second := property(t, e, engine.RevisionsSpace, "num-files-at-level0") // read first, since both grow
+		if first := property(t, e, engine.MetaSpace, "num-files-at-level0"); first < second {
 			t.Fatalf("the second batch is durable, and the first one is not: %v", <-flushed)
 		}
 	}
@@ -95,7 +95,7 @@ func TestFlushDuringCompaction(t *testing.T) {
 	compacted := make(chan error, 1)
 	go func() {
 		for i := range rounds {
-			if _, err := e.h.compact(engine.Space(i%engine.SpaceCount), 0); err != nil {
+			if _, err := e.native.compact(engine.Space(i%engine.SpaceCount), 0); err != nil {
 				compacted <- err
 				return
 			}
@@ -104,8 +104,8 @@ func TestFlushDuringCompaction(t *testing.T) {
 	}()
 	for i := 0; ; i++ {
 		b := engine.NewBatch()
-		b.Put(engine.Meta, []byte{byte(i % 8)}, make([]byte, i%8<<12))
-		b.Put(engine.Revisions, []byte{byte(i % 8)}, make([]byte, i%8<<12))
+		b.Put(engine.MetaSpace, []byte{byte(i % 8)}, make([]byte, i%8<<12))
+		b.Put(engine.RevisionsSpace, []byte{byte(i % 8)}, make([]byte, i%8<<12))
 		if err := errors.Join(e.Apply(b), e.Flush()); err != nil {
 			t.Fatal(err)
 		}

@@ -25,7 +25,7 @@ func TestSoakFlushAfterDiskFull(t *testing.T) {
 		for i := range mib {
 			value := make([]byte, 1<<20)
 			_, _ = r.Read(value) // never fails
-			b.Put(engine.Revisions, []byte{byte(first + i)}, value)
+			b.Put(engine.RevisionsSpace, []byte{byte(first + i)}, value)
 		}
 		return b
 	}
@@ -68,7 +68,7 @@ func TestSoakFlushAfterDiskFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	e = openRocks(t, DefaultOptions(), filepath.Join(dir, "engine"))
-	if _, durable, err := e.Get(engine.Revisions, []byte{100}); err != nil || !durable {
+	if _, durable, err := e.Get(engine.RevisionsSpace, []byte{100}); err != nil || !durable {
 		t.Errorf("a row that was flushed is there: %v, %v", durable, err)
 	}
 }

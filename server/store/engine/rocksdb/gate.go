@@ -4,51 +4,53 @@ package rocksdb
 
 import "sync/atomic"
 
-// gate counts in-flight calls so that close can wait for them: RocksDB must not be freed during a call. No
+// inFlightCallGate counts in-flight calls so that close can wait for them: RocksDB must not be freed during a call. No
 // call can enter once close has started. Nested entry is allowed; while the gate is closing, it fails instead
 // of blocking close.
-type gate struct {
-	// state is the number of in-flight calls, plus gateClosed once the gate is closed.
-	state atomic.Int64
-	// drained is signaled when the last call leaves a closed gate.
-	drained chan struct{}
+type inFlightCallGate struct {
+	// callCountAndClosedBit is the number of in-flight calls, plus gateClosedBit once the gate is closed.
+	callCountAndClosedBit atomic.Int64
+	// drainedCh is signaled when the last call leaves a closed gate.
+	drainedCh chan struct{}
 }
 
-const gateClosed = 1 << 40
+const gateClosedBit = 1 << 40
 
-func newGate() gate { return gate{drained: make(chan struct{}, 1)} }
+func newInFlightCallGate() inFlightCallGate {
+	return inFlightCallGate{drainedCh: make(chan struct{}, 1)}
+}
 
-// enter reports whether the gate is open. If so, the caller must call leave.
-func (g *gate) enter() bool {
-	if g.state.Add(1) >= gateClosed {
+// tryEnter reports whether the gate is open. If so, the caller must call leave.
+func (g *inFlightCallGate) tryEnter() bool {
+	if g.callCountAndClosedBit.Add(1) >= gateClosedBit {
 		g.leave()
 		return false
 	}
 	return true
 }
 
-func (g *gate) leave() {
-	if g.state.Add(-1) == gateClosed {
+func (g *inFlightCallGate) leave() {
+	if g.callCountAndClosedBit.Add(-1) == gateClosedBit {
 		select {
-		case g.drained <- struct{}{}:
+		case g.drainedCh <- struct{}{}:
 		default: // an earlier signal is still pending
 		}
 	}
 }
 
-// close closes the gate and waits for all in-flight calls. It returns false if the gate was already closed.
-func (g *gate) close() bool {
+// closeAndWait closes the gate and waits for all in-flight calls. It returns false if the gate was already closed.
+func (g *inFlightCallGate) closeAndWait() bool {
 	for {
-		n := g.state.Load()
-		if n >= gateClosed {
+		n := g.callCountAndClosedBit.Load()
+		if n >= gateClosedBit {
 			return false
 		}
-		if g.state.CompareAndSwap(n, n+gateClosed) {
+		if g.callCountAndClosedBit.CompareAndSwap(n, n+gateClosedBit) {
 			break
 		}
 	}
-	for g.state.Load() != gateClosed {
-		<-g.drained
+	for g.callCountAndClosedBit.Load() != gateClosedBit {
+		<-g.drainedCh
 	}
 	return true
 }

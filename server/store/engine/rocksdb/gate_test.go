@@ -11,16 +11,16 @@ import (
 
 func TestGateClosesAfterTheLastCallLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newGate()
+		g := newInFlightCallGate()
 		for range 2 {
-			if !g.enter() {
+			if !g.tryEnter() {
 				t.Fatal("the open gate lets nobody in")
 			}
 		}
 		closed := make(chan bool, 1)
-		go func() { closed <- g.close() }()
+		go func() { closed <- g.closeAndWait() }()
 		synctest.Wait()
-		if g.enter() {
+		if g.tryEnter() {
 			t.Error("the closing gate lets a call in")
 		}
 		g.leave()
@@ -32,7 +32,7 @@ func TestGateClosesAfterTheLastCallLeft(t *testing.T) {
 		if !<-closed {
 			t.Error("close did not say that it closed the gate")
 		}
-		if g.close() {
+		if g.closeAndWait() {
 			t.Error("the second close says that it closed the gate")
 		}
 	})
@@ -40,19 +40,19 @@ func TestGateClosesAfterTheLastCallLeft(t *testing.T) {
 
 func TestGateUnderContention(t *testing.T) {
 	for range 200 {
-		g := newGate()
+		g := newInFlightCallGate()
 		var inside atomic.Int64
 		var calls sync.WaitGroup
 		for range 4 {
 			calls.Go(func() {
-				for g.enter() {
+				for g.tryEnter() {
 					inside.Add(1)
 					inside.Add(-1)
 					g.leave()
 				}
 			})
 		}
-		if !g.close() || inside.Load() != 0 {
+		if !g.closeAndWait() || inside.Load() != 0 {
 			t.Fatal("the gate closed over a call")
 		}
 		calls.Wait()

@@ -14,28 +14,28 @@ import (
 )
 
 // Open verifies and opens the database in dir without modifying it.
-func (i Inspector) Open(dir string) (engine.Engine, error) {
+func (i NonModifyingOpener) Open(dir string) (engine.Engine, error) {
 	o, err := i.withDefaults()
 	if err != nil {
 		return nil, err
 	}
 	workDir := filepath.Join(i.ScratchDir, filepath.Base(dir))
-	if err := stage(dir, workDir); err != nil {
+	if err := linkOrCopyDatabaseFiles(dir, workDir); err != nil {
 		return nil, fmt.Errorf("read the database in %s: %w", dir, err)
 	}
-	e, err := o.open(workDir, false)
+	e, err := o.openEngine(workDir, false)
 	if err != nil {
 		return nil, fmt.Errorf("open RocksDB in %s: %w", dir, err)
 	}
-	if err := e.h.verify(); err != nil {
+	if err := e.native.verifyChecksums(); err != nil {
 		return nil, errors.Join(fmt.Errorf("verify the table files in %s: %w", dir, err), e.Close())
 	}
 	return e, nil
 }
 
-// stage fills workDir with symlinks to the SST files in dir and copies of its other files. A missing
+// linkOrCopyDatabaseFiles fills workDir with symlinks to the SST files in dir and copies of its other files. A missing
 // directory is treated as empty, as it is by a member.
-func stage(dir, workDir string) error {
+func linkOrCopyDatabaseFiles(dir, workDir string) error {
 	if err := os.MkdirAll(workDir, 0o700); err != nil {
 		return err
 	}

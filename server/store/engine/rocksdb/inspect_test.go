@@ -53,13 +53,13 @@ func TestInspectorLeavesTheDatabaseAsItIs(t *testing.T) {
 	const rows = 500
 	dir := storedRows(t, rows)
 	before := readTree(t, dir)
-	e, err := Inspector{ScratchDir: t.TempDir()}.Open(dir)
+	e, err := NonModifyingOpener{ScratchDir: t.TempDir()}.Open(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	count := func() (n int) {
 		t.Helper()
-		err := e.Scan(engine.Revisions, nil, nil, func(_, _ []byte) (bool, error) { n++; return true, nil })
+		err := e.Scan(engine.RevisionsSpace, nil, nil, func(_, _ []byte) (bool, error) { n++; return true, nil })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +102,7 @@ func TestInspectorFindsDamageAnywhere(t *testing.T) {
 		if err := os.WriteFile(tables[0], damaged, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		e, err := Inspector{ScratchDir: t.TempDir()}.Open(dir)
+		e, err := NonModifyingOpener{ScratchDir: t.TempDir()}.Open(dir)
 		if err == nil {
 			err = errors.Join(errors.New("nothing found"), e.Close())
 		}

@@ -21,52 +21,52 @@ const loadChunkBytes = 256 << 10
 
 // BulkLoad writes SST files directly, bypassing the memtables, and ingests them in one step. Each partition
 // has its own files and goroutine, because writing the files is most of the work.
-func (e *rocksEngine) Load(s engine.Space, parts ...engine.Part) error {
-	if err := checkSpace(s); err != nil {
+func (e *rocksEngine) BulkLoad(s engine.Space, parts ...engine.LoadPartition) error {
+	if err := validateSpace(s); err != nil {
 		return fmt.Errorf("load: %w", err)
 	}
-	if !e.gate.enter() {
+	if !e.callGate.tryEnter() {
 		return engine.ErrClosed
 	}
-	defer e.gate.leave()
-	l := &bulkLoad{loaders: make([]*partLoader, len(parts))}
+	defer e.callGate.leave()
+	l := &bulkLoad{partitionLoaders: make([]*partitionLoader, len(parts))}
 	for i := range parts {
-		l.loaders[i] = &partLoader{load: l, c: C.ms_load_open(e.h.db, e.h.cfs[s], C.size_t(i))}
+		l.partitionLoaders[i] = &partitionLoader{bulkLoad: l, nativeLoader: C.ms_load_open(e.native.db, e.native.columnFamilies[s], C.size_t(i))}
 	}
 	defer l.close()
-	if err := l.run(parts); err != nil {
+	if err := l.loadPartitions(parts); err != nil {
 		return fmt.Errorf("load: %w", err)
 	}
-	e.sizes.expire()
+	e.sizeCache.invalidate()
 	return nil
 }
 
 // bulkLoad is the state of one call to BulkLoad.
 type bulkLoad struct {
-	loaders []*partLoader
-	// failed is set when a part fails, so that the other parts stop early.
-	failed atomic.Bool
+	partitionLoaders []*partitionLoader
+	// anyPartitionFailed is set when a part fails, so that the other parts stop early.
+	anyPartitionFailed atomic.Bool
 }
 
 func (l *bulkLoad) close() {
-	for _, part := range l.loaders {
-		C.ms_load_close(part.c)
+	for _, part := range l.partitionLoaders {
+		C.ms_load_close(part.nativeLoader)
 	}
 }
 
-func (l *bulkLoad) run(parts []engine.Part) error {
+func (l *bulkLoad) loadPartitions(parts []engine.LoadPartition) error {
 	errs := make([]error, len(parts))
 	var running sync.WaitGroup
 	for i, rows := range parts {
 		running.Go(func() {
-			if errs[i] = l.loaders[i].fill(rows); errs[i] != nil {
-				l.failed.Store(true)
+			if errs[i] = l.partitionLoaders[i].loadRows(rows); errs[i] != nil {
+				l.anyPartitionFailed.Store(true)
 			}
 		})
 	}
 	running.Wait()
 	for i, err := range errs {
-		if errors.Is(err, errOtherPart) {
+		if errors.Is(err, errOtherPartitionFailed) {
 			errs[i] = nil
 		}
 	}
@@ -74,60 +74,60 @@ func (l *bulkLoad) run(parts []engine.Part) error {
 		return err
 	}
 	all := make([]unsafe.Pointer, len(parts))
-	for i, part := range l.loaders {
-		all[i] = part.c
+	for i, part := range l.partitionLoaders {
+		all[i] = part.nativeLoader
 	}
 	var text *C.char
 	C.ms_load_add(&all[0], C.size_t(len(all)), &text)
-	return takeError(text)
+	return consumeCError(text)
 }
 
-// partLoader writes the SST files of one part.
-type partLoader struct {
-	load *bulkLoad
-	c    unsafe.Pointer
-	// chunk buffers the rows to pass to RocksDB next, in the same encoding as scan results.
-	chunk []byte
+// partitionLoader writes the SST files of one part.
+type partitionLoader struct {
+	bulkLoad     *bulkLoad
+	nativeLoader unsafe.Pointer
+	// pendingRows buffers the rows to pass to RocksDB next, in the same encoding as scan results.
+	pendingRows []byte
 }
 
-// errOtherPart stops a part after another part has failed.
-var errOtherPart = errors.New("canceled because another part of the load failed")
+// errOtherPartitionFailed stops a part after another part has failed.
+var errOtherPartitionFailed = errors.New("canceled because another part of the load failed")
 
-func (l *partLoader) fill(rows engine.Part) error {
-	l.chunk = make([]byte, 0, loadChunkBytes)
-	if err := rows(l.put); err != nil {
+func (l *partitionLoader) loadRows(rows engine.LoadPartition) error {
+	l.pendingRows = make([]byte, 0, loadChunkBytes)
+	if err := rows(l.addRow); err != nil {
 		return err
 	}
-	if err := l.write(); err != nil {
+	if err := l.writePendingRows(); err != nil {
 		return err
 	}
 	var text *C.char
-	C.ms_load_end(l.c, &text)
-	return takeError(text)
+	C.ms_load_end(l.nativeLoader, &text)
+	return consumeCError(text)
 }
 
-func (l *partLoader) put(key, value []byte) error {
-	if len(l.chunk) > 0 && len(l.chunk)+rowHeaderBytes+len(key)+len(value) > loadChunkBytes {
-		if err := l.write(); err != nil {
+func (l *partitionLoader) addRow(key, value []byte) error {
+	if len(l.pendingRows) > 0 && len(l.pendingRows)+rowHeaderBytes+len(key)+len(value) > loadChunkBytes {
+		if err := l.writePendingRows(); err != nil {
 			return err
 		}
 	}
-	l.chunk = binary.NativeEndian.AppendUint32(l.chunk, uint32(len(key)))
-	l.chunk = binary.NativeEndian.AppendUint32(l.chunk, uint32(len(value)))
-	l.chunk = append(append(l.chunk, key...), value...)
+	l.pendingRows = binary.NativeEndian.AppendUint32(l.pendingRows, uint32(len(key)))
+	l.pendingRows = binary.NativeEndian.AppendUint32(l.pendingRows, uint32(len(value)))
+	l.pendingRows = append(append(l.pendingRows, key...), value...)
 	return nil
 }
 
-// write passes the buffered chunk to RocksDB.
-func (l *partLoader) write() error {
-	if l.load.failed.Load() {
-		return errOtherPart
+// writePendingRows passes the buffered chunk to RocksDB.
+func (l *partitionLoader) writePendingRows() error {
+	if l.bulkLoad.anyPartitionFailed.Load() {
+		return errOtherPartitionFailed
 	}
 	var text *C.char
-	C.ms_load_rows(l.c, chars(l.chunk), C.size_t(len(l.chunk)), &text)
-	if cap(l.chunk) > loadChunkBytes { // it held a single large row
-		l.chunk = make([]byte, 0, loadChunkBytes)
+	C.ms_load_rows(l.nativeLoader, bytesAsCChars(l.pendingRows), C.size_t(len(l.pendingRows)), &text)
+	if cap(l.pendingRows) > loadChunkBytes { // it held a single large row
+		l.pendingRows = make([]byte, 0, loadChunkBytes)
 	}
-	l.chunk = l.chunk[:0]
-	return takeError(text)
+	l.pendingRows = l.pendingRows[:0]
+	return consumeCError(text)
 }

@@ -15,7 +15,7 @@ import (
 // loadLarge loads 1 MiB rows, and then returns end from the part.
 func loadLarge(e engine.Engine, rows int, end error) error {
 	value := bytes.Repeat([]byte("value"), 1<<20/5)
-	return e.Load(engine.Revisions, func(put func(key, value []byte) error) error {
+	return e.BulkLoad(engine.RevisionsSpace, func(put func(key, value []byte) error) error {
 		for i := range rows {
 			if err := put(fmt.Appendf(nil, "%04d", i), value); err != nil {
 				return err
@@ -46,7 +46,7 @@ func TestSoakLoadOfSeveralFiles(t *testing.T) {
 			t.Errorf("the tables are %v: %v", tables, err)
 		}
 		n := 0
-		err = openRocks(t, DefaultOptions(), dir).Scan(engine.Revisions, nil, nil, func(_, value []byte) (bool, error) {
+		err = openRocks(t, DefaultOptions(), dir).Scan(engine.RevisionsSpace, nil, nil, func(_, value []byte) (bool, error) {
 			n++
 			return len(value) > 1<<19, nil
 		})

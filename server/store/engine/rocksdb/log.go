@@ -15,9 +15,9 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// logTo configures opts so that the database logs its warnings to logger.
-func logTo(opts *grocksdb.Options, logger *slog.Logger) error {
-	c := (*C.rocksdb_options_t)(cPointer(opts))
+// attachLogger configures opts so that the database logs its warnings to logger.
+func attachLogger(opts *grocksdb.Options, logger *slog.Logger) error {
+	c := (*C.rocksdb_options_t)(extractCPointer(opts))
 	if c == nil {
 		return errors.New("grocksdb.Options has no field named c")
 	}

@@ -12,35 +12,35 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// lookup holds the reusable buffers in which keys are passed to the shim and value lengths are returned.
-type lookup struct {
-	keys   []byte
-	lens   []uint32
-	values []int64
+// lookupBuffers holds the reusable buffers in which keys are passed to the shim and value lengths are returned.
+type lookupBuffers struct {
+	concatenatedKeys []byte
+	keyLengths       []uint32
+	valueLengths     []int64
 }
 
-var lookups = sync.Pool{New: func() any { return &lookup{} }}
+var lookupBuffersPool = sync.Pool{New: func() any { return &lookupBuffers{} }}
 
-func (l *lookup) set(keys [][]byte) {
-	l.keys, l.lens = l.keys[:0], l.lens[:0]
+func (l *lookupBuffers) setKeys(keys [][]byte) {
+	l.concatenatedKeys, l.keyLengths = l.concatenatedKeys[:0], l.keyLengths[:0]
 	for _, k := range keys {
-		l.keys = append(l.keys, k...)
-		l.lens = append(l.lens, uint32(len(k)))
+		l.concatenatedKeys = append(l.concatenatedKeys, k...)
+		l.keyLengths = append(l.keyLengths, uint32(len(k)))
 	}
-	if cap(l.values) < len(keys) {
-		l.values = make([]int64, len(keys))
+	if cap(l.valueLengths) < len(keys) {
+		l.valueLengths = make([]int64, len(keys))
 	}
-	l.values = l.values[:len(keys)]
+	l.valueLengths = l.valueLengths[:len(keys)]
 }
 
 // minKeysForIteratorLookup is the minimum number of keys for which getMany tries an iterator first.
-const minIteratorKeys = 16
+const minKeysForIteratorLookup = 16
 
-// get sets values[i] to the value of keys[i], as Reader.GetMany does.
-func (h *handle) get(s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (done int, err error) {
-	l := lookups.Get().(*lookup)
-	defer lookups.Put(l)
-	if len(keys) >= minIteratorKeys {
+// getMany sets values[i] to the value of keys[i], as Reader.GetMany does.
+func (h *nativeDB) getMany(s engine.Space, at nativeSnapshot, keys, values [][]byte, mem *engine.ScratchAllocator) (done int, err error) {
+	l := lookupBuffersPool.Get().(*lookupBuffers)
+	defer lookupBuffersPool.Put(l)
+	if len(keys) >= minKeysForIteratorLookup {
 		var bytes int
 		if done, bytes, err = h.getByIterator(l, s, at, keys, values, mem); err != nil || bytes >= engine.MaxGetManyBytes {
 			return done, err
@@ -55,15 +55,15 @@ func (h *handle) get(s engine.Space, at view, keys, values [][]byte, mem *engine
 
 // multiGet does a point lookup for each key and returns the number of keys that it looked up. The values
 // share one allocation.
-func (h *handle) multiGet(l *lookup, s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (done int, err error) {
-	l.set(keys)
+func (h *nativeDB) multiGet(l *lookupBuffers, s engine.Space, at nativeSnapshot, keys, values [][]byte, mem *engine.ScratchAllocator) (done int, err error) {
+	l.setKeys(keys)
 	var text *C.char
-	found := C.ms_get(h.db, h.cfs[s], unsafe.Pointer(at), chars(l.keys),
-		(*C.uint32_t)(unsafe.SliceData(l.lens)), C.size_t(len(keys)), engine.MaxGetManyBytes, (*C.int64_t)(unsafe.SliceData(l.values)), &text)
+	found := C.ms_get(h.db, h.columnFamilies[s], unsafe.Pointer(at), bytesAsCChars(l.concatenatedKeys),
+		(*C.uint32_t)(unsafe.SliceData(l.keyLengths)), C.size_t(len(keys)), engine.MaxGetManyBytes, (*C.int64_t)(unsafe.SliceData(l.valueLengths)), &text)
 	if text != nil {
-		return 0, takeError(text)
+		return 0, consumeCError(text)
 	}
-	total, lens := int64(0), l.values
+	total, lens := int64(0), l.valueLengths
 	for i, n := range lens {
 		if n == C.MS_NOT_READ {
 			lens = lens[:i]
@@ -72,7 +72,7 @@ func (h *handle) multiGet(l *lookup, s engine.Space, at view, keys, values [][]b
 		total += max(n, 0)
 	}
 	all := mem.Alloc(int(total))
-	C.ms_take(found, chars(all))
+	C.ms_take(found, bytesAsCChars(all))
 	splitValues(all, lens, values)
 	return len(lens), nil
 }
@@ -101,20 +101,20 @@ const (
 
 // getByIterator looks up keys with an iterator as long as they are ascending and close together, up to
 // engine.MaxGetManyBytes. It returns the number of keys that it looked up and the total size of their values.
-func (h *handle) getByIterator(l *lookup, s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (done, bytes int, err error) {
+func (h *nativeDB) getByIterator(l *lookupBuffers, s engine.Space, at nativeSnapshot, keys, values [][]byte, mem *engine.ScratchAllocator) (done, bytes int, err error) {
 	size := initialIteratorBufferBytes
 	for done < len(keys) && bytes < engine.MaxGetManyBytes {
-		l.set(keys[done:])
+		l.setKeys(keys[done:])
 		buf := mem.Alloc(size)
 		var text *C.char
 		var need C.size_t
-		n := int(C.ms_walk(h.db, h.cfs[s], unsafe.Pointer(at), chars(l.keys),
-			(*C.uint32_t)(unsafe.SliceData(l.lens)), C.size_t(len(l.lens)), chars(buf), C.size_t(len(buf)),
-			(*C.int64_t)(unsafe.SliceData(l.values)), &need, &text))
+		n := int(C.ms_walk(h.db, h.columnFamilies[s], unsafe.Pointer(at), bytesAsCChars(l.concatenatedKeys),
+			(*C.uint32_t)(unsafe.SliceData(l.keyLengths)), C.size_t(len(l.keyLengths)), bytesAsCChars(buf), C.size_t(len(buf)),
+			(*C.int64_t)(unsafe.SliceData(l.valueLengths)), &need, &text))
 		if text != nil {
-			return done, bytes, takeError(text)
+			return done, bytes, consumeCError(text)
 		}
-		used := splitValues(buf, l.values[:n], values[done:])
+		used := splitValues(buf, l.valueLengths[:n], values[done:])
 		done, bytes = done+n, bytes+used
 		if need == 0 {
 			break

@@ -15,13 +15,13 @@ func TestLookupsSkipDeletedRows(t *testing.T) {
 	const rows = 300_000
 	e := openRocks(t, DefaultOptions(), t.TempDir())
 	putRows(t, e, rows)
-	keys, b := make([][]byte, 0, 2*minIteratorKeys), engine.NewBatch()
+	keys, b := make([][]byte, 0, 2*minKeysForIteratorLookup), engine.NewBatch()
 	for i := range rows {
 		key := fmt.Appendf(nil, "%06d", i)
-		if i < minIteratorKeys || i >= rows-minIteratorKeys {
+		if i < minKeysForIteratorLookup || i >= rows-minKeysForIteratorLookup {
 			keys = append(keys, key)
 		} else {
-			b.Delete(engine.Revisions, key)
+			b.Delete(engine.RevisionsSpace, key)
 		}
 	}
 	if err := e.Apply(b); err != nil {
@@ -30,7 +30,7 @@ func TestLookupsSkipDeletedRows(t *testing.T) {
 	shortest := time.Hour // other processes compete for the CPU
 	for range 20 {
 		values, began := make([][]byte, len(keys)), time.Now()
-		if _, err := e.GetMany(engine.Revisions, keys, values, nil); err != nil {
+		if _, err := e.GetMany(engine.RevisionsSpace, keys, values, nil); err != nil {
 			t.Fatal(err)
 		}
 		shortest = min(shortest, time.Since(began))
@@ -49,13 +49,13 @@ func TestLookupsSkipDeletedRows(t *testing.T) {
 func TestLookupsOfOldVersions(t *testing.T) {
 	const versions = 1000
 	e := openRocks(t, DefaultOptions(), t.TempDir())
-	keys := make([][]byte, minIteratorKeys)
+	keys := make([][]byte, minKeysForIteratorLookup)
 	write := func(value string) {
 		t.Helper()
 		b := engine.NewBatch()
 		for i := range keys {
 			keys[i] = fmt.Appendf(nil, "%02d", i)
-			b.Put(engine.Meta, keys[i], []byte(value))
+			b.Put(engine.MetaSpace, keys[i], []byte(value))
 		}
 		if err := e.Apply(b); err != nil {
 			t.Fatal(err)
@@ -71,7 +71,7 @@ func TestLookupsOfOldVersions(t *testing.T) {
 	}
 	for want, r := range map[string]engine.Reader{"old": old, "new": e} {
 		values := make([][]byte, len(keys))
-		if _, err := r.GetMany(engine.Meta, keys, values, nil); err != nil {
+		if _, err := r.GetMany(engine.MetaSpace, keys, values, nil); err != nil {
 			t.Fatal(err)
 		}
 		for i, v := range values {

@@ -30,13 +30,13 @@ const (
 	manifestHeaderBytes = 7
 	// maxManifestBytes is larger than any manifest that RocksDB writes.
 	maxManifestBytes = 2 << 30
-	// manifestTypes is the number of record types: full, first, middle and last.
-	manifestTypes = 4
+	// manifestRecordTypeCount is the number of record types: full, first, middle and last.
+	manifestRecordTypeCount = 4
 )
 
 var (
-	castagnoli   = crc32.MakeTable(crc32.Castagnoli)
-	manifestName = regexp.MustCompile(`^MANIFEST-[0-9]{6,20}\n$`)
+	crc32cTable         = crc32.MakeTable(crc32.Castagnoli)
+	manifestNamePattern = regexp.MustCompile(`^MANIFEST-[0-9]{6,20}\n$`)
 )
 
 // checkManifest verifies the CURRENT file in dir and the manifest that it names, because RocksDB does not
@@ -50,7 +50,7 @@ func checkManifest(dir string) error {
 	if err != nil {
 		return err
 	}
-	if !manifestName.Match(text) {
+	if !manifestNamePattern.Match(text) {
 		return fmt.Errorf("%w: %s: offset 0: %q is not the name of a manifest", engine.ErrCorrupt, current, text)
 	}
 	name := filepath.Join(dir, string(text[:len(text)-1]))
@@ -102,7 +102,7 @@ func findCorruptRecordInBlock(block []byte, isLast bool) int {
 	at := 0
 	for len(block)-at >= manifestHeaderBytes {
 		rest := block[at:]
-		n, ok := recordLength(rest)
+		n, ok := manifestRecordLength(rest)
 		if !ok {
 			return at
 		}
@@ -117,19 +117,19 @@ func findCorruptRecordInBlock(block []byte, isLast bool) int {
 	return -1
 }
 
-// recordLength returns the length of the record at the start of block. ok is false if the record is complete
+// manifestRecordLength returns the length of the record at the start of block. ok is false if the record is complete
 // but invalid.
-func recordLength(block []byte) (n int, ok bool) {
+func manifestRecordLength(block []byte) (n int, ok bool) {
 	n = manifestHeaderBytes + int(binary.LittleEndian.Uint16(block[4:]))
-	return n, n > len(block) || isValidRecord(block, n)
+	return n, n > len(block) || isValidManifestRecord(block, n)
 }
 
-// isValidRecord reports whether block starts with a valid record of n bytes.
-func isValidRecord(block []byte, n int) bool {
-	if n > len(block) || block[6] == 0 || block[6] > manifestTypes {
+// isValidManifestRecord reports whether block starts with a valid record of n bytes.
+func isValidManifestRecord(block []byte, n int) bool {
+	if n > len(block) || block[6] == 0 || block[6] > manifestRecordTypeCount {
 		return false
 	}
-	sum := crc32.Checksum(block[6:n], castagnoli)
+	sum := crc32.Checksum(block[6:n], crc32cTable)
 	return binary.LittleEndian.Uint32(block) == (sum>>15|sum<<17)+0xa282ead8
 }
 
@@ -138,12 +138,12 @@ func isValidRecord(block []byte, n int) bool {
 func isCorruptTail(rest []byte) bool {
 	length := binary.LittleEndian.Uint16(rest[4:])
 	for bit := range 16 {
-		if isValidRecord(rest, manifestHeaderBytes+int(length^1<<bit)) {
+		if isValidManifestRecord(rest, manifestHeaderBytes+int(length^1<<bit)) {
 			return true
 		}
 	}
 	for i := 1; i+manifestHeaderBytes <= len(rest); i++ {
-		if n, _ := recordLength(rest[i:]); n <= len(rest)-i && isValidRecord(rest[i:], n) {
+		if n, _ := manifestRecordLength(rest[i:]); n <= len(rest)-i && isValidManifestRecord(rest[i:], n) {
 			return true
 		}
 	}

@@ -109,7 +109,7 @@ func TestManifestIsCheckedInPieces(t *testing.T) {
 	block := make([]byte, manifestBlockBytes) // a single record
 	binary.LittleEndian.PutUint16(block[4:], manifestBlockBytes-manifestHeaderBytes)
 	block[6] = 1
-	sum := crc32.Checksum(block[6:], castagnoli)
+	sum := crc32.Checksum(block[6:], crc32cTable)
 	binary.LittleEndian.PutUint32(block, (sum>>15|sum<<17)+0xa282ead8)
 	dir := t.TempDir()
 	const blocks = 512

@@ -14,12 +14,12 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// Built reports whether this binary was built with RocksDB.
-const Built = true
+// IsCompiledIn reports whether this binary was built with RocksDB.
+const IsCompiledIn = true
 
-// familyNames lists the column families, which are part of the on-disk format. RocksDB requires the default
+// columnFamilyNames lists the column families, which are part of the on-disk format. RocksDB requires the default
 // column family, which stays empty. The others correspond to the spaces.
-var familyNames = [1 + engine.SpaceCount]string{"default", "meta", "revisions"}
+var columnFamilyNames = [1 + engine.SpaceCount]string{"default", "meta", "revisions"}
 
 // Open opens the database in dir, or creates one if dir is empty.
 func (o Opener) Open(dir string) (engine.Engine, error) {
@@ -27,7 +27,7 @@ func (o Opener) Open(dir string) (engine.Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	e, err := o.open(dir, true)
+	e, err := o.openEngine(dir, true)
 	if err != nil {
 		return nil, fmt.Errorf("open RocksDB in %s: %w", dir, err)
 	}
@@ -35,8 +35,8 @@ func (o Opener) Open(dir string) (engine.Engine, error) {
 	return e, nil
 }
 
-// open opens the database. If autoCompact is false, automatic compactions are disabled.
-func (o Opener) open(dir string, autoCompact bool) (*rocksEngine, error) {
+// openEngine opens the database. If autoCompact is false, automatic compactions are disabled.
+func (o Opener) openEngine(dir string, autoCompact bool) (*rocksEngine, error) {
 	if err := prepareDir(dir); err != nil {
 		return nil, err
 	}
@@ -45,43 +45,43 @@ func (o Opener) open(dir string, autoCompact bool) (*rocksEngine, error) {
 	}
 	b := o.Budget
 	if b == nil {
-		b = NewBudget()
+		b = NewSharedBudget()
 	}
-	parts, cache := b.acquire(o.Options)
-	e, err := o.openWith(dir, autoCompact, parts, cache)
+	parts, cache := b.acquireBlockCache(o.Options)
+	e, err := o.openWithBudgetShare(dir, autoCompact, parts, cache)
 	if err != nil {
-		b.release(nil)
+		b.releaseEngine(nil)
 		return nil, err
 	}
-	if err := b.register(e, o, parts); err != nil {
+	if err := b.registerEngine(e, o, parts); err != nil {
 		return nil, errors.Join(err, e.Close())
 	}
 	return e, nil
 }
 
-// openWith opens the database with one share of a budget that has the given number of shares.
-func (o Opener) openWith(dir string, autoCompact bool, parts int, cache *grocksdb.Cache) (*rocksEngine, error) {
-	part, p := o.share(parts)
-	s, err := newSettings(part, p, cache)
+// openWithBudgetShare opens the database with one share of a budget that has the given number of shares.
+func (o Opener) openWithBudgetShare(dir string, autoCompact bool, parts int, cache *grocksdb.Cache) (*rocksEngine, error) {
+	part, p := o.optionsForShare(parts)
+	s, err := newNativeOptions(part, p, cache)
 	if err != nil {
 		return nil, err
 	}
 	defer s.destroy()
-	s.opts.SetDisableAutoCompactions(!autoCompact)
-	if err := logTo(s.opts, o.Logger); err != nil {
+	s.dbOptions.SetDisableAutoCompactions(!autoCompact)
+	if err := attachLogger(s.dbOptions, o.Logger); err != nil {
 		return nil, err
 	}
-	families := []*grocksdb.Options{s.opts, s.opts, s.opts}
-	if err := tolerateFullVolume(s.opts); err != nil {
+	families := []*grocksdb.Options{s.dbOptions, s.dbOptions, s.dbOptions}
+	if err := tolerateFullVolume(s.dbOptions); err != nil {
 		return nil, err
 	}
-	barrier, err := newWriteBarrier(s.opts)
+	barrier, err := newWriteBarrier(s.dbOptions)
 	if err != nil {
 		return nil, err
 	}
-	db, cfs, err := grocksdb.OpenDbColumnFamilies(s.opts, dir, familyNames[:], families)
+	db, cfs, err := grocksdb.OpenDbColumnFamilies(s.dbOptions, dir, columnFamilyNames[:], families)
 	if err != nil {
-		return nil, openError(err)
+		return nil, translateOpenError(err)
 	}
 	e, err := newRocksEngine(db, cfs, barrier, p)
 	if err != nil {
@@ -118,21 +118,21 @@ func prepareDir(dir string) error {
 	return err
 }
 
-// openError translates an error from opening RocksDB.
-func openError(err error) error {
+// translateOpenError translates an error from opening RocksDB.
+func translateOpenError(err error) error {
 	text := err.Error()
 	for _, lockMessage := range []string{"While lock file", "lock hold by current process", "No locks available"} {
 		if strings.Contains(text, lockMessage) {
 			return fmt.Errorf("another process has the database open (%s)", text)
 		}
 	}
-	return wrapError(err)
+	return wrapCorruptionError(err)
 }
 
-// settings holds the grocksdb option objects for opening a database. RocksDB copies them.
-type settings struct {
-	opts  *grocksdb.Options
-	table *grocksdb.BlockBasedTableOptions
+// nativeOptions holds the grocksdb option objects for opening a database. RocksDB copies them.
+type nativeOptions struct {
+	dbOptions    *grocksdb.Options
+	tableOptions *grocksdb.BlockBasedTableOptions
 }
 
 // fixedOptions holds options that have no setter in grocksdb. Close need not flush, because the Raft log has
@@ -140,7 +140,7 @@ type settings struct {
 // become durable out of order.
 const fixedOptions = "avoid_flush_during_shutdown=true;max_background_flushes=1"
 
-func newSettings(o Options, p compactionSizes, cache *grocksdb.Cache) (*settings, error) {
+func newNativeOptions(o Options, p compactionLimits, cache *grocksdb.Cache) (*nativeOptions, error) {
 	base := grocksdb.NewDefaultOptions()
 	defer base.Destroy()
 	text := fixedOptions
@@ -151,54 +151,54 @@ func newSettings(o Options, p compactionSizes, cache *grocksdb.Cache) (*settings
 	if err != nil {
 		return nil, fmt.Errorf("options %s: %w", text, err)
 	}
-	s := &settings{opts: opts, table: grocksdb.NewDefaultBlockBasedTableOptions()}
-	s.setTable(o, cache)
-	s.setTunables(o)
-	s.setFixed()
+	s := &nativeOptions{dbOptions: opts, tableOptions: grocksdb.NewDefaultBlockBasedTableOptions()}
+	s.setTableOptions(o, cache)
+	s.setTunableOptions(o)
+	s.setRequiredOptions()
 	return s, nil
 }
 
-// blockBytes is the SST block size, the unit of compression and reads. With RocksDB's default of 4 KiB,
+// sstBlockBytes is the SST block size, the unit of compression and reads. With RocksDB's default of 4 KiB,
 // writing a million rows takes 25% longer and the indexes need four times the memory.
-const blockBytes = 16 << 10
+const sstBlockBytes = 16 << 10
 
 // tableFormatVersion is the newest SST format that RocksDB 7.8 reads. Later releases default to
 // newer formats, which would prevent a rollback to a binary that links an older RocksDB.
 const tableFormatVersion = 5
 
-// setTable sets the SST options. Indexes and filters are kept in the block cache, so that the cache size
+// setTableOptions sets the SST options. Indexes and filters are kept in the block cache, so that the cache size
 // limits the memory used by reads.
-func (s *settings) setTable(o Options, cache *grocksdb.Cache) {
-	s.table.SetBlockCache(cache)
-	s.table.SetCacheIndexAndFilterBlocks(true)
-	s.table.SetCacheIndexAndFilterBlocksWithHighPriority(true)
-	s.table.SetPinL0FilterAndIndexBlocksInCache(true)
-	s.table.SetFormatVersion(tableFormatVersion)
-	s.table.SetBlockSize(blockBytes)
+func (s *nativeOptions) setTableOptions(o Options, cache *grocksdb.Cache) {
+	s.tableOptions.SetBlockCache(cache)
+	s.tableOptions.SetCacheIndexAndFilterBlocks(true)
+	s.tableOptions.SetCacheIndexAndFilterBlocksWithHighPriority(true)
+	s.tableOptions.SetPinL0FilterAndIndexBlocksInCache(true)
+	s.tableOptions.SetFormatVersion(tableFormatVersion)
+	s.tableOptions.SetBlockSize(sstBlockBytes)
 	if o.BloomBitsPerKey > 0 {
-		s.table.SetFilterPolicy(grocksdb.NewBloomFilterFull(float64(o.BloomBitsPerKey)))
+		s.tableOptions.SetFilterPolicy(grocksdb.NewBloomFilterFull(float64(o.BloomBitsPerKey)))
 	}
-	s.opts.SetBlockBasedTableFactory(s.table)
+	s.dbOptions.SetBlockBasedTableFactory(s.tableOptions)
 }
 
-func (s *settings) setTunables(o Options) {
-	s.opts.SetMaxWriteBufferNumber(o.MaxWriteBufferNumber)
-	s.setJobs(o.MaxBackgroundJobs)
-	s.opts.SetCompression(map[Compression]grocksdb.CompressionType{
-		None: grocksdb.NoCompression, Snappy: grocksdb.SnappyCompression,
-		LZ4: grocksdb.LZ4Compression, ZSTD: grocksdb.ZSTDCompression,
+func (s *nativeOptions) setTunableOptions(o Options) {
+	s.dbOptions.SetMaxWriteBufferNumber(o.MaxWriteBufferNumber)
+	s.setBackgroundJobs(o.MaxBackgroundJobs)
+	s.dbOptions.SetCompression(map[Compression]grocksdb.CompressionType{
+		NoCompression: grocksdb.NoCompression, SnappyCompression: grocksdb.SnappyCompression,
+		LZ4Compression: grocksdb.LZ4Compression, ZSTDCompression: grocksdb.ZSTDCompression,
 	}[o.Compression])
-	s.opts.SetLevel0FileNumCompactionTrigger(o.Level0FileNumCompactionTrigger)
-	s.opts.SetMaxOpenFiles(o.MaxOpenFiles)
-	s.opts.SetBytesPerSync(uint64(o.BytesPerSync))
+	s.dbOptions.SetLevel0FileNumCompactionTrigger(o.Level0FileNumCompactionTrigger)
+	s.dbOptions.SetMaxOpenFiles(o.MaxOpenFiles)
+	s.dbOptions.SetBytesPerSync(uint64(o.BytesPerSync))
 }
 
-// setJobs divides the background jobs as RocksDB does by default, with a quarter for flushes. Each engine
+// setBackgroundJobs divides the background jobs as RocksDB does by default, with a quarter for flushes. Each engine
 // runs only one flush at a time (see fixedOptions), but all engines share the thread pool.
-func (s *settings) setJobs(n int) {
+func (s *nativeOptions) setBackgroundJobs(n int) {
 	flushes := max(n/4, 1)
-	s.opts.SetMaxBackgroundJobs(n)
-	s.opts.SetMaxBackgroundCompactions(max(n-flushes, 1)) //nolint:staticcheck // RocksDB sets it to 1 beside max_background_flushes
+	s.dbOptions.SetMaxBackgroundJobs(n)
+	s.dbOptions.SetMaxBackgroundCompactions(max(n-flushes, 1)) //nolint:staticcheck // RocksDB sets it to 1 beside max_background_flushes
 	env := grocksdb.NewDefaultEnv()
 	defer env.Destroy()
 	env.SetHighPriorityBackgroundThreads(flushes)
@@ -213,20 +213,20 @@ const manifestPreallocationBytes = 64 << 10
 // to be read at every start.
 const manifestRolloverBytes = 4 << 20
 
-// setFixed sets the options that the contract of package engine depends on.
-func (s *settings) setFixed() {
-	s.opts.SetCreateIfMissing(true)
-	s.opts.SetCreateIfMissingColumnFamilies(true)
-	s.opts.SetParanoidChecks(true)
-	s.opts.SetAtomicFlush(true)
-	s.opts.SetLevelCompactionDynamicLevelBytes(true)
-	s.opts.SetStatsDumpPeriodSec(0)
-	s.opts.SetStatsPersistPeriodSec(0)
-	s.opts.SetManifestPreallocationSize(manifestPreallocationBytes)
-	s.opts.SetMaxManifestFileSize(manifestRolloverBytes)
+// setRequiredOptions sets the options that the contract of package engine depends on.
+func (s *nativeOptions) setRequiredOptions() {
+	s.dbOptions.SetCreateIfMissing(true)
+	s.dbOptions.SetCreateIfMissingColumnFamilies(true)
+	s.dbOptions.SetParanoidChecks(true)
+	s.dbOptions.SetAtomicFlush(true)
+	s.dbOptions.SetLevelCompactionDynamicLevelBytes(true)
+	s.dbOptions.SetStatsDumpPeriodSec(0)
+	s.dbOptions.SetStatsPersistPeriodSec(0)
+	s.dbOptions.SetManifestPreallocationSize(manifestPreallocationBytes)
+	s.dbOptions.SetMaxManifestFileSize(manifestRolloverBytes)
 }
 
-func (s *settings) destroy() {
-	s.opts.Destroy()
-	s.table.Destroy()
+func (s *nativeOptions) destroy() {
+	s.dbOptions.Destroy()
+	s.tableOptions.Destroy()
 }

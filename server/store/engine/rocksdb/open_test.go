@@ -35,9 +35,9 @@ func putRows(t *testing.T, e engine.Engine, rows int) {
 	t.Helper()
 	b := engine.NewBatch()
 	for i := range rows {
-		b.Put(engine.Revisions, fmt.Appendf(nil, "%06d", i), []byte(strings.Repeat("v", 100)))
+		b.Put(engine.RevisionsSpace, fmt.Appendf(nil, "%06d", i), []byte(strings.Repeat("v", 100)))
 	}
-	b.Put(engine.Meta, []byte("applied"), []byte("1"))
+	b.Put(engine.MetaSpace, []byte("applied"), []byte("1"))
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestOptionsReachRocksDB(t *testing.T) {
 	dir := t.TempDir()
 	e := openRocks(t, Options{
 		BlockCacheBytes: 7 << 20, WriteBufferBytes: 3 << 20, MaxWriteBufferNumber: 5, MaxBackgroundJobs: 3,
-		BloomBitsPerKey: 12, Compression: ZSTD, Level0FileNumCompactionTrigger: 6,
+		BloomBitsPerKey: 12, Compression: ZSTDCompression, Level0FileNumCompactionTrigger: 6,
 		Level0SlowdownWritesTrigger: 17, Level0StopWritesTrigger: 23, MaxOpenFiles: 333, BytesPerSync: 2 << 20,
 	}, dir)
 	got := fileOptions(t, dir)
@@ -84,7 +84,7 @@ func TestOptionsReachRocksDB(t *testing.T) {
 		"DBOptions/create_if_missing":           "true",
 		"DBOptions/max_manifest_file_size":      "4194304",
 	}
-	for _, family := range familyNames[1:] {
+	for _, family := range columnFamilyNames[1:] {
 		cf := fmt.Sprintf("CFOptions %q/", family)
 		want[cf+"write_buffer_size"] = "3145728"
 		want[cf+"max_write_buffer_number"] = "5"
@@ -101,7 +101,7 @@ func TestOptionsReachRocksDB(t *testing.T) {
 			t.Errorf("option %s: got %q, want %q", key, got[key], value)
 		}
 	}
-	if n, ok := e.db.GetIntPropertyCF("rocksdb.block-cache-capacity", e.cfs[2]); !ok || n != 7<<20 {
+	if n, ok := e.db.GetIntPropertyCF("rocksdb.block-cache-capacity", e.columnFamilies[2]); !ok || n != 7<<20 {
 		t.Errorf("block cache: got %d bytes (%v), want %d", n, ok, 7<<20)
 	}
 	// The file does not have the bits per key, so look at their effect on a table.
@@ -110,7 +110,7 @@ func TestOptionsReachRocksDB(t *testing.T) {
 	if err := e.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	properties := e.db.GetPropertyCF("rocksdb.aggregated-table-properties", e.cfs[2])
+	properties := e.db.GetPropertyCF("rocksdb.aggregated-table-properties", e.columnFamilies[2])
 	_, after, _ := strings.Cut(properties, "filter block size=")
 	var filterBytes int
 	if _, err := fmt.Sscanf(after, "%d", &filterBytes); err != nil || filterBytes < rows*12/8 || filterBytes > rows*13/8 {
@@ -120,7 +120,7 @@ func TestOptionsReachRocksDB(t *testing.T) {
 
 func TestCompressionNoneAndNoFilter(t *testing.T) {
 	for compression, name := range map[Compression]string{
-		None: "kNoCompression", Snappy: "kSnappyCompression", LZ4: "kLZ4Compression",
+		NoCompression: "kNoCompression", SnappyCompression: "kSnappyCompression", LZ4Compression: "kLZ4Compression",
 	} {
 		o := DefaultOptions()
 		o.Compression, o.BloomBitsPerKey = compression, 0
@@ -130,7 +130,7 @@ func TestCompressionNoneAndNoFilter(t *testing.T) {
 		if err := e.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		if v, ok, err := e.Get(engine.Revisions, []byte("000999")); err != nil || !ok || len(v) != 100 {
+		if v, ok, err := e.Get(engine.RevisionsSpace, []byte("000999")); err != nil || !ok || len(v) != 100 {
 			t.Errorf("%s: got %q, %v, %v", compression, v, ok, err)
 		}
 		got := fileOptions(t, dir)
@@ -257,7 +257,7 @@ func severalTables(t *testing.T, o Options) (dir string, tables []string) {
 	for table := range 6 {
 		b := engine.NewBatch()
 		for i := range 300 {
-			b.Put(engine.Revisions, fmt.Appendf(nil, "%d/%06d", table, i), []byte(strings.Repeat("v", 50)))
+			b.Put(engine.RevisionsSpace, fmt.Appendf(nil, "%d/%06d", table, i), []byte(strings.Repeat("v", 50)))
 		}
 		if err := errors.Join(e.Apply(b), e.Flush()); err != nil {
 			t.Fatal(err)
@@ -352,25 +352,25 @@ func TestSizeIsMeasuredOnceASecond(t *testing.T) {
 	now, times := time.Unix(1000, 0), 0
 	c := sizeCache{
 		now: func() time.Time { return now },
-		measure: func(sizeStats) sizeStats {
+		measureStats: func(sizeStats) sizeStats {
 			times++
-			return sizeStats{tableBytes: 60, memoryBytes: 40, otherBytes: 20, compressionRatio: 0.5, freeBytes: 340 + 64<<20, reserveBytes: 64 << 20}
+			return sizeStats{sstFileBytes: 60, memtableBytes: 40, nonRevisionBytes: 20, compressionRatio: 0.5, volumeFreeBytes: 340 + 64<<20, reservedFreeBytes: 64 << 20}
 		},
 	}
-	check := func(wantMeasured int, want engine.Size) {
+	check := func(wantMeasured int, want engine.SpaceUsage) {
 		t.Helper()
-		if got := c.get().toSize(60); got != want || times != wantMeasured {
+		if got := c.get().toSpaceUsage(60); got != want || times != wantMeasured {
 			t.Errorf("got %+v after %d measurements, want %+v after %d", got, times, want, wantMeasured)
 		}
 	}
-	check(1, engine.Size{TotalBytes: 100, UsedBytes: 50, SpareBytes: 100})
-	c.added.Add(10)
+	check(1, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, AllowedUnusedBytes: 100})
+	c.bytesSinceMeasurement.Add(10)
 	now = now.Add(sizeCacheTTL)
-	check(1, engine.Size{TotalBytes: 110, UsedBytes: 50, SpareBytes: 93})
+	check(1, engine.SpaceUsage{TotalBytes: 110, UsedBytes: 50, AllowedUnusedBytes: 93})
 	now = now.Add(1)
-	check(2, engine.Size{TotalBytes: 100, UsedBytes: 50, SpareBytes: 100})
-	c.expire()
-	check(3, engine.Size{TotalBytes: 100, UsedBytes: 50, SpareBytes: 100})
+	check(2, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, AllowedUnusedBytes: 100})
+	c.invalidate()
+	check(3, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, AllowedUnusedBytes: 100})
 }
 
 // RocksDB's own logger aborts the process if the disk is full.

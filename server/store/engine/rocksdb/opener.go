@@ -20,7 +20,7 @@ type Opener struct {
 	// Logger may be nil.
 	Logger *slog.Logger
 	// Budget is shared by all engines that are opened with it. If it is nil, the engine gets all resources.
-	Budget *Budget
+	Budget *SharedBudget
 }
 
 // Name returns the engine's name, as used in flags and in the data directory's MARKER file.
@@ -37,10 +37,10 @@ func (o Opener) withDefaults() (Opener, error) {
 	return o, o.Options.Validate()
 }
 
-// Inspector opens a database without modifying it, and verifies all its files. The engine is still writable,
+// NonModifyingOpener opens a database without modifying it, and verifies all its files. The engine is still writable,
 // so that Raft log entries can be applied, which RocksDB's read-only mode would not allow. All writes go to
 // ScratchDir, which holds symlinks to the immutable SST files and copies of the small files.
-type Inspector struct {
+type NonModifyingOpener struct {
 	Opener
 	// ScratchDir is a directory that the caller owns. Error messages may name it instead of the database's
 	// directory.

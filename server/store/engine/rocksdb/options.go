@@ -12,13 +12,13 @@ type Compression string
 
 // These are the algorithms that RocksDB is built with.
 const (
-	None   Compression = "none"
-	Snappy Compression = "snappy"
-	LZ4    Compression = "lz4"
-	ZSTD   Compression = "zstd"
+	NoCompression     Compression = "none"
+	SnappyCompression Compression = "snappy"
+	LZ4Compression    Compression = "lz4"
+	ZSTDCompression   Compression = "zstd"
 )
 
-var compressions = []Compression{None, Snappy, LZ4, ZSTD}
+var supportedCompressions = []Compression{NoCompression, SnappyCompression, LZ4Compression, ZSTDCompression}
 
 // Options holds the settings that size an engine for its container. The other RocksDB options are fixed in
 // open.go, because the contract of package engine depends on them. A member reports its Options as JSON.
@@ -54,7 +54,7 @@ func DefaultOptions() Options {
 		MaxWriteBufferNumber:           3,
 		MaxBackgroundJobs:              2,
 		BloomBitsPerKey:                10,
-		Compression:                    LZ4,
+		Compression:                    LZ4Compression,
 		Level0FileNumCompactionTrigger: 4,
 		Level0SlowdownWritesTrigger:    20,
 		Level0StopWritesTrigger:        36,
@@ -66,29 +66,29 @@ func DefaultOptions() Options {
 // Validate returns an error that lists every invalid field, with its value and the allowed values.
 func (o Options) Validate() error {
 	errs := []error{
-		checkRange("BlockCacheBytes", o.BlockCacheBytes, 1<<20, 1<<44),
-		checkRange("WriteBufferBytes", o.WriteBufferBytes, 64<<10, 64<<30),
-		checkRange("MaxWriteBufferNumber", int64(o.MaxWriteBufferNumber), 2, 64),
-		checkRange("MaxBackgroundJobs", int64(o.MaxBackgroundJobs), 1, 256),
-		checkRange("BloomBitsPerKey", int64(o.BloomBitsPerKey), 0, 32),
-		checkRange("Level0FileNumCompactionTrigger", int64(o.Level0FileNumCompactionTrigger), 1, 10_000),
-		checkRange("Level0SlowdownWritesTrigger", int64(o.Level0SlowdownWritesTrigger),
+		checkOptionRange("BlockCacheBytes", o.BlockCacheBytes, 1<<20, 1<<44),
+		checkOptionRange("WriteBufferBytes", o.WriteBufferBytes, 64<<10, 64<<30),
+		checkOptionRange("MaxWriteBufferNumber", int64(o.MaxWriteBufferNumber), 2, 64),
+		checkOptionRange("MaxBackgroundJobs", int64(o.MaxBackgroundJobs), 1, 256),
+		checkOptionRange("BloomBitsPerKey", int64(o.BloomBitsPerKey), 0, 32),
+		checkOptionRange("Level0FileNumCompactionTrigger", int64(o.Level0FileNumCompactionTrigger), 1, 10_000),
+		checkOptionRange("Level0SlowdownWritesTrigger", int64(o.Level0SlowdownWritesTrigger),
 			int64(o.Level0FileNumCompactionTrigger), 100_000),
-		checkRange("Level0StopWritesTrigger", int64(o.Level0StopWritesTrigger),
+		checkOptionRange("Level0StopWritesTrigger", int64(o.Level0StopWritesTrigger),
 			int64(o.Level0SlowdownWritesTrigger), 1_000_000),
-		checkRange("BytesPerSync", o.BytesPerSync, 0, 1<<30),
+		checkOptionRange("BytesPerSync", o.BytesPerSync, 0, 1<<30),
 	}
 	if o.MaxOpenFiles != -1 {
-		errs = append(errs, checkRange("MaxOpenFiles", int64(o.MaxOpenFiles), 64, 10_000_000))
+		errs = append(errs, checkOptionRange("MaxOpenFiles", int64(o.MaxOpenFiles), 64, 10_000_000))
 	}
-	if !slices.Contains(compressions, o.Compression) {
+	if !slices.Contains(supportedCompressions, o.Compression) {
 		errs = append(errs, fmt.Errorf("rocksdb option Compression is %q; allowed values are %s",
-			o.Compression, joinCompressions(compressions)))
+			o.Compression, joinCompressions(supportedCompressions)))
 	}
 	return errors.Join(errs...)
 }
 
-func checkRange(field string, value, low, high int64) error {
+func checkOptionRange(field string, value, low, high int64) error {
 	if value >= low && value <= high {
 		return nil
 	}

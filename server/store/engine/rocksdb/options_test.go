@@ -26,7 +26,7 @@ func TestValidateNamesFieldValueAndRange(t *testing.T) {
 		{func(o *Options) { o.BloomBitsPerKey = 0 }, ""},
 		{func(o *Options) { o.Compression = "gzip" }, `Compression is "gzip"; allowed values are none, snappy, lz4, zstd`},
 		{func(o *Options) { o.Compression = "" }, `Compression is ""`},
-		{func(o *Options) { o.Compression = ZSTD }, ""},
+		{func(o *Options) { o.Compression = ZSTDCompression }, ""},
 		{func(o *Options) { o.Level0FileNumCompactionTrigger = 0 }, "Level0FileNumCompactionTrigger is 0; allowed values are 1 to"},
 		{func(o *Options) { o.Level0SlowdownWritesTrigger = 3 }, "Level0SlowdownWritesTrigger is 3; allowed values are 4 to"},
 		{func(o *Options) { o.Level0StopWritesTrigger = 19 }, "Level0StopWritesTrigger is 19; allowed values are 20 to"},

@@ -16,7 +16,7 @@ func (e *rocksEngine) Get(s engine.Space, key []byte) ([]byte, bool, error) {
 }
 
 // GetMany reads several keys from one consistent view.
-func (e *rocksEngine) GetMany(s engine.Space, keys, values [][]byte, mem *engine.Scratch) (int, error) {
+func (e *rocksEngine) GetMany(s engine.Space, keys, values [][]byte, mem *engine.ScratchAllocator) (int, error) {
 	return e.getMany(s, nil, keys, values, mem)
 }
 
@@ -27,50 +27,50 @@ func (e *rocksEngine) Scan(s engine.Space, from, to []byte, fn func(key, value [
 
 // Snapshot returns a view of the current state.
 func (e *rocksEngine) Snapshot() (engine.Snapshot, error) {
-	if !e.gate.enter() {
+	if !e.callGate.tryEnter() {
 		return nil, engine.ErrClosed
 	}
-	defer e.gate.leave()
-	s := &snapshot{e: e, gate: newGate(), at: e.h.snapshot()}
+	defer e.callGate.leave()
+	s := &snapshot{engine: e, readGate: newInFlightCallGate(), native: e.native.newSnapshot()}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.snapshots[s] = struct{}{}
+	e.openSnapshots[s] = struct{}{}
 	return s, nil
 }
 
-func (e *rocksEngine) get(s engine.Space, at view, key []byte) ([]byte, bool, error) {
+func (e *rocksEngine) get(s engine.Space, at nativeSnapshot, key []byte) ([]byte, bool, error) {
 	var value [1][]byte
 	_, err := e.getMany(s, at, [][]byte{key}, value[:], nil)
 	return value[0], value[0] != nil, err
 }
 
-func (e *rocksEngine) getMany(s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (int, error) {
-	if err := checkSpace(s); err != nil {
+func (e *rocksEngine) getMany(s engine.Space, at nativeSnapshot, keys, values [][]byte, mem *engine.ScratchAllocator) (int, error) {
+	if err := validateSpace(s); err != nil {
 		return 0, err
 	}
-	if !e.gate.enter() {
+	if !e.callGate.tryEnter() {
 		return 0, engine.ErrClosed
 	}
-	defer e.gate.leave()
+	defer e.callGate.leave()
 	n := min(len(keys), maxGetManyKeys)
-	return e.h.get(s, at, keys[:n], values[:n], mem)
+	return e.native.getMany(s, at, keys[:n], values[:n], mem)
 }
 
-func (e *rocksEngine) scan(s engine.Space, at view, from, to []byte, fn func(key, value []byte) (bool, error)) error {
-	if err := checkSpace(s); err != nil {
+func (e *rocksEngine) scan(s engine.Space, at nativeSnapshot, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+	if err := validateSpace(s); err != nil {
 		return err
 	}
-	if !e.gate.enter() {
+	if !e.callGate.tryEnter() {
 		return engine.ErrClosed
 	}
-	defer e.gate.leave()
+	defer e.callGate.leave()
 	if to != nil && string(from) >= string(to) {
 		return nil
 	}
-	sc := e.h.openScan(s, at, from, to)
+	sc := e.native.newChunkedIterator(s, at, from, to)
 	defer sc.close()
-	return sc.each(func(key, value []byte) (bool, error) {
-		if e.closing.Load() { // Close is waiting, and fn may be slow
+	return sc.forEachRow(func(key, value []byte) (bool, error) {
+		if e.isClosing.Load() { // Close is waiting, and fn may be slow
 			return false, engine.ErrClosed
 		}
 		return fn(key, value)
@@ -79,46 +79,46 @@ func (e *rocksEngine) scan(s engine.Space, at view, from, to []byte, fn func(key
 
 // snapshot implements engine.Snapshot.
 type snapshot struct {
-	e  *rocksEngine
-	at view
-	// gate makes Close wait for in-flight reads before it releases the snapshot.
-	gate gate
+	engine *rocksEngine
+	native nativeSnapshot
+	// readGate makes Close wait for in-flight reads before it releases the snapshot.
+	readGate inFlightCallGate
 }
 
 func (s *snapshot) Get(sp engine.Space, key []byte) ([]byte, bool, error) {
-	if !s.gate.enter() {
+	if !s.readGate.tryEnter() {
 		return nil, false, engine.ErrClosed
 	}
-	defer s.gate.leave()
-	return s.e.get(sp, s.at, key)
+	defer s.readGate.leave()
+	return s.engine.get(sp, s.native, key)
 }
 
-func (s *snapshot) GetMany(sp engine.Space, keys, values [][]byte, mem *engine.Scratch) (int, error) {
-	if !s.gate.enter() {
+func (s *snapshot) GetMany(sp engine.Space, keys, values [][]byte, mem *engine.ScratchAllocator) (int, error) {
+	if !s.readGate.tryEnter() {
 		return 0, engine.ErrClosed
 	}
-	defer s.gate.leave()
-	return s.e.getMany(sp, s.at, keys, values, mem)
+	defer s.readGate.leave()
+	return s.engine.getMany(sp, s.native, keys, values, mem)
 }
 
 func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
-	if !s.gate.enter() {
+	if !s.readGate.tryEnter() {
 		return engine.ErrClosed
 	}
-	defer s.gate.leave()
-	return s.e.scan(sp, s.at, from, to, fn)
+	defer s.readGate.leave()
+	return s.engine.scan(sp, s.native, from, to, fn)
 }
 
 // Close releases the snapshot, unless closing the engine has already released it.
 func (s *snapshot) Close() error {
-	if !s.gate.close() {
+	if !s.readGate.closeAndWait() {
 		return nil
 	}
-	s.e.mu.Lock()
-	defer s.e.mu.Unlock()
-	if _, open := s.e.snapshots[s]; open {
-		delete(s.e.snapshots, s)
-		s.e.h.release(s.at)
+	s.engine.mu.Lock()
+	defer s.engine.mu.Unlock()
+	if _, open := s.engine.openSnapshots[s]; open {
+		delete(s.engine.openSnapshots, s)
+		s.engine.native.releaseSnapshot(s.native)
 	}
 	return nil
 }

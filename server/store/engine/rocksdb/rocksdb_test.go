@@ -32,5 +32,5 @@ func withTinyBuffers(*testing.T) engine.Opener {
 }
 
 func BenchmarkRocksDB(b *testing.B) {
-	enginetest.Bench(b, Opener{})
+	enginetest.RunBenchmarks(b, Opener{})
 }

@@ -34,13 +34,13 @@ func Version() string {
 	return C.GoString(text)
 }
 
-// handle holds the C pointers of the database and its column families, for use with the shim.
-type handle struct {
+// nativeDB holds the C pointers of the database and its column families, for use with the shim.
+type nativeDB struct {
 	db *C.rocksdb_t
-	// cfs holds the column families of the spaces, followed by the default one. A flush must include all of
+	// columnFamilies holds the column families of the spaces, followed by the default one. A flush must include all of
 	// them: RocksDB 7.8 aborts if a queued flush has more column families than the next one.
-	cfs     [engine.SpaceCount + 1]*C.rocksdb_column_family_handle_t
-	writers writeBarrier
+	columnFamilies [engine.SpaceCount + 1]*C.rocksdb_column_family_handle_t
+	writeBarrier   writeBarrier
 }
 
 // writeBarrier blocks writes while a manual compaction starts its flush.
@@ -48,30 +48,30 @@ type writeBarrier unsafe.Pointer
 
 // newWriteBarrier returns the write barrier of the database that is next opened with opts.
 func newWriteBarrier(opts *grocksdb.Options) (writeBarrier, error) {
-	c := (*C.rocksdb_options_t)(cPointer(opts))
+	c := (*C.rocksdb_options_t)(extractCPointer(opts))
 	if c == nil {
 		return nil, errors.New("grocksdb.Options has no field named c")
 	}
 	return writeBarrier(C.ms_writers(c)), nil
 }
 
-// newHandle extracts the C pointers from unexported fields of the grocksdb objects. The database is still
+// newNativeDB extracts the C pointers from unexported fields of the grocksdb objects. The database is still
 // closed through grocksdb.
-func newHandle(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writeBarrier) (h handle, err error) {
-	h.writers = w
-	if h.db = (*C.rocksdb_t)(cPointer(db)); h.db == nil {
+func newNativeDB(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writeBarrier) (h nativeDB, err error) {
+	h.writeBarrier = w
+	if h.db = (*C.rocksdb_t)(extractCPointer(db)); h.db == nil {
 		return h, errors.New("grocksdb.DB has no field named c")
 	}
 	for i, cf := range append(cfs[1:len(cfs):len(cfs)], cfs[0]) {
-		if h.cfs[i] = (*C.rocksdb_column_family_handle_t)(cPointer(cf)); h.cfs[i] == nil {
+		if h.columnFamilies[i] = (*C.rocksdb_column_family_handle_t)(extractCPointer(cf)); h.columnFamilies[i] == nil {
 			return h, errors.New("grocksdb.ColumnFamilyHandle has no field named c")
 		}
 	}
 	return h, nil
 }
 
-// cPointer returns the field named c of a grocksdb object, or nil if there is none.
-func cPointer(v any) unsafe.Pointer {
+// extractCPointer returns the field named c of a grocksdb object, or nil if there is none.
+func extractCPointer(v any) unsafe.Pointer {
 	f := reflect.ValueOf(v).Elem().FieldByName("c")
 	if !f.IsValid() || f.Kind() != reflect.Pointer {
 		return nil
@@ -79,46 +79,46 @@ func cPointer(v any) unsafe.Pointer {
 	return f.UnsafePointer()
 }
 
-// view is the state that a read sees: a snapshot, or the latest state if it is nil.
-type view unsafe.Pointer
+// nativeSnapshot is the state that a read sees: a snapshot, or the latest state if it is nil.
+type nativeSnapshot unsafe.Pointer
 
-// takeError converts a C error string to a Go error and frees the string.
-func takeError(text *C.char) error {
+// consumeCError converts a C error string to a Go error and frees the string.
+func consumeCError(text *C.char) error {
 	if text == nil {
 		return nil
 	}
 	defer C.free(unsafe.Pointer(text))
-	return wrapError(errors.New(C.GoString(text)))
+	return wrapCorruptionError(errors.New(C.GoString(text)))
 }
 
-// wrapError wraps engine.ErrCorrupt if RocksDB reports corruption.
-func wrapError(err error) error {
+// wrapCorruptionError wraps engine.ErrCorrupt if RocksDB reports corruption.
+func wrapCorruptionError(err error) error {
 	if err != nil && strings.HasPrefix(err.Error(), "Corruption:") {
 		return fmt.Errorf("%w: %w", engine.ErrCorrupt, err)
 	}
 	return err
 }
 
-func chars(b []byte) *C.char { return (*C.char)(unsafe.Pointer(unsafe.SliceData(b))) }
+func bytesAsCChars(b []byte) *C.char { return (*C.char)(unsafe.Pointer(unsafe.SliceData(b))) }
 
-func (h *handle) write(rep []byte) error {
+func (h *nativeDB) writeBatch(rep []byte) error {
 	var text *C.char
-	C.ms_write(h.db, unsafe.Pointer(h.writers), chars(rep), C.size_t(len(rep)), &text)
-	freeBlocksLater()
-	return takeError(text)
+	C.ms_write(h.db, unsafe.Pointer(h.writeBarrier), bytesAsCChars(rep), C.size_t(len(rep)), &text)
+	scheduleArenaBlockRelease()
+	return consumeCError(text)
 }
 
-func (h *handle) flush() error {
+func (h *nativeDB) flush() error {
 	var text *C.char
-	C.ms_flush(h.db, &h.cfs[0], C.size_t(len(h.cfs)), &text)
-	freeBlocksLater()
-	return takeError(text)
+	C.ms_flush(h.db, &h.columnFamilies[0], C.size_t(len(h.columnFamilies)), &text)
+	scheduleArenaBlockRelease()
+	return consumeCError(text)
 }
 
-func (h *handle) verify() error {
+func (h *nativeDB) verifyChecksums() error {
 	var text *C.char
 	C.ms_verify(h.db, &text)
-	return takeError(text)
+	return consumeCError(text)
 }
 
 // compactionResult is the outcome of a manual compaction.
@@ -127,81 +127,83 @@ type compactionResult int
 const (
 	// compactionCanceled means that the volume's free space fell below the reserve.
 	compactionCanceled compactionResult = C.MS_CANCELED
-	// compactionRefused means that RocksDB ran out of space, in this or an earlier compaction.
-	compactionRefused compactionResult = C.MS_REFUSED
+	// compactionOutOfSpace means that RocksDB ran out of space, in this or an earlier compaction.
+	compactionOutOfSpace compactionResult = C.MS_REFUSED
 )
 
-func (h *handle) compact(s engine.Space, reserve int64) (compactionResult, error) {
+func (h *nativeDB) compact(s engine.Space, reserve int64) (compactionResult, error) {
 	var text *C.char
-	end := C.ms_compact(h.db, unsafe.Pointer(h.writers), &h.cfs[0], C.size_t(len(h.cfs)), C.size_t(s),
+	end := C.ms_compact(h.db, unsafe.Pointer(h.writeBarrier), &h.columnFamilies[0], C.size_t(len(h.columnFamilies)), C.size_t(s),
 		C.uint64_t(reserve), &text)
-	return compactionResult(end), takeError(text)
+	return compactionResult(end), consumeCError(text)
 }
 
-func (h *handle) cancelCompactions() { C.ms_cancel_compactions(h.db) }
+func (h *nativeDB) cancelCompactions() { C.ms_cancel_compactions(h.db) }
 
-// freeBytes returns the free space of the volume.
-func (h *handle) freeBytes() int64 { return int64(min(uint64(C.ms_free_space(h.db)), math.MaxInt64)) }
+// volumeFreeBytes returns the free space of the volume.
+func (h *nativeDB) volumeFreeBytes() int64 {
+	return int64(min(uint64(C.ms_free_space(h.db)), math.MaxInt64))
+}
 
 // compressionRatio returns the ratio of SST file size to row size in a space.
-func (h *handle) compressionRatio(s engine.Space) float64 {
+func (h *nativeDB) compressionRatio(s engine.Space) float64 {
 	var rows, packed C.uint64_t
-	C.ms_table_sizes(h.db, h.cfs[s], &rows, &packed)
+	C.ms_table_sizes(h.db, h.columnFamilies[s], &rows, &packed)
 	if rows == 0 {
 		return 1
 	}
 	return float64(packed) / float64(rows)
 }
 
-func (h *handle) snapshot() view  { return view(C.ms_snapshot(h.db)) }
-func (h *handle) release(at view) { C.ms_release(h.db, unsafe.Pointer(at)) }
+func (h *nativeDB) newSnapshot() nativeSnapshot       { return nativeSnapshot(C.ms_snapshot(h.db)) }
+func (h *nativeDB) releaseSnapshot(at nativeSnapshot) { C.ms_release(h.db, unsafe.Pointer(at)) }
 
-// scan reads rows in chunks, with one cgo call per chunk.
-type scan struct {
-	c   unsafe.Pointer
-	buf *[]byte
+// chunkedIterator reads rows in chunks, with one cgo call per chunk.
+type chunkedIterator struct {
+	nativeIterator unsafe.Pointer
+	chunkBuffer    *[]byte
 }
 
 const (
 	// scanBufferBytes is the size of a scan's chunk buffer. A larger row gets its own buffer.
 	scanBufferBytes = 64 << 10
-	// A scan starts with chunks of firstChunkRows rows, because many scans stop early, and grows them up to
-	// maxChunkRows.
-	firstChunkRows, maxChunkRows = 8, 1024
+	// A scan starts with chunks of firstScanChunkRows rows, because many scans stop early, and grows them up to
+	// maxScanChunkRows.
+	firstScanChunkRows, maxScanChunkRows = 8, 1024
 
 	rowHeaderBytes = 8
 )
 
-var scanBuffers = sync.Pool{New: func() any { b := make([]byte, scanBufferBytes); return &b }}
+var scanBufferPool = sync.Pool{New: func() any { b := make([]byte, scanBufferBytes); return &b }}
 
-func (h *handle) openScan(s engine.Space, at view, from, to []byte) *scan {
-	toChars := chars(to)
+func (h *nativeDB) newChunkedIterator(s engine.Space, at nativeSnapshot, from, to []byte) *chunkedIterator {
+	toChars := bytesAsCChars(to)
 	if to == nil {
 		toChars = nil
 	}
-	return &scan{
-		c: C.ms_scan_open(h.db, h.cfs[s], unsafe.Pointer(at),
-			chars(from), C.size_t(len(from)), toChars, C.size_t(len(to))),
-		buf: scanBuffers.Get().(*[]byte),
+	return &chunkedIterator{
+		nativeIterator: C.ms_scan_open(h.db, h.columnFamilies[s], unsafe.Pointer(at),
+			bytesAsCChars(from), C.size_t(len(from)), toChars, C.size_t(len(to))),
+		chunkBuffer: scanBufferPool.Get().(*[]byte),
 	}
 }
 
-func (s *scan) close() {
-	C.ms_scan_close(s.c)
-	scanBuffers.Put(s.buf)
+func (s *chunkedIterator) close() {
+	C.ms_scan_close(s.nativeIterator)
+	scanBufferPool.Put(s.chunkBuffer)
 }
 
-// each calls fn for the remaining rows of the scan.
-func (s *scan) each(fn func(key, value []byte) (bool, error)) error {
-	buf := *s.buf
-	for limit := firstChunkRows; ; limit = min(4*limit, maxChunkRows) {
+// forEachRow calls fn for the remaining rows of the scan.
+func (s *chunkedIterator) forEachRow(fn func(key, value []byte) (bool, error)) error {
+	buf := *s.chunkBuffer
+	for limit := firstScanChunkRows; ; limit = min(4*limit, maxScanChunkRows) {
 		var text *C.char
 		var need C.size_t
-		rows := int(C.ms_scan_next(s.c, chars(buf), C.size_t(len(buf)), C.size_t(limit), &need, &text))
+		rows := int(C.ms_scan_next(s.nativeIterator, bytesAsCChars(buf), C.size_t(len(buf)), C.size_t(limit), &need, &text))
 		rest := buf
 		for range rows {
 			var key, value []byte
-			key, value, rest = cutRow(rest)
+			key, value, rest = decodeFirstRow(rest)
 			if more, err := fn(key, value); err != nil || !more {
 				if text != nil {
 					C.free(unsafe.Pointer(text))
@@ -210,7 +212,7 @@ func (s *scan) each(fn func(key, value []byte) (bool, error)) error {
 			}
 		}
 		if text != nil || need == 0 {
-			return takeError(text)
+			return consumeCError(text)
 		}
 		if int(need) > len(buf) {
 			buf = make([]byte, need)
@@ -218,15 +220,15 @@ func (s *scan) each(fn func(key, value []byte) (bool, error)) error {
 	}
 }
 
-func cutRow(b []byte) (key, value, rest []byte) {
+func decodeFirstRow(b []byte) (key, value, rest []byte) {
 	k := rowHeaderBytes + int(binary.NativeEndian.Uint32(b))
 	v := k + int(binary.NativeEndian.Uint32(b[4:]))
 	return b[rowHeaderBytes:k:k], b[k:v:v], b[v:]
 }
 
 // scan reads the latest rows in [from, to).
-func (h *handle) scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
-	sc := h.openScan(s, nil, from, to)
+func (h *nativeDB) scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+	sc := h.newChunkedIterator(s, nil, from, to)
 	defer sc.close()
-	return sc.each(fn)
+	return sc.forEachRow(fn)
 }

@@ -12,69 +12,69 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// ScanStep implements engine.Engine. RocksDB has to skip over deleted rows until their SST files are
+// ScanBounded implements engine.Engine. RocksDB has to skip over deleted rows until their SST files are
 // compacted, which costs as much as reading them.
-func (e *rocksEngine) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
-	if err := checkSpace(s); err != nil {
+func (e *rocksEngine) ScanBounded(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
+	if err := validateSpace(s); err != nil {
 		return nil, err
 	}
-	if !e.gate.enter() {
+	if !e.callGate.tryEnter() {
 		return nil, engine.ErrClosed
 	}
-	defer e.gate.leave()
+	defer e.callGate.leave()
 	if to != nil && string(from) >= string(to) {
 		return nil, nil
 	}
-	pooled := scanBuffers.Get().(*[]byte)
-	defer scanBuffers.Put(pooled)
+	pooled := scanBufferPool.Get().(*[]byte)
+	defer scanBufferPool.Put(pooled)
 	for buf, bytes := *pooled, 0; ; {
-		part, examined, err := e.h.scanStep(s, from, to, buf, maxRows)
+		part, examined, err := e.native.scanBounded(s, from, to, buf, maxRows)
 		if err != nil {
 			return nil, err
 		}
 		rest := buf
-		for range part.rows {
+		for range part.rowCount {
 			var key, value []byte
-			key, value, rest = cutRow(rest)
+			key, value, rest = decodeFirstRow(rest)
 			if err := fn(key, value); err != nil {
 				return nil, err
 			}
 			bytes += len(key) + len(value)
 		}
 		maxRows -= examined
-		if from = part.next; from == nil || maxRows <= 0 || bytes >= engine.MaxScanStepBytes {
+		if from = part.resumeKey; from == nil || maxRows <= 0 || bytes >= engine.MaxBoundedScanBytes {
 			return from, nil
 		}
-		if part.neededBytes > len(buf) {
-			buf = make([]byte, part.neededBytes)
+		if part.oversizedRowBytes > len(buf) {
+			buf = make([]byte, part.oversizedRowBytes)
 		}
 	}
 }
 
-// scanStepResult is the result of one call to scanStep.
-type scanStepResult struct {
-	rows int
-	// next is the key to resume from, or nil at the end. neededBytes is the size of its row if that did not
+// boundedScanResult is the result of one call to scanBounded.
+type boundedScanResult struct {
+	rowCount int
+	// resumeKey is the key to resume from, or nil at the end. oversizedRowBytes is the size of its row if that did not
 	// fit in the buffer, and 0 otherwise.
-	next        []byte
-	neededBytes int
+	resumeKey         []byte
+	oversizedRowBytes int
 }
 
-// scanStep reads rows into buf and also returns the number of rows that it examined.
-func (h *handle) scanStep(s engine.Space, from, to, buf []byte, maxLooks int) (r scanStepResult, examined int, err error) {
-	toChars := chars(to)
+// scanBounded reads rows into buf and also returns the number of rows that it examined.
+func (h *nativeDB) scanBounded(s engine.Space, from, to, buf []byte, maxLooks int) (r boundedScanResult, examined int, err error) {
+	toChars := bytesAsCChars(to)
 	if to == nil {
 		toChars = nil
 	}
 	var next, text *C.char
 	var nextLen, need C.size_t
 	looks := C.size_t(max(maxLooks, 1))
-	r.rows = int(C.ms_scan_step(h.db, h.cfs[s], chars(from), C.size_t(len(from)), toChars, C.size_t(len(to)),
-		chars(buf), C.size_t(len(buf)), &looks, &need, &next, &nextLen, &text))
+	r.rowCount = int(C.ms_scan_step(h.db, h.columnFamilies[s], bytesAsCChars(from), C.size_t(len(from)), toChars, C.size_t(len(to)),
+		bytesAsCChars(buf), C.size_t(len(buf)), &looks, &need, &next, &nextLen, &text))
 	if next != nil {
-		r.next = C.GoBytes(unsafe.Pointer(next), C.int(nextLen))
+		r.resumeKey = C.GoBytes(unsafe.Pointer(next), C.int(nextLen))
 		C.free(unsafe.Pointer(next))
 	}
-	r.neededBytes = int(need)
-	return r, int(looks), takeError(text)
+	r.oversizedRowBytes = int(need)
+	return r, int(looks), consumeCError(text)
 }

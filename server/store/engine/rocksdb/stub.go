@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// Built reports whether this binary was built with RocksDB.
-const Built = false
+// IsCompiledIn reports whether this binary was built with RocksDB.
+const IsCompiledIn = false
 
 // Version returns "none", since this binary does not link RocksDB.
 func Version() string { return "none" }
@@ -23,13 +23,13 @@ func (o Opener) Open(string) (engine.Engine, error) {
 }
 
 // Open returns an error, because this binary was built without RocksDB.
-func (i Inspector) Open(dir string) (engine.Engine, error) { return i.Opener.Open(dir) }
+func (i NonModifyingOpener) Open(dir string) (engine.Engine, error) { return i.Opener.Open(dir) }
 
 // SharedBudget is a stub in builds without RocksDB.
-type Budget struct{}
+type SharedBudget struct{}
 
-// NewBudget returns an empty budget.
-func NewBudget() *Budget { return &Budget{} }
+// NewSharedBudget returns an empty budget.
+func NewSharedBudget() *SharedBudget { return &SharedBudget{} }
 
-// Divide does nothing.
-func (b *Budget) Divide(int) error { return nil }
+// SetShareCount does nothing.
+func (b *SharedBudget) SetShareCount(int) error { return nil }

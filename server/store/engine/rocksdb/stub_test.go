@@ -17,7 +17,7 @@ func TestOpenWithoutRocksDBSaysHowToBuildIt(t *testing.T) {
 	if names, err := os.ReadDir(dir); err != nil || len(names) != 0 {
 		t.Errorf("the folder was touched: %v, %v", names, err)
 	}
-	if Built {
+	if IsCompiledIn {
 		t.Error("Built is true")
 	}
 }

@@ -27,7 +27,7 @@ var (
 // test-rocksdb-versions` supplies the binaries.
 func TestUpgradeAndRollback(t *testing.T) {
 	if *handoverDir != "" {
-		for _, c := range compressions {
+		for _, c := range supportedCompressions {
 			runHandoverStep(t, c, filepath.Join(*handoverDir, string(c)), *handoverStep)
 		}
 		return
@@ -87,11 +87,11 @@ func runHandoverStep(t *testing.T, c Compression, dir string, step int) {
 	o := DefaultOptions()
 	o.Compression = c
 	e := openRocks(t, o, dir)
-	check(e.h.verify())
+	check(e.native.verifyChecksums())
 	check(compareRows(e, rowsAfter(step)))
 
 	if step == 0 {
-		check(e.Load(engine.Revisions, func(put func(key, value []byte) error) error {
+		check(e.BulkLoad(engine.RevisionsSpace, func(put func(key, value []byte) error) error {
 			for i := range handoverRows {
 				key, value := handoverRow(step, i)
 				check(put([]byte(key), []byte(value)))
@@ -102,7 +102,7 @@ func runHandoverStep(t *testing.T, c Compression, dir string, step int) {
 	var b engine.Batch
 	for s := range engine.Space(engine.SpaceCount) {
 		for i := range handoverRows {
-			if key, value := handoverRow(step, i); step > 0 || s != engine.Revisions {
+			if key, value := handoverRow(step, i); step > 0 || s != engine.RevisionsSpace {
 				b.Put(s, []byte(key), []byte(value))
 			}
 			if key, _ := handoverRow(step-1, i); step > 0 && i%3 == 0 {

@@ -39,10 +39,10 @@ const (
 	checkpointBlockBytes    = 256 << 10
 	maxCheckpointBlockBytes = 64 << 20
 
-	flagTombstone = 1
-	flagSub       = 2
-	flagLease     = 4
-	flagOlder     = 8
+	entryFlagTombstone    = 1
+	entryFlagHasSubRev    = 2
+	entryFlagHasLease     = 4
+	entryFlagHasOlderRevs = 8
 )
 
 var (
@@ -54,33 +54,33 @@ var (
 	ErrKeyHistoryTooLarge = errors.New("mvcc: the history of a key is too large for an index checkpoint")
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
 // CheckpointHeader identifies the state that a checkpoint was taken of.
 type CheckpointHeader struct {
-	Prefix uint32
+	KeyspacePrefix uint32
 	// AppliedIndex and AppliedTerm identify the last applied Raft entry.
 	AppliedIndex, AppliedTerm uint64
 	Revision, CompactRevision int64
 
-	keys uint64
+	keyCount uint64
 }
 
-// Keys returns the number of keys in the checkpoint, capped at maxExpectedKeys.
-func (h CheckpointHeader) Keys() int { return int(min(h.keys, maxExpectedKeys)) }
+// KeyCount returns the number of keys in the checkpoint, capped at maxPreallocatedKeys.
+func (h CheckpointHeader) KeyCount() int { return int(min(h.keyCount, maxPreallocatedKeys)) }
 
 func (h CheckpointHeader) encode() []byte {
 	b := append([]byte(nil), checkpointMagic...)
 	b = binary.LittleEndian.AppendUint32(b, checkpointVersion)
-	b = binary.LittleEndian.AppendUint32(b, h.Prefix)
-	for _, v := range []uint64{h.AppliedIndex, h.AppliedTerm, uint64(h.Revision), uint64(h.CompactRevision), h.keys} {
+	b = binary.LittleEndian.AppendUint32(b, h.KeyspacePrefix)
+	for _, v := range []uint64{h.AppliedIndex, h.AppliedTerm, uint64(h.Revision), uint64(h.CompactRevision), h.keyCount} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32cTable))
 }
 
 func decodeCheckpointHeader(b []byte) (h CheckpointHeader, err error) {
-	if string(b[:8]) != checkpointMagic || crc32.Checksum(b[:checkpointHeaderBytes-4], castagnoli) != binary.LittleEndian.Uint32(b[checkpointHeaderBytes-4:]) {
+	if string(b[:8]) != checkpointMagic || crc32.Checksum(b[:checkpointHeaderBytes-4], crc32cTable) != binary.LittleEndian.Uint32(b[checkpointHeaderBytes-4:]) {
 		return h, fmt.Errorf("offset 0: %w: invalid header", ErrCheckpointCorrupt)
 	}
 	if v := binary.LittleEndian.Uint32(b[8:]); v != checkpointVersion {
@@ -88,88 +88,88 @@ func decodeCheckpointHeader(b []byte) (h CheckpointHeader, err error) {
 	}
 	at := func(offset int) uint64 { return binary.LittleEndian.Uint64(b[offset:]) }
 	return CheckpointHeader{
-		Prefix: binary.LittleEndian.Uint32(b[12:]), AppliedIndex: at(16), AppliedTerm: at(24),
-		Revision: int64(at(32)), CompactRevision: int64(at(40)), keys: at(48),
+		KeyspacePrefix: binary.LittleEndian.Uint32(b[12:]), AppliedIndex: at(16), AppliedTerm: at(24),
+		Revision: int64(at(32)), CompactRevision: int64(at(40)), keyCount: at(48),
 	}, nil
 }
 
-// blockWriter writes the blocks and the trailer of a checkpoint.
-type blockWriter struct {
+// checkpointBlockWriter writes the blocks and the trailer of a checkpoint.
+type checkpointBlockWriter struct {
 	w io.Writer
-	// block is the block being filled, including space for its header. lastKey is the last key in it.
-	block, last []byte
-	sum         uint32
+	// currentBlock is the block being filled, including space for its header. lastKey is the last key in it.
+	currentBlock, lastKey []byte
+	crcOfBlockCRCs        uint32
 }
 
-func newBlockWriter(w io.Writer) *blockWriter {
-	iw := &blockWriter{w: w}
-	iw.reset()
+func newCheckpointBlockWriter(w io.Writer) *checkpointBlockWriter {
+	iw := &checkpointBlockWriter{w: w}
+	iw.resetBlock()
 	return iw
 }
 
-func (w *blockWriter) reset() {
-	w.block, w.last = append(w.block[:0], make([]byte, blockHeaderBytes)...), w.last[:0]
+func (w *checkpointBlockWriter) resetBlock() {
+	w.currentBlock, w.lastKey = append(w.currentBlock[:0], make([]byte, blockHeaderBytes)...), w.lastKey[:0]
 }
 
-func (w *blockWriter) writeKey(k *keyEntry) error {
-	w.block = k.appendTo(w.block, w.last)
-	w.last = append(w.last[:0], k.key...)
-	return w.add(nil, true)
+func (w *checkpointBlockWriter) writeKey(k *checkpointEntry) error {
+	w.currentBlock = k.appendTo(w.currentBlock, w.lastKey)
+	w.lastKey = append(w.lastKey[:0], k.key...)
+	return w.appendEncodedKeys(nil, true)
 }
 
-// beginKey appends a key without its older revisions to part, which the caller later passes to
+// appendKeyHeader appends a key without its older revisions to part, which the caller later passes to
 // appendEncodedKeys.
-func (w *blockWriter) beginKey(part []byte, k *keyEntry, older int) []byte {
-	part = k.appendNewest(part, w.last, older)
-	w.last = append(w.last[:0], k.key...)
+func (w *checkpointBlockWriter) appendKeyHeader(part []byte, k *checkpointEntry, older int) []byte {
+	part = k.appendWithoutOlderRevs(part, w.lastKey, older)
+	w.lastKey = append(w.lastKey[:0], k.key...)
 	return part
 }
 
-// add appends encoded keys to the block. complete is false if the last key continues in the next part.
-func (w *blockWriter) add(part []byte, complete bool) error {
-	w.block = append(w.block, part...)
-	if complete && len(w.block) >= checkpointBlockBytes {
-		return w.flush()
+// appendEncodedKeys appends encoded keys to the block. complete is false if the last key continues in the next part.
+func (w *checkpointBlockWriter) appendEncodedKeys(part []byte, complete bool) error {
+	w.currentBlock = append(w.currentBlock, part...)
+	if complete && len(w.currentBlock) >= checkpointBlockBytes {
+		return w.flushBlock()
 	}
-	return w.checkSize()
+	return w.checkBlockSize()
 }
 
-func (w *blockWriter) checkSize() error {
-	if size := len(w.block) - blockHeaderBytes; size > maxCheckpointBlockBytes {
+func (w *checkpointBlockWriter) checkBlockSize() error {
+	if size := len(w.currentBlock) - blockHeaderBytes; size > maxCheckpointBlockBytes {
 		return fmt.Errorf("%w: it needs %d bytes, the limit is %d", ErrKeyHistoryTooLarge, size, maxCheckpointBlockBytes)
 	}
 	return nil
 }
 
-// flush writes the current block and starts a new one.
-func (w *blockWriter) flush() error {
-	if err := w.checkSize(); err != nil {
+// flushBlock writes the current block and starts a new one.
+func (w *checkpointBlockWriter) flushBlock() error {
+	if err := w.checkBlockSize(); err != nil {
 		return err
 	}
-	binary.LittleEndian.PutUint32(w.block, uint32(len(w.block)-blockHeaderBytes))
-	crc := blockCRC(w.block[:4], w.block[blockHeaderBytes:])
-	binary.LittleEndian.PutUint32(w.block[4:], crc)
-	w.sum = addCRC(w.sum, crc)
-	_, err := w.w.Write(w.block)
-	w.reset()
+	binary.LittleEndian.PutUint32(w.currentBlock, uint32(len(w.currentBlock)-blockHeaderBytes))
+	crc := blockCRC(w.currentBlock[:4], w.currentBlock[blockHeaderBytes:])
+	binary.LittleEndian.PutUint32(w.currentBlock[4:], crc)
+	w.crcOfBlockCRCs = accumulateBlockCRC(w.crcOfBlockCRCs, crc)
+	_, err := w.w.Write(w.currentBlock)
+	w.resetBlock()
 	return err
 }
 
-func (w *blockWriter) end() error {
-	if len(w.block) > blockHeaderBytes {
-		if err := w.flush(); err != nil {
+func (w *checkpointBlockWriter) writeTrailer() error {
+	if len(w.currentBlock) > blockHeaderBytes {
+		if err := w.flushBlock(); err != nil {
 			return err
 		}
 	}
-	_, err := w.w.Write(binary.LittleEndian.AppendUint32(make([]byte, 4, blockHeaderBytes), w.sum))
+	_, err := w.w.Write(binary.LittleEndian.AppendUint32(make([]byte, 4, blockHeaderBytes), w.crcOfBlockCRCs))
 	return err
 }
 
 // blockCRC returns the checksum of a block.
 func blockCRC(size, keys []byte) uint32 {
-	return crc32.Update(crc32.Checksum(size, castagnoli), castagnoli, keys)
+	return crc32.Update(crc32.Checksum(size, crc32cTable), crc32cTable, keys)
 }
 
-func addCRC(sum, crc uint32) uint32 {
-	return crc32.Update(sum, castagnoli, binary.LittleEndian.AppendUint32(nil, crc))
+func accumulateBlockCRC(sum, crc uint32) uint32 {
+	return crc32.Update(sum, crc32cTable, binary.LittleEndian.AppendUint32(nil, crc))
 }

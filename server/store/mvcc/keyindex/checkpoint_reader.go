@@ -12,7 +12,7 @@ import (
 func ReadCheckpointHeader(checkpoint io.Reader) (CheckpointHeader, error) {
 	var head [checkpointHeaderBytes]byte
 	if _, err := io.ReadFull(checkpoint, head[:]); err != nil {
-		return CheckpointHeader{}, checkpointError(0, err)
+		return CheckpointHeader{}, wrapErrorWithOffset(0, err)
 	}
 	return decodeCheckpointHeader(head[:])
 }
@@ -20,55 +20,55 @@ func ReadCheckpointHeader(checkpoint io.Reader) (CheckpointHeader, error) {
 // ReadCheckpoint loads an index from the part of a checkpoint that follows the header h. The error wraps
 // ErrCheckpointCorrupt if the checkpoint is unusable.
 func ReadCheckpoint(checkpoint io.Reader, h CheckpointHeader) (*Index, error) {
-	r := &checkpointReader{index: New(), r: checkpoint, h: h, offset: checkpointHeaderBytes}
-	if err := r.read(); err != nil {
+	r := &checkpointReader{index: New(), input: checkpoint, header: h, nextBlockOffset: checkpointHeaderBytes}
+	if err := r.loadIndex(); err != nil {
 		return nil, err
 	}
 	return r.index, nil
 }
 
-// checkpointError adds the file offset to an I/O or format error.
-func checkpointError(offset int64, err error) error {
+// wrapErrorWithOffset adds the file offset to an I/O or format error.
+func wrapErrorWithOffset(offset int64, err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = fmt.Errorf("%w: unexpected end of file", ErrCheckpointCorrupt)
 	}
 	return fmt.Errorf("offset %d: %w", offset, err)
 }
 
-// The hash table is sized for 1/headroomDivisor more keys than the checkpoint has, because startup usually
+// The hash table is sized for 1/hashTableHeadroomDivisor more keys than the checkpoint has, because startup usually
 // adds some and the table grows slowly.
-const headroomDivisor = 4
+const hashTableHeadroomDivisor = 4
 
-// maxExpectedKeys limits the memory that is preallocated based on the header alone.
-const maxExpectedKeys = 64 << 20
+// maxPreallocatedKeys limits the memory that is preallocated based on the header alone.
+const maxPreallocatedKeys = 64 << 20
 
 // checkpointReader loads a checkpoint into an empty index.
 type checkpointReader struct {
-	index *Index
-	r     io.Reader
-	h     CheckpointHeader
-	// offset is the start of the next block. readKeyCount counts the keys read so far.
-	offset int64
-	keys   uint64
-	sum    uint32
-	block  []byte
-	key    keyEntry
-	// unstored holds the most recently read keys, whose bytes are stored once they fill a leaf.
-	unstored sortedKeys
-	// links holds the keys not yet sent to the inserter. The last of them are also in pendingLeafKeys.
-	links  []hashedKey
-	linker *linker
+	index  *Index
+	input  io.Reader
+	header CheckpointHeader
+	// nextBlockOffset is the start of the next block. readKeyCount counts the keys read so far.
+	nextBlockOffset int64
+	readKeyCount    uint64
+	crcOfBlockCRCs  uint32
+	currentBlock    []byte
+	currentEntry    checkpointEntry
+	// pendingLeafKeys holds the most recently read keys, whose bytes are stored once they fill a leaf.
+	pendingLeafKeys sortedKeyBuffer
+	// keysToInsert holds the keys not yet sent to the inserter. The last of them are also in pendingLeafKeys.
+	keysToInsert []hashedKey
+	inserter     *indexInserter
 }
 
-func (r *checkpointReader) read() error {
-	r.index.table.reserve(uint32(r.h.Keys() + r.h.Keys()/headroomDivisor))
-	r.linker = newLinker(r.index)
+func (r *checkpointReader) loadIndex() error {
+	r.index.hashTable.reserve(uint32(r.header.KeyCount() + r.header.KeyCount()/hashTableHeadroomDivisor))
+	r.inserter = newIndexInserter(r.index)
 	err := r.readBlocks()
-	r.linker.end()
+	r.inserter.closeAndWait()
 	if err != nil {
-		return checkpointError(r.offset, err)
+		return wrapErrorWithOffset(r.nextBlockOffset, err)
 	}
-	r.linker.finish()
+	r.inserter.finishTreeAndHashTable()
 	return nil
 }
 
@@ -79,63 +79,63 @@ func (r *checkpointReader) readBlocks() error {
 		} else if done {
 			break
 		}
-		r.sendToLinker()
+		r.sendKeysToInserter()
 	}
-	if r.keys != r.h.keys {
-		return fmt.Errorf("%w: found %d keys, but the header says %d", ErrCheckpointCorrupt, r.keys, r.h.keys)
+	if r.readKeyCount != r.header.keyCount {
+		return fmt.Errorf("%w: found %d keys, but the header says %d", ErrCheckpointCorrupt, r.readKeyCount, r.header.keyCount)
 	}
-	r.store()
-	r.sendToLinker()
+	r.storePendingLeafKeys()
+	r.sendKeysToInserter()
 	return nil
 }
 
-// sendToLinker passes the keys whose bytes are stored to the inserter.
-func (r *checkpointReader) sendToLinker() {
-	n := len(r.links) - len(r.unstored.ids)
-	left := append(<-r.linker.spare, r.links[n:]...)
-	r.linker.batches <- linkBatch{links: r.links[:n], keys: r.index.keys}
-	r.links = left
+// sendKeysToInserter passes the keys whose bytes are stored to the inserter.
+func (r *checkpointReader) sendKeysToInserter() {
+	n := len(r.keysToInsert) - len(r.pendingLeafKeys.ids)
+	left := append(<-r.inserter.recycledSliceCh, r.keysToInsert[n:]...)
+	r.inserter.batchCh <- keyInsertBatch{hashedKeys: r.keysToInsert[:n], keyTable: r.index.keyTable}
+	r.keysToInsert = left
 }
 
 func (r *checkpointReader) readBlock() (done bool, err error) {
 	var head [blockHeaderBytes]byte
-	if _, err := io.ReadFull(r.r, head[:]); err != nil {
+	if _, err := io.ReadFull(r.input, head[:]); err != nil {
 		return false, err
 	}
 	size, crc := binary.LittleEndian.Uint32(head[:]), binary.LittleEndian.Uint32(head[4:])
 	if size == 0 {
-		return true, r.end(crc)
+		return true, r.verifyTrailer(crc)
 	}
 	if size > maxCheckpointBlockBytes+checkpointBlockBytes {
 		return false, fmt.Errorf("%w: block size %d exceeds the limit", ErrCheckpointCorrupt, size)
 	}
-	if uint64(cap(r.block)) < uint64(size) {
-		r.block = make([]byte, size)
+	if uint64(cap(r.currentBlock)) < uint64(size) {
+		r.currentBlock = make([]byte, size)
 	}
-	r.block = r.block[:size]
-	if _, err := io.ReadFull(r.r, r.block); err != nil {
+	r.currentBlock = r.currentBlock[:size]
+	if _, err := io.ReadFull(r.input, r.currentBlock); err != nil {
 		return false, err
 	}
-	if blockCRC(head[:4], r.block) != crc {
+	if blockCRC(head[:4], r.currentBlock) != crc {
 		return false, fmt.Errorf("%w: block checksum mismatch", ErrCheckpointCorrupt)
 	}
-	r.sum = addCRC(r.sum, crc)
-	d := entryDecoder{rest: r.block}
-	d.failed = r.block[0] != 0 // the first key of a block has no shared prefix
-	for len(d.rest) > 0 {
+	r.crcOfBlockCRCs = accumulateBlockCRC(r.crcOfBlockCRCs, crc)
+	d := checkpointEntryDecoder{remaining: r.currentBlock}
+	d.failed = r.currentBlock[0] != 0 // the first key of a block has no shared prefix
+	for len(d.remaining) > 0 {
 		if !r.readKey(&d) {
-			return false, fmt.Errorf("%w: cannot decode key %d", ErrCheckpointCorrupt, r.keys)
+			return false, fmt.Errorf("%w: cannot decode key %d", ErrCheckpointCorrupt, r.readKeyCount)
 		}
 	}
-	r.offset += blockHeaderBytes + int64(size)
+	r.nextBlockOffset += blockHeaderBytes + int64(size)
 	return false, nil
 }
 
-func (r *checkpointReader) end(sum uint32) error {
-	if sum != r.sum {
+func (r *checkpointReader) verifyTrailer(sum uint32) error {
+	if sum != r.crcOfBlockCRCs {
 		return fmt.Errorf("%w: trailer checksum mismatch", ErrCheckpointCorrupt)
 	}
-	switch _, err := io.ReadFull(r.r, make([]byte, 1)); {
+	switch _, err := io.ReadFull(r.input, make([]byte, 1)); {
 	case err == nil:
 		return fmt.Errorf("%w: unexpected data after the trailer", ErrCheckpointCorrupt)
 	case !errors.Is(err, io.EOF):
@@ -145,24 +145,24 @@ func (r *checkpointReader) end(sum uint32) error {
 }
 
 // readKey adds the next key to the index.
-func (r *checkpointReader) readKey(d *entryDecoder) bool {
-	k := &r.key
-	d.next(k, r.keys == 0)
-	at := k.newest
-	if d.failed || at.Main > r.h.Revision || k.created < 0 || k.created > at.Main || k.version < 0 || at.Tombstone && k.lease != 0 {
+func (r *checkpointReader) readKey(d *checkpointEntryDecoder) bool {
+	k := &r.currentEntry
+	d.readEntry(k, r.readKeyCount == 0)
+	at := k.newestRev
+	if d.failed || at.Main > r.header.Revision || k.createRev < 0 || k.createRev > at.Main || k.version < 0 || at.Tombstone && k.lease != 0 {
 		return false
 	}
-	id := r.index.recordFromEntry(k)
-	r.links = append(r.links, hashedKey{id, r.index.hash(k.key)})
-	r.keys++
-	if r.unstored.add(id, k.key); len(r.unstored.ids) == fanout {
-		r.store()
+	id := r.index.newRecordFromEntry(k)
+	r.keysToInsert = append(r.keysToInsert, hashedKey{id, r.index.hashKey(k.key)})
+	r.readKeyCount++
+	if r.pendingLeafKeys.add(id, k.key); len(r.pendingLeafKeys.ids) == fanout {
+		r.storePendingLeafKeys()
 	}
 	return true
 }
 
-// store stores the bytes of pendingLeafKeys, which all belong to one leaf.
-func (r *checkpointReader) store() {
-	r.index.keys.storeSorted(&r.unstored)
-	r.unstored.reset()
+// storePendingLeafKeys stores the bytes of pendingLeafKeys, which all belong to one leaf.
+func (r *checkpointReader) storePendingLeafKeys() {
+	r.index.keyTable.storeSortedKeys(&r.pendingLeafKeys)
+	r.pendingLeafKeys.reset()
 }

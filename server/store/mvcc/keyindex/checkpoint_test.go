@@ -29,7 +29,7 @@ func changedIndex(seed uint64, commands int) (x *Index, rows []row, rev int64) {
 		for sub := range 1 + r.IntN(3) {
 			key := fmt.Appendf(nil, "%.*s/%d", r.IntN(9), "/registry", r.IntN(1+commands/3))
 			at := Revision{Main: rev, Sub: uint32(sub)}
-			if id := x.Find(key); id != 0 && x.Live(id) && r.IntN(3) == 0 {
+			if id := x.Find(key); id != 0 && x.IsLive(id) && r.IntN(3) == 0 {
 				at.Tombstone = true
 				x.Delete(id, at)
 				rows = append(rows, row{key: key, at: at})
@@ -37,7 +37,7 @@ func changedIndex(seed uint64, commands int) (x *Index, rows []row, rev int64) {
 			}
 			lease := max(0, r.Int64N(12)-8)
 			c := x.Put(key, at, lease)
-			rows = append(rows, row{key, at, c.Created, c.Version, lease})
+			rows = append(rows, row{key, at, c.CreateRev, c.Version, lease})
 		}
 		x.Publish()
 		if r.IntN(50) == 0 {
@@ -49,12 +49,12 @@ func changedIndex(seed uint64, commands int) (x *Index, rows []row, rev int64) {
 
 // compactIndex removes the garbage at rev from the index, and returns the other rows.
 func compactIndex(x *Index, rows []row, rev int64) (left []row) {
-	garbage := map[ID]int{}
-	x.Ascend(nil, nil, func(id ID, _ bool) bool {
-		garbage[id] = x.Garbage(id, rev)
+	garbage := map[KeyID]int{}
+	x.Ascend(nil, nil, func(id KeyID, _ bool) bool {
+		garbage[id] = x.CountCompactableRevisions(id, rev)
 		return true
 	})
-	seen := map[ID]int{}
+	seen := map[KeyID]int{}
 	for _, row := range rows {
 		id := x.Find(row.key)
 		if seen[id]++; seen[id] > garbage[id] {
@@ -62,7 +62,7 @@ func compactIndex(x *Index, rows []row, rev int64) (left []row) {
 		}
 	}
 	for id, n := range garbage {
-		x.RemoveOldest(id, n)
+		x.RemoveOldestRevisions(id, n)
 	}
 	return left
 }
@@ -70,13 +70,13 @@ func compactIndex(x *Index, rows []row, rev int64) (left []row) {
 func restored(rows []row) *Index {
 	x := New()
 	for _, r := range rows {
-		x.Restore(r.key, r.at, r.created, r.version, r.lease)
+		x.RestoreRevision(r.key, r.at, r.created, r.version, r.lease)
 	}
 	return x
 }
 
 func headerOf(rev int64) CheckpointHeader {
-	return CheckpointHeader{Prefix: 1, AppliedIndex: 77, AppliedTerm: 5, Revision: rev, CompactRevision: -1}
+	return CheckpointHeader{KeyspacePrefix: 1, AppliedIndex: 77, AppliedTerm: 5, Revision: rev, CompactRevision: -1}
 }
 
 func imageOf(t testing.TB, x *Index, rev int64) []byte {
@@ -84,12 +84,12 @@ func imageOf(t testing.TB, x *Index, rev int64) []byte {
 	var f memoryFile
 	m := NewCheckpointWriter(&f, headerOf(rev))
 	for more := true; more; {
-		more = m.Read(x, 100)
-		if err := m.Write(); err != nil {
+		more = m.EncodeNextKeys(x, 100)
+		if err := m.WriteEncodedKeys(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := m.End(); err != nil {
+	if err := m.Finish(); err != nil {
 		t.Fatal(err)
 	}
 	return f.data
@@ -103,7 +103,7 @@ func readImage(checkpoint io.Reader) (*Index, error) {
 	return ReadCheckpoint(checkpoint, h)
 }
 
-// memoryFile takes what WriteSorted writes.
+// memoryFile takes what WriteCheckpointFromSorters writes.
 type memoryFile struct{ data []byte }
 
 func (f *memoryFile) WriteAt(b []byte, at int64) (int, error) {
@@ -117,22 +117,22 @@ func (f *memoryFile) WriteAt(b []byte, at int64) (int, error) {
 // four runs per sorter. It also returns the leases of live keys.
 func sortedCheckpoint(t testing.TB, rows []row, rev int64, runLen int) ([]byte, map[int64]bool) {
 	t.Helper()
-	sorters := []*Sorter{{}}
+	sorters := []*RevisionSorter{{}}
 	for i, r := range rows {
 		s := sorters[len(sorters)-1]
 		s.Add(r.key, r.at, r.created, r.version, r.lease)
 		if (i+1)%runLen == 0 {
-			s.endRun()
+			s.finishCurrentRun()
 		}
 		if (i+1)%(4*runLen) == 0 {
-			s.End()
-			sorters = append(sorters, &Sorter{})
+			s.Finish()
+			sorters = append(sorters, &RevisionSorter{})
 		}
 	}
-	sorters[len(sorters)-1].End()
+	sorters[len(sorters)-1].Finish()
 	var f memoryFile
 	leases := map[int64]bool{}
-	if err := WriteSorted(&f, headerOf(rev), sorters, func(lease int64, _ []byte) { leases[lease] = true }); err != nil {
+	if err := WriteCheckpointFromSorters(&f, headerOf(rev), sorters, func(lease int64, _ []byte) { leases[lease] = true }); err != nil {
 		t.Fatal(err)
 	}
 	return f.data, leases
@@ -141,15 +141,15 @@ func sortedCheckpoint(t testing.TB, rows []row, rev int64, runLen int) ([]byte, 
 // sortedIndex is the index that a Sorter makes of rows, in runs of at most runLen rows.
 func sortedIndex(t testing.TB, rows []row, runLen int) *Index {
 	t.Helper()
-	var s Sorter
+	var s RevisionSorter
 	for i, r := range rows {
 		s.Add(r.key, r.at, r.created, r.version, r.lease)
 		if (i+1)%runLen == 0 {
-			s.endRun()
+			s.finishCurrentRun()
 		}
 	}
-	s.End()
-	x, err := s.Index()
+	s.Finish()
+	x, err := s.BuildIndex()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +188,7 @@ func testImage(t *testing.T, firstSeed, endSeed uint64) {
 				t.Fatalf("seed %d, runs of %d rows: the image differs: %d and %d bytes", seed, runLen, len(got), len(checkpoint))
 			}
 			want := map[int64]bool{}
-			for _, id := range x.AppendLive(nil, nil, nil) {
+			for _, id := range x.AppendLiveKeyIDs(nil, nil, nil) {
 				want[x.Lease(id)] = true
 			}
 			delete(want, 0)
@@ -204,7 +204,7 @@ func TestCheckpointWithManyBlocks(t *testing.T) {
 	r := rand.New(rand.NewPCG(8, 8))
 	x, rev := New(), int64(1)
 	change := func(x *Index, key []byte, at Revision, lease int64) {
-		if id := x.Find(key); id != 0 && x.Live(id) && lease == 0 {
+		if id := x.Find(key); id != 0 && x.IsLive(id) && lease == 0 {
 			at.Tombstone = true
 			x.Delete(id, at)
 			return
@@ -269,7 +269,7 @@ func TestCheckpointOfNewerVersion(t *testing.T) {
 	x, _, rev := changedIndex(4, 10)
 	checkpoint := imageOf(t, x, rev)
 	binary.LittleEndian.PutUint32(checkpoint[8:], checkpointVersion+1)
-	binary.LittleEndian.PutUint32(checkpoint[checkpointHeaderBytes-4:], crc32.Checksum(checkpoint[:checkpointHeaderBytes-4], castagnoli))
+	binary.LittleEndian.PutUint32(checkpoint[checkpointHeaderBytes-4:], crc32.Checksum(checkpoint[:checkpointHeaderBytes-4], crc32cTable))
 	if _, err := ReadCheckpointHeader(bytes.NewReader(checkpoint)); !errors.Is(err, ErrCheckpointMismatch) {
 		t.Error(err)
 	}
@@ -285,11 +285,11 @@ func FuzzImage(f *testing.F) {
 	f.Fuzz(func(t *testing.T, keys []byte, count uint64) {
 		var b bytes.Buffer
 		h := headerOf(rev)
-		h.keys = count % 1000
+		h.keyCount = count % 1000
 		b.Write(h.encode())
-		w := newBlockWriter(&b)
-		w.block = append(w.block, keys...)
-		if err := w.end(); err != nil {
+		w := newCheckpointBlockWriter(&b)
+		w.currentBlock = append(w.currentBlock, keys...)
+		if err := w.writeTrailer(); err != nil {
 			t.Skip(err)
 		}
 		read, err := readImage(&b)
@@ -305,7 +305,7 @@ func FuzzImage(f *testing.F) {
 	})
 }
 
-// CountPublished leaves out what was changed since the last Publish.
+// CountPublishedKeys leaves out what was changed since the last Publish.
 func TestCountPublished(t *testing.T) {
 	x := New()
 	x.Put([]byte("a"), Revision{Main: 2}, 0)
@@ -320,10 +320,10 @@ func TestCountPublished(t *testing.T) {
 		if to == "" {
 			end = nil
 		}
-		if got := x.CountPublished([]byte(from), end); got != published {
+		if got := x.CountPublishedKeys([]byte(from), end); got != published {
 			t.Errorf("[%q, %q): %d published keys, want %d", from, to, got, published)
 		}
-		if got := x.Count([]byte(from), end); got != all {
+		if got := x.CountLiveKeys([]byte(from), end); got != all {
 			t.Errorf("[%q, %q): %d keys, want %d", from, to, got, all)
 		}
 	}
@@ -347,15 +347,15 @@ func TestCheckpointIsWrittenInSteps(t *testing.T) {
 		var f memoryFile
 		m, reads := NewCheckpointWriter(&f, headerOf(2+keys*revisions)), 0
 		for more := true; more; reads++ {
-			more = m.Read(x, n)
-			if err := m.Write(); err != nil {
+			more = m.EncodeNextKeys(x, n)
+			if err := m.WriteEncodedKeys(); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if want := keys * revisions / n; reads != want {
 			t.Errorf("%d revisions at a time: there are %d parts, want %d", n, reads, want)
 		}
-		if err := m.End(); err != nil || !bytes.Equal(f.data, checkpoint) {
+		if err := m.Finish(); err != nil || !bytes.Equal(f.data, checkpoint) {
 			t.Errorf("%d revisions at a time: the image is another one, %v", n, err)
 		}
 	}
@@ -376,13 +376,13 @@ func BenchmarkCheckpointLongHistory(b *testing.B) {
 		longest := time.Duration(0)
 		for more := true; more; {
 			began := time.Now()
-			more = m.Read(x, 256)
+			more = m.EncodeNextKeys(x, 256)
 			longest = max(longest, time.Since(began))
-			if err := m.Write(); err != nil {
+			if err := m.WriteEncodedKeys(); err != nil {
 				b.Fatal(err)
 			}
 		}
-		if err := m.End(); err != nil {
+		if err := m.Finish(); err != nil {
 			b.Fatal(err)
 		}
 		wait = min(wait, longest)

@@ -11,116 +11,116 @@ type CheckpointWriter struct {
 	// Header identifies the state to write. Revisions after Header.Revision are omitted; if there are any,
 	// the checkpoint is usable only together with their rows.
 	Header CheckpointHeader
-	// RequiredRev is the latest revision whose rows must exist when the checkpoint is loaded.
-	RequiredRev int64
+	// LastRequiredRev is the latest revision whose rows must exist when the checkpoint is loaded.
+	LastRequiredRev int64
 
-	w io.WriterAt
-	// out buffers complete blocks, which are to be written at fileOffset.
-	out    bytes.Buffer
-	offset int64
-	blocks *blockWriter
-	key    keyEntry
-	// part holds the output of EncodeNextKeys until WriteEncodedKeys consumes it.
-	part []byte
-	// next is the key at which EncodeNextKeys resumes. If EncodeNextKeys stopped within that key, olderLeft
-	// is the number of its oldest revisions still to read, and newerMain is the main revision read last.
-	next      []byte
-	olderLeft int
-	newerMain int64
+	output io.WriterAt
+	// unwrittenBlocks buffers complete blocks, which are to be written at fileOffset.
+	unwrittenBlocks bytes.Buffer
+	fileOffset      int64
+	blockWriter     *checkpointBlockWriter
+	currentEntry    checkpointEntry
+	// encodedKeys holds the output of EncodeNextKeys until WriteEncodedKeys consumes it.
+	encodedKeys []byte
+	// resumeKey is the key at which EncodeNextKeys resumes. If EncodeNextKeys stopped within that key, remainingOlderRevCount
+	// is the number of its oldest revisions still to read, and lastEncodedMainRev is the main revision read last.
+	resumeKey              []byte
+	remainingOlderRevCount int
+	lastEncodedMainRev     int64
 }
 
 // NewCheckpointWriter returns a writer that starts at the first key.
 func NewCheckpointWriter(w io.WriterAt, h CheckpointHeader) *CheckpointWriter {
-	m := &CheckpointWriter{Header: h, w: w, offset: checkpointHeaderBytes}
-	m.blocks = newBlockWriter(&m.out)
+	m := &CheckpointWriter{Header: h, output: w, fileOffset: checkpointHeaderBytes}
+	m.blockWriter = newCheckpointBlockWriter(&m.unwrittenBlocks)
 	return m
 }
 
-// Read encodes up to n revisions of the index and reports whether more remain. The index must not change
+// EncodeNextKeys encodes up to n revisions of the index and reports whether more remain. The index must not change
 // during the call. The caller must then call WriteEncodedKeys, which does the slow work.
-func (m *CheckpointWriter) Read(x *Index, n int) (more bool) {
-	x.Ascend(m.next, nil, func(id ID, _ bool) bool {
-		blockEnds := m.olderLeft == 0 && len(m.blocks.block)+len(m.part) >= checkpointBlockBytes
+func (m *CheckpointWriter) EncodeNextKeys(x *Index, n int) (more bool) {
+	x.Ascend(m.resumeKey, nil, func(id KeyID, _ bool) bool {
+		blockEnds := m.remainingOlderRevCount == 0 && len(m.blockWriter.currentBlock)+len(m.encodedKeys) >= checkpointBlockBytes
 		if more = n <= 0 || blockEnds; !more {
-			n = m.readKey(x, id, n)
-			more = m.olderLeft > 0
+			n = m.encodeKey(x, id, n)
+			more = m.remainingOlderRevCount > 0
 		}
 		if more {
-			m.next = x.AppendKey(m.next[:0], id)
+			m.resumeKey = x.AppendKey(m.resumeKey[:0], id)
 		}
 		return !more
 	})
 	return more
 }
 
-// readKey encodes up to n revisions of a key, newest first, and returns what is left of n.
-func (m *CheckpointWriter) readKey(x *Index, id ID, n int) int {
-	if m.olderLeft == 0 {
+// encodeKey encodes up to n revisions of a key, newest first, and returns what is left of n.
+func (m *CheckpointWriter) encodeKey(x *Index, id KeyID, n int) int {
+	if m.remainingOlderRevCount == 0 {
 		n--
-		count := x.entryAt(id, m.Header.Revision, &m.key)
+		count := x.fillEntryAtRevision(id, m.Header.Revision, &m.currentEntry)
 		if count == 0 {
 			return n
 		}
 		r := x.record(id)
-		if newest := x.keys.revision(r, x.keys.revisions(r)-1).Main; newest > m.Header.Revision {
-			m.RequiredRev = max(m.RequiredRev, newest)
+		if newest := x.keyTable.nthRevision(r, x.keyTable.revisionCount(r)-1).Main; newest > m.Header.Revision {
+			m.LastRequiredRev = max(m.LastRequiredRev, newest)
 		}
-		m.Header.keys++
-		m.olderLeft, m.newerMain = count-1, m.key.newest.Main
-		m.part = m.blocks.beginKey(m.part, &m.key, m.olderLeft)
+		m.Header.keyCount++
+		m.remainingOlderRevCount, m.lastEncodedMainRev = count-1, m.currentEntry.newestRev.Main
+		m.encodedKeys = m.blockWriter.appendKeyHeader(m.encodedKeys, &m.currentEntry, m.remainingOlderRevCount)
 	}
-	older := x.keys.older(x.record(id))
-	for ; n > 0 && m.olderLeft > 0; n-- {
-		m.olderLeft--
-		at := olderAt(older, m.olderLeft)
-		m.part = appendOlder(m.part, m.newerMain, at)
-		m.newerMain = at.Main
+	older := x.keyTable.encodedOlderRevisions(x.record(id))
+	for ; n > 0 && m.remainingOlderRevCount > 0; n-- {
+		m.remainingOlderRevCount--
+		at := decodeNthOlderRevision(older, m.remainingOlderRevCount)
+		m.encodedKeys = appendOlderRevision(m.encodedKeys, m.lastEncodedMainRev, at)
+		m.lastEncodedMainRev = at.Main
 	}
 	return n
 }
 
-// Write writes the output of the preceding EncodeNextKeys.
-func (m *CheckpointWriter) Write() error {
-	err := m.blocks.add(m.part, m.olderLeft == 0)
-	m.part = m.part[:0]
+// WriteEncodedKeys writes the output of the preceding EncodeNextKeys.
+func (m *CheckpointWriter) WriteEncodedKeys() error {
+	err := m.blockWriter.appendEncodedKeys(m.encodedKeys, m.remainingOlderRevCount == 0)
+	m.encodedKeys = m.encodedKeys[:0]
 	if err != nil {
 		return err
 	}
-	n, err := m.w.WriteAt(m.out.Bytes(), m.offset)
-	m.offset += int64(n)
-	m.out.Reset()
+	n, err := m.output.WriteAt(m.unwrittenBlocks.Bytes(), m.fileOffset)
+	m.fileOffset += int64(n)
+	m.unwrittenBlocks.Reset()
 	return err
 }
 
-// End completes the checkpoint after all keys have been read. It writes the header last.
-func (m *CheckpointWriter) End() error {
-	if err := m.blocks.end(); err != nil {
+// Finish completes the checkpoint after all keys have been read. It writes the header last.
+func (m *CheckpointWriter) Finish() error {
+	if err := m.blockWriter.writeTrailer(); err != nil {
 		return err
 	}
-	if err := m.Write(); err != nil {
+	if err := m.WriteEncodedKeys(); err != nil {
 		return err
 	}
-	_, err := m.w.WriteAt(m.Header.encode(), 0)
+	_, err := m.output.WriteAt(m.Header.encode(), 0)
 	return err
 }
 
-// entryAt fills k with the state of a key as of rev, except for its older revisions. It returns the number of
+// fillEntryAtRevision fills k with the state of a key as of rev, except for its older revisions. It returns the number of
 // revisions that the key had then, or 0 if it did not exist.
-func (x *Index) entryAt(id ID, rev int64, k *keyEntry) int {
+func (x *Index) fillEntryAtRevision(id KeyID, rev int64, k *checkpointEntry) int {
 	r := x.record(id)
-	n := x.keys.countUpTo(r, rev)
+	n := x.keyTable.countRevisionsUpTo(r, rev)
 	if n == 0 {
 		return 0
 	}
-	k.key, k.newest = x.keys.appendKey(k.key[:0], id), x.keys.revision(r, n-1)
-	k.created, k.version, k.lease = 0, 0, 0
+	k.key, k.newestRev = x.keyTable.appendKey(k.key[:0], id), x.keyTable.nthRevision(r, n-1)
+	k.createRev, k.version, k.lease = 0, 0, 0
 	switch {
-	case n == x.keys.revisions(r):
-		if k.lease = x.Lease(id); r.live() {
-			k.created, k.version = x.keys.generation(r)
+	case n == x.keyTable.revisionCount(r):
+		if k.lease = x.Lease(id); r.isLive() {
+			k.createRev, k.version = x.keyTable.createRevAndVersion(r)
 		}
-	case !k.newest.Tombstone:
-		k.created, k.version = k.newest.Main, 1 // placeholders: replaying the later revision corrects them
+	case !k.newestRev.Tombstone:
+		k.createRev, k.version = k.newestRev.Main, 1 // placeholders: replaying the later revision corrects them
 	}
 	return n
 }

@@ -7,15 +7,15 @@ func (x *Index) Compare(y *Index) error {
 	if a, b := x.Len(), y.Len(); a != b {
 		return fmt.Errorf("key counts differ: %d and %d", a, b)
 	}
-	var ids []ID
-	y.Ascend(nil, nil, func(id ID, _ bool) bool {
+	var ids []KeyID
+	y.Ascend(nil, nil, func(id KeyID, _ bool) bool {
 		ids = append(ids, id)
 		return true
 	})
 	n, err := 0, error(nil)
-	x.Ascend(nil, nil, func(id ID, live bool) bool {
+	x.Ascend(nil, nil, func(id KeyID, live bool) bool {
 		key := x.AppendKey(nil, id)
-		if n == len(ids) || y.Find(key) != ids[n] || !x.sameKey(id, y, ids[n]) || live != x.Live(id) {
+		if n == len(ids) || y.Find(key) != ids[n] || !x.isKeyStateEqual(id, y, ids[n]) || live != x.IsLive(id) {
 			err = fmt.Errorf("key %q differs", key)
 		}
 		n++
@@ -24,24 +24,24 @@ func (x *Index) Compare(y *Index) error {
 	if err == nil && n != len(ids) {
 		err = fmt.Errorf("key counts in the B+ trees differ: %d and %d", n, len(ids))
 	}
-	if a, b := x.Count(nil, nil), y.Count(nil, nil); err == nil && a != b {
+	if a, b := x.CountLiveKeys(nil, nil), y.CountLiveKeys(nil, nil); err == nil && a != b {
 		err = fmt.Errorf("live key counts differ: %d and %d", a, b)
 	}
 	return err
 }
 
-// sameKey reports whether a key has the same bytes, lease and revisions in x and y.
-func (x *Index) sameKey(id ID, y *Index, other ID) bool {
+// isKeyStateEqual reports whether a key has the same bytes, lease and revisions in x and y.
+func (x *Index) isKeyStateEqual(id KeyID, y *Index, other KeyID) bool {
 	a, b := x.record(id), y.record(other)
-	if !x.keys.equal(id, y.AppendKey(nil, other)) || x.Lease(id) != y.Lease(other) || x.keys.revisions(a) != y.keys.revisions(b) {
+	if !x.keyTable.keyEquals(id, y.AppendKey(nil, other)) || x.Lease(id) != y.Lease(other) || x.keyTable.revisionCount(a) != y.keyTable.revisionCount(b) {
 		return false
 	}
-	created, version := x.keys.generation(a)
-	if c, v := y.keys.generation(b); a.live() && (created != c || version != v) {
+	created, version := x.keyTable.createRevAndVersion(a)
+	if c, v := y.keyTable.createRevAndVersion(b); a.isLive() && (created != c || version != v) {
 		return false
 	}
-	for i := range x.keys.revisions(a) {
-		if x.keys.revision(a, i) != y.keys.revision(b, i) {
+	for i := range x.keyTable.revisionCount(a) {
+		if x.keyTable.nthRevision(a, i) != y.keyTable.nthRevision(b, i) {
 			return false
 		}
 	}

@@ -19,7 +19,7 @@ type naiveTree struct {
 	live, was map[string]bool
 }
 
-func (n *naiveTree) count(from, to string, bounded bool, at visibility) (c int64) {
+func (n *naiveTree) count(from, to string, bounded bool, at countVisibility) (c int64) {
 	live := n.live
 	if at == publishedOnly {
 		live = n.was
@@ -56,9 +56,9 @@ func TestTreeAgainstSortedSlice(t *testing.T) {
 	for _, kind := range kinds {
 		rnd := testSeed(t)
 		keys := &keyTable{arena: newArena()}
-		tr := newTree(keys)
+		tr := newBPlusTree(keys)
 		model := &naiveTree{live: map[string]bool{}, was: map[string]bool{}}
-		ids := map[string]ID{}
+		ids := map[string]KeyID{}
 		grow := true
 		for i := range 30000 {
 			if len(model.keys) > 9000 {
@@ -81,14 +81,14 @@ func TestTreeAgainstSortedSlice(t *testing.T) {
 			case n < 8:
 				k := model.keys[rnd.IntN(len(model.keys))]
 				model.live[k] = !model.live[k]
-				tr.setLive([]byte(k), model.live[k])
+				tr.setKeyLive([]byte(k), model.live[k])
 			default:
 				// Runs of removals empty whole nodes.
 				at := rnd.IntN(len(model.keys))
 				for range min(1+rnd.IntN(100), len(model.keys)-at) {
 					k := model.keys[at]
 					tr.remove([]byte(k))
-					keys.remove(ids[k])
+					keys.removeRecord(ids[k])
 					delete(ids, k)
 					delete(model.live, k)
 					delete(model.was, k)
@@ -127,11 +127,11 @@ func TestKeysNearlyInOrderFillLeaves(t *testing.T) {
 		}
 		slices.SortStableFunc(requests, func(a, b request) int { return cmp.Compare(a.arrival, b.arrival) })
 		keys := &keyTable{arena: newArena()}
-		tr := newTree(keys)
+		tr := newBPlusTree(keys)
 		for i, r := range requests {
 			tr.insert(keys.newRecord(Revision{Main: int64(i + 2)}), fmt.Appendf(nil, "key/%08d", r.key), true)
 		}
-		if got := tr.count(nil, nil, withStaged); got != n {
+		if got := tr.countLiveKeys(nil, nil, includeStagedChanges); got != n {
 			t.Fatalf("window %d: %d keys of %d", window, got, n)
 		}
 		if full := float64(n) / float64(tr.leaves.count()*fanout); full < 0.8 {
@@ -140,11 +140,11 @@ func TestKeysNearlyInOrderFillLeaves(t *testing.T) {
 	}
 }
 
-func checkTree(t *testing.T, tr *tree, model *naiveTree, rnd *rand.Rand) {
+func checkTree(t *testing.T, tr *bPlusTree, model *naiveTree, rnd *rand.Rand) {
 	t.Helper()
 	var got []string
-	tr.ascend(nil, nil, func(id ID, live bool) bool {
-		k := string(tr.keys.key(id))
+	tr.ascend(nil, nil, func(id KeyID, live bool) bool {
+		k := string(tr.keyTable.keyBytes(id))
 		if live != model.live[k] {
 			t.Fatalf("key %q: live %v", k, live)
 		}
@@ -162,17 +162,17 @@ func checkTree(t *testing.T, tr *tree, model *naiveTree, rnd *rand.Rand) {
 	}
 	for range 20 {
 		from, to := pick(), pick()
-		for _, at := range []visibility{withStaged, publishedOnly} {
-			if n, want := tr.count([]byte(from), []byte(to), at), model.count(from, to, true, at); n != want {
+		for _, at := range []countVisibility{includeStagedChanges, publishedOnly} {
+			if n, want := tr.countLiveKeys([]byte(from), []byte(to), at), model.count(from, to, true, at); n != want {
 				t.Fatalf("count [%q, %q) is %d, want %d; published: %v", from, to, n, want, at)
 			}
-			if n, want := tr.count([]byte(from), nil, at), model.count(from, "", false, at); n != want {
+			if n, want := tr.countLiveKeys([]byte(from), nil, at), model.count(from, "", false, at); n != want {
 				t.Fatalf("count [%q, end) is %d, want %d; published: %v", from, n, want, at)
 			}
 		}
 		n := 0
-		tr.ascend([]byte(from), []byte(to), func(id ID, _ bool) bool {
-			k := string(tr.keys.key(id))
+		tr.ascend([]byte(from), []byte(to), func(id KeyID, _ bool) bool {
+			k := string(tr.keyTable.keyBytes(id))
 			if k < from || k >= to {
 				t.Fatalf("ascend [%q, %q) meets %q", from, to, k)
 			}
@@ -197,14 +197,14 @@ func TestRevisionsOfAKey(t *testing.T) {
 			if rnd.IntN(4) > 0 || len(model) == 1 {
 				main += int64(rnd.IntN(3)) + 1
 				at := Revision{Main: main, Sub: uint32(rnd.IntN(3)), Tombstone: rnd.IntN(3) == 0}
-				keys.push(r, at, main, int64(len(model)))
-				if created, version := keys.generation(r); created != main || version != int64(len(model)) {
+				keys.appendRevision(r, at, main, int64(len(model)))
+				if created, version := keys.createRevAndVersion(r); created != main || version != int64(len(model)) {
 					t.Fatalf("created at %d, version %d, want %d and %d", created, version, main, len(model))
 				}
 				model = append(model, at)
 			} else {
 				n := rnd.IntN(len(model))
-				keys.trim(r, n)
+				keys.removeOldestRevisions(r, n)
 				model = model[n:]
 			}
 			checkRevisions(t, keys, r, model, main)
@@ -214,11 +214,11 @@ func TestRevisionsOfAKey(t *testing.T) {
 
 func checkRevisions(t *testing.T, keys *keyTable, r *keyRecord, model []Revision, main int64) {
 	t.Helper()
-	if keys.revisions(r) != len(model) {
-		t.Fatalf("%d revisions, want %d", keys.revisions(r), len(model))
+	if keys.revisionCount(r) != len(model) {
+		t.Fatalf("%d revisions, want %d", keys.revisionCount(r), len(model))
 	}
 	for i, want := range model {
-		if got := keys.revision(r, i); got != want {
+		if got := keys.nthRevision(r, i); got != want {
 			t.Fatalf("revision %d is %v, want %v", i, got, want)
 		}
 	}
@@ -227,14 +227,14 @@ func checkRevisions(t *testing.T, keys *keyTable, r *keyRecord, model []Revision
 		for n < len(model) && model[n].Main <= rev {
 			n++
 		}
-		if got := keys.countUpTo(r, rev); got != n {
+		if got := keys.countRevisionsUpTo(r, rev); got != n {
 			t.Fatalf("%d revisions up to %d, want %d", got, rev, n)
 		}
 	}
 }
 
 func TestArenaReusesBlocks(t *testing.T) {
-	for _, maxChunks := range []int{arenaChunks, 2} { // with 2, most blocks are standalone
+	for _, maxChunks := range []int{maxArenaChunks, 2} { // with 2, most blocks are standalone
 		a := newArena()
 		a.maxChunks = maxChunks
 		useArena(t, a)
@@ -244,7 +244,7 @@ func TestArenaReusesBlocks(t *testing.T) {
 func useArena(t *testing.T, a arena) {
 	rnd := testSeed(t)
 	type block struct {
-		r    ref
+		r    arenaRef
 		b    []byte
 		fill byte
 	}
@@ -253,7 +253,7 @@ func useArena(t *testing.T, a arena) {
 		if len(blocks) > 500 || len(blocks) > 0 && rnd.IntN(3) == 0 {
 			at := rnd.IntN(len(blocks))
 			x := blocks[at]
-			if !bytes.Equal(a.bytes(x.r, len(x.b)), bytes.Repeat([]byte{x.fill}, len(x.b))) {
+			if !bytes.Equal(a.blockBytes(x.r, len(x.b)), bytes.Repeat([]byte{x.fill}, len(x.b))) {
 				t.Fatalf("block %d of %d bytes was overwritten", x.r, len(x.b))
 			}
 			a.free(x.r, len(x.b))
@@ -263,7 +263,7 @@ func useArena(t *testing.T, a arena) {
 		}
 		n := 1 + rnd.IntN(200)
 		if rnd.IntN(100) == 0 {
-			n = 1 + rnd.IntN(4*standaloneLen)
+			n = 1 + rnd.IntN(4*minStandaloneBlockBytes)
 		}
 		r, b := a.alloc(n)
 		if r == 0 || len(b) != n {
@@ -275,8 +275,8 @@ func useArena(t *testing.T, a arena) {
 		}
 		blocks = append(blocks, x)
 	}
-	if len(a.chunks) > 30 || a.standalone.count() > len(blocks) {
-		t.Fatalf("%d chunks and %d others for %d blocks: freed ones are not used again", len(a.chunks), a.standalone.count(), len(blocks))
+	if len(a.chunks) > 30 || a.standaloneBlocks.count() > len(blocks) {
+		t.Fatalf("%d chunks and %d others for %d blocks: freed ones are not used again", len(a.chunks), a.standaloneBlocks.count(), len(blocks))
 	}
 }
 
@@ -284,15 +284,15 @@ func useArena(t *testing.T, a arena) {
 func TestHashTable(t *testing.T) {
 	x := New()
 	r := rand.New(rand.NewPCG(5, 5))
-	there := map[string]ID{}
+	there := map[string]KeyID{}
 	key := func() []byte { return strconv.AppendInt(nil, r.Int64N(20_000), 10) }
 	for i := range 60_000 {
 		k := key()
 		if id, ok := there[string(k)]; ok && i%5 == 0 {
-			x.remove(id)
+			x.removeKey(id)
 			delete(there, string(k))
 		} else if !ok {
-			there[string(k)], _ = x.add(k, x.hash(k), Revision{Main: int64(i)})
+			there[string(k)], _ = x.addKey(k, x.hashKey(k), Revision{Main: int64(i)})
 		}
 		if k := key(); x.Find(k) != there[string(k)] {
 			t.Fatalf("step %d: key %s is record %d, found %d", i, k, there[string(k)], x.Find(k))
@@ -303,7 +303,7 @@ func TestHashTable(t *testing.T) {
 			t.Fatalf("key %s is record %d, found %d", k, id, x.Find([]byte(k)))
 		}
 	}
-	if n := int(x.table.n); n < len(there) || n > 20_000 {
+	if n := int(x.hashTable.bucketCount); n < len(there) || n > 20_000 {
 		t.Errorf("%d buckets for %d keys", n, len(there))
 	}
 }

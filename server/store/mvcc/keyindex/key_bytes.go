@@ -15,8 +15,8 @@ import (
 // Prefixes are created when a full leaf is split, because its keys are likely to have a long common prefix. A
 // key inserted into a leaf uses the leaf's prefix if it matches.
 const (
-	prefixRefLen    = 4
-	prefixHeaderLen = 8
+	sharedPrefixRefBytes    = 4
+	sharedPrefixHeaderBytes = 8
 )
 
 // keyBlockLen returns the length of a key's block.
@@ -26,18 +26,18 @@ func keyBlockLen(rest int, hasPrefix bool) int {
 		n++
 	}
 	if hasPrefix {
-		n += prefixRefLen
+		n += sharedPrefixRefBytes
 	}
 	return n + rest
 }
 
-// store stores the key bytes of a record that has none yet. If p is nonzero, key must start with that prefix,
+// storeKeyBytes stores the key bytes of a record that has none yet. If p is nonzero, key must start with that prefix,
 // and shares it.
-func (t *keyTable) store(r *keyRecord, key []byte, p ref) {
+func (t *keyTable) storeKeyBytes(r *keyRecord, key []byte, p arenaRef) {
 	var shares uint64
 	if p != 0 {
-		t.retain(p)
-		key = key[len(t.prefix(p)):]
+		t.retainPrefix(p)
+		key = key[len(t.sharedPrefixBytes(p)):]
 		shares = 1
 	}
 	var b []byte
@@ -45,98 +45,98 @@ func (t *keyTable) store(r *keyRecord, key []byte, p ref) {
 	n := binary.PutUvarint(b, uint64(len(key))<<1|shares)
 	if p != 0 {
 		binary.LittleEndian.PutUint32(b[n:], uint32(p))
-		n += prefixRefLen
+		n += sharedPrefixRefBytes
 	}
 	copy(b[n:], key)
 }
 
-// release frees the key bytes of a record.
-func (t *keyTable) release(r *keyRecord) {
-	p, rest := t.storedKey(r)
+// freeKeyBytes frees the key bytes of a record.
+func (t *keyTable) freeKeyBytes(r *keyRecord) {
+	p, rest := t.prefixRefAndSuffix(r)
 	t.arena.free(r.keyRef, keyBlockLen(len(rest), p != 0))
 	r.keyRef = 0
 	t.releasePrefix(p)
 }
 
-// retain increments the reference count of prefix p, unless p is 0.
-func (t *keyTable) retain(p ref) {
+// retainPrefix increments the reference count of prefix p, unless p is 0.
+func (t *keyTable) retainPrefix(p arenaRef) {
 	if p != 0 {
-		head := t.arena.bytes(p, prefixHeaderLen)
+		head := t.arena.blockBytes(p, sharedPrefixHeaderBytes)
 		binary.LittleEndian.PutUint32(head, binary.LittleEndian.Uint32(head)+1)
 	}
 }
 
 // releasePrefix decrements the reference count of prefix p, and frees it at zero.
-func (t *keyTable) releasePrefix(p ref) {
+func (t *keyTable) releasePrefix(p arenaRef) {
 	if p == 0 {
 		return
 	}
-	head := t.arena.bytes(p, prefixHeaderLen)
+	head := t.arena.blockBytes(p, sharedPrefixHeaderBytes)
 	n := binary.LittleEndian.Uint32(head) - 1
 	binary.LittleEndian.PutUint32(head, n)
 	if n == 0 {
-		t.arena.free(p, prefixHeaderLen+int(binary.LittleEndian.Uint32(head[4:])))
+		t.arena.free(p, sharedPrefixHeaderBytes+int(binary.LittleEndian.Uint32(head[4:])))
 	}
 }
 
-// storedKey returns the ref of a key's shared prefix, or 0, and its suffix.
-func (t *keyTable) storedKey(r *keyRecord) (p ref, rest []byte) {
-	b := t.arena.from(r.keyRef)
+// prefixRefAndSuffix returns the ref of a key's shared prefix, or 0, and its suffix.
+func (t *keyTable) prefixRefAndSuffix(r *keyRecord) (p arenaRef, rest []byte) {
+	b := t.arena.bytesToChunkEnd(r.keyRef)
 	v, n := uint64(b[0]), 1
 	if v >= 0x80 {
 		v, n = binary.Uvarint(b)
 	}
 	if v&1 != 0 {
-		p = ref(binary.LittleEndian.Uint32(b[n:]))
-		n += prefixRefLen
+		p = arenaRef(binary.LittleEndian.Uint32(b[n:]))
+		n += sharedPrefixRefBytes
 	}
 	end := n + int(v>>1)
 	return p, b[n:end:end]
 }
 
-// parts returns a key's shared prefix, which may be empty, and its suffix. Both are valid until the table
+// prefixAndSuffix returns a key's shared prefix, which may be empty, and its suffix. Both are valid until the table
 // changes.
-func (t *keyTable) parts(id ID) (prefix, rest []byte) {
-	p, rest := t.storedKey(t.record(id))
+func (t *keyTable) prefixAndSuffix(id KeyID) (prefix, rest []byte) {
+	p, rest := t.prefixRefAndSuffix(t.record(id))
 	if p == 0 {
 		return nil, rest
 	}
-	return t.prefix(p), rest
+	return t.sharedPrefixBytes(p), rest
 }
 
-func (t *keyTable) prefix(p ref) []byte {
-	b := t.arena.from(p)
-	return b[prefixHeaderLen : prefixHeaderLen+int(binary.LittleEndian.Uint32(b[4:]))]
+func (t *keyTable) sharedPrefixBytes(p arenaRef) []byte {
+	b := t.arena.bytesToChunkEnd(p)
+	return b[sharedPrefixHeaderBytes : sharedPrefixHeaderBytes+int(binary.LittleEndian.Uint32(b[4:]))]
 }
 
-// prefixOf returns the ref of a key's shared prefix, or 0.
-func (t *keyTable) prefixOf(id ID) ref {
-	p, _ := t.storedKey(t.record(id))
+// sharedPrefixRef returns the ref of a key's shared prefix, or 0.
+func (t *keyTable) sharedPrefixRef(id KeyID) arenaRef {
+	p, _ := t.prefixRefAndSuffix(t.record(id))
 	return p
 }
 
 // appendKey appends the key of a record.
-func (t *keyTable) appendKey(dst []byte, id ID) []byte {
-	prefix, rest := t.parts(id)
+func (t *keyTable) appendKey(dst []byte, id KeyID) []byte {
+	prefix, rest := t.prefixAndSuffix(id)
 	return append(append(dst, prefix...), rest...)
 }
 
-// key returns the bytes of a key, valid until the next call. Only the writer may call it.
-func (t *keyTable) key(id ID) []byte {
-	t.scratch = t.appendKey(t.scratch[:0], id)
-	return t.scratch
+// keyBytes returns the bytes of a key, valid until the next call. Only the writer may call it.
+func (t *keyTable) keyBytes(id KeyID) []byte {
+	t.scratchKeyBuffer = t.appendKey(t.scratchKeyBuffer[:0], id)
+	return t.scratchKeyBuffer
 }
 
-// equal reports whether the record id has the given key.
-func (t *keyTable) equal(id ID, key []byte) bool {
-	prefix, rest := t.parts(id)
+// keyEquals reports whether the record id has the given key.
+func (t *keyTable) keyEquals(id KeyID, key []byte) bool {
+	prefix, rest := t.prefixAndSuffix(id)
 	n := len(prefix)
 	return len(key) == n+len(rest) && bytes.Equal(rest, key[n:]) && bytes.Equal(prefix, key[:n])
 }
 
-// compare compares the key of the record id with key, like bytes.Compare.
-func (t *keyTable) compare(id ID, key []byte) int {
-	prefix, rest := t.parts(id)
+// compareKey compares the key of the record id with key, like bytes.Compare.
+func (t *keyTable) compareKey(id KeyID, key []byte) int {
+	prefix, rest := t.prefixAndSuffix(id)
 	n := min(len(prefix), len(key))
 	if c := bytes.Compare(prefix, key[:n]); c != 0 {
 		return c
@@ -146,8 +146,8 @@ func (t *keyTable) compare(id ID, key []byte) int {
 
 // comparePrefix compares the first skip bytes of key with those of a record's key, which must be at least
 // that long.
-func (t *keyTable) comparePrefix(key []byte, id ID, skip int) int {
-	prefix, rest := t.parts(id)
+func (t *keyTable) comparePrefix(key []byte, id KeyID, skip int) int {
+	prefix, rest := t.prefixAndSuffix(id)
 	if len(prefix) >= skip {
 		return bytes.Compare(key[:min(skip, len(key))], prefix[:skip])
 	}
@@ -159,10 +159,10 @@ func (t *keyTable) comparePrefix(key []byte, id ID, skip int) int {
 }
 
 // abbreviatedKey returns the eight bytes at offset skip of a record's key, zero-padded.
-func (t *keyTable) abbreviatedKey(id ID, skip int) uint64 {
-	prefix, rest := t.parts(id)
+func (t *keyTable) abbreviatedKey(id KeyID, skip int) uint64 {
+	prefix, rest := t.prefixAndSuffix(id)
 	if n := len(prefix); skip >= n {
-		return abbreviate(rest, skip-n)
+		return abbreviateKey(rest, skip-n)
 	}
 	var b [8]byte
 	copy(b[copy(b[:], prefix[skip:]):], rest)
@@ -170,106 +170,108 @@ func (t *keyTable) abbreviatedKey(id ID, skip int) uint64 {
 }
 
 // commonPrefixLen returns the length of the common prefix of a record's key and key.
-func (t *keyTable) commonPrefixLen(id ID, key []byte) int {
-	prefix, rest := t.parts(id)
-	n := commonPrefix(prefix, key)
+func (t *keyTable) commonPrefixLen(id KeyID, key []byte) int {
+	prefix, rest := t.prefixAndSuffix(id)
+	n := commonPrefixLen(prefix, key)
 	if n == len(prefix) {
-		n += commonPrefix(rest, key[n:])
+		n += commonPrefixLen(rest, key[n:])
 	}
 	return n
 }
 
 // sharePrefix stores the first skip bytes, which all the keys must have in common, as one shared prefix if
 // that saves memory.
-func (t *keyTable) sharePrefix(ids []ID, skip int) {
-	if skip <= prefixRefLen {
+func (t *keyTable) sharePrefix(ids []KeyID, skip int) {
+	if skip <= sharedPrefixRefBytes {
 		return
 	}
 	saved := 0
 	for _, id := range ids {
-		saved += max(0, t.savedBytes(id, skip))
+		saved += max(0, t.bytesSavedBySharedPrefix(id, skip))
 	}
-	if saved < 2*blockLen(prefixHeaderLen+skip) {
+	if saved < 2*roundUpToSizeClass(sharedPrefixHeaderBytes+skip) {
 		return
 	}
-	p := t.newPrefix(t.key(ids[0])[:skip])
+	p := t.newSharedPrefix(t.keyBytes(ids[0])[:skip])
 	for _, id := range ids {
-		if t.savedBytes(id, skip) <= 0 {
+		if t.bytesSavedBySharedPrefix(id, skip) <= 0 {
 			continue
 		}
-		key, r := t.key(id), t.record(id)
-		t.release(r)
-		t.store(r, key, p)
+		key, r := t.keyBytes(id), t.record(id)
+		t.freeKeyBytes(r)
+		t.storeKeyBytes(r, key, p)
 	}
 }
 
-// savedBytes returns how much a key's block would shrink with a shared prefix of skip bytes.
-func (t *keyTable) savedBytes(id ID, skip int) int {
-	p, rest := t.storedKey(t.record(id))
+// bytesSavedBySharedPrefix returns how much a key's block would shrink with a shared prefix of skip bytes.
+func (t *keyTable) bytesSavedBySharedPrefix(id KeyID, skip int) int {
+	p, rest := t.prefixRefAndSuffix(t.record(id))
 	n := len(rest)
 	if p != 0 {
-		n += len(t.prefix(p))
+		n += len(t.sharedPrefixBytes(p))
 	}
-	return blockLen(keyBlockLen(len(rest), p != 0)) - blockLen(keyBlockLen(n-skip, true))
+	return roundUpToSizeClass(keyBlockLen(len(rest), p != 0)) - roundUpToSizeClass(keyBlockLen(n-skip, true))
 }
 
-// newPrefix stores a prefix with a reference count of zero.
-func (t *keyTable) newPrefix(prefix []byte) ref {
-	p, b := t.arena.alloc(prefixHeaderLen + len(prefix))
+// newSharedPrefix stores a prefix with a reference count of zero.
+func (t *keyTable) newSharedPrefix(prefix []byte) arenaRef {
+	p, b := t.arena.alloc(sharedPrefixHeaderBytes + len(prefix))
 	binary.LittleEndian.PutUint32(b, 0)
 	binary.LittleEndian.PutUint32(b[4:], uint32(len(prefix)))
-	copy(b[prefixHeaderLen:], prefix)
+	copy(b[sharedPrefixHeaderBytes:], prefix)
 	return p
 }
 
-// sortedKeys buffers ascending keys whose bytes are not stored in the arena yet.
-type sortedKeys struct {
-	ids []ID
-	// bytes holds the concatenated keys, and keyEndOffsets[i] is the end offset of the i-th key.
-	bytes []byte
-	ends  []int
+// sortedKeyBuffer buffers ascending keys whose bytes are not stored in the arena yet.
+type sortedKeyBuffer struct {
+	ids []KeyID
+	// concatenatedKeys holds the concatenated keys, and keyEndOffsets[i] is the end offset of the i-th key.
+	concatenatedKeys []byte
+	keyEndOffsets    []int
 }
 
-func (s *sortedKeys) add(id ID, key []byte) {
+func (s *sortedKeyBuffer) add(id KeyID, key []byte) {
 	s.ids = append(s.ids, id)
-	s.bytes = append(s.bytes, key...)
-	s.ends = append(s.ends, len(s.bytes))
+	s.concatenatedKeys = append(s.concatenatedKeys, key...)
+	s.keyEndOffsets = append(s.keyEndOffsets, len(s.concatenatedKeys))
 }
 
-func (s *sortedKeys) reset() { s.ids, s.bytes, s.ends = s.ids[:0], s.bytes[:0], s.ends[:0] }
+func (s *sortedKeyBuffer) reset() {
+	s.ids, s.concatenatedKeys, s.keyEndOffsets = s.ids[:0], s.concatenatedKeys[:0], s.keyEndOffsets[:0]
+}
 
-func (s *sortedKeys) key(i int) []byte {
+func (s *sortedKeyBuffer) key(i int) []byte {
 	begin := 0
 	if i > 0 {
-		begin = s.ends[i-1]
+		begin = s.keyEndOffsets[i-1]
 	}
-	return s.bytes[begin:s.ends[i]]
+	return s.concatenatedKeys[begin:s.keyEndOffsets[i]]
 }
 
-// storeSorted stores the bytes of the buffered keys, sharing their common prefix if that saves memory.
-func (t *keyTable) storeSorted(s *sortedKeys) {
+// storeSortedKeys stores the bytes of the buffered keys, sharing their common prefix if that saves memory.
+func (t *keyTable) storeSortedKeys(s *sortedKeyBuffer) {
 	n := len(s.ids)
 	if n == 0 {
 		return
 	}
-	var p ref
-	skip := commonPrefix(s.key(0), s.key(n-1))
+	var p arenaRef
+	skip := commonPrefixLen(s.key(0), s.key(n-1))
 	saving := func(i int) int {
 		n := len(s.key(i))
-		return blockLen(keyBlockLen(n, false)) - blockLen(keyBlockLen(n-skip, true))
+		return roundUpToSizeClass(keyBlockLen(n, false)) - roundUpToSizeClass(keyBlockLen(n-skip, true))
 	}
 	saved := 0
 	for i := range n {
 		saved += max(0, saving(i))
 	}
-	if skip > prefixRefLen && saved >= 2*blockLen(prefixHeaderLen+skip) {
-		p = t.newPrefix(s.key(0)[:skip])
+	if skip > sharedPrefixRefBytes && saved >= 2*roundUpToSizeClass(sharedPrefixHeaderBytes+skip) {
+		p = t.newSharedPrefix(s.key(0)[:skip])
 	}
 	for i, id := range s.ids {
 		keyPrefix := p
 		if p != 0 && saving(i) <= 0 {
 			keyPrefix = 0
 		}
-		t.store(t.record(id), s.key(i), keyPrefix)
+		t.storeKeyBytes(t.record(id), s.key(i), keyPrefix)
 	}
 }

@@ -17,63 +17,63 @@ const longestKey = 600
 // counts are correct.
 func checkBlocks(t testing.TB, x *Index) {
 	t.Helper()
-	keys := &x.keys
-	used, shared := 0, map[ref]uint32{}
-	x.tree.ascend(nil, nil, func(id ID, _ bool) bool {
+	keys := &x.keyTable
+	used, shared := 0, map[arenaRef]uint32{}
+	x.tree.ascend(nil, nil, func(id KeyID, _ bool) bool {
 		r := x.record(id)
-		p, rest := keys.storedKey(r)
-		used += blockLen(keyBlockLen(len(rest), p != 0))
-		if r.history != 0 {
-			used += blockLen(len(keys.historyBytes(r)))
+		p, rest := keys.prefixRefAndSuffix(r)
+		used += roundUpToSizeClass(keyBlockLen(len(rest), p != 0))
+		if r.historyRef != 0 {
+			used += roundUpToSizeClass(len(keys.historyBlock(r)))
 		}
 		if p != 0 {
 			shared[p]++
 		}
 		return true
 	})
-	checkLeaves(t, &x.tree, x.tree.root, x.tree.height, shared)
+	checkLeaves(t, &x.tree, x.tree.rootNodeID, x.tree.height, shared)
 	for p, n := range shared {
-		head := keys.arena.bytes(p, prefixHeaderLen)
+		head := keys.arena.blockBytes(p, sharedPrefixHeaderBytes)
 		if got := binary.LittleEndian.Uint32(head); got != n {
-			t.Fatalf("prefix %q counts %d, %d have it", keys.prefix(p), got, n)
+			t.Fatalf("prefix %q counts %d, %d have it", keys.sharedPrefixBytes(p), got, n)
 		}
-		used += blockLen(prefixHeaderLen + len(keys.prefix(p)))
+		used += roundUpToSizeClass(sharedPrefixHeaderBytes + len(keys.sharedPrefixBytes(p)))
 	}
-	all := arenaUnit
-	for size, hole := range keys.arena.freeLists {
-		for ; hole != 0; hole = ref(binary.LittleEndian.Uint32(keys.arena.from(hole))) {
+	all := arenaAlignmentBytes
+	for size, hole := range keys.arena.freeListBySizeClass {
+		for ; hole != 0; hole = arenaRef(binary.LittleEndian.Uint32(keys.arena.bytesToChunkEnd(hole))) {
 			all += size
 		}
 	}
-	cut := keys.arena.next
+	cut := keys.arena.nextFreeOffset
 	for _, c := range keys.arena.chunks[:len(keys.arena.chunks)-1] {
 		cut += len(c)
 	}
 	// A chunk ends with a gap if the next block did not fit into it.
-	if lost := cut - all - used; lost < 0 || lost >= blockLen(keyBlockLen(longestKey, false))*len(keys.arena.chunks) {
+	if lost := cut - all - used; lost < 0 || lost >= roundUpToSizeClass(keyBlockLen(longestKey, false))*len(keys.arena.chunks) {
 		t.Fatalf("of %d bytes %d are in use, %d in holes", cut, used, all)
 	}
 }
 
 // checkLeaves counts the prefixes of leaves, and checks that each begins like the keys.
-func checkLeaves(t testing.TB, tr *tree, node uint32, height int, shared map[ref]uint32) {
+func checkLeaves(t testing.TB, tr *bPlusTree, node uint32, height int, shared map[arenaRef]uint32) {
 	t.Helper()
 	if height > 0 {
 		b := tr.branches.at(node)
-		for _, child := range b.children[:b.n] {
+		for _, child := range b.childNodeIDs[:b.keyCount] {
 			checkLeaves(t, tr, child, height-1, shared)
 		}
 		return
 	}
 	l := tr.leaves.at(node)
-	if l.prefix == 0 {
+	if l.sharedPrefixRef == 0 {
 		return
 	}
-	shared[l.prefix]++
-	prefix := tr.keys.prefix(l.prefix)
-	for _, id := range l.ids[:l.n] {
-		if key := tr.keys.appendKey(nil, id); !bytes.HasPrefix(key, prefix[:min(len(prefix), int(l.skip))]) {
-			t.Fatalf("%q is in a leaf of the prefix %q, of which %d bytes count", key, prefix, l.skip)
+	shared[l.sharedPrefixRef]++
+	prefix := tr.keyTable.sharedPrefixBytes(l.sharedPrefixRef)
+	for _, id := range l.keyIDs[:l.keyCount] {
+		if key := tr.keyTable.appendKey(nil, id); !bytes.HasPrefix(key, prefix[:min(len(prefix), int(l.commonPrefixLen))]) {
+			t.Fatalf("%q is in a leaf of the prefix %q, of which %d bytes count", key, prefix, l.commonPrefixLen)
 		}
 	}
 }
@@ -110,17 +110,17 @@ func TestLeafTakesOtherKeys(t *testing.T) {
 func comeAndGo(t *testing.T, rnd *rand.Rand, kind func() []byte) {
 	t.Helper()
 	x := New()
-	there := map[string]ID{}
+	there := map[string]KeyID{}
 	var order []string
 	for i := range 20_000 {
 		if i/5000%2 == 1 && len(order) > 0 && rnd.IntN(3) > 0 {
 			at := rnd.IntN(len(order))
-			x.remove(there[order[at]])
+			x.removeKey(there[order[at]])
 			delete(there, order[at])
 			order[at] = order[len(order)-1]
 			order = order[:len(order)-1]
 		} else if key := kind(); there[string(key)] == 0 {
-			there[string(key)], _ = x.add(key, x.hash(key), Revision{Main: int64(i + 2)})
+			there[string(key)], _ = x.addKey(key, x.hashKey(key), Revision{Main: int64(i + 2)})
 			order = append(order, string(key))
 		}
 		if i%1000 == 999 {
@@ -128,7 +128,7 @@ func comeAndGo(t *testing.T, rnd *rand.Rand, kind func() []byte) {
 		}
 	}
 	for key, id := range there {
-		x.remove(id)
+		x.removeKey(id)
 		delete(there, key)
 	}
 	checkKeys(t, x, there, rnd)
@@ -138,7 +138,7 @@ func appName(rnd *rand.Rand) []byte {
 	return fmt.Appendf(nil, "/registry/%s/namespace-%d/app-%d-%x", []string{"pods", "leases", "events"}[rnd.IntN(3)], rnd.IntN(5), rnd.IntN(9), rnd.IntN(99))
 }
 
-func checkKeys(t *testing.T, x *Index, there map[string]ID, rnd *rand.Rand) {
+func checkKeys(t *testing.T, x *Index, there map[string]KeyID, rnd *rand.Rand) {
 	t.Helper()
 	checkBlocks(t, x)
 	want := make([]string, 0, len(there))
@@ -147,8 +147,8 @@ func checkKeys(t *testing.T, x *Index, there map[string]ID, rnd *rand.Rand) {
 	}
 	slices.Sort(want)
 	var got []string
-	x.tree.ascend(nil, nil, func(id ID, _ bool) bool {
-		got = append(got, string(x.keys.appendKey(nil, id)))
+	x.tree.ascend(nil, nil, func(id KeyID, _ bool) bool {
+		got = append(got, string(x.keyTable.appendKey(nil, id)))
 		return true
 	})
 	if !slices.Equal(got, want) {
@@ -159,18 +159,18 @@ func checkKeys(t *testing.T, x *Index, there map[string]ID, rnd *rand.Rand) {
 		if found := x.Find([]byte(key)); found != id {
 			t.Fatalf("key %q is record %d, found %d", key, id, found)
 		}
-		if c := x.keys.compare(id, other); c != bytes.Compare([]byte(key), other) {
+		if c := x.keyTable.compareKey(id, other); c != bytes.Compare([]byte(key), other) {
 			t.Fatalf("%q to %q is %d", key, other, c)
 		}
-		n := commonPrefix([]byte(key), other)
-		if got := x.keys.commonPrefixLen(id, other); got != n {
+		n := commonPrefixLen([]byte(key), other)
+		if got := x.keyTable.commonPrefixLen(id, other); got != n {
 			t.Fatalf("%q and %q have %d in common, got %d", key, other, n, got)
 		}
-		if skip := rnd.IntN(len(key) + 1); x.keys.abbreviatedKey(id, skip) != abbreviate([]byte(key), skip) {
+		if skip := rnd.IntN(len(key) + 1); x.keyTable.abbreviatedKey(id, skip) != abbreviateKey([]byte(key), skip) {
 			t.Fatalf("head of %q at %d", key, skip)
 		}
 		skip := rnd.IntN(len(key) + 1)
-		if c := x.keys.comparePrefix(other, id, skip); c != bytes.Compare(other[:min(skip, len(other))], []byte(key)[:skip]) {
+		if c := x.keyTable.comparePrefix(other, id, skip); c != bytes.Compare(other[:min(skip, len(other))], []byte(key)[:skip]) {
 			t.Fatalf("%q to the first %d of %q is %d", other, skip, key, c)
 		}
 	}
@@ -246,8 +246,8 @@ func TestNearlyAscendingKeys(t *testing.T) {
 			x.Put(fmt.Appendf(nil, "bench/%026d", k), Revision{Main: int64(i + 2)}, 0)
 		}
 		next := 0
-		x.tree.ascend(nil, nil, func(id ID, _ bool) bool {
-			if got, want := string(x.keys.appendKey(nil, id)), fmt.Sprintf("bench/%026d", next); got != want {
+		x.tree.ascend(nil, nil, func(id KeyID, _ bool) bool {
+			if got, want := string(x.keyTable.appendKey(nil, id)), fmt.Sprintf("bench/%026d", next); got != want {
 				t.Fatalf("seed %d: got %s, want %s", seed, got, want)
 			}
 			next++
@@ -258,7 +258,7 @@ func TestNearlyAscendingKeys(t *testing.T) {
 		}
 		checkBlocks(t, x)
 		for k := range n + 1 {
-			if got := x.tree.rank(fmt.Appendf(nil, "bench/%026d", k), withStaged); got != int64(k) {
+			if got := x.tree.countLiveKeysBefore(fmt.Appendf(nil, "bench/%026d", k), includeStagedChanges); got != int64(k) {
 				t.Fatalf("seed %d: %d keys before key %d", seed, got, k)
 			}
 		}

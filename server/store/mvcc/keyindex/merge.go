@@ -5,70 +5,70 @@ import (
 	"errors"
 )
 
-// merger does a k-way merge of encoded runs. It yields each key once, in order, with its revisions from all
+// sortedRunMerger does a k-way merge of encoded runs. It yields each key once, in order, with its revisions from all
 // runs.
-type merger struct {
-	// heap is a min-heap of the runs by their next key. Among equal keys, the newest run comes first.
-	heap []*runCursor
-	key  keyEntry
+type sortedRunMerger struct {
+	// cursorHeap is a min-heap of the runs by their next key. Among equal keys, the newest run comes first.
+	cursorHeap   []*sortedRunCursor
+	currentEntry checkpointEntry
 }
 
-// runCursor is the merger's position in one run.
-type runCursor struct {
-	// number is higher for newer runs.
-	number int
-	// key is the run's next entry, and decoder decodes those after it.
-	key  keyEntry
-	rest entryDecoder
+// sortedRunCursor is the merger's position in one run.
+type sortedRunCursor struct {
+	// runNumber is higher for newer runs.
+	runNumber int
+	// nextEntry is the run's next entry, and decoder decodes those after it.
+	nextEntry checkpointEntry
+	decoder   checkpointEntryDecoder
 }
 
 var errCorruptRun = errors.New("mvcc: cannot decode a sorted run of rows")
 
-func newMerger(runs [][]byte) (*merger, error) {
-	m := &merger{}
+func newSortedRunMerger(runs [][]byte) (*sortedRunMerger, error) {
+	m := &sortedRunMerger{}
 	for i, encoded := range runs {
-		r := &runCursor{number: i, rest: entryDecoder{rest: encoded}}
-		r.rest.next(&r.key, true)
-		if r.rest.failed {
+		r := &sortedRunCursor{runNumber: i, decoder: checkpointEntryDecoder{remaining: encoded}}
+		r.decoder.readEntry(&r.nextEntry, true)
+		if r.decoder.failed {
 			return nil, errCorruptRun
 		}
-		m.heap = append(m.heap, r)
+		m.cursorHeap = append(m.cursorHeap, r)
 	}
-	for i := len(m.heap)/2 - 1; i >= 0; i-- {
+	for i := len(m.cursorHeap)/2 - 1; i >= 0; i-- {
 		m.siftDown(i)
 	}
 	return m, nil
 }
 
-// next returns the next entry, valid until the next call, or nil at the end.
-func (m *merger) next() (*keyEntry, error) {
-	if len(m.heap) == 0 {
+// nextEntry returns the next entry, valid until the next call, or nil at the end.
+func (m *sortedRunMerger) nextEntry() (*checkpointEntry, error) {
+	if len(m.cursorHeap) == 0 {
 		return nil, nil
 	}
-	k, top := &m.key, &m.heap[0].key
-	key, older := append(k.key[:0], top.key...), append(k.older[:0], top.older...)
+	k, top := &m.currentEntry, &m.cursorHeap[0].nextEntry
+	key, older := append(k.key[:0], top.key...), append(k.olderRevs[:0], top.olderRevs...)
 	*k = *top
-	k.key, k.older = key, older
-	if err := m.advance(); err != nil {
+	k.key, k.olderRevs = key, older
+	if err := m.advanceTopCursor(); err != nil {
 		return nil, err
 	}
-	for len(m.heap) > 0 && bytes.Equal(m.heap[0].key.key, k.key) {
-		top := &m.heap[0].key
-		k.older = append(append(k.older, top.newest), top.older...)
-		if err := m.advance(); err != nil {
+	for len(m.cursorHeap) > 0 && bytes.Equal(m.cursorHeap[0].nextEntry.key, k.key) {
+		top := &m.cursorHeap[0].nextEntry
+		k.olderRevs = append(append(k.olderRevs, top.newestRev), top.olderRevs...)
+		if err := m.advanceTopCursor(); err != nil {
 			return nil, err
 		}
 	}
 	return k, nil
 }
 
-// advance moves the run at the top of the heap to its next key.
-func (m *merger) advance() error {
-	r := m.heap[0]
-	if len(r.rest.rest) == 0 {
-		n := len(m.heap) - 1
-		m.heap[0], m.heap = m.heap[n], m.heap[:n]
-	} else if r.rest.next(&r.key, false); r.rest.failed {
+// advanceTopCursor moves the run at the top of the heap to its next key.
+func (m *sortedRunMerger) advanceTopCursor() error {
+	r := m.cursorHeap[0]
+	if len(r.decoder.remaining) == 0 {
+		n := len(m.cursorHeap) - 1
+		m.cursorHeap[0], m.cursorHeap = m.cursorHeap[n], m.cursorHeap[:n]
+	} else if r.decoder.readEntry(&r.nextEntry, false); r.decoder.failed {
 		return errCorruptRun
 	}
 	m.siftDown(0)
@@ -76,24 +76,24 @@ func (m *merger) advance() error {
 }
 
 // siftDown restores the heap order below position i.
-func (m *merger) siftDown(i int) {
+func (m *sortedRunMerger) siftDown(i int) {
 	for {
 		smallest := i
-		for child := 2*i + 1; child <= 2*i+2 && child < len(m.heap); child++ {
-			if m.heap[child].before(m.heap[smallest]) {
+		for child := 2*i + 1; child <= 2*i+2 && child < len(m.cursorHeap); child++ {
+			if m.cursorHeap[child].sortsBefore(m.cursorHeap[smallest]) {
 				smallest = child
 			}
 		}
 		if smallest == i {
 			return
 		}
-		m.heap[i], m.heap[smallest] = m.heap[smallest], m.heap[i]
+		m.cursorHeap[i], m.cursorHeap[smallest] = m.cursorHeap[smallest], m.cursorHeap[i]
 		i = smallest
 	}
 }
 
-// before reports whether r sorts before o in the heap.
-func (r *runCursor) before(o *runCursor) bool {
-	c := bytes.Compare(r.key.key, o.key.key)
-	return c < 0 || c == 0 && r.number > o.number
+// sortsBefore reports whether r sorts before o in the heap.
+func (r *sortedRunCursor) sortsBefore(o *sortedRunCursor) bool {
+	c := bytes.Compare(r.nextEntry.key, o.nextEntry.key)
+	return c < 0 || c == 0 && r.runNumber > o.runNumber
 }

@@ -12,30 +12,30 @@ const MaxPrefetchKeys = 32
 func (x *Index) Prefetch(keys [][]byte) (read uint32) {
 	var tags, links [MaxPrefetchKeys]uint32
 	for i, key := range keys {
-		h := x.hash(key)
-		tags[i], links[i] = linkTag(h), *x.table.chainOf(h)
+		h := x.hashKey(key)
+		tags[i], links[i] = chainLinkTag(h), *x.hashTable.chainHeadForHash(h)
 	}
 	var records [MaxPrefetchKeys]*keyRecord
 	for i := range keys {
 		for link := links[i]; link != 0 && records[i] == nil; {
-			r := x.record(ID(link & linkIDMask))
-			if link&^linkIDMask == tags[i] {
+			r := x.record(KeyID(link & chainLinkIDMask))
+			if link&^chainLinkIDMask == tags[i] {
 				records[i] = r
 			}
-			link = r.next
+			link = r.nextInBucket
 		}
 	}
 	for _, r := range records[:len(keys)] {
 		if r != nil {
-			read += uint32(x.keys.arena.from(r.keyRef)[0]) + uint32(x.keys.olderCount(r))
+			read += uint32(x.keyTable.arena.bytesToChunkEnd(r.keyRef)[0]) + uint32(x.keyTable.olderRevisionCount(r))
 		}
 	}
 	for _, r := range records[:len(keys)] {
 		if r == nil {
 			continue
 		}
-		if n := x.keys.olderCount(r); n > 0 {
-			read += uint32(x.keys.older(r)[(n-1)*olderLen])
+		if n := x.keyTable.olderRevisionCount(r); n > 0 {
+			read += uint32(x.keyTable.encodedOlderRevisions(r)[(n-1)*encodedRevisionBytes])
 		}
 	}
 	return read

@@ -22,7 +22,7 @@ func TestPrefetch(t *testing.T) {
 			}
 			id := x.Find(key)
 			if i%3 == 0 { // a history without an older revision
-				x.RemoveOldest(id, i%5)
+				x.RemoveOldestRevisions(id, i%5)
 			}
 			if i%7 == 0 {
 				main++

@@ -11,11 +11,11 @@ import (
 //	created 8 | version 8 | number of older revisions 4 | older revisions
 //	older revision = main 8 | sub and tombstoneBit 4
 //
-// Older revisions are in ascending order. The block has capacity for olderCap of them.
+// Older revisions are in ascending order. The block has capacity for olderRevisionCapacity of them.
 const (
-	historyHeaderLen = 20
-	olderCountOffset = 16
-	olderLen         = 12
+	historyHeaderBytes   = 20
+	olderRevCountOffset  = 16
+	encodedRevisionBytes = 12
 
 	// tombstoneBit marks a tombstone in a stored sub revision.
 	tombstoneBit = 1 << 31
@@ -23,29 +23,31 @@ const (
 
 // keyRecord is the fixed-size, pointer-free index entry of a key.
 type keyRecord struct {
-	// main is the main part of the key's latest revision, which may be staged.
-	main int64
-	// sub is the sub part of that revision, combined with tombstoneBit.
-	sub uint32
+	// newestMainRev is the main part of the key's latest revision, which may be staged.
+	newestMainRev int64
+	// newestSubRev is the sub part of that revision, combined with tombstoneBit.
+	newestSubRev uint32
 	// keyRef is the arena block with the key's bytes.
-	keyRef ref
-	// next is the link to the next key in the same bucket of the hash table.
-	next uint32
-	// history is the arena block with the older revisions, the create revision and the version. It is 0 if
+	keyRef arenaRef
+	// nextInBucket is the link to the next key in the same bucket of the hash table.
+	nextInBucket uint32
+	// historyRef is the arena block with the older revisions, the create revision and the version. It is 0 if
 	// the latest revision created the key and there are no older revisions.
-	history ref
+	historyRef arenaRef
 }
 
-func (r *keyRecord) newest() Revision {
-	return Revision{Main: r.main, Sub: r.sub &^ tombstoneBit, Tombstone: r.sub&tombstoneBit != 0}
+func (r *keyRecord) newestRevision() Revision {
+	return Revision{Main: r.newestMainRev, Sub: r.newestSubRev &^ tombstoneBit, Tombstone: r.newestSubRev&tombstoneBit != 0}
 }
 
-func (r *keyRecord) live() bool { return r.sub&tombstoneBit == 0 }
+func (r *keyRecord) isLive() bool { return r.newestSubRev&tombstoneBit == 0 }
 
-func (r *keyRecord) setNewest(at Revision) { r.main, r.sub = at.Main, at.storedSub() }
+func (r *keyRecord) setNewestRevision(at Revision) {
+	r.newestMainRev, r.newestSubRev = at.Main, at.subWithTombstoneBit()
+}
 
-// storedSub returns the sub revision combined with tombstoneBit.
-func (a Revision) storedSub() uint32 {
+// subWithTombstoneBit returns the sub revision combined with tombstoneBit.
+func (a Revision) subWithTombstoneBit() uint32 {
 	if a.Tombstone {
 		return a.Sub | tombstoneBit
 	}
@@ -56,170 +58,172 @@ func (a Revision) storedSub() uint32 {
 type keyTable struct {
 	records slab[keyRecord, [256]keyRecord]
 	arena   arena
-	// scratch is the buffer of keyBytes.
-	scratch []byte
+	// scratchKeyBuffer is the buffer of keyBytes.
+	scratchKeyBuffer []byte
 }
 
-func (t *keyTable) record(id ID) *keyRecord { return t.records.at(uint32(id)) }
+func (t *keyTable) record(id KeyID) *keyRecord { return t.records.at(uint32(id)) }
 
 // newRecord creates a record with one revision. The caller must store its key bytes.
-func (t *keyTable) newRecord(first Revision) ID {
-	id := ID(t.records.add())
-	t.record(id).setNewest(first)
+func (t *keyTable) newRecord(first Revision) KeyID {
+	id := KeyID(t.records.allocate())
+	t.record(id).setNewestRevision(first)
 	return id
 }
 
-// remove frees a record with its key and its history.
-func (t *keyTable) remove(id ID) {
+// removeRecord frees a record with its key and its history.
+func (t *keyTable) removeRecord(id KeyID) {
 	r := t.record(id)
-	t.release(r)
+	t.freeKeyBytes(r)
 	t.freeHistory(r)
-	t.records.drop(uint32(id))
+	t.records.release(uint32(id))
 }
 
-// generation returns the create revision and the version of a key. They are meaningless for a deleted key.
-func (t *keyTable) generation(r *keyRecord) (created, version int64) {
-	if r.history == 0 {
-		return r.main, 1
+// createRevAndVersion returns the create revision and the version of a key. They are meaningless for a deleted key.
+func (t *keyTable) createRevAndVersion(r *keyRecord) (created, version int64) {
+	if r.historyRef == 0 {
+		return r.newestMainRev, 1
 	}
-	b := t.arena.bytes(r.history, historyHeaderLen)
+	b := t.arena.blockBytes(r.historyRef, historyHeaderBytes)
 	return int64(binary.LittleEndian.Uint64(b)), int64(binary.LittleEndian.Uint64(b[8:]))
 }
 
-// setGeneration sets the create revision and the version of a live key.
-func (t *keyTable) setGeneration(r *keyRecord, created, version int64) {
-	if r.history == 0 {
-		if created == r.main && version == 1 {
+// setCreateRevAndVersion sets the create revision and the version of a live key.
+func (t *keyTable) setCreateRevAndVersion(r *keyRecord, created, version int64) {
+	if r.historyRef == 0 {
+		if created == r.newestMainRev && version == 1 {
 			return
 		}
-		t.setOlderCount(r, 0, 0)
+		t.resizeOlderRevisions(r, 0, 0)
 	}
-	putGeneration(t.arena.bytes(r.history, historyHeaderLen), created, version)
+	putCreateRevAndVersion(t.arena.blockBytes(r.historyRef, historyHeaderBytes), created, version)
 }
 
-func putGeneration(b []byte, created, version int64) {
+func putCreateRevAndVersion(b []byte, created, version int64) {
 	binary.LittleEndian.PutUint64(b, uint64(created))
 	binary.LittleEndian.PutUint64(b[8:], uint64(version))
 }
 
-// push appends a new latest revision to a key, and sets its create revision and version.
-func (t *keyTable) push(r *keyRecord, at Revision, created, version int64) {
-	n := t.olderCount(r)
-	b := t.setOlderCount(r, n+1, 0)
-	putOlder(b[historyHeaderLen+n*olderLen:], r.newest())
-	putGeneration(b, created, version)
-	r.setNewest(at)
+// appendRevision appends a new latest revision to a key, and sets its create revision and version.
+func (t *keyTable) appendRevision(r *keyRecord, at Revision, created, version int64) {
+	n := t.olderRevisionCount(r)
+	b := t.resizeOlderRevisions(r, n+1, 0)
+	putOlderRevision(b[historyHeaderBytes+n*encodedRevisionBytes:], r.newestRevision())
+	putCreateRevAndVersion(b, created, version)
+	r.setNewestRevision(at)
 }
 
-func putOlder(b []byte, at Revision) {
+func putOlderRevision(b []byte, at Revision) {
 	binary.LittleEndian.PutUint64(b, uint64(at.Main))
-	binary.LittleEndian.PutUint32(b[8:], at.storedSub())
+	binary.LittleEndian.PutUint32(b[8:], at.subWithTombstoneBit())
 }
 
-// trim removes the n oldest revisions. It requires n <= olderCount(r), so the latest revision stays.
-func (t *keyTable) trim(r *keyRecord, n int) {
+// removeOldestRevisions removes the n oldest revisions. It requires n <= olderRevisionCount(r), so the latest revision stays.
+func (t *keyTable) removeOldestRevisions(r *keyRecord, n int) {
 	if n == 0 {
 		return
 	}
-	left := t.olderCount(r) - n
-	created, version := t.generation(r)
-	if left == 0 && (!r.live() || created == r.main && version == 1) {
+	left := t.olderRevisionCount(r) - n
+	created, version := t.createRevAndVersion(r)
+	if left == 0 && (!r.isLive() || created == r.newestMainRev && version == 1) {
 		t.freeHistory(r)
 		return
 	}
-	t.setOlderCount(r, left, n)
+	t.resizeOlderRevisions(r, left, n)
 }
 
-// setOlderCount drops the skip oldest revisions, resizes the list of older revisions to n, and returns the
+// resizeOlderRevisions drops the skip oldest revisions, resizes the list of older revisions to n, and returns the
 // history block.
-func (t *keyTable) setOlderCount(r *keyRecord, n, skip int) []byte {
-	oldBlock := t.historyBytes(r)
-	if oldBlock != nil && len(oldBlock) == historySize(n) {
+func (t *keyTable) resizeOlderRevisions(r *keyRecord, n, skip int) []byte {
+	oldBlock := t.historyBlock(r)
+	if oldBlock != nil && len(oldBlock) == historyBlockBytes(n) {
 		if skip > 0 {
-			copy(oldBlock[historyHeaderLen:], oldBlock[historyHeaderLen+skip*olderLen:])
+			copy(oldBlock[historyHeaderBytes:], oldBlock[historyHeaderBytes+skip*encodedRevisionBytes:])
 		}
-		binary.LittleEndian.PutUint32(oldBlock[olderCountOffset:], uint32(n))
+		binary.LittleEndian.PutUint32(oldBlock[olderRevCountOffset:], uint32(n))
 		return oldBlock
 	}
-	created, version := t.generation(r)
-	oldRef := r.history
-	newRef, b := t.arena.alloc(historySize(n))
-	putGeneration(b, created, version)
-	binary.LittleEndian.PutUint32(b[olderCountOffset:], uint32(n))
+	created, version := t.createRevAndVersion(r)
+	oldRef := r.historyRef
+	newRef, b := t.arena.alloc(historyBlockBytes(n))
+	putCreateRevAndVersion(b, created, version)
+	binary.LittleEndian.PutUint32(b[olderRevCountOffset:], uint32(n))
 	if oldBlock != nil {
-		copy(b[historyHeaderLen:], oldBlock[historyHeaderLen+skip*olderLen:])
+		copy(b[historyHeaderBytes:], oldBlock[historyHeaderBytes+skip*encodedRevisionBytes:])
 		t.arena.free(oldRef, len(oldBlock))
 	}
-	r.history = newRef
+	r.historyRef = newRef
 	return b
 }
 
 func (t *keyTable) freeHistory(r *keyRecord) {
-	if r.history != 0 {
-		t.arena.free(r.history, len(t.historyBytes(r)))
-		r.history = 0
+	if r.historyRef != 0 {
+		t.arena.free(r.historyRef, len(t.historyBlock(r)))
+		r.historyRef = 0
 	}
 }
 
-// setOlder sets the older revisions, given newest first, of a record that has none.
-func (t *keyTable) setOlder(r *keyRecord, older []Revision) {
+// setOlderRevisions sets the older revisions, given newest first, of a record that has none.
+func (t *keyTable) setOlderRevisions(r *keyRecord, older []Revision) {
 	if len(older) == 0 {
 		return
 	}
-	b := t.setOlderCount(r, len(older), 0)[historyHeaderLen:]
+	b := t.resizeOlderRevisions(r, len(older), 0)[historyHeaderBytes:]
 	for i, at := range older {
-		putOlder(b[(len(older)-1-i)*olderLen:], at)
+		putOlderRevision(b[(len(older)-1-i)*encodedRevisionBytes:], at)
 	}
 }
 
-// olderCap returns the capacity for n older revisions: n rounded up to a power of two.
-func olderCap(n int) int {
+// olderRevisionCapacity returns the capacity for n older revisions: n rounded up to a power of two.
+func olderRevisionCapacity(n int) int {
 	if n == 0 {
 		return 0
 	}
 	return 1 << bits.Len(uint(n-1))
 }
 
-func historySize(n int) int { return historyHeaderLen + olderCap(n)*olderLen }
-
-// historyBytes returns the history block, or nil if the record has none.
-func (t *keyTable) historyBytes(r *keyRecord) []byte {
-	if r.history == 0 {
-		return nil
-	}
-	return t.arena.bytes(r.history, historySize(t.olderCount(r)))
+func historyBlockBytes(n int) int {
+	return historyHeaderBytes + olderRevisionCapacity(n)*encodedRevisionBytes
 }
 
-// older returns the encoded older revisions, including spare capacity.
-func (t *keyTable) older(r *keyRecord) []byte {
-	if r.history == 0 {
+// historyBlock returns the history block, or nil if the record has none.
+func (t *keyTable) historyBlock(r *keyRecord) []byte {
+	if r.historyRef == 0 {
 		return nil
 	}
-	return t.historyBytes(r)[historyHeaderLen:]
+	return t.arena.blockBytes(r.historyRef, historyBlockBytes(t.olderRevisionCount(r)))
 }
 
-// olderCount returns the number of revisions before the latest.
-func (t *keyTable) olderCount(r *keyRecord) int {
-	if r.history == 0 {
+// encodedOlderRevisions returns the encoded older revisions, including spare capacity.
+func (t *keyTable) encodedOlderRevisions(r *keyRecord) []byte {
+	if r.historyRef == 0 {
+		return nil
+	}
+	return t.historyBlock(r)[historyHeaderBytes:]
+}
+
+// olderRevisionCount returns the number of revisions before the latest.
+func (t *keyTable) olderRevisionCount(r *keyRecord) int {
+	if r.historyRef == 0 {
 		return 0
 	}
-	return int(binary.LittleEndian.Uint32(t.arena.bytes(r.history, historyHeaderLen)[olderCountOffset:]))
+	return int(binary.LittleEndian.Uint32(t.arena.blockBytes(r.historyRef, historyHeaderBytes)[olderRevCountOffset:]))
 }
 
-// revisions returns the number of revisions of a key.
-func (t *keyTable) revisions(r *keyRecord) int { return t.olderCount(r) + 1 }
+// revisionCount returns the number of revisions of a key.
+func (t *keyTable) revisionCount(r *keyRecord) int { return t.olderRevisionCount(r) + 1 }
 
-// revision returns the i-th revision, counted from the oldest.
-func (t *keyTable) revision(r *keyRecord, i int) Revision {
-	if i == t.olderCount(r) {
-		return r.newest()
+// nthRevision returns the i-th revision, counted from the oldest.
+func (t *keyTable) nthRevision(r *keyRecord, i int) Revision {
+	if i == t.olderRevisionCount(r) {
+		return r.newestRevision()
 	}
-	return olderAt(t.older(r), i)
+	return decodeNthOlderRevision(t.encodedOlderRevisions(r), i)
 }
 
-// olderAt decodes the i-th of the encoded older revisions.
-func olderAt(older []byte, i int) Revision {
-	b := older[i*olderLen:]
+// decodeNthOlderRevision decodes the i-th of the encoded older revisions.
+func decodeNthOlderRevision(older []byte, i int) Revision {
+	b := older[i*encodedRevisionBytes:]
 	sub := binary.LittleEndian.Uint32(b[8:])
 	return Revision{
 		Main:      int64(binary.LittleEndian.Uint64(b)),
@@ -228,17 +232,17 @@ func olderAt(older []byte, i int) Revision {
 	}
 }
 
-// countUpTo returns the number of revisions whose main revision is at most rev.
-func (t *keyTable) countUpTo(r *keyRecord, rev int64) int {
-	n := t.olderCount(r)
-	if r.main <= rev {
+// countRevisionsUpTo returns the number of revisions whose main revision is at most rev.
+func (t *keyTable) countRevisionsUpTo(r *keyRecord, rev int64) int {
+	n := t.olderRevisionCount(r)
+	if r.newestMainRev <= rev {
 		return n + 1
 	}
-	b := t.older(r)
+	b := t.encodedOlderRevisions(r)
 	lo, hi := 0, n
 	for lo < hi {
 		mid := int(uint(lo+hi) >> 1)
-		if int64(binary.LittleEndian.Uint64(b[mid*olderLen:])) <= rev {
+		if int64(binary.LittleEndian.Uint64(b[mid*encodedRevisionBytes:])) <= rev {
 			lo = mid + 1
 		} else {
 			hi = mid
@@ -249,8 +253,8 @@ func (t *keyTable) countUpTo(r *keyRecord, rev int64) int {
 
 // revisionBefore returns the last revision of a key before next, and whether it is a put.
 func (t *keyTable) revisionBefore(r *keyRecord, next Revision) (Revision, bool) {
-	for i := t.countUpTo(r, next.Main) - 1; i >= 0; i-- {
-		if at := t.revision(r, i); at.Before(next) {
+	for i := t.countRevisionsUpTo(r, next.Main) - 1; i >= 0; i-- {
+		if at := t.nthRevision(r, i); at.Before(next) {
 			return at, !at.Tombstone
 		}
 	}

@@ -2,52 +2,54 @@ package keyindex
 
 import "bytes"
 
-// A sortRun is full once it reaches runRows rows or runKeyBytes bytes of keys.
+// A sortRun is full once it reaches maxRowsPerRun rows or maxKeyBytesPerRun bytes of keys.
 const (
-	runRows     = 32 << 10
-	runKeyBytes = 4 << 20
+	maxRowsPerRun     = 32 << 10
+	maxKeyBytesPerRun = 4 << 20
 )
 
-// run is a batch of a RevisionSorter's rows that is sorted as a unit. The rows are added in revision order,
+// sortRun is a batch of a RevisionSorter's rows that is sorted as a unit. The rows are added in revision order,
 // and sortAndEncode sorts them by key.
-type run struct {
-	rows []runRow
-	// keys holds the concatenated keys of the rows.
-	keys []byte
-	// order lists the rows in key order. radixSortScratch is scratch space for the radix sort.
-	order, spare []sortItem
+type sortRun struct {
+	rows []sortRunRow
+	// concatenatedKeys holds the concatenated keys of the rows.
+	concatenatedKeys []byte
+	// rowsInKeyOrder lists the rows in key order. radixSortScratch is scratch space for the radix sort.
+	rowsInKeyOrder, radixSortScratch []sortItem
 }
 
-// runRow is the metadata of one row. Its key ends at offset keyEnd in sortRun.concatenatedKeys.
-type runRow struct {
-	at                      Revision
-	created, version, lease int64
-	keyEnd                  int
+// sortRunRow is the metadata of one row. Its key ends at offset keyEndOffset in sortRun.concatenatedKeys.
+type sortRunRow struct {
+	revision                  Revision
+	createRev, version, lease int64
+	keyEndOffset              int
 }
 
-func (r *run) key(row uint32) []byte {
+func (r *sortRun) keyOfRow(row uint32) []byte {
 	begin := 0
 	if row > 0 {
-		begin = r.rows[row-1].keyEnd
+		begin = r.rows[row-1].keyEndOffset
 	}
-	return r.keys[begin:r.rows[row].keyEnd]
+	return r.concatenatedKeys[begin:r.rows[row].keyEndOffset]
 }
 
-func (r *run) full() bool { return len(r.rows) >= runRows || len(r.keys) >= runKeyBytes }
+func (r *sortRun) isFull() bool {
+	return len(r.rows) >= maxRowsPerRun || len(r.concatenatedKeys) >= maxKeyBytesPerRun
+}
 
-// encode sorts the run and appends its entries to b, in the format of a checkpoint block.
-func (r *run) encode(b []byte) []byte {
-	r.order = r.order[:0]
+// sortAndEncode sorts the run and appends its entries to b, in the format of a checkpoint block.
+func (r *sortRun) sortAndEncode(b []byte) []byte {
+	r.rowsInKeyOrder = r.rowsInKeyOrder[:0]
 	for i := range r.rows {
-		r.order = append(r.order, sortItem{row: uint32(i)})
+		r.rowsInKeyOrder = append(r.rowsInKeyOrder, sortItem{rowIndex: uint32(i)})
 	}
-	r.sort(r.order, 0)
-	var k keyEntry
+	r.sort(r.rowsInKeyOrder, 0)
+	var k checkpointEntry
 	var last []byte
-	for rest := r.order; len(rest) > 0; {
+	for rest := r.rowsInKeyOrder; len(rest) > 0; {
 		n := 1
-		k.key = r.key(rest[0].row)
-		for n < len(rest) && bytes.Equal(r.key(rest[n].row), k.key) {
+		k.key = r.keyOfRow(rest[0].rowIndex)
+		for n < len(rest) && bytes.Equal(r.keyOfRow(rest[n].rowIndex), k.key) {
 			n++
 		}
 		r.fillEntry(rest[:n], &k)
@@ -58,13 +60,13 @@ func (r *run) encode(b []byte) []byte {
 }
 
 // fillEntry sets the revisions of k from the rows of its key.
-func (r *run) fillEntry(items []sortItem, k *keyEntry) {
-	newest := &r.rows[items[len(items)-1].row]
-	k.newest, k.created, k.version, k.lease = newest.at, newest.created, newest.version, newest.lease
-	k.older = k.older[:0]
+func (r *sortRun) fillEntry(items []sortItem, k *checkpointEntry) {
+	newest := &r.rows[items[len(items)-1].rowIndex]
+	k.newestRev, k.createRev, k.version, k.lease = newest.revision, newest.createRev, newest.version, newest.lease
+	k.olderRevs = k.olderRevs[:0]
 	for i := len(items) - 2; i >= 0; i-- {
-		k.older = append(k.older, r.rows[items[i].row].at)
+		k.olderRevs = append(k.olderRevs, r.rows[items[i].rowIndex].revision)
 	}
 }
 
-func (r *run) reset() { r.rows, r.keys = r.rows[:0], r.keys[:0] }
+func (r *sortRun) reset() { r.rows, r.concatenatedKeys = r.rows[:0], r.concatenatedKeys[:0] }

@@ -8,15 +8,15 @@ type slabChunk[T any] interface{ ~[256]T | ~[4]T }
 // pointers to follow. Chunks never move, so a *T stays valid when values are added.
 type slab[T any, C slabChunk[T]] struct {
 	chunks []*C
-	// free is a stack of released IDs, split into segments so that a long list is never copied while readers
-	// wait. Only the last segment has fewer than freeSegmentLen IDs.
-	free [][]uint32
+	// freeIDSegments is a stack of released IDs, split into segments so that a long list is never copied while readers
+	// wait. Only the last segment has fewer than idsPerFreeListSegment IDs.
+	freeIDSegments [][]uint32
 	// maxAllocatedID is the highest ID allocated so far. Invariant: maxAllocatedID < len(chunks)*len(C).
-	used uint32
+	maxAllocatedID uint32
 }
 
-// freeSegmentLen is the number of IDs per segment of the free list.
-const freeSegmentLen = 4 << 10
+// idsPerFreeListSegment is the number of IDs per segment of the free list.
+const idsPerFreeListSegment = 4 << 10
 
 func (s *slab[T, C]) at(id uint32) *T {
 	var c C
@@ -25,41 +25,41 @@ func (s *slab[T, C]) at(id uint32) *T {
 }
 
 // allocate creates a zero value and returns its ID.
-func (s *slab[T, C]) add() uint32 {
-	if n := len(s.free); n > 0 {
-		part := s.free[n-1]
+func (s *slab[T, C]) allocate() uint32 {
+	if n := len(s.freeIDSegments); n > 0 {
+		part := s.freeIDSegments[n-1]
 		id := part[len(part)-1]
-		if s.free[n-1] = part[:len(part)-1]; len(part) == 1 {
-			s.free[n-1] = nil
-			s.free = s.free[:n-1]
+		if s.freeIDSegments[n-1] = part[:len(part)-1]; len(part) == 1 {
+			s.freeIDSegments[n-1] = nil
+			s.freeIDSegments = s.freeIDSegments[:n-1]
 		}
 		return id
 	}
-	s.used++
+	s.maxAllocatedID++
 	var c C
-	if int(s.used)/len(c) >= len(s.chunks) {
+	if int(s.maxAllocatedID)/len(c) >= len(s.chunks) {
 		s.chunks = append(s.chunks, new(C))
 	}
-	return s.used
+	return s.maxAllocatedID
 }
 
-// drop frees a value, so that allocate can reuse its ID.
-func (s *slab[T, C]) drop(id uint32) {
+// release frees a value, so that allocate can reuse its ID.
+func (s *slab[T, C]) release(id uint32) {
 	var zero T
 	*s.at(id) = zero
-	n := len(s.free)
-	if n == 0 || len(s.free[n-1]) == freeSegmentLen {
-		s.free = append(s.free, nil)
+	n := len(s.freeIDSegments)
+	if n == 0 || len(s.freeIDSegments[n-1]) == idsPerFreeListSegment {
+		s.freeIDSegments = append(s.freeIDSegments, nil)
 		n++
 	}
-	s.free[n-1] = append(s.free[n-1], id)
+	s.freeIDSegments[n-1] = append(s.freeIDSegments[n-1], id)
 }
 
 // count returns the number of values.
 func (s *slab[T, C]) count() int {
-	n := len(s.free)
+	n := len(s.freeIDSegments)
 	if n == 0 {
-		return int(s.used)
+		return int(s.maxAllocatedID)
 	}
-	return int(s.used) - (n-1)*freeSegmentLen - len(s.free[n-1])
+	return int(s.maxAllocatedID) - (n-1)*idsPerFreeListSegment - len(s.freeIDSegments[n-1])
 }

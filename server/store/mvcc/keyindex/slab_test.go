@@ -11,8 +11,8 @@ func TestSlabReusesIDs(t *testing.T) {
 	taken := map[uint32]uint64{}
 	most := 0
 	for round := range 6 {
-		for i := range 3 * freeSegmentLen {
-			id := s.add()
+		for i := range 3 * idsPerFreeListSegment {
+			id := s.allocate()
 			if _, twice := taken[id]; twice || *s.at(id) != 0 {
 				t.Fatalf("number %d was given out twice, or has the value %d", id, *s.at(id))
 			}
@@ -25,7 +25,7 @@ func TestSlabReusesIDs(t *testing.T) {
 				t.Fatalf("value %d is %d, want %d", id, *s.at(id), value)
 			}
 			if round%2 == 1 || rng.IntN(2) == 0 {
-				s.drop(id)
+				s.release(id)
 				delete(taken, id)
 			}
 		}
@@ -33,7 +33,7 @@ func TestSlabReusesIDs(t *testing.T) {
 			t.Fatalf("%d values are counted, want %d", s.count(), len(taken))
 		}
 	}
-	if int(s.used) != most {
-		t.Errorf("%d numbers were used for at most %d values at a time", s.used, most)
+	if int(s.maxAllocatedID) != most {
+		t.Errorf("%d numbers were used for at most %d values at a time", s.maxAllocatedID, most)
 	}
 }

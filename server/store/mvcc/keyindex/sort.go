@@ -8,38 +8,38 @@ import (
 
 // sortItem is a row of a run, with the eight key bytes currently being compared.
 type sortItem struct {
-	abbreviated uint64
-	row         uint32
+	abbreviatedKey uint64
+	rowIndex       uint32
 }
 
-// minRadixRows is the number of rows from which a radix sort beats a comparison sort.
-const minRadixRows = 128
+// minRowsForRadixSort is the number of rows from which a radix sort beats a comparison sort.
+const minRowsForRadixSort = 128
 
 // sort sorts rows by key, and rows of the same key by revision. All keys must share their first skip bytes.
 // It compares eight bytes at a time, starting where the keys first differ.
-func (r *run) sort(part []sortItem, skip int) {
+func (r *sortRun) sort(part []sortItem, skip int) {
 	if len(part) < 2 {
 		return
 	}
 	skip = r.commonPrefixLen(part, skip)
 	for i := range part {
-		part[i].abbreviated = abbreviate(r.key(part[i].row), skip)
+		part[i].abbreviatedKey = abbreviateKey(r.keyOfRow(part[i].rowIndex), skip)
 	}
-	if len(part) >= minRadixRows {
+	if len(part) >= minRowsForRadixSort {
 		r.radixSort(part)
 	} else {
 		slices.SortFunc(part, func(a, b sortItem) int {
-			return cmp.Or(cmp.Compare(a.abbreviated, b.abbreviated), cmp.Compare(a.row, b.row))
+			return cmp.Or(cmp.Compare(a.abbreviatedKey, b.abbreviatedKey), cmp.Compare(a.rowIndex, b.rowIndex))
 		})
 	}
-	if part[0].abbreviated == part[len(part)-1].abbreviated {
+	if part[0].abbreviatedKey == part[len(part)-1].abbreviatedKey {
 		// The keys are equal, or differ only in the number of trailing zero bytes.
-		slices.SortStableFunc(part, func(a, b sortItem) int { return bytes.Compare(r.key(a.row), r.key(b.row)) })
+		slices.SortStableFunc(part, func(a, b sortItem) int { return bytes.Compare(r.keyOfRow(a.rowIndex), r.keyOfRow(b.rowIndex)) })
 		return
 	}
 	for len(part) > 0 {
 		n := 1
-		for n < len(part) && part[n].abbreviated == part[0].abbreviated {
+		for n < len(part) && part[n].abbreviatedKey == part[0].abbreviatedKey {
 			n++
 		}
 		r.sort(part[:n], skip)
@@ -48,20 +48,20 @@ func (r *run) sort(part []sortItem, skip int) {
 }
 
 // radixSort stably sorts items by abbreviated key. It skips byte positions that are equal in all items.
-func (r *run) radixSort(part []sortItem) {
+func (r *sortRun) radixSort(part []sortItem) {
 	var differ uint64
 	for i := range part {
-		differ |= part[i].abbreviated ^ part[0].abbreviated
+		differ |= part[i].abbreviatedKey ^ part[0].abbreviatedKey
 	}
-	r.spare = slices.Grow(r.spare[:0], len(part))
-	from, to := part, r.spare[:len(part)]
+	r.radixSortScratch = slices.Grow(r.radixSortScratch[:0], len(part))
+	from, to := part, r.radixSortScratch[:len(part)]
 	for shift := 0; shift < 64; shift += 8 {
 		if byte(differ>>shift) == 0 {
 			continue
 		}
 		var at [256]int
 		for i := range from {
-			at[byte(from[i].abbreviated>>shift)]++
+			at[byte(from[i].abbreviatedKey>>shift)]++
 		}
 		next := 0
 		for b, n := range at {
@@ -69,7 +69,7 @@ func (r *run) radixSort(part []sortItem) {
 			next += n
 		}
 		for _, h := range from {
-			b := byte(h.abbreviated >> shift)
+			b := byte(h.abbreviatedKey >> shift)
 			to[at[b]] = h
 			at[b]++
 		}
@@ -82,10 +82,10 @@ func (r *run) radixSort(part []sortItem) {
 
 // commonPrefixLen returns the length of the common prefix of the rows' keys, which is known to be at least
 // skip.
-func (r *run) commonPrefixLen(part []sortItem, skip int) int {
-	first := r.key(part[0].row)
+func (r *sortRun) commonPrefixLen(part []sortItem, skip int) int {
+	first := r.keyOfRow(part[0].rowIndex)
 	for i := 1; i < len(part) && len(first) > skip; i++ {
-		first = first[:commonPrefix(first, r.key(part[i].row))]
+		first = first[:commonPrefixLen(first, r.keyOfRow(part[i].rowIndex))]
 	}
 	return len(first)
 }

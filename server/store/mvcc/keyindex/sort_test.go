@@ -22,16 +22,16 @@ func TestSortOfRun(t *testing.T) {
 	}
 	slices.SortFunc(keys, bytes.Compare)
 	keys = slices.CompactFunc(keys, bytes.Equal)
-	var r run
+	var r sortRun
 	part := make([]sortItem, len(keys))
 	for i, at := range rnd.Perm(len(keys)) {
-		part[i].row = uint32(i)
-		r.keys = append(r.keys, keys[at]...)
-		r.rows = append(r.rows, runRow{keyEnd: len(r.keys)})
+		part[i].rowIndex = uint32(i)
+		r.concatenatedKeys = append(r.concatenatedKeys, keys[at]...)
+		r.rows = append(r.rows, sortRunRow{keyEndOffset: len(r.concatenatedKeys)})
 	}
 	r.sort(part, 0)
 	for i, key := range keys {
-		if got := r.key(part[i].row); !bytes.Equal(got, key) {
+		if got := r.keyOfRow(part[i].rowIndex); !bytes.Equal(got, key) {
 			t.Fatalf("key %d is %q, want %q", i, got, key)
 		}
 	}

@@ -7,61 +7,63 @@ import (
 
 // RevisionSorter receives revisions in revision order and sorts them by key, to build a checkpoint or an
 // index. That is several times faster than inserting each into a growing index. It produces sorted runs,
-// which together take about as much memory as the checkpoint, and WriteSorted or BuildIndex merges them. A
+// which together take about as much memory as the checkpoint, and WriteCheckpointFromSorters or BuildIndex merges them. A
 // RevisionSorter is not safe for concurrent use.
-type Sorter struct {
-	current run
-	// runs holds the sorted, encoded runs, oldest first.
-	runs [][]byte
+type RevisionSorter struct {
+	currentRun sortRun
+	// encodedRuns holds the sorted, encoded runs, oldest first.
+	encodedRuns [][]byte
 	// sizeBytes is the total size of encodedRuns.
 	sizeBytes int
 	scratch   []byte
 }
 
-// NewSorter returns an empty RevisionSorter.
-func NewSorter() *Sorter { return &Sorter{current: run{rows: make([]runRow, 0, runRows)}} }
+// NewRevisionSorter returns an empty RevisionSorter.
+func NewRevisionSorter() *RevisionSorter {
+	return &RevisionSorter{currentRun: sortRun{rows: make([]sortRunRow, 0, maxRowsPerRun)}}
+}
 
 // Add adds the next revision, with the create revision, version and lease of its row. It does not retain key.
-func (s *Sorter) Add(key []byte, at Revision, created, version, lease int64) {
-	r := &s.current
-	r.keys = append(r.keys, key...)
-	r.rows = append(r.rows, runRow{at, created, version, lease, len(r.keys)})
-	if r.full() {
-		s.endRun()
+func (s *RevisionSorter) Add(key []byte, at Revision, created, version, lease int64) {
+	r := &s.currentRun
+	r.concatenatedKeys = append(r.concatenatedKeys, key...)
+	r.rows = append(r.rows, sortRunRow{at, created, version, lease, len(r.concatenatedKeys)})
+	if r.isFull() {
+		s.finishCurrentRun()
 	}
 }
 
-func (s *Sorter) endRun() {
-	s.scratch = s.current.encode(s.scratch[:0])
-	s.runs = append(s.runs, append([]byte(nil), s.scratch...))
+func (s *RevisionSorter) finishCurrentRun() {
+	s.scratch = s.currentRun.sortAndEncode(s.scratch[:0])
+	s.encodedRuns = append(s.encodedRuns, append([]byte(nil), s.scratch...))
 	s.sizeBytes += len(s.scratch)
-	s.current.reset()
+	s.currentRun.reset()
 }
 
-// End must be called after the last Add.
-func (s *Sorter) End() {
-	if len(s.current.rows) > 0 {
-		s.endRun()
+// Finish must be called after the last Add.
+func (s *RevisionSorter) Finish() {
+	if len(s.currentRun.rows) > 0 {
+		s.finishCurrentRun()
 	}
-	s.current, s.scratch = run{}, nil
+	s.currentRun, s.scratch = sortRun{}, nil
 }
 
-// WriteSorted merges ended sorters into a checkpoint, and writes the header last. Each sorter's revisions
+// WriteCheckpointFromSorters merges ended sorters into a checkpoint, and writes the header last. Each sorter's revisions
 // must be newer than those of the sorters before it. onLeasedKey is called for each live key with a lease,
 // even if the error is ErrKeyHistoryTooLarge, and must not retain key.
-func WriteSorted(w io.WriterAt, h CheckpointHeader, sorters []*Sorter, onLeasedKey func(lease int64, key []byte)) error {
+func WriteCheckpointFromSorters(w io.WriterAt, h CheckpointHeader, sorters []*RevisionSorter, onLeasedKey func(lease int64, key []byte)) error {
 	var runs [][]byte
 	for _, s := range sorters {
-		runs = append(runs, s.runs...)
+		runs = append(runs, s.encodedRuns...)
 	}
-	m, err := newMerger(runs)
+	m, err := newSortedRunMerger(runs)
 	if err != nil {
 		return err
 	}
-	iw := newBlockWriter(io.NewOffsetWriter(w, checkpointHeaderBytes))
+	iw := newCheckpointBlockWriter(io.NewOffsetWriter(w, checkpointHeaderBytes))
 	var errTooLarge error
 	for {
-		k, err := m.next()
+		k, err := m.nextEntry()
 		if err != nil {
 			return err
 		}
@@ -79,12 +81,12 @@ func WriteSorted(w io.WriterAt, h CheckpointHeader, sorters []*Sorter, onLeasedK
 		} else if err != nil {
 			return err
 		}
-		h.keys++
+		h.keyCount++
 	}
 	if errTooLarge != nil {
 		return errTooLarge
 	}
-	if err := iw.end(); err != nil {
+	if err := iw.writeTrailer(); err != nil {
 		return err
 	}
 	_, err = w.WriteAt(h.encode(), 0)

@@ -1,94 +1,94 @@
 package keyindex
 
 // SizeBytes returns the memory used by the runs sorted so far.
-func (s *Sorter) SizeBytes() int { return s.sizeBytes }
+func (s *RevisionSorter) SizeBytes() int { return s.sizeBytes }
 
-// Index builds an index from the revisions; Finish must have been called. It is several times faster than
+// BuildIndex builds an index from the revisions; Finish must have been called. It is several times faster than
 // calling RestoreRevision for each, which incurs cache misses for every key.
-func (s *Sorter) Index() (*Index, error) {
-	m, err := newMerger(s.runs)
+func (s *RevisionSorter) BuildIndex() (*Index, error) {
+	m, err := newSortedRunMerger(s.encodedRuns)
 	if err != nil {
 		return nil, err
 	}
 	x := New()
-	b := sortedBuilder{index: x, build: treeBuilder{tree: &x.tree}}
+	b := sortedIndexBuilder{index: x, treeBuilder: treeBuilder{tree: &x.tree}}
 	for {
-		k, err := m.next()
+		k, err := m.nextEntry()
 		if err != nil {
 			return nil, err
 		}
 		if k == nil {
-			b.end()
+			b.finishIndex()
 			return x, nil
 		}
-		b.add(k)
+		b.addEntry(k)
 	}
 }
 
-// AddTo adds the revisions to an index that has only older ones; Finish must have been called. It is faster
+// AddToIndex adds the revisions to an index that has only older ones; Finish must have been called. It is faster
 // than calling RestoreRevision in revision order, because adjacent keys touch the same memory.
-func (s *Sorter) AddTo(x *Index) error {
-	m, err := newMerger(s.runs)
+func (s *RevisionSorter) AddToIndex(x *Index) error {
+	m, err := newSortedRunMerger(s.encodedRuns)
 	if err != nil {
 		return err
 	}
 	for {
-		k, err := m.next()
+		k, err := m.nextEntry()
 		if k == nil || err != nil {
 			return err
 		}
-		for i := len(k.older) - 1; i >= 0; i-- {
-			x.Restore(k.key, k.older[i], k.older[i].Main, 1, 0) // placeholders: the newest revision corrects them
+		for i := len(k.olderRevs) - 1; i >= 0; i-- {
+			x.RestoreRevision(k.key, k.olderRevs[i], k.olderRevs[i].Main, 1, 0) // placeholders: the newest revision corrects them
 		}
-		x.Restore(k.key, k.newest, k.created, k.version, k.lease)
+		x.RestoreRevision(k.key, k.newestRev, k.createRev, k.version, k.lease)
 	}
 }
 
-// sortedBuilder fills an empty index with ascending keys.
-type sortedBuilder struct {
-	index *Index
-	build treeBuilder
-	// unstored holds the most recent keys, which belong to one leaf and are stored together.
-	unstored sortedKeys
+// sortedIndexBuilder fills an empty index with ascending keys.
+type sortedIndexBuilder struct {
+	index       *Index
+	treeBuilder treeBuilder
+	// pendingLeafKeys holds the most recent keys, which belong to one leaf and are stored together.
+	pendingLeafKeys sortedKeyBuffer
 	// hashes[i] is the hash of the key with the ID i+1. The hash table is filled at the end,
 	// when its size is known.
-	hashes []uint64
+	keyHashes []uint64
 }
 
-func (b *sortedBuilder) add(k *keyEntry) {
-	id := b.index.recordFromEntry(k)
-	b.hashes = append(b.hashes, b.index.hash(k.key))
-	if b.unstored.add(id, k.key); len(b.unstored.ids) == fanout {
-		b.store()
+func (b *sortedIndexBuilder) addEntry(k *checkpointEntry) {
+	id := b.index.newRecordFromEntry(k)
+	b.keyHashes = append(b.keyHashes, b.index.hashKey(k.key))
+	if b.pendingLeafKeys.add(id, k.key); len(b.pendingLeafKeys.ids) == fanout {
+		b.storePendingLeafKeys()
 	}
 }
 
-func (b *sortedBuilder) store() {
-	b.index.keys.storeSorted(&b.unstored)
-	for _, id := range b.unstored.ids {
-		b.build.add(id, b.index.record(id).live())
+func (b *sortedIndexBuilder) storePendingLeafKeys() {
+	b.index.keyTable.storeSortedKeys(&b.pendingLeafKeys)
+	for _, id := range b.pendingLeafKeys.ids {
+		b.treeBuilder.addKey(id, b.index.record(id).isLive())
 	}
-	b.unstored.reset()
+	b.pendingLeafKeys.reset()
 }
 
-func (b *sortedBuilder) end() {
-	b.store()
-	b.build.finish()
-	b.index.table.reserve(uint32(len(b.hashes)))
-	for i, h := range b.hashes {
-		id := ID(i + 1)
+func (b *sortedIndexBuilder) finishIndex() {
+	b.storePendingLeafKeys()
+	b.treeBuilder.buildBranchLevels()
+	b.index.hashTable.reserve(uint32(len(b.keyHashes)))
+	for i, h := range b.keyHashes {
+		id := KeyID(i + 1)
 		b.index.prependToChain(id, b.index.record(id), h)
 	}
 }
 
-// recordFromEntry creates the record for an entry. The caller must store its key bytes.
-func (x *Index) recordFromEntry(k *keyEntry) ID {
-	id := x.keys.newRecord(k.newest)
+// newRecordFromEntry creates the record for an entry. The caller must store its key bytes.
+func (x *Index) newRecordFromEntry(k *checkpointEntry) KeyID {
+	id := x.keyTable.newRecord(k.newestRev)
 	r := x.record(id)
-	if !k.newest.Tombstone {
-		x.keys.setGeneration(r, k.created, k.version)
+	if !k.newestRev.Tombstone {
+		x.keyTable.setCreateRevAndVersion(r, k.createRev, k.version)
 	}
-	x.keys.setOlder(r, k.older)
+	x.keyTable.setOlderRevisions(r, k.olderRevs)
 	x.leases.set(id, k.lease)
 	return id
 }

@@ -9,74 +9,74 @@ const (
 	// fanout is the maximum number of keys in a leaf and of children in a branch. It equals the number of
 	// bits in leafNode.liveKeyMask.
 	fanout = 64
-	// Two siblings are merged if they use at most mergeBelow slots in total.
-	mergeBelow = fanout / 2
-	// A full leaf spills keys into its left sibling if that has at most spillBelow keys. If keys arrive
-	// nearly in order, lateKeys slots are left free there for stragglers.
-	spillBelow = fanout * 3 / 4
-	lateKeys   = 4
+	// Two siblings are merged if they use at most maxSlotsToMergeSiblings slots in total.
+	maxSlotsToMergeSiblings = fanout / 2
+	// A full leaf spills keys into its left sibling if that has at most maxSiblingKeysForSpill keys. If keys arrive
+	// nearly in order, slotsForOutOfOrderKeys slots are left free there for stragglers.
+	maxSiblingKeysForSpill = fanout * 3 / 4
+	slotsForOutOfOrderKeys = 4
 	// typicalLeafKeys is the assumed size of a leaf in estimates.
 	typicalLeafKeys = fanout * 3 / 4
 )
 
-// leaf is a bottom-level node, which holds record IDs in key order.
-type leaf struct {
+// leafNode is a bottom-level node, which holds record IDs in key order.
+type leafNode struct {
 	nodeKeys
 	// Bit i of liveKeyMask is set if the key keyIDs[i] is not deleted. publishedLiveKeyMask is its value at
 	// the last publish, and is valid only if lastModifiedBatch equals bPlusTree.batchNumber; otherwise
 	// liveKeyMask has not changed since.
-	live, publishedLive uint64
-	batch               uint64
-	// prefix is a shared prefix used by some of the keys, or 0. New keys use it if it matches. Invariant: it
+	liveKeyMask, publishedLiveKeyMask uint64
+	lastModifiedBatch                 uint64
+	// sharedPrefixRef is a shared prefix used by some of the keys, or 0. New keys use it if it matches. Invariant: it
 	// agrees with the keys' common prefix up to the length of the shorter one.
-	prefix ref
+	sharedPrefixRef arenaRef
 }
 
 // branchNode is an interior node. For each child, it holds the smallest key and the number of live keys in
 // that subtree. publishedLiveKeyCounts and lastModifiedBatch work as in leafNode.
-type branch struct {
+type branchNode struct {
 	nodeKeys
-	children            [fanout]uint32
-	live, publishedLive [fanout]uint32
-	batch               uint64
+	childNodeIDs                          [fanout]uint32
+	liveKeyCounts, publishedLiveKeyCounts [fanout]uint32
+	lastModifiedBatch                     uint64
 }
 
-// visibility selects whether a count includes staged changes.
-type visibility bool
+// countVisibility selects whether a count includes staged changes.
+type countVisibility bool
 
 const (
-	withStaged    visibility = false
-	publishedOnly visibility = true
+	includeStagedChanges countVisibility = false
+	publishedOnly        countVisibility = true
 )
 
-// tree is a B+ tree of the keys that tracks the number of live keys in each subtree. Nodes refer to each
+// bPlusTree is a B+ tree of the keys that tracks the number of live keys in each subtree. Nodes refer to each
 // other by slab ID.
-type tree struct {
-	keys     *keyTable
-	leaves   slab[leaf, [4]leaf]
-	branches slab[branch, [4]branch]
-	root     uint32
+type bPlusTree struct {
+	keyTable   *keyTable
+	leaves     slab[leafNode, [4]leafNode]
+	branches   slab[branchNode, [4]branchNode]
+	rootNodeID uint32
 	// height is the number of branch levels: 0 when the root is a leaf.
 	height int
-	// batch numbers the current write batch. It starts at 1, and publish increments it.
-	batch uint64
+	// batchNumber numbers the current write batch. It starts at 1, and publish increments it.
+	batchNumber uint64
 }
 
-func newTree(keys *keyTable) tree {
-	t := tree{keys: keys, batch: 1}
-	t.root = t.leaves.add()
+func newBPlusTree(keys *keyTable) bPlusTree {
+	t := bPlusTree{keyTable: keys, batchNumber: 1}
+	t.rootNodeID = t.leaves.allocate()
 	return t
 }
 
-// leafSlot returns the first slot of a leaf whose key is >= key.
-func (t *tree) leafSlot(l *leaf, key []byte) int {
-	i, _ := t.search(&l.nodeKeys, key, l.prefix)
+// findLeafSlot returns the first slot of a leaf whose key is >= key.
+func (t *bPlusTree) findLeafSlot(l *leafNode, key []byte) int {
+	i, _ := t.searchNode(&l.nodeKeys, key, l.sharedPrefixRef)
 	return i
 }
 
-// childSlot returns the slot of the child whose subtree contains key, or would contain it.
-func (t *tree) childSlot(b *branch, key []byte) int {
-	i, found := t.search(&b.nodeKeys, key, 0)
+// findChildSlot returns the slot of the child whose subtree contains key, or would contain it.
+func (t *bPlusTree) findChildSlot(b *branchNode, key []byte) int {
+	i, found := t.searchNode(&b.nodeKeys, key, 0)
 	if !found && i > 0 {
 		i--
 	}
@@ -84,141 +84,141 @@ func (t *tree) childSlot(b *branch, key []byte) int {
 }
 
 // publish marks all changes so far as published.
-func (t *tree) publish() { t.batch++ }
+func (t *bPlusTree) publish() { t.batchNumber++ }
 
 // mutableLeaf returns a leaf for modification. On the first call in a batch, it saves the published live
 // bits.
-func (t *tree) mutableLeaf(node uint32) *leaf {
+func (t *bPlusTree) mutableLeaf(node uint32) *leafNode {
 	l := t.leaves.at(node)
-	if l.batch != t.batch {
-		l.publishedLive, l.batch = l.live, t.batch
+	if l.lastModifiedBatch != t.batchNumber {
+		l.publishedLiveKeyMask, l.lastModifiedBatch = l.liveKeyMask, t.batchNumber
 	}
 	return l
 }
 
 // mutableBranch is like mutableLeaf for a branch.
-func (t *tree) mutableBranch(node uint32) *branch {
+func (t *bPlusTree) mutableBranch(node uint32) *branchNode {
 	b := t.branches.at(node)
-	if b.batch != t.batch {
-		b.publishedLive, b.batch = b.live, t.batch
+	if b.lastModifiedBatch != t.batchNumber {
+		b.publishedLiveKeyCounts, b.lastModifiedBatch = b.liveKeyCounts, t.batchNumber
 	}
 	return b
 }
 
-// liveMask returns the bitmask of a leaf's live keys.
-func (t *tree) liveMask(l *leaf, at visibility) uint64 {
-	if at == publishedOnly && l.batch == t.batch {
-		return l.publishedLive
+// liveKeyMask returns the bitmask of a leaf's live keys.
+func (t *bPlusTree) liveKeyMask(l *leafNode, at countVisibility) uint64 {
+	if at == publishedOnly && l.lastModifiedBatch == t.batchNumber {
+		return l.publishedLiveKeyMask
 	}
-	return l.live
+	return l.liveKeyMask
 }
 
-// liveCounts returns the number of live keys under each child of a branch.
-func (t *tree) liveCounts(b *branch, at visibility) *[fanout]uint32 {
-	if at == publishedOnly && b.batch == t.batch {
-		return &b.publishedLive
+// liveKeyCounts returns the number of live keys under each child of a branch.
+func (t *bPlusTree) liveKeyCounts(b *branchNode, at countVisibility) *[fanout]uint32 {
+	if at == publishedOnly && b.lastModifiedBatch == t.batchNumber {
+		return &b.publishedLiveKeyCounts
 	}
-	return &b.live
+	return &b.liveKeyCounts
 }
 
-// rank returns the number of live keys less than key.
-func (t *tree) rank(key []byte, at visibility) int64 {
+// countLiveKeysBefore returns the number of live keys less than key.
+func (t *bPlusTree) countLiveKeysBefore(key []byte, at countVisibility) int64 {
 	var n int64
-	node := t.root
+	node := t.rootNodeID
 	for h := t.height; h > 0; h-- {
 		b := t.branches.at(node)
-		i := t.childSlot(b, key)
-		for _, c := range t.liveCounts(b, at)[:i] {
+		i := t.findChildSlot(b, key)
+		for _, c := range t.liveKeyCounts(b, at)[:i] {
 			n += int64(c)
 		}
-		node = b.children[i]
+		node = b.childNodeIDs[i]
 	}
 	l := t.leaves.at(node)
-	return n + int64(bits.OnesCount64(t.liveMask(l, at)&(1<<t.leafSlot(l, key)-1)))
+	return n + int64(bits.OnesCount64(t.liveKeyMask(l, at)&(1<<t.findLeafSlot(l, key)-1)))
 }
 
-// count returns the number of live keys in from <= key < to. A nil to is unbounded.
-func (t *tree) count(from, to []byte, at visibility) int64 {
+// countLiveKeys returns the number of live keys in from <= key < to. A nil to is unbounded.
+func (t *bPlusTree) countLiveKeys(from, to []byte, at countVisibility) int64 {
 	if to == nil {
-		return int64(t.liveUnder(t.root, t.height, at)) - t.rank(from, at)
+		return int64(t.countLiveKeysInSubtree(t.rootNodeID, t.height, at)) - t.countLiveKeysBefore(from, at)
 	}
 	if bytes.Compare(from, to) >= 0 {
 		return 0
 	}
-	return t.rank(to, at) - t.rank(from, at)
+	return t.countLiveKeysBefore(to, at) - t.countLiveKeysBefore(from, at)
 }
 
-func (t *tree) liveUnder(node uint32, height int, at visibility) uint32 {
+func (t *bPlusTree) countLiveKeysInSubtree(node uint32, height int, at countVisibility) uint32 {
 	if height == 0 {
-		return uint32(bits.OnesCount64(t.liveMask(t.leaves.at(node), at)))
+		return uint32(bits.OnesCount64(t.liveKeyMask(t.leaves.at(node), at)))
 	}
 	b := t.branches.at(node)
 	var n uint32
-	for _, c := range t.liveCounts(b, at)[:b.n] {
+	for _, c := range t.liveKeyCounts(b, at)[:b.keyCount] {
 		n += c
 	}
 	return n
 }
 
-// estimateUnder estimates the number of keys in from <= key < to under a node; nil is unbounded.
-func (t *tree) estimateUnder(node uint32, height int, from, to []byte) (n int) {
+// estimateKeysInSubtree estimates the number of keys in from <= key < to under a node; nil is unbounded.
+func (t *bPlusTree) estimateKeysInSubtree(node uint32, height int, from, to []byte) (n int) {
 	if height == 0 {
-		return bits.OnesCount64(t.slotMask(t.leaves.at(node), from, to))
+		return bits.OnesCount64(t.slotMaskForRange(t.leaves.at(node), from, to))
 	}
 	b := t.branches.at(node)
-	first, last := 0, int(b.n)-1
+	first, last := 0, int(b.keyCount)-1
 	if from != nil {
-		first = t.childSlot(b, from)
+		first = t.findChildSlot(b, from)
 	}
 	if to != nil {
-		last = t.childSlot(b, to)
+		last = t.findChildSlot(b, to)
 	}
 	if first >= last {
-		return t.estimateUnder(b.children[first], height-1, from, to)
+		return t.estimateKeysInSubtree(b.childNodeIDs[first], height-1, from, to)
 	}
 	if height == 1 {
 		n = (last - first - 1) * typicalLeafKeys
 	} else {
-		for _, child := range b.children[first+1 : last] {
-			n += t.estimateUnder(child, height-1, nil, nil)
+		for _, child := range b.childNodeIDs[first+1 : last] {
+			n += t.estimateKeysInSubtree(child, height-1, nil, nil)
 		}
 	}
-	return n + t.estimateUnder(b.children[first], height-1, from, nil) + t.estimateUnder(b.children[last], height-1, nil, to)
+	return n + t.estimateKeysInSubtree(b.childNodeIDs[first], height-1, from, nil) + t.estimateKeysInSubtree(b.childNodeIDs[last], height-1, nil, to)
 }
 
-func (t *tree) firstUnder(node uint32, height int) ID {
+func (t *bPlusTree) firstKeyInSubtree(node uint32, height int) KeyID {
 	if height == 0 {
-		return t.leaves.at(node).ids[0]
+		return t.leaves.at(node).keyIDs[0]
 	}
-	return t.branches.at(node).ids[0]
+	return t.branches.at(node).keyIDs[0]
 }
 
 // ascend calls fn, in order, for each key in from <= key < to until fn returns false. A nil to is unbounded.
 // Keys are compared with the bounds only in the outermost nodes.
-func (t *tree) ascend(from, to []byte, fn func(id ID, live bool) bool) {
+func (t *bPlusTree) ascend(from, to []byte, fn func(id KeyID, live bool) bool) {
 	if to == nil || bytes.Compare(from, to) < 0 {
-		t.ascendUnder(t.root, t.height, from, to, fn)
+		t.ascendSubtree(t.rootNodeID, t.height, from, to, fn)
 	}
 }
 
-func (t *tree) ascendUnder(node uint32, height int, from, to []byte, fn func(ID, bool) bool) bool {
+func (t *bPlusTree) ascendSubtree(node uint32, height int, from, to []byte, fn func(KeyID, bool) bool) bool {
 	if height == 0 {
 		return t.ascendLeaf(t.leaves.at(node), from, to, fn)
 	}
 	b := t.branches.at(node)
-	i, last := 0, int(b.n)-1
+	i, last := 0, int(b.keyCount)-1
 	if from != nil {
-		i = t.childSlot(b, from)
+		i = t.findChildSlot(b, from)
 	}
 	if to != nil {
-		last = t.childSlot(b, to)
+		last = t.findChildSlot(b, to)
 	}
 	for ; i <= last; i++ {
 		edge := to
 		if i < last {
 			edge = nil
 		}
-		if !t.ascendUnder(b.children[i], height-1, from, edge, fn) {
+		if !t.ascendSubtree(b.childNodeIDs[i], height-1, from, edge, fn) {
 			return false
 		}
 		from = nil
@@ -226,35 +226,35 @@ func (t *tree) ascendUnder(node uint32, height int, from, to []byte, fn func(ID,
 	return true
 }
 
-func (t *tree) ascendLeaf(l *leaf, from, to []byte, fn func(ID, bool) bool) bool {
-	i, end := 0, int(l.n)
+func (t *bPlusTree) ascendLeaf(l *leafNode, from, to []byte, fn func(KeyID, bool) bool) bool {
+	i, end := 0, int(l.keyCount)
 	if from != nil {
-		i = t.leafSlot(l, from)
+		i = t.findLeafSlot(l, from)
 	}
 	if to != nil {
-		end = t.leafSlot(l, to)
+		end = t.findLeafSlot(l, to)
 	}
 	for ; i < end; i++ {
-		if !fn(l.ids[i], l.live>>i&1 == 1) {
+		if !fn(l.keyIDs[i], l.liveKeyMask>>i&1 == 1) {
 			return false
 		}
 	}
 	return true
 }
 
-// setLive flips the live bit of a key, which must be in the tree and in the opposite state.
-func (t *tree) setLive(key []byte, live bool) {
-	node := t.root
+// setKeyLive flips the live bit of a key, which must be in the tree and in the opposite state.
+func (t *bPlusTree) setKeyLive(key []byte, live bool) {
+	node := t.rootNodeID
 	for h := t.height; h > 0; h-- {
 		b := t.mutableBranch(node)
-		i := t.childSlot(b, key)
+		i := t.findChildSlot(b, key)
 		if live {
-			b.live[i]++
+			b.liveKeyCounts[i]++
 		} else {
-			b.live[i]--
+			b.liveKeyCounts[i]--
 		}
-		node = b.children[i]
+		node = b.childNodeIDs[i]
 	}
 	l := t.mutableLeaf(node)
-	l.live ^= 1 << t.leafSlot(l, key)
+	l.liveKeyMask ^= 1 << t.findLeafSlot(l, key)
 }

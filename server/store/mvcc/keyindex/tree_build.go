@@ -3,61 +3,61 @@ package keyindex
 // treeBuilder bulk-loads an empty tree from ascending keys. It fills the nodes left to right, level by level,
 // without searching.
 type treeBuilder struct {
-	tree *tree
-	// level lists the nodes of the level being built, in order. currentLeaf is the leaf being filled.
-	level   []uint32
-	current *leaf
+	tree *bPlusTree
+	// levelNodeIDs lists the nodes of the level being built, in order. currentLeaf is the leaf being filled.
+	levelNodeIDs []uint32
+	currentLeaf  *leafNode
 }
 
-// add appends a key, which must be greater than all previous keys.
-func (b *treeBuilder) add(id ID, live bool) {
-	if b.current == nil || b.current.n == fanout {
+// addKey appends a key, which must be greater than all previous keys.
+func (b *treeBuilder) addKey(id KeyID, live bool) {
+	if b.currentLeaf == nil || b.currentLeaf.keyCount == fanout {
 		b.finishLeaf()
-		node := b.tree.root // the leaf of the empty tree
-		if b.current != nil {
-			node = b.tree.leaves.add()
+		node := b.tree.rootNodeID // the leaf of the empty tree
+		if b.currentLeaf != nil {
+			node = b.tree.leaves.allocate()
 		}
-		b.level, b.current = append(b.level, node), b.tree.leaves.at(node)
+		b.levelNodeIDs, b.currentLeaf = append(b.levelNodeIDs, node), b.tree.leaves.at(node)
 	}
-	l := b.current
-	l.ids[l.n] = id
+	l := b.currentLeaf
+	l.keyIDs[l.keyCount] = id
 	if live {
-		l.live |= 1 << l.n
+		l.liveKeyMask |= 1 << l.keyCount
 	}
-	l.n++
+	l.keyCount++
 }
 
 func (b *treeBuilder) finishLeaf() {
-	if b.current != nil {
-		b.tree.setSkip(&b.current.nodeKeys, b.tree.commonLen(&b.current.nodeKeys))
-		b.tree.setPrefix(b.current, b.tree.firstPrefix(b.current))
+	if b.currentLeaf != nil {
+		b.tree.setCommonPrefixLen(&b.currentLeaf.nodeKeys, b.tree.computeCommonPrefixLen(&b.currentLeaf.nodeKeys))
+		b.tree.setLeafPrefix(b.currentLeaf, b.tree.firstKeyPrefixRef(b.currentLeaf))
 	}
 }
 
-// finish builds the branch levels above the leaves.
-func (b *treeBuilder) finish() {
+// buildBranchLevels builds the branch levels above the leaves.
+func (b *treeBuilder) buildBranchLevels() {
 	b.finishLeaf()
 	t := b.tree
-	for len(b.level) > 1 {
-		above := b.level[:0] // may overwrite b.levelNodeIDs in place, because rest always stays ahead
-		for rest := b.level; len(rest) > 0; {
+	for len(b.levelNodeIDs) > 1 {
+		above := b.levelNodeIDs[:0] // may overwrite b.levelNodeIDs in place, because rest always stays ahead
+		for rest := b.levelNodeIDs; len(rest) > 0; {
 			n := min(len(rest), fanout)
-			node := t.branches.add()
+			node := t.branches.allocate()
 			t.fillBranch(t.branches.at(node), rest[:n])
 			rest = rest[n:]
 			above = append(above, node)
 		}
-		b.level = above
+		b.levelNodeIDs = above
 		t.height++
-		t.root = above[0]
+		t.rootNodeID = above[0]
 	}
 }
 
 // fillBranch sets the children of an empty branch. They must have the tree's current height.
-func (t *tree) fillBranch(b *branch, children []uint32) {
+func (t *bPlusTree) fillBranch(b *branchNode, children []uint32) {
 	for i, child := range children {
-		b.children[i], b.live[i], b.ids[i] = child, t.liveUnder(child, t.height, withStaged), t.firstUnder(child, t.height)
+		b.childNodeIDs[i], b.liveKeyCounts[i], b.keyIDs[i] = child, t.countLiveKeysInSubtree(child, t.height, includeStagedChanges), t.firstKeyInSubtree(child, t.height)
 	}
-	b.n = int32(len(children))
-	t.setSkip(&b.nodeKeys, t.commonLen(&b.nodeKeys))
+	b.keyCount = int32(len(children))
+	t.setCommonPrefixLen(&b.nodeKeys, t.computeCommonPrefixLen(&b.nodeKeys))
 }

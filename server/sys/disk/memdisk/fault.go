@@ -5,27 +5,27 @@ package memdisk
 func (m *FS) Crash() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.root.crash(m.rng)
-	m.locks = map[string]bool{}
-	m.generation++
-	m.crashed, m.crashIn, m.failSyncIn = false, -1, -1
+	m.root.simulateCrash(m.rng)
+	m.lockedPaths = map[string]bool{}
+	m.crashCount++
+	m.crashPointReached, m.opsUntilCrash, m.syncsUntilFailure = false, -1, -1
 }
 
-// CrashAfter sets a crash point. The given number of mutating operations (writes, syncs and directory
+// CrashAfterOperations sets a crash point. The given number of mutating operations (writes, syncs and directory
 // changes) succeed. The next one takes effect only partially and returns ErrCrashed, as do all later
 // operations until Crash is called. A negative number clears the crash point.
-func (m *FS) CrashAfter(operations int) {
+func (m *FS) CrashAfterOperations(operations int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.crashIn = operations
+	m.opsUntilCrash = operations
 }
 
-// FailSync lets the given number of Sync and SyncDir calls succeed, and makes the next one fail. A negative
+// FailSyncAfter lets the given number of Sync and SyncDir calls succeed, and makes the next one fail. A negative
 // number disables the fault.
-func (m *FS) FailSync(syncs int) {
+func (m *FS) FailSyncAfter(syncs int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.failSyncIn = syncs
+	m.syncsUntilFailure = syncs
 }
 
 // SetCapacity limits the total size of all files. Writes beyond the limit return ENOSPC. A negative size
@@ -33,18 +33,18 @@ func (m *FS) FailSync(syncs int) {
 func (m *FS) SetCapacity(sizeBytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.capacity = sizeBytes
+	m.capacityBytes = sizeBytes
 }
 
 // FlipBit corrupts one bit of a file. Bit 0 is the least significant bit of the first byte.
 func (m *FS) FlipBit(name string, bit int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	n, err := m.find("flip", name)
+	n, err := m.findInode("flip", name)
 	if err != nil {
 		return err
 	}
-	for _, data := range [][]byte{n.data, n.durable} {
+	for _, data := range [][]byte{n.data, n.durableData} {
 		if bit/8 < int64(len(data)) {
 			data[bit/8] ^= 1 << (bit % 8)
 		}
@@ -57,14 +57,14 @@ func (m *FS) FlipBit(name string, bit int64) error {
 func (m *FS) InjectBitRot(name string, bit int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	n, err := m.find("rot", name)
+	n, err := m.findInode("rot", name)
 	if err != nil {
 		return err
 	}
-	if n.rot == nil {
-		n.rot = map[int64]byte{}
+	if n.bitRotMaskByOffset == nil {
+		n.bitRotMaskByOffset = map[int64]byte{}
 	}
-	n.rot[bit/8] ^= 1 << (bit % 8)
+	n.bitRotMaskByOffset[bit/8] ^= 1 << (bit % 8)
 	return nil
 }
 
@@ -72,7 +72,7 @@ func (m *FS) InjectBitRot(name string, bit int64) error {
 func (m *FS) ClearBitRot() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.root.clearRot()
+	m.root.clearBitRot()
 }
 
 // Clone copies all files, but not the locks or pending faults. The copy uses its own seed.
@@ -81,59 +81,59 @@ func (m *FS) Clone(seed uint64) *FS {
 	defer m.mu.Unlock()
 	c := New(seed)
 	c.root = m.root.clone(map[*inode]*inode{})
-	c.capacity = m.capacity
+	c.capacityBytes = m.capacityBytes
 	return c
 }
 
-// Operations returns the number of mutating operations so far.
-func (m *FS) Operations() int {
+// OperationCount returns the number of mutating operations so far.
+func (m *FS) OperationCount() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.ops
+	return m.operationCount
 }
 
-// Syncs returns how many Sync and SyncDir calls have succeeded so far.
-func (m *FS) Syncs() int {
+// SyncCount returns how many Sync and SyncDir calls have succeeded so far.
+func (m *FS) SyncCount() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.syncs
+	return m.syncCount
 }
 
-// beginOp counts a mutating operation. If err is not nil, the operation must not happen. If crashErr is not
+// beginMutatingOp counts a mutating operation. If err is not nil, the operation must not happen. If crashErr is not
 // nil, the operation must happen without being synced, and then return crashErr.
-func (m *FS) beginOp() (crashErr, err error) {
-	if m.crashed {
+func (m *FS) beginMutatingOp() (crashErr, err error) {
+	if m.crashPointReached {
 		return nil, ErrCrashed
 	}
-	m.ops++
-	if m.crashIn == 0 {
-		m.crashed = true
+	m.operationCount++
+	if m.opsUntilCrash == 0 {
+		m.crashPointReached = true
 		return ErrCrashed, nil
 	}
-	if m.crashIn > 0 {
-		m.crashIn--
+	if m.opsUntilCrash > 0 {
+		m.opsUntilCrash--
 	}
 	return nil, nil
 }
 
-func (m *FS) syncFails() bool {
-	if m.failSyncIn == 0 {
-		m.failSyncIn = -1
+func (m *FS) shouldFailSync() bool {
+	if m.syncsUntilFailure == 0 {
+		m.syncsUntilFailure = -1
 		return true
 	}
-	if m.failSyncIn > 0 {
-		m.failSyncIn--
+	if m.syncsUntilFailure > 0 {
+		m.syncsUntilFailure--
 	}
-	m.syncs++
+	m.syncCount++
 	return false
 }
 
 // writableBytes returns how many of length bytes fit on the disk if they are written at offset.
 func (m *FS) writableBytes(n *inode, offset int64, length int) int {
-	if m.capacity < 0 {
+	if m.capacityBytes < 0 {
 		return length
 	}
-	free := max(0, m.capacity-m.root.sizeBytes())
+	free := max(0, m.capacityBytes-m.root.sizeBytes())
 	growth := offset + int64(length) - int64(len(n.data))
 	if growth <= free {
 		return length

@@ -6,40 +6,40 @@ import (
 	"syscall"
 )
 
-// file is an open file. It stays usable after a Rename or Remove, but not after a Crash.
-type file struct {
-	fs         *FS
-	node       *inode
-	name       string
-	generation int
-	closed     bool
+// fileHandle is an open file. It stays usable after a Rename or Remove, but not after a Crash.
+type fileHandle struct {
+	fs               *FS
+	inode            *inode
+	name             string
+	crashCountAtOpen int
+	closed           bool
 }
 
-func (f *file) usable() error {
+func (f *fileHandle) checkUsable() error {
 	switch {
-	case f.generation != f.fs.generation:
+	case f.crashCountAtOpen != f.fs.crashCount:
 		return ErrCrashed
 	case f.closed:
-		return pathError("use", f.name, fs.ErrClosed)
+		return newPathError("use", f.name, fs.ErrClosed)
 	}
 	return nil
 }
 
 // ReadAt implements disk.File.
-func (f *file) ReadAt(p []byte, offset int64) (int, error) {
+func (f *fileHandle) ReadAt(p []byte, offset int64) (int, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.usable(); err != nil {
+	if err := f.checkUsable(); err != nil {
 		return 0, err
 	}
-	if f.fs.crashed {
+	if f.fs.crashPointReached {
 		return 0, ErrCrashed
 	}
-	if offset >= int64(len(f.node.data)) {
+	if offset >= int64(len(f.inode.data)) {
 		return 0, io.EOF
 	}
-	n := copy(p, f.node.data[offset:])
-	for at, mask := range f.node.rot {
+	n := copy(p, f.inode.data[offset:])
+	for at, mask := range f.inode.bitRotMaskByOffset {
 		if i := at - offset; i >= 0 && i < int64(n) {
 			p[i] ^= mask
 		}
@@ -51,80 +51,80 @@ func (f *file) ReadAt(p []byte, offset int64) (int, error) {
 }
 
 // WriteAt implements disk.File. On a full disk it writes what fits.
-func (f *file) WriteAt(p []byte, offset int64) (int, error) {
+func (f *fileHandle) WriteAt(p []byte, offset int64) (int, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.usable(); err != nil {
+	if err := f.checkUsable(); err != nil {
 		return 0, err
 	}
-	crashErr, err := f.fs.beginOp()
+	crashErr, err := f.fs.beginMutatingOp()
 	if err != nil {
 		return 0, err
 	}
-	fits := f.fs.writableBytes(f.node, offset, len(p))
+	fits := f.fs.writableBytes(f.inode, offset, len(p))
 	if fits > 0 {
-		f.node.write(p[:fits], offset)
+		f.inode.write(p[:fits], offset)
 	}
 	if fits < len(p) {
-		return fits, pathError("write", f.name, syscall.ENOSPC)
+		return fits, newPathError("write", f.name, syscall.ENOSPC)
 	}
 	return fits, crashErr
 }
 
 // Truncate implements disk.File.
-func (f *file) Truncate(sizeBytes int64) error {
+func (f *fileHandle) Truncate(sizeBytes int64) error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.usable(); err != nil {
+	if err := f.checkUsable(); err != nil {
 		return err
 	}
-	crashErr, err := f.fs.beginOp()
+	crashErr, err := f.fs.beginMutatingOp()
 	if err != nil {
 		return err
 	}
-	f.node.resize(sizeBytes)
+	f.inode.resize(sizeBytes)
 	return crashErr
 }
 
 // SizeBytes implements disk.File.
-func (f *file) SizeBytes() (int64, error) {
+func (f *fileHandle) SizeBytes() (int64, error) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.usable(); err != nil {
+	if err := f.checkUsable(); err != nil {
 		return 0, err
 	}
-	return int64(len(f.node.data)), nil
+	return int64(len(f.inode.data)), nil
 }
 
 // Sync implements disk.File. If it fails, the written bytes are lost, as on Linux: they
 // can be read until the next crash, but a second sync succeeds without saving them.
-func (f *file) Sync() error {
+func (f *fileHandle) Sync() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	if err := f.usable(); err != nil {
+	if err := f.checkUsable(); err != nil {
 		return err
 	}
-	crashErr, err := f.fs.beginOp()
+	crashErr, err := f.fs.beginMutatingOp()
 	if err != nil {
 		return err
 	}
 	if crashErr != nil {
 		return crashErr // Crash decides how much of the sync took effect
 	}
-	if f.fs.syncFails() {
-		clear(f.node.dirty)
-		return pathError("sync", f.name, ErrSync)
+	if f.fs.shouldFailSync() {
+		clear(f.inode.dirtySectors)
+		return newPathError("sync", f.name, ErrInjectedSyncFailure)
 	}
-	f.node.sync()
+	f.inode.sync()
 	return nil
 }
 
 // Close implements disk.File.
-func (f *file) Close() error {
+func (f *fileHandle) Close() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if f.closed {
-		return pathError("close", f.name, fs.ErrClosed)
+		return newPathError("close", f.name, fs.ErrClosed)
 	}
 	f.closed = true
 	return nil

@@ -10,51 +10,51 @@ import (
 // inode is a file or a directory, with its current and its durable content.
 type inode struct {
 	// For a directory, these are the current entries, the durable entries, and the changes between the two.
-	names, durableNames map[string]*inode
-	pending             []dirOp
+	childByName, durableChildByName map[string]*inode
+	unsyncedDirChanges              []dirEntryChange
 
 	// For a file, these are the current bytes, the durable bytes, and the sectors that the next sync writes.
 	// Invariant: all other sectors are equal in both, unless a sync has failed.
-	data, durable []byte
-	dirty         map[int64]bool
-	// rot maps byte offsets to the bits that reads return inverted.
-	rot map[int64]byte
+	data, durableData []byte
+	dirtySectors      map[int64]bool
+	// bitRotMaskByOffset maps byte offsets to the bits that reads return inverted.
+	bitRotMaskByOffset map[int64]byte
 }
 
-// dirOp is a change to a directory. It removes an entry, adds one, or does both atomically.
-type dirOp struct {
-	drop, add string
-	node      *inode
+// dirEntryChange is a change to a directory. It removes an entry, adds one, or does both atomically.
+type dirEntryChange struct {
+	removedName, addedName string
+	addedInode             *inode
 }
 
-func newDir() *inode {
-	return &inode{names: map[string]*inode{}, durableNames: map[string]*inode{}}
+func newDirInode() *inode {
+	return &inode{childByName: map[string]*inode{}, durableChildByName: map[string]*inode{}}
 }
 
-func newFile() *inode { return &inode{dirty: map[int64]bool{}} }
+func newFileInode() *inode { return &inode{dirtySectors: map[int64]bool{}} }
 
-func (n *inode) isDir() bool { return n.names != nil }
+func (n *inode) isDir() bool { return n.childByName != nil }
 
-func (n *inode) change(op dirOp) {
-	op.applyTo(n.names)
-	n.pending = append(n.pending, op)
+func (n *inode) applyDirChange(op dirEntryChange) {
+	op.applyTo(n.childByName)
+	n.unsyncedDirChanges = append(n.unsyncedDirChanges, op)
 }
 
-func (op dirOp) applyTo(names map[string]*inode) {
-	if op.drop != "" {
-		delete(names, op.drop)
+func (op dirEntryChange) applyTo(names map[string]*inode) {
+	if op.removedName != "" {
+		delete(names, op.removedName)
 	}
-	if op.add != "" {
-		names[op.add] = op.node
+	if op.addedName != "" {
+		names[op.addedName] = op.addedInode
 	}
 }
 
-// commitPending makes the first count pending changes durable.
-func (n *inode) commitPending(count int) {
-	for _, op := range n.pending[:count] {
-		op.applyTo(n.durableNames)
+// persistDirChanges makes the first count pending changes durable.
+func (n *inode) persistDirChanges(count int) {
+	for _, op := range n.unsyncedDirChanges[:count] {
+		op.applyTo(n.durableChildByName)
 	}
-	n.pending = slices.Delete(n.pending, 0, count)
+	n.unsyncedDirChanges = slices.Delete(n.unsyncedDirChanges, 0, count)
 }
 
 func (n *inode) write(p []byte, offset int64) {
@@ -63,21 +63,21 @@ func (n *inode) write(p []byte, offset int64) {
 		n.resize(end)
 	}
 	copy(n.data[offset:], p)
-	n.markDirty(offset, end)
-	n.clearRotRange(offset, end)
+	n.markSectorsDirty(offset, end)
+	n.clearBitRotRange(offset, end)
 }
 
-// clearRotRange removes the bit rot of bytes that were overwritten or truncated.
-func (n *inode) clearRotRange(from, to int64) {
-	maps.DeleteFunc(n.rot, func(at int64, _ byte) bool { return at >= from && at < to })
+// clearBitRotRange removes the bit rot of bytes that were overwritten or truncated.
+func (n *inode) clearBitRotRange(from, to int64) {
+	maps.DeleteFunc(n.bitRotMaskByOffset, func(at int64, _ byte) bool { return at >= from && at < to })
 }
 
-// clearRot removes all bit rot from n and its descendants.
-func (n *inode) clearRot() {
-	n.rot = nil
-	for _, names := range []map[string]*inode{n.names, n.durableNames} {
+// clearBitRot removes all bit rot from n and its descendants.
+func (n *inode) clearBitRot() {
+	n.bitRotMaskByOffset = nil
+	for _, names := range []map[string]*inode{n.childByName, n.durableChildByName} {
 		for _, child := range names {
-			child.clearRot()
+			child.clearBitRot()
 		}
 	}
 }
@@ -86,53 +86,53 @@ func (n *inode) resize(sizeBytes int64) {
 	old := int64(len(n.data))
 	if sizeBytes <= old {
 		n.data = n.data[:sizeBytes]
-		n.markDirty(sizeBytes, old)
-		n.clearRotRange(sizeBytes, old)
+		n.markSectorsDirty(sizeBytes, old)
+		n.clearBitRotRange(sizeBytes, old)
 		return
 	}
 	n.data = slices.Grow(n.data, int(sizeBytes-old))[:sizeBytes]
 	clear(n.data[old:])
-	n.markDirty(old, sizeBytes)
+	n.markSectorsDirty(old, sizeBytes)
 }
 
-func (n *inode) markDirty(from, to int64) {
+func (n *inode) markSectorsDirty(from, to int64) {
 	for s := from / sectorBytes; s*sectorBytes < to; s++ {
-		n.dirty[s] = true
+		n.dirtySectors[s] = true
 	}
 }
 
 func (n *inode) sync() {
-	if len(n.durable) != len(n.data) {
+	if len(n.durableData) != len(n.data) {
 		resized := make([]byte, len(n.data))
-		copy(resized, n.durable)
-		n.durable = resized
+		copy(resized, n.durableData)
+		n.durableData = resized
 	}
-	for s := range n.dirty {
-		copy(sector(n.durable, s), sector(n.data, s))
+	for s := range n.dirtySectors {
+		copy(sectorData(n.durableData, s), sectorData(n.data, s))
 	}
-	clear(n.dirty)
+	clear(n.dirtySectors)
 }
 
-// crash puts n and its descendants into a state that a power failure could leave.
-func (n *inode) crash(rng *rand.Rand) {
+// simulateCrash puts n and its descendants into a state that a power failure could leave.
+func (n *inode) simulateCrash(rng *rand.Rand) {
 	if !n.isDir() {
-		n.crashFile(rng)
+		n.simulateFileCrash(rng)
 		return
 	}
-	n.commitPending(rng.IntN(len(n.pending) + 1))
-	n.pending = nil
-	n.names = maps.Clone(n.durableNames)
-	for _, name := range slices.Sorted(maps.Keys(n.names)) {
-		n.names[name].crash(rng)
+	n.persistDirChanges(rng.IntN(len(n.unsyncedDirChanges) + 1))
+	n.unsyncedDirChanges = nil
+	n.childByName = maps.Clone(n.durableChildByName)
+	for _, name := range slices.Sorted(maps.Keys(n.childByName)) {
+		n.childByName[name].simulateCrash(rng)
 	}
 }
 
-func (n *inode) crashFile(rng *rand.Rand) {
-	after := make([]byte, crashLength(rng, len(n.durable), len(n.data)))
-	copy(after, n.durable)
-	for _, s := range slices.Sorted(maps.Keys(n.dirty)) {
-		dst := sector(after, s)
-		switch src := sector(n.data, s); rng.IntN(5) {
+func (n *inode) simulateFileCrash(rng *rand.Rand) {
+	after := make([]byte, randomLengthAfterCrash(rng, len(n.durableData), len(n.data)))
+	copy(after, n.durableData)
+	for _, s := range slices.Sorted(maps.Keys(n.dirtySectors)) {
+		dst := sectorData(after, s)
+		switch src := sectorData(n.data, s); rng.IntN(5) {
 		case 0, 1: // the old bytes stay
 		case 2, 3:
 			copy(dst, src)
@@ -140,11 +140,11 @@ func (n *inode) crashFile(rng *rand.Rand) {
 			copy(dst, src[:rng.IntN(len(src)+1)])
 		}
 	}
-	n.data, n.durable = after, bytes.Clone(after)
-	clear(n.dirty)
+	n.data, n.durableData = after, bytes.Clone(after)
+	clear(n.dirtySectors)
 }
 
-func crashLength(rng *rand.Rand, durable, current int) int {
+func randomLengthAfterCrash(rng *rand.Rand, durable, current int) int {
 	lo, hi := min(durable, current), max(durable, current)
 	switch rng.IntN(3) {
 	case 0:
@@ -156,8 +156,8 @@ func crashLength(rng *rand.Rand, durable, current int) int {
 	}
 }
 
-// sector returns the part of data in sector s, which is empty beyond the end of data.
-func sector(data []byte, s int64) []byte {
+// sectorData returns the part of data in sector s, which is empty beyond the end of data.
+func sectorData(data []byte, s int64) []byte {
 	from := min(s*sectorBytes, int64(len(data)))
 	return data[from:min(from+sectorBytes, int64(len(data)))]
 }
@@ -166,19 +166,19 @@ func (n *inode) clone(seen map[*inode]*inode) *inode {
 	if c := seen[n]; c != nil {
 		return c
 	}
-	c := &inode{data: bytes.Clone(n.data), durable: bytes.Clone(n.durable), dirty: maps.Clone(n.dirty), rot: maps.Clone(n.rot)}
+	c := &inode{data: bytes.Clone(n.data), durableData: bytes.Clone(n.durableData), dirtySectors: maps.Clone(n.dirtySectors), bitRotMaskByOffset: maps.Clone(n.bitRotMaskByOffset)}
 	seen[n] = c
-	c.names, c.durableNames = cloneNames(n.names, seen), cloneNames(n.durableNames, seen)
-	for _, op := range n.pending {
-		if op.node != nil {
-			op.node = op.node.clone(seen)
+	c.childByName, c.durableChildByName = cloneDirEntries(n.childByName, seen), cloneDirEntries(n.durableChildByName, seen)
+	for _, op := range n.unsyncedDirChanges {
+		if op.addedInode != nil {
+			op.addedInode = op.addedInode.clone(seen)
 		}
-		c.pending = append(c.pending, op)
+		c.unsyncedDirChanges = append(c.unsyncedDirChanges, op)
 	}
 	return c
 }
 
-func cloneNames(names map[string]*inode, seen map[*inode]*inode) map[string]*inode {
+func cloneDirEntries(names map[string]*inode, seen map[*inode]*inode) map[string]*inode {
 	if names == nil {
 		return nil
 	}
@@ -191,7 +191,7 @@ func cloneNames(names map[string]*inode, seen map[*inode]*inode) map[string]*ino
 
 func (n *inode) sizeBytes() int64 {
 	total := int64(len(n.data))
-	for _, child := range n.names {
+	for _, child := range n.childByName {
 		total += child.sizeBytes()
 	}
 	return total

@@ -28,27 +28,27 @@ import (
 
 const sectorBytes = 512
 
-// ErrCrashed is returned by all operations between a crash point (see CrashAfter) and
+// ErrCrashed is returned by all operations between a crash point (see CrashAfterOperations) and
 // Crash, and by files that were opened before a Crash.
 var ErrCrashed = errors.New("memdisk: crashed")
 
-// ErrSync is the error that FailSync injects.
-var ErrSync = errors.New("memdisk: input/output error")
+// ErrInjectedSyncFailure is the error that FailSyncAfter injects.
+var ErrInjectedSyncFailure = errors.New("memdisk: input/output error")
 
 // FS is an in-memory file system. All methods are safe for concurrent use.
 type FS struct {
-	mu    sync.Mutex
-	rng   *rand.Rand
-	root  *inode
-	locks map[string]bool
+	mu          sync.Mutex
+	rng         *rand.Rand
+	root        *inode
+	lockedPaths map[string]bool
 
-	generation int  // counts crashes; handles from an earlier generation are invalid
-	crashed    bool // a crash point was reached; all operations fail until Crash
-	crashIn    int  // operations left until the crash point; negative if none is set
-	failSyncIn int  // syncs left until the one that fails; negative if none is set
-	capacity   int64
-	ops        int
-	syncs      int
+	crashCount        int  // counts crashes; handles from an earlier generation are invalid
+	crashPointReached bool // a crash point was reached; all operations fail until Crash
+	opsUntilCrash     int  // operations left until the crash point; negative if none is set
+	syncsUntilFailure int  // syncs left until the one that fails; negative if none is set
+	capacityBytes     int64
+	operationCount    int
+	syncCount         int
 }
 
 var _ disk.FS = (*FS)(nil)
@@ -56,12 +56,12 @@ var _ disk.FS = (*FS)(nil)
 // New returns an empty file system whose random faults are determined by seed.
 func New(seed uint64) *FS {
 	return &FS{
-		rng:        rand.New(rand.NewPCG(seed, 0x6d656d6469736b)),
-		root:       newDir(),
-		locks:      map[string]bool{},
-		crashIn:    -1,
-		failSyncIn: -1,
-		capacity:   -1,
+		rng:               rand.New(rand.NewPCG(seed, 0x6d656d6469736b)),
+		root:              newDirInode(),
+		lockedPaths:       map[string]bool{},
+		opsUntilCrash:     -1,
+		syncsUntilFailure: -1,
+		capacityBytes:     -1,
 	}
 }
 
@@ -69,42 +69,42 @@ func New(seed uint64) *FS {
 func (m *FS) Create(name string) (disk.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	crashErr, err := m.beginOp()
+	crashErr, err := m.beginMutatingOp()
 	if err != nil {
 		return nil, err
 	}
-	parentDir, base, err := m.parent("create", name)
+	parentDir, base, err := m.findParentDir("create", name)
 	if err != nil {
 		return nil, err
 	}
-	n := parentDir.names[base]
+	n := parentDir.childByName[base]
 	switch {
 	case n == nil:
-		n = newFile()
-		parentDir.change(dirOp{add: base, node: n})
+		n = newFileInode()
+		parentDir.applyDirChange(dirEntryChange{addedName: base, addedInode: n})
 	case n.isDir():
-		return nil, pathError("create", name, errors.New("is a directory"))
+		return nil, newPathError("create", name, errors.New("is a directory"))
 	default:
 		n.resize(0)
 	}
-	return &file{fs: m, node: n, name: name, generation: m.generation}, crashErr
+	return &fileHandle{fs: m, inode: n, name: name, crashCountAtOpen: m.crashCount}, crashErr
 }
 
 // Open implements disk.FS.
 func (m *FS) Open(name string) (disk.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.crashed {
+	if m.crashPointReached {
 		return nil, ErrCrashed
 	}
-	n, err := m.find("open", name)
+	n, err := m.findInode("open", name)
 	if err != nil {
 		return nil, err
 	}
 	if n.isDir() {
-		return nil, pathError("open", name, errors.New("is a directory"))
+		return nil, newPathError("open", name, errors.New("is a directory"))
 	}
-	return &file{fs: m, node: n, name: name, generation: m.generation}, nil
+	return &fileHandle{fs: m, inode: n, name: name, crashCountAtOpen: m.crashCount}, nil
 }
 
 // MkdirAll implements disk.FS. Like any other entry, a new directory is durable only after SyncDir of its
@@ -112,19 +112,19 @@ func (m *FS) Open(name string) (disk.File, error) {
 func (m *FS) MkdirAll(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	crashErr, err := m.beginOp()
+	crashErr, err := m.beginMutatingOp()
 	if err != nil {
 		return err
 	}
 	n := m.root
-	for _, part := range split(dir) {
-		child := n.names[part]
+	for _, part := range splitPath(dir) {
+		child := n.childByName[part]
 		if child == nil {
-			child = newDir()
-			n.change(dirOp{add: part, node: child})
+			child = newDirInode()
+			n.applyDirChange(dirEntryChange{addedName: part, addedInode: child})
 		}
 		if !child.isDir() {
-			return pathError("mkdir", dir, errors.New("not a directory"))
+			return newPathError("mkdir", dir, errors.New("not a directory"))
 		}
 		n = child
 	}
@@ -135,15 +135,15 @@ func (m *FS) MkdirAll(dir string) error {
 func (m *FS) List(dir string) ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.crashed {
+	if m.crashPointReached {
 		return nil, ErrCrashed
 	}
 	n, err := m.findDir("list", dir)
 	if err != nil {
 		return nil, err
 	}
-	names := make([]string, 0, len(n.names))
-	for name := range n.names {
+	names := make([]string, 0, len(n.childByName))
+	for name := range n.childByName {
 		names = append(names, name)
 	}
 	slices.Sort(names)
@@ -154,28 +154,28 @@ func (m *FS) List(dir string) ([]string, error) {
 func (m *FS) Rename(oldName, newName string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	crashErr, err := m.beginOp()
+	crashErr, err := m.beginMutatingOp()
 	if err != nil {
 		return err
 	}
-	n, err := m.find("rename", oldName)
+	n, err := m.findInode("rename", oldName)
 	if err != nil {
 		return err
 	}
-	from, oldBase, err := m.parent("rename", oldName)
+	from, oldBase, err := m.findParentDir("rename", oldName)
 	if err != nil {
 		return err
 	}
-	to, newBase, err := m.parent("rename", newName)
+	to, newBase, err := m.findParentDir("rename", newName)
 	if err != nil {
 		return err
 	}
 	if from == to {
-		to.change(dirOp{drop: oldBase, add: newBase, node: n})
+		to.applyDirChange(dirEntryChange{removedName: oldBase, addedName: newBase, addedInode: n})
 		return crashErr
 	}
-	to.change(dirOp{add: newBase, node: n})
-	from.change(dirOp{drop: oldBase})
+	to.applyDirChange(dirEntryChange{addedName: newBase, addedInode: n})
+	from.applyDirChange(dirEntryChange{removedName: oldBase})
 	return crashErr
 }
 
@@ -183,39 +183,39 @@ func (m *FS) Rename(oldName, newName string) error {
 func (m *FS) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	n, err := m.find("remove", name)
+	n, err := m.findInode("remove", name)
 	if err != nil {
 		return err
 	}
-	if len(n.names) > 0 {
-		return pathError("remove", name, errors.New("directory not empty"))
+	if len(n.childByName) > 0 {
+		return newPathError("remove", name, errors.New("directory not empty"))
 	}
-	return m.drop("remove", name)
+	return m.removeEntry("remove", name)
 }
 
 // RemoveAll implements disk.FS. A missing name is not an error.
 func (m *FS) RemoveAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, err := m.find("remove", name); err != nil {
+	if _, err := m.findInode("remove", name); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		return err
 	}
-	return m.drop("remove", name)
+	return m.removeEntry("remove", name)
 }
 
-func (m *FS) drop(op, name string) error {
-	crashErr, err := m.beginOp()
+func (m *FS) removeEntry(op, name string) error {
+	crashErr, err := m.beginMutatingOp()
 	if err != nil {
 		return err
 	}
-	parentDir, base, err := m.parent(op, name)
+	parentDir, base, err := m.findParentDir(op, name)
 	if err != nil {
 		return err
 	}
-	parentDir.change(dirOp{drop: base})
+	parentDir.applyDirChange(dirEntryChange{removedName: base})
 	return crashErr
 }
 
@@ -223,7 +223,7 @@ func (m *FS) drop(op, name string) error {
 func (m *FS) SyncDir(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	crashErr, err := m.beginOp()
+	crashErr, err := m.beginMutatingOp()
 	if err != nil {
 		return err
 	}
@@ -234,10 +234,10 @@ func (m *FS) SyncDir(dir string) error {
 	if crashErr != nil {
 		return crashErr // Crash decides how much of the sync took effect
 	}
-	if m.syncFails() {
-		return pathError("sync", dir, ErrSync)
+	if m.shouldFailSync() {
+		return newPathError("sync", dir, ErrInjectedSyncFailure)
 	}
-	n.commitPending(len(n.pending))
+	n.persistDirChanges(len(n.unsyncedDirChanges))
 	return nil
 }
 
@@ -245,67 +245,67 @@ func (m *FS) SyncDir(dir string) error {
 func (m *FS) Lock(name string) (io.Closer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.crashed {
+	if m.crashPointReached {
 		return nil, ErrCrashed
 	}
-	parentDir, base, err := m.parent("lock", name)
+	parentDir, base, err := m.findParentDir("lock", name)
 	if err != nil {
 		return nil, err
 	}
 	name = filepath.Clean(name)
-	if m.locks[name] {
+	if m.lockedPaths[name] {
 		return nil, fmt.Errorf("lock %s: %w", name, disk.ErrLocked)
 	}
-	if parentDir.names[base] == nil {
-		parentDir.change(dirOp{add: base, node: newFile()})
+	if parentDir.childByName[base] == nil {
+		parentDir.applyDirChange(dirEntryChange{addedName: base, addedInode: newFileInode()})
 	}
-	m.locks[name] = true
-	return &lock{fs: m, name: name, generation: m.generation}, nil
+	m.lockedPaths[name] = true
+	return &fileLock{fs: m, path: name, crashCountAtLock: m.crashCount}, nil
 }
 
-type lock struct {
-	fs         *FS
-	name       string
-	generation int
+type fileLock struct {
+	fs               *FS
+	path             string
+	crashCountAtLock int
 }
 
 // Close releases the lock, unless a crash has already released it.
-func (l *lock) Close() error {
+func (l *fileLock) Close() error {
 	l.fs.mu.Lock()
 	defer l.fs.mu.Unlock()
-	if l.generation == l.fs.generation {
-		delete(l.fs.locks, l.name)
+	if l.crashCountAtLock == l.fs.crashCount {
+		delete(l.fs.lockedPaths, l.path)
 	}
 	return nil
 }
 
-func (m *FS) find(op, name string) (*inode, error) {
+func (m *FS) findInode(op, name string) (*inode, error) {
 	n := m.root
-	for _, part := range split(name) {
-		if n = n.names[part]; n == nil {
-			return nil, pathError(op, name, fs.ErrNotExist)
+	for _, part := range splitPath(name) {
+		if n = n.childByName[part]; n == nil {
+			return nil, newPathError(op, name, fs.ErrNotExist)
 		}
 	}
 	return n, nil
 }
 
 func (m *FS) findDir(op, name string) (*inode, error) {
-	n, err := m.find(op, name)
+	n, err := m.findInode(op, name)
 	if err != nil {
 		return nil, err
 	}
 	if !n.isDir() {
-		return nil, pathError(op, name, errors.New("not a directory"))
+		return nil, newPathError(op, name, errors.New("not a directory"))
 	}
 	return n, nil
 }
 
-func (m *FS) parent(op, name string) (parentDir *inode, base string, err error) {
+func (m *FS) findParentDir(op, name string) (parentDir *inode, base string, err error) {
 	parentDir, err = m.findDir(op, filepath.Dir(filepath.Clean(name)))
 	return parentDir, filepath.Base(name), err
 }
 
-func split(name string) []string {
+func splitPath(name string) []string {
 	name = filepath.ToSlash(filepath.Clean(name))
 	if name == "." {
 		return nil
@@ -313,6 +313,6 @@ func split(name string) []string {
 	return strings.FieldsFunc(name, func(r rune) bool { return r == '/' })
 }
 
-func pathError(op, name string, err error) error {
+func newPathError(op, name string, err error) error {
 	return &fs.PathError{Op: op, Path: name, Err: err}
 }

@@ -119,7 +119,7 @@ func TestCrashPointStopsEverything(t *testing.T) {
 	d := memdisk.New(7)
 	f := write(t, d, "/f", "abc")
 	must(t, d.SyncDir("/"))
-	d.CrashAfter(1)
+	d.CrashAfterOperations(1)
 	_, err := f.WriteAt([]byte("ABC"), 0)
 	must(t, err)
 	if err := f.Sync(); !errors.Is(err, memdisk.ErrCrashed) {
@@ -140,8 +140,8 @@ func TestFailedSyncLosesBytesPermanently(t *testing.T) {
 	must(t, d.SyncDir("/"))
 	_, err := f.WriteAt([]byte("ABC"), 0)
 	must(t, err)
-	d.FailSync(0)
-	if err := f.Sync(); !errors.Is(err, memdisk.ErrSync) {
+	d.FailSyncAfter(0)
+	if err := f.Sync(); !errors.Is(err, memdisk.ErrInjectedSyncFailure) {
 		t.Fatalf("sync: %v", err)
 	}
 	must(t, f.Sync()) // succeeds without saving anything

@@ -15,7 +15,7 @@ func Engines() []string {
 	if *engineFlag != "" {
 		return []string{*engineFlag}
 	}
-	if rocksdb.Built {
+	if rocksdb.IsCompiledIn {
 		return []string{config.EngineRocksDB, config.EngineMemory}
 	}
 	return []string{config.EngineMemory}

@@ -9,66 +9,66 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Call is a unary RPC. It can be reused after it has finished.
-type Call struct {
+// UnaryCall is a unary RPC. It can be reused after it has finished.
+type UnaryCall struct {
 	Method         string // "/package.Service/Method"
 	Request, Reply proto.Message
-	// Done is called once, on the connection's reader goroutine. It may start other calls, and must not
+	// OnDone is called once, on the connection's reader goroutine. It may start other calls, and must not
 	// block.
-	Done func(error)
+	OnDone func(error)
 
-	c        *Conn
-	exchange exchange
-	body     []byte
+	conn         *Conn
+	http2Stream  http2Stream
+	responseBody []byte
 }
 
-// Start sends the call's request. If it returns an error, nothing was started and OnDone will not be called.
-func (c *Conn) Start(call *Call) error {
-	call.c, call.body = c, call.body[:0]
-	call.exchange.method, call.exchange.handler = call.Method, call
-	return c.begin(&call.exchange, call.Request, true)
+// StartCall sends the call's request. If it returns an error, nothing was started and OnDone will not be called.
+func (c *Conn) StartCall(call *UnaryCall) error {
+	call.conn, call.responseBody = c, call.responseBody[:0]
+	call.http2Stream.method, call.http2Stream.handler = call.Method, call
+	return c.startStream(&call.http2Stream, call.Request, true)
 }
 
-func (call *Call) deliver(b []byte) {
-	x := &call.exchange
-	if len(call.body)+len(b) <= maxResponseBytes { // an oversized response is truncated and fails to decode
-		call.body = append(call.body, b...)
+func (call *UnaryCall) onResponseData(b []byte) {
+	x := &call.http2Stream
+	if len(call.responseBody)+len(b) <= maxResponseBytes { // an oversized response is truncated and fails to decode
+		call.responseBody = append(call.responseBody, b...)
 	}
-	if x.unackedBytes += len(b); x.unackedBytes >= call.c.opt.StreamWindow/2 {
-		call.c.sendWindowUpdate(x.id, &x.unackedBytes)
+	if x.bytesSinceWindowUpdate += len(b); x.bytesSinceWindowUpdate >= call.conn.opts.StreamRecvWindowBytes/2 {
+		call.conn.sendWindowUpdate(x.id, &x.bytesSinceWindowUpdate)
 	}
 }
 
-func (call *Call) finish(err error) {
+func (call *UnaryCall) onFinished(err error) {
 	if err == nil {
-		err = call.decode()
+		err = call.decodeResponse()
 	}
-	if cap(call.body) > maxReusedBufferBytes {
-		call.body = nil
+	if cap(call.responseBody) > maxReusedBufferBytes {
+		call.responseBody = nil
 	}
-	call.Done(err)
+	call.OnDone(err)
 }
 
-func (call *Call) decode() error {
-	n, err := messageLength(call.body)
+func (call *UnaryCall) decodeResponse() error {
+	n, err := parseMessageLength(call.responseBody)
 	if err != nil {
 		return err
 	}
-	if n < 0 || n != len(call.body)-messagePrefixBytes {
-		return status.Errorf(codes.Internal, "the response's %d bytes are not exactly one message", len(call.body))
+	if n < 0 || n != len(call.responseBody)-messagePrefixBytes {
+		return status.Errorf(codes.Internal, "the response's %d bytes are not exactly one message", len(call.responseBody))
 	}
-	return decode(call.body[messagePrefixBytes:], call.Reply)
+	return decodeMessage(call.responseBody[messagePrefixBytes:], call.Reply)
 }
 
-func decode(b []byte, m proto.Message) error {
+func decodeMessage(b []byte, m proto.Message) error {
 	if err := proto.Unmarshal(b, m); err != nil {
 		return status.Errorf(codes.Internal, "decode the response: %v", err)
 	}
 	return nil
 }
 
-// messageLength returns the length from a gRPC message prefix, or -1 if the prefix is incomplete.
-func messageLength(b []byte) (int, error) {
+// parseMessageLength returns the length from a gRPC message prefix, or -1 if the prefix is incomplete.
+func parseMessageLength(b []byte) (int, error) {
 	if len(b) < messagePrefixBytes {
 		return -1, nil
 	}
@@ -85,8 +85,8 @@ func messageLength(b []byte) (int, error) {
 // Invoke performs a unary RPC and waits until it finishes or ctx is canceled.
 func (c *Conn) Invoke(ctx context.Context, method string, request, reply proto.Message) error {
 	done := make(chan error, 1)
-	call := &Call{Method: method, Request: request, Reply: reply, Done: func(err error) { done <- err }}
-	if err := c.Start(call); err != nil {
+	call := &UnaryCall{Method: method, Request: request, Reply: reply, OnDone: func(err error) { done <- err }}
+	if err := c.StartCall(call); err != nil {
 		return err
 	}
 	select {
@@ -94,11 +94,11 @@ func (c *Conn) Invoke(ctx context.Context, method string, request, reply proto.M
 		return err
 	case <-ctx.Done():
 		c.mu.Lock()
-		live := c.active[call.exchange.id] == &call.exchange
+		live := c.openStreamByID[call.http2Stream.id] == &call.http2Stream
 		if live {
-			c.abort(&call.exchange)
+			c.resetStream(&call.http2Stream)
 		} else {
-			c.queued = without(c.queued, &call.exchange)
+			c.streamsAwaitingOpen = removeStreamFromList(c.streamsAwaitingOpen, &call.http2Stream)
 		}
 		c.unlockAndFlush()
 		return status.FromContextError(ctx.Err()).Err()

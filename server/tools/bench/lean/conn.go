@@ -19,10 +19,10 @@ import (
 
 // HTTP/2 defaults, which apply until the peer's SETTINGS frame overrides them.
 const (
-	initialWindow    = 65_535
-	initialMaxFrame  = 16_384
-	initialTableSize = 4_096
-	maxWindow        = 1<<31 - 1
+	initialWindowBytes     = 65_535
+	initialMaxFrameBytes   = 16_384
+	initialHPACKTableBytes = 4_096
+	maxWindowBytes         = 1<<31 - 1
 )
 
 const (
@@ -40,82 +40,82 @@ type Options struct {
 	TLS *tls.Config // nil disables TLS
 	// Authority is the :authority header of all requests. It defaults to the dialed address.
 	Authority string
-	// StreamWindow and ConnWindow are the flow control windows for receiving, in bytes.
-	StreamWindow, ConnWindow int
+	// StreamRecvWindowBytes and ConnRecvWindowBytes are the flow control windows for receiving, in bytes.
+	StreamRecvWindowBytes, ConnRecvWindowBytes int
 }
 
 // Conn is an HTTP/2 connection to a gRPC server. It is safe for concurrent use.
 type Conn struct {
-	nc   net.Conn
-	opt  Options
-	wake chan struct{} // signaled when writeBuf may have data
-	stop chan struct{} // closed when closeErr is set
-	// settingsReceived is closed when the server's first SETTINGS frame arrives.
-	settingsReceived chan struct{}
-	goroutines       sync.WaitGroup
+	netConn      net.Conn
+	opts         Options
+	wakeWriterCh chan struct{} // signaled when writeBuf may have data
+	stopCh       chan struct{} // closed when closeErr is set
+	// settingsReceivedCh is closed when the server's first SETTINGS frame arrives.
+	settingsReceivedCh chan struct{}
+	ioWaitGroup        sync.WaitGroup
 
 	mu sync.Mutex
 	// writeBuf holds the frames that the writer has not picked up yet. While flushDeferred is set, the reader
 	// will wake the writer, so no other goroutine needs to.
-	out           []byte
+	writeBuf      []byte
 	flushDeferred bool
-	// err is the reason that the connection accepts no more calls. It is set only once.
-	err     error
-	headers headerCache
-	nextID  uint32
-	// active holds the open streams by stream ID.
-	active map[uint32]*exchange
+	// closeErr is the reason that the connection accepts no more calls. It is set only once.
+	closeErr     error
+	headerCache  requestHeaderCache
+	nextStreamID uint32
+	// openStreamByID holds the open streams by stream ID.
+	openStreamByID map[uint32]*http2Stream
 	// streamsAwaitingOpen holds the streams that are waiting for the server's limit on concurrent streams,
 	// and streamsAwaitingWindow those that are waiting for flow control. A stream is in each list at most
 	// once.
-	queued, blocked []*exchange
-	sendWindow      int64 // the connection's send window
-	peer            peerSettings
+	streamsAwaitingOpen, streamsAwaitingWindow []*http2Stream
+	sendWindowBytes                            int64 // the connection's send window
+	peerSettings                               peerSettings
 }
 
 // peerSettings are the server's HTTP/2 settings.
 type peerSettings struct {
-	window     int64
-	maxFrame   int
-	maxStreams uint32
+	initialWindowBytes   int64
+	maxFrameBytes        int
+	maxConcurrentStreams uint32
 }
 
 // Dial connects to host:port.
 func Dial(ctx context.Context, addr string, opt Options) (*Conn, error) {
-	if opt.StreamWindow == 0 {
-		opt.StreamWindow = 1 << 20
+	if opt.StreamRecvWindowBytes == 0 {
+		opt.StreamRecvWindowBytes = 1 << 20
 	}
-	if opt.ConnWindow == 0 {
-		opt.ConnWindow = 16 << 20
+	if opt.ConnRecvWindowBytes == 0 {
+		opt.ConnRecvWindowBytes = 16 << 20
 	}
 	nc, err := dial(ctx, addr, opt.TLS)
 	if err != nil {
 		return nil, err
 	}
 	c := &Conn{
-		nc: nc, opt: opt,
-		wake: make(chan struct{}, 1), stop: make(chan struct{}), settingsReceived: make(chan struct{}),
-		active: map[uint32]*exchange{}, nextID: 1, sendWindow: initialWindow,
-		peer: peerSettings{window: initialWindow, maxFrame: initialMaxFrame, maxStreams: maxStreamID},
+		netConn: nc, opts: opt,
+		wakeWriterCh: make(chan struct{}, 1), stopCh: make(chan struct{}), settingsReceivedCh: make(chan struct{}),
+		openStreamByID: map[uint32]*http2Stream{}, nextStreamID: 1, sendWindowBytes: initialWindowBytes,
+		peerSettings: peerSettings{initialWindowBytes: initialWindowBytes, maxFrameBytes: initialMaxFrameBytes, maxConcurrentStreams: maxStreamID},
 	}
 	authority := opt.Authority
 	if authority == "" {
 		authority = addr
 	}
-	c.headers.init(authority, opt.TLS != nil)
+	c.headerCache.init(authority, opt.TLS != nil)
 	c.writePreface()
-	r := &reader{c: c, buffered: bufio.NewReaderSize(nc, readBufferBytes)}
-	r.framer = http2.NewFramer(nil, r.buffered)
+	r := &connReader{conn: c, bufReader: bufio.NewReaderSize(nc, readBufferBytes)}
+	r.framer = http2.NewFramer(nil, r.bufReader)
 	r.framer.SetReuseFrames()
-	r.hpackDecoder = hpack.NewDecoder(initialTableSize, r.onHeaderField)
-	c.goroutines.Go(c.writeLoop)
-	c.goroutines.Go(r.run)
+	r.hpackDecoder = hpack.NewDecoder(initialHPACKTableBytes, r.onHeaderField)
+	c.ioWaitGroup.Go(c.writeLoop)
+	c.ioWaitGroup.Go(r.run)
 	c.wakeWriter()
 	select {
-	case <-c.settingsReceived: // earlier calls could exceed the server's limit on concurrent streams
+	case <-c.settingsReceivedCh: // earlier calls could exceed the server's limit on concurrent streams
 		return c, nil
-	case <-c.stop:
-		err = c.err
+	case <-c.stopCh:
+		err = c.closeErr
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
@@ -142,13 +142,13 @@ func dial(ctx context.Context, addr string, config *tls.Config) (net.Conn, error
 
 // writePreface appends the connection preface and the initial frames to writeBuf.
 func (c *Conn) writePreface() {
-	c.out = append(c.out, http2.ClientPreface...)
+	c.writeBuf = append(c.writeBuf, http2.ClientPreface...)
 	c.writeFrame(func(fr *http2.Framer) error {
 		return fr.WriteSettings(
 			http2.Setting{ID: http2.SettingEnablePush, Val: 0},
-			http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(c.opt.StreamWindow)})
+			http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(c.opts.StreamRecvWindowBytes)})
 	})
-	if more := c.opt.ConnWindow - initialWindow; more > 0 {
+	if more := c.opts.ConnRecvWindowBytes - initialWindowBytes; more > 0 {
 		c.writeFrame(func(fr *http2.Framer) error { return fr.WriteWindowUpdate(0, uint32(more)) })
 	}
 }
@@ -156,46 +156,46 @@ func (c *Conn) writePreface() {
 // writeFrame appends a frame to writeBuf using http2.Framer, which is too slow for the hot path. The caller
 // must hold mu.
 func (c *Conn) writeFrame(write func(*http2.Framer) error) {
-	b := bytes.NewBuffer(c.out)
+	b := bytes.NewBuffer(c.writeBuf)
 	if err := write(http2.NewFramer(b, nil)); err != nil {
 		panic(err) // writing to a buffer fails only if the frame is invalid
 	}
-	c.out = b.Bytes()
+	c.writeBuf = b.Bytes()
 }
 
 // Close fails all pending calls and waits for the reader and writer goroutines to exit.
 func (c *Conn) Close() error {
-	c.fail(status.Error(codes.Canceled, "the connection was closed"))
-	c.goroutines.Wait()
+	c.closeWithError(status.Error(codes.Canceled, "the connection was closed"))
+	c.ioWaitGroup.Wait()
 	return nil
 }
 
-// fail closes the connection and fails all its streams with err.
-func (c *Conn) fail(err error) {
+// closeWithError closes the connection and fails all its streams with err.
+func (c *Conn) closeWithError(err error) {
 	c.mu.Lock()
 	if c.isStopped() {
 		c.mu.Unlock()
 		return
 	}
-	if c.err == nil {
-		c.err = err
+	if c.closeErr == nil {
+		c.closeErr = err
 	}
-	close(c.stop)
-	ended := c.queued
-	for _, x := range c.active {
+	close(c.stopCh)
+	ended := c.streamsAwaitingOpen
+	for _, x := range c.openStreamByID {
 		ended = append(ended, x)
 	}
-	c.queued, c.blocked, c.active = nil, nil, map[uint32]*exchange{}
+	c.streamsAwaitingOpen, c.streamsAwaitingWindow, c.openStreamByID = nil, nil, map[uint32]*http2Stream{}
 	c.mu.Unlock()
-	_ = c.nc.Close()
+	_ = c.netConn.Close()
 	for _, x := range ended {
-		x.handler.finish(err)
+		x.handler.onFinished(err)
 	}
 }
 
 func (c *Conn) isStopped() bool {
 	select {
-	case <-c.stop:
+	case <-c.stopCh:
 		return true
 	default:
 		return false
@@ -205,7 +205,7 @@ func (c *Conn) isStopped() bool {
 // wakeWriter wakes the writer goroutine.
 func (c *Conn) wakeWriter() {
 	select {
-	case c.wake <- struct{}{}:
+	case c.wakeWriterCh <- struct{}{}:
 	default:
 	}
 }
@@ -215,17 +215,17 @@ func (c *Conn) writeLoop() {
 	var spare []byte
 	for {
 		select {
-		case <-c.wake:
-		case <-c.stop:
+		case <-c.wakeWriterCh:
+		case <-c.stopCh:
 			return
 		}
 		runtime.Gosched() // let other goroutines add their frames to this write
 		c.mu.Lock()
-		b := c.out
-		c.out = spare[:0]
+		b := c.writeBuf
+		c.writeBuf = spare[:0]
 		c.mu.Unlock()
-		if _, err := c.nc.Write(b); err != nil {
-			c.fail(transportError("write", err))
+		if _, err := c.netConn.Write(b); err != nil {
+			c.closeWithError(newTransportError("write", err))
 			return
 		}
 		if spare = b; cap(b) > maxReusedBufferBytes {
@@ -234,8 +234,8 @@ func (c *Conn) writeLoop() {
 	}
 }
 
-// transportError returns the error for all calls on a failed connection.
-func transportError(what string, err error) error {
+// newTransportError returns the error for all calls on a failed connection.
+func newTransportError(what string, err error) error {
 	if s := new(net.OpError); errors.As(err, &s) {
 		err = s.Err // drop the addresses, so that equal errors have equal messages
 	}

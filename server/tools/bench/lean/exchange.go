@@ -22,61 +22,61 @@ const (
 // responseHandler is the UnaryCall or Stream that receives an HTTP/2 stream's response. Its methods are
 // called on the reader goroutine.
 type responseHandler interface {
-	// deliver receives bytes of the response body. The caller holds Conn.mu.
-	deliver(b []byte)
-	// finish is called once with the result. The caller holds no lock.
-	finish(err error)
+	// onResponseData receives bytes of the response body. The caller holds Conn.mu.
+	onResponseData(b []byte)
+	// onFinished is called once with the result. The caller holds no lock.
+	onFinished(err error)
 }
 
 // http2Stream is one HTTP/2 stream: a request and its response. Conn.mu guards all fields except the first
 // two, which are immutable while the stream is in use.
-type exchange struct {
+type http2Stream struct {
 	method  string
 	handler responseHandler
 
-	id            uint32 // stream ID; 0 until the stream is opened
-	sendWindow    int64  // the stream's send window
-	unsent        []byte // request bytes not sent yet; if an open stream has any, it is in Conn.streamsAwaitingWindow
-	sendClosed    bool   // no more request data follows unsentData
-	sentEndStream bool
-	unackedBytes  int // received bytes not yet returned in a WINDOW_UPDATE
-	status        responseStatus
+	id                     uint32 // stream ID; 0 until the stream is opened
+	sendWindowBytes        int64  // the stream's send window
+	unsentData             []byte // request bytes not sent yet; if an open stream has any, it is in Conn.streamsAwaitingWindow
+	sendClosed             bool   // no more request data follows unsentData
+	sentEndStream          bool
+	bytesSinceWindowUpdate int // received bytes not yet returned in a WINDOW_UPDATE
+	responseStatus         responseStatus
 }
 
-var errNoMoreIDs = status.Error(codes.Unavailable, "the connection has run out of stream IDs")
+var errStreamIDsExhausted = status.Error(codes.Unavailable, "the connection has run out of stream IDs")
 
 // responseStatus holds the status fields from a response's headers and trailers.
 type responseStatus struct {
-	httpStatus string // :status
-	code       string // grpc-status
-	message    string // grpc-message
+	httpStatus  string // :status
+	grpcStatus  string // grpc-status
+	grpcMessage string // grpc-message
 }
 
 // startStream opens the stream and sends its first message. last indicates that no other message follows. If
 // startStream returns an error, nothing was sent and onFinished will not be called.
-func (c *Conn) begin(x *exchange, m proto.Message, last bool) error {
+func (c *Conn) startStream(x *http2Stream, m proto.Message, last bool) error {
 	c.mu.Lock()
-	if c.err != nil {
-		err := c.err
+	if c.closeErr != nil {
+		err := c.closeErr
 		c.mu.Unlock()
 		return err
 	}
 	x.sendClosed = last
-	if len(c.queued) > 0 || uint32(len(c.active)) >= c.peer.maxStreams {
-		body, err := appendMessage(x.unsent[:0], m)
-		if x.unsent = body; err == nil {
-			c.queued = append(c.queued, x)
+	if len(c.streamsAwaitingOpen) > 0 || uint32(len(c.openStreamByID)) >= c.peerSettings.maxConcurrentStreams {
+		body, err := appendGRPCMessage(x.unsentData[:0], m)
+		if x.unsentData = body; err == nil {
+			c.streamsAwaitingOpen = append(c.streamsAwaitingOpen, x)
 		}
 		c.mu.Unlock()
 		return err
 	}
-	if err := c.open(x); err != nil {
+	if err := c.openStream(x); err != nil {
 		c.mu.Unlock()
 		return err
 	}
 	err := c.sendMessage(x, m)
 	if err != nil {
-		c.abort(x)
+		c.resetStream(x)
 	}
 	c.unlockAndFlush()
 	return err
@@ -84,68 +84,68 @@ func (c *Conn) begin(x *exchange, m proto.Message, last bool) error {
 
 // unlockAndFlush releases mu and wakes the writer if there are frames to send.
 func (c *Conn) unlockAndFlush() {
-	wake := !c.flushDeferred && len(c.out) > 0
+	wake := !c.flushDeferred && len(c.writeBuf) > 0
 	c.mu.Unlock()
 	if wake {
 		c.wakeWriter()
 	}
 }
 
-// open assigns a stream ID and sends the request headers. The caller must hold mu.
-func (c *Conn) open(x *exchange) error {
-	if c.nextID > maxStreamID {
-		return errNoMoreIDs
+// openStream assigns a stream ID and sends the request headers. The caller must hold mu.
+func (c *Conn) openStream(x *http2Stream) error {
+	if c.nextStreamID > maxStreamID {
+		return errStreamIDsExhausted
 	}
-	x.id, x.sendWindow, x.sentEndStream, x.unackedBytes, x.status = c.nextID, c.peer.window, false, 0, responseStatus{}
-	c.nextID += 2
-	c.active[x.id] = x
-	block := c.headers.block(x.method)
-	c.out = appendFrameHeader(c.out, len(block), http2.FrameHeaders, http2.FlagHeadersEndHeaders, x.id)
-	c.out = append(c.out, block...)
+	x.id, x.sendWindowBytes, x.sentEndStream, x.bytesSinceWindowUpdate, x.responseStatus = c.nextStreamID, c.peerSettings.initialWindowBytes, false, 0, responseStatus{}
+	c.nextStreamID += 2
+	c.openStreamByID[x.id] = x
+	block := c.headerCache.headerBlockFor(x.method)
+	c.writeBuf = appendFrameHeader(c.writeBuf, len(block), http2.FrameHeaders, http2.FlagHeadersEndHeaders, x.id)
+	c.writeBuf = append(c.writeBuf, block...)
 	return nil
 }
 
 // sendMessage sends m on an open stream. If the flow control windows are too small, it buffers the remainder
 // and adds the stream to streamsAwaitingWindow. The caller must hold mu.
-func (c *Conn) sendMessage(x *exchange, m proto.Message) error {
-	start := len(c.out)
-	if len(x.unsent) > 0 {
-		body, err := appendMessage(x.unsent, m)
-		x.unsent = body
+func (c *Conn) sendMessage(x *http2Stream, m proto.Message) error {
+	start := len(c.writeBuf)
+	if len(x.unsentData) > 0 {
+		body, err := appendGRPCMessage(x.unsentData, m)
+		x.unsentData = body
 		return err
 	}
-	c.out = appendFrameHeader(c.out, 0, http2.FrameData, 0, x.id)
-	out, err := appendMessage(c.out, m)
+	c.writeBuf = appendFrameHeader(c.writeBuf, 0, http2.FrameData, 0, x.id)
+	out, err := appendGRPCMessage(c.writeBuf, m)
 	if err != nil {
-		c.out = out[:start]
+		c.writeBuf = out[:start]
 		return err
 	}
-	c.out = out
+	c.writeBuf = out
 	n := len(out) - start - frameHeaderBytes
-	if n <= c.peer.maxFrame && int64(n) <= min(c.sendWindow, x.sendWindow) {
-		putLength(out[start:], n)
+	if n <= c.peerSettings.maxFrameBytes && int64(n) <= min(c.sendWindowBytes, x.sendWindowBytes) {
+		putFrameLength(out[start:], n)
 		if x.sendClosed {
 			out[start+4] = byte(http2.FlagDataEndStream)
 			x.sentEndStream = true
 		}
-		c.sendWindow -= int64(n)
-		x.sendWindow -= int64(n)
+		c.sendWindowBytes -= int64(n)
+		x.sendWindowBytes -= int64(n)
 		return nil
 	}
-	x.unsent = append(x.unsent[:0], out[start+frameHeaderBytes:]...)
-	c.out = out[:start]
-	if c.sendBuffered(x) {
-		c.blocked = append(c.blocked, x)
+	x.unsentData = append(x.unsentData[:0], out[start+frameHeaderBytes:]...)
+	c.writeBuf = out[:start]
+	if c.sendUnsentData(x) {
+		c.streamsAwaitingWindow = append(c.streamsAwaitingWindow, x)
 	}
 	return nil
 }
 
-// sendBuffered sends as much of the unsent body as flow control allows, and reports whether any is left. The
+// sendUnsentData sends as much of the unsent body as flow control allows, and reports whether any is left. The
 // caller must hold mu.
-func (c *Conn) sendBuffered(x *exchange) bool {
+func (c *Conn) sendUnsentData(x *http2Stream) bool {
 	for !x.sentEndStream {
-		n := int(min(int64(len(x.unsent)), int64(c.peer.maxFrame), max(0, min(c.sendWindow, x.sendWindow))))
-		last := n == len(x.unsent)
+		n := int(min(int64(len(x.unsentData)), int64(c.peerSettings.maxFrameBytes), max(0, min(c.sendWindowBytes, x.sendWindowBytes))))
+		last := n == len(x.unsentData)
 		if n == 0 && !last {
 			return true
 		}
@@ -156,55 +156,55 @@ func (c *Conn) sendBuffered(x *exchange) bool {
 		if last && x.sendClosed {
 			flags, x.sentEndStream = http2.FlagDataEndStream, true
 		}
-		c.out = append(appendFrameHeader(c.out, n, http2.FrameData, flags, x.id), x.unsent[:n]...)
-		x.unsent = x.unsent[n:]
-		c.sendWindow -= int64(n)
-		x.sendWindow -= int64(n)
+		c.writeBuf = append(appendFrameHeader(c.writeBuf, n, http2.FrameData, flags, x.id), x.unsentData[:n]...)
+		x.unsentData = x.unsentData[n:]
+		c.sendWindowBytes -= int64(n)
+		x.sendWindowBytes -= int64(n)
 	}
 	return false
 }
 
-// resumeWaiting continues the streams that wait for flow control or to be opened, after a window has grown or
+// resumeWaitingStreams continues the streams that wait for flow control or to be opened, after a window has grown or
 // a stream has closed. It returns the streams that can never be opened. The caller must hold mu, and must
 // release it before notifying their handlers.
-func (c *Conn) resumeWaiting() (refused []*exchange) {
-	still := c.blocked[:0]
-	for _, x := range c.blocked {
-		if c.sendBuffered(x) {
+func (c *Conn) resumeWaitingStreams() (refused []*http2Stream) {
+	still := c.streamsAwaitingWindow[:0]
+	for _, x := range c.streamsAwaitingWindow {
+		if c.sendUnsentData(x) {
 			still = append(still, x)
 		}
 	}
-	clear(c.blocked[len(still):])
-	c.blocked = still
-	for len(c.queued) > 0 && uint32(len(c.active)) < c.peer.maxStreams {
-		x := c.queued[0]
-		c.queued = c.queued[1:]
-		if c.open(x) != nil {
+	clear(c.streamsAwaitingWindow[len(still):])
+	c.streamsAwaitingWindow = still
+	for len(c.streamsAwaitingOpen) > 0 && uint32(len(c.openStreamByID)) < c.peerSettings.maxConcurrentStreams {
+		x := c.streamsAwaitingOpen[0]
+		c.streamsAwaitingOpen = c.streamsAwaitingOpen[1:]
+		if c.openStream(x) != nil {
 			refused = append(refused, x)
-		} else if c.sendBuffered(x) {
-			c.blocked = append(c.blocked, x)
+		} else if c.sendUnsentData(x) {
+			c.streamsAwaitingWindow = append(c.streamsAwaitingWindow, x)
 		}
 	}
 	return refused
 }
 
-// abort cancels the stream with RST_STREAM. The caller must hold mu.
-func (c *Conn) abort(x *exchange) {
-	c.remove(x)
+// resetStream cancels the stream with RST_STREAM. The caller must hold mu.
+func (c *Conn) resetStream(x *http2Stream) {
+	c.removeStream(x)
 	c.writeFrame(func(fr *http2.Framer) error { return fr.WriteRSTStream(x.id, http2.ErrCodeCancel) })
 }
 
-// remove removes the stream from all lists. The caller must hold mu.
-func (c *Conn) remove(x *exchange) {
-	delete(c.active, x.id)
-	if len(x.unsent) > 0 {
-		c.blocked = without(c.blocked, x)
-		c.queued = without(c.queued, x)
-		x.unsent = x.unsent[:0]
+// removeStream removes the stream from all lists. The caller must hold mu.
+func (c *Conn) removeStream(x *http2Stream) {
+	delete(c.openStreamByID, x.id)
+	if len(x.unsentData) > 0 {
+		c.streamsAwaitingWindow = removeStreamFromList(c.streamsAwaitingWindow, x)
+		c.streamsAwaitingOpen = removeStreamFromList(c.streamsAwaitingOpen, x)
+		x.unsentData = x.unsentData[:0]
 	}
 }
 
-func without(list []*exchange, x *exchange) []*exchange {
+func removeStreamFromList(list []*http2Stream, x *http2Stream) []*http2Stream {
 	for i, e := range list {
 		if e == x {
 			return append(list[:i:i], list[i+1:]...)
@@ -219,10 +219,12 @@ func appendFrameHeader(b []byte, n int, t http2.FrameType, flags http2.Flags, id
 	return binary.BigEndian.AppendUint32(b, id)
 }
 
-func putLength(frame []byte, n int) { frame[0], frame[1], frame[2] = byte(n>>16), byte(n>>8), byte(n) }
+func putFrameLength(frame []byte, n int) {
+	frame[0], frame[1], frame[2] = byte(n>>16), byte(n>>8), byte(n)
+}
 
-// appendMessage appends m with its gRPC message prefix.
-func appendMessage(b []byte, m proto.Message) ([]byte, error) {
+// appendGRPCMessage appends m with its gRPC message prefix.
+func appendGRPCMessage(b []byte, m proto.Message) ([]byte, error) {
 	start := len(b)
 	b = append(b, 0, 0, 0, 0, 0)
 	out, err := proto.MarshalOptions{}.MarshalAppend(b, m)

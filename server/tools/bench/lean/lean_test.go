@@ -97,7 +97,7 @@ var smallWindows = []grpc.ServerOption{
 
 func TestCallsInParallelThroughSmallWindows(t *testing.T) {
 	_, _, addr := serve(t, smallWindows...)
-	c, ctx := connect(t, addr, Options{StreamWindow: 70_000, ConnWindow: 70_000})
+	c, ctx := connect(t, addr, Options{StreamRecvWindowBytes: 70_000, ConnRecvWindowBytes: 70_000})
 	var callers sync.WaitGroup
 	for i := range 40 {
 		callers.Go(func() {
@@ -112,8 +112,8 @@ func TestCallsInParallelThroughSmallWindows(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	if len(c.active)+len(c.blocked)+len(c.queued) != 0 {
-		t.Errorf("left over: %d live, %d parked, %d queued", len(c.active), len(c.blocked), len(c.queued))
+	if len(c.openStreamByID)+len(c.streamsAwaitingWindow)+len(c.streamsAwaitingOpen) != 0 {
+		t.Errorf("left over: %d live, %d parked, %d queued", len(c.openStreamByID), len(c.streamsAwaitingWindow), len(c.streamsAwaitingOpen))
 	}
 }
 
@@ -124,16 +124,16 @@ func TestCallsStartedByReplies(t *testing.T) {
 	const loops, rounds = 20, 200
 	done := make(chan error, loops)
 	for l := range loops {
-		call, n := &Call{Method: pb.KV_Put_FullMethodName, Reply: &pb.PutResponse{}}, 0
+		call, n := &UnaryCall{Method: pb.KV_Put_FullMethodName, Reply: &pb.PutResponse{}}, 0
 		request := &pb.PutRequest{}
 		call.Request = request
 		next := func() {
 			request.Key = fmt.Appendf(nil, "%d/%d", l, n)
-			if err := c.Start(call); err != nil {
+			if err := c.StartCall(call); err != nil {
 				done <- err
 			}
 		}
-		call.Done = func(err error) {
+		call.OnDone = func(err error) {
 			if got := call.Reply.(*pb.PutResponse).GetPrevKv().GetKey(); err != nil || !bytes.Equal(got, request.Key) {
 				done <- fmt.Errorf("sent %s, got %s, %w", request.Key, got, err)
 			} else if n++; n == rounds {
@@ -187,7 +187,7 @@ func TestInvokeHonorsContext(t *testing.T) {
 // another one.
 func TestStreamsThroughSmallWindows(t *testing.T) {
 	_, _, addr := serve(t, smallWindows...)
-	c, ctx := connect(t, addr, Options{StreamWindow: 70_000, ConnWindow: 70_000})
+	c, ctx := connect(t, addr, Options{StreamRecvWindowBytes: 70_000, ConnRecvWindowBytes: 70_000})
 	request := func(n int) *pb.WatchRequest {
 		create := &pb.WatchCreateRequest{Key: bytes.Repeat([]byte("x"), n)}
 		return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}
@@ -261,7 +261,7 @@ func TestServerStopFailsCalls(t *testing.T) {
 	if err := c.Invoke(ctx, pb.KV_Compact_FullMethodName, &pb.CompactionRequest{}, &pb.CompactionResponse{}); status.Code(err) != codes.Unavailable {
 		t.Errorf("got %v", err)
 	}
-	if err := c.Start(&Call{Method: pb.KV_Put_FullMethodName, Request: &pb.PutRequest{}}); status.Code(err) != codes.Unavailable {
+	if err := c.StartCall(&UnaryCall{Method: pb.KV_Put_FullMethodName, Request: &pb.PutRequest{}}); status.Code(err) != codes.Unavailable {
 		t.Errorf("the next call: got %v", err)
 	}
 }

@@ -13,78 +13,78 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// reader holds the state that belongs to the reader goroutine.
-type reader struct {
-	c            *Conn
-	buffered     *bufio.Reader
+// connReader holds the state that belongs to the reader goroutine.
+type connReader struct {
+	conn         *Conn
+	bufReader    *bufio.Reader
 	framer       *http2.Framer
 	hpackDecoder *hpack.Decoder
-	// status collects the fields of the header block that is being decoded.
-	status       responseStatus
-	headerBytes  int
-	endStream    bool // the current header block has END_STREAM set
-	unackedBytes int  // received bytes not yet returned in a connection-level WINDOW_UPDATE
-	gotSettings  bool // the first SETTINGS frame has arrived
-	// finished holds the streams that the current frame has completed. Their handlers are notified after mu
+	// decodedStatus collects the fields of the header block that is being decoded.
+	decodedStatus          responseStatus
+	headerBlockBytes       int
+	headerEndsStream       bool // the current header block has END_STREAM set
+	bytesSinceWindowUpdate int  // received bytes not yet returned in a connection-level WINDOW_UPDATE
+	settingsReceived       bool // the first SETTINGS frame has arrived
+	// finishedStreams holds the streams that the current frame has completed. Their handlers are notified after mu
 	// is released.
-	finished []finishedExchange
+	finishedStreams []finishedStream
 }
 
-// finishedExchange is a completed stream with its result.
-type finishedExchange struct {
-	x   *exchange
-	err error
+// finishedStream is a completed stream with its result.
+type finishedStream struct {
+	stream *http2Stream
+	err    error
 }
 
-func (r *reader) run() {
+func (r *connReader) run() {
 	for {
 		r.flushIfIdle()
 		f, err := r.framer.ReadFrame()
 		if err != nil {
-			r.c.fail(transportError("read", err))
+			r.conn.closeWithError(newTransportError("read", err))
 			return
 		}
-		r.c.mu.Lock()
-		r.c.flushDeferred = true
-		err = r.handle(f)
-		r.c.mu.Unlock()
-		for _, e := range r.finished {
-			e.x.handler.finish(e.err)
+		r.conn.mu.Lock()
+		r.conn.flushDeferred = true
+		err = r.handleFrame(f)
+		r.conn.mu.Unlock()
+		for _, e := range r.finishedStreams {
+			e.stream.handler.onFinished(e.err)
 		}
-		clear(r.finished)
-		r.finished = r.finished[:0]
+		clear(r.finishedStreams)
+		r.finishedStreams = r.finishedStreams[:0]
 		if err != nil {
-			r.c.fail(status.Errorf(codes.Internal, "HTTP/2 protocol error: %v", err))
+			r.conn.closeWithError(status.Errorf(codes.Internal, "HTTP/2 protocol error: %v", err))
 			return
 		}
 	}
 }
 
 // flushIfIdle wakes the writer unless a complete frame is buffered, because the next read may block.
-func (r *reader) flushIfIdle() {
-	if n := r.buffered.Buffered(); n >= frameHeaderBytes {
-		b, _ := r.buffered.Peek(3)
+func (r *connReader) flushIfIdle() {
+	if n := r.bufReader.Buffered(); n >= frameHeaderBytes {
+		b, _ := r.bufReader.Peek(3)
 		if n >= frameHeaderBytes+(int(b[0])<<16|int(b[1])<<8|int(b[2])) {
 			return
 		}
 	}
-	r.c.mu.Lock()
-	r.c.flushDeferred = false
-	empty := len(r.c.out) == 0
-	r.c.mu.Unlock()
+	r.conn.mu.Lock()
+	r.conn.flushDeferred = false
+	empty := len(r.conn.writeBuf) == 0
+	r.conn.mu.Unlock()
 	if !empty {
-		r.c.wakeWriter()
+		r.conn.wakeWriter()
 	}
 }
 
-// handle processes one frame. The caller must hold mu, as for all the methods below.
-func (r *reader) handle(f http2.Frame) error {
-	c := r.c
+// handleFrame processes one frame. The caller must hold mu, as for all the methods below.
+func (r *connReader) handleFrame(f http2.Frame) error {
+	c := r.conn
 	switch f := f.(type) {
 	case *http2.DataFrame:
 		return r.handleData(f)
 	case *http2.HeadersFrame:
-		r.status, r.headerBytes, r.endStream = responseStatus{}, 0, f.StreamEnded()
+		r.decodedStatus, r.headerBlockBytes, r.headerEndsStream = responseStatus{}, 0, f.StreamEnded()
 		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
 	case *http2.ContinuationFrame:
 		return r.handleHeaderFragment(f.StreamID, f.HeaderBlockFragment(), f.HeadersEnded())
@@ -97,9 +97,9 @@ func (r *reader) handle(f http2.Frame) error {
 			c.writeFrame(func(fr *http2.Framer) error { return fr.WritePing(true, f.Data) })
 		}
 	case *http2.RSTStreamFrame:
-		if x := c.active[f.StreamID]; x != nil {
-			c.remove(x)
-			r.finish(x, status.Errorf(codes.Unavailable, "the server reset the stream: %s", f.ErrCode))
+		if x := c.openStreamByID[f.StreamID]; x != nil {
+			c.removeStream(x)
+			r.finishStream(x, status.Errorf(codes.Unavailable, "the server reset the stream: %s", f.ErrCode))
 		}
 	case *http2.GoAwayFrame:
 		r.handleGoAway(f)
@@ -109,32 +109,32 @@ func (r *reader) handle(f http2.Frame) error {
 	return nil
 }
 
-// finish records a stream's result, and lets a waiting stream open in its place.
-func (r *reader) finish(x *exchange, err error) {
-	r.finished = append(r.finished, finishedExchange{x, err})
-	r.resumeWaiting()
+// finishStream records a stream's result, and lets a waiting stream open in its place.
+func (r *connReader) finishStream(x *http2Stream, err error) {
+	r.finishedStreams = append(r.finishedStreams, finishedStream{x, err})
+	r.resumeWaitingStreams()
 }
 
-func (r *reader) resumeWaiting() {
-	if len(r.c.queued) == 0 && len(r.c.blocked) == 0 {
+func (r *connReader) resumeWaitingStreams() {
+	if len(r.conn.streamsAwaitingOpen) == 0 && len(r.conn.streamsAwaitingWindow) == 0 {
 		return
 	}
-	for _, x := range r.c.resumeWaiting() {
-		r.finished = append(r.finished, finishedExchange{x, errNoMoreIDs})
+	for _, x := range r.conn.resumeWaitingStreams() {
+		r.finishedStreams = append(r.finishedStreams, finishedStream{x, errStreamIDsExhausted})
 	}
 }
 
-func (r *reader) handleData(f *http2.DataFrame) error {
-	c, n := r.c, int(f.Length)
-	if r.unackedBytes += n; r.unackedBytes >= c.opt.ConnWindow/2 {
-		c.sendWindowUpdate(0, &r.unackedBytes)
+func (r *connReader) handleData(f *http2.DataFrame) error {
+	c, n := r.conn, int(f.Length)
+	if r.bytesSinceWindowUpdate += n; r.bytesSinceWindowUpdate >= c.opts.ConnRecvWindowBytes/2 {
+		c.sendWindowUpdate(0, &r.bytesSinceWindowUpdate)
 	}
-	x := c.active[f.StreamID]
+	x := c.openStreamByID[f.StreamID]
 	if x == nil {
 		return nil
 	}
-	x.handler.deliver(f.Data())
-	x.unackedBytes += n - len(f.Data()) // padding
+	x.handler.onResponseData(f.Data())
+	x.bytesSinceWindowUpdate += n - len(f.Data()) // padding
 	if f.StreamEnded() {
 		r.handleEndStream(x)
 	}
@@ -143,13 +143,13 @@ func (r *reader) handleData(f *http2.DataFrame) error {
 
 // sendWindowUpdate grants the server *n more bytes and resets *n to 0. The caller must hold mu.
 func (c *Conn) sendWindowUpdate(id uint32, n *int) {
-	c.out = appendFrameHeader(c.out, 4, http2.FrameWindowUpdate, 0, id)
-	c.out = binary.BigEndian.AppendUint32(c.out, uint32(*n))
+	c.writeBuf = appendFrameHeader(c.writeBuf, 4, http2.FrameWindowUpdate, 0, id)
+	c.writeBuf = binary.BigEndian.AppendUint32(c.writeBuf, uint32(*n))
 	*n = 0
 }
 
-func (r *reader) handleHeaderFragment(id uint32, fragment []byte, last bool) error {
-	if r.headerBytes += len(fragment); r.headerBytes > maxHeaderBytes {
+func (r *connReader) handleHeaderFragment(id uint32, fragment []byte, last bool) error {
+	if r.headerBlockBytes += len(fragment); r.headerBlockBytes > maxHeaderBytes {
 		return fmt.Errorf("header block exceeds %d bytes", maxHeaderBytes)
 	}
 	if _, err := r.hpackDecoder.Write(fragment); err != nil {
@@ -161,130 +161,130 @@ func (r *reader) handleHeaderFragment(id uint32, fragment []byte, last bool) err
 	if err := r.hpackDecoder.Close(); err != nil {
 		return err
 	}
-	x := r.c.active[id]
+	x := r.conn.openStreamByID[id]
 	if x == nil {
 		return nil
 	}
-	if r.status.httpStatus != "" {
-		x.status.httpStatus = r.status.httpStatus
+	if r.decodedStatus.httpStatus != "" {
+		x.responseStatus.httpStatus = r.decodedStatus.httpStatus
 	}
-	if r.status.code != "" {
-		x.status.code, x.status.message = r.status.code, r.status.message
+	if r.decodedStatus.grpcStatus != "" {
+		x.responseStatus.grpcStatus, x.responseStatus.grpcMessage = r.decodedStatus.grpcStatus, r.decodedStatus.grpcMessage
 	}
-	if r.endStream {
+	if r.headerEndsStream {
 		r.handleEndStream(x)
 	}
 	return nil
 }
 
 // onHeaderField is the HPACK decoder's callback for each header field.
-func (r *reader) onHeaderField(f hpack.HeaderField) {
+func (r *connReader) onHeaderField(f hpack.HeaderField) {
 	switch f.Name {
 	case ":status":
-		r.status.httpStatus = f.Value
+		r.decodedStatus.httpStatus = f.Value
 	case "grpc-status":
-		r.status.code = f.Value
+		r.decodedStatus.grpcStatus = f.Value
 	case "grpc-message":
-		r.status.message = f.Value
+		r.decodedStatus.grpcMessage = f.Value
 	}
 }
 
 // handleEndStream finishes a stream whose response is complete.
-func (r *reader) handleEndStream(x *exchange) {
+func (r *connReader) handleEndStream(x *http2Stream) {
 	if x.sentEndStream {
-		r.c.remove(x)
+		r.conn.removeStream(x)
 	} else {
-		r.c.abort(x)
+		r.conn.resetStream(x)
 	}
-	r.finish(x, x.status.err())
+	r.finishStream(x, x.responseStatus.toStatusError())
 }
 
-// err converts the status fields to a gRPC status error, or nil on success.
-func (a *responseStatus) err() error {
+// toStatusError converts the status fields to a gRPC status error, or nil on success.
+func (a *responseStatus) toStatusError() error {
 	switch {
-	case a.code == "0":
+	case a.grpcStatus == "0":
 		return nil
-	case a.code == "" && a.httpStatus != "200":
+	case a.grpcStatus == "" && a.httpStatus != "200":
 		return status.Errorf(codes.Unavailable, "HTTP status %q", a.httpStatus)
-	case a.code == "":
+	case a.grpcStatus == "":
 		return status.Error(codes.Internal, "the response has no grpc-status")
 	}
-	code, err := strconv.ParseUint(a.code, 10, 32)
+	code, err := strconv.ParseUint(a.grpcStatus, 10, 32)
 	if err != nil {
-		return status.Errorf(codes.Internal, "invalid grpc-status %q", a.code)
+		return status.Errorf(codes.Internal, "invalid grpc-status %q", a.grpcStatus)
 	}
-	message, err := url.PathUnescape(a.message)
+	message, err := url.PathUnescape(a.grpcMessage)
 	if err != nil {
-		message = a.message
+		message = a.grpcMessage
 	}
 	return status.Error(codes.Code(code), message)
 }
 
-func (r *reader) handleSettings(f *http2.SettingsFrame) error {
+func (r *connReader) handleSettings(f *http2.SettingsFrame) error {
 	if f.IsAck() {
 		return nil
 	}
-	c := r.c
+	c := r.conn
 	err := f.ForeachSetting(func(s http2.Setting) error {
 		if err := s.Valid(); err != nil {
 			return err
 		}
 		switch s.ID {
 		case http2.SettingInitialWindowSize:
-			for _, x := range c.active {
-				x.sendWindow += int64(s.Val) - c.peer.window
+			for _, x := range c.openStreamByID {
+				x.sendWindowBytes += int64(s.Val) - c.peerSettings.initialWindowBytes
 			}
-			c.peer.window = int64(s.Val)
+			c.peerSettings.initialWindowBytes = int64(s.Val)
 		case http2.SettingMaxFrameSize:
-			c.peer.maxFrame = int(s.Val)
+			c.peerSettings.maxFrameBytes = int(s.Val)
 		case http2.SettingMaxConcurrentStreams:
-			c.peer.maxStreams = s.Val
+			c.peerSettings.maxConcurrentStreams = s.Val
 		case http2.SettingHeaderTableSize:
-			c.headers.resize(s.Val)
+			c.headerCache.resizeDynamicTable(s.Val)
 		}
 		return nil
 	})
 	c.writeFrame(func(fr *http2.Framer) error { return fr.WriteSettingsAck() })
-	r.resumeWaiting()
-	if !r.gotSettings {
-		r.gotSettings = true
-		close(c.settingsReceived)
+	r.resumeWaitingStreams()
+	if !r.settingsReceived {
+		r.settingsReceived = true
+		close(c.settingsReceivedCh)
 	}
 	return err
 }
 
-func (r *reader) handleWindowUpdate(f *http2.WindowUpdateFrame) error {
-	c := r.c
-	window := &c.sendWindow
+func (r *connReader) handleWindowUpdate(f *http2.WindowUpdateFrame) error {
+	c := r.conn
+	window := &c.sendWindowBytes
 	if f.StreamID != 0 {
-		x := c.active[f.StreamID]
+		x := c.openStreamByID[f.StreamID]
 		if x == nil {
 			return nil
 		}
-		window = &x.sendWindow
+		window = &x.sendWindowBytes
 	}
-	if *window += int64(f.Increment); *window > maxWindow {
+	if *window += int64(f.Increment); *window > maxWindowBytes {
 		return fmt.Errorf("flow control window overflow: %d bytes", *window)
 	}
-	r.resumeWaiting()
+	r.resumeWaitingStreams()
 	return nil
 }
 
 // handleGoAway fails the streams that the server will not process.
-func (r *reader) handleGoAway(f *http2.GoAwayFrame) {
-	c := r.c
+func (r *connReader) handleGoAway(f *http2.GoAwayFrame) {
+	c := r.conn
 	gone := status.Errorf(codes.Unavailable, "the server sent GOAWAY: %s %s", f.ErrCode, f.DebugData())
-	if c.err == nil {
-		c.err = gone
+	if c.closeErr == nil {
+		c.closeErr = gone
 	}
-	for _, x := range c.queued {
-		r.finished = append(r.finished, finishedExchange{x, gone})
+	for _, x := range c.streamsAwaitingOpen {
+		r.finishedStreams = append(r.finishedStreams, finishedStream{x, gone})
 	}
-	c.queued = nil
-	for id, x := range c.active {
+	c.streamsAwaitingOpen = nil
+	for id, x := range c.openStreamByID {
 		if id > f.LastStreamID {
-			c.remove(x)
-			r.finished = append(r.finished, finishedExchange{x, gone})
+			c.removeStream(x)
+			r.finishedStreams = append(r.finishedStreams, finishedStream{x, gone})
 		}
 	}
 }

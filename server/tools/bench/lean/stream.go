@@ -14,23 +14,23 @@ import (
 // Stream is a bidirectional streaming RPC. One goroutine may send while another receives. If nobody calls
 // Receive, the server blocks once the stream's window is full, but other streams continue.
 type Stream struct {
-	c        *Conn
-	exchange exchange
-	opened   bool // the first message was sent; accessed only by Send
+	conn        *Conn
+	http2Stream http2Stream
+	opened      bool // the first message was sent; accessed only by Send
 
-	changed chan struct{} // signaled when the fields below change
+	stateChangedCh chan struct{} // signaled when the fields below change
 	// Guarded by Conn.mu:
-	in       []byte
-	consumed int // number of bytes of recvBuf that Receive has consumed
-	credited int // number of bytes of recvBuf that have been counted toward a WINDOW_UPDATE
-	ended    bool
-	err      error // io.EOF if the stream finished successfully
+	recvBuf             []byte
+	consumedBytes       int // number of bytes of recvBuf that Receive has consumed
+	windowCreditedBytes int // number of bytes of recvBuf that have been counted toward a WINDOW_UPDATE
+	finished            bool
+	finalErr            error // io.EOF if the stream finished successfully
 }
 
 // NewStream creates a stream, which the first Send opens.
 func (c *Conn) NewStream(method string) *Stream {
-	s := &Stream{c: c, changed: make(chan struct{}, 1)}
-	s.exchange.method, s.exchange.handler = method, s
+	s := &Stream{conn: c, stateChangedCh: make(chan struct{}, 1)}
+	s.http2Stream.method, s.http2Stream.handler = method, s
 	return s
 }
 
@@ -38,37 +38,37 @@ func (c *Conn) NewStream(method string) *Stream {
 func (s *Stream) Send(m proto.Message) error {
 	if !s.opened {
 		s.opened = true
-		return s.c.begin(&s.exchange, m, false)
+		return s.conn.startStream(&s.http2Stream, m, false)
 	}
-	s.c.mu.Lock()
-	defer s.c.unlockAndFlush()
-	if s.ended {
-		return s.err
+	s.conn.mu.Lock()
+	defer s.conn.unlockAndFlush()
+	if s.finished {
+		return s.finalErr
 	}
-	return s.c.sendMessage(&s.exchange, m)
+	return s.conn.sendMessage(&s.http2Stream, m)
 }
 
 // CloseSend tells the server that no more messages follow.
 func (s *Stream) CloseSend() {
-	s.c.mu.Lock()
-	defer s.c.unlockAndFlush()
-	x := &s.exchange
-	if x.sendClosed = true; s.c.active[x.id] == x && len(x.unsent) == 0 {
-		s.c.sendBuffered(x)
+	s.conn.mu.Lock()
+	defer s.conn.unlockAndFlush()
+	x := &s.http2Stream
+	if x.sendClosed = true; s.conn.openStreamByID[x.id] == x && len(x.unsentData) == 0 {
+		s.conn.sendUnsentData(x)
 	}
 }
 
 // Close cancels the stream in both directions. Receive then returns an error.
 func (s *Stream) Close() {
-	s.c.mu.Lock()
-	x := &s.exchange
-	if s.c.active[x.id] == x {
-		s.c.abort(x)
+	s.conn.mu.Lock()
+	x := &s.http2Stream
+	if s.conn.openStreamByID[x.id] == x {
+		s.conn.resetStream(x)
 	} else {
-		s.c.queued = without(s.c.queued, x)
+		s.conn.streamsAwaitingOpen = removeStreamFromList(s.conn.streamsAwaitingOpen, x)
 	}
-	s.c.unlockAndFlush()
-	s.finish(status.Error(codes.Canceled, "the stream was closed"))
+	s.conn.unlockAndFlush()
+	s.onFinished(status.Error(codes.Canceled, "the stream was closed"))
 }
 
 // Receive blocks until a message arrives, the stream finishes or ctx is canceled. It returns io.EOF if the
@@ -80,7 +80,7 @@ func (s *Stream) Receive(ctx context.Context, m proto.Message) error {
 			return err
 		}
 		select {
-		case <-s.changed:
+		case <-s.stateChangedCh:
 		case <-ctx.Done():
 			return status.FromContextError(ctx.Err()).Err()
 		}
@@ -89,73 +89,73 @@ func (s *Stream) Receive(ctx context.Context, m proto.Message) error {
 
 // tryReceive decodes the next message if it has arrived completely.
 func (s *Stream) tryReceive(m proto.Message) (bool, error) {
-	s.c.mu.Lock()
-	defer s.c.unlockAndFlush()
-	rest := s.in[s.consumed:]
-	n, err := messageLength(rest)
+	s.conn.mu.Lock()
+	defer s.conn.unlockAndFlush()
+	rest := s.recvBuf[s.consumedBytes:]
+	n, err := parseMessageLength(rest)
 	if err != nil {
 		return false, err
 	}
 	if n >= 0 && len(rest) >= messagePrefixBytes+n {
-		s.consumed += messagePrefixBytes + n
-		s.releaseWindow(s.consumed)
-		err = decode(rest[messagePrefixBytes:messagePrefixBytes+n], m)
-		if s.consumed == len(s.in) {
-			s.in, s.consumed, s.credited = s.in[:0], 0, 0
+		s.consumedBytes += messagePrefixBytes + n
+		s.releaseRecvWindow(s.consumedBytes)
+		err = decodeMessage(rest[messagePrefixBytes:messagePrefixBytes+n], m)
+		if s.consumedBytes == len(s.recvBuf) {
+			s.recvBuf, s.consumedBytes, s.windowCreditedBytes = s.recvBuf[:0], 0, 0
 		}
 		return true, err
 	}
-	s.releaseWindow(len(s.in)) // otherwise a message larger than the window could never arrive completely
+	s.releaseRecvWindow(len(s.recvBuf)) // otherwise a message larger than the window could never arrive completely
 	switch {
-	case !s.ended:
+	case !s.finished:
 		return false, nil
-	case len(rest) > 0 && errors.Is(s.err, io.EOF):
+	case len(rest) > 0 && errors.Is(s.finalErr, io.EOF):
 		return false, status.Error(codes.Internal, "the stream ended in the middle of a message")
 	default:
-		return false, s.err
+		return false, s.finalErr
 	}
 }
 
-// releaseWindow returns flow control credit for the first n bytes of recvBuf. The caller must hold mu.
-func (s *Stream) releaseWindow(n int) {
-	x := &s.exchange
-	if n > s.credited {
-		x.unackedBytes += n - s.credited
-		s.credited = n
+// releaseRecvWindow returns flow control credit for the first n bytes of recvBuf. The caller must hold mu.
+func (s *Stream) releaseRecvWindow(n int) {
+	x := &s.http2Stream
+	if n > s.windowCreditedBytes {
+		x.bytesSinceWindowUpdate += n - s.windowCreditedBytes
+		s.windowCreditedBytes = n
 	}
-	if x.unackedBytes >= s.c.opt.StreamWindow/2 && s.c.active[x.id] == x {
-		s.c.sendWindowUpdate(x.id, &x.unackedBytes)
+	if x.bytesSinceWindowUpdate >= s.conn.opts.StreamRecvWindowBytes/2 && s.conn.openStreamByID[x.id] == x {
+		s.conn.sendWindowUpdate(x.id, &x.bytesSinceWindowUpdate)
 	}
 }
 
-func (s *Stream) deliver(b []byte) {
-	if len(s.in)+len(b) > math.MaxInt32 {
+func (s *Stream) onResponseData(b []byte) {
+	if len(s.recvBuf)+len(b) > math.MaxInt32 {
 		return // exceeds any window that was granted
 	}
-	if s.consumed > len(s.in)/2 { // compact only when at least half is consumed, to amortize the copy
-		s.in = append(s.in[:0], s.in[s.consumed:]...)
-		s.credited -= s.consumed
-		s.consumed = 0
+	if s.consumedBytes > len(s.recvBuf)/2 { // compact only when at least half is consumed, to amortize the copy
+		s.recvBuf = append(s.recvBuf[:0], s.recvBuf[s.consumedBytes:]...)
+		s.windowCreditedBytes -= s.consumedBytes
+		s.consumedBytes = 0
 	}
-	s.in = append(s.in, b...)
-	s.notify()
+	s.recvBuf = append(s.recvBuf, b...)
+	s.signalStateChanged()
 }
 
-func (s *Stream) finish(err error) {
+func (s *Stream) onFinished(err error) {
 	if err == nil {
 		err = io.EOF
 	}
-	s.c.mu.Lock()
-	if !s.ended {
-		s.ended, s.err = true, err
+	s.conn.mu.Lock()
+	if !s.finished {
+		s.finished, s.finalErr = true, err
 	}
-	s.c.mu.Unlock()
-	s.notify()
+	s.conn.mu.Unlock()
+	s.signalStateChanged()
 }
 
-func (s *Stream) notify() {
+func (s *Stream) signalStateChanged() {
 	select {
-	case s.changed <- struct{}{}:
+	case s.stateChangedCh <- struct{}{}:
 	default:
 	}
 }
