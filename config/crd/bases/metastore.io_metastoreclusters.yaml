@@ -3401,7 +3401,7 @@ spec:
                       move.
                     type: string
                   lastChangeTime:
-                    description: LastChangeTime is the time of lastChangeIndex.
+                    description: LastChangeTime is the time of lastChange.
                     format: date-time
                     type: string
                   message:

@@ -322,7 +322,7 @@ func TestTheClusterAllowsBothNamespaces(t *testing.T) {
 func TestKubeadmAcceptsSample(t *testing.T) {
 	kubeadm, err := exec.LookPath("kubeadm")
 	if err != nil {
-		t.Skip("kubeadm is not installed; TestKubeadmHasTheFieldsOfItsSample checks the same fields")
+		t.Skip("kubeadm is not installed; TestKubeadmSampleUsesKnownFields checks the same fields")
 	}
 	version, err := exec.Command(kubeadm, "version", "--output=short").Output()
 	if err != nil {
