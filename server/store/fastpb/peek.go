@@ -5,7 +5,7 @@ import (
 )
 
 const (
-	// These are the tags of TxnRequest.compare and Compare.key.
+	// These are the protobuf tags of the fields TxnRequest.compare and Compare.key.
 	tagTxnCompare = 1<<3 | 2
 	tagCompareKey = 3<<3 | 2
 )
@@ -14,7 +14,8 @@ const (
 // it may be empty or truncated if body is malformed or unusually encoded.
 func PeekPutKey(body []byte) []byte { return peekBytesField(body, tagPutKey) }
 
-// PeekFirstCompareKey is like PeekPutKey for the first compare of an encoded TxnRequest.
+// PeekFirstCompareKey returns the key of the first compare in an encoded TxnRequest. As with PeekPutKey, the
+// result is only a hint.
 func PeekFirstCompareKey(body []byte) []byte {
 	return peekBytesField(peekBytesField(body, tagTxnCompare), tagCompareKey)
 }

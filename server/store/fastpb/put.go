@@ -20,7 +20,7 @@ const (
 // DecodePut decodes a PutRequest into r. The key and value may alias body, which makes it faster than
 // proto.Unmarshal.
 func DecodePut(body []byte, r *pb.PutRequest) error {
-	*r = pb.PutRequest{} // faster than Reset
+	*r = pb.PutRequest{} // assigning the zero value is faster than r.Reset
 	if tryDecodePut(body, r) {
 		return nil
 	}

@@ -28,7 +28,8 @@ type singleCompareTxn struct {
 	branchOps       [2]pb.RequestOp
 }
 
-// decode returns false if body is any other transaction or has an unusual encoding.
+// decode decodes an encoded TxnRequest into t. It returns false if the transaction does not fit into a
+// singleCompareTxn or has an unusual encoding.
 func (t *singleCompareTxn) decode(body []byte) bool {
 	if compare, rest, ok := cutBytesField(body, 1); ok {
 		if !tryDecodeCompare(compare, &t.compare) {

@@ -38,7 +38,7 @@ func TestTimersStartInBatches(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 2 { // the second time, all timers were running before
+	for range 2 { // the second promotion starts with all timers already running
 		r.Promote(now, extend)
 		calls := 1
 		for before := r.expiryQueue.Len(); r.pendingTimerCount > 0; calls++ {
@@ -139,7 +139,7 @@ func TestLeaseImportedTwice(t *testing.T) {
 	}
 }
 
-// expired returns the leases that Expired lists.
+// expired returns the leases that PollExpired reports.
 func expired(r *Registry, now time.Time, limit int) []ID {
 	ids, _ := r.PollExpired(now, limit)
 	return ids

@@ -11,16 +11,18 @@ import (
 const revokeRetryInterval = 3 * time.Second
 
 const (
-	// maxLeasesRequeuedPerCall limits how many renewed leases one PollExpired call repositions in the queue.
+	// maxLeasesRequeuedPerCall limits how many renewed leases one PollExpired call moves to their new
+	// position in the expiry queue.
 	maxLeasesRequeuedPerCall = 4096
-	// maxTimersStartedPerCall limits the work of startPendingTimers to a few milliseconds.
+	// maxTimersStartedPerCall limits how many lease expiry timers one startPendingTimers call starts, so that
+	// the call takes only a few milliseconds.
 	maxTimersStartedPerCall = 16384
 )
 
-// Promote makes this registry the primary and starts the expiry timers. Each lease gets its full TTL plus
-// extend, because this member does not know when the previous primary last renewed it. The caller also sends
-// Raft heartbeats and must not stall, so Promote starts only some timers and later PollExpired calls start
-// the rest.
+// Promote makes this registry the primary, the one that expires leases, and starts the expiry timers. Each
+// lease gets its full TTL plus extend, because this member does not know when the previous leader last
+// renewed it. The calling goroutine also sends Raft heartbeats and must not stall, so Promote starts only
+// some timers and later PollExpired calls start the rest.
 func (r *Registry) Promote(now time.Time, extend time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -31,7 +33,8 @@ func (r *Registry) Promote(now time.Time, extend time.Duration) {
 	r.startPendingTimers(now)
 }
 
-// startPendingTimers starts a bounded number of the timers that have not started since Promote.
+// startPendingTimers starts up to maxTimersStartedPerCall of the lease expiry timers that Promote left
+// unstarted.
 func (r *Registry) startPendingTimers(now time.Time) {
 	for n := 0; r.pendingTimerCount > 0 && n < maxTimersStartedPerCall; n++ {
 		r.pendingTimerCount--
@@ -73,8 +76,8 @@ func (r *Registry) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 	if e.remainingTTL(now) == 0 {
 		return 0, ErrExpired
 	}
-	// Never move a deadline earlier, which would cancel the extension granted by Promote. The queue is not
-	// updated here; PollExpired repositions the lease when it reaches the front.
+	// Never move a deadline earlier, because that would cancel the TTL extension granted by Promote. The
+	// expiry queue is not updated here; PollExpired repositions the lease when it reaches the front.
 	if deadline := now.Add(e.ttl()); deadline.After(e.deadline) {
 		e.deadline = deadline
 	}
@@ -113,7 +116,7 @@ func (r *Registry) IDsSortedByExpiry(now time.Time) []ID {
 			}
 		}
 		all = append(all, d)
-		if len(all)%1000 == 0 { // yield the lock to waiting writers
+		if len(all)%1000 == 0 { // release the lock briefly, so that waiting writers can proceed
 			r.mu.RUnlock()
 			r.mu.RLock()
 		}
@@ -138,7 +141,8 @@ func (e *leaseEntry) remainingTTL(now time.Time) time.Duration {
 	return max(e.deadline.Sub(now), 0)
 }
 
-// lookupWithTimer returns a lease, starting its timer if necessary.
+// lookupWithTimer returns the lease with the given ID, and starts its expiry timer if that is not running
+// yet.
 func (r *Registry) lookupWithTimer(id ID, now time.Time) (*leaseEntry, error) {
 	if !r.isPrimary {
 		return nil, ErrNotPrimary
@@ -168,13 +172,13 @@ func (r *Registry) initialDeadline(e *leaseEntry, now time.Time) time.Time {
 	return r.promotedAt.Add(e.ttl() + r.promotionTTLExtension)
 }
 
-// PollExpired returns expired leases in order of expiry. Each lease costs the number of its keys, and at
-// least 1; PollExpired stops once the total cost, returned in keys, reaches limit. A lease that is not
-// revoked is reported again after revokeRetryInterval. PollExpired also starts the timers of leases granted since
-// the last call.
+// PollExpired returns expired leases in order of expiry. It stops once they have at least limit attached keys
+// in total, where a lease without keys counts as one key, and returns that total as keys. A lease that is not
+// revoked is reported again after revokeRetryInterval. PollExpired also starts the timers of leases granted
+// since the last call.
 //
-// It returns nothing if another call holds the lock, because its caller also sends Raft heartbeats and must
-// not block.
+// It returns nothing if another call holds the lock, because the calling goroutine also sends Raft heartbeats
+// and must not block.
 func (r *Registry) PollExpired(now time.Time, limit int) (ids []ID, keys int) {
 	if !r.mu.TryLock() {
 		return nil, 0
@@ -204,7 +208,8 @@ func (r *Registry) PollExpired(now time.Time, limit int) (ids []ID, keys int) {
 		expired = append(expired, e)
 		keys += max(1, len(e.attachedKeys))
 	}
-	// Previously reported leases leave the queue in retry order, so sort the result by deadline.
+	// Sort the result by deadline. The queue's order is different, because leases that were reported before
+	// are queued by their retry time.
 	slices.SortFunc(expired, func(a, b *leaseEntry) int {
 		return cmp.Or(a.deadline.Compare(b.deadline), cmp.Compare(a.ID, b.ID))
 	})

@@ -41,7 +41,7 @@ func (d *expiryQueue) Swap(i, j int) {
 	d.entries[i].heapIndex, d.entries[j].heapIndex = int32(i), int32(j)
 }
 
-// Push appends an *entry.
+// Push appends a *leaseEntry.
 func (d *expiryQueue) Push(x any) {
 	e := x.(*leaseEntry)
 	e.heapIndex = int32(len(d.entries))

@@ -18,7 +18,7 @@ func at(seconds float64) time.Time {
 	return start.Add(time.Duration(seconds * float64(time.Second)))
 }
 
-// expired returns the leases that Expired lists.
+// expired returns the leases that PollExpired reports.
 func expired(r *lease.Registry, now time.Time, limit int) []lease.ID {
 	ids, _ := r.PollExpired(now, limit)
 	return ids
@@ -109,7 +109,7 @@ func TestRenew(t *testing.T) {
 	if err != nil || ttl != 10 {
 		t.Errorf("renewed %d, %v", ttl, err)
 	}
-	// The renewal does not take the extension away.
+	// A renewal does not cancel the TTL extension granted by Promote.
 	if left, _ := r.RemainingTTL(1, at(1)); left != 14*time.Second {
 		t.Errorf("%v are left", left)
 	}
@@ -129,7 +129,7 @@ func TestRenew(t *testing.T) {
 	}
 }
 
-// A lease has expired at its deadline even if nobody called Expired.
+// A lease has expired at its deadline even if nobody called PollExpired.
 func TestRenewDoesNotRaceExpired(t *testing.T) {
 	r := newRegistry(t, 10)
 	r.Promote(at(0), 0)
@@ -186,7 +186,7 @@ func TestReportedLeaseStaysExpired(t *testing.T) {
 	if left, err := r.RemainingTTL(1, at(8)); err != nil || left != 0 {
 		t.Errorf("%v are left, %v", left, err)
 	}
-	// A new primary does not know that the lease was reported.
+	// After a new promotion, the registry no longer knows that the lease was reported as expired.
 	r.Promote(at(8), 0)
 	if _, err := r.Renew(1, at(9)); err != nil {
 		t.Error(err)
@@ -312,8 +312,8 @@ func registryForBenchmark(b *testing.B, leases int) *lease.Registry {
 	return r
 }
 
-// TestRenewedLeasesDoNotHideAnExpiredOne has more renewed leases before the expired one
-// than a single call of Expired moves.
+// An expired lease is still reported if more renewed leases precede it in the queue than one PollExpired call
+// repositions.
 func TestRenewedLeasesDoNotHideAnExpiredOne(t *testing.T) {
 	const renewed = 10_000
 	r := newRegistry(t)
@@ -345,7 +345,7 @@ func TestRenewedLeasesDoNotHideAnExpiredOne(t *testing.T) {
 	}
 }
 
-// Leases with many keys expire in parts, since deleting the keys takes time.
+// PollExpired reports fewer leases per call if they have many keys, because deleting the keys takes time.
 func TestKeysCountForExpiry(t *testing.T) {
 	r := newRegistry(t)
 	r.Promote(at(0), 0)

@@ -52,25 +52,28 @@ type Lease struct {
 // only while its timer runs; see Registry.isTimerRunning.
 type leaseEntry struct {
 	Lease
-	// grantSeq is the sequence number of the grant since startup.
+	// grantSeq numbers the leases in the order in which they were granted or loaded since startup.
 	grantSeq uint64
 	// attachedKeys is nil until a key is attached.
 	attachedKeys KeySet
 
 	// deadline is when the lease expires.
 	deadline time.Time
-	// nextCheckAt is when PollExpired next examines the lease: the deadline, an earlier deadline if the lease has
-	// been renewed since, or the retry time if it has already been reported.
+	// nextCheckAt is when PollExpired next examines the lease. It is normally the deadline. After a renewal
+	// it is still the previous deadline, and once the lease has been reported as expired it is the time to
+	// report it again.
 	nextCheckAt time.Time
-	// reportedExpired is set once PollExpired has reported the lease.
+	// reportedExpired is set once PollExpired has reported the lease as expired.
 	reportedExpired bool
-	// timerPromotionCount is the value of Registry.promotionCount when the timer was started.
+	// timerPromotionCount is the value of Registry.promotionCount when the lease's expiry timer was started.
+	// If the two differ, the timer dates from an earlier period as leader and is not running.
 	timerPromotionCount uint32
 	// heapIndex is the index in Registry.expiryQueue, and listIndex the index in Registry.leaseList.
 	heapIndex, listIndex int32
 }
 
-// ttl returns the TTL as a Duration, which can hold MaxTTLSeconds plus an extension of several years.
+// ttl returns the TTL as a time.Duration. Adding Promote's extension cannot overflow, because a Duration
+// holds several years more than MaxTTLSeconds.
 func (e *leaseEntry) ttl() time.Duration {
 	return time.Duration(min(e.TTLSeconds, MaxTTLSeconds)) * time.Second
 }
@@ -96,7 +99,8 @@ type Registry struct {
 
 	mu         sync.RWMutex
 	leasesByID map[ID]*leaseEntry
-	// leaseList holds the same leases as the map, in arbitrary order. Invariant: leaseList[i].listIndex == i.
+	// leaseList holds the same leases as leasesByID, in arbitrary order. Invariant: leaseList[i].listIndex ==
+	// i.
 	leaseList []*leaseEntry
 	// grantCount counts the grants since startup.
 	grantCount uint64
@@ -108,14 +112,15 @@ type Registry struct {
 	// pendingTimerCount is the number of leases at the start of leaseList whose timers may not have started since
 	// Promote.
 	pendingTimerCount int
-	// leasesAwaitingTimer holds leases granted on the primary whose timers have not started. Grant does not read the
-	// clock, so the next call that receives the time starts them.
+	// leasesAwaitingTimer holds newly granted leases whose expiry timers have not started. Grant must not
+	// read the clock, so a later call that is passed the current time, such as PollExpired, starts them.
 	leasesAwaitingTimer map[ID]*leaseEntry
-	// promotedAt and promotionTTLExtension are the arguments of the last Promote call, and promotionCount
-	// counts the calls.
-	promotedAt            time.Time
+	// promotedAt is the time of the last Promote call.
+	promotedAt time.Time
+	// promotionTTLExtension is the extra time that the last Promote call gave to every lease.
 	promotionTTLExtension time.Duration
-	promotionCount        uint32
+	// promotionCount counts the calls of Promote.
+	promotionCount uint32
 }
 
 // Each lease is one row in engine.MetaSpace:
@@ -133,8 +138,8 @@ func rowKey(prefix engine.KeyPrefix, id ID) []byte {
 	return binary.BigEndian.AppendUint64(key, uint64(id))
 }
 
-// Open loads the leases of a keyspace. Attachments are stored with the keys in mvcc, so the caller must
-// attach the keys afterwards.
+// Open loads the leases of a keyspace. A key's lease ID is stored with the key in package mvcc, so the caller
+// must call AttachKey for each leased key afterwards.
 func Open(e engine.Engine, prefix engine.KeyPrefix) (*Registry, error) {
 	r := NewEmptyRegistry(prefix)
 	err := ForEachStoredLease(e, prefix, func(l Lease) error { r.addStoredLease(l); return nil })
@@ -205,8 +210,8 @@ func decodeRow(id, value []byte) (Lease, error) {
 	}, nil
 }
 
-// Grant adds a lease and stages its row. A TTL below one second is raised to one second. On error, nothing is
-// staged.
+// Grant adds a lease to the registry and its row to b. A TTL below one second is raised to one second. On
+// error, b is unchanged.
 func (r *Registry) Grant(b *engine.Batch, id ID, ttlSeconds int64) error {
 	if id == 0 {
 		return ErrNotFound
@@ -228,15 +233,15 @@ func (r *Registry) Grant(b *engine.Batch, id ID, ttlSeconds int64) error {
 	return nil
 }
 
-// Revoke removes a lease and stages the deletion of its row. It returns the attached keys, which the caller
-// must delete.
+// Revoke removes a lease from the registry and adds the deletion of its row to b. It returns the attached
+// keys, which the caller must delete.
 func (r *Registry) Revoke(b *engine.Batch, id ID) (KeySet, error) {
 	e := r.remove(id)
 	if e == nil {
 		return nil, ErrNotFound
 	}
 	b.Delete(engine.MetaSpace, rowKey(r.prefix, id))
-	return e.attachedKeys, nil // safe without the lock: the entry is no longer reachable
+	return e.attachedKeys, nil // no lock is needed, because other goroutines can no longer find the lease
 }
 
 // remove removes a lease from the registry and returns it, or nil if it does not exist.
@@ -309,7 +314,7 @@ func (r *Registry) unsortedKeys(id ID) (keys [][]byte) {
 	keys = make([][]byte, 0, len(e.attachedKeys))
 	for k := range e.attachedKeys {
 		keys = append(keys, []byte(k))
-		if len(keys)%1000 == 0 { // yield the lock to waiting writers
+		if len(keys)%1000 == 0 { // release the lock briefly, so that waiting writers can proceed
 			r.mu.RUnlock()
 			r.mu.RLock()
 		}
@@ -340,7 +345,7 @@ func (r *Registry) FindAttachedKey(id ID, match func(key []byte) bool) (key []by
 		if key = append(key[:0], k...); match(key) {
 			return key, true
 		}
-		if visited++; visited%1000 == 0 { // yield the lock to waiting writers
+		if visited++; visited%1000 == 0 { // release the lock briefly, so that waiting writers can proceed
 			r.mu.RUnlock()
 			r.mu.RLock()
 		}

@@ -28,7 +28,7 @@ func openRegistry(t *testing.T, e engine.Engine, prefix engine.KeyPrefix) *lease
 	return r
 }
 
-// newRegistry has the leases 1, 2, ... with the TTLs, in seconds.
+// newRegistry returns a registry with the leases 1, 2, ... and the given TTLs in seconds.
 func newRegistry(t *testing.T, ttls ...int64) *lease.Registry {
 	t.Helper()
 	e := openEngine(t, t.TempDir())

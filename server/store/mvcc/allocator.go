@@ -7,9 +7,10 @@ import "go.etcd.io/etcd/api/v3/mvccpb"
 // small.
 
 const (
-	// maxCopyChunkBytes is the maximum size of a chunkedByteCopier's chunk. A copy of at least minSeparateCopyBytes
-	// bytes gets its own allocation.
-	maxCopyChunkBytes    = 16 << 10
+	// maxCopyChunkBytes is the maximum size of the chunks that a chunkedByteCopier copies into.
+	maxCopyChunkBytes = 16 << 10
+	// minSeparateCopyBytes is the size from which a copy gets its own allocation instead of a part of a
+	// chunk.
 	minSeparateCopyBytes = maxCopyChunkBytes / 4
 	// maxObjectsPerSlab is the maximum number of key-value pairs or events in one allocation.
 	maxObjectsPerSlab = 64
@@ -32,8 +33,8 @@ func (s *slabAllocator[T]) allocate() *T {
 	return v
 }
 
-// chunkedByteCopier copies bytes into shared chunks. Chunks double in size up to maxCopyChunkBytes, so that a store with few
-// keys uses little memory.
+// chunkedByteCopier copies bytes into shared chunks. Chunks double in size up to maxCopyChunkBytes, so that a
+// store with few keys uses little memory.
 type chunkedByteCopier struct {
 	currentChunk []byte
 	chunkBytes   int
@@ -59,7 +60,7 @@ func (c *chunkedByteCopier) copy(b []byte) []byte {
 	return to
 }
 
-// encodeRow returns the encoded row of kv, and makes kv's key and value alias it.
+// encodeRow returns the protobuf encoding of kv, and points kv's key and value into the returned bytes.
 func (c *chunkedByteCopier) encodeRow(kv *mvccpb.KeyValue) []byte {
 	n := maxRowOverheadBytes + len(kv.Key) + len(kv.Value)
 	if n >= minSeparateCopyBytes {

@@ -2,8 +2,9 @@ package mvcc
 
 import "sync/atomic"
 
-// BackgroundScan is a read-only task that must finish before rows are removed. It can take long on a slow
-// volume, so the apply goroutine hands it to another goroutine if one is available.
+// BackgroundScan is a read-only scan that must finish before rows are removed, such as the hashing before a
+// compaction. It can take long on a slow volume, so the apply goroutine hands it to another goroutine if one
+// is available.
 type BackgroundScan struct {
 	scanRows             func(maxRows int) (done bool, err error)
 	runsOnOtherGoroutine bool
@@ -31,8 +32,8 @@ func (r *BackgroundScan) Step(maxRows int) (done bool, err error) {
 	return done, nil
 }
 
-// PollDone reports whether the scan has finished, running one step first if it was not offloaded. Only the apply
-// goroutine may call it.
+// PollDone reports whether the scan has finished. If no other goroutine runs the scan, PollDone first runs
+// one step itself. Only the apply goroutine may call it.
 func (r *BackgroundScan) PollDone(maxRows int) (bool, error) {
 	if r.runsOnOtherGoroutine {
 		return r.done.Load(), nil

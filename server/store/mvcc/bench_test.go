@@ -45,7 +45,7 @@ func putBatch(b *testing.B, s *Store, eb *engine.Batch, keys [][]byte) {
 	w.Publish()
 }
 
-// BenchmarkPutBatch applies 10,000 puts as one batch; ns/put is the figure.
+// BenchmarkPutBatch applies 10,000 puts as one batch and reports the time per put.
 func BenchmarkPutBatch(b *testing.B) {
 	const size = 10000
 	for _, again := range []bool{false, true} {
@@ -73,7 +73,7 @@ func BenchmarkPutBatch(b *testing.B) {
 	}
 }
 
-// BenchmarkStage is the same without the engine. So it measures mvcc alone.
+// BenchmarkStage is like BenchmarkPutBatch without the engine write, so it measures only this package.
 func BenchmarkStage(b *testing.B) {
 	s := openStore(b, openEngine(b, b.TempDir()))
 	keys := benchKeys(10000)

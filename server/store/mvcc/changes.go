@@ -10,9 +10,10 @@ import (
 // Revision identifies one change of one key.
 type Revision = keyindex.Revision
 
-// ScanChanges calls fn for each row from the change from up to revision to, until fn returns false. A row is
-// valid only during the call. Changes returns the last revision available for reading, which is lower than to
-// if a large delete still has tombstones to write.
+// ScanChanges calls fn for each stored row, in revision order, until fn returns false. The scan starts at
+// from and ends with the main revision to. A row is valid only during the call. ScanChanges returns the last
+// revision available for reading, which is lower than requested if a large delete still has tombstones to
+// write.
 //
 // Unlike History, it also reads compacted revisions as long as their rows still exist; see OldestRetainedRev.
 // Otherwise it returns ErrCompacted, and the caller must discard what fn received.
@@ -31,12 +32,14 @@ func (s *Store) ScanChanges(from Revision, to int64, fn func(at Revision, row []
 	if err != nil {
 		return 0, fmt.Errorf("scan revisions from %d: %w", from.Main, err)
 	}
-	if from.Main < s.OldestRetainedRev() { // a compaction raises this revision before it removes any row
+	// A compaction raises OldestRetainedRev before it removes any row, so checking after the scan detects
+	// missing rows.
+	if from.Main < s.OldestRetainedRev() {
 		return 0, ErrCompacted
 	}
 	return to, nil
 }
 
-// OldestRetainedRev returns the oldest revision whose rows are guaranteed to exist. It catches up with
-// CompactRev when CompactStep starts on that compaction.
+// OldestRetainedRev returns the oldest revision whose rows are guaranteed to exist. It is lower than
+// CompactRev from the time a compaction is applied until CompactStep starts working on it.
 func (s *Store) OldestRetainedRev() int64 { return s.oldestRetainedRev.Load() }

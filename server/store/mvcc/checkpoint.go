@@ -40,16 +40,18 @@ func (s *Store) BackgroundWorkDone() bool {
 	return s.finishedCompactRev.Load() >= s.CompactRev() && !s.HasPendingDeletes()
 }
 
-// maxPublishWaitMillis is how long a completed checkpoint waits for the batch in progress to be published.
+// maxPublishWaitMillis is how long WriteCheckpoint waits for a write batch that the checkpoint depends on to
+// be applied to the engine and become visible.
 const maxPublishWaitMillis = 1000
 
-// revisionsPerCheckpointStep is how many revisions a checkpoint reads per lock acquisition. The writer may be
-// blocked for that long.
+// revisionsPerCheckpointStep is how many revisions WriteCheckpoint reads from the key index per lock
+// acquisition. Writes are blocked while it holds the lock.
 const revisionsPerCheckpointStep = 256
 
 // WriteCheckpoint writes an index checkpoint, from which OpenCheckpoint can open the store without scanning
-// all rows. applied must return the last applied entry. Entries may be applied concurrently; OpenCheckpoint
-// replays the rows of those revisions. WriteCheckpoint fails unless BackgroundWorkDone holds throughout.
+// all rows. The function applied must return the last applied Raft entry. Entries may be applied
+// concurrently; OpenCheckpoint replays the rows of those revisions. WriteCheckpoint fails if a compaction or
+// a large delete is in progress at any time during the call.
 func (s *Store) WriteCheckpoint(w io.WriterAt, applied func() AppliedEntryID) error {
 	compacted := s.CompactRev()
 	if !s.BackgroundWorkDone() {
@@ -58,7 +60,8 @@ func (s *Store) WriteCheckpoint(w io.WriterAt, applied func() AppliedEntryID) er
 	m := keyindex.NewCheckpointWriter(w, keyindex.CheckpointHeader{KeyspacePrefix: uint32(s.prefix), Revision: s.Rev(), CompactRevision: compacted})
 	for more := true; more; {
 		s.mu.RLock()
-		// A compaction could remove the key at which EncodeNextKeys resumes.
+		// Give up if a compaction has started, because it could remove the key at which EncodeNextKeys
+		// resumes. An unfinished large delete cannot be represented in a checkpoint either.
 		interrupted := s.CompactRev() != compacted || s.HasPendingDeletes()
 		if !interrupted {
 			more = m.EncodeNextKeys(s.index, revisionsPerCheckpointStep)
@@ -71,7 +74,8 @@ func (s *Store) WriteCheckpoint(w io.WriterAt, applied func() AppliedEntryID) er
 			return err
 		}
 	}
-	// The checkpoint may have seen staged revisions. Wait until their batch is published.
+	// The checkpoint may depend on revisions of a write batch that is not in the engine yet. Wait until that
+	// batch has been applied.
 	for tries := 0; m.LastRequiredRev > s.Rev(); tries++ {
 		if tries == maxPublishWaitMillis {
 			return errBatchNotPublished
@@ -83,8 +87,9 @@ func (s *Store) WriteCheckpoint(w io.WriterAt, applied func() AppliedEntryID) er
 	return m.Finish()
 }
 
-// A checkpoint is used only if the rows written after it number at most 1/checkpointKeysPerReplayedRow of its keys, or
-// minReplayRowLimit. Beyond that, scanning all rows is faster.
+// An index checkpoint is used only if few rows were written after it, because otherwise scanning all rows is
+// faster. The limit is one row per checkpointKeysPerReplayedRow keys in the checkpoint, but at least
+// minReplayRowLimit rows.
 const (
 	checkpointKeysPerReplayedRow = 3
 	minReplayRowLimit            = 1 << 10
@@ -129,12 +134,13 @@ func OpenCheckpoint(e engine.Engine, prefix engine.KeyPrefix, checkpoint io.Read
 	return s, checkpointAt, s.loadRowBytes()
 }
 
-// sortRowsAfterCheckpoint sorts the rows after the checkpoint revision rev, and returns the latest revision. It fails if
-// there are more than maxRows of them, or if the engine lacks the rows of rev itself.
+// sortRowsAfterCheckpoint sorts the rows after the checkpoint revision rev, and returns the latest revision.
+// It fails if there are more than maxRows of them, or if the engine lacks the rows of rev itself.
 func sortRowsAfterCheckpoint(e engine.Engine, prefix engine.KeyPrefix, rev int64, c CompactionState, maxRows int) (newer *keyindex.RevisionSorter, newest int64, err error) {
 	var kv mvccpb.KeyValue
 	newer, newest = keyindex.NewRevisionSorter(), rev
-	found := rev <= max(c.ScheduledRev, firstRevision) // rev may have been compacted away, or never have had rows
+	// Revision rev need not have rows if it was compacted or is the revision of an empty store.
+	found := rev <= max(c.ScheduledRev, firstRevision)
 	err = e.Scan(engine.RevisionsSpace, appendRevisionPrefix(nil, prefix, rev), engine.PrefixEnd(prefix.NewKey()), func(key, row []byte) (bool, error) {
 		at, err := decodeKeyAndRow(key, row, &kv)
 		if err != nil {

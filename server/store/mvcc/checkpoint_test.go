@@ -178,7 +178,7 @@ func testImageOfAChangingStore(t *testing.T, firstSeed, endSeed uint64) {
 	for seed := firstSeed; seed < endSeed; seed++ {
 		s := busyStore(t, seed, 3000)
 		r := rand.New(rand.NewPCG(seed, 3))
-		const long = "/reg/long" // it has more revisions than are read at once
+		const long = "/reg/long" // this key has more revisions than one checkpoint step reads
 		for range 3 * revisionsPerCheckpointStep {
 			put(t, s, long, "")
 		}

@@ -26,8 +26,8 @@ type CompactionState struct {
 	ScheduledRev, FinishedRev int64
 }
 
-// currentRev returns the revision of a store whose last row has revision last. The result can be higher,
-// because the rows of later revisions may have been compacted away.
+// currentRev returns the current revision of a store, given the revision of its last stored row. The result
+// can be higher than that, because the rows of later revisions may have been compacted away.
 func (c CompactionState) currentRev(last int64) int64 {
 	return max(last, c.ScheduledRev, firstRevision)
 }

@@ -15,9 +15,9 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// TestReadersDuringWritesAndCompaction has pairs of keys, of which exactly one exists at
-// each revision: every command deletes one key and puts its partner. Readers check that at
-// the newest revision and at older ones, while the writer compacts all the time.
+// The test uses pairs of keys of which exactly one exists at each revision: every command deletes one key and
+// puts its partner. Readers verify that at the latest and at older revisions, while the writer compacts
+// continuously.
 func TestReadersDuringWritesAndCompaction(t *testing.T) {
 	const pairs, commands, readers = 300, 1500, 3
 	s := openStore(t, openEngine(t, t.TempDir()))
@@ -128,8 +128,8 @@ func (c *readerCheck) ok() bool {
 	return c.historyOK() && c.hashOK()
 }
 
-// historyOK reads the newest revisions: each has a delete with its previous
-// value and a put without one.
+// historyOK reads the latest revisions and reports whether each has a delete event with a previous value and
+// a put event without one.
 func (c *readerCheck) historyOK() bool {
 	from := c.s.Rev() - 4
 	_, err := c.s.History(from, from+10, 1<<20, NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: PrevKVForAllKeys}, func(rev int64, evs []*mvccpb.Event) error {
@@ -156,8 +156,8 @@ func (c *readerCheck) hashOK() bool {
 	return true
 }
 
-// TestSweepWaitsForOlderReaders: a reader that began before a compaction keeps
-// its rows until it is done, and later readers do not hold the sweep up.
+// A compaction removes no rows until reads that started before it have finished. Reads that start later do
+// not delay it.
 func TestSweepWaitsForOlderReaders(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	put(t, s, "a", "1")
@@ -196,8 +196,8 @@ func TestCompactStepInsideOfABatch(t *testing.T) {
 	}
 }
 
-// TestCrashDuringCompaction flushes between two steps and reopens the store. Later steps
-// are lost. The compaction goes on and leaves the same rows.
+// The test flushes between two compaction steps and reopens the store, losing the later steps. The compaction
+// resumes and leaves the same rows.
 func TestCrashDuringCompaction(t *testing.T) {
 	dir := t.TempDir()
 	e := openEngine(t, dir)

@@ -67,16 +67,17 @@ type RangeOptions struct {
 	CountOnly bool
 	// KeysOnly omits values and leases, as etcd does since 3.7.
 	KeysOnly bool
-	// ProtobufFieldTag, if nonzero, returns the pairs of a published range as a repeated protobuf field with this
-	// tag: for each pair, the tag, a varint length and the encoded pair. KeysOnly is then ignored.
+	// ProtobufFieldTag, if nonzero, makes Store.Range return the key-value pairs already encoded, as a
+	// repeated protobuf field with this tag. Each pair is encoded as the tag, a varint length and the
+	// mvccpb.KeyValue. KeysOnly is then ignored.
 	ProtobufFieldTag byte
 	// EncodeBuffer is an optional empty buffer for the encoded result of a single-key read.
 	EncodeBuffer []byte
 	// NonBlockingMaxBytes, if positive, makes the read fail with ErrWouldBlock unless it asks for one
 	// complete key-value pair that is in memory and at most this large.
 	NonBlockingMaxBytes int
-	// Reserve, if set, is called repeatedly during the read with the number of bytes added to the result.
-	// Returning an error aborts the read. No lock is held during the call.
+	// ReserveBytes, if set, is called repeatedly during the read with the number of bytes added to the
+	// result. Returning an error aborts the read. No lock is held during the call.
 	ReserveBytes func(sizeBytes int) error
 }
 
@@ -85,9 +86,10 @@ type RangeResult struct {
 	// KVs is in ascending key order. Keys and values share memory with the engine and with watch events, and
 	// must not be modified.
 	KVs []*mvccpb.KeyValue
-	// EncodedKVs holds the pairs instead of KVs if ProtobufFieldTag was set. A large result continues in the buffers of
-	// MoreEncodedKVs.
-	EncodedKVs     []byte
+	// EncodedKVs holds the protobuf-encoded key-value pairs instead of KVs if RangeOptions.ProtobufFieldTag
+	// was set.
+	EncodedKVs []byte
+	// MoreEncodedKVs holds the buffers that follow EncodedKVs if the result is too large for one buffer.
 	MoreEncodedKVs [][]byte
 	// Count is the number of keys in the range, including those beyond the limit.
 	Count int64

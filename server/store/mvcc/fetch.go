@@ -14,46 +14,56 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// rowFetcher collects the key-value pairs of a read and loads their rows in batches. Instances are pooled.
+// rowFetcher collects the key-value pairs that a read finds in the key index, and loads their rows from the
+// engine in batches. Instances are pooled.
 type rowFetcher struct {
-	// kvs holds the collected pairs, and pendingKVs those whose rows have not been loaded.
-	kvs        []*mvccpb.KeyValue
+	// kvs holds the key-value pairs collected so far, in result order.
+	kvs []*mvccpb.KeyValue
+	// pendingKVs lists the key-value pairs whose rows still have to be loaded from the engine.
 	pendingKVs []pendingKV
-	// expectedKVCount is the number of pairs in the whole result, or 0 if unknown.
+	// expectedKVCount is the number of key-value pairs in the whole result, or 0 if unknown.
 	expectedKVCount int64
 	kvAllocator     slabAllocator[mvccpb.KeyValue]
-	// readOrder lists the rows of one batch in revision order, in which engines read them fastest. engineKeys and
-	// loadedRows are parallel to it, and engineKeyBuffer backs engineKeys.
-	readOrder       []rowReadPosition
+	// readOrder lists the rows to load next, sorted by revision, because engines read them fastest in that
+	// order.
+	readOrder []rowReadPosition
+	// engineKeyBuffer is the memory that the slices in engineKeys point into.
 	engineKeyBuffer []byte
-	engineKeys      [][]byte
-	loadedRows      [][]byte
-	// rowsToCache holds the rows to add to the row cache. skipCache is set if the rows have been overwritten and
-	// are not worth caching.
+	// engineKeys holds the engine key for each element of readOrder.
+	engineKeys [][]byte
+	// loadedRows holds the loaded row for each element of readOrder.
+	loadedRows [][]byte
+	// rowsToCache holds the loaded rows that are to be added to the row cache.
 	rowsToCache []cachedRow
-	skipCache   bool
-	// copies, if set, receives copies of rows that a slow watcher may retain for long. A reference into the
-	// memory engine would also pin the memory around the row.
+	// skipCache is set when loading previous values, which are not worth caching because they have been
+	// overwritten.
+	skipCache bool
+	// rowCopier, if set, is used to copy rows out of the memory engine. A slow watcher may retain a row for a
+	// long time, and a reference into the engine would also keep the memory around the row from being freed.
 	rowCopier *chunkedByteCopier
-	// bytesPerLoadStep is how much a size-limited read loads at a time. 0 means fetchBatchBytes.
+	// bytesPerLoadStep is how many bytes a read with a size limit loads from the engine at a time. 0 means
+	// fetchBatchBytes.
 	bytesPerLoadStep int
-	// scratch holds rows that are only copied into an encoded result.
+	// scratch is temporary memory for rows that are needed only until they are copied into a protobuf-encoded
+	// result.
 	scratch engine.ScratchAllocator
 }
 
 // pendingKV is a key-value pair whose row has not been loaded yet.
 type pendingKV struct {
-	// kv is nil if only the raw row is needed.
+	// kv receives the decoded row. It is nil if the caller needs only the encoded row.
 	kv         *mvccpb.KeyValue
 	revision   keyindex.Revision
 	keysOnly   bool
 	encodedRow []byte
 }
 
-// releasedRowSentinel marks a row that was loaded and is no longer needed.
+// releasedRowSentinel replaces a pendingKV's row once the row has been decoded and is no longer needed. It is
+// not nil, because nil means that the row has not been loaded.
 var releasedRowSentinel = []byte{}
 
-// rowReadPosition maps a revision to the i-th pair of a batch.
+// rowReadPosition identifies a row to load by its revision. batchIndex is the index of the pendingKV that
+// receives the row, within the slice passed to loadRowBatch.
 type rowReadPosition struct {
 	mainRev    int64
 	subRev     uint32
@@ -78,7 +88,8 @@ func (f *rowFetcher) reset() {
 	f.scratch.Reset()
 }
 
-// loadPendingKVs loads the pending rows and moves the pairs to the result. The caller must not hold Store.mu.
+// loadPendingKVs loads the rows that f still needs from the engine, and moves f's key-value pairs into res.
+// The caller must not hold Store.mu.
 func (v *readView) loadPendingKVs(f *rowFetcher, res *RangeResult, o RangeOptions) error {
 	if err := v.store.loadRows(f, o.ReserveBytes); err != nil {
 		return err
@@ -101,13 +112,14 @@ func (v *readView) loadPendingKVs(f *rowFetcher, res *RangeResult, o RangeOption
 	return nil
 }
 
-// responseBufferBytes is the size of the buffers of an encoded result, unless a single pair is larger. Go
-// zeroes a new buffer without yielding to the garbage collector, and most other goroutines wait for the
-// collector, so one buffer for a whole large result would delay every request.
+// responseBufferBytes is the size of each buffer of a protobuf-encoded range result, unless a single
+// key-value pair is larger. One buffer for a whole large result would delay every request: the Go runtime
+// cannot pause a goroutine while it zeroes a new buffer, so a garbage collection, and with it most other
+// goroutines, would have to wait.
 const responseBufferBytes = 1 << 20
 
-// responseBufferPool pools the buffers of sent responses. Faulting in new pages would cost more than copying the
-// pairs.
+// responseBufferPool holds the buffers of sent responses for reuse, because the page faults of new buffers
+// would cost more than copying the data into them.
 var responseBufferPool sync.Pool
 
 // ReleaseResponseBuffer returns a buffer to the pool. The caller must not use it afterwards.
@@ -118,7 +130,8 @@ func ReleaseResponseBuffer(buf []byte) {
 }
 
 // NewResponseBuffer returns an empty buffer with capacity for size bytes. The capacity is at most twice the
-// size, because a response may wait long for its client and only its length is accounted for.
+// size, because a response may wait a long time for a slow client, and memory limits count only its length,
+// not its capacity.
 func NewResponseBuffer(size int) []byte {
 	b, _ := responseBufferPool.Get().(*[]byte)
 	switch {
@@ -159,7 +172,7 @@ func appendRowAsProtoField(to []byte, tag byte, row []byte) []byte {
 // maxEncodedRowBytes returns an upper bound on the size of a row with its tag and length.
 func maxEncodedRowBytes(row []byte) int { return 1 + binary.MaxVarintLen32 + len(row) }
 
-// estimateResultBytes extrapolates the size of the whole result from the pending rows.
+// estimateResultBytes extrapolates the encoded size of the whole range result from the rows in f.pendingKVs.
 func (f *rowFetcher) estimateResultBytes() (size int) {
 	for i := range f.pendingKVs {
 		size += maxEncodedRowBytes(f.pendingKVs[i].encodedRow)
@@ -170,8 +183,8 @@ func (f *rowFetcher) estimateResultBytes() (size int) {
 	return size
 }
 
-// loadRows loads the rows of the pending pairs. All of them exist in the engine: only a compaction removes
-// published rows, and it removes none that a registered reader (see Store.pinReader) can see.
+// loadRows loads the rows of f.pendingKVs. All of them must exist in the engine: only a compaction removes
+// rows, and it removes none that a read in progress can see (see Store.pinReader).
 func (s *Store) loadRows(f *rowFetcher, reserve func(int) error) error {
 	batchRows := maxFetchBatchRows
 	if reserve != nil {
@@ -192,7 +205,9 @@ func (s *Store) loadRows(f *rowFetcher, reserve func(int) error) error {
 				return err
 			}
 			batchRows = min(max(cmp.Or(f.bytesPerLoadStep, fetchBatchBytes)*n/size, 1), maxFetchBatchRows)
-			if f.bytesPerLoadStep > 0 { // grow slowly: rows loaded beyond the limit are read again later
+			if f.bytesPerLoadStep > 0 {
+				// Grow the batch slowly, because rows loaded beyond the caller's size limit are discarded and
+				// read again later.
 				batchRows = min(batchRows, 2*n)
 			}
 		}
@@ -201,7 +216,7 @@ func (s *Store) loadRows(f *rowFetcher, reserve func(int) error) error {
 	return nil
 }
 
-// sizeBytes estimates the size of the pair on the wire.
+// sizeBytes estimates the size of the key-value pair in an encoded response.
 func (m *pendingKV) sizeBytes() int {
 	if m.kv == nil {
 		return kvOverheadBytes + len(m.encodedRow)
@@ -218,8 +233,8 @@ func totalKVSizeBytes(kvs []*mvccpb.KeyValue) (n int) {
 	return n
 }
 
-// loadRowBatch loads the rows of one batch of pairs. If the engine needs several calls for them, it calls
-// reserve in between, and returns the number of bytes reserved that way.
+// loadRowBatch loads the rows for one batch of key-value pairs. If that takes several engine calls, it calls
+// reserve between them with the size of the rows loaded, and returns the total reserved that way.
 func (s *Store) loadRowBatch(f *rowFetcher, batch []pendingKV, reserve func(int) error) (reservedBytes int, err error) {
 	if s.rowCache != nil {
 		if err := s.rowCache.fillFromCache(batch); err != nil {
@@ -229,9 +244,11 @@ func (s *Store) loadRowBatch(f *rowFetcher, batch []pendingKV, reserve func(int)
 	if f.sortByRevision(batch); len(f.readOrder) == 0 {
 		return 0, nil
 	}
-	clear(f.loadedRows) // do not let the pool retain the rows
+	clear(f.loadedRows) // keep a pooled rowFetcher from retaining the previous rows
 	f.engineKeyBuffer, f.engineKeys, f.loadedRows = f.engineKeyBuffer[:0], f.engineKeys[:0], f.loadedRows[:0]
-	f.engineKeyBuffer = slices.Grow(f.engineKeyBuffer, len(batch)*(rowKeyLen+1)) // preallocate, so that the slices in engineKeys stay valid
+	// Allocate the full capacity now, so that the appends below do not move the buffer that engineKeys points
+	// into.
+	f.engineKeyBuffer = slices.Grow(f.engineKeyBuffer, len(batch)*(rowKeyLen+1))
 	for _, p := range f.readOrder {
 		from := len(f.engineKeyBuffer)
 		f.engineKeyBuffer = appendRowKey(f.engineKeyBuffer, s.prefix, batch[p.batchIndex].revision)
@@ -297,7 +314,8 @@ func (f *rowFetcher) copyRows(rows [][]byte) int {
 	return len(rows)
 }
 
-// sortByRevision fills f.readOrder with the rows of the batch that still have to be loaded.
+// sortByRevision fills f.readOrder with the elements of part whose rows still have to be loaded, sorted by
+// revision.
 func (f *rowFetcher) sortByRevision(part []pendingKV) {
 	f.readOrder = f.readOrder[:0]
 	ascending := true
@@ -326,8 +344,8 @@ func (s *Store) getRows(keys, rows [][]byte, mem *engine.ScratchAllocator) (n in
 	return s.engine.GetMany(engine.RevisionsSpace, keys, rows, mem)
 }
 
-// withRow calls use with the row of a revision. use may retain the row only if mayKeep is set. See
-// RangeOptions for nonBlockingMaxBytes.
+// withRow loads the row of a revision and passes it to the callback, which may retain the row only if mayKeep
+// is set. For nonBlockingMaxBytes, see RangeOptions.NonBlockingMaxBytes.
 func (s *Store) withRow(at keyindex.Revision, nonBlockingMaxBytes int, use func(row []byte, mayKeep bool) error) error {
 	tooLong := func(row []byte) bool { return nonBlockingMaxBytes > 0 && len(row) > nonBlockingMaxBytes }
 	if s.rowCache != nil {
@@ -361,7 +379,7 @@ func newMissingRowError(at keyindex.Revision) error {
 	return fmt.Errorf("mvcc: row of revision %d.%d is missing: %w", at.Main, at.Sub, engine.ErrCorrupt)
 }
 
-// setRow decodes a loaded row into the pair.
+// setRow stores a row loaded from the engine, and decodes it into m.kv unless that is nil.
 func (m *pendingKV) setRow(row []byte) error {
 	if row == nil {
 		return newMissingRowError(m.revision)
@@ -373,7 +391,7 @@ func (m *pendingKV) setRow(row []byte) error {
 	if err := DecodeRow(row, m.kv); err != nil {
 		return fmt.Errorf("revision %d.%d: %w", m.revision.Main, m.revision.Sub, err)
 	}
-	if m.keysOnly { // a key that aliases the row would retain the whole row
+	if m.keysOnly { // copy the key, because a slice of the row would keep the value in memory too
 		m.kv.Key, m.kv.Value, m.kv.Lease = bytes.Clone(m.kv.Key), nil, 0
 		m.encodedRow = releasedRowSentinel
 	}

@@ -118,7 +118,7 @@ func TestLargeResponsesUseSeveralBuffers(t *testing.T) {
 	})
 	old := s.Rev()
 	put(t, s, "l", "v")
-	for _, rev := range []int64{0, old} { // at an old revision, the number of pairs is not known at first
+	for _, rev := range []int64{0, old} { // at an old revision, the result size is not known in advance
 		r, err := s.Range([]byte("k"), []byte("l"), RangeOptions{Rev: rev, ProtobufFieldTag: 1<<3 | 2})
 		if err != nil {
 			t.Fatal(err)
@@ -162,7 +162,7 @@ func TestPreviousValuesAreCopies(t *testing.T) {
 	}
 }
 
-// The limit of previous values holds although large ones follow small ones.
+// The size limit for previous values is enforced even if large values follow small ones.
 func TestPreviousValuesAreCountedWhileTheyAreCopied(t *testing.T) {
 	const large, limit = 100, 1 << 20
 	s := openStore(t, openEngine(t, t.TempDir()).(*slow).Engine)

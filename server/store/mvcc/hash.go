@@ -22,8 +22,8 @@ const maxCompactionHashes = 10
 // rowsPerHashStep is the number of rows hashed per step, which takes about half a millisecond.
 const rowsPerHashStep = 1024
 
-// compactionHash is the hash of the rows up to rev, taken before the compaction to rev removed any.
-// prevCompactRev is the compact revision at that time.
+// compactionHash is the hash of the rows up to rev, computed before the compaction to rev removed any rows.
+// prevCompactRev is the compact revision before that compaction.
 type compactionHash struct {
 	rev, prevCompactRev int64
 	hash                uint32
@@ -101,9 +101,9 @@ func (s *Store) CompactionHashes() []KVHash {
 	return hashes
 }
 
-// recordCompactionHash records the hash of a compaction, evicting the oldest if necessary. It skips a compaction to
-// revision 0, because HashKV(0) means the latest revision. etcd does not skip it, and from then on returns
-// the hash of no rows for HashKV(0).
+// recordCompactionHash records the hash of a compaction, evicting the oldest one if necessary. It ignores a
+// compaction to revision 0, because HashKV(0) must hash the latest revision. This differs from etcd, whose
+// HashKV(0) returns the hash of zero rows after such a compaction.
 func (s *Store) recordCompactionHash(c compactionHash) {
 	if c.rev == 0 {
 		return
@@ -116,20 +116,22 @@ func (s *Store) recordCompactionHash(c compactionHash) {
 	s.compactionHashes = append(s.compactionHashes, c)
 }
 
-// kvHasher computes one hash incrementally. Its rows cannot disappear, because it belongs either to a
-// registered reader (see Store.pinReader) or to a compactionSweep, which waits for it.
+// kvHasher computes one HashKV result in several steps. No compaction removes rows between the steps: the
+// hasher runs either within a read that compactions wait for (see Store.pinReader), or as the first phase of
+// the compaction itself.
 type kvHasher struct {
 	store      *Store
 	compactRev int64
 	// hashRev is the revision to hash. Rows at or below compactRev are hashed only if they are visible at
-	// visibilityRev. As in etcd, visibilityRev is hashRev if any key is visible at hashRev, and compactRev otherwise.
-	// visibleKeySearch searches for such a key until visibleKeySearchDone is set.
+	// visibilityRev. As in etcd, visibilityRev is hashRev if any key is visible at hashRev, and compactRev
+	// otherwise.
 	hashRev, visibilityRev int64
-	visibleKeySearch       chunkedIndexIterator
-	visibleKeySearchDone   bool
-	crc                    uint32
-	// freedBytes is the size of the rows that a compaction to sweepTargetRev removes. It is not computed if sweepTargetRev
-	// is 0.
+	// visibleKeySearch iterates over the key index to find out whether any key is visible at hashRev.
+	visibleKeySearch     chunkedIndexIterator
+	visibleKeySearchDone bool
+	crc                  uint32
+	// If sweepTargetRev is nonzero, the hasher also computes reclaimableBytes, the size of the rows that a
+	// compaction to that revision will remove.
 	sweepTargetRev, reclaimableBytes int64
 	// nextKey and endKey bound the engine keys that remain to be hashed.
 	nextKey, endKey []byte
@@ -198,7 +200,8 @@ func (h *kvHasher) hashRow(key, row []byte) error {
 	return nil
 }
 
-// addReclaimableBytes adds a row to freedBytes if the compaction removes it.
+// addReclaimableBytes adds a row's size to h.reclaimableBytes if the compaction to h.sweepTargetRev will
+// remove the row.
 func (h *kvHasher) addReclaimableBytes(at keyindex.Revision, key, row []byte) error {
 	var kv mvccpb.KeyValue
 	if err := DecodeRow(row, &kv); err != nil {
@@ -213,9 +216,9 @@ func (h *kvHasher) addReclaimableBytes(at keyindex.Revision, key, row []byte) er
 	return nil
 }
 
-// survivesCompaction reports whether a row at or below the compact revision is included in the hash. A
-// tombstone never is: compaction removes it below the compact revision, and etcd omits it at the compact
-// revision.
+// survivesCompaction reports whether a row at or below the compact revision is included in the hash.
+// Tombstones are never included: compaction removes those below the compact revision, and etcd's hash omits
+// those exactly at it.
 func (h *kvHasher) survivesCompaction(at keyindex.Revision, row []byte) (bool, error) {
 	if at.Tombstone {
 		return false, nil

@@ -44,8 +44,8 @@ func TestHashOutlivesItsCompaction(t *testing.T) {
 	}
 }
 
-// A sweep that an earlier run began has removed rows already. Its hash would differ from
-// the other members' hashes.
+// A compaction that is resumed after a restart has already removed rows. Its hash is not recorded, because it
+// would differ from the other members' hashes.
 func TestHashOfResumedSweepIsNotRemembered(t *testing.T) {
 	e := openEngine(t, t.TempDir())
 	s := openStore(t, e)
@@ -87,8 +87,8 @@ func TestHashOfTheNewestAfterCompactionTo0(t *testing.T) {
 	}
 }
 
-// A hash in steps is the same as one without pauses, whatever is written and compacted
-// meanwhile. An error of a pause ends it.
+// HashKVInSteps returns the same hash as HashKV, whatever is written and compacted during its pauses. An
+// error from the pause function aborts it.
 func TestHashInSteps(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	for i := range 3*rowsPerHashStep + 1 {

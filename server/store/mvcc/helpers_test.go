@@ -91,7 +91,7 @@ func sweepAll(t testing.TB, s *Store, step int) {
 	}
 }
 
-// show quotes bytes that would not print as one word.
+// show formats b, quoting it unless it prints as a single word.
 func show(b []byte) string {
 	for _, c := range b {
 		if c <= ' ' || c > '~' {

@@ -50,8 +50,8 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, filter History
 	if err = h.readRows(from); err == nil {
 		evs, err = h.decodeEvents()
 	}
-	// A compaction raises the compact revision before it removes anything. If from is still readable, no row
-	// was missing from the scan.
+	// Check for a concurrent compaction. It raises the compact revision before it removes any row, so if the
+	// start revision is still readable now, the scan missed nothing.
 	if from < s.CompactRev() {
 		return from, ErrCompacted
 	}
@@ -83,12 +83,14 @@ type historyReader struct {
 	// rows holds copies of the matching rows, in revision order.
 	rows      []historyRow
 	rowCopier chunkedByteCopier
-	// sizeBytes is the size of the rows and, in the second phase, of their previous values.
+	// sizeBytes is the size of the rows collected so far. loadPrevValues resets it and then counts the size
+	// of the previous values instead.
 	sizeBytes                  int
 	maxBytes, maxRevisionBytes int
-	// remainingScanCost is the cost that the scan may still spend on rows that do not match. indexLookupFromRev is the
-	// revision at which the budget ran out, or 0. See estimateIndexLookupCost.
-	remainingScanCost  int
+	// remainingScanCost is how much more the scan may spend on rows that do not match the filter before
+	// History switches to looking up the keys in the index; see history_lookup.go.
+	remainingScanCost int
+	// indexLookupFromRev is the revision at which History switched from scanning to index lookups, or 0.
 	indexLookupFromRev int64
 	// nextRev is the next revision to read.
 	nextRev int64
@@ -142,7 +144,8 @@ func (h *historyReader) scanRow(key, row []byte) (more bool, err error) {
 	return h.indexLookupFromRev == 0, nil
 }
 
-// stopIfFullBefore ends the read and returns true if maxBytes is reached and at starts a new revision.
+// stopIfFullBefore reports whether the read must stop before the given row, because maxBytes is reached and
+// the row starts a new revision. If so, it records that revision as the next one to read.
 func (h *historyReader) stopIfFullBefore(at Revision) bool {
 	if n := len(h.rows); n == 0 || h.sizeBytes < h.maxBytes || h.rows[n-1].revision.Main == at.Main {
 		return false
@@ -171,8 +174,8 @@ func (h *historyReader) dropRevisionsFrom(main int64) {
 	h.rows = h.rows[:n]
 }
 
-// dropRevisionIfTooLarge checks whether the first n rows exceed maxRevisionBytes. If so, it drops the revision of the
-// n-th row and all later ones, and returns true.
+// dropRevisionIfTooLarge reports whether the first n collected rows exceed maxRevisionBytes. If they do, it
+// drops the revision of the last of these rows, and all later revisions, from the result.
 func (h *historyReader) dropRevisionIfTooLarge(n int) bool {
 	if h.sizeBytes+n*eventOverheadBytes <= h.maxRevisionBytes {
 		return false
@@ -206,12 +209,13 @@ func (h *historyReader) decodeEvents() ([]*mvccpb.Event, error) {
 	return evs[:len(h.rows)], nil
 }
 
-// loadPrevValues loads the previous values. Once they reach maxBytes, it drops all later revisions.
+// loadPrevValues fills in the PrevKv of the events. Once the previous values reach maxBytes, it drops all
+// later revisions from the result.
 func (h *historyReader) loadPrevValues(slots []eventWithKV) error {
 	h.sizeBytes = 0
 	for i, part := 0, maxKeysPerLock; i < len(h.rows); {
 		left := h.maxBytes - h.sizeBytes
-		if left <= 0 { // the current revision must be completed anyway
+		if left <= 0 { // continue past the limit, because a revision is never returned in part
 			left = fetchBatchBytes
 		}
 		n, err := h.store.loadPrevValues(slots[i:min(i+part, len(h.rows))], h.filter.NeedsPrevKV, left)
@@ -219,7 +223,7 @@ func (h *historyReader) loadPrevValues(slots []eventWithKV) error {
 			return err
 		}
 		if part = maxKeysPerLock; n == 0 {
-			part = 1 // load the first value alone to guarantee progress
+			part = 1 // no event was completed, so load a single value next to guarantee progress
 			continue
 		}
 		for ; n > 0; n-- {
@@ -236,8 +240,8 @@ func (h *historyReader) loadPrevValues(slots []eventWithKV) error {
 	return nil
 }
 
-// dropRevisionsAfterRow drops everything after the revision of the i-th row. It is called repeatedly for a large revision,
-// so it returns in constant time if there is nothing to drop.
+// dropRevisionsAfterRow drops all collected rows whose main revision is later than that of h.rows[i]. It is
+// called repeatedly for a large revision, so it returns in constant time if there is nothing to drop.
 func (h *historyReader) dropRevisionsAfterRow(i int) {
 	main := h.rows[i].revision.Main
 	if h.rows[len(h.rows)-1].revision.Main == main {
@@ -249,9 +253,9 @@ func (h *historyReader) dropRevisionsAfterRow(i int) {
 	h.nextRev, h.rows = h.rows[i].revision.Main, h.rows[:i]
 }
 
-// loadPrevValues loads the previous values of events, stopping after about maxBytes, and returns how many
-// leading events are complete. That can be 0, because values are loaded in revision order, not in event
-// order.
+// loadPrevValues fills in the PrevKv of events until about maxBytes are loaded, and returns how many events
+// at the start of slots are complete. The result can be 0, because the values are loaded in the order of
+// their own revisions, not in event order.
 func (s *Store) loadPrevValues(slots []eventWithKV, wantsPrev func(key []byte) bool, maxBytes int) (n int, err error) {
 	f := rowFetcherPool.Get().(*rowFetcher)
 	f.rowCopier, f.bytesPerLoadStep = new(chunkedByteCopier), min(maxBytes, fetchBatchBytes)

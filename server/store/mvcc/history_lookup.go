@@ -21,7 +21,8 @@ const (
 	seekRangeCost = 256
 )
 
-// estimateIndexLookupCost estimates the cost of finding the changes of keys in the index.
+// estimateIndexLookupCost estimates the cost of finding the changes of the given keys through the key index.
+// The unit is the cost of scanning one byte of rows.
 func (s *Store) estimateIndexLookupCost(keys *KeySet) (cost int) {
 	for part := range slices.Chunk(keys.ranges, maxKeysPerLock) {
 		s.mu.RLock()
@@ -87,20 +88,22 @@ func (h *historyReader) fetchRows(changes []Revision) error {
 	return nil
 }
 
-// indexChangeLookup collects the oldest changes of a set of keys in the revisions fromRev..toRev. It lowers toRev rather
-// than collect many more than maxChanges changes, but never splits a revision.
+// indexChangeLookup uses the key index to collect the oldest changes of a set of keys between fromRev and
+// toRev, inclusive. If it finds more than maxChanges changes, it lowers toRev, so that it never returns only
+// part of a revision.
 type indexChangeLookup struct {
 	fromRev, toRev int64
 	compactRev     int64
 	maxChanges     int
-	// changes holds all changes of the visited keys in fromRev..toRev. Until sortAndTrimToLimit is called, it
-	// is unsorted and may include later changes. lenAfterLastTrim is its length after the last trim.
-	changes          []Revision
+	// changes holds all changes of the visited keys between fromRev and toRev. Until sortAndTrimToLimit is
+	// called, it is unsorted and may include changes after toRev.
+	changes []Revision
+	// lenAfterLastTrim is len(changes) after the last call of sortAndTrimToLimit.
 	lenAfterLastTrim int
 }
 
-// collectChunkChanges collects the changes of the first keys in r, and returns the key to resume at. The caller holds
-// Store.mu, so both keys and changes count toward the chunk size.
+// collectChunkChanges collects the changes of the first keys in r, and returns the key to resume at. The
+// caller holds Store.mu, so it stops once visited keys and collected changes together reach maxKeysPerLock.
 func (l *indexChangeLookup) collectChunkChanges(x *keyindex.Index, r KeyRange) (next []byte, more bool) {
 	keys, before := 0, len(l.changes)
 	x.Ascend(r.From, r.To, func(id keyindex.KeyID, _ bool) bool {
@@ -123,7 +126,7 @@ func (l *indexChangeLookup) collectKeyChanges(x *keyindex.Index, id keyindex.Key
 			return
 		}
 		if at.Main == l.compactRev && x.IsRevisionCompactable(id, at, l.compactRev) {
-			continue // the compaction may have removed its row already
+			continue // the compaction to this revision may already have removed the row
 		}
 		l.changes = append(l.changes, at)
 		if i-first >= l.maxChanges {
@@ -132,7 +135,8 @@ func (l *indexChangeLookup) collectKeyChanges(x *keyindex.Index, id keyindex.Key
 	}
 }
 
-// sortAndTrimToLimit sorts the changes, and drops the revisions after the one that reaches the limit.
+// sortAndTrimToLimit sorts the changes by revision and keeps the first maxChanges of them, plus the remaining
+// changes of the last kept revision.
 func (l *indexChangeLookup) sortAndTrimToLimit() {
 	slices.SortFunc(l.changes, Revision.Compare)
 	if len(l.changes) > l.maxChanges {

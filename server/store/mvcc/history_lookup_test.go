@@ -7,7 +7,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// countedScans adds the rows of scans to slow.asked.
+// countedScans is an engine that also counts scanned rows in the embedded engine's read counter.
 type countedScans struct{ *slow }
 
 func (e countedScans) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
@@ -81,12 +81,13 @@ func (e *afterApply) Apply(b *engine.Batch) error {
 	return e.Engine.Apply(b)
 }
 
-// A sweep removes rows before their index entries. A lookup in between must not report them as lost.
+// A compaction removes rows before their index entries. An index lookup in between must not report the rows
+// as missing.
 func TestLookupDuringSweep(t *testing.T) {
 	e := &afterApply{openEngine(t, t.TempDir()), func() {}}
 	s := openStore(t, e)
 	rev, _ := command(t, s, func(w *Writer) {
-		w.Put([]byte("other"), make([]byte, 4096), 0) // ends the scan
+		w.Put([]byte("other"), make([]byte, 4096), 0) // this large row makes History switch from scanning to the index
 		w.Put([]byte("k"), []byte("overwritten"), 0)
 		w.Put([]byte("k"), []byte("v"), 0)
 	})
@@ -104,7 +105,7 @@ func TestLookupDuringSweep(t *testing.T) {
 	}
 }
 
-// keyCount is LeaseKeys for a lease that has so many keys that the index is searched.
+// keyCount is a LeaseKeys that claims so many keys that the store scans the index instead of listing them.
 type keyCount int
 
 func (n keyCount) Len() int       { return int(n) }

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// replayed counts the results of a step.
+// replayed counts the revisions, events and previous-value bytes that History delivers.
 type replayed struct{ revisions, events, prevBytes int }
 
 func (r *replayed) add(_ int64, evs []*mvccpb.Event) error {
@@ -49,8 +49,8 @@ func TestHistoryCountsPreviousValues(t *testing.T) {
 	}
 }
 
-// A large revision is not read unless the caller allows it, whether its events or their previous
-// values make it large. Its neighbours are read as ever.
+// History reads a large revision only if the caller allows it, whether its events or their previous values
+// make it large. The revisions before and after it are read normally.
 func TestLargeRevisions(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys, valueBytes int
@@ -76,7 +76,7 @@ func TestLargeRevisions(t *testing.T) {
 			if !errors.Is(err, ErrRevisionTooLarge) || next != large || step.events != 1 {
 				t.Errorf("the large one: %+v, next %d, %v", step, next, err)
 			}
-			// It is not large for a watcher of one key.
+			// The revision does not count as large for a watcher of a single key.
 			one := NewKeySet(KeyRange{[]byte("k7"), []byte("k7\x00")})
 			step = replayed{}
 			next, err = s.History(large, large, 128<<10, 4<<20, HistoryFilter{Keys: one, NeedsPrevKV: PrevKVForAllKeys}, step.add)
@@ -94,8 +94,8 @@ func TestLargeRevisions(t *testing.T) {
 	}
 }
 
-// The time for the previous values of a revision grows linearly with the number of its events,
-// even if they take more bytes than a step.
+// The time to load the previous values of a revision grows linearly with the number of its events, even if
+// the values exceed the size limit of one History call.
 func TestPreviousValuesOfManyEvents(t *testing.T) {
 	const events = 400_000
 	s := openStore(t, openEngine(t, t.TempDir()))

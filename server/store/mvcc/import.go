@@ -34,8 +34,8 @@ func NewImporter(e engine.Engine, prefix engine.KeyPrefix, m *WriterMemory) (*Im
 // Row is a row of engine.RevisionsSpace. Key does not include the keyspace prefix.
 type Row struct{ Key, Value []byte }
 
-// AddRows stages the next rows. It calls leaseChanged for each key whose lease changes; 0 means no lease. On
-// error, which wraps ErrInvalidRow, nothing is staged.
+// AddRows adds the next imported rows to b and to the key index. It calls leaseChanged for each key whose
+// lease changes; 0 means no lease. On error, which wraps ErrInvalidRow, nothing is added.
 func (f *Importer) AddRows(b *engine.Batch, rows []Row, leaseChanged func(key []byte, from, to int64)) error {
 	pairs, at := make([]mvccpb.KeyValue, len(rows)), make([]keyindex.Revision, len(rows))
 	last := f.lastImportedRev

@@ -39,15 +39,17 @@ var deleteIntentKeyPrefix = []byte("mvcc/deleting/")
 var ErrDeletePending = errors.New("mvcc: a large delete is still in progress")
 
 // LargeDelete is a delete of a range, or of a lease's keys, whose tombstones are written in the background.
-// It produces no events; History returns them once the tombstones exist.
+// The command returns no watch events for it; History returns them once the tombstones exist.
 type LargeDelete = keyindex.LargeDelete
 
 const (
-	// A delete of at most 1/smallDeleteLimitDivisor of the batch's limit is never deferred, because each pending
-	// delete slows down reads slightly.
+	// A delete of at most Writer.maxTombstones/smallDeleteLimitDivisor keys always writes its tombstones at
+	// once, even if the batch is over its limit. Each delete that is left to the background slows down reads
+	// slightly.
 	smallDeleteLimitDivisor = 16
-	// A step writes extraTombstonesPerWrittenRow extra tombstones, up to maxExtraTombstonesPerStep, for each row that batches have
-	// written since the previous step. That keeps it ahead of clients that put and delete continuously.
+	// LargeDeleteStep writes extraTombstonesPerWrittenRow additional tombstones for each row that clients
+	// have written since its previous call, up to maxExtraTombstonesPerStep. It can thus keep up with clients
+	// that put and delete continuously.
 	extraTombstonesPerWrittenRow, maxExtraTombstonesPerStep = 2, 16 << 10
 )
 
@@ -60,8 +62,8 @@ func (w *Writer) shouldDeferDelete(keys int) bool {
 	return w.maxTombstones > 0 && keys > w.maxTombstones/smallDeleteLimitDivisor && w.stagedTombstoneCount+keys > w.maxTombstones
 }
 
-// beginLargeDelete deletes keys without writing their tombstones. ids must be all keys that d covers, in
-// order.
+// beginLargeDelete deletes keys in the index and leaves their tombstones to LargeDeleteStep. ids must list
+// all keys that d covers, in key order.
 func (w *Writer) beginLargeDelete(d LargeDelete, ids []keyindex.KeyID) {
 	d.FirstTombstoneRev, d.KeyCount = w.allocRevisions(len(ids), true), len(ids)
 	w.store.mu.Lock()
@@ -72,7 +74,8 @@ func (w *Writer) beginLargeDelete(d LargeDelete, ids []keyindex.KeyID) {
 	w.largeDeletes = append(w.largeDeletes, d)
 }
 
-// LargeDeletes returns the large deletes of the last command, for which EndCommand returned no events.
+// LargeDeletes returns the last command's deletes whose tombstones are written in the background. EndCommand
+// returns no watch events for them.
 func (w *Writer) LargeDeletes() []LargeDelete { return w.largeDeletes }
 
 // HasPendingDeletes reports whether LargeDeleteStep has tombstones left to write.
@@ -109,7 +112,9 @@ func (s *Store) writeTombstones(n int) error {
 	}
 	if complete {
 		b.Delete(engine.MetaSpace, deleteIntentKey(s.prefix, d.FirstTombstoneRev))
-		s.lastSizeRecord = sizeRecord{} // force a new size record: the last one misses rows of this delete
+		// Force a new record of the store's size, because the last one does not count all tombstones of this
+		// delete.
+		s.lastSizeRecord = sizeRecord{}
 		s.maybeStageSizeRecord(b, sizeRecord{rev: s.Rev(), finishedCompactRev: s.finishedCompactRev.Load(), totalRowBytes: s.RowBytes() + addedBytes})
 	}
 	if b.Len() > 0 {
@@ -128,7 +133,7 @@ func (s *Store) writeTombstones(n int) error {
 	return nil
 }
 
-// stageTombstone stages one tombstone of a large delete and returns its size.
+// stageTombstone adds the row for one tombstone of a large delete to b, and returns the row's size.
 func (s *Store) stageTombstone(b *engine.Batch, t keyindex.Tombstone) int64 {
 	mem := s.writer.buffers
 	mem.scratchKey = s.index.AppendKey(mem.scratchKey[:0], t.ID)
@@ -140,7 +145,8 @@ func (s *Store) stageTombstone(b *engine.Batch, t keyindex.Tombstone) int64 {
 	return rowSizeBytes(mem.scratchKey, row)
 }
 
-// firstPendingDeleteRev returns the first revision at or after rev that has unwritten tombstones, or 0.
+// firstPendingDeleteRev returns the first revision at or after rev whose large delete still has tombstones to
+// write, or 0 if there is none.
 func (s *Store) firstPendingDeleteRev(rev int64) int64 {
 	if !s.HasPendingDeletes() {
 		return 0
@@ -150,8 +156,8 @@ func (s *Store) firstPendingDeleteRev(rev int64) int64 {
 	return s.index.FirstPendingDeleteRev(rev)
 }
 
-// finishLargeDeletes writes the tombstones that are missing according to the intents. The index must have
-// been rebuilt from all rows.
+// finishLargeDeletes writes the remaining tombstones of the large deletes that were unfinished when the store
+// was opened. The key index must already have been rebuilt from all rows.
 func (s *Store) finishLargeDeletes(intents []LargeDelete) error {
 	for _, d := range intents {
 		if keys := s.index.ResumeLargeDelete(d); keys != d.KeyCount {
@@ -177,7 +183,7 @@ func CheckNoPendingLargeDeletes(r engine.Reader, prefix engine.KeyPrefix) error 
 	return err
 }
 
-// readDeleteIntents returns the intents of unfinished large deletes, oldest first.
+// readDeleteIntents reads the stored records of unfinished large deletes, oldest first.
 func readDeleteIntents(r engine.Reader, prefix engine.KeyPrefix) (intents []LargeDelete, err error) {
 	from := prefix.NewKey(deleteIntentKeyPrefix)
 	err = r.Scan(engine.MetaSpace, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
@@ -208,7 +214,8 @@ func appendDeleteIntent(dst []byte, d LargeDelete) []byte {
 	return append(append(dst, d.FromKey...), d.ToKey...)
 }
 
-// decodeDeleteIntent decodes an intent. at is the part of its key after deleteIntentKeyPrefix.
+// decodeDeleteIntent decodes the stored record of an unfinished large delete. The parameter at is the part of
+// the record's key after deleteIntentKeyPrefix.
 func decodeDeleteIntent(at, value []byte) (d LargeDelete, err error) {
 	errCorrupt := fmt.Errorf("large delete record %x is not valid in format %d or %d: %w", at, rangeDeleteIntentVersion, leaseDeleteIntentVersion, engine.ErrCorrupt)
 	if len(at) != 8+4 || len(value) < deleteIntentHeaderBytes || value[0] != rangeDeleteIntentVersion && value[0] != leaseDeleteIntentVersion {

@@ -51,7 +51,8 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (_ string, 
 		answers.WriteString(showRange(from(key(), end(), o)))
 	}
 	var later []func()
-	// readStaged reads the staged state, and expects the ReadPoint to return the same pairs after the batch.
+	// readStaged reads within an open batch, and expects a ReadPoint to return the same key-value pairs after
+	// the batch.
 	readStaged := func(w *Writer) {
 		read(func(key, end []byte, o RangeOptions) (RangeResult, error) {
 			want, err := w.Range(key, end, o)
@@ -82,7 +83,7 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (_ string, 
 					for range 1 + r.IntN(keys/4) {
 						lease := r.Int64N(3)
 						if r.IntN(4*keyindex.KeyVisitsPerLookup) == 0 {
-							lease = 3 // it has so few keys that they are looked up
+							lease = 3 // this lease has so few keys that they are looked up one by one
 						}
 						answers.WriteString(s.put(w, key(), lease))
 					}
@@ -148,7 +149,8 @@ type searched int
 func (s searched) Len() int         { return int(s) }
 func (s searched) Sorted() [][]byte { panic("the keys of a large lease are listed") }
 
-// A lease still lists the keys of a large delete. To look each of them up would take seconds.
+// A lease still lists keys whose tombstones a large delete has yet to write. Revoking it must not look each
+// of them up, which would take seconds.
 func TestLeaseOfDeletedKeys(t *testing.T) {
 	s := deleting(t)
 	command(t, s, func(w *Writer) {
@@ -184,7 +186,7 @@ func finishDeletes(t *testing.T, s *Store) {
 	}
 }
 
-// sameRows expects that two stores end with the same rows, index, size and leases.
+// sameRows checks that two stores end with the same rows, index, size and leases.
 func sameRows(t *testing.T, got, want *twin) {
 	t.Helper()
 	finishDeletes(t, got.Store)
@@ -261,7 +263,7 @@ func TestLargeDeletesMatchImmediateDeletes(t *testing.T) {
 }
 
 // deleting returns a store with the keys a to e at revisions 2 to 6. Revision 7 has deleted b to d, but only
-// b has its row. Revision 8 has put x.
+// b's tombstone is written so far. Revision 8 has put x.
 func deleting(t *testing.T) *Store {
 	t.Helper()
 	s := openStore(t, openEngine(t, t.TempDir()))
@@ -354,7 +356,7 @@ func TestLeaseDeleteIntentFormat(t *testing.T) {
 	}
 }
 
-// A ReadPoint can be read after a later compaction, until the sweep starts.
+// A ReadPoint stays readable after a later compaction, until that compaction starts removing rows.
 func TestReadPointBeforeCompaction(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	put(t, s, "k", "old")
@@ -390,8 +392,8 @@ func TestLargeDeleteStagesOneRow(t *testing.T) {
 	})
 }
 
-// Hashes, snapshots and compactions wait until no large delete is pending, so that state must be reached
-// under load.
+// Hashes, snapshots and compactions wait until no large delete is unfinished, so LargeDeleteStep must catch
+// up even under write load.
 func TestStepsKeepUpWithDeletes(t *testing.T) {
 	const keys = 1000
 	s := openStore(t, openEngine(t, t.TempDir()))

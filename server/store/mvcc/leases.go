@@ -28,8 +28,8 @@ func (w *Writer) FindKeyWithLease(ranges iter.Seq2[[]byte, []byte], lease int64)
 	return key, found
 }
 
-// IsIndexScanFasterThanLookups reports whether scanning scannedKeys index entries for a lease is faster than looking up its
-// leaseKeys keys individually.
+// IsIndexScanFasterThanLookups reports which way of finding a lease's keys is faster: true for scanning
+// scannedKeys entries of the key index, false for looking up each of the lease's leaseKeys keys.
 func (w *Writer) IsIndexScanFasterThanLookups(scannedKeys int64, leaseKeys int) bool {
 	return scannedKeys+w.store.index.LeaseBitmapCost() < int64(leaseKeys)*keyindex.KeyVisitsPerLookup
 }
@@ -40,8 +40,9 @@ type LeaseKeys interface {
 	Sorted() [][]byte
 }
 
-// DeleteLeaseKeys deletes the keys of a lease and returns their number. If allowLarge is set, this may become a
-// large delete. The current command must make no other changes.
+// DeleteLeaseKeys deletes the keys of a lease and returns their number. If allowLarge is set and there are
+// many keys, their tombstones may be written in the background. The current command must make no other
+// changes.
 func (w *Writer) DeleteLeaseKeys(lease int64, keys LeaseKeys, allowLarge bool) (deleted int) {
 	x, ids := w.store.index, w.leaseKeyIDs(lease, keys)
 	if allowLarge && w.shouldDeferDelete(len(ids)) {

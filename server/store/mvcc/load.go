@@ -31,7 +31,8 @@ func NewBulkLoadIndexer(prefix engine.KeyPrefix) *BulkLoadIndexer {
 	return &BulkLoadIndexer{prefix: prefix, sampleKeyByLease: map[int64][]byte{}}
 }
 
-// AddPart adds a part, whose rows must be newer than those of all earlier parts.
+// AddPart returns a BulkLoadPart for the next partition of the load. Its rows must have later revisions than
+// those of all earlier parts.
 func (l *BulkLoadIndexer) AddPart() *BulkLoadPart {
 	p := &BulkLoadPart{sorter: keyindex.NewRevisionSorter()}
 	l.parts = append(l.parts, p)
@@ -54,7 +55,8 @@ func (p *BulkLoadPart) AddRow(key, row []byte) error {
 // End must be called after the last row.
 func (p *BulkLoadPart) End() { p.sorter.Finish() }
 
-// Rev returns the revision of a store with the loaded rows and the compaction state c.
+// Rev returns the current revision that the store will have when it is opened with the loaded rows and the
+// compaction state c.
 func (l *BulkLoadIndexer) Rev(c CompactionState) int64 {
 	var last int64
 	for _, p := range l.parts {
@@ -63,7 +65,8 @@ func (l *BulkLoadIndexer) Rev(c CompactionState) int64 {
 	return c.currentRev(last)
 }
 
-// StageSizeRecord stages the size record (see size.go), which OpenCheckpoint reads.
+// StageSizeRecord adds a record of the total size of the loaded rows to b, so that OpenCheckpoint need not
+// scan them; see size.go.
 func (l *BulkLoadIndexer) StageSizeRecord(b *engine.Batch, c CompactionState) {
 	n := sizeRecord{rev: l.Rev(c), finishedCompactRev: c.FinishedRev}
 	for _, p := range l.parts {
@@ -73,8 +76,8 @@ func (l *BulkLoadIndexer) StageSizeRecord(b *engine.Batch, c CompactionState) {
 }
 
 // WriteCheckpoint writes the index checkpoint for an engine that has the loaded rows, the compaction state c
-// and the given applied entry. All parts must have ended. The checkpoint is usable only if c is finished. The
-// header is written last.
+// and the given applied entry. End must have been called on all parts. The checkpoint is usable only if c has
+// no unfinished compaction. The checkpoint's header is written last.
 func (l *BulkLoadIndexer) WriteCheckpoint(w io.WriterAt, applied AppliedEntryID, c CompactionState) error {
 	sorters := make([]*keyindex.RevisionSorter, len(l.parts))
 	for i, p := range l.parts {

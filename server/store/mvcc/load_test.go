@@ -10,7 +10,8 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// A Loader writes the same checkpoint as the store itself, for any key order and any split into parts.
+// A BulkLoadIndexer writes the same checkpoint as the store itself, for any key order and any split into
+// parts.
 func TestLoaderCheckpointMatchesStore(t *testing.T) { testLoaderWritesTheImageOfTheStore(t, 0, 5) }
 
 func TestSoakLoaderCheckpointMatchesStore(t *testing.T) {
@@ -28,7 +29,8 @@ func testLoaderWritesTheImageOfTheStore(t *testing.T, firstSeed, endSeed uint64)
 	}
 }
 
-// loadedCheckpoint returns the checkpoint that a Loader builds from a store's rows, in parts of partRows.
+// loadedCheckpoint returns the checkpoint that a BulkLoadIndexer builds from a store's rows, in parts of
+// partRows rows.
 func loadedCheckpoint(t *testing.T, s *Store, partRows int) []byte {
 	t.Helper()
 	l, n := NewBulkLoadIndexer(s.prefix), 0

@@ -16,14 +16,14 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// model is a naive store: it has the pairs at every revision, and all events.
+// model is a naive reference store that keeps all key-value pairs at every revision, and all events.
 type model struct {
-	// at[r] are the pairs at revision r, events[r] the events of r.
+	// at[r] holds the key-value pairs at revision r, and events[r] the events of that revision.
 	at        map[int64]map[string]*mvccpb.KeyValue
 	events    map[int64][]*mvccpb.Event
 	rev       int64
 	compacted int64
-	// next is the running command's state.
+	// next holds the key-value pairs including the changes of the current command.
 	next map[string]*mvccpb.KeyValue
 }
 
@@ -73,7 +73,7 @@ func (m *model) end() {
 	m.next = nil
 }
 
-// keys are the sorted keys of a state in a range.
+// keys returns the sorted keys of state that are in a range.
 func (m *model) keys(state map[string]*mvccpb.KeyValue, key, end string) []string {
 	var keys []string
 	for k := range state {
@@ -222,7 +222,7 @@ func (r *modelRun) compare(who, key, end string, o RangeOptions, got, want Range
 	}
 }
 
-// batch runs some commands, with reads of the writer and of readers between.
+// batch runs one batch of random commands, interleaved with reads from inside and outside the batch.
 func (r *modelRun) batch() {
 	published, state := r.m.rev, r.m.rev
 	events, bare := map[int64][]*mvccpb.Event{}, r.rnd.IntN(4) == 0
@@ -266,7 +266,7 @@ func (r *modelRun) batch() {
 	}
 }
 
-// withPrevs keeps only the wanted previous values; wants may be nil: none.
+// withPrevs returns the events with PrevKv kept only for keys that wants selects. A nil wants selects none.
 func withPrevs(evs []*mvccpb.Event, wants func([]byte) bool) []*mvccpb.Event {
 	out := make([]*mvccpb.Event, len(evs))
 	for i, ev := range evs {
@@ -278,7 +278,7 @@ func withPrevs(evs []*mvccpb.Event, wants func([]byte) bool) []*mvccpb.Event {
 	return out
 }
 
-// readPublished checks that a reader sees nothing staged.
+// readPublished checks that a reader sees no changes of the open batch.
 func (r *modelRun) readPublished(published int64) {
 	key, end, o := r.query(published)
 	got, err := r.s.Range([]byte(key), []byte(end), o)
@@ -334,8 +334,8 @@ func (r *modelRun) history() {
 	next, err := r.s.History(from, to, r.rnd.IntN(500), NoRevisionSizeLimit, HistoryFilter{NeedsPrevKV: wantsPrev}, func(rev int64, evs []*mvccpb.Event) error {
 		want := withPrevs(r.m.events[rev], wantsPrev)
 		if rev == r.m.compacted {
-			// The values before are compacted, and so may be all but the last
-			// change of a key.
+			// At the compact revision, previous values are compacted, and all but the last change of each key
+			// may be too.
 			want, evs = lastOfEach(want), lastOfEach(evs)
 		}
 		if rev <= last || last > 1 && rev != last+1 || showEvents(evs) != showEvents(want) {
@@ -355,7 +355,8 @@ func (r *modelRun) history() {
 	}
 }
 
-// historyOfKeys replays random ranges in small steps, which switch from the scan to the index at random rows.
+// historyOfKeys reads the history of random key ranges in small steps, so that History switches from scanning
+// to index lookups at random rows.
 func (r *modelRun) historyOfKeys() {
 	var ranges []KeyRange
 	for range 1 + r.rnd.IntN(3) {
@@ -406,7 +407,8 @@ func lastOfEach(evs []*mvccpb.Event) []*mvccpb.Event {
 	return out
 }
 
-// checkAll reads everything at every revision, as it is, reopened, and swept.
+// checkAll reads all keys at every revision: in the store's current state, after reopening it, and after
+// finishing its compaction.
 func (r *modelRun) checkAll() {
 	check := func(what string) {
 		r.t.Helper()

@@ -24,7 +24,7 @@ type oracle struct {
 	t    *testing.T
 	rnd  *rand.Rand
 	ours *Store
-	// theirs is etcd's store, as far as it is used here.
+	// theirs is the part of etcd's MVCC store API that this test uses.
 	theirs interface {
 		Write(trace *traceutil.Trace) etcd.TxnWrite
 		Compact(trace *traceutil.Trace, rev int64) (<-chan struct{}, error)
@@ -33,12 +33,12 @@ type oracle struct {
 		Rev() int64
 	}
 	backend backend.Backend
-	// etcd remembers the hash of each revision that it compacted to. forgotten are the
-	// revisions for which our store does not, since one sweep did several compactions or
-	// the store was reopened. unswept is set while the last compaction is not swept.
+	// etcd remembers the hash of each revision that it compacted to. forgotten holds the revisions for which
+	// our store does not, because it ran several compactions as one or was reopened. unswept is set while the
+	// last compaction has not removed its rows.
 	forgotten map[int64]bool
 	unswept   bool
-	// keys is the number of different keys. With few, it often happens that none is left.
+	// keys is the number of distinct keys. With few keys, the store often becomes empty.
 	keys int
 }
 
@@ -87,7 +87,7 @@ func TestAgainstEtcd(t *testing.T) {
 
 func (o *oracle) key() []byte { return fmt.Appendf(nil, "k%03d", o.rnd.IntN(o.keys)) }
 
-// command is a transaction as etcd's API admits it: no key changes twice.
+// command runs a random transaction on both stores. As etcd's API requires, it changes no key twice.
 func (o *oracle) command() {
 	tx := o.theirs.Write(traceutil.TODO())
 	command(o.t, o.ours, func(w *Writer) {
@@ -184,7 +184,7 @@ func (o *oracle) rangeBoth(key, end []byte, opt RangeOptions) {
 	want, wantErr := o.theirs.Range(context.Background(), key, end, etcd.RangeOptions{
 		Rev: opt.Rev, Limit: opt.Limit, CountOnly: opt.CountOnly, FastKeysOnly: opt.KeysOnly, WithTotalCount: true,
 	})
-	// Below the API, etcd's unbounded end is an empty slice that is not nil.
+	// Inside etcd's MVCC store, an unbounded range end is an empty, non-nil slice.
 	ourEnd := end
 	if end != nil && len(end) == 0 {
 		ourEnd = []byte{0}
@@ -218,7 +218,7 @@ func (o *oracle) hash(rev int64) {
 	}
 }
 
-// rows compares what is stored, byte for byte.
+// rows compares the stored rows of both stores, byte for byte.
 func (o *oracle) rows() {
 	o.t.Helper()
 	tx := o.backend.ReadTx()
@@ -239,8 +239,8 @@ func (o *oracle) rows() {
 	}
 }
 
-// TestHashOfAnEmptyKeyspaceAgainstEtcd hashes a revision without keys. There etcd does not
-// leave out rows as if it were compacted to that revision.
+// The test hashes a revision at which no key exists. Unlike at other revisions, etcd then does not omit the
+// rows that a compaction to that revision would remove.
 func TestHashOfAnEmptyKeyspaceAgainstEtcd(t *testing.T) {
 	o := newOracle(t, 1)
 	both := func(fn func(w *Writer, tx etcd.TxnWrite)) {

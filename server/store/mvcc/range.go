@@ -19,7 +19,7 @@ const (
 	// make up fetchBatchBytes, and then loads that many at a time.
 	firstFetchBatchRows = 8
 	fetchBatchBytes     = 1 << 20
-	// kvOverheadBytes is the size of an encoded pair without its key and value.
+	// kvOverheadBytes estimates the size of an encoded mvccpb.KeyValue, excluding its key and value.
 	kvOverheadBytes = 24
 )
 
@@ -38,13 +38,15 @@ func (s *Store) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	return v.read(key, end, rev, o)
 }
 
-// readView is the state that a read sees: either the published state or the writer's.
+// readView is the state that a read sees: either what is visible to clients, or that plus the uncommitted
+// changes of the current write batch.
 type readView struct {
 	store                  *Store
 	currentRev, compactRev int64
-	// stagingWriter is the writer whose rows are not in the engine yet. It is nil for reads of the published state.
+	// stagingWriter is set for a read inside a write batch, and supplies the rows that are not in the engine
+	// yet. It is nil for all other reads.
 	stagingWriter *Writer
-	// readBeforeRev, if set, limits the read to earlier changes; see ReadPoint.
+	// readBeforeRev, if nonzero, hides all changes at or after this main and sub revision; see ReadPoint.
 	readBeforeRev Revision
 }
 
@@ -115,7 +117,7 @@ type singleKeyResult struct {
 	kvs [1]*mvccpb.KeyValue
 }
 
-// readSingleKey reads a single key from the published state. It must be called with Store.mu read-locked, and
+// readSingleKey reads a single key outside of a write batch. It must be called with Store.mu read-locked, and
 // releases it.
 func (v *readView) readSingleKey(key []byte, rev int64, o RangeOptions) (RangeResult, error) {
 	s, res := v.store, RangeResult{Rev: v.currentRev}
@@ -151,7 +153,8 @@ func (v *readView) readSingleKey(key []byte, rev int64, o RangeOptions) (RangeRe
 	return res, nil
 }
 
-// applyLimitToCount returns how many of count pairs a read with the given limit returns.
+// applyLimitToCount returns how many keys a read with the given limit returns from a range that has count
+// keys.
 func applyLimitToCount(count, limit int64) int64 {
 	if limit > 0 {
 		return min(count, limit)
@@ -168,8 +171,8 @@ func (v *readView) countKeys(from, to []byte) int64 {
 }
 
 // readRange reads a range in chunks. It must be called with Store.mu read-locked, and releases it. Dropping
-// the lock between chunks is safe: revisions up to rev are immutable, later ones are ignored, and the
-// reader's registration (see Store.pinReader) keeps compactions from removing any.
+// the lock between chunks is safe: revisions up to rev are immutable, later ones are ignored, and a new
+// compaction waits for this read before it removes anything (see Store.pinReader).
 func (v *readView) readRange(f *rowFetcher, res *RangeResult, from, to []byte, rev int64, o RangeOptions, countKnown bool) error {
 	walk := chunkedIndexIterator{fromKey: from, toKey: to}
 	wantPairs := !o.CountOnly
@@ -202,7 +205,7 @@ func (v *readView) readRange(f *rowFetcher, res *RangeResult, from, to []byte, r
 		if !more {
 			break
 		}
-		if o.ReserveBytes != nil { // lets the caller abort if its client has gone away
+		if o.ReserveBytes != nil { // reserving 0 bytes lets the caller abort the read if its client has gone away
 			if err := o.ReserveBytes(0); err != nil {
 				return err
 			}
@@ -218,7 +221,7 @@ func (v *readView) readRange(f *rowFetcher, res *RangeResult, from, to []byte, r
 // chunkedIndexIterator iterates over a range of the index in chunks of bounded length.
 type chunkedIndexIterator struct {
 	fromKey, toKey []byte
-	// resumeKeyBuffer backs fromKey after the first chunk.
+	// resumeKeyBuffer is the memory that fromKey points into after the first chunk.
 	resumeKeyBuffer []byte
 }
 
@@ -238,8 +241,8 @@ func (w *chunkedIndexIterator) visitNextChunk(x *keyindex.Index, fn func(id keyi
 	return more
 }
 
-// collectKeyIfVisible adds a key's pair to f if the key is visible at rev, and reports whether it is. The caller must
-// hold Store.mu.
+// collectKeyIfVisible reports whether a key exists at revision rev, and if so adds its key-value pair to f.
+// The caller must hold Store.mu.
 func (v *readView) collectKeyIfVisible(f *rowFetcher, id keyindex.KeyID, rev int64, o RangeOptions) bool {
 	x := v.store.index
 	at, ok := v.visibleRevision(id, rev)

@@ -1,20 +1,22 @@
 package mvcc
 
-// ReadPoint is a position between two changes, possibly within one command. It lets another goroutine read
-// later what the command would have read at that position.
+// ReadPoint is a position in the store's history, possibly between two operations of one transaction. It lets
+// another goroutine read later what the transaction would have read at that position.
 type ReadPoint struct {
 	store *Store
 	// nextChangeRev is the first change after the read point.
 	nextChangeRev Revision
 }
 
-// ReadPoint returns the position after all staged changes. It can be read once the batch is published.
+// ReadPoint returns the position in the history after all changes that the writer has made so far. Reading at
+// that position is possible only after Publish.
 func (w *Writer) ReadPoint() ReadPoint {
 	return ReadPoint{w.store, Revision{Main: w.rev + 1, Sub: w.nextSubRev}}
 }
 
-// Range returns what Writer.Range would have returned at the read point. A later compaction has no effect
-// until CompactStep starts on it; from then on, Range returns ErrCompacted.
+// Range returns what Writer.Range would have returned when the ReadPoint was created. That works even if the
+// revision has since been compacted, until CompactStep starts on that compaction; from then on, Range returns
+// ErrCompacted.
 func (m ReadPoint) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	s, rev := m.store, o.Rev
 	s.mu.RLock()

@@ -10,16 +10,17 @@ import (
 )
 
 const (
-	// maxRowCacheBytes limits the row cache of a store, and maxSharedStoreCacheBytes that of a shared store. Rows are
-	// evicted in chunks of rowCacheChunkBytes; the first chunks are smaller. Rows larger than a quarter of
-	// rowCacheChunkBytes are not cached.
-	maxRowCacheBytes         = 64 << 20
+	// maxRowCacheBytes limits the row cache of a store opened with Open.
+	maxRowCacheBytes = 64 << 20
+	// maxSharedStoreCacheBytes limits the row cache of a store opened with OpenShared.
 	maxSharedStoreCacheBytes = 1 << 20
-	rowCacheChunkBytes       = 64 << 10
-	// The cache shrinks while the process uses more than 1/memoryPressureDivisor of the Go memory limit.
+	// rowCacheChunkBytes is the size of the chunks in which rows are cached and evicted; the first chunks
+	// are smaller. Rows larger than a quarter of this size are not cached.
+	rowCacheChunkBytes = 64 << 10
+	// The row cache shrinks while the process uses more than 1/memoryPressureDivisor of the Go memory limit.
 	memoryPressureDivisor = 2
-	// The cache holds at most twice as many rows as the store has keys, plus rowCacheHeadroomRows. Most rows beyond that
-	// have been overwritten.
+	// The row cache holds at most twice as many rows as the store has keys, plus rowCacheHeadroomRows. Any
+	// further rows would mostly be old revisions of overwritten keys.
 	rowCacheHeadroomRows = 1 << 10
 	// maxChunksPerEviction limits the chunks evicted for one new chunk, because eviction blocks readers.
 	maxChunksPerEviction = 8
@@ -31,9 +32,9 @@ const (
 type rowCache struct {
 	mu        sync.RWMutex
 	locations shardedRowTable
-	// chunks holds the rows, oldest chunk first. Chunks are numbered consecutively, and firstChunkNumber is
-	// the number of chunks[0].
-	chunks           []rowCacheChunk
+	// chunks holds the cached rows, oldest chunk first.
+	chunks []rowCacheChunk
+	// firstChunkNumber is the sequence number of chunks[0]. Chunks are numbered consecutively.
 	firstChunkNumber uint32
 	// countStoreKeys returns the number of keys in the store.
 	countStoreKeys func() int
@@ -65,7 +66,8 @@ func newRowCache(keys func() int) *rowCache {
 
 func toRowRevision(at keyindex.Revision) rowRevision { return rowRevision{at.Main, at.Sub} }
 
-// get returns a cached row, or nil. The row pins its whole chunk, so the caller must copy it to retain it.
+// get returns a cached row, or nil. A caller that retains the row must copy it, because the slice would keep
+// the row's whole cache chunk in memory.
 func (c *rowCache) get(id rowRevision) []byte {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -81,7 +83,8 @@ func (c *rowCache) getLocked(id rowRevision) []byte {
 	return c.chunks[p.chunkNumber-c.firstChunkNumber].data[p.startOffset:p.endOffset:p.endOffset]
 }
 
-// fillFromCache sets the rows of those pairs that are cached.
+// fillFromCache fills in each pendingKV whose row is in the cache, and leaves the others to be loaded from
+// the engine.
 func (c *rowCache) fillFromCache(part []pendingKV) error {
 	size := 0
 	c.mu.RLock()

@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// slow is an engine that claims not to be in memory, so that the store caches its rows. It
-// counts the rows that are read. GetMany ends after engine.MaxGetManyBytes, as if it copied the rows.
+// slow is an engine that claims not to be in memory, so that the store caches its rows. It counts the rows
+// that are read. Like an engine that copies rows, its GetMany stops after engine.MaxGetManyBytes.
 type slow struct {
 	engine.Engine
 	asked atomic.Int64

@@ -5,15 +5,16 @@ import "math/bits"
 // rowLocationTable maps revisions to the locations of cached rows. It is a hash table with linear probing, because
 // Go's map is several times slower for these keys. The zero value is an empty table.
 type rowLocationTable struct {
-	// len(slots) is a power of two, and the load factor is at most 3/4. A row is stored in its home slot or
-	// in the first free slot after it.
+	// slots is the hash table's array. Its length is a power of two, and the load factor is at most 3/4. A
+	// row is stored in the slot that its hash selects (its home slot), or in the first free slot after that.
 	slots         []rowTableSlot
 	rowCount      int
 	hashShiftBits int
-	// loadFactorReduction lowers the maximum load factor by this many 256ths, so that sibling tables grow at
-	// different times.
+	// loadFactorReduction lowers the maximum load factor by this many 256ths. It differs between the shards
+	// of a shardedRowTable, so that they do not all grow at the same time.
 	loadFactorReduction int
-	// shardBits is the number of top hash bits that select the table. homeSlotIndex skips them.
+	// shardBits is the number of high hash bits that shardedRowTable has already used to select this table.
+	// homeSlotIndex ignores those bits.
 	shardBits int
 }
 
@@ -25,11 +26,12 @@ type rowTableSlot struct {
 
 const minRowTableSlots = 16
 
-// isFree reports whether the slot is unused. It relies on rows never being empty.
+// isFree reports whether the slot is unused. A used slot has a nonzero end offset, because rows are never
+// empty.
 func (s *rowTableSlot) isFree() bool { return s.location.endOffset == 0 }
 
-// hash spreads successive revisions evenly over its highest bits (Knuth, The Art of Computer
-// Programming, volume 3, 6.4).
+// hash returns a multiplicative hash of the revision. Successive revisions are spread evenly over the highest
+// bits of the result (Knuth, The Art of Computer Programming, volume 3, 6.4).
 func (id rowRevision) hash() uint64 {
 	const golden = 0x9e3779b97f4a7c15
 	return (uint64(id.mainRev) + uint64(id.subRev)<<40) * golden
@@ -96,7 +98,8 @@ func (t *rowLocationTable) remove(id rowRevision) {
 		if s.isFree() {
 			break
 		}
-		if (i-t.homeSlotIndex(s.revision))&mask >= i-gap { // the row's home slot is at or before the gap
+		if (i-t.homeSlotIndex(s.revision))&mask >= i-gap {
+			// This row's probe sequence passes through the gap, so it can move there.
 			t.slots[gap&mask] = *s
 			gap = i
 		}

@@ -11,7 +11,7 @@ func TestRowTableAsAMap(t *testing.T) {
 	want := map[rowRevision]cachedRowLocation{}
 	for i := range 200_000 {
 		most := int64(300)
-		if i%40_000 > 30_000 { // it becomes nearly empty in between
+		if i%40_000 > 30_000 { // periodically drain the table until it is nearly empty
 			most = 5
 		}
 		id := rowRevision{rng.Int64N(most), uint32(rng.IntN(3))}
@@ -52,7 +52,7 @@ func TestRowTableShardsGrowAtDifferentTimes(t *testing.T) {
 	var all shardedRowTable
 	const rows = 300_000
 	most := 0
-	var before [rowTableShardCount]int // slots of each table after the previous put
+	var before [rowTableShardCount]int // the slot count of each table after the previous put
 	for i := range rows {
 		all.put(rowRevision{mainRev: int64(i)}, cachedRowLocation{0, uint32(i), uint32(i) + 1})
 		grown := 0

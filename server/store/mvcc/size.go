@@ -11,28 +11,28 @@ import (
 // in use. The store therefore tracks the size of its rows' keys and values. Open recomputes it while scanning
 // all rows. OpenCheckpoint starts from a size record in engine.MetaSpace:
 //
-//	key    LocalRows 4 | "mvcc/size/" | prefix 4
+//	key    engine.UnreplicatedRowsPrefix 4 | "mvcc/size/" | prefix 4
 //	value  version 1 | revision 8 | finished compaction 8 | bytes 8    big endian
 //
 // Members write the record at different times, so it is stored under engine.UnreplicatedRowsPrefix, which hashes and
 // snapshots exclude.
 const (
 	sizeRecordFormatVersion = 1
-	// sizeRecordIntervalBytes is how much is written between two size records, and thus the most that has to
-	// be rescanned at startup.
+	// sizeRecordIntervalBytes is how many bytes of rows are written before the store's size is recorded in
+	// the engine again. It bounds how much startup must scan to recompute the size.
 	sizeRecordIntervalBytes = 1 << 20
 )
 
 var sizeRecordKeyPrefix = []byte("mvcc/size/")
 
-// RowBytes returns the total size of the keys and values of all rows. It is not maintained for an unshared
-// store in a memory engine, because that engine knows its own size.
+// RowBytes returns the total size of the keys and values of all rows. In a memory engine, which knows its own
+// size, it is maintained only for stores opened with OpenShared.
 func (s *Store) RowBytes() int64 { return s.rowBytes.Load() }
 
 func (s *Store) tracksRowBytes() bool { return s.sharesEngine || !s.engine.InMemory() }
 
-// sizeRecord is the size of the rows up to revision rev, taken when finishedCompactRev was the latest
-// finished compaction.
+// sizeRecord is a stored record of the total size of the rows up to revision rev. finishedCompactRev is the
+// latest compaction that had finished when the size was measured.
 type sizeRecord struct{ rev, finishedCompactRev, totalRowBytes int64 }
 
 func (n sizeRecord) writeToBatch(b *engine.Batch, prefix engine.KeyPrefix) {
@@ -43,9 +43,9 @@ func (n sizeRecord) writeToBatch(b *engine.Batch, prefix engine.KeyPrefix) {
 	b.Put(engine.MetaSpace, engine.UnreplicatedRowsPrefix.NewKey(sizeRecordKeyPrefix, prefix.NewKey()), v)
 }
 
-// maybeStageSizeRecord stages a size record if there has been none since startup or since the last compaction, or
-// if sizeRecordIntervalBytes were written since the last one. Shared stores and memory engines need no
-// record.
+// maybeStageSizeRecord adds a record of the store's size to b if none has been written since startup or since
+// the last compaction, or if the store has grown by sizeRecordIntervalBytes since the last record. Memory
+// engines and stores opened with OpenShared need no record.
 func (s *Store) maybeStageSizeRecord(b *engine.Batch, n sizeRecord) {
 	if s.sharesEngine || s.engine.InMemory() || s.lastSizeRecord.rev > 0 && n.finishedCompactRev == s.lastSizeRecord.finishedCompactRev && n.totalRowBytes-s.lastSizeRecord.totalRowBytes < sizeRecordIntervalBytes {
 		return
@@ -54,9 +54,9 @@ func (s *Store) maybeStageSizeRecord(b *engine.Batch, n sizeRecord) {
 	n.writeToBatch(b, s.prefix)
 }
 
-// loadRowBytes computes rowBytes after opening from a checkpoint, by scanning the rows written since the last
-// size record. It scans all rows if the record predates the last compaction, which happens because older
-// versions write no records.
+// loadRowBytes computes rowBytes for a store that was opened from an index checkpoint. It starts from the
+// size recorded in the engine and scans only the rows written since. It scans all rows if the record predates
+// the last compaction, which can happen because older versions do not update the record.
 func (s *Store) loadRowBytes() error {
 	if s.engine.InMemory() {
 		return nil

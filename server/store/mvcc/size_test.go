@@ -20,7 +20,7 @@ func wantRowBytes(t *testing.T, when string, s *Store) {
 	}
 }
 
-// An engine on disk does not know how much of it is in use: the store counts its rows.
+// An on-disk engine does not know how many of its bytes are in use, so the store tracks the size of its rows.
 func TestRowBytes(t *testing.T) {
 	for seed := range uint64(10) {
 		s := busyStore(t, seed, 300)

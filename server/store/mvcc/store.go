@@ -15,7 +15,7 @@ import (
 type Store struct {
 	engine engine.Engine
 	prefix engine.KeyPrefix
-	// rowCache is nil for a memory engine.
+	// rowCache caches rows read from an on-disk engine. It is nil for a memory engine.
 	rowCache *rowCache
 	// sharesEngine is set if this is one of many stores in the engine; see OpenShared.
 	sharesEngine bool
@@ -32,7 +32,8 @@ type Store struct {
 	// finishedCompactRev is the revision of the latest completed compaction. Only the apply goroutine writes it.
 	finishedCompactRev atomic.Int64
 
-	// oldestRetainedRev is the value of OldestRetainedRev. The apply goroutine writes it under mu.
+	// oldestRetainedRev is the oldest revision whose rows no compaction has started to remove. The apply
+	// goroutine writes it under mu.
 	oldestRetainedRev atomic.Int64
 
 	// pendingLargeDeleteCount counts the large deletes with unwritten tombstones. The apply goroutine writes it under
@@ -53,28 +54,33 @@ type Store struct {
 	// mu.
 	compactionHashes []compactionHash
 
-	// readerCountByEpoch counts the active readers by the epoch in which they started. A reader checks its revision
-	// against compactRev or oldestRetainedRev and pins itself without releasing mu in between. A compactionSweep
-	// starts a new epoch and waits until the old one has no readers. All readers that run concurrently with a
-	// sweep therefore read at or above the compact revision, where the sweep removes nothing visible.
+	// readerCountByEpoch lets a compaction wait for the reads that started before it. It counts the reads in
+	// progress by the epoch, 0 or 1, in which they started.
 	//
-	// Invariant: readerCountByEpoch[1-readerEpoch] is 0 except while a sweep waits.
+	// A read checks its revision against compactRev or oldestRetainedRev and increments its counter without
+	// releasing mu in between. A compactionSweep switches to the other epoch and waits until the old counter
+	// is 0. Any read that runs while rows are being removed is therefore at or above the compact revision,
+	// and needs none of those rows.
+	//
+	// Invariant: readerCountByEpoch[1-readerEpoch] is 0 except while a compactionSweep waits.
 	readerCountByEpoch [2]atomic.Int64
 	readerEpoch        int
 
 	// The apply goroutine owns all remaining fields.
 	writer Writer
-	// rowsSinceDeleteStep counts the rows that batches have written since the last LargeDeleteStep, while a large
-	// delete was pending.
+	// rowsSinceDeleteStep counts the rows that clients have written since the last LargeDeleteStep, while a
+	// large delete was unfinished. The next step writes more tombstones accordingly.
 	rowsSinceDeleteStep int
 	// onLeaseDetach is the optional callback set by OnLeaseDetach.
 	onLeaseDetach func(lease int64, key []byte)
-	// activeSweep is the compaction in progress, or nil. compactRevAtOpen is the compact revision when the store was
-	// opened; some rows of that compaction may already have been removed.
-	activeSweep      *compactionSweep
-	compactionStats  CompactionStats
+	// activeSweep is the compaction whose rows are being removed, or nil.
+	activeSweep     *compactionSweep
+	compactionStats CompactionStats
+	// compactRevAtOpen is the compact revision when the store was opened. That compaction may have been
+	// interrupted after removing some of its rows.
 	compactRevAtOpen int64
-	// lastSizeRecord is the size record most recently written to the engine.
+	// lastSizeRecord is the most recent record of the store's size that was written to the engine; see
+	// size.go.
 	lastSizeRecord sizeRecord
 }
 
@@ -88,8 +94,8 @@ func Open(e engine.Engine, prefix engine.KeyPrefix) (*Store, error) {
 	return newStore(e, prefix, c, keyindex.New(), new(WriterMemory)).open(c)
 }
 
-// OpenShared is like Open for one of many stores in an engine. Such a store tracks its size with either
-// engine, and has a small row cache.
+// OpenShared is like Open for one of many small stores that share an engine. Such a store has a small row
+// cache, and maintains RowBytes even in a memory engine.
 func OpenShared(e engine.Engine, prefix engine.KeyPrefix, m *WriterMemory) (*Store, error) {
 	c, err := ReadCompactionState(e, prefix)
 	if err != nil {
@@ -123,7 +129,8 @@ func (s *Store) open(c CompactionState) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, d := range intents { // the delete's revision may not have any row yet
+	// The latest revision may be a large delete that has not written any tombstone yet.
+	for _, d := range intents {
 		last.Main = max(last.Main, d.FirstTombstoneRev.Main)
 	}
 	s.publishLoadedIndex(c.currentRev(last.Main))
@@ -140,8 +147,9 @@ func (s *Store) publishLoadedIndex(rev int64) {
 	s.publishedRev.Store(rev)
 }
 
-// maxStartupSortBytes limits the memory used for sorting at startup. A member must be able to start within the
-// memory that it needs to run, so the limit is about the size of a running member's garbage.
+// maxStartupSortBytes limits the memory used for sorting rows when the key index is rebuilt at startup.
+// Starting must not need more memory than running, so the limit is about the amount of uncollected garbage
+// that a running member has anyway.
 const maxStartupSortBytes = 48 << 20
 
 // rebuildIndex builds the index from the stored rows. It sorts as many rows as fit into about sortedBytes of
@@ -151,7 +159,7 @@ func (s *Store) rebuildIndex(sortedBytes int) (last keyindex.Revision, err error
 	var sizeBytes int64
 	prefix := s.prefix.NewKey()
 	var sorter *keyindex.RevisionSorter
-	if !s.sharesEngine { // shared stores are small
+	if !s.sharesEngine { // stores that share an engine are too small to benefit from sorting
 		sorter = keyindex.NewRevisionSorter()
 	}
 	err = s.engine.Scan(engine.RevisionsSpace, prefix, engine.PrefixEnd(prefix), func(key, row []byte) (bool, error) {
@@ -182,7 +190,8 @@ func (s *Store) rebuildIndex(sortedBytes int) (last keyindex.Revision, err error
 // setIndexFromSorted builds the index of an empty store from sorted rows.
 func (s *Store) setIndexFromSorted(rows *keyindex.RevisionSorter) (err error) {
 	rows.Finish()
-	if s.index, err = rows.BuildIndex(); err != nil { // for example, two rows of a key have the same revision
+	if s.index, err = rows.BuildIndex(); err != nil {
+		// The rows are inconsistent, e.g. a key has the same revision twice.
 		return fmt.Errorf("%w: %w", engine.ErrCorrupt, err)
 	}
 	return nil
@@ -223,21 +232,22 @@ func (s *Store) KeyCount() int {
 	return s.index.Len()
 }
 
-// MaxKeys is the number of keys at which a store is full. It leaves headroom in the index for puts that are
-// already in flight.
+// MaxKeys is the number of keys at which a store stops accepting new keys. It is below the key index's hard
+// limit, to leave room for puts that are already in flight.
 const MaxKeys = keyindex.MaxKeys / 8 * 7
 
 // IsKeyLimitReached reports whether the store has reached MaxKeys and must not accept new keys.
 func (s *Store) IsKeyLimitReached() bool { return s.keyLimitReached.Load() }
 
-// updateKeyLimitReached must be called after the number of keys has changed.
+// updateKeyLimitReached recomputes the result of IsKeyLimitReached. It must be called after the number of
+// keys has changed.
 func (s *Store) updateKeyLimitReached() {
 	if full := s.index.Len() >= s.maxKeys; full != s.keyLimitReached.Load() {
 		s.keyLimitReached.Store(full)
 	}
 }
 
-// Rev returns the latest published revision.
+// Rev returns the latest revision that is visible to readers.
 func (s *Store) Rev() int64 { return s.publishedRev.Load() }
 
 // RowsWritten returns the number of rows written since the store was opened.
@@ -261,9 +271,9 @@ func (s *Store) ForEachLeasedKey(fn func(lease int64, key []byte)) {
 	})
 }
 
-// OnLeaseDetach sets the callback for deleted keys that had a lease. It runs on the apply goroutine when the
-// tombstone is staged, and must not retain key. For a large delete, that is after DeleteRange returns but
-// before the key is put again.
+// OnLeaseDetach sets the callback for deleted keys that had a lease. The callback runs on the apply goroutine
+// when the key's tombstone is added to an engine batch, and must not retain key. For a large delete, that
+// happens after DeleteRange returns, but always before the key is put again.
 func (s *Store) OnLeaseDetach(fn func(lease int64, key []byte)) { s.onLeaseDetach = fn }
 
 func (s *Store) notifyLeaseDetach(lease int64, key []byte) {
@@ -272,18 +282,21 @@ func (s *Store) notifyLeaseDetach(lease int64, key []byte) {
 	}
 }
 
-// LeaseOf returns the lease of a key, or 0 if the key has none or does not exist. It sees staged changes.
+// LeaseOf returns the lease of a key, or 0 if the key has none or does not exist. It also sees the changes of
+// a write batch that is still open.
 func (s *Store) LeaseOf(key []byte) int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.index.Lease(s.index.Find(key))
 }
 
-// readerPin is the registration of an active reader; see Store.readerCountByEpoch.
+// readerPin represents a read in progress, which a new compaction must wait for; see
+// Store.readerCountByEpoch.
 type readerPin struct{ readerCount *atomic.Int64 }
 
-// pinReader registers a reader. The caller must have held mu since it validated the reader's revision. unpin needs
-// no lock.
+// pinReader registers a read in progress, so that a new compaction removes no rows until unpin is called. The
+// caller must have held mu continuously since it checked that the read's revision is not compacted. unpin
+// needs no lock.
 func (s *Store) pinReader() readerPin {
 	p := readerPin{&s.readerCountByEpoch[s.readerEpoch]}
 	p.readerCount.Add(1)

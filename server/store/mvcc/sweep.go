@@ -11,40 +11,43 @@ import (
 
 // compactionSweep is the physical phase of a compaction, which removes the rows that are no longer readable.
 type compactionSweep struct {
-	// compactRev is the compact revision.
+	// compactRev is the revision that this compaction compacts to.
 	compactRev int64
-	// olderReaderCount counts the active readers that started before the sweep.
+	// olderReaderCount counts the unfinished reads that started before this compaction. No row is removed
+	// until it is 0.
 	olderReaderCount *atomic.Int64
-	// hashScan runs hasher over all rows before any is removed; both are nil afterwards. The checksum is
-	// discarded if the sweep was resumed after a restart, because some rows may be gone. If the store tracks
-	// its size, the scan also computes freedBytes, the size of the rows to remove.
-	hasher           *kvHasher
-	hashScan         *BackgroundScan
+	// hasher computes the pre-compaction hash for HashKV, and is nil once that is done. The hash is discarded
+	// if the compaction was resumed after a restart, because some rows may already be gone.
+	hasher *kvHasher
+	// hashScan runs hasher over all rows before any is removed, and is nil afterwards.
+	hashScan *BackgroundScan
+	// reclaimableBytes is the size of the rows to remove. The hasher computes it if the store tracks its
+	// size.
 	reclaimableBytes int64
-	// resumeKey is the key at which the sweep resumes. Keys inserted before it have only revisions above
-	// compactRev.
+	// resumeKey is the key at which the next CompactStep continues. Smaller keys that are created in the
+	// meantime need no visit, because all their revisions are above compactRev.
 	resumeKey []byte
-	// resumeKeyRemovedRows counts the rows of resumeKey that are already deleted from the engine. The index keeps their
-	// revisions until the whole key is done, because each removal from a long history copies the rest of it.
-	// No reader looks at them.
+	// resumeKeyRemovedRows counts the old revisions of resumeKey that are already deleted from the engine.
+	// They stay in the key index until the whole key is done, because each removal there copies all of the
+	// key's remaining revisions. No read can request them in the meantime.
 	resumeKeyRemovedRows int
-	// indexRemovals lists the revisions that the current step removes from the index.
+	// indexRemovals lists the revisions that the current CompactStep call removes from the key index.
 	indexRemovals []revisionRemoval
 }
 
-// CompactionStats counts finished sweeps and removed rows since the store was opened.
+// CompactionStats counts finished compactions and the rows that they removed since the store was opened.
 type CompactionStats struct {
 	FinishedCount, RemovedRowCount uint64
 }
 
-// revisionRemoval schedules the n oldest revisions of a key for removal from the index.
+// revisionRemoval schedules the revisionCount oldest revisions of a key for removal from the key index.
 type revisionRemoval struct {
 	keyID         keyindex.KeyID
 	revisionCount int
 }
 
-// maxKeyVisitsPerRemovedRow is how many keys a step may visit for each row that it may remove. Most keys have nothing to
-// remove.
+// maxKeyVisitsPerRemovedRow is how many keys CompactStep may visit for each row that it is allowed to remove.
+// Visits need their own limit, because most keys have nothing to remove.
 const maxKeyVisitsPerRemovedRow = 16
 
 var errBatchOpen = errors.New("mvcc: CompactStep or LargeDeleteStep called while a write batch is open")
@@ -118,7 +121,8 @@ func (s *Store) beginCompactionSweep(offload func(*BackgroundScan)) {
 	}
 }
 
-// pollSweepHash reports whether the sweep's hash scan has finished, and if so records its result.
+// pollSweepHash reports whether the hashing that precedes a compaction has finished, and if so records its
+// result.
 func (s *Store) pollSweepHash(maxRows int) (done bool, err error) {
 	w := s.activeSweep
 	if w.hasher == nil {
@@ -134,7 +138,8 @@ func (s *Store) pollSweepHash(maxRows int) (done bool, err error) {
 	return true, nil
 }
 
-// stageCompactedRowDeletes stages the removal of up to maxRows rows and reports whether the sweep has more to do.
+// stageCompactedRowDeletes adds the deletion of up to maxRows compacted rows to b, and reports whether the
+// compaction has more keys to process.
 func (s *Store) stageCompactedRowDeletes(b *engine.Batch, maxRows int) (more bool) {
 	w := s.activeSweep
 	w.indexRemovals = w.indexRemovals[:0]
@@ -161,7 +166,8 @@ func (s *Store) stageCompactedRowDeletes(b *engine.Batch, maxRows int) (more boo
 	return more
 }
 
-// deleteRows stages the removal of a key's revisions at positions from..to-1, counted from the oldest.
+// deleteRows adds the deletion of some of a key's revisions to b: those at the indexes [from, to), where 0 is
+// the key's oldest revision.
 func (s *Store) deleteRows(b *engine.Batch, id keyindex.KeyID, from, to int) {
 	var key []byte
 	for i := from; i < to; i++ {

@@ -39,7 +39,7 @@ func TestUncountedRangeEndsAtItsLimit(t *testing.T) {
 	}
 }
 
-// Every kind of read calls Reserve repeatedly, and aborts with its error.
+// Every kind of read calls ReserveBytes repeatedly, and aborts if it returns an error.
 func TestReserveErrorAbortsRange(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	const keys = 10 * maxKeysPerLock

@@ -12,11 +12,11 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// Writer stages the changes of one batch of commands. Rows go into the engine batch, and revisions into the
-// index, where readers ignore them until Publish.
+// Writer collects the changes of one batch of commands. It adds rows to the engine batch and revisions to the
+// key index, where readers ignore them until Publish. Until then, the changes are called staged.
 //
 //	w := store.BeginBatch(b)
-//	for each command { w.BeginCommand(); w.Put(...); rev, evs := w.EndCommand() }
+//	for each command { w.BeginCommand(); w.Put(...); rev, evs, hasPrevs := w.EndCommand() }
 //	w.LoadPrevValues(...); engine.Apply(b); w.Publish()
 //
 // Every batch must be published; there is no rollback. After an error, the store is unusable and must be
@@ -24,31 +24,33 @@ import (
 type Writer struct {
 	store *Store
 	batch *engine.Batch
-	// batchStartRev is the published revision at the start of the batch. Rows above it are staged here, and rows up to
-	// it are in the engine.
+	// batchStartRev is the store's revision at the start of the batch. The rows of later revisions are only
+	// in stagedRows, and all others are in the engine.
 	batchStartRev int64
-	// rev and compactRev are the revision and the compact revision after the completed commands. Invariant:
-	// batchStartRev <= rev.
+	// rev and compactRev are the store's revision and compact revision after the batch's commands so far,
+	// excluding the current one. Invariant: batchStartRev <= rev.
 	rev, compactRev int64
-	// stagedBytes is the size of the staged rows.
+	// stagedBytes is the size of the rows that this batch writes.
 	stagedBytes int64
 	// nextSubRev is the number of changes made by the current command, whose revision is rev+1.
 	nextSubRev uint32
 	// batchOpen is set from Store.BeginBatch to Publish.
 	batchOpen bool
-	// stagedRows holds the staged revisions in ascending order.
+	// stagedRows holds the rows that this batch writes, in revision order.
 	stagedRows []stagedRow
 	// events holds the events of the current command. It is backed by buffers.eventBuffer.
 	events []*mvccpb.Event
-	// pendingPrevKVs lists the previous values to load for the current command's events. It stays empty if
+	// pendingPrevKVs lists the current command's watch events whose PrevKv must be loaded. It stays empty if
 	// skipPrevValues is set.
 	pendingPrevKVs []pendingPrevKV
 	skipPrevValues bool
 	buffers        *WriterMemory
-	// stagedTombstoneCount counts the tombstones staged for range deletes and lease revocations. maxDeleted is their
-	// limit, or 0 for none. largeDeletes holds the current command's deletes that exceeded it.
+	// stagedTombstoneCount counts the tombstones that this batch writes for range deletes and lease
+	// revocations. maxTombstones is their limit, or 0 for none.
 	stagedTombstoneCount, maxTombstones int
-	largeDeletes                        []LargeDelete
+	// largeDeletes holds the current command's deletes that exceeded maxTombstones, whose tombstones are
+	// written in the background.
+	largeDeletes []LargeDelete
 	// prevKVFetcher collects the previous values that LoadPrevValues loads.
 	prevKVFetcher rowFetcher
 }
@@ -64,7 +66,7 @@ type WriterMemory struct {
 	scratchChanges []keyindex.KeyChange
 	// scratchKV is scratch space for ForEachKey.
 	scratchKV mvccpb.KeyValue
-	// spareRowSlices holds spare slices for later batches.
+	// spareRowSlices holds empty slices that later batches reuse as Writer.stagedRows.
 	spareRowSlices [][]stagedRow
 	// scratchKey is scratch space for the user key or engine key being written.
 	scratchKey []byte
@@ -147,7 +149,8 @@ func (w *Writer) Put(key, value []byte, lease int64) (prevLease int64) {
 	return c.PrevLease
 }
 
-// allocRevisions allocates sub revisions for the current command's next n changes, and returns the first.
+// allocRevisions allocates sub revisions for the current command's next n changes, and returns the revision
+// of the first change.
 func (w *Writer) allocRevisions(n int, tombstone bool) keyindex.Revision {
 	if n > int(keyindex.MaxSubRevision-w.nextSubRev) {
 		panic("mvcc: more than 2^31 changes in one command")
@@ -157,8 +160,8 @@ func (w *Writer) allocRevisions(n int, tombstone bool) keyindex.Revision {
 	return at
 }
 
-// stageRow adds the slot's key-value pair to the batch as the row of a revision. The pair's key and value alias
-// the row afterwards.
+// stageRow encodes slot.kv and adds it to the engine batch as the row of the given revision. Afterwards, the
+// key and value of slot.kv point into that row.
 func (w *Writer) stageRow(at keyindex.Revision, slot *eventWithKV) {
 	row := w.buffers.rowCopier.encodeRow(&slot.kv)
 	w.buffers.scratchKey = appendRowKey(w.buffers.scratchKey[:0], w.store.prefix, at)
@@ -179,7 +182,7 @@ func (w *Writer) addWatchEvent(slot *eventWithKV, kind mvccpb.Event_EventType, c
 // DeleteRange deletes the keys in key <= k < end, with the same conventions for end as Range, and returns
 // their number. See also Store.OnLeaseDetach.
 func (w *Writer) DeleteRange(key, end []byte) int64 {
-	x := w.store.index // only this goroutine writes the index, so it can read without the lock
+	x := w.store.index // no lock is needed to read the index, because only this goroutine writes it
 	if len(end) == 0 {
 		id := x.Find(key)
 		if id == 0 || !x.IsLive(id) {
@@ -199,7 +202,8 @@ func (w *Writer) DeleteRange(key, end []byte) int64 {
 	return int64(keys)
 }
 
-// deleteImmediately deletes keys and stages their tombstones, which count toward the batch's limit.
+// deleteImmediately deletes keys and adds their tombstones to the current batch, where they count toward
+// maxTombstones.
 func (w *Writer) deleteImmediately(ids []keyindex.KeyID) {
 	w.stagedTombstoneCount += len(ids)
 	for part := range slices.Chunk(ids, maxKeysPerLock) {
@@ -231,7 +235,8 @@ func (w *Writer) deleteKeys(ids []keyindex.KeyID) {
 	}
 }
 
-// Range is like Store.Range, but also sees all staged changes, including those of the current command.
+// Range is like Store.Range, but also sees the uncommitted changes of the current batch, including those of
+// the current command.
 func (w *Writer) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	v := readView{store: w.store, currentRev: w.rev, compactRev: w.compactRev, stagingWriter: w}
 	if w.nextSubRev > 0 {
@@ -245,9 +250,9 @@ func (w *Writer) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	return v.read(key, end, rev, o)
 }
 
-// ForEachKey calls fn for each key in a range, in order, until fn returns false, and reports whether the range
-// has any key. It reads only the index, so fn receives the metadata without key and value, and must not
-// retain it.
+// ForEachKey calls fn for each key in a range, in order, until fn returns false, and reports whether the
+// range has any key. It reads only the key index, so fn receives the revisions, version and lease, but no Key
+// or Value. fn must not retain its argument.
 func (w *Writer) ForEachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (found bool) {
 	x, kv := w.store.index, &w.buffers.scratchKV
 	visit := func(id keyindex.KeyID) bool {
@@ -263,7 +268,7 @@ func (w *Writer) ForEachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (fo
 	return found
 }
 
-// stagedKV returns the key-value pair staged at a revision.
+// stagedKV returns the key-value pair that the current batch wrote at the given revision.
 func (w *Writer) stagedKV(at keyindex.Revision) *mvccpb.KeyValue {
 	i := sort.Search(len(w.stagedRows), func(i int) bool {
 		r := &w.stagedRows[i].revision
@@ -272,8 +277,8 @@ func (w *Writer) stagedKV(at keyindex.Revision) *mvccpb.KeyValue {
 	return w.stagedRows[i].kv
 }
 
-// maxPrevKVsPerCommand limits the previous values loaded for one command's events. Loading more would delay other
-// commands.
+// maxPrevKVsPerCommand limits the number of PrevKv values loaded for one command's watch events. Loading more
+// would delay other commands.
 const maxPrevKVsPerCommand = 1024
 
 // EndCommand finishes a command and returns the resulting revision and the command's events, in order. The caller
@@ -299,7 +304,9 @@ func (w *Writer) EndCommand() (rev int64, evs []*mvccpb.Event, hasPrevs bool) {
 	w.nextSubRev = 0
 	evs = w.events[:len(w.events):len(w.events)]
 	w.buffers.eventBuffer = w.events[len(w.events):]
-	if cap(w.buffers.eventBuffer) == 0 || cap(w.events) > maxReusedSliceCap { // reusing the tail of a large array would retain all of it
+	// Start a new buffer if this one is used up, or so large that reusing its remainder would retain too much
+	// memory.
+	if cap(w.buffers.eventBuffer) == 0 || cap(w.events) > maxReusedSliceCap {
 		w.buffers.eventBuffer = make([]*mvccpb.Event, 0, eventPointersPerAlloc)
 	}
 	return w.rev, evs, hasPrevs
@@ -331,8 +338,8 @@ func (w *Writer) LoadPrevValues(maxBytes int) (bytes int, err error) {
 
 var errReadLimit = errors.New("mvcc: read limit reached")
 
-// Compact makes rev the oldest readable revision. It only stages the scheduled compact revision; CompactStep
-// removes the rows later, even after a restart.
+// Compact makes rev the oldest readable revision. It only records rev in the engine batch; CompactStep
+// removes the compacted rows later, even after a restart.
 func (w *Writer) Compact(rev int64) error {
 	switch {
 	case rev <= w.compactRev:

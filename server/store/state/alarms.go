@@ -27,7 +27,8 @@ func compareAlarms(a, b alarm) int {
 	return cmp.Or(cmp.Compare(a.alarmType, b.alarmType), cmp.Compare(a.memberID, b.memberID))
 }
 
-// withAlarm returns a list in which a is activated or deactivated, and reports whether that changed anything.
+// withAlarm returns a copy of the list in which alarm a is activated or deactivated. If a is already in that
+// state, it returns l itself and false.
 func (l alarmList) withAlarm(a alarm, active bool) (next alarmList, changed bool) {
 	i, found := slices.BinarySearchFunc(l, a, compareAlarms)
 	if found == active {
@@ -84,7 +85,7 @@ func (k *Keyspace) CheckAlarms(r proto.Message) error {
 	return ErrNoSpace
 }
 
-// AddsData reports whether a request is subject to the NOSPACE alarm.
+// AddsData reports whether a request can add data, and is therefore rejected during a NOSPACE alarm.
 func AddsData(r proto.Message) bool {
 	switch r := r.(type) {
 	case *pb.PutRequest, *pb.LeaseGrantRequest:

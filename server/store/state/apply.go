@@ -17,13 +17,13 @@ import (
 const (
 	// maxRetainedBatchBytes limits the size of the engine batch that is kept for reuse.
 	maxRetainedBatchBytes = 8 << 20
-	// maxBatchBytes is the size beyond which a batch accepts no further entry. A command can write far more
-	// than its own length.
+	// maxBatchBytes is the size of an engine batch beyond which Apply adds no further Raft entry to it.
+	// Limiting the size of the entries would not be enough, because a small command can write a lot.
 	maxBatchBytes = 64 << 20
-	// maxBatchOps is the number of changed rows beyond which a batch accepts no further entry. The memory
-	// engine blocks readers while it applies a batch.
+	// maxBatchOps is the number of changed rows beyond which Apply adds no further Raft entry to an engine
+	// batch. The limit is needed because the memory engine blocks readers while it applies a batch.
 	maxBatchOps = 20_000
-	// maxPrevValueBytes limits how much a batch reads for the previous values of its watch events.
+	// maxPrevValueBytes limits how many bytes Apply reads per batch to fill in the PrevKv of watch events.
 	maxPrevValueBytes = 16 << 20
 )
 
@@ -52,7 +52,7 @@ func (m *Machine) Apply(entries []Entry) (ApplyResult, error) {
 	return out, nil
 }
 
-// checkEntries rejects out-of-order entries and unknown commands before anything is staged.
+// checkEntries rejects out-of-order entries and unknown commands before any of the entries is applied.
 func (m *Machine) checkEntries(entries []Entry) error {
 	next := m.published.Load().appliedIndex + 1
 	for i, e := range entries {
@@ -68,14 +68,16 @@ func (m *Machine) checkEntries(entries []Entry) error {
 	return nil
 }
 
-// countBatchableEntries returns how many of the entries may share one batch.
+// countBatchableEntries returns how many of the leading Raft entries may be applied in one engine batch.
 //
-// An entry must start a new batch if it finishes an import, because it reads from the engine what earlier
-// entries wrote; if it changes keyspace settings, because those take effect before the batch is written; or
-// if it may undelete a keyspace (see applier.markKeyspaceUndeleted).
+// An entry must start a new batch in three cases:
 //
-// An entry that changes users or roles must end its batch. Readers see new keys before new auth state, and a
-// user who has lost a role must not read keys that were written later.
+//   - It finishes an import, which reads from the engine what earlier entries wrote.
+//   - It changes keyspace settings, which take effect before the batch is written.
+//   - It may undelete a keyspace; see applier.markKeyspaceUndeleted.
+//
+// An entry that changes users or roles must end its batch. Otherwise a user who has lost a role could read
+// keys that later entries wrote, because a batch's keys become visible before its auth changes.
 func countBatchableEntries(entries []Entry) int {
 	for i := range entries {
 		begins, ends := false, false
@@ -102,20 +104,22 @@ func (k CommandKind) mustStartNewBatch() bool {
 	return false
 }
 
-// batchState is shared by all appliers of one batch.
+// batchState is the state of one batch of Raft entries, shared by the appliers of all keyspaces that the
+// batch changes.
 type batchState struct {
 	machine     *Machine
 	engineBatch *engine.Batch
-	// cluster is the latest membership state, which may not be published yet.
+	// cluster is the membership including this batch's changes, which readers do not see yet.
 	cluster *cluster
 	// entryIndex and entryTerm identify the entry being applied.
 	entryIndex, entryTerm uint64
 	// keyspaceAppliers holds an applier for each non-default keyspace that the batch has commands for.
 	keyspaceAppliers []*applier
-	// createdKeyspaces and deletedKeyspaces are catalog changes that are not published yet.
+	// createdKeyspaces and deletedKeyspaces list the keyspaces that this batch has created and deleted.
+	// Readers do not see these changes yet.
 	createdKeyspaces, deletedKeyspaces []*Keyspace
-	// softDeletedKeyspaces lists the keyspaces to hide from readers, and purgedKeyspaces the soft-deleted
-	// keyspaces that were deleted permanently.
+	// softDeletedKeyspaces lists the keyspaces that this batch has soft-deleted. purgedKeyspaces lists the
+	// soft-deleted keyspaces that it has deleted permanently.
 	softDeletedKeyspaces, purgedKeyspaces []*Keyspace
 	// importedKeyspaceIDs lists the keyspaces into which the current entry has imported rows.
 	importedKeyspaceIDs []KeyspaceID
@@ -124,7 +128,7 @@ type batchState struct {
 	prevValueBytes int
 }
 
-// applier applies the commands of one batch to one keyspace.
+// applier applies the commands in one batch of Raft entries to one keyspace.
 type applier struct {
 	*batchState
 	keyspace *Keyspace
@@ -132,20 +136,20 @@ type applier struct {
 	keyPrefix engine.KeyPrefix
 	leases    *lease.Registry
 	kvWriter  *mvcc.Writer
-	// compactRev is the latest compact revision, which may not be published yet.
+	// compactRev is the compact revision including this batch's compactions, which readers do not see yet.
 	compactRev int64
-	// authState and alarms include the changes of this batch, which may not be published yet.
+	// authState and alarms include the changes of this batch, which readers do not see yet.
 	authState *auth.State
 	alarms    alarmList
 	tokens    *auth.SimpleTokenStore
 	// callerIdentity is the user who issued the current command.
 	callerIdentity auth.Identity
 
-	// events holds the watch events of all revisions that the batch has created. currentRev is the latest
-	// revision.
-	events     []RevisionEvents
+	// events holds the watch events of all revisions that the batch has created.
+	events []RevisionEvents
+	// currentRev is the keyspace's latest revision, including those that the batch has created.
 	currentRev int64
-	// skipPrevValues omits previous values from the events.
+	// skipPrevValues is set if watch events are created without their previous values (PrevKv).
 	skipPrevValues bool
 
 	// reusedWriteTxn and reusedPutRequest are reused for each command, so nothing may retain them.
@@ -200,12 +204,13 @@ func (m *Machine) applyBatch(entries []Entry) (ApplyResult, error) {
 	next.cluster = a.cluster
 	m.published.Store(next)
 	out.DefaultKeyspaceEvents, out.DefaultKeyspaceRev, out.DeletedKeyspaces = a.events, a.currentRev, slices.Concat(a.deletedKeyspaces, a.softDeletedKeyspaces)
-	a.keyspaceAppliers, a.createdKeyspaces, a.deletedKeyspaces, a.softDeletedKeyspaces, a.purgedKeyspaces = nil, nil, nil, nil, nil // do not retain these until the next batch
+	// Let the garbage collector free these before the next batch.
+	a.keyspaceAppliers, a.createdKeyspaces, a.deletedKeyspaces, a.softDeletedKeyspaces, a.purgedKeyspaces = nil, nil, nil, nil, nil
 	return out, nil
 }
 
-// finishBatch reads the previous values for the batch's events, and stages the applied index with the resulting
-// revision.
+// finishBatch reads the previous values for the batch's watch events. It then adds the new applied index and
+// the keyspace's latest revision to the engine batch.
 func (a *applier) finishBatch(at *publishedGroupState) error {
 	left := max(maxPrevValueBytes-a.prevValueBytes, 0)
 	read, err := a.kvWriter.LoadPrevValues(left)
@@ -241,7 +246,7 @@ func (a *applier) publishBatch() {
 	}
 }
 
-// beginBatch starts a batch and returns the applier of the default keyspace.
+// beginBatch starts a new engine batch for the Raft entries and returns the applier of the default keyspace.
 func (m *Machine) beginBatch(p *publishedGroupState, entries []Entry) *applier {
 	if m.reusedEngineBatch.SizeBytes() > maxRetainedBatchBytes {
 		m.reusedEngineBatch = engine.NewBatch()
@@ -280,7 +285,7 @@ func (a *applier) forKeyspace(id KeyspaceID) *applier {
 		return a
 	}
 	k := a.machine.keyspacesByID[id]
-	if k == nil || k.kv == nil { // still importing, or placed in another Raft group
+	if k == nil || k.kv == nil { // the keyspace is unknown, still importing, or stored in another Raft group
 		return nil
 	}
 	if i := k.applierIndex; i < len(a.keyspaceAppliers) && a.keyspaceAppliers[i].keyspace == k {
@@ -399,7 +404,7 @@ func (a *applier) applyClusterCommand(c Command) (proto.Message, error) {
 	return a.applyKeyspaceCommand(c)
 }
 
-// applyGroupCommand applies commands that coordinate Raft groups.
+// applyGroupCommand applies commands that add Raft groups or that place, move and remove keyspaces in them.
 func (a *applier) applyGroupCommand(c Command) (proto.Message, error) {
 	switch c.Kind {
 	case KindGroupAdd:
@@ -426,8 +431,9 @@ func (a *applier) applyGroupCommand(c Command) (proto.Message, error) {
 	return a.abortImport(c.Body)
 }
 
-// decodeCommandBody unmarshals a command body. Protobuf ignores unknown fields, so an older member would apply a newer
-// request differently. New behavior therefore needs a new command kind or format.
+// decodeCommandBody unmarshals the protobuf request in a command. Protobuf ignores unknown fields, so members
+// of different versions would apply a request with a new field differently. New behavior therefore needs a
+// new command kind or format instead of a new field.
 func decodeCommandBody(body []byte, into proto.Message) error {
 	if err := proto.Unmarshal(body, into); err != nil {
 		return wrapMalformed(into, err)
@@ -448,7 +454,8 @@ func (a *applier) applyMemberChange(c MemberChange) MemberChangeResult {
 	}
 	id := c.Member.ID
 	if _, leaving := slices.BinarySearch(a.cluster.leavingMemberIDs, id); c.Kind == RemoveMember && len(a.cluster.additionalGroups) > 0 && !leaving {
-		return MemberChangeResult{Err: ErrMemberStillInOtherGroups} // a Raft group was added after the proposal
+		// A Raft group was added after this removal was proposed.
+		return MemberChangeResult{Err: ErrMemberStillInOtherGroups}
 	}
 	switch c.Kind {
 	case AddVoter, AddLearner:
@@ -463,7 +470,8 @@ func (a *applier) applyMemberChange(c MemberChange) MemberChangeResult {
 	case RemoveMember:
 		putRemovedMember(a.engineBatch, a.keyPrefix, id)
 		a.cluster = a.cluster.withoutMember(id)
-		if len(a.cluster.members) == 1 && len(a.cluster.leavingMemberIDs) > 0 { // the last member cannot leave
+		if len(a.cluster.members) == 1 && len(a.cluster.leavingMemberIDs) > 0 {
+			// The only remaining member cannot leave, so cancel its removal.
 			a.engineBatch.Delete(engine.MetaSpace, rowKey(a.keyPrefix, leavingMemberRowPrefix, a.cluster.leavingMemberIDs[0]))
 			alone := *a.cluster
 			alone.leavingMemberIDs = nil

@@ -62,7 +62,7 @@ func seeded(t *testing.T) *testMachine {
 	return m
 }
 
-// A failed command changes nothing but the applied index (invariant 9).
+// A failed command changes nothing but the applied index (invariant 9 in ARCHITECTURE.md).
 func TestFailedCommandsChangeNothing(t *testing.T) {
 	badTxn := func(last *pb.RequestOp) *pb.TxnRequest {
 		return &pb.TxnRequest{Success: []*pb.RequestOp{
@@ -395,7 +395,8 @@ func TestCompactionReducesUsedSize(t *testing.T) {
 			const keys, valueBytes = 40, 512 << 10
 			for i := range keys {
 				value := make([]byte, valueBytes)
-				_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(value) // RocksDB counts compressed bytes once it has flushed them
+				// Use incompressible values, because RocksDB reports compressed sizes once it has flushed them.
+				_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(value)
 				m.do(KindPut, put(fmt.Sprint("k", i), string(value)))
 			}
 			if full := m.Size().QuotaUsageBytes(); full < keys*valueBytes/2 {

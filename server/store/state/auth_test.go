@@ -235,7 +235,7 @@ func TestKeysOfALeaseAreCheckedOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// wantKnown checks the cached permission of u for the lease.
+	// wantKnown checks the cached result of whether user u may write the lease's keys.
 	wantKnown := func(denied string) {
 		t.Helper()
 		m.applier.resetForBatch(&m.batchState, m.Keyspace, nil)
@@ -274,7 +274,8 @@ func TestKeysOfALeaseAreCheckedOnce(t *testing.T) {
 	}
 }
 
-// Scanning the lease and scanning the unwritable ranges both find the same denied key.
+// A key of a lease that the user may not write is found both by scanning the lease's keys and by scanning the
+// key ranges that the user may not write.
 func TestLeaseWithDeniedKey(t *testing.T) {
 	for _, others := range []int{0, 100 * maxUncachedLeaseKeys} {
 		for key, want := range map[string]error{"A": auth.ErrPermissionDenied, "b": nil, "c": auth.ErrPermissionDenied} {

@@ -9,11 +9,13 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// BackgroundScan is a read-only scan that must finish before BackgroundStep removes rows.
+// BackgroundScan is a slow, read-only scan that must finish before BackgroundStep removes the rows of a
+// compaction or of a deleted keyspace.
 type BackgroundScan = mvcc.BackgroundScan
 
-// BackgroundStep does a bounded amount of background work, and reports whether more is left. It writes about
-// maxRows tombstones of a large delete, or removes as many rows for a compaction or a deleted keyspace.
+// BackgroundStep does a bounded amount of background work, and reports whether more is left. The work is to
+// write about maxRows tombstones of a large delete, or to remove about maxRows rows for a compaction or a
+// deleted keyspace.
 //
 // BackgroundStep must run on the apply goroutine. It passes long scans to offload, which runs them on another
 // goroutine. If offload is nil, BackgroundStep runs them itself.
@@ -38,8 +40,8 @@ func (m *Machine) BackgroundStep(maxRows int, offload func(*BackgroundScan)) (mo
 	return !done || len(m.keyspaceIDsToPurge) > 0, nil
 }
 
-// backgroundStep advances a large delete or, if there is none, a compaction. done reports whether both have
-// finished.
+// backgroundStep writes some tombstones of an unfinished large delete or, if there is none, removes some
+// compacted rows. done reports whether the keyspace has no such work left.
 func (k *Keyspace) backgroundStep(maxRows int, offload func(*BackgroundScan)) (done bool, err error) {
 	if k.kv.HasPendingDeletes() {
 		err := k.kv.LargeDeleteStep(maxRows)
@@ -58,16 +60,18 @@ func (k *Keyspace) backgroundStep(maxRows int, offload func(*BackgroundScan)) (d
 	return done, nil
 }
 
-// canRunBackgroundStep reports whether backgroundStep may be called. PauseCompaction does not stop large deletes.
+// canRunBackgroundStep reports whether backgroundStep may be called. While PauseCompaction is in effect, it
+// may be called only to write the tombstones of a large delete.
 func (k *Keyspace) canRunBackgroundStep() bool {
 	return k.compactionPauseCount.Load() == 0 || k.kv.HasPendingDeletes()
 }
 
-// stepNextKeyspace does one step for the next non-default keyspace, round robin.
+// stepNextKeyspace does one step of background work for the next keyspace in backgroundWorkQueue, round
+// robin.
 func (m *Machine) stepNextKeyspace(maxRows int, offload func(*BackgroundScan)) error {
 	for range len(m.backgroundWorkQueue) {
 		k := m.backgroundWorkQueue[0]
-		m.backgroundWorkQueue[0] = nil // do not retain a deleted keyspace
+		m.backgroundWorkQueue[0] = nil // keep the queue's backing array from retaining the keyspace
 		m.backgroundWorkQueue = m.backgroundWorkQueue[1:]
 		k.inBackgroundQueue = false
 		if k.IsDeleted() {
@@ -104,7 +108,8 @@ func (m *Machine) queueBackgroundWork(k *Keyspace) {
 
 // keyspacePurgeProgress tracks the removal of a deleted keyspace's rows.
 type keyspacePurgeProgress struct {
-	// rowScan finds the next rows to delete. It owns the other fields until it is done.
+	// rowScan finds the next rows to delete, possibly on another goroutine. Nothing else may access the other
+	// fields of this struct until the scan is done.
 	rowScan     *BackgroundScan
 	engineSpace engine.Space
 	// resumeKey is the key at which rowScan resumes, or nil for the start of engineSpace.
@@ -113,8 +118,9 @@ type keyspacePurgeProgress struct {
 	deleteBatch *engine.Batch
 }
 
-// purgeStep removes up to maxRows rows of the first keyspace in keyspaceIDsToPurge. After a restart it scans
-// from the first key again, skipping the deleted rows that the engine has not yet dropped.
+// purgeStep removes up to maxRows rows of the first deleted keyspace in keyspaceIDsToPurge. Its progress is
+// not stored: after a restart, the scan starts at the first key again and has to skip the deleted rows that
+// the engine has not yet dropped.
 func (m *Machine) purgeStep(maxRows int, offload func(*BackgroundScan)) error {
 	p := &m.purgeProgress
 	if p.rowScan == nil {
@@ -132,7 +138,7 @@ func (m *Machine) purgeStep(maxRows int, offload func(*BackgroundScan)) error {
 		m.keyspaceIDsToPurge, m.purgeProgress = m.keyspaceIDsToPurge[1:], keyspacePurgeProgress{}
 	}
 	if len(m.keyspaceIDsToPurge) > 0 {
-		m.startPurgeScan(offload) // scan ahead for the next step
+		m.startPurgeScan(offload) // find the rows for the next step in the meantime
 	}
 	if err := m.engine.Apply(b); err != nil {
 		return err
@@ -144,8 +150,9 @@ func (m *Machine) purgeStep(maxRows int, offload func(*BackgroundScan)) error {
 // IsPurgingKeyspaces reports whether any deleted keyspace still has rows.
 func (m *Machine) IsPurgingKeyspaces() bool { return m.hasKeyspacesToPurge.Load() }
 
-// startPurgeScan starts looking for the next rows of the first keyspace in purgeQueue. An on-disk engine
-// reads the values too, which can take long on a slow volume.
+// startPurgeScan starts looking for the next rows to delete from the first keyspace in keyspaceIDsToPurge.
+// The scan is passed to offload because an on-disk engine reads the values too, which can take long on a slow
+// volume.
 func (m *Machine) startPurgeScan(offload func(*BackgroundScan)) {
 	p, b, prefix := &m.purgeProgress, engine.NewBatch(), keyspaceRowPrefix(m.group, m.keyspaceIDsToPurge[0]).NewKey()
 	p.deleteBatch = b

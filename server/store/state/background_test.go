@@ -41,8 +41,8 @@ func manyRows(t testing.TB, first, n int) (f ImportChunk) {
 	return f
 }
 
-// No entry or step removes more than a few rows of a deleted keyspace, however it was populated. The purge
-// resumes after a restart, and the name can be reused.
+// No single Apply or BackgroundStep call removes more than a few rows of a deleted keyspace, however the
+// keyspace was populated. The purge resumes after a restart, and the name can be reused.
 func TestPurgeIsIncremental(t *testing.T) {
 	const rows, stepRows = 2000, 100
 	ways := map[string]func(m *testMachine) (KeyspaceID, Command){

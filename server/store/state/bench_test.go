@@ -28,8 +28,7 @@ const (
 
 func benchKey(i int) []byte { return fmt.Appendf(nil, "/registry/things/default/%07d", i) }
 
-// benchCommands are puts of values of 256 bytes, one of each of n keys in no particular
-// order.
+// benchCommands returns one put of a 256-byte value for each of n keys, in no particular order.
 func benchCommands(b *testing.B, n int) []Command {
 	b.Helper()
 	cmds := make([]Command, n)

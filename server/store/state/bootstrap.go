@@ -47,8 +47,9 @@ type RestoredKeyspace struct {
 	Rev int64
 }
 
-// keyspaceIDGapAfterRestore exceeds the number of keyspace IDs that a cluster can plausibly allocate between a backup and
-// its restore. Skipping that many IDs keeps the tokens of lost keyspaces from being valid for new ones.
+// keyspaceIDGapAfterRestore is the number of keyspace IDs that a restored cluster skips. The original cluster
+// may have allocated more IDs after the backup, and reusing one would make the auth tokens of that lost
+// keyspace valid for a new keyspace. The gap exceeds any plausible number of such IDs.
 const keyspaceIDGapAfterRestore = 1 << 20
 
 // BootstrapKeyspaces writes the catalog for keyspaces whose rows have been loaded into the engine. If there
@@ -56,22 +57,23 @@ const keyspaceIDGapAfterRestore = 1 << 20
 // makes everything durable.
 //
 // lowestRev is nonzero if clients may have used the cluster before the restore, possibly with keyspaces that
-// are not in the backup. New empty keyspaces then start after lowestRev, and all new keyspaces get IDs far
-// above the restored ones.
+// are not in the backup. The revisions of new empty keyspaces then start above lowestRev, and all new
+// keyspaces get IDs far above the restored ones.
 func BootstrapKeyspaces(e engine.Engine, g GroupID, all []RestoredKeyspace, lowestRev int64) error {
 	b := engine.NewBatch()
 	if lowestRev != 0 {
 		putPreRestoreMaxRev(b, g.Prefix(), lowestRev)
 	}
-	// Without restored keyspaces, the members negotiate the feature level at startup and may settle on
-	// FeatureLevelInitial. Older versions reject the last-ID row at that level, so it is omitted and IDs are allocated
-	// from the beginning.
+	// Record the last keyspace ID only if keyspaces were restored. Otherwise the members negotiate the
+	// feature level at startup and may settle on FeatureLevelInitial, at which older versions reject that
+	// row. Without the row, IDs are allocated from the beginning.
 	if len(all) > 0 {
 		last, err := putRestoredKeyspaces(b, g, all)
 		if err != nil {
 			return err
 		}
-		if lowestRev != 0 { // skip at most half of the remaining IDs, so that repeated restores cannot exhaust them
+		if lowestRev != 0 {
+			// Skip at most half of the remaining keyspace IDs, so that repeated restores cannot exhaust them.
 			last += min(keyspaceIDGapAfterRestore, (KeyspaceID(engine.UnreplicatedRowsPrefix)-last)/2)
 		}
 		putLastKeyspaceID(b, g.Prefix(), last)
@@ -83,7 +85,8 @@ func BootstrapKeyspaces(e engine.Engine, g GroupID, all []RestoredKeyspace, lowe
 	return nil
 }
 
-// putRestoredKeyspaces stages the catalog entries and applied rows of restored keyspaces, and returns the highest ID.
+// putRestoredKeyspaces adds the catalog entry and the applied index of each restored keyspace to b, and
+// returns the highest keyspace ID.
 func putRestoredKeyspaces(b *engine.Batch, g GroupID, all []RestoredKeyspace) (last KeyspaceID, err error) {
 	sorted := slices.SortedFunc(slices.Values(all), func(a, b RestoredKeyspace) int { return cmp.Compare(a.ID, b.ID) })
 	names := map[string]bool{}
@@ -102,16 +105,18 @@ func putRestoredKeyspaces(b *engine.Batch, g GroupID, all []RestoredKeyspace) (l
 	return last, nil
 }
 
-// preRestoreMaxRevRowName is the engine.MetaSpace row that holds the lowest revision for new keyspaces: a format version (1
-// B) and the revision (8 B). It may exist at any feature level, because older versions ignore it. For the
-// same reason, applying a command must not depend on it.
+// preRestoreMaxRevRowName names the engine.MetaSpace row that holds the highest revision that clients may
+// have seen before the cluster was restored; new keyspaces start above it. The value is a format version (1
+// B) and the revision (8 B). Older versions ignore the row, so it may exist at any feature level, but
+// applying a command must not depend on it.
 const preRestoreMaxRevRowName = "restored/revision"
 
 func putPreRestoreMaxRev(b *engine.Batch, prefix engine.KeyPrefix, rev int64) {
 	b.Put(engine.MetaSpace, prefix.NewKey([]byte(preRestoreMaxRevRowName)), binary.BigEndian.AppendUint64([]byte{rowFormatVersion}, uint64(rev)))
 }
 
-// readPreRestoreMaxRev returns the value of preRestoreMaxRevRowName, or 0 if the row does not exist.
+// readPreRestoreMaxRev returns the revision stored in the row preRestoreMaxRevRowName, or 0 if the row does
+// not exist.
 func readPreRestoreMaxRev(r engine.Reader, prefix engine.KeyPrefix) (rev int64, err error) {
 	v, ok, err := r.Get(engine.MetaSpace, prefix.NewKey([]byte(preRestoreMaxRevRowName)))
 	if err != nil || !ok {
@@ -127,7 +132,7 @@ func readPreRestoreMaxRev(r engine.Reader, prefix engine.KeyPrefix) (rev int64, 
 }
 
 // WithBatchedLoad wraps an engine that already holds rows. Engines can bulk-load only while they are empty,
-// so the wrapper's Load writes ordinary batches instead.
+// so the wrapper's BulkLoad writes ordinary batches instead.
 func WithBatchedLoad(e engine.Engine) engine.Engine { return batchedLoadEngine{e} }
 
 type batchedLoadEngine struct{ engine.Engine }

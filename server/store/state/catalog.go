@@ -12,25 +12,28 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// KeyspaceInfo is a keyspace's entry in the catalog.
+// KeyspaceInfo is a keyspace's entry in the catalog, the replicated list of keyspaces.
 type KeyspaceInfo struct {
 	ID   KeyspaceID
 	Name string
 	// Importing is set while an import is writing to the keyspace. Client requests are rejected until the
 	// import finishes.
 	Importing bool
-	// Group is the Raft group that stores the keys. 0 means the group that holds this catalog.
+	// Group is the Raft group that stores the keyspace's data. 0 means the same group that stores this
+	// catalog entry.
 	Group GroupID
-	// ReplacesID is the ID of the source keyspace if this one is the target of a move or an in-place restore
-	// (see move.go), and 0 otherwise. In a source that has already been replaced, it is the source's own ID.
+	// ReplacesID is set during a keyspace move or an in-place restore (see move.go), which copies data into a
+	// new target keyspace. In the target, it is the ID of the source keyspace to be replaced. In a source
+	// that has already been replaced, it is the source's own ID. Otherwise it is 0.
 	ReplacesID KeyspaceID
-	// OriginalID is the ID that the keyspace had before its first move, or 0 if it never moved.
+	// OriginalID is the ID that the keyspace had before its first move to another Raft group, or 0 if it
+	// never moved.
+	OriginalID KeyspaceID
 	// RaftTermOffset is added to the Raft term in responses, so that clients never see the term decrease
-	// after a move.
-	OriginalID     KeyspaceID
+	// after the keyspace has moved to another Raft group.
 	RaftTermOffset uint64
-	// FrozenForTargetID is the ID of the move target for which the keyspace is frozen, or 0. A frozen keyspace
-	// rejects commands. The keyspace's own ID means that it is about to be deleted.
+	// FrozenForTargetID is nonzero while the keyspace is frozen, meaning that it rejects all commands. The
+	// value is the ID of the keyspace that it is being moved to, or its own ID if it is about to be deleted.
 	FrozenForTargetID KeyspaceID
 	Settings          KeyspaceSettings
 	// DeletedAtUnixMillis is the time of the soft deletion in Unix milliseconds, or 0 if the keyspace is not deleted.
@@ -51,19 +54,21 @@ type KeyspaceInfo struct {
 //
 //	1  Group (4 B)
 //	2  ReplacesID (4 B)
-//	3  OriginalID (4 B) and TermBase (8 B)
-//	4  FrozenFor (4 B)
-//	5  HistorySeconds (8 B), requires HostingLevel
-//	6  DeletedAt (8 B), requires SoftDeleteLevel
+//	3  OriginalID (4 B) and RaftTermOffset (8 B)
+//	4  FrozenForTargetID (4 B)
+//	5  HistoryRetentionSeconds (8 B), requires FeatureLevelHostedControlPlanes
+//	6  DeletedAtUnixMillis (8 B), requires FeatureLevelSoftDelete
 //	7  reserved, always 0
 const (
 	lastKeyspaceIDRowName = catalogRowPrefix + "last"
 	keyspaceInfoRowPrefix = catalogRowPrefix + "info/"
 	pendingPurgeRowPrefix = catalogRowPrefix + "gone/"
-	// deletedNameRowPrefix requires FeatureLevelHostedControlPlanes.
+	// Rows under deletedNameRowPrefix record the names of deleted keyspaces. They require
+	// FeatureLevelHostedControlPlanes.
 	deletedNameRowPrefix  = catalogRowPrefix + deletedNameRowSegment
 	deletedNameRowSegment = "former/"
-	// minPlacementIndexRowName exists only in Raft groups other than the first.
+	// minPlacementIndexRowName names the row that stores Machine.MinPlacementIndex. FirstGroup has no such
+	// row.
 	minPlacementIndexRowName = catalogRowPrefix + "displaced"
 
 	keyspaceFlagImporting         = 1
@@ -155,7 +160,7 @@ type catalogRows struct {
 	minPlacementIndex uint64
 }
 
-// decodeRow adds one stored row. name is the part of its key after catalogRowPrefix.
+// decodeRow decodes one catalog row into c. name is the part of the row's key after catalogRowPrefix.
 func (c *catalogRows) decodeRow(name, v *decoder) {
 	const info, gone, last, displaced = "info/", "gone/", "last", "displaced"
 	if string(name.remaining) == displaced {
@@ -185,22 +190,24 @@ func (c *catalogRows) decodeRow(name, v *decoder) {
 	}
 }
 
-// keyspaceCatalog is the readers' view of all keyspaces except the default one.
+// keyspaceCatalog lists all keyspaces except the default one, for goroutines that read concurrently with
+// Apply.
 type keyspaceCatalog struct {
 	mu sync.RWMutex
-	// keyspacesByName and keyspacesByID include keyspaces that are still importing and have no key store yet.
+	// keyspacesByName and keyspacesByID also include keyspaces that are still being imported and have no MVCC
+	// store yet.
 	keyspacesByName map[string]*Keyspace
 	keyspacesByID   map[KeyspaceID]*Keyspace
 	// softDeletedByID holds the keyspaces that can still be undeleted. The map is replaced, never modified.
 	softDeletedByID map[KeyspaceID]*Keyspace
 	// keyspacesByOriginalID indexes moved keyspaces by KeyspaceInfo.OriginalID.
 	keyspacesByOriginalID map[KeyspaceID]*Keyspace
-	// changeCount is incremented when keyspacesByID or settings change, and when a keyspace is frozen or
-	// unfrozen.
+	// changeCount is incremented when a keyspace is added, removed, frozen or unfrozen, or when its settings
+	// change.
 	changeCount atomic.Uint64
 	// deletedByName records the names of deleted keyspaces.
 	deletedByName deletedKeyspacesByName
-	// lastDeletionIndex is the applied index of the latest deletion in deletedByName.
+	// lastDeletionIndex is the Raft index of the latest keyspace deletion recorded in deletedByName.
 	lastDeletionIndex uint64
 }
 
@@ -220,7 +227,8 @@ func (c *keyspaceCatalog) put(k *Keyspace) {
 func (c *keyspaceCatalog) remove(k *Keyspace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if name := k.Info().Name; c.keyspacesByName[name] == k { // the same batch may have created a new keyspace with this name
+	if name := k.Info().Name; c.keyspacesByName[name] == k {
+		// The same batch may have created a new keyspace with this name.
 		delete(c.keyspacesByName, name)
 	}
 	if origin := k.Info().OriginalID; c.keyspacesByOriginalID[origin] == k {
@@ -262,7 +270,8 @@ func (k *Keyspace) IsServable() bool {
 	return !i.Importing && i.Group == 0 && i.ReplacesID == 0
 }
 
-// KeyspaceByName returns the keyspace with the given name, or nil. The keyspace may not be IsServable.
+// KeyspaceByName returns the keyspace with the given name, or nil. The caller must check IsServable before
+// serving requests from it.
 func (m *Machine) KeyspaceByName(name string) *Keyspace { return m.catalog.findByName(name) }
 
 // KeyspaceByID returns the keyspace with the given ID, including the default keyspace, or nil.
@@ -279,8 +288,8 @@ func (m *Machine) KeyspaceByID(id KeyspaceID) *Keyspace {
 // or its settings change.
 func (m *Machine) CatalogChangeCount() uint64 { return m.catalog.changeCount.Load() }
 
-// CatalogAppliedIndex returns an applied index at or after the latest catalog change. It is updated before the
-// change becomes visible to readers.
+// CatalogAppliedIndex returns a Raft index at or after the latest creation or deletion of a keyspace. It is
+// updated before that change becomes visible to readers.
 func (m *Machine) CatalogAppliedIndex() uint64 { return m.catalogAppliedIndex.Load() }
 
 // IsPermanentlyDeleted reports whether the keyspace once existed and has been deleted permanently.

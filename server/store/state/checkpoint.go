@@ -12,9 +12,9 @@ import (
 // resolves this.
 var ErrKeyHistoryTooLarge = mvcc.ErrKeyHistoryTooLarge
 
-// WriteCheckpoint writes an index checkpoint, which Open can load instead of scanning all rows. It may run
-// concurrently with Apply. The checkpoint is usable only once the state at the time of its completion is
-// durable.
+// WriteCheckpoint writes an index checkpoint, a serialized key index that Open can load instead of scanning
+// all rows. It may run concurrently with Apply. The checkpoint is usable only once all entries applied before
+// WriteCheckpoint returned are durable.
 func (m *Machine) WriteCheckpoint(w io.WriterAt) error { return m.kv.WriteCheckpoint(w, m.lastApplied) }
 
 func (m *Machine) lastApplied() mvcc.AppliedEntryID {
@@ -28,8 +28,9 @@ func (m *Machine) BackgroundWorkDone() bool { return m.kv.BackgroundWorkDone() }
 // CheckpointAppliedIndex returns the applied index of the index checkpoint that Open loaded, or 0 if it loaded none.
 func (m *Machine) CheckpointAppliedIndex() uint64 { return m.checkpointAppliedIndex }
 
-// VerifyCheckpoint compares an index checkpoint with the machine's index, which must have been built from the
-// rows. The error wraps engine.ErrCorrupt if Open would accept the checkpoint although it is wrong.
+// VerifyCheckpoint compares an index checkpoint with the machine's key index, which must have been built by
+// scanning the stored rows. The error wraps engine.ErrCorrupt if the checkpoint is wrong in a way that Open
+// would not detect.
 func (m *Machine) VerifyCheckpoint(r io.Reader) error {
 	kv, _, err := mvcc.OpenCheckpoint(m.engine, m.keyPrefix, r, m.lastApplied())
 	if err != nil {
@@ -41,8 +42,8 @@ func (m *Machine) VerifyCheckpoint(r io.Reader) error {
 	return nil
 }
 
-// openDefaultKeyStore opens the key store of the default keyspace, from the index checkpoint if that matches the stored
-// state. checkpointIndex is then the checkpoint's applied index.
+// openDefaultKeyStore opens the MVCC store of the default keyspace. If the index checkpoint matches the
+// stored state, it loads the key index from there, and checkpointIndex is the checkpoint's applied index.
 func openDefaultKeyStore(o Options, s *storedState) (kv *mvcc.Store, checkpointIndex uint64, err error) {
 	if o.IndexCheckpoint != nil {
 		var checkpointAt mvcc.AppliedEntryID
@@ -63,7 +64,8 @@ func openDefaultKeyStore(o Options, s *storedState) (kv *mvcc.Store, checkpointI
 	return kv, 0, s.checkStoreRevision(kv)
 }
 
-// checkStoreRevision verifies that the key store ends at the revision recorded with the applied index.
+// checkStoreRevision verifies that the MVCC store's latest revision is the one recorded with the applied
+// index.
 func (s *storedState) checkStoreRevision(kv *mvcc.Store) error {
 	if s.rev != 0 && kv.Rev() != s.rev {
 		return fmt.Errorf("applied index %d records revision %d, but the stored rows end at revision %d: %w", s.appliedIndex, s.rev, kv.Rev(), engine.ErrCorrupt)

@@ -12,13 +12,13 @@ import (
 type cluster struct {
 	id               uint64
 	members          []Member // sorted by ID
-	removedMemberIDs []uint64 // sorted; these IDs are never reused
-	version          string   // empty until the first KindClusterVersion
+	removedMemberIDs []uint64 // sorted; the ID of a removed member is never reused
+	version          string   // empty until a KindClusterVersion command sets it
 	// downgradeTargetVersion is the target version of an enabled downgrade, or empty.
 	downgradeTargetVersion string
 	// leavingMemberIDs holds the sorted IDs of the members whose removal is in progress.
 	leavingMemberIDs []uint64
-	// additionalGroups holds all Raft groups except the first, sorted by ID.
+	// additionalGroups holds all Raft groups except FirstGroup, sorted by ID.
 	additionalGroups []GroupInfo
 	// storedFeatureLevel is the feature level, or 0 if it was never raised.
 	storedFeatureLevel FeatureLevel

@@ -28,9 +28,11 @@ const (
 	KindLeaseGrant  CommandKind = 5
 	KindLeaseRevoke CommandKind = 6
 	KindAlarm       CommandKind = 7
-	// KindMemberPublish carries an etcdserverpb.Member: ID, Name, ClientURLs.
+	// KindMemberPublish announces a member's name and client URLs. The body is an etcdserverpb.Member with
+	// ID, Name and ClientURLs set.
 	KindMemberPublish CommandKind = 8
-	// KindMemberUpdate carries an etcdserverpb.Member: ID, PeerURLs.
+	// KindMemberUpdate changes a member's peer URLs. The body is an etcdserverpb.Member with ID and PeerURLs
+	// set.
 	KindMemberUpdate CommandKind = 9
 	// KindClusterVersion carries the version as text, for example "3.7.0".
 	KindClusterVersion CommandKind = 10
@@ -62,35 +64,36 @@ const (
 	// permissions for the same range. It requires FeatureLevelReplacePermission.
 	KindRoleReplacePermission CommandKind = 26
 
-	// Keyspace commands require FeatureLevelKeyspaces. The constructor next to each kind documents its body.
-	KindKeyspaceCreate      CommandKind = 27 // NewCreateKeyspaceCommand
-	KindKeyspaceSetSettings CommandKind = 28 // NewSetSettingsCommand
-	KindKeyspaceDelete      CommandKind = 29 // NewDeleteKeyspaceCommand
-	KindImportRows          CommandKind = 30 // NewImportRowsCommand
-	KindImportFinish        CommandKind = 31 // NewFinishImportCommand
+	// The next five kinds require FeatureLevelKeyspaces. The constructor named next to each kind documents
+	// the encoding of its body.
+	KindKeyspaceCreate      CommandKind = 27 // see NewCreateKeyspaceCommand
+	KindKeyspaceSetSettings CommandKind = 28 // see NewSetSettingsCommand
+	KindKeyspaceDelete      CommandKind = 29 // see NewDeleteKeyspaceCommand
+	KindImportRows          CommandKind = 30 // see NewImportRowsCommand
+	KindImportFinish        CommandKind = 31 // see NewFinishImportCommand
 
 	// Commands for multiple Raft groups require FeatureLevelRaftGroups.
-	KindGroupAdd        CommandKind = 32 // NewAddGroupCommand
-	KindMemberLeave     CommandKind = 33 // NewMemberLeaveCommand
-	KindKeyspacePlace   CommandKind = 34 // NewPlaceKeyspaceCommand
-	KindPlacementRemove CommandKind = 35 // NewRemovePlacementCommand
-	KindKeyspaceMove    CommandKind = 36 // NewMoveKeyspaceCommand
-	KindKeyspaceSwitch  CommandKind = 37 // NewSwitchKeyspaceCommand
-	KindKeyspaceFreeze  CommandKind = 38 // NewFreezeKeyspaceCommand
-	KindImportAbort     CommandKind = 39 // NewAbortImportCommand
+	KindGroupAdd        CommandKind = 32 // see NewAddGroupCommand
+	KindMemberLeave     CommandKind = 33 // see NewMemberLeaveCommand
+	KindKeyspacePlace   CommandKind = 34 // see NewPlaceKeyspaceCommand
+	KindPlacementRemove CommandKind = 35 // see NewRemovePlacementCommand
+	KindKeyspaceMove    CommandKind = 36 // see NewMoveKeyspaceCommand
+	KindKeyspaceSwitch  CommandKind = 37 // see NewSwitchKeyspaceCommand
+	KindKeyspaceFreeze  CommandKind = 38 // see NewFreezeKeyspaceCommand
+	KindImportAbort     CommandKind = 39 // see NewAbortImportCommand
 
 	// KindKeyspaceChangeSettings requires FeatureLevelPartialSettings.
-	KindKeyspaceChangeSettings CommandKind = 40 // NewChangeSettingsCommand
+	KindKeyspaceChangeSettings CommandKind = 40 // see NewChangeSettingsCommand
 
 	// The next two kinds require FeatureLevelHostedControlPlanes.
-	KindKeyspaceRestore     CommandKind = 41 // NewRestoreKeyspaceCommand
-	KindKeyspaceDeleteAtRev CommandKind = 42 // NewDeleteKeyspaceAtRevCommand
+	KindKeyspaceRestore     CommandKind = 41 // see NewRestoreKeyspaceCommand
+	KindKeyspaceDeleteAtRev CommandKind = 42 // see NewDeleteKeyspaceAtRevCommand
 
 	// The next four kinds require FeatureLevelSoftDelete.
-	KindKeyspaceSoftDelete  CommandKind = 43 // NewSoftDeleteKeyspaceCommand
-	KindKeyspaceUndelete    CommandKind = 44 // NewUndeleteKeyspaceCommand
-	KindPlacementSoftDelete CommandKind = 45 // NewSoftDeletePlacementCommand
-	KindKeyspacePurge       CommandKind = 46 // NewPurgeKeyspaceCommand
+	KindKeyspaceSoftDelete  CommandKind = 43 // see NewSoftDeleteKeyspaceCommand
+	KindKeyspaceUndelete    CommandKind = 44 // see NewUndeleteKeyspaceCommand
+	KindPlacementSoftDelete CommandKind = 45 // see NewSoftDeletePlacementCommand
+	KindKeyspacePurge       CommandKind = 46 // see NewPurgeKeyspaceCommand
 
 	maxCommandKind = KindKeyspacePurge
 )
@@ -104,8 +107,9 @@ type Command struct {
 	// Caller is the user who issued the request. Permissions are checked when the command is applied.
 	Caller auth.Identity
 	Body   []byte
-	// RewrittenValueBytes is the size of the stored values that the command writes again, as a put with
-	// ignore_value does. It is not encoded, so only the proposing member knows it.
+	// RewrittenValueBytes is the size of existing values that the command writes again without carrying them
+	// in Body, as a put with ignore_value does. It is not encoded in the Raft entry, so only the proposing
+	// member knows it.
 	RewrittenValueBytes int
 }
 
@@ -116,7 +120,8 @@ func (c *Command) SizeBytes() int { return len(c.Body) + c.RewrittenValueBytes }
 type CommandResult struct {
 	// Response is the etcd response, with only Revision set in its header. It is nil if Err is set.
 	Response proto.Message
-	// DeferredReads is set if Response still lacks key-value pairs. Call its CompleteResponse method to add them.
+	// DeferredReads is set if Apply left the key-value pairs out of Response because they were too expensive
+	// to read. Call its CompleteResponse method to add them.
 	DeferredReads *DeferredReads
 	// Err wraps a sentinel error of state, mvcc, lease or auth. If it is set, the command changed nothing.
 	Err error
@@ -150,11 +155,11 @@ type MemberChangeResult struct {
 type RevisionEvents struct {
 	Rev    int64
 	Events []*mvccpb.Event
-	// PrevValuesOmitted is set if the previous values were not read, because no watcher needs them or because
-	// there are too many.
+	// PrevValuesOmitted is set if the events lack their PrevKv, because no watcher needs it or because there
+	// were too many values to read.
 	PrevValuesOmitted bool
-	// LargeDeletes lists the revision's large deletes, whose events are not in Events. mvcc.Store.History
-	// returns those events once the tombstones are written.
+	// LargeDeletes lists the revision's deletes whose tombstones are written in the background. Their events
+	// are not in Events; mvcc.Store.History returns them once the tombstones are written.
 	LargeDeletes []mvcc.LargeDelete
 }
 
@@ -166,9 +171,9 @@ type ApplyResult struct {
 	DefaultKeyspaceEvents []RevisionEvents
 	// DefaultKeyspaceRev is the latest revision of the default keyspace.
 	DefaultKeyspaceRev int64
-	// EventsByKeyspace holds the events of the other keyspaces. DeletedKeyspaces lists the keyspaces that
-	// were deleted or soft-deleted.
+	// EventsByKeyspace holds the watch events of the non-default keyspaces.
 	EventsByKeyspace []KeyspaceEvents
+	// DeletedKeyspaces lists the keyspaces that the entries deleted or soft-deleted.
 	DeletedKeyspaces []*Keyspace
 }
 

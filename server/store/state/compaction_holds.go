@@ -8,20 +8,22 @@ import (
 )
 
 const (
-	// MaxCompactionDelay is the longest time that change readers and pending responses can delay a compaction.
+	// MaxCompactionDelay is the longest time that change feed readers and unfinished responses can delay the
+	// removal of compacted rows.
 	MaxCompactionDelay = 30 * time.Second
-	// maxCompactionDelayForResponse is how long a compaction waits for the deferred reads of a response to start.
+	// maxCompactionDelayForResponse is how long a compaction waits for a request handler to start reading the
+	// old revisions that its response needs; see DeferredReads.
 	maxCompactionDelayForResponse = 3 * time.Second
-	// maxCompactionHoldReaders limits the change readers that can delay a compaction. It applies separately to the
-	// keyspace's own readers and to cluster-wide readers.
+	// maxCompactionHoldReaders limits how many change feed readers can delay a keyspace's compaction. Readers
+	// of this keyspace alone and readers of all keyspaces are counted separately.
 	maxCompactionHoldReaders = 8
 )
 
 // ChangeFeedReader identifies a consumer of a keyspace's change feed, such as an archiver.
 type ChangeFeedReader struct {
 	ID uint64
-	// FollowsAllKeyspaces is set if the reader follows all keyspaces. A tenant's readers cannot displace such a
-	// reader.
+	// FollowsAllKeyspaces is set if the reader follows all keyspaces. Such readers count separately toward
+	// maxCompactionHoldReaders, so that a tenant's readers cannot crowd them out.
 	FollowsAllKeyspaces bool
 }
 
@@ -32,23 +34,25 @@ type compactionHolds struct {
 	readerHolds []readerCompactionHold
 	// compactionDelayedSince is when the pending compaction was first delayed. The apply goroutine owns it.
 	compactionDelayedSince time.Time
-	// responseHolds holds, oldest first, the responses whose DeferredReads.CompleteResponse may not have started.
-	// The apply goroutine owns the slice.
+	// responseHolds has one hold for each response whose deferred reads may not have started yet, oldest
+	// first. The apply goroutine owns the slice.
 	responseHolds []*responseCompactionHold
 	// activeReadCount counts the DeferredReads.CompleteResponse calls in progress.
 	activeReadCount atomic.Int64
 }
 
-// responseCompactionHold retains the rows from fromRev on for a response with deferred reads. The reads never start if
-// the client has gone away, so the hold expires after MaxCompactionDelay, or maxCompactionDelayForResponse after it first
-// delays a compaction, whichever is earlier.
+// responseCompactionHold keeps compactions from removing the rows from fromRev on until a response's deferred
+// reads (see DeferredReads) start. The reads never start if the client has gone away, so the hold expires
+// after MaxCompactionDelay, or maxCompactionDelayForResponse after it first delays a compaction, whichever is
+// earlier.
 type responseCompactionHold struct {
 	fromRev     int64
 	expiresAt   time.Time
 	readStarted atomic.Bool
 }
 
-// addResponseHold adds a hold for a response with deferred reads.
+// addResponseHold delays the compaction of revision from and later ones until a response's deferred reads
+// start.
 func (s *compactionHolds) addResponseHold(from int64) *responseCompactionHold {
 	now := time.Now()
 	s.expireResponseHolds(now)
@@ -57,15 +61,16 @@ func (s *compactionHolds) addResponseHold(from int64) *responseCompactionHold {
 	return a
 }
 
-// expireResponseHolds drops response holds that have started or timed out, up to the oldest one that is still in effect.
+// expireResponseHolds drops the oldest compaction holds whose reads have started or that have timed out. It
+// stops at the first hold that is still in effect.
 func (s *compactionHolds) expireResponseHolds(now time.Time) {
 	for len(s.responseHolds) > 0 && (s.responseHolds[0].readStarted.Load() || !now.Before(s.responseHolds[0].expiresAt)) {
 		s.responseHolds = s.responseHolds[1:]
 	}
 }
 
-// mustWaitForResponse reports whether a compaction to revision to must wait for deferred reads to start. It
-// shortens each blocking hold to at most maxCompactionDelayForResponse from now.
+// mustWaitForResponse reports whether a compaction to the given revision must wait because a response has yet
+// to read older revisions. It makes each such hold expire within maxCompactionDelayForResponse.
 func (s *compactionHolds) mustWaitForResponse(to int64, now time.Time) (waits bool) {
 	s.expireResponseHolds(now)
 	limit := now.Add(maxCompactionDelayForResponse)
@@ -81,16 +86,17 @@ func (s *compactionHolds) mustWaitForResponse(to int64, now time.Time) (waits bo
 	return waits
 }
 
-// readerCompactionHold retains the rows from fromRev on for a change reader, until it expires.
+// readerCompactionHold keeps compactions from removing the rows from fromRev on, which a change feed reader
+// has not read yet, until expiresAt.
 type readerCompactionHold struct {
 	reader    ChangeFeedReader
 	fromRev   int64
 	expiresAt time.Time
 }
 
-// HoldCompactionForReader delays compactions on this member from removing the rows at and after fromRev until the reader
-// has read them. Clients see no difference. The reader's hold is renewed only if it is not already delaying a
-// compaction.
+// HoldCompactionForReader delays compactions on this member from removing the rows at and after fromRev, so
+// that a change feed reader can read them first. Other clients still see those revisions as compacted.
+// Calling it again extends the hold's expiry, unless the hold is already delaying a compaction.
 func (k *Keyspace) HoldCompactionForReader(reader ChangeFeedReader, fromRev int64, now time.Time) {
 	s := &k.compactionHolds
 	s.mu.Lock()
@@ -113,8 +119,8 @@ func (k *Keyspace) HoldCompactionForReader(reader ChangeFeedReader, fromRev int6
 	}
 }
 
-// isCompactionDelayed reports whether the pending compaction must wait for a hold. All holds together delay one
-// compaction by at most MaxCompactionDelay.
+// isCompactionDelayed reports whether the pending compaction must wait because a change feed reader or an
+// unfinished response still needs its rows. One compaction is delayed by at most MaxCompactionDelay in total.
 func (k *Keyspace) isCompactionDelayed() bool {
 	to := k.kv.CompactRev()
 	if to <= k.kv.OldestRetainedRev() {
@@ -123,7 +129,9 @@ func (k *Keyspace) isCompactionDelayed() bool {
 	s, now := &k.compactionHolds, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	forResponses := s.mustWaitForResponse(to, now) || s.activeReadCount.Load() > 0 // order matters: CompleteResponse increments activeReadCount before it sets readStarted
+	// Check the holds before activeReadCount. CompleteResponse increments the count before it releases its
+	// hold, so this order cannot miss a read that is just starting.
+	forResponses := s.mustWaitForResponse(to, now) || s.activeReadCount.Load() > 0
 	if !forResponses && !slices.ContainsFunc(s.readerHolds, func(o readerCompactionHold) bool { return o.fromRev < to && now.Before(o.expiresAt) }) {
 		return false
 	}

@@ -12,18 +12,19 @@ import (
 )
 
 // A write command may also have to read for its response: previous values, and the ranges of a transaction.
-// Such reads block all other commands, so each batch has a small read budget. Reads beyond the budget are
-// deferred to the goroutine that waits for the response, which gets the same key-value pairs from the MVCC
-// history.
+// Reading on the apply goroutine blocks all other commands, so each batch may read only a small number of
+// bytes, its read budget. Reads beyond the budget are deferred to the goroutine that waits for the response,
+// which gets the same key-value pairs from the MVCC history.
 
 const (
 	// defaultReadBudgetBytes is the default of Options.ReadBudgetBytes. Reading this much takes a few
 	// milliseconds.
 	defaultReadBudgetBytes = 2 << 20
-	// minReadStepCostBytes is the minimum charge for one step of a range read, because a step may visit many keys
-	// and return none.
+	// minReadStepCostBytes is the least that one step of a range read deducts from the batch's read budget. A
+	// step takes time even if it returns no data, because it may visit many keys.
 	minReadStepCostBytes = 16 << 10
-	// kvOverheadBytes is charged for each key-value pair of a range, in addition to its size.
+	// kvOverheadBytes is deducted from the batch's read budget for each key-value pair of a range, in
+	// addition to the pair's size.
 	kvOverheadBytes = 512
 )
 
@@ -31,26 +32,31 @@ const (
 // The error text says whether the command changed anything.
 var ErrResponseUnavailable = errors.New("state: cannot read the data for the response")
 
-// errReadBudgetExceeded aborts a read that has to be deferred.
+// errReadBudgetExceeded aborts a read that would block the apply goroutine for too long. The read is then
+// done later; see DeferredReads.
 var errReadBudgetExceeded = errors.New("state: the read budget of the batch is exceeded")
 
-// responseReads tracks the reads that one batch does for the responses of its commands.
+// responseReads tracks the reads that one batch of write commands does to build its responses, for example
+// for prev_kv.
 type responseReads struct {
 	// noClientWaiting is set if no client of this member waits for the current entry.
 	noClientWaiting bool
-	// remainingBudgetBytes is the remaining read budget of the batch.
+	// remainingBudgetBytes is how many more bytes the batch may read for responses; see
+	// Options.ReadBudgetBytes.
 	remainingBudgetBytes int
-	// deferredReads holds the deferred reads of the current command. It is nil if the response is complete.
+	// deferredReads holds the reads that the current command has postponed until after Apply. It is nil if
+	// the command's response is complete.
 	deferredReads *DeferredReads
 }
 
-// DeferredReads holds the reads that are still needed to complete a response.
+// DeferredReads holds the reads for a command's response that Apply skipped so as not to block other
+// commands. The goroutine that waits for the response performs them with CompleteResponse.
 type DeferredReads struct {
 	keyspace *Keyspace
 	reads    []deferredRead
 	// commandCreatedRevision is set if the command created a revision.
 	commandCreatedRevision bool
-	// compactionHold delays compactions until CompleteResponse starts.
+	// compactionHold keeps compactions from removing the rows to be read until CompleteResponse starts.
 	compactionHold *responseCompactionHold
 }
 
@@ -89,7 +95,8 @@ func (u *DeferredReads) CompleteResponse(reserve ReserveBytesFunc) error {
 	return nil
 }
 
-// wrapError keeps only the text of err, so that a client cannot mistake the failure for a retryable one.
+// wrapError returns ErrResponseUnavailable with only the text of err. The command has already been applied,
+// so the client must not get an error code that makes it retry.
 func (u *DeferredReads) wrapError(err error) error {
 	effect := "and nothing was changed"
 	if u.commandCreatedRevision {
@@ -134,12 +141,14 @@ func (c *writeTxn) readForResponse(r *pb.RangeRequest, into proto.Message) error
 	return nil
 }
 
-// budgetedReader reads staged state and charges the batch's read budget.
+// budgetedReader reads keys including the batch's uncommitted changes, and deducts the cost of each read from
+// the batch's read budget.
 type budgetedReader struct{ *writeTxn }
 
 func (c budgetedReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
 	a := &c.responseReads
-	if len(end) == 0 { // the size of a single key is known only after the read
+	if len(end) == 0 {
+		// Read a single key regardless of the budget, because its size is known only afterwards.
 		res, err := c.kvWriter.Range(key, end, o)
 		for _, kv := range res.KVs {
 			a.remainingBudgetBytes -= len(kv.Key) + len(kv.Value)

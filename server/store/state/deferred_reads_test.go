@@ -44,8 +44,8 @@ func TestResponseReadsAreDeferred(t *testing.T) {
 		body       proto.Message
 		limitBytes int
 		unanswered bool
-		later      bool // some reads are deferred
-		pairs      int  // in the response
+		later      bool // whether some reads are expected to be deferred
+		pairs      int  // the expected number of key-value pairs in the response
 	}{
 		"delete":                    {KindDeleteRange, all, 1 << 20, false, false, keys},
 		"delete, large":             {KindDeleteRange, all, few, false, true, keys},
@@ -132,7 +132,8 @@ func TestDeferredReadFailure(t *testing.T) {
 	}
 }
 
-// If a client goes away, its deferred reads never start. A compaction waits only maxCompactionDelayForResponse for them.
+// If a client goes away, its deferred reads never start. A compaction waits only
+// maxCompactionDelayForResponse for them.
 func TestAbandonedResponseHoldExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := withValues(t, 3, 1)
@@ -147,8 +148,9 @@ func TestAbandonedResponseHoldExpires(t *testing.T) {
 	})
 }
 
-// A response gets maxCompactionDelayForResponse from the time it blocks a compaction, within MaxCompactionDelay. Neither the
-// wait for another reader nor the duration of its batch counts against that.
+// A response's deferred reads have maxCompactionDelayForResponse to start, measured from when they first
+// block a compaction and capped by MaxCompactionDelay. Time spent waiting for a change feed reader, or
+// applying the response's batch, does not count.
 func TestResponseHoldAfterSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := withValues(t, 3, 1)

@@ -19,7 +19,7 @@ func (m *Machine) Defragment() error {
 		defer timeout.Stop()
 		select {
 		case <-compacted:
-		case <-timeout.C: // reclaim whatever is free by now
+		case <-timeout.C: // stop waiting and reclaim the space that is free so far
 		}
 	}
 	return m.engine.Defragment(m.totalRowBytes())
@@ -31,12 +31,13 @@ type compactionSignal struct {
 	compactionPending bool
 
 	mu sync.Mutex
-	// doneCh is closed when no rows are left to remove. It is nil while no work is pending.
+	// doneCh is closed when compactions have removed all their rows. It is nil while no compaction is
+	// pending.
 	doneCh chan struct{}
 }
 
-// setPending records whether work is pending. It is called after every batch and step, so it takes the lock only
-// when the value changes.
+// setPending records whether a compaction still has rows to remove. It is called after every Apply and
+// BackgroundStep, so it takes the lock only when the value changes.
 func (s *compactionSignal) setPending(pending bool) {
 	if pending == s.compactionPending {
 		return

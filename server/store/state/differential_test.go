@@ -59,8 +59,8 @@ func startOracle(t *testing.T) *oracle {
 	}
 }
 
-// kinds maps etcd's error texts to the sentinels of the state machine; errors that map
-// to nil are returned before a request gets that far.
+// kinds maps etcd's error texts to the state machine's sentinel errors. A nil value marks an error that is
+// returned before the request reaches the state machine.
 var kinds = map[string]error{
 	rpctypes.ErrorDesc(rpctypes.ErrGRPCCompacted):        mvcc.ErrCompacted,
 	rpctypes.ErrorDesc(rpctypes.ErrGRPCFutureRev):        mvcc.ErrFutureRev,
@@ -83,8 +83,8 @@ type pending struct {
 	wantErr error
 }
 
-// differ drives etcd and a machine side by side. Commands are collected and
-// applied in batches of random sizes.
+// differ sends the same requests to etcd and to a Machine and compares the results. The Machine's commands
+// are queued and applied in batches of random sizes.
 type differ struct {
 	t      *testing.T
 	ctx    context.Context
@@ -93,13 +93,13 @@ type differ struct {
 	gen    *generator
 	queue  []pending
 	events []RevisionEvents
-	// stream watches all keys in etcd; want are the events received, watched
-	// their last revision.
+	// stream watches all keys in etcd. want holds the events received from it, and watched is the revision of
+	// the last one.
 	stream  pb.Watch_WatchClient
 	want    []*mvccpb.Event
 	watched int64
-	// errs counts the errors compared by kind, refused the requests that never
-	// got to the state machine.
+	// errs counts the compared errors by kind. refused counts the requests that never reached the state
+	// machine.
 	errs    map[error]int
 	refused int
 }
@@ -200,7 +200,7 @@ func (d *differ) alarmed() {
 // call is a method of one of etcd's clients.
 type call[Q, R proto.Message] func(context.Context, Q, ...grpc.CallOption) (R, error)
 
-// send asks etcd and queues the command for the machine.
+// send sends a request to etcd and queues the same request as a command for the Machine.
 func send[Q, R proto.Message](d *differ, k CommandKind, r Q, do call[Q, R]) {
 	d.t.Helper()
 	want, err := do(d.ctx, r)
@@ -215,8 +215,8 @@ func send[Q, R proto.Message](d *differ, k CommandKind, r Q, do call[Q, R]) {
 	}
 }
 
-// kindOf maps an etcd error to its sentinel. refused means that there is none, and that the request must not
-// reach the machine.
+// kindOf maps an etcd error to the state machine's sentinel error. refused is true if there is none, in which
+// case the request must not reach the state machine.
 func (d *differ) kindOf(err error) (kind error, refused bool) {
 	d.t.Helper()
 	if err == nil {
@@ -245,7 +245,8 @@ func (d *differ) flush() {
 		last := &entries[len(entries)-1]
 		last.Commands = append(last.Commands, p.command)
 	}
-	d.m.opts.ReadBudgetBytes = []int{1, 100, defaultReadBudgetBytes}[len(d.events)%3] // so that some reads are deferred
+	// Vary the read budget, so that some reads are deferred.
+	d.m.opts.ReadBudgetBytes = []int{1, 100, defaultReadBudgetBytes}[len(d.events)%3]
 	out := d.m.apply(entries...)
 	d.events = append(d.events, out.DefaultKeyspaceEvents...)
 	var results []CommandResult
@@ -331,7 +332,7 @@ func (d *differ) compareHashes() {
 	d.flush()
 	rev := d.m.KV().Rev()
 	if rev == d.m.KV().CompactRev() {
-		return // etcd returns the hash from before that compaction
+		return // at the compact revision, etcd returns the hash from before the compaction
 	}
 	want, err := d.etcd.upkeep.HashKV(d.ctx, &pb.HashKVRequest{Revision: rev})
 	if err != nil {
@@ -362,9 +363,8 @@ func (d *differ) watch() {
 	d.stream = stream
 }
 
-// catchUp receives etcd's events up to the newest revision. etcd looks previous
-// values up when it delivers an event, and does not find them any more after
-// a compaction.
+// catchUp receives etcd's watch events up to the latest revision. It must run before a compaction, because
+// etcd looks up previous values only when it delivers an event.
 func (d *differ) catchUp() {
 	d.t.Helper()
 	d.flush()

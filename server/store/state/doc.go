@@ -7,7 +7,7 @@
 // not depend on the clock, on randomness or on map order. All effects of one Apply call are written in one
 // engine batch together with the applied index, so no entry can be applied twice.
 //
-// A command that fails changes nothing and returns its error in a Result. An error from Apply itself means
+// A command that fails changes nothing and returns its error in a CommandResult. An error from Apply itself means
 // that the engine failed and the member must stop.
 //
 // # Structure

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// pairOverheadBytes is an upper bound on the size of an encoded pair beyond its row.
+// pairOverheadBytes is an upper bound on how much larger an encoded key-value pair is than its stored row.
 const pairOverheadBytes = 24
 
 // For any request, the response of RangeEncoded is identical on the wire to that of Range.

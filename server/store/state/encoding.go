@@ -21,8 +21,8 @@ func appendStrings(b []byte, vs []string) []byte {
 	return b
 }
 
-// decoder reads fields sequentially. After the first error, all reads return zero values and end returns that
-// error.
+// decoder reads fields sequentially. After the first error, all reads return zero values and checkFullyRead
+// returns that error.
 type decoder struct {
 	remaining []byte
 	err       error
@@ -77,7 +77,7 @@ func (d *decoder) readUint32() uint32 {
 	return 0
 }
 
-// readUvarint reads a minimal uvarint.
+// readUvarint reads a uvarint, and fails unless it is encoded in the fewest possible bytes.
 func (d *decoder) readUvarint() uint64 {
 	if d.err != nil {
 		return 0

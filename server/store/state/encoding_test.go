@@ -66,7 +66,7 @@ func TestRoundTrips(t *testing.T) {
 	}
 }
 
-// TestDecodeAliases keeps decoding free of copies.
+// Decoded command bodies point into the input instead of being copied.
 func TestDecodeAliases(t *testing.T) {
 	data := EncodeCommands(ProposerID{}, 0, sampleCommands[:1])
 	_, _, cmds, err := DecodeCommands(data)
@@ -82,7 +82,7 @@ func TestDecodeAliases(t *testing.T) {
 	}
 }
 
-// TestTruncation cuts valid encodings at every length.
+// A valid encoding that is truncated at any length fails to decode.
 func TestTruncation(t *testing.T) {
 	cmds := EncodeCommands(ProposerID{1, 2}, 3, sampleCommands)
 	change := MemberChange{Kind: PromoteLearner, Member: sampleMember}.Encode()
@@ -102,7 +102,7 @@ func TestTruncation(t *testing.T) {
 	if _, err := DecodeMemberChange(append(change, 0)); !errors.Is(err, ErrInvalidEncoding) {
 		t.Errorf("a byte too many: %v", err)
 	}
-	for _, flip := range []int{0, 1} { // version, kind
+	for _, flip := range []int{0, 1} { // the offsets of the version and kind bytes
 		bad := bytes.Clone(change)
 		bad[flip] = 99
 		if _, err := DecodeMemberChange(bad); !errors.Is(err, ErrInvalidEncoding) {
@@ -111,7 +111,7 @@ func TestTruncation(t *testing.T) {
 	}
 }
 
-// FuzzDecodeCommands: whatever decodes encodes to the same bytes.
+// FuzzDecodeCommands checks that any input that decodes is encoded to the same bytes again.
 func FuzzDecodeCommands(f *testing.F) {
 	f.Add(EncodeCommands(ProposerID{1, 2}, 3, sampleCommands))
 	f.Add(EncodeCommands(ProposerID{1, 2}, 3, []Command{{Keyspace: firstKeyspace, Kind: KindPut, Body: []byte("body")}, NewDeleteKeyspaceCommand(firstKeyspace)}))
@@ -135,7 +135,7 @@ func FuzzDecodeCommands(f *testing.F) {
 	})
 }
 
-// FuzzDecodeMemberChange: as above.
+// FuzzDecodeMemberChange checks that any input that decodes is encoded to the same bytes again.
 func FuzzDecodeMemberChange(f *testing.F) {
 	f.Add(MemberChange{Kind: AddVoter, Member: sampleMember}.Encode())
 	f.Add(MemberChange{Kind: RemoveMember, Member: Member{ID: 1}}.Encode())
@@ -153,7 +153,7 @@ func FuzzDecodeMemberChange(f *testing.F) {
 	})
 }
 
-// FuzzDecodeLeaseExpire: as above.
+// FuzzDecodeLeaseExpire checks that any input that decodes is encoded to the same bytes again.
 func FuzzDecodeLeaseExpire(f *testing.F) {
 	f.Add(NewLeaseExpireCommand(1, []lease.ID{1, 2}).Body)
 	f.Add(NewLeaseExpireCommand(1, nil).Body)

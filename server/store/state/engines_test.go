@@ -7,7 +7,7 @@ import (
 	"metastore.io/metastore/server/store/engine/memory"
 )
 
-// testEngines are the engines that this build has.
+// testEngines returns the storage engines available in this build.
 func testEngines() map[string]engine.Opener {
 	return map[string]engine.Opener{"memory": memory.Opener{}}
 }

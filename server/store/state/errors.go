@@ -7,8 +7,8 @@ import (
 )
 
 // These are the errors of commands and membership changes that callers branch on. Revision errors are in
-// package mvcc, and lease errors in package lease. Members forward some of these errors to each other by
-// text, so those texts must not change.
+// package mvcc, and lease errors in package lease. Members send some of these errors to each other as text
+// and match on it, so those texts must not change.
 var (
 	// ErrKeyNotFound means that a put with ignore_value or ignore_lease names a key that does not exist.
 	ErrKeyNotFound = errors.New("etcdserver: key not found")
@@ -40,12 +40,12 @@ var (
 
 	// ErrKeyspaceNotFound means that no keyspace has this name or ID.
 	ErrKeyspaceNotFound = errors.New("keyspace not found")
-	// ErrKeyspaceExists means that the name is taken, or that the keyspace is already open and cannot be
-	// imported into.
+	// ErrKeyspaceExists means that the keyspace name is taken, or that an import targets a keyspace whose
+	// import has already finished.
 	ErrKeyspaceExists = errors.New("keyspace already exists")
-	// ErrNameOfDeletedKeyspace means that the name belonged to a deleted keyspace. A new keyspace with this name must be
-	// created by an import, so that its revisions continue after the old ones; see
-	// Keyspace.RevisionBumpChunk.
+	// ErrNameOfDeletedKeyspace means that the name belonged to a deleted keyspace. Clients may remember that
+	// keyspace's revisions, so a new keyspace with this name must start above them. It must therefore be
+	// created by an import that ends with Keyspace.RevisionBumpChunk.
 	ErrNameOfDeletedKeyspace = errors.New("state: the name belonged to a deleted keyspace")
 	// ErrInvalidKeyspaceName is wrapped by the error of CheckKeyspaceName.
 	ErrInvalidKeyspaceName = errors.New("invalid keyspace name")
@@ -53,11 +53,14 @@ var (
 	ErrTooManyKeyspaces = errors.New("cannot create more keyspaces: all keyspace IDs are used up")
 	// ErrKeyspaceMoving means that the keyspace is being moved to another Raft group, or imported.
 	ErrKeyspaceMoving = errors.New("the keyspace is moving")
-	// ErrNoSpaceForKeyspaceCopy aborts a move, an import or a restore. Commands never return it.
+	// ErrNoSpaceForKeyspaceCopy means that the members lack the space to move, import or restore a keyspace.
+	// Apply never returns it; the code that copies the data does.
 	ErrNoSpaceForKeyspaceCopy = errors.New("not enough space for a copy of the keyspace; raise the members' quota, delete data, or purge deleted keyspaces")
-	// ErrMemberStillInOtherGroups means that the member must first be removed from the other Raft groups; see NewMemberLeaveCommand.
+	// ErrMemberStillInOtherGroups means that the member must first be removed from the other Raft groups; see
+	// NewMemberLeaveCommand.
 	ErrMemberStillInOtherGroups = errors.New("the member still belongs to other Raft groups")
-	// ErrStalePlacement means that a placement command is based on outdated state of the first group.
+	// ErrStalePlacement means that a command to create or soft-delete a keyspace in a Raft group was based on
+	// an outdated view of the keyspace catalog; see placement.go.
 	ErrStalePlacement = errors.New("stale keyspace placement: the first Raft group may have changed it since")
 	// ErrGroupExists means that the group ID is taken, or is not the next one in sequence.
 	ErrGroupExists = errors.New("the ID is not the next unused Raft group ID")

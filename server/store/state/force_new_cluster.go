@@ -15,8 +15,8 @@ import (
 // the first group's catalog, and refer to first-group indexes that do not exist. No other member can supply
 // the missing entries, so this file reconciles the groups locally.
 
-// KeyspacesMissingFromCatalog returns the keyspaces of another Raft group that are missing from the catalog of m, the
-// first group. It omits unfinished imports.
+// KeyspacesMissingFromCatalog returns the keyspaces that another Raft group stores but that are missing from
+// m's keyspace catalog. m must be the machine of FirstGroup. Unfinished imports are omitted.
 func (m *Machine) KeyspacesMissingFromCatalog(other *Machine) (missed []*Keyspace) {
 	for _, k := range slices.Concat(other.Keyspaces(), other.SoftDeletedKeyspaces()) {
 		if k.id > m.lastKeyspaceID && m.softDeletedByID[k.id] == nil && !k.Info().Importing {
@@ -26,10 +26,12 @@ func (m *Machine) KeyspacesMissingFromCatalog(other *Machine) (missed []*Keyspac
 	return missed
 }
 
-// KeyspacesUndeletedInGroup returns the keyspaces that are soft-deleted in m, the first group, but that another Raft
-// group has since undeleted. Some of them may have been deleted again.
+// KeyspacesUndeletedInGroup returns the keyspaces that are soft-deleted in m's catalog, but that another Raft
+// group has since undeleted. Some of them may have been deleted again. m must be the machine of FirstGroup.
 func (m *Machine) KeyspacesUndeletedInGroup(other *Machine) (missed []*Keyspace) {
-	if at, _ := m.AppliedIndexAndTerm(); other.MinPlacementIndex() <= at { // the other group is not ahead, so it may just have missed the deletion
+	if at, _ := m.AppliedIndexAndTerm(); other.MinPlacementIndex() <= at {
+		// The other group has seen no newer catalog than m has. If it has a keyspace that is soft-deleted in
+		// m, it has merely not applied the deletion yet.
 		return nil
 	}
 	for _, k := range m.SoftDeletedKeyspaces() {
@@ -41,12 +43,13 @@ func (m *Machine) KeyspacesUndeletedInGroup(other *Machine) (missed []*Keyspace)
 	return missed
 }
 
-// ReconcileGroups makes m, the first group, consistent with the other Raft groups after forcing a new
-// cluster. Keyspaces whose creation or undeletion m missed become soft-deleted as of now, so they can be
-// undeleted and their IDs are not reused. The feature level must be at least FeatureLevelSoftDelete.
+// ReconcileGroups makes the keyspace catalog of m, the machine of FirstGroup, consistent with the other Raft
+// groups after forcing a new cluster. Keyspaces whose creation or undeletion m missed become soft-deleted as
+// of now, so they can be undeleted and their IDs are not reused. The feature level must be at least
+// FeatureLevelSoftDelete.
 //
-// A crash in between is harmless if the next start calls ReconcileGroups again. It must not run concurrently
-// with any other method.
+// A crash during the call is harmless if the next start calls ReconcileGroups again. It must not run
+// concurrently with any other method.
 func (m *Machine) ReconcileGroups(others []*Machine, now time.Time) error {
 	for _, o := range others {
 		for _, k := range m.KeyspacesUndeletedInGroup(o) {
@@ -84,9 +87,9 @@ func (m *Machine) ReconcileGroups(others []*Machine, now time.Time) error {
 	return nil
 }
 
-// restartSoftDeleteRetention restarts the retention period of a soft-deleted keyspace. It writes the catalog row
-// directly: no command does this, and undeleting and deleting again would fail if another keyspace has taken
-// the name.
+// restartSoftDeleteRetention restarts the retention period of a soft-deleted keyspace. No command does this,
+// so it writes the catalog row directly. Undeleting the keyspace and deleting it again would not work if
+// another keyspace has taken the name.
 func (m *Machine) restartSoftDeleteRetention(k *Keyspace, now time.Time) error {
 	i := *k.Info()
 	i.DeletedAtUnixMillis = max(i.DeletedAtUnixMillis, now.UnixMilli())
@@ -99,7 +102,7 @@ func (m *Machine) restartSoftDeleteRetention(k *Keyspace, now time.Time) error {
 	return nil
 }
 
-// applyWithoutRaft applies commands as if the first group had committed them.
+// applyWithoutRaft applies commands as the root user, as if Raft had committed them in the next entry.
 func (m *Machine) applyWithoutRaft(commands []Command) error {
 	if len(commands) == 0 {
 		return nil
@@ -120,9 +123,9 @@ func (m *Machine) applyWithoutRaft(commands []Command) error {
 	return nil
 }
 
-// finishMissedImportCommands returns the commands that finish imports and moves whose last step the first group
-// missed. Without them, the first group would abort the new keyspace, which may be the only copy by now. A
-// keyspace is complete once its own group has opened it.
+// finishMissedImportCommands returns the commands that finish keyspace imports and moves which completed in
+// the keyspace's own Raft group, but not in m's catalog. Without these commands, the import or move would be
+// aborted and the new keyspace deleted, although it may be the only copy by now.
 func (m *Machine) finishMissedImportCommands(others []*Machine) (commands []Command) {
 	for _, k := range m.Keyspaces() {
 		i, targetGroup := k.Info(), m.machineHostingKeyspace(k, others)
@@ -145,8 +148,8 @@ func (m *Machine) finishMissedImportCommands(others []*Machine) (commands []Comm
 	return commands
 }
 
-// machineHostingKeyspace returns the machine of the Raft group that a catalog entry is placed in, or nil if this member does
-// not have that group.
+// machineHostingKeyspace returns the state machine of the Raft group that stores k's data, or nil if this
+// member does not have that group.
 func (m *Machine) machineHostingKeyspace(k *Keyspace, others []*Machine) *Machine {
 	if k.Info().Group == 0 {
 		return m
@@ -159,26 +162,33 @@ func (m *Machine) machineHostingKeyspace(k *Keyspace, others []*Machine) *Machin
 	return nil
 }
 
-// isMoveSourceResumed reports whether the source keyspace id was used again after target was opened to
-// replace it, which means that the move or restore was aborted.
+// isMoveSourceResumed reports whether keyspace id accepted writes again after it had been copied into target
+// for a move or restore. That means that the move or restore was aborted.
 func (m *Machine) isMoveSourceResumed(id KeyspaceID, target *Keyspace) bool {
 	source := m.KeyspaceByID(id)
 	switch {
 	case source == nil:
-		return m.SoftDeletedKeyspaceByID(id) != nil // otherwise it was deleted because target replaced it
+		// A soft deletion aborts a move, whereas a completed move deletes the source permanently.
+		return m.SoftDeletedKeyspaceByID(id) != nil
 	case source.Info().FrozenForTargetID == target.id:
 		return false
-	case target.group == m.group: // the freeze came earlier in the same Raft log, so it has been lifted
+	case target.group == m.group:
+		// Both keyspaces share a Raft log, in which the source was frozen before the target was opened. The
+		// source is not frozen now, so it must have been unfrozen since.
 		return true
 	}
-	// If this member only missed the command that froze the source, the target has the newer writes.
+	// The source may look unfrozen only because this member missed the freeze command. In that case the
+	// target has the newer writes, so compare the revisions.
 	return source.kv != nil && source.kv.Rev() > target.kv.Rev()
 }
 
-// missedDeletionCommands returns the commands that delete keyspaces which their own Raft group has already deleted;
-// a group does that only after the first group. Such a group is either still purging the rows, or has none
-// left and has seen a newer state of the first group. The latter also matches a keyspace that was never
-// placed, which has no data.
+// missedDeletionCommands returns the commands that delete keyspaces from m's catalog whose data their own
+// Raft group has already deleted. A group deletes the data only after the catalog entry is deleted, so m must
+// have missed that deletion.
+//
+// A keyspace counts as deleted if its group is still purging its rows, or if the group does not have it and
+// has seen a newer catalog than m's. The second case also matches a keyspace that was never created in its
+// group, which has no data to lose.
 func (m *Machine) missedDeletionCommands(others []*Machine) (commands []Command) {
 	at, _ := m.AppliedIndexAndTerm()
 	for _, k := range slices.Concat(m.Keyspaces(), m.SoftDeletedKeyspaces()) {
@@ -199,22 +209,24 @@ func (m *Machine) missedDeletionCommands(others []*Machine) (commands []Command)
 	return commands
 }
 
-// softDeleteMissingKeyspaces adds the missed keyspaces to the first group, and returns the commands that soft-delete
-// them.
+// softDeleteMissingKeyspaces registers in m the keyspaces that other Raft groups store but m's catalog lacks,
+// and returns the commands that soft-delete them.
 func (m *Machine) softDeleteMissingKeyspaces(others []*Machine, now time.Time) (commands []Command, err error) {
 	var missed []*Keyspace
 	for _, o := range others {
 		missed = append(missed, m.KeyspacesMissingFromCatalog(o)...)
 	}
-	// Delete in ID order, so that the newest keyspace with a name is its last owner and can be undeleted
-	// under that name.
+	// Delete in ID order. If several keyspaces had the same name, the newest is then deleted last, and only
+	// the one deleted last can be undeleted under that name.
 	slices.SortFunc(missed, func(a, b *Keyspace) int { return cmp.Compare(a.id, b.id) })
 	for _, k := range missed {
 		entry, err := m.openKeyspaceFromCatalog(KeyspaceInfo{ID: k.id, Name: k.Info().Name, Group: k.group})
 		if err != nil {
 			return nil, err
 		}
-		m.keyspacesByID[k.id] = entry // never published to readers
+		// Only the soft-delete command needs to find the keyspace, so it is not added to m.catalog, which
+		// clients use.
+		m.keyspacesByID[k.id] = entry
 		commands = append(commands, NewSoftDeleteKeyspaceCommand(k.id, k.kv.Rev(), now))
 	}
 	return commands, nil
@@ -231,7 +243,7 @@ func (m *Machine) highestKeyspaceID() (highest KeyspaceID) {
 	return highest
 }
 
-// reserveKeyspaceIDsUpTo marks all keyspace IDs up to last as allocated.
+// reserveKeyspaceIDsUpTo marks all keyspace IDs up to and including the given one as allocated.
 func (m *Machine) reserveKeyspaceIDsUpTo(last KeyspaceID) error {
 	if last == m.lastKeyspaceID {
 		return nil
@@ -246,8 +258,8 @@ func (m *Machine) reserveKeyspaceIDsUpTo(last KeyspaceID) error {
 	return nil
 }
 
-// lowerMinPlacementIndex makes the group accept keyspace placements again after forcing a new cluster has
-// rolled the first Raft group back to index.
+// lowerMinPlacementIndex lowers MinPlacementIndex to index. Forcing a new cluster can roll FirstGroup back to
+// that applied index, and this group would otherwise reject new keyspaces as based on a stale catalog.
 func (m *Machine) lowerMinPlacementIndex(index uint64) error {
 	if m.minPlacementIndex.Load() <= index {
 		return nil

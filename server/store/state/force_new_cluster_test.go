@@ -95,7 +95,8 @@ func TestReconcileKeepsCompleteKeyspace(t *testing.T) {
 	}
 }
 
-// A first group that missed a deletion must not place the keyspace again in the group that purges it.
+// If FirstGroup missed the deletion of a keyspace, it must not recreate the keyspace in the Raft group that
+// is purging it.
 func TestReconcileDropsDeletedKeyspace(t *testing.T) {
 	t.Parallel()
 	testReconcileDropsDeletedKeyspace(t, func(*testMachine) {})
@@ -123,8 +124,8 @@ func testReconcileDropsDeletedKeyspace(t *testing.T, remove func(*testMachine)) 
 	}
 }
 
-// Of two missed keyspaces with the same name, the newer one can be undeleted under that name, because its
-// clients have seen the latest revisions.
+// If two keyspaces with the same name are missing from the catalog, the newer one can be undeleted under that
+// name, because its clients have seen the latest revisions.
 func TestNewestMissedKeyspaceCanBeUndeleted(t *testing.T) {
 	t.Parallel()
 	a := newSurvivor(t)

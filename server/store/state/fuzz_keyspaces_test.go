@@ -27,7 +27,7 @@ func (m *testMachine) makeKeyspaces() {
 	m.runIn(fuzzOpen, KindPut, &pb.PutRequest{Key: []byte("a"), Value: []byte("v"), Lease: 1})
 }
 
-// The two highest bits of a fuzzed kind choose one of these keyspaces. The last one does not
+// The two highest bits of the fuzzed kind byte select one of these keyspaces. The last keyspace does not
 // exist.
 var fuzzKeyspaces = [4]KeyspaceID{DefaultKeyspace, fuzzOpen, fuzzFilling, firstKeyspace + 9}
 
@@ -65,7 +65,7 @@ func addKeyspaceCommands(f *testing.F) {
 	}
 }
 
-// putCatalog writes the rows of a catalogue.
+// putCatalog adds the rows of a keyspace catalog to b.
 func putCatalog(b *engine.Batch, c *catalogRows) {
 	if c.lastKeyspaceID != 0 {
 		putLastKeyspaceID(b, testGroup.Prefix(), c.lastKeyspaceID)

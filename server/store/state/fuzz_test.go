@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// FuzzRow: a row that decodes is written again with the same bytes.
+// FuzzRow checks that a row that decodes is encoded to the same bytes again.
 func FuzzRow(f *testing.F) {
 	b := engine.NewBatch()
 	putAppliedIndex(b, testGroup.Prefix(), 9, 3, 7)
@@ -47,7 +47,7 @@ func FuzzRow(f *testing.F) {
 		switch {
 		case string(name) == appliedIndexRowName:
 			if value[0] == rowFormatVersion {
-				return // the first format is read only
+				return // format version 1 is only read, never written
 			}
 			putAppliedIndex(b, testGroup.Prefix(), s.appliedIndex, s.appliedTerm, s.rev)
 		case string(name) == clusterIDRowName:

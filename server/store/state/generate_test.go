@@ -11,7 +11,8 @@ import (
 // often.
 type generator struct {
 	rng *rand.Rand
-	// rev and compacted are about what the store has; bounds for revisions.
+	// rev and compacted approximate the store's current and compact revisions, and bound the generated
+	// revisions.
 	rev, compacted int64
 	// keep lets a transaction's puts use ignore_value and ignore_lease. The transaction then has no unbounded
 	// deletes, because etcd does not detect that they overlap the put, and panics.
@@ -32,7 +33,7 @@ func (g *generator) end(from []byte) []byte {
 		return nil
 	case 2:
 		return []byte{0}
-	case 3: // the prefix
+	case 3: // select all keys that have from as a prefix
 		end := append([]byte(nil), from...)
 		if end[len(end)-1] == 0xff {
 			return []byte{0}
@@ -40,7 +41,7 @@ func (g *generator) end(from []byte) []byte {
 		end[len(end)-1]++
 		return end
 	}
-	return g.key() // maybe before from
+	return g.key() // a random end, which may sort before from
 }
 
 func (g *generator) lease() int64 { return int64(g.rng.Intn(6) + 1) }

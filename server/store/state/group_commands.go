@@ -15,7 +15,8 @@ import (
 // GroupID identifies a Raft group. IDs are consecutive, starting at FirstGroup.
 type GroupID uint32
 
-// Prefix returns the key prefix of the group's own rows and of its default keyspace.
+// Prefix returns the engine key prefix of the Raft group's metadata, such as its members and applied index,
+// and of the data of its default keyspace.
 func (g GroupID) Prefix() engine.KeyPrefix { return engine.KeyPrefix(g) }
 
 // FirstGroup is the Raft group that every cluster has. It also stores the members, the list of the other
@@ -25,7 +26,7 @@ const FirstGroup GroupID = 1
 // MaxGroups is the maximum number of Raft groups in a cluster.
 const MaxGroups = 64
 
-// GroupInfo is the first group's record of another Raft group.
+// GroupInfo describes an additional Raft group. It is stored in FirstGroup.
 type GroupInfo struct {
 	ID GroupID
 	// InitialMembers are the members that the group was bootstrapped with; only ID and Learner are set. Any
@@ -39,8 +40,9 @@ func NewAddGroupCommand(id GroupID) Command {
 	return Command{Kind: KindGroupAdd, Body: appendUint32ID(nil, id)}
 }
 
-// NewMemberLeaveCommand returns the command that marks a member as leaving. The member is then removed from the other
-// Raft groups, and from the first group last. The body is the member ID (8 bytes, big endian).
+// NewMemberLeaveCommand returns the command that marks a member as leaving, which starts its removal. The
+// member is then removed from all additional Raft groups, and finally from FirstGroup. The body is the member
+// ID (8 bytes, big endian).
 func NewMemberLeaveCommand(id uint64) Command {
 	return Command{Kind: KindMemberLeave, Body: binary.BigEndian.AppendUint64(nil, id)}
 }

@@ -87,7 +87,8 @@ func TestAddGroup(t *testing.T) {
 	}
 }
 
-// A Raft group holds the keyspaces placed in it. A leader with stale state cannot bring back a removed one.
+// A Raft group stores the keyspaces that are assigned to it. A leader with a stale catalog cannot recreate a
+// removed keyspace.
 func TestPlacement(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {

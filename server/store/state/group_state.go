@@ -10,7 +10,7 @@ func (g *groupState) AppliedIndexAndTerm() (index, term uint64) {
 }
 
 // clusterInfo returns the cluster-wide metadata: member names and URLs, the version and the feature level.
-// Only the first Raft group stores it; the other groups store just the member IDs that Raft needs.
+// Only FirstGroup stores it; the other Raft groups store just the member IDs that Raft needs.
 func (g *groupState) clusterInfo() *cluster {
 	if g.firstGroupMachine != nil {
 		return g.firstGroupMachine().published.Load().cluster
@@ -52,8 +52,9 @@ func (g *groupState) Member(id uint64) (Member, bool) {
 	return c.members[i].Clone(), true
 }
 
-// IsLearner reports whether a member is a non-voter according to the applied state. An ID that is neither
-// present nor removed counts as a learner, because that member joined after this state.
+// IsLearner reports whether a member is a non-voter according to the applied state. An ID that is neither a
+// current nor a removed member counts as a learner, because that member must have joined in an entry that is
+// not applied yet.
 func (g *groupState) IsLearner(id uint64) bool {
 	c := g.published.Load().cluster
 	i, found := c.findMemberIndex(id)
@@ -71,8 +72,9 @@ func (g *groupState) IsMemberRemoved(id uint64) bool {
 // ConfState returns the Raft configuration.
 func (g *groupState) ConfState() ConfState { return g.published.Load().cluster.confState() }
 
-// CheckMemberChange validates a membership change before it is proposed; Apply validates it again. Unlike Apply, it
-// does not count voters that are leaving, because some voter must remain to lead their removal.
+// CheckMemberChange validates a membership change before it is proposed; Apply validates it again. Unlike
+// Apply, it also rejects a removal if all remaining voters are themselves being removed, because some voter
+// must stay to complete their removal.
 func (g *groupState) CheckMemberChange(ch MemberChange) error {
 	c := g.published.Load().cluster
 	if err := c.checkMemberChange(ch); err != nil || ch.Kind != RemoveMember {

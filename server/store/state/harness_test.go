@@ -11,7 +11,7 @@ import (
 
 const testGroup GroupID = 3
 
-// testMachine is a machine with the helpers of a test that applies to it.
+// testMachine wraps a Machine with test helpers for applying commands.
 type testMachine struct {
 	*Machine
 	t testing.TB
@@ -22,7 +22,7 @@ func openMachine(t testing.TB, o engine.Opener, dir string) *testMachine {
 	return openMachineOf(t, o, dir, Options{Group: testGroup})
 }
 
-// openMachineOf opens the machine of any group. It sets the engine in the options.
+// openMachineOf opens a Machine with the given options, after setting their Engine to one opened in dir.
 func openMachineOf(t testing.TB, opener engine.Opener, dir string, o Options) *testMachine {
 	t.Helper()
 	var err error
@@ -33,7 +33,7 @@ func openMachineOf(t testing.TB, opener engine.Opener, dir string, o Options) *t
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = m.Close() }) // a test may have closed it
+	t.Cleanup(func() { _ = m.Close() }) // ignore the error, because the test may have closed the machine
 	return &testMachine{Machine: m, t: t}
 }
 
@@ -43,7 +43,7 @@ var firstMembers = []Member{
 	{ID: 30, PeerURLs: []string{"http://c:2380"}},
 }
 
-// newMachine is a bootstrapped machine on an empty memory engine.
+// newMachine returns a bootstrapped machine on an empty memory engine.
 func newMachine(t testing.TB) *testMachine {
 	t.Helper()
 	m := openMachine(t, memory.Opener{}, t.TempDir())
@@ -58,7 +58,7 @@ func (m *testMachine) bootstrap() {
 	}
 }
 
-// entry makes the next entry.
+// entry returns the next Raft entry, containing cmds.
 func (m *testMachine) entry(cmds ...Command) Entry {
 	index, term := m.AppliedIndexAndTerm()
 	return Entry{Index: index + 1, Term: term, Commands: cmds}

@@ -20,13 +20,14 @@ func NewFinishImportCommand(id KeyspaceID) Command {
 type ImportChunk struct {
 	// RevisionRows holds the next MVCC rows, in revision order.
 	RevisionRows []mvcc.Row
-	// MetadataRows holds rows of engine.MetaSpace. Their keys include the keyspace's prefix.
+	// MetadataRows holds rows of engine.MetaSpace, such as leases and users. Their keys include the
+	// keyspace's prefix.
 	MetadataRows []mvcc.Row
 }
 
-// NewImportRowsCommand returns the command that adds rows to a keyspace that is importing. The body is the keyspace ID
-// (4 bytes, big endian) followed by both lists of the chunk. Each list is a uvarint count and that many keys
-// and values, each with a uvarint length prefix.
+// NewImportRowsCommand returns the command that adds rows to a keyspace that is being imported. The body is
+// the keyspace ID (4 bytes, big endian), then f.RevisionRows and f.MetadataRows. Each list is a uvarint count
+// and that many keys and values, each with a uvarint length prefix.
 func NewImportRowsCommand(id KeyspaceID, f ImportChunk) Command {
 	parts := [][]mvcc.Row{f.RevisionRows, f.MetadataRows}
 	size := 4 + len(parts)*binary.MaxVarintLen64
@@ -64,8 +65,8 @@ func MetadataRowsFromBatch(b *engine.Batch) (rows []mvcc.Row, err error) {
 	})
 }
 
-// keyspaceImporter indexes the keys and leases of a keyspace while its rows are imported, so that NewFinishImportCommand does
-// not have to read them all again.
+// keyspaceImporter indexes the keys and leases of a keyspace while its rows are imported, so that finishing
+// the import does not have to read them all again.
 type keyspaceImporter struct {
 	*mvcc.Importer
 	leaseImporter *lease.Importer
@@ -96,7 +97,7 @@ func (a *applier) importRows(k *Keyspace, d *decoder) error {
 	}
 	imp := a.machine.importersByKeyspace[k.id]
 	if imp == nil {
-		return ErrKeyspaceExists // the import has finished
+		return ErrKeyspaceExists // the keyspace's import has already finished
 	}
 	prefix := string(k.keyPrefix.NewKey())
 	for _, r := range f.MetadataRows {
@@ -116,13 +117,15 @@ func (a *applier) importRows(k *Keyspace, d *decoder) error {
 	return nil
 }
 
-// finishImport opens a keyspace from its imported rows. All of them are in the engine by now, because an
-// entry with this command starts a new batch and must not import rows into the same keyspace.
+// finishImport opens a keyspace from its imported rows. All the rows are already in the engine, because a
+// Raft entry with this command starts a new engine batch and may not itself import rows into the keyspace.
 func (a *applier) finishImport(k *Keyspace, d *decoder) error {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
-	if i := *k.Info(); i.Group != 0 && i.Importing && i.ReplacesID == 0 { // the keyspace's own group has already opened it
+	if i := *k.Info(); i.Group != 0 && i.Importing && i.ReplacesID == 0 {
+		// Another Raft group stores the keyspace and has already finished the import, so only the catalog
+		// entry is updated here.
 		i.Importing = false
 		putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
 		k.catalogEntry.Store(&i)

@@ -28,11 +28,12 @@ type Keyspace struct {
 	keyPrefix engine.KeyPrefix
 	kv        *mvcc.Store
 	leases    *lease.Registry
-	// permissionChecksByLease caches recent permission checks for leases with many keys. The apply goroutine owns
-	// it.
+	// permissionChecksByLease caches whether recent callers may write all keys of a lease, for leases with
+	// many keys. The apply goroutine owns it.
 	permissionChecksByLease map[lease.ID][]leasePermissionCheck
 	tokens                  *auth.SimpleTokenStore
-	// authAndAlarms is replaced by each batch that changes it, before the applied index is published.
+	// authAndAlarms holds the users, roles and alarms that readers see. A batch that changes them replaces
+	// the value before the new applied index becomes visible.
 	authAndAlarms atomic.Pointer[authAndAlarms]
 	catalogEntry  atomic.Pointer[KeyspaceInfo]
 	// isDeleted is set once the keyspace is deleted or soft-deleted.
@@ -44,16 +45,17 @@ type Keyspace struct {
 	// accountedRowBytes is this keyspace's share of groupState.nonDefaultKeyspaceBytes. The apply goroutine owns
 	// it.
 	accountedRowBytes int64
-	// applierIndex is the position of the keyspace's applier in batchState.keyspaceAppliers, if the batch has
-	// commands for it. inBackgroundQueue is set while the keyspace is in Machine.backgroundWorkQueue. The
-	// apply goroutine owns both.
-	applierIndex      int
+	// applierIndex is the position of the keyspace's applier in batchState.keyspaceAppliers. It is valid only
+	// if the current batch has commands for the keyspace. The apply goroutine owns it.
+	applierIndex int
+	// inBackgroundQueue is set while the keyspace is in Machine.backgroundWorkQueue. The apply goroutine
+	// owns it.
 	inBackgroundQueue bool
-	// softDeleteIndex is the Raft index of the soft deletion, or 0 if there was none since startup. The apply
-	// goroutine owns it until the soft deletion is published.
+	// softDeleteIndex is the Raft index at which the keyspace was soft-deleted, or 0 if that has not happened
+	// since startup. The apply goroutine owns it until the soft deletion is visible to readers.
 	softDeleteIndex uint64
-	// undeleteIndex is the Raft index of the undeletion, or 0 if there was none since startup. It is
-	// immutable.
+	// undeleteIndex is the Raft index at which the keyspace was undeleted, or 0 if that has not happened
+	// since startup. It is immutable.
 	undeleteIndex uint64
 }
 
@@ -67,15 +69,16 @@ type authAndAlarms struct {
 type groupState struct {
 	engine engine.Engine
 	group  GroupID
-	// firstGroupMachine is Options.FirstGroupMachine.
+	// firstGroupMachine returns the state machine of FirstGroup, and is nil in that group; see
+	// Options.FirstGroupMachine.
 	firstGroupMachine func() *Machine
 
-	// published is replaced after the engine and mvcc have made a batch visible, so a reader that sees an
-	// applied index also sees its effects.
+	// published holds the applied index and the membership that readers see. It is replaced only after a
+	// batch's writes are visible, so a reader that sees an applied index also sees its effects.
 	published atomic.Pointer[publishedGroupState]
 	// hasNoSpaceAlarm is set while the default keyspace has the NOSPACE alarm.
 	hasNoSpaceAlarm atomic.Bool
-	// sharedWriterMemory is shared by the writers of all non-default keyspaces.
+	// sharedWriterMemory holds the reusable buffers that the MVCC writers of all non-default keyspaces share.
 	sharedWriterMemory mvcc.WriterMemory
 	// nonDefaultKeyspaceBytes is the total row size of all non-default keyspaces.
 	nonDefaultKeyspaceBytes atomic.Int64
@@ -87,8 +90,8 @@ type publishedGroupState struct {
 	cluster                   *cluster
 }
 
-// openKeyspace assembles a keyspace from its key store kv and its state rows s. It loads the auth state, and
-// also the leases if leases is nil.
+// openKeyspace assembles a keyspace from its MVCC store kv and its decoded metadata s. It loads the users and
+// roles, and also the leases unless the caller passes them.
 func openKeyspace(o Options, g *groupState, id KeyspaceID, s *storedState, kv *mvcc.Store, leases *lease.Registry) (*Keyspace, error) {
 	k := &Keyspace{groupState: g, id: id, keyPrefix: keyspaceRowPrefix(g.group, id), kv: kv, leases: leases}
 	var err error
@@ -125,8 +128,8 @@ func keyspaceRowPrefix(g GroupID, id KeyspaceID) engine.KeyPrefix {
 	return engine.KeyPrefix(id)
 }
 
-// openLeases loads the leases and attaches their keys. A put and its lease check are in the same batch, so a
-// key whose lease is missing indicates corruption.
+// openLeases loads the leases and attaches their keys. A key whose lease is missing indicates corruption,
+// because a put verifies its lease in the same batch that writes the key.
 func openLeases(e engine.Engine, prefix engine.KeyPrefix, kv *mvcc.Store) (*lease.Registry, error) {
 	leases, err := lease.Open(e, prefix)
 	if err != nil {
@@ -156,7 +159,7 @@ func (k *Keyspace) NewDeletedStub() *Keyspace {
 	return r
 }
 
-// KV returns the key store.
+// KV returns the keyspace's MVCC store.
 func (k *Keyspace) KV() *mvcc.Store { return k.kv }
 
 // Leases returns the lease registry. Use LeaseKeys to list the keys of a lease.

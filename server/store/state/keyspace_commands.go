@@ -12,15 +12,15 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// NewCreateKeyspaceCommand returns the command that creates a keyspace. If importing is set, the keyspace is populated
-// with NewImportRowsCommand and opened with NewFinishImportCommand; otherwise it starts empty. The body has the format of a
-// catalog entry.
+// NewCreateKeyspaceCommand returns the command that creates a keyspace. If importing is set, the keyspace is
+// populated with NewImportRowsCommand and opened with NewFinishImportCommand; otherwise it starts empty. The
+// body is a KeyspaceInfo, encoded as described in catalog.go.
 func NewCreateKeyspaceCommand(name string, s KeyspaceSettings, importing bool) Command {
 	return NewCreateKeyspaceInGroupCommand(0, name, s, importing)
 }
 
-// NewCreateKeyspaceInGroupCommand is like NewCreateKeyspaceCommand for a keyspace in another Raft group. The caller must then propose
-// NewPlaceKeyspaceCommand to that group.
+// NewCreateKeyspaceInGroupCommand is like NewCreateKeyspaceCommand for a keyspace in another Raft group. The
+// caller must then propose NewPlaceKeyspaceCommand to that group.
 func NewCreateKeyspaceInGroupCommand(g GroupID, name string, s KeyspaceSettings, importing bool) Command {
 	return Command{Kind: KindKeyspaceCreate, Body: appendKeyspaceInfo(nil, &KeyspaceInfo{Name: name, Settings: s, Importing: importing, Group: g})}
 }
@@ -33,7 +33,8 @@ func NewDeleteKeyspaceCommand(id KeyspaceID) Command {
 // KeyspacePrefix returns the key prefix of a non-default keyspace's rows.
 func KeyspacePrefix(id KeyspaceID) engine.KeyPrefix { return keyspaceRowPrefix(0, id) }
 
-// applyKeyspaceCommand applies a catalog change. The caller needs the root role in the default keyspace.
+// applyKeyspaceCommand applies a command that creates, changes, imports or deletes a keyspace. The user who
+// issued it needs the root role in the default keyspace.
 func (a *applier) applyKeyspaceCommand(c Command) (proto.Message, error) {
 	if err := a.authState.CheckAdmin(a.callerIdentity); err != nil {
 		return nil, err
@@ -83,7 +84,7 @@ func CreatedKeyspaceID(r CommandResult) KeyspaceID {
 	return KeyspaceID(id.GetValue())
 }
 
-// checkCommandFullyRead is like end, but wraps the error in ErrMalformedCommand.
+// checkCommandFullyRead is like checkFullyRead, but wraps the error in ErrMalformedCommand.
 func (d *decoder) checkCommandFullyRead() error {
 	if err := d.checkFullyRead(); err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformedCommand, err)
@@ -147,7 +148,7 @@ func (a *applier) deleteKeyspace(k *Keyspace, d *decoder) error {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
-	if k.Info().ReplacesID != 0 { // the keyspace has moved and has a new ID
+	if k.Info().ReplacesID != 0 { // a move or restore has replaced the keyspace with one that has a new ID
 		return ErrKeyspaceNotFound
 	}
 	a.dropKeyspace(k)
@@ -162,7 +163,8 @@ func (a *applier) dropKeyspace(k *Keyspace) {
 	a.deletedKeyspaces = append(a.deletedKeyspaces, k)
 }
 
-// stageKeyspacePurge deletes a keyspace's catalog row and records that its own rows still have to be purged.
+// stageKeyspacePurge adds two changes to the engine batch: it deletes a keyspace's catalog entry, and records
+// that the keyspace's data still has to be purged.
 func (a *applier) stageKeyspacePurge(id KeyspaceID) {
 	a.engineBatch.Delete(engine.MetaSpace, rowKey(a.keyPrefix, keyspaceInfoRowPrefix, uint64(id)))
 	a.engineBatch.Put(engine.MetaSpace, rowKey(a.keyPrefix, pendingPurgeRowPrefix, uint64(id)), []byte{rowFormatVersion})
@@ -202,7 +204,8 @@ func (m *Machine) openKeyspaceFromCatalog(i KeyspaceInfo) (*Keyspace, error) {
 	return k, nil
 }
 
-// openKeyspaceWithStore opens a keyspace whose key store is already open. It loads the leases if leases is nil.
+// openKeyspaceWithStore opens a keyspace whose MVCC store is already open. It loads the leases from the
+// engine unless the caller passes them.
 func (m *Machine) openKeyspaceWithStore(id KeyspaceID, kv *mvcc.Store, leases *lease.Registry) (*Keyspace, error) {
 	s, err := loadState(m.engine, keyspaceRowPrefix(m.group, id))
 	if err != nil {
@@ -222,14 +225,15 @@ func (m *Machine) openKeyspaceWithStore(id KeyspaceID, kv *mvcc.Store, leases *l
 	return k, nil
 }
 
-// setRowBytes updates the keyspace's share of the group's total size. It must run on the apply goroutine.
+// setRowBytes records the size of the keyspace's data and adjusts the Raft group's total accordingly. It must
+// run on the apply goroutine.
 func (k *Keyspace) setRowBytes(rowBytes int64) {
 	k.nonDefaultKeyspaceBytes.Add(rowBytes - k.accountedRowBytes)
 	k.accountedRowBytes = rowBytes
 }
 
-// InheritAuthTokens copies the simple tokens from the machine that m replaces, for each keyspace whose auth revision
-// is unchanged.
+// InheritAuthTokens copies the simple auth tokens from old, the state machine that m replaces, for each
+// keyspace whose auth revision is unchanged.
 func (m *Machine) InheritAuthTokens(old *Machine) {
 	for _, k := range m.Keyspaces() {
 		was := old.KeyspaceByName(k.Info().Name)

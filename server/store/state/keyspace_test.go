@@ -255,13 +255,13 @@ func TestKeyspaceNames(t *testing.T) {
 	}
 }
 
-// TestIdleKeyspaceIsSmall: with 100 keys it takes at most 100 KiB, rows included.
+// An idle keyspace with 100 keys uses at most 100 KiB of memory, including its rows.
 func TestIdleKeyspaceIsSmall(t *testing.T) {
 	const count = 100
 	m := newMachine(t)
 	heap := func() int64 {
 		runtime.GC()
-		runtime.GC() // the first one may leave what pools and finalizers held, also of earlier tests
+		runtime.GC() // a second collection frees what pools and finalizers still held
 		var s runtime.MemStats
 		runtime.ReadMemStats(&s)
 		return int64(s.HeapAlloc)
@@ -285,8 +285,7 @@ func TestIdleKeyspaceIsSmall(t *testing.T) {
 	runtime.KeepAlive(m)
 }
 
-// TestCommandsOfManyKeyspaces: a command takes no longer because a batch has commands for many other
-// keyspaces.
+// The time per command does not grow with the number of keyspaces that a batch has commands for.
 func TestCommandsOfManyKeyspaces(t *testing.T) {
 	const keyspaces, calls = 2000, 1000
 	m := newMachine(t)

@@ -15,7 +15,7 @@ import (
 // writeTxn collects the key changes of one command, which form one revision.
 type writeTxn struct {
 	*applier
-	// hasChanges is set once a change is staged, so that the command creates a revision.
+	// hasChanges is set once the command has put or deleted a key, in which case it creates a revision.
 	hasChanges bool
 }
 
@@ -25,7 +25,8 @@ func (a *applier) beginWriteTxn() *writeTxn {
 	return &a.reusedWriteTxn
 }
 
-// end finishes the command and queues its events for publication (invariant 5 in ARCHITECTURE.md).
+// end finishes the command and queues its watch events, which Apply returns once the batch is written
+// (invariant 5 in ARCHITECTURE.md).
 func (c *writeTxn) end() {
 	rev, evs, prevs := c.kvWriter.EndCommand()
 	c.currentRev = rev
@@ -161,8 +162,9 @@ func (c *writeTxn) moveKeyBetweenLeases(key []byte, from, to lease.ID) error {
 		return nil
 	}
 	if err := c.leases.AttachKey(to, key); err != nil {
-		// The put is already validated and staged, so this must not become a command error. Keep only the
-		// text of err, so that isCommandError does not match it.
+		// The put is already in the engine batch and cannot be undone, so this failure must stop the member
+		// instead of being returned to the client. Keep only the text of err, so that isCommandError does not
+		// match it.
 		return fmt.Errorf("attach key %q to validated lease %x: %s", key, int64(to), err)
 	}
 	return nil
@@ -196,7 +198,8 @@ func (c *writeTxn) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeRespons
 	return resp, nil
 }
 
-// deleteKeys deletes a range. The key store detaches the keys from their leases; see openKeyspace.
+// deleteKeys deletes a range and returns the number of deleted keys. The MVCC store detaches the keys from
+// their leases, through the callback that openKeyspace registers.
 func (c *writeTxn) deleteKeys(key, end []byte) int64 {
 	n := c.kvWriter.DeleteRange(key, end)
 	c.hasChanges = c.hasChanges || n > 0
@@ -238,10 +241,12 @@ func (a *applier) newPutResponse() *pb.PutResponse {
 	return &slot.resp
 }
 
-// minPrefetchKeys is the smallest number of keys for which prefetching pays off.
+// minPrefetchKeys is the smallest number of keys for which prefetching their index entries into the CPU cache
+// saves time.
 const minPrefetchKeys = 4
 
-// prefetchIndexEntries loads the index entries for the next commands into the CPU cache; see mvcc.Writer.Prefetch.
+// prefetchIndexEntries loads the key index entries that the next commands will probably write into the CPU
+// cache; see mvcc.Writer.Prefetch.
 func (a *applier) prefetchIndexEntries(next []Command) {
 	var keys [mvcc.MaxPrefetchKeys][]byte
 	n := 0

@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// defaultMaxTombstonesPerBatch is the default of Options.MaxTombstonesPerBatch. Writing this many tombstones takes a
-	// few milliseconds.
+	// defaultMaxTombstonesPerBatch is the default of Options.MaxTombstonesPerBatch. Writing this many
+	// tombstones takes a few milliseconds.
 	defaultMaxTombstonesPerBatch = 4096
 	// PendingDeleteRetryInterval is the delay before retrying a read that failed with mvcc.ErrDeletePending.
 	PendingDeleteRetryInterval = 10 * time.Millisecond
 )
 
-// RetryWhileDeleting calls read until it no longer fails with mvcc.ErrDeletePending. The apply goroutine must
-// keep calling BackgroundStep in the meantime.
+// RetryWhileDeleting calls read repeatedly while it fails with mvcc.ErrDeletePending, that is, until a large
+// delete has written its tombstones. The apply goroutine must keep calling BackgroundStep in the meantime.
 func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) error {
 	for {
 		if err := read(); !errors.Is(err, mvcc.ErrDeletePending) {
@@ -31,7 +31,8 @@ func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) er
 		if k.IsDeleted() {
 			return ErrKeyspaceNotFound
 		}
-		if _, _, err := k.engine.Get(engine.MetaSpace, rowKey(k.keyPrefix, appliedIndexRowName)); err != nil { // reading any row detects a closed engine
+		// This read only checks whether the engine is closed; any row would do.
+		if _, _, err := k.engine.Get(engine.MetaSpace, rowKey(k.keyPrefix, appliedIndexRowName)); err != nil {
 			return err
 		}
 		select {
@@ -42,8 +43,8 @@ func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) er
 	}
 }
 
-// FinishLargeDeletes writes all outstanding tombstones of large deletes. It is for callers that use Apply without
-// BackgroundStep.
+// FinishLargeDeletes writes all tombstones that large deletes have left to the background. It is for callers
+// that use Apply without BackgroundStep.
 func (m *Machine) FinishLargeDeletes() error {
 	for _, k := range slices.Concat([]*Keyspace{m.Keyspace}, m.Keyspaces(), m.SoftDeletedKeyspaces()) {
 		for k.HasKeyStore() && k.kv.HasPendingDeletes() {
@@ -58,8 +59,8 @@ func (m *Machine) FinishLargeDeletes() error {
 	return nil
 }
 
-// LeaseKeys returns the sorted keys of a lease. Unlike the registry, it omits keys of a large delete whose
-// tombstones are not written yet.
+// LeaseKeys returns the sorted keys of a lease. Unlike lease.Registry.AttachedKeys, it omits keys that are
+// already deleted but whose tombstones are still being written in the background.
 func (k *Keyspace) LeaseKeys(id lease.ID) [][]byte {
 	if !k.kv.HasPendingDeletes() {
 		return k.leases.AttachedKeys(id)

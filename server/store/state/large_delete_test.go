@@ -32,7 +32,8 @@ func withLeasedKeys(t *testing.T, level FeatureLevel, keys int) *testMachine {
 
 var deleteZ = &pb.DeleteRangeRequest{Key: []byte("z"), RangeEnd: []byte{0}}
 
-// Members of older versions would not finish such a delete.
+// Tombstones are written in the background only from FeatureLevelLargeDeletes on, because older versions
+// would never finish such a delete.
 func TestLargeDeletesRequireFeatureLevel(t *testing.T) {
 	for level, inSteps := range map[FeatureLevel]bool{FeatureLevelLargeDeletes - 1: false, FeatureLevelLargeDeletes: true} {
 		m := withLeasedKeys(t, level, 3)
@@ -51,7 +52,7 @@ func TestLargeRevokesRequireFeatureLevel(t *testing.T) {
 		if m.KV().HasPendingDeletes() != inSteps || (len(r.LargeDeletes) == 1) != inSteps || (len(r.Events) == 4) == inSteps {
 			t.Errorf("at level %d, a revocation is published as %+v", level, r)
 		}
-		// The same ID may come back before the rows are written.
+		// The lease ID may be granted again before the tombstones of the old lease's keys are written.
 		m.do(KindLeaseGrant, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
 		m.do(KindPut, putLeased("z1", 1))
 		for range 2 {

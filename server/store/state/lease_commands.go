@@ -57,9 +57,11 @@ func (a *applier) currentCaller() callerAtAuthRevision {
 }
 
 const (
-	// maxUncachedLeaseKeys is the largest lease for which all keys are checked on every use.
+	// maxUncachedLeaseKeys is the number of keys up to which a lease's permission check is repeated for every
+	// key on every request. The result for a lease with more keys is cached.
 	maxUncachedLeaseKeys = 64
-	// maxCachedChecksPerLease is the number of callers whose check is cached for a larger lease.
+	// maxCachedChecksPerLease limits the number of users for whom the result of a lease's permission check is
+	// cached.
 	maxCachedChecksPerLease = 16
 )
 
@@ -70,9 +72,9 @@ type leasePermissionCheck struct {
 	unwritableKey string
 }
 
-// leaseKeysToAuthorize returns the keys of a lease for which the caller's write permission must be checked. For a large
-// lease, it returns at most one key that the caller may not write and caches the result, because checking all
-// keys on every use would stall the apply goroutine.
+// leaseKeysToAuthorize returns the keys of a lease for which the caller's write permission must be checked.
+// For a lease with many keys, checking all of them on every request would stall the apply goroutine. It then
+// returns only one key that the caller may not write, or none if all are writable, and caches that result.
 func (a *applier) leaseKeysToAuthorize(id int64) [][]byte {
 	l := lease.ID(id)
 	if a.leases.KeyCount(l) <= maxUncachedLeaseKeys {
@@ -134,9 +136,10 @@ func (a *applier) updateLeasePermissions(id lease.ID, key []byte) {
 	}
 }
 
-// applyLeaseExpire revokes a list of leases, each in its own revision. It skips leases that no longer exist
-// because they were revoked or proposed twice. It skips all of them if the entry's term is not the one whose
-// leader saw them expire.
+// applyLeaseExpire revokes a list of expired leases, each in its own revision. It skips leases that no longer
+// exist because they were revoked or proposed twice. It revokes nothing if the command was committed in
+// another term than the one in which the leases were seen to expire, because the new leader may have renewed
+// them.
 func (a *applier) applyLeaseExpire(body []byte) (proto.Message, error) {
 	term, ids, err := decodeLeaseExpire(body)
 	if err != nil {

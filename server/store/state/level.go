@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// FeatureLevel is a feature level: the set of commands and stored formats that a cluster may use. During a rolling
+// FeatureLevel identifies the set of commands and stored formats that a cluster may use. During a rolling
 // upgrade, members of two versions apply the same Raft log, so every new command or format belongs to a new
 // level and is not used until the cluster has reached that level. The level is raised only when all members
 // support it, and is never lowered.
@@ -31,14 +31,18 @@ const (
 	FeatureLevelRaftGroups FeatureLevel = 4
 	// FeatureLevelPartialSettings adds KindKeyspaceChangeSettings.
 	FeatureLevelPartialSettings FeatureLevel = 5
-	// FeatureLevelHostedControlPlanes adds features for hosted control planes: in-place restore of a keyspace, revisions that
-	// continue when the name of a deleted keyspace is reused, and KeyspaceSettings.HistoryRetentionSeconds.
+	// FeatureLevelHostedControlPlanes adds features for hosted control planes:
+	//
+	//   - A keyspace can be restored in place.
+	//   - A keyspace that reuses the name of a deleted one starts above that keyspace's last revision.
+	//   - KeyspaceSettings.HistoryRetentionSeconds can be set.
 	FeatureLevelHostedControlPlanes FeatureLevel = 6
 	// FeatureLevelSoftDelete adds soft-deleted keyspaces.
 	FeatureLevelSoftDelete FeatureLevel = 7
 	// FeatureLevelLargeDeletes adds range deletes whose tombstones are written in the background; see package mvcc.
 	FeatureLevelLargeDeletes FeatureLevel = 8
-	// FeatureLevelLargeLeaseRevokes extends large deletes to the keys of a revoked lease.
+	// FeatureLevelLargeLeaseRevokes also writes tombstones in the background when a lease with many keys is
+	// revoked.
 	FeatureLevelLargeLeaseRevokes FeatureLevel = 9
 	// MaxSupportedFeatureLevel is the highest feature level that this version supports.
 	MaxSupportedFeatureLevel = FeatureLevelLargeLeaseRevokes
@@ -63,15 +67,15 @@ type MemberFeatureLevels struct {
 	// MaxSupportedLevel is the highest feature level that the member supports. It is 0 if the member did not
 	// respond; Err gives the reason.
 	MaxSupportedLevel FeatureLevel
-	// MaxAutoEnabledLevel is the highest feature level that the member accepts without an explicit upgrade. 0 means
-	// FeatureLevelInitial.
+	// MaxAutoEnabledLevel is the highest feature level to which the member lets the cluster rise
+	// automatically, without an explicit upgrade request. 0 means FeatureLevelInitial.
 	MaxAutoEnabledLevel FeatureLevel
 	Err                 error
 }
 
-// NewRaiseFeatureLevelCommand returns the command that raises the cluster's feature level. members lists the members that
-// confirmed support for it. The body is the level (uvarint), a uvarint count, and that many member IDs (8
-// bytes each, big endian) in ascending order.
+// NewRaiseFeatureLevelCommand returns the command that raises the cluster's feature level. members lists the
+// members that confirmed support for it. The body is the level (uvarint), a uvarint count, and that many
+// member IDs (8 bytes each, big endian) in ascending order.
 func NewRaiseFeatureLevelCommand(to FeatureLevel, members []uint64) Command {
 	b := binary.AppendUvarint(nil, uint64(to))
 	b = binary.AppendUvarint(b, uint64(len(members)))
@@ -103,7 +107,8 @@ func (a *applier) applyRaiseFeatureLevel(body []byte) (proto.Message, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMalformedCommand, err)
 	}
-	if to > MaxSupportedFeatureLevel { // this member never confirmed support for the level
+	if to > MaxSupportedFeatureLevel {
+		// This version cannot apply the commands of that level, so the member must stop.
 		return nil, fmt.Errorf("feature level %d is above the supported maximum %d: %w", to, MaxSupportedFeatureLevel, ErrUnknownCommand)
 	}
 	if !slices.EqualFunc(a.cluster.members, members, func(m Member, id uint64) bool { return m.ID == id }) {
@@ -120,8 +125,8 @@ func putFeatureLevel(b *engine.Batch, prefix engine.KeyPrefix, l FeatureLevel) {
 	b.Put(engine.MetaSpace, rowKey(prefix, featureLevelRowName), binary.BigEndian.AppendUint32([]byte{rowFormatVersion}, uint32(l)))
 }
 
-// checkStoredFeatureLevel fails if the stored feature level is newer than MaxSupportedFeatureLevel. It runs before any other row is
-// read, because rows of a newer level would look like corruption.
+// checkStoredFeatureLevel fails if the stored feature level is newer than MaxSupportedFeatureLevel. It runs
+// before any other row is read, because rows of a newer level would look like corruption.
 func checkStoredFeatureLevel(r engine.Reader, prefix engine.KeyPrefix) error {
 	v, ok, err := r.Get(engine.MetaSpace, rowKey(prefix, featureLevelRowName))
 	if err != nil || !ok {
@@ -132,5 +137,5 @@ func checkStoredFeatureLevel(r engine.Reader, prefix engine.KeyPrefix) error {
 	if l := FeatureLevel(d.readUint32()); d.err == nil && l > MaxSupportedFeatureLevel {
 		return fmt.Errorf("%w (the cluster is at feature level %d, this version supports up to %d)", ErrUnsupportedFeatureLevel, l, MaxSupportedFeatureLevel)
 	}
-	return nil // load reports a malformed row
+	return nil // if the row is malformed, loadState reports that
 }

@@ -61,7 +61,8 @@ func TestNewerLevel(t *testing.T) {
 	}
 }
 
-// etcd replaces only the first permission of a key, so a second grant may fail to remove access.
+// Granting a permission replaces only the role's first permission for that key, as in etcd, so it may fail to
+// remove access. KindRoleReplacePermission replaces all of them.
 func TestReplacePermission(t *testing.T) {
 	m := newMachine(t)
 	m.do(KindRoleAdd, &pb.AuthRoleAddRequest{Name: "r"})

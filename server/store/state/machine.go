@@ -19,8 +19,8 @@ import (
 type Options struct {
 	Engine engine.Engine
 	Group  GroupID
-	// AuthTokens holds this member's simple tokens, which survive the replacement of a machine by a Raft
-	// snapshot. If it is nil, Open creates an empty set with etcd's default TTL.
+	// AuthTokens holds this member's simple auth tokens. It is passed in so that the tokens survive when a
+	// Raft snapshot replaces the Machine. If it is nil, Open creates an empty set with etcd's default TTL.
 	AuthTokens *auth.SimpleTokenStore
 	// FirstGroupMachine returns the machine of the first Raft group, which stores member names and URLs, the
 	// cluster version and the feature level. It is nil for the first group itself.
@@ -28,12 +28,14 @@ type Options struct {
 	// LeaseObserver is notified of lease grants, renewals and revocations. It may be nil.
 	LeaseObserver lease.Observer
 	// IndexCheckpoint is an optional index checkpoint from WriteCheckpoint, possibly of an earlier state.
-	// Only Open reads it. If OnCheckpointLoad is set, Open calls it with the reason why the checkpoint is
-	// unusable, or with nil if it was used.
-	IndexCheckpoint  io.Reader
+	// Only Open reads it.
+	IndexCheckpoint io.Reader
+	// OnCheckpointLoad is optional. Open calls it with the reason why IndexCheckpoint is unusable, or with
+	// nil if the checkpoint was loaded.
 	OnCheckpointLoad func(error)
-	// ReadBudgetBytes is approximately how much the commands of one batch may read for their responses.
-	// Further reads are returned in CommandResult.DeferredReads. The default is defaultReadBudgetBytes.
+	// ReadBudgetBytes is approximately how many bytes one Apply call may read to build the responses of its
+	// commands. Further reads are left to the caller in CommandResult.DeferredReads. The default is
+	// defaultReadBudgetBytes.
 	ReadBudgetBytes int
 	// MaxTombstonesPerBatch is approximately how many tombstones one batch writes for the range deletes and lease
 	// revocations of a keyspace. BackgroundStep writes the tombstones of further deletes. Responses do not
@@ -57,33 +59,37 @@ type Machine struct {
 	// defragmentMu serializes calls of Defragment.
 	defragmentMu     sync.Mutex
 	compactionSignal compactionSignal
-	// catalog is the readers' view of the non-default keyspaces.
+	// catalog lists the non-default keyspaces for goroutines that read concurrently with Apply.
 	catalog           keyspaceCatalog
 	minPlacementIndex atomic.Uint64
-	// preRestoreMaxRev is the immutable value of PreRestoreMaxRev.
+	// preRestoreMaxRev is the highest revision that clients may have seen before the cluster was restored, or
+	// 0. It is immutable.
 	preRestoreMaxRev int64
-	// catalogAppliedIndex is the value of CatalogAppliedIndex. publishedLastKeyspaceID is the readers' copy of lastID.
-	catalogAppliedIndex     atomic.Uint64
+	// catalogAppliedIndex is a Raft index at or after the latest creation or deletion of a keyspace.
+	catalogAppliedIndex atomic.Uint64
+	// publishedLastKeyspaceID is a copy of lastKeyspaceID that any goroutine may read.
 	publishedLastKeyspaceID atomic.Uint32
-	// hasKeyspacesToPurge is set while purgeQueue is not empty.
+	// hasKeyspacesToPurge is set while keyspaceIDsToPurge is not empty.
 	hasKeyspacesToPurge atomic.Bool
 
 	// The apply goroutine owns all remaining fields.
 	//
-	// keyspacesByID holds the non-default keyspaces, softDeletedByID those that can be undeleted, and
-	// importersByKeyspace the state of each import in progress. lastKeyspaceID is the last allocated keyspace
-	// ID.
-	keyspacesByID       map[KeyspaceID]*Keyspace
-	softDeletedByID     map[KeyspaceID]*Keyspace
+	// keyspacesByID holds the non-default keyspaces.
+	keyspacesByID map[KeyspaceID]*Keyspace
+	// softDeletedByID holds the deleted keyspaces that can still be undeleted.
+	softDeletedByID map[KeyspaceID]*Keyspace
+	// importersByKeyspace holds the state of each import in progress.
 	importersByKeyspace map[KeyspaceID]*keyspaceImporter
-	lastKeyspaceID      KeyspaceID
-	// keyspaceIDsToPurge lists the deleted keyspaces that still have rows, and purgeProgress is the progress
-	// on the first of them. backgroundWorkQueue lists the keyspaces with unfinished compactions or large
-	// deletes. compactionStats sums up their compactions.
-	keyspaceIDsToPurge  []KeyspaceID
-	purgeProgress       keyspacePurgeProgress
+	// lastKeyspaceID is the last allocated keyspace ID.
+	lastKeyspaceID KeyspaceID
+	// keyspaceIDsToPurge lists the deleted keyspaces that still have rows in the engine.
+	keyspaceIDsToPurge []KeyspaceID
+	// purgeProgress tracks the removal of the rows of keyspaceIDsToPurge[0].
+	purgeProgress keyspacePurgeProgress
+	// backgroundWorkQueue lists the non-default keyspaces with unfinished compactions or large deletes.
 	backgroundWorkQueue []*Keyspace
-	compactionStats     CompactionStats
+	// compactionStats sums up the compactions of all non-default keyspaces.
+	compactionStats CompactionStats
 
 	// reusedEngineBatch, batchState and applier are reused by each Apply call.
 	reusedEngineBatch *engine.Batch
@@ -92,10 +98,11 @@ type Machine struct {
 	// fatalErr is the engine error that interrupted a batch. The in-memory state may be partly updated, so
 	// nothing more may be applied.
 	fatalErr error
-	// canSkipPrevValues reports whether a keyspace's events may omit previous values. If it is nil, no
-	// keyspace's may.
+	// canSkipPrevValues reports whether a keyspace's watch events may omit PrevKv. If it is nil, PrevKv is
+	// read for all keyspaces.
 	canSkipPrevValues func(KeyspaceID) bool
-	// checkpointAppliedIndex is the value of CheckpointAppliedIndex.
+	// checkpointAppliedIndex is the applied index of the index checkpoint that Open loaded, or 0 if it loaded
+	// none.
 	checkpointAppliedIndex uint64
 }
 
@@ -164,15 +171,16 @@ func (m *Machine) openCatalog(rows *catalogRows) error {
 	return nil
 }
 
-// publishCatalog makes the batch's catalog changes visible to readers.
+// publishCatalog makes the keyspace creations and deletions of a batch visible to readers.
 func (m *Machine) publishCatalog(s *batchState) {
 	if len(s.createdKeyspaces)+len(s.deletedKeyspaces)+len(s.softDeletedKeyspaces)+len(s.purgedKeyspaces) == 0 {
 		return
 	}
 	m.catalogAppliedIndex.Store(s.entryIndex)
 	for _, k := range s.createdKeyspaces {
-		// Do not publish a keyspace that this batch undeleted and then deleted again. A reader could propose
-		// NewPlaceKeyspaceCommand with the index of the deletion, and the keyspace's group would accept it.
+		// Never let readers see a keyspace that this batch undeleted and then deleted again. A reader could
+		// take it for live at the Raft index of the deletion and propose NewPlaceKeyspaceCommand, which would
+		// undelete it in the Raft group that stores it.
 		if k.undeleteIndex == 0 || m.keyspacesByID[k.id] == k {
 			m.catalog.put(k)
 		}
@@ -204,15 +212,15 @@ func (m *Machine) Bootstrap(clusterID uint64, members []Member) error {
 	return nil
 }
 
-// SetSkipPrevValuesFunc selects the keyspaces whose events may omit previous values, which saves reading them. It
-// must be called on the apply goroutine.
+// SetSkipPrevValuesFunc sets the function that selects the keyspaces whose watch events may omit PrevKv,
+// which saves reading the previous values. It must be called on the apply goroutine.
 func (m *Machine) SetSkipPrevValuesFunc(skip func(KeyspaceID) bool) { m.canSkipPrevValues = skip }
 
 // Options returns the options that the machine was opened with.
 func (m *Machine) Options() Options { return m.opts }
 
-// FlushCostBytes estimates how much Flush would write in addition to the batches applied since the last
-// flush.
+// FlushCostBytes estimates the overhead of calling Flush now: the bytes that it would write beyond the data
+// applied since the last flush.
 func (m *Machine) FlushCostBytes() int64 { return m.engine.FlushOverheadBytes() }
 
 // Flush makes the state durable up to the index that it returns. It may run concurrently with Apply. The WAL

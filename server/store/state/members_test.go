@@ -43,7 +43,7 @@ func TestBootstrap(t *testing.T) {
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
 	}
-	m = openMachine(t, memory.Opener{}, dir) // nothing but Bootstrap flushed it
+	m = openMachine(t, memory.Opener{}, dir) // reopen without a flush: Bootstrap itself must be durable
 	if index, term := m.AppliedIndexAndTerm(); index != 1 || term != 1 || m.ClusterID() != 77 {
 		t.Errorf("reopened at %d/%d of cluster %d", index, term, m.ClusterID())
 	}
@@ -83,8 +83,8 @@ func TestLearnerLimit(t *testing.T) {
 	}
 }
 
-// TestMembershipRules: an invalid change is refused before its proposal. If it is
-// applied nevertheless, it changes nothing.
+// An invalid membership change is rejected before it is proposed. If it is applied nevertheless, it changes
+// nothing.
 func TestMembershipRules(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -182,7 +182,7 @@ func TestMembershipLifecycle(t *testing.T) {
 	}
 }
 
-// TestMembersAreCopies: callers may change what they get.
+// Callers may modify the members that the Machine returns, because they are copies.
 func TestMembersAreCopies(t *testing.T) {
 	m := newMachine(t)
 	m.Members()[0].PeerURLs[0] = "x"
@@ -193,7 +193,7 @@ func TestMembersAreCopies(t *testing.T) {
 	}
 }
 
-// TestRowFormats: rows of the first format open for ever.
+// Rows in the first stored format must remain readable forever.
 func TestRowFormats(t *testing.T) {
 	rows := map[string]string{
 		"applied": "\x01\x00\x00\x00\x00\x00\x00\x00\x09\x00\x00\x00\x00\x00\x00\x00\x04",
@@ -221,7 +221,7 @@ func TestRowFormats(t *testing.T) {
 		}
 		for damage, value := range map[string]string{"newer": newer + rows[name][1:], "longer": rows[name] + "\x00", "empty": ""} {
 			if name == "version" && damage == "longer" {
-				continue // any text is a version
+				continue // any text is a valid value for the version row
 			}
 			if _, err := openWithRows(t, map[string]string{name: value}); !errors.Is(err, engine.ErrCorrupt) {
 				t.Errorf("%q that is %s: %v", name, damage, err)
@@ -259,7 +259,7 @@ func openWithRows(t *testing.T, rows map[string]string) (*Machine, error) {
 	return Open(Options{Engine: e, Group: testGroup})
 }
 
-// TestKeyWithoutItsLease: a key whose lease is missing means damaged data.
+// A key whose lease is missing is reported as corruption.
 func TestKeyWithoutItsLease(t *testing.T) {
 	e, err := memory.Opener{}.Open(t.TempDir())
 	if err != nil {
@@ -282,7 +282,7 @@ func TestKeyWithoutItsLease(t *testing.T) {
 	}
 }
 
-// TestGroupsShareAnEngine: many machines on one engine do not see each other.
+// The machines of several Raft groups that share an engine do not see each other's data.
 func TestGroupsShareAnEngine(t *testing.T) {
 	e, err := memory.Opener{}.Open(t.TempDir())
 	if err != nil {

@@ -31,8 +31,9 @@ func NewMoveKeyspaceCommand(id KeyspaceID, to GroupID) Command {
 	return Command{Kind: KindKeyspaceMove, Body: appendUint32ID(appendUint32ID(nil, id), to)}
 }
 
-// NewSwitchKeyspaceCommand returns the command that replaces a source keyspace with its target. The body is the
-// target's ID (4 bytes) and KeyspaceInfo.RaftTermOffset (8 bytes), both big endian.
+// NewSwitchKeyspaceCommand returns the command that completes a move or restore by replacing the source
+// keyspace with the target keyspace. The body is the target's ID (4 bytes) and KeyspaceInfo.RaftTermOffset (8
+// bytes), both big endian.
 func NewSwitchKeyspaceCommand(target KeyspaceID, termBase uint64) Command {
 	return Command{Kind: KindKeyspaceSwitch, Body: binary.BigEndian.AppendUint64(appendUint32ID(nil, target), termBase)}
 }
@@ -41,14 +42,16 @@ func NewSwitchKeyspaceCommand(target KeyspaceID, termBase uint64) Command {
 // its target Raft group.
 const raftTermSafetyMargin = 100
 
-// ComputeRaftTermOffset returns the KeyspaceInfo.RaftTermOffset for a target keyspace, given the highest term that clients
-// may have seen and the current term of the target group.
+// ComputeRaftTermOffset returns the offset that keeps the Raft term in responses from decreasing when a
+// keyspace moves to another Raft group. seenTerm is the highest term that clients may have seen, and
+// targetTerm the current term of the target group.
 func ComputeRaftTermOffset(seenTerm, targetTerm uint64) uint64 {
 	return max(seenTerm+raftTermSafetyMargin, targetTerm) - targetTerm
 }
 
-// NewFreezeKeyspaceCommand returns the command that freezes a keyspace for a move to target, or unfreezes it. The body
-// is both IDs (4 bytes each, big endian) and one byte: 1 to freeze, 0 to unfreeze.
+// NewFreezeKeyspaceCommand returns the command that freezes or unfreezes a keyspace that is being moved to
+// target. A frozen keyspace rejects writes. The body is both IDs (4 bytes each, big endian) and one byte: 1
+// to freeze, 0 to unfreeze.
 func NewFreezeKeyspaceCommand(id, target KeyspaceID, on bool) Command {
 	b := append(appendUint32ID(appendUint32ID(nil, id), target), 0)
 	if on {
@@ -57,13 +60,14 @@ func NewFreezeKeyspaceCommand(id, target KeyspaceID, on bool) Command {
 	return Command{Kind: KindKeyspaceFreeze, Body: b}
 }
 
-// NewAbortImportCommand returns the command that deletes a keyspace whose import, move or restore has not finished.
-// Members propose it on their own. The body is the ID (4 bytes, big endian).
+// NewAbortImportCommand returns the command that deletes a keyspace whose import, move or restore has not
+// finished. Members propose it without a client request. The body is the ID (4 bytes, big endian).
 func NewAbortImportCommand(id KeyspaceID) Command {
 	return Command{Kind: KindImportAbort, Body: appendUint32ID(nil, id)}
 }
 
-// ReplacementKeyspace returns the keyspace that is going to replace source, or nil.
+// ReplacementKeyspace returns the keyspace that will replace source when a move or restore in progress
+// completes, or nil.
 func (m *Machine) ReplacementKeyspace(source KeyspaceID) *Keyspace {
 	for _, k := range m.Keyspaces() {
 		if k.Info().ReplacesID == source && k.id != source {
@@ -92,8 +96,8 @@ func (c *keyspaceCatalog) findByOriginalID(origin KeyspaceID) *Keyspace {
 	return nil
 }
 
-// HasKeyStore reports whether this Raft group has a key store for the keyspace, even one that is only left over
-// from a move.
+// HasKeyStore reports whether this Raft group has an MVCC store for the keyspace. That includes the old copy
+// of a keyspace that has moved to another group.
 func (k *Keyspace) HasKeyStore() bool { return k.kv != nil }
 
 func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
@@ -123,7 +127,7 @@ func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
 	return a.addReplacementKeyspace(source, to)
 }
 
-// addReplacementKeyspace creates the keyspace that is going to replace source.
+// addReplacementKeyspace creates the target keyspace of a move or restore, which will replace source.
 func (a *applier) addReplacementKeyspace(source *Keyspace, in GroupID) (proto.Message, error) {
 	from := source.Info()
 	if err := a.addKeyspace(&KeyspaceInfo{Name: from.Name, Settings: from.Settings, Importing: true, Group: in, ReplacesID: source.id}); err != nil {
@@ -132,7 +136,8 @@ func (a *applier) addReplacementKeyspace(source *Keyspace, in GroupID) (proto.Me
 	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
 }
 
-// findReplacementKeyspace is like Machine.ReplacementKeyspace, but also finds a target created by the current batch.
+// findReplacementKeyspace is like Machine.ReplacementKeyspace, but also finds a keyspace that the current
+// batch has created.
 func (a *applier) findReplacementKeyspace(source KeyspaceID) *Keyspace {
 	for _, k := range a.machine.keyspacesByID {
 		if k.Info().ReplacesID == source {
@@ -163,13 +168,17 @@ func (a *applier) applyKeyspaceSwitch(body []byte) (proto.Message, error) {
 	}
 	k.catalogEntry.Store(&i)
 	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
-	a.createdKeyspaces = append(a.createdKeyspaces, k) // publishes the target under its name
+	a.createdKeyspaces = append(a.createdKeyspaces, k) // readers will find the target by name after this batch
 	if sourceInfo.Group != 0 {
 		a.dropKeyspace(source)
-	} else { // keep the source's rows until all members can have learned of the switch
+	} else {
+		// This Raft group stores the source. Keep its rows until all members have had time to learn of the
+		// switch.
 		replaced := *sourceInfo
 		replaced.ReplacesID = source.id
-		a.machine.catalog.put(k) // so that KeyspaceByOriginalID always finds the source or the target
+		// Publish the target before marking the source as replaced, so that KeyspaceByOriginalID always finds
+		// one of them.
+		a.machine.catalog.put(k)
 		source.catalogEntry.Store(&replaced)
 		putKeyspaceInfo(a.engineBatch, a.keyPrefix, &replaced)
 	}
@@ -193,7 +202,8 @@ func (a *applier) freezeKeyspace(body []byte) (proto.Message, error) {
 		i.FrozenForTargetID = target
 	}
 	k.catalogEntry.Store(&i)
-	a.machine.catalog.changeCount.Add(1) // the leader may have to unfreeze the keyspace
+	// Signal the change, because the leader has to unfreeze the keyspace if its move was aborted.
+	a.machine.catalog.changeCount.Add(1)
 	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
 	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
 }
@@ -217,8 +227,8 @@ func (k *Keyspace) PauseCompaction() (release func()) {
 	return func() { k.compactionPauseCount.Add(-1) }
 }
 
-// CopyRevisions passes the rows of all revisions newer than after to put, in chunks of about chunkBytes, and
-// returns the latest revision. Repeated calls copy all rows of a keyspace that is in use, provided that
+// CopyRevisions passes the rows of all revisions greater than after to put, in chunks of about chunkBytes,
+// and returns the latest revision. Repeated calls copy all rows of a keyspace that is in use, provided that
 // PauseCompaction was called first. The rows are valid only during the call to put.
 //
 // If the error is mvcc.ErrDeletePending, put was not called; see RetryWhileDeleting.
@@ -228,7 +238,7 @@ func (k *Keyspace) CopyRevisions(after int64, chunkBytes int, put func(ImportChu
 	if err != nil {
 		return after, err
 	}
-	defer func() { _ = view.Close() }() // read-only, so the error does not matter
+	defer func() { _ = view.Close() }() // closing a read-only snapshot cannot lose data
 	if err := mvcc.CheckNoPendingLargeDeletes(view, k.keyPrefix); err != nil {
 		return after, err
 	}
@@ -247,12 +257,14 @@ func (k *Keyspace) CopyMetadataRows(target KeyspaceID, chunkBytes int, put func(
 	if err != nil {
 		return err
 	}
-	defer func() { _ = view.Close() }() // read-only, so the error does not matter
+	defer func() { _ = view.Close() }() // closing a read-only snapshot cannot lose data
 	compacted, err := mvcc.ReadCompactionState(view, k.keyPrefix)
 	if err != nil {
 		return err
 	}
-	compacted.FinishedRev = -1 // the copy may still have rows that were compacted away here
+	// Make the target redo the compaction, because it may have received rows that have since been removed
+	// here.
+	compacted.FinishedRev = -1
 	b, p := engine.NewBatch(), importChunker{maxChunkBytes: chunkBytes, emitChunk: put}
 	compacted.WriteToBatch(b, keyspaceRowPrefix(k.group, target))
 	if p.chunk.MetadataRows, err = MetadataRowsFromBatch(b); err != nil {

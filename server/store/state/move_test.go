@@ -57,7 +57,7 @@ func (m *mover) end() {
 	m.release()
 }
 
-// copyAll ends the copy, and opens the target.
+// copyAll copies the remaining rows and opens the target keyspace.
 func (m *mover) copyAll() {
 	m.t.Helper()
 	m.from.must(NewFreezeKeyspaceCommand(m.source, m.target, true))

@@ -10,15 +10,17 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// The first group's catalog decides which Raft group a keyspace is placed in. The creator of the keyspace
-// then proposes KindKeyspacePlace to that group; after a crash, the group's leader does. A leader may act on
-// a stale view of the first group, so placement commands carry the first group's applied index at which they
-// were decided. The group rejects placements decided before its Machine.MinPlacementIndex, so a removed
-// keyspace cannot reappear.
+// The keyspace catalog in FirstGroup decides which Raft group stores a keyspace. The member that created the
+// catalog entry then places the keyspace, by proposing KindKeyspacePlace to that group. If that member
+// crashes first, the group's leader proposes it.
+//
+// A leader may act on a stale view of the catalog. Each placement command therefore carries FirstGroup's
+// applied index at the time the catalog was read. A group rejects commands with an index below its
+// Machine.MinPlacementIndex, so a removed keyspace cannot reappear.
 
-// NewPlaceKeyspaceCommand returns the command that creates a keyspace of the first group's catalog in the Raft group
-// that stores it. at is the first group's applied index at which the entry was read. The body is at (8
-// bytes), the ID (4 bytes), both big endian, the flags as in a catalog row, and the name.
+// NewPlaceKeyspaceCommand returns the command that creates a keyspace in the Raft group that its catalog
+// entry i assigns it to. The parameter at is FirstGroup's applied index when the entry was read. The body is
+// that index (8 bytes), the ID (4 bytes), both big endian, the flags as in a catalog row, and the name.
 func NewPlaceKeyspaceCommand(at uint64, i *KeyspaceInfo) Command {
 	b := binary.BigEndian.AppendUint64(nil, at)
 	b = appendUint32ID(b, i.ID)
@@ -29,17 +31,20 @@ func NewPlaceKeyspaceCommand(at uint64, i *KeyspaceInfo) Command {
 	return Command{Kind: KindKeyspacePlace, Body: appendString(append(b, flags), i.Name)}
 }
 
-// NewRemovePlacementCommand returns the command that deletes a keyspace from its Raft group after the first group has
-// deleted it. The body is at and the ID, as for NewPlaceKeyspaceCommand.
+// NewRemovePlacementCommand returns the command that deletes a keyspace from the Raft group that stores it,
+// after FirstGroup has deleted its catalog entry. The body is FirstGroup's applied index and the ID, as for
+// NewPlaceKeyspaceCommand.
 //
-// The group cannot verify this, because it does not know the first group's state. The proposer must check
-// that Machine.IsPermanentlyDeleted is true in the first group; once true, it stays true.
+// The receiving group cannot verify that the catalog entry is gone, because it does not know FirstGroup's
+// state. The proposer must check that Machine.IsPermanentlyDeleted is true in FirstGroup; once true, it stays
+// true.
 func NewRemovePlacementCommand(at uint64, id KeyspaceID) Command {
 	return Command{Kind: KindPlacementRemove, Body: appendUint32ID(binary.BigEndian.AppendUint64(nil, at), id)}
 }
 
-// MinPlacementIndex returns the highest applied index of the first group at which a keyspace of this group was
-// removed, soft-deleted or undeleted. Placements based on an older index are rejected.
+// MinPlacementIndex returns the highest applied index of FirstGroup at which a keyspace of this Raft group
+// was removed, soft-deleted or undeleted. Commands that create or soft-delete a keyspace in this group are
+// rejected as stale if they carry a lower index.
 func (m *Machine) MinPlacementIndex() uint64 { return m.minPlacementIndex.Load() }
 
 func putMinPlacementIndex(b *engine.Batch, prefix engine.KeyPrefix, at uint64) {
@@ -70,7 +75,7 @@ func (a *applier) placeKeyspace(body []byte) (proto.Message, error) {
 		if err := a.markKeyspaceUndeleted(k, i.Name); err != nil {
 			return nil, err
 		}
-		a.raiseMinPlacementIndex(at) // rejects any stale NewSoftDeletePlacementCommand
+		a.raiseMinPlacementIndex(at) // so that a delayed soft-delete command cannot undo the undeletion
 		return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
 	}
 	k, err := a.machine.openKeyspaceFromCatalog(i)

@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/store/txn"
 )
 
-// Range serves a range request from the published state, with all of etcd's options. It returns
+// Range serves a range request from the applied state, with all of etcd's options. It returns
 // mvcc.ErrCompacted, mvcc.ErrFutureRev or an engine error on failure.
 func (k *Keyspace) Range(r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	return k.RangeWithReserve(r, nil)
@@ -26,7 +26,8 @@ func (k *Keyspace) RangeWithReserve(r *pb.RangeRequest, reserve ReserveBytesFunc
 
 // RangeResponseBuffer holds the response of RangeEncoded. It can be reused once the response has been sent.
 type RangeResponseBuffer struct {
-	// NonBlockingMaxBytes is for callers that must not block; see mvcc.RangeOptions.
+	// NonBlockingMaxBytes, if positive, makes the read fail with mvcc.ErrWouldBlock unless it is for a single
+	// in-memory key-value pair of at most this size.
 	NonBlockingMaxBytes int
 
 	resp      pb.RangeResponse
@@ -35,9 +36,9 @@ type RangeResponseBuffer struct {
 }
 
 // RangeEncoded is like RangeWithReserve for a response that will only be sent, not inspected. If the request
-// allows it, the key-value pairs are placed in the message's unknown fields, in their stored encoding,
-// instead of in Kvs. That avoids decoding and re-encoding them, and is identical on the wire. A large
-// response continues in the buffers of more, which the caller must send after the message.
+// needs no sorting or filtering, the stored protobuf bytes of the key-value pairs are put into the message's
+// unknown fields instead of Kvs. That avoids decoding and re-encoding them, and is identical on the wire. A
+// large response continues in the buffers returned as more, which the caller must send after the message.
 func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, reserve ReserveBytesFunc, m *RangeResponseBuffer) (resp *pb.RangeResponse, more [][]byte, err error) {
 	if !txn.ReturnsKVsAsStored(r) {
 		resp, err = txn.Range(latestRevisionReader{kv: k.kv, reserveBytes: reserve, nonBlockingMaxBytes: m.NonBlockingMaxBytes}, r)
@@ -49,7 +50,8 @@ func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, reserve ReserveBytesFunc, m 
 	if err != nil {
 		return nil, nil, err
 	}
-	if m.NonBlockingMaxBytes > 0 && res.EncodedKVs != nil { // only non-blocking callers reuse m
+	// Keep the buffer for the next read. Only non-blocking callers reuse m.
+	if m.NonBlockingMaxBytes > 0 && res.EncodedKVs != nil {
 		m.encodedKV = res.EncodedKVs
 	}
 	resp, m.header.Revision = &m.resp, res.Rev
@@ -67,7 +69,7 @@ func (k *Keyspace) RangeWithoutCount(r *pb.RangeRequest, reserve ReserveBytesFun
 	return txn.Range(latestRevisionReader{kv: k.kv, reserveBytes: reserve, skipCount: true}, r)
 }
 
-// latestRevisionReader reads the latest published state.
+// latestRevisionReader reads an MVCC store at the latest revision that is visible to clients.
 type latestRevisionReader struct {
 	kv                  *mvcc.Store
 	reserveBytes        ReserveBytesFunc
@@ -83,8 +85,8 @@ func (c latestRevisionReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.
 // errNotReadOnly guards against a caller that did not check txn.IsReadOnly.
 var errNotReadOnly = errors.New("state: transaction is not read-only")
 
-// ReadTxn serves a read-only transaction from a single published revision. It returns the same errors as
-// Range.
+// ReadTxn serves a read-only transaction, with all its reads at the same revision. It returns the same errors
+// as Range.
 func (k *Keyspace) ReadTxn(t *pb.TxnRequest) (*pb.TxnResponse, error) {
 	return k.ReadTxnWithReserve(t, nil)
 }
@@ -99,7 +101,7 @@ func (k *Keyspace) ReadTxnWithReserve(t *pb.TxnRequest, reserve ReserveBytesFunc
 		view := fixedRevisionReader{kv: k.kv, rev: k.kv.Rev(), reserveBytes: reserve.forAttempt(&reserved)}
 		resp, err := readTxn(view, t, k.kv.CompactRev())
 		if errors.Is(err, mvcc.ErrCompacted) && view.rev < k.kv.CompactRev() {
-			continue // a concurrent compaction passed the pinned revision: retry at a newer one
+			continue // a concurrent compaction removed the chosen revision, so retry at a newer one
 		}
 		return resp, err
 	}
@@ -181,7 +183,7 @@ func (k *Keyspace) countKeysInOps(ops []*pb.RequestOp) (n int64) {
 			n += k.EstimateScannedKeys(inner)
 		}
 		r := op.GetRequestRange()
-		if r == nil || r.CountOnly && r.Revision <= 0 { // the index has the current count without a scan
+		if r == nil || r.CountOnly && r.Revision <= 0 { // counting at the latest revision needs no scan
 			continue
 		}
 		keys := k.countKeysInRange(r.Key, r.RangeEnd)

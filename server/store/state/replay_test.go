@@ -126,8 +126,8 @@ func sameState(t *testing.T, name string, a, b *testMachine) {
 	}
 }
 
-// TestDeterminism: invariant 2. The same entries give the same bytes, whatever
-// the batches and the engine.
+// The same entries produce the same stored bytes, regardless of batching and engine (invariant 2 in
+// ARCHITECTURE.md).
 func TestDeterminism(t *testing.T) {
 	entries := randomEntries(t, 5, 900)
 	reference := newMachine(t)
@@ -149,8 +149,7 @@ func TestDeterminism(t *testing.T) {
 	}
 }
 
-// TestCrash: what was flushed is there after a crash, whole, and the rest of
-// the log leads to the same bytes.
+// All flushed state survives a crash, and replaying the rest of the Raft log produces the same stored bytes.
 func TestCrash(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {
@@ -169,7 +168,7 @@ func TestCrash(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				m.applyInBatches(rng, 20, entries[stop:stop+70]) // lost
+				m.applyInBatches(rng, 20, entries[stop:stop+70]) // these entries are lost in the crash
 				if err := m.Close(); err != nil {
 					t.Fatal(err)
 				}
@@ -185,7 +184,7 @@ func TestCrash(t *testing.T) {
 	}
 }
 
-// TestReplayIsRefused: invariant 1.
+// An entry cannot be applied twice (invariant 1 in ARCHITECTURE.md).
 func TestReplayIsRefused(t *testing.T) {
 	m := newMachine(t)
 	m.do(KindPut, put("a", "1"))
@@ -212,8 +211,7 @@ func TestReplayIsRefused(t *testing.T) {
 	m.settle()
 }
 
-// TestEngineFailureStopsTheMachine: nothing is published, and nothing can be
-// applied on top of what memory holds.
+// After an engine failure, readers see nothing of the failed batch, and no further entry can be applied.
 func TestEngineFailureStopsTheMachine(t *testing.T) {
 	inner, err := memory.Opener{}.Open(t.TempDir())
 	if err != nil {
@@ -301,7 +299,7 @@ func TestReadersSeeWholeBatches(t *testing.T) {
 		value := fmt.Sprint(i)
 		m.do(KindTxn, &pb.TxnRequest{Success: []*pb.RequestOp{opPut(put("a", value)), opPut(put("b", value))}})
 		if i%10 == 9 {
-			// Every entry makes one revision, so that index and revision are equal.
+			// Every entry creates one revision, so that the applied index and the revision stay equal.
 			compact := command(t, KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
 			m.runAll(compact, command(t, KindPut, put("c", "")))
 		}

@@ -22,7 +22,8 @@ func NewRestoreKeyspaceCommand(id KeyspaceID) Command {
 // IsRestoreTarget reports whether k is the target of an in-place restore.
 func (m *Machine) IsRestoreTarget(k *Keyspace) bool {
 	i := k.Info()
-	if i.ReplacesID == 0 || i.ReplacesID == i.ID { // k is not a target, or is a source that has been replaced
+	if i.ReplacesID == 0 || i.ReplacesID == i.ID {
+		// k is either not being restored into, or is an old copy that has already been replaced.
 		return false
 	}
 	source := m.KeyspaceByID(i.ReplacesID)
@@ -47,8 +48,9 @@ func (a *applier) restoreKeyspace(body []byte) (proto.Message, error) {
 	return a.addReplacementKeyspace(source, source.Info().Group)
 }
 
-// RevisionSafetyMargin exceeds the number of revisions that a keyspace can plausibly create between a reading of its
-// latest revision and its deletion or replacement.
+// RevisionSafetyMargin is added to the last known revision of a deleted or replaced keyspace to get a
+// revision that no client has seen. It exceeds the number of writes that can plausibly happen between reading
+// that revision and the deletion or replacement.
 const RevisionSafetyMargin = 1 << 20
 
 // RevisionBumpChunk returns the final chunk of an import that replaces a keyspace whose clients may have seen
@@ -69,7 +71,8 @@ func (k *Keyspace) RevisionBumpChunk(rev int64) (ImportChunk, error) {
 // evicted first.
 const maxDeletedKeyspaceNames = 10_000
 
-// deletedKeyspaceRecord is the catalog's record of a deleted keyspace.
+// deletedKeyspaceRecord remembers a deleted keyspace, so that a new keyspace with the same name can start at
+// a higher revision.
 type deletedKeyspaceRecord struct {
 	id   KeyspaceID
 	name string
@@ -100,8 +103,8 @@ func (n deletedKeyspacesByName) oldest() (oldest deletedKeyspaceRecord) {
 	return oldest
 }
 
-// PreRestoreMaxRev returns the highest revision that clients may have seen, in any keyspace, before the cluster was
-// restored. It returns 0 if the cluster has no such clients.
+// PreRestoreMaxRev returns the highest revision that clients may have seen, in any keyspace, before the
+// cluster was restored from a backup. It returns 0 if the cluster was not restored for existing clients.
 func (m *Machine) PreRestoreMaxRev() int64 { return m.preRestoreMaxRev }
 
 // LastRevOfDeletedName returns the latest revision of the last keyspace that was deleted under name, or 0 if there was
@@ -112,8 +115,8 @@ func (m *Machine) LastRevOfDeletedName(name string) int64 {
 	return m.catalog.deletedByName[name].lastRev
 }
 
-// LastKeyspaceDeletionIndex returns the Raft index of the latest keyspace deletion, or 0 if none is recorded. Undeleting
-// the keyspace does not reset it.
+// LastKeyspaceDeletionIndex returns the Raft index of the latest keyspace deletion, or 0 if none is recorded.
+// Undeleting the keyspace does not reset it.
 func (m *Machine) LastKeyspaceDeletionIndex() uint64 {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()

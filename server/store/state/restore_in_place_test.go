@@ -77,7 +77,7 @@ func TestRestoreKeyspace(t *testing.T) {
 	}
 }
 
-// The catalogue keeps the newest revision of a deleted keyspace, also over a restart.
+// The catalog remembers the latest revision of a deleted keyspace, even across a restart.
 func TestFormerRevisions(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {
@@ -111,7 +111,8 @@ func TestFormerRevisions(t *testing.T) {
 			for i := range maxDeletedKeyspaceNames - 2 {
 				m.catalog.deletedByName = m.catalog.deletedByName.withRecord(deletedKeyspaceRecord{id: KeyspaceID(1e6 + i), name: fmt.Sprint(i), lastRev: 1, deletionRaftIndex: 1e6})
 			}
-			m.must(NewDeleteKeyspaceAtRevCommand(m.KeyspaceByName("lasting").ID(), 9)) // it has the lowest ID
+			// This keyspace has the lowest ID.
+			m.must(NewDeleteKeyspaceAtRevCommand(m.KeyspaceByName("lasting").ID(), 9))
 			if m.LastRevOfDeletedName("two") != 0 || m.LastRevOfDeletedName("one") != 5 || m.LastRevOfDeletedName("lasting") != 9 {
 				t.Error("beyond the limit, another name was forgotten than the one deleted first")
 			}

@@ -17,7 +17,7 @@ import (
 //	"cluster"                               cluster ID (8 B)
 //	"version"                               cluster version, text
 //	"downgrade"                             downgrade target version, text
-//	"level"                                 feature level (4 B); absent for FirstLevel
+//	"level"                                 feature level (4 B); absent for FeatureLevelInitial
 //	"member/"  | ID (8 B)                   see appendMember
 //	"removed/" | ID (8 B)                   empty
 //	"leaving/" | ID (8 B)                   empty: the member is being removed
@@ -105,7 +105,8 @@ func putAlarm(b *engine.Batch, prefix engine.KeyPrefix, a alarm, on bool) {
 	}
 }
 
-// storedState is the decoded content of the state rows.
+// storedState is the decoded metadata of a Raft group or keyspace: the rows under "state/" in
+// engine.MetaSpace.
 type storedState struct {
 	appliedIndex, appliedTerm uint64
 	// rev is the latest revision at appliedIndex, or 0 if it was not recorded. If the MVCC rows end before
@@ -116,7 +117,8 @@ type storedState struct {
 	catalog catalogRows
 }
 
-// loadState reads all state rows under prefix. The error wraps engine.ErrCorrupt if a row cannot be decoded.
+// loadState reads the metadata of the Raft group or keyspace with the given prefix. The error wraps
+// engine.ErrCorrupt if a row cannot be decoded.
 func loadState(r engine.Reader, prefix engine.KeyPrefix) (*storedState, error) {
 	if err := checkStoredFeatureLevel(r, prefix); err != nil {
 		return nil, fmt.Errorf("read state: %w", err)
@@ -137,7 +139,8 @@ func loadState(r engine.Reader, prefix engine.KeyPrefix) (*storedState, error) {
 	return s, nil
 }
 
-// decodeRow adds one stored row. Rows arrive in key order, so the ID lists end up sorted.
+// decodeRow decodes one metadata row into s. Rows arrive in key order, so the lists of members and groups end
+// up sorted by ID.
 func (s *storedState) decodeRow(name, value []byte) error {
 	id := decoder{remaining: name}
 	v := decoder{remaining: value}

@@ -16,7 +16,8 @@ type KeyspaceSettings struct {
 	QuotaBytes int64
 	// RequestsPerSecond and MaxWatchers are per-member limits.
 	RequestsPerSecond, MaxWatchers int64
-	// HistoryRetentionSeconds is how long overwritten and deleted values are retained. It requires FeatureLevelHostedControlPlanes.
+	// HistoryRetentionSeconds is how long overwritten and deleted values are retained. It requires
+	// FeatureLevelHostedControlPlanes.
 	HistoryRetentionSeconds int64
 	// ClientCA is the PEM CA bundle that verifies the keyspace's client certificates. If it is empty, the
 	// members' own client CAs are used.
@@ -28,7 +29,8 @@ func (s KeyspaceSettings) Equal(o KeyspaceSettings) bool {
 	return bytes.Equal(appendSettings(nil, s), appendSettings(nil, o)) && s.HistoryRetentionSeconds == o.HistoryRetentionSeconds
 }
 
-// appendSettings appends all settings except HistorySeconds, which older formats lack.
+// appendSettings appends the encoding of all settings except HistoryRetentionSeconds, which older formats
+// lack.
 func appendSettings(b []byte, s KeyspaceSettings) []byte {
 	for _, n := range []int64{s.QuotaBytes, s.RequestsPerSecond, s.MaxWatchers} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
@@ -134,8 +136,8 @@ func (a *applier) applySettingsChange(d *decoder) error {
 	return nil
 }
 
-// NewSetSettingsCommand returns the command that replaces all settings of a keyspace. NewChangeSettingsCommand supersedes it from
-// FeatureLevelPartialSettings on.
+// NewSetSettingsCommand returns the command that replaces all settings of a keyspace.
+// NewChangeSettingsCommand supersedes it from FeatureLevelPartialSettings on.
 func NewSetSettingsCommand(name string, s KeyspaceSettings) Command {
 	return Command{Kind: KindKeyspaceSetSettings, Body: appendSettings(appendString(nil, name), s)}
 }
@@ -166,5 +168,6 @@ func (a *applier) stageKeyspaceSettings(k *Keyspace, s KeyspaceSettings) {
 	i.Settings = s
 	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
 	k.catalogEntry.Store(&i)
-	a.machine.catalog.changeCount.Add(1) // client connections may have to be closed
+	// Signal the change, because the new settings may require closing client connections.
+	a.machine.catalog.changeCount.Add(1)
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestChangeKeyspace: a change leaves all other settings as they are, also those that the same entry
-// changes.
+// A settings change leaves all other settings unchanged, including those that another command in the same
+// entry changes.
 func TestChangeKeyspace(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {

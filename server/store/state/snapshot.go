@@ -16,8 +16,8 @@ import (
 // caller must close it.
 type Snapshot struct {
 	engine.Snapshot
-	// Prefix is the key prefix of the snapshot's rows: that of the group and its default keyspace, or that of
-	// another keyspace.
+	// Prefix is the engine key prefix of the keyspace that the snapshot was taken of. For the default
+	// keyspace, it is the Raft group's prefix.
 	Prefix      engine.KeyPrefix
 	Index, Term uint64
 	ConfState   ConfState
@@ -31,7 +31,7 @@ type ClusterMetadata struct {
 	// DowngradeTargetVersion is the target version of an enabled downgrade, or empty.
 	DowngradeTargetVersion string
 	Members                []Member // sorted by ID
-	RemovedMemberIDs       []uint64 // sorted
+	RemovedMemberIDs       []uint64 // sorted in ascending order
 	Alarms                 []*pb.AlarmMember
 }
 
@@ -44,7 +44,8 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 	}
 	s, err := loadState(view, k.group.Prefix())
 	if err == nil && k.id != DefaultKeyspace {
-		// A tenant may download this snapshot, but must not learn the members.
+		// A tenant may download the snapshot of its keyspace, but must not learn who the cluster's members
+		// are.
 		s.cluster.members, s.cluster.removedMemberIDs = nil, nil
 		var keyspaceRows *storedState
 		if keyspaceRows, err = loadState(view, k.keyPrefix); err == nil {
@@ -52,7 +53,7 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 		}
 	}
 	if err != nil {
-		_ = view.Close() // report the first error
+		_ = view.Close() // the earlier error is the one to report
 		return nil, err
 	}
 	c := &s.cluster
@@ -75,8 +76,8 @@ func ReadAppliedIndex(r engine.Reader, g GroupID) (index uint64, err error) {
 	return s.appliedIndex, nil
 }
 
-// Hash returns a CRC-32C of all rows of the keyspace except the applied index, which restarts and elections
-// advance without changing anything else; etcd omits it too. Members that have applied the same commands and
+// Hash returns a CRC-32C of all rows of the keyspace. Like etcd, it omits the applied index, because restarts
+// and elections advance that without changing any data. Members that have applied the same commands and
 // finished compacting have the same hash. The error may be mvcc.ErrDeletePending; see RetryWhileDeleting.
 func (k *Keyspace) Hash() (hash uint32, err error) {
 	return k.HashInSteps(func() error { return nil })

@@ -37,9 +37,10 @@ func NewUndeleteKeyspaceCommand(id KeyspaceID, name string) Command {
 	return Command{Kind: KindKeyspaceUndelete, Body: appendString(appendUint32ID(nil, id), name)}
 }
 
-// NewSoftDeletePlacementCommand returns the command that soft-deletes a keyspace in the Raft group that stores it. i is
-// the first group's catalog entry, read at applied index at. The body is at (8 bytes), the ID (4 bytes) and
-// KeyspaceInfo.DeletedAtUnixMillis (8 bytes), all big endian.
+// NewSoftDeletePlacementCommand returns the command that soft-deletes a keyspace in the Raft group that
+// stores it. i is the keyspace's catalog entry, and at is FirstGroup's applied index when the entry was read.
+// The body is that index (8 bytes), the ID (4 bytes) and KeyspaceInfo.DeletedAtUnixMillis (8 bytes), all big
+// endian.
 func NewSoftDeletePlacementCommand(at uint64, i *KeyspaceInfo) Command {
 	b := appendUint32ID(binary.BigEndian.AppendUint64(nil, at), i.ID)
 	return Command{Kind: KindPlacementSoftDelete, Body: binary.BigEndian.AppendUint64(b, uint64(i.DeletedAtUnixMillis))}
@@ -69,11 +70,12 @@ func (m *Machine) SoftDeletedKeyspaceByID(id KeyspaceID) *Keyspace {
 }
 
 // SoftDeleteIndex returns the Raft index at which the keyspace was soft-deleted. Call it only on keyspaces
-// returned by SoftDeletedKeyspaceByID or SoftDeletedKeyspaces. UndeleteIndex returns the index at which the keyspace was
-// undeleted. Both return 0 if that happened before startup.
+// returned by SoftDeletedKeyspaceByID or SoftDeletedKeyspaces. UndeleteIndex returns the index at which the
+// keyspace was undeleted. Both return 0 if that happened before startup.
 //
-// Readers see these changes slightly before Applied reaches their index. A command that propagates the change
-// to the keyspace's own group must therefore carry the higher of the two indexes.
+// Readers see a soft deletion or undeletion slightly before AppliedIndexAndTerm reaches its index. A command
+// that repeats the change in the Raft group that stores the keyspace must therefore carry this index if it is
+// higher than the applied index.
 func (k *Keyspace) SoftDeleteIndex() uint64 { return k.softDeleteIndex }
 func (k *Keyspace) UndeleteIndex() uint64   { return k.undeleteIndex }
 
@@ -120,11 +122,11 @@ func (a *applier) softDeleteKeyspace(k *Keyspace, d *decoder) error {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
-	if k.Info().ReplacesID != 0 { // the keyspace has moved and has a new ID
+	if k.Info().ReplacesID != 0 { // a move or restore has replaced the keyspace with one that has a new ID
 		return ErrKeyspaceNotFound
 	}
 	a.recordDeletedName(k, rev)
-	if k.Info().Importing { // no client has used it, so there is nothing to retain
+	if k.Info().Importing { // no client has used the keyspace yet, so it can be deleted permanently
 		a.dropKeyspace(k)
 		return nil
 	}
@@ -146,7 +148,8 @@ func (a *applier) softDeletePlacement(body []byte) (proto.Message, error) {
 	switch {
 	case a.machine.group == FirstGroup:
 		return nil, ErrMalformedCommand
-	case at < a.machine.minPlacementIndex.Load(): // the keyspace may have been undeleted since
+	case at < a.machine.minPlacementIndex.Load():
+		// The command is based on an old catalog, and the keyspace may have been undeleted since.
 		return nil, ErrStalePlacement
 	}
 	if k := a.machine.keyspacesByID[id]; k != nil && a.machine.importersByKeyspace[id] == nil {
@@ -163,7 +166,7 @@ func (a *applier) markKeyspaceSoftDeleted(k *Keyspace, deletedAt int64) {
 	k.catalogEntry.Store(&i)
 	k.softDeleteIndex = a.entryIndex
 	if k.leases != nil {
-		k.leases.Demote() // after an undelete, the leader gives each lease its full TTL again
+		k.leases.Demote() // stop the lease timers; after an undelete, each lease gets its full TTL again
 	}
 	delete(a.machine.keyspacesByID, k.id)
 	a.machine.softDeletedByID[k.id] = k
@@ -185,7 +188,8 @@ func (a *applier) undeleteKeyspace(d *decoder) error {
 		return ErrKeyspaceNotFound
 	case a.findKeyspaceByName(name) != nil:
 		return ErrKeyspaceExists
-	case last.id != 0 && last.id != id: // clients of this name may have seen later revisions
+	case last.id != 0 && last.id != id:
+		// Another keyspace was the last to use this name, so clients may have seen higher revisions under it.
 		return ErrNameOfDeletedKeyspace
 	}
 	oldName := k.Info().Name
@@ -198,9 +202,10 @@ func (a *applier) undeleteKeyspace(d *decoder) error {
 	return nil
 }
 
-// detachDeletedName keeps the record of a name after its keyspace was undeleted under another name, because a
-// new keyspace with the old name must still continue after its revisions. The row moves to a fresh ID,
-// because the keyspace may be deleted again.
+// detachDeletedName is called when a keyspace is undeleted under a new name. It keeps the deletion record of
+// the old name, because a new keyspace with that name must still start above the recorded revision. Records
+// are stored by keyspace ID, so it moves the record to an unused ID, where another deletion of the keyspace
+// cannot overwrite it.
 func (a *applier) detachDeletedName(name string, id KeyspaceID) {
 	c := &a.machine.catalog
 	c.mu.Lock()
@@ -217,16 +222,17 @@ func (a *applier) detachDeletedName(name string, id KeyspaceID) {
 	putDeletedKeyspaceRecord(a.engineBatch, a.keyPrefix, f)
 }
 
-// markKeyspaceUndeleted makes a soft-deleted keyspace available again. Everything that was applied to the keyspace must
-// already be published, so an entry with such a command starts a new batch and must not also soft-delete the
-// same keyspace.
+// markKeyspaceUndeleted makes a soft-deleted keyspace available again. All earlier changes to the keyspace
+// must already be visible to readers. A Raft entry that undeletes a keyspace therefore starts a new batch,
+// and may not also soft-delete the same keyspace.
 func (a *applier) markKeyspaceUndeleted(k *Keyspace, name string) error {
 	if k.softDeleteIndex == a.entryIndex {
 		return ErrKeyspaceMoving
 	}
 	i := *k.Info()
 	i.Name, i.DeletedAtUnixMillis = name, 0
-	undeleted := &Keyspace{ // a new value, because holders of k consider it deleted
+	// Use a new Keyspace value, because goroutines that still hold k have seen it as deleted.
+	undeleted := &Keyspace{
 		groupState: k.groupState, id: k.id, keyPrefix: k.keyPrefix, kv: k.kv, leases: k.leases, permissionChecksByLease: k.permissionChecksByLease,
 		tokens: k.tokens, accountedRowBytes: k.accountedRowBytes, undeleteIndex: a.entryIndex,
 	}

@@ -223,7 +223,8 @@ func TestSoftDeleteAbortsMove(t *testing.T) {
 	}
 }
 
-// In its own Raft group, a keyspace follows the newest state of the first group seen so far.
+// In the Raft group that stores it, a keyspace is soft-deleted or undeleted according to the newest catalog
+// state that the group has seen.
 func TestSoftDeletePlacement(t *testing.T) {
 	m := newMachine(t)
 	i := &KeyspaceInfo{ID: firstKeyspace, Name: "one"}

@@ -45,8 +45,8 @@ func (a *applier) applyTxn(body []byte) (proto.Message, error) {
 	return resp, nil
 }
 
-// checkBranch validates the operations of a branch against the state before the transaction. It collects the
-// deletes seen so far in deletes.
+// checkBranch validates the operations of a transaction's branch against the state before the transaction. It
+// appends each delete operation to *deletes, so that later puts can be checked against them.
 func (c *writeTxn) checkBranch(b *txn.Branch, deletes *[]*pb.DeleteRangeRequest) error {
 	nested := b.NestedBranches
 	for _, op := range b.Ops {
@@ -117,8 +117,8 @@ func (c *writeTxn) executeBranch(b *txn.Branch) (*pb.TxnResponse, error) {
 	return resp, nil
 }
 
-// executeOp executes one operation of a transaction. Earlier operations cannot be rolled back, so a failure
-// must not look like a command error.
+// executeOp executes one operation of a transaction. Earlier operations cannot be rolled back, so any error
+// must stop the member, and must not be one that isCommandError would return to the client.
 func (c *writeTxn) executeOp(op *pb.RequestOp) (*pb.ResponseOp, error) {
 	switch o := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
@@ -134,7 +134,7 @@ func (c *writeTxn) executeOp(op *pb.RequestOp) (*pb.ResponseOp, error) {
 		r, err := c.deleteRange(o.RequestDeleteRange)
 		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: r}}, err
 	}
-	return &pb.ResponseOp{}, nil // an empty operation is a no-op
+	return &pb.ResponseOp{}, nil // an operation without a request does nothing
 }
 
 func newTxnResponseOp(r *pb.TxnResponse) *pb.ResponseOp {

@@ -53,8 +53,9 @@ func evalCompares(from Reader, compares []*pb.Compare) (bool, error) {
 	return true, nil
 }
 
-// evalCompare reports whether a compare holds for every key in its range. An empty range is compared as one
-// key whose fields are zero, except that a value compare fails: a missing value is not an empty one.
+// evalCompare reports whether a compare holds for every key in its range. If the range has no keys, the
+// compare is evaluated against a key whose version, revisions and lease are 0. A value compare then always
+// fails, because a missing value is not the same as an empty one.
 func evalCompare(from Reader, c *pb.Compare) (bool, error) {
 	if w, ok := from.(*mvcc.Writer); ok && c.Target != pb.Compare_VALUE {
 		all := true
@@ -88,7 +89,7 @@ func evalCompare(from Reader, c *pb.Compare) (bool, error) {
 // KeysPerComparePage is how many key-value pairs a range compare holds in memory at a time.
 const KeysPerComparePage = 128
 
-// isComparableWithoutValue reports whether a keys-only read returns the compared field.
+// isComparableWithoutValue reports whether a compare's target field is available from a keys-only read.
 func isComparableWithoutValue(t pb.Compare_CompareTarget) bool {
 	return t == pb.Compare_VERSION || t == pb.Compare_CREATE || t == pb.Compare_MOD
 }

@@ -13,7 +13,8 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// Reader reads a range of keys, from the published store, a write batch or a pinned revision.
+// Reader reads a range of keys. Implementations read the latest revision, a fixed revision, or the
+// uncommitted state of a write batch.
 type Reader interface {
 	Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error)
 }
@@ -36,7 +37,7 @@ func Range(from Reader, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 		all := len(kvs)
 		kvs, resp.More = kvs[:r.Limit], true
 		if all > 2*len(kvs) {
-			kvs = cloneKVs(kvs) // release the memory shared with the dropped pairs
+			kvs = cloneKVs(kvs) // copy the results, so that the memory they share with the dropped ones can be freed
 		}
 	}
 	resp.Kvs = kvs
@@ -63,8 +64,8 @@ func ReadsKeysOnly(r *pb.RangeRequest) bool {
 	return r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE
 }
 
-// SortAndStripValues sorts key-ordered pairs as the request specifies, and strips values that were read only for
-// sorting.
+// SortAndStripValues sorts key-value pairs, given in key order, as the request specifies. For a keys-only
+// request, it then removes the values that were read only for sorting.
 func SortAndStripValues(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	kvs = sortKVs(kvs, r)
 	if r.KeysOnly && !ReadsKeysOnly(r) {
@@ -73,8 +74,9 @@ func SortAndStripValues(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.Ke
 	return kvs
 }
 
-// ReadLimit returns how many keys must be read for a request: one more than its limit, to determine More, or
-// 0 for all keys if the result is sorted or filtered afterwards.
+// ReadLimit returns how many keys must be read for a range request. That is one more than the request's
+// limit, to find out whether to set RangeResponse.More. It returns 0, meaning all keys, if the result is
+// sorted or filtered afterwards.
 func ReadLimit(r *pb.RangeRequest) int64 {
 	switch {
 	case r.Limit <= 0 || !isDefaultOrder(r.SortTarget, r.SortOrder) || hasRevisionFilter(r):
@@ -85,9 +87,9 @@ func ReadLimit(r *pb.RangeRequest) int64 {
 	return r.Limit + 1
 }
 
-// isDefaultOrder reports whether the limit can be applied in key order. That holds for every sort target if
-// no order is given: as in etcd, the limit is then applied by key, and only the remaining pairs are sorted by
-// the target.
+// isDefaultOrder reports whether a range request's limit can be applied while reading in key order. That
+// holds for every sort target if no sort order is given: as in etcd, the limit is then applied in key order,
+// and only the selected key-value pairs are sorted by the target.
 func isDefaultOrder(t pb.RangeRequest_SortTarget, o pb.RangeRequest_SortOrder) bool {
 	return o == pb.RangeRequest_NONE || (t == pb.RangeRequest_KEY && o == pb.RangeRequest_ASCEND)
 }
@@ -115,8 +117,9 @@ func isRevisionInBounds(rev, low, high int64) bool {
 	return (low == 0 || rev >= low) && (high == 0 || rev <= high)
 }
 
-// sortKVs returns the pairs in the requested order. A target without an order means ascending. The sort is
-// deliberately unstable, so that ties come out in the same order as in etcd.
+// sortKVs returns the key-value pairs in the requested order, which is ascending if the request has a sort
+// target but no sort order. It deliberately uses the same unstable sort as etcd, so that ties come out in the
+// same order.
 func sortKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	order := r.SortOrder
 	if r.SortTarget != pb.RangeRequest_KEY && order == pb.RangeRequest_NONE {
@@ -157,7 +160,8 @@ func comparatorForTarget(t pb.RangeRequest_SortTarget) func(a, b *mvccpb.KeyValu
 	return func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) }
 }
 
-// withoutValues returns copies without values, because the pairs returned by mvcc are shared.
+// withoutValues returns copies of the key-value pairs without their values. It cannot clear the values in
+// place, because the pairs returned by mvcc are shared.
 func withoutValues(kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
 	out := make([]*mvccpb.KeyValue, len(kvs))
 	for i, kv := range kvs {

@@ -19,8 +19,9 @@ func CheckRevision(rev, current, compacted int64) error {
 	return nil
 }
 
-// IsReadOnly reports whether a transaction contains only ranges, so that it can be served without a Raft
-// proposal. As in etcd, any nested transaction makes it a write, which is rejected during a CORRUPT alarm.
+// IsReadOnly reports whether a transaction contains only range requests, so that it can be served without a
+// Raft proposal. As in etcd, a transaction that contains a nested one always counts as a write, and is
+// therefore rejected during a CORRUPT alarm.
 func IsReadOnly(t *pb.TxnRequest) bool {
 	return containsOnlyRanges(t.Success) && containsOnlyRanges(t.Failure)
 }
@@ -49,8 +50,8 @@ func HasPut(t *pb.TxnRequest) bool {
 	return false
 }
 
-// NewResponse returns an empty response for a branch, without a header revision. As in etcd, the response of
-// a nested transaction never gets one.
+// NewResponse returns an empty TxnResponse for a branch. It leaves the header's revision unset, because in
+// etcd only the outermost transaction's response has one.
 func NewResponse(b *Branch) *pb.TxnResponse {
 	return &pb.TxnResponse{
 		Header:    &pb.ResponseHeader{},

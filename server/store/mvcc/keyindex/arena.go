@@ -6,24 +6,27 @@ import (
 )
 
 const (
-	// arenaAlignmentBytes is the alignment of blocks, and the unit of the offset in a ref.
+	// arenaAlignmentBytes is the alignment of arena blocks. The offset in an arenaRef is a multiple of this
+	// unit.
 	arenaAlignmentBytes = 4
-	// arenaOffsetBits is the width of the offset in a ref, so a chunk has 2^15 units, or 128 KiB. The next 16
-	// bits select the chunk.
+	// arenaOffsetBits is the number of low bits of an arenaRef that hold the offset within a chunk, which
+	// limits a chunk to 128 KiB. The next 16 bits select the chunk.
 	arenaOffsetBits    = 15
 	maxArenaChunkBytes = arenaAlignmentBytes << arenaOffsetBits
 	maxArenaChunks     = 1 << (31 - arenaOffsetBits)
 	// firstArenaChunkBytes is the size of the first chunk. Chunks double in size up to maxArenaChunkBytes, so that a
 	// small index uses little memory.
 	firstArenaChunkBytes = 2 << 10
-	// A block of at least minStandaloneBlockBytes bytes is allocated outside the chunks, as is every block once there
-	// are maxArenaChunks chunks (8 GiB). Its ref is standaloneBlockFlag plus a slab index.
+	// A block of at least minStandaloneBlockBytes gets its own Go allocation instead of a part of a chunk. So
+	// does every new block once the arena has maxArenaChunks chunks (8 GiB). The arenaRef of such a block is
+	// standaloneBlockFlag plus its ID in arena.standaloneBlocks.
 	minStandaloneBlockBytes = 16 << 10
 	standaloneBlockFlag     = 1 << 31
 )
 
-// arenaRef addresses a block in an arena. It is chunk << arenaOffsetBits | offset in units, or standaloneBlockFlag |
-// the index of a standalone block. 0 is the nil reference.
+// arenaRef addresses a block in an arena; 0 is the nil reference. For a block within a chunk, it is chunk
+// number << arenaOffsetBits | byte offset / arenaAlignmentBytes. For a separately allocated block, it is
+// standaloneBlockFlag | the block's ID.
 type arenaRef uint32
 
 // arena allocates byte blocks from large chunks, so that millions of keys are only a few objects for the
@@ -34,19 +37,19 @@ type arena struct {
 	nextFreeOffset int
 	// maxChunks is maxArenaChunks, or less in tests.
 	maxChunks int
-	// freeListBySizeClass holds the head of the free list for each size class. A free block starts with the ref of the
-	// next free block.
+	// freeListBySizeClass holds the head of the free list for each size class. Each free block starts with
+	// the arenaRef of the next one.
 	freeListBySizeClass map[int]arenaRef
 	standaloneBlocks    slab[[]byte, [256][]byte]
 }
 
 func newArena() arena {
-	// The first unit stays unused, because 0 is the nil ref.
+	// Leave the first bytes of the first chunk unused, because an arenaRef of 0 means nil.
 	return arena{chunks: [][]byte{make([]byte, firstArenaChunkBytes)}, nextFreeOffset: arenaAlignmentBytes, maxChunks: maxArenaChunks, freeListBySizeClass: map[int]arenaRef{}}
 }
 
-// roundUpToSizeClass rounds a length up to its size class. Classes are an eighth of a power of two apart, and at least
-// one unit, which keeps internal fragmentation low.
+// roundUpToSizeClass rounds a block length up to its size class. There are eight classes between successive
+// powers of two, at least arenaAlignmentBytes apart, so rounding wastes little memory.
 func roundUpToSizeClass(n int) int {
 	step := arenaAlignmentBytes
 	if n > 64 {

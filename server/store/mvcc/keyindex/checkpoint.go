@@ -21,8 +21,8 @@ import (
 //
 //	key     = length of the prefix shared with the previous key in the block |
 //	          length of the suffix | suffix | newest | older*
-//	newest  = flags 1 | main | sub, if flagSub | for a live key: main - created,
-//	          version; lease, if flagLease | number of older, if flagOlder
+//	newest  = flags 1 | main | sub, if entryFlagHasSubRev | for a live key: main - created,
+//	          version; lease, if entryFlagHasLease | number of older, if entryFlagHasOlderRevs
 //	older   = main of the next newer revision - main | sub << 1, 1 for a tombstone
 //
 // Keys are strictly ascending, and the revisions of a key strictly descending. The header's crc is the
@@ -34,8 +34,8 @@ const (
 
 	checkpointHeaderBytes = 60
 	blockHeaderBytes      = 8
-	// A block ends once it reaches checkpointBlockBytes. Its last key may extend it up to
-	// maxCheckpointBlockBytes.
+	// A checkpoint block is written out once it reaches checkpointBlockBytes. A key is never split across
+	// blocks, so the last key may extend the block up to maxCheckpointBlockBytes.
 	checkpointBlockBytes    = 256 << 10
 	maxCheckpointBlockBytes = 64 << 20
 
@@ -96,7 +96,8 @@ func decodeCheckpointHeader(b []byte) (h CheckpointHeader, err error) {
 // checkpointBlockWriter writes the blocks and the trailer of a checkpoint.
 type checkpointBlockWriter struct {
 	w io.Writer
-	// currentBlock is the block being filled, including space for its header. lastKey is the last key in it.
+	// currentBlock is the checkpoint block being filled, including space for its header. lastKey is the last
+	// key in that block, against which the next key is prefix-compressed.
 	currentBlock, lastKey []byte
 	crcOfBlockCRCs        uint32
 }
@@ -117,15 +118,16 @@ func (w *checkpointBlockWriter) writeKey(k *checkpointEntry) error {
 	return w.appendEncodedKeys(nil, true)
 }
 
-// appendKeyHeader appends a key without its older revisions to part, which the caller later passes to
-// appendEncodedKeys.
+// appendKeyHeader appends the encoding of a checkpoint entry to part, up to but excluding its older
+// revisions. The caller appends those and then passes part to appendEncodedKeys.
 func (w *checkpointBlockWriter) appendKeyHeader(part []byte, k *checkpointEntry, older int) []byte {
 	part = k.appendWithoutOlderRevs(part, w.lastKey, older)
 	w.lastKey = append(w.lastKey[:0], k.key...)
 	return part
 }
 
-// appendEncodedKeys appends encoded keys to the block. complete is false if the last key continues in the next part.
+// appendEncodedKeys appends encoded entries to the current checkpoint block. complete must be false if the
+// last entry continues in the next call, because a block cannot end within an entry.
 func (w *checkpointBlockWriter) appendEncodedKeys(part []byte, complete bool) error {
 	w.currentBlock = append(w.currentBlock, part...)
 	if complete && len(w.currentBlock) >= checkpointBlockBytes {

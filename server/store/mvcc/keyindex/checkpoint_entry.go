@@ -10,13 +10,14 @@ import (
 type checkpointEntry struct {
 	key       []byte
 	newestRev Revision
-	// createRev, version and lease are set for a live key.
+	// createRev, version and lease are set only if the key is not deleted.
 	createRev, version, lease int64
-	// olderRevs holds the other revisions, in descending order.
+	// olderRevs holds the key's revisions before newestRev, newest first.
 	olderRevs []Revision
 }
 
-// appendTo appends the encoded entry. last is the previous key, or nil at the start of a block.
+// appendTo appends the encoded entry to b. last is the previous key, for prefix compression, or nil at the
+// start of a checkpoint block.
 func (k *checkpointEntry) appendTo(b, last []byte) []byte {
 	b = k.appendWithoutOlderRevs(b, last, len(k.olderRevs))
 	newer := k.newestRev.Main
@@ -27,7 +28,8 @@ func (k *checkpointEntry) appendTo(b, last []byte) []byte {
 	return b
 }
 
-// appendWithoutOlderRevs appends the entry without its older revisions, whose number is older.
+// appendWithoutOlderRevs appends the encoded entry to b, up to but excluding the list of older revisions. The
+// parameter older is the length of that list.
 func (k *checkpointEntry) appendWithoutOlderRevs(b, last []byte, older int) []byte {
 	shared := commonPrefixLen(last, k.key)
 	b = binary.AppendUvarint(b, uint64(shared))
@@ -51,7 +53,8 @@ func (k *checkpointEntry) appendWithoutOlderRevs(b, last []byte, older int) []by
 	return b
 }
 
-// appendOlderRevision appends an older revision, delta-encoded against the next newer main revision.
+// appendOlderRevision appends one of a key's older revisions to b. The main revision is stored as the
+// difference from newer, the main revision that was encoded just before it.
 func appendOlderRevision(b []byte, newer int64, at Revision) []byte {
 	b = binary.AppendUvarint(b, uint64(newer-at.Main))
 	sub := uint64(at.Sub) << 1
@@ -108,7 +111,7 @@ func (d *checkpointEntryDecoder) readEntry(k *checkpointEntry, first bool) {
 	}
 }
 
-// readOlderRevisions reads the revisions before the newest.
+// readOlderRevisions decodes the list of a key's older revisions into k.olderRevs.
 func (d *checkpointEntryDecoder) readOlderRevisions(k *checkpointEntry) {
 	newer := k.newestRev
 	for n := d.readLength(len(d.remaining)); n > 0 && !d.failed; n-- {

@@ -5,21 +5,24 @@ package keyindex
 type indexInserter struct {
 	index       *Index
 	treeBuilder treeBuilder
-	// batchCh delivers the keys in order, and recycledSliceCh returns their slices to the reader. doneCh is
-	// closed when the goroutine exits.
-	batchCh         chan keyInsertBatch
+	// batchCh delivers the keys to insert, in key order.
+	batchCh chan keyInsertBatch
+	// recycledSliceCh returns the slices of processed batches to the checkpointReader for reuse.
 	recycledSliceCh chan []hashedKey
-	doneCh          chan struct{}
+	// doneCh is closed when the inserter's goroutine exits.
+	doneCh chan struct{}
 }
 
-// maxInsertBatchesInFlight is the maximum number of batches in flight.
+// maxInsertBatchesInFlight limits how many batches of keys are in use between a checkpointReader and its
+// indexInserter.
 const maxInsertBatchesInFlight = 4
 
 // keyInsertBatch is a list of stored keys to insert into the tree and the hash table.
 type keyInsertBatch struct {
 	hashedKeys []hashedKey
-	// keyTable is a shallow copy of the key table that includes these keys. The reader keeps appending to the
-	// original, and never touches these keys' memory again.
+	// keyTable is a shallow copy of the index's key table that includes these keys. The inserter can use it
+	// without a lock, because the checkpointReader only appends to the original and never touches these keys'
+	// memory again.
 	keyTable keyTable
 }
 
@@ -34,7 +37,7 @@ func newIndexInserter(x *Index) *indexInserter {
 		index: x, treeBuilder: treeBuilder{tree: &x.tree},
 		batchCh: make(chan keyInsertBatch, maxInsertBatchesInFlight), recycledSliceCh: make(chan []hashedKey, maxInsertBatchesInFlight), doneCh: make(chan struct{}),
 	}
-	for range maxInsertBatchesInFlight - 1 { // the reader holds one
+	for range maxInsertBatchesInFlight - 1 { // the checkpointReader already holds one slice
 		l.recycledSliceCh <- nil
 	}
 	go l.run()
@@ -49,7 +52,8 @@ func (l *indexInserter) run() {
 		for _, link := range b.hashedKeys {
 			l.treeBuilder.addKey(link.id, b.keyTable.record(link.id).isLive())
 		}
-		// A separate loop lets the CPU load several buckets in parallel.
+		// Insert into the hash table in a separate loop, so that the CPU can overlap the cache misses of
+		// several buckets.
 		for _, link := range b.hashedKeys {
 			l.index.prependToChain(link.id, b.keyTable.record(link.id), link.hash)
 		}
@@ -67,7 +71,8 @@ func (l *indexInserter) closeAndWait() {
 // finishTreeAndHashTable completes the tree and the hash table. It must be called after closeAndWait.
 func (l *indexInserter) finishTreeAndHashTable() {
 	l.treeBuilder.buildBranchLevels()
-	for l.index.Len() > int(l.index.hashTable.bucketCount) { // only with more than maxPreallocatedKeys keys
+	// The hash table is too small only if the checkpoint has more than maxPreallocatedKeys keys.
+	for l.index.Len() > int(l.index.hashTable.bucketCount) {
 		l.index.splitBucket()
 	}
 }

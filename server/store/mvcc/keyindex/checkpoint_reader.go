@@ -39,7 +39,8 @@ func wrapErrorWithOffset(offset int64, err error) error {
 // adds some and the table grows slowly.
 const hashTableHeadroomDivisor = 4
 
-// maxPreallocatedKeys limits the memory that is preallocated based on the header alone.
+// maxPreallocatedKeys limits the number of keys for which memory is preallocated, because the key count in a
+// checkpoint's header is not verified until all keys are read.
 const maxPreallocatedKeys = 64 << 20
 
 // checkpointReader loads a checkpoint into an empty index.
@@ -47,15 +48,18 @@ type checkpointReader struct {
 	index  *Index
 	input  io.Reader
 	header CheckpointHeader
-	// nextBlockOffset is the start of the next block. readKeyCount counts the keys read so far.
+	// nextBlockOffset is the file offset of the next checkpoint block.
 	nextBlockOffset int64
-	readKeyCount    uint64
-	crcOfBlockCRCs  uint32
-	currentBlock    []byte
-	currentEntry    checkpointEntry
-	// pendingLeafKeys holds the most recently read keys, whose bytes are stored once they fill a leaf.
+	// readKeyCount counts the keys read so far.
+	readKeyCount   uint64
+	crcOfBlockCRCs uint32
+	currentBlock   []byte
+	currentEntry   checkpointEntry
+	// pendingLeafKeys buffers the most recently read keys until there are enough for one B+ tree leaf. They
+	// are then stored together, so that they can share a prefix.
 	pendingLeafKeys sortedKeyBuffer
-	// keysToInsert holds the keys not yet sent to the inserter. The last of them are also in pendingLeafKeys.
+	// keysToInsert holds the keys that have not been sent to the indexInserter yet. Its last elements are the
+	// keys in pendingLeafKeys, which cannot be sent until their bytes are stored.
 	keysToInsert []hashedKey
 	inserter     *indexInserter
 }
@@ -89,7 +93,8 @@ func (r *checkpointReader) readBlocks() error {
 	return nil
 }
 
-// sendKeysToInserter passes the keys whose bytes are stored to the inserter.
+// sendKeysToInserter passes the keys read so far to the indexInserter, except those still buffered in
+// pendingLeafKeys.
 func (r *checkpointReader) sendKeysToInserter() {
 	n := len(r.keysToInsert) - len(r.pendingLeafKeys.ids)
 	left := append(<-r.inserter.recycledSliceCh, r.keysToInsert[n:]...)
@@ -121,7 +126,7 @@ func (r *checkpointReader) readBlock() (done bool, err error) {
 	}
 	r.crcOfBlockCRCs = accumulateBlockCRC(r.crcOfBlockCRCs, crc)
 	d := checkpointEntryDecoder{remaining: r.currentBlock}
-	d.failed = r.currentBlock[0] != 0 // the first key of a block has no shared prefix
+	d.failed = r.currentBlock[0] != 0 // the first key of a block must not be prefix-compressed
 	for len(d.remaining) > 0 {
 		if !r.readKey(&d) {
 			return false, fmt.Errorf("%w: cannot decode key %d", ErrCheckpointCorrupt, r.readKeyCount)
@@ -161,7 +166,8 @@ func (r *checkpointReader) readKey(d *checkpointEntryDecoder) bool {
 	return true
 }
 
-// storePendingLeafKeys stores the bytes of pendingLeafKeys, which all belong to one leaf.
+// storePendingLeafKeys stores the bytes of the buffered keys, which all belong to one B+ tree leaf, in the
+// key table.
 func (r *checkpointReader) storePendingLeafKeys() {
 	r.index.keyTable.storeSortedKeys(&r.pendingLeafKeys)
 	r.pendingLeafKeys.reset()

@@ -19,8 +19,8 @@ type row struct {
 	created, version, lease int64
 }
 
-// changedIndex makes an index with random commands and compactions. It returns the index, its
-// rows in their order, and its newest revision.
+// changedIndex builds an index with random commands and compactions. It returns the index, its rows in
+// revision order, and its latest revision.
 func changedIndex(seed uint64, commands int) (x *Index, rows []row, rev int64) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	x, rev = New(), 1
@@ -47,7 +47,7 @@ func changedIndex(seed uint64, commands int) (x *Index, rows []row, rev int64) {
 	return x, rows, rev
 }
 
-// compactIndex removes the garbage at rev from the index, and returns the other rows.
+// compactIndex compacts the index to rev and returns the rows that remain.
 func compactIndex(x *Index, rows []row, rev int64) (left []row) {
 	garbage := map[KeyID]int{}
 	x.Ascend(nil, nil, func(id KeyID, _ bool) bool {
@@ -103,7 +103,7 @@ func readImage(checkpoint io.Reader) (*Index, error) {
 	return ReadCheckpoint(checkpoint, h)
 }
 
-// memoryFile takes what WriteCheckpointFromSorters writes.
+// memoryFile is an in-memory file for WriteCheckpointFromSorters to write to.
 type memoryFile struct{ data []byte }
 
 func (f *memoryFile) WriteAt(b []byte, at int64) (int, error) {
@@ -138,7 +138,7 @@ func sortedCheckpoint(t testing.TB, rows []row, rev int64, runLen int) ([]byte, 
 	return f.data, leases
 }
 
-// sortedIndex is the index that a Sorter makes of rows, in runs of at most runLen rows.
+// sortedIndex returns the index that a RevisionSorter builds from rows, in runs of at most runLen rows.
 func sortedIndex(t testing.TB, rows []row, runLen int) *Index {
 	t.Helper()
 	var s RevisionSorter
@@ -156,8 +156,8 @@ func sortedIndex(t testing.TB, rows []row, runLen int) *Index {
 	return x
 }
 
-// An index is the same whether it is built by changes, from the resulting rows or from a checkpoint, and a
-// Sorter builds the same checkpoint from the rows.
+// An index is the same whether it is built by puts and deletes, from the resulting rows or from a checkpoint.
+// A RevisionSorter builds the same checkpoint from the rows.
 func TestCheckpoint(t *testing.T) { testImage(t, 0, 5) }
 
 func TestSoakCheckpoint(t *testing.T) { testImage(t, 5, 40) }
@@ -275,8 +275,8 @@ func TestCheckpointOfNewerVersion(t *testing.T) {
 	}
 }
 
-// FuzzImage reads blocks with a valid checksum and any content. They must not cause a
-// panic, and an index that is read must be whole.
+// FuzzImage reads checkpoint blocks with a valid checksum and arbitrary content. They must not cause a panic,
+// and an index that loads must be consistent.
 func FuzzImage(f *testing.F) {
 	x, _, rev := changedIndex(2, 40)
 	checkpoint := imageOf(f, x, rev)

@@ -8,8 +8,8 @@ import (
 // CheckpointWriter writes a checkpoint of an index incrementally. Between its calls, revisions may be added
 // to the index but not removed.
 type CheckpointWriter struct {
-	// Header identifies the state to write. Revisions after Header.Revision are omitted; if there are any,
-	// the checkpoint is usable only together with their rows.
+	// Header identifies the state to write. Revisions after Header.Revision are left out of the checkpoint.
+	// If the index has any, their rows must be replayed when the checkpoint is loaded; see LastRequiredRev.
 	Header CheckpointHeader
 	// LastRequiredRev is the latest revision whose rows must exist when the checkpoint is loaded.
 	LastRequiredRev int64
@@ -22,11 +22,13 @@ type CheckpointWriter struct {
 	currentEntry    checkpointEntry
 	// encodedKeys holds the output of EncodeNextKeys until WriteEncodedKeys consumes it.
 	encodedKeys []byte
-	// resumeKey is the key at which EncodeNextKeys resumes. If EncodeNextKeys stopped within that key, remainingOlderRevCount
-	// is the number of its oldest revisions still to read, and lastEncodedMainRev is the main revision read last.
-	resumeKey              []byte
+	// resumeKey is the key at which EncodeNextKeys resumes.
+	resumeKey []byte
+	// remainingOlderRevCount is the number of revisions of resumeKey that are still to be encoded, if
+	// EncodeNextKeys stopped partway through that key. Otherwise it is 0.
 	remainingOlderRevCount int
-	lastEncodedMainRev     int64
+	// lastEncodedMainRev is the main revision encoded last, against which the next one is delta-encoded.
+	lastEncodedMainRev int64
 }
 
 // NewCheckpointWriter returns a writer that starts at the first key.
@@ -36,8 +38,9 @@ func NewCheckpointWriter(w io.WriterAt, h CheckpointHeader) *CheckpointWriter {
 	return m
 }
 
-// EncodeNextKeys encodes up to n revisions of the index and reports whether more remain. The index must not change
-// during the call. The caller must then call WriteEncodedKeys, which does the slow work.
+// EncodeNextKeys encodes up to n revisions of the index into memory and reports whether more remain. The
+// index must not change during the call. The caller must then call WriteEncodedKeys, which does the slow
+// checksumming and I/O without accessing the index.
 func (m *CheckpointWriter) EncodeNextKeys(x *Index, n int) (more bool) {
 	x.Ascend(m.resumeKey, nil, func(id KeyID, _ bool) bool {
 		blockEnds := m.remainingOlderRevCount == 0 && len(m.blockWriter.currentBlock)+len(m.encodedKeys) >= checkpointBlockBytes
@@ -53,7 +56,8 @@ func (m *CheckpointWriter) EncodeNextKeys(x *Index, n int) (more bool) {
 	return more
 }
 
-// encodeKey encodes up to n revisions of a key, newest first, and returns what is left of n.
+// encodeKey encodes up to n revisions of a key, newest first, and returns n minus the number that it
+// processed.
 func (m *CheckpointWriter) encodeKey(x *Index, id KeyID, n int) int {
 	if m.remainingOlderRevCount == 0 {
 		n--
@@ -104,8 +108,8 @@ func (m *CheckpointWriter) Finish() error {
 	return err
 }
 
-// fillEntryAtRevision fills k with the state of a key as of rev, except for its older revisions. It returns the number of
-// revisions that the key had then, or 0 if it did not exist.
+// fillEntryAtRevision fills k with the state of a key as of rev, except for its older revisions. It returns
+// the number of revisions that the key had then, or 0 if it did not exist.
 func (x *Index) fillEntryAtRevision(id KeyID, rev int64, k *checkpointEntry) int {
 	r := x.record(id)
 	n := x.keyTable.countRevisionsUpTo(r, rev)
@@ -120,7 +124,9 @@ func (x *Index) fillEntryAtRevision(id KeyID, rev int64, k *checkpointEntry) int
 			k.createRev, k.version = x.keyTable.createRevAndVersion(r)
 		}
 	case !k.newestRev.Tombstone:
-		k.createRev, k.version = k.newestRev.Main, 1 // placeholders: replaying the later revision corrects them
+		// The index knows the create revision and version only for the key's latest revision. These
+		// placeholders are overwritten when that revision is replayed after loading the checkpoint.
+		k.createRev, k.version = k.newestRev.Main, 1
 	}
 	return n
 }

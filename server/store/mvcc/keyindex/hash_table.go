@@ -5,15 +5,16 @@ import "math/bits"
 const (
 	bucketChunkBits = 10
 	bucketsPerChunk = 1 << bucketChunkBits
-	// A chain link holds a key's ID in its low bits and a tag from the key's hash in its high bits, so that
-	// lookups skip most key comparisons.
+	// A link in a hash bucket's chain holds a key ID in its low bits and a few bits of the key's hash, the
+	// tag, in its high bits. Comparing tags lets lookups skip most key comparisons.
 	chainLinkTagShift = 28
 	chainLinkIDMask   = 1<<chainLinkTagShift - 1
 	// MaxKeys is the largest number of keys in an index.
 	MaxKeys = chainLinkIDMask
 )
 
-// newChainLink returns the chain link for a key with hash h.
+// newChainLink returns the value that refers to a key in a hash bucket's chain: its ID combined with some
+// bits of its hash h.
 func newChainLink(id KeyID, h uint64) uint32 {
 	if id > chainLinkIDMask {
 		panic("mvcc: more than 2^28 keys")
@@ -44,8 +45,8 @@ func (t *hashTable) reserve(records uint32) {
 	}
 }
 
-// bucketForHash returns the bucket for a hash: its lowest bits, as many as bucketCount-1 has, or one bit fewer if
-// that bucket does not exist yet.
+// bucketForHash returns the bucket for a hash, by linear hashing. It uses as many low bits of the hash as are
+// needed to address all buckets, or one bit fewer if the resulting bucket does not exist yet.
 func (t *hashTable) bucketForHash(h uint64) uint32 {
 	top := bits.Len32(t.bucketCount - 1)
 	b := uint32(h) & (1<<top - 1)

@@ -34,20 +34,21 @@ func (a Revision) EqualIgnoringTombstone(b Revision) bool { return a.Main == b.M
 // KeyID identifies a key in an Index until the key is removed. 0 means no key.
 type KeyID uint32
 
-// Index maps keys to their revisions. It holds both staged and published revisions; callers distinguish them
-// by revision number.
+// Index maps keys to their revisions. It also holds the revisions of the write batch in progress, called
+// staged revisions, which readers exclude by their revision number.
 type Index struct {
 	keyTable keyTable
 	tree     bPlusTree
-	// hashTable finds records by key hash. hashSeed differs between processes, which does not affect determinism,
-	// because the table is never iterated.
+	// hashTable finds a key's record by the hash of the key.
 	hashTable hashTable
-	hashSeed  maphash.Seed
+	// hashSeed differs between processes. That does not affect determinism, because the hash table is never
+	// iterated.
+	hashSeed maphash.Seed
 	// leases holds the lease of each live key that has one.
 	leases leaseTable
 	// pendingDeletes holds the unfinished large deletes, oldest first.
 	pendingDeletes []*pendingDelete
-	// scratchKeyBuffer is the buffer of scratchKey.
+	// scratchKeyBuffer holds the result of the last scratchKey call.
 	scratchKeyBuffer []byte
 }
 
@@ -92,7 +93,7 @@ func (x *Index) IsLive(id KeyID) bool {
 	return x.record(id).isLive() && x.pendingDeleteForKey(id) == nil
 }
 
-// NewestRevision returns the latest revision of a key, which may be staged.
+// NewestRevision returns the latest revision of a key, which may belong to the write batch in progress.
 func (x *Index) NewestRevision(id KeyID) Revision { return x.record(id).newestRevision() }
 
 // CreateRevAndVersion returns the create revision and the version of a live key.
@@ -103,8 +104,8 @@ func (x *Index) CreateRevAndVersion(id KeyID) (created, version int64) {
 // NthRevision returns the i-th revision of a key, counted from the oldest.
 func (x *Index) NthRevision(id KeyID, i int) Revision { return x.keyTable.nthRevision(x.record(id), i) }
 
-// RevisionPositionsSince returns the positions first <= i < end of a key's revisions at or after rev, for use with
-// NthRevision.
+// RevisionPositionsSince returns the half-open range [first, end) of the indexes at which NthRevision returns
+// a key's revisions at or after rev.
 func (x *Index) RevisionPositionsSince(id KeyID, rev int64) (first, end int) {
 	r := x.record(id)
 	if r.newestMainRev < rev {
@@ -132,7 +133,8 @@ func (x *Index) VisibleRevision(id KeyID, rev int64) (Revision, bool) {
 	return at, !at.Tombstone
 }
 
-// VisibleRevisionBefore is like VisibleRevision for a read within a command, which sees only the changes before next.
+// VisibleRevisionBefore is like VisibleRevision for a read in the middle of a transaction, which sees only
+// the changes before the main and sub revision given by next.
 func (x *Index) VisibleRevisionBefore(id KeyID, next Revision) (Revision, bool) {
 	if d := x.pendingDeleteForKey(id); d != nil && d.FirstTombstoneRev.Before(next) {
 		return Revision{}, false
@@ -140,9 +142,9 @@ func (x *Index) VisibleRevisionBefore(id KeyID, next Revision) (Revision, bool) 
 	return x.keyTable.revisionBefore(x.record(id), next)
 }
 
-// CountCompactableRevisions returns how many revisions of a key a compaction at rev removes: all before the latest one at or
-// below rev, and that one too if it is a tombstone below rev. As in etcd, a tombstone at exactly rev is kept,
-// so that a watch starting at rev still sees it.
+// CountCompactableRevisions returns how many of a key's oldest revisions a compaction to rev removes. Of the
+// revisions at or below rev, it removes all but the latest, and the latest too if that is a tombstone below
+// rev. As in etcd, a tombstone at exactly rev is kept, so that a watch starting at rev still sees it.
 func (x *Index) CountCompactableRevisions(id KeyID, rev int64) int {
 	r := x.record(id)
 	n := x.keyTable.countRevisionsUpTo(r, rev)
@@ -155,7 +157,8 @@ func (x *Index) CountCompactableRevisions(id KeyID, rev int64) int {
 	return n - 1
 }
 
-// IsRevisionCompactable reports whether a compaction at rev removes the key's revision at. It requires at.Main <= rev.
+// IsRevisionCompactable reports whether a compaction to rev removes the given revision of a key. It requires
+// at.Main <= rev.
 func (x *Index) IsRevisionCompactable(id KeyID, at Revision, rev int64) bool {
 	n := x.CountCompactableRevisions(id, rev)
 	return n > 0 && !x.NthRevision(id, n-1).Before(at)
@@ -167,13 +170,15 @@ func (x *Index) Ascend(from, to []byte, fn func(id KeyID, live bool) bool) {
 	x.tree.ascend(from, to, fn)
 }
 
-// CountLiveKeys returns the number of live keys in from <= key < to, including staged changes.
+// CountLiveKeys returns the number of non-deleted keys in from <= key < to, including the changes since the
+// last Publish.
 func (x *Index) CountLiveKeys(from, to []byte) int64 {
 	return x.tree.countLiveKeys(from, to, includeStagedChanges)
 }
 
-// EstimateKeysInRange estimates how many keys Ascend would visit, including deleted keys. It reads only two leaves
-// under each bottom-level branch.
+// EstimateKeysInRange estimates how many keys Ascend would visit, including deleted keys. For speed, it
+// counts only the first and the last leaf under each bottom-level branch node, and assumes a typical size for
+// the others.
 func (x *Index) EstimateKeysInRange(from, to []byte) int {
 	return x.tree.estimateKeysInSubtree(x.tree.rootNodeID, x.tree.height, from, to)
 }
@@ -198,8 +203,8 @@ type KeyChange struct {
 	PrevLease int64
 }
 
-// Put adds a revision of a key, which must be newer than all revisions in the index. The key must not be
-// pending; see BeginLargeDelete.
+// Put adds a revision of a key, which must be newer than all revisions in the index. If an unfinished large
+// delete may cover the key, the caller must call AddTombstoneIfPending first.
 func (x *Index) Put(key []byte, at Revision, lease int64) KeyChange {
 	h := x.hashKey(key)
 	id := x.findWithHash(key, h)
@@ -257,8 +262,8 @@ func (x *Index) RestoreRevision(key []byte, at Revision, created, version, lease
 	x.leases.set(id, lease)
 }
 
-// RemoveOldestRevisions removes the n oldest revisions of a key. If those are all of them, the last of which must be a
-// tombstone, it removes the key itself.
+// RemoveOldestRevisions removes the n oldest revisions of a key. If n covers all its revisions, it removes
+// the key itself; the key must then be deleted, that is, end with a tombstone.
 func (x *Index) RemoveOldestRevisions(id KeyID, n int) {
 	r := x.record(id)
 	if n == x.keyTable.revisionCount(r) {

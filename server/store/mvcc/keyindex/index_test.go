@@ -83,7 +83,7 @@ func TestTreeAgainstSortedSlice(t *testing.T) {
 				model.live[k] = !model.live[k]
 				tr.setKeyLive([]byte(k), model.live[k])
 			default:
-				// Runs of removals empty whole nodes.
+				// Removing consecutive keys empties whole nodes.
 				at := rnd.IntN(len(model.keys))
 				for range min(1+rnd.IntN(100), len(model.keys)-at) {
 					k := model.keys[at]
@@ -115,7 +115,7 @@ func TestTreeAgainstSortedSlice(t *testing.T) {
 	}
 }
 
-// Requests of several clients who write ascending keys come nearly in their order.
+// Concurrent clients that write ascending keys insert them nearly, but not exactly, in order.
 func TestKeysNearlyInOrderFillLeaves(t *testing.T) {
 	rnd := testSeed(t)
 	const n = 50_000
@@ -234,7 +234,7 @@ func checkRevisions(t *testing.T, keys *keyTable, r *keyRecord, model []Revision
 }
 
 func TestArenaReusesBlocks(t *testing.T) {
-	for _, maxChunks := range []int{maxArenaChunks, 2} { // with 2, most blocks are standalone
+	for _, maxChunks := range []int{maxArenaChunks, 2} { // with 2 chunks, most blocks are allocated separately
 		a := newArena()
 		a.maxChunks = maxChunks
 		useArena(t, a)
@@ -280,7 +280,7 @@ func useArena(t *testing.T, a arena) {
 	}
 }
 
-// Keys come and go in any number, and each is found exactly while it is there.
+// While keys are added and removed at random, the hash table finds exactly those that are present.
 func TestHashTable(t *testing.T) {
 	x := New()
 	r := rand.New(rand.NewPCG(5, 5))

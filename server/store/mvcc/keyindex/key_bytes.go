@@ -19,7 +19,8 @@ const (
 	sharedPrefixHeaderBytes = 8
 )
 
-// keyBlockLen returns the length of a key's block.
+// keyBlockLen returns the size of the arena block for a key that stores rest bytes itself, plus a reference
+// to a shared prefix if hasPrefix is set.
 func keyBlockLen(rest int, hasPrefix bool) int {
 	n := 1
 	for v := rest << 1; v >= 0x80; v >>= 7 {
@@ -31,8 +32,8 @@ func keyBlockLen(rest int, hasPrefix bool) int {
 	return n + rest
 }
 
-// storeKeyBytes stores the key bytes of a record that has none yet. If p is nonzero, key must start with that prefix,
-// and shares it.
+// storeKeyBytes stores the key bytes of a record that has none yet. If p is nonzero, it refers to a shared
+// prefix that key must start with, and only the rest of the key is stored.
 func (t *keyTable) storeKeyBytes(r *keyRecord, key []byte, p arenaRef) {
 	var shares uint64
 	if p != 0 {
@@ -79,7 +80,8 @@ func (t *keyTable) releasePrefix(p arenaRef) {
 	}
 }
 
-// prefixRefAndSuffix returns the ref of a key's shared prefix, or 0, and its suffix.
+// prefixRefAndSuffix returns a reference to a key's shared prefix, or 0 if it has none, and the remaining
+// bytes of the key.
 func (t *keyTable) prefixRefAndSuffix(r *keyRecord) (p arenaRef, rest []byte) {
 	b := t.arena.bytesToChunkEnd(r.keyRef)
 	v, n := uint64(b[0]), 1
@@ -109,7 +111,7 @@ func (t *keyTable) sharedPrefixBytes(p arenaRef) []byte {
 	return b[sharedPrefixHeaderBytes : sharedPrefixHeaderBytes+int(binary.LittleEndian.Uint32(b[4:]))]
 }
 
-// sharedPrefixRef returns the ref of a key's shared prefix, or 0.
+// sharedPrefixRef returns a reference to the prefix that a key shares with other keys, or 0 if it has none.
 func (t *keyTable) sharedPrefixRef(id KeyID) arenaRef {
 	p, _ := t.prefixRefAndSuffix(t.record(id))
 	return p
@@ -144,8 +146,8 @@ func (t *keyTable) compareKey(id KeyID, key []byte) int {
 	return bytes.Compare(rest, key[n:])
 }
 
-// comparePrefix compares the first skip bytes of key with those of a record's key, which must be at least
-// that long.
+// comparePrefix compares key with the stored key id, like bytes.Compare, but considers only their first
+// bytes. The parameter skip is the number of those bytes; the stored key must be at least that long.
 func (t *keyTable) comparePrefix(key []byte, id KeyID, skip int) int {
 	prefix, rest := t.prefixAndSuffix(id)
 	if len(prefix) >= skip {
@@ -158,7 +160,8 @@ func (t *keyTable) comparePrefix(key []byte, id KeyID, skip int) int {
 	return bytes.Compare(key[n:min(skip, len(key))], rest[:skip-n])
 }
 
-// abbreviatedKey returns the eight bytes at offset skip of a record's key, zero-padded.
+// abbreviatedKey returns eight bytes of a stored key, starting at the offset skip, as a zero-padded
+// big-endian integer.
 func (t *keyTable) abbreviatedKey(id KeyID, skip int) uint64 {
 	prefix, rest := t.prefixAndSuffix(id)
 	if n := len(prefix); skip >= n {
@@ -169,7 +172,7 @@ func (t *keyTable) abbreviatedKey(id KeyID, skip int) uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// commonPrefixLen returns the length of the common prefix of a record's key and key.
+// commonPrefixLen returns the length of the common prefix of the stored key id and the given key.
 func (t *keyTable) commonPrefixLen(id KeyID, key []byte) int {
 	prefix, rest := t.prefixAndSuffix(id)
 	n := commonPrefixLen(prefix, key)
@@ -179,8 +182,8 @@ func (t *keyTable) commonPrefixLen(id KeyID, key []byte) int {
 	return n
 }
 
-// sharePrefix stores the first skip bytes, which all the keys must have in common, as one shared prefix if
-// that saves memory.
+// sharePrefix stores the common prefix of the given keys only once, if that saves memory. skip is the length
+// of the prefix, which all the keys must have.
 func (t *keyTable) sharePrefix(ids []KeyID, skip int) {
 	if skip <= sharedPrefixRefBytes {
 		return
@@ -203,7 +206,8 @@ func (t *keyTable) sharePrefix(ids []KeyID, skip int) {
 	}
 }
 
-// bytesSavedBySharedPrefix returns how much a key's block would shrink with a shared prefix of skip bytes.
+// bytesSavedBySharedPrefix returns how much a key's arena block would shrink if the key used a shared prefix
+// of length skip.
 func (t *keyTable) bytesSavedBySharedPrefix(id KeyID, skip int) int {
 	p, rest := t.prefixRefAndSuffix(t.record(id))
 	n := len(rest)

@@ -18,25 +18,28 @@ type LargeDelete struct {
 	KeyCount int
 }
 
-// pendingDelete is a LargeDelete in progress. A key that has no tombstone yet is called pending: its record
-// is still live, but the tree already marks it as deleted.
+// pendingDelete is a LargeDelete in progress. A deleted key whose tombstone has not been added yet is called
+// pending: its record still ends with a put, but the B+ tree already marks it as deleted.
 type pendingDelete struct {
 	LargeDelete
-	// keyIDs holds the deleted keys in order. No key before position nextKeyIndex is pending.
-	keyIDs       []KeyID
+	// keyIDs holds the deleted keys in key order.
+	keyIDs []KeyID
+	// nextKeyIndex is the position in keyIDs at which AddTombstones continues. All earlier keys have their
+	// tombstones.
 	nextKeyIndex int
 }
 
-// Tombstone describes a tombstone added to a pending key. Lease is the lease that the key had.
+// Tombstone describes a tombstone that was added to a key of a large delete. Lease is the lease that the key
+// had.
 type Tombstone struct {
 	ID       KeyID
 	Revision Revision
 	Lease    int64
 }
 
-// BeginLargeDelete deletes the live keys that d covers, which ids lists in order. It is fast because it
-// changes no records. From then on, the index behaves as if all these keys had tombstones. It retains both
-// arguments.
+// BeginLargeDelete deletes the live keys that d covers, which ids must list in key order. It is fast because
+// it only marks the keys in the B+ tree and adds no tombstones. From then on, the index behaves as if all
+// these keys had tombstones. It retains both arguments.
 //
 // The caller must add the tombstones with AddTombstones, and must call AddTombstoneIfPending before putting a
 // key. It must not remove any revision until EndLargeDelete.
@@ -74,7 +77,8 @@ func (x *Index) ResumeLargeDelete(d LargeDelete) (keys int) {
 	return len(ids)
 }
 
-// matchesLease reports whether a key passes the delete's lease filter, if it has one.
+// matchesLease reports whether a key is attached to the lease whose keys d deletes. It is always true if d is
+// a plain range delete.
 func (x *Index) matchesLease(d *LargeDelete, id KeyID) bool {
 	return d.Lease == 0 || x.leases.get(id) == d.Lease
 }
@@ -82,7 +86,9 @@ func (x *Index) matchesLease(d *LargeDelete, id KeyID) bool {
 // wasDeletedBy reports whether d deleted a key. The key must be in d's range and have a revision at or after
 // d.FirstTombstoneRev.
 func (x *Index) wasDeletedBy(d *LargeDelete, r *keyRecord) bool {
-	if d.Lease != 0 { // the key's old lease is unknown, but the delete is the only change in its revision
+	if d.Lease != 0 {
+		// The key's lease at the time is no longer known. But a lease revocation has a revision to itself, so
+		// any change of the key at that revision must be this delete.
 		n := x.keyTable.countRevisionsUpTo(r, d.FirstTombstoneRev.Main)
 		return n > 0 && x.keyTable.nthRevision(r, n-1).Main == d.FirstTombstoneRev.Main
 	}
@@ -100,22 +106,26 @@ func (x *Index) FirstPendingDeleteRev(rev int64) int64 {
 	return 0
 }
 
-// AddTombstones processes up to n more keys of the oldest large delete and appends their tombstones to dst.
-// If complete is true, none of its keys is pending any more, and the caller must call EndLargeDelete.
+// AddTombstones adds the tombstones for up to n more keys of the oldest large delete, and appends them to
+// dst. If complete is true, all keys of that delete have their tombstones, and the caller must call
+// EndLargeDelete.
 func (x *Index) AddTombstones(dst []Tombstone, n int) (added []Tombstone, oldest LargeDelete, complete bool) {
 	d := x.pendingDeletes[0]
 	for end := min(d.nextKeyIndex+n, len(d.keyIDs)); d.nextKeyIndex < end; d.nextKeyIndex++ {
-		if x.record(d.keyIDs[d.nextKeyIndex]).newestRevision().Before(d.FirstTombstoneRev) { // otherwise a put has already written the tombstone
+		if x.record(d.keyIDs[d.nextKeyIndex]).newestRevision().Before(d.FirstTombstoneRev) {
+			// The key has not changed since the delete. Otherwise, a later put has already added its
+			// tombstone.
 			dst = append(dst, x.addTombstone(d, d.nextKeyIndex))
 		}
 	}
 	return dst, d.LargeDelete, d.nextKeyIndex == len(d.keyIDs)
 }
 
-// EndLargeDelete removes the oldest large delete.
+// EndLargeDelete forgets the oldest large delete, all of whose tombstones must have been added.
 func (x *Index) EndLargeDelete() { x.pendingDeletes = slices.Delete(x.pendingDeletes, 0, 1) }
 
-// AddTombstoneIfPending adds the tombstone of a pending key, and reports whether the key was pending.
+// AddTombstoneIfPending adds a key's tombstone if an unfinished large delete has deleted the key but not
+// added the tombstone yet. It reports whether it added one.
 func (x *Index) AddTombstoneIfPending(key []byte) (Tombstone, bool) {
 	if len(x.pendingDeletes) == 0 {
 		return Tombstone{}, false
@@ -128,7 +138,7 @@ func (x *Index) AddTombstoneIfPending(key []byte) (Tombstone, bool) {
 	return x.addTombstone(d, i), true
 }
 
-// addTombstone adds the tombstone of the i-th key of a large delete.
+// addTombstone adds the tombstone for d.keyIDs[i], one of the keys of a large delete.
 func (x *Index) addTombstone(d *pendingDelete, i int) Tombstone {
 	t := Tombstone{ID: d.keyIDs[i], Revision: d.FirstTombstoneRev, Lease: x.leases.get(d.keyIDs[i])}
 	t.Revision.Sub += uint32(i)
@@ -137,7 +147,8 @@ func (x *Index) addTombstone(d *pendingDelete, i int) Tombstone {
 	return t
 }
 
-// pendingDeleteForKey returns the large delete in which a key is pending, or nil.
+// pendingDeleteForKey returns the unfinished large delete that has deleted a key but not added its tombstone
+// yet, or nil.
 func (x *Index) pendingDeleteForKey(id KeyID) *pendingDelete {
 	if len(x.pendingDeletes) == 0 || id == 0 || !x.record(id).isLive() {
 		return nil

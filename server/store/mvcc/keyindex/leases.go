@@ -12,7 +12,7 @@ const (
 // leaseTable maps key IDs to leases. It is a paged array because Index.LeaseBitmap scans all of it, which
 // would be much slower with a map.
 type leaseTable struct {
-	// pages has a nil entry where no key of the page has a lease.
+	// pages holds the lease IDs, indexed by key ID. A page is nil if none of its keys has a lease.
 	pages []*[keysPerLeasePage]int64
 	// leasedKeyCount counts the keys that have a lease.
 	leasedKeyCount int
@@ -62,12 +62,12 @@ func (x *Index) HasLeases() bool { return x.leases.leasedKeyCount > 0 }
 // LeaseBitmap marks the keys attached to one lease. It is valid until the index changes.
 type LeaseBitmap struct {
 	index *Index
-	// bits has one word per leaseTable page.
+	// bits has one bit per key ID, and thus one word per leaseTable page.
 	bits []uint64
 }
 
-// LeaseBitmap returns the bitmap of the keys attached to lease. Unlike the table, the bitmap fits into the
-// CPU cache, which makes a scan in key order four times as fast.
+// LeaseBitmap returns the bitmap of the keys attached to lease. Unlike the leaseTable, the bitmap fits into
+// the CPU cache, which makes a scan in key order four times as fast.
 func (x *Index) LeaseBitmap(lease int64) LeaseBitmap {
 	bits := make([]uint64, len(x.leases.pages))
 	for i, page := range x.leases.pages {
@@ -83,7 +83,8 @@ func (x *Index) LeaseBitmap(lease int64) LeaseBitmap {
 	return LeaseBitmap{x, bits}
 }
 
-// LeaseBitmapCost estimates the cost of building a LeaseBitmap, in keys visited by LeaseBitmap.ForEachKey.
+// LeaseBitmapCost estimates the time needed to build a LeaseBitmap. The unit is the time that
+// LeaseBitmap.ForEachKey takes to visit one key.
 func (x *Index) LeaseBitmapCost() int64 { return 4 * int64(len(x.leases.pages)) }
 
 // ForEachKey is like Index.ForEachLiveKey, restricted to the keys in the bitmap.

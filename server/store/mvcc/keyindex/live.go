@@ -35,8 +35,9 @@ func (t *bPlusTree) forEachLiveKeyInSubtree(node uint32, height int, from, to []
 	return true
 }
 
-// forEachLiveChild calls fn for each child in the range that has live keys, until fn returns false. Each bound
-// is passed only to the child that contains it.
+// forEachLiveChild calls fn for each child of b that overlaps the key range and has non-deleted keys, until
+// fn returns false. Only the first child receives the lower bound and only the last the upper bound; the
+// others receive nil.
 func (t *bPlusTree) forEachLiveChild(b *branchNode, from, to []byte, fn func(i int, from, to []byte) bool) (more bool) {
 	i, last := 0, int(b.keyCount)-1
 	if from != nil {

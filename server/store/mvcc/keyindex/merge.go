@@ -5,21 +5,22 @@ import (
 	"errors"
 )
 
-// sortedRunMerger does a k-way merge of encoded runs. It yields each key once, in order, with its revisions from all
-// runs.
+// sortedRunMerger does a k-way merge of the sorted runs of an external sort (see RevisionSorter). It yields
+// each key once, in order, with its revisions from all runs.
 type sortedRunMerger struct {
 	// cursorHeap is a min-heap of the runs by their next key. Among equal keys, the newest run comes first.
 	cursorHeap   []*sortedRunCursor
 	currentEntry checkpointEntry
 }
 
-// sortedRunCursor is the merger's position in one run.
+// sortedRunCursor is a sortedRunMerger's position in one of the sorted runs that it merges.
 type sortedRunCursor struct {
-	// runNumber is higher for newer runs.
+	// runNumber orders the sorted runs by age: a run with later revisions has a higher number.
 	runNumber int
-	// nextEntry is the run's next entry, and decoder decodes those after it.
+	// nextEntry is the smallest entry of the sorted run that has not been merged yet.
 	nextEntry checkpointEntry
-	decoder   checkpointEntryDecoder
+	// decoder decodes the entries after nextEntry.
+	decoder checkpointEntryDecoder
 }
 
 var errCorruptRun = errors.New("mvcc: cannot decode a sorted run of rows")

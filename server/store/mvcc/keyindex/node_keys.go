@@ -5,12 +5,13 @@ import (
 	"encoding/binary"
 )
 
-// nodeKeys holds the sorted keys of a tree node. The key bytes are rarely in the CPU cache, so the node
-// stores the length of the keys' common prefix and, for each key, an abbreviated key: the next eight bytes.
-// Most searches need only those.
+// nodeKeys holds the sorted keys of a B+ tree node. Comparing full keys is slow, because their bytes are
+// rarely in the CPU cache. The node therefore stores the length of the keys' common prefix and, for each key,
+// the eight bytes after that prefix, called its abbreviated key. Most searches need only those.
 type nodeKeys struct {
 	keyCount int32
-	// commonPrefixLen is the length of a prefix common to all keys. It need not be the longest one.
+	// commonPrefixLen is the length of a prefix that all keys of the node share. It need not be the longest
+	// such prefix.
 	commonPrefixLen int32
 	// abbreviatedKeys[i] holds the eight bytes at offset commonPrefixLen of the i-th key, big endian and
 	// zero-padded. Invariant: the values ascend, and equal values are in key order.
@@ -18,7 +19,7 @@ type nodeKeys struct {
 	keyIDs          [fanout]KeyID
 }
 
-// abbreviateKey returns the eight bytes at offset skip of key, big endian and zero-padded.
+// abbreviateKey returns eight bytes of key, starting at the offset skip, as a zero-padded big-endian integer.
 func abbreviateKey(key []byte, skip int) uint64 {
 	rest := key[skip:]
 	if len(rest) >= 8 {
@@ -44,8 +45,9 @@ func commonPrefixLen(a, b []byte) int {
 	return i
 }
 
-// searchNode returns the first slot whose key is >= key, and whether it equals key. p is 0 or a shared prefix
-// (see key_bytes.go) that agrees with the node's common prefix as far as both extend.
+// searchNode returns the first position in a node whose key is >= key, and whether the two are equal. p is an
+// optional stored prefix (see key_bytes.go) that speeds up the search. If it is nonzero, either it must start
+// with the node's common prefix or that prefix must start with it.
 func (t *bPlusTree) searchNode(k *nodeKeys, key []byte, p arenaRef) (int, bool) {
 	n := int(k.keyCount)
 	if n == 0 {
@@ -89,8 +91,9 @@ func (t *bPlusTree) searchNode(k *nodeKeys, key []byte, p arenaRef) (int, bool) 
 	return lo, false
 }
 
-// comparePrefix compares the start of key with the node's common prefix. It reads the prefix from p if
-// possible, because p is more likely to be in the CPU cache than any key.
+// comparePrefix compares the start of key with the common prefix of a node's keys. If the stored prefix p is
+// long enough, it reads the bytes from there, because p is more likely to be in the CPU cache than any single
+// key.
 func (t *bPlusTree) comparePrefix(k *nodeKeys, key []byte, p arenaRef) int {
 	skip := int(k.commonPrefixLen)
 	if p != 0 {
@@ -111,7 +114,8 @@ func (t *bPlusTree) replaceSlotKey(k *nodeKeys, i int, id KeyID) {
 	k.keyIDs[i], k.abbreviatedKeys[i] = id, abbreviateKey(key, int(k.commonPrefixLen))
 }
 
-// insertSlot inserts a key at slot i of a node that is not full. See searchNode for p.
+// insertSlot inserts a key at position i of a node that is not full. p is an optional stored prefix, as for
+// searchNode.
 func (t *bPlusTree) insertSlot(k *nodeKeys, i int, id KeyID, key []byte, p arenaRef) {
 	if k.keyCount == 0 {
 		k.commonPrefixLen = int32(len(key))
@@ -123,7 +127,7 @@ func (t *bPlusTree) insertSlot(k *nodeKeys, i int, id KeyID, key []byte, p arena
 	k.keyCount++
 }
 
-// shortenCommonPrefix shortens the node's common prefix until key has it too.
+// shortenCommonPrefix shortens the node's common prefix, if necessary, so that key also starts with it.
 func (t *bPlusTree) shortenCommonPrefix(k *nodeKeys, key []byte, p arenaRef) {
 	if k.keyCount == 0 || k.commonPrefixLen == 0 {
 		return
@@ -166,7 +170,7 @@ func (k *nodeKeys) removeSlot(i int) {
 	k.keyCount--
 }
 
-// moveTailSlots moves the slots from i on to the empty node r.
+// moveTailSlots moves the keys at position i and above to the empty node r.
 func (k *nodeKeys) moveTailSlots(i int, r *nodeKeys) {
 	r.commonPrefixLen = k.commonPrefixLen
 	r.keyCount = int32(copy(r.keyIDs[:], k.keyIDs[i:k.keyCount]))
@@ -174,7 +178,7 @@ func (k *nodeKeys) moveTailSlots(i int, r *nodeKeys) {
 	k.keyCount = int32(i)
 }
 
-// appendSiblingKeys appends the slots of the right sibling r to k.
+// appendSiblingKeys appends the keys of node r to its left sibling k.
 func (t *bPlusTree) appendSiblingKeys(k, r *nodeKeys) {
 	copy(k.keyIDs[k.keyCount:], r.keyIDs[:r.keyCount])
 	copy(k.abbreviatedKeys[k.keyCount:], r.abbreviatedKeys[:r.keyCount])

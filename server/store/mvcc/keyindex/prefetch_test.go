@@ -21,7 +21,7 @@ func TestPrefetch(t *testing.T) {
 				put(key)
 			}
 			id := x.Find(key)
-			if i%3 == 0 { // a history without an older revision
+			if i%3 == 0 { // give the key a history block that has no older revisions
 				x.RemoveOldestRevisions(id, i%5)
 			}
 			if i%7 == 0 {

@@ -17,15 +17,17 @@ const (
 	olderRevCountOffset  = 16
 	encodedRevisionBytes = 12
 
-	// tombstoneBit marks a tombstone in a stored sub revision.
+	// tombstoneBit is set in a stored sub revision if the revision is a tombstone.
 	tombstoneBit = 1 << 31
 )
 
 // keyRecord is the fixed-size, pointer-free index entry of a key.
 type keyRecord struct {
-	// newestMainRev is the main part of the key's latest revision, which may be staged.
+	// newestMainRev is the main part of the key's latest revision, which may belong to the write batch in
+	// progress.
 	newestMainRev int64
-	// newestSubRev is the sub part of that revision, combined with tombstoneBit.
+	// newestSubRev is the sub revision of the key's latest revision, with tombstoneBit set if the key is
+	// deleted.
 	newestSubRev uint32
 	// keyRef is the arena block with the key's bytes.
 	keyRef arenaRef
@@ -58,7 +60,7 @@ func (a Revision) subWithTombstoneBit() uint32 {
 type keyTable struct {
 	records slab[keyRecord, [256]keyRecord]
 	arena   arena
-	// scratchKeyBuffer is the buffer of keyBytes.
+	// scratchKeyBuffer holds the result of the last keyBytes call.
 	scratchKeyBuffer []byte
 }
 
@@ -118,7 +120,8 @@ func putOlderRevision(b []byte, at Revision) {
 	binary.LittleEndian.PutUint32(b[8:], at.subWithTombstoneBit())
 }
 
-// removeOldestRevisions removes the n oldest revisions. It requires n <= olderRevisionCount(r), so the latest revision stays.
+// removeOldestRevisions removes the n oldest revisions. It requires n <= olderRevisionCount(r), so the latest
+// revision stays.
 func (t *keyTable) removeOldestRevisions(r *keyRecord, n int) {
 	if n == 0 {
 		return
@@ -132,8 +135,8 @@ func (t *keyTable) removeOldestRevisions(r *keyRecord, n int) {
 	t.resizeOlderRevisions(r, left, n)
 }
 
-// resizeOlderRevisions drops the skip oldest revisions, resizes the list of older revisions to n, and returns the
-// history block.
+// resizeOlderRevisions resizes a key's list of older revisions to n elements, after dropping as many of the
+// oldest as skip says. It returns the arena block that holds the list, which may have moved.
 func (t *keyTable) resizeOlderRevisions(r *keyRecord, n, skip int) []byte {
 	oldBlock := t.historyBlock(r)
 	if oldBlock != nil && len(oldBlock) == historyBlockBytes(n) {
@@ -186,7 +189,8 @@ func historyBlockBytes(n int) int {
 	return historyHeaderBytes + olderRevisionCapacity(n)*encodedRevisionBytes
 }
 
-// historyBlock returns the history block, or nil if the record has none.
+// historyBlock returns the arena block with a key's create revision, version and older revisions, or nil if
+// the key has none.
 func (t *keyTable) historyBlock(r *keyRecord) []byte {
 	if r.historyRef == 0 {
 		return nil
@@ -213,7 +217,7 @@ func (t *keyTable) olderRevisionCount(r *keyRecord) int {
 // revisionCount returns the number of revisions of a key.
 func (t *keyTable) revisionCount(r *keyRecord) int { return t.olderRevisionCount(r) + 1 }
 
-// nthRevision returns the i-th revision, counted from the oldest.
+// nthRevision returns a key's revision at index i, where 0 is the oldest.
 func (t *keyTable) nthRevision(r *keyRecord, i int) Revision {
 	if i == t.olderRevisionCount(r) {
 		return r.newestRevision()
@@ -221,7 +225,7 @@ func (t *keyTable) nthRevision(r *keyRecord, i int) Revision {
 	return decodeNthOlderRevision(t.encodedOlderRevisions(r), i)
 }
 
-// decodeNthOlderRevision decodes the i-th of the encoded older revisions.
+// decodeNthOlderRevision decodes the element at index i of a key's encoded list of older revisions.
 func decodeNthOlderRevision(older []byte, i int) Revision {
 	b := older[i*encodedRevisionBytes:]
 	sub := binary.LittleEndian.Uint32(b[8:])
@@ -251,7 +255,8 @@ func (t *keyTable) countRevisionsUpTo(r *keyRecord, rev int64) int {
 	return lo
 }
 
-// revisionBefore returns the last revision of a key before next, and whether it is a put.
+// revisionBefore returns the latest revision of a key that is older than next, and whether the key existed at
+// that revision.
 func (t *keyTable) revisionBefore(r *keyRecord, next Revision) (Revision, bool) {
 	for i := t.countRevisionsUpTo(r, next.Main) - 1; i >= 0; i-- {
 		if at := t.nthRevision(r, i); at.Before(next) {

@@ -14,7 +14,8 @@ type sortRun struct {
 	rows []sortRunRow
 	// concatenatedKeys holds the concatenated keys of the rows.
 	concatenatedKeys []byte
-	// rowsInKeyOrder lists the rows in key order. radixSortScratch is scratch space for the radix sort.
+	// rowsInKeyOrder lists the rows in key order once they are sorted. radixSortScratch is scratch space for
+	// the radix sort.
 	rowsInKeyOrder, radixSortScratch []sortItem
 }
 
@@ -37,7 +38,8 @@ func (r *sortRun) isFull() bool {
 	return len(r.rows) >= maxRowsPerRun || len(r.concatenatedKeys) >= maxKeyBytesPerRun
 }
 
-// sortAndEncode sorts the run and appends its entries to b, in the format of a checkpoint block.
+// sortAndEncode sorts the rows by key and appends one entry per key to b, in the format of an index
+// checkpoint's block.
 func (r *sortRun) sortAndEncode(b []byte) []byte {
 	r.rowsInKeyOrder = r.rowsInKeyOrder[:0]
 	for i := range r.rows {
@@ -59,7 +61,7 @@ func (r *sortRun) sortAndEncode(b []byte) []byte {
 	return b
 }
 
-// fillEntry sets the revisions of k from the rows of its key.
+// fillEntry fills the checkpoint entry k from items, which are all rows of one key, oldest first.
 func (r *sortRun) fillEntry(items []sortItem, k *checkpointEntry) {
 	newest := &r.rows[items[len(items)-1].rowIndex]
 	k.newestRev, k.createRev, k.version, k.lease = newest.revision, newest.createRev, newest.version, newest.lease

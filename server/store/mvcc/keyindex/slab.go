@@ -1,15 +1,16 @@
 package keyindex
 
-// slabChunk is the chunk type of a slab: many small values or a few large ones, so that an index with few
-// keys uses little memory.
+// slabChunk is the type of the arrays in which a slab stores its values. Large value types use the short
+// array, so that an index with few keys uses little memory.
 type slabChunk[T any] interface{ ~[256]T | ~[4]T }
 
 // slab stores values of one type and addresses them by ID, starting at 1, so the garbage collector has no
 // pointers to follow. Chunks never move, so a *T stays valid when values are added.
 type slab[T any, C slabChunk[T]] struct {
 	chunks []*C
-	// freeIDSegments is a stack of released IDs, split into segments so that a long list is never copied while readers
-	// wait. Only the last segment has fewer than idsPerFreeListSegment IDs.
+	// freeIDSegments is a stack of released IDs. It is split into segments because growing one long slice
+	// would copy it while the index is locked. Only the last segment has fewer than idsPerFreeListSegment
+	// IDs.
 	freeIDSegments [][]uint32
 	// maxAllocatedID is the highest ID allocated so far. Invariant: maxAllocatedID < len(chunks)*len(C).
 	maxAllocatedID uint32

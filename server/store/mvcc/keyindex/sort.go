@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// sortItem is a row of a run, with the eight key bytes currently being compared.
+// sortItem refers to a row that is being sorted. abbreviatedKey holds the eight bytes of the row's key that
+// the current pass compares.
 type sortItem struct {
 	abbreviatedKey uint64
 	rowIndex       uint32
@@ -15,8 +16,8 @@ type sortItem struct {
 // minRowsForRadixSort is the number of rows from which a radix sort beats a comparison sort.
 const minRowsForRadixSort = 128
 
-// sort sorts rows by key, and rows of the same key by revision. All keys must share their first skip bytes.
-// It compares eight bytes at a time, starting where the keys first differ.
+// sort sorts rows by key, and rows of the same key by revision. All keys must have a common prefix of length
+// skip. It compares eight bytes at a time, starting where the keys first differ.
 func (r *sortRun) sort(part []sortItem, skip int) {
 	if len(part) < 2 {
 		return
@@ -33,7 +34,8 @@ func (r *sortRun) sort(part []sortItem, skip int) {
 		})
 	}
 	if part[0].abbreviatedKey == part[len(part)-1].abbreviatedKey {
-		// The keys are equal, or differ only in the number of trailing zero bytes.
+		// The abbreviated keys cannot order these rows: the full keys are equal, or differ only in the number
+		// of trailing zero bytes.
 		slices.SortStableFunc(part, func(a, b sortItem) int { return bytes.Compare(r.keyOfRow(a.rowIndex), r.keyOfRow(b.rowIndex)) })
 		return
 	}

@@ -6,9 +6,10 @@ import (
 )
 
 // RevisionSorter receives revisions in revision order and sorts them by key, to build a checkpoint or an
-// index. That is several times faster than inserting each into a growing index. It produces sorted runs,
-// which together take about as much memory as the checkpoint, and WriteCheckpointFromSorters or BuildIndex merges them. A
-// RevisionSorter is not safe for concurrent use.
+// index. That is several times faster than inserting each into a growing index. It works like an in-memory
+// external sort: it sorts and encodes batches of revisions, called runs, which WriteCheckpointFromSorters or
+// BuildIndex then merges. The runs take about as much memory as the checkpoint. A RevisionSorter is not safe
+// for concurrent use.
 type RevisionSorter struct {
 	currentRun sortRun
 	// encodedRuns holds the sorted, encoded runs, oldest first.
@@ -48,9 +49,10 @@ func (s *RevisionSorter) Finish() {
 	s.currentRun, s.scratch = sortRun{}, nil
 }
 
-// WriteCheckpointFromSorters merges ended sorters into a checkpoint, and writes the header last. Each sorter's revisions
-// must be newer than those of the sorters before it. onLeasedKey is called for each live key with a lease,
-// even if the error is ErrKeyHistoryTooLarge, and must not retain key.
+// WriteCheckpointFromSorters merges the revisions of several sorters into an index checkpoint, and writes the
+// header last. Finish must have been called on each sorter, and each sorter's revisions must be newer than
+// those of the sorters before it. onLeasedKey is called for each live key with a lease, even if the error is
+// ErrKeyHistoryTooLarge, and must not retain key.
 func WriteCheckpointFromSorters(w io.WriterAt, h CheckpointHeader, sorters []*RevisionSorter, onLeasedKey func(lease int64, key []byte)) error {
 	var runs [][]byte
 	for _, s := range sorters {

@@ -1,6 +1,6 @@
 package keyindex
 
-// SizeBytes returns the memory used by the runs sorted so far.
+// SizeBytes returns the memory used by the revisions that have been sorted and encoded so far.
 func (s *RevisionSorter) SizeBytes() int { return s.sizeBytes }
 
 // BuildIndex builds an index from the revisions; Finish must have been called. It is several times faster than
@@ -38,7 +38,9 @@ func (s *RevisionSorter) AddToIndex(x *Index) error {
 			return err
 		}
 		for i := len(k.olderRevs) - 1; i >= 0; i-- {
-			x.RestoreRevision(k.key, k.olderRevs[i], k.olderRevs[i].Main, 1, 0) // placeholders: the newest revision corrects them
+			// The create revision, version and lease are placeholders, which adding the newest revision
+			// overwrites.
+			x.RestoreRevision(k.key, k.olderRevs[i], k.olderRevs[i].Main, 1, 0)
 		}
 		x.RestoreRevision(k.key, k.newestRev, k.createRev, k.version, k.lease)
 	}
@@ -48,10 +50,11 @@ func (s *RevisionSorter) AddToIndex(x *Index) error {
 type sortedIndexBuilder struct {
 	index       *Index
 	treeBuilder treeBuilder
-	// pendingLeafKeys holds the most recent keys, which belong to one leaf and are stored together.
+	// pendingLeafKeys buffers the most recent keys until there are enough for one B+ tree leaf. They are then
+	// stored together, so that they can share a prefix.
 	pendingLeafKeys sortedKeyBuffer
-	// hashes[i] is the hash of the key with the ID i+1. The hash table is filled at the end,
-	// when its size is known.
+	// keyHashes[i] is the hash of the key with the ID i+1. The hashes are kept because the hash table is
+	// filled only at the end, when its size is known.
 	keyHashes []uint64
 }
 
@@ -81,7 +84,7 @@ func (b *sortedIndexBuilder) finishIndex() {
 	}
 }
 
-// newRecordFromEntry creates the record for an entry. The caller must store its key bytes.
+// newRecordFromEntry creates the key record for a checkpoint entry. The caller must store the key's bytes.
 func (x *Index) newRecordFromEntry(k *checkpointEntry) KeyID {
 	id := x.keyTable.newRecord(k.newestRev)
 	r := x.record(id)

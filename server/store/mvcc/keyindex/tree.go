@@ -9,26 +9,31 @@ const (
 	// fanout is the maximum number of keys in a leaf and of children in a branch. It equals the number of
 	// bits in leafNode.liveKeyMask.
 	fanout = 64
-	// Two siblings are merged if they use at most maxSlotsToMergeSiblings slots in total.
+	// Two sibling nodes are merged if they have at most maxSlotsToMergeSiblings keys in total.
 	maxSlotsToMergeSiblings = fanout / 2
-	// A full leaf spills keys into its left sibling if that has at most maxSiblingKeysForSpill keys. If keys arrive
-	// nearly in order, slotsForOutOfOrderKeys slots are left free there for stragglers.
+	// Instead of being split, a full leaf moves keys into its left sibling if that has at most
+	// maxSiblingKeysForSpill keys.
 	maxSiblingKeysForSpill = fanout * 3 / 4
+	// slotsForOutOfOrderKeys is the number of slots that such a move leaves free in the left sibling when
+	// keys arrive nearly in order, for keys that arrive late.
 	slotsForOutOfOrderKeys = 4
-	// typicalLeafKeys is the assumed size of a leaf in estimates.
+	// typicalLeafKeys is the number of keys that EstimateKeysInRange assumes for a leaf that it does not
+	// read.
 	typicalLeafKeys = fanout * 3 / 4
 )
 
 // leafNode is a bottom-level node, which holds record IDs in key order.
 type leafNode struct {
 	nodeKeys
-	// Bit i of liveKeyMask is set if the key keyIDs[i] is not deleted. publishedLiveKeyMask is its value at
-	// the last publish, and is valid only if lastModifiedBatch equals bPlusTree.batchNumber; otherwise
-	// liveKeyMask has not changed since.
+	// Bit i of liveKeyMask is set if the key keyIDs[i] is not deleted. publishedLiveKeyMask is the mask
+	// before the current write batch, which is what readers see. It is valid only if that batch has modified
+	// the leaf; otherwise readers use liveKeyMask.
 	liveKeyMask, publishedLiveKeyMask uint64
-	lastModifiedBatch                 uint64
-	// sharedPrefixRef is a shared prefix used by some of the keys, or 0. New keys use it if it matches. Invariant: it
-	// agrees with the keys' common prefix up to the length of the shorter one.
+	// lastModifiedBatch is the bPlusTree.batchNumber of the last write batch that modified the leaf.
+	lastModifiedBatch uint64
+	// sharedPrefixRef refers to a stored prefix that some of the leaf's keys share, or is 0. A new key that
+	// starts with the prefix shares it too. Invariant: of this prefix and the keys' common prefix, the longer
+	// starts with the shorter.
 	sharedPrefixRef arenaRef
 }
 
@@ -41,7 +46,7 @@ type branchNode struct {
 	lastModifiedBatch                     uint64
 }
 
-// countVisibility selects whether a count includes staged changes.
+// countVisibility selects whether a key count includes the changes of the write batch in progress.
 type countVisibility bool
 
 const (
@@ -83,11 +88,11 @@ func (t *bPlusTree) findChildSlot(b *branchNode, key []byte) int {
 	return i
 }
 
-// publish marks all changes so far as published.
+// publish ends the current write batch, so that counts with publishedOnly include its changes.
 func (t *bPlusTree) publish() { t.batchNumber++ }
 
-// mutableLeaf returns a leaf for modification. On the first call in a batch, it saves the published live
-// bits.
+// mutableLeaf returns a leaf for modification. On the first call for that leaf in a write batch, it saves
+// liveKeyMask as publishedLiveKeyMask, so that readers keep seeing the state before the batch.
 func (t *bPlusTree) mutableLeaf(node uint32) *leafNode {
 	l := t.leaves.at(node)
 	if l.lastModifiedBatch != t.batchNumber {
@@ -242,7 +247,8 @@ func (t *bPlusTree) ascendLeaf(l *leafNode, from, to []byte, fn func(KeyID, bool
 	return true
 }
 
-// setKeyLive flips the live bit of a key, which must be in the tree and in the opposite state.
+// setKeyLive marks a key as live or deleted and updates the counts above it. The key must be in the tree and
+// currently in the opposite state.
 func (t *bPlusTree) setKeyLive(key []byte, live bool) {
 	node := t.rootNodeID
 	for h := t.height; h > 0; h-- {

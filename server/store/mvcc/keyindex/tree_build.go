@@ -13,7 +13,7 @@ type treeBuilder struct {
 func (b *treeBuilder) addKey(id KeyID, live bool) {
 	if b.currentLeaf == nil || b.currentLeaf.keyCount == fanout {
 		b.finishLeaf()
-		node := b.tree.rootNodeID // the leaf of the empty tree
+		node := b.tree.rootNodeID // the first leaf reuses the empty tree's root
 		if b.currentLeaf != nil {
 			node = b.tree.leaves.allocate()
 		}
@@ -39,7 +39,9 @@ func (b *treeBuilder) buildBranchLevels() {
 	b.finishLeaf()
 	t := b.tree
 	for len(b.levelNodeIDs) > 1 {
-		above := b.levelNodeIDs[:0] // may overwrite b.levelNodeIDs in place, because rest always stays ahead
+		// Reuse the slice for the parent level. That is safe, because each write is behind the position that
+		// is read next.
+		above := b.levelNodeIDs[:0]
 		for rest := b.levelNodeIDs; len(rest) > 0; {
 			n := min(len(rest), fanout)
 			node := t.branches.allocate()

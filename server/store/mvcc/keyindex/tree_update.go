@@ -16,13 +16,15 @@ func (t *bPlusTree) insert(id KeyID, key []byte, live bool) {
 	t.height++
 }
 
-// refreshChildSummary updates a branch's smallest key and live counts for its i-th child, which has the given height.
+// refreshChildSummary updates the smallest key and the live key counts that a branch stores for its child at
+// position i. height is the height of that child.
 func (t *bPlusTree) refreshChildSummary(b *branchNode, i, height int) {
 	t.replaceSlotKey(&b.nodeKeys, i, t.firstKeyInSubtree(b.childNodeIDs[i], height))
 	t.recountChildLiveKeys(b, i, height)
 }
 
-// recountChildLiveKeys recomputes the live counts for the i-th child of a mutable branch.
+// recountChildLiveKeys recomputes the number of non-deleted keys under the child at position i. b must have
+// been obtained from mutableBranch.
 func (t *bPlusTree) recountChildLiveKeys(b *branchNode, i, height int) {
 	b.liveKeyCounts[i] = t.countLiveKeysInSubtree(b.childNodeIDs[i], height, includeStagedChanges)
 	b.publishedLiveKeyCounts[i] = t.countLiveKeysInSubtree(b.childNodeIDs[i], height, publishedOnly)
@@ -73,8 +75,9 @@ func (t *bPlusTree) insertIntoLeaf(node uint32, id KeyID, key []byte, live bool)
 	return right, true
 }
 
-// spillToLeftSibling moves keys from the i-th leaf into its left sibling if the leaf is full and the sibling has free
-// slots. Splitting instead would leave both halves half empty if keys arrive nearly in order.
+// spillToLeftSibling moves keys from the leaf at position i of b into its left sibling, if the leaf is full
+// and the sibling has room. If keys arrive nearly in order, splitting the leaf instead would leave both
+// halves permanently half empty.
 func (t *bPlusTree) spillToLeftSibling(b *branchNode, i int, key []byte) bool {
 	if t.leaves.at(b.childNodeIDs[i]).keyCount < fanout || t.leaves.at(b.childNodeIDs[i-1]).keyCount > maxSiblingKeysForSpill {
 		return false
@@ -121,9 +124,10 @@ func (t *bPlusTree) addKeyToLeaf(l *leafNode, i int, id KeyID, key []byte, live 
 	}
 }
 
-// chooseLeafPrefix sets the shared prefix for one half of a split leaf. p is the prefix from before the split. It
-// is kept if it still matches and a new prefix would save little, because a new prefix means storing all keys
-// again. p may not match, because it can be longer than the common prefix of the old leaf's keys.
+// chooseLeafPrefix sets the shared key prefix for one half of a split leaf. It keeps p, the shared prefix
+// from before the split, if the keys start with it and a longer prefix would save little, because a new
+// prefix means storing all keys again. The keys need not start with p, because p can be longer than the
+// common prefix of the old leaf's keys.
 func (t *bPlusTree) chooseLeafPrefix(l *leafNode, p arenaRef) {
 	t.extendCommonPrefix(&l.nodeKeys)
 	skip := int(l.commonPrefixLen)
@@ -162,14 +166,14 @@ func (l *leafNode) removeKeyAt(i int) {
 	l.publishedLiveKeyMask = l.publishedLiveKeyMask&below | l.publishedLiveKeyMask>>1&^below
 }
 
-// moveLiveBitsTo moves the live bits of the slots from i on to the empty leaf r.
+// moveLiveBitsTo moves the bits at position i and above from l's live key masks to those of the empty leaf r.
 func (l *leafNode) moveLiveBitsTo(i int, r *leafNode) {
 	r.liveKeyMask, r.publishedLiveKeyMask = l.liveKeyMask>>i, l.publishedLiveKeyMask>>i
 	l.liveKeyMask &= 1<<i - 1
 	l.publishedLiveKeyMask &= 1<<i - 1
 }
 
-// appendLiveBits appends the live bits of the right sibling r.
+// appendLiveBits appends the live key masks of the right sibling r to those of l.
 func (l *leafNode) appendLiveBits(r *leafNode) {
 	l.liveKeyMask |= r.liveKeyMask << l.keyCount
 	l.publishedLiveKeyMask |= r.publishedLiveKeyMask << l.keyCount
@@ -209,7 +213,7 @@ func (t *bPlusTree) addChild(b *branchNode, i int, child uint32, height int) {
 	t.insertSlot(&b.nodeKeys, i, first, t.keyTable.keyBytes(first), 0)
 }
 
-// dropChild removes slot i.
+// dropChild removes the child at position i from the branch.
 func (b *branchNode) dropChild(i int) {
 	copy(b.childNodeIDs[i:b.keyCount-1], b.childNodeIDs[i+1:b.keyCount])
 	copy(b.liveKeyCounts[i:b.keyCount-1], b.liveKeyCounts[i+1:b.keyCount])
@@ -232,7 +236,8 @@ func (t *bPlusTree) remove(key []byte) {
 	}
 }
 
-// removeFromSubtree removes a key from the subtree at node, and returns the number of slots that node still uses.
+// removeFromSubtree removes a key from the subtree rooted at node, and returns how many keys or children that
+// root has left.
 func (t *bPlusTree) removeFromSubtree(node uint32, height int, key []byte) int {
 	if height == 0 {
 		l := t.mutableLeaf(node)
