@@ -22,8 +22,9 @@ type ArchiverOptions struct {
 	Destination destination.Location
 	Connection  ClusterConnection
 	Codec       CodecOptions
-	// FlushInterval is the time between two segment uploads, Retention the length of the recovery window, and
-	// BaseSnapshotInterval the time between two base snapshots.
+	// FlushInterval is the time between two uploads of new changes. Retention is how far back the archive
+	// must remain restorable. BaseSnapshotInterval is the time between two base snapshots (full copies of all
+	// keys).
 	FlushInterval, Retention, BaseSnapshotInterval time.Duration
 	Logger                                         *slog.Logger
 }
@@ -72,14 +73,14 @@ func (o ArchiverOptions) validateIntervals() error {
 // changeFeedReadTimeout limits how long a member may take to respond to a change feed request.
 const changeFeedReadTimeout = 10 * time.Second
 
-// memberChangeFeed implements pitr.Source. It reads from one member until a request fails.
+// memberChangeFeed implements pitr.ChangeSource. It reads changes from the same member until a request fails.
 type memberChangeFeed struct {
 	selector *memberSelector
 	// currentMember is the member that requests go to, or nil while none is selected.
 	currentMember *sourceMember
 }
 
-// Read implements pitr.Source. After a failure, the next request goes to another member.
+// Read implements pitr.ChangeSource. After a failure, the next request goes to another member.
 func (c *memberChangeFeed) Read(ctx context.Context, request *metastorepb.ChangesRequest) (*metastorepb.ChangesResponse, error) {
 	if c.currentMember == nil {
 		if config, err := c.selector.connection.TLS.ClientConfig(); err == nil { // reload the CA bundle, which may have been rotated

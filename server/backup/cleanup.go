@@ -11,8 +11,9 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// commitMarkerFile is the base name of the commit marker, which a process writes just before its manifest.
-// The manifest may arrive at any time after that, so later attempts do not delete that process's objects.
+// commitMarkerFile is the base name of the commit marker, a file that a backup process writes just before it
+// uploads the manifest. From then on, the manifest may reach the destination at any time, so a later attempt
+// at the same backup must not delete that process's objects.
 const commitMarkerFile = "completing"
 
 // failedBackupCleanupTimeout limits how long the cleanup after a failed backup may take.
@@ -22,10 +23,13 @@ func (m *Manifest) commitMarkerName() string {
 	return path.Join(m.Name, m.withAttemptSuffix(commitMarkerFile))
 }
 
-// deleteEarlierAttempts deletes the files left by earlier processes that tried to take this backup. before
-// lists the files that existed before this process wrote the name lock, and own tells which of them MetaStore
-// wrote. The objects of a process that has written its commit marker are kept, because its manifest may still
-// arrive. A process that writes its commit marker later sees this process's name lock and aborts.
+// deleteEarlierAttempts deletes the files left by earlier processes that tried to take this backup. The
+// before argument lists the files that existed before this process wrote its name lock (the file that
+// reserves the backup's name), and own identifies those that MetaStore wrote.
+//
+// A process writes a commit marker file just before it uploads its manifest. The objects of an earlier
+// process that has such a marker are kept, because its manifest may still arrive. An earlier process that
+// writes its marker only later sees this process's name lock and aborts.
 //
 // Some object stores return stale listings, so the commit markers are read by name. The manifest is read
 // last, because a process writes its manifest before it deletes its commit marker.
@@ -45,7 +49,7 @@ func (t *backupWriter) deleteEarlierAttempts(ctx context.Context, before []strin
 		m := Manifest{Name: t.opts.BackupName, AttemptID: attempt}
 		r, _, err := t.dest.Open(ctx, m.commitMarkerName())
 		if err == nil {
-			_ = r.Close() // nothing was read
+			_ = r.Close() // the object was only opened, so a close error is harmless
 		} else if failure.ReasonOf(err) != failure.NotFound {
 			return err
 		}
@@ -60,13 +64,14 @@ func (t *backupWriter) deleteEarlierAttempts(ctx context.Context, before []strin
 	})
 }
 
-// deleteIncompleteBackup deletes the incomplete backup after a failure. It keeps a complete backup, which another process of
-// the same Job finished first. It deletes nothing if another process has taken over the name lock, or if the
-// manifest upload may have succeeded or may still arrive.
+// deleteIncompleteBackup deletes this process's files after the backup has failed. If another process of the
+// same Job has completed the backup first, that backup is kept. Nothing is deleted if another process has
+// taken over the name lock (the file that reserves the backup's name), or if the manifest upload may have
+// succeeded or may still arrive.
 //
 // The name lock is deleted last, because another cluster may use the name from then on. The lock is kept if
-// delayed requests could still modify objects, because the next process switches to different object names
-// only if the directory is not empty.
+// delayed requests could still modify objects: a non-empty directory makes the next process choose different
+// object names, which those requests cannot affect.
 func (t *backupWriter) deleteIncompleteBackup(ctx context.Context) error {
 	if t.nameLockPath == "" || t.manifestMayExist {
 		return nil
@@ -104,9 +109,9 @@ func (t *backupWriter) deleteOwnObjects(ctx context.Context) error {
 	})
 }
 
-// deleteMatchingObjects deletes the files of a backup for which match returns true, and aborts their interrupted
-// uploads. files must be sorted. It is processed in reverse, so that a commit marker outlives the objects
-// that it lists.
+// deleteMatchingObjects deletes the files of a backup for which match returns true, and aborts their
+// interrupted uploads. The files must be sorted. They are deleted in reverse order, so that the commit
+// marker, which identifies the objects as MetaStore's, is deleted after those objects.
 func deleteMatchingObjects(ctx context.Context, s destination.Store, name string, files []string, match func(file string) bool) error {
 	for _, file := range slices.Backward(files) {
 		if match(file) {
@@ -115,5 +120,5 @@ func deleteMatchingObjects(ctx context.Context, s destination.Store, name string
 			}
 		}
 	}
-	return s.AbortUploads(ctx, name, func(file string) bool { return match(file + destination.TempFileInfix + "00000") }) // match an interrupted upload like a part file
+	return s.AbortUploads(ctx, name, func(file string) bool { return match(file + destination.TempFileInfix + "00000") }) // treat an interrupted upload like a temporary file of the object
 }

@@ -12,11 +12,13 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// manifestCommitTimeout limits the commit step of a backup. Kubernetes waits more than five minutes before it
-// replaces a pod on an unresponsive node, so the old pod never starts uploading a manifest after its
-// replacement has started. An upload that started earlier may still arrive. An object store with conditional
-// writes rejects it. In other object stores, the objects that this manifest describes still exist; see
-// deleteEarlierAttempts.
+// manifestCommitTimeout limits the last step of a backup, which writes the manifest. Kubernetes waits more
+// than five minutes before it replaces a pod on an unresponsive node, so with this timeout the old pod never
+// starts uploading a manifest after its replacement has started.
+//
+// An upload that started earlier may still arrive late. An object store with conditional writes rejects it.
+// Other object stores accept it, which is safe because deleteEarlierAttempts keeps the objects that the late
+// manifest describes.
 const manifestCommitTimeout = 2 * time.Minute
 
 // commitManifest writes the manifest, which makes the backup visible. From then on, the backup may be the
@@ -48,7 +50,7 @@ func (t *backupWriter) commitManifest(ctx context.Context) error {
 		return nil
 	}
 	t.manifestMayExist = failure.ReasonOf(err) == failure.Unreachable || ctx.Err() != nil
-	if failure.ReasonOf(err) == failure.AlreadyExists { // the manifest may be ours, if the response to an earlier request was lost
+	if failure.ReasonOf(err) == failure.AlreadyExists { // this may be our own manifest, stored by a request whose response was lost
 		if m, _ := readManifest(ctx, t.dest, t.opts.BackupName, ""); m != nil && m.ManifestSHA256 == t.manifest.ManifestSHA256 {
 			return nil
 		}
@@ -63,7 +65,7 @@ func checkObjectsExist(ctx context.Context, s destination.Store, m *Manifest) er
 		if err != nil {
 			return err
 		}
-		_ = r.Close() // nothing was read
+		_ = r.Close() // the object was only opened, so a close error is harmless
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 		}
 		for name, b := range late.puts {
 			if path.Base(name) == manifestFile {
-				continue // see TestManifestIsNotReplaced
+				continue // TestManifestIsNotReplaced covers a delayed manifest
 			}
 			if err := s.Put(t.Context(), name, bytes.NewReader(append(b, "late"...)), 0); err != nil {
 				t.Fatal(err)
@@ -108,14 +108,14 @@ func TestLeftoversOfKilledProcesses(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := startMember(t, 10)
 	dest := t.TempDir()
-	for _, want := range []int{3, 2, 2} { // a snapshot and the name lock; only the first process needs a receipt
+	for _, want := range []int{3, 2, 2} { // a snapshot and the name lock, and for the first process a checksum file
 		takeAndKill(t, endpoint, dest, commitMarkerFile)
 		if left := listDir(t, filepath.Join(dest, "b")); len(left) != want {
 			t.Errorf("%v is left", left)
 		}
 	}
 	take(t, endpoint, "b", dest, nil)
-	if left := listDir(t, filepath.Join(dest, "b")); len(left) != 2 { // a snapshot and the manifest
+	if left := listDir(t, filepath.Join(dest, "b")); len(left) != 2 { // only the snapshot and the manifest should remain
 		t.Errorf("%v is left beside the backup", left)
 	}
 	wantVerified(t, "after killed processes", dest)

@@ -87,7 +87,7 @@ func testFlippedBits(t *testing.T, flips int) {
 func (d corruptibleBackup) flipBits(t *testing.T, file string, flips int) {
 	t.Helper()
 	good := read(t, file)
-	step := max(len(good)*8/flips, 1) | 1 // odd, so that the bit position within the byte varies
+	step := max(len(good)*8/flips, 1) | 1 // an odd step varies the bit position within the byte
 	for bit := 0; bit < len(good)*8; bit += step {
 		bad := bytes.Clone(good)
 		bad[bit/8] ^= 1 << (bit % 8)
@@ -95,7 +95,7 @@ func (d corruptibleBackup) flipBits(t *testing.T, file string, flips int) {
 		err := d.verify(t)
 		reasons := []failure.Reason{failure.Corrupt}
 		if file == d.manifest {
-			reasons = append(reasons, failure.NewerFormat) // the bit is in the format number
+			reasons = append(reasons, failure.NewerFormat) // the flipped bit may be in the format number
 		}
 		if err == nil || !slices.Contains(reasons, failure.ReasonOf(err)) {
 			t.Fatalf("bit %d of %s is flipped, and verify says %s: %v", bit, filepath.Base(file), failure.ReasonOf(err), err)

@@ -24,7 +24,7 @@ func decompressSnapshotFile(ctx context.Context, file string, tempDir func() (st
 	if err != nil {
 		return "", failure.WrapSnapshotFileError(err)
 	}
-	defer func() { _ = source.Close() }() // read-only
+	defer func() { _ = source.Close() }() // a close error is harmless after only reading
 	if source.CompressionFormat == "" {
 		return file, nil
 	}

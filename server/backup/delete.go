@@ -24,7 +24,7 @@ func Delete(ctx context.Context, name string, from destination.Location, cluster
 	if err != nil {
 		return err
 	}
-	if clusterID == "" { // a change archive can span several clusters
+	if clusterID == "" { // a change archive can span clusters, so it is deleted only if no cluster ID is given
 		if err := s.CheckAccess(ctx, true); err != nil {
 			return err
 		}
@@ -47,7 +47,7 @@ func DeleteIncomplete(ctx context.Context, name string, from destination.Locatio
 	}
 	manifest, _, err := s.Open(ctx, path.Join(name, manifestFile))
 	if err == nil {
-		_ = manifest.Close() // nothing was read
+		_ = manifest.Close() // the object was only opened, so a close error is harmless
 		return failure.Errorf(failure.AlreadyExists, "backup %q in %s is complete and was not deleted", name, s)
 	}
 	if failure.ReasonOf(err) != failure.NotFound {
@@ -56,8 +56,9 @@ func DeleteIncomplete(ctx context.Context, name string, from destination.Locatio
 	return deleteBackup(ctx, s, name, clusterID)
 }
 
-// deleteBackup deletes the files of a backup that its manifest or name locks identify as written by
-// MetaStore. The manifest and the locks are deleted last, so that an interrupted deletion can be retried.
+// deleteBackup deletes the files in a backup's directory that MetaStore wrote. The manifest and the name
+// locks (the files that reserve the backup's name) identify those files, so they are deleted last, and an
+// interrupted deletion can be retried.
 func deleteBackup(ctx context.Context, s destination.Store, name, clusterID string) error {
 	if err := s.CheckAccess(ctx, true); err != nil {
 		return err
@@ -84,12 +85,13 @@ func deleteBackup(ctx context.Context, s destination.Store, name, clusterID stri
 	return nil
 }
 
-// beginDeletion determines which files belong to the backup, and returns the name locks among them. It fails
-// with WrongCluster if the files may belong to a cluster other than clusterID.
+// beginDeletion determines which files belong to the backup. It also returns the backup's name locks, the
+// files with which a cluster reserves the backup's name. It fails with WrongCluster if the files may belong
+// to a cluster other than clusterID.
 //
-// For a complete backup, beginDeletion replaces the manifest with a name lock, which hides the backup but
-// still lists its objects for a retry. If the destination rejects the lock, the manifest is kept for that
-// purpose.
+// For a complete backup, beginDeletion replaces the manifest with a name lock. That hides the backup, but
+// still lists its objects in case the deletion must be retried. If the destination refuses to store the lock,
+// the manifest is kept as that list instead.
 func beginDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own fileOwnership, locks []string, err error) {
 	m, manifestErr := readManifest(ctx, s, name, clusterID)
 	switch reason := failure.ReasonOf(manifestErr); {
@@ -119,7 +121,7 @@ func beginDeletion(ctx context.Context, s destination.Store, name, clusterID str
 		own.confirmedObjectNames = append(own.confirmedObjectNames, path.Base(o.name))
 	}
 	lockFileName := nameLockFilePrefix + m.ClusterID
-	content := own.buildMarkerContent("deleted", rand.Text()) // a new ID, so that a process started after an earlier deletion notices this one
+	content := own.buildMarkerContent("deleted", rand.Text()) // a new ID lets a running backup tell this deletion from an earlier one
 	err = s.Put(ctx, path.Join(name, lockFileName), bytes.NewReader([]byte(content)), maxManifestBytes)
 	if reason := failure.ReasonOf(err); reason == failure.DestinationFull || reason == failure.AccessDenied {
 		return own, locks, nil

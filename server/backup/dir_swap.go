@@ -34,8 +34,9 @@ import (
 type dataDirSwap struct {
 	fs                 disk.FS
 	dataDir, restoreID string
-	// workDir contains newDataDir, the new data directory; snapshotPath, the decoded snapshot; and keyspacesDir,
-	// which holds the snapshots of the non-default keyspaces.
+	// workDir is the restore's temporary directory, and the other three paths are inside it. newDataDir is
+	// the data directory being built. snapshotPath is the decoded snapshot of the default keyspace.
+	// keyspacesDir holds the snapshots of the other keyspaces.
 	workDir, newDataDir, snapshotPath, keyspacesDir                      string
 	previousDataDir, discardedDataDir, keptRestoredDir, undoneRestoreDir string
 	// legacyNewDataDir is where older versions built the new data directory.
@@ -100,8 +101,8 @@ func (s *dataDirSwap) dataDirExistsError() error {
 	return failure.Errorf(failure.AlreadyExists, "data directory %s already exists; specify --once to replace it", s.dataDir)
 }
 
-// findCompletedRestore returns the record of the restore with this ID if that restore has completed, and nil
-// otherwise. Without an ID, it fails if the data directory exists.
+// findCompletedRestore returns the record that a completed restore with the same restore ID (--once) left in
+// the data directory, or nil if there is none. Without a restore ID, it fails if the data directory exists.
 func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 	exists, err := s.dirExists(s.dataDir)
 	if err != nil {
@@ -119,8 +120,8 @@ func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 	if undone, err := s.readRestoreRecord(s.keptRestoredDir); err != nil || undone == nil {
 		return nil, err
 	}
-	// This restore was undone and its data was kept. Refuse to run it again, because undo and finish could
-	// not distinguish the two runs.
+	// A restore with this ID was undone, and the undo kept the restored data directory. Refuse to restore
+	// again under the same ID, because "backup undo" and "backup finish" could not tell the two runs apart.
 	next := "finish"
 	if !exists {
 		before, err := s.dirExists(s.previousDataDir)
@@ -130,7 +131,7 @@ func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 		if !before {
 			return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; use a different --once ID", s.restoreID, s.keptRestoredDir)
 		}
-		next = "undo" // the undo was interrupted
+		next = "undo" // an interrupted undo has to be run again
 	}
 	return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; run metastore backup "+
 		"%s --data-dir=%s --once=%s first, or use a different --once ID",
@@ -147,7 +148,7 @@ func (s *dataDirSwap) prepareWorkDir() (io.Closer, error) {
 		if err := s.rollBack(); err != nil {
 			return nil, err
 		}
-		if err := s.requireDirsAbsent(s.discardedDataDir, s.keptRestoredDir, s.undoneRestoreDir); err != nil { // undoing or finishing the restore needs these paths
+		if err := s.requireDirsAbsent(s.discardedDataDir, s.keptRestoredDir, s.undoneRestoreDir); err != nil { // "backup undo" and "backup finish" will need these paths
 			return nil, err
 		}
 	}
@@ -178,7 +179,8 @@ func (s *dataDirSwap) rollBack() error {
 }
 
 // checkReplaceable returns an error unless the existing directory is empty or a MetaStore data directory. It
-// also rejects a directory that contains source, which is the local path of the backup, or empty.
+// also rejects a directory that contains the backup being restored. The source argument is the backup's local
+// path, or "" if the backup is not local.
 func (s *dataDirSwap) checkReplaceable(source string) error {
 	if exists, err := s.dirExists(s.dataDir); err != nil || !exists {
 		return err
@@ -202,7 +204,7 @@ func (s *dataDirSwap) checkReplaceable(source string) error {
 
 // installNewDataDir moves the completed new data directory into place.
 func (s *dataDirSwap) installNewDataDir() error {
-	for _, unpacked := range []string{s.snapshotPath, s.keyspacesDir} { // delete these first, so that a crash after the renames does not leave them behind
+	for _, unpacked := range []string{s.snapshotPath, s.keyspacesDir} { // delete the extracted snapshots first, so that a later crash does not leak them
 		if err := s.fs.RemoveAll(unpacked); err != nil {
 			return failure.WrapLocalIOError("remove "+unpacked, err)
 		}
@@ -219,7 +221,7 @@ func (s *dataDirSwap) installNewDataDir() error {
 		if err != nil {
 			return err
 		}
-		defer func() { _ = lock.Close() }() // the lock is released on process exit at the latest
+		defer func() { _ = lock.Close() }() // if Close fails, the lock is released when the process exits
 		if err := s.createMarkerFile(s.dataDir, s.replacedMarkerName()); err != nil {
 			return err
 		}

@@ -72,9 +72,10 @@ func (s *dataDirSwap) removeReplacedMarker() error {
 	return nil
 }
 
-// hasPreviousDataDir reports whether the replaced data directory is at s.previousDataDir, and fails if
-// something else is there. Older versions put no marker file into that directory, so it is also accepted if
-// the restore record, wherever that is now, shows that such a version replaced a directory.
+// hasPreviousDataDir reports whether the data directory that this restore replaced is at s.previousDataDir,
+// and fails if something else is there. The directory is normally recognized by its marker file. Older
+// versions wrote no marker file, so an unmarked directory is also accepted if the restore record shows that
+// an older version replaced a data directory.
 func (s *dataDirSwap) hasPreviousDataDir() (bool, error) {
 	if exists, err := s.dirExists(s.previousDataDir); err != nil || !exists {
 		return false, err
@@ -130,7 +131,7 @@ func (s *dataDirSwap) removeWorkDir() error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(s.removeAllExceptMarker(s.workDir, workDirMarkerFile), lock.Close()); err != nil { // close the lock before deleting the locked marker file: NFS cannot unlink an open file
+		if err := errors.Join(s.removeAllExceptMarker(s.workDir, workDirMarkerFile), lock.Close()); err != nil { // close the lock file first: NFS cannot delete an open file
 			return failure.WrapLocalIOError("remove "+s.workDir, err)
 		}
 	}
@@ -150,14 +151,15 @@ func (s *dataDirSwap) removeDirIfRestored(dir string) error {
 }
 
 // removeDirIfMarked deletes dir if it contains the given marker file or is empty, and otherwise does nothing.
-// The marker file is deleted last, so that an interrupted deletion can be retried. Files that were created by
-// neither a member nor a restore are kept, and then so is the marker file.
+// The marker file is deleted last, so that an interrupted deletion can be retried. If dir contains files that
+// neither a member nor a restore created, those files and the marker file are kept.
 func (s *dataDirSwap) removeDirIfMarked(dir, marker string) error {
 	names, isDir, err := s.listDir(dir)
 	if err != nil || !isDir || len(names) > 0 && !slices.Contains(names, marker) {
 		return err
 	}
-	// Remove handles an empty directory and a symbolic link, whose target must be kept.
+	// Try Remove first. It deletes an empty directory, and deletes a symbolic link without touching its
+	// target.
 	if err = s.fs.Remove(dir); err != nil && len(names) > 0 {
 		err = s.removeOwnedFiles(dir, marker)
 	}
@@ -189,7 +191,8 @@ func (s *dataDirSwap) removeOwnedFiles(dir, marker string) error {
 	return s.fs.RemoveAll(dir)
 }
 
-// splitEntriesByOwner is like datadir.ClassifyEntries, but also treats the files written by a restore as owned.
+// splitEntriesByOwner splits the entries of dir into those that a member or a restore created (owned) and all
+// others (foreign).
 func (s *dataDirSwap) splitEntriesByOwner(dir string) (owned, foreign []string, err error) {
 	owned, others, err := datadir.ClassifyEntries(s.fs, dir)
 	for _, name := range others {

@@ -88,9 +88,9 @@ func TestUnmarkedNeighborsAreKept(t *testing.T) {
 					t.Errorf("restore next to %s: %v", file, err)
 				}
 				intact("restore")
-				_ = finish(k.dir, "w1") // may fail
+				_ = finish(k.dir, "w1") // the call may fail; only its effect on the files is checked
 				intact("finish")
-				notice, _ := UndoRestore(k.dir, "w1") // may fail
+				notice, _ := UndoRestore(k.dir, "w1") // the call may fail; only its effect on the files is checked
 				intact("undo")
 				if notice != "" || k.isNew(k.dir) != finished || k.isOld(k.dir) == finished {
 					t.Errorf("next to %s, the data directory has changed; undo reports %q", file, notice)
@@ -125,7 +125,7 @@ func TestConcurrentRestoreIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = lock.Close() }() // the test is over
+	defer func() { _ = lock.Close() }() // the test is over, so a close error does not matter
 	intact := createUserFiles(t, running.workDir, snapshotFile)
 	_, err = k.restore(-1)
 	wantReason(t, "a second restore", err, failure.Failed)
@@ -222,7 +222,7 @@ func TestUndoAndFinishKeepUserFiles(t *testing.T) {
 				t.Errorf("%s: %q, %v", suffix, notice, err)
 			}
 		}
-		if left := listDir(t, k.dir+suffix); len(left) != 3 { // including the marker
+		if left := listDir(t, k.dir+suffix); len(left) != 3 { // the count includes the marker file
 			t.Errorf("%s holds %v", suffix, left)
 		}
 		read(t, filepath.Join(k.dir+suffix, "my.db"))

@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// The last path element of a name distinguishes the backups of different clusters, and is required only if
-// there are several.
+// The last path element of a backup's name distinguishes the backups of different clusters. It may be omitted
+// unless several backups match.
 func TestShortNames(t *testing.T) {
 	t.Parallel()
 	first, _ := startMember(t, 1)
@@ -20,7 +20,7 @@ func TestShortNames(t *testing.T) {
 		return Verify(t.Context(), VerifyOptions{BackupName: name, Source: destination.Location{URL: dest}, ExpectedClusterID: clusterID, Logger: discardLogger})
 	}
 	a := take(t, first, "apps/store/b/1", dest, nil)
-	a.VerificationMethod = VerifyByChecksum // set by Verify
+	a.VerificationMethod = VerifyByChecksum // Verify sets this field in its result
 	if m, err := verify("apps/store/b", ""); err != nil || *m != *a {
 		t.Errorf("the only backup is %+v: %v", m, err)
 	}

@@ -45,13 +45,14 @@ func (t *backupWriter) backUpKeyspacesFrom(ctx context.Context, s *sourceMember)
 	}
 	maxBytes := int64(tarOverheadBytes)
 	for _, k := range all {
-		// Snapshot pages are at least half full, and JSON escaping can enlarge the CA bundle.
+		// Double both sizes to get an upper bound: the snapshot's bbolt pages may be only half full, and JSON
+		// escaping can enlarge the CA bundle.
 		maxBytes += 2*k.SizeBytes + maxEmptySnapshotBytes + tarOverheadBytes + 2*max(k.ClientCaBytes, int64(len(k.GetSettings().GetClientCa())))
 	}
 	receiving, stop := context.WithCancel(ctx)
 	archive := newProducerPipe(func(w io.Writer) error { return e.writeTar(receiving, w, all) })
 	o, err := t.uploadObject(ctx, keyspacesFile, archive, maxBytes, stop)
-	_ = archive.Close() // upload has consumed the pipe or failed
+	_ = archive.Close() // uploadObject has already read the pipe to the end or failed
 	if errors.Is(err, errAllKeyspacesDeleted) {
 		return nil
 	}
@@ -64,7 +65,8 @@ func (t *backupWriter) backUpKeyspacesFrom(ctx context.Context, s *sourceMember)
 	return nil
 }
 
-// errAllKeyspacesDeleted aborts the upload of an empty tar file.
+// errAllKeyspacesDeleted aborts the upload of the keyspaces' tar file when no keyspace is left to put into
+// it.
 var errAllKeyspacesDeleted = errors.New("all keyspaces were deleted during the backup")
 
 // maxEmptySnapshotBytes is an upper bound for the snapshot size of an empty keyspace.
@@ -75,7 +77,7 @@ type keyspaceExporter struct {
 	*backupWriter
 	client          metastorepb.KeyspacesClient
 	memberHasLeader bool
-	exportedCount   int // number of keyspaces written
+	exportedCount   int // number of keyspaces written to the tar file so far
 }
 
 // listKeyspaces returns the keyspaces that can be exported.
@@ -125,7 +127,7 @@ func (e *keyspaceExporter) writeTar(ctx context.Context, w io.Writer, all []*met
 	return archive.Close()
 }
 
-// fetchSettings returns the settings of a listed keyspace, including the CA bundle that the list omits.
+// fetchSettings returns the settings of a keyspace, including its CA bundle, which the List response omits.
 func (e *keyspaceExporter) fetchSettings(ctx context.Context, k *metastorepb.Keyspace) (*metastorepb.KeyspaceSettings, error) {
 	if k.ClientCaBytes == 0 { // there is no CA bundle, or an older member included it in the list
 		return k.Settings, nil
@@ -141,8 +143,8 @@ func newKeyspaceTarEntry(name string, id uint32, s *metastorepb.KeyspaceSettings
 	}
 }
 
-// openSnapshotStream starts receiving a keyspace's snapshot. If the member has a leader, the snapshot includes all writes
-// acknowledged before the call.
+// openSnapshotStream starts receiving a keyspace's snapshot. If the member has a leader, the snapshot includes
+// all writes acknowledged before the call.
 func (e *keyspaceExporter) openSnapshotStream(ctx context.Context, name string) (*snapshotStream, error) {
 	stream, err := e.client.Export(ctx, &metastorepb.KeyspaceExportRequest{Name: name, Linearizable: e.memberHasLeader})
 	if err != nil {
@@ -154,26 +156,27 @@ func (e *keyspaceExporter) openSnapshotStream(ctx context.Context, name string) 
 	}, e.spoolFilePath(name))
 }
 
-// spoolFilePath returns the local path at which a keyspace's snapshot is spooled.
+// spoolFilePath returns the path of the temporary local copy of a keyspace's snapshot.
 func (e *keyspaceExporter) spoolFilePath(name string) string {
 	return filepath.Join(e.scratch.path, name+".db")
 }
 
-// isKeyspaceAPIUnavailable reports whether an error from List means that there are no other keyspaces to back
-// up: the member runs etcd or an older version, or the endpoint is the address of a single keyspace.
+// isKeyspaceAPIUnavailable reports whether an error from the keyspace List RPC means that there are no other
+// keyspaces to back up. Either the member runs etcd or an older MetaStore version, or the endpoint routes to
+// a single non-default keyspace.
 func isKeyspaceAPIUnavailable(err error) bool {
 	return status.Code(err) == codes.Unimplemented || isKeyspaceEndpointError(err)
 }
 
-// isKeyspaceEndpointError reports whether an error from List means that the endpoint is the address of a
-// single keyspace.
+// isKeyspaceEndpointError reports whether an error from the keyspace List RPC means that the endpoint routes
+// to a single non-default keyspace, whose clients may not list keyspaces.
 func isKeyspaceEndpointError(err error) bool {
 	s := status.Convert(err)
 	return s.Code() == codes.PermissionDenied && strings.HasSuffix(s.Message(), "is for the default keyspace only")
 }
 
-// isKeyspaceEndpoint reports whether the member's endpoint is the address of a single keyspace. It returns an
-// error if that cannot be determined.
+// isKeyspaceEndpoint reports whether the member's endpoint routes to a single non-default keyspace. It
+// returns an error if that cannot be determined.
 func (s *sourceMember) isKeyspaceEndpoint(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberStatusTimeout)
 	defer cancel()

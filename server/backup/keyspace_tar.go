@@ -21,12 +21,12 @@ import (
 // The non-default keyspaces of a backup are stored in one tar file. Each keyspace has two entries, in this
 // order:
 //
-//	KEYSPACE/keyspace.json   a keyspaceEntry
+//	KEYSPACE/keyspace.json   a keyspaceTarEntry in JSON
 //	KEYSPACE/snapshot.db     its snapshot, in the format that "metastore keyspace import" accepts
 const (
 	keyspaceInfoFile     = "keyspace.json"
 	maxKeyspaceInfoBytes = 16 << 20
-	// tarOverheadBytes is an upper bound for the tar headers of both entries.
+	// tarOverheadBytes is an upper bound for the size of the tar headers of one keyspace's two files.
 	tarOverheadBytes = 8 << 10
 )
 
@@ -89,7 +89,7 @@ func extractSelectedKeyspaces(ctx context.Context, s destination.Store, m *Manif
 		done <- err
 	}()
 	readErr := readObject(ctx, s, m, m.keyspacesObject(), keys, w)
-	_ = w.Close() // never fails
+	_ = w.Close() // this call never returns an error
 	if err = <-done; readErr != nil {
 		err = readErr
 	}

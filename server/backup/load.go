@@ -31,15 +31,16 @@ type LoadOptions struct {
 	BackupName string
 	Source     destination.Location
 	Codec      CodecOptions
-	// IsEtcdSnapshot and ExpectedClusterID have the same meaning as in RestoreOptions.
-	IsEtcdSnapshot    bool
+	// IsEtcdSnapshot means that BackupName is a raw snapshot file from etcd or MetaStore, without a manifest.
+	IsEtcdSnapshot bool
+	// ExpectedClusterID, if not empty, is the hexadecimal ID of the cluster that the backup must belong to.
 	ExpectedClusterID string
-	// SourceKeyspace selects the keyspace in the backup. If it is empty, the backup's only keyspace is used, or
-	// else the keyspace named by the first DNS label of the endpoint.
+	// SourceKeyspace is the keyspace to read from the backup. If it is empty and the backup has several
+	// keyspaces, the first DNS label of the endpoint is used as the keyspace name.
 	SourceKeyspace string
 	// RecoveryTarget, if set, means that BackupName is a change archive, and selects the recovery point.
 	RecoveryTarget pitr.RecoveryTarget
-	// Connection must point at the address of the keyspace to be replaced.
+	// Connection must use endpoints that route to the keyspace whose contents are replaced.
 	Connection ClusterConnection
 	// ScratchDir is the directory for temporary files. It defaults to the system's temporary directory.
 	ScratchDir string
@@ -90,7 +91,7 @@ func (l *keyspaceLoader) load(ctx context.Context) (*RestoreResult, error) {
 	if err := l.sourceStore.CheckAccess(ctx, false); err != nil {
 		return nil, err
 	}
-	client, err := l.connect(ctx) // detect a wrong address or password before a long download
+	client, err := l.connect(ctx) // connect first, to detect a wrong address or password before a long download
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +154,8 @@ func (l *keyspaceLoader) prepareSnapshot(ctx context.Context) (string, error) {
 	return file, checkSnapshotMatchesManifest(l.manifest, file)
 }
 
-// snapshotFromArchive is the equivalent of prepareSnapshot for a change archive.
+// snapshotFromArchive replays a change archive up to the recovery target, writes the keyspace to a snapshot
+// file, and returns the file's path.
 func (l *keyspaceLoader) snapshotFromArchive(ctx context.Context) (string, error) {
 	g := pitr.NewRecoveryQuery(l.opts.RecoveryTarget, cmp.Or(l.opts.SourceKeyspace, l.keyspaceNameFromEndpoint()), true)
 	if l.opts.SourceKeyspace == "" {
@@ -179,8 +181,8 @@ func (l *keyspaceLoader) sourceKeyspaceName() string {
 	return l.keyspaceNameFromEndpoint()
 }
 
-// keyspaceNameFromEndpoint returns the first DNS label of the endpoint, which is the keyspace name in a keyspace's
-// address.
+// keyspaceNameFromEndpoint returns the first DNS label of the endpoint. Clients reach a keyspace at
+// NAME.DOMAIN, so that label is the keyspace's name.
 func (l *keyspaceLoader) keyspaceNameFromEndpoint() string {
 	u, err := url.Parse(l.opts.Connection.Endpoints[0])
 	if err != nil {
@@ -213,8 +215,9 @@ func (l *keyspaceLoader) extractKeyspace(ctx context.Context, name string) (stri
 // maxKeyspaceNamesInError limits the number of keyspace names in an error message.
 const maxKeyspaceNamesInError = 10
 
-// extendedConnectTimeout is the connection timeout for the second attempt. The DNS name of a new keyspace may
-// not resolve yet, and a failed restore has to be recreated manually.
+// extendedConnectTimeout is the timeout for the second attempt to connect to the keyspace. It is long because
+// the DNS name of a new keyspace may not resolve yet, and because the user would have to recreate a failed
+// restore manually.
 const extendedConnectTimeout = 30 * time.Second
 
 // connect returns a client for one of the members. If none responds in time, it retries once with a longer
@@ -251,7 +254,7 @@ func (l *keyspaceLoader) replaceKeyspaceContents(ctx context.Context, file strin
 	if err != nil {
 		return nil, failure.WrapSnapshotFileError(err)
 	}
-	defer func() { _ = f.Close() }() // read-only
+	defer func() { _ = f.Close() }() // a close error is harmless after only reading
 	info, err := f.Stat()
 	if err != nil {
 		return nil, failure.WrapSnapshotFileError(err)
@@ -260,7 +263,7 @@ func (l *keyspaceLoader) replaceKeyspaceContents(ctx context.Context, file strin
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = client.Close() }() // the upload has finished or failed
+	defer func() { _ = client.Close() }() // the upload is over, so a close error does not matter
 	done, err := l.uploadSnapshotWithRetry(ctx, metastorepb.NewKeyspacesClient(client.ActiveConnection()), f, !etcdsnap.SizeImpliesHashTrailer(info.Size()))
 	if err != nil {
 		return nil, failure.Errorf(importFailureReason(err), "replace the contents of the keyspace: %w", err)
@@ -312,8 +315,8 @@ func importFailureReason(err error) failure.Reason {
 // uploadChunkBytes is the amount of file data in each import request.
 const uploadChunkBytes = 64 << 10
 
-// UploadSnapshot streams a snapshot file to the Import RPC, which imports or restores a keyspace. first is the first
-// request of the stream and carries the options.
+// UploadSnapshot streams a snapshot file to the Import RPC, which imports or restores a keyspace. The
+// argument first carries the import options, and is sent as the stream's first request.
 func UploadSnapshot(ctx context.Context, s metastorepb.KeyspacesClient, file io.Reader, first *metastorepb.KeyspaceImportRequest) (*metastorepb.KeyspaceImportResponse, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // abort the stream on error, so that a partial file is not accepted as complete

@@ -50,28 +50,31 @@ type Manifest struct {
 	CreatedAt     time.Time `json:"createdAt"`
 	ClusterID     string    `json:"clusterID"`
 	MemberID      string    `json:"memberID"`
-	// MetaStoreVersion is the MetaStore version of the source member, or empty for etcd. EtcdVersion is the etcd API
-	// version.
+	// MetaStoreVersion is the MetaStore version of the source member, or empty if the member runs etcd.
 	MetaStoreVersion string `json:"version"`
-	EtcdVersion      string `json:"etcdVersion"`
-	Revision         int64  `json:"revision"`
+	// EtcdVersion is the etcd API version of the source member.
+	EtcdVersion string `json:"etcdVersion"`
+	Revision    int64  `json:"revision"`
 	// CompactRevision is 0 if the keyspace was never compacted.
 	CompactRevision int64  `json:"compactRevision"`
 	RaftIndex       uint64 `json:"raftIndex"`
 	RaftTerm        uint64 `json:"raftTerm"`
-	// KeyCount is the number of keys at Revision, and KVHash is the result of HashKV at Revision. Both are 0
-	// if a compaction happened before the member could compute them.
-	KeyCount int64  `json:"keys"`
-	KVHash   uint32 `json:"hash"`
-	// SnapshotBytes is the size of the database including its trailing SHA-256. StoredBytes is the size after
-	// compression and encryption.
-	SnapshotBytes  int64  `json:"snapshotBytes"`
+	// KeyCount is the number of keys at Revision. It is 0 if a compaction happened before the member could
+	// count them.
+	KeyCount int64 `json:"keys"`
+	// KVHash is the result of HashKV at Revision. It is 0 if a compaction happened before the member could compute
+	// it.
+	KVHash uint32 `json:"hash"`
+	// SnapshotBytes is the size of the snapshot's database, including its trailing SHA-256.
+	SnapshotBytes int64 `json:"snapshotBytes"`
+	// StoredBytes is the size of the snapshot after compression and encryption.
 	StoredBytes    int64  `json:"storedBytes"`
 	SnapshotSHA256 string `json:"snapshotSHA256"`
 	StoredSHA256   string `json:"storedSHA256"`
-	// Compression is "zstd" or "none". Encryption is "age" or empty.
+	// Compression is "zstd" or "none".
 	Compression string `json:"compression"`
-	Encryption  string `json:"encryption"`
+	// Encryption is "age", or empty if the backup is not encrypted.
+	Encryption string `json:"encryption"`
 	// VerificationMethod is "checksum", "restore-test" or empty.
 	VerificationMethod string `json:"verified"`
 	// KeyspacesTar describes the non-default keyspaces. It is the zero value if there are none.
@@ -86,8 +89,9 @@ type Manifest struct {
 // KeyspacesTarInfo describes the tar file that holds the non-default keyspaces.
 type KeyspacesTarInfo struct {
 	KeyspaceCount int `json:"count"`
-	// TarBytes is the size of the tar file. StoredBytes is the size after compression and encryption.
-	TarBytes     int64  `json:"archiveBytes"`
+	// TarBytes is the size of the tar file before compression and encryption.
+	TarBytes int64 `json:"archiveBytes"`
+	// StoredBytes is the size of the tar file after compression and encryption.
 	StoredBytes  int64  `json:"storedBytes"`
 	TarSHA256    string `json:"archiveSHA256"`
 	StoredSHA256 string `json:"storedSHA256"`
@@ -121,7 +125,7 @@ func (m *Manifest) dataObjects() []backupObject {
 	return []backupObject{m.snapshotObject(), m.keyspacesObject()}
 }
 
-// withAttemptSuffix appends the attempt ID, if there is one, to a file name.
+// withAttemptSuffix appends the manifest's AttemptID, if there is one, to a file name.
 func (m *Manifest) withAttemptSuffix(file string) string {
 	if m.AttemptID == "" {
 		return file
@@ -129,8 +133,8 @@ func (m *Manifest) withAttemptSuffix(file string) string {
 	return file + "-" + m.AttemptID
 }
 
-// objectName returns the name of a file at the destination, including the attempt ID and the codec
-// extensions.
+// objectName returns the name of a backup's file at the destination, including the AttemptID suffix and the
+// .zst and .age extensions where they apply.
 func (m *Manifest) objectName(file string) string {
 	file = m.withAttemptSuffix(file)
 	if m.Compression == CompressionZstd {
@@ -182,7 +186,7 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if m.AttemptID != "" && !attemptIDPattern.MatchString(m.AttemptID) {
 		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid attempt ID %q", manifestFile, m.AttemptID)
 	}
-	if !clusterIDPattern.MatchString(m.ClusterID) { // the ID becomes part of a file name
+	if !clusterIDPattern.MatchString(m.ClusterID) { // the cluster ID is later used in a file name
 		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid cluster ID %q", manifestFile, m.ClusterID)
 	}
 	if m.FormatVersion != m.minFormatVersion() || m.Compression != CompressionZstd && m.Compression != CompressionNone || m.Encryption != "" && m.Encryption != EncryptionAge {

@@ -76,7 +76,8 @@ type sourceMember struct {
 	client           *clientv3.Client
 	status           *pb.StatusResponse
 	metaStoreVersion string
-	// caughtUpRemoteAddr identifies the connection on which waitUntilCaughtUp succeeded. It is empty if waitUntilCaughtUp was skipped.
+	// caughtUpRemoteAddr is the remote address of the connection on which waitUntilCaughtUp confirmed that
+	// the member is up to date. It is empty if that check was skipped.
 	caughtUpRemoteAddr string
 }
 
@@ -100,8 +101,9 @@ type memberSelector struct {
 	connection      ClusterConnection
 	tls             *tls.Config
 	logger          *slog.Logger
-	failedEndpoints map[string]bool // endpoints that failed since the last backoff
-	// allowLeaderless is set once the only endpoint has been accepted despite having no leader.
+	failedEndpoints map[string]bool // endpoints that recently failed, and are skipped until the next backoff
+	// allowLeaderless is set once the selector has decided to back up a member that has no leader, which it
+	// does only if that member is the only endpoint.
 	allowLeaderless bool
 	// memberTimeout limits how long a member may take to accept a connection, and to return its status.
 	memberTimeout time.Duration
@@ -188,8 +190,8 @@ func corruptAlarmMatcher(member uint64) func(string) bool {
 // selectForSnapshot selects the member to take a snapshot from. The caller must close the member's client.
 //
 // A member without a leader may lack acknowledged writes. It is accepted only if it is the only endpoint,
-// which is how users back up the last surviving member. The address of a keyspace is never accepted without a
-// leader, because it may route to a different member on each connection.
+// which is how users back up the last surviving member. An endpoint that routes to a non-default keyspace is
+// never accepted without a leader, because it may reach a different member on each connection.
 func (c *memberSelector) selectForSnapshot(ctx context.Context) (*sourceMember, error) {
 	for begin := time.Now(); ; {
 		s, err := c.selectWithRetry(ctx)
@@ -212,15 +214,15 @@ func (c *memberSelector) selectForSnapshot(ctx context.Context) (*sourceMember, 
 				"to back up one member anyway, pass only that member in --endpoints")
 			return nil, errors.Join(err, s.client.Close())
 		}
-		_ = s.client.Close() // the selection is repeated
+		_ = s.client.Close() // the next iteration connects again
 		if err := c.backOffAndResetFailures(ctx); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// selectWithRetry selects the best member. If no other member is available, it backs off and retries the
-// members that failed earlier.
+// selectWithRetry selects the best member among those that have not failed recently. If none of them is
+// available, it backs off and tries all members again.
 func (c *memberSelector) selectWithRetry(ctx context.Context) (*sourceMember, error) {
 	s, err := c.selectBest(ctx)
 	if err == nil || len(c.failedEndpoints) == 0 {
@@ -263,7 +265,7 @@ func (c *memberSelector) selectBest(ctx context.Context) (*sourceMember, error) 
 			best, s = s, best
 		}
 		if s != nil {
-			_ = s.client.Close() // another member was selected
+			_ = s.client.Close() // this member was not selected, so its client is not needed
 		}
 	}
 	if best == nil {
@@ -313,12 +315,12 @@ func isAccessDenied(err error) bool {
 // waitUntilCaughtUp waits until the member has applied all writes that were acknowledged before the call.
 func (s *sourceMember) waitUntilCaughtUp(ctx context.Context) error {
 	if s.status.Leader == 0 {
-		return nil // selectForSnapshot accepted a member without a leader
+		return nil // a member without a leader cannot catch up, and selectForSnapshot has accepted that
 	}
 	ctx, cancel := context.WithTimeout(ctx, memberStatusTimeout)
 	defer cancel()
 	var remote peer.Peer
-	_, err := clientv3.RetryKVClient(s.client).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, grpc.Peer(&remote)) // a linearizable read
+	_, err := clientv3.RetryKVClient(s.client).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, grpc.Peer(&remote)) // a linearizable read waits until the member has caught up
 	if err != nil {
 		return fmt.Errorf("the member failed to catch up with the cluster: %w", err)
 	}
@@ -326,11 +328,12 @@ func (s *sourceMember) waitUntilCaughtUp(ctx context.Context) error {
 	return nil
 }
 
-// openSnapshotStream starts receiving the member's snapshot. If ctx is canceled, reads fail with the cancellation
-// cause.
+// openSnapshotStream starts receiving the member's snapshot. If ctx is canceled, reads fail with the
+// cancellation cause.
 //
-// An endpoint can route to several members, as a keyspace's address does. The snapshot must therefore use the
-// same connection as waitUntilCaughtUp; after a reconnect, it could come from a member that is behind.
+// One endpoint can route to several members, as a keyspace's DNS name does. The snapshot must therefore use
+// the connection on which waitUntilCaughtUp succeeded; after a reconnect, it could come from a member that is
+// behind.
 func (s *sourceMember) openSnapshotStream(ctx context.Context, file string) (*snapshotStream, error) {
 	stream, err := pb.NewMaintenanceClient(s.client.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{})
 	if err != nil {
@@ -355,10 +358,11 @@ func (s *sourceMember) openSnapshotStream(ctx context.Context, file string) (*sn
 // errCompactedDuringSnapshot indicates that a compaction happened after the member created its snapshot.
 var errCompactedDuringSnapshot = errors.New("the member compacted its history during the snapshot")
 
-// fetchHashAndKeyCount returns the member's HashKV and key count at a revision. It returns errCompactedDuringSnapshot if the
-// member's compact revision is no longer compactRev.
+// fetchHashAndKeyCount returns the member's HashKV and key count at a revision. It returns
+// errCompactedDuringSnapshot if the member's compact revision is no longer compactRev.
 func (s *sourceMember) fetchHashAndKeyCount(ctx context.Context, rev, compactRev int64) (hash uint32, keys int64, err error) {
-	// clientv3's HashKV would open a new connection, possibly to a member that lacks the revision.
+	// Call HashKV on the existing connection. clientv3's own HashKV method would open a new one, possibly to
+	// a member that lacks the revision.
 	h, err := clientv3.RetryMaintenanceClient(s.client, s.client.ActiveConnection()).HashKV(ctx, &pb.HashKVRequest{Revision: rev})
 	if err == nil && max(h.CompactRevision, 0) != compactRev {
 		err = errCompactedDuringSnapshot

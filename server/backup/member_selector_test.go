@@ -85,7 +85,7 @@ func (l *laggingMember) serve(t *testing.T) (endpoint string) {
 	if l.keyspaces != nil {
 		metastorepb.RegisterKeyspacesServer(s, l.keyspaces)
 	}
-	go func() { _ = s.Serve(listener) }() // returns when Stop is called
+	go func() { _ = s.Serve(listener) }() // Serve returns when Stop is called
 	t.Cleanup(s.Stop)
 	return "http://" + listener.Addr().String()
 }
@@ -146,7 +146,7 @@ func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = first.Close()
-	<-again // the client has noticed the loss
+	<-again // wait until the client has noticed the lost connection
 	if _, err := s.openSnapshotStream(t.Context(), filepath.Join(t.TempDir(), "snapshot")); err == nil || !strings.Contains(err.Error(), "the connection was lost before the snapshot started") {
 		t.Errorf("the snapshot of a member that lags behind: %v", err)
 	}

@@ -67,7 +67,7 @@ func TestNoSpace(t *testing.T) {
 	endpoint, client := startMember(t, 200)
 	o := takeOptions(t, endpoint, "b", t.TempDir())
 	o.ScratchDir = mountSmallFS(t, "24")
-	o.Connection.Endpoints = []string{(&relay{to: client, omitHeader: true}).serve(t)} // only a snapshot without metadata is spooled
+	o.Connection.Endpoints = []string{(&relay{to: client, omitHeader: true}).serve(t)} // only a snapshot without metadata is copied to the scratch directory
 	_, err := Take(t.Context(), o)
 	wantReason(t, "a full scratch folder", err, failure.NoSpace)
 	o.Connection.Endpoints = []string{endpoint}

@@ -13,7 +13,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// nameLockFilePrefix, followed by a cluster ID, is the file name of a name lock.
+// nameLockFilePrefix, followed by a cluster ID, is the file name of a name lock. A cluster writes that file
+// to reserve a backup's name while it takes the backup.
 const nameLockFilePrefix = "taking-"
 
 // acquireNameLock reserves the backup's name, so that two clusters that use the same name concurrently do not
@@ -39,13 +40,13 @@ func (t *backupWriter) acquireNameLock(ctx context.Context) error {
 		return err
 	}
 	t.nameLockPath = path.Join(t.opts.BackupName, nameLockFilePrefix+t.manifest.ClusterID)
-	if t.previousNameLockContent, err = t.readNameLock(ctx); err != nil { // read the lock directly: the listing may be stale
+	if t.previousNameLockContent, err = t.readNameLock(ctx); err != nil { // read the lock by name, because the listing may be stale
 		return err
 	}
 	t.requestsMayBeInFlight = t.previousNameLockContent != ""
 	var own fileOwnership
 	own.addNamesFromMarkerFile(t.previousNameLockContent)
-	next := own // keep the old reservations, in case this process is killed before it deletes those files
+	next := own // keep the old lock's file names, in case this process dies before deleting those files
 	if t.requestsMayBeInFlight || len(earlier) > 0 {
 		t.manifest.AttemptID = id
 	} else {
@@ -82,8 +83,9 @@ func (t *backupWriter) writeNameLock(ctx context.Context) error {
 	return t.dest.Put(ctx, t.nameLockPath, bytes.NewReader([]byte(t.nameLockContent)), maxManifestBytes)
 }
 
-// freeSpaceForNameLock deletes the files of earlier attempts when the destination is too full to write the name
-// lock. It deletes their lock first, so that an earlier process that is still running notices and aborts.
+// freeSpaceForNameLock deletes the files of earlier attempts at this backup when the destination is too full
+// to store even the lock file. It deletes the existing lock file first, so that an earlier process that is
+// still running notices and aborts.
 func (t *backupWriter) freeSpaceForNameLock(ctx context.Context, earlier []string, own fileOwnership) error {
 	if err := t.checkNoNameConflict(earlier); err != nil {
 		return err
@@ -95,7 +97,8 @@ func (t *backupWriter) freeSpaceForNameLock(ctx context.Context, earlier []strin
 	return t.deleteEarlierAttempts(ctx, earlier, own)
 }
 
-// checkNoNameConflict returns an error if files contains a manifest or another cluster's name lock.
+// checkNoNameConflict returns an error if the backup's name is already in use: files contains a manifest or
+// another cluster's lock file.
 func (t *backupWriter) checkNoNameConflict(files []string) error {
 	for _, file := range files {
 		if file == manifestFile {
@@ -115,9 +118,9 @@ func (t *backupWriter) readNameLock(ctx context.Context) (string, error) {
 	return readMarkerFile(ctx, t.dest, t.nameLockPath)
 }
 
-// holdsNameLock reports whether this process may continue, given the content of the name lock. It may continue if
-// it wrote that content, or if that is the content it tried to replace: some object stores refuse to
-// overwrite an object, or return the old version for a while.
+// holdsNameLock reports whether this process still holds the lock on the backup's name, given the lock file's
+// content. The content must be what this process wrote, or what it tried to overwrite. The latter is accepted
+// because some object stores refuse to overwrite an object, or return the old version for a while.
 func (t *backupWriter) holdsNameLock(content string) bool {
 	return content == t.nameLockContent || content != "" && content == t.previousNameLockContent
 }
@@ -135,8 +138,8 @@ func (t *backupWriter) checkNameLockHeld(ctx context.Context) error {
 	return failure.Errorf(failure.Failed, "aborting because another process has started to take or delete backup %q in %s", t.opts.BackupName, t.dest)
 }
 
-// checkBeforePublish is called just before an object becomes visible. In addition to checking the lock, it
-// fails if a complete backup exists, whose objects must not be overwritten.
+// checkBeforePublish is called just before an uploaded object becomes visible. It fails if this process has
+// lost the lock on the backup's name, or if a complete backup exists, whose objects must not be overwritten.
 func (t *backupWriter) checkBeforePublish(ctx context.Context) error {
 	if err := t.checkNameLockHeld(ctx); err != nil {
 		return err
@@ -148,8 +151,9 @@ func (t *backupWriter) checkBeforePublish(ctx context.Context) error {
 	return nil
 }
 
-// writeChecksumFile records the SHA-256 of an object whose name has no attempt ID, before the object becomes
-// visible. A later cleanup uses it to tell the object from a user's file of the same name; see fileOwnership.
+// writeChecksumFile records an object's SHA-256 in a separate file, before the object becomes visible. A
+// later cleanup uses that file to tell the object from a user's file of the same name; see fileOwnership. An
+// object whose name contains a random attempt ID needs no such proof, and is skipped.
 func (t *backupWriter) writeChecksumFile(ctx context.Context, object, sha256 string) error {
 	receipt := path.Join(t.opts.BackupName, checksumFilePrefix+sha256)
 	if t.manifest.AttemptID != "" || slices.Contains(t.checksumFileNames, receipt) {
@@ -176,8 +180,9 @@ func (g *eofCheckingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// releaseNameLock deletes the name lock, unless a later deletion still needs the lock to identify files left
-// by an earlier process.
+// releaseNameLock deletes the lock file that reserves the backup's name. It keeps the lock if an earlier
+// process has left files that only the lock identifies as MetaStore's, so that they can still be deleted
+// later.
 func (t *backupWriter) releaseNameLock(ctx context.Context) error {
 	if t.nameLockPath == "" {
 		return nil
@@ -197,8 +202,8 @@ func (t *backupWriter) releaseNameLock(ctx context.Context) error {
 	return t.dest.Delete(ctx, t.nameLockPath)
 }
 
-// checkNameLockOwner returns an error unless an incomplete backup has a name lock of the given cluster, and of no
-// other cluster.
+// checkNameLockOwner returns an error unless an incomplete backup belongs to the given cluster: it must have
+// a lock file of that cluster, and none of another cluster.
 func checkNameLockOwner(locks []string, clusterID string) error {
 	if len(locks) == 0 {
 		return failure.Errorf(failure.WrongCluster, "cannot determine which cluster wrote these files: there is neither a manifest nor a name lock")

@@ -166,8 +166,8 @@ func TestSecondProcessIsFaster(t *testing.T) {
 	}
 }
 
-// As above, but the first process continues when the second has only replaced the snapshot. The first process
-// must neither write a manifest for that snapshot nor delete it.
+// Two processes of one cluster take the same backup, and the first continues when the second has only
+// replaced the snapshot. The first process must neither write a manifest for that snapshot nor delete it.
 func TestSecondProcessStillRunning(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := startMember(t, 10)
@@ -201,7 +201,7 @@ func TestSecondProcessStillRunning(t *testing.T) {
 	}
 }
 
-// Two clusters share a directory, because older operators did not give each backup its own.
+// Two clusters share a backup directory, because older operators did not give each backup its own directory.
 func TestDeletionOfAnotherClustersBackup(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := startMember(t, 10)

@@ -76,7 +76,7 @@ func newDigestReader(r io.Reader) *digestReader { return &digestReader{r: r, has
 
 func (d *digestReader) Read(b []byte) (int, error) {
 	n, err := d.r.Read(b)
-	d.hasher.Write(b[:n]) // never fails
+	d.hasher.Write(b[:n]) // this call never returns an error
 	d.bytesRead += int64(n)
 	return n, err
 }
@@ -87,8 +87,8 @@ const (
 	copyBufferCount = 4
 )
 
-// copyTo copies the remaining data to w, while a separate goroutine hashes the chunks already written.
-// Multiple buffers keep the two from waiting for each other after every chunk.
+// copyTo copies the remaining data to w, while a separate goroutine hashes the chunks already written. It
+// uses several buffers, so that copying and hashing do not wait for each other after every chunk.
 func (d *digestReader) copyTo(w io.Writer) error {
 	written, spare := make(chan []byte, copyBufferCount), make(chan []byte, copyBufferCount)
 	for range copyBufferCount {
@@ -98,7 +98,7 @@ func (d *digestReader) copyTo(w io.Writer) error {
 	go func() {
 		defer close(hashed)
 		for b := range written {
-			d.hasher.Write(b) // never fails
+			d.hasher.Write(b) // this call never returns an error
 			spare <- b[:copyChunkBytes]
 		}
 	}()
@@ -174,7 +174,7 @@ func readObject(ctx context.Context, s destination.Store, m *Manifest, o backupO
 	if err != nil {
 		return err
 	}
-	defer func() { _ = r.Close() }() // read-only
+	defer func() { _ = r.Close() }() // a close error is harmless after only reading
 	source := destination.NewErrRecordingReader(ctx, r)
 	stored := newDigestReader(source)
 	target := &errRecordingWriter{w: w}
@@ -216,7 +216,7 @@ func openObject(ctx context.Context, s destination.Store, m *Manifest, o backupO
 		return nil, err
 	}
 	if size != o.storedBytes {
-		_ = r.Close() // nothing was read
+		_ = r.Close() // the object was only opened, so a close error is harmless
 		return nil, failure.Errorf(failure.Corrupt, "%s has %d bytes, but the manifest lists %d", o.name, size, o.storedBytes)
 	}
 	return r, nil
@@ -227,7 +227,7 @@ func decodeObjectTo(stored io.Reader, m *Manifest, o backupObject, keys []age.Id
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = r.Close() }() // only releases the decoder
+	defer func() { _ = r.Close() }() // Close only releases the decoder, so its error does not matter
 	// Reading one byte more than the manifest lists is enough to detect excess data.
 	plain := newDigestReader(io.LimitReader(r, o.plainBytes+1))
 	return plain, plain.copyTo(w)

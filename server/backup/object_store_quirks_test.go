@@ -19,7 +19,7 @@ type immutableStore struct{ destination.Store }
 
 func (p immutableStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
 	if exists, _, err := p.Open(ctx, name); err == nil {
-		_ = exists.Close() // nothing was read
+		_ = exists.Close() // the object was only opened, so a close error is harmless
 		return failure.Errorf(failure.AccessDenied, "%s is protected", name)
 	}
 	return p.Store.Put(ctx, name, r, maxBytes)
@@ -70,7 +70,7 @@ func TestNameLockCannotBeOverwritten(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = claim.Close() // nothing was read
+		_ = claim.Close() // the object was only opened, so a close error is harmless
 		if _, err := next.run(t.Context()); err != nil {
 			t.Errorf("%s: %v", what, err)
 			continue
@@ -79,7 +79,7 @@ func TestNameLockCannotBeOverwritten(t *testing.T) {
 	}
 }
 
-// A process that started after one deletion must still notice the next deletion.
+// A backup process that started after one deletion of the backup must still notice a second deletion.
 func TestDeletionsDiffer(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := startMember(t, 10)
@@ -167,7 +167,7 @@ type fullStore struct {
 
 func (f fullStore) Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error {
 	if exists, _, err := f.Open(ctx, f.by); err == nil {
-		_ = exists.Close() // nothing was read
+		_ = exists.Close() // the object was only opened, so a close error is harmless
 		return failure.Errorf(failure.DestinationFull, "no room for %s", name)
 	}
 	return f.Store.Put(ctx, name, r, maxBytes)

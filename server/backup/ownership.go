@@ -17,29 +17,29 @@ import (
 // fileOwnership records which files in a backup's directory were written by MetaStore, and so may be deleted.
 // The directory may also contain a user's files, which are often called snapshot.db too.
 //
-// The information comes from the manifest and from marker files, which are the name locks and commit markers.
-// A marker file is text:
+// The information comes from the manifest and from two kinds of marker files: name locks, which reserve the
+// backup's name, and commit markers, which announce the manifest. A marker file is text:
 //
 //	CLUSTER ID     or "deleted ID"; ID is random and identifies the process
 //	snapshot.db.zst
-//	...            the reserved names, one per line
+//	...            the reserved file names, one per line
 //
-// Only an attempt that finds the directory empty reserves names. Every other attempt includes its ID in its
-// file names, so that they cannot collide with existing files.
+// Only a backup attempt that finds the directory empty reserves file names. Every other attempt includes its
+// random ID in its file names, so that they cannot collide with existing files.
 //
-// A reservation covers incomplete uploads but not a complete object, because a user may store a file with
-// that name after a failed backup. Before such an object becomes visible, its attempt therefore writes a
-// checksum file named checksum-SHA256. A deletion knows the sizes from the manifest, and adds NAME=SIZE lines
-// to its marker file instead.
+// A reserved name proves ownership of an incomplete upload, but not of a complete object, because a user may
+// store a file with that name after a failed backup. Before such an object becomes visible, the attempt
+// therefore also writes a file named checksum-SHA256. Deleting a complete backup needs no such file: it takes
+// the sizes from the manifest, and adds NAME=SIZE lines to its marker file.
 type fileOwnership struct {
 	// hasManifestOrMarker is true if the directory contains a manifest, a name lock or a commit marker.
 	// Otherwise MetaStore owns none of its files.
 	hasManifestOrMarker bool
-	// reservedNames holds the file names without an attempt ID that the manifest, a name lock or a commit
-	// marker lists.
+	// reservedNames holds the file names that the manifest or a marker file lists as reserved for the backup.
+	// Names with a random attempt ID are unique and need no reservation.
 	reservedNames []string
-	// confirmedObjectNames lists the complete objects without an attempt ID that MetaStore is known to have
-	// written; see confirmReservedObjects.
+	// confirmedObjectNames lists the complete objects with a reserved name that are proven to be MetaStore's
+	// rather than a user's; see confirmReservedObjects.
 	confirmedObjectNames []string
 }
 
@@ -51,22 +51,23 @@ var (
 	checksumFilePattern    = regexp.MustCompile(`^` + checksumFilePrefix + `[0-9a-f]{64}$`)
 	markerFirstLinePattern = regexp.MustCompile(`^(?:[0-9a-f]{1,16}|deleted) [A-Z2-7]{26}$`)
 	nameLockFilePattern    = regexp.MustCompile(`^` + nameLockFilePrefix + `[0-9a-f]{1,16}$`)
-	// attemptFilePattern matches the files of an attempt, other than its name lock and the manifest.
+	// attemptFilePattern matches the snapshot, the keyspace tar file and the commit marker of a backup. It
+	// captures the attempt ID in the file name, if there is one.
 	attemptFilePattern = regexp.MustCompile(`^(?:snapshot\.db|keyspaces\.tar|completing)(?:-([A-Z2-7]{26}))?(?:\.zst)?(?:\.age)?$`)
-	// tempFileSuffixPattern matches the suffix of a destination's temporary files, but not the shorter suffixes that
-	// split(1) creates.
+	// tempFileSuffixPattern matches the ".part-DIGITS" suffix of a destination's temporary files. It requires
+	// five digits, so that it does not match the files that a user created with split(1).
 	tempFileSuffixPattern = regexp.MustCompile(regexp.QuoteMeta(destination.TempFileInfix) + `[0-9]{5,}$`)
 )
 
-// legacyReservedNames lists the file names that a name lock or commit marker from an older version reserves
-// implicitly. Those versions wrote only the first line of such a file.
+// legacyReservedNames lists the file names that are assumed to be reserved by a marker file (a name lock or
+// commit marker) from an older version. Those versions did not list the reserved names in the file.
 var legacyReservedNames = []string{
 	snapshotFile, snapshotFile + ".zst", snapshotFile + ".age", snapshotFile + ".zst.age",
 	keyspacesFile, keyspacesFile + ".zst", keyspacesFile + ".age", keyspacesFile + ".zst.age", commitMarkerFile,
 }
 
-// readFileOwnership reads the name locks and commit markers among a backup's files. It also returns the file
-// names of the name locks.
+// readFileOwnership determines which of a backup's files MetaStore wrote, by reading the marker files (name
+// locks and commit markers) among them. It also returns the file names of the name locks.
 func readFileOwnership(ctx context.Context, s destination.Store, name string, files []string) (own fileOwnership, locks []string, err error) {
 	for _, file := range files {
 		isLock := nameLockFilePattern.MatchString(file)
@@ -115,7 +116,8 @@ func (o *fileOwnership) addNamesFromMarkerFile(content string) bool {
 	return true
 }
 
-// reserveNames sets hasManifestOrMarker and adds the base names of the given paths to reservedNames.
+// reserveNames records the base names of the given paths as reserved for the backup, and notes that the
+// directory has a manifest or marker file.
 func (o *fileOwnership) reserveNames(names ...string) {
 	o.hasManifestOrMarker = true
 	for _, name := range names {
@@ -125,8 +127,8 @@ func (o *fileOwnership) reserveNames(names ...string) {
 	}
 }
 
-// confirmReservedObjects adds to confirmedObjectNames the files with a reserved name whose size or SHA-256
-// matches what MetaStore recorded for them.
+// confirmReservedObjects checks each file with a reserved name against the size or SHA-256 that MetaStore
+// recorded for it, and adds the matching ones to confirmedObjectNames.
 func (o *fileOwnership) confirmReservedObjects(ctx context.Context, s destination.Store, name string, files []string) error {
 	for _, file := range files {
 		if _, ok := o.attemptIDForFile(file); ok || !slices.Contains(o.reservedNames, file) {
@@ -159,7 +161,8 @@ func formatNameSizeLine(name string, sizeBytes int64) string {
 	return fmt.Sprintf("%s=%d", name, sizeBytes)
 }
 
-// buildMarkerContent returns the content of a new name lock or commit marker that carries over reservedNames.
+// buildMarkerContent returns the content of a new marker file (a name lock or commit marker) that lists all
+// file names reserved so far.
 func (o *fileOwnership) buildMarkerContent(owner, id string) string {
 	return owner + " " + id + "\n" + strings.Join(o.reservedNames, "\n") + "\n"
 }
@@ -178,8 +181,9 @@ func (o *fileOwnership) attemptIDForFile(file string) (attempt string, ok bool) 
 	return m[1], m[1] != "" || slices.Contains(o.confirmedObjectNames, file)
 }
 
-// ownsFile reports whether a file is known to have been written by MetaStore. It returns false for a complete
-// name lock or manifest, which the caller deletes last.
+// ownsFile reports whether a file is known to have been written by MetaStore. It returns false for the
+// manifest and the lock files, which the caller deletes separately at the end, but true for their temporary
+// files.
 func (o *fileOwnership) ownsFile(file string) bool {
 	if complete := tempFileSuffixPattern.ReplaceAllString(file, ""); complete != file && (complete == manifestFile || nameLockFilePattern.MatchString(complete)) {
 		return o.hasManifestOrMarker

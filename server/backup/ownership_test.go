@@ -118,8 +118,8 @@ func TestUserManifestIsKept(t *testing.T) {
 	intact("the refusals")
 }
 
-// Name locks from older versions list no names, and do not prove ownership of complete objects without an
-// attempt ID.
+// The name locks of older versions list no file names. Such a lock does not prove that MetaStore wrote a
+// complete object, unless the object's name contains an attempt ID.
 func TestLeftoversOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := startMember(t, 5)
@@ -141,8 +141,9 @@ func TestLeftoversOfEarlierVersion(t *testing.T) {
 	}
 }
 
-// The proof of ownership outlives the files it covers: in an interrupted deletion, with or without permission
-// to write a name lock, and in a backup that did not delete the files of an earlier attempt.
+// The files that prove MetaStore's ownership of a backup's objects are deleted after those objects. This
+// holds for an interrupted deletion, with or without permission to write a name lock, and for a backup that
+// did not delete the files of an earlier attempt.
 func TestProofIsDeletedLast(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := startMember(t, 5)

@@ -84,7 +84,7 @@ func TestClockThatWasBehind(t *testing.T) {
 
 func TestBusyMemberIsPolledSooner(t *testing.T) {
 	t.Parallel()
-	const momentPause, freshBytes = time.Second, 512 << 10 // as in package pitr
+	const momentPause, freshBytes = time.Second, 512 << 10 // these values match maxPollInterval and targetBytesPerPoll in package pitr
 	f := startArchivedMember(t)
 	f.nextPoint()
 	for _, c := range []struct {
@@ -155,7 +155,7 @@ func TestDeletedChangesAreAGap(t *testing.T) {
 
 func TestSegmentDeletedWhileArchiverStopped(t *testing.T) {
 	t.Parallel()
-	for gone := range 2 { // the base snapshot, and a later segment
+	for gone := range 2 { // delete the base snapshot in one run, and a later segment in the other
 		f := startArchivedMember(t)
 		for range 3 {
 			f.put("old")

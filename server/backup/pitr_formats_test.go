@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/backup/pitr"
 )
 
-// The formats of a change archive.
+// These constants are the format versions of a change archive.
 const flatFormat, segmentFormat = 1, 2
 
 // goldenArchives holds a change archive of each format, written by the first version that supported it.
@@ -32,7 +32,7 @@ func writeGoldenArchive(t *testing.T) {
 	f := startArchiver(t, archiverOptions(goldenArchives[segmentFormat], ClusterConnection{Endpoints: []string{endpoint}}))
 	f.flushedPoint()
 	must(t)(client.Delete(t.Context(), "k0"))
-	f.ForceCheckpoint(2) // a pack with a checkpoint, and a recent segment
+	f.ForceCheckpoint(2) // write a pack with a checkpoint, followed by an unpacked segment
 	f.flushedPoint()
 	must(t)(a.Txn(t.Context()).Then(clientv3.OpPut("x", "1"), clientv3.OpPut("y", "2")).Commit())
 	f.flushedPoint()

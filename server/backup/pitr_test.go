@@ -75,7 +75,7 @@ func TestEachPointIsRestored(t *testing.T) {
 		want[f.nextPoint()] = keys
 		if r.IntN(2) == 0 {
 			must(t)(nil, f.Flush(t.Context()))
-			if r.IntN(2) == 0 && i < 8 { // members hold back compaction for only a few archivers
+			if r.IntN(2) == 0 && i < 8 { // limit the restarts: members delay compaction for only a few archivers
 				f.start(o)
 			}
 		}
@@ -192,9 +192,9 @@ func TestGap(t *testing.T) {
 	must(t)(client.Delete(t.Context(), "k0"))
 	put, err := client.Put(t.Context(), "k1", "new")
 	must(t)(nil, err)
-	f.nextPoint() // so that the member holds back no compaction
+	f.nextPoint() // catch up, so that the member does not delay the compaction for the archiver
 	must(t)(client.Compact(t.Context(), put.Header.Revision))
-	must(t)(client.Defragment(t.Context(), endpoint)) // waits for the compaction to finish
+	must(t)(client.Defragment(t.Context(), endpoint)) // Defragment waits for the compaction to finish
 
 	f.clock = f.clock.Add(time.Hour - time.Minute)
 	f.start(o)

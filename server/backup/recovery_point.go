@@ -53,7 +53,8 @@ func addChangeArchiveHint(ctx context.Context, s destination.Store, name string,
 	return err
 }
 
-// replayedRecoveryPoint is the contents of a recovery point, ready to be written as snapshot files.
+// replayedRecoveryPoint holds the contents of the keyspaces at a recovery point, ready to be written as
+// snapshot files.
 type replayedRecoveryPoint struct {
 	*pitr.ReplayedContents
 	// manifest describes the recovery point as if it were a backup.
@@ -76,7 +77,8 @@ func replayArchive(ctx context.Context, a pitr.Archive, g pitr.RecoveryQuery, cl
 	return r, nil
 }
 
-// snapshotRowOverheadBytes is the approximate size of a row in a snapshot, excluding its key and value.
+// snapshotRowOverheadBytes is the approximate space that a key-value pair takes in a snapshot, in addition to
+// the key and value themselves.
 const snapshotRowOverheadBytes = 48
 
 // fillManifest sets the revision, key count and estimated sizes in the manifest.
@@ -127,18 +129,19 @@ func (r *replayedRecoveryPoint) writeSnapshots(ctx context.Context, file, dir st
 	return others, nil
 }
 
-// replayGCPercent keeps the peak memory of a point-in-time restore close to that of a regular restore. During
-// a replay, the heap consists of a few large buffers without pointers, so garbage collection is cheap.
+// replayGCPercent is the GOGC value while a change archive is replayed. It keeps the peak memory of a
+// point-in-time restore close to that of a regular restore. The additional garbage collections are cheap,
+// because the heap then consists of a few large buffers without pointers.
 const replayGCPercent = 50
 
 // extractRecoveryPoint replays a change archive to a recovery point, and writes the same snapshot files that a backup
 // of that point would contain.
 func extractRecoveryPoint(ctx context.Context, a pitr.Archive, g pitr.RecoveryQuery, clusterID, file, dir string, logger *slog.Logger) (done *RestoreResult, others []keyspaceTarEntry, err error) {
-	if old := debug.SetGCPercent(replayGCPercent); old != replayGCPercent { // if calls overlap, only the first restores the setting
+	if old := debug.SetGCPercent(replayGCPercent); old != replayGCPercent { // of overlapping calls, only the first restores the old value
 		defer debug.SetGCPercent(old)
 	}
-	// The caller next builds a data directory, partly outside the Go heap. Release the replay's memory first,
-	// so that the two peaks do not add up.
+	// The caller builds a data directory next, which also uses memory outside the Go heap. Return the
+	// replay's memory to the OS first, so that the two peaks do not add up.
 	defer debug.FreeOSMemory()
 	r, err := replayArchive(ctx, a, g, clusterID, changefeed.ReplayerOptions{TempDir: filepath.Dir(file)}, logger)
 	if err != nil {

@@ -30,14 +30,14 @@ type RestoreOptions struct {
 	// ExpectedClusterID, if not empty, is the hexadecimal ID of the cluster that the backup must belong to.
 	ExpectedClusterID string
 	// RecoveryTarget, if set, means that BackupName is a change archive, and selects the recovery point.
+	RecoveryTarget pitr.RecoveryTarget
 	// TargetRevisionKeyspace is the keyspace that RecoveryTarget.Revision refers to; empty means the default
 	// keyspace.
-	RecoveryTarget         pitr.RecoveryTarget
 	TargetRevisionKeyspace string
 	// MemberConfig is the configuration of the restored member, including its initial cluster, storage engine and
 	// data directory.
 	MemberConfig config.Config
-	// BumpRevision, if not 0, is added to the current revision, and all earlier revisions are marked as
+	// RevisionBump, if not 0, is added to the current revision, and all earlier revisions are marked as
 	// compacted.
 	RevisionBump uint64
 	// MaxFeatureLevel caps the feature level of the restored cluster; see storage.RestoreOptions.
@@ -77,7 +77,8 @@ type restorer struct {
 	sourceStore destination.Store
 	dirSwap     *dataDirSwap
 	args        restoreArgs
-	// snapshotFingerprint identifies a raw snapshot file. It is set when the file is opened.
+	// snapshotFingerprint identifies the raw snapshot file being restored, so that a repeated restore can
+	// detect that the file was replaced. It is set when the file is opened.
 	snapshotFingerprint string
 	// extractedKeyspaces lists the non-default keyspaces, whose snapshots are in the work directory.
 	extractedKeyspaces []keyspaceTarEntry
@@ -224,7 +225,7 @@ func (r *restorer) fetchRawSnapshot(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = source.Close() }() // read-only
+	defer func() { _ = source.Close() }() // a close error is harmless after only reading
 	r.snapshotFingerprint = snapshotFingerprint(source, size)
 	if err := checkFreeSpace(r.dirSwap.parentDir(), restoreSpaceBytes(size)); err != nil {
 		return "", err

@@ -32,21 +32,23 @@ const (
 // restoreRecord identifies the restore that created a data directory.
 type restoreRecord struct {
 	RestoreID string `json:"once"`
-	// ReplacedDataDir reports that the restore replaced an existing data directory.
+	// ReplacedDataDir is true if the restore replaced an existing data directory.
 	ReplacedDataDir bool          `json:"replaced"`
 	Result          RestoreResult `json:"restored"`
-	// Args is nil in records written by older versions.
+	// Args holds the arguments of the restore. It is nil in records written by older versions.
 	Args restoreArgs `json:"request,omitempty"`
-	// SnapshotFingerprint identifies a raw snapshot file. It is empty in records written by older versions.
+	// SnapshotFingerprint identifies the raw snapshot file that was restored, if any. It is empty in records
+	// written by older versions.
 	SnapshotFingerprint string `json:"fingerprint,omitempty"`
-	// InitialCounters describes the default keyspace at the time of the restore, for mayHaveClientWrites. It is nil in
-	// records written by older versions.
+	// InitialCounters holds the default keyspace's auth state and lease count right after the restore. An
+	// undo compares them with the current values to detect client writes. It is nil in records written by
+	// older versions.
 	InitialCounters *etcdsnap.AuthAndLeaseSummary `json:"counters,omitempty"`
 }
 
 // restoreArgs holds the arguments that determine the result of a restore, keyed by their command-line names.
-// A missing argument equals an empty one, so any argument added later must be empty by default. Credentials
-// are excluded, because they may be rotated between two attempts.
+// A missing argument compares equal to an empty one, so an argument that a future version adds must be empty
+// by default. Credentials are excluded, because they may be rotated between two attempts.
 type restoreArgs map[string]string
 
 func newRestoreArgs(o RestoreOptions, from destination.Store) restoreArgs {
@@ -92,8 +94,8 @@ func (s *restoreRecord) describeChangedArgs(o RestoreOptions, requested restoreA
 	if first == nil {
 		first = s.inferLegacyArgs(o, requested)
 	}
-	// On a retry, the operator passes the resolved recovery point instead of the original target. Treat the
-	// two as equal.
+	// When the operator retries a restore, it passes the exact recovery point that the first attempt found,
+	// instead of the user's original target. That does not count as a changed argument.
 	if m := s.Result.RecoveryPoint; m != nil && m.Time.Equal(o.RecoveryTarget.Time) {
 		if o.RecoveryTarget.Revision == m.Revision || o.RecoveryTarget.Revision == 0 && first["--until-revision"] == "" {
 			first["--until"], first["--until-revision"] = requested["--until"], requested["--until-revision"]
@@ -112,15 +114,16 @@ func (s *restoreRecord) describeChangedArgs(o RestoreOptions, requested restoreA
 	return all
 }
 
-// inferLegacyArgs reconstructs the arguments of a restore by an older version from its result. Arguments that the
-// result does not contradict are copied from requested, so that a restore can be retried after an upgrade.
+// inferLegacyArgs reconstructs the arguments of a restore that an older version ran, because those versions
+// recorded only the result. Where the result does not contradict a requested argument, the requested value is
+// assumed, so that a restore can be retried after an upgrade.
 func (s *restoreRecord) inferLegacyArgs(o RestoreOptions, requested restoreArgs) restoreArgs {
 	first, m, until := maps.Clone(requested), s.Result.Manifest, s.Result.RecoveryPoint
 	first["--etcd-snapshot"] = strconv.FormatBool(m == nil)
 	if m == nil {
 		return first
 	}
-	if path.Dir(m.Name) != requested["NAME"] { // the name may omit the ID; see findManifest
+	if path.Dir(m.Name) != requested["NAME"] { // NAME may omit the last path element; see findManifest
 		first["NAME"] = m.Name
 	}
 	first["--bump-revision"] = strconv.FormatInt(s.Result.Revision-max(m.Revision, 1), 10)

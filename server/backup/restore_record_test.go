@@ -53,8 +53,8 @@ func TestRestoreRecordDifferences(t *testing.T) {
 	at := current.Result.RecoveryPoint.Time
 	for _, c := range []struct {
 		change func(*RestoreOptions)
-		// differs is the argument that should be reported. legacy means that a record from an older version
-		// also detects the difference.
+		// differs is the argument that should be reported as changed. legacy is true if the change is also
+		// detected with a restore record from an older version.
 		differs string
 		legacy  bool
 	}{

@@ -53,7 +53,7 @@ func (r *restorer) wasSourceReplaced(ctx context.Context, first *restoreRecord) 
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = source.Close() }() // read-only
+	defer func() { _ = source.Close() }() // a close error is harmless after only reading
 	return snapshotFingerprint(source, size) != first.SnapshotFingerprint, nil
 }
 
@@ -62,7 +62,7 @@ func (r *restorer) wasSourceReplaced(ctx context.Context, first *restoreRecord) 
 func snapshotFingerprint(source io.Reader, size int64) string {
 	tail, n := make([]byte, sha256.Size), 0
 	if at, ok := source.(io.ReaderAt); ok {
-		n, _ = at.ReadAt(tail, max(size-sha256.Size, 0)) // the restore itself reports an unreadable file
+		n, _ = at.ReadAt(tail, max(size-sha256.Size, 0)) // ignore the error: the restore reports it when it reads the file
 	}
 	return fmt.Sprintf("%d:%x", size, tail[:n])
 }

@@ -24,7 +24,7 @@ func TestOnceWithReplacedSource(t *testing.T) {
 		if err := os.RemoveAll(filepath.Join(dest, "b")); err != nil {
 			t.Fatal(err)
 		}
-		k.mustRestore() // the source is no longer needed
+		k.mustRestore() // a repeated restore succeeds without its source
 		if _, err := client.Put(t.Context(), "later", "x"); err != nil {
 			t.Fatal(err)
 		}

@@ -19,8 +19,8 @@ import (
 // snapshotMetadataHeader is the gRPC header in which a MetaStore member sends the metadata of a snapshot.
 const snapshotMetadataHeader = "metastore-snapshot"
 
-// snapshotStream reads a snapshot while a member sends it, so that a backup needs no local disk space unless
-// the snapshot is spooled.
+// snapshotStream reads a snapshot while a member sends it. A backup therefore needs no local disk space,
+// unless the snapshot is first copied to a file with spoolToFile.
 type snapshotStream struct {
 	etcdsnap.SnapshotMetadata
 	// sizeBytes is the total size of the snapshot: the database plus its SHA-256.
@@ -29,10 +29,10 @@ type snapshotStream struct {
 	receiveChunk chunkReceiver
 	// unreadData is the unconsumed part of the last chunk.
 	unreadData []byte
-	// remainingBytes is the number of database bytes not yet received. hasher hashes the bytes received so
-	// far.
+	// remainingBytes is the number of database bytes not yet received.
 	remainingBytes int64
-	hasher         hash.Hash
+	// hasher hashes the database bytes received so far.
+	hasher hash.Hash
 	// trailerSHA256 is the checksum that the member sends after the database.
 	trailerSHA256 []byte
 	// spoolFile is a local copy of the snapshot, or nil if the snapshot is streamed.
@@ -42,17 +42,18 @@ type snapshotStream struct {
 // chunkReceiver returns the next chunk of a snapshot and the number of database bytes that follow it.
 type chunkReceiver func() (part []byte, remaining uint64, err error)
 
-// sourceMemberError marks an error caused by the source member. It passes through Store.Put without being
-// attributed to the destination, and a retry with another member may succeed.
+// sourceMemberError marks an error as caused by the member being backed up, so a retry with another member
+// may succeed. The type lets the caller recognize the error after Store.Put has returned it, instead of
+// blaming the destination.
 type sourceMemberError struct{ error }
 
 func (m sourceMemberError) Unwrap() error { return m.error }
 
 var errIncompleteSnapshot = errors.New("the member sent an incomplete snapshot")
 
-// receiveSnapshot returns after the first chunk has arrived. etcd and older MetaStore versions send no
-// snapshot metadata, so their snapshots are first spooled to the named file and inspected there. The caller
-// must close the result.
+// receiveSnapshot returns a stream of a member's snapshot once the first chunk has arrived. etcd and older
+// MetaStore versions send no snapshot metadata, so their snapshots are first copied to the named file, and
+// the metadata is read from there. The caller must close the result.
 func receiveSnapshot(header func() (metadata.MD, error), receive chunkReceiver, file string) (*snapshotStream, error) {
 	part, remaining, err := receive()
 	if errors.Is(err, io.EOF) {
@@ -88,7 +89,7 @@ func (in *snapshotStream) addChunk(part []byte) error {
 	in.unreadData = part
 	n := min(int64(len(part)), in.remainingBytes)
 	in.remainingBytes -= n
-	in.hasher.Write(part[:n]) // never fails
+	in.hasher.Write(part[:n]) // this call never returns an error
 	in.trailerSHA256 = append(in.trailerSHA256, part[n:]...)
 	if len(in.trailerSHA256) > sha256.Size {
 		return errors.New("the member sent more data than the announced snapshot size")
@@ -145,7 +146,7 @@ func (in *snapshotStream) spoolToFile(name string) error {
 	return nil
 }
 
-// close deletes the spool file, if there is one.
+// close deletes the temporary local copy of the snapshot, if there is one.
 func (in *snapshotStream) close() error {
 	if in.spoolFile == nil {
 		return nil

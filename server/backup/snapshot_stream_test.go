@@ -126,7 +126,7 @@ func (r *relay) serve(t *testing.T) (endpoint string) {
 	pb.RegisterKVServer(s, relayedKV{relay: r})
 	pb.RegisterMaintenanceServer(s, r)
 	metastorepb.RegisterKeyspacesServer(s, r)
-	go func() { _ = s.Serve(listener) }() // returns when Stop is called
+	go func() { _ = s.Serve(listener) }() // Serve returns when Stop is called
 	t.Cleanup(s.Stop)
 	return "http://" + listener.Addr().String()
 }
@@ -198,7 +198,7 @@ func TestInterruptedSnapshotIsNoBackup(t *testing.T) {
 				o := takeOptions(t, r.serve(t), "b", dest)
 				_, err := Take(t.Context(), o)
 				wantReason(t, "the only member fails", err, failure.Unreachable)
-				if left := listDir(t, dest); len(left) > 0 { // see backupWriter.deleteIncompleteBackup
+				if left := listDir(t, dest); len(left) > 0 { // deleteIncompleteBackup may keep the name lock
 					if left = listDir(t, filepath.Join(dest, "b")); what == "snapshot" || len(left) != 1 || !strings.HasPrefix(left[0], nameLockFilePrefix) {
 						t.Errorf("it leaves %v", left)
 					}
@@ -285,7 +285,7 @@ func TestCompactionBeforeTheHash(t *testing.T) {
 		k.dest = hookStore{Store: k.dest, before: func(name string) {
 			if strings.HasPrefix(path.Base(name), snapshotFile) {
 				tries++
-				if exists := listDir(t, filepath.Join(dest, "b")); len(exists) != 1 { // the name lock
+				if exists := listDir(t, filepath.Join(dest, "b")); len(exists) != 1 { // only the name lock should exist
 					t.Errorf("try %d finds %v", tries, exists)
 				}
 			}

@@ -28,16 +28,16 @@ type TakeOptions struct {
 	// VerificationMethod is VerifyByChecksum, VerifyByRestoreTest or empty.
 	VerificationMethod string
 	// ScratchDir is the directory for temporary files. It defaults to the system's temporary directory. A
-	// restore test needs twice the snapshot size there. The backup itself needs the snapshot size only if the
-	// member does not send snapshotMetadataHeader, which is the case for etcd.
+	// restore test needs free space for twice the snapshot size there. The backup itself needs space for one
+	// snapshot only if the member sends no snapshot metadata, as is the case with etcd.
 	ScratchDir string
 	// ExpectedClusterID, if not empty, is the hexadecimal ID that the cluster must have.
 	ExpectedClusterID string
 	Logger            *slog.Logger
 }
 
-// maxCompactionRetries limits how often a snapshot is retaken because a compaction happened before the member
-// returned the hash. After that, the backup is stored without a hash.
+// maxCompactionRetries limits how often a snapshot is retaken because the member compacted its history before
+// it could compute the snapshot's HashKV. After that, the backup is stored without a hash.
 const maxCompactionRetries = 2
 
 // Take takes a backup. If a backup with the same name exists, Take fails with AlreadyExists. It then also
@@ -73,9 +73,10 @@ func (t *backupWriter) run(ctx context.Context) (*Manifest, error) {
 	return nil, err
 }
 
-// checkBackupAbsent returns an error if a backup with this name already exists. Like Take, it then also returns
-// the manifest. If one of that backup's objects is missing or the destination does not respond, the reason is
-// not AlreadyExists, because a later attempt may find the backup complete.
+// checkBackupAbsent returns an AlreadyExists error if a backup with this name exists. Like Take, it then also
+// returns that backup's manifest. If one of the backup's objects is missing or the destination does not
+// respond, the error has a different reason, so that the caller retries and may then find the backup
+// complete.
 func (t *backupWriter) checkBackupAbsent(ctx context.Context) (*Manifest, error) {
 	m, err := readManifest(ctx, t.dest, t.opts.BackupName, "")
 	switch failure.ReasonOf(err) {
@@ -106,16 +107,18 @@ type backupWriter struct {
 	ageIdentities []age.Identity
 	scratch       *scratchDir
 	manifest      Manifest
-	// nameLockPath is the object name of the name lock, or empty before the lock is acquired. nameLockContent is what
-	// this process writes to the lock. previousNameLockContent is what an earlier process wrote, or empty.
+	// nameLockPath is the object name of the lock file that reserves the backup's name, or empty before the
+	// lock is acquired. nameLockContent is what this process writes to that file. previousNameLockContent is
+	// what an earlier process had written to it, or empty.
 	nameLockPath, nameLockContent, previousNameLockContent string
-	// publishedObjectNames lists the objects without an attempt ID that this process may have made visible.
-	// checksumFileNames lists the files that record their SHA-256; see writeChecksumFile.
+	// publishedObjectNames lists the objects that this process may have made visible under a name without a
+	// random attempt ID. checksumFileNames lists the files that record those objects' SHA-256, which proves
+	// that they are not a user's files; see writeChecksumFile.
 	publishedObjectNames, checksumFileNames []string
 	// uploadStarted is set once the destination may contain an incomplete backup.
 	uploadStarted bool
-	// spoolBeforeUpload is set after a member failed during an upload, and for destinations whose uploads must not
-	// stall. See spoolIfNeeded.
+	// spoolBeforeUpload makes the backup copy each snapshot to a local file before uploading it. It is set
+	// after a member has failed during an upload, and for destinations whose uploads must not stall.
 	spoolBeforeUpload bool
 	// requestsMayBeInFlight is set when a put or delete request from this or an earlier process may still
 	// reach the destination.
@@ -220,14 +223,14 @@ func (t *backupWriter) handleMemberFailure(ctx context.Context, s *sourceMember,
 	return nil
 }
 
-// takeSnapshotFrom uploads one member's snapshot and fills in the manifest. A failure.Error means that retrying with
-// another member would not help. If needsHash is true, takeSnapshotFrom returns errCompactedDuringSnapshot when the member can no
-// longer compute the snapshot's hash.
+// takeSnapshotFrom uploads one member's snapshot and fills in the manifest. If it returns a failure.Error,
+// retrying with another member would not help. If needsHash is true and a compaction keeps the member from
+// computing the snapshot's HashKV, it returns errCompactedDuringSnapshot.
 func (t *backupWriter) takeSnapshotFrom(ctx context.Context, s *sourceMember, needsHash bool) (err error) {
 	if err := t.checkMemberClusterID(s); err != nil {
 		return err
 	}
-	if t.nameLockPath == "" { // lock before the member creates the snapshot, because the destination may be slow
+	if t.nameLockPath == "" { // lock first, so that the member does not hold a snapshot while a slow destination responds
 		t.manifest.ClusterID = s.clusterID()
 		if err := t.acquireNameLock(ctx); err != nil {
 			return err
@@ -251,21 +254,22 @@ func (t *backupWriter) takeSnapshotFrom(ctx context.Context, s *sourceMember, ne
 	t.manifest.RaftIndex, t.manifest.RaftTerm = in.RaftIndex, in.RaftTerm
 	h := t.startHashKV(receiving, s, needsHash, stop)
 	if err = t.spoolIfNeeded(in, file); err == nil && in.spoolFile != nil {
-		err = h.wait() // wait now: a hash failure could not abort an upload from the spool file
+		err = h.wait() // wait for the hash first: its failure could not abort an upload from a local file
 	}
 	var o backupObject
 	if err == nil {
 		o, err = t.uploadObject(ctx, snapshotFile, &eofCheckingReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
 	}
 	stop(nil)
-	_ = h.wait() // an error was already reported above
+	_ = h.wait() // any error from the hash request has been handled above
 	t.manifest.KVHash, t.manifest.KeyCount = h.hash, h.keyCount
 	t.manifest.SnapshotBytes, t.manifest.SnapshotSHA256, t.manifest.StoredBytes, t.manifest.StoredSHA256 = o.plainBytes, o.plainSHA256, o.storedBytes, o.storedSHA256
 	return err
 }
 
-// spoolIfNeeded copies the snapshot to a local file if spoolBeforeUpload is set, which lets the member release its
-// read view sooner. It does nothing if there is not enough free space for the file.
+// spoolIfNeeded copies the snapshot to a local file if spoolBeforeUpload is set, so that the member does not
+// have to keep its snapshot open during a slow upload. It does nothing if there is not enough free space for
+// the file.
 func (t *backupWriter) spoolIfNeeded(in *snapshotStream, file string) error {
 	if !t.spoolBeforeUpload || in.spoolFile != nil || checkFreeSpace(t.scratch.path, in.sizeBytes) != nil {
 		return nil
@@ -282,8 +286,9 @@ type hashKVResult struct {
 	err      error
 }
 
-// startHashKV requests the hash concurrently with the snapshot, because the revision may be compacted by the
-// time the snapshot is finished. An error cancels the snapshot immediately.
+// startHashKV requests the member's HashKV and key count while the snapshot is still being received, because
+// the revision may be compacted by the time the snapshot is finished. If the request fails, it calls stop to
+// cancel the snapshot.
 func (t *backupWriter) startHashKV(ctx context.Context, s *sourceMember, needed bool, stop context.CancelCauseFunc) *hashKVResult {
 	h, rev, compactRev := &hashKVResult{done: make(chan struct{})}, t.manifest.Revision, t.manifest.CompactRevision
 	go func() {
@@ -300,7 +305,8 @@ func (t *backupWriter) startHashKV(ctx context.Context, s *sourceMember, needed 
 	return h
 }
 
-// wait blocks until the result is available, and returns a failure as a sourceMemberError.
+// wait blocks until the hash request has finished. It returns the request's error, if any, as a
+// sourceMemberError.
 func (h *hashKVResult) wait() error {
 	<-h.done
 	if h.err != nil {
@@ -330,12 +336,13 @@ func inspectSnapshot(file string, check etcdsnap.HashCheck) (c etcdsnap.Snapshot
 	return c, errors.Join(err, f.Close())
 }
 
-// uploadObject compresses, encrypts and uploads the contents of r, which must not exceed maxBytes. It calls stop
-// when it has finished reading; stop must unblock any Read of r that is waiting for a member.
+// uploadObject compresses, encrypts and uploads the contents of r, which must not exceed maxBytes. It calls
+// the stop function before it returns. That function must unblock any Read of r that is still waiting for a
+// member.
 func (t *backupWriter) uploadObject(ctx context.Context, file string, r io.Reader, maxBytes int64, stop func()) (backupObject, error) {
 	plain := newDigestReader(r)
 	encoded := newEncodingReader(plain, t.opts.Codec.Compression, t.ageRecipients)
-	defer func() { _ = encoded.Close() }() // Put has consumed the pipe or failed
+	defer func() { _ = encoded.Close() }() // Put has already read the pipe to the end or failed
 	defer stop()
 	stored := newDigestReader(encoded)
 	t.uploadStarted = true

@@ -73,7 +73,7 @@ func startMultiTenantCluster(t *testing.T, engine string, members int) *multiTen
 		if n == nil {
 			t.FailNow()
 		}
-		t.Cleanup(func() { _ = n.Stop(context.Background()) }) // a test may have stopped it
+		t.Cleanup(func() { _ = n.Stop(context.Background()) }) // the test may already have stopped the member
 		select {
 		case <-n.Ready():
 		case <-time.After(time.Minute):

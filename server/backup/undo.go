@@ -87,7 +87,7 @@ func (s *dataDirSwap) moveRestoredDirAside() error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = lock.Close() }() // the lock is released on process exit at the latest
+	defer func() { _ = lock.Close() }() // if Close fails, the lock is released when the process exits
 	return s.renameDir(s.dataDir, s.keptRestoredDir)
 }
 
@@ -133,7 +133,7 @@ func (s *dataDirSwap) describeKeptData() (string, error) {
 		return "", err
 	}
 	advice := "to delete it, run metastore backup finish --data-dir=" + s.dataDir + " --once=" + s.restoreID
-	if !old { // finish refuses to delete the only data
+	if !old { // "backup finish" would refuse to delete the only data directory
 		advice = "there was no data before the restore; delete the directory if it is no longer needed"
 	}
 	return fmt.Sprintf("the restored data is kept in %s (%s) because clients may have written to it; %s", s.keptRestoredDir, humanize.IBytes(uint64(bytes)), advice), nil
@@ -194,7 +194,7 @@ func (s *dataDirSwap) finishRestore() error {
 		}
 	}
 	_, isDir, err := s.listDir(s.discardedDataDir)
-	if isDir && record.ReplacedDataDir && record.Args == nil { // older versions did not mark the directory; see hasPreviousDataDir
+	if isDir && record.ReplacedDataDir && record.Args == nil { // older versions wrote no marker file; see hasPreviousDataDir
 		err = s.createMarkerFile(s.discardedDataDir, s.replacedMarkerName())
 	}
 	if err == nil {
@@ -224,7 +224,7 @@ func mayHaveClientWrites(dir string, record *restoreRecord) bool {
 		return true
 	}
 	for _, k := range r.Keyspaces {
-		if k.Revision > max(k.CompactRevision, 1) { // exact if the restore bumped and compacted the revisions; otherwise errs on the side of keeping the data
+		if k.Revision > max(k.CompactRevision, 1) { // exact after a revision bump, which compacts; otherwise this may keep unmodified data
 			return true
 		}
 	}

@@ -27,11 +27,11 @@ type VerifyOptions struct {
 	// IsEtcdSnapshot means that BackupName is a raw snapshot file from etcd or MetaStore, without a manifest.
 	// It gets the same checks as in a restore.
 	IsEtcdSnapshot bool
-	// These fields apply to VerifyArchive. RecoveryTarget selects the recovery point, and TargetKeyspace is
-	// the keyspace that its revision refers to; empty means the default keyspace. OnlyTargetKeyspace
-	// restricts the check to that keyspace.
-	RecoveryTarget     pitr.RecoveryTarget
-	TargetKeyspace     string
+	// RecoveryTarget selects the recovery point that VerifyArchive verifies.
+	RecoveryTarget pitr.RecoveryTarget
+	// TargetKeyspace is the keyspace that RecoveryTarget.Revision refers to; empty means the default keyspace.
+	TargetKeyspace string
+	// OnlyTargetKeyspace makes VerifyArchive verify the recovery point only for TargetKeyspace.
 	OnlyTargetKeyspace bool
 	// RunRestoreTest restores the backup, starts a temporary member on it, and compares the member's contents
 	// with the manifest.
@@ -126,7 +126,7 @@ func (v *backupVerifier) fetchRawSnapshot(ctx context.Context, name string) (fil
 	if err != nil {
 		return "", 0, err
 	}
-	defer func() { _ = source.Close() }() // read-only
+	defer func() { _ = source.Close() }() // a close error is harmless after only reading
 	if file, ok := v.sourceStore.LocalPath(name); ok {
 		return file, size, nil
 	}
@@ -156,8 +156,8 @@ func (v *backupVerifier) verify(ctx context.Context, method string) error {
 	return err
 }
 
-// verifyChecksums reads the backup and compares its checksums with the manifest. For an encrypted backup
-// without identities, it can only check the stored bytes.
+// verifyChecksums reads the backup and compares its checksums with the manifest. If the backup is encrypted
+// and there are no age identities to decrypt it, only the checksums of the encrypted objects are compared.
 func (v *backupVerifier) verifyChecksums(ctx context.Context) error {
 	m := *v.manifest
 	encrypted := m.Encryption != "" && len(v.ageIdentities) == 0

@@ -44,8 +44,8 @@ func VerifyArchive(ctx context.Context, o VerifyOptions) (*RestoreResult, error)
 	return &RestoreResult{RecoveryWindows: windows}, err
 }
 
-// runRecoveryPointRestoreTest restores a recovery point into the scratch directory, starts a temporary member on it, and
-// checks the key count.
+// runRecoveryPointRestoreTest restores a recovery point into the scratch directory, starts a temporary member on
+// it, and checks the key count.
 func runRecoveryPointRestoreTest(ctx context.Context, a pitr.Archive, o VerifyOptions) (*RestoreResult, error) {
 	scratch, err := newScratchDir(o.ScratchDir)
 	if err != nil {
@@ -62,6 +62,6 @@ func runRecoveryPointRestoreTest(ctx context.Context, a pitr.Archive, o VerifyOp
 	if err != nil {
 		return nil, err
 	}
-	v.manifest.KVHash, v.manifest.VerificationMethod = got.kvHash, VerifyByRestoreTest // the replay renumbers the rows, so there is no earlier hash to compare with
+	v.manifest.KVHash, v.manifest.VerificationMethod = got.kvHash, VerifyByRestoreTest // a replay renumbers the database rows, so there is no earlier hash to compare with
 	return done, v.compareWithManifest(got)
 }

@@ -62,8 +62,8 @@ func Decode(r io.Reader, compression, encryption string, identities []age.Identi
 	if compression != CompressionZstd {
 		return io.NopCloser(r), nil
 	}
-	// Decoding synchronously with a larger window buffer takes less than half the time of the decoder's
-	// concurrent mode.
+	// With these options, the decoder runs synchronously and uses a larger window buffer. That takes less
+	// than half the time of its concurrent mode.
 	z, err := zstd.NewReader(r, zstd.WithDecoderMaxMemory(maxZstdWindowBytes), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(false))
 	if err != nil {
 		return nil, fmt.Errorf("decompress: %w", err)

@@ -27,12 +27,12 @@ const (
 	// are used if the upload would otherwise exceed maxUploadParts.
 	uploadPartBytes = 16 << 20
 	maxUploadParts  = 9_000
-	// maxRequestAttempts is how often a request is sent when the network or the object store fails. maxProbeAttempts
-	// is the limit for the first request, when failing early loses no work.
+	// maxRequestAttempts is how many times a request is sent when the network or the object store fails.
 	maxRequestAttempts = 12
-	maxProbeAttempts   = 4
-	// maxRetryBackoff is the longest delay between two attempts. An object store that is overloaded or
-	// restarting needs about a minute in total.
+	// maxProbeAttempts is the lower attempt limit for the initial access check, where giving up loses no work.
+	maxProbeAttempts = 4
+	// maxRetryBackoff is the longest delay between two attempts of a request. Together, the attempts last
+	// about a minute, which an overloaded or restarting object store needs to recover.
 	maxRetryBackoff = 10 * time.Second
 	// responseHeaderTimeout limits how long the object store may take to start its response.
 	responseHeaderTimeout = time.Minute
@@ -40,18 +40,18 @@ const (
 	conflictRetryDelay = time.Second
 )
 
-func init() { minio.DefaultRetryCap = maxRetryBackoff } // minio has no per-client option for this
+func init() { minio.DefaultRetryCap = maxRetryBackoff } // minio has no per-client option for the maximum backoff
 
 // bucketStore is a Store in an S3-compatible object store.
 type bucketStore struct {
 	name, keyPrefix      string
 	serverSideEncryption encrypt.ServerSide // nil selects the bucket's default encryption
 	transport            *s3Transport
-	// regionClients holds one client per possible region, in the order in which CheckAccess tries them.
-	// activeClient is the first one that succeeded; until CheckAccess has run, it is the last of
-	// regionClients.
+	// regionClients holds one client for each region that the bucket may be in, in the order in which
+	// CheckAccess tries them.
 	regionClients []*regionClient
-	activeClient  atomic.Pointer[regionClient]
+	// activeClient is the client with which CheckAccess succeeded. Until then, it is the last of regionClients.
+	activeClient atomic.Pointer[regionClient]
 }
 
 func newBucketStore(name, prefix string, o S3Options) (b *bucketStore, err error) {
@@ -98,7 +98,7 @@ func (b *bucketStore) CheckAccess(ctx context.Context, _ bool) error {
 			b.activeClient.Store(c)
 			return nil
 		}
-		errs = errors.Join(err, errs) // the last candidate's error determines the reason
+		errs = errors.Join(err, errs) // put the newest error first, so that it determines the failure reason
 	}
 	return errs
 }
@@ -175,7 +175,7 @@ func (b *bucketStore) putManifest(ctx context.Context, name string, r *bytes.Rea
 	if isRejectionStatus(status) {
 		existing, _, openErr := b.Open(ctx, name)
 		if openErr == nil {
-			_ = existing.Close() // nothing was read
+			_ = existing.Close() // the object was only opened, so a close error is harmless
 			return failure.Errorf(failure.AlreadyExists, "%s already exists in %s", b.objectKey(name), b)
 		}
 		if failure.ReasonOf(openErr) != failure.NotFound {
@@ -204,8 +204,9 @@ func isRejectionStatus(status int) bool {
 }
 
 // needsChecksum reports whether an upload of the given size (-1 if unknown) is sent with MD5 checksums.
-// Buckets with object lock require checksums, and every object store supports MD5. Google Cloud Storage
-// receives a stream in a single request, so the checksum of a stream is not known in advance.
+// Buckets with object lock require checksums, and every object store supports MD5. The only exception is a
+// stream of unknown size to Google Cloud Storage: it is sent in a single request, so its checksum is not
+// known in advance.
 func (b *bucketStore) needsChecksum(size int64) bool {
 	return size >= 0 || !b.isGCS()
 }
@@ -224,8 +225,9 @@ func (b *bucketStore) Open(ctx context.Context, name string) (io.ReadCloser, int
 	return d, d.objectInfo.Size, nil
 }
 
-// isObjectMissing reports whether a listing of the parent directory succeeds and lacks the object. If a policy
-// restricts listing to a prefix, Amazon S3 responds to a GET of a missing object with 403 instead of 404.
+// isObjectMissing reports whether a listing of the parent directory succeeds and lacks the object. This check
+// is needed because Amazon S3 responds to a GET of a missing object with 403 instead of 404 if a policy
+// restricts listing to a prefix.
 func (b *bucketStore) isObjectMissing(ctx context.Context, name string) bool {
 	files, err := b.ListBackupFiles(ctx, path.Dir(name))
 	return err == nil && !slices.Contains(files, path.Base(name))
@@ -294,14 +296,14 @@ func (b *bucketStore) wrapError(operation string, err error) error {
 	var certErr *tls.CertificateVerificationError
 	switch {
 	case known:
-	case errors.As(err, &classified): // retrieving credentials failed
+	case errors.As(err, &classified): // the IAM credentials provider has already assigned a reason
 		reason = classified.Reason
 	case response.StatusCode == http.StatusUnauthorized, response.StatusCode == http.StatusForbidden:
 		reason = failure.AccessDenied
 	case response.StatusCode == http.StatusInsufficientStorage:
 		reason = failure.DestinationFull
 	case response.StatusCode == http.StatusConflict, response.StatusCode == http.StatusTooManyRequests, response.StatusCode == http.StatusRequestTimeout:
-		reason = failure.Unreachable // a retry may succeed, and an earlier request may still be in flight
+		reason = failure.Unreachable // these errors are transient, and an earlier request may still take effect
 	case errors.Is(err, context.Canceled):
 		reason = failure.Failed
 	case errors.As(err, &certErr), errors.As(err, &netErr), response.StatusCode >= 500:

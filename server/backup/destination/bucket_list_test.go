@@ -22,7 +22,7 @@ const largestTestPage = 2000
 // entries, and only then drops the delete markers. Keys that contain "deleted" are markers.
 type seaweedListings struct {
 	keys []string
-	// versionsStatus, unless it is 0, is the response to ListObjectVersions.
+	// versionsStatus, unless it is 0, is the HTTP status with which ListObjectVersions fails.
 	versionsStatus int
 }
 

@@ -82,7 +82,8 @@ func TestManifestIsNotReplaced(t *testing.T) {
 	}
 }
 
-// An overloaded object store or a concurrent request does not count as a rejection of the condition.
+// If the object store is overloaded or reports a conflicting request, the manifest upload is retried as a
+// conditional write, not as an unconditional one.
 func TestManifestKeepsItsCondition(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ status, failures int }{{409, 1}, {409, maxProbeAttempts}, {429, maxProbeAttempts}, {500, maxProbeAttempts}, {503, maxProbeAttempts}} {

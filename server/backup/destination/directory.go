@@ -70,8 +70,8 @@ func (f *directoryStore) Put(ctx context.Context, name string, r io.Reader, _ in
 	return f.syncParentDirs(filepath.Dir(target))
 }
 
-// writeTempFile copies r to the temporary file and syncs the file. A read error gets its reason here, so that it
-// is not attributed to the destination.
+// writeTempFile copies r to the temporary file and syncs the file. It attaches a failure reason to an error
+// from reading r, so that the caller does not classify that error as a fault of the destination.
 func (f *directoryStore) writeTempFile(ctx context.Context, part *os.File, r io.Reader) error {
 	source := NewErrRecordingReader(ctx, r)
 	_, err := io.CopyBuffer(&disk.SyncingWriter{File: part}, source, make([]byte, copyBufferBytes))
@@ -165,7 +165,7 @@ func (f *directoryStore) List(ctx context.Context, dir, after string, visit func
 	if err != nil {
 		return wrapDirectoryError("list", err)
 	}
-	defer func() { _ = d.Close() }() // read-only
+	defer func() { _ = d.Close() }() // a close error is harmless after only reading
 	for {
 		entries, err := d.ReadDir(readDirBatchSize)
 		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) { // the directory may have been removed concurrently

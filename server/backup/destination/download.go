@@ -16,8 +16,8 @@ type resumableDownload struct {
 	bucket, key  string
 	objectInfo   minio.ObjectInfo
 	responseBody io.ReadCloser
-	// readOffset is the read position in the object. responseStartOffset is the position at which the current response
-	// started.
+	// readOffset is the read position in the object. responseStartOffset is the position at which the current
+	// HTTP response body started.
 	readOffset, responseStartOffset int64
 }
 
@@ -26,10 +26,10 @@ func startDownload(ctx context.Context, client minio.Core, bucket, key string) (
 	if err != nil {
 		return nil, err
 	}
-	if info.Size < 0 { // a proxy replaced Content-Length with chunked encoding
+	if info.Size < 0 { // the size is unknown if a proxy replaced Content-Length with chunked encoding
 		head, err := client.StatObject(ctx, bucket, key, minio.StatObjectOptions{})
 		if err != nil {
-			_ = body.Close() // nothing was read
+			_ = body.Close() // the object was only opened, so a close error is harmless
 			return nil, err
 		}
 		info.Size = head.Size
@@ -43,7 +43,7 @@ func (d *resumableDownload) Read(p []byte) (int, error) {
 	switch {
 	case err == nil, errors.Is(err, io.EOF), d.ctx.Err() != nil:
 		return n, err
-	case d.readOffset == d.responseStartOffset, d.readOffset >= d.objectInfo.Size: // no progress since the last resume, or nothing left to read
+	case d.readOffset == d.responseStartOffset, d.readOffset >= d.objectInfo.Size: // do not resume if this response delivered nothing or the object is complete
 		return n, err
 	}
 	if resumeErr := d.resume(); resumeErr != nil {
@@ -68,7 +68,7 @@ func (d *resumableDownload) resume() error {
 	if err != nil {
 		return err
 	}
-	_ = d.responseBody.Close() // the old response has already failed
+	_ = d.responseBody.Close() // the old response has already failed, so a close error does not matter
 	d.responseBody, d.responseStartOffset = body, d.readOffset
 	return nil
 }

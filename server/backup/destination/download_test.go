@@ -15,7 +15,7 @@ func TestDownloadRequests(t *testing.T) {
 	modified := time.Unix(1e9, 0).UTC()
 	for _, tc := range []struct {
 		name string
-		// first responds to the first request, if it is not nil.
+		// first, if not nil, handles the first request.
 		first func(http.ResponseWriter)
 		want  string
 	}{

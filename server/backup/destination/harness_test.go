@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "16")       // most tests wait for retries; the command line overrides this
-	minio.DefaultRetryUnit = time.Millisecond // tests count the retries of S3 requests, not their backoff
+	minio.DefaultRetryUnit = time.Millisecond // shorten the backoff: the tests check only the number of S3 retries
 	os.Exit(m.Run())
 }
 

@@ -34,8 +34,8 @@ type S3Options struct {
 	// SSE is the server-side encryption of uploads: "AES256", "aws:kms", or empty for the bucket's
 	// default. SSEKMSKeyID optionally selects the key for "aws:kms".
 	SSE, SSEKMSKeyID string
-	// Static credentials. If they are empty, the pod's IAM role is used; without a role, requests are
-	// anonymous.
+	// AccessKeyID, SecretAccessKey and SessionToken are static credentials. If they are empty, the pod's IAM
+	// role is used; without a role, requests are anonymous.
 	AccessKeyID, SecretAccessKey, SessionToken string
 }
 
@@ -43,8 +43,8 @@ type S3Options struct {
 // name or queries the object store.
 type regionClient struct {
 	region string
-	// probeClient retries less often than client. It sends the first request, when failing early loses no
-	// work.
+	// client sends all requests except the initial access check, which probeClient sends. probeClient retries
+	// less often, because giving up at that stage loses no work.
 	client, probeClient *minio.Client
 }
 

@@ -47,8 +47,8 @@ func TestS3EndpointAndRegion(t *testing.T) {
 		name, environment string
 		o                 S3Options
 		want              string
-		// requests is the number of requests that Check sends: 1 if the region is known, 2 if it is detected,
-		// and 3 after a wrong guess.
+		// requests is the number of requests that CheckAccess sends: 1 if the region is known, 2 if it is
+		// detected, and 3 after a wrong guess.
 		requests int
 	}{
 		{"default", "", S3Options{}, regional, 2},

@@ -11,8 +11,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// File names of a backup. A destination needs to know them to find backups, to write the manifest
-// conditionally, and to find interrupted uploads.
+// These are the file names of a backup. A destination needs to know them to find backups, to write the
+// manifest conditionally, and to find interrupted uploads.
 const (
 	ManifestFile  = "manifest.json"
 	SnapshotFile  = "snapshot.db"
@@ -27,7 +27,7 @@ type Store interface {
 	// because a bucket detects its region and server type here.
 	CheckAccess(ctx context.Context, write bool) error
 	// Put stores the contents of r, which must not exceed maxBytes. The object becomes visible atomically,
-	// and is durable when Put returns nil. An error from r is returned without being attributed to the
+	// and is durable when Put returns nil. An error from reading r is not classified as a fault of the
 	// destination. An object store that supports conditional writes does not overwrite a manifest; Put then
 	// fails with AlreadyExists.
 	Put(ctx context.Context, name string, r io.Reader, maxBytes int64) error
@@ -41,8 +41,9 @@ type Store interface {
 	List(ctx context.Context, dir, after string, visit func(name string, isDir bool) error) error
 	// Delete deletes one object. Deleting a missing object is not an error.
 	Delete(ctx context.Context, name string) error
-	// AbortUploads removes the remains of interrupted uploads that ListBackupFiles does not return. It
-	// affects only the objects of the named backup for which match returns true.
+	// AbortUploads removes the remains of interrupted uploads, such as incomplete multipart uploads, which
+	// ListBackupFiles does not return. It affects only the objects of the named backup for which match
+	// returns true.
 	AbortUploads(ctx context.Context, name string, match func(file string) bool) error
 	// ListBackups calls visit, in name order, for each backup under dir that has a manifest. dir need not
 	// exist; an empty dir means the whole destination.
@@ -98,8 +99,8 @@ func (l Location) Open() (Store, error) {
 	return newBucketStore(u.Host, strings.Trim(u.Path, "/"), l.S3)
 }
 
-// UploadsInSingleRequest reports whether s takes an object in a single request, so that the source of an
-// upload should not stall.
+// UploadsInSingleRequest reports whether s uploads a whole object in one HTTP request, as for Google Cloud
+// Storage. Such a request cannot be retried, so the reader that supplies its data should not stall.
 func UploadsInSingleRequest(s Store) bool {
 	b, ok := s.(*bucketStore)
 	return ok && b.isGCS()

@@ -15,8 +15,8 @@ import (
 // Reason is the machine-readable cause of a failure.
 type Reason string
 
-// The reasons. The value of NoRecoveryPoint differs from its name because released versions report that
-// value.
+// These are the possible failure reasons. The string value of NoRecoveryPoint differs from its name, because
+// released versions already report that value.
 const (
 	InvalidArgument     Reason = "InvalidArgument"
 	Unreachable         Reason = "Unreachable"

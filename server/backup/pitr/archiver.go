@@ -18,31 +18,36 @@ const (
 	// MinFlushInterval and MaxFlushInterval bound ArchiverConfig.FlushInterval. With a longer interval, the
 	// newest recovery point could be 30 seconds or more behind the cluster.
 	MinFlushInterval, MaxFlushInterval = time.Second, 20 * time.Second
-	// maxPollInterval is the longest time between two recovery points. failureRetryDelay is the delay after a
-	// failure.
+	// maxPollInterval is the longest time between two requests for changes, and so between two recovery
+	// points. failureRetryDelay is the delay before a failed request or upload is retried.
 	maxPollInterval, failureRetryDelay = time.Second, time.Second
-	// memberNotReadyDelay is the delay between two requests while the member cannot return all changes yet.
+	// memberNotReadyDelay is the delay before the archiver polls again after a member has responded that it
+	// has more changes but cannot return any yet.
 	memberNotReadyDelay = 100 * time.Millisecond
 	// pollIdleTimeMultiplier limits the load on the member: after a request, the archiver waits this many times as long
 	// as the request took, up to the poll interval.
 	pollIdleTimeMultiplier = 4
-	// targetBytesPerPoll is the amount of new changes at which the archiver polls early. A busy member reads
-	// changes twice as fast while they are still in the CPU cache.
+	// targetBytesPerPoll is the amount of new changes that the archiver aims to fetch per request; under
+	// heavy writes, it polls more often than maxPollInterval. A busy member reads recent changes twice as
+	// fast, because they are still in its CPU cache.
 	targetBytesPerPoll = 512 << 10
-	// segmentUploadTimeout limits the upload of a segment, and finalUploadTimeout the upload of the final segment.
+	// segmentUploadTimeout limits the upload of a segment. finalUploadTimeout limits the last upload, when
+	// the archiver shuts down.
 	segmentUploadTimeout, finalUploadTimeout = 2 * time.Minute, 20 * time.Second
-	// segmentFlushThresholdBytes is the size of the buffered records at which a segment is flushed before the interval has
-	// elapsed.
+	// segmentFlushThresholdBytes is the amount of buffered changes at which the archiver uploads them without
+	// waiting for FlushInterval to elapse.
 	segmentFlushThresholdBytes = 8 << 20
-	// A new base snapshot starts early when a generation exceeds both maxChangesToBaseSizeRatio times the size of
-	// its base snapshot and earlyBaseSnapshotMinBytes. Restore time therefore depends on the data size, not on the
+	// The archiver starts a new base snapshot ahead of schedule when the data archived since the last one
+	// began exceeds both earlyBaseSnapshotMinBytes and maxChangesToBaseSizeRatio times that snapshot's size.
+	// A restore replays all of that data, so this keeps restore time proportional to the data size, not the
 	// write rate.
 	maxChangesToBaseSizeRatio, earlyBaseSnapshotMinBytes = 16, 4 << 30
 )
 
 // ChangeSource is the change feed of a cluster or of one keyspace. Only the goroutine of Archiver.Run calls it.
 type ChangeSource interface {
-	// Read sends one request. A failure carries a failure.Reason, and the archiver retries it.
+	// Read sends one change feed request to a member. An error must carry a failure.Reason; the archiver
+	// retries after any error.
 	Read(context.Context, *metastorepb.ChangesRequest) (*metastorepb.ChangesResponse, error)
 	// Close releases the connection, if there is one.
 	Close()
@@ -57,33 +62,36 @@ type ArchiverConfig struct {
 	// AgeRecipients.
 	Compression   string
 	AgeRecipients []age.Recipient
-	// FlushInterval is the time between two segment uploads, Retention the length of the recovery window, and
-	// BaseSnapshotInterval the time between two base snapshots.
+	// FlushInterval is the time between two uploads of new changes. Retention is how far back the archive
+	// must remain restorable. BaseSnapshotInterval is the time between two base snapshots (full copies of all
+	// keys).
 	FlushInterval, Retention, BaseSnapshotInterval time.Duration
 	Logger                                         *slog.Logger
 }
 
-// archiverProgress is the archiver state that each segment header records, so that the archiver can resume after that
-// segment.
+// archiverProgress is the part of the archiver's state that is saved in the header of every uploaded segment,
+// so that a restarted archiver can resume after that segment.
 type archiverProgress struct {
 	ClusterID uint64 `json:"clusterID,string"`
-	// RestoreDetectedAt is when the archiver last detected that the cluster was restored, or zero if it never
-	// did. DataCreatedUnixMillis is when the cluster first started after it was created or restored, as the
-	// member that was read last reports it.
-	RestoreDetectedAt     time.Time `json:"historyBegan,omitzero"`
-	DataCreatedUnixMillis int64     `json:"dataSince,omitempty"`
-	// TotalCoveredMillis is the total length of the time ranges for which the archive has had recovery points
-	// since its creation. It never decreases, and excludes outages of the archiver and clock jumps.
+	// RestoreDetectedAt is when the archiver last detected that the cluster had been restored, or zero if it
+	// never did.
+	RestoreDetectedAt time.Time `json:"historyBegan,omitzero"`
+	// DataCreatedUnixMillis is when the cluster first started after it was created or restored, according to the
+	// most recent change feed response.
+	DataCreatedUnixMillis int64 `json:"dataSince,omitempty"`
+	// TotalCoveredMillis is how much time the archive has covered with recovery points since its creation. It
+	// never decreases, and excludes outages of the archiver and clock jumps.
 	TotalCoveredMillis int64 `json:"archivedMillis"`
-	// BaseSnapshotStartedAt is when the latest base snapshot started. BaseSnapshotBytes is the size of the records from
-	// then until the base snapshot was complete, or 0 while it is incomplete. BytesSinceBaseStart is the size of
-	// all records since BaseSnapshotStartedAt.
+	// BaseSnapshotStartedAt is when the latest base snapshot (a full copy of all keys) started.
 	BaseSnapshotStartedAt time.Time `json:"roundBegan"`
-	BaseSnapshotBytes     int64     `json:"copyBytes"`
-	BytesSinceBaseStart   int64     `json:"roundBytes"`
-	// NewestPointTime is the time of the newest recovery point, and NewestPointRevision the default
-	// keyspace's revision at that point.
-	NewestPointTime     time.Time `json:"until,omitzero"`
+	// BaseSnapshotBytes is the amount of data archived between the start and the completion of the latest base
+	// snapshot, or 0 while that snapshot is incomplete.
+	BaseSnapshotBytes int64 `json:"copyBytes"`
+	// BytesSinceBaseStart is the amount of data archived since the latest base snapshot started.
+	BytesSinceBaseStart int64 `json:"roundBytes"`
+	// NewestPointTime is the time of the newest recovery point.
+	NewestPointTime time.Time `json:"until,omitzero"`
+	// NewestPointRevision is the default keyspace's revision at the newest recovery point.
 	NewestPointRevision int64     `json:"revision"`
 	GapCount            int64     `json:"gaps"`
 	LastGapAt           time.Time `json:"lastGap,omitzero"`
@@ -103,22 +111,26 @@ type Archiver struct {
 
 	feedCursor changefeed.Cursor
 	archiverProgress
-	// openSegment describes the segment being built, and bufferedRecords holds its records.
-	openSegment     segmentInfo
+	// openSegment describes the segment that is being filled with changes and will be uploaded next.
+	openSegment segmentInfo
+	// bufferedRecords holds the encoded change feed responses that have not been uploaded yet.
 	bufferedRecords []byte
 	// changedKeyspaceOriginalIDs is the set of keyspaces that appear in bufferedRecords. A keyspace is
 	// identified by the ID that it was created with, which never changes.
 	changedKeyspaceOriginalIDs map[uint32]bool
-	// pendingPack collects the segments that were uploaded since the last pack.
+	// pendingPack collects recently uploaded small segments, which will be merged into one object (a pack).
 	pendingPack segmentPack
-	// bytesSinceCheckpoint is the total size of the segments uploaded since the last checkpoint.
+	// bytesSinceCheckpoint is the total size of the segments uploaded since the last checkpoint, a record
+	// that lists the change feed positions of all keyspaces.
 	bytesSinceCheckpoint int
-	// lastRecordAt is the time of the last record. flushDeadline is when the open segment must be flushed.
+	// lastRecordAt is the timestamp of the last recorded change feed response. flushDeadline is when the
+	// buffered records must be uploaded.
 	lastRecordAt, flushDeadline time.Time
 	writeRate                   writeRateEstimator
-	// pruneRequestCh wakes the pruning goroutine. replacedSegmentsCh sends it the segments that a pack has
-	// replaced, for deletion.
-	pruneRequestCh     chan struct{}
+	// pruneRequestCh wakes the goroutine that deletes expired data from the archive.
+	pruneRequestCh chan struct{}
+	// replacedSegmentsCh passes small segments to the pruning goroutine for deletion, after they have been merged
+	// into a larger object.
 	replacedSegmentsCh chan []segmentInfo
 
 	mu               sync.Mutex
@@ -138,7 +150,7 @@ func NewArchiver(c ArchiverConfig) *Archiver {
 // or the destination are retried indefinitely.
 func (a *Archiver) Run(ctx context.Context) error {
 	if err := a.retryUntilSuccess(ctx, a.resumeFromArchive); err != nil {
-		return nil // canceled before anything was read
+		return nil // ctx was canceled before any changes were read, so there is nothing to flush
 	}
 	var pruning sync.WaitGroup
 	pruning.Go(func() { a.runPruning(ctx) })
@@ -152,7 +164,7 @@ func (a *Archiver) Run(ctx context.Context) error {
 			a.reportFailure("read changes from the cluster", err)
 		}
 		if len(a.bufferedRecords) >= segmentFlushThresholdBytes || !a.now().Add(delay).Before(a.flushDeadline) {
-			_ = a.retryUntilSuccess(ctx, a.flushOpenSegment) // fails only if ctx is canceled
+			_ = a.retryUntilSuccess(ctx, a.flushOpenSegment) // this fails only if ctx is canceled, which ends the loop
 		}
 		sleepContext(ctx, delay)
 	}
@@ -189,7 +201,8 @@ func (a *Archiver) needsNewGeneration() bool {
 		a.BaseSnapshotBytes > 0 && (a.now().Sub(a.BaseSnapshotStartedAt) >= a.config.BaseSnapshotInterval || a.BytesSinceBaseStart > max(maxChangesToBaseSizeRatio*a.BaseSnapshotBytes, earlyBaseSnapshotMinBytes))
 }
 
-// beginGeneration flushes the buffered data and makes the next segment start a base snapshot.
+// beginGeneration starts a new generation, which is a base snapshot plus the changes after it. It uploads all
+// buffered data first, so that the base snapshot starts in a new segment.
 func (a *Archiver) beginGeneration(ctx context.Context) {
 	if a.retryUntilSuccess(ctx, a.flushOpenSegment) != nil || a.retryUntilSuccess(ctx, a.flushPack) != nil {
 		return
@@ -206,15 +219,17 @@ func (a *Archiver) beginGeneration(ctx context.Context) {
 	a.feedCursor.BeginBaseSnapshot()
 }
 
-// mayHaveBeenRestored reports whether the cluster may have been restored since the last record. The cluster ID alone
-// cannot show this, because it stays the same when a new cluster is forced or the same backup is restored
-// twice. In those cases, the cluster's data is younger than the last record.
+// mayHaveBeenRestored reports whether the cluster may have been restored since the last archived response. A
+// new cluster ID shows that, but the ID stays the same when a new cluster is forced or the same backup is
+// restored twice. Those cases are detected because the member reports that its data was created after the
+// last archived response.
 func (a *Archiver) mayHaveBeenRestored(at time.Time, r *metastorepb.ChangesResponse) bool {
 	return r.ClusterId != a.feedCursor.ClusterID ||
 		a.feedCursor.KeyspaceCount() > 0 && r.DataSince != 0 && r.DataSince != a.DataCreatedUnixMillis && r.DataAgeMillis <= at.Sub(a.lastRecordAt).Milliseconds()
 }
 
-// restartAfterClusterRestore discards all change feed positions and starts a generation that has no parent.
+// restartAfterClusterRestore discards all change feed positions and starts a new base snapshot. That snapshot
+// is not linked to the earlier segments, because the restored cluster does not continue their history.
 func (a *Archiver) restartAfterClusterRestore(ctx context.Context, at time.Time, clusterID uint64) {
 	if a.beginGeneration(ctx); ctx.Err() != nil {
 		return
@@ -229,8 +244,8 @@ func (a *Archiver) restartAfterClusterRestore(ctx context.Context, at time.Time,
 	a.feedCursor, a.openSegment.parentID = changefeed.Cursor{ClusterID: clusterID}, 0
 }
 
-// pollChanges requests the next changes, appends them to the open segment, and returns the delay before the next
-// request.
+// pollChanges requests the next changes from a member, buffers them for upload, and returns the delay before
+// the next request.
 func (a *Archiver) pollChanges(ctx context.Context) (delay time.Duration, err error) {
 	start := a.now()
 	r, err := a.config.Source.Read(ctx, a.feedCursor.NextRequest(a.changeFeedClientID))
@@ -244,7 +259,7 @@ func (a *Archiver) pollChanges(ctx context.Context) (delay time.Duration, err er
 // handleResponse processes the response to a request that was sent at start, and returns the delay before the
 // next request.
 func (a *Archiver) handleResponse(ctx context.Context, start time.Time, r *metastorepb.ChangesResponse) (delay time.Duration, err error) {
-	// Round up, so that every change in the response was written before this time.
+	// Round the timestamp up, so that every change in the response was written before it.
 	at := a.now().UTC().Truncate(time.Millisecond).Add(time.Millisecond)
 	if a.mayHaveBeenRestored(at, r) {
 		a.restartAfterClusterRestore(ctx, at, r.ClusterId)
@@ -267,23 +282,23 @@ func (a *Archiver) handleResponse(ctx context.Context, start time.Time, r *metas
 	}
 }
 
-// writeRateEstimator estimates the write rate from the time of the last recovery point and the total record size at
-// that time.
+// writeRateEstimator estimates how fast changes arrive. It remembers when the last recovery point was
+// archived, and how many bytes had been archived by then.
 type writeRateEstimator struct {
 	lastSampleAt         time.Time
 	lastSampleTotalBytes int64
 }
 
-// nextPollDelay records a new recovery point and returns how long targetBytesPerPoll of changes take to accumulate at the
-// current rate.
+// nextPollDelay takes a new sample of the total archived bytes, and returns how long the cluster needs to
+// produce another targetBytesPerPoll of changes at the current rate.
 func (p *writeRateEstimator) nextPollDelay(at time.Time, bytes int64) time.Duration {
 	elapsed, added := min(at.Sub(p.lastSampleAt), time.Minute), bytes-p.lastSampleTotalBytes
 	*p = writeRateEstimator{at, bytes}
 	return elapsed * targetBytesPerPoll / time.Duration(max(added, 1))
 }
 
-// appendResponse appends a response to the open segment. Record times are strictly increasing, even if the
-// clock goes backwards.
+// appendResponse buffers a change feed response as a timestamped record of the next segment to be uploaded.
+// The timestamps are strictly increasing, even if the clock goes backwards.
 func (a *Archiver) appendResponse(at time.Time, r *metastorepb.ChangesResponse) error {
 	if !at.After(a.lastRecordAt) {
 		at = a.lastRecordAt.Add(time.Millisecond)
@@ -331,7 +346,8 @@ func (a *Archiver) appendResponse(at time.Time, r *metastorepb.ChangesResponse) 
 	return nil
 }
 
-// advanceCoveredTime adds the time since the last record to TotalCoveredMillis, capped at MaxRecoveryPointLag.
+// advanceCoveredTime adds the time since the last archived response to TotalCoveredMillis. It adds at most
+// MaxRecoveryPointLag, so that an outage or a clock jump does not count as time covered by the archive.
 func (a *Archiver) advanceCoveredTime(next time.Time) {
 	if a.lastRecordAt.IsZero() {
 		a.TotalCoveredMillis++
@@ -343,7 +359,8 @@ func (a *Archiver) advanceCoveredTime(next time.Time) {
 	a.TotalCoveredMillis += min(next.Sub(a.lastRecordAt), MaxRecoveryPointLag).Milliseconds()
 }
 
-// recordGap logs and counts a gap in the archive, and publishes it in the status immediately.
+// recordGap logs and counts a gap (a period whose changes are missing from the archive), and publishes the
+// new count in the status immediately.
 func (a *Archiver) recordGap(cause string, args ...any) {
 	a.config.Logger.Warn("gap in the change archive, starting a new base snapshot: "+cause, args...)
 	a.GapCount, a.LastGapAt = a.GapCount+1, a.now().UTC().Truncate(time.Millisecond)

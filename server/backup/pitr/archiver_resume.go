@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// resumeFromArchive restores the archiver's state from the newest segment, if there is one. It reads only the newest
-// generation.
+// resumeFromArchive restores the archiver's state from the newest segment in the archive, if there is one. It
+// reads nothing older than the newest base snapshot.
 func (a *Archiver) resumeFromArchive(ctx context.Context) error {
 	if err := a.archive.Store.CheckAccess(ctx, true); err != nil {
 		return err
@@ -36,7 +36,7 @@ func (a *Archiver) resumeFromArchive(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if len(all) > 0 || d == head.NewestGeneration { // otherwise the generation's first upload failed
+		if len(all) > 0 || d == head.NewestGeneration { // skip a directory that a failed first upload left empty
 			return a.resumeGeneration(ctx, d, all)
 		}
 	}
@@ -44,16 +44,17 @@ func (a *Archiver) resumeFromArchive(ctx context.Context) error {
 		return nil
 	}
 	_, err = a.resumeAfterObjects(ctx, []segmentInfo{legacy.newestSegment})
-	a.BaseSnapshotStartedAt = time.Time{} // format 2 must start with a base snapshot
-	if legacy.hasFutureSegments {         // a second child of that segment would hide the first, or be hidden by it
+	a.BaseSnapshotStartedAt = time.Time{} // force a base snapshot, with which the format 2 part must start
+	if legacy.hasFutureSegments {         // do not link to that segment: readers would follow only one of its successors
 		a.openSegment.parentID = 0
 	}
 	return err
 }
 
-// resumeGeneration continues the generation that consists of the given objects.
+// resumeGeneration makes the archiver continue an existing generation (a base snapshot and the changes after
+// it), given its directory and its objects.
 func (a *Archiver) resumeGeneration(ctx context.Context, d generationDir, all []segmentInfo) error {
-	a.TotalCoveredMillis = d.coveredMillisAtStart() // the next generation must sort after this one, even if this one is unreadable
+	a.TotalCoveredMillis = d.coveredMillisAtStart() // the next generation's directory must sort after d, even if d is unreadable
 	generations := buildGenerations(all)
 	if len(generations) == 0 {
 		a.recordGap("the base snapshot is missing")
@@ -67,16 +68,18 @@ func (a *Archiver) resumeGeneration(ctx context.Context, d generationDir, all []
 	a.updateGeneration(func(active *activeGeneration) {
 		*active = activeGeneration{
 			dir: d, writtenPacks: slices.DeleteFunc(slices.Clone(r.segments), segmentInfo.isUnpacked), totalCoveredMillis: a.TotalCoveredMillis,
-			hasMissingPack: newestSegment(all).lastRecordAt.After(r.endTime()), // a later segment outside the chain means that a segment is missing
+			hasMissingPack: newestSegment(all).lastRecordAt.After(r.endTime()), // a segment newer than the chain's end means that a link is missing
 		}
 	})
-	// Pack the recent segments now: the process that uploaded them may still be running and may delete them.
+	// Merge the small recent segments into a pack now. The archiver that uploaded them may still be running,
+	// and may delete them once it has written its own pack.
 	return a.flushPack(ctx)
 }
 
-// resumeAfterObjects rebuilds the change feed positions from the segment headers in the objects. The first object
-// must list all keyspaces. If an object is corrupt or has a newer format, resumeAfterObjects records a gap and
-// returns false.
+// resumeAfterObjects rebuilds the change feed positions from the segment headers in the given objects. The
+// first header must list the positions of all keyspaces, because later ones may list only those that changed.
+// If an object is corrupt or has a newer format, resumeAfterObjects records a gap in the archive and returns
+// false.
 func (a *Archiver) resumeAfterObjects(ctx context.Context, objects []segmentInfo) (resumed bool, err error) {
 	positions := map[uint32]storedFeedPosition{}
 	var last *storedSegment
@@ -116,7 +119,7 @@ func (a *Archiver) resumeAfterObjects(ctx context.Context, objects []segmentInfo
 	for _, p := range positions {
 		a.feedCursor.ResumeKeyspace(&metastorepb.ChangesPosition{Origin: p.KeyspaceOriginalID, Id: p.KeyspaceID, Revision: p.Revision, Sub: p.SubRevision, Sum: p.FirstChangeCRC, Copying: p.BaseSnapshotInProgress}, p.BaseSnapshotComplete)
 	}
-	if last.RecipientsFingerprint != a.recipientsFingerprint() { // start a base snapshot, so that later points do not need the old key
+	if last.RecipientsFingerprint != a.recipientsFingerprint() { // force a base snapshot, so that new recovery points do not need the old age key
 		a.BaseSnapshotStartedAt = time.Time{}
 	}
 	a.publishStatus()

@@ -13,16 +13,16 @@ import (
 
 // ArchiverStatus reports the progress of an Archiver. It is served as JSON at /status.
 type ArchiverStatus struct {
-	// OldestPointTime and NewestPointTime delimit the recovery window: they are the times of the oldest
-	// recovery point that is known to exist, and of the newest one. NewestPointRevision is the default
-	// keyspace's revision at the newest point.
-	OldestPointTime     time.Time `json:"from,omitzero"`
-	NewestPointTime     time.Time `json:"until,omitzero"`
+	// OldestPointTime is the time of the oldest recovery point that is known to exist.
+	OldestPointTime time.Time `json:"from,omitzero"`
+	// NewestPointTime is the time of the newest recovery point.
+	NewestPointTime time.Time `json:"until,omitzero"`
+	// NewestPointRevision is the default keyspace's revision at the newest recovery point.
 	NewestPointRevision int64     `json:"revision"`
 	GapCount            int64     `json:"gaps"`
 	LastGapAt           time.Time `json:"lastGap,omitzero"`
-	// BaseSnapshotComplete is false while a keyspace's first base snapshot, or the base snapshot after a gap, is in
-	// progress.
+	// BaseSnapshotComplete is true if the archive has a full copy of every keyspace. It is false while a
+	// keyspace is being copied for the first time, or again after changes were lost.
 	BaseSnapshotComplete bool `json:"whole"`
 	// FailureReason and FailureMessage describe the current failure, if any.
 	FailureReason  failure.Reason `json:"reason,omitempty"`
@@ -42,7 +42,8 @@ func (a *Archiver) updateStatus(change func(*ArchiverStatus)) {
 	change(&a.status)
 }
 
-// publishStatus copies the progress to the status. It must be called only when no records are buffered.
+// publishStatus copies the archiver's progress to the status that Status returns. It must be called only when
+// no records are buffered, so that the status reports only uploaded recovery points.
 func (a *Archiver) publishStatus() {
 	a.updateStatus(func(s *ArchiverStatus) {
 		s.NewestPointTime, s.NewestPointRevision, s.GapCount, s.LastGapAt, s.BaseSnapshotComplete = a.NewestPointTime, a.NewestPointRevision, a.GapCount, a.LastGapAt, a.feedCursor.HasAllKeys()
@@ -83,7 +84,7 @@ func (a *Archiver) StatusHandler() http.Handler {
 	mux.HandleFunc("GET /livez", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(a.Status()) // fails only if the client has disconnected
+		_ = json.NewEncoder(w).Encode(a.Status()) // encoding fails only if the client has disconnected
 	})
 	return mux
 }

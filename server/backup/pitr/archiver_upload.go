@@ -16,28 +16,32 @@ import (
 )
 
 const (
-	// A pack is written when it reaches segmentsPerPack segments or packFlushThresholdBytes. It is also written when a
-	// segment reaches largeSegmentBytes, so that a large segment is not uploaded twice. Even at one segment
-	// per second, a day then has fewer than 600 small objects.
+	// The archiver merges small segments into one object, a pack, once they number segmentsPerPack or total
+	// packFlushThresholdBytes. A segment of largeSegmentBytes or more goes into a pack immediately, so that
+	// it is not uploaded twice. Even at one segment per second, a day then leaves fewer than 600 small
+	// objects.
 	segmentsPerPack, packFlushThresholdBytes, largeSegmentBytes = 256, 4 << 20, 1 << 20
-	// checkpointGapBytesPerKeyspace is the minimum size of the segments between two checkpoints, per keyspace. A
-	// checkpoint takes about 100 bytes per keyspace, so checkpoints add at most a fixed fraction to the
-	// archive, no matter how many keyspaces are idle.
+	// checkpointGapBytesPerKeyspace, times the number of keyspaces, is the minimum amount of data archived
+	// between two checkpoints. A checkpoint is a record that lists every keyspace's position, at about 100
+	// bytes each. Checkpoints therefore add at most a fixed fraction to the archive, no matter how many
+	// keyspaces are idle.
 	checkpointGapBytesPerKeyspace = 1600
-	// maxPendingDeletions is the number of packs whose replaced segments can be queued for deletion. If the
-	// queue is full, the segments remain until their generation expires.
+	// maxPendingDeletions limits the queue of segment batches that are waiting to be deleted because they
+	// were merged into a larger object. If the queue is full, a batch remains in the archive until its
+	// retention period ends.
 	maxPendingDeletions = 16
 )
 
-// segmentPack accumulates the recent segments until they are rewritten as a single object.
+// segmentPack accumulates recently uploaded small segments until they are rewritten as a single object, a
+// pack.
 type segmentPack struct {
 	// segmentInfo describes the accumulated segments as a whole. It is the zero value if the pack is empty.
 	segmentInfo
 	encodedSegments [][]byte
 	sizeBytes       int
-	// uploadedSegments lists the segments that this process uploaded, which it deletes after writing the pack.
-	// Segments of an earlier process remain until their generation expires, because that process may still be
-	// running and need them.
+	// uploadedSegments lists the segments that this process uploaded individually, and will delete once it
+	// has written them as a pack. Segments of an earlier archiver process remain until they expire, because
+	// that process may still be running and need them.
 	uploadedSegments []segmentInfo
 }
 
@@ -46,14 +50,14 @@ func (p segmentPack) withSegment(s segmentInfo, encoded []byte) segmentPack {
 	return p
 }
 
-// activeGeneration is the state of the generation being written. It is shared with the pruning goroutine
-// under Archiver.mu.
+// activeGeneration is the state of the generation (a base snapshot and the changes after it) that the
+// archiver is writing. It is shared with the pruning goroutine, and guarded by Archiver.mu.
 type activeGeneration struct {
-	// dir is empty until the first pack is written.
+	// dir is the generation's directory in the archive. It is empty until the first object has been uploaded.
 	dir                generationDir
 	writtenPacks       []segmentInfo
 	totalCoveredMillis int64
-	// hasMissingPack reports that one of the packs no longer exists at the destination.
+	// hasMissingPack is true if an object in writtenPacks has disappeared from the destination.
 	hasMissingPack bool
 }
 
@@ -73,13 +77,15 @@ func (a *Archiver) markPackMissing(dir generationDir) {
 	a.updateGeneration(func(r *activeGeneration) { r.hasMissingPack = r.hasMissingPack || r.dir == dir })
 }
 
-// endGeneration resets the active generation and reports whether one of its packs was missing.
+// endGeneration resets a.activeGeneration, and reports whether an object of that generation had disappeared
+// from the destination.
 func (a *Archiver) endGeneration() (lost bool) {
 	a.updateGeneration(func(r *activeGeneration) { lost, *r = r.hasMissingPack, activeGeneration{} })
 	return lost
 }
 
-// appendCheckpointIfDue adds a checkpoint as the first record of the open segment, if a checkpoint is due.
+// appendCheckpointIfDue starts a new segment's records with a checkpoint, if one is due. A checkpoint lists
+// the positions of all keyspaces, so that a search can start at this segment.
 func (a *Archiver) appendCheckpointIfDue(records []byte, at time.Time) ([]byte, error) {
 	a.openSegment.hasCheckpoint = false
 	if !a.openSegment.startsBaseSnapshot && (a.pendingPack.id != 0 || a.bytesSinceCheckpoint < checkpointGapBytesPerKeyspace*a.feedCursor.KeyspaceCount()) {
@@ -93,8 +99,8 @@ func (a *Archiver) appendCheckpointIfDue(records []byte, at time.Time) ([]byte, 
 	return appendRecord(records, at, checkpoint)
 }
 
-// flushOpenSegment uploads the open segment if it has any records. A retry uses the same object name and the same
-// records.
+// flushOpenSegment uploads the buffered records, if there are any, as a segment. After a failure, the next
+// call uploads the same records under the same object name.
 func (a *Archiver) flushOpenSegment(ctx context.Context) error {
 	if len(a.bufferedRecords) == 0 {
 		return nil
@@ -140,7 +146,7 @@ func (a *Archiver) updateBytesSinceCheckpoint(s segmentInfo, bytes int) {
 	}
 }
 
-// flushPack rewrites the recent segments, if any, as a pack.
+// flushPack uploads the pending small segments, if any, again as a single object (a pack) that replaces them.
 func (a *Archiver) flushPack(ctx context.Context) error {
 	if a.pendingPack.id == 0 {
 		return nil
@@ -178,7 +184,7 @@ func (a *Archiver) uploadObject(ctx context.Context, object segmentInfo, encoded
 	return nil
 }
 
-// buildSegmentHeader builds the header of the open segment.
+// buildSegmentHeader builds the header of the segment that is about to be uploaded.
 func (a *Archiver) buildSegmentHeader() *segmentHeader {
 	a.ClusterID = a.feedCursor.ClusterID
 	h := &segmentHeader{

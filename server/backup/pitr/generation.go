@@ -15,9 +15,9 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// archiveGeneration is a base snapshot and the changes that depend on it, with each object following its parent. It
-// extends into the next generation until that generation's base snapshot is complete, so every recovery point
-// lies in a generation that contains all keys.
+// archiveGeneration is a base snapshot (a full copy of all keys) and the changes after it, as an unbroken
+// chain of objects. The chain continues until the next base snapshot is complete, so consecutive generations
+// overlap, and every recovery point lies in a generation that contains all keys.
 type archiveGeneration struct {
 	segments []segmentInfo
 }
@@ -42,11 +42,12 @@ func (r *archiveGeneration) baseSnapshotEndTime() time.Time {
 
 func (r *archiveGeneration) endTime() time.Time { return r.segments[len(r.segments)-1].lastRecordAt }
 
-// buildGenerations links sorted segments into generations, oldest first. Where the chain branches, it follows
-// the branch that reaches the latest time.
+// buildGenerations groups segments, which must be sorted by time, into generations (a base snapshot and the
+// changes after it), oldest first. Each segment names its predecessor. If several segments name the same
+// predecessor, buildGenerations follows the branch that reaches the latest time.
 func buildGenerations(all []segmentInfo) (generations []*archiveGeneration) {
 	reach, child := map[uint64]time.Time{}, map[uint64]segmentInfo{}
-	for _, s := range slices.Backward(all) { // children first: a segment is always later than its parent
+	for _, s := range slices.Backward(all) { // going backwards visits every segment before its parent
 		if _, hasChild := reach[s.id]; !hasChild {
 			reach[s.id] = s.lastRecordAt
 		}
@@ -75,9 +76,9 @@ func buildGenerations(all []segmentInfo) (generations []*archiveGeneration) {
 // maxClockSkew is how far in the future a timestamp may be before it is attributed to a wrong clock.
 const maxClockSkew = time.Minute
 
-// dropFutureSegments returns the segments whose times are not in the future. continuesInFuture reports that the
-// newest of them has a child in the future, or that all segments are in the future. In that case it is
-// unknown which clock was right.
+// dropFutureSegments returns the segments whose timestamps are not in the future. continuesInFuture is true
+// if the newest of them has a successor with a future timestamp, or if all segments are in the future. It is
+// then unknown whether the archiver's clock or the local clock is wrong.
 func dropFutureSegments(all []segmentInfo, now time.Time) (past []segmentInfo, continuesInFuture bool) {
 	past = slices.DeleteFunc(slices.Clone(all), func(s segmentInfo) bool { return s.lastRecordAt.Sub(now) > maxClockSkew })
 	if len(past) == 0 {
@@ -99,9 +100,9 @@ type Archive struct {
 // store.
 const readAheadObjectCount = 4
 
-// forEachSegment calls fn for each segment in the objects, in order, until fn returns an error. errStopIteration stops
-// the iteration successfully. Read-ahead starts only after the first object, because most searches finish
-// there.
+// forEachSegment calls fn for each segment in the objects, in order, until fn returns an error. If that error
+// is errStopIteration, forEachSegment returns nil. It starts downloading objects ahead only after the first
+// one, because most searches need no others.
 func (a Archive) forEachSegment(ctx context.Context, objects []segmentInfo, fn func(*storedSegment) error) error {
 	type result struct {
 		segments []*storedSegment

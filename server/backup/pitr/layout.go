@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// A change archive NAME has one directory per generation. A generation is a base snapshot plus the changes
-// until the next base snapshot starts.
+// A change archive NAME has one directory per generation. A generation is a base snapshot (a full copy of all
+// keys) plus the changes until the next base snapshot starts. A segment holds a few seconds of changes, and a
+// pack is several consecutive segments in one object.
 //
 //	NAME/changes-2/head.json                     an archiveHead
 //	NAME/changes-2/GENERATION/OBJECT             a pack, or a large segment
@@ -21,14 +22,16 @@ import (
 //	GENERATION   ARCHIVED-20260102T150405.000Z-ID
 //	OBJECT       20260102T150405.000Z-9000ms-ID-PARENT[-full][-whole][-checkpoint][-break].changes
 //
-// The suffix -full marks the start of a base snapshot, and -whole its completion.
+// ARCHIVED is archiverProgress.TotalCoveredMillis. The suffix -full marks the start of a base snapshot, and
+// -whole its completion. For -checkpoint and -break, see segmentInfo.hasCheckpoint and
+// hasGapOrKeyspaceDeletion.
 //
 // The archiver uploads each small segment immediately, and later replaces up to segmentsPerPack of them with
 // a pack. A restore therefore needs few requests, and no directory in use accumulates many deleted objects.
 // That matters because some object stores truncate a listing that contains many delete markers.
 //
-// Only the head is ever overwritten. Every other object names its parent, so a delayed upload or a second
-// archiver merely creates a branch.
+// Only head.json is ever overwritten. Every other object names its predecessor (PARENT), so a delayed upload
+// or a second archiver merely creates a branch in the chain of objects.
 const (
 	archiveDirName        = "changes-2"
 	recentSegmentsDirName = "recent"
@@ -36,28 +39,30 @@ const (
 	objectNameTimeFormat  = "20060102T150405.000Z"
 )
 
-// segmentInfo is the parsed name of an archive object. It describes either a single segment, or all segments
-// of a pack as if they were one.
+// segmentInfo is the parsed name of an archive object. The object is either a single segment or a pack
+// (several consecutive segments), which is described as if it were one long segment.
 type segmentInfo struct {
 	// dir is the object's directory, relative to the archive.
 	dir string
-	// firstRecordAt and lastRecordAt are the times at which the archiver received the first and the last
-	// record.
+	// firstRecordAt and lastRecordAt are the times at which the archiver received the segment's first and
+	// last change feed response.
 	firstRecordAt, lastRecordAt time.Time
-	// parentID is the ID of the preceding segment, or zero if there is none. A pack has the ID of its last
-	// segment.
+	// id is the segment's random ID; an object with several segments has the ID of its last one. parentID is
+	// the ID of the preceding segment, or zero if there is none.
 	id, parentID uint64
-	// startsBaseSnapshot reports that a base snapshot starts here, so that no earlier segment is needed.
-	// completesBaseSnapshot reports that the base snapshot is completed here.
+	// startsBaseSnapshot is true if a base snapshot starts in this segment, so that a restore needs no
+	// earlier segment. completesBaseSnapshot is true if a base snapshot ends in this segment.
 	startsBaseSnapshot, completesBaseSnapshot bool
-	// hasCheckpoint reports that the first record is a checkpoint. hasGapOrKeyspaceDeletion reports that a keyspace is
-	// deleted or has a gap here, which is the only way for the revision under a keyspace name to decrease.
+	// hasCheckpoint is true if the segment's first record lists the positions of all keyspaces, so that a
+	// search can start there. hasGapOrKeyspaceDeletion is true if, in this segment, a keyspace is deleted or
+	// some of its changes were lost. Only then can the revision of the keyspace with a given name decrease.
 	hasCheckpoint, hasGapOrKeyspaceDeletion bool
 	// prefetchedContent holds the object's contents if prefetchRecentSegments has downloaded them.
 	prefetchedContent string
 }
 
-// mergeWithNext returns the description of a pack that consists of s followed by next. s may be the zero value.
+// mergeWithNext returns the description of one object that contains s followed by next. If s is the zero
+// value, it returns next.
 func (s segmentInfo) mergeWithNext(next segmentInfo) segmentInfo {
 	if s.id == 0 {
 		return next
@@ -80,7 +85,8 @@ func (s segmentInfo) fileName() string {
 // objectName returns the segment's full name at the destination, within the named archive.
 func (s segmentInfo) objectName(name string) string { return path.Join(name, s.dir, s.fileName()) }
 
-// isUnpacked reports whether the object is a small segment that a pack will replace.
+// isUnpacked reports whether the object is a small, individually uploaded segment, which the archiver will
+// later merge with others into a pack.
 func (s segmentInfo) isUnpacked() bool { return path.Base(path.Dir(s.dir)) == recentSegmentsDirName }
 
 var segmentFileNamePattern = regexp.MustCompile(`^([0-9T.]+Z)-([0-9]{1,15})ms-([0-9a-f]{16})-([0-9a-f]{16})(-full)?(-whole)?(-checkpoint)?(-break)?\.changes$`)
@@ -102,9 +108,9 @@ func parseSegmentFileName(file string) (s segmentInfo, ok bool) {
 	return s, errors.Join(errs[:]...) == nil && s.id != 0 && s.fileName() == file
 }
 
-// generationDir is the name of a generation's directory. The name starts with
-// archiverProgress.TotalCoveredMillis at the generation's first segment, so names sort by age even if the
-// wall clock has jumped.
+// generationDir is the name of the directory of one generation (a base snapshot and the changes after it).
+// The name starts with the total time that the archive had covered when the generation began
+// (archiverProgress.TotalCoveredMillis), so names sort by age even if the wall clock has jumped.
 type generationDir string
 
 // generationSortKeyDigits is the width of the numeric prefix of a generationDir.
@@ -129,10 +135,12 @@ func (d generationDir) coveredMillisAtStart() int64 {
 	return millis
 }
 
-// packsDir returns the directory of the generation's packs, relative to the archive.
+// packsDir returns the directory of the generation's packs (objects of merged segments), relative to the
+// archive.
 func (d generationDir) packsDir() string { return path.Join(archiveDirName, string(d)) }
 
-// recentSegmentsDir returns the directory of the segments that follow the given pack, relative to the archive.
+// recentSegmentsDir returns the directory of the small, not yet merged segments that follow the object with
+// the given ID, relative to the archive.
 func (d generationDir) recentSegmentsDir(pack uint64) string {
 	return path.Join(d.packsDir(), recentSegmentsDirName, fmt.Sprintf("%016x", pack))
 }

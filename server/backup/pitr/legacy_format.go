@@ -9,23 +9,25 @@ import (
 	"time"
 )
 
-// legacyFormatDirName holds the segments of format 1, which has a single directory and neither packs nor checkpoints.
-// Restores read it together with format 2. The archiver continues a format 1 archive in format 2, and prunes
-// the old segments.
+// legacyFormatDirName is the directory of an archive's segments in the old format 1, which stores each
+// segment as a separate object in this one directory and has no checkpoints. Restores read both formats. The
+// archiver continues a format 1 archive in format 2, and deletes the old segments when they expire.
 const legacyFormatDirName = "changes"
 
-// legacyReaderFenceID is the ID of a fence: a format 2 object that follows the last format 1 segment. Versions that
-// support only format 1 fail when they read the fence. Without it, they would silently restore that segment
-// as the latest point.
+// legacyReaderFenceID is the ID of the fence, a dummy format 2 object that is stored after the last format 1
+// segment. Versions that support only format 1 fail when they read the fence. Without it, they would miss the
+// newer changes and silently restore the last format 1 segment as the latest recovery point.
 const legacyReaderFenceID = math.MaxUint64
 
-// legacyArchiveSummary summarizes the format 1 directory, which can hold millions of objects.
+// legacyArchiveSummary summarizes the part of an archive that is in the old format 1. That directory can hold
+// millions of objects, so the full listing is not kept in memory.
 type legacyArchiveSummary struct {
 	// newestSegment is the newest segment whose time is not in the future, or the zero value.
 	newestSegment segmentInfo
 	// hasFutureSegments reports whether any segment has a time in the future.
 	hasFutureSegments bool
-	// newestFenceSegment is the newest object with legacyReaderFenceID, or the zero value.
+	// newestFenceSegment is the newest dummy object that stops older versions from reading the archive (see
+	// legacyReaderFenceID), or the zero value.
 	newestFenceSegment segmentInfo
 	// baseSnapshotBoundaries lists the segments that start or complete a base snapshot, oldest first.
 	baseSnapshotBoundaries []segmentInfo
@@ -35,7 +37,7 @@ func (a Archive) summarizeLegacySegments(ctx context.Context, now time.Time) (f 
 	horizon, newest := now.Add(maxClockSkew).UTC().Format(objectNameTimeFormat), ""
 	err = a.Store.List(ctx, path.Join(a.Name, legacyFormatDirName), "", func(file string, _ bool) error {
 		if file < newest && !strings.HasSuffix(file, "-full.changes") && !strings.HasSuffix(file, "-whole.changes") {
-			return nil // parsing every name would take most of the time
+			return nil // skip irrelevant names unparsed, because parsing would dominate the run time
 		}
 		s, ok := parseSegmentFileName(file)
 		s.dir = legacyFormatDirName
@@ -78,13 +80,14 @@ func (f legacyArchiveSummary) forEachBaseSnapshot(fn func(start, completedAt tim
 	}
 }
 
-// writeLegacyReaderFence writes an object with legacyReaderFenceID after the newest format 1 segment, unless
-// that object already exists.
+// writeLegacyReaderFence writes a dummy format 2 object after the newest format 1 segment, unless one is
+// already there. The object makes older versions fail instead of restoring stale data; see
+// legacyReaderFenceID.
 func (a Archive) writeLegacyReaderFence(ctx context.Context, f legacyArchiveSummary) error {
 	if f.newestSegment.id == 0 || f.newestFenceSegment.parentID == f.newestSegment.id {
 		return nil
 	}
 	at := f.newestSegment.lastRecordAt.Add(time.Millisecond)
-	fence, b := segmentInfo{dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: legacyReaderFenceID, parentID: f.newestSegment.id, startsBaseSnapshot: true}, encodeObject(make([]byte, 4)) // padding: older versions check the length before the format
+	fence, b := segmentInfo{dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: legacyReaderFenceID, parentID: f.newestSegment.id, startsBaseSnapshot: true}, encodeObject(make([]byte, 4)) // pad the object: older versions check its length before its format
 	return a.Store.Put(ctx, fence.objectName(a.Name), bytes.NewReader(b), int64(len(b)))
 }

@@ -19,22 +19,22 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// archiveHead names the oldest and the newest generation. Listings start at the oldest generation, because
-// some object stores list deleted directories forever and others truncate a listing because of them. The
-// newest generation shows whether a listing reached the end. A stale or missing head does not hide any
-// generation.
+// archiveHead is the content of head.json, which names the directories of the archive's oldest and newest
+// generation (a base snapshot and the changes after it). Listings start at the oldest one to skip deleted
+// directories, which some object stores list forever and which make others truncate the listing. The newest
+// one shows whether a listing reached the end. A stale or missing head.json does not hide any generation.
 type archiveHead struct {
 	FormatVersion    int           `json:"format"`
 	OldestGeneration generationDir `json:"oldest"`
 	NewestGeneration generationDir `json:"newest"`
 }
 
-// maxHeadFileBytes limits how much of the head object is read.
+// maxHeadFileBytes limits how much of an archive's head.json is read.
 const maxHeadFileBytes = 64 << 10
 
 func (a Archive) headFilePath() string { return path.Join(a.Name, archiveDirName, archiveHeadFileName) }
 
-// readHeadFile reads the archive's head. It returns the zero value if the head is missing or invalid.
+// readHeadFile reads the archive's head.json. It returns the zero value if the file is missing or invalid.
 func (a Archive) readHeadFile(ctx context.Context) (h archiveHead, err error) {
 	r, _, err := a.Store.Open(ctx, a.headFilePath())
 	if failure.ReasonOf(err) == failure.NotFound {
@@ -64,8 +64,8 @@ func (a Archive) writeHeadFile(ctx context.Context, h archiveHead) error {
 	return a.Store.Put(ctx, a.headFilePath(), bytes.NewReader(b), int64(len(b)))
 }
 
-// listGenerations returns the generation directories, oldest first. If known is not empty, it is included
-// even if the listing lacks it.
+// listGenerations returns the archive's generation directories (one per base snapshot), oldest first. If the
+// argument known is not empty, that directory is included even if the object store's listing omits it.
 func (a Archive) listGenerations(ctx context.Context, known generationDir) (dirs []generationDir, head archiveHead, err error) {
 	if head, err = a.readHeadFile(ctx); err != nil {
 		return nil, head, err
@@ -81,7 +81,7 @@ func (a Archive) listGenerations(ctx context.Context, known generationDir) (dirs
 	return slices.DeleteFunc(slices.Compact(dirs), func(d generationDir) bool { return !d.isValid() }), head, err
 }
 
-// listSegmentsInDir returns the segments and packs in a directory of the archive, oldest first.
+// listSegmentsInDir returns the objects in one directory of the archive, oldest first.
 func (a Archive) listSegmentsInDir(ctx context.Context, dir string) (all []segmentInfo, err error) {
 	err = a.Store.List(ctx, path.Join(a.Name, dir), "", func(file string, isDir bool) error {
 		if s, ok := parseSegmentFileName(file); ok && !isDir && s.id != legacyReaderFenceID {
@@ -94,15 +94,15 @@ func (a Archive) listSegmentsInDir(ctx context.Context, dir string) (all []segme
 	return all, err
 }
 
-// sortSegments sorts by time. A pack sorts after its first segment, so that buildGenerations prefers the
-// pack.
+// sortSegments sorts archive objects by start time. A pack (an object of merged segments) sorts after the
+// separate copy of its first segment, so that buildGenerations prefers the pack.
 func sortSegments(all []segmentInfo) {
 	slices.SortFunc(all, func(a, b segmentInfo) int {
 		return cmp.Or(a.firstRecordAt.Compare(b.firstRecordAt), a.lastRecordAt.Compare(b.lastRecordAt), cmp.Compare(b.dir, a.dir), cmp.Compare(a.id, b.id))
 	})
 }
 
-// parentSegmentIDs returns the set of segment IDs that have a child.
+// parentSegmentIDs returns the IDs of the segments that another segment names as its predecessor.
 func parentSegmentIDs(all []segmentInfo) map[uint64]bool {
 	parents := make(map[uint64]bool, len(all))
 	for _, s := range all {
@@ -111,13 +111,16 @@ func parentSegmentIDs(all []segmentInfo) map[uint64]bool {
 	return parents
 }
 
-// recentSegmentSearchDepth is the number of newest generations, and of newest packs in each, that are searched for
-// recent segments even though they have a successor. A second archiver may have written that successor.
+// recentSegmentSearchDepth limits the search for small segments that have not been merged into a pack yet.
+// Normally such segments follow only a pack without a successor, but a second archiver may have written that
+// successor. The search therefore also looks after this many of the newest packs, in this many of the newest
+// generations.
 const recentSegmentSearchDepth = 3
 
-// addRecentSegments returns the packs of a generation together with its recent segments. parents is the set of packs
-// that have a successor. The packs are listed again at the end, because the archiver may have replaced
-// segments in the meantime.
+// addRecentSegments returns a generation's packs (objects of merged segments) together with the small
+// segments that have not been merged yet. The parents argument holds the IDs of the packs that have a
+// successor, and live is true if an archiver may still be writing the generation. The packs are listed again
+// at the end, because the archiver may have merged segments in the meantime.
 func (a Archive) addRecentSegments(ctx context.Context, d generationDir, packs []segmentInfo, parents map[uint64]bool, live bool) ([]segmentInfo, error) {
 	var packsToCheck []uint64
 	known := make(map[uint64]bool, len(packs))
@@ -127,7 +130,7 @@ func (a Archive) addRecentSegments(ctx context.Context, d generationDir, packs [
 		}
 	}
 	var err error
-	if live { // segments that follow a missing pack prove that the generation continues past it
+	if live { // also find segments after a missing object, which prove that it is missing
 		err = a.Store.List(ctx, path.Join(a.Name, d.packsDir(), recentSegmentsDirName), "", func(name string, _ bool) error {
 			if id, err := strconv.ParseUint(name, 16, 64); err == nil && !known[id] {
 				packsToCheck = append(packsToCheck, id)
@@ -163,7 +166,7 @@ func (a Archive) addRecentSegments(ctx context.Context, d generationDir, packs [
 // errNewestGenerationMissing indicates that the listed segments may not include the newest ones.
 var errNewestGenerationMissing = errors.New("its newest generation is missing")
 
-// listSegments returns all segments and packs of a change archive, oldest first. If it fails with
+// listSegments returns all objects of a change archive that contain segments, oldest first. If it fails with
 // errNewestGenerationMissing, it still returns the objects that exist.
 func listSegments(ctx context.Context, s destination.Store, name string) ([]segmentInfo, error) {
 	a := Archive{Store: s, Name: name}
@@ -208,8 +211,9 @@ func (a Archive) ListObjectNames(ctx context.Context) (names []string, err error
 	return names, err
 }
 
-// prefetchRecentSegments downloads the recent segments in the list, a few megabytes at most. Otherwise the archiver
-// could delete them before a long restore reaches them.
+// prefetchRecentSegments downloads the small segments in the list that have not been merged into a pack yet,
+// a few megabytes at most. Otherwise the archiver could merge and delete them before a long restore reaches
+// them.
 func (a Archive) prefetchRecentSegments(ctx context.Context, all []segmentInfo) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(2 * readAheadObjectCount)
@@ -225,7 +229,8 @@ func (a Archive) prefetchRecentSegments(ctx context.Context, all []segmentInfo) 
 	return group.Wait()
 }
 
-// maxListAttempts limits how often the archive is listed when the archiver replaces segments concurrently.
+// maxListAttempts limits how often a reader lists the archive again because the archiver merged and deleted a
+// listed segment before it could be downloaded.
 const maxListAttempts = 5
 
 // loadSegments lists the archive for reading and prefetches the recent segments. If the target time is so

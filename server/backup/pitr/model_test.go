@@ -23,7 +23,7 @@ import (
 // countingStore keeps objects in memory, so that tests can write weeks of segments, and counts what an
 // object store would bill.
 type countingStore struct {
-	destination.Store // nil: the archive uses no other methods
+	destination.Store // the embedded Store is nil, because the archive calls no other methods
 
 	mu sync.Mutex
 	// dirs has the entries of each directory that ever existed; nil stands for a subdirectory or a deleted object.
@@ -129,8 +129,8 @@ func (s *countingStore) objects(with string) (all []string) {
 type modelKeyspace struct {
 	name     string
 	revision int64
-	// gap makes the next response report a gap. slow is the number of further responses that the base
-	// snapshot takes.
+	// gap makes the next response report lost changes. slow is the number of further responses that the base
+	// snapshot needs to complete.
 	gap  bool
 	slow int
 }

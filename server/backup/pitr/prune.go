@@ -15,7 +15,8 @@ import (
 // prunesPerRetentionPeriod is how many times the archive is pruned per retention period.
 const prunesPerRetentionPeriod = 48
 
-// runPruning deletes expired generations, and the segments that packs have replaced, until ctx is canceled.
+// runPruning deletes expired data from the archive, as well as small segments that have been merged into
+// packs, until ctx is canceled.
 func (a *Archiver) runPruning(ctx context.Context) {
 	interval := time.NewTicker(max(a.config.Retention/prunesPerRetentionPeriod, a.config.FlushInterval))
 	defer interval.Stop()
@@ -35,9 +36,10 @@ func (a *Archiver) runPruning(ctx context.Context) {
 	}
 }
 
-// pruneExpiredGenerations deletes the generations that no point in the recovery window needs. A point expires only when it is
-// older than the retention period by the wall clock, and a full retention period of changes has been archived
-// after it. Neither a clock jump nor a stopped archiver can therefore shrink the recovery window.
+// pruneExpiredGenerations deletes the generations (base snapshots and their changes) that only expired
+// recovery points need. A recovery point expires when both conditions hold: it is older than the retention
+// period by the wall clock, and a full retention period of changes has been archived after it. Neither a
+// clock jump nor a stopped archiver can therefore shrink the recovery window.
 func (a *Archiver) pruneExpiredGenerations(ctx context.Context) error {
 	active := a.currentGeneration()
 	if active.dir == "" {
@@ -78,8 +80,9 @@ func (a *Archiver) pruneExpiredGenerations(ctx context.Context) error {
 	return err
 }
 
-// checkForMissingPacks triggers a new base snapshot if a pack of the active generation no longer exists. Listings
-// can be incomplete, so a pack that is not listed is also requested by name.
+// checkForMissingPacks triggers a new base snapshot if an object that was written since the current one began
+// no longer exists. Listings can be incomplete, so an object counts as missing only if opening it by name
+// also fails.
 func (a *Archiver) checkForMissingPacks(ctx context.Context, active activeGeneration) error {
 	packs, err := a.archive.listSegmentsInDir(ctx, active.dir.packsDir())
 	if err != nil {
@@ -101,13 +104,13 @@ func (a *Archiver) checkForMissingPacks(ctx context.Context, active activeGenera
 		if err != nil {
 			return err
 		}
-		_ = r.Close() // nothing was read
+		_ = r.Close() // the object was only opened, so a close error is harmless
 	}
 	return nil
 }
 
-// baseSnapshotTimes returns the end time of a generation's first object, and the time at which its base snapshot was
-// completed. Both are zero if the base snapshot is incomplete.
+// baseSnapshotTimes returns when a generation's base snapshot started and when it was completed. Both are the
+// times of the last record in the respective object, and both are zero if the base snapshot is incomplete.
 func (a Archive) baseSnapshotTimes(ctx context.Context, d generationDir) (start, completedAt time.Time, err error) {
 	packs, err := a.listSegmentsInDir(ctx, d.packsDir())
 	if generations := buildGenerations(packs); err == nil && len(generations) > 0 && !generations[0].baseSnapshotEndTime().IsZero() {
@@ -116,9 +119,9 @@ func (a Archive) baseSnapshotTimes(ctx context.Context, d generationDir) (start,
 	return start, completedAt, err
 }
 
-// oldestNeededGeneration returns the index of the newest generation whose base snapshot was completed at a
-// point that has since expired, or -1 if there is none. The oldest point of the recovery window depends on
-// that generation.
+// oldestNeededGeneration returns the index in dirs of the generation that is needed to restore the start of
+// the recovery window, or -1 if there is none. That is the newest generation whose base snapshot was
+// completed before the window starts.
 func (a *Archiver) oldestNeededGeneration(ctx context.Context, dirs []generationDir, archivedMillis int64) (int, error) {
 	expiredMillis, expired := archivedMillis-a.config.Retention.Milliseconds(), a.now().Add(-a.config.Retention)
 	for i, d := range slices.Backward(dirs) {
@@ -136,8 +139,8 @@ func (a *Archiver) oldestNeededGeneration(ctx context.Context, dirs []generation
 	return -1, nil
 }
 
-// pruneGeneration deletes a generation that is no longer needed, unless a second archiver is still extending
-// it.
+// pruneGeneration deletes an expired generation (a base snapshot and its changes), unless a second archiver
+// is still appending to it.
 func (a *Archiver) pruneGeneration(ctx context.Context, d generationDir) (dropped bool, err error) {
 	packs, err := a.archive.listSegmentsInDir(ctx, d.packsDir())
 	if err == nil {
@@ -157,8 +160,9 @@ func (a *Archiver) pruneGeneration(ctx context.Context, d generationDir) (droppe
 	return err == nil, err
 }
 
-// pruneLegacySegments prunes the format 1 part of the archive, and returns the time of its oldest remaining point, or
-// zero if there is none. superseded reports that format 2 covers the whole retention period.
+// pruneLegacySegments deletes the expired segments in the old format 1, and returns the time of the oldest
+// recovery point left in that format, or zero if there is none. The superseded argument is true if the format
+// 2 part of the archive covers the whole retention period.
 func (a *Archiver) pruneLegacySegments(ctx context.Context, superseded bool, archivedMillis int64) (from time.Time, err error) {
 	legacy, err := a.archive.summarizeLegacySegments(ctx, a.now())
 	if err != nil || legacy.isEmpty() {
@@ -196,7 +200,7 @@ func (a Archive) Delete(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for { // the second pass, without a head, finds generations older than the head's oldest
+	for { // a second pass, after head.json is deleted, finds directories older than those it named
 		dirs, head, err := a.listGenerations(ctx, "")
 		for i := 0; i < len(dirs) && err == nil; i++ {
 			err = a.deleteGeneration(ctx, dirs[i])
@@ -208,7 +212,7 @@ func (a Archive) Delete(ctx context.Context) error {
 			return err
 		}
 		if head, err = a.readHeadFile(ctx); err != nil || head != (archiveHead{}) {
-			return err // a running archiver has rewritten the head
+			return err // if head.json is back, a running archiver rewrote it, so stop here
 		}
 	}
 }
@@ -223,7 +227,7 @@ func (a Archive) deleteGeneration(ctx context.Context, d generationDir) error {
 		return nil
 	})
 	for i := 0; i < len(dirs) && err == nil; i++ {
-		var files []string // sorted, so the base snapshot is deleted first and no generation is left with a hole
+		var files []string // the list is sorted, so an interrupted deletion leaves no base snapshot with missing changes
 		files, err = a.Store.ListBackupFiles(ctx, path.Join(a.Name, dirs[i]))
 		for _, file := range files {
 			if _, ok := parseObjectOrTempFileName(file); ok && err == nil {
@@ -234,8 +238,9 @@ func (a Archive) deleteGeneration(ctx context.Context, d generationDir) error {
 	return err
 }
 
-// deleteLegacySegments deletes the format 1 segments for which shouldDelete returns true. The listing is unsorted, so
-// the segments that start a generation are deleted first; the others are unusable without them.
+// deleteLegacySegments deletes the format 1 segments for which shouldDelete returns true. The listing is
+// unsorted, so the segments that start a base snapshot are deleted first. An interrupted deletion then cannot
+// leave a base snapshot whose later segments are partly missing.
 func (a Archive) deleteLegacySegments(ctx context.Context, legacy legacyArchiveSummary, shouldDelete func(segmentInfo) bool) error {
 	if err := a.deleteSegments(ctx, slices.DeleteFunc(slices.Clone(legacy.baseSnapshotBoundaries), func(s segmentInfo) bool { return !s.startsBaseSnapshot || !shouldDelete(s) })); err != nil {
 		return err
@@ -258,8 +263,9 @@ func (a Archive) deleteSegments(ctx context.Context, objects []segmentInfo) erro
 	return nil
 }
 
-// parseObjectOrTempFileName parses the name of an archive object, or of a temporary file left by its interrupted upload.
-// The two random IDs in such a name prove that an archiver wrote the file.
+// parseObjectOrTempFileName parses the name of an archive object, or of a temporary file left by its
+// interrupted upload. Such a name contains two random segment IDs, so a file that has one was written by an
+// archiver and not by a user.
 func parseObjectOrTempFileName(file string) (segmentInfo, bool) {
 	complete, _, _ := strings.Cut(file, destination.TempFileInfix)
 	return parseSegmentFileName(complete)

@@ -152,14 +152,14 @@ func TestArchiveOfFormat1IsContinued(t *testing.T) {
 	m.restart()
 	m.clusterID, m.keyspaces[0].revision, m.keyspaces[0].slow = m.ClusterID, 4, 2
 	during := m.run(m.interval)
-	m.want(RecoveryTarget{UseLatest: true}, "", during) // the first base snapshot of format 2 is not complete
+	m.want(RecoveryTarget{UseLatest: true}, "", during) // the first base snapshot in format 2 is not complete yet
 	m.run(5 * time.Minute)
 	if m.want(RecoveryTarget{Time: old}, "", old); m.Status().GapCount > 0 || m.Status().OldestPointTime.After(old) {
 		t.Errorf("the status is %+v", m.Status())
 	}
 
-	// The newest object that older versions see has a format that they reject, and the minimum length of 45
-	// bytes that they check first.
+	// Older versions must reject the newest object that they can see because of its format. They check the
+	// length first, so the object must have at least 45 bytes.
 	m.restart()
 	legacy := m.store.objects("/changes/")
 	if b := m.store.dirs["all/changes"][filepath.Base(legacy[len(legacy)-1])]; len(legacy) != 4 || len(b) < 45 || b[len(segmentMagic)] != segmentFormatVersion {

@@ -26,14 +26,14 @@ type RecoveryTarget struct {
 func (u RecoveryTarget) IsSet() bool { return u != RecoveryTarget{} }
 
 // RecoveryPoint is the point in a change archive that a RecoveryTarget resolved to. It includes all writes
-// acknowledged until shortly before Time, and none made after Time. If the target had a revision, Keyspace
-// instead includes exactly the changes up to that revision.
+// acknowledged until shortly before Time, and none made after Time. If the target specified a revision, the
+// keyspace named in Keyspace is the exception: it includes exactly the changes up to that revision.
 type RecoveryPoint struct {
 	Time     time.Time `json:"time"`
 	Keyspace string    `json:"keyspace"`
 	Revision int64     `json:"revision"`
-	// SupportsTimeWithRevision tells the operator that this version accepts --until and --until-revision together, which
-	// selects the same point again.
+	// SupportsTimeWithRevision tells the operator that this version accepts --until and --until-revision
+	// together, so the operator can pass Time and Revision to select exactly this recovery point again.
 	SupportsTimeWithRevision bool `json:"pinnable,omitempty"`
 }
 
@@ -51,13 +51,15 @@ const MaxRecoveryPointLag = 30 * time.Second
 // RecoveryQuery describes a search for a recovery point.
 type RecoveryQuery struct {
 	RecoveryTarget
-	// selectKeyspace returns the keyspace that the query refers to, or nil if it does not exist. keyspaceName
-	// is used in error messages.
+	// selectKeyspace returns the state of the queried keyspace in a change feed cursor, or nil if the
+	// keyspace does not exist there.
 	selectKeyspace func(*changefeed.Cursor) *changefeed.KeyspaceProgress
-	keyspaceName   string
-	// onlySelectedKeyspace reports that the other keyspaces need not be restorable.
+	// keyspaceName is the name of the queried keyspace, for error messages.
+	keyspaceName string
+	// onlySelectedKeyspace is true if only the queried keyspace has to be restorable at the recovery point.
 	onlySelectedKeyspace bool
-	// clusterID, if not empty, selects among the histories that contain the revision.
+	// clusterID, if not empty, chooses the cluster when the archive contains the target revision from several
+	// clusters, as it can after a restore.
 	clusterID string
 }
 
@@ -69,13 +71,13 @@ func NewRecoveryQuery(target RecoveryTarget, name string, onlyKeyspace bool) Rec
 	return RecoveryQuery{RecoveryTarget: target, keyspaceName: name, onlySelectedKeyspace: onlyKeyspace, selectKeyspace: func(c *changefeed.Cursor) *changefeed.KeyspaceProgress { return c.KeyspaceByName(name) }}
 }
 
-// PreferArchivedKeyspace returns a query that ignores the keyspace name if the archive was written through the
-// address of a single keyspace, and selects that keyspace instead.
+// PreferArchivedKeyspace returns a query that, if the archive holds a single tenant's keyspace rather than a
+// whole cluster, selects that keyspace regardless of its name.
 func (g RecoveryQuery) PreferArchivedKeyspace() RecoveryQuery {
 	named := g.selectKeyspace
 	g.selectKeyspace = func(c *changefeed.Cursor) *changefeed.KeyspaceProgress {
-		// An archive of a whole cluster may also contain only one keyspace for a time, which must not be
-		// mistaken for the tenant's.
+		// Check the keyspace's ID, not the number of keyspaces: an archive of a whole cluster may contain
+		// only the default keyspace for a time, and that must not be mistaken for a tenant's keyspace.
 		if own := c.KeyspaceByOrigin(0); own != nil && own.Position.Id != uint32(state.DefaultKeyspace) {
 			return own
 		}
@@ -84,15 +86,16 @@ func (g RecoveryQuery) PreferArchivedKeyspace() RecoveryQuery {
 	return g
 }
 
-// recoveryPointMatch is a recovery point together with the generation that contains it.
+// recoveryPointMatch is a recovery point together with the generation (base snapshot and changes) from which
+// it can be restored.
 type recoveryPointMatch struct {
 	RecoveryPoint
 	generation         *archiveGeneration
 	keyspaceOriginalID uint32
 }
 
-// recoveryPointAt returns the recovery point just after a response, or nil if the keyspaces that the query needs
-// cannot be restored there.
+// recoveryPointAt returns the recovery point just after the given change feed response, or nil if the
+// keyspaces that the query needs cannot be restored to that point.
 func (g RecoveryQuery) recoveryPointAt(r *archiveGeneration, at time.Time, response *metastorepb.ChangesResponse, c *changefeed.Cursor, k *changefeed.KeyspaceProgress) *recoveryPointMatch {
 	if k == nil || response.More || !k.HasAllKeys || !g.onlySelectedKeyspace && !c.HasAllKeys() {
 		return nil
@@ -124,15 +127,17 @@ func (a Archive) findRecoveryPoint(ctx context.Context, g RecoveryQuery) (*recov
 // timeSearchResult is the result of searching one generation for a target time.
 type timeSearchResult struct {
 	// pointBefore and pointAfter are the nearest recovery points on each side of the target time, or nil.
-	// targetReached reports that pointBefore satisfies the query.
 	pointBefore, pointAfter *recoveryPointMatch
-	targetReached           bool
-	// startsAfterTarget reports that the generation has no point at or before the target time.
+	// targetReached is true if pointBefore is close enough to the target time to satisfy the query.
+	targetReached bool
+	// startsAfterTarget is true if the searched generation has no recovery point at or before the target
+	// time.
 	startsAfterTarget bool
 }
 
-// searchGenerationByTime scans a generation around the target time. If skipLater is true, it does not look for the
-// following point in a generation that starts after the target.
+// searchGenerationByTime looks for the recovery points nearest to the target time in one generation (a base
+// snapshot and the changes after it). If skipLater is true and all of the generation's points are after the
+// target, it returns without finding the first of them.
 func (a Archive) searchGenerationByTime(ctx context.Context, r *archiveGeneration, g RecoveryQuery, skipLater bool) (s timeSearchResult, err error) {
 	if skipLater && !g.UseLatest && r.segments[0].firstRecordAt.After(g.Time) {
 		return timeSearchResult{startsAfterTarget: true}, nil
@@ -164,13 +169,13 @@ func (a Archive) searchGenerationByTime(ctx context.Context, r *archiveGeneratio
 	return s, err
 }
 
-// findPointByTime returns the newest point at or before the target time.
+// findPointByTime returns the newest recovery point at or before the target time.
 func (a Archive) findPointByTime(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointMatch, error) {
 	var before, after *recoveryPointMatch
-	var later *archiveGeneration // a skipped generation that may have a nearer point than after
+	var later *archiveGeneration // a skipped generation whose first point may be the nearest after the target
 	reached := false
 	for _, r := range slices.Backward(buildGenerations(all)) {
-		if before != nil && !r.endTime().After(before.Time) { // an older generation can have a later point only if two archivers ran
+		if before != nil && !r.endTime().After(before.Time) { // skip an older generation, unless a second archiver extended it further
 			continue
 		}
 		s, err := a.searchGenerationByTime(ctx, r, g, true)
@@ -204,7 +209,8 @@ func (a Archive) findPointByTime(ctx context.Context, all []segmentInfo, g Recov
 	return nil, a.noRecoveryPointError(g, before, after)
 }
 
-// checkGenerationNotTruncated returns an error if a generation ends before the target only because a segment is missing.
+// checkGenerationNotTruncated returns an error if a generation ends before the target only because a segment is
+// missing.
 func (a Archive) checkGenerationNotTruncated(all []segmentInfo, r *archiveGeneration, g RecoveryQuery) error {
 	if !g.Time.IsZero() && !g.Time.After(r.endTime()) {
 		return nil
@@ -212,7 +218,7 @@ func (a Archive) checkGenerationNotTruncated(all []segmentInfo, r *archiveGenera
 	return a.checkNoMissingSegments(all, func(s segmentInfo) bool { return s.lastRecordAt.After(r.endTime()) })
 }
 
-// noRecoveryPointError returns a TargetUnreachable error that lists the nearest recovery points.
+// noRecoveryPointError returns a NoRecoveryPoint error that lists the nearest recovery points.
 func (a Archive) noRecoveryPointError(g RecoveryQuery, nearest ...*recoveryPointMatch) error {
 	target := "the latest point"
 	if g.Revision != 0 {

@@ -17,15 +17,16 @@ import (
 type ReplayedContents struct {
 	*changefeed.Replayer
 	RecoveryPoint
-	// SelectedKeyspaces lists the keyspaces that the query needs, starting with the default keyspace. A single
-	// selected keyspace takes the place of the default keyspace.
+	// SelectedKeyspaces lists the keyspaces to restore. The first is the default keyspace, unless the query
+	// asks for a single keyspace, which is then the only element.
 	SelectedKeyspaces []*changefeed.KeyspaceProgress
 	// Compression and Encryption describe the segments that were read.
 	Compression, Encryption string
 }
 
-// Replay finds the recovery point for a query and reads its contents. It sets o.Wanted from the query. If
-// clusterID is not empty, the point must belong to that cluster. The caller must close the result.
+// Replay finds the recovery point for a query and reads the keyspaces' contents at that point. It overwrites
+// o.ShouldRetainKeyspace to match the query. If clusterID is not empty, the point must belong to that
+// cluster. The caller must close the result.
 func (a Archive) Replay(ctx context.Context, g RecoveryQuery, clusterID string, o changefeed.ReplayerOptions, logger *slog.Logger) (*ReplayedContents, error) {
 	g.clusterID = clusterID
 	m, err := a.findRecoveryPoint(ctx, g)
@@ -45,8 +46,8 @@ func (a Archive) Replay(ctx context.Context, g RecoveryQuery, clusterID string, 
 	return r, nil
 }
 
-// applyRecords applies the generation's records up to the point's time, and then the changes of the point's
-// keyspace up to its revision.
+// applyRecords replays the archived changes of all keyspaces up to the recovery point's time. If the queried
+// keyspace has not reached the point's revision by then, it continues with that keyspace alone until it has.
 func (r *ReplayedContents) applyRecords(ctx context.Context, a Archive, m *recoveryPointMatch) error {
 	reached := false
 	err := a.forEachSegment(ctx, m.generation.segments, func(s *storedSegment) error {

@@ -11,12 +11,14 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// minRevisionBump is how far above a revision a history must be when it is first archived, to rule out that
-// it ever had that revision. Only --bump-revision creates such a distance.
+// minRevisionBump decides whether a restored cluster may have passed through a target revision before
+// archiving resumed. If its first archived revision is at least this far above the target, it is assumed to
+// have skipped the target, because only --bump-revision causes such a jump.
 const minRevisionBump = 100_000_000
 
-// findPointByRevision returns the last point at which the keyspace had the target revision. Unless the query also
-// has a time, findPointByRevision fails if more than one history may have had that revision.
+// findPointByRevision returns the last recovery point at which the keyspace had the target revision. After a
+// restore, the same revision can occur again with different contents. Unless the query also has a time,
+// findPointByRevision fails if the revision is ambiguous in that way.
 func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointMatch, error) {
 	var runs, matches []*revisionRange
 	for _, r := range slices.Backward(buildGenerations(all)) {
@@ -54,15 +56,15 @@ func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g R
 	return chosen.pointBeforeTarget, a.checkGenerationNotTruncated(all, chosen.generation, g)
 }
 
-// rangesContainingRevision returns, for each revision history, the last range that contains the target
-// revision, oldest first.
+// rangesContainingRevision returns the revision ranges that contain the target revision, oldest first. If
+// several ranges have the same keyspace contents at that revision, only the last is returned.
 func (g RecoveryQuery) rangesContainingRevision(runs []*revisionRange) (matches []*revisionRange) {
 	runs = slices.DeleteFunc(slices.Clone(runs), func(u *revisionRange) bool {
 		return u.pointBeforeTarget == nil || u.pointBeforeTarget.Revision != g.Revision
 	})
 	slices.SortStableFunc(runs, func(a, b *revisionRange) int {
 		if g.Time.IsZero() && a.coveredMillisAtPoint != 0 && b.coveredMillisAtPoint != 0 && a.coveredMillisAtPoint != b.coveredMillisAtPoint {
-			return cmp.Compare(a.coveredMillisAtPoint, b.coveredMillisAtPoint) // the wall clock may have been wrong
+			return cmp.Compare(a.coveredMillisAtPoint, b.coveredMillisAtPoint) // order by archived time, because the wall clock may have been wrong
 		}
 		return a.pointBeforeTarget.Time.Compare(b.pointBeforeTarget.Time)
 	})
@@ -72,9 +74,9 @@ func (g RecoveryQuery) rangesContainingRevision(runs []*revisionRange) (matches 
 	return matches
 }
 
-// sharesRevisionWith reports whether rev denotes the same state in u as in an earlier range. This is the case
-// if both ranges belong to the same revision history, and either overlap or the keyspace stayed at rev
-// between them.
+// sharesRevisionWith reports whether revision rev has the same keyspace contents in u as in an earlier range.
+// That requires that no restore happened between the ranges, and that they either overlap in time or the
+// keyspace stayed at rev between them.
 func (u *revisionRange) sharesRevisionWith(earlier *revisionRange, rev int64) bool {
 	previous, current := earlier.endPosition, u.startPosition
 	stayed := previous.Revision == rev && current.Revision == rev && !u.revisionDecreasedAtStart && (previous.Sum == current.Sum || previous.Sum == 0 || current.Sum == 0)
@@ -86,8 +88,9 @@ func (u *revisionRange) formatUntilFlag() string {
 	return fmt.Sprintf("--until=%s (cluster %x)", u.pointBeforeTarget.Time.Format(TargetTimeFormat), u.clusterID)
 }
 
-// checkRevisionUnambiguous returns an error that lists the choices if several histories contain the revision, or if a
-// later history may have had the revision before it was archived.
+// checkRevisionUnambiguous returns an error that lists the choices if the target revision occurs in several
+// histories, for example before and after a restore. It also fails if a later history may have passed through
+// the revision while it was not being archived.
 func (a Archive) checkRevisionUnambiguous(g RecoveryQuery, runs, matches []*revisionRange) error {
 	var choices []string
 	for _, m := range matches {
@@ -129,7 +132,7 @@ func (a Archive) revisionNotFoundError(ctx context.Context, runs []*revisionRang
 		return a.noRecoveryPointError(g, before)
 	}
 	after := above.pointAfterTarget
-	if after == nil { // the search stopped before the range's first recovery point
+	if after == nil { // the earlier scan stopped before this range's first recovery point, so scan again
 		s := &revisionScan{generationScan: generationScan{RecoveryQuery: g, generation: above.generation}, stopAtPointAfterTarget: true, startObjectIndex: above.scanStartObjectIndex}
 		if err := a.scanObjects(ctx, &s.generationScan, s.startObjectIndex, len(s.generation.segments), s.onCheckpoint, s.onRecord); err != nil {
 			return err

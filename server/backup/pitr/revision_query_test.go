@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// observed is the state of one keyspace at a record. life changes when the keyspace is recreated or has a
-// gap.
+// observed is the state of one keyspace at one archived record. Its life field changes when the keyspace is
+// recreated or some of its changes are lost.
 type observed struct {
 	at       time.Time
 	life     int
@@ -18,7 +18,8 @@ type observed struct {
 	isPoint  bool
 }
 
-// lastPointsWith returns, for each life that has a revision, the last point that is not past it.
+// lastPointsWith returns, for each uninterrupted history (life) of the keyspace that contains the revision,
+// the time of the last recovery point at or before that revision.
 func lastPointsWith(timeline []observed, revision int64) (times []time.Time) {
 	points, reached := map[int]time.Time{}, map[int]bool{}
 	for _, o := range timeline {

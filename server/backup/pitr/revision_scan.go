@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// revisionHistoryID identifies one lineage of a keyspace's revisions. Restoring the cluster or recreating the keyspace
-// starts a new history.
+// revisionHistoryID identifies one history of a keyspace, within which each revision has a single meaning.
+// Restoring the cluster or recreating the keyspace starts a new history, which may reuse revision numbers.
 type revisionHistoryID struct {
 	clusterID uint64
 	// restoreDetectedUnixMillis is archiverProgress.RestoreDetectedAt in Unix milliseconds.
@@ -22,44 +22,49 @@ type revisionHistoryID struct {
 type revisionRange struct {
 	revisionHistoryID
 	generation *archiveGeneration
-	// startTime is when the range starts, and startPosition is the keyspace's change feed position at that
-	// time. scanStartObjectIndex is the index of the object at which the scan started.
-	startTime            time.Time
-	startPosition        *metastorepb.ChangesPosition
+	// startTime is when the range starts.
+	startTime time.Time
+	// startPosition is the keyspace's change feed position at startTime.
+	startPosition *metastorepb.ChangesPosition
+	// scanStartObjectIndex is the index in generation.segments at which the scan that found this range started.
 	scanStartObjectIndex int
-	// startsBeforeScan reports that the range began before the scanned objects. revisionDecreasedAtStart
-	// reports that the range starts at a lower revision than the keyspace had before.
+	// startsBeforeScan is true if the range began before the first object that was scanned.
+	// revisionDecreasedAtStart is true if the range starts at a revision that the keyspace had already
+	// reached before.
 	startsBeforeScan, revisionDecreasedAtStart bool
-	// endTime and endPosition are the time and change feed position at which the range passed the target
-	// revision, or ended.
-	endTime     time.Time
+	// endTime is when the keyspace passed the target revision, or when the range ended if it never did.
+	endTime time.Time
+	// endPosition is the keyspace's change feed position at endTime.
 	endPosition *metastorepb.ChangesPosition
 	// newestSeenRevision is the newest revision that the scan has seen in the range.
 	newestSeenRevision int64
-	// pointBeforeTarget is the last recovery point at or before the target, or nil. Its revision advances
-	// with later changes, up to the target revision. If it is nil, pointAfterTarget is the first recovery
-	// point after the target.
+	// pointBeforeTarget is the last recovery point at or before the target, or nil. As the scan sees later
+	// changes, it raises the point's revision up to the target revision, because a restore can replay those
+	// changes. pointAfterTarget is the first recovery point after the target, and is needed only if
+	// pointBeforeTarget is nil.
 	pointBeforeTarget, pointAfterTarget *recoveryPointMatch
-	// coveredMillisAtPoint is archiverProgress.TotalCoveredMillis at pointBeforeTarget. It is 0 in format 1.
+	// coveredMillisAtPoint is the total time that the archive had covered at pointBeforeTarget, which orders
+	// recovery points independently of the wall clock. It is 0 for segments in the old format 1.
 	coveredMillisAtPoint int64
 }
 
-// revisionScan searches part of a generation for a revision.
+// revisionScan holds the state of a scan that looks for the target revision in consecutive archive objects.
 type revisionScan struct {
 	generationScan
 	ranges []*revisionRange
 	// currentRange is the last element of ranges, or nil while the keyspace does not exist.
 	currentRange *revisionRange
-	// monotonicFrom, if not zero, is the time from which the revision cannot decrease within the scanned
-	// range. After that time, the scan stops as soon as it passes the target. If stopAtPointAfterTarget is set, the scan
-	// stops at the first point after the target.
+	// revisionMonotonicSince, if not zero, is the time from which the keyspace's revision cannot decrease
+	// within the scanned objects. After that time, the scan stops as soon as it passes the target revision.
 	revisionMonotonicSince time.Time
+	// stopAtPointAfterTarget makes the scan stop at the first recovery point after the target revision.
 	stopAtPointAfterTarget bool
 	startObjectIndex       int
 }
 
-// searchGenerationByRevision returns the revision ranges of a generation that are relevant to the query. It
-// reads few objects, because it uses binary search wherever the revision cannot decrease.
+// searchGenerationByRevision searches one generation (a base snapshot and the changes after it) for the
+// target revision, and returns the revision ranges that it finds. It reads few objects, because it uses
+// binary search wherever the revision cannot decrease.
 func (a Archive) searchGenerationByRevision(ctx context.Context, r *archiveGeneration, g RecoveryQuery) (runs []*revisionRange, err error) {
 	starts := r.scanStartIndexes()
 	for len(starts) > 1 && g.isAfterTarget(r.segments[starts[len(starts)-1]].firstRecordAt) {
@@ -94,13 +99,14 @@ func (a Archive) searchGenerationByRevision(ctx context.Context, r *archiveGener
 	return runs, nil
 }
 
-// binarySearchCheckpoints returns the index of the last scan start whose checkpoint is at or before the target revision, or 0
-// if there is none.
+// binarySearchCheckpoints finds where a scan for the target revision should begin. The starts slice holds the
+// indexes of objects that begin with a checkpoint of the keyspaces' revisions. The result is the position in
+// starts of the last checkpoint at or before the target revision, or 0 if there is none.
 func (a Archive) binarySearchCheckpoints(ctx context.Context, r *archiveGeneration, g RecoveryQuery, starts []int) (int, error) {
 	lo, hi := 0, len(starts)-1
 	for probes := 0; lo < hi; probes++ {
 		i := (lo + hi + 1) / 2
-		switch probes { // probe the ends first: most generations lie entirely before or after the target
+		switch probes { // try both ends first: the target is usually outside the searched objects
 		case 0:
 			i = hi
 		case 1:
@@ -122,7 +128,8 @@ func (a Archive) binarySearchCheckpoints(ctx context.Context, r *archiveGenerati
 // isAfterTarget reports whether the query has a target time and at is later than that time.
 func (g RecoveryQuery) isAfterTarget(at time.Time) bool { return !g.Time.IsZero() && at.After(g.Time) }
 
-// onCheckpoint begins a revision range at the checkpoint where the scan starts.
+// onCheckpoint begins the scan's first revision range, at the position that the starting checkpoint records
+// for the queried keyspace.
 func (s *revisionScan) onCheckpoint() error {
 	if k := s.selectKeyspace(&s.feedCursor); k != nil {
 		since := s.generation.segments[0].firstRecordAt
@@ -167,7 +174,7 @@ func (s *revisionScan) onRecord(at time.Time, r *metastorepb.ChangesResponse) er
 	switch {
 	case point != nil && rev <= s.Revision && !late:
 		u.pointBeforeTarget, u.coveredMillisAtPoint = point, s.currentSegmentHeader.TotalCoveredMillis
-	case u.pointBeforeTarget != nil: // replaying changes from the last point can reach any later revision
+	case u.pointBeforeTarget != nil: // a restore can replay from that point up to any later revision
 		u.pointBeforeTarget.Revision = min(rev, s.Revision)
 	case rev > s.Revision && u.pointAfterTarget == nil:
 		u.pointAfterTarget = point

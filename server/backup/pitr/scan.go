@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// scanStartIndexes returns the indexes of the objects at which a scan can start: the first object, and those that
-// begin with a checkpoint.
+// scanStartIndexes returns the indexes of the objects at which a scan can start: the first object, and those
+// that begin with a checkpoint (a record of all keyspaces' positions).
 func (r *archiveGeneration) scanStartIndexes() []int {
 	starts := []int{0}
 	for i, s := range r.segments {
@@ -20,20 +20,23 @@ func (r *archiveGeneration) scanStartIndexes() []int {
 	return starts
 }
 
-// generationScan tracks the keyspaces' positions through part of a generation, without retaining keys or values.
+// generationScan follows the keyspaces' change feed positions through consecutive archive objects, without
+// retaining keys or values.
 type generationScan struct {
 	RecoveryQuery
 	generation *archiveGeneration
 	feedCursor changefeed.Cursor
 	// currentSegmentHeader is the header of the segment being read.
 	currentSegmentHeader *segmentHeader
-	// mayHaveSkippedPoints reports that there may be recovery points for the query before the scanned range.
+	// mayHaveSkippedPoints is true if the objects before the start of the scan may contain recovery points
+	// that satisfy the query.
 	mayHaveSkippedPoints bool
 }
 
-// scanObjects reads the objects [from, to) of a generation; from must be one of its scanStartIndexes. It calls
-// onCheckpoint, if not nil, once the cursor is at the checkpoint, and fn after each response is applied to
-// the cursor. Both may return errStopIteration.
+// scanObjects reads the objects with indexes [from, to) of s.generation; from must be one of its
+// scanStartIndexes. It first moves s.feedCursor to the checkpoint at the start of that object, and calls
+// onCheckpoint if it is not nil. It then applies each archived response to the cursor and calls fn. Both
+// callbacks may return errStopIteration.
 func (a Archive) scanObjects(ctx context.Context, s *generationScan, from, to int, onCheckpoint func() error, fn recordVisitor) error {
 	return a.forEachSegment(ctx, s.generation.segments[from:to], func(segment *storedSegment) error {
 		first := s.currentSegmentHeader == nil
@@ -58,12 +61,14 @@ func (a Archive) scanObjects(ctx context.Context, s *generationScan, from, to in
 	})
 }
 
-// seekToCheckpoint moves the cursor to the checkpoint of the object with the given index.
+// seekToCheckpoint sets the scan's cursor to the keyspace positions in checkpoint, which is the first record
+// of the object with the given index.
 func (s *generationScan) seekToCheckpoint(object int, checkpoint *metastorepb.ChangesResponse) error {
 	afterBase := object > s.generation.baseSnapshotEndIndex()
 	for _, k := range checkpoint.Keyspaces {
-		// The archiver treats a keyspace as fully copied during a new base snapshot, because the previous
-		// generation has its keys. A scan of this generation alone must not.
+		// While a new base snapshot is in progress, the checkpoint still marks a keyspace as fully copied,
+		// because the previous base snapshot has its keys. This scan does not read the previous one, so clear
+		// the mark.
 		k.Copied = k.Copied && (afterBase || !k.GetPosition().GetCopying())
 	}
 	if err := s.feedCursor.ApplyResponse(checkpoint); err != nil {
@@ -74,8 +79,8 @@ func (s *generationScan) seekToCheckpoint(object int, checkpoint *metastorepb.Ch
 	return nil
 }
 
-// retryFromEarlierIndex calls try with index i. For as long as try returns again, it calls try with smaller
-// indexes, down to 0.
+// retryFromEarlierIndex calls try with index i. While try returns again == true, it repeats the call with
+// smaller indexes, doubling the step each time, down to 0.
 func retryFromEarlierIndex(i int, try func(i int) (again bool, err error)) error {
 	for step := 1; ; i, step = max(i-step, 0), 2*step {
 		if again, err := try(i); err != nil || !again || i == 0 {

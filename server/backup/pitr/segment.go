@@ -31,13 +31,13 @@ import (
 //	header    a segmentHeader in JSON
 //	records   compressed, then encrypted; each is time (8) | length (4) | metastorepb.ChangesResponse
 //
-// Integers are big-endian, and times are Unix milliseconds. The header is not encrypted, because the archiver
-// must be able to resume without the private key. It contains no names, keys or values, only the CRC of one
-// row of each keyspace. For the same reason, a pack is built without decrypting its segments.
+// Integers are big-endian, and times are Unix milliseconds. The archiver does not have the private key, so
+// the header, which it needs in order to resume, is not encrypted, and a pack is built without decrypting its
+// segments. The header contains no names, keys or values, only the CRC of one change of each keyspace.
 //
-// In a segment whose name contains -checkpoint, the first record is not a response from a member. It is the
-// result of changefeed.Cursor.CheckpointResponse just before the next record, and lets a search start at that
-// segment.
+// In a segment whose name contains -checkpoint, the first record is not a response from a member. It lists
+// the positions of all keyspaces just before the next record (see changefeed.Cursor.CheckpointResponse), and
+// lets a search start at that segment.
 const (
 	segmentMagic         = "MSCHANGE"
 	legacyFormatVersion  = 1
@@ -56,17 +56,20 @@ type segmentHeader struct {
 	Encryption  string `json:"encryption"`
 	// RecipientsFingerprint is a fingerprint of the age recipients, used to detect a key rotation.
 	RecipientsFingerprint string `json:"recipients,omitempty"`
-	// KeyspacePositions are the change feed positions at the end of the segment. If ListsOnlyChangedKeyspaces
-	// is set, keyspaces that did not change during the segment are omitted, and DeletedKeyspaceIDs holds the
-	// original IDs of the deleted ones.
-	KeyspacePositions         []storedFeedPosition `json:"positions,omitempty"`
-	ListsOnlyChangedKeyspaces bool                 `json:"delta,omitempty"`
-	DeletedKeyspaceIDs        []uint32             `json:"deleted,omitempty"`
+	// KeyspacePositions are the keyspaces' change feed positions at the end of the segment.
+	KeyspacePositions []storedFeedPosition `json:"positions,omitempty"`
+	// ListsOnlyChangedKeyspaces is true if KeyspacePositions omits the keyspaces that did not change during the
+	// segment.
+	ListsOnlyChangedKeyspaces bool `json:"delta,omitempty"`
+	// DeletedKeyspaceIDs identifies the keyspaces that were deleted during the segment, by the IDs that they were
+	// created with. It is set only if ListsOnlyChangedKeyspaces is true.
+	DeletedKeyspaceIDs []uint32 `json:"deleted,omitempty"`
 	archiverProgress
 }
 
-// storedFeedPosition is a metastorepb.ChangesPosition without the key at which the base snapshot continues, because
-// keys are confidential. A keyspace's unfinished base snapshot therefore restarts when the archiver restarts.
+// storedFeedPosition is a keyspace's change feed position (metastorepb.ChangesPosition) as stored in a
+// segment header. Headers are not encrypted, so it omits the key at which an unfinished base snapshot
+// continues. After the archiver restarts, the base snapshot of that keyspace therefore starts over.
 type storedFeedPosition struct {
 	KeyspaceOriginalID     uint32 `json:"origin"`
 	KeyspaceID             uint32 `json:"id"`
@@ -126,7 +129,7 @@ func fetchObject(ctx context.Context, s destination.Store, name string, object s
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = r.Close() }() // read-only
+	defer func() { _ = r.Close() }() // a close error is harmless after only reading
 	if size > MaxSegmentBytes {
 		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid size of %d bytes", object.objectName(name), size)
 	}
@@ -204,8 +207,8 @@ var errStopIteration = errors.New("pitr: stop iteration")
 // recordVisitor is called with a response and the time at which the archiver received it.
 type recordVisitor func(at time.Time, r *metastorepb.ChangesResponse) error
 
-// forEachRecord calls fn for each response in the segment, skipping a checkpoint. Errors from fn are returned
-// unwrapped.
+// forEachRecord calls fn for each change feed response in the segment. It skips the checkpoint record that
+// the segment may start with. Errors from fn are returned unwrapped.
 func (s *storedSegment) forEachRecord(identities []age.Identity, fn recordVisitor) error {
 	skip := s.info.hasCheckpoint
 	return s.decodeRecords(identities, func(at time.Time, r *metastorepb.ChangesResponse) error {
@@ -243,7 +246,7 @@ func (s *storedSegment) decodeRecords(identities []age.Identity, fn recordVisito
 	if err != nil {
 		return failure.Errorf(failure.Corrupt, "cannot decode %s: %w", s.FileName, err)
 	}
-	defer func() { _ = plain.Close() }() // only releases the decoder
+	defer func() { _ = plain.Close() }() // Close only releases the decoder, so its error does not matter
 	var b bytes.Buffer
 	for records := bufio.NewReader(plain); ; {
 		at, r, err := readRecord(records, &b)

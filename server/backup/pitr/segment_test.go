@@ -23,8 +23,8 @@ func TestBuildGenerations(t *testing.T) {
 		"1<0fw 2<1 3<2":               "[1 2 3]",
 		"1<0f 2<1w 3<2f 4<3w 5<4":     "[1 2 3 4] [3 4 5]",
 		"1<0fw 2<1f 3<2f 4<3w":        "[1 2 3 4] [2 3 4] [3 4]", // a base snapshot was restarted
-		"1<0fw 2<1 3<1 4<3":           "[1 3 4]",                 // segment 2 arrived late
-		"1<0fw 2<1 3<1 4<3 5<2":       "[1 2 5]",                 // two archivers
+		"1<0fw 2<1 3<1 4<3":           "[1 3 4]",                 // the upload of segment 2 arrived late
+		"1<0fw 2<1 3<1 4<3 5<2":       "[1 2 5]",                 // two archivers wrote competing branches
 		"2<1 3<2fw 4<3":               "[3 4]",                   // the first generation is being deleted
 		"1<0fw 2<1 3<0fw 4<3":         "[1 2] [3 4]",
 		"1<0fw 3<2 4<3 5<4fw 6<5 7<7": "[1] [5 6]",

@@ -9,7 +9,8 @@ import (
 // it to build deterministic archives from real members. It must not be used concurrently with Run.
 type ArchiverStepper struct{ *Archiver }
 
-// NewArchiverStepper returns a stepper whose archiver reads the time from now and writes a pack every packSize segments.
+// NewArchiverStepper returns a stepper whose archiver uses the now function as its clock, and merges every
+// packSize segments into one object.
 func NewArchiverStepper(c ArchiverConfig, now func() time.Time, packSize int) ArchiverStepper {
 	a := NewArchiver(c)
 	a.now, a.segmentsPerPack = now, packSize
@@ -34,15 +35,17 @@ func (s ArchiverStepper) Poll(ctx context.Context) (time.Duration, error) { retu
 // BufferedBytes returns the size of the records that have not been flushed.
 func (s ArchiverStepper) BufferedBytes() int { return len(s.bufferedRecords) }
 
-// Flush writes the open segment.
+// Flush uploads the buffered records as a segment.
 func (s ArchiverStepper) Flush(ctx context.Context) error { return s.flushOpenSegment(ctx) }
 
-// ForceCheckpoint makes the next pack start with a checkpoint, and changes the number of segments per pack.
+// ForceCheckpoint makes the archiver write a checkpoint of all keyspace positions at the start of its next
+// pack (an object of merged segments). It also sets the number of segments per pack to packSize.
 func (s ArchiverStepper) ForceCheckpoint(packSize int) {
 	s.segmentsPerPack, s.bytesSinceCheckpoint = packSize, packFlushThresholdBytes
 }
 
-// DeleteReplacedSegments deletes the segments that packs have replaced, as the pruning goroutine does.
+// DeleteReplacedSegments deletes the small segments that have been merged into packs, as the pruning
+// goroutine does.
 func (s ArchiverStepper) DeleteReplacedSegments(ctx context.Context) error {
 	for len(s.replacedSegmentsCh) > 0 {
 		if err := s.archive.deleteSegments(ctx, <-s.replacedSegmentsCh); err != nil {
@@ -52,7 +55,7 @@ func (s ArchiverStepper) DeleteReplacedSegments(ctx context.Context) error {
 	return nil
 }
 
-// Prune deletes the expired generations.
+// Prune deletes the base snapshots and changes that have left the recovery window.
 func (s ArchiverStepper) Prune(ctx context.Context) error { return s.pruneExpiredGenerations(ctx) }
 
 // SetPollInterval changes the maximum delay between two requests.

@@ -21,15 +21,16 @@ func (s RecoveryWindow) String() string {
 	return s.Start.Format(TargetTimeFormat) + " to " + s.End.Format(TargetTimeFormat)
 }
 
-// VerifyAll reads every generation and returns the recovery windows. For an encrypted archive without
-// identities, it can only verify the checksums and that no segment is missing.
+// VerifyAll reads the whole archive and returns the time ranges that can be restored. If the archive is
+// encrypted and there are no age identities to decrypt it, VerifyAll only verifies the checksums and that no
+// segment is missing.
 func (a Archive) VerifyAll(ctx context.Context) (windows []RecoveryWindow, err error) {
 	all, err := a.loadSegments(ctx, time.Time{})
 	if err != nil {
 		return nil, err
 	}
 	generations := buildGenerations(all)
-	// Ignore segments before the first base snapshot, because they are being pruned.
+	// Ignore segments before the oldest base snapshot: they have expired, and their deletion is in progress.
 	if err := a.checkNoMissingSegments(all, func(s segmentInfo) bool {
 		return len(generations) == 0 || s.firstRecordAt.After(generations[0].segments[0].firstRecordAt)
 	}); err != nil {

@@ -72,7 +72,7 @@ set, the IAM role of the pod's service account is used on Amazon EKS.`,
 	return c
 }
 
-// The following methods register groups of shared flags.
+// The following methods each register a group of flags that several backup subcommands share.
 
 func (f *backupFlags) registerCodecFlags(fs *pflag.FlagSet) {
 	f.codec.Compression = backup.CompressionZstd
@@ -159,7 +159,8 @@ func (r *backupResult) encode() ([]byte, error) {
 		if err != nil || len(b) <= maxResultFileBytes || r.FailureMessage == "" {
 			return b, err
 		}
-		// Shrink proportionally and retry, because JSON escaping makes the encoded size hard to predict.
+		// Shorten the message in proportion to the excess and try again, because JSON escaping makes the
+		// encoded size hard to predict.
 		keep := len(r.FailureMessage) * maxResultFileBytes / len(b) * 9 / 10
 		r.FailureMessage = strings.ToValidUTF8(r.FailureMessage[:keep], "") + truncationSuffix
 	}
@@ -168,8 +169,8 @@ func (r *backupResult) encode() ([]byte, error) {
 // truncationSuffix marks a truncated message.
 const truncationSuffix = "..."
 
-// lowerCPUPriorityFunc is a variable so that tests can disable it. At idle priority, a command would starve on a
-// machine that is busy with other tests.
+// lowerCPUPriorityFunc is a variable so that tests can keep the normal CPU priority. At idle priority, a
+// command would starve on a machine that is busy with other tests.
 var lowerCPUPriorityFunc = lowerCPUPriority
 
 func (f *backupFlags) newTakeCommand() *cobra.Command {
@@ -272,7 +273,7 @@ func (f *backupFlags) newListCommand() *cobra.Command {
 
 func printBackups(out io.Writer, all []*backup.Manifest) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NAME\tCREATED\tCLUSTER\tREVISION\tKEYS\tSIZE\tSTORED\tENCRYPTION\tVERIFIED") // Flush reports any write error
+	fmt.Fprintln(w, "NAME\tCREATED\tCLUSTER\tREVISION\tKEYS\tSIZE\tSTORED\tENCRYPTION\tVERIFIED") // w.Flush below reports any write error
 	for _, m := range all {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", m.Name, m.CreatedAt.Format(time.RFC3339), m.ClusterID, m.Revision, m.KeyCount,
 			humanize.Bytes(uint64(m.SnapshotBytes)), humanize.Bytes(uint64(m.StoredBytes)), dashIfEmpty(m.Encryption), dashIfEmpty(m.VerificationMethod))

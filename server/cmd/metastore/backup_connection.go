@@ -31,7 +31,8 @@ func (f *backupFlags) registerMemberFlags(fs *pflag.FlagSet) {
 
 // readEnvironment reads credentials and proxy settings from the environment.
 func (f *backupFlags) readEnvironment() error {
-	// A Secret created from a file often ends with a newline, which is never part of an S3 key.
+	// Trim the S3 credentials: a Secret created from a file often ends with a newline, which is never part of
+	// them.
 	s3 := &f.location.S3
 	s3.AccessKeyID = strings.TrimSpace(os.Getenv("AWS_ACCESS_KEY_ID"))
 	s3.SecretAccessKey = strings.TrimSpace(os.Getenv("AWS_SECRET_ACCESS_KEY"))
@@ -45,8 +46,9 @@ func (f *backupFlags) readEnvironment() error {
 		m.User, m.Password, _ = strings.Cut(m.User, ":")
 	}
 
-	// In a pod, a proxy is meant for traffic that leaves the Kubernetes cluster, such as to the object store,
-	// while the members are inside. Outside Kubernetes, the proxy may be the only route to the members.
+	// In a pod, connect to the members directly: they are inside the Kubernetes cluster, and a proxy is meant
+	// for outside traffic, such as to the object store. Outside Kubernetes, the proxy may be the only route
+	// to the members.
 	m.IgnoreProxy = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
 	if !strings.Contains(f.location.URL, "://") {
 		return nil

@@ -41,7 +41,8 @@ func TestBackupCredentials(t *testing.T) {
 // In a pod, the proxy carries requests to the object store and STS, but not to members or to the container
 // credentials endpoint. The commands run as processes, because Go reads the proxy variables only once.
 func TestBackupProxyInPod(t *testing.T) {
-	// Go never proxies a loopback address. 0.0.0.0 is not one, and still reaches the test's servers.
+	// Go never uses a proxy for a loopback address. 0.0.0.0 does not count as one, but still reaches the
+	// test's servers.
 	proxiable := func(url string) string { return strings.Replace(url, "127.0.0.1", "0.0.0.0", 1) }
 	const keys = "<AccessKeyId>role</AccessKeyId><SecretAccessKey>secret</SecretAccessKey>"
 	var listings atomic.Int32

@@ -30,7 +30,7 @@ func fillRandom(t *testing.T, c *clientv3.Client, size int) {
 	random := rand.NewChaCha8([32]byte{1})
 	value := make([]byte, valueBytes)
 	for i := range size / valueBytes {
-		_, _ = random.Read(value) // never fails
+		_, _ = random.Read(value) // this call never returns an error
 		if _, err := c.Put(member.Timeout(t, 30*time.Second), fmt.Sprintf("big%d", i), string(value)); err != nil {
 			t.Fatal(err)
 		}
@@ -203,7 +203,7 @@ func TestSoakBackupRestoreKilled(t *testing.T) {
 		p := startBackup(t, args...)
 		killed := time.AfterFunc(time.Duration(rand.Int64N(int64(took))), func() { _ = p.cmd.Process.Kill() })
 		begin := time.Now()
-		<-p.ended // killed or not
+		<-p.ended // wait for the exit, whether or not the kill came in time
 		if !killed.Stop() {
 			took = max(took/2, time.Since(begin))
 		}

@@ -68,9 +68,9 @@ func startStatusServer(ctx context.Context, address string, h http.Handler) (sto
 	}
 	s := &http.Server{Handler: h, ReadTimeout: statusServerTimeout, WriteTimeout: statusServerTimeout}
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = s.Serve(l) }) // returns when Close is called
+	serving.Go(func() { _ = s.Serve(l) }) // Serve returns when Close is called
 	return func() {
-		_ = s.Close() // the process is about to exit
+		_ = s.Close() // the process is about to exit, so the error does not matter
 		serving.Wait()
 	}, nil
 }

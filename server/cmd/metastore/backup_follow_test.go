@@ -19,8 +19,8 @@ import (
 // returns its status.
 func awaitArchived(t *testing.T, address string) (s pitr.ArchiverStatus) {
 	t.Helper()
-	// A point's time is when its response arrived. Only the second point from now is certain to have been
-	// requested after now.
+	// A recovery point is stamped with the time at which its response arrived, so the next point may have
+	// been requested before now. Wait for the second one, which was certainly requested later.
 	after := time.Now()
 	for range 2 {
 		member.Eventually(t, member.RequestTimeout, func() error {

@@ -198,7 +198,7 @@ func TestSoakKilledLoadIsRepeated(t *testing.T) {
 	if err := killed.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	_ = killed.Wait() // it was killed
+	_ = killed.Wait() // the process was killed, so Wait returns an error
 	wantValue(t, c, "new")
 	mustBackup(t, "load", "all", "--from", dest, "--endpoints", own)
 	wantValue(t, c, "old")

@@ -29,7 +29,7 @@ func TestBackupKeepsUserObjectsInS3(t *testing.T) {
 		if b, err := io.ReadAll(object); err != nil || string(b) != key {
 			t.Errorf("%s is deleted or overwritten: %v", key, err)
 		}
-		_ = object.Close() // read-only
+		_ = object.Close() // a close error is harmless after only reading
 		if err := s.client.RemoveObject(t.Context(), "backups", key, minio.RemoveObjectOptions{}); err != nil {
 			t.Fatal(err)
 		}

@@ -30,7 +30,7 @@ error. Only keys under the prefix are written and deleted.`,
 			}
 			return usageError(fmt.Errorf("unknown scenario %q; see metastore bench --help for the list", args[0]))
 		},
-		RunE: func(*cobra.Command, []string) error { return nil }, // cobra validates Args only for runnable commands
+		RunE: func(*cobra.Command, []string) error { return nil }, // cobra validates Args only if the command has a run function
 	}
 	for _, s := range bench.Scenarios() {
 		group.AddCommand(newBenchScenarioCommand(s))
@@ -59,7 +59,7 @@ func newBenchScenarioCommand(s bench.Scenario) *cobra.Command {
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
+			context.AfterFunc(ctx, stop) // after stop, a second signal terminates the process immediately
 			report, err := bench.Run(ctx, s, c)
 			if report == nil {
 				return err

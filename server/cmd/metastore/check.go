@@ -58,7 +58,7 @@ func formatCompactRevision(rev int64) string {
 func printCheckReport(out io.Writer, r *check.Report) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	line := func(name, format string, args ...any) {
-		fmt.Fprintf(w, name+":\t"+format+"\n", args...) // Flush reports any write error
+		fmt.Fprintf(w, name+":\t"+format+"\n", args...) // w.Flush below reports any write error
 	}
 	line("data dir", "%s", r.DataDir)
 	line("engine", "%s", r.StorageEngine)

@@ -55,7 +55,7 @@ func TestSoakCheckAfterKill(t *testing.T) {
 			}
 			return nil
 		})
-		// Without history, the state is smaller than the WAL, so it is flushed.
+		// Without history, the state is smaller than the WAL, so the member flushes the state to disk.
 		r, err := c.Get(member.Timeout(t, member.RequestTimeout), "k")
 		if err != nil {
 			t.Fatal(err)

@@ -36,7 +36,7 @@ func newCtlCommand() *cobra.Command {
 			return root.Execute()
 		},
 	}
-	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctlRootCommand(localMemberAccess{}).Help() }) // Help only prints
+	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctlRootCommand(localMemberAccess{}).Help() }) // Help only prints text, so its error does not matter
 	return ctl
 }
 
@@ -70,7 +70,7 @@ func newEtcdctlRootCommand(local localMemberAccess) *cobra.Command {
 	for _, cmd := range root.Commands() {
 		cmd.Short = strings.ReplaceAll(cmd.Short, "`etcdctl ", "`metastore ctl ")
 		if cmd.HasSubCommands() && !cmd.Runnable() {
-			// By default, cobra responds to an unknown subcommand with the help text and exit code 0.
+			// Reject unknown subcommands. By default, cobra would print the help text and exit with code 0.
 			cmd.Args, cmd.RunE = cobra.NoArgs, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 		}
 	}

@@ -83,7 +83,7 @@ func TestCtlWithACertificateForServers(t *testing.T) {
 // presents the previous one.
 func TestCtlBeforeTheMemberRestarts(t *testing.T) {
 	defer func(usual time.Duration) { tlsProbeTimeout = usual }(tlsProbeTimeout)
-	tlsProbeTimeout = member.RequestTimeout // a slow handshake would count as a failure
+	tlsProbeTimeout = member.RequestTimeout // a slow TLS handshake must not time out the probe
 	dir := member.WriteCerts(t, "store", "clients", "admin")
 	file := func(name string) string { return filepath.Join(dir, name) }
 	for authority, want := range map[string]string{"ca.pem": file("admin.pem"), "clients.pem": file("store.pem")} {
@@ -125,7 +125,7 @@ func TestCtlHasAllOfEtcdctl(t *testing.T) {
 		}
 		return strings.ReplaceAll(string(out), "etcdctl ", "metastore ctl ")
 	}
-	own := regexp.MustCompile(`(?m)^ +--password-stdin\b.*\n`) // the only flag that etcdctl lacks
+	own := regexp.MustCompile(`(?m)^ +--password-stdin\b.*\n`) // --password-stdin is the only flag that etcdctl lacks
 	if got, want := own.ReplaceAllString(run(asServer, "ctl", "options"), ""), run(asEtcdctl, "options"); got != want {
 		t.Errorf("the global flags are\n%s\nwant\n%s", got, want)
 	}

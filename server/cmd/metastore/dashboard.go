@@ -70,7 +70,7 @@ func serveDashboard(cmd *cobra.Command, c *connectionFlags, address string, host
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	server := &http.Server{Handler: d, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: time.Minute}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })() // Serve returns any relevant error
+	defer context.AfterFunc(ctx, func() { _ = server.Close() })() // Serve below returns any error that matters
 	fmt.Fprintf(cmd.OutOrStdout(), "The dashboard is at http://%s/. Press Ctrl-C to stop.\n", l.Addr())
 	if !l.Addr().(*net.TCPAddr).IP.IsLoopback() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "Warning: anyone who can reach this address can see the names and sizes of all members and keyspaces.")

@@ -48,10 +48,10 @@ func startDNS(t *testing.T, service string, members []*member.Member, after time
 		for {
 			n, from, err := conn.ReadFrom(b)
 			if err != nil {
-				return // closed
+				return // the connection was closed
 			}
 			if answer := answerDNS(b[:n], service, members); answer != nil {
-				time.AfterFunc(after, func() { _, _ = conn.WriteTo(answer, from) }) // the client retries
+				time.AfterFunc(after, func() { _, _ = conn.WriteTo(answer, from) }) // the DNS client retries if the response is lost
 			}
 		}
 	})

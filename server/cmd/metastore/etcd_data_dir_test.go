@@ -89,7 +89,7 @@ func TestTakeOverAfterCrashOfEtcd(t *testing.T) {
 	}
 	e = startEtcd(t, dir, peer)
 	if _, err := e.client3.Put(member.Timeout(t, time.Minute), "k", "v", clientv3.WithLease(1)); err == nil {
-		t.Fatal("a put with an unknown lease succeeded") // it is in the WAL, and changes nothing
+		t.Fatal("a put with an unknown lease succeeded") // the failed put is in the WAL, but changes nothing
 	}
 	e.stop()
 	if errs, code := takeOver(); code != 0 {

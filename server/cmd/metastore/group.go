@@ -53,7 +53,7 @@ func (c *connectionFlags) newGroupListCommand() *cobra.Command {
 				return printJSON(cmd.OutOrStdout(), r.Groups...)
 			}
 			w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-			fmt.Fprintln(w, "GROUP\tLEADER\tKEYSPACES\tSIZE") // Flush reports any write error
+			fmt.Fprintln(w, "GROUP\tLEADER\tKEYSPACES\tSIZE") // w.Flush below reports any write error
 			for _, g := range r.Groups {
 				leader := "none"
 				if g.Leader != 0 {

@@ -83,7 +83,7 @@ func putInGroup(t *testing.T, m *member.Member, group int, name string, how ...s
 func TestSoakEtcdctlInGroups(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, member.Engines()[0], 3, "--keyspace-domain=test", "--bcrypt-cost=4")
-	dns := startDNS(t, "", members, 0) // resolves host0.test and so on
+	dns := startDNS(t, "", members, 0) // the server resolves host0.test, host1.test and so on
 	addGroups(t, members)
 	var all []ctl
 	for i := range groupCount {

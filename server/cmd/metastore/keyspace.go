@@ -190,7 +190,7 @@ func (c *connectionFlags) newKeyspaceListCommand() *cobra.Command {
 				return printJSON(out, r.Keyspaces...)
 			}
 			w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-			fmt.Fprintln(w, "NAME\tREVISION\tKEYS\tSIZE\tQUOTA\tWATCHERS\tALARMS") // Flush reports any write error
+			fmt.Fprintln(w, "NAME\tREVISION\tKEYS\tSIZE\tQUOTA\tWATCHERS\tALARMS") // w.Flush below reports any write error
 			for _, k := range r.Keyspaces {
 				fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\t%d\t%s\n", k.Name, k.Revision, k.Keys, formatSize(k.SizeBytes), formatSize(k.QuotaBytes), k.Watchers, formatAlarms(k))
 			}
@@ -243,8 +243,8 @@ func (c *connectionFlags) newKeyspaceMoveCommand() *cobra.Command {
 		}))
 }
 
-// promptForConfirmation prints the consequence and asks the user to type word. It does nothing if standard input is not a
-// terminal.
+// promptForConfirmation prints the consequence and asks the user to type word. It does nothing if standard input
+// is not a terminal.
 func promptForConfirmation(cmd *cobra.Command, consequence, word string) error {
 	if !isStdinTerminal(cmd) {
 		return nil
@@ -328,7 +328,7 @@ func printKeyspace(out io.Writer, k *metastorepb.Keyspace) error {
 		{"Client CA", ca},
 		{"Alarms", formatAlarms(k)},
 	} {
-		fmt.Fprintf(w, "%s:\t%s\n", line[0], line[1]) // Flush reports any write error
+		fmt.Fprintf(w, "%s:\t%s\n", line[0], line[1]) // w.Flush below reports any write error
 	}
 	return w.Flush()
 }

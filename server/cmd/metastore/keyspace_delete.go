@@ -90,7 +90,7 @@ func printDeletedKeyspaces(out io.Writer, all []*metastorepb.DeletedKeyspace, as
 		return printJSON(out, all...)
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NAME\tID\tSIZE\tDELETED\tKEPT UNTIL") // Flush reports any write error
+	fmt.Fprintln(w, "NAME\tID\tSIZE\tDELETED\tKEPT UNTIL") // w.Flush below reports any write error
 	for _, k := range all {
 		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\n", k.Name, k.Id, formatSize(k.SizeBytes), formatLocalTime(k.DeletedAt), formatLocalTime(k.KeptUntil))
 	}

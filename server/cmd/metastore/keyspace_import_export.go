@@ -54,7 +54,7 @@ func uploadSnapshotFile(ctx context.Context, out io.Writer, s metastorepb.Keyspa
 	if err != nil {
 		return usageError(err)
 	}
-	defer func() { _ = f.Close() }() // read-only
+	defer func() { _ = f.Close() }() // a close error is harmless after only reading
 	done, err := backup.UploadSnapshot(ctx, s, f, r)
 	if err != nil {
 		return err

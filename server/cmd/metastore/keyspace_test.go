@@ -37,7 +37,7 @@ func tenantClient(t *testing.T, m *member.Member, name string) *clientv3.Client 
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close() }) // nothing is lost with it
+	t.Cleanup(func() { _ = c.Close() }) // a close error does not affect the test
 	return c
 }
 

@@ -20,7 +20,8 @@ import (
 type localMemberAccess struct {
 	endpoint                      string
 	caCertFile, certFile, keyFile string
-	// warning, if not empty, explains why the member will reject this client certificate.
+	// clientCertWarning, if not empty, explains why the member will reject the client certificate in
+	// certFile.
 	clientCertWarning string
 }
 
@@ -72,8 +73,8 @@ func localAccessFromConfig(c *config.Config) (localMemberAccess, error) {
 			u = advertised
 		}
 	}
-	// Pin the member's own certificate as the CA, because no setting names the CA of the server certificate.
-	// No other server is trusted.
+	// Trust the member's own server certificate in place of a CA, because the member's configuration does not
+	// say which CA issued that certificate. As a result, no other server is trusted.
 	a := localMemberAccess{endpoint: u.String(), caCertFile: info.CertFile, certFile: info.ClientCertFile, keyFile: info.ClientKeyFile}
 	if a.certFile == "" || !a.isClientCertAccepted(u) {
 		a.certFile, a.keyFile = info.CertFile, info.KeyFile
@@ -85,9 +86,9 @@ func localAccessFromConfig(c *config.Config) (localMemberAccess, error) {
 	return a, nil
 }
 
-// isClientCertAccepted reports whether the member accepts the CA that issued the client certificate. A member
-// that was started with older settings may not. It returns true if the member cannot be asked, so that the
-// command itself reports the error.
+// isClientCertAccepted reports whether the running member accepts the CA that issued the client certificate.
+// It may not if its configuration has changed since it started. If the member cannot be reached, the result
+// is true, so that the command itself reports the connection error.
 func (a *localMemberAccess) isClientCertAccepted(u url.URL) bool {
 	clientCert, err := tls.LoadX509KeyPair(a.certFile, a.keyFile)
 	trusted, readErr := os.ReadFile(a.caCertFile)

@@ -78,7 +78,7 @@ func TestLogThatNobodyReads(t *testing.T) {
 	w.Close()
 	read := make(chan string)
 	go func() {
-		b, _ := io.ReadAll(r) // until the process exits
+		b, _ := io.ReadAll(r) // read until the process exits
 		read <- string(b)
 	}()
 	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {

@@ -120,7 +120,7 @@ func runMember(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	c.HeapLimitBytes = setGoMemoryLimit(&c)
 	started, stopPacing := goheap.Tune(c.HeapLimitBytes)
 	defer stopPacing()
-	signal.Ignore(syscall.SIGPIPE) // keep running if the reader of the log exits
+	signal.Ignore(syscall.SIGPIPE) // keep running if the process that reads the log exits
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	defer func() {
@@ -132,14 +132,14 @@ func runMember(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	if err != nil {
 		return err
 	}
-	defer processors.AutoTuneGOMAXPROCS()() // only after startup, which sizes some limits by the number of CPUs
+	defer processors.AutoTuneGOMAXPROCS()() // tune only after startup, which derives some limits from the CPU count
 	var notifying sync.WaitGroup
 	notifying.Go(func() {
 		notifySystemd(ctx, n.Ready(), c.Logger)
 		started()
 	})
 	failure := n.Wait(ctx)
-	stop() // a second signal terminates the process immediately
+	stop() // after stop, a second signal terminates the process immediately
 	notifying.Wait()
 	if errors.Is(failure, context.Canceled) {
 		c.Logger.Info("received signal; shutting down")

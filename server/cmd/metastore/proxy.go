@@ -129,7 +129,7 @@ func runProxy(level string, run func(ctx context.Context, lg *zap.Logger, servin
 	}
 	// As in etcd, a proxy also logs gRPC connection events.
 	grpclog.SetLoggerV2(zapgrpc.NewLogger(l.Zap))
-	signal.Ignore(syscall.SIGPIPE) // keep running if the reader of the log exits
+	signal.Ignore(syscall.SIGPIPE) // keep running if the process that reads the log exits
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	ready := make(chan struct{})

@@ -20,7 +20,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// The number of keys in the round trips between etcd and MetaStore.
+// These constants are the numbers of keys that the tests copy between etcd and MetaStore.
 const roundTripKeys, soakRoundTripKeys = 3_200, 100_000
 
 // dataset describes the content that fill has written to a store.
@@ -126,9 +126,9 @@ func (f *filler) users() {
 
 // responses holds everything that a store returns about a dataset.
 type responses struct {
-	keys   []*clientv3.GetResponse    // at the revisions of the dataset
-	events []*clientv3.Event          // since the compaction
-	hashes []*clientv3.HashKVResponse // for the revisions in dataset.hashes
+	keys   []*clientv3.GetResponse    // all keys, at each revision of the dataset
+	events []*clientv3.Event          // the watch events since the compaction
+	hashes []*clientv3.HashKVResponse // the HashKV responses for the revisions in dataset.hashes
 	leases []*clientv3.LeaseTimeToLiveResponse
 	users  []string
 }

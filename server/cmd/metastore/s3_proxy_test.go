@@ -47,7 +47,7 @@ func (s *s3Server) startProxy(rule s3Rule) (address string) {
 			behind.ServeHTTP(w, r)
 			return
 		}
-		_, _ = io.Copy(io.Discard, r.Body) // as a real object store does
+		_, _ = io.Copy(io.Discard, r.Body) // read the whole body first, as a real object store does
 		w.Header().Set("Content-Type", "application/xml")
 		w.WriteHeader(status)
 		_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>refused by the test</Message></Error>", code)
@@ -58,7 +58,8 @@ func (s *s3Server) startProxy(rule s3Rule) (address string) {
 	return front.Listener.Addr().String()
 }
 
-// cutShort, as a code with status 0, closes the connection partway through the response.
+// cutShort is a special error code for an s3Rule. With status 0, it makes the proxy close the connection
+// partway through the response.
 const cutShort = "cut short"
 
 // truncatingWriter closes the connection after a number of bytes.
@@ -76,7 +77,8 @@ func (c *truncatingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// hideMissing, as a code with status 0, turns a 404 response into a 403.
+// hideMissing is a special error code for an s3Rule. With status 0, it makes the proxy turn a 404 response
+// into a 403.
 const hideMissing = "hide missing"
 
 type hideMissingWriter struct{ http.ResponseWriter }

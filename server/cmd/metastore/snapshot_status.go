@@ -21,7 +21,7 @@ import (
 // snapshotStatusFormats lists the output formats of etcdutl snapshot status.
 var snapshotStatusFormats = []string{"fields", "json", "simple", "table"}
 
-// newSnapshotStatusCommand returns the snapshot status command. Its parent must define --write-out.
+// newSnapshotStatusCommand returns the snapshot status command. Its parent command must define --write-out.
 func newSnapshotStatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status FILE",
@@ -40,7 +40,7 @@ func newSnapshotStatusCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer func() { _ = f.Close() }() // read-only
+			defer func() { _ = f.Close() }() // a close error is harmless after only reading
 			s, err := f.Status()
 			if err != nil {
 				return err
@@ -50,7 +50,7 @@ func newSnapshotStatusCommand() *cobra.Command {
 	}
 }
 
-// printSnapshotStatus prints the status in the same form as etcdutl.
+// printSnapshotStatus prints a snapshot's status in the same form as etcdutl.
 func printSnapshotStatus(w io.Writer, s etcdsnap.Status, format string) (err error) {
 	row := []string{fmt.Sprintf("%x", s.Hash), fmt.Sprint(s.Revision), fmt.Sprint(s.TotalKey), humanize.Bytes(uint64(s.TotalSize)), s.Version}
 	switch format {

@@ -28,7 +28,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// snapshotVersion is the version of all snapshots.
+// snapshotVersion is the storage version that all snapshots report.
 const snapshotVersion = "3.7.0"
 
 // etcdServer is a real etcd in this process.
@@ -67,7 +67,7 @@ func startEtcd(t *testing.T, dir, peer string) *etcdServer {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = e.client3.Close() })
-	member.Eventually(t, time.Minute, func() error { // until then, etcd's snapshots have no storage version
+	member.Eventually(t, time.Minute, func() error { // wait until etcd has set its storage version, which snapshots must contain
 		if v := s.Server.StorageVersion(); v == nil || v.String() != snapshotVersion {
 			return fmt.Errorf("etcd has the storage version %v", v)
 		}

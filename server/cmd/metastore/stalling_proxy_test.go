@@ -30,11 +30,11 @@ func newStallingProxy(t *testing.T, target string, limit int64, toServer bool) *
 		for {
 			client, err := l.Accept()
 			if err != nil {
-				return // the test is over
+				return // the listener was closed because the test is over
 			}
 			server, err := net.Dial("tcp", target)
 			if err != nil {
-				_ = client.Close() // as the server would
+				_ = client.Close() // close the connection, as the unreachable server would
 				continue
 			}
 			open.Store(client, nil)

@@ -30,7 +30,7 @@ func TestSystemdNotification(t *testing.T) {
 	defer socket.Close()
 	go func() {
 		b := make([]byte, 4096)
-		n, _ := socket.Read(b) // closed when the test ends
+		n, _ := socket.Read(b) // Read fails when the test ends and closes the socket
 		said <- string(b[:n])
 	}()
 	members[0].Env = []string{"NOTIFY_SOCKET=" + path}

@@ -61,7 +61,7 @@ func (c *connectionFlags) newUpgradeRunFunc(do func(context.Context, io.Writer, 
 
 func printUpgradeStatus(out io.Writer, s *metastorepb.UpgradeStatusResponse) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "MEMBER\tNAME\tVERSION\tFEATURES") // Flush reports any write error
+	fmt.Fprintln(w, "MEMBER\tNAME\tVERSION\tFEATURES") // w.Flush below reports any write error
 	hasOldMember, hasUnreachableMember := false, false
 	for _, m := range s.Members {
 		features := fmt.Sprintf("level %d", m.Level)

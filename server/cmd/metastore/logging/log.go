@@ -23,9 +23,9 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 )
 
-// Values and defaults of the logging flags.
+// These constants are the values and defaults of the logging flags.
 const (
-	OutputDefault = "default" // equivalent to stderr
+	OutputDefault = "default" // "default" is equivalent to "stderr"
 	OutputStderr  = "stderr"
 	OutputStdout  = "stdout"
 	OutputJournal = "systemd/journal"
@@ -40,7 +40,7 @@ const (
 type Options struct {
 	Level, Format, Outputs string
 	EnableRotation         bool
-	RotationConfigJSON     string // a lumberjack.Logger in JSON
+	RotationConfigJSON     string // the fields of a lumberjack.Logger, as JSON
 }
 
 // Loggers provides two interfaces to the same log: Slog for the server, and Zap for etcd's libraries. As in
@@ -68,7 +68,7 @@ func New(o Options) (Loggers, error) {
 	if err != nil {
 		return Loggers{}, err
 	}
-	log.SetOutput(openOutput(os.Stderr, formatPlainDropNotice)) // for libraries that use the standard logger
+	log.SetOutput(openOutput(os.Stderr, formatPlainDropNotice)) // some libraries use the standard logger
 	core := zapcore.NewCore(encoder, sink, level)
 	l := Loggers{
 		Zap:  zap.New(core, zap.AddCaller(), zap.ErrorOutput(sink)),

@@ -33,12 +33,13 @@ type queuedOutput struct {
 	mu          sync.Mutex
 	queue       []queuedLine
 	queuedBytes int
-	// droppedLineCount counts the lines dropped after the last queued line.
+	// droppedLineCount counts the lines that were dropped since the last line was queued.
 	droppedLineCount int
-	// isWriterSlow is set after a line took longer than lineWriteTimeout. Callers then stop waiting until the queue
-	// is empty.
+	// isWriterSlow is set when writing a line took longer than lineWriteTimeout. Until the queue is empty
+	// again, logging calls then return without waiting for their lines to be written.
 	isWriterSlow bool
-	// isDrainingQueue reports that the drainQueue goroutine is running. It exits when the queue is empty.
+	// isDrainingQueue is true while the drainQueue goroutine is running. That goroutine exits when the queue
+	// is empty.
 	isDrainingQueue    bool
 	processedLineCount int
 
@@ -77,9 +78,9 @@ func (o *queuedOutput) WriteExitMessage(text string) {
 	o.enqueue(queuedLine{text: []byte(text), done: make(chan struct{})}, math.MaxInt)
 }
 
-// enqueue queues a line if it fits within limitBytes, and reports whether the caller should wait for it.
-// After a line was dropped, the queue must drain to half the limit first. Otherwise every other line would be
-// a drop notice.
+// enqueue queues a line if the queue stays within limitBytes, and reports whether the caller should wait for
+// the line to be written. Once a line has been dropped, the queue must drain to half the limit before it
+// accepts lines again. Otherwise every other line of the log would be a notice about dropped lines.
 func (o *queuedOutput) enqueue(l queuedLine, limitBytes int) (wait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -11,8 +11,9 @@ import (
 // maxAtomicPipeWriteBytes is PIPE_BUF, the largest write to a pipe that is atomic.
 const maxAtomicPipeWriteBytes = 4096
 
-// waitForPipeSpace blocks until a long line fits into the pipe. Otherwise the line would be truncated if the
-// process exited before the pipe was read. It returns immediately if w is not a pipe.
+// waitForPipeSpace blocks until the pipe w has space for a line that is too long to be written atomically.
+// Otherwise the line would be truncated if the process exited before the pipe was read. It returns
+// immediately if w is not a pipe.
 func waitForPipeSpace(w io.Writer, lineBytes int) {
 	file, ok := w.(*os.File)
 	if !ok || lineBytes <= maxAtomicPipeWriteBytes {
@@ -40,7 +41,7 @@ func waitForPipeSpace(w io.Writer, lineBytes int) {
 func fitsIntoPipe(fd, lineBytes int) bool {
 	size, err := unix.FcntlInt(uintptr(fd), unix.F_GETPIPE_SZ, 0)
 	if err != nil {
-		return true // not a pipe
+		return true // fd is not a pipe
 	}
 	unreadBytes, err := unix.IoctlGetInt(fd, unix.TIOCINQ)
 	return err != nil || unreadBytes == 0 || 2*unreadBytes+2*maxAtomicPipeWriteBytes+lineBytes <= size

@@ -18,7 +18,7 @@ func (i integerValue) Set(s string) error { return i.Value.Set(expandScientificN
 // expandScientificNotation rewrites an integer given in floating-point notation as plain digits. It returns any other
 // input unchanged.
 func expandScientificNotation(s string) string {
-	const maxExactInteger = 1 << 53 // float64 cannot represent all larger integers
+	const maxExactInteger = 1 << 53 // above this value, float64 cannot represent every integer
 	n, err := strconv.ParseFloat(s, 64)
 	if err != nil || !strings.ContainsAny(s, ".eE") || n != math.Trunc(n) || math.Abs(n) > maxExactInteger {
 		return s
@@ -43,7 +43,8 @@ type enumValue struct {
 	allowedValues []string
 }
 
-// NewEnumValue returns a flag value that stores one of the allowed words in value. See enumValue for the accepted spellings.
+// NewEnumValue returns a flag value that stores one of the allowed words in value. See enumValue for the
+// accepted spellings.
 func NewEnumValue(value *string, allowed ...string) pflag.Value { return enumValue{value, allowed} }
 
 func (c enumValue) String() string {
@@ -81,7 +82,7 @@ func (g featureGatesValue) String() string {
 // Type implements pflag.Value. Config files treat the flag as a string.
 func (g featureGatesValue) Type() string { return "string" }
 
-// Set implements pflag.Value. Unknown gates are rejected later.
+// Set implements pflag.Value. It accepts any text; parseRawValues rejects unknown feature gates later.
 func (g featureGatesValue) Set(s string) error {
 	*g.commaSeparatedGates = strings.Trim(*g.commaSeparatedGates+","+s, ",")
 	return nil

@@ -28,7 +28,7 @@ type Flags struct {
 	logOptions logging.Options
 	cfg        config.Config
 
-	// Raw flag values, which parseRawValues converts.
+	// These fields hold flag values as unparsed strings, which parseRawValues converts.
 	listenClientURLs, listenClientHTTPURLs, advertiseClientURLs, listenPeerURLs, advertisePeerURLs, listenMetricsURLs string
 	corsOrigins, hostWhitelist, cipherSuites                                                                          string
 	allowedClientHostnames, allowedClientCNs, allowedPeerHostnames, allowedPeerCNs                                    string
@@ -113,8 +113,8 @@ func (f *Flags) mergeConfigSources(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, e
 	return fromFile, all, nil
 }
 
-// isMetaStoreFlag reports whether a flag is specific to MetaStore. etcd's config files do not contain these
-// settings, so a config file does not override the flags.
+// isMetaStoreFlag reports whether a flag is specific to MetaStore. Unlike etcd's flags, these flags still
+// apply when a config file is used, because a config file written for etcd does not contain them.
 func isMetaStoreFlag(name string) bool {
 	return slices.Contains(metaStoreFlags, name) || strings.HasPrefix(name, rocksDBFlagPrefix)
 }
@@ -205,7 +205,7 @@ func (f *Flags) parseRawValues(c *config.Config) error {
 		{"peer-cert-allowed-hostname", f.allowedPeerHostnames, &c.PeerTLS.AllowedHostnames},
 		{"peer-cert-allowed-cn", f.allowedPeerCNs, &c.PeerTLS.AllowedCNs},
 	} {
-		if *l.into = splitList(l.list); len(*l.into) == 0 && l.list != "" { // an empty list would allow everyone
+		if *l.into = splitList(l.list); len(*l.into) == 0 && l.list != "" { // reject a value such as ",": an empty allowlist would allow everyone
 			errs = append(errs, invalidFlagError(l.flag, l.list, "a list with at least one name"))
 		}
 	}
@@ -275,7 +275,7 @@ func logIgnoredFlags(c *config.Config, fs *pflag.FlagSet) {
 			c.Logger.Warn(text)
 		} else if i, ok := ignoredFlags[fl.Name]; ok && fl.Value.String() != fl.DefValue {
 			level := slog.LevelWarn
-			if fl.Name == "wal-dir" { // the user expects the WAL on another disk, and it is not there
+			if fl.Name == "wal-dir" { // the user expects the WAL on a separate disk, so a warning is not enough
 				level = slog.LevelError
 			}
 			c.Logger.Log(context.Background(), level, "--"+fl.Name+" has no effect: "+i.reason, "flag", fl.Name, "value", fl.Value.String())

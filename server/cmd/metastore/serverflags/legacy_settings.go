@@ -18,10 +18,12 @@ var obsoleteConfigFileKeys = []string{
 	"proxy", "proxy-dial-timeout", "proxy-failure-wait", "proxy-read-timeout", "proxy-refresh-interval", "proxy-write-timeout",
 }
 
-// obsoleteValueByKey holds the formerly valid values of keys that now have only one valid value.
+// obsoleteValueByKey maps a config file key to a value that older etcd releases accepted and the current one
+// does not.
 var obsoleteValueByKey = map[string]string{"discovery-fallback": "proxy", "logger": "capnslog"}
 
-// experimentalPrefix is the former prefix of settings that have since dropped it or become feature gates.
+// experimentalPrefix is the prefix that older etcd releases used for some settings. Those settings have since
+// lost the prefix or become feature gates.
 const experimentalPrefix = "experimental-"
 
 var featureGateByKey = map[string]string{
@@ -33,7 +35,8 @@ var featureGateByKey = map[string]string{
 	"experimental-txn-mode-write-with-shared-buffer": "TxnModeWriteWithSharedBuffer",
 }
 
-// readLegacyConfigFileKey handles a key from an older etcd release and logs a warning. ok is false for any other key.
+// readLegacyConfigFileKey handles a config file key from an older etcd release, and queues a warning about
+// it. ok is false if the key is not such a legacy key.
 func (f *Flags) readLegacyConfigFileKey(fs *pflag.FlagSet, key string, v *yaml.Node) (ok bool, err error) {
 	if slices.Contains(obsoleteConfigFileKeys, key) {
 		f.queueLogMessage(slog.LevelWarn, "key is no longer supported - ignoring", "key", key)

@@ -163,7 +163,7 @@ func (f *Flags) registerTLSFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&f.cipherSuites, "cipher-suites", "", "Comma-separated list of TLS cipher suites, by their Go names (default: Go's defaults).")
 	fs.StringVar(&c.TLSMinVersion, "tls-min-version", c.TLSMinVersion, "Minimum TLS version: TLS1.2 or TLS1.3.")
 	fs.StringVar(&c.TLSMaxVersion, "tls-max-version", "", "Maximum TLS version: TLS1.2 or TLS1.3 (default: Go's default).")
-	// In etcd, these settings exist only in the config file.
+	// etcd has these two settings only in its config file, not as flags.
 	fs.StringVar(&f.allowedClientCNs, allowedClientCNsFlag, "", "Accept only client certificates with one of these common names.")
 	fs.BoolVar(&client.SkipClientSANVerify, clientSkipSANFlag, false, "Skip checking that a client's certificate matches the address it connects from.")
 }
