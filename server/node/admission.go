@@ -29,21 +29,24 @@ import (
 // keep trying to contact it, so it briefly waits for their requests before it becomes the leader.
 
 const (
-	// admissionPollInterval is the delay before a member is queried again.
+	// admissionPollInterval is how long a new member waits before it asks a peer again whether it may join
+	// Raft.
 	admissionPollInterval = 50 * time.Millisecond
-	// While this member is not listening, its peers try to connect at least every 50 ms (see package peer),
-	// and once connected they wait for a response. So a connection arrives within peerConnectGracePeriod after this
-	// member starts listening, and its request is read within peerRequestGracePeriod after this member starts
-	// serving peers.
+	// A member that bootstraps a single-member cluster waits for two grace periods, to learn whether other
+	// members of that cluster already exist. Such peers try to connect at least every 50 ms (see package
+	// peer), and once connected they wait for a response. So their connection arrives within
+	// peerConnectGracePeriod after this member starts listening, and their request is read within
+	// peerRequestGracePeriod after this member starts serving peers.
 	peerConnectGracePeriod = 150 * time.Millisecond
 	peerRequestGracePeriod = 50 * time.Millisecond
-	// admissionLogInterval is the interval between log messages that list the members that have not
+	// admissionLogInterval is how often a new member that is waiting to join Raft logs which peers have not
 	// responded.
 	admissionLogInterval = 5 * time.Second
 )
 
 // seenPeers records the members that have sent a request to this process, with their peer URLs. A new member
-// sends no such request until it is admitted to Raft.
+// sends none of these requests before it participates in Raft, so every recorded member is known to have
+// started.
 type seenPeers struct {
 	mu           sync.Mutex
 	peerURLsByID map[uint64][]string
@@ -75,14 +78,16 @@ func (c *seenPeers) copyPeerURLsByID() map[uint64][]string {
 	return maps.Clone(c.peerURLsByID)
 }
 
-// recordPeerRequest is called on every request from a peer.
+// recordPeerRequest records that a peer has sent a request. On a peer's first request, it also checks that
+// this member knows the peer, unless this member's view of the membership may still be outdated.
 func (n *Node) recordPeerRequest(id uint64, urls []string) {
 	if n.seenPeers.add(id, urls) && (n.bootstrapIdentity != nil || n.firstGroupDriver.IsCaughtUp()) {
 		n.stopIfPeerUnknown(id)
 	}
 }
 
-// checkPeersSeenDuringStartup checks the peers that sent requests before this member knew the current membership.
+// checkPeersSeenDuringStartup waits until this member knows the current membership, and then calls
+// stopIfPeerUnknown for each peer that has sent a request in the meantime.
 func (n *Node) checkPeersSeenDuringStartup(ctx context.Context) {
 	select {
 	case <-n.firstGroupDriver.CaughtUp():
@@ -103,10 +108,11 @@ func (n *Node) stopIfPeerUnknown(id uint64) {
 	err := n.dataDir.UpdateMetadata(func(marker *datadir.MemberMetadata) error {
 		m := n.firstGroupDriver.Machine()
 		if _, known := m.Member(id); !marker.BootstrappedAlone || known || m.IsMemberRemoved(id) || len(m.Members()) > 1 {
-			return nil // the peer may have been removed after its request was accepted
+			return nil // Nothing indicates data loss. A removed peer may have sent its request before it was removed.
 		}
 		if !marker.IsInitialized {
-			n.firstGroupDriver.Fail(discovery.DataLostError(n.cfg, marker.MemberID)) // must precede the check for a driver error in markDataDirInitialized
+			// Failing under the metadata lock ensures that markDataDirInitialized sees the error.
+			n.firstGroupDriver.Fail(discovery.DataLostError(n.cfg, marker.MemberID))
 			return nil
 		}
 		marker.UnknownPeerID = strconv.FormatUint(id, 16)
@@ -128,8 +134,9 @@ func bootstrappedTwiceError(c *config.Config, m datadir.MemberMetadata) error {
 		c.DataDir, m.MemberID, m.UnknownPeerID)
 }
 
-// joinRaftWhenSafe lets this member participate in Raft as soon as that is safe, or stops the member if it has lost
-// its data.
+// joinRaftWhenSafe runs on a member's first start in a new cluster. It lets the member participate in Raft
+// once it is clear that the member has not run before, and stops the member if it has run before and lost its
+// data.
 func (n *Node) joinRaftWhenSafe(ctx context.Context, dialer peer.Dialer) {
 	term, err := uint64(0), error(nil)
 	if len(n.bootstrapIdentity.InitialMembers) == 1 {
@@ -153,7 +160,8 @@ func (n *Node) joinRaftWhenSafe(ctx context.Context, dialer peer.Dialer) {
 func (n *Node) waitForPeerRequests(ctx context.Context) {
 	select {
 	case <-ctx.Done():
-	case <-n.firstGroupDriver.Done(): // a peer's request revealed data loss
+	case <-n.firstGroupDriver.Done():
+		// The member was stopped, because a peer's request revealed that it has lost its data.
 	case <-time.After(max(peerRequestGracePeriod, peerConnectGracePeriod-time.Since(n.servers.OpenedAt()))):
 	}
 }
@@ -189,8 +197,8 @@ type firstStartReply struct {
 	err         error
 }
 
-// runFirstStartCheck polls the other members until enough of them confirm that this member may participate in
-// Raft. It returns the highest term that they reported.
+// runFirstStartCheck polls the other members until enough of them confirm that this member has not started
+// before, which makes it safe to participate in Raft. It returns the highest Raft term that they reported.
 func (n *Node) runFirstStartCheck(ctx context.Context, dialer peer.Dialer) (term uint64, err error) {
 	q := firstStartCheck{
 		node: n, dialer: dialer, admissionDecider: admission.NewDecider(len(n.bootstrapIdentity.InitialMembers)),
@@ -223,7 +231,8 @@ func (n *Node) runFirstStartCheck(ctx context.Context, dialer peer.Dialer) (term
 	}
 }
 
-// addPeerURLs records a member's URLs. If the member has moved, its newest URL is tried first.
+// addPeerURLs records a member's peer URLs. New URLs go first, so that a member whose address has changed is
+// tried at its newest address first.
 func (q *firstStartCheck) addPeerURLs(id uint64, urls []string) {
 	for _, u := range urls {
 		if !slices.Contains(q.peerURLsByID[id], u) {
@@ -232,7 +241,8 @@ func (q *firstStartCheck) addPeerURLs(id uint64, urls []string) {
 	}
 }
 
-// pollPeers queries all members that have no request in flight.
+// pollPeers requests the cluster information from every other member, unless an earlier request to that
+// member is still in flight.
 func (q *firstStartCheck) pollPeers(ctx context.Context) {
 	for id, urls := range q.node.seenPeers.copyPeerURLsByID() {
 		q.addPeerURLs(id, urls)
@@ -253,7 +263,7 @@ func (q *firstStartCheck) pollPeers(ctx context.Context) {
 	}
 }
 
-// handleReply processes one reply and reports whether this member is admitted.
+// handleReply processes one peer's reply and reports whether this member may now participate in Raft.
 func (q *firstStartCheck) handleReply(r firstStartReply) (done bool, err error) {
 	q.hasPendingRequestByID[r.memberID] = false
 	if errors.Is(r.err, peer.ErrVersionTooOld) {
@@ -277,10 +287,13 @@ func (q *firstStartCheck) handleReply(r firstStartReply) (done bool, err error) 
 	return false, nil
 }
 
-// recordResponse passes a response to the decider. from is the member that was expected to respond.
+// recordResponse validates a peer's response and passes it to admissionDecider, which decides whether this
+// member may participate in Raft. from is the ID of the member that the request was sent to.
 func (q *firstStartCheck) recordResponse(from uint64, info peer.ClusterInfo) error {
 	clusterID, self := q.node.bootstrapIdentity.ClusterID, strconv.FormatUint(q.node.bootstrapIdentity.MemberID, 16)
-	// A cluster that was restored with this member's flags has a different ID, but knows this member.
+	// A cluster that was restored from a snapshot with the same initial members and token has a different
+	// cluster ID, but this member still belongs to it. So compare only the part of the IDs that derives from
+	// those settings.
 	if cluster, err := strconv.ParseUint(info.ClusterID, 16, 64); err != nil || !peer.HaveSameBootstrapConfig(cluster, clusterID) {
 		return fmt.Errorf("the peer belongs to cluster %s, not to %x; all members of a cluster must start with the same "+
 			"--initial-cluster and --initial-cluster-token", info.ClusterID, clusterID)

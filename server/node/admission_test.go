@@ -51,8 +51,8 @@ func wantDataLostError(t *testing.T, err error) {
 	}
 }
 
-// A member with an empty data directory does not join Raft until its peers confirm that it never did before.
-// A peer that accepts the connection but never responds does not count.
+// A member with an empty data directory does not join Raft until its peers confirm that it has never started
+// before. A peer that accepts the connection but never responds is not a confirmation.
 func TestEmptyMemberWaitsForPeerConfirmation(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
@@ -72,7 +72,8 @@ func TestEmptyMemberWaitsForPeerConfirmation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer func() { _ = empty.Stop(context.Background()) }() // it has failed
+		// The member has failed as expected, so Stop's error is ignored.
+		defer func() { _ = empty.Stop(context.Background()) }()
 		if s := empty.firstGroupDriver.Status(); s.LeaderID != 0 || s.Term != 1 {
 			t.Errorf("it takes part before anybody has answered: %+v", s)
 		}
@@ -95,7 +96,8 @@ func startGrownCluster(t *testing.T, engine string) []*Node {
 	t.Helper()
 	configs := threeConfigs(t)
 	for i := range configs {
-		configs[i].StorageEngine, configs[i].StrictReconfigCheck = engine, false // the check requires connections that have been up for a while
+		// The strict check would reject adding members this quickly.
+		configs[i].StorageEngine, configs[i].StrictReconfigCheck = engine, false
 	}
 	first := configs[0].Name + "=" + configs[0].AdvertisePeerURLs[0].String()
 	configs[0].InitialCluster = first
@@ -120,18 +122,18 @@ func TestEmptyFirstMemberDetectsDataLoss(t *testing.T) {
 		nodes := startGrownCluster(t, engine)
 		stopAndWipe(t, nodes[0])
 		empty, err := Start(t.Context(), *nodes[0].cfg)
-		if err == nil { // on a busy machine, their requests arrive after the start
+		if err == nil { // On a busy machine, the peers' requests may arrive after Start has returned.
 			ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 			defer cancel()
 			err = empty.Wait(ctx)
-			_ = empty.Stop(ctx) // it has failed
+			_ = empty.Stop(ctx) // The member has failed as expected, so Stop's error is ignored.
 		}
 		wantDataLostError(t, err)
 	})
 }
 
-// If its peers are down, such a member bootstraps again. Their requests stop it later, even after further
-// restarts.
+// A member that bootstrapped a single-member cluster and then lost its data bootstraps again if the members
+// that joined it are down. Their requests stop it later, and it refuses to start again.
 func TestEmptyFirstMemberDetectsDataLossLater(t *testing.T) {
 	t.Parallel()
 	nodes := startGrownCluster(t, "memory")
@@ -154,12 +156,13 @@ func TestEmptyFirstMemberDetectsDataLossLater(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
 	wantDataLostError(t, again.Wait(ctx))
-	_ = again.Stop(ctx) // it has failed
+	_ = again.Stop(ctx) // The member has failed as expected, so Stop's error is ignored.
 	_, err = Start(ctx, *again.cfg)
 	wantDataLostError(t, err)
 }
 
-// The peers may have moved since the member was configured. They contact it from their new addresses.
+// A member with an empty data directory finds a peer whose address has changed since the member was
+// configured, because that peer contacts it from the new address.
 func TestEmptyMemberFindsMovedPeer(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -184,7 +187,8 @@ func TestEmptyMemberFindsMovedPeer(t *testing.T) {
 	}
 	empty, err := Start(t.Context(), configs[1])
 	if err == nil {
-		defer func() { _ = empty.Stop(context.Background()) }() // it has failed
+		// The member has failed as expected, so Stop's error is ignored.
+		defer func() { _ = empty.Stop(context.Background()) }()
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
 		err = empty.Wait(ctx)
@@ -192,7 +196,8 @@ func TestEmptyMemberFindsMovedPeer(t *testing.T) {
 	wantDataLostError(t, err)
 }
 
-// Someone has wiped a member's data to get a fresh copy, but has kept its marker.
+// The member's WAL and engine files were deleted to get a fresh copy of the data, but its MARKER file was
+// kept.
 func TestMemberWithNothingButItsMarker(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -230,7 +235,8 @@ func TestMemberWithoutStateOrPeers(t *testing.T) {
 	}
 }
 
-// A new member's configuration may still contain the token with which an earlier cluster was forced.
+// A new member does not force a new cluster, even if its configuration still has the --force-new-cluster-once
+// value of an earlier recovery.
 func TestNewMemberDoesNotForce(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -245,7 +251,8 @@ func TestNewMemberDoesNotForce(t *testing.T) {
 	}
 }
 
-// All members are restored from a backup, and one still has the force token of an earlier recovery.
+// A member that was restored from a backup does not force a new cluster, even if its configuration still has
+// the --force-new-cluster-once value of an earlier recovery.
 func TestRestoredMemberDoesNotForce(t *testing.T) {
 	t.Parallel()
 	configs, file := threeConfigs(t), emptySnapshot(t)
@@ -279,7 +286,8 @@ func TestEmptyMemberIsANewIncarnation(t *testing.T) {
 	}
 }
 
-// An older version keeps only the number of starts. The next start of this version chooses a new epoch.
+// An older version preserves StartCount in the MARKER file but drops RandomEpoch. The next start of this
+// version must choose a new RandomEpoch.
 func TestIncarnationAfterAnOlderVersion(t *testing.T) {
 	t.Parallel()
 	c := threeConfigs(t)[0]
@@ -302,8 +310,8 @@ func TestIncarnationAfterAnOlderVersion(t *testing.T) {
 	}
 }
 
-// A request from an unknown member may arrive late. The receiver then stops and keeps its data. Only an
-// administrator can decide that this data is correct.
+// A request from an unknown member may arrive long after a single-member cluster has started. The receiver
+// then stops but keeps its data, because only an administrator can decide whether that data is correct.
 func TestRequestFromUnknownMember(t *testing.T) {
 	t.Parallel()
 	c := threeConfigs(t)[0]
@@ -313,7 +321,7 @@ func TestRequestFromUnknownMember(t *testing.T) {
 	defer cancel()
 	n.recordPeerRequest(0xabc, []string{"http://127.0.0.1:1"})
 	wantDataLostError(t, n.Wait(ctx))
-	_ = n.Stop(ctx) // it has failed
+	_ = n.Stop(ctx) // The member has failed as expected, so Stop's error is ignored.
 	_, err := Start(ctx, c)
 	wantDataLostError(t, err)
 	c.ForceNewCluster = true
@@ -382,7 +390,8 @@ func TestLearnerThatLostItsData(t *testing.T) {
 		t.Fatal(err)
 	}
 	unreachable := learner
-	unreachable.ListenPeerURLs = []url.URL{freeURL()} // so that only this test speaks for the leader
+	// The real leader must not reach the learner: the test sends its messages.
+	unreachable.ListenPeerURLs = []url.URL{freeURL()}
 	n, err := Start(t.Context(), unreachable)
 	if err != nil {
 		t.Fatal(err)
@@ -398,5 +407,5 @@ func TestLearnerThatLostItsData(t *testing.T) {
 	}
 	hear(5)
 	wantDataLostError(t, n.Wait(t.Context()))
-	_ = n.Stop(t.Context()) // it has failed
+	_ = n.Stop(t.Context()) // The member has failed as expected, so Stop's error is ignored.
 }

@@ -27,9 +27,9 @@ var allocationsWrite = flag.Bool("allocations.write", false, "write the allocati
 
 const allocationsFile = "testdata/allocations.txt"
 
-// TestAllocationsOfRequests counts what a request allocates in a whole member, including its gRPC
-// client, and compares that with the committed budgets. Unlike times, counts do not depend on the
-// machine or on what else runs there.
+// TestAllocationsOfRequests counts the allocations per request in a whole member, including its gRPC client,
+// and compares them with the limits that are checked into the repository. Unlike timings, allocation counts
+// do not depend on the machine or on its load.
 func TestAllocationsOfRequests(t *testing.T) {
 	var got bytes.Buffer
 	engines := []string{config.EngineMemory}
@@ -79,7 +79,8 @@ func TestAllocationsOfRequests(t *testing.T) {
 	}
 }
 
-// measureAllocations calls each with the number of allocations for every kind of request.
+// measureAllocations measures the allocations of every kind of request, and passes each result to the
+// callback each.
 func measureAllocations(t *testing.T, engine string, each func(request string, count int)) {
 	c := config.Default()
 	c.Logger = slog.New(slog.DiscardHandler)
@@ -189,7 +190,7 @@ func keepAlive(t *testing.T, conn *grpc.ClientConn) func(int) error {
 
 func watched(t *testing.T, conn *grpc.ClientConn, put func(int) error) func(int) error {
 	t.Helper()
-	var s pb.Watch_WatchClient // opened at the first call, so that other requests are not watched
+	var s pb.Watch_WatchClient // The watch is opened on first use, so that it does not affect the other cases.
 	return func(i int) (err error) {
 		if s == nil {
 			if s, err = pb.NewWatchClient(conn).Watch(t.Context()); err != nil {

@@ -15,18 +15,20 @@ import (
 )
 
 const (
-	// maxCompactionCheckInterval is the maximum time between two checks of all keyspaces.
+	// maxCompactionCheckInterval is the longest time that auto compaction waits before it checks again
+	// whether any keyspace is due for compaction.
 	maxCompactionCheckInterval = time.Minute
-	// maxCompactionPeriod is the maximum time between two compactions, as in etcd. Each compaction scans all
-	// rows of the keyspace.
+	// maxCompactionPeriod is the maximum time between two automatic compactions of a keyspace, as in etcd.
+	// Compactions are spaced out because each one scans all rows of the keyspace.
 	maxCompactionPeriod = time.Hour
 )
 
-// runAutoCompaction compacts the keyspaces of all groups that this member leads. For the other groups it only
-// records revisions, in case it becomes their leader.
+// runAutoCompaction periodically compacts the keyspaces of all Raft groups that this member leads. For the
+// keyspaces of other groups it only samples the current revision, so that it knows what to compact if it
+// becomes their leader.
 func (n *Node) runAutoCompaction(ctx context.Context) {
 	memberPolicy, err := n.cfg.ParseCompactionPolicy()
-	if err != nil { // unreachable: Start validated the configuration
+	if err != nil { // This cannot happen, because Start has validated the configuration.
 		return
 	}
 	timer := time.NewTimer(0)
@@ -54,7 +56,7 @@ func (n *Node) runAutoCompaction(ctx context.Context) {
 			}
 			wait = min(wait, r.nextCheckAt.Sub(now))
 		}
-		history = seen // drops deleted keyspaces
+		history = seen // This discards the revision history of deleted keyspaces.
 		timer.Reset(wait)
 		select {
 		case <-ctx.Done():
@@ -67,8 +69,9 @@ func (n *Node) runAutoCompaction(ctx context.Context) {
 	}
 }
 
-// compactionPolicy returns how much history a keyspace retains. Older feature levels support only the
-// member-wide setting.
+// compactionPolicy returns the auto compaction policy of a keyspace. The member's own policy applies to the
+// default keyspace, and to all keyspaces while the cluster's feature level is too old for per-keyspace
+// retention settings.
 func (n *Node) compactionPolicy(k keyspaceView, memberPolicy config.CompactionPolicy) config.CompactionPolicy {
 	if k.Keyspace().ID() == state.DefaultKeyspace || n.firstGroupDriver.Machine().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
 		return memberPolicy
@@ -105,7 +108,8 @@ func (n *Node) proposeCompaction(ctx context.Context, k keyspaceView, rev int64)
 		n.cfg.Logger.Warn("auto compaction failed; will retry", "keyspace", k.Keyspace().Info().Name, "revision", rev, "error", err)
 		return false
 	}
-	level := slog.LevelDebug // there may be thousands of keyspaces
+	// Only the default keyspace is logged at info level, because there may be thousands of others.
+	level := slog.LevelDebug
 	if k.Keyspace().ID() == state.DefaultKeyspace {
 		level = slog.LevelInfo
 	}
@@ -113,9 +117,11 @@ func (n *Node) proposeCompaction(ctx context.Context, k keyspaceView, rev int64)
 	return true
 }
 
-// revisionHistory records the current revision of a keyspace over time.
+// revisionHistory holds timestamped samples of a keyspace's revision, from which periodic auto compaction
+// finds the revision that was current one retention period ago.
 type revisionHistory struct {
-	// nextCheckAt is the time of the next check, and lastCompactionAt is when this member last compacted.
+	// nextCheckAt is when to check next whether the keyspace is due for compaction, and lastCompactionAt is
+	// when this member last compacted the keyspace.
 	nextCheckAt, lastCompactionAt time.Time
 	sampleTimes                   []time.Time
 	sampledRevisions              []int64

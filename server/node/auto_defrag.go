@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// autoDefragInterval is how often a member checks for unused space.
+	// autoDefragInterval is how often a member checks whether its storage engines need defragmentation.
 	autoDefragInterval = 5 * time.Second
 	// autoDefragRetryInterval is the delay after a failed defragmentation, for example because the disk was
 	// full.
@@ -28,7 +28,8 @@ func (n *Node) runAutoDefrag(ctx context.Context) {
 			continue
 		}
 		done := make(chan error, 1)
-		go func() { done <- n.autoDefrag(ctx) }() // returns when the engines are closed
+		// If ctx is canceled, this goroutine exits once the storage engines are closed.
+		go func() { done <- n.autoDefrag(ctx) }()
 		select {
 		case <-ctx.Done():
 			return
@@ -60,10 +61,12 @@ func (n *Node) autoDefrag(ctx context.Context) error {
 	return nil
 }
 
-// needsAutoDefrag reports whether unused space exceeds a quarter of the quota. Near the quota an eighth is
-// enough, because etcd's alert for a full database uses the total size. lastTotalBytes is the total size
-// after the previous defragmentation. The total must have grown since then, or another attempt would reclaim
-// nothing.
+// needsAutoDefrag reports whether the storage engines hold enough unused space to defragment them. The
+// threshold is a quarter of the quota. Near the quota it is an eighth, because etcd's Prometheus alert for a
+// full database counts unused space too.
+//
+// lastTotalBytes is the total size after the previous defragmentation. The total must have grown since then,
+// or another attempt would reclaim nothing.
 func needsAutoDefrag(size engine.SpaceUsage, quotaBytes, lastTotalBytes int64) bool {
 	if quotaBytes <= 0 {
 		quotaBytes = sizing.DefaultQuotaBytes

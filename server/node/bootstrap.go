@@ -42,8 +42,10 @@ func (n *Node) recoverOrBootstrap(ctx context.Context, dialer peer.Dialer) error
 		return err
 	}
 	n.initialStateMachine = n.storage.FirstGroupStateMachine()
-	m = n.dataDir.Metadata()                                             // initializeDataDir or the storage recovery may have changed the MARKER file
-	if ready && (m.StartCount == 0 || shouldForceNewCluster(n.cfg, m)) { // the first start after a restore, or a forced new cluster
+	// Reload the metadata, which initialization or storage recovery may have changed.
+	m = n.dataDir.Metadata()
+	if ready && (m.StartCount == 0 || shouldForceNewCluster(n.cfg, m)) {
+		// The cluster starts anew, after a restore or because a new cluster is forced.
 		m.ClusterStartUnixMillis = time.Now().UnixMilli()
 	}
 	if ready && shouldForceNewCluster(n.cfg, m) {
@@ -60,7 +62,7 @@ func (n *Node) recoverOrBootstrap(ctx context.Context, dialer peer.Dialer) error
 	if err := n.defragmentSingleGroup(); err != nil {
 		return err
 	}
-	if m.RandomEpoch == 0 { // the directory is new, restored, or was written by an older version
+	if m.RandomEpoch == 0 { // The data directory is new, was restored, or was written by an older version.
 		m.RandomEpoch = rand.Uint32()
 	}
 	if ready {
@@ -100,17 +102,17 @@ func (n *Node) initializeDataDir(ctx context.Context, dialer peer.Dialer) error 
 		return err
 	}
 	if id.InitialMembers != nil {
-		// The data directory is marked as initialized once this member is admitted to Raft; see
-		// joinRaftWhenSafe.
+		// A member of a new cluster must first confirm that it has not run before. joinRaftWhenSafe does that
+		// later, and then marks the data directory as initialized.
 		n.bootstrapIdentity = &id
 		return n.storage.Bootstrap(id)
 	}
 	return n.dataDir.UpdateMetadata(n.storage.MarkInitialized)
 }
 
-// shouldForceNewCluster reports whether this start forces a new cluster. A first start only records the value
-// of ForceNewClusterOnce, because the configuration of a new or restored member may still contain it from an
-// earlier recovery.
+// shouldForceNewCluster reports whether this start must force a new cluster. A new value of
+// --force-new-cluster-once has no effect on the first start of a data directory, because the configuration of
+// a new or restored member may still contain the value from an earlier recovery.
 func shouldForceNewCluster(c *config.Config, m datadir.MemberMetadata) bool {
 	newToken := c.ForceNewClusterToken != "" && c.ForceNewClusterToken != m.ForceNewClusterToken
 	return m.ForceNewClusterPending || c.ForceNewCluster || newToken && m.StartCount > 0

@@ -57,7 +57,7 @@ func dialHost(t *testing.T, n *Node, host string) *grpc.ClientConn {
 		t.Error(err)
 		return nil
 	}
-	t.Cleanup(func() { _ = conn.Close() }) // a canceling client may have closed it
+	t.Cleanup(func() { _ = conn.Close() }) // A canceling client may already have closed the connection.
 	return conn
 }
 
@@ -118,7 +118,8 @@ func callOnce(ctx context.Context, conn *grpc.ClientConn, key []byte, kind int) 
 	}
 }
 
-// watchOf asks for the events of all keys with a prefix of lower-case letters.
+// watchOf returns a request to watch all keys with the given prefix, which must consist of lower-case
+// letters.
 func watchOf(prefix []byte) *pb.WatchRequest {
 	end := append([]byte(nil), prefix...)
 	end[len(end)-1]++
@@ -156,7 +157,7 @@ func (c *verifyingClient) run(ctx context.Context) {
 		err = events.Send(watchOf(key))
 	}
 	if err == nil {
-		_, err = events.Recv() // the create response
+		_, err = events.Recv() // Receive the response that confirms the watch's creation.
 	}
 	if err != nil {
 		c.t.Errorf("%s: watch: %v", c.name, err)
@@ -187,7 +188,7 @@ func (c *verifyingClient) run(ctx context.Context) {
 			_, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: lease})
 			return err
 		})
-		for seen := ""; ok && seen != value; { // a repeated put has two events
+		for seen := ""; ok && seen != value; { // Skip duplicate events, which a retried put can cause.
 			r, err := events.Recv()
 			if err != nil || r.Canceled {
 				c.t.Errorf("%s: the watch ends: %v, %v", c.name, r, err)

@@ -11,8 +11,8 @@ import (
 	"metastore.io/metastore/server/tools/check"
 )
 
-// The check reads the keyspaces of all groups, after both a graceful shutdown and a kill, and finds
-// corruption in any of them.
+// `metastore check` reads the keyspaces of all Raft groups, after both a graceful shutdown and a kill, and
+// finds corruption in any of them.
 func TestCheckCoversAllGroups(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {

@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/server/tools/check"
 )
 
-// hashDir covers the names, sizes, modes, times and bytes of all files.
+// hashDir returns a hash of the names, sizes, modes, times and contents of all files in a directory.
 func hashDir(t *testing.T, dir string) string {
 	t.Helper()
 	h := sha256.New()
@@ -35,7 +35,7 @@ func hashDir(t *testing.T, dir string) string {
 			return nil
 		}
 		b, err := os.ReadFile(filepath.Join(dir, name))
-		_, _ = h.Write(b) // writing to a hash never fails
+		_, _ = h.Write(b) // Writing to a hash never fails.
 		return err
 	})
 	if err != nil {
@@ -44,7 +44,7 @@ func hashDir(t *testing.T, dir string) string {
 	return fmt.Sprintf("%x", h.Sum(nil))
 }
 
-// checkDir checks a data dir, and returns everything that the check has read.
+// checkDir runs `metastore check` on a data directory, and returns all the data that the check has read.
 func checkDir(dir string) (found content, err error) {
 	_, err = check.Run(check.Options{DataDir: dir, OnStateVerified: func(m *state.Machine) (err error) {
 		found, err = contentOf(m)
@@ -53,8 +53,8 @@ func checkDir(dir string) (found content, err error) {
 	return found, err
 }
 
-// The check reads all content of intact data directories without modifying them. The member was shut down
-// gracefully, was killed, or has received a snapshot.
+// `metastore check` reads all content of an intact data directory without modifying it, whether the member
+// was shut down gracefully, was killed, or has received a snapshot.
 func TestCheckAcceptsIntactDataDirs(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
@@ -176,7 +176,7 @@ func TestCheckReportsTornTail(t *testing.T) {
 	if len(d.files["log"]) != 1 {
 		t.Fatalf("the log has the segments %v", d.files["log"])
 	}
-	// Erase the marker after the last append, and the end of that append.
+	// Simulate a torn write: erase the end of the last WAL append and the end marker that follows it.
 	f, err := os.OpenFile(filepath.Join(dir, part.name), os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -16,9 +16,9 @@ type KeyspaceSummary struct {
 	KeyCount        int64
 }
 
-// SummarizeDefaultKeyspace summarizes the default keyspace at rev, bypassing authorization. It fails if rev is compacted or in
-// the future. Call it only after the member is Ready. It is safe for concurrent use with all methods except
-// Stop.
+// SummarizeDefaultKeyspace summarizes the default keyspace at rev, bypassing authorization. It fails if rev is
+// compacted or in the future. Call it only after the member is Ready. It is safe for concurrent use with all
+// methods except Stop.
 func (n *Node) SummarizeDefaultKeyspace(rev int64) (KeyspaceSummary, error) {
 	return summarizeKeyspace(n.firstGroupDriver.Machine().Keyspace, rev)
 }

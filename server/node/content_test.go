@@ -125,7 +125,7 @@ func diffContent(got, want content) string {
 type storedDir struct {
 	name, engine, dir string
 	truth             content
-	// files holds the file regions of each class.
+	// files lists the byte ranges of the directory's files, by kind of file (see classes).
 	files map[string][]fileRegion
 }
 
@@ -225,7 +225,7 @@ func copyOf(t *testing.T, d *storedDir) config.Config {
 	return d.config(dir)
 }
 
-// list sorts the files into classes.
+// list fills d.files with the byte ranges of the directory's files, grouped by kind of file.
 func (d *storedDir) list(t *testing.T) {
 	t.Helper()
 	err := fs.WalkDir(os.DirFS(d.dir), ".", func(name string, e fs.DirEntry, err error) error {

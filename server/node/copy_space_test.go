@@ -14,8 +14,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// startWithLargeKeyspace starts a member with two groups and a quota of 4 MiB. The keyspace "large" is in
-// the first group, and has parts of 32 KiB.
+// startWithLargeKeyspace starts a member with two Raft groups and a quota of 4 MiB. It creates the keyspace
+// "large" in the first group, and fills it with parts times 32 KiB of data.
 func startWithLargeKeyspace(t *testing.T, parts int) *Node {
 	t.Helper()
 	c := defaultConfig(t)
@@ -75,10 +75,11 @@ func TestCopyThatDoesNotFitIsAborted(t *testing.T) {
 	}
 }
 
-// A tenant cannot purge the deleted keyspaces of others, so they must not block its restore.
+// The space that other tenants' soft-deleted keyspaces use must not block a tenant's restore, because the
+// tenant cannot purge them.
 func TestDeletedKeyspacesDoNotBlockATenantsRestore(t *testing.T) {
 	t.Parallel()
-	n := startWithLargeKeyspace(t, 112) // 88% of the quota
+	n := startWithLargeKeyspace(t, 112) // The member now uses 88% of its quota.
 	createKeyspaces(t, n, "small")
 	putIn(t, n, "small", "k", "v")
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"})
@@ -94,12 +95,12 @@ func TestDeletedKeyspacesDoNotBlockATenantsRestore(t *testing.T) {
 	if err := n.raftGroups.AbortKeyspaceCopiesIfFull(t.Context()); err != nil || n.firstGroupDriver.Machine().KeyspaceByID(target.ID()) == nil {
 		t.Fatalf("the periodic check has aborted the restore, or %v", err)
 	}
-	putIn(t, n, "large", "k", strings.Repeat("x", 420<<10)) // 98% of the quota
+	putIn(t, n, "large", "k", strings.Repeat("x", 420<<10)) // The member now uses 98% of its quota.
 	until(t, "the restore is aborted", func() bool { return n.firstGroupDriver.Machine().KeyspaceByID(target.ID()) == nil })
 }
 
-// The source of a finished move is kept until all members can have applied the move. It must not be aborted
-// like a copy.
+// After a keyspace move, the data in the source group is kept until all members can have applied the move. A
+// full member must not mistake that data for an unfinished keyspace copy and remove it.
 func TestFullMemberKeepsTheSourceOfAMove(t *testing.T) {
 	t.Parallel()
 	n := startWithLargeKeyspace(t, 56)
@@ -107,13 +108,13 @@ func TestFullMemberKeepsTheSourceOfAMove(t *testing.T) {
 	if err := n.raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "large", 2); err != nil {
 		t.Fatal(err)
 	}
-	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"}) // at 88% of the quota
+	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"}) // The member uses 88% of its quota.
 	if err := n.raftGroups.AbortKeyspaceCopiesIfFull(t.Context()); err != nil || n.firstGroupDriver.Machine().KeyspaceByID(source) == nil {
 		t.Errorf("the source is gone, or %v", err)
 	}
 }
 
-// A member that fills up aborts copies that it does not write itself.
+// A member that runs out of space also aborts the keyspace copies that it is not writing itself.
 func TestFullMemberAbortsCopies(t *testing.T) {
 	t.Parallel()
 	n := startWithLargeKeyspace(t, 100)
@@ -122,7 +123,7 @@ func TestFullMemberAbortsCopies(t *testing.T) {
 	if _, err := n.raftGroups.CreateKeyspace(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: "copy", Importing: true}); err != nil {
 		t.Fatal(err)
 	}
-	putIn(t, n, "large", "k", strings.Repeat("x", 400<<10)) // 88% of the quota
+	putIn(t, n, "large", "k", strings.Repeat("x", 400<<10)) // The member now uses 88% of its quota.
 	until(t, "the copy is aborted", func() bool { return n.raftGroups.FindKeyspace("copy") == nil })
 	if len(n.raftGroups.SoftDeletedKeyspaces()) != 1 {
 		t.Error("the deleted keyspace was purged")

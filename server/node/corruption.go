@@ -22,8 +22,9 @@ func (n *Node) needsInitialCorruptCheck() bool {
 	return index > 0 && n.dataDir.Metadata().StartCount > 1 && n.cfg.FeatureGates.Enabled(config.InitialCorruptCheck)
 }
 
-// runInitialCorruptCheck compares this member's data with its peers before it joins Raft, if the feature gate
-// is enabled and the member has data. It waits once per unresponsive peer, not once per keyspace.
+// runInitialCorruptCheck compares this member's data with its peers' before the member joins Raft, if the
+// feature gate is enabled and the member has data. The checks of all keyspaces share unresponsive, so that a
+// peer that is down does not delay each of them.
 func (n *Node) runInitialCorruptCheck(ctx context.Context, unresponsive corruption.UnresponsivePeers) error {
 	if !n.needsInitialCorruptCheck() {
 		return nil
@@ -41,9 +42,9 @@ func (n *Node) runInitialCorruptCheck(ctx context.Context, unresponsive corrupti
 	return nil
 }
 
-// runInitialCorruptCheckForGroups runs the initial corruption check on the keyspaces of the additional
-// groups, before clients are served. These groups are already running, because they cannot query peers until
-// they are started.
+// runInitialCorruptCheckForGroups runs the initial corruption check on the keyspaces of all Raft groups
+// except the first, before clients are served. Unlike the first group, these groups are checked while they
+// are already running, because they cannot query peers until they are started.
 func (n *Node) runInitialCorruptCheckForGroups(ctx context.Context, unresponsive corruption.UnresponsivePeers) error {
 	if !n.needsInitialCorruptCheck() {
 		return nil
@@ -59,7 +60,8 @@ func (n *Node) runInitialCorruptCheckForGroups(ctx context.Context, unresponsive
 	return nil
 }
 
-// runCorruptionChecks periodically checks the keyspaces of the groups that this member leads.
+// runCorruptionChecks periodically compares hashes across members for the keyspaces of the Raft groups that
+// this member leads.
 func (n *Node) runCorruptionChecks(ctx context.Context) {
 	var periodic, compacted <-chan time.Time
 	if n.cfg.CorruptCheckInterval > 0 {

@@ -72,7 +72,8 @@ func TestOlderCopyOfADisk(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
 	for i := range configs {
-		configs[i].ElectionTimeoutMillis = 10_000 // a new leader would not know the member's match index
+		// Keep the leader: a new one would not know how many entries the member had.
+		configs[i].ElectionTimeoutMillis = 10_000
 	}
 	nodes := startReady(t, configs...)
 	c, copied := configs[2], filepath.Join(t.TempDir(), "copy")
@@ -97,17 +98,17 @@ func TestOlderCopyOfADisk(t *testing.T) {
 type outcome int
 
 const (
-	// detected means that the member stopped with a correct error.
+	// detected means that the member stopped with a correct corruption error.
 	detected outcome = iota
-	// recovered means that the member has exactly the stored data.
+	// recovered means that the member started with exactly the data that was stored.
 	recovered
-	// wrong is any other outcome.
+	// wrong means that the member neither reported the corruption correctly nor had the stored data.
 	wrong
 )
 
 var outcomes = [...]string{"detected", "recovered", "wrong"}
 
-// damageTable counts outcomes by the class of the corrupted file.
+// damageTable counts the outcomes of bit flips by the kind of file that was corrupted.
 type damageTable map[string]*[len(outcomes)]int
 
 func (d damageTable) count(what string, o outcome) {
@@ -137,7 +138,7 @@ func (d damageTable) String() string {
 		}
 	}
 	line("all", all)
-	_ = w.Flush() // into memory
+	_ = w.Flush() // Writing to memory cannot fail.
 	return b.String()
 }
 
@@ -151,8 +152,8 @@ func (p bitPosition) String() string {
 	return fmt.Sprintf("%s: offset %d, bit %d (%s)", p.file, p.bit/8, p.bit%8, p.class)
 }
 
-// classes lists the kinds of files, weighted by how often each is chosen. Most of a WAL segment is
-// preallocated space, which has its own class.
+// classes lists the kinds of files in which TestDamage flips bits, weighted by how often each is chosen. Most
+// of a WAL segment is preallocated space, which counts as a separate kind.
 var classes = []struct {
 	name   string
 	weight int
@@ -171,11 +172,11 @@ var classes = []struct {
 	{"other files", 3, func(string) bool { return true }},
 }
 
-// Every fourth position is within edgeBytes of either end of a file, because headers and footers are small
+// Every fourth flipped bit is within edgeBytes of either end of a file, because headers and footers are small
 // and matter most.
 const edgeBytes = 64
 
-// randomPosition chooses a bit.
+// randomPosition chooses a random bit of a file in the data directory to flip.
 func (d *storedDir) randomPosition(r *rand.Rand) bitPosition {
 	total := 0
 	for _, c := range classes {
@@ -225,13 +226,13 @@ type fileRegion struct {
 	start, end int64
 }
 
-// flip corrupts a copy of the directory and reports how a member handles it.
+// flip flips the bit p in a copy of the data directory and reports how a member handles the corruption.
 func (d *storedDir) flip(t *testing.T, p bitPosition) (outcome, string) {
 	dir := filepath.Join(t.TempDir(), "data")
 	if err := os.CopyFS(dir, os.DirFS(d.dir)); err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(dir) // a thousand copies are too much to keep to the end
+	defer os.RemoveAll(dir) // Remove each copy now, because a thousand copies would use too much space.
 	flipBit(t, filepath.Join(dir, p.file), p.bit)
 	checked := d.check(t, dir)
 	if what := d.checkCorruptionError(checked, dir); what != "" {
@@ -327,14 +328,14 @@ func readMember(n *Node) (content, error) {
 	case err := <-failed:
 		return nil, err
 	}
-	err := n.firstGroupDriver.ReadBarrier(ctx) // everything in the log is applied
+	err := n.firstGroupDriver.ReadBarrier(ctx) // Wait until the member has applied its whole log.
 	var found content
 	if err == nil {
 		found, err = contentOf(n.firstGroupDriver.Machine())
 	}
 	if err != nil {
 		if err := <-failed; !errors.Is(err, context.DeadlineExceeded) {
-			return nil, err // the reason why the member is stopping
+			return nil, err // Return the error that stopped the member, instead of the read error.
 		}
 		return nil, fmt.Errorf("reads fail and the member goes on: %w", err)
 	}

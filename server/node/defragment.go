@@ -16,7 +16,8 @@ type rpcBackend struct {
 	raftGroups *driver.Groups
 }
 
-// Defragment defragments the engines of all groups, because clients address a member and not a group.
+// Defragment defragments the storage engines of all Raft groups, because a client's Defragment request
+// applies to the whole member.
 func (b rpcBackend) Defragment() error {
 	var errs []error
 	for _, h := range b.raftGroups.Drivers() {
@@ -27,17 +28,17 @@ func (b rpcBackend) Defragment() error {
 	return errors.Join(errs...)
 }
 
-// defragmentSingleGroup runs the startup defragmentation of a member with one group, before the member joins
-// Raft.
+// defragmentSingleGroup runs the optional defragmentation at startup, before the member joins Raft. It does
+// nothing if the member has several Raft groups.
 func (n *Node) defragmentSingleGroup() error {
 	if len(n.initialStateMachine.AdditionalGroups()) > 0 {
-		return nil // defragmentAllGroups runs later
+		return nil // A member with several Raft groups is defragmented later, by defragmentAllGroups.
 	}
 	return n.defragmentIfAboveThreshold(n.initialStateMachine.Size(), n.initialStateMachine.Defragment)
 }
 
-// defragmentAllGroups runs the startup defragmentation of a member with several groups. By the time all
-// groups are open, the first one is already running.
+// defragmentAllGroups runs the optional defragmentation at startup for a member with several Raft groups. It
+// needs all groups to be open, so it runs after Raft has started.
 func (n *Node) defragmentAllGroups() error {
 	if len(n.additionalGroupDrivers()) == 0 {
 		return nil
@@ -49,8 +50,8 @@ func (n *Node) defragmentAllGroups() error {
 	return n.defragmentIfAboveThreshold(n.firstGroupDriver.Machine().Size(), all...)
 }
 
-// defragmentIfAboveThreshold runs the given defragmentations if the unused space of all groups reaches the configured
-// threshold.
+// defragmentIfAboveThreshold calls each of the defragmentation functions in all if the unused space in size
+// reaches StartupDefragThresholdMB.
 func (n *Node) defragmentIfAboveThreshold(size engine.SpaceUsage, all ...func() error) error {
 	if n.cfg.StartupDefragThresholdMB == 0 {
 		return nil
@@ -71,7 +72,8 @@ func (n *Node) defragmentIfAboveThreshold(size engine.SpaceUsage, all ...func() 
 		switch err := defragment(); {
 		case errors.Is(err, engine.ErrNoSpace):
 			n.cfg.Logger.Warn("skipped defragmentation: not enough free disk space", "error", err)
-		case errors.Is(err, engine.ErrClosed): // a snapshot just replaced the engine, or the member is stopping
+		case errors.Is(err, engine.ErrClosed):
+			// A Raft snapshot has just replaced the engine, or the member is stopping.
 		case err != nil:
 			return fmt.Errorf("defragment: %w", err)
 		}

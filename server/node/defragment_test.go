@@ -43,7 +43,7 @@ func TestAutoDefragCoversAllGroups(t *testing.T) {
 	until(t, "the space is given back", func() bool { return measureGroupSize(further).TotalBytes < 1<<20 })
 }
 
-// Defragment addresses a member, so it covers all groups.
+// A client's Defragment request applies to the whole member, so it defragments all Raft groups.
 func TestClientsDefragmentAllGroups(t *testing.T) {
 	t.Parallel()
 	c := singleMemberConfig(config.EngineMemory, filepath.Join(t.TempDir(), "data"))

@@ -16,14 +16,15 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// oneOfThree creates the data directory of one of three members, with three groups.
+// oneOfThree creates the data directory of one member of a three-member cluster with three Raft groups.
 func oneOfThree(t *testing.T) *memdisk.FS {
 	t.Helper()
 	groups := []state.Command{state.NewAddGroupCommand(2), state.NewAddGroupCommand(3)}
 	return stored(t, []uint64{1, 2, 3}, state.Entry{Index: 2, Term: 1, Commands: groups})
 }
 
-// stored creates the data directory of member 1 after applying the entries. first lists the initial members.
+// stored returns an in-memory disk with the data directory of member 1 after it has applied entries. first
+// lists the IDs of the initial members.
 func stored(t *testing.T, first []uint64, entries ...state.Entry) *memdisk.FS {
 	t.Helper()
 	d := memdisk.New(1)
@@ -49,11 +50,11 @@ func stored(t *testing.T, first []uint64, entries ...state.Entry) *memdisk.FS {
 	m.IsInitialized, m.StartCount = true, 1
 	check(n.dataDir.WriteMetadata(m))
 	check(n.storage.Close())
-	check(d.SyncDir(".")) // nothing else makes the data directory's entry durable
+	check(d.SyncDir(".")) // Sync the parent, or the data directory itself would be lost in a crash.
 	return d
 }
 
-// onDisk opens the data directory as a start with --force-new-cluster-once does.
+// onDisk opens the data directory on d as a start with --force-new-cluster-once=word does.
 func onDisk(t *testing.T, d *memdisk.FS, word string) *Node {
 	t.Helper()
 	c := config.Default()
@@ -102,7 +103,7 @@ func TestForceSurvivesPowerFailures(t *testing.T) {
 		if err != nil && !errors.Is(err, memdisk.ErrCrashed) {
 			t.Fatal(err)
 		}
-		_ = n.storage.Close() // fails after the power failure
+		_ = n.storage.Close() // Close is expected to fail after the simulated power failure.
 		d.Crash()
 		groups := votersOf(t, d, "")
 		if len(groups) != 3 || !slices.Equal(groups[1], groups[0]) || !slices.Equal(groups[2], groups[0]) {
@@ -125,8 +126,8 @@ func TestForceSurvivesPowerFailures(t *testing.T) {
 	}
 }
 
-// When the other members are lost, the survivor may have joined only the first group. The other group then
-// starts empty.
+// When the other members are lost, the surviving member may have received the data of only the first Raft
+// group. After it forces a new cluster, the other group starts empty.
 func TestForceWithoutAGroupsData(t *testing.T) {
 	joined := state.MemberChange{Kind: state.AddVoter, Member: state.Member{ID: 1, PeerURLs: []string{"http://127.0.0.1:1"}}}
 	d := stored(t, []uint64{2, 3},
@@ -160,7 +161,7 @@ func TestForceTokenTakesEffectOnce(t *testing.T) {
 	}
 }
 
-// The last of three members continues with the keyspaces of all groups.
+// After the last surviving member of three forces a new cluster, it serves the keyspaces of all Raft groups.
 func TestForceCoversAllGroups(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
@@ -191,12 +192,13 @@ func TestForceCoversAllGroups(t *testing.T) {
 	})
 }
 
-// missedID is a keyspace that exists in group 2 but is unknown to the first group.
+// missedID is the ID of a keyspace that exists in Raft group 2 but is missing from the first group's keyspace
+// catalog.
 const missedID = state.KeyspaceID(engine.FirstKeyspacePrefix) + 16
 
-// The surviving member may lack the latest entries of the first group but have those of another group. A
-// keyspace that only the other group knows is kept, and no new keyspace gets its ID or its data. The power
-// fails at each disk operation of the start.
+// A member that forces a new cluster may lack the latest entries of the first Raft group but have those of
+// another group. A keyspace that only the other group knows is kept, and no new keyspace gets its ID or its
+// data. The test simulates a power failure at each disk operation of the start.
 func TestSoakForceKeepsAKeyspaceThatTheFirstGroupMissed(t *testing.T) {
 	t.Parallel()
 	for _, level := range []state.FeatureLevel{state.FeatureLevelRaftGroups, state.MaxSupportedFeatureLevel} {
@@ -209,7 +211,7 @@ func TestSoakForceKeepsAKeyspaceThatTheFirstGroupMissed(t *testing.T) {
 			if done = err == nil; !done && !errors.Is(err, memdisk.ErrCrashed) {
 				t.Fatal(err)
 			}
-			_ = n.storage.Close() // fails after the power failure
+			_ = n.storage.Close() // Close is expected to fail after the simulated power failure.
 			d.Crash()
 			if voters := votersOf(t, d, "")[0]; len(voters) == 1 {
 				checkMissed(t, d)
@@ -246,7 +248,8 @@ func oneThatMissedAKeyspace(t *testing.T, level state.FeatureLevel) *memdisk.FS 
 	return d
 }
 
-// checkMissed checks the surviving member after a new cluster was forced.
+// checkMissed checks that, after a new cluster was forced, the surviving member has kept the keyspace
+// missedID.
 func checkMissed(t *testing.T, d *memdisk.FS) {
 	t.Helper()
 	n := onDisk(t, d, "")

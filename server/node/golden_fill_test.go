@@ -46,7 +46,8 @@ func fillGolden(t *testing.T, n *Node) (removed []uint64) {
 	return removed
 }
 
-// fillRest writes more after a restart. If the member is then killed, these entries are only in its WAL.
+// fillRest writes the rest of the golden data after a restart. If the member is then killed, these entries
+// are only in its WAL.
 func fillRest(t *testing.T, n *Node) {
 	t.Helper()
 	<-n.Ready()
@@ -94,7 +95,8 @@ func (g *goldenFiller) groups(n *Node) {
 	until(g.t, "its group has heard of the deletion", func() bool { return len(n.raftGroups.DriverByID(2).Machine().SoftDeletedKeyspaces()) == 1 })
 }
 
-// keyspaces creates keyspaces with some data and deletes the last two, one of them softly.
+// keyspaces creates keyspaces with some data and then deletes the last two: one is soft-deleted and one is
+// purged.
 func (g *goldenFiller) keyspaces(n *Node, names ...string) {
 	g.t.Helper()
 	s := metastorepb.NewKeyspacesClient(g.c.ActiveConnection())
@@ -116,7 +118,8 @@ func (g *goldenFiller) keyspaces(n *Node, names ...string) {
 	g.retire(n, names[len(names)-2])
 }
 
-// retire soft-deletes a keyspace with a retention that outlasts the golden directories.
+// retire soft-deletes a keyspace with such a long retention that it is not purged when future versions open
+// the golden data directory.
 func (g *goldenFiller) retire(n *Node, name string) {
 	g.t.Helper()
 	k := n.raftGroups.FindKeyspace(name)

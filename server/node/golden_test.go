@@ -28,10 +28,10 @@ import (
 	"metastore.io/metastore/server/tools/check"
 )
 
-// Golden data directories were written at each feature level by the first version that supported it.
-// goldenDir holds a tar file of each, named level-engine-kind (the earliest are named after their version),
-// and the member's expected responses as JSON. Later versions must open all of them. "make golden" writes the
-// directories for the newest level.
+// Golden data directories test backward compatibility. One set was written at each feature level, by the
+// first version that supported that level, and later versions must open all of them. goldenDir holds a tar
+// file of each directory, named level-engine-kind (the earliest are named after their version), and the
+// member's expected responses as JSON. "make golden" writes the directories for the newest level.
 const (
 	goldenDir      = "testdata/golden"
 	goldenMaxBytes = 100_000
@@ -39,14 +39,14 @@ const (
 
 var writeGolden = flag.Bool("golden.write", false, "write the golden data dirs of the newest level")
 
-// goldenKinds lists how the directories were left: after a graceful shutdown, after a kill with unapplied WAL
-// entries, and after receiving a snapshot.
+// goldenKinds lists the states in which golden data directories were captured: after a graceful shutdown,
+// after a kill with unapplied WAL entries, and after receiving a snapshot.
 var goldenKinds = []string{"closed", "killed", "received"}
 
-// golden holds a member's expected responses.
+// golden holds the data that a member is expected to read from a golden data directory.
 type golden struct {
 	Version, Engine string
-	Level           state.FeatureLevel `json:",omitempty"` // missing for the first
+	Level           state.FeatureLevel `json:",omitempty"` // Level is omitted for the first feature level.
 	goldenStore
 	ClusterID      uint64
 	ClusterVersion string
@@ -54,15 +54,16 @@ type golden struct {
 	Removed        []uint64
 	Alarms         []*pb.AlarmMember
 	Keyspaces      []goldenKeyspace `json:",omitempty"`
-	// Retired holds the soft-deleted keyspaces. For those in other groups, it has only the catalog entry.
+	// Retired holds the soft-deleted keyspaces. For those outside the first Raft group, it has only the
+	// metadata.
 	Retired []goldenKeyspace `json:",omitempty"`
 	// Placed holds the keyspaces in groups other than the first.
 	Placed []check.KeyspaceReport `json:",omitempty"`
-	// DeletedAt is the newest revision of the deleted keyspace; 0 below HostingLevel.
+	// DeletedAt is the newest revision of the deleted keyspace, or 0 below FeatureLevelHostedControlPlanes.
 	DeletedAt int64 `json:",omitempty"`
 }
 
-// goldenStore is what a keyspace holds.
+// goldenStore is the expected content of one keyspace.
 type goldenStore struct {
 	Revision, CompactRevision int64
 	Revisions                 []goldenRevision
@@ -74,7 +75,7 @@ type goldenStore struct {
 	Roles                     []*authpb.Role
 }
 
-// goldenKeyspace is any keyspace except the default one.
+// goldenKeyspace is the expected state of a keyspace other than the default one.
 type goldenKeyspace struct {
 	Info state.KeyspaceInfo
 	goldenStore
@@ -96,8 +97,8 @@ type goldenLease struct {
 	Keys           [][]byte
 }
 
-// record reads everything from a member. rev is the newest revision of the default keyspace to
-// read; 0: all.
+// record reads all data from a member's state machine. rev is the newest revision of the default keyspace to
+// read; 0 reads all revisions.
 func record(t *testing.T, m *state.Machine, rev int64, removed []uint64) golden {
 	t.Helper()
 	g := golden{goldenStore: recordStore(t, m.Keyspace, rev), ClusterID: m.ClusterID(), ClusterVersion: m.ClusterVersion()}
@@ -173,7 +174,7 @@ func (g golden) text(t *testing.T) []byte {
 	return append(b, '\n')
 }
 
-// same expects identical responses, and otherwise reports the first line that differs.
+// same fails the test unless g equals want, and reports the first line that differs.
 func (g golden) same(t *testing.T, want golden) {
 	t.Helper()
 	got, wanted := g.text(t), want.text(t)
@@ -270,7 +271,7 @@ func testGolden(t *testing.T, packed, engine, kind string) {
 	writeToGolden(t, dir, want)
 }
 
-// checkGolden compares what is stored, before any member is started on it.
+// checkGolden compares the content of a golden data directory with want, before any member is started on it.
 func checkGolden(t *testing.T, dir, kind string, want golden) {
 	t.Helper()
 	got := recordAfterRestart(t, dir, want.Removed)
@@ -291,7 +292,7 @@ func checkGolden(t *testing.T, dir, kind string, want golden) {
 	}
 }
 
-// writeToGolden starts a member on a golden dir twice.
+// writeToGolden starts a member on a golden data directory, writes to it, and restarts it.
 func writeToGolden(t *testing.T, dir string, want golden) {
 	t.Helper()
 	const key = "written/by/a/later/version"
@@ -337,8 +338,8 @@ func writeToGolden(t *testing.T, dir string, want golden) {
 	}
 }
 
-// nextID returns the ID of the next keyspace. The keyspace before that was deleted, so no record
-// has its ID.
+// nextID returns the ID that the next new keyspace must get. The most recently created keyspace was deleted,
+// so its ID appears nowhere in g and must be skipped.
 func (g golden) nextID() uint32 {
 	last := uint32(g.Keyspaces[len(g.Keyspaces)-1].Info.ID)
 	for _, k := range g.Placed {
@@ -363,7 +364,7 @@ func wantUnusedID(t *testing.T, c *clientv3.Client, id uint32) {
 	}
 }
 
-// sameAs expects the recorded responses. Only the cluster version may be newer.
+// sameAs checks that the member's data equals want. Only the cluster version may be newer.
 func (n *Node) sameAs(t *testing.T, want golden) {
 	t.Helper()
 	if err := n.firstGroupDriver.ReadBarrier(t.Context()); err != nil {
@@ -390,7 +391,7 @@ func (n *Node) sameAs(t *testing.T, want golden) {
 	got.same(t, want)
 }
 
-// TestWriteGolden writes what TestGolden reads later.
+// TestWriteGolden writes the golden data directories that TestGolden reads in later versions.
 func TestWriteGolden(t *testing.T) {
 	if !*writeGolden {
 		t.Skip("make golden runs this")

@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// groupCountCheckInterval is how often the leader checks for missing groups.
+	// groupCountCheckInterval is how often the leader checks whether the cluster has fewer Raft groups than
+	// configured.
 	groupCountCheckInterval = time.Second
-	// addGroupsTimeout limits one attempt to add the missing groups.
+	// addGroupsTimeout is the timeout for one attempt to add the missing Raft groups.
 	addGroupsTimeout = 10 * time.Second
 )
 

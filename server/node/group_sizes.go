@@ -11,16 +11,17 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// groupEngine wraps the engine of one Raft group.
+// groupEngine wraps the storage engine of one Raft group.
 //
-// The quota, alarms, Status and metrics need the size of all of a member's data, but they query only the
-// default keyspace. The first group's engine therefore reports the combined size of all groups.
+// The quota, alarms, the Status RPC and metrics need the size of all of a member's data, but they query only
+// the default keyspace, which is in the first Raft group. That group's engine therefore reports the combined
+// size of all groups.
 type groupEngine struct {
 	engine.Engine
 	// listAdditionalGroups returns the drivers of the other Raft groups. It is nil except in the first
 	// group's engine.
 	listAdditionalGroups func() []*driver.Driver
-	// rowBytes is the argument of the latest call to Size.
+	// rowBytes is the total size of this group's stored rows, as passed to the latest call to Size.
 	rowBytes atomic.Int64
 }
 
@@ -48,17 +49,19 @@ func (e *groupEngine) Size(rowBytes int64) engine.SpaceUsage {
 	return size
 }
 
-// addEngineSizes returns the combined size of two engines. On-disk engines share the volume's free space, so their
-// SpareBytes are not summed.
+// addEngineSizes returns the combined space usage of two storage engines. On-disk engines share the free
+// space of one volume, so the result has the smaller of their AllowedUnusedBytes instead of the sum.
 func addEngineSizes(a, b engine.SpaceUsage, inMemory bool) engine.SpaceUsage {
 	sum := engine.SpaceUsage{TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes, AllowedUnusedBytes: a.AllowedUnusedBytes + b.AllowedUnusedBytes}
-	if !inMemory && a != (engine.SpaceUsage{}) && b != (engine.SpaceUsage{}) { // a closing engine reports a zero size
+	if !inMemory && a != (engine.SpaceUsage{}) && b != (engine.SpaceUsage{}) {
+		// An engine that is closing reports all zeros, which must not lower the result.
 		sum.AllowedUnusedBytes = min(a.AllowedUnusedBytes, b.AllowedUnusedBytes)
 	}
 	return sum
 }
 
-// wrapEngineOpener wraps a group's engine opener with corruption handling and combined size reporting.
+// wrapEngineOpener wraps the opener of a Raft group's storage engine, so that detected corruption stops the
+// member and the first group's engine reports the combined size of all groups.
 func (n *Node) wrapEngineOpener(id state.GroupID, base engine.Opener) engine.Opener {
 	o := groupEngineOpener{Opener: engine.WithCorruptionReporting(base, n.onDataCorruption)}
 	if id == state.FirstGroup {
@@ -67,14 +70,15 @@ func (n *Node) wrapEngineOpener(id state.GroupID, base engine.Opener) engine.Ope
 	return o
 }
 
-// onDataCorruption stops a running member. During startup, Start receives the error directly.
+// onDataCorruption stops the member when a storage engine detects corruption. It does nothing early in
+// startup, when the failing call returns the error to Start instead.
 func (n *Node) onDataCorruption(err error) {
 	if n.firstGroupDriver != nil {
 		n.firstGroupDriver.Fail(err)
 	}
 }
 
-// groupSize is the size of one group's data on this member.
+// groupSize is the size of one Raft group's data on this member.
 type groupSize struct {
 	engine.SpaceUsage
 	// rowBytes is the total size of the rows of all keyspaces in the group.
@@ -85,12 +89,12 @@ type groupSize struct {
 // additionalGroupDrivers returns the drivers of all Raft groups except the first.
 func (n *Node) additionalGroupDrivers() []*driver.Driver {
 	if n.raftGroups == nil || len(n.raftGroups.Drivers()) == 0 {
-		return nil // the groups have not been opened yet
+		return nil // The Raft groups have not been opened yet.
 	}
 	return n.raftGroups.Drivers()[1:]
 }
 
-// groupSizes returns the size of each group, starting with the first group.
+// groupSizes returns the size of each Raft group's data, in the order of the groups.
 func (n *Node) groupSizes() []groupSize {
 	all := make([]groupSize, 0, 1)
 	for _, h := range n.raftGroups.Drivers() {
@@ -109,13 +113,13 @@ func totalRowBytes(all []groupSize) (n int64) {
 func measureGroupSize(h *driver.Driver) groupSize {
 	m := h.Machine()
 	e := m.Options().Engine.(*groupEngine)
-	m.Size() // updates e.rowBytes as a side effect
+	m.Size() // This call is made only for its side effect of updating e.rowBytes.
 	rows := e.rowBytes.Load()
 	return groupSize{e.Engine.Size(rows), rows, h}
 }
 
-// GroupStatus reports the size of each group. It corrects the size of the first group, whose engine reports
-// the combined size of all groups.
+// GroupStatus returns the status of each Raft group. The first group's engine reports the combined size of
+// all groups, so GroupStatus replaces that with the group's own size.
 func (k keyspaceRegistry) GroupStatus() []replica.GroupStatus {
 	all := k.Groups.GroupStatus()
 	for i := range all {

@@ -58,11 +58,11 @@ func testQuotaCoversAllGroups(t *testing.T, cluster func(t *testing.T, engine st
 		nodes := startReady(t, configs...)
 		addGroups(t, nodes[0], 3)
 		value := make([]byte, 256<<10)
-		_, _ = rand.Read(value) // it never fails; an engine would compress zeros
+		_, _ = rand.Read(value) // This never fails. Use random bytes, because the engine would compress zeros.
 		var refusal error
-		for puts := 0; refusal == nil; puts++ { // each group alone stays far below the quota
+		for puts := 0; refusal == nil; puts++ { // Each Raft group on its own stays far below the quota.
 			if nodes[0].firstGroupDriver.Machine().Size().QuotaUsageBytes() >= configs[0].QuotaBackendBytes {
-				time.Sleep(5 * quotaCheckInterval) // put slowly until the alarm has reached the groups
+				time.Sleep(5 * quotaCheckInterval) // Slow down, so that the alarm has time to reach all groups.
 			}
 			refusal = errors.Join(tryPutIn(t, nodes[0], "g2", rand.Text(), string(value)), tryPutIn(t, nodes[0], "g3", rand.Text(), string(value)))
 			if refusal != nil && !errors.Is(refusal, state.ErrNoSpace) || puts > 200 {
@@ -89,7 +89,7 @@ func testQuotaCoversAllGroups(t *testing.T, cluster func(t *testing.T, engine st
 			}
 		}
 		for id := 1; id <= 3; id++ {
-			until(t, "no group is full", func() bool { // more members may just be raising the alarm
+			until(t, "no group is full", func() bool { // Retry, because other members may still be raising the alarm.
 				_, err := c.AlarmDisarm(t.Context(), &clientv3.AlarmMember{})
 				return err == nil && !full(nodes[len(nodes)-1], id)
 			})

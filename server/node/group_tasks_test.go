@@ -28,7 +28,8 @@ import (
 // A new keyspace is placed in the group with the fewest keyspaces.
 func TestKeyspacesSpreadOverGroups(t *testing.T) {
 	t.Parallel()
-	n := startReady(t, singleMemberConfig(config.EngineMemory, t.TempDir()))[0] // its groups always have a leader
+	// With one member, every group always has a leader.
+	n := startReady(t, singleMemberConfig(config.EngineMemory, t.TempDir()))[0]
 	addGroups(t, n, 3)
 	for id := 1; id <= 3; id++ {
 		k, err := n.raftGroups.CreateKeyspace(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: fmt.Sprint("new", id)})
@@ -55,7 +56,7 @@ func TestKeyspacesOfAllGroupsAreCompacted(t *testing.T) {
 	}
 }
 
-// The metric shows which groups have no leader.
+// The metastore_group_has_leader metric shows which Raft groups have no leader.
 func TestGroupsWithoutLeader(t *testing.T) {
 	t.Parallel()
 	nodes := startReady(t, engineConfigs(t, config.EngineMemory)...)
@@ -85,7 +86,7 @@ func TestCorruptKeyspaceInAnotherGroup(t *testing.T) {
 		addGroups(t, nodes[0], 2)
 		until(t, "the last member has the key", func() bool { return valueIn(t, nodes[2], "g2", "k") == "v" })
 		odd := nodes[2].firstGroupDriver.Status().ID
-		if err := nodes[2].Stop(t.Context()); err != nil { // this flushes the engines
+		if err := nodes[2].Stop(t.Context()); err != nil { // Stopping flushes the storage engines to disk.
 			t.Fatal(err)
 		}
 		changeStored(t, configs[2])
@@ -101,7 +102,7 @@ func TestCorruptKeyspaceInAnotherGroup(t *testing.T) {
 			t.Errorf("the start ends with %v", err)
 		}
 		if n != nil {
-			_ = n.Stop(context.Background()) // it should not run at all
+			_ = n.Stop(context.Background()) // The member should have refused to start; clean up if it did start.
 		}
 
 		startReady(t, configs[2])
@@ -110,11 +111,12 @@ func TestCorruptKeyspaceInAnotherGroup(t *testing.T) {
 		if len(a) != 1 || a[0].Alarm != pb.AlarmType_CORRUPT || a[0].MemberID != odd {
 			t.Errorf("the alarms are %v, want CORRUPT of %x", a, odd)
 		}
-		putIn(t, nodes[0], "g1", "k", "v") // other keyspaces keep serving
+		putIn(t, nodes[0], "g1", "k", "v") // The other keyspaces still accept writes.
 	})
 }
 
-// changeStored gives the key k in group 2 another value, with valid checksums.
+// changeStored corrupts a stopped member's data: it changes the value of the key k in Raft group 2, but keeps
+// the checksums valid.
 func changeStored(t *testing.T, c config.Config) {
 	t.Helper()
 	var opener engine.Opener = memory.Opener{}
@@ -151,7 +153,7 @@ func TestConfiguredGroupsAreAdded(t *testing.T) {
 	for i := range configs {
 		configs[i].MinRaftGroups = 3
 	}
-	for range 2 { // a second start adds nothing
+	for range 2 { // The second start must not add any more groups.
 		nodes := startReady(t, configs...)
 		for _, n := range nodes {
 			until(t, "there are three groups", func() bool { return len(n.raftGroups.Drivers()) == 3 && n.raftGroups.GroupStatus()[2].LeaderID != 0 })
@@ -186,7 +188,7 @@ func TestMissingGroupsAreExplained(t *testing.T) {
 	until(t, "there are two groups", func() bool { return len(nodes[0].raftGroups.Drivers()) == 2 })
 }
 
-// With authentication enabled, the flag is not enough to add groups.
+// With authentication enabled, --raft-groups does not add groups, because only root may add them.
 func TestOnlyRootAddsGroups(t *testing.T) {
 	t.Parallel()
 	c := defaultConfig(t)

@@ -9,10 +9,10 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// peerHandler dispatches peer requests to the group that they address.
+// peerHandler dispatches each request from a peer to the Raft group that the request is for.
 type peerHandler struct {
 	*driver.Groups
-	*driver.Driver // the first group's driver, which holds the membership
+	*driver.Driver // This is the driver of the first Raft group, which stores the cluster membership.
 	node           *Node
 }
 
@@ -29,7 +29,8 @@ func (p peerHandler) HandleDisconnect(id uint64) { p.Groups.Disconnected(id) }
 
 func (p peerHandler) HandlePeerExit(id uint64) { p.Groups.ProcessExited(id) }
 
-// RecordPeerURLs is called on every request from a peer.
+// RecordPeerURLs records that a peer has sent a request, and which URLs it advertises. The transport calls it
+// on every request from a peer.
 func (p peerHandler) RecordPeerURLs(id uint64, urls []string) {
 	p.node.recordPeerRequest(id, urls)
 	p.Driver.LearnURLs(id, urls)
@@ -52,15 +53,15 @@ func (n *Node) openGroup(i state.GroupInfo) (*driver.Driver, error) {
 	return h, nil
 }
 
-// alignWithFirstGroupTick waits for the next tick of the first group, so that a group started right
-// afterwards ticks in phase with it. The heartbeats of all groups then share wake-ups and writes, which more
-// than halves the CPU usage of an idle group.
+// alignWithFirstGroupTick sleeps until the next tick of the first Raft group, so that a group started right
+// afterwards ticks at the same moments. The heartbeats of all groups then share wake-ups and network writes,
+// which more than halves the CPU usage of an idle group.
 func (n *Node) alignWithFirstGroupTick() {
 	interval := time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond
 	time.Sleep(interval - time.Since(n.firstTickAt)%interval)
 }
 
-// openAddedGroups opens the groups that are added while this member is running.
+// openAddedGroups opens the Raft groups that are added to the cluster while this member is running.
 func (n *Node) openAddedGroups(ctx context.Context) {
 	for {
 		if err := n.raftGroups.OpenMissingGroups(); err != nil {

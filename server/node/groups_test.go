@@ -29,7 +29,7 @@ func eachEngine(t *testing.T, test func(t *testing.T, engine string)) {
 	}
 }
 
-// engineConfigs returns the configs of three members with this engine that know each other.
+// engineConfigs returns the configurations of a three-member cluster that uses the given storage engine.
 func engineConfigs(t *testing.T, engine string) []config.Config {
 	t.Helper()
 	configs := threeConfigs(t)
@@ -39,8 +39,8 @@ func engineConfigs(t *testing.T, engine string) []config.Config {
 	return configs
 }
 
-// addGroups adds groups until there are count, and a keyspace to each. The keyspace in group 2 has
-// the name g2, for example, and a key k with the value v.
+// addGroups adds Raft groups until there are count, and creates one keyspace in each. For example, the
+// keyspace in group 2 is named g2 and has a key k with the value v.
 func addGroups(t *testing.T, n *Node, count int) {
 	t.Helper()
 	for len(n.firstGroupDriver.Machine().AdditionalGroups())+1 < count {
@@ -86,7 +86,8 @@ func proposeIn(t *testing.T, n *Node, name string, kind state.CommandKind, reque
 	return errors.Join(err, r.Err)
 }
 
-// valueIn reads a key of a keyspace from this member's state; "" if it is not there.
+// valueIn returns the value of a key in the named keyspace from this member's local state, or "" if the key
+// does not exist.
 func valueIn(t *testing.T, n *Node, name, key string) string {
 	t.Helper()
 	k := n.raftGroups.FindKeyspace(name)
@@ -119,7 +120,7 @@ func TestRestartedMemberWithoutQuorumReportsLastIndexes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = n.Stop(context.Background()) }() // without a quorum, it may not shut down cleanly
+	defer func() { _ = n.Stop(context.Background()) }() // Without a quorum, the member may not shut down cleanly.
 	member := pb.NewMaintenanceClient(clientFor(t, n, "127.0.0.1").ActiveConnection())
 	until(t, "the member tells where the log of group 2 ends", func() bool {
 		var header metadata.MD

@@ -11,22 +11,25 @@ import (
 
 // A new cluster starts at the newest feature level that all its initial members support. That level cannot be
 // part of the bootstrap state: every initial member writes the same state on its own, before it knows the
-// others' versions. So the cluster is bootstrapped at the first level, and is raised through the Raft log
-// once all initial members have started (invariant 10).
+// others' versions. So the cluster is bootstrapped at the lowest level, and is raised through the Raft log
+// once all initial members have started (invariant 10 in ARCHITECTURE.md).
 //
-// Nothing in the replicated state distinguishes a new cluster from an empty one that was upgraded, which must
-// be able to roll back. So each initial member records in its MARKER file the level that it supported at
-// bootstrap, and only these records are used; see datadir.MemberMetadata.InitialLevel.
+// An existing cluster whose binaries were upgraded must not be raised automatically, because it must be able
+// to roll back. If it is empty, nothing in the replicated state distinguishes it from a new cluster. So each
+// initial member records in its MARKER file the level that it supported at bootstrap, and the level is raised
+// only as far as these records allow; see datadir.MemberMetadata.InitialLevel.
 
 const (
-	// initialLevelRetryInterval is the time between two attempts to reach the initial feature level.
+	// initialLevelRetryInterval is the time between two attempts to raise a new cluster to its initial
+	// feature level.
 	initialLevelRetryInterval = time.Second
-	// initialLevelAttemptTimeout bounds one attempt.
+	// initialLevelAttemptTimeout is the timeout for one attempt to raise a new cluster to its initial feature
+	// level.
 	initialLevelAttemptTimeout = 10 * time.Second
 )
 
-// tryRaiseToInitialLevel makes one attempt to raise a new cluster to its initial feature level, and reports
-// whether that work is complete.
+// tryRaiseToInitialLevel makes one attempt to raise a new cluster to the newest feature level that all its
+// initial members support. It returns true if no further attempt is needed.
 func (n *Node) tryRaiseToInitialLevel(ctx context.Context) bool {
 	if n.firstGroupDriver.FeatureLevel() >= n.dataDir.Metadata().InitialLevel {
 		return true
@@ -35,8 +38,8 @@ func (n *Node) tryRaiseToInitialLevel(ctx context.Context) bool {
 	defer cancel()
 	level, err := n.firstGroupDriver.RaiseToInitialFeatureLevel(ctx)
 	if err == nil {
-		// Record the result, so that the level does not rise later, when an initial member with an older
-		// version is removed.
+		// Record the level that the members agreed on. Otherwise the level would rise without an explicit
+		// upgrade if the initial member with the oldest version were removed later.
 		err = n.dataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
 			m.InitialLevel = min(m.InitialLevel, level)
 			return nil

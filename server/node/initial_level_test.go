@@ -21,8 +21,8 @@ func founders(t *testing.T) []config.Config {
 	return configs
 }
 
-// wantLevel checks the cluster's feature level, and that older versions can open the data
-// directories exactly as far as that level allows.
+// wantLevel checks the cluster's feature level, and that each member's MARKER file records the same level,
+// which determines whether older versions can open the data directory.
 func wantLevel(t *testing.T, want state.FeatureLevel, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
@@ -44,7 +44,8 @@ func stopNodes(t *testing.T, nodes ...*Node) {
 	}
 }
 
-// dropInitialLevel rewrites a stopped member's marker as an older version would.
+// dropInitialLevel removes InitialLevel from a stopped member's MARKER file, as an older version would when
+// it rewrites the file.
 func dropInitialLevel(t *testing.T, c config.Config) {
 	t.Helper()
 	d, err := datadir.Open(disk.OS(), c.DataDir)
@@ -64,8 +65,9 @@ func TestNewClusterStartsAtNewestLevel(t *testing.T) {
 	wantLevel(t, state.MaxSupportedFeatureLevel, startReady(t, founders(t)...)...)
 }
 
-// A cluster waits for its last founder, also across restarts. If the others were bootstrapped by an
-// older version and upgraded since, that founder does not finish their upgrade.
+// A new cluster does not raise its feature level until its last initial member has started, even across
+// restarts. If the other members were bootstrapped by an older version and have been upgraded since, the late
+// member does not finish their upgrade.
 func TestLateFounder(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]state.FeatureLevel{"new cluster": state.MaxSupportedFeatureLevel, "upgraded cluster": state.FeatureLevelInitial} {
@@ -88,8 +90,9 @@ func TestLateFounder(t *testing.T) {
 	}
 }
 
-// A restored cluster starts at the lowest level of its founders. It stays there when the founder
-// with that level is gone, here after --force-new-cluster, until the upgrade is finished.
+// A restored cluster starts at the lowest feature level that any of its initial members supports. It stays at
+// that level until the upgrade is explicitly finished, even if that member is removed (here by
+// --force-new-cluster).
 func TestFoundersWithDifferentLevels(t *testing.T) {
 	t.Parallel()
 	configs, file := founders(t), emptySnapshot(t)
@@ -100,7 +103,7 @@ func TestFoundersWithDifferentLevels(t *testing.T) {
 	}
 	nodes := startReady(t, configs...)
 	wantLevel(t, state.FeatureLevelRaftGroups, nodes...)
-	if !nodes[0].tryRaiseToInitialLevel(t.Context()) { // instead of waiting for its next attempt
+	if !nodes[0].tryRaiseToInitialLevel(t.Context()) { // Call it directly instead of waiting for the next retry.
 		t.Fatal("the feature level is not settled although all founders run")
 	}
 	stopNodes(t, nodes...)

@@ -82,7 +82,7 @@ func TestAdminCompactsAndDisarmsKeyspace(t *testing.T) {
 	}
 	defer user.Close()
 	c = user
-	// Old values may briefly still use space. That must not raise a new alarm.
+	// The compacted values may briefly still use space, which must not raise a new NOSPACE alarm.
 	until(t, "there is room", func() bool { _, err := c.Put(ctx, "k", "v"); return err == nil })
 	fill()
 	if size, most := gathered(t, n.metrics.Registry, "metastore_keyspace_size_bytes{a}"), gathered(t, n.metrics.Registry, "metastore_keyspace_quota_bytes{a}"); size < most*0.9 || most != float64(quota) {
@@ -96,7 +96,7 @@ func TestAdminCompactsAndDisarmsKeyspace(t *testing.T) {
 	}
 }
 
-// failsOnce is a keyspace that refuses its first command.
+// failsOnce wraps a keyspace so that its first proposal fails.
 type failsOnce struct {
 	keyspaceView
 	failed bool

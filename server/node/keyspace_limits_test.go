@@ -104,7 +104,7 @@ func TestRequestRate(t *testing.T) {
 // After too many large responses, lists are delayed but other requests are not.
 func TestLargeResponsesAreRateLimited(t *testing.T) {
 	n := startWithKeyspaces(t, "a")
-	const rate, value = 100, 1 << 20 // a burst of 3,000 units of 4 KiB: 11.7 responses of 1 MiB
+	const rate, value = 100, 1 << 20 // The burst is 3,000 units of 4 KiB, or 11.7 responses of 1 MiB.
 	a, ctx := clientFor(t, n, "a."+keyspaceDomain), t.Context()
 	if _, err := a.Put(ctx, "k", strings.Repeat("v", value)); err != nil {
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestLargeResponsesAreRateLimited(t *testing.T) {
 	setKeyspace(t, n, "a", &metastorepb.KeyspaceSettings{RequestsPerSecond: ptr(rate)})
 	begin, lists := time.Now(), 0
 	took := time.Duration(0)
-	for took < 2*time.Second { // until a list has to wait
+	for took < 2*time.Second { // Repeat until the rate limiter delays a list request.
 		before := time.Now()
 		if _, err := a.Get(ctx, "k", clientv3.WithPrefix()); err != nil {
 			t.Fatal(err)
@@ -213,7 +213,7 @@ func (n *Node) httpRequest(t *testing.T, host, path, body, header, value string)
 	defer http.DefaultClient.CloseIdleConnections()
 	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
-		return err.Error() // a header that HTTP does not allow
+		return err.Error() // The HTTP client refuses to send an invalid header.
 	}
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)

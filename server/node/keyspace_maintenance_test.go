@@ -98,10 +98,10 @@ func TestSoakUnresponsivePeerDelaysStartOnce(t *testing.T) {
 		if strings.HasSuffix(r.URL.Path, "hash") {
 			asked.Add(1)
 		}
-		_, _ = io.Copy(io.Discard, r.Body) // the server notices the end of a connection only after that
+		_, _ = io.Copy(io.Discard, r.Body) // The server detects a disconnect only after the body has been read.
 		<-r.Context().Done()
 	})}
-	go func() { _ = unresponsive.Serve(l) }() // until it is closed
+	go func() { _ = unresponsive.Serve(l) }() // Serve returns when the cleanup below closes the server.
 	t.Cleanup(func() { _ = unresponsive.Close() })
 	configs[1].FeatureGates = config.Default().FeatureGates
 	if err := configs[1].FeatureGates.Set("InitialCorruptCheck=true"); err != nil {
@@ -113,8 +113,8 @@ func TestSoakUnresponsivePeerDelaysStartOnce(t *testing.T) {
 	}
 }
 
-// An incomplete keyspace is deleted if no member is importing it, for example because the member stopped or
-// aborted before the keyspace was created.
+// A partly imported keyspace is deleted if no member is importing it any more, for example because the
+// importing member stopped, or aborted before the keyspace was created.
 func TestUnfinishedImportIsDeleted(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -123,7 +123,7 @@ func TestUnfinishedImportIsDeleted(t *testing.T) {
 	}
 	nodes := startReady(t, configs...)
 	addGroups(t, nodes[0], 2)
-	// Members delete it by themselves, even if only root may delete keyspaces.
+	// The members delete the partly imported keyspace automatically, even if only root may delete keyspaces.
 	users := clientFor(t, nodes[0], "127.0.0.1")
 	_, err1 := users.UserAdd(t.Context(), "root", "pw")
 	_, err2 := users.UserGrantRole(t.Context(), "root", "root")

@@ -11,7 +11,8 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// The index of a deleted keyspace is freed, even if no other keyspace is used and a client stays connected.
+// The in-memory key index of a deleted keyspace is freed, even if no other keyspace is used and a client
+// stays connected.
 func TestDeletedKeyspaceIndexIsFreed(t *testing.T) {
 	n := startWithKeyspaces(t, "a", "b")
 	c := clientFor(t, n, "a."+keyspaceDomain)
@@ -35,7 +36,8 @@ func TestDeletedKeyspaceIndexIsFreed(t *testing.T) {
 	}
 }
 
-// The index is also freed if the keyspace was deleted once before and has since been moved.
+// The in-memory key index of a deleted keyspace is also freed if the keyspace was previously deleted,
+// undeleted and moved to another Raft group.
 func TestRedeletedKeyspaceIndexIsFreed(t *testing.T) {
 	n := startWithKeyspaces(t, "a")
 	addGroups(t, n, 2)
@@ -45,7 +47,7 @@ func TestRedeletedKeyspaceIndexIsFreed(t *testing.T) {
 		t.Fatal(err)
 	}
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "a"})
-	time.Sleep(500 * time.Millisecond) // let the member release its references
+	time.Sleep(500 * time.Millisecond) // Give the member time to release its references to the keyspace.
 	if _, err := s.Undelete(t.Context(), &metastorepb.KeyspaceUndeleteRequest{Name: "a"}); err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +64,7 @@ func TestRedeletedKeyspaceIndexIsFreed(t *testing.T) {
 func deleteAndWait(t *testing.T, n *Node, name string) {
 	t.Helper()
 	index := weak.Make(n.raftGroups.FindKeyspace(name).KV())
-	n.readyKeyspaces() // background work may keep the returned keyspaces
+	n.readyKeyspaces() // Call this as background tasks do, in case it retains the keyspaces.
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: name, Now: true})
 	for end := time.Now().Add(20 * time.Second); index.Value() != nil; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {

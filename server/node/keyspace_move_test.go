@@ -25,7 +25,7 @@ func threeGroups(t *testing.T) []*Node {
 	configs := threeConfigs(t)
 	for i := range configs {
 		configs[i].KeyspaceDomain = keyspaceDomain
-		configs[i].ElectionTimeoutMillis = 10_000 // a leader change would abort moves and requests
+		configs[i].ElectionTimeoutMillis = 10_000 // Avoid leader changes, which would abort moves and requests.
 	}
 	nodes := startReady(t, configs...)
 	for range 2 {
@@ -56,7 +56,7 @@ func TestKeyspaceMovesWhileInUse(t *testing.T) {
 	for i, n := range nodes {
 		c := clientFor(t, n, "a."+keyspaceDomain)
 		events := c.Watch(t.Context(), "", clientv3.WithPrefix(), clientv3.WithRev(1))
-		watching.Go(func() { // every revision comes once and in order, also at other members
+		watching.Go(func() { // Every member must deliver each revision once and in order.
 			next := int64(2)
 			for r := range events {
 				if r.Err() != nil {
@@ -152,7 +152,7 @@ func TestInterruptedMove(t *testing.T) {
 	if _, err := c.Put(t.Context(), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
-	// These are the first steps of a move whose member then stops.
+	// Run only the first steps of a keyspace move, as if the member that runs it then stopped.
 	source := nodes[0].firstGroupDriver.Machine().KeyspaceByName("a")
 	to := state.GroupID(2)
 	if source.Info().Group == to {
@@ -160,7 +160,8 @@ func TestInterruptedMove(t *testing.T) {
 	}
 	propose := func(h *driver.Driver, c state.Command) {
 		t.Helper()
-		if r, _, err := h.Propose(t.Context(), c); err != nil || r.Err != nil && !errors.Is(r.Err, state.ErrKeyspaceNotFound) { // the leader was quicker
+		// The leader may already have removed the copy.
+		if r, _, err := h.Propose(t.Context(), c); err != nil || r.Err != nil && !errors.Is(r.Err, state.ErrKeyspaceNotFound) {
 			t.Fatal(err, r.Err)
 		}
 	}
@@ -212,7 +213,8 @@ func TestAuthTokensSurviveMove(t *testing.T) {
 			}
 		}
 	}
-	// A password change invalidates the token, even if the source group still knows it.
+	// A password change after a move invalidates the auth token, even if the keyspace's previous Raft group
+	// still stores the token.
 	if err := nodes[0].raftGroups.MoveKeyspace(t.Context(), auth.Identity{}, "a", 2); err != nil {
 		t.Fatal(err)
 	}
@@ -221,7 +223,8 @@ func TestAuthTokensSurviveMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, n := range nodes {
-		kv := pb.NewKVClient(dialHost(t, n, "a."+keyspaceDomain)) // etcd's client would retry for seconds
+		// Use plain gRPC, because etcd's client would retry for seconds.
+		kv := pb.NewKVClient(dialHost(t, n, "a."+keyspaceDomain))
 		if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("k")}); status.Code(err) != codes.Unauthenticated {
 			t.Errorf("member %d takes a login from before the new password: %v", i, err)
 		}

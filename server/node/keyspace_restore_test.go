@@ -19,7 +19,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// exported returns the file of a keyspace.
+// exported exports a keyspace and returns the bytes of the snapshot file.
 func exported(t *testing.T, n *Node, name string) []byte {
 	t.Helper()
 	s, err := metastorepb.NewKeyspacesClient(clientFor(t, n, "127.0.0.1").ActiveConnection()).Export(t.Context(), &metastorepb.KeyspaceExportRequest{Name: name, Linearizable: true})
@@ -39,7 +39,7 @@ func exported(t *testing.T, n *Node, name string) []byte {
 	}
 }
 
-// sendFile imports or restores a keyspace.
+// sendFile uploads a snapshot file through the Import RPC, which imports or restores a keyspace.
 func sendFile(t *testing.T, n *Node, r *metastorepb.KeyspaceImportRequest, file []byte) error {
 	t.Helper()
 	s, err := metastorepb.NewKeyspacesClient(clientFor(t, n, "127.0.0.1").ActiveConnection()).Import(t.Context())
@@ -60,7 +60,7 @@ type informer struct {
 	t    *testing.T
 	keys map[string]string
 	rev  int64
-	// listed counts the lists after the first one.
+	// listed counts how often the informer had to list the keys again after its initial list.
 	listed int
 }
 

@@ -14,23 +14,24 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// keyspaceRegistry implements rpc.Keyspaces. It covers the keyspaces of all groups, except the default keyspace.
+// keyspaceRegistry implements rpc.Keyspaces. It gives the RPC server access to the keyspaces of all Raft
+// groups, except the default keyspace.
 type keyspaceRegistry struct{ *driver.Groups }
 
 func (k keyspaceRegistry) BackendFor(s *state.Keyspace) rpc.Backend {
 	return k.Groups.KeyspaceHandle(s)
 }
 
-// keyspaceView is a Raft group driver's view of one keyspace.
+// keyspaceView gives access to one keyspace and to the Raft group that stores it.
 type keyspaceView interface {
 	corruption.KeyspaceView
-	// Status returns the status of the keyspace's group.
+	// Status returns the status of the Raft group that stores the keyspace.
 	Status() replica.Status
-	// Info returns the keyspace's catalog entry.
+	// Info returns the keyspace's metadata, such as its name and settings.
 	Info() *state.KeyspaceInfo
 }
 
-// readyKeyspaces returns all ready keyspaces, starting with the default keyspace.
+// readyKeyspaces returns all keyspaces that can serve requests, starting with the default keyspace.
 func (n *Node) readyKeyspaces() []keyspaceView {
 	all := []keyspaceView{n.firstGroupDriver}
 	for _, k := range n.raftGroups.Keyspaces() {
@@ -52,9 +53,9 @@ func (n *Node) keyspaceLogger(k keyspaceView) *slog.Logger {
 // spaceReclaimDelay is how long the engine may take to reclaim the space of deleted rows.
 const spaceReclaimDelay = time.Minute
 
-// shouldPurgeEarly reports whether the member is so full that the next soft-deleted keyspace must be purged.
-// A negative quota means no quota. isVolumeFull means that the volume has almost no free space, and
-// sinceLastPurge is the time since a keyspace was last purged.
+// shouldPurgeEarly reports whether the member is so short of space that a soft-deleted keyspace must be
+// purged before its retention period ends. A negative quota means no quota. isVolumeFull means that the
+// volume has almost no free space, and sinceLastPurge is the time since a keyspace was last purged.
 func shouldPurgeEarly(size engine.SpaceUsage, quotaBytes int64, isVolumeFull bool, sinceLastPurge time.Duration) bool {
 	threshold := quotaBytes / 10 * (driver.EarlyPurgeQuotaPercent / 10)
 	if quotaBytes >= 0 && size.UsedBytes >= threshold {
@@ -64,16 +65,16 @@ func shouldPurgeEarly(size engine.SpaceUsage, quotaBytes int64, isVolumeFull boo
 	return sinceLastPurge >= spaceReclaimDelay && (isVolumeFull || quotaBytes >= 0 && size.QuotaUsageBytes() >= threshold)
 }
 
-// anyKeyspacePurged reports whether any soft-deleted keyspace has disappeared. It need not be the one that was
-// deleted first.
+// anyKeyspacePurged reports whether any soft-deleted keyspace that is listed in before is missing from now.
+// It compares the whole lists, because keyspaces do not always disappear in the order of their deletion.
 func anyKeyspacePurged(before, now []replica.SoftDeletedKeyspace) bool {
 	return slices.ContainsFunc(before, func(b replica.SoftDeletedKeyspace) bool {
 		return !slices.ContainsFunc(now, func(k replica.SoftDeletedKeyspace) bool { return k.ID == b.ID })
 	})
 }
 
-// keyspaceCleanupInterval is how often the leader checks for abandoned imports, and how often every member
-// checks for soft-deleted keyspaces to purge.
+// keyspaceCleanupInterval is how often the leader checks for abandoned keyspace imports, and how often every
+// member checks for soft-deleted keyspaces to purge.
 const keyspaceCleanupInterval = time.Second
 
 func (n *Node) runKeyspaceCleanup(ctx context.Context) {
@@ -87,13 +88,15 @@ func (n *Node) runKeyspaceCleanup(ctx context.Context) {
 		}
 		before := deleted
 		if deleted = n.raftGroups.SoftDeletedKeyspaces(); anyKeyspacePurged(before, deleted) {
-			lastPurge = time.Now() // another member may have purged the keyspace
+			lastPurge = time.Now() // A purge by another member also counts as the latest purge.
 		}
 		if len(deleted) > 0 && n.raftGroups.IsCopyingKeyspace() {
-			lastPurge = time.Now() // if the keyspace copy is aborted, the engine needs time to reclaim its space
+			// Aborting a running keyspace copy frees space as a purge does, after the same delay.
+			lastPurge = time.Now()
 		}
 		full := shouldPurgeEarly(n.firstGroupDriver.Machine().Size(), n.resourceBudgets.QuotaBytes(), n.resourceBudgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
-		full = full && !n.raftGroups.IsCopyingKeyspace() // incoming keyspace copies are aborted before anything is purged; see runQuotaMonitor
+		// To free space, runQuotaMonitor first aborts running keyspace copies.
+		full = full && !n.raftGroups.IsCopyingKeyspace()
 		if _, err := n.raftGroups.PurgeSoftDeleted(ctx, full); err != nil {
 			n.cfg.Logger.Debug("failed to purge a soft-deleted keyspace", "error", err)
 		}

@@ -13,7 +13,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	_ "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb" // its services are called
+	// These imports register the services that the tests call.
+	_ "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	_ "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -42,7 +43,7 @@ func clientFor(t *testing.T, n *Node, host string) *clientv3.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close() }) // a test may have closed it
+	t.Cleanup(func() { _ = c.Close() }) // The test may already have closed the client.
 	return c
 }
 
@@ -112,7 +113,7 @@ const (
 	secretLease = 77_777
 )
 
-// fillSecrets fills a keyspace with secrets, under names that anybody can guess.
+// fillSecrets fills a keyspace with values that no other tenant may see, under names that are easy to guess.
 func fillSecrets(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	ctx := t.Context()
@@ -153,11 +154,14 @@ func describeKeyspace(t *testing.T, c *clientv3.Client) string {
 		keys.Header.Revision, keys.Hash, users.Roles, role.Perm, lease.Keys, lease.GrantedTTL, alarms.Alarms)
 }
 
-// tryCall calls an RPC and looks for secrets in its responses. choice varies the request.
+// tryCall calls an RPC and checks that its responses contain no other tenant's data. choice selects one of
+// several variants of the request.
 func tryCall(t *testing.T, n *Node, conn *grpc.ClientConn, m protoreflect.MethodDescriptor, choice int) {
 	t.Helper()
-	patience := time.Second                                                                              // some RPCs block forever
-	refused := strings.HasPrefix(string(m.FullName()), "metastore.v1") && m.Parent().Name() != "Changes" // a tenant may read its own change feed
+	// Use a short timeout, because some RPCs never return.
+	patience := time.Second
+	// Of MetaStore's own services, a tenant may use only the change feed.
+	refused := strings.HasPrefix(string(m.FullName()), "metastore.v1") && m.Parent().Name() != "Changes"
 	if refused {
 		patience = time.Minute
 	}

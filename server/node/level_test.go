@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A group may be opened while the feature level is being raised, which modifies the marker. This test relies
-// on the race detector.
+// A Raft group may be opened while the feature level is being raised, which modifies the MARKER file. This
+// test relies on the race detector.
 func TestGroupOpensWhileTheLevelRises(t *testing.T) {
 	n := onDisk(t, oneOfThree(t), "")
 	if err := n.recoverOrBootstrap(t.Context(), peer.Dialer{}); err != nil {

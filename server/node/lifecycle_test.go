@@ -27,7 +27,7 @@ import (
 
 // TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "12") // the tests mostly wait; the command line can override this
+	_ = flag.Set("test.parallel", "12") // The tests mostly wait, so run many at once. The command line overrides this.
 	goleak.VerifyTestMain(m)
 }
 
@@ -68,7 +68,7 @@ func logToFile(t *testing.T) (log *slog.Logger, read func() string) {
 // freeURL returns an address that nobody listens on.
 func freeURL() url.URL { return url.URL{Scheme: "http", Host: freeport.On("127.0.0.1")} }
 
-// threeConfigs returns the configs of three members that know each other.
+// threeConfigs returns the configurations of the members of a new three-member cluster.
 func threeConfigs(t *testing.T) []config.Config {
 	t.Helper()
 	var configs []config.Config
@@ -88,7 +88,8 @@ func threeConfigs(t *testing.T) []config.Config {
 	return configs
 }
 
-// startReady starts members together, since a start waits for a leader.
+// startReady starts members concurrently, because each start waits for a leader, and waits until they are
+// ready.
 func startReady(t *testing.T, configs ...config.Config) []*Node {
 	t.Helper()
 	nodes, errs := make([]*Node, len(configs)), make([]error, len(configs))
@@ -99,7 +100,7 @@ func startReady(t *testing.T, configs ...config.Config) []*Node {
 	starting.Wait()
 	for _, n := range nodes {
 		if n != nil {
-			t.Cleanup(func() { _ = n.Stop(context.Background()) }) // a test may have stopped it
+			t.Cleanup(func() { _ = n.Stop(context.Background()) }) // The test may already have stopped the member.
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -112,7 +113,7 @@ func startReady(t *testing.T, configs ...config.Config) []*Node {
 			t.Fatalf("%s is not ready", n.cfg.Name)
 		}
 	}
-	for _, n := range nodes { // the last one to be ready has raised the feature level
+	for _, n := range nodes { // Wait until all members have applied the initial feature level.
 		if err := n.firstGroupDriver.ReadBarrier(t.Context()); err != nil {
 			t.Fatal(err)
 		}

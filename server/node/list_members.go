@@ -18,7 +18,8 @@ func (n *Node) serveMemberList(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if !n.firstGroupDriver.HasReplayedWAL() {
-		// This member may not know yet that the requesting member has started before.
+		// Until it has replayed its WAL, this member could wrongly report that the requester has never
+		// started.
 		http.Error(w, "this member has just started and is still replaying its Raft log", http.StatusServiceUnavailable)
 		return
 	}

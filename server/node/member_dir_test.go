@@ -19,8 +19,10 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// etcdScript has a stopped member in "the data" that has the key "old", and the same snapshot that
-// the member came from restored again in "spare". The two have the same cluster and member IDs.
+// etcdScript is a fixture for running shell commands on a data directory, as a script written for etcd would.
+// The directory "the data" belongs to a stopped member that was restored from a snapshot and has the key
+// "old". The directory "spare" is a second restore of the same snapshot, with the same cluster and member
+// IDs.
 type etcdScript struct {
 	*testing.T
 	root    string
@@ -79,8 +81,8 @@ func (s *etcdScript) wantKeys(want int64) {
 	}
 }
 
-// follow requires that the member refuses to start, and runs the command that the error suggests for the
-// goal.
+// follow checks that the member refuses to start, and then runs the shell command that the error message
+// suggests for the given goal.
 func (s *etcdScript) follow(goal string) {
 	s.Helper()
 	_, err := s.start()
@@ -98,7 +100,7 @@ func (s *etcdScript) follow(goal string) {
 	s.sh(command[1])
 }
 
-// rollBack leaves the marker as an earlier release writes it.
+// rollBack rewrites the MARKER file as an earlier release would write it.
 func (s *etcdScript) rollBack() {
 	s.Helper()
 	d, err := datadir.Open(disk.OS(), filepath.Join(s.root, "the data"))
@@ -110,7 +112,8 @@ func (s *etcdScript) rollBack() {
 	}
 }
 
-// After a script has changed member/, the member refuses to start, and its advice works.
+// After a script has changed the member/ subdirectory, the member refuses to start, and the commands that its
+// error suggests work.
 func TestScriptChangesMemberDir(t *testing.T) {
 	t.Parallel()
 	const moveIn = `rm -rf "$D/member"; mv spare/member "$D"`
@@ -135,7 +138,8 @@ func TestScriptChangesMemberDir(t *testing.T) {
 			s.sh(c.script)
 			s.follow(c.goal)
 			s.wantKeys(c.keys)
-			s.sh(`test -z "$(find . -path "./$D" -prune -o -name MARKER -print | grep -v -e spare -e NEW)"`) // $D may be the only volume
+			// The data must stay inside $D, which may be the only volume.
+			s.sh(`test -z "$(find . -path "./$D" -prune -o -name MARKER -print | grep -v -e spare -e NEW)"`)
 		})
 	}
 }
@@ -153,7 +157,7 @@ func TestMemberDirMovedAsideAndBack(t *testing.T) {
 	s.wantKeys(1)
 }
 
-// A copy of member/ is no backup, and putting it back must not look like a restore.
+// A copy of the member/ subdirectory is not a backup, so putting it back must not appear to restore the data.
 func TestMemberDirOfEarlierStart(t *testing.T) {
 	t.Parallel()
 	s := newEtcdScript(t, true)
@@ -169,14 +173,14 @@ func TestUnchangedMemberDirStarts(t *testing.T) {
 	s := newEtcdScript(t, true)
 	s.sh(`cp "$D/MARKER" marker`)
 	s.wantKeys(1)
-	s.sh(`cp marker "$D/MARKER"`) // a crash between the writes of the placeholder and the marker
+	s.sh(`cp marker "$D/MARKER"`) // Simulate a crash between writing the placeholder and the MARKER file.
 	s.wantKeys(1)
 	s.rollBack()
 	s.wantKeys(1)
 	s.rollBack()
-	s.sh(`head -n 1 spare/member/snap/db > "$D/member/snap/db"`) // the placeholder of an earlier release
+	s.sh(`head -n 1 spare/member/snap/db > "$D/member/snap/db"`) // Earlier releases write a one-line placeholder.
 	s.wantKeys(1)
 	s.rollBack()
-	s.sh(`rm -r "$D/member"`) // the first releases have none
+	s.sh(`rm -r "$D/member"`) // The earliest releases write no placeholder.
 	s.wantKeys(1)
 }

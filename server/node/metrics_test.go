@@ -18,8 +18,8 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// gathered sums all values of a metric, using the observation count for a histogram. name{value} selects the
-// series that have value in a label.
+// gathered returns the sum of all values of a metric, using the observation count for a histogram. A name of
+// the form name{value} selects only the series that have value in a label.
 func gathered(t *testing.T, r *prometheus.Registry, name string) float64 {
 	t.Helper()
 	return sumOf(gather(t, r), name)
@@ -73,7 +73,7 @@ func wantMoved(t *testing.T, r *prometheus.Registry, do func(), names ...string)
 // sent.
 func waitMetric(t *testing.T, r *prometheus.Registry, name string, wanted func(float64) bool) {
 	t.Helper()
-	wait := time.NewTicker(50 * time.Millisecond) // gathering all metrics takes milliseconds
+	wait := time.NewTicker(50 * time.Millisecond) // Poll slowly, because gathering all metrics takes milliseconds.
 	defer wait.Stop()
 	deadline := time.After(30 * time.Second)
 	for v := gathered(t, r, name); !wanted(v); v = gathered(t, r, name) {
@@ -100,7 +100,7 @@ func TestMetricsOfOneMember(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		config := singleMemberConfig(engine, t.TempDir())
-		config.SlowApplyThreshold = 1 // everything is slow
+		config.SlowApplyThreshold = 1 // With a threshold of 1 ns, every apply counts as slow.
 		n := startReady(t, config)[0]
 		c := clientOf(t, n.servers.ClientAddress().String())
 		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
@@ -165,7 +165,7 @@ func metricSteps(ctx context.Context, t *testing.T, c *clientv3.Client) []metric
 			l, err := c.Grant(ctx, 600)
 			must(nil, err)
 			must(c.KeepAliveOnce(ctx, l.ID))
-			must(c.Grant(ctx, 1)) // this one expires
+			must(c.Grant(ctx, 1)) // This lease is left to expire.
 		}, []string{
 			"etcd_debugging_lease_granted_total", "etcd_debugging_lease_ttl_total", "etcd_debugging_lease_renewed_total",
 			"etcd_debugging_server_lease_expired_total", "etcd_debugging_lease_revoked_total",
@@ -212,7 +212,7 @@ func metricSteps(ctx context.Context, t *testing.T, c *clientv3.Client) []metric
 	}
 }
 
-// Constant metrics describe this member.
+// The metrics whose values never change describe this member correctly.
 func TestConstantMetrics(t *testing.T) {
 	t.Parallel()
 	n := startReady(t, singleMemberConfig(config.EngineMemory, t.TempDir()))[0]
@@ -237,7 +237,8 @@ func TestMetricsOfThreeMembers(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
 	for i := range configs {
-		// The first writes need no snapshot. For a member that has just got one, the log would be kept.
+		// Keep enough log entries that the first writes need no snapshot. Otherwise the leader would retain
+		// its log for the member that had just received one, and that member would not need a snapshot later.
 		configs[i].SnapshotCount, configs[i].SnapshotCatchUpEntries = 10, 250
 	}
 	nodes := startReady(t, configs...)
@@ -268,7 +269,7 @@ func TestMetricsOfThreeMembers(t *testing.T) {
 		write()
 	}
 	other := nodes[1].metrics.Registry
-	sent := func(name string) float64 { // the leader may change
+	sent := func(name string) float64 { // Sum over both members, because either may be the leader.
 		return gathered(t, r, name+"{"+away+"}") + gathered(t, other, name+"{"+away+"}")
 	}
 	const successes, durations = "etcd_network_snapshot_send_success", "etcd_network_snapshot_send_total_duration_seconds"

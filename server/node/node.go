@@ -30,8 +30,9 @@ import (
 const (
 	// leaderTransferTimeout limits the leadership transfer during shutdown.
 	leaderTransferTimeout = 2 * time.Second
-	// A stopping leader keeps running as a follower for shutdownForwardingHeartbeats heartbeat intervals, so that it
-	// can forward in-flight requests to the new leader.
+	// After a stopping leader has transferred its leadership, it keeps running as a follower for
+	// shutdownForwardingHeartbeats heartbeat intervals, so that it can forward in-flight requests to the new
+	// leader.
 	shutdownForwardingHeartbeats = 3
 	// requestDrainTimeout is how long Stop waits for in-flight requests.
 	requestDrainTimeout = 2 * time.Second
@@ -47,12 +48,13 @@ type Node struct {
 	metrics             *metrics.Metrics
 	dataDir             *datadir.Dir
 	storage             *storage.Storage
-	initialStateMachine *state.Machine // firstGroupDriver has the current state machine
+	initialStateMachine *state.Machine // This is the state machine opened at startup; a Raft snapshot may replace it.
 	watchHub            *watch.Hub
 	firstGroupDriver    *driver.Driver
-	raftGroups          *driver.Groups // the drivers of all groups
+	raftGroups          *driver.Groups // raftGroups holds the drivers of all Raft groups, including the first.
 	groupsChangedCh     chan struct{}
-	// firstTickAt is when the first group started ticking.
+	// firstTickAt is when the first Raft group started its tick timer. Other groups align their ticks with
+	// it.
 	firstTickAt   time.Time
 	peerTransport *peer.Transport
 	servers       *listen.Servers
@@ -135,7 +137,7 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	}
 	var exitErr *exit.Error
 	if errors.As(n.firstGroupDriver.Err(), &exitErr) {
-		return exitErr // for example, the data directory is empty but the member has run before
+		return exitErr // Startup failed permanently, for example because this member has lost its data.
 	}
 	for _, run := range []func(context.Context){n.runAutoCompaction, n.runAutoDefrag, n.runQuotaMonitor, n.reconcileClusterVersion, n.runCorruptionChecks, n.runKeyspaceCleanup, n.openAddedGroups, n.reconcileGroupCount, n.checkPeersSeenDuringStartup} {
 		n.backgroundWG.Go(func() { run(background) })
@@ -143,8 +145,8 @@ func (n *Node) start(ctx context.Context, t listen.TLSConfigs) (err error) {
 	return nil
 }
 
-// waitUntilReady returns when client requests may be served: either the member is ready, or it has had no
-// leader for so long that clients should get an error.
+// waitUntilReady blocks until the member should start serving clients: either it is ready, or it has had no
+// leader for so long that clients should get an error instead of waiting.
 func (n *Node) waitUntilReady(ctx context.Context) {
 	timeout := time.NewTimer(leaderWaitElectionTimeouts * time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond)
 	defer timeout.Stop()
@@ -178,10 +180,11 @@ func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) er
 	n.metrics.RegisterMemberMetrics(member, n.raftGroups, n.cfg.FeatureGates)
 	n.peerTransport = peer.New(peer.Config{
 		ID: member, ClusterID: cluster, AdvertisedPeerURLs: config.URLStrings(n.cfg.AdvertisePeerURLs), Dialer: dialer, Handler: peerHandler{n.raftGroups, n.firstGroupDriver, n}, Logger: n.cfg.Logger, Observer: n.metrics.PeerObserver,
-		OnRestoreMismatch: n.recordPeerRequest, // this member may have lost its restored data
+		// A request from a restored peer may reveal that this member lost its data.
+		OnRestoreMismatch: n.recordPeerRequest,
 	})
 	unresponsive := corruption.UnresponsivePeers{}
-	if n.bootstrapIdentity == nil { // a new member has no data to compare
+	if n.bootstrapIdentity == nil { // A member that is starting for the first time has no data to check.
 		if err := n.runInitialCorruptCheck(ctx, unresponsive); err != nil {
 			return err
 		}
@@ -197,13 +200,13 @@ func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) er
 // newDriverConfig returns the configuration for a Raft group's driver.
 func (n *Node) newDriverConfig(id state.GroupID, engines *replica.Engines, m *state.Machine, hub *watch.Hub) driver.Config {
 	marker := n.dataDir.Metadata()
-	cluster, member, _ := marker.ParseClusterAndMemberID() // already validated during startup
+	cluster, member, _ := marker.ParseClusterAndMemberID() // Startup has already validated these IDs.
 	heartbeat := time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond
 	election := time.Duration(n.cfg.ElectionTimeoutMillis) * time.Millisecond
 	groups := 1 + len(n.storage.FirstGroupStateMachine().AdditionalGroups())
 	noVoteTerm := marker.NoVoteThroughTerm
 	if id != state.FirstGroup {
-		noVoteTerm = 0 // the other groups have their own terms and no admission check
+		noVoteTerm = 0 // The ban on voting applies only to terms of the first group; other groups have their own terms.
 	}
 	return driver.Config{
 		ID: member, ClusterID: cluster, GroupID: id, Groups: n.raftGroups, IncarnationID: marker.Incarnation(),
@@ -221,7 +224,7 @@ func (n *Node) newDriverConfig(id state.GroupID, engines *replica.Engines, m *st
 		OnGroupAdded: func() {
 			select {
 			case n.groupsChangedCh <- struct{}{}:
-			default: // openAddedGroups already has a notification pending
+			default: // A notification for openAddedGroups is already pending.
 			}
 		},
 		OnMemberRemoved: func() { close(n.removedCh) },
@@ -263,7 +266,8 @@ func (n *Node) shutDown(ctx context.Context) error {
 	if n.servers != nil {
 		n.servers.Drain(requestDrainTimeout)
 	}
-	// In the meantime, leader balancing may have made this member the leader of a group again.
+	// While requests were draining, automatic leader balancing may have made this member the leader of a Raft
+	// group again, so repeat the transfer until the member leads no group.
 	for deadline := time.Now().Add(leaderTransferTimeout); at.Before(deadline); {
 		if transferred {
 			time.Sleep(time.Until(at.Add(shutdownForwardingHeartbeats * time.Duration(n.cfg.HeartbeatIntervalMillis) * time.Millisecond)))
@@ -296,8 +300,8 @@ func (n *Node) shutDown(ctx context.Context) error {
 	return nil
 }
 
-// transferLeadership transfers the leadership of every group that this member leads, and reports whether any
-// transfer succeeded.
+// transferLeadership transfers the leadership of every Raft group that this member leads, and reports whether
+// any transfer succeeded.
 func (n *Node) transferLeadership(ctx context.Context) bool {
 	if n.raftGroups == nil {
 		return false

@@ -17,13 +17,13 @@ import (
 // quotaCheckInterval is how often a member compares its data size with the quota.
 const quotaCheckInterval = 200 * time.Millisecond
 
-// quotaMonitor decides when a member raises its own NOSPACE alarm. Clients may write through other members,
-// which check only their own data and may have larger volumes. This is also the only check that covers all
-// keyspaces of all groups.
+// quotaMonitor decides when a member raises the NOSPACE alarm for itself. Checking the quota on each write is
+// not enough: clients may write through other members, which check only their own data and may have larger
+// volumes. The monitor is also the only quota check that covers all keyspaces of all Raft groups.
 type quotaMonitor struct {
 	quotaBytes int64
-	// rowBytes is the total size of all rows at the previous check. If it has not grown, there are no writes
-	// to reject.
+	// rowBytes is the total size of all stored rows at the previous check. The alarm is raised only if this
+	// size has grown, because otherwise there are no writes to reject.
 	rowBytes int64
 }
 
@@ -55,8 +55,8 @@ func (n *Node) runQuotaMonitor(ctx context.Context) {
 	}
 }
 
-// mirrorNoSpaceAlarms copies the first group's NOSPACE alarms to another group, if this member leads that
-// group. A keyspace rejects puts based on the alarms of its own group.
+// mirrorNoSpaceAlarms copies the NOSPACE alarms of the first Raft group to h's group, if this member leads
+// that group. The copy is needed because a keyspace rejects puts based only on the alarms of its own group.
 func (n *Node) mirrorNoSpaceAlarms(ctx context.Context, h *driver.Driver) {
 	if !h.Status().IsLeader() {
 		return
@@ -74,7 +74,7 @@ func (n *Node) mirrorNoSpaceAlarms(ctx context.Context, h *driver.Driver) {
 	}
 }
 
-// membersWithNoSpaceAlarm returns the members for which a group has an active NOSPACE alarm.
+// membersWithNoSpaceAlarm returns the IDs of the members that have an active NOSPACE alarm in m.
 func membersWithNoSpaceAlarm(m *state.Machine) (ids []uint64) {
 	for _, a := range m.Alarms() {
 		if a.Alarm == pb.AlarmType_NOSPACE {

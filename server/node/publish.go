@@ -18,7 +18,8 @@ const publishRetryInterval = 100 * time.Millisecond
 // cluster. It retries until the proposals are applied.
 func (n *Node) publishMemberAttributes(ctx context.Context) {
 	select {
-	case <-n.firstGroupDriver.CaughtUp(): // only now does this member know what it has already published
+	case <-n.firstGroupDriver.CaughtUp():
+		// The member must catch up with the log to know what it has already published.
 	case <-n.firstGroupDriver.Done():
 		return
 	case <-ctx.Done():
@@ -40,9 +41,9 @@ func (n *Node) publishMemberAttributes(ctx context.Context) {
 		}
 	}
 	n.cfg.Logger.Info("published this member's name and client URLs to the cluster", "name", n.cfg.Name, "client-urls", config.URLStrings(n.cfg.AdvertiseClientURLs))
-	// The last founding member to start raises the feature level before it becomes ready, so that the first
-	// client of a new cluster has all features. The other members do not delay their readiness by querying a
-	// member that is not up.
+	// In a new cluster, the last initial member to start raises the feature level before it becomes ready, so
+	// that the first client can use all features. Members that start earlier skip this attempt, because
+	// querying a member that is not up yet would delay their readiness.
 	settled := n.haveAllMembersStarted() && n.tryRaiseToInitialLevel(ctx)
 	close(n.readyCh)
 	n.cfg.Logger.Info("ready to serve client requests")

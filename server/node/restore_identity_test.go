@@ -62,8 +62,8 @@ func TestRestoredClusterIDDependsOnContent(t *testing.T) {
 	})
 }
 
-// The first member of a restored cluster derives another cluster ID from its flags after it has
-// lost its data. The requests of the other members must stop it all the same.
+// If the first member of a restored cluster loses its data, it derives a different cluster ID from its flags
+// than the restore did. Requests from the other members must still stop it.
 func TestEmptyFirstMemberOfRestoredCluster(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -83,14 +83,14 @@ func TestEmptyFirstMemberOfRestoredCluster(t *testing.T) {
 	startReady(t, second)
 	stopAndWipe(t, restored)
 	empty, err := Start(ctx, first)
-	if err == nil { // on a busy machine, the requests arrive after the start
+	if err == nil { // On a busy machine, the peers' requests may arrive after Start has returned.
 		err = errors.Join(empty.Wait(ctx), empty.Stop(ctx))
 	}
 	wantDataLostError(t, err)
 }
 
-// An archiver treats a cluster that is younger than its last record as restored. Adding or restarting a
-// member must not look like that.
+// The change archiver assumes that a cluster was restored if the cluster's start time is later than the last
+// archived record. So adding or restarting a member must not change that start time.
 func TestAgeOfTheCluster(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)

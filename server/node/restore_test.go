@@ -98,7 +98,7 @@ func TestInterruptedRestore(t *testing.T) {
 	}
 }
 
-// A restore that is killed while it writes its first marker can be retried.
+// A restore that is killed while it first writes the MARKER file can be retried.
 func TestRestoreInterruptedWhileWritingMarker(t *testing.T) {
 	c, file := memoryConfig(t), emptySnapshot(t)
 	left := filepath.Join(c.DataDir, "MARKER.new")
@@ -176,7 +176,8 @@ func TestKeyspaceMissingFromBackup(t *testing.T) {
 			if r := <-client.Watch(t.Context(), "", clientv3.WithPrefix(), clientv3.WithRev(5_001)); !errors.Is(r.Err(), rpctypes.ErrCompacted) {
 				t.Errorf("the watcher gets %+v, %v", r, r.Err())
 			}
-			if id := n.firstGroupDriver.Machine().KeyspaceByName("lost").ID(); restored != nil && id < kept.Info.ID+1_000 { // it may be the ID of a lost one
+			// A lower ID may have belonged to a lost keyspace.
+			if id := n.firstGroupDriver.Machine().KeyspaceByName("lost").ID(); restored != nil && id < kept.Info.ID+1_000 {
 				t.Errorf("the keyspace has the ID %d", id)
 			}
 		})

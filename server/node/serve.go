@@ -83,5 +83,6 @@ func (n *Node) authOptions() (rpc.AuthOptions, error) {
 	}, nil
 }
 
-// bcryptCostCap is higher than any valid bcrypt cost.
+// bcryptCostCap bounds the configured bcrypt cost so that it fits in an int. It is higher than any valid
+// cost.
 const bcryptCostCap = 1000

@@ -41,13 +41,13 @@ func TestSoakSmallVolumeWithGroups(t *testing.T) {
 		c.SnapshotCount, c.SnapshotCatchUpEntries = config.Default().SnapshotCount, config.Default().SnapshotCatchUpEntries
 		n := startReady(t, c)[0]
 		addGroups(t, n, 3)
-		for round := range 2 { // the second round uses the budgets of a start with three groups
+		for round := range 2 { // In the second round, the member has sized its budgets for three groups.
 			var filling sync.WaitGroup
 			for id := 1; id <= 3; id++ {
 				filling.Go(func() {
 					value, random := make([]byte, 16<<10), rand.NewChaCha8([32]byte{byte(round), byte(id)})
 					for i := 0; ; i++ {
-						_, _ = random.Read(value) // never fails; other values would be compressed
+						_, _ = random.Read(value) // This never fails. Use random bytes, which cannot be compressed.
 						err := tryPutIn(t, n, fmt.Sprint("g", id), fmt.Sprint(round, i), string(value))
 						if err != nil {
 							if !errors.Is(err, state.ErrNoSpace) {

@@ -48,7 +48,7 @@ func loginAt(t *testing.T, n *Node, host, user string) *clientv3.Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close() }) // the test has ended
+	t.Cleanup(func() { _ = c.Close() }) // A close error does not matter after the test.
 	return c
 }
 
@@ -132,7 +132,7 @@ func TestClientsRestoreTheirKeyspace(t *testing.T) {
 		if err != nil || done.Keyspace.Name != "a" || done.Keyspace.Keys != 1 {
 			t.Fatalf("restore: %v, %v", done, err)
 		}
-		// The file is from before there were users.
+		// The snapshot was taken before any users were created, so no login is needed now.
 		if v := value(t, a, "k"); v != "old" {
 			t.Errorf("the restored value is %q", v)
 		}
@@ -159,7 +159,7 @@ func TestTenantRestoreRespectsQuota(t *testing.T) {
 	if _, err := restoreAt(t.Context(), a, &metastorepb.KeyspaceImportRequest{Restore: true}, exported(t, n, "large")); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("a restore beyond the quota: %v", err)
 	}
-	// The file itself is refused before it is complete.
+	// A file that exceeds the quota is rejected before its upload completes.
 	_, err := restoreAt(t.Context(), a, &metastorepb.KeyspaceImportRequest{Restore: true}, make([]byte, 65<<20))
 	if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "too large for a keyspace") {
 		t.Errorf("a file beyond the quota: %v", err)
@@ -184,7 +184,8 @@ func TestTenantRestoresShareMemberQuota(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Send returns before the member has received the chunk. The next upload could then take its space.
+	// Wait for the member to store the uploaded chunks. Send returns before that, so the next upload could
+	// otherwise take their space.
 	until(t, "the member has all parts", func() bool {
 		files, err := filepath.Glob(filepath.Join(n.dataDir.TmpPath(), "import-*.db"))
 		if err != nil || len(files) == 0 {
@@ -199,7 +200,8 @@ func TestTenantRestoresShareMemberQuota(t *testing.T) {
 		return status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), metastorepb.NoRoomNow)
 	}
 	until(t, "another tenant's file finds no room", refused)
-	if _, err := slow.CloseAndRecv(); status.Code(err) != codes.InvalidArgument { // it is no snapshot
+	// The uploaded file is not a valid snapshot.
+	if _, err := slow.CloseAndRecv(); status.Code(err) != codes.InvalidArgument {
 		t.Fatal(err)
 	}
 	until(t, "its room is free again", func() bool { return !refused() })
@@ -209,7 +211,7 @@ func TestTenantRestoresShareMemberQuota(t *testing.T) {
 	}
 }
 
-// compactedAt returns the database of an etcd without keys that was compacted at a revision.
+// compactedAt returns the bytes of an etcd database that has no keys and was compacted at revision rev.
 func compactedAt(t *testing.T, rev uint64) []byte {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "db")
@@ -269,7 +271,7 @@ func TestTenantRestoreAfterAbandonedRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := exported(t, n, "a")
-	end := n.raftGroups.BeginImport("a") // otherwise the leader may abandon the restore before it has started
+	end := n.raftGroups.BeginImport("a") // Mark the import as active, or the leader may abort the restore too early.
 	_, err := n.raftGroups.BeginRestore(t.Context(), auth.Identity{}, "a")
 	end()
 	if err != nil {

@@ -34,12 +34,13 @@ func deleteKeyspace(t *testing.T, n *Node, r *metastorepb.KeyspaceDeleteRequest)
 	return time.Unix(d.KeptUntil, 0)
 }
 
-// undeleted is a keyspace with a lease that its client keeps alive until the deletion.
+// undeleted is a keyspace that the test deletes and undeletes. It has a lease, which its client keeps alive
+// until the deletion.
 type undeleted struct {
 	name  string
 	c     *clientv3.Client
 	lease clientv3.LeaseID
-	// before is what it had when it was deleted.
+	// before and leases record the keyspace's content and leases at the time of its deletion.
 	before, leases string
 }
 
@@ -80,7 +81,7 @@ func TestUndelete(t *testing.T) {
 		if left := time.Until(kept); left < driver.SoftDeleteRetention-time.Minute || left > driver.SoftDeleteRetention {
 			t.Errorf("%s is kept for %v", u.name, left)
 		}
-		for range events { // the channel is closed when the watch ends
+		for range events { // The channel is closed when the watch is canceled.
 		}
 		in := nodes[0].raftGroups.DriverByID(state.GroupID(group))
 		until(t, "its group has retired it", func() bool { return in.Machine().SoftDeletedKeyspaceByID(id) != nil })
@@ -98,7 +99,7 @@ func TestUndelete(t *testing.T) {
 	if err != nil || len(list.Deleted) != 3 || list.Deleted[2].Name != "g3" || list.Deleted[2].SizeBytes == 0 || list.Deleted[2].KeptUntil == 0 {
 		t.Errorf("deleted: %v, %v", list, err)
 	}
-	time.Sleep((ttl + 2) * time.Second) // longer than the lease TTL
+	time.Sleep((ttl + 2) * time.Second) // Wait for longer than the lease TTL.
 	for _, u := range all {
 		if _, err := keyspacesOf(t, nodes[2]).Undelete(ctx, &metastorepb.KeyspaceUndeleteRequest{Name: u.name}); err != nil {
 			t.Fatal(err)
@@ -111,7 +112,7 @@ func TestUndelete(t *testing.T) {
 			t.Errorf("a put into %s: %v", u.name, err)
 		}
 	}
-	for _, u := range all { // nobody renews the leases any more
+	for _, u := range all { // No client renews the leases any more, so they must expire.
 		until(t, "the leases expire again", func() bool {
 			r, err := u.c.Get(ctx, "leased")
 			return err == nil && r.Count == 0
@@ -147,7 +148,7 @@ func TestUndeleteUnderAnotherName(t *testing.T) {
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "a"})
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "b", NewName: "a"}, codes.FailedPrecondition, "never been used")
 	last := n.raftGroups.SoftDeletedKeyspaces()[1]
-	for _, id := range []uint32{0, uint32(last.ID) + 1} { // the request may be a retry
+	for _, id := range []uint32{0, uint32(last.ID) + 1} { // A retried delete must not purge the soft-deleted keyspaces.
 		if _, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: "a", Now: true, Id: id}); status.Code(err) != codes.NotFound || len(n.raftGroups.SoftDeletedKeyspaces()) != 2 {
 			t.Errorf("a deletion with the ID %d: %v", id, err)
 		}
@@ -171,7 +172,7 @@ func TestFullMemberPurgesDeletedKeyspaces(t *testing.T) {
 		}
 		deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: name})
 	}
-	for i := range 3 { // 9 of 10 MiB are in use then
+	for i := range 3 { // After these puts, 9 of the 10 MiB of quota are in use.
 		if _, err := clientFor(t, n, "127.0.0.1").Put(t.Context(), fmt.Sprint(i), strings.Repeat("x", 1<<20)); err != nil {
 			t.Fatal(err)
 		}
@@ -184,7 +185,7 @@ func TestFullMemberPurgesDeletedKeyspaces(t *testing.T) {
 		t.Errorf("left are %v", left)
 	}
 
-	// A snapshot that fails for lack of space says which keyspaces use it.
+	// If an import fails for lack of space, the error names the keyspaces that use the space.
 	file, err := keyspacesOf(t, n).Import(t.Context())
 	for i := 0; i < 12 && err == nil; i++ {
 		err = file.Send(&metastorepb.KeyspaceImportRequest{Name: "d", Blob: make([]byte, 1<<20)})
@@ -194,8 +195,8 @@ func TestFullMemberPurgesDeletedKeyspaces(t *testing.T) {
 	}
 }
 
-// Soft-deleted keyspaces are also purged because of counted unused space or a full volume. The engine then
-// gets time to reclaim space before the next purge.
+// Soft-deleted keyspaces are also purged early if the volume is full, or if unused space that counts toward
+// the quota fills it. In these cases the engine gets time to reclaim space before the next purge.
 func TestShouldPurgeEarly(t *testing.T) {
 	for _, c := range []struct {
 		total, used, quota int64

@@ -19,7 +19,7 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// etcdBuckets are buckets of etcd with their rows.
+// etcdBuckets holds the content of an etcd database: bbolt bucket name, then key, then value.
 type etcdBuckets map[string]map[string][]byte
 
 // etcdDatabase returns the bytes of a database as found in an etcd data directory.

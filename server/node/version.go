@@ -22,14 +22,14 @@ func (n *Node) reconcileClusterVersion(ctx context.Context) {
 	defer tick.Stop()
 	for n.waitForTick(ctx, tick) {
 		m := n.firstGroupDriver.Machine()
-		// The driver has usually recorded the feature level in the data directory already, but not if the
-		// state arrived in a snapshot.
+		// Members normally record a new feature level in the data directory while the cluster prepares to raise
+		// it. A member that received the level in a Raft snapshot has not done so, so record it here.
 		if err := n.storage.RecordFeatureLevel(m.FeatureLevel()); err != nil {
 			n.cfg.Logger.Warn("failed to write the data directory's marker", "error", err)
 		}
 		from, to := m.ClusterVersion(), desiredClusterVersion(m)
 		if from == "" || from == to || !n.firstGroupDriver.Status().IsLeader() {
-			continue // a new cluster's version is published with its first member
+			continue // There is nothing to do. A new cluster's first version is set by publishMemberAttributes.
 		}
 		if err := n.setClusterVersion(ctx, to); err != nil {
 			n.cfg.Logger.Warn("failed to update the cluster version; will retry", "from", from, "to", to, "error", err)

@@ -41,15 +41,17 @@ func (c *Config) ParseCompactionPolicy() (CompactionPolicy, error) {
 }
 
 // DefaultHistoryRetention is how long a keyspace retains its history if neither the keyspace nor the members
-// configure a retention. Some hosted control planes disable kube-apiserver's own compaction, which retains
-// five to ten minutes. Without this default, their keyspaces would grow until they reach the quota.
+// configure a retention. kube-apiserver normally compacts the history itself and retains five to ten minutes,
+// but some hosted control planes disable that. Without this default, their keyspaces would grow until they
+// reach the quota.
 const DefaultHistoryRetention = 10 * time.Minute
 
 // IsDisabled reports whether auto compaction is disabled, so that all history is retained.
 func (c CompactionPolicy) IsDisabled() bool { return c == CompactionPolicy{} }
 
-// ForKeyspace returns the policy of a keyspace with the setting historySeconds. The receiver is the
-// member-wide policy.
+// ForKeyspace returns the policy of a keyspace whose history retention is set to historySeconds. A negative
+// value disables auto compaction. Zero selects the member-wide policy c, or DefaultHistoryRetention if c is
+// disabled.
 func (c CompactionPolicy) ForKeyspace(historySeconds int64) CompactionPolicy {
 	switch {
 	case historySeconds > 0:
@@ -62,8 +64,8 @@ func (c CompactionPolicy) ForKeyspace(historySeconds int64) CompactionPolicy {
 	return c
 }
 
-// SampleInterval returns how often the current revision is sampled. As in etcd, this is a tenth of the period, and
-// at most six minutes.
+// SampleInterval returns how often auto compaction samples the current revision. As in etcd, in "periodic"
+// mode this is a tenth of the retention period, and at most six minutes.
 func (c CompactionPolicy) SampleInterval() time.Duration {
 	if c.RetainedRevisions > 0 {
 		return revisionCompactionInterval

@@ -34,8 +34,8 @@ type Config struct {
 	RocksDBOptions rocksdb.Options
 
 	ListenClientURLs, AdvertiseClientURLs []url.URL
-	// KeyspaceDomain is a comma-separated list of domains whose subdomains route clients to keyspaces. It may
-	// be empty.
+	// KeyspaceDomain is an optional comma-separated list of DNS domains. A client that connects to the host
+	// name NAME.DOMAIN is routed to the keyspace NAME.
 	KeyspaceDomain string
 	// ListenClientHTTPURLs serve only HTTP. If any are set, ListenClientURLs serve only gRPC.
 	ListenClientHTTPURLs              []url.URL
@@ -44,14 +44,14 @@ type Config struct {
 	SocketOptions                     transport.SocketOpts
 	SecurityConfig
 
-	// UsesOnlyEtcdSettings is true if the member was configured with etcd's settings alone, in which case scripts
-	// written for etcd may inspect its data directory.
+	// UsesOnlyEtcdSettings is true if no MetaStore-specific setting was used. Such a member may be a drop-in
+	// replacement for etcd, so scripts written for etcd may inspect its data directory.
 	UsesOnlyEtcdSettings bool
 	// InitialCluster has the form "name=url,name=url". It is used only on the first start.
 	InitialCluster         string
 	InitialClusterState    string // "new" or "existing"
 	InitialClusterToken    string
-	IsClusterTokenExplicit bool // the token was set explicitly, so it must match the data directory's
+	IsClusterTokenExplicit bool // If true, InitialClusterToken must match the token stored in the data directory.
 	ForceNewCluster        bool
 	// ForceNewClusterToken is an arbitrary token. The first start with a given token acts like ForceNewCluster
 	// and later starts do not, so the token can stay in the configuration.
@@ -68,8 +68,8 @@ type Config struct {
 	// MinRaftGroups is the minimum number of Raft groups in the cluster.
 	MinRaftGroups int
 
-	// HeapLimitBytes is the Go heap limit, or 0 for no limit. The budgets for in-flight requests and responses
-	// are fractions of it.
+	// HeapLimitBytes is the Go heap limit, or 0 for no limit. The memory limits for in-flight requests and
+	// responses are fractions of this value.
 	HeapLimitBytes          int64
 	QuotaBackendBytes       int64
 	MaxTxnOps               uint
@@ -208,7 +208,8 @@ func (c *Config) RocksDBMemoryBytes() int64 {
 	return c.RocksDBOptions.BlockCacheBytes + c.RocksDBOptions.WriteBufferBytes*int64(c.RocksDBOptions.MaxWriteBufferNumber)
 }
 
-// EncodedLearnerLimit returns MaxLearners in the encoding of state.MemberChange.
+// EncodedLearnerLimit returns MaxLearners as a membership change (state.MemberChange) stores it: 0 stands for
+// the default limit, and -1 means that no learners are allowed.
 func (c *Config) EncodedLearnerLimit() int32 {
 	switch n := c.MaxLearners; n {
 	case state.DefaultMaxLearners:
@@ -225,14 +226,15 @@ func (c *Config) RequestTimeout() time.Duration {
 	return 5*time.Second + 2*time.Duration(c.ElectionTimeoutMillis)*time.Millisecond
 }
 
-// MinLeaseTTLSeconds returns etcd's minimum lease TTL: one and a half election timeouts, in whole heartbeats,
-// rounded up to seconds. This lets a lease survive a leader election.
+// MinLeaseTTLSeconds returns the minimum lease TTL, which lets a lease survive a leader election. As in etcd,
+// it is 1.5 election timeouts, rounded down to whole heartbeat intervals and then up to whole seconds.
 func (c *Config) MinLeaseTTLSeconds() int64 {
 	ticks := 3 * (c.ElectionTimeoutMillis / c.HeartbeatIntervalMillis) / 2
 	return (int64(ticks)*int64(c.HeartbeatIntervalMillis) + 999) / 1000
 }
 
-// ClusterToken returns the cluster token, which gives different IDs to clusters with the same URLs.
+// ClusterToken returns the token that is hashed into the member and cluster IDs, so that clusters with the
+// same peer URLs get different IDs. It is the discovery token if a discovery cluster is used.
 func (c *Config) ClusterToken() string {
 	if len(c.Discovery.ClientConfig.Endpoints) > 0 {
 		return c.Discovery.Token

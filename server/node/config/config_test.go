@@ -37,8 +37,8 @@ func TestMinLeaseSeconds(t *testing.T) {
 func TestKeyspaceDomains(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "", "x.svc": "x.svc", "x.svc, x.svc.cluster.local": "x.svc|x.svc.cluster.local",
-		// An environment variable may be empty. Without its domain, keyspace host names would route to the
-		// default keyspace.
+		// An empty element may come from an unset environment variable. If it were accepted, clients of the
+		// intended domain would be routed to the default keyspace.
 		",": "refused", "x.svc,": "refused", ".": "refused", "*.x.svc": "refused", "x.svc;y.svc": "refused",
 	} {
 		c := Default()

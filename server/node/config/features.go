@@ -18,7 +18,8 @@ const (
 	InitialCorruptCheck featuregate.Feature = "InitialCorruptCheck"
 	// CompactHashCheck makes the leader compare the members' compaction hashes.
 	CompactHashCheck featuregate.Feature = "CompactHashCheck"
-	// These gates have no effect: a new leader always resets each lease to its full TTL.
+	// The two lease checkpoint gates have no effect, because a new leader always resets each lease to its
+	// full TTL.
 	leaseCheckpointGate        featuregate.Feature = "LeaseCheckpoint"
 	leaseCheckpointPersistGate featuregate.Feature = "LeaseCheckpointPersist"
 	// This gate has no effect: a transaction always reads its own writes without copying them.
@@ -46,7 +47,7 @@ func newFeatureGates() featuregate.MutableFeatureGate {
 		priorityRequestGate:        alpha,
 	})
 	if err != nil {
-		panic(err) // a gate is listed twice
+		panic(err) // Add fails only if a gate is registered twice.
 	}
 	return g
 }

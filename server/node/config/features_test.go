@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// With the feature gate, connections to peers come from an address that the others know.
+// With the SetMemberLocalAddr feature gate, connections to peers originate from an advertised peer address.
 func TestLocalAddress(t *testing.T) {
 	for urls, want := range map[string]string{
 		"http://member.test:2380,http://127.0.0.1:2380,http://10.0.0.1:2380,http://10.0.0.2:2380": "10.0.0.1",

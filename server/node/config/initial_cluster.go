@@ -58,7 +58,8 @@ func (c *Config) parseInitialCluster() (map[string][]string, error) {
 	return members, c.checkSelfInInitialCluster(members)
 }
 
-// checkSelfInInitialCluster verifies that the list contains this member, with as many URLs as it advertises.
+// checkSelfInInitialCluster verifies that --initial-cluster lists this member, with as many peer URLs as the
+// member advertises.
 func (c *Config) checkSelfInInitialCluster(members map[string][]string) error {
 	listedURLs, ok := members[c.Name]
 	if !ok {
@@ -78,8 +79,8 @@ func (c *Config) peerURLMismatchError(listedURLs []string) error {
 // dnsResolveTimeout limits the DNS lookups of checkAdvertisedURLs.
 const dnsResolveTimeout = 30 * time.Second
 
-// checkAdvertisedURLs verifies that this member's URLs in the list equal the advertised ones or resolve to
-// the same addresses.
+// checkAdvertisedURLs verifies that this member's URLs in --initial-cluster equal its advertised peer URLs or
+// resolve to the same addresses.
 func (c *Config) checkAdvertisedURLs(ctx context.Context, listedURLs []string) error {
 	advertised := URLStrings(c.AdvertisePeerURLs)
 	slices.Sort(advertised)

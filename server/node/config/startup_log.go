@@ -61,7 +61,7 @@ func (c *Config) ResourceSettingsJSON() string {
 	}
 	text, err := json.Marshal(s)
 	if err != nil {
-		panic("settings: " + err.Error()) // the struct contains only numbers and strings
+		panic("settings: " + err.Error()) // This cannot happen, because the struct contains only numbers and strings.
 	}
 	return string(text)
 }

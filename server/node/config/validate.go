@@ -53,9 +53,9 @@ func (c *Config) validateMember() error {
 	return nil
 }
 
-// KeyspaceDomains splits KeyspaceDomain into domains. Empty elements are kept so that validation rejects
-// them: they may come from an unset variable, and without its domain a keyspace's host name would route to
-// the default keyspace.
+// KeyspaceDomains splits the comma-separated KeyspaceDomain setting. It keeps empty elements so that
+// validation rejects them. An empty element may come from an unset environment variable, and if it were
+// ignored, clients that use the intended domain would be routed to the default keyspace.
 func (c *Config) KeyspaceDomains() (domains []string) {
 	if c.KeyspaceDomain == "" {
 		return nil
@@ -73,7 +73,7 @@ func isValidDomainName(s string) bool {
 			return false
 		}
 	}
-	return len(s) < 190 && net.ParseIP(s) == nil // leaves space for a keyspace name and a dot in front
+	return len(s) < 190 && net.ParseIP(s) == nil // The length limit leaves space to prepend a keyspace name and a dot.
 }
 
 func (c *Config) validateBootstrap() error {

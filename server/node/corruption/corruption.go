@@ -16,11 +16,12 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// unknownMemberID is the member ID of an alarm that applies to the whole cluster: the hashes differ and no
-// majority agrees on one.
+// unknownMemberID is the member ID in a CORRUPT alarm that applies to the whole cluster. It is used when the
+// members' hashes differ and no majority agrees on one, so the corrupt member cannot be identified.
 const unknownMemberID = 0
 
-// Checker compares one keyspace across members. Its methods must not be called concurrently.
+// Checker detects corruption by comparing the members' hashes of one keyspace. Its methods must not be called
+// concurrently.
 type Checker struct {
 	localMemberID uint64
 	hashSource    hashSource
@@ -45,8 +46,9 @@ type hashSource interface {
 }
 
 const (
-	// A peer gets requestTimeoutFactor request timeouts to compute a hash, plus localHashTimeFactor times the time
-	// that this member took. The limit exists because a peer with a hung disk may never respond.
+	// The timeout for a peer to compute a hash is requestTimeoutFactor times the request timeout, plus
+	// localHashTimeFactor times the duration of this member's own computation. A timeout is needed because a
+	// peer with a hung disk may never respond.
 	requestTimeoutFactor = 3
 	localHashTimeFactor  = 5
 )
@@ -124,7 +126,8 @@ func (c *Checker) RunPeriodicCheck(ctx context.Context) error {
 		return err
 	}
 	peers := c.fetchPeerHashes(ctx, local.HashRevision, time.Since(start))
-	// After the barrier, the leader has applied everything that the peers had applied when they responded.
+	// After the read barrier, the leader has applied everything that the peers had applied when they
+	// responded. A peer whose revision is still ahead of the leader's must therefore be corrupt.
 	if err := c.hashSource.ReadBarrier(ctx); err != nil {
 		return err
 	}
@@ -177,7 +180,8 @@ func (c *Checker) RunCompactHashCheck(ctx context.Context) error {
 			c.log.Debug("compaction hash check", "revision", local.Rev, "members-compared", len(hashes))
 			return nil
 		}
-		// Some member is new or has not run this compaction yet. Try an older compaction.
+		// Some member has no hash for this compaction, because it joined later or has not run the compaction
+		// yet. Try the next older compaction.
 	}
 	return nil
 }

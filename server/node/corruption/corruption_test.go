@@ -16,7 +16,7 @@ import (
 
 // fakeHashSource is a hashSource whose results the test controls.
 type fakeHashSource struct {
-	own    []driver.KeysHash // one per call; the last one repeats
+	own    []driver.KeysHash // Each KeysHash call returns the next of these; the last one repeats.
 	peers  []driver.PeerHash
 	hashes []mvcc.KVHash
 	asked  []int64
@@ -49,7 +49,7 @@ func (c *fakeHashSource) check() *Checker {
 	return &Checker{localMemberID: 1, hashSource: c, log: slog.New(slog.DiscardHandler), minPeerTimeout: time.Minute}
 }
 
-// at is a hash of the rows up to revision 9, compacted to 3.
+// at returns a hash result for revision 9 of a keyspace that was compacted at revision 3.
 func at(hash uint32) driver.KeysHash {
 	return driver.KeysHash{Revision: 9, HashRevision: 9, CompactRevision: 3, Hash: hash}
 }

@@ -24,9 +24,9 @@ type KeyspaceView interface {
 	ReadBarrier(ctx context.Context) error
 }
 
-// UnresponsivePeers tracks slow peers by member ID. A peer with a non-nil error is not queried again, because
-// it is unreachable or has timed out twice. A peer with a nil error has timed out once. If the map is nil,
-// every check queries all peers, since they may have recovered.
+// UnresponsivePeers records, by member ID, the peers that failed to respond to a hash request. A nil error
+// means that the peer has timed out once. A non-nil error means that it is unreachable or has timed out
+// twice, and it is not queried again. A nil map disables the tracking, so every check queries all peers.
 type UnresponsivePeers map[uint64]error
 
 // Options configures a Checker.
@@ -35,7 +35,8 @@ type Options struct {
 	LocalMemberID uint64
 	View          KeyspaceView
 	Peers         driver.PeerTransport
-	// UnresponsivePeers is shared by checks that run sequentially.
+	// UnresponsivePeers, if not nil, is shared by checkers that run sequentially, so that they do not all
+	// wait for the same unresponsive peer.
 	UnresponsivePeers UnresponsivePeers
 	// RequestTimeout is the timeout of an ordinary request. Peers get longer to compute a hash.
 	RequestTimeout time.Duration

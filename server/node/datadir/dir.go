@@ -39,7 +39,8 @@ const (
 	tmpDirName         = "tmp"
 )
 
-// AutoTLSDirName holds the certificates that auto TLS generates, before anything else is written.
+// AutoTLSDirName is the subdirectory for the self-signed certificates that --auto-tls and --peer-auto-tls
+// generate. They are written before any other file in the data directory.
 const AutoTLSDirName = "fixtures"
 
 // Dir is a locked data directory.
@@ -90,7 +91,7 @@ func (d *Dir) FS() disk.FS { return d.fs }
 // WALPath returns the WAL directory.
 func (d *Dir) WALPath() string { return path.Join(d.path, walDirName) }
 
-// EnginePath returns the directory of a group's engines.
+// EnginePath returns the directory that holds the storage engine files of a Raft group.
 func (d *Dir) EnginePath(id state.GroupID) string { return path.Join(d.path, GroupEngineDirName(id)) }
 
 // TmpPath returns the directory for temporary files, which do not outlive the process.
@@ -140,7 +141,8 @@ func (d *Dir) RemoveTempFiles() error {
 	return nil
 }
 
-// GroupEngineDirName returns the name of the subdirectory that holds a group's engines.
+// GroupEngineDirName returns the name of the subdirectory that holds the storage engine files of a Raft
+// group.
 func GroupEngineDirName(id state.GroupID) string {
 	if id == state.FirstGroup {
 		return engineDirName

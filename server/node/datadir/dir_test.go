@@ -12,7 +12,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// Clear removes what a restore or a first start has left for all groups, and nothing else.
+// RemovePartialData removes what an interrupted restore or first start has left for all Raft groups, and
+// nothing else.
 func TestClearRemovesAllEngines(t *testing.T) {
 	d := &Dir{fs: memdisk.New(1), path: "data"}
 	for _, n := range []string{"log", "engine", "engine-2", "engine-17", "engine-old", "fixtures", "lost+found"} {
@@ -79,7 +80,7 @@ func TestCleanupKeepsFilesOfUsers(t *testing.T) {
 	}
 }
 
-// beforeLock runs a function just before a lock is taken.
+// beforeLock is a file system that runs a function just before it takes a file lock.
 type beforeLock struct {
 	disk.FS
 	run func()

@@ -16,7 +16,7 @@ import (
 // isDataEntry reports whether a directory entry with this name holds member data.
 func isDataEntry(name string) bool { return name == walDirName || isEngineDir(name) }
 
-// isEngineDir reports whether name is the directory of a group's engines.
+// isEngineDir reports whether name is "engine" or "engine-N", the storage engine directory of a Raft group.
 func isEngineDir(name string) bool {
 	id, hasGroupID := strings.CutPrefix(name, engineDirName+"-")
 	if !hasGroupID {
@@ -26,8 +26,8 @@ func isEngineDir(name string) bool {
 	return err == nil
 }
 
-// entryImpliesDirInUse reports whether an entry with this name shows that its directory is in use, by a member or for
-// anything else.
+// entryImpliesDirInUse reports whether a directory that contains an entry with this name counts as non-empty.
+// The lock file, a temporary MARKER file and files such as lost+found do not count.
 func entryImpliesDirInUse(name string) bool {
 	return name != lockFileName && name != tempMarkerFileName && !isIgnoredFile(name)
 }
@@ -62,16 +62,17 @@ func (d *Dir) RequireUsedByMember() error {
 	return exit.Errorf(exit.DataLost, "the data directory %s is empty; there is nothing to check", d.path)
 }
 
-// OpenForRestore opens a directory as the target of a restore; see RequireEmpty.
+// OpenForRestore opens a data directory as the target of a restore. It fails unless RequireEmpty accepts the
+// directory.
 func OpenForRestore(f disk.FS, dir string) (*Dir, error) {
-	if err := RequireEmpty(f, dir); err != nil { // before Open writes a lock file
+	if err := RequireEmpty(f, dir); err != nil { // Check before Open, which would create a lock file.
 		return nil, err
 	}
 	d, err := Open(f, dir)
 	if err != nil {
 		return nil, err
 	}
-	if err := RequireEmpty(f, dir); err != nil { // another restore may have completed meanwhile
+	if err := RequireEmpty(f, dir); err != nil { // Check again under the lock: another restore may have just completed.
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil

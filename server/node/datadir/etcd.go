@@ -11,14 +11,14 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// rejectEtcdDir rejects a directory that has member/snap/db but no MetaStore data. The error explains how to
-// start with the data that the file represents.
+// rejectEtcdDir returns an error if dir has etcd's database file, member/snap/db, but no MetaStore data. The
+// error explains how to start a member with the intended data.
 func rejectEtcdDir(f disk.FS, dir string) error {
 	if names, err := f.List(path.Join(dir, etcdSnapDir)); err != nil || !slices.Contains(names, placeholderFileName) {
-		return nil // Open reports problems with any other directory
+		return nil // This is not an etcd data directory. Open reports any other problem.
 	}
 	if names, err := f.List(dir); err != nil || slices.Contains(names, markerFileName) || slices.ContainsFunc(names, isDataEntry) {
-		return nil // likewise left to Open
+		return nil // The directory has MetaStore files or is unreadable. Open reports any problem with it.
 	}
 	d := &Dir{fs: f, path: dir}
 	if p, err := d.readEtcdDBPlaceholder(); err == nil && p != nil {
@@ -29,9 +29,9 @@ func rejectEtcdDir(f disk.FS, dir string) error {
 		dir, path.Join(dir, etcdSnapDir, placeholderFileName))
 }
 
-// DefaultPath returns the data directory to use if --data-dir is not set. It fails if that directory is unused
-// while etcd's default directory is not empty: the member is then meant to replace etcd and must not start
-// empty.
+// DefaultPath returns NAME.metastore, the data directory to use if --data-dir is not set. It fails if no
+// member has used that directory while etcd's default directory, NAME.etcd, is not empty: the member is then
+// meant to replace etcd and must not start without etcd's data.
 func DefaultPath(f disk.FS, name string) (string, error) {
 	dir, etcdDir := name+".metastore", name+".etcd"
 	if names, err := f.List(dir); err == nil && slices.Contains(names, markerFileName) {

@@ -8,11 +8,11 @@ import (
 // ignoredFileNames lists names that operating systems and tools may leave in any directory. They hold no data. A
 // trailing asterisk matches any suffix.
 var ignoredFileNames = []string{
-	"lost+found", "aquota.user", "aquota.group", ".nfs*", ".fuse_hidden*", ".snapshot", ".snapshots", ".zfs", // file systems
-	".gitkeep", ".gitignore", ".gitattributes", ".keep", ".placeholder", ".empty", // version control
-	".DS_Store", "._*", ".localized", ".fseventsd", ".Spotlight-V100", ".Trashes", ".TemporaryItems", // macOS
-	"Thumbs.db", "desktop.ini", "System Volume Information", "$RECYCLE.BIN", // Windows
-	".directory", ".Trash-*", ".hidden", // Linux desktops
+	"lost+found", "aquota.user", "aquota.group", ".nfs*", ".fuse_hidden*", ".snapshot", ".snapshots", ".zfs", // created by file systems
+	".gitkeep", ".gitignore", ".gitattributes", ".keep", ".placeholder", ".empty", // used with version control
+	".DS_Store", "._*", ".localized", ".fseventsd", ".Spotlight-V100", ".Trashes", ".TemporaryItems", // created by macOS
+	"Thumbs.db", "desktop.ini", "System Volume Information", "$RECYCLE.BIN", // created by Windows
+	".directory", ".Trash-*", ".hidden", // created by Linux desktops
 }
 
 // isIgnoredFile reports whether a directory that contains an entry with this name still counts as empty.

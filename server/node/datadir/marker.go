@@ -24,23 +24,24 @@ type MemberMetadata struct {
 	// FeatureLevel is the cluster's feature level. Versions that do not support it refuse to open the directory.
 	FeatureLevel        int    `json:"format"`
 	StorageEngine       string `json:"engine"`
-	ClusterID           string `json:"cluster_id"` // hexadecimal
-	MemberID            string `json:"member_id"`  // hexadecimal
+	ClusterID           string `json:"cluster_id"` // The ID is in hexadecimal.
+	MemberID            string `json:"member_id"`  // The ID is in hexadecimal.
 	InitialClusterToken string `json:"initial_cluster_token"`
-	// StartCount counts this member's starts, and RandomEpoch is a random number chosen per data directory.
-	// Together they form the member's incarnation, which ensures that proposal ParseClusterAndMemberID are never reused, even
-	// after the member has lost its data. Older versions drop RandomEpoch, in which case the next start
-	// chooses a new one.
+	// StartCount counts this member's starts, and RandomEpoch is a random number chosen once per data
+	// directory. Together they identify one run of the member (see Incarnation), which ensures that proposal
+	// IDs are never reused, even after the member has lost its data. Older versions drop RandomEpoch when
+	// they rewrite the file, in which case the next start chooses a new one.
 	StartCount  uint64 `json:"starts"`
 	RandomEpoch uint32 `json:"epoch,omitempty"`
-	// ClusterStartUnixMillis is the Unix time in milliseconds at which the cluster first started after it was created,
-	// restored or forced. A joining member inherits it. An archiver uses it to detect that the history may
-	// have changed. Earlier releases drop it.
+	// ClusterStartUnixMillis is when the cluster first started after it was created, restored, or recovered
+	// with --force-new-cluster. A joining member copies it from its peers. The change archiver uses it to
+	// detect that the revision history may have been rewritten. Earlier releases drop this field when they
+	// rewrite the file.
 	ClusterStartUnixMillis int64 `json:"since_millis,omitempty"`
-	// InitialLevel is the highest feature level that the cluster may reach without an explicit
-	// upgrade: the newest level of the version that bootstrapped or restored this directory, or less
-	// if another founding member supports less. A member that joins inherits it. Earlier releases
-	// neither write nor keep it, and 0 stands for the first level.
+	// InitialLevel is the highest feature level that the cluster may reach without an explicit upgrade. It is
+	// the newest level supported by the version that bootstrapped or restored this directory, or lower if
+	// another initial member runs an older version. A joining member copies it from its peers. Earlier
+	// releases neither write nor preserve this field, and 0 stands for the lowest level.
 	InitialLevel state.FeatureLevel `json:"initial_level,omitempty"`
 	// IsInitialized is true once the initial state has been written. If the first start is interrupted before that,
 	// the directory holds no data and is bootstrapped again.
@@ -51,8 +52,9 @@ type MemberMetadata struct {
 	// ForceNewClusterToken is the latest value of --force-new-cluster-once that was either used to force a new cluster
 	// or already set on the first start.
 	ForceNewClusterToken string `json:"forced,omitempty"`
-	// ForceNewClusterPending is true while a new cluster is being forced across several groups. Some groups may
-	// still have other members, so the next start must finish the operation.
+	// ForceNewClusterPending is true while --force-new-cluster is being applied to a member with several Raft
+	// groups. After a crash at that point, some groups may still list the other members, so the next start
+	// must finish the operation.
 	ForceNewClusterPending bool `json:"forcing,omitempty"`
 	// BootstrappedAlone is true if this member bootstrapped a single-member cluster in this directory.
 	BootstrappedAlone bool `json:"alone,omitempty"`
@@ -61,10 +63,13 @@ type MemberMetadata struct {
 	// bootstrapped again in this directory. The member then refuses to start here unless it forces a new
 	// cluster.
 	UnknownPeerID string `json:"stranger_id,omitempty"`
-	// NoVoteThroughTerm is the highest term in which this member must not vote; see the admission check in package
-	// node.
+	// NoVoteThroughTerm is the highest Raft term in which this member must not vote. It is the highest term
+	// that the peers reported on this member's first start: if the member ran before and lost its data, it
+	// may already have voted in those terms. See node/admission.go.
 	NoVoteThroughTerm uint64 `json:"no_vote_term,omitempty"`
-	// EtcdDBPlaceholderID is the ID in member/snap/db, or noPlaceholderID. Earlier releases drop it.
+	// EtcdDBPlaceholderID is the ID stored in the placeholder file at etcd's database path, member/snap/db,
+	// or noPlaceholderID if there is no such file. Earlier releases drop this field when they rewrite the
+	// MARKER file.
 	EtcdDBPlaceholderID string `json:"placeholder,omitempty"`
 }
 
@@ -75,7 +80,8 @@ func (m MemberMetadata) ParseClusterAndMemberID() (cluster, member uint64, err e
 	return cluster, member, errors.Join(err1, err2)
 }
 
-// Incarnation returns a number that is unique to this start of the member; see StartCount.
+// Incarnation returns a number that is unique to this start of the member. It combines RandomEpoch and
+// StartCount.
 func (m MemberMetadata) Incarnation() uint64 { return uint64(m.RandomEpoch)<<32 + m.StartCount }
 
 var crc32cTable = crc32.MakeTable(crc32.Castagnoli)

@@ -32,8 +32,9 @@ func withSum(text []byte) []byte {
 	return fmt.Appendf(nil, "%s\n%08x\n", text, crc32.Checksum(text, crc32cTable))
 }
 
-// FuzzMarker reads an arbitrary marker, with a valid checksum if sum is set. A rejected marker must give an
-// error with an exit code, and an accepted one must survive a round trip.
+// FuzzMarker reads a MARKER file with arbitrary content, and with a valid checksum if sum is set. A rejected
+// file must give an error with an exit code, and an accepted one must be unchanged after it is written and
+// read again.
 func FuzzMarker(f *testing.F) {
 	good := []byte(`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","initial_cluster_token":"t","starts":3,"ready":true}`)
 	f.Add(withSum(good), false)
@@ -61,7 +62,7 @@ func FuzzMarker(f *testing.F) {
 		if err := d.readMetadata(); err != nil || !reflect.DeepEqual(*d.metadata, want) {
 			t.Fatalf("%+v was written and %+v read: %v", want, d.metadata, err)
 		}
-		_, _, _ = d.metadata.ParseClusterAndMemberID() // may fail, but not panic
+		_, _, _ = d.metadata.ParseClusterAndMemberID() // This may return an error, but must not panic.
 	})
 }
 
@@ -94,7 +95,7 @@ func FuzzMarkerDamage(f *testing.F) {
 	})
 }
 
-// A marker keeps its initial feature level. One of an earlier release has none.
+// The MARKER file preserves InitialLevel. A file written by an earlier release does not have that field.
 func TestMarkerInitialLevel(t *testing.T) {
 	for text, want := range map[string]state.FeatureLevel{
 		`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","starts":1,"initial_level":9,"ready":true}`: 9,

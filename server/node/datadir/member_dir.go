@@ -19,9 +19,9 @@ const replacedDataDirName = "replaced"
 const dataLocationHint = "unlike etcd, MetaStore keeps its data next to member/, not in it"
 
 // checkEtcdMemberDir rejects a data directory whose member/ subdirectory was deleted or replaced. A script
-// written for etcd does that to wipe or replace the data, but MetaStore's data is unaffected. The error
-// suggests a shell command for each thing that the script may have intended. None of the commands deletes
-// anything.
+// written for etcd does that to wipe or replace a member's data, but MetaStore stores its data outside
+// member/, so the member would silently keep its old data. The error suggests a shell command for each thing
+// that the script may have intended. None of the commands deletes anything.
 func (d *Dir) checkEtcdMemberDir() error {
 	m := d.Metadata()
 	if !d.HasMetadata() || m.RestoreInProgress {
@@ -46,8 +46,8 @@ func (d *Dir) checkEtcdMemberDir() error {
 	return exit.Errorf(exit.WrongDataDir, "%s %s\nTo keep the previous data instead, run: %s", path.Join(d.path, etcdMemberDir), problem, d.keepDataShellCommand())
 }
 
-// adviceForCopiedPlaceholder explains how to serve the data of the directory from which member/snap/db was
-// copied.
+// adviceForCopiedPlaceholder returns the advice for a user who has copied member/snap/db from another data
+// directory. That file is only a placeholder, so the advice explains how to move the actual data.
 func (d *Dir) adviceForCopiedPlaceholder(p *etcdDBPlaceholder) string {
 	for _, dir := range []string{p.DataDir, d.replacedDataPath(p.ID)} {
 		origin := &Dir{fs: d.fs, path: dir}
@@ -63,13 +63,15 @@ func (d *Dir) adviceForCopiedPlaceholder(p *etcdDBPlaceholder) string {
 	return "To serve a snapshot, run metastore snapshot restore with --data-dir=NEW, and then: " + d.replaceDataShellCommand()
 }
 
-// replaceDataShellCommand returns a shell command that replaces the data with that of the directory NEW.
+// replaceDataShellCommand returns a shell command that replaces this directory's data with that of a restored
+// data directory, which the error messages call NEW.
 func (d *Dir) replaceDataShellCommand() string {
 	return fmt.Sprintf("%s && mv NEW/* %s", d.moveDataAsideShellCommand(etcdMemberDir), shellQuotePath(d.path))
 }
 
-// moveDataAsideShellCommand returns a shell command that moves the data and the extra entries to a new directory. It
-// does not move the data directory itself, which may be a mount point and may contain the user's files.
+// moveDataAsideShellCommand returns a shell command that moves the member's data, and the entries named in
+// extra, to a new subdirectory. The command does not move the data directory itself, which may be a mount
+// point and may contain the user's files.
 func (d *Dir) moveDataAsideShellCommand(extra ...string) string {
 	aside := shellQuotePath(d.replacedDataPath(d.Metadata().EtcdDBPlaceholderID))
 	return fmt.Sprintf("mkdir -p %s && mkdir %s && mv %s %s", shellQuotePath(d.path, replacedDataDirName), aside, d.quotedDataPaths(extra...), aside)
@@ -88,9 +90,10 @@ func (d *Dir) keepDataShellCommand() string {
 	return strings.Join(steps, " && ")
 }
 
-// replacedDataPath returns the directory to which the data with this placeholder ID is moved. It is inside the data
-// directory, whose parent may be on another volume, and two levels deep, because rejectUnrecognizedData inspects the
-// first level.
+// replacedDataPath returns the directory to which the suggested shell commands move old data. It is named
+// after id, the ID in the old data's placeholder file. It is inside the data directory, because the parent
+// may be on another volume. It is two levels deep, because rejectUnrecognizedData refuses a data directory
+// that has another one as a direct subdirectory.
 func (d *Dir) replacedDataPath(id string) string {
 	dir := path.Clean(d.path)
 	if abs, err := filepath.Abs(dir); err == nil {
@@ -99,10 +102,10 @@ func (d *Dir) replacedDataPath(id string) string {
 	return path.Join(dir, replacedDataDirName, fmt.Sprintf("%.8s", cmp.Or(id, noPlaceholderID)))
 }
 
-// quotedDataPaths returns the shell-quoted paths of the MARKER file, the WAL, the engines and those extra
-// entries that exist.
+// quotedDataPaths returns the shell-quoted paths of the MARKER file, the WAL, the storage engine directories,
+// and those entries named in extra that exist.
 func (d *Dir) quotedDataPaths(extra ...string) string {
-	names, _ := d.fs.List(d.path) // the directory was just read
+	names, _ := d.fs.List(d.path) // An error is unlikely, because the caller has just read from this directory.
 	var paths []string
 	for _, n := range names {
 		if n == markerFileName || isDataEntry(n) || slices.Contains(extra, n) {

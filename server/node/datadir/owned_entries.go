@@ -7,9 +7,9 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// ClassifyEntries splits the entries of a data directory into those that a member creates (children before
-// parents) and those that are or contain anything else. Only the former may be deleted. The paths are
-// relative to dir, whose marker may be corrupt or missing.
+// ClassifyEntries splits the contents of a data directory into owned paths, which a member created and which
+// may be deleted, and foreign entries, which are or contain anything else. Owned paths list children before
+// their parents. All paths are relative to dir, whose MARKER file may be corrupt or missing.
 func ClassifyEntries(f disk.FS, dir string) (owned, foreign []string, err error) {
 	names, err := f.List(dir)
 	if err != nil {
@@ -25,7 +25,8 @@ func ClassifyEntries(f disk.FS, dir string) (owned, foreign []string, err error)
 	return owned, foreign, nil
 }
 
-// pathsCreatedByMember returns the paths at or below name that a member created. all is true if there are no others.
+// pathsCreatedByMember returns the paths at or below name that a member created. The result all is true if
+// the member created name and everything in it.
 func (d *Dir) pathsCreatedByMember(name string) (paths []string, all bool) {
 	switch name {
 	case lockFileName, markerFileName, tempMarkerFileName, etcdSnapDir + "/" + placeholderFileName + ".new", AutoTLSDirName + "/client", AutoTLSDirName + "/peer":

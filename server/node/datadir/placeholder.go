@@ -15,12 +15,13 @@ import (
 )
 
 // Scripts written for etcd check for member/snap/db to distinguish a restart from the first start of a
-// member. A member that is configured with etcd's settings alone therefore writes a placeholder file there
-// once it has joined Raft. Other members do not, because the earliest releases mistake such a data directory
-// for etcd's.
+// member. A member that uses no MetaStore-specific settings therefore writes a placeholder file at that path
+// once it has joined Raft. Other members do not, because the earliest MetaStore releases mistake such a data
+// directory for etcd's.
 //
 // The same scripts delete, move and copy member/ on the assumption that it holds the data. To detect this,
-// the placeholder contains a random ID that is also stored in the marker and changes at every start:
+// the placeholder contains a random ID that is also stored in the MARKER file and changes at every start. The
+// placeholder has two lines:
 //
 //	placeholderText
 //	{"id":"...","previous":"...","cluster_id":"...","member_id":"...","data_dir":"..."}
@@ -41,27 +42,30 @@ const (
 
 type etcdDBPlaceholder struct {
 	ID string `json:"id"`
-	// PreviousID is the former ID, which the MARKER file still holds until it is rewritten.
+	// PreviousID is the ID that this placeholder had before. The MARKER file is written after the
+	// placeholder, so it still holds PreviousID if the member crashed between the two writes.
 	PreviousID string `json:"previous,omitempty"`
 	ClusterID  string `json:"cluster_id,omitempty"`
 	MemberID   string `json:"member_id,omitempty"`
-	// DataDir is where the file was written. It is used only in messages.
+	// DataDir is the data directory in which the placeholder was written. It is used only in error messages.
 	DataDir string `json:"data_dir,omitempty"`
 }
 
-// errNotPlaceholder means that member/snap/db is some other file, such as an etcd database.
+// errNotPlaceholder means that member/snap/db is not MetaStore's placeholder but some other file, such as a
+// real etcd database.
 var errNotPlaceholder = errors.New("the file is not MetaStore's placeholder")
 
 // matchesMetadata reports whether this is the placeholder that was last written for the data directory that m
 // describes.
 func (p *etcdDBPlaceholder) matchesMetadata(m MemberMetadata) bool {
-	if m.EtcdDBPlaceholderID == "" { // an earlier release wrote the MARKER file, or the first start was interrupted
+	if m.EtcdDBPlaceholderID == "" { // An earlier release wrote the MARKER file, or the first start was interrupted.
 		return p.ID == "" || p.ClusterID == m.ClusterID && p.MemberID == m.MemberID
 	}
 	return p.ID == m.EtcdDBPlaceholderID || p.PreviousID == m.EtcdDBPlaceholderID
 }
 
-// readEtcdDBPlaceholder returns nil if the file does not exist.
+// readEtcdDBPlaceholder reads the placeholder file at member/snap/db. It returns nil if the file does not
+// exist.
 func (d *Dir) readEtcdDBPlaceholder() (*etcdDBPlaceholder, error) {
 	f, err := d.fs.Open(path.Join(d.path, etcdSnapDir, placeholderFileName))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -70,7 +74,7 @@ func (d *Dir) readEtcdDBPlaceholder() (*etcdDBPlaceholder, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // only read from
+	defer func() { _ = f.Close() }() // The file is only read, so a close error does not matter.
 	content, err := io.ReadAll(io.NewSectionReader(f, 0, maxPlaceholderBytes))
 	if err != nil {
 		return nil, err
@@ -85,8 +89,9 @@ func (d *Dir) readEtcdDBPlaceholder() (*etcdDBPlaceholder, error) {
 	return p, nil
 }
 
-// RenewEtcdDBPlaceholder gives the placeholder a new ID and records it in m, which the caller writes next.
-// If there is no placeholder, it creates one only if create is set.
+// RenewEtcdDBPlaceholder writes a new random ID to the placeholder file at member/snap/db and records the ID
+// in m, which the caller must then write to the MARKER file. If the placeholder does not exist, it is created
+// only if create is true.
 func (d *Dir) RenewEtcdDBPlaceholder(m *MemberMetadata, create bool) error {
 	old, err := d.readEtcdDBPlaceholder()
 	if err == nil && old != nil && !old.matchesMetadata(*m) {
@@ -127,7 +132,8 @@ func (d *Dir) writeEtcdDBPlaceholder(p etcdDBPlaceholder) error {
 	return errors.Join(d.fs.SyncDir(path.Join(d.path, etcdMemberDir)), d.Sync())
 }
 
-// removeEtcdDBPlaceholder removes the placeholder, and its directories unless they hold other files.
+// removeEtcdDBPlaceholder removes the placeholder file at member/snap/db, and also its two parent directories
+// if they are then empty.
 func (d *Dir) removeEtcdDBPlaceholder() error {
 	p, err := d.readEtcdDBPlaceholder()
 	if errors.Is(err, errNotPlaceholder) {

@@ -8,7 +8,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// Every form of the placeholder that a release or its advice has written stays readable.
+// The placeholder file at member/snap/db is readable in every format that a release, or a shell command
+// suggested by its errors, has written.
 func TestPlaceholderFormats(t *testing.T) {
 	const text = "This data dir is MetaStore's, not etcd's. The file tells scripts that a member has used it.\n"
 	for content, want := range map[string]etcdDBPlaceholder{

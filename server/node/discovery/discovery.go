@@ -21,7 +21,7 @@ func discoverInitialCluster(ctx context.Context, c *config.Config) error {
 	var initialCluster string
 	var err error
 	switch {
-	case c.InitialCluster != "": // configured explicitly, or already discovered
+	case c.InitialCluster != "": // The member list was configured explicitly or has already been discovered.
 		return nil
 	case c.Discovery.SRVDomain != "":
 		initialCluster, err = discoverFromDNSSRV(c)

@@ -67,7 +67,7 @@ func DetermineIdentity(ctx context.Context, c *config.Config, dialer peer.Dialer
 	}
 	id := identityFromInitialCluster(c, initial)
 	for i := range id.InitialMembers {
-		id.InitialMembers[i].Name = "" // a member publishes its name after it has started
+		id.InitialMembers[i].Name = "" // As in etcd, an empty name means that the member has not started yet.
 	}
 	return id, nil
 }
@@ -89,8 +89,8 @@ func initialPeerURLs(ctx context.Context, c *config.Config) (initial map[string]
 	return initial, others, nil
 }
 
-// NewClusterIdentity returns this member's identity in a new cluster. Unlike in DetermineIdentity, the
-// members' names are already set.
+// NewClusterIdentity returns this member's identity in a new cluster that is being restored from a snapshot.
+// Unlike DetermineIdentity, it fills in the names of the initial members.
 func NewClusterIdentity(ctx context.Context, c *config.Config) (MemberIdentity, error) {
 	initial, _, err := initialPeerURLs(ctx, c)
 	if err != nil {

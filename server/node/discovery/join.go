@@ -28,8 +28,8 @@ func DataLostError(c *config.Config, member string) error {
 		"remove the member from the cluster and add it again", c.DataDir, member)
 }
 
-// joinExistingCluster asks the other members for this member's ID. The member must already have been added to the cluster,
-// and is identified by its peer URLs.
+// joinExistingCluster asks the other members for this member's ID. The member must already have been added to
+// the cluster, and is identified by its peer URLs.
 func joinExistingCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string) (MemberIdentity, error) {
 	if len(others) == 0 {
 		return MemberIdentity{}, exit.Errorf(exit.DataLost, "the data directory %s is empty, and --initial-cluster=%s names no other member "+
@@ -69,8 +69,9 @@ func pollClusterInfo(ctx context.Context, c *config.Config, dialer peer.Dialer, 
 	}
 }
 
-// FetchPeerURLs returns the members' peer URLs by ID, for a data directory with the given metadata. A joining
-// member needs them to respond to the leader until it has received the state, which contains them.
+// FetchPeerURLs asks the other members for the peer URLs of all members, by member ID. A joining member needs
+// the URLs to respond to the leader until it has received a snapshot with the membership. marker is the
+// metadata of this member's data directory.
 func FetchPeerURLs(ctx context.Context, c *config.Config, dialer peer.Dialer, marker datadir.MemberMetadata) (map[uint64][]string, error) {
 	_, others, err := initialPeerURLs(ctx, c)
 	if err != nil {
@@ -91,7 +92,7 @@ func FetchPeerURLs(ctx context.Context, c *config.Config, dialer peer.Dialer, ma
 				return fmt.Errorf("the cluster returned the invalid member ID %q", m.ID)
 			}
 			if m.ID == marker.MemberID && m.Name != "" {
-				return DataLostError(c, m.ID) // the MARKER file exists, but the state is gone
+				return DataLostError(c, m.ID) // This member has started before, but its data directory holds no state.
 			}
 			urls[id] = m.PeerURLs
 		}
@@ -125,10 +126,11 @@ func findOwnIdentity(c *config.Config, info peer.ClusterInfo) (MemberIdentity, e
 	return MemberIdentity{}, fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add", info.ClusterID, strings.Join(own, ","))
 }
 
-// canRejoinWithoutData reports whether a member that has participated in Raft, but has not published its name yet,
-// may start again with an empty data directory. A learner has no vote to forget. With two voters, the other
-// voter has every committed entry, and could not remove this member anyway because that needs both votes. If
-// the leader knows that the member had entries, package replica stops the member; see ErrDataLost.
+// canRejoinWithoutData reports whether a member that has participated in Raft, but has not published its name
+// yet, may start again with an empty data directory. This is safe for a learner, which never votes. It is
+// also allowed in a cluster of two voters: the other voter has every committed entry, and could not remove
+// this member anyway, because a removal needs both votes. If the leader knows that the member had log
+// entries, the member still stops with replica.ErrDataLost.
 func canRejoinWithoutData(m peer.MemberInfo, members []peer.MemberInfo) bool {
 	voters := 0
 	for _, other := range members {

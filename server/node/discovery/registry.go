@@ -42,7 +42,7 @@ const (
 type registryClient struct {
 	client         *clientv3.Client
 	keyPrefix      string
-	localMemberKey string // this member's key
+	localMemberKey string // localMemberKey is the key under which this member registers itself.
 	requestTimeout time.Duration
 	log            *slog.Logger
 }
@@ -66,9 +66,10 @@ func (r *registryClient) close() {
 	}
 }
 
-// registerAndWaitForMembers registers this member, waits until all members have registered, and returns the member list.
+// registerAndWaitForMembers registers this member, waits until all members have registered, and returns the
+// member list.
 func (r *registryClient) registerAndWaitForMembers(ctx context.Context, self string) (string, error) {
-	if _, err := r.readState(ctx); err != nil { // fails before the Put if the cluster is full
+	if _, err := r.readState(ctx); err != nil { // If the cluster is already full, fail without registering.
 		return "", err
 	}
 	err := r.retryRequest(ctx, func(ctx context.Context) error {
@@ -91,14 +92,16 @@ func (r *registryClient) registerAndWaitForMembers(ctx context.Context, self str
 	return strings.Join(view.registeredMembers[:view.expectedClusterSize], ","), nil
 }
 
-// registryState is the registry's content at one revision. Members are in registration order.
+// registryState is what the discovery cluster stores for this cluster's token at one revision.
+// registeredMembers is in registration order.
 type registryState struct {
 	registeredMembers   []string
 	expectedClusterSize int
 	rev                 int64
 }
 
-// readState reads the registry. It fails if the cluster is already full without this member.
+// readState reads the expected cluster size and the registered members from the discovery cluster. It returns
+// errFullCluster if other members have already taken all places.
 func (r *registryClient) readState(ctx context.Context) (view registryState, err error) {
 	err = r.retryRequest(ctx, func(ctx context.Context) error {
 		if view.expectedClusterSize, err = r.expectedClusterSize(ctx); err != nil {
@@ -141,7 +144,8 @@ func (r *registryClient) expectedClusterSize(ctx context.Context) (int, error) {
 	return n, nil
 }
 
-// waitForChange returns when the registry has changed, or may have changed, after rev.
+// waitForChange blocks until the list of registered members has changed after rev. It also returns if rev was
+// compacted, because the list may then have changed.
 func (r *registryClient) waitForChange(ctx context.Context, rev int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

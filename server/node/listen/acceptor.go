@@ -29,8 +29,8 @@ type tlsAcceptor struct {
 	onHandshakeFailure func(*tls.Conn, error)
 	// verifyConn, if not nil, may reject a connection after its handshake.
 	verifyConn   func(context.Context, *tls.Conn) error
-	http2Conns   *connQueueListener // nil where only HTTP/1 is served
-	http1Conns   *connQueueListener // nil where only gRPC is served
+	http2Conns   *connQueueListener // http2Conns is nil if this address serves only HTTP/1.
+	http1Conns   *connQueueListener // http1Conns is nil if this address serves only gRPC.
 	ctx          context.Context
 	cancel       context.CancelFunc
 	handshakesWG sync.WaitGroup
@@ -86,7 +86,7 @@ func (a *tlsAcceptor) handshake(conn net.Conn) {
 		if a.ctx.Err() == nil {
 			a.onHandshakeFailure(t, err)
 		}
-		_ = t.Close() // err has already been reported
+		_ = t.Close() // The handshake error has already been reported, so a close error adds nothing.
 		return
 	}
 	queue := a.http1Conns
@@ -100,7 +100,7 @@ func (a *tlsAcceptor) handshake(conn net.Conn) {
 func (a *tlsAcceptor) close() {
 	a.closeOnce.Do(func() {
 		a.cancel()
-		_ = a.listener.Close() // may be closed already
+		_ = a.listener.Close() // The listener may already be closed.
 	})
 }
 

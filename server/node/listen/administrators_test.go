@@ -49,7 +49,7 @@ func newAdminCAMember(t *testing.T, change func(*config.Config)) *adminCAMember 
 	return a
 }
 
-// dialAs connects with a certificate for the given name.
+// dialAs connects with a client certificate that the given CA has issued for name.
 func (a *adminCAMember) dialAs(of *testCA, name string) *grpc.ClientConn {
 	c := of.issue(name, name, nil)
 	return a.tlsConn(a.t, "localhost", a.clients.client(&c))

@@ -117,13 +117,14 @@ func newServerTLSConfig(info *transport.TLSInfo, adminCAs *caBundle, protos []st
 	if err != nil || trusted == nil && adminCAs == nil {
 		return c, err
 	}
-	fallbackCAs := x509.NewCertPool() // the CAs to trust if trusted is nil
+	fallbackCAs := x509.NewCertPool() // These CAs are trusted if no CA file is configured.
 	if c.ClientAuth == tls.NoClientCert {
-		// Only administrators need a certificate, and IsAdministrator verifies it. The handshake must not
-		// verify it, or it would reject clients that present a certificate from another CA.
+		// Client certificates are optional here: only administrators need one, and IsAdministrator verifies
+		// it later. So the handshake requests a certificate but must not verify it, or it would reject
+		// ordinary clients that present a certificate from another CA.
 		adminCAs.verifyAllowedNames = c.VerifyPeerCertificate
 		c.ClientAuth, c.VerifyPeerCertificate = tls.RequestClientCert, nil
-		c.SessionTicketsDisabled = true // a resumed session would reuse the original session's certificate
+		c.SessionTicketsDisabled = true // A resumed TLS session would reuse the original session's client certificate.
 	} else if trusted == nil {
 		if fallbackCAs, err = x509.SystemCertPool(); err != nil {
 			return nil, err

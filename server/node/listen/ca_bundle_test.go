@@ -95,7 +95,7 @@ func TestPeerCARotation(t *testing.T) {
 	members[0].log.wait(t, 0, "established TCP streaming connection", "established TCP streaming connection")
 }
 
-// A peer address may have two URLs, one with TLS and one without. Members find it by either.
+// A peer address may have two URLs, one with TLS and one without. Other members can connect through either.
 func TestPeerAddressWithAndWithoutTLS(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t, "ca")
@@ -123,7 +123,7 @@ func TestPeerAddressWithAndWithoutTLS(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			req.Header.Set("User-Agent", "curl/8") // a tool, which is served at any feature level
+			req.Header.Set("User-Agent", "curl/8") // Identify as a tool, which skips the check of the peer's version.
 			resp, err := client.Do(req)
 			if err != nil {
 				t.Errorf("%s: %v", u, err)

@@ -11,8 +11,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// establishedTLSCredentials are gRPC transport credentials for connections whose TLS handshake has already completed,
-// which is the case because gRPC and HTTP share a port.
+// establishedTLSCredentials are gRPC transport credentials for connections whose TLS handshake has already
+// completed. gRPC and HTTP share a port, so the handshake runs before the connection is passed to either
+// server.
 type establishedTLSCredentials struct {
 	credentials.TransportCredentials
 }
@@ -33,7 +34,7 @@ func (c establishedTLSCredentials) ServerHandshake(conn net.Conn) (net.Conn, cre
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
-	if err := t.HandshakeContext(ctx); err != nil { // usually done already
+	if err := t.HandshakeContext(ctx); err != nil { // This is a no-op if the handshake has already completed.
 		return nil, nil, fmt.Errorf("TLS handshake: %w", err)
 	}
 	return conn, credentials.TLSInfo{

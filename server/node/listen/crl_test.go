@@ -41,7 +41,8 @@ func crlFile(t *testing.T, content string) string {
 func TestCRLInPEM(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t, "ca")
-	server, good := a.issue("server", "server", nil), a.issue("good", "", nil) // the proxy must not have a common name
+	// The proxy's certificate must not have a common name.
+	server, good := a.issue("server", "server", nil), a.issue("good", "", nil)
 	first, second := a.issue("first", "first", nil), a.issue("second", "second", nil)
 	file := crlFile(t, pemCRL(t, a, first)+pemCRL(t, a, second))
 	m := startMember(t, func(c *config.Config) {

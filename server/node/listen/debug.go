@@ -10,7 +10,6 @@ import (
 	"metastore.io/metastore/server/rpc/httpapi"
 )
 
-// registerPprofHandlers registers the pprof handlers.
 func registerPprofHandlers(mux *http.ServeMux) {
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
 	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
@@ -19,7 +18,8 @@ func registerPprofHandlers(mux *http.ServeMux) {
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 }
 
-// registerTraceHandlers registers the pages that show recent requests and events.
+// registerTraceHandlers registers the debug pages of golang.org/x/net/trace, which show recent requests and
+// events.
 func registerTraceHandlers(mux *http.ServeMux) {
 	mux.HandleFunc("/debug/requests", func(w http.ResponseWriter, r *http.Request) { trace.Render(w, r, true) })
 	mux.HandleFunc("/debug/events", func(w http.ResponseWriter, r *http.Request) { trace.RenderEvents(w, r, true) })

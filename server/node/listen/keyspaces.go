@@ -31,14 +31,15 @@ func (t TLSConfigs) IsAdministrator(client *tls.ConnectionState) bool {
 	return len(client.VerifiedChains) == 0 && t.adminCAs.isTrustedClientCert(client.PeerCertificates)
 }
 
-// withKeyspaceCAs returns a configuration for the clients of all keyspaces. If a keyspace has its own CA
-// bundle, its clients must present a certificate issued by one of those CAs. VerifyConnection is kept, so the
-// members' CRL applies to these clients too. Their TLS sessions are never resumed, because a ticket for one
-// keyspace would grant access to another.
+// withKeyspaceCAs returns a copy of c that selects the trusted client CAs by the keyspace that the TLS server
+// name (SNI) refers to. If a keyspace has its own CA bundle, its clients must present a certificate issued by
+// one of those CAs. VerifyConnection is kept, so the member's certificate revocation list applies to these
+// clients too. Their TLS sessions are never resumed, because a session ticket for one keyspace would grant
+// access to another.
 //
-// Clients of all other keyspaces present a certificate from the members' CA. That certificate also grants
-// access to the default keyspace, and thus to the management of all keyspaces, unless the default keyspace
-// has authentication enabled or administrators have their own CA.
+// Clients of all other keyspaces present a certificate from the member's client CA (--trusted-ca-file). That
+// certificate also grants access to the default keyspace, and thus to the management of all keyspaces, unless
+// the default keyspace has authentication enabled or administrators have their own CA.
 func withKeyspaceCAs(c *tls.Config, keyspaceCAs func(serverName string) *x509.CertPool) *tls.Config {
 	all := c.Clone()
 	all.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -59,7 +60,8 @@ func withKeyspaceCAs(c *tls.Config, keyspaceCAs func(serverName string) *x509.Ce
 		own := current.Clone()
 		own.GetConfigForClient = nil
 		own.ClientAuth, own.ClientCAs, own.SessionTicketsDisabled = tls.RequireAndVerifyClientCert, pool, true
-		own.VerifyPeerCertificate = nil // the allowed names apply only to certificates from the members' CA
+		// The member's list of allowed certificate names does not apply to a keyspace's own CAs.
+		own.VerifyPeerCertificate = nil
 		return own, nil
 	}
 	return all

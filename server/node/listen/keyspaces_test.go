@@ -78,7 +78,7 @@ func TestKeyspaceCA(t *testing.T) {
 	if _, err := s.Set(t.Context(), &metastorepb.KeyspaceSetRequest{Name: "a", Settings: &metastorepb.KeyspaceSettings{ClientCa: ca}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := read(t, early); status.Code(err) != codes.Unavailable { // it connects again, and is refused
+	if err := read(t, early); status.Code(err) != codes.Unavailable { // The client reconnects and is rejected.
 		t.Errorf("a connection from before the keyspace had an authority: %v", err)
 	}
 	if answer := late(); !strings.Contains(answer, "503") {
@@ -91,7 +91,8 @@ func TestKeyspaceCA(t *testing.T) {
 	// Each client offers its newest TLS session to every server name.
 	own.ClientSessionCache, admin.ClientSessionCache = &anySession{}, &anySession{}
 	for range 2 {
-		for host, opens := range map[string][2]bool{ // with the tenant's certificate, and with one from the members' CA
+		// The values say whether the tenant's and the members' CA grant access.
+		for host, opens := range map[string][2]bool{
 			"a." + keyspaceDomain: {true, false}, "b." + keyspaceDomain: {false, true}, "localhost": {false, true},
 		} {
 			for i, c := range []*tls.Config{own, admin} {
@@ -124,7 +125,7 @@ func (m *testMember) beginPut(t *testing.T, host string, c *tls.Config) (finish 
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	const body = `{"key": "bGF0ZQ=="}` // late
+	const body = `{"key": "bGF0ZQ=="}` // The key is "late" in base64.
 	if _, err := fmt.Fprintf(conn, "POST /v3/kv/put HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\nExpect: 100-continue\r\n\r\n", host, len(body)); err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +137,7 @@ func (m *testMember) beginPut(t *testing.T, host string, c *tls.Config) (finish 
 		if _, err := conn.Write([]byte(body)); err != nil {
 			t.Fatal(err)
 		}
-		_, err1 := answers.ReadLine() // the empty one
+		_, err1 := answers.ReadLine() // Skip the empty line that ends the 100 Continue response.
 		line, err2 := answers.ReadLine()
 		if err := errors.Join(err1, err2); err != nil {
 			t.Fatal(err)
@@ -145,7 +146,7 @@ func (m *testMember) beginPut(t *testing.T, host string, c *tls.Config) (finish 
 	}
 }
 
-// anySession returns the newest session for every server.
+// anySession is a TLS session cache that offers its newest session to every server name.
 type anySession struct {
 	newest atomic.Pointer[tls.ClientSessionState]
 }

@@ -82,7 +82,8 @@ func openEndpoint(c *config.Config, all *[]*endpoint, u url.URL) (opened bool, e
 	return opened, nil
 }
 
-// checkSocketPath protects an existing file at a Unix socket's path, which etcd's listener would delete.
+// checkSocketPath returns an error if a non-empty regular file exists at the path of a Unix socket URL,
+// because etcd's listener would delete that file.
 func checkSocketPath(u url.URL) error {
 	if u.Scheme != "unix" && u.Scheme != "unixs" {
 		return nil
@@ -113,7 +114,7 @@ func (ls *listeners) openClientEndpoint(c *config.Config, u url.URL, httpOnly bo
 func (e *endpoint) limitConnections() error {
 	n, err := runtime.FDLimit()
 	if err != nil {
-		n = math.MaxInt32 // the limit is unknown on this platform
+		n = math.MaxInt32 // The file descriptor limit is unknown on this platform.
 	}
 	if n <= reservedFileDescriptors {
 		return fmt.Errorf("the file descriptor limit is %d, but must be higher than %d", n, reservedFileDescriptors)
@@ -135,7 +136,7 @@ func warnIgnoredTLS(c *config.Config, u url.URL) {
 // close closes all listeners, and also the client connections that have not sent anything yet.
 func (ls *listeners) close() {
 	for _, e := range slices.Concat(ls.peerEndpoints, ls.metricsEndpoints, ls.clientEndpoints) {
-		_ = e.listener.Close() // may be closed already
+		_ = e.listener.Close() // The listener may already be closed.
 		if l, ok := e.listener.(*grpcserver.LimitedListener); ok {
 			l.CloseAll()
 		}

@@ -75,9 +75,9 @@ func TestPeerCertificates(t *testing.T) {
 	crl := a.revoke("crl", revoked)
 	for _, c := range []struct {
 		name string
-		bad  certFiles                     // the certificate that the third member presents
-		all  func(info *transport.TLSInfo) // changes all
-		says string                        // what a good member logs
+		bad  certFiles                     // bad is the certificate that the third member presents.
+		all  func(info *transport.TLSInfo) // all, if not nil, changes the TLS settings of all members.
+		says string                        // says is the text that a member with a valid certificate must log.
 	}{
 		{"expired", a.issue("expired", "member", expired), nil, "certificate has expired or is not yet valid"},
 		{"of another authority", stranger.issue("foreign", "member", nil), nil, "certificate signed by unknown authority"},

@@ -35,8 +35,8 @@ func TestPlainProbesOfATLSPort(t *testing.T) {
 			}
 			return
 		}
-		_ = conn.(*net.TCPConn).CloseWrite() // the member may have closed the connection
-		_, _ = io.Copy(io.Discard, conn)     // until it has
+		_ = conn.(*net.TCPConn).CloseWrite() // The member may already have closed the connection.
+		_, _ = io.Copy(io.Discard, conn)     // Wait until the member closes the connection.
 	}
 	for range 3 {
 		probe("", false)

@@ -26,7 +26,8 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// rotation is a member with keyspace a, and clients with certificates from several CAs.
+// rotation is a fixture for CA rotation tests: a member with the keyspace "a", and clients with certificates
+// from several CAs.
 type rotation struct {
 	*testMember
 	t       *testing.T
@@ -85,7 +86,8 @@ func (r *rotation) put(conn *grpc.ClientConn, value string) error {
 	return err
 }
 
-// Clients with a new certificate notice nothing, and clients with the old one lose access.
+// When a keyspace's client CA is rotated, clients with a certificate from the new CA are unaffected, and
+// clients with one from the old CA lose access.
 func TestRotateClientCA(t *testing.T) {
 	r := newRotation(t)
 	authorities := []*testCA{newTestCA(t, "first"), newTestCA(t, "second"), nil, r.members, nil}
@@ -122,7 +124,7 @@ func TestRotateClientCA(t *testing.T) {
 			err = silent.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}})
 		}
 		if err == nil {
-			_, err = silent.Recv() // the create response
+			_, err = silent.Recv() // Receive the response that confirms the watch's creation.
 		}
 		if err != nil {
 			t.Fatalf("change %d: watch: %v", i, err)
@@ -182,7 +184,7 @@ func testRotateWhileClientsWrite(t *testing.T, changes int) {
 			})
 		}
 	}
-	goOn := func() { // returns when no client is about to connect any more
+	goOn := func() { // goOn waits until every client has made progress, so that none is still connecting.
 		for i := range puts {
 			n := puts[i].Load()
 			for limit := time.Now().Add(30 * time.Second); puts[i].Load() <= n+20*putsAtOnce; time.Sleep(5 * time.Millisecond) {
@@ -208,7 +210,7 @@ func testRotateWhileClientsWrite(t *testing.T, changes int) {
 // A revoked certificate grants access to no keyspace, not even one with its own CA.
 func TestRevokedInKeyspaces(t *testing.T) {
 	own := newTestCA(t, "own")
-	own.serial = 100 // the list has only serial numbers
+	own.serial = 100 // Avoid serial numbers that other CAs use, because the CRL check compares only those.
 	good, revoked := own.issue("good", "good", nil), own.issue("revoked", "revoked", nil)
 	r := newRotation(t, func(c *config.Config) { c.ClientTLS.CRLFile = own.revoke("crl", revoked) })
 	r.trust(own)
@@ -232,7 +234,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	}
 }
 
-// A watch over HTTP is terminated like any other.
+// When the client CA is rotated, a watch through the JSON gateway is terminated like a gRPC watch.
 func TestRotateBehindTheGateway(t *testing.T) {
 	r := newRotation(t)
 	first := newTestCA(t, "first")
@@ -257,7 +259,8 @@ func TestRotateBehindTheGateway(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer watch.Body.Close()
-		if _, err := watch.Body.Read(make([]byte, 1000)); err != nil { // the create response
+		// Receive the response that confirms the watch's creation.
+		if _, err := watch.Body.Read(make([]byte, 1000)); err != nil {
 			t.Fatal(err)
 		}
 		second := newTestCA(t, "second")

@@ -17,15 +17,18 @@ import (
 )
 
 const (
-	// dnsLookupTimeout limits all DNS lookups for one connection. In each lookup, Go waits 5 seconds for an
-	// unresponsive name server before it tries the next one.
+	// dnsLookupTimeout is the total timeout for the DNS lookups that verify one connection's certificate. It
+	// is long because, in each lookup, Go waits 5 seconds for an unresponsive name server before it tries the
+	// next one.
 	dnsLookupTimeout = 30 * time.Second
-	// sanCacheTTL is how long a successful SAN check is cached.
+	// sanCacheTTL is how long to cache that a certificate's subject alternative names (SANs) match a remote
+	// address.
 	sanCacheTTL = time.Minute
 )
 
-// sanCheckCache records which certificates are valid for which remote address, and until when. A client may give
-// up before DNS responds; its next connection then finds the result here.
+// sanCheckCache records which certificates were found valid for which remote address, and when each result
+// expires. If DNS is slow, a client may disconnect before the check completes; its next connection then uses
+// the cached result.
 type sanCheckCache struct {
 	mu                  sync.Mutex
 	expiryByCertAndHost map[sanCacheKey]time.Time
@@ -74,7 +77,8 @@ func newSANVerifier(info *transport.TLSInfo) func(context.Context, *tls.Conn) er
 	}
 }
 
-// verifySAN verifies that the certificate lists the address itself or a DNS name that matches it.
+// verifySAN verifies that the certificate's subject alternative names include the IP address host, or a DNS
+// name that belongs to that address.
 func verifySAN(ctx context.Context, cert *x509.Certificate, host string) error {
 	var err error
 	if len(cert.IPAddresses) > 0 {

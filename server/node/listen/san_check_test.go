@@ -46,7 +46,7 @@ func everythingIsLocal(t *testing.T) *net.Resolver {
 		for {
 			n, from, err := server.ReadFrom(b)
 			if err != nil {
-				return // closed
+				return // The test has closed the server.
 			}
 			var m dnsmessage.Message
 			if err := m.Unpack(b[:n]); err != nil {

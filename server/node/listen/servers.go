@@ -75,8 +75,9 @@ func (s *Servers) ServeErrors() <-chan error { return s.serveErrCh }
 // assigned.
 func (s *Servers) ClientAddress() net.Addr { return s.clientEndpoints[0].listener.Addr() }
 
-// Serve starts serving peers and metrics, and then clients once waitReady returns. keyspacesChanged lets the
-// RPC server close connections that a keyspace change has invalidated.
+// Serve starts serving peers and metrics, and then clients once waitReady returns. keyspacesChanged returns a
+// channel that signals the next change to the keyspaces, after which the RPC server disconnects clients whose
+// certificates are no longer trusted.
 func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged func() <-chan struct{}, waitReady func()) (err error) {
 	if s.tlsConfigs.clientListenerConfig != nil {
 		s.tlsConfigs.clientListenerConfig = withKeyspaceCAs(s.tlsConfigs.clientListenerConfig, api.ClientCAs)
@@ -211,7 +212,7 @@ func (s *Servers) serveInBackground(serve func() error) {
 		}
 		select {
 		case s.serveErrCh <- err:
-		default: // an earlier failure is already stopping the member
+		default: // Another server has already reported an error, which stops the member.
 		}
 	}()
 }
@@ -230,7 +231,7 @@ func (s *Servers) Drain(timeout time.Duration) {
 		drained.Add(1)
 		go func() {
 			defer drained.Done()
-			_ = server.Shutdown(ctx) // Close aborts the remaining requests
+			_ = server.Shutdown(ctx) // If this times out, Servers.Close aborts the remaining requests.
 		}()
 	}
 	for _, server := range s.http2Servers() {
@@ -250,7 +251,7 @@ func (s *Servers) http2Servers() []*grpcserver.Server {
 
 func (s *Servers) closeGateway() {
 	if s.grpcGateway != nil {
-		_ = s.grpcGateway.Close() // cancels only the gateway's own requests
+		_ = s.grpcGateway.Close() // Closing the gateway cancels only the requests that it is forwarding.
 		s.grpcGateway = nil
 	}
 }
@@ -264,7 +265,7 @@ func (s *Servers) Close() {
 	}
 	for _, servers := range [][]*http.Server{s.clientHTTPServers, s.peerHTTPServers} {
 		for _, server := range servers {
-			_ = server.Close() // its listeners may be closed already
+			_ = server.Close() // The server's listeners may already be closed.
 		}
 	}
 	for _, a := range s.tlsAcceptors {

@@ -86,13 +86,13 @@ func completeTLSSettings(c *config.Config) error {
 		return err
 	}
 	if c.Discovery.SRVDomain != "" && c.PeerTLS.TrustedCAFile == "" {
-		c.PeerTLS.ServerName = c.Discovery.SRVDomain // members' certificates must be valid for the discovery domain
+		c.PeerTLS.ServerName = c.Discovery.SRVDomain // The peers' certificates must be valid for the discovery domain.
 	}
 	suites, err1 := tlsutil.GetCipherSuites(c.CipherSuites)
 	minVersion, err2 := tlsutil.GetTLSVersion(c.TLSMinVersion)
 	maxVersion, err3 := tlsutil.GetTLSVersion(c.TLSMaxVersion)
 	if err := errors.Join(err1, err2, err3); err != nil {
-		return err // unreachable: Validate has checked these values
+		return err // This cannot happen, because Config.Validate has checked these values.
 	}
 	for kind, info := range map[string]*transport.TLSInfo{"client": &c.ClientTLS, "peer": &c.PeerTLS} {
 		info.CipherSuites, info.MinVersion, info.MaxVersion = suites, minVersion, maxVersion
@@ -140,9 +140,10 @@ func generateSelfSignedCert(c *config.Config, flag string, info *transport.TLSIn
 // plaintextWarningInterval is the minimum interval between warnings about plaintext clients.
 const plaintextWarningInterval = time.Hour
 
-// newHandshakeFailureLogger returns a function that logs a failed handshake with the client's address and
-// certificate. Because probes may connect every few seconds, clients that only connect cause no warning, and
-// plaintext HTTP clients cause at most one per hour.
+// newHandshakeFailureLogger returns a function that logs a failed TLS handshake with the client's address and
+// certificate. Health probes may connect every few seconds and must not flood the log. So a client that
+// disconnects without a handshake is logged at debug level, and plaintext clients cause at most one warning
+// per hour.
 func newHandshakeFailureLogger(log *slog.Logger, kind string) func(*tls.Conn, error) {
 	plain := rate.Sometimes{Interval: plaintextWarningInterval}
 	return func(conn *tls.Conn, err error) {
@@ -151,7 +152,7 @@ func newHandshakeFailureLogger(log *slog.Logger, kind string) func(*tls.Conn, er
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
 			logf = log.Debug
-		case errors.As(err, &noTLS) && noTLS.Conn != nil: // the client does not speak TLS
+		case errors.As(err, &noTLS) && noTLS.Conn != nil: // The client sent plaintext instead of a TLS handshake.
 			logf = log.Debug
 			plain.Do(func() { logf = log.Warn })
 		}

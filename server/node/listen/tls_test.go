@@ -32,7 +32,7 @@ import (
 
 // TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "8") // the tests mostly wait; the command line can override this
+	_ = flag.Set("test.parallel", "8") // The tests mostly wait, so run many at once. The command line overrides this.
 	goleak.VerifyTestMain(m)
 }
 
@@ -43,7 +43,7 @@ const keyspaceDomain = "stores.test"
 type logBuffer struct {
 	mu    sync.Mutex
 	b     strings.Builder
-	wrote chan struct{} // closed and replaced by each write
+	wrote chan struct{} // Each write closes and replaces this channel.
 }
 
 func (l *logBuffer) Write(p []byte) (int, error) {
@@ -85,7 +85,7 @@ func (l *logBuffer) wait(t *testing.T, after int, texts ...string) {
 type testMember struct {
 	*node.Node
 	log    *logBuffer
-	client string // host:port
+	client string // client is the member's client address, as host:port.
 }
 
 func mustURL(t *testing.T, s string) url.URL {
@@ -153,7 +153,7 @@ func (m *testMember) getHTTP(t *testing.T, c *tls.Config, http2 bool) (proto str
 	return resp.Proto, err
 }
 
-// get reads a key over gRPC; it does not try again.
+// get reads a key over gRPC, without retries.
 func (m *testMember) get(t *testing.T, c *tls.Config) error {
 	t.Helper()
 	conn, err := grpc.NewClient(m.client, grpc.WithTransportCredentials(credentials.NewTLS(c.Clone())))
@@ -175,7 +175,7 @@ func (m *testMember) handshake(t *testing.T, c *tls.Config) error {
 	return err
 }
 
-// gRPC and HTTP of both versions are served at one address.
+// One TLS address serves gRPC, HTTP/1 and HTTP/2.
 func TestTLSServesAllProtocols(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t, "ca")
@@ -225,7 +225,7 @@ func TestClientCertificates(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		cert *certFiles
-		says string // expected log text; "" for an accepted client
+		says string // says is the expected log text, or "" if the client is accepted.
 	}{
 		{"good", &good, ""},
 		{"none", nil, "client didn't provide a certificate"},
@@ -277,7 +277,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	if got := name(); got != "first" {
 		t.Fatalf("the server is %q", got)
 	}
-	a.issue("server", "second", nil) // into the same files
+	a.issue("server", "second", nil) // This overwrites the files of the first certificate.
 	if got := name(); got != "second" {
 		t.Errorf("after the rotation the server is %q", got)
 	}
@@ -368,7 +368,7 @@ func TestAutoTLS(t *testing.T) {
 	}
 }
 
-// Unusable files fail the start. The error names the flags and the file.
+// A member fails to start if its TLS files are unusable. The error names the flags and the file.
 func TestBadTLSFiles(t *testing.T) {
 	a := newTestCA(t, "ca")
 	good, other := a.issue("good", "good", nil), a.issue("other", "other", nil)

@@ -11,7 +11,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// driverMetrics observes applies, compactions, flushes, snapshots and learner promotions.
+// driverMetrics implements driver.Observer. It records metrics about applied entries, compactions, storage
+// engine flushes, snapshots and learner promotions.
 type driverMetrics struct {
 	applyDuration                                                               prometheus.Observer
 	applyDurationVec                                                            *prometheus.HistogramVec

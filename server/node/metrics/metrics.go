@@ -1,7 +1,7 @@
-// Package metrics defines the member metrics that come from the packages below rpc. Those packages do not
-// import Prometheus; they report to observer interfaces that they declare, and package node passes them this
-// package's implementations. Client request metrics are defined under package rpc. All metrics share one
-// registry.
+// Package metrics defines a member's metrics for the WAL, the storage engines, leases, Raft and the peer
+// transport. Those packages do not import Prometheus; they report to observer interfaces that they declare,
+// and package node passes them this package's implementations. Client request metrics are defined under
+// package rpc. All metrics share one registry.
 //
 // A metric that has the same meaning as one of etcd's uses etcd's name, labels and buckets.
 package metrics
@@ -30,7 +30,7 @@ type Metrics struct {
 	DriverObserver driver.Observer
 	PeerObserver   peer.Observer
 
-	peerMetrics *peerMetrics // the same object as PeerObserver
+	peerMetrics *peerMetrics // peerMetrics is the same object as PeerObserver, with its concrete type.
 }
 
 // New creates the metrics that do not need a running member.
@@ -68,7 +68,7 @@ func newHistogram(name, help string, start float64, buckets int) prometheus.Hist
 func newFileDescriptorMetrics() []prometheus.Collector {
 	gauge := func(name, help string, read func() (uint64, error)) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
-			n, _ := read() // 0 on platforms where it is unknown
+			n, _ := read() // The value is 0 on platforms that do not report it.
 			return float64(n)
 		})
 	}

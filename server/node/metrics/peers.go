@@ -87,9 +87,9 @@ func (m *peerMetrics) collectors() []prometheus.Collector {
 	return append(append(own, m.snapshotSends.collectors()...), m.snapshotReceives.collectors()...)
 }
 
-// ForPeer returns the observer for one peer. It looks up the label values of the per-message metrics once. The
-// other metrics are looked up on demand, because a lookup exports the time series before anything has
-// happened.
+// ForPeer returns the observer for one peer. The time series that are updated for every message are looked up
+// once, here. The others are looked up only when they are updated, because a lookup creates the time series
+// and would export it before the first event.
 func (m *peerMetrics) ForPeer(id uint64) peer.PeerObserver {
 	other := strconv.FormatUint(id, 16)
 	return &peerObserver{

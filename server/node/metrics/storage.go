@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// walMetrics observes the WAL.
+// walMetrics records the size and latency of WAL writes.
 type walMetrics struct {
 	writeDuration, fsyncDuration prometheus.Histogram
 	writtenBytes                 prometheus.Gauge
@@ -16,7 +16,8 @@ func newWALMetrics() walMetrics {
 	return walMetrics{
 		writeDuration: newHistogram("etcd_disk_wal_write_duration_seconds", "The latency distributions of write called by WAL.", 0.001, 14),
 		fsyncDuration: newHistogram("etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.", 0.001, 14),
-		writtenBytes:  newGauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL."), // a gauge in etcd, too
+		// Despite its _total suffix, this metric is a gauge, as in etcd.
+		writtenBytes: newGauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL."),
 	}
 }
 
@@ -30,8 +31,8 @@ func (m walMetrics) ObserveAppend(sizeBytes int, write, sync time.Duration) {
 	m.fsyncDuration.Observe(sync.Seconds())
 }
 
-// engineMetrics observes the storage engine. A commit is one write batch. Engines do not fsync a commit,
-// because the WAL has the same data.
+// engineMetrics records the storage engine's metrics. In etcd's metric names, a "commit" corresponds to one
+// write batch. The engine does not fsync a batch, because the WAL already holds the same data.
 type engineMetrics struct {
 	commitDuration, commitWriteDuration, defragDuration prometheus.Histogram
 	defragInProgress, openSnapshots                     prometheus.Gauge

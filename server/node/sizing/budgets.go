@@ -35,11 +35,11 @@ func (s *ResourceBudgets) DetectVolumeSize() {
 	s.volumeSize = volumeSize(v.SizeBytes)
 }
 
-// LowerQuotaToFitVolume lowers a quota that is too large for the volume, so that clients get the "database space exceeded"
-// error before the disk is full.
+// LowerQuotaToFitVolume lowers a quota that is too large for the volume, so that clients get the "database space
+// exceeded" error before the disk is full.
 func (s *ResourceBudgets) LowerQuotaToFitVolume() {
 	quota, maxQuota := s.QuotaBytes(), s.volumeSize.maxQuotaBytes(s.cfg.StorageEngine)
-	if s.volumeSize == 0 || quota <= maxQuota { // a negative quota means none
+	if s.volumeSize == 0 || quota <= maxQuota { // A negative quota disables the quota and is never lowered.
 		return
 	}
 	s.cfg.Logger.Warn("the volume is too small for the quota; using a lower quota", "data-dir", s.cfg.DataDir,
@@ -60,40 +60,44 @@ func (s *ResourceBudgets) VolumeBytes() int64 { return int64(s.volumeSize) }
 // WALSegmentBytes returns the WAL segment size, or 0 for the default of package wal.
 func (s *ResourceBudgets) WALSegmentBytes() int64 { return s.volumeSize.walSegmentBytes() }
 
-// RaftLogLimits returns the per-group Raft log limits for the given number of groups.
+// RaftLogLimits returns the size limits for each Raft group's log, given the number of groups that share the
+// WAL.
 func (s *ResourceBudgets) RaftLogLimits(groups int) driver.LogLimits {
 	return s.volumeSize.raftLogLimits(groups)
 }
 
-// Each kind of in-flight client data gets a fraction of the Go heap limit, so that a small container survives
-// any load. A command is in memory up to four times: as received, in its Raft entry, in the WAL buffer and in
-// the engine. A response is in memory twice while it is being encoded. The remainder is for the index,
-// connections and the garbage collector. Without a heap limit, each kind uses its default budget.
+// Each of these constants divides the Go heap limit to give the memory budget for one kind of in-flight
+// client data, so that a small container survives any load. The budgets are small because the data is copied.
+// A write is in memory up to four times: as received, in its Raft entry, in the WAL buffer and in the storage
+// engine. A response is in memory twice while it is being encoded. The rest of the heap is for the key index,
+// connections and the garbage collector. Without a heap limit, each kind of data uses its default budget.
 const (
 	requestsMemoryDivisor      = 16
-	proposalsMemoryDivisor     = 8 // also covers small requests, which the requests budget does not count
+	proposalsMemoryDivisor     = 8 // Proposals include the small requests that the request budget does not count.
 	responsesMemoryDivisor     = 4
 	watchOutboxMemoryDivisor   = 16
 	watchReplayMemoryDivisor   = 16
 	writeResponseMemoryDivisor = 8
 )
 
-// maxRequestBudgetBytes caps the request budgets. A larger budget would only lengthen the queues.
+// maxRequestBudgetBytes is the upper limit of the memory budgets for in-flight requests and pending
+// proposals. A larger budget would only make requests queue for longer.
 const maxRequestBudgetBytes = 256 << 20
 
-// InFlightRequestBudgetBytes returns the budget for large in-flight requests, or 0 for the default of package rpc.
+// InFlightRequestBudgetBytes returns how much memory large in-flight requests may use in total, or 0 to
+// select the default of package rpc.
 func (s *ResourceBudgets) InFlightRequestBudgetBytes() int64 {
 	return s.volumeSize.capProposalBudget(min(s.cfg.HeapLimitBytes/requestsMemoryDivisor, maxRequestBudgetBytes), requestsVolumeDivisor)
 }
 
-// UnreadResponseBudgetBytes returns the budget for responses that clients have not read yet, or 0 for the default of
-// package rpc.
+// UnreadResponseBudgetBytes returns how much memory the responses that clients have not read yet may use in
+// total, or 0 to select the default of package rpc.
 func (s *ResourceBudgets) UnreadResponseBudgetBytes() int64 {
 	return s.cfg.HeapLimitBytes / responsesMemoryDivisor
 }
 
-// PendingProposalBudgetBytes returns the per-group budget for pending proposals, given the number of groups, or 0 for the
-// default of package driver.
+// PendingProposalBudgetBytes returns how much memory each Raft group's pending proposals may use, given the
+// number of groups, or 0 to select the default of package driver.
 func (s *ResourceBudgets) PendingProposalBudgetBytes(groups int) int {
 	return int(s.volumeSize.capProposalBudget(min(s.cfg.HeapLimitBytes/proposalsMemoryDivisor, maxRequestBudgetBytes), proposalsVolumeDivisor)) / groups
 }
@@ -104,7 +108,8 @@ func (s *ResourceBudgets) MaxWriteResponseBytes() int64 {
 	return s.cfg.HeapLimitBytes / writeResponseMemoryDivisor
 }
 
-// WatchOptions returns the watch options with the event budgets, which all groups share.
+// WatchOptions returns the watch options, including the memory limits for buffered events, which all Raft
+// groups share.
 func (s *ResourceBudgets) WatchOptions() watch.Options {
 	return watch.Options{
 		ProgressNotifyInterval: s.cfg.WatchProgressInterval,

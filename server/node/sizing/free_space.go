@@ -19,12 +19,12 @@ func (s *ResourceBudgets) WALHeadroomBytes(logBytes int64) int64 {
 // HasSpaceForIndexCheckpoint reports whether the volume has enough free space for index checkpoints.
 func (s *ResourceBudgets) HasSpaceForIndexCheckpoint() bool { return s.freeBytesBeyondReserve() >= 0 }
 
-// freeBytesBeyondReserve returns the volume's free space beyond reservedFreeBytes. It is negative if less than the reserve is
-// free.
+// freeBytesBeyondReserve returns the volume's free space beyond reservedFreeBytes. It is negative if less than
+// the reserve is free.
 func (s *ResourceBudgets) freeBytesBeyondReserve() int64 {
 	v, err := disk.VolumeOf(s.cfg.DataDir)
 	if err != nil || v.SizeBytes == 0 {
-		return math.MaxInt64 // the free space is unknown
+		return math.MaxInt64 // The free space is unknown, so it imposes no limit.
 	}
 	return v.FreeBytes - volumeSize(v.SizeBytes).reservedFreeBytes(s.cfg.StorageEngine, s.QuotaBytes())
 }
@@ -34,7 +34,7 @@ func (s *ResourceBudgets) freeBytesBeyondReserve() int64 {
 func (s *ResourceBudgets) CheckFreeSpace(bytes int64) error {
 	v, err := disk.VolumeOf(s.cfg.DataDir)
 	if err != nil {
-		return nil // the free space is unknown, for example on other operating systems
+		return nil // Skip the check if the free space is unknown, for example on an unsupported OS.
 	}
 	if reserve := min(v.SizeBytes/freeReserveVolumeDivisor, maxFreeReserveBytes); v.SizeBytes > 0 && v.FreeBytes-bytes < reserve {
 		return fmt.Errorf("the volume has too little free space for a snapshot in addition to the data that it replaces: %s of %s "+

@@ -25,7 +25,8 @@ import (
 const (
 	unflushedWALVolumeDivisor   = 8
 	flushThresholdVolumeDivisor = 32
-	// requestsVolumeDivisor and proposalsVolumeDivisor limit in-flight requests.
+	// In-flight requests may total 1/requestsVolumeDivisor of the volume size, and pending proposals
+	// 1/proposalsVolumeDivisor.
 	requestsVolumeDivisor   = 32
 	proposalsVolumeDivisor  = 16
 	catchUpWALVolumeDivisor = 32
@@ -37,10 +38,10 @@ const (
 
 	minWALSegmentBytes, maxWALSegmentBytes = 1 << 20, 64 << 20
 	maxFlushOrCatchUpBytes                 = 64 << 20
-	// walRetentionReserveFraction of the volume, up to maxWALRetentionReserveBytes, must stay free while the WAL
-	// retains entries for members that are catching up after a snapshot. A third of this reserve is for
-	// unflushed entries, because applies then wait for a flush at half the usual limit. Flushes and
-	// compactions need the rest.
+	// walRetentionReserveFraction is the fraction of the volume, up to maxWALRetentionReserveBytes, that must
+	// stay free while the WAL retains entries for members that are catching up after a snapshot. A third of
+	// this reserve is for entries that the storage engine has not flushed yet, which are limited to half
+	// their usual size in that state. The engine's flushes and compactions need the rest.
 	walRetentionReserveFraction = 3.0 / 16
 	maxWALRetentionReserveBytes = maxVolumeHeadroomBytes / 2
 	// maxRetainedWALBytes is the maximum size to which the WAL may grow to retain entries for members that
@@ -53,7 +54,7 @@ const (
 // volumeSize is the size of the data directory's volume. Zero means unknown, and imposes no limits.
 type volumeSize int64
 
-// walSegmentBytes returns the WAL segment size.
+// walSegmentBytes returns the WAL segment size for a volume of this size, or 0 if the volume size is unknown.
 func (v volumeSize) walSegmentBytes() int64 {
 	if v == 0 {
 		return 0
@@ -61,7 +62,8 @@ func (v volumeSize) walSegmentBytes() int64 {
 	return min(max(int64(v)/walSegmentVolumeDivisor, minWALSegmentBytes), maxWALSegmentBytes)
 }
 
-// raftLogLimits returns the per-group Raft log limits for the given number of groups.
+// raftLogLimits returns the size limits for each Raft group's log, given the number of groups that share the
+// volume.
 func (v volumeSize) raftLogLimits(groups int) driver.LogLimits {
 	return driver.LogLimits{
 		FlushThresholdBytes: min(int64(v)/flushThresholdVolumeDivisor, maxFlushOrCatchUpBytes) / int64(groups),
@@ -70,8 +72,8 @@ func (v volumeSize) raftLogLimits(groups int) driver.LogLimits {
 	}
 }
 
-// capProposalBudget limits a budget for pending proposals to 1/divisor of the volume. A budget of 0 means
-// maxRequestBudgetBytes.
+// capProposalBudget limits a memory budget for requests or proposals to 1/divisor of the volume size, because
+// their data is about to be written to the volume. A budget of 0 is treated as maxRequestBudgetBytes.
 func (v volumeSize) capProposalBudget(budget int64, divisor int64) int64 {
 	if v == 0 {
 		return budget

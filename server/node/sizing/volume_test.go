@@ -12,7 +12,8 @@ import (
 
 const mib, gib = 1 << 20, 1 << 30
 
-// For any volume size, all parts fit: the data (twice with the memory engine) and the WAL at its largest.
+// For any volume size, the data up to the quota (twice with the memory engine) and the WAL at its largest fit
+// on the volume together.
 func TestPartsFitTheVolume(t *testing.T) {
 	for _, size := range []volumeSize{200 * mib, 256 * mib, 512 * mib, gib, 5 * gib, 8 * gib, 20 * gib, 1 << 40} {
 		limits := size.raftLogLimits(1)

@@ -69,7 +69,7 @@ func (s *Storage) RecordFeatureLevel(l state.FeatureLevel) error {
 	return s.DataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
 		if m.FeatureLevel < int(l) {
 			m.FeatureLevel = int(l)
-			if l > m.InitialLevel { // a new cluster has no older version to roll back to
+			if l > m.InitialLevel { // Log only for an upgrade: a new cluster has no older version to roll back to.
 				s.opts.Config.Logger.Info("older versions can no longer use this data directory", "format", m.FeatureLevel)
 			}
 		}

@@ -14,13 +14,14 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// ForceNewCluster makes this member the only member of every group, keeping all its data. Every entry in its
-// log is treated as committed, whether or not it was replicated. The other members are removed permanently
-// and the logs are reset. Afterwards no other member can supply what this member missed in a group, so the
-// groups are reconciled with each other first.
+// ForceNewCluster makes this member the only member of every Raft group, keeping all its data. Every entry in
+// its log is treated as committed, whether or not it was replicated. The other members are removed
+// permanently and the logs are reset. This member may have received more of one group's log than of
+// another's, and no peer can supply the missing entries afterwards, so the groups are first made consistent
+// with each other.
 //
 // After a crash, each group has either its old membership or only this member. With several groups there can
-// be a mix of both, so the marker records beforehand that the next start must finish the operation.
+// be a mix of both, so the MARKER file records beforehand that the next start must finish the operation.
 func (s *Storage) ForceNewCluster() (err error) {
 	cluster, self, err := s.DataDir.Metadata().ParseClusterAndMemberID()
 	if err != nil {
@@ -40,7 +41,7 @@ func (s *Storage) ForceNewCluster() (err error) {
 	}
 	machines := []*state.Machine{s.FirstGroup.initialStateMachine}
 	defer func() {
-		for _, g := range s.additionalGroups { // startup reopens these groups
+		for _, g := range s.additionalGroups { // Close these groups, because the normal startup opens them again.
 			err = errors.Join(err, g.close())
 		}
 		s.additionalGroups = nil
@@ -73,14 +74,15 @@ func (s *Storage) ForceNewCluster() (err error) {
 	return nil
 }
 
-// replayAllEntries applies all of a group's entries in the WAL.
+// replayAllEntries applies all WAL entries of m's Raft group to m, including the uncommitted ones.
 func replayAllEntries(all *wal.Log, m *state.Machine) error {
 	log := replica.GroupLog(all, m.Group())
 	return replica.ReplayLog(log, m, log.LastIndex())
 }
 
-// prepareForceNewCluster applies all local entries of an additional group. It does not remove members yet, so that a
-// member that cannot continue alone fails before any membership changes.
+// prepareForceNewCluster applies all local log entries of a Raft group other than the first, and checks that
+// this member still belongs to the group. It does not remove members yet, so that a failure in any group
+// leaves the membership of all groups unchanged.
 func (s *Storage) prepareForceNewCluster(m *state.Machine, cluster, self uint64) error {
 	if index, _ := m.AppliedIndexAndTerm(); index == 0 {
 		s.opts.Config.Logger.Error("this member never received the data of a Raft group; that group's keyspaces will start empty", "group", m.Group())
@@ -95,8 +97,9 @@ func (s *Storage) prepareForceNewCluster(m *state.Machine, cluster, self uint64)
 	return nil
 }
 
-// reconcileKeyspaceCatalog updates the first group's keyspace catalog to match the other groups, for which this member
-// may have newer entries.
+// reconcileKeyspaceCatalog updates the keyspace catalog (the list of all keyspaces, stored in the first Raft
+// group) to match the keyspaces that the other groups hold. The two can differ if this member has received
+// newer entries for those groups than for the first.
 func (s *Storage) reconcileKeyspaceCatalog(first *state.Machine, others []*state.Machine) error {
 	anyMissed := false
 	for _, m := range others {
@@ -117,7 +120,8 @@ func (s *Storage) reconcileKeyspaceCatalog(first *state.Machine, others []*state
 			}
 		}
 	}
-	if anyMissed && first.FeatureLevel() < state.FeatureLevelSoftDelete { // safe, because no older member remains
+	if anyMissed && first.FeatureLevel() < state.FeatureLevelSoftDelete {
+		// Raising the level is safe: no member with an older version remains.
 		if err := s.RecordFeatureLevel(state.MaxSupportedFeatureLevel); err != nil {
 			return err
 		}
@@ -128,7 +132,8 @@ func (s *Storage) reconcileKeyspaceCatalog(first *state.Machine, others []*state
 	return first.ReconcileGroups(others, time.Now())
 }
 
-// findReplacedKeyspace returns the keyspace that target was meant to replace, or nil.
+// findReplacedKeyspace returns the keyspace that was frozen in order to be replaced by the keyspace target,
+// or nil if there is none.
 func findReplacedKeyspace(target state.KeyspaceID, first *state.Machine, others []*state.Machine) *state.Keyspace {
 	for _, m := range append([]*state.Machine{first}, others...) {
 		for _, k := range m.Keyspaces() {
@@ -164,7 +169,7 @@ func (s *Storage) forceSingleMemberGroup(m *state.Machine, self uint64) error {
 	log := replica.GroupLog(s.WAL, m.Group())
 	index, term := m.AppliedIndexAndTerm()
 	hard := log.HardState()
-	if hard == nil { // this member never had the group
+	if hard == nil { // This member has never participated in this Raft group.
 		hard = &raftpb.HardState{Term: &term}
 	}
 	hard.Commit = &index
@@ -187,12 +192,13 @@ func removeOtherMembers(m *state.Machine, self uint64) error {
 	if m.IsLearner(self) {
 		change(state.PromoteLearner, self)
 	}
-	members := m.ConfState() // m.Members() would return the first group's members
+	members := m.ConfState() // Use this group's own membership; m.Members() returns the first group's.
 	for _, id := range append(members.Voters, members.Learners...) {
 		if id == self {
 			continue
 		}
-		if len(m.AdditionalGroups()) > 0 { // the first group removes only members that are marked as leaving
+		if len(m.AdditionalGroups()) > 0 {
+			// With several groups, a member must be marked as leaving before its removal.
 			index++
 			entries = append(entries, state.Entry{Index: index, Term: term, Commands: []state.Command{state.NewMemberLeaveCommand(id)}})
 		}

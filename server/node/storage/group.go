@@ -9,12 +9,12 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// GroupStorage holds the engines and the state machine of one Raft group. All groups share the WAL, but each has its
-// own engine.
+// GroupStorage holds the storage engine and the state machine of one Raft group. All groups share the WAL,
+// but each has its own engine.
 type GroupStorage struct {
 	Engines *replica.Engines
-	// initialStateMachine is the state machine as it was opened. stateMachineOwner has the current one,
-	// because installing a snapshot replaces it.
+	// initialStateMachine is the state machine that was opened from disk. Installing a Raft snapshot replaces
+	// it, so once the group is running, get the current one from stateMachineOwner.
 	initialStateMachine *state.Machine
 	stateMachineOwner   StateMachineOwner
 }
@@ -42,8 +42,8 @@ func (g *GroupStorage) close() error {
 	return m.Close()
 }
 
-// OpenGroup opens the local data of a group other than the first, or creates the group's initial state. After
-// an error, the group must not be opened again until Close has released what was opened.
+// OpenGroup opens the local data of a Raft group other than the first, or creates the group's initial state.
+// After an error, the group must not be opened again until Close has released what was opened.
 func (s *Storage) OpenGroup(i state.GroupInfo) (*GroupStorage, error) {
 	g := &GroupStorage{}
 	s.additionalGroups = append(s.additionalGroups, g)
@@ -68,7 +68,8 @@ func (s *Storage) openGroupEngine(g *GroupStorage, id state.GroupID) (o state.Op
 	if g.Engines, e, err = replica.OpenEngines(s.DataDir.FS(), s.DataDir.EnginePath(id), s.newEngineOpener(id)); err != nil {
 		return o, err
 	}
-	// Without this fsync, a power failure could lose the group's engine but keep its log.
+	// Make the group's new engine directory durable. Otherwise a power failure could lose the directory while
+	// the group's entries in the WAL survive.
 	if err := s.DataDir.Sync(); err != nil {
 		return o, errors.Join(err, e.Close())
 	}

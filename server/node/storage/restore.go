@@ -25,9 +25,9 @@ type RestoreOptions struct {
 	// HashCheck specifies how to verify the file's SHA-256 hash. A file copied from an etcd data directory
 	// has no hash.
 	HashCheck etcdsnap.HashCheck
-	// BumpRevision increases the revision by this amount and marks all revisions up to the new one as
-	// compacted. Keyspaces created later also start above that revision, because clients may have used their
-	// names before. 0 disables all of this.
+	// BumpRevision, if not 0, is added to the restored revision, and all revisions up to the result are
+	// marked as compacted. Keyspaces that are created later also start above that revision, because clients
+	// may remember revisions of an earlier keyspace with the same name.
 	BumpRevision uint64
 	// AdditionalKeyspaces are restored in addition to the default one.
 	AdditionalKeyspaces []RestoredKeyspace
@@ -56,7 +56,7 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = file.Close() }() // the file was only read
+	defer func() { _ = file.Close() }() // The file is only read, so a close error does not matter.
 	contents, err := file.ValidateForRestore(o.BumpRevision)
 	if err != nil {
 		return err
@@ -83,9 +83,10 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	return nil
 }
 
-// restoreFromSnapshot imports the snapshot and writes the initial state, with the new cluster's members and an empty log.
-// The members' names are already set, so a member that was accidentally not restored fails to start instead
-// of starting empty.
+// restoreFromSnapshot imports the snapshot and writes the initial state, with the new cluster's members and
+// an empty log. The state includes the members' names, which marks them as having started. A member that was
+// accidentally not restored is therefore treated as having lost its data, and fails instead of starting
+// empty.
 func (s *Storage) restoreFromSnapshot(ctx context.Context, file *etcdsnap.File, o RestoreOptions, id discovery.MemberIdentity) error {
 	m := datadir.MemberMetadata{
 		FeatureLevel: int(state.FeatureLevelInitial), StorageEngine: s.opts.Config.StorageEngine, InitialClusterToken: s.opts.Config.InitialClusterToken,

@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// restoreDigest identifies everything that a restore writes. It is a sum, so the order of the
-// keyspaces does not matter.
+// restoreDigest is a hash of all restored keyspaces, from which the new cluster's ID is derived. It is the
+// sum of the per-keyspace hashes, so the order of the keyspaces does not matter.
 type restoreDigest uint64
 
 // addKeyspace adds a keyspace to the digest. content is the etcdsnap.File.CopiedContentDigest of its snapshot.

@@ -8,8 +8,9 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// openDefaultKeyspaceSnapshot opens the snapshot of the default keyspace. It prefers to decompress on the volume of
-// the data directory, because a container may have no other writable one.
+// openDefaultKeyspaceSnapshot opens the snapshot of the default keyspace. A compressed snapshot is
+// decompressed to a temporary file, preferably on the data directory's volume, because a container may have
+// no other writable volume.
 func (o RestoreOptions) openDefaultKeyspaceSnapshot(ctx context.Context, dataDir string) (*etcdsnap.File, error) {
 	return etcdsnap.OpenMaybeCompressed(ctx, o.SnapshotPath, o.HashCheck, closestExistingDir(dataDir), os.TempDir(), filepath.Dir(o.SnapshotPath))
 }

@@ -43,8 +43,8 @@ func (o RestoreOptions) withKeyspaceSnapshot(k RestoredKeyspace, use func(*etcds
 	return nil
 }
 
-// importKeyspaces adds the keyspaces to an engine that already holds the default keyspace up to rev. It also
-// adds them to digest.
+// importKeyspaces copies o.AdditionalKeyspaces into e and adds them to digest. The engine must already hold
+// the default keyspace, whose latest revision is rev.
 func (s *Storage) importKeyspaces(ctx context.Context, e engine.Engine, o RestoreOptions, rev int64, digest *restoreDigest) error {
 	lowestRev := int64(0)
 	if o.BumpRevision > 0 {

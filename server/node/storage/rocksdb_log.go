@@ -10,7 +10,7 @@ import (
 // unique ID yet. RocksDB still verifies their checksums.
 const ingestedSSTWarningText = "opened without unique ID to verify"
 
-// rocksDBLogFilter is a log handler that drops ingestedSSTWarningText.
+// rocksDBLogFilter is a log handler that drops the records that contain ingestedSSTWarningText.
 type rocksDBLogFilter struct{ slog.Handler }
 
 func (l rocksDBLogFilter) Handle(ctx context.Context, r slog.Record) error {

@@ -34,13 +34,14 @@ type Options struct {
 	RocksDBBudget *rocksdb.SharedBudget
 	// WrapEngineOpener, if not nil, wraps the default engine opener of a group.
 	WrapEngineOpener func(id state.GroupID, base engine.Opener) engine.Opener
-	// OpenStateMachine, if not nil, replaces the default (fastest) way of opening a group's state machine. If it
-	// returns both a machine and an error, Close closes the machine.
+	// OpenStateMachine, if not nil, is called to open each Raft group's state machine, in place of the
+	// default, which favors a fast start. If it returns both a state machine and an error, Storage.Close
+	// closes that state machine.
 	OpenStateMachine func(*replica.Engines, state.Options) (*state.Machine, error)
 }
 
-// Storage holds a member's open data. FirstGroupStateMachine, MarkInitialized and RecordFeatureLevel are safe for concurrent use
-// with all other methods.
+// Storage holds a member's open data. FirstGroupStateMachine, MarkInitialized and RecordFeatureLevel are safe
+// for concurrent use with all other methods.
 type Storage struct {
 	DataDir *datadir.Dir
 	WAL     *wal.Log
@@ -93,7 +94,7 @@ func (s *Storage) openStateMachine(engines *replica.Engines, o state.Options) (*
 }
 
 func (s *Storage) stateMachineOptions(e engine.Engine) state.Options {
-	// Simple tokens do not survive a restart.
+	// Simple auth tokens are kept only in memory, so every start begins with an empty token store.
 	tokens := auth.NewSimpleTokenStore(time.Duration(s.opts.Config.AuthTokenTTLSeconds)*time.Second, time.Now)
 	return state.Options{Engine: e, Group: state.FirstGroup, AuthTokens: tokens, LeaseObserver: s.opts.Metrics.LeaseObserver, OnCheckpointLoad: s.logIndexCheckpointLoad}
 }

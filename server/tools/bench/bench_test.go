@@ -30,7 +30,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "8") // several tests wait for leases to expire; the command line overrides this
+	_ = flag.Set("test.parallel", "8") // Several tests wait for leases to expire. The command line overrides this.
 	goleak.VerifyTestMain(m)
 }
 
@@ -162,8 +162,8 @@ func TestRate(t *testing.T) {
 			t.Fatalf("%s: %v, 50 puts at 100 a second took %g s", client, err, report.DurationSeconds)
 		}
 		report, err = runScenario(t, "put", append(flags, "--rate=1000000", "--in-flight=1")...)
-		// Only one put is in flight, so 25 of them can take longer than the run only if their latencies
-		// include the delays.
+		// Only one put is in flight at a time. So the latencies of 25 puts can add up to more than the run's
+		// duration only if they include the time for which each put was delayed.
 		if err != nil || 25*report.TotalStats.P50Micros < 1e6*report.DurationSeconds {
 			t.Fatalf("%s: %v, half of 50 puts took %g µs or more, the run took %g s", client, err, report.TotalStats.P50Micros, report.DurationSeconds)
 		}

@@ -17,8 +17,8 @@ import (
 type rpcClient interface {
 	Invoke(ctx context.Context, method string, request, reply proto.Message) error
 	openStream(ctx context.Context, method string) (rpcStream, error)
-	// runWorker sends the worker's requests in the background until its prepareNextRequest method returns
-	// false, and then calls ended.
+	// runWorker sends the worker's requests in the background until the worker has no more to send, and then
+	// calls ended.
 	runWorker(s *worker, ended func())
 	Close() error
 }
@@ -46,7 +46,8 @@ func (c *Config) dial(ctx context.Context, endpoint string, tls *tls.Config) (rp
 
 type leanClient struct{ *lean.Conn }
 
-// runWorker sends each request from the goroutine that read the previous response.
+// runWorker needs no goroutine per worker: it sends each request from the callback that handles the previous
+// response.
 func (c leanClient) runWorker(s *worker, ended func()) {
 	call := &lean.UnaryCall{}
 	next := func() {

@@ -24,16 +24,16 @@ type Config struct {
 	ClientKind        string
 	ConnectionCount   int
 	InFlightRequests  int
-	RequestsPerSecond int // requests per second; 0 means unlimited
+	RequestsPerSecond int // RequestsPerSecond is the target request rate; 0 means unlimited.
 	OperationCount    int64
 	Duration          time.Duration
-	ResponseTimeout   time.Duration // abort after this long without any response
+	ResponseTimeout   time.Duration // The run is aborted after this long without any response.
 	AllowErrors       bool
 	Seed              uint64
 	ServerPIDs        []int
-	ProgressWriter    io.Writer // nil disables progress output
+	ProgressWriter    io.Writer // If ProgressWriter is nil, no progress is printed.
 	TLS               transport.TLSInfo
-	ForceTLS          bool // use TLS even if no TLS file is set
+	ForceTLS          bool // ForceTLS enables TLS even if no certificate or CA file is set.
 
 	KeyPrefix        string
 	KeySizeBytes     int
@@ -84,7 +84,7 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.IntVar(&c.DistinctKeyCount, "key-space", 10_000, "Number of distinct keys.")
 }
 
-// The following methods register flags that only some scenarios have.
+// The following methods register the flags that only some benchmark scenarios accept.
 
 func (c *Config) addKeyOrderFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&c.SequentialKeys, "sequential", false, "Access keys sequentially instead of randomly.")
@@ -133,10 +133,10 @@ func invalidFlagError(flag string, value any, allowed string) error {
 	return fmt.Errorf("invalid --%s=%v: must be %s", flag, value, allowed)
 }
 
-// Validate checks all flag values. Flags that the scenario does not have are zero.
+// Validate checks all flag values. The settings of flags that the selected scenario does not accept are zero.
 func (c *Config) Validate() error {
 	rangeSize := c.KeysPerRange
-	if c.RangeWholePrefix { // --range-size is ignored
+	if c.RangeWholePrefix { // With --whole-prefix, --range-size is ignored and need not be valid.
 		rangeSize = 0
 	}
 	for _, v := range []struct {

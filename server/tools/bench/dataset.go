@@ -7,17 +7,18 @@ import (
 	"strconv"
 )
 
-// minValueSize is the size of the timestamp in a value, from which a watcher computes an event's latency.
+// minValueSize is the smallest allowed value size in bytes. A value must have space for the timestamp from
+// which a watcher computes an event's latency.
 const minValueSize = 8
 
-// distinctValueCount is the number of distinct values.
+// distinctValueCount is the number of different values that a dataset can generate.
 const distinctValueCount = 4096
 
 // dataset generates keys and values. It is immutable and safe for concurrent use.
 type dataset struct {
 	keyPrefix, keyZeroPadding []byte
 	valueSizeBytes            int
-	randomValueBytes          []byte // random bytes; every value is a slice of this block
+	randomValueBytes          []byte // Every generated value is a slice of these random bytes.
 }
 
 func newDataset(c *Config) *dataset {
@@ -33,7 +34,8 @@ func newDataset(c *Config) *dataset {
 
 func decimalDigitCount(n int) int { return len(strconv.Itoa(n)) }
 
-// appendKey appends key i to b. A key is the prefix followed by the zero-padded index, so keys sort in index order.
+// appendKey appends the key with index i to b. A key is the prefix followed by the zero-padded index, so keys
+// sort in index order.
 func (d *dataset) appendKey(b []byte, i int) []byte {
 	b = append(append(b, d.keyPrefix...), d.keyZeroPadding...)
 	for at := len(b) - 1; i > 0; at-- {
@@ -43,14 +45,16 @@ func (d *dataset) appendKey(b []byte, i int) []byte {
 	return b
 }
 
-// parseKeyIndex parses the index from a key.
+// parseKeyIndex is the inverse of appendKey: it returns the index that a key encodes, and whether the key is
+// valid.
 func (d *dataset) parseKeyIndex(key []byte) (int, bool) {
 	rest, ok := bytes.CutPrefix(key, d.keyPrefix)
 	i, err := strconv.Atoi(string(rest))
 	return i, ok && err == nil && i >= 0
 }
 
-// valueForWrite returns the value of the nth write to key i. The caller must not modify it.
+// valueForWrite returns the value for the nth write to the key with index i. The caller must not modify the
+// result.
 func (d *dataset) valueForWrite(i, n int) []byte {
 	at := (uint64(i)*0x9E3779B97F4A7C15 + uint64(n)*0xBF58476D1CE4E5B9) >> 52
 	return d.randomValueBytes[at : at+uint64(d.valueSizeBytes)]
@@ -67,7 +71,7 @@ func prefixRangeEnd(prefix []byte) []byte {
 			return end[:i+1]
 		}
 	}
-	return []byte{0} // no upper bound
+	return []byte{0} // In the etcd API, this range end means that there is no upper bound.
 }
 
 // verifyBytes returns an error if the bytes in a response differ from those that were written.

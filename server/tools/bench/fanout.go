@@ -27,7 +27,8 @@ const (
 	opKindPut
 )
 
-// watchFanOutScenario writes keys round-robin. Each key has one or more watchers.
+// watchFanOutScenario measures the latency from a write to its watch events. It writes keys round-robin, and
+// each key has one or more watchers.
 type watchFanOutScenario struct {
 	run       *benchmarkRun
 	watches   *watchStreamSet
@@ -78,7 +79,8 @@ func (f *watchFanOutScenario) onEvent(w *watcher, e *mvccpb.Event) error {
 
 func (f *watchFanOutScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
 	err := f.run.runLoop(ctx, f.run.newMeasuredLoop(f, rec), f.run.config.InFlightRequests)
-	if f.run.errorCounter.summaryError() != nil { // after a failed write, the expected number of events is unknown
+	if f.run.errorCounter.summaryError() != nil {
+		// A failed write may or may not cause events, so do not wait for them.
 		return nil, err
 	}
 	return nil, errors.Join(err, f.watches.waitForExpectedEvents(ctx, 0))

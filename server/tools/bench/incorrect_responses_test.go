@@ -292,7 +292,7 @@ func testWrongReplies(t *testing.T, selected func(scenario string) bool) {
 			t.Parallel()
 			var seen atomic.Int64
 			var planted atomic.Bool
-			var planting sync.Mutex // several streams get the same event at once
+			var planting sync.Mutex // A lock is needed because several streams get the same event at once.
 			proxy := startCorruptingProxy(t, startMember(t), func(m proto.Message) error {
 				planting.Lock()
 				defer planting.Unlock()

@@ -29,7 +29,8 @@ func interferenceScenarios() []Scenario {
 	}
 }
 
-// The kinds of writes that measureInterference records separately.
+// measureInterference records write latencies under these two operation kinds: with the background task
+// running, and without it.
 const (
 	opKindPutWithBackground = iota
 	opKindPutBaseline
@@ -37,8 +38,8 @@ const (
 
 var interferenceOpKindNames = []string{"put beside", "put alone"}
 
-// measureInterference first measures writes alone, and then while background runs. It stops background by
-// closing quit.
+// measureInterference measures write latency twice: first with no other load, and then while the function
+// background runs. It stops background by closing quit.
 func (r *benchmarkRun) measureInterference(ctx context.Context, rec *latencyRecorder, name string, background func(quit chan struct{}) error) ([]ScenarioMetric, error) {
 	half := func(kind int) error {
 		l := r.newMeasuredLoop(putWorkloadWithOpKind{putWorkload{r}, kind}, rec)
@@ -64,7 +65,7 @@ func (r *benchmarkRun) measureInterference(ctx context.Context, rec *latencyReco
 	}, err
 }
 
-// putWorkloadWithOpKind is the put workload, with its latencies recorded under the given kind.
+// putWorkloadWithOpKind is a putWorkload whose latencies are reported under the operation kind opKind.
 type putWorkloadWithOpKind struct {
 	putWorkload
 	opKind int
@@ -75,7 +76,8 @@ func (p putWorkloadWithOpKind) prepareNextRequest(s *worker) bool {
 	return p.putWorkload.prepareNextRequest(s)
 }
 
-// snapshotScenario streams snapshots continuously during the writes. It completes at least one.
+// snapshotScenario measures write latency while snapshots are downloaded continuously. It always completes at
+// least one snapshot.
 type snapshotScenario struct {
 	run                    *benchmarkRun
 	completedSnapshotCount int
@@ -124,7 +126,7 @@ func (n *snapshotScenario) readSnapshot(ctx context.Context) error {
 		return err
 	}
 	sum := sha256.New()
-	var last []byte // the last sha256.Size bytes received, which have not been hashed yet
+	var last []byte // last holds the trailing bytes, which are not hashed yet because they may be the checksum.
 	for {
 		var part pb.SnapshotResponse
 		if err := st.Receive(&part); errors.Is(err, io.EOF) {
@@ -145,7 +147,8 @@ func (n *snapshotScenario) readSnapshot(ctx context.Context) error {
 // watchLagScenario measures how a watcher that is far behind affects writes.
 type watchLagScenario struct {
 	run *benchmarkRun
-	// watchStartRev is the watcher's start revision, and catchUpRev is the last revision written before the measurement.
+	// watchStartRev is the revision at which the lagging watcher starts. The watcher has caught up when it
+	// reaches catchUpRev, the last revision written before the measurement.
 	watchStartRev, catchUpRev int64
 	completedReplayCount      int
 	replayedEventCount        int64
@@ -187,7 +190,8 @@ func (g *watchLagScenario) measure(ctx context.Context, rec *latencyRecorder) ([
 		ScenarioMetric{"whole replays", float64(g.completedReplayCount), ""}), err
 }
 
-// replayHistory repeatedly watches from watchStartRev until the watcher reaches catchUpRev. It stops when quit is closed.
+// replayHistory repeatedly watches from watchStartRev until the watcher reaches catchUpRev. It stops when quit
+// is closed.
 func (g *watchLagScenario) replayHistory(ctx context.Context, quit chan struct{}) error {
 	for {
 		w := newWatchStreamSet(g.run)
@@ -214,8 +218,8 @@ func (g *watchLagScenario) replayHistory(ctx context.Context, quit chan struct{}
 	}
 }
 
-// waitForCatchUp waits until the watcher has caught up or quit is closed, and reports whether to start
-// another round. It ignores quit in the first round, so that at least one replay completes.
+// waitForCatchUp waits until the lagging watcher has caught up or quit is closed, and reports whether to
+// replay the history again. It ignores quit during the first replay, so that at least one replay completes.
 func (g *watchLagScenario) waitForCatchUp(w *watchStreamSet, caughtUp, quit chan struct{}) bool {
 	if g.completedReplayCount == 0 {
 		quit = nil

@@ -24,7 +24,8 @@ func kubernetesScenarios() []Scenario {
 	}}
 }
 
-// The kinds of requests. The constants after them give their percentages; the remainder are updates.
+// These are the kinds of requests in the Kubernetes scenario. The ...OpPercent constants below give the share
+// of each kind; the remaining requests are updates.
 const (
 	opKindUpdate = iota
 	opKindCreate
@@ -41,12 +42,14 @@ const (
 	countKeysOpPercent    = 2
 )
 
-// kubernetesScenario updates and lists objects. In addition, each worker alternately creates and deletes a
-// key of its own, at the end of the key range.
+// kubernetesScenario simulates the load of Kubernetes API servers, which update, get, list and watch a fixed
+// set of objects. In addition, each worker alternately creates and deletes a temporary key of its own, which
+// sorts after those objects.
 type kubernetesScenario struct {
 	run         *benchmarkRun
 	objectCount int
-	// tempKeyModRevByWorker holds the mod revision of each worker's own key, or 0 while that key does not exist.
+	// tempKeyModRevByWorker holds the mod revision of the key that each worker alternately creates and
+	// deletes, or 0 while that key does not exist.
 	tempKeyModRevByWorker []int64
 	watches               *watchStreamSet
 }
@@ -72,7 +75,8 @@ func (k *kubernetesScenario) prepare(ctx context.Context, _ *latencyRecorder) er
 	}
 	everything := &pb.WatchCreateRequest{
 		Key: k.run.dataset.keyPrefix, RangeEnd: k.run.dataset.rangeEnd(), PrevKv: true,
-		StartRevision: slices.Max(k.run.modRevByKeyIndex) + 1, // a lagging member may not have applied all the initial writes yet
+		// Skip the preload writes, which a lagging member may still be applying.
+		StartRevision: slices.Max(k.run.modRevByKeyIndex) + 1,
 	}
 	for range kubernetesWatcherCount {
 		if err := k.watches.openStream(ctx, []*watcher{{request: everything}}); err != nil {
@@ -87,7 +91,8 @@ func (k *kubernetesScenario) close() { k.watches.close() }
 func (k *kubernetesScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
 	l := k.run.newMeasuredLoop(k, rec)
 	err := k.run.runLoop(ctx, l, k.run.config.InFlightRequests)
-	if k.run.errorCounter.summaryError() != nil { // after a failed write, the expected number of events is unknown
+	if k.run.errorCounter.summaryError() != nil {
+		// A failed write may or may not cause events, so do not wait for them.
 		return nil, err
 	}
 	err = errors.Join(err, k.watches.waitForExpectedEvents(ctx, 0))

@@ -44,13 +44,15 @@ func (r *benchmarkRun) pickKey(s *worker) {
 	s.keyBuf = r.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
 }
 
-// rpcMessages holds the request and response of one RPC method, which a worker reuses.
+// rpcMessages holds a request of type Q and a response of type A, which a worker reuses for each RPC to avoid
+// allocations.
 type rpcMessages[Q, A any] struct {
 	request Q
 	reply   A
 }
 
-// workerMessages returns the worker's reusable messages, allocating them on first use.
+// workerMessages returns the request and response messages that the worker reuses for its RPCs, allocating
+// them on first use.
 func workerMessages[Q, A any](s *worker) *rpcMessages[Q, A] {
 	if c, ok := s.workloadState.(*rpcMessages[Q, A]); ok {
 		return c
@@ -118,20 +120,20 @@ func (d deleteWorkload) checkResponse(s *worker) error {
 }
 
 const (
-	// preloadBatchKeys and preloadBatchBytes keep a transaction within the server's default limits of 128
-	// operations and the maximum request size.
+	// preloadBatchKeys and preloadBatchBytes limit each transaction that writes the initial keys, so that it
+	// stays within the server's default limits on operations (128) and request size.
 	preloadBatchKeys   = 100
 	preloadBatchBytes  = 512 << 10
 	preloadWorkerCount = 64
 )
 
-// preloadWorkload writes every key once, in batched transactions.
+// preloadWorkload writes every key once before the measurement, in batched transactions.
 type preloadWorkload struct {
 	run                  *benchmarkRun
 	keyCount, keysPerTxn int
 }
 
-// preloadKeys writes the first n keys.
+// preloadKeys writes the first n keys of the dataset before the measurement, and records their mod revisions.
 func (r *benchmarkRun) preloadKeys(ctx context.Context, n int) error {
 	if n == 0 {
 		return nil

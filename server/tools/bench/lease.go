@@ -39,7 +39,7 @@ func leaseScenarios() []Scenario {
 	}
 }
 
-// leaseGrantWorkload grants leases, and calls onGranted for each if it is not nil.
+// leaseGrantWorkload grants leases. If onGranted is not nil, it is called for each granted lease.
 type leaseGrantWorkload struct {
 	run            *benchmarkRun
 	nextTTLSeconds func() int64
@@ -77,7 +77,7 @@ func (r *benchmarkRun) grantAllLeases(ctx context.Context, g leaseGrantWorkload)
 type leaseKeepAliveScenario struct {
 	closedLoopScenario
 	leaseIDs       []int64
-	streamByWorker []rpcStream // indexed by worker; nil until the worker opens its stream
+	streamByWorker []rpcStream // Each element is nil until that worker opens its keep-alive stream.
 }
 
 func newLeaseKeepAliveScenario(r *benchmarkRun) *leaseKeepAliveScenario {
@@ -144,10 +144,11 @@ func (n *leaseKeepAliveScenario) checkResponse(s *worker) error {
 type leaseExpiryScenario struct {
 	run              *benchmarkRun
 	watches          *watchStreamSet
-	targetExpiryTime time.Time // start of the second in which the leases expire
+	targetExpiryTime time.Time // All leases should expire within one second after this time.
 	leaseIDs         []int64
-	// earliestExpiryTimes holds the earliest valid expiry time of each lease: its TTL after the grant request
-	// was sent. expectedExpiryTimes holds when it should have expired: its TTL after the response arrived.
+	// earliestExpiryTimes holds, for each lease, the time before which it must not expire: one TTL after the
+	// grant request was sent. expectedExpiryTimes holds the time from which its expiry counts as late: one
+	// TTL after the grant response arrived.
 	earliestExpiryTimes, expectedExpiryTimes []time.Time
 	deletedByKeyIndex                        []bool
 	firstDeletedAt, lastDeletedAt            time.Time
@@ -216,7 +217,7 @@ func (x *leaseExpiryScenario) measure(ctx context.Context, rec *latencyRecorder)
 	err := x.watches.waitForExpectedEvents(ctx, time.Until(x.targetExpiryTime)+time.Second)
 	writes.stopped.Store(true)
 	err = errors.Join(err, <-written)
-	x.watches.close() // until close returns, the reader goroutine owns firstDeletedAt and lastDeletedAt
+	x.watches.close() // Stop the watch goroutine before reading firstDeletedAt and lastDeletedAt, which it writes.
 	elapsed := x.lastDeletedAt.Sub(x.firstDeletedAt)
 	rec.closeInterval()
 	return []ScenarioMetric{

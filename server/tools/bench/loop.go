@@ -31,17 +31,17 @@ type worker struct {
 	id     int
 	rng    *rand.Rand
 
-	// workload.prepareNextRequest sets the following fields.
+	// The following fields describe the current request. The workload sets them in prepareNextRequest.
 	rpcMethod        string
 	request, reply   proto.Message
-	opKind           int // index into latencyRecorder.opKindNames
+	opKind           int // opKind is an index into latencyRecorder.opKindNames.
 	keyIndex         int
-	opSequenceNumber int64 // sequence number of the operation, in start order
+	opSequenceNumber int64 // Operations are numbered across all workers, in the order in which they start.
 	keyBuf           []byte
 	rangeEndBuf      []byte
-	workloadState    any // per-worker data owned by the workload
+	workloadState    any // workloadState holds any data that the workload keeps for this worker.
 
-	highestSeenRev   int64 // highest revision seen in a response
+	highestSeenRev   int64 // highestSeenRev is the highest revision in any response to this worker.
 	requestStartTime time.Time
 	latencyShard     *latencyShard
 }
@@ -52,18 +52,19 @@ type workloadLoop struct {
 	// runCustomOperation, if not nil, performs an operation that is not a single unary RPC, and blocks until
 	// it finishes.
 	runCustomOperation func(s *worker) error
-	recorder           *latencyRecorder // nil disables recording
+	recorder           *latencyRecorder // If recorder is nil, latencies are not recorded.
 	errorCounter       *errorCounter
-	maxOperations      int64         // maximum number of operations; 0 means unlimited
-	deadline           time.Time     // zero means no deadline
-	pacer              *requestPacer // nil means that workers send requests as fast as possible
+	maxOperations      int64         // The loop stops after this many operations; 0 means unlimited.
+	deadline           time.Time     // The zero time means that the loop has no deadline.
+	pacer              *requestPacer // If pacer is nil, workers send requests as fast as possible.
 
 	issuedOpCount, finishedOpCount atomic.Int64
 	stopped                        atomic.Bool
-	abortErr                       atomic.Pointer[error] // the error that aborted the loop
+	abortErr                       atomic.Pointer[error] // abortErr is the error that aborted the loop, if any.
 }
 
-// prepareNextRequest prepares the next request. It returns false if the loop is over.
+// prepareNextRequest prepares the worker's next request. It returns false if the workload was stopped, has
+// reached its deadline or operation limit, or has no more requests.
 func (s *worker) prepareNextRequest() bool {
 	l := s.loop
 	if l.stopped.Load() {
@@ -94,7 +95,8 @@ func (s *worker) finishRequest(err error) {
 	s.loop.finishedOpCount.Add(1)
 }
 
-// abortLoop stops the loop because the worker's connection accepts no more requests.
+// abortLoop stops all workers of this worker's loop with err. It is called when the worker's connection
+// accepts no more requests.
 func (s *worker) abortLoop(err error) {
 	s.loop.abortErr.CompareAndSwap(nil, &err)
 	s.loop.stopped.Store(true)
@@ -115,7 +117,7 @@ func (s *worker) checkHeaderRevision(h *pb.ResponseHeader, wrote bool) error {
 	return nil
 }
 
-// runLoop runs the loop on n workers and waits for it to finish.
+// runLoop runs l's workload on n concurrent workers and waits for them to finish.
 func (r *benchmarkRun) runLoop(ctx context.Context, l *workloadLoop, n int) error {
 	var workers sync.WaitGroup
 	workers.Add(n)
@@ -148,8 +150,8 @@ func (r *benchmarkRun) runLoop(ctx context.Context, l *workloadLoop, n int) erro
 	return ctx.Err()
 }
 
-// superviseLoop stops the loop when ctx is canceled. If no response arrives within the timeout, it also
-// closes all connections.
+// superviseLoop stops the workers of l when ctx is canceled, or when no response arrives within
+// ResponseTimeout. After a timeout it also closes all connections, which fails the pending requests.
 func (r *benchmarkRun) superviseLoop(ctx context.Context, l *workloadLoop, done chan struct{}) {
 	stalled := time.NewTicker(r.config.ResponseTimeout)
 	defer stalled.Stop()
@@ -181,7 +183,8 @@ type errorCounter struct {
 	countByMessage map[string]int64
 }
 
-// maxDistinctErrorMessages limits the number of distinct messages that are kept.
+// maxDistinctErrorMessages limits how many different error messages are counted separately. Further messages
+// are counted as "others".
 const maxDistinctErrorMessages = 100
 
 func (e *errorCounter) add(err error) {
@@ -197,7 +200,8 @@ func (e *errorCounter) add(err error) {
 	e.countByMessage[text]++
 }
 
-// summaryError summarizes the errors with the most frequent message. It returns nil if there were none.
+// summaryError returns an error that states how many operations failed and their most frequent error message,
+// or nil if none failed.
 func (e *errorCounter) summaryError() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()

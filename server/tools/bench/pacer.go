@@ -8,7 +8,8 @@ type requestPacer struct {
 	idleWorkerCh    chan idleWorker
 }
 
-// idleWorker is a worker that is waiting for the pacer, with the function that sends its next request.
+// idleWorker is a worker that is waiting for the rate limiter (requestPacer), together with the function that
+// sends its next request.
 type idleWorker struct {
 	worker          *worker
 	sendNextRequest func()
@@ -42,7 +43,7 @@ func (s *worker) waitAndPrepareRequest() bool {
 // server hides how long its clients wait.
 func (l *workloadLoop) runPacer(done chan struct{}) {
 	for due := time.Now(); ; due = due.Add(l.pacer.requestInterval) {
-		late := len(l.pacer.idleWorkerCh) == 0 // unless a worker becomes idle before the request is due
+		late := len(l.pacer.idleWorkerCh) == 0 // If no worker is idle now, the wait for one may delay the request.
 		select {
 		case t := <-l.pacer.idleWorkerCh:
 			if due.Before(l.deadline) && !l.stopped.Load() {

@@ -36,7 +36,8 @@ func (p *Report) WriteSVGPlot(out io.Writer) error {
 	return err
 }
 
-// plotPercentiles plots latency on a logarithmic axis against the percentile's number of nines.
+// plotPercentiles plots latency by percentile. Both axes are logarithmic, so 90%, 99% and 99.9% are evenly
+// spaced.
 func (p *Report) plotPercentiles(b *strings.Builder, top float64) {
 	low, high := math.Inf(1), 1.0
 	for _, at := range p.LatencyPercentiles {

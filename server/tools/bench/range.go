@@ -92,8 +92,9 @@ func (g rangeWorkload) checkResponse(s *worker) error {
 	return g.run.checkRangeResponse(s, reply, s.keyIndex, rows, g.keysPerRange)
 }
 
-// checkRangeResponse verifies a range response over preloaded keys. The response must contain rows keys starting at
-// index first, and its Count and More must match a range of total keys.
+// checkRangeResponse verifies a range response against the keys that were written before the measurement.
+// first is the index of the first expected key, rows is the expected number of returned keys, and total is
+// the number of keys in the whole range, which determines Count and More.
 func (r *benchmarkRun) checkRangeResponse(s *worker, reply *pb.RangeResponse, first, rows, total int) error {
 	switch {
 	case reply.Count != int64(total):

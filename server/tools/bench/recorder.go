@@ -33,8 +33,8 @@ type latencyRecorder struct {
 	completedIntervals           []IntervalStats
 }
 
-// latencyShard collects the latencies of a subset of the workers since the current interval began, to reduce lock
-// contention.
+// latencyShard collects the latencies of some of the workers during the current reporting interval. Workers
+// are spread over several shards to reduce lock contention.
 type latencyShard struct {
 	mu                sync.Mutex
 	histogramByOpKind []*hdrhistogram.Histogram
@@ -69,11 +69,13 @@ func (r *latencyRecorder) shardForWorker(i int) *latencyShard { return r.shards[
 
 func (s *latencyShard) recordLatency(kind int, d time.Duration) {
 	s.mu.Lock()
-	_ = s.histogramByOpKind[kind].RecordValue(int64(min(max(d, 0), maxLatency))) // cannot fail: the value is clamped to the histogram's range
+	// This cannot fail, because the value is clamped to the histogram's range.
+	_ = s.histogramByOpKind[kind].RecordValue(int64(min(max(d, 0), maxLatency)))
 	s.mu.Unlock()
 }
 
-// closeInterval closes the current interval of the time series, which covers all kinds of operations.
+// closeInterval ends the current reporting interval and starts the next one. It adds the interval's latencies
+// to the totals, and returns its statistics for all kinds of operations together.
 func (r *latencyRecorder) closeInterval() IntervalStats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -101,14 +103,16 @@ func (r *latencyRecorder) closeInterval() IntervalStats {
 	return last
 }
 
-// percentileMicros returns a latency percentile of one kind of operation, up to the last closed interval.
+// percentileMicros returns a latency percentile of one kind of operation. It covers only the latencies
+// recorded before the latest call to closeInterval.
 func (r *latencyRecorder) percentileMicros(kind int, percentile float64) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return nanosToMicros(r.totalHistogramByOpKind[kind].ValueAtQuantile(percentile))
 }
 
-// mergedHistogram returns the combined latencies of the operation kinds in [from, to), up to the last closed interval.
+// mergedHistogram returns the combined latencies of the operation kinds with indexes in [from, to). It covers
+// only the latencies recorded before the latest call to closeInterval.
 func (r *latencyRecorder) mergedHistogram(from, to int) *hdrhistogram.Histogram {
 	sum := newHistogram()
 	for _, h := range r.totalHistogramByOpKind[from:to] {

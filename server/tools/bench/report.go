@@ -26,10 +26,11 @@ type Report struct {
 	DurationSeconds         float64          `json:"seconds"`
 	ErrorCountByMessage     map[string]int64 `json:"errors,omitempty"`
 	TotalStats              OperationStats   `json:"total"`
-	// StatsByOpKind breaks TotalStats down if it covers several kinds of operations. It also lists the kinds
-	// that TotalStats excludes.
+	// StatsByOpKind has separate statistics for each kind of operation, including the kinds that TotalStats
+	// does not count. A kind is omitted if TotalStats consists of that kind alone.
 	StatsByOpKind []OperationStats `json:"kinds,omitempty"`
-	// ClientCPUMicrosPerOp is the load generator's own CPU time per operation in TotalStats.
+	// ClientCPUMicrosPerOp is the load generator's own CPU time, divided by the number of operations in
+	// TotalStats.
 	ClientCPUMicrosPerOp float64      `json:"clientCPUMicrosPerOperation"`
 	ServerUsage          *ServerUsage `json:"server,omitempty"`
 	// ScenarioMetrics holds the scenario-specific results.
@@ -56,8 +57,8 @@ type OperationStats struct {
 type ServerUsage struct {
 	CPUMicrosPerOp float64 `json:"cpuMicrosPerOperation"`
 	CPUSeconds     float64 `json:"cpuSeconds"`
-	RSSBytes       int64   `json:"rssBytes"`     // at the end of the run
-	RSSPeakBytes   int64   `json:"rssPeakBytes"` // since the process started
+	RSSBytes       int64   `json:"rssBytes"`     // RSSBytes is the resident memory at the end of the run.
+	RSSPeakBytes   int64   `json:"rssPeakBytes"` // RSSPeakBytes is the peak since the server started.
 	// WrittenBytes is the kernel's count of dirtied page cache bytes. It can be many times the amount that
 	// reaches the disk.
 	WrittenBytes int64 `json:"writtenBytes"`
@@ -79,14 +80,15 @@ type PercentileLatency struct {
 
 // IntervalStats holds the results of about one second of the run, for all kinds of operations together.
 type IntervalStats struct {
-	ElapsedSeconds float64 `json:"at"` // seconds since the start of the run
+	ElapsedSeconds float64 `json:"at"` // ElapsedSeconds is the time from the start of the run to the interval's end.
 	OperationCount int64   `json:"operations"`
 	OpsPerSecond   float64 `json:"perSecond"`
 	P50Micros      float64 `json:"p50Micros"`
 	P99Micros      float64 `json:"p99Micros"`
 }
 
-// plottedPercentiles are the points of the latency plot, which are denser in the tail.
+// plottedPercentiles lists the percentiles that the latency plot shows. They are spaced more closely near
+// 100, to show the tail latency.
 var plottedPercentiles = []float64{0, 5, 10, 20, 30, 40, 50, 60, 70, 75, 80, 85, 90, 92.5, 95, 97, 98, 99, 99.5, 99.9, 99.95, 99.99, 99.999, 100}
 
 func (r *benchmarkRun) buildReport(name string, rec *latencyRecorder, totalKinds int, before, after resourceUsage) *Report {
@@ -138,7 +140,7 @@ func (p *Report) PrintTable(out io.Writer) error {
 		fmt.Fprintf(w, "%s\t%d\t%.0f\t%s\t%s\t%s\t%s\t%s\t%s\t\n", k.Name, k.OperationCount, k.OpsPerSecond,
 			formatMicros(k.MeanMicros), formatMicros(k.P50Micros), formatMicros(k.P90Micros), formatMicros(k.P99Micros), formatMicros(k.P999Micros), formatMicros(k.MaxMicros))
 	}
-	if err := w.Flush(); err != nil { // also reports earlier write errors
+	if err := w.Flush(); err != nil { // Flush also reports the errors of the earlier writes.
 		return err
 	}
 	fmt.Fprintln(out)

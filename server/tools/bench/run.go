@@ -30,8 +30,8 @@ func (s *Scenario) AddFlags(c *Config, fs *pflag.FlagSet) {
 
 // scenarioRunner is the state of a Scenario during one run.
 type scenarioRunner interface {
-	// operationKinds returns the names of the kinds of operations. The first totalKinds of them make up the report's
-	// total.
+	// operationKinds returns the names of the kinds of operations that the scenario measures, such as "put"
+	// and "get". Only the first totalKinds of them count toward Report.TotalStats.
 	operationKinds() (names []string, totalKinds int)
 	prepare(ctx context.Context, rec *latencyRecorder) error
 	// close stops anything that prepare and measure left running.
@@ -51,12 +51,12 @@ type benchmarkRun struct {
 	config        *Config
 	dataset       *dataset
 	errorCounter  errorCounter
-	workerClients []rpcClient // the workers' connections
+	workerClients []rpcClient // workerClients holds the connections that the workers share.
 	// modRevByKeyIndex holds the mod revision of each preloaded key. Each element is accessed by only one worker.
 	modRevByKeyIndex []int64
 
 	mu         sync.Mutex
-	allClients []rpcClient // all connections, including those of watch streams
+	allClients []rpcClient // allClients holds all open connections, including those of watch streams.
 }
 
 // Run runs a scenario. Once the measurement has started, it returns a report even if it also returns an
@@ -127,12 +127,12 @@ func (r *benchmarkRun) close() {
 	r.allClients = nil
 	r.mu.Unlock()
 	for _, c := range list {
-		_ = c.Close() // its RPCs have already returned any errors
+		_ = c.Close() // The RPCs on this connection have already reported any errors.
 	}
 }
 
-// startProgressTicker closes an interval and prints it once per second. The returned function stops the ticker and
-// closes the last interval.
+// startProgressTicker ends the recorder's reporting interval once per second and prints that interval's
+// statistics. The returned function stops the ticker and ends the last interval.
 func (r *benchmarkRun) startProgressTicker(rec *latencyRecorder) (stop func()) {
 	quit := make(chan struct{})
 	var end sync.WaitGroup
@@ -163,9 +163,9 @@ type closedLoopScenario struct {
 	run                    *benchmarkRun
 	workload               workload
 	opKindNames            []string
-	preloadKeyCount        int // number of keys to write before the measurement
+	preloadKeyCount        int // This many keys are written before the measurement starts.
 	maxOperations          int64
-	keysExclusivePerWorker bool // each worker has keys that no other worker writes
+	keysExclusivePerWorker bool // If true, each worker has keys that no other worker writes.
 	runCustomOperation     func(*worker) error
 }
 
@@ -191,7 +191,8 @@ func (s *closedLoopScenario) measure(ctx context.Context, rec *latencyRecorder) 
 	return nil, s.run.runLoop(ctx, l, s.run.config.InFlightRequests)
 }
 
-// newMeasuredLoop returns a loop that records latencies and stops after --duration or --count.
+// newMeasuredLoop returns a workloadLoop that records latencies in rec and stops at the limit set by
+// --duration or --count.
 func (r *benchmarkRun) newMeasuredLoop(load workload, rec *latencyRecorder) *workloadLoop {
 	l := &workloadLoop{workload: load, recorder: rec, errorCounter: &r.errorCounter, maxOperations: r.config.OperationCount, deadline: time.Now().Add(r.config.Duration)}
 	if r.config.RequestsPerSecond > 0 {

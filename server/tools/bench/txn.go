@@ -25,11 +25,12 @@ func txnScenarios() []Scenario {
 	}
 }
 
-// pickExclusiveKey chooses one of the first n keys that only this worker writes. n must be at least the
-// number of workers.
+// pickExclusiveKey chooses a random key with an index below n from those that only this worker writes. n must
+// be at least the number of workers.
 func (r *benchmarkRun) pickExclusiveKey(s *worker, n int) {
 	workers := r.config.InFlightRequests
-	own := (n - s.id + workers - 1) / workers // number of keys with key % workers == id
+	// This worker owns the keys whose index % workers == s.id; own counts them.
+	own := (n - s.id + workers - 1) / workers
 	s.keyIndex = s.id + workers*s.rng.IntN(own)
 	s.keyBuf = r.dataset.appendKey(s.keyBuf[:0], s.keyIndex)
 }

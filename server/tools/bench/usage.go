@@ -5,15 +5,15 @@ import "time"
 // resourceUsage holds the resources that processes have used so far.
 type resourceUsage struct {
 	sampledAt     time.Time
-	clientCPUTime time.Duration // CPU time of this process
-	serverUsage   processUsage  // sum over all server processes
+	clientCPUTime time.Duration // clientCPUTime is the CPU time of the load generator itself.
+	serverUsage   processUsage  // serverUsage is the sum over all server processes.
 }
 
 // processUsage holds the resources that a server process has used.
 type processUsage struct {
 	cpuTime                time.Duration
-	rssBytes, rssPeakBytes int64 // bytes
-	writtenBytes           int64 // bytes written to storage
+	rssBytes, rssPeakBytes int64 // These are the current and the peak resident memory.
+	writtenBytes           int64 // writtenBytes is write_bytes from /proc/PID/io.
 }
 
 func readResourceUsage(pids []int) (u resourceUsage, err error) {

@@ -24,8 +24,8 @@ type watchStreamSet struct {
 
 	mu                                     sync.Mutex
 	receivedEventCount, expectedEventCount int64
-	eventReceivedCh                        chan struct{} // signaled when receivedEventCount increases
-	failedCh                               chan struct{} // closed when failureErr is set
+	eventReceivedCh                        chan struct{} // This channel is signaled when receivedEventCount increases.
+	failedCh                               chan struct{} // This channel is closed when failureErr is set.
 	failureErr                             error
 }
 
@@ -34,9 +34,9 @@ type watcher struct {
 	request      *pb.WatchCreateRequest
 	keyIndex     int
 	latencyShard *latencyShard
-	lastEventRev int64 // revision of the most recent event
-	// expectsEveryRevision is set if the watcher must see every revision: it covers all written keys, and each
-	// revision changes one key.
+	lastEventRev int64 // lastEventRev is the revision of the last event that this watcher received.
+	// expectsEveryRevision is true if this watcher must receive exactly one event per revision, because it
+	// watches all written keys and each revision changes one key.
 	expectsEveryRevision bool
 }
 
@@ -154,8 +154,8 @@ func (w *watchStreamSet) addExpectedEvents(n int) {
 	w.mu.Unlock()
 }
 
-// waitForExpectedEvents blocks until all expected events have arrived, or until none arrives within the timeout. The first
-// event may take initialDelay longer.
+// waitForExpectedEvents blocks until all expected events have arrived, or until none arrives within the timeout.
+// The first event may take initialDelay longer.
 func (w *watchStreamSet) waitForExpectedEvents(ctx context.Context, initialDelay time.Duration) error {
 	timeout := time.NewTimer(initialDelay + w.run.config.ResponseTimeout)
 	defer timeout.Stop()
@@ -165,7 +165,7 @@ func (w *watchStreamSet) waitForExpectedEvents(ctx context.Context, initialDelay
 		w.mu.Unlock()
 		switch {
 		case failure != nil:
-			return nil // fail has already counted the error
+			return nil // The fail method has already added this error to the run's error count.
 		case got > want:
 			return newBadResponseError("received %d events, expected %d", got, want)
 		case got == want:
@@ -190,11 +190,12 @@ func (w *watchStreamSet) close() {
 	}
 	w.readerWaitGroup.Wait()
 	for _, c := range w.clients {
-		_ = c.Close() // its stream has already returned any errors
+		_ = c.Close() // The watch stream on this connection has already reported any errors.
 	}
 }
 
-// timestampedValue returns a value for key i that starts with a timestamp. It reuses b.
+// timestampedValue returns a value for the key with index i whose first bytes encode age, the time since the
+// scenario started. It reuses b's memory.
 func (d *dataset) timestampedValue(b []byte, i int, age time.Duration) []byte {
 	b = append(b[:0], d.valueForWrite(i, 0)...)
 	binary.BigEndian.PutUint64(b, uint64(age))

@@ -1,6 +1,6 @@
 // Package check implements `metastore check`, which verifies the data directory of a stopped member. It opens
-// the storage with the same code as member startup, but through an overlay, so the directory is never
-// modified.
+// the storage with the same code as member startup, but through an overlay file system that keeps all writes
+// out of the directory.
 package check
 
 import (
@@ -32,8 +32,8 @@ type Options struct {
 	// HashRevision is the revision to hash; 0 means the latest. Hashes of two members are comparable only for the
 	// same revision and the same compact revision.
 	HashRevision int64
-	// OnStateVerified, if not nil, is called with the first group's state machine after all checks have
-	// passed.
+	// OnStateVerified, if not nil, is called with the state machine of the first Raft group after all checks
+	// have passed.
 	OnStateVerified func(*state.Machine) error
 }
 
@@ -50,7 +50,7 @@ type Report struct {
 	MemberCount  int  `json:"members"`
 
 	Log
-	// WALSegmentCount is the number of WAL segment files, which all groups share.
+	// WALSegmentCount is the number of segment files in the WAL, which all Raft groups share.
 	WALSegmentCount int `json:"segments"`
 
 	Content
@@ -68,8 +68,8 @@ func (r *Report) addNote(format string, args ...any) {
 }
 
 // Run verifies the data directory of a stopped member without modifying it. It runs the startup recovery
-// code, and then reads all remaining blocks and rows. Its errors carry the exit code with which startup would
-// fail.
+// code, and then also reads all the data that startup does not read. Its errors carry the exit code with
+// which startup would fail.
 func Run(o Options) (*Report, error) {
 	k, err := newDataDirChecker(o.DataDir)
 	if err != nil {
@@ -85,7 +85,7 @@ func Run(o Options) (*Report, error) {
 // recovery and the effects of replayed entries stay in memory or in the scratch directory.
 type dataDirChecker struct {
 	config     *config.Config
-	storage    *storage.Storage // nil until the data directory is open
+	storage    *storage.Storage // storage is nil until the data directory has been opened.
 	scratchDir string
 	report     *Report
 }
@@ -207,7 +207,7 @@ func (k *dataDirChecker) openStateMachine(engines *replica.Engines, o state.Opti
 	if err != nil || checkpoint == nil {
 		return m, err
 	}
-	defer func() { _ = checkpoint.Close() }() // opened read-only
+	defer func() { _ = checkpoint.Close() }() // The file is only read, so a close error does not matter.
 	dir := k.storage.DataDir.EnginePath(o.Group)
 	switch err := m.VerifyCheckpoint(checkpoint); {
 	case errors.Is(err, mvcc.ErrCheckpointMismatch):
@@ -238,8 +238,8 @@ type Log struct {
 	AppliedTerm  uint64 `json:"appliedTerm"`
 }
 
-// replayCommittedEntries applies the entries that startup would apply without contacting other members: those known to be
-// committed, or the whole log if the member is the only voter.
+// replayCommittedEntries applies the entries that startup would apply without contacting other members: those
+// known to be committed, or the whole log if the member is the only voter.
 func (k *dataDirChecker) replayCommittedEntries(m *state.Machine) (r Log, err error) {
 	log := replica.GroupLog(k.storage.WAL, m.Group())
 	if err := replica.CheckLog(log); err != nil {
@@ -256,7 +256,9 @@ func (k *dataDirChecker) replayCommittedEntries(m *state.Machine) (r Log, err er
 	return r, err
 }
 
-// readFirstGroupRows reads every row of the first group that a client could request.
+// readFirstGroupRows reads all keys and revisions of the keyspaces in the first Raft group, to verify that
+// they are readable, and adds the results to the report. rev is the revision at which the default keyspace is
+// hashed.
 func (k *dataDirChecker) readFirstGroupRows(rev int64) (err error) {
 	m, r := k.storage.FirstGroupStateMachine(), k.report
 	r.MemberCount = len(m.Members())
@@ -274,8 +276,9 @@ func (k *dataDirChecker) readFirstGroupRows(rev int64) (err error) {
 	return err
 }
 
-// rewriteScratchPaths rewrites the paths in err so that they refer to the data directory. RocksDB reports the
-// paths of the links in the scratch directory.
+// rewriteScratchPaths replaces the scratch directory with the data directory in the text of err. RocksDB
+// opens the data files through links in the scratch directory, so its errors name temporary paths that mean
+// nothing to the user.
 func (k *dataDirChecker) rewriteScratchPaths(err error) error {
 	var coded *exit.Error
 	text := strings.ReplaceAll(err.Error(), k.scratchDir, k.config.DataDir)

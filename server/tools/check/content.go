@@ -38,12 +38,13 @@ type KeyspaceReport struct {
 	Content
 }
 
-// checkKeyspaces reads the rows of all keyspaces in m's group, except the default one. firstGroup is the
-// state machine of the first group.
+// checkKeyspaces reads the data of all keyspaces in m's Raft group, except the default keyspace, and returns
+// a report for each. firstGroup is the state machine of the first Raft group, which records the deleted
+// keyspaces.
 func checkKeyspaces(firstGroup, m *state.Machine) (all []KeyspaceReport, err error) {
 	for _, k := range m.Keyspaces() {
 		if i := k.Info(); i.Group != 0 || i.ReplacesID != 0 || firstGroup.IsPermanentlyDeleted(i.ID) || firstGroup.SoftDeletedKeyspaceByID(i.ID) != nil {
-			continue // the rows are in another group, or are left over from a keyspace move
+			continue // The keyspace is stored in another Raft group, or this copy is left over from a move.
 		}
 		c := KeyspaceReport{Name: k.Info().Name, ID: uint32(k.ID()), ImportInProgress: !k.IsServable()}
 		if m.Group() != state.FirstGroup {
@@ -56,7 +57,8 @@ func checkKeyspaces(firstGroup, m *state.Machine) (all []KeyspaceReport, err err
 		}
 		all = append(all, c)
 	}
-	for _, k := range m.SoftDeletedKeyspaces() { // soft-deleted keyspaces are not reported, but they can still be undeleted
+	// These are not reported, but are checked because they can be undeleted.
+	for _, k := range m.SoftDeletedKeyspaces() {
 		if !k.HasKeyStore() {
 			continue
 		}
@@ -67,8 +69,8 @@ func checkKeyspaces(firstGroup, m *state.Machine) (all []KeyspaceReport, err err
 	return all, nil
 }
 
-// ReadKeyspaceContent reads every row that a client of the keyspace could request. rev is the revision to hash; 0
-// means the latest.
+// ReadKeyspaceContent reads all keys and uncompacted revisions of a keyspace, to verify that they are
+// readable, and returns a summary. rev is the revision to hash; 0 means the latest.
 func ReadKeyspaceContent(k *state.Keyspace, rev int64) (c Content, err error) {
 	kv, users := k.KV(), k.Auth()
 	c.Revision, c.CompactRevision, c.LeaseCount = kv.Rev(), kv.CompactRev(), k.Leases().Len()

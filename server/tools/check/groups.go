@@ -15,7 +15,8 @@ type RaftGroupReport struct {
 	Log
 }
 
-// checkGroups checks all groups except the first. It continues after a corrupt group and joins the errors.
+// checkGroups checks all Raft groups except the first. It continues after a corrupt group and returns the
+// errors of all groups.
 func (k *dataDirChecker) checkGroups() error {
 	var errs []error
 	for _, i := range k.storage.FirstGroupStateMachine().AdditionalGroups() {

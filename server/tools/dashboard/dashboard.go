@@ -111,7 +111,7 @@ func (d *Dashboard) servePage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	_, _ = w.Write(text) // the browser may have disconnected
+	_, _ = w.Write(text) // A write error only means that the browser has disconnected.
 }
 
 func (d *Dashboard) currentPage(ctx context.Context) ([]byte, error) {
@@ -124,7 +124,8 @@ func (d *Dashboard) currentPage(ctx context.Context) ([]byte, error) {
 	if time.Now().Before(d.cachedPageExpiresAt) {
 		return d.cachedPage, nil
 	}
-	now := d.poller.poll(context.WithoutCancel(ctx)) // the result is shared, so finish even if this browser disconnects
+	// Finish even if this browser disconnects: others share the result.
+	now := d.poller.poll(context.WithoutCancel(ctx))
 	var text bytes.Buffer
 	if err := pageTemplate.Execute(&text, buildPageView(now, d.lastPoll)); err != nil {
 		return nil, err

@@ -56,7 +56,8 @@ var errNoLeader = errors.New("the member is running but has no leader, so authen
 
 // clusterPoller polls the members. It is not safe for concurrent use.
 type clusterPoller struct {
-	// client authenticates if a user is configured. seedEndpoints are the endpoints that it was created with.
+	// client is the etcd client, which authenticates if a user is configured. seedEndpoints are the endpoints
+	// that the user configured, from which the other members are discovered.
 	client        *clientv3.Client
 	seedEndpoints []string
 	httpClient    *http.Client
@@ -65,11 +66,11 @@ type clusterPoller struct {
 	// connByURL holds the connections of the last poll, by URL.
 	connByURL        map[string]*grpc.ClientConn
 	lastKnownMembers []*pb.Member
-	// clusterID is the cluster ID that the seed endpoints last reported.
+	// clusterID is the cluster ID that the configured endpoints last reported.
 	clusterID uint64
 }
 
-// poll queries the seed endpoints, and then the remaining members at their advertised client URLs.
+// poll queries the configured endpoints, and then the remaining members at their advertised client URLs.
 func (s *clusterPoller) poll(ctx context.Context) *pollResult {
 	v := &pollResult{polledAt: time.Now(), statusByMemberID: map[uint64]*memberStatus{}, errorByURL: map[string]error{}}
 	queried := slices.Clone(s.seedEndpoints)
@@ -85,7 +86,8 @@ func (s *clusterPoller) poll(ctx context.Context) *pollResult {
 		}
 	}
 	for _, a := range s.queryAllMembers(ctx, others, v.errorByURL) {
-		if a.Header.ClusterId == s.clusterID { // an advertised URL such as localhost may reach a different cluster from this machine
+		if a.Header.ClusterId == s.clusterID {
+			// Seen from here, an advertised URL such as localhost may be another cluster.
 			v.statusByMemberID[a.Header.MemberId] = a
 		}
 	}
@@ -100,7 +102,7 @@ func (s *clusterPoller) poll(ctx context.Context) *pollResult {
 }
 
 // updateClientEndpoints adds every member that responded to the client's endpoints, so that the client can
-// renew its token even if the seed endpoints go down.
+// renew its auth token even if the configured endpoints go down.
 func (s *clusterPoller) updateClientEndpoints(v *pollResult) {
 	known := s.client.Endpoints()
 	urls := slices.Clone(s.seedEndpoints)
@@ -121,7 +123,7 @@ func (s *clusterPoller) queryAllMembers(ctx context.Context, urls []string, fail
 	statuses, errs := make([]*memberStatus, len(urls)), make([]error, len(urls))
 	var wg sync.WaitGroup
 	for i, url := range urls {
-		if s.urlScheme == "https" && strings.HasPrefix(url, "http://") { // the user's token would be sent in plaintext
+		if s.urlScheme == "https" && strings.HasPrefix(url, "http://") { // Never send the auth token in plaintext.
 			errs[i] = errors.New("the endpoint does not use TLS: " + url)
 			continue
 		}
@@ -139,7 +141,7 @@ func (s *clusterPoller) queryAllMembers(ctx context.Context, urls []string, fail
 	for i, err := range errs {
 		if err != nil {
 			failures[urls[i]] = err
-			s.closeConn(urls[i]) // the connection may be half-open
+			s.closeConn(urls[i]) // Reconnect on the next poll, because this connection may be half-open.
 		}
 	}
 	return slices.DeleteFunc(statuses, func(a *memberStatus) bool { return a == nil })
@@ -238,7 +240,7 @@ func (s *clusterPoller) closeConnsExcept(urls []string) {
 
 func (s *clusterPoller) closeConn(url string) {
 	if conn := s.connByURL[url]; conn != nil {
-		_ = conn.Close() // a close error is not actionable
+		_ = conn.Close() // Nothing can be done about a close error.
 		delete(s.connByURL, url)
 	}
 }

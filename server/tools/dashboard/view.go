@@ -16,13 +16,14 @@ import (
 const (
 	// unknownValuePlaceholder is displayed in place of an unavailable value.
 	unknownValuePlaceholder = "–"
-	// maxPollAgeForRate is the maximum age of the previous poll for computing a rate.
+	// maxPollAgeForRate is how old the previous poll may be for request rates to be computed from it. If it
+	// is older, the page shows no rates.
 	maxPollAgeForRate = time.Minute
 	// quotaWarningPercent is the quota usage at which the page shows a warning.
 	quotaWarningPercent = 80
 )
 
-// healthSeverity is the severity of the summary. Its values are CSS class names.
+// healthSeverity classifies the cluster's health in the page's summary line. Its values are CSS class names.
 type healthSeverity string
 
 const (
@@ -74,7 +75,8 @@ func newQuotaUsage(sizeBytes, quotaBytes int64) quotaUsage {
 
 func formatSize(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
 
-// pageViewBuilder builds a view. It computes rates from the difference between two polls.
+// pageViewBuilder builds the data for the page template. It computes rates from the difference between two
+// polls.
 type pageViewBuilder struct{ currentPoll, previousPoll *pollResult }
 
 func buildPageView(now, before *pollResult) pageView {
@@ -238,7 +240,7 @@ func (w pageViewBuilder) buildGroupRows() (rows []groupRow) {
 	}
 	for _, g := range w.currentPoll.groups {
 		row := groupRow{ID: fmt.Sprint(g.Id), Leader: "none", Keyspaces: humanize.Comma(g.Keyspaces), Size: formatSize(g.SizeBytes), Entries: unknownValuePlaceholder}
-		if g.Id == 1 { // the count excludes the default keyspace
+		if g.Id == 1 { // Group 1 also holds the default keyspace, which the server does not count.
 			row.Keyspaces = humanize.Comma(g.Keyspaces + 1)
 		}
 		if g.Leader != 0 {

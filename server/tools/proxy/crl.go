@@ -27,6 +27,6 @@ func (l crlListener) Accept() (net.Conn, error) {
 			return conn, nil
 		}
 		l.lg.Warn("rejected connection", zap.Stringer("remote-addr", conn.RemoteAddr()), zap.Error(err))
-		_ = conn.Close() // nothing has been written to the connection
+		_ = conn.Close() // Nothing has been written to the connection, so a close error does not matter.
 	}
 }

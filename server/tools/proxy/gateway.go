@@ -17,7 +17,7 @@ import (
 type TCPGateway struct {
 	ListenAddr string
 	Discovery  SRVDiscovery
-	// Endpoints are used if discovery finds none.
+	// Endpoints lists the members to forward to if DNS discovery is disabled or finds none.
 	Endpoints []string
 	// RetryDelay is how long to wait before retrying a member that was unreachable.
 	RetryDelay time.Duration
@@ -48,7 +48,7 @@ func (g TCPGateway) Run(ctx context.Context, lg *zap.Logger) error {
 	case err := <-done:
 		return fmt.Errorf("gateway: %w", err)
 	case <-ctx.Done():
-		p.Stop() // open connections close when the process exits
+		p.Stop() // Connections that are still open are closed when the process exits.
 		lg.Debug("gateway stopped", zap.Error(<-done))
 		return nil
 	}

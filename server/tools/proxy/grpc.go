@@ -27,20 +27,20 @@ import (
 // GRPCProxy is a proxy that serves the etcd API and forwards requests to members.
 type GRPCProxy struct {
 	ListenAddr  string
-	MetricsAddr string // a URL; empty disables the metrics listener
+	MetricsAddr string // MetricsAddr is the URL on which metrics are served; empty disables that listener.
 	// OnServing, if not nil, is called once the listener accepts connections.
 	OnServing func()
 	Discovery SRVDiscovery
-	// Endpoints are used if discovery finds none.
+	// Endpoints lists the members to forward to if DNS discovery is disabled or finds none.
 	Endpoints        []string
-	AutoSyncInterval time.Duration // 0 disables endpoint synchronization
-	// Settings for connections to the members.
+	AutoSyncInterval time.Duration // This is how often the member endpoints are refreshed; 0 disables refreshing.
+	// These settings apply to the proxy's connections to the members.
 	DialKeepAliveTime, DialKeepAliveTimeout     time.Duration
 	PermitWithoutStream                         bool
 	MaxSendBytes, MaxRecvBytes                  int
 	ClientCertFile, ClientKeyFile, MemberCAFile string
 	InsecureSkipTLSVerify                       bool
-	// Settings for connections from clients.
+	// These settings apply to the connections that clients open to the proxy.
 	KeepAliveMinTime, KeepAliveInterval, KeepAliveTimeout time.Duration
 	MaxConcurrentStreams                                  uint32
 	ListenTLS                                             transport.TLSInfo
@@ -48,9 +48,10 @@ type GRPCProxy struct {
 	ListenTLSMinVersion, ListenTLSMaxVersion              string
 	AutoTLS                                               bool
 	SelfSignedCertYears                                   uint
-	AutoTLSCertDir                                        string // directory for the certificate that AutoTLS generates
-	// AdvertiseClientURL is the URL of this proxy. Each proxy registers its URL under the key prefix
-	// ResolverPrefix, with a lease of ResolverTTL seconds.
+	// AutoTLS stores its generated certificate in this directory.
+	AutoTLSCertDir string
+	// AdvertiseClientURL is the URL of this proxy. So that clients can discover the proxies, each one
+	// registers its URL under the key prefix ResolverPrefix, with a lease of ResolverTTLSeconds.
 	AdvertiseClientURL, ResolverPrefix string
 	ResolverTTLSeconds                 int
 
@@ -61,7 +62,8 @@ type GRPCProxy struct {
 	SerializableOrdering, LogRequests bool
 	EnablePprof                       bool
 
-	// checkCRL is set by listenTLS. It is nil if no CRL is configured.
+	// checkCRL rejects connections whose client certificate is revoked. buildListenTLSInfo sets it, and it is
+	// nil if no certificate revocation list is configured.
 	checkCRL func(tls.ConnectionState) error
 }
 
@@ -112,13 +114,13 @@ func (p *GRPCProxy) Run(ctx context.Context, lg *zap.Logger) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = l.Close() }() // the server may already have closed it
+	defer func() { _ = l.Close() }() // The server may already have closed the listener.
 	client, err := p.newMemberClient(lg)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = client.Close() }() // a close error does not matter during shutdown
-	// etcd's grpcproxy package also registers its metrics in the default registry.
+	defer func() { _ = client.Close() }() // A close error does not matter during shutdown.
+	// Use the default Prometheus registry, because etcd's grpcproxy package registers its own metrics there.
 	metrics := grpcprom.NewServerMetrics()
 	if err := prometheus.DefaultRegisterer.Register(metrics); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
@@ -136,7 +138,7 @@ func (p *GRPCProxy) Run(ctx context.Context, lg *zap.Logger) error {
 func (p *GRPCProxy) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listenTLS *transport.TLSInfo, client *clientv3.Client, server *grpc.Server) error {
 	failed := make(chan error, 4)
 	m := cmux.New(l)
-	m.SetReadTimeout(firstByteTimeout) // shutdown waits for clients that have not sent anything yet
+	m.SetReadTimeout(firstByteTimeout) // Without a timeout, a client that sends nothing would block shutdown.
 	grpcListener := m.Match(cmux.HTTP2())
 	httpListener := m.Match(cmux.Any())
 	var running sync.WaitGroup
@@ -152,7 +154,7 @@ func (p *GRPCProxy) serve(ctx context.Context, lg *zap.Logger, l net.Listener, l
 		return err
 	}
 	if self != nil {
-		defer func() { _ = self.Close() }() // a close error does not matter during shutdown
+		defer func() { _ = self.Close() }() // A close error does not matter during shutdown.
 	}
 	members, err := p.newMetricsHTTPClient()
 	if err != nil {
@@ -160,7 +162,7 @@ func (p *GRPCProxy) serve(ctx context.Context, lg *zap.Logger, l net.Listener, l
 	}
 	h := &httpHandlers{lg: lg, memberClient: client, proxyHealthClient: self, metricsClient: members}
 	httpServer := &http.Server{Handler: h.newClientMux(p.EnablePprof), ReadHeaderTimeout: readHeaderTimeout}
-	defer func() { _ = httpServer.Close() }() // aborts in-flight requests
+	defer func() { _ = httpServer.Close() }() // Close aborts the requests that are still in flight.
 	run(func() error { return httpServer.Serve(httpListener) })
 	if p.MetricsAddr != "" {
 		ml, err := p.listenForMetrics(listenTLS)
@@ -169,7 +171,7 @@ func (p *GRPCProxy) serve(ctx context.Context, lg *zap.Logger, l net.Listener, l
 		}
 		lg.Info("gRPC proxy listening for metrics", zap.String("address", p.MetricsAddr))
 		metrics := &http.Server{Handler: h.newHealthAndMetricsMux(), ReadHeaderTimeout: readHeaderTimeout}
-		defer func() { _ = metrics.Close() }() // aborts in-flight requests
+		defer func() { _ = metrics.Close() }() // Close aborts the requests that are still in flight.
 		run(func() error { return metrics.Serve(crlListener{ml, p.checkCRL, lg}) })
 	}
 	lg.Info("started gRPC proxy", zap.String("address", p.ListenAddr))
@@ -210,7 +212,7 @@ func (p *GRPCProxy) buildListenTLSInfo(lg *zap.Logger) (*transport.TLSInfo, erro
 	if p.checkCRL, err = crl.NewVerifier(t.CRLFile); err != nil {
 		return nil, fmt.Errorf("--client-crl-file=%s: %w", t.CRLFile, err)
 	}
-	t.CRLFile = "" // crlListener checks the CRL instead
+	t.CRLFile = "" // Disable etcd's own CRL check, because crlListener performs it.
 	return &t, nil
 }
 

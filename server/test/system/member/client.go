@@ -90,6 +90,6 @@ func Eventually(t *testing.T, timeout time.Duration, check func() error) {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out after %s: %v", timeout, err)
 		}
-		time.Sleep(20 * time.Millisecond) // poll interval
+		time.Sleep(20 * time.Millisecond)
 	}
 }

@@ -21,7 +21,7 @@ func CheckHashes(t *testing.T, members []*Member) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if rev == 0 { // The other members are at this revision, or past it if a late write was applied.
+		if rev == 0 { // Use the first member's revision: the members that are read later are at least as far.
 			rev = r.Header.Revision
 		}
 	}

@@ -12,12 +12,12 @@ import (
 )
 
 // Load is a background write workload. Each writer puts its own keys sequentially, and Load records the last
-// acknowledged value of each key. After a write with an unknown outcome, the writer does not retry and never
-// writes that key again.
+// acknowledged value of each key. A write that returns an error may or may not have been applied, so the
+// writer does not retry it and never writes that key again.
 type Load struct {
 	c              *clientv3.Client
-	acked          sync.Map // key → value
-	unknownOutcome sync.Map // key → struct{}
+	acked          sync.Map // acked maps each key to its last acknowledged value.
+	unknownOutcome sync.Map // unknownOutcome is the set of keys whose last write returned an error.
 	// Writes counts the acknowledged writes, and Failed counts the writes that returned an error.
 	Writes, Failed atomic.Int64
 	wg             sync.WaitGroup
@@ -62,8 +62,8 @@ func (l *Load) write(ctx context.Context, writer int) {
 // Stop stops the writers and waits for them to exit.
 func (l *Load) Stop() { l.stop(); l.wg.Wait() }
 
-// Verify checks that each key has its last acknowledged value. A key with a write of unknown outcome only has
-// to exist.
+// Verify checks that each key has its last acknowledged value. If a later write to the key returned an error,
+// that write may have been applied, so the key only has to exist.
 func (l *Load) Verify(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	r, err := c.Get(Timeout(t, 30*time.Second), "load/", clientv3.WithPrefix())

@@ -40,7 +40,7 @@ type Member struct {
 	Engine string
 	// ClientAddr and PeerAddr are listen addresses (host:port). ClientAddr may also be a Unix socket.
 	ClientAddr, PeerAddr string
-	// AdvertisedAddr is where the other members reach PeerAddr.
+	// AdvertisedAddr is the peer address that the other members connect to. It defaults to PeerAddr.
 	AdvertisedAddr string
 	// InitialCluster and ClusterState are the flags --initial-cluster and
 	// --initial-cluster-state.
@@ -112,7 +112,7 @@ func (m *Member) StartArgs(args []string) {
 	}
 	m.cmd = command(append(wrapper, append([]string{cmp.Or(m.Binary, Binary)}, args...)...))
 	if len(wrapper) == 0 {
-		m.cmd.Args[0] = "metastore" // even if a test binary acts as the server
+		m.cmd.Args[0] = "metastore" // Set the process name even if a test binary acts as the server.
 	}
 	m.cmd.Env = append(m.cmd.Env, m.Env...)
 	m.cmd.Stdout, m.cmd.Stderr = m.Output, m.Output

@@ -11,7 +11,7 @@ import (
 
 // UnaryCall is a unary RPC. It can be reused after it has finished.
 type UnaryCall struct {
-	Method         string // "/package.Service/Method"
+	Method         string // Method has the form "/package.Service/Method".
 	Request, Reply proto.Message
 	// OnDone is called once, on the connection's reader goroutine. It may start other calls, and must not
 	// block.
@@ -31,7 +31,8 @@ func (c *Conn) StartCall(call *UnaryCall) error {
 
 func (call *UnaryCall) onResponseData(b []byte) {
 	x := &call.http2Stream
-	if len(call.responseBody)+len(b) <= maxResponseBytes { // an oversized response is truncated and fails to decode
+	if len(call.responseBody)+len(b) <= maxResponseBytes {
+		// An oversized response is truncated here, and then fails to decode.
 		call.responseBody = append(call.responseBody, b...)
 	}
 	if x.bytesSinceWindowUpdate += len(b); x.bytesSinceWindowUpdate >= call.conn.opts.StreamRecvWindowBytes/2 {

@@ -37,7 +37,7 @@ const (
 // Options configures a connection. The zero value uses HTTP/2 without TLS, with flow control windows that are
 // large enough not to throttle the server.
 type Options struct {
-	TLS *tls.Config // nil disables TLS
+	TLS *tls.Config // If TLS is nil, the connection is not encrypted.
 	// Authority is the :authority header of all requests. It defaults to the dialed address.
 	Authority string
 	// StreamRecvWindowBytes and ConnRecvWindowBytes are the flow control windows for receiving, in bytes.
@@ -48,15 +48,16 @@ type Options struct {
 type Conn struct {
 	netConn      net.Conn
 	opts         Options
-	wakeWriterCh chan struct{} // signaled when writeBuf may have data
-	stopCh       chan struct{} // closed when closeErr is set
+	wakeWriterCh chan struct{} // This channel is signaled when writeBuf may have data to send.
+	stopCh       chan struct{} // This channel is closed when the connection is closed.
 	// settingsReceivedCh is closed when the server's first SETTINGS frame arrives.
 	settingsReceivedCh chan struct{}
 	ioWaitGroup        sync.WaitGroup
 
 	mu sync.Mutex
-	// writeBuf holds the frames that the writer has not picked up yet. While flushDeferred is set, the reader
-	// will wake the writer, so no other goroutine needs to.
+	// writeBuf holds the encoded frames that are waiting for the writer goroutine. flushDeferred is true
+	// while the reader goroutine is processing incoming frames. The reader wakes the writer when it is done,
+	// so no other goroutine needs to.
 	writeBuf      []byte
 	flushDeferred bool
 	// closeErr is the reason that the connection accepts no more calls. It is set only once.
@@ -65,11 +66,11 @@ type Conn struct {
 	nextStreamID uint32
 	// openStreamByID holds the open streams by stream ID.
 	openStreamByID map[uint32]*http2Stream
-	// streamsAwaitingOpen holds the streams that are waiting for the server's limit on concurrent streams,
-	// and streamsAwaitingWindow those that are waiting for flow control. A stream is in each list at most
-	// once.
+	// streamsAwaitingOpen holds the streams that cannot be opened yet because the server's limit on
+	// concurrent streams is reached. streamsAwaitingWindow holds the open streams whose data is blocked by
+	// flow control. A stream is in each list at most once.
 	streamsAwaitingOpen, streamsAwaitingWindow []*http2Stream
-	sendWindowBytes                            int64 // the connection's send window
+	sendWindowBytes                            int64 // This is the connection-level flow control window for sending.
 	peerSettings                               peerSettings
 }
 
@@ -112,7 +113,7 @@ func Dial(ctx context.Context, addr string, opt Options) (*Conn, error) {
 	c.ioWaitGroup.Go(r.run)
 	c.wakeWriter()
 	select {
-	case <-c.settingsReceivedCh: // earlier calls could exceed the server's limit on concurrent streams
+	case <-c.settingsReceivedCh: // Wait for the server's settings, so that no call exceeds its stream limit.
 		return c, nil
 	case <-c.stopCh:
 		err = c.closeErr
@@ -158,7 +159,7 @@ func (c *Conn) writePreface() {
 func (c *Conn) writeFrame(write func(*http2.Framer) error) {
 	b := bytes.NewBuffer(c.writeBuf)
 	if err := write(http2.NewFramer(b, nil)); err != nil {
-		panic(err) // writing to a buffer fails only if the frame is invalid
+		panic(err) // Writing to a buffer fails only if the frame is invalid.
 	}
 	c.writeBuf = b.Bytes()
 }
@@ -202,7 +203,7 @@ func (c *Conn) isStopped() bool {
 	}
 }
 
-// wakeWriter wakes the writer goroutine.
+// wakeWriter tells the writer goroutine to send the contents of writeBuf. It does not block.
 func (c *Conn) wakeWriter() {
 	select {
 	case c.wakeWriterCh <- struct{}{}:
@@ -210,7 +211,8 @@ func (c *Conn) wakeWriter() {
 	}
 }
 
-// writeLoop is the writer goroutine.
+// writeLoop runs on the writer goroutine. Each time it is woken, it sends all frames in writeBuf in a single
+// write.
 func (c *Conn) writeLoop() {
 	var spare []byte
 	for {
@@ -219,7 +221,7 @@ func (c *Conn) writeLoop() {
 		case <-c.stopCh:
 			return
 		}
-		runtime.Gosched() // let other goroutines add their frames to this write
+		runtime.Gosched() // Yield, so that other goroutines can add their frames to this write.
 		c.mu.Lock()
 		b := c.writeBuf
 		c.writeBuf = spare[:0]
@@ -237,7 +239,7 @@ func (c *Conn) writeLoop() {
 // newTransportError returns the error for all calls on a failed connection.
 func newTransportError(what string, err error) error {
 	if s := new(net.OpError); errors.As(err, &s) {
-		err = s.Err // drop the addresses, so that equal errors have equal messages
+		err = s.Err // Drop the network addresses, so that the same failure has the same message on all connections.
 	}
 	return status.Errorf(codes.Unavailable, "%s: %v", what, err)
 }

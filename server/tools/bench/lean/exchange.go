@@ -34,12 +34,12 @@ type http2Stream struct {
 	method  string
 	handler responseHandler
 
-	id                     uint32 // stream ID; 0 until the stream is opened
-	sendWindowBytes        int64  // the stream's send window
-	unsentData             []byte // request bytes not sent yet; if an open stream has any, it is in Conn.streamsAwaitingWindow
-	sendClosed             bool   // no more request data follows unsentData
+	id                     uint32 // id is the HTTP/2 stream ID, or 0 until the stream is opened.
+	sendWindowBytes        int64  // This is the stream-level flow control window for sending.
+	unsentData             []byte // An open stream with unsent request bytes is in Conn.streamsAwaitingWindow.
+	sendClosed             bool   // sendClosed is true if no more request data follows unsentData.
 	sentEndStream          bool
-	bytesSinceWindowUpdate int // received bytes not yet returned in a WINDOW_UPDATE
+	bytesSinceWindowUpdate int // This counts the bytes received since the stream's last WINDOW_UPDATE.
 	responseStatus         responseStatus
 }
 
@@ -47,9 +47,9 @@ var errStreamIDsExhausted = status.Error(codes.Unavailable, "the connection has 
 
 // responseStatus holds the status fields from a response's headers and trailers.
 type responseStatus struct {
-	httpStatus  string // :status
-	grpcStatus  string // grpc-status
-	grpcMessage string // grpc-message
+	httpStatus  string // httpStatus is the :status pseudo-header.
+	grpcStatus  string // grpcStatus is the grpc-status trailer.
+	grpcMessage string // grpcMessage is the grpc-message trailer.
 }
 
 // startStream opens the stream and sends its first message. last indicates that no other message follows. If
@@ -164,9 +164,10 @@ func (c *Conn) sendUnsentData(x *http2Stream) bool {
 	return false
 }
 
-// resumeWaitingStreams continues the streams that wait for flow control or to be opened, after a window has grown or
-// a stream has closed. It returns the streams that can never be opened. The caller must hold mu, and must
-// release it before notifying their handlers.
+// resumeWaitingStreams sends more data on the streams that flow control had blocked, and opens queued streams
+// as far as the server's stream limit allows. It returns the streams that can never be opened because the
+// connection has run out of stream IDs. The caller must hold mu, and must release it before notifying the
+// handlers of those streams.
 func (c *Conn) resumeWaitingStreams() (refused []*http2Stream) {
 	still := c.streamsAwaitingWindow[:0]
 	for _, x := range c.streamsAwaitingWindow {

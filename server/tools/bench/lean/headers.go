@@ -6,9 +6,10 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// requestHeaderCache caches the HPACK-encoded request headers of each method. Encoding a new method changes the
-// dynamic table, which invalidates all cached blocks. Once the table contains all methods, the blocks are
-// stable. A block is valid only at its position in the frame sequence, so callers must hold Conn.mu.
+// requestHeaderCache caches the HPACK-encoded request headers of each gRPC method. Encoding a method for the
+// first time changes HPACK's dynamic table, which invalidates all cached header blocks. Once the table
+// contains all methods, the blocks no longer change. Blocks must be sent in the order in which they were
+// obtained, so callers must hold Conn.mu.
 type requestHeaderCache struct {
 	hpackEncoder        *hpack.Encoder
 	buffer              bytes.Buffer
@@ -35,7 +36,7 @@ func (h *requestHeaderCache) reset() {
 	h.encodedMethods, h.headerBlockByMethod = map[string]bool{}, map[string][]byte{}
 }
 
-// resizeDynamicTable applies the server's limit on the size of the dynamic table.
+// resizeDynamicTable applies the server's limit on the size of the HPACK dynamic table, and clears the cache.
 func (h *requestHeaderCache) resizeDynamicTable(limit uint32) {
 	h.hpackEncoder.SetMaxDynamicTableSizeLimit(limit)
 	h.reset()
@@ -48,15 +49,17 @@ func (h *requestHeaderCache) headerBlockFor(method string) []byte {
 	}
 	h.buffer.Reset()
 	for i, f := range h.commonFields {
-		if i == 1 { // pseudo-headers must precede regular headers
-			_ = h.hpackEncoder.WriteField(hpack.HeaderField{Name: ":path", Value: method}) // writing to a bytes.Buffer cannot fail
+		if i == 1 { // Insert :path here, because pseudo-headers must precede regular headers.
+			// Writing to a bytes.Buffer cannot fail.
+			_ = h.hpackEncoder.WriteField(hpack.HeaderField{Name: ":path", Value: method})
 		}
 		_ = h.hpackEncoder.WriteField(f)
 	}
 	b := h.buffer.Bytes()
 	switch {
 	case h.hpackEncoder.MaxDynamicTableSize() < initialHPACKTableBytes:
-		// Entries may be evicted from a table this small, so blocks cannot be cached.
+		// The HPACK dynamic table is so small that entries may be evicted, which would invalidate a cached
+		// header block. So do not cache it.
 	case h.encodedMethods[method]:
 		h.headerBlockByMethod[method] = bytes.Clone(b)
 	default:

@@ -28,7 +28,7 @@ const waitLimit = 30 * time.Second
 type echo struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
-	entered chan struct{} // signaled when Compact starts to block
+	entered chan struct{} // This channel is signaled when Compact starts to block.
 }
 
 func (echo) Put(_ context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
@@ -101,7 +101,7 @@ func TestCallsInParallelThroughSmallWindows(t *testing.T) {
 	var callers sync.WaitGroup
 	for i := range 40 {
 		callers.Go(func() {
-			value := bytes.Repeat([]byte{byte(i)}, i*i*300) // up to 456 kB
+			value := bytes.Repeat([]byte{byte(i)}, i*i*300) // The largest value has 456 kB.
 			var reply pb.PutResponse
 			for range 3 {
 				err := c.Invoke(ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("k"), Value: value}, &reply)
@@ -117,7 +117,8 @@ func TestCallsInParallelThroughSmallWindows(t *testing.T) {
 	}
 }
 
-// Starting a call from Done is how the load generator runs its closed loop.
+// A call can be started from another call's OnDone callback, which is how the load generator sends each
+// worker's next request.
 func TestCallsStartedByReplies(t *testing.T) {
 	_, _, addr := serve(t, grpc.MaxConcurrentStreams(7))
 	c, _ := connect(t, addr, Options{})
@@ -236,7 +237,7 @@ func TestGoAwayLetsActiveCallsFinish(t *testing.T) {
 	stopped := make(chan struct{})
 	go func() { s.GracefulStop(); close(stopped) }()
 	var err error
-	for err == nil { // until the server's GOAWAY arrives
+	for err == nil { // Calls succeed until the server's GOAWAY arrives.
 		err = c.Invoke(ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{}, &pb.PutResponse{})
 	}
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "sent GOAWAY") {

@@ -22,9 +22,9 @@ type connReader struct {
 	// decodedStatus collects the fields of the header block that is being decoded.
 	decodedStatus          responseStatus
 	headerBlockBytes       int
-	headerEndsStream       bool // the current header block has END_STREAM set
-	bytesSinceWindowUpdate int  // received bytes not yet returned in a connection-level WINDOW_UPDATE
-	settingsReceived       bool // the first SETTINGS frame has arrived
+	headerEndsStream       bool // This is true if the current header block has the END_STREAM flag.
+	bytesSinceWindowUpdate int  // This counts the bytes received since the last connection-level WINDOW_UPDATE.
+	settingsReceived       bool // This is true once the server's first SETTINGS frame has arrived.
 	// finishedStreams holds the streams that the current frame has completed. Their handlers are notified after mu
 	// is released.
 	finishedStreams []finishedStream
@@ -60,7 +60,9 @@ func (r *connReader) run() {
 	}
 }
 
-// flushIfIdle wakes the writer unless a complete frame is buffered, because the next read may block.
+// flushIfIdle wakes the writer goroutine to send the queued frames if the next read may block, that is, if
+// the read buffer holds no complete frame. Otherwise the write is delayed, so that more requests can share
+// it.
 func (r *connReader) flushIfIdle() {
 	if n := r.bufReader.Buffered(); n >= frameHeaderBytes {
 		b, _ := r.bufReader.Peek(3)
@@ -134,14 +136,15 @@ func (r *connReader) handleData(f *http2.DataFrame) error {
 		return nil
 	}
 	x.handler.onResponseData(f.Data())
-	x.bytesSinceWindowUpdate += n - len(f.Data()) // padding
+	x.bytesSinceWindowUpdate += n - len(f.Data()) // Padding also counts against the flow control window.
 	if f.StreamEnded() {
 		r.handleEndStream(x)
 	}
 	return nil
 }
 
-// sendWindowUpdate grants the server *n more bytes and resets *n to 0. The caller must hold mu.
+// sendWindowUpdate queues a WINDOW_UPDATE frame that lets the server send *n more bytes, and resets *n to 0.
+// The caller must hold mu.
 func (c *Conn) sendWindowUpdate(id uint32, n *int) {
 	c.writeBuf = appendFrameHeader(c.writeBuf, 4, http2.FrameWindowUpdate, 0, id)
 	c.writeBuf = binary.BigEndian.AppendUint32(c.writeBuf, uint32(*n))

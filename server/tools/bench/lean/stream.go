@@ -16,15 +16,15 @@ import (
 type Stream struct {
 	conn        *Conn
 	http2Stream http2Stream
-	opened      bool // the first message was sent; accessed only by Send
+	opened      bool // opened is true once the first message has been sent. Only Send accesses it.
 
-	stateChangedCh chan struct{} // signaled when the fields below change
-	// Guarded by Conn.mu:
+	stateChangedCh chan struct{} // This channel is signaled when data arrives or the stream finishes.
+	// Conn.mu guards the following fields.
 	recvBuf             []byte
-	consumedBytes       int // number of bytes of recvBuf that Receive has consumed
-	windowCreditedBytes int // number of bytes of recvBuf that have been counted toward a WINDOW_UPDATE
+	consumedBytes       int // Receive has already consumed this many bytes of recvBuf.
+	windowCreditedBytes int // This many bytes of recvBuf have been counted toward a WINDOW_UPDATE.
 	finished            bool
-	finalErr            error // io.EOF if the stream finished successfully
+	finalErr            error // finalErr is io.EOF if the stream finished successfully.
 }
 
 // NewStream creates a stream, which the first Send opens.
@@ -105,7 +105,7 @@ func (s *Stream) tryReceive(m proto.Message) (bool, error) {
 		}
 		return true, err
 	}
-	s.releaseRecvWindow(len(s.recvBuf)) // otherwise a message larger than the window could never arrive completely
+	s.releaseRecvWindow(len(s.recvBuf)) // Credit a partial message, or one larger than the window would stall.
 	switch {
 	case !s.finished:
 		return false, nil
@@ -130,9 +130,9 @@ func (s *Stream) releaseRecvWindow(n int) {
 
 func (s *Stream) onResponseData(b []byte) {
 	if len(s.recvBuf)+len(b) > math.MaxInt32 {
-		return // exceeds any window that was granted
+		return // Drop the data: the server has exceeded every possible flow control window.
 	}
-	if s.consumedBytes > len(s.recvBuf)/2 { // compact only when at least half is consumed, to amortize the copy
+	if s.consumedBytes > len(s.recvBuf)/2 { // Discard consumed bytes only once they exceed half, to amortize the copy.
 		s.recvBuf = append(s.recvBuf[:0], s.recvBuf[s.consumedBytes:]...)
 		s.windowCreditedBytes -= s.consumedBytes
 		s.consumedBytes = 0

@@ -21,7 +21,7 @@ import (
 )
 
 func TestTLS(t *testing.T) {
-	lender := httptest.NewTLSServer(nil) // used only for its certificate for 127.0.0.1
+	lender := httptest.NewTLSServer(nil) // This server is used only for its certificate for 127.0.0.1.
 	defer lender.Close()
 	_, _, addr := serve(t, grpc.Creds(credentials.NewServerTLSFromCert(&lender.TLS.Certificates[0])))
 	roots := x509.NewCertPool()
@@ -66,7 +66,8 @@ func serveRawResponse(t *testing.T, respond func(fr *http2.Framer, stream uint32
 				}
 				if h, ok := f.(*http2.HeadersFrame); ok {
 					err := respond(fr, h.StreamID)
-					_, _ = io.Copy(io.Discard, nc) // wait for the client to disconnect; closing first could discard the response
+					// Wait for the client to disconnect: closing first could discard the response.
+					_, _ = io.Copy(io.Discard, nc)
 					return err
 				}
 			}
