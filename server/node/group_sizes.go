@@ -54,7 +54,7 @@ func (e *groupEngine) Size(rowBytes int64) engine.SpaceUsage {
 func addEngineSizes(a, b engine.SpaceUsage, inMemory bool) engine.SpaceUsage {
 	sum := engine.SpaceUsage{TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes, AllowedUnusedBytes: a.AllowedUnusedBytes + b.AllowedUnusedBytes}
 	if !inMemory && a != (engine.SpaceUsage{}) && b != (engine.SpaceUsage{}) {
-		// An engine that is closing reports all zeros, which must not lower the result.
+		// The condition excludes a closing engine, which reports all zeros and must not lower the result.
 		sum.AllowedUnusedBytes = min(a.AllowedUnusedBytes, b.AllowedUnusedBytes)
 	}
 	return sum

@@ -87,7 +87,7 @@ func (s *clusterPoller) poll(ctx context.Context) *pollResult {
 	}
 	for _, a := range s.queryAllMembers(ctx, others, v.errorByURL) {
 		if a.Header.ClusterId == s.clusterID {
-			// Seen from here, an advertised URL such as localhost may be another cluster.
+			// The cluster ID is checked because an advertised URL such as localhost may reach another cluster.
 			v.statusByMemberID[a.Header.MemberId] = a
 		}
 	}

@@ -32,7 +32,7 @@ func (c *Conn) StartCall(call *UnaryCall) error {
 func (call *UnaryCall) onResponseData(b []byte) {
 	x := &call.http2Stream
 	if len(call.responseBody)+len(b) <= maxResponseBytes {
-		// An oversized response is truncated here, and then fails to decode.
+		// Data beyond maxResponseBytes is dropped, so an oversized response fails to decode.
 		call.responseBody = append(call.responseBody, b...)
 	}
 	if x.bytesSinceWindowUpdate += len(b); x.bytesSinceWindowUpdate >= call.conn.opts.StreamRecvWindowBytes/2 {
