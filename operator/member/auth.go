@@ -29,11 +29,11 @@ type AuthAdmin interface {
 
 // AuthState is the state of authentication, as members report it.
 type AuthState struct {
-	// IsKnown is true if any member has reported whether authentication is enabled. Enabled is valid only
-	// then.
+	// IsKnown is true if any member has reported whether authentication is enabled. Enabled is valid only if
+	// IsKnown is true.
 	IsKnown, Enabled bool
-	// AcceptedRootPassword is the entry of Credentials.RootPasswords that the members accept. It is empty if they need
-	// none or accept none.
+	// AcceptedRootPassword is the entry of Credentials.RootPasswords that the members accept. It is empty if
+	// authentication is disabled, or if the members accept none of the passwords.
 	AcceptedRootPassword string
 }
 
@@ -88,8 +88,8 @@ func needsLogin(err error) bool {
 	return false
 }
 
-// mergeAuthStates combines the authentication state that the members report. login is true if any member requires a
-// new token.
+// mergeAuthStates combines the authentication state that the members report. login is true if any member
+// requires a new token.
 func mergeAuthStates(results []endpointResult) (a AuthState, login bool) {
 	for _, result := range results {
 		loginRequired := needsLogin(result.statusErr) || needsLogin(result.memberListErr) || needsLogin(result.authStatusErr)
@@ -186,6 +186,6 @@ func (e *EtcdClient) ChangePassword(ctx context.Context, endpoints []string, pas
 	if err != nil {
 		return fmt.Errorf("change root's password: %w", err)
 	}
-	e.authSessions.put(e.credentials, authSession{}) // the next Observe finds out which password is valid
+	e.authSessions.put(e.credentials, authSession{}) // make the next Observe log in with the new password
 	return nil
 }

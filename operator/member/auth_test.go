@@ -19,7 +19,7 @@ type authServer struct {
 	mu       sync.Mutex
 	enabled  bool
 	password string
-	// asked counts the passwords that were tried.
+	// asked counts the login attempts that the server has received.
 	asked int
 	calls []string
 }

@@ -23,7 +23,8 @@ import (
 type Options struct {
 	// ObserveTimeout bounds one call to Observe. The default is 2 seconds.
 	ObserveTimeout time.Duration
-	// AdminRequestTimeout bounds one membership change or other administrative request. The default is 5 seconds.
+	// AdminRequestTimeout bounds one membership change or other administrative request. The default is 5
+	// seconds.
 	AdminRequestTimeout time.Duration
 }
 
@@ -116,8 +117,9 @@ func (e *EtcdClient) queryEndpoint(ctx context.Context, endpoint string) endpoin
 	return a
 }
 
-// mergeEndpointResults builds a ClusterView with the member list of the member that has the highest applied
-// index. Each list is linearizable at the time of its own read, so the latest one wins.
+// mergeEndpointResults combines the responses of all endpoints into a ClusterView. The member lists were read
+// at slightly different times, so it uses the list from the member with the highest applied index, which is
+// the newest.
 func mergeEndpointResults(endpoints []string, results []endpointResult) ClusterView {
 	v := ClusterView{StatusByEndpoint: map[string]Status{}, ErrByEndpoint: map[string]error{}}
 	var best *endpointResult
@@ -223,8 +225,8 @@ func (e *EtcdClient) runAdminRequest(ctx context.Context, endpoints []string, fn
 	return translateError(fn(e.authSessions.get(e.credentials).attachToken(ctx), c))
 }
 
-// maxResponseBytes replaces gRPC's default of 4 MiB. Lists grow with the number of keyspaces, and
-// those of older members include every CA bundle.
+// maxResponseBytes is the size limit for gRPC responses, instead of the default of 4 MiB. Keyspace lists grow
+// with the number of keyspaces, and older members include every keyspace's CA bundle in them.
 const maxResponseBytes = 256 << 20
 
 func (e *EtcdClient) dial(ctx context.Context, endpoints ...string) (*clientv3.Client, error) {
@@ -359,7 +361,7 @@ func memberFromProto(m *pb.Member) Member {
 	}
 }
 
-// translateError maps the errors that callers branch on to this package's sentinels.
+// translateError maps the etcd client errors that callers check for to ErrNotFound and ErrNotReadyForChange.
 func translateError(err error) error {
 	switch {
 	case errors.Is(err, rpctypes.ErrMemberNotFound):

@@ -170,7 +170,8 @@ func TestNoEndpointIsAnError(t *testing.T) {
 	}
 }
 
-// An older member does not report the logs of other groups, which is not the same as having none.
+// An older member does not report the logs of additional Raft groups. That must be distinguishable from a
+// member that reports having no such groups.
 func TestGroupLogsOfOlderMembers(t *testing.T) {
 	if logs := parseGroupLogEnds(metadata.Pairs(headerLastLogIndex, "31")); logs != nil {
 		t.Errorf("an older member has %v", logs)

@@ -26,14 +26,16 @@ const FirstGroupID = 1
 var (
 	// ErrKeyspaceMoving is returned by MoveKeyspace while the move is in progress.
 	ErrKeyspaceMoving = errors.New("the keyspace is still moving")
-	// ErrKeyspaceMoveStarted wraps ErrKeyspaceMoving if this call started the move. If an earlier call had also started a
-	// move, that move has failed.
+	// ErrKeyspaceMoveStarted is returned by MoveKeyspace if this call started a move that is still in
+	// progress. It wraps ErrKeyspaceMoving. Getting it twice for the same keyspace means that the first move
+	// failed.
 	ErrKeyspaceMoveStarted = fmt.Errorf("%w: this request started the move", ErrKeyspaceMoving)
 )
 
 // RaftGroupAdmin manages the Raft groups of a cluster, as the administrator of the default keyspace.
 type RaftGroupAdmin interface {
-	// FetchLoad returns the cumulative load of all members since they started. endpoints has one entry per member.
+	// FetchLoad returns the members' CPU time and the keyspaces' revisions as cumulative counters, from which
+	// the caller computes rates. endpoints has one entry per member.
 	FetchLoad(ctx context.Context, endpoints map[ID]string) (ClusterLoad, error)
 	// AddGroup creates a Raft group, and returns its ID once the group is usable. The group may exist even if
 	// an error is returned.
@@ -44,19 +46,19 @@ type RaftGroupAdmin interface {
 	MoveKeyspace(ctx context.Context, endpoints []string, name string, to uint32) error
 }
 
-// ClusterLoad is the placement of a cluster's keyspaces, and the cumulative load on its members since they started.
+// ClusterLoad holds the Raft group of each keyspace, and the cumulative counters (CPU time and revisions)
+// from which a cluster's load is computed.
 type ClusterLoad struct {
 	Groups []RaftGroup
-	// Keyspaces excludes the default keyspace.
-	Keyspaces []KeyspacePlacement
-	// CPUUsageByMember is the CPU usage of each member.
+	// Keyspaces lists all keyspaces other than the default keyspace.
+	Keyspaces        []KeyspacePlacement
 	CPUUsageByMember map[ID]CPUUsage
-	// AtNewestFeatureLevel is true if the cluster runs at the newest feature level of all its members, so that no upgrade
-	// is pending.
+	// AtNewestFeatureLevel is true if the cluster runs at the newest feature level that its members support,
+	// so that no upgrade remains to be finished.
 	AtNewestFeatureLevel bool
 }
 
-// RaftGroup is a Raft group.
+// RaftGroup identifies one of the cluster's Raft groups and its leader.
 type RaftGroup struct {
 	ID uint32
 	// LeaderID is 0 while the group has no leader.
@@ -66,7 +68,7 @@ type RaftGroup struct {
 // KeyspacePlacement is a keyspace together with the Raft group that hosts it.
 type KeyspacePlacement struct {
 	Name string
-	// ID changes when the keyspace is restored, moved or recreated.
+	// ID is the keyspace's internal ID. It changes when the keyspace is restored, moved or recreated.
 	ID        uint32
 	GroupID   uint32
 	Revision  int64
@@ -116,7 +118,8 @@ func (e *EtcdClient) FetchLoad(ctx context.Context, endpoints map[ID]string) (Cl
 	return out, nil
 }
 
-// isAtNewestFeatureLevel reports whether the cluster runs at the newest feature level, and all members report that level.
+// isAtNewestFeatureLevel reports whether the cluster runs at the newest feature level, and all members report
+// that level.
 func isAtNewestFeatureLevel(r *metastorepb.UpgradeStatusResponse) bool {
 	return len(r.GetMembers()) > 0 && r.GetLevel() == r.GetNewestLevel() &&
 		!slices.ContainsFunc(r.GetMembers(), func(m *metastorepb.MemberLevel) bool { return m.GetLevel() != r.GetLevel() })
@@ -147,8 +150,8 @@ func (e *EtcdClient) MoveKeyspace(ctx context.Context, endpoints []string, name 
 		return nil
 	case codes.DeadlineExceeded:
 		return fmt.Errorf("%w: %w", ErrKeyspaceMoveStarted, err)
-	// FailedPrecondition means that the keyspace is already moving, and Unavailable that the outcome is
-	// unknown.
+	// FailedPrecondition means that the keyspace is already moving. Unavailable means that it is unknown
+	// whether the move has started.
 	case codes.FailedPrecondition, codes.Unavailable:
 		return fmt.Errorf("%w: %w", ErrKeyspaceMoving, err)
 	}
@@ -165,7 +168,7 @@ const (
 
 // scrapeAllCPUUsage scrapes all members concurrently.
 func (e *EtcdClient) scrapeAllCPUUsage(ctx context.Context, endpoints map[ID]string) (map[ID]CPUUsage, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout) // a busy member may respond slowly
+	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout) // longer than ObserveTimeout, for busy members
 	defer cancel()
 	transport := &http.Transport{TLSClientConfig: e.credentials.TLS.Clone(), DisableKeepAlives: true}
 	defer transport.CloseIdleConnections()

@@ -27,7 +27,7 @@ type multiGroupServer struct {
 	move    error
 }
 
-// The services have two methods of the same name, so each has a type of its own.
+// The Keyspaces and Groups services both have a List method, so each service needs a type of its own.
 type (
 	multiGroupKeyspaces struct{ *multiGroupServer }
 	multiGroupGroups    struct{ *multiGroupServer }

@@ -24,7 +24,7 @@ var ErrKeyspaceDeleted = fmt.Errorf("%w, but a deleted one is still recoverable"
 // ErrKeyspacesUnsupported is returned if the members' version does not support keyspaces.
 var ErrKeyspacesUnsupported = errors.New("this version does not support keyspaces")
 
-// MaxClientCABytes is the size limit of KeyspaceSettings.ClientCA.
+// MaxClientCABytes is the size limit of a keyspace's client CA bundle, KeyspaceSettings.ClientCA.
 const MaxClientCABytes = metastorepb.MaxClientCABytes
 
 // KeyspaceAdmin manages the keyspaces of a cluster, as the administrator of the default keyspace. All methods are
@@ -54,9 +54,8 @@ type Keyspace struct {
 	Revision int64
 	// AuthRevision changes with every change to users or roles. Older members report 0.
 	AuthRevision uint64
-	// KeyCount is the number of keys.
-	KeyCount  int64
-	SizeBytes int64
+	KeyCount     int64
+	SizeBytes    int64
 	// QuotaBytes is the effective quota, after defaulting. It is negative if there is no quota.
 	QuotaBytes int64
 	// HasNoSpaceAlarm and HasCorruptAlarm report the keyspace's own NOSPACE and CORRUPT alarms.
@@ -77,8 +76,8 @@ func (s KeyspaceSettings) Equal(o KeyspaceSettings) bool {
 		s.MaxWatchers == o.MaxWatchers && s.HistoryRetentionSeconds == o.HistoryRetentionSeconds
 }
 
-// changedSettingsProto returns a request with only the settings that differ from the given ones. Older members reject
-// settings that they do not know, even unchanged ones.
+// changedSettingsProto returns a protobuf message with only those settings of s that differ from the settings
+// in from. Unchanged settings are left out, because older members reject any setting that they do not know.
 func (s KeyspaceSettings) changedSettingsProto(from KeyspaceSettings) *metastorepb.KeyspaceSettings {
 	differing := func(from, to int64) *int64 {
 		if from == to {
@@ -93,7 +92,7 @@ func (s KeyspaceSettings) changedSettingsProto(from KeyspaceSettings) *metastore
 		HistorySeconds:    differing(from.HistoryRetentionSeconds, s.HistoryRetentionSeconds),
 	}
 	if !bytes.Equal(from.ClientCA, s.ClientCA) {
-		out.ClientCa = append([]byte{}, s.ClientCA...) // empty but non-nil, to remove all CAs
+		out.ClientCa = append([]byte{}, s.ClientCA...) // non-nil even if empty, which removes all CAs
 	}
 	return out
 }

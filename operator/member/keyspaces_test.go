@@ -22,11 +22,13 @@ import (
 type keyspaceServer struct {
 	metastorepb.UnimplementedKeyspacesServer
 	mu sync.Mutex
-	// all holds the keyspaces by name, and changes the settings of every request, in order.
-	all     map[string]*metastorepb.Keyspace
+	// all holds the keyspaces by name.
+	all map[string]*metastorepb.Keyspace
+	// changes records the settings that each request has sent, in order.
 	changes []*metastorepb.KeyspaceSettings
-	// deleted and listErr are part of the response to List.
+	// deleted is the list of soft-deleted keyspaces that List returns.
 	deleted []*metastorepb.DeletedKeyspace
+	// listErr is the error that List returns.
 	listErr error
 }
 
@@ -80,10 +82,10 @@ func (h *keyspaceServer) List(context.Context, *metastorepb.KeyspaceListRequest)
 	return &metastorepb.KeyspaceListResponse{Keyspaces: slices.Collect(maps.Values(h.all)), Deleted: h.deleted}, h.listErr
 }
 
-// ErrKeyspaceNotFound makes the operator create an empty keyspace, so it requires proof that none is
-// recoverable.
+// ErrKeyspaceNotFound makes the operator create an empty keyspace, so GetKeyspace may return it only after
+// the members have confirmed that no soft-deleted keyspace has that name.
 func TestMissingKeyspaceMayBeRecoverable(t *testing.T) {
-	many := slices.Repeat([]*metastorepb.DeletedKeyspace{{Name: strings.Repeat("b", 63)}}, 70_000) // above gRPC's default limit
+	many := slices.Repeat([]*metastorepb.DeletedKeyspace{{Name: strings.Repeat("b", 63)}}, 70_000) // exceeds gRPC's default response size limit
 	for name, c := range map[string]struct {
 		member           *keyspaceServer
 		missing, deleted bool
@@ -104,7 +106,7 @@ func TestMissingKeyspaceMayBeRecoverable(t *testing.T) {
 
 func TestHighestRevisionOfThousandsOfKeyspaces(t *testing.T) {
 	h := &keyspaceServer{all: map[string]*metastorepb.Keyspace{}}
-	settings := &metastorepb.KeyspaceSettings{ClientCa: make([]byte, 1200)} // together above gRPC's default limit
+	settings := &metastorepb.KeyspaceSettings{ClientCa: make([]byte, 1200)} // all keyspaces together exceed gRPC's default size limit
 	for revision := range int64(5001) {
 		h.all[fmt.Sprint("k", revision)] = &metastorepb.Keyspace{Revision: revision, Settings: settings}
 	}

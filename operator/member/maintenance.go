@@ -27,8 +27,9 @@ func parseAlarms(texts []string) []Alarm {
 	return out
 }
 
-// isFullyCompacted reports whether the revision before the current one is compacted. It checks only during a
-// NOSPACE alarm. An inconclusive response counts as false, because another compaction is harmless.
+// isFullyCompacted reports whether all history before the current revision is compacted. It asks the member
+// only during a NOSPACE alarm, and otherwise returns false. An inconclusive response also counts as false,
+// because another compaction is harmless.
 func isFullyCompacted(ctx context.Context, c *clientv3.Client, s Status) bool {
 	if !slices.ContainsFunc(s.Alarms, func(a Alarm) bool { return a.Type == AlarmNoSpace }) || s.Revision < 2 {
 		return false
@@ -41,8 +42,8 @@ func isFullyCompacted(ctx context.Context, c *clientv3.Client, s Status) bool {
 // continues the operation.
 func continuesInBackground(ctx context.Context, c *clientv3.Client, err error) bool {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || grpcstatus.Code(err) == codes.DeadlineExceeded
-	// The member may notice the deadline first and fail the RPC. That response can arrive before gRPC reports
-	// the connection as ready.
+	// The member has the same deadline as the client, and may fail the RPC first. Such a response proves that
+	// the member was reached, even if gRPC does not report the connection as ready yet.
 	responded := ctx.Err() == nil
 	return timedOut && (responded || c.ActiveConnection().GetState() == connectivity.Ready)
 }

@@ -11,7 +11,8 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 )
 
-// A member that was reached continues after the timeout. If it was not reached, the call has failed.
+// A timeout counts as success if the request reached the member, which continues in the background. If the
+// member was not reached, the call must fail.
 func TestMaintenanceTimeouts(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -22,8 +22,9 @@ import (
 // that ID. The caller of RemoveMember may treat it as success.
 var ErrNotFound = errors.New("member not found")
 
-// ErrNotReadyForChange means that the cluster rejected a change for a transient reason: a learner has not caught up, a
-// voter has only just connected, or the leader is changing. Nothing was changed, and the caller should retry.
+// ErrNotReadyForChange means that the cluster rejected a change for a transient reason: a learner has not
+// caught up, a voter has only just connected, or the leader is changing. Nothing was changed, and the caller
+// should retry.
 var ErrNotReadyForChange = errors.New("not ready")
 
 // ErrVolumeFull is returned by Defragment if the member's volume has too little free space.
@@ -53,7 +54,8 @@ type Status struct {
 	Version string
 	// RaftIndex is the highest committed index that the member knows.
 	RaftIndex uint64
-	// AppliedIndex never exceeds RaftIndex.
+	// AppliedIndex is the index of the last Raft log entry that the member has applied. It never exceeds
+	// RaftIndex.
 	AppliedIndex uint64
 	RaftTerm     uint64
 	// LastLogTerm and LastLogIndex identify the last entry of the member's Raft log. They are 0 if the server does
@@ -62,8 +64,9 @@ type Status struct {
 	// LogEndByGroup holds the last log entry of each additional Raft group, by group ID. It is nil if the server
 	// does not report them.
 	LogEndByGroup map[int]LogEnd
-	// EffectiveTuningJSON is the member's effective configuration as JSON: goMemLimitBytes and rocksdb, with the field
-	// names of EffectiveTuning. It is empty if the server does not report it.
+	// EffectiveTuningJSON holds the memory and RocksDB settings that the member is running with, as JSON in
+	// the format of v1alpha1.EffectiveTuning (goMemLimitBytes and rocksdb). It is empty if the server does
+	// not report them.
 	EffectiveTuningJSON string
 	DBSizeBytes         int64
 	// DBUsedBytes is the part of DBSizeBytes that is in use.
@@ -72,8 +75,9 @@ type Status struct {
 	QuotaBytes int64
 	// Revision is the newest revision of the default keyspace.
 	Revision int64
-	// WriteFingerprint is an opaque value that changes with every write that Revision does not cover: writes
-	// to other keyspaces, and to users and roles. It is empty if the server does not report it.
+	// WriteFingerprint is an opaque value that changes with every write that does not increase Revision:
+	// writes to non-default keyspaces, and changes to users and roles. It is empty if the server does not
+	// report it.
 	WriteFingerprint string
 	// Alarms are the whole cluster's alarms, as this member knows them.
 	Alarms []Alarm
@@ -101,8 +105,8 @@ type Alarm struct {
 
 // ClusterView is the result of observing a cluster once.
 type ClusterView struct {
-	// Members is the linearizable membership list, sorted by ID; empty exactly
-	// when MemberListErr is set.
+	// Members is the member list from a linearizable read, sorted by ID. It is empty if and only if
+	// MemberListErr is set.
 	Members []Member
 	// ClusterID is the ID of the cluster that Members belong to.
 	ClusterID uint64
@@ -120,7 +124,8 @@ type ClusterView struct {
 type Credentials struct {
 	// TLS is used for https endpoints. If it is nil, the system's root CAs are used.
 	TLS *tls.Config
-	// TokenCacheKey is the key for cached tokens. It must be unique to the cluster.
+	// TokenCacheKey identifies the cluster in the client's cache of auth tokens. It must be unique to the
+	// cluster.
 	TokenCacheKey string
 	// RootPasswords lists the candidate passwords of the root user. They are tried in order.
 	RootPasswords []string
@@ -149,8 +154,9 @@ func (v ClusterView) HighestRevision() int64 {
 	return newest
 }
 
-// WriteFingerprint combines the Status.WriteFingerprint values of the responding members. It changes with
-// every write that does not raise HighestRevision, and also if a member is lagging.
+// WriteFingerprint returns an opaque value that changes with every write to a non-default keyspace, and with
+// every change to users and roles. It combines the fingerprints of the responding members, so it also changes
+// if one lags.
 func (v ClusterView) WriteFingerprint() string {
 	var all []string
 	for _, s := range v.StatusByEndpoint {
@@ -166,9 +172,10 @@ type Client interface {
 	AuthAdmin
 	RaftGroupAdmin
 	UpgradeAdmin
-	// Observe queries all endpoints concurrently.
+	// Observe fetches the status, the member list and the authentication state from all endpoints
+	// concurrently.
 	Observe(ctx context.Context, endpoints []string) ClusterView
-	// AddLearner returns when the change is committed.
+	// AddLearner adds a learner with the given peer URL, and returns its ID once the change is committed.
 	AddLearner(ctx context.Context, endpoints []string, peerURL string) (ID, error)
 	// UpdatePeerURL changes the peer URL of a member.
 	UpdatePeerURL(ctx context.Context, endpoints []string, id ID, peerURL string) error

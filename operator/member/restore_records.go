@@ -31,7 +31,8 @@ type RestoreRecorder interface {
 
 const (
 	restoreRecordPrefix = "/metastore.io/v1/restores/"
-	// maxRestoreRecords is the limit per keyspace, so that one tenant cannot evict the records of another.
+	// maxRestoreRecords is how many completed restores are remembered for each keyspace. The limit is per
+	// keyspace, so that one tenant cannot evict the records of another.
 	maxRestoreRecords = 100
 )
 

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// recordStore serves the requests that restore records need.
+// recordStore is a fake KV server with the Range and Txn requests that RestoreRecorder sends.
 type recordStore struct {
 	pb.UnimplementedKVServer
 	values sync.Map

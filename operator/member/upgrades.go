@@ -10,7 +10,8 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// firstFeatureLevel is the feature level of the first release, which has no Upgrades service.
+// firstFeatureLevel is the feature level of the first release, which does not implement the Upgrades gRPC
+// service.
 const firstFeatureLevel = 1
 
 // UpgradeAdmin reads and raises the feature level of a cluster, as the administrator of the default

@@ -23,7 +23,7 @@ func (s upgradeStatus) Status(context.Context, *metastorepb.UpgradeStatusRequest
 func TestFeatureLevels(t *testing.T) {
 	for name, c := range map[string]struct {
 		status *metastorepb.UpgradeStatusResponse
-		want   FeatureLevels // zero for an error
+		want   FeatureLevels // the zero value means that an error is expected
 	}{
 		"first release":      {nil, FeatureLevels{ClusterLevel: 1, MaxSupportedLevel: 1}},
 		"unfinished upgrade": {&metastorepb.UpgradeStatusResponse{Level: 1, NewestLevel: 9}, FeatureLevels{ClusterLevel: 1, MaxSupportedLevel: 9}},
@@ -38,7 +38,7 @@ func TestFeatureLevels(t *testing.T) {
 			if c.status != nil {
 				metastorepb.RegisterUpgradesServer(server, upgradeStatus{status: c.status})
 			}
-			go func() { _ = server.Serve(l) }() // returns at Stop
+			go func() { _ = server.Serve(l) }() // Serve returns when the test stops the server
 			defer server.Stop()
 			got, err := NewEtcdClient(Options{}).FeatureLevels(t.Context(), []string{"http://" + l.Addr().String()})
 			if got != c.want || (err != nil) != (c.want == FeatureLevels{}) {

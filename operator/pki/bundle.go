@@ -2,7 +2,7 @@ package pki
 
 import "bytes"
 
-// IntersectBundles returns the certificates of a bundle that the other bundle has too, in their order.
+// IntersectBundles returns the certificates that are in both PEM bundles, in the order of the first bundle.
 func IntersectBundles(bundle, other []byte) []byte {
 	return subtractBundle(bundle, subtractBundle(bundle, other))
 }

@@ -204,11 +204,12 @@ func NotAfter(certificate []byte) time.Time {
 	return leaf.NotAfter
 }
 
-// maxExpiryWarningPeriod is the earliest time before its expiry at which a certificate is reported as expiring.
+// maxExpiryWarningPeriod is how long before its expiry a certificate can be reported as expiring, at the
+// most.
 const maxExpiryWarningPeriod = 14 * 24 * time.Hour
 
-// ExpiresSoon reports whether a certificate is about to expire and its renewal is overdue. Renewal normally
-// happens with a third of the lifetime remaining, so it is overdue with a quarter.
+// ExpiresSoon reports whether a certificate is about to expire and its renewal is overdue. Certificates are
+// normally renewed when a third of their lifetime remains, so renewal is overdue when only a quarter remains.
 func ExpiresSoon(certificate []byte, now time.Time) bool {
 	leaf, err := parseFirstCert(certificate)
 	if err != nil {
@@ -225,8 +226,9 @@ func parseFirstCert(text []byte) (*x509.Certificate, error) {
 	return all[0], nil
 }
 
-// ValidateKeyPair checks that a pair is valid for each of the usages and hosts. The error's text is worded to follow
-// "Secret NAME".
+// ValidateKeyPair checks that a certificate, its key and its CA bundle are valid for each of the usages and
+// hosts. The error text, such as "has no tls.key", is worded so that the caller can prefix it with "Secret
+// NAME".
 func ValidateKeyPair(p KeyPair, hosts []string, usages []x509.ExtKeyUsage, now time.Time) error {
 	switch {
 	case len(p.CABundle) == 0:
@@ -260,7 +262,7 @@ func ValidateKeyPair(p KeyPair, hosts []string, usages []x509.ExtKeyUsage, now t
 	for _, usage := range usages {
 		o := x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: maxTime(now, leaf.NotBefore), KeyUsages: []x509.ExtKeyUsage{usage}}
 		_, err := leaf.Verify(o)
-		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired { // x509's message contains the current time, so it would change on every reconcile
+		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired { // avoid x509's message: its timestamp would change on every reconcile
 			return fmt.Errorf("has a CA %q that is valid only from %s to %s; renew it, or check the clocks", e.Cert.Subject.CommonName,
 				e.Cert.NotBefore.UTC().Format(time.RFC3339), e.Cert.NotAfter.UTC().Format(time.RFC3339))
 		}

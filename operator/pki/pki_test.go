@@ -103,8 +103,8 @@ func TestBadPairsAreExplained(t *testing.T) {
 	}
 }
 
-// rotationSteps calls Publish until nothing changes, with slightly more than SecretPropagationDelay between calls.
-// It returns a description of the members' certificates after each step.
+// rotationSteps calls NextRotationStep until nothing changes, with slightly more than SecretPropagationDelay
+// between calls. It returns a description of the members' certificates after each step.
 func rotationSteps(t *testing.T, p PublishedKeyPair, source KeyPair, at time.Time, names map[string]string) []string {
 	t.Helper()
 	var out []string
@@ -163,7 +163,7 @@ func TestCARotationTakesThreeSteps(t *testing.T) {
 			}
 		})
 	}
-	// The steps that could lock out a peer must wait.
+	// The rotation steps that could lock out a peer must wait for SecretPropagationDelay.
 	trusting, _ := NextRotationStep(PublishedKeyPair{KeyPair: first}, second, lifetimes, now)
 	if _, changed := NextRotationStep(trusting, second, lifetimes, now.Add(59*time.Second)); changed {
 		t.Error("a certificate is shown that not all can trust yet")
@@ -188,7 +188,7 @@ func TestExpiryWarningScalesWithLifetime(t *testing.T) {
 		want bool
 	}{
 		{short.Cert, 0, false},
-		{short.Cert, 61 * time.Hour, false}, // due, and renewed in the next reconcile
+		{short.Cert, 61 * time.Hour, false}, // renewal is due, but not yet overdue
 		{short.Cert, 67 * time.Hour, false},
 		{short.Cert, 68 * time.Hour, true},
 		{short.Cert, 91 * time.Hour, true},

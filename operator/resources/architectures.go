@@ -10,15 +10,15 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// annotationArchitectures lists, on a StatefulSet, the node architectures that its pods may run on. It is
-// absent if any architecture is allowed.
+// annotationArchitectures is a StatefulSet annotation that lists the CPU architectures of the nodes that its
+// pods may run on. It is absent if any architecture is allowed.
 const annotationArchitectures = "metastore.io/architectures"
 
-// ResolveNodeArchitectures returns the node architectures that the server image supports. In order of preference, these
-// are the ones configured by the operator's flag, the cluster's current ones, and the operator's own, since
-// both images are built for the same architectures. The operator's own comes last because it would change
-// whenever the operator moves to a node of another architecture. If the user selects the nodes, that fallback
-// is skipped and any architecture is allowed.
+// ResolveNodeArchitectures returns the CPU architectures of the nodes that the server image can run on. In
+// order of preference, it returns configured (from the operator's flag), current (what the cluster already
+// uses), or the operator's own architecture, since both images are built for the same ones. The operator's
+// own comes last because it would change whenever the operator moves to a node of another architecture. If
+// the user's pod template selects nodes, that fallback is skipped and any architecture is allowed.
 func ResolveNodeArchitectures(configured, current []string, user *v1alpha1.PodTemplateOverlay) []string {
 	switch {
 	case len(configured) > 0:
@@ -81,8 +81,8 @@ func withArchitectureAffinity(architectures []string, user v1alpha1.PodSpecOverl
 		}
 		return out
 	}
-	// Terms are ORed, so each one needs the rule. An empty term matches no node, and adding the rule would
-	// make it match many.
+	// Node selector terms are ORed, so each term needs the architecture requirement. Empty terms are skipped:
+	// they match no node, and adding the requirement would make them match many.
 	for i := range required.NodeSelectorTerms {
 		if t := &required.NodeSelectorTerms[i]; len(t.MatchExpressions)+len(t.MatchFields) > 0 {
 			t.MatchExpressions = append(t.MatchExpressions, rule)

@@ -28,7 +28,8 @@ func TestArchitecturesWithAnImage(t *testing.T) {
 	}
 }
 
-// Jobs may run on the same architectures as the members, even if the cluster predates this rule.
+// Jobs must be allowed on the same CPU architectures as the members, even for a cluster that was created
+// before the operator restricted architectures.
 func TestJobsUseTheMembersArchitectures(t *testing.T) {
 	c := one()
 	c.Status.ClusterID = "c1"

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// ComponentArchiver is the component label of the pod that writes a schedule's change archive.
+	// ComponentArchiver is the value of the app.kubernetes.io/component label on an archiver, the pod that
+	// writes a backup schedule's change archive.
 	ComponentArchiver = "archiver"
 	// ArchiverStatusPort serves the archiver's progress, health and metrics, without TLS.
 	ArchiverStatusPort = 2381
@@ -22,33 +23,38 @@ const (
 	// archiver as a member.
 	archiverPortName = "status"
 
-	// AnnotationArchiveURL holds, on an archiver pod, the location of the archive that the pod writes.
+	// AnnotationArchiveURL is an annotation on an archiver pod with the URL of the change archive that the
+	// pod writes.
 	AnnotationArchiveURL = "metastore.io/archive"
-	// labelSharedPVC identifies, on a pod, a PVC that the pod shares with other pods on its node.
+	// labelSharedPVC is a pod label with a hash of the name of a PVC. Pod affinity on this label schedules
+	// all pods that mount the PVC onto the same node.
 	labelSharedPVC = "metastore.io/claim"
 
-	// lostNodeTolerationSeconds is how long an archiver stays on an unreachable node, instead of the
-	// Kubernetes default of five minutes. The archive stays intact if the old pod keeps running concurrently
-	// with the new one.
+	// lostNodeTolerationSeconds is how long an archiver pod stays on an unreachable node before it is
+	// evicted, instead of the Kubernetes default of five minutes. Early eviction is safe, because the archive
+	// stays intact even if the old pod keeps running concurrently with the new one.
 	lostNodeTolerationSeconds = int64(30)
 )
 
-// ArchiverBuilder describes the pod that writes a schedule's change archive. It has the same pod settings as the
-// schedule's backup Jobs.
+// ArchiverBuilder builds the Deployment of the archiver, the pod that writes a backup schedule's change
+// archive. The pod has the same settings as the schedule's backup Jobs.
 type ArchiverBuilder struct {
-	// Schedule must have spec.changes.
+	// Schedule is the backup schedule that the archiver belongs to. Its spec.changes must be set.
 	Schedule *v1alpha1.MetaStoreBackupSchedule
-	// Cluster is nil for a keyspace, whose cluster may be in another namespace.
+	// Cluster is the cluster to archive. It is nil if the schedule backs up a keyspace, whose cluster may be
+	// in another namespace.
 	Cluster           *v1alpha1.MetaStoreCluster
 	Image             string
 	UIDPolicy         UIDPolicy
 	NodeArchitectures []string
 	MemberConnection  MemberConnection
-	// DestinationPVC is the destination PVC, or nil for a bucket.
+	// DestinationPVC is the PVC that the archive is written to, or nil if it is written to an object store.
 	DestinationPVC *corev1.PersistentVolumeClaim
-	// SecretsHash covers the Secrets that the archiver reads only at startup. A change restarts the pod.
+	// SecretsHash is a hash of the Secrets that the archiver reads only at startup. It is put into the pod
+	// template, so that a change to those Secrets restarts the pod.
 	SecretsHash string
-	// AgeRecipientsHash identifies the age recipients; empty without encryption, or if their Secret is missing.
+	// AgeRecipientsHash is a hash of the public keys (age recipients) that the archive is encrypted for. It
+	// is empty if encryption is disabled or the Secret with the keys is missing.
 	AgeRecipientsHash string
 }
 
@@ -111,7 +117,8 @@ func (a ArchiverBuilder) Deployment() *appsv1.Deployment {
 	}
 }
 
-// toJobBuilder describes the archiver's pod as a Job's pod, so that both are built by the same rules.
+// toJobBuilder returns a JobBuilder with the archiver's settings, so that the archiver's pod is built by the
+// same code as the pods of backup Jobs.
 func (a ArchiverBuilder) toJobBuilder() JobBuilder {
 	t, changes := &a.Schedule.Spec.Template.Spec, a.Schedule.Spec.Changes
 	everySeconds, keepDays := v1alpha1.DefaultChangesEverySeconds, v1alpha1.DefaultChangesKeepDays
@@ -121,7 +128,7 @@ func (a ArchiverBuilder) toJobBuilder() JobBuilder {
 		compressionArg(t.Compression), fmt.Sprintf("--every=%ds", everySeconds), fmt.Sprintf("--keep=%dh", 24*keepDays), fmt.Sprintf("--listen=:%d", ArchiverStatusPort),
 	}}
 	members := a.MemberConnection
-	members.ClusterID = "" // a restore changes the cluster ID, but the archive continues
+	members.ClusterID = "" // do not pin the cluster ID: archiving continues after a restore changes it
 	j := JobBuilder{
 		Image: a.Image, UIDPolicy: a.UIDPolicy, NodeArchitectures: a.NodeArchitectures, Resources: t.Resources,
 		Command:     []string{"backup", "follow", ArchivePath(a.Schedule)},
@@ -156,8 +163,8 @@ func archiverProbe() *corev1.Probe {
 	}
 }
 
-// withLostNodeTolerations adds tolerations of lostNodeTolerationSeconds, unless the user tolerates the same
-// taints.
+// withLostNodeTolerations adds tolerations for the not-ready and unreachable node taints that expire after
+// lostNodeTolerationSeconds. It skips a taint that the user's tolerations already cover.
 func withLostNodeTolerations(user []corev1.Toleration) []corev1.Toleration {
 	out, seconds := slices.Clone(user), lostNodeTolerationSeconds
 	for _, taint := range []string{corev1.TaintNodeNotReady, corev1.TaintNodeUnreachable} {
@@ -189,7 +196,7 @@ func MountedDestinationPVC(pod *corev1.PodSpec) string {
 // Each pod carries the label that its affinity selects. So the first pod can run on any node, and a Job does
 // not wait for an archiver that no longer exists.
 func ColocateByPVC(pod *corev1.PodTemplateSpec, pvc string) {
-	label := map[string]string{labelSharedPVC: fmt.Sprintf("%.8x", sha256.Sum256([]byte(pvc)))} // the name may be too long for a label value
+	label := map[string]string{labelSharedPVC: fmt.Sprintf("%.8x", sha256.Sum256([]byte(pvc)))} // the PVC name may be too long for a label value
 	pod.Labels = mergeMaps(pod.Labels, label)
 	affinity := pod.Spec.Affinity.DeepCopy()
 	if affinity == nil {

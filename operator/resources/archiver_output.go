@@ -8,15 +8,17 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// annotationRecipientsHash holds ArchiverBuilder.AgeRecipientsHash on an archiver's Deployment.
+// annotationRecipientsHash is an annotation on an archiver's Deployment with a hash of the encryption keys
+// that it uses; see ArchiverBuilder.AgeRecipientsHash.
 const annotationRecipientsHash = "metastore.io/recipients-hash"
 
 // archiveOutputFlags are the archiver flags that determine the archive's destination, encryption and retention.
 var archiveOutputFlags = []string{"--to", "--s3-endpoint", "--s3-sse", "--s3-sse-kms-key-id", "--age-recipients-file", "--keep"}
 
-// WritesSameArchiveAs reports whether a live Deployment writes the same archive as a would, with the same
-// encryption and retention. It uses only Schedule and AgeRecipientsHash, so it also works while the inputs
-// for a new Deployment are missing. An unknown AgeRecipientsHash counts as unchanged.
+// WritesSameArchiveAs reports whether the live Deployment writes the same archive, with the same encryption
+// and retention, as the Deployment that this builder would create. It uses only Schedule and
+// AgeRecipientsHash, so it also works while other inputs for a new Deployment are missing. An unknown
+// AgeRecipientsHash counts as unchanged.
 func (a ArchiverBuilder) WritesSameArchiveAs(live *appsv1.Deployment) bool {
 	if was := live.Annotations[annotationRecipientsHash]; was != "" && a.AgeRecipientsHash != "" && was != a.AgeRecipientsHash {
 		return false
@@ -24,7 +26,8 @@ func (a ArchiverBuilder) WritesSameArchiveAs(live *appsv1.Deployment) bool {
 	return slices.Equal(archiveOutputSettings(&a.Deployment().Spec.Template), archiveOutputSettings(&live.Spec.Template))
 }
 
-// archiveOutputSettings lists the settings of an archiver's pod that WritesSameArchiveAs compares.
+// archiveOutputSettings returns the settings of an archiver's pod that determine the archive's source,
+// destination, encryption and retention.
 func archiveOutputSettings(pod *corev1.PodTemplateSpec) []string {
 	out := []string{"source=" + pod.Labels[labelInstance], "archive=" + pod.Annotations[AnnotationArchiveURL]}
 	for _, v := range pod.Spec.Volumes {

@@ -5,10 +5,11 @@ import (
 	"strings"
 )
 
-// argoCDOptionsByAnnotation protects member PVCs from Argo CD. The StatefulSet controller copies the selector labels to
-// every PVC, and Argo CD may use one of these labels to track an Application's objects. If the Application
-// has the cluster's name, Argo CD considers the PVCs its own, does not find them in the repository, and
-// prunes them. These options prevent that, and keep the Application from showing as out of sync.
+// argoCDOptionsByAnnotation holds the annotations that keep Argo CD from deleting member PVCs. The
+// StatefulSet controller copies the selector labels to every PVC, and Argo CD may use one of these labels to
+// track an Application's objects. If the Application has the cluster's name, Argo CD considers the PVCs its
+// own, does not find them in the repository, and prunes them. These options prevent that, and keep the
+// Application from showing as out of sync.
 var argoCDOptionsByAnnotation = map[string][]string{
 	"argocd.argoproj.io/sync-options":    {"Prune=false", "Delete=false"},
 	"argocd.argoproj.io/compare-options": {"IgnoreExtraneous"},

@@ -32,12 +32,12 @@ type MemberConnection struct {
 	// TLS is disabled. ClientCertSecretName names the Secret with the client certificate to present, and is
 	// empty if there is none.
 	CASecretName, ClientCertSecretName string
-	// UseAdminCert is true if the Job presents the admin certificate in CASecret. The Job needs it to read
-	// all keyspaces as soon as any member requires it. Members that do not trust it yet reject the Job, which
-	// then tries another member.
+	// UseAdminCert is true if the Job presents the admin certificate from the Secret CASecretName. As soon as
+	// any member requires that certificate, the Job needs it to read all keyspaces. Members that do not trust
+	// it yet reject the Job, which then tries another member.
 	UseAdminCert bool
-	// CACertDataKey is the data key of the CA certificate in CASecret. If it is empty, the key of a cluster's Secret
-	// is used.
+	// CACertDataKey is the key under which the Secret CASecretName holds the CA certificate. It defaults to
+	// "client-ca.crt", the key in a cluster's TLS Secret.
 	CACertDataKey string
 	// AuthEnabled is true if authentication is enabled, so that the Job logs in as root.
 	AuthEnabled bool
@@ -45,8 +45,8 @@ type MemberConnection struct {
 	ClusterID string
 }
 
-// PodFragment returns the settings with which a container connects to the members of the named
-// cluster.
+// PodFragment returns the arguments, environment and volumes with which a Job's container connects to the
+// members of the named cluster.
 func (m MemberConnection) PodFragment(cluster string) PodFragment {
 	parts := PodFragment{Args: []string{"--endpoints=" + strings.Join(m.Endpoints, ",")}}
 	if m.ClusterID != "" {
@@ -93,9 +93,10 @@ func secretProjection(secret string, keys ...string) corev1.VolumeProjection {
 	return corev1.VolumeProjection{Secret: p}
 }
 
-// BackupArtifactPath returns the path of a backup's artifact, relative to its destination. The path ends with a
-// prefix of the backup's UID, because another Kubernetes cluster may use the same names and the same
-// destination. Older operators omitted the UID, so a path in the status takes precedence.
+// BackupArtifactPath returns the path of a backup's artifact, relative to its destination. The path ends with
+// the first 8 characters of the backup's UID, because another Kubernetes cluster may use the same names and
+// the same destination. Older operators omitted the UID, so a path that is already recorded in the status
+// takes precedence.
 func BackupArtifactPath(b *v1alpha1.MetaStoreBackup) string {
 	if b.Status.Artifact != "" {
 		return b.Status.Artifact
@@ -117,13 +118,14 @@ func SameBackupSource(a, b *v1alpha1.MetaStoreBackupSpec) bool {
 	return (a.KeyspaceRef == nil) == (b.KeyspaceRef == nil) && backupSourceName(a) == backupSourceName(b)
 }
 
-// HasUniqueArtifactPath reports whether the artifact path contains the backup's UID, so that no other backup can use
-// it.
+// HasUniqueArtifactPath reports whether the artifact path contains the backup's UID, so that no other backup
+// can use the same path.
 func HasUniqueArtifactPath(b *v1alpha1.MetaStoreBackup) bool {
 	return strings.HasSuffix(BackupArtifactPath(b), fmt.Sprintf("/%.8s", b.UID))
 }
 
-// ArtifactPathFromJob returns the NAME argument of a Job that runs "backup take NAME", or "" if there is no Job.
+// ArtifactPathFromJob returns the artifact path that a backup Job writes to, which is the NAME in its
+// arguments "backup take NAME". It returns "" if there is no Job.
 func ArtifactPathFromJob(job *batchv1.Job) string {
 	if job == nil || len(job.Spec.Template.Spec.Containers) == 0 || len(job.Spec.Template.Spec.Containers[0].Args) < 3 {
 		return ""
@@ -131,8 +133,8 @@ func ArtifactPathFromJob(job *batchv1.Job) string {
 	return job.Spec.Template.Spec.Containers[0].Args[2]
 }
 
-// BackupJobName returns the name of the Job that writes a backup's artifact, and BackupDeletionJobName the name of
-// the Job that deletes it.
+// BackupJobName returns the name of the Job that writes a backup's artifact. BackupDeletionJobName returns
+// the name of the Job that deletes the artifact.
 func BackupJobName(backup string) string         { return JobName(backup, "take") }
 func BackupDeletionJobName(backup string) string { return JobName(backup, "delete") }
 
@@ -155,9 +157,9 @@ func NewBackupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluste
 	return j.Build()
 }
 
-// NewBackupDeletionJob builds the Job that deletes a backup's artifact. cluster is nil if it no longer exists. If the
-// artifact's path is not unique, the Job deletes the artifact only if it came from this cluster. With
-// incompleteOnly, the Job keeps a complete backup.
+// NewBackupDeletionJob builds the Job that deletes a backup's artifact. cluster is nil if it no longer
+// exists. If the artifact's path is not unique, the Job deletes the artifact only if it came from this
+// cluster. If incompleteOnly is true, the Job deletes only the leftovers of an unfinished backup.
 func NewBackupDeletionJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string, incompleteOnly bool) *batchv1.Job {
 	j := newBackupJobBuilder(b, cluster, image, uidPolicy, architectures)
 	j.Name, j.Command = BackupDeletionJobName(b.Name), []string{"backup", "delete", BackupArtifactPath(b)}
@@ -182,7 +184,7 @@ func compressionArg(c v1alpha1.BackupCompression) string {
 // backupInstanceLabel returns the instance label for the pods that back up a cluster or a keyspace.
 func backupInstanceLabel(namespace string, s *v1alpha1.MetaStoreBackupSpec) string {
 	if s.KeyspaceRef != nil {
-		return KeyspaceName(namespace, s.KeyspaceRef.Name) // the same as on the keyspace's Secret
+		return KeyspaceName(namespace, s.KeyspaceRef.Name) // the keyspace's Secret has the same instance label
 	}
 	return s.ClusterRef.Name
 }

@@ -91,7 +91,8 @@ func TestBackupOfKeyspace(t *testing.T) {
 	}
 }
 
-// An artifact keeps its path once the status or a Job has recorded it.
+// An artifact's path must not change once it is recorded in the backup's status or in the arguments of its
+// Job.
 func TestArtifactPathsAreStable(t *testing.T) {
 	b := backupOf("one", "b", v1alpha1.BackupSettings{Destination: toBucket()})
 	if got, want := ArtifactPathFromJob(NewBackupJob(b, one(), "image", OperatorAssignsUIDs, nil, MemberConnection{}, 60)), BackupArtifactPath(b); got != want {
@@ -136,7 +137,8 @@ func TestDerivedNamesAreValidWhereverTheOwnerHasADot(t *testing.T) {
 			}
 		}
 	}
-	// An upgraded operator has to find the Jobs of its predecessor.
+	// Job names must not change, because an upgraded operator has to find the Jobs that the previous version
+	// created.
 	prefix := strings.Repeat("a", 42) + "-"
 	if name := BackupJobName(prefix + "nightly"); !strings.HasPrefix(name, prefix+"-") {
 		t.Errorf("a valid name has changed to %s", name)

@@ -7,12 +7,13 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// CertManagerCertificateGVK is the kind of cert-manager's Certificate. Unstructured objects avoid a dependency on
-// cert-manager's Go types.
+// CertManagerCertificateGVK is the GroupVersionKind of cert-manager's Certificate. The operator builds
+// Certificates as unstructured objects to avoid a dependency on cert-manager's Go types.
 var CertManagerCertificateGVK = schema.GroupVersionKind{Group: "cert-manager.io", Version: "v1", Kind: "Certificate"}
 
-// CertManagerCertificateName returns the name of the Certificate for a port or for the operator itself, which is also
-// the name of the Secret that cert-manager writes.
+// CertManagerCertificateName returns the name of a cluster's cert-manager Certificate, which is also the name
+// of the Secret that cert-manager writes. purpose says which port the certificate is for, or that the
+// operator uses it.
 func CertManagerCertificateName(cluster, purpose string) string {
 	return cluster + "-" + purpose + "-cert"
 }

@@ -28,7 +28,8 @@ type PodFragment struct {
 	Env          []corev1.EnvVar
 	Volumes      []corev1.Volume
 	VolumeMounts []corev1.VolumeMount
-	// ServiceAccountName is the service account that the pod needs, or empty for the cluster's.
+	// ServiceAccountName is the service account that the pod needs. If it is empty, the pod uses the same
+	// service account as the cluster's members.
 	ServiceAccountName string
 	// UsesSharedPVC is true if other Jobs may mount one of the volumes concurrently.
 	UsesSharedPVC bool
@@ -44,11 +45,12 @@ func (p PodFragment) Merge(others ...PodFragment) PodFragment {
 	return p
 }
 
-// DestinationAccess is how a Job mounts a destination.
+// DestinationAccess says whether a Job reads or writes a backup destination, which determines how a PVC is
+// mounted.
 type DestinationAccess int
 
 const (
-	// AccessWrite is for Jobs that write.
+	// AccessWrite is for Jobs that write or delete backups.
 	AccessWrite DestinationAccess = iota
 	// AccessRead is for Jobs that only read. The pod's volume is writable, and only the container's mount is
 	// read-only. Otherwise Kubernetes would not adjust the files' ownership and SELinux labels, and the Job
@@ -58,7 +60,8 @@ const (
 	AccessReadOnlyVolume
 )
 
-// DestinationFragment returns the settings with which a Job accesses a destination. flag is --to or --from.
+// DestinationFragment returns the arguments, environment and volumes with which a Job accesses a backup
+// destination (a PVC or a bucket). flag is the command-line flag that names the destination: --to or --from.
 func DestinationFragment(d v1alpha1.BackupDestination, flag string, access DestinationAccess) PodFragment {
 	if d.PVC != nil {
 		return PodFragment{
@@ -88,7 +91,7 @@ func DestinationFragment(d v1alpha1.BackupDestination, flag string, access Desti
 	if s.Region != "" {
 		parts.Args = append(parts.Args, "--s3-region="+s.Region)
 	}
-	// Older images reject the following flags, so they are passed only if needed.
+	// Older server images reject the following flags, so they are passed only if the spec needs them.
 	if s.AddressingStyle != "" && s.AddressingStyle != "Auto" {
 		parts.Args = append(parts.Args, "--s3-addressing-style="+strings.ToLower(s.AddressingStyle))
 	}
@@ -107,8 +110,8 @@ func DestinationFragment(d v1alpha1.BackupDestination, flag string, access Desti
 	return parts
 }
 
-// proxyEnv returns the standard proxy variables. NO_PROXY covers the members' names, because older images
-// would send gRPC through the proxy, too.
+// proxyEnv returns the standard HTTP proxy environment variables. NO_PROXY covers the members' DNS names,
+// because older server images would otherwise send their gRPC requests through the proxy too.
 func proxyEnv(p *v1alpha1.ObjectStoreProxy) (env []corev1.EnvVar) {
 	if p == nil {
 		return nil
@@ -123,7 +126,8 @@ func proxyEnv(p *v1alpha1.ObjectStoreProxy) (env []corev1.EnvVar) {
 	return append(env, corev1.EnvVar{Name: "NO_PROXY", Value: strings.TrimSuffix(".svc,"+p.NoProxy, ",")})
 }
 
-// PathInDestination returns the path of name relative to the root that DestinationFragment passes to a Job.
+// PathInDestination returns the path that a Job uses for the artifact name. For a PVC destination it prepends
+// the subPath, because the Job mounts the whole volume.
 func PathInDestination(d v1alpha1.BackupDestination, name string) string {
 	if d.PVC != nil {
 		return path.Join(d.PVC.SubPath, name)
@@ -146,7 +150,8 @@ func bucketURL(s *v1alpha1.ObjectStoreDestination) string {
 	return "s3://" + path.Join(s.Bucket, s.Prefix)
 }
 
-// EncryptionFragment returns the settings with which a Job encrypts or decrypts.
+// EncryptionFragment returns the arguments and the Secret volume with which a Job encrypts or decrypts a
+// backup.
 func EncryptionFragment(e *v1alpha1.BackupEncryption, encrypt, decrypt bool) PodFragment {
 	if e == nil || !encrypt && !decrypt {
 		return PodFragment{}
@@ -189,7 +194,7 @@ func envVarFromSecret(name, secret, key string, optional bool) corev1.EnvVar {
 	return corev1.EnvVar{Name: name, ValueFrom: &corev1.EnvVarSource{SecretKeyRef: selector}}
 }
 
-// secretMountFragment mounts a whole Secret.
+// secretMountFragment returns a fragment that mounts all keys of a Secret, read-only, in the directory dir.
 func secretMountFragment(volume, secret, dir string) PodFragment {
 	mode := int32(0o440)
 	return PodFragment{

@@ -44,7 +44,7 @@ func memory() *v1alpha1.MetaStoreCluster {
 	})
 }
 
-// full sets every field of the spec.
+// full returns a cluster that sets every field of the spec.
 func full() *v1alpha1.MetaStoreCluster {
 	return named("full", v1alpha1.MetaStoreClusterSpec{
 		Replicas: 5, Engine: v1alpha1.EngineRocksDB, Image: "mirror.example:5000/metastore", Version: "1.2.3",
@@ -94,7 +94,7 @@ func full() *v1alpha1.MetaStoreCluster {
 	})
 }
 
-// secure enables client and peer TLS, and requires client certificates.
+// secure returns a cluster that enables client and peer TLS, and requires client certificates.
 func secure() *v1alpha1.MetaStoreCluster {
 	c := memory()
 	c.Name = "secure"
@@ -106,8 +106,8 @@ func secure() *v1alpha1.MetaStoreCluster {
 	return c
 }
 
-// TestGoldenSecure covers TLS: pods and settings of a cluster with TLS, and settings of a
-// cluster that is being changed to TLS.
+// TestGoldenSecure compares the pods and settings of two clusters with golden files: one that uses TLS, and
+// one on which TLS is being enabled.
 func TestGoldenSecure(t *testing.T) {
 	required := v1alpha1.TLSModes{Client: v1alpha1.TLSRequired, Peer: v1alpha1.TLSRequired}
 	turning := v1alpha1.TLSModes{Client: v1alpha1.TLSPermissive, Peer: v1alpha1.TLSPermissive}
@@ -140,7 +140,7 @@ func TestTLSModesRoundTrip(t *testing.T) {
 	}
 }
 
-// builder derives the tuning as the controller does.
+// builder returns a Builder for c, with the tuning that the controller would derive.
 func builder(t *testing.T, c *v1alpha1.MetaStoreCluster) Builder {
 	t.Helper()
 	derived, err := tuning.Derive(&c.Spec)

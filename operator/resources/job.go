@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// ComponentMember and ComponentBackup are values of the component label.
+	// ComponentMember and ComponentBackup are values of the app.kubernetes.io/component label.
 	ComponentMember = "member"
 	ComponentBackup = "backup"
 
@@ -29,7 +29,8 @@ const (
 	// maxJobNameLength keeps the names of Jobs and their pods within the Kubernetes limits. Pods also carry
 	// the Job's name as a label value.
 	maxJobNameLength = 52
-	// jobProbePeriodSeconds is the period of a Job's probes, and jobProbeFailureThreshold is their failure threshold.
+	// jobProbePeriodSeconds and jobProbeFailureThreshold configure the liveness and readiness probes of a
+	// Job's pod.
 	jobProbePeriodSeconds, jobProbeFailureThreshold = int32(60), int32(30)
 )
 
@@ -44,11 +45,12 @@ type JobBuilder struct {
 	Image                        string
 	PullPolicy                   corev1.PullPolicy
 	UIDPolicy                    UIDPolicy
-	// PodOverlay is the user's overlay for the members' pods, or nil.
+	// PodOverlay is the cluster's spec.podTemplate, which also applies to the Job's pod, or nil.
 	PodOverlay *v1alpha1.PodTemplateOverlay
 	// NodeArchitectures are the node architectures that the pod may run on. An empty list allows any.
 	NodeArchitectures []string
-	// Command comes before the arguments of PodFragment, for example: backup take NAME.
+	// Command is the metastore subcommand, such as "backup take NAME". The arguments in PodFragment are
+	// appended to it.
 	Command         []string
 	PodFragment     PodFragment
 	Resources       *v1alpha1.MemberResources
@@ -56,14 +58,15 @@ type JobBuilder struct {
 	DeadlineSeconds int64
 }
 
-// JobName returns the name of an owner's Job for a purpose. A long name is truncated and gets a hash suffix.
+// JobName returns the Job name "<owner>-<purpose>". A name that is too long is truncated and gets a hash
+// suffix.
 func JobName(owner, purpose string) string {
 	name := owner + "-" + purpose
 	if len(name) <= maxJobNameLength {
 		return name
 	}
 	sum := sha256.Sum256([]byte(name))
-	// In an object name, a dash must not follow a dot.
+	// Trim a trailing dot, because ".-" is not valid in a Kubernetes object name.
 	return strings.TrimSuffix(name[:maxJobNameLength-9], ".") + "-" + hex.EncodeToString(sum[:4])
 }
 
@@ -164,8 +167,9 @@ func (j JobBuilder) container() corev1.Container {
 	return c
 }
 
-// jobProbe exists for AKS Automatic, which rejects containers without probes. A Job serves no requests, so
-// the probe only checks that a process can still start in the container, with very generous timeouts.
+// jobProbe returns a probe for a Job's container. It is needed only because AKS Automatic rejects containers
+// without probes. A Job serves no requests, so the probe only checks that a process can still start in the
+// container, with very generous timeouts.
 func jobProbe() *corev1.Probe {
 	return &corev1.Probe{
 		ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"/metastore", "--version"}}},

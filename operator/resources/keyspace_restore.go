@@ -23,12 +23,12 @@ func KeyspaceSecretName(k *v1alpha1.MetaStoreKeyspace) string {
 	return k.Name + "-keyspace"
 }
 
-// BootstrapSecretName returns the name of the Secret that a keyspace's bootstrap restore uses. Clients get
-// their Secret only after that restore.
+// BootstrapSecretName returns the name of the Secret with which the restore in a keyspace's spec.bootstrap
+// connects to the keyspace. The Secret for clients is created only after that restore.
 func BootstrapSecretName(k *v1alpha1.MetaStoreKeyspace) string { return k.Name + "-keyspace-restore" }
 
-// KeyspaceRestoreJob builds the Job that replaces the contents of a keyspace with those of the source. The Job has no admin
-// access to the cluster: it connects with the keyspace's Secret, like any client.
+// KeyspaceRestoreJob builds the Job that replaces the contents of a keyspace with those of a backup. The Job
+// has no admin access to the cluster: it connects with the keyspace's Secret, like any client.
 func (b RestoreJobBuilder) KeyspaceRestoreJob(name string, s RestoreSource, secret *corev1.Secret) *batchv1.Job {
 	parts := s.podFragment()
 	if s.Keyspace != "" {

@@ -13,7 +13,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// keyspacesPerEndpointSlice is a tenth of the Kubernetes limit, so that adding a keyspace is a small update.
+// keyspacesPerEndpointSlice is the maximum number of endpoints, one per keyspace, in an EndpointSlice. It is
+// a tenth of the Kubernetes limit, so that adding a keyspace rewrites only a small object.
 const keyspacesPerEndpointSlice = 100
 
 // KeyspacesService builds the Service that gives each keyspace a DNS name. It has no selector, because
@@ -28,12 +29,12 @@ func (b Builder) KeyspacesService() *corev1.Service {
 	}
 }
 
-// KeyspaceEndpointSlices builds the EndpointSlices of KeyspacesService. They resolve each keyspace's name to the
-// client Service's addresses, one per IP family. Pod addresses are unsuitable, because they change while the
-// operator is down, and may then belong to a member of another cluster.
+// KeyspaceEndpointSlices builds the EndpointSlices of KeyspacesService. They resolve each keyspace's DNS name
+// to the client Service's addresses, one per IP family. Pod addresses are unsuitable, because they can change
+// while the operator is down, and may then belong to a member of another cluster.
 //
-// Keyspaces stay in the slices that they occupy in existing, so that adding a keyspace changes only one
-// slice.
+// Each keyspace stays in the existing EndpointSlice that already lists it, so that adding a keyspace changes
+// only one slice.
 func (b Builder) KeyspaceEndpointSlices(existing []discoveryv1.EndpointSlice, keyspaces, addresses []string) []*discoveryv1.EndpointSlice {
 	var out []*discoveryv1.EndpointSlice
 	for _, address := range addresses {
@@ -55,7 +56,8 @@ func (b Builder) keyspaceEndpointSlice(name string, family discoveryv1.AddressTy
 	for label, value := range KeyspaceEndpointSliceLabels(b.cluster) {
 		meta.Labels[label] = value
 	}
-	// kube-proxy skips slices with this label. It cannot route one Service to the address of another.
+	// Mark the slice as headless so that kube-proxy ignores it. kube-proxy cannot route one Service to the
+	// address of another Service.
 	meta.Labels[corev1.IsHeadlessService] = ""
 	port, protocol, ready := int32(ClientPort), corev1.ProtocolTCP, true
 	portName := "client"
@@ -79,8 +81,8 @@ func KeyspaceEndpointSliceLabels(c *v1alpha1.MetaStoreCluster) map[string]string
 	}
 }
 
-// keyspacesBySliceNumber returns the keyspaces in the slices whose names start with prefix, keyed by the number
-// that follows it.
+// keyspacesBySliceNumber returns the keyspaces that the existing EndpointSlices list, keyed by the number N
+// in the slice name "<prefix>N". Slices with other names are ignored.
 func keyspacesBySliceNumber(existing []discoveryv1.EndpointSlice, prefix string) map[int][]string {
 	out := map[int][]string{}
 	for i := range existing {
@@ -98,8 +100,8 @@ func keyspacesBySliceNumber(existing []discoveryv1.EndpointSlice, prefix string)
 	return out
 }
 
-// assignToEndpointSlices distributes keyspaces over numbered slices. Each keyspace stays in its current slice, and
-// new ones go to the first slices that are not full.
+// assignToEndpointSlices distributes keyspaces over numbered EndpointSlices. Each keyspace stays in its
+// current slice, and new ones go to the first slices that are not full.
 func assignToEndpointSlices(current map[int][]string, keyspaces []string) map[int][]string {
 	unassigned := map[string]bool{}
 	for _, k := range keyspaces {

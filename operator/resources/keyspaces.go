@@ -11,8 +11,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// AnnotationServesKeyspaces marks a pod whose server is configured with the keyspace domains. Any other server
-// would route keyspace clients to the default keyspace.
+// AnnotationServesKeyspaces marks a member pod whose server is configured to route clients to keyspaces by
+// DNS name. A server without that configuration would route all clients to the default keyspace.
 const AnnotationServesKeyspaces = "metastore.io/keyspaces"
 
 // KeyspacesServiceName returns the name of the headless Service that provides the DNS names of keyspaces.
@@ -20,13 +20,13 @@ func KeyspacesServiceName(cluster string) string { return cluster + "-keyspaces"
 
 const (
 	maxKeyspaceNameLength = 63
-	// keyspaceNameHashLength is the number of base32 characters at the end of a keyspace's name. 80 bits make it
-	// infeasible to find an object name that maps to another tenant's keyspace.
+	// keyspaceNameHashLength is the length of the base32 hash suffix of a keyspace's name. With 80 bits, it
+	// is infeasible for a tenant to find a MetaStoreKeyspace name that maps to another tenant's keyspace.
 	keyspaceNameHashLength = 16
 )
 
-// KeyspaceName returns the name that a MetaStoreKeyspace has in its cluster. The hash suffix keeps objects
-// such as a-b/c and a/b-c apart.
+// KeyspaceName returns the name that a MetaStoreKeyspace has inside its cluster: "<namespace>-<name>-<hash>".
+// The hash distinguishes namespace/name pairs such as a-b/c and a/b-c.
 func KeyspaceName(namespace, name string) string {
 	sum := sha256.Sum256([]byte(namespace + "/" + name))
 	hash := strings.ToLower(base32.StdEncoding.EncodeToString(sum[:]))[:keyspaceNameHashLength]
@@ -40,15 +40,16 @@ func KeyspaceHost(c *v1alpha1.MetaStoreCluster, keyspace string) string {
 	return keyspace + "." + KeyspacesServiceName(c.Name) + "." + c.Namespace + ".svc"
 }
 
-// KeyspaceDomains returns the domains under which a cluster's keyspaces are subdomains, or nil without
-// spec.keyspaces. domain is the DNS domain of the Kubernetes cluster.
+// KeyspaceDomains returns the DNS domains under which clients reach a cluster's keyspaces, as
+// "<keyspace>.<domain>". It returns nil if spec.keyspaces is not set. The domain parameter is the DNS domain
+// of the Kubernetes cluster.
 func KeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) []string {
 	if c.Spec.Keyspaces == nil {
 		return nil
 	}
 	name := KeyspacesServiceName(c.Name)
 	service := name + "." + c.Namespace
-	out := []string{service + ".svc", service + ".svc." + domain, service, name} // all of these resolve from a pod
+	out := []string{service + ".svc", service + ".svc." + domain, service, name} // a pod's DNS search path resolves each of these
 	for _, extraDomain := range c.Spec.Keyspaces.Domains {
 		if !slices.Contains(out, extraDomain) && !domainContainsMemberNames(c, extraDomain, domain) {
 			out = append(out, extraDomain)
@@ -57,8 +58,9 @@ func KeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) []string {
 	return out
 }
 
-// UnusableKeyspaceDomains returns the entries of spec.keyspaces.domains that KeyspaceDomains omits. These domains
-// contain the members' own DNS names, which would then be routed to keyspaces.
+// UnusableKeyspaceDomains returns the entries of spec.keyspaces.domains that KeyspaceDomains omits. These
+// domains contain the members' own DNS names, so requests to a member would be mistaken for requests to a
+// keyspace.
 func UnusableKeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) (out []string) {
 	if c.Spec.Keyspaces == nil {
 		return nil
@@ -76,8 +78,8 @@ func domainContainsMemberNames(c *v1alpha1.MetaStoreCluster, extraDomain, domain
 	return slices.ContainsFunc(memberDNSNames(c, RoleClient, domain), func(name string) bool { return strings.HasSuffix(name, "."+extraDomain) })
 }
 
-// VersionPredatesKeyspaces reports whether a server version predates keyspaces. Such a server refuses to start with
-// keyspace settings.
+// VersionPredatesKeyspaces reports whether a server version predates keyspaces. Such a server refuses to
+// start with keyspace settings.
 func VersionPredatesKeyspaces(release string) bool {
 	v, err := version.ParseSemantic(release)
 	return err == nil && v.Major() == 0 && v.Minor() < 2

@@ -45,7 +45,8 @@ func TestKeyspaceDomains(t *testing.T) {
 	if got := resources.KeyspaceDomains(c, "kube.test"); !slices.Equal(got, want) {
 		t.Errorf("the domains are %v, want %v", got, want)
 	}
-	// With one of these domains, the operator's own requests would be routed to keyspaces instead of members.
+	// These domains contain the members' DNS names, so the operator's own requests would be routed to
+	// keyspaces instead of members.
 	if got, want := resources.UnusableKeyspaceDomains(c, "kube.test"), []string{"kube.test", "apps.svc", "store-peers.apps.svc.kube.test"}; !slices.Equal(got, want) {
 		t.Errorf("the unusable domains are %v, want %v", got, want)
 	}

@@ -58,8 +58,8 @@ func PVCName(cluster string, ordinal int) string {
 	return DataVolumeName + "-" + PodName(cluster, ordinal)
 }
 
-// ParsePodOrdinal is the inverse of PodName; ok is false for a pod that does not belong to
-// the cluster.
+// ParsePodOrdinal returns the ordinal in a pod name that PodName has built. ok is false for a pod that does
+// not belong to the cluster.
 func ParsePodOrdinal(cluster, pod string) (ordinal int, ok bool) {
 	digits, ours := strings.CutPrefix(pod, cluster+"-")
 	n, err := strconv.Atoi(digits)

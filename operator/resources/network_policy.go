@@ -10,13 +10,13 @@ import (
 // maxPort is the highest TCP or UDP port number.
 const maxPort = 65535
 
-// PeerNetworkPolicy builds the NetworkPolicy for a cluster with spec.networkPolicy. It allows only the cluster's own
-// members to reach the peer port. Without peer TLS, anyone who can reach that port can impersonate a member,
-// even if authentication is enabled.
+// PeerNetworkPolicy builds the NetworkPolicy for a cluster with spec.networkPolicy. It allows only the
+// cluster's own members to reach the peer port. Without peer TLS, anyone who can reach that port can
+// impersonate a member, even if authentication is enabled.
 //
 // Once a policy selects a pod, all connections that no policy allows are denied. So the second rule opens all
-// other ports, including those of sidecars, to clientsFrom or to everyone. Policies are additive, so users
-// who need more can add their own.
+// other ports, including those of sidecars, to spec.networkPolicy.clientsFrom or to everyone. Policies are
+// additive, so users who need more can add their own.
 func (b Builder) PeerNetworkPolicy() *networkingv1.NetworkPolicy {
 	members := metav1.LabelSelector{MatchLabels: SelectorLabels(b.cluster.Name)}
 	return &networkingv1.NetworkPolicy{

@@ -13,7 +13,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// The tests in this file check the operator's objects against the rules of platforms.
+// The tests in this file check the operator's objects against the admission rules of Kubernetes platforms
+// such as OpenShift, AKS and EKS.
 
 // allPodSpecs returns every kind of pod that the operator creates for a cluster, by name. seed is the
 // security context of a running member.
@@ -85,8 +86,8 @@ func TestOpenShiftAdmitsEveryPod(t *testing.T) {
 	}
 }
 
-// OpenShift may have admitted a cluster with the operator's IDs under another constraint, or with IDs from
-// its spec.
+// An existing cluster on OpenShift may already run with the operator's user IDs (under a more permissive
+// security context constraint), or with IDs from its spec. Its members must keep these IDs.
 func TestRunningMembersKeepTheirUIDs(t *testing.T) {
 	named := one()
 	named.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{
@@ -123,8 +124,8 @@ func TestAKSAutomaticAdmitsEveryObject(t *testing.T) {
 	}
 }
 
-// The first release gave its pods these labels, and they stay until a pod restarts. Webhooks may
-// overwrite the last two, which many tools use.
+// The first operator release gave its pods these labels, which stay until a pod restarts. Webhooks may
+// overwrite the last two labels, because many tools use them.
 func TestServicesSelectMembersOfOlderOperators(t *testing.T) {
 	old := labels.Set{
 		"app.kubernetes.io/name": "metastore", "app.kubernetes.io/instance": "memory", "app.kubernetes.io/component": "member",
@@ -148,7 +149,7 @@ func TestServicesSelectMembersOfOlderOperators(t *testing.T) {
 func TestBucketAccessWithIAMRole(t *testing.T) {
 	to := toBucket()
 	to.ObjectStore.CredentialsSecretRef, to.ObjectStore.ServiceAccountName = nil, "backups"
-	c := full() // whose members have a service account of their own
+	c := full() // this cluster's members have their own service account
 	backup := backupOf(c.Name, "b", v1alpha1.BackupSettings{Destination: to})
 	jobs := RestoreJobBuilder{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
 	for _, j := range []*batchv1.Job{

@@ -10,9 +10,11 @@ import (
 )
 
 const (
-	// defaultNonRootUID is the default user and group ID of members, unless the spec or the platform assigns others.
+	// defaultNonRootUID is the user and group ID that members run as, unless the spec or the platform assigns
+	// others.
 	defaultNonRootUID = int64(65532)
-	// terminationGraceSeconds is enough to transfer leadership and flush.
+	// terminationGraceSeconds is the default termination grace period of pods. It gives a member enough time
+	// to transfer leadership and flush its data to disk.
 	terminationGraceSeconds = int64(30)
 	// startupTimeoutSeconds is how long a member may take to replay its WAL before it is considered hung.
 	startupTimeoutSeconds = 600
@@ -79,8 +81,9 @@ func (b Builder) memberContainer() corev1.Container {
 		Lifecycle: &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{
 			Sleep: &corev1.SleepAction{Seconds: preStopSleepSeconds},
 		}},
-		// /livez checks only the local member. A member that has lost quorum is unready, but a restart would
-		// not restore the quorum.
+		// The liveness probe uses /livez, which checks only the local member and ignores quorum. A member
+		// that has lost quorum becomes unready but is not restarted, because a restart would not restore
+		// quorum.
 		StartupProbe:   b.httpProbe("/livez", 1, 5, startupTimeoutSeconds, probes.Startup),
 		LivenessProbe:  b.httpProbe("/livez", 10, 5, 6, probes.Liveness),
 		ReadinessProbe: b.httpProbe("/readyz", 2, 3, 3, probes.Readiness),
@@ -102,8 +105,8 @@ func (b Builder) memberEnvVars() []corev1.EnvVar {
 	return env
 }
 
-// configVolume mounts the configuration files of all members, so that all pods have the same spec, and a
-// membership change does not alter it.
+// configVolume returns the ConfigMap volume with the configuration files of all members. Mounting all files
+// gives every pod the same spec, which does not change with the membership.
 func (b Builder) configVolume() corev1.Volume {
 	return corev1.Volume{Name: configVolumeName, VolumeSource: corev1.VolumeSource{
 		ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: ConfigMapName(b.cluster.Name)}},

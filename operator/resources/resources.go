@@ -34,16 +34,19 @@ const (
 	// HealthPort serves health and metrics without TLS, if ClientPort uses TLS.
 	HealthPort = 2381
 
-	// AnnotationConfigHash holds, on a pod template, the hash of the settings that a server reads at startup,
-	// excluding the membership. A change creates a new template revision, and so triggers a rolling restart.
+	// AnnotationConfigHash is a pod template annotation with a hash of the settings that a server reads at
+	// startup, excluding the membership. A change creates a new template revision, and so triggers a rolling
+	// restart.
 	AnnotationConfigHash = "metastore.io/config-hash"
 	// AnnotationTLSModes holds the TLS modes of a pod template. It is absent without TLS.
 	AnnotationTLSModes = "metastore.io/tls-modes"
-	// AnnotationAdminCA marks a pod whose server was started with the admin CA.
+	// AnnotationAdminCA marks a member pod whose server accepts keyspace management requests only with a
+	// client certificate from the admin CA.
 	AnnotationAdminCA = "metastore.io/administrators"
 
-	// AnnotationClusterToken holds, on a PVC, the cluster token that the data on it is marked with. A cluster's
-	// initial token is its UID. Unlike the UID, the token outlives the MetaStoreCluster.
+	// AnnotationClusterToken is a PVC annotation with the cluster token (etcd's --initial-cluster-token) of
+	// the data on the volume. A new cluster uses the UID of its MetaStoreCluster as the token. The annotation
+	// lets a recreated MetaStoreCluster, which has a new UID, keep using the old token.
 	AnnotationClusterToken = "metastore.io/cluster-token"
 
 	labelName      = "app.kubernetes.io/name"
@@ -59,15 +62,16 @@ type Builder struct {
 	cluster     *v1alpha1.MetaStoreCluster
 	memberImage string
 	tuning      v1alpha1.EffectiveTuning
-	// tlsModes are the TLS modes of the pod template. Invariant: none is empty.
+	// tlsModes holds the TLS modes of the client port and the peer port in the pod template. Neither is ever
+	// empty.
 	tlsModes v1alpha1.TLSModes
-	// clusterToken is the cluster token that marks the members' data directories. If it is empty, the token is
-	// unknown, and members do not check it.
+	// clusterToken is the members' --initial-cluster-token, which they compare with the token stored in their
+	// data directories. It is empty if the token is unknown, which disables that check.
 	clusterToken string
-	// tlsSecretName is the name of the Secret that members mount.
+	// tlsSecretName is the name of the Secret with the TLS certificates that the members mount.
 	tlsSecretName string
 	uidPolicy     UIDPolicy
-	// keyspaceDomains are the keyspace domains that members are configured with.
+	// keyspaceDomains are the DNS domains under which the members serve keyspaces, as "<keyspace>.<domain>".
 	keyspaceDomains []string
 	// hasAdminCA is true if the Secret that members mount contains the CA for keyspace administrators.
 	hasAdminCA bool
@@ -84,8 +88,8 @@ func NewBuilder(cluster *v1alpha1.MetaStoreCluster, serverImage string, tuning v
 	}
 }
 
-// WithTLSModes returns a builder whose pods use these TLS modes. During a migration, they differ from the
-// desired modes in the spec.
+// WithTLSModes returns a builder whose pods use these TLS modes. While TLS is being enabled or disabled, they
+// differ from the desired modes in the spec.
 func (b Builder) WithTLSModes(modes v1alpha1.TLSModes) Builder {
 	b.tlsModes = withDefaultTLSModes(modes)
 	return b
@@ -97,8 +101,8 @@ func (b Builder) WithClusterToken(token string) Builder {
 	return b
 }
 
-// WithTLSSecretName returns a builder whose pods mount this Secret instead of MemberTLSSecretName. An empty name
-// changes nothing.
+// WithTLSSecretName returns a builder whose pods mount this Secret instead of the one named by
+// MemberTLSSecretName. An empty name changes nothing.
 func (b Builder) WithTLSSecretName(secret string) Builder {
 	b.tlsSecretName = cmp.Or(secret, b.tlsSecretName)
 	return b
@@ -111,8 +115,9 @@ func (b Builder) WithKeyspaceDomains(domains []string) Builder {
 	return b
 }
 
-// WithAdminCA returns a builder whose members may use the admin CA. A server does not start if a configured
-// file is missing, so the mounted Secret must already contain the files.
+// WithAdminCA returns a builder that knows whether the members' TLS Secret already contains the admin CA and
+// certificate. Members are configured to use them only then, because a server does not start if a configured
+// file is missing.
 func (b Builder) WithAdminCA(mounted bool) Builder {
 	b.hasAdminCA = mounted
 	return b
@@ -149,7 +154,8 @@ func (b Builder) objectMeta(name string) metav1.ObjectMeta {
 	}
 }
 
-// mergeMaps merges two maps. On a conflict, the operator's own value wins.
+// mergeMaps merges the user's labels or annotations with the operator's own. On a conflict, the operator's
+// value wins.
 func mergeMaps(user, own map[string]string) map[string]string {
 	out := map[string]string{}
 	maps.Copy(out, user)

@@ -15,10 +15,10 @@ import (
 
 var seed = []MemberConfig{{Ordinal: 0, BootstrapsNewCluster: true, PeerOrdinals: []int{0}}}
 
-// planned lists the fields that the builder does not read directly: those for the planner, and TLS. (autoGrow
-// also affects the default quota.) The TLS modes are passed in, see TestGoldenSecure, and the controller
-// reads the certificate sources. AllowsNamespace handles allowedNamespaces, and the keyspace controller
-// handles the limits.
+// planned lists the spec fields that the builder does not read directly, so that changing them need not
+// change the built objects. Most are read by the planner (autoGrow also affects the default quota). The TLS
+// modes are passed to the builder separately, see TestGoldenSecure, and the controller reads the certificate
+// sources. AllowsNamespace handles allowedNamespaces, and the keyspace controller handles the limits.
 var planned = []string{".keyspaces.allowedNamespaces", ".keyspaces.limits", ".keyspaces.maxGroups", ".replicas", ".storage.autoGrow", ".tls", ".auth", ".repair", ".update", ".paused", ".hibernated", ".deletionPolicy", ".deletionBackup", ".bootstrap"}
 
 // TestEveryFieldHasAnEffect changes each field of the full spec in turn, and expects the built objects to
@@ -106,7 +106,8 @@ func TestOperatorsLabelsStay(t *testing.T) {
 	}
 }
 
-// TestOnlySettingsRestartMembers pins what the hash in the pod template covers.
+// TestOnlySettingsRestartMembers checks which spec changes alter the config hash in the pod template, and so
+// restart the members.
 func TestOnlySettingsRestartMembers(t *testing.T) {
 	before := builder(t, one()).StatefulSet(1).Spec.Template
 	grown := builder(t, one()).StatefulSet(3).Spec.Template

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// ComponentRestore is the component label of a restore's Jobs.
+	// ComponentRestore is the value of the app.kubernetes.io/component label on a restore's Jobs.
 	ComponentRestore = "restore"
 
-	// restoreJobBackoffLimit is how often a restore Job is retried.
+	// restoreJobBackoffLimit is how many times a failed restore Job is retried.
 	restoreJobBackoffLimit = int32(1)
 
 	// seedMemberOrdinal is the ordinal of the first member, to whose volume a backup is restored.
@@ -35,10 +35,11 @@ type RestoreSource struct {
 	Encryption     *v1alpha1.BackupEncryption
 	// IsVolumeReadOnly is true if the destination's volume can only be mounted read-only.
 	IsVolumeReadOnly bool
-	// ExpectedClusterID is the ID of the cluster that the backup must come from, in hexadecimal, or empty for any.
+	// ExpectedClusterID is the hexadecimal ID of the cluster that the backup must come from. If it is empty,
+	// a backup of any cluster is accepted.
 	ExpectedClusterID string
-	// Keyspace selects the keyspace to load from the backup. If it is empty, the keyspace with the target's
-	// name is used, or else the backup's only keyspace.
+	// Keyspace selects the keyspace to load from the backup. If it is empty, the keyspace with the same name
+	// as the one being restored is loaded, or else the backup's only keyspace.
 	Keyspace string
 	// RecoveryTarget is the target of a point-in-time recovery, or nil if the source is not a change archive.
 	RecoveryTarget *v1alpha1.RestoreUntil
@@ -46,10 +47,12 @@ type RestoreSource struct {
 
 // RestoreOptions configures how the first member's data directory is created from a source.
 type RestoreOptions struct {
-	// ClusterToken is the restored cluster's token. PeerTLS is true if the member's peer URL uses TLS.
+	// ClusterToken is the restored cluster's --initial-cluster-token.
 	ClusterToken string
-	UsesPeerTLS  bool
-	// RevisionBump is added to the revision. 0 preserves the revision and the history.
+	// UsesPeerTLS is true if the member's peer URL uses TLS.
+	UsesPeerTLS bool
+	// RevisionBump is added to the backup's revision, and all earlier revisions are marked as compacted. A
+	// value of 0 preserves the revision and the history.
 	RevisionBump int64
 }
 
@@ -58,12 +61,13 @@ type RestoreJobBuilder struct {
 	Builder
 	Restore         *v1alpha1.MetaStoreRestore
 	DeadlineSeconds int64
-	// UseMemberResourceRequests gives every Job the resource requests of a member. It is set if a LimitRange or an
-	// admission policy rejects smaller ones.
+	// UseMemberResourceRequests gives every Job the same resource requests as a member pod. It is set after a
+	// LimitRange or an admission policy has rejected a Job's pod with smaller requests.
 	UseMemberResourceRequests bool
 }
 
-// RestoreID identifies a restore on the volume that it writes.
+// RestoreID returns the ID with which a restore's Jobs tag their work on the volume, so that a retried Job
+// does not repeat it.
 func RestoreID(r *v1alpha1.MetaStoreRestore) string { return string(r.UID) }
 
 // ManualFinishRestoreCommand returns the command that a user can run in the first member's pod if the Job
@@ -78,17 +82,17 @@ func dataDirArgs(r *v1alpha1.MetaStoreRestore) []string {
 	return []string{"--data-dir=" + dataDir, "--once=" + RestoreID(r)}
 }
 
-// RestoreJobName returns the name of a restore's Job for a purpose.
+// RestoreJobName returns the name of one of a restore's Jobs. purpose is the name's suffix, such as "verify".
 func RestoreJobName(restore, purpose string) string { return JobName(restore, purpose) }
 
-// VerifySourceJob builds the Job that reads and checks the whole source without changing anything.
+// VerifySourceJob builds the Job that reads and checks the whole backup without changing anything.
 func (b RestoreJobBuilder) VerifySourceJob(name string, s RestoreSource) *batchv1.Job {
 	return b.withReducedRequests(b.buildJob(name, []string{"verify", s.escapedPathArg()}, s.podFragment()))
 }
 
-// RestoreVolumeJob builds the Job that creates the first member's data directory from the source, and keeps the
-// previous directory next to it. A new volume may be provisioned in the topology of the first pod that uses
-// it, so this pod must be scheduled where the first member can run.
+// RestoreVolumeJob builds the Job that creates the first member's data directory from the backup, and keeps
+// the previous directory next to it. A new volume may be provisioned in the zone or on the node of the first
+// pod that uses it, so the Job's pod must be scheduled where the first member can run.
 func (b RestoreJobBuilder) RestoreVolumeJob(name string, s RestoreSource, f RestoreOptions) *batchv1.Job {
 	seed := PodName(b.cluster.Name, seedMemberOrdinal)
 	peer := PeerURL(b.cluster, seedMemberOrdinal, f.UsesPeerTLS)
@@ -101,8 +105,9 @@ func (b RestoreJobBuilder) RestoreVolumeJob(name string, s RestoreSource, f Rest
 	}
 	parts := PodFragment{Args: args}
 	if b.Restore.Spec.Mode == v1alpha1.RestoreInPlace {
-		// An in-place restore must not finish an upgrade, because that is irreversible. So an unknown feature
-		// level is treated as level 1. Older images ignore the variable.
+		// Cap the restored data at the cluster's current feature level: an in-place restore must not finish
+		// an upgrade, because that is irreversible. An unknown level is treated as level 1. Older server
+		// images ignore the variable.
 		level := max(b.cluster.Status.FeatureLevel, 1)
 		parts.Env = []corev1.EnvVar{{Name: "METASTORE_MAX_FEATURE_LEVEL", Value: strconv.Itoa(int(level))}}
 	}
@@ -117,8 +122,9 @@ func (b RestoreJobBuilder) RestoreVolumeJob(name string, s RestoreSource, f Rest
 	return job
 }
 
-// affinityForJob adapts a member's affinity to a pod with other labels. It removes terms that require a
-// nearby member: the first member satisfies such a term by itself, but no other pod can.
+// affinityForJob adapts the members' affinity for a Job's pod. It removes required pod affinity terms that
+// select member pods but not the Job's pod. With no member running, the scheduler admits only a pod that
+// matches such a term itself, so the Job's pod would stay Pending.
 func affinityForJob(user *corev1.Affinity, member, other labels.Set) *corev1.Affinity {
 	if user == nil || user.PodAffinity == nil {
 		return user
@@ -131,15 +137,15 @@ func affinityForJob(user *corev1.Affinity, member, other labels.Set) *corev1.Aff
 	return out
 }
 
-// UndoRestoreJob builds the Job that moves the previous data directory back. All members are stopped, so a Job with a
-// member's resource requests can be scheduled.
+// UndoRestoreJob builds the Job that moves the pre-restore data directory back into place. The Job can use a
+// member's full resource requests, because all members are stopped while it runs.
 func (b RestoreJobBuilder) UndoRestoreJob(name string) *batchv1.Job {
 	return b.buildJob(name, []string{"undo"}, b.seedVolumeFragment())
 }
 
-// FinishRestoreJob builds the Job that deletes the previous data directory while the first member is running. Its pod
-// runs on the member's node, because other nodes may be unable to mount the volume. seed is the security
-// context of the member's pod.
+// FinishRestoreJob builds the Job that deletes the pre-restore data directory while the first member is
+// running. Its pod runs on the member's node, because other nodes may be unable to mount the volume. seed is
+// the security context of the first member's pod.
 func (b RestoreJobBuilder) FinishRestoreJob(name string, seed *corev1.PodSecurityContext) *batchv1.Job {
 	job := b.withReducedRequests(b.buildJob(name, []string{"finish"}, b.seedVolumeFragment()))
 	matchVolumeSecurityContext(job.Spec.Template.Spec.SecurityContext, seed)
@@ -154,8 +160,9 @@ func (b RestoreJobBuilder) FinishRestoreJob(name string, seed *corev1.PodSecurit
 	return job
 }
 
-// matchVolumeSecurityContext lets a pod use the same volume as a running pod, by giving it the same user and group IDs and
-// the same SELinux label. If the running pod's label is unknown, the pod gets a label that works for both.
+// matchVolumeSecurityContext lets a pod use the same volume as a running pod, by giving it the same user and
+// group IDs and the same SELinux label. If the running pod's label is unknown, the pod gets a label that
+// works for both.
 func matchVolumeSecurityContext(pod, running *corev1.PodSecurityContext) {
 	if running != nil {
 		pod.RunAsUser, pod.RunAsGroup, pod.FSGroup = running.RunAsUser, running.RunAsGroup, running.FSGroup
@@ -164,12 +171,13 @@ func matchVolumeSecurityContext(pod, running *corev1.PodSecurityContext) {
 		pod.SELinuxOptions, pod.SELinuxChangePolicy = running.SELinuxOptions, running.SELinuxChangePolicy
 		return
 	}
-	recursive := corev1.SELinuxChangePolicyRecursive // a mount option would conflict with the running pod's
+	recursive := corev1.SELinuxChangePolicyRecursive // labeling by mount option would conflict with the running pod's mount
 	pod.SELinuxOptions, pod.SELinuxChangePolicy = sharedSELinuxLabel(), &recursive
 }
 
-// SeedMemberPVC builds the first member's PVC as the StatefulSet would. It has the restore's annotations instead of
-// the cluster token, because the restore assigns a new token.
+// SeedMemberPVC builds the first member's PVC for a restore, as the StatefulSet controller would create it.
+// The PVC gets the given annotations and no cluster token annotation, because the restore assigns a new
+// token.
 func (b Builder) SeedMemberPVC(annotations map[string]string) *corev1.PersistentVolumeClaim {
 	pvc := b.pvcTemplate()
 	pvc.Name, pvc.Namespace = PVCName(b.cluster.Name, seedMemberOrdinal), b.cluster.Namespace
@@ -241,7 +249,7 @@ func (b RestoreJobBuilder) buildJob(name string, command []string, parts PodFrag
 // AnnotationReducedRequests marks a Job that requests fewer resources than a member.
 const AnnotationReducedRequests = "metastore.io/light"
 
-// reducedResourceRequests are the maximum requests of Jobs that run concurrently with the members.
+// reducedResourceRequests caps the resource requests of restore Jobs that run concurrently with the members.
 var reducedResourceRequests = corev1.ResourceList{
 	corev1.ResourceCPU: resource.MustParse("10m"), corev1.ResourceMemory: resource.MustParse("64Mi"), corev1.ResourceEphemeralStorage: resource.MustParse("1Mi"),
 }
@@ -265,7 +273,7 @@ func (b RestoreJobBuilder) withReducedRequests(job *batchv1.Job) *batchv1.Job {
 			continue
 		}
 		if !requested {
-			request = limit // Kubernetes uses the same default
+			request = limit // Kubernetes defaults a missing request to the limit
 		}
 		if request.Cmp(maxRequest) > 0 {
 			request = maxRequest

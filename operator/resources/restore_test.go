@@ -29,7 +29,8 @@ func TestGoldenRestore(t *testing.T) {
 		one.SeedMemberPVC(map[string]string{"mark": "m"}))
 }
 
-// The first member's node may have no spare capacity beyond that member.
+// Jobs that run while the first member is up must request few resources, because its node may have no spare
+// capacity.
 func TestConcurrentJobsHaveReducedRequests(t *testing.T) {
 	c := full()
 	c.Spec.Resources = &v1alpha1.MemberResources{
@@ -47,7 +48,7 @@ func TestConcurrentJobsHaveReducedRequests(t *testing.T) {
 		}
 	}
 	large := []*batchv1.Job{jobs.RestoreVolumeJob("fill", RestoreSource{}, RestoreOptions{}), jobs.UndoRestoreJob("undo")}
-	jobs.UseMemberResourceRequests = true // smaller requests were rejected
+	jobs.UseMemberResourceRequests = true // as after a LimitRange has rejected smaller requests
 	for _, job := range append(large, jobs.VerifySourceJob("verify", RestoreSource{}), jobs.FinishRestoreJob("finish", nil)) {
 		if got := job.Spec.Template.Spec.Containers[0].Resources; len(got.Requests) != 2 || len(got.Limits) != 2 {
 			t.Errorf("%s has %+v", job.Name, got)

@@ -16,8 +16,9 @@ import (
 const (
 	configMountPath     = "/etc/metastore/members"
 	dataVolumeMountPath = "/var/lib/metastore"
-	// dataDir is a subdirectory of the mount point, because a file system may put its own files in the mount
-	// point, and the server may not change its mode.
+	// dataDir is the member's data directory. It is a subdirectory of the mount point, because a file system
+	// may put its own files (lost+found) in the mount point, and the server may not be allowed to change its
+	// permissions.
 	dataDir = dataVolumeMountPath + "/data"
 )
 
@@ -30,7 +31,8 @@ type MemberConfig struct {
 	PeerOrdinals []int
 	// TLSPeerOrdinals are the PeerOrdinals whose peer URL uses TLS.
 	TLSPeerOrdinals []int
-	// RecoveryID, if set, makes the member force a new cluster the first time that it starts with this value.
+	// ForceNewClusterID, if set, makes the member force a new cluster the first time that it starts with this
+	// value.
 	ForceNewClusterID string
 }
 
@@ -50,11 +52,12 @@ type memberSettings struct {
 }
 
 // sharedSettings are the settings that are the same for all members and independent of the membership.
-// Invariant: they include everything else that a server reads at startup. AnnotationConfigHash covers them,
-// except for a quota that is derived from the volume size.
+// Invariant: they include every setting that a server reads at startup, other than the per-member and TLS
+// settings. They are hashed into AnnotationConfigHash, except for a quota that is derived from the volume
+// size.
 //
-// A new field must be omitted while the spec does not set it. Otherwise an operator upgrade would restart
-// every member of every cluster.
+// A new field must be omitted while the spec does not set it. Otherwise an operator upgrade would change the
+// hash, and restart every member of every cluster.
 type sharedSettings struct {
 	DataDir                 string `json:"data-dir"`
 	StorageEngine           string `json:"storage-engine"`
@@ -83,9 +86,11 @@ type rocksdbSettings struct {
 }
 
 // ConfigMap builds the ConfigMap that members read at startup. It has one file per pod, so that the
-// membership is never part of a pod spec. While the TLS modes change, each pod has a file for every mode in
-// use and for the builder's own, so that the pod's template alone determines its listeners whenever its
-// container starts.
+// membership is never part of a pod spec.
+//
+// While TLS is being enabled or disabled, each pod has one file for the builder's TLS modes and one for each
+// entry of inUse. The pod spec names the file to read, so a restarted container keeps the TLS modes of its
+// pod.
 func (b Builder) ConfigMap(members []MemberConfig, inUse ...v1alpha1.TLSModes) *corev1.ConfigMap {
 	data := make(map[string]string, len(members))
 	for _, modes := range append(inUse, b.tlsModes) {
@@ -169,7 +174,7 @@ func QuotaIsExplicit(spec *v1alpha1.MetaStoreClusterSpec) bool {
 func (b Builder) configHash() string {
 	shared := b.buildSharedSettings()
 	shared.QuotaBackendBytes = 0
-	if QuotaIsExplicit(&b.cluster.Spec) { // use the spec's value, because the derived quota depends on the volume
+	if QuotaIsExplicit(&b.cluster.Spec) { // hash the spec's value, because the effective quota changes with the volume size
 		shared.QuotaBackendBytes = b.cluster.Spec.Server.QuotaBackendBytes.Value()
 	}
 	sum := sha256.Sum256([]byte(renderSettingsYAML(struct {
@@ -179,8 +184,8 @@ func (b Builder) configHash() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// renderSettingsYAML encodes settings as YAML with sorted keys. This cannot fail, because they contain only scalar
-// values.
+// renderSettingsYAML encodes settings as YAML with sorted keys. This cannot fail, because settings contain
+// only scalar values.
 func renderSettingsYAML(settings any) string {
 	out, err := yaml.Marshal(settings)
 	if err != nil {

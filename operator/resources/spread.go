@@ -10,9 +10,9 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// memberAffinity returns the user's affinity, or else one that prefers nodes without another member. By default,
-// neither affinity nor spread is a hard requirement: a member on a shared node is better than one that cannot
-// be scheduled.
+// memberAffinity returns the user's affinity, or else an anti-affinity that prefers nodes without another
+// member. By default, neither affinity nor topology spread is a hard requirement: a member on a shared node
+// is better than one that cannot be scheduled.
 func (b Builder) memberAffinity(user *corev1.Affinity) *corev1.Affinity {
 	if user != nil {
 		return user
@@ -25,8 +25,8 @@ func (b Builder) memberAffinity(user *corev1.Affinity) *corev1.Affinity {
 	}}
 }
 
-// topologySpreadConstraints returns the user's or the default constraints, and the one for
-// spec.requiredSpreadConstraint.
+// topologySpreadConstraints returns the user's topology spread constraints, or else the default ones. If
+// spec.requiredSpread is set, it adds the hard constraint for that.
 func (b Builder) topologySpreadConstraints(user *[]corev1.TopologySpreadConstraint, replicas int) []corev1.TopologySpreadConstraint {
 	var out []corev1.TopologySpreadConstraint
 	if user != nil {
@@ -49,15 +49,17 @@ func (b Builder) topologySpreadConstraints(user *[]corev1.TopologySpreadConstrai
 	return append(out, required)
 }
 
-// requiredSpreadConstraint limits each node or zone to as many members as the cluster can lose. With fewer
-// domains than minDomains, the scheduler measures the skew from zero, which turns maxSkew into an
-// absolute limit: https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/
+// requiredSpreadConstraint returns a constraint that limits each node or zone to as many members as the
+// cluster can lose. With fewer topology domains than minDomains, the scheduler measures the skew from zero,
+// so a huge minDomains turns maxSkew into an absolute limit:
+// https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/
 //
-// Required anti-affinity would not fit five members into three zones. A plain maxSkew of 1 would,
-// but while one zone is down and empty, a recreated pod could not return to the zone that it shares
-// with another member, and that may cost the quorum.
+// Required anti-affinity would not fit five members into three zones. A plain maxSkew of 1 would, but while
+// one zone is down and empty, a recreated pod could not return to the zone that it shares with another
+// member, and that may cost the quorum.
 //
-// The members that a scale-in has yet to remove count too, or they would not fit after a restart.
+// The limit also counts the members that a scale-down has yet to remove, or they could not be scheduled after
+// a restart.
 func (b Builder) requiredSpreadConstraint(replicas int) corev1.TopologySpreadConstraint {
 	key := corev1.LabelHostname
 	if b.cluster.Spec.RequiredSpread == v1alpha1.SpreadZones {

@@ -42,8 +42,9 @@ func (b Builder) StatefulSet(replicas int) *appsv1.StatefulSet {
 // pvcTemplate returns the volume claim template for the data volume. The Memory engine needs one too, for its
 // WAL and snapshots.
 //
-// The PVC carries the cluster token from the start, because the MetaStoreCluster may be deleted before the
-// member is seen serving, and a new object with the same name then adopts the volume.
+// Each PVC is annotated with the cluster token when it is created. The MetaStoreCluster may be deleted before
+// the operator has seen the member serve, and a new MetaStoreCluster with the same name needs the token to
+// adopt the volume.
 func (b Builder) pvcTemplate() corev1.PersistentVolumeClaim {
 	mode := corev1.PersistentVolumeFilesystem
 	annotations := MissingArgoCDAnnotations(nil)

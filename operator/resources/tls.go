@@ -20,12 +20,13 @@ type CertRole string
 const (
 	RoleClient CertRole = "client"
 	RolePeer   CertRole = "peer"
-	// RoleAdmin is not tied to a port. Its CA authenticates the administrators of keyspaces, and its
-	// certificate is the one that the operator presents.
+	// RoleAdmin is not tied to a port. Clients with a certificate from the admin CA may manage keyspaces, and
+	// the operator presents such a certificate.
 	RoleAdmin CertRole = "admin"
 )
 
-// CACertKey, CertDataKey and PrivateKeyDataKey return a role's data keys in the Secret named by MemberTLSSecretName.
+// CACertDataKey, CertDataKey and PrivateKeyDataKey return the keys under which the members' TLS Secret holds
+// a role's CA certificate, certificate and private key.
 func (e CertRole) CACertDataKey() string     { return string(e) + "-ca.crt" }
 func (e CertRole) CertDataKey() string       { return string(e) + ".crt" }
 func (e CertRole) PrivateKeyDataKey() string { return string(e) + ".key" }
@@ -116,8 +117,9 @@ type tlsSettings struct {
 	TrustedCAFile  string `json:"trusted-ca-file,omitempty"`
 	ClientCertAuth bool   `json:"client-cert-auth,omitempty"`
 
-	// With AdminTrustedCAFile, only certificates from that CA may manage keyspaces. Commands that run in a
-	// member's container present ClientCertFile.
+	// If AdminTrustedCAFile is set, only clients with a certificate from that CA may manage keyspaces.
+	// ClientCertFile is the certificate that CLI commands present when they are run inside a member's
+	// container.
 	AdminTrustedCAFile string `json:"admin-trusted-ca-file,omitempty"`
 	ClientCertFile     string `json:"client-cert-file,omitempty"`
 	ClientKeyFile      string `json:"client-key-file,omitempty"`
@@ -131,9 +133,10 @@ type tlsSettings struct {
 	PeerSkipClientSANVerify bool `json:"peer-skip-client-san-verification,omitempty"`
 }
 
-// requiresAdminCert reports whether members require the admin certificate to manage keyspaces. Older versions
-// support neither keyspaces nor this setting. While some members do not use TLS yet, the operator connects to
-// all of them in plaintext, and could not present the certificate.
+// requiresAdminCert reports whether members should require the admin certificate for managing keyspaces. That
+// is the case only if keyspaces are configured, since older versions support neither keyspaces nor this
+// setting, and if client TLS is Required. Until then, the operator connects in plaintext and could not
+// present the certificate.
 func (b Builder) requiresAdminCert() bool {
 	return b.hasAdminCA && len(b.keyspaceDomains) > 0 && b.tlsModes.Client == v1alpha1.TLSRequired
 }
@@ -181,8 +184,8 @@ func (b Builder) memberVolumeMounts() []corev1.VolumeMount {
 	return mounts
 }
 
-// probePortName returns the name of the port for probes. The kubelet cannot present a client certificate, and
-// does not verify the server's.
+// probePortName returns the name of the port for probes. With client TLS, that is the plaintext health port,
+// because the kubelet cannot present a client certificate and does not verify the server's.
 func (b Builder) probePortName() string {
 	if b.tlsModes.Client != v1alpha1.TLSDisabled {
 		return "health"

@@ -13,16 +13,16 @@ import (
 type UIDPolicy int
 
 const (
-	// OperatorAssignsUIDs means that the operator sets the same fixed IDs everywhere.
+	// OperatorAssignsUIDs means that the operator runs all pods with the same fixed user and group IDs.
 	OperatorAssignsUIDs UIDPolicy = iota
 	// PlatformAssignsUIDs means that the platform assigns IDs per namespace. OpenShift does this, and rejects
 	// pods that request other IDs. It also assigns SELinux labels.
 	PlatformAssignsUIDs
 )
 
-// WithUIDPolicy returns a builder that uses the given policy. If any running pod already has the IDs that the
-// operator would assign, the operator keeps assigning them: those pods were admitted, and a change would
-// restart all members.
+// WithUIDPolicy returns a builder that uses the given policy. If any running pod already has the user and
+// group IDs that the operator would assign, the operator keeps assigning them: the platform has evidently
+// admitted those pods, and a change would restart all members.
 func (b Builder) WithUIDPolicy(uidPolicy UIDPolicy, running ...*corev1.Pod) Builder {
 	b.uidPolicy = uidPolicy
 	own := podSecurityContext(b.securityOverlay(), OperatorAssignsUIDs)
@@ -45,6 +45,6 @@ func (b Builder) securityOverlay() *v1alpha1.PodSecurityOverlay {
 }
 
 // sharedSELinuxLabel returns the SELinux label for pods that use a volume concurrently. A starting pod
-// relabels its volumes, and pods without an explicit label get random categories, so only the last pod to
-// start could read the files. This label has no categories.
+// relabels its volumes, and pods without an explicit label get random SELinux categories, so only the last
+// pod to start could read the files. This label has no categories, so all pods can read them.
 func sharedSELinuxLabel() *corev1.SELinuxOptions { return &corev1.SELinuxOptions{Level: "s0"} }

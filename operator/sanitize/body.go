@@ -6,15 +6,16 @@ import (
 	"io"
 )
 
-// sanitizingBody sanitizes a response one object at a time. Watch events are passed on as they arrive, and a
-// list, which may be tens of megabytes, is never held in memory.
+// sanitizingBody is an HTTP response body that removes or caps invalid values in the API server's response,
+// one object at a time. Watch events are passed on as they arrive, and a list, which may be tens of
+// megabytes, is never held in memory.
 type sanitizingBody struct {
 	io.Closer
 	decoder       *json.Decoder
 	pendingOutput bytes.Reader
-	// inListItems is true while the decoder is among the items of a list, and itemSeparator precedes the next
-	// item.
-	inListItems   bool
+	// inListItems is true while the decoder is inside the "items" array of a list.
+	inListItems bool
+	// itemSeparator is written before the next item: "" for the first item and "," for the others.
 	itemSeparator string
 }
 
@@ -33,7 +34,8 @@ func (b *sanitizingBody) Read(p []byte) (int, error) {
 	return b.pendingOutput.Read(p)
 }
 
-// nextDocument returns an object, a watch event, or a list up to its first item.
+// nextDocument reads the next top-level JSON object and returns it sanitized. For a list, it returns only the
+// part before the first item, and nextListItem continues from there.
 func (b *sanitizingBody) nextDocument() ([]byte, error) {
 	if _, err := b.decoder.Token(); err != nil { // consume the opening "{"
 		return nil, err
@@ -46,7 +48,8 @@ func (b *sanitizingBody) nextDocument() ([]byte, error) {
 	return document, err
 }
 
-// nextListItem returns an item of a list, or what follows the last item.
+// nextListItem reads and sanitizes the next element of a list's "items" array. After the last element, it
+// returns the rest of the list's JSON.
 func (b *sanitizingBody) nextListItem() ([]byte, error) {
 	if b.inListItems = b.decoder.More(); !b.inListItems {
 		if _, err := b.decoder.Token(); err != nil { // consume the closing "]"
@@ -64,8 +67,8 @@ func (b *sanitizingBody) nextListItem() ([]byte, error) {
 	return piece, err
 }
 
-// appendFields copies the fields of a document to out, up to its end or the first item of a list.
-// separator precedes the first field.
+// appendFields copies the fields of the current JSON object from the decoder to out. It stops at the end of
+// the object, or at the start of an "items" array. separator is written before the first field.
 func (b *sanitizingBody) appendFields(out []byte, separator string) ([]byte, error) {
 	for ; b.decoder.More(); separator = "," {
 		name, err := b.decoder.Token()

@@ -17,11 +17,12 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// annotationInvalidValue describes the values that were removed from the spec. It exists only in memory.
+// annotationInvalidValue is an annotation that describes the invalid values that were removed from an
+// object's spec. It is added to the API server's response, and is never stored.
 const annotationInvalidValue = "metastore.io/invalid-value"
 
-// InvalidValuesError returns an error that describes the values that were removed from the spec of o, or nil if there were
-// none.
+// InvalidValuesError returns an error that describes the invalid values that this package removed from the
+// spec of o, or nil if there were none.
 func InvalidValuesError(o metav1.Object) error {
 	if text := o.GetAnnotations()[annotationInvalidValue]; text != "" {
 		return errors.New(text)
@@ -36,8 +37,8 @@ var goTypeByKind = sync.OnceValue(func() map[string]reflect.Type {
 	return scheme.KnownTypes(v1alpha1.GroupVersion)
 })
 
-// sanitizeDocument sanitizes an object or a watch event. A document that needs no change is
-// returned as it is.
+// sanitizeDocument removes or caps the invalid values in the JSON of a custom resource or a watch event. A
+// document that needs no change is returned as it is.
 func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, err error) {
 	var doc struct {
 		Kind         string
@@ -72,7 +73,8 @@ func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, e
 	return out, true, err
 }
 
-// replaceTopLevelFields replaces top-level fields of a document, and records the removed values in the annotation.
+// replaceTopLevelFields applies updates to the top-level fields of a JSON object, and stores the messages in
+// removed in the object's annotationInvalidValue.
 func replaceTopLevelFields(raw json.RawMessage, updates map[string]any, removed []string) (json.RawMessage, error) {
 	var doc map[string]any
 	if err := decodePreservingNumbers(raw, &doc); err != nil {

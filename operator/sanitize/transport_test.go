@@ -18,7 +18,8 @@ import (
 	"metastore.io/metastore/operator/sanitize"
 )
 
-// keyspace is a MetaStoreKeyspace as an API server with an older CRD may have stored it.
+// keyspace returns the JSON of a MetaStoreKeyspace, as an API server with an older, less strict CRD may have
+// stored it.
 func keyspace(name, spec, status string) string {
 	return fmt.Sprintf(`{"apiVersion":"metastore.io/v1alpha1","kind":"MetaStoreKeyspace","metadata":{"name":%q,"namespace":"a"},"spec":{%s},"status":{%s}}`,
 		name, spec, status)
@@ -46,7 +47,8 @@ func clientOf(t *testing.T, handler http.HandlerFunc) client.WithWatch {
 	return c
 }
 
-// listWith lists an object between two valid ones, and returns it.
+// listWith serves a list with two valid MetaStoreKeyspaces around one with the given spec and status, and
+// returns that one as the client decodes it.
 func listWith(t *testing.T, spec, status string) *v1alpha1.MetaStoreKeyspace {
 	t.Helper()
 	valid := keyspace("valid", `"quota":"1Gi"`, "")
@@ -96,8 +98,8 @@ func TestInvalidStatusValuesAreRemovedSilently(t *testing.T) {
 	}
 }
 
-// A list of thousands of backups has tens of megabytes, so a few copies of it exceed the operator's
-// memory limit.
+// A list of thousands of backups is tens of megabytes large, so it must be streamed: a few copies of it would
+// exceed the operator's memory limit.
 func TestListsAreSanitizedOneItemAtATime(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

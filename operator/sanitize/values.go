@@ -15,7 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// valueSanitizer compares generically decoded JSON with the Go type that it will be decoded into.
+// valueSanitizer walks generically decoded JSON, and removes or caps the values that the corresponding Go
+// type could not decode.
 type valueSanitizer struct {
 	changedAnyValue bool
 	// removalMessages has a message for each value that was removed.
@@ -62,8 +63,9 @@ func (w *valueSanitizer) sanitizeValue(value any, t reflect.Type, path string) (
 	return value, true
 }
 
-// quantityPattern bounds the digits and the exponent, and with them the time that parsing and
-// comparing take. `make generate` puts the same bounds into the CRDs.
+// quantityPattern matches the resource quantities that are safe to parse. It limits the number of digits and
+// the exponent, because parsing and comparing take time that grows with both. `make generate` puts the same
+// limits into the CRDs.
 var quantityPattern = regexp.MustCompile(`^[+-]?[0-9]{0,64}(\.[0-9]{0,64})?([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$`)
 
 // sanitizeQuantity caps a quantity at the largest int64. Kubernetes documents this cap, but applies it

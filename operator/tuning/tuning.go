@@ -25,23 +25,25 @@ const (
 	// assumedCPUMillis is the CPU that RocksDB is tuned for if the spec has neither a limit nor a request.
 	assumedCPUMillis = 2000
 
-	// maxRocksDBMemoryPercent is the maximum share of the memory limit for RocksDB's block cache and memtables. The
-	// key index and the Raft log cache need the rest, in the Go heap.
+	// maxRocksDBMemoryPercent is the maximum share of the memory limit for RocksDB's block cache and
+	// memtables. The key index and the Raft log cache need the rest, in the Go heap.
 	maxRocksDBMemoryPercent = 60
-	// reservedMemoryPercent is the share of the memory limit that is reserved for everything else: stacks, RocksDB
-	// iterators and allocator overhead.
+	// reservedMemoryPercent is the share of the memory limit that is reserved for memory outside the Go heap
+	// and RocksDB's caches: stacks, RocksDB iterators and allocator overhead.
 	reservedMemoryPercent = 15
 	// maxInMemoryDataPercent is the maximum share of the memory limit for the Memory engine's data. The garbage
 	// collector and the index need the rest.
 	maxInMemoryDataPercent = 75
 
 	defaultQuotaBytes = 2048 * mib
-	// maxVolumeHeadroomBytes caps the volume space that is reserved in addition to the data.
+	// maxVolumeHeadroomBytes caps the space on a volume that is kept out of the quota, for the WAL and
+	// temporary files.
 	maxVolumeHeadroomBytes = 2048 * mib
 )
 
 // Derive computes the effective settings for a spec. An error names the field, its value and the allowed
-// range. Settings that are returned with an error are the requested ones, and are used only in the status.
+// range. Even with an error, Derive returns the settings as requested, which may be used only to report them
+// in the status.
 func Derive(spec *v1alpha1.MetaStoreClusterSpec) (v1alpha1.EffectiveTuning, error) {
 	limit := memoryLimitBytes(spec)
 	out := v1alpha1.EffectiveTuning{QuotaBackendBytes: effectiveQuotaBytes(spec, limit)}
@@ -101,8 +103,8 @@ func autoTuneRocksDB(spec *v1alpha1.MetaStoreClusterSpec) *v1alpha1.EffectiveRoc
 	}
 }
 
-// maxRocksDBMemoryBytes returns the memory that RocksDB uses with full caches and memtables. The sum saturates, because
-// the CRD has no upper limit for the block cache.
+// maxRocksDBMemoryBytes returns the memory that RocksDB uses when its block cache and memtables are full. The
+// sum is capped at math.MaxInt64 to avoid overflow, because the CRD has no upper limit for the block cache.
 func maxRocksDBMemoryBytes(r *v1alpha1.EffectiveRocksDB) int64 {
 	memtables := r.WriteBufferBytes * int64(r.MaxWriteBufferNumber)
 	return min(r.BlockCacheBytes, math.MaxInt64-memtables) + memtables
@@ -127,10 +129,10 @@ func effectiveQuotaBytes(spec *v1alpha1.MetaStoreClusterSpec, limit int64) int64
 	return deriveDefaultQuota(spec, limit, 3)
 }
 
-// deriveDefaultQuota returns the server's usual 2Gi if the volume and the memory are large enough, so that the
-// NOSPACE alarm fires before the disk fills up or the OOM killer strikes. On a small volume, and always with
-// storage.autoGrow, the quota is the volume size divided by divisor, usually 3: the WAL needs space, and a
-// defragmentation needs space for a second copy.
+// deriveDefaultQuota returns the backend quota for a spec that sets none. It is the server's usual 2Gi, but
+// less if needed for the NOSPACE alarm to fire before the disk fills up or the member runs out of memory. On
+// a small volume, and always with storage.autoGrow, the quota is the volume size divided by divisor, usually
+// 3: the WAL needs space, and a defragmentation needs space for a second copy.
 func deriveDefaultQuota(spec *v1alpha1.MetaStoreClusterSpec, limit, divisor int64) int64 {
 	q := roundDownToMiB(spec.Storage.Size.Value() / divisor)
 	if spec.Storage.AutoGrow == nil {
@@ -142,9 +144,9 @@ func deriveDefaultQuota(spec *v1alpha1.MetaStoreClusterSpec, limit, divisor int6
 	return q
 }
 
-// maxQuotaForVolume returns the volume size minus the space for the WAL and for new files that are written before old
-// ones are deleted. The Memory engine writes each snapshot next to the previous one. The server caps a larger
-// quota at the same value.
+// maxQuotaForVolume returns the largest quota that fits on the volume: its size minus the space for the WAL
+// and for new files that are written before old ones are deleted. The Memory engine gets half of that,
+// because it writes each snapshot next to the previous one. The server caps a larger quota at the same value.
 func maxQuotaForVolume(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 	v := spec.Storage.Size.Value()
 	if spec.Engine == v1alpha1.EngineMemory {
@@ -153,9 +155,9 @@ func maxQuotaForVolume(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 	return v - min(3*min(v, 8*maxVolumeHeadroomBytes)/8, maxVolumeHeadroomBytes)
 }
 
-// PreserveLargerDefaultQuota returns the quota for a cluster that may already have a larger default quota, because earlier
-// versions used half of the volume. Such a quota is kept, so that an operator upgrade does not trigger a
-// NOSPACE alarm.
+// PreserveLargerDefaultQuota returns the cluster's previous quota instead of the newly derived one, if the
+// previous quota is the larger default of earlier operator versions (half of the volume). Lowering it during
+// an operator upgrade could trigger a NOSPACE alarm.
 func PreserveLargerDefaultQuota(spec *v1alpha1.MetaStoreClusterSpec, previous, derived int64) int64 {
 	if spec.Server != nil && spec.Server.QuotaBackendBytes != nil || previous <= derived || previous > deriveDefaultQuota(spec, memoryLimitBytes(spec), 2) {
 		return derived

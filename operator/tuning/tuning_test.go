@@ -169,7 +169,7 @@ func TestUpgradeDoesNotLowerQuota(t *testing.T) {
 	for _, tc := range []struct{ had, want string }{
 		{"0", "341Mi"}, {"300Mi", "341Mi"},
 		{"512Mi", "512Mi"}, // half of the volume, the former default
-		{"900Mi", "341Mi"}, // the spec used to set a quota
+		{"900Mi", "341Mi"}, // too large for a former default, so it came from the spec and is not kept
 	} {
 		if got := PreserveLargerDefaultQuota(s, bytesOf(tc.had).Value(), bytesOf("341Mi").Value()); got != bytesOf(tc.want).Value() {
 			t.Errorf("had %s: %s, want %s", tc.had, formatBytes(got), tc.want)

@@ -41,7 +41,8 @@ func (f *FakeCluster) isClientAuthenticated() bool {
 	return !f.auth.enabled || slices.Contains(f.auth.clientPasswords, f.auth.rootPassword)
 }
 
-// enforceAuth removes the responses from a view if the members reject the operator's credentials.
+// enforceAuth adds the authentication state to a view. If the fake members reject the operator's credentials,
+// it replaces all their responses with errors.
 func (f *FakeCluster) enforceAuth(v member.ClusterView, endpoints []string) member.ClusterView {
 	v.Auth = member.AuthState{IsKnown: v.MemberListErr == nil, Enabled: f.auth.enabled}
 	if f.auth.enabled && f.isClientAuthenticated() {

@@ -38,11 +38,12 @@ type FakeCluster struct {
 	// runningMemberIDByPod maps each pod with a running server to its member.
 	runningMemberIDByPod map[string]member.ID
 	appliedIndexByMember map[member.ID]uint64
-	// recoveryIDByVolume maps each volume to the last recovery ID that it was started with.
+	// recoveryIDByVolume maps each volume to the ID of the last quorum recovery that forced a new cluster
+	// from it.
 	recoveryIDByVolume map[string]string
-	// clusterTokenByVolume holds the cluster token that each volume is marked with, and
-	// preRestoreStateByVolume the data that a restore has replaced.
-	clusterTokenByVolume    map[string]string
+	// clusterTokenByVolume holds the cluster token stored in each volume's data.
+	clusterTokenByVolume map[string]string
+	// preRestoreStateByVolume holds the data that a restore has replaced on each volume.
 	preRestoreStateByVolume map[string]*preRestoreState
 	laggingPods             map[string]bool
 	storage                 storageState
@@ -79,8 +80,9 @@ func NewFakeCluster() *FakeCluster {
 	}
 }
 
-// StartServer starts a server in a pod. volume identifies its data volume, and peerURL is its own peer URL. If seed
-// is true, the server bootstraps a new cluster. A new recoveryID makes it force a new cluster.
+// StartServer starts a fake server in a pod. volume identifies its data volume, and peerURL is its own peer
+// URL. If seed is true, the server bootstraps a new cluster. A recoveryID that the volume has not been
+// started with before makes the server force a new cluster.
 func (f *FakeCluster) StartServer(pod, volume, peerURL string, seed bool, recoveryID string) ExitCode {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -109,7 +111,7 @@ func (f *FakeCluster) StartServer(pod, volume, peerURL string, seed bool, recove
 	case m == nil || len(f.runningMemberIDByPod) == 0:
 		return ExitOtherError
 	case m.Name != "":
-		return ExitDataDirEmpty // any running member reports that this one has started before
+		return ExitDataDirEmpty // a running member tells the server that it has started before
 	case !f.hasQuorum():
 		return ExitOtherError
 	}
@@ -172,8 +174,9 @@ func (f *FakeCluster) WriteNonDefaultKeyspace() {
 	f.nonDefaultKeyspaceWriteCount++
 }
 
-// SetErrorHook installs a hook that can fail each call. call is, for example, "look POD", "add", "promote", "remove"
-// or "move". A nil fn removes the hook.
+// SetErrorHook installs a hook that runs before each request to the fake, and can fail it by returning an
+// error. call names the request, such as "look POD" (a status request), "add", "promote", "remove" or "move".
+// A nil fn removes the hook.
 func (f *FakeCluster) SetErrorHook(fn func(call string) error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -48,7 +48,8 @@ func (f *FakeCluster) SimulateWriteLoad(d time.Duration) {
 	}
 }
 
-// DelayNextKeyspaceMove makes the next move take the given number of additional calls.
+// DelayNextKeyspaceMove makes MoveKeyspace report that the move is still in progress for the given number of
+// calls.
 func (f *FakeCluster) DelayNextKeyspaceMove(calls int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -25,9 +25,9 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// Proxy serves fake members over gRPC and TLS to an operator in another process. That process names
-// the Proxy in HTTPS_PROXY, so the host names of members need no DNS. It implements only the RPCs
-// that create clusters and keyspaces and observe them.
+// Proxy serves fake members over gRPC and TLS to an operator in another process. That process has HTTPS_PROXY
+// set to the Proxy's address, so the members' host names need no DNS. The Proxy implements only the RPCs that
+// create and observe clusters and keyspaces.
 type Proxy struct {
 	// LookupCluster returns the fake and the serving certificate for the host name of a member.
 	LookupCluster func(host string) (*FakeCluster, *tls.Certificate, error)
@@ -35,7 +35,8 @@ type Proxy struct {
 	SimulateWrites atomic.Bool
 
 	mu sync.Mutex
-	// keyspaceByName is guarded by mu. The operator's names for keyspaces are unique across clusters.
+	// keyspaceByName holds the keyspaces of all fake clusters, which works because the operator's keyspace
+	// names are unique across clusters. It is guarded by mu.
 	keyspaceByName map[string]*metastorepb.Keyspace
 }
 
@@ -54,7 +55,7 @@ func (p *Proxy) Serve(l net.Listener) {
 	pb.RegisterAuthServer(server, &etcdServices{proxy: p})
 	metastorepb.RegisterKeyspacesServer(server, &keyspaceService{proxy: p})
 	defer server.Stop()
-	_ = server.Serve(httpConnectListener{l}) // fails when the listener is closed
+	_ = server.Serve(httpConnectListener{l}) // Serve returns an error when the listener is closed
 }
 
 // CopyKeyspace adds a keyspace with the settings of an existing one.
@@ -77,7 +78,7 @@ func (t httpConnectListener) Accept() (net.Conn, error) {
 		if acceptHTTPConnect(c) == nil {
 			return c, nil
 		}
-		_ = c.Close() // the client has given up
+		_ = c.Close() // the client did not complete its CONNECT request
 	}
 }
 
@@ -85,7 +86,8 @@ func acceptHTTPConnect(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		return err
 	}
-	// The client sends nothing more before the response, so the buffer swallows nothing.
+	// The temporary bufio.Reader cannot swallow any TLS bytes, because the client sends nothing more until it
+	// has received the CONNECT response.
 	if _, err := http.ReadRequest(bufio.NewReader(c)); err != nil {
 		return err
 	}

@@ -56,8 +56,8 @@ func (f *FakeCluster) FinishRestore(volume string) {
 	f.recordChange("finish")
 }
 
-// CheckClusterToken compares the token in a member's configuration with the token from the volume's first start, as
-// the server does.
+// CheckClusterToken simulates the server's startup check that the configured cluster token matches the one
+// stored on the volume at its first start. It returns the resulting exit code.
 func (f *FakeCluster) CheckClusterToken(volume, token string) ExitCode {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -22,8 +22,8 @@ func newStorageState() storageState {
 	return storageState{dbSizeBytesByMember: map[member.ID]int64{}, dbUsedBytesByMember: map[member.ID]int64{}, quotaBytesByMember: map[member.ID]int64{}}
 }
 
-// FillDatabases sets every member's database to size bytes, of which live are current keys and the rest is history. It
-// raises a NOSPACE alarm for the leader.
+// FillDatabases sets every member's database size to size bytes. Of these, live bytes are current keys and
+// the rest is history. It also raises a NOSPACE alarm for the leader.
 func (f *FakeCluster) FillDatabases(size, live int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

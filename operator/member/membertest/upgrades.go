@@ -9,7 +9,8 @@ import (
 // NewestFeatureLevel is the newest feature level that fake members support.
 const NewestFeatureLevel = 9
 
-// SetUpgradeFinished sets whether the cluster uses NewestFeatureLevel, as it does at first, or the level below.
+// SetUpgradeFinished sets the cluster's feature level: NewestFeatureLevel (the default) if finished is true,
+// and one level below otherwise.
 func (f *FakeCluster) SetUpgradeFinished(finished bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -13,22 +13,25 @@ import (
 )
 
 const (
-	// maxArchiveLag is how old the end of the change archive may be for the archive to count as current.
+	// maxArchiveLag is how far the end of the recovery window may lag behind the current time before the
+	// change archive is reported as not current.
 	maxArchiveLag = 30 * time.Second
-	// statusUpdateInterval is how far the archive must advance before the status is updated.
+	// statusUpdateInterval is how far the end of the recovery window must advance before the new value is
+	// written to the schedule's status.
 	statusUpdateInterval = time.Minute
 )
 
 // ArchiverProgress is the status response of an archiver, the pod that writes a schedule's change archive.
 type ArchiverProgress struct {
-	// WindowStart and WindowEnd are the start and the end of the recovery window. Each is zero if there is no
-	// such point yet.
+	// WindowStart and WindowEnd are the earliest and the latest time that can be restored from the archive.
+	// Each is zero if there is no such time yet.
 	WindowStart      time.Time `json:"from"`
 	WindowEnd        time.Time `json:"until"`
 	ArchivedRevision int64     `json:"revision"`
 	GapCount         int64     `json:"gaps"`
 	LastGapAt        time.Time `json:"lastGap"`
-	// HasBaseSnapshot is false while the base snapshot that new changes depend on is being written.
+	// HasBaseSnapshot is false while the archiver is still writing the base snapshot (a full backup), without
+	// which newly archived changes cannot be restored.
 	HasBaseSnapshot bool `json:"whole"`
 	// FailureReason and FailureMessage describe the current failure. They are empty if there is none.
 	FailureReason  string `json:"reason"`
@@ -47,36 +50,41 @@ func ParseArchiverProgress(body []byte) (ArchiverProgress, error) {
 	return p, nil
 }
 
-// ArchiverState is the observed state from which NextForArchiver decides.
+// ArchiverState is the observed state that NextForArchiver uses to plan the next step for a schedule's
+// archiver.
 type ArchiverState struct {
 	Now time.Time
-	// ArchivingEnabled is true if the schedule has spec.changes.
+	// ArchivingEnabled is true if the backup schedule sets spec.changes, and ScheduleSuspended is true if the
+	// schedule is suspended.
 	ArchivingEnabled, ScheduleSuspended bool
-	// ArchiveListedInStatus is true if the schedule's status already names the archive.
+	// ArchiveListedInStatus is true if the change archive is already recorded in the backup schedule's
+	// status.
 	ArchiveListedInStatus bool
 	// ClusterHibernated is true if the cluster is hibernated.
 	ClusterHibernated bool
-	// ActiveRestoreName names a restore that has stopped the members, and may need to mount the archiver's
-	// PVC on the first member's node. It is empty if there is none.
+	// ActiveRestoreName is the name of a MetaStoreRestore that has stopped the members, or empty if there is
+	// none. The archiver must stop too, because the restore may need to mount the archiver's PVC on the first
+	// member's node.
 	ActiveRestoreName string
-	// StartBlocker, if not nil, is why the archiver cannot be started or updated now. BlockerRequiresStop is
-	// true if a running archiver has to stop as well, because its cluster, keyspace or PVC is gone, or
-	// because it would lock backups out of their PVC.
+	// StartBlocker, if not nil, is why the archiver cannot be started or updated now.
+	//
+	// BlockerRequiresStop is true if a running archiver must also be stopped, because its cluster, keyspace
+	// or PVC is gone, or because it would keep backup Jobs from mounting their PVC.
 	StartBlocker        *Blocker
 	BlockerRequiresStop bool
 	// DestinationPVCMissing is true if the destination PVC has to be created first.
 	DestinationPVCMissing bool
-	// DeploymentExists is true if the archiver's Deployment exists, and DeploymentNeedsApply if the
+	// DeploymentExists is true if the archiver's Deployment exists. DeploymentNeedsApply is true if the
 	// Deployment differs from the desired one.
 	DeploymentExists, DeploymentNeedsApply bool
-	// OutputConfigOutdated is true if the Deployment's output differs from the spec in its destination,
-	// encryption or retention, or in the cluster or keyspace that it archives.
+	// OutputConfigOutdated is true if the archiver's Deployment uses a different destination, encryption or
+	// retention than the spec, or archives a different cluster or keyspace.
 	OutputConfigOutdated bool
 	// DeploymentTerminating is true if the Deployment is being deleted. A finalizer may delay the deletion
 	// indefinitely.
 	DeploymentTerminating bool
-	// Progress is the archiver's status response, or nil if there is none. In that case, PodProblem is why
-	// the pod is not running or responding, or nil while the pod is starting.
+	// Progress is the archiver's status response, or nil if the archiver did not respond. If Progress is nil,
+	// PodProblem explains why the pod is not running or responding; it is nil while the pod is starting.
 	Progress   *ArchiverProgress
 	PodProblem *Blocker
 }
@@ -85,20 +93,21 @@ type ArchiverState struct {
 type ArchiverAction string
 
 const (
-	// CreateArchivePVC creates the destination PVC.
+	// CreateArchivePVC creates the PVC that the change archive is written to.
 	CreateArchivePVC ArchiverAction = "MakeClaim"
-	// ApplyArchiver creates or updates the Deployment, and StopArchiver deletes it.
+	// ApplyArchiver creates or updates the archiver's Deployment.
 	ApplyArchiver ArchiverAction = "ApplyArchiver"
-	StopArchiver  ArchiverAction = "StopArchiver"
+	// StopArchiver deletes the archiver's Deployment.
+	StopArchiver ArchiverAction = "StopArchiver"
 )
 
 // ArchiveState summarizes whether the change archive is keeping up with the cluster.
 type ArchiveState string
 
 const (
-	// ArchiveOff means that archiving is disabled and no archiver is left.
+	// ArchiveOff means that change archiving is disabled and the archiver's Deployment does not exist.
 	ArchiveOff ArchiveState = ""
-	// ArchiveCurrent means that the recovery window ends within the last 30 seconds.
+	// ArchiveCurrent means that the latest restorable time in the archive is at most 30 seconds old.
 	ArchiveCurrent ArchiveState = "Current"
 	// ArchivePaused means that the archiver is stopped as a result of a user's request, such as hibernation.
 	ArchivePaused ArchiveState = "Paused"
@@ -106,7 +115,8 @@ const (
 	// yet. This is normal when both are created together, and any problem shows in the status of the cluster
 	// or keyspace.
 	ArchiveWaiting ArchiveState = "Waiting"
-	// ArchiveStarting means that the archive is expected to become current soon.
+	// ArchiveStarting means that the archiver is starting or writing its base snapshot, and should catch up
+	// soon.
 	ArchiveStarting ArchiveState = "Starting"
 	// ArchiveDegraded means that archiving has a problem that needs attention.
 	ArchiveDegraded ArchiveState = "Hindered"
@@ -118,16 +128,17 @@ type ArchiveHealth struct {
 	Reason, Message string
 }
 
-// NextForArchiver returns the next step for the archiver, and the health of the archive. The action is empty
-// if there is nothing to do.
+// NextForArchiver returns the next step for the archiver, and the health of the change archive. The action is
+// empty if there is nothing to do.
 //
-// Invariant: a Deployment exists only while the status names the archive, so the controller does not have to
-// look for one if a schedule has never archived changes.
+// Invariant: the archiver's Deployment exists only while the schedule's status lists the archive, so the
+// controller does not have to look for a Deployment if a schedule has never archived changes.
 //
-// Invariant: a stale archiver is either updated or stopped. A gap in the archive is reported, whereas
-// plaintext that has reached the destination cannot be taken back.
+// Invariant: an archiver with outdated output settings is either updated or stopped. Stopping only causes a
+// gap in the archive, which is reported. Continuing could write data that should be encrypted to the
+// destination in plaintext, which cannot be undone.
 func NextForArchiver(w ArchiverState) (ArchiverAction, ArchiveHealth) {
-	if w.DeploymentTerminating && w.Progress != nil { // a Deployment that is being deleted rolls out nothing, so its pod may be stale
+	if w.DeploymentTerminating && w.Progress != nil { // a terminating Deployment no longer updates its pod
 		return "", ArchiveHealth{ArchiveDegraded, "Terminating", "A finalizer is blocking the deletion of the archiver's " +
 			"Deployment, whose pod is still running with its previous settings"}
 	}
@@ -139,7 +150,7 @@ func NextForArchiver(w ArchiverState) (ArchiverAction, ArchiveHealth) {
 	}
 	starting := ArchiveHealth{ArchiveStarting, "Starting", "Starting the archiver pod"}
 	switch {
-	case w.StartBlocker != nil: // a running archiver continues with its current settings
+	case w.StartBlocker != nil: // do not update the archiver; if it is running, it keeps its current settings
 	case !w.ArchiveListedInStatus:
 		return "", starting
 	case w.DestinationPVCMissing:
@@ -174,10 +185,11 @@ func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 	return ArchiveHealth{}, false
 }
 
-// startupBlockerReasons are the blockers that every cluster or keyspace causes while it starts.
+// startupBlockerReasons lists the values of Blocker.Reason that are normal while a new cluster or keyspace is
+// starting, so that they are not reported as problems.
 var startupBlockerReasons = []string{"ClusterNotAvailable", "CertificatesMissing", "KeyspaceNotReady"}
 
-// archiveHealth reports whether the archive is current, and otherwise the most likely cause.
+// archiveHealth returns whether the change archive is up to date and, if it is not, the most likely cause.
 func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 	const upToDate = "Changes are archived within 30 seconds"
 	p, h := w.Progress, w.StartBlocker
@@ -185,7 +197,7 @@ func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 	switch {
 	case current && h == nil:
 		return ArchiveHealth{ArchiveCurrent, "Current", upToDate}
-	case current && h.NeedsUserAction: // only the user can fix this, and the pod would not survive a restart
+	case current && h.NeedsUserAction: // until the user acts, the running pod could not be restarted
 		return ArchiveHealth{ArchiveDegraded, h.Reason, h.Message + "; the archiver is still running, but cannot be updated or restarted"}
 	case current:
 		return ArchiveHealth{ArchiveCurrent, "Current", upToDate + ", but the archiver cannot be updated now: " + h.Message}
@@ -209,10 +221,10 @@ func degradedHealth(h *Blocker) ArchiveHealth {
 	return ArchiveHealth{ArchiveDegraded, h.Reason, h.Message}
 }
 
-// ApplyToStatus returns s updated with this progress. A healthy archive advances every few seconds, so the
-// recovery window is updated only once a minute to limit writes to the API server.
+// ApplyToStatus returns the status s, updated with the archiver's progress p. A healthy archive advances
+// every few seconds, so the recovery window is updated only once a minute to limit writes to the API server.
 func (p ArchiverProgress) ApplyToStatus(s v1alpha1.ChangesStatus, state ArchiveState) v1alpha1.ChangesStatus {
-	if !p.LastGapAt.IsZero() { // an archiver that has just started may not have read the archive yet
+	if !p.LastGapAt.IsZero() { // keep the recorded gaps if a newly started archiver has not read the archive yet
 		s.Gaps, s.LastGap = p.GapCount, truncateToSecond(p.LastGapAt)
 	}
 	recent := state != ArchiveDegraded && s.From != nil && s.Until != nil && p.WindowEnd.Sub(s.Until.Time).Abs() < statusUpdateInterval

@@ -117,7 +117,7 @@ func TestEachGapStartsOneBackup(t *testing.T) {
 	}
 }
 
-// gaps reports a new gap in the archive every minute.
+// gaps simulates a new gap in the change archive every minute, for the given number of minutes.
 func (c *scheduleSim) gaps(minutes int) {
 	for range minutes {
 		c.w.Now = c.w.Now.Add(time.Minute)

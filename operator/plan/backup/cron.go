@@ -64,8 +64,8 @@ func (t CronSchedule) lastTimeInRange(after, until time.Time) time.Time {
 	return found
 }
 
-// dayKey, week and month return a key for the calendar period that contains a time, in the schedule's time
-// zone.
+// dayKey returns a string that identifies the calendar day of a time, in the schedule's time zone. weekKey
+// and monthKey do the same for the ISO week and the month.
 func (t CronSchedule) dayKey(at time.Time) string { return at.In(t.zone).Format(time.DateOnly) }
 func (t CronSchedule) weekKey(at time.Time) string {
 	year, week := at.In(t.zone).ISOWeek()

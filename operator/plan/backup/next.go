@@ -49,17 +49,18 @@ func planJobStart(w *State) Decision {
 	return Decision{Action: StartBackupJob, Reason: "Started", Message: "Starting the backup Job"}
 }
 
-// planRunningJob evaluates the Job that writes the artifact.
+// planRunningJob returns the next step while the backup Job, which writes the artifact, exists.
 //
 // Kubernetes may retry a Job whose first attempt succeeded, if it did not observe that attempt's exit. The
-// retry then finds that the artifact exists. Older operators stored all backups with the same name under the
-// same path; under such a path, an artifact that predates this backup belongs to another backup.
+// retry then reports that the artifact already exists, which counts as success. There is one exception: older
+// operators stored all backups with the same name under the same path. An artifact under such a path that was
+// created before this MetaStoreBackup belongs to another backup.
 func planRunningJob(w *State) Decision {
 	j, r := w.BackupJob, w.BackupJob.Result
 	switch {
 	case r != nil && r.Reason == ReasonAlreadyExists && r.Manifest != nil && (w.HasUniqueArtifactPath || !r.BackupCreatedAt.Before(w.CreatedAt)),
 		r != nil && r.Succeeded && r.Manifest != nil:
-		if r.Manifest.RaftIndex < w.AppliedIndexAtStart { // older servers also take backups from lagging followers
+		if r.Manifest.RaftIndex < w.AppliedIndexAtStart { // older servers may serve a backup from a lagging follower
 			return failedDecision("Behind", "The backup is missing writes that were acknowledged before it started: it ends at Raft index %d, "+
 				"but the cluster had applied index %d; take another backup",
 				r.Manifest.RaftIndex, w.AppliedIndexAtStart)
@@ -85,7 +86,7 @@ func planRunningJob(w *State) Decision {
 	return w.runningJobDecision()
 }
 
-// runningJobDecision reports the progress of the running backup Job.
+// runningJobDecision returns a decision that waits for the running backup Job and describes its progress.
 func (w *State) runningJobDecision() Decision {
 	d := Decision{Reason: "Running", Message: "The backup Job is running", RequeueAt: w.deadlineAt().Add(w.Timeouts.DeadlineGracePeriod)}
 	switch j := w.BackupJob; {
@@ -97,7 +98,8 @@ func (w *State) runningJobDecision() Decision {
 	return d
 }
 
-// failedJobDecision reports a Job that has exhausted its retries or its deadline.
+// failedJobDecision returns the decision that fails the backup after its Job has exhausted its retries or
+// exceeded its deadline.
 func (w *State) failedJobDecision() Decision {
 	j := w.BackupJob
 	switch {
@@ -143,8 +145,9 @@ func planFinishedCleanup(w *State) Decision {
 	return Decision{Action: DeleteBackup, Reason: "TTLExpired", Message: fmt.Sprintf("Deleting the backup, which finished more than %s ago", *w.TTLAfterFinished)}
 }
 
-// maxClockSkew is how far the operator's clock may be ahead of the API server's when a backup is deleted
-// because its TTL has expired. With a larger skew, the last artifact is kept.
+// maxClockSkew is how far the operator's clock may be ahead of the API server's for a deletion to still be
+// recognized as caused by TTL expiry. With a larger skew, it is treated as a manual deletion, which keeps the
+// artifact if no other backup remains.
 const maxClockSkew = time.Minute
 
 // ttlExpired reports whether the backup has finished and its TTL has expired at the given time.
@@ -152,8 +155,9 @@ func (w *State) ttlExpired(at time.Time) bool {
 	return w.TTLAfterFinished != nil && w.Outcome != "" && !at.Before(w.ttlExpiresAt())
 }
 
-// ttlExpiresAt returns when the TTL expires. FinishedAt comes from the operator's clock, which may have been
-// far behind. CreatedAt comes from the API server, and is a lower bound for the finish time.
+// ttlExpiresAt returns when the backup's TTL expires. The TTL starts at FinishedAt, but no earlier than
+// CreatedAt: FinishedAt comes from the operator's clock, which may have been far behind, whereas CreatedAt
+// comes from the API server.
 func (w *State) ttlExpiresAt() time.Time {
 	from := w.FinishedAt
 	if from.Before(w.CreatedAt) {
@@ -162,13 +166,14 @@ func (w *State) ttlExpiresAt() time.Time {
 	return from.Add(*w.TTLAfterFinished)
 }
 
-// planDeletion stops the backup Job and deletes the artifact before the finalizer is removed. The artifact is
-// deleted only if it certainly belongs to this backup, which means that the backup completed or has a unique
-// path. A failed backup command removes its own partial output, unless it was killed.
+// planDeletion handles a MetaStoreBackup that is being deleted: it stops the backup Job, deletes the
+// artifact, and then removes the finalizer. The artifact is deleted only if it certainly belongs to this
+// backup, which means that the backup completed or has a unique path. A failed backup command removes its own
+// partial output, unless it was killed.
 //
 // Deleting all backups, or their CRD, must not destroy the last copy of the data. So the artifact is deleted
-// only if another backup of the same cluster or keyspace remains, as retention ensures, or if its own TTL has
-// expired. An incomplete backup does not count as a copy.
+// only if another complete backup of the same cluster or keyspace remains (always the case when retention
+// deletes a backup), or if this backup's TTL has expired.
 func planDeletion(w *State) Decision {
 	switch j := w.BackupJob; {
 	case !w.HasFinalizer:
@@ -235,7 +240,8 @@ func (w *State) checkDeleteJob() Decision {
 	return w.awaitArtifactDeletion("Waiting for the Job that deletes the artifact")
 }
 
-// withinDeletionTimeout reports whether the deletion has not timed out yet.
+// withinDeletionTimeout reports whether less than ArtifactDeletionTimeout has passed since the deletion of
+// the backup was requested.
 func (w *State) withinDeletionTimeout() bool {
 	return w.Now.Before(w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionTimeout))
 }

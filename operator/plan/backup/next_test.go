@@ -18,7 +18,7 @@ const (
 	otherThing  = `{"ok":false,"reason":"AlreadyExists","message":"there is something else"}`
 )
 
-// stateAtAge returns the state of a backup that was created the given time ago.
+// stateAtAge returns the state of a backup whose MetaStoreBackup has the given age.
 func stateAtAge(age time.Duration) State {
 	return State{Now: epoch.Add(age), CreatedAt: epoch, ActiveDeadline: time.Hour, Timeouts: DefaultTimeouts()}
 }

@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Failure reasons of the backup command that affect decisions.
+// Failure reasons that the "metastore backup" command reports and that the planner handles specially.
 const (
 	ReasonAlreadyExists   = "AlreadyExists"
 	ReasonNotFound        = "NotFound"
@@ -34,10 +34,11 @@ type JobResult struct {
 	BackupCreatedAt time.Time
 	// RestoredRevision is the initial revision of a restored cluster, or 0 for other commands.
 	RestoredRevision int64
-	// RecoveryPoint is the recovery point that was selected from a change archive, or nil for other sources.
+	// RecoveryPoint is the time and revision that a point-in-time restore selected from a change archive. It
+	// is nil if the source is a regular backup.
 	RecoveryPoint *v1alpha1.Moment
-	// SupportsTimeWithRevision is true if the Job's image accepts the time and the revision of RecoveryPoint
-	// together.
+	// SupportsTimeWithRevision is true if the server version that ran the Job lets a restore specify both a
+	// target time and a target revision. Later Jobs can then be given exactly the same RecoveryPoint.
 	SupportsTimeWithRevision bool
 }
 

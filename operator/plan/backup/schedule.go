@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// ScheduleState is the observed state from which NextForSchedule decides.
+// ScheduleState is the observed state that NextForSchedule uses to plan the next step for a backup schedule.
 type ScheduleState struct {
 	Name           string
 	Now, CreatedAt time.Time
 	Cron           CronSchedule
 	Suspended      bool
-	// ReplaceRunningBackup is true if a running backup is deleted when the next one is due. Otherwise the
-	// next one waits.
+	// ReplaceRunningBackup is true if a backup that is still running is deleted when the next one is due. If
+	// it is false, the next backup waits for the running one to finish.
 	ReplaceRunningBackup bool
 	// StartingDeadline is how late a backup may start, or 0 for no limit.
 	StartingDeadline time.Duration
@@ -25,13 +25,14 @@ type ScheduleState struct {
 	// LastScheduledAt is the scheduled time of the last backup, according to the status.
 	LastScheduledAt time.Time
 	// BackupNowAnnotation is the value of the annotation that requests an immediate backup.
-	// LastHandledBackupNow is the last value that the operator has handled.
+	// LastHandledBackupNow is the last value of that annotation for which a backup was created.
 	BackupNowAnnotation, LastHandledBackupNow string
-	// LastArchiveGapAt is the time of the last gap in the change archive, or zero if there was none.
-	// LastGapBackupName names the last backup that was created because of a gap.
-	LastArchiveGapAt  time.Time
+	// LastArchiveGapAt is when the change archive last missed changes (a gap), or zero if it never has.
+	LastArchiveGapAt time.Time
+	// LastGapBackupName is the name of the last extra backup that was created because of a gap in the change
+	// archive.
 	LastGapBackupName string
-	// Retention is nil if every complete backup is kept.
+	// Retention selects the complete backups to keep. If it is nil, all of them are kept.
 	Retention *RetentionPolicy
 	// Backups are the existing backups that the schedule has created.
 	Backups []ScheduledBackup
@@ -54,7 +55,8 @@ type ScheduledBackup struct {
 	NeededByRestore bool
 }
 
-// retentionTime returns the time by which retention orders the backup.
+// retentionTime returns the timestamp that the retention rules use for the backup: its scheduled time, or its
+// creation time for an on-demand backup.
 func (m ScheduledBackup) retentionTime() time.Time {
 	if m.ScheduledAt.IsZero() {
 		return m.CreatedAt
@@ -82,7 +84,7 @@ const (
 	RemoveBackup ScheduleAction = "RemoveBackup"
 )
 
-// ScheduleDecision is the result of NextForSchedule.
+// ScheduleDecision is the next step for a backup schedule, as returned by NextForSchedule.
 type ScheduleDecision struct {
 	// Action is empty if there is nothing to do before RequeueAt.
 	Action ScheduleAction
@@ -96,7 +98,8 @@ type ScheduleDecision struct {
 	// has succeeded.
 	LastScheduledAt                         time.Time
 	LastHandledBackupNow, LastGapBackupName string
-	// RequeueAt is the latest time for the next reconcile. If it is zero, only a change triggers one.
+	// RequeueAt is the latest time for the next reconcile. If it is zero, the next reconcile happens only
+	// when a watched object changes.
 	RequeueAt time.Time
 }
 
@@ -132,8 +135,8 @@ func NextForSchedule(w ScheduleState) ScheduleDecision {
 	return w.planGapBackup(d)
 }
 
-// planGapBackup creates a backup for the last gap in the change archive. Gaps can occur faster than backups
-// finish, so this step has the lowest priority and never replaces a running backup.
+// planGapBackup creates an extra backup after the change archive has missed changes (a gap). Gaps can occur
+// faster than backups finish, so this step has the lowest priority and never replaces a running backup.
 func (w ScheduleState) planGapBackup(d ScheduleDecision) ScheduleDecision {
 	name := w.gapBackupName()
 	if name == "" || name == w.LastGapBackupName {
@@ -188,10 +191,12 @@ func (w *ScheduleState) backupNameAt(due time.Time) string {
 	return w.Name + "-" + due.UTC().Format("200601021504")
 }
 
-// gapBackupNameInfix follows the schedule's name in the name of a backup that was created because of a gap.
+// gapBackupNameInfix marks the name of a backup that was created because of a gap in the change archive:
+// "<schedule>-gap-<time>".
 const gapBackupNameInfix = "-gap-"
 
-// gapBackupName returns the name of the backup for the last gap, or "" if there was no gap.
+// gapBackupName returns the name of the backup to create after the last gap in the change archive, or "" if
+// there was no gap.
 func (w *ScheduleState) gapBackupName() string {
 	if w.LastArchiveGapAt.IsZero() {
 		return ""
@@ -208,7 +213,8 @@ func (w *ScheduleState) hasBackup(name string) bool {
 	return slices.ContainsFunc(w.Backups, func(m ScheduledBackup) bool { return m.Name == name })
 }
 
-// planBackupCreation creates a backup once no other backup of the schedule is running.
+// planBackupCreation returns the decision to create the named backup. If another backup of the schedule is
+// still running, the decision is instead to wait for it or to delete it, depending on ReplaceRunningBackup.
 func (w *ScheduleState) planBackupCreation(d ScheduleDecision, name, reason, why string) ScheduleDecision {
 	for _, m := range w.Backups {
 		switch {
@@ -267,7 +273,8 @@ func (w *ScheduleState) backupsNewestFirst(o Outcome) []ScheduledBackup {
 	return out
 }
 
-// maxRetainedClusters limits how many successive clusters with the same name always keep their newest backup.
+// If a cluster is recreated under the same name, retention keeps the newest backup of each incarnation.
+// maxRetainedClusters limits this to the most recent incarnations.
 const maxRetainedClusters = 4
 
 // retainedBackupNames returns the names of the complete backups that a retention rule keeps. complete must be
@@ -336,7 +343,7 @@ func CheckFreshness(w ScheduleState) Freshness {
 	complete := w.pastBackups(OutcomeComplete)
 	due := w.Cron.LatestTimeBetween(w.CreatedAt, w.Now)
 	if !due.IsZero() && w.Now.Before(due.Add(w.BackupTimeout)) && (len(complete) == 0 || complete[0].retentionTime().Before(due)) {
-		due = w.Cron.LatestTimeBetween(w.CreatedAt, due.Add(-time.Second)) // the latest scheduled backup is still within its deadline
+		due = w.Cron.LatestTimeBetween(w.CreatedAt, due.Add(-time.Second)) // the latest backup is not overdue yet, so check the one before it
 	}
 	last := newestPerCluster(complete)
 	switch {

@@ -13,8 +13,9 @@ import (
 type scheduleSim struct {
 	t *testing.T
 	w ScheduleState
-	// duration is how long each backup takes, and finishAt is when each created backup finishes.
+	// duration is how long each simulated backup takes.
 	duration time.Duration
+	// finishAt holds the time at which each created backup finishes.
 	finishAt map[string]time.Time
 	fails    bool
 	created  []string
@@ -41,7 +42,7 @@ func at(t *testing.T, text string) time.Time {
 	return out
 }
 
-// settle executes steps until there is nothing to do, and returns the last decision.
+// settle executes the schedule's steps until there is nothing left to do, and returns the last decision.
 func (c *scheduleSim) settle() ScheduleDecision {
 	for range 1000 {
 		for i := range c.w.Backups {
@@ -120,13 +121,13 @@ func TestScheduleAtMonthEnds(t *testing.T) {
 func TestScheduleAcrossDSTChanges(t *testing.T) {
 	c := newScheduleSim(t, "30 2 * * *", "Europe/Berlin", "2026-03-27T12:00:00Z")
 	c.until("2026-03-30T12:00:00Z")
-	c.expect("202603280130", "202603300030") // on the 29th clocks go from 2 to 3
+	c.expect("202603280130", "202603300030") // on March 29, clocks skip from 02:00 to 03:00
 	c = newScheduleSim(t, "30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z")
 	c.until("2026-10-26T12:00:00Z")
-	c.expect("202610250030", "202610250130", "202610260130") // on the 25th from 3 to 2
+	c.expect("202610250030", "202610250130", "202610260130") // on October 25, clocks go back from 03:00 to 02:00
 	c = newScheduleSim(t, "0 * * * *", "Europe/Berlin", "2026-03-28T23:30:00Z")
 	c.until("2026-03-29T03:00:00Z")
-	c.expect("202603290000", "202603290100", "202603290200", "202603290300") // every hour, regardless of the local time
+	c.expect("202603290000", "202603290100", "202603290200", "202603290300") // an hourly schedule is not affected by DST
 }
 
 func TestScheduleCatchesUpOnce(t *testing.T) {
@@ -156,7 +157,7 @@ func TestScheduleWhenTheClockJumps(t *testing.T) {
 	c.w.Now = at(t, "2026-01-01T01:10:00Z") // the clock goes back, and no backup is created twice
 	c.until("2026-01-01T03:30:00Z")
 	c.expect()
-	c.w.Now = at(t, "2036-01-01T00:00:00Z") // ten years ahead, and back again
+	c.w.Now = at(t, "2036-01-01T00:00:00Z") // the clock jumps ten years ahead, and later back
 	c.settle()
 	c.expect("203601010000")
 	c.w.Now = at(t, "2026-01-01T03:40:00Z")
@@ -196,7 +197,7 @@ func TestScheduleConcurrency(t *testing.T) {
 	c := newScheduleSim(t, "*/10 * * * *", "", "2026-01-01T00:05:00Z")
 	c.duration = 25 * time.Minute
 	c.until("2026-01-01T01:00:00Z")
-	c.expect("202601010010", "202601010030", "202601010100") // the second starts at :35, the third immediately
+	c.expect("202601010010", "202601010030", "202601010100") // the second backup starts late, at 00:35
 	c = newScheduleSim(t, "*/10 * * * *", "", "2026-01-01T00:05:00Z")
 	c.w.ReplaceRunningBackup, c.duration = true, 25*time.Minute
 	c.until("2026-01-01T00:30:00Z")
@@ -262,11 +263,12 @@ func TestRetentionKeepsBackupsInUse(t *testing.T) {
 	}
 }
 
-// TestRetentionDaysAreLocal: half past ten in the evening in UTC is the next day in Tokyo.
+// TestRetentionDaysAreLocal checks that daily retention uses the schedule's time zone: 22:30 UTC is already
+// the next day in Tokyo.
 func TestRetentionDaysAreLocal(t *testing.T) {
 	c := newScheduleSim(t, "30 7,23 * * *", "Asia/Tokyo", "2026-01-01T00:00:00Z")
 	c.w.Retention = &RetentionPolicy{KeepDaily: 2}
-	c.until("2026-01-03T22:30:00Z") // 7:30 of the 4th
+	c.until("2026-01-03T22:30:00Z") // 07:30 on January 4 in Tokyo
 	if got := c.remaining(); !slices.Equal(got, []string{"202601031430", "202601032230"}) {
 		t.Errorf("left are %q", got)
 	}
@@ -291,8 +293,8 @@ func TestRetentionAfterAClockJump(t *testing.T) {
 	}
 }
 
-// A lost cluster is recreated empty, and its schedule continues. The last backup of the lost cluster is kept
-// until the user deletes it, and the schedule reports this.
+// If a lost cluster is recreated empty and its schedule continues, the last backup of the lost cluster must
+// be kept until the user deletes it, and the schedule must report this.
 func TestRetentionAfterALostCluster(t *testing.T) {
 	c := newScheduleSim(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
 	c.w.Retention, c.cluster = &RetentionPolicy{KeepLast: 3}, "lost"
@@ -388,8 +390,8 @@ func TestCheckFreshness(t *testing.T) {
 	expect("2026-01-02T05:00:00Z", "Suspended", false, false)
 }
 
-// The newest backup of each previous cluster is kept, but a cluster that is restored daily must not fill the
-// destination with them.
+// Retention keeps the newest backup of each previous cluster ID, but only for a few IDs. Otherwise a cluster
+// that is restored daily, and so gets a new ID each day, would fill the destination.
 func TestBackupsOfPreviousClustersAreBounded(t *testing.T) {
 	c := newScheduleSim(t, "0 0 * * *", "", "2026-01-01T12:00:00Z")
 	c.w.Retention = &RetentionPolicy{KeepLast: 1}

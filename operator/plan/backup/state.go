@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// State is the observed state from which Next decides about a MetaStoreBackup.
+// State is the observed state that Next uses to plan the next step for a MetaStoreBackup.
 type State struct {
 	// Now is the time of the observation. Decisions read no other clock.
 	Now      time.Time
@@ -22,8 +22,9 @@ type State struct {
 	CreatedAt time.Time
 	// ActiveDeadline is how long the backup may take, measured from its creation.
 	ActiveDeadline time.Duration
-	// Outcome is the outcome recorded in the status, and FinishedAt is when the backup finished.
-	Outcome    Outcome
+	// Outcome is the outcome recorded in the status.
+	Outcome Outcome
+	// FinishedAt is when the backup finished.
 	FinishedAt time.Time
 	// TTLAfterFinished is how long a finished backup is kept, or nil to keep it forever.
 	TTLAfterFinished *time.Duration
@@ -32,8 +33,8 @@ type State struct {
 
 	Deleting            bool
 	DeletionRequestedAt time.Time
-	// ShouldDeleteArtifact is true if the artifact should be deleted with the object, and HasFinalizer if the
-	// object has the finalizer for that.
+	// ShouldDeleteArtifact is true if the artifact should be deleted with the MetaStoreBackup. HasFinalizer
+	// is true if the MetaStoreBackup has the finalizer that ensures this.
 	ShouldDeleteArtifact, HasFinalizer bool
 
 	// StartBlocker, if not nil, is why the backup cannot start.
@@ -44,14 +45,16 @@ type State struct {
 	DestinationPVCDeleted bool
 
 	// OtherBackupRemains is true if the same cluster has another complete backup that is not being deleted.
-	// It is observed before ArtifactDeleteJob is created.
+	// The controller sets it only before ArtifactDeleteJob is created.
 	OtherBackupRemains bool
-	// MayBelongToOtherCluster is true if the artifact may belong to a cluster with the same namespace and
-	// name in another Kubernetes cluster. Older operators stored both under the same path, and treated an
-	// existing artifact as their own. It is observed together with OtherBackupRemains.
+	// MayBelongToOtherCluster is true if the artifact may have been written by a MetaStoreCluster with the
+	// same namespace and name in another Kubernetes cluster. Older operators used the same path for both, and
+	// treated an existing artifact as their own. The controller sets it only before ArtifactDeleteJob is
+	// created.
 	MayBelongToOtherCluster bool
 	// MayHavePartialOutput is true if the backup Job is gone without a known result, and may have left files
-	// under the backup's unique path. The deletion keeps them if they form a complete backup.
+	// under the backup's unique path. Deleting the MetaStoreBackup removes these files, unless they form a
+	// complete backup.
 	MayHavePartialOutput bool
 
 	// BackupJob writes the artifact, and ArtifactDeleteJob deletes it. Each is nil if the Job does not exist.
@@ -65,12 +68,14 @@ type State struct {
 
 // Timeouts holds the timeouts that are not configurable in the spec.
 type Timeouts struct {
-	// MissingInputTimeout is how long an object that the spec references, such as a Secret, may be missing.
+	// MissingInputTimeout is how long a backup waits for a missing object that its spec references, such as a
+	// Secret, before it fails.
 	MissingInputTimeout time.Duration
 	// ArtifactDeletionTimeout is how long the deletion of an artifact may take.
 	ArtifactDeletionTimeout time.Duration
-	// BulkDeleteWindow is how long a command may take to delete many backups. Until it has passed, the
-	// operator cannot know which other backups remain.
+	// BulkDeleteWindow is how long the operator waits before it deletes the artifact of a deleted backup. A
+	// command such as "kubectl delete --all" deletes backups one by one, so only afterwards is it known
+	// whether any other backup remains.
 	BulkDeleteWindow time.Duration
 	// DeadlineGracePeriod is how long after its deadline a Job may take to report its failure.
 	DeadlineGracePeriod time.Duration
@@ -99,13 +104,14 @@ type Blocker struct {
 
 // JobState is the observed state of a Job and its pods.
 type JobState struct {
-	// Complete and Failed mirror the Job's conditions. FailedReason is the reason of the Failed condition.
+	// Complete and Failed mirror the Job's conditions.
 	Complete, Failed bool
-	FailedReason     string
-	Terminating      bool
-	// Running is true if the newest pod is running.
+	// FailedReason is the reason of the Job's Failed condition.
+	FailedReason string
+	Terminating  bool
+	// Running is true if the Job's newest pod is running.
 	Running bool
-	// Result is the result of the newest finished pod, or nil.
+	// Result is the result that the Job's newest finished pod reported, or nil if there is none.
 	Result *JobResult
 	// PodProblem explains why the newest pod is not running, and PodProblemReason is the matching condition
 	// reason. Both are empty if there is no problem.
@@ -119,16 +125,19 @@ func (j *JobState) finished() bool { return j != nil && (j.Complete || j.Failed)
 type Action string
 
 const (
-	// NoAction means that the decision is a wait or a final outcome, or that no work is left.
+	// NoAction means that the controller changes nothing: the backup is waiting, has just reached its final
+	// outcome, or needs no more work.
 	NoAction Action = ""
-	// AddFinalizer delays the deletion of the object until its artifact is deleted.
+	// AddFinalizer adds the finalizer that delays the deletion of the MetaStoreBackup until its artifact is
+	// deleted.
 	AddFinalizer Action = "AddFinalizer"
-	// RemoveFinalizer allows the deletion of the object to complete.
+	// RemoveFinalizer removes the finalizer, which allows the deletion of the MetaStoreBackup to complete.
 	RemoveFinalizer Action = "DropFinalizer"
 	// CreateDestinationPVC creates the destination PVC.
 	CreateDestinationPVC Action = "CreateClaim"
-	// StartBackupJob creates the Job that writes the artifact, and RemoveBackupJob deletes that Job.
-	StartBackupJob  Action = "CreateTake"
+	// StartBackupJob creates the Job that writes the artifact.
+	StartBackupJob Action = "CreateTake"
+	// RemoveBackupJob deletes the Job that writes the artifact.
 	RemoveBackupJob Action = "DropTake"
 	// StartArtifactDeleteJob creates the Job that deletes the artifact.
 	StartArtifactDeleteJob Action = "CreateDelete"
@@ -136,7 +145,7 @@ const (
 	DeleteBackup Action = "DeleteBackup"
 )
 
-// Decision is the result of Next.
+// Decision is what Next returns for a backup: an action to take, a wait, or the final outcome.
 type Decision struct {
 	Action Action
 	// Reason and Message are used in conditions and events.
@@ -145,8 +154,10 @@ type Decision struct {
 	Outcome Outcome
 	// Manifest describes the artifact once it is complete.
 	Manifest *v1alpha1.BackupManifest
-	// EmitWarningEvent is true if the event should have the type Warning.
+	// EmitWarningEvent is true if the Kubernetes event for this decision has the type Warning instead of
+	// Normal.
 	EmitWarningEvent bool
-	// RequeueAt is the latest time for the next reconcile. If it is zero, only a change triggers one.
+	// RequeueAt is the latest time for the next reconcile. If it is zero, the next reconcile happens only
+	// when a watched object changes.
 	RequeueAt time.Time
 }

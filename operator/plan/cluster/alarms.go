@@ -58,8 +58,8 @@ func planCorruptMemberRemoval(w *State) *Decision {
 }
 
 // replaceCorruptMember removes a member whose data differs from the majority. If that member is the leader,
-// leadership is transferred first. transferLeadership cannot be used for this, because no member is ready
-// while the alarm is active.
+// leadership is transferred first. The transferLeadership helper cannot be used here: it requires a ready
+// member, and no member is ready while the CORRUPT alarm is active.
 func (w *State) replaceCorruptMember(m Member, corrupt map[MemberID]bool) *Decision {
 	switch {
 	case m.Ordinal < 0:
@@ -113,7 +113,7 @@ func planNoSpaceRecovery(w *State) *Decision {
 		if !m.HistoryCompacted && !w.inSpaceReclaimPhase(reasonCompactingHistory, reasonDefragPending, reasonDefragmenting) {
 			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(CompactHistory, m.Ordinal), reasonCompactingHistory, "member %d uses %d bytes of its %d-byte quota; "+
 				"compacting the revision history (no keys are deleted)", m.Ordinal, m.DBSizeBytes, m.QuotaBytes)
-			d.ReasonIfStepFails = "CompactionFailed" // not part of a reclaim cycle, so the next reconcile retries
+			d.ReasonIfStepFails = "CompactionFailed" // with this reason in the status, the next reconcile compacts again
 			return d
 		}
 	}
@@ -131,8 +131,9 @@ func planNoSpaceRecovery(w *State) *Decision {
 	return stepDecision(opReclaimSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
 }
 
-// Reasons reported during one cycle of reclaiming space: the history is compacted, then each member is
-// defragmented. Keys deleted in the meantime create new history, which the next cycle compacts.
+// These status reasons record the progress of one cycle of NOSPACE recovery: the revision history is
+// compacted, then each member is defragmented. Keys deleted in the meantime create new history, which the
+// next cycle compacts.
 const (
 	reasonCompactingHistory = "HistoryKept"
 	reasonDefragPending     = "Fragmented"
@@ -151,15 +152,16 @@ func (m Member) dbSizeNearQuota() bool {
 // usedBytesNearQuota reports whether the data in use has reached 90% of the quota.
 func (m Member) usedBytesNearQuota() bool { return m.DBSizeInUseBytes >= m.QuotaBytes-m.QuotaBytes/10 }
 
-// defragmentNextMember defragments each member that is near its quota, sequentially and once per cycle. The
-// space gained is only known afterwards, because an engine may still count deleted rows as in use.
+// defragmentNextMember returns the next step in defragmenting the members that are near their quota, one at a
+// time and once per compaction. The space gained is only known afterwards, because a storage engine may still
+// count deleted rows as in use.
 //
 // Each defragmentation is recorded in the status before the RPC is sent. If the RPC fails or the operator
 // restarts, the same member is retried for up to DefragmentTimeout before the next member is tried.
 func (w *State) defragmentNextMember(full []Member) *Decision {
 	o := w.CurrentOperation
 	if (o.Type == opReclaimSpace || o.Type == opGrowStorage) && o.Reason == ReasonNoSpace {
-		return nil // this cycle has finished
+		return nil // the status shows that compaction and defragmentation have already been tried
 	}
 	pending, started := w.inSpaceReclaimPhase(reasonDefragPending), w.inSpaceReclaimPhase(reasonDefragmenting)
 	until := o.StartedAt.Add(w.Limits.DefragmentInterval)
@@ -204,8 +206,8 @@ func (w *State) pendingQuotaIncrease() (d *Decision, pending bool) {
 	return nil, false
 }
 
-// raiseQuota handles live data that exceeds the quota. If the spec allows it, raiseQuota expands the volumes,
-// which also raises the quota.
+// raiseQuota handles a member whose live data is too large for its quota. If the spec allows it, raiseQuota
+// expands the volumes, which also raises the quota. Otherwise it asks the user to act.
 func (w *State) raiseQuota(m Member) *Decision {
 	if next := w.nextAutoGrowBytes(); next > 0 && w.Spec.QuotaScalesWithVolume {
 		return w.expandVolumesTo(m.Ordinal, next, ReasonNoSpace)

@@ -18,8 +18,8 @@ type AuthState struct {
 	ProblemReason, ProblemMessage string
 }
 
-// reportCredentialProblems reports problems with the root password. It does not block later stages, which
-// keep working as long as the members accept the operator's credentials.
+// reportCredentialProblems reports problems with the root password. It does not block later planning stages,
+// which keep working as long as the members accept the operator's credentials.
 func reportCredentialProblems(w *State, blocked *[]BlockingProblem) *stageResult {
 	if w.Auth.ProblemMessage != "" {
 		*blocked = append(*blocked, BlockingProblem{Reason: w.Auth.ProblemReason, Message: w.Auth.ProblemMessage})

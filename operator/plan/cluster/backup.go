@@ -12,13 +12,16 @@ type RequiredBackup struct {
 	State BackupState
 	// StatusMessage is the backup's status message. It is used while the backup is not complete.
 	StatusMessage string
-	// MissingRevisionCount is the number of revisions of the default keyspace that were written after a
-	// complete backup. MayMissOtherWrites is true if other keyspaces or users may have changed too.
+	// MissingRevisionCount is the number of revisions that were written to the default keyspace after the
+	// backup was taken.
 	MissingRevisionCount int64
-	MayMissOtherWrites   bool
+	// MayMissOtherWrites is true if non-default keyspaces or the auth users may have changed since the backup
+	// was taken.
+	MayMissOtherWrites bool
 	// CompletedAt is when the backup completed, or zero if it has not.
 	CompletedAt time.Time
-	// IsLastAttempt is true if the limit on automatic backups is reached, so no further one is created.
+	// IsLastAttempt is true if the operator has reached its limit for retaking this backup, and will not
+	// create another one automatically.
 	IsLastAttempt bool
 }
 
@@ -50,7 +53,7 @@ func (b *RequiredBackup) describeMissingWrites() string {
 func planClusterFinalizer(w *State) *Decision {
 	desired := w.Spec.BackupThenDelete || w.Spec.DeleteVolumesWithCluster || w.KeyspaceBackups.requireFinalizer(w.HasFinalizer)
 	for _, v := range w.VolumesByOrdinal {
-		desired = desired || v.OwnedByCluster // owner reference set by an older operator version
+		desired = desired || v.OwnedByCluster // an older operator version set this owner reference
 	}
 	switch {
 	case w.HasFinalizer == desired:
@@ -110,7 +113,8 @@ func planFinalBackup(w *State) *Decision {
 			"cannot take the final backup because the namespace is being deleted, so the volumes are retained; if you need the data, "+
 				"set the reclaim policy of their PersistentVolumes to Retain; then set spec.deletionPolicy to Delete to let the deletion continue")
 	case len(w.PodsByOrdinal) == 0:
-		// The cluster is hibernated, or foreground deletion has already removed its pods.
+		// The cluster has no pods because it is hibernated, or because foreground cascading deletion has
+		// already removed them.
 		return waitDecision(opDeleteCluster, -1, w.Now, ReasonFinalBackupFailed,
 			"deletion is blocked because no member is running to take the final backup from; set spec.deletionPolicy to Retain to "+
 				"delete the cluster and keep its volumes, or to Delete to delete both")

@@ -12,8 +12,9 @@ import (
 // step may destroy a member's data only if enough other members are known to have a copy, or if the user
 // explicitly requested it.
 //
-// A rejected step becomes a wait. Later stages may act during that wait, because they can restore the missing
-// copies, except during a deletion, restore or quorum recovery, or before the StatefulSet exists.
+// An unsafe step is replaced by a wait. Later stages may normally act during that wait, because they can
+// restore the missing copies. They may not during a deletion, restore or quorum recovery, or before the
+// StatefulSet exists.
 func (w *State) preventDataLoss(d *stageResult) *stageResult {
 	loss := w.checkDataLoss(d.Step)
 	if loss == "" {
@@ -21,7 +22,7 @@ func (w *State) preventDataLoss(d *stageResult) *stageResult {
 	}
 	limit, yields := time.Duration(0), yieldAlways
 	if _, anyUnhealthy := w.firstUnhealthyMember(-1); anyUnhealthy {
-		limit = w.Limits.MemberStartTimeout // the step may become safe once that member is healthy
+		limit = w.Limits.MemberStartTimeout // the step may become safe once the unhealthy member recovers
 	}
 	if w.Deleting || d.Operation == opRestore || d.Operation == opRecoverQuorum || w.StatefulSet == nil {
 		yields = yieldNever
@@ -49,8 +50,9 @@ func (w *State) DataAtRisk() bool {
 	return slices.ContainsFunc(sortedOrdinals(w.PodsByOrdinal), w.podHoldsLastDataCopy)
 }
 
-// podHoldsLastDataCopy reports whether the pod at ordinal is all that keeps the last copy of the data from
-// being deleted. Stages that pick a pod to delete skip such a pod and continue with the others.
+// podHoldsLastDataCopy reports whether deleting the pod at ordinal could lose data: its PVC was already
+// deleted and survives only while the pod uses it, and too few other members have a copy. Stages that pick a
+// pod to delete skip such a pod and continue with the others.
 func (w *State) podHoldsLastDataCopy(ordinal int) bool {
 	return w.checkDataLoss(newStep(DeletePod, ordinal)) != ""
 }
@@ -77,7 +79,7 @@ func (w *State) checkDataLoss(s Step) string {
 		}
 		if slices.Contains(affected, m.Ordinal) {
 			p := w.PodsByOrdinal[m.Ordinal]
-			stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating // a new pod never mounts a terminating PVC
+			stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating // no new pod can mount a deleted PVC
 			needsDurableCopy = needsDurableCopy || !stoppedForExpansion && dataFailureReason(p, w.VolumesByOrdinal[m.Ordinal]) == ""
 			continue
 		}
@@ -99,8 +101,9 @@ func (w *State) checkDataLoss(s Step) string {
 	return w.explainDataLoss(s, affected[0], confirmed, others)
 }
 
-// ordinalsLosingData returns the ordinals whose data s destroys, by deleting their PVC, removing their
-// member, or terminating the pod that keeps their deleted PVC alive.
+// ordinalsLosingData returns the ordinals whose data the step s destroys. A step does so by deleting the PVC,
+// by removing the member, or by terminating a pod whose PVC was already deleted and survives only while in
+// use.
 func (w *State) ordinalsLosingData(s Step) []int {
 	var pods []int
 	switch s.Action {
@@ -148,14 +151,14 @@ func (w *State) voterHasData(m Member) bool {
 	return m.Responsive && !terminating && v.MemberID == m.ID && v.ClusterID == w.ClusterID
 }
 
-// holdsOtherClusterData reports whether a volume holds the data of another cluster. Data that a restore has
-// superseded is not foreign, because it belonged to this cluster.
+// holdsOtherClusterData reports whether a volume holds the data of another cluster. Data from before a
+// restore also has a different cluster ID, but does not count, because it belonged to this cluster.
 func (w *State) holdsOtherClusterData(v Volume) bool {
 	return v.ClusterID != 0 && v.ClusterID != w.ClusterID && !(w.DataComesFromRestore && v.ClusterTokenDiffers)
 }
 
-// explainDataLoss describes the data that a rejected step would have destroyed, and how to create more
-// copies.
+// explainDataLoss returns a message that says which data the unsafe step s would destroy, and how the user
+// can create more copies of it.
 func (w *State) explainDataLoss(s Step, ordinal, confirmed, others int) string {
 	if w.Deleting {
 		return fmt.Sprintf("the PVC of ordinal %d is being deleted with its data, although spec.deletionPolicy does not allow that; "+

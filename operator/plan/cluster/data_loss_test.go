@@ -17,11 +17,12 @@ type simVolume struct {
 	Volume
 	// uid distinguishes a volume from a later one with the same name.
 	uid int
-	// data is the member whose data is on the volume, up to the write at index.
-	data  MemberID
+	// data is the ID of the member whose data is on the volume.
+	data MemberID
+	// index is the last write that the data on the volume contains.
 	index int
-	// recovery is the ID of the recovery that was started from this volume, and forced is the ID of the
-	// recovery that its member has performed.
+	// recovery is the ID of the quorum recovery that the operator has recorded on this volume's PVC. forced
+	// is the ID of the last recovery for which its member has forced a new cluster.
 	recovery, forced string
 }
 
@@ -43,8 +44,8 @@ type simulator struct {
 	written int
 	// approved is true if the user has approved forcing a new cluster.
 	approved bool
-	// settings is the ID and ordinal of the recovery that the ConfigMap requests. Pods that start at other
-	// ordinals in the meantime have no configuration.
+	// settings is the ID of the quorum recovery that the members' ConfigMap requests, with the ordinal of the
+	// surviving member. Pods that start at other ordinals in the meantime have no configuration.
 	settings    string
 	settingsFor int
 	unset       map[int]bool
@@ -132,7 +133,7 @@ func (r *simulator) forceNewCluster(t *testing.T) {
 	}
 	survivor := slices.IndexFunc(r.members, func(m Member) bool { return m.ID == d.data })
 	if survivor < 0 {
-		return // it exits because its data is foreign
+		return // the server exits because the volume holds data that is not its own
 	}
 	for other := range r.pods {
 		if other != r.settingsFor && !r.unset[other] {
@@ -224,7 +225,7 @@ func (r *simulator) injectFault() {
 	case 8:
 		r.class = 1 - r.class
 	case 9:
-		for i, m := range r.members { // metastore ctl member update
+		for i, m := range r.members { // the user edits a peer URL with "metastore ctl member update"
 			if d := r.disks[m.Ordinal]; m.Ordinal == ordinal && d != nil && d.MemberID == m.ID {
 				r.members[i].PeerURLMismatch = true
 			}
@@ -303,7 +304,8 @@ func (r *simulator) observeRecovery(w *State) {
 	w.ConfigMapDiffers = known && word != r.settings
 }
 
-// recoveryIn returns the recovery that the desired member configuration requests.
+// recoveryIn returns the ID and the ordinal of the quorum recovery that the desired member configuration
+// requests.
 func recoveryIn(w State) (word string, ordinal int, known bool) {
 	configs, known := MemberConfigs(w)
 	for _, c := range configs {
@@ -402,7 +404,7 @@ func TestNeverLosesTheLastCopy(t *testing.T) {
 		for range 300 {
 			r.tick(t)
 			if slices.ContainsFunc(d.BlockingProblems, func(b BlockingProblem) bool { return b.Reason == ReasonUnmanagedMember }) {
-				r.members = slices.DeleteFunc(r.members, func(m Member) bool { return r.ordinal(m) < 0 }) // as the condition message advises
+				r.members = slices.DeleteFunc(r.members, func(m Member) bool { return r.ordinal(m) < 0 }) // the user removes unmanaged members, as the condition message advises
 			}
 			if d = r.reconcile(t, seed, &old); d.Reason == ReasonFullyReconciled && len(d.BlockingProblems) == 0 {
 				break

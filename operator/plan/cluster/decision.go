@@ -17,9 +17,10 @@ const (
 	NoAction Action = ""
 	// ApplyObject applies the owned object named Step.ObjectName.
 	ApplyObject Action = "ApplyObject"
-	// ApplyMemberConfigMap applies the ConfigMap with the startup configuration from MemberConfigs.
+	// ApplyMemberConfigMap applies the ConfigMap that holds the members' startup configuration, as computed
+	// by MemberConfigs.
 	ApplyMemberConfigMap Action = "WriteSettings"
-	// ApplyStatefulSet applies the StatefulSet with Step.Replicas.
+	// ApplyStatefulSet applies the StatefulSet, with its replica count set to Step.Replicas.
 	ApplyStatefulSet Action = "ApplySet"
 	// DeleteStatefulSetKeepPods deletes the StatefulSet and orphans its pods, so that it can be recreated
 	// with a different volume claim template.
@@ -27,14 +28,16 @@ const (
 	// ExpandPVC raises the storage request of a PVC to Step.VolumeSizeBytes.
 	ExpandPVC Action = "GrowVolume"
 	// AddPVCOwnerRef adds the cluster as an owner of a PVC, so that the PVC is garbage collected with the
-	// cluster. RemovePVCOwnerRef removes that owner reference.
-	AddPVCOwnerRef    Action = "OwnVolume"
+	// cluster.
+	AddPVCOwnerRef Action = "OwnVolume"
+	// RemovePVCOwnerRef removes the cluster from the owners of a PVC, so that the PVC outlives the cluster.
 	RemovePVCOwnerRef Action = "DisownVolume"
 	// ProtectPVCFromPruning adds the operator's labels to a PVC, and the annotations that stop Argo CD from
 	// pruning it.
 	ProtectPVCFromPruning Action = "KeepVolume"
-	// AddPVCFinalizer adds a finalizer to a PVC, and RemovePVCFinalizer removes it.
-	AddPVCFinalizer    Action = "HoldVolume"
+	// AddPVCFinalizer adds the finalizer that keeps a PVC until its data is backed up.
+	AddPVCFinalizer Action = "HoldVolume"
+	// RemovePVCFinalizer removes the operator's finalizer from a PVC.
 	RemovePVCFinalizer Action = "ReleaseVolume"
 	// RecordMemberIDOnPVC records a member's ID in an annotation on its PVC.
 	RecordMemberIDOnPVC Action = "RecordMember"
@@ -44,10 +47,10 @@ const (
 	PromoteLearner Action = "Promote"
 	// UpdatePeerURL sets a member's peer URL, with the scheme selected by Step.UsePeerTLS.
 	UpdatePeerURL Action = "UpdatePeerURL"
-	// EnableAuth and DisableAuth enable and disable authentication. ChangeRootPassword sets the root user's
-	// password to the desired one.
-	EnableAuth         Action = "EnableAuth"
-	DisableAuth        Action = "DisableAuth"
+	// EnableAuth and DisableAuth enable and disable authentication.
+	EnableAuth  Action = "EnableAuth"
+	DisableAuth Action = "DisableAuth"
+	// ChangeRootPassword sets the root user's password to the desired one.
 	ChangeRootPassword Action = "ChangePassword"
 	// RemoveMember removes a member from the cluster.
 	RemoveMember Action = "Remove"
@@ -59,7 +62,8 @@ const (
 	// removes the finalizer.
 	AddPodFinalizer    Action = "KeepPod"
 	RemovePodFinalizer Action = "ReleasePod"
-	// MarkVolumeExpansionFailed records on a PVC that offline expansion of its volume has timed out.
+	// MarkVolumeExpansionFailed records on a PVC that its volume was not expanded in time while its pod was
+	// stopped.
 	MarkVolumeExpansionFailed Action = "GiveUpGrowth"
 	// ForceDeletePod deletes a pod without waiting for its node to confirm termination.
 	ForceDeletePod Action = "ForceDeletePod"
@@ -71,8 +75,8 @@ const (
 	DefragmentMember Action = "Defragment"
 	// DisarmAlarm clears Step.Alarm.
 	DisarmAlarm Action = "Disarm"
-	// StartQuorumRecovery starts a quorum recovery by recording on a PVC that a new cluster will be forced
-	// from its data, and why that member was chosen.
+	// StartQuorumRecovery starts a quorum recovery. It annotates the PVC of the surviving member from whose
+	// data a new cluster will be forced, and records why that member was chosen.
 	StartQuorumRecovery Action = "MarkSurvivor"
 	// EndQuorumRecovery removes the annotation written by StartQuorumRecovery.
 	EndQuorumRecovery Action = "EndRecovery"
@@ -81,8 +85,9 @@ const (
 	MarkRestoreStopped Action = "MarkStopped"
 	MarkRestoreServing Action = "MarkServing"
 	// AddClusterFinalizer adds a finalizer to the cluster, so that deletion waits until the operator has
-	// handled the volumes. RemoveClusterFinalizer removes the finalizer.
-	AddClusterFinalizer    Action = "HoldDeletion"
+	// handled the volumes.
+	AddClusterFinalizer Action = "HoldDeletion"
+	// RemoveClusterFinalizer removes the operator's finalizer from the MetaStoreCluster.
 	RemoveClusterFinalizer Action = "ReleaseDeletion"
 	// CreateBackup creates the MetaStoreBackup named Step.ObjectName.
 	CreateBackup Action = "MakeBackup"
@@ -90,9 +95,10 @@ const (
 	RemoveRecoveryApproval Action = "DropConfirmation"
 )
 
-// An operation groups the steps that serve one purpose. Three operations are not defined in the API package:
-// opReconcileObjects reconciles Kubernetes objects, opAwaitMemberRecovery waits for a member to recover, and
-// opAwaitQuorum waits for quorum.
+// An operation is what the status reports as being in progress: a sequence of steps with one purpose, such as
+// a rolling update. Three operations are not defined in the API package: opReconcileObjects reconciles
+// Kubernetes objects, opAwaitMemberRecovery waits for a member to recover, and opAwaitQuorum waits for
+// quorum.
 const (
 	opNone                v1alpha1.OperationType = ""
 	opReconcileObjects    v1alpha1.OperationType = "Setup"
@@ -163,19 +169,21 @@ func (s Step) IsDestructive() bool {
 	return false
 }
 
-// Decision is the result of Next.
+// Decision is what Next returns for a cluster: either one step to execute or a wait, with the reason for it.
 type Decision struct {
 	// Step is the change to make now. Its action is NoAction if the decision is to wait.
 	Step      Step
 	Operation v1alpha1.OperationType
-	// MemberOrdinal is the member that the operation concerns, or -1.
+	// MemberOrdinal is the pod ordinal of the member that the operation concerns, or -1 if there is none.
 	MemberOrdinal int
 	// Reason is a machine-readable CamelCase word, and Message is its human-readable explanation.
 	Reason, Message string
-	// ReasonIfStepFails is reported instead of Reason if the step fails. It is set for steps whose success is
-	// recorded only in the reported reason.
+	// ReasonIfStepFails is written to the status instead of Reason if the step fails. It is set for steps
+	// such as compaction, where the next reconcile would take Reason in the status as proof that the step
+	// succeeded.
 	ReasonIfStepFails string
-	// WaitDeadline is when a wait becomes overdue. It is zero if the decision is not a wait.
+	// WaitDeadline is the time after which a wait is overdue and the cluster is reported as stalled. It is
+	// zero if the decision is not a wait.
 	WaitDeadline time.Time
 	// BlockingProblems lists the parts of the spec that cannot be applied. They do not prevent other steps.
 	BlockingProblems []BlockingProblem
@@ -184,10 +192,11 @@ type Decision struct {
 // BlockingProblem is a part of the spec that cannot be applied. Message tells the user how to fix it.
 type BlockingProblem struct {
 	Reason, Message string
-	// BlocksProgress is true if this problem may be the cause of other waits.
+	// BlocksProgress is true if this problem may be the root cause of whatever else the operator is waiting
+	// for, such as a pod that does not start.
 	BlocksProgress bool
-	// ToleratedUntil is the time until which the problem is part of a normal wait and does not mark the
-	// cluster as stalled. It is zero if the user has to intervene immediately.
+	// ToleratedUntil is the time until which the problem is considered normal, and the cluster is not
+	// reported as stalled. It is zero if the user has to intervene immediately.
 	ToleratedUntil time.Time
 }
 
@@ -199,7 +208,7 @@ func (d Decision) IsWaitOverdue(now time.Time) bool {
 	return d.IsWaiting() && !now.Before(d.WaitDeadline)
 }
 
-// Reasons that other packages branch on or that users see often.
+// Values of Decision.Reason that other packages check for, or that users often see in conditions.
 const (
 	ReasonFullyReconciled      = "Steady"
 	ReasonAwaitingRestore      = "AwaitingRestore"
@@ -277,8 +286,9 @@ func waitDecision(op v1alpha1.OperationType, ordinal int, deadline time.Time, re
 	return d
 }
 
-// waitStartTime returns when the same wait was first reported in the status, or the current time for a new
-// wait. It is used for waits whose start cannot be derived from anything else in the State.
+// waitStartTime returns when a wait with this operation, ordinal and reason was first reported in the status,
+// or the current time if the wait is new. It is used when no other timestamp, such as a pod's creation time,
+// tells when the wait began.
 func (w *State) waitStartTime(op v1alpha1.OperationType, ordinal int, reason string) time.Time {
 	o := w.CurrentOperation
 	if o.Type == op && o.MemberOrdinal == ordinal && o.Reason == reason && !o.StartedAt.IsZero() {
@@ -287,7 +297,8 @@ func (w *State) waitStartTime(op v1alpha1.OperationType, ordinal int, reason str
 	return w.Now
 }
 
-// waitWithTimeout returns a wait that becomes overdue timeout after it was first reported.
+// waitWithTimeout returns a decision to wait. The wait becomes overdue once timeout has passed since it was
+// first reported in the status.
 func (w *State) waitWithTimeout(op v1alpha1.OperationType, ordinal int, timeout time.Duration, reason, format string, args ...any) *Decision {
 	return waitDecision(op, ordinal, w.waitStartTime(op, ordinal, reason).Add(timeout), reason, format, args...)
 }

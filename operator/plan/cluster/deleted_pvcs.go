@@ -4,7 +4,7 @@ package cluster
 // someone else. A deleted PVC remains until its pod terminates.
 //
 // The pod is deleted before the member is removed. The member therefore still belongs to the cluster during
-// its graceful shutdown, learns the results of the requests that it forwarded, and can respond to them.
+// its graceful shutdown, and can finish the client requests that it has forwarded to the leader.
 func planDeletedPVCReplacement(w *State) *Decision {
 	for _, m := range w.Members {
 		if reason := w.volumeReplacementReason(m); reason != "" && !w.podHoldsLastDataCopy(m.Ordinal) {
@@ -14,9 +14,9 @@ func planDeletedPVCReplacement(w *State) *Decision {
 	return nil
 }
 
-// volumeReplacementReason returns the reason why a voter is getting a new volume, or "" if it is not. Once
-// the PVC is gone, only the operation in the status records the reason. If that is lost too, the member is
-// repaired like any other member without a volume.
+// volumeReplacementReason returns the reason why a voter's volume is being replaced, or "" if it is not. Once
+// the PVC is gone, the reason is known only from the current operation in the status. If the status is lost
+// too, the member is repaired like any other member without a volume.
 func (w *State) volumeReplacementReason(m Member) string {
 	v, ok := w.VolumesByOrdinal[m.Ordinal]
 	op := w.CurrentOperation
@@ -51,8 +51,9 @@ func (w *State) replaceVolume(m Member, reason string) *Decision {
 	return stepDecision(opReplaceMember, m.Ordinal, newStep(DeletePod, m.Ordinal), reason, "%s; deleting its pod to replace the member", describeMemberFailure(m.Ordinal, reason))
 }
 
-// awaitOtherMembersHealthy checks the preconditions for replacing the volume of m: every member other than
-// the one at ordinal except (-1 for none) must be healthy, and m must not be the leader.
+// awaitOtherMembersHealthy returns nil if the volume of m may be replaced now. It returns a wait if any
+// member is unhealthy, and a leadership transfer if m is the leader. The except parameter is an ordinal to
+// skip in the health check, or -1.
 func (w *State) awaitOtherMembersHealthy(m Member, except int) *Decision {
 	if other, ok := w.firstUnhealthyMember(except); ok {
 		return w.waitWithTimeout(opReplaceMember, other.Ordinal, w.Limits.MemberStartTimeout, ReasonMemberUnhealthy,

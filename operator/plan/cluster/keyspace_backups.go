@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// ReasonAwaitingKeyspaceBackups is the reason while a cluster's deletion waits for the final backups of
-// keyspaces.
+// ReasonAwaitingKeyspaceBackups is the condition reason while a cluster's deletion waits for the final
+// backups of its keyspaces.
 const ReasonAwaitingKeyspaceBackups = "AwaitingKeyspaceBackups"
 
 // keyspaceDeletionGracePeriod is how long a deleted cluster waits for its keyspaces to be deleted too.
 // kubectl, Helm and GitOps tools delete objects one by one, often the cluster first.
 const keyspaceDeletionGracePeriod = 10 * time.Second
 
-// KeyspaceBackups lists the cluster's MetaStoreKeyspaces with deletionPolicy BackupThenDelete, as
-// "namespace/name". Their final backups need running members.
+// KeyspaceBackups lists, as "namespace/name", the cluster's MetaStoreKeyspaces with deletionPolicy
+// BackupThenDelete. The cluster must keep running until their final backups are complete.
 type KeyspaceBackups struct {
 	// DeletingKeyspaces lists the keyspaces that are being deleted, and LiveKeyspaces lists the others.
 	DeletingKeyspaces, LiveKeyspaces []string
@@ -25,17 +25,17 @@ type KeyspaceBackups struct {
 	ClusterDeletedAt time.Time
 }
 
-// requireFinalizer reports whether the keyspaces require the finalizer on the cluster or a PVC. If listing
-// failed, it returns has, the object's current state.
+// requireFinalizer reports whether the cluster or a PVC needs a finalizer to protect the final backups of
+// keyspaces. has says whether the object has the finalizer now; if listing the keyspaces failed, it keeps it.
 func (k *KeyspaceBackups) requireFinalizer(has bool) bool {
 	return len(k.DeletingKeyspaces)+len(k.LiveKeyspaces) > 0 || k.ListError != "" && has
 }
 
-// awaitKeyspaceBackups keeps a deleted cluster running while its keyspaces take their final backups, and
-// keeps its PVCs while they hold the only copy of such a keyspace.
+// awaitKeyspaceBackups delays the deletion of a cluster while its keyspaces take their final backups, and
+// while the deletion would destroy the only copy of a keyspace that requires a final backup.
 //
-// Removing spec.keyspaces ends the wait, so that a tenant cannot block the deletion against the will of
-// the cluster's owner.
+// Removing spec.keyspaces ends the wait, so that a tenant cannot block the deletion against the will of the
+// cluster's owner.
 func (w *State) awaitKeyspaceBackups() *Decision {
 	const skip = "to delete the cluster without these backups, remove its spec.keyspaces"
 	k := &w.KeyspaceBackups
@@ -51,11 +51,11 @@ func (w *State) awaitKeyspaceBackups() *Decision {
 		return waitDecision(opDeleteCluster, -1, w.Now, ReasonNamespaceDeleted,
 			"the namespace is being deleted, so the final backup of %s cannot be taken, and the PVCs are kept; if you need the data, set the reclaim policy "+
 				"of their PersistentVolumes to Retain; then remove spec.keyspaces and set spec.deletionPolicy to Delete to let the deletion continue", formatKeyspaceList(all))
-	case len(w.PodsByOrdinal) == 0 && w.Spec.DeleteVolumesWithCluster: // hibernated, or deleted in the foreground
+	case len(w.PodsByOrdinal) == 0 && w.Spec.DeleteVolumesWithCluster: // the cluster is hibernated, or foreground deletion removed its pods
 		return waitDecision(opDeleteCluster, -1, w.Now, ReasonAwaitingKeyspaceBackups,
 			"deletion is blocked because no member is running for the final backup of %s; set spec.deletionPolicy to Retain to keep "+
 				"the PVCs, and recreate the cluster to take the backups; %s", formatKeyspaceList(all), skip)
-	case len(w.PodsByOrdinal) == 0: // the data remains on the PVCs
+	case len(w.PodsByOrdinal) == 0: // no backup is possible, but the PVCs with the keyspaces' data are retained
 		return nil
 	case len(k.DeletingKeyspaces) > 0:
 		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.BackupTimeout, ReasonAwaitingKeyspaceBackups,
@@ -68,11 +68,11 @@ func (w *State) awaitKeyspaceBackups() *Decision {
 			"deletion is blocked because the PVCs hold the data of %s with deletionPolicy BackupThenDelete; delete each such keyspace "+
 				"to take its final backup, or set the cluster's spec.deletionPolicy to Retain; %s", formatKeyspaceList(k.LiveKeyspaces), skip)
 	}
-	return nil // the data remains on the PVCs, or is in the cluster's own final backup
+	return nil // the keyspaces' data remains on the PVCs, or is in the cluster's own final backup
 }
 
-// formatKeyspaceList formats names for a message. Only the first is spelled out, because there may be
-// thousands.
+// formatKeyspaceList formats keyspace names for a message. It shows only the first name and a count of the
+// rest, because there may be thousands.
 func formatKeyspaceList(names []string) string {
 	if len(names) == 1 {
 		return "MetaStoreKeyspace " + names[0]

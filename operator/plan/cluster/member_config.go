@@ -13,8 +13,8 @@ type MemberConfig struct {
 	PeerOrdinals []int
 	// TLSPeerOrdinals lists the PeerOrdinals whose peer URL uses https, in ascending order.
 	TLSPeerOrdinals []int
-	// QuorumRecoveryID identifies a quorum recovery. It makes the member force a new cluster without the
-	// other members, once per ID.
+	// QuorumRecoveryID, if set, makes the member force a new cluster with itself as the only member, to
+	// recover from quorum loss. The member does this only once for each ID.
 	QuorumRecoveryID string
 }
 

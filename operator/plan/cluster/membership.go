@@ -36,7 +36,8 @@ func (w *State) addLearnerStep(ordinal int) Step {
 	return s
 }
 
-// deletePVCAndPod deletes the PVC and the pod of an ordinal that has no member.
+// deletePVCAndPod returns the next step in deleting the PVC and then the pod of an ordinal whose member was
+// removed, or nil if nothing is left to delete.
 func (w *State) deletePVCAndPod(ordinal int) *Decision {
 	v, hasVolume := w.VolumesByOrdinal[ordinal]
 	p, hasPod := w.PodsByOrdinal[ordinal]
@@ -55,8 +56,8 @@ func (w *State) deletePVCAndPod(ordinal int) *Decision {
 }
 
 // planRemovedMemberPVCCleanup deletes the PVCs of members that a scale-down has removed. No member may ever
-// start from that data again, and a future member at the same ordinal needs an empty volume. PVCs that record
-// no member are left alone.
+// start from that data again, and a future member at the same ordinal needs an empty volume. PVCs without a
+// member ID annotation are left alone.
 func planRemovedMemberPVCCleanup(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		v := w.VolumesByOrdinal[ordinal]
@@ -88,7 +89,8 @@ func planMemberIDRecording(w *State) *Decision {
 	return nil
 }
 
-// learnerOperation returns the operation that the learner at ordinal is part of.
+// learnerOperation returns the operation to report in the status for a member that is joining at ordinal:
+// bootstrap, scale-up or member replacement.
 func (w *State) learnerOperation(ordinal int) v1alpha1.OperationType {
 	switch {
 	case w.CurrentOperation.Type == opReplaceMember && w.CurrentOperation.MemberOrdinal == ordinal:
@@ -128,12 +130,14 @@ func (w *State) advanceLearner(m Member) *Decision {
 		return stepDecision(op, m.Ordinal, newStep(DeletePod, m.Ordinal), "VolumeGivenUp",
 			"deleting pod %d because its volume is being replaced", m.Ordinal)
 	}
-	// The StatefulSet controller creates a PVC only before it creates the pod, never afterwards.
+	// The StatefulSet controller creates a missing PVC only while it creates the pod, so a pod without a PVC
+	// has to be recreated.
 	if hasPod && !hasVolume && !p.Terminating && !m.HasStarted && w.Now.After(p.CreatedAt.Add(w.Limits.MissingPVCGracePeriod)) {
 		return stepDecision(op, m.Ordinal, newStep(DeletePod, m.Ordinal), "VolumeMissing",
 			"pod %d is waiting for a PVC that does not exist; recreating the pod and its PVC", m.Ordinal)
 	}
-	// A voter can return after all pods have stopped only if its PVC records it and is not being deleted.
+	// Promote the learner only if its PVC is annotated with its member ID and is not being deleted. Otherwise
+	// the new voter could not be brought back after all pods have stopped.
 	if m.Responsive && m.HasStarted && m.LagEntries <= w.Limits.MaxLagEntries && v.MemberID == m.ID && !w.pvcDeleted(m.Ordinal) {
 		s := newStep(PromoteLearner, m.Ordinal)
 		s.MemberID = m.ID

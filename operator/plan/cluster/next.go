@@ -2,9 +2,10 @@ package cluster
 
 import "time"
 
-// Next decides what to do next. It runs the stages in priority order, and the first stage that returns a step
-// wins, unless that step would lose data. A stage that only waits for one member may be skipped after its
-// deadline, so that one broken member does not block the steps for the others.
+// Next returns the next step for a MetaStoreCluster. It runs the planning stages in priority order, and the
+// first stage that returns a step wins, unless that step would lose data. A stage that only waits for one
+// member may be skipped after its deadline, so that one broken member does not block the steps for the
+// others.
 func Next(w State) Decision {
 	w.DropOtherClusterResponses()
 	w.postponeOfflineExpansion()
@@ -34,8 +35,8 @@ func Next(w State) Decision {
 	return *fallback
 }
 
-// stageResult is the decision of one stage. If the decision is a wait, yieldPolicy determines when later
-// stages may act: never, after the deadline, or always.
+// stageResult is the decision of one planning stage. If the decision is to wait, yieldPolicy determines when
+// lower-priority stages may act in the meantime: never, after the wait's deadline, or always.
 type stageResult struct {
 	Decision
 	yieldPolicy stageYieldPolicy
@@ -55,9 +56,9 @@ func (v *stageResult) allowsLaterStagesAt(now time.Time) bool {
 
 type planningStage func(w *State, blocked *[]BlockingProblem) *stageResult
 
-// planningStages lists the stages in priority order. The stages before awaitQuorum do not need any member to
-// respond, so that even while the cluster is down a full volume can be expanded, a broken revision replaced,
-// and a pod on a lost node removed.
+// planningStages lists the stages of Next in priority order. The stages before awaitQuorum do not need any
+// member to respond. So even while the cluster is down, the operator can expand a full volume, replace pods
+// that were created from a broken template, and remove a pod from a lost node.
 var planningStages = []planningStage{
 	reportDataAtRisk,
 	blockingStage(planPodFinalizerRemoval),
@@ -101,7 +102,7 @@ var planningStages = []planningStage{
 	yieldingStage(yieldAlways, reportUnhealthyMember),
 }
 
-// blockingStage returns a stage whose waits block all later stages.
+// blockingStage wraps f as a planning stage that keeps all lower-priority stages from running while f waits.
 func blockingStage(f func(*State) *Decision) planningStage { return yieldingStage(yieldNever, f) }
 
 func yieldingStage(y stageYieldPolicy, f func(*State) *Decision) planningStage {
@@ -127,8 +128,8 @@ func planClusterDeletion(w *State) *Decision {
 	return nil
 }
 
-// haltIfPaused stops reconciliation of a paused cluster. It runs after the stages that prepare for deletion,
-// because they do not affect members and a paused cluster can be deleted too.
+// haltIfPaused stops reconciliation of a paused cluster. It runs after the stages that manage finalizers and
+// owner references, because those do not affect members, and a paused cluster can still be deleted.
 func haltIfPaused(w *State) *Decision {
 	if !w.Spec.Paused {
 		return nil
@@ -146,7 +147,8 @@ func haltIfSpecInvalid(w *State) *Decision {
 	return w.waitWithTimeout(opReconcileObjects, -1, 0, ReasonConfigInvalid, "%s", w.SpecError)
 }
 
-// reportUnhealthyMember reports the first unhealthy member.
+// reportUnhealthyMember returns a wait that names the unhealthy member with the lowest ordinal, or nil if all
+// members are healthy.
 func reportUnhealthyMember(w *State) *Decision {
 	m, ok := w.firstUnhealthyMember(-1)
 	if !ok {

@@ -43,9 +43,9 @@ func planStatefulSet(w *State) *Decision {
 	return nil
 }
 
-// membershipOperation returns the membership change that the status last reported, or opReconcileObjects if
-// there is none. The ConfigMap is rewritten in the middle of such a change, and that step is reported as part
-// of it.
+// membershipOperation returns the membership change that the status last reported (bootstrap, scaling or
+// replacement), or opReconcileObjects if there is none. It lets the status keep showing that change while the
+// members' ConfigMap is updated for it.
 func (w *State) membershipOperation() (op v1alpha1.OperationType, ordinal int) {
 	switch w.CurrentOperation.Type {
 	case opBootstrap, opScaleOut, opScaleIn, opReplaceMember:
@@ -55,7 +55,8 @@ func (w *State) membershipOperation() (op v1alpha1.OperationType, ordinal int) {
 }
 
 // createStatefulSet creates the StatefulSet with one replica for a new cluster, or with the previous number
-// of replicas otherwise. PVCs retained from a deleted cluster bring their members back.
+// of replicas otherwise. If PVCs were retained from a deleted cluster with the same name, their members are
+// started again.
 func (w *State) createStatefulSet() *Decision {
 	if d := haltIfSpecInvalid(w); d != nil {
 		return d
@@ -124,7 +125,7 @@ func planVolumeExpansion(w *State, blocked *[]BlockingProblem) *stageResult {
 			return &stageResult{Decision: *stepDecision(opGrowStorage, ordinal, s, "VolumeTooSmall",
 				"expanding the PVC of member %d from %d to %d bytes", ordinal, v.RequestedBytes, w.Spec.VolumeSizeBytes)}
 		}
-		stuck = stuck || !v.StorageClassDiffers // changing the class replaces the volume anyway
+		stuck = stuck || !v.StorageClassDiffers // a storage class change replaces the volume anyway
 	}
 	if stuck {
 		*blocked = append(*blocked, BlockingProblem{Reason: ReasonVolumeCannotGrow, Message: "spec.storage.size was increased, but the storage " +

@@ -9,9 +9,9 @@ import (
 // the old one is gone. The operator therefore holds the old pod object with a finalizer, its containers
 // stopped, until the volume has been expanded.
 
-// planPodFinalizerRemoval removes the finalizer from pods that no longer need to be held for offline
-// expansion. This stage runs before anything the user can request, because a pod with a finalizer would block
-// deletion of the namespace forever.
+// planPodFinalizerRemoval removes the finalizer that keeps a pod from being recreated during offline volume
+// expansion, once it is no longer needed. This stage runs before deletion, pausing and hibernation are
+// handled, because a pod with a finalizer would block deletion of the namespace forever.
 func planPodFinalizerRemoval(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		p := w.PodsByOrdinal[ordinal]
@@ -27,8 +27,8 @@ func planPodFinalizerRemoval(w *State) *Decision {
 	return nil
 }
 
-// postponeOfflineExpansion cancels the offline expansion restart of every member that is needed for something
-// more urgent.
+// postponeOfflineExpansion clears the pending restart for offline volume expansion from each pod whose member
+// must keep running; see memberMustKeepRunning.
 func (w *State) postponeOfflineExpansion() {
 	w.PodsByOrdinal = maps.Clone(w.PodsByOrdinal)
 	for ordinal, p := range w.PodsByOrdinal {
@@ -39,8 +39,9 @@ func (w *State) postponeOfflineExpansion() {
 	}
 }
 
-// memberMustKeepRunning reports whether a member is needed now and must not be stopped for offline expansion.
-// A member with a full volume cannot contribute to quorum anyway.
+// memberMustKeepRunning reports whether a member must not be stopped for offline volume expansion now: during
+// a restore, a quorum recovery or a StatefulSet recreation, or while it is needed to regain quorum. A member
+// with a full volume cannot contribute to quorum anyway.
 func (w *State) memberMustKeepRunning(ordinal int) bool {
 	if w.ActiveRecovery != nil || w.ActiveRestore != nil || w.StatefulSet == nil || w.StatefulSet.ClaimTemplateDiffers {
 		return true // a recreated StatefulSet would not adopt terminating pods
@@ -49,8 +50,9 @@ func (w *State) memberMustKeepRunning(ordinal int) bool {
 	return !w.MembershipKnown && othersUnready && w.PodsByOrdinal[ordinal].ExitCode != ExitCodeVolumeFull
 }
 
-// deletePodStep returns the next step for restarting a pod. If the pod's volume needs offline expansion, the
-// finalizer is added before the pod is deleted.
+// deletePodStep returns the next step for restarting a pod. If the pod's volume needs offline expansion, a
+// finalizer is added before the pod is deleted, so that the pod is not recreated until the volume has been
+// expanded.
 func (w *State) deletePodStep(ordinal int) Step {
 	if p := w.PodsByOrdinal[ordinal]; p.PendingRestartReason == RestartForOfflineExpansion && !p.HasExpansionFinalizer {
 		return newStep(AddPodFinalizer, ordinal)

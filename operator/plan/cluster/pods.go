@@ -46,8 +46,8 @@ func (w *State) unhealthyReason(m Member) string {
 	return ""
 }
 
-// countVoters returns the total number of voters, and the number of healthy voters other than the one at
-// ordinal except (-1 for none).
+// countVoters returns the total number of voters and the number of healthy voters. The except parameter is an
+// ordinal to leave out of the healthy count, or -1.
 func (w *State) countVoters(except int) (all, healthy int) {
 	for _, m := range w.Members {
 		if m.IsLearner {
@@ -61,8 +61,8 @@ func (w *State) countVoters(except int) (all, healthy int) {
 	return all, healthy
 }
 
-// firstUnhealthyMember returns the unhealthy member with the lowest ordinal. It skips the ordinal except (-1
-// for none).
+// firstUnhealthyMember returns the unhealthy member with the lowest ordinal. The except parameter is an
+// ordinal to skip, or -1.
 func (w *State) firstUnhealthyMember(except int) (Member, bool) {
 	members := slices.SortedFunc(slices.Values(w.Members), func(a, b Member) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	for _, m := range members {
@@ -102,12 +102,13 @@ func planPodsOnDeletedNodes(w *State) *Decision {
 	return nil
 }
 
-// shouldKeepOldPod reports whether an outdated pod may still recover on its own while the new revision has
-// not yet proven that it runs.
+// shouldKeepOldPod reports whether a broken, outdated pod should be left in place for now. That is the case
+// if the pod was once ready, and so may recover on its own, and the pods from the new template have not yet
+// shown that they run.
 //
-// A new pod that fails because of its data says nothing about the revision. An unschedulable new pod protects
-// only old pods that are running, unless it violates a topology spread constraint: the next pod, whose volume
-// may be bound to the same node, would then be unschedulable too.
+// A new pod that fails because of its data says nothing about the template. If a new pod is unschedulable,
+// only old pods that are running are kept. But if the cause is a topology spread constraint, all are kept:
+// the next pod, whose volume may be bound to the same node, would be unschedulable too.
 func (w *State) shouldKeepOldPod(old Pod) bool {
 	if !old.WasReady {
 		return false
@@ -131,10 +132,10 @@ func (w *State) shouldKeepOldPod(old Pod) bool {
 
 // planBrokenPodReplacement replaces outdated pods that are broken: first those that are not running, then
 // those that run but have been unready and unresponsive for a while. It does not require quorum, because a
-// broken revision must never block the rollout of its own fix.
+// broken pod template must never block the rollout of its own fix.
 //
-// Until the new revision has proven that it runs, pods that were once ready are not replaced. Such a pod may
-// only be missing quorum, or its node may be starting.
+// Pods that were once ready are not replaced until pods from the new template have shown that they run. A
+// once-ready pod may only be missing quorum, or its node may be starting.
 func planBrokenPodReplacement(w *State) *Decision {
 	ordinals := sortedOrdinals(w.PodsByOrdinal)
 	slices.SortStableFunc(ordinals, func(a, b int) int {

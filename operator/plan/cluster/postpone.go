@@ -1,6 +1,7 @@
 package cluster
 
-// ReasonChangePostponed is the reason while the operator waits for the members to accept a step.
+// ReasonChangePostponed is the condition reason while the members temporarily reject a change, such as adding
+// a member, and the operator keeps retrying it.
 const ReasonChangePostponed = "ChangePostponed"
 
 // PostponeRejectedStep turns a step that the members have temporarily rejected into a wait. Such rejections

@@ -9,9 +9,9 @@ func haltOnNameConflicts(w *State) *Decision {
 	return w.waitWithTimeout(opReconcileObjects, -1, 0, ReasonObjectNameConflict, "%s", w.NameConflictMessage)
 }
 
-// awaitPreviousClusterCleanup waits until Kubernetes has garbage collected the objects of a previous cluster
-// with the same name. Members that started with that ConfigMap and those volumes would lose them while
-// running.
+// awaitPreviousClusterCleanup waits until Kubernetes has garbage collected the objects of a deleted cluster
+// with the same name. Otherwise new members could start with the old ConfigMap and volumes, and lose them
+// while running.
 func awaitPreviousClusterCleanup(w *State) *Decision {
 	if w.PreviousClusterObjectName == "" {
 		return nil
@@ -26,7 +26,7 @@ func reportExternalProblems(w *State, blocked *[]BlockingProblem) *stageResult {
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		if v := w.VolumesByOrdinal[ordinal]; v.Unbound && v.StorageClassError != "" && !v.Terminating {
 			*blocked = append(*blocked, BlockingProblem{Reason: ReasonStorageClassMissing, Message: v.StorageClassError, BlocksProgress: true})
-			break // the other PVCs request the same class
+			break // report it only once, because all PVCs request the same storage class
 		}
 	}
 	if w.StatefulSet != nil && w.StatefulSet.PodCreateError != "" {

@@ -62,8 +62,8 @@ func (w *State) awaitFirstMember() *Decision {
 		"the first member is starting%s", p.statusMessageSuffix())
 }
 
-// statusMessageSuffix returns the state of the pod's container as a suffix for a message, including the
-// kubelet's reason if the container is not running.
+// statusMessageSuffix returns text that describes the state of the pod's container, to be appended to a
+// status message. It includes the kubelet's reason if the container is not running.
 func (p Pod) statusMessageSuffix() string {
 	switch {
 	case p.WaitingReason != "":

@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// SurvivorRaftState is the Raft state that a member reports while the cluster has no quorum.
+// SurvivorRaftState is the Raft state that a surviving member reports while the cluster has no quorum.
 type SurvivorRaftState struct {
 	MemberID MemberID
 	// LastLogTerm and LastLogIndex identify the last entry in the member's Raft log. Every acknowledged entry
@@ -27,10 +27,12 @@ type SurvivorRaftState struct {
 // RaftLogPosition identifies the last entry of a Raft log.
 type RaftLogPosition struct{ Term, Index uint64 }
 
-// QuorumRecovery is a quorum recovery in progress, as recorded on the survivor's PVC.
+// QuorumRecovery is a quorum recovery in progress. It is recorded on the PVC of the survivor, the member from
+// whose data a new cluster is forced.
 type QuorumRecovery struct {
 	SurvivorOrdinal int
-	// ID identifies the recovery. The survivor persists it with its data.
+	// ID identifies the recovery. The surviving member stores it with its data, so that it forces a new
+	// cluster only once.
 	ID string
 }
 
@@ -70,15 +72,16 @@ func (w *State) DataLost() bool {
 
 // QuorumLoss summarizes the state of the members of a cluster that has no quorum.
 type QuorumLoss struct {
-	// MemberCount is the total. LostMemberCount counts the members known to have no data, and
-	// UnresponsiveMemberCount those that may still have theirs.
+	// MemberCount is the total number of members. LostMemberCount counts the members known to have lost their
+	// data. UnresponsiveMemberCount counts the members that do not respond but may still have their data.
 	MemberCount, LostMemberCount, UnresponsiveMemberCount int
 	// SurvivorOrdinal is the ordinal that a recovery would force a new cluster from, or -1 if no recovery is
 	// possible.
 	SurvivorOrdinal int
 }
 
-// AssessQuorumLoss classifies the members the same way a quorum recovery would.
+// AssessQuorumLoss counts the lost and the unresponsive members of a cluster without quorum, and determines
+// which member a quorum recovery would start from.
 func (w *State) AssessQuorumLoss() QuorumLoss {
 	all := RecoveryCandidates(*w)
 	r := QuorumLoss{MemberCount: len(all), LostMemberCount: countLostMembers(all), SurvivorOrdinal: -1}
@@ -110,8 +113,8 @@ func countLostMembers(all []RecoveryCandidate) int {
 	return n
 }
 
-// RecoveryID returns the ID of a recovery from this member in its current state. Every recovery appends
-// entries to the log, so no ID is used twice.
+// RecoveryID returns the ID for a quorum recovery from this member, derived from its last Raft log entry.
+// Every recovery appends entries to the log, so no ID is used twice.
 func (s SurvivorRaftState) RecoveryID() string {
 	return fmt.Sprintf("term-%d-index-%d", s.LastLogTerm, s.LastLogIndex)
 }
@@ -160,8 +163,8 @@ func (s SurvivorRaftState) laggingGroupIDs(all []RecoveryCandidate) []int {
 	return slices.Sorted(maps.Keys(behind))
 }
 
-// membersNotReportingGroupLogs returns the ordinals of the candidates that do not report their logs for
-// additional Raft groups, or nil if the cluster has no such groups.
+// membersNotReportingGroupLogs returns the ordinals of the surviving members that run an older version and
+// report their log position only for Raft group 1. It returns nil if the cluster has only one group.
 func membersNotReportingGroupLogs(all []RecoveryCandidate) (unreported []int) {
 	hasOtherGroups := false
 	for _, c := range all {
@@ -177,10 +180,10 @@ func membersNotReportingGroupLogs(all []RecoveryCandidate) (unreported []int) {
 }
 
 // beginQuorumRecovery decides whether to force a new cluster from a surviving member. Doing so loses the
-// writes that only the lost members had, so the user must approve it: either once with an annotation, or in
-// the spec for the case that too many members are known to be lost. The spec does not cover members that are
-// only unresponsive. They may be running where the operator cannot reach them, which would cause a split
-// brain.
+// writes that only the lost members had, so the user must approve it. An annotation approves one recovery.
+// The spec can approve recoveries in advance, but only for the case that too many members are known to have
+// lost their data. Members that are only unresponsive may still be running where the operator cannot reach
+// them, so forcing a new cluster could cause a split brain.
 func (w *State) beginQuorumRecovery() *Decision {
 	all := RecoveryCandidates(*w)
 	members, responsive, lost := len(all), countResponsiveMembers(all), countLostMembers(all)
@@ -204,7 +207,8 @@ func (w *State) beginQuorumRecovery() *Decision {
 	if len(unreported) > 0 {
 		summary += fmt.Sprintf("; however, members %v run an older version and do not report their logs for other Raft groups", unreported)
 	}
-	// If no member is known to have the newest writes of every group, the user has to decide.
+	// Even with automatic recovery enabled, the user has to approve it if no surviving member is known to
+	// have the newest writes of every Raft group.
 	if !w.QuorumRecoveryApproved && (!w.Spec.Repair.AutoRecoverQuorum || len(behind)+len(unreported) > 0) {
 		return w.waitWithTimeout(opAwaitQuorum, -1, 0, ReasonQuorumLost,
 			"quorum is permanently lost because %d of %d members have lost their data; %s; to force a new cluster from it, set the "+
@@ -223,8 +227,9 @@ func (w *State) beginQuorumRecovery() *Decision {
 	return stepDecision(opRecoverQuorum, survivor.Ordinal, s, ReasonQuorumLost, "%s; forcing a new cluster from it", summary)
 }
 
-// usedApprovalMessageSuffix returns a message suffix that explains why the user's approval has no effect, or
-// "" if no used approval is set.
+// usedApprovalMessageSuffix returns text for a status message, which explains that the recover-quorum
+// annotation has no effect because its value already approved an earlier recovery. It returns "" if that is
+// not the case.
 func (w *State) usedApprovalMessageSuffix() string {
 	if !w.RecoveryApprovalUsed {
 		return ""
@@ -232,10 +237,10 @@ func (w *State) usedApprovalMessageSuffix() string {
 	return fmt.Sprintf("; the value of the annotation %s was already used: to force a new cluster from the responding members, set it to %s", v1alpha1.AnnotationRecoverQuorum, w.NextRecoveryApprovalValue)
 }
 
-// planQuorumRecovery continues a recovery that has started. It first stops all pods, so that no member of the
-// old cluster runs while the new one is formed. It then configures the survivor to force a new cluster and
-// starts its pod. The survivor permanently records the removal of the other members. Once it serves, the
-// other ordinals have no member and get new members on new volumes.
+// planQuorumRecovery continues a quorum recovery that has started. It first stops all pods, so that no member
+// of the old cluster runs while the new one is formed. It then configures the chosen surviving member to
+// force a new cluster, and starts its pod. That member permanently removes the others from the membership.
+// Once it serves, new members with empty volumes are added at the other ordinals.
 //
 // The recovery ends early if the old quorum returns and is stable.
 func planQuorumRecovery(w *State) *Decision {
@@ -276,7 +281,8 @@ func (w *State) quorumIsStable() bool {
 	return stable >= quorumSize(voters)
 }
 
-// removeRecoveryApproval removes the user's recovery approval once it is no longer needed.
+// removeRecoveryApproval removes the annotation with which the user approved a quorum recovery, once the
+// cluster has quorum again.
 func (w *State) removeRecoveryApproval() *Decision {
 	if !w.QuorumRecoveryApproved || !w.MembershipKnown {
 		return nil
@@ -285,8 +291,9 @@ func (w *State) removeRecoveryApproval() *Decision {
 		"approves forcing a new cluster")
 }
 
-// stopAllPods stops all pods. A pod on an unreachable node is force-deleted, because its termination cannot
-// be confirmed. That is acceptable here: either the loss is certain or the user has approved it.
+// stopAllPods returns the next step in stopping all pods, or nil once they are gone. A pod on an unreachable
+// node is force-deleted, because its termination cannot be confirmed. That is acceptable here: either the
+// cluster's data is certainly lost, or the user has requested the recovery or restore.
 func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *Decision {
 	if w.StatefulSet != nil && w.StatefulSet.Replicas > 0 {
 		return stepDecision(op, -1, applyStatefulSetStep(0), reason, "stopping all pods %s", purpose)
@@ -307,8 +314,8 @@ func (w *State) stopAllPods(op v1alpha1.OperationType, reason, purpose string) *
 	return w.waitWithTimeout(op, ordinals[0], w.Limits.ObjectCreateDeleteTimeout, "PodTerminating", "waiting for pod %d to terminate", ordinals[0])
 }
 
-// startSurvivingMember starts the survivor and waits for it to serve. If the pod runs for a while without
-// serving, it is restarted, because it may have started with a stale ConfigMap.
+// startSurvivingMember starts the member that forces the new cluster, and waits for it to serve. If its pod
+// runs for a while without serving, the pod is restarted, because it may have started with a stale ConfigMap.
 func (w *State) startSurvivingMember(ordinal int) *Decision {
 	if w.StatefulSet == nil || w.StatefulSet.Replicas != ordinal+1 {
 		return stepDecision(opRecoverQuorum, ordinal, applyStatefulSetStep(ordinal+1), "SettingsWritten", "forcing a new cluster from member %d", ordinal)
@@ -325,7 +332,7 @@ func (w *State) startSurvivingMember(ordinal int) *Decision {
 	return waitDecision(opRecoverQuorum, ordinal, p.CreatedAt.Add(w.Limits.MemberStartTimeout), ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.statusMessageSuffix())
 }
 
-// repairGracePeriodOr returns the grace period from the spec, or fallback if the spec sets none.
+// repairGracePeriodOr returns the repair grace period from the spec, or fallback if the spec sets none.
 func (w *State) repairGracePeriodOr(fallback time.Duration) time.Duration {
 	if g := w.Spec.Repair.GracePeriod; g > 0 {
 		return g

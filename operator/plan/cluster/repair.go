@@ -94,8 +94,9 @@ func (w *State) replaceVoter(m Member, reason string) *Decision {
 	if until := p.ReadyChangedAt.Add(w.repairGracePeriodFor(reason)); w.Now.Before(until) {
 		return waitDecision(opReplaceMember, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", cause)
 	}
-	// If the PVC does not record this member, the StatefulSet controller created it because someone deleted
-	// the old one. That was not a repair, so the minimum interval between repairs does not apply.
+	// Limit how often a volume is replaced, based on its age. The limit does not apply if the PVC is not
+	// annotated with this member's ID: such a PVC is new because someone deleted the old one, not because of
+	// an earlier repair.
 	if until := v.CreatedAt.Add(w.Limits.MinRepairInterval); v.MemberID == m.ID && w.Now.Before(until) {
 		return waitDecision(opReplaceMember, m.Ordinal, until, reason, "%s; its volume was created too recently to be replaced again", cause)
 	}

@@ -9,12 +9,14 @@ type RestorePhase string
 const (
 	// RestoreStopping asks the cluster controller to stop every member.
 	RestoreStopping RestorePhase = "Stopping"
-	// RestoreStopped means that all pods have stopped and the volume can be written.
+	// RestoreStopped means that all pods have stopped, so the restore Job can write to the first member's
+	// volume.
 	RestoreStopped RestorePhase = "Stopped"
 	// RestoreStarting means that the volume holds the restored data, and asks the cluster controller to start
 	// the first member alone.
 	RestoreStarting RestorePhase = "Starting"
-	// RestoreServing means that the first member serves. Only the old data remains to be deleted.
+	// RestoreServing means that the first member is serving the restored data. All that is left is to delete
+	// the data from before the restore.
 	RestoreServing RestorePhase = "Serving"
 )
 
@@ -33,14 +35,14 @@ type ActiveRestore struct {
 // firstMemberOrdinal is the ordinal of the first member, which a restore writes to and which starts alone.
 const firstMemberOrdinal = 0
 
-// runsRestoredData reports whether the first member is starting from restored data or serving it. The cluster
-// has no other member at that point.
+// runsRestoredData reports whether a restore has reached the point where the first member is starting from
+// the restored data or serving it. The cluster has no other member at that point.
 func (w *State) runsRestoredData() bool {
 	return w.ActiveRestore != nil && (w.ActiveRestore.Phase == RestoreStarting || w.ActiveRestore.Phase == RestoreServing)
 }
 
-// dataUnusableForRollback reports whether a restore in progress may discard the data of an ordinal. That is
-// the case if no member can start from the data, so that it would be useless for rolling back the restore.
+// dataUnusableForRollback reports whether a restore is in progress and the data at ordinal is lost or
+// corrupt. Such data may be discarded, because it would be useless for rolling back the restore.
 func (w *State) dataUnusableForRollback(ordinal int) bool {
 	cause := dataFailureReason(w.PodsByOrdinal[ordinal], w.VolumesByOrdinal[ordinal])
 	return w.ActiveRestore != nil && cause != "" && cause != ReasonDataDirMismatch
@@ -48,8 +50,8 @@ func (w *State) dataUnusableForRollback(ordinal int) bool {
 
 // planRestore performs the cluster controller's part of a restore: it stops all members and then starts the
 // first one alone. Nothing else is changed until the old data is deleted. The other members' volumes are kept
-// in case the restore is rolled back. After the restore they are volumes without a member, as after a quorum
-// recovery.
+// in case the restore is rolled back. After the restore, they are replaced like the volumes of removed
+// members.
 func planRestore(w *State) *Decision {
 	r := w.ActiveRestore
 	if r == nil {
@@ -75,13 +77,13 @@ func planRestore(w *State) *Decision {
 		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "waiting for restore %s to write the volume of member %d", r.Name, firstMemberOrdinal)
 	case RestoreServing:
 		if _, ok := w.memberAt(firstMemberOrdinal); ok && w.VolumesByOrdinal[firstMemberOrdinal].MemberID == 0 {
-			break // an older operator set this phase without recording the member
+			break // an older operator set this phase without recording the member ID on the PVC, so record it now
 		}
 		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "the restored member %d is serving; waiting for "+
 			"restore %s to delete the old data", firstMemberOrdinal, r.Name)
 	}
 	if !w.MembershipKnown {
-		return nil // the member starts like any first member, and awaitRestoredMember reports the wait
+		return nil // later stages start the member, and awaitRestoredMember waits for it to serve
 	}
 	if m, ok := w.memberAt(firstMemberOrdinal); !ok || !m.Responsive || len(w.Members) > 1 {
 		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.MemberStartTimeout, ReasonMemberStarting, "the restored member %d is not serving yet, but "+

@@ -11,7 +11,8 @@ import (
 // and the leader last, after transferring its leadership. Broken pods are replaced out of order; see
 // planBrokenPodReplacement.
 //
-// If the update strategy leaves restarts to the user, the stage only takes the pre-update backup.
+// With the OnDelete update strategy, the user restarts the pods, and planRollingUpdate only takes the
+// pre-update backup.
 func planRollingUpdate(w *State) *Decision {
 	stale := w.membersInRestartOrder()
 	if len(stale) == 0 {

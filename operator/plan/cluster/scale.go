@@ -11,7 +11,7 @@ func planScaling(w *State) *Decision {
 	highest := Member{Ordinal: -1}
 	for _, m := range w.Members {
 		if m.Ordinal < 0 {
-			return nil // reportUnmanagedMembers reports it
+			return nil // never scale with an unmanaged member; reportUnmanagedMembers reports the problem
 		}
 		if m.Ordinal > highest.Ordinal {
 			highest = m
@@ -25,7 +25,7 @@ func planScaling(w *State) *Decision {
 
 func (w *State) scaleOut(ordinal int) *Decision {
 	if _, ok := w.memberAt(ordinal); ok || w.holdsOtherClusterData(w.VolumesByOrdinal[ordinal]) {
-		return nil // planOrdinalsWithoutMember has to clear an ordinal first
+		return nil // the ordinal is still taken by a member, or by a volume with another cluster's data
 	}
 	if m, ok := w.firstUnhealthyMember(-1); ok {
 		return w.waitWithTimeout(opScaleOut, m.Ordinal, w.Limits.MemberStartTimeout, ReasonMemberUnhealthy,
@@ -51,7 +51,8 @@ func (w *State) scaleIn(highest Member) *Decision {
 	return stepDecision(opScaleIn, highest.Ordinal, removeMemberStep(highest), "ReplicasDiffer", "scaling down from %d to %d members; removing the member with the highest ordinal", len(w.Members), w.Spec.Replicas)
 }
 
-// survivesScaleDown reports whether m is within the desired number of replicas.
+// survivesScaleDown reports whether m remains a member after the scale-down, because its ordinal is below the
+// desired number of replicas.
 func (w *State) survivesScaleDown(m Member) bool { return m.Ordinal < w.Spec.Replicas }
 
 // canRemoveMember reports whether m can be removed without costing the remaining members their quorum.
@@ -61,8 +62,8 @@ func (w *State) canRemoveMember(m Member) bool {
 }
 
 // stopMemberBeforeRemoval stops the pod with the highest ordinal before its member is removed. The member
-// therefore still belongs to the cluster during its graceful shutdown, learns the results of the requests
-// that it forwarded, and can respond to them.
+// therefore still belongs to the cluster during its graceful shutdown, and can finish the client requests
+// that it has forwarded to the leader.
 //
 // If the others have no quorum without the member, its vote is needed to commit the removal, so it is stopped
 // afterwards. A member that is unhealthy or does not stop in time is removed anyway.

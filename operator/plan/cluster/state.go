@@ -31,51 +31,55 @@ type State struct {
 	// Deleting is true if the MetaStoreCluster is being deleted.
 	Deleting bool
 	// NamespaceDeleting is true if the cluster's namespace is terminating, so that no objects can be created
-	// in it. It is looked up only when a backup or a volume depends on it.
+	// in it. The controller looks it up only when it affects a decision about a backup or a volume.
 	NamespaceDeleting bool
 	// ObjectNamesToApply names the owned objects that are missing or out of date, in the order to apply them.
 	// It does not include the StatefulSet and the members' ConfigMap.
 	ObjectNamesToApply []string
-	// NameConflictMessage is a message about objects that the operator does not own but whose names the
-	// members need. It is empty if there are none.
+	// NameConflictMessage describes existing objects that the operator does not own, but that have names
+	// which the cluster's own objects need. It is empty if there is no such conflict.
 	NameConflictMessage string
-	// PreviousClusterObjectName is the "Kind/name" of an object of a previous cluster with the same name that
-	// Kubernetes has not garbage collected yet, or empty if there is none.
+	// PreviousClusterObjectName is the "Kind/name" of an object that is left over from a deleted cluster with
+	// the same name and awaits garbage collection. It is empty if there is none.
 	PreviousClusterObjectName string
-	// RevertedObjectMessages has one message for each object whose changes someone else keeps reverting.
-	// These objects are temporarily not treated as out of date.
+	// RevertedObjectMessages has one message for each owned object on which someone else keeps reverting the
+	// operator's changes. The operator temporarily stops reapplying these objects.
 	RevertedObjectMessages []string
-	// ConfigMapDiffers is true if the members' ConfigMap differs from MemberConfigs.
+	// ConfigMapDiffers is true if the members' ConfigMap does not match the configuration that MemberConfigs
+	// computes.
 	ConfigMapDiffers bool
 	// StatefulSet is nil if the StatefulSet does not exist.
 	StatefulSet *StatefulSet
-	// PodsByOrdinal and VolumesByOrdinal are keyed by ordinal. They include ordinals beyond
-	// StatefulSet.Replicas.
+	// PodsByOrdinal and VolumesByOrdinal hold the observed pods and PVCs, by StatefulSet ordinal. They
+	// include ordinals beyond StatefulSet.Replicas.
 	PodsByOrdinal    map[int]Pod
 	VolumesByOrdinal map[int]Volume
 	// Bootstrapped is true if there is any evidence that the cluster has ever served. Invariant: once true,
 	// it stays true as long as any volume exists.
 	Bootstrapped bool
-	// MembershipKnown is true if Members comes from a linearizable read. Otherwise Members is empty.
+	// MembershipKnown is true if the member list was obtained with a linearizable read, which requires
+	// quorum. Otherwise Members is empty.
 	MembershipKnown bool
 	Members         []Member
 	// ClusterID is the ID of the cluster that Members belongs to. StatusClusterID is the ID recorded in the
 	// status, or 0 if there is none.
 	ClusterID, StatusClusterID uint64
-	// OtherClusterResponded is true if the responses came from members of another cluster. See
-	// DropOtherClusterResponses.
+	// OtherClusterResponded is true if the operator's requests reached members of another cluster, for
+	// example through a reused pod IP address. See DropOtherClusterResponses.
 	OtherClusterResponded bool
-	// Alarms is valid only if MembershipKnown is true.
+	// Alarms lists the cluster's active alarms. It is valid only if MembershipKnown is true.
 	Alarms []Alarm
-	// SurvivorsByOrdinal holds, by ordinal, the responding members whose identity matches the one recorded on
-	// their PVC. It is consulted only while there is no quorum.
+	// SurvivorsByOrdinal holds the Raft state of each member that responds and whose identity matches the one
+	// recorded on its PVC. It is used only while there is no quorum, to choose a member to recover from.
 	SurvivorsByOrdinal map[int]SurvivorRaftState
 	// QuorumRecoveryApproved is true if the user has approved forcing a new cluster from a surviving member.
 	QuorumRecoveryApproved bool
-	// NextRecoveryApprovalValue is the annotation value that would approve a recovery. RecoveryApprovalUsed
-	// is true if the annotation's current value was already used.
+	// NextRecoveryApprovalValue is the value that the user has to put in the recover-quorum annotation to
+	// approve a quorum recovery.
 	NextRecoveryApprovalValue string
-	RecoveryApprovalUsed      bool
+	// RecoveryApprovalUsed is true if the current value of the recover-quorum annotation already approved an
+	// earlier quorum recovery.
+	RecoveryApprovalUsed bool
 	// ActiveRecovery is the quorum recovery in progress, or nil.
 	ActiveRecovery *QuorumRecovery
 	// ActiveRestore is the restore in progress, or nil.
@@ -86,16 +90,17 @@ type State struct {
 	// HasPreviousClusterData is true if the cluster should bootstrap from a restore, but its volumes hold the
 	// data of a previous cluster with the same name.
 	HasPreviousClusterData bool
-	// DataComesFromRestore is true if the cluster's data comes from a restore. Volumes with a different
-	// cluster token then hold the data from before the restore.
+	// DataComesFromRestore is true if the cluster's data comes from a restore. A restore changes the cluster
+	// token (etcd's --initial-cluster-token), so a PVC that records another token holds data from before the
+	// restore.
 	DataComesFromRestore bool
-	// StorageClassError explains that the storage class in the spec does not exist and how to fix that, or is
-	// empty if it exists. It is looked up only when a volume has a different class.
+	// StorageClassError is a message, with advice, that the storage class in the spec does not exist. It is
+	// empty if the class exists. The controller checks this only when some volume has a different class.
 	StorageClassError string
 	// HighestRevision is the highest key-value revision that a responding member has reported.
 	HighestRevision int64
-	// ConfiguredRecoveryID is the recovery ID in the members' ConfigMap, or empty if the ConfigMap requests
-	// no recovery.
+	// ConfiguredRecoveryID is the ID of the quorum recovery that the members' ConfigMap currently requests,
+	// or empty if it requests none.
 	ConfiguredRecoveryID string
 	// HasFinalizer is true if the MetaStoreCluster has the operator's finalizer.
 	HasFinalizer bool
@@ -104,8 +109,8 @@ type State struct {
 	FinalBackup, PreUpdateBackup *RequiredBackup
 	// KeyspaceBackups lists the keyspaces that need the cluster for a final backup.
 	KeyspaceBackups KeyspaceBackups
-	// CurrentOperation is the current operation as last reported in the status. Losing it only resets the
-	// start time of a wait.
+	// CurrentOperation is the operation that the previous reconcile reported in the status. If the status is
+	// lost, the timeout of the current wait merely starts again.
 	CurrentOperation ReportedOperation
 }
 
@@ -120,7 +125,8 @@ type Spec struct {
 	// QuotaScalesWithVolume is true if the spec sets no quota, so that the quota grows with the volume.
 	QuotaScalesWithVolume bool
 	Repair                RepairPolicy
-	// Paused stops all changes. Hibernated stops all pods and retains the volumes.
+	// Paused is true if the operator must make no changes. Hibernated is true if all pods should be stopped
+	// and the volumes retained.
 	Paused, Hibernated bool
 	// UsesOnDeleteStrategy is true if the user, not the operator, restarts working members to apply a change.
 	UsesOnDeleteStrategy bool
@@ -157,13 +163,13 @@ type Limits struct {
 	LearnerJoinTimeout time.Duration
 	// RepairGracePeriod is how long a member must have been failing before its data is discarded.
 	RepairGracePeriod time.Duration
-	// NodeOrQuorumLossGracePeriod takes the place of RepairGracePeriod for an unreachable node and for lost
-	// quorum.
+	// NodeOrQuorumLossGracePeriod is how long a node must have been unreachable, or quorum lost, before data
+	// is discarded to repair the cluster. It is used instead of RepairGracePeriod in these cases.
 	NodeOrQuorumLossGracePeriod time.Duration
 	// ConfigMapSyncDelay is how long a new pod may see a stale version of the members' ConfigMap.
 	ConfigMapSyncDelay time.Duration
-	// MissingPVCGracePeriod is how long a new pod may be observed without its PVC. PVCs come from a different
-	// cache, which may lag.
+	// MissingPVCGracePeriod is how long a new pod may be observed without its PVC before the PVC is
+	// considered deleted. Pods and PVCs come from different informer caches, and the PVC cache may lag.
 	MissingPVCGracePeriod time.Duration
 	// MinRepairInterval is the minimum age of a volume before it is discarded, so that a member that keeps
 	// failing is not replaced in a tight loop.
@@ -174,10 +180,10 @@ type Limits struct {
 	// may need two minutes to notice that the volume was expanded.
 	OnlineExpansionTimeout time.Duration
 	// OfflineExpansionTimeout is how long a member may be stopped for offline volume expansion. Kubernetes
-	// may need five minutes to retry the driver, plus the time to detach the volume.
+	// may need five minutes to retry the expansion with the CSI driver, plus the time to detach the volume.
 	OfflineExpansionTimeout time.Duration
-	// PeerURLChangeInterval is the delay between two peer URL changes. It is long enough for a member to
-	// notice that it has lost its leader.
+	// PeerURLChangeInterval is the delay between changing the peer URLs of two members. It is long enough for
+	// the first member to notice that it has lost its leader, if its new URL does not work.
 	PeerURLChangeInterval time.Duration
 	// DefragmentInterval is the minimum time between two defragmentations of a member.
 	DefragmentInterval time.Duration
@@ -229,13 +235,13 @@ type StatefulSet struct {
 	// GenerationObserved is true if the StatefulSet controller has observed the latest generation, so that
 	// UpdateRevision is current.
 	GenerationObserved bool
-	// PodCreateError explains why the API server rejects one of the pods and how to fix that. It is empty if
-	// no pod is rejected.
+	// PodCreateError explains why the API server refuses to create one of the StatefulSet's pods, and how to
+	// fix that. It is empty if no pod is rejected.
 	PodCreateError string
 	// UpdateRevision is the controller revision of the current pod template.
 	UpdateRevision string
 	Terminating    bool
-	// TLSModes holds the TLS modes of the pod template.
+	// TLSModes holds the TLS modes of the client port and the peer port in the pod template.
 	TLSModes v1alpha1.TLSModes
 }
 
@@ -244,12 +250,13 @@ type Pod struct {
 	ControllerRevision string
 	CreatedAt          time.Time
 	Ready              bool
-	// ReadyChangedAt is when Ready last changed. WasReady is true if the pod has ever been ready.
+	// ReadyChangedAt is when the pod's Ready condition last changed.
 	ReadyChangedAt time.Time
-	WasReady       bool
-	// Running is true if the server container is running. StartedAt is when it started, or zero if it is not
-	// running.
-	Running   bool
+	// WasReady is true if the pod has ever been ready.
+	WasReady bool
+	// Running is true if the server container is running.
+	Running bool
+	// StartedAt is when the server container started, or zero if it is not running.
 	StartedAt time.Time
 	// ExitCode is the server's last exit code if it is not running, and 0 otherwise.
 	ExitCode int
@@ -271,11 +278,11 @@ type Pod struct {
 	StartError string
 	// TLSModes holds the TLS modes that the server was started with.
 	TLSModes v1alpha1.TLSModes
-	// HasExpansionFinalizer is true if the pod has the offline expansion finalizer, which RemovePodFinalizer
-	// removes.
+	// HasExpansionFinalizer is true if the pod has the finalizer that keeps it from being recreated during
+	// offline volume expansion.
 	HasExpansionFinalizer bool
-	// PendingRestartReason is the reason why the pod needs a restart although its template is current, or
-	// empty.
+	// PendingRestartReason says why the pod needs a restart even though it matches the current pod template.
+	// It is empty if no such restart is needed.
 	PendingRestartReason RestartReason
 }
 
@@ -283,10 +290,11 @@ type Pod struct {
 type RestartReason string
 
 const (
-	// RestartForQuota means that the quota the member started with has caused a NOSPACE alarm, and a larger
-	// quota is now configured.
+	// RestartForQuota means that the member raised a NOSPACE alarm, and must restart to pick up the larger
+	// quota that is now configured.
 	RestartForQuota RestartReason = "to pick up a larger quota"
-	// RestartForFileSystemResize means that the file system is resized only when a new pod mounts it.
+	// RestartForFileSystemResize means that the volume was expanded, but its file system is resized only when
+	// a new pod mounts it.
 	RestartForFileSystemResize RestartReason = "to resize its file system"
 	// RestartForOfflineExpansion means that the volume cannot be expanded while a pod uses it.
 	RestartForOfflineExpansion RestartReason = "for offline volume expansion"
@@ -319,34 +327,38 @@ type Volume struct {
 	MissingOperatorMetadata bool
 	// OwnedByCluster is true if the cluster is an owner of the PVC, which is then garbage collected with it.
 	OwnedByCluster bool
-	// HasFinalizer is true if the PVC has the finalizer that RemovePVCFinalizer removes.
+	// HasFinalizer is true if the PVC has the operator's finalizer, which keeps it until a final backup is
+	// taken.
 	HasFinalizer bool
-	// MemberID is the member ID recorded on the PVC, or 0 if none is recorded yet.
+	// MemberID is the member ID that the operator recorded in an annotation on the PVC, or 0 if there is none
+	// yet.
 	MemberID MemberID
 	// ClusterID is the cluster ID recorded on the PVC, or 0 if none is recorded.
 	ClusterID uint64
 	// UsesPeerTLS is true if the PVC records that the member's peer URL uses https.
 	UsesPeerTLS bool
-	// ClusterTokenDiffers is true if the cluster token recorded on the PVC is not the cluster's current
-	// token.
+	// ClusterTokenDiffers is true if the cluster token (etcd's --initial-cluster-token) recorded on the PVC
+	// is not the cluster's current token, as is the case after a restore.
 	ClusterTokenDiffers bool
-	// LacksCompletedRequestIDs is true if the PVC's list of completed restore and recovery requests lacks
-	// entries that other PVCs have.
+	// LacksCompletedRequestIDs is true if the PVC's annotations lack some of the completed restores and
+	// quorum recoveries that other PVCs list. These lists keep such a request from being executed twice.
 	LacksCompletedRequestIDs bool
 }
 
 // Member combines an entry of the member list with the status that the member itself reports.
 type Member struct {
 	ID MemberID
-	// Ordinal comes from the PVC that records the member, or else from the pod name in its peer URL. It is -1
-	// for a member that the operator does not manage.
+	// Ordinal is the StatefulSet ordinal of the member's pod. It comes from the PVC that is annotated with
+	// the member's ID, or else from the pod name in the peer URL. It is -1 for a member that the operator
+	// does not manage.
 	Ordinal int
 	// PeerURLMismatch is true if the member's peer URL does not point to its pod.
 	PeerURLMismatch bool
 	IsLearner       bool
 	// HasStarted is true if the member has served at least once.
 	HasStarted bool
-	// Responsive is true if the member responded during this observation, with the expected ID.
+	// Responsive is true if the member responded to the operator's status request in this reconcile, and
+	// reported the expected member ID.
 	Responsive bool
 	IsLeader   bool
 	// HasNoLeader is true if the member responded and has no leader.
@@ -358,11 +370,12 @@ type Member struct {
 	// DBSizeBytes is the database size, DBSizeInUseBytes is the part of it in use, and QuotaBytes is the
 	// member's quota (0 for unlimited).
 	DBSizeBytes, DBSizeInUseBytes, QuotaBytes int64
-	// HistoryCompacted is true if the member has no history older than the current revision.
+	// HistoryCompacted is true if the member's revision history is already compacted up to the current
+	// revision.
 	HistoryCompacted bool
 }
 
-// ReportedOperation is the step or wait that the status last reported.
+// ReportedOperation is the step or wait that the previous reconcile wrote to the cluster's status.
 type ReportedOperation struct {
 	Type          v1alpha1.OperationType
 	MemberOrdinal int

@@ -31,7 +31,7 @@ func planStorageClassChange(w *State, blocked *[]BlockingProblem) *stageResult {
 // planUnboundPVCDeletion deletes PVCs that have the wrong storage class and were never bound. They hold no
 // data, and their pods would stay Pending forever.
 func planUnboundPVCDeletion(w *State) *Decision {
-	if w.StatefulSet.ClaimTemplateDiffers { // new PVCs would get the wrong class too
+	if w.StatefulSet.ClaimTemplateDiffers { // recreated PVCs would get the wrong storage class again
 		return nil
 	}
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {

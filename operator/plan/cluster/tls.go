@@ -16,13 +16,13 @@ type TLSState struct {
 	// CertificateProblem explains why certificates are missing or cannot be renewed, and how to fix it. It is
 	// empty if nothing is wrong.
 	CertificateProblem string
-	// CertIssuanceDeadline is the deadline for cert-manager to issue a certificate. It is set only if
-	// CertificateProblem is about that pending certificate.
+	// CertIssuanceDeadline is the time by which cert-manager is expected to issue a pending certificate. It
+	// is set only if CertificateProblem reports that this certificate has not been issued yet.
 	CertIssuanceDeadline time.Time
 }
 
 // NextTLSModes returns the TLS modes that the pod template should have now. A transition between Disabled and
-// Required always passes through Permissive, which ends:
+// Required always passes through Permissive, which accepts both plaintext and TLS. The Permissive phase ends:
 //
 //   - for the client port, when no pod runs in the old mode;
 //   - for the peer port, when in addition every member's peer URL has the new scheme.
@@ -67,9 +67,9 @@ func nextTLSMode(from, desired v1alpha1.TLSMode, certsReady, oldModeUnused bool)
 	return from
 }
 
-// currentTLSModes returns the modes that the next transition starts from. A cluster that was never
-// bootstrapped starts with the desired modes. A recreated StatefulSet starts as Permissive if the existing
-// pods, or the peer URLs stored on the volumes, may require that.
+// currentTLSModes returns the TLS modes in effect, from which NextTLSModes moves toward the desired ones. A
+// cluster that was never bootstrapped starts with the desired modes. A recreated StatefulSet starts as
+// Permissive if the existing pods, or the peer URLs stored on the volumes, may still need the previous mode.
 func (w *State) currentTLSModes() v1alpha1.TLSModes {
 	if w.StatefulSet != nil {
 		return w.StatefulSet.TLSModes
@@ -144,8 +144,8 @@ func (w *State) peerURLSchemesMatch(desired v1alpha1.TLSMode) bool {
 	return true
 }
 
-// wantPeerTLS reports whether peer URLs should use https now. While the StatefulSet is Permissive, the URLs
-// switch to the desired scheme once every pod can accept and dial it.
+// wantPeerTLS reports whether peer URLs should use https now. While the peer TLS mode is Permissive, the URLs
+// switch to the desired scheme once every pod can accept and dial that scheme.
 func wantPeerTLS(w *State) bool {
 	mode := peerTLSMode(w.currentTLSModes())
 	if mode != v1alpha1.TLSPermissive {
@@ -158,7 +158,8 @@ func wantPeerTLS(w *State) bool {
 	return !desired
 }
 
-// Reasons of the two steps that change a peer URL: updating the URL, and recording it on the member's PVC.
+// Status reasons for the two steps of a peer URL change: updating the URL, and recording it on the member's
+// PVC.
 const (
 	reasonPeerURLDiffers = "PeerURLDiffers"
 	reasonPeerURLChanged = "PeerURLChanged"
@@ -211,8 +212,8 @@ func (w *State) nextPeerURLToChange(tls bool) (next, leaderless *Member) {
 	return next, leaderless
 }
 
-// reportCertificateProblems reports problems with the certificates. Later stages continue with the existing
-// certificates.
+// reportCertificateProblems reports missing or unrenewable certificates. It does not block later planning
+// stages, which continue with the existing certificates.
 func reportCertificateProblems(w *State, blocked *[]BlockingProblem) *stageResult {
 	if w.TLS.CertificateProblem != "" {
 		*blocked = append(*blocked, BlockingProblem{Reason: ReasonCertificatesMissing, Message: w.TLS.CertificateProblem, ToleratedUntil: w.TLS.CertIssuanceDeadline})

@@ -12,9 +12,9 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// TestTranscripts runs the data-driven cases in testdata. Each case has a comment, the command next, a State
-// in the notation of parseWorld, and after ---- the expected decision. Run with -rewrite to update the
-// expectations.
+// TestTranscripts runs the data-driven cases in testdata. Each case consists of a comment, the line "next", a
+// State in the notation of parseWorld, the line "----", and the expected decision. Run with -rewrite to
+// update the expectations.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, file string) {
 		datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
@@ -57,7 +57,7 @@ func render(w State, d Decision) string {
 
 var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 
-// parseWorld reads the notation of the transcripts:
+// parseWorld builds a State from the text of a test case in testdata. Each line has one of these forms:
 //
 //	spec replicas=3 size=10 [paused] [hibernated] [on-delete] [min-ready=30] [own-volumes] [backup]
 //	set replicas=3 rev=a [differs] [claims-differ] [unobserved] [terminating] [refused=why]
@@ -67,23 +67,28 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 //	confirmed | used-permission | recovery ordinal=2 word=w | forcing w
 //	tls client=Required peer=Required [client-certs] [peer-certs] | tls-trouble why
 //	auth [wanted] [ready] [kept] [known] [enabled] [accepted] [current] | auth-trouble reason why
-//	cluster of=2 (the one that answers; ours is 1) | restored | class-missing why
+//	cluster of=2 (the responding cluster; ours is 1) | restored | class-missing why
 //	restore phase=Stopped [above=9] [orphaned] | begins-with NAME | other-data | failed why | revision 12
 //	last-backup|update-backup name Running|Complete|Failed|Missing why [lacks=7] [lacks-others] [last] | held
 //	keyspace-backups [deleting=a/b,a/c] [live=a/d] [error=why] [since=1s] (the cluster's deletion)
-//	objects Service/x Service/y | settings-differ | deleting | namespace-ends | new | blind | invalid why | contested why | taken why | leftover Kind/x
+//	objects Service/x Service/y | settings-differ | deleting | namespace-ends | new | blind
+//	invalid why | contested why | taken why | leftover Kind/x
 //	waited TYPE ordinal=1 reason=PodMissing since=30s
 //	2: pod=ready|starting|crash|pending ... vol=10 ... member=a2 ...
 //
-// A pod takes rev=, age=, for= (how long Ready has its value), was-ready, unscheduled, started= (how long the server runs), exit=, waiting=, ending=,
-// node=gone|down; a volume recorded=, vol-age=, fixed, vol-ending, vol-lost, other-token,
-// vol-node=gone, vol-differs (from https), vol-class=other, vol-has= (its capacity), vol-of=
-// (the recorded cluster), lacks-requests, owned, prunable, vol-held, unrecorded, unbound,
-// no-class= (why); a pod restart[=grow|grow-unused], kept, refused= (why); a member db=, used=
-// (else db), quota=, compacted, leader, learner, lag=, silent, unstarted, leaderless, https,
-// other-url. StatefulSet and pods take client= and peer= for their TLS modes. survivor=2/100/99
-// is what a member without a quorum reports: the term and the index of its last log entry, and
-// its commit index.
+// The last form describes the pod, the volume and the member at one ordinal, with these attributes:
+//
+//   - Pod: rev=, age=, for= (time since Ready last changed), was-ready, unscheduled, started= (time since the
+//     server started), exit=, waiting=, ending=, node=gone|down, restart[=grow|grow-unused], kept,
+//     refused= (the start error).
+//   - Volume: recorded=, vol-age=, fixed, vol-ending, vol-lost, other-token, vol-node=gone, vol-differs
+//     (from https), vol-class=other, vol-has= (capacity), vol-of= (recorded cluster ID), lacks-requests,
+//     owned, prunable, vol-held, unrecorded, unbound, no-class= (the storage class error).
+//   - Member: db=, used= (defaults to db), quota=, compacted, leader, learner, lag=, silent, unstarted,
+//     leaderless, https, other-url.
+//
+// The StatefulSet and pods take client= and peer= for their TLS modes. survivor=2/100/99 is what a member
+// without a quorum reports: the term and the index of its last log entry, and its commit index.
 func parseWorld(text string) (State, error) {
 	w := State{
 		Now: epoch, Limits: DefaultLimits(), Bootstrapped: true, MembershipKnown: true,

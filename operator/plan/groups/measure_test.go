@@ -8,7 +8,7 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// sample returns the counters of two members with two CPUs each, after the given number of seconds.
+// sample returns a CounterSample of two members with two CPUs each, taken after the given number of seconds.
 func sample(seconds float64, change ...func(*CounterSample)) CounterSample {
 	s := CounterSample{SampledAt: noon.Add(time.Duration(seconds) * time.Second), DefaultKeyspaceRevision: int64(1 + 5*seconds), ClusterLoad: member.ClusterLoad{
 		AtNewestFeatureLevel: true,

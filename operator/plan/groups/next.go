@@ -9,17 +9,19 @@ import (
 )
 
 const (
-	// loadSettleDelay is how long to wait after each change before making the next one.
+	// loadSettleDelay is how long to wait after adding a group or moving a keyspace before making another
+	// change.
 	loadSettleDelay = 10 * time.Second
-	// maxCPUsPerGroup is roughly how many CPUs one Raft group can use, because it applies writes
-	// sequentially. A leader with more CPUs is busy when it uses most of this number.
+	// maxCPUsPerGroup is roughly how many CPUs the leader of one Raft group can use, because it applies
+	// writes sequentially. A leader's CPU utilization is measured against this limit, even if it has more
+	// CPUs.
 	maxCPUsPerGroup = 2
-	// addGroupCPUThreshold is the CPU utilization of a leader at which the cluster gets another group. Below
-	// rebalanceCPUThreshold, no keyspace moves are started.
-	addGroupCPUThreshold  = 0.75
+	// addGroupCPUThreshold is the CPU utilization of a leader at which the cluster gets another Raft group.
+	addGroupCPUThreshold = 0.75
+	// rebalanceCPUThreshold is the utilization below which no keyspaces are moved away from a leader's group.
 	rebalanceCPUThreshold = 0.4
-	// minCPUUtilizationGap is how much lower another member's CPU utilization must be than the leader's.
-	// Otherwise all members are busy, and another leader would not help.
+	// minCPUUtilizationGap is how much lower some member's CPU utilization must be than the busy leader's for
+	// a Raft group to be added. Otherwise all members are busy, and another leader would not help.
 	minCPUUtilizationGap = 0.2
 	// A group is considered busy only if writes account for a significant share of its leader's CPU usage,
 	// because a leader that is busy with reads gains nothing from another group. A small write takes up to 60
@@ -27,18 +29,19 @@ const (
 	// minWriteHeavyRate is the floor for members with very little CPU. Both are in writes per second.
 	writeHeavyRatePerCPU = 4000
 	minWriteHeavyRate    = 500
-	// minVotersToAddGroup is the minimum number of voters for adding a group.
+	// minVotersToAddGroup is the number of voters that a cluster needs before it gets another Raft group.
 	minVotersToAddGroup = 3
 	// Rebalancing starts when the write rates of two groups differ by more than rebalanceStartImbalanceRatio
 	// of the average, and continues until they differ by at most rebalanceStopImbalanceRatio. This hysteresis
 	// keeps a fluctuating load from moving keyspaces back and forth.
 	rebalanceStartImbalanceRatio, rebalanceStopImbalanceRatio = 0.4, 0.1
-	// maxMovedFractionOfRateGap limits the write rate of a moved keyspace, as a fraction of the difference
-	// between the two groups. Moving a busier keyspace would only make the target group the busier one.
+	// maxMovedFractionOfRateGap limits the write rate of a keyspace that is moved, as a fraction of the
+	// difference between the write rates of the source and target groups. Moving a busier keyspace would only
+	// make the target group the busier one.
 	maxMovedFractionOfRateGap = 0.75
 )
 
-// Decision reasons that callers branch on.
+// Values of Decision.Reason that callers check for.
 const (
 	ReasonMeasuringLoad     = "Measuring"
 	ReasonLoadSettling      = "Settling"
@@ -50,12 +53,14 @@ const (
 	reasonLeaderOverloaded  = "LeaderBusy"
 )
 
-// IsMeasurementResultReason reports whether reason is the outcome of a load measurement.
+// IsMeasurementResultReason reports whether reason says that the load was measured and the Raft groups were
+// left unchanged.
 func IsMeasurementResultReason(reason string) bool {
 	return slices.Contains([]string{reasonLoadBalanced, reasonEnoughGroups, reasonNoMovableKeyspace, reasonUpgradeUnfinished}, reason)
 }
 
-// IsGroupChangeReason reports whether reason belongs to a step or to the settle time after it.
+// IsGroupChangeReason reports whether reason says that a keyspace is being moved, that a Raft group is being
+// added, or that the load is settling after such a change.
 func IsGroupChangeReason(reason string) bool {
 	return slices.Contains([]string{reasonLoadUnbalanced, reasonLeaderOverloaded, ReasonLoadSettling}, reason)
 }
@@ -141,8 +146,9 @@ func (w *State) planKeyspaceMove(all []groupWithWriteRate) (d Decision, ok bool)
 	}, true
 }
 
-// pickKeyspaceToMove returns the keyspace of a group whose move would best close a gap in write rates. It
-// returns nil if no keyspace can be moved or no move would help.
+// pickKeyspaceToMove returns the keyspace whose move out of group would best even out the load. gap is the
+// difference between the write rates of the source and target groups. It returns nil if no keyspace can be
+// moved or no move would help.
 func (w *State) pickKeyspaceToMove(group uint32, gap float64) (best *KeyspaceLoad) {
 	remainingGap := func(k *KeyspaceLoad) float64 { return math.Abs(gap - 2*k.WritesPerSecond) }
 	for i := range w.Load.Keyspaces {

@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// State is the observed state that a decision depends on.
+// State is the observed state that Next uses to decide whether to add a Raft group or move a keyspace.
 type State struct {
 	Now time.Time
 	// MaxGroups is the maximum number of Raft groups. VoterCount is the number of voting members.
@@ -24,7 +24,8 @@ type State struct {
 	MembersMissing, ClusterChanging bool
 	// FreeBytes is how much additional data every member can store.
 	FreeBytes int64
-	// Load is the latest measurement, or nil if there has been none since the cluster became steady.
+	// Load is the latest load measurement, or nil if none was taken since the cluster last became fully
+	// reconciled.
 	Load *LoadMeasurement
 	// GroupsChangedAt is when a group was last added or a keyspace moved, or zero if that has not happened
 	// since the operator started.
@@ -40,15 +41,17 @@ type LoadMeasurement struct {
 	Keyspaces []KeyspaceLoad
 	// MinCPUUtilization is the CPU utilization of the least loaded member, from 0 to 1.
 	MinCPUUtilization float64
-	// UpgradeFinished is true if the cluster's upgrade is finished.
+	// UpgradeFinished is true if the cluster runs at the newest feature level of its version, which is
+	// required for adding a Raft group.
 	UpgradeFinished bool
 }
 
 // GroupLoad is the measured load of one Raft group.
 type GroupLoad struct {
 	ID uint32
-	// LeaderCPUsUsed is the number of CPUs that the leader used. LeaderCPUUtilization, from 0 to 1, is that
-	// number divided by the CPUs that the leader has and one group can use.
+	// LeaderCPUsUsed is the average number of CPUs that the group's leader used. LeaderCPUUtilization, from 0
+	// to 1, is that number divided by the leader's available CPUs or by maxCPUsPerGroup, whichever is
+	// smaller.
 	LeaderCPUsUsed, LeaderCPUUtilization float64
 	// DefaultKeyspaceWriteRate is the writes per second to the default keyspace, which cannot be moved.
 	DefaultKeyspaceWriteRate float64
@@ -59,7 +62,7 @@ type KeyspaceLoad struct {
 	Name string
 	// GroupID is the ID of the Raft group that currently holds the keyspace.
 	GroupID         uint32
-	WritesPerSecond float64 // per second
+	WritesPerSecond float64
 	SizeBytes       int64
 	// MoveFailed is true if an earlier attempt to move the keyspace failed.
 	MoveFailed bool
@@ -75,7 +78,7 @@ const (
 	MoveKeyspace Action = "MoveKeyspace"
 )
 
-// Decision is the result of Next.
+// Decision is what Next returns: a keyspace to move, a Raft group to add, or the reason for doing neither.
 type Decision struct {
 	Action Action
 	// For MoveKeyspace, KeyspaceName is moved from group SourceGroupID to group TargetGroupID. For AddGroup,
@@ -132,7 +135,7 @@ func MeasureLoad(before, after CounterSample) *LoadMeasurement {
 	}
 	for _, k := range after.Keyspaces {
 		next := KeyspaceLoad{Name: k.Name, GroupID: k.GroupID, SizeBytes: k.SizeBytes}
-		if prev, known := earlier[k.Name]; known && prev.ID == k.ID { // a recreated or restored keyspace skips many revisions
+		if prev, known := earlier[k.Name]; known && prev.ID == k.ID { // skip a recreated or restored keyspace, whose revision jumps
 			next.WritesPerSecond = max(0, float64(k.Revision-prev.Revision)/seconds)
 		}
 		l.Keyspaces = append(l.Keyspaces, next)

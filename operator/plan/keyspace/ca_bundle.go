@@ -6,24 +6,24 @@ import (
 )
 
 const (
-	// maxCABundleBytes is the members' limit for the client CAs of a keyspace.
+	// maxCABundleBytes is the largest client CA bundle that the members accept for a keyspace.
 	maxCABundleBytes = member.MaxClientCABytes
-	// maxCACertBytes limits the current and the next CA, which a tenant can replace in its Secret. Both
-	// always fit into a bundle.
+	// maxCACertBytes limits the size of the current CA certificate and of its successor, which a tenant can
+	// replace in the keyspace's Secret. The limit ensures that both always fit into a CA bundle.
 	maxCACertBytes = maxCABundleBytes / 4
 )
 
-// ClientCABundle returns the bundle that the members should trust, given the one that they currently trust.
-// tooLarge is true if some of the Secret's CAs were left out.
+// ClientCABundle returns the client CA bundle that the members should trust for the keyspace, given the
+// bundle that they currently trust. tooLarge is true if some CAs in the keyspace's Secret were left out.
 //
-// If the Secret's bundle is oversized, the only new CAs that the members get are the current and the next
-// one, so rotation continues. CAs that they already trust are kept as long as the Secret contains them.
+// If the Secret's bundle exceeds the size limit, only the signing CA and its successor are added, so that CA
+// rotation still works. CAs that the members already trust are kept as long as the Secret contains them.
 func (a Credentials) ClientCABundle(current []byte) (bundle []byte, tooLarge bool) {
 	if len(a.TrustedCAs) <= maxCABundleBytes {
 		return a.TrustedCAs, false
 	}
 	bundle = pki.MergeBundles(a.SigningCA.Cert, a.NextSigningCA.Cert, pki.IntersectBundles(a.TrustedCAs, current))
-	if len(current) <= maxCABundleBytes { // otherwise the keyspace predates the limit, and is exempt
+	if len(current) <= maxCABundleBytes { // a larger bundle predates the size limit and is not truncated
 		bundle = pki.TruncateBundle(bundle, maxCABundleBytes)
 	}
 	return bundle, len(bundle) < len(a.TrustedCAs)

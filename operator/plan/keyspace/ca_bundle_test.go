@@ -22,7 +22,7 @@ func TestOversizedBundleDoesNotStopRotation(t *testing.T) {
 	}
 	all := slices.Concat(added...)
 	for name, c := range map[string]struct {
-		present  []byte // the added CAs that the members already trust
+		present  []byte // the CAs added by the tenant that the members already trust
 		tooLarge bool
 	}{
 		"added at once":           {nil, true},

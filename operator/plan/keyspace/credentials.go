@@ -38,8 +38,8 @@ const clientCertCommonName = "root"
 type Credentials struct {
 	// Endpoint is the URL of the keyspace.
 	Endpoint string
-	// ServerCAs is the CA bundle for the members' serving certificates. If client TLS is disabled, it is
-	// empty, and so are all following fields.
+	// ServerCAs is the CA bundle that verifies the members' serving certificates. If client TLS is disabled,
+	// it is empty, and so are all other fields except Endpoint.
 	ServerCAs []byte
 	// SigningCA signs client certificates. NextSigningCA replaces it before it expires.
 	SigningCA, NextSigningCA pki.KeyPair
@@ -90,8 +90,9 @@ func (a Credentials) MatchSecretData(data map[string][]byte) bool {
 	return maps.EqualFunc(a.MergeIntoSecretData(data), data, bytes.Equal)
 }
 
-// HoldsTrustedCAKey reports whether the Secret holds the key of a CA in the bundle that a keyspace trusts. A
-// certificate alone proves nothing, because every client has a copy.
+// HoldsTrustedCAKey reports whether the Secret holds the private key of a CA in trusted, the keyspace's
+// client CA bundle. This proves that the Secret was made for the keyspace. A CA certificate alone would not,
+// because every client has a copy.
 func (a Credentials) HoldsTrustedCAKey(trusted []byte, now time.Time) bool {
 	return isValidSigningCA(a.SigningCA, now) && pki.IsSignedBy(a.SigningCA.Cert, trusted)
 }

@@ -26,8 +26,8 @@ type fixture struct {
 	trusted []byte
 }
 
-// reconcile simulates one reconcile. Between its two writes, the client has the new Secret while the keyspace
-// still has its old settings.
+// reconcile simulates one reconcile, which writes the Secret and then updates the keyspace. Between the two
+// writes, the client has the new Secret while the keyspace still has its old settings.
 func (o *fixture) reconcile(now time.Time) Credentials {
 	o.t.Helper()
 	a, err := ReadCredentials(o.secret).RenewIfNeeded("a", url, o.members, o.trusted, lifetimes, now)
@@ -71,7 +71,7 @@ func TestTheSecretHasWhatClientsExpect(t *testing.T) {
 	if string(s["endpoint"]) != url || !bytes.Equal(s["ca.crt"], append(bytes.Clone(a.SigningCA.Cert), members.Cert...)) {
 		t.Errorf("endpoint %s, ca.crt\n%s", s["endpoint"], s["ca.crt"])
 	}
-	if signer := (pki.KeyPair{Cert: s["ca.crt"], Key: s["ca.key"]}); !signer.KeyMatchesCert() { // as Kamaji reads it
+	if signer := (pki.KeyPair{Cert: s["ca.crt"], Key: s["ca.key"]}); !signer.KeyMatchesCert() { // Kamaji reads these two keys as a CA key pair
 		t.Error("ca.key does not belong to the first certificate of ca.crt")
 	}
 	for key, same := range map[string]string{"etcd-client.crt": "tls.crt", "etcd-client.key": "tls.key", "etcd-client-ca.crt": "ca.crt"} {

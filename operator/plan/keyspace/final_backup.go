@@ -11,10 +11,11 @@ type FinalBackup struct {
 	State BackupState
 	// StatusMessage describes the backup's progress or failure.
 	StatusMessage string
-	// KeyspaceChangedSince is true if the keyspace has changed since a complete backup started. CompletedAt
-	// is when that backup finished.
+	// KeyspaceChangedSince is true if the backup is complete, but the keyspace has changed since the backup
+	// started.
 	KeyspaceChangedSince bool
-	CompletedAt          time.Time
+	// CompletedAt is when the backup finished.
+	CompletedAt time.Time
 	// IsLastAttempt is true if the retry limit is reached, so that no further backup is taken automatically.
 	IsLastAttempt bool
 }
@@ -29,14 +30,15 @@ const (
 	BackupFailed   BackupState = "Failed"
 )
 
-// Reasons of the Ready condition during the final backup. The keyspace is still readable in both cases.
+// Reasons of the MetaStoreKeyspace's Ready condition while its final backup is running or has failed. The
+// keyspace is still readable in both cases.
 const (
 	ReasonAwaitingFinalBackup = "LastBackup"
 	ReasonFinalBackupFailed   = "LastBackupFailed"
 )
 
-// removeSecretFinalizerFirst removes the Secret's finalizer before the object's, because no reconcile would
-// remove it afterwards.
+// removeSecretFinalizerFirst changes a decision to remove the MetaStoreKeyspace's finalizer, so that the
+// Secret's finalizer is removed first. Once the MetaStoreKeyspace is gone, no reconcile would remove it.
 func (w *State) removeSecretFinalizerFirst(d Decision) Decision {
 	if w.SecretHasFinalizer && d.Action == RemoveFinalizer {
 		d.Action = RemoveSecretFinalizer
@@ -44,8 +46,9 @@ func (w *State) removeSecretFinalizerFirst(d Decision) Decision {
 	return d
 }
 
-// warnOfClusterDeletion adds a caveat to the advice to keep the data with Retain. This object may be the only
-// thing that delays the deletion of the cluster's PVCs.
+// warnOfClusterDeletion appends a warning to a message that suggests deletionPolicy Retain, if the cluster is
+// being deleted too. Retain may then not keep the data, because this MetaStoreKeyspace may be all that delays
+// the deletion of the cluster's PVCs.
 func (w *State) warnOfClusterDeletion(d Decision) Decision {
 	if w.ClusterDeleting && w.FinalBackupRequired && d.Reason != ReasonAwaitingFinalBackup {
 		d.Message += "; but the cluster is being deleted too, so Retain keeps the data only if the cluster's volumes are kept: read " +

@@ -12,14 +12,14 @@ func Next(w State) Decision {
 	case !w.DeleteDataWithObject && w.HasFinalizer:
 		return w.removeSecretFinalizerFirst(Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: "Removing the finalizer, so that the data is kept " +
 			"when the MetaStoreKeyspace is deleted"})
-	case w.PendingLimitsUpdate != nil && (w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionBlocker != nil): // otherwise a tenant could evade new limits by blocking its Secret
+	case w.PendingLimitsUpdate != nil && (w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionBlocker != nil): // a tenant must not evade new limits by blocking its Secret
 		return Decision{Action: UpdateLimits, Reason: "LimitsDiffer", Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
 	case w.OrphanedSecretHasFinalizer:
 		return Decision{Action: RemoveSecretFinalizer, Reason: "SecretLeftOver", Message: fmt.Sprintf("Removing the finalizer from Secret %s, which "+
 			"belongs to a previous object with this name", w.SecretName)}
 	}
 	blockers := []*Blocker{w.ClusterRejectionBlocker, w.ClusterUnreachableBlocker}
-	if !w.PreviouslyCreated { // the members may not be ready for keyspaces
+	if !w.PreviouslyCreated { // without DNS routing, the members may not serve keyspaces yet
 		blockers = append(blockers, w.DNSRoutingBlocker)
 	}
 	for _, h := range blockers {
@@ -34,9 +34,9 @@ func (h *Blocker) waitDecision() Decision {
 	return Decision{Reason: h.Reason, Message: h.Message, Stalled: h.NeedsUserAction}
 }
 
-// planActiveKeyspace converges a keyspace that is not being deleted. The Secret is created before the
-// keyspace, so that the keyspace is never open to other clients, and so that a Secret that cannot be created
-// is noticed first.
+// planActiveKeyspace returns the next step for a keyspace that is not being deleted. The Secret is created
+// before the keyspace, so that the keyspace is protected by its client CA from the start, and so that no
+// keyspace is created if its Secret cannot be.
 func planActiveKeyspace(w *State) Decision {
 	switch p := w.ObservedKeyspace; {
 	case w.ContentsUnknown():
@@ -83,7 +83,7 @@ func planActiveKeyspace(w *State) Decision {
 		}
 	case !p.Settings.Equal(w.DesiredSettings):
 		return Decision{Action: UpdateKeyspace, Reason: "SettingsDiffer", Message: fmt.Sprintf("Updating the settings of keyspace %s", w.Name)}
-	case p.HasNoSpaceAlarm && p.SizeBytes < p.QuotaBytes/10*9: // leave a margin, so that the alarm is not raised again immediately
+	case p.HasNoSpaceAlarm && p.SizeBytes < p.QuotaBytes/10*9: // a 10% margin keeps the alarm from recurring at once
 		return Decision{Action: DisarmNoSpaceAlarm, Reason: "RoomAgain", Message: fmt.Sprintf("Keyspace %s is below its quota again; disarming the NOSPACE alarm", w.Name)}
 	case p.HasNoSpaceAlarm:
 		help := "raise spec.quota, or delete data"
@@ -109,8 +109,9 @@ func planActiveKeyspace(w *State) Decision {
 	return Decision{KeyspaceReady: true, Reason: "Serving", Message: message}
 }
 
-// planDeletion deletes the data before the finalizer is removed. If the cluster has ever served the object,
-// the data belongs to the object even if the cluster no longer allows its namespace.
+// planDeletion handles a MetaStoreKeyspace that is being deleted: it deletes the keyspace's data and then
+// removes the finalizer. If the cluster has ever served this MetaStoreKeyspace, that applies even if the
+// cluster no longer allows keyspaces from its namespace.
 func planDeletion(w *State) Decision {
 	switch {
 	case !w.HasFinalizer:

@@ -90,7 +90,7 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// The message must not promise a backup that will not be taken.
+// The status message must not promise another final backup once the retry limit is reached.
 func TestMessagesAboutFinalBackupRetries(t *testing.T) {
 	for last, want := range map[bool]string{
 		false: "; stop all clients; another backup starts within ten minutes, or immediately if you delete that MetaStoreBackup; ",
@@ -106,7 +106,7 @@ func TestMessagesAboutFinalBackupRetries(t *testing.T) {
 	}
 }
 
-// The message must not advise raising a quota that is at the cluster's limit.
+// The status message must not advise raising the quota if it is already at the cluster's limit.
 func TestMessagesNameTheLimitsOfTheCluster(t *testing.T) {
 	for want, w := range map[string]State{
 		"Clients can connect to the keyspace with Secret s; the cluster's limits cap it at watchers 1 instead of 2": {SecretName: "s", CappedSettingsMessage: "watchers 1 instead of 2", ObservedKeyspace: &member.Keyspace{}},

@@ -7,9 +7,10 @@ package keyspace
 
 import "metastore.io/metastore/operator/member"
 
-// State is the observed state from which Next decides.
+// State is the observed state that Next uses to plan the next step for a MetaStoreKeyspace.
 type State struct {
-	// Name is the keyspace's name in the cluster. It is unique to the object's namespace and name.
+	// Name is the keyspace's name inside the cluster. It is unique for each namespace and name of a
+	// MetaStoreKeyspace.
 	Name string
 	// SecretName is the name of the Secret with the keyspace's credentials.
 	SecretName string
@@ -17,17 +18,17 @@ type State struct {
 	FinalBackup *FinalBackup
 	// FinalBackupRequired is true if the spec asks for a final backup, and clients may have written data.
 	FinalBackupRequired bool
-	// NamespaceDeleting is true if the object's namespace is being deleted, so that no backup can be created
-	// in it. It is observed only while the final backup is outstanding.
+	// NamespaceDeleting is true if the MetaStoreKeyspace's namespace is being deleted, so that no backup can
+	// be created in it. The controller sets it only while a final backup is pending.
 	NamespaceDeleting bool
-	// CredentialsMissing is true if the object has no Secret for the keyspace, so that no final backup can be
-	// taken.
+	// CredentialsMissing is true if the MetaStoreKeyspace has no Secret of its own with client credentials.
+	// The backup Job then cannot connect, so no final backup can be taken.
 	CredentialsMissing bool
-	// SecretHasFinalizer is true if the Secret still has the finalizer that keeps it for the final backup,
-	// and may no longer be needed.
+	// SecretHasFinalizer is true if the keyspace's Secret still has the finalizer that keeps it for the final
+	// backup, and that finalizer may be due for removal.
 	SecretHasFinalizer bool
-	// DeleteDataWithObject is true if the data should be deleted with the object, and HasFinalizer if the
-	// object has the finalizer for that.
+	// DeleteDataWithObject is true if the keyspace's data should be deleted with the MetaStoreKeyspace.
+	// HasFinalizer is true if the MetaStoreKeyspace has the finalizer that ensures this.
 	DeleteDataWithObject, HasFinalizer bool
 	Deleting                           bool
 	// PreviouslyCreated is true if the keyspace has existed in the cluster before.
@@ -38,20 +39,23 @@ type State struct {
 	ClusterGone bool
 	// ClusterDeleting is true while the cluster is being deleted, perhaps with its PVCs.
 	ClusterDeleting bool
-	// NeverServedByCluster is true if the cluster rejects this object and has never served it. The object
-	// then owns nothing in the cluster, and the members are not queried.
+	// NeverServedByCluster is true if the cluster's spec does not allow this MetaStoreKeyspace, and the
+	// cluster has never served it. It then owns no data in the cluster, and the members are not queried.
 	NeverServedByCluster bool
 	// ClusterUnreachableBlocker, if not nil, is why the members cannot be queried now. The following fields
 	// are valid only if it is nil.
 	ClusterUnreachableBlocker *Blocker
-	// ClusterRejectionBlocker, if not nil, is why the cluster does not serve this object.
+	// ClusterRejectionBlocker, if not nil, explains why the cluster refuses to serve this MetaStoreKeyspace,
+	// for example because its namespace is not allowed.
 	ClusterRejectionBlocker *Blocker
 	// DNSRoutingBlocker, if not nil, is why clients cannot reach the keyspace by its DNS name.
 	DNSRoutingBlocker *Blocker
-	// PendingRestoreBlocker describes the progress of the bootstrap restore. It is nil if there is no such
-	// restore, or if it has completed. Until then, SecretName is the restore's Secret, and clients have none.
+	// PendingRestoreBlocker describes the progress of the restore in spec.bootstrap, or is nil if no such
+	// restore is pending. While it is pending, SecretName names a Secret for the restore Job only, and
+	// clients get no credentials.
 	PendingRestoreBlocker *Blocker
-	// BootstrapRestoreRunning is true if the bootstrap restore has started its Job and has not failed.
+	// BootstrapRestoreRunning is true if the restore in spec.bootstrap has started its Job and has not
+	// failed.
 	BootstrapRestoreRunning bool
 	// ObservedKeyspace is the keyspace as the members report it, or nil if it does not exist.
 	ObservedKeyspace *member.Keyspace
@@ -60,42 +64,46 @@ type State struct {
 	// CABundleTooLarge is true if DesiredSettings omits some of the Secret's CAs, because the bundle exceeds
 	// the size limit.
 	CABundleTooLarge bool
-	// DesiredSettings holds the settings that the keyspace should have. CappedSettingsMessage lists the
-	// settings that the cluster's limits have capped, and is empty if there are none.
-	DesiredSettings       member.KeyspaceSettings
+	// DesiredSettings holds the settings that the keyspace should have.
+	DesiredSettings member.KeyspaceSettings
+	// CappedSettingsMessage lists the settings that the cluster's limits have capped, and is empty if there
+	// are none.
 	CappedSettingsMessage string
-	// PendingLimitsUpdate combines the limits of DesiredSettings with the client CA of ObservedKeyspace. It
-	// is nil if the keyspace already has these limits.
+	// PendingLimitsUpdate holds the settings that apply the desired limits but keep the keyspace's current
+	// client CA. It is nil if the keyspace already has the desired limits.
 	PendingLimitsUpdate *member.KeyspaceSettings
 	// AtMaxQuota is true if DesiredSettings has the largest quota that the cluster allows.
 	AtMaxQuota bool
-	// SecretNameConflict is true if a Secret with this name exists and does not belong to this object.
+	// SecretNameConflict is true if a Secret named SecretName exists and does not belong to this
+	// MetaStoreKeyspace.
 	SecretNameConflict bool
-	// SecretCAUntrusted narrows SecretNameConflict: the Secret was written for this keyspace, which no longer
-	// trusts its CA.
+	// SecretCAUntrusted is true for a special case of SecretNameConflict: the existing Secret was written for
+	// this keyspace, but the keyspace no longer trusts the CA in it.
 	SecretCAUntrusted bool
-	// OrphanedSecretHasFinalizer is true if the Secret of an earlier object is left over and still has the
-	// finalizer, which only this object can remove.
+	// OrphanedSecretHasFinalizer is true if the Secret is left over from a deleted MetaStoreKeyspace with the
+	// same name and still has the finalizer. Only the reconciliation of the current MetaStoreKeyspace can
+	// remove it.
 	OrphanedSecretHasFinalizer bool
 	// SecretNeedsWrite is true if the Secret has to be created or updated.
 	SecretNeedsWrite bool
 }
 
-// HasUnexpectedData reports whether a keyspace that waits for its bootstrap restore already contains data.
-// Such data comes from a previous object with this name, or was written during the wait, and the restore must
-// not replace it.
+// HasUnexpectedData reports whether a keyspace that waits for the restore in spec.bootstrap already contains
+// data. Such data comes from a previous MetaStoreKeyspace with this name, or was written during the wait, and
+// the restore must not replace it.
 func (w *State) HasUnexpectedData() bool {
 	return w.expectsEmptyKeyspace() && w.ObservedKeyspace.KeyCount > 0
 }
 
-// ContentsUnknown reports whether the members cannot tell yet if there is unexpected data. This is the case
-// while the keyspace is being created, moved or imported.
+// ContentsUnknown reports whether the keyspace should be empty for the restore in spec.bootstrap, but the
+// members cannot tell yet whether it is. This is the case while the keyspace is being created, moved or
+// imported.
 func (w *State) ContentsUnknown() bool {
 	return w.expectsEmptyKeyspace() && w.ObservedKeyspace.Revision == 0
 }
 
-// expectsEmptyKeyspace reports whether the keyspace waits for a bootstrap restore that cannot have written to
-// it yet.
+// expectsEmptyKeyspace reports whether the keyspace should still be empty, because the restore in
+// spec.bootstrap is pending and cannot have written to it yet.
 func (w *State) expectsEmptyKeyspace() bool {
 	return w.PendingRestoreBlocker != nil && w.ObservedKeyspace != nil && (!w.PreviouslyCreated || !w.BootstrapRestoreRunning)
 }
@@ -112,29 +120,30 @@ type Blocker struct {
 type Action string
 
 const (
-	// NoAction means that the decision is a wait, or that no work is left.
+	// NoAction means that the controller changes nothing, because it has to wait or because no work is left.
 	NoAction Action = ""
-	// AddFinalizer delays the deletion of the object until its data is deleted, and RemoveFinalizer allows
-	// the deletion to complete.
-	AddFinalizer    Action = "AddFinalizer"
+	// AddFinalizer delays the deletion of the MetaStoreKeyspace until its data is deleted.
+	AddFinalizer Action = "AddFinalizer"
+	// RemoveFinalizer removes the finalizer, which allows the deletion of the MetaStoreKeyspace to complete.
 	RemoveFinalizer Action = "DropFinalizer"
 	WriteSecret     Action = "WriteSecret"
 	CreateKeyspace  Action = "CreateKeyspace"
 	UpdateKeyspace  Action = "ChangeKeyspace"
-	// UpdateLimits changes only the limits, and leaves the client CA unchanged.
+	// UpdateLimits changes only the keyspace's quota, rate limit and watcher limit, and leaves its client CA
+	// unchanged.
 	UpdateLimits Action = "LimitKeyspace"
 	// DisarmNoSpaceAlarm clears the NOSPACE alarm, so that the keyspace accepts puts again.
 	DisarmNoSpaceAlarm Action = "DisarmKeyspace"
 	DeleteKeyspace     Action = "DeleteKeyspace"
-	// SkipBootstrapRestore marks the keyspace as bootstrapped without running its restore.
+	// SkipBootstrapRestore marks the keyspace as bootstrapped without running the restore in spec.bootstrap.
 	SkipBootstrapRestore Action = "BeginKeyspace"
-	// CreateFinalBackup creates State.FinalBackup.
+	// CreateFinalBackup creates the MetaStoreBackup that State.FinalBackup names.
 	CreateFinalBackup Action = "BackUpKeyspace"
 	// RemoveSecretFinalizer removes the finalizer that keeps the Secret for the final backup.
 	RemoveSecretFinalizer Action = "ReleaseSecret"
 )
 
-// Decision is the result of Next.
+// Decision is what Next returns for a keyspace: an action to take or a wait, with the reason for it.
 type Decision struct {
 	Action Action
 	// Reason and Message are used in conditions and events.
@@ -143,6 +152,7 @@ type Decision struct {
 	KeyspaceReady bool
 	// Stalled is true if progress requires a change by the user.
 	Stalled bool
-	// EmitWarningEvent is true if the event should have the type Warning.
+	// EmitWarningEvent is true if the Kubernetes event for this decision has the type Warning instead of
+	// Normal.
 	EmitWarningEvent bool
 }

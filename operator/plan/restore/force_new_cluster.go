@@ -2,8 +2,8 @@ package restore
 
 import "metastore.io/metastore/api/v1alpha1"
 
-// forceNewCluster authorizes quorum recovery, as the recover-quorum annotation would, and tracks its
-// progress.
+// forceNewCluster returns the next step for a restore in mode ForceNewCluster. It approves a quorum recovery,
+// as the cluster's recover-quorum annotation would, and then waits for the recovery to finish.
 func (w *State) forceNewCluster() Decision {
 	const step = v1alpha1.RestoreStepRecover
 	c := w.Cluster
@@ -27,7 +27,7 @@ func (w *State) forceNewCluster() Decision {
 		return w.waitDecision(v1alpha1.RestoreStepPrepare, w.Timeouts.MemberStartTimeout, "ClusterUnknown", "%s; to force a new cluster without the "+
 			"unreachable members, set the cluster's annotation %s to %s",
 			w.recreatedClusterMessage(), v1alpha1.AnnotationRecoverQuorum, c.NextRecoveryApprovalValue)
-	case !c.QuorumRecoveryApproved && !c.QuorumRecovered && !w.AlreadyApplied: // authorize only once
+	case !c.QuorumRecoveryApproved && !c.QuorumRecovered && !w.AlreadyApplied: // approve at most one recovery
 		return newDecision(ApproveQuorumRecovery, step, "Confirmed", "Allowing the operator to force a new cluster from the most up-to-date surviving member")
 	}
 	return w.waitDecision(step, w.Timeouts.MemberStartTimeout, "Recovering", "Looking for a surviving member to force a new cluster from: %s", c.ReadyMessage)

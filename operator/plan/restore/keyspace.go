@@ -5,9 +5,9 @@ import "metastore.io/metastore/api/v1alpha1"
 // restoreKeyspace replaces the contents of a keyspace with a single Job. The Job verifies the artifact first,
 // and the keyspace is unchanged until all new contents are loaded, so there is nothing to roll back.
 //
-// The restore is recorded on the MetaStoreKeyspace before it completes. The record keeps a recreated
-// MetaStoreRestore from running again, and opens a keyspace that is bootstrapped from this restore to its
-// clients.
+// Before the restore completes, it is recorded on the MetaStoreKeyspace. That record keeps a recreated
+// MetaStoreRestore from running again. If the keyspace is bootstrapped from this restore, the record also
+// signals that clients may now get access.
 func (w *State) restoreKeyspace() Decision {
 	const step = v1alpha1.RestoreStepLoad
 	switch j, started := w.JobsByKind[LoadKeyspaceJob]; {
@@ -34,8 +34,8 @@ func (w *State) restoreKeyspace() Decision {
 	return Decision{StatusStep: step, Outcome: OutcomeComplete, Reason: "Restored", Message: "The keyspace was restored from the backup"}
 }
 
-// checkKeyspacePreconditions returns the wait or failure that keeps the Job from starting, or nil if the Job
-// can start.
+// checkKeyspacePreconditions returns nil if the keyspace's restore Job can start. Otherwise it returns a
+// decision to wait or to fail the restore.
 func (w *State) checkKeyspacePreconditions() *Decision {
 	const step = v1alpha1.RestoreStepPrepare
 	k := w.Keyspace

@@ -55,7 +55,8 @@ func (w *State) planClusterRestore() Decision {
 	return w.waitDecision(v1alpha1.RestoreStepStop, w.Timeouts.MemberStopTimeout, "MembersStopping", "Stopping all members: %s", w.Cluster.ReadyMessage)
 }
 
-// prepareClusterRestore returns the steps that precede any change to the cluster.
+// prepareClusterRestore handles the start of a cluster restore: it checks the preconditions and verifies the
+// backup before anything in the cluster is changed.
 func (w *State) prepareClusterRestore() Decision {
 	if d := w.checkClusterPreconditions(); d != nil {
 		return *d
@@ -74,8 +75,8 @@ func (w *State) prepareClusterRestore() Decision {
 	return w.prepareInPlaceRestore(verified)
 }
 
-// prepareInPlaceRestore checks that no revision will go backwards, backs up the cluster, and stops the
-// members.
+// prepareInPlaceRestore prepares to replace the data of an existing cluster. It checks that clients will not
+// see the revision go backwards, takes the pre-restore backup if requested, and stops the members.
 func (w *State) prepareInPlaceRestore(verified JobState) Decision {
 	const step = v1alpha1.RestoreStepStop
 	c := w.Cluster
@@ -91,7 +92,7 @@ func (w *State) prepareInPlaceRestore(verified JobState) Decision {
 			return *d
 		}
 	}
-	if c.KeyspaceRevisionError != "" && c.Available { // a broken cluster must remain restorable, so the wait is bounded
+	if c.KeyspaceRevisionError != "" && c.Available { // wait only until the timeout, so that a broken cluster can be restored
 		d := w.waitDecision(step, w.Timeouts.MissingObjectTimeout, "KeyspacesUnknown", "Waiting for the members to report the revisions of their keyspaces: %s", c.KeyspaceRevisionError)
 		if !d.IsWaitOverdue(w.Now) {
 			return d
@@ -115,8 +116,8 @@ func (w *State) prepareInPlaceRestore(verified JobState) Decision {
 	return out
 }
 
-// checkClusterPreconditions returns the wait or failure that keeps the restore from starting, or nil if the
-// restore can start.
+// checkClusterPreconditions returns nil if the cluster restore can start. Otherwise it returns a decision to
+// wait or to fail the restore.
 func (w *State) checkClusterPreconditions() *Decision {
 	const step = v1alpha1.RestoreStepPrepare
 	c := w.Cluster
@@ -151,7 +152,7 @@ func (w *State) checkClusterPreconditions() *Decision {
 			"repeated; to discard all writes since then, create a restore with another name")
 	case w.ConflictingRestoreName != "":
 		return wait(0, "OtherRestore", "Waiting for restore "+w.ConflictingRestoreName+" of the same cluster to finish")
-	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestoreName != "" && !c.HasServed && !w.FirstMemberPVCExists: // GitOps applies old restores along with the new one
+	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestoreName != "" && !c.HasServed && !w.FirstMemberPVCExists: // a GitOps tool may apply old restores together with the bootstrap restore
 		return wait(w.Timeouts.MissingObjectTimeout, "OtherRestore", "Waiting for the cluster to be bootstrapped by restore "+c.BootstrapRestoreName+", which spec.bootstrap references; if that "+
 			"restore is gone or has failed, recreate it with mode NewCluster and the backup that you want")
 	case w.Mode == v1alpha1.RestoreNewCluster && w.FirstMemberPVCExists:
@@ -160,7 +161,7 @@ func (w *State) checkClusterPreconditions() *Decision {
 		return wait(0, "Paused", "Waiting for the cluster to be unpaused")
 	case c.Hibernated && w.Mode == v1alpha1.RestoreInPlace:
 		return wait(0, "Hibernated", "The cluster is hibernated; set its spec.hibernated to false")
-	case c.SpecError != "": // the restored member would not get the settings that it needs
+	case c.SpecError != "": // with an invalid spec, the restored member's configuration is not updated
 		return wait(0, plan.ReasonConfigInvalid, "The cluster's spec is invalid: "+c.SpecError)
 	case w.Mode == v1alpha1.RestoreInPlace && c.RecreatedOnExistingPVCs && !c.DataLost:
 		return wait(w.Timeouts.MemberStartTimeout, "ClusterUnknown", w.recreatedClusterMessage()+"; to restore anyway, remove the annotation "+plan.AnnotationClusterID+" from the PVCs")
@@ -200,7 +201,7 @@ func (w *State) restoreVolume() Decision {
 	const step = v1alpha1.RestoreStepFill
 	filled, d := w.runJob(RestoreVolumeJob, step, "Restoring the backup to the first member's volume")
 	switch {
-	case d != nil && d.Action == StartJob && w.MissingInput != nil: // an input was deleted after the verification
+	case d != nil && d.Action == StartJob && w.MissingInput != nil: // a required object was deleted after verification
 		if d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, w.MissingInput.Reason, "%s", w.MissingInput.Message); !d.IsWaitOverdue(w.Now) {
 			return d
 		}
@@ -221,10 +222,10 @@ func (w *State) restoreVolume() Decision {
 	return out
 }
 
-// awaitRestoredMemberServing waits for the restored member to serve. On timeout the restore is rolled back,
-// unless clients may have written to the restored data, perhaps while the operator was down. Only the user
-// may discard such writes. While there is no pod that could serve, the operator cannot tell whether there
-// were any.
+// awaitRestoredMemberServing waits for the restored member to serve, and rolls the restore back on timeout.
+// It does not roll back if clients may have written to the restored data, perhaps while the operator was
+// down, because only the user may discard such writes. Nor does it roll back while the member has no pod,
+// because the operator then cannot tell whether there were any writes.
 func (w *State) awaitRestoredMemberServing() Decision {
 	const step = v1alpha1.RestoreStepStart
 	if w.Cluster.FirstMemberHasServed && !w.ProgressMarker.MemberHasServed {
@@ -261,8 +262,9 @@ func (w *State) restoreDeletionHint() string {
 	return "to roll back to the previous data and discard all writes since the restore, delete this MetaStoreRestore"
 }
 
-// deletePreviousData deletes the previous data. The restore completes even if that Job fails or cannot be
-// scheduled, because the other members cannot join until it does.
+// deletePreviousData runs the Job that deletes the pre-restore data from the first member's volume. The
+// restore completes even if that Job fails or cannot be scheduled, because the other members cannot join
+// until the restore has completed.
 func (w *State) deletePreviousData() Decision {
 	const step = v1alpha1.RestoreStepFinish
 	message := "The cluster is serving the restored data"
@@ -281,7 +283,8 @@ func (w *State) deletePreviousData() Decision {
 	return Decision{StatusStep: step, Outcome: OutcomeComplete, Reason: "Restored", Message: message}
 }
 
-// startRollback starts to roll back the restore.
+// startRollback returns the decision that records the cause of the rollback in the progress marker and asks
+// the cluster controller to stop all members.
 func (w *State) startRollback(step v1alpha1.RestoreStepName, why Failure) Decision {
 	next := "rolling back to the previous data"
 	if w.Mode == v1alpha1.RestoreNewCluster {
@@ -289,12 +292,12 @@ func (w *State) startRollback(step v1alpha1.RestoreStepName, why Failure) Decisi
 	}
 	d := newDecision(WriteProgressMarker, step, why.Reason, "%s; %s", why.Message, next)
 	d.MarkerPhase, d.RollbackCause = plan.RestoreStopping, &why
-	d.NoClientWrites = w.ProgressMarker.Phase == plan.RestoreStopping || w.ProgressMarker.Phase == plan.RestoreStopped // no member has started since
+	d.NoClientWrites = w.ProgressMarker.Phase == plan.RestoreStopping || w.ProgressMarker.Phase == plan.RestoreStopped // no member has started from the restored data
 	return d
 }
 
-// planRollback moves the previous data back once the volume is unused. Its Job does nothing if the previous
-// data was never replaced.
+// planRollback waits until no member or Job uses the first member's volume, and then runs the Job that moves
+// the pre-restore data back into place. That Job does nothing if the data was never replaced.
 func (w *State) planRollback() Decision {
 	const step = v1alpha1.RestoreStepUndo
 	fill, started := w.JobsByKind[RestoreVolumeJob]
@@ -325,8 +328,9 @@ func (w *State) planRollback() Decision {
 	return failedDecision(step, Failure{w.ProgressMarker.RollbackCause.Reason, message})
 }
 
-// planNewClusterRollback checks whether clients have written to the restored data of a new cluster. The
-// member may have served while the operator was down, and there is no other copy of those writes.
+// planNewClusterRollback rolls back the restore of a new cluster. The volume may be deleted only if no client
+// has written to it, so a Job checks this first: the member may have served while the operator was down, and
+// there is no other copy of such writes.
 func (w *State) planNewClusterRollback() Decision {
 	const step = v1alpha1.RestoreStepUndo
 	if w.ProgressMarker.NoClientWrites {
@@ -350,8 +354,8 @@ func (w *State) planNewClusterRollback() Decision {
 }
 
 // cleanUpFinishedRestore removes everything that the restore has created, once the outcome is in the status.
-// Normal reconciliation of the cluster resumes when the marker is gone. The Jobs must be deleted because
-// their pods, even finished ones, block the deletion of their PVCs.
+// Normal reconciliation of the cluster resumes when the progress marker is removed from the PVC. The Jobs
+// must be deleted because their pods, even finished ones, block the deletion of the PVCs that they mount.
 func (w *State) cleanUpFinishedRestore() Decision {
 	discardPVC := w.ProgressMarker != nil && w.ProgressMarker.RollbackCause != nil && w.ProgressMarker.NoClientWrites && w.Mode == v1alpha1.RestoreNewCluster
 	if w.ProgressMarker != nil && !discardPVC {
@@ -395,9 +399,10 @@ func (w *State) planRestoreDeletion() Decision {
 	return w.planClusterRestore()
 }
 
-// keepsRestoredData reports whether the restored data is kept when the MetaStoreRestore is deleted. The data
-// is kept if it has been served, and there is either no previous data to roll back to or no cluster. It is
-// also kept if a new cluster has no pod, because a pod may have served while the operator was down.
+// keepsRestoredData reports whether deleting the unfinished MetaStoreRestore keeps the restored data instead
+// of rolling back. If the restored member has served, the data is kept if there is no previous data to roll
+// back to, or if the MetaStoreCluster is gone. The data of a new cluster is also kept if the starting member
+// has no pod, because an earlier pod may have served while the operator was down.
 func (w *State) keepsRestoredData() bool {
 	c, isNew := w.Cluster, w.Mode == v1alpha1.RestoreNewCluster
 	switch {
@@ -412,8 +417,9 @@ func (w *State) keepsRestoredData() bool {
 // reasonJobPodNotStarting is the condition reason while a Job's pod does not start.
 const reasonJobPodNotStarting = "JobHindered"
 
-// runJob creates the Job of the given kind and waits for it. activity describes the task in progress, as in
-// "Verifying the backup". The decision is nil once the Job has finished.
+// runJob returns the state of the Job of kind t, and the decision to create it or to wait for it. The
+// decision is nil once the Job has finished. activity describes the Job's task in messages, as in "Verifying
+// the backup".
 func (w *State) runJob(t JobKind, step v1alpha1.RestoreStepName, activity string) (JobState, *Decision) {
 	j, ok := w.JobsByKind[t]
 	switch {
@@ -442,8 +448,8 @@ func (w *State) runJob(t JobKind, step v1alpha1.RestoreStepName, activity string
 	return j, nil
 }
 
-// waitDecision returns a wait whose deadline is limit after the step was first reported. A limit of 0 means
-// no deadline.
+// waitDecision returns a decision to wait. The wait becomes overdue once limit has passed since the step was
+// first reported in the status. A limit of 0 means no deadline.
 func (w *State) waitDecision(step v1alpha1.RestoreStepName, limit time.Duration, reason, format string, args ...any) Decision {
 	d := newDecision(NoAction, step, reason, format, args...)
 	since := w.Now

@@ -61,10 +61,10 @@ func (r *simulation) advance() {
 		return
 	}
 	if r.chance(20) {
-		clear(r.w.JobsByKind) // the user cleans up, or deletes the restore in the foreground
+		clear(r.w.JobsByKind) // the user deletes the Jobs, directly or through foreground deletion
 	}
 	if r.w.Mode == v1alpha1.RestoreNewCluster && r.chance(10) {
-		r.broken = true // possibly after it has served
+		r.broken = true // the restored member breaks, possibly after it has served
 	}
 	if m != nil && m.Phase == plan.RestoreStopping {
 		r.pod, m.Phase = false, plan.RestoreStopped
@@ -143,9 +143,9 @@ func (r *simulation) execute(d Decision) string {
 	return ""
 }
 
-// TestNoRestoreLosesData simulates random restores. The cluster planner's last-copy rule counts the copies on
-// other members, but a restored member is alone. So restores have their own invariant: writes to the restored
-// data are lost only if the user has asked for a rollback.
+// TestNoRestoreLosesData simulates random restores, and checks that client writes to the restored data are
+// lost only if the user has asked for a rollback. The cluster planner's data loss check does not cover this
+// case: it relies on copies on other members, but a restored member is the only member.
 func TestNoRestoreLosesData(t *testing.T) {
 	ended := 0
 	for seed := range uint64(*restoreSeeds) {

@@ -1,23 +1,26 @@
 package restore
 
 const (
-	// revisionBumpHeadroom covers the revisions that a keyspace reaches between the operator's last
-	// observation and the shutdown of the members. That includes the jump of about a million after a restore
-	// of the keyspace.
+	// revisionBumpHeadroom is a safety margin that is added to the revision bump. It covers how far a
+	// keyspace's revision can advance between the operator's last observation and the shutdown of the
+	// members, including the jump of about a million that a restore of the keyspace causes.
 	revisionBumpHeadroom = 100_000_000
-	// maxKeyspaceRevisionLead limits how much further ahead of the backup a keyspace is assumed to be than
-	// the default keyspace. A tenant can import any revision, and must not be able to overflow the bump, or
-	// to push it beyond what spec.revisionBump of a later restore can compensate for.
+	// maxKeyspaceRevisionLead caps how much a keyspace's revision can raise the revision bump, beyond what
+	// the default keyspace needs. A tenant can import a keyspace with any revision. Without the cap, that
+	// could overflow the bump, or push revisions so high that spec.revisionBump of a later restore could not
+	// exceed them.
 	maxKeyspaceRevisionLead = 100_000_000_000
 )
 
-// inPlaceRevisionBump returns a revision bump that keeps the revision of every other keyspace from going
-// backwards. lead is how far the default keyspace is ahead of the backup.
+// inPlaceRevisionBump returns the amount to add to the restored revisions, so that the revision of no
+// non-default keyspace goes backwards. lead is how many revisions the default keyspace is ahead of the
+// backup.
 //
 // The revision of each keyspace in the backup is unknown: older Jobs do not report it, and thousands would
 // not fit into a termination message. A bump above the highest current revision is enough for any backup, and
-// also for keyspaces that the backup lacks. That bound is too coarse to reject a restore, so the bump is
-// raised instead. Clients cannot tell the difference, because all earlier revisions count as compacted.
+// also for keyspaces that the backup lacks. That is often more than necessary, so a smaller spec.revisionBump
+// is raised instead of rejected. Clients cannot tell the difference, because all earlier revisions count as
+// compacted.
 func (w *State) inPlaceRevisionBump(lead int64) int64 {
 	if w.Cluster.HighestKeyspaceRevision == 0 {
 		return w.RevisionBump

@@ -15,7 +15,7 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// State is the observed state from which Next decides.
+// State is the observed state that Next uses to plan the next step for a MetaStoreRestore.
 type State struct {
 	Now      time.Time
 	Timeouts Timeouts
@@ -30,33 +30,38 @@ type State struct {
 	Deleting, HasFinalizer bool
 	// Finished is true if the restore has reached the final state Complete or Failed.
 	Finished bool
-	// RevisionBump is added to the revision of the backup.
+	// RevisionBump is added to the backup's revision during the restore, so that clients never see the
+	// revision go backwards.
 	RevisionBump int64
-	// PreRestoreBackupRequested is true if the spec requests a pre-restore backup. PreRestoreBackup is that
-	// backup, or nil if it does not exist yet.
+	// PreRestoreBackupRequested is true if the spec requests a pre-restore backup.
 	PreRestoreBackupRequested bool
-	PreRestoreBackup          *PreRestoreBackupState
-	// MissingInput, if not nil, describes a missing object that the user has to create.
+	// PreRestoreBackup is the backup of the cluster's current data, or nil if it does not exist yet.
+	PreRestoreBackup *PreRestoreBackupState
+	// MissingInput, if not nil, describes an object that the restore needs, such as a Secret, and that the
+	// user has yet to create.
 	MissingInput *Failure
 	// Cluster is nil if the MetaStoreCluster does not exist.
 	Cluster *ClusterState
-	// Keyspace is the target in mode Keyspace, or nil if it does not exist. KeyspaceNameConfirmed is true if
-	// spec.confirmKeyspaceName is set.
-	Keyspace              *KeyspaceState
+	// Keyspace is the MetaStoreKeyspace that a restore in mode Keyspace writes to, or nil if it does not
+	// exist.
+	Keyspace *KeyspaceState
+	// KeyspaceNameConfirmed is true if spec.confirmKeyspaceName is set.
 	KeyspaceNameConfirmed bool
 	JobsByKind            map[JobKind]JobState
 	// FirstMemberPVCExists is true if the first member's PVC exists, and FirstMemberPVCTerminating if that
 	// PVC is being deleted.
 	FirstMemberPVCExists, FirstMemberPVCTerminating bool
-	// ProgressMarker is this restore's marker on the first member's PVC. ConflictingRestoreName names another
-	// restore whose marker is on that PVC, or is empty.
-	ProgressMarker         *ProgressMarker
+	// ProgressMarker is the annotation on the first member's PVC that records this restore's progress, or nil.
+	ProgressMarker *ProgressMarker
+	// ConflictingRestoreName is the name of another restore that is in progress on the first member's PVC, or
+	// empty if there is none.
 	ConflictingRestoreName string
-	// AlreadyApplied is true if the same restore has previously bootstrapped the cluster or keyspace,
-	// replaced its data, or authorized forcing a new cluster.
+	// AlreadyApplied is true if this restore was already executed, for example before its MetaStoreRestore
+	// was deleted and recreated. It must then not replace any data or force a new cluster again.
 	AlreadyApplied bool
-	// CurrentStep is the current step in the status, and StepStartedAt is when it started.
-	CurrentStep   v1alpha1.RestoreStepName
+	// CurrentStep is the current step in the status.
+	CurrentStep v1alpha1.RestoreStepName
+	// StepStartedAt is when CurrentStep started.
 	StepStartedAt time.Time
 }
 
@@ -91,33 +96,37 @@ type ClusterState struct {
 	BootstrapRestoreName string
 	// HasServed is true if the cluster has ever served requests.
 	HasServed bool
-	// RecreatedOnExistingPVCs is true if PVCs record members, but the MetaStoreCluster's status has never
-	// reported any. The object was recreated, and the members may still start with their data. DataLost is
-	// true if they cannot.
+	// RecreatedOnExistingPVCs is true if the MetaStoreCluster was recreated over existing PVCs: they are
+	// annotated with member IDs, but the status has never listed a member. Those members may still start with
+	// their data. DataLost is true if too many members are known to have lost their data to ever regain
+	// quorum.
 	RecreatedOnExistingPVCs, DataLost bool
 	// PVCsTerminating is true if member PVCs are being deleted. They may belong to a previous cluster with
 	// this name.
 	PVCsTerminating              bool
 	Paused, Hibernated, Deleting bool
-	// Available is true if a quorum is serving. ReadyMessage is the message of the cluster's Ready condition.
-	Available    bool
+	// Available is true if a quorum is serving.
+	Available bool
+	// ReadyMessage is the message of the cluster's Ready condition.
 	ReadyMessage string
 	// SpecError explains why the cluster's spec is invalid. It is empty if the spec is valid.
 	SpecError string
 	// PasswordRejected is true if the members reject every root password that the operator knows.
 	PasswordRejected bool
 	// FirstMemberStartedAt is when the first member's pod got its volume and could start, or zero if there is
-	// no such pod. FirstMemberHasServed is true if that pod is or was ready, so that clients may have written
-	// to it.
+	// no such pod.
 	FirstMemberStartedAt time.Time
+	// FirstMemberHasServed is true if the first member's pod is or was ready, so that clients may have written
+	// to it.
 	FirstMemberHasServed bool
 	// Revision is the newest revision that the members have reported.
 	Revision int64
 	// HighestKeyspaceRevision is the highest known revision of any non-default keyspace, or 0 if there is
-	// none. KeyspaceRevisionError is why the members have not reported their revisions, or empty if they
-	// have. Both are observed only after the verification and before the first marker is written.
+	// none. The controller sets it only after the backup is verified and before the members are stopped.
 	HighestKeyspaceRevision int64
-	KeyspaceRevisionError   string
+	// KeyspaceRevisionError is the error from asking the members for HighestKeyspaceRevision, or empty on
+	// success.
+	KeyspaceRevisionError string
 	// QuorumRecoveryApproved is true if forcing a new cluster from a surviving member is authorized.
 	// QuorumRecoveryInProgress is true while that is in progress, and QuorumRecovered if it has happened
 	// since this restore was created.
@@ -131,15 +140,15 @@ type ClusterState struct {
 type KeyspaceState struct {
 	// BootstrapsFromRestore is true if the keyspace's spec.bootstrap references this restore.
 	BootstrapsFromRestore bool
-	// RestoreRecorded is true if the MetaStoreKeyspace lists this restore as applied. The cluster's PVCs are
-	// annotated first.
+	// RestoreRecorded is true if the MetaStoreKeyspace lists this restore as applied. The controller records
+	// the restore on the cluster's PVCs before it does so on the MetaStoreKeyspace.
 	RestoreRecorded bool
-	// AcceptsConnections is true if a Job can connect to the keyspace. ReadyMessage is the message of the
-	// keyspace's Ready condition.
+	// AcceptsConnections is true if a Job can connect to the keyspace.
 	AcceptsConnections bool
-	ReadyMessage       string
-	// Deleting is true if the MetaStoreKeyspace is being deleted. RecreatedSinceJobStart is true if the Job
-	// was created for a previous MetaStoreKeyspace with this name.
+	// ReadyMessage is the message of the keyspace's Ready condition.
+	ReadyMessage string
+	// Deleting is true if the MetaStoreKeyspace is being deleted. RecreatedSinceJobStart is true if the
+	// restore Job was created for a previous MetaStoreKeyspace with this name.
 	Deleting, RecreatedSinceJobStart bool
 }
 
@@ -165,7 +174,7 @@ const (
 	RestoreVolumeJob JobKind = "fill"
 	RollbackJob      JobKind = "undo"
 	DeleteOldDataJob JobKind = "finish"
-	// LoadKeyspaceJob is the only Job of mode Keyspace.
+	// LoadKeyspaceJob loads a backup into a keyspace. It is the only Job of a restore in mode Keyspace.
 	LoadKeyspaceJob JobKind = "load"
 )
 
@@ -179,14 +188,15 @@ type JobState struct {
 	// DataRevision is the revision of the backup for VerifyBackupJob, and otherwise the revision of the
 	// restored data.
 	DataRevision int64
-	// WaitingForPodStart is true if no pod of the Job has started. PodProblem is the cause, or empty if
-	// unknown.
+	// WaitingForPodStart is true if no pod of the Job has started.
 	WaitingForPodStart bool
-	PodProblem         string
-	// ImageOutdated is true if the Job would be created with a different image now.
+	// PodProblem explains why the Job's pod has not started, or is empty if the cause is unknown.
+	PodProblem string
+	// ImageOutdated is true if the Job's image differs from the image that a new Job would get.
 	ImageOutdated bool
-	// ResourceRequestsTooSmall is true if the Job's pod was rejected, but may be admitted with a member's
-	// resource requests.
+	// ResourceRequestsTooSmall is true if the Job has reduced resource requests and the API server rejected
+	// its pod, as it does if a LimitRange sets a higher minimum. The Job is then recreated with the larger
+	// requests of a member pod, which the namespace allows.
 	ResourceRequestsTooSmall bool
 	// Terminating is true if the Job is being deleted.
 	Terminating bool
@@ -198,25 +208,28 @@ type ProgressMarker struct {
 	// RestoreName and RestoreUID are the name and the UID of the MetaStoreRestore.
 	RestoreName string `json:"restore"`
 	RestoreUID  string `json:"uid"`
-	// Phase is the current phase of the restore, and PhaseStartedAt is when that phase started.
-	Phase          plan.RestorePhase `json:"phase"`
-	PhaseStartedAt time.Time         `json:"phaseAt"`
+	// Phase is the current phase of the restore.
+	Phase plan.RestorePhase `json:"phase"`
+	// PhaseStartedAt is when the current phase started.
+	PhaseStartedAt time.Time `json:"phaseAt"`
 	// PreRestoreRevision is the highest revision that was seen before the restore.
 	PreRestoreRevision int64 `json:"above,omitempty"`
-	// RevisionBump replaces the spec's revision bump if keyspaces need a larger one; 0 if they do not.
+	// RevisionBump overrides spec.revisionBump if a larger value is needed to keep the revision of some
+	// keyspace from going backwards. Otherwise it is 0.
 	RevisionBump int64 `json:"bump,omitempty"`
-	// TimeWithRevisionImage is the image of the verification Job, if that image accepts a target time
-	// together with a revision.
+	// TimeWithRevisionImage is the image of the verification Job, if that server version lets a point-in-time
+	// restore specify both a target time and a target revision. Otherwise it is empty.
 	TimeWithRevisionImage string `json:"pinnableImage,omitempty"`
-	// ClusterToken is the restored cluster's token.
+	// ClusterToken is the token (etcd's --initial-cluster-token) that gives the restored cluster a new
+	// cluster ID.
 	ClusterToken string `json:"token"`
 	// MemberHasServed is true if the restored member has served, perhaps in a pod that no longer exists.
 	MemberHasServed bool `json:"served,omitempty"`
 	// RollbackCause, if not nil, is why the restore is being rolled back.
 	RollbackCause *Failure `json:"undo,omitempty"`
-	// NoClientWrites is true if it is certain that no client has written to the restored data, either from
-	// the phase in which the rollback started or from the rollback Job's check. Only then may the PVC be
-	// deleted.
+	// NoClientWrites is true if it is certain that no client has written to the restored data: either the
+	// rollback began before the member was started, or the rollback Job found no new writes. Only then may
+	// the PVC be deleted.
 	NoClientWrites bool `json:"unwritten,omitempty"`
 }
 
@@ -225,28 +238,32 @@ type ProgressMarker struct {
 type Action string
 
 const (
-	// NoAction means that the decision is a wait, or that the restore has finished.
+	// NoAction means that the controller changes nothing, because the restore is waiting or has finished.
 	NoAction Action = ""
 	// AddFinalizer and RemoveFinalizer change the finalizer of the MetaStoreRestore.
 	AddFinalizer    Action = "Hold"
 	RemoveFinalizer Action = "Release"
-	// StartJob creates the Job for Decision.JobKind, and StopJob deletes that Job with its pod.
+	// StartJob creates the Job for Decision.JobKind.
 	StartJob Action = "StartJob"
-	StopJob  Action = "StopJob"
+	// StopJob deletes the Job for Decision.JobKind, with its pod.
+	StopJob Action = "StopJob"
 	// StartPreRestoreBackup creates a MetaStoreBackup of the cluster's current data.
 	StartPreRestoreBackup Action = "StartBackup"
-	// CreatePVC creates the first member's PVC, with a marker in Decision.MarkerPhase.
+	// CreatePVC creates the first member's PVC, annotated with a ProgressMarker whose phase is
+	// Decision.MarkerPhase.
 	CreatePVC Action = "MakeClaim"
-	// WriteProgressMarker writes a marker with Decision.MarkerPhase, Decision.RollbackCause and
-	// Decision.NoClientWrites. MarkMemberServed records in the marker that the restored member has served.
+	// WriteProgressMarker writes Decision.MarkerPhase, Decision.RollbackCause and Decision.NoClientWrites to
+	// the ProgressMarker on the first member's PVC.
 	WriteProgressMarker Action = "MarkClaim"
-	MarkMemberServed    Action = "MarkServed"
-	// RemoveProgressMarker removes the marker. DeletePVC deletes the PVC that this restore created.
+	// MarkMemberServed records in the ProgressMarker that the restored member has served.
+	MarkMemberServed Action = "MarkServed"
+	// RemoveProgressMarker removes the ProgressMarker annotation from the first member's PVC.
 	RemoveProgressMarker Action = "EndMark"
-	DeletePVC            Action = "DropClaim"
-	// ApproveQuorumRecovery authorizes forcing a new cluster from a surviving member, and
-	// RevokeRecoveryApproval withdraws that authorization.
-	ApproveQuorumRecovery  Action = "Allow"
+	// DeletePVC deletes the PVC that this restore created.
+	DeletePVC Action = "DropClaim"
+	// ApproveQuorumRecovery authorizes forcing a new cluster from a surviving member.
+	ApproveQuorumRecovery Action = "Allow"
+	// RevokeRecoveryApproval withdraws the authorization to force a new cluster.
 	RevokeRecoveryApproval Action = "Disallow"
 	// RecordKeyspaceRestore records on the MetaStoreKeyspace that this restore was applied.
 	RecordKeyspaceRestore Action = "NoteDone"
@@ -261,15 +278,16 @@ const (
 	OutcomeFailed     Outcome = "Failed"
 )
 
-// Decision is the result of Next.
+// Decision is what Next returns for a restore: an action to take, a wait, or the final outcome.
 type Decision struct {
 	Action        Action
 	JobKind       JobKind
 	MarkerPhase   plan.RestorePhase
 	RollbackCause *Failure
-	// NoClientWrites is written to every marker, and RevisionBump to the first one.
+	// NoClientWrites is copied to the ProgressMarker whenever the marker is written.
 	NoClientWrites bool
-	RevisionBump   int64
+	// RevisionBump is copied to the ProgressMarker only when the marker is first created.
+	RevisionBump int64
 	// StatusStep is the step to report in the status, or empty if the status does not change.
 	StatusStep v1alpha1.RestoreStepName
 	Outcome    Outcome

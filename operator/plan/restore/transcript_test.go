@@ -65,7 +65,8 @@ func render(w State, d Decision) string {
 
 var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 
-// parse reads the notation of the transcripts; the name is r, the finalizer is on.
+// parse builds a State from the text of a test case in testdata. By default, the restore is named "r" and
+// has its finalizer. Each line has one of these forms:
 //
 //	mode InPlace [bump=10] [backup] | deleting | free | finished | at STEP since=10s
 //	cluster [begins-with=r] [begun] [paused] [hibernated] [deleting] [available] [revision=9]
