@@ -29,7 +29,7 @@ type authServer struct {
 // access.MaxAuthStoreBytes.
 func (s *authServer) checkAuthStoreSize(kind state.CommandKind, r proto.Message) error {
 	if p, ok := r.(*pb.AuthUserChangePasswordRequest); ok && len(p.HashedPassword) < 200 {
-		return nil // a leaked password must remain replaceable at the limit
+		return nil // a user must be able to replace a leaked password even if the auth store is full
 	}
 	if s.tenantAPI == nil || !kind.GrowsAuthState() || s.backend.Keyspace().Auth().SizeBytes()+proto.Size(r) <= access.MaxAuthStoreBytes {
 		return nil
@@ -133,7 +133,8 @@ func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChang
 		if r.HashedPassword, err = s.hashPassword(ctx, r.Password); err != nil {
 			return nil, rpcerr.ToGRPC(err)
 		}
-	} else if hash, err := base64.StdEncoding.DecodeString(r.HashedPassword); err == nil { // invalid base64 is rejected later
+	} else if hash, err := base64.StdEncoding.DecodeString(r.HashedPassword); err == nil {
+		// A hash that is not valid base64 is rejected later.
 		if err := s.checkPasswordHash(r.Name, hash); err != nil {
 			return nil, err
 		}
@@ -165,9 +166,9 @@ func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest
 	return proposeAuthChange[*pb.AuthRoleDeleteResponse](ctx, s, state.KindRoleDelete, r)
 }
 
-// RoleGrantPermission grants a permission so that it overrides earlier grants for the same range. Below
-// state.FeatureLevelReplacePermission, where members of the first release may be present, this can take two proposals:
-// a revoke and then a grant.
+// RoleGrantPermission grants a permission that overrides the role's earlier grants for the same range. While
+// the cluster's feature level is below state.FeatureLevelReplacePermission, members of the first release may
+// be present. They cannot replace a grant, so this can take two proposals: a revoke and then a grant.
 func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
 	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {

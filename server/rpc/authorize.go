@@ -27,8 +27,8 @@ type AuthOptions struct {
 
 // identifyCaller returns the caller's identity. The identity is empty if authentication is disabled, or if
 // the caller has neither a token nor a certificate. A long-running RPC keeps its identity after the token
-// expires (see withCallerCache). For an RPC that requires the admin CA, identifyCaller fails unless the
-// caller is a cluster administrator.
+// expires (see withCallerCache). If the RPC is restricted by --admin-trusted-ca-file, identifyCaller fails
+// unless the caller is a cluster administrator.
 func (s *Server) identifyCaller(ctx context.Context) (auth.Identity, error) {
 	users := s.backend.Keyspace().Auth()
 	if s.requiresAdminCA(ctx) {
@@ -48,8 +48,9 @@ func (s *Server) identifyUser(ctx context.Context, users *auth.State) (auth.Iden
 	return identity, err
 }
 
-// identifyFromCredentials identifies the caller by its token or client certificate. users must have been
-// loaded before this call, so that a concurrent auth change is detected as a stale revision.
+// identifyFromCredentials identifies the caller by its token or client certificate. The auth state in users
+// must have been loaded before this call, so that a concurrent change to users or roles makes the identity's
+// auth revision stale.
 func (s *Server) identifyFromCredentials(ctx context.Context, users *auth.State) (auth.Identity, error) {
 	if token, ok := tokenFromContext(ctx); ok {
 		return s.identifyByToken(ctx, token)
@@ -72,8 +73,9 @@ func tokenFromContext(ctx context.Context) (token string, ok bool) {
 	return strings.TrimPrefix(tokens[0], "Bearer "), true
 }
 
-// jwtKeyspaceID returns the ID that binds a JWT to this keyspace: the keyspace's original ID, which survives
-// moves.
+// jwtKeyspaceID returns the keyspace ID that is signed into a JWT, so that the token is valid only in this
+// keyspace. It is the keyspace's original ID, which stays the same when the keyspace moves to another Raft
+// group.
 func (s *Server) jwtKeyspaceID() uint32 {
 	i := s.backend.Info()
 	if i.OriginalID != 0 {
@@ -82,9 +84,9 @@ func (s *Server) jwtKeyspaceID() uint32 {
 	return uint32(i.ID)
 }
 
-// hasAppliedSimpleToken reports whether this member has applied the entry that issued a simple token. After a keyspace
-// move, the token's index refers to another Raft log, so the token is also looked up directly; tokens move
-// with the keyspace.
+// hasAppliedSimpleToken reports whether this member has applied the Raft entry at index, which issued the
+// simple token. If the keyspace has since moved to another Raft group, index refers to the old group's log.
+// The token is therefore also looked up in the keyspace's token table, which moves with the keyspace.
 func (s *Server) hasAppliedSimpleToken(token string, index uint64) bool {
 	k := s.backend.Keyspace()
 	if applied, _ := k.AppliedIndexAndTerm(); applied >= index {
@@ -96,7 +98,8 @@ func (s *Server) hasAppliedSimpleToken(token string, index uint64) bool {
 
 func (s *Server) identifyByToken(ctx context.Context, token string) (auth.Identity, error) {
 	if s.opts.Auth.TokenScheme.JWT != nil {
-		if err := suspendIfInline(ctx); err != nil { // signature verification is too slow to run inline
+		// Verifying a JWT is too slow for the goroutine that reads the connection.
+		if err := suspendIfInline(ctx); err != nil {
 			return auth.Identity{}, err
 		}
 		return s.opts.Auth.TokenScheme.JWT.VerifyToken(token, s.jwtKeyspaceID(), s.jwtClock())
@@ -106,7 +109,8 @@ func (s *Server) identifyByToken(ctx context.Context, token string) (auth.Identi
 		return auth.Identity{}, auth.ErrInvalidToken
 	}
 	if !s.hasAppliedSimpleToken(token, index) {
-		// Another member issued the token. Catch up before looking it up.
+		// Another member issued the token. Wait until this member has applied that Raft entry, and then look
+		// the token up.
 		if err := suspendIfInline(ctx); err != nil {
 			return auth.Identity{}, err
 		}
@@ -160,7 +164,8 @@ func (s *Server) authorize(ctx context.Context, check permissionCheck) (authoriz
 	return authorizationGrant{server: s, identity: identity, authWasEnabled: users.Enabled()}, nil
 }
 
-// authorizationGrant records a successful permission check so that it can be revalidated.
+// authorizationGrant records a successful permission check, so that the handler can verify after a read that
+// users and roles have not changed in the meantime.
 type authorizationGrant struct {
 	server   *Server
 	identity auth.Identity

@@ -14,26 +14,26 @@ import (
 // Backend is this member's replica of one keyspace. All methods are safe for concurrent use and enforce their
 // own timeouts. They return errors from state, lease, mvcc and replica, or the context's error.
 type Backend interface {
-	// Propose returns the result of a command once it is committed and applied. After an error, it is unknown
-	// whether the command takes effect.
+	// Propose proposes a command through Raft and returns its result once it is committed and applied. After
+	// an error, it is unknown whether the command takes effect.
 	Propose(ctx context.Context, c state.Command) (r state.CommandResult, term uint64, err error)
-	// ProposeAsync is the asynchronous form of Propose. receiver gets the outcome exactly once. The caller
-	// allocates w and can abandon the proposal with w.Cancel.
+	// ProposeAsync is the asynchronous form of Propose. It passes the outcome to receiver exactly once. The
+	// caller allocates w, and can stop waiting for the proposal by calling w.Cancel.
 	ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiver replica.ReplyReceiver) error
 	// ReadBarrier blocks until Keyspace contains every write that any member acknowledged before the call.
 	ReadBarrier(ctx context.Context) error
 	// CanReadNow reports whether ReadBarrier would return immediately.
 	CanReadNow() bool
-	// Keyspace returns the current state. Installing a Raft snapshot replaces the state, so call Keyspace
-	// once per request, after ReadBarrier.
+	// Keyspace returns the keyspace's current state machine. Installing a Raft snapshot replaces the state
+	// machine, so call Keyspace once per request, after ReadBarrier.
 	Keyspace() *state.Keyspace
-	// IsCaughtUp reports whether Keyspace contains every write that this member has ever acknowledged. After a
-	// restart, that takes a moment and requires a leader.
+	// IsCaughtUp reports whether Keyspace contains every write that this member has ever acknowledged. After
+	// a restart, it is false until the member has heard from a leader and applied those writes again.
 	IsCaughtUp() bool
 	// CaughtUp returns a channel that is closed when IsCaughtUp becomes true.
 	CaughtUp() <-chan struct{}
 	Hub() *watch.Hub
-	// Info returns the keyspace's catalog entry.
+	// Info returns the keyspace's catalog entry, which holds its ID, name and settings.
 	Info() *state.KeyspaceInfo
 	// Defragment releases unused space to the operating system.
 	Defragment() error
@@ -43,12 +43,13 @@ type Backend interface {
 	// ChangeMembers proposes a membership change and returns the member list once this member has applied it.
 	ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error)
 	MoveLeader(ctx context.Context, target uint64) error
-	// MemberFeatureLevels asks every member for the highest feature level it supports. FinishUpgrade raises the
-	// cluster to the newest feature level.
+	// MemberFeatureLevels asks every member for the highest feature level that it supports.
 	MemberFeatureLevels(ctx context.Context) []state.MemberFeatureLevels
+	// FinishUpgrade raises the cluster to the newest feature level.
 	FinishUpgrade(ctx context.Context) (state.FeatureLevel, error)
-	// RenewLease and LeaseRemaining are forwarded to the leader, whose clock decides when leases expire.
+	// RenewLease renews a lease. It is forwarded to the leader, whose clock decides when leases expire.
 	RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error)
+	// LeaseRemaining returns the time until a lease expires. It is forwarded to the leader too.
 	LeaseRemaining(ctx context.Context, id lease.ID) (time.Duration, error)
 	// TryRenewLease is the non-blocking form of RenewLease. ok is false if the renewal would block.
 	TryRenewLease(id lease.ID) (ttlSeconds int64, ok bool)
@@ -60,7 +61,7 @@ type Backend interface {
 // concurrent use.
 type Keyspaces interface {
 	admin.KeyspaceCatalog
-	// BackendFor returns the backend for a keyspace that is Ready.
+	// BackendFor returns the Backend of a keyspace, which must be ready to serve requests.
 	BackendFor(k *state.Keyspace) Backend
 	// LastDeletion returns a value that changes whenever a keyspace is deleted, or 0 if none ever was.
 	LastDeletion() uint64

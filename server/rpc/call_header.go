@@ -13,19 +13,21 @@ import (
 	"metastore.io/metastore/server/rpc/callmetrics"
 )
 
-// callMetadata holds the parsed request metadata of an RPC. Inline calls with identical header fields on one
-// connection share a callMetadata.
+// callMetadata holds the parsed gRPC metadata of a request. RPCs that are served inline (on the goroutine
+// that reads the connection) share one callMetadata if their header fields are identical.
 type callMetadata struct {
 	methodMetrics *callmetrics.MethodMetrics
-	// keyspaceName is the requested keyspace, and is valid only if isTenantKeyspace is set. A non-nil
-	// routeErr rejects the RPC.
+	// keyspaceName is the name of the keyspace that the RPC addresses. It is valid only if isTenantKeyspace
+	// is set.
 	keyspaceName     string
 	isTenantKeyspace bool
-	routeErr         error
+	// routeErr is not nil if the RPC cannot be routed to a keyspace, and is then returned to the client.
+	routeErr error
 	// requestCounter counts requests for the client's API version. It is nil if that version is invalid.
 	requestCounter prometheus.Counter
 	requiresLeader bool
-	// certAcceptedByPolicy is the access policy that last accepted the client's certificate.
+	// certAcceptedByPolicy is the keyspace's access policy at the time the client's certificate was last
+	// accepted. The certificate is checked again only after the policy changes.
 	certAcceptedByPolicy atomic.Pointer[access.Policy]
 }
 
@@ -41,8 +43,8 @@ func (s *Server) parseCallMetadata(ctx context.Context, method, kind string) *ca
 	return h
 }
 
-// countAndValidateCall counts an RPC. It rejects the RPC if the client's API version is invalid, or if the client requires a
-// leader and leader is 0.
+// countAndValidateCall counts an RPC in the request metrics. It rejects the RPC if the client's API version
+// is invalid, or if the client requires a leader and there is none (leader is 0).
 func (h *callMetadata) countAndValidateCall(leader uint64) error {
 	if h.requestCounter == nil {
 		return rpctypes.ErrGRPCInvalidClientAPIVersion

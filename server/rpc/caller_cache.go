@@ -20,14 +20,15 @@ type callerIdentityCache struct {
 
 type callerCacheContextKey struct{}
 
-// withCallerCache returns a context in which identifyCaller remembers the user.
+// withCallerCache returns a context in which identifyCaller remembers the user, so that a long-running RPC
+// stays authenticated after its token expires.
 func withCallerCache(ctx context.Context) context.Context {
 	return context.WithValue(ctx, callerCacheContextKey{}, &callerIdentityCache{})
 }
 
-// resolveIdentity returns the identity from the token. If the token has expired, or was signed before an auth
-// change, resolveIdentity falls back to the cached user, unless that user has since been deleted or changed
-// passwords.
+// resolveIdentity takes the result of verifying the caller's token, and returns the identity to use. If the
+// token has expired, or was signed before users or roles changed, resolveIdentity falls back to the cached
+// user, unless that user has since been deleted or has a new password.
 func (c *callerIdentityCache) resolveIdentity(identity auth.Identity, err error, users *auth.State) (auth.Identity, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -32,7 +32,8 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 	}
 	err = withSemaphoreSlot(ctx, s.changesReadSemaphore, func() (err error) {
 		maxBytes, reservation := int(min(maxChangesResponseBytes, s.responseMemoryBudget.MaxReservationBytes()/4)), responseReservation(ctx)
-		defer reservation.Release() // the finished response makes its own reservation of the actual size
+		// This reservation is an upper bound; finishCall later reserves the response's actual size.
+		defer reservation.Release()
 		if err := reservation.Grow(maxBytes); err != nil {
 			return err
 		}
@@ -51,7 +52,8 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 	return resp, nil
 }
 
-// changeFeedSources returns the keyspaces in the caller's change feed, after a read barrier on each of them.
+// changeFeedSources returns the keyspaces whose changes the caller receives. It first waits until this member
+// has applied all acknowledged writes in each of them.
 func (s *changesServer) changeFeedSources(ctx context.Context) ([]changefeed.KeyspaceSource, error) {
 	own, err := s.keyspaceForRead(ctx, false)
 	if err != nil {

@@ -17,15 +17,16 @@ import (
 // the client's CA is still trusted. If it is not, the server closes the connection, and the client reconnects
 // with its current certificate.
 
-// checkClientCert verifies that the keyspace still trusts the caller's certificate, and forces a reconnect if
-// it does not. started must be true if the RPC may already have had an effect.
+// checkClientCert verifies that the keyspace still trusts the caller's certificate. If it does not,
+// checkClientCert closes the connection so that the client reconnects. started must be true if the RPC may
+// already have had an effect; otherwise the client retries the RPC transparently.
 func (a *tenantAPI) checkClientCert(ctx context.Context, started bool) error {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return a.accessPolicy().CheckClientCertificate(nil)
 	}
 	if httpapi.IsGatewayPeer(p) {
-		return nil // the gateway checks the certificate of its own client
+		return nil // the JSON gateway has already checked the certificate of the HTTP client
 	}
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok {
@@ -35,7 +36,8 @@ func (a *tenantAPI) checkClientCert(ctx context.Context, started bool) error {
 	if err == nil {
 		return nil
 	}
-	if err := suspendIfInline(ctx); err != nil { // ForceReconnect needs a handler context, which an inline call lacks
+	// ForceReconnect finds the stream through the context, which only works on a handler goroutine.
+	if err := suspendIfInline(ctx); err != nil {
 		return err
 	}
 	grpcserver.ForceReconnect(ctx, started)

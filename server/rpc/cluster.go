@@ -19,7 +19,8 @@ type clusterServer struct {
 	pb.UnsafeClusterServer
 }
 
-// MemberAdd checks the URLs before the permission, as etcd does.
+// MemberAdd adds a voter or a learner. As in etcd, it validates the peer URLs before it checks the caller's
+// permission.
 func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
 	urls, err := types.NewURLs(r.PeerURLs)
 	if err != nil {
@@ -68,8 +69,8 @@ func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRe
 	return &pb.MemberPromoteResponse{Header: s.newResponseHeader(), Members: membersToProto(members)}, nil
 }
 
-// MemberUpdate rejects invalid URLs, but only after all other checks. etcd accepts invalid URLs and then
-// fails to restart.
+// MemberUpdate changes a member's peer URLs. Unlike etcd, which accepts invalid URLs and then fails to
+// restart, it rejects them, but only after the permission and the member ID have been checked.
 func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
 	if err := s.authorizeAdmin(ctx); err != nil {
 		return nil, err
@@ -99,7 +100,8 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 	}
 	members := membersToProto(m.Members())
 	if s.tenantAPI != nil {
-		// Clients connect to these URLs, so they must route to the same keyspace.
+		// Clients may connect to the advertised client URLs, so advertise a URL that routes to the caller's
+		// keyspace.
 		url := s.tenantAPI.clientURLs(ctx)
 		for _, m := range members {
 			m.PeerURLs, m.ClientURLs = nil, url

@@ -35,9 +35,9 @@ var (
 // adminMethodPrefix is the common prefix of the methods that only cluster administrators may call.
 const adminMethodPrefix = "/metastore.v1."
 
-// requiresAdminCA reports whether the RPC is restricted by the admin CA. It returns false if no admin CA is
-// configured. AuthEnable is restricted too, because enabling authentication makes the root user a cluster
-// administrator.
+// requiresAdminCA reports whether --admin-trusted-ca-file is set and the RPC is one that only cluster
+// administrators may call. That includes AuthEnable, because enabling authentication makes the root user a
+// cluster administrator.
 func (s *Server) requiresAdminCA(ctx context.Context) bool {
 	if s.opts.HasAdminCertificate == nil || s.tenantAPI != nil {
 		return false

@@ -41,7 +41,8 @@ func (m healthProbeMember) ProbeRead(ctx context.Context, serializable bool) err
 	return nil
 }
 
-// isKeyspaceHost reports whether a host name is inside one of the keyspace domains.
+// isKeyspaceHost reports whether a host name is inside one of Options.KeyspaceDomains, and thus addresses a
+// tenant keyspace.
 func (s *Server) isKeyspaceHost(host string) bool {
 	if s.keyspaceRouter == nil {
 		return false
@@ -56,8 +57,9 @@ func (s *Server) NewGateway(g interface{ Serve(net.Listener) error }) (*httpapi.
 	return httpapi.NewGateway(g, httpapi.GatewayTarget{IgnoresCommonName: s.gatewayIgnoresCommonName}, s.responseMemoryBudget, s.opts.Logger)
 }
 
-// gatewayIgnoresCommonName reports whether the client could expect to be authenticated by its certificate's common
-// name, which the gateway does not forward.
+// gatewayIgnoresCommonName reports whether an HTTP client presents a certificate whose common name would
+// authenticate it over gRPC. The JSON gateway does not forward that name, so it rejects such requests, as
+// etcd does.
 func (s *Server) gatewayIgnoresCommonName(client *tls.ConnectionState) bool {
 	if client == nil || !s.opts.Auth.ClientCertAuth || !s.backend.Keyspace().Auth().Enabled() {
 		return false
@@ -104,7 +106,8 @@ func (s *Server) RouteByHost(next http.Handler, gateway *httpapi.Gateway) http.H
 	})
 }
 
-// gatewayTarget describes this keyspace to the gateway. host is the name that routes to it.
+// gatewayTarget returns what the JSON gateway needs to serve this keyspace. host is the host name that routes
+// to the keyspace.
 func (a *tenantAPI) gatewayTarget(host string) httpapi.GatewayTarget {
 	return httpapi.GatewayTarget{
 		Host: host, KeyspaceID: a.keyspaceID(), IgnoresCommonName: a.server.gatewayIgnoresCommonName,
@@ -114,8 +117,8 @@ func (a *tenantAPI) gatewayTarget(host string) httpapi.GatewayTarget {
 	}
 }
 
-// currentTenantForHost returns the keyspace that host routes to now, or a if there is none. A keyspace that was
-// deleted and recreated has a new tenantAPI.
+// currentTenantForHost returns the tenantAPI that host routes to now, or the receiver if there is none. The
+// two differ if the keyspace was deleted and recreated.
 func (a *tenantAPI) currentTenantForHost(host string) *tenantAPI {
 	if name, isTenant := a.keyspaceRouter.parseKeyspaceHost(host); isTenant {
 		if now := a.keyspaceRouter.findTenant(name); now != nil {

@@ -20,7 +20,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// inlineSuspendReason says why an inline handler was suspended.
+// inlineSuspendReason says why a handler that ran on the goroutine that reads the connection could not finish
+// there.
 //
 // Waking a goroutine costs more than a put or a get, so small KV requests are served inline: their handlers
 // run on the goroutine that reads the connection, which must never block. Before a handler blocks, it calls
@@ -42,42 +43,50 @@ const (
 	needsCommit
 )
 
-// errSuspended is returned by an inline handler that would block. It never reaches a client.
+// errSuspended is returned by a handler that would have to block while it runs on the goroutine that reads
+// the connection. The request is then resumed elsewhere, so clients never see this error.
 var errSuspended = errors.New("rpc: inline handler suspended")
 
-// inlineCallState is the part of a unaryCall that only inline calls use.
+// inlineCallState is the part of a unaryCall that is used only if the RPC is served inline, that is, on the
+// goroutine that reads the connection.
 type inlineCallState struct {
-	// deferredCall is used to send the response. It is nil if the RPC runs on its own goroutine.
+	// deferredCall sends the response of an RPC that is served inline. It is nil if the RPC runs on its own
+	// goroutine.
 	deferredCall *grpcserver.DeferredCall
-	// suspendReason is why the handler was suspended.
+	// suspendReason says what the handler has to wait for before the RPC can continue.
 	suspendReason inlineSuspendReason
-	// readBarrierDone is set once the RPC has waited for a ReadBarrier, and barrierErr is that barrier's error.
+	// readBarrierDone is set once the RPC has waited for Backend.ReadBarrier.
 	readBarrierDone bool
-	readBarrierErr  error
-	// encodedRequest is a write request as the client encoded it, which becomes the body of the command. Inline
-	// requests are too small to need a memory reservation.
+	// readBarrierErr is the error that Backend.ReadBarrier returned.
+	readBarrierErr error
+	// encodedRequest is a write request as the client encoded it. It is proposed unchanged as the body of the
+	// Raft command, and is too small to count against the request memory budget.
 	encodedRequest []byte
 	commandKind    state.CommandKind
 	callerIdentity auth.Identity
-	// rangeScratchMemory is scratch space for the response of a read. It belongs to the goroutine that runs the handler.
+	// rangeScratchMemory is a reusable buffer in which a Range response is built. It belongs to the goroutine
+	// that runs the handler.
 	rangeScratchMemory *state.RangeResponseBuffer
 }
 
-// isInline reports whether the handler runs inline and therefore must not block. c may be nil.
+// isInline reports whether the handler runs on the goroutine that reads the connection, and therefore must
+// not block. c may be nil.
 func (c *unaryCall) isInline() bool { return c != nil && c.deferredCall != nil }
 
-// suspend records why the inline handler cannot continue, and returns the error that the handler must return.
+// suspend records what the handler would have to wait for, so that the RPC can be resumed later without
+// blocking the connection's reader. The handler must return the resulting error.
 func (c *unaryCall) suspend(reason inlineSuspendReason) error {
 	c.suspendReason = reason
 	return errSuspended
 }
 
-// isSuspended reports whether the handler is returning because of suspend, in which case it must not record
-// metrics. c may be nil.
+// isSuspended reports whether the handler is returning early because it called suspend. The RPC is then
+// resumed later, so the handler must not record metrics yet. c may be nil.
 func (c *unaryCall) isSuspended() bool { return c != nil && c.suspendReason != notSuspended }
 
-// suspendIfInline must be called before anything that blocks or is slow, and before any side effect that must
-// not be repeated. If it returns an error, the handler must return that error.
+// suspendIfInline returns errSuspended if the handler runs on the goroutine that reads the connection. The
+// handler must return that error, and then runs again on its own goroutine. Call suspendIfInline before
+// anything that blocks or is slow, and before any side effect that must not be repeated.
 func suspendIfInline(ctx context.Context) error {
 	if c := unaryCallFromContext(ctx); c.isInline() {
 		return c.suspend(needsGoroutine)
@@ -85,11 +94,13 @@ func suspendIfInline(ctx context.Context) error {
 	return nil
 }
 
-// inlineDecoder decodes a request, and may reuse the memory of an earlier request passed as reusable. For a
-// write, it also returns a copy of the encoded request. If it fails, the RPC is not served inline.
+// inlineDecoder decodes a request on the goroutine that reads the connection. It may reuse the memory of
+// reusable, which is an earlier request. For a write, it also returns a copy of the encoded request. If it
+// fails, the regular gRPC handler serves the RPC.
 type inlineDecoder func(request []byte, reusable any) (r proto.Message, encoded []byte, err error)
 
-// inlineDecoderByMethod lists the methods that can be served inline.
+// inlineDecoderByMethod holds the request decoders of the methods that can be served on the goroutine that
+// reads the connection.
 var inlineDecoderByMethod = map[string]inlineDecoder{
 	pb.KV_Range_FullMethodName: func(request []byte, reusable any) (proto.Message, []byte, error) {
 		r, ok := reusable.(*pb.RangeRequest)
@@ -121,17 +132,20 @@ var inlineDecoderByMethod = map[string]inlineDecoder{
 
 var errTooExpensiveForInline = errors.New("rpc: request is too expensive to serve inline")
 
-// maxInlineTxnOps limits the total number of compares and operations in an inline transaction.
+// maxInlineTxnOps is the largest total number of compares and operations in a transaction that is served on
+// the goroutine that reads the connection.
 const maxInlineTxnOps = 16
 
-// isInlineTxn reports whether a transaction is small enough to be validated within microseconds.
+// isInlineTxn reports whether a transaction is small enough to be validated within microseconds, so that it
+// can be served on the goroutine that reads the connection.
 func isInlineTxn(r *pb.TxnRequest) bool {
 	isNested := func(op *pb.RequestOp) bool { return op.GetRequestTxn() != nil }
 	return len(r.Compare)+len(r.Success)+len(r.Failure) <= maxInlineTxnOps &&
 		!slices.ContainsFunc(r.Success, isNested) && !slices.ContainsFunc(r.Failure, isNested)
 }
 
-// inlineHandlerFactories returns the inline handler factories for the transport, by full method name.
+// inlineHandlerFactories returns, by full method name, the factories of the handlers that grpcserver runs
+// directly on the goroutine that reads the connection.
 func (s *Server) inlineHandlerFactories() map[string]grpcserver.InlineHandlerFactory {
 	all := map[string]grpcserver.InlineHandlerFactory{}
 	for _, m := range pb.KV_ServiceDesc.Methods {
@@ -146,8 +160,8 @@ func (s *Server) inlineHandlerFactories() map[string]grpcserver.InlineHandlerFac
 	return all
 }
 
-// unaryCallPool recycles inline calls, and rangeMemoryPool recycles the scratch space of reads. Together they let
-// a single-key read pass through this package without allocating.
+// unaryCallPool recycles unaryCall structs, and rangeMemoryPool recycles the buffers in which Range responses
+// are built. Together they let this package serve a single-key read without allocating.
 var (
 	unaryCallPool   = sync.Pool{New: func() any { return new(unaryCall) }}
 	rangeMemoryPool = sync.Pool{New: func() any {
@@ -155,7 +169,8 @@ var (
 	}}
 )
 
-// newInlineHandler returns the inline handler for RPCs that share the header fields in ctx.
+// newInlineHandler returns a non-blocking handler, which runs on the goroutine that reads the connection. It
+// serves all RPCs to the method that have the same gRPC metadata as ctx.
 func (s *Server) newInlineHandler(ctx context.Context, method string, decode inlineDecoder, handler grpc.UnaryHandler) grpcserver.InlineHandler {
 	h := s.parseCallMetadata(ctx, method, "unary")
 	return func(d *grpcserver.DeferredCall, request, to []byte) ([]byte, grpcserver.InlineResult) {
@@ -163,7 +178,8 @@ func (s *Server) newInlineHandler(ctx context.Context, method string, decode inl
 		r, encoded, err := decode(request, c.request)
 		if err != nil {
 			unaryCallPool.Put(c)
-			return nil, grpcserver.InlineDeclined // for a malformed request, the regular path returns gRPC's own error
+			// The regular gRPC handler takes over, and returns gRPC's own error if the request is malformed.
+			return nil, grpcserver.InlineDeclined
 		}
 		s.codec.ReceivedBytes.Add(uint64(len(request)))
 		c.initAndCount(ctx, s, h, r, handler)
@@ -185,13 +201,15 @@ func (s *Server) newInlineHandler(ctx context.Context, method string, decode inl
 	}
 }
 
-// resumeSuspended schedules the rest of a suspended RPC. Afterwards, c belongs to another goroutine.
+// resumeSuspended schedules the rest of an RPC whose handler returned early to avoid blocking. Afterwards, c
+// belongs to another goroutine.
 func (c *unaryCall) resumeSuspended() {
 	reason := c.suspendReason
 	switch c.suspendReason = notSuspended; reason {
 	case needsReadBarrier:
 		c.server.readBatcher.enqueueRead(c)
-	case needsCommit: // no handler writes after a read barrier, so NotifyOnCancel is called only once
+	case needsCommit:
+		// A call may register only one cancel listener; that holds because no handler writes after a read barrier.
 		c.proposeInlineWrite()
 	default:
 		if !c.continueOnGoroutine(c.serve) {

@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// pendingInlineWrite is the state of an inline write while its command is being committed. The write's unaryCall
-// goes back to the pool in the meantime.
+// pendingInlineWrite is the state of a write RPC that waits, without a goroutine, for its command to be
+// committed and applied. The RPC's larger unaryCall goes back to unaryCallPool in the meantime.
 type pendingInlineWrite struct {
 	callInfo       unaryCallInfo
 	deferredCall   *grpcserver.DeferredCall
@@ -21,7 +21,8 @@ type pendingInlineWrite struct {
 	proposalWaiter replica.ProposalWaiter
 }
 
-// proposeInlineWrite proposes the command of an inline call. The caller must not use c afterwards.
+// proposeInlineWrite proposes the RPC's command without waiting for the result; pendingInlineWrite.Receive
+// sends the response. The caller must not use c afterwards.
 func (c *unaryCall) proposeInlineWrite() {
 	w := &pendingInlineWrite{callInfo: c.unaryCallInfo, deferredCall: c.deferredCall, commandKind: c.commandKind}
 	w.proposalWaiter.StartedAt, w.proposalWaiter.Deadline = c.startTime, c.deferredCall.Deadline()
@@ -39,11 +40,12 @@ func (w *pendingInlineWrite) OnCancel() {
 	w.proposalWaiter.Cancel(replica.ProposalReply{Err: context.Canceled})
 }
 
-// Receive implements replica.Receiver. It runs on the apply goroutine, which other RPCs wait for, so it hands
-// large responses and slow-request logging to another goroutine.
+// Receive implements replica.ReplyReceiver. It runs on the goroutine that applies Raft entries, which other
+// RPCs wait for, so it leaves large responses and slow-request logging to another goroutine.
 func (w *pendingInlineWrite) Receive(r replica.ProposalReply) {
 	c := unaryCallPool.Get().(*unaryCall)
-	*c = unaryCall{unaryCallInfo: w.callInfo, inlineCallState: inlineCallState{deferredCall: w.deferredCall}} // a small response needs no reservation
+	// No memory is reserved here, because only small responses are sent from this goroutine.
+	*c = unaryCall{unaryCallInfo: w.callInfo, inlineCallState: inlineCallState{deferredCall: w.deferredCall}}
 	isSmall := r.CommandResult.DeferredReads == nil && (r.CommandResult.Response == nil || codec.IsSmallResponse(r.CommandResult.Response))
 	if isSmall && time.Since(c.startTime) < c.server.opts.SlowRequestThreshold {
 		c.deferredCall.Respond(c.finishCall(c.server.finishProposal(c, w.commandKind, c.startTime, r.CommandResult, r.Err)))
@@ -52,7 +54,7 @@ func (w *pendingInlineWrite) Receive(r replica.ProposalReply) {
 	}
 	result, err := r.CommandResult, r.Err
 	if !c.continueOnGoroutine(func() (any, error) { return c.server.finishProposal(c, w.commandKind, c.startTime, result, err) }) {
-		go func() { // the client has canceled, so only metrics and logs remain
+		go func() { // the client has canceled the RPC, so only record the metrics and log the request
 			_, failed := c.server.finishProposal(c, w.commandKind, c.startTime, state.CommandResult{Err: result.Err}, err)
 			_, _ = c.finishCall(nil, cmp.Or(failed, rpcerr.ToGRPC(context.Canceled)))
 		}()

@@ -58,7 +58,8 @@ func (m *storeMetricsCollector) collectKeyspaceMetrics(gauge emitGaugeFunc, ch c
 	}
 }
 
-// selectTopKeyspaces returns the keyspaces that get their own series, sorted by name.
+// selectTopKeyspaces returns the largest, fullest and most throttled keyspaces, sorted by name. Only these
+// get per-keyspace metrics.
 func selectTopKeyspaces(all []keyspaceUsage) (top []keyspaceUsage) {
 	for _, order := range []func(a, b keyspaceUsage) int{
 		func(a, b keyspaceUsage) int { return cmp.Compare(b.sizeBytes, a.sizeBytes) },

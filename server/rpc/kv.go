@@ -45,7 +45,7 @@ func (s *kvServer) serveRange(ctx context.Context, r *pb.RangeRequest, read func
 		s.requestMetrics.ObserveRequest("Range", time.Since(start), err)
 		return nil, err
 	}
-	var took time.Duration // 0 until the range has been read
+	var took time.Duration // the request's latency; 0 until the range has been read
 	defer func() {
 		if c.isSuspended() {
 			return
@@ -81,8 +81,8 @@ func (s *kvServer) serveRange(ctx context.Context, r *pb.RangeRequest, read func
 	return resp, nil
 }
 
-// keyspaceForRead returns the state to read from. Unless serializable is set, the state contains every write that
-// was acknowledged before the call.
+// keyspaceForRead returns the keyspace to read from. Unless serializable is set, it first waits until the
+// keyspace contains every write that was acknowledged before the call.
 func (s *Server) keyspaceForRead(ctx context.Context, serializable bool) (*state.Keyspace, error) {
 	if !serializable {
 		if err := s.readBatcher.waitForReadBarrier(ctx); err != nil {
@@ -90,7 +90,8 @@ func (s *Server) keyspaceForRead(ctx context.Context, serializable bool) (*state
 		}
 	}
 	k := s.backend.Keyspace()
-	if k.IsDeleted() && serializable { // the keyspace may have moved to another group, so catch up first
+	// The keyspace may only have moved to another Raft group, which a linearizable read finds out.
+	if k.IsDeleted() && serializable {
 		return s.keyspaceForRead(ctx, false)
 	}
 	if k.IsDeleted() {
@@ -134,7 +135,8 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 		return nil, err
 	}
 	defer func() {
-		if c := unaryCallFromContext(ctx); !c.isSuspended() || c.suspendReason == needsCommit { // otherwise the handler runs again and counts the transaction then
+		// A handler that was suspended for any other reason runs again, and counts the transaction then.
+		if c := unaryCallFromContext(ctx); !c.isSuspended() || c.suspendReason == needsCommit {
 			s.storeMetrics.txnCount.Add(1)
 		}
 	}()
@@ -175,9 +177,9 @@ func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnR
 	return resp, nil
 }
 
-// allRangesSerializable reports whether a read-only transaction may skip the read barrier: it must contain at least
-// one range, and all ranges must be serializable. Compares have no such flag, so a transaction with only
-// compares is linearizable.
+// allRangesSerializable reports whether a read-only transaction may be served without a linearizable read: it
+// must contain at least one range, and all its ranges must be serializable. Compares have no serializable
+// flag, so a transaction with only compares is linearizable.
 func allRangesSerializable(r *pb.TxnRequest) bool {
 	for _, ops := range [][]*pb.RequestOp{r.Success, r.Failure} {
 		for _, op := range ops {

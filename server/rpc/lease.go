@@ -84,7 +84,7 @@ func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKee
 func (s *leaseServer) serveKeepAliveStream(ctx context.Context, stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
 	// The request and response are reused for every message, because nothing retains them.
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
-	if s.tenantAPI == nil { // tenants' messages must pass the rate limiter in tenantStream
+	if s.tenantAPI == nil { // a tenant's keep-alives must go through RecvMsg, which applies the keyspace's rate limit
 		s.enableInlineRenewal(ctx)
 	}
 	ctx = withCallerCache(ctx)
@@ -127,7 +127,8 @@ func (s *leaseServer) enableInlineRenewal(ctx context.Context) {
 // returns errSuspended.
 func (s *leaseServer) renewLease(ctx context.Context, id int64, resp *pb.LeaseKeepAliveResponse, mayBlock bool) (err error) {
 	if s.backend.Keyspace().Auth().Enabled() {
-		if !mayBlock { // the permission check visits every key of the lease
+		// The permission check is too slow for the connection's reader, because it visits every key of the lease.
+		if !mayBlock {
 			return errSuspended
 		}
 		if _, err := s.authorize(ctx, func(users *auth.State, identity auth.Identity) error {
@@ -213,9 +214,9 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	return resp, nil
 }
 
-// leaseNotFoundResponse returns the response for a missing lease. The deletion of the lease's keys can become
-// visible slightly after the lease disappears, so a read barrier ensures that the response's revision
-// includes that deletion.
+// leaseNotFoundResponse returns the LeaseTimeToLive response for a lease that does not exist. The deletion of
+// a lease's keys can become visible slightly after the lease disappears, so a linearizable read ensures that
+// the response's revision includes that deletion.
 func (s *leaseServer) leaseNotFoundResponse(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
 	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {

@@ -27,9 +27,9 @@ func (s *Server) newInProcessClient(ctx context.Context) *clientv3.Client {
 	return c
 }
 
-// newSession returns a session for the given lease, or for a new lease if lease is 0. The session does not
-// keep the lease alive; that is up to the client. With a context from withCallerCache, a recipe can wait
-// longer than the token's lifetime.
+// newSession returns a concurrency.Session for the given lease, or for a new lease if lease is 0. The session
+// does not keep the lease alive; the client must do that. If ctx comes from withCallerCache, a lock or
+// election can wait longer than the lifetime of the caller's token.
 func (s *Server) newSession(ctx context.Context, lease int64) (*concurrency.Session, error) {
 	session, err := concurrency.NewSession(s.newInProcessClient(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
 	if err != nil {
@@ -39,13 +39,15 @@ func (s *Server) newSession(ctx context.Context, lease int64) (*concurrency.Sess
 	return session, nil
 }
 
-// revokeSessionLease revokes the lease of a failed RPC if the server granted that lease itself. The client
-// may have canceled while its key was being written, and other clients would otherwise queue behind that key.
+// revokeSessionLease cleans up after a failed Lock or Campaign by revoking the session's lease, if the server
+// granted that lease itself. The client may have canceled while its key was being written, and other clients
+// would then wait behind that key until the lease expires.
 func (s *Server) revokeSessionLease(ctx context.Context, session *concurrency.Session, lease int64) {
 	if lease == 0 {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_, _ = (&leaseServer{Server: s}).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: int64(session.Lease())}) // if this fails, the lease expires
+		// The error is ignored, because the lease expires on its own.
+		_, _ = (&leaseServer{Server: s}).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: int64(session.Lease())})
 	}
 }
 
@@ -104,7 +106,8 @@ type localWatcher struct{ server *Server }
 
 // Watch delivers events until ctx is done or the watch fails, and then closes the channel.
 func (l localWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpOption) clientv3.WatchChan {
-	responseReservation(ctx).Reset() // a lock or election can wait for hours and no longer needs the responses that it has read
+	// Return the memory reserved for earlier reads, because a lock or election can wait for hours.
+	responseReservation(ctx).Reset()
 	c := make(chan clientv3.WatchResponse)
 	op := clientv3.OpGet(key, opts...)
 	go func() {

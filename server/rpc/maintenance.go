@@ -33,18 +33,20 @@ const (
 	headerMemberID         = "metastore-member"
 	headerMetaStoreVersion = "metastore-version"
 	headerCommitIndex      = "metastore-committed"
-	// The last index and term of the first group's Raft log. The operator compares them across members after
-	// quorum loss.
+	// These two headers hold the last index and term in the log of the first Raft group. After quorum loss,
+	// the operator compares them to find the most up-to-date member.
 	headerLastLogIndex = "metastore-log-index"
 	headerLastLogTerm  = "metastore-log-term"
-	// The last log index and term of all other groups, in the format of Server.formatGroupLogEnds.
+	// This header holds the last log index and term of all Raft groups except the first (see
+	// Server.formatGroupLogEnds).
 	headerOtherGroupLogEnds = "metastore-other-logs"
-	headerMemberSettings    = "metastore-settings" // Options.MemberSettingsSummary
-	headerFeatureLevel      = "metastore-level"    // the cluster's feature level
-	headerWriteFingerprint  = "metastore-written"  // see Server.writeFingerprint
+	headerMemberSettings    = "metastore-settings" // holds Options.MemberSettingsSummary
+	headerFeatureLevel      = "metastore-level"    // holds the cluster's feature level
+	headerWriteFingerprint  = "metastore-written"  // holds a hash that changes with tenant writes and auth changes
 )
 
-// setStatusHeaders adds the headers above to the response.
+// setStatusHeaders adds MetaStore's own gRPC headers, such as the member ID and the last Raft log index, to a
+// Status response.
 func (s *Server) setStatusHeaders(ctx context.Context) {
 	if s.tenantAPI != nil {
 		return // tenants must not see details of the cluster
@@ -52,7 +54,7 @@ func (s *Server) setStatusHeaders(ctx context.Context) {
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
 	index, term := s.backend.LastLogPosition()
 	st := s.backend.Status()
-	// SetHeader does not fail for an RPC that arrived over a connection.
+	// The error is ignored, because SetHeader does not fail for an RPC that arrived over a connection.
 	_ = grpc.SetHeader(ctx, metadata.Pairs(headerClusterID, number(st.ClusterID), headerMemberID, number(st.ID),
 		headerMetaStoreVersion, Version, headerCommitIndex, number(st.CommitIndex),
 		headerFeatureLevel, number(uint64(s.backend.Keyspace().FeatureLevel())),
@@ -73,8 +75,9 @@ func (s *Server) formatGroupLogEnds() string {
 	return strings.Join(logs, " ")
 }
 
-// writeFingerprint returns a hash that changes with every write to a tenant keyspace and with every auth
-// change. The revision of the default keyspace reflects neither.
+// writeFingerprint returns a hash that changes with every write to a tenant keyspace and with every change to
+// users or roles. It is needed to detect such changes, because neither raises the revision of the default
+// keyspace.
 func (s *Server) writeFingerprint() string {
 	sum := fnv.New64a()
 	add := func(id state.KeyspaceID, revision int64, users uint64) {
@@ -82,7 +85,9 @@ func (s *Server) writeFingerprint() string {
 	}
 	add(0, 0, admin.AuthStateVersion(s.backend.Keyspace()))
 	if s.keyspaceRouter != nil {
-		if last := s.opts.Keyspaces.LastDeletion(); last > 0 { // a keyspace may have been deleted and undeleted, and is then missing from backups taken in between
+		// A keyspace that was deleted and undeleted is missing from backups taken in between, so a deletion changes
+		// the hash too.
+		if last := s.opts.Keyspaces.LastDeletion(); last > 0 {
 			add(0, int64(last), 0)
 		}
 		for _, k := range s.opts.Keyspaces.Keyspaces() {
@@ -146,8 +151,8 @@ const (
 	maxConcurrentHashes = 4
 )
 
-// runThrottledHash waits for the keyspace's hash lock and a member-wide slot, and then calls hash, which must call
-// pause between steps.
+// runThrottledHash calls hash with a limited CPU share, once no other hash of this keyspace is running and
+// the member is below maxConcurrentHashes. hash must call pause between its steps.
 func (s *maintenanceServer) runThrottledHash(ctx context.Context, duration prometheus.Observer, hash func(k *state.Keyspace, pause func() error) error) error {
 	err := withSemaphoreSlot(ctx, s.hashLock, func() error {
 		return withSemaphoreSlot(ctx, s.hashSemaphore, func() error {
@@ -204,7 +209,8 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 	case <-ctx.Done():
 		return nil, rpcerr.ToGRPC(ctx.Err())
 	}
-	if s.opts.NotServingDuringDefrag && s.tenantAPI == nil { // Defragment is a no-op for tenants
+	// A tenant's Defragment is a no-op, so it does not affect the member's health.
+	if s.opts.NotServingDuringDefrag && s.tenantAPI == nil {
 		s.setHealthStatus(false, "defrag is active")
 		defer s.setHealthStatus(true, "")
 	}

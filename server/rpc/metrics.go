@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// storeMetricsCollector collects the metrics of a keyspace's store and of the member. Most values are read from the backend
-// at scrape time. Metrics with an etcd equivalent use etcd's name. Per-RPC metrics are in package
+// storeMetricsCollector collects the metrics of a keyspace's store and of the member. Most values are read from the
+// backend at scrape time. Metrics with an etcd equivalent use etcd's name. Per-RPC metrics are in package
 // callmetrics.
 type storeMetricsCollector struct {
 	server *Server
@@ -68,8 +68,8 @@ var (
 	descLeaseCount       = newMetricDesc("metastore_leases", "Number of active leases.")
 )
 
-// Describe implements prometheus.Collector. It sends no descriptors, because collecting them would query a
-// backend that may not be running yet.
+// Describe implements prometheus.Collector. It sends no descriptors, because deriving them from Collect would
+// query a backend that may not be running yet.
 func (m *storeMetricsCollector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
@@ -115,7 +115,7 @@ func (m *storeMetricsCollector) collectRaftMetrics(gauge emitGaugeFunc, counter 
 	gauge(descHasLeader, boolToFloat(st.LeaderID != 0))
 	gauge(descIsLeader, boolToFloat(st.IsLeader()))
 	gauge(descIsLearner, boolToFloat(st.IsLearner))
-	gauge(descProposalsCommitted, float64(st.CommitIndex)) // etcd also exports these as gauges
+	gauge(descProposalsCommitted, float64(st.CommitIndex)) // the proposal totals are gauges, as in etcd
 	gauge(descProposalsApplied, float64(st.AppliedIndex))
 	gauge(descProposalsPending, float64(st.PendingProposalCount))
 	counter(descLeaderChanges, st.LeaderChangeCount)
@@ -143,7 +143,7 @@ func (m *storeMetricsCollector) collectMemberMetrics(gauge emitGaugeFunc) {
 	self, machine := formatHexID(m.server.backend.Status().ID), m.server.backend.Keyspace()
 	gauge(descServerID, 1, self)
 	if v := machine.ClusterVersion(); v != "" {
-		gauge(descClusterVersion, 1, version.Cluster(v)) // without the patch version
+		gauge(descClusterVersion, 1, version.Cluster(v)) // the label holds only the major and minor version
 	}
 	for _, other := range machine.Members() {
 		gauge(descKnownPeers, 1, self, formatHexID(other.ID))
@@ -159,7 +159,7 @@ func (m *storeMetricsCollector) collectWatchMetrics(gauge emitGaugeFunc, counter
 	gauge(descSlowWatchers, float64(w.UnsyncedWatcherCount))
 	counter(descWatchEventsTotal, w.SentEventCount)
 	gauge(descPendingEvents, float64(w.PendingEventCount))
-	gauge(descPutBytes, float64(w.PutBytes)) // etcd also exports this as a gauge
+	gauge(descPutBytes, float64(w.PutBytes)) // this total is a gauge, as in etcd
 	counter(descPutTotal, w.PutEventCount)
 	counter(descDeleteTotal, w.DeleteEventCount)
 }

@@ -25,12 +25,16 @@ type Options struct {
 	// MaxConcurrentStreams limits the concurrent RPCs per connection. The default is no limit.
 	MaxConcurrentStreams uint32
 	// RequestBudgetBytes limits the total size of queued proposals; further requests are rejected. The
-	// default is 256 MiB. ResponseBudgetBytes limits the total size of responses that are being built or
-	// sent; further requests wait briefly and are then rejected. The default is 4 GiB. Small messages are
-	// exempt from both (see budget.MaxUnreservedMessageBytes).
+	// default is 256 MiB.
+	//
+	// ResponseBudgetBytes limits the total size of responses that are being built or sent; further requests
+	// wait briefly and are then rejected. The default is 4 GiB.
+	//
+	// Messages of up to budget.MaxUnreservedMessageBytes count against neither limit.
 	RequestBudgetBytes, ResponseBudgetBytes int64
-	// MaxWriteResponseBytes is the size limit for the response to a write, if it is higher than the limit for
-	// reads. A client cannot fetch such a response again in pages. The default is 256 MiB.
+	// MaxWriteResponseBytes is the size limit for the response to a write. It applies only if it exceeds the
+	// limit for reads, which derives from ResponseBudgetBytes. Writes may need more because a client cannot
+	// repeat them with pagination. The default is 256 MiB.
 	MaxWriteResponseBytes int64
 	// KeepAliveMinTime is the minimum interval between a client's pings. Clients that ping more often are
 	// disconnected. The default is 5 s.
@@ -46,8 +50,8 @@ type Options struct {
 	EnableLatencyHistograms bool
 	// MinLeaseTTLSeconds is the minimum lease TTL. Shorter requested TTLs are raised to it. The default is 1.
 	MinLeaseTTLSeconds int64
-	// LeaderLossTimeout is how long a stream that requires a leader stays open without one. The default is 3
-	// s, or three election timeouts.
+	// LeaderLossTimeout is how long the member may be without a leader before it cancels the streams that
+	// require one (clientv3.WithRequireLeader). The default is 3 s, which is three election timeouts.
 	LeaderLossTimeout time.Duration
 	// SnapshotUploadDir holds uploaded snapshots during their import. The default is the system's temporary
 	// directory.
@@ -60,11 +64,13 @@ type Options struct {
 	MemberSettingsSummary string
 	// Auth configures client authentication.
 	Auth AuthOptions
-	// Keyspaces manages the tenant keyspaces; nil disables them. Clients reach a keyspace through a host name
-	// inside one of KeyspaceDomains, so without a domain no keyspace is reachable.
-	Keyspaces       Keyspaces
+	// Keyspaces manages the tenant keyspaces. If it is nil, only the default keyspace is served.
+	Keyspaces Keyspaces
+	// KeyspaceDomains lists the DNS domains under which clients reach a tenant keyspace, as NAME.DOMAIN. If it is
+	// empty, no tenant keyspace is reachable.
 	KeyspaceDomains []string
-	// IsTrustedClientCA reports whether a CA is in the member's client CA bundle. If it is nil, no CA is.
+	// IsTrustedClientCA reports whether a CA is in the member's client CA bundle. If the function is nil, the
+	// bundle is treated as empty.
 	IsTrustedClientCA func(authority *x509.Certificate) bool
 	// HasAdminCertificate reports whether the client presented a certificate from the admin CA (see
 	// requiresAdminCA). It is nil if no admin CA is configured.
@@ -83,7 +89,8 @@ func (o Options) withDefaults() Options {
 	setDefaultIfZero(&o.RequestBudgetBytes, 256<<20)
 	setDefaultIfZero(&o.ResponseBudgetBytes, 4<<30)
 	setDefaultIfZero(&o.MaxWriteResponseBytes, 256<<20)
-	// The budgets must fit the largest request, and a response with an equally large value.
+	// Raise the memory budgets if necessary, so that they fit the largest allowed request and a response with
+	// an equally large value.
 	o.RequestBudgetBytes = max(o.RequestBudgetBytes, 4*int64(o.MaxRequestBytes))
 	o.ResponseBudgetBytes = max(o.ResponseBudgetBytes, 8*int64(o.MaxRequestBytes))
 	setDefaultIfZero(&o.KeepAliveMinTime, 5*time.Second)

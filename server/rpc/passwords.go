@@ -16,14 +16,15 @@ import (
 // about 50 ms, and after a restart all clients authenticate at once. Without a limit, they would starve Raft
 // of CPU.
 type passwordLimiter struct {
-	// memberSemaphore limits the hashes that run on this member. keyspaceSemaphore limits this keyspace's
-	// hashes that run or wait for memberSemaphore. Together they ensure that other keyspaces queue behind
-	// only a few hashes of this one.
+	// memberSemaphore limits the password hashes that run on this member. keyspaceSemaphore limits how many
+	// hashes of this keyspace run or wait for memberSemaphore, so that a burst of logins in one keyspace
+	// barely delays the others.
 	memberSemaphore, keyspaceSemaphore chan struct{}
 }
 
-// minLoginTimeRemaining is how long a login may take once it has a slot. A queued login with less time left before its
-// deadline would probably time out, so it yields the slot to the next one.
+// minLoginTimeRemaining is the time that an Authenticate RPC is assumed to need for hashing the password and
+// responding. A queued RPC with less time left before its deadline would probably time out, so it fails early
+// and lets the next one run.
 const minLoginTimeRemaining = 500 * time.Millisecond
 
 func newPasswordLimiter() passwordLimiter {
@@ -31,13 +32,15 @@ func newPasswordLimiter() passwordLimiter {
 	return passwordLimiter{memberSemaphore: make(chan struct{}, n), keyspaceSemaphore: make(chan struct{}, n)}
 }
 
-// newTenantLimiter returns the limiter for another keyspace. If the member has more than one slot, that keyspace
-// always leaves one free for others, however slow its hashes are.
+// newTenantLimiter returns the limiter for a tenant keyspace, which shares the member-wide limit of p. If
+// that limit allows more than one concurrent hash, the tenant may use all but one, so that slow hashes of one
+// tenant cannot block the others.
 func (p passwordLimiter) newTenantLimiter() passwordLimiter {
 	return passwordLimiter{memberSemaphore: p.memberSemaphore, keyspaceSemaphore: make(chan struct{}, max(cap(p.memberSemaphore)-1, 1))}
 }
 
-// runHash calls hash once a slot is free, unless the RPC is canceled or about to time out.
+// runHash waits until the concurrency limits allow another password hash, and then calls hash. It fails
+// instead if the RPC is canceled or about to time out.
 func (p passwordLimiter) runHash(ctx context.Context, hash func() error) error {
 	queuedAt := time.Now()
 	return withSemaphoreSlot(ctx, p.keyspaceSemaphore, func() error {
@@ -64,7 +67,8 @@ func withSemaphoreSlot(ctx context.Context, semaphore chan struct{}, do func() e
 	}
 }
 
-// checkPasswordHash rejects a hash, from a client or an import, that would be too expensive to verify.
+// checkPasswordHash rejects a password hash whose bcrypt cost would make logins too expensive. Such a hash
+// can come from a client or from an imported snapshot.
 func (s *Server) checkPasswordHash(user string, hash []byte) error {
 	if err := auth.CheckPasswordHashCost(user, hash, auth.BcryptCostOrDefault(s.opts.Auth.BcryptCost)); err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())

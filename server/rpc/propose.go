@@ -32,9 +32,9 @@ func (s *Server) propose(ctx context.Context, kind state.CommandKind, r proto.Me
 	return s.proposeAs(ctx, identity, kind, r)
 }
 
-// proposeAs is like propose for an already identified caller. An inline handler is suspended here and does
-// not run again: the command's response goes straight to the client. Handlers that can run inline must
-// therefore return that response unchanged.
+// proposeAs is like propose, for a caller that is already identified. A handler that runs on the goroutine
+// that reads the connection does not wait here and is not called again: the command's response goes straight
+// to the client once it is applied. Such handlers must therefore return that response unchanged.
 func (s *Server) proposeAs(ctx context.Context, identity auth.Identity, kind state.CommandKind, r proto.Message) (proto.Message, error) {
 	c := unaryCallFromContext(ctx)
 	begin := requestStartTime(c, r)
@@ -56,8 +56,8 @@ func (s *Server) proposeAs(ctx context.Context, identity auth.Identity, kind sta
 	return s.finishProposal(ctx, kind, begin, res, err)
 }
 
-// buildCommand encodes a request as a command, after checking the size limit, the NOSPACE alarm and the quota
-// for reused values.
+// buildCommand encodes a request as a Raft command. It first checks the request size limit, the NOSPACE
+// alarm, and the quota for the values that puts with ignore_value write again.
 func (s *Server) buildCommand(ctx context.Context, identity auth.Identity, kind state.CommandKind, r proto.Message) (c state.Command, err error) {
 	c.Kind, c.Caller = kind, identity
 	if call := unaryCallFromContext(ctx); call != nil && call.request == r && call.encodedRequest != nil {

@@ -25,8 +25,8 @@ func (s *Server) quotaBytes() int64 {
 	return s.opts.QuotaBytes
 }
 
-// fitsQuota reports whether costBytes more would stay below the quota, and the keyspace is below its key
-// limit.
+// fitsQuota reports whether the keyspace can store costBytes more without reaching its storage quota, and is
+// also below its limit on the number of keys.
 func (s *Server) fitsQuota(costBytes int) bool {
 	quota, k := s.quotaBytes(), s.backend.Keyspace()
 	return !k.KV().IsKeyLimitReached() && (quota < 0 || k.Size().QuotaUsageBytes()+int64(costBytes) < quota)
@@ -38,7 +38,9 @@ func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
 	if costBytes == 0 || s.fitsQuota(costBytes) {
 		return nil
 	}
-	if s.tenantAPI != nil && !s.backend.Keyspace().KV().BackgroundWorkDone() { // space may be reclaimed soon without intervention, so raise no alarm
+	// Pending background work, such as a compaction, may free space soon, so reject the request without raising the
+	// alarm.
+	if s.tenantAPI != nil && !s.backend.Keyspace().KV().BackgroundWorkDone() {
 		return rpctypes.ErrGRPCNoSpace
 	}
 	if err := suspendIfInline(ctx); err != nil {
@@ -64,7 +66,7 @@ func (s *Server) checkReusedValues(ctx context.Context, identity auth.Identity, 
 	if !requests.HasIgnoreValuePut(r) {
 		return 0, nil
 	}
-	if err := suspendIfInline(ctx); err != nil { // reading the values may hit the disk
+	if err := suspendIfInline(ctx); err != nil { // reading the current values may block on the disk
 		return 0, err
 	}
 	k, users := s.backend.Keyspace(), s.backend.Keyspace().Auth()
@@ -73,7 +75,7 @@ func (s *Server) checkReusedValues(ctx context.Context, identity auth.Identity, 
 		txn = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: r.(*pb.PutRequest)}}}}
 	}
 	if users.CheckTxn(identity, txn, newLeaseKeysLookup(k)) != nil {
-		return 0, nil // apply will deny the request, and the caller must learn nothing about the values
+		return 0, nil // the request is denied when it is applied; an error here would reveal the size of the values
 	}
 	reused, err := requests.SumIgnoreValuesInTxn(k.KV(), txn)
 	if err != nil {
@@ -85,8 +87,9 @@ func (s *Server) checkReusedValues(ctx context.Context, identity auth.Identity, 
 	return reused.Bytes, s.checkQuota(ctx, reused.Bytes)
 }
 
-// checkLeaseQuota rejects a new lease if the memory of all leases would exceed the keyspace's quota. It
-// raises no alarm, because an alarm would also block puts, and leases expire on their own.
+// checkLeaseQuota rejects a new lease if the estimated memory of all leases would exceed the keyspace's free
+// quota. It does not raise the NOSPACE alarm, because the alarm would also block puts, and leases expire on
+// their own.
 func (s *Server) checkLeaseQuota() error {
 	if others := s.backend.Keyspace().Leases().Len(); !s.fitsQuota(leaseOverheadBytes + others*access.MemoryBytesPerLease) {
 		return rpctypes.ErrGRPCNoSpace

@@ -57,17 +57,18 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 type rangeStreamer struct {
 	server *Server
 	ctx    context.Context // the context of the RPC
-	// recheckPermission revalidates the caller's permission before each chunk is sent (see Server.authorize).
+	// recheckPermission returns an error if users or roles have changed since the caller was authorized. It
+	// is called before each chunk is sent.
 	recheckPermission func() error
 	nextKey, rangeEnd []byte // the part of the range that has not been sent
-	readRev           int64  // the revision of all chunks; 0 before the first read
+	readRev           int64  // the revision at which all chunks are read; 0 until the first read
 	// chunkRequestOptions holds the KeysOnly and SortTarget fields of the request. As in etcd, each chunk is sorted
 	// separately.
 	chunkRequestOptions *pb.RangeRequest
 	chunkKeyLimit       int64 // maximum number of keys in the next chunk; 0 means no limit
 	remainingKeyCount   int64 // keys left until the request's limit is reached
 	sentKeyCount        int64
-	// pacer yields to other requests between chunks.
+	// pacer inserts pauses between chunks while other requests are being served.
 	pacer *pace.Pacer
 	// headerRev is the store's revision when the stream began.
 	headerRev int64
@@ -76,8 +77,8 @@ type rangeStreamer struct {
 // readKeys reads up to limit keys from the unsent part of the range, or only counts that part if countOnly is
 // set. Counting at an old revision visits every key, so reads of chunks skip the count.
 func (c *rangeStreamer) readKeys(d *budget.Reservation, limit int64, countOnly bool) (*pb.RangeResponse, error) {
-	// A Raft snapshot may have replaced the state since the last chunk. The new state either still has the
-	// revision or reports that it is compacted.
+	// Get the keyspace again, because a Raft snapshot may have replaced it since the last chunk. The new
+	// keyspace either still has the revision or reports that it is compacted.
 	read := c.server.backend.Keyspace().RangeWithoutCount
 	if countOnly {
 		read = c.server.backend.Keyspace().RangeWithReserve
@@ -108,7 +109,8 @@ func (c *rangeStreamer) sendCount(send func(any) error) error {
 	return send(&pb.RangeStreamResponse{RangeResponse: out})
 }
 
-// sendAllChunks sends all chunks.
+// sendAllChunks sends the range chunk by chunk. Between chunks, it waits for the keyspace's rate limit and
+// pauses for other requests.
 func (c *rangeStreamer) sendAllChunks(send func(any) error) error {
 	for {
 		if err := c.server.tenantAPI.throttleStream(c.ctx); err != nil {
@@ -148,7 +150,8 @@ func (c *rangeStreamer) sendChunk(send func(any) error) (last bool, err error) {
 	return last, nil
 }
 
-// readNextChunk reads the next chunk.
+// readNextChunk reads the next chunk of the range, and reserves its memory in d. last is true for the final
+// chunk.
 func (c *rangeStreamer) readNextChunk(d *budget.Reservation) (m *pb.RangeStreamResponse, last bool, err error) {
 	c.chunkKeyLimit = min(c.chunkKeyLimit, c.remainingKeyCount)
 	resp, err := c.readKeys(d, c.chunkKeyLimit, false)

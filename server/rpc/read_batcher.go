@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// readBatcher lets inline linearizable reads share one ReadBarrier. Starting a goroutine per read would cost
-// more than the read itself.
+// readBatcher lets many small linearizable reads share one ReadBarrier call (a ReadIndex round) and one
+// goroutine. Starting a goroutine per read would cost more than the read itself.
 type readBatcher struct {
 	server *Server
 
@@ -30,8 +30,9 @@ type readBatch struct {
 	cancelReadBarrier context.CancelFunc
 }
 
-// waitForReadBarrier blocks until the state contains every write that was acknowledged before the call. An inline call is
-// suspended instead of blocked. The error can be returned to the client.
+// waitForReadBarrier blocks until the keyspace contains every write that was acknowledged before the call. A
+// handler that runs on the goroutine that reads the connection gets errSuspended instead, and runs again
+// after the barrier. Other errors can be returned to the client.
 func (b *readBatcher) waitForReadBarrier(ctx context.Context) (err error) {
 	switch c := unaryCallFromContext(ctx); {
 	case c != nil && c.readBarrierDone:
@@ -47,7 +48,7 @@ func (b *readBatcher) waitForReadBarrier(ctx context.Context) (err error) {
 	return nil
 }
 
-// enqueueRead queues a suspended inline call for the next ReadBarrier.
+// enqueueRead adds a linearizable read to the batch that waits for the next ReadBarrier.
 func (b *readBatcher) enqueueRead(c *unaryCall) {
 	d := c.deferredCall
 	b.mu.Lock()
@@ -63,7 +64,8 @@ func (b *readBatcher) enqueueRead(c *unaryCall) {
 	if first {
 		d.RunOnWorker(b.serveBatches)
 	}
-	d.NotifyOnCancel(&readCancelListener{b, batch, d}) // after this, d may be reused for another RPC
+	// This must be the last use of d, which may then be recycled for another RPC.
+	d.NotifyOnCancel(&readCancelListener{b, batch, d})
 }
 
 // readCancelListener handles the cancellation of one read in a batch.
@@ -84,7 +86,7 @@ func (r *readCancelListener) OnCancel() {
 	}
 }
 
-// serveBatches serves batches until no reads are queued.
+// serveBatches serves one batch of linearizable reads after another, until no reads are queued.
 func (b *readBatcher) serveBatches() {
 	for {
 		ctx, batch := b.takePendingBatch()

@@ -28,15 +28,17 @@ import (
 // keyspace, which the router does not manage.
 type keyspaceRouter struct {
 	defaultServer *Server
-	// keyspaceDomains are the keyspace domains, each with a leading dot. They are sorted longest first, because one
-	// domain may be nested in another. Without domains, no name routes to a keyspace.
+	// keyspaceDomains holds Options.KeyspaceDomains, each with a leading dot. They are sorted longest first,
+	// because one domain may be nested in another. If the list is empty, no host name routes to a tenant
+	// keyspace.
 	keyspaceDomains []string
 	// keyspacesService implements the Keyspaces service. It also serves the restores that tenants send to
 	// their own endpoints.
 	keyspacesService *admin.KeyspacesServer
 
 	mu sync.RWMutex
-	// tenantByOriginID caches the API of each keyspace that has been used, by its original ID (Keyspaces.Origin).
+	// tenantByOriginID caches the tenantAPI of each keyspace that has been used. The key is the keyspace's
+	// original ID, which stays the same when the keyspace moves to another Raft group.
 	tenantByOriginID map[state.KeyspaceID]*tenantAPI
 
 	clientCATracker *access.CATracker
@@ -119,7 +121,8 @@ func (r *keyspaceRouter) getOrCreateTenant(k *state.Keyspace) *tenantAPI {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if api = r.tenantByOriginID[origin]; api == nil {
-		for id, old := range r.tenantByOriginID { // a full scan is fine, because keyspaces are rarely created or deleted
+		// Evict deleted keyspaces; a full scan is fine, because keyspaces are rarely created or deleted.
+		for id, old := range r.tenantByOriginID {
 			if old.server.backend.Keyspace().IsDeleted() {
 				delete(r.tenantByOriginID, id)
 			}
@@ -130,8 +133,8 @@ func (r *keyspaceRouter) getOrCreateTenant(k *state.Keyspace) *tenantAPI {
 	return api
 }
 
-// rejectedCount returns how many requests and watchers the keyspace's limits have rejected. It does not
-// create an API for an unused keyspace.
+// rejectedCount returns how many requests and watchers this member has rejected because of the keyspace's
+// limits. It returns 0, without creating a tenantAPI, for a keyspace that has not been used.
 func (r *keyspaceRouter) rejectedCount(k *state.Keyspace) uint64 {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -184,7 +187,8 @@ func (a *tenantAPI) RegisterService(d *grpc.ServiceDesc, service any) {
 	}
 }
 
-// bindUnaryHandler extracts the handler of a unary method in the form that an interceptor receives.
+// bindUnaryHandler converts a generated gRPC method handler into a grpc.UnaryHandler that takes an already
+// decoded request. It does so by calling m once with an interceptor that captures the handler.
 func bindUnaryHandler(m grpc.MethodHandler, service any) (bound grpc.UnaryHandler) {
 	decode := func(any) error { return nil }
 	capture := func(_ context.Context, _ any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
@@ -192,7 +196,8 @@ func bindUnaryHandler(m grpc.MethodHandler, service any) (bound grpc.UnaryHandle
 		return nil, nil
 	}
 	if _, err := m(service, context.Background(), decode, capture); err != nil {
-		panic(fmt.Sprintf("rpc: failed to bind method handler: %v", err)) // cannot happen with generated code
+		// Generated handlers only return errors from decode and capture, which never fail.
+		panic(fmt.Sprintf("rpc: failed to bind method handler: %v", err))
 	}
 	return bound
 }

@@ -18,13 +18,13 @@ const (
 	// cover. Applying the transaction blocks all other commands, including those of other keyspaces. As in
 	// etcd, the default keyspace has no such limit.
 	maxScannedKeys = 100_000
-	// rateLimitBytesPerScannedKey is what each scanned key adds to the size of a request for rate limiting (see
-	// rateLimitCostBytes).
+	// rateLimitBytesPerScannedKey is how many bytes the rate limiter adds to the size of a write transaction
+	// for each key that the transaction scans.
 	rateLimitBytesPerScannedKey = 64
 )
 
-// checkScanLimit rejects a transaction that would block apply for too long. It must run before the proposal,
-// because a committed transaction has to be applied.
+// checkScanLimit rejects a tenant's write transaction that scans so many keys that it would hold up the apply
+// loop. The check must run before the proposal, because a committed transaction has to be applied.
 func (s *Server) checkScanLimit(ctx context.Context, r *pb.TxnRequest) error {
 	if s.tenantAPI == nil {
 		return nil
@@ -34,7 +34,8 @@ func (s *Server) checkScanLimit(ctx context.Context, r *pb.TxnRequest) error {
 	if n <= maxScannedKeys {
 		return nil
 	}
-	if err := suspendIfInline(ctx); err != nil { // the permission check visits every key of a lease
+	// The permission check is too slow for the connection's reader, because it visits every key of a lease.
+	if err := suspendIfInline(ctx); err != nil {
 		return err
 	}
 	identity, err := s.identifyCaller(ctx)
@@ -42,7 +43,7 @@ func (s *Server) checkScanLimit(ctx context.Context, r *pb.TxnRequest) error {
 		return rpcerr.ToGRPC(err)
 	}
 	if k.Auth().CheckTxn(identity, r, newLeaseKeysLookup(k)) != nil {
-		return nil // apply will deny the request, and the caller must learn nothing about the keys
+		return nil // the request is denied when it is applied; an error here would reveal the number of keys
 	}
 	return status.Errorf(codes.InvalidArgument, "etcdserver: the ranges of a write transaction may cover at most %d keys, but these cover %d", maxScannedKeys, n)
 }
@@ -59,7 +60,8 @@ func (s *Server) rateLimitCostBytes(r proto.Message) int {
 	case *pb.AuthUserAddRequest, *pb.AuthUserDeleteRequest, *pb.AuthUserChangePasswordRequest,
 		*pb.AuthUserGrantRoleRequest, *pb.AuthUserRevokeRoleRequest, *pb.AuthRoleAddRequest, *pb.AuthRoleDeleteRequest,
 		*pb.AuthRoleGrantPermissionRequest, *pb.AuthRoleRevokePermissionRequest:
-		n += s.backend.Keyspace().Auth().SizeBytes() // an auth change copies all users and roles
+		// Applying an auth change copies all users and roles, so charge for their size.
+		n += s.backend.Keyspace().Auth().SizeBytes()
 	}
 	return n
 }

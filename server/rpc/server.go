@@ -41,7 +41,7 @@ type Server struct {
 	readBatcher       readBatcher
 	grpcMetrics       *callmetrics.GRPCMetrics
 	leaderLossMonitor leaderLossMonitor
-	// jwtClock is the clock used for JWTs.
+	// jwtClock returns the current time, mainly for signing and verifying JWTs.
 	jwtClock func() time.Time
 	// defragLock is held while a defragmentation runs.
 	defragLock         chan struct{}
@@ -49,8 +49,8 @@ type Server struct {
 	healthCheckMetrics httpapi.HealthCheckMetrics
 	// snapshotSemaphore limits the concurrent Snapshot RPCs.
 	snapshotSemaphore chan struct{}
-	// hashLock is held while this keyspace is being hashed. hashSemaphore is shared by all keyspaces and
-	// limits the concurrent hashes on the member.
+	// hashLock is held while a Hash or HashKV RPC runs for this keyspace. hashSemaphore is shared by all
+	// keyspaces, and limits how many such RPCs run concurrently on the member.
 	hashLock, hashSemaphore chan struct{}
 	// changesReadSemaphore limits the concurrent change feed reads.
 	changesReadSemaphore chan struct{}
@@ -58,10 +58,11 @@ type Server struct {
 	requestMemoryBudget, responseMemoryBudget *budget.Budget
 	passwordLimiter                           passwordLimiter
 
-	// keyspaceRouter is set only on the default keyspace's Server, and only if tenant keyspaces are enabled.
-	// tenantAPI is set only on a tenant's Server.
+	// keyspaceRouter routes RPCs to tenant keyspaces. It is set only on the default keyspace's Server, and
+	// only if tenant keyspaces are enabled.
 	keyspaceRouter *keyspaceRouter
-	tenantAPI      *tenantAPI
+	// tenantAPI is the tenant that this Server belongs to, or nil for the default keyspace.
+	tenantAPI *tenantAPI
 }
 
 // New creates the Server of the default keyspace. It registers metrics, so each Server needs its own

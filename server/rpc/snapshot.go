@@ -25,11 +25,12 @@ const (
 	// snapshotIdleTimeout is how long a client may stop reading its snapshot. A backup uploads the snapshot
 	// while receiving it, and may retry the upload of one part for 14 minutes.
 	snapshotIdleTimeout = 15 * time.Minute
-	// retentionCheckInterval is how often a snapshot is checked against its snapshotRetentionLimit.
+	// retentionCheckInterval is how often the server checks whether a snapshot that is being sent keeps too
+	// much compacted data from being reclaimed.
 	retentionCheckInterval = 100 * time.Millisecond
 )
 
-// errSnapshotEngineClosed is the error of a snapshot whose view was closed along with its engine.
+// errSnapshotEngineClosed is returned if the storage engine is closed while a snapshot is being sent.
 var errSnapshotEngineClosed = status.Error(codes.Unavailable, "snapshot canceled: the member is stopping, or has replaced its data with a Raft snapshot; retry")
 
 // snapshotCPUShare is the fraction of one core that a snapshot may use while other requests are being served.
@@ -47,8 +48,9 @@ func (s *maintenanceServer) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerSt
 	})
 }
 
-// sendSnapshot waits for a slot, and then streams a snapshot from a frozen view. The wait may be long,
-// so recheck authorizes the caller again after it.
+// sendSnapshot streams a consistent snapshot of the keyspace through send. It first acquires the semaphore
+// slots, which limits concurrent snapshots. That wait may be long, so it then calls recheck to authorize the
+// caller again.
 func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck func() error, send func(chunk []byte, remaining int64) error) error {
 	select {
 	case slots <- struct{}{}:
@@ -94,11 +96,12 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 	return rpcerr.ToGRPC(err)
 }
 
-// superviseSnapshot runs stream, and returns early if the client stalls or the snapshot exceeds its
-// snapshotRetentionLimit. stream calls progress before each send; the first call starts the idle timeout.
+// superviseSnapshot calls stream to send a snapshot. It returns early if the client stops reading, or if the
+// snapshot keeps too much compacted data from being reclaimed. stream must call progress before each send;
+// the first call starts the idle timeout.
 //
-// Only the return of the handler interrupts a blocked send. So stream runs on its own goroutine, and
-// outlives an early return until that send fails.
+// A blocked send is interrupted only when the gRPC handler returns. stream therefore runs on its own
+// goroutine, which continues after an early return until its send fails.
 func (s *Server) superviseSnapshot(ctx context.Context, stream func(ctx context.Context, progress func()) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -125,7 +128,8 @@ func (s *Server) superviseSnapshot(ctx context.Context, stream func(ctx context.
 	}
 }
 
-// totalEngineSize returns the total size of all engines on this member, which only the default keyspace reports.
+// totalEngineSize returns the space usage of all storage engines on this member. Only the default keyspace
+// reports that total, so a tenant's Server asks the default keyspace.
 func (s *Server) totalEngineSize() engine.SpaceUsage {
 	if s.tenantAPI != nil {
 		s = s.tenantAPI.keyspaceRouter.defaultServer
@@ -133,18 +137,18 @@ func (s *Server) totalEngineSize() engine.SpaceUsage {
 	return s.backend.Keyspace().Size()
 }
 
-// headerSnapshotInfo describes a snapshot before it is sent: its revision, its compaction revision, and the
-// index and term of its last Raft entry. With these, a backup can store the snapshot without first
-// copying it to disk, as it must with etcd.
+// headerSnapshotInfo is the gRPC header that describes a snapshot before it is sent: its revision, its
+// compaction revision, and the index and term of its last Raft entry. A backup can thus upload the snapshot
+// directly. With etcd, it must first save the snapshot to disk to read these values.
 const headerSnapshotInfo = "metastore-snapshot"
 
 func setSnapshotHeader(ctx context.Context, c etcdsnap.SnapshotMetadata) {
-	// This fails only if the RPC has ended or is not gRPC.
+	// The error is ignored, because SetHeader fails only if the RPC has ended or is not a gRPC call.
 	_ = grpc.SetHeader(ctx, metadata.Pairs(headerSnapshotInfo, fmt.Sprint(c.Revision, c.Compaction.ScheduledRev, c.RaftIndex, c.RaftTerm)))
 }
 
-// activityCounter returns a counter that grows with every client message and every applied entry. Background work is
-// paced while the counter changes.
+// activityCounter returns a counter that grows with every client message and every applied Raft entry.
+// Background work, such as sending a snapshot, slows down while the counter keeps changing.
 func (s *Server) activityCounter() uint64 {
 	return s.codec.ReceivedBytes.Load() + s.backend.Status().AppliedIndex
 }

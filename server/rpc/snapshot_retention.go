@@ -8,9 +8,10 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// A snapshot may always retain 1/snapshotRetentionDivisor of the data in use, and at least minSnapshotRetentionBytes. The
-// unused space of an engine varies by that much without any snapshot, and a store at its quota must still be
-// able to send one.
+// While a snapshot is being sent, compacted data cannot be reclaimed. Regardless of the quota, a snapshot may
+// retain 1/snapshotRetentionDivisor of the data in use, and at least minSnapshotRetentionBytes. An engine's
+// unused space varies by that much even without a snapshot, and a store that has reached its quota must still
+// be able to send one.
 const (
 	snapshotRetentionDivisor  = 32
 	minSnapshotRetentionBytes = 4 << 20
@@ -18,16 +19,18 @@ const (
 
 // snapshotRetentionLimit bounds the space that one snapshot keeps from being reclaimed.
 //
-// While a view is open, its engine retains the rows that are compacted or purged, in every keyspace of
-// the Raft group. Engines report them as unused space, which counts toward the quota once it exceeds
-// their spare space. So without a limit, one slow client could raise the NOSPACE alarm for all tenants.
+// While a snapshot is open, the storage engine retains the rows that are compacted or purged, in every
+// keyspace of the Raft group. The engine reports them as unused space, which counts toward the quota once it
+// exceeds the engine's spare space. Without a limit, one slow client could therefore raise the NOSPACE alarm
+// for all tenants.
 //
-// Engines do not report which view retains a row. The growth of the unused space during a snapshot
-// stands in for that.
+// Engines do not report which snapshot retains a row, so the retained space is estimated as the growth of the
+// unused space since the snapshot was opened.
 type snapshotRetentionLimit struct {
-	// quotaBytes is negative if there is no quota. Only the spare space is available then.
+	// quotaBytes is the member's storage quota. If it is negative (no quota), a snapshot may retain little
+	// more than the engine's spare space.
 	quotaBytes int64
-	// lowestUnusedBytes is the minimum of the unused space since the view was opened.
+	// lowestUnusedBytes is the smallest amount of unused engine space seen since the snapshot was opened.
 	lowestUnusedBytes int64
 }
 
@@ -35,9 +38,9 @@ func newSnapshotRetentionLimit(quotaBytes int64, size engine.SpaceUsage) *snapsh
 	return &snapshotRetentionLimit{quotaBytes: quotaBytes, lowestUnusedBytes: size.TotalBytes - size.UsedBytes}
 }
 
-// checkRetainedSpace returns an error if the space that the snapshot retains, as far as it counts toward the quota,
-// exceeds the remaining quota. A single snapshot can thus use half of the free quota, and of several
-// snapshots the oldest is canceled first.
+// checkRetainedSpace returns an error if the compacted data that the snapshot retains takes up more of the
+// quota than is still free. A single snapshot can thus use half of the free quota. Of several snapshots, the
+// oldest is canceled first.
 func (l *snapshotRetentionLimit) checkRetainedSpace(size engine.SpaceUsage) error {
 	reusable := size.TotalBytes - size.UsedBytes
 	l.lowestUnusedBytes = min(l.lowestUnusedBytes, reusable)

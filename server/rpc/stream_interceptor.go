@@ -91,10 +91,11 @@ type leaderLossMonitor struct {
 	mu               sync.Mutex
 	cancelByStreamID map[uint64]context.CancelCauseFunc
 	nextStreamID     uint64
-	stopMonitoring   context.CancelFunc // stops the goroutine; nil if it is not running
+	stopMonitoring   context.CancelFunc // stops the monitor's goroutine; nil if it is not running
 }
 
-// registerStream adds a stream's cancel function, and the returned function removes it.
+// registerStream registers the function that cancels a stream when the leader is lost. Calling release
+// unregisters it.
 func (l *leaderLossMonitor) registerStream(cancel context.CancelCauseFunc) (release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -28,17 +28,17 @@ type tenantAPI struct {
 	keyspaceRouter       *keyspaceRouter
 	serviceByName        map[string]any
 	unaryHandlerByMethod map[string]grpc.UnaryHandler
-	// exportSemaphore limits concurrent exports by cluster administrators. It is separate from the limit on the
-	// tenant's own snapshots, and has several slots so that one backup to slow storage does not block
-	// another.
+	// exportSemaphore limits the concurrent Keyspaces.Export RPCs by which cluster administrators back up
+	// this keyspace. It is separate from the limit on the tenant's own Snapshot RPCs, and allows several
+	// exports so that one backup to slow storage does not block another.
 	exportSemaphore chan struct{}
 	// restoreLock is held while the tenant restores the keyspace through this member.
 	restoreLock chan struct{}
 	// rejectedCount counts the requests and watchers that were rejected by the keyspace's limits.
 	rejectedCount atomic.Uint64
 
-	cachedPolicy atomic.Pointer[access.Policy] // cache for accessPolicy
-	// cachedHTTPHandler is created on the first HTTP request.
+	cachedPolicy atomic.Pointer[access.Policy] // the last result of accessPolicy
+	// httpHandlerOnce creates cachedHTTPHandler on the first HTTP request.
 	httpHandlerOnce   sync.Once
 	cachedHTTPHandler http.Handler
 }
@@ -57,7 +57,7 @@ func newTenantAPI(base *Server, k *state.Keyspace) *tenantAPI {
 	return a
 }
 
-// keyspaceID returns the keyspace ID under which memory reservations are accounted.
+// keyspaceID returns the ID under which the memory budgets track this keyspace's requests and responses.
 func (a *tenantAPI) keyspaceID() uint32 { return uint32(a.server.backend.Keyspace().ID()) }
 
 // accessPolicy returns the access policy for the keyspace's current settings.
@@ -71,9 +71,9 @@ func (a *tenantAPI) accessPolicy() *access.Policy {
 	return r
 }
 
-// throttleStream delays the next chunk of a streamed response while the keyspace's large responses have
-// exceeded its rate limit, as for a range request. a is nil for the default keyspace, which is never
-// throttled.
+// throttleStream delays the next chunk of a streamed response while the keyspace is over its rate limit
+// because of large responses. Range requests are delayed in the same way. The receiver is nil for the default
+// keyspace, which is never throttled.
 func (a *tenantAPI) throttleStream(ctx context.Context) error {
 	if a == nil {
 		return nil
@@ -179,7 +179,8 @@ func (a *tenantAPI) translateErrorIfDeleted(err error) error {
 type tenantStream struct {
 	grpc.ServerStream
 	tenant *tenantAPI
-	// certAcceptedByPolicy is the access policy that last accepted the client's certificate.
+	// certAcceptedByPolicy is the keyspace's access policy at the time the client's certificate was last
+	// accepted. The certificate is checked again only after the policy changes.
 	certAcceptedByPolicy atomic.Pointer[access.Policy]
 }
 

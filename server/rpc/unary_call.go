@@ -28,17 +28,20 @@ type unaryCall struct {
 	encodedResponseKVs codec.EncodedKVs
 
 	handler grpc.UnaryHandler
-	// rateLimitTokens is the number of tokens taken from the keyspace's rate limiter. The RPC may not run
-	// before throttledUntil, which is zero if the RPC is not throttled.
+	// rateLimitTokens is the number of tokens that the RPC took from the keyspace's rate limiter.
 	rateLimitTokens int
-	throttledUntil  time.Time
-	// passedAdmission is set once routing and admission have passed, so that a resumed call only reruns the handler.
+	// throttledUntil is the earliest time at which the rate limiter lets the RPC run, or zero if it is not
+	// throttled.
+	throttledUntil time.Time
+	// passedAdmission is set once the RPC has been routed to its keyspace and has passed checkAdmission. If
+	// the RPC is resumed later, only its handler runs again.
 	passedAdmission bool
 
 	inlineCallState
 }
 
-// unaryCallInfo is the part of a unaryCall that is needed to complete the RPC.
+// unaryCallInfo is the part of a unaryCall that is needed to send the response and record metrics. A write
+// keeps only this part while it waits to be committed.
 type unaryCallInfo struct {
 	context.Context
 	// server is the Server of the RPC's keyspace, or of the default keyspace until the RPC is routed.
@@ -46,11 +49,12 @@ type unaryCallInfo struct {
 	metadata  *callMetadata
 	request   any
 	startTime time.Time
-	// accessPolicy is the keyspace's access policy that admitted the caller.
+	// accessPolicy is the keyspace's access policy at the time the caller's certificate and rate limit were
+	// checked.
 	accessPolicy *access.Policy
 }
 
-// initAndCount initializes c for an RPC that s has received, and counts the RPC.
+// initAndCount initializes c for an RPC that s has received, and counts the RPC in the gRPC metrics.
 func (c *unaryCall) initAndCount(ctx context.Context, s *Server, h *callMetadata, request any, handler grpc.UnaryHandler) {
 	h.methodMetrics.RPCsStarted.Inc()
 	h.methodMetrics.MessagesReceived.Inc()
@@ -67,8 +71,8 @@ func (s *Server) unaryInterceptor(ctx context.Context, request any, info *grpc.U
 	return c.finishCall(c.serve())
 }
 
-// serve routes the RPC to its keyspace, runs the admission checks and calls the handler. If an inline call is
-// suspended, serve is called again to resume it.
+// serve routes the RPC to its keyspace, runs the admission checks and calls the handler. If the RPC is
+// suspended to avoid blocking the connection's reader, serve is called again to resume it.
 func (c *unaryCall) serve() (any, error) {
 	if !c.passedAdmission {
 		if err := c.routeToKeyspace(); err != nil {
@@ -107,7 +111,8 @@ func (c *unaryCall) checkAdmission() error {
 	if st.IsLearner && !isServedByLearner(c.request) {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	if st.LeaderID == 0 && c.isInline() { // the wait could be long, and readBatcher does not enforce deadlines
+	// Without a leader the RPC may wait long, so it needs its own goroutine, which honors the RPC's deadline.
+	if st.LeaderID == 0 && c.isInline() {
 		return c.suspend(needsGoroutine)
 	}
 	if err := c.metadata.countAndValidateCall(st.LeaderID); err != nil {
@@ -126,7 +131,8 @@ func isServedByLearner(req any) bool {
 	return false
 }
 
-// requestStartTime returns the start time of c if request is c's own request, and the current time otherwise.
+// requestStartTime returns the time from which a request's latency is measured. That is the start of the RPC
+// c if the client sent the request, and the current time if the server created it, as it does for locks.
 func requestStartTime(c *unaryCall, request any) time.Time {
 	if c != nil && c.request == request {
 		return c.startTime
@@ -134,7 +140,8 @@ func requestStartTime(c *unaryCall, request any) time.Time {
 	return time.Now()
 }
 
-// newMemoryReservation returns an empty reservation in the given budget, attributed to the keyspace of s.
+// newMemoryReservation returns an empty reservation in the given memory budget. Its bytes count against the
+// keyspace that s serves.
 func (s *Server) newMemoryReservation(ctx context.Context, from *budget.Budget) budget.Reservation {
 	d := from.NewReservation(ctx)
 	if s.tenantAPI != nil {
@@ -170,8 +177,8 @@ func responseReservation(ctx context.Context) *budget.Reservation {
 	return nil
 }
 
-// reserveMemoryFunc returns the callback that reserves memory while the response is read. It returns nil if c is nil
-// or inline; inline calls read only small values.
+// reserveMemoryFunc returns the callback that reserves memory while the response is built. It returns nil if
+// c is nil, or if the RPC runs on the connection's reader, which reads only small values.
 func (c *unaryCall) reserveMemoryFunc() state.ReserveBytesFunc {
 	if c == nil || c.isInline() {
 		return nil
@@ -203,8 +210,8 @@ func (c *unaryCall) finishCall(resp any, err error) (any, error) {
 	return codec.WrapWithReservation(m, c.encodedResponseKVs, &c.responseReservation), nil
 }
 
-// responseBytes returns the size that is charged against the keyspace's rate limit. Inline calls and most
-// writes have no reservation, so their size is estimated from the response.
+// responseBytes returns the response size that is charged against the keyspace's rate limit. That is the
+// reserved memory, or an estimate for the small reads and the writes that reserve none.
 func (c *unaryCall) responseBytes(resp any) int64 {
 	m, ok := resp.(proto.Message)
 	if c.responseReservation.SizeBytes() > 0 || !ok {

@@ -2,7 +2,7 @@ package rpc
 
 import "metastore.io/metastore/server/store/etcdsnap"
 
-// The versions that this build reports. Clients and tools read EtcdVersion.
+// These constants are the versions that this build reports. etcd clients and tools see EtcdVersion.
 const (
 	// EtcdVersion is the etcd release whose API the server implements.
 	EtcdVersion = "3.7.3"

@@ -54,7 +54,7 @@ func (s *watchServer) Watch(stream watchStream) error {
 		return rpctypes.ErrGRPCStopped
 	}
 	if _, ok := status.FromError(err); ok {
-		return err // a transport error
+		return err // a gRPC status error, for example from a failed send, is returned unchanged
 	}
 	s.opts.Logger.Error("watch stream failed", "error", err)
 	return status.Error(codes.Internal, err.Error())
@@ -90,7 +90,7 @@ func (s *watchServer) receiveWatchRequests(ctx context.Context, stream watchStre
 			err = events.RequestProgress(ctx)
 		}
 		if err != nil {
-			return nil // the watch stream has stopped, and its Run reports the reason
+			return nil // the watch stream has stopped, and the Watch handler gets the reason from events.Run
 		}
 	}
 }
@@ -128,7 +128,7 @@ type watchSender struct {
 	watchers       *watch.Stream
 	grpcStream     watchStream
 	authorizer     watchAuthorizer
-	eventsResponse codec.WatchEventsResponse // reused for every response
+	eventsResponse codec.WatchEventsResponse // reused for every response with events
 }
 
 func (s *watchSender) authorizeAndSend(r watch.Response) error {
@@ -161,7 +161,7 @@ func (s *watchSender) sendResponse(r watch.Response) error {
 		resp.CancelReason = r.Err.Error()
 	}
 	if r.CompactRevision != 0 {
-		resp.Header.Revision = 0 // as in etcd, which sets no cancel reason either
+		resp.Header.Revision = 0 // etcd also sends neither a revision nor a cancel reason for a compacted watcher
 	}
 	if r.AllowFragment {
 		return sendWatchFragments(resp, s.opts.MaxRequestBytes+requestOverheadBytes, s.grpcStream.Send)

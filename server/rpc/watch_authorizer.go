@@ -18,8 +18,9 @@ import (
 type watchAuthorizer struct {
 	server *watchServer
 	ctx    context.Context
-	// callerIdentity is the caller as identified at the auth version identityAuthVersion.
-	callerIdentity      auth.Identity
+	// callerIdentity caches the caller's identity.
+	callerIdentity auth.Identity
+	// identityAuthVersion is the version of the users and roles for which callerIdentity is valid.
 	identityAuthVersion authVersion
 }
 
@@ -34,8 +35,8 @@ type authVersion struct {
 // watches.
 var errWatchNeedsReauth = status.Error(codes.Unavailable, "etcdserver: users have changed since the watch was created; authenticate again")
 
-// authorizeResponse returns an error if the client may no longer receive the response. errWatchNeedsReauth ends the whole
-// stream; any other error cancels only that watcher.
+// authorizeResponse returns an error if the client may no longer receive the response. errWatchNeedsReauth ends the
+// whole stream; any other error cancels only that watcher.
 func (w *watchAuthorizer) authorizeResponse(r watch.Response) error {
 	if r.Watcher == nil {
 		return nil
@@ -61,10 +62,12 @@ func (w *watchAuthorizer) authorizeResponse(r watch.Response) error {
 			if w.server.backend.Keyspace().Auth() == users {
 				return errWatchNeedsReauth
 			}
-			continue // the auth state changed during the check
+			continue // users or roles changed during the check, so check again
 		}
 		if err != nil && r.Watcher.UserData == nil && !r.Created {
-			return errWatchNeedsReauth // authentication was disabled when the watcher was created, and the client may have a password as well as its certificate
+			// The watcher predates authentication, so the client sent no token; it may have a password that grants
+			// access, so make it reconnect.
+			return errWatchNeedsReauth
 		}
 		if err != nil {
 			return rpctypes.ErrGRPCPermissionDenied

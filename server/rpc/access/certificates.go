@@ -21,7 +21,8 @@ var (
 // CATracker distinguishes the client CAs of keyspaces from those of the members. A TLS handshake verifies a
 // client against one of the two, and later checks need to know which.
 type CATracker struct {
-	// isInMemberCABundle reports whether a CA is in the member's client CA bundle. If it is nil, no CA is.
+	// isInMemberCABundle reports whether a CA is in the member's client CA bundle. If the function is nil,
+	// the bundle is treated as empty.
 	isInMemberCABundle func(*x509.Certificate) bool
 	// keyspaceCADERSet holds the DER encoding of every CA that any keyspace has ever used for a handshake. The map
 	// is copy-on-write, and nil if there is no such CA.
@@ -29,12 +30,13 @@ type CATracker struct {
 }
 
 // NewCATracker returns a tracker that has seen no keyspace CAs yet. isTrusted reports whether a CA is in the
-// member's client CA bundle; if it is nil, no CA is.
+// member's client CA bundle. If isTrusted is nil, the bundle is treated as empty.
 func NewCATracker(isTrusted func(*x509.Certificate) bool) *CATracker {
 	return &CATracker{isInMemberCABundle: isTrusted}
 }
 
-// recordKeyspaceCAs adds a keyspace's CAs. It must be called before they are used in a handshake.
+// recordKeyspaceCAs records that the DER-encoded CAs belong to a keyspace. It must be called before they are
+// used in a TLS handshake.
 func (a *CATracker) recordKeyspaceCAs(cas map[string]bool) {
 	for !a.hasRecordedAllCAs(cas) {
 		old, all := a.keyspaceCADERSet.Load(), maps.Clone(cas)
@@ -64,8 +66,8 @@ func (r *Policy) ClientCAs() *x509.CertPool {
 	return r.clientCAPool
 }
 
-// CheckClientCertificate checks the client certificate of a connection. s is nil for a plaintext connection. The error is
-// ErrReconnectRequired if a new connection could be accepted.
+// CheckClientCertificate checks the client certificate of a connection. s is nil for a plaintext connection. The
+// error is ErrReconnectRequired if a new connection could be accepted.
 func (r *Policy) CheckClientCertificate(s *tls.ConnectionState) error {
 	switch {
 	case s == nil && r.clientCADERSet != nil:
@@ -82,9 +84,9 @@ func (r *Policy) CheckClientCertificate(s *tls.ConnectionState) error {
 	return ErrReconnectRequired
 }
 
-// isMemberCA reports whether root is one of the member's client CAs. If no keyspace has ever used root, it
-// must be, because the client passed the TLS handshake with it. A CA can also belong to both a keyspace and
-// the member.
+// isMemberCA reports whether root, the CA against which the TLS handshake verified a client, is in the
+// member's own client CA bundle. If no keyspace has ever used root, it can only have come from that bundle.
+// Otherwise the bundle is checked, because a CA can belong to both a keyspace and the member.
 func (r *Policy) isMemberCA(root *x509.Certificate) bool {
 	if known := r.caTracker.keyspaceCADERSet.Load(); known == nil || !(*known)[string(root.Raw)] {
 		return true

@@ -43,17 +43,17 @@ type Policy struct {
 	// KeyspaceInfo is the catalog entry from which the Policy was created.
 	KeyspaceInfo *state.KeyspaceInfo
 
-	// requestLimiter rate-limits unary RPCs, and streamMessageLimiter rate-limits stream messages.
-	// responseSizeLimiter is charged for large responses after they are built, and delays later range
-	// requests until its tokens have refilled. All three are nil if there is no rate limit.
+	// requestLimiter rate-limits unary RPCs, and streamMessageLimiter rate-limits the messages that clients
+	// send on streams. responseSizeLimiter loses tokens for each large response, and delays later range
+	// requests until the tokens have refilled. All three are nil if the keyspace has no rate limit.
 	requestLimiter, streamMessageLimiter, responseSizeLimiter *rate.Limiter
 
 	caTracker *CATracker
-	// clientCAPool and clientCADERSet hold the keyspace's own client CAs, the latter keyed by DER encoding. Both are nil if
-	// the member's bundle applies.
-	clientCAPool   *x509.CertPool
+	// clientCAPool holds the keyspace's own client CAs. It is nil if the member's CA bundle applies.
+	clientCAPool *x509.CertPool
+	// clientCADERSet holds the DER encodings of the CAs in clientCAPool, and is nil if clientCAPool is.
 	clientCADERSet map[string]bool
-	// lastMemberCADER caches the DER encoding of the last CA that isMemberCA confirmed.
+	// lastMemberCADER caches the DER encoding of the last CA that was found in the member's client CA bundle.
 	lastMemberCADER atomic.Pointer[string]
 }
 
@@ -70,7 +70,8 @@ func NewPolicy(info *state.KeyspaceInfo, membersQuota int64, tracker *CATracker)
 	}
 	if len(r.ClientCA) > 0 {
 		r.clientCAPool, r.clientCADERSet = x509.NewCertPool(), map[string]bool{}
-		certs, _ := ParseCertificates(r.ClientCA) // the bundle was validated when it was set
+		// The error is ignored, because the bundle was validated when it was set.
+		certs, _ := ParseCertificates(r.ClientCA)
 		for _, c := range certs {
 			r.clientCAPool.AddCert(c)
 			r.clientCADERSet[string(c.Raw)] = true
@@ -84,7 +85,7 @@ func EffectiveQuotaBytes(s state.KeyspaceSettings, membersQuota int64) int64 {
 	switch {
 	case s.QuotaBytes != 0:
 		return s.QuotaBytes
-	case membersQuota < 0: // the members have no quota
+	case membersQuota < 0: // the keyspace's default quota derives from the members' quota, which is disabled
 		return -1
 	}
 	return membersQuota / defaultQuotaDivisor

@@ -7,13 +7,15 @@ import (
 )
 
 const (
-	// BytesPerRateLimitToken is the size that costs one extra rate limit token, in a request or in its response.
+	// BytesPerRateLimitToken is the number of request or response bytes that cost one additional rate limit
+	// token.
 	BytesPerRateLimitToken = 4 << 10
 	// maxThrottleDelay is the longest that a request waits for the rate limiter before it is rejected
 	// instead.
 	maxThrottleDelay = 3 * time.Second
-	// responseBurstSeconds is the burst for large responses, in seconds' worth of the request rate. It covers
-	// the initial lists of a starting Kubernetes control plane, and is 234 MiB at the default rate.
+	// responseBurstSeconds sets the burst size of the rate limiter for large responses: it holds the tokens
+	// of this many seconds, which is 234 MiB at the default rate. That covers the initial list requests of a
+	// starting Kubernetes control plane.
 	responseBurstSeconds = 30
 	// maxRangeThrottleDelay is the longest that a range request is delayed because the keyspace's large
 	// responses have exceeded its rate limit.
@@ -44,9 +46,10 @@ func (r *Policy) tokensForRequest(sizeBytes int) int {
 	return min(1+sizeBytes/BytesPerRateLimitToken, max(r.requestLimiter.Burst(), int(r.requestLimiter.Limit())))
 }
 
-// ReserveStreamMessageToken takes the token for a stream message and returns how long the message must wait. Each stream
-// has at most one waiting message. Messages have their own limiter so that they do not queue behind unary
-// requests, which would make a client lose the leases that it renews over one stream.
+// ReserveStreamMessageToken takes the rate limit token for a message that a client sent on a stream, and
+// returns how long the message must wait. Each stream has at most one waiting message. Stream messages have
+// their own limiter, because lease keep-alives that queued behind unary requests could let the client's
+// leases expire.
 func (r *Policy) ReserveStreamMessageToken() (wait time.Duration) {
 	if r.streamMessageLimiter == nil {
 		return 0
@@ -54,15 +57,15 @@ func (r *Policy) ReserveStreamMessageToken() (wait time.Duration) {
 	return r.streamMessageLimiter.Reserve().Delay()
 }
 
-// RefundStreamMessageToken returns the token of a message that was not served.
+// RefundStreamMessageToken gives the rate limiter back the token of a stream message that was not served.
 func (r *Policy) RefundStreamMessageToken() {
 	if r.streamMessageLimiter != nil {
 		r.streamMessageLimiter.ReserveN(time.Now(), -1)
 	}
 }
 
-// RefundRequestTokens returns unused tokens. rate.Reservation.Cancel is no substitute, because it refunds nothing once
-// later reservations exist.
+// RefundRequestTokens gives unused tokens back to the rate limiter. It does not use rate.Reservation.Cancel,
+// because that refunds nothing once later reservations exist.
 func (r *Policy) RefundRequestTokens(tokens int) {
 	if tokens > 0 && r.requestLimiter != nil {
 		r.requestLimiter.ReserveN(time.Now(), -tokens)

@@ -27,8 +27,9 @@ import (
 // importCPUShare is the fraction of one core that an import may use while other requests are being served.
 const importCPUShare = 0.1
 
-// catalogCheckInterval is how often an import verifies that this member can still reach the leader that
-// deletes abandoned imports. If it cannot, the import fails before that leader considers it abandoned.
+// catalogCheckInterval is how often a running import verifies that this member can still reach the Raft
+// leader. The leader deletes the keyspace of an import whose member seems to be gone, so a disconnected
+// member fails the import before that happens.
 const catalogCheckInterval = time.Minute
 
 // importCleanupTimeout limits the time spent removing a failed import.
@@ -37,7 +38,8 @@ const importCleanupTimeout = 10 * time.Second
 // Import first spools the snapshot to this member's disk and validates all of it. It then proposes the
 // contents in small batches, so that other writes are not delayed for long.
 func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]) (err error) {
-	ctx := s.opts.DefaultServer.WithCallerCache(stream.Context()) // the upload can outlast the token
+	// The upload can take longer than the caller's token is valid.
+	ctx := s.opts.DefaultServer.WithCallerCache(stream.Context())
 	if err := s.authorizeImport(ctx); err != nil {
 		return err
 	}
@@ -67,7 +69,7 @@ func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 	path, err := s.spoolUploadToFile(stream, first)
 	defer func() {
 		if path != "" {
-			_ = os.Remove(path) // leftovers are removed at the next start
+			_ = os.Remove(path) // if this fails, the member removes the file at its next start
 		}
 	}()
 	if err != nil {
@@ -103,7 +105,7 @@ func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, path string, r
 	if err != nil {
 		return 0, status.Errorf(codes.InvalidArgument, "cannot import the snapshot: %v", errors.Unwrap(err))
 	}
-	defer func() { _ = file.Close() }() // the file is read-only
+	defer func() { _ = file.Close() }() // the file was only read, so a failed Close loses nothing
 	if s.tenantRestore != nil {
 		if err := s.tenantRestore.checkSnapshotLimits(ctx, file); err != nil {
 			return 0, err
@@ -121,7 +123,8 @@ func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, path string, r
 		return file.MissingLeaseKeyCount(), err
 	}
 	abandonErr := s.abandonImport(ctx, k, r.Restore)
-	if status.Code(err) == codes.NotFound && (!r.Restore || s.opts.Catalog.FindKeyspace(r.Name) != nil) { // only the staging keyspace was deleted
+	// The keyspace that was being loaded was deleted; for a restore, the original keyspace still exists.
+	if status.Code(err) == codes.NotFound && (!r.Restore || s.opts.Catalog.FindKeyspace(r.Name) != nil) {
 		return 0, errKeyspaceCopyAborted
 	}
 	if abandonErr != nil {
@@ -141,17 +144,21 @@ func unknownImportOutcomeHint(restore bool) string {
 	return "the import may have completed anyway, or else the keyspace will be deleted soon; check it before you retry the import"
 }
 
-// beginImport creates the keyspace to load, and registers this member as its importer until end is called. A
-// tenant's restore retries while the keyspace is being moved or restored.
+// beginImport creates the keyspace into which the snapshot is loaded. Until end is called, this member is
+// registered as the importer, which keeps the cluster from deleting the incomplete keyspace. For a tenant's
+// restore, beginImport retries while the keyspace is being moved or restored.
 func (s *KeyspacesServer) beginImport(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (k *state.Keyspace, end func(), err error) {
 	for since := time.Now(); ; {
 		end = s.opts.Catalog.BeginImport(r.Name)
-		// Ignore cancellation, so that this member always learns which keyspace to clean up.
+		// Create the keyspace even if the client cancels. Otherwise it could be created without this member
+		// knowing, and the member could not clean it up.
 		k, err = s.createImportTarget(context.WithoutCancel(ctx), r)
 		if s.tenantRestore == nil || k != nil || !isKeyspaceBusy(err) || time.Since(since) > keyspaceBusyTimeout {
 			return k, end, err
 		}
-		end() // while any member is registered as importer, the cluster does not abandon a stale restore of this name
+		// Unregister while waiting, because the cluster cleans up a stalled restore of this keyspace only if no
+		// member is importing it.
+		end()
 		select {
 		case <-time.After(keyspaceBusyRetryInterval):
 		case <-ctx.Done():
@@ -205,7 +212,7 @@ func (s *KeyspacesServer) spoolUploadToFile(stream grpc.ClientStreamingServer[me
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	size := int64(0)
-	ownActivity := uint64(0) // the part of the activity counter that the import itself causes
+	ownActivity := uint64(0) // the bytes of this upload, which the pacer must not mistake for other clients' traffic
 	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.DefaultServer.ActivityCounter() - ownActivity })
 	for {
 		size += int64(len(r.Blob))
@@ -248,10 +255,12 @@ func (s *KeyspacesServer) checkPasswordHashes(file *etcdsnap.File) error {
 // LoadSnapshot proposes the contents of a snapshot file to the keyspace k in batches, and then opens k to clients. It
 // is the last step of Import.
 func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, file *etcdsnap.File) error {
-	ownActivity := uint64(0) // the entries that the import itself adds to the first group
+	// The Raft entries of this import, which the pacer must not mistake for other clients' traffic.
+	ownActivity := uint64(0)
 	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.DefaultServer.ActivityCounter() - ownActivity })
 	lastCatalogCheck := time.Now()
-	settings := s.opts.Catalog.CatalogEntry(k).Settings // only the first group stores the settings
+	// The settings come from the catalog in the first Raft group, because other groups do not store them.
+	settings := s.opts.Catalog.CatalogEntry(k).Settings
 	quota, size, count := access.EffectiveQuotaBytes(settings, s.opts.QuotaBytes), int64(0), 0
 	err := file.ExportRows(state.KeyspacePrefix(k.ID()), func(revisions []mvcc.Row, others *engine.Batch) error {
 		for _, r := range revisions {
@@ -275,7 +284,9 @@ func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, f
 		if err := s.proposeImportStep(ctx, k, state.NewImportRowsCommand(k.ID(), f)); err != nil {
 			return err
 		}
-		if s.opts.Backend.Status().AppliedIndex > before { // otherwise the keyspace is in another group
+		// The activity counter includes only the first Raft group's entries, and the keyspace may be in another
+		// group.
+		if s.opts.Backend.Status().AppliedIndex > before {
 			ownActivity++
 		}
 		if time.Since(lastCatalogCheck) > catalogCheckInterval {
@@ -302,10 +313,12 @@ func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, f
 	return nil
 }
 
-// checkImportSpace rejects the next batch of an import if the members are out of space. Batches are applied
-// regardless of alarms, and other members may be importing concurrently.
+// checkImportSpace returns an error if the members have no space for the next batch of an import. Each batch
+// needs this check, because batches are applied even during a NOSPACE alarm, and other members may be
+// importing concurrently.
 func (s *KeyspacesServer) checkImportSpace(ctx context.Context) error {
-	if err := s.opts.DefaultServer.CheckNoSpaceAlarm(ctx, &pb.PutRequest{}); err != nil { // a batch adds data, like a put
+	// An empty put stands in for the batch, because the alarm blocks both.
+	if err := s.opts.DefaultServer.CheckNoSpaceAlarm(ctx, &pb.PutRequest{}); err != nil {
 		return err
 	}
 	if s.tenantRestore != nil && s.tenantRestore.freeQuotaBytes() < 0 {
@@ -320,7 +333,8 @@ func errQuotaExceeded(quota int64) error {
 	return status.Errorf(codes.ResourceExhausted, "the snapshot exceeds the keyspace's quota of %d bytes", quota)
 }
 
-// proposeImportStep proposes a command that loads or opens a keyspace, and waits until it is applied.
+// proposeImportStep proposes a command that adds rows to an imported keyspace or finishes the import, and
+// waits until it is applied.
 func (s *KeyspacesServer) proposeImportStep(ctx context.Context, k *state.Keyspace, c state.Command) error {
 	identity, err := s.importIdentity(ctx)
 	if err == nil {
@@ -337,7 +351,7 @@ func (s *KeyspacesServer) proposeImportStep(ctx context.Context, k *state.Keyspa
 func (s *KeyspacesServer) abandonImport(ctx context.Context, k *state.Keyspace, restore bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), importCleanupTimeout)
 	defer cancel()
-	if restore { // the restore may have completed anyway, so Delete could remove the live keyspace
+	if restore { // the restore may have completed despite the error, so DeleteKeyspace could remove the live keyspace
 		return s.opts.Catalog.AbortRestore(ctx, k)
 	}
 	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)

@@ -36,13 +36,17 @@ func (s *KeyspacesServer) Delete(ctx context.Context, r *metastorepb.KeyspaceDel
 			resp.KeptUntil = until.Unix()
 		}
 	case r.Now && r.Id != 0 && deleted != nil:
-		if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil { // recheck against the latest auth state, because the purge command carries no identity
+		// Check the permission again, because the purge command carries no identity and so is not checked when it
+		// is applied.
+		if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
 			return nil, err
 		}
 		err = s.opts.Catalog.PurgeKeyspace(ctx, deleted.ID)
 	case r.Id != 0:
 		return nil, status.Errorf(codes.NotFound, "keyspace %q with ID %d not found", r.Name, r.Id)
-	case r.Now && deleted != nil: // this may be a retry, which must not purge an older keyspace of the same name
+	case r.Now && deleted != nil:
+		// The request may be a retry of a successful delete, so it must not purge an older keyspace of the same
+		// name.
 		return nil, status.Errorf(codes.NotFound, "keyspace %q not found, but a soft-deleted keyspace has that name; to purge it, specify its ID, %d", r.Name, deleted.ID)
 	}
 	if err != nil {

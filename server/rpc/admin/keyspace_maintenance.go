@@ -14,7 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Compact and Disarm let a cluster administrator maintain a keyspace without the tenant's credentials.
+// Compact compacts a keyspace on behalf of a cluster administrator, who does not need the tenant's
+// credentials.
 
 func (s *KeyspacesServer) Compact(ctx context.Context, r *metastorepb.KeyspaceCompactRequest) (*metastorepb.KeyspaceCompactResponse, error) {
 	k, err := s.readKeyspace(ctx, r.Name)
@@ -44,7 +45,8 @@ func (s *KeyspacesServer) Disarm(ctx context.Context, r *metastorepb.KeyspaceDis
 	return &metastorepb.KeyspaceDisarmResponse{Keyspace: s.keyspaceToProto(k)}, nil
 }
 
-// readKeyspace authorizes a cluster administrator and returns the named keyspace after a read barrier.
+// readKeyspace checks that the caller is a cluster administrator, and returns the named keyspace once this
+// member has applied all its acknowledged writes.
 func (s *KeyspacesServer) readKeyspace(ctx context.Context, name string) (*state.Keyspace, error) {
 	if err := s.opts.DefaultServer.RequireAdmin(ctx); err != nil {
 		return nil, err

@@ -24,7 +24,8 @@ type KeyspacesServer struct {
 	opts Options
 	// settingsLock serializes replaceSettings on this member.
 	settingsLock chan struct{}
-	// totalUploadedBytes is the total size of the snapshots that this member holds for tenant restores.
+	// totalUploadedBytes is the total size of the snapshots that tenants have uploaded to this member for
+	// restores that are still running.
 	totalUploadedBytes *atomic.Int64
 	// tenantRestore is set if a tenant called Import on its own endpoint, and nil for cluster administrators.
 	tenantRestore *tenantRestore
@@ -116,8 +117,8 @@ func parseSettingsChange(r *metastorepb.KeyspaceSettings, current state.Keyspace
 	return state.SettingsChange{QuotaBytes: r.QuotaBytes, RequestsPerSecond: r.RequestsPerSecond, MaxWatchers: r.Watchers, ClientCA: r.ClientCa, HistoryRetentionSeconds: r.HistorySeconds}, nil
 }
 
-// checkHistorySupported rejects history_seconds until the feature level guarantees that all members support
-// it.
+// checkHistorySupported rejects a change of the history_seconds setting until the cluster's feature level
+// guarantees that all members support that setting.
 func (s *KeyspacesServer) checkHistorySupported(c state.SettingsChange) error {
 	if c.HistoryRetentionSeconds != nil && s.opts.Backend.Keyspace().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
 		return errFeatureNeedsUpgrade("the history_seconds setting")
@@ -133,7 +134,8 @@ func (s *KeyspacesServer) Get(ctx context.Context, r *metastorepb.KeyspaceGetReq
 	if err != nil {
 		return nil, err
 	}
-	if k.IsServable() && !r.Serializable { // this member may lag in the keyspace's own Raft group
+	// The read above covered only the first Raft group, and this member may lag in the keyspace's own group.
+	if k.IsServable() && !r.Serializable {
 		b := s.opts.DefaultServer.TenantServerFor(k).Backend()
 		if err := b.ReadBarrier(ctx); err != nil {
 			return nil, rpcerr.ToGRPC(err)
@@ -205,8 +207,10 @@ func (s *KeyspacesServer) proposeSettings(ctx context.Context, c state.Command) 
 	return s.opts.DefaultServer.ProposalResponse(r, err)
 }
 
-// replaceSettings changes individual settings below state.FeatureLevelPartialSettings. Older members only understand a
-// command that replaces all settings, which can overwrite a concurrent change made through another member.
+// replaceSettings changes individual settings of a keyspace while the cluster's feature level is below
+// state.FeatureLevelPartialSettings. Older members only understand a command that replaces all settings,
+// which can overwrite a concurrent change made through another member.
+//
 // The command returns the settings that it replaced. If they are not the expected ones, replaceSettings
 // proposes again with both changes merged. A change can still be lost if this member stops in between, or if
 // more than two members change settings concurrently.
@@ -227,7 +231,8 @@ func (s *KeyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace
 		if actual = state.PrevSettingsFromResponse(replaced); actual.Equal(expected) {
 			return nil
 		}
-		expected, ctx = settings, context.WithoutCancel(ctx) // the overwritten change must be restored even if the client cancels
+		// This proposal overwrote a concurrent change, which must be restored even if the client cancels.
+		expected, ctx = settings, context.WithoutCancel(ctx)
 	}
 }
 

@@ -31,7 +31,8 @@ type Options struct {
 // DefaultKeyspaceServer is the API server of the default keyspace, which hosts the services. It is safe for concurrent
 // use. Unless noted otherwise, its errors are gRPC status errors.
 type DefaultKeyspaceServer interface {
-	// IdentifyCaller returns the caller's identity. Its error still needs rpcerr.ToGRPC.
+	// IdentifyCaller returns the caller's identity. Its error is not a gRPC status error; convert it with
+	// rpcerr.ToGRPC.
 	IdentifyCaller(ctx context.Context) (auth.Identity, error)
 	// RequireAdmin returns an error unless the caller is a cluster administrator.
 	RequireAdmin(ctx context.Context) error
@@ -48,10 +49,11 @@ type DefaultKeyspaceServer interface {
 	KeyspaceForRead(ctx context.Context, serializable bool) (*state.Keyspace, error)
 	// ProposalResponse converts the result of Backend.Propose into a response, and counts failures.
 	ProposalResponse(result state.CommandResult, err error) (proto.Message, error)
-	// ActivityCounter returns a counter that grows while the member serves requests. Imports are paced by it.
+	// ActivityCounter returns a counter that grows while the member serves requests. Imports slow down while
+	// it keeps changing.
 	ActivityCounter() uint64
 
-	// TenantServerFor returns the API server of a keyspace that is Ready.
+	// TenantServerFor returns the API server of a keyspace, which must be ready to serve requests.
 	TenantServerFor(k *state.Keyspace) TenantServer
 	// AwaitTenant returns the API server of the named keyspace. It catches up with the leader before it
 	// reports that the keyspace does not exist.
@@ -93,13 +95,16 @@ type Backend interface {
 // KeyspaceCatalog manages all keyspaces except the default one, across all Raft groups. It is safe for concurrent
 // use.
 type KeyspaceCatalog interface {
-	// FindKeyspace returns the named keyspace, or nil if this member does not know it. Keyspaces returns all
-	// keyspaces that this member knows. Only a keyspace that is Ready can serve requests.
+	// FindKeyspace returns the named keyspace, or nil if this member does not know it. The keyspace can serve
+	// requests only if its IsServable method returns true.
 	FindKeyspace(name string) *state.Keyspace
+	// Keyspaces returns all keyspaces that this member knows, including those that cannot serve requests.
 	Keyspaces() []*state.Keyspace
-	// CatalogEntry returns the keyspace's catalog entry.
+	// CatalogEntry returns the keyspace's record in the cluster-wide catalog, which holds its ID, name and
+	// settings.
 	CatalogEntry(k *state.Keyspace) *state.KeyspaceInfo
-	// OriginalKeyspaceID returns the original ID of a keyspace, which does not change when the keyspace moves.
+	// OriginalKeyspaceID returns the ID with which a keyspace was created. Unlike the current ID, it does not
+	// change when the keyspace moves to another Raft group.
 	OriginalKeyspaceID(id state.KeyspaceID) state.KeyspaceID
 	// AwaitKeyspace blocks until this member has applied all changes made to the named keyspace before the call.
 	AwaitKeyspace(ctx context.Context, name string) error
@@ -107,25 +112,28 @@ type KeyspaceCatalog interface {
 	CreateKeyspace(ctx context.Context, identity auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error)
 	// DeleteKeyspace deletes a keyspace permanently.
 	DeleteKeyspace(ctx context.Context, identity auth.Identity, id state.KeyspaceID) error
-	// SoftDeleteKeyspace soft-deletes a keyspace, so that Undelete can undelete it until the returned time. A zero time
-	// means that the keyspace cannot be undeleted.
+	// SoftDeleteKeyspace deletes a keyspace but keeps its data, so that UndeleteKeyspace can bring it back
+	// until the returned time. A zero time means that the keyspace cannot be undeleted.
 	SoftDeleteKeyspace(ctx context.Context, identity auth.Identity, id state.KeyspaceID) (until time.Time, err error)
 	UndeleteKeyspace(ctx context.Context, identity auth.Identity, id state.KeyspaceID, name string) (*state.Keyspace, error)
 	// PurgeKeyspace permanently deletes a soft-deleted keyspace.
 	PurgeKeyspace(ctx context.Context, id state.KeyspaceID) error
 	// SoftDeletedKeyspaces returns the soft-deleted keyspaces in the order of their deletion.
 	SoftDeletedKeyspaces() []replica.SoftDeletedKeyspace
-	// BeginImport must be called before Create for a keyspace that this member imports. If the import is
-	// incomplete when end is called, the cluster soon deletes the keyspace.
+	// BeginImport registers this member as the importer of the named keyspace, and must be called before
+	// CreateKeyspace. If the import is incomplete when end is called, the cluster soon deletes the keyspace.
 	BeginImport(name string) (end func())
-	// BeginRestore creates a staging keyspace that will replace the named one. ProposeImport loads it, and
-	// FinishRestore swaps it in. AbortRestore discards it and leaves the original unchanged.
+	// BeginRestore creates a staging keyspace that will replace the named one. ProposeImport loads the data
+	// into it.
 	BeginRestore(ctx context.Context, identity auth.Identity, name string) (*state.Keyspace, error)
+	// FinishRestore replaces the original keyspace with the staging keyspace k.
 	FinishRestore(ctx context.Context, identity auth.Identity, k *state.Keyspace) error
+	// AbortRestore discards the staging keyspace k and leaves the original unchanged.
 	AbortRestore(ctx context.Context, k *state.Keyspace) error
 	// MoveKeyspace moves a keyspace to the target group and returns when the move is complete.
 	MoveKeyspace(ctx context.Context, identity auth.Identity, name string, to state.GroupID) error
-	// ProposeImport proposes a command that loads or opens an imported keyspace, and waits until it is applied.
+	// ProposeImport proposes a command that adds rows to an imported keyspace or finishes the import, and
+	// waits until it is applied.
 	ProposeImport(ctx context.Context, identity auth.Identity, k *state.Keyspace, c state.Command) error
 
 	// AddGroup adds a Raft group and returns when it is ready for use.

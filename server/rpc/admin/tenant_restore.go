@@ -42,13 +42,14 @@ const (
 	// database file also contains free pages.
 	maxUploadQuotaFactor     = 2
 	uploadSizeAllowanceBytes = 64 << 20
-	// keyspaceBusyTimeout is how long a restore waits, retrying every keyspaceBusyRetryInterval, while its keyspace is being
-	// moved or restored through another member. If that member has stopped, the cluster abandons its restore
-	// after five minutes, so a client's retry succeeds within the timeout.
+	// keyspaceBusyTimeout is how long a restore waits, retrying every keyspaceBusyRetryInterval, while its keyspace
+	// is being moved or restored through another member. If that member has stopped, the cluster abandons its
+	// restore after five minutes, so a client's retry succeeds within the timeout.
 	keyspaceBusyTimeout, keyspaceBusyRetryInterval = 6 * time.Minute, time.Second
-	// maxSnapshotRevision is the highest revision to which a restore may raise a keyspace. Reaching it takes
-	// nine years at a million writes per second. It is far below the largest int64 because it affects other
-	// tenants: after a cluster restore, new keyspaces start above the revisions of all existing ones.
+	// maxSnapshotRevision is the highest revision to which a tenant's restore may raise its keyspace.
+	// Reaching it by writing takes nine years at a million writes per second. The limit is far below the
+	// largest int64 because a high revision affects other tenants: after a cluster restore, new keyspaces
+	// start above the revisions of all existing ones.
 	maxSnapshotRevision = 1 << 48
 )
 
@@ -58,9 +59,9 @@ var errTemporarilyNoSpace = status.Error(codes.Unavailable, metastorepb.NoRoomNo
 type tenantRestore struct {
 	tenant TenantServer
 	opts   Options
-	// uploadedBytes is the size of this upload so far. totalUploadedBytes is the size of all tenant uploads
-	// on this member.
-	uploadedBytes      int64
+	// uploadedBytes is the size of this upload so far.
+	uploadedBytes int64
+	// totalUploadedBytes is the total size of all tenant uploads on this member.
 	totalUploadedBytes *atomic.Int64
 }
 
@@ -78,8 +79,8 @@ func (r *tenantRestore) acquireRestoreLock(ctx context.Context) (end func(), err
 	}, nil
 }
 
-// resolveKeyspaceName sets the tenant's keyspace name in the first message. The client may omit the name, but may not
-// name another keyspace or request a plain import.
+// resolveKeyspaceName sets the name in the first message of an upload to that of the tenant's keyspace. The
+// client may omit the name, but may not name another keyspace, or request an import instead of a restore.
 func (r *tenantRestore) resolveKeyspaceName(first *metastorepb.KeyspaceImportRequest) error {
 	name := r.tenant.Backend().Info().Name
 	if !first.Restore {
@@ -108,7 +109,8 @@ func (r *tenantRestore) addUploadedBytes(chunkBytes int) error {
 	if quota := r.tenant.QuotaBytes(); quota >= 0 && r.uploadedBytes > maxUploadQuotaFactor*quota+uploadSizeAllowanceBytes {
 		return status.Errorf(codes.ResourceExhausted, "the snapshot is too large for a keyspace with a quota of %d bytes", quota)
 	}
-	isImporting := func(k *state.Keyspace) bool { return k.Info().Importing } // a running restore may soon free the old contents
+	// A restore that is still running may soon free the space of the data it replaces, so a retry can succeed.
+	isImporting := func(k *state.Keyspace) bool { return k.Info().Importing }
 	switch free := r.freeQuotaBytes(); {
 	case total <= free:
 		return nil
@@ -151,7 +153,8 @@ func (r *tenantRestore) checkSnapshotRevision(ctx context.Context, rev int64) er
 		return nil
 	}
 	b := r.tenant.Backend()
-	if err := b.ReadBarrier(ctx); err != nil { // the backup may come from a member that is ahead of this one
+	// Catch up first, because the snapshot may come from a member with a higher revision.
+	if err := b.ReadBarrier(ctx); err != nil {
 		return rpcerr.ToGRPC(err)
 	}
 	if limit := max(maxSnapshotRevision, b.Keyspace().KV().Rev()); rev > limit {
@@ -165,8 +168,8 @@ func isKeyspaceBusy(err error) bool {
 	return err != nil && status.Convert(err).Message() == state.ErrKeyspaceMoving.Error()
 }
 
-// isStagingKeyspace reports whether k will replace the tenant's own keyspace. Comparing names is not enough,
-// because the name may belong to another keyspace by now.
+// isStagingKeyspace reports whether k was created to replace the calling tenant's keyspace in a restore. It
+// compares IDs, because the tenant's keyspace may have been deleted and its name reused.
 func (r *tenantRestore) isStagingKeyspace(k *state.Keyspace) bool {
 	catalog := r.opts.Catalog
 	return catalog.OriginalKeyspaceID(k.Info().ReplacesID) == catalog.OriginalKeyspaceID(r.tenant.Backend().Keyspace().ID())
@@ -181,8 +184,8 @@ func (s *KeyspacesServer) authorizeImport(ctx context.Context) error {
 }
 
 // importIdentity returns the user of the default keyspace under which the next import step is proposed. A
-// tenant has no identity there, so it is authorized here and the step runs as root. While authentication is
-// enabled, the root user always exists and has the root role.
+// tenant has no such user, so importIdentity checks the tenant's permission in its own keyspace and returns
+// root. While authentication is enabled, the root user always exists and has the root role.
 func (s *KeyspacesServer) importIdentity(ctx context.Context) (auth.Identity, error) {
 	if s.tenantRestore != nil {
 		return auth.Identity{User: "root"}, s.tenantRestore.tenant.RequireAdmin(ctx)
@@ -212,7 +215,7 @@ func (u *deadlineImportStream) Recv() (*metastorepb.KeyspaceImportRequest, error
 		err     error
 	}
 	next := make(chan received, 1)
-	go func() { // exits when the RPC ends, at the latest
+	go func() { // this goroutine exits when the next message arrives or the RPC ends
 		r, err := u.importStream.Recv()
 		next <- received{r, err}
 	}()

@@ -33,41 +33,46 @@ const defaultWaitTimeout = 3 * time.Second
 // keyspace.
 //
 // If several large responses were built concurrently, they could exhaust the budget before any of them is
-// complete. Only the RPC that holds the large-read token may therefore grow freely. The others may each read
-// up to 1/64 of the limit, and 1/8 in total. Of that eighth, a tenant keyspace may use only as much as it
-// leaves free.
+// complete. Only one RPC at a time may therefore grow its reservation freely; that RPC is said to hold the
+// large-read token. The others may each reserve up to 1/64 of the limit, and 1/8 in total. Of that eighth, a
+// tenant keyspace may use only as much as it leaves free.
 //
 // The token holder may block because other RPCs of its keyspace hold memory. After a short delay, an RPC of
 // another keyspace may then take the token. Without the delay, many responses would be half built while one
 // is being sent, and none could complete.
 type Budget struct {
-	// WaitTimeout is how long an RPC waits for memory. A large response that is queued for the large-read
-	// token waits ten times as long. WaitTimeout may be changed only before the first reservation.
+	// WaitTimeout is how long an RPC waits for memory. Large responses are built one at a time, so an RPC
+	// that is queued behind other large responses waits ten times as long. WaitTimeout may be changed only
+	// before the first reservation.
 	WaitTimeout time.Duration
 
 	limitBytes int64
-	// activityCounter is a counter that grows while requests are served, and makes long reads yield to them. If it
-	// is nil, reads are not paced.
+	// activityCounter returns a counter that grows while requests are served. Long reads pause while it keeps
+	// changing. If the function is nil, reads never pause.
 	activityCounter func() uint64
 
 	mu sync.Mutex
-	// usedBytes is the sum of bytesByClient. bytesByKeyspace omits the default keyspace. Neither map has zero
-	// entries.
-	usedBytes       int64
-	bytesByClient   map[clientKey]int64
+	// usedBytes is the total of all reservations, which equals the sum of bytesByClient.
+	usedBytes int64
+	// bytesByClient holds the reserved bytes of each connection and keyspace. It has no zero entries.
+	bytesByClient map[clientKey]int64
+	// bytesByKeyspace holds the reserved bytes of each keyspace except the default one. It has no zero entries.
 	bytesByKeyspace map[uint32]int64
-	// largeReadToken is nil while no RPC is reading a large response. tokenlessBytes is what the RPCs without
-	// the token have reserved beyond their first chunk, and is the sum of tokenlessBytesByKeyspace.
-	largeReadToken           *largeReadToken
-	tokenlessBytes           int64
+	// largeReadToken belongs to the one RPC that may currently build a large response. It is nil if there is
+	// no such RPC.
+	largeReadToken *largeReadToken
+	// tokenlessBytes is the memory that RPCs without largeReadToken have reserved after their first reservation.
+	tokenlessBytes int64
+	// tokenlessBytesByKeyspace breaks tokenlessBytes down by keyspace ID.
 	tokenlessBytesByKeyspace map[uint32]int64
-	// waitingBytes is the total that blocked RPCs have asked for. It never exceeds maxWaitingBytes.
+	// waitingBytes is the total memory that blocked RPCs are waiting for. It never exceeds maxWaitingBytes.
 	waitingBytes, maxWaitingBytes int64
 	memoryFreedCh                 chan struct{} // closed when memory is released; nil if no RPC is blocked
 }
 
-// New creates a Budget. Blocked RPCs may ask for maxWaitingBytes in total, and further ones are rejected. If
-// activity is not nil, long reads are paced while its value keeps changing.
+// New creates a Budget of limitBytes. Once RPCs are waiting for maxWaitingBytes in total, further RPCs are
+// rejected instead of blocked. activity returns a counter of served requests, and long reads pause while it
+// keeps changing; it may be nil.
 func New(limitBytes, maxWaitingBytes int64, activity func() uint64) *Budget {
 	return &Budget{
 		limitBytes: limitBytes, maxWaitingBytes: maxWaitingBytes, activityCounter: activity, WaitTimeout: defaultWaitTimeout,
@@ -91,17 +96,19 @@ type clientKey struct {
 	keyspaceID uint32
 }
 
-// largeReadToken is the exclusive right of one RPC to read a large response.
+// largeReadToken is held by the one RPC at a time that may build a large response. Without this limit,
+// several half-built responses could exhaust the budget.
 type largeReadToken struct {
 	holderKeyspaceID uint32
 	// preemptibleAfter is the earliest time at which another RPC may take the token.
 	preemptibleAfter time.Time
-	// isPreemptible is set while the holder is blocked and an RPC of another keyspace may take the token.
+	// isPreemptible is set while the RPC that holds the token is waiting for memory, and an RPC of another
+	// keyspace may take the token from it.
 	isPreemptible bool
 }
 
-// reserveBytes adds n bytes to a reservation. It blocks until memory is available, unless too many bytes are
-// already being waited for.
+// reserveBytes adds n bytes to a reservation, and blocks until that memory is available. It fails immediately
+// if RPCs are already waiting for maxWaitingBytes.
 func (b *Budget) reserveBytes(d *Reservation, n int64) error {
 	freed, err := b.tryReserveBytes(d, n, false)
 	if freed == nil {
@@ -109,7 +116,8 @@ func (b *Budget) reserveBytes(d *Reservation, n int64) error {
 	}
 	defer b.subtractWaitingBytes(n)
 	wait := b.WaitTimeout
-	if d.heldBytes > 0 && d.heldBytes <= b.limitBytes/64 { // queued for the large-read token behind other RPCs
+	// Large responses are built one at a time, and this RPC may be queued behind several others.
+	if d.heldBytes > 0 && d.heldBytes <= b.limitBytes/64 {
 		wait *= 10
 	}
 	timeout := time.NewTimer(wait)
@@ -139,7 +147,8 @@ func (b *Budget) tryReserveBytes(d *Reservation, n int64, isRetry bool) (freed <
 	hasToken := b.holdsLargeReadToken(d)
 	switch {
 	case !b.fitsClientLimits(d.clientKey, n):
-		if hasToken && b.bytesByClient[d.clientKey] > d.heldBytes { // the client has not read an earlier response yet
+		// This client has not read an earlier response yet, so let another RPC build its large response meanwhile.
+		if hasToken && b.bytesByClient[d.clientKey] > d.heldBytes {
 			b.finishLargeRead(d)
 		}
 	case needsToken && !hasToken && !b.canTakeLargeReadToken(d.keyspaceID):
@@ -178,15 +187,15 @@ func (b *Budget) fitsClientLimits(c clientKey, n int64) bool {
 	return c.keyspaceID == 0 || b.bytesByKeyspace[c.keyspaceID]+n <= max(b.limitBytes/64, free-b.limitBytes/8)
 }
 
-// canReadWithoutToken reports whether an RPC that lacks the large-read token may read n more bytes. The
-// caller holds mu.
+// canReadWithoutToken reports whether an RPC may reserve n more bytes without acquiring largeReadToken, the
+// exclusive right to build a large response. The caller holds mu.
 func (b *Budget) canReadWithoutToken(keyspace uint32, n int64) bool {
 	free := b.limitBytes/8 - b.tokenlessBytes
 	return n <= free && (keyspace == 0 || b.tokenlessBytesByKeyspace[keyspace]+n <= free)
 }
 
-// addTokenlessBytes accounts for bytes read without the large-read token. A negative n releases them. The
-// caller holds mu.
+// addTokenlessBytes counts n bytes that an RPC reserved without holding largeReadToken, the exclusive right
+// to build a large response. A negative n releases bytes. The caller holds mu.
 func (b *Budget) addTokenlessBytes(d *Reservation, n int64) {
 	d.tokenlessBytes += n
 	b.tokenlessBytes += n
@@ -195,19 +204,20 @@ func (b *Budget) addTokenlessBytes(d *Reservation, n int64) {
 	}
 }
 
-// holdsLargeReadToken reports whether the reservation holds the large-read token. The caller holds mu.
+// holdsLargeReadToken reports whether d belongs to the one RPC that may currently build a large response. The
+// caller holds mu.
 func (b *Budget) holdsLargeReadToken(d *Reservation) bool {
 	return d.largeReadToken != nil && d.largeReadToken == b.largeReadToken
 }
 
-// canTakeLargeReadToken reports whether an RPC of the given keyspace can take the large-read token now. The caller
-// holds mu.
+// canTakeLargeReadToken reports whether an RPC of the given keyspace can acquire the exclusive right to build
+// a large response now. The caller holds mu.
 func (b *Budget) canTakeLargeReadToken(keyspace uint32) bool {
 	return b.largeReadToken == nil || b.largeReadToken.isPreemptible && b.largeReadToken.holderKeyspaceID != keyspace
 }
 
-// tokenPreemptionTimer returns a channel that fires when the blocked holder of the large-read token must make its
-// token preemptible. It returns nil if the reservation does not hold the token.
+// tokenPreemptionTimer returns a channel that fires when a blocked RPC must let other keyspaces take its
+// largeReadToken, the exclusive right to build a large response. It returns nil if d does not hold the token.
 func (b *Budget) tokenPreemptionTimer(d *Reservation) <-chan time.Time {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -217,8 +227,9 @@ func (b *Budget) tokenPreemptionTimer(d *Reservation) <-chan time.Time {
 	return time.After(time.Until(d.largeReadToken.preemptibleAfter))
 }
 
-// allowTokenPreemption lets other keyspaces take the large-read token from a blocked holder, provided that other
-// RPCs of the holder's keyspace hold memory.
+// allowTokenPreemption lets an RPC of another keyspace take over the exclusive right to build a large
+// response from the blocked RPC d. It does so only if other RPCs of d's keyspace hold memory, so that a
+// keyspace that blocks itself does not block the others.
 func (b *Budget) allowTokenPreemption(d *Reservation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -228,8 +239,8 @@ func (b *Budget) allowTokenPreemption(d *Reservation) {
 	}
 }
 
-// finishLargeRead releases the large-read token and the reservation's share of tokenlessBytes. The caller holds
-// mu.
+// finishLargeRead records that an RPC has stopped building its response, so that other RPCs may build theirs.
+// It releases largeReadToken if d holds it, and removes d's bytes from tokenlessBytes. The caller holds mu.
 func (b *Budget) finishLargeRead(d *Reservation) {
 	if b.holdsLargeReadToken(d) {
 		b.largeReadToken = nil

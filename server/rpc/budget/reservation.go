@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// pacingThresholdBytes is how much an RPC may read before it is paced.
+	// pacingThresholdBytes is how much an RPC may read before it starts to pause in favor of other requests.
 	pacingThresholdBytes = 1 << 20
 	// LongReadCPUShare is the fraction of time that a long read may run while other requests are being served.
 	// Without pacing, a Kubernetes control plane that lists 160 MB of objects at startup quadruples the p99
@@ -25,17 +25,21 @@ type Reservation struct {
 	budget *Budget
 	ctx    context.Context // the context of the RPC
 	clientKey
-	// requestedBytes is the sum of all calls to Grow. Nothing is reserved until it exceeds MaxUnreservedMessageBytes.
+	// requestedBytes is the total size that was passed to Grow. No memory is reserved until it exceeds
+	// MaxUnreservedMessageBytes.
 	requestedBytes int64
-	// needsRelease is set once there may be something to release.
+	// needsRelease is set once the reservation may hold memory. Until then, Release returns without locking
+	// the budget.
 	needsRelease bool
-	// pacer is nil until requestedBytes exceeds pacingThresholdBytes.
+	// pacer pauses a long read in favor of other requests. It is nil until requestedBytes exceeds
+	// pacingThresholdBytes.
 	pacer *pace.Pacer
-	// budget.mu guards heldBytes, tokenlessBytes and largeReadToken. tokenlessBytes is this RPC's share of
-	// budget.tokenlessBytes. largeReadToken is the last token that this RPC acquired, and is valid only while
-	// it equals budget.largeReadToken.
+	// heldBytes is the memory that this RPC has reserved, and tokenlessBytes is the part of it that is
+	// counted in budget.tokenlessBytes. budget.mu guards both.
 	heldBytes, tokenlessBytes int64
-	largeReadToken            *largeReadToken
+	// largeReadToken is the token that this RPC last acquired in order to build a large response. The RPC still
+	// holds it only if it equals budget.largeReadToken. budget.mu guards it.
+	largeReadToken *largeReadToken
 }
 
 // NewReservation returns an empty reservation for the gRPC call in ctx.
@@ -53,7 +57,7 @@ func (b *Budget) NewReservationForConn(ctx context.Context, conn string) Reserva
 // Grow.
 func (d *Reservation) SetKeyspaceID(keyspace uint32) { d.keyspaceID = keyspace }
 
-// SizeBytes returns the sum of all calls to Grow.
+// SizeBytes returns the total size that was passed to Grow.
 func (d *Reservation) SizeBytes() int64 { return d.requestedBytes }
 
 // Grow adds to the reservation. It blocks while the budget is exhausted, and paces long reads while other
@@ -61,8 +65,8 @@ func (d *Reservation) SizeBytes() int64 { return d.requestedBytes }
 // read stops early. All other errors are gRPC status errors. Grow is a no-op on a nil reservation.
 func (d *Reservation) Grow(sizeBytes int) error { return d.GrowUpTo(0, sizeBytes) }
 
-// GrowUpTo is like Grow, but allows a total of maxBytes even if that exceeds MaxReservationBytes. The excess
-// is accounted for only by DetachWithSize.
+// GrowUpTo is like Grow, but lets the total reach maxBytes even if that exceeds MaxReservationBytes. The
+// bytes above MaxReservationBytes do not count against the budget until DetachWithSize is called.
 func (d *Reservation) GrowUpTo(maxBytes int64, sizeBytes int) error {
 	if d == nil {
 		return nil
@@ -147,7 +151,8 @@ func (d *Reservation) resolveRemoteAddr() {
 	}
 }
 
-// errResponseTooLarge returns gRPC's own error text for a response that can never fit into the budget.
+// errResponseTooLarge returns the error for a response that can never fit into the budget. It uses gRPC's
+// text for an oversized message.
 func errResponseTooLarge(size, limit int64) error {
 	return status.Errorf(codes.ResourceExhausted, "grpc: trying to send message larger than max (%d vs. %d)", size, limit)
 }

@@ -30,7 +30,7 @@ type MethodMetrics struct {
 	labelValues     []string
 	grpcMetrics     *GRPCMetrics
 	rpcsSucceeded   prometheus.Counter
-	handlingSeconds prometheus.Observer // may be nil
+	handlingSeconds prometheus.Observer // nil if histograms are disabled
 }
 
 // NewGRPCMetrics creates the metrics. histograms enables the latency histogram.

@@ -25,8 +25,9 @@ type RequestMetrics struct {
 
 	clientRequestsTotal *prometheus.CounterVec
 	requestDuration     *prometheus.HistogramVec
-	// durationObserversByType caches two observers of requestDuration per request type: [0] for failures and [1] for
-	// successes. Looking them up by label would cost more than the observation.
+	// durationObserversByType caches the requestDuration observers of each request type, because looking them
+	// up by label costs more than the observation. Each value is an array: index 0 is for failures, and 1 for
+	// successes.
 	durationObserversByType sync.Map
 	rangeDuration           *prometheus.HistogramVec
 	rangeSuccessDuration    prometheus.Observer
@@ -48,7 +49,8 @@ func newHistogram(name, help string, start float64, buckets int) prometheus.Hist
 	return prometheus.NewHistogram(histogramOptions(name, help, start, buckets))
 }
 
-// histogramOptions returns options with exponential buckets that start at start and double.
+// histogramOptions returns the options for a histogram whose first bucket ends at start, and whose bucket
+// bounds double from there.
 func histogramOptions(name, help string, start float64, buckets int) prometheus.HistogramOpts {
 	return prometheus.HistogramOpts{Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(start, 2, buckets)}
 }

@@ -14,15 +14,16 @@ var (
 	rowsFieldNumber      = (*metastorepb.KeyspaceChanges)(nil).ProtoReflect().Descriptor().Fields().ByName("rows").Number()
 )
 
-// canSendRowsInPlace reports whether a keyspace's rows are sent without copying. Rows that use only a small
-// part of their buffer are copied, because the budget accounts only for their length.
+// canSendRowsInPlace reports whether the change feed rows of a keyspace can be sent without copying them.
+// Rows that fill only a small part of their buffer are copied, because the memory budget counts their length,
+// and not the capacity that they would keep allocated.
 func canSendRowsInPlace(k *metastorepb.KeyspaceChanges) bool {
 	return len(k.Rows) > budget.MaxUnreservedMessageBytes && cap(k.Rows) <= 4*len(k.Rows)
 }
 
-// marshalChanges encodes a response in which canSendRowsInPlace holds for some keyspace. Those rows are sent
-// in place, and their buffers are recycled afterwards. Copying them would double the cost of an archiver to a
-// busy member (make bench WORKLOAD=changes).
+// marshalChanges encodes a change feed response without copying its large row buffers (see
+// canSendRowsInPlace). The buffers are recycled after they are sent. Copying them would double the load that
+// a change archiver puts on a busy member (make bench WORKLOAD=changes).
 func (r *largeResponse) marshalChanges(m *metastorepb.ChangesResponse) (out mem.BufferSlice, err error) {
 	keyspaces := m.Keyspaces
 	r.message, r.hasPreEncodedBuffers, m.Keyspaces = nil, true, nil
@@ -46,7 +47,8 @@ func (r *largeResponse) marshalChanges(m *metastorepb.ChangesResponse) (out mem.
 		r.reservation.Release()
 		return nil, err
 	}
-	if !mem.IsBelowBufferPoolingThreshold(cap(b)) { // hold the reservation until a large remainder has been sent too
+	// gRPC calls Put only for large buffers, so count the last buffer only if it is large.
+	if !mem.IsBelowBufferPoolingThreshold(cap(b)) {
 		r.unsentBufferCount.Add(1)
 	}
 	return append(out, mem.NewBuffer(&b, r)), nil

@@ -95,9 +95,10 @@ func DecodeRangeRequest(message []byte, r *pb.RangeRequest) error {
 	return proto.Unmarshal(message, r)
 }
 
-// appendEncodedResponse encodes a response, by hand for the most frequent types. The protobuf library would add 5%
-// CPU to a put and 10% to a lease renewal. For a get, it would add 7% here and in DecodeRangeRequest together (make
-// bench WORKLOAD=put-1000,get-1000,lease-keepalive).
+// appendEncodedResponse appends an encoded response to the buffer. The most frequent response types are
+// encoded by hand, because the protobuf library would add 5% CPU to a put and 10% to a lease renewal. For a
+// get, encoding here and decoding in DecodeRangeRequest together save 7% (make bench
+// WORKLOAD=put-1000,get-1000,lease-keepalive).
 func appendEncodedResponse(to []byte, m proto.Message) ([]byte, error) {
 	switch r := m.(type) {
 	case *pb.RangeResponse:
@@ -130,6 +131,6 @@ func AppendResponseHeader(b []byte, h *pb.ResponseHeader) []byte {
 		b = protowire.AppendTag(b, protowire.Number(i+1), protowire.VarintType)
 		b = protowire.AppendVarint(b, v)
 	}
-	b[from-1] = byte(len(b) - from) // at most 44, so the length fits into one byte
+	b[from-1] = byte(len(b) - from) // fill in the header's length, which is at most 44 and so fits into one byte
 	return b
 }

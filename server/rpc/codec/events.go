@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// WatchEventsResponse is a WatchResponse whose events are encoded once and shared by all watchers. Only the fields before
-// the events are encoded per watcher.
+// WatchEventsResponse is a WatchResponse whose events are encoded once and shared by all watchers. Only the fields
+// before the events are encoded per watcher.
 type WatchEventsResponse struct {
 	Header  *pb.ResponseHeader
 	WatchID int64
@@ -23,8 +23,8 @@ type WatchEventsResponse struct {
 	encodedParts  [][]byte
 }
 
-// encodeParts returns the response as a list of parts. The first part holds the fields before the events and is
-// overwritten by the next call. The other parts hold the events.
+// encodeParts returns the encoded response as byte slices that are sent in order. The first slice holds the
+// header and the watch ID, and is overwritten by the next call. The others hold the events.
 func (e *WatchEventsResponse) encodeParts() [][]byte {
 	e.encodedPrefix = protowire.AppendTag(AppendResponseHeader(e.encodedPrefix[:0], e.Header), 2, protowire.VarintType)
 	e.encodedPrefix = protowire.AppendVarint(e.encodedPrefix, uint64(e.WatchID))
@@ -35,7 +35,8 @@ func (e *WatchEventsResponse) encodeParts() [][]byte {
 	return e.encodedParts
 }
 
-// maxReusedPartsCapacity is the largest capacity at which WatchEventsResponse.encodedParts is reused.
+// maxReusedPartsCapacity is the largest capacity of the WatchEventsResponse.encodedParts slice that is kept
+// for the next response. A larger slice is freed.
 const maxReusedPartsCapacity = 64
 
 // ReleaseEvents drops the references to the events, so that an idle stream does not retain them.
@@ -47,8 +48,8 @@ func (e *WatchEventsResponse) ReleaseEvents() {
 	}
 }
 
-// marshal encodes the response with a copy of the first part, for servers that retain the parts until they
-// are sent.
+// marshal encodes the response for a gRPC server that keeps the buffers until they are sent. It therefore
+// copies the buffer with the header and watch ID, which the next response overwrites.
 func (e *WatchEventsResponse) marshal() mem.BufferSlice {
 	parts := e.encodeParts()
 	out := mem.BufferSlice{mem.SliceBuffer(bytes.Clone(parts[0]))}
@@ -64,7 +65,7 @@ func encodeEvents(events []*mvccpb.Event) []byte {
 	all := &pb.WatchResponse{Events: events}
 	b, err := proto.MarshalOptions{}.MarshalAppend(make([]byte, 0, proto.Size(all)), all)
 	if err != nil {
-		panic(err) // keys and values are bytes, which can always be encoded
+		panic(err) // events hold only bytes and integers, so encoding cannot fail
 	}
 	return b
 }

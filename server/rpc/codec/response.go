@@ -31,9 +31,9 @@ func (p EncodedKVs) SizeBytes() (n int) {
 	return n
 }
 
-// WrapWithReservation returns the value to pass to gRPC for a response: a small response unchanged, and a large
-// one wrapped with its reservation. It never fails for lack of memory, because a write has already taken
-// effect at this point.
+// WrapWithReservation returns the value that a handler passes to gRPC as its response. A small response is
+// returned unchanged. A large one is wrapped with its memory reservation, which is released once the response
+// is sent. The call never fails for lack of memory, because a write has already taken effect at this point.
 func WrapWithReservation(m proto.Message, extraKVs EncodedKVs, d *budget.Reservation) any {
 	size := proto.Size(m) + extraKVs.SizeBytes()
 	if size <= budget.MaxUnreservedMessageBytes && len(extraKVs) == 0 {
@@ -41,7 +41,8 @@ func WrapWithReservation(m proto.Message, extraKVs EncodedKVs, d *budget.Reserva
 		return m
 	}
 	r := &largeResponse{message: m, sizeBytes: size, trailingKVs: extraKVs, reservation: d.DetachWithSize(size)}
-	// gRPC drops buffers without freeing them when a connection breaks.
+	// If a connection breaks, gRPC drops its buffers without calling Put. Release the reservation when r is
+	// garbage-collected in that case.
 	runtime.AddCleanup(r, (*budget.Reservation).Release, r.reservation)
 	return r
 }
@@ -52,10 +53,11 @@ type largeResponse struct {
 	message     proto.Message
 	sizeBytes   int
 	reservation *budget.Reservation
-	// hasPreEncodedBuffers is set if the buffers hold pairs or rows that were encoded as they were read. trailingKVs
-	// holds the pairs that follow the message.
+	// hasPreEncodedBuffers is set if the response includes buffers that the store filled with encoded
+	// key-value pairs or change feed rows. Put returns those buffers to the store's pool.
 	hasPreEncodedBuffers bool
-	trailingKVs          EncodedKVs
+	// trailingKVs holds the encoded key-value pairs that are sent after the message.
+	trailingKVs EncodedKVs
 	// unsentBufferCount counts the buffers that gRPC has not freed yet.
 	unsentBufferCount atomic.Int32
 }
@@ -91,7 +93,7 @@ func (r *largeResponse) marshal(c encoding.CodecV2) (mem.BufferSlice, error) {
 	if m, ok := r.message.(*metastorepb.ChangesResponse); ok && slices.ContainsFunc(m.Keyspaces, canSendRowsInPlace) {
 		return r.marshalChanges(m)
 	}
-	// WrapWithReservation has just computed the size. gRPC's own codec also uses the cached size.
+	// Use the size that WrapWithReservation has just computed and cached, as gRPC's own codec does.
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, r.sizeBytes), r.message)
 	if err != nil {
 		r.reservation.Release()
@@ -116,8 +118,9 @@ func takeEncodedKVs(m proto.Message) []byte {
 	return pairs
 }
 
-// IsSmallResponse recognizes most responses that need no reservation. It avoids computing the exact size, which would
-// take as long as encoding the response.
+// IsSmallResponse reports whether a response is known to be too small to need a memory reservation. It
+// returns false for some small responses, because computing the exact size would take as long as encoding
+// them.
 func IsSmallResponse(m proto.Message) bool {
 	size, ok := tryEstimateResponseBytes(m)
 	return ok && size < budget.MaxUnreservedMessageBytes/2
@@ -148,7 +151,8 @@ func tryEstimateResponseBytes(m proto.Message) (bytes int, ok bool) {
 		if r == nil || len(r.Kvs) > 1 {
 			return 0, false
 		}
-		bytes = len(r.ProtoReflect().GetUnknown()) // see takeEncodedKVs
+		// key-value pairs that are already encoded are stored as unknown fields.
+		bytes = len(r.ProtoReflect().GetUnknown())
 		for _, kv := range r.Kvs {
 			bytes += len(kv.Key) + len(kv.Value)
 		}
@@ -179,5 +183,5 @@ func unwrapResponseOp(op *pb.ResponseOp) proto.Message {
 	case *pb.ResponseOp_ResponseDeleteRange:
 		return r.ResponseDeleteRange
 	}
-	return nil // a nested transaction is never small
+	return nil // nested transactions are not unwrapped, so their responses never count as small
 }

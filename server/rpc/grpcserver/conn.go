@@ -26,17 +26,18 @@ const (
 )
 
 const (
-	// streamRecvWindowBytes is how much data a client may send on a stream before a handler reads it; the remainder of
-	// an incomplete message is granted on top. connRecvWindowBytes is the flow control window of the whole connection.
+	// streamRecvWindowBytes is how much data a client may send on a stream before a handler reads it. The
+	// window is extended beyond that if necessary to receive the rest of a message.
 	streamRecvWindowBytes = 64 << 10
-	connRecvWindowBytes   = 4 << 20
-	// maxWriteBufferBytes limits the message data in conn.writeBuf. Further data waits in its streams. Header
-	// blocks and replies to control frames are appended regardless.
+	// connRecvWindowBytes is the flow control window of the whole connection.
+	connRecvWindowBytes = 4 << 20
+	// maxWriteBufferBytes limits the message data in a connection's write buffer. Further data stays queued
+	// in its stream. Header blocks and replies to control frames are appended even above this limit.
 	maxWriteBufferBytes = 64 << 10
-	// maxPooledBufferBytes is the largest capacity at which a buffer is returned to the pool.
+	// maxPooledBufferBytes is the capacity of the largest write buffer that is kept in writeBufferPool.
 	maxPooledBufferBytes = 128 << 10
-	// pauseReadThresholdBytes is the size of conn.writeBuf at which the server stops reading from a client that is
-	// not reading itself.
+	// pauseReadThresholdBytes is the size of a connection's write buffer above which the server stops reading
+	// requests, because the client is not reading the responses.
 	pauseReadThresholdBytes = 1 << 20
 	// closeLingerTimeout is how long the server waits for the client to close the connection after the last frame.
 	// If the server closed it with unread data pending, the client's kernel would discard that frame.
@@ -53,18 +54,19 @@ var drainPingPayload = [8]byte{'d', 'r', 'a', 'i', 'n'}
 type conn struct {
 	server  *Server
 	netConn net.Conn
-	ctx     context.Context // carries the peer, and is the parent of all RPC contexts
-	// createdAt is when the connection was accepted. lastReadElapsedNanos is when data last arrived, in
-	// nanoseconds since createdAt.
-	createdAt            time.Time
+	ctx     context.Context // holds the gRPC peer information, and is the parent of all RPC contexts
+	// createdAt is when the connection was accepted.
+	createdAt time.Time
+	// lastReadElapsedNanos is when data last arrived, in nanoseconds since createdAt.
 	lastReadElapsedNanos atomic.Int64
-	usesTLS              bool // the connection uses TLS
+	usesTLS              bool
 
-	// Only the reader uses the next three fields. rawSocket is nil with TLS, or if netConn does not expose
-	// its file descriptor. canUseRawSocket is set once netConn has no buffered data left, so that the reader
-	// can use the socket directly. mustFlushBeforeRead is set if the reader must flush writeBuf before it
-	// blocks.
-	rawSocket                            *socket
+	// rawSocket gives the goroutine that reads the connection direct access to the socket. It is nil with
+	// TLS, or if netConn does not expose its file descriptor. Only that goroutine uses it and the next two
+	// fields.
+	rawSocket *socket
+	// canUseRawSocket is set once netConn has no buffered data left, so that reads can bypass it.
+	// mustFlushBeforeRead is set if the reading goroutine must write out writeBuf before it blocks in a read.
 	canUseRawSocket, mustFlushBeforeRead bool
 
 	// mu guards the fields below. Methods that use them without locking require the caller to hold mu.
@@ -77,19 +79,21 @@ type conn struct {
 	// writeBufTakenCond is signaled when a goroutine takes writeBuf to write it, and when the connection closes.
 	writeBufTakenCond *sync.Cond
 	closed            bool
-	// streamByID holds the open streams. lastID is the highest stream ID that the client has used.
-	streamByID   map[uint32]*stream
+	// streamByID holds the open streams.
+	streamByID map[uint32]*stream
+	// lastStreamID is the highest stream ID that the client has used.
 	lastStreamID uint32
 	// sendBlockedStreams holds the streams whose data waits for flow control or for space in writeBuf, oldest first.
 	sendBlockedStreams []*stream
-	sendWindowBytes    int64 // the connection's remaining send window
+	sendWindowBytes    int64 // the connection's remaining flow control window for sending
 	peerSettings       peerSettings
 	headerEncoder      headerEncoder
 	// prefaceExchanged is set once the client's preface has arrived and the server's first frames are queued.
 	prefaceExchanged bool
-	// sentFirstGoAway is set after the first GOAWAY of a graceful shutdown. sentFinalGoAway is set after the
-	// final GOAWAY: new streams are ignored, and the connection closes after the last RPC. reconnectForced is
-	// set by forceReconnect.
+	// sentFirstGoAway is set once the GOAWAY frame that starts a graceful shutdown is queued. sentFinalGoAway
+	// is set once the last GOAWAY frame is queued; new streams are then ignored, and the connection closes
+	// after its last RPC. reconnectForced is set if the connection is closing so that the client
+	// authenticates again.
 	sentFirstGoAway, sentFinalGoAway, reconnectForced bool
 	keepalive                                         keepaliveState
 	connResourceUsage
@@ -149,7 +153,8 @@ func (c *conn) serve() {
 // writeBufferPool provides conn.writeBuf, so that an idle connection holds no write buffer.
 var writeBufferPool = sync.Pool{New: func() any { return new([]byte) }}
 
-// writeBufContents returns the contents of writeBuf for the caller to append to.
+// writeBufContents returns the bytes in the connection's write buffer, and takes a buffer from the pool if
+// there is none. The caller appends frames and stores the result in *c.writeBuf.
 func (c *conn) writeBufContents() []byte {
 	if c.writeBuf == nil {
 		c.writeBuf = writeBufferPool.Get().(*[]byte)
@@ -164,14 +169,15 @@ func (c *conn) writeBufLen() int {
 	return len(*c.writeBuf)
 }
 
-// queueFrame appends an infrequent frame using an http2.Framer. Frequent frame types are encoded by hand.
+// queueFrame appends a frame to the write buffer by passing an http2.Framer to write. It is for rare frame
+// types; frequent ones are encoded by hand.
 func (c *conn) queueFrame(write func(*http2.Framer) error) {
 	if c.closed {
 		return
 	}
 	b := bytes.NewBuffer(c.writeBufContents())
 	if err := write(http2.NewFramer(b, nil)); err != nil {
-		panic(err) // the buffer cannot fail, so the frame is invalid
+		panic(err) // writing to a bytes.Buffer cannot fail, so the server built an invalid frame
 	}
 	*c.writeBuf = b.Bytes()
 }
@@ -182,8 +188,9 @@ func appendFrameHeader(b []byte, length int, kind http2.FrameType, flags http2.F
 	return binary.BigEndian.AppendUint32(b, id)
 }
 
-// tryBecomeWriter reports whether the caller has become responsible for writing writeBuf. If so, the caller
-// must release mu and then call writeBufferedFrames.
+// tryBecomeWriter makes the calling goroutine responsible for writing the buffered frames to the connection.
+// It returns false if there are none, or if another goroutine is already responsible. After true, the caller
+// must release mu and call writeBufferedFrames.
 func (c *conn) tryBecomeWriter() bool {
 	if c.hasActiveWriter || c.writeBuf == nil {
 		return false
@@ -192,8 +199,8 @@ func (c *conn) tryBecomeWriter() bool {
 	return true
 }
 
-// yieldAndWrite writes writeBuf. If other streams are open, it yields first so that their frames share the
-// system call.
+// yieldAndWrite writes the buffered frames to the connection. If other streams are open, it first yields the
+// CPU, so that their handlers can add frames to the same system call.
 func (c *conn) yieldAndWrite(hasOtherStreams bool) {
 	if hasOtherStreams {
 		runtime.Gosched()
@@ -201,8 +208,8 @@ func (c *conn) yieldAndWrite(hasOtherStreams bool) {
 	c.writeBufferedFrames()
 }
 
-// writeBufferedFrames writes writeBuf once. Frames that are queued in the meantime are written by a worker, so that the
-// caller can continue.
+// writeBufferedFrames writes the currently buffered frames to the connection. Frames that are queued in the
+// meantime are left to a worker goroutine, so that the caller can continue.
 func (c *conn) writeBufferedFrames() {
 	c.mu.Lock()
 	b := c.takeWriteBuffer()
@@ -222,7 +229,8 @@ func (c *conn) takeWriteBuffer() *[]byte {
 	return b
 }
 
-// writeFromOffset writes a buffer, starting at the given offset.
+// writeFromOffset writes b to the connection, starting at offset from. It then recycles b and schedules the
+// next write.
 func (c *conn) writeFromOffset(b *[]byte, from int) {
 	_, err := c.netConn.Write((*b)[from:])
 	recycleWriteBuffer(b)
@@ -253,8 +261,9 @@ func (c *conn) scheduleNextWrite() {
 	}
 }
 
-// flushFromReader writes writeBuf on the reader's goroutine. It does not close the connection on error,
-// because Close would wait for the very read that called flushFromReader.
+// flushFromReader writes the buffered frames, without blocking, on the goroutine that reads the connection.
+// It is called from within a read, so it does not close the connection on error: Close would wait for that
+// read and deadlock.
 func (c *conn) flushFromReader() error {
 	if !c.mustFlushBeforeRead {
 		return nil
@@ -279,10 +288,12 @@ func (c *conn) flushFromReader() error {
 	return err
 }
 
-// armLingerTimeout arranges for a closing connection to be closed closeLingerTimeout after its last byte is written.
+// armLingerTimeout gives the client closeLingerTimeout to close the connection, after which the server closes
+// it. It does nothing until the final GOAWAY was sent, all streams have ended, and all frames are written.
 func (c *conn) armLingerTimeout() {
 	if c.sentFinalGoAway && len(c.streamByID) == 0 && !c.hasActiveWriter && c.writeBuf == nil {
-		_ = c.netConn.SetReadDeadline(time.Now().Add(closeLingerTimeout)) // fails only if the connection is closed
+		// The error is ignored, because the call fails only if the connection is already closed.
+		_ = c.netConn.SetReadDeadline(time.Now().Add(closeLingerTimeout))
 	}
 }
 
@@ -291,16 +302,17 @@ type connWriteTask conn
 
 func (w *connWriteTask) run() { (*conn)(w).writeBufferedFrames() }
 
-// scheduleWrite makes a worker write writeBuf. A reader without a socket depends on this: if it wrote itself,
-// it could deadlock with a client that is also blocked in a write.
+// scheduleWrite makes a worker goroutine write the buffered frames. The goroutine that reads the connection
+// must not do a blocking write itself, because it could deadlock with a client that is also blocked in a
+// write.
 func (c *conn) scheduleWrite() {
 	if c.tryBecomeWriter() {
 		c.server.workers.submit((*connWriteTask)(c))
 	}
 }
 
-// flushBeforeRead ensures that writeBuf is written before the reader blocks on the client. Only the reader
-// may call it.
+// flushBeforeRead ensures that the buffered frames are written before the server blocks waiting for more data
+// from the client. Only the goroutine that reads the connection may call it.
 func (c *conn) flushBeforeRead() {
 	if !c.canUseRawSocket {
 		c.scheduleWrite()
@@ -309,8 +321,9 @@ func (c *conn) flushBeforeRead() {
 	}
 }
 
-// resumeBlockedSends sends the data of send-blocked streams, as far as flow control and maxWriteBufferBytes allow. It
-// then starts queued RPCs, because unread responses may have drained.
+// resumeBlockedSends sends the data of the streams that were waiting for flow control or for space in the
+// write buffer, as far as both now allow. It then starts the RPCs that were held back because the client had
+// too many unread responses.
 func (c *conn) resumeBlockedSends() {
 	for n := len(c.sendBlockedStreams); n > 0 && c.sendWindowBytes > 0 && c.writeBufLen() < maxWriteBufferBytes; n-- {
 		x := c.sendBlockedStreams[0]
@@ -344,7 +357,7 @@ func (c *conn) close() {
 		c.sendTimeoutTimer.Stop()
 	}
 	c.mu.Unlock()
-	_ = c.netConn.Close() // makes the reader's next read fail
+	_ = c.netConn.Close() // this makes the next read fail, which stops the goroutine that reads the connection
 	for _, x := range ended {
 		x.cancelHandler()
 	}

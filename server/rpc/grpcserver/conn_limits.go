@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Per-connection limits. They count the bytes that the client has actually sent, not the sizes it has
-// announced. docs/limits.md describes them for users.
+// These limits apply to each connection. They count the bytes that the client has actually sent, not the
+// sizes it has announced. docs/limits.md describes them for users.
 const (
 	// maxIncompleteRequests limits the RPCs that cannot start because their request is incomplete. Further
 	// streams are refused, and gRPC clients retry them.
@@ -26,7 +26,8 @@ const (
 	maxUnreadResponseBytes = 16 << 20
 )
 
-// connResourceUsage tracks a connection's resources against the limits above. conn.mu guards it.
+// connResourceUsage tracks the requests, handlers and unread responses of one connection, so that the
+// per-connection limits can be enforced. conn.mu guards it.
 type connResourceUsage struct {
 	incompleteRequestCount int
 	abandonedHandlerCount  int
@@ -34,15 +35,18 @@ type connResourceUsage struct {
 	// completeRequestBytes is the part of requestBytes that belongs to complete requests. Their handlers will
 	// free it without further data from the client.
 	completeRequestBytes int
-	// unreadResponseBytes is the unsent part of all finished responses. unreservedBytes is the part of that
-	// for which the handlers hold no memory reservation.
+	// unreadResponseBytes is the size of the finished responses that are still waiting for the client to read
+	// them. unreservedResponseBytes is the part of those bytes that no handler has reserved in the response
+	// memory budget.
 	unreadResponseBytes, unreservedResponseBytes int
-	// sendTimeoutTimer calls resetStalledResponses. It is nil if no response is waiting for the client.
+	// sendTimeoutTimer resets the streams whose client has stopped reading the response. It is nil if no
+	// response is waiting for the client.
 	sendTimeoutTimer *time.Timer
 	// largeWindowStreamCount counts the requests whose receive window exceeds streamRecvWindowBytes.
 	largeWindowStreamCount int
-	// streamsAwaitingAdmission queues the RPCs that may not start yet. streamsAwaitingWindow queues the
-	// requests whose window update is being withheld. Both are ordered oldest first.
+	// streamsAwaitingAdmission queues the RPCs that may not start yet because the connection is over a
+	// resource limit. streamsAwaitingWindow queues the streams that get no WINDOW_UPDATE until request memory
+	// is freed. Both are ordered oldest first.
 	streamsAwaitingAdmission, streamsAwaitingWindow []*stream
 }
 
@@ -57,7 +61,8 @@ func removeStream(list []*stream, x *stream) []*stream {
 	return list
 }
 
-// updateRequestMemoryUsage recomputes the request's memory usage. It must be called after every change to recvBuf.
+// updateRequestMemoryUsage recomputes how much memory the stream's request uses, and updates the connection's
+// totals. It must be called after every change to recvBuf.
 func (x *stream) updateRequestMemoryUsage() {
 	c, usedBytes, hasLargeWindow := x.conn, 0, false
 	if !x.closed || x.handlerRunning {
@@ -88,9 +93,10 @@ func (x *stream) markRequestComplete() {
 	x.conn.completeRequestBytes += x.accountedRequestBytes
 }
 
-// canGrantRecvWindow reports whether the client may send n more bytes of a request. A regular window is always
-// granted. When memory is short, only one large request may proceed at a time, and even that one waits while
-// complete requests hold a lot of memory, because their handlers will free it.
+// canGrantRecvWindow reports whether a stream's receive window may grow by n bytes. Up to
+// streamRecvWindowBytes is always allowed. When memory is short, only one stream at a time gets a larger
+// window. Even that stream waits while fully received requests hold a lot of memory, because their handlers
+// will soon free it.
 func (c *conn) canGrantRecvWindow(n int) bool {
 	return n <= streamRecvWindowBytes || c.requestBytes+n <= maxConnRequestBytes/2 || c.largeWindowStreamCount == 0 && c.completeRequestBytes <= maxConnRequestBytes/4
 }
@@ -110,7 +116,8 @@ func (c *conn) extendRecvWindow(x *stream) {
 	}
 }
 
-// resumeStalledRequests extends the windows of stalled requests while memory is available.
+// resumeStalledRequests sends the WINDOW_UPDATE frames that were withheld for lack of request memory, oldest
+// first, as far as memory is now available.
 func (c *conn) resumeStalledRequests() {
 	for len(c.streamsAwaitingWindow) > 0 {
 		x := c.streamsAwaitingWindow[0]
@@ -149,7 +156,7 @@ func (c *conn) largestUnreadResponseBytes() (n int) {
 	return n
 }
 
-// admitWaitingRPCs starts queued RPCs while the limits allow it.
+// admitWaitingRPCs starts queued RPCs, oldest first, as long as the connection is within its resource limits.
 func (c *conn) admitWaitingRPCs() {
 	for len(c.streamsAwaitingAdmission) > 0 && !c.exceedsResourceLimits() {
 		x := c.streamsAwaitingAdmission[0]
@@ -201,8 +208,9 @@ func (x *stream) failOnDeadline() {
 	}
 }
 
-// rejectStream ends an RPC with a status from the transport itself. A plain HTTP response cannot carry a status
-// after its body and would look complete, so its stream is reset instead.
+// rejectStream ends an RPC with a status that comes from the transport instead of a handler. For a non-gRPC
+// HTTP request, it resets the stream instead, because such a response has no status trailer and would look
+// complete.
 func (c *conn) rejectStream(x *stream, st *status.Status) {
 	if x.reqHeader.isPlainHTTP {
 		c.resetRPCStream(x, http2.ErrCodeInternal)

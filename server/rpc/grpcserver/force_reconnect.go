@@ -9,12 +9,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// statusForcedReconnect ends the streaming RPCs of a connection that is forced to reconnect. Clients react as if
-// the member had stopped, and continue on a new connection.
+// statusForcedReconnect ends the streaming RPCs of a connection that is closed so that its client
+// authenticates again. Clients treat it as if the member had stopped, and continue on a new connection.
 var statusForcedReconnect = status.New(codes.Unavailable, "the connection was closed because the client must authenticate again")
 
-// reconnectGracePeriod is how long running RPCs may continue after a forced reconnect. A write waits for the
-// rate limiter and then for a quorum, and both waits have shorter timeouts.
+// reconnectGracePeriod is how long running RPCs may continue after ForceReconnect, before the connection is
+// closed. It is long enough for a write, which waits for the rate limiter and then for a quorum, each with a
+// shorter timeout.
 const reconnectGracePeriod = 15 * time.Second
 
 // ForceReconnect closes the connection of the RPC in ctx, so that the client performs a new handshake against
@@ -67,12 +68,12 @@ func (c *conn) forceReconnect(retryable *stream) {
 	for _, x := range c.streamByID {
 		switch {
 		case x == retryable, !x.handlerRunning && x.finalStatus == nil:
-			c.resetRPCStream(x, http2.ErrCodeRefusedStream) // gRPC clients retry it
+			c.resetRPCStream(x, http2.ErrCodeRefusedStream) // gRPC clients retry a refused stream transparently
 		case x.isUnary():
 			continue
 		case x.unsentBytes > 0 && !x.reqHeader.isPlainHTTP:
-			// A client treats a status in the middle of a message as an internal error, but a closed
-			// connection as retryable.
+			// A message is only partly sent, so send no status. The client would treat a status in the middle
+			// of a message as an internal error, but it retries after the connection closes.
 			x.closeWithoutSending()
 			c.deleteStream(x)
 		default:

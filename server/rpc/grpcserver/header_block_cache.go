@@ -18,12 +18,12 @@ func (p headerBlockCache) findHeader(block []byte) *requestHeader {
 	return p[string(block)]
 }
 
-// recordDecodedBlock must be called after every decoded header block. h is the block's parsed header, or nil if the reader
-// has not cached that header.
+// recordDecodedBlock updates the cache, and must be called after every header block that the HPACK decoder
+// has processed. h is the block's parsed header, or nil if that header is not in connReader.lastHeaderByPath.
 func (p headerBlockCache) recordDecodedBlock(block []byte, h *requestHeader, timeout string) {
 	switch {
 	case !hasOnlyIndexedFields(block):
-		clear(p) // the HPACK table may have changed
+		clear(p) // a literal field may have changed the HPACK table, and with it the meaning of the cached blocks
 	case h == nil || timeout != "" || len(block) > maxCachedHeaderBlockBytes || len(p) >= maxCachedHeaderBlocks:
 	default:
 		p[string(block)] = h

@@ -23,11 +23,12 @@ const grpcContentType = "application/grpc"
 type headerEncoder struct {
 	hpackEncoder *hpack.Encoder
 	buffer       bytes.Buffer
-	// cachedOKHeaderBlock and cachedOKTrailerBlock are the cached blocks of a successful response. They are nil until the dynamic
-	// table holds their fields.
+	// cachedOKHeaderBlock and cachedOKTrailerBlock are the encoded headers and trailers of a successful
+	// response. They are nil until their fields are in the HPACK dynamic table.
 	cachedOKHeaderBlock, cachedOKTrailerBlock []byte
 	// maxHeaderListBytes is the largest header list that the client accepts, or 0 for no limit.
-	// headerListBytes is the size of the block in buffer. Both are uncompressed sizes.
+	// headerListBytes is the size of the header list that is being encoded. Both are sizes before HPACK
+	// compression.
 	maxHeaderListBytes, headerListBytes int
 }
 
@@ -50,13 +51,15 @@ func (f *headerEncoder) reset() {
 	f.headerListBytes = 0
 }
 
-// exceedsHeaderListLimit reports whether the block exceeds the client's limit.
+// exceedsHeaderListLimit reports whether the header block that is being encoded exceeds the client's
+// SETTINGS_MAX_HEADER_LIST_SIZE.
 func (f *headerEncoder) exceedsHeaderListLimit() bool {
 	return f.maxHeaderListBytes > 0 && f.headerListBytes > f.maxHeaderListBytes
 }
 
-// encodeCommonFields encodes fields that nearly all responses share. Once each field encodes to a single byte, all
-// of them are in the HPACK table, and the block is stored in cache.
+// encodeCommonFields encodes the name-value pairs of header fields that nearly all responses share. Once all
+// of them are in the HPACK table, each encodes to a single byte, and the encoded block is saved in *cache for
+// reuse.
 func (f *headerEncoder) encodeCommonFields(cache *[]byte, fields ...string) []byte {
 	f.reset()
 	for i := 0; i < len(fields); i += 2 {
@@ -65,7 +68,7 @@ func (f *headerEncoder) encodeCommonFields(cache *[]byte, fields ...string) []by
 	b := f.buffer.Bytes()
 	if len(b) == len(fields)/2 {
 		*cache = bytes.Clone(b)
-	} else { // the table has changed, so the indexes in the cached blocks are stale
+	} else { // a field was added to the HPACK table, so the indexes in the cached blocks are stale
 		f.cachedOKHeaderBlock, f.cachedOKTrailerBlock = nil, nil
 	}
 	return b

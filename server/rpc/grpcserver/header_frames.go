@@ -14,10 +14,12 @@ import (
 
 // handleHeaderFragment adds a fragment of a header block, and handles the block after the last fragment.
 func (r *connReader) handleHeaderFragment(id uint32, b []byte, last bool) error {
-	if r.headerBlockBytes += frameHeaderBytes + len(b); r.headerBlockBytes > maxHeaderBytes { // frame headers count too, so that empty CONTINUATION frames cannot go on forever
+	// The limit includes frame headers, so that a client cannot send empty CONTINUATION frames forever.
+	if r.headerBlockBytes += frameHeaderBytes + len(b); r.headerBlockBytes > maxHeaderBytes {
 		return http2.ConnectionError(http2.ErrCodeEnhanceYourCalm)
 	}
-	if !last || len(r.partialHeaderBlock) > 0 { // fed in fragments, the decoder would retain the block's memory
+	// Decode the block in one piece, because the HPACK decoder would keep the memory in which it joins fragments.
+	if !last || len(r.partialHeaderBlock) > 0 {
 		r.partialHeaderBlock = append(r.partialHeaderBlock, b...)
 		b = r.partialHeaderBlock
 	}
@@ -37,7 +39,8 @@ func (r *connReader) handleHeaderFragment(id uint32, b []byte, last bool) error 
 	r.currentCachedHeader = nil
 	err := r.handleHeaders(id)
 	r.headerBlockCache.recordDecodedBlock(b, r.currentCachedHeader, r.grpcTimeoutValue)
-	clear(r.headerFields) // an idle connection must not retain the strings of old fields
+	// Drop the references to the field strings, so that an idle connection does not keep them in memory.
+	clear(r.headerFields)
 	if cap(r.headerFields) > maxReusedHeaderFields {
 		r.headerFields = nil
 	}
@@ -70,7 +73,7 @@ func (r *connReader) handleHeaders(id uint32) error {
 	}
 	switch {
 	case id <= c.lastStreamID && r.headerEndsStream && areValidTrailers(r.headerFields), id > c.lastStreamID && c.sentFinalGoAway:
-		return nil // the client sent this before it learned that the stream or connection was closed
+		return nil // ignore the frame: the client sent it before it learned that the stream or connection was closed
 	case id%2 == 0:
 		return http2.ConnectionError(http2.ErrCodeProtocol)
 	case id <= c.lastStreamID:
@@ -140,7 +143,8 @@ func (r *connReader) openStream(id uint32, h *requestHeader) error {
 	x.recvBuf.isHTTPBody, x.recvBuf.receivedEndStream = h.isPlainHTTP, r.headerEndsStream
 	if h.isPlainHTTP {
 		x.recvBuf.remainingMessageBytes = int(min(max(h.contentLength, 0), int64(c.server.opts.MaxRecvMessageBytes)))
-		if r.grpcTimeoutValue != "" { // the field has a meaning only in gRPC, so pass it on to the HTTP handler
+		// onHeaderField removed grpc-timeout, but it is an ordinary header for the HTTP handler, so put it back.
+		if r.grpcTimeoutValue != "" {
 			h.fields = append(h.fields, hpack.HeaderField{Name: "grpc-timeout", Value: r.grpcTimeoutValue})
 		}
 	}

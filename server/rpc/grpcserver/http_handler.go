@@ -69,7 +69,7 @@ func (x *stream) newHTTPRequest() (*http.Request, error) {
 			if r.Host == "" {
 				r.Host = f.Value
 			}
-		case "cookie": // RFC 9113, 8.2.3
+		case "cookie": // HTTP/2 may split the cookie header, so join the parts (RFC 9113, 8.2.3)
 			if old := r.Header.Get("Cookie"); old != "" {
 				f.Value = old + "; " + f.Value
 			}
@@ -128,7 +128,7 @@ type httpResponseWriter struct {
 	requestPath   string
 	isHeadRequest bool
 	header        http.Header
-	statusCode    int // 0 until the handler sets it or writes
+	statusCode    int // 0 until the handler calls WriteHeader or Write
 	headersSent   bool
 	bufferedBody  []byte
 }
@@ -160,7 +160,7 @@ func (w *httpResponseWriter) Write(b []byte) (int, error) {
 // Flush implements http.Flusher.
 func (w *httpResponseWriter) Flush() {
 	w.sendHeaders()
-	_ = w.sendBody(w.bufferedBody) // after an error, the next write fails as well
+	_ = w.sendBody(w.bufferedBody) // the error is ignored, because the next Write fails too
 	w.bufferedBody = nil
 }
 
@@ -179,7 +179,8 @@ func (w *httpResponseWriter) sendHeaders() {
 	if w.stream.closed {
 		return
 	}
-	if strings.EqualFold(w.header.Get("Connection"), "close") { // as in net/http
+	// As in net/http, "Connection: close" shuts down the HTTP/2 connection gracefully.
+	if strings.EqualFold(w.header.Get("Connection"), "close") {
 		c.sendFinalGoAway()
 	}
 	w.stream.headersSent, c.keepalive.sentDataSinceClientPing = true, true
@@ -192,7 +193,8 @@ func (w *httpResponseWriter) sendBody(b []byte) error {
 	if w.isHeadRequest {
 		return nil
 	}
-	for chunk := range slices.Chunk(b, maxUnsentBytesPerStream) { // sendEncodedMessage applies backpressure after each chunk
+	// Send in chunks, because sendEncodedMessage waits for a slow client only between calls.
+	for chunk := range slices.Chunk(b, maxUnsentBytesPerStream) {
 		if err := w.stream.sendEncodedMessage(mem.BufferSlice{mem.SliceBuffer(slices.Clone(chunk))}); err != nil {
 			return err
 		}

@@ -42,8 +42,8 @@ func (d *DeferredCall) RunOnWorker(f func()) { d.conn.server.workers.submit(work
 func (d *DeferredCall) Deadline() time.Time { return d.deadline }
 
 // Respond ends the RPC with a response or an error, without blocking on the client. Once both NotifyOnCancel
-// and Respond have been called, the stream may be reused for another RPC. Respond may be called twice only
-// for an RPC whose CancelListener was invoked.
+// and Respond have been called, d may be recycled for another RPC. Respond may be called a second time only
+// if the RPC's CancelListener has been notified.
 func (d *DeferredCall) Respond(response any, err error) {
 	(*stream)(d).sendUnaryResponse(response, err, false)
 }
@@ -51,13 +51,14 @@ func (d *DeferredCall) Respond(response any, err error) {
 // CancelListener is notified when the client no longer waits for a response. OnCancel is called at most once.
 type CancelListener interface{ OnCancel() }
 
-// NotifyOnCancel arranges for f.OnCancel to be called if the client resets the stream before ContinueOnWorker
-// takes over. If the RPC has already ended, OnCancel is called immediately. Call NotifyOnCancel at most once,
-// and afterwards use d only to end the RPC.
+// NotifyOnCancel arranges for f.OnCancel to be called if the client resets the stream, unless
+// ContinueOnWorker has been called by then. If the RPC has already ended, OnCancel is called immediately.
+// Call NotifyOnCancel at most once, and afterwards use d only to end the RPC.
 func (d *DeferredCall) NotifyOnCancel(f CancelListener) {
 	d.conn.mu.Lock()
 	ended := d.closed && !d.continuedOnWorker
-	if !d.closed && !d.continuedOnWorker { // for a closed stream, f is called below, so cancelHandler must not call it too
+	// Register f only on an open stream; for a closed one, f is called below and must not be called twice.
+	if !d.closed && !d.continuedOnWorker {
 		d.cancelListener = f
 	}
 	d.conn.mu.Unlock()
@@ -76,8 +77,9 @@ func (in *recvBuffer) extractSingleMessage(f *http2.DataFrame, limit int) ([]byt
 	return b[messagePrefixBytes:], true
 }
 
-// beginInlineCall starts an RPC for inline handling if the frame holds its whole request. If it returns true,
-// serveInlineCall must follow. The caller holds conn.mu.
+// beginInlineCall prepares a unary RPC to be served on the goroutine that reads the connection, if the frame
+// holds its whole request. If it returns true, the caller must then call serveInlineCall. The caller holds
+// conn.mu.
 func (r *connReader) beginInlineCall(x *stream, f *http2.DataFrame) bool {
 	c := r.conn
 	if x.reqHeader.inlineHandler == nil || !f.StreamEnded() || len(c.streamsAwaitingAdmission) > 0 || c.exceedsResourceLimits() {
@@ -131,17 +133,17 @@ func (r *connReader) serveInlineCall(x *stream) {
 // WORKLOAD=get-1000).
 var streamPool = sync.Pool{New: func() any { return new(stream) }}
 
-// recycle returns the stream of a finished inline RPC to streamPool. A stream with a context is not recycled,
-// because a handler or timer may still refer to it.
+// recycle returns the stream of a finished RPC to streamPool. Only streams that never got a context are
+// recycled, because otherwise a handler or timer may still refer to the stream.
 func (x *stream) recycle() {
 	if x.ctx == nil {
 		streamPool.Put(x)
 	}
 }
 
-// ContinueOnWorker runs rest, which may block, on a worker goroutine and ends the RPC with its result. rest receives
-// the same context as a regular handler, and the CancelListener is no longer called. If the client has
-// already reset the stream, Continue ends the RPC and returns false.
+// ContinueOnWorker runs rest, which may block, on a worker goroutine and ends the RPC with its result. rest
+// receives the same context as a regular handler, and the CancelListener is no longer called. If the client
+// has already reset the stream, ContinueOnWorker ends the RPC and returns false.
 func (d *DeferredCall) ContinueOnWorker(rest func(context.Context) (response any, err error)) bool {
 	x, c := (*stream)(d), d.conn
 	c.mu.Lock()

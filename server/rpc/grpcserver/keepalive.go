@@ -9,21 +9,25 @@ import (
 const (
 	// maxPingStrikes is how many too-early pings a client may send before it is disconnected.
 	maxPingStrikes = 2
-	// minIdlePingInterval is the minimum time between pings on a connection without streams.
+	// minIdlePingInterval is the minimum time that a client must wait between pings on a connection without
+	// streams.
 	minIdlePingInterval = 2 * time.Hour
 )
 
 // keepaliveState tracks the client's pings and the server's own keepalive pings. conn.mu guards it.
 type keepaliveState struct {
-	// pingStrikeCount counts the client's pings that came too early, and lastClientPingAt is the time of its last
-	// ping. sentDataSinceClientPing is set if the server has sent data since then, which permits the next ping.
-	pingStrikeCount         int
-	lastClientPingAt        time.Time
+	// pingStrikeCount counts the client's pings that came too early.
+	pingStrikeCount int
+	// lastClientPingAt is when the client's last ping arrived.
+	lastClientPingAt time.Time
+	// sentDataSinceClientPing is set if the server has sent data since the client's last ping. The next ping then
+	// never counts as too early.
 	sentDataSinceClientPing bool
-	// lastServerPingElapsed is when the server last pinged an idle client, relative to conn.createdAt. It is 0 if the
-	// client has sent data since. checkTimer calls checkKeepalive.
+	// lastServerPingElapsed is when the server last pinged an idle client, relative to conn.createdAt. It is
+	// 0 if the client has sent data since.
 	lastServerPingElapsed time.Duration
-	checkTimer            *time.Timer
+	// checkTimer calls checkKeepalive when the next ping or its timeout is due.
+	checkTimer *time.Timer
 }
 
 type tooManyPingsError struct{}

@@ -14,16 +14,17 @@ func LimitListener(l net.Listener, n int) *LimitedListener {
 	return &LimitedListener{Listener: l, connSemaphore: make(chan struct{}, n), openConns: map[*limitedConn]struct{}{}}
 }
 
-// LimitedListener limits and tracks its connections. The connections implement syscall.Conn, because the
-// server's reader uses the underlying socket.
+// LimitedListener is a net.Listener that limits and tracks its open connections. The connections implement
+// syscall.Conn, so that the server can read from their sockets directly.
 type LimitedListener struct {
 	net.Listener
 	connSemaphore chan struct{} // semaphore with one slot per open connection
 
 	mu sync.Mutex
-	// openConns holds the open connections. Once closed is set, new connections are closed immediately.
+	// openConns holds the open connections.
 	openConns map[*limitedConn]struct{}
-	closed    bool
+	// closed is set by CloseAll. Connections that are accepted afterwards are closed immediately.
+	closed bool
 }
 
 // Accept implements net.Listener.
@@ -40,7 +41,7 @@ func (l *LimitedListener) Accept() (net.Conn, error) {
 	ended := l.closed
 	l.mu.Unlock()
 	if ended {
-		_ = c.Close() // nothing was sent
+		_ = c.Close() // nothing was sent, so a failed Close loses nothing
 		return nil, net.ErrClosed
 	}
 	return c, nil
@@ -48,13 +49,13 @@ func (l *LimitedListener) Accept() (net.Conn, error) {
 
 // CloseAll closes the listener and all its connections, including any that Accept has not returned yet.
 func (l *LimitedListener) CloseAll() {
-	_ = l.Close() // may already be closed
+	_ = l.Close() // the error is ignored, because it may only mean "already closed"
 	l.mu.Lock()
 	l.closed = true
 	open := slices.Collect(maps.Keys(l.openConns))
 	l.mu.Unlock()
 	for _, c := range open {
-		_ = c.Close() // may already be closed
+		_ = c.Close() // the error is ignored, because it may only mean "already closed"
 	}
 }
 

@@ -17,7 +17,7 @@ type encodedMessage struct {
 	compressed bool
 }
 
-// messageOverheadBytes is the size of the message struct.
+// messageOverheadBytes is the memory that an encodedMessage takes in addition to its data.
 const messageOverheadBytes = 32
 
 func (m *encodedMessage) sizeBytes() int { return messageOverheadBytes + len(m.data) }
@@ -31,17 +31,18 @@ type recvBuffer struct {
 
 	messagePrefix       [messagePrefixBytes]byte
 	receivedPrefixBytes int
-	// partialMessage is the message being received. remainingMessageBytes is how much of that message, or of an HTTP body, is
-	// still to come.
-	partialMessage        encodedMessage
+	// partialMessage is the message that is being received.
+	partialMessage encodedMessage
+	// remainingMessageBytes is how much of partialMessage, or of an HTTP request body, has not arrived yet.
 	remainingMessageBytes int
-	// recvWindowBytes is the remaining receive window. unreadBytes is the memory of the messages that the
-	// handler has not received yet. A unary request counts until its handler returns.
+	// recvWindowBytes is the stream's remaining flow control window for receiving. unreadBytes is the memory
+	// of the messages that the handler has not received yet. The request of a unary RPC counts as unread
+	// until its handler returns.
 	recvWindowBytes, unreadBytes int
 }
 
-// sizeBytes returns the buffer's memory usage. It includes the part of the window above streamRecvWindowBytes, because
-// the client can fill that at any time.
+// sizeBytes returns the memory that is charged for the buffer. If the receive window was extended beyond
+// streamRecvWindowBytes, the extension counts too, because the client may send that data at any time.
 func (in *recvBuffer) sizeBytes() int {
 	return cap(in.partialMessage.data) + in.unreadBytes + max(in.recvWindowBytes-streamRecvWindowBytes, 0)
 }
@@ -98,7 +99,8 @@ func (in *recvBuffer) appendToPartialMessage(b []byte) {
 	in.remainingMessageBytes -= len(b)
 }
 
-// beginMessage validates the prefix of a message.
+// beginMessage parses and validates the five-byte prefix of a gRPC message, which holds the compression flag
+// and the length.
 func (in *recvBuffer) beginMessage(limit int) *status.Status {
 	n := binary.BigEndian.Uint32(in.messagePrefix[1:])
 	switch {

@@ -17,16 +17,17 @@ import (
 )
 
 const (
-	// readBufferBytes is large enough for several small requests. Every connection holds a buffer of this
-	// size, even when idle.
+	// readBufferBytes is the size of a connection's read buffer. It fits several small requests, but no more,
+	// because even an idle connection holds one.
 	readBufferBytes = 4 << 10
 	// maxHeaderBytes limits the header fields of a request, both before and after decoding.
 	maxHeaderBytes = 1 << 20
-	// maxCachedHeaders limits the number of parsed headers that a connection caches, and maxCachedHeaderBytes
-	// limits their total size.
-	maxCachedHeaders     = 64
+	// maxCachedHeaders limits the number of parsed request headers that a connection caches.
+	maxCachedHeaders = 64
+	// maxCachedHeaderBytes limits the total size of the parsed request headers that a connection caches.
 	maxCachedHeaderBytes = 16 << 10
-	// maxReusedHeaderFields is the largest capacity at which connReader.headerFields is reused.
+	// maxReusedHeaderFields is the largest capacity of the connReader.headerFields slice that is kept for the
+	// next request. A larger slice is freed.
 	maxReusedHeaderFields = 64
 )
 
@@ -37,34 +38,39 @@ type connReader struct {
 	framer       *http2.Framer
 	hpackDecoder *hpack.Decoder
 
-	// headerFields, headerFieldBytes and grpcTimeoutValue describe the decoded header of the current request.
-	// grpcTimeoutValue is separate because it differs between RPCs. partialHeaderBlock collects a header
-	// block that spans several frames, and headerBlockBytes is its size including frame headers.
-	headerFields       []hpack.HeaderField
-	grpcTimeoutValue   string
-	headerFieldBytes   int
+	// headerFields holds the decoded header fields of the current request, except grpc-timeout.
+	headerFields []hpack.HeaderField
+	// grpcTimeoutValue is the current request's grpc-timeout field. It differs between RPCs, so it is kept out of
+	// headerFields to let RPCs share a cached header.
+	grpcTimeoutValue string
+	// headerFieldBytes is the decoded size of all header fields of the current request.
+	headerFieldBytes int
+	// partialHeaderBlock collects a header block that spans several frames.
 	partialHeaderBlock []byte
-	headerBlockBytes   int
-	headerEndsStream   bool // the current header block has END_STREAM set
+	// headerBlockBytes is the encoded size of the current header block, including its frame headers.
+	headerBlockBytes int
+	headerEndsStream bool // the current header block has END_STREAM set
 
-	// lastHeaderByPath holds the header of the last RPC to each path, and cachedHeaderBytes is their total size.
-	lastHeaderByPath  map[string]*requestHeader
+	// lastHeaderByPath caches the parsed header of the last RPC to each :path.
+	lastHeaderByPath map[string]*requestHeader
+	// cachedHeaderBytes is the total size of the headers in lastHeaderByPath.
 	cachedHeaderBytes int
-	// currentCachedHeader is the entry of lastHeaderByPath for the current fields, or nil if there is none.
+	// currentCachedHeader is the entry of lastHeaderByPath that matches the current request, or nil if there
+	// is none.
 	currentCachedHeader *requestHeader
 	headerBlockCache    headerBlockCache
 	// bytesSinceWindowUpdate is the data received since the last WINDOW_UPDATE for the connection.
 	bytesSinceWindowUpdate int
-	// streamsNeedingDeadline holds new RPCs that have a deadline and an incomplete request, until watchDeadlines
-	// processes them.
+	// streamsNeedingDeadline holds new RPCs that have a deadline but whose request has not fully arrived.
+	// watchDeadlines starts their deadline timers once all buffered frames are processed.
 	streamsNeedingDeadline []*stream
 
-	// handleFrame records work in these fields, which processFrame does after releasing conn.mu: start an
-	// RPC, abort an RPC that was reset, or serve inlineMessage on this goroutine. inlineMessage is valid
-	// until the next frame is read.
+	// streamToStart, streamToAbort and streamToServeInline name the RPC that processFrame must start, cancel,
+	// or serve on this goroutine after it releases conn.mu. handleFrame sets them.
 	streamToStart, streamToAbort, streamToServeInline *stream
-	inlineMessage                                     []byte
-	// inlineResponseBuf is the reusable buffer for inline responses.
+	// inlineMessage is the message to serve for streamToServeInline. It is valid until the next frame is read.
+	inlineMessage []byte
+	// inlineResponseBuf is a reusable buffer for the responses that are built on this goroutine.
 	inlineResponseBuf []byte
 }
 
@@ -80,7 +86,8 @@ func newConnReader(c *conn) *connReader {
 // exchangePreface reads the client's connection preface and queues the server's initial frames.
 func (r *connReader) exchangePreface() error {
 	c := r.conn
-	_ = c.netConn.SetReadDeadline(time.Now().Add(prefaceTimeout)) // fails only if the connection is closed
+	// The error is ignored, because the call fails only if the connection is already closed.
+	_ = c.netConn.SetReadDeadline(time.Now().Add(prefaceTimeout))
 	preface := make([]byte, len(http2.ClientPreface))
 	if _, err := io.ReadFull(r.bufReader, preface); err != nil {
 		return fmt.Errorf("read HTTP/2 connection preface: %w", err)
@@ -129,14 +136,16 @@ func (r *connReader) handleError(err error) bool {
 	return true
 }
 
-// processFrame handles a frame, and then starts, aborts or serves inline the RPC that the frame belongs to.
+// processFrame handles a frame. After releasing conn.mu, it starts or cancels the frame's RPC if necessary,
+// or serves the RPC directly on this goroutine.
 func (r *connReader) processFrame(f http2.Frame) error {
 	c := r.conn
 	c.mu.Lock()
 	if c.writeBufLen() > pauseReadThresholdBytes {
 		c.waitForWriteBufferSpace()
 	}
-	err := net.ErrClosed // close has already aborted all RPCs, so a new one would never be aborted
+	// A closed connection has already canceled all its RPCs, so it must not start one that nothing would cancel.
+	err := net.ErrClosed
 	if !c.closed {
 		err = r.handleFrame(f)
 	}
@@ -175,7 +184,8 @@ func (c *conn) waitForWriteBufferSpace() {
 	}
 }
 
-// admitNewCall queues the RPC in streamToStart if it may not start yet. The caller holds conn.mu.
+// admitNewCall checks whether the connection's resource limits let the RPC in streamToStart start now. If
+// not, it queues the RPC and clears streamToStart. The caller holds conn.mu.
 func (r *connReader) admitNewCall() {
 	if r.streamToStart != nil && !r.conn.admitOrQueueRPC(r.streamToStart) {
 		r.streamToStart = nil
@@ -194,7 +204,8 @@ func (r *connReader) watchDeadlines() {
 	r.streamsNeedingDeadline = r.streamsNeedingDeadline[:0]
 }
 
-// serveInlineMessage responds to a stream message in place of the handler (see SetInlineMessageHandler).
+// serveInlineMessage responds to a message of a streaming RPC on the goroutine that reads the connection,
+// without waking the RPC's handler (see SetInlineMessageHandler).
 func (r *connReader) serveInlineMessage(x *stream) {
 	response, ok := x.inlineMessageHandler(r.inlineMessage, r.inlineResponseBuf[:0])
 	c := r.conn
@@ -221,7 +232,7 @@ func (r *connReader) hasNextFrame() bool {
 	if n < frameHeaderBytes {
 		return false
 	}
-	b, _ := r.bufReader.Peek(3) // cannot fail: the bytes are buffered
+	b, _ := r.bufReader.Peek(3) // Peek cannot fail, because the bytes are already buffered
 	return n >= frameHeaderBytes+(int(b[0])<<16|int(b[1])<<8|int(b[2]))
 }
 
@@ -242,12 +253,14 @@ func (r *connReader) sendGoAwayForError(err error) {
 		return
 	}
 	c := r.conn
-	_ = c.netConn.SetDeadline(time.Now().Add(closeLingerTimeout)) // fails only if the connection is closed
+	// The error is ignored, because the call fails only if the connection is already closed.
+	_ = c.netConn.SetDeadline(time.Now().Add(closeLingerTimeout))
 	c.mu.Lock()
 	c.queueFrame(func(fr *http2.Framer) error { return fr.WriteGoAway(c.lastStreamID, code, []byte(debugData)) })
 	c.scheduleWrite()
 	c.mu.Unlock()
-	_, _ = io.Copy(io.Discard, c.netConn) // see closeLingerTimeout
+	// Wait for the client to close, because closing with unread data could make it lose the GOAWAY frame.
+	_, _ = io.Copy(io.Discard, c.netConn)
 }
 
 // handleFrame dispatches a frame by its type. The caller holds conn.mu.
@@ -296,7 +309,8 @@ func (r *connReader) discardStream(x *stream) {
 	}
 	x.closeWithoutSending()
 	r.conn.deleteStream(x)
-	r.conn.admitWaitingRPCs() // the RPC may have had an unread response
+	// Dropping the RPC's unread response may have brought the connection back within its limits.
+	r.conn.admitWaitingRPCs()
 	r.streamToAbort = x
 }
 
@@ -325,10 +339,10 @@ func (r *connReader) handleData(f *http2.DataFrame) error {
 	case x == nil && c.isIdleStream(f.StreamID):
 		return http2.ConnectionError(http2.ErrCodeProtocol)
 	case x == nil && (f.StreamID > c.lastStreamID || c.reconnectForced):
-		return nil // the connection is closing and has ignored this stream
+		return nil // the stream was opened or dropped while the connection is closing, so ignore its data
 	case x == nil || x.recvBuf.receivedEndStream:
 		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeStreamClosed}
-	case x.finalStatus != nil: // the response is already being sent
+	case x.finalStatus != nil: // the RPC has ended and its response is being sent, so discard further request data
 		x.recvBuf.receivedEndStream = f.StreamEnded()
 		return nil
 	}
@@ -371,9 +385,9 @@ func (r *connReader) handleData(f *http2.DataFrame) error {
 	return nil
 }
 
-// extractInlineMessage returns the message in a frame if the reader may serve it inline (see
-// SetInlineMessageHandler). While earlier responses are unsent, messages go to the handler instead, because
-// only SendMsg can block on a slow client.
+// extractInlineMessage returns the stream message in a frame if the goroutine that reads the connection may
+// respond to it directly (see SetInlineMessageHandler). While earlier responses are unsent, messages go to
+// the RPC's handler instead, because only the handler can wait for a slow client.
 func (x *stream) extractInlineMessage(f *http2.DataFrame) ([]byte, bool) {
 	if x.inlineMessageHandler == nil || !x.isBlockedInRecvMsg || x.unsentBytes > 0 || f.StreamEnded() {
 		return nil, false

@@ -21,32 +21,34 @@ import (
 // requestHeader is the parsed and validated header block of a request. RPCs with identical fields on one
 // connection share a requestHeader.
 type requestHeader struct {
-	fields []hpack.HeaderField // excluding grpc-timeout
+	fields []hpack.HeaderField // all header fields except grpc-timeout
 	method *registeredMethod
-	// inlineHandler is what the method's InlineHandlerFactory returned for these fields.
+	// inlineHandler serves RPCs with these header fields on the goroutine that reads the connection. It is
+	// nil if the regular handler must serve them.
 	inlineHandler InlineHandler
-	ctx           context.Context // carries the peer and metadata, and is the parent of these RPCs' contexts
-	// responseContentType is the content type of the response. compressor is the client's compressor, which is used
-	// for both request and response, or nil.
+	ctx           context.Context // holds the gRPC peer and metadata; the parent context of all RPCs with this header
+	// responseContentType is the content type of the response.
 	responseContentType string
-	compressor          encoding.Compressor
-	// rejectionStatus is the status with which the request is rejected, or nil if it is served.
-	// rejectionHTTPStatus is the corresponding HTTP status.
-	rejectionStatus     *status.Status
+	// compressor is the compressor that the client chose, or nil. It is used for both the request and the response.
+	compressor encoding.Compressor
+	// rejectionStatus is the gRPC status with which the request is rejected, or nil if the request is served.
+	rejectionStatus *status.Status
+	// rejectionHTTPStatus is the HTTP status that is sent with rejectionStatus.
 	rejectionHTTPStatus int
 	// isMalformed is set if the fields violate HTTP/2.
 	isMalformed bool
 	// isPlainHTTP is set if the request is not gRPC and goes to the HTTP handler.
 	isPlainHTTP bool
-	// contentLength is -1 if the request has no content-length. expects100Continue is set if the client waits
-	// for "100 Continue" before it sends the body.
-	contentLength      int64
+	// contentLength is the value of the content-length field, or -1 if the request has none.
+	contentLength int64
+	// expects100Continue is set if the client waits for "100 Continue" before it sends the body.
 	expects100Continue bool
 	// headerListBytes is the uncompressed size of all fields.
 	headerListBytes int
 }
 
-// maxRejectionMessageBytes limits the message of a rejection, which may quote the request.
+// maxRejectionMessageBytes limits the error message for a rejected request, because the message may quote a
+// large header value.
 const maxRejectionMessageBytes = 1 << 10
 
 func (h *requestHeader) setRejection(httpStatus int, code codes.Code, format string, args ...any) {

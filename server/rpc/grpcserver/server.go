@@ -27,7 +27,8 @@ const maxAcceptBackoff = time.Second
 type Options struct {
 	// Credentials performs the handshake of a connection and identifies the client.
 	Credentials credentials.TransportCredentials
-	// Codec may also implement CopyingCodec.
+	// Codec encodes and decodes messages. If it also implements CopyingCodec, the server uses those faster
+	// methods.
 	Codec encoding.CodecV2
 	// MaxRecvMessageBytes limits the size of a message from a client.
 	MaxRecvMessageBytes int
@@ -38,17 +39,19 @@ type Options struct {
 	// of Keepalive are used, and over TLS clients may ping as often as they like.
 	KeepaliveEnforcement keepalive.EnforcementPolicy
 	Keepalive            keepalive.ServerParameters
-	// InlineFactoryByMethod maps the full names of unary methods to the factories of their inline handlers. Only
-	// requests of at most MaxInlineRequestBytes are served inline.
+	// InlineFactoryByMethod maps the full names of unary methods to factories of non-blocking handlers, which
+	// run directly on the goroutine that reads the connection.
 	InlineFactoryByMethod map[string]InlineHandlerFactory
+	// MaxInlineRequestBytes is the size of the largest request that is passed to an InlineHandler.
 	MaxInlineRequestBytes int
-	// MaxUnreservedResponseBytes limits the total size, across all connections, of unread responses that have no
-	// memory reservation. Above it, connections with many such responses start no new RPCs.
+	// MaxUnreservedResponseBytes limits the total size, across all connections, of the responses that clients
+	// have not read yet and that no handler has reserved memory for, such as small ones. Above the limit,
+	// connections with many such responses start no new RPCs.
 	MaxUnreservedResponseBytes int64
 	// SendTimeout is how long a client may stop reading the response to a unary RPC or an HTTP request before
 	// the stream is reset, which frees the response's memory for others. The default is one minute.
-	// SendTimeoutStreamMethods lists the full names of the streaming methods to which the timeout also applies.
-	SendTimeout              time.Duration
+	SendTimeout time.Duration
+	// SendTimeoutStreamMethods lists the full names of the streaming methods to which SendTimeout also applies.
 	SendTimeoutStreamMethods []string
 	UnaryInterceptor         grpc.UnaryServerInterceptor
 	StreamInterceptor        grpc.StreamServerInterceptor
@@ -56,8 +59,9 @@ type Options struct {
 
 // CopyingCodec is implemented by codecs that can encode some messages with fewer copies.
 type CopyingCodec interface {
-	// EncodeParts returns a stream message as a list of encoded parts, or nil if the message has no such
-	// form. The first part must not be modified until SendMsg returns, and the others never.
+	// EncodeParts encodes a stream message as byte slices that are sent in order, or returns nil if it does
+	// not support the message type. The first slice must not be modified until SendMsg returns, and the
+	// others must never be modified.
 	EncodeParts(m any) [][]byte
 	// AppendSmallResponse appends the encoded response of a unary RPC to dst. It returns false if the response is not
 	// small.
@@ -78,7 +82,7 @@ type registeredMethod struct {
 // before the first call of Serve.
 type Server struct {
 	opts              Options
-	copyingCodec      CopyingCodec // the codec, or nil if it does not implement this
+	copyingCodec      CopyingCodec // opts.Codec, or nil if that does not implement CopyingCodec
 	methodByFullName  map[string]*registeredMethod
 	serviceInfoByName map[string]grpc.ServiceInfo
 	httpHandler       http.Handler // nil if only gRPC is served
@@ -184,7 +188,7 @@ func (s *Server) serveConn(raw net.Conn) {
 	}
 	c := newConn(s, nc, peer.NewContext(context.Background(), &peer.Peer{Addr: nc.RemoteAddr(), LocalAddr: nc.LocalAddr(), AuthInfo: info}))
 	if !s.addConn(c) {
-		_ = nc.Close() // the server is stopping
+		_ = nc.Close() // the server is stopping, so drop the new connection
 		return
 	}
 	c.serve()
@@ -216,7 +220,7 @@ func (s *Server) stop(end func(*conn)) {
 		close(s.stoppingCh)
 	}
 	for l := range s.listeners {
-		_ = l.Close() // fails if Serve has closed it already
+		_ = l.Close() // the error is ignored, because Serve may have closed the listener already
 	}
 	conns := make([]*conn, 0, len(s.conns))
 	for c := range s.conns {

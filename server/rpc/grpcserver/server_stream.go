@@ -48,12 +48,13 @@ func (x *stream) sendMessageParts(parts [][]byte) error {
 	return x.sendQueuedAndUnlock()
 }
 
-// sendQueuedAndUnlock sends the data that was just queued. The caller holds conn.mu, and sendQueuedAndUnlock releases it.
+// sendQueuedAndUnlock sends the message that was just queued on the stream, and blocks while too much of the
+// stream's data is unsent. The caller holds conn.mu, and sendQueuedAndUnlock releases it.
 func (x *stream) sendQueuedAndUnlock() error {
 	c := x.conn
 	x.sendUnsentData()
-	// A handler that replies to a message writes the reply itself. A handler that sends unprompted usually
-	// sends several messages, so a worker writes them in one batch.
+	// If the handler is replying to a client message, it writes to the connection itself. Otherwise, as for
+	// watch events, more messages usually follow, so a worker goroutine writes them in one batch.
 	isWriter, hasOtherStreams := x.replyPending && c.tryBecomeWriter(), len(c.streamByID) > 1
 	if x.replyPending = false; !isWriter {
 		c.scheduleWrite()
@@ -93,7 +94,8 @@ func (x *stream) closedError() error {
 	if err := x.ctx.Err(); err != nil {
 		return status.FromContextError(err).Err()
 	}
-	return status.Error(codes.Canceled, context.Canceled.Error()) // cancelHandler is about to cancel the context
+	// The stream is closed, and its context is about to be canceled.
+	return status.Error(codes.Canceled, context.Canceled.Error())
 }
 
 // RecvMsg implements grpc.ServerStream.

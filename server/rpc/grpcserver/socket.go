@@ -11,12 +11,14 @@ import (
 	"github.com/soheilhy/cmux"
 )
 
-// maxReadsPerFlush is how many consecutive reads may return data before the reader flushes its responses.
+// maxReadsPerFlush is how many consecutive socket reads may return data before the queued responses are
+// written.
 const maxReadsPerFlush = 4
 
 // socket lets the goroutine that reads a connection also write to it, which saves waking another goroutine.
-// The reader flushes just before it would block. Its writes are non-blocking, because otherwise both sides
-// could deadlock waiting for each other to read. Only the reader uses a socket.
+// That goroutine writes the queued responses just before it would block in a read. Its writes are
+// non-blocking, because otherwise client and server could deadlock waiting for each other to read. No other
+// goroutine uses a socket.
 type socket struct {
 	rawConn syscall.RawConn
 	// flushResponses writes the queued responses.
@@ -24,8 +26,8 @@ type socket struct {
 	// readsSinceFlush counts the reads since the last flush.
 	readsSinceFlush int
 
-	// tryReceiveFunc and trySendFunc are the method values tryReceive and trySend, stored to avoid an
-	// allocation per call. The fields after them hold their arguments and results.
+	// tryReceiveFunc and trySendFunc cache the method values s.tryReceive and s.trySend, to avoid an
+	// allocation per system call. The fields below hold the arguments and results of those methods.
 	tryReceiveFunc, trySendFunc func(fd uintptr) bool
 	readBuf, writeBuf           []byte
 	receivedBytes, sentBytes    int
@@ -52,7 +54,8 @@ func newSocket(nc net.Conn, flush func() error) *socket {
 
 // Read implements io.Reader.
 func (s *socket) Read(b []byte) (int, error) {
-	s.readBuf, s.receivedBytes, s.receiveErr = b, 0, nil // tryReceive is not called on a closed connection
+	// Reset the results here, because tryReceive is not called if the connection is closed.
+	s.readBuf, s.receivedBytes, s.receiveErr = b, 0, nil
 	err := s.rawConn.Read(s.tryReceiveFunc)
 	s.readBuf = nil
 	if err == nil {
@@ -64,7 +67,9 @@ func (s *socket) Read(b []byte) (int, error) {
 	return s.receivedBytes, err
 }
 
-// tryReceive returns false if no data is available. The runtime then waits for data and calls it again.
+// tryReceive is the callback for syscall.RawConn.Read. It reads from the socket once, and writes the queued
+// responses if they are due. If no data is available, it returns false, and the Go runtime calls it again
+// once data arrives.
 func (s *socket) tryReceive(fd uintptr) bool {
 	s.receivedBytes, s.receiveErr = retryOnEINTR(syscall.Read, fd, s.readBuf)
 	if s.readsSinceFlush++; s.receivedBytes > 0 && s.readsSinceFlush < maxReadsPerFlush {

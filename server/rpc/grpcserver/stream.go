@@ -40,11 +40,13 @@ type stream struct {
 	recvBuf recvBuffer
 	// replyPending is set if the handler has received a message and has not sent one since.
 	replyPending bool
-	// inlineMessageHandler responds to messages on the reader's goroutine while the handler is blocked in
-	// RecvMsg, which sets isBlockedInRecvMsg (see SetInlineMessageHandler).
-	inlineMessageHandler            func(message, dst []byte) (response []byte, ok bool)
-	isBlockedInRecvMsg              bool
-	messageArrivedCh, allDataSentCh chan struct{} // wake the handler when a message arrives or all data has been sent
+	// inlineMessageHandler responds to messages directly on the goroutine that reads the connection (see
+	// SetInlineMessageHandler). It is used only while isBlockedInRecvMsg is set.
+	inlineMessageHandler func(message, dst []byte) (response []byte, ok bool)
+	// isBlockedInRecvMsg is set while the RPC's handler waits in RecvMsg for the next message.
+	isBlockedInRecvMsg bool
+	// These channels wake the handler when a message arrives and when all data has been sent.
+	messageArrivedCh, allDataSentCh chan struct{}
 
 	responseHeader, responseTrailer metadata.MD
 	headersSent                     bool // the response headers have been queued
@@ -52,12 +54,13 @@ type stream struct {
 	finalStatus *status.Status
 	// closed is set once the RPC has finished or was reset. Nothing more is sent.
 	closed bool
-	// cancelListener, if not nil, is notified when the client resets the stream. continuedOnWorker is set
-	// once DeferredCall.ContinueOnWorker has passed the RPC to a worker; only that worker may then end it.
-	cancelListener    CancelListener
+	// cancelListener, if not nil, is notified when the client resets the stream.
+	cancelListener CancelListener
+	// continuedOnWorker is set once DeferredCall.ContinueOnWorker has passed the RPC to a worker goroutine. Only
+	// that goroutine may then end the RPC.
 	continuedOnWorker bool
-	isSendBlocked     bool  // listed in conn.sendBlockedStreams
-	sendWindowBytes   int64 // the stream's remaining send window
+	isSendBlocked     bool  // the stream is in conn.sendBlockedStreams
+	sendWindowBytes   int64 // the stream's remaining flow control window for sending
 
 	// awaitingRequest is set while the RPC cannot start because its request is incomplete. handlerRunning is
 	// set while the handler runs. handlerAbandoned is set if the client reset the stream while the handler
@@ -65,27 +68,31 @@ type stream struct {
 	awaitingRequest, handlerRunning, handlerAbandoned bool
 	// stopDeadlineWatch undoes watchDeadline. It is nil if the deadline is not being watched.
 	stopDeadlineWatch func() bool
-	// receivedBytes is how much of the request body has arrived. fieldBytes is the size of the request's
-	// header fields.
-	receivedBytes    int64
+	// receivedBytes is how much of the request body has arrived.
+	receivedBytes int64
+	// headerFieldBytes is the size of the request's header fields.
 	headerFieldBytes int
-	// accountedRequestBytes is this RPC's share of conn.requestBytes and, if the request is complete, of
-	// conn.completeRequestBytes. hasLargeRecvWindow is set if conn.largeWindowStreamCount counts this RPC,
-	// and awaitingWindowUpdate if the RPC is in conn.streamsAwaitingWindow.
-	accountedRequestBytes                                     int
+	// accountedRequestBytes is the memory that this RPC has added to conn.requestBytes and, once its request
+	// is complete, to conn.completeRequestBytes.
+	accountedRequestBytes int
+	// hasLargeRecvWindow is set if the stream's receive window exceeds streamRecvWindowBytes. requestComplete is
+	// set once the whole request has arrived. awaitingWindowUpdate is set while the stream is in
+	// conn.streamsAwaitingWindow.
 	hasLargeRecvWindow, requestComplete, awaitingWindowUpdate bool
 
 	// unsentData holds the data to send. The first unsentOffset bytes of its first buffer have already been sent.
 	unsentData   mem.BufferSlice
 	unsentOffset int
 	unsentBytes  int // the number of bytes left to send
-	// lastSendProgressElapsed is when unsent data was last sent, or first queued, relative to conn.createdAt.
+	// lastSendProgressElapsed is when the stream last sent part of unsentData, or else when that data was
+	// queued. It is relative to conn.createdAt, and is used to detect a client that has stopped reading.
 	lastSendProgressElapsed time.Duration
 	// hasUnreservedResponse is set if the response is counted in connResourceUsage.unreservedResponseBytes.
 	hasUnreservedResponse bool
 }
 
-// ensureContext creates the RPC's context if it has none yet. An RPC that completes inline never needs one.
+// ensureContext creates the RPC's context if it has none yet. The context is created lazily, because an RPC
+// that completes on the goroutine that reads the connection never needs one.
 func (x *stream) ensureContext() {
 	switch {
 	case x.ctx != nil:
@@ -131,8 +138,8 @@ func (x *stream) run() {
 	x.sendUnaryResponse(response, err, true)
 }
 
-// finalMessage is the last message of an RPC, in one of two forms. borrowedBytes still belongs to the caller
-// and must be copied. Ownership of ownedBuffers passes to the stream.
+// finalMessage is the last message of an RPC, in one of two forms: borrowedBytes still belongs to the caller,
+// so the stream copies it, while ownedBuffers is handed over to the stream, which frees it.
 type finalMessage struct {
 	borrowedBytes []byte
 	ownedBuffers  mem.BufferSlice
@@ -144,7 +151,7 @@ var responseBufferPool = sync.Pool{New: func() any { return new([]byte) }}
 // sendUnaryResponse ends a unary RPC with a response or an error. If mayBlock is set, the calling goroutine may write
 // to the connection itself and so may block on the client.
 func (x *stream) sendUnaryResponse(response any, err error, mayBlock bool) {
-	if x.cancel != nil { // nil if the RPC never needed a context
+	if x.cancel != nil { // cancel is nil if the RPC never needed a context
 		defer x.cancel()
 	}
 	if copying := x.conn.server.copyingCodec; err == nil && copying != nil && x.reqHeader.compressor == nil {
@@ -197,7 +204,9 @@ func (x *stream) endRPC(m finalMessage, err error, mayBlock bool) {
 	c := x.conn
 	c.mu.Lock()
 	wasOpen := !x.closed
-	if x.endRPCLocked(m, st); wasOpen && x.closed && x.cancelListener != nil { // after NotifyOnCancel, x is used only to end the RPC, so it is now free
+	// The owner of a DeferredCall makes no further use of it after NotifyOnCancel and Respond, so the stream can be
+	// recycled.
+	if x.endRPCLocked(m, st); wasOpen && x.closed && x.cancelListener != nil {
 		x.recycle()
 	}
 	isWriter, hasOtherStreams := mayBlock && c.tryBecomeWriter(), len(c.streamByID) > 0
@@ -210,7 +219,8 @@ func (x *stream) endRPC(m finalMessage, err error, mayBlock bool) {
 	}
 }
 
-// endRPCLocked is like endRPC, but the caller holds conn.mu and is responsible for the write.
+// endRPCLocked is like endRPC, but the caller holds conn.mu and must make sure that the queued frames are
+// written.
 func (x *stream) endRPCLocked(m finalMessage, st *status.Status) {
 	if x.onHandlerReturned(); x.closed {
 		m.ownedBuffers.Free()
@@ -241,8 +251,8 @@ func (x *stream) sendHeaders() {
 	}
 }
 
-// queueMessageParts queues an uncompressed message that consists of several parts. The caller may modify the first
-// part afterwards, but not the others.
+// queueMessageParts queues an uncompressed message that is the concatenation of parts. The caller may modify
+// the first slice afterwards, but not the others.
 func (x *stream) queueMessageParts(parts ...[]byte) {
 	x.sendHeaders()
 	if !x.trySendNow(parts...) {

@@ -8,10 +8,11 @@ import (
 )
 
 const (
-	// maxSmallResponseBytes is the size of the largest response for which handlers reserve no memory.
+	// maxSmallResponseBytes is the size of the largest response that handlers send without reserving memory
+	// for it in the response budget.
 	maxSmallResponseBytes = 16<<10 + messagePrefixBytes
-	// unreservedBytesPerConn is how many bytes of responses without a memory reservation a connection may
-	// always leave unread.
+	// unreservedBytesPerConn is how many bytes of small responses a connection may leave unread before
+	// Options.MaxUnreservedResponseBytes applies to it.
 	unreservedBytesPerConn = 64 << 10
 )
 
@@ -23,7 +24,8 @@ func (x *stream) trackUnreadResponse() {
 	}
 }
 
-// releaseUnreadResponse stops counting n bytes of a response that were sent or discarded.
+// releaseUnreadResponse subtracts n bytes from the connection's count of unread responses, after they were
+// sent or discarded.
 func (x *stream) releaseUnreadResponse(n int) {
 	x.conn.unreadResponseBytes -= n
 	if x.hasUnreservedResponse {
@@ -36,9 +38,9 @@ func (c *conn) addUnreservedBytes(n int) {
 	c.server.unreservedResponseBytes.Add(int64(n))
 }
 
-// hasSendTimeout reports whether Options.SendTimeout applies to the stream. It applies to responses that pin
-// memory which others need, and that clients normally read immediately. A watch client may read at its own
-// pace.
+// hasSendTimeout reports whether the stream is reset if its client stops reading for Options.SendTimeout. The
+// timeout applies to responses that clients normally read immediately, and that hold memory which others
+// need. It does not apply to watches, which a client may read at its own pace.
 func (x *stream) hasSendTimeout() bool {
 	return x.reqHeader.isPlainHTTP || x.finalStatus != nil && x.isUnary() || slices.Contains(x.conn.server.opts.SendTimeoutStreamMethods, x.reqHeader.method.fullName)
 }
@@ -65,7 +67,8 @@ func (c *conn) resetStalledResponses() {
 		}
 	}
 	for _, x := range stuck {
-		c.resetRPCStream(x, http2.ErrCodeInternal) // not retryable, because a write may have taken effect
+		// Use an error code that clients do not retry, because a write may have taken effect.
+		c.resetRPCStream(x, http2.ErrCodeInternal)
 	}
 	if c.sendTimeoutTimer = nil; longest >= 0 {
 		c.sendTimeoutTimer = time.AfterFunc(c.server.opts.SendTimeout-longest, c.resetStalledResponses)

@@ -47,8 +47,8 @@ func (w *workerPool) runWorker(t workerTask) {
 	}
 }
 
-// registerIdleWorker registers a goroutine to receive its next task through next. It returns false if the goroutine
-// should exit.
+// registerIdleWorker adds a worker goroutine to the idle list, so that it receives its next task on the
+// channel next. It returns false if the goroutine should exit instead.
 func (w *workerPool) registerIdleWorker(next chan workerTask) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -24,8 +24,8 @@ func WriteGRPCError(w http.ResponseWriter, err error) {
 // certCheckingWriter aborts a response once the keyspace no longer trusts the client's certificate.
 type certCheckingWriter struct {
 	http.ResponseWriter
-	checkClientCert func() error       // fails once the client is no longer trusted
-	cancelRequest   context.CancelFunc // cancels the request
+	checkClientCert func() error // returns an error once the client's certificate is no longer trusted
+	cancelRequest   context.CancelFunc
 	responseStarted bool
 }
 

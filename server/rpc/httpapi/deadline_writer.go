@@ -10,7 +10,7 @@ const (
 	// sendTimeout is how long a client may stop reading a response before its connection is closed. The
 	// response pins memory that others need.
 	sendTimeout = time.Minute
-	// writeChunkBytes is the amount written under one deadline.
+	// writeChunkBytes is how much of a response is written before the write deadline is renewed.
 	writeChunkBytes = 64 << 10
 )
 
@@ -32,7 +32,8 @@ func (w *deadlineWriter) Write(b []byte) (n int, err error) {
 		return w.ResponseWriter.Write(b)
 	}
 	for chunk := range slices.Chunk(b, writeChunkBytes) {
-		_ = w.responseController.SetWriteDeadline(time.Now().Add(w.chunkWriteTimeout)) // unsupported over HTTP/2, where it is not needed
+		// This fails for HTTP/2, where grpcserver enforces the timeout instead.
+		_ = w.responseController.SetWriteDeadline(time.Now().Add(w.chunkWriteTimeout))
 		k, err := w.ResponseWriter.Write(chunk)
 		if n += k; err != nil {
 			return n, err
@@ -42,7 +43,7 @@ func (w *deadlineWriter) Write(b []byte) (n int, err error) {
 }
 
 // Flush implements http.Flusher.
-func (w *deadlineWriter) Flush() { _ = w.responseController.Flush() } // on failure, the next Write fails too
+func (w *deadlineWriter) Flush() { _ = w.responseController.Flush() } // the error is ignored, because the next Write fails too
 
 // clearDeadline removes the write deadline so that the connection can serve its next request.
 func (w *deadlineWriter) clearDeadline() { _ = w.responseController.SetWriteDeadline(time.Time{}) }

@@ -122,7 +122,7 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_, _ = w.Write(b) // fails only if the client has disconnected
+	_, _ = w.Write(b) // the write fails only if the client has disconnected
 }
 
 // DowngradeEnabledPath is the peer endpoint that reports whether a downgrade is enabled.
@@ -138,6 +138,7 @@ func (e *Endpoints) DowngradeHandler() http.Handler {
 			return
 		}
 		w.Header().Set("Content-Type", "text/plain")
-		_, _ = io.WriteString(w, strconv.FormatBool(m.Keyspace().DowngradeTargetVersion() != "")) // fails only if the peer has disconnected
+		// The write fails only if the peer has disconnected.
+		_, _ = io.WriteString(w, strconv.FormatBool(m.Keyspace().DowngradeTargetVersion() != ""))
 	})
 }

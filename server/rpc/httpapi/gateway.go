@@ -40,25 +40,26 @@ type Gateway struct {
 	httpHandler       http.Handler
 	inProcessListener *bufconn.Listener
 	grpcConn          *grpc.ClientConn
-	serveDoneCh       chan struct{} // closed when Serve has returned for inProcessListener
+	serveDoneCh       chan struct{} // closed when the gRPC server has stopped serving inProcessListener
 }
 
 // GatewayTarget describes the keyspace that a request addresses.
 type GatewayTarget struct {
 	// Host is the host name that routes to the keyspace. It is empty for the default keyspace.
 	Host string
-	// KeyspaceID is the ID under which responses are accounted in the budget.
+	// KeyspaceID is the ID under which the response memory budget tracks the keyspace's responses.
 	KeyspaceID uint32
 	// CheckClientCert returns an error if the keyspace does not trust the client's certificate. If it is nil, all
 	// clients are accepted.
 	CheckClientCert func(*tls.ConnectionState) error
-	// IgnoresCommonName reports whether the client could expect to be authenticated by its certificate's
-	// common name, which the gateway does not forward.
+	// IgnoresCommonName reports whether the client presents a certificate whose common name would
+	// authenticate it over gRPC. The gateway does not forward that name, so it rejects such requests.
 	IgnoresCommonName func(*tls.ConnectionState) bool
 }
 
-// NewGateway creates a gateway to the gRPC services of g. ServeHTTP serves defaultTarget, and response memory
-// is reserved from responses. Close the gateway before stopping g.
+// NewGateway creates a JSON gateway to the gRPC services of g. defaultTarget is the keyspace that ServeHTTP
+// serves, and responses is the memory budget that JSON responses count against. Close the gateway before
+// stopping g.
 func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget GatewayTarget, responses *budget.Budget, l *slog.Logger) (*Gateway, error) {
 	lis := bufconn.Listen(gatewayBufferBytes)
 	conn, err := grpc.NewClient("passthrough:///gateway",
@@ -86,7 +87,7 @@ func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget GatewayT
 	}
 	go func() {
 		defer close(w.serveDoneCh)
-		_ = g.Serve(lis) // returns when the listener is closed
+		_ = g.Serve(lis) // Serve returns when Close closes the listener
 	}()
 	return w, nil
 }
@@ -139,8 +140,8 @@ func (w websocketLogger) Debugln(...any) {}
 
 // gatewayRequestInfo holds the properties of an HTTP request that its gRPC call would otherwise lose.
 type gatewayRequestInfo struct {
-	keyspaceHost   string // see GatewayTarget
-	arrivedOverTLS bool   // the request arrived over TLS
+	keyspaceHost   string // the host name that selects the keyspace; empty for the default keyspace
+	arrivedOverTLS bool
 	// checkClientCert returns an error once the keyspace no longer trusts the client. If it is nil, all clients
 	// are accepted.
 	checkClientCert func() error
@@ -155,18 +156,19 @@ type requestInfoKey struct{}
 // headerArrivedOverTLS tells the services that the request reached the gateway over TLS.
 const headerArrivedOverTLS = "metastore-secure"
 
-// errNoRequestInfo rejects a call whose context has no gatewayRequestInfo. Such a call would wrongly reach the
-// default keyspace.
+// errNoRequestInfo rejects a gateway call whose context has no gatewayRequestInfo. Without the keyspace's
+// host name, the call would wrongly reach the default keyspace.
 var errNoRequestInfo = status.Error(codes.Internal, "the gateway cannot determine the keyspace of the request")
 
-// forwardRequestInfo rechecks the client and sets the request's host name as the :authority of the gRPC call,
-// by which the services select the keyspace.
+// forwardRequestInfo prepares the gRPC call for an HTTP request. It checks the client's certificate again,
+// and sets the call's :authority to the request's host name, by which the services select the keyspace.
 func forwardRequestInfo(ctx context.Context, opts []grpc.CallOption) (context.Context, []grpc.CallOption, error) {
 	p, ok := ctx.Value(requestInfoKey{}).(gatewayRequestInfo)
 	if !ok {
 		return ctx, nil, errNoRequestInfo
 	}
-	if p.checkClientCert != nil { // the body may have arrived long after the headers
+	// Check the certificate again, because the request body may have arrived long after the headers.
+	if p.checkClientCert != nil {
 		if err := p.checkClientCert(); err != nil {
 			return ctx, nil, err
 		}
@@ -188,11 +190,14 @@ func unaryClientInterceptor(ctx context.Context, method string, req, reply any, 
 	if err := next(ctx, method, req, reply, conn, opts...); err != nil {
 		return err
 	}
-	// A response that exceeds the largest reservation is still sent.
+	// Reserve memory for the JSON encoding. The amount is capped, so that a response above the reservation
+	// limit is still sent.
 	p := ctx.Value(requestInfoKey{}).(gatewayRequestInfo)
 	err = p.responseReservation.Grow(int(min(jsonToProtoSizeFactor*int64(proto.Size(reply.(proto.Message))), p.maxReservationBytes)))
 	if err == nil || method != pb.KV_Range_FullMethodName {
-		return nil // a write may have taken effect, so the client must get its response
+		// Only a Range may fail for lack of memory; a write may have taken effect, so the client must get its
+		// response.
+		return nil
 	}
 	if ctx.Err() != nil {
 		return status.FromContextError(ctx.Err()).Err()
@@ -215,8 +220,8 @@ func streamClientInterceptor(ctx context.Context, d *grpc.StreamDesc, conn *grpc
 // IsGatewayPeer reports whether an RPC arrived over the gateway's in-process connection.
 func IsGatewayPeer(p *peer.Peer) bool { return p.Addr != nil && p.Addr.Network() == gatewayNetwork }
 
-// GatewayRequestUsedTLS reports whether the HTTP request behind a gateway RPC arrived over TLS. Any client can set the
-// header, so check IsGatewayPeer first.
+// GatewayRequestUsedTLS reports whether the HTTP request behind a gateway RPC arrived over TLS. It reads gRPC
+// metadata that any client can set, so check IsGatewayPeer first.
 func GatewayRequestUsedTLS(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, headerArrivedOverTLS)) > 0
 }

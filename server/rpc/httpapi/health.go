@@ -45,10 +45,10 @@ func (e *Endpoints) serveHealth(w http.ResponseWriter, r *http.Request) {
 	}
 	e.healthyCount.Add(1)
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	_, _ = w.Write(body) // fails only if the client has disconnected
+	_, _ = w.Write(body) // the write fails only if the client has disconnected
 }
 
-// unhealthyReason returns the first failed condition, or "" if the member is healthy.
+// unhealthyReason returns why /health must report the member as unhealthy, or "" if it is healthy.
 func (e *Endpoints) unhealthyReason(ctx context.Context, exclude []string, serializable bool) string {
 	excluded := make(map[string]bool)
 	for _, name := range exclude {

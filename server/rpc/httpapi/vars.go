@@ -11,8 +11,9 @@ import (
 	"go.etcd.io/etcd/pkg/v3/runtime"
 )
 
-// serveExpvars serves the process's expvar variables, plus two that etcd also has. Those two are not published
-// through expvar, because they belong to this server and a process may run several servers.
+// serveExpvars serves the process's expvar variables, plus etcd's file_descriptor_limit and raft.status.
+// Those two are not registered with package expvar, because its variables are global and a process may run
+// several servers.
 func (e *Endpoints) serveExpvars(w http.ResponseWriter, _ *http.Request) {
 	var lines []string
 	expvar.Do(func(v expvar.KeyValue) { lines = append(lines, fmt.Sprintf("%q: %s", v.Key, v.Value)) })
@@ -26,7 +27,7 @@ func (e *Endpoints) serveExpvars(w http.ResponseWriter, _ *http.Request) {
 }
 
 func fileDescriptorLimit() uint64 {
-	n, _ := runtime.FDLimit() // 0 if unknown
+	n, _ := runtime.FDLimit() // n is 0 if the limit is unknown
 	return n
 }
 

@@ -10,8 +10,9 @@ import (
 // that stored a larger bundle before the limit existed is exempt until its bundle fits.
 const MaxClientCABytes = 64 << 10
 
-// WithLargeResponses lifts gRPC's default receive limit of 4 MiB, which lists of keyspaces can exceed.
-// etcd's client does the same for its own requests, but not for those made directly on its connection.
+// WithLargeResponses returns a dial option that lifts gRPC's default receive limit of 4 MiB, which a list of
+// keyspaces can exceed. etcd's client lifts the limit for its own RPCs, but not for other RPCs that use its
+// connection.
 func WithLargeResponses() grpc.DialOption {
 	return grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))
 }

@@ -5,10 +5,11 @@ import pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 // keyOverheadBytes is etcd's estimate of the storage overhead of a key.
 const keyOverheadBytes = 256
 
-// PutQuotaCostBytes returns the quota that a put needs, in bytes.
+// PutQuotaCostBytes returns how many bytes of the storage quota a put needs.
 func PutQuotaCostBytes(r *pb.PutRequest) int { return keyOverheadBytes + len(r.Key) + len(r.Value) }
 
-// TxnQuotaCostBytes returns the quota that the more expensive branch needs, which is 0 if there are no puts.
+// TxnQuotaCostBytes returns how many bytes of the storage quota a transaction needs. That is the cost of the
+// puts in its more expensive branch, or 0 if it has no puts.
 func TxnQuotaCostBytes(r *pb.TxnRequest) int {
 	return max(opsQuotaCostBytes(r.Success), opsQuotaCostBytes(r.Failure))
 }

@@ -29,7 +29,8 @@ var allKeysInterval = adt.NewStringAffineInterval("\x00", "")
 
 // CheckDuplicateKeys rejects a transaction branch that puts a key twice, or both puts and deletes it.
 func CheckDuplicateKeys(ops []*pb.RequestOp) error {
-	if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil { // fast path for most transactions
+	// A single operation cannot conflict with itself, and most transactions have only one.
+	if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil {
 		return nil
 	}
 	_, err := buildWriteSet(ops)
@@ -84,8 +85,9 @@ func (t *txnWriteSet) addTxn(r *pb.TxnRequest) error {
 	return nil
 }
 
-// addPut adds the key of a put. A duplicate is allowed if it comes from otherBranch of the same nested
-// transaction.
+// addPut adds the key of a put to the write set, and returns an error if the set already puts or deletes that
+// key. otherBranch holds the keys put by the other branch of the same nested transaction. They do not
+// conflict, because only one branch runs.
 func (t *txnWriteSet) addPut(key string, otherBranch map[string]struct{}) error {
 	_, twice := t.putKeys[key]
 	_, exclusive := otherBranch[key]

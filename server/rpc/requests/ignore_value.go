@@ -27,11 +27,12 @@ func opHasIgnoreValuePut(op *pb.RequestOp) bool {
 	return HasIgnoreValuePut(op.GetRequestPut()) || HasIgnoreValuePut(op.GetRequestTxn())
 }
 
-// IgnoreValueTotals is the number and total size of the values that a request reuses.
+// IgnoreValueTotals is the number and total size of the existing values that a request's puts with
+// ignore_value write again.
 type IgnoreValueTotals struct{ Count, Bytes int }
 
-// SumIgnoreValuesInTxn looks up the values that a transaction reuses, and returns the totals of the branch with more
-// bytes.
+// SumIgnoreValuesInTxn looks up the existing values that a transaction's puts with ignore_value would write
+// again. It returns the totals for the branch that writes more bytes.
 func SumIgnoreValuesInTxn(kv *mvcc.Store, r *pb.TxnRequest) (IgnoreValueTotals, error) {
 	success, err := sumIgnoreValuesInOps(kv, r.Success)
 	if err != nil {

@@ -65,7 +65,8 @@ var grpcErrorTranslations = []struct{ internalErr, grpcErr error }{
 
 	{replica.ErrTooManyRequests, rpctypes.ErrGRPCRequestTooManyRequests},
 	{replica.ErrStopped, rpctypes.ErrGRPCStopped},
-	{replica.ErrConnectionLost, rpctypes.ErrGRPCTimeoutDueToConnectionLost}, // must precede ErrTimeout, which it also matches
+	// ErrConnectionLost also matches ErrTimeout, so it must come first.
+	{replica.ErrConnectionLost, rpctypes.ErrGRPCTimeoutDueToConnectionLost},
 	{replica.ErrTimeout, rpctypes.ErrGRPCTimeout},
 	{replica.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
 }

@@ -11,10 +11,11 @@ import (
 	"os"
 )
 
-// NewVerifier returns a function for tls.Config.VerifyConnection, or nil if path is empty. The file
-// holds one CRL in DER or any number in PEM, and must be valid now.
+// NewVerifier returns a function for tls.Config.VerifyConnection that rejects revoked certificates, or nil if
+// path is empty. The file at path holds one CRL in DER format or any number in PEM format. NewVerifier fails
+// if it cannot parse the file.
 //
-// The function reads the file at every handshake, and rejects all certificates while the file is
+// The returned function reads the file at every handshake, and rejects all certificates while the file is
 // invalid. As in etcd, it compares only serial numbers.
 func NewVerifier(path string) (func(tls.ConnectionState) error, error) {
 	if path == "" {
@@ -51,7 +52,8 @@ func readRevokedSerials(path string) (map[string]bool, error) {
 			lists = append(lists, block.Bytes)
 		}
 	}
-	// pem.Decode skips a damaged block, which would readmit the certificates that it revokes.
+	// Reject a damaged PEM block. pem.Decode would silently skip it, and the certificates that it revokes
+	// would be accepted.
 	if n := bytes.Count(content, []byte("-----BEGIN X509 CRL")); n > len(lists) {
 		return nil, fmt.Errorf("%s has %d CRLs in PEM format, but only %d are intact", path, n, len(lists))
 	}

@@ -19,9 +19,9 @@ type FS interface {
 	List(dir string) ([]string, error)
 	// Rename atomically replaces newName. The change is durable only after SyncDir.
 	Rename(oldName, newName string) error
-	// Remove deletes a file, and RemoveAll deletes a directory and its contents. Both are durable only after
-	// SyncDir.
+	// Remove deletes a file. The change is durable only after SyncDir.
 	Remove(name string) error
+	// RemoveAll deletes a directory and its contents. The change is durable only after SyncDir.
 	RemoveAll(name string) error
 	// SyncDir makes a directory's entries durable.
 	SyncDir(dir string) error

@@ -7,8 +7,8 @@ import (
 	"path"
 )
 
-// WriteFileAtomic atomically replaces the content of a small file: after a crash, the file has either the old or
-// the new content. The new content is durable when WriteFile returns.
+// WriteFileAtomic atomically replaces the content of a small file: after a crash, the file has either the old
+// or the new content. The new content is durable when WriteFileAtomic returns.
 func WriteFileAtomic(f FS, dir, name string, content []byte) error {
 	target := path.Join(dir, name)
 	if err := createAndSyncFile(f, target+".new", content); err != nil {
@@ -40,7 +40,7 @@ func ReadFile(f FS, name string, maxBytes int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = file.Close() }() // the file was only read
+	defer func() { _ = file.Close() }() // the file was only read, so a failed Close loses nothing
 	size, err := file.SizeBytes()
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)

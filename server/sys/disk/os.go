@@ -34,7 +34,7 @@ func openOSFile(name string, flags int) (File, error) {
 func (osFS) MkdirAll(dir string) error { return os.MkdirAll(dir, 0o700) }
 
 func (osFS) List(dir string) ([]string, error) {
-	entries, err := os.ReadDir(dir) // sorted by name
+	entries, err := os.ReadDir(dir) // ReadDir returns the entries sorted by name
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (osFS) Lock(name string) (io.Closer, error) {
 		return nil, err
 	}
 	if err := lockFile(f); err != nil {
-		_ = f.Close() // nothing was written to it
+		_ = f.Close() // nothing was written, so a failed Close loses nothing
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
 	return f, nil // closing the file releases the lock

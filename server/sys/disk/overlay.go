@@ -11,9 +11,9 @@ import (
 	"sync"
 )
 
-// Overlay returns a view of the OS file system that keeps all changes in memory. It lets code that repairs
-// files on open run without modifying them. Lock locks an existing file as OS does. If the file does not
-// exist, nobody holds the lock, and Lock succeeds without creating it.
+// Overlay returns a view of the OS file system that keeps all changes in memory. Code that repairs files when
+// it opens them can thus run without modifying anything on disk. Lock takes a real lock on an existing file.
+// If the file does not exist, no process holds the lock, and Lock succeeds without creating it.
 func Overlay() FS {
 	return &overlayFS{fileByPath: map[string]*overlayFile{}, createdDirs: map[string]bool{}}
 }
@@ -28,11 +28,13 @@ type overlayFS struct {
 
 // overlayFile is the content of one file in the overlay.
 type overlayFile struct {
-	// basePath is the path of the underlying file on disk, or "" for a new file. Only its first validBaseBytes are
-	// still valid.
-	basePath                  string
+	// basePath is the path of the underlying file on disk, or "" for a file that exists only in the overlay.
+	basePath string
+	// validBaseBytes is how many leading bytes of the underlying file have not been truncated away. sizeBytes is
+	// the file's size in the overlay.
 	validBaseBytes, sizeBytes int64
-	// writes override the bytes of the underlying file. Later writes override earlier ones.
+	// writes holds the data that was written to the file, which overrides the bytes on disk. Later entries
+	// override earlier ones.
 	writes []overlayWrite
 }
 
@@ -177,7 +179,7 @@ func (o *overlayFS) Lock(name string) (io.Closer, error) {
 		return nil, err
 	}
 	if err := lockFile(f); err != nil {
-		_ = f.Close() // opened for the lock only
+		_ = f.Close() // the file was opened only to lock it, so a failed Close loses nothing
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
 	return f, nil
@@ -187,7 +189,7 @@ func (o *overlayFS) Lock(name string) (io.Closer, error) {
 type overlayHandle struct {
 	fs       *overlayFS
 	file     *overlayFile
-	baseFile *os.File // nil for a new file
+	baseFile *os.File // the underlying file on disk; nil if the file exists only in the overlay
 }
 
 func (h *overlayHandle) ReadAt(b []byte, offset int64) (int, error) {

@@ -18,6 +18,6 @@ func VolumeOf(dir string) (VolumeCapacity, error) {
 		return VolumeCapacity{}, &os.PathError{Op: "statfs", Path: dir, Err: err}
 	}
 	block := cmp.Or(s.Frsize, s.Bsize) // old file systems report only Bsize
-	reserved := s.Bfree - s.Bavail     // blocks reserved for root
+	reserved := s.Bfree - s.Bavail     // these blocks are reserved for the root user
 	return VolumeCapacity{SizeBytes: int64(s.Blocks-reserved) * block, FreeBytes: int64(s.Bavail) * block}, nil
 }

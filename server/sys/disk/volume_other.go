@@ -2,5 +2,5 @@
 
 package disk
 
-// VolumeOf returns unknown sizes on this platform.
+// VolumeOf returns a zero VolumeCapacity, because the capacity is unknown on this platform.
 func VolumeOf(string) (VolumeCapacity, error) { return VolumeCapacity{}, nil }

@@ -10,21 +10,28 @@ import (
 )
 
 const (
-	// The headroom is how much the heap may grow between two collections. It increases while collections are
-	// less than frequentGCThreshold apart, which costs CPU, and decreases when they are more than infrequentGCThreshold
-	// apart, since it then only wastes memory. It is at most 1/heapLimitHeadroomDivisor of the heap limit, or
-	// minGCPercent of the live heap if that is larger. The index and the memory engine's rows contain no
-	// pointers, so collecting a large heap is cheap.
+	// The GC headroom is how much the heap may grow between two garbage collections. These constants control
+	// it:
+	//
+	//   - It grows while collections are less than frequentGCThreshold apart, because frequent collections
+	//     cost CPU.
+	//   - It shrinks while they are more than infrequentGCThreshold apart, because it then only wastes
+	//     memory.
+	//   - It is at most 1/heapLimitHeadroomDivisor of the heap limit, or minGCPercent of the live heap if
+	//     that is larger.
+	//
+	// A small headroom is affordable even for a large heap: the key index and the memory engine's rows
+	// contain no pointers, so collecting is cheap.
 	minGCHeadroomBytes, maxGCHeadroomBytes     = 4 << 20, 40 << 20
 	heapLimitHeadroomDivisor                   = 8
 	frequentGCThreshold, infrequentGCThreshold = 500 * time.Millisecond, time.Second
 	minGCPercent                               = 10
-	// minLiveBytesForHugePages is the live heap size at which the whole heap gets huge pages, instead of only
-	// its beginning.
+	// minLiveBytesForHugePages is the live heap size at which huge pages are requested for the whole heap.
+	// Below it, they are requested only for the first initialHugePageRegionBytes.
 	minLiveBytesForHugePages = 24 << 20
-	// hugePageRegionBytes is how much of a large heap is backed by huge pages; it equals the default quota. Go's
-	// bookkeeping costs a thousandth of that size, so a small heap gets huge pages only for its first
-	// initialHugePageRegionBytes.
+	// hugePageRegionBytes is how much of a large heap is backed by huge pages; it equals the default storage
+	// quota. The Go runtime's metadata for a region takes a thousandth of the region's size, so a small heap
+	// uses the smaller initialHugePageRegionBytes.
 	hugePageRegionBytes, initialHugePageRegionBytes = 2 << 30, 128 << 20
 	// minLimitBytesForHugePages is the smallest heap limit at which huge pages are used. Below it, half-empty
 	// pages would cost more than they save.
@@ -32,14 +39,15 @@ const (
 	// defaultGCPercent is Go's default GOGC. If GOGC is set in the environment, this package does not change
 	// it.
 	defaultGCPercent = 100
-	// idleTimeout is the time without a collection after which a member is considered idle. The memory of its
-	// last requests is then returned to the OS.
+	// idleTimeout is the time without a garbage collection after which a member is considered idle. Its
+	// unused heap memory is then returned to the OS.
 	idleTimeout = 5 * time.Second
 )
 
-// startGCPacer lets a busy small heap grow more than Go would by default, and other heaps less. Until stop is
-// called, it adjusts GOGC after each collection, requests more huge pages once the heap is large, and returns
-// unused memory to the OS when the member is idle.
+// startGCPacer starts tuning the garbage collector. Compared to Go's default, a small heap under load may
+// grow more between collections, and other heaps less. Until stop is called, the pacer adjusts GOGC after
+// each collection, requests more huge pages once the heap is large, and returns unused memory to the OS when
+// the member is idle.
 //
 // With GOGC=100 instead, puts from 1,000 clients take 13 to 18% more CPU, and a member with a million keys
 // uses 1.7 times the anonymous memory, or 1.2 times with RocksDB. With GOGC=300 it uses 2.6 and 1.8 times the
@@ -64,24 +72,24 @@ func startGCPacer(limitBytes int64) (started, stop func()) {
 // gcPacer adjusts GOGC after each garbage collection.
 type gcPacer struct {
 	heapLimitBytes, headroomBytes int64
-	lastGCTime                    time.Time // time of the last collection
+	lastGCTime                    time.Time // when the last garbage collection finished
 	currentGCPercent              int
 	stopCh                        chan struct{}
 	idleTimer                     *time.Timer
 	// hugePagesRequested is true once huge pages have been requested for the whole heap.
 	hugePagesRequested bool
-	// memberIsStarting is true while the member loads its data. The heap then grows continuously, and the only
-	// garbage is the requests replayed from the WAL.
+	// memberIsStarting is true while the member loads its data. GOGC stays at 100 or more during that time,
+	// because the heap grows continuously and the only garbage is the requests replayed from the WAL.
 	memberIsStarting atomic.Bool
-	// forcedGCPending is true while a collection forced by returnMemoryToOS is pending. That collection does not count as
-	// activity.
+	// forcedGCPending is true while a garbage collection forced by returnMemoryToOS is pending. That
+	// collection does not restart idleTimer.
 	forcedGCPending atomic.Bool
 }
 
 // onMemberStarted is called when the member begins serving.
 func (p *gcPacer) onMemberStarted() {
 	if p.memberIsStarting.Swap(false) {
-		runtime.GC() // triggers adjustGCPercent
+		runtime.GC() // force a collection, after which adjustGCPercent sets GOGC for normal operation
 	}
 }
 
@@ -119,12 +127,14 @@ func (p *gcPacer) adjustGCPercent() {
 	}
 	if liveBytes >= minLiveBytesForHugePages && !p.hugePagesRequested {
 		p.hugePagesRequested = true
-		go useHugePages(hugePageRegionBytes, p.heapLimitBytes, liveBytes) // useHugePages forces a collection, which would block other finalizers
+		// useHugePages waits for a garbage collection, so it must not run on the finalizer goroutine.
+		go useHugePages(hugePageRegionBytes, p.heapLimitBytes, liveBytes)
 	}
 	runtime.SetFinalizer(&gcSentinel{}, func(*gcSentinel) { p.adjustGCPercent() })
 }
 
-// nextGCHeadroomBytes returns the headroom after a collection. interval is the time since the previous collection.
+// nextGCHeadroomBytes returns how much the heap may grow before the next garbage collection. headroomBytes is
+// the previous result, and interval is the time between the last two collections.
 func nextGCHeadroomBytes(headroomBytes, limitBytes int64, interval time.Duration) int64 {
 	switch {
 	case interval < frequentGCThreshold:
@@ -139,8 +149,9 @@ func nextGCHeadroomBytes(headroomBytes, limitBytes int64, interval time.Duration
 	return headroomBytes
 }
 
-// gcPercentForHeadroom returns the GOGC value that gives a heap of liveBytes the given headroom. The value is quantized,
-// because each change briefly stops the world.
+// gcPercentForHeadroom returns the GOGC value that lets a live heap of liveBytes grow by headroomBytes before
+// the next garbage collection. The value is rounded so that it changes rarely, because each change briefly
+// stops the world.
 func gcPercentForHeadroom(liveBytes, headroomBytes int64) int {
 	percent := int(headroomBytes * 100 / max(liveBytes, 4<<20))
 	if percent >= 100 {

@@ -22,27 +22,27 @@ import (
 // without "never" in /sys/kernel/mm/transparent_hugepage/enabled.
 func useHugePages(size, limitBytes, liveBytes int64) {
 	if limitBytes > 0 {
-		// The kernel may collapse pages that Go has released back into huge pages. Go does not account for
-		// that memory, so the process could exceed its limit. The live heap counts twice, because there may
-		// be as much garbage.
+		// Keep the huge page region well below the heap limit. The kernel may merge pages that Go has
+		// released back into huge pages, and Go does not account for that memory, so the process could exceed
+		// its limit. The live heap is subtracted twice, because there may be as much garbage.
 		size = min(size, limitBytes/4*3-2*liveBytes)
 	}
 	if limitBytes > 0 && limitBytes < minLimitBytesForHugePages || size <= 0 || !canMapAddressSpace(size) {
 		return
 	}
-	// Go may zero all memory of a new slice, which would not fit in a small container. It does not zero a
-	// Builder's memory.
+	// Allocate the region with a strings.Builder, whose memory Go does not zero. Go may zero a new slice,
+	// which would commit more physical memory than a small container has.
 	var reservation strings.Builder
 	reservation.Grow(int(size))
-	reservation.WriteByte(0) // an empty string has no address
+	reservation.WriteByte(0) // write one byte, because an empty string has no address to pass to madvise
 	// An error means that huge pages are unavailable, in which case normal pages are used.
 	_ = unix.Madvise(unsafe.Slice(unsafe.StringData(reservation.String()), size), unix.MADV_HUGEPAGE)
 	runtime.KeepAlive(&reservation)
 	debug.FreeOSMemory()
 }
 
-// canMapAddressSpace reports whether the process can map size bytes of address space. If the Go runtime failed to map it,
-// the process would crash.
+// canMapAddressSpace reports whether the process can map size bytes of address space. This is tested in
+// advance because the Go runtime crashes the process if an allocation cannot be mapped.
 func canMapAddressSpace(size int64) bool {
 	b, err := unix.Mmap(-1, 0, int(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	return err == nil && unix.Munmap(b) == nil

@@ -1,8 +1,8 @@
 package goheap
 
 const (
-	// nativeOverheadPercent is the share of a container's memory that belongs to no budget. It covers C stacks,
-	// RocksDB iterators and malloc overhead.
+	// nativeOverheadPercent is the share of a container's memory that is given to neither the Go heap nor
+	// RocksDB's caches. It covers C stacks, RocksDB iterators and malloc overhead.
 	nativeOverheadPercent = 15
 	// minGoHeapPercent is the share of a container's memory that the Go heap always gets, however large RocksDB's
 	// caches are.

@@ -9,18 +9,19 @@ const (
 	// minPauseDuration is the shortest pause. Shorter pauses cost more than they help, so they accumulate until they
 	// reach this length.
 	minPauseDuration = time.Millisecond
-	// maxPauseDuration is the longest pause. A unit of work may have been slow only because it waited for a disk or a
-	// slow client.
+	// maxPauseDuration caps a pause, which is otherwise proportional to the duration of the preceding work.
+	// That work may have been slow only because it waited for a disk or a slow client.
 	maxPauseDuration = 20 * time.Millisecond
-	// pacingHoldDuration is how long a Pacer from NewWithHoldPeriod keeps pausing after the last request. It
-	// is longer than a request waits for a CPU while background work occupies all of them.
+	// pacingHoldDuration is how long a Pacer from NewWithHoldPeriod keeps pausing after the last request was
+	// served. It must exceed the time that a request waits for a CPU while background work occupies all of
+	// them.
 	pacingHoldDuration = 50 * time.Millisecond
 )
 
 var longTaskSignal = make(chan struct{}, 1)
 
-// SignalLongTask signals that a long-running task is active. Pacers call it, and so do long-running tasks
-// that never pause.
+// SignalLongTask signals that a long-running task is active, so that package processors switches from
+// GOMAXPROCS=1 to all CPUs. Pacers call it, and so do long-running tasks that never pause.
 func SignalLongTask() {
 	select {
 	case longTaskSignal <- struct{}{}:
@@ -41,13 +42,14 @@ type Pacer struct {
 	// lastServedRequestCount is the result of servedRequestCount after the last unit of work. Requests served during a
 	// pause count toward the next unit.
 	lastServedRequestCount uint64
-	// holdAfterRequest is how long pausing continues after a request, and keepPacingUntil is the end of that
-	// period.
+	// holdAfterRequest is how long the Pacer keeps pausing after the last request was served.
 	holdAfterRequest time.Duration
-	keepPacingUntil  time.Time
+	// keepPacingUntil is the time until which the Pacer pauses even if no further request is served.
+	keepPacingUntil time.Time
 	// workStartedAt is when the current unit of work started.
 	workStartedAt time.Time
-	// accumulatedPause is the sum of the pauses that were too short to take.
+	// accumulatedPause is the sum of the pauses that were postponed because they were shorter than
+	// minPauseDuration.
 	accumulatedPause time.Duration
 	// pauseTimer is nil until the first pause.
 	pauseTimer *time.Timer
@@ -61,8 +63,9 @@ func New(share float64, served func() uint64) *Pacer {
 	return &Pacer{pauseToWorkRatio: 1/share - 1, servedRequestCount: served, lastServedRequestCount: served(), workStartedAt: time.Now()}
 }
 
-// NewWithHoldPeriod is like New, for work that many clients can start at once. If such work occupies all CPUs,
-// requests are waiting but none completes. So this Pacer keeps pausing for a while after the last request.
+// NewWithHoldPeriod is like New, but the Pacer keeps pausing for a while after the last request was served.
+// It is for work that many clients can start at once. Such work can occupy all CPUs, so that no request
+// completes and the member wrongly appears idle.
 func NewWithHoldPeriod(share float64, served func() uint64) *Pacer {
 	p := New(share, served)
 	p.holdAfterRequest = pacingHoldDuration

@@ -13,16 +13,18 @@ import (
 const (
 	// sampleInterval is how often the load is sampled and GOMAXPROCS is reconsidered.
 	sampleInterval = 100 * time.Millisecond
-	// maxAvgRunnableGoroutines is the maximum number of goroutines that may wait for a CPU, averaged over one interval.
+	// maxAvgRunnableGoroutines is the number of goroutines waiting for a CPU, averaged over one
+	// sampleInterval, above which a member uses all CPUs instead of one.
 	maxAvgRunnableGoroutines = 2.0
 	// cpuSaturationThreshold is the utilization at which one CPU counts as saturated, averaged over half a
 	// second.
 	cpuSaturationThreshold = 0.9
-	// The member tries a single CPU after it has used at most lowCPUUsageThreshold for minLowCPUUsageDuration.
+	// A member switches to GOMAXPROCS=1 after it has used at most lowCPUUsageThreshold CPUs for
+	// minLowCPUUsageDuration.
 	lowCPUUsageThreshold   = 1.0
 	minLowCPUUsageDuration = time.Second
-	// If a single CPU suffices for less than singleCPUStableDuration, the backoff before the next attempt doubles, up
-	// to maxSingleCPURetryBackoff.
+	// If a member has to leave GOMAXPROCS=1 again within singleCPUStableDuration, it waits twice as long
+	// before the next attempt, up to maxSingleCPURetryBackoff.
 	singleCPUStableDuration  = 10 * time.Second
 	maxSingleCPURetryBackoff = time.Minute
 	// maxSingleCPUHeapBytes is the live heap size above which a member always uses all CPUs, because one CPU would
@@ -59,7 +61,7 @@ func runGOMAXPROCSTuner(done <-chan struct{}) {
 		case <-done:
 			return
 		case <-stepped:
-			pace.SignalLongTask() // put the signal back for cpuLoadMeter.readSample
+			pace.SignalLongTask() // the receive consumed the signal, so raise it again for readSample to see
 		case <-ticker.C:
 		}
 		if was := c.usingSingleCPU; c.observeSample(m.readSample()) != was {
@@ -78,8 +80,8 @@ func setSingleCPU(singleCPU bool) {
 
 // cpuLoadSample describes the process's activity during one interval.
 type cpuLoadSample struct {
-	// avgRunnableGoroutines is the average number of goroutines that waited for a CPU, and usedCPUs is the average number
-	// of CPUs in use.
+	// avgRunnableGoroutines is the average number of goroutines that waited for a CPU, and usedCPUs is the average
+	// number of CPUs in use.
 	avgRunnableGoroutines, usedCPUs float64
 	liveHeapBytes                   uint64
 	// longTaskActive is true if a long-running task, such as a large list or a login, was active. On one CPU, small
@@ -91,7 +93,7 @@ type cpuLoadSample struct {
 type gomaxprocsGovernor struct {
 	usingSingleCPU bool
 	// timeInCurrentMode is the time since the last switch between one CPU and all CPUs. timeAtLowCPUUsage is
-	// how long one CPU would have been enough.
+	// how long the load has continuously been low enough for one CPU.
 	timeInCurrentMode, timeAtLowCPUUsage time.Duration
 	// singleCPURetryBackoff is how long to use all CPUs before trying a single CPU again.
 	singleCPURetryBackoff time.Duration
@@ -124,7 +126,8 @@ func (c *gomaxprocsGovernor) observeSample(s cpuLoadSample) (singleCPU bool) {
 	return c.usingSingleCPU
 }
 
-// schedLatencySamplingRate is 8 because the Go runtime records only every eighth scheduling latency.
+// schedLatencySamplingRate scales the counts in the Go runtime's scheduling latency histogram, which records
+// only every eighth event.
 const schedLatencySamplingRate = 8
 
 // cpuLoadMeter measures the process's activity between successive calls to readSample.
@@ -154,7 +157,8 @@ func (m *cpuLoadMeter) readSample() (s cpuLoadSample) {
 		m.prevSchedLatencyCounts = make([]uint64, len(h.Counts))
 	}
 	for i, n := range h.Counts {
-		if delta := n - m.prevSchedLatencyCounts[i]; delta > 0 && i > 0 { // the first bucket has no lower bound
+		// Skip the histogram's first bucket, whose lower bound is negative infinity.
+		if delta := n - m.prevSchedLatencyCounts[i]; delta > 0 && i > 0 {
 			s.avgRunnableGoroutines += float64(delta) * h.Buckets[i] * schedLatencySamplingRate / elapsedSeconds
 		}
 		m.prevSchedLatencyCounts[i] = n

@@ -1,7 +1,8 @@
 package memdisk
 
 // Crash simulates a power failure and then makes the file system usable again. The package comment describes
-// what is lost. All pending faults except the capacity limit are cleared.
+// what is lost. Crash cancels the faults that CrashAfterOperations and FailSyncAfter have scheduled, but
+// keeps the capacity limit.
 func (m *FS) Crash() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -75,7 +76,8 @@ func (m *FS) ClearBitRot() {
 	m.root.clearBitRot()
 }
 
-// Clone copies all files, but not the locks or pending faults. The copy uses its own seed.
+// Clone returns a copy of the file system with all its files, but without its locks or scheduled faults. seed
+// determines the copy's random faults.
 func (m *FS) Clone(seed uint64) *FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -99,8 +101,10 @@ func (m *FS) SyncCount() int {
 	return m.syncCount
 }
 
-// beginMutatingOp counts a mutating operation. If err is not nil, the operation must not happen. If crashErr is not
-// nil, the operation must happen without being synced, and then return crashErr.
+// beginMutatingOp counts an operation that changes the file system, and checks it against the simulated
+// crash. If err is not nil, the crash has already happened, and the caller must do nothing. If crashErr is
+// not nil, the crash happens now: the caller must make its change without syncing it, and then return
+// crashErr.
 func (m *FS) beginMutatingOp() (crashErr, err error) {
 	if m.crashPointReached {
 		return nil, ErrCrashed

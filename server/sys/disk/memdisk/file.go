@@ -109,7 +109,7 @@ func (f *fileHandle) Sync() error {
 		return err
 	}
 	if crashErr != nil {
-		return crashErr // Crash decides how much of the sync took effect
+		return crashErr // the sync was interrupted, and FS.Crash later picks which of the changes survive
 	}
 	if f.fs.shouldFailSync() {
 		clear(f.inode.dirtySectors)

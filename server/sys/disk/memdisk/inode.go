@@ -9,14 +9,17 @@ import (
 
 // inode is a file or a directory, with its current and its durable content.
 type inode struct {
-	// For a directory, these are the current entries, the durable entries, and the changes between the two.
+	// childByName and durableChildByName hold a directory's current entries and its entries as of the last
+	// sync.
 	childByName, durableChildByName map[string]*inode
-	unsyncedDirChanges              []dirEntryChange
+	// unsyncedDirChanges holds the changes to a directory since its last sync, in order.
+	unsyncedDirChanges []dirEntryChange
 
-	// For a file, these are the current bytes, the durable bytes, and the sectors that the next sync writes.
-	// Invariant: all other sectors are equal in both, unless a sync has failed.
+	// data and durableData hold a file's current content and its content as of the last sync.
 	data, durableData []byte
-	dirtySectors      map[int64]bool
+	// dirtySectors holds the sectors that the next sync writes. All other sectors are equal in data and
+	// durableData, unless a sync has failed.
+	dirtySectors map[int64]bool
 	// bitRotMaskByOffset maps byte offsets to the bits that reads return inverted.
 	bitRotMaskByOffset map[int64]byte
 }
@@ -49,7 +52,7 @@ func (op dirEntryChange) applyTo(names map[string]*inode) {
 	}
 }
 
-// persistDirChanges makes the first count pending changes durable.
+// persistDirChanges makes the oldest count changes in unsyncedDirChanges durable.
 func (n *inode) persistDirChanges(count int) {
 	for _, op := range n.unsyncedDirChanges[:count] {
 		op.applyTo(n.durableChildByName)
@@ -133,7 +136,7 @@ func (n *inode) simulateFileCrash(rng *rand.Rand) {
 	for _, s := range slices.Sorted(maps.Keys(n.dirtySectors)) {
 		dst := sectorData(after, s)
 		switch src := sectorData(n.data, s); rng.IntN(5) {
-		case 0, 1: // the old bytes stay
+		case 0, 1: // the write to this sector is lost, so the old bytes stay
 		case 2, 3:
 			copy(dst, src)
 		default:

@@ -42,10 +42,10 @@ type FS struct {
 	root        *inode
 	lockedPaths map[string]bool
 
-	crashCount        int  // counts crashes; handles from an earlier generation are invalid
-	crashPointReached bool // a crash point was reached; all operations fail until Crash
-	opsUntilCrash     int  // operations left until the crash point; negative if none is set
-	syncsUntilFailure int  // syncs left until the one that fails; negative if none is set
+	crashCount        int  // the number of crashes so far; files opened before the last crash are invalid
+	crashPointReached bool // the simulated crash has happened; all operations fail until Crash is called
+	opsUntilCrash     int  // mutating operations left until the simulated crash; negative if none is scheduled
+	syncsUntilFailure int  // syncs left until the injected sync failure; negative if none is scheduled
 	capacityBytes     int64
 	operationCount    int
 	syncCount         int
@@ -232,7 +232,7 @@ func (m *FS) SyncDir(dir string) error {
 		return err
 	}
 	if crashErr != nil {
-		return crashErr // Crash decides how much of the sync took effect
+		return crashErr // the sync was interrupted, and FS.Crash later picks which of the changes survive
 	}
 	if m.shouldFailSync() {
 		return newPathError("sync", dir, ErrInjectedSyncFailure)
