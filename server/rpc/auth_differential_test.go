@@ -42,11 +42,12 @@ type authComparison struct {
 	rng        *rand.Rand
 	ctx        context.Context
 	etcd, mine authTarget
-	// texts counts the error messages that both servers returned.
+	// texts counts how often each error message was returned by both servers.
 	texts map[string]int
 	calls int
-	// ends maps each start key to its single range end. If a role has several ranges with the same start key,
-	// etcd can change the type of only the first.
+	// ends maps each start key to the only range end that the test uses with it. This avoids roles with
+	// several ranges that share a start key, because etcd can change the permission type of only the first of
+	// them.
 	ends map[string][]byte
 }
 
@@ -94,7 +95,7 @@ func TestSameAuthAsEtcd(t *testing.T) { testSameAuthAsEtcd(t, 31, 2000) }
 func TestSoakSameAuthAsEtcd(t *testing.T) { testSameAuthAsEtcd(t, 32, 5000) }
 
 func testSameAuthAsEtcd(t *testing.T, seed int64, steps int) {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the race detector is slow
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the timeout is long because the race detector is slow
 	defer cancel()
 	s := serve(t, Options{Auth: AuthOptions{BcryptCost: bcrypt.MinCost}}, watch.Options{})
 	d := &authComparison{

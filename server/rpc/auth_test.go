@@ -37,7 +37,7 @@ import (
 // the range [a, c).
 type authEnabledServer struct {
 	*testServer
-	raw  *grpc.ClientConn // without the retries of etcd's client
+	raw  *grpc.ClientConn // a connection without the retries of etcd's client
 	auth pb.AuthClient
 	kv   pb.KVClient
 }

@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc.(*serverWatchStream).sendLoop"),
 		goleak.IgnoreAnyFunction("go.etcd.io/etcd/server/v3/proxy/grpcproxy/adapter.(*chanStream).RecvMsg"),
 		goleak.IgnoreAnyFunction("go.etcd.io/etcd/client/v3.(*watchGRPCStream).run"),
-		goleak.IgnoreTopFunction("context.(*cancelCtx).propagateCancel.func2"), // a watch of that client
+		goleak.IgnoreTopFunction("context.(*cancelCtx).propagateCancel.func2"), // started by a watch of etcd's internal lock client
 	)
 }
 
@@ -54,7 +54,8 @@ type member struct {
 	index   uint64
 	status  replica.Status
 	changed chan struct{}
-	// old is set while the member has not caught up after its start, which ends when current is closed.
+	// old is set while the member has not yet caught up after its start. The channel current is closed once
+	// it has.
 	old     atomic.Bool
 	current chan struct{}
 	// fail, if not nil, is returned by proposals and read barriers.
@@ -66,7 +67,7 @@ type member struct {
 	needsBarrier bool
 	// blockUntilCanceled makes read barriers block until their context is canceled.
 	blockUntilCanceled bool
-	bodies             [][]byte // of the commands applied
+	bodies             [][]byte // the bodies of all applied commands
 }
 
 func newMember(t testing.TB, o watch.Options) *member {
@@ -256,7 +257,7 @@ func (b *member) LeaderChanged() <-chan struct{} {
 	return b.changed
 }
 
-// set changes the status.
+// set changes the Raft status that the member reports.
 func (b *member) set(change func(*replica.Status)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

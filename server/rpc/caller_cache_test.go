@@ -59,7 +59,7 @@ func (a *authEnabledServer) holdLock(t *testing.T, root, user context.Context) (
 	campaign = begin(func() (*v3electionpb.CampaignResponse, error) {
 		return elections.Campaign(user, &v3electionpb.CampaignRequest{Name: []byte("b"), Lease: 2})
 	})
-	eventually(t, func() bool { return a.hub.Stats().WatcherCount == 2 }) // each waits for the key before its own
+	eventually(t, func() bool { return a.hub.Stats().WatcherCount == 2 }) // the Lock and the Campaign each watch the key before their own
 	return lock, campaign
 }
 

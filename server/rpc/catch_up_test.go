@@ -18,7 +18,7 @@ import (
 )
 
 // After a restart, a member's state may lack writes that it had acknowledged, so RPCs wait until it has
-// caught up. Only the Status headers report the end of the log meanwhile.
+// caught up. In the meantime, Status fails but still reports the last Raft log entry in its gRPC headers.
 func TestRequestsWaitForCatchUp(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	s.old.Store(true)

@@ -36,7 +36,7 @@ func (a *tenantAPI) checkClientCert(ctx context.Context, started bool) error {
 	if err == nil {
 		return nil
 	}
-	// ForceReconnect finds the stream through the context, which only works on a handler goroutine.
+	// Move to a handler goroutine first, because ForceReconnect needs the handler's context to find the stream.
 	if err := suspendIfInline(ctx); err != nil {
 		return err
 	}

@@ -51,7 +51,7 @@ func FuzzGateway(f *testing.F) {
 	gateway := fuzzGateway(f)
 	f.Fuzz(func(t *testing.T, path uint8, body []byte) {
 		post := func(path, body string) (int, string) {
-			// Only a watch does not end by itself.
+			// Every RPC except a watch must finish on its own within this timeout.
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
 			if path == "/v3/watch" {
@@ -81,7 +81,7 @@ func FuzzGateway(f *testing.F) {
 				t.Fatalf("%s %q is answered by %d %q", where, body, code, answer)
 			}
 		}
-		// 500 would mean that an error was not translated.
+		// HTTP status 500 would mean that an internal error was not translated into a gRPC code.
 		if code == http.StatusInternalServerError {
 			t.Fatalf("%s %q is answered by %d %q", where, body, code, answer)
 		}

@@ -45,7 +45,7 @@ func serveGateway(t *testing.T, o Options) string {
 	return h.URL
 }
 
-// own are the fields that differ between servers.
+// own lists the JSON fields whose values differ between servers.
 var own = map[string]bool{
 	"cluster_id": true, "member_id": true, "raft_term": true, "members": true, "leader": true, "raftIndex": true,
 	"raftAppliedIndex": true, "raftTerm": true, "dbSize": true, "dbSizeInUse": true, "hash": true, "token": true,
@@ -70,7 +70,7 @@ func withoutOwn(v any) any {
 func normalizeJSON(text string) string {
 	var v any
 	if err := json.Unmarshal([]byte(text), &v); err != nil {
-		return strings.Join(strings.Fields(text), " ") // protobuf's errors have spaces at random
+		return strings.Join(strings.Fields(text), " ") // protobuf randomly varies the spaces in its error messages
 	}
 	b, err := json.Marshal(withoutOwn(v))
 	if err != nil {
@@ -168,7 +168,7 @@ func TestSameGatewayAsEtcd(t *testing.T) {
 	post("/v3/cluster/member/remove", `{"ID":"99"}`)
 	post("/v3/cluster/member/promote", `{"ID":"99"}`)
 	post("/v3/cluster/member/add", `{"peerURLs":["not a URL"]}`)
-	// The body is no JSON, or has the wrong types.
+	// These bodies are not valid JSON, or have fields of the wrong type.
 	post("/v3/kv/put", ``)
 	post("/v3/kv/put", `{`)
 	post("/v3/kv/put", `[]`)
@@ -182,7 +182,7 @@ func TestSameGatewayAsEtcd(t *testing.T) {
 	both(http.MethodGet, "/v3/kv/range", ``)
 	both(http.MethodPut, "/v3/kv/range", `{}`)
 	post("/v3beta/kv/range", `{"key":"Zm9v"}`)
-	// Users.
+	// These requests exercise the Auth service.
 	post("/v3/auth/status", `{}`)
 	post("/v3/auth/authenticate", base64Users)
 	post("/v3/auth/user/add", base64Users)
@@ -241,7 +241,7 @@ func TestSameWebsocketsAsEtcd(t *testing.T) {
 		read(w)
 		send(w, `{"create_request":{"key":"YmFy","watch_id":4,"start_revision":"1"}}`)
 		read(w)
-		large := strings.Repeat("QUFB", 200_000) // more than a line of a scanner holds
+		large := strings.Repeat("QUFB", 200_000) // this value exceeds the default line limit of bufio.Scanner
 		request(t, http.MethodPost, base+"/v3/kv/put", "", `{"key":"YmFy","value":"`+large+`"}`)
 		read(w)
 		send(w, `{"progress_request":{}}`)
@@ -254,7 +254,7 @@ func TestSameWebsocketsAsEtcd(t *testing.T) {
 			send(l, `{"ID":"`+id+`"}`)
 			read(l)
 		}
-		// If only the server streams, the call is like any other request.
+		// An RPC in which only the server streams works over plain HTTP, without a WebSocket.
 		_, lines := request(t, http.MethodPost, base+"/v3/maintenance/snapshot", "", `{}`)
 		for n, line := range strings.Split(strings.TrimSpace(lines), "\n") {
 			if !strings.HasPrefix(line, `{"result":{"remaining_bytes":"`) && !strings.HasPrefix(line, `{"result":{"blob":"`) {

@@ -24,8 +24,8 @@ import (
 type budgetRecorder struct {
 	*httptest.ResponseRecorder
 	b *budget.Budget
-	// held is the most that was reserved. other is the reservation of another client, and room tells
-	// whether it succeeded.
+	// held is the peak of the reserved bytes. other is the reservation of another client, and room reports
+	// whether that client could reserve memory.
 	held  int64
 	other budget.Reservation
 	room  bool
@@ -35,7 +35,7 @@ func (h *budgetRecorder) Write(b []byte) (int, error) {
 	h.held = max(h.held, h.b.UsedBytes())
 	if !h.room {
 		h.other = h.b.NewReservationForConn(context.Background(), "other")
-		h.room = h.other.Grow(int(h.b.MaxReservationBytes()/24)) == nil // a 64th of the limit
+		h.room = h.other.Grow(int(h.b.MaxReservationBytes()/24)) == nil // this is 1/64 of the budget's limit
 	}
 	return h.ResponseRecorder.Write(b)
 }

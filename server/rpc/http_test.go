@@ -29,7 +29,7 @@ func TestSameHTTPAsEtcd(t *testing.T) {
 	mine := httptest.NewServer(s.WithHostAndCORSChecks(s.HTTPHandler(), httpapi.HostAndCORSOptions{}))
 	defer mine.Close()
 	defer http.DefaultClient.CloseIdleConnections()
-	sorted := func(s string) string { // the order of etcd's checks changes
+	sorted := func(s string) string { // etcd lists its health checks in a random order
 		words := strings.Fields(s)
 		slices.Sort(words)
 		return strings.Join(words, " ")

@@ -30,7 +30,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// importing is a Server that refuses to create keyspaces, and notes who wanted to.
+// importing is a Server whose catalog refuses to create keyspaces, and records the identity of the caller.
 type importing struct {
 	oneKeyspace
 	*Server
@@ -96,10 +96,10 @@ func (i *importing) file(t *testing.T) *etcdsnap.File {
 	return file
 }
 
-// uploadStream is the stream of an Import, with a client that sends parts.
+// uploadStream is a fake Import stream whose client sends a snapshot in chunks.
 type uploadStream struct {
 	grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]
-	ctx   context.Context // it is the stream's
+	ctx   context.Context // the context of the stream
 	parts []*metastorepb.KeyspaceImportRequest
 	ended func()
 }
@@ -198,7 +198,8 @@ func (g *growing) ProposeImport(context.Context, auth.Identity, *state.Keyspace,
 	return nil
 }
 
-// An import does not mistake its own batches for client activity, even if another group applies them.
+// An import does not mistake its own batches for client activity and slow down, even if another Raft group
+// applies them.
 func TestImportIntoAnotherGroupIsNotPaced(t *testing.T) {
 	i := newImporting(t)
 	file := i.file(t)
@@ -249,7 +250,7 @@ func TestTenantRestoreLeavesSpaceForPuts(t *testing.T) {
 	}
 }
 
-// aborting is a cluster in which another member aborts each copy as soon as it exists.
+// aborting simulates a cluster in which another member aborts each import as soon as its keyspace is created.
 type aborting struct{ *importing }
 
 func (a aborting) CreateKeyspace(context.Context, auth.Identity, state.KeyspaceInfo) (*state.Keyspace, error) {

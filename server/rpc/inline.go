@@ -209,7 +209,8 @@ func (c *unaryCall) resumeSuspended() {
 	case needsReadBarrier:
 		c.server.readBatcher.enqueueRead(c)
 	case needsCommit:
-		// A call may register only one cancel listener; that holds because no handler writes after a read barrier.
+		// This calls NotifyOnCancel, which is allowed only once per RPC. The read batcher cannot have called it
+		// already, because no handler writes after a read barrier.
 		c.proposeInlineWrite()
 	default:
 		if !c.continueOnGoroutine(c.serve) {

@@ -79,7 +79,7 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 			}
 			return a
 		}}))
-		// A slow call would be logged at another level.
+		// Use a high slow-request threshold, because a slow RPC would be logged at a different level.
 		s := serveWith(t, Options{MetricsRegistry: registry, MaxTxnOps: 2, Logger: logger, SlowRequestThreshold: time.Hour}, watch.Options{}, change)
 		s.mu.Lock()
 		s.needsBarrier = barred
@@ -140,7 +140,7 @@ func countServed(o *grpcserver.Options, n *atomic.Int64) {
 	}
 }
 
-// counters has the values of a registry's counters, and how many values its histograms have.
+// counters returns the values of a registry's counters and the sample counts of its histograms.
 func counters(t *testing.T, r *prometheus.Registry) map[string]float64 {
 	t.Helper()
 	families, err := r.Gather()
@@ -165,8 +165,8 @@ func counters(t *testing.T, r *prometheus.Registry) map[string]float64 {
 	return values
 }
 
-// If the barrier fails, the reads that wait for it fail with its error. If the pair is not in memory,
-// the handler reads it after the barrier.
+// If the read barrier fails, the reads that wait for it fail with its error. If a key-value pair is not in
+// memory, the handler still reads it after the barrier.
 func TestReadsThatWaitForABarrier(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	kv := pb.NewKVClient(s.conn)
@@ -237,8 +237,8 @@ func TestExpensiveRequestsAreNotInline(t *testing.T) {
 	}
 }
 
-// The alert for failed proposals must see a write that its client canceled, even if the write is slow by
-// then.
+// A write that its client canceled counts in etcd_server_proposals_failed_total, which an alert watches, even
+// if the write has already exceeded the slow-request threshold.
 func TestCanceledSlowWriteCountsAsFailed(t *testing.T) {
 	s := serve(t, Options{SlowRequestThreshold: time.Nanosecond}, watch.Options{})
 	hold := make(chan struct{})

@@ -24,7 +24,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// catalogued are the keyspaces in the backend's catalogue.
+// catalogued implements Keyspaces with the keyspaces in the test member's catalog.
 type catalogued struct{ oneKeyspace }
 
 func (c catalogued) FindKeyspace(name string) *state.Keyspace { return c.b.m.KeyspaceByName(name) }
@@ -33,7 +33,8 @@ func (c catalogued) Keyspaces() []*state.Keyspace { return c.b.m.Keyspaces() }
 
 func (c catalogued) LastDeletion() uint64 { return c.b.m.LastKeyspaceDeletionIndex() }
 
-// racingMember calls before ahead of its next proposal, and stops after left proposals.
+// racingMember calls the function in its field "before" ahead of its next proposal. Its field "left" is the
+// number of proposals after which it stops.
 type racingMember struct {
 	*member
 	before func()
@@ -57,7 +58,7 @@ func TestConcurrentSettingsChanges(t *testing.T) {
 		level state.FeatureLevel
 		left  int
 	}{
-		{state.FeatureLevelPartialSettings, 1}, // also if the second member stops after its first command
+		{state.FeatureLevelPartialSettings, 1}, // no change is lost even if the second member stops after its first command
 		{state.FeatureLevelRaftGroups, 2},
 	} {
 		t.Run(fmt.Sprint("level ", c.level), func(t *testing.T) { testConcurrentSettingsChanges(t, c.level, c.left) })
@@ -139,7 +140,8 @@ func TestWriteFingerprintCoversAllKeyspaces(t *testing.T) {
 	}
 }
 
-// ownGroup is a group with one keyspace. This member gets the missing commands at its next read barrier.
+// ownGroup simulates a separate Raft group with one keyspace, in which this member lags. The member applies
+// the missing commands at its next read barrier.
 type ownGroup struct {
 	*member
 	name    string
@@ -223,7 +225,8 @@ func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 	}
 }
 
-// A bundle that predates the limit can still be changed, until it fits.
+// A client CA bundle that was stored before the size limit existed may be replaced by another oversized one.
+// Once the bundle fits, the limit applies.
 func TestClientCALimit(t *testing.T) {
 	server := httptest.NewTLSServer(nil)
 	server.Close()

@@ -90,7 +90,7 @@ func (s *Server) keyspaceForRead(ctx context.Context, serializable bool) (*state
 		}
 	}
 	k := s.backend.Keyspace()
-	// The keyspace may only have moved to another Raft group, which a linearizable read finds out.
+	// A keyspace that looks deleted may just have moved to another Raft group. A linearizable read finds out which.
 	if k.IsDeleted() && serializable {
 		return s.keyspaceForRead(ctx, false)
 	}
@@ -135,7 +135,8 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 		return nil, err
 	}
 	defer func() {
-		// A handler that was suspended for any other reason runs again, and counts the transaction then.
+		// Count the transaction only once. A handler that was suspended runs again and counts it then, unless it
+		// only waits for the commit.
 		if c := unaryCallFromContext(ctx); !c.isSuspended() || c.suspendReason == needsCommit {
 			s.storeMetrics.txnCount.Add(1)
 		}

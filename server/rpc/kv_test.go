@@ -286,7 +286,7 @@ func TestRangeStream(t *testing.T) {
 	all := func() *pb.RangeRequest { return &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")} }
 	for name, tc := range map[string]struct {
 		change func(*pb.RangeRequest)
-		chunks int // at least
+		chunks int // the minimum number of chunks
 	}{
 		"all":        {func(*pb.RangeRequest) {}, 6},
 		"keys":       {func(r *pb.RangeRequest) { r.KeysOnly = true }, 3},
@@ -332,7 +332,8 @@ func TestRangeStream(t *testing.T) {
 	}
 }
 
-// With a sort target but no order, each chunk is sorted by itself. Every pair still comes exactly once.
+// With a sort target but no sort order, each chunk is sorted separately. Every key-value pair is still sent
+// exactly once.
 func TestRangeStreamSortsChunks(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	ctx := t.Context()
@@ -368,14 +369,14 @@ func TestRangeStreamSortsChunks(t *testing.T) {
 	}
 }
 
-// A stream does not contain writes that come after its beginning.
+// A RangeStream does not include writes that were made after it started.
 func TestRangeStreamIsOneRevision(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	ctx := t.Context()
 	for i := range 30 {
 		must[*clientv3.PutResponse](t)(s.client.Put(ctx, fmt.Sprintf("k%02d", i), "old"))
 	}
-	var refusal error // of recheck
+	var refusal error // the error that recheckPermission returns
 	c := rangeStreamer{server: s.s, ctx: ctx, recheckPermission: func() error { return refusal }, nextKey: []byte("k"), rangeEnd: []byte("l"), remainingKeyCount: 1 << 40, chunkRequestOptions: &pb.RangeRequest{}}
 	var last *pb.RangeResponse
 	total := 0
@@ -394,7 +395,7 @@ func TestRangeStreamIsOneRevision(t *testing.T) {
 	if err != nil || total != 30 || last.Count != 30 || last.Header.Revision != 31 {
 		t.Errorf("%d pairs, last chunk %v, %v", total, last.Header, err)
 	}
-	// Pairs that were read before the users changed are not sent.
+	// Key-value pairs that were read before users or roles changed are not sent.
 	refusal = rpctypes.ErrGRPCAuthOldRevision
 	for name, answer := range map[string]func(func(any) error) error{"chunks": c.sendAllChunks, "the count": c.sendCount} {
 		if err := answer(func(any) error { t.Errorf("%s: sent", name); return nil }); !errors.Is(err, refusal) {

@@ -36,7 +36,7 @@ func (s *script) step(name string, m proto.Message, err error) {
 		st := status.Convert(err)
 		text := st.String()
 		if st.Code() == codes.DeadlineExceeded {
-			text = st.Code().String() // the text is the client's own
+			text = st.Code().String() // compare only the code, because the client generates this error's text
 		}
 		s.lines = append(s.lines, name+": "+text)
 		return
@@ -141,7 +141,7 @@ func (s *script) locks() {
 	unlock("unlock nothing", "a/none")
 	unlock("unlock without a key", "")
 	now("lock without a name", lock(s.ctx, "", 0x11))
-	// The lease of a pending Lock is revoked.
+	// Revoke the lease of a Lock that is still waiting.
 	lost := begin(lock(s.ctx, "a", 0x11))
 	s.awaitKeys("a/", "a0", 2)
 	s.revoke(0x11)
@@ -300,7 +300,7 @@ func TestCanceledLock(t *testing.T) {
 // failure returns the error of a call.
 func failure[T any](_ T, err error) error { return err }
 
-// A Campaign has read the values of all candidates before it waits.
+// A Campaign reads the values of all candidates, and must release that memory before it waits to be elected.
 func TestWaitingCandidatesHoldNoMemory(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	c, value := v3electionpb.NewElectionClient(s.conn), make([]byte, 10*budget.MaxUnreservedMessageBytes)

@@ -31,7 +31,7 @@ func (s *script) maintenance() {
 			s.t.Errorf("%s: %v", name, r)
 		}
 		r.DbSize, r.DbSizeInUse, r.RaftIndex, r.RaftAppliedIndex, r.RaftTerm, r.Leader = 0, 0, 0, 0, 0, 0
-		slices.Sort(r.Errors) // etcd's are in any order
+		slices.Sort(r.Errors) // etcd lists these errors in a random order
 		s.step(name, r, nil)
 	}
 	downgrade := func(name string, action pb.DowngradeRequest_DowngradeAction, version string) {
@@ -94,7 +94,7 @@ func (s *script) maintenance() {
 	if err != nil || hash.Hash == 0 {
 		s.t.Errorf("hash: %v, %v", hash, err)
 	} else {
-		hash.Hash = 0 // it covers the IDs of the server
+		hash.Hash = 0 // the hash differs between servers, because it covers their IDs
 	}
 	s.step("hash of all", hash, err)
 	defrag, err := c.Defragment(s.ctx, &pb.DefragmentRequest{})
@@ -120,7 +120,7 @@ func TestSameMaintenanceAsEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	etcd := startEtcd(t)
-	for { // etcd has a cluster version only a moment after it is ready
+	for { // wait for etcd's cluster version, which is set shortly after etcd is ready
 		r, err := pb.NewMaintenanceClient(etcd).Status(ctx, &pb.StatusRequest{})
 		if err != nil {
 			t.Fatal(err)

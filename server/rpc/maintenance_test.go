@@ -26,7 +26,7 @@ func (w *statusCounter) Status() replica.Status {
 	return w.member.Status()
 }
 
-// hashes are the calls that hash a keyspace.
+// hashes returns functions that call the Hash and HashKV RPCs.
 func hashes(s *Server) map[string]func(context.Context) error {
 	m := &maintenanceServer{Server: s}
 	return map[string]func(context.Context) error{
@@ -41,7 +41,7 @@ func TestHashesArePaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range 15_000 { // three steps or more
+	for i := range 15_000 { // enough keys that hashing takes at least three steps
 		if _, _, err := b.Propose(t.Context(), putCommand(t, fmt.Sprint(i), "v")); err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +57,7 @@ func TestHashesArePaced(t *testing.T) {
 	}
 }
 
-// Each keyspace is hashed once at a time, and the member hashes only a few keyspaces at a time.
+// Only one hash per keyspace runs at a time, and the member hashes only a few keyspaces concurrently.
 func TestHashConcurrencyLimits(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	s, err := New(b, Options{Keyspaces: oneKeyspace{b: b}})

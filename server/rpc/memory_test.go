@@ -89,8 +89,8 @@ func TestStalledResponses(t *testing.T) {
 	eventually(t, func() bool { return s.s.responseMemoryBudget.UsedBytes() == 0 })
 }
 
-// The memory of a response is used again after the response was sent. No client gets the data of
-// another one, even if clients go away while they receive a response.
+// Response buffers are reused after they are sent. No client receives another client's data, even if clients
+// disconnect in the middle of a response.
 func TestRecycledResponses(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	const clients, pairs = 8, 60
@@ -140,7 +140,7 @@ func eventually(t *testing.T, ok func() bool) {
 
 // A response that exceeds the budget is rejected with gRPC's error, but can be streamed.
 func TestResponseTooLarge(t *testing.T) {
-	s := serve(t, Options{ResponseBudgetBytes: 1}, watch.Options{}) // this becomes the minimum of 12 MiB
+	s := serve(t, Options{ResponseBudgetBytes: 1}, watch.Options{}) // the server raises this budget to its minimum of 12 MiB
 	s.fill(t, "k", 80, 100<<10)
 	ctx := t.Context()
 	kv := pb.NewKVClient(s.conn)
@@ -166,14 +166,14 @@ func TestResponseTooLarge(t *testing.T) {
 	if n != 80 {
 		t.Errorf("%d pairs came in chunks", n)
 	}
-	// The response to a write may be larger.
+	// The response to a write may exceed the limit for reads.
 	if r, err := s.client.Delete(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV()); err != nil || len(r.PrevKvs) != 80 {
 		t.Errorf("delete: %v", err)
 	}
 	eventually(t, func() bool { return s.s.responseMemoryBudget.UsedBytes() == 0 })
 }
 
-// slowMember proposes nothing until it is told to.
+// slowMember blocks all proposals until the test releases them.
 type slowMember struct {
 	*member
 	entered chan int
@@ -186,8 +186,8 @@ func (m *slowMember) Propose(ctx context.Context, c state.Command) (state.Comman
 	return m.member.Propose(ctx, c)
 }
 
-// Requests beyond the budget wait, and are then refused. Small requests pass. Requests that were accepted
-// take effect.
+// Requests that exceed the request memory budget wait, and are then rejected. Small requests are still
+// served, and the requests that were accepted take effect.
 func TestTooManyRequestBytes(t *testing.T) {
 	m := &slowMember{member: newMember(t, watch.Options{}), entered: make(chan int, 100), gate: make(chan struct{})}
 	s, err := New(m, Options{RequestBudgetBytes: 8 << 20})

@@ -58,10 +58,11 @@ func TestRefusedPutsAreNotProposed(t *testing.T) {
 	must[*clientv3.DeleteResponse](t)(c.Delete(ctx, "a"))
 }
 
-// An inline put is refused like all others once there are too many keys.
+// Once the store has too many keys, a put is rejected even on the fast path that runs on the connection's
+// reader.
 func TestPutsToAStoreFullOfKeys(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
-	// The limit is two keys here. To write 234 million would take too long.
+	// Lower the key limit to two, because writing the real limit of 234 million keys would take too long.
 	most := reflect.ValueOf(s.m.KV()).Elem().FieldByName("maxKeys")
 	*(*int)(most.Addr().UnsafePointer()) = 2
 	ctx, c := t.Context(), s.client

@@ -17,7 +17,8 @@ import (
 	"metastore.io/metastore/server/store/auth"
 )
 
-// A login waits until a hashing slot is free or the client cancels.
+// An Authenticate RPC waits until the limit on concurrent password hashes lets it run, or until the client
+// cancels.
 func TestLoginsWaitForSlot(t *testing.T) {
 	a := serveAuthed(t, auth.TokenScheme{})
 	room := a.s.passwordLimiter.memberSemaphore
@@ -41,8 +42,8 @@ func TestLoginsWaitForSlot(t *testing.T) {
 	}
 }
 
-// A queued login that is close to its deadline is rejected, so that the next one gets the slot. A login that
-// does not queue always runs.
+// A queued Authenticate RPC that is close to its deadline is rejected, so that the next one can run. An RPC
+// that did not have to queue always runs.
 func TestQueuedLoginNearDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, hold := newPasswordLimiter(), make(chan struct{})
@@ -65,7 +66,7 @@ func TestQueuedLoginNearDeadline(t *testing.T) {
 	})
 }
 
-// While many logins queue for one keyspace, a login to another keyspace still gets the next slot.
+// While many Authenticate RPCs queue for one keyspace, one for another keyspace still runs next.
 func TestLoginsDoNotStarveOtherKeyspaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		busy, hold := newPasswordLimiter(), make(chan struct{})
@@ -113,7 +114,7 @@ func TestSlowHashesDoNotStarveOtherKeyspaces(t *testing.T) {
 	})
 }
 
-// costly returns a password hash that claims to have a cost, in the form that requests have.
+// costly returns a password hash that declares the given bcrypt cost, encoded as in a request.
 func costly(t *testing.T, cost int) string {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)

@@ -38,8 +38,8 @@ func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
 	if costBytes == 0 || s.fitsQuota(costBytes) {
 		return nil
 	}
-	// Pending background work, such as a compaction, may free space soon, so reject the request without raising the
-	// alarm.
+	// While a tenant's compaction or large delete is still running, space may be freed soon. Reject the request,
+	// but do not raise the alarm.
 	if s.tenantAPI != nil && !s.backend.Keyspace().KV().BackgroundWorkDone() {
 		return rpctypes.ErrGRPCNoSpace
 	}

@@ -42,7 +42,7 @@ func (b withSettings) Info() *state.KeyspaceInfo { return b.info }
 // endless is a stream whose client always has another message.
 type endless struct {
 	grpc.ServerStream
-	ctx context.Context // it is the stream's
+	ctx context.Context // the context of the stream
 }
 
 func (s endless) Context() context.Context { return s.ctx }
@@ -75,7 +75,7 @@ func TestCanceledStreamsRefundTokens(t *testing.T) {
 		if err := receive(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		for i := range 5 { // the first one gives up first
+		for i := range 5 { // the streams time out in the order in which they started
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i+1)*time.Millisecond)
 			defer cancel()
 			go func() { _ = receive(ctx) }()

@@ -77,7 +77,7 @@ func TestTxnScanLimit(t *testing.T) {
 	}
 }
 
-// withInfo is a oneKeyspace whose keyspace has settings.
+// withInfo is like oneKeyspace, but its keyspace has settings.
 type withInfo struct {
 	oneKeyspace
 	info *state.KeyspaceInfo

@@ -45,10 +45,10 @@ func TestLeases(t *testing.T) {
 	if k := must[*clientv3.LeaseKeepAliveResponse](t)(c.KeepAliveOnce(ctx, a.ID)); k.TTL != 60 {
 		t.Errorf("kept alive %+v", k)
 	}
-	if _, err := c.KeepAliveOnce(ctx, 12345); !errors.Is(err, rpctypes.ErrLeaseNotFound) { // TTL 0 on the wire
+	if _, err := c.KeepAliveOnce(ctx, 12345); !errors.Is(err, rpctypes.ErrLeaseNotFound) { // the server responds with TTL 0, which the client turns into this error
 		t.Errorf("keep-alive of an unknown lease: %v", err)
 	}
-	first := grant(c.Grant(ctx, 30)) // to expire
+	first := grant(c.Grant(ctx, 30)) // this lease expires first
 	if l := must[*clientv3.LeaseLeasesResponse](t)(c.Leases(ctx)); len(l.Leases) != 3 || l.Leases[0].ID != first.ID {
 		t.Errorf("leases %v", l.Leases)
 	}

@@ -24,13 +24,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A snapshot ends with its SHA-256, and needs no directory to write to. A client that disconnects
-// midway frees its slot.
+// A snapshot ends with its SHA-256 checksum, and is sent without a temporary file. A client that disconnects
+// midway no longer counts toward the limit on concurrent snapshots.
 func TestSnapshot(t *testing.T) {
 	s := serve(t, Options{SnapshotUploadDir: filepath.Join(os.DevNull, "unwritable")}, watch.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	for range 6 { // more than fits into the windows of a connection
+	for range 6 { // write more data than fits into the connection's flow control windows
 		if _, err := s.client.Put(ctx, "big", string(make([]byte, 1<<20))); err != nil {
 			t.Fatal(err)
 		}
@@ -45,7 +45,7 @@ func TestSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		leave()
-		_ = r.Snapshot.Close() // its stream was cut
+		_ = r.Snapshot.Close() // the error is ignored, because the stream was canceled
 	}
 	r, err := s.client.SnapshotWithVersion(ctx)
 	if err != nil {
@@ -71,14 +71,14 @@ func TestSnapshotThatNobodyReads(t *testing.T) {
 		ctx, end := context.WithCancel(t.Context())
 		slots, began, sent := make(chan struct{}, 1), time.Now(), 0
 		err = s.sendSnapshot(ctx, slots, always, func([]byte, int64) error {
-			if sent++; sent == 1 { // it is only slow
+			if sent++; sent == 1 { // the client is slow to read the first chunk, but stays within the timeout
 				time.Sleep(snapshotIdleTimeout - time.Second)
 				return nil
 			}
 			<-ctx.Done()
 			return ctx.Err()
 		})
-		end() // as the transport does when a handler returns
+		end() // fail the blocked send, as the transport does when a handler returns
 		if took := time.Since(began); status.Code(err) != codes.DeadlineExceeded || took != 2*snapshotIdleTimeout-time.Second {
 			t.Errorf("ended after %v: %v", took, err)
 		}
@@ -91,7 +91,7 @@ func TestSnapshotThatNobodyReads(t *testing.T) {
 // A Raft snapshot closes the engine that it replaces. The client gets an error that it can retry.
 func TestSnapshotOfClosedEngine(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
-	for range 2 { // each takes a step of the scan
+	for range 2 { // each large value takes one step of the snapshot's scan
 		if _, err := s.client.Put(t.Context(), "big", string(make([]byte, 1<<20))); err != nil {
 			t.Fatal(err)
 		}
@@ -138,7 +138,7 @@ func TestRetentionLimit(t *testing.T) {
 
 type catalogue = Keyspaces
 
-// oneKeyspace finds the backend's own keyspace for every name.
+// oneKeyspace implements Keyspaces by returning the test member's own keyspace for every name.
 type oneKeyspace struct {
 	catalogue
 	b *member
@@ -149,10 +149,10 @@ func (o oneKeyspace) OriginalKeyspaceID(id state.KeyspaceID) state.KeyspaceID { 
 func (o oneKeyspace) CatalogEntry(k *state.Keyspace) *state.KeyspaceInfo      { return k.Info() }
 func (o oneKeyspace) BackendFor(*state.Keyspace) Backend                      { return o.b }
 
-// exported is the stream of an Export.
+// exported is a fake server stream for the Export RPC.
 type exported struct {
 	grpc.ServerStreamingServer[metastorepb.KeyspaceExportResponse]
-	ctx   context.Context // it is the stream's
+	ctx   context.Context // the context of the stream
 	bytes int
 }
 
@@ -170,8 +170,8 @@ func TestExportDoesNotWaitForSnapshots(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.keyspaceRouter.findTenant("a").server.snapshotSemaphore <- struct{}{} // its client reads slowly
-	s.keyspaceRouter.findTenant("a").exportSemaphore <- struct{}{}          // and so does another backup
+	s.keyspaceRouter.findTenant("a").server.snapshotSemaphore <- struct{}{} // simulate a tenant's snapshot whose client reads slowly
+	s.keyspaceRouter.findTenant("a").exportSemaphore <- struct{}{}          // simulate another backup that reads slowly
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	to := &exported{ctx: ctx}
@@ -180,5 +180,5 @@ func TestExportDoesNotWaitForSnapshots(t *testing.T) {
 	}
 }
 
-// always allows a snapshot.
+// always is a permission check that always succeeds.
 func always() error { return nil }

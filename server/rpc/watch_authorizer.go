@@ -65,8 +65,8 @@ func (w *watchAuthorizer) authorizeResponse(r watch.Response) error {
 			continue // users or roles changed during the check, so check again
 		}
 		if err != nil && r.Watcher.UserData == nil && !r.Created {
-			// The watcher predates authentication, so the client sent no token; it may have a password that grants
-			// access, so make it reconnect.
+			// The watcher was created while authentication was disabled, and the client's certificate grants no
+			// access. The client may also have a password that does, so make it reconnect.
 			return errWatchNeedsReauth
 		}
 		if err != nil {

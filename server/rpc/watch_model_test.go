@@ -18,7 +18,8 @@ import (
 
 var watchSeed = flag.Uint64("watch-seed", 0, "seed of TestWatchModel; 0 takes the time")
 
-// modelKeys is enough for deletes that are written in steps, and for responses that are fragmented.
+// modelKeys is the number of keys in the test. It is large enough that deletes are written in several steps,
+// and that watch responses are fragmented.
 const modelKeys = 5000
 
 // TestWatchModel runs watchers of one key, of hundreds or thousands of keys and of all keys against
@@ -77,7 +78,7 @@ type watchModel struct {
 	compactions []int64
 }
 
-// modelEvent has an empty value if it is a delete.
+// modelEvent is an expected watch event. An empty value stands for a delete.
 type modelEvent struct {
 	rev              int64
 	key, value, prev string
@@ -93,7 +94,8 @@ func (m *watchModel) record(key, value string) {
 	m.values[key] = value
 }
 
-// txn puts keys in one revision. Without a lease, it deletes some of those that exist.
+// txn writes the keys in one revision. If lease is 0, it deletes some of the existing keys instead of putting
+// them.
 func (m *watchModel) txn(lease clientv3.LeaseID, keys ...int) {
 	m.events = append(m.events, nil)
 	var ops []clientv3.Op
@@ -162,7 +164,7 @@ func (m *watchModel) check(s *modelStream) {
 	if s.err != nil {
 		m.t.Fatal(s.err)
 	}
-	next := map[int64]int64{} // of the active watchers
+	next := map[int64]int64{} // the next expected revision of each active watcher, by watch ID
 	fragments := map[int64][]*mvccpb.Event{}
 	for _, r := range s.responses {
 		switch id := r.WatchId; {
@@ -221,7 +223,7 @@ func (e modelEvent) matches(w *pb.WatchCreateRequest) bool {
 	return inRange && !slices.Contains(w.Filters, filter)
 }
 
-// modelStream records its responses up to the response to a progress request.
+// modelStream is a watch stream that records its responses until a progress request is answered.
 type modelStream struct {
 	rawWatch
 	// watches is indexed by watch ID.

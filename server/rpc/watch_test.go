@@ -59,8 +59,8 @@ func (w rawWatch) send(r *pb.WatchRequest) {
 	}
 }
 
-// want reads a response and compares it with the wanted one, which has no events and no IDs. The
-// response has to have a number of events.
+// want reads a response and checks that it has the given number of events. It compares the other fields,
+// except the cluster and member IDs, with the expected response.
 func (w rawWatch) want(events int, want *pb.WatchResponse) *pb.WatchResponse {
 	w.t.Helper()
 	got, err := w.Recv()
@@ -105,7 +105,7 @@ func TestWatchProtocol(t *testing.T) {
 	w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
 	w.want(0, &pb.WatchResponse{Header: at(4), WatchId: -1})
 
-	w.send(cancelWatch(55)) // this changes nothing
+	w.send(cancelWatch(55)) // canceling an unknown watcher has no effect
 	w.send(&pb.WatchRequest{})
 	w.send(cancelWatch(0))
 	w.want(0, &pb.WatchResponse{Header: at(4), Canceled: true})
@@ -161,7 +161,7 @@ func TestWatchClient(t *testing.T) {
 		t.Errorf("progress %+v", r)
 	}
 	cancel()
-	for range events { // until the channel is closed, because the watch was canceled
+	for range events { // drain the channel, which closes because the watch was canceled
 	}
 }
 
@@ -172,7 +172,7 @@ func TestFragments(t *testing.T) {
 	w.send(create(&pb.WatchCreateRequest{Key: []byte("a"), RangeEnd: []byte("b")}))
 	w.want(0, &pb.WatchResponse{Header: at(1), Created: true})
 	w.want(0, &pb.WatchResponse{Header: at(1), WatchId: 1, Created: true})
-	// This revision is larger than two messages together may be.
+	// The events of this revision are larger than twice the message size limit.
 	big := make([]*pb.RequestOp, 5)
 	for i := range big {
 		big[i] = putOp(fmt.Sprintf("a%d", i))
@@ -314,7 +314,7 @@ func TestWatchCanceledOnPermissionLoss(t *testing.T) {
 	put("b")
 	event("root", owner)
 	event("the user", user)
-	if err := failure(a.auth.RoleAdd(root, &pb.AuthRoleAddRequest{Name: "another"})); err != nil { // no permission is lost
+	if err := failure(a.auth.RoleAdd(root, &pb.AuthRoleAddRequest{Name: "another"})); err != nil { // this auth change removes no permission
 		t.Fatal(err)
 	}
 	put("b")
@@ -331,7 +331,7 @@ func TestWatchCanceledOnPermissionLoss(t *testing.T) {
 	if err := failure(a.auth.UserGrantRole(root, &pb.AuthUserGrantRoleRequest{User: "u", Role: "r"})); err != nil {
 		t.Fatal(err)
 	}
-	put("b") // the old watch gets nothing
+	put("b") // the canceled watcher does not receive this event
 	create(user)
 	put("b")
 	event("the user", user)

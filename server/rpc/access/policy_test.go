@@ -93,7 +93,7 @@ func TestRefund(t *testing.T) {
 	if waits() || !waits() {
 		t.Error("a turn was returned twice, or not at all")
 	}
-	NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: -1}}, 0, nil).RefundRequestTokens(1) // no limit
+	NewPolicy(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: -1}}, 0, nil).RefundRequestTokens(1) // a refund is harmless if there is no rate limit
 }
 
 // If stream messages queued behind unary requests, a client could not renew its leases in time.

@@ -123,7 +123,8 @@ func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, path string, r
 		return file.MissingLeaseKeyCount(), err
 	}
 	abandonErr := s.abandonImport(ctx, k, r.Restore)
-	// The keyspace that was being loaded was deleted; for a restore, the original keyspace still exists.
+	// NotFound means that the cluster deleted the keyspace that was being loaded, unless this is a restore and the
+	// original keyspace is gone too.
 	if status.Code(err) == codes.NotFound && (!r.Restore || s.opts.Catalog.FindKeyspace(r.Name) != nil) {
 		return 0, errKeyspaceCopyAborted
 	}

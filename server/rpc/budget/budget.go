@@ -147,7 +147,7 @@ func (b *Budget) tryReserveBytes(d *Reservation, n int64, isRetry bool) (freed <
 	hasToken := b.holdsLargeReadToken(d)
 	switch {
 	case !b.fitsClientLimits(d.clientKey, n):
-		// This client has not read an earlier response yet, so let another RPC build its large response meanwhile.
+		// If this client has not read an earlier response yet, let another RPC build its large response meanwhile.
 		if hasToken && b.bytesByClient[d.clientKey] > d.heldBytes {
 			b.finishLargeRead(d)
 		}

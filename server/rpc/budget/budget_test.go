@@ -23,7 +23,7 @@ func TestConnectionsCannotExhaustBudget(t *testing.T) {
 		if conn.heldBytes < 16<<10 {
 			t.Errorf("connection %d got %d bytes", i, conn.heldBytes)
 		}
-		conn.DetachWithSize(int(conn.heldBytes)) // it is never sent
+		conn.DetachWithSize(int(conn.heldBytes)) // simulate a response that the client never reads
 	}
 	if b.usedBytes > b.limitBytes {
 		t.Errorf("%d bytes are used of %d", b.usedBytes, b.limitBytes)
@@ -39,7 +39,7 @@ func TestKeyspaceCannotExhaustBudget(t *testing.T) {
 		d.SetKeyspaceID(1)
 		for b.reserveBytes(&d, 1<<10) == nil {
 		}
-		d.DetachWithSize(int(d.heldBytes)) // it is never sent
+		d.DetachWithSize(int(d.heldBytes)) // simulate a response that the client never reads
 	}
 	for conn, keyspace := range map[string]uint32{"of another keyspace": 2, "of the default keyspace": 0} {
 		d := b.NewReservationForConn(t.Context(), conn)
@@ -54,7 +54,7 @@ func TestKeyspaceCannotExhaustBudget(t *testing.T) {
 func TestLargeResponsesFinish(t *testing.T) {
 	const limit = 200 << 20
 	for _, tc := range []struct {
-		keyspaces  int // 0: only the default one
+		keyspaces  int // 0 means that only the default keyspace is used
 		lists      int
 		bytesOfOne int
 	}{
@@ -75,10 +75,10 @@ func TestLargeResponsesFinish(t *testing.T) {
 							t.Errorf("%+v: list %d has %d MiB: %v", tc, i, d.heldBytes>>20, err)
 							break
 						}
-						time.Sleep(time.Millisecond) // reads
+						time.Sleep(time.Millisecond) // simulate the time to read from the store
 					}
 					answer := d.DetachWithSize(tc.bytesOfOne)
-					time.Sleep(50 * time.Millisecond) // sends
+					time.Sleep(50 * time.Millisecond) // simulate the time to send the response
 					answer.Release()
 				})
 			}
@@ -90,8 +90,8 @@ func TestLargeResponsesFinish(t *testing.T) {
 	}
 }
 
-// A client that does not read its first response cannot finish a second one. It loses the token, so that
-// others can proceed.
+// A client that does not read its first response cannot finish a second one. It loses the exclusive right to
+// build a large response (largeReadToken), so that other clients can proceed.
 func TestSlowClientLosesToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(200<<20, 200<<20, nil)
@@ -114,7 +114,7 @@ func TestSlowClientLosesToken(t *testing.T) {
 				t.Error("a connection got more than its share")
 			}
 		}()
-		time.Sleep(time.Second) // it blocks on the budget
+		time.Sleep(time.Second) // let the second read block on the budget
 		if _, err := list("other", 40<<20); err != nil {
 			t.Error(err)
 		}
@@ -150,7 +150,7 @@ func TestBlockedKeyspaceLosesToken(t *testing.T) {
 				_, err := readList(t.Context(), b, 1, "second", 72<<20)
 				second <- err
 			}()
-			synctest.Wait() // it holds the token and blocks on the budget
+			synctest.Wait() // wait until the read holds largeReadToken and blocks on the budget
 			began := time.Now()
 			other, err := readList(t.Context(), b, 2, "other", 20<<20)
 			if took := time.Since(began); err != nil || took > defaultWaitTimeout/10 {
@@ -165,16 +165,17 @@ func TestBlockedKeyspaceLosesToken(t *testing.T) {
 	}
 }
 
-// The blocked ranges of one keyspace do not make the short ranges of another wait for the token.
+// Large ranges that are blocked in one keyspace do not make the short ranges of another keyspace wait for
+// largeReadToken.
 func TestShortListNeedsNoToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(200<<20, 200<<20, nil)
 		reading := b.NewReservationForConn(t.Context(), "reading")
-		if err := errors.Join(reading.Grow(1<<20), reading.Grow(4<<20)); err != nil { // it holds the token
+		if err := errors.Join(reading.Grow(1<<20), reading.Grow(4<<20)); err != nil { // this reservation acquires largeReadToken
 			t.Fatal(err)
 		}
 		for i := range 20 {
-			go func() { _, _ = readList(t.Context(), b, 1, fmt.Sprint(i), 10<<20) }() // it waits until the test ends
+			go func() { _, _ = readList(t.Context(), b, 1, fmt.Sprint(i), 10<<20) }() // this read blocks until the test ends
 		}
 		synctest.Wait()
 		began := time.Now()
@@ -195,7 +196,7 @@ func TestLongListsPause(t *testing.T) {
 			b := New(1<<30, 1<<30, func() uint64 { return uint64(served) })
 			list, paused := b.NewReservationForConn(t.Context(), "a"), time.Duration(0)
 			for range tc.pieces {
-				time.Sleep(time.Millisecond) // reads
+				time.Sleep(time.Millisecond) // simulate the time to read from the store
 				served += tc.others
 				begin := time.Now()
 				if err := list.Grow(16 << 10); err != nil {
@@ -227,7 +228,7 @@ func TestBudgetWaits(t *testing.T) {
 		}
 		first.Release()
 		call.Release()
-		first.Release() // the second time changes nothing
+		first.Release() // a second Release has no effect
 		if err := <-got; err != nil {
 			t.Errorf("after there was room: %v", err)
 		}

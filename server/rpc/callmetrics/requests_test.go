@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// However many versions clients make up, there are only a few labels.
+// The number of client version labels is bounded, however many different versions clients report.
 func TestClientVersionsAreBounded(t *testing.T) {
 	c := NewRequestMetrics()
 	c.RequestCounter("unary", nil).Inc()
@@ -27,7 +27,7 @@ func TestClientVersionsAreBounded(t *testing.T) {
 	}
 }
 
-// A stream that its client ends has not failed.
+// A stream that its client cancels does not count as a stream failure.
 func TestStreamFailures(t *testing.T) {
 	c := NewRequestMetrics()
 	ended, cancel := context.WithCancel(t.Context())
@@ -40,7 +40,7 @@ func TestStreamFailures(t *testing.T) {
 	}
 }
 
-// Every kind of request that clients propose has etcd's name.
+// Every kind of command that clients can propose has etcd's request type name for metrics.
 func TestRequestTypesHaveNames(t *testing.T) {
 	for kind := state.KindPut; kind <= state.KindDowngrade; kind++ {
 		internal := kind == state.KindMemberPublish || kind == state.KindClusterVersion || kind == state.KindLeaseExpire

@@ -10,7 +10,8 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// Rows that are sent without a copy are the same on the wire, and count for the budget until they are sent.
+// Change feed rows that are sent without copying decode to the same response, and count against the memory
+// budget until they are sent.
 func TestChangesOnTheWire(t *testing.T) {
 	const few, many = 10, 2 * budget.MaxUnreservedMessageBytes
 	for _, sizes := range [][]int{{many}, {few, many}, {many, few}, {many, budget.MaxUnreservedMessageBytes}, {many, 0, many, many}, {budget.MaxUnreservedMessageBytes, budget.MaxUnreservedMessageBytes}} {

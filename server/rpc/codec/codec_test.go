@@ -18,7 +18,7 @@ func encoded(t testing.TB, m proto.Message) []byte {
 	return b
 }
 
-// Responses that are encoded without protobuf mean the same to clients.
+// Responses that are encoded by hand decode to the same messages as those encoded by the protobuf library.
 func TestSmallResponsesOnTheWire(t *testing.T) {
 	header := &pb.ResponseHeader{ClusterId: math.MaxUint64, MemberId: 7, Revision: math.MaxInt64, RaftTerm: 300}
 	pairs := []*mvccpb.KeyValue{{Key: []byte("k"), Value: []byte("v"), ModRevision: 3}}
@@ -40,7 +40,7 @@ func TestSmallResponsesOnTheWire(t *testing.T) {
 	}
 }
 
-// A request that is used again keeps nothing of the one before.
+// A RangeRequest that is reused for decoding keeps no fields of the previous request.
 func FuzzDecodeRange(f *testing.F) {
 	for _, r := range []*pb.RangeRequest{{}, {Key: []byte("k")}, {Key: []byte("k"), Serializable: true}, {Key: []byte("k"), Serializable: true, KeysOnly: true}} {
 		b := encoded(f, r)

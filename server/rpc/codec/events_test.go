@@ -10,7 +10,8 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// Shared events are the same on the wire as an ordinary WatchResponse.
+// Watch events that are encoded once for all watchers decode to the same message as an ordinary
+// WatchResponse.
 func TestSharedEventsOnTheWire(t *testing.T) {
 	events := func(revs ...int64) (list []*mvccpb.Event) {
 		for _, rev := range revs {

@@ -151,7 +151,7 @@ func tryEstimateResponseBytes(m proto.Message) (bytes int, ok bool) {
 		if r == nil || len(r.Kvs) > 1 {
 			return 0, false
 		}
-		// key-value pairs that are already encoded are stored as unknown fields.
+		// Key-value pairs that are already encoded are stored as unknown fields (see takeEncodedKVs).
 		bytes = len(r.ProtoReflect().GetUnknown())
 		for _, kv := range r.Kvs {
 			bytes += len(kv.Key) + len(kv.Value)

@@ -38,7 +38,7 @@ func (r *testServer) onlyConn(t *testing.T) *conn {
 	return only
 }
 
-// blockedCalls adds up what conn.blockedCalls counts.
+// blockedCalls returns the sum of conn.blockedCalls over all connections.
 func (r *testServer) blockedCalls() (n int) {
 	s := r.server.(*Server)
 	s.mu.Lock()
@@ -87,7 +87,7 @@ func request(t *testing.T, m proto.Message) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(b))), b...)
 }
 
-// The handler of a call that the client has reset counts until it returns.
+// A handler whose stream the client has reset counts toward maxAbandonedHandlers until it returns.
 func TestAbandonedHandlersBlockNewRPCs(t *testing.T) {
 	r := start(t, "transport")
 	w := dialRaw(t, r.addr)
@@ -123,7 +123,7 @@ func TestDeadlineBeforeCallBegins(t *testing.T) {
 	if heard := w.readReply(); heard != ":status=200 grpc-status=4" {
 		t.Errorf("without a request: %s", heard)
 	}
-	w.readReply() // the reset of the request
+	w.readReply() // read the RST_STREAM frame for the incomplete request
 	for i := range uint32(maxAbandonedHandlers) {
 		w.headers(2*i+3, false, ":path", pb.Maintenance_Defragment_FullMethodName)
 		w.must(w.WriteData(2*i+3, true, emptyMessage))
@@ -460,7 +460,7 @@ func (secure) ServerHandshake(nc net.Conn) (net.Conn, credentials.AuthInfo, erro
 	return nc, credentials.TLSInfo{}, nil
 }
 
-// A client that pings too often is disconnected, except over TLS. This is the same as in etcd.
+// As in etcd, a client that pings too often is disconnected, except over TLS.
 func TestClientPings(t *testing.T) {
 	for want, c := range map[string]credentials.TransportCredentials{
 		"away:ENHANCE_YOUR_CALM":           insecure.NewCredentials(),
@@ -472,14 +472,14 @@ func TestClientPings(t *testing.T) {
 			w.must(w.WritePing(false, [8]byte{}))
 		}
 		w.headers(1, false)
-		_ = w.WriteData(1, true, emptyMessage) // the server may have hung up
+		_ = w.WriteData(1, true, emptyMessage) // the server may already have closed the connection
 		if heard := w.readReply(); heard != want {
 			t.Errorf("got %s, want %s", heard, want)
 		}
 	}
 }
 
-// A status message is left out if it is too large for the client, and it is escaped.
+// A status message is percent-encoded, and is omitted if it exceeds the client's header size limit.
 func TestStatusFitsClient(t *testing.T) {
 	f := headerEncoder{}
 	f.init()

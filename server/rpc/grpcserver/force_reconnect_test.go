@@ -52,7 +52,7 @@ func TestForceReconnectFinishesUnaryRPCs(t *testing.T) {
 	}
 }
 
-// A stream that is cut off in the middle of a message ends like any other.
+// A stream that is cut off in the middle of a message fails with the same retryable error as other streams.
 func TestForceReconnectMidMessage(t *testing.T) {
 	r := start(t, "transport", grpc.WithStaticStreamWindowSize(65_535))
 	s, err := pb.NewMaintenanceClient(r.conn).Snapshot(t.Context(), &pb.SnapshotRequest{})

@@ -36,9 +36,9 @@ type echo struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
 	pb.UnimplementedMaintenanceServer
-	entered      chan struct{} // Compact and Txn send here before they wait
-	left         chan error    // Compact sends here why it has ended
-	release      chan struct{} // Defragment and Txn wait until it is closed
+	entered      chan struct{} // Compact and Txn signal on this channel before they block
+	left         chan error    // Compact sends the reason for its return here
+	release      chan struct{} // Defragment and Txn block until this channel is closed
 	defragments  *atomic.Int64 // calls of Defragment that have started
 	servedInline *atomic.Int64 // requests that Watch's inline message handler has served
 }
@@ -53,7 +53,8 @@ func (echo) Put(_ context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
 	return &pb.PutResponse{PrevKv: &mvccpb.KeyValue{Key: r.Key, Value: r.Value}}, nil
 }
 
-// Range fails with the key as the message. Its metadata describes the call that it got.
+// Range returns an error with the request's key as its message. The response metadata describes the RPC that
+// it received.
 func (echo) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	p, _ := peer.FromContext(ctx)
@@ -122,7 +123,7 @@ func (e echo) Defragment(context.Context, *pb.DefragmentRequest) (*pb.Defragment
 	return &pb.DefragmentResponse{}, nil
 }
 
-// server is implemented by both kinds of servers.
+// server is implemented by both this package's Server and grpc.Server.
 type server interface {
 	grpc.ServiceRegistrar
 	Serve(net.Listener) error
@@ -253,7 +254,7 @@ func serve(t *testing.T, kind string, s server, options ...grpc.DialOption) *tes
 	return r
 }
 
-// both runs a test against both kinds of servers.
+// both runs a test against this package's Server and against grpc.Server.
 func both(t *testing.T, test func(*testing.T, context.Context, *testServer), options ...grpc.DialOption) {
 	for kind := range kinds {
 		t.Run(kind, func(t *testing.T) {

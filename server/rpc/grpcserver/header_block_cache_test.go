@@ -14,7 +14,7 @@ func TestHeaderBlockCacheInvalidation(t *testing.T) {
 	for i, c := range []struct{ method, want string }{
 		{"Put", ":status=200 data:7 grpc-status=0"}, {"Range", ":status=200 grpc-status=11"}, {"Put", ":status=200 data:7 grpc-status=0"},
 	} {
-		w.encoder = hpack.NewEncoder(&w.block) // with an empty table, so it adds all fields to the server's table again
+		w.encoder = hpack.NewEncoder(&w.block) // a new encoder has an empty HPACK table, so it adds all fields to the server's table again
 		for again := range 3 {
 			block := string(w.fields(":path", "/etcdserverpb.KV/"+c.method))
 			if hasOnlyIndexedFields([]byte(block)) != (again > 0) {

@@ -19,7 +19,7 @@ import (
 func TestInlineHandler(t *testing.T) {
 	r := start(t, "transport")
 	said := metadata.AppendToOutgoingContext(t.Context(), "said", "x")
-	for range 3 { // the second call uses the first one's header fields
+	for range 3 { // later calls reuse the cached header of the first
 		for name, tc := range map[string]struct {
 			ctx     context.Context
 			key     string
@@ -82,8 +82,9 @@ func TestRespondAfterConnectionCloses(t *testing.T) {
 	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandonedHandlerCount == 0 && u.requestBytes == 0 })
 }
 
-// If the client cancels after Continue, the CancelListener must not end the RPC, because the handler counts
-// until it returns. NotifyOnCancel may be called before or after Continue.
+// If the client cancels after ContinueOnWorker, the CancelListener must not end the RPC, because the handler
+// counts against the connection's limits until it returns. NotifyOnCancel may be called before or after
+// ContinueOnWorker.
 func TestCancelAfterContinue(t *testing.T) {
 	forget := func(d *DeferredCall) {
 		d.NotifyOnCancel(cancelListenerFunc(func() { d.Respond(nil, context.Canceled) }))
@@ -113,7 +114,7 @@ func testCancelAfterContinue(t *testing.T, before, after func(*DeferredCall)) {
 	w.must(w.WriteData(1, true, emptyMessage))
 	<-began
 	w.must(w.WriteRSTStream(1, http2.ErrCodeCancel))
-	w.headers(3, false) // its response shows that the server has handled the reset
+	w.headers(3, false) // the response to this second stream shows that the server has handled the reset
 	w.must(w.WriteData(3, true, emptyMessage))
 	w.readReply()
 	c := r.onlyConn(t)

@@ -36,8 +36,9 @@ func TestInteroperability(t *testing.T) {
 	}
 }
 
-// cancelFirst keeps a cancelled stream from being closed for sending. gRPC's client acts on a cancellation in
-// another goroutine. So the close could overtake it, and any server would then rightly answer with OK.
+// cancelFirst is a client interceptor that suppresses CloseSend on a canceled stream. gRPC's client handles a
+// cancellation on another goroutine, so CloseSend could reach the server first, and any server would then
+// correctly respond with OK.
 func cancelFirst(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
 	stream, err := open(ctx, desc, cc, method, options...)
 	if err != nil {

@@ -39,7 +39,7 @@ func TestLimitListener(t *testing.T) {
 		t.Error("a third connection")
 	case <-time.After(50 * time.Millisecond):
 	}
-	for range 2 { // closing a connection twice must free only one place
+	for range 2 { // closing a connection twice must make room for only one new connection
 		_ = first.Close()
 	}
 	third := <-accepted

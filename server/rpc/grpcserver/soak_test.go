@@ -35,7 +35,7 @@ func TestClumsyClients(t *testing.T) {
 		seed = uint64(time.Now().UnixNano())
 	}
 	t.Logf("-clumsy.seed=%d", seed)
-	r := startWith(t, func(o *Options) { o.Credentials = secure{o.Credentials} }) // so clients may ping as they like
+	r := startWith(t, func(o *Options) { o.Credentials = secure{o.Credentials} }) // pretend to use TLS, which disables the limit on client pings
 	go func() {
 		for range r.entered { // without a reader, Compact would block here
 		}
@@ -70,7 +70,7 @@ func TestClumsyClients(t *testing.T) {
 	}
 	clumsy.Wait()
 	var now [3]int
-	for end := time.Now().Add(waitLimit / 3); now[0] == 0 || now[0] > begin[0]+20 || now[1] > begin[1]; now = r.leftBehind(t) { // the good clients' goroutines vary in number
+	for end := time.Now().Add(waitLimit / 3); now[0] == 0 || now[0] > begin[0]+20 || now[1] > begin[1]; now = r.leftBehind(t) { // allow 20 extra goroutines, because their number varies for the well-behaved clients
 		if time.Now().After(end) {
 			t.Errorf("%d goroutines, descriptors and bytes are left; there were %d", now, begin)
 			break
@@ -98,7 +98,7 @@ func (r *testServer) leftBehind(t *testing.T) [3]int {
 		t.Skip("descriptors cannot be counted here:", err)
 	}
 	runtime.GC()
-	runtime.GC() // the second run also frees what pools have held
+	runtime.GC() // a second collection also frees the contents of sync.Pools
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	w := &r.server.(*Server).workers

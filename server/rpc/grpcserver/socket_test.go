@@ -158,7 +158,7 @@ func TestClientSendsBeforeItReads(t *testing.T) {
 	})
 	w := watchRaw(t, l.Addr().String(), e)
 	w.must(w.nc.(*net.TCPConn).SetReadBuffer(4 << 10))
-	const requests = 6 // these fit into the stream's window
+	const requests = 6 // this many requests fit into the stream's flow control window
 	key := "brief" + strings.Repeat("x", 10_000)
 	for range requests {
 		w.must(w.WriteData(1, false, watchRequest(t, key)))

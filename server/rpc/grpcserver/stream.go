@@ -204,8 +204,8 @@ func (x *stream) endRPC(m finalMessage, err error, mayBlock bool) {
 	c := x.conn
 	c.mu.Lock()
 	wasOpen := !x.closed
-	// The owner of a DeferredCall makes no further use of it after NotifyOnCancel and Respond, so the stream can be
-	// recycled.
+	// Once a deferred RPC has registered a CancelListener and has ended, nothing refers to its stream, so the
+	// stream can be recycled.
 	if x.endRPCLocked(m, st); wasOpen && x.closed && x.cancelListener != nil {
 		x.recycle()
 	}

@@ -40,7 +40,7 @@ func TestUnaryInParallel(t *testing.T) {
 	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		kv := pb.NewKVClient(r.conn)
 		var callers sync.WaitGroup
-		for i := range 300 { // more than maxStreams
+		for i := range 300 { // more RPCs than the concurrent stream limit
 			callers.Go(func() {
 				value := bytes.Repeat([]byte{byte(i)}, i*100)
 				for range 10 {
@@ -69,7 +69,8 @@ func TestCompressed(t *testing.T) {
 	})
 }
 
-// The encoded header fields that a connection keeps are not used for other kinds of responses.
+// The header blocks that a connection caches for successful responses are not used for other kinds of
+// responses.
 func TestResponseKindsAlternate(t *testing.T) {
 	both(t, func(t *testing.T, ctx context.Context, r *testServer) {
 		kv := pb.NewKVClient(r.conn)
@@ -321,7 +322,7 @@ func TestDeferredResponse(t *testing.T) {
 	giveUp()
 	<-gone
 	<-done
-	d.Respond(&pb.TxnResponse{}, nil) // has no effect any more
+	d.Respond(&pb.TxnResponse{}, nil) // this Respond has no effect, because the RPC has already ended
 	d.NotifyOnCancel(cancelListenerFunc(func() { gone <- struct{}{} }))
 	<-gone
 

@@ -27,7 +27,7 @@ func testSendTimeout(t *testing.T, slow bool) {
 	r := &testServer{server: NewServer(o)}
 	registerEcho(r, newEcho())
 	l := bufconn.Listen(1 << 20)   // with real sockets, the test's clock would not advance
-	go func() { _ = r.Serve(l) }() // Stop ends it
+	go func() { _ = r.Serve(l) }() // Serve returns when Stop is called
 	defer r.Stop()
 	nc, err := l.Dial()
 	if err != nil {
@@ -43,7 +43,7 @@ func testSendTimeout(t *testing.T, slow bool) {
 	c := r.onlyConn(t)
 	eventually(t, "the answer waits", func() bool { return c.unsentBytes() > 0 })
 	for left := size; slow && left > 0; left -= part {
-		time.Sleep(limit * 2 / 5) // all parts take longer than the limit
+		time.Sleep(limit * 2 / 5) // each pause is below the send timeout, but together they exceed it
 		w.must(w.WriteWindowUpdate(1, part))
 	}
 	if slow && c.unsentBytes() > part {
@@ -77,7 +77,7 @@ func TestClientThatNeverReadsIsDisconnected(t *testing.T) {
 	w := dialRaw(t, r.addr)
 	c := r.onlyConn(t)
 	w.must(w.nc.SetDeadline(time.Now().Add(waitLimit)))
-	settings := bytes.Repeat([]byte{0, 0, 0, byte(http2.FrameSettings), 0, 0, 0, 0, 0}, 4096) // each wants a reply
+	settings := bytes.Repeat([]byte{0, 0, 0, byte(http2.FrameSettings), 0, 0, 0, 0, 0}, 4096) // the server must acknowledge each of these SETTINGS frames
 	for err := error(nil); err == nil; {
 		_, err = w.nc.Write(settings)
 	}

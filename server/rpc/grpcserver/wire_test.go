@@ -179,7 +179,7 @@ func TestRulesOfHTTP2(t *testing.T) {
 		}, "reset:STREAM_CLOSED"},
 		"endless empty parts of headers": {func(w *rawClient) {
 			w.must(w.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: w.fields()}))
-			for w.WriteContinuation(1, false, nil) == nil { // until the server hangs up
+			for w.WriteContinuation(1, false, nil) == nil { // send frames until the server closes the connection
 			}
 		}, "away:ENHANCE_YOUR_CALM"},
 		"half a message": {func(w *rawClient) { w.headers(1, false); w.must(w.WriteData(1, true, emptyMessage[:3])) }, ":status=200 grpc-status=13"},
@@ -203,7 +203,7 @@ func TestRulesOfHTTP2(t *testing.T) {
 			for b = b[initialMaxFrameBytes:]; len(b) > 0; {
 				n := min(len(b), initialMaxFrameBytes)
 				if w.WriteContinuation(1, n == len(b), b[:n]) != nil {
-					return // the server may have hung up
+					return // the server may already have closed the connection
 				}
 				b = b[n:]
 			}
@@ -221,7 +221,7 @@ func TestRulesOfHTTP2(t *testing.T) {
 		"a stream's, too":        {func(w *rawClient) { w.headers(1, false); w.must(w.WriteWindowUpdate(1, maxWindowBytes)) }, "reset:FLOW_CONTROL_ERROR"},
 		"a continuation of none": {func(w *rawClient) { w.must(w.WriteContinuation(1, true, nil)) }, "away:PROTOCOL_ERROR"},
 		"data after the end": {func(w *rawClient) {
-			w.headers(1, false, ":path", "/etcdserverpb.KV/Compact") // its handler waits for the client
+			w.headers(1, false, ":path", "/etcdserverpb.KV/Compact") // the Compact handler blocks until the client cancels
 			w.must(w.WriteData(1, true, emptyMessage))
 			w.must(w.WriteData(1, true, emptyMessage))
 		}, "reset:STREAM_CLOSED"},

@@ -42,8 +42,8 @@ func (w *deadlineWriter) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// Flush implements http.Flusher.
-func (w *deadlineWriter) Flush() { _ = w.responseController.Flush() } // the error is ignored, because the next Write fails too
+// Flush implements http.Flusher. It ignores errors, because the next Write then fails too.
+func (w *deadlineWriter) Flush() { _ = w.responseController.Flush() }
 
 // clearDeadline removes the write deadline so that the connection can serve its next request.
 func (w *deadlineWriter) clearDeadline() { _ = w.responseController.SetWriteDeadline(time.Time{}) }

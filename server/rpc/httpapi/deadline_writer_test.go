@@ -32,7 +32,7 @@ func testUnreadResponsesTimeOut(t *testing.T) {
 		written <- err
 	})}
 	l := bufconn.Listen(writeChunkBytes) // with real sockets, the test's clock would not advance
-	go func() { _ = server.Serve(l) }()  // Close ends it
+	go func() { _ = server.Serve(l) }()  // Serve returns when Close is called
 	defer server.Close()
 
 	idle, err := l.Dial()
@@ -56,7 +56,7 @@ func testUnreadResponsesTimeOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := int64(0)
-	for begin := time.Now(); ; time.Sleep(limit / 10) { // all takes longer than the limit
+	for begin := time.Now(); ; time.Sleep(limit / 10) { // each pause is below the send timeout, but together they exceed it
 		n, err := io.CopyN(io.Discard, resp.Body, size/16)
 		if got += n; err != nil {
 			if time.Since(begin) < limit {

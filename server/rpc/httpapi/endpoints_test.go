@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// testMember is a Member that can be read at any time.
+// testMember is a Member whose reads always succeed.
 type testMember struct {
 	status replica.Status
 	m      *state.Machine

@@ -18,7 +18,7 @@ func TestSoakCrashesDoNotExitWith2(t *testing.T) {
 	if out, err := exec.Command("go", "build", "-o", crasher, "./testdata/crasher").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	const aborted = "exit status 134" // not a signal, so there is no core dump
+	const aborted = "exit status 134" // the process exits with a code instead of dying from a signal, so there is no core dump
 	for name, mode := range map[string]struct {
 		attributes *syscall.SysProcAttr
 		terminated string

@@ -21,7 +21,7 @@ func TestExplainPermissionError(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		err  error
-		want []string // nil: as it was
+		want []string // the expected parts of the message; nil if the error must be returned unchanged
 	}{
 		{"file", fmt.Errorf("restore: %w", denied(file)), []string{"restore: open " + file + ": ", file + " has mode 0600 and belongs to " + me, "runs as " + me, "let that user read it (chown"}},
 		{"behind another error", errors.Join(&fs.PathError{Op: "close", Path: "x", Err: fs.ErrClosed}, denied(file)), []string{file + " has mode 0600"}},

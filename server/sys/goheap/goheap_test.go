@@ -15,7 +15,7 @@ func TestGCPercent(t *testing.T) {
 		want       int
 	}{
 		{10 * mib, 40 * mib, 400}, {30 * mib, 40 * mib, 125}, {64 * mib, 40 * mib, 60},
-		{10 * mib, 4 * mib, 40},                                 // a member with little to do
+		{10 * mib, 4 * mib, 40},                                 // a mostly idle member
 		{450 * mib, 40 * mib, 10}, {100000 * mib, 40 * mib, 10}, // a large heap
 		{0, 40 * mib, 1000},
 	} {
@@ -34,9 +34,9 @@ func TestNextHeadroom(t *testing.T) {
 	}{
 		{16 * mib, 0, 10 * time.Millisecond, 24 * mib}, // a busy member
 		{36 * mib, 0, 10 * time.Millisecond, 40 * mib},
-		{16 * mib, 128 * mib, 10 * time.Millisecond, 16 * mib}, // in a small container
+		{16 * mib, 128 * mib, 10 * time.Millisecond, 16 * mib}, // a busy member in a small container
 		{32 * mib, 0, 700 * time.Millisecond, 32 * mib},
-		{32 * mib, 0, 2 * time.Second, 24 * mib}, // one with little to do
+		{32 * mib, 0, 2 * time.Second, 24 * mib}, // a mostly idle member
 		{5 * mib, 0, 2 * time.Second, 4 * mib},
 	} {
 		if got := nextGCHeadroomBytes(tc.room, tc.limit, tc.interval); got != tc.want {
@@ -45,7 +45,7 @@ func TestNextHeadroom(t *testing.T) {
 	}
 }
 
-// The percentage follows the live size of a heap that grows from a small one.
+// GOGC is adjusted to the live heap size as a small heap grows.
 func TestPaceFollowsTheHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(100))

@@ -22,7 +22,7 @@ func TestHeapUsesHugePages(t *testing.T) {
 	if now := memory(t); now["Rss"] > before["Rss"]+16<<10 {
 		t.Errorf("%d kB of memory for nothing, %d before", now["Rss"], before["Rss"])
 	}
-	// Go first fills the memory that the heap already had.
+	// Allocate until huge pages appear, because Go first fills the memory that the heap already had.
 	const most = 512 << 20
 	var rows [][]byte
 	for memory(t)["AnonHugePages"] < 48<<10 {
@@ -39,7 +39,7 @@ func TestReservationUsesNoMemory(t *testing.T) {
 	for range 20 {
 		runtime.KeepAlive(bytes.Repeat([]byte{1}, 8<<20))
 		runtime.GC()
-		if err := os.WriteFile("/proc/self/clear_refs", []byte("5"), 0); err != nil { // resets the peak
+		if err := os.WriteFile("/proc/self/clear_refs", []byte("5"), 0); err != nil { // this resets the process's peak RSS
 			t.Fatal(err)
 		}
 		before := memory(t)["VmHWM"]

@@ -2,7 +2,7 @@ package goheap
 
 import "testing"
 
-// The figures are those that the operator sets for the same containers.
+// The expected heap limits match those that the operator sets for containers of the same size.
 func TestLimit(t *testing.T) {
 	const mib = int64(1) << 20
 	for _, tc := range []struct{ total, native, want int64 }{

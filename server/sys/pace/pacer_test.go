@@ -72,8 +72,8 @@ func TestServedDuringThePause(t *testing.T) {
 	})
 }
 
-// A lingering Pacer keeps pausing for a while after a request. An ordinary Pacer does not, or a few requests
-// would slow it down as much as many.
+// A Pacer from NewWithHoldPeriod keeps pausing for a while after a request. A Pacer from New does not,
+// because a few requests would then slow it down as much as many.
 func TestPausesAfterARequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const piece = 5 * time.Millisecond

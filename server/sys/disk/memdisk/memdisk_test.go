@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// The contract of disk.FS, on the operating system and in memory.
+// Both the operating system's file system and memdisk fulfill the contract of disk.FS.
 func TestFileSystems(t *testing.T) {
 	t.Run("os", func(t *testing.T) { testFS(t, disk.OS(), t.TempDir()) })
 	t.Run("mem", func(t *testing.T) { testFS(t, memdisk.New(1), "/data") })
@@ -29,7 +29,7 @@ func testFS(t *testing.T, d disk.FS, root string) {
 	}
 	write(t, d, one, "first content")
 	write(t, d, two, "old")
-	f, err := d.Create(one) // replaces
+	f, err := d.Create(one) // Create truncates the existing file
 	must(t, err)
 	_, err = f.WriteAt([]byte("xyz"), 4)
 	must(t, err)
@@ -144,7 +144,7 @@ func TestFailedSyncLosesBytesPermanently(t *testing.T) {
 	if err := f.Sync(); !errors.Is(err, memdisk.ErrInjectedSyncFailure) {
 		t.Fatalf("sync: %v", err)
 	}
-	must(t, f.Sync()) // succeeds without saving anything
+	must(t, f.Sync()) // a Sync after a failed one succeeds, but does not save the lost bytes
 	if got := read(t, f); got != "ABC" {
 		t.Fatalf("before the crash: %q", got)
 	}
