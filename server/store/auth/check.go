@@ -15,15 +15,18 @@ type Identity struct {
 	Revision uint64
 }
 
-// UserSnapshot is a snapshot of a user at the time of authentication. The zero value is no user.
+// UserSnapshot records a user's name and password hash at the time of authentication, so that a later
+// password change can be detected. The zero value refers to no user.
 type UserSnapshot struct{ user *authpb.User }
 
 func (a UserSnapshot) name() string { return string(a.user.GetName()) }
 
-// SnapshotUser returns the current snapshot of a user, or the zero value if the user does not exist.
+// SnapshotUser returns a UserSnapshot of the named user as it is now, or the zero value if the user does not
+// exist.
 func (s *State) SnapshotUser(name string) UserSnapshot { return UserSnapshot{s.usersByName[name]} }
 
-// IsUserSnapshotCurrent reports whether the snapshot's user still exists with the same password.
+// IsUserSnapshotCurrent reports whether the user recorded in a still exists and has not changed the password
+// since.
 func (s *State) IsUserSnapshotCurrent(a UserSnapshot) bool {
 	if a.user == nil {
 		return false
@@ -35,8 +38,8 @@ func (s *State) IsUserSnapshotCurrent(a UserSnapshot) bool {
 // LeaseKeysFunc returns the keys that are attached to a lease.
 type LeaseKeysFunc func(id int64) [][]byte
 
-// checkPermission verifies that the caller has a permission for the whole range. It returns ErrOldAuthRevision if
-// users or roles have changed since the caller was authenticated.
+// checkPermission returns an error unless the caller has the permission type need for every key in [key,
+// end). It returns ErrOldAuthRevision if users or roles have changed since the caller was authenticated.
 func (s *State) checkPermission(caller Identity, key, end []byte, need authpb.Permission_Type) error {
 	switch {
 	case !s.enabled:
@@ -66,8 +69,8 @@ func (s *State) CheckWrite(caller Identity, key, end []byte) error {
 	return s.checkPermission(caller, key, end, authpb.Permission_WRITE)
 }
 
-// UnwritableRanges returns, in order, the ranges in which CheckWrite denies every key. A nil range end is
-// unbounded.
+// UnwritableRanges returns, in order, the key ranges in which the caller may not write any key. A nil range
+// end means unbounded.
 func (s *State) UnwritableRanges(caller Identity) iter.Seq2[[]byte, []byte] {
 	if s.CheckWrite(caller, nil, []byte{0}) == nil {
 		return mergedKeyRanges{{unbounded: true}}.forEachGap
@@ -104,8 +107,9 @@ func (s *State) CheckCallerAuthenticated(caller Identity) error {
 	return nil
 }
 
-// CheckAuthRevision returns ErrOldAuthRevision if users or roles have changed since the caller was authenticated.
-// Call it after a read, before sending the response.
+// CheckAuthRevision returns ErrOldAuthRevision if users or roles have changed since the caller was
+// authenticated. Call it after a read and before sending the response, because the caller's permissions may
+// have been revoked during the read.
 func (s *State) CheckAuthRevision(caller Identity) error {
 	if caller.Revision != 0 && caller.Revision != s.revision {
 		return ErrOldAuthRevision
@@ -113,8 +117,8 @@ func (s *State) CheckAuthRevision(caller Identity) error {
 	return nil
 }
 
-// CheckPut authorizes a put. If the put uses a lease, the caller must be allowed to write every key of that
-// lease, as for revoking it.
+// CheckPut authorizes a put. If the put attaches the key to a lease, the caller must also be allowed to write
+// every key that is already attached to that lease.
 func (s *State) CheckPut(caller Identity, r *pb.PutRequest, keys LeaseKeysFunc) error {
 	if err := s.CheckWrite(caller, r.Key, nil); err != nil {
 		return err
@@ -128,7 +132,8 @@ func (s *State) CheckPut(caller Identity, r *pb.PutRequest, keys LeaseKeysFunc) 
 	return nil
 }
 
-// CheckDelete authorizes a delete. If it returns the previous values, the caller also needs read permission.
+// CheckDelete authorizes a delete. If the request asks for the previous values (prev_kv), the caller also
+// needs read permission.
 func (s *State) CheckDelete(caller Identity, r *pb.DeleteRangeRequest) error {
 	if err := s.CheckWrite(caller, r.Key, r.RangeEnd); err != nil {
 		return err
@@ -182,8 +187,9 @@ func (s *State) CheckTxn(caller Identity, t *pb.TxnRequest, keys LeaseKeysFunc) 
 	return nil
 }
 
-// leaseKeysOncePerLease wraps keys so that it returns each lease's keys only on the first call. All puts of a
-// transaction need the same permission for them, and a lease may have very many.
+// leaseKeysOncePerLease wraps keys so that it returns a lease's keys only the first time it is called for
+// that lease. This avoids repeating the permission check for each put of a transaction that uses the lease,
+// which would be slow for a lease with many keys.
 func leaseKeysOncePerLease(keys LeaseKeysFunc) LeaseKeysFunc {
 	var seen map[int64]bool // allocated lazily, because few transactions use a lease
 	return func(id int64) [][]byte {

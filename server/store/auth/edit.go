@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// stateEditor is a mutable copy of a State. Each change stages its row immediately, so a request must finish all
-// validation before it creates a stateEditor.
+// stateEditor is a mutable copy of a State. Each change is added to the engine batch immediately and cannot
+// be undone, so a request must finish all validation before it creates a stateEditor.
 type stateEditor struct {
 	*State
 	batch *engine.Batch
@@ -54,7 +54,8 @@ func (e stateEditor) putRole(r *authpb.Role) {
 	putRole(e.batch, e.prefix, r)
 }
 
-// deleteRole deletes a role and revokes it from all users, in name order for determinism.
+// deleteRole deletes a role and revokes it from all users. It visits the users in name order, so that every
+// member produces the same batch.
 func (e stateEditor) deleteRole(name string) {
 	delete(e.rolesByName, name)
 	delete(e.keyRangesByRole, name)

@@ -32,7 +32,8 @@ var (
 	ErrVerifyOnlyKey        = errors.New("auth: token signing attempted with verify-only key")
 )
 
-// commandErrors are the errors with which every member deterministically rejects a command.
+// commandErrors lists the errors that depend only on the replicated state, so every member that applies the
+// same Raft command returns the same one.
 var commandErrors = []error{
 	ErrRootUserNotExist, ErrRootRoleNotExist, ErrUserAlreadyExist, ErrUserEmpty, ErrUserNotFound,
 	ErrRoleAlreadyExist, ErrRoleNotFound, ErrRoleEmpty, ErrPermissionNotGiven, ErrAuthFailed,
@@ -40,8 +41,8 @@ var commandErrors = []error{
 	ErrNotEnabled, ErrOldAuthRevision, ErrInvalidAuthMgmt,
 }
 
-// IsCommandError reports whether err is a deterministic rejection of a command. Any other error is a local
-// failure of this member.
+// IsCommandError reports whether err is a rejection that every member returns when it applies the same Raft
+// command, such as ErrUserNotFound. Any other error is a local failure of this member.
 func IsCommandError(err error) bool {
 	for _, r := range commandErrors {
 		if errors.Is(err, r) {

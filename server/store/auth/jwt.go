@@ -17,13 +17,14 @@ import (
 // not have to store it.
 type JWT struct {
 	signingMethod jwt.SigningMethod
-	// signingKey is nil if only the public key is configured.
+	// signingKey signs tokens, and verificationKey verifies them. signingKey is nil if only the public key is
+	// configured.
 	signingKey, verificationKey any
 	ttl                         time.Duration
 }
 
-// newJWT parses the options sign-method, priv-key, pub-key and ttl. The key options are file paths. Unknown
-// options are ignored, as in etcd.
+// newJWT creates a JWT from the --auth-token options sign-method, priv-key, pub-key and ttl. priv-key and
+// pub-key are file paths. Unknown options are ignored, as in etcd.
 func newJWT(options map[string]string) (*JWT, error) {
 	j := &JWT{ttl: DefaultTokenTTL, signingMethod: jwt.GetSigningMethod(options["sign-method"])}
 	if v := options["ttl"]; v != "" {
@@ -134,8 +135,9 @@ func setKeyPair[K crypto.Signer, P publicKey](j *JWT, private, public []byte,
 	return nil
 }
 
-// Sign returns a token for a user of a keyspace at an auth revision. All keyspaces share the signing key, so
-// the token carries a keyspace claim, except for the default keyspace, 0.
+// Sign returns a token for a user of a keyspace at an auth revision. All keyspaces share one signing key, so
+// the token includes a "keyspace" claim that prevents its use in another keyspace. Tokens of the default
+// keyspace (ID 0) omit the claim.
 func (j *JWT) Sign(user string, revision uint64, keyspace uint32, now time.Time) (string, error) {
 	if j.signingKey == nil {
 		return "", ErrVerifyOnlyKey
@@ -152,8 +154,8 @@ func (j *JWT) Sign(user string, revision uint64, keyspace uint32, now time.Time)
 	return signed, nil
 }
 
-// VerifyToken verifies that a token was issued for the keyspace and returns its identity. It returns
-// ErrInvalidToken for any failure.
+// VerifyToken checks a token's signature and expiry, and that it was issued for the given keyspace. It
+// returns the user and auth revision in the token, or ErrInvalidToken for any failure.
 func (j *JWT) VerifyToken(token string, keyspace uint32, now time.Time) (Identity, error) {
 	parser := jwt.NewParser(jwt.WithTimeFunc(func() time.Time { return now }))
 	parsed, err := parser.Parse(token, func(t *jwt.Token) (any, error) {

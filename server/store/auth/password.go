@@ -15,8 +15,8 @@ func BcryptCostOrDefault(requested int) int {
 	return requested
 }
 
-// HashPassword returns the base64-encoded bcrypt hash of a password, the form used in requests. It is
-// deliberately slow.
+// HashPassword returns the base64-encoded bcrypt hash of a password, as expected in the HashedPassword field
+// of auth requests. It is deliberately slow.
 func HashPassword(password string, cost int) (string, error) {
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), cost)
 	if err != nil {
@@ -29,11 +29,12 @@ func HashPassword(password string, cost int) (string, error) {
 // this cost takes about a second of CPU, and each increment doubles that.
 const maxClientBcryptCost = 14
 
-// CheckPasswordHashCost rejects a password hash whose bcrypt cost exceeds both maxClientBcryptCost and this member's
-// configured cost.
+// CheckPasswordHashCost rejects a password hash whose bcrypt cost exceeds both maxClientBcryptCost and this
+// member's configured cost.
 func CheckPasswordHashCost(user string, hash []byte, configuredCost int) error {
 	maxCost := max(configuredCost, maxClientBcryptCost)
-	if cost, err := bcrypt.Cost(hash); err == nil && cost > maxCost { // an unparsable hash is harmless: no password matches it
+	// A hash that cannot be parsed is accepted. It is harmless, because no password matches it.
+	if cost, err := bcrypt.Cost(hash); err == nil && cost > maxCost {
 		return fmt.Errorf("the password hash of user %q has bcrypt cost %d; the maximum is %d", user, cost, maxCost)
 	}
 	return nil
@@ -57,8 +58,9 @@ func (s *State) CheckPassword(user, password string) error {
 	return nil
 }
 
-// CheckMayIssueToken verifies that a user may still be issued a token, after CheckPassword succeeded on an
-// earlier State.
+// CheckMayIssueToken returns an error unless authentication is still enabled and the user still exists and
+// has a password. It is needed because users may change between the CheckPassword call and the time the token
+// is issued.
 func (s *State) CheckMayIssueToken(user string) error {
 	if !s.enabled {
 		return ErrNotEnabled

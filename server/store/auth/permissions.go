@@ -15,8 +15,8 @@ type keyRange struct {
 	unbounded bool
 }
 
-// newKeyRange converts a range in etcd's API convention: an empty end means a single key, and a single zero byte
-// means unbounded.
+// newKeyRange returns the keyRange for a key and range end as given in etcd's API: an empty end means a
+// single key, and an end of "\x00" means unbounded.
 func newKeyRange(key, end []byte) keyRange {
 	switch {
 	case len(end) == 0:
@@ -29,7 +29,8 @@ func newKeyRange(key, end []byte) keyRange {
 
 func isUnboundedRangeEnd(end []byte) bool { return len(end) == 1 && end[0] == 0 }
 
-// isValidPermissionRange reports whether a permission may be granted for the range.
+// isValidPermissionRange reports whether a permission may be granted for [key, end). The key must not be
+// empty, and a bounded range must end after it starts.
 func isValidPermissionRange(key, end []byte) bool {
 	switch {
 	case len(key) == 0:
@@ -40,14 +41,14 @@ func isValidPermissionRange(key, end []byte) bool {
 	return bytes.Compare(key, end) < 0
 }
 
-// endsBefore reports whether s ends before o.
+// endsBefore reports whether the end of range s is less than the end of range o.
 func (s keyRange) endsBefore(o keyRange) bool { return !s.unbounded && (o.unbounded || s.to < o.to) }
 
-// mergedKeyRanges is a sorted list of key ranges that neither overlap nor touch. A range is therefore covered only if a
-// single element covers it.
+// mergedKeyRanges is a sorted list of key ranges, no two of which overlap or are adjacent. The list therefore
+// covers a range only if a single element covers it.
 type mergedKeyRanges []keyRange
 
-// mergeKeyRanges sorts a list and joins key ranges that overlap or touch.
+// mergeKeyRanges sorts a list of key ranges and joins those that overlap or are adjacent.
 func mergeKeyRanges(list []keyRange) mergedKeyRanges {
 	slices.SortFunc(list, func(a, b keyRange) int { return strings.Compare(a.from, b.from) })
 	var out mergedKeyRanges
@@ -67,8 +68,8 @@ func mergeKeyRanges(list []keyRange) mergedKeyRanges {
 	return out
 }
 
-// covers reports whether every key of s is in the list. If s is empty because its end is not after its start,
-// only the start has to be covered, as in etcd.
+// covers reports whether every key of range s is within one of the list's ranges. If s is empty because its
+// end is not after its start, only its start key has to be covered, as in etcd.
 func (list mergedKeyRanges) covers(s keyRange) bool {
 	i := sort.Search(len(list), func(i int) bool { return list[i].from > s.from }) - 1
 	if i < 0 || (!list[i].unbounded && list[i].to <= s.from) {
@@ -89,10 +90,11 @@ func (list mergedKeyRanges) forEachGap(yield func(from, to []byte) bool) {
 	yield([]byte(from), nil)
 }
 
-// userKeyRanges holds the merged ranges that a user may read and write.
+// userKeyRanges holds the key ranges that a user may read and write, merged across all of the user's roles.
 type userKeyRanges struct {
 	readable, writable mergedKeyRanges
-	// unmergedRangeCount is the number of ranges before merging.
+	// unmergedRangeCount is the total number of key ranges that the user's roles grant, before merging.
+	// State.SizeBytes uses it to estimate memory.
 	unmergedRangeCount int
 }
 
@@ -103,7 +105,7 @@ func (p *userKeyRanges) rangesForPermissionType(need authpb.Permission_Type) mer
 	return p.writable
 }
 
-// roleKeyRanges holds the unmerged ranges that a role may read and write.
+// roleKeyRanges holds the key ranges that a role may read and write, as granted. They may overlap.
 type roleKeyRanges struct{ readable, writable []keyRange }
 
 func newRoleKeyRanges(role *authpb.Role) *roleKeyRanges {

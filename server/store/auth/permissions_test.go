@@ -16,7 +16,7 @@ const (
 	readWrite = authpb.Permission_READWRITE
 )
 
-// open is the end of an unbounded range.
+// open is the range end that means unbounded.
 const open = "\x00"
 
 func perm(t authpb.Permission_Type, key, end string) *authpb.Permission {

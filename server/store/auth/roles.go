@@ -38,8 +38,8 @@ func (s *State) DeleteRole(b *engine.Batch, r *pb.AuthRoleDeleteRequest) (*State
 	return e.commit(), nil
 }
 
-// GrantPermission grants a role a permission for a range. If the role already has one for that range, its
-// type is replaced.
+// GrantPermission grants a role a permission for a key range. If the role already has a permission for that
+// range, the permission's type (read, write or both) is replaced.
 func (s *State) GrantPermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest) (*State, error) {
 	return s.grantPermission(b, r, func(perms []*authpb.Permission) []*authpb.Permission { return perms })
 }
@@ -52,7 +52,8 @@ func (s *State) ReplacePermission(b *engine.Batch, r *pb.AuthRoleGrantPermission
 	})
 }
 
-// grantPermission adds a permission to those of the role's existing permissions that keep returns.
+// grantPermission adds the requested permission to a role. It first passes the role's existing permissions to
+// keep, which returns those to retain.
 func (s *State) grantPermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest, keep func([]*authpb.Permission) []*authpb.Permission) (*State, error) {
 	if r.Perm == nil {
 		return nil, ErrPermissionNotGiven
@@ -69,8 +70,9 @@ func (s *State) grantPermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRe
 	return e.commit(), nil
 }
 
-// withPermission adds or replaces a permission exactly as etcd does, because clients see the order: it sorts
-// by key only, and not stably. Like etcd, it replaces only the first permission with the same key; see
+// withPermission returns a copy of perms in which p is added or replaces the permission for the same range.
+// It mirrors etcd exactly, because clients can see the resulting order: it sorts by start key only, with an
+// unstable sort. Like etcd, it considers only the first permission with p's start key for replacement; see
 // GrantLeavesDuplicate.
 func withPermission(perms []*authpb.Permission, p *authpb.Permission) []*authpb.Permission {
 	given := &authpb.Permission{PermType: p.PermType, Key: p.Key, RangeEnd: p.RangeEnd}
@@ -88,9 +90,10 @@ func indexOfPermissionWithKey(perms []*authpb.Permission, key []byte) int {
 	return sort.Search(len(perms), func(i int) bool { return bytes.Compare(perms[i].Key, key) >= 0 })
 }
 
-// GrantLeavesDuplicate reports whether a role has a permission for exactly this range that GrantPermission
-// would fail to replace, so that the role would keep access that the new permission is meant to remove.
-// ReplacePermission does replace it, but the first release lacks that command. While a cluster may have such
+// GrantLeavesDuplicate reports whether GrantPermission would add p next to an existing permission for the
+// same range instead of replacing it, so that the role would keep access that p is meant to remove. This
+// happens if another permission with the same start key sorts first. ReplacePermission avoids the problem,
+// but members that run the first MetaStore release cannot apply that command. While a cluster may have such
 // members, the caller revokes the old permission before granting the new one.
 func (s *State) GrantLeavesDuplicate(role string, p *authpb.Permission) bool {
 	r, ok := s.rolesByName[role]

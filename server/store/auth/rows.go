@@ -70,7 +70,8 @@ func putRole(b *engine.Batch, prefix engine.KeyPrefix, r *authpb.Role) {
 	b.Put(engine.MetaSpace, rowKey(prefix, roleRowPrefix, string(r.Name)), v)
 }
 
-// ImportUsersAndRoles stages users and roles copied from another store. The keyspace must not have any yet.
+// ImportUsersAndRoles adds users and roles from another store, such as an etcd snapshot, to batch b. The
+// target keyspace must not have any users or roles yet.
 func ImportUsersAndRoles(b *engine.Batch, prefix engine.KeyPrefix, enabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) {
 	putAuthStatus(b, prefix, enabled, max(revision, initialAuthRevision))
 	for _, u := range users {
@@ -104,7 +105,7 @@ func Open(r engine.Reader, prefix engine.KeyPrefix) (*State, error) {
 	return s, nil
 }
 
-// decodeRow adds a stored row to the state. It may retain value.
+// decodeRow decodes a stored user, role or auth status row and adds it to the State. It may retain value.
 func (s *State) decodeRow(key, value []byte) error {
 	d := decoder{remaining: value}
 	if v := d.readByte(); v != rowFormatVersion {
@@ -131,8 +132,8 @@ func appendBytes(b, v []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }
 
-// decoder reads fields sequentially. After the first error, all reads return zero values and end returns that
-// error.
+// decoder reads the fields of a stored auth row sequentially. After the first error, all reads return zero
+// values and checkFullyRead returns that error.
 type decoder struct {
 	remaining []byte
 	err       error
@@ -163,7 +164,7 @@ func (d *decoder) readByte() byte {
 	return 0
 }
 
-// readFlags reads a byte in which only known bits may be set.
+// readFlags reads a byte of flags, and records an error if a bit outside the mask known is set.
 func (d *decoder) readFlags(known byte) byte {
 	v := d.readByte()
 	if v&^known != 0 {

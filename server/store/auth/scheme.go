@@ -7,9 +7,10 @@ import (
 
 // TokenScheme is the token type selected by --auth-token. The zero value means simple tokens.
 type TokenScheme struct {
-	// JWT is set if tokens are JSON Web Tokens.
+	// JWT signs and verifies the tokens if the token type is "jwt". It is nil otherwise.
 	JWT *JWT
-	// TokensDisabled is set if tokens are disabled, so that password authentication is impossible.
+	// TokensDisabled is true if --auth-token is empty. No tokens are issued then, so password authentication
+	// is impossible.
 	TokensDisabled bool
 }
 

@@ -9,13 +9,14 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// keyRangeOverheadBytes is the memory used by a keyRange, excluding its keys, which belong to the role.
+// keyRangeOverheadBytes is the memory used by one keyRange struct. It excludes the bytes of the keys, which
+// all users of a role share.
 const keyRangeOverheadBytes = 40
 
 const (
 	rootUser = "root"
 	rootRole = "root"
-	// initialAuthRevision is the revision before any change.
+	// initialAuthRevision is the auth revision of a keyspace whose users and roles have never been changed.
 	initialAuthRevision = 1
 )
 
@@ -25,11 +26,12 @@ type State struct {
 	prefix      engine.KeyPrefix
 	enabled     bool
 	revision    uint64
-	usersByName map[string]*authpb.User // Roles sorted
-	rolesByName map[string]*authpb.Role // KeyPermission sorted by key
-	// keyRangesByRole holds the key ranges of each role, and keyRangesByUser the merged key ranges of each user's
-	// roles. They share the memory of their keys.
+	usersByName map[string]*authpb.User // each user's Roles field is sorted
+	rolesByName map[string]*authpb.Role // each role's KeyPermission field is sorted by key
+	// keyRangesByRole holds the key ranges that each role may read and write.
 	keyRangesByRole map[string]*roleKeyRanges
+	// keyRangesByUser holds the key ranges that each user may read and write, merged across the user's roles.
+	// The ranges share their key strings with keyRangesByRole.
 	keyRangesByUser map[string]*userKeyRanges
 }
 

@@ -113,7 +113,7 @@ func allow(role string, p *authpb.Permission) func(*State, *engine.Batch) (*Stat
 	return op((*State).GrantPermission, &pb.AuthRoleGrantPermissionRequest{Name: role, Perm: p})
 }
 
-// enabled returns a state with root, the user u with the role r, and authentication on.
+// enabled returns a store with authentication enabled, the root user, and a user "u" that has the role "r".
 func enabled(t *testing.T) *testStore {
 	t.Helper()
 	k := newBook(t)
@@ -235,7 +235,7 @@ func TestChecks(t *testing.T) {
 			t.Errorf("admin %v: got %v, want %v", caller, err, want)
 		}
 	}
-	// Revoked permissions are refused, whichever way they were revoked.
+	// A revoked permission no longer grants access, whichever way it was revoked.
 	k.must(op((*State).RevokePermission, &pb.AuthRoleRevokePermissionRequest{Role: "r", Key: []byte("a"), RangeEnd: []byte("c")}))
 	me.Revision = k.Revision()
 	if err := k.CheckRead(me, []byte("a"), nil); !errors.Is(err, ErrPermissionDenied) {
@@ -341,7 +341,7 @@ func TestPasswords(t *testing.T) {
 	}
 }
 
-// Data in the first formats must remain decodable forever.
+// Rows written in the first format version must remain decodable forever.
 func TestRowFormats(t *testing.T) {
 	b := engine.NewBatch()
 	ImportUsersAndRoles(b, 1, true, 5,

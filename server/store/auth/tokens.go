@@ -15,9 +15,10 @@ const DefaultTokenTTL = 300 * time.Second
 // expiredTokenScanInterval is the minimum time between two scans for expired tokens.
 const expiredTokenScanInterval = time.Second
 
-// SimpleTokenStore holds the simple tokens whose commands this member has applied. They are not part of the persisted
-// state, so a member that restarted or received a Raft snapshot does not know earlier tokens, and their users
-// must authenticate again. Tokens is safe for concurrent use.
+// SimpleTokenStore holds the simple tokens (as opposed to JWTs) from the Authenticate commands that this
+// member has applied. They are not part of the persisted state, so a member that restarted or received a Raft
+// snapshot does not know earlier tokens, and their users must authenticate again. It is safe for concurrent
+// use.
 type SimpleTokenStore struct {
 	ttl time.Duration
 	now func() time.Time
@@ -30,12 +31,13 @@ type SimpleTokenStore struct {
 }
 
 type simpleToken struct {
-	// userAtLogin is the user at the time of login. Changing the password invalidates the token.
+	// userAtLogin records the user and password hash at the time of login, so that the token becomes invalid
+	// if the password changes.
 	userAtLogin UserSnapshot
 	expiresAt   time.Time
 }
 
-// NewSimpleTokenStore returns an empty set. A ttl of 0 or less means DefaultTokenTTL.
+// NewSimpleTokenStore returns an empty token store. A ttl of 0 or less means DefaultTokenTTL.
 func NewSimpleTokenStore(ttl time.Duration, now func() time.Time) *SimpleTokenStore {
 	if ttl <= 0 {
 		ttl = DefaultTokenTTL
@@ -43,12 +45,14 @@ func NewSimpleTokenStore(ttl time.Duration, now func() time.Time) *SimpleTokenSt
 	return &SimpleTokenStore{ttl: ttl, now: now, entriesByToken: map[string]*simpleToken{}, lastExpiryScanAt: now()}
 }
 
-// NewEmptyWithSameTTL returns an empty set with the same TTL and clock.
+// NewEmptyWithSameTTL returns a new, empty token store with the same TTL and clock as t.
 func (t *SimpleTokenStore) NewEmptyWithSameTTL() *SimpleTokenStore {
 	return NewSimpleTokenStore(t.ttl, t.now)
 }
 
-// InheritFrom adds the tokens of another set, which must predate every change to this one.
+// InheritFrom copies the tokens of another store into t, for example after a keyspace has moved to another
+// Raft group. The tokens in from must be older than every change to t. Nothing is copied if t has been
+// cleared.
 func (t *SimpleTokenStore) InheritFrom(from *SimpleTokenStore) {
 	from.mu.Lock()
 	all := make(map[string]simpleToken, len(from.entriesByToken))
@@ -68,17 +72,18 @@ func (t *SimpleTokenStore) InheritFrom(from *SimpleTokenStore) {
 	}
 }
 
-// NewTokenSecret returns the random, secret prefix for a simple token.
+// NewTokenSecret returns a random secret, which forms the first part of a simple token; see
+// FormatSimpleToken.
 func NewTokenSecret() string { return rand.Text() }
 
-// FormatSimpleToken returns the token for a secret prefix whose authenticate command was applied at the given Raft
-// index.
+// FormatSimpleToken returns a simple token in etcd's form "<prefix>.<index>". prefix is a secret from
+// NewTokenSecret, and index is the Raft index of the Authenticate command that issued the token.
 func FormatSimpleToken(prefix string, index uint64) string {
 	return fmt.Sprintf("%s.%d", prefix, index)
 }
 
-// SimpleTokenRaftIndex returns the Raft index at which a simple token was issued. A member cannot know the token until
-// it has applied that entry. ok is false if token is not a simple token.
+// SimpleTokenRaftIndex returns the Raft index at which a simple token was issued. A member cannot know the
+// token until it has applied that entry. ok is false if token is not a simple token.
 func SimpleTokenRaftIndex(token string) (index uint64, ok bool) {
 	prefix, rest, found := strings.Cut(token, ".")
 	index, err := strconv.ParseUint(rest, 10, 64)

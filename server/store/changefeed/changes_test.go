@@ -108,7 +108,7 @@ func (m *member) wantSame(c *Replayer) {
 func newContents(t *testing.T) *Replayer {
 	c := NewReplayer(ReplayerOptions{TempDir: t.TempDir()})
 	c.ClusterID = 7
-	t.Cleanup(func() { _ = c.Close() }) // nothing is to be kept
+	t.Cleanup(func() { _ = c.Close() }) // the temporary files are discarded, so an error does not matter
 	return c
 }
 
@@ -201,7 +201,7 @@ func TestAlternatingClientsDoNotBlockCompaction(t *testing.T) {
 	})
 }
 
-// The duration of a compaction does not count toward the wait of the next one.
+// The time that one compaction takes does not shorten how long the next one waits for change feed clients.
 func TestNextCompactionWaitsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t)

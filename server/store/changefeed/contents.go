@@ -17,48 +17,52 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-// expiredLeaseTTLSeconds is the TTL given to a lease that had already expired when its keys were read.
+// expiredLeaseTTLSeconds is the TTL that an exported snapshot gives to a lease whose real TTL is unknown,
+// because the lease had already expired when its keys were read.
 const expiredLeaseTTLSeconds = 60
 
-// Replayer replays the responses of ReadChanges and keeps the newest row of each key. Its memory does not
-// grow with the number of keys: rows are sorted externally, first by key to drop the superseded ones, and
-// then by revision for a snapshot. Its temporary files take up to about three times the largest size that the
-// live rows had during the replay, regardless of the volume of changes. After an error, only Close may be
-// called.
+// Replayer reconstructs the contents of keyspaces by applying the responses of ReadChanges, keeping the
+// newest row of each key. Its memory does not grow with the number of keys, because rows are sorted on disk:
+// first by key to drop the superseded ones, and then by revision to export a snapshot. Its temporary files
+// take up to about three times the largest size that the live rows had during the replay, regardless of the
+// volume of changes. After an error, only Close may be called.
 type Replayer struct {
 	Cursor
 	opts ReplayerOptions
-	// generationByKeyspaceOrigin holds the current generation of each selected keyspace, by the ID that the
-	// keyspace was created with.
+	// generationByKeyspaceOrigin holds the current set of rows of each retained keyspace. The map key is the
+	// keyspace's origin, the ID that it was created with.
 	generationByKeyspaceOrigin map[uint32]*rowGeneration
 	lastGenerationID           uint32
-	// keySorter holds the rows of all keyspaces, in the format described in record.go.
+	// keySorter sorts the rows of all keyspaces by key, encoded in the format described in record.go.
 	keySorter externalSorter
-	// compactedRecords is the result of the last compaction of keySorter.
+	// compactedRecords holds the rows that remained, sorted by key, when dropObsoleteRows last removed the
+	// superseded and deleted ones from keySorter.
 	compactedRecords       *recordSpool
 	changedSinceCompaction bool
-	// revisionSorter holds the rows of the last call to ExportKeyspace.
+	// revisionSorter holds the rows of the keyspace that ExportKeyspace last exported, sorted by revision.
 	revisionSorter externalSorter
 }
 
 // ReplayerOptions configures what a Replayer retains.
 type ReplayerOptions struct {
-	// ShouldRetainKeyspace reports whether to retain the keys of a keyspace. If it is nil, all keyspaces are retained.
+	// ShouldRetainKeyspace reports whether to retain the keys of the keyspace that was created with the ID
+	// origin. If it is nil, all keyspaces are retained.
 	ShouldRetainKeyspace func(origin uint32) bool
-	// TempDir is the directory for temporary files, or empty for the system default. Small contents need no
-	// files.
+	// TempDir is the directory for temporary files, or empty for the system default. No files are created as
+	// long as the data is small enough for the sort buffers.
 	TempDir string
-	// TrackSizesOnly retains only a hash of each key and the size of its row. ExportKeyspace must not be
-	// called.
+	// TrackSizesOnly makes the Replayer retain only a hash of each key and the size of its row, which is
+	// enough for KeyspaceSize. ExportKeyspace must not be called in this mode.
 	TrackSizesOnly bool
 }
 
-// rowGeneration holds a keyspace's rows since its change stream last restarted. Dropping a generation discards
-// its rows without touching them: the next compaction skips unknown generation IDs.
+// rowGeneration identifies the rows that a keyspace has received since its change feed last restarted with a
+// new full copy of the keys. Each stored row is tagged with its generation's ID, so a restart discards the
+// earlier rows cheaply: the Replayer forgets the ID, and dropObsoleteRows later skips rows with unknown IDs.
 type rowGeneration struct {
 	id uint32
-	// firstRecordOffset is the offset of the generation's records in Replayer.compactedRecords. keyCount and
-	// totalRowBytes are their count and size.
+	// firstRecordOffset is where the generation's rows start in Replayer.compactedRecords. keyCount is the
+	// number of those rows, and totalRowBytes is their total size.
 	firstRecordOffset, keyCount, totalRowBytes int64
 }
 
@@ -71,7 +75,7 @@ func NewReplayer(o ReplayerOptions) *Replayer {
 // Close releases the buffers and temporary files.
 func (c *Replayer) Close() error { return errors.Join(c.keySorter.close(), c.revisionSorter.close()) }
 
-// ApplyResponse applies the next response.
+// ApplyResponse applies the next change feed response to the reconstructed keyspaces.
 func (c *Replayer) ApplyResponse(r *metastorepb.ChangesResponse) error {
 	if r.ClusterId != c.ClusterID {
 		clear(c.generationByKeyspaceOrigin)
@@ -93,8 +97,9 @@ func (c *Replayer) ApplyResponse(r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
-// ApplyUpToRevision applies only one keyspace's rows from the next response, up to revision rev, and reports whether
-// rev was reached. The keyspace's change stream must not restart before rev.
+// ApplyUpToRevision is like ApplyResponse, but applies only the changes up to revision rev of the keyspace
+// that was created with the ID origin. It reports whether rev was reached. It returns an error if the
+// keyspace's changes have a gap or restart before rev.
 func (c *Replayer) ApplyUpToRevision(r *metastorepb.ChangesResponse, origin uint32, rev int64) (reached bool, err error) {
 	k := c.KeyspaceByOrigin(origin)
 	for _, changed := range r.Keyspaces {
@@ -117,9 +122,9 @@ func (c *Replayer) KeyspaceSize(origin uint32) (keys, rowBytes int64, err error)
 	return g.keyCount, g.totalRowBytes, err
 }
 
-// ExportKeyspace returns a complete keyspace in the form that package etcdsnap writes. It has no history, and
-// only the leases that have keys. Its row iterator can be called repeatedly, until the next call to
-// ExportKeyspace or Close.
+// ExportKeyspace returns the contents of a keyspace in the form from which package etcdsnap writes a snapshot
+// file. The result has no history, and only the leases that have keys. Its ForEachRow can be called
+// repeatedly, until the next call to ExportKeyspace or Close.
 func (c *Replayer) ExportKeyspace(origin uint32) (p etcdsnap.KeyspaceData, err error) {
 	k := c.KeyspaceByOrigin(origin)
 	d := k.Description
@@ -143,7 +148,9 @@ func (c *Replayer) ExportKeyspace(origin uint32) (p etcdsnap.KeyspaceData, err e
 	return p, nil
 }
 
-// compactionSlackBuffers is the number of sort buffers by which keySorter may exceed twice its compacted size.
+// compactionSlackBuffers determines when obsolete rows are dropped: once Replayer.keySorter has grown to
+// twice its size after the previous cleanup, plus this many sort buffers. The slack avoids frequent cleanups
+// while there is little data.
 const compactionSlackBuffers = 4
 
 func (c *Replayer) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) error {
@@ -176,7 +183,8 @@ func (c *Replayer) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) err
 	return c.dropObsoleteRows()
 }
 
-// dropObsoleteRows drops the superseded rows, the tombstones and the old generations, and measures the current generations.
+// dropObsoleteRows removes overwritten rows, tombstones and the rows of discarded generations from keySorter.
+// It also recomputes the key count and size of each remaining generation.
 func (c *Replayer) dropObsoleteRows() (err error) {
 	current := make(map[uint32]*rowGeneration, len(c.generationByKeyspaceOrigin))
 	for _, g := range c.generationByKeyspaceOrigin {
@@ -198,7 +206,8 @@ func (c *Replayer) dropObsoleteRows() (err error) {
 	return err
 }
 
-// compactedGeneration returns the generation of a keyspace with up-to-date counts; an empty one if there is none.
+// compactedGeneration returns the current rowGeneration of a keyspace, after dropping obsolete rows so that
+// its key count and size are accurate. It returns an empty generation for an unknown keyspace.
 func (c *Replayer) compactedGeneration(origin uint32) (g *rowGeneration, err error) {
 	if c.changedSinceCompaction {
 		err = c.dropObsoleteRows()
@@ -206,8 +215,9 @@ func (c *Replayer) compactedGeneration(origin uint32) (g *rowGeneration, err err
 	return cmp.Or(c.generationByKeyspaceOrigin[origin], &rowGeneration{}), err
 }
 
-// sortByRevision fills revisionSorter with the rows of a keyspace, and returns the TTLs of their leases. Rows of one
-// revision stay in key order: each member restores by itself, and all must get the same rows.
+// sortByRevision fills revisionSorter with the rows of a keyspace, and returns the TTLs of their leases by
+// lease ID. Rows of the same revision stay in key order, which makes the result deterministic. That matters
+// because each member runs the restore independently, and all must end up with identical data.
 func (c *Replayer) sortByRevision(origin uint32) (ttls map[int64]int64, err error) {
 	g, err := c.compactedGeneration(origin)
 	if err = errors.Join(err, c.revisionSorter.close()); err != nil {

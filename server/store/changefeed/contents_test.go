@@ -38,7 +38,7 @@ func (f *feed) must(err error) {
 	}
 }
 
-// open returns contents with a sort buffer of the given size.
+// open returns a Replayer with a sort buffer of the given size.
 func (f *feed) open(o ReplayerOptions, bufferBytes int) *Replayer {
 	o.TempDir = cmp.Or(o.TempDir, f.t.TempDir())
 	c := NewReplayer(o)
@@ -80,7 +80,8 @@ func TestContentsMatchAMap(t *testing.T) {
 			k.Beginning, model[origin] = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP, map[string]*mvccpb.KeyValue{}
 		}
 		for range r.IntN(30) {
-			// Keys of line feeds also match the first bytes of their row.
+			// An encoded row starts with the byte "\n", so a key made of line feeds can match the row at the
+			// wrong offset. That must not corrupt the row.
 			key := strings.Repeat("\n", 1+r.IntN(12)) + strings.Repeat("k", r.IntN(30))
 			kv := &mvccpb.KeyValue{Key: []byte(key), ModRevision: rev, Value: make([]byte, r.IntN(100)), Lease: r.Int64N(2) * r.Int64N(500)}
 			deleted := r.IntN(4) == 0

@@ -11,30 +11,34 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// Cursor tracks the positions in the responses of ReadChanges, ignoring their rows. The zero value tracks no
-// keyspaces.
+// Cursor tracks how far a client has read the changes of each keyspace. It follows the responses of
+// ReadChanges, but does not store their rows. The zero value tracks no keyspaces.
 type Cursor struct {
 	ClusterID                uint64
 	progressByKeyspaceOrigin map[uint32]*KeyspaceProgress
-	// incompleteKeyspaceCount is the number of keyspaces whose base snapshot has not been fully received.
+	// incompleteKeyspaceCount is the number of keyspaces whose base snapshot (the initial copy of all keys)
+	// has not been fully received.
 	incompleteKeyspaceCount int
 }
 
 // KeyspaceProgress is a Cursor's state for one keyspace. Its protobuf messages are replaced, never modified.
 type KeyspaceProgress struct {
 	Position *metastorepb.ChangesPosition
-	// Description is nil until a response has included it.
+	// Description holds the keyspace's name, settings, users and roles. It is nil until a response has
+	// included them.
 	Description *metastorepb.KeyspaceDescription
 	// HasAllKeys is true if the responses so far contain all of the keyspace's keys.
 	HasAllKeys bool
 }
 
-// ResumeKeyspace adds a keyspace at the position that an earlier cursor had reached.
+// ResumeKeyspace makes the cursor continue reading a keyspace from position p, which an earlier cursor had
+// reached. complete says whether that cursor had received all of the keyspace's keys.
 func (c *Cursor) ResumeKeyspace(p *metastorepb.ChangesPosition, complete bool) {
 	c.setKeyspaceProgress(p.Origin, &KeyspaceProgress{Position: p, HasAllKeys: complete})
 }
 
-// setKeyspaceProgress replaces a keyspace, or removes it if k is nil.
+// setKeyspaceProgress stores k as the progress of the keyspace that was created with the ID origin. If k is
+// nil, the cursor forgets the keyspace.
 func (c *Cursor) setKeyspaceProgress(origin uint32, k *KeyspaceProgress) {
 	if previous := c.progressByKeyspaceOrigin[origin]; previous != nil && !previous.HasAllKeys {
 		c.incompleteKeyspaceCount--
@@ -52,7 +56,7 @@ func (c *Cursor) setKeyspaceProgress(origin uint32, k *KeyspaceProgress) {
 	c.progressByKeyspaceOrigin[origin] = k
 }
 
-// NextRequest returns the next request.
+// NextRequest returns the request for the changes that follow the cursor's current positions.
 func (c *Cursor) NextRequest(caller uint64) *metastorepb.ChangesRequest {
 	r := &metastorepb.ChangesRequest{ClusterId: c.ClusterID, Caller: caller}
 	for _, k := range c.Keyspaces() {
@@ -61,8 +65,9 @@ func (c *Cursor) NextRequest(caller uint64) *metastorepb.ChangesRequest {
 	return r
 }
 
-// BeginBaseSnapshot makes the next requests ask for all keys and descriptions, so that a new cursor can follow the
-// responses from this point on.
+// BeginBaseSnapshot makes the next requests ask for a new copy of all keys and of each keyspace's settings,
+// users and roles. A reader can then reconstruct the keyspaces from the responses that follow, without the
+// earlier ones.
 func (c *Cursor) BeginBaseSnapshot() {
 	for _, k := range c.progressByKeyspaceOrigin {
 		k.Position = proto.CloneOf(k.Position)
@@ -70,8 +75,9 @@ func (c *Cursor) BeginBaseSnapshot() {
 	}
 }
 
-// ApplyResponse applies the next response. A response from a different cluster resets the cursor first.
-// ApplyResponse returns an error if the response does not continue the previous one.
+// ApplyResponse advances the cursor past the next change feed response. A response from a different cluster
+// resets the cursor first. ApplyResponse returns an error if the response does not start at the revision
+// where the previous one ended.
 func (c *Cursor) ApplyResponse(r *metastorepb.ChangesResponse) error {
 	if r.ClusterId != c.ClusterID {
 		*c = Cursor{ClusterID: r.ClusterId}
@@ -95,8 +101,9 @@ func (c *Cursor) ApplyResponse(r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
-// CheckpointResponse returns a response that brings a new cursor to the positions of this one, with the names
-// of the keyspaces. It returns nil while a name is unknown, as after ResumeKeyspace.
+// CheckpointResponse returns a synthetic response without rows that, when applied to a new cursor, gives it
+// the same positions and keyspace names as this one. It returns nil while the name of a keyspace is unknown,
+// as is the case right after ResumeKeyspace.
 func (c *Cursor) CheckpointResponse() *metastorepb.ChangesResponse {
 	r := &metastorepb.ChangesResponse{ClusterId: c.ClusterID}
 	for _, k := range c.Keyspaces() {
@@ -113,7 +120,8 @@ func (c *Cursor) CheckpointResponse() *metastorepb.ChangesResponse {
 	return r
 }
 
-// RestartsStream reports whether c restarts the keyspace's change stream, which invalidates its earlier changes.
+// RestartsStream reports whether c starts the keyspace's change feed over with a new copy of all keys, in
+// which case the client must discard the changes that it received earlier.
 func RestartsStream(c *metastorepb.KeyspaceChanges) bool {
 	return c.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON
 }
@@ -151,7 +159,8 @@ func (c *Cursor) HasAllKeys() bool {
 	return len(c.progressByKeyspaceOrigin) > 0 && c.incompleteKeyspaceCount == 0
 }
 
-// IsReadingBaseSnapshot reports whether a base snapshot of any keyspace is being copied.
+// IsReadingBaseSnapshot reports whether the cursor is still receiving a base snapshot (a full copy of the
+// keys) of any keyspace.
 func (c *Cursor) IsReadingBaseSnapshot() bool {
 	for _, k := range c.progressByKeyspaceOrigin {
 		if k.Position.Copying {

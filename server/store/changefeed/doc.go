@@ -28,13 +28,16 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// DefaultKeyspaceName is the name of the default keyspace. It is also used for a keyspace that is read on its own.
+// DefaultKeyspaceName is the name under which the change feed reports the default keyspace. A client that
+// reads only a single keyspace sees it under this name too.
 const DefaultKeyspaceName = "default"
 
-// ErrCorrupt is wrapped by errors about responses that no member would produce.
+// ErrCorrupt is wrapped by errors about change feed responses that are malformed or inconsistent with the
+// earlier ones.
 var ErrCorrupt = errors.New("the changes are corrupt")
 
-// appendRow appends a row to KeyspaceChanges.Rows.
+// appendRow appends one changed row to rows in the encoding of KeyspaceChanges.Rows: the revision with a
+// deletion flag, the row's length, and the row.
 func appendRow(rows []byte, rev int64, deleted bool, row []byte) []byte {
 	head := uint64(rev) << 1
 	if deleted {
@@ -66,7 +69,7 @@ func decodeRow(row []byte, kv *mvccpb.KeyValue) error {
 	return nil
 }
 
-// forEachRow calls fn for the rows of KeyspaceChanges.Rows.
+// forEachRow decodes the contents of a KeyspaceChanges.Rows field and calls fn for each row.
 func forEachRow(rows []byte, fn func(rev int64, deleted bool, row []byte) error) error {
 	for len(rows) > 0 {
 		head, n := binary.Uvarint(rows)

@@ -18,14 +18,15 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// KeyspaceSource is a keyspace on a member that has applied all of the keyspace's acknowledged writes.
+// KeyspaceSource is a keyspace whose changes ReadChanges reads. The local member must have applied all of the
+// keyspace's acknowledged writes.
 type KeyspaceSource struct {
 	// OriginalID is the ID that the keyspace was created with. It is stable across moves and restores.
 	OriginalID state.KeyspaceID
 	Name       string
 	Settings   state.KeyspaceSettings
-	// Keyspace is nil if the member does not have the keyspace yet or has just replaced it. OriginalID may
-	// then be wrong.
+	// Keyspace is nil if the member has not received the keyspace's data yet, or if a Raft snapshot, a move
+	// or a restore has just replaced it. In that case, OriginalID is unreliable.
 	Keyspace *state.Keyspace
 }
 
@@ -37,8 +38,9 @@ type ReadOptions struct {
 	Now              time.Time
 }
 
-// ReadChanges builds the response to a request. sources lists all keyspaces that the client reads. The rows of the
-// response may be passed to mvcc.ReleaseResponseBuffer.
+// ReadChanges returns the changes that follow the positions in request r. sources lists all keyspaces that
+// the client reads. Once the response has been sent, its row buffers may be recycled with
+// mvcc.ReleaseResponseBuffer.
 func ReadChanges(sources []KeyspaceSource, r *metastorepb.ChangesRequest, o ReadOptions) (*metastorepb.ChangesResponse, error) {
 	resp := &metastorepb.ChangesResponse{ClusterId: o.ClusterID}
 	if r.ClusterId != o.ClusterID {
@@ -59,7 +61,9 @@ func ReadChanges(sources []KeyspaceSource, r *metastorepb.ChangesRequest, o Read
 			continue
 		}
 		switch err := k.readChanges(); {
-		case k.Keyspace.IsDeleted(): // its rows may have been removed meanwhile, which also explains an error
+		case k.Keyspace.IsDeleted():
+			// The keyspace was deleted during the read, so its rows may be incomplete. Ignore the result and
+			// any error.
 			resp.More = true
 		case err != nil:
 			return nil, fmt.Errorf("read the changes of keyspace %q: %w", s.Name, err)
@@ -68,7 +72,8 @@ func ReadChanges(sources []KeyspaceSource, r *metastorepb.ChangesRequest, o Read
 			all = append(all, k)
 		}
 	}
-	for _, k := range all { // base snapshots get the space that the changes have left
+	// Fill the space that is left in the response with chunks of base snapshots (full copies of the keys).
+	for _, k := range all {
 		err := k.readBaseSnapshotChunk()
 		if k.Keyspace.IsDeleted() {
 			resp.More = true
@@ -82,32 +87,34 @@ func ReadChanges(sources []KeyspaceSource, r *metastorepb.ChangesRequest, o Read
 			resp.Keyspaces = append(resp.Keyspaces, k.responseChanges)
 		}
 	}
-	// A requested position that matches no source may still belong to a source whose OriginalID is wrong
-	// because its Keyspace is nil.
+	// Report the requested keyspaces that match no source as deleted, but only if all sources are available.
+	// A source with a nil Keyspace has an unreliable OriginalID, so it might be one of those keyspaces.
 	if !slices.ContainsFunc(sources, func(s KeyspaceSource) bool { return s.Keyspace == nil }) {
 		resp.Deleted = slices.Sorted(maps.Keys(positions))
 	}
 	return resp, nil
 }
 
-// responseBudget tracks the remaining space in a response.
+// responseBudget tracks how many more bytes fit in the response that ReadChanges is building.
 type responseBudget struct {
 	remainingBytes int
 }
 
-// keyspaceReader reads one keyspace for a response.
+// keyspaceReader collects one keyspace's part of a ReadChanges response.
 type keyspaceReader struct {
 	*responseBudget
 	KeyspaceSource
-	// requestedPosition is the position in the request, or nil if the client does not know the keyspace.
+	// requestedPosition is how far the client has already read this keyspace, or nil if the client does not
+	// know the keyspace yet.
 	requestedPosition *metastorepb.ChangesPosition
 	responseChanges   *metastorepb.KeyspaceChanges
-	// reachedLatestRevision is true if responseChanges reaches the latest revision.
+	// reachedLatestRevision is true if responseChanges includes all changes up to the keyspace's latest
+	// revision.
 	reachedLatestRevision bool
 }
 
-// readChanges reads the changes after the requested position. If they are unavailable, it restarts the
-// keyspace's change stream.
+// readChanges reads the keyspace's changes after the client's position. If the client has no position, or
+// those changes are no longer available, it tells the client to start over with a full copy of the keys.
 func (k *keyspaceReader) readChanges() error {
 	kv, beginning := k.Keyspace.KV(), metastorepb.ChangesBeginning_CHANGES_BEGIN_NEW
 	latest := kv.Rev()
@@ -133,7 +140,8 @@ func (k *keyspaceReader) readChanges() error {
 }
 
 // errHistoryDiverged means that the keyspace's revisions differ from those that the client has read. This
-// happens after a new cluster is forced from a member that was missing some revisions.
+// happens after --force-new-cluster on a member that was missing some revisions, because their numbers are
+// then reused.
 var errHistoryDiverged = errors.New("changes: the history has diverged")
 
 // readFromPosition reads the changes after the requested position, up to revision latest.
@@ -179,15 +187,16 @@ func (k *keyspaceReader) readFromPosition(latest int64) error {
 // typicalRowBytes is an estimate of the size of one revision's rows.
 const typicalRowBytes = 384
 
-// estimateRowBufferBytes returns the buffer size to preallocate for the given number of revisions. Growing the buffer
-// instead would double the CPU cost.
+// estimateRowBufferBytes returns the buffer size to preallocate for the given number of revisions. Growing
+// the buffer instead would double the CPU cost.
 func (k *keyspaceReader) estimateRowBufferBytes(revisions int64) int {
 	return min(int(min(revisions, int64(k.remainingBytes)))*typicalRowBytes, k.remainingBytes)
 }
 
 var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
-// checksumAtRevision returns ChangesPosition.Sum for a revision.
+// checksumAtRevision returns the CRC-32C of the first change in revision rev, or 0 if there is none or it has
+// been compacted. Comparing it with the client's ChangesPosition.Sum detects a diverged history.
 func (k *keyspaceReader) checksumAtRevision(rev int64) (sum uint32, err error) {
 	_, err = k.Keyspace.KV().ScanChanges(mvcc.Revision{Main: rev}, rev, func(_ mvcc.Revision, row []byte) bool {
 		sum = crc32.Checksum(row, crc32cTable)
@@ -199,7 +208,7 @@ func (k *keyspaceReader) checksumAtRevision(rev int64) (sum uint32, err error) {
 	return sum, err
 }
 
-// addLeaseTTLs adds the TTLs of the leases that the rows refer to to the response.
+// addLeaseTTLs adds to the response the TTL of each lease that a key in rows is attached to.
 func (k *keyspaceReader) addLeaseTTLs(rows []byte) error {
 	leases := k.Keyspace.Leases()
 	if leases.Len() == 0 {
@@ -220,7 +229,8 @@ func (k *keyspaceReader) addLeaseTTLs(rows []byte) error {
 	})
 }
 
-// addKeyspaceDescription adds the keyspace's description, unless the client already has it.
+// addKeyspaceDescription adds the keyspace's name, settings, users and roles to the response, unless the hash
+// in the client's position shows that it already has their current version.
 func (k *keyspaceReader) addKeyspaceDescription() error {
 	p, users, s := k.responseChanges.Position, k.Keyspace.Auth(), k.Settings
 	p.Id = uint32(k.Keyspace.ID())
@@ -257,12 +267,15 @@ func marshalAll[M proto.Message](all []M) (encoded [][]byte, err error) {
 	return encoded, nil
 }
 
-// maxSnapshotKeysPerRange is the maximum number of keys that one Range call reads for a base snapshot.
+// maxSnapshotKeysPerRange is the maximum number of keys that one Range call reads while copying all keys of a
+// keyspace to a client.
 const maxSnapshotKeysPerRange = 256
 
 var errResponseTooLarge = errors.New("changes: the range exceeds the response size")
 
-// readBaseSnapshotChunk adds the next chunk of the base snapshot, with the keys as of the position's revision.
+// readBaseSnapshotChunk adds as much of the base snapshot (the full copy of the keyspace's keys) as fits in
+// the response, if the client is still receiving one. The keys are read at the revision that the response's
+// changes reach.
 func (k *keyspaceReader) readBaseSnapshotChunk() error {
 	p := k.responseChanges.Position
 	for limit := int64(maxSnapshotKeysPerRange); p.Copying && k.reachedLatestRevision && k.remainingBytes > 0; {
@@ -282,7 +295,7 @@ func (k *keyspaceReader) readBaseSnapshotChunk() error {
 		case errors.Is(err, errResponseTooLarge):
 			limit = max(limit/4, 1)
 			continue
-		case errors.Is(err, mvcc.ErrCompacted): // the next response will use a newer revision
+		case errors.Is(err, mvcc.ErrCompacted): // the client's next request retries at a newer revision
 			return nil
 		case err != nil:
 			return err

@@ -28,7 +28,8 @@ func appendRecordKey(b []byte, generation uint32, key []byte, sizesOnly bool) []
 	return append(b, key...)
 }
 
-// appendRecordValue encodes a row, which must contain key.
+// appendRecordValue appends the value of a sort record for row to b. row must contain key, which is cut out
+// because the record's key already stores it.
 func appendRecordValue(b []byte, rev, ttlSeconds int64, row, key []byte, sizesOnly bool) []byte {
 	if b = binary.AppendUvarint(b, uint64(len(row))); sizesOnly {
 		return b
@@ -44,9 +45,10 @@ func recordGenerationID(key []byte) uint32 { return binary.BigEndian.Uint32(key)
 
 func recordRowBytes(value []byte) int64 { return consumeUvarint(&value) }
 
-// decodeRecord appends the row of a record to b.
+// decodeRecord reassembles the original row from a sort record's key and value, and appends it to b. It also
+// returns the row's revision and lease TTL.
 func decodeRecord(b, key, value []byte) (rev, ttlSeconds int64, row []byte) {
-	consumeUvarint(&value) // the row length
+	consumeUvarint(&value) // skip the row length
 	rev, ttlSeconds = consumeUvarint(&value), consumeUvarint(&value)
 	keyOffset := consumeUvarint(&value)
 	return rev, ttlSeconds, append(append(append(b, value[:keyOffset]...), key[generationIDBytes:]...), value[keyOffset:]...)

@@ -8,24 +8,28 @@ import (
 )
 
 const (
-	// sortBufferBytes is how much a sorter buffers in memory before it writes a run.
+	// sortBufferBytes is how much an externalSorter buffers in memory before it sorts the buffer and writes
+	// it out as a run.
 	sortBufferBytes = 2 << 20
-	// mergeFanIn runs of one level are merged into one run of the next level. That bounds open files and read
-	// buffers: 8 GiB need three levels, with up to 15 runs each.
+	// mergeFanIn is the number of sorted runs at one merge level that are merged into a single run of the
+	// next level. Merging bounds the number of open files and read buffers: 8 GiB of records need three
+	// levels, with up to 15 runs each.
 	mergeFanIn = 16
-	// recordOffsetsBytes is the size of a recordOffsets.
+	// recordOffsetsBytes is the memory used by one recordOffsets struct.
 	recordOffsetsBytes = 12
 )
 
-// externalSorter is an external merge sort of key-value records. Of the records with the same key, the last one added wins.
-// After an error, only close may be called.
+// externalSorter is an external merge sort of key-value records. Of the records with the same key, the last
+// one added wins. After an error, only close may be called.
 type externalSorter struct {
 	tempDir        string
 	maxBufferBytes int
-	// recordBuffer holds the keys and values that are not in a run yet, and bufferedRecords locates them.
-	recordBuffer    []byte
+	// recordBuffer holds the concatenated keys and values of the records that have not been written to a
+	// sorted run yet.
+	recordBuffer []byte
+	// bufferedRecords holds the position of each record in recordBuffer.
 	bufferedRecords []recordOffsets
-	// sortedRuns are ordered from oldest to newest.
+	// sortedRuns holds the sorted runs that have been written so far, from oldest to newest.
 	sortedRuns []sortedRun
 }
 
@@ -33,14 +37,14 @@ type externalSorter struct {
 // its value at [valueOffset:endOffset].
 type recordOffsets struct{ keyOffset, valueOffset, endOffset uint32 }
 
-// sortedRun is a recordSpool with unique keys in ascending order. mergeLevel counts the merges that produced
-// it.
+// sortedRun is one run of the external merge sort: a sequence of records with unique keys in ascending order.
+// mergeLevel is the number of merge passes that its records have gone through.
 type sortedRun struct {
 	*recordSpool
 	mergeLevel int
 }
 
-// addRecord copies a record.
+// addRecord adds a record to the sorter. It copies key and value, so the caller may reuse them.
 func (s *externalSorter) addRecord(key, value []byte) error {
 	start := len(s.recordBuffer)
 	s.recordBuffer = append(append(s.recordBuffer, key...), value...)
@@ -59,13 +63,14 @@ func (s *externalSorter) forEachRecord(fn func(key, value []byte) error) error {
 	return mergeRuns(s.sortedRuns, fn)
 }
 
-// mergeIntoSingleRun merges all records into one run and returns it. keep selects the records to retain, and receives
-// the offset that each would have.
+// mergeIntoSingleRun merges all records into one sorted run and returns it. Only the records for which keep
+// returns true are retained. keep also receives the offset that the record would have in the new run.
 func (s *externalSorter) mergeIntoSingleRun(keep func(key, value []byte, offset int64) bool) (*recordSpool, error) {
 	if err := s.flushBufferToRun(); err != nil {
 		return nil, err
 	}
-	err := s.replaceRuns(0, -1, func(to *recordSpool) error { // no other run has this level, so flushBufferToRun does not merge this run
+	// The merged run gets level -1, which no other run has, so flushBufferToRun never merges it again.
+	err := s.replaceRuns(0, -1, func(to *recordSpool) error {
 		return mergeRuns(s.sortedRuns, func(key, value []byte) error {
 			if !keep(key, value, to.sizeBytes) {
 				return nil
@@ -79,7 +84,7 @@ func (s *externalSorter) mergeIntoSingleRun(keep func(key, value []byte, offset 
 	return s.sortedRuns[0].recordSpool, nil
 }
 
-// totalRunBytes returns the total size of the runs.
+// totalRunBytes returns the total size of the sorted runs, excluding the records that are still buffered.
 func (s *externalSorter) totalRunBytes() (n int64) {
 	for _, r := range s.sortedRuns {
 		n += r.sizeBytes
@@ -94,7 +99,8 @@ func (s *externalSorter) close() error {
 	return err
 }
 
-// flushBufferToRun writes the buffer as a new run, and merges each level that is full.
+// flushBufferToRun sorts the buffered records and writes them as a new run. Whenever a merge level then has
+// mergeFanIn runs, it merges them into one run of the next level.
 func (s *externalSorter) flushBufferToRun() error {
 	if len(s.bufferedRecords) == 0 {
 		return nil
@@ -113,7 +119,8 @@ func (s *externalSorter) flushBufferToRun() error {
 func (s *externalSorter) writeSortedBuffer(to *recordSpool) error {
 	key := func(e recordOffsets) []byte { return s.recordBuffer[e.keyOffset:e.valueOffset] }
 	slices.SortFunc(s.bufferedRecords, func(a, b recordOffsets) int {
-		return cmp.Or(bytes.Compare(key(a), key(b)), cmp.Compare(b.keyOffset, a.keyOffset)) // newest first
+		// Among equal keys, the newest record sorts first, so that it survives the deduplication below.
+		return cmp.Or(bytes.Compare(key(a), key(b)), cmp.Compare(b.keyOffset, a.keyOffset))
 	})
 	for _, e := range slices.CompactFunc(s.bufferedRecords, func(a, b recordOffsets) bool { return bytes.Equal(key(a), key(b)) }) {
 		if err := to.appendRecord(key(e), s.recordBuffer[e.valueOffset:e.endOffset]); err != nil {
@@ -124,7 +131,8 @@ func (s *externalSorter) writeSortedBuffer(to *recordSpool) error {
 	return nil
 }
 
-// replaceRuns replaces sortedRuns[first:] with the run that write produces.
+// replaceRuns replaces sortedRuns[first:] with one new run at the given merge level. write must fill the new
+// run.
 func (s *externalSorter) replaceRuns(first, level int, write func(to *recordSpool) error) error {
 	to := &recordSpool{tempDir: s.tempDir, maxBufferBytes: s.maxBufferBytes / 4}
 	err := write(to)
@@ -148,9 +156,11 @@ func closeRuns(runs []sortedRun) (err error) {
 
 // mergeRuns calls fn once for each key of the runs, in order, with the value from the newest run that has the key.
 func mergeRuns(runs []sortedRun, fn func(key, value []byte) error) error {
-	// heads are the readers that have a record, sorted by key. No two have the same key.
+	// heads holds a cursor for each run that has records left, sorted by the cursor's current key. No two
+	// cursors are at the same key.
 	var heads []mergeCursor
-	// advance moves h to its next record and inserts it into heads. On a tie, the older reader advances again.
+	// advance moves cursor h to its next record and inserts it into heads. If another cursor is at the same
+	// key, the one from the older run skips its superseded record.
 	advance := func(h mergeCursor) error {
 		for h.next() {
 			i, tie := slices.BinarySearchFunc(heads, h.key, func(other mergeCursor, key []byte) int { return bytes.Compare(other.key, key) })
@@ -182,7 +192,7 @@ func mergeRuns(runs []sortedRun, fn func(key, value []byte) error) error {
 	return nil
 }
 
-// mergeCursor is a reader in a merge, with the index of its run.
+// mergeCursor reads one sorted run during a merge. A higher runIndex means a newer run.
 type mergeCursor struct {
 	*recordSpoolReader
 	runIndex int

@@ -6,8 +6,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// KeyspaceCatalog lists a member's keyspaces, except the default one. See rpc.Keyspaces for the methods. The member
-// keeps applying entries between calls.
+// KeyspaceCatalog lists a member's keyspaces, except the default one. The methods are documented in
+// rpc.Keyspaces. The member keeps applying Raft entries, so the keyspaces may change between calls.
 type KeyspaceCatalog interface {
 	Keyspaces() []*state.Keyspace
 	FindKeyspace(name string) *state.Keyspace
@@ -15,12 +15,13 @@ type KeyspaceCatalog interface {
 	OriginalKeyspaceID(id state.KeyspaceID) state.KeyspaceID
 }
 
-// ReadBarrierFunc blocks until the member has applied all acknowledged writes of a ready keyspace.
+// ReadBarrierFunc blocks until the local member has applied all acknowledged writes to keyspace k, as for a
+// linearizable read. k must be servable; see state.Keyspace.IsServable.
 type ReadBarrierFunc func(ctx context.Context, k *state.Keyspace) error
 
-// ListKeyspaceSources returns the default keyspace and all other keyspaces, once the member has applied all their
-// acknowledged writes. The caller must have passed a read barrier on the default keyspace. A nil catalog has
-// no keyspaces.
+// ListKeyspaceSources returns the default keyspace and all other keyspaces, once the member has applied all
+// their acknowledged writes. The caller must already have waited for that in the default keyspace, as for a
+// linearizable read. If catalog is nil, only the default keyspace is returned.
 func ListKeyspaceSources(ctx context.Context, defaultKeyspace *state.Keyspace, catalog KeyspaceCatalog, barrier ReadBarrierFunc) ([]KeyspaceSource, error) {
 	all := []KeyspaceSource{{Name: DefaultKeyspaceName, Keyspace: defaultKeyspace}}
 	if catalog == nil {
@@ -37,11 +38,14 @@ func ListKeyspaceSources(ctx context.Context, defaultKeyspace *state.Keyspace, c
 		}
 		switch {
 		case catalog.FindKeyspace(i.Name) != k:
-			// A snapshot, a move or a restore has replaced the keyspace in the meantime. Its origin may be
-			// wrong, and the barrier may have followed it to another group.
+			// A Raft snapshot, a keyspace move or a restore has replaced k since it was listed. Its original
+			// ID may now be wrong, and the read barrier may have waited on a different Raft group, so leave
+			// source.Keyspace nil.
 		case i.Importing:
 			continue
-		case ready && !listed[source.OriginalID]: // while a move completes, the list has both the source and the target
+		case ready && !listed[source.OriginalID]:
+			// At the end of a move between Raft groups, the keyspace is listed twice, once in each group.
+			// Read only the first copy.
 			source.Keyspace, synced[k.Group()] = k, true
 		}
 		all, listed[source.OriginalID] = append(all, source), true

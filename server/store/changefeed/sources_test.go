@@ -20,7 +20,8 @@ func (replacedCatalog) FindKeyspace(string) *state.Keyspace                     
 func (replacedCatalog) CatalogEntry(k *state.Keyspace) *state.KeyspaceInfo      { return k.Info() }
 func (replacedCatalog) OriginalKeyspaceID(id state.KeyspaceID) state.KeyspaceID { return id }
 
-// A keyspace that moves during a request loses the ID by which the member would find its origin.
+// If a keyspace moves during a request, the member can no longer look up its original ID. The keyspace must
+// not be reported as deleted.
 func TestReplacedKeyspaceIsNotDeleted(t *testing.T) {
 	const origin = 65536
 	m := newMember(t)

@@ -14,19 +14,20 @@ import (
 // spoolReadBufferBytes is the maximum buffer size of a recordSpoolReader. A merge has one reader per run.
 const spoolReadBufferBytes = 32 << 10
 
-// recordSpool is a sequence of records that is written once and then read any number of times. It stays in memory while it
-// is small, and otherwise moves to an unlinked temporary file, which vanishes with the process. A record is:
+// recordSpool is a sequence of records that is written once and then read any number of times. It stays in
+// memory while it is small, and otherwise moves to an unlinked temporary file, which vanishes with the
+// process. A record is:
 //
 //	| key length (uvarint) | value length (uvarint) | key | value |
 type recordSpool struct {
 	tempDir        string
 	maxBufferBytes int
 	sizeBytes      int64
-	// buffer holds the records that are not in tempFile. tempFile is nil until buffer first exceeds
-	// maxBufferBytes.
-	buffer   []byte
+	// buffer holds the records that have not been written to tempFile.
+	buffer []byte
+	// tempFile is nil until buffer first exceeds maxBufferBytes.
 	tempFile *os.File
-	// needsRemoveOnClose is set if the operating system cannot unlink an open file.
+	// needsRemoveOnClose is set if tempFile could not be unlinked while open, so close has to remove it.
 	needsRemoveOnClose bool
 }
 
@@ -55,7 +56,8 @@ func (s *recordSpool) flushToTempFile() (err error) {
 	return nil
 }
 
-// finishWriting must be called after the last appendRecord and before the first newReader.
+// finishWriting writes any buffered records to the temporary file, if there is one. It must be called after
+// the last appendRecord and before the first newReader.
 func (s *recordSpool) finishWriting() error {
 	if s.tempFile == nil {
 		return nil
@@ -65,7 +67,8 @@ func (s *recordSpool) finishWriting() error {
 	return err
 }
 
-// newReader returns a reader of the records starting at offset, which must be an earlier value of sizeBytes.
+// newReader returns a reader of the records starting at offset. offset must be the start of a record, that
+// is, the value that sizeBytes had before the record was appended.
 func (s *recordSpool) newReader(offset int64) *recordSpoolReader {
 	var from io.ReaderAt = s.tempFile
 	if s.tempFile == nil {

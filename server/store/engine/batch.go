@@ -16,24 +16,25 @@ const (
 type Op struct {
 	Kind  OpKind
 	Space Space
-	// Key is the row's key, or the start of a range.
+	// Key is the key of the row to put or delete, or the start of the range to delete.
 	Key []byte
-	// Value is the value of an OpPut, for which it is never nil.
+	// Value is the value that an OpPut writes. It is never nil for an OpPut.
 	Value []byte
-	// RangeEnd is the exclusive end of a range.
+	// RangeEnd is the exclusive end of the range that an OpDeleteRange deletes.
 	RangeEnd []byte
 }
 
-// storedOp is an operation whose bytes are stored in Batch.keyValueBuffer.
+// storedOp is a Batch's internal form of an operation. Its key and value are stored in Batch.keyValueBuffer.
 type storedOp struct {
 	kind  OpKind
 	space Space
-	// isRangeUnbounded marks a range without an upper bound.
+	// isRangeUnbounded is true for a range delete without an upper bound.
 	isRangeUnbounded bool
-	// keyOffset is the offset of the key. The value or the range end follows it, unless the operation has a
-	// sharedValue.
+	// keyOffset is the offset of the key in Batch.keyValueBuffer. The value or the range end directly follows
+	// the key there, unless the value is in sharedValue.
 	keyOffset, keyLen, valueOrRangeEndLen int
-	// sharedValue is the value passed to PutWithoutCopy.
+	// sharedValue is the caller's value slice if the operation was added by PutWithoutCopy, and nil
+	// otherwise.
 	sharedValue []byte
 }
 
@@ -43,14 +44,15 @@ type storedOp struct {
 type Batch struct {
 	keyValueBuffer []byte
 	ops            []storedOp
-	// sharedValueBytes is the total length of the shared values.
+	// sharedValueBytes is the total length of the values passed to PutWithoutCopy, which are not in
+	// keyValueBuffer.
 	sharedValueBytes int
 }
 
 // NewBatch returns an empty batch.
 func NewBatch() *Batch { return &Batch{} }
 
-// Put sets a key to a value.
+// Put adds an operation to the batch that sets key to value.
 func (b *Batch) Put(s Space, key, value []byte) {
 	b.appendOp(storedOp{kind: OpPut, space: s}, key, value)
 }
@@ -61,14 +63,14 @@ func (b *Batch) PutWithoutCopy(s Space, key, value []byte) {
 	b.sharedValueBytes += len(value)
 }
 
-// Delete deletes a key.
+// Delete adds an operation to the batch that deletes key.
 func (b *Batch) Delete(s Space, key []byte) {
 	b.appendOp(storedOp{kind: OpDelete, space: s}, key, nil)
 }
 
-// DeleteRange deletes the rows in [from, to). A nil bound means unbounded, and an empty range is ignored. The
-// time that Apply takes grows with the number of rows, so a running member instead deletes rows
-// incrementally, using ScanBounded.
+// DeleteRange adds an operation that deletes the rows in [from, to). A nil bound means unbounded, and an
+// empty range is ignored. Apply takes time proportional to the number of deleted rows, so a member that is
+// serving requests should instead delete a few rows at a time, using ScanBounded.
 func (b *Batch) DeleteRange(s Space, from, to []byte) {
 	if to != nil && string(from) >= string(to) {
 		return
@@ -88,7 +90,7 @@ func (b *Batch) Reset() {
 	b.keyValueBuffer, b.ops, b.sharedValueBytes = b.keyValueBuffer[:0], b.ops[:0], 0
 }
 
-// Len returns the number of operations.
+// Len returns the number of operations in the batch.
 func (b *Batch) Len() int { return len(b.ops) }
 
 // SizeBytes returns the total length of all keys and values.

@@ -2,9 +2,9 @@ package engine
 
 import "errors"
 
-// WithCorruptionReporting wraps an opener so that its engines call report whenever an operation finds corrupt data.
-// Failing the request is not enough in that case: the member must stop. report may be called repeatedly and
-// concurrently.
+// WithCorruptionReporting wraps an opener so that its engines call report whenever an operation finds corrupt
+// data. This lets the caller stop the member, because failing only the one request is not enough. report may
+// be called repeatedly and concurrently.
 func WithCorruptionReporting(o Opener, report func(error)) Opener {
 	return corruptionReportingOpener{o, corruptionReporter{report}}
 }
@@ -31,7 +31,8 @@ func (o corruptionReportingOpener) Open(dir string) (Engine, error) {
 	return &corruptionReportingEngine{e, corruptionReportingReader{e, o.reporter}}, nil
 }
 
-// corruptionReportingReader reports the corruption errors of an engine or a snapshot.
+// corruptionReportingReader wraps an engine or a snapshot, and passes every read error that wraps ErrCorrupt
+// to the reporter.
 type corruptionReportingReader struct {
 	reader   Reader
 	reporter corruptionReporter

@@ -16,15 +16,15 @@ type Space uint8
 const (
 	// MetaSpace holds a few small, mutable rows: the applied index, members, leases, users and alarms.
 	MetaSpace Space = 0
-	// RevisionsSpace holds one row per revision of a key. Rows are added mostly in ascending order and are never
-	// overwritten. Only compaction deletes them.
+	// RevisionsSpace holds the MVCC history: one row per revision of a key. Rows are added mostly in
+	// ascending order and are never overwritten. Only compaction deletes them.
 	RevisionsSpace Space = 1
-	// SpaceCount is the number of spaces.
+	// SpaceCount is the number of Space values.
 	SpaceCount = 2
 )
 
-// KeyPrefix is the four-byte, big-endian prefix of all row keys of a keyspace. It allows one engine to hold the
-// rows of a Raft group and of many keyspaces.
+// KeyPrefix is the four-byte, big-endian prefix of all row keys of a keyspace (one logical etcd key-value
+// store). It allows one engine to hold the metadata of a Raft group and the rows of many keyspaces.
 type KeyPrefix uint32
 
 // ErrCorrupt is wrapped by errors about stored data that fails verification.
@@ -33,11 +33,12 @@ var ErrCorrupt = errors.New("engine: stored data is corrupt")
 // ErrClosed is returned by calls on a closed engine.
 var ErrClosed = errors.New("engine: closed")
 
-// ErrNoSpace is wrapped by the error that Defragment returns if it changed nothing because it would have
-// filled the volume.
+// ErrNoSpace is wrapped by the error that Defragment returns when the volume has too little free space for
+// defragmentation. The engine's data is unchanged in that case.
 var ErrNoSpace = errors.New("not enough free disk space to defragment")
 
-// Reader reads from one consistent view. All methods are safe for concurrent use.
+// Reader reads rows from an engine or a snapshot. Each call sees one consistent view of the data. All methods
+// are safe for concurrent use.
 type Reader interface {
 	// Get returns the value of a key. The caller may retain the value but must not modify it.
 	Get(s Space, key []byte) (value []byte, ok bool, err error)
@@ -54,8 +55,8 @@ type Reader interface {
 	Scan(s Space, from, to []byte, fn func(key, value []byte) (more bool, err error)) error
 }
 
-// Snapshot is an immutable view. Until it is closed, the engine retains the rows that were deleted after it
-// was taken.
+// Snapshot is an immutable, point-in-time view of an engine. Until the snapshot is closed, the engine retains
+// the rows that were deleted after the snapshot was taken.
 type Snapshot interface {
 	Reader
 	Close() error
@@ -63,11 +64,11 @@ type Snapshot interface {
 
 // SpaceUsage describes the space usage of an engine.
 type SpaceUsage struct {
-	// TotalBytes is the size on disk, or in memory for an in-memory engine. UsedBytes is the part occupied by
-	// live rows, which is roughly the size after Defragment.
+	// TotalBytes is the engine's size on disk, or in memory for an in-memory engine. UsedBytes is the part of
+	// TotalBytes that live rows occupy, which is roughly the size after Defragment.
 	TotalBytes, UsedBytes int64
-	// AllowedUnusedBytes is how much unused space the engine may hold temporarily. The engine eventually reclaims
-	// that space by itself.
+	// AllowedUnusedBytes is how much unused space the engine may hold without that space counting toward the
+	// quota. The engine eventually reclaims that space by itself.
 	AllowedUnusedBytes int64
 }
 
@@ -77,16 +78,16 @@ func (s SpaceUsage) QuotaUsageBytes() int64 {
 	return s.TotalBytes - min(s.TotalBytes-s.UsedBytes, s.AllowedUnusedBytes)
 }
 
-// MaxGetManyBytes is how many bytes of values GetMany copies before it returns.
+// MaxGetManyBytes is the approximate limit on the total size of the values that one GetMany call copies.
 const MaxGetManyBytes = 4 << 20
 
-// MaxBoundedScanBytes is how many bytes of rows ScanBounded reads before it returns.
+// MaxBoundedScanBytes is the approximate limit on the total size of the rows that one ScanBounded call reads.
 const MaxBoundedScanBytes = 512 << 10
 
-// LoadPartition produces one partition of the rows for BulkLoad by calling put for each row in ascending
-// order. put does not retain the key or value. If put returns an error, the function must return, because
-// another partition may have failed. Partitions may run concurrently, on goroutines that exit before BulkLoad
-// returns.
+// LoadPartition supplies BulkLoad with the rows of one key range, by calling put for each row in ascending
+// order. put does not retain the key or value. If put returns an error, which may mean that another partition
+// has failed, the function must return. Partitions may run concurrently, on goroutines that exit before
+// BulkLoad returns.
 type LoadPartition func(put func(key, value []byte) error) error
 
 // Engine is an open storage engine. Its Reader sees all batches for which Apply has returned. All methods are
@@ -96,9 +97,10 @@ type Engine interface {
 	Reader
 	// Apply writes a batch atomically. It does not retain the batch's memory.
 	Apply(b *Batch) error
-	// ScanBounded is a bounded Scan of the latest rows, for incremental work. It stops after examining about
-	// maxRows rows or MaxBoundedScanBytes bytes, and returns the key to resume from, or nil at the end. Deleted
-	// rows count if the engine has to skip over them. The slices are valid only during the call to fn.
+	// ScanBounded is like Scan, but does a limited amount of work per call, so that callers can process a
+	// large range in steps. It stops after examining about maxRows rows or MaxBoundedScanBytes bytes, and
+	// returns the key to resume from, or nil at the end. Deleted rows count toward maxRows if the engine has
+	// to skip over them. The slices are valid only during the call to fn.
 	ScanBounded(s Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error)
 	// BulkLoad loads the rows of a space into an empty engine. All keys of a partition must be greater than
 	// all keys of the previous one, and keys out of order are an error. The rows are visible when BulkLoad
@@ -117,8 +119,8 @@ type Engine interface {
 	// InMemory reports whether the engine keeps its rows in memory, in which case caching them is pointless.
 	InMemory() bool
 	// Size returns the engine's space usage, cheaply enough to call on every request. rowBytes is the total
-	// length of the keys and values in RevisionsSpace. The caller tracks it because an engine that removes
-	// deleted rows lazily cannot.
+	// length of the live keys and values in RevisionsSpace. The caller must supply it, because an engine that
+	// removes deleted rows lazily does not know how much of its data is live.
 	Size(rowBytes int64) SpaceUsage
 	// Defragment returns unused space to the operating system, without blocking reads or writes. rowBytes is
 	// the same as for Size. The error wraps ErrNoSpace if the volume has too little free space.
@@ -128,10 +130,11 @@ type Engine interface {
 
 // Opener opens engines of one kind.
 type Opener interface {
-	// Name returns the engine's name, as used in flags and in the data directory's MARKER file.
+	// Name returns the engine's name, as used in flags and in the MARKER file that records which engine a
+	// data directory uses.
 	Name() string
-	// Open opens the engine in dir, or creates an empty engine if dir is empty or missing. The engine
-	// contains all flushed batches and possibly some that directly followed them. Everything that it contains
-	// is durable.
+	// Open opens the engine in dir, or creates an empty engine if dir is empty or missing. The opened engine
+	// contains all batches that were flushed, and possibly some of the batches applied directly after them.
+	// Everything that it contains is durable.
 	Open(dir string) (Engine, error)
 }

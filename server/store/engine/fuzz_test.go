@@ -47,7 +47,7 @@ func FuzzBatch(f *testing.F) {
 			case OpDeleteRange:
 				b.DeleteRange(space, key, rest)
 				if bytes.Compare(key, rest) >= 0 {
-					continue // empty range
+					continue // a batch ignores an empty range
 				}
 			}
 			want = append(want, step{kind, space, string(key), string(rest)})

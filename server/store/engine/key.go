@@ -5,11 +5,12 @@ import (
 	"math"
 )
 
-// keyPrefixBytes is the length of a KeyPrefix in a key.
+// keyPrefixBytes is the encoded length of a KeyPrefix.
 const keyPrefixBytes = 4
 
-// Prefixes from FirstKeyspacePrefix upward belong to keyspaces. Lower prefixes are Raft group IDs, and hold the
-// group's own rows and its default keyspace. UnreplicatedRowsPrefix is for rows that are not replicated.
+// Prefixes from FirstKeyspacePrefix upward are keyspace IDs. Each lower prefix is the ID of a Raft group, and
+// is used for that group's metadata (such as its members and applied index) and for its default keyspace.
+// UnreplicatedRowsPrefix is for rows that are local to one member.
 const (
 	FirstKeyspacePrefix    KeyPrefix = 1 << 16
 	UnreplicatedRowsPrefix KeyPrefix = math.MaxUint32

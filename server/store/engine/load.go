@@ -5,11 +5,11 @@ import (
 	"fmt"
 )
 
-// loadBatchBytes is the batch size of LoadInBatches.
+// loadBatchBytes is the size at which LoadInBatches applies a batch and starts the next one.
 const loadBatchBytes = 1 << 20
 
-// LoadInBatches implements Engine.BulkLoad with ordinary batches. Engines use it if they have no faster
-// method or are not empty.
+// LoadInBatches implements Engine.BulkLoad by applying ordinary write batches. An engine falls back to it if
+// the engine has no faster way to load rows, or is not empty.
 func LoadInBatches(e Engine, s Space, parts ...LoadPartition) error {
 	b := NewBatch()
 	var last []byte

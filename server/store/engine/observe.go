@@ -18,8 +18,8 @@ type Observer interface {
 	SnapshotClosed()
 }
 
-// WithObserver wraps an opener so that its engines report their operations to o. Reads are not reported, so they
-// have no overhead.
+// WithObserver wraps an opener so that its engines report their operations to o. Reads are not reported, so
+// observing does not slow them down.
 func WithObserver(opener Opener, o Observer) Opener { return observedOpener{opener, o} }
 
 type observedOpener struct {

@@ -25,7 +25,8 @@ func (d *recordingObserver) DefragmentFinished(duration time.Duration) {
 func (d *recordingObserver) SnapshotOpened() { d.add("view opened", 0) }
 func (d *recordingObserver) SnapshotClosed() { d.add("view closed", 0) }
 
-// An observer is notified of all calls, including failed ones, and only once when a snapshot is closed.
+// An observer is notified of all calls, including failed ones. Closing a snapshot twice notifies it only
+// once.
 func TestObserve(t *testing.T) {
 	for _, fails := range []error{nil, fmt.Errorf("disk on fire")} {
 		d := &recordingObserver{}

@@ -3,8 +3,8 @@ package engine
 // maxRetainedScratchBytes limits the memory that a ScratchAllocator retains after Reset.
 const maxRetainedScratchBytes = 4 << 20
 
-// ScratchAllocator is a reusable allocator for values that the reader does not retain. It is not safe for concurrent
-// use. The zero value is ready to use.
+// ScratchAllocator provides reusable memory for values that the caller of GetMany needs only briefly. It is
+// not safe for concurrent use. The zero value is ready to use.
 type ScratchAllocator struct {
 	// blocks holds all allocated memory. blocks[:usedBlockCount] have been handed out since the last Reset.
 	blocks         [][]byte
@@ -32,7 +32,8 @@ func (s *ScratchAllocator) Alloc(n int) []byte {
 	return b
 }
 
-// Reset reclaims all memory that Alloc has returned.
+// Reset makes all memory that Alloc has returned available for reuse. The caller must no longer use that
+// memory.
 func (s *ScratchAllocator) Reset() {
 	size := 0
 	for i, b := range s.blocks {

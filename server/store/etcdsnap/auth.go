@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// authBucketRows returns the bucket rows for the users, the roles and the authentication state.
+// authBucketRows returns the rows of etcd's auth, authUsers and authRoles buckets for a state snapshot.
 func authBucketRows(s *state.Snapshot) ([]bucketRow, error) {
 	a, err := auth.Open(s, s.Prefix)
 	if err != nil {
@@ -48,7 +48,7 @@ func encodeAuthRows(isEnabled bool, revision uint64, users []*authpb.User, roles
 	return puts, nil
 }
 
-// copyAuth adds the users and roles to the batch.
+// copyAuth adds the snapshot file's users, roles and authentication status to the importer's write batch.
 func (c *engineImporter) copyAuth(tx *bbolt.Tx) error {
 	b := tx.Bucket(authBucketName)
 	if b == nil {
@@ -72,7 +72,7 @@ func (c *engineImporter) copyAuth(tx *bbolt.Tx) error {
 	return nil
 }
 
-// Users returns the users with their password hashes.
+// Users returns the users stored in the snapshot file, including their password hashes.
 func (f *File) Users() (users []*authpb.User, err error) {
 	err = f.withReadTx(func(tx *bbolt.Tx) error {
 		users, err = readUsers(tx)
@@ -89,7 +89,8 @@ func readUsers(tx *bbolt.Tx) ([]*authpb.User, error) {
 	return users, nil
 }
 
-// namedMessage is a protobuf message that is stored under its name.
+// namedMessage is an etcd user or role. Both are protobuf messages that are stored with their name as the
+// bucket key.
 type namedMessage interface {
 	proto.Message
 	GetName() []byte

@@ -30,7 +30,7 @@ type KeyspaceData struct {
 
 // CompactRevision returns the compact revision that WriteKeyspaceSnapshot records, or 0 for none.
 func (p *KeyspaceData) CompactRevision() int64 {
-	if p.Revision <= 1 { // nothing was ever written
+	if p.Revision <= 1 { // an etcd store that was never written to is at revision 1
 		return 0
 	}
 	return p.Revision
@@ -57,8 +57,8 @@ func WriteKeyspaceSnapshot(ctx context.Context, path string, p KeyspaceData) err
 	return nil
 }
 
-// writeSnapshotFile writes the pages in one pass, fills in the meta pages, and rereads the file to compute its SHA-256
-// hash.
+// writeSnapshotFile writes the bbolt data pages in one pass, fills in the meta pages at the start of the
+// file, and then rereads the file to compute and append its SHA-256 hash.
 func (p *KeyspaceData) writeSnapshotFile(ctx context.Context, f *os.File, metadata []bucketRow) error {
 	w := newBoltTreeWriter(pageSizeBytes, false)
 	w.emittedPages = make([]byte, metaPageCount*pageSizeBytes)
@@ -108,7 +108,8 @@ func (p *KeyspaceData) forEachLease(fn func(lease.Lease) error) error {
 	return nil
 }
 
-// forEachKeyBucketRow calls fn for each row with its bucket key, assigning sub-revisions within each revision.
+// forEachKeyBucketRow calls fn for each row with its key in etcd's key bucket, which is the encoded revision.
+// Rows of the same revision get consecutive sub-revisions.
 func (p *KeyspaceData) forEachKeyBucketRow(fn func(key, row []byte) error) error {
 	var key []byte
 	var last int64

@@ -7,7 +7,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// AuthAndLeaseSummary summarizes the state that can change without changing the revision.
+// AuthAndLeaseSummary summarizes a snapshot's authentication state and leases, which can change without
+// changing the MVCC revision.
 type AuthAndLeaseSummary struct {
 	AuthEnabled  bool   `json:"authEnabled"`
 	AuthRevision uint64 `json:"authRevision"`

@@ -23,7 +23,8 @@ func (d *contentDigest) addRow(bucket, key, value []byte) {
 	*d += contentDigest(xxhash.Sum64(row[:]))
 }
 
-// addMetadata adds everything that CopyToEngine copies except the key bucket.
+// addMetadata adds the compaction revisions, leases, users and roles to the digest. That is everything that
+// CopyToEngine copies apart from the key bucket.
 func (d *contentDigest) addMetadata(tx *bbolt.Tx, c SnapshotMetadata) error {
 	d.addRow(metaBucketName, scheduledCompactRevKey, encodeUint64(uint64(c.Compaction.ScheduledRev)))
 	d.addRow(metaBucketName, finishedCompactRevKey, encodeUint64(uint64(c.Compaction.FinishedRev)))
@@ -33,7 +34,8 @@ func (d *contentDigest) addMetadata(tx *bbolt.Tx, c SnapshotMetadata) error {
 			continue
 		}
 		err := b.ForEach(func(k, v []byte) error {
-			if string(name) == string(leaseBucketName) { // the remaining TTL is not restored
+			// Hash only the granted TTL of a lease, because its remaining TTL is not restored.
+			if string(name) == string(leaseBucketName) {
 				l, err := parseLease(k, v)
 				if err != nil {
 					return err
@@ -50,5 +52,6 @@ func (d *contentDigest) addMetadata(tx *bbolt.Tx, c SnapshotMetadata) error {
 	return nil
 }
 
-// CopiedContentDigest identifies what the last CopyToEngine copied, including its revision bump.
+// CopiedContentDigest returns a hash of the data that the last CopyToEngine call copied. The hash also covers
+// the revision bump (as in etcdutl's --bump-revision).
 func (f *File) CopiedContentDigest() uint64 { return uint64(f.copiedContentDigest) }

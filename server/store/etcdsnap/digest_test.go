@@ -44,7 +44,7 @@ func TestDigestCoversAllRestoredContent(t *testing.T) {
 func TestDigestIgnoresLayoutAndRaftState(t *testing.T) {
 	s := newFullStore(t)
 	want := digestOf(t, s.file(), 0)
-	s.raise() // also advances the applied index
+	s.raise() // raising an alarm also advances the applied index
 	path := writeFile(t, nil)
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{PageSize: 16 << 10, NoSync: true})
 	if err != nil {

@@ -63,16 +63,18 @@ var (
 )
 
 const (
-	// sha256TrailerBytes is the length of the SHA-256 hash at the end of a snapshot. A file has a hash if its size is
-	// a multiple of dbSizeAlignmentBytes plus sha256TrailerBytes.
+	// sha256TrailerBytes is the length of the SHA-256 hash at the end of a snapshot. As in etcd, a file is
+	// assumed to end with a hash if its size modulo dbSizeAlignmentBytes equals sha256TrailerBytes.
 	sha256TrailerBytes   = sha256.Size
 	dbSizeAlignmentBytes = 512
 
 	// maxCopyBatchBytes limits the size of one batch in CopyToEngine.
 	maxCopyBatchBytes = 4 << 20
-	// rowOverheadBytes estimates the memory of a row in a batch, without its key and value.
+	// rowOverheadBytes estimates the memory that a write batch uses per row, in addition to the key and
+	// value.
 	rowOverheadBytes = 96
 
-	// encodedRevisionBytes is the length of a revision: main 8, '_', sub 8.
+	// encodedRevisionBytes is the length of a revision in etcd's encoding: an 8-byte main revision, '_', and
+	// an 8-byte sub-revision.
 	encodedRevisionBytes = 8 + 1 + 8
 )

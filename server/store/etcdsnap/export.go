@@ -15,8 +15,10 @@ import (
 // exportChunkBytes is the approximate size of the rows that ExportRows passes to put in one call.
 const exportChunkBytes = 32 << 10
 
-// ExportRows calls put, in chunks, with everything that CopyToEngine would copy: the key revisions in order,
-// and the engine.MetaSpace rows for a keyspace with the given prefix. put must not retain its arguments.
+// ExportRows passes the snapshot's data to put in chunks, instead of loading it into an engine as
+// CopyToEngine does. put receives the key revisions in order, and batches with the other data (leases, users,
+// roles and compaction state), encoded for a keyspace with the given prefix. put must not retain its
+// arguments.
 func (f *File) ExportRows(prefix engine.KeyPrefix, put func(revisions []mvcc.Row, others *engine.Batch) error) error {
 	return f.withReadTx(func(tx *bbolt.Tx) error {
 		c := engineImporter{keyPrefix: prefix, batch: engine.NewBatch(), applyBatch: func(b *engine.Batch) error { return put(nil, b) }}
@@ -43,7 +45,8 @@ func (f *File) ExportRows(prefix engine.KeyPrefix, put func(revisions []mvcc.Row
 	})
 }
 
-// exportKeys passes the key revisions to put. The rows in detach are stripped of their lease.
+// exportKeys passes all rows of etcd's key bucket to put, in chunks. It clears the lease ID of each row whose
+// bucket key is in detach.
 func exportKeys(tx *bbolt.Tx, detach map[string]bool, put func([]mvcc.Row, *engine.Batch) error) error {
 	var part []mvcc.Row
 	size, none := 0, engine.NewBatch()
@@ -68,7 +71,8 @@ func exportKeys(tx *bbolt.Tx, detach map[string]bool, put func([]mvcc.Row, *engi
 	return put(part, none)
 }
 
-// rowsWithMissingLease returns the latest rows of the live keys whose lease is not in the file.
+// rowsWithMissingLease finds the live keys that are attached to a lease that is not in the file, and returns
+// the bucket keys of their latest revisions.
 func (f *File) rowsWithMissingLease(tx *bbolt.Tx) (map[string]bool, error) {
 	leases, attached := tx.Bucket(leaseBucketName), map[string][]byte{}
 	err := tx.Bucket(keyBucketName).ForEach(func(k, v []byte) error {
@@ -82,7 +86,7 @@ func (f *File) rowsWithMissingLease(tx *bbolt.Tx) (map[string]bool, error) {
 		if kv.Lease != 0 && (leases == nil || leases.Get(leaseKey(lease.ID(kv.Lease))) == nil) {
 			attached[string(kv.Key)] = bytes.Clone(k)
 		} else if len(attached) > 0 {
-			delete(attached, string(kv.Key)) // the key was overwritten or deleted
+			delete(attached, string(kv.Key)) // a later revision has overwritten or deleted the key
 		}
 		return nil
 	})

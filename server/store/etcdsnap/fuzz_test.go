@@ -22,7 +22,7 @@ func openAny(t *testing.T, path string, check HashCheck) (taken bool) {
 			t.Fatal(err)
 		}
 	}()
-	_, _ = f.Status() // it must only not panic
+	_, _ = f.Status() // errors are fine, but the call must not panic
 	if _, err := f.ValidateForRestore(3); err != nil {
 		return true
 	}
@@ -34,7 +34,7 @@ func openAny(t *testing.T, path string, check HashCheck) (taken bool) {
 	if _, err := f.CopyToEngine(t.Context(), e, testPrefix, 3, nil); err != nil {
 		return true
 	}
-	_, _ = state.Open(state.Options{Engine: e, Group: testGroup}) // it must only not panic
+	_, _ = state.Open(state.Options{Engine: e, Group: testGroup}) // errors are fine, but the call must not panic
 	return true
 }
 

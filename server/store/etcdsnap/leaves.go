@@ -7,11 +7,11 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// leafReadBytes is how much is read at once when leaf pages are consecutive.
+// leafReadBytes is the maximum size of one read that fetches several consecutive bbolt leaf pages.
 const leafReadBytes = 256 << 10
 
-// leafPageIDs returns the leaf page IDs of a tree in key order. All leaves are on the same level, so it reads only
-// the branch pages and the first leaf.
+// leafPageIDs returns the IDs of the leaf pages of the bbolt B+ tree with the given root page, in key order.
+// All leaves are at the same depth, so it needs to read only the branch pages and the first leaf.
 func (w *pageWalker) leafPageIDs(root uint64) ([]uint64, error) {
 	var p boltPage
 	for level := []uint64{root}; ; {
@@ -35,20 +35,20 @@ func (w *pageWalker) leafPageIDs(root uint64) ([]uint64, error) {
 	}
 }
 
-// leafPageReader reads the rows of leaf pages into a reused buffer. That is much cheaper than mmap, which incurs
-// a page fault on the first access to each page.
+// leafPageReader reads the rows of bbolt leaf pages from the file into a reused buffer. That is much cheaper
+// than bbolt's mmap, which incurs a page fault on the first access to each page.
 type leafPageReader struct {
 	file io.ReaderAt
 	// filePageCount is the number of pages in the file.
 	filePageCount, pageSize uint64
-	// remainingLeafIDs lists the leaves that remain to be read.
+	// remainingLeafIDs lists the IDs of the leaf pages that remain to be read, in key order.
 	remainingLeafIDs []uint64
 	// buffer holds consecutive pages of the file, starting at firstBufferedPageID.
 	buffer              []byte
 	firstBufferedPageID uint64
 }
 
-// forEachRow calls fn for all rows. fn must not retain the slices.
+// forEachRow calls fn for each row of the remaining leaf pages, in key order. fn must not retain the slices.
 func (r *leafPageReader) forEachRow(fn func(key, value []byte) error) error {
 	for ; len(r.remainingLeafIDs) > 0; r.remainingLeafIDs = r.remainingLeafIDs[1:] {
 		p, err := r.nextPage()
@@ -62,7 +62,7 @@ func (r *leafPageReader) forEachRow(fn func(key, value []byte) error) error {
 	return nil
 }
 
-// nextPage returns the next page, including its overflow pages.
+// nextPage returns the first of the remaining leaf pages, including its overflow pages.
 func (r *leafPageReader) nextPage() (boltPage, error) {
 	id := r.remainingLeafIDs[0]
 	if p, ok := r.bufferedPage(id); ok {
@@ -129,7 +129,7 @@ func (r *leafPageReader) checkIsLeafPage(p boltPage, id uint64) error {
 	return nil
 }
 
-// forEachRow calls fn for the rows of a leaf.
+// forEachRow calls fn for each key and value in a bbolt leaf page.
 func (p boltPage) forEachRow(fn func(key, value []byte) error) error {
 	for i := range p.elementCount() {
 		at := p.elementOffset(i)
@@ -146,10 +146,11 @@ func (p boltPage) forEachRow(fn func(key, value []byte) error) error {
 	return nil
 }
 
-// rowIterator calls fn for its rows in ascending order. fn must not retain the slices.
+// rowIterator calls fn for each row of a key range, in ascending key order. fn must not retain the slices.
 type rowIterator func(fn func(key, value []byte) error) error
 
-// leafPagesPerIterator is the number of leaf pages that justifies another rowIterator and its goroutine.
+// leafPagesPerIterator controls how a bucket is split for concurrent reading: it gets one additional
+// rowIterator, and so one more goroutine, for each leafPagesPerIterator leaf pages.
 const leafPagesPerIterator = 1 << 10
 
 // splitBucketRows splits the rows of a bucket into up to maxSources consecutive ranges, which can be read

@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Sources return the same rows as bbolt's cursor, whatever the order of the pages in the
-// file, the size of the rows and the number of sources.
+// The iterators from splitBucketRows return the same rows as bbolt's cursor, whatever the order of the pages
+// in the file, the size of the rows and the number of iterators.
 func TestSourcesMatchBucketCursor(t *testing.T) {
 	for _, rows := range []int{0, 3, 100, 20_000} {
 		t.Run(fmt.Sprint(rows), func(t *testing.T) {

@@ -28,7 +28,7 @@ func TestWriteHoldsOneBatch(t *testing.T) {
 		for k := 0; k < keys; k += 500 {
 			var cmds []state.Command
 			for i := range 500 {
-				_, _ = rnd.Read(value) // never fails
+				_, _ = rnd.Read(value) // this call never returns an error
 				body, err := proto.Marshal(&pb.PutRequest{Key: fmt.Appendf(nil, "key/%06d", k+i), Value: value})
 				if err != nil {
 					t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// bucketRow is a row for one of the metadata buckets.
+// bucketRow is a key and value to write to one of etcd's metadata buckets, such as meta, members or auth.
 type bucketRow struct{ bucket, key, value []byte }
 
 func metaBucketRows(s *state.Snapshot) ([]bucketRow, error) {
@@ -60,8 +60,9 @@ type downgradeJSON struct {
 	Enabled       bool   `json:"enabled"`
 }
 
-// StorageVersionForCluster returns the storage version for a cluster version. A cluster that is being downgraded to
-// v3.6 has storage version 3.6; the files do not differ otherwise.
+// StorageVersionForCluster returns the etcd storage version to record in a snapshot of a cluster with the
+// given cluster version. A cluster that is being downgraded to v3.6 has storage version 3.6; the snapshot
+// files do not differ otherwise.
 func StorageVersionForCluster(cluster string) string {
 	if strings.HasPrefix(cluster, "3.6.") {
 		return "3.6.0"
@@ -105,7 +106,7 @@ func memberKey(id uint64) []byte { return strconv.AppendUint(nil, id, 16) }
 
 func encodeUint64(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }
 
-// appendRevision appends a revision as etcd writes it.
+// appendRevision appends a main revision with sub-revision 0 to b, in etcd's encoding.
 func appendRevision(b []byte, main int64) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(main))
 	return binary.BigEndian.AppendUint64(append(b, '_'), 0)

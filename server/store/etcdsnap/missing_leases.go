@@ -20,8 +20,8 @@ import (
 // same batch, and a member refuses to start if a lease is missing. Such a key is therefore copied without its
 // lease.
 
-// detachMissingLeases removes the leases that are not in the file from the copied keys, and returns the
-// number of affected keys.
+// detachMissingLeases finds the copied keys whose lease is not in the snapshot file and rewrites them without
+// a lease. It returns the number of such keys.
 func (c *engineImporter) detachMissingLeases(tx *bbolt.Tx) (keys int, err error) {
 	missing := c.findMissingLeaseIDs(tx)
 	if len(missing) == 0 {
@@ -55,8 +55,8 @@ func (c *engineImporter) findMissingLeaseIDs(tx *bbolt.Tx) map[int64]bool {
 	return missing
 }
 
-// keysWithLeases returns the live keys that are attached to one of the leases, each with the engine key of
-// its latest row.
+// keysWithLeases finds the live keys that are attached to one of the given leases. It maps each such key to
+// the storage engine key of its latest revision.
 func (c *engineImporter) keysWithLeases(leases map[int64]bool) (map[string][]byte, error) {
 	attached := map[string][]byte{}
 	return attached, c.forEachCopiedRow(func(key, row []byte) error {
@@ -81,7 +81,8 @@ func (c *engineImporter) forEachCopiedRow(fn func(key, row []byte) error) error 
 	})
 }
 
-// detachLease rewrites a row without its lease.
+// detachLease adds a put to the batch that rewrites the key revision stored under the given engine key
+// without its lease ID.
 func (c *engineImporter) detachLease(key []byte) error {
 	row, ok, err := c.engine.Get(engine.RevisionsSpace, key)
 	if err != nil || !ok {
@@ -102,7 +103,8 @@ func withoutLease(row []byte) ([]byte, error) {
 	return proto.Marshal(&kv)
 }
 
-// rewriteIndexCheckpoint regenerates the index checkpoint and the stored total row size after rows have changed.
+// rewriteIndexCheckpoint regenerates the index checkpoint (the saved MVCC key index) and the stored total
+// size of the rows. Both are out of date after keys have been detached from their leases.
 func (c *engineImporter) rewriteIndexCheckpoint() error {
 	c.mvccLoader = mvcc.NewBulkLoadIndexer(c.keyPrefix)
 	part := c.mvccLoader.AddPart()

@@ -55,7 +55,7 @@ func TestKeysWhoseLeaseIsMissing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f.MissingLeaseKeyCount() != 2 { // "leased" and "leased too"
+	if f.MissingLeaseKeyCount() != 2 { // the keys "leased" and "leased too"
 		t.Errorf("%d keys came without their lease", f.MissingLeaseKeyCount())
 	}
 	if err := state.BootstrapEngine(into, testGroup, rev, 1, []state.Member{{ID: 1, PeerURLs: []string{"http://a:2380"}}}); err != nil {

@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// A member that checks a large file pauses for requests.
+// Verifying a large file pauses periodically, so that the member can serve requests.
 func TestOpenPaced(t *testing.T) {
 	s := newStore(t)
 	for i := range 100 {

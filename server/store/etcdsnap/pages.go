@@ -31,17 +31,20 @@ const (
 	leafPageFlag   = 2
 	bucketLeafFlag = 1
 
-	// maxTreeDepth exceeds the depth of any valid tree, because a branch has at least two children.
+	// maxTreeDepth exceeds the depth of any valid bbolt tree, because each branch page has at least two
+	// children. A deeper tree is corrupt.
 	maxTreeDepth = 64
 
 	// minPageBytes is the smallest page size that bbolt supports.
 	minPageBytes = 1 << 10
-	// maxPageBytes is the largest OS page size, which determines the page size of etcd's files.
-	// maxBranchPageBytes exceeds the size of any branch page with short keys.
-	maxPageBytes       = 64 << 10
+	// maxPageBytes is the largest bbolt page size that is accepted. etcd uses the OS page size, which is at
+	// most 64 KiB.
+	maxPageBytes = 64 << 10
+	// maxBranchPageBytes limits the size of a branch page, including its overflow pages, in an uploaded file.
+	// etcd's keys are short, so its branch pages are always smaller.
 	maxBranchPageBytes = 256 << 10
-	// maxRowsInOversizedPage is the maximum number of rows in an oversized page: bbolt does not split pages with fewer
-	// than five rows.
+	// maxRowsInOversizedPage is the maximum number of rows in a leaf that exceeds the page size. bbolt splits
+	// such a leaf only if it has five or more rows.
 	maxRowsInOversizedPage = 4
 )
 
@@ -50,14 +53,14 @@ var (
 	errRowTooLong  = errors.New("the file has a row that is too long")
 )
 
-// pageWalker traverses and validates the B+ trees of a file.
+// pageWalker traverses and validates the B+ trees of a bbolt file.
 type pageWalker struct {
 	file     io.ReaderAt
 	pageSize uint64
 	// visitedByPageID records which pages have been visited. No page may be referenced twice.
 	visitedByPageID []bool
-	// maxRowBytes is the maximum allowed row size, and maxPagesPerLeaf is the maximum number of pages that a leaf
-	// with such rows may span. 0 means no limit.
+	// maxRowBytes is the maximum allowed row size. maxPagesPerLeaf is the most pages that one leaf can span
+	// if its rows respect that size. For both, 0 means no limit.
 	maxRowBytes, maxPagesPerLeaf uint64
 }
 
@@ -66,7 +69,8 @@ func newPageWalker(file io.ReaderAt, tx *bbolt.Tx) *pageWalker {
 	return &pageWalker{file: file, pageSize: size, visitedByPageID: make([]bool, uint64(tx.Size())/size)}
 }
 
-// validatePages validates all buckets. maxRowBytes is the maximum allowed row size, or 0 for no limit.
+// validatePages checks the page structure of all buckets in a bbolt file. maxRowBytes is the maximum allowed
+// row size, or 0 for no limit.
 func validatePages(file io.ReaderAt, tx *bbolt.Tx, maxRowBytes int) error {
 	w := newPageWalker(file, tx)
 	if maxRowBytes > 0 {
@@ -76,11 +80,12 @@ func validatePages(file io.ReaderAt, tx *bbolt.Tx, maxRowBytes int) error {
 	return w.validateTree(uint64(tx.Cursor().Bucket().Root()), w.validateBucket)
 }
 
-// nestedBucketValidator validates the value of a nested bucket.
+// nestedBucketValidator is called for each leaf element that is itself a bucket. value holds that bucket's
+// header.
 type nestedBucketValidator func(value boltPage) error
 
-// rejectNestedBucket rejects buckets inside etcd's buckets, which never have any. Unlimited nesting could
-// overflow the goroutine stack and crash the process.
+// rejectNestedBucket is a nestedBucketValidator that always fails, because etcd never nests buckets.
+// Following unlimited nesting in a crafted file could overflow the goroutine stack and crash the process.
 func rejectNestedBucket(boltPage) error {
 	return fmt.Errorf("%w: unexpected nested bucket", errCorruptPage)
 }
@@ -100,7 +105,9 @@ func (w *pageWalker) validatePage(id uint64, depth int, last *[]byte, inner nest
 		return fmt.Errorf("%w: the tree is too deep at page %d", errCorruptPage, id)
 	}
 	if p.flags() == leafPageFlag {
-		if depth > 0 && p.elementCount() == 0 { // bbolt never writes such a page, and may loop forever looking for the last row
+		// bbolt never writes an empty non-root leaf, and its cursor may loop forever on one while looking for
+		// the last row.
+		if depth > 0 && p.elementCount() == 0 {
 			return fmt.Errorf("%w: leaf %d is empty", errCorruptPage, id)
 		}
 		return w.validateLeaf(p, last, inner)
@@ -108,7 +115,9 @@ func (w *pageWalker) validatePage(id uint64, depth int, last *[]byte, inner nest
 	if p.flags() != branchPageFlag || p.elementCount() == 0 {
 		return fmt.Errorf("%w: page %d is neither branch nor leaf", errCorruptPage, id)
 	}
-	if w.maxRowBytes > 0 && len(p) > maxBranchPageBytes { // the page stays in memory together with all its ancestors
+	// Limit the size of branch pages, because all branch pages on the path from the root are held in memory
+	// at once.
+	if w.maxRowBytes > 0 && len(p) > maxBranchPageBytes {
 		return fmt.Errorf("%w: branch %d has %d bytes", errCorruptPage, id, len(p))
 	}
 	for i := range p.elementCount() {
@@ -123,8 +132,8 @@ func (w *pageWalker) validatePage(id uint64, depth int, last *[]byte, inner nest
 	return nil
 }
 
-// readUnvisitedPage reads a page with its overflow pages, and returns an error if it has been read before. The result may
-// reuse the memory of old.
+// readUnvisitedPage reads a page with its overflow pages. It returns an error if the page has been read
+// before, because a valid file references each page only once. The result may reuse the memory of old.
 func (w *pageWalker) readUnvisitedPage(id uint64, old boltPage) (boltPage, error) {
 	n := uint64(len(w.visitedByPageID))
 	if id < 2 || id >= n {
@@ -173,7 +182,7 @@ func (w *pageWalker) validateLeaf(p boltPage, last *[]byte, inner nestedBucketVa
 		if !ok || !ok2 || *last != nil && bytes.Compare(*last, key) >= 0 {
 			return fmt.Errorf("%w: row %d of page %d is invalid", errCorruptPage, i, p.uint64At(0))
 		}
-		if len(key) == 0 || len(key) > bbolt.MaxKeySize { // bbolt could not write such a key
+		if len(key) == 0 || len(key) > bbolt.MaxKeySize { // bbolt never writes an empty or oversized key
 			return fmt.Errorf("%w: invalid key length %d in page %d", errCorruptPage, len(key), p.uint64At(0))
 		}
 		if n := uint64(len(key) + len(value)); w.maxRowBytes > 0 && n > w.maxRowBytes {
@@ -206,8 +215,8 @@ func (w *pageWalker) validateBucket(value boltPage) error {
 	return w.validateLeaf(inline, &last, rejectNestedBucket)
 }
 
-// boltPage holds the bytes of a bbolt page. Positions that have not been validated must be read with
-// elementData.
+// boltPage holds the bytes of a bbolt page. Use elementData, which checks bounds, to follow an offset from
+// the file that has not been validated.
 type boltPage []byte
 
 func (p boltPage) uint32At(at int) uint32  { return binary.LittleEndian.Uint32(p[at:]) }
@@ -217,7 +226,8 @@ func (p boltPage) elementCount() int       { return int(binary.LittleEndian.Uint
 func (p boltPage) elementOffset(i int) int { return pageHeaderBytes + i*pageElementBytes }
 func (p boltPage) fitsElements(n int) bool { return p.elementOffset(n) <= len(p) }
 
-// elementData returns n bytes at a position relative to an element. ok is false if they are outside the page.
+// elementData returns the n bytes that start pos bytes after the page element at offset element. ok is false
+// if they extend beyond the page.
 func (p boltPage) elementData(element int, pos, n uint32) (b []byte, ok bool) {
 	from := uint64(element) + uint64(pos)
 	to := from + uint64(n)

@@ -14,33 +14,38 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// ErrNewerVersion is wrapped by the error for a file with a newer storage version.
+// ErrNewerVersion is wrapped by the error for a snapshot file whose etcd storage version is newer than this
+// package supports.
 var ErrNewerVersion = errors.New("the file was written by a newer version")
 
 var errNotAFile = errors.New("not a regular file")
 
-// fileLockTimeout is how long Open waits for a database that a server has locked.
+// fileLockTimeout is how long Open waits for the file lock on a database that a running etcd has open.
 const fileLockTimeout = time.Second
 
-// These constants are the newest supported storage version.
+// maxStorageMajor and maxStorageMinor form the newest etcd storage version that this package can read.
 const maxStorageMajor, maxStorageMinor = 3, 7
 
 // File is a validated, read-only etcd database. It is not safe for concurrent use.
 type File struct {
 	path string
-	// file and db refer to the same file. Each is nil until it is opened.
+	// file is the open snapshot file, and db is the same file opened as a bbolt database. Each is nil until
+	// it is opened.
 	file *os.File
 	db   *bbolt.DB
-	// pauseFunc is the callback passed to OpenPaced, or nil. bytesSincePause is how much was read since it was
-	// last called.
-	pauseFunc       func() error
+	// pauseFunc is called periodically while the file is read, to throttle the work. It may be nil.
+	pauseFunc func() error
+	// bytesSincePause is how much was read since pauseFunc was last called.
 	bytesSincePause int
-	// isUntrusted and maxRowBytes are set by OpenUntrusted.
+	// isUntrusted is true for a file that a client uploaded, whose pages must be validated even if its hash
+	// matches.
 	isUntrusted bool
+	// maxRowBytes is the maximum allowed size of a row in an uploaded file, or 0 for no limit.
 	maxRowBytes int
-	// missingLeaseKeyCount is the result of MissingLeaseKeyCount.
+	// missingLeaseKeyCount is the number of keys that were copied without their lease, because the lease is
+	// not in the file.
 	missingLeaseKeyCount int
-	// copiedContentDigest is the result of CopiedContentDigest.
+	// copiedContentDigest is the hash of the data that the last CopyToEngine call copied.
 	copiedContentDigest contentDigest
 }
 
@@ -52,15 +57,15 @@ const (
 	HashRequired HashCheck = iota
 	// HashIfPresent verifies the hash if the file has one.
 	HashIfPresent
-	// HashSkipped does not verify the hash.
+	// HashSkipped does not verify the hash. The file's page structure is validated instead.
 	HashSkipped
-	// HashVerifiedByCaller skips all integrity checks, because the caller has verified the whole file against its own
-	// SHA-256 hash.
+	// HashVerifiedByCaller skips all integrity checks, because the caller has verified the whole file against
+	// its own SHA-256 hash.
 	HashVerifiedByCaller
 )
 
-// SizeImpliesHashTrailer reports whether a file of this size ends with a SHA-256 hash, as a snapshot does. A database copied
-// from a data directory does not.
+// SizeImpliesHashTrailer reports whether a file of this size ends with a SHA-256 hash, as a snapshot does. A
+// database copied from a data directory does not.
 func SizeImpliesHashTrailer(sizeBytes int64) bool {
 	return sizeBytes%dbSizeAlignmentBytes == sha256TrailerBytes
 }
@@ -71,8 +76,9 @@ func Open(path string, check HashCheck) (*File, error) {
 	return OpenPaced(path, check, nil)
 }
 
-// OpenPaced is like Open, for a member that is serving requests. It calls pause between short units of work,
-// and so does ExportRows before it has anything to put. An error from pause aborts the work.
+// OpenPaced is like Open, but throttles its work so that a member can keep serving requests. It calls pause
+// between short units of work. ExportRows also calls pause during its initial scan of the file. An error from
+// pause aborts the work.
 func OpenPaced(path string, check HashCheck, pause func() error) (*File, error) {
 	return openFile(&File{path: path, pauseFunc: pause}, check)
 }
@@ -94,19 +100,19 @@ func openFile(f *File, check HashCheck) (*File, error) {
 // Close closes the file.
 func (f *File) Close() error {
 	if f.db != nil {
-		return f.db.Close() // also closes f.file
+		return f.db.Close() // closing the database also closes f.file
 	}
 	if f.file == nil {
 		return nil
 	}
-	if err := f.file.Close(); !errors.Is(err, os.ErrClosed) { // bbolt.Open closes it when it fails
+	if err := f.file.Close(); !errors.Is(err, os.ErrClosed) { // a failed bbolt.Open has already closed the file
 		return err
 	}
 	return nil
 }
 
-// runRecoveringFromFaults runs work on a memory-mapped file. If corruption causes a memory fault or a bbolt panic, it
-// returns that as an error.
+// runRecoveringFromFaults calls work, which reads a memory-mapped bbolt file. If a corrupt file causes a
+// memory fault or a panic, it returns an error instead of crashing the process.
 func runRecoveringFromFaults(work func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -162,7 +168,7 @@ func (f *File) openAndVerify(check HashCheck) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }() // a read-only transaction
+	defer func() { _ = tx.Rollback() }() // rolling back a read-only transaction loses nothing
 	if size := f.db.Info().PageSize; tx.Size() <= 0 || size < minPageBytes || size > maxPageBytes {
 		return fmt.Errorf("%w: invalid size %d or page size %d", errCorruptPage, tx.Size(), f.db.Info().PageSize)
 	}
@@ -180,10 +186,12 @@ func (f *File) openAndVerify(check HashCheck) error {
 	return checkSchema(tx)
 }
 
-// pauseIntervalBytes is how much is read between two pauses, which takes a few tenths of a millisecond.
+// pauseIntervalBytes is how much of the file is read between two calls to File.pauseFunc. Reading that much
+// takes a few tenths of a millisecond.
 const pauseIntervalBytes = 128 << 10
 
-// maybePause must be called after each read. It pauses once per pauseIntervalBytes.
+// maybePause counts the bytes just read, and calls pauseFunc once per pauseIntervalBytes to throttle reading.
+// It must be called after each read.
 func (f *File) maybePause(read int) error {
 	if f.bytesSincePause += read; f.pauseFunc == nil || f.bytesSincePause < pauseIntervalBytes {
 		return nil
@@ -258,7 +266,7 @@ func checkSchema(tx *bbolt.Tx) error {
 	}
 	v := tx.Bucket(metaBucketName).Get(storageVersionKey)
 	if v == nil {
-		return nil // before v3.6
+		return nil // etcd before v3.6 does not record a storage version
 	}
 	var major, minor int
 	if _, err := fmt.Sscanf(string(v), "%d.%d.", &major, &minor); err != nil {

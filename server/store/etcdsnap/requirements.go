@@ -16,23 +16,24 @@ import (
 
 // ResourceRequirements describes the resources that a member needs to hold a file's contents.
 type ResourceRequirements struct {
-	// Revision is the latest revision.
+	// Revision is the latest MVCC revision in the snapshot.
 	Revision int64
 	// RowCount is the number of key revisions, and TotalRowBytes is their total size.
 	RowCount, TotalRowBytes int64
 	LeaseCount              int
-	// MissingLeaseRowCount is the number of revisions whose lease is not in the file. During an import, each
-	// may use as much memory as a lease.
+	// MissingLeaseRowCount is the number of key revisions whose lease is not in the file. An import has to
+	// track such keys, so each may use as much memory as a lease.
 	MissingLeaseRowCount int
-	// AuthBytes is the size of the users and roles; see auth.State.SizeBytes.
+	// AuthBytes is the estimated memory that the users and roles need; see auth.State.SizeBytes.
 	AuthBytes int
 }
 
-// errAuthLimitReached stops the scan of users and roles.
+// errAuthLimitReached stops the scan of users and roles early once their size exceeds the caller's limit.
 var errAuthLimitReached = errors.New("enough")
 
-// MeasureRequirements scans the whole file, keeping only a small part of it in memory. If AuthBytes exceeds
-// maxAuthBytes, not all users and roles were counted.
+// MeasureRequirements scans the whole file to find the resources that its contents need, keeping only a small
+// part of it in memory. It stops counting users and roles once they exceed maxAuthBytes, so a larger
+// AuthBytes is only a lower bound.
 func (f *File) MeasureRequirements(maxAuthBytes int) (d ResourceRequirements, err error) {
 	err = f.withReadTx(func(tx *bbolt.Tx) error {
 		c, err := readSnapshotMetadata(tx)
@@ -58,8 +59,9 @@ func (f *File) MeasureRequirements(maxAuthBytes int) (d ResourceRequirements, er
 	return d, err
 }
 
-// validateRevisionRow rejects a row whose revisions or version no store could have produced, because the store later
-// does arithmetic on them. It returns the key's lease.
+// validateRevisionRow returns an error if a row of the key bucket has a create revision, mod revision or
+// version that etcd could not have produced. Such values are unsafe, because the MVCC store later does
+// arithmetic on them. It also returns the ID of the key's lease.
 func validateRevisionRow(revisionKey, row []byte) (lease.ID, error) {
 	main, err := parseMainRevision(revisionKey)
 	if err != nil {
@@ -70,7 +72,8 @@ func validateRevisionRow(revisionKey, row []byte) (lease.ID, error) {
 		return 0, fmt.Errorf("revision %x: %w", revisionKey, err)
 	}
 	deleted := len(revisionKey) > encodedRevisionBytes
-	if len(kv.Key) == 0 || deleted { // a revision without a key comes from a restore with a revision bump
+	// An empty key is valid: etcdutl snapshot restore --bump-revision writes such a row.
+	if len(kv.Key) == 0 || deleted {
 		if kv.Lease != 0 {
 			return 0, fmt.Errorf("revision %x has a lease, but no live key: %w", revisionKey, engine.ErrCorrupt)
 		}
@@ -88,7 +91,7 @@ func (f *File) measureAuthBytes(tx *bbolt.Tx, limit int) (int, error) {
 	size := 0
 	count := func(bucket []byte, add func(name, value []byte) error) error {
 		return f.forEachBucketRow(tx, bucket, func(k, v []byte) error {
-			if size = s.TotalBytes() + len(v); size > limit { // do not even decode an oversized row
+			if size = s.TotalBytes() + len(v); size > limit { // avoid decoding an oversized row
 				return errAuthLimitReached
 			}
 			err := add(k, v)

@@ -20,7 +20,7 @@ import (
 
 // SnapshotMetadata describes a snapshot file, as returned by ValidateForRestore.
 type SnapshotMetadata struct {
-	// Revision is the latest revision.
+	// Revision is the latest MVCC revision in the snapshot.
 	Revision   int64
 	Compaction mvcc.CompactionState
 	// RaftIndex and RaftTerm identify the last Raft entry that the file includes. They are 0 for files from
@@ -28,8 +28,8 @@ type SnapshotMetadata struct {
 	RaftIndex, RaftTerm uint64
 }
 
-// ValidateForRestore describes what CopyToEngine would copy. It returns an error if CopyToEngine could not copy the file, or if bump
-// is too large.
+// ValidateForRestore checks that CopyToEngine can restore the file, and returns the file's metadata. bump is
+// the amount that the restore will add to the revision; it is an error if the sum would overflow.
 func (f *File) ValidateForRestore(bump uint64) (c SnapshotMetadata, err error) {
 	err = f.withReadTx(func(tx *bbolt.Tx) error {
 		if c, err = readSnapshotMetadata(tx); err != nil {
@@ -43,7 +43,8 @@ func (f *File) ValidateForRestore(bump uint64) (c SnapshotMetadata, err error) {
 	return c, err
 }
 
-// IndexCheckpointWriter calls write with a new index checkpoint file, and returns once that file is durable.
+// IndexCheckpointWriter stores an index checkpoint, the saved MVCC key index that speeds up a member's start.
+// It creates the file, calls write to fill it, and returns once the file is durable.
 type IndexCheckpointWriter func(write func(io.WriterAt) error) error
 
 // CopyToEngine loads a file that ValidateForRestore accepted into an empty engine: the keys and their
@@ -112,8 +113,8 @@ func readSnapshotMetadata(tx *bbolt.Tx) (SnapshotMetadata, error) {
 	return c, err
 }
 
-// raiseRevisionToLatestRow raises c.Revision to the revision of the latest row's key. key is nil if there are no
-// rows.
+// raiseRevisionToLatestRow raises c.Revision to at least the revision encoded in key, which is the last key
+// of etcd's key bucket. key is nil if the bucket is empty.
 func (c *SnapshotMetadata) raiseRevisionToLatestRow(key []byte) error {
 	if key == nil {
 		return nil
@@ -138,9 +139,11 @@ func readMetaBucket(tx *bbolt.Tx) (c SnapshotMetadata, err error) {
 			return c, err
 		}
 	}
-	// etcd may have finished an older compaction without recording it.
+	// A finished compaction must also have been scheduled, so never let ScheduledRev be behind FinishedRev,
+	// whatever etcd recorded.
 	c.Compaction.ScheduledRev = max(c.Compaction.ScheduledRev, c.Compaction.FinishedRev)
-	// The rows of the newest revisions may have been compacted away.
+	// The store's revision is at least the compact revision, even if compaction has removed all rows of the
+	// newest revisions.
 	c.Revision = max(c.Compaction.ScheduledRev, 0)
 	return c, nil
 }
@@ -153,21 +156,25 @@ func decodeUint64OrZero(v []byte) uint64 {
 	return binary.BigEndian.Uint64(v)
 }
 
-// engineImporter loads an engine, first with the keys and then with the metadata.
+// engineImporter copies a snapshot file into a storage engine: first the key revisions, and then the leases,
+// users, roles and compaction state.
 type engineImporter struct {
 	engine engine.Engine
-	// applyBatch writes a batch of rows other than key revisions.
+	// applyBatch writes a batch of metadata rows, such as leases and users. Key revisions are bulk-loaded
+	// separately.
 	applyBatch       func(*engine.Batch) error
 	keyPrefix        engine.KeyPrefix
 	metadata         SnapshotMetadata
 	batch            *engine.Batch
 	mvccLoader       *mvcc.BulkLoadIndexer
 	checkpointWriter IndexCheckpointWriter
-	// checkpointWG tracks the goroutine that writes the index checkpoint after all rows have been read.
-	// checkpointErr is its result.
-	checkpointWG  sync.WaitGroup
+	// checkpointWG tracks the goroutine that writes the index checkpoint (the saved MVCC key index) after all
+	// rows have been read.
+	checkpointWG sync.WaitGroup
+	// checkpointErr is the result of writing the index checkpoint. It is valid once checkpointWG is done.
 	checkpointErr error
-	// keysDigest is the sum of the digests of all parts of the key bucket.
+	// keysDigest accumulates the contentDigest of etcd's key bucket. Each goroutine that copies a range of
+	// the bucket adds the digest of its rows.
 	keysDigest atomic.Uint64
 }
 
@@ -190,8 +197,9 @@ func (c *engineImporter) flushBatch() error {
 // rowsPerContextCheck is how many rows are copied between checks of the context.
 const rowsPerContextCheck = 10_000
 
-// copyKeys copies the keys and their history, using all CPUs. With a revision bump, it adds an empty row at
-// the new revision, as etcdutl does. That row belongs to the empty key, which clients cannot use.
+// copyKeys copies the keys and their history into the engine, using all CPUs. If the restore bumps the
+// revision, it adds an empty row at the new revision, as etcdutl does. That row belongs to the empty key,
+// which clients cannot use.
 func (c *engineImporter) copyKeys(ctx context.Context, sources []rowIterator, bumped bool) error {
 	if bumped {
 		sources = append(sources, func(fn func(k, v []byte) error) error {
@@ -206,7 +214,9 @@ func (c *engineImporter) copyKeys(ctx context.Context, sources []rowIterator, bu
 		parts[i] = func(put func(key, value []byte) error) error {
 			err := runRecoveringFromFaults(func() error { return c.copyPartition(ctx, rows, sorted, put) })
 			if err == nil && remaining.Add(-1) == 0 {
-				c.checkpointWG.Go(c.writeIndexCheckpoint) // concurrently with the engine making the last rows durable
+				// All rows have been read, so write the index checkpoint while the engine makes the last rows
+				// durable.
+				c.checkpointWG.Go(c.writeIndexCheckpoint)
 			}
 			return err
 		}
@@ -240,8 +250,10 @@ func (c *engineImporter) copyPartition(ctx context.Context, rows rowIterator, so
 	return err
 }
 
-// writeIndexCheckpoint writes the index checkpoint. Even if none is wanted, it reads all keys, because
-// findMissingLeaseIDs needs the leases that it finds. A missing checkpoint only slows down the first start.
+// writeIndexCheckpoint writes the index checkpoint (the saved MVCC key index). If the caller wants none or a
+// compaction is unfinished, it still generates the checkpoint and discards it, because that pass also
+// collects the lease IDs that findMissingLeaseIDs needs. A missing checkpoint only slows down the first
+// start.
 func (c *engineImporter) writeIndexCheckpoint() {
 	checkpoint := c.checkpointWriter
 	if to := c.metadata.Compaction; checkpoint == nil || to.ScheduledRev != to.FinishedRev {
@@ -260,7 +272,7 @@ type discardWriterAt struct{}
 
 func (discardWriterAt) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 
-// copyMetadata copies everything except the keys.
+// copyMetadata copies the compaction state, the leases, the users and the roles into the engine.
 func (c *engineImporter) copyMetadata(tx *bbolt.Tx) error {
 	c.metadata.Compaction.WriteToBatch(c.batch, c.keyPrefix)
 	c.mvccLoader.StageSizeRecord(c.batch, c.metadata.Compaction)

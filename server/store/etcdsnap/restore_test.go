@@ -75,7 +75,7 @@ func TestBump(t *testing.T) {
 	}
 }
 
-// A bump is added to the newest revision even if that has no row any more.
+// A revision bump is added to the newest revision even if compaction has removed that revision's rows.
 func TestBumpCountsFromTheCompaction(t *testing.T) {
 	f := open(t, bolt(t, func(tx *bbolt.Tx) error {
 		return tx.Bucket(metaBucketName).Put(finishedCompactRevKey, appendRevision(nil, 50))
@@ -223,9 +223,9 @@ func TestDamageIsFound(t *testing.T) {
 		switch r.IntN(3) {
 		case 0:
 			bad = bad[:r.IntN(len(bad))]
-		case 1: // any byte
+		case 1: // corrupt any byte
 			bad[r.IntN(len(bad))] ^= 1 << r.IntN(8)
-		case 2: // where pages have their structure
+		case 2: // corrupt a byte of the page structure
 			bad[r.IntN(len(bad)/4096)*4096+r.IntN(64)] = byte(r.Uint32())
 		}
 		if err := os.WriteFile(path, bad, 0o600); err != nil {
@@ -242,7 +242,7 @@ func TestDamageIsFound(t *testing.T) {
 			continue
 		}
 		if _, err := f.CopyToEngine(t.Context(), newEngine(t), testPrefix, 0, nil); err == nil {
-			_, _ = f.Status() // it must only not panic
+			_, _ = f.Status() // errors are fine, but the call must not panic
 		}
 		if err := f.Close(); err != nil {
 			t.Fatal(err)

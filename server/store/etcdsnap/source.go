@@ -26,8 +26,8 @@ type DecompressingReader struct {
 	uncompressed io.ReadCloser
 }
 
-// OpenDecompressingReader opens a snapshot file, which may be a pipe unless it is a zip archive. It rejects the database
-// in an etcd data directory with ErrDatabaseBehindWAL if the WAL has newer writes.
+// OpenDecompressingReader opens a snapshot file, which may be a pipe unless it is a zip archive. If path is
+// the database in an etcd data directory and etcd's WAL has newer writes, it returns ErrDatabaseBehindWAL.
 func OpenDecompressingReader(path string) (*DecompressingReader, error) {
 	if err := checkDatabaseCoversWAL(path); err != nil {
 		return nil, err
@@ -46,7 +46,8 @@ func OpenDecompressingReader(path string) (*DecompressingReader, error) {
 // Read reads the uncompressed snapshot.
 func (s *DecompressingReader) Read(b []byte) (int, error) {
 	n, err := s.uncompressed.Read(b)
-	if errors.Is(err, io.ErrUnexpectedEOF) { // callers of io.ReadFull would mistake this error for a normal end of file
+	// Replace io.ErrUnexpectedEOF, because callers of io.ReadFull would mistake it for a normal end of file.
+	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return n, fmt.Errorf("%s: the %s stream is truncated", s.path, s.CompressionFormat)
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -92,7 +93,8 @@ func (s *DecompressingReader) detectCompression() error {
 	return nil
 }
 
-// openSnapshotInZip opens the only bbolt database in a zip archive. RKE's archives also contain other files.
+// openSnapshotInZip opens the bbolt database in a zip archive, which must contain exactly one. Other files
+// are ignored, because the snapshot archives of Rancher's RKE contain some.
 func openSnapshotInZip(file *os.File) (io.ReadCloser, error) {
 	info, err := file.Stat()
 	if err != nil {
@@ -129,24 +131,25 @@ func openSnapshotInZip(file *os.File) (io.ReadCloser, error) {
 	return nil, fmt.Errorf("the archive holds several snapshots; extract one of %s", strings.Join(names, ", "))
 }
 
-// OpenMaybeCompressed is like Open, for a user-supplied file; see OpenDecompressingReader. It decompresses into the first of
-// tempDirs that is writable and has enough free space.
+// OpenMaybeCompressed is like Open, but also accepts the compressed files that OpenDecompressingReader
+// supports. It decompresses such a file into the first of tempDirs that is writable and has enough free
+// space.
 func OpenMaybeCompressed(ctx context.Context, path string, check HashCheck, tempDirs ...string) (*File, error) {
 	var errs []error
 	for _, dir := range tempDirs {
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-			return Open(path, check) // reports the reason, and does not block on a pipe
+			return Open(path, check) // Open reports what is wrong, without blocking on a pipe
 		}
 		s, err := OpenDecompressingReader(path)
 		if err != nil {
 			return nil, err
 		}
 		if s.CompressionFormat == "" {
-			_ = s.Close() // the file was only read
+			_ = s.Close() // a read-only file loses no data on close
 			return Open(path, check)
 		}
 		temp, err := s.copyToTempFile(ctx, dir)
-		_ = s.Close() // the file was only read
+		_ = s.Close() // a read-only file loses no data on close
 		if err == nil {
 			return openFile(&File{path: path, file: temp}, check)
 		}
@@ -169,7 +172,7 @@ func (s *DecompressingReader) copyToTempFile(ctx context.Context, dir string) (_
 	}
 	defer func() {
 		if err != nil {
-			_ = temp.Close() // its content is discarded
+			_ = temp.Close() // the file is discarded, so an error does not matter
 		}
 	}()
 	if err := os.Remove(temp.Name()); err != nil {

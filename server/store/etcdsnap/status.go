@@ -16,15 +16,16 @@ type Status struct {
 	Hash uint32 `json:"hash"`
 	// Revision is the revision of the latest row.
 	Revision int64 `json:"revision"`
-	// TotalKey is the number of keys at that revision.
+	// TotalKey is the number of live keys at the latest revision.
 	TotalKey int `json:"totalKey"`
-	// TotalSize is the size of the database in bytes, without the SHA-256.
+	// TotalSize is the size of the database in bytes, excluding the trailing SHA-256 hash.
 	TotalSize int64 `json:"totalSize"`
-	// Version is the storage version, empty before v3.6.
+	// Version is the etcd storage version. It is empty for files written before etcd v3.6.
 	Version string `json:"version"`
 }
 
-// Status scans the whole file. It holds all keys in memory while it runs.
+// Status scans the whole file and returns what "etcdutl snapshot status" would show. It holds all keys in
+// memory while it runs.
 func (f *File) Status() (Status, error) {
 	s := statusCalculator{crc: crc32.New(crc32.MakeTable(crc32.Castagnoli)), liveKeys: map[string]struct{}{}}
 	err := f.withReadTx(func(tx *bbolt.Tx) error {
@@ -55,7 +56,7 @@ func (s *statusCalculator) addBucket(name []byte, b *bbolt.Bucket) error {
 	})
 }
 
-func (s *statusCalculator) updateHash(b []byte) { _, _ = s.crc.Write(b) } // never fails
+func (s *statusCalculator) updateHash(b []byte) { _, _ = s.crc.Write(b) } // this call never returns an error
 
 func (s *statusCalculator) addRevisionRow(k, v []byte) (err error) {
 	if s.Revision, err = parseMainRevision(k); err != nil {

@@ -14,15 +14,18 @@ import (
 	"metastore.io/metastore/server/sys/pace"
 )
 
-// MaxStreamChunkBytes is the maximum size of a chunk of Stream, as in etcd.
+// MaxStreamChunkBytes is the maximum size of the chunks that Streamer.Stream sends. It matches etcd's
+// Snapshot RPC.
 const MaxStreamChunkBytes = 32 << 10
 
-// scanStepBytes is roughly how much is read between two writes or pauses. It limits the memory of a writer.
+// scanStepBytes is roughly how much data is read from the store before the generated pages are written out
+// and the work may pause. It limits the memory needed to write a snapshot.
 const scanStepBytes = 512 << 10
 
 var errViewChangedBetweenScans = errors.New("the rows of an immutable view changed between two scans")
 
-// Streamer generates a database from an immutable view of the state, without storing it anywhere.
+// Streamer generates an etcd snapshot (a bbolt database) from an immutable view of a member's state, without
+// writing it to disk.
 //
 // The view is scanned twice, because the size of the database and its meta pages must be sent first:
 // NewStreamer computes the layout, and Stream generates the pages. A temporary file would save one scan, but
@@ -37,9 +40,9 @@ type Streamer struct {
 	snapshotMetadata SnapshotMetadata
 }
 
-// NewStreamer computes the layout of the database for a view, which must stay open until Stream has returned.
-// pacer throttles NewStreamer and Stream, and may be nil. The error is mvcc.ErrDeletePending if a large range
-// delete has not yet written all its rows to the view.
+// NewStreamer scans view to compute the size and page layout of its snapshot. view must stay open until
+// Stream has returned. pacer throttles NewStreamer and Stream, and may be nil. The error is
+// mvcc.ErrDeletePending if the view was taken while a large range delete was still writing its tombstones.
 func NewStreamer(ctx context.Context, view *state.Snapshot, pacer *pace.Pacer) (*Streamer, error) {
 	if err := mvcc.CheckNoPendingLargeDeletes(view, view.Prefix); err != nil {
 		return nil, err
@@ -51,15 +54,16 @@ func NewStreamer(ctx context.Context, view *state.Snapshot, pacer *pace.Pacer) (
 	return s, nil
 }
 
-// Metadata returns what ValidateForRestore would report for the database.
+// Metadata returns the revision, compaction state and Raft position of the snapshot, as
+// File.ValidateForRestore would report them.
 func (s *Streamer) Metadata() SnapshotMetadata { return s.snapshotMetadata }
 
 // SizeBytes returns the size of the database, excluding the SHA-256 hash.
 func (s *Streamer) SizeBytes() int64 { return int64(s.layout.pageCount) * pageSizeBytes }
 
-// Stream calls send for each chunk of the database with the number of bytes that remain after it,
-// and then for the SHA-256. send must not keep the chunk. It may block: no scan of the engine is
-// open while it runs.
+// Stream calls send for each chunk of the database, with the number of bytes that remain after it, and
+// finally for the database's SHA-256 hash. send must not retain the chunk. send may block for a long time,
+// because no storage engine scan is open while it runs.
 func (s *Streamer) Stream(ctx context.Context, send func(chunk []byte, remaining int64) error) error {
 	sum, remaining := sha256.New(), s.SizeBytes()
 	w := newBoltTreeWriter(pageSizeBytes, false)
@@ -68,7 +72,7 @@ func (s *Streamer) Stream(ctx context.Context, send func(chunk []byte, remaining
 		if int64(len(w.emittedPages)) > remaining {
 			return errViewChangedBetweenScans
 		}
-		sum.Write(w.emittedPages) // never fails
+		sum.Write(w.emittedPages) // this call never returns an error
 		for chunk := range slices.Chunk(w.emittedPages, MaxStreamChunkBytes) {
 			remaining -= int64(len(chunk))
 			if err := send(chunk, remaining); err != nil {
@@ -121,7 +125,8 @@ func (s *Streamer) computeLayout(ctx context.Context) error {
 	return s.snapshotMetadata.raiseRevisionToLatestRow(newest)
 }
 
-// newDatabaseRows returns the rows of the view. It calls afterStep after every step of a scan.
+// newDatabaseRows returns iterators over the rows to write to the snapshot. The iterators call afterStep each
+// time they have read about scanStepBytes.
 func (s *Streamer) newDatabaseRows(afterStep func() error) databaseRows {
 	r, prefix := steppedReader{s.stateSnapshot, afterStep}, s.stateSnapshot.Prefix.NewKey()
 	return databaseRows{

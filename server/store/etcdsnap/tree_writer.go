@@ -8,32 +8,39 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// minElementsPerPage is how many rows or children a page gets before the next page starts. A page with
-// large elements overflows into the following pages.
+// minElementsPerPage is the minimum number of rows or children that the writer puts in a bbolt page before it
+// starts the next one. If they do not fit, the page is extended with overflow pages.
 const minElementsPerPage = 2
 
-// boltTreeWriter builds bbolt B+trees bottom-up from rows in ascending order, one tree at a time. It
-// emits each page once, in the order of the page IDs, and holds only one open page per level.
+// boltTreeWriter builds bbolt B+ trees bottom-up from rows in ascending order, one tree at a time. It emits
+// each page once, in the order of the page IDs, and holds only one unfinished page per tree level in memory.
 // pages.go describes the page format.
 type boltTreeWriter struct {
 	pageSize int
-	// layoutOnly makes the writer assign page IDs without copying values or emitting pages.
+	// layoutOnly makes the writer only assign page IDs, without copying values or emitting pages. This
+	// computes the size of a database cheaply.
 	layoutOnly bool
-	// nextPageID is the ID of the next page.
+	// nextPageID is the ID that the next completed page will get.
 	nextPageID uint64
-	// openPageByLevel holds the open page of each level of the current tree. The leaves are level 0.
+	// openPageByLevel holds the page that is being filled at each level of the current B+ tree. The leaves
+	// are level 0.
 	openPageByLevel []*pageBuilder
-	// lastKey is the key of the last row of the current tree.
+	// lastKey is the key most recently added to the current tree. It is used to check that keys are
+	// ascending.
 	lastKey []byte
-	// emittedPages holds the complete pages that the caller has not taken yet. They end before nextPageID.
+	// emittedPages holds the bytes of the completed pages that the caller has not written out yet. They are
+	// the pages directly before nextPageID.
 	emittedPages []byte
 }
 
-// pageBuilder is a page that still accepts elements.
+// pageBuilder accumulates the elements of a bbolt page that is not complete yet.
 type pageBuilder struct {
-	// encodedElements are encoded as in the page, except that their positions are relative to keyValueData.
+	// encodedElements holds the page's element headers, and keyValueData holds their keys and values. The
+	// headers are in bbolt's format, except that their data offsets are relative to keyValueData until the
+	// page is encoded.
 	encodedElements, keyValueData []byte
-	// omittedValueBytes is the length of the values that layoutOnly has left out of keyValueData.
+	// omittedValueBytes is the total length of the values that were not copied to keyValueData because the
+	// writer only computes the layout. They still count toward the page's size.
 	omittedValueBytes int
 }
 
@@ -92,7 +99,8 @@ func (w *boltTreeWriter) reset() {
 	w.openPageByLevel[0].reset()
 }
 
-// addChildToBranch adds a page to the open branch of a level.
+// addChildToBranch adds the page with the given ID and first key as a child of the branch page that is being
+// filled at the given tree level.
 func (w *boltTreeWriter) addChildToBranch(level int, key []byte, id uint64) {
 	p := w.openPageWithSpace(level, len(key))
 	e := binary.LittleEndian.AppendUint32(p.encodedElements, uint32(len(p.keyValueData)))
@@ -101,8 +109,8 @@ func (w *boltTreeWriter) addChildToBranch(level int, key []byte, id uint64) {
 	p.keyValueData = append(p.keyValueData, key...)
 }
 
-// openPageWithSpace returns the open page of a level, after closing the previous one if an element with size
-// bytes does not fit into it.
+// openPageWithSpace returns the page that is being filled at a tree level. If another element with size bytes
+// of data would not fit, it first completes that page and starts a new one.
 func (w *boltTreeWriter) openPageWithSpace(level, size int) *pageBuilder {
 	p := w.openPageByLevel[level]
 	switch {
@@ -110,8 +118,8 @@ func (w *boltTreeWriter) openPageWithSpace(level, size int) *pageBuilder {
 	case level == 0:
 		w.closePage(level)
 	case p.elementCount() > minElementsPerPage:
-		// bbolt needs two children in every branch, including the last one. So the next branch
-		// starts with the last child of this one.
+		// bbolt requires at least two children in every branch page, including the last one of a level. To
+		// guarantee that, move this page's last child to the next page.
 		key, id := p.removeLastChild()
 		w.closePage(level)
 		w.addChildToBranch(level, key, id)
@@ -119,8 +127,8 @@ func (w *boltTreeWriter) openPageWithSpace(level, size int) *pageBuilder {
 	return p
 }
 
-// closePage emits the open page of a level and adds it to its parent. The next page of the level
-// reuses its memory.
+// closePage completes the page that is being filled at a tree level and adds it to its parent branch page.
+// The next page of that level reuses its memory.
 func (w *boltTreeWriter) closePage(level int) {
 	p, id := w.openPageByLevel[level], w.emitPage(level)
 	if level+1 == len(w.openPageByLevel) {
@@ -130,7 +138,8 @@ func (w *boltTreeWriter) closePage(level int) {
 	p.reset()
 }
 
-// emitPage assigns the next ID to the open page of a level and appends the page to emittedPages.
+// emitPage assigns the next page ID to the page that is being filled at a tree level, and appends the encoded
+// page to emittedPages.
 func (w *boltTreeWriter) emitPage(level int) (id uint64) {
 	p, id := w.openPageByLevel[level], w.nextPageID
 	pages := (p.sizeBytes() + w.pageSize - 1) / w.pageSize
@@ -151,7 +160,7 @@ func (p *pageBuilder) reset() {
 	*p = pageBuilder{encodedElements: p.encodedElements[:0], keyValueData: p.keyValueData[:0]}
 }
 
-// removeLastChild removes the last child of a branch.
+// removeLastChild removes the last child from a branch page and returns that child's key and page ID.
 func (p *pageBuilder) removeLastChild() (key []byte, id uint64) {
 	last := len(p.encodedElements) - pageElementBytes
 	from := binary.LittleEndian.Uint32(p.encodedElements[last:])

@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-// bbolt itself reads and checks what boltTreeWriter makes, and writes to it.
+// bbolt itself can read, check and modify the databases that boltTreeWriter produces.
 func TestTreeWriter(t *testing.T) {
 	size := func(n int) func(int) int { return func(int) int { return n } }
 	for name, c := range map[string]struct {

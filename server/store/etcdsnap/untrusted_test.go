@@ -25,7 +25,7 @@ func openUntrusted(t *testing.T, path string, check HashCheck, rowBytes int) (*F
 	return f, err
 }
 
-// pageSizeOf returns the page size of a file, and the first page of the bucket key.
+// pageSizeOf returns the page size of a file, and the root page of etcd's key bucket.
 func pageSizeOf(t *testing.T, path string) (size int, root uint64) {
 	t.Helper()
 	f := open(t, path, HashRequired)
@@ -58,7 +58,7 @@ func TestCircularPagesWithTheRightHash(t *testing.T) {
 	if branch.flags() != branchPageFlag {
 		t.Fatal("the bucket has one page only")
 	}
-	binary.LittleEndian.PutUint64(branch[branch.elementOffset(0)+8:], root) // it is its own child
+	binary.LittleEndian.PutUint64(branch[branch.elementOffset(0)+8:], root) // make the page its own child
 	sum := sha256.Sum256(content[:len(content)-sha256TrailerBytes])
 	copy(content[len(content)-sha256TrailerBytes:], sum[:])
 	if _, err := openUntrusted(t, writeFile(t, content), HashRequired, 0); !errors.Is(err, errCorruptPage) {
@@ -87,14 +87,15 @@ func TestEmptyLeaves(t *testing.T) {
 		if leaf.flags() != leafPageFlag {
 			t.Fatal("the bucket has more than two levels")
 		}
-		binary.LittleEndian.PutUint16(leaf[10:], 0) // its count
+		binary.LittleEndian.PutUint16(leaf[10:], 0) // set the leaf's element count to 0
 	}
 	if _, err := openUntrusted(t, writeFile(t, content), HashSkipped, 0); !errors.Is(err, errCorruptPage) {
 		t.Errorf("leaves without rows: %v", err)
 	}
 }
 
-// A file declares its own page size, and several pages are in memory at the same time.
+// A file declares its own page size, which must be limited because several pages are held in memory at the
+// same time.
 func TestPagesOfAnySize(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{PageSize: 2 * maxPageBytes})

@@ -24,8 +24,9 @@ import (
 // database only periodically, so the database lacks the last writes after a crash.
 var ErrDatabaseBehindWAL = errors.New("the database may lack acknowledged writes")
 
-// checkDatabaseCoversWAL compares member/snap/db of an etcd data directory with member/wal. It accepts any other
-// file, and a database whose WAL is elsewhere.
+// checkDatabaseCoversWAL returns ErrDatabaseBehindWAL if path is member/snap/db in an etcd data directory and
+// member/wal has writes that the database lacks. It returns nil for any other file, and for a database whose
+// WAL is stored elsewhere.
 func checkDatabaseCoversWAL(path string) error {
 	segments, err := listWALSegments(path)
 	if err == nil && len(segments) == 0 {
@@ -45,7 +46,8 @@ func checkDatabaseCoversWAL(path string) error {
 	return nil
 }
 
-// listWALSegments returns the WAL files that belong to a database, oldest first.
+// listWALSegments returns the WAL files of the etcd data directory that contains the database at path, oldest
+// first. It returns none if path is not in an etcd data directory.
 func listWALSegments(path string) ([]string, error) {
 	abs, err := filepath.Abs(path)
 	if err != nil {
@@ -74,7 +76,8 @@ func listWALSegments(path string) ([]string, error) {
 
 // readConsistentIndex returns the index of the last Raft entry that a database includes.
 func readConsistentIndex(path string) (index uint64, err error) {
-	f, err := Open(path, HashVerifiedByCaller) // the caller checks the rest of the file later
+	// Skip the integrity checks, because only one value is read here and the caller verifies the file later.
+	f, err := Open(path, HashVerifiedByCaller)
 	if err != nil {
 		return 0, err
 	}
@@ -85,8 +88,9 @@ func readConsistentIndex(path string) (index uint64, err error) {
 	return index, errors.Join(err, f.Close())
 }
 
-// checkNoWritesAfterIndex returns an error if the WAL has writes after index. Entries beyond the WAL's commit
-// index are included, because etcd does not sync that index before it responds.
+// checkNoWritesAfterIndex returns an error if etcd's WAL has writes after the given Raft index. Entries
+// beyond the commit index recorded in the WAL count too: they may have been acknowledged, because etcd
+// responds without first syncing the commit index.
 func checkNoWritesAfterIndex(segments []string, index uint64) error {
 	var files []fileutil.FileReader
 	for _, name := range segments {
@@ -94,7 +98,7 @@ func checkNoWritesAfterIndex(segments []string, index uint64) error {
 		if err != nil {
 			return fmt.Errorf("read etcd's WAL: %w", err)
 		}
-		defer func() { _ = f.Close() }() // the file was only read
+		defer func() { _ = f.Close() }() // a read-only file loses no data on close
 		files = append(files, fileutil.NewFileReader(f))
 	}
 	writes, snapshotIndex, err := scanWAL(wal.NewDecoder(files...), index)
@@ -109,12 +113,13 @@ func checkNoWritesAfterIndex(segments []string, index uint64) error {
 	return nil
 }
 
-// scanWAL returns the indexes of the writes after index, and the index of the last Raft snapshot.
+// scanWAL reads etcd's WAL. It returns the Raft indexes of the entries after index that change data, and the
+// index of the last Raft snapshot.
 func scanWAL(d wal.Decoder, index uint64) (writes []uint64, snapshotIndex uint64, err error) {
 	for {
 		var r walpb.Record
 		if err := d.Decode(&r); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return writes, snapshotIndex, nil // a torn last record was never acknowledged
+			return writes, snapshotIndex, nil // etcd never acknowledged a partially written last record
 		} else if err != nil {
 			return nil, 0, err
 		}
@@ -132,7 +137,9 @@ func scanWAL(d wal.Decoder, index uint64) (writes []uint64, snapshotIndex uint64
 			if err := proto.Unmarshal(r.Data, &e); err != nil {
 				return nil, 0, err
 			}
-			kept, _ := slices.BinarySearch(writes, e.GetIndex()) // a new leader overwrites the end of the log
+			// An entry replaces all earlier entries at the same or a higher index, as happens after a leader
+			// change.
+			kept, _ := slices.BinarySearch(writes, e.GetIndex())
 			if writes = writes[:kept]; e.GetIndex() > index && entryChangesData(&e) {
 				writes = append(writes, e.GetIndex())
 			}
@@ -143,7 +150,8 @@ func scanWAL(d wal.Decoder, index uint64) (writes []uint64, snapshotIndex uint64
 // entryChangesData reports whether an entry can change keys, leases, users or roles.
 func entryChangesData(e *raftpb.Entry) bool {
 	var r pb.InternalRaftRequest
-	if e.GetType() != raftpb.EntryNormal || proto.Unmarshal(e.Data, &r) != nil { // the latter is a v2 request
+	// A normal entry that does not decode as an InternalRaftRequest is an etcd v2 request.
+	if e.GetType() != raftpb.EntryNormal || proto.Unmarshal(e.Data, &r) != nil {
 		return false
 	}
 	return r.Put != nil || r.DeleteRange != nil || r.Txn != nil || r.LeaseGrant != nil || r.LeaseRevoke != nil ||

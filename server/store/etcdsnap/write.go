@@ -25,21 +25,25 @@ const (
 	metaPageFlag = 4
 	boltMagic    = 0xED0CDAED
 	boltVersion  = 2
-	// noFreelistPageID makes bbolt rebuild the freelist when it opens the file, as it does for etcd's files.
+	// noFreelistPageID is the freelist page ID that means that no freelist is stored. bbolt then rebuilds the
+	// freelist when it opens the file, as it does for etcd's own files.
 	noFreelistPageID = math.MaxUint64
 )
 
-// databaseRows provides the rows of a database. forEachLease and forEachKey yield theirs in ascending order.
+// databaseRows supplies the rows to write to an etcd snapshot file. forEachLease and forEachKey must yield
+// their rows in ascending key order.
 type databaseRows struct {
 	metadataRows []bucketRow
 	forEachLease func(fn func(lease.Lease) error) error
 	forEachKey   rowIterator
 }
 
-// databaseLayout holds what the meta pages record about the rest of a database.
+// databaseLayout holds the two values that bbolt's meta pages record about the rest of the file: the root
+// page and the total number of pages.
 type databaseLayout struct{ rootPageID, pageCount uint64 }
 
-// writeBuckets passes all buckets to w, which then has emitted every page after the meta pages.
+// writeBuckets writes all of etcd's buckets and then bbolt's root bucket to w. That produces every page of
+// the database except the meta pages, which are derived from the returned layout.
 func (s databaseRows) writeBuckets(w *boltTreeWriter) (databaseLayout, error) {
 	names := slices.SortedFunc(slices.Values(allBucketNames), bytes.Compare)
 	values := make([][]byte, len(names))
@@ -80,7 +84,8 @@ func (s databaseRows) forEachBucketRow(bucket []byte, fn func(key, value []byte)
 	return nil
 }
 
-// encodeMetaPages returns the meta pages. Both describe the same tree, so either one opens the database.
+// encodeMetaPages returns the two meta pages that start a bbolt file. Both describe the same tree, so bbolt
+// can open the database from either one.
 func (l databaseLayout) encodeMetaPages(pageSize int) []byte {
 	all := make([]byte, metaPageCount*pageSize)
 	for id := range metaPageCount {
@@ -88,12 +93,12 @@ func (l databaseLayout) encodeMetaPages(pageSize int) []byte {
 		for _, field := range []uint32{boltMagic, boltVersion, uint32(pageSize), 0} {
 			b = binary.LittleEndian.AppendUint32(b, field)
 		}
-		// bbolt stores transaction n in meta page n%2.
+		// Use the page ID as the transaction ID, because bbolt expects transaction n in meta page n%2.
 		for _, field := range []uint64{l.rootPageID, 0, noFreelistPageID, l.pageCount, uint64(id)} {
 			b = binary.LittleEndian.AppendUint64(b, field)
 		}
 		sum := fnv.New64a()
-		_, _ = sum.Write(b[pageHeaderBytes:]) // never fails
+		_, _ = sum.Write(b[pageHeaderBytes:]) // this call never returns an error
 		copy(all[id*pageSize:], binary.LittleEndian.AppendUint64(b, sum.Sum64()))
 	}
 	return all

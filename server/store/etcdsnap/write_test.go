@@ -204,7 +204,8 @@ func TestStreamSendsBetweenScans(t *testing.T) {
 	}
 }
 
-// Pages that do not match the meta pages must not get a valid SHA-256.
+// If the view changes between the two scans, the pages no longer match the meta pages, and the stream must
+// not end with a valid SHA-256 hash.
 func TestStreamDetectsChangedView(t *testing.T) {
 	for name, change := range map[string]func([]byte) []byte{
 		"shorter": func(v []byte) []byte { return v[:len(v)/2] },
@@ -250,7 +251,7 @@ func TestStreamLargeBuckets(t *testing.T) {
 	wantRows(t, s.file(), map[string]int{"lease": leases, "authUsers": users, "key": 0})
 }
 
-// Compose writes nothing but its file, and reads the rows once.
+// WriteKeyspaceSnapshot creates no files other than the snapshot, and reads the rows only once.
 func TestComposeWritesOneFile(t *testing.T) {
 	const keys = 3000
 	dir, passes := t.TempDir(), 0

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// staticSource is a Source whose history is never read.
+// staticSource is a HistorySource whose history is never read.
 type staticSource struct{ HistorySource }
 
 func (staticSource) Rev() int64 { return 1 }

@@ -27,8 +27,8 @@ func TestOutboxesShareABudget(t *testing.T) {
 				publish(h, st.write(put(fmt.Sprintf("k%d", i), value+fmt.Sprint(r))))
 			}
 			synctest.Wait()
-			// In addition to the budget, each stream may hold the response that it is sending,
-			// and the events that it got while it held nothing.
+			// In addition to the budget, each stream may hold the response that it is sending, and the events
+			// that it accepted while its send queue was empty.
 			if got := h.totalUnsentBytes.Load(); got > budget+streams*2*(valueBytes+2*eventOverheadBytes) {
 				t.Fatalf("%d bytes wait after round %d", got, r)
 			}
@@ -90,7 +90,7 @@ func TestStalledHubDoesNotStarveOthers(t *testing.T) {
 		c := connect(t, other)
 		c.create(CreateRequest{Key: []byte("k")})
 		c.want("0@1 created")
-		for i := range streams { // each stream takes an event while it has none
+		for i := range streams { // a stream with no unsent events accepts one regardless of the budget
 			publish(h, stuck.write(put(fmt.Sprintf("k%d", i), strings.Repeat("v", valueBytes))))
 		}
 		if h.totalUnsentBytes.Load() < limit {

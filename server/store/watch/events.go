@@ -9,13 +9,14 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// SharedEvents holds the events of one batch that a watcher receives. They are shared between watchers and must not
-// be modified.
+// SharedEvents holds the events that a watcher receives from one batch of published revisions. Watchers with
+// the same key range and options share one SharedEvents, so it must not be modified.
 type SharedEvents struct {
 	List []*mvccpb.Event
 	// memoryUsageBytes is the approximate memory usage of List.
 	memoryUsageBytes int
-	// memoryRefCount accounts for the batch's memory. It is nil for replayed events.
+	// memoryRefCount charges the events to the hub's budget for unsent events until every watcher has sent
+	// them. It is nil for events that were read from history.
 	memoryRefCount *batchMemoryRefCount
 
 	encodeOnce    sync.Once
@@ -38,10 +39,12 @@ func (e *SharedEvents) Encoded(encode func([]*mvccpb.Event) []byte) []byte {
 // contiguous.
 type eventIndexList struct {
 	firstIndex, count int
-	explicitIndexes   []int // all indexes, or nil if they are the count consecutive ones starting at firstIndex
+	// explicitIndexes lists all indexes. It is nil as long as they are consecutive, in which case firstIndex
+	// and count describe them.
+	explicitIndexes []int
 }
 
-// add appends an index and reports whether it is the first one.
+// add appends index i to the list and reports whether the list was empty before.
 func (p *eventIndexList) add(i int) bool {
 	switch {
 	case p.count == 0:
@@ -58,7 +61,7 @@ func (p *eventIndexList) add(i int) bool {
 	return p.count == 1
 }
 
-// selectEvents returns the events of list at these indexes.
+// selectEvents returns the elements of list whose indexes are in p.
 func (p *eventIndexList) selectEvents(list []*mvccpb.Event) []*mvccpb.Event {
 	if p.explicitIndexes == nil {
 		return list[p.firstIndex : p.firstIndex+p.count : p.firstIndex+p.count]
@@ -72,10 +75,14 @@ func (p *eventIndexList) selectEvents(list []*mvccpb.Event) []*mvccpb.Event {
 
 // eventBatch holds the events of one or more revisions that are published together.
 type eventBatch struct {
-	firstRev            int64 // the first revision
-	eventsWithPrevKV    []*mvccpb.Event
-	eventsWithoutPrevKV []*mvccpb.Event      // built on first use
-	memoryRefCount      *batchMemoryRefCount // nil for a replay
+	firstRev         int64 // the first revision in the batch
+	eventsWithPrevKV []*mvccpb.Event
+	// eventsWithoutPrevKV is a copy of eventsWithPrevKV without the previous values. It is built on first
+	// use.
+	eventsWithoutPrevKV []*mvccpb.Event
+	// memoryRefCount tracks the batch's memory until all its events are sent. It is nil for events that were
+	// read from history.
+	memoryRefCount *batchMemoryRefCount
 	// hasMissingPrevKVs is true if some events in eventsWithPrevKV lack their previous value.
 	hasMissingPrevKVs bool
 }
@@ -97,8 +104,8 @@ func newEventBatch(revs []state.RevisionEvents) *eventBatch {
 	return r
 }
 
-// offerToWatcher adds the events for one watcher of the group to its stream's outbox, or to its liveEventBuffer. It
-// returns false if that buffer is full.
+// offerToWatcher queues the batch's matching events for watcher w of group g: in the stream's send queue if w
+// is synced, and otherwise in its liveEventBuffer. It returns false if there is no space for them.
 func (r *eventBatch) offerToWatcher(g *watcherGroup, w *watcher) bool {
 	evs := g.sharedEventsByVariant[w.optionVariant()]
 	if evs == nil {
@@ -117,7 +124,7 @@ func (r *eventBatch) newSharedEvents(list []*mvccpb.Event) *SharedEvents {
 	return &SharedEvents{List: list, memoryUsageBytes: eventsSizeBytes(list), memoryRefCount: r.memoryRefCount}
 }
 
-// sinceRevision returns the events at or after rev.
+// sinceRevision returns the subset of the events whose revision is at least rev.
 func (e *SharedEvents) sinceRevision(rev int64) *SharedEvents {
 	list := e.List
 	for len(list) > 0 && list[0].Kv.ModRevision < rev {
@@ -151,8 +158,9 @@ func stripPrevKV(ev *mvccpb.Event) *mvccpb.Event {
 	return &mvccpb.Event{Type: ev.Type, Kv: ev.Kv}
 }
 
-// batchMemoryRefCount reference-counts the events of a published batch, which Publish and the outboxes use. Their
-// size counts toward Hub.totalUnsentBytes and Hub.hubUnsentBytes until the last reference is released.
+// batchMemoryRefCount counts the references to a published batch of events, which are held by Publish and by
+// each stream that has yet to send some of them. The batch's size counts toward Hub.totalUnsentBytes and
+// Hub.hubUnsentBytes until the last reference is released.
 type batchMemoryRefCount struct {
 	hub       *Hub
 	sizeBytes atomic.Int64
@@ -161,7 +169,8 @@ type batchMemoryRefCount struct {
 
 func (p *batchMemoryRefCount) retain() { p.refCount.Add(1) }
 
-// addBytes accounts for n more bytes. The caller must hold a reference.
+// addBytes adds n bytes to the batch's size and to the hub's totals of unsent event memory. The caller must
+// hold a reference to the batch.
 func (p *batchMemoryRefCount) addBytes(n int) {
 	p.sizeBytes.Add(int64(n))
 	p.hub.totalUnsentBytes.Add(int64(n))

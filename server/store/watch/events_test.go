@@ -42,8 +42,8 @@ func (c *client) wantEvents(n int, want map[int64]string) {
 	}
 }
 
-// Queued events for a watcher are sent as one response. They do not move past a reply to a request, and the
-// response size is limited.
+// Queued events for a watcher are sent as one response of limited size. They are not reordered past a create
+// or cancel response.
 func TestQueuedEventsAreCoalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -54,7 +54,7 @@ func TestQueuedEventsAreCoalesced(t *testing.T) {
 		c.want("0@1 created", "1@1 created")
 		write := func(key, value string) { publish(h, st.write(put(key, value))) }
 		write("a", "1")
-		synctest.Wait() // it is being sent
+		synctest.Wait() // wait until the stream is blocked sending this event
 		write("a", "2")
 		write("b", "3")
 		write("a", "4")
@@ -81,8 +81,8 @@ func TestQueuedEventsAreCoalesced(t *testing.T) {
 	})
 }
 
-// Watchers of the same keys that want the same events share their encoding. It counts
-// as unsent until all of them have sent it.
+// Watchers of the same keys that want the same events share one encoding of them. The encoding counts as
+// unsent memory until all of the watchers have sent it.
 func TestEventsAreEncodedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const codedBytes = 1000

@@ -20,31 +20,34 @@ var ErrClosed = errors.New("watch: closed")
 // HistorySource provides the history of published revisions; mvcc.Store implements it. All methods must be safe for
 // concurrent use with each other and with writers.
 type HistorySource interface {
-	// Rev returns the latest readable revision, and CompactRev the latest compacted revision.
+	// Rev returns the latest readable revision.
 	Rev() int64
+	// CompactRev returns the revision of the latest compaction.
 	CompactRev() int64
 	// History calls fn, in order, for each revision in [from, to] that has matching events. It stops after
 	// about maxBytes and returns the next revision to read. fn may retain the events. If the first revision
 	// has more than largeBytes of matching events, History may return mvcc.ErrRevisionTooLarge, with that
-	// revision as next. After mvcc.ErrDeletePending, a later retry succeeds.
+	// revision as next. It returns mvcc.ErrDeletePending while the tombstones of a large range delete are
+	// still being written; the caller should retry later.
 	History(from, to int64, maxBytes, largeBytes int, wanted mvcc.HistoryFilter, fn func(rev int64, evs []*mvccpb.Event) error) (next int64, err error)
 }
 
 // Options holds a hub's limits. A zero field selects the default.
 type Options struct {
-	// MaxOutboxBytes and MaxOutboxEvents limit the events queued in one stream. Beyond these limits, its
-	// watchers become unsynced. Defaults: 2 MiB and 4096.
+	// MaxOutboxBytes and MaxOutboxEvents limit the unsent events in one stream's outbox (its send queue). A
+	// watcher whose events do not fit becomes unsynced. Defaults: 2 MiB and 4096.
 	MaxOutboxBytes, MaxOutboxEvents int
-	// MaxTotalOutboxBytes limits the events queued in all streams together; shared events count once. Beyond
-	// this limit, the watchers of streams with unsent events become unsynced; see Hub.isOverOutboxBudget. Default: 256
-	// MiB.
+	// MaxTotalOutboxBytes limits the unsent events of all streams together; events that several streams share
+	// count once. Beyond this limit, the watchers of streams with unsent events become unsynced; see
+	// Hub.isOverOutboxBudget. Default: 256 MiB.
 	MaxTotalOutboxBytes int64
-	// MaxReplayStepBytes limits the history that a stream reads in one replay step. Default: 128 KiB.
-	//
-	// MaxTotalReplayBytes limits that history for all streams together. The more streams replay, the smaller
-	// their steps become, down to minReplayStepBytes, and the lower the size at which a revision counts as large;
-	// see largeRevisionThresholdBytes. Default: 128 MiB.
-	MaxReplayStepBytes  int
+	// MaxReplayStepBytes limits how much history a stream reads at a time for its unsynced watchers. Default:
+	// 128 KiB.
+	MaxReplayStepBytes int
+	// MaxTotalReplayBytes limits the history that all streams together hold in memory for unsynced watchers.
+	// The more streams read history, the less each reads at a time (down to minReplayStepBytes), and the
+	// smaller a revision must be for several streams to load it concurrently; see
+	// largeRevisionThresholdBytes. Default: 128 MiB.
 	MaxTotalReplayBytes int64
 	// MaxHistoryReaders is the number of streams, across all hubs, that may read history concurrently. The others
 	// block, so that replays cannot starve Raft and requests of CPU. Default: half of the CPUs, at least one.
@@ -58,11 +61,13 @@ type Options struct {
 const (
 	minProgressInterval = 100 * time.Millisecond
 	minReplayStepBytes  = 16 << 10
-	// A batch may fill at most 1/maxBatchOutboxDivisor of an outbox, unless it is a single revision.
+	// A batch of revisions that is published together may fill at most 1/maxBatchOutboxDivisor of a stream's
+	// send queue, unless the batch is a single revision.
 	maxBatchOutboxDivisor = 8
 )
 
-// defaultMaxHistoryReaders is computed at startup, because GOMAXPROCS may be lowered later.
+// defaultMaxHistoryReaders is half the number of CPUs. It is computed at startup, so that it is not affected
+// if the server lowers GOMAXPROCS later.
 var defaultMaxHistoryReaders = max(runtime.GOMAXPROCS(0)/2, 1)
 
 func (o Options) withDefaults() Options {
@@ -103,7 +108,7 @@ type Stats struct {
 	PutEventCount, DeleteEventCount, SentEventCount uint64
 	// PutBytes is the total size of the keys and values of all puts.
 	PutBytes uint64
-	// PendingEventCount is the number of events currently queued in outboxes.
+	// PendingEventCount is the number of events that are queued in streams and have not been sent yet.
 	PendingEventCount int
 }
 
@@ -112,16 +117,19 @@ type Stats struct {
 type Hub struct {
 	opts Options
 
-	// mu guards the fields below, and those watcher and stream fields whose comments say so. It is never held
-	// while history is read or a response is sent. Lock order: Hub.mu before Stream.mu.
+	// mu guards the fields below, and the fields of watcher and Stream that are documented as guarded by
+	// Hub.mu. It is never held while history is read or a response is sent. Lock order: Hub.mu before
+	// Stream.mu.
 	mu            sync.Mutex
 	historySource HistorySource
-	// publishedRev is the latest published revision. Invariant: for each synced watcher, all events up to
-	// publishedRev have been sent or are in its stream's outbox.
+	// publishedRev is the latest revision passed to Publish. Invariant: for each synced watcher, all events
+	// up to publishedRev have been sent or are in its stream's send queue.
 	publishedRev int64
-	// replaySuspended is true between SuspendReplay and the next Reset.
+	// replaySuspended is true while unsynced watchers must not read history, which is from SuspendReplay
+	// until the next Reset.
 	replaySuspended bool
-	// watcherIndex holds exactly the synced watchers and the unsynced watchers that have a liveEventBuffer.
+	// watcherIndex holds the watchers that Publish delivers events to: all synced watchers, and those
+	// unsynced watchers that buffer new events in a liveEventBuffer.
 	watcherIndex *watcherIndex
 	streams      map[*Stream]struct{}
 	// progressRevByStream maps each stream with a pending progress request to the revision that it must reach.
@@ -132,22 +140,28 @@ type Hub struct {
 	closed   bool
 	stats    Stats
 	*sharedHubResources
-	// hubUnsentBytes is this hub's share of sharedHubResources.totalUnsentBytes.
+	// hubUnsentBytes is the size of this hub's unsent events. It is included in
+	// sharedHubResources.totalUnsentBytes.
 	hubUnsentBytes atomic.Int64
-	// hubLargeRevisionSem and hubHistoryReaderSem are the per-hub counterparts of the semaphores in
-	// sharedHubResources.
+	// hubLargeRevisionSem and hubHistoryReaderSem limit this hub's concurrent history reads. A stream
+	// acquires one before the matching global semaphore in sharedHubResources, so that a hub with many
+	// streams cannot crowd out other hubs.
 	hubLargeRevisionSem, hubHistoryReaderSem semaphore
-	// matchedWatcherGroups holds the groups that match events of the current batch. Publish reuses the slice.
+	// matchedWatcherGroups holds the watcher groups whose keys match an event in the batch being published.
+	// Publish reuses the slice for each batch.
 	matchedWatcherGroups []*watcherGroup
 }
 
-// sharedHubResources tracks the resources used by the streams of several hubs. totalUnsentBytes is the size of the
-// batches with unsent events in any stream. replayingStreamCount is the number of streams that hold replayed
-// events in memory. largeRevisionSem admits one replay of a large revision at a time; see
-// Stream.queueForLargeRevisionSlot. historyReaderSem admits the other replay steps; see Options.MaxHistoryReaders.
+// sharedHubResources holds the memory counters and concurrency limits that the hubs of all keyspaces on a
+// member share.
 type sharedHubResources struct {
+	// totalUnsentBytes is the size of all published event batches that some stream has yet to send.
+	// replayingStreamCount is the number of streams that hold events read from history in memory.
 	totalUnsentBytes, replayingStreamCount atomic.Int64
-	largeRevisionSem, historyReaderSem     semaphore
+	// largeRevisionSem lets only one stream at a time load a very large revision from history; see
+	// Stream.queueForLargeRevisionSlot. historyReaderSem limits all other concurrent history reads to
+	// Options.MaxHistoryReaders.
+	largeRevisionSem, historyReaderSem semaphore
 }
 
 // NewHub returns a hub that starts at the source's latest revision.
@@ -156,7 +170,8 @@ func NewHub(src HistorySource, o Options) *Hub {
 	return newHub(src, o, &sharedHubResources{largeRevisionSem: make(semaphore, 1), historyReaderSem: make(semaphore, o.MaxHistoryReaders)})
 }
 
-// NewHubWithSharedLimits returns a hub for another store that shares this hub's global limits.
+// NewHubWithSharedLimits returns a new hub for another store. The new hub shares its memory budget and its
+// limits on concurrent history reads with h.
 func (h *Hub) NewHubWithSharedLimits(src HistorySource) *Hub {
 	return newHub(src, h.opts, h.sharedHubResources)
 }
@@ -185,7 +200,7 @@ func (h *Hub) Publish(revs []state.RevisionEvents) {
 		return
 	}
 	for len(revs) > 0 && revs[0].Rev <= h.publishedRev {
-		revs = revs[1:] // already included in an installed snapshot
+		revs = revs[1:] // this revision was part of an installed Raft snapshot
 	}
 	for len(revs) > 0 {
 		n := h.nextBatchRevisionCount(revs)
@@ -197,16 +212,17 @@ func (h *Hub) Publish(revs []state.RevisionEvents) {
 	}
 }
 
-// NeedsPrevKV reports whether any synced watcher has requested previous values. A watcher created after the
-// call may encounter events without them, in which case it replays those events from history.
+// NeedsPrevKV reports whether any synced watcher has requested previous values (prev_kv), so that the
+// publisher can skip reading them otherwise. If such a watcher is created after the call and an event lacks
+// its previous value, the watcher reads that event from history instead.
 func (h *Hub) NeedsPrevKV() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.watcherIndex.prevKVWatcherCount > 0
 }
 
-// nextBatchRevisionCount returns how many of the revisions to publish as one batch. A batch fills only a fraction of an
-// outbox.
+// nextBatchRevisionCount returns how many of the leading revisions to publish as one batch. It keeps a batch
+// small enough to fill only a fraction of a stream's send queue.
 func (h *Hub) nextBatchRevisionCount(revs []state.RevisionEvents) int {
 	events, size := 0, 0
 	for i, r := range revs {
@@ -219,15 +235,16 @@ func (h *Hub) nextBatchRevisionCount(revs []state.RevisionEvents) int {
 	return len(revs)
 }
 
-// isOverOutboxBudget reports whether this hub has used up its share of MaxTotalOutboxBytes, so that streams with unsent
-// events must become unsynced. A hub may use at most eight times the remaining budget, and always a small
-// minimum. This way, stalled clients of one keyspace leave memory for the clients of other keyspaces.
+// isOverOutboxBudget reports whether this hub has used up its share of MaxTotalOutboxBytes, the memory for
+// unsent events. If so, the watchers of streams with unsent events must become unsynced. A hub may use up to
+// eight times the memory that is still free in the budget, and at least 1/1024 of the budget. This way,
+// stalled clients of one keyspace leave memory for the clients of other keyspaces.
 func (h *Hub) isOverOutboxBudget() bool {
 	free := h.opts.MaxTotalOutboxBytes - h.totalUnsentBytes.Load()
 	return h.hubUnsentBytes.Load() > max(8*free, h.opts.MaxTotalOutboxBytes/1024)
 }
 
-// publishBatch publishes one batch of revisions. The caller must hold h.mu.
+// publishBatch queues the events of the given revisions for all matching watchers. The caller must hold h.mu.
 func (h *Hub) publishBatch(revs []state.RevisionEvents) {
 	h.publishedRev = revs[len(revs)-1].Rev
 	r, at := newEventBatch(revs), 0
@@ -261,7 +278,7 @@ func (h *Hub) publishBatch(revs []state.RevisionEvents) {
 		h.matchedWatcherGroups[i] = nil
 		for w := range g.watchers {
 			if w.prevKV && r.hasMissingPrevKVs || !r.offerToWatcher(g, w) {
-				h.stopLiveDelivery(w, r.firstRev) // removes w from the group
+				h.stopLiveDelivery(w, r.firstRev) // this also removes w from g.watchers
 			}
 		}
 		g.matchedEventIndexes, g.sharedEventsByVariant = eventIndexList{}, [numWatchOptionVariants]*SharedEvents{}
@@ -270,8 +287,9 @@ func (h *Hub) publishBatch(revs []state.RevisionEvents) {
 	h.matchedWatcherGroups = h.matchedWatcherGroups[:0]
 }
 
-// publishLargeDelete makes the watchers affected by a large delete replay the batch starting at revision first,
-// because the delete's events exist only in the history. The caller must hold h.mu.
+// publishLargeDelete handles a range delete that is too large to be published with its events. The watchers
+// of the deleted range become unsynced, so that they read the events from history, starting at revision
+// first. The caller must hold h.mu.
 func (h *Hub) publishLargeDelete(d mvcc.LargeDelete, first int64) {
 	h.stats.DeleteEventCount += uint64(d.KeyCount)
 	var groups []*watcherGroup
@@ -279,14 +297,14 @@ func (h *Hub) publishLargeDelete(d mvcc.LargeDelete, first int64) {
 	for _, g := range groups {
 		for w := range g.watchers {
 			if !w.noDelete {
-				h.stopLiveDelivery(w, first) // removes w from the group
+				h.stopLiveDelivery(w, first) // this also removes w from g.watchers
 			}
 		}
 	}
 }
 
-// stopLiveDelivery removes a watcher from the index because Publish cannot deliver its events from rev onward. The
-// caller must hold h.mu.
+// stopLiveDelivery stops Publish from delivering events to a watcher, which must read its events from
+// revision rev onward from history instead. The caller must hold h.mu.
 func (h *Hub) stopLiveDelivery(w *watcher, rev int64) {
 	if w.state == stateSynced {
 		h.markUnsynced(w, max(w.nextRev, rev))
@@ -301,31 +319,32 @@ func (h *Hub) markUnsynced(w *watcher, next int64) {
 	w.stream.addUnsyncedWatcher(w, next)
 }
 
-// SuspendReplay stops watchers from replaying history until the next Reset. Use it when the source is closed,
-// or loses its rows, before a replacement is available.
+// SuspendReplay stops unsynced watchers from reading history until the next Reset. Call it before the
+// HistorySource is closed or its data is deleted, if no replacement source is available yet.
 func (h *Hub) SuspendReplay() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.replaySuspended = true
 }
 
-// IsReplaySuspended reports whether the hub is waiting for a Reset.
+// IsReplaySuspended reports whether SuspendReplay has stopped history reads and Reset has not yet resumed
+// them.
 func (h *Hub) IsReplaySuspended() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.replaySuspended
 }
 
-// isCurrentSource reports whether watchers currently replay from src.
+// isCurrentSource reports whether src is still the hub's history source and history reads are not suspended.
 func (h *Hub) isCurrentSource(src HistorySource) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.historySource == src && !h.replaySuspended
 }
 
-// Reset replaces the source after a snapshot has been installed. All watchers become unsynced: they replay
-// from the new source, or learn that their next revision is compacted. Call Reset before closing the old
-// source.
+// Reset replaces the hub's HistorySource after a Raft snapshot has been installed. All watchers become
+// unsynced: they catch up from the new source, or learn that their next revision is compacted. Call Reset
+// before closing the old source.
 func (h *Hub) Reset(src HistorySource) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -366,8 +385,8 @@ func (h *Hub) Stats() Stats {
 	return st
 }
 
-// Close terminates all streams with ErrClosed. A stream may read history until its Run returns, so close the
-// source only after that.
+// Close terminates all streams with ErrClosed. A stream may read history until its Run method returns, so
+// close the HistorySource only after every Run has returned.
 func (h *Hub) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

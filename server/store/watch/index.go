@@ -7,21 +7,23 @@ import (
 // watcherGroup holds the watchers of one key or key range, so that an event is matched once for all of them.
 type watcherGroup struct {
 	watchers map[*watcher]struct{}
-	// prevKVWatcherCount is the number of watchers that requested previous values.
+	// prevKVWatcherCount is the number of watchers in the group that requested previous values (prev_kv).
 	prevKVWatcherCount int
-	// These fields are scratch state of Publish, guarded by Hub.mu. matchedEventIndexes locates the events of
-	// the current batch that match the group. sharedEventsByVariant holds the events that watchers with the
-	// same options share.
-	matchedEventIndexes   eventIndexList
+	// matchedEventIndexes lists the events in the batch being published that match the group's keys. Only
+	// Publish uses it, while holding Hub.mu.
+	matchedEventIndexes eventIndexList
+	// sharedEventsByVariant caches the matching events for each combination of watch options (see
+	// watcher.optionVariant), so that watchers with the same options share them. Only Publish uses it, while
+	// holding Hub.mu.
 	sharedEventsByVariant [numWatchOptionVariants]*SharedEvents
 }
 
-// watcherIndex finds the watchers of a key.
+// watcherIndex maps keys to the watchers that watch them, either as a single key or as part of a range.
 type watcherIndex struct {
-	groupsByKey   map[string]*watcherGroup // groups that watch a single key
-	groupsByRange adt.IntervalTree         // groups that watch a range
-	// rangeCount is the number of ranges in the tree. prevKVWatcherCount is the number of watchers that
-	// requested previous values.
+	groupsByKey   map[string]*watcherGroup // the watchers of single keys
+	groupsByRange adt.IntervalTree         // the watchers of key ranges
+	// rangeCount is the number of key ranges in groupsByRange. prevKVWatcherCount is the number of indexed
+	// watchers that requested previous values (prev_kv).
 	rangeCount, prevKVWatcherCount int
 }
 
@@ -29,7 +31,8 @@ func newWatcherIndex() *watcherIndex {
 	return &watcherIndex{groupsByKey: make(map[string]*watcherGroup), groupsByRange: adt.NewIntervalTree()}
 }
 
-// watcherInterval returns a watcher's range as a tree interval, in which an empty end means unbounded.
+// watcherInterval returns a watcher's key range as an interval for the interval tree, in which an empty end
+// means unbounded.
 func watcherInterval(w *watcher) adt.Interval {
 	return adt.NewStringAffineInterval(string(w.key), string(w.rangeEnd))
 }
@@ -70,7 +73,7 @@ func (x *watcherIndex) remove(w *watcher) {
 	}
 }
 
-// findGroup returns the group for a watcher's key or range, or nil.
+// findGroup returns the group of watchers that watch the same key or range as w, or nil if there is none.
 func (x *watcherIndex) findGroup(w *watcher) *watcherGroup {
 	if w.isSingleKey {
 		return x.groupsByKey[string(w.key)]
@@ -100,7 +103,7 @@ func (x *watcherIndex) forEachGroupInRange(from, to []byte, fn func(*watcherGrou
 			fn(g)
 		}
 	}
-	if len(from) == 0 { // the tree treats an empty key as the largest key
+	if len(from) == 0 { // the interval tree would treat an empty key as the largest key
 		from = []byte{0}
 	}
 	x.groupsByRange.Visit(adt.NewStringAffineInterval(string(from), string(to)), func(n *adt.IntervalValue) bool {

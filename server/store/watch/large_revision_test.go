@@ -23,13 +23,13 @@ func TestLargeRevisionsAreSentOneAtATime(t *testing.T) {
 			clients = append(clients, c)
 		}
 		begin := time.Now()
-		clients[1].close() // it is waiting for the slot
+		clients[1].close() // this stream is waiting for the large-revision slot
 		clients[0].want("0@2 k=v/2")
 		clients[2].want("0@2 k=v/2")
 		if took := time.Since(begin); took != 0 {
 			t.Errorf("two clients that read took %v", took)
 		}
-		synctest.Wait() // the last stream holds the slot, and its client does not read
+		synctest.Wait() // the last stream holds the large-revision slot, and its client is stalled
 		late := connect(t, h)
 		late.create(CreateRequest{Key: []byte("k"), StartRevision: 2})
 		late.want("0@2 created", "0@2 k=v/2")
@@ -65,7 +65,7 @@ func TestLargeSlotRotatesAmongHubs(t *testing.T) {
 	})
 }
 
-// The slot does not time out while the revision is being read, however long that takes.
+// The large-revision slot does not time out while the revision is being read, however long that takes.
 func TestLargeSlotIsHeldWhileReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -89,7 +89,8 @@ func TestLargeSlotIsHeldWhileReading(t *testing.T) {
 	})
 }
 
-// With many replaying streams, even smaller revisions need the slot, which bounds the total memory.
+// With many streams reading history, even smaller revisions are loaded by one stream at a time, which bounds
+// the total memory.
 func TestLargeThresholdShrinksWithManyStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -100,7 +101,7 @@ func TestLargeThresholdShrinksWithManyStreams(t *testing.T) {
 			last = connect(t, h)
 			last.create(CreateRequest{Key: []byte("k"), StartRevision: 2})
 			last.want("0@2 created")
-			synctest.Wait() // it reads nothing more
+			synctest.Wait() // the client reads no further responses
 			if turns, want := len(h.sharedHubResources.largeRevisionSem), i/2; turns != want {
 				t.Errorf("%d turns are taken with %d streams, want %d", turns, i+1, want)
 			}
@@ -112,8 +113,8 @@ func TestLargeThresholdShrinksWithManyStreams(t *testing.T) {
 	})
 }
 
-// While a watcher waits for the slot, its stream serves all other watchers, and the watcher then gets its
-// events in order.
+// While a watcher waits for its turn to load a large revision, its stream serves all other watchers. The
+// watcher then gets its events in order.
 func TestOtherWatchersAreServedWhileWaitingForLargeSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -124,7 +125,7 @@ func TestOtherWatchersAreServedWhileWaitingForLargeSlot(t *testing.T) {
 		stalled := connect(t, h)
 		stalled.create(k)
 		stalled.want("0@3 created")
-		synctest.Wait() // it holds the slot, and its client does not read
+		synctest.Wait() // this stream holds the large-revision slot, and its client is stalled
 		begin := time.Now()
 
 		c := connect(t, h)
@@ -145,7 +146,7 @@ func TestOtherWatchersAreServedWhileWaitingForLargeSlot(t *testing.T) {
 		if took := time.Since(begin); took != 0 {
 			t.Errorf("the others waited %v", took)
 		}
-		c.want("3@4", "3@4") // progress
+		c.want("3@4", "3@4") // these are progress notifications
 		c.want("0@4 k=v/2 k=1/4")
 		if took := time.Since(begin); took != largeRevisionSlotTimeout {
 			t.Errorf("the turn came after %v, want %v", took, largeRevisionSlotTimeout)
@@ -155,8 +156,8 @@ func TestOtherWatchersAreServedWhileWaitingForLargeSlot(t *testing.T) {
 	})
 }
 
-// A stream whose client is stalled when it gets the slot loses the slot, and requests it again once the
-// client reads.
+// A stream whose client is stalled when the stream gets the large-revision slot loses the slot, and requests
+// it again once the client reads.
 func TestStalledStreamLosesLargeSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -172,7 +173,7 @@ func TestStalledStreamLosesLargeSlot(t *testing.T) {
 			clients = append(clients, c)
 		}
 		publish(h, st.write(put("new", "1")))
-		synctest.Wait() // the second client does not read this
+		synctest.Wait() // the second client does not read this event
 		begin := time.Now()
 		clients[0].want("0@2 k=v/2", "1@3 new=1/3")
 		clients[2].want("1@3 new=1/3", "0@3 k=v/2")
@@ -191,11 +192,11 @@ func TestStalledStreamLosesLargeSlot(t *testing.T) {
 }
 
 // A stream finds a large revision, and then blocks while it sends new events. Whether its client stalls or
-// disconnects, other streams still get the slot.
+// disconnects, other streams still get the large-revision slot.
 func TestBlockedStreamDoesNotKeepLargeSlot(t *testing.T) {
 	for name, disconnect := range map[string]bool{"stalled": false, "disconnected": true} {
 		t.Run(name, func(t *testing.T) {
-			for range 20 { // Run chooses at random between the finished step and the next event
+			for range 20 { // repeat, because Run's select picks the finished read or the next event at random
 				synctest.Test(t, func(t *testing.T) {
 					st := newStore()
 					st.large, st.gate = st.write(put("k", "v")).Rev, make(chan struct{})

@@ -1,11 +1,13 @@
 package watch
 
-// liveEventBuffer holds the events published for an unsynced watcher while it replays the earlier revisions.
-// Without this buffer, a watcher could become synced only if nothing was published between two replay steps,
-// which never happens on a busy member with many replays. A watcher with a buffer is in the hub's index. All
-// buffers of a stream together have the same limits as an outbox. A buffer that exceeds them is dropped, and
-// the next replay step starts a new one. Hub.mu guards the buffers, and callers of all functions in this file
-// must hold it.
+// liveEventBuffer holds the events that are published for an unsynced watcher while it is still reading
+// earlier revisions from history. Without this buffer, a watcher could become synced only if nothing was
+// published between two of its history reads, which never happens on a busy member with many unsynced
+// watchers.
+//
+// A watcher with a buffer is in the hub's index. All buffers of a stream together have the same limits as the
+// stream's send queue. A buffer that exceeds them is dropped, and the next history read starts a new one.
+// Hub.mu guards the buffers, and callers of all functions in this file must hold it.
 type liveEventBuffer struct {
 	// firstRev is the first revision that the buffer covers. The buffer has all of the watcher's events from
 	// there to Hub.publishedRev.
@@ -19,7 +21,8 @@ func (h *Hub) startLiveBuffer(w *watcher) {
 	h.watcherIndex.add(w)
 }
 
-// appendToLiveBuffer buffers the events of one batch. It returns false if the buffer is full.
+// appendToLiveBuffer saves newly published events for an unsynced watcher, to be sent once it has caught up.
+// It returns false if the buffer is full.
 func (h *Hub) appendToLiveBuffer(w *watcher, evs *SharedEvents) bool {
 	if len(evs.List) == 0 {
 		return true
@@ -48,8 +51,8 @@ func (h *Hub) hasCaughtUp(w *watcher) bool {
 	return w.nextRev > h.publishedRev || w.liveBuffer != nil && w.nextRev >= w.liveBuffer.firstRev
 }
 
-// markSynced finishes the replay of a watcher that has caught up, and moves its buffered live events to the
-// outbox. If the outbox is full, the watcher becomes unsynced again.
+// markSynced makes an unsynced watcher synced after it has caught up, and moves the events that were buffered
+// for it meanwhile to the stream's send queue. If the queue is full, the watcher becomes unsynced again.
 func (h *Hub) markSynced(w *watcher) {
 	w.state = stateSynced
 	h.stats.UnsyncedWatcherCount--

@@ -16,10 +16,9 @@ import (
 
 var seed = flag.Uint64("seed", 0, "seed of the model test; 0 takes the time")
 
-// TestModel runs random watchers of random ranges, slow and fast, that
-// reconnect, against random transactions, large revisions, snapshots and tiny
-// outboxes. Each must see exactly the events that the history has for it, in
-// order.
+// TestModel runs slow and fast watchers of random ranges, which reconnect at random, against random
+// transactions, large revisions, Raft snapshots and tiny send queues. Each watcher must see exactly its
+// events from the history, in order.
 func TestModel(t *testing.T) {
 	n := *seed
 	if n == 0 {
@@ -43,7 +42,7 @@ func TestModel(t *testing.T) {
 	for range revisions {
 		batch = append(batch, m.st.write(randomTxn(rng)...))
 		switch rng.IntN(50) {
-		case 0: // a snapshot that already holds the unpublished events
+		case 0: // install a Raft snapshot that already contains the unpublished events
 			batch = nil
 			m.st = m.st.clone()
 			m.hub.Reset(m.st)
@@ -129,7 +128,7 @@ func (m *model) connection(t *testing.T, r CreateRequest, until int64, slow bool
 	}
 	ask := make(chan struct{}, 1)
 	asked := make(chan struct{})
-	go func() { // progress requests, while the events come
+	go func() { // send progress requests while events arrive
 		defer close(asked)
 		for range ask {
 			if s.RequestProgress(ctx) != nil {
@@ -153,7 +152,8 @@ func (m *model) connection(t *testing.T, r CreateRequest, until int64, slow bool
 			next = ev.Kv.ModRevision
 		}
 		if resp.WatchID == InvalidWatchID || len(resp.EventBatches) > 0 {
-			// Both promise that everything up to the revision was sent.
+			// Both a progress response and an event response guarantee that all events up to their revision
+			// were sent.
 			next = max(next, resp.Revision+1)
 		}
 		if next > until {

@@ -30,7 +30,8 @@ func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
 		served := uint64(0)
 		pacer := pace.New(share, func() uint64 { served++; return served })
 		ctx, cancel := context.WithCancel(t.Context())
-		var far, near time.Duration // time until the old watcher has nearly caught up, and time after that
+		// far is the time until the unsynced watcher has nearly caught up, and near is the time after that.
+		var far, near time.Duration
 		var farSteps, nearSteps int
 		var published, begin time.Time
 		ended := make(chan error)
@@ -41,7 +42,8 @@ func TestReplayIsThrottledWhileRequestsAreServed(t *testing.T) {
 				switch {
 				case r.Created:
 				case r.WatchID == 2:
-					// One step may be in progress.
+					// The synced watcher may have to wait for one history response that is already being
+					// sent.
 					if wait := time.Since(published); wait > 2*sending {
 						t.Errorf("the live watcher waited %v for its event", wait)
 					}

@@ -13,44 +13,51 @@ import (
 )
 
 const (
-	// maxReplayGroupRevisionSpan is the maximum distance, in revisions, between watchers that replay history
-	// together.
+	// maxReplayGroupRevisionSpan is how many revisions apart two unsynced watchers may be and still share one
+	// read of the history.
 	maxReplayGroupRevisionSpan = 1024
-	// replayThrottleLagRevisions is how far behind a watcher must be before its replay is throttled in favor of
-	// requests. Other watchers catch up at full speed.
+	// replayThrottleLagRevisions is how many revisions an unsynced watcher must be behind before its history
+	// reads are throttled to leave CPU for client requests. Watchers that are less far behind catch up at
+	// full speed.
 	replayThrottleLagRevisions = 10_000
-	// minReplayToWriteRatio is the minimum ratio of replayed to newly written revisions at which a replay may pause.
-	// This ensures that pauses never prevent a watcher from catching up.
+	// minReplayToWriteRatio ensures that throttling never prevents an unsynced watcher from catching up: its
+	// history reads are throttled only while it has read at least this many revisions for each new revision
+	// written.
 	minReplayToWriteRatio = 2
-	// maxDeletePollersPerInterval is how many unsynced watchers may poll for the rows of a large delete per
-	// state.PendingDeleteRetryInterval. With more watchers, each polls less often, so the total cost of waiting is constant.
+	// maxDeletePollersPerInterval limits polling by unsynced watchers that wait for a large range delete to
+	// finish writing its tombstones. Up to this many watchers retry once per
+	// state.PendingDeleteRetryInterval. If there are more, each retries less often, so the total cost of
+	// polling stays constant.
 	maxDeletePollersPerInterval = 100
 )
 
 // replayStep is one read of history for a group of unsynced watchers. It runs on its own goroutine, so that
-// the stream keeps serving its synced watchers while the step waits for a reader slot or for the disk. That
-// goroutine owns the step until it closes doneCh.
+// the stream keeps serving its synced watchers while the step waits for the disk or for its turn to read (see
+// Options.MaxHistoryReaders). That goroutine owns the step until it closes doneCh.
 type replayStep struct {
 	watchers       []*watcher
 	historySource  HistorySource
 	fromRev, toRev int64
 	// unsyncedWatcherCount is the number of unsynced watchers in the hub when the step started.
 	unsyncedWatcherCount int
-	// releaseLargeRevisionSlot is non-nil if the stream holds the large-revision slot.
+	// releaseLargeRevisionSlot releases the semaphore that lets only one stream at a time load a large
+	// revision. It is nil if the step does not hold that semaphore.
 	releaseLargeRevisionSlot func()
 	doneCh                   chan struct{}
 
-	// nextRev and err are the results of HistorySource.History. The events are in watcher.replayedEvents.
+	// nextRev and err are the results of HistorySource.History. The events that it read are stored in each
+	// watcher's replayedEvents.
 	nextRev  int64
 	err      error
 	duration time.Duration
-	// releaseEventMemory is called once the events have been sent or discarded.
+	// releaseEventMemory returns the step's share of the memory budget for history reads. It is called once
+	// the step's events have been sent or discarded.
 	releaseEventMemory func()
 }
 
-// beginReplayStep starts a replay step for some of the unsynced watchers, if any still need one. Watchers whose
-// next revision is large must wait for the large-revision slot, unless the stream already holds it, in which
-// case releaseSlot releases it.
+// beginReplayStep starts a background read of history for some of the stream's unsynced watchers, if any are
+// still behind. The read may load a large revision only if the stream holds the large-revision slot, which
+// admits one stream at a time. releaseSlot releases that slot, and is nil if the stream does not hold it.
 func (s *Stream) beginReplayStep(ctx context.Context, releaseSlot func()) {
 	st := s.planNextReplayStep()
 	if st == nil {
@@ -67,10 +74,13 @@ func (s *Stream) beginReplayStep(ctx context.Context, releaseSlot func()) {
 	}()
 }
 
-// planNextReplayStep first marks all watchers that have caught up as synced. It holds the same lock as Publish, so such
-// a watcher has replayed all earlier events and will receive all later ones. It then dequeues the next
-// unsynced watcher, along with others that are about as far behind. Single-key watchers, such as those of
-// locks, are not grouped with range watchers, which may have to wait for the large-revision slot.
+// planNextReplayStep selects the watchers for the next read of history: the next unsynced watcher in the
+// queue, and others that are about as far behind. It returns nil if there is nothing to read. Single-key
+// watchers, such as those of locks, are not grouped with range watchers, which may have to wait for their
+// turn to load a large revision.
+//
+// It also marks the watchers that have caught up as synced. It does so under the same lock as Publish, so
+// such a watcher has read all earlier events and will receive all later ones.
 func (s *Stream) planNextReplayStep() *replayStep {
 	h := s.hub
 	h.mu.Lock()
@@ -105,8 +115,9 @@ func (s *Stream) planNextReplayStep() *replayStep {
 	return &replayStep{watchers: group, historySource: h.historySource, fromRev: group[0].nextRev, toRev: h.publishedRev, unsyncedWatcherCount: h.stats.UnsyncedWatcherCount}
 }
 
-// runReplayStep waits for a reader slot and reads history. A large revision needs no reader slot: the
-// large-revision slot already limits those reads, and they would occupy a reader slot for a long time.
+// runReplayStep reads history for a step, after waiting until fewer than Options.MaxHistoryReaders streams
+// are reading. A step that loads a large revision is exempt from that limit, because such steps already run
+// one at a time and would hold up other readers for a long time.
 func (s *Stream) runReplayStep(ctx context.Context, st *replayStep) {
 	h := s.hub
 	if st.releaseLargeRevisionSlot == nil {
@@ -164,7 +175,8 @@ func (st *replayStep) readHistory(maxBytes, largeBytes int) (int64, error) {
 	return next, err
 }
 
-// abandonReplayStep waits for the running step and discards its events. The stream must be closed.
+// abandonReplayStep waits for the history read in progress, if there is one, and discards its events. The
+// stream must be closed.
 func (s *Stream) abandonReplayStep() {
 	if s.runningReplayStep != nil {
 		<-s.runningReplayStep.doneCh
@@ -172,19 +184,23 @@ func (s *Stream) abandonReplayStep() {
 	}
 }
 
-// finishReplayStep sends the events of the completed step and requeues its watchers.
+// finishReplayStep sends the events that a completed history read has collected, and puts its watchers back
+// in the queue of unsynced watchers.
 func (s *Stream) finishReplayStep(ctx context.Context, c *streamTimers, send func(Response) error) error {
 	st, begin := s.runningReplayStep, time.Now()
 	s.runningReplayStep = nil
 	defer st.releaseEventMemory()
-	replaced := !s.hub.isCurrentSource(st.historySource) // the old source may have been missing rows
+	// If the history source was replaced or suspended during the read, the events may be incomplete and must
+	// be discarded.
+	replaced := !s.hub.isCurrentSource(st.historySource)
 	if st.err != nil || replaced {
 		for _, w := range st.watchers {
 			w.replayedEvents = nil
 		}
 	}
 	if errors.Is(st.err, mvcc.ErrRevisionTooLarge) && !replaced {
-		for _, w := range st.watchers { // no earlier revision has matching events
+		// The revisions before the large one have no matching events, so the watchers can skip them.
+		for _, w := range st.watchers {
 			w.nextRev = max(w.nextRev, st.nextRev)
 		}
 		s.unsyncedWatchers = append(s.unsyncedWatchers, s.queueForLargeRevisionSlot(ctx, st.watchers, st.nextRev)...)
@@ -221,8 +237,9 @@ func (s *Stream) finishReplayStep(ctx context.Context, c *streamTimers, send fun
 	return nil
 }
 
-// mayThrottleReplay reports whether all of the stream's unsynced watchers are far behind and have gained enough on the
-// writers since they became unsynced.
+// mayThrottleReplay reports whether the stream's history reads may be slowed down in favor of client
+// requests. That requires every unsynced watcher to be far behind, and to be catching up at least
+// minReplayToWriteRatio times as fast as new revisions are written.
 func (s *Stream) mayThrottleReplay() bool {
 	rev := s.hub.Rev()
 	for _, w := range s.unsyncedWatchers {
@@ -233,7 +250,8 @@ func (s *Stream) mayThrottleReplay() bool {
 	return true
 }
 
-// cancelCompactedWatchers cancels those watchers of a step whose next revision has been compacted.
+// cancelCompactedWatchers handles a history read that failed with mvcc.ErrCompacted. It cancels the watchers
+// that needed the compacted revision and sends them a response with the compact revision.
 func (s *Stream) cancelCompactedWatchers(st *replayStep, send func(Response) error) error {
 	h := s.hub
 	h.mu.Lock()

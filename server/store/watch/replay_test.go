@@ -27,7 +27,7 @@ func TestReplayEndsWhileWritesContinue(t *testing.T) {
 				c.want("0@2 created")
 				synctest.Wait()
 				publish(h, st.write(put(written, "2")))
-				st.gate <- struct{}{} // allows one step
+				st.gate <- struct{}{} // let one history read proceed
 				c.want("0@2 a=1/2")
 				if written == "a" {
 					c.want("0@3 a=2/3")
@@ -41,8 +41,8 @@ func TestReplayEndsWhileWritesContinue(t *testing.T) {
 	}
 }
 
-// Only Options.Readers streams read at a time, and hubs alternate. A stream that waits for a slot serves its
-// synced watchers, and sends nothing to a watcher that was canceled meanwhile.
+// Only Options.MaxHistoryReaders streams read history at a time, and hubs take turns. A stream that waits for
+// its turn serves its synced watchers, and sends nothing to a watcher that was canceled meanwhile.
 func TestReadersAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -82,7 +82,8 @@ func TestReadersAreLimited(t *testing.T) {
 	})
 }
 
-// The tails of a stream whose replay is stuck hold no more than an outbox, and no event is lost.
+// While a stream's history read is stuck, the live event buffers of its watchers hold no more than a send
+// queue would, and no event is lost.
 func TestTailsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const outboxEvents = 4

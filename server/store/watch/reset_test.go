@@ -19,7 +19,7 @@ func TestReset(t *testing.T) {
 	r3, r4 := restored.write(put("a", "2")), restored.write(del("a"))
 	h.Reset(restored)
 	c.want("0@4 a=2/3(was 1) -a/4(was 2)")
-	publish(h, r3, r4, restored.write(put("a", "3"))) // events that it already has are not sent again
+	publish(h, r3, r4, restored.write(put("a", "3"))) // events that the snapshot contains are not sent again
 	c.want("0@5 a=3/5")
 
 	gone := restored.clone()
@@ -34,7 +34,7 @@ func TestReset(t *testing.T) {
 	}
 }
 
-// replaying returns a hub whose stream is reading history. It fails when the store's gate is
+// replaying returns a hub whose stream is blocked reading history. That read fails once the store's gate is
 // closed.
 func replaying(t *testing.T) (*store, *Hub, *client) {
 	st := newStore()
@@ -52,7 +52,7 @@ func replaying(t *testing.T) (*store, *Hub, *client) {
 func TestResetDuringReplay(t *testing.T) {
 	st, h, c := replaying(t)
 	h.Reset(st.clone())
-	close(st.gate) // the old source fails now, which does not matter any more
+	close(st.gate) // the read from the old source now fails, and the error is ignored
 	c.want("0@2 a=1/2")
 }
 
@@ -70,7 +70,8 @@ func TestSuspendReplay(t *testing.T) {
 	c.want("0@2 a=1/2")
 }
 
-// The rows of a keyspace that has moved are removed, maybe while they are replayed.
+// When a keyspace has moved to another Raft group, its old rows are removed, possibly while watchers are
+// reading them.
 func TestSuspendReplayWhileSourceLosesRows(t *testing.T) {
 	st, h, c := replaying(t)
 	whole := st.clone()

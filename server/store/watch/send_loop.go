@@ -11,13 +11,13 @@ import (
 const (
 	// maxCoalescedResponseBytes limits the size of the events that are coalesced into one response.
 	maxCoalescedResponseBytes = 256 << 10
-	// maxReusedOutboxItems is the largest outbox capacity that is kept for reuse.
+	// maxReusedOutboxItems is the largest capacity at which a stream keeps its send queue's slice for reuse.
 	maxReusedOutboxItems = 256
 )
 
 // Run sends the stream's responses in order until ctx is canceled, send fails, the hub is closed, or history
 // cannot be read. It then closes the stream. Call it only once. send may block without affecting other
-// streams. pacer, if not nil, throttles the replay of watchers that are far behind.
+// streams. pacer, if not nil, throttles the history reads of watchers that are far behind.
 func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response) error) error {
 	defer s.slotAcquirerWG.Wait()
 	defer s.abandonReplayStep()
@@ -29,11 +29,14 @@ func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response)
 		if err := s.sendOutboxItems(items, send); err != nil {
 			return err
 		}
-		// All events that the unsynced watchers received while they were synced have now been sent, because
-		// drainOutbox returned them together with the watchers.
+		// Reading history for the unsynced watchers now cannot reorder their events. Everything that was
+		// queued for them while they were synced has just been sent, because drainOutbox takes over the
+		// queued responses and the newly unsynced watchers atomically.
 		if s.runningReplayStep == nil {
 			select {
-			case releaseSlot := <-s.largeRevisionSlotCh: // has priority, because other streams are waiting for the slot
+			case releaseSlot := <-s.largeRevisionSlotCh:
+				// A turn to load a large revision is used first, because other streams are waiting for
+				// theirs.
 				s.replayLargeRevision(ctx, releaseSlot)
 			default:
 				if len(s.unsyncedWatchers) > 0 && !c.isReplayPaused {
@@ -47,22 +50,24 @@ func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response)
 	}
 }
 
-// streamTimers holds a stream's timers.
+// streamTimers holds the timers of a stream's send loop, for progress notifications and for pauses between
+// history reads.
 type streamTimers struct {
 	progressTimer *time.Timer
 	replayPacer   *pace.Pacer
-	// resumeReplayCh fires when a replay pause is over. It is nil before the first pause.
+	// resumeReplayCh fires when a pause between history reads is over. It is nil before the first pause.
 	resumeReplayCh <-chan time.Time
-	isReplayPaused bool // the replay is waiting for resumeReplayCh
+	isReplayPaused bool // true until resumeReplayCh fires
 }
 
-// pauseReplay delays the next replay step by d.
+// pauseReplay delays the stream's next read of history by d.
 func (c *streamTimers) pauseReplay(d time.Duration) {
 	c.resumeReplayCh, c.isReplayPaused = time.After(d), true
 }
 
-// waitForWork handles one timer, slot grant or completed step, and returns an error if the stream must terminate. If
-// the stream is idle, it blocks until there is work.
+// waitForWork handles the send loop's next event: a timer firing, a completed history read, newly queued
+// responses, or the stream's turn to load a large revision. It blocks only if idle is true. It returns an
+// error if the stream must terminate.
 func (s *Stream) waitForWork(ctx context.Context, c *streamTimers, idle bool, send func(Response) error) error {
 	wake, slotGranted := s.wakeCh, s.largeRevisionSlotCh
 	if !idle {
@@ -89,16 +94,19 @@ func (s *Stream) waitForWork(ctx context.Context, c *streamTimers, idle bool, se
 	case <-c.resumeReplayCh:
 		c.isReplayPaused = false
 	case <-wake:
-		// Yield first, so that more responses accumulate and can be sent together.
+		// Yield to other goroutines before sending, so that more responses accumulate and can be sent
+		// together.
 		runtime.Gosched()
 	}
 	return nil
 }
 
-// alwaysReadyCh is a closed channel. A stream that has pending work selects on it instead of wakeCh.
+// alwaysReadyCh is a closed channel. A stream that has pending work selects on it instead of wakeCh, so that
+// the select does not block.
 var alwaysReadyCh = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// drainOutbox removes and returns the responses in the outbox, and takes over the newly unsynced watchers.
+// drainOutbox empties the stream's send queue and returns its responses. Under the same lock, it moves the
+// watchers that have become unsynced since the last call to s.unsyncedWatchers.
 func (s *Stream) drainOutbox() []outboxItem {
 	if cap(s.spareOutbox) > maxReusedOutboxItems {
 		s.spareOutbox = nil
@@ -119,7 +127,7 @@ func (s *Stream) drainOutbox() []outboxItem {
 	return items
 }
 
-// sendOutboxItems sends items and releases their events.
+// sendOutboxItems sends queued responses in order, and releases the memory accounted for their events.
 func (s *Stream) sendOutboxItems(items []outboxItem, send func(Response) error) error {
 	s.coalesceEventItems(items)
 	for i := range items {
@@ -133,9 +141,9 @@ func (s *Stream) sendOutboxItems(items []outboxItem, send func(Response) error) 
 	return nil
 }
 
-// coalesceEventItems merges the event items of each watcher into its first item, so that a slow client gets fewer and
-// larger responses. It never moves events past a create or cancel response or a progress notification,
-// because those make guarantees about the events sent before them.
+// coalesceEventItems merges the queued event responses of each watcher into the first of them, so that a slow
+// client gets fewer and larger responses. It never moves events past a create or cancel response or a
+// progress notification, because those make guarantees about the events sent before them.
 func (s *Stream) coalesceEventItems(items []outboxItem) {
 	s.coalesceRound++
 	for i := range items {
@@ -158,7 +166,8 @@ func (s *Stream) coalesceEventItems(items []outboxItem) {
 	}
 }
 
-// coalescedEvents returns the events of an item and of the items that were coalesced into it.
+// coalescedEvents returns the events of a queued response, followed by those of the later responses that
+// coalesceEventItems merged into it.
 func (it *outboxItem) coalescedEvents(items []outboxItem) []*SharedEvents {
 	parts := make([]*SharedEvents, 0, 1+it.coalescedItemCount)
 	for {
@@ -170,7 +179,7 @@ func (it *outboxItem) coalescedEvents(items []outboxItem) []*SharedEvents {
 	}
 }
 
-// sendOutboxItem sends items[at].
+// sendOutboxItem converts the queued item items[at] to a Response and sends it.
 func (s *Stream) sendOutboxItem(items []outboxItem, at int, send func(Response) error) error {
 	it := &items[at]
 	r := Response{WatchID: it.watchID, Revision: it.rev}
@@ -184,7 +193,7 @@ func (s *Stream) sendOutboxItem(items []outboxItem, at int, send func(Response) 
 		r.Canceled = it.createErr != nil
 	case canceledItem:
 		r.Canceled = true
-		it.watcher.isDropped = true // a replay step may still be reading its events
+		it.watcher.isDropped = true // discard any events that a history read in progress finds for it
 	}
 	return send(r)
 }

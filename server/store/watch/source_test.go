@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// store is a Source that keeps all revisions in memory. Its first revision is 2.
+// store is a HistorySource that keeps all revisions in memory. Its first revision is 2.
 type store struct {
 	mu      sync.Mutex
 	revs    []state.RevisionEvents
@@ -41,7 +41,7 @@ type op struct {
 func put(key, value string) op { return op{key: key, value: value} }
 func del(key string) op        { return op{del: true, key: key} }
 
-// write makes one revision, readable at once; the caller publishes it.
+// write commits one revision, which is immediately readable from history. The caller must publish it.
 func (s *store) write(ops ...op) state.RevisionEvents {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -25,23 +25,26 @@ var (
 // Response is one message to the client.
 type Response struct {
 	WatchID int64
-	// Watcher is set if the response creates a watcher or has events for it.
+	// Watcher is the watcher that the response belongs to. It is set only in create responses and in
+	// responses with events.
 	Watcher *watcher
-	// Revision is the revision up to which the watcher has received all events, including this response. With
-	// InvalidWatchID, it applies to all watchers of the stream.
+	// Revision is the revision up to which the watcher has received all events, including those in this
+	// response. If WatchID is InvalidWatchID, that holds for all watchers of the stream.
 	Revision int64
-	// EventBatches holds the events in order. No revision is split across parts.
+	// EventBatches holds the response's events in order. No revision is split across two batches.
 	EventBatches      []*SharedEvents
 	Created, Canceled bool
 	// CompactRevision is set if the watcher was canceled because its next revision has been compacted.
 	CompactRevision int64
 	// Err is the reason why a watcher was not created.
 	Err error
-	// AllowFragment is true if the client allows this response to be split.
+	// AllowFragment is true if the client set the watch request's fragment option, which allows splitting
+	// this response into several messages.
 	AllowFragment bool
 }
 
-// Events returns the events of all parts. They are shared with other watchers and must not be modified.
+// Events returns all events of the response as one list. They are shared with other watchers and must not be
+// modified.
 func (r Response) Events() []*mvccpb.Event {
 	if len(r.EventBatches) == 1 {
 		return r.EventBatches[0].List
@@ -53,7 +56,7 @@ func (r Response) Events() []*mvccpb.Event {
 	return all
 }
 
-// EventCount returns the number of events.
+// EventCount returns the number of events in the response.
 func (r Response) EventCount() int {
 	n := 0
 	for _, p := range r.EventBatches {
@@ -64,17 +67,18 @@ func (r Response) EventCount() int {
 
 // CreateRequest describes a watcher, like etcd's WatchCreateRequest.
 type CreateRequest struct {
-	WatchID int64 // AutoWatchID, or chosen by the client
-	// An empty Key means the smallest key. An empty RangeEnd watches only Key, and {0} means no upper bound.
+	WatchID int64 // the ID that the client chose, or AutoWatchID
+	// Key and RangeEnd select the keys to watch. An empty Key means the smallest key. An empty RangeEnd
+	// watches only Key, and a RangeEnd of "\x00" means no upper bound.
 	Key, RangeEnd []byte
-	// StartRevision is the first revision to send, or 0 for the next revision.
+	// StartRevision is the first revision to send events for, or 0 to start after the current revision.
 	StartRevision                         int64
 	NoPut, NoDelete                       bool
 	PrevKV, ProgressNotify, AllowFragment bool
 }
 
 // maxQueuedControlResponses limits the responses without events, such as create and cancel responses, that
-// are queued in a stream. Further requests block.
+// are queued in a stream. At the limit, further client requests on the stream block.
 const maxQueuedControlResponses = 128
 
 type outboxItemKind uint8
@@ -84,68 +88,84 @@ const (
 	createdItem
 	canceledItem
 	progressItem
-	coalescedItem // its events were merged into an earlier item
+	coalescedItem // an eventsItem whose events are sent with an earlier item
 )
 
-// outboxItem is a queued response.
+// outboxItem is a response that waits in a stream's outbox (its send queue).
 type outboxItem struct {
 	kind      outboxItemKind
 	watchID   int64
 	rev       int64
 	watcher   *watcher      // the watcher that gets the events, or that was created or canceled
-	events    *SharedEvents // for an eventsItem; released after sending
-	createErr error         // for a createdItem: why the watcher was not created
-	// coalescedItemCount is the number of later items whose events are sent with this one. nextCoalescedIndex
-	// and lastCoalescedIndex are the indexes of the next and the last item in that chain, and coalescedBytes
-	// is the chain's total size.
+	events    *SharedEvents // the events of an eventsItem, released after sending
+	createErr error         // why the watcher of a createdItem was rejected, or nil
+	// coalesceEventItems links the queued items of one watcher into a list, which is sent as one response.
+	// nextCoalescedIndex is the queue index of the next item in that list. In the list's first item,
+	// lastCoalescedIndex is the index of the last item, and coalescedItemCount is the number of items after
+	// the first.
 	coalescedItemCount, lastCoalescedIndex, nextCoalescedIndex int
-	coalescedBytes                                             int
+	// coalescedBytes is the total size of the events that are sent with this item, including those merged
+	// into it.
+	coalescedBytes int
 }
 
 // Stream holds one client's watchers and queued responses. The goroutine that reads the client's requests
 // calls CreateWatcher, CancelWatcher and RequestProgress; the goroutine that writes responses calls Run.
 type Stream struct {
 	hub *Hub
-	// watchersByID and nextWatchID are guarded by Hub.mu. Compacted watchers stay in the map until the client
-	// cancels them.
+	// watchersByID holds the stream's watchers. A watcher that was canceled by compaction stays in the map
+	// until the client cancels it too. watchersByID and nextWatchID are guarded by Hub.mu.
 	watchersByID   map[int64]*watcher
 	nextWatchID    int64
 	sentEventCount atomic.Uint64
-	// liveBufferEventCount and liveBufferBytes are the combined size of the watchers' live event buffers. They are guarded by
-	// Hub.mu.
+	// liveBufferEventCount and liveBufferBytes measure the newly published events that are buffered for the
+	// stream's unsynced watchers; see liveEventBuffer. They are guarded by Hub.mu.
 	liveBufferEventCount, liveBufferBytes int
 
 	// mu guards the fields down to newlyUnsyncedWatchers. It is held only briefly.
 	mu sync.Mutex
-	// outbox holds the responses to send, in order. Invariant: its events are within the hub's limits or
-	// belong to a single batch.
+	// outbox is the stream's send queue: the responses to send, in order. Invariant: its events stay within
+	// Options.MaxOutboxBytes and Options.MaxOutboxEvents, unless they all come from a single published batch.
 	outbox                        []outboxItem
 	outboxBytes, outboxEventCount int
-	// isSending is true while Run is sending the items that it took from the outbox.
+	// isSending is true while Run is sending the responses that it took from the send queue.
 	isSending bool
-	// controlResponseCount is the number of responses without events in the outbox. outboxDrainedCh is closed
-	// when the outbox is emptied; it is nil if nobody is waiting.
+	// controlResponseCount is the number of queued responses without events, such as create and cancel
+	// responses.
 	controlResponseCount int
-	outboxDrainedCh      chan struct{}
-	// newlyUnsyncedWatchers holds the watchers that became unsynced since Run last drained the outbox. All their
-	// earlier events have been sent or are in the outbox.
+	// outboxDrainedCh is closed when the send queue is emptied, to wake requests that wait for space in it.
+	// It is nil if none is waiting.
+	outboxDrainedCh chan struct{}
+	// newlyUnsyncedWatchers holds the watchers that became unsynced since Run last emptied the send queue.
+	// All their earlier events have been sent or are in that queue.
 	newlyUnsyncedWatchers []*watcher
 
-	wakeCh    chan struct{} // holds a token when there may be work
-	closedCh  chan struct{} // closed by Close
+	wakeCh    chan struct{} // signals Run that there may be new work
+	closedCh  chan struct{} // Close closes this channel
 	closeOnce sync.Once
 
-	// Run owns the fields below.
-	spareOutbox       []outboxItem // the previous outbox, kept for reuse
-	unsyncedWatchers  []*watcher   // the watchers that replay, in round-robin order
-	runningReplayStep *replayStep  // its watchers are not in unsyncedWatchers
-	coalesceRound     uint64       // see coalesceEventItems
-	// largeRevisionWaiters holds the unsynced watchers that wait for the large-revision slot; see
-	// queueForLargeRevisionSlot. The slot is delivered on slotGranted, which is nil if no watcher is waiting.
-	// slotAcquirerWG tracks the goroutine that acquires it.
+	// Only the goroutine that calls Run uses the fields below.
+
+	// spareOutbox is the previous send queue, whose memory is reused for the next one.
+	spareOutbox []outboxItem
+	// unsyncedWatchers holds the watchers that need to read history, in the round-robin order in which they
+	// are served.
+	unsyncedWatchers []*watcher
+	// runningReplayStep is the history read in progress, or nil. Its watchers are not in unsyncedWatchers
+	// meanwhile.
+	runningReplayStep *replayStep
+	// coalesceRound identifies the current run of queued responses within which coalesceEventItems may merge
+	// a watcher's events.
+	coalesceRound uint64
+	// largeRevisionWaiters holds the unsynced watchers whose next revision is so large that only one stream
+	// at a time may load it. They wait for this stream's turn; see queueForLargeRevisionSlot.
 	largeRevisionWaiters []*watcher
-	largeRevisionSlotCh  <-chan func()
-	slotAcquirerWG       sync.WaitGroup
+	// largeRevisionSlotCh signals this stream's turn to load a large revision, by delivering the function
+	// that ends the turn. It is nil if no watcher is waiting for a turn.
+	largeRevisionSlotCh <-chan func()
+	// slotAcquirerWG tracks the goroutine that runs acquireLargeRevisionSlot, so that Run can wait for it to
+	// exit.
+	slotAcquirerWG sync.WaitGroup
 }
 
 // NewStream returns a stream without watchers. The caller must call Run or Close.
@@ -231,7 +251,8 @@ func (s *Stream) assignWatchID(w *watcher) error {
 	return nil
 }
 
-// RejectCreateRequest responds to a create request that the caller found invalid.
+// RejectCreateRequest queues a create response that reports reason. The RPC layer calls it instead of
+// CreateWatcher when it refuses a watch request.
 func (s *Stream) RejectCreateRequest(ctx context.Context, reason error) error {
 	if err := s.waitForControlQueueSpace(ctx); err != nil {
 		return err
@@ -246,8 +267,8 @@ func (s *Stream) RejectCreateRequest(ctx context.Context, reason error) error {
 	return nil
 }
 
-// CancelWatcher cancels a watcher. None of its events are sent after the cancel response. As in etcd, there is a
-// response for a watcher that was canceled by compaction, but none for an unknown ID.
+// CancelWatcher cancels a watcher. None of its events are sent after the cancel response. As in etcd, a
+// cancel response is sent even if compaction has already canceled the watcher, but not if the ID is unknown.
 func (s *Stream) CancelWatcher(ctx context.Context, id int64) error {
 	if err := s.waitForControlQueueSpace(ctx); err != nil {
 		return err
@@ -269,8 +290,8 @@ func (s *Stream) CancelWatcher(ctx context.Context, id int64) error {
 	return nil
 }
 
-// DropWatcher removes a watcher without a response and discards its queued events. It may be called only from the
-// send function passed to Run.
+// DropWatcher removes a watcher without sending a cancel response, and discards its queued events. It may be
+// called only from the send function passed to Run.
 func (s *Stream) DropWatcher(w *watcher) {
 	w.isDropped = true
 	h := s.hub
@@ -295,9 +316,9 @@ func (h *Hub) removeWatcher(w *watcher) {
 	w.state = stateCanceled
 }
 
-// RequestProgress requests a response with InvalidWatchID and a revision up to which all watchers of the
-// stream have received their events. The response is sent once all watchers are synced. As in etcd, there is
-// no response if the stream has no watchers, or has one that starts at a future revision.
+// RequestProgress handles a client's progress request. The response has InvalidWatchID and a revision up to
+// which all watchers of the stream have received their events, and is sent once all watchers are synced. As
+// in etcd, there is no response if the stream has no watchers, or has one that starts at a future revision.
 func (s *Stream) RequestProgress(ctx context.Context) error {
 	if err := s.waitForControlQueueSpace(ctx); err != nil {
 		return err
@@ -341,7 +362,7 @@ func (s *Stream) Close() {
 	})
 }
 
-// dropOutbox discards the queued responses.
+// dropOutbox discards all responses in the stream's send queue.
 func (s *Stream) dropOutbox() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -349,7 +370,8 @@ func (s *Stream) dropOutbox() {
 	s.outbox, s.outboxBytes, s.outboxEventCount = nil, 0, 0
 }
 
-// releaseItemEvents releases the events of items.
+// releaseItemEvents drops the references that queued responses hold on their events, so that the events stop
+// counting as unsent memory.
 func releaseItemEvents(items []outboxItem) {
 	for i := range items {
 		if evs := items[i].events; evs != nil {
@@ -389,8 +411,8 @@ func (s *Stream) waitForControlQueueSpace(ctx context.Context) error {
 	}
 }
 
-// tryEnqueueEvents adds a batch's events to the outbox. It returns false if the outbox is full, or if the global budget
-// is exhausted and this stream has unsent events.
+// tryEnqueueEvents adds a watcher's events to the stream's send queue. It returns false if the queue is full,
+// or if the memory budget for all unsent events is exhausted and this stream already has unsent events.
 func (s *Stream) tryEnqueueEvents(w *watcher, evs *SharedEvents) bool {
 	n, size := len(evs.List), evs.memoryUsageBytes
 	o, full := &s.hub.opts, s.hub.isOverOutboxBudget()
@@ -411,14 +433,14 @@ func (s *Stream) tryEnqueueEvents(w *watcher, evs *SharedEvents) bool {
 	return true
 }
 
-// pendingEventCount returns the number of events in the outbox.
+// pendingEventCount returns the number of events in the stream's send queue.
 func (s *Stream) pendingEventCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.outboxEventCount
 }
 
-// enqueueControlResponse adds a response without events to the outbox.
+// enqueueControlResponse adds a create, cancel or progress response to the stream's send queue.
 func (s *Stream) enqueueControlResponse(it outboxItem) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -427,7 +449,8 @@ func (s *Stream) enqueueControlResponse(it outboxItem) {
 	s.wakeSendLoop()
 }
 
-// addUnsyncedWatcher makes Run replay history for a watcher, starting at revision next. The caller must hold Hub.mu.
+// addUnsyncedWatcher marks a watcher as unsynced and hands it to Run, which reads its events from history,
+// starting at revision next. The caller must hold Hub.mu.
 func (s *Stream) addUnsyncedWatcher(w *watcher, next int64) {
 	w.state, w.nextRev = stateUnsynced, next
 	w.unsyncedFromRev, w.unsyncedAtHubRev = next, s.hub.publishedRev
@@ -445,8 +468,9 @@ func (s *Stream) wakeSendLoop() {
 	}
 }
 
-// notifyIdleWatchers sends a progress notification to each watcher that requested them and has received no events
-// since the last tick. Only Run calls it.
+// notifyIdleWatchers queues a progress notification for each synced watcher that requested progress
+// notifications and has received no events since the previous call. Only Run calls it, when the progress
+// timer fires.
 func (s *Stream) notifyIdleWatchers() {
 	h := s.hub
 	h.mu.Lock()

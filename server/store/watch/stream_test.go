@@ -18,7 +18,7 @@ import (
 type client struct {
 	t      *testing.T
 	s      *Stream
-	resp   chan Response // unbuffered: nothing is sent that is not read
+	resp   chan Response // unbuffered, so the stream blocks until the test reads
 	ended  chan error
 	cancel context.CancelFunc
 }
@@ -52,7 +52,7 @@ func (c *client) create(r CreateRequest) {
 	}
 }
 
-// next is the next response as text.
+// next returns the next response as text.
 func (c *client) next() string {
 	c.t.Helper()
 	select {
@@ -128,7 +128,7 @@ func TestSyncedEvents(t *testing.T) {
 	publish(h, st.write(put("a", "1")))
 	one.want("0@2 a=1/2")
 	publish(h, st.write(put("a", "2"), put("x", "9"), put("b", "3")), st.write(del("x")), st.write(del("a"), del("b")))
-	one.want("0@5 a=2/3 b=3/3 -a/5 -b/5") // committed together, sent together
+	one.want("0@5 a=2/3 b=3/3 -a/5 -b/5") // revisions that are committed together are sent together
 	c.wantEvents(14, map[int64]string{
 		0: " a=1/2 a=2/3 -a/5",
 		1: " a=1/2 a=2/3(was 1) b=3/3 -a/5(was 2) -b/5(was 3)",
@@ -156,7 +156,8 @@ func TestStartRevisions(t *testing.T) {
 	c.want("1@4 created", "1@4 a=2/3 -a/4")
 	c.create(CreateRequest{Key: []byte("a"), StartRevision: 6, WatchID: 7})
 	c.want("7@4 created")
-	// A watcher that was still replaying would get both revisions at once.
+	// Wait until all watchers are synced, because an unsynced watcher would get the next two revisions in one
+	// response.
 	for deadline := time.Now().Add(20 * time.Second); h.Stats().UnsyncedWatcherCount != 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d watchers still look back", h.Stats().UnsyncedWatcherCount)
@@ -191,7 +192,7 @@ func TestCreateRejections(t *testing.T) {
 		c.create(CreateRequest{Key: []byte("d")})
 	}
 	c.create(CreateRequest{Key: []byte("d")})
-	c.want("0@1 created", "1@1 created", "2@1 created", "4@1 created") // 3 is taken
+	c.want("0@1 created", "1@1 created", "2@1 created", "4@1 created") // watch ID 3 is already in use
 }
 
 func TestCancel(t *testing.T) {
@@ -239,12 +240,12 @@ func TestCancelWhileUnsynced(t *testing.T) {
 	c.want("0@11 created")
 	<-st.reads
 	c.want("0@2 a=v/2")
-	<-st.reads // a step is in progress
+	<-st.reads // a history read is in progress
 	if err := c.s.CancelWatcher(t.Context(), 0); err != nil {
 		t.Fatal(err)
 	}
 	got := c.next()
-	if got == "0@3 a=v/3" { // that step's events precede the cancellation
+	if got == "0@3 a=v/3" { // the events of that history read may precede the cancel response
 		got = c.next()
 	}
 	if got != "0@11 canceled" {
@@ -310,7 +311,8 @@ func TestProgress(t *testing.T) {
 	ask()
 	c.want("-1@1")
 
-	// Events come first, also those that are being replayed.
+	// The progress response follows all earlier events, including those that are still being read from
+	// history.
 	for range 5 {
 		publish(h, st.write(put("a", "v")))
 	}
@@ -358,7 +360,7 @@ func TestProgressTicks(t *testing.T) {
 		if d := time.Since(start); d < time.Minute || d > 67*time.Second {
 			t.Errorf("progress after %v", d)
 		}
-		// Events in the interval take the place of a progress response.
+		// A watcher that received events during the interval gets no progress notification.
 		publish(h, st.write(put("a", "1")))
 		read()
 		read()

@@ -12,54 +12,62 @@ import (
 type watcherState uint8
 
 const (
-	stateSynced    watcherState = iota // in the hub's index
-	stateUnsynced                      // replaying history
-	stateCompacted                     // its next revision is compacted; the client still has to cancel it
-	stateCanceled                      // canceled, or its stream was closed
+	stateSynced   watcherState = iota // the watcher receives events as they are published
+	stateUnsynced                     // the watcher is catching up by reading history
+	// stateCompacted means that the revision that the watcher needs next has been compacted. The watcher gets
+	// no more events, but keeps its ID until the client cancels it.
+	stateCompacted
+	stateCanceled // the watcher was canceled, or its stream was closed
 )
 
-// watcher is one watched key or range of a stream.
+// watcher is one watch on a stream, for a single key or a key range.
 type watcher struct {
 	stream      *Stream
 	id          int64
 	key         []byte
-	rangeEnd    []byte // nil means unbounded, unless isSingleKey is set
-	isSingleKey bool   // watches only key, not a range
+	rangeEnd    []byte // the exclusive end of the range; nil means unbounded, unless isSingleKey is set
+	isSingleKey bool   // true if the watcher watches only key, not a range
 	startRev    int64  // the start revision that the client requested
 
 	noPut, noDelete                       bool
 	prevKV, progressNotify, allowFragment bool
 
-	// state is guarded by Hub.mu.
+	// state says whether the watcher is synced, unsynced or canceled. It is guarded by Hub.mu.
 	state watcherState
 	// nextRev is the first revision that the watcher still needs. While the watcher is unsynced, the stream's
 	// goroutine owns nextRev. While it is synced, nextRev is guarded by Hub.mu and may be stale, because the
 	// watcher has all events up to Hub.publishedRev.
 	nextRev int64
 	// unsyncedFromRev and unsyncedAtHubRev are the values of nextRev and Hub.publishedRev when the watcher
-	// last became unsynced. They are guarded like nextRev.
+	// last became unsynced. They measure how fast the watcher is catching up, and follow the same locking
+	// rules as nextRev.
 	unsyncedFromRev, unsyncedAtHubRev int64
-	// liveBuffer is guarded by Hub.mu. Only an unsynced watcher may have one.
+	// liveBuffer holds the events that are published while the watcher is unsynced and catching up, or is
+	// nil. It is guarded by Hub.mu.
 	liveBuffer *liveEventBuffer
 
-	// The stream's goroutine owns the fields below.
+	// Only the goroutine that calls Stream.Run uses the fields below.
 
-	// UserData is reserved for the send function passed to Run.
+	// UserData lets the send function passed to Stream.Run attach its own state to the watcher. This package
+	// does not use it.
 	UserData any
-	// isDropped is true once DropWatcher has been called or the cancel response has been sent.
+	// isDropped is true once no more events may be sent for the watcher, because DropWatcher has been called
+	// or the cancel response has been sent.
 	isDropped bool
-	// sentSinceProgressTick is true if events were sent since the last progress tick.
+	// sentSinceProgressTick is true if the watcher has been sent events since the progress notification timer
+	// last fired.
 	sentSinceProgressTick bool
-	// replayedEvents holds the events of the current replay step, which owns it until the step is done.
+	// replayedEvents holds the events that the current history read has found for the watcher. The goroutine
+	// of that read owns the field until the read is done.
 	replayedEvents []*mvccpb.Event
-	// coalesceTargetIndex is the index of the item into which Stream.coalesceEventItems merges the watcher's later
-	// events. It is valid only during round coalesceRound.
+	// coalesceTargetIndex is the index of the queued response into which Stream.coalesceEventItems merges the
+	// watcher's later events. It is valid only while coalesceRound equals Stream.coalesceRound.
 	coalesceRound       uint64
 	coalesceTargetIndex int
 }
 
-// Range returns the watched key range. As in a request, end is empty for a single key and {0} for no upper
-// bound.
+// Range returns the watched key range. As in an etcd watch request, end is empty for a single key and "\x00"
+// for no upper bound.
 func (w *watcher) Range() (key, end []byte) {
 	if !w.isSingleKey && w.rangeEnd == nil {
 		return w.key, []byte{0}
@@ -78,8 +86,8 @@ func (w *watcher) keyRange() mvcc.KeyRange {
 // numWatchOptionVariants is the number of combinations of the noPut, noDelete and prevKV options.
 const numWatchOptionVariants = 8
 
-// optionVariant returns the index of the watcher's combination of options. Watchers with the same keys and variant
-// receive the same events.
+// optionVariant encodes the watcher's noPut, noDelete and prevKV options as a number below
+// numWatchOptionVariants. Watchers of the same keys with the same number receive identical events.
 func (w *watcher) optionVariant() (kind int) {
 	for i, on := range []bool{w.noPut, w.noDelete, w.prevKV} {
 		if on {

@@ -94,13 +94,14 @@ func testFlushUnderWrites(t *testing.T, o engine.Opener) {
 	}
 }
 
-// crashDirEnv names the environment variable that makes Run write to the engine in that directory until it is
-// killed, instead of running tests.
+// crashDirEnv names the environment variable that turns the test binary into the crash test's child process.
+// If it is set, Run writes to the engine in that directory until the process is killed, instead of running
+// tests.
 const crashDirEnv = "ENGINETEST_CRASH_DIR"
 
-// testKilledWhileWriting runs several processes sequentially on the same directory. Each writes and flushes
-// until it is killed, and then the engine's content is checked. killAfter holds the number of progress
-// reports after which each process is killed.
+// testKilledWhileWriting runs several child processes sequentially on the same engine directory. Each writes
+// and flushes until it is killed, and then the engine's content is checked. killAfter holds, for each
+// process, the number of progress lines that it may print before it is killed.
 func testKilledWhileWriting(t *testing.T, o engine.Opener, killAfter ...int) {
 	dir := t.TempDir() + "/engine"
 	name, _, _ := strings.Cut(t.Name(), "/")
@@ -116,9 +117,9 @@ func testKilledWhileWriting(t *testing.T, o engine.Opener, killAfter ...int) {
 	}
 }
 
-// runUntilKilled starts a writer process, kills it after the given number of reports, and returns the last
-// state that it reported as durable. A process that runs long enough to start a flush is not killed until one
-// has finished, so that there is a state to check.
+// runUntilKilled starts a writer process, kills it after it has printed the given number of progress reports,
+// and returns the number of the last batch that the process reported as flushed. A process that runs long
+// enough to start a flush is not killed until one flush has finished, so that there is durable data to check.
 func runUntilKilled(t *testing.T, name, dir string, reports int) (flushed uint64) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^"+name+"$")
@@ -154,16 +155,16 @@ func runUntilKilled(t *testing.T, name, dir string, reports int) (flushed uint64
 	return flushed
 }
 
-// batchesPerProgressReport is the number of batches between the writer process's reports, and progressReportsPerFlush is the number of
-// reports between its flushes. In between, an engine that flushes by itself is ahead of the last explicit
-// flush.
+// The crash test's writer process prints a progress report every batchesPerProgressReport batches, and
+// flushes every progressReportsPerFlush reports. The gap between flushes gives an engine that also flushes on
+// its own time to get ahead of the last explicit flush.
 const (
 	batchesPerProgressReport = 500
 	progressReportsPerFlush  = 4
 )
 
-// writeUntilKilled is the body of the writer process. It applies batches, and flushes concurrently in another
-// goroutine.
+// writeUntilKilled is the main function of the crash test's child process. It applies batches forever, while
+// another goroutine flushes.
 func writeUntilKilled(t *testing.T, o engine.Opener, dir string) {
 	e := openEngineInDir(t, o, dir)
 	state, err := readConsistentBatchNumber(e)

@@ -48,8 +48,8 @@ func Run(t *testing.T, open func(t *testing.T) engine.Opener) {
 	}, durabilitySubtests...))
 }
 
-// RunDurability runs the subset of Run that depends on when an engine writes to disk. Use it for engine
-// configurations that write at other times.
+// RunDurability runs only those conformance tests whose outcome depends on when an engine writes to disk. Use
+// it to test a configuration that changes that timing, such as very small write buffers.
 func RunDurability(t *testing.T, open func(t *testing.T) engine.Opener) {
 	runSubtests(t, open, durabilitySubtests)
 }
@@ -120,7 +120,7 @@ func (e *testEngine) close() {
 	}
 }
 
-// apply writes one batch.
+// apply applies a batch with the operations that fill adds, and fails the test on error.
 func (e *testEngine) apply(fill func(b *engine.Batch)) {
 	e.t.Helper()
 	b := engine.NewBatch()
@@ -173,7 +173,7 @@ func scanRows(t *testing.T, r engine.Reader, s engine.Space, from, to []byte) []
 
 func formatRow(key, value []byte) string { return fmt.Sprintf("%q=%q", key, value) }
 
-// assertRows checks the content of a whole space. Each row has the form "key=value".
+// assertRows checks that an engine.Space contains exactly the given rows, each written as "key=value".
 func assertRows(t *testing.T, r engine.Reader, s engine.Space, rows ...string) {
 	t.Helper()
 	assertScanResult(t, r, s, nil, nil, rows...)
@@ -192,7 +192,7 @@ func assertScanResult(t *testing.T, r engine.Reader, s engine.Space, from, to []
 	}
 }
 
-// assertValue checks one key.
+// assertValue checks that key exists and has the given value.
 func assertValue(t *testing.T, r engine.Reader, s engine.Space, key, value string) {
 	t.Helper()
 	got, ok, err := r.Get(s, []byte(key))

@@ -11,8 +11,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// makeBulkLoadRows returns more rows than an engine buffers: many small ones, a large one and an empty
-// one.
+// makeBulkLoadRows returns enough rows to overflow an engine's bulk load buffer: many small ones, including
+// empty values, and one large one.
 func makeBulkLoadRows() (keys, values [][]byte) {
 	for i := range 30_000 {
 		keys = append(keys, fmt.Appendf(nil, "row-%06d", i))
@@ -22,7 +22,8 @@ func makeBulkLoadRows() (keys, values [][]byte) {
 	return keys, values
 }
 
-// newLoadPartition returns a partition that reuses its key and value buffers, so the engine must copy them.
+// newLoadPartition returns a BulkLoad partition that yields the given rows. It reuses its key and value
+// buffers between rows, to verify that the engine copies them.
 func newLoadPartition(keys, values [][]byte) engine.LoadPartition {
 	return func(put func(key, value []byte) error) error {
 		var key, value []byte

@@ -48,7 +48,8 @@ func (m referenceModel) apply(b *engine.Batch) {
 	})
 }
 
-// scan returns rows in the same form as scanRows.
+// scan returns the model's rows in [from, to) as quoted "key=value" strings, for comparison with the result
+// of scanRows.
 func (m referenceModel) scan(s engine.Space, from, to []byte) []string {
 	var rows []string
 	for _, k := range slices.Sorted(maps.Keys(m[s])) {
@@ -59,7 +60,8 @@ func (m referenceModel) scan(s engine.Space, from, to []byte) []string {
 	return rows
 }
 
-// testAgainstReferenceModel runs random operations against both an engine and the model, and compares them.
+// testAgainstReferenceModel runs the same random operations against an engine and a simple map-based model,
+// and compares the results.
 func testAgainstReferenceModel(t *testing.T, o engine.Opener, steps int) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -86,7 +88,7 @@ type modelTestRun struct {
 	expected referenceModel
 	// openSnapshots holds the open snapshots and their expected content.
 	openSnapshots []snapshotWithModel
-	// nextRevisionKey generates ascending keys for RevisionsSpace.
+	// nextRevisionKey is the counter from which ascending keys for engine.RevisionsSpace are generated.
 	nextRevisionKey int
 }
 
@@ -167,7 +169,8 @@ func (r *modelTestRun) randomBatch() *engine.Batch {
 	return b
 }
 
-// randomKey returns either one of a few short keys, so that steps collide, or a previously appended key.
+// randomKey returns either a key from a small set of short keys, so that operations often hit the same key,
+// or one of the ascending keys that were put earlier.
 func (r *modelTestRun) randomKey(s engine.Space) []byte {
 	if s == revisionsSpace && r.nextRevisionKey > 0 && r.rand.IntN(2) == 0 {
 		return fmt.Appendf(nil, "r%08d", 1+r.rand.IntN(r.nextRevisionKey))
@@ -183,7 +186,8 @@ func (r *modelTestRun) randomValue() []byte {
 	return bytes.Repeat([]byte{byte(r.rand.Uint32())}, r.rand.IntN(40))
 }
 
-// checkRandomRead checks one random read.
+// checkRandomRead scans a random range and looks up random keys, and compares the results with the reference
+// model.
 func (r *modelTestRun) checkRandomRead(e engine.Reader, want referenceModel) {
 	r.t.Helper()
 	s := engine.Space(r.rand.IntN(engine.SpaceCount))
@@ -208,7 +212,7 @@ func (r *modelTestRun) checkRandomRead(e engine.Reader, want referenceModel) {
 	}
 }
 
-// checkAllRows compares all rows with the model.
+// checkAllRows compares all rows of an engine or snapshot with the reference model.
 func (r *modelTestRun) checkAllRows(e engine.Reader, want referenceModel) {
 	r.t.Helper()
 	for s := range engine.Space(engine.SpaceCount) {

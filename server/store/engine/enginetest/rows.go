@@ -364,8 +364,8 @@ func testGetMany(t *testing.T, o engine.Opener) {
 	}
 }
 
-// testGetManyInOrder looks up ascending keys with small and large gaps, including missing keys. Engines may
-// use a different lookup path for these.
+// testGetManyInOrder looks up ascending keys with small and large gaps, including missing keys. It is a
+// separate test because an engine may use an iterator instead of point lookups for ascending keys.
 func testGetManyInOrder(t *testing.T, o engine.Opener) {
 	e := openEngineInTempDir(t, o)
 	const rows = 9000
@@ -409,8 +409,8 @@ func testGetManyInOrder(t *testing.T, o engine.Opener) {
 	}
 }
 
-// testGetManyLarge checks that one call copies only a bounded amount of data, however large the values are,
-// both for adjacent keys and for keys that are too far apart for an iterator.
+// testGetManyLarge checks that one GetMany call copies only a bounded amount of data, however large the
+// values are. It covers both adjacent keys and keys that are too far apart to be read with an iterator.
 func testGetManyLarge(t *testing.T, o engine.Opener) {
 	for _, valueBytes := range []int{32 << 10, 128 << 10} {
 		testGetManyWithValueSize(t, o, 50<<20/valueBytes, valueBytes)

@@ -62,7 +62,8 @@ func testSnapshotIsImmutable(t *testing.T, o engine.Opener) {
 
 // testCloseDuringASlowScan checks that a slow scan of many rows, such as a backup, does not block Close.
 func testCloseDuringASlowScan(t *testing.T, o engine.Opener) {
-	const rows = 9000 // enough rows to detect, even on a slow machine, that Close waits for the scan
+	// The scan must last long enough to tell, even on a slow machine, whether Close waits for it.
+	const rows = 9000
 	e := openEngineInTempDir(t, o)
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
@@ -117,7 +118,8 @@ const (
 	revisionWindowRows = 50
 )
 
-// fillNumberedBatch adds the operations that turn state i-1 into state i to b.
+// fillNumberedBatch adds the operations of test batch number i to b: it sets all MetaSpace rows to i, adds
+// row i to RevisionsSpace, and deletes the oldest row there once the window is full.
 func fillNumberedBatch(b *engine.Batch, i uint64) {
 	number := binary.BigEndian.AppendUint64(nil, i)
 	for row := range metaRowsPerBatch {
@@ -134,8 +136,8 @@ func fillNumberedBatch(b *engine.Batch, i uint64) {
 	}
 }
 
-// readConsistentBatchNumber checks that a reader sees the complete state of a single batch, and returns
-// its number.
+// readConsistentBatchNumber returns the number of the last batch from fillNumberedBatch that the reader sees.
+// It returns an error if the reader sees a partially applied batch.
 func readConsistentBatchNumber(r engine.Reader) (uint64, error) {
 	var states []uint64
 	err := r.Scan(metaSpace, nil, nil, func(_, value []byte) (bool, error) {
@@ -221,8 +223,8 @@ func checkSnapshotConsistency(e *testEngine, done *atomic.Uint64) (err error) {
 	return nil
 }
 
-// testReadersSeeWholeBatches checks that reads of the engine itself see only whole batches while a writer is
-// running.
+// testReadersSeeWholeBatches checks that reads without a snapshot never see a partially applied batch while a
+// writer is running.
 func testReadersSeeWholeBatches(t *testing.T, o engine.Opener) {
 	e := openEngineInTempDir(t, o)
 	stop := make(chan struct{})

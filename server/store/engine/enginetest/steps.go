@@ -10,14 +10,14 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// testScanStep checks that ScanStep visits all rows once and in order, and that each step is bounded even
-// where the engine still holds deleted rows.
+// testScanStep checks that repeated ScanBounded calls visit all rows once and in order, and that each call
+// does a bounded amount of work even where the engine still holds deleted rows.
 func testScanStep(t *testing.T, o engine.Opener) {
 	const rows, stepRows = 5000, 100
 	e := openEngineInTempDir(t, o)
 	key := func(i int) string { return fmt.Sprintf("%06d", i) }
 	number := func(key []byte) int {
-		n, _ := strconv.Atoi(string(key)) // 0 for the bound ""
+		n, _ := strconv.Atoi(string(key)) // an empty key, the start of the scan, yields 0
 		return n
 	}
 	e.apply(func(b *engine.Batch) {
@@ -25,7 +25,7 @@ func testScanStep(t *testing.T, o engine.Opener) {
 			b.Put(revisionsSpace, []byte(key(i)), []byte("v"))
 		}
 	})
-	pinned, err := e.Snapshot() // pins the deleted rows
+	pinned, err := e.Snapshot() // makes the engine retain the rows deleted below
 	if err != nil {
 		t.Fatal(err)
 	}

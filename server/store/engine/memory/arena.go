@@ -8,16 +8,18 @@ import (
 const (
 	// firstChunkBytes is the size of an arena's first chunk. Later chunks double in size, up to maxChunkBytes.
 	firstChunkBytes, maxChunkBytes = 4 << 10, 256 << 10
-	// dedicatedChunkThresholdBytes is the row size from which a row gets its own chunk.
+	// dedicatedChunkThresholdBytes is the row size at or above which a row is stored in an arena chunk of its
+	// own.
 	dedicatedChunkThresholdBytes = maxChunkBytes / 8
-	// maxRowHeaderBytes is the maximum size of a row, excluding its key and value.
+	// maxRowHeaderBytes is the maximum size of the length fields that precede a row's key and value in an
+	// arena.
 	maxRowHeaderBytes = 2 * binary.MaxVarintLen64
 )
 
-// arenaLocation is the position of a row's bytes in an arena.
+// arenaLocation is the position of a row's bytes in a rowArena.
 type arenaLocation struct{ chunkIndex, offsetInChunk uint32 }
 
-// arenaAllocation is the location and encoded size of a row in an arena.
+// arenaAllocation is the location and encoded size of a row in a rowArena.
 type arenaAllocation struct {
 	arenaLocation
 	sizeBytes int
@@ -40,37 +42,41 @@ type arenaAllocation struct {
 // The writer appends rows concurrently with readers. Readers access only rows that they found in the tree,
 // and the writer holds the engine's lock when it inserts a row there.
 type rowArena struct {
-	// chunks is replaced whenever a chunk is added. Readers may keep using the old slice.
+	// chunks points to the list of the arena's chunks. The writer stores a new slice whenever it appends a
+	// chunk, and readers may keep using the old slice.
 	chunks atomic.Pointer[[]arenaChunk]
 	// totalBytes is the total size of all chunks.
 	totalBytes atomic.Int64
 
-	// Only the writer uses the fields below.
+	// Only the goroutine that writes to the engine uses the fields below, so they need no synchronization.
 
 	// freeChunkIndexes holds the indexes of freed chunks, for reuse.
 	freeChunkIndexes []uint32
 	// activeChunkIndex is the index of the chunk to which rows are appended.
 	activeChunkIndex uint32
-	// sparseChunkIndexes holds the indexes of the chunks to evacuate, without duplicates.
+	// sparseChunkIndexes lists, without duplicates, the fragmented chunks whose live rows are waiting to be
+	// moved elsewhere so that the chunk can be freed.
 	sparseChunkIndexes []uint32
-	// preallocatedChunkCh receives the memory for the next chunk from a short-lived goroutine. It is nil while the
-	// arena is small.
+	// preallocatedChunkCh delivers the memory for the next chunk, which a background goroutine allocates in
+	// advance. It is nil until the arena's chunks have reached their maximum size.
 	preallocatedChunkCh chan []byte
 }
 
-// arenaChunk is a large block of memory for rows.
+// arenaChunk is a contiguous block of memory that holds many encoded rows.
 type arenaChunk struct {
 	data []byte
-	// baseMainRevision and baseKeyPrefix come from the chunk's first revision key. hasBaseRevision is true
-	// once there is such a key.
+	// baseMainRevision and baseKeyPrefix are taken from the first MVCC revision key stored in the chunk.
+	// Later revision keys are encoded relative to them, which saves space.
 	baseMainRevision uint64
 	baseKeyPrefix    uint32
-	hasBaseRevision  bool
-	// Only the writer uses the fields below. isQueuedForEvacuation is true while the chunk is in
-	// rowArena.sparseChunkIndexes. usedBytes is the size of all rows, and liveBytes is the size of those that
-	// are not garbage. Invariant: 0 <= liveBytes <= usedBytes <= len(data).
+	// hasBaseRevision is true once baseMainRevision and baseKeyPrefix have been set.
+	hasBaseRevision bool
+	// isQueuedForEvacuation is true while the chunk is listed in rowArena.sparseChunkIndexes, waiting for its
+	// live rows to be moved out. Only the engine's writer uses this field and the ones below.
 	isQueuedForEvacuation bool
-	usedBytes, liveBytes  int
+	// usedBytes is the size of all rows written to the chunk, and liveBytes is the size of those that are
+	// still needed. Invariant: 0 <= liveBytes <= usedBytes <= len(data).
+	usedBytes, liveBytes int
 }
 
 const (
@@ -88,7 +94,7 @@ func newRowArena() *rowArena {
 
 func (h *rowArena) chunkAt(chunkIndex uint32) *arenaChunk { return &(*h.chunks.Load())[chunkIndex] }
 
-// appendRow appends a row and returns its location.
+// appendRow copies a row into the arena and returns its location and encoded size.
 func (h *rowArena) appendRow(key, value []byte) arenaAllocation {
 	size := maxRowHeaderBytes + len(key) + len(value)
 	p := arenaLocation{chunkIndex: h.activeChunkIndex}
@@ -98,7 +104,8 @@ func (h *rowArena) appendRow(key, value []byte) arenaAllocation {
 		previous := h.activeChunkIndex
 		h.activeChunkIndex = h.addChunk(max(size, h.nextChunkBytes()))
 		p.chunkIndex = h.activeChunkIndex
-		h.freeOrQueueSparseChunk(previous) // freeOrQueueSparseChunk skipped this chunk while it was active
+		// The previous chunk could not be freed while rows were being appended to it, so check it now.
+		h.freeOrQueueSparseChunk(previous)
 	}
 	c := h.chunkAt(p.chunkIndex)
 	p.offsetInChunk = uint32(c.usedBytes)
@@ -111,7 +118,8 @@ func (h *rowArena) appendRow(key, value []byte) arenaAllocation {
 	return arenaAllocation{p, n}
 }
 
-// appendRow appends the encoded row to b.
+// appendRow appends the encoded row to b. If possible, it encodes an MVCC revision key compactly, relative to
+// the chunk's base revision.
 func (c *arenaChunk) appendRow(b, key, value []byte) []byte {
 	n, compact := parseRevisionKey(key)
 	if compact && !c.hasBaseRevision {
@@ -136,8 +144,8 @@ func (c *arenaChunk) appendRow(b, key, value []byte) []byte {
 func zigzagEncode(d uint64) uint64 { return d<<1 ^ uint64(int64(d)>>63) }
 func zigzagDecode(z uint64) uint64 { return z>>1 ^ -(z & 1) }
 
-// decodeRowAt returns the key and value at p, and the row's encoded size. The value is never nil. The key may be
-// stored in buf.
+// decodeRowAt returns the key, the value and the encoded size of the row at location p. The value is never
+// nil. A compactly encoded key is expanded into buf, so the returned key may point into buf.
 func (h *rowArena) decodeRowAt(p arenaLocation, buf *revisionKeyBuffer) (key, value []byte, size int) {
 	c := h.chunkAt(p.chunkIndex)
 	b := c.data[p.offsetInChunk:]
@@ -161,7 +169,8 @@ func (h *rowArena) decodeRowAt(p arenaLocation, buf *revisionKeyBuffer) (key, va
 	return id.encode(buf), b[n:size:size], size
 }
 
-// nextChunkBytes returns the size of the next chunk.
+// nextChunkBytes returns the size for the next chunk that the arena allocates. It doubles the arena, within
+// the limits on chunk size.
 func (h *rowArena) nextChunkBytes() int {
 	return int(min(max(h.totalBytes.Load(), firstChunkBytes), maxChunkBytes))
 }
@@ -203,7 +212,7 @@ func (h *rowArena) addChunk(size int) uint32 {
 	if n := len(h.freeChunkIndexes); n > 0 {
 		chunkIndex := h.freeChunkIndexes[n-1]
 		h.freeChunkIndexes = h.freeChunkIndexes[:n-1]
-		chunks[chunkIndex] = c // no row in the tree refers to it
+		chunks[chunkIndex] = c // safe without a lock: no reader can reach a freed chunk
 		return chunkIndex
 	}
 	chunks = append(chunks, c)
@@ -211,14 +220,15 @@ func (h *rowArena) addChunk(size int) uint32 {
 	return uint32(len(chunks) - 1)
 }
 
-// markRowAsGarbage marks a row of size bytes as garbage.
+// markRowAsGarbage records that the row at p, which occupies size bytes, is no longer needed. This may free
+// the row's chunk.
 func (h *rowArena) markRowAsGarbage(p arenaLocation, size int) {
 	h.chunkAt(p.chunkIndex).liveBytes -= size
 	h.freeOrQueueSparseChunk(p.chunkIndex)
 }
 
-// freeOrQueueSparseChunk frees a chunk that has no live rows, and queues a chunk that is less than half live for
-// evacuation.
+// freeOrQueueSparseChunk frees a chunk that has no live rows. If less than half of the chunk is live, it
+// instead queues the chunk to have its live rows moved out.
 func (h *rowArena) freeOrQueueSparseChunk(chunkIndex uint32) {
 	if int(chunkIndex) >= len(*h.chunks.Load()) {
 		return
@@ -234,7 +244,8 @@ func (h *rowArena) freeOrQueueSparseChunk(chunkIndex uint32) {
 	}
 }
 
-// queueFragmentedChunks queues every chunk that is more than one eighth garbage for evacuation.
+// queueFragmentedChunks queues every chunk that is more than one eighth garbage to have its live rows moved
+// out, so that the chunk can be freed.
 func (h *rowArena) queueFragmentedChunks() {
 	for i := range uint32(len(*h.chunks.Load())) {
 		if c := h.chunkAt(i); i != h.activeChunkIndex && !c.isQueuedForEvacuation && c.liveBytes < c.usedBytes-c.usedBytes/8 {

@@ -151,8 +151,8 @@ func TestApplyMovesALittleAtATime(t *testing.T) {
 	checkArena(t, s)
 }
 
-// Keys are returned as they were put, although keys of Revisions are stored in fewer
-// bytes.
+// Keys are returned exactly as they were put, although the arena stores MVCC revision keys in a compact
+// encoding.
 func TestArenaRoundTripsKeys(t *testing.T) {
 	numbers := func(prefix uint32, main, sub uint64, end string) []byte {
 		n := revisionKey{mainRevision: main, prefix: prefix, subRevisionAndTombstone: sub << 1}

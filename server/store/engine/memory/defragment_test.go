@@ -23,7 +23,8 @@ func (f slowFS) Create(name string) (disk.File, error) {
 // While a snapshot file is being written, deleted rows stay in memory. Defragment waits for the flush and
 // then frees them.
 func TestDefragmentWaitsForFlush(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // synctest.Wait returns when the dump waits for its file
+	// synctest.Wait returns once the flush is blocked on creating its file.
+	synctest.Test(t, func(t *testing.T) {
 		f := slowFS{disk.OS(), make(chan struct{})}
 		e, err := Opener{FS: f}.Open(filepath.Join(t.TempDir(), "engine"))
 		if err != nil {

@@ -2,8 +2,9 @@ package memory
 
 import "slices"
 
-// evacuateSparseChunks moves the live rows of sparse chunks to the active chunk. It examines at most limit rows, stops after
-// moving maxBytes, and reports whether more work remains.
+// evacuateSparseChunks moves the live rows out of the fragmented chunks that the arena has queued, and frees
+// those chunks. It examines at most limit rows, stops after moving maxBytes, and reports whether more work
+// remains.
 func (s *versionedTable) evacuateSparseChunks(limit, maxBytes int) (more bool) {
 	h := s.arena
 	var buf revisionKeyBuffer
@@ -34,8 +35,8 @@ func (s *versionedTable) evacuateSparseChunks(limit, maxBytes int) (more bool) {
 	return false
 }
 
-// versionStoredAt returns the version of a key whose bytes are at p, or nil if they were dropped, and reports
-// whether it is the latest version.
+// versionStoredAt returns the version of key that is stored at arena location p, or nil if that version is no
+// longer needed. newest reports whether it is the key's latest version.
 func (s *versionedTable) versionStoredAt(key []byte, p arenaLocation) (r *rowVersion, newest bool) {
 	r = s.latestVersions.get(key)
 	if r == nil || r.arenaLocation == p {

@@ -19,13 +19,13 @@ const (
 	// tempSnapshotFileName is the name of a snapshot file while it is being written. A crash may leave it behind.
 	tempSnapshotFileName = "dump.part"
 
-	// bytesPerFsync is how much is written per fsync. The WAL on the same disk waits for each fsync, so a
-	// single fsync would stall it for the whole file.
+	// bytesPerFsync is how much of a snapshot file is written between two fsyncs. An fsync delays WAL writes
+	// on the same disk, so one fsync for the whole file would stall the WAL for too long.
 	bytesPerFsync = 1 << 20
 )
 
-// Flush writes a new snapshot file and atomically replaces the old one. It needs memory only for one block
-// and a write buffer.
+// Flush writes all rows to a new snapshot file and atomically replaces the old one. It streams the rows, so
+// it needs memory only for one file block and a write buffer.
 func (e *memoryEngine) Flush() error {
 	e.flushMu.Lock()
 	defer e.flushMu.Unlock()
@@ -61,14 +61,14 @@ func (e *memoryEngine) writeSnapshotFile(snap *snapshot) error {
 // snapshotFileWriter writes a snapshot file sequentially.
 type snapshotFileWriter struct {
 	file disk.File
-	// writtenBytes is the number of bytes written.
+	// writtenBytes is the number of bytes written to the file so far.
 	writtenBytes int64
 	// pendingBlocks buffers complete blocks that have not been written yet.
 	pendingBlocks []byte
 	fileChecksum  uint32
-	// totalRowCount is the number of rows in the file. blockRowCount and blockPayload belong to the current
-	// block.
+	// totalRowCount is the number of rows added to the file so far.
 	totalRowCount uint64
+	// blockRowCount is the number of rows in blockPayload, the file block that is being filled.
 	blockRowCount uint32
 	blockPayload  []byte
 }
@@ -168,8 +168,8 @@ func (e *memoryEngine) prepareDir() error {
 	if err := e.fs.SyncDir(path.Dir(e.dir)); err != nil {
 		return err
 	}
-	// An earlier process may have been killed between renaming a snapshot file and syncing the directory. The
-	// file that is read now must survive a power failure.
+	// An earlier process may have been killed between renaming a snapshot file and syncing the directory.
+	// Sync the directory now, so that the snapshot file that is about to be loaded survives a power failure.
 	if err := e.fs.SyncDir(e.dir); err != nil {
 		return err
 	}

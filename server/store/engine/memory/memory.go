@@ -55,37 +55,39 @@ type memoryEngine struct {
 
 	// Lock order: flushMu, writeMu, mu.
 
-	// flushMu makes Flush and Defragment mutually exclusive, because the snapshot that Flush takes retains
-	// deleted rows that Defragment should free.
+	// flushMu makes Flush and Defragment mutually exclusive. Flush holds an open snapshot, which would
+	// prevent Defragment from freeing deleted rows.
 	flushMu sync.Mutex
-	// writeMu is held by Apply and Defragment, which modify rows.
+	// writeMu serializes Apply and Defragment, the two operations that modify rows.
 	writeMu sync.Mutex
 	// mu is write-locked while a whole batch is applied, and read-locked while a reader collects references
 	// to rows, so a reader sees all of a batch or none of it. It is never held during a callback or I/O. A
 	// batch's bytes are copied to the arena before mu is taken.
 	mu sync.RWMutex
-	// tableBySpace is guarded by mu.
+	// tableBySpace holds the rows of each engine.Space. It is guarded by mu.
 	tableBySpace [engine.SpaceCount]*versionedTable
 	// lastBatchSeq is the sequence number of the latest batch. It is guarded by mu.
 	lastBatchSeq uint64
-	// closed is guarded by mu.
+	// closed is true once Close has been called. It is guarded by mu.
 	closed bool
 	// snapshotFileBytes is the size of the latest snapshot file, or 0 if there is none.
 	snapshotFileBytes atomic.Int64
 
 	openSnapshots snapshotSet
-	// currentApply and batchAllocations are scratch state of Apply, kept to avoid allocating.
+	// currentApply and batchAllocations are working memory that Apply reuses for each batch, to avoid
+	// allocating.
 	currentApply     applyContext
 	batchAllocations []arenaAllocation
 }
 
-// gcRowsPerApply is how many old versions each Apply frees, in addition to four per operation. That is enough
-// to keep up without making Apply noticeably slower.
+// gcRowsPerApply is the base number of obsolete row versions that each Apply garbage-collects; it collects
+// four more per operation in the batch. That keeps up with the garbage that writes create, without making
+// Apply noticeably slower.
 const gcRowsPerApply = 128
 
-// gcMoveBytesPerApply is how many bytes of rows each Apply moves out of sparse chunks, in addition to the
-// size of its batch. Requests are blocked meanwhile. Each move frees more memory than it uses, so this keeps
-// up with puts of any size.
+// gcMoveBytesPerApply limits how many bytes of live rows each Apply moves out of fragmented arena chunks,
+// because requests are blocked during the move. The size of the batch is added to the limit. Each move frees
+// more memory than it uses, so garbage collection keeps up with puts of any size.
 const gcMoveBytesPerApply = 1 << 20
 
 // maxRetainedAllocations is the largest capacity of memoryEngine.batchAllocations that is kept for the next
@@ -105,7 +107,7 @@ func (e *memoryEngine) Apply(b *engine.Batch) error {
 		return engine.ErrClosed
 	}
 	w, rows := e.beginBatch(), e.batchAllocations
-	_ = b.ForEachOp(func(op engine.Op) error { // the callback never fails
+	_ = b.ForEachOp(func(op engine.Op) error { // the callback always returns nil
 		s := e.tableBySpace[op.Space]
 		switch op.Kind {
 		case engine.OpPut:
@@ -122,8 +124,9 @@ func (e *memoryEngine) Apply(b *engine.Batch) error {
 	return nil
 }
 
-// copyRowsToArenas copies a batch's rows into the arenas. Readers cannot see them until they are in the tree.
-// If the batch refers to an unknown space, it discards the copied rows and returns an error.
+// copyRowsToArenas copies the keys and values of a batch's puts into arena memory. Readers cannot see these
+// rows until Apply inserts them into the B+ tree. If the batch refers to an unknown space, copyRowsToArenas
+// discards the copied rows and returns an error.
 func (e *memoryEngine) copyRowsToArenas(b *engine.Batch) error {
 	if cap(e.batchAllocations) > maxRetainedAllocations {
 		e.batchAllocations = nil
@@ -149,7 +152,7 @@ func (e *memoryEngine) discardCopiedRows(b *engine.Batch) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	rows := e.batchAllocations
-	_ = b.ForEachOp(func(op engine.Op) error { // the callback never fails
+	_ = b.ForEachOp(func(op engine.Op) error { // the callback always returns nil
 		if op.Kind == engine.OpPut && len(rows) > 0 {
 			e.tableBySpace[op.Space].arena.markRowAsGarbage(rows[0].arenaLocation, rows[0].sizeBytes)
 			rows = rows[1:]
@@ -158,7 +161,8 @@ func (e *memoryEngine) discardCopiedRows(b *engine.Batch) {
 	})
 }
 
-// beginBatch starts the next batch. The caller must hold mu for writing.
+// beginBatch assigns the next batch sequence number and returns the context for applying that batch. The
+// caller must hold mu for writing.
 func (e *memoryEngine) beginBatch() *applyContext {
 	e.lastBatchSeq++
 	e.currentApply = applyContext{batchSeq: e.lastBatchSeq, openSnapshotSeqs: e.openSnapshots.appendOpenSeqs(e.currentApply.openSnapshotSeqs[:0])}
@@ -172,8 +176,8 @@ func (e *memoryEngine) collectGarbage(w *applyContext, limit, maxBytes int) (mor
 	return more
 }
 
-// Size counts the keys, the values and the tree. The engine may additionally hold unused space of up to a
-// quarter of the used size.
+// Size returns the memory used by the keys, the values and the B+ trees. Unused memory of up to a quarter of
+// the used size does not count toward the quota.
 func (e *memoryEngine) Size(int64) engine.SpaceUsage {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
@@ -186,9 +190,9 @@ func (e *memoryEngine) Size(int64) engine.SpaceUsage {
 	return size
 }
 
-// FlushOverheadBytes estimates how much of the next snapshot file is already in the current one. If it returned
-// the full size of the next file, an engine that only grows would never be flushed, and a restart would have
-// to replay everything.
+// FlushOverheadBytes estimates how many bytes the next Flush would rewrite that are already in the current
+// snapshot file. It excludes new rows: otherwise a flush would never seem worth its cost for an engine that
+// only grows, and a restart would have to replay the whole Raft log.
 func (e *memoryEngine) FlushOverheadBytes() int64 {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
@@ -199,11 +203,12 @@ func (e *memoryEngine) FlushOverheadBytes() int64 {
 	return min(n, e.snapshotFileBytes.Load())
 }
 
-// InMemory returns true.
+// InMemory returns true, because this engine keeps all rows in memory.
 func (e *memoryEngine) InMemory() bool { return true }
 
-// Defragment incrementally frees old versions that no snapshot needs and evacuates fragmented chunks. Go's
-// garbage collector then releases the memory. Defragment waits for a Flush in progress.
+// Defragment frees the old row versions that no snapshot needs, and moves live rows out of fragmented arena
+// chunks, a few at a time. Go's garbage collector then releases the memory. Defragment first waits for any
+// Flush in progress.
 func (e *memoryEngine) Defragment(int64) error {
 	e.flushMu.Lock()
 	defer e.flushMu.Unlock()

@@ -8,14 +8,16 @@ import (
 )
 
 const (
-	// A scan reads firstScanBatchRows rows under its first lock acquisition, because many scans stop early, and
-	// then more each time, up to maxScanBatchRows.
+	// A scan holds the read lock for one batch of rows at a time. The first batch has firstScanBatchRows
+	// rows, because many scans stop early. Later batches grow up to maxScanBatchRows.
 	firstScanBatchRows, maxScanBatchRows = 16, 512
-	// maxKeysPerReadLock is how many keys GetMany looks up per lock acquisition.
+	// maxKeysPerReadLock is how many keys GetMany looks up before it releases the read lock, so that it does
+	// not block writers for long.
 	maxKeysPerReadLock = 256
 )
 
-// latestSeq is a sequence number at which reads see the latest version.
+// latestSeq is the largest possible batch sequence number. A read at latestSeq sees the latest version of
+// every row.
 const latestSeq = seqMask
 
 // Get reads the latest value of a key.
@@ -37,7 +39,7 @@ func (e *memoryEngine) GetMany(s engine.Space, keys, values [][]byte, _ *engine.
 	return snap.GetMany(s, keys, values, nil)
 }
 
-// Scan reads rows from a temporary snapshot.
+// Scan calls fn for the rows in [from, to). It reads from a temporary snapshot, so it sees a consistent view.
 func (e *memoryEngine) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
 	snap, err := e.openSnapshot()
 	if err != nil {
@@ -47,7 +49,8 @@ func (e *memoryEngine) Scan(s engine.Space, from, to []byte, fn func(key, value 
 	return snap.Scan(s, from, to, fn)
 }
 
-// ScanBounded implements engine.Engine. It takes no snapshot, which would retain deleted rows.
+// ScanBounded implements engine.Engine. Unlike Scan, it takes no snapshot, because an open snapshot would
+// keep deleted rows in memory.
 func (e *memoryEngine) ScanBounded(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
 	if err := validateSpace(s); err != nil {
 		return nil, err
@@ -77,7 +80,7 @@ func (e *memoryEngine) ScanBounded(s engine.Space, from, to []byte, maxRows int,
 func (e *memoryEngine) Snapshot() (engine.Snapshot, error) {
 	s, err := e.openSnapshot()
 	if err != nil {
-		return nil, err // not s: it would be a non-nil interface
+		return nil, err // returning the nil pointer s would yield a non-nil interface
 	}
 	return s, nil
 }
@@ -112,7 +115,7 @@ func (e *memoryEngine) getAtSeq(s engine.Space, key []byte, seq uint64) ([]byte,
 	return nil, false, nil
 }
 
-// getManyAtSeq looks up keys under one lock acquisition.
+// getManyAtSeq looks up keys as of batch sequence number seq, taking the read lock only once.
 func (e *memoryEngine) getManyAtSeq(s engine.Space, keys, values [][]byte, seq uint64) error {
 	if err := validateSpace(s); err != nil {
 		return err
@@ -136,7 +139,8 @@ func (e *memoryEngine) getManyAtSeq(s engine.Space, keys, values [][]byte, seq u
 	return nil
 }
 
-// scanNextRows returns references to the next rows of a scan. It examines up to limit rows.
+// scanNextRows takes the read lock and returns the next rows of a scan, without copying them, and the key to
+// resume from. It examines up to limit rows.
 func (e *memoryEngine) scanNextRows(s engine.Space, dst []keyValue, buffers []revisionKeyBuffer, from, to []byte, seq uint64, limit int) (rows []keyValue, next []byte, err error) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
@@ -207,7 +211,8 @@ func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []b
 	}
 }
 
-// Close lets the engine free the versions that only this snapshot can see.
+// Close releases the snapshot, so that the engine can free the old row versions that only this snapshot could
+// see.
 func (s *snapshot) Close() error {
 	s.release()
 	return nil

@@ -18,18 +18,20 @@ const (
 	tombstoneSuffix      = 't'
 )
 
-// revisionKeyBuffer holds a revision key decoded from the compact encoding.
+// revisionKeyBuffer is scratch space into which a compactly stored MVCC revision key is expanded.
 type revisionKeyBuffer [maxRevisionKeyLen]byte
 
-// revisionKey is a parsed revision key.
+// revisionKey is the parsed form of a key in engine.RevisionsSpace: a keyspace prefix and an MVCC revision.
 type revisionKey struct {
 	mainRevision uint64
 	prefix       uint32
-	// subRevisionAndTombstone is twice the key's sub-revision, plus one for a tombstone (suffix 't'). It is usually 0.
+	// subRevisionAndTombstone is twice the key's sub-revision, plus one for a tombstone (suffix 't'). It is
+	// usually 0.
 	subRevisionAndTombstone uint64
 }
 
-// parseRevisionKey parses key. ok reports whether it is a revision key.
+// parseRevisionKey parses a key of engine.RevisionsSpace. ok is false if key does not have the format of an
+// MVCC revision key.
 func parseRevisionKey(key []byte) (n revisionKey, ok bool) {
 	if len(key) != revisionKeyLen && (len(key) != maxRevisionKeyLen || key[revisionKeyLen] != tombstoneSuffix) || key[12] != subRevisionSeparator {
 		return revisionKey{}, false
@@ -42,7 +44,7 @@ func parseRevisionKey(key []byte) (n revisionKey, ok bool) {
 	return n, sub < 1<<32
 }
 
-// encode encodes the key into buf.
+// encode writes the full byte form of the revision key to buf and returns the used part of buf.
 func (n revisionKey) encode(buf *revisionKeyBuffer) []byte {
 	binary.BigEndian.PutUint32(buf[:], n.prefix)
 	binary.BigEndian.PutUint64(buf[4:], n.mainRevision)

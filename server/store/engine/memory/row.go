@@ -2,16 +2,18 @@ package memory
 
 import "unsafe"
 
-// rowVersion is one version of a key. It holds the location of its bytes and the sequence number of the batch that
-// wrote it.
+// rowVersion is one version of a row. It holds the arena location of the key and value, and the sequence
+// number of the batch that wrote them.
 type rowVersion struct {
 	arenaLocation
-	// batchSeqAndFlags packs the batch's sequence number and the flags.
+	// batchSeqAndFlags holds the batch's sequence number in the low 62 bits, and tombstoneFlag and
+	// hasOlderVersionsFlag in the top two.
 	batchSeqAndFlags uint64
 }
 
 const (
-	// tombstoneFlag marks a tombstone. The row stays in the tree as long as the key has older versions.
+	// tombstoneFlag marks a row version that records a deletion. The tombstone stays in the B+ tree as long
+	// as older versions of the key are retained for snapshots.
 	tombstoneFlag = 1 << 63
 	// hasOlderVersionsFlag marks a row that has older versions in versionedTable.olderVersionsByKey.
 	hasOlderVersionsFlag = 1 << 62

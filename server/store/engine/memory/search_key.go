@@ -6,17 +6,17 @@ import (
 	"encoding/binary"
 )
 
-// searchKey is a key with its first 12 bytes cached as integers. These are compared first, because
-// dereferencing the key often misses the CPU cache.
+// searchKey is a key with its first 12 bytes cached as integers. Comparisons check the integers first,
+// because reading the key's bytes often misses the CPU cache.
 type searchKey struct {
 	key []byte
-	// bytes0To3 and bytes4To11 hold those bytes of the key, big endian. A shorter key is padded with zeros.
-	// In a revision key, they are the keyspace prefix and the main revision.
+	// bytes0To3 and bytes4To11 hold the key's bytes at those offsets as big-endian integers. A shorter key is
+	// padded with zeros. In an MVCC revision key, they are the keyspace prefix and the main revision.
 	bytes4To11 uint64
 	bytes0To3  uint32
 }
 
-// separatorKey is a key that separates two children of a node.
+// separatorKey is the key that separates two adjacent children of an inner B+ tree node.
 type separatorKey searchKey
 
 func newSearchKey(key []byte) searchKey {
@@ -44,8 +44,9 @@ func (s *separatorKey) compare(key *searchKey) int {
 	return bytes.Compare(s.key, key.key)
 }
 
-// interpolateKeyIndex estimates the index of a key among n keys, assuming that their bytes 4 to 11 are evenly
-// distributed from low to high. The estimate is only the starting point of a search, so it need not be exact.
+// interpolateKeyIndex estimates the index of a key among n sorted keys, for interpolation search. low, high
+// and head are bytes 4 to 11 of the first key, the last key and the wanted key, and the keys are assumed to
+// be evenly distributed. The estimate is only the starting point of a search, so it need not be exact.
 func interpolateKeyIndex(low, high uint64, n int, head uint64) int {
 	switch {
 	case head <= low:

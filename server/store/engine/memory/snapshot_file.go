@@ -56,7 +56,7 @@ const (
 
 var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
-// appendFileHeader appends a file header.
+// appendFileHeader appends the header of a snapshot file (magic, format version and CRC) to dst.
 func appendFileHeader(dst []byte) []byte {
 	start := len(dst)
 	dst = append(dst, snapshotFileMagic...)
@@ -77,25 +77,27 @@ func updateFileChecksum(sum, crc uint32) uint32 {
 // snapshotFileDecoder reads a snapshot file sequentially.
 type snapshotFileDecoder struct {
 	reader io.Reader
-	// offset is the position of the next unread byte. A length field that exceeds remainingBytes is treated
-	// as corruption.
+	// offset is the file position of the next unread byte, and remainingBytes is the number of bytes after
+	// it. A length field that exceeds remainingBytes is treated as corruption.
 	offset, remainingBytes int64
 	fileChecksum           uint32
 	decodedRowCount        uint64
 	currentSpace           engine.Space
-	// lastKey is the previous key in the current space, or nil before the first.
+	// lastKey is the most recently decoded key of currentSpace, or nil before its first key. It is used to
+	// verify that keys are ascending.
 	lastKey      []byte
 	blockPayload []byte
 }
 
-// snapshotFileRow is one row of a snapshot file. key and value are valid only during the callback.
+// snapshotFileRow is one row of a snapshot file. key and value are valid only during the callback of
+// decodeSnapshotFile.
 type snapshotFileRow struct {
 	space      engine.Space
 	key, value []byte
 }
 
-// decodeSnapshotFile verifies a snapshot file of the given size and calls fn for each row in order. Corruption errors
-// wrap engine.ErrCorrupt and include the offset.
+// decodeSnapshotFile verifies a snapshot file of the given size and calls fn for each row in order.
+// Corruption errors wrap engine.ErrCorrupt and include the offset.
 func decodeSnapshotFile(r io.Reader, size int64, fn func(snapshotFileRow)) error {
 	d := &snapshotFileDecoder{reader: r, remainingBytes: size}
 	if err := d.readFileHeader(); err != nil {
@@ -112,7 +114,7 @@ func corruptionError(offset int64, format string, args ...any) error {
 	return fmt.Errorf("offset %d: %s: %w", offset, fmt.Sprintf(format, args...), engine.ErrCorrupt)
 }
 
-// readFull fills buf from the file.
+// readFull fills buf from the snapshot file. what names the part being read, for error messages.
 func (d *snapshotFileDecoder) readFull(buf []byte, what string) error {
 	if int64(len(buf)) > d.remainingBytes {
 		return corruptionError(d.offset, "unexpected end of file in a %s", what)

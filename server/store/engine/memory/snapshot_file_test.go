@@ -121,8 +121,8 @@ func newerHeader() []byte {
 	return binary.LittleEndian.AppendUint32(h, crc32.Checksum(h, crc32cTable))
 }
 
-// TestVersionOneDumpOpens keeps the format: the file under testdata was written
-// by the first release and must always open.
+// TestVersionOneDumpOpens guards the snapshot file format: the file under testdata was written by the first
+// release and must always open.
 func TestVersionOneDumpOpens(t *testing.T) {
 	content, err := os.ReadFile("testdata/dump.v1")
 	if err != nil {

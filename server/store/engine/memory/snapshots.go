@@ -6,10 +6,11 @@ import (
 	"sync"
 )
 
-// snapshotSet tracks the sequence numbers of the open snapshots.
+// snapshotSet tracks the open snapshots by the sequence number of the last batch that each can see.
 type snapshotSet struct {
 	mu sync.Mutex
-	// refCountsInSeqOrder is in ascending order. Snapshots with the same sequence number share an element.
+	// refCountsInSeqOrder counts the open snapshots at each batch sequence number, in ascending order of
+	// sequence number.
 	refCountsInSeqOrder []snapshotRefCount
 }
 
@@ -18,8 +19,8 @@ type snapshotRefCount struct {
 	refCount int
 }
 
-// add registers a snapshot at the latest sequence number. The caller must hold the engine's read lock, so
-// that no batch is being applied.
+// add registers a newly opened snapshot. seq must be the sequence number of the latest batch. The caller must
+// hold the engine's read lock, so that no batch is being applied.
 func (s *snapshotSet) add(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,13 +40,15 @@ func (s *snapshotSet) remove(seq uint64) {
 	}
 }
 
-// lowerBound returns the index of the first open sequence number that is at least seq.
+// lowerBound returns the index of the first element of refCountsInSeqOrder whose sequence number is at least
+// seq.
 func (s *snapshotSet) lowerBound(seq uint64) int {
 	return sort.Search(len(s.refCountsInSeqOrder), func(i int) bool { return s.refCountsInSeqOrder[i].batchSeq >= seq })
 }
 
-// appendOpenSeqs appends the open sequence numbers to dst, for use by Apply. No snapshot can be opened during an Apply.
-// If one is closed meanwhile, its rows are retained slightly longer.
+// appendOpenSeqs appends the sequence numbers of all open snapshots to dst. Apply uses them to decide which
+// old row versions to keep. The list cannot miss a snapshot, because none can be opened during an Apply. If a
+// snapshot is closed meanwhile, its row versions are only retained slightly longer.
 func (s *snapshotSet) appendOpenSeqs(dst []uint64) []uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

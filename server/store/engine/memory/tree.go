@@ -10,7 +10,7 @@ import (
 // Keys inserted in ascending order fill each leaf completely and cost one comparison each, because the tree
 // tracks its last leaf. The tree does no locking.
 type bPlusTree struct {
-	// arena holds the rows' keys.
+	// arena stores the keys and values of the rows. The tree's leaves hold only their locations.
 	arena *rowArena
 	root  *innerNode
 	// lastLeaf is the rightmost leaf.
@@ -32,12 +32,14 @@ type leafNode struct {
 	// Invariant: rows[:rowCount] are in strictly ascending key order, and rowCount > 0 unless the tree is
 	// empty.
 	rowCount int
-	// These are the searchKey.bytes4To11 values of the first and last keys, for interpolation search.
+	// firstKeyBytes4To11 and lastKeyBytes4To11 cache bytes 4 to 11 of the leaf's first and last keys.
+	// Interpolation search uses them to guess where a key is in the leaf.
 	firstKeyBytes4To11, lastKeyBytes4To11 uint64
 	rows                                  [maxLeafRows]rowVersion
 }
 
-// innerNode is an inner node. Its children are nodes or, at the lowest level, leaves.
+// innerNode is a non-leaf node of the B+ tree. Its children are other inner nodes or, at the lowest level,
+// leaves.
 type innerNode struct {
 	// Invariant: separatorKeys[i] is greater than every key under child i and not greater than any under
 	// child i+1; len(separatorKeys) is the number of children - 1.
@@ -58,8 +60,8 @@ func (n *innerNode) childIndex(key *searchKey) int {
 	if hi == 0 {
 		return 0
 	}
-	// The keys in RevisionsSpace are increasing numbers with few gaps, so interpolation gives a good starting
-	// point.
+	// Start the search at an interpolated position. That is usually close, because the keys in
+	// engine.RevisionsSpace are increasing revision numbers with few gaps.
 	at := interpolateKeyIndex(n.separatorKeys[0].bytes4To11, n.separatorKeys[hi-1].bytes4To11, hi, key.bytes4To11)
 	for step := 1; lo < hi; step *= 2 {
 		if n.separatorKeys[at].compare(key) <= 0 {
@@ -119,7 +121,8 @@ func (t *bPlusTree) searchLeaf(l *leafNode, key *searchKey, hint int) (i int, fo
 	return lo, false
 }
 
-// updateLeafKeyBounds refreshes the cached bytes of a leaf's first and last keys.
+// updateLeafKeyBounds recomputes a leaf's firstKeyBytes4To11 and lastKeyBytes4To11 after its rows have
+// changed.
 func (t *bPlusTree) updateLeafKeyBounds(l *leafNode) {
 	if l.rowCount > 0 {
 		var buf revisionKeyBuffer
@@ -130,9 +133,9 @@ func (t *bPlusTree) updateLeafKeyBounds(l *leafNode) {
 	}
 }
 
-// findLeaf returns the only leaf that can contain key. at is the position of key assuming that the leaf's
-// keys have no gaps, or -1 if they appear to have gaps. findLeaf does not read the leaf, so the CPU can fetch
-// the row at that position right away.
+// findLeaf returns the only leaf that can contain key. at is the key's probable index in the leaf if the leaf
+// appears to hold consecutive revisions, and -1 otherwise. findLeaf computes the index without reading the
+// leaf, so the CPU can fetch the row at that index without first waiting for the leaf's header.
 func (t *bPlusTree) findLeaf(key *searchKey) (l *leafNode, at int) {
 	n := t.root
 	for n.childNodes != nil {
@@ -156,7 +159,8 @@ func (t *bPlusTree) get(key []byte) *rowVersion {
 	return nil
 }
 
-// treeCursor is the position after the last key that getWithCursor found.
+// treeCursor remembers the position in the B+ tree after the last key that getWithCursor found, where the
+// next lookup starts.
 type treeCursor struct {
 	leaf         *leafNode
 	nextRowIndex int
@@ -215,8 +219,8 @@ func (t *bPlusTree) insert(key []byte, r rowVersion) {
 	}
 }
 
-// insertIntoSubtree adds a row below n. If n had to be split, it returns the new right half and
-// the separator before it.
+// insertIntoSubtree adds a row to the subtree rooted at n. If n had to be split, it returns the separator key
+// and the new right node, which the caller must add to n's parent.
 func (t *bPlusTree) insertIntoSubtree(n *innerNode, key *searchKey, r rowVersion) (separatorKey, *innerNode) {
 	i := n.childIndex(key)
 	if n.childNodes == nil {
@@ -276,8 +280,9 @@ func (l *leafNode) insertAt(i int, r rowVersion) {
 	l.rowCount++
 }
 
-// split moves the upper half of a node to a new node. With ascending keys, the left half stays half full,
-// which matters little because there are few inner nodes.
+// split moves the upper half of a node's children to a new node, and returns the separator key and that node.
+// When keys are inserted in ascending order, the left node stays half empty, but that wastes little memory
+// because there are few inner nodes.
 func (n *innerNode) split() (separatorKey, *innerNode) {
 	mid := len(n.separatorKeys) / 2
 	middle := n.separatorKeys[mid]

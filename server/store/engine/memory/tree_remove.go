@@ -49,9 +49,9 @@ func (l *leafNode) removeAt(i int) {
 	l.rows[l.rowCount] = rowVersion{}
 }
 
-// mergeLeafIfUnderfull merges leaf i with a sibling if it is underfull and the result is at most three quarters full.
-// An empty leaf is always merged. It has a sibling, because every node except the root has several children
-// (see mergeChildIfUnderfull).
+// mergeLeafIfUnderfull merges the leaf n.childLeaves[i] with a sibling if the leaf has fewer than minLeafRows
+// rows and the merged leaf would be at most three quarters full. An empty leaf is always merged. A sibling
+// exists because every node except the root has several children (see mergeChildIfUnderfull).
 func (t *bPlusTree) mergeLeafIfUnderfull(n *innerNode, i int) {
 	if n.childLeaves[i].rowCount >= minLeafRows {
 		return
@@ -71,7 +71,8 @@ func (t *bPlusTree) mergeLeafIfUnderfull(n *innerNode, i int) {
 	}
 }
 
-// mergeLeafPair moves the rows of r, which follows l, to l and unlinks r.
+// mergeLeafPair moves all rows of leaf r into its left neighbor l, and removes r from the linked list of
+// leaves.
 func (t *bPlusTree) mergeLeafPair(l, r *leafNode) {
 	l.rowCount += copy(l.rows[l.rowCount:], r.rows[:r.rowCount])
 	l.nextLeaf = r.nextLeaf
@@ -82,11 +83,11 @@ func (t *bPlusTree) mergeLeafPair(l, r *leafNode) {
 	t.leafCount--
 }
 
-// childCount returns the number of children.
 func (n *innerNode) childCount() int { return len(n.separatorKeys) + 1 }
 
-// mergeChildIfUnderfull merges child i with a sibling if it is underfull. If the two do not fit in one node, it
-// rebalances them instead. So every node except the root keeps at least minNodeChildren children.
+// mergeChildIfUnderfull merges the node n.childNodes[i] with a sibling if it has fewer than minNodeChildren
+// children. If the two do not fit in one node, it redistributes their children instead. Every node except the
+// root therefore keeps at least minNodeChildren children.
 func (n *innerNode) mergeChildIfUnderfull(i int) {
 	if n.childNodes[i].childCount() >= minNodeChildren || len(n.childNodes) == 1 {
 		return

@@ -94,7 +94,8 @@ func putKey(tr *bPlusTree, key []byte) {
 	}
 }
 
-// spread returns ascending keys whose heads are unevenly spread. Some have the same head.
+// spread returns the i-th key of an ascending sequence whose main revisions are unevenly spread. Some keys
+// share a main revision.
 func spread(i int) []byte {
 	n := revisionKey{mainRevision: uint64(i/8) * uint64(i/8), prefix: uint32(i / 10_000), subRevisionAndTombstone: uint64(i % 8)}
 	return bytes.Clone(n.encode(new(revisionKeyBuffer)))
@@ -165,7 +166,7 @@ func testTreeRandom(t *testing.T, chunkIndex func(int) []byte) {
 	for phase := range 6 {
 		for range 12_000 {
 			key := chunkIndex(r.IntN(30_000))
-			// Phases grow and shrink the tree in turn.
+			// The test alternates between phases that grow the tree and phases that shrink it.
 			if grow := phase%2 == 0; r.IntN(10) < 8 == grow {
 				putKey(&tr, key)
 				want[string(key)] = true

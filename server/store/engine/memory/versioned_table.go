@@ -8,30 +8,32 @@ import "sort"
 type versionedTable struct {
 	arena          *rowArena
 	latestVersions bPlusTree
-	// olderVersionsByKey holds the older versions of each key, oldest first. A key is in the map if and only if its row
-	// has hasOlderVersionsFlag.
+	// olderVersionsByKey holds the replaced versions of each key that open snapshots may still read, oldest
+	// first. A key is in the map if and only if its latest version has hasOlderVersionsFlag set.
 	olderVersionsByKey map[string][]rowVersion
-	// supersededVersions queues the keys of olderVersionsByKey in the order in which their versions were
-	// replaced. A key may appear more often than it has versions.
+	// supersededVersions queues the keys of olderVersionsByKey for garbage collection, in the order in which
+	// their versions were replaced. A key may be queued more often than it has older versions.
 	supersededVersions supersededVersionQueue
-	// liveRowCount is the number of rows that are not deleted, liveBytes is the length of their keys and values,
-	// and arenaBytes is their encoded size in the arena.
+	// liveRowCount is the number of rows that are not deleted, liveKeyValueBytes is the total length of their
+	// keys and values, and liveArenaBytes is their encoded size in the arena.
 	liveRowCount, liveKeyValueBytes, liveArenaBytes int64
-	// evacuationOffset is the offset up to which the first sparse chunk has been evacuated.
+	// evacuationOffset is where evacuateSparseChunks resumes: the offset of the next row to move out of the
+	// first chunk in arena.sparseChunkIndexes.
 	evacuationOffset int
 }
 
 type supersededVersion struct {
 	key string
-	// supersededAtSeq is the sequence number of the batch that replaced the version.
+	// supersededAtSeq is the sequence number of the batch that overwrote or deleted this version of the key.
 	supersededAtSeq uint64
 }
 
-// supersededVersionQueue is a FIFO queue. It is stored in segments of supersededQueueSegmentLen keys, so that a long queue is
-// never copied while readers are blocked.
+// supersededVersionQueue is a FIFO queue of keys whose old versions await garbage collection. It is stored in
+// fixed-size segments, so that growing a long queue never copies it while the write lock blocks readers.
 type supersededVersionQueue struct {
 	segments [][]supersededVersion
-	// headIndex is the number of keys already removed from the first segment.
+	// headIndex is the index of the queue's first element in segments[0], and len is the total number of
+	// elements.
 	headIndex, len int
 }
 
@@ -49,7 +51,7 @@ func (q *supersededVersionQueue) push(r supersededVersion) {
 
 func (q *supersededVersionQueue) peek() *supersededVersion { return &q.segments[0][q.headIndex] }
 
-// pop removes and returns the first key.
+// pop removes and returns the oldest element of the queue.
 func (q *supersededVersionQueue) pop() (r supersededVersion) {
 	r, *q.peek() = *q.peek(), supersededVersion{}
 	q.len--
@@ -68,19 +70,20 @@ func newVersionedTable() *versionedTable {
 // applyContext describes the batch that is being applied.
 type applyContext struct {
 	batchSeq uint64
-	// openSnapshotSeqs holds the sequence numbers of the open snapshots, in ascending order. All are less
-	// than batchSeq.
+	// openSnapshotSeqs holds, for each open snapshot, the sequence number of the last batch that it can see.
+	// The numbers are ascending, and all are less than batchSeq.
 	openSnapshotSeqs []uint64
 }
 
-// isVisibleToSnapshot reports whether any open snapshot can see a version that was written by batch seq and replaced by
-// batch next.
+// isVisibleToSnapshot reports whether any open snapshot can see a row version that was written by the batch
+// with sequence number seq and replaced by the batch with sequence number next.
 func (w *applyContext) isVisibleToSnapshot(seq, next uint64) bool {
 	i := sort.Search(len(w.openSnapshotSeqs), func(i int) bool { return w.openSnapshotSeqs[i] >= seq })
 	return i < len(w.openSnapshotSeqs) && w.openSnapshotSeqs[i] < next
 }
 
-// put sets a key whose row has already been written to the arena.
+// put makes the row at arena location p the latest version of key. The caller has already copied the key and
+// value there.
 func (s *versionedTable) put(w *applyContext, p arenaAllocation, key, value []byte) {
 	r := rowVersion{p.arenaLocation, w.batchSeq}
 	s.adjustLiveTotals(1, len(key)+len(value), p.sizeBytes)
@@ -103,21 +106,22 @@ func (s *versionedTable) put(w *applyContext, p arenaAllocation, key, value []by
 	}
 }
 
-// adjustLiveTotals adds a live row to the totals if n is 1, and subtracts it if n is -1.
+// adjustLiveTotals updates the table's count and sizes of live rows for one row, which was added if n is 1
+// and removed if n is -1.
 func (s *versionedTable) adjustLiveTotals(n, dataBytes, arenaBytes int) {
 	s.liveRowCount += int64(n)
 	s.liveKeyValueBytes += int64(n * dataBytes)
 	s.liveArenaBytes += int64(n * arenaBytes)
 }
 
-// markRowAsGarbage marks the bytes of a row as garbage.
+// markRowAsGarbage tells the arena that the row at location p is no longer needed.
 func (s *versionedTable) markRowAsGarbage(p arenaLocation) {
 	var buf revisionKeyBuffer
 	_, _, size := s.arena.decodeRowAt(p, &buf)
 	s.arena.markRowAsGarbage(p, size)
 }
 
-// remove deletes a key.
+// remove deletes a key. Its old value is retained if an open snapshot can still see it.
 func (s *versionedTable) remove(w *applyContext, key []byte) {
 	old := s.latestVersions.get(key)
 	if old == nil || old.isTombstone() {
@@ -126,7 +130,7 @@ func (s *versionedTable) remove(w *applyContext, key []byte) {
 	previous := old.arenaLocation
 	hasOlder, retained := s.supersedeVersion(w, key, old)
 	if hasOlder {
-		// The tree still needs a row for the key, since it has older versions.
+		// Leave a tombstone in the tree, so that open snapshots can still find the key's older versions.
 		*old = rowVersion{s.arena.appendRow(key, nil).arenaLocation, w.batchSeq | tombstoneFlag | hasOlderVersionsFlag}
 	} else {
 		s.latestVersions.remove(key)
@@ -136,10 +140,10 @@ func (s *versionedTable) remove(w *applyContext, key []byte) {
 	}
 }
 
-// supersedeVersion handles a row that is being replaced. If a snapshot can see the row, it moves to
-// s.olderVersionsByKey and retained is true; otherwise the caller must mark its bytes as garbage.
-// supersedeVersion also drops the older versions that no snapshot can see, and hasOlder reports whether any
-// remain.
+// supersedeVersion retires old, the latest version of a key that is being overwritten or deleted. If an open
+// snapshot can see old, it moves to s.olderVersionsByKey and retained is true; otherwise the caller must mark
+// its bytes as garbage. supersedeVersion also drops the key's older versions that no snapshot can see, and
+// hasOlder reports whether any remain.
 func (s *versionedTable) supersedeVersion(w *applyContext, key []byte, old *rowVersion) (hasOlder, retained bool) {
 	if !old.isTombstone() {
 		var buf revisionKeyBuffer
@@ -163,8 +167,8 @@ func (s *versionedTable) supersedeVersion(w *applyContext, key []byte, old *rowV
 	return s.dropInvisibleVersions(w, key, versions, w.batchSeq), retained
 }
 
-// dropInvisibleVersions drops the versions of a key that no open snapshot can see, and reports whether any remain. next is
-// the batch that replaced the last of the versions.
+// dropInvisibleVersions drops the older versions of a key that no open snapshot can see, and reports whether
+// any remain. next is the sequence number of the batch that replaced the newest element of versions.
 func (s *versionedTable) dropInvisibleVersions(w *applyContext, key []byte, versions []rowVersion, next uint64) bool {
 	firstRetained := len(versions)
 	for i := len(versions) - 1; i >= 0; i-- {
@@ -187,9 +191,9 @@ func (s *versionedTable) dropInvisibleVersions(w *applyContext, key []byte, vers
 	return true
 }
 
-// collectGarbage frees versions that were replaced before the oldest snapshot, and evacuates sparse chunks,
-// handling up to limit rows in each phase. It moves at most about maxBytes, and reports whether more work
-// remains.
+// collectGarbage frees the row versions that were replaced before the oldest open snapshot was taken, and
+// then moves live rows out of fragmented arena chunks. It handles up to limit rows in each of the two phases,
+// moves at most about maxBytes, and reports whether more work remains.
 func (s *versionedTable) collectGarbage(w *applyContext, limit, maxBytes int) (more bool) {
 	oldest := w.batchSeq
 	if len(w.openSnapshotSeqs) > 0 {
@@ -218,7 +222,8 @@ func (s *versionedTable) collectOldVersionsOfKey(w *applyContext, key []byte) {
 	}
 }
 
-// versionVisibleAt returns the version of r that is visible at seq, or nil.
+// versionVisibleAt returns the version of row r that a snapshot at batch sequence number seq sees, or nil if
+// the key does not exist in that snapshot.
 func (s *versionedTable) versionVisibleAt(r *rowVersion, seq uint64) *rowVersion {
 	if r.batchSeq() <= seq {
 		return nilIfTombstone(r)
@@ -244,9 +249,9 @@ func nilIfTombstone(r *rowVersion) *rowVersion {
 	return r
 }
 
-// scanNextRows fills the empty slice dst with the rows in [from, to) that are visible at seq. It stops when dst
-// is full or after examining limit rows, and returns the key to resume from, or nil at the end. Keys may be
-// stored in buffers, whose length must equal the capacity of dst.
+// scanNextRows fills the empty slice dst with the rows in [from, to) that are visible at batch sequence
+// number seq. It stops when dst is full or after examining limit rows, and returns the key to resume from, or
+// nil at the end. The returned keys may point into buffers, whose length must equal the capacity of dst.
 func (s *versionedTable) scanNextRows(dst []keyValue, buffers []revisionKeyBuffer, from, to []byte, seq uint64, limit int) (rows []keyValue, next []byte) {
 	l, i := s.latestVersions.seek(from)
 	for examined := 0; l != nil; l, i = l.nextLeaf, 0 {
@@ -280,10 +285,11 @@ func (s *versionedTable) removeRange(w *applyContext, from, to []byte) {
 	}
 }
 
-// rangeDeleteBatchRows limits the memory used by a range delete.
+// rangeDeleteBatchRows is how many rows a range delete collects and removes at a time, which limits its
+// memory use.
 const rangeDeleteBatchRows = 256
 
-// totalBytes returns the memory used by the space. usedBytes returns the part used by live rows.
+// totalBytes returns the memory that the table's arena and B+ tree leaves occupy, including garbage.
 func (s *versionedTable) totalBytes() int64 {
 	return s.arena.totalBytes.Load() + int64(s.latestVersions.leafCount)*leafBytes
 }

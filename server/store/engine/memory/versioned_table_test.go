@@ -71,7 +71,8 @@ func TestHotRowKeepsOneVersionPerSnapshot(t *testing.T) {
 	if _, v, _ := retainedVersions(e); v != 3 {
 		t.Errorf("kept %d versions for 3 snapshots", v)
 	}
-	// Close the middle snapshot first: the next write drops its version.
+	// Close the middle snapshot first. The next write then drops the row version that only that snapshot
+	// could see.
 	for i, want := range map[int]int{1: 2} {
 		if err := snaps[i].Close(); err != nil {
 			t.Fatal(err)

@@ -10,14 +10,15 @@ import (
 	"time"
 )
 
-// arenaBlockRetentionTime is the minimum time for which the arena blocks of a flushed memtable are kept for reuse.
-// They are returned to the OS within twice this time.
+// arenaBlockRetentionTime is the minimum time for which the memory blocks of a flushed memtable are kept for
+// reuse by the next memtable. Unused blocks are returned to the OS within twice this time.
 const arenaBlockRetentionTime = 3 * time.Second
 
 // isBlockReleaseScheduled is true while a call to runArenaBlockRelease is scheduled.
 var isBlockReleaseScheduled atomic.Bool
 
-// scheduleArenaBlockRelease schedules runArenaBlockRelease. It is called whenever memtables may have changed.
+// scheduleArenaBlockRelease starts a timer that frees unused memtable memory, unless the timer is already
+// running. It is called after every write and flush, because either may retire a memtable.
 func scheduleArenaBlockRelease() {
 	if !isBlockReleaseScheduled.Load() && !isBlockReleaseScheduled.Swap(true) {
 		time.AfterFunc(arenaBlockRetentionTime, runArenaBlockRelease)
@@ -31,6 +32,6 @@ func runArenaBlockRelease() {
 	}
 }
 
-// freeUnusedArenaBlocks frees the arena blocks that no memtable has used since the previous call, and returns the
-// number of remaining blocks.
+// freeUnusedArenaBlocks frees the pooled memtable memory blocks that no memtable has used since the previous
+// call, and returns the number of blocks left in the pool.
 func freeUnusedArenaBlocks() int { return int(C.ms_free_blocks()) }

@@ -17,7 +17,7 @@ func TestArenaBlocksAreReused(t *testing.T) {
 	putRows(t, e, rows)
 	flush()
 	freeUnusedArenaBlocks()
-	spare := freeUnusedArenaBlocks() // blocks unused since the last call are now freed
+	spare := freeUnusedArenaBlocks() // frees the blocks that were unused since the last call
 	if spare != 0 {
 		t.Errorf("%d blocks are left that nobody uses", spare)
 	}

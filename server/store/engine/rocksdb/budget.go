@@ -19,25 +19,30 @@ import (
 // a busy engine would be flushed every few rows.
 type SharedBudget struct {
 	mu sync.Mutex
-	// shareCount is the number of shares into which the budget is divided.
+	// shareCount is the number of equal shares into which the budget is divided. Each engine gets one share.
 	shareCount int
-	// engineCount counts the engines that are open or being opened. blockCache exists while engineCount is
+	// blockCache is the RocksDB block cache that all engines share. It exists only while engineCount is
 	// positive.
-	blockCache  *grocksdb.Cache
+	blockCache *grocksdb.Cache
+	// engineCount is the number of engines that are open or being opened.
 	engineCount int
-	// openerByEngine maps each open engine to its Opener.
+	// openerByEngine maps each open engine to its Opener, from which the engine's options are recomputed when
+	// shareCount changes.
 	openerByEngine map[*rocksEngine]Opener
 }
 
-// NewSharedBudget returns a budget for one engine.
+// NewSharedBudget returns a budget with a single share, which gives one engine all resources. Call
+// SetShareCount to divide it.
 func NewSharedBudget() *SharedBudget {
 	return &SharedBudget{shareCount: 1, openerByEngine: map[*rocksEngine]Opener{}}
 }
 
-// minWriteBufferBytes matches the minimum that Options.Validate allows.
+// minWriteBufferBytes is the smallest memtable size that an engine gets, however small its share of the
+// budget. It matches the minimum that Options.Validate allows.
 const minWriteBufferBytes = 64 << 10
 
-// SetShareCount splits the budget into equal shares, one per engine. Open engines resize their buffers immediately.
+// SetShareCount splits the budget into the given number of equal shares, one per engine. Open engines resize
+// their memtables immediately.
 func (b *SharedBudget) SetShareCount(parts int) error {
 	if b == nil {
 		return nil
@@ -55,15 +60,15 @@ func (b *SharedBudget) SetShareCount(parts int) error {
 	return errors.Join(errs...)
 }
 
-// optionsForShare returns the options and compaction sizes of one engine when the budget is divided into the given
-// number of shares.
+// optionsForShare returns the options and compaction limits of one engine when the SharedBudget is divided
+// equally among the given number of engines.
 func (o Opener) optionsForShare(parts int) (Options, compactionLimits) {
 	o.Options.WriteBufferBytes = max(o.Options.WriteBufferBytes/int64(parts), minWriteBufferBytes)
 	return o.Options, compactionLimitsForVolume(o.VolumeBytes / int64(parts))
 }
 
-// acquireBlockCache returns the number of shares and the block cache for an engine that is about to be
-// opened. It must be followed by registerEngine or releaseEngine.
+// acquireBlockCache returns the budget's current share count and the shared block cache, for an engine that
+// is about to be opened. The caller must then call registerEngine, or releaseEngine if opening fails.
 func (b *SharedBudget) acquireBlockCache(o Options) (parts int, cache *grocksdb.Cache) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -73,7 +78,8 @@ func (b *SharedBudget) acquireBlockCache(o Options) (parts int, cache *grocksdb.
 	return b.shareCount, b.blockCache
 }
 
-// registerEngine records an engine that was opened while the budget had the given number of shares.
+// registerEngine adds a newly opened engine to the budget. parts is the share count for which the engine was
+// configured; if the count has changed since, the engine is reconfigured.
 func (b *SharedBudget) registerEngine(e *rocksEngine, o Opener, parts int) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -81,7 +87,8 @@ func (b *SharedBudget) registerEngine(e *rocksEngine, o Opener, parts int) error
 	if parts == b.shareCount {
 		return nil
 	}
-	return e.applyBudgetShare(o.optionsForShare(b.shareCount)) // SetShareCount was called meanwhile
+	// SetShareCount was called while the engine was being opened.
+	return e.applyBudgetShare(o.optionsForShare(b.shareCount))
 }
 
 // releaseEngine records that an engine was closed. e is nil if the engine failed to open.
@@ -94,7 +101,8 @@ func (b *SharedBudget) releaseEngine(e *rocksEngine) {
 	}
 }
 
-// applyBudgetShare changes the options of an open engine.
+// applyBudgetShare updates the memtable size and compaction limits of an open engine after its share of the
+// SharedBudget has changed.
 func (e *rocksEngine) applyBudgetShare(o Options, p compactionLimits) error {
 	if !e.callGate.tryEnter() {
 		return nil // the engine is closed

@@ -63,7 +63,7 @@ func TestEnginesShareABudget(t *testing.T) {
 	if err := b.SetShareCount(1); err != nil {
 		t.Fatal(err)
 	}
-	add() // the cache is recreated
+	add() // opening an engine recreates the block cache
 	if err := engines[2].Close(); err != nil {
 		t.Fatal(err)
 	}

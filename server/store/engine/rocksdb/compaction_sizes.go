@@ -2,27 +2,29 @@
 
 package rocksdb
 
-// compactionLimits limits how much RocksDB rewrites at a time. RocksDB deletes the old files only when the new
-// ones are complete, so the volume needs that much space in addition to the data.
+// compactionLimits limits how much data a RocksDB compaction rewrites at a time. RocksDB deletes the old SST
+// files only when the new ones are complete, so the volume needs free space for everything that is being
+// rewritten.
 type compactionLimits struct {
-	// targetFileBytes is the target size of an SST file. baseLevelBytes is the size of the base level (the first below
-	// level 0), which is rewritten as a whole.
+	// targetFileBytes is the target size of an SST file. baseLevelBytes is the size of the base level (the
+	// first below level 0), which is rewritten as a whole.
 	targetFileBytes, baseLevelBytes int64
-	// maxCompactionBytes is the maximum input size of a compaction of the lower levels.
+	// maxCompactionBytes is the maximum input size of one RocksDB compaction in the LSM levels below level 0.
 	maxCompactionBytes int64
 	// maxMemtableBytes is the maximum size of a memtable, which becomes one level-0 file. maxLevel0Bytes limits the
 	// total size of the level-0 files, because one compaction rewrites them together. At that limit, writes
 	// stall until the compaction finishes.
 	maxMemtableBytes, maxLevel0Bytes int64
-	// reservedFreeBytes is left free for the WAL and for concurrent writes.
+	// reservedFreeBytes is how much of the volume must stay free for the Raft WAL and for writes that arrive
+	// during a compaction.
 	reservedFreeBytes int64
 }
 
 const (
-	// A compaction may use 1/compactionVolumeDivisor of the volume.
+	// One RocksDB compaction may use 1/compactionVolumeDivisor of the volume for its output files.
 	compactionVolumeDivisor = 32
-	// minCompactionBytes is the lower bound for a compaction's share of the volume. Smaller compactions would
-	// only be more numerous.
+	// minCompactionBytes is the space that one RocksDB compaction may use even on a tiny volume. A lower
+	// limit would only cause more compactions.
 	minCompactionBytes = 2 << 20
 )
 
@@ -32,7 +34,8 @@ var defaultCompactionLimits = compactionLimits{
 	maxMemtableBytes: 64 << 30, maxLevel0Bytes: 1 << 50, reservedFreeBytes: 64 << 20,
 }
 
-// compactionLimitsForVolume returns the sizes for a volume of volumeBytes, which is 0 if unknown.
+// compactionLimitsForVolume returns the compaction limits for a volume of the given size. If volumeBytes is 0
+// (unknown), it returns the defaults.
 func compactionLimitsForVolume(volumeBytes int64) compactionLimits {
 	if volumeBytes == 0 {
 		return defaultCompactionLimits
@@ -48,12 +51,12 @@ func compactionLimitsForVolume(volumeBytes int64) compactionLimits {
 	}
 }
 
-// arenaBlockBytes is the unit in which a memtable grows, unless it is small. blocks.cc recognizes arena
-// blocks by this size.
+// arenaBlockBytes is the size of the memory blocks that a memtable allocates; very small memtables use
+// smaller blocks. The allocator in blocks.cc pools these blocks for reuse, and recognizes them by this size.
 const arenaBlockBytes = 256 << 10
 
-// dynamicOptions returns the RocksDB options derived from the sizes. They can be changed while the database
-// is open.
+// dynamicOptions returns the RocksDB options, by name, that enforce these compaction limits. RocksDB allows
+// changing them while the database is open.
 func (p compactionLimits) dynamicOptions(o Options) map[string]int64 {
 	buffer := min(o.WriteBufferBytes, p.maxMemtableBytes)
 	files := p.maxLevel0Bytes / buffer

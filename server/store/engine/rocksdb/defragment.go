@@ -15,12 +15,12 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// minDefragReserveBytes is the minimum space that defragmentation leaves free, unless the volume is too small for
-// that.
+// minDefragReserveBytes is the minimum disk space that defragmentation leaves free. A very small volume uses
+// a lower reserve.
 const minDefragReserveBytes = 16 << 20
 
-// noSpaceRecoveryTimeout is how long to wait for RocksDB to notice that space is available again. RocksDB
-// checks every five seconds.
+// noSpaceRecoveryTimeout is how long Defragment waits for RocksDB to accept compactions again after the
+// volume was full. RocksDB rechecks the free space every five seconds.
 const noSpaceRecoveryTimeout = 10 * time.Second
 
 // errRecoveringFromNoSpace means that RocksDB still refuses to compact after running out of space.
@@ -40,7 +40,7 @@ func (e *rocksEngine) Defragment(rowBytes int64) error {
 		if !errors.Is(err, errRecoveringFromNoSpace) || time.Now().After(deadline) {
 			return err
 		}
-		time.Sleep(100 * time.Millisecond) // before retrying
+		time.Sleep(100 * time.Millisecond) // wait before retrying
 	}
 }
 
@@ -49,7 +49,8 @@ func (e *rocksEngine) compactAll(rowBytes int64) error {
 	e.sizeCache.invalidate()
 	size := e.sizeCache.get()
 	p := e.compactionLimits.Load()
-	maxRewriteBytes := p.maxCompactionBytes + p.maxCompactionBytes/4 // files are rewritten whole
+	// Add 25%, because RocksDB rewrites whole SST files and so may exceed its limit.
+	maxRewriteBytes := p.maxCompactionBytes + p.maxCompactionBytes/4
 	need := min(size.toSpaceUsage(rowBytes).UsedBytes, maxRewriteBytes) + size.memtableBytes
 	reserve := min(minDefragReserveBytes+need/8, p.reservedFreeBytes)
 	if free := e.native.volumeFreeBytes(); free < need+reserve {

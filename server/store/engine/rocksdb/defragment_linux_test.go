@@ -47,7 +47,7 @@ func fill(t *testing.T, e engine.Engine, from, to int) {
 	r := rand.NewChaCha8([32]byte{byte(from)})
 	value := make([]byte, 1<<20)
 	for i := from; i < to; i++ {
-		_, _ = r.Read(value) // never fails
+		_, _ = r.Read(value) // this call never returns an error
 		b := engine.NewBatch()
 		b.Put(engine.RevisionsSpace, []byte{byte(i)}, value)
 		if err := e.Apply(b); err != nil {
@@ -68,8 +68,9 @@ func freeMiB(t *testing.T, dir string) int {
 	return int(s.Bavail * uint64(s.Bsize) >> 20)
 }
 
-// On a volume without space for a second copy, Defragment fails, leaves no files behind and keeps the engine
-// usable. The second attempt does start, because it is given a small rowBytes.
+// On a volume without space for a second copy of the data, Defragment fails, leaves no files behind and keeps
+// the engine usable. The second attempt passes a small rowBytes, so it gets past the free-space check and
+// starts compacting.
 func TestDefragmentWithoutFreeSpace(t *testing.T) {
 	e, dir := onSmallVolume(t, 160, 100, 0)
 	before := freeMiB(t, dir)
@@ -112,8 +113,8 @@ func TestDefragmentIncrementally(t *testing.T) {
 	}
 }
 
-// Writes that outpace compactions stall. A compaction rewrites all level-0 files, and needs as much free
-// space again.
+// Writes that outpace compactions stall, so that the volume keeps enough free space for a compaction to
+// rewrite all level-0 files.
 func TestSoakFillLeavesFreeSpace(t *testing.T) {
 	const volumeMiB, rowsMiB = 160, 100
 	e, dir := onSmallVolume(t, volumeMiB, 0, volumeMiB<<20)
@@ -155,7 +156,7 @@ func TestSoakDefragmentDuringSlowScan(t *testing.T) {
 		if rows++; rows == 1 {
 			go func() { defragmented <- e.Defragment(rowsMiB << 20) }()
 		}
-		time.Sleep(10 * time.Millisecond) // as a slow network does
+		time.Sleep(10 * time.Millisecond) // simulate a slow network
 		return true, nil
 	})
 	if err != nil || rows != rowsMiB {
@@ -166,7 +167,7 @@ func TestSoakDefragmentDuringSlowScan(t *testing.T) {
 	}
 }
 
-// Rows that were deleted count as free before RocksDB has dropped them.
+// Deleted rows count as unused space even before a RocksDB compaction has dropped them.
 func TestSizeExcludesDeletedRows(t *testing.T) {
 	e, _ := onSmallVolume(t, 400, 60, 0)
 	b := engine.NewBatch()

@@ -18,20 +18,22 @@ type rocksEngine struct {
 	db             *grocksdb.DB
 	columnFamilies []*grocksdb.ColumnFamilyHandle
 	native         nativeDB
-	// budget is shared with the member's other engines. compactionSizes changes whenever the budget is
-	// divided.
-	budget           *SharedBudget
+	// budget holds the memory and disk allowance that this engine shares with the member's other engines.
+	budget *SharedBudget
+	// compactionLimits is replaced whenever this engine's share of the budget changes.
 	compactionLimits atomic.Pointer[compactionLimits]
 	// callGate makes Close wait for in-flight calls before it frees the database.
 	callGate inFlightCallGate
-	// isClosing is set before the gate closes, so that defragmentation and scans stop early.
+	// isClosing is set as soon as Close starts, so that running defragmentations and scans stop early instead
+	// of delaying Close.
 	isClosing atomic.Bool
-	// Only Apply uses batchEncoder.
+	// batchEncoder needs no lock, because only Apply uses it and Apply has one caller at a time.
 	batchEncoder writeBatchEncoder
 	sizeCache    sizeCache
 
 	mu sync.Mutex
-	// openSnapshots holds the open snapshots, which Close releases. It is guarded by mu.
+	// openSnapshots holds the snapshots that callers have not closed yet, so that Close can release them. It
+	// is guarded by mu.
 	openSnapshots map[*snapshot]struct{}
 }
 
@@ -67,7 +69,7 @@ func (e *rocksEngine) Apply(b *engine.Batch) error {
 	return nil
 }
 
-// Flush atomically writes the memtables of both spaces to SST files.
+// Flush atomically writes the memtables of all column families to SST files.
 func (e *rocksEngine) Flush() error {
 	if !e.callGate.tryEnter() {
 		return engine.ErrClosed
@@ -82,11 +84,12 @@ func (e *rocksEngine) Flush() error {
 // FlushOverheadBytes returns 0, because a flush writes only the new rows.
 func (e *rocksEngine) FlushOverheadBytes() int64 { return 0 }
 
-// InMemory returns false. RocksDB has a block cache, but lookups in it are comparatively slow.
+// InMemory returns false, so that callers keep their own cache of rows. RocksDB has a block cache, but
+// lookups in it are comparatively slow.
 func (e *rocksEngine) InMemory() bool { return false }
 
 // Close waits for in-flight calls, releases the snapshots and closes the database. It does not flush, because
-// the Raft log has the unflushed rows.
+// unflushed writes are replayed from the Raft log at the next start.
 func (e *rocksEngine) Close() error {
 	if e.isClosing.Swap(true) {
 		return engine.ErrClosed

@@ -27,7 +27,7 @@ func TestCompactionFlushesWholeBatches(t *testing.T) {
 	for s := range engine.Space(engine.SpaceCount) {
 		dir := t.TempDir()
 		e := openRocks(t, DefaultOptions(), dir)
-		const rows = 50_000 // writing them takes longer than starting a compaction
+		const rows = 50_000 // writing this many rows takes longer than starting a compaction
 		first, last := s, 1-s
 		b := engine.NewBatch()
 		for i := range rows {
@@ -55,13 +55,13 @@ func TestCompactionFlushesWholeBatches(t *testing.T) {
 	}
 }
 
-// A small flush does not overtake a large one, since batches become durable in their order.
+// A small flush does not finish before an earlier, large one, because batches must become durable in order.
 func TestFlushesKeepTheirOrder(t *testing.T) {
 	o := DefaultOptions()
 	o.WriteBufferBytes, o.MaxBackgroundJobs = 16<<20, 16
 	e := openRocks(t, o, t.TempDir())
 	large, small := engine.NewBatch(), engine.NewBatch()
-	for i := range 20 { // more than a buffer, so that the next batch begins a flush
+	for i := range 20 { // overfill the memtable, so that the next batch starts a flush
 		large.Put(engine.MetaSpace, []byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, 1<<20))
 	}
 	small.Put(engine.RevisionsSpace, []byte("second"), nil)
@@ -79,7 +79,8 @@ func TestFlushesKeepTheirOrder(t *testing.T) {
 			return
 		case <-time.After(100 * time.Microsecond):
 		}
-		second := property(t, e, engine.RevisionsSpace, "num-files-at-level0") // read first, since both grow
+		// Read the file count for the second batch first, because a flush may finish between the two reads.
+		second := property(t, e, engine.RevisionsSpace, "num-files-at-level0")
 		if first := property(t, e, engine.MetaSpace, "num-files-at-level0"); first < second {
 			t.Fatalf("the second batch is durable, and the first one is not: %v", <-flushed)
 		}
@@ -89,7 +90,7 @@ func TestFlushesKeepTheirOrder(t *testing.T) {
 // A flush may be requested while a compaction's flush is still queued.
 func TestFlushDuringCompaction(t *testing.T) {
 	o := DefaultOptions()
-	o.WriteBufferBytes = 64 << 10 // so that RocksDB flushes by itself, too
+	o.WriteBufferBytes = 64 << 10 // a small memtable makes RocksDB also flush on its own
 	e := openRocks(t, o, t.TempDir())
 	const rounds = 100
 	compacted := make(chan error, 1)

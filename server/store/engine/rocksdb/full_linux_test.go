@@ -24,7 +24,7 @@ func TestSoakFlushAfterDiskFull(t *testing.T) {
 		b := engine.NewBatch()
 		for i := range mib {
 			value := make([]byte, 1<<20)
-			_, _ = r.Read(value) // never fails
+			_, _ = r.Read(value) // this call never returns an error
 			b.Put(engine.RevisionsSpace, []byte{byte(first + i)}, value)
 		}
 		return b
@@ -43,7 +43,7 @@ func TestSoakFlushAfterDiskFull(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, b := range []*engine.Batch{rows(0, flushMiB), rows(flushMiB, 1)} { // the second one begins the flush
+	for _, b := range []*engine.Batch{rows(0, flushMiB), rows(flushMiB, 1)} { // the second batch starts the flush
 		if err := e.Apply(b); err != nil {
 			t.Fatal(err)
 		}
@@ -57,14 +57,14 @@ func TestSoakFlushAfterDiskFull(t *testing.T) {
 
 	last := rows(100, flushMiB)
 	for begin := time.Now(); e.Apply(last) != nil; time.Sleep(10 * time.Millisecond) {
-		if time.Since(begin) > 2*time.Second { // RocksDB needs one
+		if time.Since(begin) > 2*time.Second { // RocksDB's recovery would take about one second
 			return // the engine rejects writes, which stops the member
 		}
 	}
 	if err := e.Flush(); err != nil {
 		return
 	}
-	if err := e.Close(); err != nil { // it does not flush
+	if err := e.Close(); err != nil { // Close does not flush
 		t.Fatal(err)
 	}
 	e = openRocks(t, DefaultOptions(), filepath.Join(dir, "engine"))

@@ -4,9 +4,9 @@ package rocksdb
 
 import "sync/atomic"
 
-// inFlightCallGate counts in-flight calls so that close can wait for them: RocksDB must not be freed during a call. No
-// call can enter once close has started. Nested entry is allowed; while the gate is closing, it fails instead
-// of blocking close.
+// inFlightCallGate counts in-flight calls so that closeAndWait can wait for them, because RocksDB must not be
+// freed during a call. No call can enter once closeAndWait has started. A call may enter the gate
+// recursively; if the gate is closing, the nested tryEnter fails instead of deadlocking.
 type inFlightCallGate struct {
 	// callCountAndClosedBit is the number of in-flight calls, plus gateClosedBit once the gate is closed.
 	callCountAndClosedBit atomic.Int64
@@ -20,7 +20,8 @@ func newInFlightCallGate() inFlightCallGate {
 	return inFlightCallGate{drainedCh: make(chan struct{}, 1)}
 }
 
-// tryEnter reports whether the gate is open. If so, the caller must call leave.
+// tryEnter registers an in-flight call and returns true, unless the gate is closed. After a successful
+// tryEnter, the caller must call leave.
 func (g *inFlightCallGate) tryEnter() bool {
 	if g.callCountAndClosedBit.Add(1) >= gateClosedBit {
 		g.leave()
@@ -33,7 +34,7 @@ func (g *inFlightCallGate) leave() {
 	if g.callCountAndClosedBit.Add(-1) == gateClosedBit {
 		select {
 		case g.drainedCh <- struct{}{}:
-		default: // an earlier signal is still pending
+		default: // drainedCh already holds a signal
 		}
 	}
 }

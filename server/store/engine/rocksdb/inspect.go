@@ -33,8 +33,8 @@ func (i NonModifyingOpener) Open(dir string) (engine.Engine, error) {
 	return e, nil
 }
 
-// linkOrCopyDatabaseFiles fills workDir with symlinks to the SST files in dir and copies of its other files. A missing
-// directory is treated as empty, as it is by a member.
+// linkOrCopyDatabaseFiles fills workDir with symlinks to the SST files in dir and copies of its other files.
+// A missing dir is treated as an empty database, as it is when a member starts.
 func linkOrCopyDatabaseFiles(dir, workDir string) error {
 	if err := os.MkdirAll(workDir, 0o700); err != nil {
 		return err
@@ -68,7 +68,7 @@ func copyFile(from, to string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = src.Close() }() // the file was only read
+	defer func() { _ = src.Close() }() // a read-only file loses no data on close
 	dst, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err

@@ -94,7 +94,8 @@ func TestInspectorFindsDamageAnywhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The footer has bytes without meaning (table/format.cc of RocksDB).
+	// Some bytes of an SST file's footer are unused, so corruption there is not detected (see RocksDB's
+	// table/format.cc).
 	const footerBytes = 53
 	for at := 0; at < len(content)-footerBytes; at += 23 {
 		damaged := bytes.Clone(content)

@@ -44,7 +44,7 @@ func (e *rocksEngine) BulkLoad(s engine.Space, parts ...engine.LoadPartition) er
 // bulkLoad is the state of one call to BulkLoad.
 type bulkLoad struct {
 	partitionLoaders []*partitionLoader
-	// anyPartitionFailed is set when a part fails, so that the other parts stop early.
+	// anyPartitionFailed is set when loading one partition fails, so that the other partitions stop early.
 	anyPartitionFailed atomic.Bool
 }
 
@@ -82,15 +82,16 @@ func (l *bulkLoad) loadPartitions(parts []engine.LoadPartition) error {
 	return consumeCError(text)
 }
 
-// partitionLoader writes the SST files of one part.
+// partitionLoader writes the SST files for one partition of a bulk load.
 type partitionLoader struct {
 	bulkLoad     *bulkLoad
 	nativeLoader unsafe.Pointer
-	// pendingRows buffers the rows to pass to RocksDB next, in the same encoding as scan results.
+	// pendingRows buffers the rows that have not been passed to RocksDB yet. Each is encoded as key length,
+	// value length, key and value.
 	pendingRows []byte
 }
 
-// errOtherPartitionFailed stops a part after another part has failed.
+// errOtherPartitionFailed aborts one partition of a bulk load after another partition has failed.
 var errOtherPartitionFailed = errors.New("canceled because another part of the load failed")
 
 func (l *partitionLoader) loadRows(rows engine.LoadPartition) error {
@@ -118,14 +119,14 @@ func (l *partitionLoader) addRow(key, value []byte) error {
 	return nil
 }
 
-// writePendingRows passes the buffered chunk to RocksDB.
+// writePendingRows passes the buffered rows to RocksDB's SST file writer and empties the buffer.
 func (l *partitionLoader) writePendingRows() error {
 	if l.bulkLoad.anyPartitionFailed.Load() {
 		return errOtherPartitionFailed
 	}
 	var text *C.char
 	C.ms_load_rows(l.nativeLoader, bytesAsCChars(l.pendingRows), C.size_t(len(l.pendingRows)), &text)
-	if cap(l.pendingRows) > loadChunkBytes { // it held a single large row
+	if cap(l.pendingRows) > loadChunkBytes { // the buffer grew for one large row, so release it
 		l.pendingRows = make([]byte, 0, loadChunkBytes)
 	}
 	l.pendingRows = l.pendingRows[:0]

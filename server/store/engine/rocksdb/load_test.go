@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// loadLarge loads 1 MiB rows, and then returns end from the part.
+// loadLarge bulk-loads the given number of 1 MiB rows from one partition, which then returns the error end.
 func loadLarge(e engine.Engine, rows int, end error) error {
 	value := bytes.Repeat([]byte("value"), 1<<20/5)
 	return e.BulkLoad(engine.RevisionsSpace, func(put func(key, value []byte) error) error {

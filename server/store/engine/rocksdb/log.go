@@ -25,7 +25,7 @@ func attachLogger(opts *grocksdb.Options, logger *slog.Logger) error {
 	return nil
 }
 
-// msLog runs on RocksDB's threads.
+// msLog forwards a RocksDB log message to the Go logger. The C++ shim calls it from RocksDB's threads.
 //
 //export msLog
 func msLog(logger C.uintptr_t, isError C.int, text *C.char, n C.size_t) {

@@ -12,7 +12,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// lookupBuffers holds the reusable buffers in which keys are passed to the shim and value lengths are returned.
+// lookupBuffers holds the reusable buffers of a multi-key lookup. They pass the keys to the C++ shim and
+// receive the lengths of the values.
 type lookupBuffers struct {
 	concatenatedKeys []byte
 	keyLengths       []uint32
@@ -33,7 +34,8 @@ func (l *lookupBuffers) setKeys(keys [][]byte) {
 	l.valueLengths = l.valueLengths[:len(keys)]
 }
 
-// minKeysForIteratorLookup is the minimum number of keys for which getMany tries an iterator first.
+// minKeysForIteratorLookup is the minimum number of keys for which getMany tries to read them with an
+// iterator before it falls back to point lookups.
 const minKeysForIteratorLookup = 16
 
 // getMany sets values[i] to the value of keys[i], as Reader.GetMany does.
@@ -53,8 +55,8 @@ func (h *nativeDB) getMany(s engine.Space, at nativeSnapshot, keys, values [][]b
 	return done + n, err
 }
 
-// multiGet does a point lookup for each key and returns the number of keys that it looked up. The values
-// share one allocation.
+// multiGet does a point lookup for each key, until the values total about engine.MaxGetManyBytes, and returns
+// the number of keys that it looked up. The values share one allocation.
 func (h *nativeDB) multiGet(l *lookupBuffers, s engine.Space, at nativeSnapshot, keys, values [][]byte, mem *engine.ScratchAllocator) (done int, err error) {
 	l.setKeys(keys)
 	var text *C.char
@@ -77,8 +79,8 @@ func (h *nativeDB) multiGet(l *lookupBuffers, s engine.Space, at nativeSnapshot,
 	return len(lens), nil
 }
 
-// splitValues slices all into values according to lens, and returns their total length. A negative length
-// means that the key does not exist.
+// splitValues cuts the concatenated values in all into the elements of values, using the lengths in lens, and
+// returns their total length. A negative length means that the key does not exist, and yields a nil value.
 func splitValues(all []byte, lens []int64, values [][]byte) (sum int) {
 	for i, n := range lens {
 		if n < 0 {
@@ -92,9 +94,9 @@ func splitValues(all []byte, lens []int64, values [][]byte) (sum int) {
 }
 
 const (
-	// initialIteratorBufferBytes is the size of the first value buffer of getByIterator. The values that fit
-	// determine the size of the next buffer, up to maxIteratorBufferBytes, because retaining one value
-	// retains the whole buffer.
+	// initialIteratorBufferBytes is the size of the first buffer into which getByIterator reads values. Later
+	// buffers are sized from the values seen so far. They are capped at maxIteratorBufferBytes, because a
+	// caller that retains one value keeps its whole buffer alive.
 	initialIteratorBufferBytes = 2 << 10
 	maxIteratorBufferBytes     = 1 << 20
 )
@@ -119,7 +121,8 @@ func (h *nativeDB) getByIterator(l *lookupBuffers, s engine.Space, at nativeSnap
 		if need == 0 {
 			break
 		}
-		// The remaining values are probably of similar size. Add 1/16 for larger ones.
+		// Size the next buffer on the assumption that the remaining values are about as large as those read
+		// so far, plus a margin of 1/16.
 		each := max(used/max(n, 1), int(need))
 		size = max(int(need), min(maxIteratorBufferBytes, (len(keys)-done)*(each+each/16+1)))
 	}

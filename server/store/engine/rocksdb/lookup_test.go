@@ -27,7 +27,7 @@ func TestLookupsSkipDeletedRows(t *testing.T) {
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
 	}
-	shortest := time.Hour // other processes compete for the CPU
+	shortest := time.Hour // use the fastest run, because other processes compete for the CPU
 	for range 20 {
 		values, began := make([][]byte, len(keys)), time.Now()
 		if _, err := e.GetMany(engine.RevisionsSpace, keys, values, nil); err != nil {
@@ -45,7 +45,7 @@ func TestLookupsSkipDeletedRows(t *testing.T) {
 	}
 }
 
-// A snapshot finds rows that were overwritten many times since.
+// A snapshot still finds its version of a row that was overwritten many times after the snapshot was taken.
 func TestLookupsOfOldVersions(t *testing.T) {
 	const versions = 1000
 	e := openRocks(t, DefaultOptions(), t.TempDir())

@@ -28,9 +28,11 @@ import (
 const (
 	manifestBlockBytes  = 32 << 10
 	manifestHeaderBytes = 7
-	// maxManifestBytes is larger than any manifest that RocksDB writes.
+	// maxManifestBytes is larger than any manifest that RocksDB writes, so a larger file is treated as
+	// corrupt.
 	maxManifestBytes = 2 << 30
-	// manifestRecordTypeCount is the number of record types: full, first, middle and last.
+	// manifestRecordTypeCount is the number of record types in RocksDB's log format: full, first, middle and
+	// last.
 	manifestRecordTypeCount = 4
 )
 
@@ -39,8 +41,8 @@ var (
 	manifestNamePattern = regexp.MustCompile(`^MANIFEST-[0-9]{6,20}\n$`)
 )
 
-// checkManifest verifies the CURRENT file in dir and the manifest that it names, because RocksDB does not
-// detect all corruption. A directory without CURRENT is valid.
+// checkManifest verifies RocksDB's CURRENT file in dir and the manifest that CURRENT names, because RocksDB
+// itself does not detect all corruption in them. A directory without a CURRENT file passes the check.
 func checkManifest(dir string) error {
 	current := filepath.Join(dir, "CURRENT")
 	text, err := os.ReadFile(current)
@@ -61,7 +63,7 @@ func checkManifest(dir string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = f.Close() }() // the file was only read
+	defer func() { _ = f.Close() }() // a read-only file loses no data on close
 	info, err := f.Stat()
 	if err != nil {
 		return err
@@ -79,9 +81,9 @@ func checkManifest(dir string) error {
 	return nil
 }
 
-// findCorruptRecord returns the offset of the first invalid record that is not a torn tail, or a negative
-// number if there is none. It reads one block at a time, because manifests written by earlier versions can
-// reach 1 GiB.
+// findCorruptRecord returns the offset of the first corrupt record in a RocksDB manifest, or a negative
+// number if there is none. A last record that a crash left incomplete does not count as corrupt. It reads one
+// block at a time, because manifests written by earlier versions can reach 1 GiB.
 func findCorruptRecord(manifest io.Reader, sizeBytes int64) (int64, error) {
 	buffer := make([]byte, manifestBlockBytes)
 	for begin := int64(0); begin < sizeBytes; begin += manifestBlockBytes {
@@ -97,7 +99,8 @@ func findCorruptRecord(manifest io.Reader, sizeBytes int64) (int64, error) {
 	return -1, nil
 }
 
-// findCorruptRecordInBlock is findCorruptRecord for a single block. Only the last block can have a torn tail.
+// findCorruptRecordInBlock returns the offset of the first corrupt record in one manifest block, or -1. Only
+// the last block of the file may end with an incomplete record.
 func findCorruptRecordInBlock(block []byte, isLast bool) int {
 	at := 0
 	for len(block)-at >= manifestHeaderBytes {
@@ -117,8 +120,8 @@ func findCorruptRecordInBlock(block []byte, isLast bool) int {
 	return -1
 }
 
-// manifestRecordLength returns the length of the record at the start of block. ok is false if the record is complete
-// but invalid.
+// manifestRecordLength returns the length of the record at the start of block. ok is false if the record is
+// complete but invalid.
 func manifestRecordLength(block []byte) (n int, ok bool) {
 	n = manifestHeaderBytes + int(binary.LittleEndian.Uint16(block[4:]))
 	return n, n > len(block) || isValidManifestRecord(block, n)
@@ -133,8 +136,9 @@ func isValidManifestRecord(block []byte, n int) bool {
 	return binary.LittleEndian.Uint32(block) == (sum>>15|sum<<17)+0xa282ead8
 }
 
-// isCorruptTail reports whether a record that extends beyond the end of the file is corrupt rather than torn.
-// It is corrupt if flipping one bit of its length makes it valid, or if a valid record follows it.
+// isCorruptTail reports whether a manifest record that extends beyond the end of the file is corrupt, rather
+// than just cut short by a crash. The record is corrupt if flipping one bit of its length makes it valid, or
+// if a valid record follows it.
 func isCorruptTail(rest []byte) bool {
 	length := binary.LittleEndian.Uint16(rest[4:])
 	for bit := range 16 {

@@ -30,7 +30,7 @@ func corruptOffset(t *testing.T, manifest []byte) int64 {
 // the file. A manifest with a torn tail, as after a power failure, is left to RocksDB.
 func TestManifestDamageIsFound(t *testing.T) {
 	dir := flushedDir(t)
-	for range 3 { // records beside the first ones
+	for range 3 { // each reopen and flush adds manifest records
 		e := openRocks(t, Options{}, dir)
 		putRows(t, e, 50)
 		if err := errors.Join(e.Flush(), e.Close()); err != nil {
@@ -40,7 +40,8 @@ func TestManifestDamageIsFound(t *testing.T) {
 	if err := checkManifest(dir); err != nil {
 		t.Fatal(err)
 	}
-	for pattern, step := range map[string]int{"MANIFEST-*": 101, "CURRENT": 1} { // the disk is slow
+	// Flip only every 101st bit of the manifest, because each flip needs a slow disk write.
+	for pattern, step := range map[string]int{"MANIFEST-*": 101, "CURRENT": 1} {
 		name, content := newest(t, filepath.Join(dir, pattern))
 		for bit := 0; bit < len(content)*8; bit += step {
 			content[bit/8] ^= 1 << (bit % 8)
@@ -74,7 +75,7 @@ func TestManifestDamageIsFound(t *testing.T) {
 	}
 }
 
-// A record may be continued in the next block.
+// A manifest record may span several blocks.
 func TestManifestOfSeveralBlocks(t *testing.T) {
 	dir := t.TempDir()
 	e := openRocks(t, Options{}, dir)
@@ -94,7 +95,7 @@ func TestManifestOfSeveralBlocks(t *testing.T) {
 	if at := corruptOffset(t, content); at >= 0 {
 		t.Fatalf("%s: a sound record at %d is called damaged", name, at)
 	}
-	content[5] ^= 0x40 // the first record's length: it seems to reach beyond the block
+	content[5] ^= 0x40 // corrupt the first record's length so that it exceeds the block
 	if at := corruptOffset(t, content); at != 0 {
 		t.Errorf("a damaged length in the first block: %d", at)
 	}
@@ -106,7 +107,7 @@ func TestManifestOfSeveralBlocks(t *testing.T) {
 // The check of a long manifest takes hardly any memory. Manifests of earlier versions could grow to
 // 1 GiB.
 func TestManifestIsCheckedInPieces(t *testing.T) {
-	block := make([]byte, manifestBlockBytes) // a single record
+	block := make([]byte, manifestBlockBytes) // the block holds a single record
 	binary.LittleEndian.PutUint16(block[4:], manifestBlockBytes-manifestHeaderBytes)
 	block[6] = 1
 	sum := crc32.Checksum(block[6:], crc32cTable)

@@ -17,8 +17,8 @@ import (
 // IsCompiledIn reports whether this binary was built with RocksDB.
 const IsCompiledIn = true
 
-// columnFamilyNames lists the column families, which are part of the on-disk format. RocksDB requires the default
-// column family, which stays empty. The others correspond to the spaces.
+// columnFamilyNames lists the column families, which are part of the on-disk format. RocksDB requires the
+// default column family, which stays empty. Each of the others stores one engine.Space.
 var columnFamilyNames = [1 + engine.SpaceCount]string{"default", "meta", "revisions"}
 
 // Open opens the database in dir, or creates one if dir is empty.
@@ -59,7 +59,8 @@ func (o Opener) openEngine(dir string, autoCompact bool) (*rocksEngine, error) {
 	return e, nil
 }
 
-// openWithBudgetShare opens the database with one share of a budget that has the given number of shares.
+// openWithBudgetShare opens the database with 1/parts of the memtable memory and compaction space that the
+// member's engines share.
 func (o Opener) openWithBudgetShare(dir string, autoCompact bool, parts int, cache *grocksdb.Cache) (*rocksEngine, error) {
 	part, p := o.optionsForShare(parts)
 	s, err := newNativeOptions(part, p, cache)
@@ -118,7 +119,8 @@ func prepareDir(dir string) error {
 	return err
 }
 
-// translateOpenError translates an error from opening RocksDB.
+// translateOpenError converts an error from opening RocksDB: a failure to lock the database gets a clearer
+// message, and corruption wraps engine.ErrCorrupt.
 func translateOpenError(err error) error {
 	text := err.Error()
 	for _, lockMessage := range []string{"While lock file", "lock hold by current process", "No locks available"} {
@@ -135,9 +137,9 @@ type nativeOptions struct {
 	tableOptions *grocksdb.BlockBasedTableOptions
 }
 
-// fixedOptions holds options that have no setter in grocksdb. Close need not flush, because the Raft log has
-// the rows. Flushes run sequentially: with two at a time, the later one could finish first, and batches would
-// become durable out of order.
+// fixedOptions holds RocksDB options that have no setter in grocksdb. Flushing at shutdown is disabled,
+// because unflushed writes are replayed from the Raft log. Only one flush runs at a time: with two, the later
+// one could finish first, and batches would become durable out of order.
 const fixedOptions = "avoid_flush_during_shutdown=true;max_background_flushes=1"
 
 func newNativeOptions(o Options, p compactionLimits, cache *grocksdb.Cache) (*nativeOptions, error) {
@@ -204,8 +206,9 @@ func (s *nativeOptions) setBackgroundJobs(n int) {
 	env.SetHighPriorityBackgroundThreads(flushes)
 }
 
-// manifestPreallocationBytes is how much space RocksDB preallocates for a manifest at a time. Every open
-// starts a new manifest, even on a nearly full volume. RocksDB's default is 4 MiB.
+// manifestPreallocationBytes is how much disk space RocksDB preallocates for a manifest at a time. It is far
+// below RocksDB's default of 4 MiB, because every open creates a new manifest, which must succeed even on a
+// nearly full volume.
 const manifestPreallocationBytes = 64 << 10
 
 // manifestRolloverBytes is the size at which RocksDB starts a new manifest that lists only the live files. It
@@ -213,7 +216,8 @@ const manifestPreallocationBytes = 64 << 10
 // to be read at every start.
 const manifestRolloverBytes = 4 << 20
 
-// setRequiredOptions sets the options that the contract of package engine depends on.
+// setRequiredOptions sets the RocksDB options that are not tunable, because the guarantees of engine.Engine
+// depend on them.
 func (s *nativeOptions) setRequiredOptions() {
 	s.dbOptions.SetCreateIfMissing(true)
 	s.dbOptions.SetCreateIfMissingColumnFamilies(true)

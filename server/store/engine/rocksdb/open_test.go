@@ -43,7 +43,7 @@ func putRows(t *testing.T, e engine.Engine, rows int) {
 	}
 }
 
-// fileOptions reads the newest OPTIONS file that RocksDB wrote: "section/key".
+// fileOptions parses the newest OPTIONS file that RocksDB wrote, and returns the values by "section/key".
 func fileOptions(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "OPTIONS-*"))
@@ -104,7 +104,7 @@ func TestOptionsReachRocksDB(t *testing.T) {
 	if n, ok := e.db.GetIntPropertyCF("rocksdb.block-cache-capacity", e.columnFamilies[2]); !ok || n != 7<<20 {
 		t.Errorf("block cache: got %d bytes (%v), want %d", n, ok, 7<<20)
 	}
-	// The file does not have the bits per key, so look at their effect on a table.
+	// The OPTIONS file does not record the Bloom filter's bits per key, so check their effect on an SST file.
 	const rows = 20_000
 	putRows(t, e, rows)
 	if err := e.Flush(); err != nil {
@@ -306,7 +306,7 @@ func TestScanReportsEveryCorruptTable(t *testing.T) {
 func TestCompactionReportsEveryCorruptTable(t *testing.T) {
 	for name, trigger := range map[string]int{"level 0": 100, "deeper levels": 2} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // RocksDB takes a second to close after that
+			t.Parallel() // RocksDB takes a second to close after a failed compaction
 			o := DefaultOptions()
 			o.Level0FileNumCompactionTrigger, o.Level0SlowdownWritesTrigger, o.Level0StopWritesTrigger = trigger, 200, 300
 			dir, tables := severalTables(t, o)
@@ -373,7 +373,7 @@ func TestSizeIsMeasuredOnceASecond(t *testing.T) {
 	check(3, engine.SpaceUsage{TotalBytes: 100, UsedBytes: 50, AllowedUnusedBytes: 100})
 }
 
-// RocksDB's own logger aborts the process if the disk is full.
+// RocksDB must not write its own log file, because its file logger aborts the process if the disk is full.
 func TestRocksDBWritesNoLogFile(t *testing.T) {
 	dir := t.TempDir()
 	for range 2 {

@@ -17,16 +17,19 @@ type Opener struct {
 	// VolumeBytes is the size of the volume, or 0 if it is unknown. On a small volume, compactions rewrite
 	// less at a time, because they need as much free space as they rewrite.
 	VolumeBytes int64
-	// Logger may be nil.
+	// Logger receives the engine's log messages, including RocksDB's warnings. If it is nil, they are
+	// discarded.
 	Logger *slog.Logger
-	// Budget is shared by all engines that are opened with it. If it is nil, the engine gets all resources.
+	// Budget divides the block cache, memtable memory and compaction space among all engines that are opened
+	// with it. If it is nil, this engine does not share them.
 	Budget *SharedBudget
 }
 
 // Name returns the engine's name, as used in flags and in the data directory's MARKER file.
 func (o Opener) Name() string { return "rocksdb" }
 
-// withDefaults sets the defaults and validates the options.
+// withDefaults returns a copy of the Opener with defaults for unset fields, and an error if the options are
+// invalid.
 func (o Opener) withDefaults() (Opener, error) {
 	if o.Options == (Options{}) {
 		o.Options = DefaultOptions()
@@ -37,13 +40,13 @@ func (o Opener) withDefaults() (Opener, error) {
 	return o, o.Options.Validate()
 }
 
-// NonModifyingOpener opens a database without modifying it, and verifies all its files. The engine is still writable,
-// so that Raft log entries can be applied, which RocksDB's read-only mode would not allow. All writes go to
-// ScratchDir, which holds symlinks to the immutable SST files and copies of the small files.
+// NonModifyingOpener opens a database without modifying it, and verifies all its files. The engine is still
+// writable, so that Raft log entries can be applied, which RocksDB's read-only mode would not allow. All
+// writes go to ScratchDir, which holds symlinks to the immutable SST files and copies of the small files.
 type NonModifyingOpener struct {
 	Opener
-	// ScratchDir is a directory that the caller owns. Error messages may name it instead of the database's
-	// directory.
+	// ScratchDir is the directory that receives all writes. The caller must remove it. RocksDB's
+	// error messages may name it instead of the database's directory.
 	ScratchDir string
 }
 

@@ -10,7 +10,7 @@ import (
 // Compression is the compression algorithm for SST blocks.
 type Compression string
 
-// These are the algorithms that RocksDB is built with.
+// These are the compression algorithms that the linked RocksDB library supports.
 const (
 	NoCompression     Compression = "none"
 	SnappyCompression Compression = "snappy"
@@ -20,25 +20,30 @@ const (
 
 var supportedCompressions = []Compression{NoCompression, SnappyCompression, LZ4Compression, ZSTDCompression}
 
-// Options holds the settings that size an engine for its container. The other RocksDB options are fixed in
-// open.go, because the contract of package engine depends on them. A member reports its Options as JSON.
+// Options holds the RocksDB settings that can be tuned to the memory and CPU of a member's container. The
+// other RocksDB options are fixed in open.go, because the guarantees of engine.Engine depend on them. A
+// member reports its Options as JSON.
 type Options struct {
-	// BlockCacheBytes limits the cache of uncompressed blocks, indexes and filters, across all spaces.
+	// BlockCacheBytes is the size of RocksDB's cache of uncompressed blocks, indexes and filters. All column
+	// families share the cache.
 	BlockCacheBytes int64 `json:"blockCacheBytes"`
-	// WriteBufferBytes is the size of a memtable, which holds the latest rows of a space until they are
-	// flushed. A space has up to MaxWriteBufferNumber memtables; beyond that, writes stall.
-	WriteBufferBytes     int64 `json:"writeBufferBytes"`
-	MaxWriteBufferNumber int   `json:"maxWriteBufferNumber"`
+	// WriteBufferBytes is the size of a memtable, which holds the latest rows of a column family until they
+	// are flushed.
+	WriteBufferBytes int64 `json:"writeBufferBytes"`
+	// MaxWriteBufferNumber is the maximum number of memtables per column family. When all are full, writes
+	// stall.
+	MaxWriteBufferNumber int `json:"maxWriteBufferNumber"`
 	// MaxBackgroundJobs limits the number of flush and compaction threads.
 	MaxBackgroundJobs int `json:"maxBackgroundJobs"`
 	// BloomBitsPerKey is the size of the Bloom filters, which avoid reads for missing keys; 0 disables them.
 	BloomBitsPerKey int         `json:"bloomBitsPerKey"`
 	Compression     Compression `json:"compression"`
-	// Level0FileNumCompactionTrigger is the number of level-0 files that triggers a compaction. Writes are
-	// slowed down at Level0SlowdownWritesTrigger files, and stall at Level0StopWritesTrigger files.
+	// Level0FileNumCompactionTrigger is the number of level-0 files that triggers a compaction.
 	Level0FileNumCompactionTrigger int `json:"level0FileNumCompactionTrigger"`
-	Level0SlowdownWritesTrigger    int `json:"level0SlowdownWritesTrigger"`
-	Level0StopWritesTrigger        int `json:"level0StopWritesTrigger"`
+	// Level0SlowdownWritesTrigger is the number of level-0 files at which writes are slowed down.
+	Level0SlowdownWritesTrigger int `json:"level0SlowdownWritesTrigger"`
+	// Level0StopWritesTrigger is the number of level-0 files at which writes stall.
+	Level0StopWritesTrigger int `json:"level0StopWritesTrigger"`
 	// MaxOpenFiles limits the number of open SST files; -1 keeps all of them open.
 	MaxOpenFiles int `json:"maxOpenFiles"`
 	// BytesPerSync is how many bytes are written to a file before the OS is asked to write them back; 0

@@ -14,7 +14,7 @@ func TestDefaultOptionsAreValid(t *testing.T) {
 func TestValidateNamesFieldValueAndRange(t *testing.T) {
 	for _, c := range []struct {
 		change func(o *Options)
-		want   string // empty: valid
+		want   string // the expected error text, or empty if the options are valid
 	}{
 		{func(o *Options) { o.BlockCacheBytes = 1 }, "BlockCacheBytes is 1; allowed values are 1048576 to"},
 		{func(o *Options) { o.BlockCacheBytes = 1 << 20 }, ""},

@@ -6,8 +6,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// maxGetManyKeys is the maximum number of keys that one GetMany call looks up. Their values are briefly in
-// memory twice, in RocksDB and in Go.
+// maxGetManyKeys is the maximum number of keys that one GetMany call looks up. It bounds memory use, because
+// the values are briefly held twice, in RocksDB and in Go.
 const maxGetManyKeys = 4096
 
 // Get reads the latest value of a key.
@@ -20,7 +20,8 @@ func (e *rocksEngine) GetMany(s engine.Space, keys, values [][]byte, mem *engine
 	return e.getMany(s, nil, keys, values, mem)
 }
 
-// Scan reads rows from one consistent view, because an iterator does not see later writes.
+// Scan calls fn for the rows in [from, to). It needs no snapshot to see a consistent view, because a RocksDB
+// iterator does not see later writes.
 func (e *rocksEngine) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
 	return e.scan(s, nil, from, to, fn)
 }
@@ -70,7 +71,7 @@ func (e *rocksEngine) scan(s engine.Space, at nativeSnapshot, from, to []byte, f
 	sc := e.native.newChunkedIterator(s, at, from, to)
 	defer sc.close()
 	return sc.forEachRow(func(key, value []byte) (bool, error) {
-		if e.isClosing.Load() { // Close is waiting, and fn may be slow
+		if e.isClosing.Load() { // stop early, because Close is waiting for this scan
 			return false, engine.ErrClosed
 		}
 		return fn(key, value)

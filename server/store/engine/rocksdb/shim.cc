@@ -50,7 +50,7 @@ struct rocksdb_options_t {
   rocksdb::Options rep;
 };
 
-// In log.go.
+// These functions are implemented in Go, in log.go.
 extern "C" void msLog(uintptr_t logger, int error, char* text, size_t len);
 extern "C" void msLogDone(uintptr_t logger);
 
@@ -221,7 +221,7 @@ class FreeSpaceMonitor {
 // another column family in between, the flush would persist only part of that batch.
 class Writers : public rocksdb::EventListener {
  public:
-  // Every write holds mu.
+  // mu is held during every write, so holding it blocks writes.
   std::mutex mu;
 
   // Compact calls compact, and blocks writes until RocksDB itself has stopped them for the flush.
@@ -399,7 +399,7 @@ void ms_cancel_compactions(rocksdb_t* db) { db->rep->DisableManualCompaction(); 
 uint64_t ms_free_space(rocksdb_t* db) { return FreeSpace(db->rep); }
 
 void ms_table_sizes(rocksdb_t* db, rocksdb_column_family_handle_t* cf, uint64_t* rows, uint64_t* packed) {
-  constexpr uint64_t kSequenceBytes = 8;  // RocksDB appends them to every key
+  constexpr uint64_t kSequenceBytes = 8;  // RocksDB appends a sequence number to every key
   rocksdb::TablePropertiesCollection tables;
   *rows = *packed = 0;
   if (!db->rep->GetPropertiesOfAllTables(cf->rep, &tables).ok()) return;

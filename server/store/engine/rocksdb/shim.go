@@ -37,16 +37,19 @@ func Version() string {
 // nativeDB holds the C pointers of the database and its column families, for use with the shim.
 type nativeDB struct {
 	db *C.rocksdb_t
-	// columnFamilies holds the column families of the spaces, followed by the default one. A flush must include all of
-	// them: RocksDB 7.8 aborts if a queued flush has more column families than the next one.
+	// columnFamilies holds the column family of each engine.Space, followed by RocksDB's default column
+	// family. A flush must include all of them, because RocksDB 7.8 aborts if a queued flush has more column
+	// families than the next one.
 	columnFamilies [engine.SpaceCount + 1]*C.rocksdb_column_family_handle_t
 	writeBarrier   writeBarrier
 }
 
-// writeBarrier blocks writes while a manual compaction starts its flush.
+// writeBarrier blocks writes while a manual compaction starts its flush, so that the flush never persists
+// only part of a batch. It points to a Writers object in shim.cc.
 type writeBarrier unsafe.Pointer
 
-// newWriteBarrier returns the write barrier of the database that is next opened with opts.
+// newWriteBarrier creates a writeBarrier and registers it in opts. The database that is then opened with opts
+// owns it.
 func newWriteBarrier(opts *grocksdb.Options) (writeBarrier, error) {
 	c := (*C.rocksdb_options_t)(extractCPointer(opts))
 	if c == nil {
@@ -70,7 +73,8 @@ func newNativeDB(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writeBar
 	return h, nil
 }
 
-// extractCPointer returns the field named c of a grocksdb object, or nil if there is none.
+// extractCPointer returns the underlying C pointer of a grocksdb object, which grocksdb keeps in an
+// unexported field named c. It returns nil if there is no such field.
 func extractCPointer(v any) unsafe.Pointer {
 	f := reflect.ValueOf(v).Elem().FieldByName("c")
 	if !f.IsValid() || f.Kind() != reflect.Pointer {
@@ -79,7 +83,7 @@ func extractCPointer(v any) unsafe.Pointer {
 	return f.UnsafePointer()
 }
 
-// nativeSnapshot is the state that a read sees: a snapshot, or the latest state if it is nil.
+// nativeSnapshot points to a RocksDB snapshot. A read with a nil nativeSnapshot sees the latest state.
 type nativeSnapshot unsafe.Pointer
 
 // consumeCError converts a C error string to a Go error and frees the string.
@@ -91,7 +95,8 @@ func consumeCError(text *C.char) error {
 	return wrapCorruptionError(errors.New(C.GoString(text)))
 }
 
-// wrapCorruptionError wraps engine.ErrCorrupt if RocksDB reports corruption.
+// wrapCorruptionError returns an error that also wraps engine.ErrCorrupt if err is a RocksDB corruption
+// error. It returns any other error unchanged.
 func wrapCorruptionError(err error) error {
 	if err != nil && strings.HasPrefix(err.Error(), "Corruption:") {
 		return fmt.Errorf("%w: %w", engine.ErrCorrupt, err)
@@ -125,7 +130,8 @@ func (h *nativeDB) verifyChecksums() error {
 type compactionResult int
 
 const (
-	// compactionCanceled means that the volume's free space fell below the reserve.
+	// compactionCanceled means that the compaction was stopped because the volume's free space fell below the
+	// required minimum.
 	compactionCanceled compactionResult = C.MS_CANCELED
 	// compactionOutOfSpace means that RocksDB ran out of space, in this or an earlier compaction.
 	compactionOutOfSpace compactionResult = C.MS_REFUSED
@@ -145,7 +151,8 @@ func (h *nativeDB) volumeFreeBytes() int64 {
 	return int64(min(uint64(C.ms_free_space(h.db)), math.MaxInt64))
 }
 
-// compressionRatio returns the ratio of SST file size to row size in a space.
+// compressionRatio returns the size of a column family's SST files divided by the uncompressed size of the
+// rows in them.
 func (h *nativeDB) compressionRatio(s engine.Space) float64 {
 	var rows, packed C.uint64_t
 	C.ms_table_sizes(h.db, h.columnFamilies[s], &rows, &packed)
@@ -167,8 +174,8 @@ type chunkedIterator struct {
 const (
 	// scanBufferBytes is the size of a scan's chunk buffer. A larger row gets its own buffer.
 	scanBufferBytes = 64 << 10
-	// A scan starts with chunks of firstScanChunkRows rows, because many scans stop early, and grows them up to
-	// maxScanChunkRows.
+	// A scan first fetches firstScanChunkRows rows per cgo call, because many scans stop early, and then
+	// fetches more each time, up to maxScanChunkRows.
 	firstScanChunkRows, maxScanChunkRows = 8, 1024
 
 	rowHeaderBytes = 8

@@ -14,7 +14,8 @@ extern "C" {
 
 // Errors are returned in *err, which is NULL or a string that the caller must free.
 
-// MS_MIN_SKIPS is more internal keys than an iterator must skip to get past all versions of one key.
+// MS_MIN_SKIPS is the lowest limit to set on the internal keys that an iterator may skip. It is high
+// enough for the iterator to get past all versions of one key.
 enum { MS_MIN_SKIPS = 64 };
 
 // ms_version returns the version of the linked library, which the caller frees.

@@ -14,43 +14,46 @@ import (
 type sizeStats struct {
 	// sstFileBytes and memtableBytes are the sizes of the SST files and of the memtables.
 	sstFileBytes, memtableBytes int64
-	// nonRevisionBytes is the size of everything except RevisionsSpace.
+	// nonRevisionBytes is the size of the data in all column families except engine.RevisionsSpace.
 	nonRevisionBytes int64
-	// compressionRatio is the size of the SST files divided by the size of the revisions in them. It is less
-	// than 1 if the data compresses.
+	// compressionRatio is the size of the SST files of engine.RevisionsSpace divided by the uncompressed size
+	// of their rows. It is less than 1 if the data compresses.
 	compressionRatio float64
-	// volumeFreeBytes is the free space of the volume, and reserveBytes is the part of it that rows must not use.
+	// volumeFreeBytes is the free space of the volume. reservedFreeBytes is how much of that space must stay
+	// free for the Raft WAL and concurrent writes.
 	volumeFreeBytes, reservedFreeBytes int64
 }
 
-// toSpaceUsage returns the engine size, given rowBytes of live revisions. RocksDB does not know that number,
-// because it counts a deleted row until a compaction removes it.
+// toSpaceUsage converts the statistics to an engine.SpaceUsage. rowBytes is the total size of the live key
+// revisions, which the caller supplies because RocksDB counts a deleted row until a compaction removes it.
 func (m sizeStats) toSpaceUsage(rowBytes int64) engine.SpaceUsage {
 	total := m.sstFileBytes + m.memtableBytes
 	return engine.SpaceUsage{
 		TotalBytes: total,
 		UsedBytes:  min(total, m.nonRevisionBytes+int64(float64(rowBytes)*m.compressionRatio)),
-		// A written byte occupies space three times: in the WAL, in an SST file, and in another SST file
-		// during compaction. The memtables have yet to be written.
+		// Divide by 3, because each byte written occupies disk space three times: in the Raft WAL, in an SST
+		// file, and in another SST file during compaction. The memtables are subtracted because they have yet
+		// to be written to disk.
 		AllowedUnusedBytes: max(m.volumeFreeBytes-m.memtableBytes-m.reservedFreeBytes, 0) / 3,
 	}
 }
 
-// sizeCache caches the last measured size and adds the bytes written since. Measuring takes a RocksDB lock,
-// which is too slow to do on every request.
+// sizeCache estimates the engine's size as the last measured size plus the bytes written since. Measuring
+// takes a RocksDB lock, which is too slow to do on every request.
 type sizeCache struct {
 	measureStats func(last sizeStats) sizeStats
 	now          func() time.Time
-	// bytesSinceMeasurement counts the bytes applied since the last measurement.
+	// bytesSinceMeasurement is the total size of the batches applied since the engine's size was last
+	// measured.
 	bytesSinceMeasurement atomic.Int64
 
 	mu sync.Mutex
-	// lastStats and measuredAt are the last measurement and its time. They are guarded by mu.
+	// lastStats is the most recent size measurement, taken at measuredAt. Both are guarded by mu.
 	lastStats  sizeStats
 	measuredAt time.Time
 }
 
-// sizeCacheTTL is how long a measurement is reused.
+// sizeCacheTTL is how long a measurement of the engine's size is reused.
 const sizeCacheTTL = time.Second
 
 func (c *sizeCache) get() sizeStats {
@@ -62,11 +65,11 @@ func (c *sizeCache) get() sizeStats {
 	}
 	m, added := c.lastStats, c.bytesSinceMeasurement.Load()
 	m.memtableBytes += added
-	m.volumeFreeBytes -= added // the WAL has grown by the same amount
+	m.volumeFreeBytes -= added // the Raft WAL on the same volume has grown by as much
 	return m
 }
 
-// invalidate forces the next get to measure again.
+// invalidate discards the cached size, so that the next call to get measures it again.
 func (c *sizeCache) invalidate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,7 +99,8 @@ func (e *rocksEngine) measureSizeStats(last sizeStats) sizeStats {
 			m.nonRevisionBytes += property("estimate-live-data-size") + memory
 		}
 	}
-	// compressionRatio reads the properties of all SST files, which is slow if there are thousands.
+	// Recompute the compression ratio only if the total size of the SST files has changed by more than 10%.
+	// Computing it reads the properties of every SST file, which is slow if there are thousands.
 	if change := m.sstFileBytes - last.sstFileBytes; m.compressionRatio == 0 || max(change, -change) > last.sstFileBytes/10 {
 		m.compressionRatio = e.native.compressionRatio(engine.RevisionsSpace)
 	}

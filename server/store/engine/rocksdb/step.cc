@@ -16,7 +16,7 @@
 
 using rocksdb::Slice;
 
-// As in shim.cc.
+// These structs mirror the handles of RocksDB's C API; see shim.cc.
 struct rocksdb_t {
   rocksdb::DB* rep;
 };

@@ -54,13 +54,15 @@ func (e *rocksEngine) ScanBounded(s engine.Space, from, to []byte, maxRows int, 
 // boundedScanResult is the result of one call to scanBounded.
 type boundedScanResult struct {
 	rowCount int
-	// resumeKey is the key to resume from, or nil at the end. oversizedRowBytes is the size of its row if that did not
-	// fit in the buffer, and 0 otherwise.
-	resumeKey         []byte
+	// resumeKey is the key at which the scan continues, or nil if the scan is complete.
+	resumeKey []byte
+	// oversizedRowBytes is the size of the row at resumeKey if that row did not fit in the buffer, and 0
+	// otherwise.
 	oversizedRowBytes int
 }
 
-// scanBounded reads rows into buf and also returns the number of rows that it examined.
+// scanBounded copies rows in [from, to) into buf until buf is full or it has examined maxLooks rows. The
+// examined count that it returns includes the deleted rows that it skipped.
 func (h *nativeDB) scanBounded(s engine.Space, from, to, buf []byte, maxLooks int) (r boundedScanResult, examined int, err error) {
 	toChars := bytesAsCChars(to)
 	if to == nil {

@@ -31,5 +31,5 @@ type SharedBudget struct{}
 // NewSharedBudget returns an empty budget.
 func NewSharedBudget() *SharedBudget { return &SharedBudget{} }
 
-// SetShareCount does nothing.
+// SetShareCount does nothing in builds without RocksDB.
 func (b *SharedBudget) SetShareCount(int) error { return nil }

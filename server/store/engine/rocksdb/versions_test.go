@@ -54,7 +54,7 @@ func TestUpgradeAndRollback(t *testing.T) {
 	}
 }
 
-// handoverRows fill many blocks, so that the SST files have real indexes and filters.
+// handoverRows is large enough to fill many blocks, so that the SST files have real indexes and filters.
 const handoverRows = 3000
 
 func handoverRow(step, i int) (key, value string) {
@@ -75,8 +75,8 @@ func rowsAfter(steps int) map[string]string {
 	return rows
 }
 
-// runHandoverStep leaves SST files from each of their writers for the next version: step 0 ingests
-// files, all steps flush, and odd steps also compact the files of both versions.
+// runHandoverStep creates SST files in every possible way for the next RocksDB version to read: step 0
+// ingests files, all steps flush, and odd steps also compact the files of both versions.
 func runHandoverStep(t *testing.T, c Compression, dir string, step int) {
 	check := func(err error) {
 		t.Helper()

@@ -11,8 +11,8 @@ import (
 // RocksDB's write batch encoding (db/write_batch.cc), little endian:
 //
 //	batch  = sequence (8, set by RocksDB) | operations (4) | operation*
-//	put    = tagPut    | column family varint | key | value
-//	delete = tagDelete | column family varint | key
+//	put    = batchTagPut    | column family varint | key | value
+//	delete = batchTagDelete | column family varint | key
 //
 // Keys and values are prefixed with their lengths as varints. Building the encoding in Go takes one cgo call
 // per batch instead of one per operation.
@@ -32,13 +32,15 @@ type writeBatchEncoder struct {
 	columnFamilyIDBySpace [engine.SpaceCount]uint32
 }
 
-// rowReader gives a writeBatchEncoder read access to the database.
+// rowReader lets a writeBatchEncoder read the database, which it needs to expand a range delete into point
+// deletes.
 type rowReader interface {
-	// scan reads the latest rows.
+	// scan calls fn for the current rows in [from, to).
 	scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error
 }
 
-// encode encodes a batch. The result must be written before any other write.
+// encode converts a batch to RocksDB's write batch format. The result must be written before any other write,
+// because range deletes are expanded to the keys that exist now.
 func (w *writeBatchEncoder) encode(b *engine.Batch, rows rowReader) ([]byte, error) {
 	w.encodedBatch, w.opCount = append(w.encodedBatch[:0], make([]byte, batchHeaderBytes)...), 0
 	i := 0
@@ -77,7 +79,8 @@ func (w *writeBatchEncoder) deleteRange(b *engine.Batch, i int, op engine.Op, ro
 	return forEachEarlierPutInRange(b, i, op, one)
 }
 
-// forEachEarlierPutInRange calls fn for each row in op's range that the batch puts before operation i.
+// forEachEarlierPutInRange calls fn for each put that precedes the range delete op in the batch and whose key
+// is in the deleted range. i is the index of op in the batch.
 func forEachEarlierPutInRange(b *engine.Batch, i int, op engine.Op, fn func(key, value []byte) (bool, error)) error {
 	return b.ForEachOp(func(p engine.Op) error {
 		i--
@@ -100,7 +103,8 @@ func (w *writeBatchEncoder) appendOp(tag byte, s engine.Space, parts ...[]byte) 
 	}
 }
 
-// releaseOversizedBuffer releases the buffer after an unusually large batch.
+// releaseOversizedBuffer drops the encoding buffer if an unusually large batch has grown it, so that its
+// memory can be freed.
 func (w *writeBatchEncoder) releaseOversizedBuffer() {
 	if cap(w.encodedBatch) > maxRetainedBatchBytes {
 		w.encodedBatch = nil
