@@ -35,14 +35,16 @@ func CacheOptions(namespace string) cache.Options {
 	return o
 }
 
-// componentLabelSelector selects the objects that the operator has created for any of the given components.
+// componentLabelSelector returns a label selector for the objects that the operator has created and labeled
+// with any of the given component names, such as member or backup.
 func componentLabelSelector(names ...string) labels.Selector {
 	common := resources.SelectorLabels("")
 	delete(common, kube.LabelInstance)
 	delete(common, kube.LabelComponent)
 	oneOf, err := labels.NewRequirement(kube.LabelComponent, selection.In, names)
 	if err != nil {
-		panic("build label selector: " + err.Error()) // only a programming error can cause this
+		// The input is constant, so only a programming error can cause this panic.
+		panic("build label selector: " + err.Error())
 	}
 	return labels.SelectorFromSet(common).Add(*oneOf)
 }

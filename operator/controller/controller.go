@@ -33,7 +33,7 @@ type (
 	RequeueIntervals = kube.RequeueIntervals
 )
 
-// DefaultRequeueIntervals returns the intervals used in production.
+// DefaultRequeueIntervals returns the requeue intervals that the controllers use in production.
 func DefaultRequeueIntervals() RequeueIntervals {
 	return RequeueIntervals{
 		AfterStep: 50 * time.Millisecond, WhileWaiting: 2 * time.Second, WhileIdle: 15 * time.Second,
@@ -41,8 +41,8 @@ func DefaultRequeueIntervals() RequeueIntervals {
 	}
 }
 
-// KeyspaceRequeueIntervals returns the production intervals for keyspaces. They are longer, because there may
-// be thousands of keyspaces.
+// KeyspaceRequeueIntervals returns the production requeue intervals of the keyspace controller. They are
+// longer than the defaults, because there may be thousands of keyspaces to poll.
 func KeyspaceRequeueIntervals() RequeueIntervals {
 	p := DefaultRequeueIntervals()
 	p.WhileWaiting, p.WhileIdle = 15*time.Second, 5*time.Minute

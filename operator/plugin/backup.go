@@ -52,8 +52,8 @@ func (s *cliSession) newBackupCommand() *cobra.Command {
 	return cmd
 }
 
-// findBackupTarget returns the keyspace if one is named, and otherwise the cluster. It fails if the object does not
-// exist.
+// findBackupTarget returns the keyspace to back up if one is named, and otherwise the cluster. It fails if
+// the object does not exist.
 func (s *cliSession) findBackupTarget(ctx context.Context, cluster, keyspace string) (backupTarget, error) {
 	if keyspace != "" {
 		_, err := s.findKeyspace(ctx, cluster, keyspace)
@@ -118,7 +118,8 @@ func (s *cliSession) resolveBackupSettings(ctx context.Context, target backupTar
 
 // newObjectMeta returns the metadata for a new object, whose generated name includes the current time.
 func (s *cliSession) newObjectMeta(kind, prefix string) (metav1.TypeMeta, metav1.ObjectMeta) {
-	const maxPrefix = 28 // MetaStoreRestore names are limited to 50 characters
+	// Truncate the prefix, because the generated name of a MetaStoreRestore must not exceed 50 characters.
+	const maxPrefix = 28
 	prefix = strings.TrimRight(prefix[:min(len(prefix), maxPrefix)], "-.")
 	return metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion.String(), Kind: kind},
 		metav1.ObjectMeta{Namespace: s.namespace, GenerateName: prefix + time.Now().UTC().Format("-20060102-1504-")}

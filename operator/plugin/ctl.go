@@ -67,14 +67,15 @@ func (s *cliSession) newCtlCommand() *cobra.Command {
 	return cmd
 }
 
-// captureMemberCommand runs a metastore subcommand in a member's container and returns its stdout. If member is empty,
-// a healthy one is chosen.
+// captureMemberCommand runs a metastore subcommand in a member's container and returns its stdout. If member
+// is empty, a healthy member is chosen.
 func (s *cliSession) captureMemberCommand(ctx context.Context, f *advice.Facts, member, subcommand string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberQueryTimeout)
 	defer cancel()
 	var out, stderr bytes.Buffer
 	if err := s.execInMemberAsRoot(ctx, f, member, kubeapi.IOStreams{Out: &out, Err: &stderr}, subcommand, args...); err != nil {
-		if ctx.Err() != nil { // Exec may still be writing to the buffers
+		// After a cancellation, do not read stderr, because the exec stream may still be writing to it.
+		if ctx.Err() != nil {
 			return nil, fmt.Errorf("metastore %s: %s", subcommand, err)
 		}
 		return nil, fmt.Errorf("metastore %s: %s", subcommand, cmp.Or(strings.TrimSpace(stderr.String()), err.Error()))
@@ -82,15 +83,18 @@ func (s *cliSession) captureMemberCommand(ctx context.Context, f *advice.Facts, 
 	return out.Bytes(), nil
 }
 
-// execInMemberAsRoot runs a metastore subcommand in a member's container. The root password is passed on stdin,
-// because the API server logs the command's arguments.
+// execInMemberAsRoot runs a metastore subcommand in a member's container, as the store's root user if
+// authentication is enabled. The root password is passed on stdin, because the API server logs the command's
+// arguments.
 func (s *cliSession) execInMemberAsRoot(ctx context.Context, f *advice.Facts, member string, streams kubeapi.IOStreams, subcommand string, args ...string) error {
 	pod, err := s.chooseMemberPod(f, member)
 	if err != nil {
 		return err
 	}
 	command := []string{"/metastore", subcommand}
-	if subcommand == "ctl" { // authenticating with a busy member can exceed etcdctl's 2s default; the user's flags come later and override these
+	// Raise the timeouts, because authenticating with a busy member can exceed etcdctl's 2s default; the
+	// user's flags come later and override these.
+	if subcommand == "ctl" {
 		command = append(command, "--dial-timeout=20s", "--command-timeout=20s")
 	}
 	if auth := f.Cluster.Status.Auth; auth != nil && auth.Enabled && !slices.ContainsFunc(args, isCredentialFlag) {
@@ -151,7 +155,8 @@ func (s *cliSession) chooseMemberPod(f *advice.Facts, name string) (*corev1.Pod,
 	return &pod, nil
 }
 
-// podUnhealthinessScore counts the reasons to avoid running a command in a pod. Lower is better.
+// podUnhealthinessScore counts the reasons to avoid running a command in a pod, such as that it is unready or
+// terminating. Lower is better.
 func podUnhealthinessScore(f *advice.Facts, pod *corev1.Pod) (n int) {
 	status := &f.Cluster.Status
 	isVoter := slices.ContainsFunc(status.Members, func(m v1alpha1.MemberStatus) bool {

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 )
 
-// emptyCell is printed in place of an empty cell.
+// emptyCell is printed in a table cell that has no value.
 const emptyCell = "-"
 
 // textTable holds rows of cells that are printed in aligned columns.
@@ -30,13 +30,14 @@ func (t textTable) print(out io.Writer) error {
 		for i, cell := range row {
 			cells[i] = replaceControlChars(cell)
 		}
-		fmt.Fprintln(w, strings.Join(cells, "\t")) // Flush returns any write error
+		// The error can be ignored here, because Flush returns any write error.
+		fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
 	return w.Flush()
 }
 
-// replaceControlChars replaces control characters with spaces. Messages can contain untrusted text, which must not
-// inject terminal escape sequences.
+// replaceControlChars replaces control characters with spaces. Messages can contain untrusted text, which
+// must not inject terminal escape sequences.
 func replaceControlChars(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {

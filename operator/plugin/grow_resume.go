@@ -41,7 +41,7 @@ func (s *cliSession) newGrowCommand() *cobra.Command {
 	return cmd
 }
 
-// checkNotSmaller rejects a size below the current one, which is probably a typo.
+// checkNotSmaller returns an error if the flag's size is below the current size, which is probably a typo.
 func (f *sizeFlag) checkNotSmaller(flag string, currentBytes int64) error {
 	if f.quantity != nil && f.quantity.Value() < currentBytes {
 		return fmt.Errorf("--%s is %s; it must be at least the current size, %s", flag, f.quantity, formatSize(currentBytes))

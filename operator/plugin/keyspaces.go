@@ -36,8 +36,8 @@ func (s *cliSession) newKeyspacesCommand() *cobra.Command {
 	})
 }
 
-// observeKeyspaceAlarms adds the live keyspace state from a member to f, if the cluster has keyspaces enabled and is
-// available.
+// observeKeyspaceAlarms asks a member for the current state of all keyspaces, including their alarms, and
+// stores it in f. It does nothing unless the cluster has keyspaces enabled and is available.
 func (s *cliSession) observeKeyspaceAlarms(ctx context.Context, f *advice.Facts) {
 	if f.Cluster.Spec.Keyspaces == nil || f.Condition(v1alpha1.ConditionAvailable).Status != metav1.ConditionTrue {
 		return

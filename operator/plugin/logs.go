@@ -124,7 +124,8 @@ func (s *cliSession) readPodLog(ctx context.Context, pod *corev1.Pod, o kubeapi.
 	for lines := bufio.NewReader(log); ; {
 		text, err := lines.ReadString('\n')
 		if text = strings.TrimRight(text, "\r\n"); text != "" {
-			line := logLine{podName: pod.Name, text: text} // error messages from the kubelet have no timestamp
+			// This is the fallback for a line without a timestamp, such as an error message from the kubelet.
+			line := logLine{podName: pod.Name, text: text}
 			stamp, rest, _ := strings.Cut(text, " ")
 			if at, err := time.Parse(time.RFC3339Nano, stamp); err == nil {
 				line.timestamp, line.text = at, rest
@@ -151,7 +152,9 @@ func (s *cliSession) printLogs(ctx context.Context, pods []corev1.Pod, o kubeapi
 			s.warnIfError(err)
 			continue
 		}
-		if read++; newest[pod.Name].IsZero() { // --follow must not print the lines that --since or --tail excluded
+		// No line was printed for this pod, so make --follow start from now instead of from lines that
+		// --since or --tail excluded.
+		if read++; newest[pod.Name].IsZero() {
 			newest[pod.Name] = start
 		}
 	}
@@ -195,7 +198,8 @@ func (s *cliSession) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluste
 				return err
 			}
 		case <-pollTimer.C:
-			pods, _ := s.selectLogPods(ctx, c, o) // pods may be missing temporarily; the next poll retries
+			// The error is ignored, because pods may be missing temporarily and the next poll retries.
+			pods, _ := s.selectLogPods(ctx, c, o)
 			for _, pod := range pods {
 				if since := newest[pod.Name]; !open[pod.Name] {
 					open[pod.Name] = true
@@ -210,9 +214,11 @@ func (s *cliSession) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluste
 // followPodLog sends the pod's log lines that are newer than since. When the stream closes, it sends the pod's
 // name to ended.
 func (s *cliSession) followPodLog(ctx context.Context, pod *corev1.Pod, since time.Time, lines chan<- logLine, ended chan<- string) {
-	// Reading fails while the container is starting. The next poll retries.
+	// The error is ignored: reading the log fails while the container is starting, and the next poll retries.
 	_ = s.readPodLog(ctx, pod, kubeapi.LogOptions{Follow: true, Since: since, TailLines: -1}, func(l logLine) {
-		if l.timestamp.After(since) { // the API truncates sinceTime to whole seconds
+		// Skip lines that were already printed; the API server truncates sinceTime to whole seconds and so
+		// repeats some.
+		if l.timestamp.After(since) {
 			select {
 			case lines <- l:
 			case <-ctx.Done():

@@ -120,13 +120,15 @@ func (s *cliSession) listBackups(ctx context.Context, target ...backupTarget) ([
 		}), err
 }
 
-// listOperatorDeployments returns the operator Deployments that watch the session's namespace. complete reports whether all
-// namespaces could be searched.
+// listOperatorDeployments returns the operator Deployments that watch the selected namespace. complete
+// reports whether all namespaces could be searched.
 func (s *cliSession) listOperatorDeployments(ctx context.Context) (deployments []appsv1.Deployment, complete bool) {
 	deployments, err := kubeapi.Deployments.List(ctx, s.kubeClient, "", operatorLabelSelector)
 	if complete = err == nil; !complete {
 		for _, namespace := range slices.Compact([]string{s.namespace, defaultOperatorNamespace}) {
-			some, _ := kubeapi.Deployments.List(ctx, s.kubeClient, namespace, operatorLabelSelector) // tenants usually lack this permission
+			// The error is ignored, because tenants are usually not permitted to list the operator's
+			// Deployments.
+			some, _ := kubeapi.Deployments.List(ctx, s.kubeClient, namespace, operatorLabelSelector)
 			deployments = append(deployments, some...)
 		}
 	}
@@ -138,8 +140,8 @@ func (s *cliSession) listOperatorDeployments(ctx context.Context) (deployments [
 	}), complete
 }
 
-// listMemberIDsWithoutPod returns the IDs of the members that have no pod and are therefore missing from the cluster's
-// status.
+// listMemberIDsWithoutPod returns the IDs of the members that have no pod and are therefore missing from the
+// cluster's status.
 func (s *cliSession) listMemberIDsWithoutPod(ctx context.Context, f *advice.Facts) (ids []string, err error) {
 	out, err := s.captureMemberCommand(ctx, f, "", "ctl", "member", "list", "--write-out=json")
 	if err != nil {
@@ -154,7 +156,8 @@ func (s *cliSession) listMemberIDsWithoutPod(ctx context.Context, f *advice.Fact
 	if err := json.Unmarshal(out, &list); err != nil {
 		return nil, fmt.Errorf("parse the member list: %w", err)
 	}
-	// A member that the operator has just added may not be in the status yet, so also match on the peer URL.
+	// A member that the operator has just added may not be in the status yet, so a member also counts as
+	// having a pod if its peer URL is in the DNS domain of the cluster's pods.
 	domain := strings.TrimPrefix(resources.MemberHost(f.Cluster, 0), resources.PodName(f.Cluster.Name, 0))
 	for _, m := range list.Members {
 		id := fmt.Sprintf("%x", m.ID)

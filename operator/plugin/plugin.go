@@ -31,7 +31,8 @@ and suggests a command to fix it.
 
 CLUSTER is the name of a MetaStoreCluster. You can omit it if the namespace has only one.`
 
-// pluginVersion is the plugin's version. All binaries of a release share the tag of the server image.
+// pluginVersion is the plugin's version. It is taken from the tag of the default server image, because all
+// binaries of a release have the same version.
 var _, pluginVersion, _ = strings.Cut(resources.DefaultServerImage, ":")
 
 // cliSession holds the state of one invocation of the plugin.
@@ -40,9 +41,10 @@ type cliSession struct {
 	kubeconfig clientcmd.ClientConfig
 	// connectionFlags holds the flags that select the Kubernetes cluster and the user.
 	connectionFlags *pflag.FlagSet
-	// initKubeClient sets the following fields before a command runs. kubeContextDescription names the
-	// kubeconfig context and its API server, for messages.
-	kubeClient                        *kubeapi.Client
+	// kubeClient is the client for the API server. initKubeClient sets it before a command runs.
+	kubeClient *kubeapi.Client
+	// namespace is the selected namespace, and kubeContextDescription names the kubeconfig context and its
+	// API server for messages. initKubeClient sets both.
 	namespace, kubeContextDescription string
 }
 
@@ -94,9 +96,9 @@ func (s *cliSession) newSubcommand(name, short string, run func(ctx context.Cont
 	}
 }
 
-// rejectEmptyArguments rejects empty arguments and flag values. Otherwise an unset variable in a script could select
-// the whole cluster instead of a keyspace, the wrong context, or the latest recovery point instead of a
-// target time.
+// rejectEmptyArguments rejects empty arguments and flag values. Otherwise an unset variable in a script could
+// select the whole cluster instead of a keyspace, the wrong context, or the latest recovery point instead of
+// a target time.
 func rejectEmptyArguments(flags *pflag.FlagSet, args []string) (err error) {
 	if slices.Contains(args, "") {
 		return errors.New("the cluster name is empty; specify a name or omit the argument")
@@ -120,7 +122,8 @@ func (s *cliSession) initKubeClient() error {
 	if err != nil {
 		return fmt.Errorf("read the kubeconfig: %w; run kubectl config get-contexts to list the contexts", err)
 	}
-	raw, _ := s.kubeconfig.RawConfig() // ClientConfig has already loaded it successfully
+	// RawConfig cannot fail here, because ClientConfig has already loaded the kubeconfig.
+	raw, _ := s.kubeconfig.RawConfig()
 	s.kubeContextDescription = fmt.Sprintf("context %s (%s)", cmp.Or(s.connectionFlags.Lookup("context").Value.String(), raw.CurrentContext), config.Host)
 	config.UserAgent = "kubectl-metastore/" + pluginVersion
 	s.kubeClient, err = kubeapi.New(config)
@@ -183,8 +186,9 @@ func (s *cliSession) promptForConfirmation(ctx context.Context, confirmed bool, 
 	}
 	fmt.Fprintf(s.Err, "Type %s to continue: ", name)
 	answered := make(chan string, 1)
-	go func() { // the read cannot be canceled, but the process exits soon afterwards
-		answer, _ := bufio.NewReader(s.In).ReadString('\n') // a read error counts as a refusal
+	go func() { // reading stdin cannot be canceled, so this goroutine may be left running until the process exits
+		// The error is ignored: without the expected answer, the operation is aborted anyway.
+		answer, _ := bufio.NewReader(s.In).ReadString('\n')
 		answered <- answer
 	}()
 	answer := ""

@@ -88,7 +88,8 @@ func (s *cliSession) restoreCluster(ctx context.Context, name string, o *restore
 	if err := s.checkCanRestore(f); err != nil {
 		return err
 	}
-	revisionsAhead := c.Status.Revision // upper bound on how far the cluster is ahead of the source
+	// An upper bound on how many revisions the cluster is ahead of the restored data.
+	revisionsAhead := c.Status.Revision
 	if b := from.backup; b != nil {
 		if f.IsFromOtherCluster(b) && !o.allowForeignCluster {
 			return fmt.Errorf("backup %s is from another cluster, or from this cluster before a restore; to use it anyway, add --allow-foreign-cluster", b.Name)
@@ -124,8 +125,8 @@ func (s *cliSession) restoreKeyspace(ctx context.Context, cluster string, o *res
 	if err != nil {
 		return err
 	}
-	// hostCluster is set if the keyspace's cluster is in this namespace. The cluster's backups also contain
-	// the keyspace.
+	// hostCluster is set if the keyspace's cluster is in the same namespace, because the backups of that
+	// cluster also contain the keyspace and can be restored from.
 	target, hostCluster := backupTarget{keyspaceName: k.Name}, backupTarget{}
 	if cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace) == k.Namespace {
 		hostCluster.clusterName = k.Spec.ClusterRef.Name

@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/operator/plugin/advice"
 )
 
-// maxPrintedFindings limits the number of findings that the status command prints.
+// maxPrintedFindings limits the number of diagnosed problems that the status command prints.
 const maxPrintedFindings = 5
 
 func (s *cliSession) newStatusCommand() *cobra.Command {
@@ -32,7 +32,7 @@ func (s *cliSession) newStatusCommand() *cobra.Command {
 func (s *cliSession) printStatus(out io.Writer, f *advice.Facts) error {
 	for i, t := range []textTable{buildStatusSummaryTable(f), buildMemberTable(f, false), s.buildFindingTable(advice.Diagnose(f))} {
 		if i > 0 && len(t) > 0 {
-			fmt.Fprintln(out) // the next write returns the same error
+			fmt.Fprintln(out) // a write error can be ignored here, because printing the table then fails too
 		}
 		if err := t.print(out); err != nil {
 			return err
@@ -49,8 +49,8 @@ func buildStatusSummaryTable(f *advice.Facts) (t textTable) {
 		t.addRow("Upgrade", "not finished: "+upgrade.Message)
 	}
 	t.addRow("Leader", cmp.Or(c.Status.Leader, "none"))
-	// Placement is not reported as a finding, because it cannot be fixed on a single-node development
-	// cluster.
+	// A majority of members on one node is shown only in this summary, not as a problem to fix, because it is
+	// unavoidable on a single-node development cluster.
 	if spread := f.Condition(v1alpha1.ConditionMembersSpread); spread.Status == metav1.ConditionFalse {
 		t.addRow("Placement", "AT RISK: "+spread.Message)
 	}
@@ -162,8 +162,8 @@ func describeKeyspaceReadiness(f *advice.Facts) string {
 	return fmt.Sprintf("%d of %d are Ready", ready, len(f.Keyspaces))
 }
 
-// buildFindingTable shows the remedy for the most urgent finding. For the other findings it shows only the cause,
-// because they are often consequences of the first.
+// buildFindingTable returns the table of diagnosed problems. It shows the remedy only for the most urgent
+// problem, and just the cause for the others, because they are often consequences of the first.
 func (s *cliSession) buildFindingTable(all []advice.Finding) (t textTable) {
 	if len(all) == 0 {
 		return textTable{{"Next step", "No action is needed."}}

@@ -9,7 +9,7 @@ import (
 // other than UTC must come with an offset, because abbreviations are ambiguous.
 var timeZoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " -0700 -0700", " UTC"}
 
-// toRFC3339 converts a timestamp with a time zone, as logs print it, to the format of the API.
+// toRFC3339 converts a timestamp with a time zone, in any of the formats that logs commonly use, to RFC 3339.
 func toRFC3339(timestamp string) (converted string, ok bool) {
 	for _, clock := range []string{"T15:04:05", " 15:04:05", "T15:04", " 15:04"} {
 		for _, zone := range timeZoneLayouts {

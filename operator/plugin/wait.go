@@ -19,7 +19,8 @@ const (
 	waitPollInterval = 500 * time.Millisecond
 	// progressRepeatInterval is how often an unchanged progress message is printed again.
 	progressRepeatInterval = 30 * time.Second
-	// stalledTimeout is how long an object may be Stalled before the command stops waiting.
+	// stalledTimeout is how long an object may have the Stalled condition before the command stops waiting
+	// for it.
 	stalledTimeout = time.Minute
 )
 
@@ -40,7 +41,8 @@ type waitTarget struct {
 	displayName, inspectCommand string
 	// conditionType is the condition that must become True.
 	conditionType string
-	// readConditions returns the object's conditions, or nil while they predate its current generation.
+	// readConditions returns the object's status conditions, or nil until the operator has observed the
+	// object's latest generation.
 	readConditions func(context.Context) ([]metav1.Condition, error)
 }
 

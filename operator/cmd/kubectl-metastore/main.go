@@ -21,16 +21,17 @@ import (
 func main() { os.Exit(run()) }
 
 func run() int {
-	klog.SetLogger(logr.Discard()) // client-go logs errors that it also returns
+	klog.SetLogger(logr.Discard()) // silence client-go, which would log errors that it also returns to us
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
+	// After the first signal, restore the default handling so that a second signal kills the process.
+	context.AfterFunc(ctx, stop)
 	err := plugin.New(kubeapi.IOStreams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr}).ExecuteContext(ctx)
 	var exited exec.ExitError
 	switch {
 	case err == nil:
 		return 0
-	case errors.As(err, &exited): // the remote command has already printed its error
+	case errors.As(err, &exited): // a command that ran in a pod failed, and has already printed its own error
 		return exited.ExitStatus()
 	}
 	fmt.Fprintln(os.Stderr, "error:", err)

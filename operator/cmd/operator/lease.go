@@ -21,17 +21,19 @@ import (
 // need different Leases.
 const defaultLeaseName = "metastore-operator.metastore.io"
 
-// dedicatedLeaseLock is the leader election lock of an operator that has its own Lease. The previous release
-// may still be running and hold the default Lease, so this lock is not acquired until no other pod of the
-// same Deployment holds that Lease. The two releases therefore never lead at the same time.
+// dedicatedLeaseLock is the leader election lock of an operator that is configured with a non-default Lease
+// name. During an upgrade, a pod of the previous release may still hold the default Lease. This lock is
+// therefore not acquired while any pod of the same Deployment holds the default Lease, so that the two
+// releases never lead at the same time.
 type dedicatedLeaseLock struct {
 	resourcelock.Interface
 	defaultLeaseClient coordinationv1client.LeaseInterface
 	now                func() time.Time
 }
 
-// newLeaderElectionLock returns the leader election lock. It returns nil for the default Lease, whose lock
-// the manager creates.
+// newLeaderElectionLock returns the leader election lock for a non-default Lease name. It returns nil if
+// leader election is disabled, or if the default Lease is used, for which controller-runtime creates the lock
+// itself.
 func newLeaderElectionLock(config *rest.Config, o options) (resourcelock.Interface, error) {
 	if !o.leaderElect || o.leaseName == defaultLeaseName {
 		return nil, nil
@@ -50,10 +52,12 @@ func newLeaderElectionLock(config *rest.Config, o options) (resourcelock.Interfa
 	return dedicatedLeaseLock{Interface: lock, defaultLeaseClient: client.Leases(namespace), now: time.Now}, nil
 }
 
-// Get implements resourcelock.Interface. It is called before every attempt to acquire the Lease.
+// Get implements resourcelock.Interface. It is called before every attempt to acquire the Lease, and fails
+// while a pod of the same Deployment holds the default Lease.
 func (l dedicatedLeaseLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	shared, err := l.defaultLeaseClient.Get(ctx, defaultLeaseName, metav1.GetOptions{})
-	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) { // RBAC may allow access only to the operator's own Lease
+	// A Forbidden error is ignored, because RBAC may allow access only to the operator's own Lease.
+	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) {
 		return nil, nil, fmt.Errorf("get Lease %s: %w", defaultLeaseName, err)
 	}
 	if err == nil && l.heldBySameDeployment(shared) {
@@ -72,8 +76,8 @@ func (l dedicatedLeaseLock) heldBySameDeployment(lease *coordinationv1.Lease) bo
 	return l.now().Before(expiresAt) && deploymentNameFromIdentity(*s.HolderIdentity) == deploymentNameFromIdentity(l.Identity())
 }
 
-// deploymentNameFromIdentity extracts the Deployment's name from a holder identity, which has the form
-// DEPLOYMENT-HASH-SUFFIX_ID.
+// deploymentNameFromIdentity extracts the Deployment's name from the holder identity of a Lease, which is a
+// pod name followed by an ID: DEPLOYMENT-HASH-SUFFIX_ID.
 func deploymentNameFromIdentity(identity string) string {
 	pod, _, _ := strings.Cut(identity, "_")
 	for range 2 {

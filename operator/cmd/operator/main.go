@@ -33,9 +33,9 @@ import (
 	"metastore.io/metastore/operator/sanitize"
 )
 
-// cacheSyncTimeout is how long the operator waits for its caches to sync at startup before it exits. A busy
-// API server can take more than the default of 2 minutes to list thousands of backups, and a restart only
-// requests them all again.
+// cacheSyncTimeout is how long the operator waits for its informer caches to sync at startup before it exits.
+// A busy API server can take longer than controller-runtime's default of 2 minutes to list thousands of
+// backups, and a restarted operator would only list them all again.
 const cacheSyncTimeout = 15 * time.Minute
 
 // options holds the command-line flags.
@@ -112,7 +112,8 @@ func run(o options) error {
 		return fmt.Errorf("load the Kubernetes client configuration: %w", err)
 	}
 	if o.clusterDomain == "" {
-		text, _ := os.ReadFile("/etc/resolv.conf") // without that file, the default domain is used
+		// The error is ignored: without resolv.conf, the default cluster domain is used.
+		text, _ := os.ReadFile("/etc/resolv.conf")
 		o.clusterDomain = domainFromResolvConf(string(text))
 	}
 	lease, err := newLeaderElectionLock(config, o)
@@ -137,23 +138,26 @@ func run(o options) error {
 	return mgr.Start(ctrl.SetupSignalHandler())
 }
 
-// managerOptions returns the manager's options. If lease is nil, the manager creates the lock itself.
+// managerOptions returns the options of the controller-runtime manager. lease is the leader election lock; if
+// it is nil, the manager creates the lock itself.
 func managerOptions(o options, lease resourcelock.Interface) ctrl.Options {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clientgoscheme.AddToScheme, v1alpha1.AddToScheme} {
 		if err := add(scheme); err != nil {
-			panic("register API types: " + err.Error()) // only a programming error can cause this
+			// The input is constant, so only a programming error can cause this panic.
+			panic("register API types: " + err.Error())
 		}
 	}
 	return ctrl.Options{
-		Scheme:                        scheme,
-		Cache:                         controller.CacheOptions(o.watchNamespace),
-		Controller:                    ctrlconfig.Controller{CacheSyncTimeout: cacheSyncTimeout},
-		Metrics:                       metricsserver.Options{BindAddress: o.metricsAddr},
-		HealthProbeBindAddress:        o.probeAddr,
-		LeaderElection:                o.leaderElect,
-		LeaderElectionID:              o.leaseName,
-		LeaderElectionReleaseOnCancel: true, // safe, because the process exits right afterwards
+		Scheme:                 scheme,
+		Cache:                  controller.CacheOptions(o.watchNamespace),
+		Controller:             ctrlconfig.Controller{CacheSyncTimeout: cacheSyncTimeout},
+		Metrics:                metricsserver.Options{BindAddress: o.metricsAddr},
+		HealthProbeBindAddress: o.probeAddr,
+		LeaderElection:         o.leaderElect,
+		LeaderElectionID:       o.leaseName,
+		// Releasing the Lease on shutdown is safe, because the process exits as soon as the manager stops.
+		LeaderElectionReleaseOnCancel: true,
 
 		LeaderElectionResourceLockInterface: lease,
 	}

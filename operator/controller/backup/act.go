@@ -19,13 +19,16 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// executeAndRecordStep executes the decision's step and emits an event for it.
+// executeAndRecordStep executes the action that the planner chose for the backup, logs it, and emits a
+// Kubernetes event.
 func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedBackup, d backup.Decision) error {
 	if d.Action == backup.NoAction {
 		return nil
 	}
 	if d.Action == backup.RemoveBackupJob && o.backup.Status.StartedAt == nil {
-		return nil // write StartedAt first: once the Job is gone, nothing else shows that it has run
+		// Do not delete the Job before status.startedAt is written, or nothing would show that the backup has
+		// run.
+		return nil
 	}
 	err := r.executeAction(ctx, o, d.Action)
 	if d.Action == backup.StartArtifactDeleteJob && apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
@@ -70,7 +73,9 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedBackup, a bac
 		}
 		remainingSeconds := int64(o.plannerState.CreatedAt.Add(o.plannerState.ActiveDeadline).Sub(o.plannerState.Now) / time.Second)
 		job := resources.NewBackupJob(b, o.cluster, o.jobImage, r.UIDPolicy, resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures), o.memberConnection, max(1, remainingSeconds))
-		if b.Status.StartedAt == nil && o.cluster != nil { // a recreated Job may find the first Job's artifact
+		// Record the applied index only on the first Job, because a recreated Job may reuse the artifact that
+		// the first one wrote.
+		if b.Status.StartedAt == nil && o.cluster != nil {
 			job.Annotations = map[string]string{annotationAppliedIndex: strconv.FormatInt(maxAppliedIndex(o.cluster), 10)}
 		}
 		if err := r.createJob(ctx, job); err != nil {
@@ -88,8 +93,9 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedBackup, a bac
 	return fmt.Errorf("unknown action: %s", a)
 }
 
-// checkCacheFresh returns kube.ErrStaleObservation if the cached backup is out of date. Right after a leader election,
-// the cache may not show yet that the backup has finished, although its Job is already gone.
+// checkCacheFresh returns kube.ErrStaleObservation if the cached MetaStoreBackup differs from the one in the
+// API server. Right after the operator becomes leader, its cache may show a finished backup as unfinished
+// although the Job is already deleted, and the backup would then run again.
 func (r *Reconciler) checkCacheFresh(ctx context.Context, b *v1alpha1.MetaStoreBackup) error {
 	latest, err := kube.GetOrNil(ctx, r.APIReader, b, b.Name, &v1alpha1.MetaStoreBackup{})
 	if err == nil && (latest == nil || latest.ResourceVersion != b.ResourceVersion) {
@@ -98,7 +104,8 @@ func (r *Reconciler) checkCacheFresh(ctx context.Context, b *v1alpha1.MetaStoreB
 	return err
 }
 
-// annotationAppliedIndex stores State.AppliedIndexAtStart on the backup Job.
+// annotationAppliedIndex is the annotation of a backup Job that records the highest Raft applied index of any
+// member when the Job was created.
 const annotationAppliedIndex = "metastore.io/applied-index"
 
 // maxAppliedIndex returns the highest applied index of any member.
@@ -116,8 +123,8 @@ func (r *Reconciler) createJob(ctx context.Context, job *batchv1.Job) error {
 	return r.createObject(ctx, job)
 }
 
-// createObject creates an object. It returns kube.ErrStaleObservation if the object exists, because an
-// earlier reconcile has then created it and the cache has not caught up.
+// createObject creates a Kubernetes object. It returns kube.ErrStaleObservation if the object already exists,
+// which means that an earlier reconcile created it and the informer cache has not caught up.
 func (r *Reconciler) createObject(ctx context.Context, o client.Object) error {
 	if err := r.Client.Create(ctx, o, client.FieldOwner(resources.FieldManager)); err != nil {
 		if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
@@ -128,8 +135,9 @@ func (r *Reconciler) createObject(ctx context.Context, o client.Object) error {
 	return nil
 }
 
-// firstAttemptStartedAt returns when the first attempt started, or nil if unknown. The time comes from the
-// API server's clock, so that kube.ExplainLostBackupArtifact can compare it with the creation time of a PVC.
+// firstAttemptStartedAt returns when the backup's first Job was created, or nil if that is unknown. The time
+// comes from the API server's clock, so that it can be compared with the creation time of the destination PVC
+// to detect a recreated PVC.
 func (o *observedBackup) firstAttemptStartedAt() *metav1.Time {
 	switch {
 	case o.backup.Status.StartedAt != nil:

@@ -17,14 +17,14 @@ var (
 	backupDuration = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name:    "metastore_operator_backup_duration_seconds",
 		Help:    "Duration of completed backups in seconds, measured from their first attempt.",
-		Buckets: prometheus.ExponentialBuckets(1, 4, 8), // up to 4.5 hours
+		Buckets: prometheus.ExponentialBuckets(1, 4, 8), // the largest bucket is about 4.5 hours
 	}, []string{"namespace", "cluster"})
 )
 
 func init() { metrics.Registry.MustRegister(backupsTotal, backupDuration) }
 
-// InitMetrics initializes a cluster's backup counters to 0. Prometheus sees no increase for a counter that
-// first appears with the value 1.
+// InitMetrics initializes a cluster's backup counters to 0. Otherwise a counter would first appear with the
+// value 1, and Prometheus would not count the first backup as an increase.
 func InitMetrics(namespace, cluster string) {
 	for _, outcome := range []backup.Outcome{backup.OutcomeComplete, backup.OutcomeFailed} {
 		backupsTotal.WithLabelValues(namespace, cluster, string(outcome))
@@ -41,7 +41,7 @@ func DeleteMetrics(namespace, cluster string) {
 // recordOutcomeMetrics updates the metrics for a cluster backup that has just finished.
 func recordOutcomeMetrics(b *v1alpha1.MetaStoreBackup, o backup.Outcome) {
 	if b.Spec.KeyspaceRef != nil {
-		return // limit the cardinality: there may be thousands of keyspaces
+		return // keyspace backups have no metrics, because thousands of keyspaces would create too many time series
 	}
 	namespace, cluster := b.Namespace, b.Spec.ClusterRef.Name
 	backupsTotal.WithLabelValues(namespace, cluster, string(o)).Inc()

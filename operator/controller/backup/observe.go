@@ -23,11 +23,12 @@ import (
 // observedBackup holds a backup and its related objects, as read at the start of a reconcile.
 type observedBackup struct {
 	backup *v1alpha1.MetaStoreBackup
-	// cluster is nil if the cluster does not exist, and for a keyspace backup.
+	// cluster is the cluster to back up. It is nil if the cluster does not exist, or if the backup is of a
+	// single keyspace.
 	cluster  *v1alpha1.MetaStoreCluster
 	jobImage string
-	// memberConnection describes how the Job connects to the members. It is empty if the Job does not
-	// connect.
+	// memberConnection holds the endpoints and credentials with which the backup Job connects to the members.
+	// It is empty unless that Job is about to be created.
 	memberConnection             resources.MemberConnection
 	backupJob, artifactDeleteJob *batchv1.Job
 	plannerState                 backup.State
@@ -69,7 +70,7 @@ func (r *Reconciler) observe(ctx context.Context, b *v1alpha1.MetaStoreBackup) (
 	}
 	if b.Spec.KeyspaceRef == nil {
 		from := client.Reader(r.Client)
-		if w.Deleting { // the cache may still hold a previous cluster with this name
+		if w.Deleting { // bypass the cache, which may still hold a deleted cluster that had the same name
 			from = r.APIReader
 		}
 		var err error
@@ -89,7 +90,7 @@ func (r *Reconciler) observe(ctx context.Context, b *v1alpha1.MetaStoreBackup) (
 	return o, r.observeDestinationPVC(ctx, o)
 }
 
-// observeInputs resolves everything that the backup Job needs.
+// observeInputs looks up the destination PVC, the Secrets and the member endpoints that the backup Job needs.
 func (r *Reconciler) observeInputs(ctx context.Context, o *observedBackup) error {
 	found, err := r.newInputsQuery(o).ResolveInputs(ctx)
 	o.memberConnection, o.plannerState.StartBlocker = found.MemberConnection, found.StartBlocker
@@ -97,7 +98,8 @@ func (r *Reconciler) observeInputs(ctx context.Context, o *observedBackup) error
 	return err
 }
 
-// observeDestinationPVC looks up the PVC from which the artifact is deleted.
+// observeDestinationPVC looks up the PVC that stores the backup's artifact, which a Job must mount to delete
+// the artifact.
 func (r *Reconciler) observeDestinationPVC(ctx context.Context, o *observedBackup) error {
 	found, err := r.newInputsQuery(o).ResolveDestinationPVC(ctx)
 	o.plannerState.StartBlocker, o.plannerState.DestinationPVCDeleted = found.StartBlocker, found.PVCDeleted
@@ -108,13 +110,15 @@ func (r *Reconciler) newInputsQuery(o *observedBackup) inputs.BackupPodQuery {
 	return inputs.BackupPodQuery{CachedReader: r.Client, APIReader: r.APIReader, Owner: o.backup, Spec: &o.backup.Spec, SpecFieldPath: "spec", Cluster: o.cluster}
 }
 
-// observeOtherBackups determines which cluster the artifact came from, and whether another backup of the same
-// cluster or keyspace remains. It bypasses the cache, so that if two backups are deleted concurrently, at
-// least one of them sees the other's deletion.
+// observeOtherBackups collects the facts that decide whether a deleted backup's artifact may be deleted too:
+// which cluster the artifact came from, and whether another complete backup of the same cluster or keyspace
+// remains. It bypasses the cache, so that if two backups are deleted concurrently, at least one reconcile
+// sees the other deletion.
 func (r *Reconciler) observeOtherBackups(ctx context.Context, o *observedBackup) error {
 	m := o.backup.Status.Manifest
 	if m == nil && o.plannerState.BackupJob != nil && o.plannerState.BackupJob.Result != nil {
-		m = o.plannerState.BackupJob.Result.Manifest // the Job had completed when the backup was deleted
+		// The backup was deleted before its status was written, so take the manifest from the Job's result.
+		m = o.plannerState.BackupJob.Result.Manifest
 	}
 	if m == nil {
 		return nil
@@ -131,10 +135,12 @@ func (r *Reconciler) observeOtherBackups(ctx context.Context, o *observedBackup)
 	return nil
 }
 
-// imageForJob returns the image for the next Job. A cluster backup uses the cluster's image, a keyspace
-// backup uses the operator's default image, and a deletion uses the image that took the backup. That image
-// may be too old to check an artifact's origin or completeness, so a deletion that needs these checks uses
-// the default image.
+// imageForJob returns the container image for the backup's next Job. A cluster backup uses the cluster's
+// image, and a keyspace backup uses the operator's default image.
+//
+// A Job that deletes the artifact normally uses the image that took the backup. If the Job must first check
+// which cluster the artifact came from, or whether it is complete, it uses the default image, because an
+// older image may lack these checks.
 func (r *Reconciler) imageForJob(o *observedBackup) string {
 	switch {
 	case o.plannerState.Deleting && (o.plannerState.MayHavePartialOutput || !resources.HasUniqueArtifactPath(o.backup)):
@@ -156,7 +162,8 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observedBackup) error {
 	if o.plannerState.BackupJob, err = r.observeJobState(ctx, o.backupJob); err != nil {
 		return err
 	}
-	if o.backupJob != nil { // Jobs created by older operators lack the annotation
+	// A parse error is ignored, because Jobs created by older operators lack the applied-index annotation.
+	if o.backupJob != nil {
 		o.plannerState.AppliedIndexAtStart, _ = strconv.ParseInt(o.backupJob.Annotations[annotationAppliedIndex], 10, 64)
 		o.plannerState.HasUniqueArtifactPath = resources.HasUniqueArtifactPath(o.backup) && resources.ArtifactPathFromJob(o.backupJob) == resources.BackupArtifactPath(o.backup)
 	}
@@ -164,8 +171,8 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observedBackup) error {
 	return err
 }
 
-// observeJobState returns the state of a Job. If the Job has finished without a result, its pods are read
-// again from the API server, because the cache may not show their termination yet.
+// observeJobState returns the state of a Job. If the Job has finished but no cached pod has a termination
+// message with the result, the pods are read again from the API server, because the cache may be stale.
 func (r *Reconciler) observeJobState(ctx context.Context, j *batchv1.Job) (*backup.JobState, error) {
 	f, err := kube.ObserveJobState(ctx, r.Client, r.APIReader, j)
 	if err != nil || f == nil || f.Result != nil || !f.Complete && !f.Failed {
@@ -174,11 +181,13 @@ func (r *Reconciler) observeJobState(ctx context.Context, j *batchv1.Job) (*back
 	return kube.ObserveJobState(ctx, r.APIReader, r.APIReader, j)
 }
 
-// getOwnedJob returns the named Job if this backup owns it, and otherwise nil. A Job of a previous backup
-// with the same name is about to be garbage-collected.
+// getOwnedJob returns the named Job if this backup owns it, and otherwise nil. A Job that belongs to a
+// deleted backup with the same name is ignored, because it is about to be garbage-collected.
 func (r *Reconciler) getOwnedJob(ctx context.Context, o *observedBackup, name string) (*batchv1.Job, error) {
 	from := client.Reader(r.Client)
-	if o.plannerState.Deleting { // the cache may miss a new Job, which would then not be stopped
+	// Bypass the cache, which may not have a new Job yet; a missed Job would keep running after the backup is
+	// deleted.
+	if o.plannerState.Deleting {
 		from = r.APIReader
 	}
 	j := &batchv1.Job{}

@@ -1,6 +1,7 @@
-// Package backup reconciles MetaStoreBackups. It runs the Jobs that take a backup and delete its artifact,
-// and reports the results from their pods' termination messages. Each reconcile observes the state, gets one
-// step from operator/plan/backup, executes it, and writes the status.
+// Package backup reconciles MetaStoreBackups. It runs the Jobs that take a backup and delete its artifact
+// (the stored backup data), and reports the results from their pods' termination messages. Each reconcile
+// observes the state, asks the planner in operator/plan/backup for the next step, executes that step, and
+// writes the status.
 //
 // Package controller exports the Reconciler to the operator's main package. Package cluster initializes and
 // deletes the backup metrics of each cluster.
@@ -33,16 +34,18 @@ import (
 // Reconciler reconciles MetaStoreBackups. All fields must be set before SetupWithManager, and must not change
 // afterwards.
 type Reconciler struct {
-	// Client reads from the cache and writes to the API server. APIReader reads directly from the API server.
-	Client        client.Client
+	// Client reads from the informer cache and writes to the API server.
+	Client client.Client
+	// APIReader reads directly from the API server, bypassing the cache.
 	APIReader     client.Reader
 	EventRecorder events.EventRecorder
 	// DefaultServerImage is the image for Jobs if the cluster's image is unknown.
 	DefaultServerImage string
-	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
-	// resources.Architectures.
+	// ImageArchitectures lists the CPU architectures that DefaultServerImage supports. If it is empty,
+	// resources.ResolveNodeArchitectures chooses a default.
 	ImageArchitectures []string
-	// UIDPolicy determines who assigns the user and group IDs of pods.
+	// UIDPolicy determines whether the operator or the platform (OpenShift) assigns the user and group IDs of
+	// pods.
 	UIDPolicy        resources.UIDPolicy
 	Timeouts         backup.Timeouts
 	RequeueIntervals kube.RequeueIntervals
@@ -63,7 +66,8 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Complete(r)
 }
 
-// Reconcile executes at most one step for a backup, and updates its status.
+// Reconcile executes at most one action for a MetaStoreBackup, such as creating its Job, and updates its
+// status.
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	b := &v1alpha1.MetaStoreBackup{}
 	if err := r.Client.Get(ctx, req.NamespacedName, b); err != nil {

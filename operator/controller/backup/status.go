@@ -17,8 +17,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// updateStatus writes the status if it has changed. The patch uses optimistic locking, so that the outcome of
-// a backup is reported and counted only once.
+// updateStatus writes the backup's status if it has changed. The patch uses optimistic locking, so that a
+// reconcile with a stale cache cannot emit the completion event or increment the metrics a second time.
 func (r *Reconciler) updateStatus(ctx context.Context, o *observedBackup, d backup.Decision, actErr error) error {
 	updated := o.backup.DeepCopy()
 	s := &updated.Status
@@ -48,8 +48,8 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedBackup, d back
 	return nil
 }
 
-// setConditions follows the kstatus conventions: Reconciling and Stalled are present only while true, and
-// never both.
+// setConditions sets the backup's status conditions. Following the kstatus conventions that GitOps tools
+// read, Reconciling and Stalled are present only while true, and never both.
 func (o *observedBackup) setConditions(s *v1alpha1.MetaStoreBackupStatus, d backup.Decision, actErr error) {
 	set := func(conditionType string, c metav1.Condition) {
 		kube.SetCondition(&s.Conditions, o.backup, o.plannerState.Now, conditionType, c)
@@ -77,14 +77,16 @@ func (o *observedBackup) setConditions(s *v1alpha1.MetaStoreBackupStatus, d back
 	set(v1alpha1.ConditionReady, kube.FalseCondition(reason, message))
 	present, absent := v1alpha1.ConditionReconciling, v1alpha1.ConditionStalled
 	if h := o.plannerState.StartBlocker; h != nil && h.NeedsUserAction && d.Reason == h.Reason {
-		present, absent = absent, present // the user has to act
+		// Report Stalled instead of Reconciling, because the backup cannot start until the user fixes
+		// something.
+		present, absent = absent, present
 	}
 	set(present, kube.TrueCondition(reason, message))
 	meta.RemoveStatusCondition(&s.Conditions, absent)
 }
 
-// reportStatusChange emits an event if the reason of Ready changes without a step, and updates the metrics
-// for a finished backup. Steps emit their own events.
+// reportStatusChange emits an event if the reason of the Ready condition has changed in a reconcile that
+// executed no action; an action emits its own event. It also updates the metrics when the backup finishes.
 func (r *Reconciler) reportStatusChange(o *observedBackup, updated *v1alpha1.MetaStoreBackup, d backup.Decision) {
 	before := meta.FindStatusCondition(o.backup.Status.Conditions, v1alpha1.ConditionReady)
 	after := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)

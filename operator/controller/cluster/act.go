@@ -16,8 +16,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// executeAndRecordStep executes the decision's step and records the outcome in the log, the metrics and an
-// event.
+// executeAndRecordStep executes the step that the planner chose for the cluster, and records the outcome in
+// the log, the metrics and a Kubernetes event.
 func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedCluster, d plan.Decision) error {
 	if d.Step.Action == plan.NoAction {
 		return nil
@@ -83,7 +83,9 @@ func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observedCluster, r
 	switch {
 	case o.statefulSet == nil:
 		return kube.ServerSideApply(ctx, r.Client, r.APIReader, r.desiredStatefulSet(o, replicas), "")
-	case !o.plannerState.StatefulSet.DiffersFromSpec: // leave the template unchanged, even if the spec is invalid
+	// Patch only the replica count, so that scaling leaves the pod template unchanged even if the cluster's
+	// spec is invalid.
+	case !o.plannerState.StatefulSet.DiffersFromSpec:
 		return kube.PatchIfUIDMatches(ctx, r.Client, o.statefulSet, map[string]any{
 			"metadata": map[string]any{"resourceVersion": o.statefulSet.ResourceVersion}, "spec": map[string]any{"replicas": replicas},
 		})
@@ -91,8 +93,8 @@ func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observedCluster, r
 	return r.applyAndTrackReverts(ctx, o, statefulSetKey(o), r.desiredStatefulSet(o, replicas), o.statefulSet.ResourceVersion)
 }
 
-// applyAndTrackReverts applies an out-of-date object and records the apply, to detect someone else repeatedly
-// reverting the change.
+// applyAndTrackReverts updates a Kubernetes object with server-side apply. It records each apply, so that the
+// operator can back off if another client keeps reverting the change.
 func (r *Reconciler) applyAndTrackReverts(ctx context.Context, o *observedCluster, name string, desired client.Object, version string) error {
 	if err := kube.ServerSideApply(ctx, r.Client, r.APIReader, desired, version); err != nil {
 		return err

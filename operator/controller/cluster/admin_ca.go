@@ -3,23 +3,27 @@ package cluster
 import "metastore.io/metastore/operator/resources"
 
 // A cluster that has keyspaces and client TLS gets a separate admin CA, so that an ordinary client
-// certificate does not grant permission to manage keyspaces. The operator always generates this CA itself,
-// regardless of where the other certificates come from, and signs only its own certificate with it.
+// certificate does not grant permission to manage keyspaces. The operator always generates the admin CA
+// itself, regardless of where the other certificates come from, and uses it to sign only the operator's own
+// client certificate.
 
-// needsAdminCA reports whether the members trust the admin CA or should trust it. Like the keyspace domains,
-// the CA is kept when spec.keyspaces is removed.
+// needsAdminCA reports whether the cluster needs the admin CA, whose client certificates may manage
+// keyspaces. That is the case if client TLS is in use and keyspaces are or were enabled: the CA is kept after
+// spec.keyspaces is removed.
 func (o *observedCluster) needsAdminCA() bool {
 	return o.portUsesTLS(resources.RoleClient) && (o.cluster.Spec.Keyspaces != nil || len(keyspaceDomainsInConfigMap(o.configMap)) > 0)
 }
 
-// adminCAMounted reports whether the Secret that members mount contains the admin CA's files, so that their
-// configuration may refer to them. It stays true once a pod template refers to them, because members must not
-// restart just because the Secret needs to be rewritten.
+// adminCAMounted reports whether the members' TLS Secret contains the admin CA (the CA for keyspace
+// administrators), so that their configuration may refer to its files. Once the pod template refers to those
+// files, the result stays true even if the Secret loses them, because repairing the Secret must not restart
+// the members.
 func (o *observedCluster) adminCAMounted() bool {
 	return !o.tls.publishedCertsByRole[resources.RoleAdmin].IsEmpty() || o.statefulSet != nil && o.statefulSet.Spec.Template.Annotations[resources.AnnotationAdminCA] != ""
 }
 
-// adminCAEnforced reports whether every member restricts keyspace management to administrators.
+// adminCAEnforced reports whether every member pod is configured with the admin CA, and so lets only
+// administrators manage keyspaces.
 func (o *observedCluster) adminCAEnforced() bool {
 	for _, p := range o.podsByOrdinal {
 		if p.Annotations[resources.AnnotationAdminCA] == "" {

@@ -26,7 +26,7 @@ func TestArchitecturesOfMembers(t *testing.T) {
 		set    *appsv1.StatefulSet
 		status v1alpha1.MetaStoreClusterStatus
 		served bool
-		own    bool // the spec sets the image
+		own    bool // own is true if the spec sets the image
 		told   []string
 		want   []string
 	}{
@@ -35,7 +35,7 @@ func TestArchitecturesOfMembers(t *testing.T) {
 		{name: "a new cluster on old volumes", served: true},
 		{name: "a new cluster on old volumes, told", served: true, told: both, want: both},
 		{name: "no member has run yet", set: set(image, "amd64"), told: both, want: both},
-		// A change would restart the members.
+		// Changing the allowed architectures would restart the members.
 		{name: "a StatefulSet from before", set: set(image), served: true},
 		{name: "a StatefulSet from before, told", set: set(image), served: true, told: both},
 		{name: "other ones are told", set: set(image, "arm64"), served: true, told: both, want: []string{"arm64"}},
@@ -44,7 +44,7 @@ func TestArchitecturesOfMembers(t *testing.T) {
 			served: true, told: both, want: []string{"arm64"},
 		},
 		{name: "the StatefulSet from before is made again", status: v1alpha1.MetaStoreClusterStatus{Image: image}, served: true},
-		// The members restart for the new image anyway.
+		// The members restart for the new image anyway, so the architectures may change with it.
 		{name: "another image", set: set("registry.test/metastore:0", "arm64"), served: true, want: []string{"arm64"}},
 		{name: "another image, told", set: set("registry.test/metastore:0"), served: true, told: both, want: both},
 		{name: "another image of the user's, told", set: set("registry.test/metastore:0"), served: true, told: both, own: true},

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// passwordKey is the key of the root password in both the user's Secret and the operator's Secret.
-	// nextPasswordKey is the key of the password that root is about to get.
-	passwordKey     = corev1.BasicAuthPasswordKey
+	// passwordKey is the data key of the root password, both in the user's Secret and in the operator's copy.
+	passwordKey = corev1.BasicAuthPasswordKey
+	// nextPasswordKey is the data key, in the operator's copy, of the new root password during a rotation.
 	nextPasswordKey = "next"
 )
 
@@ -30,18 +30,21 @@ const (
 // members. The operator therefore always has a valid password, even if it restarts during a rotation.
 type authState struct {
 	firstProblemRecorder
-	// desiredPassword is the password in the user's Secret, or empty if there is none.
+	// desiredPassword is the root password in the user-provided Secret, or empty if there is none.
 	desiredPassword string
-	// operatorSecret holds the operator's copy. It is nil if the Secret does not exist or is not needed.
+	// operatorSecret is the Secret in which the operator keeps its copy of the root password. It is nil if
+	// the Secret does not exist or is not needed.
 	operatorSecret *corev1.Secret
-	// secretNameConflict is true if a Secret that the operator does not own has the name of operatorSecret.
+	// secretNameConflict is true if the operator cannot store its copy of the root password, because a Secret
+	// that it does not manage already has the required name.
 	secretNameConflict bool
 }
 
 func (a *authState) storedPassword() string { return secretValue(a.operatorSecret, passwordKey) }
 func (a *authState) nextPassword() string   { return secretValue(a.operatorSecret, nextPasswordKey) }
 
-// observeAuth reads the password Secrets. It makes no API calls for a cluster that never had authentication.
+// observeAuth reads the Secrets that hold the root password. It makes no API calls for a cluster that has
+// never had authentication enabled.
 func (r *Reconciler) observeAuth(ctx context.Context, o *observedCluster) error {
 	c, a := o.cluster, &o.auth
 	if c.Spec.Auth == nil && c.Status.Auth == nil {
@@ -88,8 +91,9 @@ func (o *observedCluster) memberCredentials() (member.Credentials, error) {
 	return out, nil
 }
 
-// syncStoredPassword queues an update of the operator's Secret if one is needed. It must be called after the
-// members have revealed which password they accept.
+// syncStoredPassword queues an update of the Secret with the operator's copy of the root password, if that
+// copy is out of date. It must be called after the members have been queried, because it depends on which
+// password they accept.
 func (r *Reconciler) syncStoredPassword(o *observedCluster) {
 	a, members := &o.auth, o.memberResponses.Auth
 	if a.secretNameConflict {

@@ -20,7 +20,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// Values of LabelPurpose.
+// These are the values of the label v1alpha1.LabelPurpose, which says why the operator created a backup.
 const (
 	backupPurposePreUpdate = "pre-update"
 	backupPurposeDeletion  = "deletion"
@@ -29,7 +29,8 @@ const (
 // observeBackups lists the cluster's backups and backup schedules.
 func (r *Reconciler) observeBackups(ctx context.Context, o *observedCluster) error {
 	backups, schedules := &v1alpha1.MetaStoreBackupList{}, &v1alpha1.MetaStoreBackupScheduleList{}
-	// The namespace may hold thousands of keyspace backups, so only the cluster's own are deep-copied.
+	// The namespace may hold thousands of keyspace backups, so the list is read from the cache without deep
+	// copies. Only the backups of this cluster are copied below.
 	if err := o.reader.List(ctx, backups, client.InNamespace(o.cluster.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return fmt.Errorf("list backups: %w", err)
 	}
@@ -49,7 +50,8 @@ func (r *Reconciler) observeBackups(ctx context.Context, o *observedCluster) err
 	return nil
 }
 
-// fillBackupState adds the deletion policy and the required backups to the planner's input.
+// fillBackupState adds to the planner's input the cluster's deletion policy, and the state of the backups
+// that must complete before the cluster is deleted or its image is updated.
 func (o *observedCluster) fillBackupState() {
 	c, w := o.cluster, &o.plannerState
 	w.HasFinalizer = controllerutil.ContainsFinalizer(c, v1alpha1.FinalizerBackup)
@@ -65,17 +67,20 @@ func (o *observedCluster) fillBackupState() {
 	}
 }
 
-// Limits on the final backups of a cluster whose clients keep writing during its deletion.
+// A cluster can be backed up one final time before it is deleted, and that backup is repeated if clients
+// write in the meantime. These constants limit the repetitions.
 const (
 	maxFinalBackups = 12
-	// The first maxImmediateFinalBackups are taken back to back. The rest are taken after a pause, because
-	// leases may still be expiring.
+	// maxImmediateFinalBackups is the number of final backups that are taken back to back. Later attempts
+	// wait for finalBackupRetryDelay, because the writes that keep outdating the backup may be lease
+	// expirations, which stop eventually.
 	maxImmediateFinalBackups = 3
 	finalBackupRetryDelay    = 10 * time.Minute
 )
 
-// finalBackup returns the latest final backup of the cluster. If clients have written since that backup, it
-// returns the next backup, which does not exist yet.
+// finalBackup returns the state of the latest backup taken because the cluster is being deleted. If clients
+// have written since that backup and another attempt is due, it returns that attempt as a missing backup,
+// which the planner then creates.
 func (o *observedCluster) finalBackup() *plan.RequiredBackup {
 	name := fmt.Sprintf("%s-final-%d", o.cluster.Name, o.cluster.DeletionTimestamp.Unix())
 	newest := o.findBackup(name, backupPurposeDeletion)
@@ -89,7 +94,8 @@ func (o *observedCluster) finalBackup() *plan.RequiredBackup {
 	return newest
 }
 
-// checkBackupArtifacts treats a complete backup as failed if its destination PVC was deleted.
+// checkBackupArtifacts marks a complete final or pre-update backup as failed in the planner's input if the
+// PVC that stored it has been deleted.
 func (r *Reconciler) checkBackupArtifacts(ctx context.Context, o *observedCluster) error {
 	for _, required := range []*plan.RequiredBackup{o.plannerState.FinalBackup, o.plannerState.PreUpdateBackup} {
 		if required == nil || required.State != plan.BackupComplete {
@@ -107,8 +113,8 @@ func (r *Reconciler) checkBackupArtifacts(ctx context.Context, o *observedCluste
 	return nil
 }
 
-// fillNamespaceState checks whether the namespace is terminating, if the cluster or a PVC is waiting for a
-// backup.
+// fillNamespaceState tells the planner whether the namespace is terminating, in which case no backup Job can
+// be created. It checks this only while the deletion of the cluster or of a PVC waits for a backup.
 func (r *Reconciler) fillNamespaceState(ctx context.Context, o *observedCluster) (err error) {
 	w := &o.plannerState
 	waiting := w.FinalBackup != nil || w.Deleting && len(w.KeyspaceBackups.DeletingKeyspaces)+len(w.KeyspaceBackups.LiveKeyspaces) > 0
@@ -155,12 +161,13 @@ func (o *observedCluster) findBackup(name, purpose string) *plan.RequiredBackup 
 	return out
 }
 
-// annotationWritePosition is set on backups that the operator creates. It records the members' write position
-// just before the backup.
+// annotationWritePosition is set on backups that the operator creates. It records a fingerprint of the
+// members' writes just before the backup, which reveals later writes that do not raise the default keyspace's
+// revision.
 const annotationWritePosition = "metastore.io/written"
 
-// highestKnownRevision returns the highest revision that clients may have seen, or the last known one if
-// there is no quorum.
+// highestKnownRevision returns the highest revision that clients may have seen. Without quorum, it also
+// considers the revision last recorded in the cluster's status.
 func (o *observedCluster) highestKnownRevision() int64 {
 	if o.plannerState.MembershipKnown {
 		return o.plannerState.HighestRevision
@@ -183,7 +190,9 @@ func (r *Reconciler) createBackup(ctx context.Context, o *observedCluster, name 
 		Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: o.cluster.Name}, BackupSettings: *settings.DeepCopy()},
 	}, client.FieldOwner(resources.FieldManager))
 	if apierrors.IsAlreadyExists(err) {
-		return fmt.Errorf("%w: %w", kube.ErrStaleObservation, err) // not in the cache yet, or created by someone else
+		// Either the cache does not show the backup from an earlier reconcile yet, or someone else has taken
+		// its name.
+		return fmt.Errorf("%w: %w", kube.ErrStaleObservation, err)
 	}
 	return err
 }
@@ -196,14 +205,15 @@ func (r *Reconciler) setClusterFinalizer(ctx context.Context, o *observedCluster
 	} else {
 		controllerutil.RemoveFinalizer(updated, v1alpha1.FinalizerBackup)
 	}
-	// The patch replaces the whole list, so it must fail if the object has changed since it was read.
+	// A merge patch replaces the whole list, so it must fail if the object has changed since it was read.
+	// Otherwise it could undo another client's change to the list.
 	patch := client.MergeFromWithOptions(o.cluster, client.MergeFromWithOptimisticLock{})
 	return client.IgnoreNotFound(r.Client.Patch(ctx, updated, patch, client.FieldOwner(resources.FieldManager)))
 }
 
-// lastBackupStatus returns the latest complete backup, from the status if the object has been deleted. A
-// completion time in the future comes from a wrong clock and is ignored, because it would hide all later
-// backups.
+// lastBackupStatus returns status.lastBackup, which describes the latest complete backup even after its
+// MetaStoreBackup is deleted. A completion time in the future comes from a wrong clock and is ignored,
+// because it would hide all later backups.
 func (o *observedCluster) lastBackupStatus() *v1alpha1.LastBackupStatus {
 	last := o.cluster.Status.LastBackup.DeepCopy()
 	if last != nil && last.CompletedAt.After(o.now) {
@@ -222,7 +232,8 @@ func (o *observedCluster) lastBackupStatus() *v1alpha1.LastBackupStatus {
 	return last
 }
 
-// backupCurrentCondition returns the BackupCurrent condition. ok is false if no schedule has a result for it.
+// backupCurrentCondition returns the BackupCurrent condition, which says whether the cluster's scheduled
+// backups are up to date. ok is false if no schedule expects a backup yet.
 func (o *observedCluster) backupCurrentCondition() (c metav1.Condition, ok bool) {
 	for i := range o.backupSchedules {
 		s := &o.backupSchedules[i]

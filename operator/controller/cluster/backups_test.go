@@ -12,8 +12,8 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// Clients may write while the final backup is taken. Another backup is then needed before the volumes are
-// deleted, up to a limit.
+// Clients may write while the final backup of a deleted cluster is taken. Another backup is then needed
+// before the volumes are deleted, up to a limited number of attempts.
 func TestFinalBackupHasAllWrites(t *testing.T) {
 	ends := metav1.NewTime(time.Unix(1000, 0))
 	made := func(suffix string, revision int64) v1alpha1.MetaStoreBackup {
@@ -51,7 +51,8 @@ func TestFinalBackupHasAllWrites(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
-		// The same with writes to another keyspace, where no backup ever has all writes.
+		// Repeat the test with writes to a non-default keyspace, such that no backup ever contains all
+		// writes.
 		o.memberResponses = member.ClusterView{StatusByEndpoint: map[string]member.Status{"a": {WriteFingerprint: "a"}, "b": {WriteFingerprint: "b"}}}
 		if b := o.finalBackup(); c.known && b.State == plan.BackupComplete && b.HasAllWrites() {
 			t.Errorf("%s: %s has all writes, but other keyspaces have changed", c.name, b.Name)

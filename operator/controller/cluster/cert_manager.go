@@ -16,20 +16,22 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// operatorCertificateName is the name of the operator's certificate, alongside the client and peer
-// certificates.
+// operatorCertificateName identifies the operator's own client certificate in the names of cert-manager
+// Certificates, as "client" and "peer" identify the members' certificates.
 const operatorCertificateName = "operator"
 
-// certManagerSecretForPort returns the Secret that cert-manager has issued for a port, or nil if there is
-// none yet. It queues the Certificate if that is missing or out of date.
+// certManagerSecretForPort returns the Secret that cert-manager has issued for the members' client or peer
+// port, or nil if there is none yet. If the Certificate resource is missing or out of date, it is queued to
+// be applied.
 func (r *Reconciler) certManagerSecretForPort(ctx context.Context, o *observedCluster, e resources.CertRole, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
 	commonName, usage := o.certSubjectAndKeyUsages(e)
 	return r.ensureCertificate(ctx, o, r.newResourceBuilder(o).CertManagerCertificate(string(e), commonName, r.certificateDNSNames(o, e),
 		slices.Contains(usage, x509.ExtKeyUsageServerAuth), slices.Contains(usage, x509.ExtKeyUsageClientAuth), source.IssuerRef))
 }
 
-// certManagerOperatorSecret is like certManagerSecretForPort, for the certificate that the operator presents
-// to members.
+// certManagerOperatorSecret returns the Secret that cert-manager has issued for the operator's client
+// certificate, or nil if there is none yet. If the Certificate resource is missing or out of date, it is
+// queued to be applied.
 func (r *Reconciler) certManagerOperatorSecret(ctx context.Context, o *observedCluster, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
 	return r.ensureCertificate(ctx, o, r.newResourceBuilder(o).CertManagerCertificate(operatorCertificateName, resources.ClientCommonName(o.cluster.Name), nil, false, true, source.IssuerRef))
 }

@@ -15,17 +15,19 @@ import (
 
 // annotationCompletedRequests is the PVC annotation that lists the destructive requests (restores and quorum
 // recoveries) that the operator has already completed. GitOps tools and backups of Kubernetes objects can
-// recreate an old request without the status that marks it as done. Volumes outlive both, so this list
+// recreate an old request without the status that marks it as done. PVCs outlive such objects, so this list
 // ensures that each request is executed only once. Every PVC has the whole list, because any volume may be
 // replaced.
 const annotationCompletedRequests = "metastore.io/carried-out"
 
-// maxRecordedRequestIDs is the maximum number of requests recorded on a PVC. The oldest are dropped first.
+// maxRecordedRequestIDs is the maximum number of completed restores and quorum recoveries that a PVC's
+// annotation lists. The oldest are dropped first.
 const maxRecordedRequestIDs = 100
 
-// CompletedRequestIDs merges the completed requests recorded on the PVCs of a cluster, oldest first. One PVC
-// may have dropped old entries that another still lists. A MetaStoreKeyspace has no PVCs and carries the
-// annotation itself.
+// CompletedRequestIDs returns the IDs of the completed restores and quorum recoveries that the objects'
+// annotations list, oldest first. The lists are merged, because one object may have dropped old entries that
+// another still has. The objects are either the PVCs of a cluster or a MetaStoreKeyspace, which has no PVCs
+// of its own.
 func CompletedRequestIDs[T metav1.Object](objects ...T) []string {
 	return mergeAnnotationLists(annotationCompletedRequests, objects...)
 }
@@ -46,7 +48,8 @@ func mergeAnnotationLists[T metav1.Object](annotation string, objects ...T) []st
 	return out
 }
 
-// AnnotateCompletedRequests adds the list of completed requests to the annotations of a patch.
+// AnnotateCompletedRequests adds to the annotations of a patch the list of IDs of completed restores and
+// quorum recoveries.
 func AnnotateCompletedRequests(annotations map[string]any, ids []string) {
 	if len(ids) > 0 {
 		annotations[annotationCompletedRequests] = strings.Join(trimToNewestRequestIDs(ids), " ")
@@ -57,42 +60,48 @@ func trimToNewestRequestIDs(ids []string) []string {
 	return ids[max(0, len(ids)-maxRecordedRequestIDs):]
 }
 
-// pvcLacksRequestIDs reports whether a PVC's list of completed requests is incomplete.
+// pvcLacksRequestIDs reports whether a PVC's annotation lacks any of the given IDs of completed restores and
+// quorum recoveries.
 func pvcLacksRequestIDs(pvc *corev1.PersistentVolumeClaim, ids []string) bool {
 	recorded := CompletedRequestIDs(pvc)
 	return slices.ContainsFunc(trimToNewestRequestIDs(ids), func(id string) bool { return !slices.Contains(recorded, id) })
 }
 
-// RestoreRequestID returns an ID for what a MetaStoreRestore requests, which stays the same if the object is
-// recreated. A different name, source or restore target gives a different ID.
+// RestoreRequestID returns an ID by which the operator recognizes a restore that it has already executed. The
+// ID stays the same if the MetaStoreRestore is recreated, and changes with its name, source or target time or
+// revision.
 func RestoreRequestID(r *v1alpha1.MetaStoreRestore) string {
-	var request any = r.Spec.Source // without until, the hash must match the IDs already recorded on PVCs
+	// If spec.until is unset, hash only the source, so that the ID matches those that older operators
+	// recorded on PVCs.
+	var request any = r.Spec.Source
 	if r.Spec.Until != nil {
 		request = []any{r.Spec.Source, r.Spec.Until}
 	}
 	source, err := json.Marshal(request)
 	if err != nil {
-		source = nil // unreachable: the spec was decoded from JSON
+		source = nil // marshaling cannot fail, because the spec was decoded from JSON
 	}
 	return fmt.Sprintf("restore/%s/%.4x", r.Name, sha256.Sum256(source))
 }
 
-// annotationKeyspaceRestores is the PVC annotation that lists completed keyspace restores, because the data
-// outlives the MetaStoreKeyspace. It is separate from annotationCompletedRequests so that restores by tenants
-// cannot evict the cluster's own requests.
+// annotationKeyspaceRestores is the PVC annotation that lists the completed restores of single keyspaces. It
+// is on the PVCs because a keyspace's data can outlive its MetaStoreKeyspace. It is separate from
+// annotationCompletedRequests, whose length is limited, so that tenants' restores cannot push the cluster's
+// own restores out of that list.
 const annotationKeyspaceRestores = "metastore.io/keyspaces-restored"
 
 // maxRecordedKeyspaceRestores is the maximum number of keyspace restores recorded on a PVC. The oldest are
 // dropped first.
 const maxRecordedKeyspaceRestores = 1000
 
-// IsKeyspaceRestoreRecorded reports whether the cluster's PVCs record that r has already replaced the data of
-// its keyspace.
+// IsKeyspaceRestoreRecorded reports whether the annotations of the cluster's PVCs list the keyspace restore r
+// as completed.
 func IsKeyspaceRestoreRecorded(r *v1alpha1.MetaStoreRestore, pvcs []*corev1.PersistentVolumeClaim) bool {
 	return slices.Contains(mergeAnnotationLists(annotationKeyspaceRestores, pvcs...), keyspaceRestoreID(r))
 }
 
-// RecordKeyspaceRestored adds r to the completed keyspace restores in the annotations of a PVC patch.
+// RecordKeyspaceRestored sets, in the annotations of a PVC patch, the list of completed keyspace restores:
+// those that pvcs already list, plus r.
 func RecordKeyspaceRestored(annotations map[string]any, r *v1alpha1.MetaStoreRestore, pvcs []*corev1.PersistentVolumeClaim) {
 	ids := mergeAnnotationLists(annotationKeyspaceRestores, pvcs...)
 	if id := keyspaceRestoreID(r); !slices.Contains(ids, id) {
@@ -101,8 +110,9 @@ func RecordKeyspaceRestored(annotations map[string]any, r *v1alpha1.MetaStoreRes
 	annotations[annotationKeyspaceRestores] = joinKeyspaceRestoreIDs(ids)
 }
 
-// copyKeyspaceRestoreIDs adds the keyspace restores that the other PVCs record to the annotations of a PVC
-// patch. Only a new PVC needs this, because a restore records itself on all existing PVCs.
+// copyKeyspaceRestoreIDs adds to the annotations of a PVC patch the completed keyspace restores that the
+// cluster's other PVCs list. Only a new PVC needs this, because each restore is recorded on all PVCs that
+// exist when it completes.
 func (o *observedCluster) copyKeyspaceRestoreIDs(annotations map[string]any, to *corev1.PersistentVolumeClaim) {
 	if all := joinKeyspaceRestoreIDs(mergeAnnotationLists(annotationKeyspaceRestores, o.sortedPVCs()...)); all != to.Annotations[annotationKeyspaceRestores] {
 		annotations[annotationKeyspaceRestores] = all
@@ -119,18 +129,21 @@ func keyspaceRestoreID(r *v1alpha1.MetaStoreRestore) string {
 	return fmt.Sprintf("%.8x", sum)
 }
 
-// annotationKeyspaceBootstrapped marks a MetaStoreKeyspace whose bootstrap restore is complete or not needed.
-// Its value is the object's UID, because annotations may be copied to another object.
+// annotationKeyspaceBootstrapped marks a MetaStoreKeyspace whose initial restore (spec.bootstrap) is complete
+// or not needed. Its value is the object's UID, so that the annotation has no effect if it is copied to
+// another object.
 const annotationKeyspaceBootstrapped = "metastore.io/begun"
 
-// IsKeyspaceBootstrapped reports whether a keyspace is no longer waiting for its bootstrap restore. If the
-// object was replaced without its annotations, its status still names the Secret, which is created only after
-// the restore.
+// IsKeyspaceBootstrapped reports whether a keyspace is no longer waiting for its initial restore
+// (spec.bootstrap). An annotation normally records this. A Secret name in the status also proves it, because
+// the clients' Secret is created only after the restore; that covers an object that was replaced without its
+// annotations.
 func IsKeyspaceBootstrapped(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.Spec.Bootstrap == nil || k.Status.SecretName != "" || k.UID != "" && k.Annotations[annotationKeyspaceBootstrapped] == string(k.UID)
 }
 
-// MarkKeyspaceBootstrapped adds annotationKeyspaceBootstrapped to the annotations of a patch for k.
+// MarkKeyspaceBootstrapped adds to the annotations of a patch for k the mark that its initial restore
+// (spec.bootstrap) is complete or not needed.
 func MarkKeyspaceBootstrapped(annotations map[string]any, k *v1alpha1.MetaStoreKeyspace) {
 	annotations[annotationKeyspaceBootstrapped] = string(k.UID)
 }
@@ -142,7 +155,8 @@ func (o *observedCluster) sortedPVCs() (pvcs []*corev1.PersistentVolumeClaim) {
 	return pvcs
 }
 
-// completedRequestIDs returns the destructive requests that were completed for this cluster.
+// completedRequestIDs returns the IDs of the restores and quorum recoveries that the operator has completed
+// for this cluster.
 func (o *observedCluster) completedRequestIDs() []string {
 	out := CompletedRequestIDs(o.sortedPVCs()...)
 	if o.bootstrapRestoreRequestID != "" && !slices.Contains(out, o.bootstrapRestoreRequestID) {
@@ -151,25 +165,27 @@ func (o *observedCluster) completedRequestIDs() []string {
 	return out
 }
 
-// RecoveryApprovalForRestore returns the value of AnnotationRecoverQuorum with which a MetaStoreRestore
-// forces a new cluster.
+// RecoveryApprovalForRestore returns the value that a MetaStoreRestore writes to the cluster's
+// AnnotationRecoverQuorum to approve forcing a new cluster from a surviving member.
 func RecoveryApprovalForRestore(r *v1alpha1.MetaStoreRestore) string {
 	return r.Spec.ClusterName + "/restore/" + r.Name
 }
 
-// RecoveryApprovalRequestID returns the request ID for a value of AnnotationRecoverQuorum.
+// RecoveryApprovalRequestID returns the ID under which a value of AnnotationRecoverQuorum is recorded on the
+// PVCs as used, so that it cannot approve a second quorum recovery.
 func RecoveryApprovalRequestID(value string) string { return "recover-quorum=" + value }
 
-// IsQuorumRecoveryApproved reports whether the cluster's annotation approves forcing a new cluster and has
-// not been used before. The value must start with the cluster's name, to guard against annotating the wrong
-// cluster.
+// IsQuorumRecoveryApproved reports whether the cluster's AnnotationRecoverQuorum approves forcing a new
+// cluster. The value must start with the cluster's name, to guard against annotating the wrong cluster, and
+// must not be among the completed requests, because each value is valid only once.
 func IsQuorumRecoveryApproved(c *v1alpha1.MetaStoreCluster, requests []string) bool {
 	value := c.Annotations[v1alpha1.AnnotationRecoverQuorum]
 	return (value == c.Name || strings.HasPrefix(value, c.Name+"/")) && !strings.ContainsAny(value, " \t\r\n") &&
 		!slices.Contains(requests, RecoveryApprovalRequestID(value))
 }
 
-// NextRecoveryApprovalValue returns the next unused value for AnnotationRecoverQuorum.
+// NextRecoveryApprovalValue returns an unused value that the user can set as AnnotationRecoverQuorum to
+// approve the next quorum recovery.
 func NextRecoveryApprovalValue(c *v1alpha1.MetaStoreCluster, requests []string) string {
 	value := c.Name
 	for n := 2; slices.Contains(requests, RecoveryApprovalRequestID(value)); n++ {

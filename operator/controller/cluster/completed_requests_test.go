@@ -12,7 +12,8 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// The newest request must be kept when the oldest is dropped, regardless of which PVCs list them.
+// When the list of completed requests on the PVCs is full, the oldest request must be dropped and the newest
+// kept, regardless of which PVCs list them.
 func TestOldestRequestsAreDroppedFirst(t *testing.T) {
 	listing := func(ids []string) *corev1.PersistentVolumeClaim {
 		return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{annotationCompletedRequests: strings.Join(ids, " ")}}}
@@ -58,7 +59,8 @@ func TestNewPVCsInheritKeyspaceRestores(t *testing.T) {
 	}
 }
 
-// Being bootstrapped is tied to the object's UID, and survives replacing the object without its annotations.
+// The annotation that marks a keyspace as bootstrapped is valid only for one object UID. The keyspace still
+// counts as bootstrapped if the object is replaced without its annotations.
 func TestIsBootstrapped(t *testing.T) {
 	k := &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{UID: "one"}}
 	if !IsKeyspaceBootstrapped(k) {

@@ -12,7 +12,8 @@ import (
 	"metastore.io/metastore/operator/tuning"
 )
 
-// reasonQuotaLowered is the reason of ConfigValid when the effective quota is lower than the spec requests.
+// reasonQuotaLowered is the reason of the ConfigValid condition when the effective backend quota is lower
+// than the spec requests.
 const reasonQuotaLowered = "QuotaLowered"
 
 // computeConditions returns all conditions of the observed cluster. Reconciling and Stalled follow the
@@ -61,7 +62,8 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 	}
 	ready := o.readyCondition(d, actErr, available, members, upToDate)
 	if stalled && ready.Status == metav1.ConditionFalse {
-		ready = kube.FalseCondition(reason, message) // what the user has to do is more useful than what the operator is waiting for
+		// Show the cause of the stall in Ready too, because it tells the user what to fix.
+		ready = kube.FalseCondition(reason, message)
 	}
 	set(v1alpha1.ConditionReady, ready)
 	if stalled {
@@ -70,7 +72,9 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 		meta.RemoveStatusCondition(&all, v1alpha1.ConditionStalled)
 	}
 	switch {
-	case stalled: // kstatus treats an object with both conditions as in progress
+	// Remove Reconciling, because kstatus would report an object that is both Stalled and Reconciling as in
+	// progress.
+	case stalled:
 		meta.RemoveStatusCondition(&all, v1alpha1.ConditionReconciling)
 	case actErr != nil:
 		set(v1alpha1.ConditionReconciling, kube.TrueCondition("ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
@@ -82,8 +86,8 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 	return all
 }
 
-// readyCondition returns the Ready condition, which is True if the cluster is serving and fully reconciled.
-// Otherwise it carries the most important reason.
+// readyCondition returns the Ready condition, which is True if the cluster is serving and matches its spec.
+// Otherwise the condition describes the most important cause.
 func (o *observedCluster) readyCondition(d plan.Decision, actErr error, available, members, upToDate metav1.Condition) metav1.Condition {
 	switch {
 	case actErr != nil:

@@ -14,8 +14,8 @@ import (
 
 // MemberConnection tells other controllers how to connect to the members of a cluster.
 type MemberConnection struct {
-	// Endpoints holds the client URLs of the voters that were ready at the last reconcile, or of all voters
-	// if none was. Learners are excluded, because they reject most RPCs.
+	// Endpoints holds the client URLs of the voting members that were ready at the cluster's last reconcile,
+	// or of all voting members if none was ready. Learners are excluded, because they reject most RPCs.
 	Endpoints   []string
 	Credentials member.Credentials
 	// ClientTLSMode is the weakest client TLS mode among the members: Disabled if any member has no TLS, and
@@ -70,7 +70,8 @@ func (o *observedCluster) lastKnownVoterURLs() []string {
 	return all
 }
 
-// weakestClientTLSMode returns the weakest client TLS mode among the members.
+// weakestClientTLSMode returns the least strict client TLS mode that any member uses. Disabled is less strict
+// than Permissive, which is less strict than Required.
 func (o *observedCluster) weakestClientTLSMode() v1alpha1.TLSMode {
 	modes := o.tlsModesInUse()
 	has := func(mode v1alpha1.TLSMode) bool {

@@ -9,8 +9,8 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// shouldEmitEvent reports whether a step is a state change that users care about: members start, join,
-// restart or leave, or something happens to their data. The bookkeeping around such a change appears only in
+// shouldEmitEvent reports whether a planner step deserves a Kubernetes event: members start, join, restart or
+// leave, or something happens to their data. Bookkeeping steps, such as adding a finalizer, appear only in
 // the operator's log and in status.operation.
 func shouldEmitEvent(d plan.Decision) bool {
 	switch d.Step.Action {
@@ -18,14 +18,14 @@ func shouldEmitEvent(d plan.Decision) bool {
 		plan.ProtectPVCFromPruning, plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.AddPVCFinalizer, plan.RemovePVCFinalizer, plan.AddClusterFinalizer,
 		plan.MarkRestoreStopped, plan.RemoveRecoveryApproval:
 		return false
-	case plan.AddLearner: // the promotion announces the new member
+	case plan.AddLearner: // a new member gets its event later, when the learner is promoted
 		return false
 	case plan.RemoveClusterFinalizer:
 		return d.Operation == v1alpha1.OperationDelete
 	case plan.ApplyStatefulSet:
 		switch d.Operation {
 		case v1alpha1.OperationBootstrap, v1alpha1.OperationHibernate, v1alpha1.OperationRecover, v1alpha1.OperationRestore:
-			return true // the whole cluster starts or stops
+			return true // in these operations, applying the StatefulSet starts or stops the whole cluster
 		}
 		return false
 	}

@@ -8,7 +8,8 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// Each reconcile learns only from the status how long the members have been rejecting a step.
+// A step that the members keep rejecting must eventually stall the cluster. Each reconcile learns only from
+// the status how long the rejections have lasted.
 func TestPersistentRejectionStalls(t *testing.T) {
 	limits, began := plan.DefaultLimits(), time.Unix(1000, 0)
 	for action, limit := range map[plan.Action]time.Duration{plan.AddLearner: limits.MemberStartTimeout, plan.PromoteLearner: limits.LearnerJoinTimeout} {

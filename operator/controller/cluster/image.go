@@ -13,12 +13,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationImage records on the StatefulSet the image that the operator applied, and the cluster generation
-// that introduced it. The template is not reliable for this, because a webhook may rewrite its image.
+// annotationImage is the StatefulSet annotation that records the image that the operator applied, and the
+// generation of the MetaStoreCluster that introduced that image. The pod template is not a reliable record,
+// because an admission webhook may rewrite its image.
 const annotationImage = "metastore.io/image"
 
-// currentImage returns the image of new pods, from the StatefulSet or else from the status. It is empty until
-// the first StatefulSet is created.
+// currentImage returns the image in the StatefulSet's pod template, or the image in the cluster's status if
+// there is no StatefulSet. It is empty until the first StatefulSet is created.
 func (o *observedCluster) currentImage() string {
 	if o.statefulSet != nil {
 		for _, c := range o.statefulSet.Spec.Template.Spec.Containers {
@@ -47,9 +48,9 @@ func MemberImage(c *v1alpha1.MetaStoreCluster, serverImage string) string {
 	return resources.MemberImage(&c.Spec, fallbackImage(c, c.Status.Image, serverImage))
 }
 
-// fallbackImage returns the image that supplies whatever the spec omits. If the spec sets neither image nor
-// version, the cluster keeps its own default, so that upgrading to an operator with a different default does
-// not restart members.
+// fallbackImage returns the image from which the repository or the tag is taken if the spec omits them. If
+// the spec sets neither image nor version, the cluster keeps the default image recorded in its status, so
+// that upgrading to an operator with a different default does not restart members.
 func fallbackImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) string {
 	switch {
 	case c.Spec.Version != "":
@@ -60,8 +61,9 @@ func fallbackImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) st
 	return cmp.Or(c.Status.DefaultImage, running, serverImage)
 }
 
-// defaultImage returns the fallbackImage of an observed cluster. When the image is removed from the spec,
-// members return to the default image, but never to an older version than they are running.
+// defaultImage returns the image from which the repository or the tag is taken if the cluster's spec omits
+// them. When spec.image is removed, members return to the default image, but never to an older version than
+// they are running.
 func (r *Reconciler) defaultImage(o *observedCluster) string {
 	c := o.cluster
 	image := fallbackImage(c, o.appliedImage(), r.DefaultServerImage)
@@ -106,15 +108,17 @@ func (o *observedCluster) imageChanging() bool {
 	return false
 }
 
-// mustKeepPreviousImage reports whether new pods must still use the previous image. That is the case if the
-// spec requires a pre-update backup and some members have to start first, for example after hibernation. An
-// image whose pods fail to start is not kept.
+// mustKeepPreviousImage reports whether an image change must be held back from the pod template. That is the
+// case if the spec requires a backup before each update, and members first have to start with the old image
+// so that the backup can be taken, for example after hibernation. If pods fail to start with the old image,
+// the change is not held back.
 func (o *observedCluster) mustKeepPreviousImage() bool {
 	w, u := &o.plannerState, o.cluster.Spec.Update
 	switch {
 	case u == nil || u.PreUpdateBackup == nil:
 		return false
-	case o.statefulSet == nil: // the StatefulSet is recreated for volume expansion
+	// The StatefulSet was deleted to expand the volumes, and is recreated with its previous image.
+	case o.statefulSet == nil:
 		return o.appliedImage() != ""
 	case w.StatefulSet.PodCreateError != "":
 		return false
@@ -150,8 +154,9 @@ func containerImage(s *corev1.PodSpec) string {
 	return ""
 }
 
-// withImageAnnotation adds annotationImage to the annotations of the StatefulSet. A StatefulSet that predates
-// the annotation gets it on its next image change.
+// withImageAnnotation adds annotationImage, which records the applied image, to the annotations of the
+// desired StatefulSet. A StatefulSet that an older operator created without the annotation gets it on its
+// next image change.
 func (o *observedCluster) withImageAnnotation(annotations map[string]string, image string) map[string]string {
 	value := fmt.Sprintf("%d %s", o.cluster.Generation, image)
 	if o.statefulSet == nil {

@@ -10,8 +10,9 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// observeKeyspaceBackups finds the MetaStoreKeyspaces that need the cluster for a final backup. A failure is
-// passed to the planner, because it must delay only a deletion.
+// observeKeyspaceBackups finds the MetaStoreKeyspaces that must be backed up before they are deleted, and so
+// delay the deletion of their cluster. An error is returned in the result instead of failing the reconcile,
+// because it matters only when the cluster is deleted.
 func (r *Reconciler) observeKeyspaceBackups(ctx context.Context, o *observedCluster) (out plan.KeyspaceBackups) {
 	if o.cluster.Spec.Keyspaces == nil || o.isDeletedWithOrphanPolicy() {
 		return out
@@ -30,14 +31,17 @@ func (r *Reconciler) observeKeyspaceBackups(ctx context.Context, o *observedClus
 	}
 	for _, k := range all {
 		switch name := client.ObjectKeyFromObject(k).String(); {
-		case k.Status.Keyspace == "" && !admits(k.Namespace): // any namespace can reference the cluster
+		// Ignore a keyspace from a disallowed namespace, or anyone could block the cluster's deletion by
+		// referencing it.
+		case k.Status.Keyspace == "" && !admits(k.Namespace):
 		case k.DeletionTimestamp == nil:
 			out.LiveKeyspaces = append(out.LiveKeyspaces, name)
 		case awaitsFinalBackup(k):
 			out.DeletingKeyspaces = append(out.DeletingKeyspaces, name)
 		}
 	}
-	// The cache is unordered, and the status must not change on every reconcile.
+	// Sort the names, because the cache lists objects in random order and the status message that contains
+	// them must not change on every reconcile.
 	slices.Sort(out.LiveKeyspaces)
 	slices.Sort(out.DeletingKeyspaces)
 	if at := o.cluster.DeletionTimestamp; at != nil {

@@ -45,8 +45,8 @@ func (r *Reconciler) keyspacesReadyCondition(o *observedCluster) (c metav1.Condi
 	return kube.TrueCondition("NamesLeadToMembers", "keyspace DNS names route to the ready members"), true
 }
 
-// missingKeyspaceSANs returns the wildcard names that the members' server certificate lacks, among those that
-// cover the endpoints in a MetaStoreKeyspace's status.
+// missingKeyspaceSANs returns the wildcard DNS names that keyspace clients need in the members' server
+// certificate, but that the certificate lacks.
 func (r *Reconciler) missingKeyspaceSANs(o *observedCluster) []string {
 	members := o.tls.publishedCertsByRole[resources.RoleClient]
 	if members.IsEmpty() {
@@ -59,7 +59,7 @@ func (r *Reconciler) missingKeyspaceSANs(o *observedCluster) []string {
 	return pki.MissingSubjectAltNames(members.Cert, names...)
 }
 
-// missingSANAdvice explains how the members' server certificate gets its missing names.
+// missingSANAdvice returns advice on how to add the missing DNS names to the members' server certificate.
 func (o *observedCluster) missingSANAdvice() string {
 	name := resources.CertManagerCertificateName(o.cluster.Name, string(resources.RoleClient))
 	if certMessage := o.tls.statusMessageByCertName[name]; certMessage != "" {

@@ -21,20 +21,22 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// maxDNSChangesPerReconcile limits how many keyspace DNS objects one reconcile applies or deletes. Later
-// reconciles handle the rest.
+// maxDNSChangesPerReconcile limits how many of the Services and EndpointSlices that provide the keyspaces'
+// DNS names one reconcile applies or deletes. Later reconciles handle the rest.
 const maxDNSChangesPerReconcile = 20
 
-// keyspaceDNSState is the observed state of the objects that provide the keyspaces' DNS names: a headless
-// Service and its EndpointSlices. Members do not depend on them, so their problems block nothing else.
+// keyspaceDNSState is the observed state of the objects that give each keyspace a DNS name: a headless
+// Service and its EndpointSlices. The members do not depend on these objects, so a problem with them does not
+// block the rest of the reconcile.
 type keyspaceDNSState struct {
 	// objectsToApply holds the objects that are missing or out of date, and objectsToDelete those that are no
 	// longer needed.
 	objectsToApply, objectsToDelete []client.Object
 	// clientServiceIPs holds the cluster IPs of the client Service, which the keyspace names resolve to.
 	clientServiceIPs []string
-	// resourceVersionBySliceName holds the resource versions of the observed EndpointSlices, by name. A slice
-	// is replaced only if it is unchanged, because its new content is derived from the observed one.
+	// resourceVersionBySliceName holds the resource versions of the observed EndpointSlices, by name. They
+	// serve as preconditions when a slice is updated, because its new content is derived from the observed
+	// content.
 	resourceVersionBySliceName map[string]string
 	firstProblemRecorder
 }
@@ -53,8 +55,8 @@ func ClusterKeyForKeyspace(k *v1alpha1.MetaStoreKeyspace) types.NamespacedName {
 	return types.NamespacedName{Namespace: cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace), Name: k.Spec.ClusterRef.Name}
 }
 
-// diffKeyspaceDNS determines which keyspace DNS objects must be applied or deleted. clients is the client
-// Service, or nil if it does not exist yet.
+// diffKeyspaceDNS determines which of the objects that provide the keyspaces' DNS names must be applied or
+// deleted. clients is the cluster's client Service, or nil if it does not exist yet.
 func (r *Reconciler) diffKeyspaceDNS(ctx context.Context, o *observedCluster, clients *corev1.Service) {
 	if clients != nil && !OwnedByPreviousCluster(clients, o.cluster) {
 		o.keyspaceDNS.clientServiceIPs = slices.DeleteFunc(slices.Clone(clients.Spec.ClusterIPs), func(a string) bool { return a == corev1.ClusterIPNone })
@@ -63,7 +65,7 @@ func (r *Reconciler) diffKeyspaceDNS(ctx context.Context, o *observedCluster, cl
 	switch {
 	case apierrors.IsForbidden(err), meta.IsNoMatchError(err):
 		o.keyspaceDNS.reportProblem("the operator is not permitted to read the objects needed for keyspace DNS names; upgrade its RBAC role and the CRDs: %v", err)
-	case err != nil: // the next reconcile retries
+	case err != nil: // the error may be transient, and the next reconcile tries again
 		o.keyspaceDNS.reportProblem("cannot read the objects for keyspace DNS names: %v", err)
 	}
 }
@@ -72,14 +74,18 @@ func (r *Reconciler) diffKeyspaceDNSObjects(ctx context.Context, o *observedClus
 	k, name := &o.keyspaceDNS, resources.KeyspacesServiceName(o.cluster.Name)
 	enabled := o.cluster.Spec.Keyspaces != nil
 	service, err := kube.GetOrNil(ctx, r.Client, o.cluster, name, &corev1.Service{})
-	if service == nil && err == nil && enabled { // the cache holds only Services with the operator's labels
+	// Ask the API server too, because the cache holds only Services with the operator's labels and would hide
+	// a name conflict.
+	if service == nil && err == nil && enabled {
 		service, err = kube.GetOrNil(ctx, r.APIReader, o.cluster, name, &corev1.Service{})
 	}
 	switch {
 	case err != nil:
 		return err
 	case !enabled && (service == nil || !metav1.IsControlledBy(service, o.cluster)):
-		return nil // the Service is created first and deleted last, so no slices exist either
+		// There are no EndpointSlices to delete either, because the Service is created before them and
+		// deleted after them.
+		return nil
 	case enabled && service != nil && !isManagedByOperator(service, o.cluster):
 		k.reportProblem("Service %s already exists and is not managed by the operator, which needs that name for this cluster's "+
 			"keyspaces; rename the Service or the cluster", name)
@@ -96,9 +102,9 @@ func (r *Reconciler) diffKeyspaceDNSObjects(ctx context.Context, o *observedClus
 			return err
 		}
 		r.queueDNSObject(o, "Service/", kube.WithAppliedHash(r.newResourceBuilder(o).KeyspacesService()), service)
-		// A member that is not configured with the keyspace domains yet would route clients to the default
-		// keyspace. Once all members are configured, later ones are too, so existing names are kept
-		// regardless of the state of the pods.
+		// Publish the first DNS names only when all members are configured with the keyspace domains, because
+		// an unconfigured member would serve a keyspace's clients from the default keyspace. Members created
+		// after that are always configured, so published names are kept regardless of the state of the pods.
 		if o.allPodsHaveKeyspaceDomains() || len(existing) > 0 {
 			desiredSlices = r.newResourceBuilder(o).KeyspaceEndpointSlices(existing, names, k.clientServiceIPs)
 		}
@@ -123,7 +129,8 @@ func (r *Reconciler) diffKeyspaceDNSObjects(ctx context.Context, o *observedClus
 	return nil
 }
 
-// queueDNSObject queues a keyspace DNS object for applying if it is missing or out of date.
+// queueDNSObject queues the keyspaces' Service or one of its EndpointSlices to be applied, if it is missing
+// or out of date.
 func (r *Reconciler) queueDNSObject(o *observedCluster, kind string, desired, live client.Object) {
 	contested := len(o.revertedObjectMessages)
 	if r.needsApply(o, kind+desired.GetName(), desired, live) {
@@ -149,7 +156,7 @@ func (r *Reconciler) listKeyspaceEndpointSlices(ctx context.Context, o *observed
 // not be modified.
 func (r *Reconciler) listKeyspaces(ctx context.Context, o *observedCluster) ([]*v1alpha1.MetaStoreKeyspace, error) {
 	list := &v1alpha1.MetaStoreKeyspaceList{}
-	// There may be thousands, so they are not deep-copied.
+	// There may be thousands of MetaStoreKeyspaces, so they are listed without deep copies.
 	if err := r.optionalCache.ReaderForKind(ctx, &v1alpha1.MetaStoreKeyspace{}, r.APIReader).List(ctx, list, client.InNamespace(r.WatchNamespace), client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("list MetaStoreKeyspaces: %w", err)
 	}
@@ -181,14 +188,15 @@ func (r *Reconciler) servedKeyspaceNames(ctx context.Context, o *observedCluster
 	return out, nil
 }
 
-// awaitsFinalBackup reports whether a deleted keyspace is waiting for its final backup. The backup needs the
-// DNS name, even if the cluster no longer allows the keyspace's namespace.
+// awaitsFinalBackup reports whether a MetaStoreKeyspace is being deleted and waits to be backed up first.
+// Such a keyspace keeps its DNS name, which the backup Job connects to, even if the cluster no longer allows
+// its namespace.
 func awaitsFinalBackup(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.DeletionTimestamp != nil && k.Spec.DeletionPolicy == v1alpha1.KeyspaceBackup && controllerutil.ContainsFinalizer(k, v1alpha1.FinalizerKeyspace)
 }
 
-// allowedNamespaceFilter returns a function that reports whether the cluster allows keyspaces from a
-// namespace.
+// allowedNamespaceFilter returns a function that reports whether the cluster accepts MetaStoreKeyspaces from
+// a given namespace.
 func (r *Reconciler) allowedNamespaceFilter(ctx context.Context, o *observedCluster) (func(namespace string) bool, error) {
 	known := map[string]*corev1.Namespace{}
 	switch {
@@ -196,7 +204,8 @@ func (r *Reconciler) allowedNamespaceFilter(ctx context.Context, o *observedClus
 		return func(name string) bool {
 			return resources.AllowsNamespace(o.cluster, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}})
 		}, nil
-	case r.WatchNamespace != "": // a namespace-scoped operator may not list namespaces, and sees only its own keyspaces
+	// An operator that watches one namespace may not list namespaces, and needs only that one.
+	case r.WatchNamespace != "":
 		n := &corev1.Namespace{}
 		if err := r.APIReader.Get(ctx, client.ObjectKey{Name: r.WatchNamespace}, n); err != nil {
 			return nil, fmt.Errorf("get namespace %s: %w", r.WatchNamespace, err)
@@ -214,7 +223,8 @@ func (r *Reconciler) allowedNamespaceFilter(ctx context.Context, o *observedClus
 	return func(name string) bool { return known[name] != nil && resources.AllowsNamespace(o.cluster, known[name]) }, nil
 }
 
-// countPodsWithKeyspaceDomains returns the number of pods that are configured with the keyspace domains.
+// countPodsWithKeyspaceDomains returns the number of member pods that are configured with the DNS domains by
+// which clients address keyspaces.
 func (o *observedCluster) countPodsWithKeyspaceDomains() (n int) {
 	for _, p := range o.podsByOrdinal {
 		if p.Annotations[resources.AnnotationServesKeyspaces] != "" {
@@ -228,8 +238,9 @@ func (o *observedCluster) allPodsHaveKeyspaceDomains() bool {
 	return len(o.podsByOrdinal) > 0 && o.countPodsWithKeyspaceDomains() == len(o.podsByOrdinal)
 }
 
-// reconcileKeyspaceDNS applies and deletes the keyspace DNS objects. As with the NetworkPolicy, these are not
-// planner steps. New keyspaces get their DNS names even while the cluster is paused.
+// reconcileKeyspaceDNS applies and deletes the Service and the EndpointSlices that provide the keyspaces' DNS
+// names. It runs in every reconcile, independently of the planner's step, so new keyspaces get their DNS
+// names even while the cluster is paused.
 func (r *Reconciler) reconcileKeyspaceDNS(ctx context.Context, o *observedCluster) {
 	k := &o.keyspaceDNS
 	if o.plannerState.Deleting {
@@ -241,7 +252,7 @@ func (r *Reconciler) reconcileKeyspaceDNS(ctx context.Context, o *observedCluste
 		kind := next.GetObjectKind().GroupVersionKind().Kind
 		switch err := r.applyAndTrackReverts(ctx, o, kind+"/"+next.GetName(), next, k.resourceVersionBySliceName[next.GetName()]); {
 		case kube.IsStaleObservation(err):
-			return // the next reconcile retries
+			return // the error may be transient, and the next reconcile tries again
 		case err != nil:
 			k.reportProblem("cannot publish keyspace DNS names: %v", err)
 			return

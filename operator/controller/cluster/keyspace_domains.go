@@ -10,10 +10,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// keyspaceDomains returns the keyspace DNS domains to configure on the members. The domains are kept when
-// spec.keyspaces is removed, because clients that still connect to a keyspace would otherwise be routed to
-// the default keyspace. For the same reason they are kept if spec.version is rolled back to a version without
-// keyspace support while keyspaces exist. Members cannot start with that version in this case.
+// keyspaceDomains returns the DNS domains to configure on the members, which select a client's keyspace by
+// the host name that the client connects to.
+//
+// The domains stay configured when spec.keyspaces is removed, because a keyspace's clients would otherwise be
+// served from the default keyspace. For the same reason, they stay configured if spec.version is rolled back
+// to a version without keyspace support while keyspaces exist, even though members then cannot start with
+// that version.
 func (r *Reconciler) keyspaceDomains(ctx context.Context, o *observedCluster) []string {
 	if r.versionLackingKeyspaceSupport(o) != "" {
 		written := keyspaceDomainsInConfigMap(o.configMap)
@@ -31,8 +34,9 @@ func (r *Reconciler) keyspaceDomains(ctx context.Context, o *observedCluster) []
 	return resources.KeyspaceDomains(o.cluster, r.ClusterDomain)
 }
 
-// certificateDNSNames returns the DNS names for the members' certificate on a port. The keyspace wildcards
-// are included as long as the members are configured with the domains, even after spec.keyspaces is removed.
+// certificateDNSNames returns the DNS names for the members' client or peer certificate. The wildcard names
+// of the keyspace domains are included as long as the members are configured with those domains, even after
+// spec.keyspaces is removed.
 func (r *Reconciler) certificateDNSNames(o *observedCluster, e resources.CertRole) []string {
 	names := resources.ServerCertDNSNames(o.cluster, e, r.ClusterDomain)
 	if e == resources.RoleClient && o.cluster.Spec.Keyspaces == nil {
@@ -43,9 +47,9 @@ func (r *Reconciler) certificateDNSNames(o *observedCluster, e resources.CertRol
 	return names
 }
 
-// versionLackingKeyspaceSupport returns a current or desired member version that does not support keyspaces,
-// or "" if there is none. Such a member could restart at any time, and would fail to start with the domains
-// in its configuration.
+// versionLackingKeyspaceSupport returns a running or desired server version that does not support keyspaces,
+// or "" if there is none. A member with such a version could restart at any time, and would fail to start if
+// its configuration contained the keyspace domains.
 func (r *Reconciler) versionLackingKeyspaceSupport(o *observedCluster) string {
 	versions := []string{
 		o.oldestMemberVersion(o.cluster.Status.Version), resources.ImageTag(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o))), resources.ImageTag(o.appliedImage()),
@@ -70,7 +74,8 @@ func keyspaceDomainsInConfigMap(configMap *corev1.ConfigMap) []string {
 		var file struct {
 			Domains string `json:"keyspace-domain"`
 		}
-		if yaml.Unmarshal([]byte(text), &file) == nil { // the value is the same in every file
+		// The ConfigMap has a file per member, and this setting is the same in all of them.
+		if yaml.Unmarshal([]byte(text), &file) == nil {
 			return strings.FieldsFunc(file.Domains, func(c rune) bool { return c == ',' })
 		}
 	}

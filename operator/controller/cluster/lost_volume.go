@@ -11,9 +11,9 @@ import (
 	"metastore.io/metastore/operator/controller/kube"
 )
 
-// pvcBoundToLostNode reports whether a PVC's volume was lost with the nodes it is bound to, as happens with a
-// local disk. It returns false if the operator may not read PersistentVolumes or Nodes because it is
-// namespace-scoped.
+// pvcBoundToLostNode reports whether a PVC's volume is tied to nodes that no longer exist, as happens with
+// the local disk of a deleted node. It returns false if the operator may not read PersistentVolumes or Nodes
+// because it is namespace-scoped.
 func (r *Reconciler) pvcBoundToLostNode(ctx context.Context, c *corev1.PersistentVolumeClaim) (bool, error) {
 	pv, err := kube.GetBoundVolume(ctx, r.APIReader, c)
 	if pv == nil || err != nil {
@@ -25,7 +25,7 @@ func (r *Reconciler) pvcBoundToLostNode(ctx context.Context, c *corev1.Persisten
 	}
 	requirement, err := labels.NewRequirement(corev1.LabelHostname, selection.In, hosts)
 	if err != nil {
-		return false, nil // no node can have such a label
+		return false, nil // the hostname is not a valid label value, so the volume's nodes cannot be looked up
 	}
 	nodes, known, err := kube.ListNodeMetadata(ctx, r.APIReader, labels.NewSelector().Add(*requirement))
 	return known && len(nodes) == 0, err

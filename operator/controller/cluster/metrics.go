@@ -13,8 +13,9 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// Per-cluster metrics. Each has the labels namespace and cluster; all other labels have low cardinality. In
-// PromQL, time() minus a timestamp gives the duration of a state.
+// These are the per-cluster metrics. Each has the labels namespace and cluster; all other labels have low
+// cardinality. The timestamp gauges record when a state began, so `time() - gauge` in PromQL gives its
+// duration.
 var (
 	stepsTotal = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_steps_total",
@@ -36,8 +37,8 @@ var (
 		Name: "metastore_operator_operation_since_timestamp_seconds",
 		Help: "Unix time at which the current step of the running operation started. Absent if no operation is running.",
 	}, []string{"namespace", "cluster", "operation"})
-	// The members' own metrics cannot distinguish these two states, because Prometheus may have no targets in
-	// either.
+	// The operator exports whether a cluster has lost quorum or is hibernated, because the members' own
+	// metrics cannot tell the two apart: in both cases there may be no member to scrape.
 	quorumLostGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_quorum_lost",
 		Help: "1 if a bootstrapped cluster has no quorum and is not hibernated, being restored or being deleted; 0 otherwise.",
@@ -46,7 +47,7 @@ var (
 		Name: "metastore_operator_hibernated",
 		Help: "1 if the cluster is hibernated; 0 otherwise.",
 	}, []string{"namespace", "cluster"})
-	// These two gauges are derived from the cluster's status, so they survive operator restarts.
+	// The two last-backup gauges are derived from the cluster's status, so they survive operator restarts.
 	lastBackupTimeGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_last_backup_timestamp_seconds",
 		Help: "Unix time at which the cluster's latest successful backup completed. Absent if there is none.",
@@ -80,7 +81,8 @@ func deleteClusterMetrics(namespace, name string) {
 	backup.DeleteMetrics(namespace, name)
 }
 
-// recordStepMetrics counts an executed or failed step. Transient failures are not counted.
+// recordStepMetrics counts a planner step in the metrics, whether it succeeded or failed. A transient
+// failure, which the next reconcile retries, is not counted.
 func (o *observedCluster) recordStepMetrics(d plan.Decision, err error) {
 	if isTransientError(err) {
 		return
@@ -99,8 +101,8 @@ func (o *observedCluster) recordStepMetrics(d plan.Decision, err error) {
 	}
 }
 
-// setMetrics sets the gauges that are derived from the cluster's status. It deletes only stale series instead
-// of resetting all of them, because a scrape may run concurrently.
+// setMetrics sets the gauges that are derived from the cluster's status. It deletes only the stale series
+// instead of resetting all of them, because a concurrent scrape could otherwise see none.
 func (o *observedCluster) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 	o.setBackupMetrics(s)
 	o.setAvailabilityMetrics()
@@ -129,7 +131,8 @@ func (o *observedCluster) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 
 func (o *observedCluster) setAvailabilityMetrics() {
 	w, available := &o.plannerState, o.availableCondition()
-	// spec.hibernated alone is not enough: the members of a paused cluster keep running.
+	// Also check that the StatefulSet is scaled to zero, because a paused cluster keeps running even if
+	// spec.hibernated is set.
 	isHibernated := w.Spec.Hibernated && (w.StatefulSet == nil || w.StatefulSet.Replicas == 0)
 	stoppedOnPurpose := isHibernated || w.ActiveRestore != nil || w.Deleting
 	isLost := available.Reason == plan.ReasonQuorumLost || available.Reason == plan.ReasonDataLost

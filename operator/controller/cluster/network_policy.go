@@ -14,15 +14,16 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// reasonNetworkPolicyMissing is the reason of NetworkPolicyReady when manual intervention is needed.
+// reasonNetworkPolicyMissing is the reason of the NetworkPolicyReady condition when the operator cannot
+// create or update the NetworkPolicy.
 const reasonNetworkPolicyMissing = "NetworkPolicyMissing"
 
 // networkPolicyState is the observed state of the NetworkPolicy that protects the members' peer port. The
-// cluster works without the policy, so its problems block nothing else.
+// cluster works without the policy, so a problem with it does not block the rest of the reconcile.
 type networkPolicyState struct {
-	// toApply is set if the policy is missing or out of date.
+	// toApply is the desired NetworkPolicy if the live one is missing or out of date, and otherwise nil.
 	toApply *networkingv1.NetworkPolicy
-	// toDelete is set if the policy exists but the spec no longer requests one.
+	// toDelete is the live NetworkPolicy if the spec no longer requests one, and otherwise nil.
 	toDelete *networkingv1.NetworkPolicy
 	firstProblemRecorder
 }
@@ -36,7 +37,7 @@ func (r *Reconciler) diffNetworkPolicy(ctx context.Context, o *observedCluster) 
 		o.networkPolicy.reportProblem("the operator is not permitted to read NetworkPolicies, so it cannot restrict access to peer port %d; "+
 			"upgrade the operator's RBAC role", resources.PeerPort)
 		return
-	case err != nil: // the next reconcile retries
+	case err != nil: // the error may be transient, and the next reconcile tries again
 		o.networkPolicy.reportProblem("cannot read NetworkPolicy %s: %v", name, err)
 		return
 	case o.cluster.Spec.NetworkPolicy == nil:
@@ -62,9 +63,9 @@ func networkPolicyKey(o *observedCluster) string {
 	return "NetworkPolicy/" + resources.PeerNetworkPolicyName(o.cluster.Name)
 }
 
-// reconcileNetworkPolicy applies or deletes the NetworkPolicy. This is not a planner step, because the
-// planner retries a failed step before it continues, and a broken admission webhook for NetworkPolicies must
-// not block the cluster. A failure is only recorded for the NetworkPolicyReady condition.
+// reconcileNetworkPolicy applies or deletes the NetworkPolicy. It runs outside the planner, which would retry
+// a failed step before doing anything else: a broken admission webhook for NetworkPolicies would then block
+// the whole cluster. A failure is only reported in the NetworkPolicyReady condition.
 func (r *Reconciler) reconcileNetworkPolicy(ctx context.Context, o *observedCluster) {
 	p := &o.networkPolicy
 	if o.plannerState.Deleting || o.plannerState.Spec.Paused {
@@ -83,7 +84,8 @@ func (r *Reconciler) reconcileNetworkPolicy(ctx context.Context, o *observedClus
 	switch err := r.applyAndTrackReverts(ctx, o, networkPolicyKey(o), p.toApply, ""); {
 	case err == nil:
 		p.toApply = nil
-	case !kube.IsStaleObservation(err): // after a conflict, the next reconcile retries
+	// An update conflict is not reported, because the next reconcile retries the apply.
+	case !kube.IsStaleObservation(err):
 		p.reportProblem("cannot restrict access to peer port %d: %v", resources.PeerPort, err)
 	}
 }

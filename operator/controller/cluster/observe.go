@@ -19,21 +19,24 @@ import (
 	"metastore.io/metastore/operator/tuning"
 )
 
-// observedCluster is a snapshot of a cluster: its Kubernetes objects, the responses of its members, and the
-// state derived from both. It is read-only after observe returns, except that reconcileNetworkPolicy,
-// reconcileKeyspaceDNS and reconcileRaftGroups record their results in it.
+// observedCluster is what one reconcile knows about a cluster: its Kubernetes objects, the responses of its
+// members, and the state derived from both. It is read-only after observe returns, except that
+// reconcileNetworkPolicy, reconcileKeyspaceDNS and reconcileRaftGroups record their results in it.
 type observedCluster struct {
 	now time.Time
-	// reader reads either from the caches or directly from the API server.
+	// reader is the source of the Kubernetes objects: normally the informer caches, but the API server before
+	// a destructive step.
 	reader  client.Reader
 	cluster *v1alpha1.MetaStoreCluster
-	// statefulSet and configMap are nil if they do not exist.
-	statefulSet   *appsv1.StatefulSet
+	// statefulSet runs the members. It is nil if it does not exist.
+	statefulSet *appsv1.StatefulSet
+	// configMap holds the members' configuration files. It is nil if it does not exist.
 	configMap     *corev1.ConfigMap
 	podsByOrdinal map[int]*corev1.Pod
 	pvcsByOrdinal map[int]*corev1.PersistentVolumeClaim
-	// bootstrapRestoreRequestID identifies the restore request that the members' data came from, or is empty
-	// if that is unknown. Older operators did not record it on the PVCs.
+	// bootstrapRestoreRequestID is the ID of the restore (spec.bootstrap) that supplied the cluster's initial
+	// data, or empty if that is unknown. It is derived from the MetaStoreRestore, because older operators did
+	// not record this ID on the PVCs.
 	bootstrapRestoreRequestID string
 	memberClient              member.Client
 	memberResponses           member.ClusterView
@@ -53,20 +56,24 @@ type observedCluster struct {
 	upgrade         upgradeState
 	// raftGroupsStatus is the new status.groups, or nil if the operator does not manage the Raft groups.
 	raftGroupsStatus *v1alpha1.GroupsStatus
-	// podTemplateTLSModes holds the TLS modes that the pod template should have now.
+	// podTemplateTLSModes holds the client and peer TLS modes that the pod template should have in this
+	// reconcile. They can differ from the spec, because the modes are changed in stages.
 	podTemplateTLSModes v1alpha1.TLSModes
-	// keyspaceDomains holds the keyspace domains to configure on the members.
+	// keyspaceDomains holds the DNS domains to configure on the members, under which clients address
+	// keyspaces.
 	keyspaceDomains []string
-	// objectsToApplyByName holds the missing or out-of-date objects by "Kind/name", and
-	// objectNamesInApplyOrder is the order to apply them in.
-	objectsToApplyByName    map[string]client.Object
+	// objectsToApplyByName holds the desired state of the missing or out-of-date objects, keyed by
+	// "Kind/name".
+	objectsToApplyByName map[string]client.Object
+	// objectNamesInApplyOrder lists the keys of objectsToApplyByName in the order in which they are applied.
 	objectNamesInApplyOrder []string
 	// ownerRefsBySecretName holds the owner references of the operator's existing Secrets, by Secret name.
 	ownerRefsBySecretName map[string][]metav1.OwnerReference
-	// conflictingObjectNames lists, as "Kind/name", the unmanaged objects whose names the operator needs.
+	// conflictingObjectNames lists, as "Kind/name", the objects that the operator cannot create because
+	// someone else's object already has the name.
 	conflictingObjectNames []string
-	// clusterOwningClientService is the name of another MetaStoreCluster that owns the Service with this
-	// cluster's client Service name, or empty.
+	// clusterOwningClientService is set if the name of this cluster's client Service is already taken by a
+	// Service of another MetaStoreCluster. It is the name of that other cluster.
 	clusterOwningClientService string
 	// revertedObjectMessages has one message for each object that the operator is temporarily not applying,
 	// because someone else keeps reverting its changes.
@@ -140,9 +147,9 @@ func (r *Reconciler) observePVCs(ctx context.Context, o *observedCluster) (err e
 	return err
 }
 
-// recentMemberCountUpperBound returns an upper bound on the number of members that the cluster had recently.
-// A hibernated cluster has no pods or replicas, but its ConfigMap still lists all members. Without pods and
-// ConfigMap, the bound is MaxMembers.
+// recentMemberCountUpperBound returns an upper bound on the number of members that the cluster had recently,
+// which limits how many PVCs are looked up by name. A hibernated cluster has no pods or replicas, but its
+// ConfigMap still lists all members. Without pods and ConfigMap, the bound is MaxMembers.
 func (o *observedCluster) recentMemberCountUpperBound() int {
 	if len(o.podsByOrdinal) == 0 && o.configMap == nil {
 		return MaxMembers
@@ -170,9 +177,9 @@ func memberListOptions(cluster client.ObjectKey) []client.ListOption {
 	return []client.ListOption{client.InNamespace(cluster.Namespace), client.MatchingLabels(resources.SelectorLabels(cluster.Name))}
 }
 
-// runningMemberEndpoints returns the client URLs of the members whose server is running, because querying any
-// other would only time out. Members of a previous cluster with the same name are excluded, because they are
-// about to be deleted.
+// runningMemberEndpoints returns the client URLs of the members whose server container is running; querying
+// the others would only time out. Pods of a deleted cluster that had the same name are excluded, because they
+// are about to be garbage-collected.
 func (o *observedCluster) runningMemberEndpoints() []string {
 	var out []string
 	if o.statefulSet != nil {
@@ -192,7 +199,8 @@ func (o *observedCluster) runningMemberEndpoints() []string {
 	return out
 }
 
-// reportedMemberStatus returns the status that the member at ordinal reported.
+// reportedMemberStatus returns the response to the Status RPC from the member with the given pod ordinal, and
+// whether that member responded.
 func (o *observedCluster) reportedMemberStatus(ordinal int) (member.Status, bool) {
 	s, ok := o.memberResponses.StatusByEndpoint[o.clientURL(ordinal)]
 	return s, ok

@@ -55,7 +55,8 @@ func toPlannerPod(p *corev1.Pod) plan.Pod {
 		f.ViolatesTopologySpread = violatesTopologySpread(c)
 	}
 	if p.DeletionTimestamp != nil {
-		// Kubernetes sets the timestamp to the end of the grace period.
+		// Kubernetes sets the deletion timestamp to the end of the grace period, not to the time of the
+		// delete request.
 		f.TerminatingSince = p.DeletionTimestamp.Time
 	}
 	if s := serverContainerStatus(p); s != nil && s.State.Running != nil {
@@ -68,7 +69,7 @@ func toPlannerPod(p *corev1.Pod) plan.Pod {
 }
 
 // podWasReady reports whether an unready pod was ready earlier. The kubelet sets Ready to False right after
-// the pod is scheduled, so a later transition time means that the pod has been ready in between.
+// the pod is scheduled, so if the condition last changed much later than that, the pod was ready in between.
 func podWasReady(p *corev1.Pod, ready *corev1.PodCondition) bool {
 	scheduled := kube.PodCondition(p, corev1.PodScheduled)
 	return scheduled != nil && ready.LastTransitionTime.Sub(scheduled.LastTransitionTime.Time) > kubeletSyncDelay
@@ -137,13 +138,14 @@ func podWaitingReason(p *corev1.Pod) string {
 }
 
 // violatesTopologySpread reports whether the scheduler has rejected a node because of a topology spread
-// constraint. Only the message of the condition PodScheduled says so.
+// constraint. It matches the message of the PodScheduled condition, because Kubernetes reports this nowhere
+// else.
 func violatesTopologySpread(scheduled *corev1.PodCondition) bool {
 	return strings.Contains(scheduled.Message, "topology spread constraints")
 }
 
-// fillNodeState checks the node of a pod that is unready or terminating. If the operator may not read Nodes
-// because it is namespace-scoped, the node is assumed to be up.
+// fillNodeState records whether the node of an unready or terminating pod is deleted or unreachable. If the
+// operator may not read Nodes because it is namespace-scoped, the node is assumed to be up.
 func (r *Reconciler) fillNodeState(ctx context.Context, now time.Time, name string, f *plan.Pod) error {
 	if name == "" || f.Ready && !f.Terminating {
 		return nil
@@ -217,7 +219,8 @@ func (r *Reconciler) checkStorageClass(ctx context.Context, class *string) (stri
 	switch {
 	case apierrors.IsNotFound(err):
 		return fmt.Sprintf("the storage class %s does not exist; create it, or change spec.storage.storageClassName", *class), nil
-	case apierrors.IsForbidden(err): // the operator is namespace-scoped
+	// A namespace-scoped operator may not read StorageClasses, so assume that the class exists.
+	case apierrors.IsForbidden(err):
 		return "", nil
 	}
 	return "", err
@@ -242,8 +245,9 @@ func (r *Reconciler) storageClassAllowsExpansion(ctx context.Context, class *str
 	return sc.AllowVolumeExpansion != nil && *sc.AllowVolumeExpansion, nil
 }
 
-// toPlannerMembers joins the member list with the PVCs and pods. Members cannot be matched by list position,
-// which is arbitrary, or by name, which is empty until a member has started.
+// toPlannerMembers converts the cluster's member list to the planner's input, and finds each member's pod
+// ordinal from the member ID on a PVC or from the peer URL. The position in the member list cannot be used,
+// because it is arbitrary; nor can the name, which is empty until a member has started.
 func (o *observedCluster) toPlannerMembers() []plan.Member {
 	leader := o.leaderID()
 	committed := o.highestCommitIndex()
@@ -266,8 +270,9 @@ func (o *observedCluster) toPlannerMembers() []plan.Member {
 	return out
 }
 
-// memberOrdinalFromPVC returns the ordinal whose PVC records m, or -1. The PVC is more reliable than the peer
-// URL, which can be edited manually or become stale when the volumes move to another namespace.
+// memberOrdinalFromPVC returns the pod ordinal of the PVC that is annotated with the ID of member m, or -1 if
+// there is none. This annotation is more reliable than the peer URL, which can be edited manually or become
+// stale when the volumes move to another namespace.
 func (o *observedCluster) memberOrdinalFromPVC(m member.Member) int {
 	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
 		a := o.pvcsByOrdinal[ordinal].Annotations
@@ -295,8 +300,8 @@ func (o *observedCluster) memberOrdinalFromPeerURL(m member.Member) (ordinal int
 	return -1, secure
 }
 
-// leaderID returns the leader as reported by the responding member with the highest term, or 0 if that member
-// has none.
+// leaderID returns the ID of the Raft leader according to the responding member with the highest term, or 0
+// if that member knows no leader.
 func (o *observedCluster) leaderID() member.ID {
 	var best member.Status
 	for _, s := range o.memberResponses.StatusByEndpoint {

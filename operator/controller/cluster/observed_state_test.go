@@ -101,7 +101,7 @@ func TestMembersAreMatchedByPeerURL(t *testing.T) {
 func TestMembersAreMatchedByPVC(t *testing.T) {
 	o := &observedCluster{cluster: testCluster(), memberResponses: member.ClusterView{ClusterID: 0xc1}, pvcsByOrdinal: map[int]*corev1.PersistentVolumeClaim{}}
 	for ordinal, annotations := range []map[string]string{
-		{annotationClusterID: "c2", annotationMemberID: "a"}, // of another cluster
+		{annotationClusterID: "c2", annotationMemberID: "a"}, // this PVC belongs to another cluster
 		{annotationClusterID: "c1", annotationMemberID: "a"},
 		{annotationClusterID: "c1"},
 	} {

@@ -10,9 +10,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observeOperatorCert determines the client certificate that the operator presents to members. The
-// certificate is copied to a Secret that the operator owns, even if the user provides it: members require it
-// until the last one runs without TLS, and by then the spec may no longer reference it.
+// observeOperatorCert determines the client certificate that the operator presents to members. Even a
+// user-provided certificate is copied to a Secret that the operator owns. When TLS is being disabled, the
+// spec no longer references the certificate, but members require it until they have all restarted.
 func (r *Reconciler) observeOperatorCert(ctx context.Context, o *observedCluster) error {
 	if !o.portUsesTLS(resources.RoleClient) {
 		return nil
@@ -48,7 +48,9 @@ func (r *Reconciler) observeOperatorCert(ctx context.Context, o *observedCluster
 	if err := pki.ValidateKeyPair(existing, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, o.now); err != nil {
 		source := certSource(o.cluster, resources.RoleClient)
 		if source != nil && source.SecretRef != nil && o.cluster.Spec.TLS.Client.OperatorSecretRef == nil {
-			return nil // left over from another source, and members do not require a client certificate
+			// The invalid certificate is left over from a previous certificate source, and is not needed:
+			// members do not require one now.
+			return nil
 		}
 		o.tls.reportProblem("Secret %s, which the operator presents to members, %v", name, err)
 		return nil
@@ -65,7 +67,8 @@ func (r *Reconciler) userProvidedOperatorCert(ctx context.Context, o *observedCl
 	return o.validOperatorCert(s, field, existing), err
 }
 
-// certManagerOperatorCert is like userProvidedOperatorCert, for a certificate issued by cert-manager.
+// certManagerOperatorCert returns the operator's client certificate as issued by cert-manager, or existing if
+// that certificate is unusable.
 func (r *Reconciler) certManagerOperatorCert(ctx context.Context, o *observedCluster, existing pki.KeyPair) (pki.KeyPair, error) {
 	s, err := r.certManagerOperatorSecret(ctx, o, certSource(o.cluster, resources.RoleClient).CertManager)
 	return o.validOperatorCert(s, "Certificate "+resources.CertManagerCertificateName(o.cluster.Name, operatorCertificateName), existing), err
@@ -77,7 +80,9 @@ func (o *observedCluster) validOperatorCert(s *corev1.Secret, origin string, exi
 	p := keyPairFromSecret(s)
 	p.CABundle = pki.MergeBundles(o.tls.extraTrustedCAs, o.tls.publishedCertsByRole[resources.RoleClient].CABundle)
 	if s == nil || len(p.CABundle) == 0 {
-		return existing // the members' certificates must exist first
+		// Keep the existing certificate while the new one, or the members' CA bundle to validate it against,
+		// is missing.
+		return existing
 	}
 	if err := pki.ValidateKeyPair(p, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, o.now); err != nil {
 		o.tls.reportProblem("Secret %s of %s %v", s.Name, origin, err)

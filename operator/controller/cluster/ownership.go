@@ -15,9 +15,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// isManagedByOperator reports whether the operator created an object for this cluster or for a previous
-// cluster with the same name. The operator must not adopt other objects, which it would modify and then
-// delete with the cluster.
+// isManagedByOperator reports whether the operator created an object for this cluster or for a deleted
+// cluster that had the same name. The operator must not adopt any other object, because it would overwrite
+// the object and later delete it with the cluster.
 func isManagedByOperator(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	if owner := metav1.GetControllerOf(o); owner != nil {
 		return owner.UID == c.UID || owner.Kind == v1alpha1.KindMetaStoreCluster && owner.Name == c.Name
@@ -50,8 +50,9 @@ func fetchManagedObject[T client.Object](ctx context.Context, r *Reconciler, o *
 	return zero, nil
 }
 
-// previousClusterObjectName returns the "Kind/name" of an object that is about to be garbage collected with a
-// previous cluster of the same name, or "". No such object remains once this cluster has served.
+// previousClusterObjectName returns the "Kind/name" of an object that still belongs to a deleted cluster with
+// the same name and is about to be garbage-collected, or "" if there is none. The check is skipped once this
+// cluster has served requests, because no such object can remain by then.
 func (o *observedCluster) previousClusterObjectName() string {
 	if o.cluster.Status.ClusterID != "" {
 		return ""
@@ -77,15 +78,15 @@ func OwnedByPreviousCluster(object client.Object, c *v1alpha1.MetaStoreCluster) 
 	})
 }
 
-// misroutedClientsCondition returns the Ready condition for a cluster whose clients are routed to another
-// cluster.
+// misroutedClientsCondition returns the Ready condition for the case that another cluster owns the Service
+// name that this cluster's clients connect to.
 func (o *observedCluster) misroutedClientsCondition() metav1.Condition {
 	return kube.FalseCondition(plan.ReasonObjectNameConflict, fmt.Sprintf(
 		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.clusterOwningClientService))
 }
 
-// nameConflictMessage describes the unmanaged objects whose names the operator needs, or returns "" if there
-// are none.
+// nameConflictMessage returns a message that lists the objects that the operator cannot create because
+// someone else's object has the name. It returns "" if there are none.
 func (o *observedCluster) nameConflictMessage() string {
 	if len(o.conflictingObjectNames) == 0 {
 		return ""

@@ -21,7 +21,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// buildPlannerState converts the observation to the planner's input.
+// buildPlannerState converts the observed Kubernetes objects and member responses to plan.State, from which
+// the planner chooses the next step.
 func (r *Reconciler) buildPlannerState(ctx context.Context, o *observedCluster) error {
 	c := o.cluster
 	o.plannerState = plan.State{
@@ -111,14 +112,17 @@ func toPlannerSpec(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 	return f
 }
 
-// isBootstrapped reports whether the cluster has ever served. The evidence is a responding quorum, a member
-// ID on a PVC, a ConfigMap with the cluster state "existing", or the status.
+// isBootstrapped reports whether the cluster has ever served requests. Any of these counts as evidence: a
+// responding quorum, a cluster ID in the status, restored data, a member ID on a PVC, or
+// initial-cluster-state "existing" in the ConfigMap.
 func (o *observedCluster) isBootstrapped() bool {
 	if o.plannerState.MembershipKnown || o.cluster.Status.ClusterID != "" || holdsRestoredData(ReadRestoreMarker(o.pvcsByOrdinal[FirstMemberOrdinal])) {
 		return true
 	}
 	if first := o.pvcsByOrdinal[FirstMemberOrdinal]; first != nil && ReadRestoreMarker(first) == nil && tokenComesFromRestore(nil, first.Annotations[resources.AnnotationClusterToken]) {
-		return true // a restore has finished on this PVC, possibly before any member was recorded
+		// A restore has written data to the first member's PVC, even though no member ID may be recorded on
+		// it yet.
+		return true
 	}
 	for _, v := range o.plannerState.VolumesByOrdinal {
 		if v.MemberID != 0 {
@@ -126,7 +130,9 @@ func (o *observedCluster) isBootstrapped() bool {
 		}
 	}
 	if o.cluster.Spec.Bootstrap != nil {
-		return false // a restored cluster's ConfigMap says "existing" from the start, and the restore may still fail
+		// The ConfigMap is no evidence for a cluster that starts from a restore: it says "existing" even
+		// before the restore succeeds.
+		return false
 	}
 	for _, e := range o.existingMemberConfigs() {
 		if !e.BootstrapNewCluster {
@@ -136,7 +142,8 @@ func (o *observedCluster) isBootstrapped() bool {
 	return false
 }
 
-// findObjectsToApply finds the objects that must be applied.
+// findObjectsToApply compares the cluster's Kubernetes objects with their desired state, and tells the
+// planner which ones are missing or out of date.
 func (r *Reconciler) findObjectsToApply(ctx context.Context, o *observedCluster) error {
 	if o.statefulSet != nil {
 		o.plannerState.StatefulSet = &plan.StatefulSet{
@@ -167,7 +174,8 @@ func (r *Reconciler) diffObjects(ctx context.Context, o *observedCluster) error 
 		return err
 	}
 	r.queueIfChanged(o, "Service/", kube.WithAppliedHash(b.PeerService()), peers)
-	// Members can run without the objects below.
+	// Only the name conflicts found so far block the cluster. Members can run without the client Service and
+	// the other objects that are fetched below.
 	o.plannerState.NameConflictMessage = o.nameConflictMessage()
 	clients, err := fetchManagedObject(ctx, r, o, "Service", resources.ClientServiceName(name), &corev1.Service{})
 	if err != nil {
@@ -187,8 +195,7 @@ func (r *Reconciler) diffObjects(ctx context.Context, o *observedCluster) error 
 	return nil
 }
 
-// statefulSetKey and configMapKey return the "Kind/name" of the two objects that have their own planner
-// steps.
+// statefulSetKey returns the "Kind/name" key of the cluster's StatefulSet.
 func statefulSetKey(o *observedCluster) string {
 	return "StatefulSet/" + resources.StatefulSetName(o.cluster.Name)
 }
@@ -196,8 +203,9 @@ func configMapKey(o *observedCluster) string {
 	return "ConfigMap/" + resources.ConfigMapName(o.cluster.Name)
 }
 
-// needsApply reports whether an object must be applied now. An object that someone else keeps reverting is
-// recorded as contested during the backoff between attempts.
+// needsApply reports whether an object is missing or out of date and should be applied now. If another client
+// keeps reverting the object, the operator backs off: needsApply then returns false and records a message for
+// the status.
 func (r *Reconciler) needsApply(o *observedCluster, name string, desired, live client.Object) bool {
 	apply, contest := r.applyBackoff.NeedsApply(client.ObjectKeyFromObject(o.cluster), name, desired, live, o.now)
 	if contest != "" {
@@ -206,8 +214,8 @@ func (r *Reconciler) needsApply(o *observedCluster, name string, desired, live c
 	return apply
 }
 
-// queueIfChanged queues an object for applying if it is missing or out of date, unless an unmanaged object
-// has its name.
+// queueIfChanged queues an object to be applied if it is missing or out of date, unless an object that the
+// operator does not manage has its name.
 func (r *Reconciler) queueIfChanged(o *observedCluster, kind string, desired, live client.Object) {
 	if name := kind + desired.GetName(); !slices.Contains(o.conflictingObjectNames, name) && r.needsApply(o, name, desired, live) {
 		o.queueObjectForApply(name, desired)
@@ -254,8 +262,9 @@ func (r *Reconciler) desiredConfigMap(o *observedCluster) *corev1.ConfigMap {
 	return kube.WithAppliedHash(r.newResourceBuilder(o).WithClusterToken(o.clusterToken()).ConfigMap(members, o.tlsModesInUse()...))
 }
 
-// tlsModesInUse returns the TLS modes of all pods and of the pod template. The ConfigMap has a configuration
-// for each of them, because a restarted container needs the one that matches its pod's modes.
+// tlsModesInUse returns the TLS modes of all member pods and of the pod template, which differ during a
+// rolling restart. The ConfigMap must hold a configuration for each of these modes, because a restarted
+// container reads the one that matches its pod.
 func (o *observedCluster) tlsModesInUse() []v1alpha1.TLSModes {
 	var out []v1alpha1.TLSModes
 	for _, ordinal := range sortedOrdinals(o.podsByOrdinal) {
@@ -273,7 +282,8 @@ func (o *observedCluster) existingMemberConfigs() []plan.MemberConfig {
 		return nil
 	}
 	var out []plan.MemberConfig
-	seen := map[int]bool{} // a pod has one file per TLS mode in use
+	// Parse one file per pod ordinal; the ConfigMap has several while different TLS modes are in use.
+	seen := map[int]bool{}
 	for _, key := range slices.Sorted(maps.Keys(o.configMap.Data)) {
 		pod, _, _ := strings.Cut(key, ".")
 		ordinal, ok := resources.ParsePodOrdinal(o.cluster.Name, pod)
@@ -325,8 +335,8 @@ func statefulSetReplicas(set *appsv1.StatefulSet) int32 {
 	return *set.Spec.Replicas
 }
 
-// lastOperation returns the current operation from the status. The planner measures its timeouts from the
-// operation's start time.
+// lastOperation returns the operation, such as scaling or a rolling restart, that the previous reconcile
+// wrote to status.operation. The planner measures its timeouts from that operation's start time.
 func (o *observedCluster) lastOperation() plan.ReportedOperation {
 	s := o.cluster.Status.Operation
 	if s == nil {

@@ -22,10 +22,10 @@ import (
 )
 
 const (
-	// annotationClusterID and annotationMemberID record on a PVC the IDs of the cluster and the member whose
-	// data it holds.
+	// annotationClusterID records on a PVC the ID of the cluster whose data it holds.
 	annotationClusterID = plan.AnnotationClusterID
-	annotationMemberID  = "metastore.io/member-id"
+	// annotationMemberID records on a PVC the ID of the member whose data it holds.
+	annotationMemberID = "metastore.io/member-id"
 	// annotationPeerTLS is "true" on a PVC whose member has an https peer URL.
 	annotationPeerTLS = "metastore.io/peer-tls"
 )
@@ -33,9 +33,9 @@ const (
 // MaxMembers is the maximum value of spec.replicas.
 const MaxMembers = 7
 
-// MemberPVCs returns the PVCs of a cluster's members, by ordinal. A user may have pre-created a PVC without
-// the operator's labels, so each of the first count ordinals that the label selector misses is looked up by
-// name.
+// MemberPVCs returns the PVCs of a cluster's members, by pod ordinal. It lists them by label. A user may have
+// pre-created a PVC without the operator's labels, so for each ordinal below count that the list lacks, the
+// PVC is also looked up by name.
 //
 // A PVC found by name is included only if a member's pod uses it or has used it. Until then, it may belong to
 // another application with the same name as the cluster.
@@ -61,7 +61,9 @@ func MemberPVCs(ctx context.Context, reader, live client.Reader, cluster client.
 			return nil, fmt.Errorf("get the PVC of ordinal %d: %w", ordinal, err)
 		case err == nil && (pods[ordinal] != nil || hasOperatorMetadata(pvc)):
 			out[ordinal] = pvc
-			count = MaxMembers // a user who pre-creates one PVC has to pre-create all of them
+			// A user who pre-created this PVC has probably pre-created the others too, so look up every
+			// possible ordinal.
+			count = MaxMembers
 		}
 	}
 	return out, nil
@@ -92,15 +94,17 @@ func (o *observedCluster) isDeletedWithOrphanPolicy() bool {
 		(slices.Contains(c.Finalizers, metav1.FinalizerOrphanDependents) || o.statefulSet != nil && metav1.GetControllerOf(o.statefulSet) == nil)
 }
 
-// missingSelectorLabels returns the selector labels that a member's PVC lacks. A pre-created PVC may have
-// none, and restores would not find it. Labels that have a different value are left unchanged.
+// missingSelectorLabels returns the operator's selector labels that a member's PVC lacks. A PVC that the user
+// pre-created may have none, and a restore, which lists PVCs by label, would then miss it. A label that is
+// present with a different value does not count as missing.
 func missingSelectorLabels(c *v1alpha1.MetaStoreCluster, pvc *corev1.PersistentVolumeClaim) map[string]string {
 	out := resources.SelectorLabels(c.Name)
 	maps.DeleteFunc(out, func(name, _ string) bool { _, ok := pvc.Labels[name]; return ok })
 	return out
 }
 
-// hasBackupFinalizer reports whether a PVC is protected from deletion until the cluster's final backup.
+// hasBackupFinalizer reports whether a PVC has the finalizer that keeps it until the cluster has been backed
+// up for deletion.
 func hasBackupFinalizer(pvc *corev1.PersistentVolumeClaim) bool {
 	return slices.Contains(pvc.Finalizers, v1alpha1.FinalizerBackup)
 }
@@ -111,7 +115,8 @@ func finalizerPatch(o client.Object, finalizer string, on bool) map[string]any {
 	if on {
 		list = append(list, finalizer)
 	}
-	// The patch replaces the whole list, so it must fail if the object has changed since it was read.
+	// A merge patch replaces the whole list, so it must fail if the object has changed since it was read.
+	// Otherwise it could undo another client's change to the list.
 	return map[string]any{"metadata": map[string]any{"finalizers": list, "resourceVersion": o.GetResourceVersion()}}
 }
 
@@ -141,7 +146,8 @@ func pvcOwnerRefPatch(o *observedCluster, pvc *corev1.PersistentVolumeClaim, own
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreCluster, Name: o.cluster.Name, UID: o.cluster.UID,
 		})
 	}
-	// The patch replaces the whole list, so it must fail if the object has changed since it was read.
+	// A merge patch replaces the whole list, so it must fail if the object has changed since it was read.
+	// Otherwise it could undo another client's change to the list.
 	return map[string]any{"metadata": map[string]any{"ownerReferences": refs, "resourceVersion": pvc.ResourceVersion}}
 }
 
@@ -183,9 +189,10 @@ func pvcSizePatch(bytes int64) map[string]any {
 	}}}}
 }
 
-// memberIdentityAnnotations returns the annotations that record whose data a PVC holds.
+// memberIdentityAnnotations returns the PVC annotations that record which member and cluster the PVC's data
+// belongs to.
 func memberIdentityAnnotations(o *observedCluster, s plan.Step, pvc *corev1.PersistentVolumeClaim) map[string]any {
-	var secure, token any // nil removes the annotation
+	var secure, token any // a value that stays nil removes its annotation in the merge patch
 	if t := o.clusterToken(); t != "" {
 		token = t
 	}

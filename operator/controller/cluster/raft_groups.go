@@ -23,9 +23,11 @@ import (
 const (
 	// loadMeasurementWindow is how long the load on the Raft groups is measured before each decision.
 	loadMeasurementWindow = 5 * time.Minute
-	// maxLoadMeasurementAge is how long one measurement may be used for further keyspace moves.
+	// maxLoadMeasurementAge is how long the operator may keep moving keyspaces between Raft groups based on
+	// one load measurement, before it measures again.
 	maxLoadMeasurementAge = 30 * time.Minute
-	// keyspaceMoveTimeout is how long the operator waits for a keyspace move before it tries other keyspaces.
+	// keyspaceMoveTimeout is how long the operator waits for a keyspace to move to another Raft group before
+	// it tries to move a different keyspace.
 	keyspaceMoveTimeout = 30 * time.Minute
 
 	reasonLoadUnknown = "LoadUnknown"
@@ -35,20 +37,23 @@ const (
 // restarted operator starts a new measurement.
 type raftGroupBalancer struct {
 	clusterUID types.UID
-	// windowStartSample starts the current measurement window. It is nil if no measurement is running.
+	// windowStartSample holds the members' load counters at the start of the current measurement window. It
+	// is nil if no measurement is running.
 	windowStartSample *groups.CounterSample
-	// latestLoad is the latest measurement, updated with the keyspace moves since then. It is nil if there is
-	// nothing to decide.
+	// latestLoad is the latest load measurement, adjusted for the keyspaces that were moved since. It is nil
+	// before a measurement completes, and once it calls for no further change.
 	latestLoad      *groups.LoadMeasurement
 	groupsChangedAt time.Time
-	// moveFailedByKeyspace holds the keyspaces that could not be moved. They are not retried until the
-	// cluster changes.
+	// moveFailedByKeyspace holds the names of the keyspaces whose move to another Raft group failed. They are
+	// not tried again until the balancer is reset, which happens when the cluster is reconfigured or a member
+	// is unready.
 	moveFailedByKeyspace map[string]bool
-	// activeKeyspaceMove is the keyspace move in progress since moveStartedAt, or nil. moveAccepted is true
-	// once the members have started it.
+	// activeKeyspaceMove is the move of a keyspace to another Raft group that is in progress, or nil.
 	activeKeyspaceMove *groups.Decision
-	moveStartedAt      time.Time
-	moveAccepted       bool
+	// moveStartedAt is when the operator first requested activeKeyspaceMove.
+	moveStartedAt time.Time
+	// moveAccepted is true once the members have started activeKeyspaceMove.
+	moveAccepted bool
 }
 
 // raftGroupBalancerRegistry holds the balancer of each cluster whose Raft groups the operator manages. Each
@@ -78,8 +83,8 @@ func (s *raftGroupBalancerRegistry) removeCluster(cluster types.NamespacedName) 
 	delete(s.byCluster, cluster)
 }
 
-// maxRaftGroups returns the maximum number of Raft groups for the cluster. If it is 1, the operator never
-// queries the groups.
+// maxRaftGroups returns the maximum number of Raft groups that the spec allows. If it is 1, the operator does
+// not measure or balance load.
 func maxRaftGroups(c *v1alpha1.MetaStoreCluster) int {
 	if c.Spec.Keyspaces == nil {
 		return 1
@@ -87,8 +92,8 @@ func maxRaftGroups(c *v1alpha1.MetaStoreCluster) int {
 	return int(ptr.Deref(c.Spec.Keyspaces.MaxGroups, 1))
 }
 
-// reconcileRaftGroups adds a Raft group or moves a keyspace if that balances the load. These are not planner
-// steps: they are taken only when the planner has nothing left to do.
+// reconcileRaftGroups adds a Raft group, or moves a keyspace between groups, if that balances the load. It
+// acts only while the cluster is healthy and fully matches its spec.
 func (r *Reconciler) reconcileRaftGroups(ctx context.Context, o *observedCluster, d plan.Decision) {
 	if maxRaftGroups(o.cluster) <= 1 || o.plannerState.Deleting {
 		r.raftGroupBalancers.removeCluster(client.ObjectKeyFromObject(o.cluster))
@@ -105,7 +110,8 @@ func (r *Reconciler) reconcileRaftGroups(ctx context.Context, o *observedCluster
 		ClusterChanging: d.Reason != plan.ReasonFullyReconciled || len(d.BlockingProblems) > 0 || o.upToDateCondition().Status != metav1.ConditionTrue,
 	}
 	if w.MembersMissing || w.ClusterChanging {
-		*g = raftGroupBalancer{clusterUID: g.clusterUID, groupsChangedAt: g.groupsChangedAt} // the load may be different afterwards
+		// Discard the load measurement, because the load may differ once the cluster is stable again.
+		*g = raftGroupBalancer{clusterUID: g.clusterUID, groupsChangedAt: g.groupsChangedAt}
 	} else if err := r.measureRaftGroupLoad(ctx, o, g); err != nil {
 		o.setRaftGroupsStatus(reasonLoadUnknown, fmt.Sprintf("cannot measure the load on the members: %v", err))
 		return
@@ -161,8 +167,8 @@ func (r *Reconciler) measureRaftGroupLoad(ctx context.Context, o *observedCluste
 	return nil
 }
 
-// capCPUCountsAtLimit caps each member's CPU count at the CPU limit of its container, because the Go runtime
-// never reports fewer than two CPUs.
+// capCPUCountsAtLimit caps the number of CPUs that each member reports at the CPU limit of its container. The
+// Go runtime never reports fewer than two CPUs, which overstates the capacity of a member with a lower limit.
 func (o *observedCluster) capCPUCountsAtLimit(all map[member.ID]member.CPUUsage) {
 	if o.cluster.Spec.Resources == nil {
 		return
@@ -175,8 +181,8 @@ func (o *observedCluster) capCPUCountsAtLimit(all map[member.ID]member.CPUUsage)
 	}
 }
 
-// addRaftGroup adds a Raft group. The group may exist even if the RPC fails, so after a failure nothing is
-// decided until the next measurement has counted the groups.
+// addRaftGroup asks the members to add a Raft group. The group may have been created even if the RPC fails,
+// so after a failure the load measurement is discarded, and the next one counts the groups again.
 func (r *Reconciler) addRaftGroup(ctx context.Context, o *observedCluster, g *raftGroupBalancer, d groups.Decision) {
 	id, err := o.memberClient.AddGroup(ctx, o.voterEndpoints())
 	g.windowStartSample = nil
@@ -190,7 +196,8 @@ func (r *Reconciler) addRaftGroup(ctx context.Context, o *observedCluster, g *ra
 	r.recordGroupChange(ctx, o, g, d, fmt.Sprintf("added Raft group %d because the leader of group %d was overloaded", id, d.SourceGroupID))
 }
 
-// moveKeyspace starts a keyspace move or polls its progress.
+// moveKeyspace asks the members to move a keyspace to another Raft group, or polls a move that is in
+// progress.
 func (r *Reconciler) moveKeyspace(ctx context.Context, o *observedCluster, g *raftGroupBalancer) {
 	d := *g.activeKeyspaceMove
 	err := o.memberClient.MoveKeyspace(ctx, o.voterEndpoints(), d.KeyspaceName, d.TargetGroupID)
@@ -203,7 +210,7 @@ func (r *Reconciler) moveKeyspace(ctx context.Context, o *observedCluster, g *ra
 		err = errors.New("the members aborted the move; see the log of the leader of Raft group 1 for the cause")
 	}
 	g.windowStartSample, g.activeKeyspaceMove, g.moveAccepted = nil, nil, false
-	if err != nil { // try another keyspace after the next measurement
+	if err != nil { // mark this keyspace as failed, so that a different one is moved after the next load measurement
 		if g.moveFailedByKeyspace == nil {
 			g.moveFailedByKeyspace = map[string]bool{}
 		}
@@ -231,9 +238,9 @@ func (r *Reconciler) recordGroupChangeFailure(ctx context.Context, o *observedCl
 	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
 }
 
-// setRaftGroupsStatus sets the reason and message in status.groups. The previous result is kept while the
-// next measurement runs. While the load is unknown, the first error is kept, because the text of later errors
-// may differ each time.
+// setRaftGroupsStatus sets the reason and message in status.groups. To avoid needless status updates, it
+// keeps the result of the previous load measurement while the next one runs, and keeps the first error while
+// measurements fail.
 func (o *observedCluster) setRaftGroupsStatus(reason, message string) {
 	if reason == groups.ReasonMeasuringLoad && groups.IsMeasurementResultReason(o.raftGroupsStatus.Reason) || reason == reasonLoadUnknown && o.raftGroupsStatus.Reason == reason {
 		return
@@ -241,8 +248,8 @@ func (o *observedCluster) setRaftGroupsStatus(reason, message string) {
 	o.raftGroupsStatus.Reason, o.raftGroupsStatus.Message = reason, message
 }
 
-// freeBytesForKeyspaceMove returns the maximum size of a keyspace that can be moved. Members store the
-// keyspace twice during the move, and 20% of each member's quota must remain free.
+// freeBytesForKeyspaceMove returns the size of the largest keyspace that can be moved to another Raft group.
+// Members store the keyspace twice during the move, and 20% of each member's quota must remain free.
 func (o *observedCluster) freeBytesForKeyspaceMove() int64 {
 	var minFree int64
 	for i, m := range o.plannerState.Members {
@@ -254,7 +261,8 @@ func (o *observedCluster) freeBytesForKeyspaceMove() int64 {
 	return minFree
 }
 
-// raftGroupChangePending reports whether another change to the Raft groups is expected soon.
+// raftGroupChangePending reports whether the operator expects to add a Raft group or move a keyspace soon,
+// and so should reconcile again early.
 func (o *observedCluster) raftGroupChangePending() bool {
 	return o.raftGroupsStatus != nil && groups.IsGroupChangeReason(o.raftGroupsStatus.Reason)
 }

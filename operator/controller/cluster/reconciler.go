@@ -1,6 +1,7 @@
 // Package cluster is the controller for MetaStoreClusters. Each reconcile has four phases: observe reads the
-// Kubernetes objects and queries the members, plan.Next decides on one step, executeAndRecordStep executes
-// it, and updateStatus writes the status from the same observation.
+// Kubernetes objects and queries the members; plan.Next (the planner, a pure function of that observation)
+// decides on one step; executeAndRecordStep executes the step; and updateStatus writes the status from the
+// same observation.
 //
 // A reconcile executes at most one step, never sleeps, and updates the status even if the step failed. The
 // NetworkPolicy, the keyspace DNS names and the owners of the CA Secret are reconciled in addition to the
@@ -65,8 +66,8 @@ import (
 type Reconciler struct {
 	// Client reads from caches and writes to the API server.
 	Client client.Client
-	// APIReader reads directly from the API server. It is used for objects that are rarely needed or are
-	// about to be deleted.
+	// APIReader reads directly from the API server. It is used for objects that are not cached, and to
+	// confirm a destructive step with fresh data.
 	APIReader client.Reader
 	// NewMemberClient returns a client for the members of a cluster.
 	NewMemberClient func(*v1alpha1.MetaStoreCluster, member.Credentials) member.Client
@@ -80,23 +81,24 @@ type Reconciler struct {
 	EventRecorder events.EventRecorder
 	// DefaultServerImage is the members' image if the spec sets none.
 	DefaultServerImage string
-	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
-	// resources.Architectures.
+	// ImageArchitectures lists the CPU architectures that DefaultServerImage supports. If it is empty,
+	// resources.ResolveNodeArchitectures chooses a default.
 	ImageArchitectures []string
-	// UIDPolicy determines who assigns the user and group IDs of pods.
+	// UIDPolicy determines whether the operator or the platform (OpenShift) assigns the user and group IDs of
+	// pods.
 	UIDPolicy        resources.UIDPolicy
 	PlannerLimits    plan.Limits
 	RequeueIntervals kube.RequeueIntervals
 	// Now returns the current time.
 	Now func() time.Time
-	// MaxConcurrentReconciles is the maximum number of concurrent reconciles. If members do not respond, a
-	// reconcile blocks until the status request times out.
+	// MaxConcurrentReconciles is the maximum number of clusters that are reconciled concurrently. A cluster
+	// whose members do not respond occupies one worker until the status request times out.
 	MaxConcurrentReconciles int
 
 	applyBackoff       kube.ApplyBackoff
 	raftGroupBalancers raftGroupBalancerRegistry
-	// optionalCache caches NetworkPolicies and the objects that keyspace DNS names depend on. It is nil without a
-	// manager.
+	// optionalCache caches NetworkPolicies, EndpointSlices, MetaStoreKeyspaces and Namespaces, which outdated
+	// RBAC rules or CRDs may keep the operator from listing. It is nil until SetupWithManager is called.
 	optionalCache *kube.OptionalKindCache
 }
 
@@ -147,7 +149,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{}, fmt.Errorf("observe: %w", err)
 	}
 	d := plan.Next(o.plannerState)
-	if d.Step.IsDestructive() { // the caches may be stale, so plan again from uncached reads
+	// The caches may be stale, so confirm a destructive step by planning again with reads from the API
+	// server.
+	if d.Step.IsDestructive() {
 		if err := r.APIReader.Get(ctx, req.NamespacedName, cluster); err != nil {
 			return ctrl.Result{}, client.IgnoreNotFound(err)
 		}
@@ -157,7 +161,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		d = plan.Next(o.plannerState)
 	}
 	actErr := r.executeAndRecordStep(ctx, o, d)
-	if errors.Is(actErr, member.ErrNotReadyForChange) && d.ReasonIfStepFails == "" { // other steps have their own retry rules
+	// The members rejected the step for now, so report a wait instead of a failure, unless the step has its
+	// own failure reason.
+	if errors.Is(actErr, member.ErrNotReadyForChange) && d.ReasonIfStepFails == "" {
 		d, actErr = o.plannerState.PostponeRejectedStep(d, actErr.Error()), nil
 	}
 	r.updateCASecretOwners(ctx, o)

@@ -16,11 +16,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationQuorumRecovery records on the survivor's PVC the quorum recovery that has started from its data,
-// in the format of status.recovery. Unlike the status, it survives deletion of the MetaStoreCluster.
+// annotationQuorumRecovery marks the PVC of the surviving member from which a new cluster is being forced
+// after a loss of quorum. Its value is status.recovery as JSON. Unlike the status, the annotation survives
+// deletion of the MetaStoreCluster.
 const annotationQuorumRecovery = "metastore.io/recovery"
 
-// IsRecoveringQuorum reports whether a quorum recovery from the data on a PVC is in progress.
+// IsRecoveringQuorum reports whether a new cluster is being forced from the data on this PVC after a loss of
+// quorum.
 func IsRecoveringQuorum(pvc *corev1.PersistentVolumeClaim) bool {
 	return pvc.Annotations[annotationQuorumRecovery] != ""
 }
@@ -59,7 +61,8 @@ func (o *observedCluster) fillRecoveryState() {
 	}
 }
 
-// activeQuorumRecovery reads the recovery in progress from the survivor's PVC. r is nil if there is none.
+// activeQuorumRecovery returns the quorum recovery in progress, and the pod ordinal of the surviving member
+// whose PVC records it. r is nil if there is none.
 func (o *observedCluster) activeQuorumRecovery() (ordinal int, r *v1alpha1.RecoveryStatus) {
 	for _, ordinal := range sortedOrdinals(o.pvcsByOrdinal) {
 		text, ok := o.pvcsByOrdinal[ordinal].Annotations[annotationQuorumRecovery]
@@ -68,7 +71,7 @@ func (o *observedCluster) activeQuorumRecovery() (ordinal int, r *v1alpha1.Recov
 		}
 		r := &v1alpha1.RecoveryStatus{}
 		if err := json.Unmarshal([]byte(text), r); err != nil || r.Word == "" {
-			continue // not written by the operator
+			continue // ignore a malformed annotation, which the operator cannot have written
 		}
 		return ordinal, r
 	}
@@ -89,7 +92,7 @@ func (o *observedCluster) lostQuorumStatus() *v1alpha1.LostQuorumStatus {
 	return s
 }
 
-// recoveryStatus returns the recovery in progress, or else the previous one.
+// recoveryStatus returns status.recovery: the quorum recovery in progress, or else the last one.
 func (o *observedCluster) recoveryStatus() *v1alpha1.RecoveryStatus {
 	if _, r := o.activeQuorumRecovery(); r != nil {
 		return r
@@ -97,8 +100,8 @@ func (o *observedCluster) recoveryStatus() *v1alpha1.RecoveryStatus {
 	return o.cluster.Status.Recovery.DeepCopy()
 }
 
-// startQuorumRecoveryPatch returns the patch that starts a recovery by recording on the survivor's PVC why
-// that member was chosen.
+// startQuorumRecoveryPatch returns the patch that starts a quorum recovery. It annotates the PVC of the
+// surviving member from which the new cluster is forced, and records why that member was chosen.
 func (o *observedCluster) startQuorumRecoveryPatch(s plan.Step) (map[string]any, error) {
 	survivor := o.plannerState.SurvivorsByOrdinal[s.PodOrdinal]
 	r := v1alpha1.RecoveryStatus{

@@ -19,12 +19,12 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// FirstMemberOrdinal is the ordinal of the member whose volume a restore writes. The cluster controller and
-// the restore controller alternately record their progress on its PVC.
+// FirstMemberOrdinal is the pod ordinal of the member to whose volume a backup is restored. The cluster
+// controller and the restore controller coordinate through an annotation on that member's PVC.
 const FirstMemberOrdinal = 0
 
-// ReadRestoreMarker reads the restore annotation from the first member's PVC. It returns nil if there is
-// none.
+// ReadRestoreMarker parses the annotation that records the progress of a restore on the first member's PVC.
+// It returns nil if there is no valid annotation.
 func ReadRestoreMarker(pvc *corev1.PersistentVolumeClaim) *restore.ProgressMarker {
 	text, ok := "", false
 	if pvc != nil {
@@ -32,13 +32,14 @@ func ReadRestoreMarker(pvc *corev1.PersistentVolumeClaim) *restore.ProgressMarke
 	}
 	m := &restore.ProgressMarker{}
 	if !ok || json.Unmarshal([]byte(text), m) != nil || m.RestoreUID == "" {
-		return nil // not written by the operator
+		return nil // ignore an annotation that is missing or that the operator cannot have written
 	}
 	return m
 }
 
-// RestoreMarkerPatch returns a patch that writes the restore annotation to the first member's PVC. The patch
-// fails if the PVC has changed since it was observed, because two controllers write the annotation.
+// RestoreMarkerPatch returns a patch that records the progress of a restore in an annotation on the first
+// member's PVC. The patch fails if the PVC has changed since it was observed, because both the cluster
+// controller and the restore controller write the annotation.
 func RestoreMarkerPatch(pvc *corev1.PersistentVolumeClaim, m restore.ProgressMarker) (map[string]any, error) {
 	text, err := json.Marshal(m)
 	if err != nil {
@@ -49,8 +50,8 @@ func RestoreMarkerPatch(pvc *corev1.PersistentVolumeClaim, m restore.ProgressMar
 	return patch, nil
 }
 
-// fillRestoreState adds the restore in progress to the planner's input, along with the state derived from the
-// cluster token, which a restore changes.
+// fillRestoreState adds the restore in progress to the planner's input. It also marks the PVCs whose cluster
+// token (initial-cluster-token) differs from the current one; each restore assigns a new token.
 func (r *Reconciler) fillRestoreState(ctx context.Context, o *observedCluster) error {
 	w := &o.plannerState
 	w.HighestRevision = o.memberResponses.HighestRevision()
@@ -104,15 +105,15 @@ func (r *Reconciler) fillBootstrapState(ctx context.Context, o *observedCluster,
 	return nil
 }
 
-// RestoredClusterToken returns the cluster token for the data that r restores into c. It differs from the
-// token of any earlier data and of any other restore.
+// RestoredClusterToken returns the initial-cluster-token for the data that restore r writes to cluster c. It
+// differs from the token of any earlier data and of any other restore.
 func RestoredClusterToken(c *v1alpha1.MetaStoreCluster, r *v1alpha1.MetaStoreRestore) string {
 	return string(c.UID) + "-" + string(r.UID)
 }
 
-// tokenComesFromRestore reports whether the data with the given cluster token comes from restore r, or from
-// any restore if r is nil. The latter shows in the token's length: RestoredClusterToken contains two UIDs,
-// and the token of a cluster that started empty contains one.
+// tokenComesFromRestore reports whether a cluster token was assigned by restore r, or by any restore if r is
+// nil. A restore's token consists of two UIDs (see RestoredClusterToken), so it is longer than the token of a
+// cluster that started empty, which is one UID.
 func tokenComesFromRestore(r *v1alpha1.MetaStoreRestore, token string) bool {
 	if r == nil {
 		return len(token) > len("00000000-0000-0000-0000-000000000000")
@@ -120,15 +121,18 @@ func tokenComesFromRestore(r *v1alpha1.MetaStoreRestore, token string) bool {
 	return strings.HasSuffix(token, "-"+string(r.UID))
 }
 
-// holdsRestoredData reports whether the first member's volume holds the restored data.
+// holdsRestoredData reports whether a restore has progressed far enough that the first member's volume holds
+// the restored data.
 func holdsRestoredData(m *restore.ProgressMarker) bool {
 	return m != nil && (m.Phase == plan.RestoreStarting || m.Phase == plan.RestoreServing)
 }
 
-// clusterToken returns the cluster token of the members' data. It takes the first token it finds in: the
-// restored data, the lowest ordinal whose member has served, the first member's original volume, and the
-// ConfigMap. The result is empty if the volumes come from a version that did not record tokens and their
-// MetaStoreCluster is gone. Members then skip the token check.
+// clusterToken returns the initial-cluster-token that identifies the members' data. It uses the first of
+// these sources that has a token: a restore that has written its data, the lowest-numbered PVC with a member
+// ID, the first member's PVC or its template, and the ConfigMap. A new cluster uses its UID.
+//
+// The result is empty if the cluster was recreated on PVCs from an operator version that did not record
+// tokens. Members then skip the token check.
 func (o *observedCluster) clusterToken() string {
 	first := o.pvcsByOrdinal[FirstMemberOrdinal]
 	if m := ReadRestoreMarker(first); holdsRestoredData(m) {
@@ -145,7 +149,7 @@ func (o *observedCluster) clusterToken() string {
 	}
 	switch {
 	case first != nil && first.DeletionTimestamp == nil && first.CreationTimestamp.Before(&o.cluster.CreationTimestamp):
-		return "" // created for a previous cluster with the same name
+		return "" // the PVC predates this MetaStoreCluster, so its data has the unknown token of a deleted cluster
 	case o.configMap != nil:
 		return ClusterTokenInConfigMap(o.configMap)
 	case o.plannerState.Bootstrapped:
@@ -176,13 +180,14 @@ func ClusterTokenInConfigMap(configMap *corev1.ConfigMap) string {
 			Token string `json:"initial-cluster-token"`
 		}
 		if yaml.Unmarshal([]byte(text), &file) == nil {
-			return file.Token // the value is the same in every file
+			return file.Token // the ConfigMap has a file per member, and this setting is the same in all of them
 		}
 	}
 	return ""
 }
 
-// acknowledgeRestorePhase reports the cluster's progress to the restore controller.
+// acknowledgeRestorePhase tells the restore controller that the members have stopped, or that the restored
+// member is serving, by updating the restore annotation on the first member's PVC.
 func (r *Reconciler) acknowledgeRestorePhase(ctx context.Context, o *observedCluster, s plan.Step) error {
 	pvc := o.pvcsByOrdinal[FirstMemberOrdinal]
 	m := ReadRestoreMarker(pvc)
@@ -199,8 +204,9 @@ func (r *Reconciler) acknowledgeRestorePhase(ctx context.Context, o *observedClu
 		return err
 	}
 	if s.MemberID != 0 {
-		// Once the restore annotation is removed, this PVC must provide the token of the restored data. The
-		// other PVCs may still have the old token, and a PVC that records no member is ignored.
+		// Also record the member ID and the new cluster token on the first member's PVC. Once the restore
+		// annotation is removed, clusterToken reads the token from the first PVC that has a member ID, and
+		// the other PVCs may still have the token from before the restore.
 		maps.Copy(patch["metadata"].(map[string]any)["annotations"].(map[string]any), memberIdentityAnnotations(o, s, pvc))
 	}
 	return r.patchPVC(ctx, pvc, patch)

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// firstProblemRecorder keeps the message of the first problem that is reported to it. problem is empty if
-// there is none.
+// firstProblemRecorder keeps the message of the first problem that is reported to it. problemMessage is empty
+// if none was reported.
 type firstProblemRecorder struct{ problemMessage string }
 
 func (c *firstProblemRecorder) reportProblem(format string, args ...any) {
@@ -47,9 +47,10 @@ func (r *Reconciler) getUserProvidedSecret(ctx context.Context, o *observedClust
 }
 
 // getManagedSecret returns a Secret that the operator manages, or nil if it does not exist yet. actualName is
-// the name that the Secret has or will have. If an unmanaged Secret has that name, actualName is empty and a
-// problem is reported. The operator must not adopt that Secret, because it would then be deleted with the
-// cluster.
+// the name that the Secret has or will have, which is a fallback name if another cluster uses name.
+//
+// If a Secret that the operator does not manage has that name, actualName is empty and a problem is reported.
+// The operator must not adopt that Secret, because it would then be deleted with the cluster.
 func (r *Reconciler) getManagedSecret(ctx context.Context, o *observedCluster, name string, problems *firstProblemRecorder) (s *corev1.Secret, actualName string, err error) {
 	s, actualName, err = kube.GetClusterSecret(ctx, r.APIReader, o.cluster, name)
 	if s == nil || err != nil {
@@ -65,8 +66,8 @@ func (r *Reconciler) getManagedSecret(ctx context.Context, o *observedCluster, n
 	return nil, "", nil
 }
 
-// queueSecretLabelRepair queues a managed Secret for applying if someone has changed its labels. The Secret's
-// data is checked where it is used; if the data must change too, that update supersedes this one.
+// queueSecretLabelRepair queues a managed Secret to be reapplied if someone has changed its labels. The
+// Secret's data is validated elsewhere; if that queues an update of the same Secret, it replaces this one.
 func (r *Reconciler) queueSecretLabelRepair(o *observedCluster, s *corev1.Secret) {
 	data, annotations := kube.OperatorOwnedSecretContent(s)
 	desired := r.newResourceBuilder(o).Secret(s.Name, s.Type, data, s.ResourceVersion)
@@ -77,8 +78,8 @@ func (r *Reconciler) queueSecretLabelRepair(o *observedCluster, s *corev1.Secret
 	}
 }
 
-// queueSecretForApply queues a Secret for applying. An existing Secret keeps its owner references, because
-// some Kubernetes clusters require delete permission to change them.
+// queueSecretForApply queues a Secret to be applied. An existing Secret keeps its owner references, because
+// some Kubernetes clusters let only users with delete permission change them, and the operator may lack it.
 func (o *observedCluster) queueSecretForApply(s *corev1.Secret) {
 	if owners, exists := o.ownerRefsBySecretName[s.Name]; exists {
 		s.OwnerReferences = owners

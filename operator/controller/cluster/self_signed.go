@@ -16,12 +16,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// selfSignedMemberCert returns the certificate for a port, signed by the operator's own CA, or nil if the CA
-// does not exist yet. Each port has its own CA, so that a client certificate cannot be used to act as a peer.
+// selfSignedMemberCert returns the members' certificate for the client or peer port, signed by a CA that the
+// operator generated, or nil if that CA does not exist yet. Each port has its own CA, so that a client
+// certificate cannot be used to act as a peer.
 func (r *Reconciler) selfSignedMemberCert(ctx context.Context, o *observedCluster, e resources.CertRole) (*pki.KeyPair, error) {
 	ca, err := r.ensureCA(ctx, o, e)
 	if ca.IsEmpty() || err != nil {
-		return nil, err // the CA is stored first
+		return nil, err // no certificate is issued until the new CA has been stored in its Secret
 	}
 	existing := o.tls.publishedCertsByRole[e]
 	names := r.certificateDNSNames(o, e)
@@ -38,8 +39,9 @@ func (r *Reconciler) selfSignedMemberCert(ctx context.Context, o *observedCluste
 	return &issued, nil
 }
 
-// ensureCA returns the operator's CA for a port, and queues a new CA if it is missing or about to expire. The
-// result is empty until the CA is stored, because a CA that could still be lost must not sign anything.
+// ensureCA returns the operator-generated CA for a certificate role (client, peer or admin). If the CA is
+// missing or about to expire, it queues a new one to be stored and returns an empty key pair: a CA that is
+// not stored yet could be lost, so it must not sign anything.
 func (r *Reconciler) ensureCA(ctx context.Context, o *observedCluster, e resources.CertRole) (pki.KeyPair, error) {
 	t := &o.tls
 	if t.caSecret == nil {
@@ -74,8 +76,8 @@ func (r *Reconciler) ensureCA(ctx context.Context, o *observedCluster, e resourc
 // deletes an object only after all its owners, so the CAs live as long as the data: a cluster that is
 // recreated on retained PVCs is still trusted by its clients.
 //
-// This is not a planner step, because an operator with an older RBAC role may be forbidden to change the
-// owners of a Secret, and that must not block anything.
+// This runs outside the planner, so that a failure does not block other steps. An operator with an older RBAC
+// role may be forbidden to change the owners of a Secret.
 func (r *Reconciler) updateCASecretOwners(ctx context.Context, o *observedCluster) {
 	s := o.tls.caSecret
 	if s == nil || o.plannerState.Deleting || o.plannerState.PreviousClusterObjectName != "" {
@@ -96,7 +98,8 @@ func (r *Reconciler) updateCASecretOwners(ctx context.Context, o *observedCluste
 	if len(owners) == len(s.OwnerReferences) {
 		return
 	}
-	// The patch replaces the whole list, so it must fail if the object has changed since it was read.
+	// A merge patch replaces the whole list, so it must fail if the object has changed since it was read.
+	// Otherwise it could undo another client's change to the list.
 	err := kube.PatchIfUIDMatches(ctx, r.Client, s, map[string]any{"metadata": map[string]any{"ownerReferences": owners, "resourceVersion": s.ResourceVersion}})
 	if err != nil && !kube.IsStaleObservation(err) {
 		r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "CANotRetained", "RetainCA",
@@ -104,9 +107,9 @@ func (r *Reconciler) updateCASecretOwners(ctx context.Context, o *observedCluste
 	}
 }
 
-// selfSignedClientCert returns the client certificate, signed by the operator's own CA, together with the CA
-// bundle that verifies the members. existing is the previous certificate. It is reissued only after the
-// members' certificates, when all members trust the new CA.
+// selfSignedClientCert returns the client certificate that the operator's own CA has signed, together with
+// the CA bundle that verifies the members. existing is the current client certificate. During a CA rotation,
+// it is reissued only after the members' certificates, because only then do all members trust the new CA.
 func (r *Reconciler) selfSignedClientCert(o *observedCluster, existing pki.KeyPair) (pki.KeyPair, error) {
 	members := o.tls.publishedCertsByRole[resources.RoleClient]
 	if members.IsEmpty() || o.tls.caSecret == nil {

@@ -9,9 +9,9 @@ import (
 	"metastore.io/metastore/operator/controller/kube"
 )
 
-// membersSpreadCondition returns the MembersSpread condition. ok is false for a single member. It uses only
-// the pods, because the operator may lack permission to read Nodes, and so says nothing about zones. During
-// scaling, it describes the members that the spec requests.
+// membersSpreadCondition returns the MembersSpread condition, which says whether quorum survives the failure
+// of any one node. ok is false for a single-member cluster. Zones are not considered, because the operator
+// may lack permission to read Nodes. During scaling, only the pods below spec.replicas count.
 func (o *observedCluster) membersSpreadCondition() (c metav1.Condition, ok bool) {
 	members := int(o.cluster.Spec.Replicas)
 	if members == 1 {

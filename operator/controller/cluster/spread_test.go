@@ -21,7 +21,7 @@ func TestMembersSpread(t *testing.T) {
 		{3, "-bb", "False node b runs 2 of 3"},
 		{3, "a--", "Unknown 1 of 3"},
 		{3, "", "Unknown 0 of 3"},
-		{3, "abcaa", "True"}, // the last two are being removed
+		{3, "abcaa", "True"}, // the last two pods are being removed by a scale-down
 		{5, "aabbc", "True"},
 		{5, "ababb", "False node b runs 3 of 5"},
 	} {

@@ -20,8 +20,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// updateStatus computes the status from the observation, the decision and the result of the step, and writes
-// it if it has changed.
+// updateStatus computes the cluster's status from the observed state, the planner's decision and the result
+// of its step, and writes the status if it has changed.
 func (r *Reconciler) updateStatus(ctx context.Context, o *observedCluster, d plan.Decision, actErr error) error {
 	updated := o.cluster.DeepCopy()
 	updated.Status = r.newStatus(o, d, actErr)
@@ -84,7 +84,9 @@ func (r *Reconciler) newStatus(o *observedCluster, d plan.Decision, actErr error
 		s.EffectiveTuning = o.effectiveTuning.DeepCopy()
 		s.EffectiveTuning.ConfirmedBy, _ = o.countMembersMatchingTuning()
 	}
-	if o.plannerState.MembershipKnown { // without quorum, no client has seen the revision that a member reports
+	// Update the revision only with quorum; without it, a member may report a revision that no client has
+	// seen.
+	if o.plannerState.MembershipKnown {
 		s.Revision = max(s.Revision, o.plannerState.HighestRevision)
 	}
 	if o.plannerState.MembershipKnown {
@@ -102,7 +104,7 @@ func (r *Reconciler) newStatus(o *observedCluster, d plan.Decision, actErr error
 		s.ObservedGeneration = o.cluster.Generation
 	}
 	if isTransientError(actErr) {
-		actErr = nil // the next reconcile retries
+		actErr = nil // the error may be transient, and the next reconcile tries again
 	}
 	s.Conditions = r.computeConditions(o, d, actErr)
 	return s
@@ -150,7 +152,7 @@ func (o *observedCluster) memberStatuses() []v1alpha1.MemberStatus {
 		row.ID, row.Role, row.Health = formatHexID(uint64(m.ID)), memberRole(m), o.memberHealth(m)
 		row.Name = resources.PodName(o.cluster.Name, m.Ordinal)
 		if m.Ordinal < 0 {
-			continue // an unmanaged member has no pod name; a condition reports it instead
+			continue // skip a member that belongs to no pod of this cluster; a status condition reports it instead
 		}
 		rows[m.Ordinal] = row
 	}
@@ -191,8 +193,9 @@ func (o *observedCluster) memberHealth(m plan.Member) v1alpha1.Health {
 	return v1alpha1.HealthFalse
 }
 
-// operationStatus returns status.operation, preserving the start time while the step is unchanged. A
-// defragmentation that fails for lack of disk space is reported as done, so that it is not retried.
+// operationStatus returns status.operation, and preserves its start time while the step is unchanged. A
+// defragmentation that failed for lack of disk space is reported as if it had succeeded, because the planner
+// reads this status and would otherwise retry it.
 func (o *observedCluster) operationStatus(d plan.Decision, actErr error) *v1alpha1.OperationStatus {
 	if d.Operation == "" {
 		return nil
@@ -217,8 +220,8 @@ func (o *observedCluster) operationStatus(d plan.Decision, actErr error) *v1alph
 	return s
 }
 
-// stalledReason reports whether and why the cluster needs manual intervention: a wait is overdue, part of the
-// spec cannot be applied, or the API server rejects a step.
+// stalledReason reports whether and why the cluster needs manual intervention: the operator has waited for
+// something past its deadline, part of the spec cannot be applied, or the API server rejects a step.
 func (o *observedCluster) stalledReason(d plan.Decision, actErr error) (reason, message string, ok bool) {
 	var status apierrors.APIStatus
 	d.BlockingProblems = slices.DeleteFunc(slices.Clone(d.BlockingProblems), func(b plan.BlockingProblem) bool { return o.now.Before(b.ToleratedUntil) })

@@ -13,7 +13,8 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// The next reconcile learns only from the status whether a member was defragmented.
+// A failed step must show in status.operation, because the next reconcile learns only from there whether a
+// member was defragmented.
 func TestOperationOfAFailedStep(t *testing.T) {
 	announced := metav1.NewTime(time.Unix(1000, 0))
 	d := plan.Decision{Operation: v1alpha1.OperationFreeSpace, MemberOrdinal: 0, Reason: "Done", ReasonIfStepFails: "Announced"}

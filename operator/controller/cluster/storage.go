@@ -16,9 +16,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// specWithExpandedVolumeSize returns a copy of the cluster whose spec has the size that the volumes were
-// automatically expanded to. The operator never writes the spec, so that size is read from the PVCs and the
-// volume claim template. A PVC larger than autoGrow.maxSize was resized by someone else and is ignored.
+// specWithExpandedVolumeSize returns a copy of the cluster whose spec.storage.size is the size that the
+// volumes were automatically expanded to. The operator never writes the spec, so that size is read from the
+// PVCs and the volume claim template. A PVC larger than autoGrow.maxSize was resized by someone else and is
+// ignored.
 func (o *observedCluster) specWithExpandedVolumeSize() *v1alpha1.MetaStoreCluster {
 	out := o.cluster.DeepCopy()
 	storage := &out.Spec.Storage
@@ -63,8 +64,9 @@ func (o *observedCluster) claimTemplateDiffers() bool {
 	return false
 }
 
-// fillStorageState adds the alarms to the planner's input. During a NOSPACE alarm, it also marks the pods
-// that need a restart, because members pick up a larger quota only at startup.
+// fillStorageState adds the members' alarms to the planner's input. During a NOSPACE alarm, it also marks for
+// a restart the pods that still run with a smaller quota than the configured one, because members read the
+// quota only at startup.
 func (o *observedCluster) fillStorageState() {
 	w := &o.plannerState
 	if grow := o.cluster.Spec.Storage.AutoGrow; grow != nil {
@@ -89,7 +91,9 @@ func (o *observedCluster) fillStorageState() {
 			continue
 		}
 		if o.configMapUpdatedAt().Before(p.CreatedAt) {
-			continue // the member read the new configuration, but lowered its quota to fit its file system
+			// A restart would not help: this member already started with the larger quota, but lowered it to
+			// fit its file system.
+			continue
 		}
 		p.PendingRestartReason = plan.RestartForQuota
 		w.PodsByOrdinal[m.Ordinal] = p
@@ -117,7 +121,8 @@ func lastAppliedAt(object client.Object, now time.Time) time.Time {
 // alarmStatuses returns status.alarms, with the pod name of each affected member.
 func (o *observedCluster) alarmStatuses() []v1alpha1.AlarmStatus {
 	if !o.plannerState.MembershipKnown {
-		return o.cluster.Status.DeepCopy().Alarms // alarms cannot be cleared without quorum
+		// Keep the last known alarms, which cannot have been cleared while there is no quorum.
+		return o.cluster.Status.DeepCopy().Alarms
 	}
 	var out []v1alpha1.AlarmStatus
 	for _, a := range o.plannerState.Alarms {

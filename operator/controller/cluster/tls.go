@@ -18,39 +18,44 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationCertChangedPrefix is the prefix of an annotation on the Secret that members mount, followed by
-// the name of a port. Its value is when that port's certificates were last written.
+// annotationCertChangedPrefix, followed by a certificate role such as "client" or "peer", names an annotation
+// on the members' TLS Secret. Its value is the time at which that role's certificates were last written.
 const annotationCertChangedPrefix = "metastore.io/changed-"
 
-// tlsState is the observed state of TLS and its Secrets.
+// tlsState is the observed state of a cluster's TLS certificates and their Secrets.
 //
 // Members always mount a single Secret that the operator writes, regardless of the certificate source. This
-// lets the operator validate user-provided certificates first, and rotate CAs in stages (see pki.Publish).
+// lets the operator validate user-provided certificates first, and rotate CAs in stages (see
+// pki.NextRotationStep).
 type tlsState struct {
-	// mountedSecret is the Secret that members mount, or nil if it does not exist. mountedSecretName is its
-	// name, and clientSecretName is the name of the Secret for clients. Each name is empty if it is unknown.
-	mountedSecret                       *corev1.Secret
+	// mountedSecret is the TLS Secret that members mount, or nil if it does not exist.
+	mountedSecret *corev1.Secret
+	// mountedSecretName is the name of mountedSecret, and clientSecretName is the name of the Secret with the
+	// certificate for clients. Each is empty if it is unknown.
 	mountedSecretName, clientSecretName string
 	// caSecret is the Secret with the operator's own CAs, or nil if it does not exist.
 	caSecret *corev1.Secret
-	// publishedCertsByRole holds the certificates that are published to the members, by port.
+	// publishedCertsByRole holds the certificates and CA bundles that are currently in the members' TLS
+	// Secret, by role (client, peer or admin).
 	publishedCertsByRole map[resources.CertRole]pki.PublishedKeyPair
-	// extraTrustedCAs holds the CAs that the operator trusts in addition to those in publishedCertsByRole.
+	// extraTrustedCAs holds the PEM-encoded CAs of the configured client certificate source. The operator
+	// trusts them even before they are written to the members' TLS Secret.
 	extraTrustedCAs []byte
 	// operatorClientCert is the client certificate that the operator presents to members. It is empty if
 	// there is none.
 	operatorClientCert pki.KeyPair
 	// statusMessageByCertName holds the status messages of the cert-manager Certificates, by name.
 	statusMessageByCertName map[string]string
-	// certIssuanceDeadline is passed to the planner as plan.TLSState.CertIssuanceDeadline.
+	// certIssuanceDeadline is the time by which cert-manager should have issued a pending certificate. It
+	// is zero unless problemMessage is about such a certificate.
 	certIssuanceDeadline time.Time
-	// mountedSecretNeedsUpdate is true if the mounted Secret must be rewritten.
+	// mountedSecretNeedsUpdate is true if the TLS Secret that members mount must be rewritten.
 	mountedSecretNeedsUpdate bool
 	firstProblemRecorder
 }
 
-// needsTLS reports whether the cluster uses TLS or the spec requests it. Otherwise no Secrets need to be
-// read.
+// needsTLS reports whether the cluster uses TLS or its spec requests TLS. If neither is the case, the
+// operator does not read the TLS Secrets.
 func (o *observedCluster) needsTLS() bool {
 	if o.cluster.Spec.TLS != nil || o.cluster.Status.TLS != nil {
 		return true
@@ -70,8 +75,9 @@ func desiredTLSModes(c *v1alpha1.MetaStoreCluster) v1alpha1.TLSModes {
 	return m
 }
 
-// certSource returns the certificate source for a port, or nil if TLS is disabled on it. After TLS is
-// disabled, the certificates stay published until no member needs them.
+// certSource returns the spec's certificate source for the client or peer port, or nil if the spec disables
+// TLS on that port. After TLS is disabled, the old certificates stay in the members' TLS Secret until no
+// member needs them.
 func certSource(c *v1alpha1.MetaStoreCluster, e resources.CertRole) *v1alpha1.TLSSource {
 	t := c.Spec.TLS
 	switch {
@@ -87,7 +93,7 @@ func certSource(c *v1alpha1.MetaStoreCluster, e resources.CertRole) *v1alpha1.TL
 
 var (
 	clientAndPeerCertRoles = []resources.CertRole{resources.RoleClient, resources.RolePeer}
-	// mountedCertRoles lists the certificates in the Secret that members mount.
+	// mountedCertRoles lists the roles that can have a certificate in the TLS Secret that members mount.
 	mountedCertRoles = []resources.CertRole{resources.RoleClient, resources.RolePeer, resources.RoleAdmin}
 )
 
@@ -104,7 +110,9 @@ func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
 	}
 	for _, e := range mountedCertRoles {
 		p := publishedCertsFromSecret(t.mountedSecret, e)
-		if !p.IsEmpty() && p.ChangedAt.IsZero() { // someone modified the annotation; assuming the current time is safe
+		// The annotation with the time of the last change is missing or invalid; using the current time only
+		// delays a CA rotation.
+		if !p.IsEmpty() && p.ChangedAt.IsZero() {
 			p.ChangedAt, t.mountedSecretNeedsUpdate = o.now, true
 		}
 		t.publishedCertsByRole[e] = p
@@ -117,7 +125,8 @@ func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
 		}
 		if source == nil {
 			if !o.portUsesTLS(e) && !t.publishedCertsByRole[e].IsEmpty() {
-				// No pod needs the certificate, and nothing renews it.
+				// TLS is disabled on this port in all pods, so remove its certificate from the Secret.
+				// Nothing would renew it.
 				t.publishedCertsByRole[e], next[e], t.mountedSecretNeedsUpdate = pki.PublishedKeyPair{}, pki.PublishedKeyPair{}, true
 			}
 			continue
@@ -164,7 +173,8 @@ func (r *Reconciler) buildMountedTLSSecret(o *observedCluster, certs map[resourc
 	return s
 }
 
-// portUsesTLS reports whether a port has TLS in the spec, in the pod template, or in any pod.
+// portUsesTLS reports whether TLS is enabled on the client or peer port in the spec, in the pod template, or
+// in any pod.
 func (o *observedCluster) portUsesTLS(e resources.CertRole) bool {
 	enabled := func(m v1alpha1.TLSModes) bool {
 		mode := m.Client
@@ -176,8 +186,9 @@ func (o *observedCluster) portUsesTLS(e resources.CertRole) bool {
 	return enabled(desiredTLSModes(o.cluster)) || slices.ContainsFunc(o.tlsModesInUse(), enabled)
 }
 
-// observeCertificateSource gets the certificate for a port from its source. It returns nil if the source has
-// no usable certificate yet.
+// observeCertificateSource gets the members' certificate for a role from its configured source: the
+// operator's own CA, cert-manager, or a user-provided Secret. It returns nil if the source has no usable
+// certificate yet.
 func (r *Reconciler) observeCertificateSource(ctx context.Context, o *observedCluster, e resources.CertRole) (*pki.KeyPair, error) {
 	source := certSource(o.cluster, e)
 	switch {
@@ -222,10 +233,12 @@ func (o *observedCluster) validatedKeyPair(s *corev1.Secret, e resources.CertRol
 	return &p
 }
 
-// certSubjectAndKeyUsages returns the common name and key usages with which the operator requests the
-// members' certificate for a port. If client certificates are required, `metastore ctl` in a member's
-// container presents the member's certificate. That certificate then has the clients' common name, so that
-// ctl authenticates as the same user as they do.
+// certSubjectAndKeyUsages returns the common name and key usages to request for the members' certificate of
+// the given role.
+//
+// If client certificates are required, `metastore ctl` in a member's container presents the member's server
+// certificate as its client certificate. The server certificate then gets the common name of the clients'
+// certificate, so that ctl authenticates as the same user as they do.
 func (o *observedCluster) certSubjectAndKeyUsages(e resources.CertRole) (commonName string, usage []x509.ExtKeyUsage) {
 	if e == resources.RoleAdmin {
 		return resources.ClientCommonName(o.cluster.Name), []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -236,7 +249,8 @@ func (o *observedCluster) certSubjectAndKeyUsages(e resources.CertRole) (commonN
 	return resources.MemberCommonName(o.cluster.Name, e), requiredKeyUsages(e)
 }
 
-// requiredKeyUsages returns the key usages that the members' certificate for a port must have.
+// requiredKeyUsages returns the extended key usages that the members' client-port or peer-port certificate
+// must have.
 func requiredKeyUsages(e resources.CertRole) []x509.ExtKeyUsage {
 	if e == resources.RolePeer {
 		return []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
@@ -267,11 +281,12 @@ func (t *tlsState) clientTLSConfig(now time.Time) (*tls.Config, error) {
 	if !c.RootCAs.AppendCertsFromPEM(bundle) {
 		return nil, errors.New("the members' CA bundle contains no valid certificate")
 	}
-	// Members advertise the CAs that they accept, and are sent the first matching certificate. Members that
-	// do not trust the admin CA yet therefore get the second one.
+	// Offer the admin certificate first and the ordinary client certificate second. In the TLS handshake, a
+	// member lists the CAs that it accepts and gets the first matching certificate, so a member that does not
+	// trust the admin CA yet gets the ordinary one.
 	for _, candidate := range []pki.KeyPair{t.publishedCertsByRole[resources.RoleAdmin].KeyPair, t.operatorClientCert} {
 		if pki.ValidateKeyPair(candidate, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, now) != nil {
-			continue // missing, or about to be replaced
+			continue // skip a certificate that is missing, or is invalid and about to be replaced
 		}
 		pair, err := tls.X509KeyPair(candidate.Cert, candidate.Key)
 		if err != nil {
@@ -302,9 +317,9 @@ func (o *observedCluster) podTLSModes(ordinal int) v1alpha1.TLSModes {
 	return resources.TLSModesFromAnnotations(nil)
 }
 
-// clientURL returns the URL at which the operator reaches a member, preferring TLS. A client connects to
-// several members, and uses TLS for either all or none of them. So if any member has TLS disabled, Permissive
-// members are also reached without TLS.
+// clientURL returns the URL at which the operator reaches a member, preferring TLS. One etcd client connects
+// to several members, and uses TLS for either all or none of them. So if any member has TLS disabled, the
+// members in Permissive mode, which accept both TLS and plaintext, are also reached without TLS.
 func (o *observedCluster) clientURL(ordinal int) string {
 	mode := o.podTLSModes(ordinal).Client
 	secure := mode == v1alpha1.TLSRequired

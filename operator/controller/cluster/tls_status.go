@@ -141,8 +141,8 @@ func (o *observedCluster) tlsProblemMessageSuffix() string {
 	return ": " + o.tls.problemMessage
 }
 
-// stripCauseFromMessage strips the trailing cause from a message, because the cause may change on every
-// reconcile.
+// stripCauseFromMessage returns a condition message up to its first ": ". The cause that follows may change
+// on every reconcile, and must not trigger a new event.
 func stripCauseFromMessage(message string) string {
 	message, _, _ = strings.Cut(message, ": ")
 	return message

@@ -50,7 +50,8 @@ func (f *tlsFixture) settle() *observedCluster {
 		CertificateLifetimes: pki.Lifetimes{CA: 1000 * time.Hour, LeafCertificate: 90 * time.Hour, SecretPropagationDelay: time.Second},
 	}
 	for range 20 {
-		f.now = f.now.Add(r.CertificateLifetimes.SecretPropagationDelay + time.Second) // annotations have whole seconds
+		// Add a second, because the times in annotations are truncated to whole seconds.
+		f.now = f.now.Add(r.CertificateLifetimes.SecretPropagationDelay + time.Second)
 		o := r.newObservedCluster(f.client, f.cluster)
 		o.clusterWithExpandedStorage = f.cluster
 		if err := r.observeTLS(f.t.Context(), o); err != nil {

@@ -11,9 +11,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// countMembersMatchingTuning counts the members that report exactly the settings derived from the spec, and
-// describes the first mismatch. It considers only pods with the latest revision, and skips members that do
-// not report their settings.
+// countMembersMatchingTuning counts the members that report exactly the tuning settings (memory limit and
+// RocksDB options) derived from the spec, and describes the first mismatch. It considers only pods with the
+// latest pod template, and skips members that do not report their settings.
 func (o *observedCluster) countMembersMatchingTuning() (matching int32, difference string) {
 	for _, ordinal := range sortedOrdinals(o.podsByOrdinal) {
 		s, ok := o.reportedMemberStatus(ordinal)
@@ -30,14 +30,16 @@ func (o *observedCluster) countMembersMatchingTuning() (matching int32, differen
 	return matching, difference
 }
 
-// describeTuningMismatch describes the first setting with an unexpected value, or returns "" if all match. If
-// the spec sets no Go memory limit, the server may choose its own.
+// describeTuningMismatch compares the desired tuning settings with the JSON that a member reported. It
+// describes the first difference, or returns "" if there is none. If no Go memory limit is desired, the
+// member may report any.
 func describeTuningMismatch(desired v1alpha1.EffectiveTuning, reported string) string {
 	var actual v1alpha1.EffectiveTuning
 	if err := json.Unmarshal([]byte(reported), &actual); err != nil {
 		return fmt.Sprintf("settings that cannot be parsed: %v", err)
 	}
-	actual.QuotaBackendBytes, desired.QuotaBackendBytes = 0, 0 // members report the quota in their status
+	// Exclude the quota from the comparison, because members report it separately in their Status response.
+	actual.QuotaBackendBytes, desired.QuotaBackendBytes = 0, 0
 	if desired.GoMemLimitBytes == 0 {
 		actual.GoMemLimitBytes = 0
 	}
@@ -58,7 +60,7 @@ func tuningValuesByName(t v1alpha1.EffectiveTuning) map[string]string {
 	}
 	text, err := json.Marshal(t.RocksDB)
 	if err != nil {
-		panic("settings: " + err.Error()) // unreachable: the struct holds only numbers and strings
+		panic("settings: " + err.Error()) // marshaling cannot fail, because the struct holds only numbers and strings
 	}
 	fields := map[string]json.RawMessage{}
 	if err := json.Unmarshal(text, &fields); err != nil {

@@ -16,7 +16,7 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// Reasons of the condition UpgradeFinished.
+// These are the reasons of the UpgradeFinished condition.
 const (
 	reasonUpgradeFinished     = "Finished"
 	reasonRollbackPossible    = "RollbackPossible"
@@ -24,16 +24,16 @@ const (
 	reasonFeatureLevelUnknown = "FeatureLevelUnknown"
 )
 
-// upgradeState is what a reconcile observed about the feature level. A zero field leaves the status
-// unchanged.
+// upgradeState is what a reconcile observed about the cluster's feature level, which gates the features of
+// newer server versions. A field with the zero value leaves the corresponding part of the status unchanged.
 type upgradeState struct {
 	featureLevel      uint32
 	finishedCondition metav1.Condition
 }
 
-// finishUpgrade reads the cluster's feature level, and raises it if spec.update.finishUpgrade names
-// the version of all members. Raising it cannot be undone, so it waits until the planner has nothing
-// left to do: a rollback that was just requested takes precedence.
+// finishUpgrade reads the cluster's feature level, and raises it if spec.update.finishUpgrade names the
+// version that all members run. Members cannot be rolled back afterwards, so the level is raised only when
+// the cluster fully matches its spec; this way, a rollback that was just requested takes precedence.
 func (r *Reconciler) finishUpgrade(ctx context.Context, o *observedCluster, d plan.Decision) upgradeState {
 	if versions := slices.Compact(o.sortedMemberVersions()); len(versions) > 1 {
 		return upgradeState{finishedCondition: kube.FalseCondition(reasonMixedVersions, "the members run different versions: "+strings.Join(versions, ", "))}
@@ -45,7 +45,9 @@ func (r *Reconciler) finishUpgrade(ctx context.Context, o *observedCluster, d pl
 	levels, err := o.memberClient.FeatureLevels(ctx, o.voterEndpoints())
 	switch {
 	case !steady && (err != nil || levels.ClusterLevel >= levels.MaxSupportedLevel):
-		return upgradeState{featureLevel: levels.ClusterLevel} // the members may be about to run another version
+		// Leave the UpgradeFinished condition unchanged while the cluster is changing, because members may be
+		// about to run another version.
+		return upgradeState{featureLevel: levels.ClusterLevel}
 	case err != nil:
 		return upgradeState{finishedCondition: kube.UnknownCondition(reasonFeatureLevelUnknown, err.Error())}
 	case levels.ClusterLevel >= levels.MaxSupportedLevel:
@@ -60,7 +62,9 @@ func (r *Reconciler) finishUpgrade(ctx context.Context, o *observedCluster, d pl
 			"paused, reconciling or stalled")
 	}
 	level, err := o.memberClient.FinishUpgrade(ctx, o.voterEndpoints())
-	if err != nil { // the request may have taken effect; the next reconcile finds out
+	// Report Unknown, because the RPC may have taken effect despite the error; the next reconcile reads the
+	// feature level again.
+	if err != nil {
 		return upgradeState{levels.ClusterLevel, kube.UnknownCondition("ActionFailed", err.Error())}
 	}
 	ctrl.LoggerFrom(ctx).Info("upgrade finished", "version", version, "featureLevel", level)

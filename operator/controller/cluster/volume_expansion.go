@@ -22,17 +22,19 @@ import (
 // operator holds the terminated pod with a finalizer until the volume has been expanded.
 
 const (
-	// expansionProgressTimeout is how long a requested expansion may go without any report from the driver.
+	// expansionProgressTimeout is how long a requested volume expansion may go without any report from the
+	// CSI driver before it is considered stuck.
 	expansionProgressTimeout = 10 * time.Minute
-	// finalizerOfflineExpansion holds a terminated pod during offline expansion.
+	// finalizerOfflineExpansion keeps a terminated pod from being removed, so that the StatefulSet does not
+	// recreate it while its volume is expanded offline.
 	finalizerOfflineExpansion = "metastore.io/volume-grows"
 	// annotationExpansionFailed records on a PVC the requested size for which offline expansion timed out.
 	annotationExpansionFailed = "metastore.io/gave-up-growth"
 )
 
-// fillExpansionState finds the pods that must be restarted for their volumes to be expanded. Offline
-// expansion may take minutes, so a member is stopped for it only if there are at least three voters, or if
-// the member cannot start anyway because its volume is full.
+// fillExpansionState finds the pods that must be restarted for their volumes to be expanded. An offline
+// expansion keeps a member stopped for minutes, so it is done only if the cluster has at least three voters
+// and keeps quorum, or if the member cannot start anyway because its volume is full.
 func (o *observedCluster) fillExpansionState(timeout time.Duration) {
 	w := &o.plannerState
 	anyFailed := false
@@ -44,7 +46,8 @@ func (o *observedCluster) fillExpansionState(timeout time.Duration) {
 		p, ok := w.PodsByOrdinal[ordinal]
 		v := w.VolumesByOrdinal[ordinal]
 		willBeReplaced := v.StorageClassDiffers && w.StorageClassError == ""
-		stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating && !p.NodeDeleted && !p.NodeUnreachable // a pod on a lost node may still be using the volume
+		// A pod on a lost node does not count as stopped, because it may still be using the volume.
+		stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating && !p.NodeDeleted && !p.NodeUnreachable
 		switch {
 		case ok && needsRestartToResize(pvc, p.CreatedAt, o.now, timeout):
 			p.PendingRestartReason = plan.RestartForFileSystemResize
@@ -60,16 +63,20 @@ func (o *observedCluster) fillExpansionState(timeout time.Duration) {
 	}
 }
 
-// needsRestartToResize reports whether a file system resize is waiting for a new pod. It is true only for a
-// pod created before the volume was expanded, so that no pod is restarted twice.
+// needsRestartToResize reports whether a volume was expanded but its file system will be resized only when
+// the pod is recreated. It is true only for a pod created before the expansion, so that no pod is restarted
+// twice.
 func needsRestartToResize(c *corev1.PersistentVolumeClaim, podCreated, now time.Time, timeout time.Duration) bool {
 	pending, failed := pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending), pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
 	return pending != nil && podCreated.Before(pending.LastTransitionTime.Time) && now.Sub(pending.LastTransitionTime.Time) >= timeout &&
-		(failed == nil || resizeRejectedAsInUse(failed)) // the kubelet retries after other errors
+		// A restart helps only if the volume was in use; the kubelet itself retries the resize after other
+		// errors.
+		(failed == nil || resizeRejectedAsInUse(failed))
 }
 
-// needsOfflineExpansion reports whether a volume can be expanded only while no pod uses it. While the member
-// is stopped for that, the driver's error may be missing from the PVC, because Kubernetes is retrying.
+// needsOfflineExpansion reports whether a volume can be expanded only while no pod uses it, as shown by the
+// CSI driver's error on the PVC. The error is not required if the member is already stopped for the
+// expansion, because Kubernetes may clear it while retrying.
 func needsOfflineExpansion(c *corev1.PersistentVolumeClaim, stoppedForExpansion bool) bool {
 	failed := pvcCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
 	return pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending) == nil &&
@@ -86,8 +93,9 @@ func offlineExpansionFailed(c *corev1.PersistentVolumeClaim) bool {
 	return capacityBelowRequest(c) && c.Annotations[annotationExpansionFailed] == c.Spec.Resources.Requests.Storage().String()
 }
 
-// volumeExpansionProblem explains why a volume is not being expanded, or returns "" if nothing is wrong.
-// Versions of external-resizer before v1.13 do not record the driver's error on the PVC.
+// volumeExpansionProblem explains why a volume is not being expanded, or returns "" if nothing is wrong. An
+// expansion without progress counts as a problem even if the PVC shows no error, because external-resizer
+// before v1.13 does not record the CSI driver's error there.
 func (o *observedCluster) volumeExpansionProblem(c *corev1.PersistentVolumeClaim, p plan.Pod) string {
 	const advice = "; if its driver does not support online expansion, set spec.hibernated until this message disappears, or " +
 		"migrate to another storage class (spec.storage.storageClassName)"
@@ -108,12 +116,15 @@ func (o *observedCluster) volumeExpansionProblem(c *corev1.PersistentVolumeClaim
 	}
 	failed := pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
 	if failed == nil || pending != nil && resizeRejectedAsInUse(failed) && p.CreatedAt.Before(pending.LastTransitionTime.Time) {
-		return "" // the pod will be restarted; see needsRestartToResize
+		// Either the file system resize has not failed, or the pod restart that needsRestartToResize requests
+		// will fix it.
+		return ""
 	}
 	return failed.Message
 }
 
-// setPodFinalizer adds or removes the finalizer that holds a pod during offline expansion.
+// setPodFinalizer adds or removes the finalizer that keeps a terminated pod from being recreated while its
+// volume is expanded offline.
 func (r *Reconciler) setPodFinalizer(ctx context.Context, pod *corev1.Pod, on bool) error {
 	if pod == nil {
 		return kube.ErrStaleObservation
@@ -125,8 +136,8 @@ func (r *Reconciler) setPodFinalizer(ctx context.Context, pod *corev1.Pod, on bo
 	return err
 }
 
-// removePodFinalizers removes the finalizer from the pods of a cluster that was deleted during offline
-// expansion.
+// removePodFinalizers removes the offline-expansion finalizer from the pods of a cluster that was deleted
+// while a volume was being expanded.
 func (r *Reconciler) removePodFinalizers(ctx context.Context, cluster client.ObjectKey) error {
 	list := &corev1.PodList{}
 	if err := r.Client.List(ctx, list, memberListOptions(cluster)...); err != nil {

@@ -18,7 +18,7 @@ const (
 	nodeFailed   = corev1.PersistentVolumeClaimNodeResizeError
 	driverFailed = corev1.PersistentVolumeClaimControllerResizeError
 
-	// These are the messages of external-resizer and the kubelet.
+	// The error messages in this test are those that external-resizer and the kubelet write to a PVC.
 	inUse   = "failed to expand pvc with rpc error: code = FailedPrecondition desc = volume is published"
 	badDisk = "failed to expand pvc with rpc error: code = Internal desc = resize2fs: bad magic number"
 )
@@ -68,8 +68,8 @@ func TestVolumeExpansionState(t *testing.T) {
 	}
 }
 
-// Some volumes support only offline expansion. A working member is stopped for it only while others serve,
-// and not again after a failed attempt.
+// Some volumes can be expanded only while no pod uses them. A working member is stopped for such an expansion
+// only while other members serve, and is not stopped again after a failed attempt.
 func TestOfflineExpansionRestarts(t *testing.T) {
 	for _, c := range []struct {
 		what   string

@@ -29,7 +29,7 @@ func (r *Reconciler) mapSecretToClusters(ctx context.Context, o client.Object) [
 	list := &v1alpha1.MetaStoreClusterList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(o.GetNamespace())); err != nil {
 		ctrl.LoggerFrom(ctx).Error(err, "failed to list the clusters that reference a Secret", "secret", o.GetName())
-		return nil // they are reconciled periodically anyway
+		return nil // dropping the event is harmless, because all clusters are also reconciled periodically
 	}
 	var out []reconcile.Request
 	for i := range list.Items {

@@ -102,7 +102,7 @@ func (l *applyLog) counts() map[string]int {
 	return maps.Clone(l.writes)
 }
 
-// changes returns the write counts, excluding repeats.
+// changes returns the number of writes to each object, excluding those that conflicted or changed nothing.
 func (l *applyLog) changes() map[string]int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

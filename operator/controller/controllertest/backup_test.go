@@ -98,7 +98,7 @@ var _ = Describe("A backup", func() {
 		b := f.createBackup("a", withArtifactDeletion)
 		artifact := f.awaitOutcome("a", backup.OutcomeComplete).Status.Artifact
 		Expect(f.store.has(artifact)).To(BeTrue())
-		Expect(kube.Delete(ctx, f.cluster())).To(Succeed()) // the deletion does not need the cluster
+		Expect(kube.Delete(ctx, f.cluster())).To(Succeed()) // deleting the artifact must work without the cluster
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		f.awaitBackupGone("a")
 		Expect(f.store.has(artifact)).To(BeFalse())
@@ -239,7 +239,7 @@ var _ = Describe("A backup", func() {
 		f.awaitOutcome("a", backup.OutcomeComplete)
 		c := f.cluster()
 		base := client.MergeFrom(c.DeepCopy())
-		c.Status.ClusterID = "c2" // so the artifact belongs to another cluster
+		c.Status.ClusterID = "c2" // change the cluster ID, so that the artifact belongs to another cluster
 		Expect(kube.Status().Patch(ctx, c, base)).To(Succeed())
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		f.awaitBackupGone("a")

@@ -33,8 +33,8 @@ func withChangeArchive(s *v1alpha1.MetaStoreBackupSchedule) {
 	s.Spec.Schedule, s.Spec.Changes = "0 0 29 2 *", &v1alpha1.ChangesSpec{}
 }
 
-// settle reconciles with the operator's RBAC permissions until a reconcile writes nothing. It returns the
-// number of reconciles that wrote.
+// settle reconciles the schedule with the operator's RBAC permissions until a reconcile writes nothing. It
+// returns the number of reconciles that wrote something.
 func (f *archiverFixture) settle() (passes int) {
 	GinkgoHelper()
 	operator, err := client.NewWithWatch(operatorConfig, client.Options{Scheme: scheme, Mapper: kube.RESTMapper()})
@@ -83,7 +83,7 @@ func (f *archiverFixture) runPod() {
 		return pod.Status.Phase
 	}).WithTimeout(waitTimeout).Should(Equal(corev1.PodRunning))
 	old := pod.DeepCopy()
-	pod.Status.PodIP = "192.0.2.1" // never dialed, because QueryArchiver is stubbed
+	pod.Status.PodIP = "192.0.2.1" // this address is never dialed, because QueryArchiverProgress is stubbed
 	pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue})
 	Expect(kube.Status().Patch(f.ctx, pod, client.MergeFrom(old))).To(Succeed())
 }

@@ -29,8 +29,8 @@ var (
 	mutatorRounds = flag.Int("others.rounds", 10, "number of changes that the competing writer makes")
 )
 
-// maxOperatorWrites is how often the operator may change an object after one external change and one spec
-// change.
+// maxOperatorWrites is the maximum number of times that the operator may change an object after one external
+// change and one spec change.
 const maxOperatorWrites = 8
 
 var _ = Describe("A competing writer", func() {
@@ -122,7 +122,8 @@ var _ = Describe("A competing writer", func() {
 	It("changes the StatefulSet's image, which no pod ever runs", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
-		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/own" }) // the tag is derived from the running version
+		// The image has no tag, so the operator derives one from the running version.
+		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/own" })
 		f.awaitReady()
 		image, pods := f.statefulSet().Spec.Template.Spec.Containers[0].Image, podUIDs(f)
 		patchObject(ctx, f.statefulSet(), func(s *appsv1.StatefulSet) {
@@ -216,7 +217,8 @@ type ownedObject struct {
 // objects returns the objects that the cluster owns.
 func (w *fieldMutator) objects() []*unstructured.Unstructured {
 	all := []ownedObject{
-		{statefulSetKind, "x"}, {statefulSetKind, "x"}, {statefulSetKind, "x"}, // weighted, because it has most of the fields
+		// The StatefulSet is listed three times to be picked more often, because it has most of the fields.
+		{statefulSetKind, "x"}, {statefulSetKind, "x"}, {statefulSetKind, "x"},
 		{serviceKind, "x"}, {serviceKind, "x-peers"}, {schema.GroupVersionKind{Version: "v1", Kind: "ConfigMap"}, "x-members"},
 		{schema.GroupVersionKind{Group: "policy", Version: "v1", Kind: "PodDisruptionBudget"}, "x"}, {networkPolicyKind, "x-peers"},
 	}
@@ -234,7 +236,8 @@ func (w *fieldMutator) objects() []*unstructured.Unstructured {
 	return out
 }
 
-// writeAround writes either before the spec change, or while the operator applies that change.
+// writeAround makes a random change to an object, either before the given spec change or while the operator
+// applies it.
 func (w *fieldMutator) writeAround(change func()) string {
 	GinkgoHelper()
 	if w.random.IntN(2) == 0 {
@@ -242,11 +245,12 @@ func (w *fieldMutator) writeAround(change func()) string {
 		return w.write()
 	}
 	change()
-	time.Sleep(time.Duration(w.random.IntN(200)) * time.Millisecond) // a random point during the change
+	time.Sleep(time.Duration(w.random.IntN(200)) * time.Millisecond) // wait until a random point during the spec change
 	return "during a spec change: " + w.write()
 }
 
-// write tries changes until the API server accepts one, and returns its description.
+// write tries random changes to the cluster's objects until the API server accepts one, and returns its
+// description.
 func (w *fieldMutator) write() string {
 	GinkgoHelper()
 	for {
@@ -342,7 +346,7 @@ func (w *fieldMutator) differentValue(value any) any {
 	switch v := value.(type) {
 	case string:
 		if w.secrets && w.random.IntN(2) == 0 {
-			return "eA==" // Secrets hold base64
+			return "eA==" // the value must be valid base64, in case it is Secret data
 		}
 		return v + "x"
 	case bool:
@@ -368,7 +372,7 @@ func (f *fixture) findDrift(bodies map[string][]byte) string {
 		}
 		delete(wanted["metadata"].(map[string]any), "resourceVersion")
 		if spec, ok := wanted["spec"].(map[string]any); ok && live.GetKind() == "StatefulSet" {
-			delete(spec, "replicas") // changes with every scaling step
+			delete(spec, "replicas") // ignore the replica count, which changes with every scaling step
 			delete(spec, "volumeClaimTemplates")
 		}
 		text, err := json.Marshal(live.Object)

@@ -28,8 +28,9 @@ type callRecorder struct {
 	client.Client
 	members member.Client
 	crashes bool
-	// defragmented contains the members whose defragmentation has already crashed an operator. The next
-	// operator survives that call, because only its status update records that the member was defragmented.
+	// defragmented contains the members after whose defragmentation the test has already crashed an operator.
+	// The next operator is not crashed after that call, because only its status update records that the
+	// member was defragmented.
 	defragmented map[string]bool
 
 	mu   sync.Mutex
@@ -42,7 +43,7 @@ func newCallRecorder(c client.WithWatch, members member.Client) *callRecorder {
 		Create: func(ctx context.Context, c client.WithWatch, o client.Object, opts ...client.CreateOption) error {
 			err := c.Create(ctx, o, opts...)
 			if len((&client.CreateOptions{}).ApplyOptions(opts).DryRun) > 0 {
-				return err // a dry run changes nothing
+				return err // a dry run changes nothing, so it is not recorded
 			}
 			return n.record("create", o.GetName(), err)
 		},
@@ -150,7 +151,8 @@ func (c recordingMembers) DisarmAlarm(ctx context.Context, e []string, a member.
 // returns that call.
 func (f *fixture) reconcileAndCrash() (crashedAfter string) {
 	return f.runUntilCrash(func(n *callRecorder) {
-		_, _ = f.reconciler(n, kube, n.access()).Reconcile(f.ctx, request(f)) // a failed reconcile is retried, as in production
+		// The error is ignored, because a failed reconcile is retried, as in production.
+		_, _ = f.reconciler(n, kube, n.access()).Reconcile(f.ctx, request(f))
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 // membership changes, once each and in the same order.
 var _ = DescribeTable("An operator that crashes after each write", func(ctx SpecContext, from int32, change func(*fixture), changes []string, calls ...string) {
 	f := newFixture(ctx)
-	if from == 1 { // these entries also cover a crash at each step of the bootstrap
+	if from == 1 { // the table entries that start with one member also cover a crash at each step of the bootstrap
 		f.create(from)
 		f.reconcileUntilReady()
 	} else {

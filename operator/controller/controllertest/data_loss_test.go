@@ -20,7 +20,7 @@ var _ = Describe("After data loss, the operator", func() {
 		f.create(3)
 		f.awaitReady()
 		before, old := len(f.fake.ChangeLog()), f.pvcs()["data-x-2"].UID
-		f.bindToNode("x-1", nodeName) // an existing node
+		f.bindToNode("x-1", nodeName) // bind the volume to a node that exists
 		f.bindToNode("x-2", "gone")
 		pod := f.pods()["x-2"]
 		f.kubelet.hold(&pod, true)

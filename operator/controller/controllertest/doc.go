@@ -4,6 +4,6 @@
 // The API server, the StatefulSet and Job controllers and the garbage collector are real. This package fakes
 // the kubelet, and package membertest fakes the members.
 //
-// TestController runs the happy path of each controller, and TestSoakController runs all other specs. A
-// decision that a planner unit test can check does not belong here.
+// TestController runs the happy path of each controller, and TestSoakController runs all other specs. Logic
+// that a unit test in operator/plan can check does not belong here.
 package controllertest

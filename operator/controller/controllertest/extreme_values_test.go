@@ -65,7 +65,8 @@ var _ = Describe("Extreme values", func() {
 			forEachAcceptedVariant(ctx, kind.stored, func(o client.Object, what string) {
 				variant = o
 				defer func() { Expect(recover()).To(BeNil(), what) }()
-				_, _ = kind.reconciler.Reconcile(ctx, reconcile.Request{NamespacedName: client.ObjectKeyFromObject(o)}) // may fail for this object
+				// The reconcile is allowed to fail for the object with the extreme value.
+				_, _ = kind.reconciler.Reconcile(ctx, reconcile.Request{NamespacedName: client.ObjectKeyFromObject(o)})
 				if kind.reconciler == clusters {
 					return
 				}
@@ -169,7 +170,7 @@ func forEachAcceptedVariant(ctx context.Context, stored client.Object, handle fu
 		Expect(err).NotTo(HaveOccurred())
 		object["apiVersion"], object["kind"] = gvk.ToAPIVersionAndKind()
 		req := api.Put().Name(stored.GetName()).SubResource("status")
-		if path[0] == "spec" { // a create, because many fields are immutable
+		if path[0] == "spec" { // test a spec value with a create request, because many spec fields are immutable
 			req, object["metadata"] = api.Post(), map[string]any{"name": "variant"}
 		}
 		body, err := json.Marshal(withValue(object, root, path, value))
@@ -212,7 +213,8 @@ func mentionsField(err error, path []string) bool {
 	return strings.Contains(strings.ToLower(fmt.Sprint(status.Status().Details.Causes)), strings.ToLower(names[len(names)-1]))
 }
 
-// variantClient is a client that returns a variant in place of the stored object with the same kind and name.
+// variantClient is a client that returns a modified copy of an object in place of the stored object with the
+// same kind and name.
 type variantClient struct {
 	client.Client
 	reader  client.Reader

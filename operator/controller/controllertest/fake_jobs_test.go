@@ -187,7 +187,7 @@ func (s *fakeStore) run(args []string) (string, int32, bool) {
 	return fmt.Sprintf(`{"ok":true,"manifest":%s}`, manifestAt(s.artifacts[name])), 0, true
 }
 
-// backupNameOf extracts the backup from an artifact name, NAMESPACE/CLUSTER/BACKUP/ID. Older operators
+// backupNameOf extracts the backup's name from an artifact name, NAMESPACE/CLUSTER/BACKUP/ID. Older operators
 // omitted the ID.
 func backupNameOf(artifact string) string { return strings.Split(artifact, "/")[2] }
 

@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	// probeInterval is how often the kubelet checks a pod.
+	// probeInterval is how often the fake kubelet checks a pod.
 	probeInterval = 100 * time.Millisecond
 	// missingTag is the tag of images that cannot be pulled.
 	missingTag = ":missing"
@@ -46,10 +46,11 @@ type kubelet struct {
 	client client.Client
 	// live reads from the API server, whereas client reads from a cache.
 	live client.Reader
-	// stop stops the kubelet before the spec ends. Its fake servers continue to run.
+	// stop stops the fake kubelet before the spec ends. Its fake servers continue to run.
 	stop func()
 
-	// steps is read-locked during each reconcile of a member pod, so that hold can wait for it.
+	// steps is read-locked during each reconcile of a member pod, so that the hold method can wait for
+	// running reconciles.
 	steps sync.RWMutex
 
 	mu sync.Mutex
@@ -57,7 +58,7 @@ type kubelet struct {
 	fakes map[string]*membertest.FakeCluster
 	// held contains the member pods that the kubelet ignores, as if their node were down.
 	held map[types.UID]bool
-	// command is what Job pods run.
+	// command is the fake command that the pods of Jobs run.
 	command jobCommand
 }
 
@@ -72,8 +73,8 @@ func (k *kubelet) fake(cluster string) *membertest.FakeCluster {
 	return k.fakes[cluster]
 }
 
-// hold makes the kubelet ignore a pod, or resumes it. It first waits for running reconciles, one of which
-// could restart the server.
+// hold makes the fake kubelet ignore a pod, or stop ignoring it. It first waits for running reconciles, one
+// of which could restart the pod's server.
 func (k *kubelet) hold(pod *corev1.Pod, on bool) {
 	k.steps.Lock()
 	defer k.steps.Unlock()

@@ -20,7 +20,7 @@ type fakeArtifact struct {
 	hang string
 	// broken makes the restored member fail to start.
 	broken bool
-	// undoMessage is the message of the undo subcommand when it keeps the restored data.
+	// undoMessage is the message that the undo subcommand reports when it keeps the restored data.
 	undoMessage string
 	// password is the root password in the artifact, if authentication is enabled there.
 	password string
@@ -28,7 +28,7 @@ type fakeArtifact struct {
 	encryption string
 	// restoredTime is the time that the restore subcommand reports; empty means artifactTime.
 	restoredTime string
-	// pinnable is true if the image accepts a target time together with a revision.
+	// pinnable is true if the fake server image accepts a target time together with a target revision.
 	pinnable bool
 }
 
@@ -79,7 +79,7 @@ func (f *fixture) runRestoreSubcommand(verb string, args []string, a fakeArtifac
 	case "verify":
 		result["manifest"] = map[string]any{"format": 1, "createdAt": metav1.Now(), "clusterID": "c1", "revision": artifactRevision, "encryption": a.encryption}
 	case "restore":
-		bump, _ := strconv.ParseInt(set["bump-revision"], 10, 64) // 0 if absent
+		bump, _ := strconv.ParseInt(set["bump-revision"], 10, 64) // the bump is 0 if the flag is absent
 		f.fake.RestoreVolume(volume, set["name"], set["initial-advertise-peer-urls"], set["initial-cluster-token"], uint64(artifactRevision+bump))
 		if a.broken {
 			f.fake.WipeVolume(volume)

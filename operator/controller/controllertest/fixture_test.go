@@ -44,7 +44,7 @@ type fixture struct {
 	events    *eventLog
 	// realMember is the client address of the real member that hosts the keyspaces, if any.
 	realMember string
-	// records are the restore records of a cluster without a real member.
+	// records holds the list of applied restores for a cluster that has no real member to store it.
 	records fakeRecords
 	// clockOffset is added to the clock of the restore reconciler.
 	clockOffset atomic.Int64
@@ -54,7 +54,8 @@ type fixture struct {
 	serveTimeout time.Duration
 	// users selects who assigns the user and group IDs of pods, for operators started afterwards.
 	users resources.UIDPolicy
-	// defragmented is shared by the crashing operators; see callRecorder.defragmented.
+	// defragmented holds the members that were already defragmented. It is shared by the successive operators
+	// of a crash test; see callRecorder.defragmented.
 	defragmented map[string]bool
 }
 
@@ -210,7 +211,8 @@ func (f *fixture) reconciler(c client.Client, live client.Reader, access member.
 	limits := plan.DefaultLimits()
 	limits.RepairGracePeriod, limits.NodeOrQuorumLossGracePeriod, limits.MinRepairInterval = 200*time.Millisecond, 200*time.Millisecond, 0
 	limits.OnlineExpansionTimeout = 2 * time.Second
-	limits.PeerURLChangeInterval, limits.DefragmentInterval = 100*time.Millisecond, 2*time.Second // status timestamps have a resolution of one second
+	// Status timestamps have a resolution of one second.
+	limits.PeerURLChangeInterval, limits.DefragmentInterval = 100*time.Millisecond, 2*time.Second
 	return &controller.ClusterReconciler{
 		Client: c, APIReader: live, EventRecorder: f.events, DefaultServerImage: "registry.test/metastore:1", UIDPolicy: f.users, PlannerLimits: limits, Now: time.Now,
 		NewMemberClient: func(_ *v1alpha1.MetaStoreCluster, c member.Credentials) member.Client {
@@ -221,7 +223,8 @@ func (f *fixture) reconciler(c client.Client, live client.Reader, access member.
 		ClusterDomain:        "kube.test",
 		CertificateLifetimes: pki.Lifetimes{CA: 1000 * time.Hour, LeafCertificate: 90 * time.Hour, SecretPropagationDelay: 300 * time.Millisecond},
 		RequeueIntervals: controller.RequeueIntervals{
-			// Watch events trigger most reconciles. Shorter intervals would only add idle ones.
+			// Watch events trigger most reconciles. Shorter requeue intervals would only add reconciles that
+			// have nothing to do.
 			AfterStep: 50 * time.Millisecond, WhileWaiting: 400 * time.Millisecond, WhileIdle: time.Second,
 			InitialErrorBackoff: 20 * time.Millisecond, MaxErrorBackoff: 200 * time.Millisecond,
 		},

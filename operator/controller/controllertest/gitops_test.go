@@ -73,9 +73,10 @@ var _ = Describe("A manifest that is applied repeatedly", func() {
 		f.awaitReady()
 		generation, set, pods := f.cluster().Generation, f.statefulSet(), podUIDs(f)
 		for _, how := range [][]string{
-			{}, // client-side, as kubectl and Argo CD do
+			{}, // a client-side apply, as kubectl and Argo CD do
 			{"--server-side", "--field-manager=argocd-controller", "--force-conflicts"},
-			{"--server-side", "--field-manager=kustomize-controller"}, // Flux; a conflict would be an error
+			// A server-side apply as Flux does it, in which a field conflict would be an error.
+			{"--server-side", "--field-manager=kustomize-controller"},
 		} {
 			By("kubectl apply " + strings.Join(how, " "))
 			k.apply(ctx, clusterManifest, how...) // the first apply records field ownership

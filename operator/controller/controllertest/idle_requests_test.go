@@ -37,7 +37,7 @@ var _ = Describe("Many clusters", func() {
 			*clusterCount, time.Since(start).Round(time.Second), calls.reset()))
 		settled := passes.get()
 		Eventually(passes.get).WithTimeout(waitTimeout).Should(BeNumerically(">=", settled+2**clusterCount), "cluster reconciles")
-		calls.reset() // discards the final status updates
+		calls.reset() // discard the requests of the last status updates
 		settled = passes.get()
 		Eventually(passes.get).WithTimeout(waitTimeout).Should(BeNumerically(">=", settled+5**clusterCount), "cluster reconciles")
 		created := calls.reset()
@@ -54,7 +54,7 @@ func (f *fixture) startCountingOperator(calls *requestCounter) (passes *syncCoun
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return calls.wrapTransport(next) })
 	mgr := newManager(config, f.namespace)
 	r := f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), nil)
-	r.MaxConcurrentReconciles, passes = 4, &syncCounter{} // the production default
+	r.MaxConcurrentReconciles, passes = 4, &syncCounter{} // 4 is the concurrency that the operator uses by default
 	r.Now = func() time.Time {
 		passes.add()
 		return time.Now()

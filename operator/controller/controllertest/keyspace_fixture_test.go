@@ -87,7 +87,8 @@ func (f *keyspaceFixture) startMember() {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	DeferCleanup(func() {
-		_ = cmd.Process.Kill() // the process may have exited already, which a spec has then noticed
+		// The error is ignored: if the process has already exited, a spec has failed because of that.
+		_ = cmd.Process.Kill()
 		<-ended
 	})
 	Eventually(func() error { _, err := f.serverKeyspace("none"); return err }).WithTimeout(waitTimeout).Should(MatchError(member.ErrKeyspaceNotFound))

@@ -54,7 +54,8 @@ var _ = Describe("A cluster's keyspace limits", func() {
 		f.awaitKeyspace("blue")
 		before, err := f.serverKeyspace("blue")
 		Expect(err).NotTo(HaveOccurred())
-		patchObject(ctx, f.secret("blue-keyspace"), func(s *corev1.Secret) { s.OwnerReferences, s.Labels = nil, nil }) // with its labels, it would be adopted
+		// Remove the labels too, or the operator would adopt the Secret again.
+		patchObject(ctx, f.secret("blue-keyspace"), func(s *corev1.Secret) { s.OwnerReferences, s.Labels = nil, nil })
 		Eventually(f.keyspaceCondition("blue", v1alpha1.ConditionStalled)).WithTimeout(waitTimeout).Should(HavePrefix("True SecretTaken"))
 		Expect(f.keyspace("blue").Status.SecretName).To(BeEmpty())
 

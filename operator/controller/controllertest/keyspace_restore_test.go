@@ -43,7 +43,7 @@ func (f *keyspaceFixture) fakeLoadJobs(hangs func() bool, refuse func() string) 
 	})
 }
 
-// load does the work of the running Job.
+// load writes data into the keyspace in place of the running restore Job.
 func (f *keyspaceFixture) load() error {
 	for _, job := range f.jobs() {
 		for _, env := range job.Spec.Template.Spec.Containers[0].Env {
@@ -167,7 +167,8 @@ var _ = Describe("A keyspace restore", Ordered, func() {
 		f.createKeyspace("early")
 		f.awaitKeyspace("early")
 		archive := f.createArchiveSchedule()
-		for _, moment := range []string{"2026-03-01T14:02:00+01:00", "2026-03-01T14:01:00+01:00"} { // a different target time is a new request
+		// A different target time makes this a new restore instead of a repeated one.
+		for _, moment := range []string{"2026-03-01T14:02:00+01:00", "2026-03-01T14:01:00+01:00"} {
 			f.createKeyspaceRestore("early", "to-a-moment", confirmed, fromSchedule(&v1alpha1.RestoreUntil{Time: moment}))
 			Expect(f.awaitKeyspaceRestore("to-a-moment", v1alpha1.ConditionComplete)).To(HavePrefix("True Restored"))
 			Expect(f.lastJobArgs("load")).To(ContainElements(archive, "--until="+moment, "--keyspace="+f.keyspace("early").Status.Keyspace))

@@ -307,7 +307,8 @@ var _ = Describe("A keyspace that is written to", func() {
 			_, err := f.connectTo(s, s).Put(ctx, "greeting", "hello")
 			Expect(err).NotTo(HaveOccurred())
 		}
-		f.stopKeyspaceController() // during a put, a reconcile could see the new size with the old revision
+		// Stop the controller, because during a put a reconcile could see the new size with the old revision.
+		f.stopKeyspaceController()
 		r := f.keyspaceReconciler(kube, kube)
 		reconcileOnce := func() int64 {
 			_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(k)})

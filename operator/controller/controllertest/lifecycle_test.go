@@ -193,7 +193,8 @@ var _ = Describe("A cluster", func() {
 		}
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.Size = resource.MustParse("2Gi") })
 		pvc := f.pvcs()["data-x-0"]
-		base := client.MergeFrom(pvc.DeepCopy()) // without a resource version, because the operator also writes the PVC
+		// Patch without a resource version, because the operator also writes the PVC.
+		base := client.MergeFrom(pvc.DeepCopy())
 		pvc.Status.Conditions = []corev1.PersistentVolumeClaimCondition{{
 			Type: corev1.PersistentVolumeClaimControllerResizeError, Status: corev1.ConditionTrue, Message: codes.FailedPrecondition.String(),
 		}}
@@ -313,7 +314,7 @@ func restarts(events []string) []string {
 	subject := regexp.MustCompile(`(pod|member) \d+`)
 	var out []string
 	for _, e := range events {
-		fields := strings.Fields(e) // type, action, reason, message
+		fields := strings.Fields(e) // the fields of an event are its type, action, reason and message
 		if fields[1] == "DeletePod" || fields[1] == "MoveLeader" {
 			out = append(out, fields[1]+" "+subject.FindString(e))
 		}

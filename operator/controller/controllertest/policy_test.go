@@ -125,7 +125,8 @@ var _ = Describe("A cluster's policy", func() {
 			c.Spec.Update = &v1alpha1.UpdateSpec{MinReadySeconds: new(int32(2))}
 		})
 		f.awaitReady()
-		reports, err := kube.Watch(ctx, &v1alpha1.MetaStoreClusterList{}, client.InNamespace(f.namespace)) // polling could miss a short wait
+		// Use a watch, because polling could miss a short wait.
+		reports, err := kube.Watch(ctx, &v1alpha1.MetaStoreClusterList{}, client.InNamespace(f.namespace))
 		Expect(err).NotTo(HaveOccurred())
 		defer reports.Stop()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {

@@ -41,7 +41,7 @@ var _ = Describe("The Raft groups of a cluster", func() {
 			_, err := r.Reconcile(ctx, request(f))
 			Expect(err).NotTo(HaveOccurred())
 		}
-		// after simulates d of client writes, then reconciles once.
+		// after simulates client writes for the duration d, then reconciles once.
 		after := func(d time.Duration) v1alpha1.GroupsStatus {
 			GinkgoHelper()
 			ahead += d

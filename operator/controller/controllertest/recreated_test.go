@@ -46,7 +46,7 @@ var _ = Describe("A cluster that is deleted while its first member starts", func
 		pvc := f.pvcs()["data-x-0"]
 		Expect(pvc.Annotations).NotTo(HaveKey(annotationMember))
 		Expect(pvc.Annotations).To(HaveKey(annotationToken))
-		if !recorded { // as on PVCs from earlier versions
+		if !recorded { // PVCs from earlier operator versions do not record the cluster token
 			base := pvc.DeepCopy()
 			delete(pvc.Annotations, annotationToken)
 			Expect(kube.Patch(ctx, &pvc, client.MergeFrom(base))).To(Succeed())

@@ -17,7 +17,8 @@ import (
 func (f *fixture) reconcileRestoreAndCrash() string {
 	return f.runUntilCrash(func(n *callRecorder) {
 		req := ctrl.Request{NamespacedName: types.NamespacedName{Namespace: f.namespace, Name: "r"}}
-		_, _ = f.restoreReconciler(n, kube).Reconcile(f.ctx, req) // a failed reconcile is retried, as in production
+		// The error is ignored, because a failed reconcile is retried, as in production.
+		_, _ = f.restoreReconciler(n, kube).Reconcile(f.ctx, req)
 	})
 }
 

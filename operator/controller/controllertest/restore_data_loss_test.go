@@ -51,7 +51,7 @@ var _ = Describe("A restore into a new cluster whose member may have served unob
 		Eventually(func() *metav1.Time { return f.pods()["x-0"].Status.StartTime }).WithTimeout(waitTimeout).ShouldNot(BeNil())
 		pvc := f.pvcs()["data-x-0"].UID
 		Expect(kube.Delete(ctx, f.getRestore(), client.PropagationPolicy(metav1.DeletePropagationForeground))).To(Succeed())
-		var undo batchv1.Job // the garbage collector may delete the first one
+		var undo batchv1.Job // the garbage collector may delete the first rollback Job
 		Eventually(func() string { undo = f.jobs()["r-undo"]; return undo.Name }).WithTimeout(waitTimeout).ShouldNot(BeEmpty())
 		Expect(undo.Spec.Template.Spec.Containers[0].Image).To(Equal("registry.test/metastore:1"), "the image of the first release would delete the writes")
 		f.useArtifact(fakeArtifact{undoMessage: "they stay in a folder"})

@@ -14,7 +14,7 @@ import (
 // fakeRecords keeps restore records in memory.
 type fakeRecords struct {
 	sync.Map
-	// blocked holds up writes while a spec has it locked.
+	// blocked is a lock that a spec holds to make writes of restore records wait.
 	blocked sync.Mutex
 	// attempted is set when the first write arrives.
 	attempted atomic.Bool

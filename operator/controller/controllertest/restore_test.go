@@ -85,7 +85,8 @@ func (f *fixture) awaitRestore(outcome string) *metav1.Condition {
 	}
 	Eventually(func() bool {
 		r := &v1alpha1.MetaStoreRestore{}
-		// The cache saves requests while the restore runs. The API server confirms the outcome.
+		// Poll the cache while the restore runs, to save requests, and then confirm the outcome with the API
+		// server.
 		err := f.kubelet.client.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: "r"}, r)
 		return err == nil && ended(r) && ended(f.getRestore())
 	}).WithTimeout(waitTimeout).Should(BeTrue(), func() string {

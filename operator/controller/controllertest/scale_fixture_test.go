@@ -51,8 +51,8 @@ type fleet struct {
 	kubelets, certificates sync.Map
 }
 
-// newFleet has an operator create the clusters and keyspaces. Each namespace gets an operator of
-// its own for that, so that finished ones cost nothing meanwhile.
+// newFleet has an operator create the clusters and keyspaces. Each namespace gets a separate operator for
+// that, so that namespaces that are already populated cause no load in the meantime.
 func newFleet(ctx context.Context, clusters, keyspaces, members int, operator string) *fleet {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 	Expect(err).NotTo(HaveOccurred())

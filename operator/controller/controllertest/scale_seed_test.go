@@ -65,7 +65,9 @@ func (s *seeder) copyTenant(original string, names []string) {
 	for _, name := range names {
 		rename := strings.NewReplacer(k.Status.Keyspace, resources.KeyspaceName(s.namespace, name), original, name,
 			string(k.UID), string(uuid.NewUUID()), string(schedule.UID), string(uuid.NewUUID()), string(secret.UID), string(uuid.NewUUID()))
-		secret.Data[resources.KeyspaceSecretEndpointKey] = []byte(rename.Replace(endpoint)) // base64 hides it from put
+		// Rename the endpoint here, because the text replacement on the object's JSON does not reach base64
+		// data.
+		secret.Data[resources.KeyspaceSecretEndpointKey] = []byte(rename.Replace(endpoint))
 		Expect(s.etcd.Txn(s.ctx).Then(putObjectOp(k, rename), putObjectOp(secret, rename), putObjectOp(schedule, rename)).Commit()).Error().NotTo(HaveOccurred())
 		s.addBackups(name)
 	}

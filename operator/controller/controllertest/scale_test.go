@@ -31,7 +31,7 @@ var (
 	scaleWindow    = flag.Duration("scale.window", 5*time.Minute, "length of the steady phase; every keyspace is reconciled once in 5 minutes")
 )
 
-// This is `make operator-scale`. The operator binary, the API server and the StatefulSet controller
+// `make operator-scale` runs this spec. The operator binary, the API server and the StatefulSet controller
 // are real. The kubelet and the members are fakes, and no backup runs.
 var _ = Describe("An operator at scale", func() {
 	if *scaleOperators == "" {
@@ -76,7 +76,8 @@ func measure(ctx context.Context, fleet *fleet, command string) {
 	}
 	operator.report("steady", started, operator.scrape(ctx, Default), time.Since(start))
 	for _, f := range fleet.namespaces {
-		f.awaitAllReady(v1alpha1.KindMetaStoreKeyspace) // otherwise the measurement was of an unhealthy operator
+		// Check that all keyspaces are ready, or the measurement was of an unhealthy operator.
+		f.awaitAllReady(v1alpha1.KindMetaStoreKeyspace)
 	}
 }
 
@@ -101,13 +102,14 @@ func startProcess(fleet *fleet, command string, args ...string) *operatorProcess
 	Expect(p.cmd.Start()).To(Succeed())
 	go func() {
 		defer close(p.exited)
-		_ = p.cmd.Wait() // the process's log has the cause
+		_ = p.cmd.Wait() // the error is ignored, because the process's log has the cause
 	}()
 	return p
 }
 
 func (p *operatorProcess) stop() {
-	_ = p.cmd.Process.Kill() // it may have exited, which the spec has noticed
+	// The error is ignored: if the process has already exited, the spec has failed because of that.
+	_ = p.cmd.Process.Kill()
 	<-p.exited
 }
 

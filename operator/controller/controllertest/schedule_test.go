@@ -174,7 +174,8 @@ var _ = Describe("A backup schedule", func() {
 		Expect(c.Status).To(Equal(metav1.ConditionFalse))
 		Expect(c.Reason).To(Equal("BackupFailed"))
 		Expect(c.Message).To(ContainSubstring("DestinationFull"))
-		reported := meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionReady) // shown by kubectl get
+		// The Ready condition is the one that kubectl get shows.
+		reported := meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionReady)
 		Expect(reported.Message).To(Equal(c.Message + "; run kubectl get metastorebackups for details"))
 		Expect(f.events.all()).To(ContainElement(HavePrefix("Warning BackupCurrent BackupFailed: ")))
 		By("keeping all backups when the schedule is deleted")
@@ -262,7 +263,8 @@ var _ = Describe("A backup schedule", func() {
 		}
 		f.settle()
 		Expect(f.backupHours()).To(Equal([]string{"02", "03"}))
-		Expect(f.store.recordedCalls()).To(HaveLen(8), "%v", f.store.recordedCalls()) // five created, three deleted
+		// Five backups were created, and three were deleted.
+		Expect(f.store.recordedCalls()).To(HaveLen(8), "%v", f.store.recordedCalls())
 		for _, call := range []string{"create hourly-now-", "create hourly-2", "delete hourly-now-", "status hourly"} {
 			Expect(f.crashedAfter).To(ContainElement(HavePrefix(call)), "%v", f.crashedAfter)
 		}
@@ -332,7 +334,8 @@ func (f *backupFixture) reconcileBackupUntil(name string, done func() bool) (cra
 			}
 		}()
 		r, _ := f.reconcilers(n, kube)
-		_, _ = r.Reconcile(f.ctx, ctrl.Request{NamespacedName: client.ObjectKey{Namespace: f.namespace, Name: name}}) // a failed reconcile is retried, as in production
+		// The error is ignored, because a failed reconcile is retried, as in production.
+		_, _ = r.Reconcile(f.ctx, ctrl.Request{NamespacedName: client.ObjectKey{Namespace: f.namespace, Name: name}})
 	}
 	Eventually(func() bool { reconcileOnce(); return done() }).WithTimeout(waitTimeout).
 		Should(BeTrue(), func() string { return fmt.Sprintf("%v\n%v", crashedAfter, f.events.all()) })

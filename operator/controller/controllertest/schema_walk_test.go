@@ -139,7 +139,7 @@ func parseYAML(text string) (object map[string]any) {
 	return object
 }
 
-// examples are valid values of the objects for which the required fields are not enough.
+// examples holds valid values for the schema objects that are invalid if only their required fields are set.
 var examples = map[string]string{
 	"destination":      "{pvc: {claimName: backups}}",
 	"preRestoreBackup": "{pvc: {claimName: backups}}",
@@ -151,7 +151,8 @@ var examples = map[string]string{
 	"until":            "{time: latest}",
 }
 
-// siblings maps a field to the fields of the same object that it requires, or excludes (null).
+// siblings maps a field to the other fields of the same object that it requires. A null value marks a field
+// that it excludes.
 var siblings = map[string]string{
 	"objectStore":        "{pvc: null}",
 	"serviceAccountName": "{credentialsSecretRef: null}",

@@ -32,13 +32,13 @@ import (
 
 var (
 	scheme = runtime.NewScheme()
-	// operatorConfig is for a user with exactly the operator's RBAC permissions.
+	// operatorConfig is the client configuration of a user with exactly the operator's RBAC permissions.
 	operatorConfig *rest.Config
-	// adminConfig is for a cluster administrator.
+	// adminConfig is the client configuration of a Kubernetes cluster administrator.
 	adminConfig *rest.Config
 	// kube is an uncached client with administrator permissions.
 	kube client.WithWatch
-	// nodeName is the name of this process's only node.
+	// nodeName is the name of the only Node that this Ginkgo process uses.
 	nodeName string
 	// serverBinary is the path of the MetaStore server, which the keyspace specs run.
 	serverBinary string
@@ -63,9 +63,9 @@ type suiteEnv struct {
 // kind, consider a planner test: a spec costs about a CPU second per member.
 var happyPath = Label("main")
 
-// selected records which of the two tests go test has started. Ginkgo allows one RunSpecs per
-// process, so TestController runs all specs if both are selected. t.Parallel pauses each test until
-// the other one has been started.
+// selected records whether go test has started TestController, TestSoakController or both. Ginkgo allows one
+// RunSpecs per process, so TestController runs all specs if both are selected. t.Parallel pauses each test
+// until the other one has been started.
 var selected struct{ mainPath, soak bool }
 
 // TestController runs the specs labeled with happyPath.
@@ -99,7 +99,7 @@ func runSpecs(t *testing.T, labelFilter string) {
 		t.Fatal("KUBEBUILDER_ASSETS must name the directory with etcd, kube-apiserver and kube-controller-manager (make test sets it)")
 	}
 	if dir := os.Getenv(envSpecDir); dir != "" {
-		if err := os.Chdir(dir); err != nil { // t.Chdir refuses parallel tests
+		if err := os.Chdir(dir); err != nil { // t.Chdir cannot be used in parallel tests
 			t.Fatal(err)
 		}
 	} else if count := os.Getenv(envSpecProcesses); count != "" {
@@ -122,7 +122,8 @@ func runSpecs(t *testing.T, labelFilter string) {
 // The first function runs only in the first process.
 var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 	env := &envtest.Environment{
-		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute}, // for busy machines
+		// Allow more time than the default, for busy machines.
+		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute},
 		CRDDirectoryPaths:        []string{crdDir},
 		ErrorIfCRDPathMissing:    true,
 		ControlPlaneStartTimeout: 2 * time.Minute,
@@ -136,8 +137,8 @@ var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 		Set("token-auth-file", tokens).
 		Append("disable-admission-plugins", "ServiceAccount").
 		Append("enable-admission-plugins", "OwnerReferencesPermissionEnforcement").
-		Set("enable-priority-and-fairness", "false") // with few clients, it only adds latency
-	DeferCleanup(env.Stop) // also after a partial start
+		Set("enable-priority-and-fairness", "false") // with few clients, API Priority and Fairness only adds latency
+	DeferCleanup(env.Stop) // stop the environment even if it has started only partly
 	_, err := env.Start()
 	Expect(err).NotTo(HaveOccurred())
 	etcdURL = env.ControlPlane.Etcd.URL.String()
@@ -196,7 +197,7 @@ func restConfig(kubeconfig []byte) *rest.Config {
 	config, err := clientcmd.RESTConfigFromKubeConfig(kubeconfig)
 	Expect(err).NotTo(HaveOccurred())
 	config.QPS, config.Burst = 1000, 2000
-	config.NextProtos = []string{"http/1.1"} // needs less CPU per request than HTTP/2
+	config.NextProtos = []string{"http/1.1"} // HTTP/1.1 needs less CPU per request than HTTP/2
 	return config
 }
 

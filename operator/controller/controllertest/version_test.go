@@ -37,7 +37,7 @@ var _ = Describe("A cluster without spec.version", func() {
 		Eventually(func() bool { return apierrors.IsNotFound(kube.Get(ctx, f.key(), &appsv1.StatefulSet{})) }).
 			WithTimeout(waitTimeout).Should(BeTrue())
 		// A reconcile takes a single step, and waits if the StatefulSet controller has not observed the
-		// previous one.
+		// previous step.
 		reconcileUntilImage := func(want string) {
 			GinkgoHelper()
 			Eventually(func() string {

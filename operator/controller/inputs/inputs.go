@@ -1,8 +1,9 @@
-// Package inputs resolves everything that a pod needs to back up a cluster or a keyspace: the destination
+// Package inputs looks up everything that a pod needs to back up a cluster or a keyspace: the destination
 // PVC, the referenced Secrets, and the members' endpoints and credentials. Without this check, a pod with a
 // missing input would stay pending, with the cause visible only in its events.
 //
-// The package only reads. Package backup uses it for Jobs, and package schedule for the archiver.
+// The package only reads. Package backup uses it for backup Jobs, and package schedule for the archiver, the
+// pod that continuously stores changes for point-in-time recovery.
 package inputs
 
 import (
@@ -21,48 +22,57 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// BackupPodQuery describes the backup or schedule whose inputs are resolved.
+// BackupPodQuery describes the backup or backup schedule for whose pod the PVC, Secrets and member endpoints
+// are looked up.
 type BackupPodQuery struct {
 	// CachedReader reads from the cache, and APIReader directly from the API server.
 	CachedReader, APIReader client.Reader
-	// Owner is the object that contains Spec. SpecFieldPath is the field path of Spec, for use in messages.
-	Owner         client.Object
-	Spec          *v1alpha1.MetaStoreBackupSpec
+	// Owner is the MetaStoreBackup or MetaStoreBackupSchedule that contains Spec.
+	Owner client.Object
+	Spec  *v1alpha1.MetaStoreBackupSpec
+	// SpecFieldPath is the field path of Spec within Owner, for use in messages.
 	SpecFieldPath string
-	// Cluster is nil if the cluster does not exist, and for a keyspace.
+	// Cluster is the cluster to back up. It is nil if the cluster does not exist, or if the backup is of a
+	// single keyspace.
 	Cluster *v1alpha1.MetaStoreCluster
-	// ForArchiver is true for an archiver. It gets endpoints that rarely change, and needs no age identity.
+	// ForArchiver is true if the pod is the long-running change archiver instead of a backup Job. The
+	// archiver gets member endpoints that rarely change, and needs no age identity (decryption key).
 	ForArchiver bool
 }
 
-// BackupPodInputs holds the inputs that a BackupPodQuery has resolved.
+// BackupPodInputs holds the PVC, Secrets and member endpoints that a backup Job or a change archiver needs.
 type BackupPodInputs struct {
-	// StartBlocker, if not nil, is the first reason why the pod cannot work now.
+	// StartBlocker is the first reason found why the backup Job or archiver cannot run now, or nil if it can.
 	StartBlocker *backup.Blocker
 	// MemberConnection describes how the pod connects to the members. It is complete only if StartBlocker is
 	// nil.
 	MemberConnection resources.MemberConnection
-	// Keyspace is nil if the keyspace does not exist, and for a cluster.
+	// Keyspace is the keyspace to back up. It is nil if the keyspace does not exist, or if the backup is of a
+	// whole cluster.
 	Keyspace *v1alpha1.MetaStoreKeyspace
-	// DestinationPVC is the destination PVC, or nil. If it does not exist, PVCNeedsCreation is true if the
-	// operator should create it, and PVCDeleted otherwise.
-	DestinationPVC               *corev1.PersistentVolumeClaim
+	// DestinationPVC is the PVC that stores the backup. It is nil if the PVC does not exist or the
+	// destination is a bucket.
+	DestinationPVC *corev1.PersistentVolumeClaim
+	// PVCNeedsCreation is true if the destination PVC does not exist and the operator should create it.
+	// PVCDeleted is true if it does not exist and the operator should not.
 	PVCNeedsCreation, PVCDeleted bool
-	// SecretsHash changes with the passwords, keys and CAs that a pod reads only at startup.
+	// SecretsHash changes whenever a password, key or CA changes that the pod reads only at startup, so that
+	// the pod can be restarted.
 	SecretsHash string
-	// AgeRecipientsHash identifies the age recipients, which are public keys. It is set whenever their Secret
-	// exists, even if there is a blocker.
+	// AgeRecipientsHash is a hash of the age recipients, the public keys for which backups are encrypted. It
+	// is set whenever their Secret exists, even if StartBlocker is set.
 	AgeRecipientsHash string
 }
 
-// ResolveInputs resolves all inputs.
+// ResolveInputs looks up the destination PVC, the referenced Secrets, and the members' endpoints and
+// credentials.
 func (s BackupPodQuery) ResolveInputs(ctx context.Context) (BackupPodInputs, error) {
 	f := &inputResolver{BackupPodQuery: s}
 	err := f.resolveAllInputs(ctx)
 	return f.BackupPodInputs, err
 }
 
-// ResolveDestinationPVC resolves only the destination PVC.
+// ResolveDestinationPVC looks up only the PVC that stores the backup.
 func (s BackupPodQuery) ResolveDestinationPVC(ctx context.Context) (BackupPodInputs, error) {
 	f := &inputResolver{BackupPodQuery: s}
 	err := f.resolveDestinationPVC(ctx)
@@ -100,7 +110,8 @@ func (f *inputResolver) resolveAllInputs(ctx context.Context) error {
 	return f.resolveMemberEndpoints(ctx)
 }
 
-// recordBlocker records why the pod cannot work, unless a reason is already recorded.
+// recordBlocker records why the backup Job or archiver cannot run, unless a reason is already recorded.
+// needsUser is true if only the user can fix the cause.
 func (f *inputResolver) recordBlocker(needsUser bool, reason, format string, args ...any) {
 	if f.StartBlocker == nil {
 		f.StartBlocker = &backup.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUserAction: needsUser}
@@ -196,7 +207,8 @@ func (f *inputResolver) hashSecretVersion(s *corev1.Secret) {
 	f.mixIntoSecretsHash([]byte(s.ResourceVersion))
 }
 
-// mixIntoSecretsHash mixes non-confidential data into SecretsHash.
+// mixIntoSecretsHash mixes content into SecretsHash. The content must not be confidential, because anyone who
+// can read pods sees the hash.
 func (f *inputResolver) mixIntoSecretsHash(content []byte) {
 	f.SecretsHash = fmt.Sprintf("%.8x", sha256.Sum256(append([]byte(f.SecretsHash), content...)))
 }

@@ -14,7 +14,8 @@ import (
 )
 
 // resolveKeyspaceConnection reads the endpoint and certificates of a keyspace from the keyspace's own Secret.
-// The cluster may be in another namespace, where the backup's owner has no permissions.
+// The cluster's Secrets cannot be used, because the cluster may be in another namespace, where the backup's
+// owner has no permissions.
 func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name string) error {
 	k, err := kube.GetOrNil(ctx, f.APIReader, f.Owner, name, &v1alpha1.MetaStoreKeyspace{})
 	if err != nil {
@@ -33,7 +34,9 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 	if err != nil {
 		return err
 	}
-	deleting := k.DeletionTimestamp != nil // the Secret will not be recreated
+	// The Secret of a keyspace that is being deleted is not recreated, so a problem with it needs the user's
+	// action.
+	deleting := k.DeletionTimestamp != nil
 	if s != nil && !kube.IsKeyspaceSecret(s, k) {
 		f.recordBlocker(deleting, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s does not belong to it", name, s.Name)
 		return nil
@@ -50,8 +53,8 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 	return nil
 }
 
-// readableKeyspaceReasons are the Ready=False reasons with which a keyspace can still be read: it is over its
-// quota, or waiting for its final backup.
+// readableKeyspaceReasons are the reasons of a MetaStoreKeyspace's Ready=False condition that still allow a
+// backup: the keyspace is over its quota, or is waiting to be backed up before its deletion.
 var readableKeyspaceReasons = []string{"Full", "LastBackup", "LastBackupFailed"}
 
 // keyspaceUnreadableReason returns why clients cannot read a keyspace, or "" if they can.

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// resolveMemberEndpoints resolves the members' endpoints. The pod uses TLS either for all members or for
-// none.
+// resolveMemberEndpoints determines the member URLs that the backup pod connects to. They use TLS only if
+// every member has it enabled, because the pod's client cannot mix TLS and plaintext endpoints.
 func (f *inputResolver) resolveMemberEndpoints(ctx context.Context) error {
 	c := f.Cluster
 	list := &corev1.PodList{}
@@ -49,10 +49,10 @@ func (f *inputResolver) resolveMemberEndpoints(ctx context.Context) error {
 	return f.resolveCredentials(ctx, secure)
 }
 
-// stableMemberOrdinals returns the lowest ordinals according to the spec, whether or not their pods are
-// running. It returns just enough to intersect every quorum, but at least three. An archiver with these
-// endpoints does not have to restart when members restart, or when the cluster scales between three and five
-// members.
+// stableMemberOrdinals returns the pod ordinals of the members that the change archiver connects to. These
+// are the lowest ordinals below spec.replicas, whether or not their pods are running: just enough to include
+// a member of every quorum, but at least three. The list rarely changes, so the archiver does not have to
+// restart when members restart, or when the cluster scales between three and five members.
 func stableMemberOrdinals(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
 	replicas := int(c.Spec.Replicas)
 	for ordinal := range replicas {
@@ -73,8 +73,8 @@ func isLearner(c *v1alpha1.MetaStoreCluster, pod string) bool {
 	return slices.ContainsFunc(c.Status.Members, func(m v1alpha1.MemberStatus) bool { return m.Name == pod && m.Role == v1alpha1.RoleLearner })
 }
 
-// resolveCredentials resolves the certificates and the password for the pod. They are the same ones that the
-// operator uses.
+// resolveCredentials finds the Secrets with the certificates and the root password that the backup pod uses
+// to connect to the members. They are the same ones that the operator uses.
 func (f *inputResolver) resolveCredentials(ctx context.Context, secure bool) error {
 	c, m := f.Cluster, &f.MemberConnection
 	if secure {

@@ -31,7 +31,7 @@ func (p podsOnly) Get(_ context.Context, key client.ObjectKey, _ client.Object, 
 }
 
 // During a rolling restart, some members require the admin certificate while others do not trust it yet. A
-// Job that presents it can use any of the former.
+// backup Job that presents the admin certificate can use any member that requires it.
 func TestBackupsPresentTheAdminCertificate(t *testing.T) {
 	pod := func(name string, annotations map[string]string) corev1.Pod {
 		return corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations}}

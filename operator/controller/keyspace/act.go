@@ -22,7 +22,8 @@ import (
 // componentLabelValue is the value of the component label on keyspace Secrets.
 const componentLabelValue = "keyspace"
 
-// executeAndRecordStep executes the decision's step and emits an event for it.
+// executeAndRecordStep executes the action that the planner chose for the keyspace, logs it, and emits a
+// Kubernetes event.
 func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedKeyspace, d keyspace.Decision) error {
 	if d.Action == keyspace.NoAction {
 		return nil
@@ -78,8 +79,8 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedKeyspace, a k
 	return fmt.Errorf("unknown action: %q", a)
 }
 
-// checkCacheFresh returns kube.ErrStaleObservation if the cached object is out of date. The user may have just set its
-// deletionPolicy to Retain.
+// checkCacheFresh returns kube.ErrStaleObservation if the cached MetaStoreKeyspace is out of date. It guards
+// destructive actions: for example, the user may have just set deletionPolicy to Retain.
 func (r *Reconciler) checkCacheFresh(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) error {
 	latest, err := kube.GetOrNil(ctx, r.APIReader, k, k.Name, &v1alpha1.MetaStoreKeyspace{})
 	if err == nil && (latest == nil || latest.UID != k.UID || latest.Generation != k.Generation) {
@@ -92,12 +93,15 @@ func hasFinalizer(k *v1alpha1.MetaStoreKeyspace) bool {
 	return slices.Contains(k.Finalizers, v1alpha1.FinalizerKeyspace)
 }
 
-// writeSecret creates the Secret, or patches the observed version of it. Server-side apply is not used,
-// because it would take over a Secret that someone else has created in the meantime.
+// writeSecret creates the Secret with the keyspace's client credentials, or patches the existing one with
+// optimistic locking. Server-side apply is not used, because it would take over a Secret that someone else
+// has created in the meantime.
 func (r *Reconciler) writeSecret(ctx context.Context, o *observedKeyspace) error {
 	if o.secret != nil {
 		adopt := !metav1.IsControlledBy(o.secret, o.keyspaceObject)
-		if adopt || o.secret.DeletionTimestamp != nil { // the cache may not show yet that the object is being deleted
+		// Check with the API server first, because the cache may not show yet that the MetaStoreKeyspace is
+		// being deleted.
+		if adopt || o.secret.DeletionTimestamp != nil {
 			if err := r.checkCacheFresh(ctx, o.keyspaceObject); err != nil {
 				return err
 			}
@@ -122,8 +126,9 @@ func (r *Reconciler) writeSecret(ctx context.Context, o *observedKeyspace) error
 	return err
 }
 
-// newSecret builds the keyspace's Secret, which is garbage-collected with the object. Its type is Opaque,
-// because it has no certificate while client TLS is disabled, and a Secret's type is immutable.
+// newSecret builds the Secret with the keyspace's client credentials, which is garbage-collected with the
+// MetaStoreKeyspace. Its type is Opaque instead of kubernetes.io/tls, because it has no certificate while
+// client TLS is disabled, and a Secret's type is immutable.
 func newSecret(o *observedKeyspace) *corev1.Secret {
 	labels := resources.CommonLabels(o.plannerState.Name)
 	labels[kube.LabelComponent] = componentLabelValue

@@ -13,8 +13,9 @@ import (
 // Tools such as Velero restore a Secret with its labels and finalizers, but without its owner. The
 // MetaStoreKeyspace adopts such a Secret, so that the certificates of its clients stay valid.
 
-// isSecretOfPreviousObject reports whether the operator wrote a Secret for a previous MetaStoreKeyspace with
-// this namespace and name. The instance label holds the name of the keyspace, which is a hash of both.
+// isSecretOfPreviousObject reports whether the operator wrote a Secret for a deleted MetaStoreKeyspace that
+// had this namespace and name. A Secret without an owner is recognized by its instance label, which holds the
+// keyspace's name in the cluster, a hash of that namespace and name.
 func (o *observedKeyspace) isSecretOfPreviousObject(s *corev1.Secret) bool {
 	if owner := metav1.GetControllerOf(s); owner != nil {
 		return owner.Kind == v1alpha1.KindMetaStoreKeyspace && owner.Name == o.keyspaceObject.Name && owner.UID != o.keyspaceObject.UID
@@ -23,15 +24,16 @@ func (o *observedKeyspace) isSecretOfPreviousObject(s *corev1.Secret) bool {
 		s.Labels[kube.LabelInstance] == o.plannerState.Name
 }
 
-// keyspaceTrustsSecretCA reports whether the keyspace trusts the CA in a Secret, or has no CA yet. Adopting
-// any other Secret would lock out the current clients, and could bring back a key that was replaced after a
-// theft.
+// keyspaceTrustsSecretCA reports whether the keyspace trusts the client CA in a Secret, or has no client CA
+// yet. Only such a Secret may be adopted: switching to another CA would lock out the current clients, and
+// could bring back a key that was replaced after a theft.
 func (o *observedKeyspace) keyspaceTrustsSecretCA(s *corev1.Secret) bool {
 	p := o.plannerState.ObservedKeyspace
 	return p == nil || len(p.Settings.ClientCA) == 0 || keyspace.ReadCredentials(s.Data).HoldsTrustedCAKey(p.Settings.ClientCA, o.now)
 }
 
-// checkSecretOwnership reports whether the existing Secret may be written. If not, it records the reason.
+// checkSecretOwnership reports whether the existing credentials Secret belongs to this MetaStoreKeyspace or
+// can be adopted by it. If not, it records the reason in the planner's input.
 func (o *observedKeyspace) checkSecretOwnership() bool {
 	s, w := o.secret, &o.plannerState
 	switch {
@@ -39,7 +41,8 @@ func (o *observedKeyspace) checkSecretOwnership() bool {
 		return true
 	case !o.isSecretOfPreviousObject(s):
 		w.SecretNameConflict = true
-	case s.DeletionTimestamp != nil || metav1.GetControllerOf(s) != nil: // the garbage collector will delete it
+	// The Secret is terminating or its owner is deleted, so wait for the garbage collector to remove it.
+	case s.DeletionTimestamp != nil || metav1.GetControllerOf(s) != nil:
 		w.OrphanedSecretHasFinalizer = secretHasFinalizer(s)
 		o.recordClusterRejection(false, "SecretLeftOver", "Waiting for Secret %s of a previous object with this name to be deleted", s.Name)
 	case o.keyspaceTrustsSecretCA(s):

@@ -14,9 +14,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observeBootstrapRestore determines whether the keyspace is still waiting for its bootstrap restore, which
-// annotates the MetaStoreKeyspace when it completes. Until then, only the restore gets a Secret. Its
-// credentials stop working once clients get their own Secret.
+// observeBootstrapRestore determines whether the keyspace is still waiting for its initial restore
+// (spec.bootstrap), which annotates the MetaStoreKeyspace when it completes. Until then, credentials are
+// written only to a temporary Secret for the restore Job. They stop working once clients get their own
+// Secret.
 func (r *Reconciler) observeBootstrapRestore(ctx context.Context, o *observedKeyspace) error {
 	k := o.keyspaceObject
 	if cluster.IsKeyspaceBootstrapped(k) || k.DeletionTimestamp != nil {
@@ -34,8 +35,8 @@ func (r *Reconciler) observeBootstrapRestore(ctx context.Context, o *observedKey
 	return nil
 }
 
-// bootstrapRestoreBlocker describes the progress of the bootstrap restore. restore is nil if it does not
-// exist.
+// bootstrapRestoreBlocker describes why the keyspace is still waiting for its initial restore
+// (spec.bootstrap). restore is nil if the MetaStoreRestore does not exist.
 func bootstrapRestoreBlocker(k *v1alpha1.MetaStoreKeyspace, name string, restore *v1alpha1.MetaStoreRestore) *keyspace.Blocker {
 	wait := func(needsUser bool, format string, args ...any) *keyspace.Blocker {
 		return &keyspace.Blocker{

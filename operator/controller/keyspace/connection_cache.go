@@ -13,29 +13,34 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// connectionCache caches the endpoints and credentials of each cluster for RequeueIntervals.Waiting. This
-// keeps the keyspaces of a cluster from all reading its Secrets, and makes unresponsive members cost one
-// timeout instead of one per keyspace. The zero value is ready for concurrent use.
+// connectionCache caches the endpoints and credentials of each cluster for RequeueIntervals.WhileWaiting.
+// Without it, every keyspace's reconcile would read its cluster's Secrets, and would wait for its own timeout
+// if the members do not respond. The zero value is ready for concurrent use.
 type connectionCache struct {
 	mu sync.Mutex
-	// connectionsByCluster is guarded by mu. Its values are immutable.
+	// connectionsByCluster holds the cached connection of each cluster. It is guarded by mu, and its values
+	// are immutable.
 	connectionsByCluster map[types.NamespacedName]cachedConnection
-	// invalidationTimeByCluster is guarded by mu. It records when each cluster last changed, for changes
-	// within maxConnectionLookupDuration.
+	// invalidationTimeByCluster records when each cluster's connection was last invalidated, so that a lookup
+	// that started earlier does not cache a stale result. Entries are kept for maxConnectionLookupDuration.
+	// It is guarded by mu.
 	invalidationTimeByCluster map[types.NamespacedName]time.Time
 }
 
-// maxConnectionLookupDuration is an upper bound on the time to resolve a connection and query the members.
+// maxConnectionLookupDuration is an upper bound on the time that it takes to look up a cluster's endpoints
+// and credentials and to query its members.
 const maxConnectionLookupDuration = 10 * time.Minute
 
 type cachedConnection struct {
 	*cluster.MemberConnection
 	keyspaceClient member.KeyspaceAdmin
-	// clusterUID identifies the cluster, and lookupStartedAt is when the lookup of this connection started.
-	clusterUID      types.UID
+	// clusterUID distinguishes the cluster from a deleted one that had the same name.
+	clusterUID types.UID
+	// lookupStartedAt is when the operator started to read these endpoints and credentials.
 	lookupStartedAt time.Time
 	expiresAt       time.Time
-	// unreachableErr, if not nil, is why the members did not respond.
+	// unreachableErr is the error of the last request to the members if they did not respond, and otherwise
+	// nil.
 	unreachableErr error
 }
 
@@ -96,7 +101,8 @@ func (s *connectionCache) invalidate(cluster types.NamespacedName, now time.Time
 	delete(s.connectionsByCluster, cluster)
 }
 
-// markClusterUnreachable caches the error of a cluster whose members did not respond.
+// markClusterUnreachable caches the error of a cluster whose members did not respond, so that its other
+// keyspaces do not each wait for a timeout.
 func (r *Reconciler) markClusterUnreachable(c *v1alpha1.MetaStoreCluster, conn cachedConnection, err error) {
 	conn.unreachableErr, conn.expiresAt = err, r.Now().Add(r.RequeueIntervals.WhileWaiting)
 	r.connectionCache.put(c, conn)

@@ -20,8 +20,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// Limits for repeating the final backup while clients keep writing. The first few attempts run back to back,
-// and the others after a delay.
+// A keyspace can be backed up one final time before it is deleted, and that backup is repeated if clients
+// write in the meantime. These constants limit the repetitions: the first few run back to back, and the
+// others after a delay.
 const (
 	maxFinalBackups          = 12
 	maxImmediateFinalBackups = 3
@@ -29,10 +30,11 @@ const (
 )
 
 const (
-	// backupPurposeDeletion is the value of LabelPurpose on final backups.
+	// backupPurposeDeletion is the value of v1alpha1.LabelPurpose on a backup that is taken before a keyspace
+	// is deleted.
 	backupPurposeDeletion = "deletion"
-	// annotationUsersRevision records, on a final backup, the keyspace's UsersRevision just before the
-	// backup.
+	// annotationUsersRevision records on a final backup the keyspace's auth revision just before the backup,
+	// which reveals later changes to users or roles.
 	annotationUsersRevision = "metastore.io/users-revision"
 )
 
@@ -40,15 +42,17 @@ func wantsFinalBackup(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.Spec.DeletionPolicy == v1alpha1.KeyspaceBackup && k.Spec.DeletionBackup != nil
 }
 
-// observeFinalBackup finds the newest final backup of a keyspace that is being deleted. If the keyspace has
-// changed since that backup, the result is the next attempt, which does not exist yet.
+// observeFinalBackup finds the newest backup that was taken because the keyspace is being deleted. If the
+// keyspace has changed since that backup and another attempt is due, it records that attempt as a missing
+// backup, which the planner then creates.
 func (r *Reconciler) observeFinalBackup(ctx context.Context, o *observedKeyspace) error {
 	w := &o.plannerState
 	if !w.Deleting || w.ObservedKeyspace == nil || !wantsFinalBackup(o.keyspaceObject) {
 		return nil
 	}
 	bootstrapped := cluster.IsKeyspaceBootstrapped(o.keyspaceObject)
-	if !bootstrapped && w.ObservedKeyspace.Revision != 0 && w.ObservedKeyspace.KeyCount == 0 { // the keyspace is empty and has never had clients
+	// No backup is needed, because the keyspace is empty and clients never got credentials for it.
+	if !bootstrapped && w.ObservedKeyspace.Revision != 0 && w.ObservedKeyspace.KeyCount == 0 {
 		return nil
 	}
 	secret, err := kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, w.SecretName, &corev1.Secret{})
@@ -124,7 +128,8 @@ func (o *observedKeyspace) usersRevision() string {
 	return strconv.FormatUint(o.plannerState.ObservedKeyspace.AuthRevision, 10)
 }
 
-// createFinalBackup creates the final backup. It has no owner, because it must outlive the keyspace.
+// createFinalBackup creates the MetaStoreBackup that is taken before the keyspace is deleted. The backup has
+// no owner, because it must outlive the keyspace.
 func (r *Reconciler) createFinalBackup(ctx context.Context, o *observedKeyspace) error {
 	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{

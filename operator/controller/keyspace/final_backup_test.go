@@ -32,8 +32,8 @@ func withObjects(t *testing.T, objects ...client.Object) *Reconciler {
 	return &Reconciler{Client: c, APIReader: c}
 }
 
-// deletedWithBackup returns the observation of an object with the BackupThenDelete policy that is being
-// deleted.
+// deletedWithBackup returns the observed state of a MetaStoreKeyspace with the BackupThenDelete policy that
+// is being deleted.
 func deletedWithBackup(present member.Keyspace) *observedKeyspace {
 	deleted := metav1.NewTime(time.Unix(1000, 0))
 	o := &observedKeyspace{now: deleted.Time, keyspaceObject: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue", UID: "one", DeletionTimestamp: &deleted}}}

@@ -10,8 +10,9 @@ import (
 	"metastore.io/metastore/operator/plan/keyspace"
 )
 
-// observeLimits computes the desired limits of the keyspace. They do not depend on the Secret, which a tenant
-// can modify.
+// observeLimits computes the keyspace's desired quota, rate limit and other limits from its spec and the
+// cluster's maximums. They are computed independently of the credentials Secret, so that a tenant cannot
+// evade them by tampering with that Secret.
 func observeLimits(_ context.Context, o *observedKeyspace) error {
 	w := &o.plannerState
 	if w.ClusterUnreachableBlocker != nil || w.ClusterRejectionBlocker != nil || w.Deleting {

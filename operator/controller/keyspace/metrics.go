@@ -9,7 +9,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// notReadySinceGauge has a series only for keyspaces with problems, since there may be thousands.
+// notReadySinceGauge records since when a keyspace has not been ready. Ready keyspaces have no series,
+// because there may be thousands of them.
 var notReadySinceGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 	Name: "metastore_operator_keyspace_not_ready_since_timestamp_seconds",
 	Help: "Unix timestamp since which a MetaStoreKeyspace has not been ready. Absent while it is ready or its cluster is hibernated.",
@@ -17,8 +18,9 @@ var notReadySinceGauge = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 
 func init() { metrics.Registry.MustRegister(notReadySinceGauge) }
 
-// setMetrics updates the metrics from the status of a MetaStoreKeyspace. c is its cluster, or nil. Hibernated
-// clusters are excluded here because the series has no cluster label by which an alert could exclude them.
+// setMetrics updates the metrics from the status of a MetaStoreKeyspace. c is its cluster, or nil. Keyspaces
+// of a hibernated cluster get no not-ready series, because the series has no cluster label by which an alert
+// rule could ignore them.
 func setMetrics(k *v1alpha1.MetaStoreKeyspace, c *v1alpha1.MetaStoreCluster) {
 	ready := meta.FindStatusCondition(k.Status.Conditions, v1alpha1.ConditionReady)
 	if ready == nil || meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady) || c != nil && c.Spec.Hibernated {

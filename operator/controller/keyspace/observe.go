@@ -25,12 +25,14 @@ import (
 type observedKeyspace struct {
 	now            time.Time
 	keyspaceObject *v1alpha1.MetaStoreKeyspace
-	// cluster is nil if the cluster does not exist or is not watched.
+	// cluster is the cluster that hosts the keyspace. It is nil if the cluster does not exist or is in a
+	// namespace that the operator does not watch.
 	cluster *v1alpha1.MetaStoreCluster
 	// clusterConn is the connection to the cluster's members. It is empty if the cluster is unavailable.
 	clusterConn cachedConnection
-	// secret is nil if the Secret does not exist. desiredCredentials is its desired content.
-	secret             *corev1.Secret
+	// secret is the Secret with the keyspace's client credentials, or nil if it does not exist.
+	secret *corev1.Secret
+	// desiredCredentials is the endpoint and the certificates that secret should contain.
 	desiredCredentials keyspace.Credentials
 	plannerState       keyspace.State
 }
@@ -50,8 +52,8 @@ func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace)
 	return o, nil
 }
 
-// recordClusterRejection records why the cluster does not serve the object, unless a reason is already
-// recorded. needsUser is true if only the user can resolve it.
+// recordClusterRejection records why the cluster does not serve this MetaStoreKeyspace, unless a reason is
+// already recorded. needsUser is true if only the user can fix the cause.
 func (o *observedKeyspace) recordClusterRejection(needsUser bool, reason, format string, args ...any) {
 	if o.plannerState.ClusterRejectionBlocker == nil {
 		o.plannerState.ClusterRejectionBlocker = &keyspace.Blocker{Reason: reason, Message: fmt.Sprintf(format, args...), NeedsUserAction: needsUser}
@@ -73,7 +75,8 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) er
 		o.recordClusterUnreachable("ClusterNotWatched", "The operator does not manage MetaStoreCluster %s", key)
 		return nil
 	}
-	for _, reader := range []client.Reader{r.Client, r.APIReader} { // the cache may not have a new cluster yet
+	// Fall back to the API server, because the cache may not have a new cluster yet.
+	for _, reader := range []client.Reader{r.Client, r.APIReader} {
 		c := &v1alpha1.MetaStoreCluster{}
 		err := reader.Get(ctx, key, c)
 		if err == nil {
@@ -94,9 +97,13 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) er
 	available := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAvailable)
 	o.plannerState.ClusterDeleting = c.DeletionTimestamp != nil
 	switch {
-	case o.plannerState.ClusterDeleting && !(o.plannerState.Deleting && wantsFinalBackup(o.keyspaceObject)): // the cluster waits for final keyspace backups before it takes its own
+	// A cluster that is being deleted still serves a keyspace that needs a final backup, because its deletion
+	// waits for that backup.
+	case o.plannerState.ClusterDeleting && !(o.plannerState.Deleting && wantsFinalBackup(o.keyspaceObject)):
 		o.recordClusterUnreachable("ClusterDeleting", "MetaStoreCluster %s is being deleted", key)
-	case isClusterRestoring(c): // writes to a partially restored cluster may be lost, or prevent a rollback
+	// Do not write to a cluster during its restore: the writes could be lost, or could prevent the restore
+	// from being rolled back.
+	case isClusterRestoring(c):
 		o.recordClusterUnreachable("ClusterRestoring", "MetaStoreCluster %s is being restored", key)
 	case available == nil:
 		o.recordClusterUnreachable("ClusterUnavailable", "MetaStoreCluster %s has not reported a status yet", key)
@@ -110,8 +117,9 @@ func isClusterRestoring(c *v1alpha1.MetaStoreCluster) bool {
 	return c.Status.Operation != nil && c.Status.Operation.Type == v1alpha1.OperationRestore
 }
 
-// observeClusterAcceptance determines whether the cluster accepts this object. An object that was served
-// before may always delete its data.
+// observeClusterAcceptance determines whether the cluster has keyspaces enabled and allows this
+// MetaStoreKeyspace's namespace. The check is skipped when an already created keyspace is being deleted, so
+// that its data can always be removed.
 func (r *Reconciler) observeClusterAcceptance(ctx context.Context, o *observedKeyspace) error {
 	c, key := o.cluster, cluster.ClusterKeyForKeyspace(o.keyspaceObject)
 	if c == nil || o.plannerState.Deleting && o.plannerState.PreviouslyCreated {
@@ -141,9 +149,9 @@ func (r *Reconciler) observeClusterAcceptance(ctx context.Context, o *observedKe
 	return nil
 }
 
-// dnsRoutingBlocker returns why the keyspace's DNS name may not route to its cluster, or nil if it does. The
-// cluster's condition may be False briefly while other keyspaces get their names, which does not affect an
-// existing keyspace.
+// dnsRoutingBlocker returns why the keyspace's DNS name may not resolve to its cluster, or nil if it does.
+// The cluster's KeyspacesReady condition is briefly False whenever other keyspaces get their DNS names, so an
+// existing keyspace tolerates that for a minute.
 func (o *observedKeyspace) dnsRoutingBlocker() *keyspace.Blocker {
 	c, key := o.cluster, cluster.ClusterKeyForKeyspace(o.keyspaceObject)
 	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
@@ -194,8 +202,8 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedKeyspace) e
 }
 
 // membersLackCertificates reports whether client TLS is configured but not yet in effect on all members. The
-// keyspace is then left unchanged. Otherwise, losing the cluster's Secret would open its keyspaces to
-// everyone.
+// keyspace's settings are left unchanged in that state. Otherwise, the loss of the cluster's TLS Secret would
+// make the operator remove each keyspace's client CA, and open the keyspaces to everyone.
 func (o *observedKeyspace) membersLackCertificates() bool {
 	if o.clusterConn.ClientTLSMode != v1alpha1.TLSDisabled {
 		return len(o.clusterConn.CABundle) == 0
@@ -204,7 +212,7 @@ func (o *observedKeyspace) membersLackCertificates() bool {
 	return tls != nil && tls.Client != nil && tls.Client.Mode != v1alpha1.TLSDisabled
 }
 
-// observeSecret compares the Secret with its desired content.
+// observeSecret compares the Secret that holds the keyspace's client credentials with its desired content.
 func (r *Reconciler) observeSecret(ctx context.Context, o *observedKeyspace) (err error) {
 	w := &o.plannerState
 	if w.ClusterUnreachableBlocker != nil || w.ClusterRejectionBlocker != nil || w.Deleting {
@@ -239,10 +247,11 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observedKeyspace) (er
 	return nil
 }
 
-// requiresClientCert reports whether the keyspace should accept only clients with a certificate from its CA.
+// requiresClientCert reports whether the keyspace should accept only clients with a certificate from its own
+// CA.
 //
-// While the members accept both TLS and plaintext, an open keyspace stays open. This lets clients migrate one
-// at a time when TLS is enabled on a cluster.
+// While the members accept both TLS and plaintext, an existing keyspace that requires no certificate stays
+// that way. This lets clients migrate one at a time when TLS is enabled on a cluster.
 func (o *observedKeyspace) requiresClientCert() bool {
 	switch o.clusterConn.ClientTLSMode {
 	case v1alpha1.TLSRequired:

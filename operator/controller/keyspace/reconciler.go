@@ -1,6 +1,7 @@
 // Package keyspace reconciles MetaStoreKeyspaces. It creates the keyspace in its cluster, keeps its settings
 // in line with the spec, and writes the Secret with the client credentials. Each reconcile observes the
-// state, gets one step from operator/plan/keyspace, executes it, and writes the status.
+// state, asks the planner in operator/plan/keyspace for the next step, executes that step, and writes the
+// status.
 //
 // The keyspace's DNS name is managed by the cluster's reconciler. Package controller exports the Reconciler
 // to the operator's main package.
@@ -47,8 +48,9 @@ import (
 // Reconciler reconciles MetaStoreKeyspaces. All exported fields must be set before SetupWithManager, and must
 // not change afterwards.
 type Reconciler struct {
-	// Client reads from the cache and writes to the API server. APIReader reads directly from the API server.
-	Client    client.Client
+	// Client reads from the informer cache and writes to the API server.
+	Client client.Client
+	// APIReader reads directly from the API server, bypassing the cache.
 	APIReader client.Reader
 	// ResolveMemberConnection returns the endpoints and credentials for a cluster's members.
 	ResolveMemberConnection func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error)
@@ -59,8 +61,9 @@ type Reconciler struct {
 	// WatchNamespace is the only namespace that the operator watches; empty for all.
 	WatchNamespace string
 	EventRecorder  events.EventRecorder
-	// RequeueIntervals holds the requeue intervals. There may be thousands of keyspaces, and watches cover
-	// changes to them and their clusters, so Waiting and Idle are longer than for other controllers.
+	// RequeueIntervals configures how often keyspaces are polled. WhileWaiting and WhileIdle are longer than
+	// for other controllers, because there may be thousands of keyspaces, and watches report changes to them
+	// and their clusters anyway.
 	RequeueIntervals kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time
@@ -69,7 +72,8 @@ type Reconciler struct {
 
 	connectionCache    connectionCache
 	secretWriteLimiter secretWriteLimiter
-	// optionalCache caches the MetaStoreKeyspaces. It is nil without a manager.
+	// optionalCache caches the MetaStoreKeyspaces, and tolerates a missing CRD or RBAC permission. It is nil
+	// until SetupWithManager is called.
 	optionalCache *kube.OptionalKindCache
 }
 
@@ -95,8 +99,8 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Complete(r)
 }
 
-// clusterUpdatePredicate returns a predicate that passes only the matching cluster updates. Other updates
-// occur every few seconds.
+// clusterUpdatePredicate returns a watch predicate that passes only the MetaStoreCluster updates for which
+// match returns true. A cluster's status changes every few seconds, which must not requeue all its keyspaces.
 func clusterUpdatePredicate(match func(before, after *v1alpha1.MetaStoreCluster) bool) predicate.Predicate {
 	return predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 		before, ok := e.ObjectOld.(*v1alpha1.MetaStoreCluster)
@@ -105,14 +109,16 @@ func clusterUpdatePredicate(match func(before, after *v1alpha1.MetaStoreCluster)
 	}}
 }
 
-// updateAffectsAllKeyspaces reports whether an update concerns every keyspace of the cluster.
+// updateAffectsAllKeyspaces reports whether an update of a MetaStoreCluster requires reconciling every
+// keyspace in it.
 func updateAffectsAllKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
 	return before.Generation != after.Generation || before.Status.ClusterID != after.Status.ClusterID || isClusterRestoring(before) != isClusterRestoring(after) ||
 		conditionChanged(before, after, v1alpha1.ConditionAvailable) || conditionChanged(before, after, v1alpha1.ConditionTLSReady)
 }
 
-// updateMayUnblockKeyspaces reports whether an update may be what an unready keyspace is waiting for. Such
-// updates are frequent while many keyspaces are being created.
+// updateMayUnblockKeyspaces reports whether an update of a MetaStoreCluster may let its unready keyspaces
+// become ready. Such updates are frequent while many keyspaces are being created, so they do not requeue the
+// ready ones.
 func updateMayUnblockKeyspaces(before, after *v1alpha1.MetaStoreCluster) bool {
 	return conditionChanged(before, after, v1alpha1.ConditionKeyspacesReady) || conditionChanged(before, after, v1alpha1.ConditionUpToDate)
 }
@@ -122,8 +128,8 @@ func conditionChanged(a, b *v1alpha1.MetaStoreCluster, conditionType string) boo
 }
 
 // mapCertSecretToKeyspaces maps the Secret with a cluster's member certificates to the cluster's keyspaces.
-// The members switch to a new CA minutes after it appears in this Secret, and keyspace clients must trust it
-// by then.
+// The members switch to a new CA minutes after it appears in this Secret, so the CA must be copied promptly
+// to each keyspace's Secret for clients to trust it in time.
 func (r *Reconciler) mapCertSecretToKeyspaces(ctx context.Context, s client.Object) []reconcile.Request {
 	clusterName := s.GetLabels()[kube.LabelInstance]
 	first := resources.MemberTLSSecretName(clusterName)
@@ -133,8 +139,8 @@ func (r *Reconciler) mapCertSecretToKeyspaces(ctx context.Context, s client.Obje
 	return r.mapToAllKeyspaces(ctx, &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: s.GetNamespace(), Name: clusterName}})
 }
 
-// mapToAllKeyspaces maps a changed cluster to all of its MetaStoreKeyspaces. It also invalidates the cached
-// connection, which may have changed too.
+// mapToAllKeyspaces maps a changed cluster to all of its MetaStoreKeyspaces. It also drops the cluster's
+// cached endpoints and credentials, which may have changed too.
 func (r *Reconciler) mapToAllKeyspaces(ctx context.Context, c client.Object) []reconcile.Request {
 	r.connectionCache.invalidate(client.ObjectKeyFromObject(c), r.Now())
 	return r.keyspaceReconcileRequests(ctx, c, func(*v1alpha1.MetaStoreKeyspace) bool { return true })
@@ -151,11 +157,11 @@ func (r *Reconciler) keyspaceReconcileRequests(ctx context.Context, c client.Obj
 	list := &v1alpha1.MetaStoreKeyspaceList{}
 	err := r.keyspaceReader(ctx).List(ctx, list, client.InNamespace(r.WatchNamespace), client.UnsafeDisableDeepCopy)
 	if meta.IsNoMatchError(err) || apierrors.IsForbidden(err) {
-		return nil // the CRDs or RBAC rules are older than the operator
+		return nil // there are no keyspaces to reconcile if the installed CRDs or RBAC rules predate keyspaces
 	}
 	if err != nil {
 		ctrl.LoggerFrom(ctx).Error(err, "failed to list the keyspaces of a cluster", "cluster", c.GetName())
-		return nil // keyspaces are also reconciled periodically
+		return nil // dropping the event is harmless, because all keyspaces are also reconciled periodically
 	}
 	var out []reconcile.Request
 	for i := range list.Items {
@@ -166,12 +172,14 @@ func (r *Reconciler) keyspaceReconcileRequests(ctx context.Context, c client.Obj
 	return out
 }
 
-// keyspaceReader returns the reader to use for MetaStoreKeyspaces.
+// keyspaceReader returns the cache of MetaStoreKeyspaces once it has synced, and the uncached API reader
+// until then.
 func (r *Reconciler) keyspaceReader(ctx context.Context) client.Reader {
 	return r.optionalCache.ReaderForKind(ctx, &v1alpha1.MetaStoreKeyspace{}, r.APIReader)
 }
 
-// Reconcile executes at most one step for a keyspace, and updates its status.
+// Reconcile executes at most one action for a MetaStoreKeyspace, such as writing its Secret, and updates its
+// status.
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	k := &v1alpha1.MetaStoreKeyspace{}
 	if err := r.keyspaceReader(ctx).Get(ctx, req.NamespacedName, k); err != nil {
@@ -186,7 +194,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	d := keyspace.Next(o.plannerState)
 	actErr := r.executeAndRecordStep(ctx, o, d)
 	if o.plannerState.Deleting && actErr == nil && d.Action == keyspace.RemoveFinalizer {
-		return ctrl.Result{}, nil // the object is gone
+		// Removing the finalizer has deleted the MetaStoreKeyspace, so there is no status to update.
+		return ctrl.Result{}, nil
 	}
 	if err := r.updateStatus(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
@@ -196,7 +205,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{RequeueAfter: r.RequeueIntervals.AfterStep}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
-	case d.KeyspaceReady: // prioritize keyspaces that have work left
+	// Requeue a ready keyspace with low priority, so that keyspaces with pending work are reconciled first.
+	case d.KeyspaceReady:
 		return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileIdle, Priority: ptr.To(handler.LowPriority)}, nil
 	}
 	return ctrl.Result{RequeueAfter: r.RequeueIntervals.WhileWaiting}, nil

@@ -12,12 +12,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// The final backup of a keyspace needs its Secret. Foreground deletion deletes the Secret before the
-// MetaStoreKeyspace, and deleting the namespace deletes both at once. So the Secret has a finalizer for as
-// long as the spec requests a final backup.
+// The backup that is taken before a keyspace is deleted needs the keyspace's credentials Secret. Foreground
+// deletion deletes that Secret before the MetaStoreKeyspace, and deleting the namespace deletes both at once.
+// So the Secret has a finalizer for as long as the spec requests such a final backup.
 
-// secretNeedsFinalizer reports whether the Secret should have the finalizer. If only the Secret is deleted,
-// the deletion is allowed and the Secret is recreated.
+// secretNeedsFinalizer reports whether the credentials Secret should have the finalizer that keeps it for the
+// keyspace's final backup. If the user deletes only the Secret, the finalizer is removed and the Secret is
+// recreated.
 func (o *observedKeyspace) secretNeedsFinalizer() bool {
 	return wantsFinalBackup(o.keyspaceObject) && o.plannerState.SecretName == resources.KeyspaceSecretName(o.keyspaceObject) &&
 		(o.secret == nil || o.secret.DeletionTimestamp == nil)
@@ -30,7 +31,8 @@ func secretHasFinalizer(s *corev1.Secret) bool {
 // observeSecretFinalizer determines whether the Secret's finalizer has to be added or removed.
 func (r *Reconciler) observeSecretFinalizer(ctx context.Context, o *observedKeyspace) error {
 	w := &o.plannerState
-	if w.HasFinalizer && (w.Deleting || !w.DeleteDataWithObject) { // the object may be gone soon, so the Secret must be released first
+	// The MetaStoreKeyspace is about to lose its finalizer, so the Secret's finalizer must be removed first.
+	if w.HasFinalizer && (w.Deleting || !w.DeleteDataWithObject) {
 		s, err := kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, resources.KeyspaceSecretName(o.keyspaceObject), &corev1.Secret{})
 		if err != nil || s == nil || !secretHasFinalizer(s) {
 			return err

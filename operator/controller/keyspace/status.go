@@ -25,13 +25,15 @@ import (
 // updateStatus computes the status, and writes it if it has changed.
 func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d keyspace.Decision, actErr error) error {
 	if kube.IsStaleObservation(actErr) {
-		return nil // the next reconcile retries
+		return nil // the observation was stale, so leave the status to the next reconcile
 	}
 	updated := o.keyspaceObject.DeepCopy()
 	s := &updated.Status
 	s.ObservedGeneration = o.keyspaceObject.Generation
 	exists := o.plannerState.ObservedKeyspace != nil && d.Action != keyspace.DeleteKeyspace || d.Action == keyspace.CreateKeyspace && actErr == nil
-	if exists && !o.plannerState.HasUnexpectedData() && !o.plannerState.ContentsUnknown() { // until the bootstrap is skipped, existing data must not look like this object's
+	// status.keyspace marks the data as this object's, so it stays unset while the keyspace may hold data
+	// that predates its initial restore.
+	if exists && !o.plannerState.HasUnexpectedData() && !o.plannerState.ContentsUnknown() {
 		s.Keyspace = o.plannerState.Name
 		s.SecretName = o.secretNameForStatus()
 	}
@@ -67,7 +69,9 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 // secretNameForStatus returns the name of the clients' Secret for the status, or "" if they have none.
 func (o *observedKeyspace) secretNameForStatus() string {
 	switch w := &o.plannerState; {
-	case w.SecretNameConflict && o.keyspaceObject.Spec.Bootstrap == nil: // with a bootstrap restore, the name also records its completion
+	// With spec.bootstrap, the Secret name is kept despite a conflict, because it also records that the
+	// initial restore has completed.
+	case w.SecretNameConflict && o.keyspaceObject.Spec.Bootstrap == nil:
 		return ""
 	case w.SecretNameConflict, w.PendingRestoreBlocker != nil, w.Deleting && !cluster.IsKeyspaceBootstrapped(o.keyspaceObject):
 		return o.keyspaceObject.Status.SecretName
@@ -75,8 +79,9 @@ func (o *observedKeyspace) secretNameForStatus() string {
 	return o.plannerState.SecretName
 }
 
-// revisionUpdateInterval is how long status.revision stays unchanged if nothing else changes. It is slightly
-// shorter than the periodic reconcile interval, so that each periodic reconcile can update it.
+// revisionUpdateInterval is the minimum time between status updates that change only status.revision. It is
+// slightly shorter than the periodic reconcile interval, so that each periodic reconcile can update the
+// revision.
 const revisionUpdateInterval = 5*time.Minute - 10*time.Second
 
 // lastStatusUpdateTime returns when the operator last changed the status, according to managedFields.
@@ -90,8 +95,9 @@ func lastStatusUpdateTime(k *v1alpha1.MetaStoreKeyspace) time.Time {
 	return last
 }
 
-// sizeBytesForStatus returns the previously reported size until the actual size differs by 1% of the quota,
-// or at least 1 MiB. Thousands of keyspaces change constantly, and each update is a write to the API server.
+// sizeBytesForStatus returns the keyspace size to write to the status. It keeps the previously reported size
+// until the actual size differs by 1% of the quota and by at least 1 MiB. Thousands of keyspaces change size
+// constantly, and each status update is a write to the API server.
 func sizeBytesForStatus(reported int64, p *member.Keyspace) int64 {
 	const minChangeBytes = 1 << 20
 	if reported != 0 && max(reported-p.SizeBytes, p.SizeBytes-reported) < max(minChangeBytes, p.QuotaBytes/100) {
@@ -100,8 +106,9 @@ func sizeBytesForStatus(reported int64, p *member.Keyspace) int64 {
 	return p.SizeBytes
 }
 
-// clientURLs returns the client URLs. An additional domain is not published until all members are configured
-// with it, because the others would route its clients to the default keyspace.
+// clientURLs returns the keyspace's URLs for status.endpoints. A URL under one of spec.keyspaces.domains is
+// not listed until all members are configured with that domain, because an unconfigured member would serve
+// its clients from the default keyspace.
 func (o *observedKeyspace) clientURLs() []string {
 	out := []string{o.desiredCredentials.Endpoint}
 	c := o.cluster
@@ -116,8 +123,8 @@ func (o *observedKeyspace) clientURLs() []string {
 	return out
 }
 
-// setConditions follows the kstatus conventions: Reconciling and Stalled are present only while true, and
-// never both.
+// setConditions sets the keyspace's status conditions. Following the kstatus conventions that GitOps tools
+// read, Reconciling and Stalled are present only while true, and never both.
 func (o *observedKeyspace) setConditions(s *v1alpha1.MetaStoreKeyspaceStatus, d keyspace.Decision, actErr error) {
 	set := func(conditionType string, c metav1.Condition) {
 		kube.SetCondition(&s.Conditions, o.keyspaceObject, o.now, conditionType, c)
@@ -145,8 +152,8 @@ func (o *observedKeyspace) setConditions(s *v1alpha1.MetaStoreKeyspaceStatus, d 
 	meta.RemoveStatusCondition(&s.Conditions, absent)
 }
 
-// isolatedCondition computes the Isolated condition. known is false if the keyspace does not exist or could
-// not be read.
+// isolatedCondition computes the Isolated condition, which says whether only clients with the keyspace's own
+// certificate can access or affect it. known is false if the keyspace does not exist or could not be read.
 func (o *observedKeyspace) isolatedCondition() (c metav1.Condition, known bool) {
 	if o.plannerState.ObservedKeyspace == nil || o.desiredCredentials.Endpoint == "" {
 		return c, false

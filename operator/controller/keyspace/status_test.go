@@ -28,7 +28,7 @@ func TestIsolated(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		mode    v1alpha1.TLSMode
-		open    bool // the keyspace has no client CA
+		open    bool // open is true if the keyspace has no client CA
 		cluster changes
 		want    string
 	}{

@@ -8,16 +8,19 @@ import (
 )
 
 const (
-	// maxSecretWritesPerWindow is how often the operator writes a Secret within secretWriteWindow.
+	// maxSecretWritesPerWindow is the maximum number of times that the operator writes one keyspace's Secret
+	// within secretWriteWindow.
 	maxSecretWritesPerWindow = 5
 	secretWriteWindow        = 5 * time.Minute
 )
 
-// secretWriteLimiter limits how often each object's Secret is written. Another controller or an admission
-// policy may revert every write, which must not cause a hot loop. The zero value is ready for concurrent use.
+// secretWriteLimiter limits how often the credentials Secret of each MetaStoreKeyspace is written. Another
+// controller or an admission policy may revert every write, which must not cause a hot loop. The zero value
+// is ready for concurrent use.
 type secretWriteLimiter struct {
 	mu sync.Mutex
-	// countersByObjectUID is guarded by mu. It holds the objects whose Secrets were written recently.
+	// countersByObjectUID counts the recent Secret writes of each MetaStoreKeyspace, by its UID. It is
+	// guarded by mu.
 	countersByObjectUID map[types.UID]secretWriteCounter
 }
 
@@ -30,7 +33,8 @@ func (b secretWriteCounter) windowExpired(now time.Time) bool {
 	return !now.Before(b.windowStartedAt.Add(secretWriteWindow))
 }
 
-// limitReached reports whether an object's Secret has reached its write limit.
+// limitReached reports whether the Secret of the given MetaStoreKeyspace has been written too often in the
+// current time window.
 func (w *secretWriteLimiter) limitReached(object types.UID, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -38,7 +42,7 @@ func (w *secretWriteLimiter) limitReached(object types.UID, now time.Time) bool 
 	return b.writeCount >= maxSecretWritesPerWindow && !b.windowExpired(now)
 }
 
-// recordWrite counts a write.
+// recordWrite counts a write to the Secret of the given MetaStoreKeyspace, and drops expired counters.
 func (w *secretWriteLimiter) recordWrite(object types.UID, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -19,8 +19,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationAppliedHash holds the hash of the desired object that was last applied. It distinguishes changes
-// in the desired state from fields that the API server has defaulted.
+// annotationAppliedHash holds the hash of the desired object that the operator last applied. Comparing hashes
+// detects a change in the desired state; comparing the objects would also report the fields that the API
+// server has defaulted.
 const annotationAppliedHash = "metastore.io/applied-hash"
 
 // WithAppliedHash adds the hash of an object to its annotations, as ApplyBackoff.NeedsApply and
@@ -33,7 +34,7 @@ func WithAppliedHash[T client.Object](o T) T {
 	}
 	data, err := json.Marshal(hashed)
 	if err != nil {
-		panic(fmt.Sprintf("marshal %T: %v", o, err)) // typed objects always marshal
+		panic(fmt.Sprintf("marshal %T: %v", o, err)) // marshaling a typed Kubernetes object cannot fail
 	}
 	sum := sha256.Sum256(data)
 	annotations := o.GetAnnotations()
@@ -46,11 +47,12 @@ func WithAppliedHash[T client.Object](o T) T {
 }
 
 // differsFromLive reports whether a desired object has to be applied: the live object is missing, was applied
-// with a different hash, or has a field that another manager changed or removed. Fields that others have
-// added are ignored.
+// with a different hash, or has a field that another field manager changed or removed. Fields that others
+// have added are ignored.
 //
-// Ownership is compared instead of values. If the operator still owns a field whose value differs, the API
-// server or an admission policy changed the value, and would do so again.
+// Changes are detected from field ownership in managedFields, not from values. If the operator still owns a
+// field whose value differs, the API server or an admission policy changed the value, and would do so again
+// after another apply.
 func differsFromLive(desired, live client.Object) bool {
 	if isNilObject(live) {
 		return true
@@ -64,8 +66,8 @@ func WasApplied(live client.Object) bool { return operatorOwnedFields(live) != n
 // isNilObject reports whether o is nil or holds a nil pointer.
 func isNilObject(o client.Object) bool { return o == nil || reflect.ValueOf(o).IsNil() }
 
-// ServerSideApply applies an object from WithAppliedHash with server-side apply. If resourceVersion is set,
-// the API server rejects the request if the object has changed since it was observed.
+// ServerSideApply applies an object, which must have been prepared with WithAppliedHash. If resourceVersion
+// is set, the API server rejects the request if the object has changed since it was observed.
 func ServerSideApply(ctx context.Context, c client.Client, live client.Reader, o client.Object, resourceVersion string) error {
 	body, err := serverSideApplyBody(o, resourceVersion)
 	if err != nil {
@@ -96,15 +98,15 @@ func serverSideApplyBody(o client.Object, resourceVersion string) ([]byte, error
 	return json.Marshal(fields)
 }
 
-// toUnstructuredForApply converts an object to unstructured form, without the fields that typed objects
-// always serialize but that the operator must not own.
+// toUnstructuredForApply converts an object to unstructured form. It removes status and creationTimestamp,
+// which typed objects always serialize, so that server-side apply does not make the operator their owner.
 func toUnstructuredForApply(o client.Object) map[string]any {
 	if u, ok := o.(*unstructured.Unstructured); ok {
-		o = u.DeepCopy() // the converter would return the original map
+		o = u.DeepCopy() // copy the object, because the converter returns its underlying map, which is modified below
 	}
 	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(o)
 	if err != nil {
-		panic(fmt.Sprintf("convert %T: %v", o, err)) // typed objects always convert
+		panic(fmt.Sprintf("convert %T: %v", o, err)) // converting a typed Kubernetes object cannot fail
 	}
 	unstructured.RemoveNestedField(fields, "status")
 	unstructured.RemoveNestedField(fields, "metadata", "creationTimestamp")
@@ -115,7 +117,8 @@ func toUnstructuredForApply(o client.Object) map[string]any {
 		unstructured.RemoveNestedField(c.(map[string]any), "metadata", "creationTimestamp")
 	}
 	if len(claims) > 0 {
-		_ = unstructured.SetNestedSlice(fields, claims, "spec", "volumeClaimTemplates") // cannot fail: the slice was read from this path
+		// Setting the slice cannot fail, because it was just read from the same path.
+		_ = unstructured.SetNestedSlice(fields, claims, "spec", "volumeClaimTemplates")
 	}
 	return fields
 }

@@ -11,9 +11,11 @@ import (
 )
 
 const (
-	// maxAppliesBeforeBackoff is how often an object is reapplied without delay.
+	// maxAppliesBeforeBackoff is how many times in a row the operator applies an object that another client
+	// keeps reverting, before it starts to back off.
 	maxAppliesBeforeBackoff = 5
-	// initialApplyBackoff and maxApplyBackoff bound the exponential backoff that follows.
+	// initialApplyBackoff and maxApplyBackoff bound the exponential backoff between applies of an object that
+	// another client keeps reverting.
 	initialApplyBackoff = time.Second
 	maxApplyBackoff     = 5 * time.Minute
 )
@@ -23,15 +25,16 @@ const (
 // zero value is ready for concurrent use.
 type ApplyBackoff struct {
 	mu sync.Mutex
-	// lastApplyByObjectKey is guarded by mu.
+	// lastApplyByObjectKey holds the last apply of each object, keyed by its cluster and "Kind/name". It is
+	// guarded by mu.
 	lastApplyByObjectKey map[string]applyRecord
 }
 
-// applyRecord describes the last apply of an object.
+// applyRecord describes the operator's last server-side apply of an object.
 type applyRecord struct {
 	appliedHash string
-	// consecutiveApplyCount is how many times in a row the same hash was applied, less than 2*maxApplyBackoff
-	// apart.
+	// consecutiveApplyCount is how many times in a row the same desired object was applied. The count
+	// restarts after a pause of 2*maxApplyBackoff.
 	consecutiveApplyCount int
 	appliedAt             time.Time
 }
@@ -41,7 +44,8 @@ func backoffKey(cluster client.ObjectKey, name string) string {
 }
 
 // NeedsApply reports whether a cluster's desired object has to be applied now. name has the form "Kind/name".
-// If the object differs but is in backoff, conflict is a message that says who keeps changing it.
+// If the object differs but the operator is backing off because another client keeps reverting it, apply is
+// false and conflict is a message that names that client.
 func (c *ApplyBackoff) NeedsApply(cluster client.ObjectKey, name string, desired, live client.Object, now time.Time) (apply bool, conflict string) {
 	switch {
 	case !differsFromLive(desired, live):
@@ -63,7 +67,8 @@ func (c *ApplyBackoff) backoffElapsed(key string, desired client.Object, now tim
 	return !now.Before(last.appliedAt.Add(pause))
 }
 
-// RecordApply records that an object was applied because it differed.
+// RecordApply records that an object was applied because it differed from its desired state. Repeated applies
+// of the same state lead to a backoff.
 func (c *ApplyBackoff) RecordApply(cluster client.ObjectKey, name string, desired client.Object, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,7 +83,7 @@ func (c *ApplyBackoff) RecordApply(cluster client.ObjectKey, name string, desire
 	c.lastApplyByObjectKey[key] = next
 }
 
-// ForgetCluster drops all records of a deleted cluster.
+// ForgetCluster drops the backoff state of all objects of a deleted cluster.
 func (c *ApplyBackoff) ForgetCluster(cluster client.ObjectKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// ColocateJobWithArchiver schedules a Job on the archiver's node if it needs a destination PVC that an
-// archiver keeps mounted, and that only one node at a time can mount. Other Jobs are left unchanged.
+// ColocateJobWithArchiver makes a backup or restore Job run on the same node as the change archiver pod, if
+// both mount the same PVC and only one node at a time can mount it. Other Jobs are left unchanged.
 func ColocateJobWithArchiver(ctx context.Context, live client.Reader, job *batchv1.Job) error {
 	name := resources.MountedDestinationPVC(&job.Spec.Template.Spec)
 	if name == "" {

@@ -9,12 +9,12 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// StripUnusedMetadata is the transform of every cache. It drops the annotations and managedFields that the
-// operator does not read. They can be larger than the rest of an object, and kubectl's
+// StripUnusedMetadata is the transform function of every informer cache. It drops the annotations and
+// managedFields that the operator does not read. They can be larger than the rest of an object, and kubectl's
 // last-applied-configuration annotation on a Secret contains the Secret's data.
 //
-// A cached object is therefore incomplete. Write it with a patch that names single annotations: an
-// update, or a patch that removes the whole map, would delete the annotations of users.
+// A cached object is therefore incomplete. Write it with a patch that names single annotations: an update, or
+// a patch that removes the whole map, would delete the annotations of users.
 func StripUnusedMetadata(in any) (any, error) {
 	if o, ok := in.(metav1.Object); ok {
 		o.SetAnnotations(annotationsToCache(o))
@@ -25,9 +25,11 @@ func StripUnusedMetadata(in any) (any, error) {
 
 func annotationsToCache(o metav1.Object) map[string]string {
 	if _, ok := o.(*corev1.PersistentVolumeClaim); ok {
-		return o.GetAnnotations() // the operator merges its Argo CD options with the user's
+		// Keep all annotations of a PVC, because the operator merges its Argo CD sync options with those that
+		// the user has set.
+		return o.GetAnnotations()
 	}
-	var kept map[string]string // a new map, because deleting entries does not shrink one
+	var kept map[string]string // copy to a new map, because deleting entries from a Go map does not free its memory
 	for name, value := range o.GetAnnotations() {
 		if strings.HasPrefix(name, v1alpha1.GroupVersion.Group+"/") {
 			if kept == nil {
@@ -39,12 +41,13 @@ func annotationsToCache(o metav1.Object) map[string]string {
 	return kept
 }
 
-// managedFieldsToCache keeps the field set that the operator has applied, which shows drift. Of the other
-// entries it keeps only who wrote when.
+// managedFieldsToCache returns the managedFields to keep in the informer cache. The entry of the operator's
+// server-side apply is kept whole, because it reveals changes by other clients. The other entries keep their
+// manager and time, but lose their field sets.
 func managedFieldsToCache(o metav1.Object) []metav1.ManagedFieldsEntry {
 	switch o.(type) {
 	case *v1alpha1.MetaStoreBackup, *v1alpha1.MetaStoreBackupSchedule, *corev1.Pod, *corev1.Namespace, *metav1.PartialObjectMetadata:
-		return nil // there may be thousands of these, and their managedFields are never read
+		return nil // there may be thousands of objects of these kinds, and the operator never reads their managedFields
 	}
 	entries := o.GetManagedFields()
 	for i := range entries {

@@ -23,8 +23,8 @@ func UnknownCondition(reason, message string) metav1.Condition {
 	return metav1.Condition{Status: metav1.ConditionUnknown, Reason: reason, Message: message}
 }
 
-// SetCondition adds or updates a condition in conditions, which belong to owner. now is the time of the
-// observation.
+// SetCondition adds or updates a condition in conditions, and sets its observedGeneration to the generation
+// of owner. now becomes the transition time if the condition's status changes.
 func SetCondition(conditions *[]metav1.Condition, owner client.Object, now time.Time, conditionType string, c metav1.Condition) {
 	c.Type, c.ObservedGeneration = conditionType, owner.GetGeneration()
 	c.LastTransitionTime = metav1.NewTime(now.Truncate(time.Second))

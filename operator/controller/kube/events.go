@@ -51,8 +51,8 @@ const (
 
 // DiagnosePodRejection explains why the API server rejects a pod of a StatefulSet or a Job, for example
 // because of a quota, and what to do about it. It returns "" if the pod was created, or if the operator may
-// not read events. Rejections are visible only in the owner's events, and match selects this pod's events by
-// their message.
+// not read events. Kubernetes reports such rejections only in the events of the StatefulSet or Job; match
+// selects the events about this pod by their message.
 func DiagnosePodRejection(ctx context.Context, live client.Reader, namespace, ownerKind, owner, pod string, match func(message string) bool) (string, error) {
 	list := &corev1.EventList{}
 	err := live.List(ctx, list, client.InNamespace(namespace), client.MatchingFields{"involvedObject.kind": ownerKind, "involvedObject.name": owner})
@@ -95,7 +95,8 @@ func explainFailedCreateEvent(pod, event string) string {
 	switch {
 	case strings.Contains(event, "exceeded quota"):
 		advice = "raise that ResourceQuota, or delete workloads that consume it"
-	case strings.Contains(event, "must specify"): // a quota that requires requests or limits on every pod
+	// A ResourceQuota requires every pod to specify resource requests or limits.
+	case strings.Contains(event, "must specify"):
 		advice = "set these in the resources field of the spec"
 	}
 	return fmt.Sprintf("%s could not be created: %s; %s", pod, strings.TrimSuffix(event, "."), advice)

@@ -11,13 +11,15 @@ import (
 
 // SetFinalizer adds or removes a finalizer. It does nothing if the object no longer exists.
 func SetFinalizer(ctx context.Context, c client.Client, o client.Object, finalizer string, on bool) error {
-	updated := o.DeepCopyObject().(client.Object) // a copy has the same type
+	// The type assertion cannot fail, because a deep copy has the type of the original.
+	updated := o.DeepCopyObject().(client.Object)
 	if on {
 		controllerutil.AddFinalizer(updated, finalizer)
 	} else {
 		controllerutil.RemoveFinalizer(updated, finalizer)
 	}
-	// A merge patch replaces the whole list, so use optimistic locking.
+	// A merge patch replaces the whole finalizer list, so use optimistic locking to avoid undoing a
+	// concurrent change.
 	patch := client.MergeFromWithOptions(o, client.MergeFromWithOptimisticLock{})
 	return client.IgnoreNotFound(c.Patch(ctx, updated, patch, client.FieldOwner(resources.FieldManager)))
 }

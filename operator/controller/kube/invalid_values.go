@@ -8,9 +8,9 @@ import (
 	"metastore.io/metastore/operator/sanitize"
 )
 
-// WarnOfInvalidValues emits a Warning event if the spec of o has a value that cannot be decoded. In
-// kinds other than MetaStoreCluster, older CRDs accepted such a value only among the resources of a
-// backup Job, and a backup without that request or limit is better than none.
+// WarnOfInvalidValues emits a Warning event if a value in the spec of o could not be decoded and was dropped.
+// A warning is enough for all kinds except MetaStoreCluster: older CRDs accepted such a value only as a
+// resource request or limit of a backup Job, and running the backup without it is better than not running it.
 func WarnOfInvalidValues(recorder events.EventRecorder, o client.Object) {
 	if err := sanitize.InvalidValuesError(o); err != nil {
 		recorder.Eventf(o, nil, corev1.EventTypeWarning, "InvalidValue", "Decode", "%v; the value is ignored", err)

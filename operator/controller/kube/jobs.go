@@ -26,8 +26,9 @@ func BackupOutcome(b *v1alpha1.MetaStoreBackup) backup.Outcome {
 	return ""
 }
 
-// ObserveJobState returns the state of a backup or restore Job, with the result of its newest pods, or nil if
-// j is nil. Pods are read from pods. If the Job has no pod, its events are read from live.
+// ObserveJobState returns the state of a backup or restore Job, including the result in its newest pod's
+// termination message, or nil if j is nil. The reader pods is used to list the Job's pods. The uncached
+// reader live is used to find out why a pod was not created or scheduled.
 func ObserveJobState(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*backup.JobState, error) {
 	if j == nil {
 		return nil, nil
@@ -79,8 +80,8 @@ func ObserveJobState(ctx context.Context, pods, live client.Reader, j *batchv1.J
 	return f, nil
 }
 
-// newestJobPods returns the newest of a Job's pods that has reported a result, and the newest pod overall.
-// Each may be nil.
+// newestJobPods returns two of a Job's pods: ended is the newest one with a result in its termination
+// message, and newest is the newest overall. Each may be nil.
 func newestJobPods(j *batchv1.Job, pods []corev1.Pod) (ended, newest *corev1.Pod) {
 	for i := range pods {
 		p := &pods[i]

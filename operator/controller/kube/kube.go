@@ -2,8 +2,8 @@
 // server-side apply, deletes and patches objects with UID preconditions, sets conditions, emits events, and
 // interprets the status of Jobs, pods and volumes.
 //
-// The package makes no decisions, and keeps no state except in ApplyBackoff and OptionalKindCache. Package
-// controller re-exports RequeueIntervals.
+// The package does not decide what a controller does next, and keeps no state except in ApplyBackoff and
+// OptionalKindCache. Package controller re-exports RequeueIntervals.
 package kube
 
 import (
@@ -32,7 +32,8 @@ const (
 
 // RequeueIntervals configures how soon an object is reconciled again if no watch event arrives.
 type RequeueIntervals struct {
-	// AfterStep is the delay after a step, which lets the caches catch up.
+	// AfterStep is the delay before the next reconcile after one that changed something. It lets the informer
+	// caches catch up with the change.
 	AfterStep time.Duration
 	// WhileWaiting is the polling interval while the reconciler is waiting for something.
 	WhileWaiting time.Duration
@@ -50,7 +51,8 @@ func (p RequeueIntervals) ControllerOptions(concurrency int) controller.Options 
 	}
 }
 
-// ErrStaleObservation means that an action was based on an observation that is out of date.
+// ErrStaleObservation means that an object has changed since the reconcile read it, so the planned action was
+// abandoned.
 var ErrStaleObservation = errors.New("the object has changed since it was observed")
 
 // IsStaleObservation reports whether an action failed only because an object has changed since it was

@@ -9,15 +9,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// IsNamespaceDeleting reports whether the namespace of an object is being deleted. The operator may lack
-// permission to read namespaces, so it creates an object there in dry-run mode instead.
+// IsNamespaceDeleting reports whether the namespace of sibling is being deleted. The operator may lack
+// permission to read namespaces, so it tries a dry-run create there, which the API server rejects with a
+// specific cause if the namespace is terminating.
 func IsNamespaceDeleting(ctx context.Context, c client.Client, sibling client.Object) (bool, error) {
 	probe := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: sibling.GetNamespace(), GenerateName: sibling.GetName() + "-"}}
 	err := c.Create(ctx, probe, client.DryRunAll)
 	if apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		return true, nil
 	}
-	if apierrors.IsForbidden(err) { // for example by a quota
+	if apierrors.IsForbidden(err) { // the dry run was rejected for another reason, such as a ResourceQuota
 		return false, nil
 	}
 	return false, err

@@ -22,11 +22,12 @@ import (
 // crdPollInterval is how often the operator checks for a CRD that is not installed yet.
 const crdPollInterval = 30 * time.Second
 
-// OptionalKindCache caches the kinds that the operator started to watch after its first release.
+// OptionalKindCache is an informer cache for the kinds that the operator may be unable to list, because it
+// started to watch them only after its first release.
 //
-// The manager's cache is unsuitable for them. If the operator is upgraded without its RBAC rules or CRDs, it
-// cannot list these kinds, so that cache would never sync and no controller would start. The methods are safe
-// for concurrent use.
+// If the operator is upgraded without its RBAC rules or CRDs, listing these kinds fails. In the manager's own
+// cache, that would keep the cache from ever syncing, and no controller would start. The methods are safe for
+// concurrent use.
 type OptionalKindCache struct{ cache cache.Cache }
 
 // NewOptionalKindCache creates the cache and adds it to the manager. For the kinds in managedOnly, it holds
@@ -68,7 +69,7 @@ func (c *OptionalKindCache) EventSource(kind client.Object, mapFunc handler.MapF
 		if !meta.IsNoMatchError(err) {
 			return err
 		}
-		go func() { // exits when the controller stops
+		go func() { // retry in the background until the CRD is installed or the controller stops
 			for err != nil {
 				select {
 				case <-ctx.Done():
@@ -82,8 +83,8 @@ func (c *OptionalKindCache) EventSource(kind client.Object, mapFunc handler.MapF
 	})
 }
 
-// ReaderForKind returns the cache once it has synced the given kind, and live until then. A nil
-// OptionalKindCache always returns live.
+// ReaderForKind returns the cache as the reader for a kind once that kind has synced. Until then, or if c is
+// nil, it returns the uncached reader live.
 func (c *OptionalKindCache) ReaderForKind(ctx context.Context, kind client.Object, live client.Reader) client.Reader {
 	if c == nil {
 		return live

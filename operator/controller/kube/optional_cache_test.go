@@ -35,7 +35,7 @@ func TestOptionalCacheWaitsForCRD(t *testing.T) {
 				}
 				time.Sleep(10 * crdPollInterval)
 				if !comes {
-					return // synctest fails if a goroutine is left
+					return // synctest fails the test if a goroutine is still running
 				}
 				synctest.Wait()
 				known.Error = nil

@@ -20,8 +20,8 @@ import (
 // for an atomic value, which can have only one owner.
 type managedFieldSet map[string]any
 
-// operatorOwnedFields returns the fields that the operator has applied and still owns. A field that another
-// client changes gets a new owner, and a removed field has none.
+// operatorOwnedFields returns the fields that the operator has applied and still owns according to
+// managedFields. The operator loses ownership of a field when another client changes or removes it.
 func operatorOwnedFields(o client.Object) managedFieldSet {
 	for _, entry := range o.GetManagedFields() {
 		if isOperatorApplyEntry(entry) {
@@ -44,13 +44,15 @@ func parseManagedFieldsEntry(entry metav1.ManagedFieldsEntry) managedFieldSet {
 	return set
 }
 
-// childSet returns the subset for a field or list item. ok is false if the set does not contain it.
+// childSet returns the fields nested under one field or list item, given its managedFields key such as
+// "f:spec". ok is false if the set does not contain that key.
 func (s managedFieldSet) childSet(element string) (child managedFieldSet, ok bool) {
 	fields, ok := s[element].(map[string]any)
 	return fields, ok
 }
 
-// isAtomic reports whether the value is owned as a whole.
+// isAtomic reports whether the set lists no nested fields, which means that one field manager owns the value
+// as a whole.
 func (s managedFieldSet) isAtomic() bool {
 	_, itself := s["."]
 	return len(s) == 0 || len(s) == 1 && itself
@@ -66,7 +68,7 @@ func (s managedFieldSet) firstMissingFieldPath(desired any) string {
 		}
 		for _, name := range slices.Sorted(maps.Keys(w)) {
 			if list, ok := w[name].([]any); w[name] == nil || ok && len(list) == 0 {
-				continue // an empty value has no owner
+				continue // managedFields does not list null values or empty lists
 			}
 			child, ok := s.childSet("f:" + name)
 			if !ok {
@@ -93,7 +95,8 @@ func (s managedFieldSet) firstMissingFieldPath(desired any) string {
 	return ""
 }
 
-// pathElementForListItem returns the set's key for a list item, or "" if there is none.
+// pathElementForListItem returns the managedFields key ("k:..." or "v:...") under which the set lists a list
+// item, or "" if it does not list the item.
 func (s managedFieldSet) pathElementForListItem(item any) string {
 	for element := range s {
 		if text, keyed := strings.CutPrefix(element, "k:"); keyed && itemMatchesListMapKey(item, text) {
@@ -106,8 +109,9 @@ func (s managedFieldSet) pathElementForListItem(item any) string {
 	return ""
 }
 
-// itemMatchesListMapKey reports whether a list item matches a list map key. A key field that the item omits
-// has its default value, and counts as matching.
+// itemMatchesListMapKey reports whether a list item has the identifying fields in a managedFields key such as
+// {"name":"x"}. A key field that the item omits counts as matching, because the API server fills in its
+// default.
 func itemMatchesListMapKey(item any, key string) bool {
 	fields, ok := item.(map[string]any)
 	var values map[string]json.RawMessage
@@ -125,12 +129,14 @@ func itemMatchesListMapKey(item any, key string) bool {
 func mustMarshalJSON(value any) string {
 	text, err := json.Marshal(value)
 	if err != nil {
-		panic(fmt.Sprintf("marshal %T: %v", value, err)) // plain values always marshal
+		// Marshaling cannot fail, because callers pass only JSON-compatible values.
+		panic(fmt.Sprintf("marshal %T: %v", value, err))
 	}
 	return string(text)
 }
 
-// OperatorOwnedSecretContent returns the data and annotations of a Secret that the operator still owns.
+// OperatorOwnedSecretContent returns the data entries and annotations of a Secret that the operator has
+// applied and no other client has changed since.
 func OperatorOwnedSecretContent(s *corev1.Secret) (data map[string][]byte, annotations map[string]string) {
 	owned := operatorOwnedFields(s)
 	metadata, _ := owned.childSet("f:metadata")
@@ -150,28 +156,32 @@ func filterMapByFieldSet[V any](set managedFieldSet, entries map[string]V) map[s
 	return out
 }
 
-// FirstUnownedFieldPath returns the path of a field of desired that the operator no longer owns in live, or
-// "" if it owns them all.
+// FirstUnownedFieldPath returns the path of a field that is set in desired, but that the operator does not
+// own in the managedFields of live, typically because another client changed it. It returns "" if the
+// operator owns all of them.
 func FirstUnownedFieldPath(desired, live client.Object) string {
 	owned := operatorOwnedFields(live)
 	if owned == nil {
 		return "metadata.managedFields"
 	}
 	if s, ok := desired.(*discoveryv1.EndpointSlice); ok && len(s.Endpoints) > 1 {
-		short := *s // the list is atomic, and may have hundreds of endpoints
+		// Convert only one of possibly hundreds of endpoints; the list is owned as a whole, so the result is
+		// the same.
+		short := *s
 		short.Endpoints = s.Endpoints[:1]
 		desired = &short
 	}
 	w := toUnstructuredForApply(desired)
 	for _, name := range []string{"apiVersion", "kind"} {
-		delete(w, name) // these fields have no owner
+		delete(w, name) // managedFields never lists apiVersion and kind
 	}
 	metadata, _ := w["metadata"].(map[string]any)
 	for _, name := range []string{"name", "namespace", "resourceVersion"} {
 		delete(metadata, name)
 	}
 	if spec, ok := w["spec"].(map[string]any); ok && desired.GetObjectKind().GroupVersionKind().Kind == "StatefulSet" {
-		// The cluster controller compares these two fields by value.
+		// Skip the StatefulSet's replicas and volumeClaimTemplates, because the cluster controller compares
+		// them by value.
 		delete(spec, "replicas")
 		delete(spec, "volumeClaimTemplates")
 	}

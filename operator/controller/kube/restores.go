@@ -46,7 +46,9 @@ func BackupsNeededByRestores(ctx context.Context, c client.Reader, namespace str
 	}
 	for i := range backups.Items {
 		b := &backups.Items[i]
-		if slices.ContainsFunc(artifacts, func(name string) bool { // the path may omit the trailing UID
+		// Match by prefix, because a restore may name an artifact without the backup UID at the end of its
+		// path.
+		if slices.ContainsFunc(artifacts, func(name string) bool {
 			return strings.HasPrefix(resources.BackupArtifactPath(b)+"/", name+"/")
 		}) {
 			out[b.Name] = true

@@ -29,10 +29,11 @@ func GetClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaS
 }
 
 // IsKeyspaceSecret reports whether the operator wrote a Secret for this particular MetaStoreKeyspace. The
-// name is not enough, because two objects may specify the same Secret.
+// Secret's name is not enough, because two MetaStoreKeyspaces may specify the same name.
 //
-// Deleting with --cascade=orphan removes the owner reference before the final backup is taken. The Secret is
-// then recognized by its finalizer and by the keyspace name in its instance label.
+// Deleting the MetaStoreKeyspace with --cascade=orphan removes the Secret's owner reference while the
+// keyspace's final backup still needs the Secret. The Secret is then recognized by its finalizer and by the
+// keyspace name in its instance label.
 func IsKeyspaceSecret(s *corev1.Secret, k *v1alpha1.MetaStoreKeyspace) bool {
 	if owner := metav1.GetControllerOf(s); owner != nil {
 		return owner.UID == k.UID
@@ -41,10 +42,10 @@ func IsKeyspaceSecret(s *corev1.Secret, k *v1alpha1.MetaStoreKeyspace) bool {
 		s.Labels[LabelInstance] == resources.KeyspaceName(k.Namespace, k.Name)
 }
 
-// belongsToOtherCluster reports whether an object belongs to a cluster other than c, according to its owner
-// reference. A Secret that has outlived its cluster or was restored from a backup has no owner, so its
-// instance label is used instead. Other tools may have changed that label, so it must also match the Secret's
-// name.
+// belongsToOtherCluster reports whether a Secret belongs to a cluster other than c, according to its owner
+// reference. A Secret that has outlived its cluster or was restored from a backup has no owner, so the
+// cluster name in its instance label is used instead. Other tools may have overwritten that label, so it
+// counts only if the Secret's name is derived from it.
 func belongsToOtherCluster(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	owner := metav1.GetControllerOf(o)
 	if owner == nil {

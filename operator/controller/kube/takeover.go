@@ -30,7 +30,8 @@ func takeOverFieldOwnership(ctx context.Context, c client.Client, reader client.
 	if err := reader.Get(ctx, client.ObjectKeyFromObject(desired), live); err != nil {
 		return applyErr
 	}
-	if live.Object["immutable"] == true { // an immutable ConfigMap can only be recreated
+	// Someone made the ConfigMap immutable, so delete it and let the next reconcile recreate it.
+	if live.Object["immutable"] == true {
 		if err := DeleteIfUIDMatches(ctx, c, live); err != nil {
 			return err
 		}
@@ -38,7 +39,9 @@ func takeOverFieldOwnership(ctx context.Context, c client.Client, reader client.
 	}
 	_, hasSpec := live.Object["spec"]
 	if _, applied := live.GetAnnotations()[annotationAppliedHash]; !hasSpec || !applied {
-		return applyErr // a missing annotation means that a takeover was already tried
+		// There is no spec to take over, or a takeover was already tried and removed the applied-hash
+		// annotation.
+		return applyErr
 	}
 	alone := desired.DeepCopyObject().(client.Object)
 	alone.SetGenerateName(desired.GetName() + "-")
@@ -50,7 +53,8 @@ func takeOverFieldOwnership(ctx context.Context, c client.Client, reader client.
 	body, err := json.Marshal(map[string]any{"metadata": map[string]any{
 		"resourceVersion": live.GetResourceVersion(),
 		"managedFields":   managedFieldsAfterTakeover(live),
-		"annotations":     map[string]any{annotationAppliedHash: nil}, // force another apply
+		// Removing the applied hash makes the next reconcile apply the object again.
+		"annotations": map[string]any{annotationAppliedHash: nil},
 	}})
 	if err != nil {
 		return fmt.Errorf("take over %s: %w", desired.GetName(), err)
@@ -93,8 +97,9 @@ func managedFieldsAfterTakeover(live *unstructured.Unstructured) []metav1.Manage
 	})
 }
 
-// fieldSetOfValue returns the set of all fields of a value, including unowned ones such as defaults. The
-// owners' sets show which lists are owned per item.
+// fieldSetOfValue returns a managedFields set with all fields of a value, including those without an owner,
+// such as defaults. owners holds the current field managers' sets, which show whether a list is owned per
+// item or as a whole.
 func fieldSetOfValue(value any, owners []managedFieldSet) map[string]any {
 	out := map[string]any{}
 	if !slices.ContainsFunc(owners, func(s managedFieldSet) bool { return !s.isAtomic() }) {

@@ -23,7 +23,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// executeAndRecordStep executes the decision's step and emits an event for it.
+// executeAndRecordStep executes the action that the planner chose for the restore, logs it, and emits a
+// Kubernetes event.
 func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedRestore, d restore.Decision) error {
 	if d.Action == restore.NoAction {
 		return nil
@@ -77,7 +78,8 @@ func (r *Reconciler) setFinalizer(ctx context.Context, o *observedRestore, on bo
 	} else {
 		controllerutil.RemoveFinalizer(changed, v1alpha1.FinalizerRestore)
 	}
-	// A merge patch replaces the whole list, so use optimistic locking.
+	// A merge patch replaces the whole finalizer list, so use optimistic locking to avoid undoing a
+	// concurrent change.
 	patch := map[string]any{"metadata": map[string]any{"finalizers": changed.Finalizers, "resourceVersion": o.restore.ResourceVersion}}
 	return client.IgnoreNotFound(r.patchObservedObject(ctx, o.restore, patch))
 }
@@ -100,12 +102,15 @@ func (r *Reconciler) memberImage(c *v1alpha1.MetaStoreCluster) string {
 	return cluster.MemberImage(c, r.DefaultServerImage)
 }
 
-// jobImage returns the image for a Job of the given kind, which is normally the members' image.
+// jobImage returns the container image for a restore Job of the given kind. That is the members' image, with
+// these exceptions:
 //
-// The check of a new cluster for writes uses the operator's default image, because the first release's
-// command would delete those writes. A keyspace is also loaded with the default image, because its namespace
-// may be unable to pull the cluster's image, or that image may lack the command. The exception is a newer
-// cluster in the same namespace, whose backups the default image may be unable to read.
+//   - The rollback Job of a restore into a new cluster uses the operator's default image. It must keep any
+//     client writes, which the command in the first release's image would delete.
+//   - The Job that loads a keyspace uses the default image, because its namespace may be unable to pull the
+//     cluster's image, or that image may lack the command. If the cluster is in the same namespace and newer
+//     than the default image, the cluster's image is used after all, because the default image may be unable
+//     to read its backups.
 func (r *Reconciler) jobImage(o *observedRestore, t restore.JobKind) string {
 	if s := &o.cluster.Status; t == restore.LoadKeyspaceJob && s.Image != "" && resources.ImageWithMinVersion(r.DefaultServerImage, s.Version) != r.DefaultServerImage {
 		return s.Image
@@ -156,22 +161,25 @@ func (r *Reconciler) startJob(ctx context.Context, o *observedRestore, task rest
 	if err := kube.ColocateJobWithArchiver(ctx, r.APIReader, job); err != nil {
 		return err
 	}
-	// A webhook may change the image in the Job's template.
+	// Record the intended image in an annotation, because an admission webhook may change the image in the
+	// Job's pod template.
 	metav1.SetMetaDataAnnotation(&job.ObjectMeta, annotationImage, r.jobImage(o, task))
 	return r.Client.Create(ctx, job, client.FieldOwner(resources.FieldManager))
 }
 
-// podRejectedForLowResources reports whether admission control has rejected the Job's pod, possibly because
-// its resource requests are too small. An exceeded quota does not count, because a larger pod would not fit
-// either. Neither does a webhook that did not respond.
+// podRejectedForLowResources reports whether admission control has rejected the Job's pod, possibly because a
+// LimitRange or policy demands larger resource requests. The Job is then retried with the requests of a
+// member, which that policy must already allow. An exceeded quota does not count, because a larger pod would
+// not fit either; nor does a webhook that did not respond.
 func (r *Reconciler) podRejectedForLowResources(ctx context.Context, o *observedRestore, job string) (bool, error) {
 	why, err := kube.DiagnosePodRejection(ctx, r.APIReader, o.restore.Namespace, "Job", job, "its pod", func(string) bool { return true })
 	refused := strings.Contains(why, "forbidden") || strings.Contains(why, "denied the request")
 	return refused && !strings.Contains(why, "exceeded quota"), err
 }
 
-// checkNoMemberPodExists returns kube.ErrStaleObservation while any member pod exists. The cluster's
-// reconciler has reported that the members have stopped, but it reads pods from a cache.
+// checkNoMemberPodExists asks the API server for member pods, and returns kube.ErrStaleObservation if any
+// exists. The cluster controller has already reported that the members have stopped, but it reads pods from a
+// cache, which may be stale.
 func (r *Reconciler) checkNoMemberPodExists(ctx context.Context, o *observedRestore) error {
 	list := &corev1.PodList{}
 	err := r.APIReader.List(ctx, list, client.InNamespace(o.restore.Namespace), client.MatchingLabels(resources.SelectorLabels(o.restore.Spec.ClusterName)))
@@ -206,7 +214,8 @@ func newPreRestoreBackup(o *observedRestore) *v1alpha1.MetaStoreBackup {
 	}
 }
 
-// initialProgressMarker returns the first ProgressMarker that the restore writes to the first member's PVC.
+// initialProgressMarker returns the initial value of the annotation that tracks the restore's progress on the
+// first member's PVC.
 func (o *observedRestore) initialProgressMarker(d restore.Decision) restore.ProgressMarker {
 	m := restore.ProgressMarker{
 		RestoreName: o.restore.Name, RestoreUID: string(o.restore.UID), RevisionBump: d.RevisionBump, TimeWithRevisionImage: o.timeWithRevisionImage,
@@ -239,7 +248,8 @@ func (r *Reconciler) writeProgressMarker(ctx context.Context, o *observedRestore
 		return err
 	}
 	if o.plannerState.ProgressMarker == nil && o.firstMemberPVC.Annotations[resources.AnnotationClusterToken] == "" {
-		// The members' ConfigMap is about to get a new cluster token, and a rollback needs the old one.
+		// Save the current cluster token on the PVC. The restore is about to replace it in the members'
+		// ConfigMap, and a rollback needs the old token.
 		token := string(o.cluster.UID)
 		if o.memberConfigMap != nil {
 			token = cluster.ClusterTokenInConfigMap(o.memberConfigMap)
@@ -259,8 +269,8 @@ func (r *Reconciler) markMemberServed(ctx context.Context, o *observedRestore) e
 	return r.patchObservedObject(ctx, o.firstMemberPVC, patch)
 }
 
-// removeProgressMarker removes the marker, so that the cluster resumes with the restored data, or with its
-// previous data after a rollback.
+// removeProgressMarker removes the restore's progress annotation from the first member's PVC. The cluster
+// then resumes normal operation with the restored data, or with its previous data after a rollback.
 func (r *Reconciler) removeProgressMarker(ctx context.Context, o *observedRestore) error {
 	annotations := map[string]any{plan.AnnotationRestore: nil}
 	if o.plannerState.ProgressMarker.RollbackCause == nil {

@@ -19,10 +19,12 @@ import (
 // annotationKeyspaceUID records the UID of the MetaStoreKeyspace that a Job was created for.
 const annotationKeyspaceUID = "metastore.io/keyspace-uid"
 
-// restorableKeyspaceReasons are the Ready=False reasons with which a keyspace can still be restored.
+// restorableKeyspaceReasons are the reasons of a MetaStoreKeyspace's Ready=False condition that still allow
+// restoring the keyspace.
 var restorableKeyspaceReasons = []string{v1alpha1.ReasonAwaitingRestore, v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceCorrupt}
 
-// observeKeyspace reads the target MetaStoreKeyspace and its Secret, in mode Keyspace.
+// observeKeyspace reads the MetaStoreKeyspace to restore and its credentials Secret. It is used only if
+// spec.mode is Keyspace.
 func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (err error) {
 	s := &o.restore.Spec
 	if o.keyspace, err = kube.GetOrNil(ctx, r.APIReader, o.restore, s.KeyspaceName, &v1alpha1.MetaStoreKeyspace{}); err != nil || o.keyspace == nil {
@@ -33,7 +35,9 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (e
 	o.plannerState.Keyspace, o.plannerState.KeyspaceNameConfirmed = f, s.ConfirmKeyspaceName != ""
 	f.RestoreRecorded = slices.Contains(cluster.CompletedRequestIDs(k), cluster.RestoreRequestID(o.restore))
 	o.plannerState.AlreadyApplied = f.RestoreRecorded || f.BootstrapsFromRestore && cluster.IsKeyspaceBootstrapped(k)
-	if !f.BootstrapsFromRestore { // a recreated keyspace may be bootstrapped from the same restore again
+	// Consult the PVCs' list of completed restores only for a non-bootstrap restore, because a recreated
+	// keyspace may repeat its bootstrap.
+	if !f.BootstrapsFromRestore {
 		if o.memberPVCs, err = r.listMemberPVCs(ctx, cluster.ClusterKeyForKeyspace(k)); err != nil {
 			return err
 		}
@@ -48,7 +52,9 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (e
 	}
 	f.ReadyMessage = ready.Message
 	secret := k.Status.SecretName
-	if ready.Reason == v1alpha1.ReasonAwaitingRestore { // the keyspace's message would quote this restore's message
+	// The keyspace is waiting for this restore: use its temporary Secret, and avoid its Ready message, which
+	// quotes the restore's own.
+	if ready.Reason == v1alpha1.ReasonAwaitingRestore {
 		secret, f.ReadyMessage = resources.BootstrapSecretName(k), "it has no Secret yet"
 	}
 	if secret == "" || ready.Status != metav1.ConditionTrue && !slices.Contains(restorableKeyspaceReasons, ready.Reason) {
@@ -62,8 +68,9 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (e
 	return err
 }
 
-// getClusterHostingKeyspace returns the cluster that hosts the keyspace. Jobs inherit the members' pod
-// settings only within the same namespace, so a cluster in another namespace is replaced by an empty one.
+// getClusterHostingKeyspace returns the cluster that hosts the keyspace. Restore Jobs inherit the members'
+// pod settings only within the same namespace, so for a cluster in another namespace, it returns a
+// placeholder with an empty spec.
 func (r *Reconciler) getClusterHostingKeyspace(ctx context.Context, o *observedRestore) (*v1alpha1.MetaStoreCluster, error) {
 	key := cluster.ClusterKeyForKeyspace(o.keyspace)
 	if key.Namespace == o.restore.Namespace {
@@ -72,8 +79,9 @@ func (r *Reconciler) getClusterHostingKeyspace(ctx context.Context, o *observedR
 	return &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: o.restore.Namespace, Name: key.Name}}, nil
 }
 
-// sourceKeyspaceName returns which keyspace of the backup to restore. A cluster backup contains several, and
-// a tenant must not receive another tenant's data.
+// sourceKeyspaceName returns the name of the keyspace to read from the backup. A backup of a whole cluster
+// contains all keyspaces, so the default is the target keyspace's own name: a tenant must not receive another
+// tenant's data.
 func sourceKeyspaceName(o *observedRestore, b *v1alpha1.MetaStoreBackupSpec) string {
 	if name := o.restore.Spec.SourceKeyspace; name != "" || b.ClusterRef.Name == "" {
 		return name
@@ -88,9 +96,9 @@ func (r *Reconciler) newKeyspaceRestoreJob(o *observedRestore, jobs resources.Re
 	return job
 }
 
-// recordKeyspaceRestore records that this restore was applied, first on the cluster's PVCs and then on the
-// MetaStoreKeyspace. The PVCs are needed because both custom resources may be recreated while the data
-// remains.
+// recordKeyspaceRestore annotates first the cluster's PVCs and then the MetaStoreKeyspace to show that this
+// restore was applied, so that it is never repeated. The PVCs are annotated because the MetaStoreRestore and
+// the MetaStoreKeyspace may both be recreated while the data remains.
 func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observedRestore) error {
 	for _, pvc := range o.memberPVCs {
 		annotations := map[string]any{}
@@ -101,7 +109,9 @@ func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observedResto
 	}
 	annotations := map[string]any{}
 	cluster.AnnotateCompletedRequests(annotations, append(cluster.CompletedRequestIDs(o.keyspace), cluster.RestoreRequestID(o.restore)))
-	if o.keyspace.Spec.Bootstrap != nil { // also after a different restore, whose data the bootstrap must not replace
+	// Any restore completes the keyspace's bootstrap, so that the restore in spec.bootstrap cannot later
+	// replace this data.
+	if o.keyspace.Spec.Bootstrap != nil {
 		cluster.MarkKeyspaceBootstrapped(annotations, o.keyspace)
 	}
 	return r.patchObservedObject(ctx, o.keyspace, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": o.keyspace.ResourceVersion}})

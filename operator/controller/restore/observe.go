@@ -25,8 +25,10 @@ import (
 // observedRestore holds a restore and everything that it depends on, as read at the start of a reconcile.
 type observedRestore struct {
 	restore *v1alpha1.MetaStoreRestore
-	// cluster and firstMemberPVC are nil if they do not exist.
-	cluster        *v1alpha1.MetaStoreCluster
+	// cluster is the target cluster, or nil if it does not exist.
+	cluster *v1alpha1.MetaStoreCluster
+	// firstMemberPVC is the PVC of pod ordinal 0, to which the backup is restored, or nil if it does not
+	// exist.
 	firstMemberPVC *corev1.PersistentVolumeClaim
 	// memberConfigMap is the members' ConfigMap, or nil if it does not exist.
 	memberConfigMap *corev1.ConfigMap
@@ -35,16 +37,19 @@ type observedRestore struct {
 	backupSource resources.RestoreSource
 	jobsByKind   map[restore.JobKind]*batchv1.Job
 	manifest     *v1alpha1.BackupManifest
-	// recoveryPoint is the point that was selected from a change archive. It is nil before the verification,
-	// and for other sources.
+	// recoveryPoint is the time and revision that a point-in-time recovery restores to. It is nil until the
+	// verification Job has reported them, and for a restore from a plain backup.
 	recoveryPoint *v1alpha1.Moment
-	// recoveryWindowEnd is the end of the recovery window according to the source schedule. It is nil unless
-	// the latest point is restored.
+	// recoveryWindowEnd is the latest restorable time according to the status of the source backup schedule.
+	// It is nil unless the restore targets the latest point in that schedule's change archive.
 	recoveryWindowEnd *metav1.Time
-	// timeWithRevisionImage is the value for Marker.TimeWithRevisionImage.
+	// timeWithRevisionImage is the image of the verification Job if that image accepts a target time together
+	// with a target revision, and otherwise empty.
 	timeWithRevisionImage string
-	// keyspace and keyspaceSecret are set in mode Keyspace, if they exist.
-	keyspace       *v1alpha1.MetaStoreKeyspace
+	// keyspace is the MetaStoreKeyspace to restore. It is nil if it does not exist, or if a whole cluster is
+	// restored.
+	keyspace *v1alpha1.MetaStoreKeyspace
+	// keyspaceSecret holds the credentials with which the Job connects to keyspace, or is nil.
 	keyspaceSecret *corev1.Secret
 	plannerState   restore.State
 }
@@ -173,7 +178,7 @@ func (r *Reconciler) observeFirstMemberPVC(ctx context.Context, o *observedResto
 	case m.RestoreUID == string(o.restore.UID):
 		o.plannerState.ProgressMarker = m
 		return r.observeFirstMemberPod(ctx, o)
-	default: // a marker is valid only while its restore exists
+	default: // another restore has annotated the PVC, which is a conflict only if that MetaStoreRestore still exists
 		other, err := kube.GetOrNil(ctx, r.APIReader, o.restore, m.RestoreName, &v1alpha1.MetaStoreRestore{})
 		if err != nil {
 			return err
@@ -181,14 +186,17 @@ func (r *Reconciler) observeFirstMemberPVC(ctx context.Context, o *observedResto
 		switch {
 		case other != nil && string(other.UID) == m.RestoreUID:
 			o.plannerState.ConflictingRestoreName = m.RestoreName
-		case o.cluster != nil: // a partially restored cluster cannot start without another restore
+		// The other restore was deleted midway, so do not wait for the cluster to start: it cannot until it
+		// is restored again.
+		case o.cluster != nil:
 			o.plannerState.Cluster.RecreatedOnExistingPVCs = false
 		}
 	}
 	return nil
 }
 
-// observeFirstMemberPod determines when the restored member could start, and whether it has served.
+// observeFirstMemberPod determines when the pod of the restored member got its volumes and network, and
+// whether it has ever been ready.
 func (r *Reconciler) observeFirstMemberPod(ctx context.Context, o *observedRestore) error {
 	if o.cluster == nil || o.plannerState.ProgressMarker.Phase != plan.RestoreStarting {
 		return nil
@@ -201,8 +209,9 @@ func (r *Reconciler) observeFirstMemberPod(ctx context.Context, o *observedResto
 	return nil
 }
 
-// sandboxReadyTime returns when a pod got its volumes and network, or zero if it has not. Kubernetes before
-// 1.29 does not report that condition, so the pod's start time is used instead.
+// sandboxReadyTime returns when a pod got its volumes and network, or the zero time if it has not. Kubernetes
+// before 1.29 does not report the PodReadyToStartContainers condition, so the pod's start time is used there
+// instead.
 func sandboxReadyTime(pod *corev1.Pod) time.Time {
 	c := kube.PodCondition(pod, corev1.PodReadyToStartContainers)
 	switch {
@@ -256,7 +265,9 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observedRestore) error 
 			return err
 		}
 		if job == nil || !metav1.IsControlledBy(job, o.restore) {
-			continue // a Job of a previous restore with this name is about to be garbage-collected
+			// A Job with another owner belongs to a deleted restore with the same name, and is about to be
+			// garbage-collected.
+			continue
 		}
 		if task == restore.LoadKeyspaceJob && o.keyspace != nil {
 			o.plannerState.Keyspace.RecreatedSinceJobStart = job.Annotations[annotationKeyspaceUID] != string(o.keyspace.UID)
@@ -293,7 +304,7 @@ func (r *Reconciler) observeJobState(ctx context.Context, o *observedRestore, ta
 	result := observed.Result
 	switch {
 	case result == nil && task == restore.LoadKeyspaceJob && terminal.Type == batchv1.JobComplete:
-		return f, nil // the pod was deleted, but the keyspace has its new contents
+		return f, nil // the pod with the result was deleted, but the Job has completed, so the keyspace was restored
 	case result == nil:
 		f.Failure = &restore.Failure{Reason: terminal.Reason, Message: fmt.Sprintf("Job %s finished without a result: %s %s", job.Name, terminal.Message, observed.PodProblem)}
 		return f, nil
@@ -309,7 +320,9 @@ func (r *Reconciler) observeJobState(ctx context.Context, o *observedRestore, ta
 	if f.Failure == nil {
 		f.SuccessMessage = result.Message
 	}
-	if f.Failure == nil && result.RecoveryPoint != nil { // RestoreVolumeJob is observed after VerifyBackupJob, so its result wins
+	// If both Jobs report a recovery point, that of RestoreVolumeJob wins, because it is observed after
+	// VerifyBackupJob.
+	if f.Failure == nil && result.RecoveryPoint != nil {
 		o.recoveryPoint = result.RecoveryPoint
 	}
 	if task == restore.VerifyBackupJob && result.SupportsTimeWithRevision {

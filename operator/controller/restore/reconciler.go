@@ -1,8 +1,8 @@
 // Package restore reconciles MetaStoreRestores. It runs the Jobs that verify a backup, restore it to the
-// first member's volume and clean up, and rolls back if that fails. Each reconcile observes the state, gets
-// one step from operator/plan/restore, executes it, and writes the status.
+// first member's volume and clean up, and rolls back if that fails. Each reconcile observes the state, asks
+// the planner in operator/plan/restore for the next step, executes that step, and writes the status.
 //
-// Only the cluster's reconciler starts and stops members. The two reconcilers coordinate through a marker
+// Only the cluster's reconciler starts and stops members. The two reconcilers coordinate through a progress
 // annotation on the first member's PVC. Package controller exports the Reconciler to the operator's main
 // package.
 package restore
@@ -52,15 +52,17 @@ type Reconciler struct {
 	// QueryHighestKeyspaceRevision queries the members of a cluster for the highest revision of any keyspace.
 	QueryHighestKeyspaceRevision func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error)
 	// ResolveMemberConnection returns the endpoints and credentials for a cluster's members.
-	// NewRestoreRecordsClient returns a client for their restore records.
 	ResolveMemberConnection func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.MemberConnection, error)
+	// NewRestoreRecordsClient returns a client that reads and writes the list of applied restores, which is
+	// stored in the cluster's own data.
 	NewRestoreRecordsClient func(member.Credentials) member.RestoreRecorder
 	// DefaultServerImage is the image for Jobs if the cluster specifies none.
 	DefaultServerImage string
-	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
-	// resources.Architectures.
+	// ImageArchitectures lists the CPU architectures that DefaultServerImage supports. If it is empty,
+	// resources.ResolveNodeArchitectures chooses a default.
 	ImageArchitectures []string
-	// UIDPolicy determines who assigns the user and group IDs of pods.
+	// UIDPolicy determines whether the operator or the platform (OpenShift) assigns the user and group IDs of
+	// pods.
 	UIDPolicy        resources.UIDPolicy
 	Timeouts         restore.Timeouts
 	RequeueIntervals kube.RequeueIntervals
@@ -81,7 +83,8 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Complete(r)
 }
 
-// Reconcile executes at most one step for a restore, and updates its status.
+// Reconcile executes at most one action for a MetaStoreRestore, such as starting a Job, and updates its
+// status.
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	object := &v1alpha1.MetaStoreRestore{}
 	if err := r.Client.Get(ctx, req.NamespacedName, object); err != nil {

@@ -18,18 +18,21 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// Annotations on the PVCs list the restores that were applied. Disaster recovery, however, starts with new
-// PVCs while the old MetaStoreRestores are still in Git, so the list is also stored in the cluster's data;
-// see member.RestoreRecorder.
+// A restore must not run again when a GitOps tool recreates its MetaStoreRestore, so annotations on the PVCs
+// list the restores that were applied. Disaster recovery, however, starts with new PVCs while the old
+// MetaStoreRestores are still in Git. Each applied restore therefore also gets a record in the cluster's
+// data; see member.RestoreRecorder.
 //
 // Clusters without keyspaces get no records, because their only client may expect to own all keys. They need
-// none: the revision bump of an in-place restore makes a repetition fail with RevisionBehind.
+// none: an in-place restore raises the cluster's revision, so repeating it would lower the revision, and is
+// rejected with RevisionBehind.
 
-// restoreRecordCheckInterval is how often the record of a finished restore is checked. An in-place restore of
-// the cluster may have removed it.
+// restoreRecordCheckInterval is how often the operator checks that a finished restore is still recorded as
+// applied in the cluster's data. A later in-place restore of the cluster may have removed the record.
 const restoreRecordCheckInterval = time.Hour
 
-// keyspaceNameForRestoreRecord returns the keyspace name under which a restore is recorded.
+// keyspaceNameForRestoreRecord returns the keyspace name under which the cluster's data records that restore
+// r was applied. It is "default" for a restore of the whole cluster.
 func keyspaceNameForRestoreRecord(r *v1alpha1.MetaStoreRestore) string {
 	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
 		return resources.KeyspaceName(r.Namespace, r.Spec.KeyspaceName)
@@ -37,7 +40,8 @@ func keyspaceNameForRestoreRecord(r *v1alpha1.MetaStoreRestore) string {
 	return "default"
 }
 
-// clusterHasRestoreRecord reports whether a cluster's data contains a record of the restore.
+// clusterHasRestoreRecord reports whether the cluster's own data records that the restore was already
+// applied.
 func (r *Reconciler) clusterHasRestoreRecord(ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore) (bool, error) {
 	conn, err := r.ResolveMemberConnection(ctx, c)
 	if err != nil {
@@ -46,8 +50,8 @@ func (r *Reconciler) clusterHasRestoreRecord(ctx context.Context, c *v1alpha1.Me
 	return r.NewRestoreRecordsClient(conn.Credentials).IsRestoreRecorded(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), cluster.RestoreRequestID(object))
 }
 
-// observeKeyspaceRestoreRecord looks for the record of a keyspace restore that is about to start. The restore
-// waits while the members do not respond.
+// observeKeyspaceRestoreRecord asks the members whether a keyspace restore that is about to start was already
+// applied. If they do not respond, the restore waits.
 func (r *Reconciler) observeKeyspaceRestoreRecord(ctx context.Context, o *observedRestore) error {
 	w, k := &o.plannerState, o.plannerState.Keyspace
 	if _, begun := w.JobsByKind[restore.LoadKeyspaceJob]; begun || w.Finished || w.AlreadyApplied || k == nil || k.BootstrapsFromRestore || !k.AcceptsConnections {
@@ -64,8 +68,9 @@ func (r *Reconciler) observeKeyspaceRestoreRecord(ctx context.Context, o *observ
 	return nil
 }
 
-// ensureRestoreRecord records a finished restore, and schedules the next check. This also covers restores
-// that finished under an older operator, which wrote no records.
+// ensureRestoreRecord makes sure that a finished restore is recorded as applied in the cluster's data, and
+// schedules the next check. This also covers restores that finished under an older operator, which wrote no
+// such records.
 func (r *Reconciler) ensureRestoreRecord(ctx context.Context, object *v1alpha1.MetaStoreRestore) (ctrl.Result, error) {
 	if !modeUsesRestoreRecord(object) {
 		return ctrl.Result{}, nil
@@ -95,9 +100,9 @@ func (r *Reconciler) ensureRestoreRecord(ctx context.Context, object *v1alpha1.M
 	return ctrl.Result{RequeueAfter: restoreRecordCheckInterval}, nil
 }
 
-// recordRestoreBeforeCompletion records a restore that is about to be reported as complete, so that a backup
-// taken right after it contains the record. A failure does not delay the completion, because the data are
-// restored and ensureRestoreRecord retries.
+// recordRestoreBeforeCompletion records in the cluster's data that a restore was applied, just before the
+// restore is reported as complete, so that a backup taken right afterwards contains the record. A failure
+// does not delay the completion, because the data is already restored and ensureRestoreRecord retries.
 func (r *Reconciler) recordRestoreBeforeCompletion(ctx context.Context, object *v1alpha1.MetaStoreRestore) {
 	c, err := r.getTargetClusterWithKeyspaces(ctx, object)
 	if c != nil {
@@ -116,13 +121,15 @@ func (r *Reconciler) writeRestoreRecord(ctx context.Context, c *v1alpha1.MetaSto
 	return r.NewRestoreRecordsClient(conn.Credentials).RecordRestore(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), cluster.RestoreRequestID(object))
 }
 
-// modeUsesRestoreRecord reports whether restores of this mode are recorded.
+// modeUsesRestoreRecord reports whether a restore with r's spec.mode is recorded in the cluster's data once
+// it is applied.
 func modeUsesRestoreRecord(r *v1alpha1.MetaStoreRestore) bool {
 	return r.Spec.Mode == v1alpha1.RestoreKeyspace || r.Spec.Mode == v1alpha1.RestoreInPlace
 }
 
-// getTargetClusterWithKeyspaces returns the cluster of a restore if it has keyspaces, or nil. The cluster
-// comes from the cache, because all its finished restores poll it while it is unavailable.
+// getTargetClusterWithKeyspaces returns the cluster that a restore targets if it has keyspaces enabled, and
+// otherwise nil. It reads the cluster from the cache, because every finished restore calls it repeatedly
+// while the cluster is unavailable.
 func (r *Reconciler) getTargetClusterWithKeyspaces(ctx context.Context, object *v1alpha1.MetaStoreRestore) (*v1alpha1.MetaStoreCluster, error) {
 	key := client.ObjectKey{Namespace: object.Namespace, Name: object.Spec.ClusterName}
 	if object.Spec.Mode == v1alpha1.RestoreKeyspace {

@@ -16,7 +16,8 @@ import (
 	"metastore.io/metastore/operator/controller/kube"
 )
 
-// Every finished restore waits for its cluster, so an outage must not multiply the operator's API requests.
+// Every finished restore polls its cluster until it can record there that it was applied. During a cluster
+// outage, this polling must not send requests to the API server.
 func TestRecordWaitsForTheClusterWithoutAPIRequests(t *testing.T) {
 	scheme := runtime.NewScheme()
 	builder := runtime.NewSchemeBuilder(v1alpha1.AddToScheme, corev1.AddToScheme)

@@ -11,10 +11,13 @@ import (
 	"metastore.io/metastore/operator/plan/restore"
 )
 
-// observeKeyspaceRevisions finds the highest keyspace revision before an in-place restore stops the members.
-// It uses two sources: the members also know keyspaces that have no MetaStoreKeyspace, and the
-// MetaStoreKeyspaces remember revisions that the members have lost. It also checks for a record of this
-// restore, because the raised bump would let a repetition pass the revision check.
+// observeKeyspaceRevisions finds the highest revision of any keyspace before an in-place restore stops the
+// members, so that the restored revisions can be bumped above it. It asks the members, which also know
+// keyspaces without a MetaStoreKeyspace, and reads the MetaStoreKeyspaces, whose status remembers revisions
+// that the members have lost.
+//
+// It also asks the members whether this restore was already applied. A repeated restore is normally rejected
+// because it would lower the revision, but the larger bump would let it pass that check.
 func (r *Reconciler) observeKeyspaceRevisions(ctx context.Context, o *observedRestore) error {
 	w := &o.plannerState
 	if w.Mode != v1alpha1.RestoreInPlace || w.Finished || w.ProgressMarker != nil || !w.JobsByKind[restore.VerifyBackupJob].Done || o.cluster == nil || o.cluster.Spec.Keyspaces == nil {

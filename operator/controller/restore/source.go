@@ -18,7 +18,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observeBackupSource resolves the artifact to restore, and checks that everything needed to read it exists.
+// observeBackupSource determines which stored backup, change archive or etcd snapshot to restore, and checks
+// that the PVC and the Secrets needed to read it exist.
 func (r *Reconciler) observeBackupSource(ctx context.Context, o *observedRestore) error {
 	s := &o.restore.Spec
 	if s.Source == nil {
@@ -90,13 +91,13 @@ func (r *Reconciler) resolveScheduleRef(ctx context.Context, o *observedRestore,
 	return nil
 }
 
-// annotationRecoveryWindowEnd records observedRestore.recoveryWindowEnd on a verification Job when the Job is
-// created.
+// annotationRecoveryWindowEnd records on a verification Job the latest restorable time that the backup
+// schedule reported when the Job was created.
 const annotationRecoveryWindowEnd = "metastore.io/archived-until"
 
-// checkLatestRecoveryPoint rejects a "latest" recovery point that is older than what the archiver has already
-// stored. An image that is older than the archiver's may see only the part of the archive that uses an
-// earlier format.
+// checkLatestRecoveryPoint fails a restore to the "latest" point if the Job found an earlier point than the
+// backup schedule had already reported as archived. That can happen if the Job's image is older than the
+// archiver's, and can read only the part of the archive that uses an earlier format.
 func checkLatestRecoveryPoint(job *batchv1.Job, found *v1alpha1.Moment) *restore.Failure {
 	stored, err := time.Parse(time.RFC3339, job.Annotations[annotationRecoveryWindowEnd])
 	if err != nil || !found.Time.Time.Before(stored) {
@@ -108,7 +109,8 @@ func checkLatestRecoveryPoint(job *batchv1.Job, found *v1alpha1.Moment) *restore
 		stored.Format(time.RFC3339), job.Annotations[annotationImage], found.Time.UTC().Format(time.RFC3339Nano))}
 }
 
-// setBackupSource selects an artifact that was stored with the settings in spec as the source.
+// setBackupSource sets the restore's source to the given artifact path, with the destination and encryption
+// settings from the spec that created the artifact.
 func (o *observedRestore) setBackupSource(artifact string, spec *v1alpha1.MetaStoreBackupSpec) {
 	o.backupSource.Destination, o.backupSource.Path = spec.Destination, artifact
 	o.backupSource.Encryption = cmp.Or(o.backupSource.Encryption, spec.Encryption)
@@ -117,9 +119,10 @@ func (o *observedRestore) setBackupSource(artifact string, spec *v1alpha1.MetaSt
 	}
 }
 
-// sourceAtVerifiedPoint pins the source to the point that was verified, for a Job with the given image. While
-// the archive grows, "latest", a time and a revision can all resolve to a later point. Older images reject a
-// time together with a revision, so they get only the revision.
+// sourceAtVerifiedPoint returns the restore's source with the target time fixed to the recovery point that
+// the verification Job checked. The change archive keeps growing, so the user's target ("latest", a time or a
+// revision) could otherwise resolve to a later point. A target revision is left as it is unless image, which
+// runs the Job, is known to accept a time together with a revision.
 func (o *observedRestore) sourceAtVerifiedPoint(image string) resources.RestoreSource {
 	s := o.backupSource
 	if s.RecoveryTarget != nil && o.recoveryPoint != nil && (s.RecoveryTarget.Revision == nil || o.plannerState.ProgressMarker.TimeWithRevisionImage == image) {

@@ -23,7 +23,8 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedRestore, d res
 		return nil
 	}
 	if kube.IsStaleObservation(actErr) || apierrors.IsAlreadyExists(actErr) {
-		actErr = nil // the next reconcile retries
+		// Do not report an error that comes from a stale observation; the next reconcile retries the action.
+		actErr = nil
 	}
 	updated := o.restore.DeepCopy()
 	s := &updated.Status
@@ -57,8 +58,8 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedRestore, d res
 	return nil
 }
 
-// advanceStatusSteps appends the named step and completes the previous one, unless the step is already
-// listed.
+// advanceStatusSteps appends the named step to status.steps and marks the previous step as completed, unless
+// the named step is already listed.
 func advanceStatusSteps(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, now metav1.Time) []v1alpha1.RestoreStep {
 	for i := range steps {
 		if steps[i].Name == name {
@@ -71,7 +72,8 @@ func advanceStatusSteps(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepN
 	return append(steps, v1alpha1.RestoreStep{Name: name, StartedAt: now})
 }
 
-// setConditions follows the kstatus conventions: Reconciling and Stalled are present only while true.
+// setConditions sets the restore's status conditions. Following the kstatus conventions that GitOps tools
+// read, Reconciling and Stalled are present only while true.
 func (o *observedRestore) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d restore.Decision, actErr error) {
 	set := func(conditionType string, c metav1.Condition) {
 		kube.SetCondition(&s.Conditions, o.restore, o.plannerState.Now, conditionType, c)
@@ -91,7 +93,7 @@ func (o *observedRestore) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d re
 	}
 	if d.Outcome == restore.OutcomeInProgress && !stalled {
 		set(v1alpha1.ConditionReconciling, kube.TrueCondition(reason, message))
-	} else { // kstatus treats an object with both conditions as in progress
+	} else { // kstatus would report an object that is both Stalled and Reconciling as in progress
 		meta.RemoveStatusCondition(&s.Conditions, v1alpha1.ConditionReconciling)
 	}
 	if stalled {

@@ -15,9 +15,9 @@ import (
 	"metastore.io/metastore/operator/plan/restore"
 )
 
-// checkVolumesShareNode checks, before the members are stopped, that some node can mount both the source
-// volume and the first member's volume, which may be local disks of different nodes. A namespace-scoped
-// operator cannot read PersistentVolumes and nodes, and skips the check.
+// checkVolumesShareNode checks, before the members are stopped, that some node can mount both the volume with
+// the backup and the first member's volume. The restore Job needs both, but they may be local disks of
+// different nodes. A namespace-scoped operator cannot read PersistentVolumes and nodes, and skips the check.
 func (r *Reconciler) checkVolumesShareNode(ctx context.Context, o *observedRestore, source *corev1.PersistentVolumeClaim) error {
 	if o.firstMemberPVC == nil || o.plannerState.ProgressMarker != nil || o.plannerState.Finished {
 		return nil

@@ -16,17 +16,19 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// archiveStatusReport is the result of reconciling the archiver. The zero value means that the schedule has
-// no change archive.
+// archiveStatusReport is the result of reconciling the archiver, the pod that continuously stores changes for
+// point-in-time recovery. The zero value means that the schedule has no change archive.
 type archiveStatusReport struct {
 	status *v1alpha1.ChangesStatus
 	health backup.ArchiveHealth
-	// requeueAfter is the time until the next poll, or 0 if none is needed.
+	// requeueAfter is the time until the archiver's progress should be polled again, or 0 if no poll is
+	// needed.
 	requeueAfter time.Duration
 }
 
-// newArchiveStatusReport builds the report. progress is nil if the archiver has not responded. The status
-// then keeps its previous values, unless the archive's location has changed.
+// newArchiveStatusReport computes status.changes from the archiver's health and progress. progress is nil if
+// the archiver has not responded. The status then keeps its previous values, unless the archive's location
+// has changed.
 func newArchiveStatusReport(s *v1alpha1.MetaStoreBackupSchedule, v backup.ArchiveHealth, progress *backup.ArchiverProgress) archiveStatusReport {
 	if v.State == backup.ArchiveOff {
 		return archiveStatusReport{}
@@ -72,8 +74,9 @@ func (r *Reconciler) emitArchiveEvents(s, updated *v1alpha1.MetaStoreBackupSched
 	}
 }
 
-// onScheduleDeleted emits an event with the location of a deleted schedule's archive. A finalizer would
-// guarantee the event, but then schedules could not be deleted while the operator is down.
+// onScheduleDeleted emits an event that tells the user where a deleted schedule's change archive remains. The
+// event is best effort: a finalizer would guarantee it, but then schedules could not be deleted while the
+// operator is down.
 func (r *Reconciler) onScheduleDeleted(_ context.Context, e event.DeleteEvent, _ workqueue.TypedRateLimitingInterface[reconcile.Request]) {
 	if s, ok := e.Object.(*v1alpha1.MetaStoreBackupSchedule); ok && s.Status.Changes != nil {
 		r.emitArchiveRetainedEvent(s)

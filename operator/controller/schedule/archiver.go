@@ -21,16 +21,18 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observedArchiver is the observed state of a schedule's archiver.
+// observedArchiver is the observed state of a schedule's archiver, the Deployment that continuously stores
+// changes for point-in-time recovery.
 type observedArchiver struct {
-	// liveDeployment is the existing Deployment, or nil. desiredDeployment is nil while its inputs are
-	// missing.
+	// liveDeployment is the archiver's existing Deployment, or nil. desiredDeployment is nil while the
+	// archiver cannot run, for example because a Secret is missing.
 	liveDeployment, desiredDeployment *appsv1.Deployment
 	plannerState                      backup.ArchiverState
 }
 
-// reconcileArchiver executes one step for the archiver, and returns what to write to the status. A failure is
-// only reported there, because it must not block the scheduled backups.
+// reconcileArchiver creates, updates or stops the change archiver's Deployment, and returns what to write to
+// the schedule's status. A failure is reported only in the status, because it must not block the scheduled
+// backups.
 //
 // The controller does not watch Secrets, the cluster or the Deployment. It has to poll the archiver anyway,
 // and reads them on each poll.
@@ -46,7 +48,9 @@ func (r *Reconciler) reconcileArchiver(ctx context.Context, s *v1alpha1.MetaStor
 		err = r.executeArchiverAction(ctx, s, a, action, health)
 	}
 	if err != nil && !kube.IsStaleObservation(err) {
-		if a.plannerState.OutputConfigOutdated && action != backup.StopArchiver { // a stale archiver that cannot be updated has to stop
+		// The archiver still writes with an outdated destination or encryption and cannot be updated, so plan
+		// again to stop it.
+		if a.plannerState.OutputConfigOutdated && action != backup.StopArchiver {
 			a.plannerState.StartBlocker = &backup.Blocker{Reason: "ActionFailed", Message: err.Error()}
 			action, health = backup.NextForArchiver(a.plannerState)
 			err = errors.Join(err, r.executeArchiverAction(ctx, s, a, action, health))
@@ -86,7 +90,9 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 	if !w.ArchivingEnabled || w.ScheduleSuspended {
 		return a, nil
 	}
-	w.OutputConfigOutdated = w.DeploymentExists && !resources.ArchiverBuilder{Schedule: s}.WritesSameArchiveAs(d) // known even if the inputs cannot be read
+	// Check the destination before resolving the inputs, so that an outdated archiver is noticed even if that
+	// fails.
+	w.OutputConfigOutdated = w.DeploymentExists && !resources.ArchiverBuilder{Schedule: s}.WritesSameArchiveAs(d)
 	if err := r.observeArchiverInputs(ctx, s, a); err != nil {
 		return a, err
 	}
@@ -100,7 +106,8 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 			w.StartBlocker = &backup.Blocker{Reason: "Contested", Message: conflict}
 		}
 	}
-	if w.DeploymentExists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas { // the pod still runs a previous template
+	// The rollout is paused, so the archiver pod still runs with a previous pod template.
+	if w.DeploymentExists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas {
 		w.OutputConfigOutdated, w.StartBlocker = true, &backup.Blocker{Reason: "RolloutPaused", Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
 	}
 	if w.DeploymentExists {
@@ -120,7 +127,8 @@ func deploymentBelongsToSchedule(d *appsv1.Deployment, s *v1alpha1.MetaStoreBack
 	return d.Labels[kube.LabelComponent] == resources.ComponentArchiver && d.Labels[v1alpha1.LabelSchedule] == s.Name
 }
 
-// observeArchiverInputs resolves everything that the archiver needs, and builds the desired Deployment.
+// observeArchiverInputs looks up the PVC, the Secrets and the member endpoints that the change archiver
+// needs, and builds its desired Deployment.
 func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *observedArchiver) (err error) {
 	w, spec := &a.plannerState, &s.Spec.Template.Spec
 	search := inputs.BackupPodQuery{CachedReader: r.Client, APIReader: r.APIReader, Owner: s, Spec: spec, SpecFieldPath: "spec.template.spec", ForArchiver: true}
@@ -156,8 +164,8 @@ func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.Meta
 	return nil
 }
 
-// archiverStopReasons are the blockers that also stop a running archiver. Its pod would otherwise block the
-// deletion of a PVC forever.
+// archiverStopReasons are the problems that not only keep the change archiver from starting, but also stop a
+// running one. Its pod would otherwise keep its PVC mounted and block that PVC's deletion forever.
 var archiverStopReasons = []string{"ClusterMissing", "KeyspaceMissing", "ClaimDeleting"}
 
 // sourceClusterKey returns the key of the cluster whose changes a schedule archives. k is nil unless the
@@ -169,8 +177,9 @@ func sourceClusterKey(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStore
 	return client.ObjectKey{Namespace: cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace), Name: k.Spec.ClusterRef.Name}
 }
 
-// isSourceClusterHibernated reports whether the source cluster is hibernated. For a keyspace, the cluster is
-// checked only if the keyspace is not ready. A cluster that cannot be read counts as not hibernated.
+// isSourceClusterHibernated reports whether the cluster that a schedule backs up is hibernated. For a
+// schedule of a single keyspace, the cluster is read only if the archiver cannot run, for example because the
+// keyspace is not ready. A cluster that cannot be read counts as not hibernated.
 func (r *Reconciler) isSourceClusterHibernated(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, c *v1alpha1.MetaStoreCluster, found inputs.BackupPodInputs) bool {
 	if k := found.Keyspace; k != nil && found.StartBlocker != nil {
 		c = &v1alpha1.MetaStoreCluster{}

@@ -11,8 +11,8 @@ import (
 	"metastore.io/metastore/operator/plan/backup"
 )
 
-// Change archive metrics, labeled by namespace and schedule. They are derived from the schedule's status, so
-// they survive operator restarts.
+// These metrics describe the change archive that point-in-time recovery uses, by namespace and schedule. They
+// are derived from the schedule's status, so they survive operator restarts.
 var (
 	recoveryWindowStartGauge = newTimestampGauge("metastore_operator_changes_from_timestamp_seconds",
 		"Start of the recovery window, as a Unix timestamp. Absent if there is none.")

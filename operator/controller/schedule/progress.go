@@ -20,9 +20,11 @@ import (
 )
 
 const (
-	// archiverStatusTimeout is how long an archiver may take to respond.
+	// archiverStatusTimeout is how long the operator waits for a change archiver pod to respond to an HTTP
+	// status request.
 	archiverStatusTimeout = 2 * time.Second
-	// maxArchiverResponseBytes limits the size of an archiver's response.
+	// maxArchiverResponseBytes limits the size of the HTTP status response that is read from a change
+	// archiver pod.
 	maxArchiverResponseBytes = 64 << 10
 )
 
@@ -34,7 +36,8 @@ var archiverHTTPClient = &http.Client{
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-// observeArchiverProgress queries the archiver's progress, or determines why the archiver cannot respond.
+// observeArchiverProgress asks the change archiver pod how far it has archived, or determines why the pod
+// cannot respond.
 func (r *Reconciler) observeArchiverProgress(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *observedArchiver) error {
 	w := &a.plannerState
 	pod, err := r.findArchiverPod(ctx, s)
@@ -57,14 +60,16 @@ func (r *Reconciler) observeArchiverProgress(ctx context.Context, s *v1alpha1.Me
 	switch ready := kube.PodCondition(pod, corev1.PodReady); {
 	case err == nil:
 		w.Progress = &p
-	case ready != nil && ready.Status == corev1.ConditionTrue: // an unready pod may not be listening yet
+	// Report the error only for a ready pod, because an unready one may not be listening yet.
+	case ready != nil && ready.Status == corev1.ConditionTrue:
 		w.PodProblem = &backup.Blocker{Reason: "NoAnswer", Message: fmt.Sprintf(
 			"Cannot get the archiver's progress from pod %s; the operator must be able to reach its port %d: %v", pod.Name, resources.ArchiverStatusPort, err)}
 	}
 	return nil
 }
 
-// findArchiverPod returns the newest pod that writes the schedule's current archive, or nil.
+// findArchiverPod returns the newest archiver pod that writes to the schedule's current archive location, or
+// nil if there is none.
 func (r *Reconciler) findArchiverPod(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) (newest *corev1.Pod, err error) {
 	list := &corev1.PodList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels(resources.ArchiverLabels(s.Name))); err != nil {
@@ -100,7 +105,7 @@ func queryArchiverProgress(ctx context.Context, address string) (backup.Archiver
 	if err != nil {
 		return backup.ArchiverProgress{}, err
 	}
-	defer func() { _ = response.Body.Close() }() // nothing was written, so the error does not matter
+	defer func() { _ = response.Body.Close() }() // an error from closing the response body does not matter
 	if response.StatusCode != http.StatusOK {
 		return backup.ArchiverProgress{}, fmt.Errorf("unexpected HTTP status %d", response.StatusCode)
 	}

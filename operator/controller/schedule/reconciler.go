@@ -38,19 +38,21 @@ import (
 // Reconciler reconciles MetaStoreBackupSchedules. All exported fields must be set before SetupWithManager,
 // and must not change afterwards.
 type Reconciler struct {
-	// Client reads from the cache and writes to the API server. APIReader reads directly from the API server.
-	Client        client.Client
+	// Client reads from the informer cache and writes to the API server.
+	Client client.Client
+	// APIReader reads directly from the API server, bypassing the cache.
 	APIReader     client.Reader
 	EventRecorder events.EventRecorder
-	// DefaultServerImage is the image for archivers if the cluster's image is unknown.
+	// DefaultServerImage is the image for change archiver pods if the cluster's image is unknown.
 	DefaultServerImage string
-	// ImageArchitectures are the node architectures that DefaultServerImage supports; see
-	// resources.Architectures.
+	// ImageArchitectures lists the CPU architectures that DefaultServerImage supports. If it is empty,
+	// resources.ResolveNodeArchitectures chooses a default.
 	ImageArchitectures []string
-	// UIDPolicy determines who assigns the user and group IDs of pods.
+	// UIDPolicy determines whether the operator or the platform (OpenShift) assigns the user and group IDs of
+	// pods.
 	UIDPolicy resources.UIDPolicy
-	// QueryArchiverProgress gets the progress of the archiver at HOST:PORT. If it is nil, an HTTP request is
-	// used.
+	// QueryArchiverProgress asks the change archiver pod at address (HOST:PORT) how far it has archived.
+	// Tests replace it; if it is nil, an HTTP request is used.
 	QueryArchiverProgress func(ctx context.Context, address string) (backup.ArchiverProgress, error)
 	RequeueIntervals      kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
@@ -84,7 +86,8 @@ func mapToSchedule(_ context.Context, o client.Object) []reconcile.Request {
 	return []reconcile.Request{{NamespacedName: types.NamespacedName{Namespace: o.GetNamespace(), Name: name}}}
 }
 
-// Reconcile executes at most one step each for a schedule's archiver and its backups, and updates the status.
+// Reconcile executes at most one action for a schedule's change archiver and at most one for its backups, and
+// updates the schedule's status.
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	s := &v1alpha1.MetaStoreBackupSchedule{}
 	if err := r.Client.Get(ctx, req.NamespacedName, s); err != nil || s.DeletionTimestamp != nil {
@@ -124,8 +127,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	return ctrl.Result{RequeueAfter: min(cmp.Or(changes.requeueAfter, time.Hour), max(r.RequeueIntervals.AfterStep, d.RequeueAt.Sub(w.Now)))}, nil
 }
 
-// planNextStep plans the next step from the cached backups. If there is a step, it plans again with a live
-// read, because the cache may lack the newest backup.
+// planNextStep decides whether to create or delete a backup, based on the cached backups. If an action is
+// needed, it decides again with reads from the API server, because the cache may lack the newest backup.
 func (r *Reconciler) planNextStep(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, w *backup.ScheduleState) (backup.ScheduleDecision, error) {
 	var d backup.ScheduleDecision
 	for _, reader := range []client.Reader{r.Client, r.APIReader} {
@@ -156,12 +159,12 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, s *v1alpha1.MetaS
 	case backup.CreateBackup:
 		err = r.Client.Create(ctx, newBackup(s, d), client.FieldOwner(resources.FieldManager))
 		if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-			err = nil // an earlier reconcile created it
+			err = nil // an earlier reconcile has already created this backup
 		}
 	case backup.RemoveBackup:
 		b := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: d.BackupName, UID: types.UID(d.BackupUID)}}
 		if err = kube.DeleteIfUIDMatches(ctx, r.Client, b); kube.IsStaleObservation(err) {
-			return nil // the name now belongs to another backup
+			return nil // the observed backup is already gone, and a different one now has its name
 		}
 	}
 	if err != nil {

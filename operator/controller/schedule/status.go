@@ -20,9 +20,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// ComputeBackupCurrentCondition computes the ComputeBackupCurrentCondition condition from a schedule and the
-// backups in its namespace. applicable is false if the schedule does not expect a backup yet. It returns an
-// error if the schedule is invalid.
+// ComputeBackupCurrentCondition computes the BackupCurrent condition, which says whether a schedule's backups
+// are up to date, from the schedule and the backups in its namespace. applicable is false if the schedule
+// does not expect a backup yet. It returns an error if the schedule is invalid.
 func ComputeBackupCurrentCondition(s *v1alpha1.MetaStoreBackupSchedule, backups []v1alpha1.MetaStoreBackup, now time.Time) (c metav1.Condition, applicable bool, err error) {
 	w, err := newScheduleState(s, now)
 	if err != nil {
@@ -51,7 +51,8 @@ func newScheduleState(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) (backu
 	w := backup.ScheduleState{
 		Name: s.Name, Now: now, CreatedAt: s.CreationTimestamp.Time, Cron: table,
 		Suspended: s.Spec.Suspend, ReplaceRunningBackup: s.Spec.ConcurrencyPolicy == v1alpha1.BackupReplace,
-		StartingDeadline:    time.Duration(min(ptr.Deref(s.Spec.StartingDeadlineSeconds, 0), math.MaxInt32)) * time.Second, // must not overflow
+		// The seconds are capped so that the Duration cannot overflow.
+		StartingDeadline:    time.Duration(min(ptr.Deref(s.Spec.StartingDeadlineSeconds, 0), math.MaxInt32)) * time.Second,
 		BackupTimeout:       time.Duration(resources.BackupDeadlineSeconds(&s.Spec.Template.Spec.BackupSettings)) * time.Second,
 		BackupNowAnnotation: s.Annotations[v1alpha1.AnnotationBackupNow], LastHandledBackupNow: s.Status.BackupNow,
 	}
@@ -135,7 +136,8 @@ func (r *Reconciler) updateStatus(ctx context.Context, s *v1alpha1.MetaStoreBack
 		set(v1alpha1.ConditionReady, kube.FalseCondition("ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
 	case w.Suspended:
 		set(v1alpha1.ConditionReady, kube.TrueCondition("Suspended", "Scheduled backups are suspended"))
-	case applicable && c.Status == metav1.ConditionFalse: // kubectl get shows the message of Ready
+	// Copy the warning about overdue backups to the Ready condition, whose message kubectl get displays.
+	case applicable && c.Status == metav1.ConditionFalse:
 		set(v1alpha1.ConditionReady, kube.TrueCondition("Scheduled", c.Message+"; run kubectl get metastorebackups for details"))
 	case changes.health.State == backup.ArchiveDegraded:
 		set(v1alpha1.ConditionReady, kube.TrueCondition("Scheduled", "Backups are running on schedule, but the change archive needs attention: "+changes.health.Message))

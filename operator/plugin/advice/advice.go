@@ -21,7 +21,8 @@ type Finding struct {
 	needsMoreMemoryOrDisk bool
 }
 
-// Diagnose returns all findings, the most urgent first. It returns none if no action is needed.
+// Diagnose returns the cluster's problems with their remedies, the most urgent first. It returns none if no
+// action is needed.
 func Diagnose(f *Facts) []Finding {
 	all := slices.Concat(f.operatorFindings(), f.reconcileStateFindings(), f.podFindings(), f.conditionFindings(), f.keyspaceFindings(), f.backupFindings())
 	var out []Finding
@@ -94,7 +95,9 @@ func (f *Facts) reconcileStateFindings() []Finding {
 	case ready.Reason == plan.ReasonVolumeFull:
 		return []Finding{f.volumeFullFinding(ready.Message, f.currentOperation().Member)}
 	case f.currentOperation().Type != v1alpha1.OperationReplace && f.currentOperation().Type != v1alpha1.OperationRecover && len(f.podFindings()) > 0:
-		return nil // waiting will not fix these pods; podFindings reports them
+		// Do not advise waiting while pods are failing; podFindings reports those pods with their own
+		// remedies.
+		return nil
 	case f.awaitsPodDeletion():
 		return []Finding{{
 			Cause: ready.Message + ", and spec.update.strategy is OnDelete", Remedy: "Delete the outdated pods one at a time, waiting " +

@@ -31,8 +31,8 @@ func (f *Facts) backupFindings() (all []Finding) {
 	return all
 }
 
-// overdueBackupFinding recommends triggering the schedule, because only the schedule's own backups satisfy
-// the BackupCurrent condition.
+// overdueBackupFinding returns the remedy for an overdue scheduled backup. It recommends triggering the
+// schedule, because a manually created backup does not count toward the BackupCurrent condition.
 func (f *Facts) overdueBackupFinding(c metav1.Condition) Finding {
 	words := strings.FieldsFunc(c.Message, func(r rune) bool { return strings.ContainsRune(" ,;:", r) })
 	i := slices.IndexFunc(f.BackupSchedules, func(s v1alpha1.MetaStoreBackupSchedule) bool {

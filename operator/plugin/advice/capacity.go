@@ -29,8 +29,11 @@ func (f *Facts) quotaExceededFinding(cause string) Finding {
 	if spec.Server == nil {
 		spec.Server = &v1alpha1.ServerSpec{}
 	}
-	followsVolume := spec.Storage.AutoGrow != nil && spec.Server.QuotaBackendBytes == nil // an explicit quota would stop growing with the volume
-	awaitsRestart := !f.isConditionTrue(v1alpha1.ConditionUpToDate)                       // a larger quota may already be rolling out
+	// Do not suggest --quota for an auto-growing volume, because an explicit quota would no longer grow with
+	// the volume.
+	followsVolume := spec.Storage.AutoGrow != nil && spec.Server.QuotaBackendBytes == nil
+	// While the pods are out of date, a larger quota may already be rolling out.
+	awaitsRestart := !f.isConditionTrue(v1alpha1.ConditionUpToDate)
 	if tuned == nil || followsVolume || awaitsRestart {
 		return f.editSpecFinding(cause)
 	}
@@ -47,8 +50,8 @@ func (f *Facts) quotaExceededFinding(cause string) Finding {
 	return Finding{Cause: cause, Remedy: "Increase the cluster's quota, or delete keys. Changing the quota triggers a rolling restart.", KubectlArgs: f.pluginCommandArgs("grow", args...)}
 }
 
-// volumeFullFinding recommends doubling the volume size, unless the volume may have been expanded since the
-// member exited. The check matters because volumes cannot be shrunk.
+// volumeFullFinding recommends doubling the size of a full volume, unless the volume may already have been
+// expanded since the member exited. A needless expansion cannot be undone, because volumes cannot be shrunk.
 func (f *Facts) volumeFullFinding(cause, member string) Finding {
 	name := resources.DataVolumeName + "-" + member
 	i := slices.IndexFunc(f.MemberPVCs, func(c corev1.PersistentVolumeClaim) bool { return c.Name == name })

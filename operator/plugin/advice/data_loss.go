@@ -11,19 +11,21 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// quorumLostFinding recommends a step that loses data only if the operator is certain that quorum cannot be
-// regained.
+// quorumLostFinding returns the remedy for a cluster without quorum. It recommends a step that loses data
+// only if the operator is certain that quorum cannot be regained.
 func (f *Facts) quorumLostFinding(cause string) Finding {
 	lossIsPermanent := f.Condition(v1alpha1.ConditionAvailable).Reason == plan.ReasonDataLost
 	pods := f.podFindings()
-	// All members store the same data, so they often run out of disk space or memory at the same time.
+	// Look for a member that ran out of disk space or memory. That is a common cause of quorum loss, because
+	// all members store the same data and hit the limit at about the same time.
 	starvedIndex := slices.IndexFunc(pods, func(p Finding) bool { return p.needsMoreMemoryOrDisk })
 	switch {
 	case f.AllMembersLost():
 		return f.restoreNeededFinding(cause)
 	case starvedIndex >= 0:
 		return pods[starvedIndex]
-	case lossIsPermanent && f.Cluster.Status.LostQuorum == nil: // older operators do not set LostQuorum
+	// Older operators do not report status.lostQuorum, without which no specific remedy can be chosen.
+	case lossIsPermanent && f.Cluster.Status.LostQuorum == nil:
 		return f.describeClusterFinding(cause)
 	case lossIsPermanent && f.BestSurvivingMember() != "" && !f.HasUnreachableMembers():
 		step := fmt.Sprintf("Force a new cluster from %s, the most up-to-date surviving member. Writes that reached only the lost members will be lost.", f.BestSurvivingMember())
@@ -36,7 +38,7 @@ func (f *Facts) quorumLostFinding(cause string) Finding {
 	return Finding{Cause: cause, Remedy: step, KubectlArgs: f.pluginCommandArgs("members")}
 }
 
-// dataLostFinding handles members whose data is missing, corrupt or from another cluster.
+// dataLostFinding returns the remedy for a member whose data is missing, corrupt or from another cluster.
 func (f *Facts) dataLostFinding(c metav1.Condition) Finding {
 	name, status := f.currentOperation().Member, f.Cluster.Status
 	i := slices.IndexFunc(status.Members, func(m v1alpha1.MemberStatus) bool { return m.Name == name && m.ID != "" })
@@ -65,7 +67,9 @@ func (f *Facts) restoreNeededFinding(cause string) Finding {
 	backups := f.CompleteBackups()
 	if i := slices.IndexFunc(backups, func(b v1alpha1.MetaStoreBackup) bool { return !f.IsFromOtherCluster(&b) }); i >= 0 {
 		choose(backups[i].Status.Manifest.CreatedAt.Time, "--backup="+backups[i].Name)
-	} else if len(backups) > 0 { // all backups predate a restore, so the newest may contain what the user wanted to undo
+	} else if len(backups) > 0 {
+		// All backups predate an earlier restore, so let the user choose: the newest may contain the changes
+		// that this restore undid.
 		out.Remedy, out.KubectlArgs = "Choose a backup from before the last restore. This command lists them.", f.pluginCommandArgs("restore")
 	}
 	for _, s := range f.BackupSchedules {

@@ -23,17 +23,18 @@ type Facts struct {
 	MemberPods []corev1.Pod
 	MemberPVCs []corev1.PersistentVolumeClaim
 	Keyspaces  []v1alpha1.MetaStoreKeyspace
-	// LiveKeyspaces is the keyspace state just read from a member. The operator refreshes each
-	// MetaStoreKeyspace only every few minutes.
+	// LiveKeyspaces is the state of the keyspaces as just read from a member. It is more recent than
+	// Keyspaces, whose status the operator refreshes only every few minutes.
 	LiveKeyspaces []LiveKeyspace
 	// Backups, BackupSchedules and Restores include only those of the whole cluster, not those of single
 	// keyspaces.
 	Backups         []v1alpha1.MetaStoreBackup
 	BackupSchedules []v1alpha1.MetaStoreBackupSchedule
 	Restores        []v1alpha1.MetaStoreRestore
-	// OperatorDeployments are the operators that watch the cluster's namespace. IsOperatorListComplete is
-	// false if the user may not list Deployments in all namespaces.
-	OperatorDeployments    []appsv1.Deployment
+	// OperatorDeployments are the Deployments of the operators that watch the cluster's namespace.
+	OperatorDeployments []appsv1.Deployment
+	// IsOperatorListComplete is false if OperatorDeployments may be incomplete, because the user may not list
+	// Deployments in all namespaces.
 	IsOperatorListComplete bool
 	// MemberIDsWithoutPod holds the IDs of the members that have no pod.
 	MemberIDsWithoutPod []string
@@ -94,7 +95,8 @@ func (f *Facts) RunningRestore() *v1alpha1.MetaStoreRestore {
 	return nil
 }
 
-// BestSurvivingMember returns the member that a new cluster would be forced from, or "" if the operator reports none.
+// BestSurvivingMember returns the most up-to-date member of a cluster that has lost quorum, from which a new
+// cluster would be forced. It returns "" if the operator reports none.
 func (f *Facts) BestSurvivingMember() string {
 	if q := f.Cluster.Status.LostQuorum; q != nil {
 		return q.Survivor
@@ -102,8 +104,8 @@ func (f *Facts) BestSurvivingMember() string {
 	return ""
 }
 
-// HasUnreachableMembers reports whether unreachable members may still have data. It also returns true if the
-// operator is too old to report this.
+// HasUnreachableMembers reports whether a cluster without quorum has members that do not respond but may
+// still have their data. It also returns true if the operator is too old to report this.
 func (f *Facts) HasUnreachableMembers() bool {
 	q := f.Cluster.Status.LostQuorum
 	return q == nil || q.Silent > 0

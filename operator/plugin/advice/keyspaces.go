@@ -24,7 +24,8 @@ func (f *Facts) KeyspaceReadiness(k *v1alpha1.MetaStoreKeyspace) metav1.Conditio
 }
 
 func (f *Facts) keyspaceFindings() (all []Finding) {
-	if !f.isConditionTrue(v1alpha1.ConditionAvailable) { // the cluster's outage explains the state of every keyspace
+	// While the cluster is unavailable, every keyspace is too, so keyspaces are not reported separately.
+	if !f.isConditionTrue(v1alpha1.ConditionAvailable) {
 		return nil
 	}
 	for _, k := range f.Keyspaces {

@@ -78,8 +78,8 @@ func (f *Facts) podFindings() (all []Finding) {
 	return all
 }
 
-// memoryLimitBytes returns the memory limit of the pod's server container, or 0 if it has none. The cluster's spec
-// may already have a larger limit.
+// memoryLimitBytes returns the memory limit of the pod's server container, or 0 if it has none. The limit is
+// read from the pod, because the cluster's spec may already have a larger one that is not in effect yet.
 func memoryLimitBytes(pod *corev1.Pod) int64 {
 	for _, c := range pod.Spec.Containers {
 		if c.Name == resources.MemberContainerName {

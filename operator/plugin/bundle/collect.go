@@ -44,12 +44,12 @@ type Collector struct {
 	// LogProgress is called with progress messages.
 	LogProgress func(format string, args ...any)
 
-	// addedFiles holds the file names of the objects in the bundle. addedObjects holds the same objects as
-	// KIND/NAMESPACE/NAME.
+	// addedFiles holds the file names of the Kubernetes objects that are already in the bundle. addedObjects
+	// holds the same objects as KIND/NAMESPACE/NAME.
 	addedFiles, addedObjects map[string]bool
 }
 
-// Collect adds objects, events, logs and metrics.
+// Collect adds the cluster's Kubernetes objects, events, logs and metrics to the bundle.
 func (c *Collector) Collect(ctx context.Context) {
 	c.addedFiles, c.addedObjects = map[string]bool{}, map[string]bool{}
 	c.LogProgress("Collecting objects and events.")
@@ -64,7 +64,8 @@ func (c *Collector) Collect(ctx context.Context) {
 	if c.usesCertManager() {
 		c.addMatchingObjects(ctx, unstructuredResource("cert-manager.io", "certificates"), clusterNamespace, selector, nil)
 	}
-	namespaces := append(c.unreadyKeyspaceNamespaces(), clusterNamespace, metav1.NamespaceDefault) // node events are in the default namespace
+	// Node events are in the default namespace.
+	namespaces := append(c.unreadyKeyspaceNamespaces(), clusterNamespace, metav1.NamespaceDefault)
 	for _, d := range c.ClusterFacts.OperatorDeployments {
 		c.addObjectByName(ctx, unstructuredResource("apps", "deployments"), d.Namespace, d.Name)
 		namespaces = append(namespaces, d.Namespace)
@@ -75,7 +76,9 @@ func (c *Collector) Collect(ctx context.Context) {
 	for _, namespace := range slices.Compact(slices.Sorted(slices.Values(namespaces))) {
 		c.addEvents(ctx, namespace)
 	}
-	all, _ := kubeapi.Pods.List(ctx, c.KubeClient, c.ClusterFacts.Cluster.Namespace, selector) // addMatchingObjects has already recorded this error
+	// The error is ignored, because addMatchingObjects has already listed the same pods and recorded any
+	// failure.
+	all, _ := kubeapi.Pods.List(ctx, c.KubeClient, c.ClusterFacts.Cluster.Namespace, selector)
 	for _, pod := range append(all, c.OperatorPods...) {
 		if ctx.Err() == nil {
 			c.LogProgress("Collecting logs and metrics of %s.", pod.Name)
@@ -186,8 +189,8 @@ func (c *Collector) addObjectByName(ctx context.Context, k kubeapi.UnstructuredR
 	c.addObject(ctx, k, o)
 }
 
-// addMatchingObjects adds the objects in a namespace that match both the selector and filter. A nil filter matches every
-// object.
+// addMatchingObjects adds the objects in a namespace that match both the selector and filter. A nil filter
+// matches every object.
 func (c *Collector) addMatchingObjects(ctx context.Context, k kubeapi.UnstructuredResource, namespace, selector string, filter func(*unstructured.Unstructured) bool) {
 	all, err := k.List(ctx, c.KubeClient, namespace, selector)
 	if err != nil {
@@ -205,10 +208,12 @@ func (c *Collector) addObject(ctx context.Context, k kubeapi.UnstructuredResourc
 	c.addedFiles[file], c.addedObjects[path.Join(o.GetKind(), o.GetNamespace(), o.GetName())] = true, true
 	c.addReferencedObjects(ctx, k, o)
 	switch o.GetKind() {
-	case "Node": // the image list reveals other workloads on the node
+	case "Node": // omit the node's image list, which reveals the other workloads on the node
 		unstructured.RemoveNestedField(o.Object, "status", "images")
 	case "ConfigMap":
-		if o.GetName() != resources.ConfigMapName(c.ClusterFacts.Cluster.Name) { // anyone can put the operator's labels on an unrelated ConfigMap
+		// Keep the data only of the members' ConfigMap, because an unrelated ConfigMap could carry the
+		// operator's labels.
+		if o.GetName() != resources.ConfigMapName(c.ClusterFacts.Cluster.Name) {
 			delete(o.Object, "data")
 		}
 		delete(o.Object, "binaryData")
@@ -239,7 +244,9 @@ func (c *Collector) addEvents(ctx context.Context, namespace string) {
 	c.Bundle.AddFile(path.Join("events", namespace+".txt"), []byte(strings.Join(lines, "")), err)
 }
 
-// isRelatedToBundledObject reports whether an object is in the bundle, or is named after an owner that is in the bundle.
+// isRelatedToBundledObject reports whether the events of an object belong in the support bundle: the object
+// is in the bundle, is a member's pod or PVC, or is a Job, pod or ReplicaSet named after an owner in the
+// bundle.
 func (c *Collector) isRelatedToBundledObject(kind, namespace, name string) bool {
 	cluster := c.ClusterFacts.Cluster
 	_, isMember := resources.ParsePodOrdinal(cluster.Name, strings.TrimPrefix(name, resources.DataVolumeName+"-"))

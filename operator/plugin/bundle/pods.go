@@ -38,7 +38,7 @@ func (c *Collector) addLogs(ctx context.Context, pod *corev1.Pod) {
 			content, err = io.ReadAll(log)
 		}
 		file = path.Join("logs", pod.Namespace, file)
-		if len(content) > 0 && err != nil { // keep the partial log
+		if len(content) > 0 && err != nil { // if reading failed midway, add the partial log as well as the error
 			c.Bundle.AddFile(file, content, nil)
 		}
 		c.Bundle.AddFile(file, content, err)

@@ -13,13 +13,14 @@ import (
 // removes their values.
 
 var (
-	// safeAnnotationPattern matches MetaStore's annotations and those that Kubernetes and Helm use for their own
-	// bookkeeping.
+	// safeAnnotationPattern matches the annotations whose values are kept in a support bundle: MetaStore's
+	// own, and those that Kubernetes and Helm use for bookkeeping.
 	safeAnnotationPattern = regexp.MustCompile(`^(metastore\.io|(pv|volume|volume\.beta|storageclass|deployment|batch|endpoints)\.kubernetes\.io|meta\.helm\.sh)/`)
 	safeEnvVars           = []string{"GOMEMLIMIT", "GOGC", "GOMAXPROCS", "TMPDIR"}
 	// metastoreContainerNames are the names of the main containers of members, Jobs, archivers and the operator.
 	metastoreContainerNames = []string{resources.MemberContainerName, resources.OperatorContainerName}
-	// safeSidecarFields are the fields that are kept for other containers and their statuses.
+	// safeSidecarFields are the fields of sidecar containers and their statuses that are kept in a support
+	// bundle. All other fields are redacted.
 	safeSidecarFields = []string{"name", "image", "resources", "ports", "volumeMounts", "restartPolicy", "ready", "restartCount"}
 	// storageDriverOptionFields are the fields of volumes and StorageClasses that hold opaque settings for the storage
 	// driver.
@@ -33,13 +34,14 @@ var mountArgumentsPattern = regexp.MustCompile(`(?s)(Mounting arguments:|\s-o\s)
 // involvedObject.fieldPath.
 func redactEventMessage(message, fieldPath string) string {
 	if _, container, ok := strings.Cut(fieldPath, "{"); ok && !slices.Contains(metastoreContainerNames, strings.TrimSuffix(container, "}")) {
-		return redactedPlaceholder // the message may contain the output of a sidecar's probe
+		// Redact the whole event of a sidecar container, because it may quote the output of a probe.
+		return redactedPlaceholder
 	}
 	return mountArgumentsPattern.ReplaceAllString(message, "${1} "+redactedPlaceholder)
 }
 
-// redactValue recursively removes credentials and store keys from an unstructured value. field is the name of the
-// field that holds the value.
+// redactValue recursively removes credentials and stored etcd keys from a value of an unstructured object.
+// field is the name of the field that holds the value.
 func redactValue(field string, value any) any {
 	switch v := value.(type) {
 	case string:
@@ -61,7 +63,8 @@ func redactValue(field string, value any) any {
 	return value
 }
 
-// isSensitiveField reports whether object[name] must be removed. field is the name of the field that holds object.
+// isSensitiveField reports whether the value of object[name] must be redacted from a support bundle. field is
+// the name of the field that holds object.
 func isSensitiveField(field string, object map[string]any, name string) bool {
 	objectName, _ := object["name"].(string)
 	switch field {
@@ -71,7 +74,9 @@ func isSensitiveField(field string, object map[string]any, name string) bool {
 		return name == "value" && !slices.Contains(safeEnvVars, objectName)
 	case "httpHeaders":
 		return name == "value"
-	case "exec": // the operator creates no exec probes or hooks
+	// The operator creates no exec probes or hooks, so this command is someone else's and may contain
+	// credentials.
+	case "exec":
 		return true
 	case "containers", "initContainers", "ephemeralContainers", "containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses":
 		return !slices.Contains(metastoreContainerNames, objectName) && !slices.Contains(safeSidecarFields, name)

@@ -9,20 +9,21 @@ import (
 // redactedPlaceholder is the placeholder for redacted content.
 const redactedPlaceholder = "REMOVED"
 
-// keyLabelPattern matches the words that precede a key in the server's output. The server prints keys in
-// slow-request logs and in some errors, always as a Go-quoted string after one of these words.
+// keyLabelPattern matches the words that precede an etcd key in the server's output. The server prints keys
+// in slow-request logs and in some errors, always as a Go-quoted string after one of these words.
 const keyLabelPattern = `\b((?:key|range_end|attach):? ?)`
 
 var (
-	// quotedKeyPattern matches a quoted key, even if it is truncated.
+	// quotedKeyPattern matches a quoted etcd key in the server's output, even if its closing quote was cut
+	// off.
 	quotedKeyPattern = regexp.MustCompile(keyLabelPattern + `"(?:[^"\\]|\\.)*(?:"|\\?$)`)
-	// doubleQuotedKeyPattern matches a key in text that was quoted a second time. The end of such a key is
-	// ambiguous, so the match extends to the end of the text.
+	// doubleQuotedKeyPattern matches an etcd key in a message that was itself quoted, so that the key's
+	// quotes are escaped. The end of such a key is ambiguous, so the match extends to the end of the text.
 	doubleQuotedKeyPattern = regexp.MustCompile(`(?s)` + keyLabelPattern + `\\+".*`)
 	jsonStringPattern      = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 )
 
-// scrubStoreKeys removes the store's keys from text.
+// scrubStoreKeys replaces the etcd keys that a log line or error message quotes with a placeholder.
 func scrubStoreKeys(text string) string {
 	if !strings.Contains(text, `"`) {
 		return text
@@ -30,8 +31,8 @@ func scrubStoreKeys(text string) string {
 	return doubleQuotedKeyPattern.ReplaceAllString(quotedKeyPattern.ReplaceAllString(text, "${1}"+redactedPlaceholder), "${1}"+redactedPlaceholder)
 }
 
-// scrubStoreKeysByLine applies scrubStoreKeys to each line of text. If a line ends with a JSON object, the
-// object remains valid JSON.
+// scrubStoreKeysByLine replaces the quoted etcd keys in each line of text with a placeholder. If a line ends
+// with a JSON object, the object remains valid JSON.
 func scrubStoreKeysByLine(text string) string {
 	var out strings.Builder
 	for line := range strings.Lines(text) {

@@ -27,8 +27,9 @@ func (c *Client) newPodRequest(verb string, pod *corev1.Pod, subresource string)
 type LogOptions struct {
 	Container        string
 	Follow, Previous bool
-	// Since is ignored if it is zero, and TailLines is ignored if it is negative.
-	Since     time.Time
+	// Since excludes older log lines, unless it is zero.
+	Since time.Time
+	// TailLines limits the log to its last lines, unless it is negative.
 	TailLines int64
 }
 
@@ -87,7 +88,7 @@ func (c *Client) newExecutor(r *rest.Request) (remotecommand.Executor, error) {
 func (c *Client) HTTPGetFromPod(ctx context.Context, pod *corev1.Pod, port int32, path string) (body []byte, err error) {
 	defer func() { err = wrapErrorWithAdvice(fmt.Sprintf("get %s from %s", path, pod.Name), err) }()
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel() // also stops the port forwarding
+	defer cancel() // canceling the context also stops the port forwarding
 	local, err := c.forwardPort(ctx, pod, port)
 	if err != nil {
 		return nil, err
@@ -119,7 +120,8 @@ func (c *Client) forwardPort(ctx context.Context, pod *corev1.Pod, port int32) (
 	if err != nil {
 		return 0, err
 	}
-	go func() { ended <- forwarder.ForwardPorts() }() // not waited for, because its dial cannot be canceled
+	// Nothing waits for this goroutine to exit, because its dial cannot be canceled.
+	go func() { ended <- forwarder.ForwardPorts() }()
 	select {
 	case <-ready:
 	case err := <-ended:
