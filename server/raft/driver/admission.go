@@ -15,9 +15,10 @@ import (
 // Until then the driver behaves as if no peer were reachable: it reports that there is no leader, and it
 // sends nothing. This lets the other members distinguish a new member from one that has participated before.
 type admissionGate struct {
-	// awaitingAdmission and lastNonVotingTerm are owned by the raft goroutine. Vote requests for terms up to
-	// and including lastNonVotingTerm are ignored.
+	// awaitingAdmission is true until Admit lets the member participate in Raft.
 	awaitingAdmission bool
+	// lastNonVotingTerm is the highest term in which the member ignores vote requests, because it may have
+	// voted in that term before it lost its data. Both fields are owned by the raft goroutine.
 	lastNonVotingTerm uint64
 }
 
@@ -43,22 +44,27 @@ func (a *admissionGate) shouldDropMessage(m *raftpb.Message) bool {
 }
 
 const (
-	// followerAdmissionReadTimeout limits how long AdmissionResponse waits for the latest membership on a follower.
+	// followerAdmissionReadTimeout limits how long a follower waits for a linearizable read of the membership
+	// before it responds to a member that is starting with an empty data directory.
 	followerAdmissionReadTimeout = 200 * time.Millisecond
-	// leaderAdmissionReadTimeout is the same limit on the leader. It is longer because the new member depends on
-	// the leader's response and the quorum may be far away, but shorter than the new member's own timeout
-	// (see peer.FetchCluster).
+	// leaderAdmissionReadTimeout limits how long the leader waits for a linearizable read of the membership
+	// before it responds to a member that is starting with an empty data directory. It is longer than on a
+	// follower, because the new member depends on the leader's response and the quorum may be far away. It is
+	// shorter than the new member's own timeout (see peer.FetchCluster).
 	leaderAdmissionReadTimeout = 2 * time.Second
 )
 
-// AdmissionResponse returns this member's term, whether it is the leader, and whether its Raft log is empty,
-// for a peer that awaits admission. If there may be a leader, it first performs a linearizable read, so that
-// the caller can fill in the remaining fields from the latest membership.
+// AdmissionResponse returns what a peer with an empty data directory needs to decide whether it may
+// participate in Raft: this member's term, whether it is the leader, and whether its Raft log is empty. If
+// there may be a leader, it first performs a linearizable read, so that the caller can fill in the remaining
+// fields from the latest membership.
 func (d *Driver) AdmissionResponse(ctx context.Context) admission.Response {
 	before := d.Status()
 	resp := admission.Response{Term: before.Term, HasEmptyLog: d.groupLog.LastIndex() == state.BootstrapEntry.Index}
 	if resp.HasEmptyLog && before.LeaderID == 0 {
-		return resp // the cluster is bootstrapping, and the other members are waiting for this response
+		// Skip the linearizable read: the cluster is bootstrapping, and cannot elect a leader until the other
+		// members have this response.
+		return resp
 	}
 	timeout := followerAdmissionReadTimeout
 	if before.IsLeader() {
@@ -67,8 +73,8 @@ func (d *Driver) AdmissionResponse(ctx context.Context) admission.Response {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := d.ReadBarrier(ctx); err != nil {
-		// Even without a leader, this member knows which members have started before. A joining member that
-		// it does not know yet will retry.
+		// Respond even though the linearizable read failed, because this member still knows which members
+		// have started before. If it does not know the joining member yet, that member will retry.
 		d.cfg.Logger.Debug("listing the members without a linearizable read", "error", err)
 		return resp
 	}

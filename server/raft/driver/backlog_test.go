@@ -14,7 +14,7 @@ import (
 func TestFullApplyBacklogDropsEntries(t *testing.T) {
 	const valueBytes, values = 1 << 10, 60
 	from := newDriver(t, memdisk.New(2), 9, 1)
-	from.cfg.FlushAfterEntries = 1000 // its log is never truncated
+	from.cfg.FlushAfterEntries = 1000 // keep the sender from truncating its log
 	from.Start(&noPeers{}, nil)
 	for range values {
 		if r, _, err := from.Propose(t.Context(), putValue(t, "k", make([]byte, valueBytes))); err != nil || r.Err != nil {
@@ -80,7 +80,8 @@ func TestFullApplyBacklogDropsEntries(t *testing.T) {
 		_, err := m.StepApply()
 		applied <- err
 	}()
-	for isApplied := false; !isApplied; time.Sleep(time.Millisecond) { // apply is waiting for a flush
+	// Poll until the entry is applied, after which apply waits for a flush.
+	for isApplied := false; !isApplied; time.Sleep(time.Millisecond) {
 		select {
 		case err := <-applied:
 			check(err)

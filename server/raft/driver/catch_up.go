@@ -7,8 +7,8 @@ import "sync/atomic"
 // which of the last WAL entries are committed. The member is caught up once a linearizable read has
 // succeeded, and stays so until it stops.
 type catchUpState struct {
-	// firstReadResultCh is the result of that first linearizable read, or nil before it starts. It is owned by the raft
-	// goroutine.
+	// firstReadResultCh receives the result of the first linearizable read after startup. It is nil until
+	// that read starts, and is owned by the raft goroutine.
 	firstReadResultCh <-chan error
 	caughtUp          atomic.Bool
 	// caughtUpCh is closed when caughtUp is set.
@@ -23,14 +23,14 @@ func (d *Driver) IsCaughtUp() bool { return d.catchUp.caughtUp.Load() }
 func (d *Driver) CaughtUp() <-chan struct{} { return d.catchUp.caughtUpCh }
 
 // HasReplayedWAL reports whether this member has applied every entry that it knew to be committed when it
-// started. Without a leader, its view of the membership cannot get any more recent.
+// started. From then on, its view of the membership is as recent as it can get without a leader.
 func (d *Driver) HasReplayedWAL() bool {
 	applied, _ := d.stateMachine.Load().AppliedIndexAndTerm()
 	return applied >= d.startupCommitIndex
 }
 
-// checkCaughtUp starts the first linearizable read and polls its result. It is called at the end of every
-// raft step.
+// checkCaughtUp starts the first linearizable read after startup, and marks the member as caught up once that
+// read has succeeded. The raft goroutine calls it at the end of every loop iteration.
 func (d *Driver) checkCaughtUp() {
 	c := &d.catchUp
 	if c.caughtUp.Load() {
@@ -50,6 +50,7 @@ func (d *Driver) checkCaughtUp() {
 			c.caughtUp.Store(true)
 			close(c.caughtUpCh)
 		}
-	default: // still pending
+	default:
+		// The read is still pending.
 	}
 }

@@ -87,7 +87,7 @@ type WatchEventSink interface {
 	Publish(revisions []state.RevisionEvents)
 	// NeedsPrevKV reports whether upcoming events must include the previous key-value pair.
 	NeedsPrevKV() bool
-	// Reset is called after a snapshot has replaced the keys.
+	// Reset is called after a Raft snapshot has replaced the key-value store, and passes the new store.
 	Reset(keys watch.HistorySource)
 }
 
@@ -106,8 +106,9 @@ type Config struct {
 	// NeedsAdmission is set if the member has an empty data directory. It then participates in Raft only
 	// after Admit.
 	NeedsAdmission bool
-	// LastNonVotingTerm is the term that was passed to Admit in an earlier run, or 0 if the member needed no
-	// admission.
+	// LastNonVotingTerm is the highest term in which this member must not vote, because it may have voted in
+	// it before it lost its data. It is the term that was passed to Admit before a restart, or 0 if there was
+	// none.
 	LastNonVotingTerm uint64
 	Log               Log
 	Engines           *replica.Engines
@@ -118,20 +119,21 @@ type Config struct {
 	Runtime           Runtime  // defaults to the system clock and real goroutines
 	// EventSink, if set, receives the events instead of WatchHub. The simulator sets it.
 	EventSink WatchEventSink
-	// CompactionBatchRows is the number of rows that a compaction removes between two applies. 0 selects the
-	// default.
+	// CompactionBatchRows is the number of rows that a compaction removes in one step, before further entries
+	// are applied. 0 selects the default.
 	CompactionBatchRows int
-	// MinKeysForIndexCheckpoint is the number of keys from which a running member writes index checkpoints. 0 selects
-	// the default.
+	// MinKeysForIndexCheckpoint is the minimum number of keys at which a running member saves its key index
+	// to disk to speed up a restart. 0 selects the default.
 	MinKeysForIndexCheckpoint int
-	// CheckFreeSpace returns an error if the volume lacks the free space for that many more bytes of a
-	// received snapshot. If it is nil, free space is unlimited.
+	// CheckFreeSpace returns an error if the volume does not have the given number of bytes free, for example
+	// for a snapshot that is being received. If it is nil, free space is unlimited.
 	CheckFreeSpace func(bytes int64) error
-	// QuotaBytes returns the member's quota, which copies of keyspaces must stay below. If it is nil or
-	// returns a negative value, there is no quota.
+	// QuotaBytes returns the member's storage quota. A keyspace move, import or restore is aborted before it
+	// exceeds the quota. If QuotaBytes is nil or returns a negative value, there is no quota.
 	QuotaBytes func() int64
-	// WALHeadroomBytes returns how much the WAL may still grow for members that are catching up after a
-	// snapshot. A negative value means that the WAL is over its limit. If it is nil, there is no limit.
+	// WALHeadroomBytes returns by how many bytes the WAL may still grow in order to retain entries for
+	// followers that are catching up after a snapshot. A negative value means that the WAL is over its limit.
+	// If it is nil, there is no limit.
 	WALHeadroomBytes func() int64
 	// WrapApplier, if set, wraps the applier. The simulator uses it to observe applied entries.
 	WrapApplier func(Applier) Applier
@@ -194,8 +196,8 @@ type Driver struct {
 	logRetention       retention.Tracker
 	checkpointSchedule indexCheckpointSchedule
 	spaceReservations  diskSpaceReservations
-	// engineSwapMu is held from before the current engine is replaced until stateMachine refers to the new
-	// engine.
+	// engineSwapMu is held while a received snapshot is installed: from before its engine replaces the
+	// current one on disk, until stateMachine refers to the new engine.
 	engineSwapMu sync.Mutex
 	// startupCommitIndex is the commit index that the WAL had when the driver was created.
 	startupCommitIndex uint64
@@ -207,19 +209,22 @@ type Driver struct {
 	catchUp       catchUpState
 	writeLoad     groupWriteLoad
 	proposalTimer proposalTimeoutTimer
-	// groupSync, tickCount and ticksWithoutLeader are owned by the raft goroutine. lastNotifiedGroupCount is
-	// owned by the apply goroutine, and is the number of groups at the last call of OnGroupAdded.
+	// groupSync, tickCount and ticksWithoutLeader are owned by the raft goroutine.
 	groupSync groupSyncState
 	tickCount uint64
-	// lastMessageTickByMember is the tick of the last message from each member. It is not maintained in the first
-	// group.
+	// lastMessageTickByMember holds the value of tickCount when the last message from each member arrived. It
+	// stays empty in the first Raft group, which does not use it.
 	lastMessageTickByMember map[uint64]uint64
 	ticksWithoutLeader      int
-	lastNotifiedGroupCount  int
-	isLeaderless            atomic.Bool
-	// lastRaftStepAt is when the last raft step began. commitIndexAtLastBalance is the commit index at the
-	// last leader balancing check. Both are owned by the raft goroutine.
-	lastRaftStepAt           time.Time
+	// lastNotifiedGroupCount is the number of additional Raft groups at the last call of Config.OnGroupAdded.
+	// It is owned by the apply goroutine.
+	lastNotifiedGroupCount int
+	isLeaderless           atomic.Bool
+	// lastRaftStepAt is when the raft goroutine began its last loop iteration. Only that goroutine accesses
+	// it.
+	lastRaftStepAt time.Time
+	// commitIndexAtLastBalance is the commit index at the last check of balanceLeaders. It is owned by the raft
+	// goroutine.
 	commitIndexAtLastBalance uint64
 	// heartbeatMonitor is owned by the raft goroutine, and compactionTimer by the apply goroutine.
 	heartbeatMonitor heartbeatMonitor
@@ -234,7 +239,7 @@ type Driver struct {
 	offeredSnapshot *receivedSnapshot
 	// acceptedSnapshotsByIndex holds the received snapshots that are waiting to be installed, by index.
 	acceptedSnapshotsByIndex sync.Map
-	// hashKVSemaphore is a semaphore that allows one hash computation at a time.
+	// hashKVSemaphore limits the driver to one HashKV computation at a time.
 	hashKVSemaphore chan struct{}
 	// memberChangeMu serializes checking and proposing membership changes.
 	memberChangeMu sync.Mutex
@@ -336,9 +341,9 @@ func (d *Driver) Close() {
 	d.cfg.Groups.watchHubs.close()
 	d.cancel(replica.ErrStopped)
 	d.workerWG.Wait()
-	// Wait for a snapshot that is being received. The receive returns on its own now that the raft goroutine
-	// has stopped. An accepted snapshot that was not installed stays on disk until the next startup removes
-	// it.
+	// Taking the lock waits for a ReceiveSnapshot call in progress, which returns soon because the raft
+	// goroutine has stopped. A snapshot that Raft accepted but that was not installed stays on disk until the
+	// next startup removes it.
 	d.snapshotReceiveMu.Lock()
 	defer d.snapshotReceiveMu.Unlock()
 	d.acceptedSnapshotsByIndex.Range(func(_, v any) bool {
@@ -358,7 +363,7 @@ func (d *Driver) Fail(err error) { d.fail(err) }
 // fail stops the member because the WAL or the engine failed, or an invariant was violated.
 func (d *Driver) fail(err error) {
 	if d.ctx.Err() != nil {
-		return // already stopping
+		return // the driver is already stopping
 	}
 	d.cfg.Logger.Error("stopping the member after a fatal error", "member", fmt.Sprintf("%x", d.cfg.ID), "error", err)
 	d.cancel(err)

@@ -61,7 +61,7 @@ func newDriverWithEngine(t *testing.T, opener engine.Opener, fs *memdisk.FS, inc
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = l.Close() }) // a failed WAL returns its error here
+	t.Cleanup(func() { _ = l.Close() }) // Close returns an error if the test made the WAL fail
 	engines, e, err := replica.OpenEngines(fs, "/engine", opener)
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ func newDriverWithEngine(t *testing.T, opener engine.Opener, fs *memdisk.FS, inc
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = m.Close() }) // nothing needs to be persisted
+	t.Cleanup(func() { _ = m.Close() }) // nothing needs to be persisted, so the error is ignored
 	if index, _ := m.AppliedIndexAndTerm(); index == 0 && len(members) > 0 {
 		var first []state.Member
 		for _, id := range members {
@@ -167,7 +167,8 @@ func TestCloseFailsPendingRequests(t *testing.T) {
 		failed <- err
 	}()
 	go func() { failed <- d.ReadBarrier(t.Context()) }()
-	for p.sent.Load() == 0 { // until it campaigns
+	// Wait until the member campaigns.
+	for p.sent.Load() == 0 {
 		select {
 		case <-t.Context().Done():
 			t.Fatal("it never asks for votes")
@@ -182,7 +183,7 @@ func TestCloseFailsPendingRequests(t *testing.T) {
 	}
 }
 
-// replyRecorder is a Receiver that passes replies to the test.
+// replyRecorder is a replica.ReplyReceiver that passes replies to the test.
 type replyRecorder chan replica.ProposalReply
 
 func (c replyRecorder) Receive(r replica.ProposalReply) { c <- r }
@@ -203,7 +204,7 @@ func TestProposeAsync(t *testing.T) {
 	if o := <-heard; o.Err != nil || o.CommandResult.Err != nil || o.CommandResult.Response == nil {
 		t.Errorf("alone: got %+v", o)
 	}
-	giveUp(context.Canceled) // too late to have an effect
+	giveUp(context.Canceled) // canceling after the reply has no effect
 	alone.Close()
 	if err := alone.ProposeAsync(new(replica.ProposalWaiter), put(t, "k"), nil); !errors.Is(err, replica.ErrStopped) {
 		t.Errorf("a closed host: %v", err)

@@ -14,9 +14,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A step is the work that one of the five goroutines does each time it wakes up. The loops in goroutines.go
-// call the steps. The simulator calls them directly, in an order that it chooses, and can interrupt them at
-// every disk operation.
+// A step is the work that one of a Driver's five goroutines (raft, WAL, apply, flush and scan) does each time
+// it wakes up. The loops in goroutines.go call the step functions in this file. The simulator calls them
+// directly, in an order that it chooses, and can interrupt them at every disk operation.
 
 // applyJob is a unit of work for the apply goroutine: either committed entries or a snapshot to install.
 type applyJob struct {
@@ -32,12 +32,14 @@ type snapshotInstallRequest struct {
 	err    error
 }
 
-// stepRaft passes the contents of the inbox to Raft and dispatches the resulting work. ticked is set if a
-// heartbeat interval has passed since the last tick.
+// stepRaft is one iteration of the raft goroutine. It passes the queued messages and callbacks to Raft, and
+// dispatches the resulting work. ticked is true if a heartbeat interval has passed since the last tick.
 func (d *Driver) stepRaft(ticked bool) error {
 	paused := d.detectProcessPause()
 	if ticked {
-		if !d.admissionGate.awaitingAdmission { // a member that is not admitted must not campaign
+		// A member with an empty data directory must not campaign until Admit is called, so its Raft clock does
+		// not advance.
+		if !d.admissionGate.awaitingAdmission {
 			d.replica.Tick()
 		}
 		d.checkHeartbeatDelay()
@@ -65,8 +67,8 @@ func (d *Driver) stepRaft(ticked bool) error {
 	return nil
 }
 
-// runInitialStep runs before all other steps. It first truncates the entries that are already durable in the
-// engine, because the volume may have no space for another entry.
+// runInitialStep runs once at startup, before the first stepRaft. It first truncates the Raft log entries
+// that are already durable in the engine, because the volume may be too full to append another entry.
 func (d *Driver) runInitialStep() error {
 	durable, _ := d.stateMachine.Load().AppliedIndexAndTerm()
 	if err := d.truncateLog(durable); err != nil {
@@ -82,7 +84,7 @@ func (d *Driver) runInitialStep() error {
 // With InitialElectionTickAdvance, other members fast-forward Raft's clock to just before the election
 // timeout.
 func (d *Driver) expediteFirstElection() error {
-	signalNonBlocking(d.inbox.wakeCh) // run the next step immediately
+	signalNonBlocking(d.inbox.wakeCh) // wake the raft goroutine without waiting for a tick
 	conf := d.stateMachine.Load().ConfState()
 	if len(conf.Voters) == 1 && conf.Voters[0] == d.cfg.ID {
 		return d.replica.Campaign()
@@ -105,7 +107,8 @@ func (d *Driver) checkHeartbeatDelay() {
 	}
 }
 
-// processPauseElectionTimeouts is the number of election timeouts without a raft step that counts as a pause.
+// processPauseElectionTimeouts is for how many election timeouts the raft goroutine must not have run before
+// the process is considered to have been suspended or stalled.
 const processPauseElectionTimeouts = 3
 
 // detectProcessPause reports whether the raft goroutine has not run for a long time, because the process was
@@ -121,8 +124,9 @@ func (d *Driver) detectProcessPause() bool {
 	return paused
 }
 
-// drainInbox passes the contents of the inbox to Raft. After a pause it drops proposals forwarded by other
-// members, whose clients may have timed out long ago and written newer values since.
+// drainInbox passes the queued callbacks, messages and peer exits to Raft. paused is true if the process has
+// just resumed from a long stall. Proposals forwarded by other members are then dropped, because their
+// clients may have timed out long ago and written newer values since.
 func (d *Driver) drainInbox(paused bool) error {
 	messages, calls, exited := d.inbox.takeAll()
 	for _, f := range calls {
@@ -158,8 +162,8 @@ func (d *Driver) drainInbox(paused bool) error {
 	return nil
 }
 
-// processReady dispatches the work that Raft has ready. It returns after an inline append, so that ticks and
-// messages are not delayed.
+// processReady dispatches the work that Raft has ready, until none is left. It returns early if it has
+// written to the WAL itself, so that a series of such writes cannot delay ticks and messages.
 func (d *Driver) processReady() error {
 	for {
 		w, ok := d.replica.Ready()
@@ -180,8 +184,8 @@ func (d *Driver) processReady() error {
 	}
 }
 
-// appendInline performs an append on the raft goroutine, unless it would have to wait for another group's
-// append. Waiting on a stalled disk would stop this group's heartbeats.
+// appendInline writes to the WAL directly on the raft goroutine. It returns false without writing if another
+// group's append is in progress, because waiting for a stalled disk would stop this group's heartbeats.
 func (d *Driver) appendInline(a *replica.AppendBatch) (done bool, err error) {
 	if !a.IsEmpty() {
 		if done, err = d.cfg.Log.TryAppend([]wal.Write{a.WALWrite}); !done {
@@ -196,7 +200,8 @@ func (d *Driver) appendInline(a *replica.AppendBatch) (done bool, err error) {
 
 func wrapAppendError(err error) error { return fmt.Errorf("append to the WAL: %w", err) }
 
-// dispatchWork dispatches all work except the append.
+// dispatchWork queues the committed entries of w for the apply goroutine, and sends its messages. The caller
+// handles the WAL append.
 func (d *Driver) dispatchWork(w replica.ReadyWork) {
 	if w.Append != nil && w.Append.Snapshot != nil {
 		d.resolveOfferedSnapshot(w.Append)
@@ -228,9 +233,10 @@ func (d *Driver) stepWAL() error {
 		if a.Snapshot == nil {
 			continue
 		}
-		// Write the earlier appends first, because an apply that is queued before the installation may be
-		// waiting for them. Install the snapshot before resetting the log, because a log that starts after
-		// the applied index cannot be recovered.
+		// This append carries a snapshot. Write the earlier appends first, because entries that are queued
+		// for apply ahead of the snapshot may be waiting for them. Then install the snapshot before its
+		// append resets the log, because a crash in the opposite order would leave a log that starts after
+		// the applied index.
 		if err := d.writeAppends(appends[begin:i]); err != nil {
 			return err
 		}
@@ -353,7 +359,8 @@ func (d *Driver) handleMemberChanges(changes []state.MemberChange) {
 	}
 }
 
-// stepCompactionScan advances each queued scan by one batch, pausing after each to limit its CPU usage.
+// stepCompactionScan advances each queued background scan, which finds the rows that a compaction has to
+// remove, by one batch. It pauses after each batch to limit its CPU usage.
 func (d *Driver) stepCompactionScan() error {
 	for _, r := range d.compactionScanQueue.takeAll() {
 		if d.ctx.Err() != nil {
@@ -362,7 +369,7 @@ func (d *Driver) stepCompactionScan() error {
 		start := d.cfg.Runtime.Now()
 		done, err := r.Step(d.cfg.CompactionBatchRows)
 		if errors.Is(err, engine.ErrClosed) {
-			continue // a snapshot has replaced the state machine
+			continue // the scan is obsolete, because a snapshot has replaced the state machine
 		}
 		if err != nil {
 			return fmt.Errorf("scan rows for a compaction: %w", err)
@@ -379,9 +386,9 @@ func (d *Driver) stepCompactionScan() error {
 	return nil
 }
 
-// stepFlush flushes the engine and truncates the Raft log if a flush is due. While entries are retained for
-// snapshot transfers, every step also tries to truncate the log, but only after the WAL has reclaimed the
-// space of the previous truncation.
+// stepFlush flushes the engine and truncates the Raft log if a flush is due. Otherwise, if the log retains
+// extra entries for followers that were sent a snapshot, it truncates those that are no longer needed. It
+// does so only once the WAL has reclaimed the space of the previous truncation.
 func (d *Driver) stepFlush() error {
 	if d.isFlushDue() {
 		return d.flushAndTruncateLog()

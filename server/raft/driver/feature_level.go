@@ -13,22 +13,25 @@ import (
 )
 
 const (
-	// peerCallFeatureLevel requests the highest feature level that a member supports, and optionally makes it prepare
-	// for a level. Members of the first release respond without a level.
+	// peerCallFeatureLevel is the peer request that asks a member for the highest feature level that it
+	// supports. It can also tell the member to prepare its data directory for a level. Members that run the
+	// first MetaStore release respond without a level.
 	peerCallFeatureLevel = "level"
 	// featureLevelQueryTimeout limits how long a member may take to respond to peerCallFeatureLevel.
 	featureLevelQueryTimeout = 3 * time.Second
 )
 
 type featureLevelRequest struct {
-	// LevelToPrepare is the feature level to prepare for, or 0 for none.
+	// LevelToPrepare is the feature level that the member should record in its data directory, after which
+	// older versions refuse to start there. If it is 0, the request is only a query.
 	LevelToPrepare state.FeatureLevel `json:"prepare,omitempty"`
 }
 
 type featureLevelResponse struct {
 	MaxSupportedLevel state.FeatureLevel `json:"level"`
 	Version           string             `json:"version"`
-	// InitialFeatureLevel is Config.InitialFeatureLevel; older versions omit it.
+	// InitialFeatureLevel is the highest feature level that the cluster may reach without an explicit
+	// upgrade, according to the responding member. Older versions omit it.
 	InitialFeatureLevel state.FeatureLevel `json:"initial,omitempty"`
 	Error               string             `json:"error,omitempty"`
 }
@@ -75,7 +78,8 @@ func (d *Driver) queryMemberFeatureLevel(ctx context.Context, id uint64, r featu
 		}
 	}
 	if a.MaxSupportedLevel == 0 {
-		return featureLevelResponse{MaxSupportedLevel: state.FeatureLevelInitial}, nil // the member is too old to know the request
+		// A response without a level comes from a version that predates this request.
+		return featureLevelResponse{MaxSupportedLevel: state.FeatureLevelInitial}, nil
 	}
 	if a.Error != "" {
 		return featureLevelResponse{}, errors.New(a.Error)
@@ -83,15 +87,17 @@ func (d *Driver) queryMemberFeatureLevel(ctx context.Context, id uint64, r featu
 	return a, nil
 }
 
-// serveFeatureLevel serves peerCallFeatureLevel. It prepares for the feature level before it responds, because the cluster may
-// switch to that level at any time afterwards.
+// serveFeatureLevel responds with the feature levels that this member supports. If the request names a level
+// to prepare for, it records that level in the data directory before it responds, because the cluster may
+// switch to the level at any time afterwards.
 func (d *Driver) serveFeatureLevel(body []byte) featureLevelResponse {
 	a := featureLevelResponse{MaxSupportedLevel: state.MaxSupportedFeatureLevel, Version: d.cfg.Version, InitialFeatureLevel: d.cfg.InitialFeatureLevel}
 	var r featureLevelRequest
 	err := json.Unmarshal(body, &r)
 	switch {
 	case err != nil:
-	case r.LevelToPrepare > state.MaxSupportedFeatureLevel: // after preparing, this version could not start on its own data
+	case r.LevelToPrepare > state.MaxSupportedFeatureLevel:
+		// Recording an unsupported level would keep this version from starting on its own data directory.
 		err = fmt.Errorf("feature level %d is not supported by this member, whose highest level is %d", r.LevelToPrepare, state.MaxSupportedFeatureLevel)
 	case r.LevelToPrepare > 0:
 		err = d.cfg.PrepareFeatureLevel(r.LevelToPrepare)
@@ -102,15 +108,15 @@ func (d *Driver) serveFeatureLevel(body []byte) featureLevelResponse {
 	return a
 }
 
-// FinishUpgrade raises the cluster to the highest feature level that this version supports, and returns it.
-// All members must confirm that they support the level, and prepare for it.
+// FinishUpgrade raises the cluster to the highest feature level that this version supports, and returns that
+// level. All members must first confirm that they support the level, and record it in their data directories.
 func (d *Driver) FinishUpgrade(ctx context.Context) (state.FeatureLevel, error) {
 	return d.raiseFeatureLevel(ctx, func([]state.MemberFeatureLevels) state.FeatureLevel { return state.MaxSupportedFeatureLevel })
 }
 
-// RaiseToInitialFeatureLevel raises the cluster to the lowest Config.InitialFeatureLevel of its members, and returns
-// the resulting feature level. It fails unless all members respond. The levels that they support now are
-// ignored, because a member that has since been upgraded must be able to roll back.
+// RaiseToInitialFeatureLevel raises the cluster to the lowest Config.InitialFeatureLevel of its members, and
+// returns the resulting feature level. It fails unless all members respond. It ignores higher levels that the
+// members' current versions support, because a member that was upgraded must remain able to roll back.
 func (d *Driver) RaiseToInitialFeatureLevel(ctx context.Context) (state.FeatureLevel, error) {
 	return d.raiseFeatureLevel(ctx, func(members []state.MemberFeatureLevels) state.FeatureLevel {
 		lowest := state.MaxSupportedFeatureLevel
@@ -121,8 +127,9 @@ func (d *Driver) RaiseToInitialFeatureLevel(ctx context.Context) (state.FeatureL
 	})
 }
 
-// raiseFeatureLevel raises the cluster to the feature level that choose derives from the members' responses, unless
-// it is already there, and returns the resulting level.
+// raiseFeatureLevel asks all members which feature levels they support, and passes the responses to the
+// function choose. It raises the cluster to the level that choose returns, unless the cluster has already
+// reached it, and returns the resulting level.
 func (d *Driver) raiseFeatureLevel(ctx context.Context, choose func([]state.MemberFeatureLevels) state.FeatureLevel) (state.FeatureLevel, error) {
 	for {
 		if err := d.ReadBarrier(ctx); err != nil {
@@ -131,8 +138,8 @@ func (d *Driver) raiseFeatureLevel(ctx context.Context, choose func([]state.Memb
 		if current := d.FeatureLevel(); current >= state.MaxSupportedFeatureLevel {
 			return current, nil
 		}
-		// No member prepares until all have confirmed support, because a member that has prepared cannot be
-		// downgraded.
+		// First check that all members support the level, and only then tell them to record it in their data
+		// directories, because a member that has recorded it cannot be downgraded.
 		levels := d.MemberFeatureLevels(ctx)
 		to := choose(levels)
 		if err := checkFeatureLevelSupport(levels, to); err != nil {

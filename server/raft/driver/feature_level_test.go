@@ -8,7 +8,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A member that prepared for an unsupported feature level could no longer start on its own data.
+// A member refuses to prepare its data directory for a feature level that it does not support, because it
+// could then no longer start on its own data.
 func TestPrepareOnlyForKnownLevels(t *testing.T) {
 	var prepared []state.FeatureLevel
 	d := &Driver{cfg: Config{PrepareFeatureLevel: func(l state.FeatureLevel) error { prepared = append(prepared, l); return nil }}}

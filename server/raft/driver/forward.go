@@ -19,20 +19,22 @@ const (
 	peerCallLeaseRenew   = "lease/renew"
 	peerCallLeaseTTL     = "lease/remaining"
 	peerCallMemberChange = "members/change"
-	// peerCallLearnerReady asks whether a learner has caught up. The body is the learner's ID.
+	// peerCallLearnerReady asks the leader whether a learner has caught up enough to be promoted. The request
+	// body is the learner's ID.
 	peerCallLearnerReady = "members/ready"
-	// The requests for a lease outside the default keyspace have a leaseRequest as their body.
+	// These two requests are for leases outside the default keyspace. Their body is a leaseRequest.
 	peerCallKeyspaceLeaseRenew = "keyspace/lease/renew"
 	peerCallKeyspaceLeaseTTL   = "keyspace/lease/remaining"
 )
 
-// idempotentPeerCalls is the set of requests that two leaders can safely both serve.
+// idempotentPeerCalls is the set of forwarded requests that are safe to execute twice, on the old and on the
+// new leader.
 var idempotentPeerCalls = map[string]bool{peerCallLeaseRenew: true, peerCallLeaseTTL: true, peerCallLearnerReady: true, peerCallKeyspaceLeaseRenew: true, peerCallKeyspaceLeaseTTL: true, peerCallLeaderTime: true}
 
 // peerCallResponse is the response to a forwarded request.
 type peerCallResponse struct {
-	// Error is the text of an error, or empty on success. The receiver converts the texts of
-	// errorsMatchedByText back to those errors.
+	// Error is the text of an error, or empty on success. If the text is that of an error in
+	// errorsMatchedByText, the receiver converts it back to that error value.
 	Error string `json:"error,omitempty"`
 	// NotLeader is set if the member is not the leader and did nothing.
 	NotLeader bool `json:"not_leader,omitempty"`
@@ -43,10 +45,10 @@ type peerCallResponse struct {
 	// LeaderTimeUnixMillis is the result of peerCallLeaderTime.
 	LeaderTimeUnixMillis int64          `json:"unix_millis,omitempty"`
 	Members              []state.Member `json:"members,omitempty"`
-	// MemberChangeIndex is the index of the entry that changed Members.
+	// MemberChangeIndex is the Raft index at which the requested membership change was applied.
 	MemberChangeIndex uint64 `json:"index,omitempty"`
-	// WasRetried is set if the request was resent after a leader failed to respond. That leader may have
-	// executed it.
+	// WasRetried is true if the request was resent because a leader did not respond. That leader may
+	// nevertheless have executed the request.
 	WasRetried bool `json:"-"`
 }
 
@@ -88,8 +90,8 @@ func (d *Driver) callLeader(ctx context.Context, kind string, body []byte) (peer
 	}
 }
 
-// tryCallLeader makes one attempt of callLeader. An idempotent request is canceled when the leader changes,
-// because the old leader may never respond.
+// tryCallLeader makes one attempt to have the current leader serve a request. It cancels an idempotent
+// request when the leader changes, because the old leader may never respond.
 func (d *Driver) tryCallLeader(ctx context.Context, kind string, body []byte, changed <-chan struct{}) (peerCallResponse, error) {
 	s := d.replica.Status()
 	switch s.LeaderID {

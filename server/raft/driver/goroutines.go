@@ -6,13 +6,14 @@ import (
 )
 
 const (
-	// defaultCompactionBatchRows is the number of rows that a compaction removes between two applies.
+	// defaultCompactionBatchRows is the default number of rows that a compaction removes in one step, before
+	// further entries are applied.
 	defaultCompactionBatchRows = 512
 	// compactionStepPause is the pause between compaction steps, which keeps them from monopolizing the apply
 	// goroutine.
 	compactionStepPause = time.Millisecond
-	// compactionScanCPUFraction is the fraction of one CPU that the scan goroutine may use while entries are being
-	// applied.
+	// compactionScanCPUFraction is the fraction of one CPU that a compaction's background scan may use while
+	// entries are being applied.
 	compactionScanCPUFraction = 0.2
 )
 
@@ -53,9 +54,9 @@ func (d *Driver) runRaftLoop() {
 	}
 }
 
-// yieldForBatching yields to other goroutines, which may be about to add requests. More requests then share
-// an entry, an fsync and a message, without a batching timer. It does not yield if exactly one proposal is
-// pending.
+// yieldForBatching yields the CPU to other goroutines, which may be about to add requests. More requests then
+// share a Raft entry, an fsync and a message, without a batching timer. It does not yield if exactly one
+// proposal is pending, which suggests a single client with nothing to batch.
 func (d *Driver) yieldForBatching() {
 	if pending, _ := d.replica.Proposals.PendingAndFailedCounts(); pending != 1 {
 		runtime.Gosched()
@@ -119,8 +120,8 @@ func (d *Driver) runFlushLoop() {
 	}
 }
 
-// runCompactionScanLoop is the scan goroutine. It performs the reads of a compaction, so that they do not block the apply
-// goroutine.
+// runCompactionScanLoop is the scan goroutine. It performs the reads of a compaction, so that they do not block
+// the apply goroutine.
 func (d *Driver) runCompactionScanLoop() {
 	for {
 		select {

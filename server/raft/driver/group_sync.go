@@ -27,21 +27,23 @@ import (
 //	a new leader aborts an unfinished move  unfreeze the source
 //	a move is complete                      delete the source after a delay
 type groupSyncState struct {
-	// proposalWaiter waits for the change in flight, and is nil if there is none. ticksSinceProposal counts
-	// the ticks since it was proposed.
+	// proposalWaiter receives the result of the membership or keyspace change that this leader has proposed,
+	// and is nil if none is in flight. ticksSinceProposal counts the ticks since that proposal.
 	proposalWaiter     *replica.ProposalWaiter
 	ticksSinceProposal int
-	// lastSyncedVersions holds the versions of both catalogs at the last check that found nothing to do. It is not
-	// updated while the leader's copy of the first group is behind the group's PlacementFence, because the
-	// leader may still have to create a keyspace once it has caught up.
+	// lastSyncedVersions holds the versions of the cluster's keyspace catalog and of this group's keyspace
+	// list when they were last found to agree, so that the comparison is skipped until one of them changes.
+	// It is not updated while this member's catalog is older than the group's MinPlacementIndex, because the
+	// leader may still have to create a keyspace once its catalog has caught up.
 	lastSyncedVersions catalogVersions
-	// pendingReadChs receive the results of pending linearizable reads in the other groups. Once they
-	// succeed, this member's view of those groups is more recent than the command that marked member
-	// leavingMemberID as leaving.
+	// pendingReadChs receive the results of linearizable reads in the other Raft groups, which are started
+	// after member leavingMemberID was marked as leaving. Once they succeed, this member's view of those
+	// groups is recent enough to tell whether they have removed that member.
 	pendingReadChs  []<-chan error
 	leavingMemberID uint64
-	// movedAtByKeyspace records when the leader noticed that a keyspace had moved away. The source is kept for a while,
-	// so that all members learn of the move before its rows are removed.
+	// movedAtByKeyspace records when the leader noticed that a keyspace had moved to another group. The old
+	// copy is kept for movedKeyspaceRetentionPeriod, so that all members learn of the move before its rows
+	// are removed.
 	movedAtByKeyspace map[state.KeyspaceID]time.Time
 	// leaderTransferAttempts counts this member's attempts to transfer leadership, and nextLeaderTransferTick
 	// is the tick of the next attempt.
@@ -52,14 +54,16 @@ type groupSyncState struct {
 // movedKeyspaceRetentionPeriod is how long the source group keeps a keyspace after a move.
 const movedKeyspaceRetentionPeriod = 10 * time.Second
 
-// catalogVersions identifies a version of the first group's keyspace catalog and of one group's local
-// catalog.
+// catalogVersions identifies one version of the cluster's keyspace catalog, which the first Raft group
+// stores, together with one version of another group's own keyspace list. It is used to detect changes to
+// either.
 type catalogVersions struct {
 	firstGroupMachine, localMachine         *state.Machine
 	firstGroupChangeCount, localChangeCount uint64
 }
 
-// syncWithFirstGroup proposes the next change that this group needs, if this member is its leader. It is
+// syncWithFirstGroup keeps this group's members and keyspaces in line with the first Raft group, which is the
+// source of truth for both. If this member is the group's leader, it proposes the next missing change. It is
 // called on every tick.
 func (d *Driver) syncWithFirstGroup() {
 	f := &d.groupSync
@@ -92,11 +96,12 @@ func (d *Driver) syncWithFirstGroup() {
 	}
 }
 
-// removeLeavingMember removes a leaving member from the first group once all other groups have removed it.
+// removeLeavingMember completes the removal of a member that is marked as leaving the cluster. Once all other
+// Raft groups have removed the member, it proposes the removal from the first group.
 func (d *Driver) removeLeavingMember() error {
 	leaving := d.stateMachine.Load().LeavingMemberIDs()
 	if slices.Contains(leaving, d.cfg.ID) {
-		d.yieldLeadership() // another leader has to remove this member
+		d.yieldLeadership() // this leader is itself leaving, so another leader has to remove it
 		return nil
 	}
 	if len(leaving) == 0 {
@@ -109,9 +114,9 @@ func (d *Driver) removeLeavingMember() error {
 	return err
 }
 
-// isRemovedFromOtherGroups reports whether all groups except the first have removed a member. This member may
-// not have opened those groups yet or may lag behind in them, so it first performs a linearizable read in
-// each.
+// isRemovedFromOtherGroups reports whether all Raft groups except the first have removed member id. This
+// member may lag behind in those groups, so it first performs a linearizable read in each. It returns false
+// until it has opened all groups and those reads have completed.
 func (d *Driver) isRemovedFromOtherGroups(id uint64) (bool, error) {
 	f, others := &d.groupSync, d.cfg.Groups.driversExceptFirst()
 	if len(others) < len(d.stateMachine.Load().AdditionalGroups()) {
@@ -162,8 +167,8 @@ func (d *Driver) yieldLeadership() {
 	f.nextLeaderTransferTick = d.tickCount + 2*uint64(d.cfg.ElectionTicks)
 }
 
-// syncMembers proposes the next membership change that brings this group closer to the membership of the
-// first group.
+// syncMembers proposes the next membership change that brings this group closer to the cluster's membership,
+// as recorded in the first Raft group.
 func (d *Driver) syncMembers() (err error) {
 	catalog, local, s := d.firstGroupStateMachine(), d.stateMachine.Load(), d.replica.Status()
 	n := membership.Syncer{
@@ -187,12 +192,13 @@ func (d *Driver) syncMembers() (err error) {
 	return err
 }
 
-// A leaving voter is not removed until the learner that may replace it has caught up, unless that learner has
-// sent no message for unresponsiveElectionTimeouts election timeouts.
+// unresponsiveElectionTimeouts is the number of election timeouts without a message after which a learner is
+// considered dead. The removal of a voter waits for a learner that may replace it to catch up, but not for a
+// dead one.
 const unresponsiveElectionTimeouts = 30
 
-// syncKeyspaces compares the group's keyspaces with the first group's catalog, and proposes the next missing
-// change.
+// syncKeyspaces compares this group's keyspaces with the cluster's keyspace catalog, and proposes the next
+// change that the group is missing.
 func (d *Driver) syncKeyspaces() (err error) {
 	catalog, local := d.firstGroupStateMachine(), d.stateMachine.Load()
 	catalogIndex, _ := catalog.AppliedIndexAndTerm()
@@ -212,14 +218,18 @@ func (d *Driver) syncKeyspaces() (err error) {
 	return err
 }
 
-// nextKeyspaceCleanupCommand returns the next command that cleans up after a keyspace move, or after a deletion that
-// was prepared but not committed.
+// nextKeyspaceCleanupCommand returns the next command that cleans up after a finished or abandoned keyspace
+// move, or that unfreezes a keyspace whose deletion was started but never committed.
 func (d *Driver) nextKeyspaceCleanupCommand(catalog, local *state.Machine) (c state.Command, found bool) {
 	pending := map[state.KeyspaceID]time.Time{}
 	for _, k := range local.Keyspaces() {
 		i := k.Info()
-		movedAway := i.ReplacesID == i.ID                                                   // it has moved out of the first group
-		deletionAborted := i.FrozenForTargetID == i.ID && catalog.KeyspaceByID(i.ID) != nil // its deletion was prepared, but not committed
+		// A keyspace that has moved out of the first Raft group leaves behind a copy that has its own ID in
+		// ReplacesID.
+		movedAway := i.ReplacesID == i.ID
+		// A keyspace that was frozen for a deletion has its own ID in FrozenForTargetID. If it is still in the
+		// catalog, the deletion was not committed.
+		deletionAborted := i.FrozenForTargetID == i.ID && catalog.KeyspaceByID(i.ID) != nil
 		switch {
 		case movedAway || deletionAborted || i.FrozenForTargetID != 0 && catalog.IsPermanentlyDeleted(i.ID):
 			seen, known := d.groupSync.movedAtByKeyspace[i.ID]
@@ -238,11 +248,13 @@ func (d *Driver) nextKeyspaceCleanupCommand(catalog, local *state.Machine) (c st
 			}
 			return state.NewRemovePlacementCommand(catalog.CatalogAppliedIndex(), i.ID), true
 		case d.isFirstGroup() && i.ReplacesID != 0 && !d.cfg.Groups.moveTracker.isActive(i.ReplacesID) && !catalog.IsRestoreTarget(k):
-			return state.NewAbortImportCommand(i.ID), true // the member that ran the move has stopped
+			// Abort the move, because the member that was running it has stopped.
+			return state.NewAbortImportCommand(i.ID), true
 		case i.FrozenForTargetID != 0 && (catalog.IsPermanentlyDeleted(i.FrozenForTargetID) || i.FrozenForTargetID != i.ID && catalog.SoftDeletedKeyspaceByID(i.FrozenForTargetID) != nil):
-			// The keyspace was frozen for a move whose target has been deleted, or soft-deleted after forcing
-			// a new cluster (see state.Machine.ReconcileGroups), so it can be unfrozen. A keyspace that was
-			// frozen for its own deletion has its own ID in FrozenFor, and stays frozen.
+			// The keyspace was frozen (made read-only) for a move that can no longer complete, so unfreeze
+			// it. The move's target has been deleted, or was soft-deleted after forcing a new cluster (see
+			// state.Machine.ReconcileGroups). A keyspace that was frozen for its own deletion has its own ID
+			// in FrozenForTargetID, and stays frozen.
 			return state.NewFreezeKeyspaceCommand(i.ID, i.FrozenForTargetID, false), true
 		}
 	}
@@ -251,7 +263,8 @@ func (d *Driver) nextKeyspaceCleanupCommand(catalog, local *state.Machine) (c st
 }
 
 func nextCatalogSyncCommand(catalog, local *state.Machine) (c state.Command, found bool) {
-	catalogIndex, _ := catalog.AppliedIndexAndTerm() // read first, so that the catalog is at least this recent
+	// Read the applied index before the keyspaces, so that they are at least as recent as that index.
+	catalogIndex, _ := catalog.AppliedIndexAndTerm()
 	for _, k := range catalog.Keyspaces() {
 		at := max(catalogIndex, k.UndeleteIndex())
 		if i := k.Info(); i.Group == local.Group() && local.KeyspaceByID(i.ID) == nil && at >= local.MinPlacementIndex() {

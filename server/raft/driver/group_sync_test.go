@@ -8,8 +8,9 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// A group may reflect a newer state of the first group than its leader has applied. The leader then creates
-// no keyspace until it has caught up, and does so afterwards even if the catalog has not changed.
+// A group's state may be based on a newer keyspace catalog than its leader has applied. The leader then
+// creates no keyspace until its catalog has caught up, and does so afterwards even if the catalog's contents
+// have not changed.
 func TestLaggingLeaderCreatesKeyspaceAfterCatchingUp(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	catalog := d.Machine()
@@ -50,7 +51,7 @@ func TestSourceUnfreezesWhenTargetIsSoftDeleted(t *testing.T) {
 	if c, found := other.nextKeyspaceCleanupCommand(catalog, other.Machine()); !found || c.Kind != state.KindKeyspaceFreeze {
 		t.Errorf("the freeze does not end: the leader proposes %v, %t", c.Kind, found)
 	}
-	// A keyspace that is being deleted has its own ID in Frozen, and stays frozen.
+	// A keyspace that is being deleted has its own ID in FrozenForTargetID, and stays frozen.
 	applyNext(t, other.Machine(), state.NewFreezeKeyspaceCommand(one.ID(), target, false), state.NewFreezeKeyspaceCommand(one.ID(), one.ID(), true))
 	applyNext(t, catalog, state.NewSoftDeleteKeyspaceCommand(one.ID(), 1, time.Now()))
 	if c, found := other.nextKeyspaceCleanupCommand(catalog, other.Machine()); found {

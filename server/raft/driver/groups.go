@@ -23,18 +23,20 @@ import (
 type Groups struct {
 	// openGroup creates and starts the driver of a group that this member does not have yet.
 	openGroup func(state.GroupInfo) (*Driver, error)
-	// drivers is sorted by group ID, and is copied on write when a driver is added.
+	// drivers is sorted by group ID. Adding a driver replaces the whole slice, so that readers need no lock.
 	drivers         atomic.Pointer[[]*Driver]
 	addDriverMu     sync.Mutex
 	watchHubs       watchHubRegistry
 	keyspaceHandles keyspaceHandleCache
 	moveTracker     keyspaceMoveTracker
 	importTracker   keyspaceImportTracker
-	// softDeletionTracker is used by PurgeSoftDeleted.
+	// softDeletionTracker lets PurgeSoftDeleted measure the age of soft deletions without trusting the wall
+	// clock.
 	softDeletionTracker softDeletionTracker
 }
 
-// NewGroups returns an empty Groups. The first driver that New adds to it must be that of the first group.
+// NewGroups returns a Groups without drivers. The driver of state.FirstGroup must be created before all
+// others.
 func NewGroups(open func(state.GroupInfo) (*Driver, error)) *Groups {
 	g := &Groups{openGroup: open, keyspaceHandles: keyspaceHandleCache{handlesByOriginalID: map[state.KeyspaceID]*Keyspace{}}}
 	g.drivers.Store(&[]*Driver{})
@@ -50,10 +52,11 @@ func (g *Groups) KeyspacesChanged() <-chan struct{} { return *g.watchHubs.catalo
 // Drivers returns the drivers, sorted by group ID.
 func (g *Groups) Drivers() []*Driver { return *g.drivers.Load() }
 
-// FirstDriver returns the driver of the first group.
+// FirstDriver returns the driver of the first Raft group, which stores the cluster's membership and keyspace
+// catalog.
 func (g *Groups) FirstDriver() *Driver { return (*g.drivers.Load())[0] }
 
-// driversExceptFirst returns the drivers of all groups except the first.
+// driversExceptFirst returns the drivers of all Raft groups except state.FirstGroup.
 func (g *Groups) driversExceptFirst() []*Driver { return (*g.drivers.Load())[1:] }
 
 // DriverByID returns the driver of a group, or nil if this member has not opened the group yet.
@@ -95,7 +98,9 @@ func (g *Groups) OpenMissingGroups() error {
 func (g *Groups) keyspaceCountByGroup() map[state.GroupID]int {
 	count := map[state.GroupID]int{}
 	for _, k := range g.Machine().Keyspaces() {
-		if k.Info().ReplacesID == 0 { // skip the target and the leftover source of a move
+		// Skip the extra copies that a keyspace move creates: the unfinished target, and the source that is
+		// left behind.
+		if k.Info().ReplacesID == 0 {
 			count[max(k.Info().Group, state.FirstGroup)]++
 		}
 	}
@@ -128,7 +133,7 @@ func (g *Groups) AddGroup(ctx context.Context, caller auth.Identity) (replica.Gr
 		c.Caller = caller
 		err := first.proposeAndCheckResult(ctx, c)
 		if errors.Is(err, state.ErrGroupExists) {
-			continue // a concurrent request has taken this ID
+			continue // a concurrent request has taken this group ID; try the next one
 		}
 		if err != nil {
 			return replica.GroupStatus{}, err
@@ -164,8 +169,9 @@ func (g *Groups) Disconnected(id uint64) {
 	}
 }
 
-// HandlePartialMessage notifies all groups that part of a large message from a peer has arrived. It is ignored
-// if the peer is unreachable, because the data may then come from a proxy that has outlived the peer.
+// HandlePartialMessage tells all groups that part of a large message from a peer has arrived, which shows
+// that the peer is alive. The event is ignored if this member cannot reach the peer, because the data may
+// then come from a proxy that has outlived the peer.
 func (g *Groups) HandlePartialMessage(id uint64) {
 	for _, d := range g.Drivers() {
 		d.inbox.scheduleCallback(func(r *replica.Replica) error {
@@ -184,10 +190,12 @@ func (g *Groups) ProcessExited(id uint64) {
 	}
 }
 
-// isFirstGroup reports whether this driver runs the first group.
+// isFirstGroup reports whether this driver runs the first Raft group, which stores the cluster's membership
+// and keyspace catalog.
 func (d *Driver) isFirstGroup() bool { return d.cfg.Groups.FirstDriver() == d }
 
-// firstGroupStateMachine returns the state machine of the first group.
+// firstGroupStateMachine returns the state machine of the first Raft group, which stores the cluster's
+// membership and keyspace catalog.
 func (d *Driver) firstGroupStateMachine() *state.Machine {
 	return d.cfg.Groups.FirstDriver().stateMachine.Load()
 }
@@ -218,6 +226,6 @@ func (d *Driver) checkLeaderless() {
 	}
 }
 
-// leaderlessElectionTimeouts is the number of election timeouts after which a group without a leader is
-// reported.
+// leaderlessElectionTimeouts is the number of election timeouts without a leader after which a group logs a
+// warning and reports IsLeaderless in its status.
 const leaderlessElectionTimeouts = 3

@@ -19,7 +19,8 @@ const peerCallHashKV = "hash"
 // hashKVCPUFraction is the fraction of one CPU that hashing may use while entries are being applied.
 const hashKVCPUFraction = 0.4
 
-// peerCallKeyspaceHashKV is peerCallHashKV for a keyspace other than the default one. Its body is a hashKVRequest.
+// peerCallKeyspaceHashKV requests the hash of a member's keys in a keyspace other than the default one. Its
+// body is a hashKVRequest.
 const peerCallKeyspaceHashKV = "keyspace/hash"
 
 type hashKVRequest struct {
@@ -53,7 +54,7 @@ func (d *Driver) KeysHash(ctx context.Context, rev int64) (KeysHash, error) {
 	return d.computeKeysHash(ctx, d.Keyspace(), rev)
 }
 
-// KeysHash is Driver.KeysHash for this keyspace.
+// KeysHash hashes this member's copy of the keyspace up to rev, like Driver.KeysHash.
 func (k *Keyspace) KeysHash(ctx context.Context, rev int64) (KeysHash, error) {
 	loc := k.currentLocation()
 	return loc.computeKeysHash(ctx, loc.keyspaceState(), rev)
@@ -73,7 +74,9 @@ func (d *Driver) computeKeysHash(ctx context.Context, k *state.Keyspace, rev int
 		hash, compact, current, err = k.KV().HashKVInSteps(rev, func() error { return pacer.Pause(ctx) })
 		return err
 	})
-	if k.IsDeleted() { // its rows may have been removed during the scan, which would also explain an error
+	if k.IsDeleted() {
+		// The keyspace was deleted, so its rows may have been removed during the scan. Report the deletion
+		// instead of a wrong hash or the scan's error.
 		return KeysHash{}, state.ErrKeyspaceNotFound
 	}
 	if err != nil {
@@ -85,14 +88,15 @@ func (d *Driver) computeKeysHash(ctx context.Context, k *state.Keyspace, rev int
 	return KeysHash{Revision: current, HashRevision: rev, CompactRevision: compact, Hash: hash}, nil
 }
 
-// PeerHashes concurrently requests the hash from all other members that have ever started. Members listed in
-// unresponsive are skipped, and get the error from that map. The caller passes the first group's transport,
-// because a member also compares hashes before Start.
+// PeerHashes concurrently requests the hash of the default keyspace from all other members that have ever
+// started. A member that is listed in unresponsive is not asked; its result is the error from that map. The
+// caller passes the transport as p, because a member also compares hashes before Start has given the driver
+// one.
 func (d *Driver) PeerHashes(ctx context.Context, p PeerTransport, rev int64, unresponsive map[uint64]error) []PeerHash {
 	return d.fetchPeerHashes(ctx, p, hashKVRequest{Revision: rev}, unresponsive)
 }
 
-// PeerHashes is Driver.PeerHashes for this keyspace.
+// PeerHashes requests the hash of this keyspace from all other members, like Driver.PeerHashes.
 func (k *Keyspace) PeerHashes(ctx context.Context, p PeerTransport, rev int64, unresponsive map[uint64]error) []PeerHash {
 	loc := k.currentLocation()
 	return loc.fetchPeerHashes(ctx, p, hashKVRequest{loc.keyspaceID, rev}, unresponsive)

@@ -11,35 +11,38 @@ import (
 )
 
 const (
-	// defaultMinCheckpointKeys is the number of keys from which a running member writes index checkpoints. A
-	// smaller index is rebuilt almost instantly.
+	// defaultMinCheckpointKeys is the minimum number of keys at which a running member writes index
+	// checkpoints. A smaller key index is rebuilt almost instantly at startup.
 	defaultMinCheckpointKeys = 64 << 10
-	// A checkpoint is due once the number of changed rows reaches 1/checkpointChangedRowsDivisor of the number of
-	// keys, or once a compaction has invalidated the last checkpoint. An idle member needs only
-	// 1/retention.IdleFlushDivisor of those rows.
+	// A new index checkpoint is due once the rows written since the last one reach
+	// 1/checkpointChangedRowsDivisor of the number of keys, or once a compaction has invalidated the last
+	// one. For an idle member, the row threshold is further divided by retention.IdleFlushDivisor.
 	checkpointChangedRowsDivisor = 4
-	// After a checkpoint, a member waits checkpointCooldownFactor times as long as it took before writing the
-	// next one.
+	// After writing an index checkpoint, a member waits checkpointCooldownFactor times the duration of that
+	// write before it writes the next one.
 	checkpointCooldownFactor = 20
 )
 
 // indexCheckpointSchedule decides when to write index checkpoints, which speed up the restart after a crash. It is
 // owned by the flush goroutine.
 type indexCheckpointSchedule struct {
-	// checkpointedMachine is the state machine of the last checkpoint, or nil if a new checkpoint is due.
-	// rowsWrittenAtCheckpoint and compactRevAtCheckpoint are its row counter and compaction revision at that
-	// time. nextAllowedAt is the earliest time for the next checkpoint.
-	checkpointedMachine                             *state.Machine
+	// checkpointedMachine is the state machine whose index was last checkpointed, or nil if a new checkpoint
+	// is due.
+	checkpointedMachine *state.Machine
+	// rowsWrittenAtCheckpoint and compactRevAtCheckpoint are the store's count of written rows and its
+	// compaction revision at the last checkpoint.
 	rowsWrittenAtCheckpoint, compactRevAtCheckpoint int64
-	nextAllowedAt                                   time.Time
-	// wasOutOfSpace is set if the volume had no space for checkpoints at the last flush.
+	// nextAllowedAt is the earliest time at which the next checkpoint may be written.
+	nextAllowedAt time.Time
+	// wasOutOfSpace is true if the volume had no space for an index checkpoint at the last engine flush.
 	wasOutOfSpace bool
-	// wasRemovedForSnapshot is set if the last checkpoint was removed to make space for a snapshot, and that snapshot has
-	// since been installed or discarded. Any goroutine may set it.
+	// wasRemovedForSnapshot tells the flush goroutine to write a new index checkpoint, because the last one
+	// was removed to make space for a received snapshot. Any goroutine may set it, once that snapshot has
+	// been installed or discarded.
 	wasRemovedForSnapshot atomic.Bool
 }
 
-// init records what is known about the checkpoint that the previous process left behind.
+// init records the compaction revision of the index checkpoint that was loaded at startup, if there was one.
 func (i *indexCheckpointSchedule) init(m *state.Machine) {
 	if m.CheckpointAppliedIndex() > 0 {
 		i.compactRevAtCheckpoint = m.KV().CompactRev()
@@ -56,10 +59,10 @@ func (i *indexCheckpointSchedule) isDue(m *state.Machine, minKeys int, now time.
 		(m != i.checkpointedMachine || kv.CompactRev() != i.compactRevAtCheckpoint || changed >= int64(keys/checkpointChangedRowsDivisor))
 }
 
-// maybeWriteIndexCheckpoint writes an index checkpoint if one is due and no request is waiting for the upcoming flush.
-// A checkpoint is usable only if the engine has flushed everything that was applied when the checkpoint was
-// completed, so the caller must call commit after the flush. If the volume has no space for checkpoints, the
-// previous one is removed before the flush.
+// maybeWriteIndexCheckpoint is called before an engine flush, and writes an index checkpoint to a temporary
+// file if one is due and apply is not waiting for the flush. The checkpoint is usable only once the engine
+// has flushed everything that it covers, so the caller must call the returned commit function after the
+// flush. If the volume is short of space, the previous checkpoint is removed instead.
 func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushed bool)) {
 	begin := d.cfg.Runtime.Now()
 	if d.checkpointSchedule.wasRemovedForSnapshot.Swap(false) {
@@ -86,7 +89,9 @@ func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushe
 	}
 	changed, compactRev := m.KV().RowsWritten(), m.KV().CompactRev()
 	var err error
-	if compactRev != d.checkpointSchedule.compactRevAtCheckpoint { // the previous checkpoint is invalid, and the new one may need its space
+	// If a compaction has invalidated the previous checkpoint, remove it first, because the new one may need
+	// its space.
+	if compactRev != d.checkpointSchedule.compactRevAtCheckpoint {
 		err = checkpoint.RemovePrevious()
 	}
 	if err == nil {
@@ -97,7 +102,9 @@ func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushe
 	d.checkpointSchedule.nextAllowedAt = end.Add(checkpointCooldownFactor * end.Sub(begin))
 	return func(flushed bool) {
 		switch {
-		case errors.Is(err, state.ErrKeyHistoryTooLarge): // retrying is pointless until a compaction removes the key
+		case errors.Is(err, state.ErrKeyHistoryTooLarge):
+			// One key has too many revisions for a checkpoint. Treat the checkpoint as written, because a retry
+			// is pointless until a compaction removes those revisions.
 			d.checkpointSchedule.checkpointedMachine, d.checkpointSchedule.rowsWrittenAtCheckpoint, d.checkpointSchedule.compactRevAtCheckpoint = m, changed, compactRev
 		case err != nil:
 		case flushed:

@@ -18,27 +18,30 @@ import (
 // Driver itself. A handle stays valid when its keyspace moves to another group.
 type Keyspace struct {
 	groups *Groups
-	// originalID is the ID that the keyspace was created with. Clients keep seeing it after a move has assigned a
-	// new ID.
+	// originalID is the ID that the keyspace was created with. A move to another group gives the keyspace a
+	// new internal ID, but clients keep seeing this one.
 	originalID state.KeyspaceID
 	location   atomic.Pointer[keyspaceLocation]
 }
 
-// keyspaceLocation is the group that stores a keyspace, and the keyspace's ID there.
+// keyspaceLocation identifies the Raft group that currently stores a keyspace, and the keyspace's ID in that
+// group.
 type keyspaceLocation struct {
 	*Driver
 	keyspaceID state.KeyspaceID
-	// raftTermOffset is state.KeyspaceInfo.TermBase.
+	// raftTermOffset is added to the group's Raft term in responses to clients, so that the term never
+	// decreases when the keyspace moves to another group.
 	raftTermOffset uint64
-	// lastKeyspaceState is the most recent state that was seen. It serves requests after the keyspace was deleted
-	// from this group. Once the keyspace is deleted from all groups, it is reduced to state.Keyspace.NewDeletedStub.
+	// lastKeyspaceState is the most recently seen state of the keyspace, which is used for requests that
+	// arrive after this group has deleted the keyspace. Once the keyspace is deleted from the whole cluster,
+	// it is replaced by a stub without keys (see state.Keyspace.NewDeletedStub).
 	lastKeyspaceState atomic.Pointer[state.Keyspace]
 }
 
-// movePollInterval is the time between checks whether a move has finished.
+// movePollInterval is how often a blocked request checks whether the move of its keyspace has finished.
 const movePollInterval = 2 * time.Millisecond
 
-// KeyspaceHandle calls Groups.KeyspaceHandle.
+// KeyspaceHandle returns the handle that serves requests for keyspace k; see Groups.KeyspaceHandle.
 func (d *Driver) KeyspaceHandle(k *state.Keyspace) *Keyspace { return d.cfg.Groups.KeyspaceHandle(k) }
 
 // OriginalKeyspaceID returns the ID that a keyspace was created with, which is the ID that clients see.
@@ -66,8 +69,8 @@ func (s *keyspaceLocation) keyspaceState() *state.Keyspace {
 	return s.lastKeyspaceState.Load()
 }
 
-// refreshKeyspaceState replaces an outdated lastKeyspaceState. If the keyspace was undeleted, this also
-// replaces the stub that releaseDeletedState stored.
+// refreshKeyspaceState updates lastKeyspaceState to the keyspace's current state in this group. If the
+// keyspace was soft-deleted and then undeleted, this replaces the empty stub that was stored at the deletion.
 func (s *keyspaceLocation) refreshKeyspaceState() {
 	old := s.lastKeyspaceState.Load()
 	if current := s.stateMachine.Load().KeyspaceByID(s.keyspaceID); current != nil && current.HasKeyStore() && current != old {
@@ -77,11 +80,14 @@ func (s *keyspaceLocation) refreshKeyspaceState() {
 
 // isStale reports whether the keyspace was deleted from this group or is moving away.
 func (s *keyspaceLocation) isStale() bool {
-	current := s.stateMachine.Load().KeyspaceByID(s.keyspaceID) // also nil after installing a snapshot that lacks the keyspace
+	// current is nil if the keyspace was deleted, or if this member has installed a snapshot that no longer
+	// contains it.
+	current := s.stateMachine.Load().KeyspaceByID(s.keyspaceID)
 	return current == nil || !current.HasKeyStore() || current.Info().FrozenForTargetID != 0 || current.Info().ReplacesID != 0
 }
 
-// currentLocation returns the keyspace's location, as far as this member knows.
+// currentLocation returns the Raft group that stores the keyspace, as far as this member knows. It updates
+// the handle if the keyspace has moved.
 func (k *Keyspace) currentLocation() *keyspaceLocation {
 	s := k.location.Load()
 	if !s.isStale() {
@@ -99,8 +105,9 @@ func (k *Keyspace) currentLocation() *keyspaceLocation {
 	return s
 }
 
-// awaitMove waits until a keyspace whose location is stale is usable again, either in another group or in the
-// same one. It returns state.ErrKeyspaceNotFound if the keyspace was deleted.
+// awaitMove waits until a keyspace that is no longer served at location from can be used again: in another
+// group if its move has completed, or in the same group if the move was aborted. It returns
+// state.ErrKeyspaceNotFound if the keyspace was deleted.
 func (k *Keyspace) awaitMove(ctx context.Context, from *keyspaceLocation) error {
 	first := k.groups.FirstDriver()
 	ctx, cancel := first.withRequestTimeout(ctx)
@@ -172,7 +179,8 @@ func (k *Keyspace) Hub() *watch.Hub {
 	return k.groups.watchHubs.getOrCreateHub(k.Keyspace, k.originalID)
 }
 
-// Propose is Driver.Propose for a command in this keyspace. It retries if the keyspace has moved.
+// Propose proposes a command in this keyspace and waits for its result, like Driver.Propose. If the keyspace
+// has moved to another group, it retries there.
 func (k *Keyspace) Propose(ctx context.Context, c state.Command) (state.CommandResult, uint64, error) {
 	for {
 		loc := k.currentLocation()
@@ -187,7 +195,8 @@ func (k *Keyspace) Propose(ctx context.Context, c state.Command) (state.CommandR
 	}
 }
 
-// proposeResultForMoveError converts an error of awaitMove to the results of Propose.
+// proposeResultForMoveError returns what Propose should return if waiting for a keyspace move failed with
+// err. A deleted keyspace is reported in the command's result, and anything else as an error.
 func (k *Keyspace) proposeResultForMoveError(err error) (state.CommandResult, uint64, error) {
 	if errors.Is(err, state.ErrKeyspaceNotFound) {
 		return state.CommandResult{Err: err}, 0, nil
@@ -195,15 +204,17 @@ func (k *Keyspace) proposeResultForMoveError(err error) (state.CommandResult, ui
 	return state.CommandResult{}, 0, err
 }
 
-// ProposeAsync is Driver.ProposeAsync for a command in this keyspace.
+// ProposeAsync proposes a command in this keyspace and delivers the result to receiver, like
+// Driver.ProposeAsync.
 func (k *Keyspace) ProposeAsync(w *replica.ProposalWaiter, c state.Command, receiver replica.ReplyReceiver) error {
 	loc := k.currentLocation()
 	c.Keyspace = loc.keyspaceID
 	return loc.ProposeAsync(w, c, &retryingReceiver{ReplyReceiver: receiver, waiter: w, keyspace: k, location: loc, command: c})
 }
 
-// retryingReceiver proposes a command again if its keyspace has moved. It does not retry once the client has
-// given up, because the command could then overtake newer ones.
+// retryingReceiver receives the reply to an asynchronous proposal, and proposes the command again if its
+// keyspace has moved to another group. It does not retry once the client has given up, because the command
+// could then take effect after the client's newer writes.
 type retryingReceiver struct {
 	replica.ReplyReceiver
 	waiter   *replica.ProposalWaiter
@@ -212,7 +223,7 @@ type retryingReceiver struct {
 	command  state.Command
 }
 
-// Receive implements replica.Receiver.
+// Receive implements replica.ReplyReceiver.
 func (r *retryingReceiver) Receive(reply replica.ProposalReply) {
 	if reply.Err != nil || !isWrongGroupResult(reply.CommandResult) {
 		r.ReplyReceiver.Receive(reply)
@@ -221,7 +232,8 @@ func (r *retryingReceiver) Receive(reply replica.ProposalReply) {
 	ctx, cancel := context.WithCancel(r.location.ctx)
 	r.waiter.OnCancel(cancel)
 	r.location.workerWG.Add(1)
-	go func() { // the apply goroutine must not block
+	// Retry in a new goroutine, because Receive runs on the apply goroutine, which must not block.
+	go func() {
 		defer r.location.workerWG.Done()
 		defer cancel()
 		ctx := ctx
@@ -235,8 +247,8 @@ func (r *retryingReceiver) Receive(reply replica.ProposalReply) {
 	}()
 }
 
-// ReadBarrier is Driver.ReadBarrier for this keyspace. If the keyspace is frozen for a move, it waits for the
-// move to finish.
+// ReadBarrier waits until reads of this keyspace are linearizable, like Driver.ReadBarrier. If the keyspace
+// is in the last phase of a move, it waits for the move to finish.
 func (k *Keyspace) ReadBarrier(ctx context.Context) error {
 	for {
 		loc := k.currentLocation()
@@ -245,25 +257,27 @@ func (k *Keyspace) ReadBarrier(ctx context.Context) error {
 		}
 		if err := k.awaitMove(ctx, loc); err != nil {
 			if errors.Is(err, state.ErrKeyspaceNotFound) {
-				return nil // the caller sees the deletion in the result of Keyspace
+				// Not an error here: the caller detects the deletion when it calls k.Keyspace.
+				return nil
 			}
 			return err
 		}
 	}
 }
 
-// CanReadNow is like Driver.CanReadNow, but returns false while the keyspace is frozen for a move.
+// CanReadNow reports whether a linearizable read needs no waiting, like Driver.CanReadNow. It returns false
+// while the keyspace is in the last phase of a move.
 func (k *Keyspace) CanReadNow() bool {
 	loc := k.currentLocation()
 	return loc.Driver.CanReadNow() && !loc.isStale()
 }
 
-// RenewLease is Driver.RenewLease for a lease in this keyspace.
+// RenewLease resets a lease in this keyspace to its full TTL, and returns the TTL.
 func (k *Keyspace) RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error) {
 	return retryAfterMove(ctx, k, func(loc *keyspaceLocation) (int64, error) { return loc.renewLease(ctx, loc.keyspaceID, id) })
 }
 
-// LeaseRemaining is Driver.LeaseRemaining for a lease in this keyspace.
+// LeaseRemaining returns the remaining TTL of a lease in this keyspace.
 func (k *Keyspace) LeaseRemaining(ctx context.Context, id lease.ID) (time.Duration, error) {
 	return retryAfterMove(ctx, k, func(loc *keyspaceLocation) (time.Duration, error) { return loc.leaseRemaining(ctx, loc.keyspaceID, id) })
 }
@@ -283,7 +297,8 @@ func retryAfterMove[T any](ctx context.Context, k *Keyspace, do func(*keyspaceLo
 	}
 }
 
-// TryRenewLease is Driver.TryRenewLease for a lease in this keyspace.
+// TryRenewLease renews a lease in this keyspace if that is possible without blocking, like
+// Driver.TryRenewLease.
 func (k *Keyspace) TryRenewLease(id lease.ID) (ttlSeconds int64, ok bool) {
 	loc := k.currentLocation()
 	if loc.isStale() {
@@ -292,41 +307,43 @@ func (k *Keyspace) TryRenewLease(id lease.ID) (ttlSeconds int64, ok bool) {
 	return loc.tryRenewLease(loc.keyspaceState().Leases(), id)
 }
 
-// Defragment does nothing. The space of a keyspace's removed rows is reclaimed in the background, and is
-// shared by all keyspaces.
+// Defragment does nothing for a keyspace other than the default one. All keyspaces share one storage engine,
+// which reclaims the space of removed rows in the background.
 func (k *Keyspace) Defragment() error { return nil }
 
-// IsCaughtUp calls Driver.IsCaughtUp on the keyspace's group.
+// IsCaughtUp reports whether this member has caught up with the keyspace's Raft group since it started.
 func (k *Keyspace) IsCaughtUp() bool { return k.currentLocation().Driver.IsCaughtUp() }
 
-// CaughtUp calls Driver.CaughtUp on the keyspace's group.
+// CaughtUp returns a channel that is closed once this member has caught up with the keyspace's Raft group.
 func (k *Keyspace) CaughtUp() <-chan struct{} { return k.currentLocation().Driver.CaughtUp() }
 
-// LastLogPosition calls Driver.LastLogPosition on the keyspace's group.
+// LastLogPosition returns the index and term of the last entry in this member's log of the keyspace's Raft
+// group.
 func (k *Keyspace) LastLogPosition() (index, term uint64) {
 	return k.currentLocation().Driver.LastLogPosition()
 }
 
-// LeaderChanged calls Driver.LeaderChanged on the keyspace's group.
+// LeaderChanged returns a channel that is closed when the leader of the keyspace's Raft group changes.
 func (k *Keyspace) LeaderChanged() <-chan struct{} { return k.currentLocation().Driver.LeaderChanged() }
 
-// ChangeMembers calls Driver.ChangeMembers on the first group. Like the next three methods, it affects the
-// whole cluster.
+// ChangeMembers changes the membership of the whole cluster, not only of this keyspace; see
+// Driver.ChangeMembers.
 func (k *Keyspace) ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error) {
 	return k.groups.FirstDriver().ChangeMembers(ctx, c)
 }
 
-// MoveLeader calls Driver.MoveLeader on the first group.
+// MoveLeader transfers the leadership of the cluster's first Raft group, whichever group stores this
+// keyspace; see Driver.MoveLeader.
 func (k *Keyspace) MoveLeader(ctx context.Context, target uint64) error {
 	return k.groups.FirstDriver().MoveLeader(ctx, target)
 }
 
-// MemberFeatureLevels calls Driver.MemberFeatureLevels on the first group.
+// MemberFeatureLevels asks every member of the cluster for the highest feature level that it supports.
 func (k *Keyspace) MemberFeatureLevels(ctx context.Context) []state.MemberFeatureLevels {
 	return k.groups.FirstDriver().MemberFeatureLevels(ctx)
 }
 
-// FinishUpgrade calls Driver.FinishUpgrade on the first group.
+// FinishUpgrade raises the feature level of the whole cluster; see Driver.FinishUpgrade.
 func (k *Keyspace) FinishUpgrade(ctx context.Context) (state.FeatureLevel, error) {
 	return k.groups.FirstDriver().FinishUpgrade(ctx)
 }

@@ -16,25 +16,30 @@ import (
 // Machine returns the state machine of the first group, which holds the keyspace catalog.
 func (g *Groups) Machine() *state.Machine { return g.FirstDriver().Machine() }
 
-// FindKeyspace returns the keyspace with the given name, or nil if this member does not know it. The keyspace
-// is not Ready while it is being imported, or while its group lags behind the first group.
+// FindKeyspace returns the keyspace with the given name, or nil if this member does not know it. The result
+// cannot serve requests (see state.Keyspace.IsServable) while the keyspace is being imported, or until this
+// member has applied its creation in the Raft group that stores it.
 func (g *Groups) FindKeyspace(name string) *state.Keyspace {
 	return g.resolveStoredKeyspace(g.Machine().KeyspaceByName(name))
 }
 
-// Keyspaces lists all keyspaces except the default one, in the form that FindKeyspace returns.
+// Keyspaces lists all keyspaces except the default one. As with FindKeyspace, some of them may not be able to
+// serve requests yet.
 func (g *Groups) Keyspaces() []*state.Keyspace {
 	var all []*state.Keyspace
 	for _, k := range g.Machine().Keyspaces() {
-		if k.Info().ReplacesID == 0 { // skip the target and the leftover source of a move
+		// Skip the extra copies that a keyspace move creates: the unfinished target, and the source that is
+		// left behind.
+		if k.Info().ReplacesID == 0 {
 			all = append(all, g.resolveStoredKeyspace(k))
 		}
 	}
 	return all
 }
 
-// resolveStoredKeyspace maps a catalog entry to the keyspace in the group that stores its keys. It returns k itself if that
-// keyspace is not available yet.
+// resolveStoredKeyspace takes a keyspace's entry in the cluster-wide catalog, and returns the keyspace from
+// the Raft group that stores its keys. It returns k itself if that group does not have the keyspace on this
+// member yet.
 func (g *Groups) resolveStoredKeyspace(k *state.Keyspace) *state.Keyspace {
 	if k == nil || k.Info().Group == 0 || k.Info().Importing {
 		return k
@@ -83,15 +88,18 @@ func (g *Groups) AwaitKeyspace(ctx context.Context, name string) error {
 // created it yet.
 func (g *Groups) CreateKeyspace(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
 	if i.Importing || g.revisionFloorForName(i.Name) == 0 {
-		// This member may not know yet that a keyspace with this name was deleted.
+		// Try a plain creation first. If it fails with ErrNameOfDeletedKeyspace, this member had not yet
+		// learned that a keyspace with this name was deleted, and it continues below.
 		if k, err := g.createKeyspace(ctx, caller, i); i.Importing || !errors.Is(err, state.ErrNameOfDeletedKeyspace) {
 			return k, err
 		}
 	}
-	// The new keyspace's revisions have to continue after those of its predecessor.
+	// Clients may have seen revisions of an earlier keyspace with this name, so the new keyspace must start
+	// at a higher revision. Create it through an empty import, which can set the first revision.
 	defer g.BeginImport(i.Name)()
 	i.Importing = true
-	// If the client cancels now, its retry must find the keyspace either complete or absent.
+	// Ignore cancellation from here on, so that a client that cancels and retries never finds a half-created
+	// keyspace.
 	ctx = context.WithoutCancel(ctx)
 	k, err := g.createKeyspace(ctx, caller, i)
 	if err == nil {
@@ -106,8 +114,8 @@ func (g *Groups) CreateKeyspace(ctx context.Context, caller auth.Identity, i sta
 	return nil, err
 }
 
-// lastRevOfDeletedKeyspace returns the last revision of a deleted keyspace with the given name. It returns 0 at feature
-// levels at which a new keyspace cannot continue after that revision.
+// lastRevOfDeletedKeyspace returns the last revision of a deleted keyspace with the given name. It returns 0
+// if the cluster's feature level is too low to let a new keyspace start after that revision.
 func (g *Groups) lastRevOfDeletedKeyspace(name string) int64 {
 	if g.Machine().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
 		return 0
@@ -115,8 +123,10 @@ func (g *Groups) lastRevOfDeletedKeyspace(name string) int64 {
 	return g.Machine().LastRevOfDeletedName(name)
 }
 
-// revisionFloorForName returns the highest revision that clients may have seen under a name for which an empty
-// keyspace is created. After a cluster restore, it is unknown whether a keyspace with this name existed.
+// revisionFloorForName returns the revision above which a new, empty keyspace with this name must start, so
+// that clients never see revisions go backwards. That is the last revision of a deleted keyspace with the
+// same name. After a cluster restore it is unknown which names existed, so the result is at least
+// Machine.PreRestoreMaxRev.
 func (g *Groups) revisionFloorForName(name string) int64 {
 	if g.Machine().FeatureLevel() < state.FeatureLevelHostedControlPlanes {
 		return 0
@@ -131,9 +141,10 @@ func (g *Groups) createKeyspace(ctx context.Context, caller auth.Identity, i sta
 	if err = cmp.Or(err, r.Err); err != nil {
 		return nil, err
 	}
-	k := g.Machine().KeyspaceByID(state.CreatedKeyspaceID(r)) // not by name, which a newer keyspace may have taken
+	// Look the keyspace up by ID, because a newer keyspace may already have taken its name.
+	k := g.Machine().KeyspaceByID(state.CreatedKeyspaceID(r))
 	if k == nil {
-		return nil, state.ErrKeyspaceNotFound // it has already been deleted
+		return nil, state.ErrKeyspaceNotFound // another client has already deleted the new keyspace
 	}
 	if k.Info().Group == 0 {
 		return k, nil
@@ -145,8 +156,9 @@ func (g *Groups) createKeyspace(ctx context.Context, caller auth.Identity, i sta
 	return stored, nil
 }
 
-// ensureKeyspaceInGroup creates a keyspace in its group, unless the group's leader has already done so, and returns
-// it. The keyspace may move concurrently.
+// ensureKeyspaceInGroup takes a keyspace from the cluster-wide catalog, creates it in the Raft group that it
+// is assigned to if that has not happened yet, and returns it from that group. It follows the keyspace if it
+// moves concurrently.
 func (g *Groups) ensureKeyspaceInGroup(ctx context.Context, k *state.Keyspace) (*state.Keyspace, error) {
 	first, origin := g.FirstDriver(), cmp.Or(k.Info().OriginalID, k.ID())
 	for {
@@ -162,7 +174,9 @@ func (g *Groups) ensureKeyspaceInGroup(ctx context.Context, k *state.Keyspace) (
 			var err error
 			if stored == nil {
 				err = d.proposeAndCheckResult(ctx, state.NewPlaceKeyspaceCommand(max(catalogIndex, k.UndeleteIndex()), k.Info()))
-			} else { // the keyspace has moved there, but this member has not applied its last rows yet
+			} else {
+				// The keyspace has moved to this group, but this member has not applied the last of the copied
+				// rows yet.
 				err = d.ReadBarrier(ctx)
 			}
 			if err != nil && !errors.Is(err, state.ErrStalePlacement) {
@@ -172,7 +186,8 @@ func (g *Groups) ensureKeyspaceInGroup(ctx context.Context, k *state.Keyspace) (
 				continue
 			}
 		}
-		// This member either has not opened the group yet, or lags behind in the first group.
+		// This member has not opened the keyspace's group yet, or its copy of the keyspace catalog is
+		// outdated. Wait, catch up with the catalog, and retry.
 		if err := first.sleep(ctx, first.cfg.TickInterval); err != nil {
 			return nil, err
 		}
@@ -182,9 +197,10 @@ func (g *Groups) ensureKeyspaceInGroup(ctx context.Context, k *state.Keyspace) (
 	}
 }
 
-// ProposeImport proposes a command that fills or opens an imported keyspace. If the name belonged to a
-// deleted keyspace, revisions continue after that keyspace's last one. Otherwise the imported revisions are
-// kept, even in a restored cluster, where most imports are new keyspaces.
+// ProposeImport proposes a command that adds rows to an imported keyspace or finishes the import. If the
+// keyspace's name belonged to a deleted keyspace, its revisions continue after that keyspace's last one.
+// Otherwise the imported revisions are kept unchanged. That also holds after a cluster restore, when earlier
+// names are unknown, because most imports are of new keyspaces.
 func (g *Groups) ProposeImport(ctx context.Context, caller auth.Identity, k *state.Keyspace, c state.Command) error {
 	if c.Kind == state.KindImportFinish {
 		return g.openImportedKeyspace(ctx, caller, k, g.lastRevOfDeletedKeyspace(k.Info().Name))
@@ -200,8 +216,8 @@ func (g *Groups) ProposeImport(ctx context.Context, caller auth.Identity, k *sta
 	return d.proposeAndCheckResult(ctx, c)
 }
 
-// openImportedKeyspace opens a fully imported keyspace for clients. If rev is not 0, its revisions continue after
-// rev.
+// openImportedKeyspace makes a fully imported keyspace available to clients. If rev is not 0, the keyspace's
+// revisions continue after rev.
 func (g *Groups) openImportedKeyspace(ctx context.Context, caller auth.Identity, k *state.Keyspace, rev int64) error {
 	d := g.driverForKeyspace(k)
 	if d == nil {
@@ -212,7 +228,8 @@ func (g *Groups) openImportedKeyspace(ctx context.Context, caller auth.Identity,
 	}
 	c := state.NewFinishImportCommand(k.ID())
 	c.Caller = caller
-	return g.FirstDriver().proposeAndCheckResult(ctx, c) // this makes the keyspace usable
+	// Finishing the import in the keyspace catalog as well makes the keyspace available to clients.
+	return g.FirstDriver().proposeAndCheckResult(ctx, c)
 }
 
 // groupWriteLoad is an exponentially decaying sum of the bytes that a group has written.
@@ -225,7 +242,8 @@ type groupWriteLoad struct {
 const (
 	// writeLoadDecayTime is the time after which written bytes have decayed to 1/e.
 	writeLoadDecayTime = time.Minute
-	// writeLoadGranularityBytes is the granularity at which the loads of groups are compared.
+	// writeLoadGranularityBytes is the unit to which the recent write loads of Raft groups are rounded down
+	// before they are compared, so that small differences are ignored.
 	writeLoadGranularityBytes = 4 << 20
 )
 
@@ -237,8 +255,9 @@ func (l *groupWriteLoad) addWrittenBytes(bytes int64, now time.Time) (recent flo
 	return l.decayedBytes
 }
 
-// leastLoadedGroup returns the group for a new keyspace: the one with the lowest recent write load or, among
-// equals, the fewest keyspaces. It returns 0 for the first group.
+// leastLoadedGroup chooses the Raft group for a new keyspace: the one with the lowest recent write load or,
+// if loads are equal, with the fewest keyspaces. It returns 0 instead of state.FirstGroup, which is how the
+// catalog denotes that group.
 func (g *Groups) leastLoadedGroup() state.GroupID {
 	count := g.keyspaceCountByGroup()
 	best, minLoad, minCount := state.GroupID(0), math.Inf(1), 0

@@ -27,7 +27,8 @@ func TestEnsureInGroupFollowsMove(t *testing.T) {
 	do(state.NewAddGroupCommand(2))
 	do(state.NewCreateKeyspaceInGroupCommand(2, "one", state.KeyspaceSettings{}, false))
 	old := d.Machine().KeyspaceByName("one")
-	d.cfg.Groups.moveTracker.tryBeginMove(old.ID()) // otherwise the leader aborts the move
+	// Register the move as running, or the leader would abort it.
+	d.cfg.Groups.moveTracker.tryBeginMove(old.ID())
 	do(state.NewMoveKeyspaceCommand(old.ID(), state.FirstGroup))
 	target := d.Machine().ReplacementKeyspace(old.ID()).ID()
 	do(state.NewFinishImportCommand(target))
@@ -77,7 +78,7 @@ func TestDeleteRecordsLatestRevision(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	go func() { done <- groups.DeleteKeyspace(t.Context(), caller, k.ID()) }()
-	time.Sleep(20 * time.Millisecond) // the deletion either reads the stale state or waits
+	time.Sleep(20 * time.Millisecond) // give a faulty deletion time to read the stale revision
 	late.Unlock()
 	if err := errors.Join(<-done, <-done); err != nil {
 		t.Fatal(err)

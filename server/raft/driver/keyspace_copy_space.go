@@ -12,26 +12,32 @@ import (
 // A keyspace move, import or restore writes a copy of a keyspace. A copy that does not fit is aborted before
 // it raises the NOSPACE alarm for all tenants.
 //
-// A move or an import is also aborted before it causes soft-deleted keyspaces to be purged. A restore is not:
-// it is urgent, and a tenant cannot purge other tenants' keyspaces. Members defer the purge until the
-// replaced contents are gone; see Groups.IsCopyingKeyspace.
+// A move or an import is also aborted before it fills the quota so far that soft-deleted keyspaces are purged
+// early. A restore may go that far: it is urgent, and the tenant who requests it cannot free space by purging
+// other tenants' keyspaces. Members postpone the early purge until the contents that the restore replaces
+// have been removed; see Groups.IsCopyingKeyspace.
 //
 // The size of a copy is not predicted, because the quota counts compressed bytes and keyspaces compress
-// differently. Instead, the member that writes the copy checks its own size before each chunk. All members
-// also check periodically, since their quotas and volumes can differ.
+// differently. Instead, the member that writes the copy checks its own database size before each chunk. All
+// members also check periodically, since their quotas and volumes can differ.
 
 const (
 	// EarlyPurgeQuotaPercent is the quota usage, in percent, at which a member purges soft-deleted keyspaces early.
 	EarlyPurgeQuotaPercent = 90
-	// copyWriterQuotaMarginPercent is the percentage of the quota that the member writing a copy keeps free below the
-	// next limit. The periodic check has a smaller margin, so that the writer normally notices first and can
-	// return the error to its client.
+	// These margins, in percent of the quota, are how much free space a keyspace move, import or restore must
+	// leave below the quota or the early purge threshold. The member that writes the copy uses
+	// copyWriterQuotaMarginPercent. The periodic check on all members uses the smaller
+	// copyCheckQuotaMarginPercent, so that the writer normally notices first and can return the error to its
+	// client.
 	copyWriterQuotaMarginPercent, copyCheckQuotaMarginPercent = 5, 3
-	// maxCopyVolumeMarginBytes caps the margin on the volume, which may be smaller than the quota.
+	// maxCopyVolumeMarginBytes caps the free disk space that a keyspace copy must leave. The margin is
+	// derived from the quota, so without a cap it could be too large for a volume that is smaller than the
+	// quota.
 	maxCopyVolumeMarginBytes = 64 << 20
 )
 
-// checkSpaceForKeyspaceCopy returns state.ErrNoSpaceForKeyspaceCopy if this member has no space for more of the copy k.
+// checkSpaceForKeyspaceCopy returns state.ErrNoSpaceForKeyspaceCopy if this member has too little quota or
+// disk space left to continue the move, import or restore that is filling keyspace k.
 func (g *Groups) checkSpaceForKeyspaceCopy(k *state.Keyspace, marginPercent int64) error {
 	cfg, m := &g.FirstDriver().cfg, g.Machine()
 	marginBytes := int64(0)
@@ -49,9 +55,11 @@ func (g *Groups) checkSpaceForKeyspaceCopy(k *state.Keyspace, marginPercent int6
 	return nil
 }
 
-// AbortKeyspaceCopiesIfFull aborts the copies that this member has no space for. It is called periodically.
+// AbortKeyspaceCopiesIfFull aborts the keyspace moves, imports and restores that this member has too little
+// space for. It is called periodically.
 func (g *Groups) AbortKeyspaceCopiesIfFull(ctx context.Context) error {
-	if g.Machine().FeatureLevel() < state.FeatureLevelRaftGroups { // older feature levels lack the command
+	// Lower feature levels have no command for aborting a copy.
+	if g.Machine().FeatureLevel() < state.FeatureLevelRaftGroups {
 		return nil
 	}
 	for _, k := range g.Machine().Keyspaces() {
@@ -65,21 +73,24 @@ func (g *Groups) AbortKeyspaceCopiesIfFull(ctx context.Context) error {
 		err := g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID()))
 		if err == nil {
 			g.FirstDriver().cfg.Logger.Warn("aborted the move, import or restore of a keyspace", "keyspace", k.Info().Name, "error", full)
-		} else if !errors.Is(err, state.ErrKeyspaceNotFound) { // otherwise it is complete or already aborted
+		} else if !errors.Is(err, state.ErrKeyspaceNotFound) {
+			// ErrKeyspaceNotFound is ignored, because it means that the copy has completed or was already
+			// aborted.
 			return fmt.Errorf("abort the copy of keyspace %s: %w", k.Info().Name, err)
 		}
 	}
 	return nil
 }
 
-// IsCopyingKeyspace reports whether a move, an import or a restore is in progress, or the first group still has
-// the contents that one has replaced.
+// IsCopyingKeyspace reports whether a keyspace move, import or restore is using extra space. That is the case
+// while one is in progress, and afterwards until the first Raft group has removed the data that was replaced.
 func (g *Groups) IsCopyingKeyspace() bool {
 	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().ReplacesID != 0 })
 }
 
-// isUnfinishedCopy reports whether a keyspace in the catalog is an unfinished copy. A keyspace that was replaced by a
-// copy has its own ID in Replaces, and stays for movedKeyspaceRetentionPeriod.
+// isUnfinishedCopy reports whether k is the target of a move, import or restore that is still in progress.
+// The old copy that a finished move or restore leaves behind does not count: it has its own ID in ReplacesID,
+// and is removed after movedKeyspaceRetentionPeriod.
 func isUnfinishedCopy(k *state.Keyspace) bool {
 	i := k.Info()
 	return i.Importing || i.ReplacesID != 0 && i.ReplacesID != i.ID

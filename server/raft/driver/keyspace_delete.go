@@ -14,8 +14,8 @@ import (
 // SoftDeleteRetention is how long a soft-deleted keyspace can be undeleted.
 const SoftDeleteRetention = 24 * time.Hour
 
-// peerCallLeaderTime requests the current time from the leader of the first group, whose clock timestamps all soft
-// deletions.
+// peerCallLeaderTime requests the current time from the leader of the first Raft group. All soft deletions of
+// keyspaces are timestamped with that member's clock.
 const peerCallLeaderTime = "keyspace/clock"
 
 // DeleteKeyspace permanently deletes a keyspace, even if the keyspace is moved concurrently.
@@ -27,7 +27,8 @@ func (g *Groups) DeleteKeyspace(ctx context.Context, caller auth.Identity, id st
 // SoftDeleteKeyspace deletes a keyspace so that it can be undeleted until the returned time. If the cluster's feature
 // level does not support soft deletion, the keyspace is deleted permanently and the time is zero.
 func (g *Groups) SoftDeleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID) (until time.Time, err error) {
-	if err := g.FirstDriver().ReadBarrier(ctx); err != nil { // a stale state may have a lower feature level
+	// Catch up first, because a lagging member may see an outdated feature level.
+	if err := g.FirstDriver().ReadBarrier(ctx); err != nil {
 		return until, err
 	}
 	if g.Machine().FeatureLevel() < state.FeatureLevelSoftDelete {
@@ -44,10 +45,11 @@ func (g *Groups) SoftDeleteKeyspace(ctx context.Context, caller auth.Identity, i
 	return now.Add(SoftDeleteRetention), nil
 }
 
-// deleteKeyspace deletes a keyspace. The deletion is soft if now is not zero and the keyspace is not being imported,
-// and permanent otherwise.
+// deleteKeyspace deletes a keyspace. If now is not zero and the keyspace is not being imported, it is
+// soft-deleted with that timestamp. Otherwise it is deleted permanently.
 func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id state.KeyspaceID, now time.Time) (soft bool, err error) {
-	if err := g.FirstDriver().ReadBarrier(ctx); err != nil { // a stale state may lack some or all of the keys
+	// Catch up first, because a lagging member may not have the keyspace or its latest revision yet.
+	if err := g.FirstDriver().ReadBarrier(ctx); err != nil {
 		return false, err
 	}
 	for origin := g.OriginalKeyspaceID(id); ; {
@@ -56,8 +58,8 @@ func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id st
 			return false, state.ErrKeyspaceNotFound
 		}
 		d := g.driverForKeyspace(k)
-		// This member may not have opened the keyspace's group yet, or that group may not have applied an
-		// undelete yet.
+		// Wait for the keyspace and retry if this member has not opened its Raft group yet, or if that group
+		// has not yet applied a recent undelete of the keyspace.
 		if d == nil || !now.IsZero() && !k.Info().Importing && !g.resolveStoredKeyspace(k).HasKeyStore() {
 			if _, err := g.ensureKeyspaceInGroup(ctx, k); err != nil {
 				return false, err
@@ -69,19 +71,23 @@ func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id st
 		case err == nil:
 		case !g.resolveStoredKeyspace(k).HasKeyStore():
 			return false, err
-		default: // proceed with the revision that this member knows
+		default:
+			// The keyspace's group could not confirm its latest revision. Delete the keyspace anyway, and
+			// record the last revision that this member knows.
 			d.cfg.Logger.Warn("deleting a keyspace without confirming its latest revision", "keyspace", k.Info().Name, "error", err)
 		}
 		c := g.newDeleteKeyspaceCommand(k, now)
 		c.Caller = caller
 		abortsImport := c.Kind == state.KindImportAbort
-		if err := g.Machine().Auth().CheckAdmin(caller); abortsImport && err != nil { // this command does not check permissions when it is applied
+		// The command that aborts an import does not check permissions when it is applied, so check them here.
+		if err := g.Machine().Auth().CheckAdmin(caller); abortsImport && err != nil {
 			return false, err
 		}
 		err = g.FirstDriver().proposeAndCheckResult(ctx, c)
 		if errors.Is(err, state.ErrKeyspaceNotFound) {
-			// Retry if the import has finished, or if the keyspace has moved and so has a new ID. Otherwise
-			// another client has deleted and undeleted it.
+			// The keyspace no longer exists in the form that the command expected. Retry if its import has
+			// finished, or if it has moved and so has a new ID. If neither is the case but it exists, another
+			// client has deleted and undeleted it, and the error stands.
 			if now := g.Machine().KeyspaceByOriginalID(origin); now != nil && (abortsImport || now.ID() != k.ID()) {
 				continue
 			}
@@ -90,10 +96,10 @@ func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id st
 		if err != nil || k.Info().Group == 0 {
 			return soft, err
 		}
-		// Until the keyspace's group has committed the deletion, a member that lags in the first group can
-		// still serve the keyspace. A failure here therefore leaves the outcome unknown, although the group's
-		// leader completes the deletion later. ErrKeyspaceNotFound means that the keyspace was undeleted in
-		// the meantime.
+		// The deletion is now in the catalog, and must also be committed in the group that stores the
+		// keyspace. Until then, a member with an outdated catalog can still serve the keyspace. A failure is
+		// therefore reported to the client, although the group's leader completes the deletion later.
+		// ErrKeyspaceNotFound is not a failure: it means that the keyspace was undeleted in the meantime.
 		if err := g.propagateDeletion(ctx, d, k.ID()); err != nil && !errors.Is(err, state.ErrKeyspaceNotFound) {
 			return soft, fmt.Errorf("commit the deletion in group %d: %w", d.cfg.GroupID, err)
 		}
@@ -111,9 +117,10 @@ func (g *Groups) propagateDeletion(ctx context.Context, d *Driver, id state.Keys
 	return err
 }
 
-// prepareKeyspaceDeletion brings this member up to date with a keyspace that is stored outside the first group. For a
-// soft deletion it also freezes the keyspace, so that no lease expires while clients cannot renew it. If the
-// deletion then fails, the group's leader unfreezes the keyspace.
+// prepareKeyspaceDeletion brings this member up to date with a keyspace that is stored outside the first Raft
+// group, so that the deletion can record its latest revision. For a soft deletion it also freezes the
+// keyspace, so that no lease expires while clients cannot renew it. If the deletion then fails, the group's
+// leader unfreezes the keyspace.
 func (d *Driver) prepareKeyspaceDeletion(ctx context.Context, k *state.Keyspace, soft bool) error {
 	if d.isFirstGroup() {
 		return nil
@@ -127,7 +134,8 @@ func (d *Driver) prepareKeyspaceDeletion(ctx context.Context, k *state.Keyspace,
 	return d.ReadBarrier(ctx)
 }
 
-// newDeleteKeyspaceCommand returns the command that deletes a keyspace in the first group.
+// newDeleteKeyspaceCommand returns the command that deletes a keyspace from the catalog. Unless now is zero,
+// it is a soft deletion with that timestamp.
 func (g *Groups) newDeleteKeyspaceCommand(k *state.Keyspace, now time.Time) state.Command {
 	rev, stored := int64(0), g.resolveStoredKeyspace(k)
 	if stored.HasKeyStore() {
@@ -135,8 +143,9 @@ func (g *Groups) newDeleteKeyspaceCommand(k *state.Keyspace, now time.Time) stat
 	}
 	switch {
 	case k.Info().Importing && g.Machine().FeatureLevel() >= state.FeatureLevelHostedControlPlanes:
-		// This command fails if the import finishes first. Clients may then have seen the keyspace's
-		// revisions, which the deletion has to record.
+		// Abort the import instead of deleting the keyspace, because the abort fails if the import finishes
+		// first. Clients may then have seen the keyspace's revisions, so the caller retries with a deletion
+		// that records the last one.
 		return state.NewAbortImportCommand(k.ID())
 	case !now.IsZero() && !k.Info().Importing:
 		return state.NewSoftDeleteKeyspaceCommand(k.ID(), rev, now)
@@ -153,7 +162,9 @@ func (g *Groups) SoftDeletedKeyspaces() (all []replica.SoftDeletedKeyspace) {
 		if d := g.driverForKeyspace(k); d != nil {
 			m := d.stateMachine.Load()
 			stored := m.SoftDeletedKeyspaceByID(k.ID())
-			if stored == nil { // this member has not applied the deletion in that group yet
+			// If this member has not yet applied the soft deletion in the group that stores the keyspace, the
+			// keyspace is still live there.
+			if stored == nil {
 				stored = m.KeyspaceByID(k.ID())
 			}
 			if stored != nil && stored.HasKeyStore() {
@@ -165,7 +176,8 @@ func (g *Groups) SoftDeletedKeyspaces() (all []replica.SoftDeletedKeyspace) {
 	return all
 }
 
-// LastDeletion calls state.Machine.LastDeletion on the first group.
+// LastDeletion returns the Raft index at which a keyspace was last deleted from the catalog; see
+// state.Machine.LastKeyspaceDeletionIndex.
 func (g *Groups) LastDeletion() uint64 { return g.Machine().LastKeyspaceDeletionIndex() }
 
 // softDeleteInGroup commits a soft deletion in the group that stores the keyspace, unless that has already
@@ -193,7 +205,9 @@ func (g *Groups) UndeleteKeyspace(ctx context.Context, caller auth.Identity, id 
 	if deleted == nil {
 		return nil, state.ErrKeyspaceNotFound
 	}
-	if deleted.Info().Group != 0 { // the group must apply the deletion first, or it would keep the old name
+	// Make sure that the group that stores the keyspace has applied the soft deletion. If it missed both the
+	// deletion and the undelete, it would keep the keyspace's old name.
+	if deleted.Info().Group != 0 {
 		d := g.driverForKeyspace(deleted)
 		if d == nil {
 			return nil, errGroupNotOpen
@@ -209,7 +223,7 @@ func (g *Groups) UndeleteKeyspace(ctx context.Context, caller auth.Identity, id 
 	}
 	k := g.Machine().KeyspaceByID(id)
 	if k == nil {
-		return nil, state.ErrKeyspaceNotFound // it has already been deleted again
+		return nil, state.ErrKeyspaceNotFound // another client has already deleted the keyspace again
 	}
 	if k.Info().Group == 0 {
 		return k, nil

@@ -54,7 +54,7 @@ func newGroupDriver(t *testing.T, d *Driver, i state.GroupInfo) (*Driver, error)
 	if err != nil {
 		return nil, err
 	}
-	t.Cleanup(func() { _ = m.Close() }) // nothing needs to be persisted
+	t.Cleanup(func() { _ = m.Close() }) // nothing needs to be persisted, so the error is ignored
 	c := d.cfg
 	c.GroupID, c.Engines, c.StateMachine, c.WatchHub, c.EventSink = i.ID, engines, m, watch.NewHub(m.KV(), watch.Options{}), nil
 	start := state.BootstrapEntry
@@ -186,9 +186,10 @@ func TestLeaseClocksStartAfterAnUndelete(t *testing.T) {
 			t.Fatal(err)
 		}
 		runs(name)
-		d.Machine().KeyspaceByName("one").Leases().Demote() // as a deletion does
+		d.Machine().KeyspaceByName("one").Leases().Demote() // stop lease expiry, as a deletion does
 	}
-	if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand("three", state.KeyspaceSettings{}, false)); err != nil { // makes the leader check the catalog again
+	// Creating another keyspace makes the leader check the catalog again.
+	if err := d.proposeAndCheckResult(t.Context(), state.NewCreateKeyspaceCommand("three", state.KeyspaceSettings{}, false)); err != nil {
 		t.Fatal(err)
 	}
 	runs("three")
@@ -214,8 +215,9 @@ func TestDeletionRacesWithImport(t *testing.T) {
 	}
 }
 
-// Writes are ordered only by the keyspace's own group, so a member that lags in the first group can serve them
-// until that group has committed the deletion. Before that, the deletion must not be acknowledged.
+// Writes are ordered only by the Raft group that stores the keyspace, so a member with an outdated catalog
+// can serve them until that group has committed the deletion. Before that, the deletion must not be
+// acknowledged.
 func TestDeleteFailsUnlessTheGroupCommitsIt(t *testing.T) {
 	for name, keptSince := range map[string]time.Time{"permanent": {}, "recoverable": time.Unix(1, 0)} {
 		t.Run(name, func(t *testing.T) {

@@ -7,17 +7,20 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// keyspaceHandleCache caches the Keyspace handles that were handed out. Callers may keep a handle indefinitely,
-// so a handle must release its reference to the keys once they are deleted or moved.
+// keyspaceHandleCache tracks the Keyspace handles that were given to callers. A caller may keep a handle
+// indefinitely, so the cache makes each handle drop its reference to the keyspace's data after a deletion or
+// a move, which lets that memory be freed.
 type keyspaceHandleCache struct {
-	// needsRefresh is set if some handles may refer to an outdated state.
+	// needsRefresh is true if some handles may still refer to keyspace data that was deleted, moved or
+	// replaced.
 	needsRefresh atomic.Bool
 	mu           sync.Mutex
-	// handlesByOriginalID holds the handles by Keyspace.originalID, until their keyspaces are deleted permanently.
+	// handlesByOriginalID holds the handles by the ID that their keyspace was created with. A handle is
+	// removed when its keyspace is deleted permanently.
 	handlesByOriginalID map[state.KeyspaceID]*Keyspace
 }
 
-// KeyspaceHandle returns the handle of a keyspace, which must be Ready.
+// KeyspaceHandle returns the handle that serves requests for keyspace k. k.IsServable must be true.
 func (g *Groups) KeyspaceHandle(k *state.Keyspace) *Keyspace {
 	origin := g.OriginalKeyspaceID(k.ID())
 	g.keyspaceHandles.mu.Lock()
@@ -39,8 +42,8 @@ func (g *Groups) KeyspaceHandle(k *state.Keyspace) *Keyspace {
 	return handle
 }
 
-// refreshHandles makes every handle release keys that were deleted, moved, or replaced by a snapshot. It is called
-// on every tick of the first group.
+// refreshHandles makes every handle drop its references to keyspace data that was deleted, moved, or replaced
+// by a snapshot, so that the memory can be freed. It is called on every tick of the first Raft group.
 func (u *keyspaceHandleCache) refreshHandles(catalog *state.Machine) {
 	if !u.needsRefresh.Swap(false) {
 		return
@@ -57,13 +60,15 @@ func (u *keyspaceHandleCache) refreshHandles(catalog *state.Machine) {
 		}
 		loc := k.currentLocation()
 		loc.refreshKeyspaceState()
-		if loc.isStale() { // this member does not know the new location yet; retry
+		// If the keyspace is moving and this member does not know its new group yet, retry on the next tick.
+		if loc.isStale() {
 			u.needsRefresh.Store(true)
 		}
 	}
 }
 
-// releaseDeletedState drops the handle's reference to the keys of a deleted keyspace.
+// releaseDeletedState replaces the handle's reference to a deleted keyspace with an empty stub, so that the
+// keyspace's memory can be freed.
 func (k *Keyspace) releaseDeletedState() {
 	last := &k.location.Load().lastKeyspaceState
 	for old := last.Load(); !last.CompareAndSwap(old, old.NewDeletedStub()); old = last.Load() {

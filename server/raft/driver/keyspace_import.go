@@ -13,29 +13,32 @@ import (
 )
 
 const (
-	// peerCallListImports requests the names of the keyspaces that a member is importing. Every member responds with
-	// a list, not only the leader. Older versions respond with something that is not a list.
+	// peerCallListImports asks a member for the names of the keyspaces that it is importing. Every member
+	// serves it, not only the leader. The response is a JSON array, except from older versions that do not
+	// know the request.
 	peerCallListImports = "keyspace/imports"
 	// listImportsTimeout limits how long a member may take to respond to peerCallListImports.
 	listImportsTimeout = 3 * time.Second
-	// orphanedImportGracePeriod is how long an import is kept while a member that may be running it is unresponsive.
-	// If that member is partitioned, its proposals time out sooner and it aborts the import itself.
+	// orphanedImportGracePeriod is how long the leader waits before it aborts an unfinished keyspace import
+	// that an unresponsive member may be running. If that member is only partitioned, its proposals time out
+	// sooner and it aborts the import itself.
 	orphanedImportGracePeriod = 5 * time.Minute
 )
 
-// keyspaceImportTracker tracks this member's imports and, on the leader of the first group, those of all members. The
-// importing member deletes the keyspace if the import fails. However, it may have stopped, or have given up
-// before the command that creates the keyspace was applied. The keyspace is then orphaned, and the leader
-// deletes it.
+// keyspaceImportTracker tracks this member's keyspace imports and, on the leader of the first Raft group,
+// those of all members. Normally the importing member deletes the keyspace if the import fails. However, that
+// member may have stopped, or have given up before the command that creates the keyspace was applied. The
+// half-imported keyspace is then orphaned, and the leader deletes it.
 type keyspaceImportTracker struct {
 	mu sync.Mutex
 	// localImportCountByName counts this member's running imports by keyspace name.
 	localImportCountByName map[string]int
 
-	// The remaining fields are owned by the caller of AbortOrphanedImports. lastActiveAtByKeyspace holds, for
-	// each unfinished import, the last time at which a member may have been running it.
-	// lastVersionWithoutImports is the last catalog version that had no unfinished imports.
-	lastActiveAtByKeyspace    map[state.KeyspaceID]time.Time
+	// lastActiveAtByKeyspace holds, for each unfinished import, the last time at which a member may have been
+	// running it. Only AbortOrphanedImports accesses this field and the next one, so they need no lock.
+	lastActiveAtByKeyspace map[state.KeyspaceID]time.Time
+	// lastVersionWithoutImports is the last version of the keyspace catalog that had no unfinished imports. The
+	// catalog is not searched again until it changes.
 	lastVersionWithoutImports catalogVersions
 }
 
@@ -62,7 +65,8 @@ func (g *Groups) BeginImport(name string) (end func()) {
 func (i *keyspaceImportTracker) importingKeyspaceNames() []string {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return slices.AppendSeq([]string{}, maps.Keys(i.localImportCountByName)) // never null in JSON
+	// Return an empty slice instead of nil, so that the JSON response is [] and not null.
+	return slices.AppendSeq([]string{}, maps.Keys(i.localImportCountByName))
 }
 
 // AbortOrphanedImports deletes the keyspaces of unfinished imports and restores that no member is running any
@@ -86,12 +90,16 @@ func (g *Groups) AbortOrphanedImports(ctx context.Context) error {
 		if active.mayIncludeKeyspace(k.Info().Name) || active.anyMemberUnresponsive && now.Sub(last) < orphanedImportGracePeriod && !g.isRestoreSourceFrozen(k) {
 			continue
 		}
-		err := g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID())) // the leader of the keyspace's group propagates this
+		// This deletes the keyspace from the catalog. The leader of the group that stores it then removes its
+		// data.
+		err := g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID()))
 		if err == nil && k.Info().ReplacesID != 0 {
 			g.FirstDriver().cfg.Logger.Warn("aborted the unfinished restore of a keyspace; the keyspace is unchanged", "keyspace", k.Info().Name)
 		} else if err == nil {
 			g.FirstDriver().cfg.Logger.Warn("deleted a keyspace whose import did not finish", "keyspace", k.Info().Name)
-		} else if !errors.Is(err, state.ErrKeyspaceNotFound) { // otherwise the import is complete or the keyspace is deleted
+		} else if !errors.Is(err, state.ErrKeyspaceNotFound) {
+			// ErrKeyspaceNotFound is ignored, because it means that the import has completed or the keyspace is
+			// already deleted.
 			errs = append(errs, err)
 		}
 	}
@@ -99,15 +107,16 @@ func (g *Groups) AbortOrphanedImports(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// isRestoreSourceFrozen reports whether the keyspace that target is about to replace is frozen for that switch, and
-// so rejects writes.
+// isRestoreSourceFrozen reports whether the restore that is filling target has reached its last phase, in
+// which the keyspace to be replaced is frozen and rejects writes.
 func (g *Groups) isRestoreSourceFrozen(target *state.Keyspace) bool {
 	source := g.resolveStoredKeyspace(g.Machine().KeyspaceByID(target.Info().ReplacesID))
 	return target.Info().ReplacesID != 0 && source != nil && source.Info().FrozenForTargetID == target.ID()
 }
 
-// unfinishedImports returns the keyspaces that are being imported or restored. It returns nil unless this
-// member is the leader of the first group and the feature level has the command to abort them.
+// unfinishedImports returns the keyspaces that are being imported or restored. It returns nil if this member
+// is not the leader of the first Raft group, or if the cluster's feature level is too low for aborting
+// imports.
 func (g *Groups) unfinishedImports() (unfinished []*state.Keyspace) {
 	m := g.Machine()
 	if !g.FirstDriver().replica.Status().IsLeader() || m.FeatureLevel() < state.FeatureLevelRaftGroups {
@@ -119,7 +128,8 @@ func (g *Groups) unfinishedImports() (unfinished []*state.Keyspace) {
 		return nil
 	}
 	for _, k := range m.Keyspaces() {
-		if i := k.Info(); i.Importing && i.ReplacesID == 0 || m.IsRestoreTarget(k) { // not the target of a move
+		// Select imports and restores, but not the targets of keyspace moves.
+		if i := k.Info(); i.Importing && i.ReplacesID == 0 || m.IsRestoreTarget(k) {
 			unfinished = append(unfinished, k)
 		}
 	}
@@ -129,7 +139,8 @@ func (g *Groups) unfinishedImports() (unfinished []*state.Keyspace) {
 	return unfinished
 }
 
-// activeImports combines the responses of all members to peerCallListImports.
+// activeImports lists the keyspaces that any member reports it is importing, and whether that list may be
+// incomplete.
 type activeImports struct {
 	keyspaceNames []string
 	// anyMemberUnresponsive is set if a member did not respond. anyMemberTooOld is set if a member's version does

@@ -19,19 +19,19 @@ const (
 	// peerCallGetMoveError asks the leader of the first group why a keyspace's last move failed. Its body is the
 	// keyspace's ID.
 	peerCallGetMoveError = "keyspace/move-failure"
-	// moveChunkBytes is the approximate size of a command that copies rows.
+	// moveChunkBytes is the approximate size of the rows that a keyspace move copies in one Raft command.
 	moveChunkBytes = 32 << 10
-	// maxCopyBytesWhileFrozen is approximately how much may remain to be copied when the source is frozen and
-	// writes are blocked.
+	// maxCopyBytesWhileFrozen is roughly how much data a keyspace move may have left to copy when it blocks
+	// writes to the source keyspace for the final round.
 	maxCopyBytesWhileFrozen = 256 << 10
-	// maxStalledCopyRounds is the number of copy rounds that fail to shrink noticeably after which a move is
-	// aborted.
+	// maxStalledCopyRounds is the number of copy rounds without progress after which a keyspace move is
+	// aborted. A round makes no progress if it has almost as much to copy as the previous one.
 	maxStalledCopyRounds = 3
 )
 
-// copyDutyCycleByRound holds the fraction of time that each of the first copy rounds may use while other requests
-// are being served. Later rounds are not throttled, because a busy keyspace may change faster than a
-// throttled copy proceeds.
+// copyDutyCycleByRound throttles the first copy rounds of a keyspace move. It holds the fraction of time that
+// each round may spend copying while other requests are being served. Later rounds are not throttled, because
+// a busy keyspace may change faster than a throttled copy proceeds.
 var copyDutyCycleByRound = [...]float64{0.25, 0.5}
 
 var (
@@ -41,8 +41,8 @@ var (
 	errKeyspaceTooBusyToMove = errors.New("the keyspace changes faster than it can be copied; retry the move when its write load is lower")
 )
 
-// keyspaceMoveTracker tracks the moves that this member runs as the leader of the first group, by source keyspace ID.
-// If the member stops, the next leader aborts them.
+// keyspaceMoveTracker tracks the keyspace moves that this member is running, by source keyspace ID. Only the
+// leader of the first Raft group starts moves. If that member stops, the next leader aborts them.
 type keyspaceMoveTracker struct {
 	mu              sync.Mutex
 	activeSourceIDs map[state.KeyspaceID]bool
@@ -126,8 +126,8 @@ func (g *Groups) MoveKeyspace(ctx context.Context, caller auth.Identity, name st
 		case c.ID() != source:
 			return nil
 		case g.Machine().ReplacementKeyspace(source) == nil:
-			// This member may not have applied the start of the move yet, or may have just applied its
-			// completion.
+			// This member sees no move in progress. The move may have been aborted, or this member may not
+			// have applied its start yet, or may just have applied its completion. Catch up and check again.
 			if err := first.ReadBarrier(ctx); err != nil {
 				return err
 			}
@@ -138,8 +138,9 @@ func (g *Groups) MoveKeyspace(ctx context.Context, caller auth.Identity, name st
 	}
 }
 
-// fetchMoveError returns the error of an aborted move. It falls back to ErrMoveFailed, since the leader may have
-// changed or may be too old to support the request.
+// fetchMoveError asks the leader why a keyspace move was aborted. It returns the leader's error if the cause
+// was a lack of space. Otherwise it returns ErrMoveFailed, also if the leader has changed or is too old to
+// know the request.
 func (d *Driver) fetchMoveError(ctx context.Context, source state.KeyspaceID) error {
 	if _, err := d.callLeader(ctx, peerCallGetMoveError, fmt.Append(nil, uint32(source))); errors.Is(err, state.ErrNoSpaceForKeyspaceCopy) {
 		return err
@@ -147,8 +148,8 @@ func (d *Driver) fetchMoveError(ctx context.Context, source state.KeyspaceID) er
 	return ErrMoveFailed
 }
 
-// beginKeyspaceMove starts a move on the leader of the first group. It returns once the target keyspace is in the
-// catalog, and copies in the background.
+// beginKeyspaceMove starts a keyspace move, and runs on the leader of the first Raft group. It returns once
+// the target keyspace is in the catalog, and copies the data in the background.
 func (d *Driver) beginKeyspaceMove(ctx context.Context, r keyspaceMoveRequest) error {
 	g := d.cfg.Groups
 	if !g.moveTracker.tryBeginMove(r.KeyspaceID) {
@@ -181,14 +182,15 @@ func (d *Driver) beginKeyspaceMove(ctx context.Context, r keyspaceMoveRequest) e
 // target.
 type keyspaceMove struct {
 	groups *Groups
-	// caller is the identity that requested the move. The first group checks its permissions if the target is
-	// stored there.
+	// caller is the identity that requested the move. It is attached to the commands that fill the target,
+	// because the first Raft group checks permissions when it applies them.
 	caller                     auth.Identity
 	source, target             *state.Keyspace
 	sourceDriver, targetDriver *Driver
 	pacer                      *pace.Pacer
-	proposedEntryCount         uint64 // Raft entries that the copy itself has proposed
-	// writesBlockedDuration is how long the source keyspace was frozen.
+	proposedEntryCount         uint64 // Raft entries proposed by this move, which the pacer does not count as load
+	// writesBlockedDuration is how long the source keyspace rejected writes during the last phase of the
+	// move.
 	writesBlockedDuration time.Duration
 }
 
@@ -198,9 +200,11 @@ func (m *keyspaceMove) run(ctx context.Context) (err error) {
 	}
 	m.sourceDriver, m.targetDriver = m.groups.driverForKeyspace(m.source), m.groups.driverForKeyspace(m.target)
 	defer func() {
-		if err != nil && ctx.Err() == nil { // a member that is stopping cannot propose the abort
+		// Abort the failed move, unless this member is stopping and so cannot propose anything.
+		if err != nil && ctx.Err() == nil {
 			m.groups.moveTracker.recordFailure(m.source.ID(), err)
-			// Aborting also unfreezes the source. If this fails, the next leader aborts the move.
+			// Aborting the move also lets the source keyspace accept writes again. If the abort fails, the
+			// next leader aborts the move.
 			err = errors.Join(err, m.groups.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(m.target.ID())))
 		}
 	}()
@@ -241,7 +245,8 @@ func (m *keyspaceMove) run(ctx context.Context) (err error) {
 	return err
 }
 
-// proposeToTarget proposes a command that fills or opens the target, and waits for its result.
+// proposeToTarget proposes an import command to the Raft group that the keyspace is moving to, and waits for
+// its result.
 func (m *keyspaceMove) proposeToTarget(ctx context.Context, c state.Command) error {
 	c.Caller = m.caller
 	return m.targetDriver.proposeAndCheckResult(ctx, c)
@@ -264,8 +269,8 @@ func (m *keyspaceMove) createTarget(ctx context.Context) error {
 	}
 }
 
-// copyOnline copies revisions in rounds, while the source accepts writes, until little remains. It returns
-// the last revision copied.
+// copyOnline copies the source keyspace's revisions while it still accepts writes. It repeats with the
+// revisions that were written in the meantime until few remain, and returns the last revision that it copied.
 func (m *keyspaceMove) copyOnline(ctx context.Context) (copied int64, err error) {
 	var rounds copyRoundTracker
 	for more := true; more; {
@@ -287,7 +292,8 @@ func (m *keyspaceMove) copyOnline(ctx context.Context) (copied int64, err error)
 	return copied, nil
 }
 
-// copyRevisions copies the revisions after the given one, and returns the last revision copied.
+// copyRevisions passes the source keyspace's revisions that are newer than after to put, in chunks. It
+// returns the last revision that it copied.
 func (m *keyspaceMove) copyRevisions(ctx context.Context, after int64, put func(state.ImportChunk) error) (copied int64, err error) {
 	err = m.source.RetryWhileDeleting(ctx, func() (err error) {
 		copied, err = m.source.CopyRevisions(after, moveChunkBytes, put)
@@ -296,15 +302,16 @@ func (m *keyspaceMove) copyRevisions(ctx context.Context, after int64, put func(
 	return copied, err
 }
 
-// copyRoundTracker decides whether an online copy needs another round. Each round copies what was written during
-// the previous one.
+// copyRoundTracker decides whether a keyspace move needs another round of copying before it blocks writes.
+// Each round copies what was written during the previous one.
 type copyRoundTracker struct {
-	// completedRounds counts the rounds, and stalledRounds those that were not noticeably smaller than their
-	// predecessor. lastRoundBytes is the size of the last round.
+	// completedRounds counts the finished copy rounds, and stalledRounds those that copied almost as much as
+	// the round before. lastRoundBytes is how much the last round copied.
 	completedRounds, stalledRounds, lastRoundBytes int
 }
 
-// dutyCycle returns the fraction of time that the next round may use while other requests are being served.
+// dutyCycle returns the fraction of time that the next round may spend copying while other requests are being
+// served.
 func (r *copyRoundTracker) dutyCycle() float64 {
 	if r.completedRounds < len(copyDutyCycleByRound) {
 		return copyDutyCycleByRound[r.completedRounds]
@@ -317,7 +324,8 @@ func (r *copyRoundTracker) finishRound(bytes int) (more bool, err error) {
 	if bytes < maxCopyBytesWhileFrozen {
 		return false, nil
 	}
-	// Only an unthrottled round shows whether the copy can keep up.
+	// Count a round as making no progress only if it was not throttled, because only then does it show that
+	// the copy cannot keep up with the writes.
 	if r.completedRounds > len(copyDutyCycleByRound) && bytes > r.lastRoundBytes/4*3 {
 		if r.stalledRounds++; r.stalledRounds == maxStalledCopyRounds {
 			return false, errKeyspaceTooBusyToMove
@@ -347,14 +355,15 @@ func (m *keyspaceMove) newChunkWriter(ctx context.Context) func(state.ImportChun
 	}
 }
 
-// targetTermOffset returns the offset to add to the target group's terms, so that clients never see the term
-// decrease.
+// targetTermOffset returns the offset to add to the target group's Raft term in responses, so that the
+// keyspace's clients do not see the term decrease after the move.
 func (m *keyspaceMove) targetTermOffset() uint64 {
 	return state.ComputeRaftTermOffset(m.sourceDriver.Status().Term+m.groups.CatalogEntry(m.source).RaftTermOffset, m.targetDriver.Status().Term)
 }
 
-// transferAuthTokens copies this member's authentication tokens for moved keyspaces from the source to the
-// target. incomplete is set if one of the targets is not ready on this member yet.
+// transferAuthTokens keeps clients logged in across keyspace moves: it copies the authentication tokens that
+// this member holds for each moved keyspace from the source to the target. incomplete is true if a target is
+// not available on this member yet, so that the call must be repeated.
 func (g *Groups) transferAuthTokens() (incomplete bool) {
 	catalog := g.Machine()
 	for _, d := range g.Drivers() {

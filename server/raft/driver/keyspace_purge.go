@@ -9,9 +9,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// minObservedDeletionAge is how long the leader must have observed a soft deletion before the keyspace can
-// expire. Deletions are timestamped with a leader's wall clock, which may be wrong. This duration is measured
-// with the monotonic clock of the running process instead.
+// minObservedDeletionAge is how long the leader must itself have known of a keyspace's soft deletion before
+// it purges the keyspace. This guards against a premature purge if the deletion's wall-clock timestamp is
+// wrong, because this duration is measured with the monotonic clock.
 const minObservedDeletionAge = 6 * time.Hour
 
 // softDeletionTracker records when this member first observed each soft deletion.
@@ -29,7 +29,8 @@ func newSoftDeletionKey(k *state.Keyspace) softDeletionKey {
 	return softDeletionKey{k.ID(), k.Info().DeletedAtUnixMillis}
 }
 
-// observeDeletions takes all soft-deleted keyspaces, and returns for how long this member has observed each deletion.
+// observeDeletions records when this member first saw each soft-deleted keyspace, and returns for each
+// element of all how long ago that was. all must list every soft-deleted keyspace.
 func (s *softDeletionTracker) observeDeletions(all []*state.Keyspace, now time.Time) (observedFor []time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,9 +47,9 @@ func (s *softDeletionTracker) observeDeletions(all []*state.Keyspace, now time.T
 	return observedFor
 }
 
-// PurgeSoftDeleted permanently deletes at most one soft-deleted keyspace: one whose retention has expired
-// according to the leader of the first group or, if this member is low on space, the one that was deleted
-// first. It is called periodically.
+// PurgeSoftDeleted permanently deletes at most one soft-deleted keyspace, and is called periodically. The
+// leader of the first Raft group purges a keyspace whose retention period has expired. In addition, any
+// member that is low on space purges the keyspace that was deleted first.
 func (g *Groups) PurgeSoftDeleted(ctx context.Context, lowOnSpace bool) (purged bool, err error) {
 	all, first := g.Machine().SoftDeletedKeyspaces(), g.FirstDriver()
 	if len(all) == 0 {
@@ -70,9 +71,9 @@ func (g *Groups) PurgeSoftDeleted(ctx context.Context, lowOnSpace bool) (purged 
 	return true, nil
 }
 
-// findExpiredSoftDeletion returns a soft-deleted keyspace whose retention has expired. It checks all of them, because a
-// wrong clock may have given an earlier deletion a later timestamp. observedFor holds how long each deletion
-// has been observed.
+// findExpiredSoftDeletion returns a soft-deleted keyspace whose retention period has expired. It checks all
+// of them, not only the oldest, because a wrong clock may have given an earlier deletion a later timestamp.
+// observedFor[n] is how long this member has known of the deletion of all[n].
 func findExpiredSoftDeletion(all []*state.Keyspace, observedFor []time.Duration, now time.Time) (i *state.KeyspaceInfo, found bool) {
 	for n, k := range all {
 		age := now.Sub(time.UnixMilli(k.Info().DeletedAtUnixMillis))
@@ -92,7 +93,8 @@ func (g *Groups) isReclaimingSpace() bool {
 			return true
 		}
 		for _, k := range slices.Concat(m.SoftDeletedKeyspaces(), m.Keyspaces()) {
-			if catalog.IsPermanentlyDeleted(k.ID()) { // its group is about to apply the deletion
+			// If the keyspace is deleted in the catalog, the group that stores it is about to remove its rows.
+			if catalog.IsPermanentlyDeleted(k.ID()) {
 				return true
 			}
 		}

@@ -36,8 +36,8 @@ func (g *Groups) BeginRestore(ctx context.Context, caller auth.Identity, name st
 	return target, nil
 }
 
-// FinishRestore replaces the source keyspace with the filled target. Clients then find that all revisions
-// they have seen are compacted.
+// FinishRestore replaces the existing keyspace with target, which has been filled from a backup. The revision
+// is bumped, so that all revisions that clients have seen before appear to be compacted.
 func (g *Groups) FinishRestore(ctx context.Context, caller auth.Identity, target *state.Keyspace) error {
 	m := g.newKeyspaceMove(target, caller)
 	if m.source == nil || !m.source.IsServable() {
@@ -49,7 +49,8 @@ func (g *Groups) FinishRestore(ctx context.Context, caller auth.Identity, target
 	if err := m.sourceDriver.proposeAndCheckResult(ctx, state.NewFreezeKeyspaceCommand(m.source.ID(), target.ID(), true)); err != nil {
 		return err
 	}
-	source := m.sourceDriver.stateMachine.Load().KeyspaceByID(m.source.ID()) // a snapshot may have replaced the state machine
+	// Look the source up again, because a Raft snapshot may have replaced the state machine in the meantime.
+	source := m.sourceDriver.stateMachine.Load().KeyspaceByID(m.source.ID())
 	if source == nil {
 		return state.ErrKeyspaceNotFound
 	}
@@ -64,8 +65,9 @@ func (g *Groups) AbortRestore(ctx context.Context, target *state.Keyspace) error
 	return g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(target.ID()))
 }
 
-// openKeyspaceAfterRev opens a filled keyspace for clients. If rev is not 0, clients may have seen revisions up to rev
-// under the same name, so the keyspace's revisions continue after rev.
+// openKeyspaceAfterRev finishes the import of a keyspace, so that it can serve clients. If rev is not 0, it
+// first bumps the keyspace's revision above rev, because clients may have seen revisions up to rev under the
+// same name.
 func (d *Driver) openKeyspaceAfterRev(ctx context.Context, caller auth.Identity, id state.KeyspaceID, rev int64) error {
 	c := state.NewFinishImportCommand(id)
 	c.Caller = caller
@@ -90,7 +92,8 @@ func (d *Driver) openKeyspaceAfterRev(ctx context.Context, caller auth.Identity,
 
 var errGroupNotOpen = errors.New("this member has not opened the group yet")
 
-// newKeyspaceMove returns the keyspaceMove that replaces a source keyspace with target.
+// newKeyspaceMove returns a keyspaceMove for a restore into target. Its source is the keyspace that target
+// will replace.
 func (g *Groups) newKeyspaceMove(target *state.Keyspace, caller auth.Identity) *keyspaceMove {
 	m := &keyspaceMove{groups: g, caller: caller, target: target, targetDriver: g.driverForKeyspace(target)}
 	if m.source = g.resolveStoredKeyspace(g.Machine().KeyspaceByID(target.Info().ReplacesID)); m.source != nil {

@@ -17,8 +17,8 @@ type outcome chan replica.ProposalReply
 
 func (o outcome) Receive(r replica.ProposalReply) { o <- r }
 
-// A member may transfer the tokens of a move's source several times. That must not revive a token from before
-// a password change.
+// A member may copy the auth tokens of a moved keyspace from the source to the target several times. That
+// must not revive a token from before a password change.
 func TestRepeatedTokenTransfer(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	d.Start(&noPeers{}, nil)
@@ -46,7 +46,8 @@ func TestRepeatedTokenTransfer(t *testing.T) {
 	}
 	from, to := places[0], places[1]
 	from.Tokens().AddToken("u.1", from.Auth().SnapshotUser("u"))
-	do(state.NewFreezeKeyspaceCommand(from.ID(), to.ID(), true)) // as after a move
+	// Leave the source frozen, as a completed move does.
+	do(state.NewFreezeKeyspaceCommand(from.ID(), to.ID(), true))
 	d.cfg.Groups.transferAuthTokens()
 	if _, ok := to.Tokens().LookupUser("u.1", to.Auth()); !ok {
 		t.Error("the token is unknown at the new place")
@@ -80,7 +81,8 @@ func freeze(t *testing.T, before ...state.Command) frozenFixture {
 		c.Keyspace = f.one.ID()
 		f.must(c)
 	}
-	d.cfg.Groups.moveTracker.tryBeginMove(f.one.ID()) // otherwise the leader aborts the move
+	// Register the move as running, or the leader would abort it.
+	d.cfg.Groups.moveTracker.tryBeginMove(f.one.ID())
 	f.must(state.NewMoveKeyspaceCommand(f.one.ID(), 2))
 	f.target = d.Machine().ReplacementKeyspace(f.one.ID()).ID()
 	f.must(state.NewFreezeKeyspaceCommand(f.one.ID(), f.target, true))
@@ -108,7 +110,8 @@ func TestCanceledCommandIsNotRetriedAfterMove(t *testing.T) {
 	if err := f.KeyspaceHandle(f.one).ProposeAsync(&w, put(t, "k"), got); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.ReadBarrier(t.Context()); err != nil { // the command has been rejected by now
+	// Once the barrier returns, the frozen keyspace has rejected the command.
+	if err := f.ReadBarrier(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(20 * time.Millisecond)
@@ -127,7 +130,7 @@ func TestLeasesSurviveAbortedMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := freeze(t, state.Command{Kind: state.KindLeaseGrant, Body: grant})
-	time.Sleep(2200 * time.Millisecond) // longer than the TTL
+	time.Sleep(2200 * time.Millisecond) // sleep longer than the lease's TTL
 	f.abortMove()
 	for end := time.Now().Add(30 * time.Second); !f.one.Leases().IsPrimary(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {

@@ -19,14 +19,17 @@ type leaderState struct {
 	leaderChangedCh chan struct{} // closed at the next leader change
 	leaderID        uint64
 
-	// leaseRegistries lists the lease registries for which this member is primary as the leader of
-	// leaderTerm; it is nil on a follower. catalogChangeCount is Machine.CatalogChangeCount at the time the list
-	// was built. nextRegistryIndex is the position in leaseRegistries at which expireLeases starts, so that a
-	// keyspace with many expired leases does not starve the others. All four are owned by the raft goroutine.
-	leaseRegistries    []keyspaceLeases
-	leaderTerm         uint64
+	// leaseRegistries lists the keyspaces whose leases this member expires as the leader. It is nil on a
+	// follower. This field and the following ones are owned by the raft goroutine.
+	leaseRegistries []keyspaceLeases
+	// leaderTerm is the Raft term for which leaseRegistries was built.
+	leaderTerm uint64
+	// catalogChangeCount is the value of Machine.CatalogChangeCount when leaseRegistries was built. The list is
+	// rebuilt when that value changes.
 	catalogChangeCount uint64
-	nextRegistryIndex  int
+	// nextRegistryIndex is the position in leaseRegistries at which expireLeases starts, so that a keyspace
+	// with many expired leases does not starve the others.
+	nextRegistryIndex int
 }
 
 // keyspaceLeases is the lease registry of one keyspace.
@@ -72,8 +75,8 @@ func (d *Driver) handleLeaderChange() {
 	}
 }
 
-// promoteLeaseRegistries starts lease expiry for the keyspaces in which it is not running yet, and stops it for frozen
-// keyspaces.
+// promoteLeaseRegistries runs on the leader, and starts expiring leases in the keyspaces where it does not do
+// so yet. It stops expiring them in keyspaces that are frozen for a move or a deletion.
 func (d *Driver) promoteLeaseRegistries() {
 	m := d.stateMachine.Load()
 	d.leaderState.catalogChangeCount = m.CatalogChangeCount()
@@ -86,11 +89,14 @@ func (d *Driver) promoteLeaseRegistries() {
 		if !k.IsServable() {
 			continue
 		}
-		if k.Info().FrozenForTargetID != 0 { // its leases cannot be renewed, so they must not expire
+		// Clients cannot renew the leases of a frozen keyspace, so the leases must not expire.
+		if k.Info().FrozenForTargetID != 0 {
 			k.Leases().Demote()
 			continue
 		}
-		if !running[k.Leases()] || !k.Leases().IsPrimary() { // the keyspace may have been deleted and undeleted
+		// A registry that was promoted before may have been demoted since, if its keyspace was deleted and
+		// undeleted.
+		if !running[k.Leases()] || !k.Leases().IsPrimary() {
 			k.Leases().Promote(d.leaseClockNow(), d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
 		}
 		d.leaderState.leaseRegistries = append(d.leaderState.leaseRegistries, keyspaceLeases{k.Leases(), k.ID()})
@@ -151,9 +157,9 @@ func (d *Driver) TransferLeadership(ctx context.Context) error {
 	}
 }
 
-// leaderTransferCandidates returns the other voters that are connected and not leaving, longest connected first. On
-// the leader, voters that have not stored all committed entries come last, because their disks may be
-// stalled.
+// leaderTransferCandidates returns the other voters that are connected and are not being removed, starting
+// with the one that has been connected longest. On the leader, voters that have not stored all committed
+// entries come last, because their disks may be stalled.
 func (d *Driver) leaderTransferCandidates() []uint64 {
 	s, catalog := d.replica.Status(), d.firstGroupStateMachine()
 	lagRank := func(id uint64) int {
@@ -176,21 +182,24 @@ func (d *Driver) leaderTransferCandidates() []uint64 {
 }
 
 const (
-	// leaderBalanceElectionTimeouts is the number of election timeouts between leader balancing checks.
+	// leaderBalanceElectionTimeouts is the interval, in election timeouts, between checks whether the leaders
+	// of the Raft groups are spread evenly across the members.
 	leaderBalanceElectionTimeouts = 2
-	// maxTransfereeLagEntries is how far a member may lag and still receive leadership for balancing.
+	// maxTransfereeLagEntries is how many entries a member may lag behind the leader and still be given
+	// leadership to balance the leaders across members.
 	maxTransfereeLagEntries = 1000
 )
 
 // balanceLeaders transfers leadership of this group to a member that leads fewer groups. It is called on
-// every tick. The first group is exempt, because administrators also choose its leader, with MoveLeader.
+// every tick. The first Raft group is exempt, because balancing would undo an administrator's MoveLeader
+// request.
 func (d *Driver) balanceLeaders() {
 	if d.tickCount++; d.tickCount%uint64(leaderBalanceElectionTimeouts*d.cfg.ElectionTicks) != 0 || d.isFirstGroup() {
 		return
 	}
 	s := d.replica.Status()
-	// A member whose disk or apply is stalled still responds to heartbeats, but it will not have stored or
-	// applied what was committed at the previous check.
+	// Remember the commit index of the previous check, which a new leader must have stored and applied. This
+	// excludes a member whose disk or apply is stalled, although it still responds to heartbeats.
 	prevCommitted := d.commitIndexAtLastBalance
 	d.commitIndexAtLastBalance = s.CommitIndex
 	if !s.IsLeader() {
@@ -201,12 +210,15 @@ func (d *Driver) balanceLeaders() {
 		leader := o.replica.Status().LeaderID
 		groupsLed[leader]++
 		if leader == s.ID && o.cfg.GroupID > d.cfg.GroupID {
-			return // the group with the higher ID moves first
+			// Of the groups that this member leads, only the one with the highest ID transfers leadership, so
+			// that they do not all move at once.
+			return
 		}
 	}
 	target := uint64(0)
 	for _, id := range d.leaderTransferCandidates() {
-		// A hung process keeps its connection open, but must not become the leader.
+		// Require a recent message, because a hung process keeps its connection open but must not become the
+		// leader.
 		responsive := d.lastMessageTickByMember[id]+1 >= d.tickCount
 		stable := d.cfg.Runtime.Now().Sub(d.transport.ConnectedSince(id)) >= min(minHealthyConnectionAge, leaderBalanceElectionTimeouts*time.Duration(d.cfg.ElectionTicks)*d.cfg.TickInterval)
 		if responsive && stable && s.MatchIndexByMember[id] >= prevCommitted && d.replica.MemberMayHaveApplied(id, prevCommitted) && s.MatchIndexByMember[id]+maxTransfereeLagEntries >= s.MatchIndexByMember[s.ID] && (target == 0 || groupsLed[id] < groupsLed[target]) {

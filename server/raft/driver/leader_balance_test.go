@@ -35,17 +35,18 @@ func acknowledge(q *raftpb.Message) *raftpb.Message {
 	return r
 }
 
-// A leader transfers one of its groups, but not to a member whose apply is stalled, which would transfer it
-// back. Older versions do not report their applied index. A leaving member gets no group either, because it
-// would commit its own removal and leave the group without a leader.
+// To balance leaders, a member hands over one of the groups that it leads. It does not choose a member whose
+// apply is stalled, which would transfer the group back, but it accepts older versions that do not report
+// their applied index. It does not choose a leaving member either, because that member would commit its own
+// removal and leave the group without a leader.
 func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 	const hangs, unknown = 1, 0
 	const elected = 2 // the index of the new leader's first entry
 	for _, c := range []struct {
 		name    string
 		applied map[uint64]uint64
-		leaves  uint64 // 0 for none
-		want    uint64 // 0 for none
+		leaves  uint64 // a member ID, or 0 for none
+		want    uint64 // a member ID, or 0 for none
 	}{
 		{"all older", map[uint64]uint64{2: unknown, 3: unknown}, 0, 2},
 		{"one hangs", map[uint64]uint64{2: hangs, 3: unknown}, 0, 3},
@@ -85,7 +86,7 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 			}
 			var next uint64
 			for range 5 * d.cfg.ElectionTicks {
-				d.commitIndexAtLastBalance = elected // as seen by the previous check
+				d.commitIndexAtLastBalance = elected // pretend that the previous balancing check saw this commit index
 				work(m1)
 				work(m)
 				for len(a.sent) > 0 {
@@ -94,7 +95,7 @@ func TestBalancingAvoidsStalledAndLeavingMembers(t *testing.T) {
 					switch q.GetType() {
 					case raftpb.MsgApp:
 						if r.GetIndex() > elected && q.GetTo() > 3 {
-							continue // no quorum has stored the removal yet
+							continue // drop the acknowledgment, so that no quorum stores the removal
 						}
 					case raftpb.MsgHeartbeat:
 						r.Index = proto.Uint64(c.applied[q.GetTo()])

@@ -5,24 +5,28 @@ import (
 	"time"
 )
 
-// leaseStallTolerance returns how long the lease clock keeps running while renewals are blocked.
+// leaseStallTolerance returns how long lease renewals may be blocked, for example by a stalled disk, before
+// the countdown of all leases is paused.
 func (d *Driver) leaseStallTolerance() time.Duration { return max(time.Second, 3*d.cfg.TickInterval) }
 
-// leaseClock is the clock by which leases expire. It pauses while no client can renew a lease because this
-// member applies nothing, for example while disks are stalled or apply waits for a flush.
+// leaseClock is the clock against which lease TTLs count down. It pauses while this member applies no
+// entries, for example because disks are stalled or apply waits for a flush. Clients cannot renew their
+// leases then, so the leases must not expire.
 type leaseClock struct {
 	stallTolerance time.Duration
 
 	mu sync.Mutex
-	// A renewal that arrived at renewalsBlockedSince is blocked until awaitedAppliedIndex is applied.
-	// totalPauseDuration is how long the clock had been paused before that.
+	// renewalsBlockedSince is the last time at which apply was seen making progress. A lease renewal that
+	// arrived then has to wait until awaitedAppliedIndex, the commit index at that time, is applied.
 	renewalsBlockedSince time.Time
 	awaitedAppliedIndex  uint64
-	totalPauseDuration   time.Duration
+	// totalPauseDuration is the total time for which the clock was paused before renewalsBlockedSince.
+	totalPauseDuration time.Duration
 }
 
-// update is called on every tick with the commit index and the applied index. termApplied is set once an
-// entry of the current term is applied; before that, a leader renews no leases.
+// update records whether apply is making progress, and is called on every tick with the commit index and the
+// applied index. termApplied is true once an entry of the current term has been applied; before that, a
+// leader renews no leases.
 func (c *leaseClock) update(now time.Time, committed, applied uint64, termApplied bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -32,8 +36,8 @@ func (c *leaseClock) update(now time.Time, committed, applied uint64, termApplie
 	}
 }
 
-// currentPauseDuration returns how long the clock has been paused since the last time that a renewal could have
-// succeeded.
+// currentPauseDuration returns the length of the clock's current pause, which is the time for which lease
+// renewals have been blocked beyond stallTolerance.
 func (c *leaseClock) currentPauseDuration(now time.Time) time.Duration {
 	return max(0, now.Sub(c.renewalsBlockedSince)-c.stallTolerance)
 }
@@ -44,7 +48,8 @@ func (c *leaseClock) adjustedTime(now time.Time) time.Time {
 	return now.Add(-c.totalPauseDuration - c.currentPauseDuration(now))
 }
 
-// leaseClockNow returns the current time of the lease clock.
+// leaseClockNow returns the current time for lease expiry, which excludes the periods in which renewals were
+// blocked.
 func (d *Driver) leaseClockNow() time.Time { return d.leaseClock.adjustedTime(d.cfg.Runtime.Now()) }
 
 func (d *Driver) updateLeaseClock() {

@@ -75,7 +75,8 @@ func TestLeaseClockPausesWhileApplyStalls(t *testing.T) {
 		t.Errorf("the lease has %v left, %v", left, err)
 	}
 	for end := time.Now().Add(30 * time.Second); d.Machine().Leases().Len() > 0; {
-		// A larger jump in one step would look like a suspended process.
+		// Advance the clock in small steps, because a large jump between two Raft steps would look like a
+		// suspended process.
 		turn := make(chan struct{})
 		d.inbox.scheduleCallback(func(*replica.Replica) error {
 			clock.ahead.Add(int64(50 * time.Millisecond))
@@ -105,7 +106,7 @@ func TestLeaseIsRevokedBeforeExpiryIsReported(t *testing.T) {
 	for left := time.Second; left > 0 && err == nil; {
 		left, err = d.LeaseRemaining(t.Context(), 7)
 	}
-	time.Sleep(2 * time.Millisecond) // the remaining TTL was rounded down
+	time.Sleep(2 * time.Millisecond) // the remaining TTL is rounded down, so wait until the lease has really expired
 	if _, err := d.RenewLease(t.Context(), 7); !errors.Is(err, lease.ErrNotFound) {
 		t.Errorf("renewing it: %v", err)
 	}

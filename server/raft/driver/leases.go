@@ -25,7 +25,8 @@ func (d *Driver) expireLeases() {
 	for i := range d.leaderState.leaseRegistries {
 		at := (first + i) % len(d.leaderState.leaseRegistries)
 		if budget <= 0 {
-			d.leaderState.nextRegistryIndex = at // resume here on the next tick
+			// This tick's limit is reached; start with this keyspace on the next tick.
+			d.leaderState.nextRegistryIndex = at
 			return
 		}
 		r := d.leaderState.leaseRegistries[at]
@@ -40,7 +41,8 @@ func (d *Driver) expireLeases() {
 		d.cfg.Observer.ObserveExpiredLeases(r.keyspaceID, d.leaderState.leaderTerm, ids)
 		c := state.NewLeaseExpireCommand(d.leaderState.leaderTerm, ids)
 		c.Keyspace = r.keyspaceID
-		// The result is not needed: Expired returns the leases again if they still exist.
+		// There is no need to wait for the result: if the proposal is lost, PollExpired returns the leases
+		// again later.
 		if _, err := d.replica.Proposals.Add(c); err != nil {
 			d.cfg.Logger.Warn("failed to propose the revocation of expired leases; will retry", "leases", len(ids), "error", err)
 		}
@@ -53,7 +55,8 @@ type leaseRequest struct {
 	LeaseID    lease.ID         `json:"lease"`
 }
 
-// leaseRevokePollInterval is the time between checks whether an expired lease has been revoked.
+// leaseRevokePollInterval is how often a keep-alive request for an expired lease checks whether the lease has
+// been revoked.
 const leaseRevokePollInterval = 20 * time.Millisecond
 
 // serveLeaseRequest serves a lease request on the leader. As in etcd, the response to a keep-alive for an expired
@@ -78,7 +81,9 @@ func (d *Driver) tryServeLeaseRequest(ctx context.Context, kind string, r leaseR
 		return peerCallResponse{}, err
 	}
 	k := d.stateMachine.Load().KeyspaceByID(r.KeyspaceID)
-	if k == nil || !k.IsServable() || k.Info().FrozenForTargetID != 0 { // the target group of a move may already be expiring its leases
+	// A keyspace that is frozen for a move counts as not found, because its leases may already be counting down
+	// in the target group, where a renewal here would have no effect.
+	if k == nil || !k.IsServable() || k.Info().FrozenForTargetID != 0 {
 		return peerCallResponse{}, state.ErrKeyspaceNotFound
 	}
 	if kind == peerCallLeaseRenew || kind == peerCallKeyspaceLeaseRenew {
@@ -89,11 +94,11 @@ func (d *Driver) tryServeLeaseRequest(ctx context.Context, kind string, r leaseR
 	return peerCallResponse{LeaseTTLMillis: remaining.Milliseconds()}, err
 }
 
-// awaitLeasePrimary returns once this member is authoritative for lease expiry. It starts with a linearizable
-// read, because a deposed leader that does not know it yet must not renew leases. That read may have started
-// before this member was elected, in which case the log may still hold a revocation from the previous leader,
-// and the read is repeated. If this leader's disk is stalled, the read returns only when leadership is
-// transferred, and the request has to go to the new leader.
+// awaitLeasePrimary returns once this member has confirmed that it is the leader and may renew leases, or
+// returns lease.ErrNotPrimary. It performs a linearizable read, because a deposed leader that does not know
+// it yet must not renew leases. It repeats the read until an entry of the current term is applied, because
+// until then the log may still hold a revocation from the previous leader. If this leader's disk is stalled,
+// the read returns only when leadership is transferred, and the request has to go to the new leader.
 func (d *Driver) awaitLeasePrimary(ctx context.Context) error {
 	for {
 		changed := d.LeaderChanged()
@@ -120,8 +125,8 @@ func (d *Driver) RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64,
 	return d.renewLease(ctx, state.DefaultKeyspace, id)
 }
 
-// renewLease renews a lease in a keyspace. The leader, which ultimately serves all renewals, skips encoding
-// the request.
+// renewLease renews a lease in a keyspace. A follower forwards the request to the leader. The leader, which
+// serves all renewals of the cluster, handles its own directly to avoid the cost of JSON encoding.
 func (d *Driver) renewLease(ctx context.Context, keyspace state.KeyspaceID, id lease.ID) (ttlSeconds int64, err error) {
 	if d.replica.Status().IsLeader() {
 		a, err := d.serveLeaseRequest(ctx, peerCallLeaseRenew, leaseRequest{keyspace, id})
@@ -157,8 +162,9 @@ func (d *Driver) leaseRemaining(ctx context.Context, keyspace state.KeyspaceID, 
 	return time.Duration(a.LeaseTTLMillis) * time.Millisecond, err
 }
 
-// forwardLeaseRequest sends a lease request to the leader. Older versions support only the requests for the default
-// keyspace, whose body is just the lease ID.
+// forwardLeaseRequest sends a lease request to the leader. For the default keyspace it uses the request type
+// kind with only the lease ID as the body, which older versions understand. For other keyspaces it uses
+// keyspaceKind.
 func (d *Driver) forwardLeaseRequest(ctx context.Context, kind, keyspaceKind string, r leaseRequest) (peerCallResponse, error) {
 	var request any = r
 	if r.KeyspaceID == state.DefaultKeyspace {

@@ -25,7 +25,8 @@ func TestLeaseExpiryIsFairAcrossKeyspaces(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	seen := expiryCounter{leases: map[state.KeyspaceID]int{}}
 	d.cfg.Observer = seen
-	d.cfg.TickInterval = 2 * time.Second / maxLeaseExpiriesPerSecond // for two leases
+	// This tick interval limits expiry to two leases per tick.
+	d.cfg.TickInterval = 2 * time.Second / maxLeaseExpiriesPerSecond
 	for k, granted := range []int{100, 1, 100, 1} {
 		r := lease.NewEmptyRegistry(engine.KeyPrefix(k + 1))
 		for i := range granted {

@@ -8,14 +8,16 @@ import (
 	"metastore.io/metastore/server/raft/replica"
 )
 
-// isFlushDue reports whether the engine should be flushed. The memory engine writes a full snapshot in every
-// flush, so it is flushed only once the log has grown by the size of the last one; each byte is then written
-// about twice. It is flushed earlier if the log may not grow that large, or if the member is idle.
+// isFlushDue reports whether the engine should be flushed. The memory engine writes all its data in every
+// flush, so it is flushed only once the Raft log has grown by as many bytes as a flush writes. Each byte is
+// then written to disk about twice. It is flushed earlier if the log is not allowed to grow that large, or if
+// the member is idle.
 func (d *Driver) isFlushDue() bool {
 	s := d.logRetention.FlushState(d.cfg.FlushAfterEntries)
 	if s.HasFlushWaiter || d.flushWouldUnpinWAL() {
-		// Flush even if the log has barely grown. If the last flush waited for a defragmentation, the entries
-		// applied in the meantime are durable but still counted as unflushed.
+		// Apply or the WAL needs this flush, so run it even if the log has barely grown. That can happen if
+		// the last flush waited for a defragmentation: the entries applied during the wait are durable, but
+		// still counted as unflushed.
 		return true
 	}
 	growth := d.stateMachine.Load().FlushCostBytes()
@@ -23,14 +25,17 @@ func (d *Driver) isFlushDue() bool {
 		growth = min(growth, s.MaxUnflushedBytes/2)
 	}
 	grown := d.groupLog.EntryBytesAfter(s.FlushedIndex)
+	// An idle member flushes early only if it may also write an index checkpoint, since both serve to speed up
+	// a restart.
 	return s.IsFlushDue && grown >= growth ||
-		s.IsIdleFlushDue && grown >= growth/retention.IdleFlushDivisor && !d.cfg.Runtime.Now().Before(d.checkpointSchedule.nextAllowedAt) // only if a checkpoint may be written too
+		s.IsIdleFlushDue && grown >= growth/retention.IdleFlushDivisor && !d.cfg.Runtime.Now().Before(d.checkpointSchedule.nextAllowedAt)
 }
 
 // pinsWALSegments reports whether a few entries of this group keep old WAL segments from being reclaimed.
 func (d *Driver) pinsWALSegments() bool { return d.groupLog.PinsSegments() }
 
-// flushWouldUnpinWAL reports whether a flush would let the WAL reclaim segments that this group pins.
+// flushWouldUnpinWAL reports whether this group's entries keep old segments of the shared WAL from being
+// reclaimed, and flushing the engine would allow truncating these entries.
 func (d *Driver) flushWouldUnpinWAL() bool {
 	if !d.pinsWALSegments() {
 		return false
@@ -39,9 +44,9 @@ func (d *Driver) flushWouldUnpinWAL() bool {
 	return last >= first && (d.walHeadroomBytes() < 0 || d.truncationIndexToUnpinWAL(first, last) > 0)
 }
 
-// tickLogRetention is called on every tick. It wakes the flush goroutine if this group is idle or retains extra
-// log entries, for example for a snapshot transfer, because other groups may need the space even if this
-// group receives no more writes.
+// tickLogRetention is called on every tick. It wakes the flush goroutine if this group is idle, or if it
+// retains extra log entries, for example for a snapshot transfer. Writes normally trigger log truncation, but
+// other groups may need the space in the shared WAL even if this group receives no more writes.
 func (d *Driver) tickLogRetention() {
 	if d.logRetention.Tick(d.cfg.Runtime.Now()) || d.pinsWALSegments() || d.logRetention.RetainsEntriesForSnapshots() {
 		signalNonBlocking(d.logRetention.FlushWakeCh)
@@ -49,13 +54,14 @@ func (d *Driver) tickLogRetention() {
 	d.retryFailedSnapshots()
 }
 
-// flushAndTruncateLog makes the state machine durable, and then truncates the Raft log. It never removes an entry that is
-// not durable in the engine (invariant 4 in ARCHITECTURE.md).
+// flushAndTruncateLog makes the state machine durable, and then truncates the Raft log. It never removes an
+// entry that is not durable in the engine (invariant 4 in ARCHITECTURE.md).
 func (d *Driver) flushAndTruncateLog() error {
 	m := d.stateMachine.Load()
 	if !d.spaceReservations.tryReserveForFlush(m.FlushCostBytes()) {
-		// Release an apply that waits for this flush, because the snapshot is installed only after the queued
-		// entries. releaseSnapshotSpace wakes this goroutine again.
+		// A received snapshot has reserved the disk space that this flush needs, so skip the flush. Unblock
+		// the apply goroutine if it is waiting for the flush, because it must apply the queued entries before
+		// it can install the snapshot. releaseSnapshotSpace wakes the flush goroutine again.
 		d.logRetention.RecordFlush(0, 0)
 		return nil
 	}
@@ -72,8 +78,8 @@ func (d *Driver) flushAndTruncateLog() error {
 	if err != nil {
 		return fmt.Errorf("flush the engine: %w", err)
 	}
-	// Release a waiting apply only after the truncation. Otherwise the log could grow by MaxUnflushedBytes a
-	// second time.
+	// Truncate the log before RecordFlush unblocks the apply goroutine. Otherwise the log could grow by
+	// another MaxUnflushedBytes before the old entries are removed.
 	if err := d.truncateLog(durable); err != nil {
 		return err
 	}
@@ -82,8 +88,8 @@ func (d *Driver) flushAndTruncateLog() error {
 	return nil
 }
 
-// truncateLog removes the entries up to durable from the Raft log, except those that are retained for
-// followers.
+// truncateLog removes entries from the Raft log up to index durable, which the engine has flushed. It keeps
+// the entries that followers may still need.
 func (d *Driver) truncateLog(durable uint64) error {
 	if index := d.truncationIndex(durable); index > 0 {
 		if err := d.cfg.Log.Compact(d.groupLog.ID(), index); err != nil {
@@ -110,12 +116,13 @@ func (d *Driver) PrepareRestart() {
 
 func (d *Driver) prepareRestart() error {
 	flushed := d.logRetention.FlushedIndex()
-	d.logRetention.ClearSnapshotTransfers() // transfers do not survive a restart
+	// Snapshot transfers do not survive a restart, so stop retaining log entries for them.
+	d.logRetention.ClearSnapshotTransfers()
 	return replica.PrepareRestart(d.cfg.Log, d.cfg.Engines, d.stateMachine.Load(), flushed, d.shutdownTruncationIndex)
 }
 
-// shutdownTruncationIndex is truncationIndex for PrepareRestart. A single-member cluster retains no entries,
-// because it has no followers that could need them.
+// shutdownTruncationIndex returns the last index that can be removed from the Raft log at shutdown. A
+// single-member cluster removes all durable entries, because it has no followers that could need them.
 func (d *Driver) shutdownTruncationIndex(durable uint64) uint64 {
 	if c := d.stateMachine.Load().ConfState(); len(c.Voters)+len(c.Learners) == 1 {
 		return durable
@@ -141,7 +148,7 @@ func (d *Driver) truncationIndex(durable uint64) uint64 {
 	if durable > d.cfg.SnapshotCatchUpEntries {
 		keepFrom = max(first, durable-d.cfg.SnapshotCatchUpEntries)
 	}
-	// Halve the retained entries until they fit into CatchUpBytes.
+	// Halve the number of retained entries until their size is at most MaxCatchUpBytes.
 	for keepFrom < durable && d.groupLog.EntryBytesAfter(keepFrom) > d.logRetention.Limits.MaxCatchUpBytes {
 		keepFrom += (durable-keepFrom)/2 + 1
 	}
@@ -151,13 +158,14 @@ func (d *Driver) truncationIndex(durable uint64) uint64 {
 	return keepFrom - 1
 }
 
-// truncationIndexToUnpinWAL is truncationIndex for a group that pins old WAL segments. It retains only the
+// truncationIndexToUnpinWAL returns the last index that can be removed from the log of a group that keeps old
+// WAL segments from being reclaimed, or 0 if there is none. Unlike normal truncation, it retains only the
 // entries that connected members still lack.
 func (d *Driver) truncationIndexToUnpinWAL(first, durable uint64) uint64 {
 	for id, match := range d.replica.Status().MatchIndexByMember {
 		covered := d.logRetention.LastIndexNotNeededBy(id, match)
 		if covered > 0 && covered+1 < first {
-			continue // this member needs a snapshot anyway
+			continue // the follower is behind the start of the log, and needs a snapshot anyway
 		}
 		if id != d.cfg.ID && !d.transport.ConnectedSince(id).IsZero() {
 			durable = min(durable, covered)
@@ -185,8 +193,9 @@ func (d *Driver) isApplyBacklogFull() bool {
 // Each entry costs about 50 bytes of memory.
 const maxRetainedLogEntries = 2 << 20
 
-// firstIndexForSnapshotCatchUp lowers keepFrom so that the log retains the entries that follow recent snapshots, within
-// this driver's limits. The result is never below first, the log's first index.
+// firstIndexForSnapshotCatchUp returns the first index that the log must retain. That is keepFrom, or a lower
+// index if a follower that was recently sent a snapshot needs the entries after it and there is space for
+// them. The result is never below first, the log's first index.
 func (d *Driver) firstIndexForSnapshotCatchUp(first, keepFrom uint64) uint64 {
 	d.logRetention.ExpireDisconnectedTransfers(func(id uint64) bool { return !d.transport.ConnectedSince(id).IsZero() }, d.cfg.Runtime.Now())
 	last := d.logRetention.AppliedIndex()
@@ -204,14 +213,15 @@ func (d *Driver) firstIndexForSnapshotCatchUp(first, keepFrom uint64) uint64 {
 	return max(first, needed)
 }
 
-// isFollowerCaughtUp reports whether a follower with the given match index lags by much less than the log
-// retains for every follower. last is the applied index.
+// isFollowerCaughtUp reports whether a follower with the given match index is close enough to last, the
+// applied index, that the entries which the log always retains for slow followers are more than enough for
+// it.
 func (d *Driver) isFollowerCaughtUp(match, last uint64) bool {
 	return match+d.cfg.SnapshotCatchUpEntries/2 >= last &&
 		d.groupLog.EntryBytesAfter(match) <= d.logRetention.Limits.MaxCatchUpBytes/4
 }
 
-// walHeadroomBytes calls Config.WALHeadroomBytes, and returns a huge value if there is no limit.
+// walHeadroomBytes returns by how many bytes the WAL may still grow, or a huge value if there is no limit.
 func (d *Driver) walHeadroomBytes() int64 {
 	if d.cfg.WALHeadroomBytes == nil {
 		return 1 << 60

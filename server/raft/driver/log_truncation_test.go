@@ -42,7 +42,7 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 	}
 }
 
-// watchedLog calls compacting before the log is truncated.
+// watchedLog is a WAL that calls the hook compacting before it is truncated.
 type watchedLog struct {
 	Log
 	compacting func()
@@ -56,7 +56,7 @@ func (l watchedLog) Compact(id wal.GroupID, index uint64) error {
 // An apply that waits for a flush resumes only after the log was truncated.
 func TestApplyWaitsForTruncation(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
-	d.cfg.FlushAfterEntries = 1000 // no flush is due
+	d.cfg.FlushAfterEntries = 1000 // high enough that no flush becomes due
 	d.Start(&noPeers{}, nil)
 	for range 20 {
 		if r, _, err := d.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
@@ -85,7 +85,7 @@ func TestApplyWaitsForTruncation(t *testing.T) {
 func TestStartupTruncatesLog(t *testing.T) {
 	fs := memdisk.New(1)
 	d := newDriver(t, fs, 1, 1)
-	d.cfg.FlushAfterEntries = 1000 // no flush is due
+	d.cfg.FlushAfterEntries = 1000 // high enough that no flush becomes due
 	d.Start(&noPeers{}, nil)
 	for range 20 {
 		if r, _, err := d.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
@@ -133,7 +133,7 @@ func TestFlushIsDueWhenApplyWaits(t *testing.T) {
 func TestIdleMemberFlushesEarlier(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	u, now := &d.logRetention, time.Now()
-	u.Limits.MaxUnflushedBytes = 1 // however little the log has grown
+	u.Limits.MaxUnflushedBytes = 1 // allow a flush even though the WAL has not grown
 	apply := func(bytes int64) { u.RecordApplied(2, []*raftpb.Entry{{Data: make([]byte, bytes)}}, 1000) }
 	apply(u.Limits.FlushThresholdBytes / retention.IdleFlushDivisor)
 	if u.Tick(now) || d.isFlushDue() {

@@ -6,7 +6,8 @@ import "metastore.io/metastore/server/raft/replica"
 // calling their steps in any order. A step must return before the next step of the same goroutine starts.
 type ManualDriver struct{ *Driver }
 
-// StartManually is used instead of Start, and returns the driver as a ManualDriver.
+// StartManually prepares the driver like Start, but starts no goroutines. The simulator runs their steps
+// through the returned ManualDriver.
 func (d *Driver) StartManually(p PeerTransport, peerURLs map[uint64][]string) (ManualDriver, error) {
 	d.attachTransport(p, peerURLs)
 	return ManualDriver{d}, d.runInitialStep()
@@ -50,7 +51,7 @@ func tryReceiveSignal(wake <-chan struct{}) bool {
 // Replica returns the driver's replica. It may be modified only through ScheduleOnReplica.
 func (m ManualDriver) Replica() *replica.Replica { return m.replica }
 
-// ScheduleOnReplica schedules f for the next raft step.
+// ScheduleOnReplica queues f to be called with the replica in the next StepRaft.
 func (m ManualDriver) ScheduleOnReplica(f func(*replica.Replica) error) { m.inbox.scheduleCallback(f) }
 
 // PrepareRestart is like Driver.PrepareRestart, but returns the error instead of logging it.

@@ -41,9 +41,9 @@ func (d *Driver) ChangeMembers(ctx context.Context, c state.MemberChange) ([]sta
 	return a.Members, nil
 }
 
-// resolveRejectedMemberChange handles a membership change that the leader rejected. If the request was retried, the
-// first leader may have applied the change without responding, and the second leader rejected it as a
-// duplicate. That counts as success.
+// resolveRejectedMemberChange decides whether a membership change that the leader rejected with err has in
+// fact succeeded. That happens if an earlier leader applied the change without responding, and the next
+// leader rejected the retry as a duplicate. It returns the member list in that case, and err otherwise.
 func (d *Driver) resolveRejectedMemberChange(ctx context.Context, c state.MemberChange, a peerCallResponse, err error) ([]state.Member, error) {
 	if !a.WasRetried || d.ReadBarrier(ctx) != nil || !membership.IsChangeApplied(d.stateMachine.Load(), c) {
 		return nil, err
@@ -79,7 +79,9 @@ func (d *Driver) changeMembers(ctx context.Context, c state.MemberChange) (respo
 		if !d.Status().IsLeader() {
 			return peerCallResponse{}, membership.ErrLeadershipLost
 		}
-		if len(d.stateMachine.Load().AdditionalGroups()) > 0 { // with multiple groups, a leader cannot remove itself
+		// This member is still the leader, because no other voter could take over. With several Raft groups, a
+		// leader cannot remove itself.
+		if len(d.stateMachine.Load().AdditionalGroups()) > 0 {
 			return peerCallResponse{}, replica.ErrUnhealthyCluster
 		}
 	}
@@ -103,9 +105,10 @@ func (d *Driver) changeMembers(ctx context.Context, c state.MemberChange) (respo
 	return peerCallResponse{Members: d.stateMachine.Load().Members(), MemberChangeIndex: r.Index}, nil
 }
 
-// awaitLearnerCatchUp gives a connected learner up to learnerCatchUpTimeout to catch up. A learner applies committed entries
-// while it is still syncing them to its WAL, so it can report that it is ready before the leader has its
-// acknowledgment. In a short log, one such entry is more lag than membership.CheckLearnerReady allows.
+// awaitLearnerCatchUp gives a connected learner up to learnerCatchUpTimeout to catch up before it is
+// promoted. A learner applies committed entries while it is still syncing them to its WAL, so it can report
+// that it is ready before the leader has its acknowledgment. If the log is short, even one unacknowledged
+// entry would make membership.CheckLearnerReady reject the promotion.
 func (d *Driver) awaitLearnerCatchUp(ctx context.Context, id uint64) {
 	ctx, cancel := context.WithTimeout(ctx, learnerCatchUpTimeout)
 	defer cancel()
@@ -116,8 +119,8 @@ func (d *Driver) awaitLearnerCatchUp(ctx context.Context, id uint64) {
 	}
 }
 
-// checkLearnerInOtherGroups returns an error unless the learner has caught up in all groups other than the
-// first.
+// checkLearnerInOtherGroups returns an error unless the learner has also caught up in all of the cluster's
+// other Raft groups.
 func (d *Driver) checkLearnerInOtherGroups(ctx context.Context, learner uint64) error {
 	body, err := json.Marshal(learner)
 	if err != nil {

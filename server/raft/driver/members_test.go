@@ -28,8 +28,8 @@ func (a *acknowledgingPeers) Send(messages []*raftpb.Message) {
 	}
 }
 
-// With multiple groups, a leader is not marked as leaving while it has no transfer candidate. The other voter
-// may be leaving too, and then no member could lead either removal.
+// With multiple Raft groups, a leader that is to be removed is not marked as leaving while there is no voter
+// to take over. The other voter may be leaving too, and then no member could lead either removal.
 func TestLeaderWithoutSuccessorStays(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1, 2)
 	d.Start(&acknowledgingPeers{to: d}, nil)

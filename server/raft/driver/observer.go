@@ -13,17 +13,19 @@ import (
 // Observer receives the driver's events and their durations, for metrics. Its methods are called concurrently
 // from the goroutines that do the work, and must not block.
 type Observer interface {
-	// ObserveApply is called after a batch of committed entries was applied and published.
+	// ObserveApply is called after a batch of committed entries was applied and its watch events were
+	// published.
 	ObserveApply(took time.Duration)
-	// ObserveCompactionStep is called after a compaction step removed rows. No entries were applied during pause.
+	// ObserveCompactionStep is called after a compaction has removed a batch of rows. pause is how long that
+	// step kept entries from being applied.
 	ObserveCompactionStep(pause time.Duration, rows uint64)
 	// ObserveCompactionFinished is called after a compaction removed its last row.
 	ObserveCompactionFinished(took time.Duration)
 	// ObserveFlush is called after an engine flush and the log truncation that follows it. sync is the duration of
 	// the flush alone.
 	ObserveFlush(sync, total time.Duration)
-	// ObserveSnapshotStored is called after a received snapshot was stored. sync is the time from its last row until
-	// it was durable.
+	// ObserveSnapshotStored is called after a received snapshot was stored. sync is the time from receiving
+	// its last row until it was durable, and total also includes the transfer.
 	ObserveSnapshotStored(sync, total time.Duration)
 	// ObserveLearnerPromotion is called on the leader with the outcome of a learner promotion.
 	ObserveLearnerPromotion(err error)
@@ -56,7 +58,7 @@ type Stats struct {
 	InstallingSnapshot bool
 }
 
-// statsCounters holds the live values behind Stats.
+// statsCounters holds the atomic counters from which Driver.Stats builds its result.
 type statsCounters struct {
 	slowApplyCount, lateHeartbeatCount, failedReadCount atomic.Uint64
 	installingSnapshot                                  atomic.Bool
@@ -71,8 +73,8 @@ func (d *Driver) Stats() Stats {
 	}
 }
 
-// heartbeatMonitor detects heartbeats that a leader sends late because a slow disk or CPU starvation delayed
-// the raft goroutine, which owns it.
+// heartbeatMonitor detects when a leader sends heartbeats late because a slow disk or CPU starvation has
+// delayed the raft goroutine. Only that goroutine uses it.
 type heartbeatMonitor struct {
 	interval   time.Duration
 	lastTickAt time.Time
@@ -98,8 +100,8 @@ type compactionTimer struct {
 	startedAt time.Time
 }
 
-// recordStep records a compaction step, given its start time, whether more steps follow, and the totals before and
-// after it.
+// recordStep updates the compaction metrics after one step of a compaction. begin is when the step started,
+// more is true if further steps follow, and before and after are the compaction counters around the step.
 func (c *compactionTimer) recordStep(begin time.Time, more bool, before, after state.CompactionStats) {
 	if c.startedAt.IsZero() {
 		c.startedAt = begin

@@ -23,12 +23,12 @@ func TestLateHeartbeats(t *testing.T) {
 		delay time.Duration
 		late  bool
 	}{
-		{interval, true, 0, false}, // the first has no predecessor
+		{interval, true, 0, false}, // the first tick cannot be late
 		{interval, true, 0, false},
 		{2 * interval, true, interval, false},
 		{3 * interval, true, 2 * interval, true},
 		{9 * interval, false, 0, false},
-		{9 * interval, true, 0, false}, // the first after regaining leadership
+		{9 * interval, true, 0, false}, // the first tick after regaining leadership cannot be late
 		{5 * interval, true, 4 * interval, true},
 	} {
 		now = now.Add(c.after)

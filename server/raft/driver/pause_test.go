@@ -31,7 +31,7 @@ func TestNoOldProposalsAfterAPause(t *testing.T) {
 	receive := func(kind raftpb.MessageType, from, term uint64, entries ...*raftpb.Entry) {
 		d.ReceiveMessage(&raftpb.Message{Type: kind.Enum(), From: &from, To: proto.Uint64(1), Term: &term, Entries: entries})
 	}
-	// turn runs one step, and returns the entries that were forwarded.
+	// turn runs one step of the raft goroutine, and returns the entries that it forwarded to the leader.
 	turn := func() (data string) {
 		t.Helper()
 		if err := m.StepRaft(false); err != nil {

@@ -42,8 +42,9 @@ func (d *Driver) ShouldRejectRemovedMember(id uint64) bool {
 	return replica.ShouldNotifyRemovedMember(d.stateMachine.Load(), d.cfg.ID, id)
 }
 
-// HandleOwnRemoval handles a peer's report that this member was removed. Until then, a removed member keeps
-// running and voting; see replica.ShouldNotifyRemovedMember.
+// HandleOwnRemoval is called when a peer reports that this member was removed from the cluster, and calls
+// Config.OnMemberRemoved. A removed member keeps running and voting until a peer tells it so; see
+// replica.ShouldNotifyRemovedMember.
 func (d *Driver) HandleOwnRemoval() {
 	d.memberRemovedOnce.Do(func() {
 		d.cfg.Logger.Warn("this member was removed from the cluster", "member", fmt.Sprintf("%x", d.cfg.ID))
@@ -65,7 +66,8 @@ func (d *Driver) Disconnected(id uint64) {
 func (d *Driver) ProcessExited(id uint64) { d.inbox.addExitedPeer(id) }
 
 const (
-	// maxDiscoveredPeers limits the number of members whose URLs were learned from peers.
+	// maxDiscoveredPeers limits the number of members for which peerURLDirectory stores URLs that are not in
+	// the state machine.
 	maxDiscoveredPeers = 64
 	// listMembersTimeout limits how long the peers may take to list the members.
 	listMembersTimeout = 10 * time.Second
@@ -76,16 +78,18 @@ const (
 // may lack members or have outdated URLs.
 type peerURLDirectory struct {
 	mu sync.Mutex
-	// discoveredURLsByMember holds the URLs that the state machine lacks, by member ID.
+	// discoveredURLsByMember holds the peer URLs that were learned from peers and are not in the state
+	// machine yet, by member ID.
 	discoveredURLsByMember map[uint64][]string
-	// connectionsDisabled is set while this member must not connect to any peer; see admissionGate.
+	// connectionsDisabled is true while this member must not connect to any peer, because it started with an
+	// empty data directory and Admit has not been called yet.
 	connectionsDisabled bool
 	// membersWithURLs is the set of members for which the transport has URLs.
 	membersWithURLs map[uint64]bool
 	// memberQueryInFlight is set while a request for the member list is in flight.
 	memberQueryInFlight bool
-	// ticksWithoutLeaderURL counts the consecutive ticks without a leader whose URLs are known. It is owned by the
-	// raft goroutine.
+	// ticksWithoutLeaderURL counts the consecutive ticks during which this member knew no leader, or did not
+	// know the leader's URLs. It is owned by the raft goroutine.
 	ticksWithoutLeaderURL int
 }
 
@@ -117,11 +121,12 @@ func (d *Driver) addPeerURLs(members map[uint64][]string) {
 // learned from peers.
 func (d *Driver) updateTransportPeers() {
 	if !d.isFirstGroup() {
-		return // all groups share one transport
+		return // all groups share one transport, and only the first group sets its peers
 	}
 	c := &d.peerDirectory
 	c.mu.Lock()
-	defer c.mu.Unlock() // held across SetPeers, so that the latest URLs win
+	// Hold the lock across SetPeers, so that a concurrent call cannot overwrite newer URLs with older ones.
+	defer c.mu.Unlock()
 	if c.connectionsDisabled {
 		return
 	}
@@ -142,7 +147,7 @@ func (d *Driver) updateTransportPeers() {
 			}
 		}
 		if len(urls[id]) == before {
-			delete(c.discoveredURLsByMember, id) // the state machine has all of them
+			delete(c.discoveredURLsByMember, id) // the state machine now has all of these URLs
 		}
 	}
 	delete(urls, d.cfg.ID)

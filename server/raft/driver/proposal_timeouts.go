@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/raft/replica"
 )
 
-// Asynchronous proposals are checked for timeouts proposalChecksPerTimeout times per request timeout, so a proposal may
-// time out late by that fraction.
+// proposalChecksPerTimeout is how many times per request timeout the asynchronous proposals are checked for
+// expiry. A proposal may therefore time out late by up to one such interval.
 const proposalChecksPerTimeout = 64
 
 // proposalTimeoutTimer fails the proposals of ProposeAsync that have exceeded the request timeout or their own
@@ -22,7 +22,8 @@ type proposalTimeoutTimer struct {
 	isArmed atomic.Bool
 }
 
-// armProposalTimer starts the timer unless it is running. It is called after every asynchronous proposal.
+// armProposalTimer starts the timer that times out asynchronous proposals, unless it is already running. It
+// is called after every asynchronous proposal.
 func (d *Driver) armProposalTimer() {
 	o := &d.proposalTimer
 	if o.isArmed.Load() {
@@ -47,7 +48,8 @@ func (o *proposalTimeoutTimer) start(after time.Duration, end func()) {
 func (d *Driver) expireProposals() {
 	o, limit := &d.proposalTimer, d.cfg.RequestTimeout
 	o.mu.Lock()
-	o.isArmed.Store(false) // a proposal that is added after the scan below rearms the timer
+	// Clear the flag before scanning, so that a proposal that is added after the scan starts the timer again.
+	o.isArmed.Store(false)
 	now := time.Now()
 	late, morePending := d.replica.Proposals.ExpiredWaiters(now, limit)
 	if morePending {

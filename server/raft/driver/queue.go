@@ -8,8 +8,9 @@ import (
 	"metastore.io/metastore/server/raft/replica"
 )
 
-// goroutineWorkQueue passes work from one goroutine to another, in order. Raft bounds its length: appends by the limit on
-// in-flight messages, and applies by the limit on committed bytes per Ready.
+// goroutineWorkQueue passes work from one goroutine to another, in order. It needs no limit of its own,
+// because Raft's flow control bounds it: WAL appends by the limit on in-flight messages, and applies by the
+// limit on committed bytes per Ready.
 type goroutineWorkQueue[T any] struct {
 	mu     sync.Mutex
 	items  []T
@@ -37,7 +38,8 @@ func (q *goroutineWorkQueue[T]) takeAll() []T {
 func signalNonBlocking(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // a signal is already pending
+	default:
+		// A signal is already pending.
 	}
 }
 
@@ -53,8 +55,8 @@ type raftInbox struct {
 	// replicaCallbacks are functions that need the replica, such as completions from the WAL and apply goroutines and
 	// reports from the transport. They are never dropped.
 	replicaCallbacks []func(*replica.Replica) error
-	// exitedPeerIDs lists the peers whose process has exited. It is handled after the queued messages, which
-	// may include the last ones from those peers.
+	// exitedPeerIDs lists the peers whose process has exited. The raft goroutine handles the exits after the
+	// queued messages, which may include the last ones from those peers.
 	exitedPeerIDs []uint64
 }
 

@@ -24,20 +24,23 @@ func (d *Driver) Status() replica.Status {
 	m := d.stateMachine.Load()
 	s.AppliedIndex, _ = m.AppliedIndexAndTerm()
 	s.CommitIndex = max(s.CommitIndex, s.AppliedIndex)
-	// Use the state machine, because the replica may not know of a snapshot that was just installed.
+	// Read the learner role from the state machine, because the replica's status may predate a snapshot that
+	// was just installed.
 	s.IsLearner = m.IsLearner(d.cfg.ID)
 	s.PendingProposalCount, _ = d.replica.Proposals.PendingAndFailedCounts()
 	return s
 }
 
-// LastLogPosition returns the index and term of the last entry in this member's Raft log. After quorum loss,
-// the member with the highest term, then index, has every committed entry that any surviving member has.
+// LastLogPosition returns the index and term of the last entry in this member's Raft log. It is used to pick
+// a survivor after quorum loss: the member with the highest term, and then the highest index, has every
+// committed entry that any surviving member has.
 func (d *Driver) LastLogPosition() (index, term uint64) {
 	for {
 		index = d.groupLog.LastIndex()
 		if term, err := d.groupLog.Term(index); err == nil {
 			return index, term
-		} // the log was truncated or compacted between the two calls
+		}
+		// The log was truncated or compacted between LastIndex and Term, so try again.
 	}
 }
 
@@ -92,14 +95,16 @@ func acquireTimer(d time.Duration) *time.Timer {
 	return t
 }
 
-// releaseTimer stops a timer, which also discards an unreceived tick, and returns it to the pool.
+// releaseTimer stops a timer and returns it to timerPool. Stopping also discards an expiry that was not
+// received, so the next user does not see it.
 func releaseTimer(t *time.Timer) {
 	t.Stop()
 	timerPool.Put(t)
 }
 
-// withRequestTimeout bounds a request that waits several times. The deadline is slightly later than the
-// request timeout, so that an inner wait times out first and returns its more specific error.
+// withRequestTimeout returns a context with an overall deadline for a request that consists of several waits.
+// The deadline is slightly later than the request timeout, so that a single wait times out first and returns
+// its more specific error.
 func (d *Driver) withRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, d.cfg.RequestTimeout+d.cfg.TickInterval/2)
 }
@@ -115,17 +120,20 @@ func (d *Driver) timeoutError() error {
 // Reads that follow it are linearizable.
 func (d *Driver) ReadBarrier(ctx context.Context) error { return d.readBarrier(ctx, nil) }
 
-// errLeaderChanged aborts a linearizable read that is only useful to the leader.
+// errLeaderChanged means that a linearizable read was abandoned because the leader changed, and the caller
+// needed the read only while this member was the leader.
 var errLeaderChanged = errors.New("driver: the leader changed")
 
-// readBarrier implements ReadBarrier. It returns errLeaderChanged when changed is closed.
+// readBarrier implements ReadBarrier. If the channel changed is closed first, it stops waiting and returns
+// errLeaderChanged.
 func (d *Driver) readBarrier(ctx context.Context, changed <-chan struct{}) error {
 	done, err := d.replica.Reads.Add()
 	if err != nil {
 		return err
 	}
 	select {
-	case err := <-done: // fast path: this member is the leader and the only voter
+	case err := <-done:
+		// Fast path: the read is ready immediately if this member is the leader and the only voter.
 		return err
 	default:
 	}

@@ -12,7 +12,7 @@ import (
 // control time and scheduling.
 type Runtime interface {
 	Now() time.Time
-	// Go runs do concurrently.
+	// Go calls the function do in a new goroutine.
 	Go(do func())
 	// Wait blocks until c is closed, or returns an error when the context is done.
 	Wait(ctx context.Context, c <-chan struct{}) error

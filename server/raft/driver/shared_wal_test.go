@@ -51,7 +51,8 @@ func TestIdleGroupReleasesWALOnFullVolume(t *testing.T) {
 	}
 }
 
-// The space of truncated entries is reclaimed by the next append. Until then, a group truncates no further.
+// The space of truncated entries is reclaimed only by the next append. Until then, a group must not truncate
+// more of its log, even though the volume still looks full.
 func TestLogIsTruncatedNoMoreThanNeeded(t *testing.T) {
 	const valueBytes = 1 << 10
 	d := newDriver(t, memdisk.New(1), 1, 1)
@@ -71,12 +72,14 @@ func TestLogIsTruncatedNoMoreThanNeeded(t *testing.T) {
 	}
 	write(100)
 	d.Close()
-	if err := d.flushAndTruncateLog(); err != nil { // the member's own flushes may have lagged
+	// Flush explicitly, because the member's background flushes may have lagged behind.
+	if err := d.flushAndTruncateLog(); err != nil {
 		t.Fatal(err)
 	}
 	index, term := uint64(1), uint64(1)
 	other := wal.Write{GroupID: 2, Entries: []*raftpb.Entry{{Index: &index, Term: &term}}}
-	if err := d.cfg.Log.Append([]wal.Write{other}); err != nil { // reclaims what the last flush truncated
+	// This append reclaims the WAL segments that the last flush truncated.
+	if err := d.cfg.Log.Append([]wal.Write{other}); err != nil {
 		t.Fatal(err)
 	}
 	d.cfg.WALHeadroomBytes = func() int64 { return -50 * valueBytes }

@@ -25,9 +25,10 @@ func (d *Driver) startSendingSnapshot(m *raftpb.Message) {
 	if !d.logRetention.MaySendSnapshot(to, d.replica.Status().MatchIndexByMember[to], d.cfg.Runtime.Now()) {
 		return
 	}
-	d.logRetention.BeginSnapshotTransfer(to) // before the snapshot is taken
-	// Raft sends the entries after this index until it learns that the follower has received a more recent
-	// snapshot.
+	// Register the transfer before the snapshot is taken, so that no entry after the snapshot is truncated.
+	d.logRetention.BeginSnapshotTransfer(to)
+	// Also retain the entries after the index in Raft's MsgSnap, which may be older than the snapshot that is
+	// actually sent. Raft resumes replication from that index until the follower reports a higher one.
 	d.logRetention.RetainEntriesAfter(to, m.GetSnapshot().GetMetadata().GetIndex())
 	d.workerWG.Add(1)
 	d.cfg.Runtime.Go(func() {
@@ -51,7 +52,7 @@ func (d *Driver) sendSnapshot(m *raftpb.Message) error {
 	if err != nil {
 		return fmt.Errorf("take a snapshot of the state machine: %w", err)
 	}
-	defer func() { _ = snap.Close() }() // read-only
+	defer func() { _ = snap.Close() }() // the snapshot is only read, so a Close error does not matter
 	msg := replica.NewSnapshotMessage(m, snap.Index, snap.Term, snap.ConfState)
 	ctx, cancel := context.WithTimeout(d.ctx, snapshotSendTimeout)
 	defer cancel()
@@ -66,8 +67,9 @@ func (d *Driver) sendSnapshot(m *raftpb.Message) error {
 	return err
 }
 
-// leaderOnlyWriter fails once this member is no longer the leader of leaderTerm. The receiver would
-// eventually discard the snapshot, and could not receive the new leader's snapshot in the meantime.
+// leaderOnlyWriter aborts the sending of a snapshot once this member is no longer the leader of leaderTerm.
+// The follower would discard that snapshot anyway, and could not receive the new leader's snapshot in the
+// meantime.
 type leaderOnlyWriter struct {
 	io.Writer
 	driver     *Driver
@@ -88,7 +90,8 @@ type receivedSnapshot struct {
 	// raftDecidedCh is closed once Raft has accepted or ignored the snapshot.
 	raftDecidedCh  chan struct{}
 	acceptedByRaft bool // valid once raftDecidedCh is closed
-	// reservedBytes is passed to releaseSnapshotSpace once the snapshot is installed or removed.
+	// reservedBytes is the disk space that is reserved for the snapshot. It is released with
+	// releaseSnapshotSpace once the snapshot is installed or removed.
 	reservedBytes int64
 }
 
@@ -107,27 +110,29 @@ func (d *Driver) ReceiveSnapshot(_ context.Context, m *raftpb.Message, r io.Read
 	d.inbox.scheduleCallback(func(r *replica.Replica) error {
 		d.offeredSnapshot = imp
 		if d.admissionGate.shouldDropMessage(m) {
-			return nil // the snapshot is rejected at the end of this step
+			return nil // do not pass the snapshot to Raft; resolveOfferedSnapshot then rejects it
 		}
 		return r.Step(m)
 	})
-	_ = d.waitUnlessStopped(imp.raftDecidedCh) // fails only if the driver stops
+	_ = d.waitUnlessStopped(imp.raftDecidedCh) // the select below also handles a stopped driver
 	select {
-	case <-imp.raftDecidedCh: // possibly just before the driver stopped
+	case <-imp.raftDecidedCh:
+		// Raft has decided, although the driver may have stopped since.
 		if imp.acceptedByRaft {
 			return nil
 		}
 	default:
 	}
 	defer d.releaseSnapshotSpace(imp.reservedBytes)
-	if err := imp.Discard(); err != nil { // Raft did not accept it
+	// Raft did not accept the snapshot, so remove it.
+	if err := imp.Discard(); err != nil {
 		return fmt.Errorf("remove an unused snapshot: %w", err)
 	}
 	return nil
 }
 
-// importSnapshot stores a snapshot in a new engine. It first removes the current index checkpoint, because
-// the snapshot may need the space and will make the checkpoint obsolete.
+// importSnapshot stores a received snapshot in a new engine. It first removes the current index checkpoint,
+// because the snapshot may need the disk space and will make the checkpoint obsolete.
 func (d *Driver) importSnapshot(m *raftpb.Message, r io.Reader) (*receivedSnapshot, error) {
 	if err := d.cfg.Engines.NewCheckpoint().RemovePrevious(); err != nil {
 		d.logCheckpointFailure(err)
@@ -166,9 +171,9 @@ type spaceCheckingReader struct {
 	checkFreeSpace func(bytes int64) error
 	// engineBuffersInMemory is set if the engine writes nothing to disk until it has the whole snapshot.
 	engineBuffersInMemory bool
-	// readBytes counts all bytes read, and readBytesAtLastCheck is its value at the last check.
+	// readBytes counts all bytes read, and readBytesAtLastCheck is its value at the last free space check.
 	readBytes, readBytesAtLastCheck int64
-	// freeSpaceErr is the error of a failed check.
+	// freeSpaceErr is the error of the last free space check, or nil if that check passed.
 	freeSpaceErr error
 }
 
@@ -191,9 +196,10 @@ func (r *spaceCheckingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// resolveOfferedSnapshot records whether Raft accepted the offered snapshot, and if so adds it to
-// acceptedSnapshotsByIndex. The raft goroutine calls it with every append that contains a snapshot, and with nil at
-// the end of each step. A snapshot that has not appeared in an append by then was ignored by Raft.
+// resolveOfferedSnapshot determines whether Raft has accepted the received snapshot that was last passed to
+// it, and if so queues it for installation in acceptedSnapshotsByIndex. The raft goroutine calls it with
+// every WAL append that contains a snapshot, and with nil at the end of each loop iteration. A snapshot that
+// has not appeared in an append by then was ignored by Raft.
 func (d *Driver) resolveOfferedSnapshot(a *replica.AppendBatch) {
 	if d.offeredSnapshot == nil {
 		return
@@ -209,10 +215,10 @@ func (d *Driver) resolveOfferedSnapshot(a *replica.AppendBatch) {
 	}
 }
 
-// persistInitialTerm writes the term to an empty WAL before a snapshot is installed, which is needed when a
-// new member receives both at once. If the process crashed between the installation and the next WAL write,
-// the next startup would find a state machine without a WAL, which looks like data loss. The commit index is
-// written later, with the log reset.
+// persistInitialTerm writes the term and vote to an empty WAL before a snapshot is installed. This is needed
+// for a new member, which learns its first term from the snapshot message. Otherwise a crash right after the
+// installation would leave a state machine without a WAL, which looks like data loss at the next startup. The
+// commit index is written later, with the log reset.
 func (d *Driver) persistInitialTerm(a *replica.AppendBatch) error {
 	hard := a.WALWrite.HardState
 	if hard == nil || d.groupLog.HardState() != nil {
@@ -260,7 +266,7 @@ func (d *Driver) installSnapshot(a *replica.AppendBatch) error {
 		return fmt.Errorf("install snapshot %d: %w", index, errors.Join(err, imp.Revert()))
 	}
 	if machine.Auth().Revision() != old.Auth().Revision() {
-		old.Tokens().Clear() // a user's password may have changed
+		old.Tokens().Clear() // invalidate all auth tokens, because a user's password may have changed
 	}
 	machine.InheritAuthTokens(old)
 	d.stateMachine.Store(machine)
@@ -271,7 +277,8 @@ func (d *Driver) installSnapshot(a *replica.AppendBatch) error {
 	d.notifyNewGroups()
 	d.logRetention.RecordSnapshotInstalled(index)
 	d.cfg.Logger.Info("snapshot installed", "index", index, "revision", machine.KV().Rev())
-	// Requests that are still reading the old state fail with an error that clients retry.
+	// Closing the old state machine makes requests that are still reading from it fail, with an error that
+	// clients retry.
 	if err := old.Close(); err != nil {
 		return fmt.Errorf("close the replaced state machine: %w", err)
 	}
@@ -281,7 +288,8 @@ func (d *Driver) installSnapshot(a *replica.AppendBatch) error {
 	return nil
 }
 
-// retryFailedSnapshots lets Raft retry the snapshots whose backoff has elapsed. It is called on every tick.
+// retryFailedSnapshots reports a failed snapshot transfer to Raft once its backoff has elapsed, which makes
+// Raft send another snapshot. It is called on every tick.
 func (d *Driver) retryFailedSnapshots() {
 	for _, id := range d.logRetention.MembersDueForSnapshotRetry(d.cfg.Runtime.Now()) {
 		d.replica.ReportSnapshot(id, false)

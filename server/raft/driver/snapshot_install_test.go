@@ -42,7 +42,7 @@ func snapshotFor(t *testing.T, d *Driver) (*raftpb.Message, io.Reader) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = snap.Close() }() // read-only
+	defer func() { _ = snap.Close() }() // the snapshot is only read, so a Close error does not matter
 	var stream bytes.Buffer
 	if err := replica.WriteSnapshot(&stream, 1, snap.Index, snap.Term, snap); err != nil {
 		t.Fatal(err)
@@ -146,7 +146,8 @@ func TestUnremovableOldEngineIsNotFatal(t *testing.T) {
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
 	index := receiveSnapshot(t, d)
-	if err := d.ReadBarrier(t.Context()); err != nil { // it is the only voter
+	// The member is the only voter, so this succeeds as long as it is running.
+	if err := d.ReadBarrier(t.Context()); err != nil {
 		t.Fatal(err, d.Err())
 	}
 	if applied, _ := d.Machine().AppliedIndexAndTerm(); applied < index {

@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// While a member catches up after a snapshot, the log retains more than CatchUpBytes as long as the volume
+// While a member catches up after a snapshot, the log retains more than MaxCatchUpBytes as long as the volume
 // has space. On a full volume it is truncated as usual.
 func TestLogKeepsWhatFollowsASnapshot(t *testing.T) {
 	const valueBytes, limitBytes = 1 << 10, 8 << 10
@@ -103,7 +103,7 @@ func TestRejectedSnapshotBacksOff(t *testing.T) {
 		return failures
 	}
 	for ask() == 0 {
-		time.Sleep(time.Millisecond) // until the first one has failed
+		time.Sleep(time.Millisecond) // wait until the first snapshot has failed
 	}
 	start := time.Now()
 	for range 100 {

@@ -18,7 +18,8 @@ func TestDeposedLeaderAbortsSnapshot(t *testing.T) {
 	d := newDriver(t, memdisk.New(1), 1, 1)
 	d.Start(&noPeers{}, nil)
 	defer d.Close()
-	if err := d.ReadBarrier(t.Context()); err != nil { // it is the leader now
+	// Wait until the member has become the leader.
+	if err := d.ReadBarrier(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	term := d.Status().Term

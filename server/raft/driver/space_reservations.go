@@ -24,8 +24,9 @@ type diskSpaceReservations struct {
 var errNoSpaceDuringFlush = errors.New("the volume has too little free space for a snapshot during an engine flush; " +
 	"the leader will resend the snapshot")
 
-// checkSpaceForSnapshot returns an error if the volume lacks the free space for that many more bytes of a snapshot. A
-// running flush counts in full, because it is unknown how much of it is already written.
+// checkSpaceForSnapshot returns an error if the volume lacks the free space for the given number of snapshot
+// bytes in addition to a running engine flush. The whole size of the flush is counted, because it is unknown
+// how much of it is already written.
 func (w *diskSpaceReservations) checkSpaceForSnapshot(bytes int64) error {
 	w.mu.Lock()
 	flush := w.reservedFlushBytes
@@ -55,8 +56,8 @@ func (w *diskSpaceReservations) releaseForSnapshot(bytes int64) {
 	w.reservedSnapshotBytes -= bytes
 }
 
-// tryReserveForFlush reserves space for a flush. It returns false if the flush does not fit until a snapshot's
-// reservation is released.
+// tryReserveForFlush reserves disk space for an engine flush. It returns false if the flush does not fit in
+// addition to the space that is reserved for received snapshots.
 func (w *diskSpaceReservations) tryReserveForFlush(bytes int64) bool {
 	w.mu.Lock()
 	w.reservedFlushBytes = bytes
@@ -81,7 +82,8 @@ type spaceReservingEngine struct {
 	engine.Engine
 	driver         *Driver
 	snapshotReader *spaceCheckingReader
-	// reservedBytes must be passed to releaseSnapshotSpace.
+	// reservedBytes is the disk space that Flush has reserved, which the caller must release with
+	// releaseSnapshotSpace.
 	reservedBytes int64
 }
 
@@ -100,5 +102,5 @@ func (e *spaceReservingEngine) Flush() error {
 func (d *Driver) releaseSnapshotSpace(bytes int64) {
 	d.spaceReservations.releaseForSnapshot(bytes)
 	d.checkpointSchedule.wasRemovedForSnapshot.Store(true)
-	signalNonBlocking(d.logRetention.FlushWakeCh) // a flush may have been skipped
+	signalNonBlocking(d.logRetention.FlushWakeCh) // retry a flush that may have been skipped for lack of space
 }

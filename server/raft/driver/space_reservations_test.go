@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// observedFlush opens engines that call flushing before each flush.
+// observedFlush opens engines that call the hook flushing before each flush.
 type observedFlush struct {
 	memory.Opener
 	flushing *func()
@@ -36,7 +36,7 @@ func (e *observedFlushEngine) Flush() error {
 func TestFlushAndSnapshotReserveSpace(t *testing.T) {
 	fs, flushing := memdisk.New(1), func() {}
 	d := newDriverWithEngine(t, observedFlush{memory.Opener{FS: fs}, &flushing}, fs, 1, 1)
-	d.cfg.FlushAfterEntries = 1000 // no flush is due
+	d.cfg.FlushAfterEntries = 1000 // high enough that no flush becomes due
 	d.Start(&noPeers{}, nil)
 	for range 20 {
 		if r, _, err := d.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
@@ -44,7 +44,8 @@ func TestFlushAndSnapshotReserveSpace(t *testing.T) {
 		}
 	}
 	d.Close()
-	if err := d.flushAndTruncateLog(); err != nil { // now the driver knows the size of a flush
+	// Flush once, so that the driver knows the size of a flush.
+	if err := d.flushAndTruncateLog(); err != nil {
 		t.Fatal(err)
 	}
 
@@ -83,9 +84,10 @@ func TestFlushAndSnapshotReserveSpace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = imp.Discard() }() // nothing needs to be persisted
+	defer func() { _ = imp.Discard() }() // nothing needs to be persisted, so the error is ignored
 	countFlush := func() { flushes++ }
-	flushing = func() { // the final flush writes the whole snapshot
+	// This hook runs at the import's final flush, which writes the whole snapshot.
+	flushing = func() {
 		flushing = countFlush
 		flush("while the snapshot is stored", 0)
 	}
@@ -117,7 +119,8 @@ func TestSnapshotReservationIsReleased(t *testing.T) {
 	defer d.Close()
 	for _, which := range []string{"installed", "outdated"} {
 		receiveSnapshot(t, d)
-		if err := d.ReadBarrier(t.Context()); err != nil { // it is the only voter
+		// The member is the only voter, so this succeeds as long as it is running.
+		if err := d.ReadBarrier(t.Context()); err != nil {
 			t.Fatal(err, d.Err())
 		}
 		if bytes := <-checks; bytes == 0 {

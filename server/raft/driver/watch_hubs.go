@@ -21,19 +21,19 @@ type watchHubRegistry struct {
 	groups *Groups
 	// defaultHub is the hub of the default keyspace.
 	defaultHub *watch.Hub
-	// needsReconcile is set when a keyspace with a hub may have been deleted or moved, and the hub has not
-	// been updated yet.
+	// needsReconcile is true if a watched keyspace may have been deleted or moved, and reconcileHubs has not
+	// yet updated its watch hub.
 	needsReconcile atomic.Bool
-	// lastCatalogMachine is the first group's state machine at the last tick, and lastCatalogChangeCount is
-	// its CatalogChanges at that time.
+	// lastCatalogMachine and lastCatalogChangeCount identify the version of the keyspace catalog at the last
+	// tick. They are the first Raft group's state machine and its CatalogChangeCount.
 	lastCatalogMachine     *state.Machine
 	lastCatalogChangeCount uint64
 	// catalogChangedCh is closed at the next change of the catalog.
 	catalogChangedCh atomic.Pointer[chan struct{}]
 
 	mu sync.RWMutex
-	// hubsByKeyspaceID indexes the hubs by the current keyspace ID, and hubsByOriginalID by
-	// Keyspace.originalID.
+	// hubsByKeyspaceID indexes the watch hubs by their keyspace's current ID, which changes when the keyspace
+	// moves. hubsByOriginalID indexes the same hubs by the ID that the keyspace was created with.
 	hubsByKeyspaceID map[state.KeyspaceID]*keyspaceWatchHub
 	hubsByOriginalID map[state.KeyspaceID]*keyspaceWatchHub
 }
@@ -43,10 +43,10 @@ type keyspaceWatchHub struct {
 	keyspaceID, originalKeyspaceID state.KeyspaceID
 }
 
-// getOrCreateHub returns the hub of a keyspace, creating it if necessary. latest returns the keyspace's
-// latest state. getOrCreateHub holds mu while a new hub reads the current revision, so that all later events
-// reach the hub. If a snapshot replaces the state concurrently, either resetAfterSnapshot finds the hub or
-// the hub starts from the new state.
+// getOrCreateHub returns the watch hub of a keyspace, creating it if necessary. The function latest returns
+// the keyspace's current state. A new hub reads its start revision while mu is held, so that it misses no
+// later event. If a snapshot replaces the state concurrently, either resetAfterSnapshot finds the hub or the
+// hub starts from the new state.
 func (s *watchHubRegistry) getOrCreateHub(latest func() *state.Keyspace, origin state.KeyspaceID) *watch.Hub {
 	if h := s.findHub(latest().ID()); h != nil {
 		return h.Hub
@@ -56,7 +56,8 @@ func (s *watchHubRegistry) getOrCreateHub(latest func() *state.Keyspace, origin 
 	k := latest()
 	if h := s.hubsByOriginalID[origin]; h != nil {
 		if c := s.groups.Machine().KeyspaceByOriginalID(origin); h.keyspaceID != k.ID() && c != nil && c.ID() == k.ID() {
-			// The keyspace has moved, so its watchers continue from the target group.
+			// The keyspace has moved to another group. Point its hub at the new copy, so that existing
+			// watches continue.
 			delete(s.hubsByKeyspaceID, h.keyspaceID)
 			h.keyspaceID = k.ID()
 			s.hubsByKeyspaceID[h.keyspaceID] = h
@@ -92,16 +93,18 @@ func (s *watchHubRegistry) PublishKeyspaces(events []state.KeyspaceEvents, delet
 	}
 	for _, k := range deleted {
 		if h := s.findHub(k.ID()); h != nil {
-			h.SuspendReplay() // its rows are about to be removed, and this member may learn of a move much later
+			// Stop serving unsynced watchers from this copy of the keyspace, whose rows are about to be
+			// removed. If the keyspace has moved, this member may learn its new group only much later.
+			h.SuspendReplay()
 			s.needsReconcile.Store(true)
 			s.reconcileHubs()
 		}
 	}
 }
 
-// reconcileHubs cancels the watches of deleted keyspaces, and switches those of moved keyspaces to the target
-// group. It also runs on every tick of the first group, because a member may apply the deletion of the source
-// before it learns of the move.
+// reconcileHubs cancels the watches of deleted keyspaces, and switches the watches of moved keyspaces to
+// their new group. It runs when a keyspace is deleted, and again on every tick of the first Raft group,
+// because a member may apply the deletion of the old copy before it learns of the move.
 func (s *watchHubRegistry) reconcileHubs() {
 	if !s.needsReconcile.Swap(false) {
 		return
@@ -115,7 +118,7 @@ func (s *watchHubRegistry) reconcileHubs() {
 		}
 		switch stored := s.groups.resolveStoredKeyspace(c); {
 		case !stored.IsServable() || stored.IsDeleted():
-			s.needsReconcile.Store(true) // this member lags in the keyspace's group; retry
+			s.needsReconcile.Store(true) // this member lags behind in the keyspace's group; retry on the next tick
 		case stored.ID() != h.keyspaceID:
 			s.getOrCreateHub(func() *state.Keyspace { return s.groups.resolveStoredKeyspace(c) }, h.originalKeyspaceID)
 		case h.IsReplaySuspended():
@@ -124,11 +127,12 @@ func (s *watchHubRegistry) reconcileHubs() {
 	}
 }
 
-// handleCatalogChange updates the hubs and the keyspace handles after a catalog change. It is called on every tick
-// of the first group.
+// handleCatalogChange checks whether the keyspace catalog has changed, and if so updates the watch hubs and
+// the keyspace handles. It is called on every tick of the first Raft group.
 func (s *watchHubRegistry) handleCatalogChange() {
 	m := s.groups.Machine()
-	if changes := m.CatalogChangeCount(); m != s.lastCatalogMachine || changes != s.lastCatalogChangeCount { // installing a snapshot replaces the machine
+	// Compare the state machine too, because installing a snapshot replaces it.
+	if changes := m.CatalogChangeCount(); m != s.lastCatalogMachine || changes != s.lastCatalogChangeCount {
 		s.lastCatalogMachine, s.lastCatalogChangeCount = m, changes
 		s.needsReconcile.Store(true)
 		next := make(chan struct{})

@@ -39,8 +39,8 @@ func TestHubStartsFromLatestState(t *testing.T) {
 	}
 }
 
-// A snapshot may change keyspace settings although its state has the same catalog change count as the old
-// one.
+// Installing a snapshot is reported as a keyspace change, even if the new state has the same catalog change
+// count as the old one, because its keyspace settings may differ.
 func TestASnapshotChangesKeyspaces(t *testing.T) {
 	d, other := newDriver(t, memdisk.New(1), 1, 1), newDriver(t, memdisk.New(2), 1, 1)
 	g := d.cfg.Groups

@@ -11,7 +11,8 @@ import (
 func TestCallBurstsReuseConnections(t *testing.T) {
 	const calls = 50
 	var connections sync.Map
-	var burst sync.WaitGroup // all requests of a burst complete together, so each needs its own connection
+	// All requests of a burst are held until the last one arrives, so each needs its own connection.
+	var burst sync.WaitGroup
 	mux := http.NewServeMux()
 	mux.HandleFunc(pathPeerCall, func(_ http.ResponseWriter, r *http.Request) {
 		connections.Store(r.RemoteAddr, nil)

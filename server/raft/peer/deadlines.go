@@ -8,12 +8,13 @@ import (
 	"time"
 )
 
-// errStaleStream means that data was read long after the read deadline, for example because this process was
-// suspended. The peer has abandoned the connection, and the remaining data is stale.
+// errStaleStream means that data from a peer was read only after the read deadline, for example because this
+// process was suspended. The peer has given up on the connection by then, so the remaining data is stale.
 var errStaleStream = errors.New("peer: the connection was not read for too long")
 
-// deadlineReader reads a stream connection, which always carries at least keepalives. Its deadline is
-// extended as long as bytes arrive, so a large message may take a long time on a slow link.
+// deadlineReader reads from a peer's Raft connection, and fails if the peer is silent for too long. A live
+// peer always sends at least keepalives. The deadline is extended whenever bytes arrive, so a large message
+// may take a long time on a slow link.
 type deadlineReader struct {
 	conn       net.Conn
 	connReader io.Reader // reads from conn
@@ -43,8 +44,8 @@ func (f *deadlineReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// isExpired reports whether the deadline has passed. Bytes that were read before it may have been buffered
-// while the process was suspended.
+// isExpired reports whether the read deadline has passed. A read can succeed even then, because its bytes may
+// have been waiting in a buffer while this process was suspended.
 func (f *deadlineReader) isExpired() bool { return time.Now().After(f.readDeadline) }
 
 // writeChunkBytes is the amount of data that must be written within writeTimeout.

@@ -49,7 +49,7 @@ func TestLargeMessageOverASlowLink(t *testing.T) {
 		s.Transport = New(Config{ID: 1, Handler: s, Logger: slog.New(slog.DiscardHandler)})
 		defer s.Close()
 		near, far := net.Pipe()
-		go func() { _ = readKeepalives(far) }() // keepalives
+		go func() { _ = readKeepalives(far) }() // consume the keepalives
 		ended := make(chan error, 1)
 		go func() { ended <- s.receiveMessages(near, bufio.NewReader(near), 2) }()
 		frame, err := appendFrame(nil, state.FirstGroup, &raftpb.Message{Type: raftpb.MsgApp.Enum(), Context: make([]byte, 4<<20)})
@@ -75,7 +75,7 @@ func TestLargeMessageOverASlowLink(t *testing.T) {
 func TestStopDuringALargeWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
-		go func() { _, _ = io.Copy(io.Discard, far) }()
+		go func() { _, _ = io.Copy(io.Discard, far) }() // consume the keepalives
 		ctx, cancel := context.WithCancel(t.Context())
 		begin := time.Now()
 		time.AfterFunc(time.Second, cancel)

@@ -32,7 +32,7 @@ func (d Dialer) tlsHandshake(ctx context.Context, conn net.Conn, host string) (n
 	defer cancel()
 	tc := tls.Client(conn, c)
 	if err := tc.HandshakeContext(ctx); err != nil {
-		_ = conn.Close() // err is the more useful error
+		_ = conn.Close() // the earlier error is more useful than an error from Close
 		return nil, err
 	}
 	return tc, nil
@@ -74,9 +74,9 @@ func (d Dialer) dialTCP(ctx context.Context, tcp net.Dialer, hostPort string) (n
 	return nil, firstErr
 }
 
-// newStallDetectingDialFunc returns a dial function for snapshots and forwarded requests. Its connections fail if
-// the peer is silent for the given time, even when there is nothing to write, since the peer's machine may
-// have lost power. With the kernel's defaults, that would take minutes to detect.
+// newStallDetectingDialFunc returns a dial function for snapshots and forwarded requests. Its connections
+// fail if the peer does not respond for the duration silence, even while they are idle. This detects a peer
+// whose machine has lost power, which would take minutes with the kernel's default TCP settings.
 func (d Dialer) newStallDetectingDialFunc(silence time.Duration) dialFunc {
 	tcp := net.Dialer{
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: silence / 2, Interval: silence / 10, Count: 5},
@@ -112,8 +112,8 @@ func (d Dialer) newHTTPTransport(dial dialFunc) *http.Transport {
 	}
 }
 
-// httpClientForURL returns the HTTP client and base URL for a peer URL. The client is shared, except for a Unix
-// socket, which gets a new client without keep-alives.
+// httpClientForURL returns the HTTP client and base URL to use for a peer URL. It returns the shared client
+// for a TCP URL, and a new client without keep-alives for a Unix socket URL.
 func (d Dialer) httpClientForURL(shared *http.Client, peerURL string) (*http.Client, *url.URL, error) {
 	u, err := url.Parse(peerURL)
 	if err != nil {

@@ -24,7 +24,7 @@ func TestDialerSourceIP(t *testing.T) {
 	if _, err := a.Call(t.Context(), 2, "kind", nil); err != nil {
 		t.Error(err)
 	}
-	_, _ = FetchCluster(t.Context(), dialer, []string{b.URL}) // b is not a real member
+	_, _ = FetchCluster(t.Context(), dialer, []string{b.URL}) // the request fails, because b is not a real member
 	missing := map[string]bool{pathRaftStream: true, pathPeerCall + "kind": true, PathMembers: true}
 	for len(missing) > 0 {
 		c := <-calls

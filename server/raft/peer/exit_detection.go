@@ -11,11 +11,12 @@ import (
 // is listening there any more. A live process also reconnects to this member on its own. A peer counts as
 // exited only if it neither accepts nor opens a connection. A timeout proves nothing.
 
-// peerExitGracePeriod is how long a peer has to reconnect before it counts as exited. A live peer needs one round
-// trip.
+// peerExitGracePeriod is how long a disconnected peer has to reconnect before its process is considered to
+// have exited. A live peer needs only one network round trip to reconnect.
 const peerExitGracePeriod = 5 * time.Millisecond
 
-// peerExitDetector holds what a sender has learned about a peer since the connection to it closed.
+// peerExitDetector collects the evidence that a peer's process has exited: when the connection to the peer
+// closed, and how many dials were refused since.
 type peerExitDetector struct {
 	// disconnectedAt is when the connection closed. It is zero if there is a connection, there never was one,
 	// or the exit has already been reported.
@@ -33,8 +34,8 @@ func (a *peerExitDetector) recordDialResult(err error) {
 	}
 }
 
-// checkPeerExited notifies the handler if a peer's process has exited. It is called after a dial fails or a
-// connection closes, and reports each exit once.
+// checkPeerExited calls Handler.HandlePeerExit if a peer's process has exited. It is called after a dial
+// fails or a connection closes, and reports each exit once.
 func (t *Transport) checkPeerExited(id uint64) {
 	if s := t.senderForPeer(id); s != nil && !t.hasInboundConn(id) && s.confirmPeerExit() {
 		t.cfg.Handler.HandlePeerExit(id)
@@ -53,8 +54,8 @@ func (t *Transport) hasInboundConn(id uint64) bool {
 	return false
 }
 
-// confirmPeerExit reports whether all of the peer's URLs refuse connections. It returns true only once per
-// disconnection.
+// confirmPeerExit reports whether the peer has been disconnected for peerExitGracePeriod and all of its URLs
+// refuse connections. It returns true only once per disconnection.
 func (s *streamSender) confirmPeerExit() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -21,7 +21,8 @@ func TestProcessExitIsReported(t *testing.T) {
 	waitFor(t, "word of the end", func() bool { return slices.Equal(b.reportedExits(), []uint64{1}) })
 }
 
-// Connections close while both processes are alive, as when a proxy between them restarts.
+// No process exit is reported if the connections close while both processes are alive, as when a proxy
+// between them restarts.
 func TestClosedConnectionsAreNotAnExit(t *testing.T) {
 	a, b := pair(t)
 	for range 5 {
@@ -63,9 +64,9 @@ func TestUnresponsivePeerIsNotAnExit(t *testing.T) {
 			accepted <- c
 		}
 	}()
-	a.closeInbound() // b reconnects
+	a.closeInbound() // makes b reconnect
 	silent := <-accepted
-	a.Close() // also closes the connection from a
+	a.Close() // also closes a's connection to b
 	waitFor(t, "the end of the connection from a", func() bool { return !b.hasInboundConn(1) })
 	if ended := b.reportedExits(); len(ended) > 0 {
 		t.Errorf("heard that %v ended, but it is silent", ended)
@@ -80,7 +81,8 @@ func pair(t *testing.T) (a, b *testMember) {
 	a, b = newTestMember(t, 1, 7), newTestMember(t, 2, 7)
 	a.setPeers(b)
 	b.setPeers(a)
-	// One side may receive from the other before that one knows that it is connected and may send.
+	// Wait for both members, because one may receive a connection before the other has recorded that it is
+	// connected and can send.
 	waitFor(t, "the connections", func() bool {
 		return !a.ConnectedSince(2).IsZero() && !b.ConnectedSince(1).IsZero() && a.hasInboundConn(2) && b.hasInboundConn(1)
 	})

@@ -34,7 +34,7 @@ func TestExpiredProposalsAreReturned(t *testing.T) {
 		s.ctx, s.cancel = context.WithCancel(t.Context())
 		near, far := net.Pipe()
 		var running sync.WaitGroup
-		running.Go(func() { // keepalives
+		running.Go(func() {
 			for _, err := far.Write([]byte{0}); err == nil; _, err = far.Write([]byte{0}) {
 				time.Sleep(keepaliveInterval)
 			}
@@ -58,7 +58,7 @@ func TestExpiredProposalsAreReturned(t *testing.T) {
 				break
 			}
 			if m == nil {
-				continue // a keepalive
+				continue // a keepalive frame
 			}
 			arrived++
 			if took := time.Since(begin); took > 2*maxProposalQueueTime {
@@ -78,7 +78,7 @@ func TestStaleMessagesAreDiscarded(t *testing.T) {
 		s.Transport = New(Config{ID: 1, Handler: s, Logger: slog.New(slog.DiscardHandler)})
 		defer s.Close()
 		near, far := net.Pipe()
-		go func() { _, _ = io.Copy(io.Discard, far) }() // keepalives
+		go func() { _, _ = io.Copy(io.Discard, far) }() // consume the keepalives
 		ended := make(chan error, 1)
 		go func() { ended <- s.receiveMessages(suspendedConn{near}, bufio.NewReader(near), 2) }()
 		frame, err := appendFrame(nil, state.FirstGroup, &raftpb.Message{Type: raftpb.MsgProp.Enum()})

@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// headerFeatureLevel carries the highest feature level that the sender supports. Members of the first release do not
-// send it.
+// headerFeatureLevel is the HTTP header with the highest feature level that the sending member supports.
+// Members that run the first MetaStore release do not send it.
 const headerFeatureLevel = "X-Metastore-Level"
 
 // ErrVersionTooOld means that the cluster's feature level is higher than this version supports.
@@ -21,11 +21,12 @@ func setFeatureLevelHeader(r *http.Request) {
 	r.Header.Set(headerFeatureLevel, strconv.FormatUint(uint64(state.MaxSupportedFeatureLevel), 10))
 }
 
-// RejectIfVersionTooOld rejects the request of a member that does not support the cluster's feature level, and
-// reports whether it did.
+// RejectIfVersionTooOld rejects the request of a member that does not support the cluster's feature level,
+// and reports whether it did.
 //
-// Tools such as curl may list the members at any feature level. Like the first release, they send no level;
-// the first release's requests differ from theirs only in Go's default User-Agent.
+// Tools such as curl may list the members at any feature level. They send no feature level header, and
+// neither does the first MetaStore release, so only Go's default User-Agent identifies a request from that
+// release.
 func RejectIfVersionTooOld(w http.ResponseWriter, r *http.Request, clusterLevel state.FeatureLevel) bool {
 	if r.URL.Path == PathMembers && !strings.HasPrefix(r.UserAgent(), "Go-http-client/") {
 		return false

@@ -19,7 +19,8 @@ const (
 	frameHeaderBytes = 8
 	// maxFrameBytes exceeds any frame that a sender writes, so a longer frame indicates corruption.
 	maxFrameBytes = 512 << 20
-	// frameBufferGrowthBytes limits the memory that is allocated for a frame ahead of the bytes that have arrived.
+	// frameBufferGrowthBytes is the step by which a frame's buffer grows while the frame is read, so that a
+	// corrupt length cannot allocate much more memory than was received.
 	frameBufferGrowthBytes = 4 << 20
 )
 
@@ -46,16 +47,16 @@ func appendFrame(b []byte, group state.GroupID, m *raftpb.Message) ([]byte, erro
 // maxReusedFrameBytes is the capacity of the largest frame buffer that is reused.
 const maxReusedFrameBytes = 1 << 20
 
-// receiveProgressInterval is how often the handler is notified while a large message is arriving. It is shorter than
-// an election timeout.
+// receiveProgressInterval is how often Handler.HandlePartialMessage is called while a large message is
+// arriving. It is shorter than an election timeout, so that Raft keeps considering the sender alive.
 const receiveProgressInterval = 50 * time.Millisecond
 
-// frameReader reads frames from a stream.
+// frameReader reads length-prefixed Raft messages from a peer's connection.
 type frameReader struct {
 	source io.Reader
 	// onProgress is called every receiveProgressInterval while a message is arriving.
 	onProgress func()
-	// payloadBuf is the buffer of the last frame, kept for reuse.
+	// payloadBuf is the previous frame's buffer, which is reused for the next frame.
 	payloadBuf []byte
 }
 

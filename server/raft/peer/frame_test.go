@@ -23,7 +23,7 @@ func TestFrames(t *testing.T) {
 		if b, err = appendFrame(b, 9, sample(i)); err != nil {
 			t.Fatal(err)
 		}
-		b = append(b, 0, 0, 0, 0) // a keepalive
+		b = append(b, 0, 0, 0, 0) // a keepalive frame
 	}
 	frames := &frameReader{source: bufio.NewReader(bytes.NewReader(b))}
 	var got []*raftpb.Message
@@ -37,7 +37,8 @@ func TestFrames(t *testing.T) {
 			t.Fatalf("a keepalive gave %v, %v", m, err)
 		}
 	}
-	for i, m := range got { // still intact after later frames were read
+	// Check that reading later frames did not overwrite the earlier messages.
+	for i, m := range got {
 		if !proto.Equal(m, sample(uint64(i))) {
 			t.Errorf("message %d is %v", i, m)
 		}
@@ -98,7 +99,8 @@ func TestSnapshotHeaderCorruption(t *testing.T) {
 	}
 	for bit := range len(announcement) * 8 {
 		announcement[bit/8] ^= 1 << (bit % 8)
-		// Hexadecimal digits are case-insensitive.
+		// A flip that only changes the case of a hexadecimal digit is accepted, but must decode to the same
+		// message.
 		if got, err := readSnapshotHeader(bytes.NewReader(announcement)); err == nil && !proto.Equal(got, m) {
 			t.Fatalf("bit %d: got %v", bit, got)
 		}

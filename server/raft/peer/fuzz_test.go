@@ -23,7 +23,7 @@ func FuzzStream(f *testing.F) {
 		if whole, err = appendFrame(whole, 9, m); err != nil {
 			f.Fatal(err)
 		}
-		whole = append(whole, 0, 0, 0, 0) // a keepalive
+		whole = append(whole, 0, 0, 0, 0) // a keepalive frame
 		sent = append(sent, m)
 	}
 	f.Add(uint32(0), uint32(1), uint32(0))

@@ -42,7 +42,8 @@ func (g GroupTransport) Call(ctx context.Context, to uint64, kind string, body [
 	return g.postToPeer(ctx, to, pathPeerCall+kind, bytes.NewReader(body))
 }
 
-// SendSnapshot sends a snapshot, whose MsgSnap is m, and returns once the peer has stored it.
+// SendSnapshot sends a snapshot to a peer, and returns once the peer has stored it. m is Raft's MsgSnap, and
+// write produces the snapshot's data.
 func (g GroupTransport) SendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error {
 	finished := g.cfg.Observer.ForPeer(m.GetTo()).SnapshotSendStarted()
 	err := g.sendSnapshot(ctx, m, write)

@@ -17,7 +17,7 @@ func TestGroupsShareAConnection(t *testing.T) {
 	b.second = &testMember{received: make(chan *raftpb.Message, 1000)}
 	a.setPeers(b)
 	waitFor(t, "the connection", func() bool { return !a.ConnectedSince(2).IsZero() })
-	a.ForGroup(3).Send([]*raftpb.Message{heartbeat(1, 2, 3)}) // b does not have this group, which is harmless
+	a.ForGroup(3).Send([]*raftpb.Message{heartbeat(1, 2, 3)}) // b has no group 3, and just drops this message
 	a.ForGroup(2).Send([]*raftpb.Message{heartbeat(1, 2, 22)})
 	a.Send([]*raftpb.Message{heartbeat(1, 2, 11)})
 	for _, want := range []struct {

@@ -42,9 +42,10 @@ func (t *Transport) withPeerValidation(next func(http.ResponseWriter, *http.Requ
 		case t.cfg.Handler.ShouldRejectRemovedMember(from):
 			http.Error(w, fmt.Sprintf("member %x was removed", from), http.StatusGone)
 		case RejectIfVersionTooOld(w, r, t.cfg.Handler.FeatureLevel()):
-			// This member may be the one that is wrong, if it lost its data and bootstrapped a new cluster at
-			// the latest feature level. The handler can detect that from the request alone, even from the
-			// first release, which sends no URLs.
+			// The request was rejected because the sender's version is too old. However, this member may be
+			// the one at fault, if it lost its data and bootstrapped a new cluster at the latest feature
+			// level. Report the request to the handler, which can detect that case even if the sender runs
+			// the first release and sends no URLs.
 			t.cfg.Handler.RecordPeerURLs(from, strings.FieldsFunc(r.Header.Get(headerPeerURLs), func(c rune) bool { return c == ',' }))
 		default:
 			if urls := r.Header.Get(headerPeerURLs); urls != "" {
@@ -71,7 +72,7 @@ func (t *Transport) handleStream(w http.ResponseWriter, r *http.Request, from ui
 		return
 	}
 	if !t.trackInboundConn(conn, from) {
-		_ = conn.Close() // the transport is closed
+		_ = conn.Close() // the transport has been closed, so the connection is not needed
 		return
 	}
 	defer t.inboundStreamWG.Done()
@@ -98,7 +99,7 @@ func (t *Transport) trackInboundConn(conn net.Conn, from uint64) bool {
 
 // closeInboundConn closes a connection from a peer, and checks whether the peer's process has exited.
 func (t *Transport) closeInboundConn(conn net.Conn, from uint64) {
-	_ = conn.Close() // it may already be closed
+	_ = conn.Close() // ignore the error, since the connection may already be closed
 	t.mu.Lock()
 	delete(t.peerIDByInboundConn, conn)
 	t.mu.Unlock()
@@ -131,12 +132,13 @@ func (t *Transport) receiveMessages(conn net.Conn, r *bufio.Reader, from uint64)
 			return errStaleStream
 		}
 		if t.cfg.Handler.ShouldRejectRemovedMember(from) {
-			return ErrRemoved // the peer is notified when it reconnects
+			return ErrRemoved // the peer learns of its removal when it tries to reconnect
 		}
 		if m == nil {
 			continue
 		}
-		if g := t.cfg.Handler.GroupHandler(group); g != nil { // messages for an unopened group are dropped; Raft resends them
+		// Messages for a group that this member has not opened yet are dropped. Raft resends them.
+		if g := t.cfg.Handler.GroupHandler(group); g != nil {
 			g.ReceiveMessage(m)
 		}
 	}
@@ -162,7 +164,7 @@ func sendKeepalives(conn net.Conn, stop <-chan struct{}) {
 				return
 			}
 			if _, err := conn.Write([]byte{1}); err != nil {
-				_ = conn.Close() // this also stops the reader
+				_ = conn.Close() // closing the connection also stops receiveMessages
 				return
 			}
 		}
@@ -184,5 +186,5 @@ func (t *Transport) handleCall(w http.ResponseWriter, r *http.Request, _ uint64)
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	_, _ = w.Write(response) // a failure means that the caller has disconnected
+	_, _ = w.Write(response) // the write fails only if the requesting member has disconnected
 }

@@ -18,13 +18,13 @@ import (
 type ClusterInfo struct {
 	ClusterID string       `json:"cluster_id"` // hexadecimal
 	Members   []MemberInfo `json:"members"`
-	// FeatureLevel is the cluster's feature level. 0 means the first level.
+	// FeatureLevel is the cluster's feature level. 0 means state.FeatureLevelInitial.
 	FeatureLevel state.FeatureLevel `json:"level,omitempty"`
 	// InitialFeatureLevel is the highest feature level that the cluster may reach without an explicit
 	// upgrade. A new member stores it in its data directory.
 	InitialFeatureLevel state.FeatureLevel `json:"initialLevel,omitempty"`
-	// ClusterStartUnixMillis is when the cluster first started after it was created, restored or forced. A new member
-	// stores it in its data directory.
+	// ClusterStartUnixMillis is when the cluster first started after it was created, restored from a backup,
+	// or recovered by forcing a new cluster. A new member stores it in its data directory.
 	ClusterStartUnixMillis int64 `json:"sinceMillis,omitempty"`
 	// Responder describes the responding member. It is nil if that member's version does not report it.
 	Responder *ResponderInfo `json:"answerer,omitempty"`
@@ -36,7 +36,8 @@ type ResponderInfo struct {
 	MemberID string `json:"id"` // hexadecimal
 	// HasEmptyLog is set if the member's Raft log holds nothing but the cluster's initial state.
 	HasEmptyLog bool `json:"empty,omitempty"`
-	// IsLeader is set if the member is the leader, and has confirmed it since receiving the request.
+	// IsLeader is true if the member is the leader, and has confirmed its leadership after receiving the
+	// request.
 	IsLeader bool `json:"leads,omitempty"`
 	// Term is the highest Raft term that the member knows.
 	Term uint64 `json:"term"`
@@ -48,7 +49,8 @@ type MemberInfo struct {
 	Name      string   `json:"name"`
 	PeerURLs  []string `json:"peer_urls"`
 	IsLearner bool     `json:"learner"`
-	// HasStarted is set if the responder has received a message from this member, or knows its name.
+	// HasStarted is true if the responding member has received a message from this member or knows its name,
+	// which shows that this member has run before.
 	HasStarted bool `json:"started,omitempty"`
 }
 
@@ -62,7 +64,8 @@ func FetchCluster(ctx context.Context, d Dialer, urls []string) (info ClusterInf
 	succeeded := false
 	fetchClusterFromAllURLs(ctx, d, urls, func(url string, i ClusterInfo, e error) {
 		switch {
-		case succeeded: // the remaining requests were canceled
+		case succeeded:
+			// An earlier URL has responded, so the remaining requests were canceled.
 		case e == nil:
 			info, succeeded = i, true
 			cancel()
@@ -76,8 +79,8 @@ func FetchCluster(ctx context.Context, d Dialer, urls []string) (info ClusterInf
 	return info, nil
 }
 
-// fetchClusterFromAllURLs requests the member list from all URLs, and calls onResult sequentially with each outcome. The
-// requests run concurrently, because an unresolvable host name can take a long time to fail.
+// fetchClusterFromAllURLs requests the member list from all URLs, and calls onResult sequentially with each
+// outcome. The requests run concurrently, because an unresolvable host name can take a long time to fail.
 func fetchClusterFromAllURLs(ctx context.Context, d Dialer, urls []string, onResult func(url string, info ClusterInfo, err error)) {
 	t := d.newHTTPTransport(d.newStallDetectingDialFunc(snapshotStallTimeout))
 	defer t.CloseIdleConnections()
@@ -109,7 +112,7 @@ func fetchCluster(ctx context.Context, client *http.Client, d Dialer, url string
 	if err != nil {
 		return ClusterInfo{}, err
 	}
-	defer func() { _ = resp.Body.Close() }() // read-only
+	defer func() { _ = resp.Body.Close() }() // the body is only read, so a Close error does not matter
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxPeerCallBodyBytes))
 	if err != nil {
 		return ClusterInfo{}, err
@@ -127,8 +130,9 @@ func fetchCluster(ctx context.Context, client *http.Client, d Dialer, url string
 	return info, nil
 }
 
-// FetchMemberPeerURLs requests the member list from all URLs of all peers, and returns the peer URLs of every member that
-// any of them knows. A response also counts if it comes from a different member of the cluster than expected.
+// FetchMemberPeerURLs requests the member list from all URLs of all peers, and returns the peer URLs of every
+// member in any of the lists. It accepts a response from any member of this cluster, even if the URL was
+// expected to belong to another member.
 func (t *Transport) FetchMemberPeerURLs(ctx context.Context) (map[uint64][]string, error) {
 	t.mu.Lock()
 	var urls []string

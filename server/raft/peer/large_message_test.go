@@ -25,7 +25,8 @@ func TestLargeMessageProgress(t *testing.T) {
 		var running sync.WaitGroup
 		defer running.Wait()
 		running.Go(func() { _ = s.receiveMessages(far, bufio.NewReader(far), 2) })
-		running.Go(func() { // the keepalives of the receiver
+		// Consume the keepalives that the receiver sends.
+		running.Go(func() {
 			for b := make([]byte, 1); ; {
 				if _, err := near.Read(b); err != nil {
 					return

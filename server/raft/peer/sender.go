@@ -15,36 +15,38 @@ import (
 )
 
 const (
-	// maxQueueMessages and maxQueueBytes limit the queue of one peer. Below the byte limit, a message of any
-	// size is accepted, because a single request may exceed it.
+	// maxQueueMessages and maxQueueBytes limit the send queue of one peer. While the queue is below
+	// maxQueueBytes, it accepts a message of any size, because a single message may be larger than the limit.
 	maxQueueMessages = 4096
 	maxQueueBytes    = 128 << 20
-	// maxProposalQueueTime limits how long a forwarded proposal may stay in the queue. A write must not take
-	// effect long after its client has timed out.
+	// maxProposalQueueTime limits how long a proposal that is being forwarded to the leader may wait in the
+	// send queue. Older proposals are not sent, because a write must not take effect long after its client
+	// has timed out.
 	maxProposalQueueTime = 2 * time.Second
 	// keepaliveInterval is how often each side sends a keepalive, and keepaliveTimeout
 	// how long the other side waits for one.
 	keepaliveInterval = 500 * time.Millisecond
 	keepaliveTimeout  = 3 * time.Second
 	writeTimeout      = 5 * time.Second
-	// minReconnectBackoff and maxReconnectBackoff bound the delay between connection attempts. There is no delay after a
-	// connection that lasted at least maxReconnectBackoff.
+	// minReconnectBackoff and maxReconnectBackoff bound the delay between connection attempts. There is no
+	// delay after a connection that lasted at least maxReconnectBackoff.
 	minReconnectBackoff = peerExitGracePeriod
 	maxReconnectBackoff = time.Second
-	// maxConnRefusedBackoff caps the delay while connections are refused, since attempts are cheap then. These
-	// attempts also show a member that has lost its data that it has peers, in case it originally
-	// bootstrapped the cluster alone.
+	// maxConnRefusedBackoff caps the reconnect delay while the peer's host refuses connections, since such
+	// attempts are cheap. Frequent attempts also protect a member that originally bootstrapped the cluster
+	// alone and restarts without its data: it learns from them that it already has peers.
 	maxConnRefusedBackoff = 50 * time.Millisecond
-	// urlSwitchTimeout is how long the connection to a peer's old URLs stays in use while there is none to
-	// its new URLs. It is long enough to connect, but too short to delay an election if the new URLs are
-	// wrong.
+	// urlSwitchTimeout is how long messages still go to a peer's old URLs after a URL change, while there is
+	// no connection to the new URLs yet. It is long enough to connect, but short enough not to delay an
+	// election if the new URLs are wrong.
 	urlSwitchTimeout = 500 * time.Millisecond
 )
 
 // errMessageDropped means that a message was dropped because the queue is full or there is no connection.
 var errMessageDropped = errors.New("peer: message dropped")
 
-// errSenderReplaced means that a sender has stopped because another one serves the peer's new URLs.
+// errSenderReplaced means that a streamSender has stopped because the peer's URLs changed and a new
+// streamSender has taken over.
 var errSenderReplaced = errors.New("peer: the peer's URLs have changed")
 
 // streamSender owns the outgoing stream connection to one peer.
@@ -64,16 +66,17 @@ type streamSender struct {
 	queueBytes int
 	// connectedAt is when the connection was established, or zero if there is none.
 	connectedAt time.Time
-	// exitDetector is collected while there is no connection.
+	// exitDetector tracks whether the peer's process has exited. It is updated while there is no connection.
 	exitDetector peerExitDetector
 	// dialAttemptCount counts the connection attempts, and selects the URL for the next one.
 	dialAttemptCount int
-	// previousSender is the sender for the peer's old URLs, or nil. It carries the messages until this sender is
-	// connected. Lock order: this sender's mu before the predecessor's.
+	// previousSender is the sender for the peer's old URLs after a URL change, or nil. Messages are queued on
+	// it until this sender has connected. Lock order: this sender's mu before previousSender.mu.
 	previousSender *streamSender
-	// isDraining is set if the sender stops once its queue is empty.
+	// isDraining is true if the sender has been replaced, and will stop once its queue is empty.
 	isDraining bool
-	// outage is owned by the goroutine that executes run.
+	// outage limits how often an unreachable peer is logged. Only the goroutine that executes run accesses
+	// it.
 	outage connectionOutage
 }
 
@@ -89,8 +92,8 @@ func (q queuedMessage) isExpired() bool {
 	return q.GetType() == raftpb.MsgProp && time.Since(q.queuedAt) > maxProposalQueueTime
 }
 
-// startStreamSender starts a sender. old is the sender for the peer's old URLs, or nil; it still sends the messages
-// in its queue.
+// startStreamSender starts the sender goroutine for a peer. If the peer's URLs have changed, old is the
+// sender for the old URLs, which still sends the messages in its queue. Otherwise old is nil.
 func startStreamSender(t *Transport, id uint64, urls []string, old *streamSender) *streamSender {
 	s := &streamSender{transport: t, peerID: id, peerURLs: urls, previousSender: old, observer: t.cfg.Observer.ForPeer(id), doneCh: make(chan struct{}), wakeCh: make(chan struct{}, 1)}
 	s.ctx, s.cancel = context.WithCancel(t.ctx)
@@ -127,13 +130,13 @@ func (s *streamSender) send(m groupMessage) {
 	}
 	s.observer.ObserveSend(0, errMessageDropped)
 	if g := s.transport.cfg.Handler.GroupHandler(m.groupID); g != nil {
-		g.ReportUnreachable(s.peerID) // only this group has lost a message
+		g.ReportUnreachable(s.peerID) // the other Raft groups have not lost a message, so they are not notified
 	}
 	s.returnUnsentProposal(m)
 }
 
-// returnUnsentProposal hands an unsent proposal back to the handler, because Raft does not resend proposals. It
-// ignores other messages.
+// returnUnsentProposal passes a proposal that could not be sent to GroupHandler.HandleUnsentProposal for a
+// retry, because Raft does not resend proposals. It ignores other message types.
 func (s *streamSender) returnUnsentProposal(m groupMessage) {
 	if m.GetType() != raftpb.MsgProp {
 		return
@@ -163,11 +166,13 @@ func (s *streamSender) enqueue(m groupMessage) bool {
 func (s *streamSender) wakeUp() {
 	select {
 	case s.wakeCh <- struct{}{}:
-	default: // a wakeup is already pending
+	default:
+		// A wakeup is already pending.
 	}
 }
 
-// replacePreviousSender routes all further messages to this sender. Its predecessor stops after writing its queue.
+// replacePreviousSender completes a URL change: from now on, messages are queued on this sender. The sender
+// for the old URLs stops after it has written its queue.
 func (s *streamSender) replacePreviousSender() {
 	s.mu.Lock()
 	old := s.previousSender
@@ -179,13 +184,13 @@ func (s *streamSender) replacePreviousSender() {
 	}
 	old.stopAfterDraining()
 	if down {
-		s.observer.SetConnected(false) // the predecessor had reported a connection
+		s.observer.SetConnected(false) // the metric may still show the old sender's connection
 	}
 }
 
 // stopAfterDraining stops the sender once its queue is empty, or immediately if it has no connection.
 func (s *streamSender) stopAfterDraining() {
-	s.replacePreviousSender() // it may still have a predecessor of its own
+	s.replacePreviousSender() // after two URL changes in a row, this sender may still use an even older one
 	s.mu.Lock()
 	s.isDraining = true
 	down := s.connectedAt.IsZero()
@@ -197,8 +202,8 @@ func (s *streamSender) stopAfterDraining() {
 	s.wakeUp()
 }
 
-// dequeueBatch returns the oldest messages, up to about writeChunkBytes. The rest stay in the queue, where
-// proposals can still expire.
+// dequeueBatch removes and returns the oldest queued messages, up to about writeChunkBytes. The rest stay in
+// the queue, so that proposals among them can still expire if the connection is slow.
 func (s *streamSender) dequeueBatch() []queuedMessage {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -214,7 +219,8 @@ func (s *streamSender) dequeueBatch() []queuedMessage {
 	return batch
 }
 
-// run keeps reconnecting until stop is called. It returns only after the old sender has stopped.
+// run connects to the peer and sends messages, reconnecting until stop is called. old is the sender for the
+// peer's previous URLs, or nil. run returns only after old has stopped.
 func (s *streamSender) run(old *streamSender) {
 	defer func() {
 		if old != nil {
@@ -244,14 +250,16 @@ func (s *streamSender) run(old *streamSender) {
 	}
 }
 
-// handleDisconnect handles a lost connection or a failed attempt, and drops the queue. Raft resends what it
-// needs.
+// handleDisconnect cleans up after a lost connection or a failed dial. It drops the queued messages, which
+// Raft resends as needed, and hands queued proposals back for a retry.
 func (s *streamSender) handleDisconnect(err error) {
 	s.mu.Lock()
 	wasConnected := !s.connectedAt.IsZero()
 	s.mu.Unlock()
 	if wasConnected && !errors.Is(err, errSenderReplaced) {
-		s.transport.cfg.Handler.HandleDisconnect(s.peerID) // before returnUnsentProposal, which marks the proposals that were never sent as safe to retry
+		// HandleDisconnect marks all forwarded proposals as possibly lost. It must run before
+		// returnUnsentProposal below, which clears that mark for the proposals that were never sent.
+		s.transport.cfg.Handler.HandleDisconnect(s.peerID)
 	}
 	s.mu.Lock()
 	s.connectedAt = time.Time{}
@@ -269,7 +277,7 @@ func (s *streamSender) handleDisconnect(err error) {
 		s.returnUnsentProposal(m.groupMessage)
 	}
 	if draining {
-		s.cancel() // the new sender now reports the peer's state
+		s.cancel() // this sender was replaced, and its successor reports the connection state
 		return
 	}
 	if wasConnected {
@@ -302,7 +310,7 @@ func (s *streamSender) streamMessages(conn net.Conn) error {
 	s.mu.Unlock()
 	s.observer.SetConnected(true)
 	s.replacePreviousSender()
-	// Startup scripts wait for this etcd log line.
+	// The wording is etcd's, because existing startup scripts wait for this log line.
 	s.transport.cfg.Logger.Info("established TCP streaming connection with remote peer", "local-member-id", fmt.Sprintf("%x", s.transport.cfg.ID), "remote-peer-id", fmt.Sprintf("%x", s.peerID))
 	keepalive := time.NewTicker(keepaliveInterval)
 	defer keepalive.Stop()
@@ -320,7 +328,7 @@ func (s *streamSender) streamMessages(conn net.Conn) error {
 				s.observer.ObserveRoundTripTime(took)
 			}
 		case <-s.wakeCh:
-			runtime.Gosched() // let Raft queue more messages for the same write
+			runtime.Gosched() // yield, so that Raft can queue more messages to send in the same write
 			var err error
 			if buf, err = s.encodeNextBatch(buf); err != nil {
 				return err
@@ -356,15 +364,16 @@ func (s *streamSender) closeGracefully(conn net.Conn, closed <-chan error) {
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
-	// This blocks for at most keepaliveTimeout.
+	// The receive from closed waits for the peer to close its side, and blocks for at most keepaliveTimeout.
 	s.transport.cfg.Logger.Debug("closed the connection to a peer's old URLs", "peer", fmt.Sprintf("%x", s.peerID), "error", <-closed)
 }
 
-// encodeNextBatch appends the next queued messages to buf. Expired proposals are returned to the handler instead.
+// encodeNextBatch dequeues the next messages and appends their frames to buf. Proposals that have been queued
+// for too long are handed back to the group's handler instead of being sent.
 func (s *streamSender) encodeNextBatch(buf []byte) ([]byte, error) {
 	var err error
 	batch := s.dequeueBatch()
-	defer clear(batch) // the queue may keep the backing array alive
+	defer clear(batch) // let the messages be garbage collected, since the queue shares the batch's array
 	for _, m := range batch {
 		if m.isExpired() {
 			s.returnUnsentProposal(m.groupMessage)

@@ -22,7 +22,7 @@ import (
 //
 //	length 8 hexadecimal digits | CRC32C 8 hexadecimal digits | raftpb.Message
 
-// SendSnapshot sends a snapshot of the first group.
+// SendSnapshot sends a snapshot of the first Raft group (state.FirstGroup) to a peer.
 func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error {
 	return t.ForGroup(state.FirstGroup).SendSnapshot(ctx, m, write)
 }

@@ -15,8 +15,8 @@ import (
 const (
 	// maxErrorBodyBytes limits how much of an error response is read.
 	maxErrorBodyBytes = 1024
-	// An outage is logged after outageLogDelay. A different cause is logged at most every outageLogDelay, and
-	// the same cause every outageLogInterval.
+	// An unreachable peer is first logged after outageLogDelay. After that, a different error is logged at
+	// most once per outageLogDelay, and the same error once per outageLogInterval.
 	outageLogDelay    = 3 * time.Second
 	outageLogInterval = time.Minute
 )
@@ -38,7 +38,7 @@ func (s *streamSender) dial() (net.Conn, error) {
 		}
 	}
 	if err := s.upgradeToRaftStream(conn, u); err != nil {
-		_ = conn.Close() // err is the more useful error
+		_ = conn.Close() // the earlier error is more useful than an error from Close
 		return nil, err
 	}
 	return conn, nil
@@ -81,7 +81,8 @@ func (s *streamSender) upgradeToRaftStream(conn net.Conn, u *url.URL) error {
 	return fmt.Errorf("the peer responded with %s: %s", resp.Status, strings.TrimSpace(string(text)))
 }
 
-// connectionOutage tracks a period without a connection, and what was last logged about it.
+// connectionOutage records since when a peer has been unreachable, and when and with which error that was
+// last logged.
 type connectionOutage struct {
 	startedAt, lastLoggedAt time.Time
 	lastLoggedReason        string
@@ -94,7 +95,7 @@ func (s *streamSender) logOutage(err error) {
 	if o.startedAt.IsZero() {
 		o.startedAt = now
 	}
-	interval := outageLogDelay // the cause may differ between URLs
+	interval := outageLogDelay // rate-limit new errors too, since each of the peer's URLs may fail differently
 	if o.lastLoggedReason == err.Error() {
 		interval = outageLogInterval
 	}

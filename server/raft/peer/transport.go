@@ -30,18 +30,19 @@ const (
 	headerFromMemberID = "X-Metastore-From"
 	headerToMemberID   = "X-Metastore-To"
 	headerPeerURLs     = "X-Metastore-Peer-Urls"
-	// headerGroupID carries the ID of the group that a request is addressed to, in decimal. It is omitted for
-	// the first group.
+	// headerGroupID carries the ID of the Raft group that a request is addressed to, in decimal. It is
+	// omitted for state.FirstGroup.
 	headerGroupID       = "X-Metastore-Group"
 	httpUpgradeProtocol = "metastore-raft"
 
 	dialTimeout      = time.Second
 	handshakeTimeout = 5 * time.Second
-	// dnsLookupTimeout limits a DNS lookup. Go waits 5 seconds per search domain for a dead name server before
-	// it tries the next one.
+	// dnsLookupTimeout limits a DNS lookup. It is long because Go waits 5 seconds per search domain for an
+	// unresponsive name server before it tries the next server.
 	dnsLookupTimeout = 20 * time.Second
-	// snapshotStallTimeout aborts a snapshot transfer that makes no progress, or whose peer's kernel does not
-	// respond, for this long. After the last byte, the peer may take much longer to store the snapshot.
+	// snapshotStallTimeout is how long a snapshot transfer may make no progress, or go without TCP
+	// acknowledgments, before it is aborted. It does not limit the time that the peer takes to store the
+	// snapshot after the last byte.
 	snapshotStallTimeout = 10 * time.Second
 	// maxPeerCallBodyBytes limits the size of a forwarded request and of its response.
 	maxPeerCallBodyBytes = 1 << 20
@@ -67,13 +68,14 @@ var (
 type GroupHandler interface {
 	// ReceiveMessage handles a Raft message. It must not block.
 	ReceiveMessage(m *raftpb.Message)
-	// ReceiveSnapshot reads a whole snapshot, whose MsgSnap is m.
+	// ReceiveSnapshot reads a whole snapshot from r. m is the Raft MsgSnap that describes it.
 	ReceiveSnapshot(ctx context.Context, m *raftpb.Message, r io.Reader) error
 	// ServeCall serves a request that a peer has forwarded.
 	ServeCall(ctx context.Context, kind string, body []byte) ([]byte, error)
-	// ReportUnreachable is called when a message of this group to a peer was dropped.
+	// ReportUnreachable is called when one of this group's messages to peer id was dropped.
 	ReportUnreachable(id uint64)
-	// HandleUnsentProposal hands back a forwarded proposal that was not sent. Raft does not resend it.
+	// HandleUnsentProposal is called with a proposal that could not be forwarded to the leader. The handler
+	// must retry it, because Raft does not resend proposals.
 	HandleUnsentProposal(m *raftpb.Message)
 }
 
@@ -82,13 +84,13 @@ type GroupHandler interface {
 type Handler interface {
 	// GroupHandler returns the handler of a group, or nil if this member has not opened the group yet.
 	GroupHandler(id state.GroupID) GroupHandler
-	// ReportUnreachable is called when messages of any group to a peer may have been lost because the connection
-	// closed.
+	// ReportUnreachable is called when the connection to peer id has closed, so that messages of all groups
+	// may have been lost.
 	ReportUnreachable(id uint64)
 	// HandleDisconnect is called when the connection to a peer closes. Messages in flight may be lost.
 	HandleDisconnect(id uint64)
-	// HandlePartialMessage is called periodically while a large message from a peer is arriving, which blocks
-	// that peer's other messages.
+	// HandlePartialMessage is called periodically while a large message from a peer is arriving. It shows
+	// that the peer is alive, although its heartbeats are stuck behind that message.
 	HandlePartialMessage(id uint64)
 	// HandlePeerExit is called when a peer's process has exited. All messages from that peer have already been
 	// passed to ReceiveMessage.
@@ -107,8 +109,8 @@ type Handler interface {
 // Config configures a transport.
 type Config struct {
 	ID, ClusterID uint64
-	// AdvertisedPeerURLs are this member's peer URLs. They are sent with every request, because the peer may have been down
-	// when this member joined.
+	// AdvertisedPeerURLs are this member's peer URLs. They are sent with every request, because a peer that
+	// was down when this member joined does not know them yet and could not respond.
 	AdvertisedPeerURLs []string
 	Dialer             Dialer
 	Handler            Handler
@@ -120,20 +122,20 @@ type Config struct {
 	OnRestoreMismatch func(from uint64, urls []string)
 }
 
-// Transport manages a member's connections to its peers, which all groups share. Its own Send, SendSnapshot
-// and Call are for the first group; use ForGroup for the others.
+// Transport manages a member's connections to its peers, which all Raft groups share. Its Send, SendSnapshot
+// and Call methods act for state.FirstGroup; use ForGroup for the other groups.
 type Transport struct {
 	cfg        Config
 	httpClient *http.Client
 	ctx        context.Context
 	cancel     context.CancelFunc
-	// urlSwitchTimeout has the value of the constant of the same name, except in tests.
+	// urlSwitchTimeout is initialized from the constant urlSwitchTimeout. It is a field so that tests can
+	// change it.
 	urlSwitchTimeout time.Duration
 
-	mu sync.Mutex
-	// sendersByPeerID holds the senders by member ID.
+	mu              sync.Mutex
 	sendersByPeerID map[uint64]*streamSender
-	// peerIDByInboundConn maps the stream connections from peers to their member IDs.
+	// peerIDByInboundConn maps each incoming Raft connection to the member ID of the peer that opened it.
 	peerIDByInboundConn map[net.Conn]uint64
 	inboundStreamWG     sync.WaitGroup
 	closed              bool
@@ -219,7 +221,7 @@ func (g GroupTransport) postToPeer(ctx context.Context, to uint64, path string, 
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = resp.Body.Close() }() // the outcome is already known
+	defer func() { _ = resp.Body.Close() }() // a Close error cannot change the result of the request
 	response, err := io.ReadAll(io.LimitReader(resp.Body, maxPeerCallBodyBytes))
 	if err != nil {
 		return nil, err
@@ -260,7 +262,7 @@ func (t *Transport) Close() {
 	}
 	clear(t.sendersByPeerID)
 	for c := range t.peerIDByInboundConn {
-		_ = c.Close() // this makes its reader return
+		_ = c.Close() // closing the connection stops the goroutine that reads from it
 	}
 	t.mu.Unlock()
 	for _, s := range senders {

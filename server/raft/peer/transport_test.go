@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // testMember is one member's transport behind a real listener.
 type testMember struct {
-	// second handles the second group, and is nil if there is none.
+	// second is the handler of the second Raft group, or nil if this member has only one group.
 	second *testMember
 	*Transport
 	url      string

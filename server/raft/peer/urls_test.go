@@ -38,7 +38,7 @@ func TestURLChangeLosesNoMessages(t *testing.T) {
 		sent[i] = true
 		a.Send([]*raftpb.Message{heartbeat(1, 2, i)})
 		if i%10 == 0 {
-			time.Sleep(time.Millisecond) // so that both connections carry messages
+			time.Sleep(time.Millisecond) // spread the messages over the old and the new connection
 		}
 	}
 	for len(sent) > 0 {
@@ -56,7 +56,7 @@ func TestURLChangeLosesNoMessages(t *testing.T) {
 	})
 }
 
-// Unreachable new URLs show up as a lost connection, no later than an election would notice.
+// If a peer's URLs change to unreachable ones, the connection is reported as lost within an election timeout.
 func TestURLChangeToUnreachableAddress(t *testing.T) {
 	a, b := newTestMember(t, 1, 7), newTestMember(t, 2, 7)
 	a.setPeers(b)

@@ -31,7 +31,7 @@ func TestReceiverIsSilentAfterTheLastByte(t *testing.T) {
 					<-ended
 					return
 				}
-				time.Sleep(3 * silence) // it writes to its disk
+				time.Sleep(3 * silence) // simulate a receiver that is slowly writing to its disk
 			})
 			a := newTestMember(t, 1, 7)
 			a.httpClient = &http.Client{Transport: Dialer{}.newHTTPTransport(Dialer{}.newStallDetectingDialFunc(silence))}

@@ -17,8 +17,8 @@ type Applier struct {
 	proposals    *ProposalTracker
 	reads        *ReadIndexTracker
 	eventSink    WatchEventSink
-	// canSkipPrevKV reports whether no watcher needs the previous key-value pairs in a keyspace's upcoming
-	// events.
+	// canSkipPrevKV reports whether a keyspace's watch events may omit the previous key-value pair, because
+	// no watcher has requested it.
 	canSkipPrevKV func(state.KeyspaceID) bool
 }
 
@@ -27,9 +27,11 @@ type WatchEventSink interface {
 	// Publish receives the events of each revision of the default keyspace exactly once and in order, after
 	// the revision is readable (invariant 5 in ARCHITECTURE.md).
 	Publish([]state.RevisionEvents)
-	// NeedsPrevKV reports whether upcoming events must include the previous key-value pair.
+	// NeedsPrevKV reports whether the next watch events of the default keyspace must include the previous
+	// key-value pair.
 	NeedsPrevKV() bool
-	// PublishKeyspaces receives the events of all other keyspaces, and the keyspaces that were deleted.
+	// PublishKeyspaces receives the watch events of the keyspaces other than the default one, and the
+	// keyspaces that were deleted.
 	PublishKeyspaces(events []state.KeyspaceEvents, deleted []*state.Keyspace)
 	// KeyspaceNeedsPrevKV reports whether upcoming events of a keyspace other than the default one must
 	// include the previous key-value pair.
@@ -44,12 +46,12 @@ type ApplyResult struct {
 	MemberChanges []state.MemberChange
 	// MemberAttributesChanged is set if a member's attributes, such as its peer URLs, have changed.
 	MemberAttributesChanged bool
-	// HasRequeuedProposals is set if proposals were requeued because their entries were overwritten, so that the raft
-	// goroutine has to propose them again.
+	// HasRequeuedProposals is true if a new leader overwrote entries that this member had proposed. Their
+	// proposals are back in the queue, and the raft goroutine must propose them again.
 	HasRequeuedProposals bool
 }
 
-// NewApplier returns the Applier of this replica, which publishes to events.
+// NewApplier returns the Applier for this replica. The Applier publishes watch events to the sink events.
 func (r *Replica) NewApplier(events WatchEventSink) *Applier {
 	return &Applier{
 		stateMachine: r.storage.stateMachine, eventSink: events, proposals: r.Proposals, reads: r.Reads,
@@ -98,7 +100,8 @@ func (a *Applier) Apply(w *ApplyBatch) (ApplyResult, error) {
 	return done, nil
 }
 
-// publishBatchResults publishes the events of an engine batch and completes its proposals.
+// publishBatchResults publishes the watch events of entries that were just applied, replies to the proposals
+// that wait for these entries, and records their membership changes in done.
 func (a *Applier) publishBatchResults(out state.ApplyResult, entries []state.Entry, ids []proposalID, done *ApplyResult) {
 	if len(out.DefaultKeyspaceEvents) > 0 {
 		a.eventSink.Publish(out.DefaultKeyspaceEvents)

@@ -7,25 +7,25 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// applyStallDetector makes a leader transfer leadership if apply is stalled while its WAL works, for example
-// during a long engine flush. Raft alone would keep such a leader, although it cannot renew leases, and Raft
-// rejects all writes once the unapplied entries reach a limit.
+// applyStallDetector makes a leader transfer leadership if it has stopped applying entries although its WAL
+// works, for example during a long engine flush. Raft alone would keep such a leader, although it cannot
+// renew leases, and Raft rejects all writes once the unapplied entries reach a limit.
 //
 // Some entries are slow on every member, such as the deletion of a huge range. No other leader would do
-// better then, and every leader change delays writes, so slowness alone does not trigger a transfer. Once
-// another voter has applied everything that is stalled here, this member has one election timeout to catch
-// up. This also keeps leadership from flapping: it returns only if the new leader stalls in turn and this
-// member has overtaken it.
+// better then, and every leader change delays writes, so slowness alone does not trigger a transfer. The
+// leader gives up leadership only if another voter has applied all the entries that it is stuck on, and it
+// then fails to catch up within one election timeout. This also keeps leadership from flapping: it returns
+// only if the new leader stalls in turn and this member has overtaken it.
 //
 // Followers report their applied index in the Index field of every heartbeat response, which Raft does not
-// use there. Older versions omit it, and so are never chosen.
+// use there. Members that run older versions omit it, and so are never chosen as the new leader.
 type applyStallDetector struct {
 	electionTicks int
 	// appliedIndexByPeer holds the applied index of each member that has responded to this leader, or 0 if the
 	// member does not report it.
 	appliedIndexByPeer map[uint64]uint64
-	// lastAppliedIndex is this member's applied index at the last tick. stalledTargetIndex is the last index
-	// that it could have applied when it stalled, or 0 if it is not stalled.
+	// lastAppliedIndex is this member's applied index at the previous tick. stalledTargetIndex is the highest
+	// index that was ready to be applied when apply stalled, or 0 if apply is not stalled.
 	lastAppliedIndex, stalledTargetIndex uint64
 	// ticksBehindPeer counts the ticks since another voter was first known to have applied stalledTargetIndex.
 	ticksBehindPeer int
@@ -37,7 +37,8 @@ func (r *Replica) attachAppliedIndex(m *raftpb.Message) {
 	m.Index = proto.Uint64(applied)
 }
 
-// MemberMayHaveApplied reports whether a member has responded to this leader, and either has applied index or does
+// MemberMayHaveApplied reports whether member id may have applied index, judging by its heartbeat responses
+// to this leader. It returns false if the member has not responded, and true if the member responds but does
 // not report its applied index.
 func (r *Replica) MemberMayHaveApplied(id, index uint64) bool {
 	applied, answered := r.applyStallDetector.appliedIndexByPeer[id]
@@ -64,8 +65,8 @@ func (d *applyStallDetector) tick(r *Replica) {
 		return
 	}
 	d.ticksBehindPeer++
-	// Raft accepts no writes during a transfer, and aborts it after an election timeout. Attempts therefore
-	// back off, to 1, 2, 4, 8, ... election timeouts.
+	// Raft accepts no writes during a leadership transfer, and aborts the transfer after an election timeout.
+	// The attempts therefore back off exponentially: they happen after 1, 2, 4, 8, ... election timeouts.
 	timeouts := d.ticksBehindPeer / d.electionTicks
 	if d.ticksBehindPeer%d.electionTicks != 0 || bits.OnesCount(uint(timeouts)) != 1 {
 		return

@@ -26,7 +26,8 @@ func TestApplyStallTransfersLeadership(t *testing.T) {
 			old, second, last := g.members[0], g.members[1], g.members[n-1]
 			g.slow[old] = true
 			g.put(last)
-			for _, r := range g.members[1 : n-1] { // they have applied what is stalled on the leader
+			// These followers have applied the entry that the leader is stuck on. Now stall them too.
+			for _, r := range g.members[1 : n-1] {
 				g.slow[r] = true
 			}
 			g.put(last)
@@ -46,8 +47,9 @@ func TestApplyStallTransfersLeadership(t *testing.T) {
 	}
 }
 
-// If an entry is slow on all members, no other leader would do better. It does not matter who finishes first,
-// or that the leader started with older entries.
+// If an entry is slow to apply on all members, the leader keeps its leadership, because no other leader would
+// do better. That holds whichever member finishes first, and even if the leader first has to apply older
+// entries.
 func TestLeaderStaysWhileAllApplySlowly(t *testing.T) {
 	g := newGroup(t, 3)
 	g.startApplying()
@@ -59,7 +61,7 @@ func TestLeaderStaysWhileAllApplySlowly(t *testing.T) {
 		for _, r := range g.members {
 			g.slow[r] = true
 		}
-		g.put(leader) // this entry is slow
+		g.put(leader) // this entry is the one that is slow to apply
 		g.tick(30)
 		for i := range g.members {
 			g.slow[g.members[(round+i)%3]] = false
@@ -95,7 +97,7 @@ func TestApplyStallTransfersBackOff(t *testing.T) {
 	leader, candidates, other := g.members[0], g.members[1], g.members[2]
 	g.slow[leader], g.slow[other] = true, true
 	g.put(other)
-	g.tick(3) // able reports that it has applied this
+	g.tick(3) // let the only follower that still applies entries report its applied index
 	g.hanging[candidates] = nil
 	g.put(other)
 	trying, ticks := 0, 320

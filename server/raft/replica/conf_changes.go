@@ -25,7 +25,7 @@ func (r *Replica) proposeNextMemberChange() {
 		return
 	}
 	if r.appliedTerm != s.GetTerm() || s.Applied < r.lastConfChangeIndex {
-		return // retry in a later step
+		return // a later call retries, once the earlier entries are applied
 	}
 	context, change, seq := r.Proposals.takeMemberChange()
 	switch {
@@ -37,9 +37,10 @@ func (r *Replica) proposeNextMemberChange() {
 	}
 }
 
-// trackConfChanges looks for membership changes in an append. After Raft has rejected a change because of its
-// size, it still considers that change pending, so it replaces the next one with an empty entry. The replaced
-// change is proposed again once the empty entry is applied.
+// trackConfChanges records the index of the last membership change in the entries that are being appended,
+// and requeues a proposed change that is missing from them. A change can go missing because, after Raft has
+// rejected one for its size, Raft still considers it pending and replaces the next change with an empty
+// entry. The replaced change is proposed again once the empty entry is applied.
 func (r *Replica) trackConfChanges(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if e.GetType() == raftpb.EntryConfChange {

@@ -107,7 +107,8 @@ func TestChangeThatWasRefusedForItsSize(t *testing.T) {
 	}
 }
 
-// The leader might silently drop a forwarded change, so the caller has to send the request to the leader.
+// A follower rejects a membership change instead of forwarding it, because the leader might silently drop it.
+// The caller has to send the request to the leader.
 func TestFollowerRefusesChanges(t *testing.T) {
 	r := followerOf2(t)
 	w := addLearner(t, r, 4)

@@ -16,11 +16,12 @@ import (
 // member could do better, and linearizable reads would lose their leader.
 type diskStallDetector struct {
 	electionTicks int
-	// ticksSinceLastAppend counts the ticks since an append last completed, while appends are pending.
+	// ticksSinceLastAppend counts the ticks since a WAL append last completed. It is 0 while no append is
+	// pending.
 	ticksSinceLastAppend int
 }
 
-// isStalled reports whether no append has completed for an election timeout.
+// isStalled reports whether WAL appends have been pending for an election timeout without any completing.
 func (d *diskStallDetector) isStalled() bool { return d.ticksSinceLastAppend >= d.electionTicks }
 
 func (d *diskStallDetector) tick(r *Replica) {
@@ -33,20 +34,23 @@ func (d *diskStallDetector) tick(r *Replica) {
 		return
 	}
 	if d.ticksSinceLastAppend%d.electionTicks == d.electionTicks/2 {
-		// The pending appends may contain no entries, and this member's commands wait for them. An empty
-		// entry tests whether the other members can write. Raft never drops it because of its size.
-		_ = r.rawNode.Propose(nil) // fails during a leadership transfer, and is retried later
+		// A leadership transfer needs proof that the other members can still write to their disks. The
+		// stalled appends may contain no entries that could show this, and new commands wait until those
+		// appends complete. Propose an empty entry as a test instead. Raft's size limit never drops an empty
+		// entry.
+		_ = r.rawNode.Propose(nil) // this fails during a leadership transfer; a later tick retries
 	}
-	// Make two attempts in quick succession and then pause, because each attempt resets the timer with which
-	// Raft detects that this leader has lost its quorum.
+	// Try to transfer leadership twice in quick succession, and then pause. Each attempt resets Raft's
+	// CheckQuorum timer, so without pauses this leader would never notice that it has lost its quorum.
 	late := d.ticksSinceLastAppend - d.electionTicks
 	if round, phase := late/(3*d.electionTicks), late%(3*d.electionTicks); late >= 0 && (phase == 0 || phase == d.electionTicks/2) {
 		r.transferLeaderOnDiskStall(2*round + min(phase, 1))
 	}
 }
 
-// transferLeaderOnDiskStall transfers leadership to a voter that has stored committed entries that this member
-// has not. Voters with the longest logs are tried first; attempt selects among them.
+// transferLeaderOnDiskStall transfers leadership to a voter that has stored committed entries that are
+// missing from this member's WAL. attempt is the number of earlier attempts, and rotates through such voters,
+// starting with the one that has the longest log.
 func (r *Replica) transferLeaderOnDiskStall(attempt int) {
 	committed := r.rawNode.BasicStatus().GetCommit()
 	if committed <= r.storage.log.LastIndex() {
@@ -61,8 +65,9 @@ func (r *Replica) transferLeaderOnDiskStall(attempt int) {
 	r.TransferLeader(to)
 }
 
-// votersWithMinIndex returns the other voters whose index is at least minIndex, highest first. index returns the
-// index to compare for a voter, given its ID and match index.
+// votersWithMinIndex returns the IDs of the other voters for which the function index returns at least
+// minIndex, ordered from the highest result to the lowest. index is called with a voter's ID and its Raft
+// match index.
 func (r *Replica) votersWithMinIndex(minIndex uint64, index func(id, match uint64) uint64) (ids []uint64) {
 	indexes := map[uint64]uint64{}
 	r.rawNode.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {

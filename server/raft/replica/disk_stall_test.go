@@ -21,7 +21,8 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 				if writer == "a follower" {
 					by = g.members[n-1]
 				}
-				for range 2 { // the second command of a leader waits for the first one
+				// Propose two commands: on the leader, the second one waits until the first is appended.
+				for range 2 {
 					if _, err := by.Proposals.Add(put("a")); err != nil {
 						t.Fatal(err)
 					}
@@ -56,7 +57,7 @@ func TestDiskStallTransfersLeadership(t *testing.T) {
 func TestLeaderCommandsDoNotStarve(t *testing.T) {
 	g := newGroup(t, 3)
 	leader, other := g.members[0], g.members[1]
-	g.hanging[leader] = nil // until store is called
+	g.hanging[leader] = nil // stall the leader's appends until the test calls store
 	write := func(by *Replica) {
 		t.Helper()
 		if _, err := by.Proposals.Add(put("a")); err != nil {
@@ -78,7 +79,7 @@ func TestLeaderCommandsDoNotStarve(t *testing.T) {
 	}
 }
 
-// The stalled append that commands are waiting for may contain no entry.
+// A leader with a stalled disk also transfers leadership if the stalled append contains no entry.
 func TestDiskStallWithoutEntries(t *testing.T) {
 	g := newGroup(t, 3)
 	old := g.members[0]
@@ -94,7 +95,8 @@ func TestDiskStallWithoutEntries(t *testing.T) {
 	}
 }
 
-// A leadership transfer to an unreachable member may already be in progress.
+// A leader with a stalled disk transfers leadership even if a transfer to an unreachable member is already in
+// progress.
 func TestDiskStallAfterFailedTransfer(t *testing.T) {
 	g := newGroup(t, 5)
 	old := g.members[0]

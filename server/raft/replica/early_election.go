@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// campaignWindowTicks is how many ticks a candidate has before others may campaign. On a busy machine, a round of
-// voting can take longer than one tick.
+// campaignWindowTicks is how many ticks a candidate in an early election gets to win before other members may
+// campaign. On a busy machine, a round of voting can take longer than one tick.
 const campaignWindowTicks = 5
 
 // earlyElection replaces a leader whose process has exited, without waiting for the election timeout. All
@@ -27,15 +27,17 @@ const campaignWindowTicks = 5
 // require PreVote.
 type earlyElection struct {
 	preVoteEnabled bool
-	// timeoutTicks is the number of ticks after which the member falls back to Raft's election timeout.
+	// timeoutTicks is how many ticks an early election may last. After that, the member relies on Raft's
+	// normal election timeout.
 	timeoutTicks int
 	// remainingTicks counts down from timeoutTicks. It is 0 if no early election is in progress.
 	remainingTicks int
-	// campaignOrderIDs lists the remaining voters in the order in which they campaign. ticksUntilCampaign
-	// counts down until this member campaigns.
-	campaignOrderIDs   []uint64
+	// campaignOrderIDs lists the voters other than the exited leader, in the order in which they campaign.
+	campaignOrderIDs []uint64
+	// ticksUntilCampaign counts down until it is this member's turn to campaign.
 	ticksUntilCampaign int
-	// supportedCandidate is the candidate that this member supports for another remainingSupportTicks ticks.
+	// supportedCandidate is the candidate whose pre-vote requests this member currently accepts. The choice
+	// expires after remainingSupportTicks ticks.
 	supportedCandidate    electionCandidate
 	remainingSupportTicks int
 	// pendingPreVote is a pre-vote request that arrived before this member detected the leader's exit, or
@@ -57,7 +59,8 @@ func (r *Replica) HandlePeerExit(id uint64) error {
 	if !e.preVoteEnabled || r.rawNode.BasicStatus().Lead != id || id == r.memberID {
 		return nil
 	}
-	// After forgetting the leader, this member also grants the pre-votes of other candidates.
+	// Raft rejects pre-vote requests while it believes that a leader is alive. Forget the leader, so that
+	// this member can grant the pre-votes of other candidates.
 	if err := r.rawNode.ForgetLeader(); err != nil {
 		return err
 	}
@@ -75,7 +78,7 @@ func (r *Replica) HandlePeerExit(id uint64) error {
 	return nil
 }
 
-// campaignRank returns a member's position in the campaign order.
+// campaignRank returns a member's position in the order in which the voters campaign, starting at 0.
 func (e *earlyElection) campaignRank(id uint64) int { return slices.Index(e.campaignOrderIDs, id) }
 
 func (e *earlyElection) tick(r *Replica) {
@@ -91,7 +94,8 @@ func (e *earlyElection) tick(r *Replica) {
 	e.campaign(r)
 }
 
-// campaign starts an election if it is this member's turn.
+// campaign makes this member a candidate if an early election is in progress and its turn to campaign has
+// come.
 func (e *earlyElection) campaign(r *Replica) {
 	if e.remainingTicks == 0 {
 		return
@@ -103,14 +107,15 @@ func (e *earlyElection) campaign(r *Replica) {
 	if e.ticksUntilCampaign > 0 || r.rawNode.BasicStatus().RaftState == raft.StateCandidate {
 		return // campaigning again would discard the votes in flight
 	}
-	e.postponeCampaign(r) // schedule the next attempt
+	e.postponeCampaign(r) // schedule the next campaign, in case this one fails
 	if err := r.Campaign(); err != nil {
 		r.logger.Warn("failed to start an election", "member", formatMemberID(r.memberID), "error", err)
 	}
 }
 
-// shouldPassMessage reports whether a peer's message should be passed to Raft. It filters out pre-vote requests while
-// this member supports another candidate.
+// shouldPassMessage reports whether a peer's message should be passed to Raft. During an early election, it
+// filters out pre-vote requests from other candidates than the one that this member currently supports, to
+// avoid a split vote.
 func (e *earlyElection) shouldPassMessage(r *Replica, m *raftpb.Message) bool {
 	switch {
 	case !e.preVoteEnabled:
@@ -129,7 +134,8 @@ func (e *earlyElection) shouldPassMessage(r *Replica, m *raftpb.Message) bool {
 	return true
 }
 
-// prefersCandidate reports whether c should get this member's support instead of the currently supported candidate.
+// prefersCandidate reports whether this member should accept the pre-vote request of candidate c, and support
+// c instead of supportedCandidate.
 func (e *earlyElection) prefersCandidate(r *Replica, c electionCandidate) bool {
 	s := e.supportedCandidate
 	if e.remainingSupportTicks <= 0 || c.id == s.id {
@@ -151,7 +157,8 @@ func (e *earlyElection) postponeCampaign(r *Replica) {
 	e.ticksUntilCampaign = campaignWindowTicks + e.campaignRank(r.memberID)
 }
 
-// observeOutgoingMessage inspects a message that Raft sends, either immediately or after an append is durable.
+// observeOutgoingMessage updates the early election's state from a vote or pre-vote message that this member
+// is about to send. It is also called for messages that are sent only after a WAL append is durable.
 func (e *earlyElection) observeOutgoingMessage(r *Replica, m *raftpb.Message) {
 	switch {
 	case e.remainingTicks == 0:
@@ -165,7 +172,8 @@ func (e *earlyElection) observeOutgoingMessage(r *Replica, m *raftpb.Message) {
 	}
 }
 
-// forgetLeader forgets a leader that requests pre-votes itself, which shows that it has stepped down.
+// forgetLeader makes Raft forget the current leader if pre-vote request m comes from that leader, since a
+// leader campaigns only after it has stepped down.
 func (r *Replica) forgetLeader(m *raftpb.Message) error {
 	if s := r.rawNode.BasicStatus(); m.GetFrom() != s.Lead || m.GetTerm() <= s.GetTerm() {
 		return nil

@@ -29,11 +29,12 @@ func TestEarlyElection(t *testing.T) {
 		t.Fatalf("a follower has ended: %d asked, leader %d", n, r.Status().LeaderID)
 	}
 
-	exitProcess(t, r, 1) // 2 campaigns first, then 3
+	exitProcess(t, r, 1) // the leader exits; member 2 campaigns first, then member 3
 	if n := asks(); n != 0 || r.Status().LeaderID != 0 {
 		t.Fatalf("before its turn: %d asked, leader %d", n, r.Status().LeaderID)
 	}
-	for tick := 1; tick < 10; tick++ { // after that, Raft's own election timeout may expire
+	// Stop before tick 10, when Raft's own election timeout may expire.
+	for tick := 1; tick < 10; tick++ {
 		r.Tick()
 		want := 0
 		if tick == 1 || tick == 1+campaignWindowTicks+1 || tick == 1+2*(campaignWindowTicks+1) {
@@ -45,7 +46,7 @@ func TestEarlyElection(t *testing.T) {
 	}
 
 	followLeader(t, r, 2, 2)
-	exitProcess(t, r, 2) // 1, 3, 4
+	exitProcess(t, r, 2) // the leader exits; the campaign order is 1, 3, 4
 	followLeader(t, r, 4, 2)
 	r.Tick()
 	if n := asks(); n != 0 || r.Status().LeaderID != 4 {
@@ -163,8 +164,8 @@ func electAfterExit(t *testing.T, voters []uint64, random *rand.Rand) (ticks int
 	return ticks
 }
 
-// The first candidate may lack the last entries. A follower that has them then campaigns immediately, without
-// waiting for its turn.
+// After the leader has exited, the first member to campaign may lack the last entries. A follower that has
+// them then campaigns immediately, without waiting for its turn.
 func TestEarlyElectionWithALongerLog(t *testing.T) {
 	g := newGroup(t, 3)
 	g.cut[g.members[1]] = true
@@ -182,7 +183,8 @@ func TestEarlyElectionWithALongerLog(t *testing.T) {
 	}
 }
 
-// A leader may exit right after its election. Its own earlier pre-vote request must then be ignored.
+// A leader may exit right after its election. The followers must then ignore the pre-vote request that it
+// sent before that election.
 func TestEarlyElectionAfterAnElection(t *testing.T) {
 	g := newGroup(t, 3)
 	g.cut[g.members[0]] = true
@@ -219,7 +221,8 @@ func TestEarlyElectionWithSlowDisks(t *testing.T) {
 	}
 }
 
-// Without pre-vote, a follower that alone loses its connection would depose a healthy leader.
+// Early elections are disabled without pre-vote, because a single follower that loses its connection would
+// then depose a healthy leader.
 func TestNoEarlyElectionWithoutPreVote(t *testing.T) {
 	r := newReplica(t, 1, 2, 3)
 	one, two := uint64(1), uint64(2)

@@ -26,11 +26,12 @@ import (
 //	dir/<number>.index             its index checkpoint; see IndexCheckpoint
 //	dir/<other number>/            incomplete or replaced; removed at the next startup
 type Engines struct {
-	// HasCheckpointSpace reports whether the volume has space for index checkpoints in addition to the next
-	// flush. If it is nil, there always is. It must be set before the Engines are used concurrently.
+	// HasCheckpointSpace reports whether the volume has enough free space for index checkpoints in addition
+	// to the next engine flush. If it is nil, space is assumed to be available. It must be set before the
+	// Engines are used concurrently.
 	HasCheckpointSpace func() bool
-	// CleanupErr is the error with which OpenEngines failed to remove unused engines, or nil. Such a failure
-	// only wastes space, and the next startup retries.
+	// CleanupErr is the error that OpenEngines got when removing unused engine directories, or nil. Such a
+	// failure only wastes disk space, and the next startup retries the removal.
 	CleanupErr error
 
 	fs     disk.FS
@@ -38,16 +39,17 @@ type Engines struct {
 	opener engine.Opener
 
 	mu sync.Mutex
-	// currentEngineNumber is the number in CURRENT. Invariant: that engine is complete.
+	// currentEngineNumber is the number of the engine in use, as stored in the file CURRENT. Invariant: that
+	// engine holds complete data, never a partial import.
 	currentEngineNumber uint64
-	// nextEngineNumber is the number of the next imported engine.
+	// nextEngineNumber is the number that BeginImport gives to the next new engine.
 	nextEngineNumber uint64
 }
 
 const currentEngineFileName = "CURRENT"
 
-// OpenEngines opens the current engine in dir, creating the directory if necessary. It removes the leftovers
-// of an interrupted import; see CleanupErr.
+// OpenEngines opens the current storage engine in dir, creating the directory if necessary. It also removes
+// the engines that an interrupted snapshot import left behind, and stores a failure to do so in CleanupErr.
 func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.Engine, error) {
 	e := &Engines{fs: f, dir: dir, opener: opener}
 	if err := f.MkdirAll(dir); err != nil {
@@ -55,8 +57,8 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 	}
 	n, err := e.readCurrentFile()
 	if err == nil {
-		// CURRENT may not be durable yet if the previous process was killed during Activate. Sync it before
-		// the old engine is removed below.
+		// The file CURRENT may not be durable yet if the previous process was killed during
+		// EngineImport.Activate. Sync the directory before the old engine is removed below.
 		err = f.SyncDir(dir)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
@@ -80,7 +82,7 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 	})
 	e.currentEngineNumber, e.nextEngineNumber = n, n+1
 	if e.CleanupErr != nil {
-		e.nextEngineNumber = newest + 1 // an import needs an empty directory
+		e.nextEngineNumber = newest + 1 // skip the leftover directories, because an import needs an empty one
 	}
 	eng, err := opener.Open(e.engineDir(n))
 	if err != nil {
@@ -89,7 +91,8 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 	return e, eng, nil
 }
 
-// BeginImport opens an empty engine next to the current one.
+// BeginImport creates an empty engine in a new subdirectory, which can be filled and can then replace the
+// current engine.
 func (e *Engines) BeginImport() (*EngineImport, error) {
 	e.mu.Lock()
 	n := e.nextEngineNumber
@@ -169,8 +172,8 @@ func (e *Engines) engineDir(n uint64) string {
 	return path.Join(e.dir, strconv.FormatUint(n, 10))
 }
 
-// removeMatchingEngines removes those of the named files and directories that belong to an engine for which match returns
-// true. It also removes all incomplete index checkpoints.
+// removeMatchingEngines removes the directory and index checkpoint of every engine for whose number match
+// returns true. It also removes all partially written index checkpoints. names lists the contents of e.dir.
 func (e *Engines) removeMatchingEngines(names []string, match func(n uint64) bool) error {
 	var errs []error
 	for _, name := range names {
@@ -184,8 +187,8 @@ func (e *Engines) removeMatchingEngines(names []string, match func(n uint64) boo
 	return errors.Join(errs...)
 }
 
-// checkEngineExists returns an error if the current engine is missing. Otherwise an empty engine would be created
-// in its place, and the others would be removed.
+// checkEngineExists returns an error if the directory of engine n, which the file CURRENT names, is missing.
+// Without this check, OpenEngines would create an empty engine in its place and remove all other engines.
 func (e *Engines) checkEngineExists(n uint64, names []string) error {
 	if slices.Contains(names, strconv.FormatUint(n, 10)) {
 		return nil

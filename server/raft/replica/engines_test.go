@@ -154,7 +154,9 @@ func TestInterruptedActivateIsDurable(t *testing.T) {
 			t.Fatal(err)
 		}
 		mark(t, imp.Engine, "new")
-		f.FailSyncAfter(2) // the directory, the content of CURRENT, the directory again
+		// Activate syncs the directory, then the file CURRENT, and then the directory again. Fail the third
+		// sync.
+		f.FailSyncAfter(2)
 		if err := imp.Activate(); err == nil {
 			t.Fatal("the last sync of Adopt succeeds, so that this tests nothing")
 		}

@@ -8,23 +8,27 @@ import (
 )
 
 const (
-	// If several keyspaces have queued commands, each adds up to roundRobinQuantumBytes to an entry in round-robin
-	// order. A command costs the length of its body plus commandOverheadBytes.
+	// roundRobinQuantumBytes is how many bytes of commands a keyspace may add to a Raft entry per turn, when
+	// several keyspaces have queued commands and take turns. Each command counts as its size plus
+	// commandOverheadBytes.
 	roundRobinQuantumBytes = 32 << 10
 	commandOverheadBytes   = 256
-	// A keyspace other than the default one may use 1/keyspacePendingLimitDivisor of the limits on pending
-	// proposals.
+	// A keyspace other than the default one may use only 1/keyspacePendingLimitDivisor of the member's limits
+	// on the number and size of pending proposals.
 	keyspacePendingLimitDivisor = 8
 )
 
 // fairProposalQueue holds the commands that are waiting to be proposed, in one FIFO queue per keyspace. An entry is
 // filled from the queues in round-robin order, so that one keyspace's backlog does not starve the others.
 type fairProposalQueue struct {
-	// keyspaceQueues starts with the queue of the default keyspace. Invariant: the other queues are not empty.
+	// keyspaceQueues holds one queue per keyspace. The first one always belongs to the default keyspace.
+	// Invariant: the other queues are not empty.
 	keyspaceQueues []*keyspaceProposalQueue
-	// nextQueueIndex is the index of the queue that contributes first to the next entry.
+	// nextQueueIndex is the index in keyspaceQueues of the queue that gets the first turn when the next Raft
+	// entry is filled.
 	nextQueueIndex int
-	// pendingUsageByKeyspace counts the unfinished waiters of each keyspace except the default one.
+	// pendingUsageByKeyspace holds the number and size of the pending proposals of each keyspace except the
+	// default one.
 	pendingUsageByKeyspace map[state.KeyspaceID]*pendingProposalUsage
 }
 
@@ -39,7 +43,8 @@ func newFairQueue() fairProposalQueue {
 	return fairProposalQueue{keyspaceQueues: []*keyspaceProposalQueue{{}}, pendingUsageByKeyspace: map[state.KeyspaceID]*pendingProposalUsage{}}
 }
 
-// hasCapacityFor reports whether a keyspace may have another pending command.
+// hasCapacityFor reports whether a keyspace is below its share of the limits on pending proposals, and so may
+// queue another command. limitBytes is the size limit for all keyspaces together.
 func (l *fairProposalQueue) hasCapacityFor(id state.KeyspaceID, limitBytes int) bool {
 	if id == state.DefaultKeyspace {
 		return true
@@ -48,7 +53,8 @@ func (l *fairProposalQueue) hasCapacityFor(id state.KeyspaceID, limitBytes int) 
 	return p == nil || p.commandCount < maxPendingProposals/keyspacePendingLimitDivisor && p.sizeBytes < limitBytes/keyspacePendingLimitDivisor
 }
 
-// updatePendingUsage adds a waiter to pendingUsageByKeyspace if n is 1, and removes it if n is -1.
+// updatePendingUsage adds the command of w to its keyspace's count and size of pending proposals if n is 1,
+// and subtracts it if n is -1.
 func (l *fairProposalQueue) updatePendingUsage(w *ProposalWaiter, n int) {
 	id := w.command.Keyspace
 	if id == state.DefaultKeyspace {
@@ -82,7 +88,7 @@ func (l *fairProposalQueue) push(w *ProposalWaiter) {
 	a.waiters = append(a.waiters, w)
 }
 
-// pushFront requeues waiters at the front of their keyspaces' queues.
+// pushFront puts proposals back at the front of their keyspaces' queues.
 func (l *fairProposalQueue) pushFront(waiters []*ProposalWaiter) {
 	for len(waiters) > 0 {
 		id := waiters[0].command.Keyspace
@@ -106,7 +112,7 @@ func (l *fairProposalQueue) len() (n int) {
 	return n
 }
 
-// removeFinishedWaiters removes the finished waiters.
+// removeFinishedWaiters removes the proposals that nobody is waiting for any more from all queues.
 func (l *fairProposalQueue) removeFinishedWaiters() {
 	for _, a := range l.keyspaceQueues {
 		a.waiters = removeFinishedWaiters(a.waiters)
@@ -138,7 +144,7 @@ type entryBuilder struct {
 	sizeBytes int
 }
 
-// An entryBuilder's buffers are reused if their capacity is at most maxReusedCommands.
+// maxReusedCommands is the largest capacity at which an entryBuilder's slices are reused for the next entry.
 const maxReusedCommands = 1024
 
 // reset empties the builder.
@@ -155,8 +161,8 @@ func (e *entryBuilder) hasRoomFor(w *ProposalWaiter) bool {
 	return len(e.commands) == 0 || e.sizeBytes+w.command.SizeBytes() <= maxEntryBytes && len(e.commands) < maxEntryCommands
 }
 
-// fillEntry moves queued commands to an entry until it is full, and returns the number of finished waiters that it
-// discarded.
+// fillEntry moves queued commands into the entry e until it is full or the queues are empty. It discards the
+// proposals that nobody is waiting for any more, and returns their number.
 func (l *fairProposalQueue) fillEntry(e *entryBuilder) (discarded int) {
 	n := len(l.keyspaceQueues)
 	if n == 1 {
@@ -176,7 +182,9 @@ func (l *fairProposalQueue) fillEntry(e *entryBuilder) (discarded int) {
 	return discarded
 }
 
-// fillEntry moves about maxBytes of commands to an entry. more reports whether the next command would also fit.
+// fillEntry moves about maxBytes of commands from this queue into the entry e. more reports whether the queue
+// has another command that would fit into e. discarded is the number of abandoned proposals that were
+// dropped.
 func (a *keyspaceProposalQueue) fillEntry(e *entryBuilder, maxBytes int) (more bool, discarded int) {
 	taken := 0
 	for _, w := range a.waiters {

@@ -47,7 +47,8 @@ func rowsOf(t testing.TB, e engine.Reader) (rows []string) {
 	return rows
 }
 
-// sampleSnapshot returns a snapshot with rows of both spaces and of keyspaces.
+// sampleSnapshot returns a snapshot with rows in both of the engine's key spaces (engine.Space), and with
+// rows of additional keyspaces.
 func sampleSnapshot(t testing.TB) (b []byte, rows []string) {
 	t.Helper()
 	e := fuzzEngine(t)

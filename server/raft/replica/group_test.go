@@ -18,8 +18,8 @@ type testCluster struct {
 	logs    map[*Replica]*wal.Log
 	// hanging holds the pending appends of the members whose disks are stalled.
 	hanging map[*Replica][]*AppendBatch
-	// appliers apply committed entries, except on the members in slow, which queue them in applies. Without
-	// appliers nothing is applied.
+	// appliers holds each member's Applier; if it is nil, nothing is applied. A member for which slow is true
+	// does not apply its committed entries, but queues them in applies.
 	appliers map[*Replica]*Applier
 	slow     map[*Replica]bool
 	applies  map[*Replica][]*ApplyBatch

@@ -10,8 +10,9 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// An index checkpoint may be stored next to an engine. Unless a compaction has removed rows since it was
-// written, startup loads the checkpoint and scans only the newer rows, instead of all rows.
+// An index checkpoint is a copy of the in-memory key index, stored in a file next to the engine's directory.
+// Unless a compaction has removed rows since it was written, startup loads the checkpoint and scans only the
+// newer rows, instead of all rows.
 const (
 	indexCheckpointSuffix = ".index"
 	// tempFileSuffix marks a checkpoint that is still being written.
@@ -36,7 +37,7 @@ func (e *Engines) OpenStateMachine(o state.Options) (*state.Machine, error) {
 	}
 	o.IndexCheckpoint = checkpoint
 	m, err := state.Open(o)
-	_ = checkpoint.Close() // read-only
+	_ = checkpoint.Close() // the file was only read, so a Close error does not matter
 	return m, err
 }
 
@@ -59,7 +60,8 @@ func (e *Engines) OpenCheckpoint() (io.ReadCloser, error) {
 	}{io.NewSectionReader(f, 0, size), f}, nil
 }
 
-// WriteCheckpoint replaces the current engine's index checkpoint with the content that write produces.
+// WriteCheckpoint replaces the current engine's index checkpoint file with the data that the function write
+// produces.
 func (e *Engines) WriteCheckpoint(write func(io.WriterAt) error) error {
 	c := e.NewCheckpoint()
 	if err := c.Write(write); err != nil {
@@ -68,9 +70,9 @@ func (e *Engines) WriteCheckpoint(write func(io.WriterAt) error) error {
 	return c.Commit()
 }
 
-// RemoveCheckpointIfFull removes the current engine's index checkpoint if the volume is short of space, and
-// then returns ErrNoCheckpointSpace, meaning that no new checkpoint should be written either. Call it before
-// a flush.
+// RemoveCheckpointIfFull frees space for an engine flush, and should be called before one. If the volume is
+// short of space, it removes the current engine's index checkpoint and returns ErrNoCheckpointSpace, which
+// tells the caller not to write a new checkpoint either.
 func (e *Engines) RemoveCheckpointIfFull() error {
 	if e.HasCheckpointSpace == nil || e.HasCheckpointSpace() {
 		return nil
@@ -97,7 +99,7 @@ func (e *Engines) NewCheckpoint() IndexCheckpoint {
 	return IndexCheckpoint{e.fs, e.dir, e.engineDir(e.currentEngineNumber) + indexCheckpointSuffix, e.HasCheckpointSpace}
 }
 
-// Write writes the content that write produces to the temporary file, and syncs it.
+// Write creates the checkpoint's temporary file, calls the function write to fill it, and syncs it.
 func (c IndexCheckpoint) Write(write func(io.WriterAt) error) error {
 	f, err := c.fs.Create(c.filePath + tempFileSuffix)
 	if err != nil {
@@ -135,8 +137,8 @@ func (c IndexCheckpoint) RemovePrevious() error {
 // Discard removes the temporary file of a written checkpoint.
 func (c IndexCheckpoint) Discard() error { return c.fs.Remove(c.filePath + tempFileSuffix) }
 
-// checkpointSyncIntervalBytes is how much of a checkpoint is written between syncs. Syncing much more at once would delay
-// the WAL's syncs.
+// checkpointSyncIntervalBytes is how many bytes of an index checkpoint are written between two fsyncs. A much
+// larger fsync would keep the disk busy and delay the WAL's fsyncs.
 const checkpointSyncIntervalBytes = 1 << 20
 
 // incrementalSyncFile syncs after every checkpointSyncIntervalBytes, and fails when the volume runs low on space.

@@ -21,7 +21,7 @@ type keyspaceFacts struct {
 	rev, compacted int64
 	authRevision   uint64
 	authEnabled    bool
-	// filling is set while an import is writing to the keyspace.
+	// filling is true while an import is writing to the keyspace.
 	filling bool
 }
 
@@ -67,7 +67,7 @@ func (g *requestGenerator) keyspaceCommand() state.Command {
 	switch n := g.rng.IntN(20); {
 	case n < 8 && g.group != state.FirstGroup:
 		g.home += g.rng.Uint64N(3)
-		g.placed++ // an ID is never reused
+		g.placed++ // a keyspace ID is never reused
 		id := state.KeyspaceID(engine.FirstKeyspacePrefix) + g.placed
 		return g.place(g.home-g.rng.Uint64N(min(g.home, 1)+1), &state.KeyspaceInfo{ID: id, Name: name, Importing: g.oneIn(2)})
 	case n < 8:
@@ -116,7 +116,7 @@ func (g *requestGenerator) place(at uint64, i *state.KeyspaceInfo) state.Command
 // retireCommand soft-deletes or undeletes a keyspace.
 func (g *requestGenerator) retireCommand(id state.KeyspaceID) state.Command {
 	if g.oneIn(2) {
-		// Soft-deleted keyspaces are not in g.all.
+		// Pick a random ID, because g.all does not list the soft-deleted keyspaces.
 		id = state.KeyspaceID(engine.FirstKeyspacePrefix) + state.KeyspaceID(g.rng.IntN(20))
 		i := &state.KeyspaceInfo{ID: id, Name: fmt.Sprintf("t%d", g.rng.IntN(9))}
 		if g.group != state.FirstGroup {
@@ -132,7 +132,7 @@ func (g *requestGenerator) retireCommand(id state.KeyspaceID) state.Command {
 
 // moveCommand returns one of the commands of a keyspace move.
 func (g *requestGenerator) moveCommand(id state.KeyspaceID) state.Command {
-	target := g.all[len(g.all)-1].id // the newest one may be the copy of a move
+	target := g.all[len(g.all)-1].id // the newest keyspace may be the target of a move
 	if g.group != state.FirstGroup {
 		return state.NewFreezeKeyspaceCommand(id, target, g.oneIn(4))
 	}
@@ -156,7 +156,8 @@ func (g *requestGenerator) moveCommand(id state.KeyspaceID) state.Command {
 	return state.NewFreezeKeyspaceCommand(id, target, g.oneIn(4))
 }
 
-// contents returns random pairs, and sometimes the lease that some of them are attached to.
+// contents returns an import chunk with random key-value pairs, and sometimes the lease that some of them are
+// attached to.
 func (g *requestGenerator) contents(id state.KeyspaceID) (f state.ImportChunk) {
 	for range g.rng.IntN(30) {
 		g.filled++
@@ -177,7 +178,7 @@ func (g *requestGenerator) contents(id state.KeyspaceID) (f state.ImportChunk) {
 		lease.Lease{ID: 1, TTLSeconds: 9}.WriteToBatch(b, state.KeyspacePrefix(id))
 		others, err := state.MetadataRowsFromBatch(b)
 		if err != nil {
-			panic(err) // it has only such rows
+			panic(err) // cannot happen: the batch contains only metadata rows
 		}
 		f.MetadataRows = others
 	}

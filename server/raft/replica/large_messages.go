@@ -20,7 +20,8 @@ func (r *Replica) HandlePartialMessage(from uint64) error {
 	switch progress, isTracked := s.Progress[from]; {
 	case s.RaftState == raft.StateFollower && s.Lead == from:
 		m.Type = raftpb.MsgApp.Enum()
-	case isTracked: // only a leader tracks progress
+	case isTracked:
+		// This member is the leader, since only a leader tracks the progress of peers.
 		m.Type, m.Reject, m.Index = raftpb.MsgAppResp.Enum(), new(true), new(ignoredRejectionIndex(progress))
 	default:
 		return nil
@@ -28,10 +29,11 @@ func (r *Replica) HandlePartialMessage(from uint64) error {
 	return r.Step(m)
 }
 
-// ignoredRejectionIndex returns an index for which Raft ignores a rejected append as stale.
+// ignoredRejectionIndex returns an index to put into a rejecting MsgAppResp so that Raft treats the rejection
+// as stale and ignores it. p is the leader's record of the follower's progress.
 func ignoredRejectionIndex(p tracker.Progress) uint64 {
 	if p.State == tracker.StateReplicate {
-		return 0 // not above the follower's match index
+		return 0 // Raft ignores a rejection at or below the follower's match index
 	}
-	return p.Next // the pending probe is for Next-1
+	return p.Next // while probing, Raft ignores a rejection of any index but Next-1
 }

@@ -13,37 +13,40 @@ import (
 // that the leader received appears in the follower's log before all proposals that the leader received later.
 // Until then, the proposal counts as possibly lost.
 
-// lostProposalTimeoutTicks is how many ticks a follower waits for a possibly lost proposal to appear in its log. A
-// leader that has reconnected sends its log within two ticks.
+// lostProposalTimeoutTicks is how many ticks a follower waits, after losing its connection to the leader, for
+// a forwarded proposal to appear in its log before it fails the proposal. A leader that has reconnected sends
+// its log within two ticks.
 const lostProposalTimeoutTicks = 5
 
-// leaderDisconnect records this member's state when the connection to the leader closed, which may have lost
-// forwarded proposals.
+// leaderDisconnect records this member's state at the moment when its connection to the leader closed.
+// Proposals that were being forwarded at that moment may have been lost.
 type leaderDisconnect struct {
-	// term is the Raft term at that time, and nextProposalSeq the next sequence number.
+	// term is the Raft term when the connection closed, and nextProposalSeq is the sequence number of the
+	// first proposal made after that.
 	term, nextProposalSeq uint64
-	// detectorTick is the value of lostProposalDetector.elapsedTicks at that time.
+	// detectorTick is the value of lostProposalDetector.elapsedTicks when the connection closed.
 	detectorTick int
 }
 
 // lostProposalDetector is the part of ProposalTracker that times out proposals that may have been lost in a
 // disconnect.
 type lostProposalDetector struct {
-	// hasPossiblyLostProposals is set while any proposal may have been lost. It is written with ProposalTracker.mu held.
+	// hasPossiblyLostProposals is true while any forwarded proposal may have been lost because the connection
+	// to the leader closed. It is written with ProposalTracker.mu held.
 	hasPossiblyLostProposals atomic.Bool
-	// elapsedTicks counts the ticks during which a leader was known and proposals were possibly lost. It is guarded
-	// by ProposalTracker.mu.
+	// elapsedTicks is the clock for timing out possibly lost proposals. It advances only while there are such
+	// proposals and a leader is known. It is guarded by ProposalTracker.mu.
 	elapsedTicks int
 }
 
-// formerLeader is a member that is no longer the leader. Only proposals with sequence numbers below endSeq
-// were sent to it.
+// formerLeader identifies a member that is no longer the leader. This member forwarded only proposals with
+// sequence numbers below endProposalSeq to it.
 type formerLeader struct {
 	id, endProposalSeq uint64
 }
 
-// markInFlightAsPossiblyLost marks the proposals before endSeq as possibly lost, because the connection over
-// which they were forwarded has closed.
+// markInFlightAsPossiblyLost is called when the connection to the leader has closed. It marks the proposals
+// with sequence numbers below endSeq as possibly lost, unless they are already in this member's log.
 func (p *ProposalTracker) markInFlightAsPossiblyLost(term, endSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -56,8 +59,8 @@ func (p *ProposalTracker) markInFlightAsPossiblyLost(term, endSeq uint64) {
 	}
 }
 
-// markUnsent records that a proposal was never sent. It no longer counts as possibly lost, and will be
-// proposed again.
+// markUnsent records that a proposed entry was never sent to the leader. The entry can safely be proposed
+// again, so it is no longer treated as possibly lost.
 func (p *ProposalTracker) markUnsent(firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -66,8 +69,9 @@ func (p *ProposalTracker) markUnsent(firstSeq uint64) {
 	}
 }
 
-// observeAppend inspects entries that are being appended to this member's log. It fails the possibly lost
-// proposals that would have preceded them but are missing.
+// observeAppend is called with the entries that are being appended to this member's log, and records the
+// indexes of those that this member proposed. It also fails each proposal that was in flight when the leader
+// connection closed and is still missing, although a later proposal or an entry of a later term has arrived.
 func (p *ProposalTracker) observeAppend(entries ...*raftpb.Entry) {
 	var lastTerm, newestSeq uint64
 	for _, entry := range entries {
@@ -90,8 +94,8 @@ func (p *ProposalTracker) observeAppend(entries ...*raftpb.Entry) {
 	deliverReplies(lost, connectionLostReply)
 }
 
-// tick fails the possibly lost proposals that have not appeared in the log within lostProposalTimeoutTicks.
-// It is called on every tick while a leader is known.
+// tick fails the proposals that were in flight when the leader connection closed and have not appeared in the
+// log within lostProposalTimeoutTicks. It is called on every tick while a leader is known.
 func (p *ProposalTracker) tick() {
 	if !p.lossDetector.hasPossiblyLostProposals.Load() {
 		return
@@ -107,8 +111,9 @@ func (p *ProposalTracker) tick() {
 
 func connectionLostReply(int) ProposalReply { return ProposalReply{Err: ErrConnectionLost} }
 
-// finishLostProposals finishes and returns the waiters of the possibly lost proposals for which isLost returns true.
-// The caller must hold mu, and call deliverReplies after releasing it.
+// finishLostProposals calls isLost for each proposal that was in flight when the leader connection closed. If
+// it returns true, the proposal's waiters are marked as finished and returned. The caller must hold mu, and
+// pass the result to deliverReplies after releasing it.
 func (p *ProposalTracker) finishLostProposals(isLost func(*leaderDisconnect) bool) (waiters []*ProposalWaiter) {
 	if !p.lossDetector.hasPossiblyLostProposals.Load() {
 		return nil
@@ -125,7 +130,7 @@ func (p *ProposalTracker) finishLostProposals(isLost func(*leaderDisconnect) boo
 		}
 	}
 	p.lossDetector.hasPossiblyLostProposals.Store(anyInDoubt)
-	slices.Sort(lost) // reply in the order of Add
+	slices.Sort(lost) // reply in the order in which the proposals were made
 	for _, seq := range lost {
 		e := p.inflightEntriesBySeq[seq]
 		p.failedCount.Add(uint64(e.unfinishedWaiterCount))

@@ -71,8 +71,8 @@ func (f follower) wantLost(all []*ProposalWaiter, lost ...*ProposalWaiter) {
 	}
 }
 
-// The connection to the leader closes while proposals are in flight. Those that are missing from the log
-// before a later entry are lost.
+// The connection to the leader closes while forwarded proposals are in flight. A proposal fails as lost once
+// a later proposal appears in the log without it.
 func TestForwardedProposalsAreLost(t *testing.T) {
 	f := newFollower(t)
 	arrived, a := f.forward("arrived")
@@ -127,7 +127,7 @@ func TestInDoubtProposalsTimeOut(t *testing.T) {
 	f.wantLost([]*ProposalWaiter{lost}, lost)
 }
 
-// Losing the connection to another follower puts no proposal in doubt, even if the leader is slow.
+// Losing the connection to another follower does not fail any forwarded proposal, even if the leader is slow.
 func TestForwardedProposalsOutliveOtherConnections(t *testing.T) {
 	f := newFollower(t)
 	w, _ := f.forward("a")
@@ -139,8 +139,8 @@ func TestForwardedProposalsOutliveOtherConnections(t *testing.T) {
 	f.wantLost([]*ProposalWaiter{w})
 }
 
-// A leader transfers leadership and then stops, as in a removal or an upgrade. Only what was sent to it is in
-// doubt. Proposals for the new leader survive a slow leader and another leader change.
+// A leader transfers leadership and then stops, as in a removal or an upgrade. Only the proposals that were
+// sent to it may be lost. Proposals for the new leader survive a slow leader and another leader change.
 func TestProposalsForTheNewLeaderOutliveTheOldOne(t *testing.T) {
 	for name, goOn := range map[string]func(follower){
 		"the new leader is slow": func(f follower) {
@@ -163,7 +163,8 @@ func TestProposalsForTheNewLeaderOutliveTheOldOne(t *testing.T) {
 	}
 }
 
-// A proposal may be sent to the new leader in the same step in which this member learns of it.
+// A proposal may be sent to the new leader in the same Ready in which this member learns of that leader.
+// Losing the connection to the old leader must not fail it.
 func TestFirstProposalForTheNewLeaderOutlivesTheOldOne(t *testing.T) {
 	f := newFollower(t)
 	heartbeat(t, f.Replica, 3, 3)
@@ -173,8 +174,8 @@ func TestFirstProposalForTheNewLeaderOutlivesTheOldOne(t *testing.T) {
 	f.wantLost([]*ProposalWaiter{w})
 }
 
-// The old leader has forwarded a proposal, so it follows the new leader's first entry. It is not lost if it
-// is in the same append.
+// If the old leader passes a proposal on to the new leader, the proposal follows the new leader's first
+// entry. It is not reported as lost if both arrive in the same append.
 func TestReforwardedProposalsAreNotLost(t *testing.T) {
 	f := newFollower(t)
 	passed, p := f.forward("passed on")

@@ -20,7 +20,8 @@ type revision struct {
 	rev int64
 }
 
-// inBoth returns a keyspace on both sides. ok is false if it is not usable.
+// inBoth returns a keyspace from both of the members that are compared. ok is false if it cannot serve
+// requests.
 func (r *metamorphic) inBoth(id state.KeyspaceID) (both [2]*state.Keyspace, ok bool) {
 	var usable [2]bool
 	for i, s := range r.sides {
@@ -33,7 +34,7 @@ func (r *metamorphic) inBoth(id state.KeyspaceID) (both [2]*state.Keyspace, ok b
 	return both, usable[0]
 }
 
-// compareCatalogs checks that both sides have the same keyspaces, with the same contents.
+// compareCatalogs checks that both members have the same keyspaces, with the same contents.
 func (r *metamorphic) compareCatalogs() {
 	var texts [2]string
 	for i, s := range r.sides {
@@ -68,9 +69,9 @@ func compareResponses[Q, A proto.Message](r *metamorphic, q Q, ask func(*state.K
 	}
 }
 
-// compareHashKV checks that both sides have the same hash. For revisions up to the compacted one, a member
-// has only the hashes that it cached since its last restart. Two of those are comparable if they cover the
-// same rows.
+// compareHashKV checks that both members return the same HashKV result. For a revision that is already
+// compacted, a member has only the hashes that it cached since its last restart. Two such hashes are compared
+// only if they cover the same rows.
 func (r *metamorphic) compareHashKV(id state.KeyspaceID, rev int64) {
 	in, ok := r.inBoth(id)
 	if !ok {
@@ -98,7 +99,7 @@ func (r *metamorphic) compareHashKV(id state.KeyspaceID, rev int64) {
 	}
 }
 
-// compareStates checks that both sides have identical rows once background work is done.
+// compareStates checks that both members have identical rows once background work is done.
 func (r *metamorphic) compareStates() {
 	r.compareHashKV(state.DefaultKeyspace, 0)
 	var hashes [2]uint32
@@ -123,7 +124,8 @@ func (r *metamorphic) compareStates() {
 	}
 }
 
-// checkResults checks that an entry has the same results on whichever side and whenever it is applied.
+// checkResults checks that an entry has the same results whichever member applies it, and however often it is
+// replayed.
 func (r *metamorphic) checkResults(l *logged, got state.EntryResult) {
 	h := fnv.New64a()
 	fmt.Fprint(h, got.MemberChangeResult.Applied, got.MemberChangeResult.Err)
@@ -137,7 +139,7 @@ func (r *metamorphic) checkResults(l *logged, got state.EntryResult) {
 		}
 		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(res.Response)
 		r.must(err)
-		_, _ = h.Write(b) // never fails
+		_, _ = h.Write(b) // writing to a hash never fails
 	}
 	if d := digest(h.Sum64()); !l.known {
 		l.answer, l.known = d, true
@@ -153,9 +155,12 @@ func (r *metamorphic) checkResults(l *logged, got state.EntryResult) {
 	}
 }
 
-// checkEvents checks that a revision has the same events on whichever side and whenever it is applied.
+// checkEvents checks that a revision has the same watch events whichever member applies it, and however often
+// it is replayed.
 func (r *metamorphic) checkEvents(in state.KeyspaceID, e state.RevisionEvents) {
-	if len(e.LargeDeletes) > 0 { // its events are in the rows, which the hashes cover
+	// A large range delete has no events in memory. Watchers read them from the rows, which the hash comparison
+	// covers.
+	if len(e.LargeDeletes) > 0 {
 		r.deletions++
 		return
 	}
@@ -163,7 +168,7 @@ func (r *metamorphic) checkEvents(in state.KeyspaceID, e state.RevisionEvents) {
 	for _, ev := range e.Events {
 		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(ev)
 		r.must(err)
-		_, _ = h.Write(b) // never fails
+		_, _ = h.Write(b) // writing to a hash never fails
 	}
 	d, at := digest(h.Sum64()), revision{in, e.Rev}
 	if want, known := r.events[at]; known && want != d {

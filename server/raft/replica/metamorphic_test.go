@@ -69,12 +69,13 @@ type metamorphic struct {
 	t    *testing.T
 	seed uint64
 	gen  *requestGenerator
-	// fate is the random source for everything other than the operations.
+	// fate is the random source for everything other than the requests, such as flushes, restarts and
+	// crashes.
 	fate  *rand.Rand
 	sides [2]*side
 
-	// log holds the entries after logStart up to index, with the results from the first side that applied
-	// them. events holds the events of each revision.
+	// log holds the entries from logStart+1 to index, each with the results from the first member that
+	// applied it. events holds a hash of the watch events of each revision.
 	log      []logged
 	logStart uint64
 	index    uint64
@@ -89,7 +90,7 @@ type logged struct {
 	known  bool
 }
 
-// side is one member's storage.
+// side is the storage of one of the two members that the test compares.
 type side struct {
 	run     *metamorphic
 	opener  engine.Opener
@@ -137,7 +138,7 @@ func newMetamorphic(t *testing.T, seed uint64) *metamorphic {
 		s := &side{run: r, opener: o, rng: random(uint64(10 + i)), dir: filepath.Join(t.TempDir(), "engine")}
 		r.sides[i] = s
 		s.open()
-		t.Cleanup(func() { _ = s.machine.Close() }) // a failed run may have closed it
+		t.Cleanup(func() { _ = s.machine.Close() }) // a failed run may already have closed the state machine
 		if err := s.machine.Bootstrap(77, []state.Member{{ID: 10, PeerURLs: []string{"http://a:1"}}, {ID: 20, PeerURLs: []string{"http://b:1"}}}); err != nil {
 			t.Fatal(err)
 		}
@@ -162,8 +163,8 @@ func (r *metamorphic) must(err error) {
 	}
 }
 
-// chunk applies some entries on both sides, then reads, and then does random things to the
-// members.
+// chunk is one round of the test. It applies some entries on both members, compares reads, and then disturbs
+// the members at random, for example with a restart.
 func (r *metamorphic) chunk() {
 	kv := r.sides[0].machine.KV()
 	r.gen.observe(r.sides[0].machine)
@@ -220,7 +221,7 @@ func (r *metamorphic) disturb() {
 	r.trim()
 }
 
-// trim discards the entries that neither side would replay.
+// trim discards the log entries that neither member would replay after a restart.
 func (r *metamorphic) trim() {
 	for _, s := range r.sides {
 		if len(r.log) > 6000 && s.durable < r.index {
@@ -232,7 +233,7 @@ func (r *metamorphic) trim() {
 	r.logStart = upTo
 }
 
-// read runs the same read on both sides.
+// read runs the same read on both members, and compares the responses.
 func (r *metamorphic) read() {
 	r.ops++
 	r.reads++
@@ -248,7 +249,7 @@ func (r *metamorphic) read() {
 func (s *side) view() engine.Reader {
 	snap, err := s.machine.Snapshot()
 	s.run.must(err)
-	s.run.t.Cleanup(func() { _ = snap.Close() }) // the run is over
+	s.run.t.Cleanup(func() { _ = snap.Close() }) // the test is over, so a Close error does not matter
 	return snap
 }
 
@@ -276,7 +277,7 @@ func (s *side) flush() {
 	s.durable = index
 }
 
-// sweep finishes background work.
+// sweep runs the member's background work, such as compactions, to completion.
 func (s *side) sweep() {
 	for more := true; more; {
 		var err error
@@ -285,7 +286,8 @@ func (s *side) sweep() {
 	}
 }
 
-// defragment also does the background work that Defragment waits for.
+// defragment defragments the member's engine, and meanwhile runs the background work that Defragment waits
+// for.
 func (s *side) defragment() {
 	done := make(chan error, 1)
 	go func() { done <- s.machine.Defragment() }()
@@ -303,7 +305,7 @@ func (s *side) reopen() {
 	}
 }
 
-// install replaces the state with a snapshot of the other side or of itself.
+// install replaces the member's state with a snapshot of from, which may be the other member or this one.
 func (s *side) install(from *side) {
 	s.run.installs++
 	snap, err := from.machine.Snapshot()
@@ -322,7 +324,8 @@ func (s *side) install(from *side) {
 	s.durable = index
 }
 
-// catchUp applies the log from the side's applied index, in its own batches.
+// catchUp applies the log entries after the member's applied index, in batches that may differ from the other
+// member's.
 func (s *side) catchUp() {
 	index, _ := s.machine.AppliedIndexAndTerm()
 	for todo := s.run.log[index-s.run.logStart:]; len(todo) > 0; {

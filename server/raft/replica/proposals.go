@@ -16,35 +16,40 @@ import (
 const (
 	// maxEntryBytes limits the size of the commands in one entry. A single command may be larger.
 	maxEntryBytes = 512 << 10
-	// maxEntryCommands limits the number of commands in one entry, and so the work to apply it.
+	// maxEntryCommands limits the number of commands in one Raft entry, which bounds the work of applying the
+	// entry.
 	maxEntryCommands = 4096
 	// maxPendingProposals and maxPendingProposalBytes limit the pending proposals. Beyond them, Add returns
 	// ErrTooManyRequests.
 	maxPendingProposals     = 50_000
 	maxPendingProposalBytes = 256 << 20
-	// abandonedWaiterSweepThreshold is the number of abandoned waiters that may always stay in the queues. More are swept,
-	// because nothing else removes them while there is no leader.
+	// abandonedWaiterSweepThreshold is how many abandoned (timed-out or canceled) proposals may stay in the
+	// queues before the queues are scanned to remove them. The scan is needed because nothing is dequeued
+	// while there is no leader.
 	abandonedWaiterSweepThreshold = 1024
 )
 
-// pendingEntry is a proposed entry, with the waiters of its commands in order.
+// pendingEntry is a Raft entry that this member has proposed but not yet applied. It has one waiter per
+// command, in the order of the commands.
 type pendingEntry struct {
 	firstSeq uint64
 	waiters  []*ProposalWaiter
-	// unfinishedWaiterCount counts the waiters that are not finished. At 0 the entry is no longer tracked, because it
-	// may have been lost on its way to the leader.
+	// unfinishedWaiterCount counts the entry's waiters that have neither received a reply nor been abandoned.
+	// When it reaches 0, the entry is no longer tracked: if the entry was lost on its way to the leader,
+	// nothing else would remove it.
 	unfinishedWaiterCount int
-	// logIndex is the entry's index in this member's log, or 0 if it is not there. requeueOverwrittenEntries uses it to
-	// detect that the entry was overwritten.
+	// logIndex is the entry's index in this member's log, or 0 if it has not been appended there.
+	// requeueOverwrittenEntries uses it to detect that a new leader overwrote the entry.
 	logIndex uint64
-	// possiblyLostSince is set if the entry may have been lost on its way to the leader.
+	// possiblyLostSince is non-nil if the connection to the leader closed while the entry was being
+	// forwarded, so that the entry may have been lost.
 	possiblyLostSince *leaderDisconnect
 }
 
-// ProposalTracker tracks this member's proposals from Add to their reply. An entry is identified by the member ID,
-// the member's incarnation, and the sequence number of its first command. The incarnation changes at every
-// startup, so entries from other members or earlier runs never complete a waiter here (invariant 6 in
-// ARCHITECTURE.md). All methods are safe for concurrent use.
+// ProposalTracker tracks this member's proposals from Add until their reply. Each proposed entry carries the
+// member ID, an incarnation ID that changes at every startup, and the sequence number of its first command.
+// Entries from other members, or from before a restart, are therefore never mistaken for a pending proposal
+// (invariant 6 in ARCHITECTURE.md). All methods are safe for concurrent use.
 type ProposalTracker struct {
 	proposer state.ProposerID
 
@@ -53,19 +58,24 @@ type ProposalTracker struct {
 	queuedCommands fairProposalQueue
 	// entryBuilder is reused to build each entry.
 	entryBuilder entryBuilder
-	// queuedMemberChanges holds the queued membership changes. Each needs its own entry.
+	// queuedMemberChanges holds the membership changes that have not been proposed yet. Unlike commands, they
+	// cannot share a Raft entry.
 	queuedMemberChanges []*ProposalWaiter
-	// abandonedWaiterCount counts the abandoned waiters that are still in queuedCommands and queuedMemberChanges.
+	// abandonedWaiterCount counts the proposals in queuedCommands and queuedMemberChanges whose callers have
+	// stopped waiting.
 	abandonedWaiterCount int
-	// nextSeq is written only by the raft goroutine, which may read it without mu.
+	// nextSeq is the sequence number of the next proposal. Only the raft goroutine writes it, so that
+	// goroutine may read it without mu.
 	nextSeq uint64
-	// pendingBytesLimit is the limit for pendingBytes.
+	// pendingBytesLimit is the total size of pending commands at which new proposals are rejected.
 	pendingBytesLimit int
-	// inflightEntriesBySeq holds the proposed entries by their first sequence number.
+	// inflightEntriesBySeq holds the entries that were proposed but not yet applied, keyed by the sequence
+	// number of their first command.
 	inflightEntriesBySeq map[uint64]*pendingEntry
 	lossDetector         lostProposalDetector
-	// pendingCount counts the unfinished waiters, and pendingBytes is the size of their commands.
-	// PendingAndFailedCounts reads pendingCount and failedCount without mu.
+	// pendingCount is the number of proposals that are waiting for a reply, and pendingBytes is the size of
+	// their commands. pendingCount and failedCount are atomic so that PendingAndFailedCounts can read them
+	// without mu.
 	pendingCount atomic.Int64
 	pendingBytes int
 	stopped      bool
@@ -73,12 +83,14 @@ type ProposalTracker struct {
 	addedCount   uint64
 }
 
-// NewProposalTracker returns the ProposalTracker for one run of a member. origin must never have been used before.
+// NewProposalTracker returns the ProposalTracker for a member that is starting. origin is stored in each
+// proposed entry, and must differ from the value used at any earlier startup.
 func NewProposalTracker(origin state.ProposerID) *ProposalTracker {
 	return &ProposalTracker{proposer: origin, nextSeq: 1, pendingBytesLimit: maxPendingProposalBytes, inflightEntriesBySeq: map[uint64]*pendingEntry{}, queuedCommands: newFairQueue()}
 }
 
-// Add queues a command. The caller must then wake the raft goroutine.
+// Add queues a command to be proposed, and returns the waiter that will receive the reply. The caller must
+// then wake the raft goroutine.
 func (p *ProposalTracker) Add(c state.Command) (*ProposalWaiter, error) {
 	return p.addWithChannel(&ProposalWaiter{command: c})
 }
@@ -134,7 +146,8 @@ func (p *ProposalTracker) add(w *ProposalWaiter) error {
 // still take effect. Abandon returns false if the waiter has already received its reply.
 func (p *ProposalTracker) Abandon(w *ProposalWaiter) bool { return p.abandon(w) != nil }
 
-// abandon implements Abandon. It returns the receiver, or nil if the waiter has already received its reply.
+// abandon implements Abandon. It returns the waiter's ReplyReceiver, or nil if the waiter has already
+// received its reply.
 func (p *ProposalTracker) abandon(w *ProposalWaiter) ReplyReceiver {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -154,8 +167,8 @@ func (p *ProposalTracker) abandon(w *ProposalWaiter) ReplyReceiver {
 	return receiver
 }
 
-// ExpiredWaiters returns the waiters of AddAsync that have waited for at least timeout or are past their deadline.
-// morePending reports whether other such waiters remain.
+// ExpiredWaiters returns the proposals queued with AddAsync that have waited for at least timeout or are past
+// their deadline. morePending reports whether there are also AddAsync proposals that have not expired yet.
 func (p *ProposalTracker) ExpiredWaiters(now time.Time, timeout time.Duration) (expired []*ProposalWaiter, morePending bool) {
 	check := func(waiters []*ProposalWaiter) {
 		for _, w := range waiters {
@@ -179,8 +192,8 @@ func (p *ProposalTracker) ExpiredWaiters(now time.Time, timeout time.Duration) (
 	return expired, morePending
 }
 
-// finishWaiter marks a waiter as finished, and stops tracking its entry if no other waiter needs it. The caller
-// must hold mu.
+// finishWaiter marks a proposal as no longer pending, and stops tracking its Raft entry if no other proposal
+// in that entry is pending. The caller must hold mu.
 func (p *ProposalTracker) finishWaiter(w *ProposalWaiter) {
 	w.isFinished = true
 	if w.memberChange == nil {
@@ -196,13 +209,13 @@ func (p *ProposalTracker) finishWaiter(w *ProposalWaiter) {
 	}
 }
 
-// removeFinishedWaiters removes the finished waiters from the slice, in place.
+// removeFinishedWaiters removes the waiters that have a reply or were abandoned from the slice, in place.
 func removeFinishedWaiters(waiters []*ProposalWaiter) []*ProposalWaiter {
 	return slices.DeleteFunc(waiters, func(w *ProposalWaiter) bool { return w.isFinished })
 }
 
-// PendingAndFailedCounts returns the number of pending proposals, and the total number that were abandoned or rejected. It
-// takes no lock, because it is called for every request.
+// PendingAndFailedCounts returns the number of pending proposals, and the total number that were abandoned or
+// rejected. It takes no lock, because it is called for every request.
 func (p *ProposalTracker) PendingAndFailedCounts() (pending int, failed uint64) {
 	return int(p.pendingCount.Load()), p.failedCount.Load()
 }
@@ -221,8 +234,9 @@ func (p *ProposalTracker) Stop() {
 	deliverReplies(all, func(int) ProposalReply { return ProposalReply{Err: ErrStopped} })
 }
 
-// buildNextEntry builds an entry from queued commands, and returns its data and first sequence number. data is nil
-// if no command is queued. If Raft drops the entry, the caller must call requeueEntry.
+// buildNextEntry batches queued commands into a Raft entry, and returns the entry's data and the sequence
+// number of its first command. data is nil if no command is queued. If Raft drops the entry, the caller must
+// call requeueEntry.
 func (p *ProposalTracker) buildNextEntry() (data []byte, firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -237,7 +251,8 @@ func (p *ProposalTracker) buildNextEntry() (data []byte, firstSeq uint64) {
 	return data, firstSeq
 }
 
-// trackEntry starts tracking an entry, and returns its first sequence number.
+// trackEntry assigns sequence numbers to the proposals of a new Raft entry, and adds the entry to
+// inflightEntriesBySeq. It returns the first of these numbers, which identifies the entry.
 func (p *ProposalTracker) trackEntry(waiters []*ProposalWaiter) uint64 {
 	e := &pendingEntry{firstSeq: p.nextSeq, waiters: waiters, unfinishedWaiterCount: len(waiters)}
 	p.nextSeq += uint64(len(waiters))
@@ -248,8 +263,8 @@ func (p *ProposalTracker) trackEntry(waiters []*ProposalWaiter) uint64 {
 	return e.firstSeq
 }
 
-// untrackEntry stops tracking an entry that can never be committed, and returns its unfinished waiters, which may
-// be proposed again.
+// untrackEntry stops tracking a proposed entry that can never be committed. It returns the entry's proposals
+// that are still waiting for a reply, which may be proposed again.
 func (p *ProposalTracker) untrackEntry(seq uint64) []*ProposalWaiter {
 	e := p.inflightEntriesBySeq[seq]
 	if e == nil {
@@ -263,7 +278,8 @@ func (p *ProposalTracker) untrackEntry(seq uint64) []*ProposalWaiter {
 	return waiters
 }
 
-// requeueEntry requeues the commands of an entry that Raft dropped. The entry must not be in any log or message.
+// requeueEntry requeues the commands of an entry that Raft dropped. The entry must not be in any member's log
+// or in any message in flight, or its commands could be applied twice.
 func (p *ProposalTracker) requeueEntry(firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -282,7 +298,8 @@ func (p *ProposalTracker) requeueEntries(firstSeqs []uint64) {
 	}
 }
 
-// isOwnEntry reports whether this run of this member proposed an entry, and returns its first sequence number.
+// isOwnEntry reports whether this member proposed entry e since its last startup. If so, it also returns the
+// sequence number of the entry's first command.
 func (p *ProposalTracker) isOwnEntry(e *raftpb.Entry) (firstSeq uint64, own bool) {
 	if e.GetType() != raftpb.EntryConfChange {
 		origin, firstSeq, ok := state.PeekProposerID(e.GetData())
@@ -306,8 +323,8 @@ func (p *ProposalTracker) hasWaiters(id proposalID) bool {
 	return p.inflightEntriesBySeq[id.seq] != nil
 }
 
-// deliverEntryResults delivers the results of an applied entry to its waiters. It ignores entries from other members and
-// earlier runs.
+// deliverEntryResults delivers the results of an applied entry to the proposals that wait for it. It ignores
+// entries that were proposed by other members, or by this member before a restart.
 func (p *ProposalTracker) deliverEntryResults(origin state.ProposerID, firstSeq uint64, result func(i int) ProposalReply) {
 	if origin != p.proposer {
 		return
@@ -323,9 +340,9 @@ func (p *ProposalTracker) deliverEntryResults(origin state.ProposerID, firstSeq 
 	deliverReplies(e.waiters, result)
 }
 
-// requeueOverwrittenEntries finds the tracked entries whose log position, at or below the applied index, was
-// overwritten, so that they can never be committed. It requeues their proposals, and reports whether there
-// were any.
+// requeueOverwrittenEntries requeues the proposals whose entries a new leader has overwritten, and reports
+// whether there were any. An entry that is still pending although its log index has been applied must have
+// been overwritten, and can never be committed.
 func (p *ProposalTracker) requeueOverwrittenEntries(applied uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -335,7 +352,7 @@ func (p *ProposalTracker) requeueOverwrittenEntries(applied uint64) bool {
 			overwritten = append(overwritten, seq)
 		}
 	}
-	slices.Sort(overwritten) // requeue in the order of Add
+	slices.Sort(overwritten) // requeue in the order in which the proposals were made
 	for _, seq := range overwritten {
 		for _, w := range p.untrackEntry(seq) {
 			if w.memberChange != nil {
@@ -348,8 +365,9 @@ func (p *ProposalTracker) requeueOverwrittenEntries(applied uint64) bool {
 	return len(overwritten) > 0
 }
 
-// clearEntryIndexes is called after a snapshot has replaced the log. It is then unknown whether the tracked
-// entries were committed, so their waiters are left to time out.
+// clearEntryIndexes forgets the log indexes of the pending entries after a snapshot has replaced the log. It
+// is then unknown whether these entries were committed, so they must not be proposed again, and their waiters
+// are left to time out.
 func (p *ProposalTracker) clearEntryIndexes() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -358,8 +376,8 @@ func (p *ProposalTracker) clearEntryIndexes() {
 	}
 }
 
-// finishWaiters finishes waiters that are about to get a reply. The caller must hold mu, and call deliverReplies
-// after releasing it.
+// finishWaiters marks proposals as no longer pending before they get their reply, and detaches the receivers
+// of those that were already abandoned. The caller must hold mu, and call deliverReplies after releasing it.
 func (p *ProposalTracker) finishWaiters(waiters []*ProposalWaiter) {
 	for _, w := range waiters {
 		if w.isFinished {

@@ -68,7 +68,7 @@ func TestProposalsBatchInOrder(t *testing.T) {
 	}
 }
 
-// entryWith is an entry of term 1.
+// entryWith returns an entry of term 1 with the given data and index.
 func entryWith(data []byte, index uint64) *raftpb.Entry {
 	term := uint64(1)
 	return &raftpb.Entry{Term: &term, Index: &index, Data: data}

@@ -16,26 +16,29 @@ type ReadIndexTracker struct {
 	requester state.ProposerID
 
 	mu sync.Mutex
-	// queuedReadChs holds the reads for the next round.
+	// queuedReadChs holds the result channels of the reads that wait for the next ReadIndex round to start.
 	queuedReadChs []chan error
-	// inflightReadChs holds the reads of the round in flight, and inflightRoundSeq is its sequence number.
+	// inflightReadChs holds the result channels of the reads that wait for the ReadIndex round in flight.
+	// inflightRoundSeq is the sequence number of that round.
 	inflightReadChs  []chan error
 	inflightRoundSeq uint64
-	// inflightRoundTicks counts the ticks since the round started.
+	// inflightRoundTicks counts the ticks since the ReadIndex request in flight was last sent.
 	inflightRoundTicks int
-	// confirmedRounds holds the rounds whose read index is known but not yet applied.
+	// confirmedRounds holds the ReadIndex rounds whose read index the leader has confirmed, but this member
+	// has not applied yet.
 	confirmedRounds []confirmedReadRound
-	// abandonedReadChs holds the abandoned reads until they are removed from queuedReadChs, inflightReadChs and
-	// confirmedRounds.
+	// abandonedReadChs holds the channels of the reads whose callers have stopped waiting. Once there are
+	// more than maxAbandonedReads, they are removed from queuedReadChs, inflightReadChs and confirmedRounds
+	// in one pass.
 	abandonedReadChs map[<-chan error]struct{}
 	appliedIndex     uint64
-	// isSoleVoter is set if this member is the only voter and, as the leader, has committed an entry in its
-	// term, so that no other member can commit entries. commitIndex is at least the commit index that any
-	// other member knows.
+	// isSoleVoter is true if this member is the leader and the only voter, and has committed an entry in its
+	// term. No other member can commit entries then, so reads need no ReadIndex round.
 	isSoleVoter bool
+	// commitIndex is this member's commit index. While isSoleVoter is true, no other member knows a higher one.
 	commitIndex uint64
 	stopped     bool
-	// retryCount counts the rounds that were retried.
+	// retryCount counts the ReadIndex requests that were resent.
 	retryCount uint64
 }
 
@@ -44,20 +47,21 @@ type confirmedReadRound struct {
 	waiterChs []chan error
 }
 
-// readRetryTicks is the number of ticks without a response after which a round is retried. Its messages may
-// have been lost, or dropped by a new leader.
+// readRetryTicks is the number of ticks without a response after which a ReadIndex request is resent. The
+// request or its response may have been lost, or a new leader may have dropped it.
 const readRetryTicks = 5
 
-// maxAbandonedReads limits the abandoned reads that are kept. Nothing else removes them while there is no
-// leader or the disk is stalled.
+// maxAbandonedReads is how many timed-out or canceled reads may stay queued before Abandon removes them.
+// Without this limit, they would accumulate while there is no leader or the disk is stalled.
 const maxAbandonedReads = 1024
 
-// NewReadIndexTracker returns the ReadIndexTracker for one run of a member.
+// NewReadIndexTracker returns the ReadIndexTracker for a member that is starting with the given applied
+// index.
 func NewReadIndexTracker(origin state.ProposerID, applied uint64) *ReadIndexTracker {
 	return &ReadIndexTracker{requester: origin, appliedIndex: applied, abandonedReadChs: map[<-chan error]struct{}{}}
 }
 
-// completedReadCh is the closed channel of a read that does not have to wait.
+// completedReadCh is a closed channel, which Add returns for every read that can be served immediately.
 var completedReadCh = func() chan error { c := make(chan error); close(c); return c }()
 
 // Add queues a linearizable read. The channel receives nil once the read may be served from the state
@@ -124,7 +128,7 @@ func (r *ReadIndexTracker) WaitApplied(index uint64) (<-chan error, error) {
 	return c, nil
 }
 
-// RetryCount returns the number of rounds that were retried after a timeout or a leader change.
+// RetryCount returns the number of ReadIndex requests that were resent after a timeout or a leader change.
 func (r *ReadIndexTracker) RetryCount() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -147,8 +151,9 @@ func (r *ReadIndexTracker) Stop() {
 	r.queuedReadChs, r.inflightReadChs, r.confirmedRounds = nil, nil, nil
 }
 
-// startRound starts a round if reads are queued and no round is in flight. With retry, it also resends the round
-// in flight. It returns the request context for raft's ReadIndex, or nil if there is nothing to send.
+// startRound starts a ReadIndex round if reads are queued and no round is in flight. If retry is true and a
+// round is in flight, it repeats that round. It returns the request context to pass to RawNode.ReadIndex, or
+// nil if there is nothing to send.
 func (r *ReadIndexTracker) startRound(retry bool) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -159,7 +164,7 @@ func (r *ReadIndexTracker) startRound(retry bool) []byte {
 		return nil
 	}
 	if len(r.inflightReadChs) > 0 {
-		r.retryCount++ // the response to the first attempt may still arrive, and is equally valid
+		r.retryCount++ // keep the round's sequence number, so that a late first response is still accepted
 	} else {
 		r.inflightReadChs, r.queuedReadChs = r.queuedReadChs, nil
 		r.inflightRoundSeq++
@@ -170,15 +175,17 @@ func (r *ReadIndexTracker) startRound(retry bool) []byte {
 	return binary.BigEndian.AppendUint64(b, r.inflightRoundSeq)
 }
 
-// setSoleVoter sets isSoleVoter and the commit index. It must be called before any message reveals that index
-// to other members.
+// setSoleVoter records whether this member is the only voter, and its commit index. It must be called before
+// any message reveals that commit index to other members, or a read here could miss a write that they already
+// serve.
 func (r *ReadIndexTracker) setSoleVoter(alone bool, committed uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.isSoleVoter, r.commitIndex = alone, committed
 }
 
-// tick counts a tick, and reports whether the round in flight should be retried.
+// tick advances the retry timer by one tick, and reports whether the ReadIndex request in flight should be
+// resent.
 func (r *ReadIndexTracker) tick() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -189,8 +196,8 @@ func (r *ReadIndexTracker) tick() bool {
 	return r.inflightRoundTicks >= readRetryTicks
 }
 
-// confirmRound handles Raft's response to the round with the given request context. Responses to earlier rounds or
-// to an earlier run of this member are ignored.
+// confirmRound handles the response to a ReadIndex request: the round's reads may be served once index is
+// applied. Responses to earlier rounds, or to requests from before this member restarted, are ignored.
 func (r *ReadIndexTracker) confirmRound(context []byte, index uint64) {
 	if len(context) != 24 ||
 		binary.BigEndian.Uint64(context) != r.requester.MemberID ||

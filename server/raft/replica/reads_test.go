@@ -60,7 +60,7 @@ func TestReadsWaitForTheIndex(t *testing.T) {
 	}
 }
 
-// A read at an index that is known to be committed needs no round.
+// A read that waits for an index that is known to be committed needs no ReadIndex round.
 func TestReadsAtAnIndex(t *testing.T) {
 	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	at := func(index uint64) <-chan error {
@@ -121,7 +121,7 @@ func TestReadsIgnoreStaleResponses(t *testing.T) {
 	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 2}, 5)
 	c := add(t, r)
 	own := r.startRound(false)
-	r.confirmRound(old, 5) // a response to an earlier run
+	r.confirmRound(old, 5) // a response to a request from before the member restarted
 	if served(c) {
 		t.Fatal("a read was served by an answer that is not its own")
 	}
@@ -131,7 +131,8 @@ func TestReadsIgnoreStaleResponses(t *testing.T) {
 	}
 }
 
-// If the leader is far away, each round is retried before its response arrives.
+// If the leader is far away, each ReadIndex request is resent before its response arrives. The late response
+// must still be accepted.
 func TestLateResponseToRetriedRound(t *testing.T) {
 	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	first := add(t, r)
@@ -188,7 +189,7 @@ func TestAbandonedReadsDuringDiskStall(t *testing.T) {
 	}
 }
 
-// A retried round is counted as slow, and the next one is not.
+// A ReadIndex round that had to be retried is counted as slow, and the next round is not.
 func TestSlowReads(t *testing.T) {
 	r := NewReadIndexTracker(state.ProposerID{MemberID: 1, ProcessIncarnation: 1}, 5)
 	add(t, r)

@@ -25,8 +25,8 @@ func ReconcileLogWithState(log *wal.Log, m *state.Machine) error {
 	group := GroupLog(log, m.Group())
 	applied, appliedTerm := m.AppliedIndexAndTerm()
 	if applied == 0 {
-		// Only a member that is waiting for its first snapshot has an empty state machine, and it has no
-		// entries either.
+		// Only a new member that is waiting for its first snapshot has an empty state machine, and such a
+		// member cannot have log entries either.
 		if group.LastIndex() > 0 {
 			return fmt.Errorf("%w: no entry is applied, but the log begins at index %d", ErrLogInconsistent, group.FirstIndex())
 		}

@@ -24,7 +24,8 @@ const (
 	maxUncommittedBytes = 256 << 20
 	maxInflightMessages = 256
 	maxInflightBytes    = 64 << 20
-	// The leader accepts as many uncommitted bytes as typicalVoterCount members may have pending.
+	// typicalVoterCount scales the leader's limit on uncommitted bytes: the leader accepts as many bytes as
+	// this many members can have pending together.
 	typicalVoterCount = 3
 )
 
@@ -35,7 +36,8 @@ type Config struct {
 	Log *wal.Group
 	// StateMachine points to the current state machine. Installing a snapshot replaces it.
 	StateMachine *atomic.Pointer[state.Machine]
-	// IncarnationID identifies this run of the member, and must never have been used before.
+	// IncarnationID distinguishes this process from earlier processes of the same member. It must be
+	// different at every startup.
 	IncarnationID                 uint64
 	ElectionTicks, HeartbeatTicks int
 	PreVote                       bool
@@ -57,10 +59,12 @@ type Replica struct {
 
 	// pendingAppendCount counts the append batches that were returned by Ready and are not durable yet.
 	pendingAppendCount int
-	// pendingConfChangeCount counts the outstanding apply batches that contain a membership change.
+	// pendingConfChangeCount counts the apply batches that were returned by Ready, contain a membership
+	// change, and are not applied yet.
 	pendingConfChangeCount int
-	// mayProposeDuringAppend is set on a leader when an append with entries completes while another is pending. It is
-	// cleared when the leader proposes commands.
+	// mayProposeDuringAppend lets the leader propose queued commands although a WAL append is pending, so
+	// that a steady stream of appends cannot starve them. It is set when an append with entries completes
+	// while another is pending, and cleared when the leader proposes commands.
 	mayProposeDuringAppend bool
 	diskStallDetector      diskStallDetector
 	applyStallDetector     applyStallDetector
@@ -69,8 +73,8 @@ type Replica struct {
 	// appliedTerm is the term of the last applied entry, and lastConfChangeIndex is the index of the last
 	// membership change in the log.
 	appliedTerm, lastConfChangeIndex uint64
-	// proposedConfChangeSeq is the sequence number of a membership change that should appear in the next append,
-	// or 0.
+	// proposedConfChangeSeq is the sequence number of the membership change that was just proposed and should
+	// appear in the next WAL append, or 0 if there is none.
 	proposedConfChangeSeq uint64
 	// leaderID is the current leader's ID, or 0 if none is known. previousLeader is its predecessor.
 	leaderID          uint64
@@ -80,7 +84,7 @@ type Replica struct {
 	// isSoleVoter is set if this member is the leader and the only voter.
 	isSoleVoter bool
 	clusterID   uint64
-	// term and votedForID are taken from the last append that had a hard state.
+	// term and votedForID are the term and vote in the most recent hard state that was handed to the WAL.
 	term, votedForID uint64
 	// proposalRetries holds the proposals that Raft dropped or the transport could not send.
 	proposalRetries proposalRetryQueue
@@ -162,10 +166,10 @@ func (r *Replica) Tick() {
 // Step passes a message from a peer to Raft.
 func (r *Replica) Step(m *raftpb.Message) error {
 	if m.GetType() == raftpb.MsgReadIndex && r.isReadIndexUnsafe() {
-		return nil // the sender will retry
+		return nil // drop the request until a read is safe; the sender will retry
 	}
 	if m.GetType() == raftpb.MsgTimeoutNow && r.diskStallDetector.isStalled() {
-		return nil // this member could not even persist its own vote
+		return nil // refuse leadership, because the stalled disk could not even persist a vote
 	}
 	if m.GetType() == raftpb.MsgHeartbeatResp && r.isLeader {
 		r.applyStallDetector.appliedIndexByPeer[m.GetFrom()] = m.GetIndex()
@@ -182,7 +186,9 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		return r.Err()
 	}
 	if m.GetType() == raftpb.MsgSnap && r.pendingConfChangeCount > 0 {
-		return nil // Raft would apply the old changes to the snapshot's membership; the leader will resend
+		// Drop the snapshot while a membership change is being applied, because Raft would apply that older
+		// change on top of the snapshot's membership. The leader will resend the snapshot.
+		return nil
 	}
 	err := r.rawNode.Step(r.favorLastRemainingVoter(m))
 	if errors.Is(err, raft.ErrProposalDropped) && m.GetType() == raftpb.MsgProp {
@@ -190,10 +196,12 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		return nil
 	}
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
-		return nil // a response from a member that has since been removed
+		return nil // ignore a response from a member that has since been removed
 	}
 	if m.GetType() == raftpb.MsgAppResp && r.storage.stateMachine.Load().IsLearner(m.GetFrom()) {
-		r.publishStatus() // a learner's response commits nothing, so no Ready would publish its progress
+		// Publish the learner's progress here. Its response commits nothing, so it produces no Ready that would
+		// update the status.
+		r.publishStatus()
 	}
 	return err
 }
@@ -242,7 +250,7 @@ func (r *Replica) Ready() (ReadyWork, bool) {
 	var votes []*raftpb.Message
 	for _, m := range rd.Messages {
 		if m.GetType() == raftpb.MsgPreVote && r.diskStallDetector.isStalled() {
-			continue // a member that cannot write should not be elected
+			continue // do not campaign while the disk is stalled
 		}
 		r.earlyElection.observeOutgoingMessage(r, m)
 		switch {
@@ -265,7 +273,7 @@ func (r *Replica) Ready() (ReadyWork, bool) {
 	for _, rs := range rd.ReadStates {
 		r.Reads.confirmRound(rs.RequestCtx, rs.Index)
 	}
-	r.earlyElection.campaign(r) // Raft may have rejected another candidate
+	r.earlyElection.campaign(r) // campaign now if this member has just rejected a candidate with a shorter log
 	return w, true
 }
 
@@ -280,7 +288,7 @@ func (r *Replica) ensureAppend(w *ReadyWork) {
 // submitQueuedRequests proposes the queued commands and membership changes, and starts a ReadIndex round.
 func (r *Replica) submitQueuedRequests() {
 	if r.leaderID == 0 {
-		return // they stay queued until there is a leader or they time out
+		return // the requests stay queued until there is a leader or they time out
 	}
 	r.proposalRetries.reproposeForwardedEntries(r)
 	if !r.proposalRetries.isPaused() {
@@ -291,9 +299,9 @@ func (r *Replica) submitQueuedRequests() {
 }
 
 func (r *Replica) proposeCommands() {
-	// On the leader, commands stay queued while an append is pending, and then share the next entry. This is
-	// group commit without a timer. Entries from other members may keep appends pending indefinitely, so the
-	// commands wait only until one append completes (mayProposeDuringAppend).
+	// On the leader, commands stay queued while a WAL append is pending, and are then batched into one entry.
+	// This gives group commit without a timer. Proposals forwarded by other members may keep appends pending
+	// indefinitely, so mayProposeDuringAppend ends the wait as soon as one append has completed.
 	for (r.pendingAppendCount == 0 || r.mayProposeDuringAppend || !r.isLeader) && !r.proposalRetries.sentProbeThisTick {
 		data, seq := r.Proposals.buildNextEntry()
 		if data == nil {
@@ -311,7 +319,8 @@ func (r *Replica) proposeCommands() {
 	}
 }
 
-// requestReadIndex starts a ReadIndex round if reads are queued. With retry, it also resends the round in flight.
+// requestReadIndex starts a ReadIndex round if reads are queued. If retry is true, it resends the request of
+// the round in flight, if there is one.
 func (r *Replica) requestReadIndex(retry bool) {
 	if r.leaderID == 0 || r.isReadIndexUnsafe() {
 		return
@@ -357,12 +366,14 @@ func (r *Replica) logLeaderChange(to uint64) {
 	r.logger.Info(fmt.Sprintf("raft.node: %s %s %s at term %d", formatMemberID(r.memberID), change, formatMemberID(who), term), "group", r.groupID)
 }
 
-// updateSoftState records Raft's role and leader. The entries from firstSeq on were proposed in this step,
-// and so went to the new leader.
+// updateSoftState records this member's Raft role and the current leader. firstSeq is the sequence number of
+// the first proposal made in this call of Ready. That proposal and all later ones went to the new leader.
 func (r *Replica) updateSoftState(s raft.SoftState, firstSeq uint64) {
 	isLeader := s.RaftState == raft.StateLeader
 	if isLeader && !r.isLeader {
-		r.lastConfChangeIndex = 0 // it was either overwritten, or is applied with the first entry of this term
+		// A membership change from an earlier term no longer needs tracking: it was either overwritten, or will
+		// be applied before the first entry of this term.
+		r.lastConfChangeIndex = 0
 	}
 	r.isLeader = isLeader
 	if s.Lead == r.leaderID {
@@ -375,7 +386,7 @@ func (r *Replica) updateSoftState(s raft.SoftState, firstSeq uint64) {
 	r.leaderID = s.Lead
 	r.leaderChangeCount++
 	r.proposalRetries.isLeaderUnreachable, r.proposalRetries.sentProbeThisTick = false, false
-	r.earlyElection.pendingPreVote = nil // that request was to replace the previous leader
+	r.earlyElection.pendingPreVote = nil // the saved pre-vote request was for replacing the previous leader
 	r.requestReadIndex(true)
 }
 
@@ -420,7 +431,8 @@ func (r *Replica) AppendDone(a *AppendBatch) ([]*raftpb.Message, error) {
 			out = append(out, m)
 			continue
 		}
-		// Raft no longer tracks a leader that has applied its own removal in the meantime.
+		// Ignore ErrStepPeerNotFound, which Raft returns if this member was the leader and has applied its
+		// own removal since the append started.
 		if err := r.rawNode.Step(m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) {
 			return nil, fmt.Errorf("report a durable append to raft: %w", err)
 		}
@@ -428,8 +440,8 @@ func (r *Replica) AppendDone(a *AppendBatch) ([]*raftpb.Message, error) {
 	return out, nil
 }
 
-// ApplyDone notifies Raft that an ApplyBatch was applied and published, and applies its membership changes to
-// Raft's configuration.
+// ApplyDone notifies Raft that an ApplyBatch was applied to the state machine, and applies the batch's
+// membership changes to Raft's configuration.
 func (r *Replica) ApplyDone(a *ApplyBatch, done ApplyResult) error {
 	if a.prerequisiteAppend != nil {
 		r.pendingConfChangeCount--
@@ -482,12 +494,14 @@ func (r *Replica) publishStatus() {
 		s.MatchIndexByMember = progress
 	}
 	r.status.Store(&s)
-	// Entries that are applied here and replicated to all members need not stay cached.
+	// Evict the entries that this member has applied and, if it is the leader, that all members have
+	// received.
 	for _, match := range s.MatchIndexByMember {
 		applied = min(applied, match)
 	}
 	r.storage.log.EvictCache(applied)
-	// Use the voters in Raft's configuration, because they determine what is committed.
+	// voters was counted from Raft's configuration rather than the state machine's, because Raft's
+	// configuration decides which entries are committed.
 	r.isSoleVoter = voters == 1
 	r.Reads.setSoleVoter(r.isSoleVoter && s.IsLeader() && !r.awaitsFirstCommit() && bs.RaftState == raft.StateLeader, bs.GetCommit())
 }

@@ -19,16 +19,17 @@ import (
 type requestGenerator struct {
 	rng   *rand.Rand
 	group state.GroupID
-	// The embedded facts describe the keyspace for the next requests, and all describes every keyspace.
+	// The embedded keyspaceFacts describes the keyspace that the next requests go to. The field all describes
+	// every keyspace.
 	keyspaceFacts
 	all []keyspaceFacts
 	// filled is the highest revision that was imported into a keyspace.
 	filled int64
-	// home is the applied index of the first group, and placed is the number of keyspaces that it has
-	// assigned.
+	// home is the simulated applied index of the first Raft group, which holds the keyspace catalog. placed
+	// is the number of keyspace IDs that it has assigned.
 	home   uint64
 	placed state.KeyspaceID
-	// deletedAt holds the first group's index at which each keyspace was permanently deleted.
+	// deletedAt holds the value of home at which each keyspace was permanently deleted.
 	deletedAt map[state.KeyspaceID]uint64
 }
 
@@ -58,7 +59,7 @@ func (g *requestGenerator) span() (key, end []byte) {
 		end[len(end)-1]++
 		return folder, end
 	case 5:
-		return key, g.key() // maybe before key
+		return key, g.key() // the range end may sort before key
 	case 6:
 		return []byte{0}, []byte{0}
 	}
@@ -156,7 +157,8 @@ func (g *requestGenerator) command(term uint64) state.Command {
 	case n < 971:
 		on, kind := pb.AlarmRequest_DEACTIVATE, pb.AlarmType(1+g.rng.IntN(2))
 		if g.oneIn(10) && (kind == pb.AlarmType_NOSPACE || g.oneIn(4)) {
-			on = pb.AlarmRequest_ACTIVATE // the other alarm would reject every request
+			// Activate CORRUPT more rarely than NOSPACE, because it makes every request fail.
+			on = pb.AlarmRequest_ACTIVATE
 		}
 		return encode(state.KindAlarm, &pb.AlarmRequest{Action: on, Alarm: kind, MemberID: 10})
 	case n < 976:

@@ -9,11 +9,12 @@ import (
 )
 
 const (
-	// maxShutdownFlushBytes limits how much PrepareRestart writes, because a graceful shutdown has only a few
-	// seconds.
+	// maxShutdownFlushBytes is the size of the largest engine flush that PrepareRestart performs, because a
+	// graceful shutdown has only a few seconds.
 	maxShutdownFlushBytes = 1 << 30
-	// PrepareRestart keeps an existing checkpoint if startup would then replay at most negligibleReplayBytes of the
-	// log, or at most 1/replayToFlushSizeDivisor of what a flush would write.
+	// PrepareRestart skips the flush and keeps the existing index checkpoint if the next startup would have
+	// little of the log to replay: at most negligibleReplayBytes, or at most 1/replayToFlushSizeDivisor of
+	// the bytes that the flush would write.
 	negligibleReplayBytes    = 1 << 20
 	replayToFlushSizeDivisor = 8
 )
@@ -33,9 +34,9 @@ func GroupLog(log Log, id state.GroupID) *wal.Group { return log.Group(wal.Group
 // ErrNoCheckpointSpace. If the flush would take too long or gain too little, it only truncates the log. Call
 // it when nothing uses the log and the state machine any more, and before closing them.
 //
-// flushed is the index that is already durable in the engine. truncationIndex receives the durable index
-// after the flush, and returns the last index that can be removed from the log, or 0 if all entries are
-// needed.
+// flushed is the applied index that is already durable in the engine. The function truncationIndex is called
+// with the durable index after the flush, and returns the last index that can be removed from the log, or 0
+// if all entries are needed.
 //
 // A crash at any point is safe, because the log is truncated and the checkpoint is written only after the
 // flush.

@@ -27,8 +27,8 @@ type restartableMember struct {
 	engines *Engines
 	engine  engine.Engine
 	machine *state.Machine
-	// flushed is the index that is durable in the engine. image is the outcome of loading the index
-	// checkpoint at the last startup, or errNotAsked if none was reported.
+	// flushed is the applied index that is durable in the engine. image is the result of loading the index
+	// checkpoint at the last startup, or errNotAsked if no load was reported.
 	flushed uint64
 	image   error
 }
@@ -47,7 +47,8 @@ func (r *restartableMember) open() {
 	r.log, err = wal.Open(wal.Options{FS: r.disk, Dir: "log", SegmentSizeBytes: 8 << 10})
 	check(err)
 	r.engines, r.engine, err = OpenEngines(r.disk, "engine", memory.Opener{FS: r.disk})
-	check(errors.Join(err, r.disk.SyncDir("."))) // as node does with its marker
+	// Make the new directories durable, as package node does at startup.
+	check(errors.Join(err, r.disk.SyncDir(".")))
 	r.image = errNotAsked
 	r.machine, err = r.engines.OpenStateMachine(state.Options{Engine: r.engine, Group: testGroup, OnCheckpointLoad: func(err error) { r.image = err }})
 	check(err)
@@ -101,7 +102,8 @@ func TestPrepareRestart(t *testing.T) {
 	if err := errors.Join(r.prepareRestart(), r.close()); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the second time nothing has changed
+	// The second iteration restarts without any changes in between.
+	for range 2 {
 		r.open()
 		if index, _ := r.machine.AppliedIndexAndTerm(); r.image != nil || r.machine.CheckpointAppliedIndex() != 4 || index != 4 || r.flushed != 4 ||
 			r.log.Group(logGroup).FirstIndex() != 5 || r.machine.KV().Rev() != 4 {
@@ -114,7 +116,8 @@ func TestPrepareRestart(t *testing.T) {
 
 	r.open()
 	r.put("c")
-	if err := errors.Join(r.prepareRestart(), r.close()); err != nil { // too little to gain
+	// One more put is too little to make a new flush and checkpoint worthwhile.
+	if err := errors.Join(r.prepareRestart(), r.close()); err != nil {
 		t.Fatal(err)
 	}
 	r.open()
@@ -251,7 +254,7 @@ func TestPowerCutWhilePreparingRestart(t *testing.T) {
 	}
 }
 
-// manyKeys are enough to make PrepareRestart flush again.
+// manyKeys holds enough keys to make PrepareRestart flush again.
 var manyKeys = func() (keys []string) {
 	for i := range 1600 {
 		keys = append(keys, fmt.Sprintf("key/%04d", i%50))

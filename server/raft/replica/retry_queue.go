@@ -14,27 +14,32 @@ import (
 type proposalRetryQueue struct {
 	electionTicks int
 	currentTick   int
-	// ownEntrySeqs lists this member's entries by first sequence number. Their commands are requeued on the next tick,
-	// since the leader is unlikely to be reachable sooner.
+	// ownEntrySeqs identifies the dropped entries that this member proposed, each by the sequence number of
+	// its first command. They are requeued on the next tick, since the leader is unlikely to be reachable
+	// sooner.
 	ownEntrySeqs []uint64
-	// isLeaderUnreachable is set if entries could not be sent to the current leader. Only one entry per tick
-	// is then proposed, as a probe, until one is sent. sentProbeThisTick is set if that has happened since
-	// the last tick.
+	// isLeaderUnreachable is true if entries could not be sent to the current leader. This member then
+	// proposes only one entry per tick, as a probe, until a send succeeds. sentProbeThisTick is true if the
+	// current tick's probe has already been proposed.
 	isLeaderUnreachable, sentProbeThisTick bool
-	// forwardedEntries holds the entries of other members, oldest first.
+	// forwardedEntries holds the dropped entries that other members had forwarded to this member, oldest
+	// first.
 	forwardedEntries []forwardedRetryEntry
 	forwardedBytes   int
-	// pausedUntilTick is the tick at which this member resumes proposing after a pause.
+	// pausedUntilTick is the tick before which this member proposes none of its own commands; see
+	// HandleProcessPause.
 	pausedUntilTick int
 }
 
 type forwardedRetryEntry struct {
 	*raftpb.Entry
-	// expiryTick is the tick at which the entry is dropped. Its proposer then times out.
+	// expiryTick is the tick at which the entry is discarded. The request then times out on the member that
+	// proposed it.
 	expiryTick int
 }
 
-// Entries of other members are kept for retryExpiryElectionTimeouts election timeouts.
+// retryExpiryElectionTimeouts is for how many election timeouts an entry that another member forwarded is
+// kept for a retry.
 const retryExpiryElectionTimeouts = 2
 
 func (b *proposalRetryQueue) tick(p *ProposalTracker) {
@@ -55,7 +60,7 @@ func (b *proposalRetryQueue) dropOldestEntry() {
 	b.forwardedEntries = dropLeadingElements(b.forwardedEntries, 1)
 }
 
-// addDroppedEntries queues forwarded entries that Raft dropped.
+// addDroppedEntries queues the entries of a MsgProp that Raft dropped, so that they are proposed again.
 func (b *proposalRetryQueue) addDroppedEntries(p *ProposalTracker, entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if seq, own := p.isOwnEntry(e); own {
@@ -68,7 +73,8 @@ func (b *proposalRetryQueue) addDroppedEntries(p *ProposalTracker, entries []*ra
 	}
 }
 
-// reproposeForwardedEntries passes the entries of other members to Raft again.
+// reproposeForwardedEntries retries the dropped entries that other members had forwarded, oldest first, until
+// Raft drops one again.
 func (b *proposalRetryQueue) reproposeForwardedEntries(r *Replica) {
 	for len(b.forwardedEntries) > 0 {
 		m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &r.memberID, Entries: []*raftpb.Entry{b.forwardedEntries[0].Entry}}
@@ -81,8 +87,9 @@ func (b *proposalRetryQueue) reproposeForwardedEntries(r *Replica) {
 
 func (b *proposalRetryQueue) isPaused() bool { return b.currentTick < b.pausedUntilTick }
 
-// HandleUnsentProposal queues this member's forwarded proposals that could not be sent for a retry. It drops the
-// proposals of other members, which only a member that was recently the leader has.
+// HandleUnsentProposal is called with entries that could not be forwarded to the leader, and queues those
+// that this member proposed for a retry. It drops the entries of other members, which this member relays only
+// if it was recently the leader.
 func (r *Replica) HandleUnsentProposal(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if seq, own := r.Proposals.isOwnEntry(e); own {
@@ -92,9 +99,10 @@ func (r *Replica) HandleUnsentProposal(entries []*raftpb.Entry) {
 	}
 }
 
-// HandleProcessPause handles a long pause of this member, for example because its process was suspended. Clients may have
-// given up in the meantime, which the member learns only now. It therefore holds back its own commands for a
-// few ticks, and drops the entries of other members.
+// HandleProcessPause is called after this member did not run for a long time, for example because its process
+// was suspended. Clients may have given up in the meantime, and their writes must not take effect late. The
+// member therefore delays its own proposals for a few ticks, so that cancellations can arrive, and drops the
+// entries that other members had forwarded.
 func (r *Replica) HandleProcessPause() {
 	b := &r.proposalRetries
 	b.forwardedEntries, b.forwardedBytes = nil, 0

@@ -115,7 +115,7 @@ func TestOneProbePerTickWithoutConnection(t *testing.T) {
 	if got := forwarded(t, r); len(got) != 1 {
 		t.Errorf("%d entries are proposed, want 1", len(got))
 	}
-	r.Tick() // it was sent
+	r.Tick() // the probe was not handed back, so the leader counts as reachable again
 	offered(entries - 1)
 	heartbeat(t, r, 3, 9)
 	offered(entries - 1)
@@ -152,7 +152,8 @@ func TestRefusedEntriesAreDroppedAfterAWhile(t *testing.T) {
 	}
 }
 
-// After a pause, commands are held back until this member has learned which clients have canceled.
+// After the process was suspended, queued commands are held back until this member has learned which clients
+// have canceled.
 func TestCommandsWaitAfterAPause(t *testing.T) {
 	r := followerOf2(t)
 	w := propose(t, r, "a", "b")

@@ -40,8 +40,8 @@ var ErrSnapshotCorrupt = errors.New("replica: the snapshot is corrupt")
 
 var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
-// groupKeyRanges returns the engine key ranges of a group's rows: the group's own prefix, and the prefixes of
-// its keyspaces.
+// groupKeyRanges returns the ranges of engine keys that a group's snapshot contains: the prefix of the
+// group's metadata and default keyspace, and the prefixes of its other keyspaces.
 func groupKeyRanges(g state.GroupID) [][2][]byte {
 	own := g.Prefix().NewKey()
 	return [][2][]byte{{own, engine.PrefixEnd(own)}, {engine.FirstKeyspacePrefix.NewKey(), engine.UnreplicatedRowsPrefix.NewKey()}}

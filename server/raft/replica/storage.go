@@ -21,15 +21,16 @@ type raftStorage struct {
 	initialConfState *raftpb.ConfState
 	// stateMachine is the state machine from which snapshots are taken.
 	stateMachine *atomic.Pointer[state.Machine]
-	// fatalErr is the first error from reading the WAL, or reports lost entries. It is kept here because Raft does
-	// not return such errors: it sends a snapshot instead, or panics.
+	// fatalErr is the first error from reading the WAL, or the error that says that acknowledged entries are
+	// missing. It is stored here because Raft does not pass storage errors on: it sends a snapshot instead,
+	// or panics.
 	fatalErr error
 }
 
-// detectLostEntries reports whether a leader's message shows that this member has lost entries, for example
+// detectLostEntries reports whether a leader's heartbeat shows that this member has lost entries, for example
 // because its disk was rolled back to older contents, and if so sets fatalErr. A heartbeat's commit index
-// never exceeds the last entry that this member acknowledged in the leader's term. Raft would panic on such a
-// message.
+// never exceeds the last entry that this member acknowledged, so a commit index beyond the end of the log
+// proves the loss. Raft would panic on such a message.
 func (s *raftStorage) detectLostEntries(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgHeartbeat {
 		return false
@@ -64,16 +65,16 @@ func (s *raftStorage) LastIndex() (uint64, error) { return s.log.LastIndex(), ni
 
 func (s *raftStorage) FirstIndex() (uint64, error) { return s.log.FirstIndex(), nil }
 
-// Snapshot returns only the metadata of the applied state. The driver takes the actual snapshot later, of
-// this state or a newer one, and corrects the metadata with NewSnapshotMessage. Raft tolerates a follower that
-// ends up further ahead than expected.
+// Snapshot returns a Raft snapshot that has the metadata of the applied state, but no data. Package driver
+// takes the actual snapshot when it sends it, possibly of a newer state, and corrects the metadata with
+// NewSnapshotMessage. Raft tolerates a follower that ends up further ahead than expected.
 func (s *raftStorage) Snapshot() (*raftpb.Snapshot, error) {
 	m := s.stateMachine.Load()
 	snap, err := m.Snapshot()
 	if err != nil {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	defer func() { _ = snap.Close() }() // only its metadata was read
+	defer func() { _ = snap.Close() }() // only metadata was read, so a Close error does not matter
 	if snap.Index == 0 {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}

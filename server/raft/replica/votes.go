@@ -22,7 +22,8 @@ func (r *Replica) delayVoteRequests(w *ReadyWork, votes []*raftpb.Message) {
 	w.Append.messagesAfterSync = slices.Concat(w.Append.messagesAfterSync, votes)
 }
 
-// favorLastRemainingVoter makes a removed member vote for the only remaining voter, even if its own log is longer.
+// favorLastRemainingVoter makes a removed member vote for the only remaining voter, even if its own log is
+// longer. It does so by returning a copy of the vote request m that claims the longest possible log.
 //
 // Suppose there were two voters, and this member was the leader and has applied its own removal. The other
 // voter does not know yet that the removal is committed, so it needs this member's vote. Its log has all
@@ -44,10 +45,11 @@ func (r *Replica) favorLastRemainingVoter(m *raftpb.Message) *raftpb.Message {
 	return m
 }
 
-// ShouldNotifyRemovedMember reports whether member id must tell member other that it was removed, which makes it
-// stop. Until it is told, a removed member keeps voting, because the remaining voters may need its vote to
-// learn that the removal is committed. Only voters notify it, since they know of the removal durably (see
-// delayMemberChange). A learner may learn of it before the only remaining voter does.
+// ShouldNotifyRemovedMember reports whether the member with ID id should tell the member with ID other that
+// it was removed from the cluster, which makes that member stop. Until it is told, a removed member keeps
+// voting, because the remaining voters may need its vote to learn that the removal is committed. Only voters
+// tell it, since they have durably recorded the removal (see delayMemberChange). A learner must not, because
+// it may learn of the removal before the only remaining voter does.
 func ShouldNotifyRemovedMember(m *state.Machine, id, other uint64) bool {
 	return m.IsMemberRemoved(other) && slices.Contains(m.ConfState().Voters, id)
 }

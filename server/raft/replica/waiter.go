@@ -14,7 +14,7 @@ type ProposalReply struct {
 	MemberChangeResult state.MemberChangeResult
 	// Term and Index identify the proposal's entry.
 	Term, Index uint64
-	// Err is set if this member does not know the proposal to have been applied.
+	// Err is set if the proposal failed or its outcome is unknown to this member.
 	Err error
 }
 
@@ -30,8 +30,8 @@ func (c replyChan) Receive(r ProposalReply) { c <- r }
 // ProposalWaiter represents a pending proposal on the member that made it. It receives exactly one ProposalReply,
 // unless it is abandoned first.
 type ProposalWaiter struct {
-	// Deadline is the client's deadline, which may be set before AddAsync; see
-	// ProposalTracker.ExpiredWaiters.
+	// Deadline is the client's deadline, after which ProposalTracker.ExpiredWaiters reports the proposal as
+	// expired. It is optional, and must be set before AddAsync is called.
 	Deadline time.Time
 	// StartedAt is when the request started. AddAsync sets it if it is zero.
 	StartedAt time.Time
@@ -41,11 +41,11 @@ type ProposalWaiter struct {
 	tracker      *ProposalTracker
 	// receiver receives the reply. finishWaiters sets it to nil if the waiter was abandoned.
 	receiver ReplyReceiver
-	replyCh  replyChan // returned by Done; nil for AddAsync
+	replyCh  replyChan // the channel that Done returns; nil if the proposal was queued with AddAsync
 	// isFinished is set once the waiter has a reply or was abandoned. It is guarded by ProposalTracker.mu.
 	isFinished bool
-	// entry is the entry that contains the proposal, or nil if it has not been proposed yet. It is guarded by
-	// ProposalTracker.mu.
+	// entry is the Raft entry that contains the proposal, or nil while the proposal is still queued. It is
+	// guarded by ProposalTracker.mu.
 	entry *pendingEntry
 	// canceledAfterReply is set if Cancel was called after the reply, and onCancel is the function passed to OnCancel.
 	// Both are guarded by ProposalTracker.mu.
@@ -56,8 +56,8 @@ type ProposalWaiter struct {
 // Done returns the channel that receives the reply to Add or AddMemberChange.
 func (w *ProposalWaiter) Done() <-chan ProposalReply { return w.replyCh }
 
-// Cancel abandons a proposal of AddAsync and delivers r to its receiver. If the receiver already has a reply,
-// Cancel calls the function registered with OnCancel instead.
+// Cancel abandons a proposal that was queued with AddAsync, and delivers r to its receiver as the reply. If
+// the receiver already has a reply, Cancel calls the function registered with OnCancel instead.
 func (w *ProposalWaiter) Cancel(r ProposalReply) {
 	if receiver := w.tracker.abandon(w); receiver != nil {
 		receiver.Receive(r)

@@ -23,7 +23,7 @@ type AppendBatch struct {
 	messagesAfterSync []*raftpb.Message
 	// termOrVoteChanged is set if the term or the vote has changed since the last append.
 	termOrVoteChanged bool
-	// durableCh is closed by MarkDurable. It is nil if nothing waits for this append.
+	// durableCh is closed by MarkDurable. It is nil unless an ApplyBatch has to wait for this append.
 	durableCh chan struct{}
 }
 
@@ -40,13 +40,15 @@ func (a *AppendBatch) IsEmpty() bool {
 	return a.WALWrite.HardState == nil && len(a.WALWrite.Entries) == 0 && a.Snapshot == nil
 }
 
-// maxInlineAppendBytes is the size of the largest entry that the raft goroutine appends itself.
+// maxInlineAppendBytes is the size of the largest entry that the raft goroutine writes to the WAL itself,
+// instead of handing it to the WAL goroutine.
 const maxInlineAppendBytes = 64 << 10
 
-// CanAppendInline reports whether the raft goroutine may perform an append itself, which saves waking the WAL
-// goroutine. No other append may be pending. In addition, the append must either change only the commit
-// index, which needs no disk write, or be a small append on a leader that is the only voter, so that no other
-// voter is waiting for the raft goroutine.
+// CanAppendInline reports whether the raft goroutine may write batch a to the WAL itself, which saves waking
+// the WAL goroutine. No other append may be pending. In addition, one of the following must hold:
+//   - The batch changes only the commit index, which needs no disk write.
+//   - The batch is small and this member is the only voter, so that blocking the raft goroutine delays no
+//     other voter.
 func (r *Replica) CanAppendInline(a *AppendBatch) bool {
 	if r.pendingAppendCount != 1 || a.Snapshot != nil || a.WALWrite.SyncCommitIndex {
 		return false
@@ -64,11 +66,12 @@ func (r *Replica) CanAppendInline(a *AppendBatch) bool {
 type ApplyBatch struct {
 	Entries            []*raftpb.Entry
 	raftResponse       *raftpb.Message
-	prerequisiteAppend *AppendBatch // must be durable first, if not nil
+	prerequisiteAppend *AppendBatch // if not nil, must be durable before Entries are applied
 }
 
-// ReadyToApplyCh returns a channel that is closed once the entries may be applied, or nil if they may be applied
-// immediately. Later entries have to wait as well.
+// ReadyToApplyCh returns a channel that is closed once the entries may be applied, or nil if they may be
+// applied immediately. A batch with a membership change has to wait until its commit index is durable in the
+// WAL, and later batches wait behind it.
 func (a *ApplyBatch) ReadyToApplyCh() <-chan struct{} {
 	if a.prerequisiteAppend == nil {
 		return nil

@@ -27,7 +27,7 @@ func (l *Log) needsDiskWrite(writes []Write) bool {
 	return false
 }
 
-// writeAppend writes one append that contains the writes and all pending compactions.
+// writeAppend writes the given writes and all pending compactions to disk, with one write and one fsync.
 func (l *Log) writeAppend(writes []Write) error {
 	compactions := l.takePendingCompactions()
 	if err := l.beginAppend(maxAppendBytes(writes, len(compactions))); err != nil {
@@ -61,8 +61,8 @@ func (l *Log) writeSyncMark() error {
 	return nil
 }
 
-// flushAndMarkSynced writes the compactions and hard states that are only in memory, followed by a sync mark,
-// which tells recovery that all earlier records were synced.
+// flushAndMarkSynced writes the compactions and hard states that so far exist only in memory. It then writes
+// a sync mark, an empty record that tells recovery that all earlier records were synced.
 func (l *Log) flushAndMarkSynced() error {
 	compactions := l.takePendingCompactions()
 	if l.endsWithSyncMark && len(compactions) == 0 {
@@ -91,10 +91,10 @@ func (l *Log) flushAndMarkSynced() error {
 // compaction and hard state records in it.
 func maxAppendBytes(writes []Write, smallRecords int) int64 {
 	const perRecord = recordHeaderBytes + encodedHardStateBytes + entriesHeaderBytes + recordAlignBytes
-	n := int64(smallRecords+1) * perRecord // plus the sync mark that follows the append
+	n := int64(smallRecords+1) * perRecord // the +1 is for the sync mark record that follows the append
 	for i := range writes {
 		w := &writes[i]
-		n += 2 * perRecord // a reset, plus entries or a hard state
+		n += 2 * perRecord // a write needs a reset record and an entries or hard state record
 		for _, e := range w.Entries {
 			n += entryHeaderBytes + int64(len(e.Data))
 		}
@@ -102,12 +102,13 @@ func maxAppendBytes(writes []Write, smallRecords int) int64 {
 	return n
 }
 
-// beginAppend selects the segment for an append of up to sizeBytes. The first append in a segment starts with
-// a checkpoint of each group.
+// beginAppend starts a new segment if an append of sizeBytes would not fit into the current one. The first
+// append in a segment starts with a checkpoint record for each group, which holds the group's hard state and
+// index range.
 func (l *Log) beginAppend(sizeBytes int64) error {
 	l.plannedRecords = l.plannedRecords[:0]
-	// Fill up a segment that is larger than the configured segment size, because the volume may have no space
-	// for a new one.
+	// The last segment's file may be larger than the configured segment size. Use all of that file before
+	// creating a new one, because the volume may have no space for another file.
 	if t := l.tailSegment(); t.endOffset > segmentHeaderBytes && t.endOffset+sizeBytes > max(l.opts.SegmentSizeBytes, t.sizeBytes) {
 		s, err := l.newSegment(t.seq+1, l.nextAppendNumber)
 		if err != nil {
@@ -130,7 +131,7 @@ func (l *Log) addCompactionRecords(groups []*Group) error {
 	for _, g := range groups {
 		at, firstSegment := g.takePendingCompaction()
 		if at.Index <= g.durableState.lastCompacted.Index {
-			continue // a reset has already removed these entries
+			continue // a log reset has already removed the entries to compact
 		}
 		g.firstNeededSegmentSeq = firstSegment
 		g.latestHardState = g.latestHardState.withMinCommitIndex(at.Index)
@@ -142,7 +143,7 @@ func (l *Log) addCompactionRecords(groups []*Group) error {
 	return nil
 }
 
-// addWriteRecords adds the records of one Write to the append.
+// addWriteRecords adds the WAL records for one Write to the append that is being prepared.
 func (l *Log) addWriteRecords(g *Group, w *Write) error {
 	if hard := hardStateFromProto(w.HardState); hard != (hardState{}) {
 		g.setLatestHardState(hard)
@@ -171,8 +172,9 @@ func (l *Log) addWriteRecords(g *Group, w *Write) error {
 	return nil
 }
 
-// addRecord adds a record to the append, and applies it to the group's durableState. With withHard, the
-// record also carries the latest hard state, unless that is already recorded.
+// addRecord adds a record to the append that is being prepared, and applies it to the group's durableState.
+// If withHard is true, the record also carries the group's latest hard state, unless an earlier record
+// already has it.
 func (l *Log) addRecord(g *Group, c record, withHard bool) error {
 	c.groupID = g.id
 	if withHard && (g.latestHardState != g.durableState.hardState || c.kind == recordHardState) {
@@ -201,7 +203,8 @@ func validateEntries(entries []*raftpb.Entry) error {
 	return nil
 }
 
-// countEntriesForRecord returns how many of the leading entries go into one record.
+// countEntriesForRecord returns how many entries from the start of the slice fit into one WAL record. The
+// first entry always fits.
 func countEntriesForRecord(entries []*raftpb.Entry) int {
 	size := 0
 	for i, e := range entries {
@@ -213,7 +216,8 @@ func countEntriesForRecord(entries []*raftpb.Entry) int {
 	return len(entries)
 }
 
-// commitAppend writes and syncs the planned records as one append, and then makes them visible to readers.
+// commitAppend writes l.plannedRecords to the last segment, syncs the file, and then makes the records
+// visible to readers.
 func (l *Log) commitAppend() error {
 	s := l.tailSegment()
 	l.encodeBuf = l.encodeBuf[:0]
@@ -247,7 +251,8 @@ func (l *Log) commitAppend() error {
 
 func (l *Log) writeAndSync(s *segment, b []byte) error {
 	before := s.sizeBytes
-	if err := l.growSegment(s, s.endOffset+int64(len(b))+recordHeaderBytes); err != nil { // plus the sync mark that follows
+	// The extra recordHeaderBytes leave space for the sync mark record that follows the append.
+	if err := l.growSegment(s, s.endOffset+int64(len(b))+recordHeaderBytes); err != nil {
 		return err
 	}
 	l.sizeBytes.Add(s.sizeBytes - before)

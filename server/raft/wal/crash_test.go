@@ -13,8 +13,8 @@ import (
 
 // model holds the state of one group that the log must not lose.
 type model struct {
-	hard      hardState // the latest
-	reset     Position  // where entries start; compaction does not move it
+	hard      hardState // the latest hard state that was appended
+	reset     Position  // the position just before entries[0]; compaction does not move it
 	compacted uint64
 	entries   []*raftpb.Entry
 }
@@ -52,7 +52,8 @@ func (m *model) violation(c content) string {
 	return diffEntries(c.entries, m.entries[c.compacted.Index-m.reset.Index:])
 }
 
-// crashRun drives a WAL, a crashing disk and a model from one seed.
+// crashRun is one randomized test run. It applies the same writes to a WAL on a crashing disk and to an
+// in-memory model, and compares the two.
 type crashRun struct {
 	t      *testing.T
 	rng    *rand.Rand
@@ -70,7 +71,7 @@ func TestSoakCrashes(t *testing.T) { testCrashes(t, 10, 40) }
 func testCrashes(t *testing.T, firstSeed, endSeed uint64) {
 	const steps = 300
 	var kept, dropped int
-	ran := uint64(0) // -run may select only some of the seeds.
+	ran := uint64(0) // the -run flag may select only some of the seeds
 	for seed := firstSeed; seed < endSeed; seed++ {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			r := &crashRun{t: t, rng: rand.New(rand.NewPCG(seed, 1)), d: newDisk(t, seed)}
@@ -95,13 +96,13 @@ func (r *crashRun) step() {
 		r.check(nil)
 	case p < 17:
 		if err := r.l.Close(); err != nil {
-			r.failed(err) // a fault that was injected earlier
+			r.failed(err) // Close may hit a disk fault that an earlier step injected
 		}
 		r.reopen(nil)
 	case p < 20:
 		r.crash(nil)
 	case p < 26:
-		r.d.CrashAfterOperations(r.rng.IntN(8)) // in one of the next steps
+		r.d.CrashAfterOperations(r.rng.IntN(8)) // the crash happens in this append or a later step
 		r.append()
 	case p < 27:
 		r.d.FailSyncAfter(r.rng.IntN(3))
@@ -182,11 +183,12 @@ func (r *crashRun) crash(after *[3]model) {
 
 func (r *crashRun) reopen(after *[3]model) {
 	r.recoveries++
-	for r.rng.IntN(4) == 0 { // recovery is interrupted
+	// Sometimes crash again during recovery.
+	for r.rng.IntN(4) == 0 {
 		r.d.CrashAfterOperations(r.rng.IntN(6))
 		_, err := Open(testOptions(r.d))
 		if err == nil {
-			break // unused, and discarded by the crash
+			break // recovery finished before the injected crash; this Log is not used
 		}
 		r.failed(err)
 		r.d.Crash()
@@ -200,7 +202,8 @@ func (r *crashRun) reopen(after *[3]model) {
 	r.syncModels()
 }
 
-// check compares the log with the models or, failing that, with after.
+// check verifies that the recovered log matches either the current models, or after, the models that include
+// the append that the crash interrupted.
 func (r *crashRun) check(after *[3]model) {
 	r.t.Helper()
 	diff := r.diff(&r.models)
@@ -234,7 +237,8 @@ func (r *crashRun) diff(models *[3]model) string {
 	return ""
 }
 
-// syncModels updates the models with the values that a crash may roll back.
+// syncModels copies the values that a crash may legitimately roll back from the recovered log into the
+// models.
 func (r *crashRun) syncModels() {
 	for g := range r.models {
 		c, err := contentOf(r.l.Group(GroupID(g)))
@@ -243,8 +247,8 @@ func (r *crashRun) syncModels() {
 	}
 }
 
-// Every single bit flip in a log is either detected or harmless. After a power failure, the mark after the
-// last append may be missing, and recovery may then also drop that append.
+// Every single bit flip in a log is either detected or harmless. After a power failure, the sync mark that
+// confirms the last append may be missing, and recovery may then also drop that append.
 func TestBitFlips(t *testing.T) {
 	for _, end := range []string{"closed", "killed", "power failed"} {
 		t.Run(end, func(t *testing.T) {
@@ -268,7 +272,8 @@ func TestBitFlips(t *testing.T) {
 			}
 			outcomes := map[string]int{}
 			for _, name := range names {
-				for bit := int64(0); bit < 4096*8; bit += 13 { // 13 and 8 share no factor: every bit position occurs
+				// The step 13 is coprime to 8, so the flips hit every bit position within a byte.
+				for bit := int64(0); bit < 4096*8; bit += 13 {
 					c := d.Clone(2)
 					must(t, c.FlipBit(name, bit))
 					outcomes[flipOutcome(t, c, name, bit, before, after)]++
@@ -315,7 +320,7 @@ func TestNewSegmentSurvivesInterruptedAppend(t *testing.T) {
 		d := newDisk(t, seed)
 		l := mustOpen(t, testOptions(d))
 		must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(1, 1, 3, 1000)}}))
-		d.FailSyncAfter(1) // the new segment's header, then the directory
+		d.FailSyncAfter(1) // let the sync of the new segment's header succeed, and fail that of the directory
 		if err := l.Append([]Write{{GroupID: 1, Entries: makeEntries(4, 1, 1, 2000)}}); err == nil {
 			t.Fatal("the sync of the folder succeeds, so that this tests nothing")
 		}

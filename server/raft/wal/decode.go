@@ -7,8 +7,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// decodePayload decodes the output of appendPayload, and returns errMalformedRecord for anything else. base is the
-// payload's offset in its segment. The returned entries alias payload.
+// decodePayload decodes a record payload that appendPayload encoded, and returns errMalformedRecord if the
+// payload is invalid. base is the payload's offset in its segment. The returned entries share memory with
+// payload.
 func decodePayload(h recordHeader, payload []byte, base int64) (record, error) {
 	d := payloadDecoder{unread: payload, segmentOffset: base}
 	c := record{kind: h.kind, groupID: h.groupID}
@@ -37,7 +38,8 @@ func decodePayload(h recordHeader, payload []byte, base int64) (record, error) {
 	return c, nil
 }
 
-// payloadDecoder decodes a payload. Once isMalformed is set, all its methods return zero values.
+// payloadDecoder decodes the payload of a WAL record. After the first decoding error it sets isMalformed, and
+// all its methods return zero values.
 type payloadDecoder struct {
 	unread        []byte
 	segmentOffset int64
@@ -94,7 +96,8 @@ func (d *payloadDecoder) readEntries(c *record) {
 	}
 }
 
-// entryAllocation holds an entry and the values that it points to, so that they share one allocation.
+// entryAllocation holds a raftpb.Entry together with the values that its pointer fields point to, so that
+// decoding an entry needs only one allocation.
 type entryAllocation struct {
 	entry       raftpb.Entry
 	term, index uint64
@@ -136,7 +139,8 @@ func entryProtoSize(e *raftpb.Entry) uint64 {
 	return n
 }
 
-// minEntryProtoSize returns the smallest proto.Size that an entry with these values can have.
+// minEntryProtoSize returns a lower bound for the proto.Size of an entry with the given term, index and data
+// length.
 func minEntryProtoSize(term, index uint64, dataBytes int) uint64 {
 	n := 2 + varintBytes(term) + varintBytes(index)
 	if dataBytes > 0 {

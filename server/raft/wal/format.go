@@ -21,12 +21,13 @@ const (
 	entriesHeaderBytes    = 16
 	entryHeaderBytes      = 16
 
-	// maxEntryDataBytes limits the data of one entry. Consecutive entries are split into records of about
-	// maxRecordBytes, so that all lengths fit into 32 bits.
+	// maxEntryDataBytes limits the data of one Raft entry. A batch of entries is split into WAL records of
+	// about maxRecordBytes. Together, the two limits make every length field fit into 32 bits.
 	maxEntryDataBytes = 1 << 30
 	maxRecordBytes    = 64 << 20
-	// maxCheckpointEntries limits the number of entries that a checkpoint may claim for a group, because recovery
-	// allocates memory for them. A real log of that length would not fit into memory.
+	// maxCheckpointEntries limits the number of entries that a checkpoint record may say a group has.
+	// Recovery allocates memory for each of them, so a corrupt count must be rejected. A real log of that
+	// length would not fit into memory.
 	maxCheckpointEntries = 1 << 27
 )
 
@@ -73,10 +74,13 @@ func decodeSegmentHeader(b []byte) (segmentHeader, error) {
 	return segmentHeader{seq: le.Uint64(b[16:]), checksumEpoch: le.Uint64(b[24:]), firstAppendNumber: le.Uint64(b[32:])}, nil
 }
 
-// segmentEpoch returns the epoch of a segment; see the package documentation.
+// segmentEpoch returns a segment's epoch, a value that is mixed into the checksums of its records so that
+// stale records in a recycled file fail verification. It combines the WAL's random salt with the sequence
+// number.
 func segmentEpoch(salt uint32, seq uint64) uint64 { return uint64(salt)<<32 | seq&math.MaxUint32 }
 
-// epochCRC returns the checksum of an epoch, which seeds the checksums of the segment's records.
+// epochCRC returns the CRC32C of a segment's epoch (see segmentEpoch). It is the initial value for the
+// checksum of every record in that segment.
 func epochCRC(epoch uint64) uint32 {
 	return crc32.Checksum(binary.LittleEndian.AppendUint64(nil, epoch), crc32cTable)
 }
@@ -104,7 +108,7 @@ const (
 
 type recordHeader struct {
 	crc          uint32
-	payloadBytes uint32 // payload length
+	payloadBytes uint32
 	kind         recordType
 	flags        uint8
 	groupID      GroupID
@@ -142,11 +146,13 @@ type record struct {
 	groupID GroupID
 	// hardState is nil if the record does not change the hard state.
 	hardState *hardState
-	// logPosition is the position of a reset or a compaction, or the last compacted position of a checkpoint.
-	// lastIndex is the last index of a checkpoint.
+	// logPosition is the index and term to which a reset or compact record moves the start of the log. In a
+	// checkpoint record, it identifies the last compacted entry.
 	logPosition Position
-	lastIndex   uint64
-	// entries have consecutive indexes, and entryExtents[i] locates entries[i] in the segment.
+	// lastIndex is the index of the group's last entry. Only checkpoint records have it.
+	lastIndex uint64
+	// entries holds the Raft entries of an entries record, with consecutive indexes. entryExtents[i] is the
+	// location of entries[i] in the segment file.
 	entries      []*raftpb.Entry
 	entryExtents []entryExtent
 }
@@ -177,8 +183,8 @@ func (c *record) payloadBytes() int64 {
 	return n
 }
 
-// appendRecord appends the encoding of c to dst, and sets c.entryExtents. base is the offset in the segment
-// at which dst will be written.
+// appendRecord appends the encoding of record c to dst, and stores the file locations of its entries in
+// c.entryExtents. base is the offset in the segment file at which dst will be written.
 func appendRecord(dst []byte, base int64, checksumSeed uint32, number uint64, last bool, c *record) []byte {
 	le := binary.LittleEndian
 	start := len(dst)

@@ -13,7 +13,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// damageLog creates a log of several segments, which is either closed and sealed or left as by a crash.
+// damageLog creates a log of several segments for FuzzDamage to corrupt. The log is closed cleanly if closed
+// is true, and is otherwise left as after a crash.
 func damageLog(f *testing.F, closed bool) (d *memdisk.FS, complete, torn content) {
 	f.Helper()
 	d = newDisk(f, 1)
@@ -28,13 +29,13 @@ func damageLog(f *testing.F, closed bool) (d *memdisk.FS, complete, torn content
 	complete = mustContent(f, g)
 	if closed {
 		must(f, l.Close())
-		torn = complete // the last append is a mark
+		torn = complete // Close appended a sync mark, so recovery may not drop any entries
 	}
 	return d, complete, torn
 }
 
 // FuzzDamage corrupts up to four bytes of a log. The log must then open with all appends, or be reported as
-// corrupt. It may lose the last append if that was not sealed.
+// corrupt. It may lose the last append only if the log was not closed cleanly.
 func FuzzDamage(f *testing.F) {
 	f.Add(uint16(0), uint32(0), uint32(1), true)
 	f.Add(uint16(0), uint32(segmentHeaderBytes), uint32(1<<31), false)

@@ -18,43 +18,47 @@ type Position struct{ Index, Term uint64 }
 // entryOverheadBytes is the approximate memory usage of a cached entry, excluding its data.
 const entryOverheadBytes = 128
 
-// Group is the Raft log of one group. Its methods may run concurrently with everything except Log.Close. They
-// observe the changes of an Append once it returns.
+// Group is the log of one Raft group within the shared WAL. Its methods are safe for concurrent use with any
+// method except Log.Close. The changes of a Log.Append are visible to them once that call returns.
 type Group struct {
 	id GroupID
-	// pinsSegments is the result of PinsSegments.
+	// pinsSegments is true if a few old entries of this group keep several segments from being reclaimed.
 	pinsSegments atomic.Bool
 
-	// durableState is the state that replaying the records on disk would produce. latestHardState is the
-	// latest hard state, whose commit index may not be on disk yet. firstNeededSegmentSeq is the first
-	// segment with entries that durableState needs, or 0 if there is none. All three are owned by the
-	// goroutine that runs Append, Open or Close.
-	durableState          groupLogState
-	latestHardState       hardState
+	// durableState is the state that replaying the group's records on disk would produce. It and the next two
+	// fields are owned by the goroutine that runs Append, Open or Close.
+	durableState groupLogState
+	// latestHardState is the most recent hard state. Its commit index may not be on disk yet.
+	latestHardState hardState
+	// firstNeededSegmentSeq is the sequence number of the oldest segment that holds uncompacted entries of this
+	// group, or 0 if there is none.
 	firstNeededSegmentSeq uint64
 
 	mu               sync.RWMutex // guards the fields below; never held across I/O
 	visibleHardState hardState
-	lastCompacted    Position // at or after durableState.lastCompacted
-	// entryLocations[i] locates entry lastCompacted.Index+1+i. Invariant: no entry is in an earlier segment
-	// than its predecessor, because overwriting an entry removes all later ones.
+	lastCompacted    Position // as readers see it; may be ahead of durableState.lastCompacted
+	// entryLocations[i] is the location on disk of the entry with index lastCompacted.Index+1+i. Invariant:
+	// no entry is in an earlier segment than its predecessor, because overwriting an entry removes all later
+	// ones.
 	entryLocations []entryLocation
-	// compactedBytes is the cumulativeBytes of the last compacted entry.
+	// compactedBytes is the total size of the entries up to and including the last compacted one, counted
+	// like entryLocation.cumulativeBytes.
 	compactedBytes int64
-	// entryCache holds a suffix of the log in memory.
+	// entryCache holds the newest entries of the log in memory.
 	entryCache      []*raftpb.Entry
 	entryCacheBytes int64
-	// hasPendingCompaction is set while the group is in Log.groupsWithPendingCompaction.
+	// hasPendingCompaction is true while the group has a compaction that is not yet recorded on disk. The
+	// group is then listed in Log.groupsWithPendingCompaction.
 	hasPendingCompaction bool
 }
 
 // ID returns the ID of the group.
 func (g *Group) ID() GroupID { return g.id }
 
-// entryLocation is the in-memory index record of a stored entry.
+// entryLocation records in memory where on disk an entry is stored, and the entry's term.
 type entryLocation struct {
 	term            uint64
-	seg             *segment // nil only during recovery, if the segment was removed
+	seg             *segment // nil only during recovery, for an entry whose segment file was removed
 	cumulativeBytes int64    // the total size of the group's entries up to and including this one
 	entryExtent
 }
@@ -114,7 +118,8 @@ func (g *Group) EntryBytesAfter(index uint64) int64 {
 	return g.cumulativeBytesAt(g.lastIndex()) - g.cumulativeBytesAt(min(max(index, g.lastCompacted.Index), g.lastIndex()))
 }
 
-// cumulativeBytesAt returns the cumulativeBytes of entry i, which may also be the last compacted entry.
+// cumulativeBytesAt returns the total size of the group's entries up to and including index i, which may also
+// be the index of the last compacted entry.
 func (g *Group) cumulativeBytesAt(i uint64) int64 {
 	if i == g.lastCompacted.Index {
 		return g.compactedBytes
@@ -122,8 +127,9 @@ func (g *Group) cumulativeBytesAt(i uint64) int64 {
 	return g.entryLocations[i-g.lastCompacted.Index-1].cumulativeBytes
 }
 
-// publishRecord makes a record in seg visible to readers. The record must already have been applied to
-// g.durableState. publishRecord fails only if entries that the record overwrites were compacted concurrently.
+// publishRecord makes record c, which is stored in segment seg, visible to readers. The record must already
+// have been applied to g.durableState. publishRecord fails only if entries that the record overwrites were
+// compacted concurrently.
 func (g *Group) publishRecord(c *record, seg *segment, cacheLimit int64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -140,7 +146,8 @@ func (g *Group) publishRecord(c *record, seg *segment, cacheLimit int64) error {
 		g.dropAllEntries(c.logPosition)
 		g.firstNeededSegmentSeq = 0
 	case recordCompact:
-		if c.logPosition.Index > g.lastCompacted.Index { // otherwise it is already visible to readers
+		// Drop the compacted entries, unless Log.Compact has already done so, as it has except during recovery.
+		if c.logPosition.Index > g.lastCompacted.Index {
 			g.dropEntriesThrough(c.logPosition)
 		}
 	case recordCheckpoint:
@@ -153,7 +160,8 @@ func (g *Group) publishRecord(c *record, seg *segment, cacheLimit int64) error {
 	return nil
 }
 
-// setLatestHardState sets the latest hard state, with a commit index of at least the compacted index.
+// setLatestHardState stores hard as the group's latest hard state. It raises the commit index to the last
+// compacted index if it is lower.
 func (g *Group) setLatestHardState(hard hardState) {
 	g.latestHardState = hard.withMinCommitIndex(g.durableState.lastCompacted.Index)
 }
@@ -165,8 +173,9 @@ func (g *Group) publishHardState() {
 	g.visibleHardState = g.latestHardState.withMinCommitIndex(g.lastCompacted.Index)
 }
 
-// initFromCheckpoint allocates placeholders for the entries that a checkpoint says the group has. This has an
-// effect only in the first segment of a recovery; afterwards the entries exist.
+// initFromCheckpoint allocates empty locations for the entries that a checkpoint record says the group had
+// before the record's segment. It has an effect only in the first segment that recovery replays, because the
+// group's entries are already known in later ones.
 func (g *Group) initFromCheckpoint(c *record) {
 	if len(g.entryLocations) == 0 && g.lastCompacted == (Position{}) {
 		g.lastCompacted = c.logPosition
@@ -191,7 +200,8 @@ func (g *Group) addEntries(c *record, seg *segment, cacheLimit int64) {
 	g.evictOldestEntries(n)
 }
 
-// evictOldestEntries evicts the n oldest entries. The caller must have subtracted them from entryCacheBytes.
+// evictOldestEntries removes the n oldest entries from entryCache. The caller must already have subtracted
+// their size from entryCacheBytes.
 func (g *Group) evictOldestEntries(n int) {
 	clear(g.entryCache[:n])
 	if n == len(g.entryCache) {
@@ -232,7 +242,7 @@ func (g *Group) dropEntriesFrom(i uint64) {
 	g.entryLocations = g.entryLocations[:i-g.lastCompacted.Index-1]
 }
 
-// dropEntriesThrough discards the entries up to and including at.
+// dropEntriesThrough discards the entries up to and including index at.Index.
 func (g *Group) dropEntriesThrough(at Position) {
 	g.compactedBytes = g.cumulativeBytesAt(at.Index)
 	g.entryLocations = g.entryLocations[at.Index-g.lastCompacted.Index:]
@@ -249,8 +259,8 @@ func (g *Group) dropAllEntries(at Position) {
 	g.entryCache, g.entryCacheBytes = nil, 0
 }
 
-// compact hides the entries up to index from readers. If enqueue is set, the caller must add the group to
-// Log.groupsWithPendingCompaction.
+// compact hides the entries up to index from readers. If it returns enqueue as true, the caller must add the
+// group to Log.groupsWithPendingCompaction, so that the next Append records the compaction on disk.
 func (g *Group) compact(index uint64) (enqueue bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -274,8 +284,8 @@ func (g *Group) HasPendingCompaction() bool {
 	return g.hasPendingCompaction
 }
 
-// takePendingCompaction returns the compacted position that readers see, and the first segment with an entry after
-// it, or 0 if there is none.
+// takePendingCompaction clears hasPendingCompaction. It returns the position of the last compacted entry, and
+// the sequence number of the segment that holds the first remaining entry, or 0 if no entries remain.
 func (g *Group) takePendingCompaction() (at Position, firstSegment uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -6,16 +6,19 @@ import "sync"
 // are batched into one append with one fsync.
 type groupCommit struct {
 	mu sync.Mutex
-	// appendInProgress is set while an append is in progress.
+	// appendInProgress is true while a goroutine is writing to the WAL.
 	appendInProgress bool
-	// nextBatch collects the appends that are waiting for the current one, and is nil if there are none.
+	// nextBatch collects the Append calls that are waiting for the write in progress. It is nil if none are
+	// waiting.
 	nextBatch *appendBatch
 }
 
-// appendBatch is the combined append of several callers. The first caller performs it for all.
+// appendBatch combines the writes of several concurrent Append calls. The first caller writes the batch on
+// behalf of all of them.
 type appendBatch struct {
 	writes []Write
-	// startCh is closed when the batch may be written, and doneCh when it has completed with err.
+	// startCh is closed when the previous append has finished and this batch may be written. doneCh is closed
+	// when this batch has been written, and err holds the result.
 	startCh, doneCh chan struct{}
 	err             error
 }
@@ -63,7 +66,7 @@ func (l *Log) TryAppend(writes []Write) (done bool, err error) {
 	return true, l.append(writes)
 }
 
-// finishAppend finishes the current append, and starts the next batch if there is one.
+// finishAppend ends the append in progress, and lets the waiting batch start if there is one.
 func (s *groupCommit) finishAppend() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

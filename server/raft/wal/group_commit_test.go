@@ -74,7 +74,7 @@ func (h stalledDisk) ObserveAppend(int, time.Duration, time.Duration) {
 // TryAppend does not wait for a stalled disk.
 func TestTryAppendDoesNotWait(t *testing.T) {
 	disk := stalledDisk{make(chan struct{}, 10), make(chan struct{}, 10)}
-	disk.resume <- struct{}{} // for Open
+	disk.resume <- struct{}{} // let the append that Open performs complete
 	l, err := Open(Options{FS: memdisk.New(1), Dir: "log", Observer: disk})
 	if err != nil {
 		t.Fatal(err)
@@ -137,7 +137,7 @@ func TestIdleGroupsPinSegments(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	compact(1, 20) // the busy group needs half of the log
+	compact(1, 20) // the busy group 1 keeps half of its entries
 	put(1, 41, 10)
 	holds(2, 3)
 	before := l.SegmentCount()

@@ -29,15 +29,15 @@ var errClosed = errors.New("raft log is closed")
 // Options configure Open.
 type Options struct {
 	FS               disk.FS
-	Dir              string       // the WAL's own directory; created if it is missing
+	Dir              string       // directory used only by the WAL; created if it is missing
 	SegmentSizeBytes int64        // default 64 MiB, minimum 4 KiB
 	EntryCacheBytes  int64        // size of each group's entry cache; default 4 MiB
 	Logger           *slog.Logger // optional
-	SaltSource       io.Reader    // source of a new log's salt; default crypto/rand
+	SaltSource       io.Reader    // source of a new WAL's random checksum salt; default crypto/rand
 	Observer         Observer     // optional
 }
 
-// Observer receives disk latencies. Append and Close call it synchronously.
+// Observer receives the WAL's write and fsync latencies, for metrics. Append and Close call it synchronously.
 type Observer interface {
 	// ObserveAppend reports the size of an append, and the durations of its write and its fsync.
 	ObserveAppend(sizeBytes int, write, sync time.Duration)
@@ -53,10 +53,10 @@ type Write struct {
 	// HardState is nil if it is unchanged. If only the commit index has changed, it is not written to disk
 	// immediately unless SyncCommitIndex is set; see the package documentation.
 	HardState *raftpb.HardState
-	// SyncCommitIndex forces the commit index of HardState to disk.
+	// SyncCommitIndex makes Append write and sync HardState even if only its commit index has changed.
 	SyncCommitIndex bool
-	// Entries have consecutive indexes, and overwrite the log from the first of them. The log retains them,
-	// so the caller must not modify them.
+	// Entries must have consecutive indexes. They replace all existing entries from the index of the first
+	// one on. The log keeps references to them, so the caller must not modify them.
 	Entries []*raftpb.Entry
 	// ResetTo, if set, removes all entries before Entries are added, and restarts the log after this
 	// position. The hard state is kept.
@@ -69,7 +69,7 @@ type Log struct {
 	epochSalt uint32
 	sizeBytes atomic.Int64
 
-	mu         sync.Mutex // guards the fields up to the blank line; never held across I/O
+	mu         sync.Mutex // guards the next three fields; never held across I/O
 	groupsByID map[GroupID]*Group
 	// groupsWithPendingCompaction lists the groups with a compaction that is visible to readers but not yet on disk.
 	groupsWithPendingCompaction []*Group
@@ -80,11 +80,11 @@ type Log struct {
 
 	// The fields below are owned by the goroutine that runs Open, append or Close.
 
-	segments           []*segment // live segments, consecutive and in order; the last is written to
-	sparePaths         []string   // paths of the files that are kept for reuse
-	nextAppendNumber   uint64     // the number of the next append
-	endsWithSyncMark   bool       // the last append is a sync mark, and nothing is waiting to be written
-	mayReclaimSegments bool       // some segments may no longer be needed
+	segments           []*segment // the segments in use, in order; the last one is written to
+	sparePaths         []string   // paths of reclaimed segment files that are kept for reuse
+	nextAppendNumber   uint64     // appends are numbered consecutively across segments
+	endsWithSyncMark   bool       // true if the WAL ends with a durable sync mark and has nothing to write
+	mayReclaimSegments bool       // true if compactions or resets may have made old segments unnecessary
 	encodeBuf          []byte
 	plannedRecords     []record
 }
@@ -164,7 +164,7 @@ func (l *Log) Close() error {
 		err = l.flushAndMarkSynced()
 	}
 	err = errors.Join(err, l.closeFiles())
-	_ = l.recordFailure(errClosed) // an earlier failure takes precedence
+	_ = l.recordFailure(errClosed) // the log keeps an earlier error, if it has one, instead of errClosed
 	return err
 }
 
@@ -182,7 +182,8 @@ func (l *Log) err() error {
 	return l.firstErr
 }
 
-// recordFailure makes the log reject all further writes, and returns its first failure.
+// recordFailure makes the log reject all further writes. It returns the first error that was ever recorded,
+// which is err unless the log had already failed.
 func (l *Log) recordFailure(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -93,7 +93,7 @@ func compareReads(t *testing.T, g *Group, want *raft.MemoryStorage) {
 			for _, maxBytes := range []uint64{0, 1, 40, 90, 350, 700, math.MaxUint64} {
 				entries, err := g.Entries(lo, hi, maxBytes)
 				if lo == hi && err == nil {
-					continue // Raft never requests this, and MemoryStorage does not allow it
+					continue // Raft never requests this range, and MemoryStorage does not allow it
 				}
 				wanted, wantErr := want.Entries(lo, hi, maxBytes)
 				if diff := diffEntries(entries, wanted); diff != "" || !errors.Is(err, wantErr) {
@@ -189,7 +189,7 @@ func TestCompactRecyclesSegments(t *testing.T) {
 	if spares != maxSpareFiles || len(names) > spares+3 || l.SizeBytes() > 3*4096 {
 		t.Fatalf("%d bytes in %v", l.SizeBytes(), names)
 	}
-	must(t, l.Compact(1, 250-51)) // hidden from readers immediately
+	must(t, l.Compact(1, 250-51)) // readers stop seeing the compacted entries immediately
 	if l.Group(1).FirstIndex() != 200 {
 		t.Fatalf("first index %d", l.Group(1).FirstIndex())
 	}
@@ -301,8 +301,8 @@ func TestFailuresPoison(t *testing.T) {
 	}
 }
 
-// A process exits after a failed fsync. The next one finds the append in the page cache, and must not assume
-// that it is on disk.
+// A process exits after a failed fsync. The next process can read that append from the page cache, and must
+// not assume that it is on disk.
 func TestRecoveryWritesTheLastAppendAgain(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
@@ -324,7 +324,7 @@ func TestReaderDetectsCorruption(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
 	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(1, 1, 1, 600)}}))
-	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(2, 1, 1, 1000)}})) // evicts entry 1
+	must(t, l.Append([]Write{{GroupID: 1, Entries: makeEntries(2, 1, 1, 1000)}})) // evicts entry 1 from the cache
 	p := l.Group(1).entryLocations[0]
 	must(t, d.FlipBit(p.seg.path, (p.segmentOffset+300)*8))
 	_, err := l.Group(1).Entries(1, 2, 10)
@@ -340,7 +340,7 @@ func TestConcurrentReaders(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o, count := testOptions(fs), uint64(5000)
 			if name == "os" {
-				o.Dir, count = t.TempDir(), 400 // each append is a sync
+				o.Dir, count = t.TempDir(), 400 // fewer appends, because each one is a real fsync
 			}
 			l := mustOpen(t, o)
 			defer func() { must(t, l.Close()) }()

@@ -9,8 +9,9 @@ import (
 )
 
 const (
-	// maxCoalescedReadBytes limits one disk read, unless a single entry is larger. A read spans gaps of up to
-	// maxReadGapBytes between entries.
+	// maxCoalescedReadBytes limits the size of one disk read that covers several entries. A single larger
+	// entry is still read at once. Entries share a read only if they are at most maxReadGapBytes apart in the
+	// file.
 	maxCoalescedReadBytes = 1 << 20
 	maxReadGapBytes       = 4 << 10
 )
@@ -35,8 +36,10 @@ func (g *Group) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	return limitEntriesToSize(append(entries, cached...), maxBytes), nil
 }
 
-// locateEntries selects the entries that fit into maxBytes, and possibly a few more. onDisk locates the first
-// of them, which must be read from disk and whose segments are pinned. cached holds the rest.
+// locateEntries selects the entries in [lo, hi) that fit into maxBytes, and possibly a few more. It returns
+// the locations of the older entries, which must be read from disk, as onDisk, and the newer entries from the
+// cache as cached. It pins the segments in onDisk, so that they are not recycled until the caller unpins
+// them.
 func (g *Group) locateEntries(lo, hi, maxBytes uint64) (onDisk []entryLocation, cached []*raftpb.Entry, err error) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -101,7 +104,8 @@ func forEachSegment(locations []entryLocation, fn func(*segment)) {
 	}
 }
 
-// readAdjacentEntries reads the first of the given entries, and those that closely follow it, with one disk read.
+// readAdjacentEntries reads the entry at locations[0], and the following entries that are close to it in the
+// same file, with one disk read. It appends them to dst. index is the Raft index of the first entry.
 func readAdjacentEntries(dst []*raftpb.Entry, index uint64, locations []entryLocation) ([]*raftpb.Entry, error) {
 	first := locations[0]
 	start, end, n := first.segmentOffset, first.endOffset(), 1

@@ -66,8 +66,8 @@ func (l *Log) open() error {
 	return l.flushAndMarkSynced()
 }
 
-// listSegments returns the sequence numbers of the segments. It also removes the spare files, because the
-// volume may have no other space for what is written during startup.
+// listSegments returns the sequence numbers of the segment files. It also removes the old segment files that
+// were kept for reuse, because startup needs free space and the volume may otherwise be full.
 func (l *Log) listSegments() (seqs []uint64, err error) {
 	names, err := l.opts.FS.List(l.opts.Dir)
 	if err != nil {
@@ -103,8 +103,9 @@ func (l *Log) createEmpty() error {
 	return nil
 }
 
-// recoverSegments replays the segments in order, and removes a torn tail. It first syncs the directory, because the
-// previous process may have been killed between renaming a new segment and syncing the directory.
+// recoverSegments replays the segments in order, and removes an incomplete (torn) write at the end of the
+// last one. It first syncs the directory, because the previous process may have been killed between renaming
+// a new segment and syncing the directory.
 func (l *Log) recoverSegments(seqs []uint64) error {
 	if err := l.opts.FS.SyncDir(l.opts.Dir); err != nil {
 		return err
@@ -136,8 +137,9 @@ func (l *Log) recoverSegments(seqs []uint64) error {
 	return nil
 }
 
-// openSegment verifies a segment's header, and that its appends continue those of the previous segment. prev
-// is the segmentReplayer of the previous segment, or nil.
+// openSegment opens a segment file for replay. It verifies the header, and checks that the segment's first
+// append number follows the last one in the previous segment. prev is the replayer of the previous segment,
+// or nil.
 func (l *Log) openSegment(seq uint64, first bool, prev *segmentReplayer) (*segmentReplayer, error) {
 	s := &segment{seq: seq, path: l.filePath(segmentFileName(seq)), endOffset: segmentHeaderBytes}
 	var err error
@@ -162,7 +164,9 @@ func (l *Log) openSegment(seq uint64, first bool, prev *segmentReplayer) (*segme
 		l.epochSalt, l.nextAppendNumber = uint32(h.checksumEpoch>>32), h.firstAppendNumber
 	}
 	if prev != nil && prev.endsWithSyncMark && h.firstAppendNumber == l.nextAppendNumber-1 {
-		l.nextAppendNumber-- // the append after a sync mark reuses the mark's number
+		// The previous segment ends with an unsynced sync mark, whose append number the next real append
+		// reused.
+		l.nextAppendNumber--
 	}
 	if h.seq != seq || h.checksumEpoch != segmentEpoch(l.epochSalt, seq) {
 		return nil, corruptionError(s.path, 0, "the segment belongs to another log or has a different sequence number (%d)", h.seq)

@@ -15,7 +15,7 @@ import (
 type appendLocation struct {
 	seg        string
 	start, end int64
-	records    []int64 // offsets
+	records    []int64 // the file offsets of the append's records
 }
 
 // writeLog creates a log of count appends, each with entries for groups 1 and 2, and leaves it as a killed
@@ -36,14 +36,14 @@ func writeLog(t testing.TB, d disk.FS, count int) []appendLocation {
 	return all
 }
 
-// removeMark erases the mark after the last append, as a power failure can.
+// removeMark erases the unsynced sync mark record that follows the last append, as a power failure can.
 func removeMark(t *testing.T, d *memdisk.FS, last appendLocation) {
 	t.Helper()
 	overwrite(t, d, last.seg, last.end, make([]byte, recordHeaderBytes))
 }
 
 func TestRecovery(t *testing.T) {
-	const count = 14 // two segments and a part of the third
+	const count = 14 // enough appends to fill two segments and part of a third
 	type testCase struct {
 		damage func(t *testing.T, d *memdisk.FS, a []appendLocation)
 		lost   int    // the number of appends that recovery drops
@@ -179,14 +179,15 @@ func checkWritable(t *testing.T, d *memdisk.FS, l *Log, count int) {
 	wantEntries(t, l.Group(2), makeEntries(1, 1, 2*count, 100))
 }
 
-// The remains of a torn append must not complete the append that overwrites it, even if both have records of
-// the same length at the same offsets.
+// The remains of a torn append must not be mistaken for part of the append that overwrites it, even if both
+// have records of the same length at the same offsets.
 func TestTornAppendDoesNotMixWithTheNext(t *testing.T) {
 	d := newDisk(t, 1)
 	a := writeLog(t, d, 3)
 	torn := a[2]
 	removeMark(t, d, torn)
-	must(t, d.FlipBit(torn.seg, (torn.records[0]+60)*8)) // its second record stays valid
+	// Corrupt the append's first record, and leave its second record valid.
+	must(t, d.FlipBit(torn.seg, (torn.records[0]+60)*8))
 	l := mustOpen(t, testOptions(d))
 	b := make([]byte, recordHeaderBytes)
 	_, err := l.tailSegment().file.ReadAt(b, torn.records[1])
@@ -197,7 +198,8 @@ func TestTornAppendDoesNotMixWithTheNext(t *testing.T) {
 	wantEntries(t, l.Group(2), makeEntries(1, 1, 4, 100))
 }
 
-// A recycled file is full of formerly valid records, at the offsets where new records are expected.
+// A recycled segment file is full of formerly valid records, at the offsets where new records are expected.
+// Recovery must not replay them.
 func TestStaleRecordsNeverReplay(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
@@ -231,7 +233,8 @@ func TestStaleRecordsNeverReplay(t *testing.T) {
 	}
 }
 
-// A record with another epoch or an unexpected append number is ignored, wherever it is.
+// Recovery ignores a record whose checksum belongs to another segment or whose append number is unexpected,
+// wherever it is.
 func TestForeignRecordsNeverReplay(t *testing.T) {
 	tests := map[string]struct {
 		seqOff, numberOff uint64

@@ -9,17 +9,18 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// segmentReplayer applies one segment's appends to the log that is being opened.
+// segmentReplayer replays the records of one segment file while Open recovers the WAL.
 type segmentReplayer struct {
 	log    *Log
 	seg    *segment
 	reader readAheadBuffer
-	// firstInvalidOffset is the offset of the first missing or invalid record after the complete appends. It
-	// is at least seg.endOffset, where the incomplete append starts.
+	// firstInvalidOffset is the file offset of the first missing or invalid record. It is at or after
+	// seg.endOffset, which is the end of the last completely written append.
 	firstInvalidOffset int64
 	// lastAppendOffset is the offset of the last complete append, or seg.endOffset if there is none.
 	lastAppendOffset int64
-	// endsWithSyncMark is set if the last complete append is a sync mark.
+	// endsWithSyncMark is true if the last complete append consists only of a sync mark, the empty record
+	// that shows that all earlier records were synced.
 	endsWithSyncMark bool
 	pendingRecords   []record // the records of the append that is being read
 }
@@ -79,8 +80,8 @@ func (r *segmentReplayer) readAppend() (end int64, complete bool, err error) {
 	}
 }
 
-// readRecord reads the record at an offset. ok is false unless there is a valid record with an append number
-// between lowest and highest. The payload is valid until the next call.
+// readRecord reads the record at file offset at. ok is true only if the record is valid and its append number
+// is in the range [lowest, highest]. The payload is valid until the next call.
 func (r *segmentReplayer) readRecord(at int64, lowest, highest uint64) (h recordHeader, payload []byte, ok bool, err error) {
 	maxPayload := r.seg.sizeBytes - at - recordHeaderBytes
 	if maxPayload < 0 {
@@ -102,14 +103,16 @@ func (r *segmentReplayer) readRecord(at int64, lowest, highest uint64) (h record
 	return h, b[recordHeaderBytes:], ok, nil
 }
 
-// repairTornTail examines what follows the complete appends of the last segment. It overwrites a torn append
-// with zeros, and returns an error for a corrupt one.
+// repairTornTail examines the bytes after the last complete append in the last segment. If they are a partial
+// write that a crash interrupted, it overwrites them with zeros. If they contain a later append, the
+// incomplete one was synced and then corrupted, and repairTornTail returns an error.
 func (r *segmentReplayer) repairTornTail() error {
 	torn := r.log.nextAppendNumber
 	if err := r.recordTornTail(torn); err != nil {
 		return err
 	}
-	// The segment cannot hold an append with a higher number.
+	// Every append takes at least one record header, so the segment's size limits how high an append number
+	// in it can be.
 	highest := torn + uint64(r.seg.sizeBytes/recordHeaderBytes)
 	tornEnd := r.seg.endOffset
 	for at := r.seg.endOffset; ; at += recordAlignBytes {
@@ -134,8 +137,9 @@ func (r *segmentReplayer) repairTornTail() error {
 	}
 }
 
-// recordTornTail records the position of a torn append, provided that part of it was demonstrably written: a
-// valid record, or the header of an invalid one.
+// recordTornTail stores the position of the incomplete append with number torn in Log.tornTail. It does so
+// only if there is evidence that the append was started: one of its records is valid, or at least has a valid
+// header.
 func (r *segmentReplayer) recordTornTail(torn uint64) error {
 	started := r.firstInvalidOffset > r.seg.endOffset
 	if !started && r.firstInvalidOffset+recordHeaderBytes <= r.seg.sizeBytes {
@@ -152,9 +156,9 @@ func (r *segmentReplayer) recordTornTail(torn uint64) error {
 	return nil
 }
 
-// findNextRecordCandidate returns the first offset, starting from at, where a record may have an append number between
-// lowest and highest, or -1 if there is none. It checks nothing else, because it has to scan whole segments
-// of stale bytes at every startup.
+// findNextRecordCandidate returns the first file offset at or after at whose bytes look like a record header
+// with an append number in the range [lowest, highest], or -1 if there is none. It checks only the number,
+// because it scans the whole unused part of the segment at every startup and must be fast.
 func (r *segmentReplayer) findNextRecordCandidate(at int64, lowest, highest uint64) (int64, error) {
 	for at+recordHeaderBytes <= r.seg.sizeBytes {
 		b, err := r.reader.bufferedBytesAt(at)
@@ -184,9 +188,9 @@ func (r *segmentReplayer) zeroFileRange(from, to int64) error {
 	return nil
 }
 
-// resyncLastAppend makes the recovered appends durable. It rewrites the last one first: if the previous
-// process exited because its fsync failed, the append is in the page cache but not on disk, and another fsync
-// alone would not write it.
+// resyncLastAppend rewrites the last complete append and syncs the segment, so that everything that was
+// recovered is durable. The rewrite is needed if the previous process exited because its fsync failed: the
+// append is then in the page cache but not on disk, and another fsync alone would not write it.
 func (r *segmentReplayer) resyncLastAppend() error {
 	b, err := r.reader.readBytesAt(r.lastAppendOffset, int(r.seg.endOffset-r.lastAppendOffset))
 	if err != nil {
@@ -212,8 +216,8 @@ type readAheadBuffer struct {
 	buf            []byte
 }
 
-// bufferedBytesAt returns the buffered bytes from offset at. They include at least a record header, so the file must
-// be long enough for one.
+// bufferedBytesAt returns all buffered bytes from file offset at, reading from the file if necessary. It
+// returns at least recordHeaderBytes, so the file must extend that far.
 func (w *readAheadBuffer) bufferedBytesAt(at int64) ([]byte, error) {
 	if _, err := w.readBytesAt(at, recordHeaderBytes); err != nil {
 		return nil, err

@@ -16,29 +16,31 @@ const (
 	segmentNameDigits = 20
 	spareFilePrefix   = "spare-"
 
-	// maxSpareFiles is the number of reclaimed files that are kept for reuse.
+	// maxSpareFiles is the maximum number of reclaimed segment files that are kept for reuse.
 	maxSpareFiles = 2
-	// PinsSegments is true for a group that needs at least minPinnedSegments old segments, although its
-	// entries fill less than 1/sparseGroupFillDivisor of its fair share of the space in them.
+	// These are the thresholds of Group.PinsSegments. It returns true if a group still needs at least
+	// minPinnedSegments old segments, although its entries fill less than 1/sparseGroupFillDivisor of their
+	// space divided by the number of groups.
 	minPinnedSegments, sparseGroupFillDivisor = 2, 4
-	// preallocateStepBytes is how far ahead of the records a new file is zero-filled. With larger steps, fewer syncs
-	// have to allocate blocks. With smaller steps, those syncs and the first startup write less.
+	// preallocateStepBytes is how far beyond the last record a new segment file is filled with zeros. With a
+	// larger step, fewer fsyncs have to allocate disk blocks. With a smaller step, each of those fsyncs and
+	// the first startup write less.
 	preallocateStepBytes = 1 << 20
 	zeroBufferBytes      = 256 << 10
 )
 
 var zeroBuffer [zeroBufferBytes]byte
 
-// segment is a live file of the WAL.
+// segment is a WAL file that is in use.
 type segment struct {
 	seq          uint64
-	path         string // the file's path
+	path         string
 	file         disk.File
-	checksumSeed uint32 // epochCRC of the segment's epoch
-	// endOffset is the offset of the next record; the bytes from there to sizeBytes are meaningless. Both
-	// fields are owned by the goroutine that runs Append.
+	checksumSeed uint32 // initial CRC value for the checksums of this segment's records
+	// endOffset is the file offset at which the next record will be written, and sizeBytes is the size of the
+	// file. The bytes between them are unused. Both fields are owned by the goroutine that runs Append.
 	endOffset, sizeBytes int64
-	// activeReaderCount counts the active readers. The file is not recycled while there are any.
+	// activeReaderCount counts the reads in progress. The file is not recycled while there are any.
 	activeReaderCount atomic.Int64
 }
 
@@ -58,8 +60,8 @@ func parseSegmentName(name string) (seq uint64, ok bool) {
 	return seq, err == nil && seq > 0
 }
 
-// newSegment creates segment seq from a spare file or a new one. Its header and name are durable on return,
-// before any record is written.
+// newSegment creates the segment with sequence number seq, reusing a reclaimed file if there is one. The
+// segment's header and file name are durable on return, before any record is written.
 func (l *Log) newSegment(seq, firstAppend uint64) (*segment, error) {
 	s := &segment{seq: seq, path: l.filePath(segmentFileName(seq)), endOffset: segmentHeaderBytes}
 	if err := l.initSegmentFile(s, firstAppend); err != nil {
@@ -95,7 +97,8 @@ func (l *Log) initSegmentFile(s *segment, firstAppend uint64) error {
 	return l.opts.FS.SyncDir(l.opts.Dir)
 }
 
-// openSpareFile opens a spare file for s, or creates a new file with a spare's name.
+// openSpareFile sets s.file to a reclaimed segment file if there is one, and otherwise to a new file with a
+// temporary "spare-" name. It returns the file's path.
 func (l *Log) openSpareFile(s *segment) (name string, err error) {
 	if len(l.sparePaths) == 0 {
 		name = l.filePath(spareFileName(s.seq))
@@ -111,8 +114,9 @@ func (l *Log) openSpareFile(s *segment) (name string, err error) {
 	return name, err
 }
 
-// growSegment zero-fills the file up to end, plus preallocateStepBytes as far as the segment size allows. The next sync
-// makes the zeros durable.
+// growSegment extends the segment file with zeros to at least end bytes. It preallocates up to
+// preallocateStepBytes more, but not beyond the configured segment size. The next sync makes the zeros
+// durable.
 func (l *Log) growSegment(s *segment, end int64) error {
 	if end <= s.sizeBytes {
 		return nil
@@ -136,7 +140,7 @@ func (l *Log) reclaimSegments() error {
 	for l.segments[0].seq < firstSegment {
 		s := l.segments[0]
 		if s.activeReaderCount.Load() != 0 {
-			l.mayReclaimSegments = true // retry at the next Append
+			l.mayReclaimSegments = true // the segment is still being read; retry at the next Append
 			return nil
 		}
 		l.segments = l.segments[1:]
@@ -148,7 +152,8 @@ func (l *Log) reclaimSegments() error {
 	return nil
 }
 
-// oldestNeededSegmentSeq returns the first segment that any group needs, and updates each group's PinsSegments.
+// oldestNeededSegmentSeq returns the sequence number of the oldest segment that holds uncompacted entries of
+// any group. It also updates the result of PinsSegments for each group.
 func (l *Log) oldestNeededSegmentSeq() uint64 {
 	groups, last := l.sortedGroups(), l.tailSegment().seq
 	oldest := last
@@ -164,10 +169,11 @@ func (l *Log) oldestNeededSegmentSeq() uint64 {
 }
 
 // PinsSegments reports whether a few entries of this group keep several old segments from being reclaimed.
-// They should be compacted if no follower needs them.
+// The caller should then compact those entries, unless a follower needs them.
 func (g *Group) PinsSegments() bool { return g.pinsSegments.Load() }
 
-// recycleSegment turns a segment into a spare, or removes it.
+// recycleSegment keeps the file of an unneeded segment for reuse, or deletes it if it is oversized or enough
+// files are kept already.
 func (l *Log) recycleSegment(s *segment) error {
 	if err := s.file.Close(); err != nil {
 		return err

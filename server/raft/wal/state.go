@@ -5,7 +5,7 @@ import "fmt"
 // groupLogState is the result of replaying a group's records, without the entries themselves.
 type groupLogState struct {
 	hardState     hardState
-	lastCompacted Position // the position before the first entry
+	lastCompacted Position // index and term of the entry just before the first one in the log
 	lastIndex     uint64   // Invariant: lastIndex >= lastCompacted.Index
 }
 
@@ -41,7 +41,8 @@ func (s *groupLogState) applyRecord(c *record) error {
 	return nil
 }
 
-// newCheckpointRecord returns a checkpoint record of this state.
+// newCheckpointRecord returns a checkpoint record for group g, which holds the group's hard state and index
+// range so that recovery does not need older segments.
 func (s *groupLogState) newCheckpointRecord(g GroupID) record {
 	c := record{kind: recordCheckpoint, groupID: g, logPosition: s.lastCompacted, lastIndex: s.lastIndex}
 	if s.hardState != (hardState{}) {
@@ -51,8 +52,8 @@ func (s *groupLogState) newCheckpointRecord(g GroupID) record {
 	return c
 }
 
-// withMinCommitIndex raises the commit index to the compacted index. Compacted entries were committed, and Raft
-// rejects a hard state with a lower commit index.
+// withMinCommitIndex returns h with a commit index of at least compacted, the index of the last compacted
+// entry. Compacted entries were committed, and Raft rejects a hard state with a lower commit index.
 func (h hardState) withMinCommitIndex(compacted uint64) hardState {
 	if h != (hardState{}) {
 		h.commit = max(h.commit, compacted)

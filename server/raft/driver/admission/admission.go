@@ -4,19 +4,21 @@ package admission
 // participate in Raft. It has no clock, network or goroutine: the caller queries the other members and
 // records their responses.
 type Decider struct {
-	// maxVoterCount is the largest reported number of voters, including this member. initialVoterCount is the number in
-	// the initial cluster configuration.
+	// maxVoterCount is the largest number of voters, including this member, that any responder has reported.
+	// initialVoterCount is the number of voters in this member's initial cluster configuration.
 	maxVoterCount, initialVoterCount int
 	responsesByMember                map[uint64]Response
 }
 
-// Response is what another member reports about the member that awaits admission, and about itself.
+// Response is another member's answer to a member that is starting with an empty data directory (the
+// requester). It says what the responder knows about the requester, and describes the responder's own state.
 type Response struct {
-	// RequesterHasStarted is set if the member that awaits admission has participated before.
+	// RequesterHasStarted is true if the responder knows that the requesting member has participated in the
+	// cluster before.
 	RequesterHasStarted bool
-	// RequesterWasRemoved means that the member that awaits admission is no longer part of the cluster.
+	// RequesterWasRemoved is true if the requesting member has been removed from the cluster.
 	RequesterWasRemoved bool
-	// HasEmptyLog is set if the responder's Raft log also holds nothing but the initial state.
+	// HasEmptyLog is true if the responder's Raft log holds nothing but the cluster's initial state.
 	HasEmptyLog bool
 	// IsLeader is set if the responder is the leader, and has confirmed it with a ReadIndex round that
 	// started after the request.
@@ -35,12 +37,12 @@ type Decision int
 const (
 	// Undecided means that more responses are needed.
 	Undecided Decision = iota
-	// Admitted means that the member may participate.
+	// Admitted means that the member may participate in Raft.
 	Admitted
 	// RejectedDataLost means that the member has participated before and lost its data. It must never participate
 	// again.
 	RejectedDataLost
-	// RejectedRemoved means that the member that awaits admission is no longer part of the cluster.
+	// RejectedRemoved means that the member may not participate because it has been removed from the cluster.
 	RejectedRemoved
 )
 
@@ -80,30 +82,32 @@ func (d *Decider) Decide() Decision {
 	case started:
 		return RejectedDataLost
 	case legacy:
-		// Older versions report neither an empty log nor leadership, so apply the admission rule of those
-		// versions.
+		// A responder runs an older version, which reports neither an empty log nor leadership. Apply the
+		// rule of those versions, which admit any member that is not known to have started before.
 		return Admitted
 	case empty == len(d.responsesByMember) && empty+1 > d.maxVoterCount/2:
-		// A new cluster is bootstrapping. This is indistinguishable from a cluster whose only other member
-		// with data is down and never reached the responders. However, if any responder has entries, this
-		// member may have acknowledged them, and it waits for a leader instead.
+		// This member and the responders form a majority with empty logs, so a new cluster is bootstrapping.
+		// (The only other explanation cannot be detected: a member with data is down and never reached the
+		// responders.) If any responder had entries, this member might have acknowledged them, and would wait
+		// for a leader instead.
 		return Admitted
 	case hasLeader:
-		// The leader's entries are on a majority that excludes this member, and the leader would know of any
-		// entry that this member acknowledged in its term.
+		// A confirmed leader does not know this member to have started, so admitting it is safe. The leader's
+		// entries are stored on a majority that excludes this member, and the leader would know of any entry
+		// that this member had acknowledged in its term.
 		return Admitted
 	case even && len(d.responsesByMember) >= d.maxVoterCount/2:
-		// With an even number of voters, any two majorities share two voters, so one voter may safely lose
-		// its state, and without this member's vote there may be no leader. This rule does not apply if the
-		// responses disagree on the number of voters: any of the numbers may be current, and a lagging member
-		// may still use an old one.
+		// With an even number of voters, any two majorities have two voters in common, so one voter may
+		// safely lose its state. Admit the member without a leader, because without its vote none may be
+		// elected. This rule does not apply if the responses disagree on the number of voters: any of the
+		// numbers may be current, and a lagging member may still use an old one.
 		return Admitted
 	}
 	return Undecided
 }
 
-// HighestKnownTerm returns the highest term that any responder knows. The admitted member must not vote in this term,
-// because it may have done so before it lost its data.
+// HighestKnownTerm returns the highest term that any responder knows. Once admitted, the member must not vote
+// in that term or an earlier one, because it may already have done so before it lost its data.
 func (d *Decider) HighestKnownTerm() (term uint64) {
 	for _, resp := range d.responsesByMember {
 		term = max(term, resp.Term)

@@ -60,8 +60,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// A member that was empty when it responded had no entry that the new member could have forgotten, even if it
-// has entries now.
+// The Decider remembers that a responder once had an empty log. That responder had no entry that the new
+// member could have forgotten, even if it has entries now.
 func TestDeciderRemembersResponses(t *testing.T) {
 	d := NewDecider(5)
 	d.RecordResponse(2, Response{HasEmptyLog: true, Term: 1})

@@ -8,7 +8,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// minLearnerProgressPercent is how much of the leader's log a learner must have to be promoted.
+// minLearnerProgressPercent is the percentage of the leader's log that a learner must have before it can be
+// promoted.
 const minLearnerProgressPercent = 90
 
 // Voter is the leader's view of a voting member before a membership change.
@@ -46,7 +47,8 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 	case state.AddLearner:
 		return checkQuorumForAddition(n, healthy)
 	case state.PromoteLearner:
-		if started+1 < quorumSize(n+1) { // the learner counts as started
+		// The +1 is for the learner, which has started, since it has caught up.
+		if started+1 < quorumSize(n+1) {
 			return replica.ErrNotEnoughStartedMembers
 		}
 	case state.RemoveMember:

@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Each voter is a letter: h healthy, c only just connected, d down, u never started. A removal targets the
-// first voter.
+// The test cases describe each voter by a letter: h is healthy, c has only just connected, d is down, and u
+// has never started. A removal targets the first voter.
 func TestReconfigRules(t *testing.T) {
 	for _, tc := range []struct {
 		kind   state.MemberChangeKind

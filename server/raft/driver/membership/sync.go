@@ -7,10 +7,11 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Syncer computes the membership changes that give a group the same members as the first group.
+// Syncer computes the membership changes that give a Raft group the same members as the cluster's first
+// group, which is the source of truth for the membership.
 type Syncer struct {
-	// DesiredMembers lists the members of the first group, and CurrentConfState is this group's Raft
-	// configuration.
+	// DesiredMembers lists the cluster's members, as recorded in the first Raft group. CurrentConfState is
+	// the Raft configuration of the group to be changed.
 	DesiredMembers   []state.Member
 	CurrentConfState state.ConfState
 	// IsLeaving reports whether a member is leaving or has been removed, IsCaughtUp whether a learner can be

@@ -7,7 +7,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A group follows a membership change without needlessly risking its quorum.
+// The Syncer orders the changes that follow the cluster's membership so that it does not needlessly risk the
+// group's quorum.
 func TestSyncerNextChange(t *testing.T) {
 	const old, newcomer = 3, 4
 	voters := []state.Member{{ID: 1}, {ID: 2}, {ID: old}, {ID: newcomer}}

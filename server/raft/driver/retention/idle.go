@@ -3,18 +3,21 @@ package retention
 import "time"
 
 const (
-	// A member is idle if it applies less than IdleThresholdBytes in IdleDetectionInterval. An idle member flushes after
-	// 1/IdleFlushDivisor of the bytes that trigger a regular flush, but at least IdleThresholdBytes, so that a restart
-	// after a crash has little to replay. Flushing that often would cost a busy member too much I/O.
+	// A member is idle if it applies less than IdleThresholdBytes of entries in IdleDetectionInterval. An
+	// idle member flushes its engine earlier, so that a restart after a crash has little to replay: after
+	// 1/IdleFlushDivisor of the usual number of bytes, but not before IdleThresholdBytes. Flushing that often
+	// would cost a busy member too much I/O.
 	IdleDetectionInterval = time.Second
 	IdleThresholdBytes    = 1 << 20
 	IdleFlushDivisor      = 8
 )
 
-// idleDetector detects that a member has applied little recently.
+// idleDetector detects that a member is idle, meaning that it has recently applied only a small volume of
+// entries.
 type idleDetector struct {
 	isIdle bool
-	// appliedBytesInInterval is the size of the entries that were applied since intervalStartedAt.
+	// intervalStartedAt is the start of the current measurement interval, and appliedBytesInInterval is the
+	// size of the entries that were applied since then.
 	intervalStartedAt      time.Time
 	appliedBytesInInterval int64
 }

@@ -9,8 +9,9 @@ import (
 
 // Limits bounds the size of a group's Raft log, in bytes.
 type Limits struct {
-	// FlushThresholdBytes is the size of applied entries that triggers an engine flush, however few entries there are.
-	// The log retains them until that flush. The default is 64 MiB.
+	// FlushThresholdBytes is the total size of applied but unflushed entries that triggers an engine flush,
+	// regardless of their number. The Raft log must retain these entries until that flush. The default is 64
+	// MiB.
 	FlushThresholdBytes int64
 	// MaxCatchUpBytes limits the entries that are retained for slow followers. More are retained for a follower
 	// that was sent a snapshot. The default is 64 MiB.
@@ -41,11 +42,13 @@ type Tracker struct {
 	// unflushedBytes is the approximate size of the entries between flushedIndex and appliedIndex.
 	unflushedBytes int64
 	idleDetector   idleDetector
-	// flushDoneCh is closed after the next flush and log truncation. It is nil while there is no waiter.
+	// flushDoneCh is closed after the next engine flush and log truncation. It is nil unless the apply
+	// goroutine is waiting for them.
 	flushDoneCh chan struct{}
 	// transfersByMember holds the last snapshot transfer to each member.
 	transfersByMember map[uint64]snapshotTransfer
-	// isRetainingForTransfers is set while the log retains extra entries for snapshot transfers.
+	// isRetainingForTransfers is true while the log retains extra entries for followers that are catching up
+	// after a snapshot.
 	isRetainingForTransfers bool
 }
 
@@ -77,20 +80,22 @@ func (tr *Tracker) RecordApplied(index uint64, entries []*raftpb.Entry, flushEnt
 	return bytes
 }
 
-// FlushState is a consistent view of the inputs to the decision whether to flush.
+// FlushState holds the values that the driver needs to decide whether to flush the engine, all read at the
+// same moment.
 type FlushState struct {
 	// FlushedIndex is the highest index that is known to be durable in the engine.
 	FlushedIndex uint64
 	// UnflushedBytes is the approximate size of the applied entries after FlushedIndex, and
 	// MaxUnflushedBytes is the current limit for it (0 means no limit).
 	UnflushedBytes, MaxUnflushedBytes int64
-	// IsFlushDue is set if enough was applied for a regular flush, and IsIdleFlushDue if the member is idle
-	// and enough was applied for an early one. HasFlushWaiter is set if the apply goroutine waits for a
-	// flush.
+	// IsFlushDue is true if enough entries were applied for a regular engine flush. IsIdleFlushDue is true if
+	// the member is idle and enough were applied for an early flush. HasFlushWaiter is true if the apply
+	// goroutine is blocked until the next flush.
 	IsFlushDue, IsIdleFlushDue, HasFlushWaiter bool
 }
 
-// FlushState returns the current FlushState. flushEntries is the number of entries that makes a flush due.
+// FlushState returns the current FlushState. flushEntries is the number of unflushed entries at which a flush
+// is due.
 func (tr *Tracker) FlushState(flushEntries uint64) FlushState {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -105,8 +110,8 @@ func (tr *Tracker) isFlushDue(flushEntries uint64) bool {
 	return tr.appliedIndex-tr.flushedIndex >= flushEntries || tr.unflushedBytes >= tr.Limits.FlushThresholdBytes
 }
 
-// FlushWaitChannel returns nil if apply may continue. If too much is unflushed, it returns a channel that is
-// closed after the next flush.
+// FlushWaitChannel returns nil if more entries may be applied. If the applied but unflushed entries have
+// reached their size limit, it returns a channel that is closed after the next engine flush.
 func (tr *Tracker) FlushWaitChannel() <-chan struct{} {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -115,7 +120,9 @@ func (tr *Tracker) FlushWaitChannel() <-chan struct{} {
 	}
 	if tr.flushDoneCh == nil {
 		tr.flushDoneCh = make(chan struct{})
-		tr.wakeFlusher() // the flush goroutine may have just found that there is no waiter
+		// The flush goroutine may have just decided against a flush, before this waiter existed, so wake it
+		// again.
+		tr.wakeFlusher()
 	}
 	return tr.flushDoneCh
 }
@@ -136,8 +143,9 @@ func (tr *Tracker) HasFlushWaiter() bool {
 	return tr.flushDoneCh != nil
 }
 
-// RecordFlush records a completed flush and releases a waiting apply. durable is the index that is now
-// durable, and coveredBytes is the size that was unflushed when the flush started.
+// RecordFlush records a completed engine flush, and unblocks the apply goroutine if it is waiting for one.
+// durable is the applied index that is now durable, and coveredBytes is the size of the unflushed entries
+// when the flush started.
 func (tr *Tracker) RecordFlush(durable uint64, coveredBytes int64) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -170,12 +178,13 @@ func (tr *Tracker) FlushedIndex() uint64 {
 	return tr.flushedIndex
 }
 
-// While apply waits for a flush, the log may grow by another 1/applyBacklogMarginDivisor of MaxUnflushedBytes. A normal
-// flush completes within that margin.
+// While apply is blocked on an engine flush, the Raft log may exceed MaxUnflushedBytes by
+// 1/applyBacklogMarginDivisor of that limit. A normal flush completes before this margin is used up.
 const applyBacklogMarginDivisor = 4
 
-// ApplyBacklogLimit returns the applied index and the maximum size of the committed entries that may be queued
-// after it: the unused part of MaxUnflushedBytes, plus a margin. isLimited is false if there is no limit.
+// ApplyBacklogLimit returns the applied index, and the maximum total size of the committed entries that may
+// be waiting to be applied. That size is the unused part of MaxUnflushedBytes, plus a margin. isLimited is
+// false if there is no limit.
 func (tr *Tracker) ApplyBacklogLimit() (applied uint64, maxBytes int64, isLimited bool) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -187,6 +196,7 @@ func (tr *Tracker) ApplyBacklogLimit() (applied uint64, maxBytes int64, isLimite
 func (tr *Tracker) wakeFlusher() {
 	select {
 	case tr.FlushWakeCh <- struct{}{}:
-	default: // a signal is already pending
+	default:
+		// A signal is already pending.
 	}
 }

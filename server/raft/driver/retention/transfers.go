@@ -11,9 +11,9 @@ const (
 	MinSnapshotRetryDelay = time.Second
 	maxRetryDelayFactor   = 10
 	maxSnapshotRetryDelay = 5 * time.Minute
-	// disconnectedRetentionTimeout is how long entries are retained for a member that disconnected before it had
-	// caught up. A member with a large database may need minutes to start. The WAL's share of the volume
-	// still limits the log in the meantime.
+	// disconnectedRetentionTimeout is how long the log retains entries for a follower that received a
+	// snapshot and then disconnected before catching up. It is long because a member with a large database
+	// may need minutes to restart. The size limit of the WAL still applies in the meantime.
 	disconnectedRetentionTimeout = 15 * time.Minute
 )
 
@@ -22,19 +22,20 @@ const (
 // catch up if entries are written faster than snapshots are transferred.
 type snapshotTransfer struct {
 	state snapshotTransferState
-	// minSnapshotIndex is a lower bound for the snapshot's index.
+	// minSnapshotIndex is a lower bound for the index of the snapshot that was sent. The log retains the
+	// entries after it.
 	minSnapshotIndex uint64
 	// neededEntriesDropped is set if the entries that the member needs next were truncated for lack of space.
 	neededEntriesDropped bool
 	// disconnectedSince is when the member was first seen disconnected, or zero while it is connected.
 	disconnectedSince time.Time
-	// consecutiveFailures counts the consecutive snapshots that failed or did not let the member catch up. No snapshot
-	// is sent before retryAt.
+	// consecutiveFailures counts the consecutive snapshots that failed or did not let the follower catch up.
 	consecutiveFailures int
+	// retryAt is the earliest time at which the next snapshot may be sent.
 	retryAt             time.Time
 	lastAttemptDuration time.Duration
-	// retryRequested is set if Raft has requested another snapshot during the backoff, and is waiting for its
-	// outcome.
+	// retryRequested is true if Raft asked to send another snapshot before retryAt. That request was not
+	// executed, and Raft waits until it is reported as failed.
 	retryRequested bool
 }
 
@@ -46,9 +47,9 @@ const (
 	transferDone
 )
 
-// MaySendSnapshot reports whether a snapshot may be sent now to the member with the given match index. If
-// not, Raft must be notified later: when the running transfer finishes, or when MembersDueForSnapshotRetry returns the
-// member.
+// MaySendSnapshot reports whether a snapshot may be sent now to the member with the given match index. If it
+// returns false, Raft keeps waiting for the snapshot's outcome. The caller must report one when the running
+// transfer finishes, or when MembersDueForSnapshotRetry returns the member.
 func (tr *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -64,7 +65,7 @@ func (tr *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 	case t.state == transferDone:
 		t.recordFailure(now)
 	case now.Sub(t.retryAt) > maxSnapshotRetryDelay:
-		t.consecutiveFailures = 0 // these failures are too old to count
+		t.consecutiveFailures = 0 // the earlier failures were long ago, so reset the backoff
 	}
 	t.retryRequested = now.Before(t.retryAt)
 	tr.transfersByMember[id] = t
@@ -86,7 +87,8 @@ func (tr *Tracker) BeginSnapshotTransfer(id uint64) {
 	tr.transfersByMember[id] = snapshotTransfer{state: transferRunning, minSnapshotIndex: tr.appliedIndex, consecutiveFailures: tr.transfersByMember[id].consecutiveFailures}
 }
 
-// RetainEntriesAfter also retains the entries after index for a member that is being sent a snapshot.
+// RetainEntriesAfter makes the log retain the entries after index for member id, which is being sent a
+// snapshot, even if the snapshot covers them.
 func (tr *Tracker) RetainEntriesAfter(id, index uint64) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -109,8 +111,8 @@ func (tr *Tracker) EndSnapshotTransfer(id uint64, err error, now time.Time, took
 	return delay
 }
 
-// MembersDueForSnapshotRetry returns the members whose backoff has elapsed, and for which Raft is waiting to retry a
-// snapshot.
+// MembersDueForSnapshotRetry returns the members to which Raft asked to send a snapshot during the backoff
+// after a failure, and whose backoff has now elapsed.
 func (tr *Tracker) MembersDueForSnapshotRetry(now time.Time) (ids []uint64) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -125,8 +127,8 @@ func (tr *Tracker) MembersDueForSnapshotRetry(now time.Time) (ids []uint64) {
 	return ids
 }
 
-// LastIndexNotNeededBy returns the last index that a member does not need from the log, either because it is at most
-// match or because a snapshot covers it.
+// LastIndexNotNeededBy returns the highest log index that member id does not need to be sent, because it
+// already has the entry (match is its match index) or because a snapshot covers the entry.
 func (tr *Tracker) LastIndexNotNeededBy(id, match uint64) uint64 {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -136,16 +138,18 @@ func (tr *Tracker) LastIndexNotNeededBy(id, match uint64) uint64 {
 	return match
 }
 
-// FirstNeededIndex lowers keepFrom to the first entry that any member needs after its snapshot. fits reports
-// whether there is space to retain the entries after an index; if not, they are given up, and dropped lists
-// the members that will need another snapshot. A transfer is forgotten once isCaughtUp returns true for the
-// member's match index.
+// FirstNeededIndex returns the first index that the log must retain: keepFrom, or a lower index if a follower
+// needs the entries after its snapshot. progress holds the followers' match indexes.
+//
+// The function fits reports whether there is space to retain all entries after an index. If there is not, the
+// follower is listed in dropped and will need another snapshot. A follower is no longer tracked once
+// isCaughtUp returns true for its match index.
 func (tr *Tracker) FirstNeededIndex(keepFrom uint64, progress map[uint64]uint64, isCaughtUp, fits func(index uint64) bool) (needed uint64, dropped []uint64) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	needed = keepFrom
 	for id, t := range tr.transfersByMember {
-		match, known := progress[id] // unknown if this member is no longer the leader
+		match, known := progress[id] // known is false if this member is no longer the leader
 		if t.state == transferDone && (!known || isCaughtUp(match)) {
 			delete(tr.transfersByMember, id)
 			continue

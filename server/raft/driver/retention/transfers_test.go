@@ -72,7 +72,8 @@ func TestExpireDisconnected(t *testing.T) {
 		t.Error("a member that is there is forgotten")
 	}
 	there = false
-	if !look(2*disconnectedRetentionTimeout) || !look(10*time.Minute) { // as long as a startup may take
+	// Ten minutes is as long as a member's startup may take.
+	if !look(2*disconnectedRetentionTimeout) || !look(10*time.Minute) {
 		t.Error("a member that has just gone is forgotten")
 	}
 	there = true
