@@ -77,8 +77,35 @@ type goldenStore struct {
 
 // goldenKeyspace is the expected state of a keyspace other than the default one.
 type goldenKeyspace struct {
-	Info state.KeyspaceInfo
+	Info goldenKeyspaceInfo
 	goldenStore
+}
+
+// goldenKeyspaceInfo is state.KeyspaceInfo with the field names of the recorded JSON files, which never change.
+type goldenKeyspaceInfo struct {
+	ID           state.KeyspaceID
+	Name         string
+	Filling      bool
+	Group        state.GroupID
+	From, Origin state.KeyspaceID
+	TermBase     uint64
+	Frozen       state.KeyspaceID
+	Settings     goldenSettings
+	DeletedAt    int64
+}
+
+type goldenSettings struct {
+	QuotaBytes, RequestsPerSecond, Watchers, HistorySeconds int64
+	ClientCA                                                []byte
+}
+
+func recordInfo(k *state.Keyspace) goldenKeyspaceInfo {
+	i, s := k.Info(), k.Info().Settings
+	return goldenKeyspaceInfo{
+		i.ID, i.Name, i.Importing, i.Group, i.ReplacesID, i.OriginalID, i.RaftTermOffset, i.FrozenForTargetID,
+		goldenSettings{s.QuotaBytes, s.RequestsPerSecond, s.MaxWatchers, s.HistoryRetentionSeconds, s.ClientCA},
+		i.DeletedAtUnixMillis,
+	}
 }
 
 type goldenRevision struct {
@@ -113,11 +140,11 @@ func record(t *testing.T, m *state.Machine, rev int64, removed []uint64) golden 
 	}
 	for _, k := range m.Keyspaces() {
 		if k.IsServable() {
-			g.Keyspaces = append(g.Keyspaces, goldenKeyspace{*k.Info(), recordStore(t, k, 0)})
+			g.Keyspaces = append(g.Keyspaces, goldenKeyspace{recordInfo(k), recordStore(t, k, 0)})
 		}
 	}
 	for _, k := range m.SoftDeletedKeyspaces() {
-		retired := goldenKeyspace{Info: *k.Info()}
+		retired := goldenKeyspace{Info: recordInfo(k)}
 		if k.HasKeyStore() {
 			retired.goldenStore = recordStore(t, k, 0)
 		}
@@ -259,7 +286,7 @@ func testGolden(t *testing.T, packed, engine, kind string) {
 	if want.Level >= state.FeatureLevelRaftGroups && (len(want.Placed) != 2 || want.Placed[0].KeyCount < 2 || want.Placed[1].KeyCount < 2 || want.Placed[1].UserCount < 2) {
 		t.Fatalf("the answers about other groups are not complete: %+v", want.Placed)
 	}
-	if want.Level >= state.FeatureLevelHostedControlPlanes && (want.DeletedAt < 10 || want.Keyspaces[0].Info.Settings.HistoryRetentionSeconds == 0) {
+	if want.Level >= state.FeatureLevelHostedControlPlanes && (want.DeletedAt < 10 || want.Keyspaces[0].Info.Settings.HistorySeconds == 0) {
 		t.Fatalf("the answers about the history of keyspaces are not complete: %d, %+v", want.DeletedAt, want.Keyspaces[0].Info)
 	}
 	if want.Level >= state.FeatureLevelSoftDelete && (len(want.Retired) != 2 || want.Retired[1].Revision < 10) {

@@ -85,7 +85,7 @@ var _ = Describe("cert-manager", func() {
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-client-cert"}, certificate)).To(Succeed())
 		certificate.Object["status"] = map[string]any{"conditions": []any{map[string]any{"type": "Issuing", "status": "False", "message": "denied"}}}
 		Expect(kube.Status().Update(ctx, certificate)).To(Succeed())
-		Eventually(stalled).WithTimeout(waitTimeout).Should(And(HavePrefix(notIssued), HaveSuffix("says: denied")))
+		Eventually(stalled).WithTimeout(waitTimeout).Should(And(HavePrefix(notIssued), HaveSuffix("reports: denied")))
 		Expect(f.pods()).To(BeEmpty())
 		ca := newUserCA()
 		for _, name := range []string{"x-client-cert", "x-peer-cert", "x-operator-cert"} {
