@@ -62,8 +62,8 @@ func (d *Driver) AdmissionResponse(ctx context.Context) admission.Response {
 	before := d.Status()
 	resp := admission.Response{Term: before.Term, HasEmptyLog: d.groupLog.LastIndex() == state.BootstrapEntry.Index}
 	if resp.HasEmptyLog && before.LeaderID == 0 {
-		// Skip the linearizable read: the cluster is bootstrapping, and cannot elect a leader until the other
-		// members have this response.
+		// Skip the linearizable read, which needs a leader. The cluster is bootstrapping, and cannot elect
+		// one until the other members have received this response.
 		return resp
 	}
 	timeout := followerAdmissionReadTimeout
@@ -73,8 +73,8 @@ func (d *Driver) AdmissionResponse(ctx context.Context) admission.Response {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := d.ReadBarrier(ctx); err != nil {
-		// Respond even though the linearizable read failed, because this member still knows which members
-		// have started before. If it does not know the joining member yet, that member will retry.
+		// The linearizable read failed, so respond from local state, which still shows which members have
+		// started before. If the joining member is missing from that state, it will ask again.
 		d.cfg.Logger.Debug("listing the members without a linearizable read", "error", err)
 		return resp
 	}

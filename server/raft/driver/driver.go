@@ -212,19 +212,19 @@ type Driver struct {
 	// groupSync, tickCount and ticksWithoutLeader are owned by the raft goroutine.
 	groupSync groupSyncState
 	tickCount uint64
-	// lastMessageTickByMember holds the value of tickCount when the last message from each member arrived. It
-	// stays empty in the first Raft group, which does not use it.
+	// lastMessageTickByMember holds the tick at which the last Raft message from each member arrived. The
+	// first Raft group does not maintain it.
 	lastMessageTickByMember map[uint64]uint64
 	ticksWithoutLeader      int
-	// lastNotifiedGroupCount is the number of additional Raft groups at the last call of Config.OnGroupAdded.
-	// It is owned by the apply goroutine.
+	// lastNotifiedGroupCount is the number of Raft groups, not counting the first, when Config.OnGroupAdded
+	// was last called. It is owned by the apply goroutine.
 	lastNotifiedGroupCount int
 	isLeaderless           atomic.Bool
 	// lastRaftStepAt is when the raft goroutine began its last loop iteration. Only that goroutine accesses
 	// it.
 	lastRaftStepAt time.Time
-	// commitIndexAtLastBalance is the commit index at the last check of balanceLeaders. It is owned by the raft
-	// goroutine.
+	// commitIndexAtLastBalance is the commit index when balanceLeaders last checked how the leaders are
+	// distributed. It is owned by the raft goroutine.
 	commitIndexAtLastBalance uint64
 	// heartbeatMonitor is owned by the raft goroutine, and compactionTimer by the apply goroutine.
 	heartbeatMonitor heartbeatMonitor

@@ -107,8 +107,9 @@ func (d *Driver) checkHeartbeatDelay() {
 	}
 }
 
-// processPauseElectionTimeouts is for how many election timeouts the raft goroutine must not have run before
-// the process is considered to have been suspended or stalled.
+// processPauseThresholdElectionTimeouts is the longest gap between two iterations of the Raft loop, in
+// election timeouts, that is still considered normal. A longer gap means that the process was suspended or
+// stalled.
 const processPauseElectionTimeouts = 3
 
 // detectProcessPause reports whether the raft goroutine has not run for a long time, because the process was

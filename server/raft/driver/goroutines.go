@@ -81,7 +81,7 @@ func (d *Driver) runWALLoop() {
 
 // runApplyLoop is the apply goroutine, the only one that writes to the state machine.
 func (d *Driver) runApplyLoop() {
-	more := true // the previous process may have left a compaction unfinished
+	more := true // start with one step, in case a compaction was left unfinished before the restart
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for {

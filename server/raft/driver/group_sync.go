@@ -31,14 +31,14 @@ type groupSyncState struct {
 	// and is nil if none is in flight. ticksSinceProposal counts the ticks since that proposal.
 	proposalWaiter     *replica.ProposalWaiter
 	ticksSinceProposal int
-	// lastSyncedVersions holds the versions of the cluster's keyspace catalog and of this group's keyspace
-	// list when they were last found to agree, so that the comparison is skipped until one of them changes.
-	// It is not updated while this member's catalog is older than the group's MinPlacementIndex, because the
-	// leader may still have to create a keyspace once its catalog has caught up.
+	// lastSyncedVersions identifies the cluster's keyspace catalog and this group's keyspace list when they
+	// last matched. They are not compared again until one of them changes. The field is not updated while
+	// this member's copy of the catalog lags behind the group (see Machine.MinPlacementIndex), because
+	// keyspaces may still be missing from that copy.
 	lastSyncedVersions catalogVersions
-	// pendingReadChs receive the results of linearizable reads in the other Raft groups, which are started
-	// after member leavingMemberID was marked as leaving. Once they succeed, this member's view of those
-	// groups is recent enough to tell whether they have removed that member.
+	// pendingReadChs receive the results of one linearizable read in each of the other Raft groups. Once all
+	// reads succeed, this member is up to date enough to tell whether those groups have removed the member
+	// leavingMemberID.
 	pendingReadChs  []<-chan error
 	leavingMemberID uint64
 	// movedAtByKeyspace records when the leader noticed that a keyspace had moved to another group. The old
@@ -54,9 +54,8 @@ type groupSyncState struct {
 // movedKeyspaceRetentionPeriod is how long the source group keeps a keyspace after a move.
 const movedKeyspaceRetentionPeriod = 10 * time.Second
 
-// catalogVersions identifies one version of the cluster's keyspace catalog, which the first Raft group
-// stores, together with one version of another group's own keyspace list. It is used to detect changes to
-// either.
+// catalogVersions is a comparable value that changes whenever the cluster's keyspace catalog or one Raft
+// group's own keyspace list changes.
 type catalogVersions struct {
 	firstGroupMachine, localMachine         *state.Machine
 	firstGroupChangeCount, localChangeCount uint64
@@ -101,7 +100,7 @@ func (d *Driver) syncWithFirstGroup() {
 func (d *Driver) removeLeavingMember() error {
 	leaving := d.stateMachine.Load().LeavingMemberIDs()
 	if slices.Contains(leaving, d.cfg.ID) {
-		d.yieldLeadership() // this leader is itself leaving, so another leader has to remove it
+		d.yieldLeadership() // the leader itself is being removed, so transfer leadership and let the new leader remove it
 		return nil
 	}
 	if len(leaving) == 0 {
@@ -192,9 +191,9 @@ func (d *Driver) syncMembers() (err error) {
 	return err
 }
 
-// unresponsiveElectionTimeouts is the number of election timeouts without a message after which a learner is
-// considered dead. The removal of a voter waits for a learner that may replace it to catch up, but not for a
-// dead one.
+// deadLearnerThresholdElectionTimeouts is how long a learner may send no messages before it is considered
+// dead, in election timeouts. The removal of a voter is postponed while a learner is catching up, unless that
+// learner is dead.
 const unresponsiveElectionTimeouts = 30
 
 // syncKeyspaces compares this group's keyspaces with the cluster's keyspace catalog, and proposes the next
@@ -224,11 +223,11 @@ func (d *Driver) nextKeyspaceCleanupCommand(catalog, local *state.Machine) (c st
 	pending := map[state.KeyspaceID]time.Time{}
 	for _, k := range local.Keyspaces() {
 		i := k.Info()
-		// A keyspace that has moved out of the first Raft group leaves behind a copy that has its own ID in
-		// ReplacesID.
+		// movedAway is true for the old copy that a keyspace leaves behind when it moves out of the first
+		// Raft group. Such a copy is marked by a ReplacesID equal to its own ID.
 		movedAway := i.ReplacesID == i.ID
-		// A keyspace that was frozen for a deletion has its own ID in FrozenForTargetID. If it is still in the
-		// catalog, the deletion was not committed.
+		// A keyspace is frozen (made read-only) before it is soft-deleted, which sets FrozenForTargetID to
+		// its own ID. If such a keyspace is still in the cluster's catalog, the deletion was not committed.
 		deletionAborted := i.FrozenForTargetID == i.ID && catalog.KeyspaceByID(i.ID) != nil
 		switch {
 		case movedAway || deletionAborted || i.FrozenForTargetID != 0 && catalog.IsPermanentlyDeleted(i.ID):
@@ -248,13 +247,13 @@ func (d *Driver) nextKeyspaceCleanupCommand(catalog, local *state.Machine) (c st
 			}
 			return state.NewRemovePlacementCommand(catalog.CatalogAppliedIndex(), i.ID), true
 		case d.isFirstGroup() && i.ReplacesID != 0 && !d.cfg.Groups.moveTracker.isActive(i.ReplacesID) && !catalog.IsRestoreTarget(k):
-			// Abort the move, because the member that was running it has stopped.
+			// Abort the keyspace move, because the member that was running it has stopped.
 			return state.NewAbortImportCommand(i.ID), true
 		case i.FrozenForTargetID != 0 && (catalog.IsPermanentlyDeleted(i.FrozenForTargetID) || i.FrozenForTargetID != i.ID && catalog.SoftDeletedKeyspaceByID(i.FrozenForTargetID) != nil):
-			// The keyspace was frozen (made read-only) for a move that can no longer complete, so unfreeze
-			// it. The move's target has been deleted, or was soft-deleted after forcing a new cluster (see
-			// state.Machine.ReconcileGroups). A keyspace that was frozen for its own deletion has its own ID
-			// in FrozenForTargetID, and stays frozen.
+			// Make the keyspace writable again, because the move that froze it can no longer complete: the
+			// move's target was deleted, or was soft-deleted when a new cluster was forced (see
+			// state.Machine.ReconcileGroups). This does not apply to a keyspace that was frozen for its own
+			// deletion, whose FrozenForTargetID is its own ID.
 			return state.NewFreezeKeyspaceCommand(i.ID, i.FrozenForTargetID, false), true
 		}
 	}

@@ -98,8 +98,8 @@ func (g *Groups) OpenMissingGroups() error {
 func (g *Groups) keyspaceCountByGroup() map[state.GroupID]int {
 	count := map[state.GroupID]int{}
 	for _, k := range g.Machine().Keyspaces() {
-		// Skip the extra copies that a keyspace move creates: the unfinished target, and the source that is
-		// left behind.
+		// Skip the temporary duplicates that exist while a keyspace moves between Raft groups: the unfinished
+		// new copy, and the old copy that is not removed yet.
 		if k.Info().ReplacesID == 0 {
 			count[max(k.Info().Group, state.FirstGroup)]++
 		}

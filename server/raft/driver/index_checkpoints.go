@@ -14,9 +14,9 @@ const (
 	// defaultMinCheckpointKeys is the minimum number of keys at which a running member writes index
 	// checkpoints. A smaller key index is rebuilt almost instantly at startup.
 	defaultMinCheckpointKeys = 64 << 10
-	// A new index checkpoint is due once the rows written since the last one reach
-	// 1/checkpointChangedRowsDivisor of the number of keys, or once a compaction has invalidated the last
-	// one. For an idle member, the row threshold is further divided by retention.IdleFlushDivisor.
+	// A new index checkpoint (the on-disk copy of the key index) is written once the number of rows written
+	// since the last one reaches the key count divided by checkpointChangedRowsDivisor, or after a
+	// compaction. An idle member divides that threshold again by retention.IdleFlushDivisor.
 	checkpointChangedRowsDivisor = 4
 	// After writing an index checkpoint, a member waits checkpointCooldownFactor times the duration of that
 	// write before it writes the next one.
@@ -32,13 +32,13 @@ type indexCheckpointSchedule struct {
 	// rowsWrittenAtCheckpoint and compactRevAtCheckpoint are the store's count of written rows and its
 	// compaction revision at the last checkpoint.
 	rowsWrittenAtCheckpoint, compactRevAtCheckpoint int64
-	// nextAllowedAt is the earliest time at which the next checkpoint may be written.
+	// nextAllowedAt is the earliest time at which the next index checkpoint may be written.
 	nextAllowedAt time.Time
 	// wasOutOfSpace is true if the volume had no space for an index checkpoint at the last engine flush.
 	wasOutOfSpace bool
-	// wasRemovedForSnapshot tells the flush goroutine to write a new index checkpoint, because the last one
-	// was removed to make space for a received snapshot. Any goroutine may set it, once that snapshot has
-	// been installed or discarded.
+	// wasRemovedForSnapshot is true if the index checkpoint was deleted to free disk space for an incoming
+	// snapshot, so that the flush goroutine must write a new one. Any goroutine may set it, once that
+	// snapshot has been installed or discarded.
 	wasRemovedForSnapshot atomic.Bool
 }
 
@@ -73,13 +73,13 @@ func (d *Driver) maybeWriteIndexCheckpoint(m *state.Machine) (commit func(flushe
 		d.logCheckpointFailure(spaceErr)
 	}
 	if d.checkpointSchedule.wasOutOfSpace = spaceErr != nil; d.checkpointSchedule.wasOutOfSpace {
-		d.checkpointSchedule.checkpointedMachine = nil // a new checkpoint is due as soon as there is space
+		d.checkpointSchedule.checkpointedMachine = nil // forget the removed index checkpoint, so that a new one is written once there is disk space
 		return func(bool) {}
 	}
 	if d.logRetention.HasFlushWaiter() || !d.checkpointSchedule.isDue(m, d.cfg.MinKeysForIndexCheckpoint, begin, d.logRetention.IsIdle()) {
 		return func(bool) {}
 	}
-	if !d.engineSwapMu.TryLock() { // a snapshot is being installed
+	if !d.engineSwapMu.TryLock() { // skip the index checkpoint while a snapshot is being installed
 		return func(bool) {}
 	}
 	checkpoint, current := d.cfg.Engines.NewCheckpoint(), d.stateMachine.Load()

@@ -32,9 +32,9 @@ type keyspaceLocation struct {
 	// raftTermOffset is added to the group's Raft term in responses to clients, so that the term never
 	// decreases when the keyspace moves to another group.
 	raftTermOffset uint64
-	// lastKeyspaceState is the most recently seen state of the keyspace, which is used for requests that
-	// arrive after this group has deleted the keyspace. Once the keyspace is deleted from the whole cluster,
-	// it is replaced by a stub without keys (see state.Keyspace.NewDeletedStub).
+	// lastKeyspaceState is the last known state of the keyspace. It serves requests that arrive after this
+	// Raft group has deleted the keyspace, for example after a move. Once the keyspace is deleted from the
+	// whole cluster, an empty stub is stored instead to free the memory.
 	lastKeyspaceState atomic.Pointer[state.Keyspace]
 }
 
@@ -150,7 +150,7 @@ func isWrongGroupResult(r state.CommandResult) bool {
 // Keyspace returns the current state of the keyspace.
 func (k *Keyspace) Keyspace() *state.Keyspace { return k.currentLocation().keyspaceState() }
 
-// Info returns the keyspace's catalog entry.
+// Info returns the keyspace's metadata from the cluster's keyspace catalog.
 func (k *Keyspace) Info() *state.KeyspaceInfo {
 	if c := k.groups.Machine().KeyspaceByOriginalID(k.originalID); c != nil {
 		return c.Info()
@@ -195,8 +195,9 @@ func (k *Keyspace) Propose(ctx context.Context, c state.Command) (state.CommandR
 	}
 }
 
-// proposeResultForMoveError returns what Propose should return if waiting for a keyspace move failed with
-// err. A deleted keyspace is reported in the command's result, and anything else as an error.
+// proposeResultForMoveError converts err, an error from waiting for a keyspace move, into the return values
+// of Propose. If the keyspace was deleted, that is reported in the CommandResult. Any other error is returned
+// as is.
 func (k *Keyspace) proposeResultForMoveError(err error) (state.CommandResult, uint64, error) {
 	if errors.Is(err, state.ErrKeyspaceNotFound) {
 		return state.CommandResult{Err: err}, 0, nil
@@ -257,7 +258,8 @@ func (k *Keyspace) ReadBarrier(ctx context.Context) error {
 		}
 		if err := k.awaitMove(ctx, loc); err != nil {
 			if errors.Is(err, state.ErrKeyspaceNotFound) {
-				// Not an error here: the caller detects the deletion when it calls k.Keyspace.
+				// The keyspace was deleted. The read barrier still succeeds; the caller notices the deletion
+				// when it fetches the keyspace's state.
 				return nil
 			}
 			return err
@@ -351,7 +353,7 @@ func (k *Keyspace) FinishUpgrade(ctx context.Context) (state.FeatureLevel, error
 // Keyspace returns the current state of the default keyspace. Installing a snapshot replaces it.
 func (d *Driver) Keyspace() *state.Keyspace { return d.stateMachine.Load().Keyspace }
 
-// Info returns the default keyspace's catalog entry, which is empty.
+// Info returns the metadata of the default keyspace, in which all fields are zero.
 func (d *Driver) Info() *state.KeyspaceInfo { return d.Keyspace().Info() }
 
 // Defragment returns the engine's unused space to the operating system.

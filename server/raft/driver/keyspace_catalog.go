@@ -28,8 +28,8 @@ func (g *Groups) FindKeyspace(name string) *state.Keyspace {
 func (g *Groups) Keyspaces() []*state.Keyspace {
 	var all []*state.Keyspace
 	for _, k := range g.Machine().Keyspaces() {
-		// Skip the extra copies that a keyspace move creates: the unfinished target, and the source that is
-		// left behind.
+		// Skip the temporary duplicates that exist while a keyspace moves between Raft groups: the unfinished
+		// new copy, and the old copy that is not removed yet.
 		if k.Info().ReplacesID == 0 {
 			all = append(all, g.resolveStoredKeyspace(k))
 		}
@@ -52,7 +52,7 @@ func (g *Groups) resolveStoredKeyspace(k *state.Keyspace) *state.Keyspace {
 	return k
 }
 
-// CatalogEntry returns a keyspace's catalog entry.
+// CatalogEntry returns the metadata that the cluster's keyspace catalog holds for keyspace k.
 func (g *Groups) CatalogEntry(k *state.Keyspace) *state.KeyspaceInfo {
 	if c := g.Machine().KeyspaceByID(k.ID()); c != nil {
 		return c.Info()
@@ -88,8 +88,8 @@ func (g *Groups) AwaitKeyspace(ctx context.Context, name string) error {
 // created it yet.
 func (g *Groups) CreateKeyspace(ctx context.Context, caller auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
 	if i.Importing || g.revisionFloorForName(i.Name) == 0 {
-		// Try a plain creation first. If it fails with ErrNameOfDeletedKeyspace, this member had not yet
-		// learned that a keyspace with this name was deleted, and it continues below.
+		// Try to create the keyspace directly. ErrNameOfDeletedKeyspace means that a deleted keyspace had the
+		// same name, which this member did not know yet; that case is handled below.
 		if k, err := g.createKeyspace(ctx, caller, i); i.Importing || !errors.Is(err, state.ErrNameOfDeletedKeyspace) {
 			return k, err
 		}
@@ -197,10 +197,10 @@ func (g *Groups) ensureKeyspaceInGroup(ctx context.Context, k *state.Keyspace) (
 	}
 }
 
-// ProposeImport proposes a command that adds rows to an imported keyspace or finishes the import. If the
-// keyspace's name belonged to a deleted keyspace, its revisions continue after that keyspace's last one.
-// Otherwise the imported revisions are kept unchanged. That also holds after a cluster restore, when earlier
-// names are unknown, because most imports are of new keyspaces.
+// ProposeImport proposes a command that adds rows to a keyspace that is being imported, or that finishes the
+// import. The imported revisions are kept unchanged, unless a deleted keyspace had the same name: the
+// revision is then bumped above that keyspace's last one. After a cluster restore, the names of deleted
+// keyspaces may be unknown. The name is then assumed to be new, as it is for most imports.
 func (g *Groups) ProposeImport(ctx context.Context, caller auth.Identity, k *state.Keyspace, c state.Command) error {
 	if c.Kind == state.KindImportFinish {
 		return g.openImportedKeyspace(ctx, caller, k, g.lastRevOfDeletedKeyspace(k.Info().Name))
@@ -228,7 +228,8 @@ func (g *Groups) openImportedKeyspace(ctx context.Context, caller auth.Identity,
 	}
 	c := state.NewFinishImportCommand(k.ID())
 	c.Caller = caller
-	// Finishing the import in the keyspace catalog as well makes the keyspace available to clients.
+	// Also mark the import as finished in the cluster's keyspace catalog, which makes the keyspace available
+	// to clients.
 	return g.FirstDriver().proposeAndCheckResult(ctx, c)
 }
 
@@ -256,8 +257,8 @@ func (l *groupWriteLoad) addWrittenBytes(bytes int64, now time.Time) (recent flo
 }
 
 // leastLoadedGroup chooses the Raft group for a new keyspace: the one with the lowest recent write load or,
-// if loads are equal, with the fewest keyspaces. It returns 0 instead of state.FirstGroup, which is how the
-// catalog denotes that group.
+// if loads are equal, with the fewest keyspaces. The first group is returned as 0, because the keyspace
+// catalog stores it that way.
 func (g *Groups) leastLoadedGroup() state.GroupID {
 	count := g.keyspaceCountByGroup()
 	best, minLoad, minCount := state.GroupID(0), math.Inf(1), 0

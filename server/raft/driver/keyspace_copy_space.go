@@ -24,15 +24,14 @@ import (
 const (
 	// EarlyPurgeQuotaPercent is the quota usage, in percent, at which a member purges soft-deleted keyspaces early.
 	EarlyPurgeQuotaPercent = 90
-	// These margins, in percent of the quota, are how much free space a keyspace move, import or restore must
-	// leave below the quota or the early purge threshold. The member that writes the copy uses
-	// copyWriterQuotaMarginPercent. The periodic check on all members uses the smaller
-	// copyCheckQuotaMarginPercent, so that the writer normally notices first and can return the error to its
-	// client.
+	// A keyspace move, import or restore is aborted when the database size comes within these margins of its
+	// limit. The margins are percentages of the quota. The member that writes the copy uses the larger one,
+	// so that it normally notices first and can return the error to its client. The periodic check on all
+	// members uses the smaller one.
 	copyWriterQuotaMarginPercent, copyCheckQuotaMarginPercent = 5, 3
-	// maxCopyVolumeMarginBytes caps the free disk space that a keyspace copy must leave. The margin is
-	// derived from the quota, so without a cap it could be too large for a volume that is smaller than the
-	// quota.
+	// maxCopyVolumeMarginBytes is the most free disk space that a keyspace move, import or restore is
+	// required to leave unused. That margin is otherwise a percentage of the quota, which could be too much
+	// for a volume that is smaller than the quota.
 	maxCopyVolumeMarginBytes = 64 << 20
 )
 
@@ -82,15 +81,15 @@ func (g *Groups) AbortKeyspaceCopiesIfFull(ctx context.Context) error {
 	return nil
 }
 
-// IsCopyingKeyspace reports whether a keyspace move, import or restore is using extra space. That is the case
-// while one is in progress, and afterwards until the first Raft group has removed the data that was replaced.
+// IsCopyingKeyspace reports whether an extra copy of a keyspace is taking up space. That is the case during a
+// keyspace move, import or restore, and afterwards until the first Raft group has removed the old copy.
 func (g *Groups) IsCopyingKeyspace() bool {
 	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Importing || k.Info().ReplacesID != 0 })
 }
 
-// isUnfinishedCopy reports whether k is the target of a move, import or restore that is still in progress.
-// The old copy that a finished move or restore leaves behind does not count: it has its own ID in ReplacesID,
-// and is removed after movedKeyspaceRetentionPeriod.
+// isUnfinishedCopy reports whether keyspace k is still being filled by a move, import or restore. It returns
+// false for the old copy that a finished move or restore leaves behind, which is marked by a ReplacesID equal
+// to its own ID.
 func isUnfinishedCopy(k *state.Keyspace) bool {
 	i := k.Info()
 	return i.Importing || i.ReplacesID != 0 && i.ReplacesID != i.ID

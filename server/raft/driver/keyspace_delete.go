@@ -79,15 +79,16 @@ func (g *Groups) deleteKeyspace(ctx context.Context, caller auth.Identity, id st
 		c := g.newDeleteKeyspaceCommand(k, now)
 		c.Caller = caller
 		abortsImport := c.Kind == state.KindImportAbort
-		// The command that aborts an import does not check permissions when it is applied, so check them here.
+		// Check admin permission here, because the state machine does not check it for the command that
+		// aborts an import.
 		if err := g.Machine().Auth().CheckAdmin(caller); abortsImport && err != nil {
 			return false, err
 		}
 		err = g.FirstDriver().proposeAndCheckResult(ctx, c)
 		if errors.Is(err, state.ErrKeyspaceNotFound) {
-			// The keyspace no longer exists in the form that the command expected. Retry if its import has
-			// finished, or if it has moved and so has a new ID. If neither is the case but it exists, another
-			// client has deleted and undeleted it, and the error stands.
+			// The deletion failed because the keyspace changed concurrently. Retry if its import has finished
+			// or if it has moved to another group, which gives it a new ID. Otherwise keep the error, even if
+			// another client has deleted and then undeleted the keyspace.
 			if now := g.Machine().KeyspaceByOriginalID(origin); now != nil && (abortsImport || now.ID() != k.ID()) {
 				continue
 			}
@@ -143,9 +144,9 @@ func (g *Groups) newDeleteKeyspaceCommand(k *state.Keyspace, now time.Time) stat
 	}
 	switch {
 	case k.Info().Importing && g.Machine().FeatureLevel() >= state.FeatureLevelHostedControlPlanes:
-		// Abort the import instead of deleting the keyspace, because the abort fails if the import finishes
-		// first. Clients may then have seen the keyspace's revisions, so the caller retries with a deletion
-		// that records the last one.
+		// The keyspace is still being imported, so abort the import. Unlike a deletion, the abort fails if
+		// the import finishes first. The caller then retries with a normal deletion, which records the last
+		// revision that clients may have seen.
 		return state.NewAbortImportCommand(k.ID())
 	case !now.IsZero() && !k.Info().Importing:
 		return state.NewSoftDeleteKeyspaceCommand(k.ID(), rev, now)
@@ -162,8 +163,8 @@ func (g *Groups) SoftDeletedKeyspaces() (all []replica.SoftDeletedKeyspace) {
 		if d := g.driverForKeyspace(k); d != nil {
 			m := d.stateMachine.Load()
 			stored := m.SoftDeletedKeyspaceByID(k.ID())
-			// If this member has not yet applied the soft deletion in the group that stores the keyspace, the
-			// keyspace is still live there.
+			// Fall back to the live keyspace, since this member may not have applied the soft deletion yet in
+			// the Raft group that stores the keyspace.
 			if stored == nil {
 				stored = m.KeyspaceByID(k.ID())
 			}
@@ -205,8 +206,8 @@ func (g *Groups) UndeleteKeyspace(ctx context.Context, caller auth.Identity, id 
 	if deleted == nil {
 		return nil, state.ErrKeyspaceNotFound
 	}
-	// Make sure that the group that stores the keyspace has applied the soft deletion. If it missed both the
-	// deletion and the undelete, it would keep the keyspace's old name.
+	// Before undeleting, make sure that the Raft group that stores the keyspace has applied the soft
+	// deletion. Otherwise that group could miss both changes, and would keep the keyspace's old name.
 	if deleted.Info().Group != 0 {
 		d := g.driverForKeyspace(deleted)
 		if d == nil {

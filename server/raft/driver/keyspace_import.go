@@ -90,8 +90,8 @@ func (g *Groups) AbortOrphanedImports(ctx context.Context) error {
 		if active.mayIncludeKeyspace(k.Info().Name) || active.anyMemberUnresponsive && now.Sub(last) < orphanedImportGracePeriod && !g.isRestoreSourceFrozen(k) {
 			continue
 		}
-		// This deletes the keyspace from the catalog. The leader of the group that stores it then removes its
-		// data.
+		// Aborting the import deletes the keyspace from the cluster's catalog. The leader of the Raft group
+		// that stores the keyspace then removes its data.
 		err := g.FirstDriver().proposeAndCheckResult(ctx, state.NewAbortImportCommand(k.ID()))
 		if err == nil && k.Info().ReplacesID != 0 {
 			g.FirstDriver().cfg.Logger.Warn("aborted the unfinished restore of a keyspace; the keyspace is unchanged", "keyspace", k.Info().Name)

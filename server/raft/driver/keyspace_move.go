@@ -126,8 +126,8 @@ func (g *Groups) MoveKeyspace(ctx context.Context, caller auth.Identity, name st
 		case c.ID() != source:
 			return nil
 		case g.Machine().ReplacementKeyspace(source) == nil:
-			// This member sees no move in progress. The move may have been aborted, or this member may not
-			// have applied its start yet, or may just have applied its completion. Catch up and check again.
+			// This member sees no keyspace move in progress, but its state may be stale. Catch up with the
+			// leader to find out whether the move is still running, has completed, or was aborted.
 			if err := first.ReadBarrier(ctx); err != nil {
 				return err
 			}
@@ -188,7 +188,7 @@ type keyspaceMove struct {
 	source, target             *state.Keyspace
 	sourceDriver, targetDriver *Driver
 	pacer                      *pace.Pacer
-	proposedEntryCount         uint64 // Raft entries proposed by this move, which the pacer does not count as load
+	proposedEntryCount         uint64 // the move's own Raft entries, which throttling does not count as client load
 	// writesBlockedDuration is how long the source keyspace rejected writes during the last phase of the
 	// move.
 	writesBlockedDuration time.Duration
@@ -252,7 +252,8 @@ func (m *keyspaceMove) proposeToTarget(ctx context.Context, c state.Command) err
 	return m.targetDriver.proposeAndCheckResult(ctx, c)
 }
 
-// createTarget creates the target keyspace in the target group.
+// createTarget creates the empty keyspace that the move copies into, in the Raft group that the keyspace is
+// moving to.
 func (m *keyspaceMove) createTarget(ctx context.Context) error {
 	for {
 		catalogIndex, _ := m.groups.Machine().AppliedIndexAndTerm()
@@ -302,16 +303,16 @@ func (m *keyspaceMove) copyRevisions(ctx context.Context, after int64, put func(
 	return copied, err
 }
 
-// copyRoundTracker decides whether a keyspace move needs another round of copying before it blocks writes.
-// Each round copies what was written during the previous one.
+// copyConvergenceTracker decides when a keyspace move has copied enough to block writes and finish. The move
+// copies in rounds, each of which transfers the data that was written during the previous one.
 type copyRoundTracker struct {
-	// completedRounds counts the finished copy rounds, and stalledRounds those that copied almost as much as
-	// the round before. lastRoundBytes is how much the last round copied.
+	// completedRounds counts the finished passes of copying the keyspace, and stalledRounds the passes that
+	// had almost as much to copy as the previous one. lastRoundBytes is how much the last pass copied.
 	completedRounds, stalledRounds, lastRoundBytes int
 }
 
-// dutyCycle returns the fraction of time that the next round may spend copying while other requests are being
-// served.
+// dutyCycle returns the fraction of time that a keyspace move may spend copying during its next pass over the
+// data, while other requests are being served.
 func (r *copyRoundTracker) dutyCycle() float64 {
 	if r.completedRounds < len(copyDutyCycleByRound) {
 		return copyDutyCycleByRound[r.completedRounds]
@@ -319,13 +320,16 @@ func (r *copyRoundTracker) dutyCycle() float64 {
 	return 1
 }
 
-// finishRound records a round of the given size, and reports whether another round is needed.
+// finishRound records that one pass of copying a keyspace has transferred the given number of bytes. It
+// reports whether another pass is needed before writes are blocked, and fails if the copy cannot keep up with
+// the writes.
 func (r *copyRoundTracker) finishRound(bytes int) (more bool, err error) {
 	if bytes < maxCopyBytesWhileFrozen {
 		return false, nil
 	}
-	// Count a round as making no progress only if it was not throttled, because only then does it show that
-	// the copy cannot keep up with the writes.
+	// A round is stalled if it copied more than 3/4 as many bytes as the previous one. The first rounds are
+	// throttled and do not count, because they do not show whether a full-speed copy can keep up with the
+	// writes.
 	if r.completedRounds > len(copyDutyCycleByRound) && bytes > r.lastRoundBytes/4*3 {
 		if r.stalledRounds++; r.stalledRounds == maxStalledCopyRounds {
 			return false, errKeyspaceTooBusyToMove
@@ -336,7 +340,8 @@ func (r *copyRoundTracker) finishRound(bytes int) (more bool, err error) {
 	return true, nil
 }
 
-// newChunkWriter returns a function that writes one chunk to the target, and then pauses to throttle the copy.
+// newChunkWriter returns a function that proposes one chunk of copied rows to the move's target group, and
+// then pauses to throttle the copy.
 func (m *keyspaceMove) newChunkWriter(ctx context.Context) func(state.ImportChunk) error {
 	now := m.targetDriver.cfg.Runtime.Now
 	return func(f state.ImportChunk) error {
@@ -374,7 +379,7 @@ func (g *Groups) transferAuthTokens() (incomplete bool) {
 			}
 			target := catalog.KeyspaceByID(i.FrozenForTargetID)
 			if target == nil || target.Info().ReplacesID != 0 || target.Info().Importing {
-				continue // the move is not complete yet
+				continue // the keyspace's move to another group is not complete yet
 			}
 			if stored := g.resolveStoredKeyspace(target); stored.IsServable() {
 				stored.Tokens().InheritFrom(k.Tokens())

@@ -92,8 +92,8 @@ func (d *Driver) openKeyspaceAfterRev(ctx context.Context, caller auth.Identity,
 
 var errGroupNotOpen = errors.New("this member has not opened the group yet")
 
-// newKeyspaceMove returns a keyspaceMove for a restore into target. Its source is the keyspace that target
-// will replace.
+// newKeyspaceMove returns the keyspaceMove for a keyspace restore, which reuses the code for keyspace moves.
+// target holds the restored data, and the move's source is the existing keyspace that target will replace.
 func (g *Groups) newKeyspaceMove(target *state.Keyspace, caller auth.Identity) *keyspaceMove {
 	m := &keyspaceMove{groups: g, caller: caller, target: target, targetDriver: g.driverForKeyspace(target)}
 	if m.source = g.resolveStoredKeyspace(g.Machine().KeyspaceByID(target.Info().ReplacesID)); m.source != nil {

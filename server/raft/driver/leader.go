@@ -22,7 +22,8 @@ type leaderState struct {
 	// leaseRegistries lists the keyspaces whose leases this member expires as the leader. It is nil on a
 	// follower. This field and the following ones are owned by the raft goroutine.
 	leaseRegistries []keyspaceLeases
-	// leaderTerm is the Raft term for which leaseRegistries was built.
+	// leaderTerm is the Raft term in which this member, as the leader, started expiring the leases in
+	// leaseRegistries.
 	leaderTerm uint64
 	// catalogChangeCount is the value of Machine.CatalogChangeCount when leaseRegistries was built. The list is
 	// rebuilt when that value changes.
@@ -75,8 +76,9 @@ func (d *Driver) handleLeaderChange() {
 	}
 }
 
-// promoteLeaseRegistries runs on the leader, and starts expiring leases in the keyspaces where it does not do
-// so yet. It stops expiring them in keyspaces that are frozen for a move or a deletion.
+// promoteLeaseRegistries makes this member, the leader, responsible for expiring the leases of every keyspace
+// in its group, like etcd's Lessor.Promote. It suspends expiry in keyspaces that are read-only because they
+// are being moved or deleted.
 func (d *Driver) promoteLeaseRegistries() {
 	m := d.stateMachine.Load()
 	d.leaderState.catalogChangeCount = m.CatalogChangeCount()
@@ -94,8 +96,8 @@ func (d *Driver) promoteLeaseRegistries() {
 			k.Leases().Demote()
 			continue
 		}
-		// A registry that was promoted before may have been demoted since, if its keyspace was deleted and
-		// undeleted.
+		// Check IsPrimary too, because deleting and then undeleting a keyspace stops the expiry of its
+		// leases.
 		if !running[k.Leases()] || !k.Leases().IsPrimary() {
 			k.Leases().Promote(d.leaseClockNow(), d.cfg.TickInterval*time.Duration(d.cfg.ElectionTicks))
 		}
@@ -198,8 +200,8 @@ func (d *Driver) balanceLeaders() {
 		return
 	}
 	s := d.replica.Status()
-	// Remember the commit index of the previous check, which a new leader must have stored and applied. This
-	// excludes a member whose disk or apply is stalled, although it still responds to heartbeats.
+	// A new leader must have stored and applied all entries that were committed at the previous balancing
+	// check. This rules out a member that responds to heartbeats but has stopped writing or applying entries.
 	prevCommitted := d.commitIndexAtLastBalance
 	d.commitIndexAtLastBalance = s.CommitIndex
 	if !s.IsLeader() {
@@ -210,8 +212,8 @@ func (d *Driver) balanceLeaders() {
 		leader := o.replica.Status().LeaderID
 		groupsLed[leader]++
 		if leader == s.ID && o.cfg.GroupID > d.cfg.GroupID {
-			// Of the groups that this member leads, only the one with the highest ID transfers leadership, so
-			// that they do not all move at once.
+			// This member also leads a group with a higher ID. Only that group transfers leadership, so that
+			// the member does not give up all of its groups at once.
 			return
 		}
 	}

@@ -16,11 +16,11 @@ type leaseClock struct {
 	stallTolerance time.Duration
 
 	mu sync.Mutex
-	// renewalsBlockedSince is the last time at which apply was seen making progress. A lease renewal that
-	// arrived then has to wait until awaitedAppliedIndex, the commit index at that time, is applied.
+	// renewalsBlockedSince is when this member last recorded its commit index as awaitedAppliedIndex. Until
+	// that index is applied, lease renewals count as blocked since this time.
 	renewalsBlockedSince time.Time
 	awaitedAppliedIndex  uint64
-	// totalPauseDuration is the total time for which the clock was paused before renewalsBlockedSince.
+	// totalPauseDuration is the total length of the lease clock's earlier pauses, excluding the current one.
 	totalPauseDuration time.Duration
 }
 

@@ -25,7 +25,8 @@ func (d *Driver) expireLeases() {
 	for i := range d.leaderState.leaseRegistries {
 		at := (first + i) % len(d.leaderState.leaseRegistries)
 		if budget <= 0 {
-			// This tick's limit is reached; start with this keyspace on the next tick.
+			// The limit on lease expiries for this tick is reached, so resume with this keyspace on the next
+			// tick.
 			d.leaderState.nextRegistryIndex = at
 			return
 		}

@@ -15,9 +15,10 @@ import (
 func (d *Driver) isFlushDue() bool {
 	s := d.logRetention.FlushState(d.cfg.FlushAfterEntries)
 	if s.HasFlushWaiter || d.flushWouldUnpinWAL() {
-		// Apply or the WAL needs this flush, so run it even if the log has barely grown. That can happen if
-		// the last flush waited for a defragmentation: the entries applied during the wait are durable, but
-		// still counted as unflushed.
+		// Flush even if the log has barely grown, because the apply goroutine is blocked until the next
+		// flush, or old WAL segments cannot be reclaimed without one. Apply can be blocked with little log
+		// growth if the last flush had to wait for a defragmentation: that flush also stored the entries
+		// applied during the wait, but they are still counted as unflushed.
 		return true
 	}
 	growth := d.stateMachine.Load().FlushCostBytes()
@@ -25,8 +26,9 @@ func (d *Driver) isFlushDue() bool {
 		growth = min(growth, s.MaxUnflushedBytes/2)
 	}
 	grown := d.groupLog.EntryBytesAfter(s.FlushedIndex)
-	// An idle member flushes early only if it may also write an index checkpoint, since both serve to speed up
-	// a restart.
+	// An idle member flushes its engine early, so that a restart has fewer entries to replay. That helps most
+	// if the flush also writes an index checkpoint, so the early flush waits until the next checkpoint is
+	// allowed.
 	return s.IsFlushDue && grown >= growth ||
 		s.IsIdleFlushDue && grown >= growth/retention.IdleFlushDivisor && !d.cfg.Runtime.Now().Before(d.checkpointSchedule.nextAllowedAt)
 }
@@ -59,9 +61,9 @@ func (d *Driver) tickLogRetention() {
 func (d *Driver) flushAndTruncateLog() error {
 	m := d.stateMachine.Load()
 	if !d.spaceReservations.tryReserveForFlush(m.FlushCostBytes()) {
-		// A received snapshot has reserved the disk space that this flush needs, so skip the flush. Unblock
-		// the apply goroutine if it is waiting for the flush, because it must apply the queued entries before
-		// it can install the snapshot. releaseSnapshotSpace wakes the flush goroutine again.
+		// Skip the engine flush, because a received snapshot has reserved the disk space that it needs.
+		// Record an empty flush to unblock the apply goroutine, which must apply its queued entries before it
+		// can install that snapshot. The flush is retried when the snapshot's space is released.
 		d.logRetention.RecordFlush(0, 0)
 		return nil
 	}
@@ -135,7 +137,7 @@ func (d *Driver) shutdownTruncationIndex(durable uint64) uint64 {
 func (d *Driver) truncationIndex(durable uint64) uint64 {
 	first := d.groupLog.FirstIndex()
 	if durable > d.groupLog.LastIndex() {
-		return 0 // a snapshot was just installed, and the log is about to be reset
+		return 0 // truncate nothing, because the log is about to be reset for a snapshot that was just installed
 	}
 	keepFrom := first
 	if d.pinsWALSegments() {
@@ -213,9 +215,9 @@ func (d *Driver) firstIndexForSnapshotCatchUp(first, keepFrom uint64) uint64 {
 	return max(first, needed)
 }
 
-// isFollowerCaughtUp reports whether a follower with the given match index is close enough to last, the
-// applied index, that the entries which the log always retains for slow followers are more than enough for
-// it.
+// isFollowerCaughtUp reports whether a follower no longer needs extra log entries retained for it after a
+// snapshot. That is the case once its match index is within half of SnapshotCatchUpEntries of last, the
+// applied index, and it lacks at most a quarter of MaxCatchUpBytes.
 func (d *Driver) isFollowerCaughtUp(match, last uint64) bool {
 	return match+d.cfg.SnapshotCatchUpEntries/2 >= last &&
 		d.groupLog.EntryBytesAfter(match) <= d.logRetention.Limits.MaxCatchUpBytes/4

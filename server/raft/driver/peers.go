@@ -147,7 +147,7 @@ func (d *Driver) updateTransportPeers() {
 			}
 		}
 		if len(urls[id]) == before {
-			delete(c.discoveredURLsByMember, id) // the state machine now has all of these URLs
+			delete(c.discoveredURLsByMember, id) // the state machine already has every URL that was discovered for this member
 		}
 	}
 	delete(urls, d.cfg.ID)
@@ -178,8 +178,9 @@ func (d *Driver) discoverLeader() {
 	})
 }
 
-// tryBeginMemberQuery counts a tick and reports whether it is time to ask the peers for the member list. If so, the
-// caller must call endMemberQuery afterwards.
+// tryBeginMemberQuery is called on every tick, and reports whether this member should now ask its peers for
+// the member list in order to find the leader. If it returns true, the caller must call endMemberQuery when
+// that request has finished.
 func (c *peerURLDirectory) tryBeginMemberQuery(leader, self uint64, electionTicks int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -87,9 +87,9 @@ func (w leaderOnlyWriter) Write(b []byte) (int, error) {
 type receivedSnapshot struct {
 	index uint64
 	*replica.EngineImport
-	// raftDecidedCh is closed once Raft has accepted or ignored the snapshot.
+	// raftDecidedCh is closed once Raft has either accepted the snapshot for installation or ignored it.
 	raftDecidedCh  chan struct{}
-	acceptedByRaft bool // valid once raftDecidedCh is closed
+	acceptedByRaft bool // whether Raft will install the snapshot; valid once raftDecidedCh is closed
 	// reservedBytes is the disk space that is reserved for the snapshot. It is released with
 	// releaseSnapshotSpace once the snapshot is installed or removed.
 	reservedBytes int64
@@ -110,14 +110,15 @@ func (d *Driver) ReceiveSnapshot(_ context.Context, m *raftpb.Message, r io.Read
 	d.inbox.scheduleCallback(func(r *replica.Replica) error {
 		d.offeredSnapshot = imp
 		if d.admissionGate.shouldDropMessage(m) {
-			return nil // do not pass the snapshot to Raft; resolveOfferedSnapshot then rejects it
+			return nil // this member may not participate in Raft yet, so the snapshot is ignored and then removed
 		}
 		return r.Step(m)
 	})
-	_ = d.waitUnlessStopped(imp.raftDecidedCh) // the select below also handles a stopped driver
+	_ = d.waitUnlessStopped(imp.raftDecidedCh) // ignore the error; the select below checks whether Raft accepted the snapshot
 	select {
 	case <-imp.raftDecidedCh:
-		// Raft has decided, although the driver may have stopped since.
+		// Keep the snapshot if Raft accepted it for installation, even if the driver has stopped in the
+		// meantime.
 		if imp.acceptedByRaft {
 			return nil
 		}
@@ -196,10 +197,10 @@ func (r *spaceCheckingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// resolveOfferedSnapshot determines whether Raft has accepted the received snapshot that was last passed to
-// it, and if so queues it for installation in acceptedSnapshotsByIndex. The raft goroutine calls it with
-// every WAL append that contains a snapshot, and with nil at the end of each loop iteration. A snapshot that
-// has not appeared in an append by then was ignored by Raft.
+// resolveOfferedSnapshot records whether Raft has accepted the snapshot that was last received from a peer,
+// and if so queues the snapshot for installation. Raft accepts a snapshot by including it in a WAL append,
+// which the caller passes as a. At the end of each Raft loop iteration the caller passes nil: a snapshot that
+// was not accepted by then has been ignored.
 func (d *Driver) resolveOfferedSnapshot(a *replica.AppendBatch) {
 	if d.offeredSnapshot == nil {
 		return

@@ -28,7 +28,7 @@ type watchHubRegistry struct {
 	// tick. They are the first Raft group's state machine and its CatalogChangeCount.
 	lastCatalogMachine     *state.Machine
 	lastCatalogChangeCount uint64
-	// catalogChangedCh is closed at the next change of the catalog.
+	// catalogChangedCh is closed the next time the cluster's keyspace catalog changes.
 	catalogChangedCh atomic.Pointer[chan struct{}]
 
 	mu sync.RWMutex
@@ -93,8 +93,9 @@ func (s *watchHubRegistry) PublishKeyspaces(events []state.KeyspaceEvents, delet
 	}
 	for _, k := range deleted {
 		if h := s.findHub(k.ID()); h != nil {
-			// Stop serving unsynced watchers from this copy of the keyspace, whose rows are about to be
-			// removed. If the keyspace has moved, this member may learn its new group only much later.
+			// Stop replaying history to unsynced watchers, because this group is about to remove the
+			// keyspace's data. If the keyspace has moved, it may take this member much longer to learn which
+			// group now stores it.
 			h.SuspendReplay()
 			s.needsReconcile.Store(true)
 			s.reconcileHubs()
@@ -131,7 +132,8 @@ func (s *watchHubRegistry) reconcileHubs() {
 // the keyspace handles. It is called on every tick of the first Raft group.
 func (s *watchHubRegistry) handleCatalogChange() {
 	m := s.groups.Machine()
-	// Compare the state machine too, because installing a snapshot replaces it.
+	// The keyspace catalog may have changed if its change counter differs, or if a snapshot has replaced the
+	// state machine.
 	if changes := m.CatalogChangeCount(); m != s.lastCatalogMachine || changes != s.lastCatalogChangeCount {
 		s.lastCatalogMachine, s.lastCatalogChangeCount = m, changes
 		s.needsReconcile.Store(true)
@@ -174,11 +176,11 @@ func (s *watchHubRegistry) resetAfterSnapshot(old, installed *state.Machine) {
 	s.groups.keyspaceHandles.needsRefresh.Store(true)
 	for _, h := range s.listHubs() {
 		if old.KeyspaceByID(h.keyspaceID) == nil {
-			continue // the keyspace is in another group
+			continue // the keyspace belongs to another Raft group, so the snapshot does not affect it
 		}
 		if k := installed.KeyspaceByID(h.keyspaceID); k != nil && k.IsServable() {
 			h.Reset(k.KV())
-		} else { // the keyspace was deleted or moved
+		} else { // the snapshot no longer serves this keyspace, because it was deleted or moved to another group
 			h.SuspendReplay()
 			s.needsReconcile.Store(true)
 		}

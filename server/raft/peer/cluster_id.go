@@ -9,8 +9,8 @@ package peer
 // directory knows only its flags, but still recognizes the cluster that they describe.
 const clusterIDDigestBits = 32
 
-// RestoredClusterID returns the ID of a restored cluster. bootstrapID is the ID that an empty
-// cluster with the same flags would have.
+// RestoredClusterID returns the ID of a cluster that was restored from a backup. bootstrapID is the ID that a
+// new cluster with the same initial members and token would have, and digest identifies the restored data.
 func RestoredClusterID(bootstrapID, digest uint64) uint64 {
 	return bootstrapID ^ digest>>(64-clusterIDDigestBits)
 }

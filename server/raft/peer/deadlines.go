@@ -10,7 +10,7 @@ import (
 
 // errStaleStream means that data from a peer was read only after the read deadline, for example because this
 // process was suspended. The peer has given up on the connection by then, so the remaining data is stale.
-var errStaleStream = errors.New("peer: the connection was not read for too long")
+var errStaleStream = errors.New("peer: data arrived after the read deadline, so the connection is stale")
 
 // deadlineReader reads from a peer's Raft connection, and fails if the peer is silent for too long. A live
 // peer always sends at least keepalives. The deadline is extended whenever bytes arrive, so a large message
@@ -28,8 +28,9 @@ func newDeadlineReader(conn net.Conn, r io.Reader) *deadlineReader {
 
 // Read implements io.Reader.
 func (f *deadlineReader) Read(b []byte) (int, error) {
-	// The deadline is extended in steps, because setting it costs as much as reading a small message. It is
-	// relative to the last read, so that a suspension of the process between two reads is also detected.
+	// Extend the read deadline only occasionally, because setting it costs as much as reading a small
+	// message. Compute it from the time of the last read rather than from now, so that it also expires if the
+	// process was suspended between two reads.
 	if f.readDeadline.Sub(f.lastReadAt) < keepaliveTimeout {
 		f.readDeadline = f.lastReadAt.Add(keepaliveTimeout + keepaliveInterval)
 		if err := f.conn.SetReadDeadline(f.readDeadline); err != nil {
@@ -48,7 +49,7 @@ func (f *deadlineReader) Read(b []byte) (int, error) {
 // have been waiting in a buffer while this process was suspended.
 func (f *deadlineReader) isExpired() bool { return time.Now().After(f.readDeadline) }
 
-// writeChunkBytes is the amount of data that must be written within writeTimeout.
+// writeChunkBytes is the chunk size for writes to a peer. Each chunk must be written within writeTimeout.
 const writeChunkBytes = 256 << 10
 
 // writeChunked writes all of b. It fails if a chunk is not written within writeTimeout, or if the context is

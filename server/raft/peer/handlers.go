@@ -28,7 +28,7 @@ func (t *Transport) withPeerValidation(next func(http.ResponseWriter, *http.Requ
 		to, err3 := strconv.ParseUint(r.Header.Get(headerToMemberID), 16, 64)
 		switch {
 		case errors.Join(err1, err2, err3) != nil:
-			http.Error(w, "the cluster, from and to headers must be hexadecimal IDs", http.StatusBadRequest)
+			http.Error(w, "the X-Metastore-Cluster, X-Metastore-From and X-Metastore-To headers must be hexadecimal IDs", http.StatusBadRequest)
 		case cluster != t.cfg.ClusterID && HaveSameBootstrapConfig(cluster, t.cfg.ClusterID):
 			if urls := r.Header.Get(headerPeerURLs); urls != "" && to == t.cfg.ID && t.cfg.OnRestoreMismatch != nil {
 				t.cfg.OnRestoreMismatch(from, strings.Split(urls, ","))
@@ -42,10 +42,9 @@ func (t *Transport) withPeerValidation(next func(http.ResponseWriter, *http.Requ
 		case t.cfg.Handler.ShouldRejectRemovedMember(from):
 			http.Error(w, fmt.Sprintf("member %x was removed", from), http.StatusGone)
 		case RejectIfVersionTooOld(w, r, t.cfg.Handler.FeatureLevel()):
-			// The request was rejected because the sender's version is too old. However, this member may be
-			// the one at fault, if it lost its data and bootstrapped a new cluster at the latest feature
-			// level. Report the request to the handler, which can detect that case even if the sender runs
-			// the first release and sends no URLs.
+			// The sender was rejected as too old for the cluster's feature level. The real cause may be that
+			// this member lost its data and bootstrapped a new cluster at the latest level. Report the sender
+			// to the handler so that it can detect this, even if the sender's version sends no peer URLs.
 			t.cfg.Handler.RecordPeerURLs(from, strings.FieldsFunc(r.Header.Get(headerPeerURLs), func(c rune) bool { return c == ',' }))
 		default:
 			if urls := r.Header.Get(headerPeerURLs); urls != "" {

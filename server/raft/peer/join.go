@@ -16,7 +16,7 @@ import (
 
 // ClusterInfo describes the cluster to a joining member.
 type ClusterInfo struct {
-	ClusterID string       `json:"cluster_id"` // hexadecimal
+	ClusterID string       `json:"cluster_id"` // in hexadecimal
 	Members   []MemberInfo `json:"members"`
 	// FeatureLevel is the cluster's feature level. 0 means state.FeatureLevelInitial.
 	FeatureLevel state.FeatureLevel `json:"level,omitempty"`
@@ -33,7 +33,7 @@ type ClusterInfo struct {
 // ResponderInfo describes the member that responds to a member list request. A member with an empty data
 // directory needs this to decide whether it may participate in Raft.
 type ResponderInfo struct {
-	MemberID string `json:"id"` // hexadecimal
+	MemberID string `json:"id"` // in hexadecimal
 	// HasEmptyLog is set if the member's Raft log holds nothing but the cluster's initial state.
 	HasEmptyLog bool `json:"empty,omitempty"`
 	// IsLeader is true if the member is the leader, and has confirmed its leadership after receiving the
@@ -45,12 +45,12 @@ type ResponderInfo struct {
 
 // MemberInfo describes one member in ClusterInfo. Name is empty until the member has started.
 type MemberInfo struct {
-	ID        string   `json:"id"` // hexadecimal
+	ID        string   `json:"id"` // in hexadecimal
 	Name      string   `json:"name"`
 	PeerURLs  []string `json:"peer_urls"`
 	IsLearner bool     `json:"learner"`
-	// HasStarted is true if the responding member has received a message from this member or knows its name,
-	// which shows that this member has run before.
+	// HasStarted is true if the listed member is known to have run before: the member that sends the list has
+	// either received a message from it or knows its name.
 	HasStarted bool `json:"started,omitempty"`
 }
 
@@ -65,7 +65,8 @@ func FetchCluster(ctx context.Context, d Dialer, urls []string) (info ClusterInf
 	fetchClusterFromAllURLs(ctx, d, urls, func(url string, i ClusterInfo, e error) {
 		switch {
 		case succeeded:
-			// An earlier URL has responded, so the remaining requests were canceled.
+			// Ignore this result: another URL has already responded, and the remaining requests were
+			// canceled.
 		case e == nil:
 			info, succeeded = i, true
 			cancel()

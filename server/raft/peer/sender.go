@@ -33,8 +33,8 @@ const (
 	minReconnectBackoff = peerExitGracePeriod
 	maxReconnectBackoff = time.Second
 	// maxConnRefusedBackoff caps the reconnect delay while the peer's host refuses connections, since such
-	// attempts are cheap. Frequent attempts also protect a member that originally bootstrapped the cluster
-	// alone and restarts without its data: it learns from them that it already has peers.
+	// attempts are cheap. Reconnecting quickly also helps if the peer bootstrapped the cluster alone and has
+	// restarted without its data: the incoming connection tells it that the cluster has other members.
 	maxConnRefusedBackoff = 50 * time.Millisecond
 	// urlSwitchTimeout is how long messages still go to a peer's old URLs after a URL change, while there is
 	// no connection to the new URLs yet. It is long enough to connect, but short enough not to delay an
@@ -130,7 +130,7 @@ func (s *streamSender) send(m groupMessage) {
 	}
 	s.observer.ObserveSend(0, errMessageDropped)
 	if g := s.transport.cfg.Handler.GroupHandler(m.groupID); g != nil {
-		g.ReportUnreachable(s.peerID) // the other Raft groups have not lost a message, so they are not notified
+		g.ReportUnreachable(s.peerID) // notify only the Raft group whose message was dropped
 	}
 	s.returnUnsentProposal(m)
 }
@@ -171,8 +171,8 @@ func (s *streamSender) wakeUp() {
 	}
 }
 
-// replacePreviousSender completes a URL change: from now on, messages are queued on this sender. The sender
-// for the old URLs stops after it has written its queue.
+// replacePreviousSender switches over to the peer's new URLs: from now on, messages are queued on this
+// sender. The sender for the old URLs stops after it has written its queued messages.
 func (s *streamSender) replacePreviousSender() {
 	s.mu.Lock()
 	old := s.previousSender
@@ -184,13 +184,13 @@ func (s *streamSender) replacePreviousSender() {
 	}
 	old.stopAfterDraining()
 	if down {
-		s.observer.SetConnected(false) // the metric may still show the old sender's connection
+		s.observer.SetConnected(false) // reset the connection metric, which may still reflect the connection to the old URLs
 	}
 }
 
 // stopAfterDraining stops the sender once its queue is empty, or immediately if it has no connection.
 func (s *streamSender) stopAfterDraining() {
-	s.replacePreviousSender() // after two URL changes in a row, this sender may still use an even older one
+	s.replacePreviousSender() // if the peer's URLs changed twice in quick succession, also stop the sender for the oldest URLs
 	s.mu.Lock()
 	s.isDraining = true
 	down := s.connectedAt.IsZero()
@@ -257,8 +257,9 @@ func (s *streamSender) handleDisconnect(err error) {
 	wasConnected := !s.connectedAt.IsZero()
 	s.mu.Unlock()
 	if wasConnected && !errors.Is(err, errSenderReplaced) {
-		// HandleDisconnect marks all forwarded proposals as possibly lost. It must run before
-		// returnUnsentProposal below, which clears that mark for the proposals that were never sent.
+		// Report the disconnect before returning the unsent proposals. HandleDisconnect marks all proposals
+		// forwarded to this peer as possibly lost, and returnUnsentProposal then clears that mark for those
+		// that never left the queue.
 		s.transport.cfg.Handler.HandleDisconnect(s.peerID)
 	}
 	s.mu.Lock()
@@ -277,7 +278,7 @@ func (s *streamSender) handleDisconnect(err error) {
 		s.returnUnsentProposal(m.groupMessage)
 	}
 	if draining {
-		s.cancel() // this sender was replaced, and its successor reports the connection state
+		s.cancel() // a sender for the peer's new URLs has taken over, and updates the connection metric
 		return
 	}
 	if wasConnected {
@@ -328,7 +329,7 @@ func (s *streamSender) streamMessages(conn net.Conn) error {
 				s.observer.ObserveRoundTripTime(took)
 			}
 		case <-s.wakeCh:
-			runtime.Gosched() // yield, so that Raft can queue more messages to send in the same write
+			runtime.Gosched() // yield the CPU, so that Raft can queue more messages to send in the same write
 			var err error
 			if buf, err = s.encodeNextBatch(buf); err != nil {
 				return err
@@ -350,7 +351,8 @@ func (s *streamSender) streamMessages(conn net.Conn) error {
 	}
 }
 
-// isDrained reports whether the sender is draining and its queue is empty.
+// isDrained reports whether the sender has been replaced by one for new URLs and has no messages left to
+// send.
 func (s *streamSender) isDrained() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -364,7 +366,8 @@ func (s *streamSender) closeGracefully(conn net.Conn, closed <-chan error) {
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
-	// The receive from closed waits for the peer to close its side, and blocks for at most keepaliveTimeout.
+	// Reading from the channel closed waits until the peer closes its side of the connection, for at most
+	// keepaliveTimeout.
 	s.transport.cfg.Logger.Debug("closed the connection to a peer's old URLs", "peer", fmt.Sprintf("%x", s.peerID), "error", <-closed)
 }
 

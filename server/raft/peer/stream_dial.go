@@ -95,7 +95,7 @@ func (s *streamSender) logOutage(err error) {
 	if o.startedAt.IsZero() {
 		o.startedAt = now
 	}
-	interval := outageLogDelay // rate-limit new errors too, since each of the peer's URLs may fail differently
+	interval := outageLogDelay // also rate-limit errors that differ from the last one, since each peer URL may fail differently
 	if o.lastLoggedReason == err.Error() {
 		interval = outageLogInterval
 	}

@@ -27,7 +27,8 @@ type applyStallDetector struct {
 	// lastAppliedIndex is this member's applied index at the previous tick. stalledTargetIndex is the highest
 	// index that was ready to be applied when apply stalled, or 0 if apply is not stalled.
 	lastAppliedIndex, stalledTargetIndex uint64
-	// ticksBehindPeer counts the ticks since another voter was first known to have applied stalledTargetIndex.
+	// ticksBehindPeer counts the ticks since this leader learned that another voter has applied the entries
+	// that the leader is stuck on (up to stalledTargetIndex).
 	ticksBehindPeer int
 }
 

@@ -25,7 +25,7 @@ func (r *Replica) proposeNextMemberChange() {
 		return
 	}
 	if r.appliedTerm != s.GetTerm() || s.Applied < r.lastConfChangeIndex {
-		return // a later call retries, once the earlier entries are applied
+		return // earlier entries are not applied yet, so the membership change stays queued for a later call
 	}
 	context, change, seq := r.Proposals.takeMemberChange()
 	switch {
@@ -37,10 +37,12 @@ func (r *Replica) proposeNextMemberChange() {
 	}
 }
 
-// trackConfChanges records the index of the last membership change in the entries that are being appended,
-// and requeues a proposed change that is missing from them. A change can go missing because, after Raft has
-// rejected one for its size, Raft still considers it pending and replaces the next change with an empty
-// entry. The replaced change is proposed again once the empty entry is applied.
+// trackConfChanges records the index of the last membership change among the entries that are being appended.
+// If the change that was just proposed is not among them, it is requeued.
+//
+// This happens after Raft has rejected a change because of its size limit: Raft still considers that change
+// pending, and replaces the next one with an empty entry. The requeued change is proposed again once the
+// empty entry is applied.
 func (r *Replica) trackConfChanges(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if e.GetType() == raftpb.EntryConfChange {

@@ -34,11 +34,11 @@ func (d *diskStallDetector) tick(r *Replica) {
 		return
 	}
 	if d.ticksSinceLastAppend%d.electionTicks == d.electionTicks/2 {
-		// A leadership transfer needs proof that the other members can still write to their disks. The
-		// stalled appends may contain no entries that could show this, and new commands wait until those
-		// appends complete. Propose an empty entry as a test instead. Raft's size limit never drops an empty
-		// entry.
-		_ = r.rawNode.Propose(nil) // this fails during a leadership transfer; a later tick retries
+		// Propose an empty entry to find out whether the followers can still write to their disks, which is
+		// required before transferring leadership. The stalled appends may contain no entries that would show
+		// this, and new commands are held back until those appends complete. Raft's limit on uncommitted
+		// bytes never rejects an empty entry.
+		_ = r.rawNode.Propose(nil) // ignore the error, which occurs during a leadership transfer; a later tick proposes again
 	}
 	// Try to transfer leadership twice in quick succession, and then pause. Each attempt resets Raft's
 	// CheckQuorum timer, so without pauses this leader would never notice that it has lost its quorum.
@@ -65,9 +65,8 @@ func (r *Replica) transferLeaderOnDiskStall(attempt int) {
 	r.TransferLeader(to)
 }
 
-// votersWithMinIndex returns the IDs of the other voters for which the function index returns at least
-// minIndex, ordered from the highest result to the lowest. index is called with a voter's ID and its Raft
-// match index.
+// votersWithMinIndex returns the IDs of the other voters that have reached at least minIndex, most advanced
+// first. The callback index returns the index to compare for a voter, given its ID and its Raft match index.
 func (r *Replica) votersWithMinIndex(minIndex uint64, index func(id, match uint64) uint64) (ids []uint64) {
 	indexes := map[uint64]uint64{}
 	r.rawNode.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {

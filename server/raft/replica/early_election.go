@@ -105,7 +105,7 @@ func (e *earlyElection) campaign(r *Replica) {
 		return
 	}
 	if e.ticksUntilCampaign > 0 || r.rawNode.BasicStatus().RaftState == raft.StateCandidate {
-		return // campaigning again would discard the votes in flight
+		return // do not campaign again, because that would discard the votes that are still in flight
 	}
 	e.postponeCampaign(r) // schedule the next campaign, in case this one fails
 	if err := r.Campaign(); err != nil {
@@ -134,8 +134,8 @@ func (e *earlyElection) shouldPassMessage(r *Replica, m *raftpb.Message) bool {
 	return true
 }
 
-// prefersCandidate reports whether this member should accept the pre-vote request of candidate c, and support
-// c instead of supportedCandidate.
+// prefersCandidate reports whether this member should accept the pre-vote request of candidate c during an
+// early election, in place of the candidate that it has supported so far.
 func (e *earlyElection) prefersCandidate(r *Replica, c electionCandidate) bool {
 	s := e.supportedCandidate
 	if e.remainingSupportTicks <= 0 || c.id == s.id {
@@ -167,7 +167,8 @@ func (e *earlyElection) observeOutgoingMessage(r *Replica, m *raftpb.Message) {
 	case m.GetType() == raftpb.MsgVote:
 		e.postponeCampaign(r)
 	case m.GetType() == raftpb.MsgPreVoteResp && m.GetReject() && m.GetTo() == e.supportedCandidate.id:
-		// The candidate lacks entries that this member has, so this member is more likely to win.
+		// Campaign without further delay: the other candidate lacks entries that this member has, so this
+		// member is more likely to win.
 		e.ticksUntilCampaign = 0
 	}
 }

@@ -82,7 +82,7 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 	})
 	e.currentEngineNumber, e.nextEngineNumber = n, n+1
 	if e.CleanupErr != nil {
-		e.nextEngineNumber = newest + 1 // skip the leftover directories, because an import needs an empty one
+		e.nextEngineNumber = newest + 1 // number new engines above the directories that could not be removed, since an import needs an empty one
 	}
 	eng, err := opener.Open(e.engineDir(n))
 	if err != nil {
@@ -195,7 +195,7 @@ func (e *Engines) checkEngineExists(n uint64, names []string) error {
 	}
 	for _, name := range names {
 		if _, err := strconv.ParseUint(name, 10, 64); err == nil || n != 1 {
-			return e.newCorruptionError("the file names engine %d, which does not exist", n)
+			return e.newCorruptionError("the file refers to engine %d, which does not exist", n)
 		}
 	}
 	return nil

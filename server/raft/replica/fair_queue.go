@@ -137,7 +137,7 @@ func (l *fairProposalQueue) dropEmptyQueues() {
 	}
 }
 
-// entryBuilder collects the commands of one Raft entry.
+// entryBuilder collects the queued commands that are batched into one Raft entry.
 type entryBuilder struct {
 	commands  []state.Command
 	waiters   []*ProposalWaiter

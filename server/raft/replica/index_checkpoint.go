@@ -114,7 +114,7 @@ func (c IndexCheckpoint) Write(write func(io.WriterAt) error) error {
 	return nil
 }
 
-// Commit durably replaces the previous checkpoint with the one that was written.
+// Commit durably replaces the engine's existing index checkpoint with the temporary file that Write created.
 func (c IndexCheckpoint) Commit() error {
 	err := c.fs.Rename(c.filePath+tempFileSuffix, c.filePath)
 	if err == nil {
@@ -126,7 +126,7 @@ func (c IndexCheckpoint) Commit() error {
 	return nil
 }
 
-// RemovePrevious removes the checkpoint that Commit would replace, if there is one.
+// RemovePrevious removes the engine's existing index checkpoint file, if there is one.
 func (c IndexCheckpoint) RemovePrevious() error {
 	if err := c.fs.Remove(c.filePath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the index checkpoint: %w", err)

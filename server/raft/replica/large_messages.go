@@ -35,5 +35,5 @@ func ignoredRejectionIndex(p tracker.Progress) uint64 {
 	if p.State == tracker.StateReplicate {
 		return 0 // Raft ignores a rejection at or below the follower's match index
 	}
-	return p.Next // while probing, Raft ignores a rejection of any index but Next-1
+	return p.Next // while Raft is probing a follower, it ignores rejections of any index other than Next-1
 }

@@ -24,12 +24,13 @@ type leaderDisconnect struct {
 	// term is the Raft term when the connection closed, and nextProposalSeq is the sequence number of the
 	// first proposal made after that.
 	term, nextProposalSeq uint64
-	// detectorTick is the value of lostProposalDetector.elapsedTicks when the connection closed.
+	// detectorTick is the tick at which the connection to the leader closed, as counted by
+	// lostProposalDetector.elapsedTicks.
 	detectorTick int
 }
 
-// lostProposalDetector is the part of ProposalTracker that times out proposals that may have been lost in a
-// disconnect.
+// lostProposalDetector times out the forwarded proposals that may have been lost when the connection to the
+// leader closed. It is part of ProposalTracker.
 type lostProposalDetector struct {
 	// hasPossiblyLostProposals is true while any forwarded proposal may have been lost because the connection
 	// to the leader closed. It is written with ProposalTracker.mu held.
@@ -39,8 +40,8 @@ type lostProposalDetector struct {
 	elapsedTicks int
 }
 
-// formerLeader identifies a member that is no longer the leader. This member forwarded only proposals with
-// sequence numbers below endProposalSeq to it.
+// formerLeader identifies the previous leader. endProposalSeq is an exclusive upper bound on the sequence
+// numbers of the proposals that this member forwarded to it.
 type formerLeader struct {
 	id, endProposalSeq uint64
 }
@@ -70,8 +71,9 @@ func (p *ProposalTracker) markUnsent(firstSeq uint64) {
 }
 
 // observeAppend is called with the entries that are being appended to this member's log, and records the
-// indexes of those that this member proposed. It also fails each proposal that was in flight when the leader
-// connection closed and is still missing, although a later proposal or an entry of a later term has arrived.
+// indexes of those that this member proposed. It also detects proposals that were lost when the connection to
+// the leader closed. Such a proposal fails if it is still missing when a later proposal, or an entry of a
+// later term, arrives.
 func (p *ProposalTracker) observeAppend(entries ...*raftpb.Entry) {
 	var lastTerm, newestSeq uint64
 	for _, entry := range entries {
@@ -111,9 +113,9 @@ func (p *ProposalTracker) tick() {
 
 func connectionLostReply(int) ProposalReply { return ProposalReply{Err: ErrConnectionLost} }
 
-// finishLostProposals calls isLost for each proposal that was in flight when the leader connection closed. If
-// it returns true, the proposal's waiters are marked as finished and returned. The caller must hold mu, and
-// pass the result to deliverReplies after releasing it.
+// finishLostProposals stops tracking the proposals that were lost when the connection to the leader closed,
+// and returns their waiters. The function isLost decides this for each proposal that was in flight at the
+// time. The caller must hold mu, and pass the result to deliverReplies after releasing it.
 func (p *ProposalTracker) finishLostProposals(isLost func(*leaderDisconnect) bool) (waiters []*ProposalWaiter) {
 	if !p.lossDetector.hasPossiblyLostProposals.Load() {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Limits for the proposals of one member.
+// Limits on the number and size of the proposals that one member makes.
 const (
 	// maxEntryBytes limits the size of the commands in one entry. A single command may be larger.
 	maxEntryBytes = 512 << 10
@@ -56,7 +56,7 @@ type ProposalTracker struct {
 	mu sync.Mutex
 	// queuedCommands holds the commands that have not been proposed yet.
 	queuedCommands fairProposalQueue
-	// entryBuilder is reused to build each entry.
+	// entryBuilder batches commands into Raft entries. It is reused to avoid allocations.
 	entryBuilder entryBuilder
 	// queuedMemberChanges holds the membership changes that have not been proposed yet. Unlike commands, they
 	// cannot share a Raft entry.

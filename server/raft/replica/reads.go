@@ -164,7 +164,7 @@ func (r *ReadIndexTracker) startRound(retry bool) []byte {
 		return nil
 	}
 	if len(r.inflightReadChs) > 0 {
-		r.retryCount++ // keep the round's sequence number, so that a late first response is still accepted
+		r.retryCount++ // reuse the ReadIndex request's sequence number, so that a late response to the first attempt still counts
 	} else {
 		r.inflightReadChs, r.queuedReadChs = r.queuedReadChs, nil
 		r.inflightRoundSeq++

@@ -17,15 +17,15 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Limits for the Raft library.
+// Size and flow control limits that are passed to the Raft library in raft.Config.
 const (
 	maxMessageBytes     = 1 << 20
 	maxApplyBatchBytes  = 16 << 20
 	maxUncommittedBytes = 256 << 20
 	maxInflightMessages = 256
 	maxInflightBytes    = 64 << 20
-	// typicalVoterCount scales the leader's limit on uncommitted bytes: the leader accepts as many bytes as
-	// this many members can have pending together.
+	// typicalVoterCount is used to size Raft's MaxUncommittedEntriesSize, which is this many times one
+	// member's limit on pending proposal bytes, up to maxUncommittedBytes.
 	typicalVoterCount = 3
 )
 
@@ -166,10 +166,10 @@ func (r *Replica) Tick() {
 // Step passes a message from a peer to Raft.
 func (r *Replica) Step(m *raftpb.Message) error {
 	if m.GetType() == raftpb.MsgReadIndex && r.isReadIndexUnsafe() {
-		return nil // drop the request until a read is safe; the sender will retry
+		return nil // drop the ReadIndex request until this leader has committed an entry in its term; the sender retries
 	}
 	if m.GetType() == raftpb.MsgTimeoutNow && r.diskStallDetector.isStalled() {
-		return nil // refuse leadership, because the stalled disk could not even persist a vote
+		return nil // reject the leadership transfer, because this member's disk is stalled and could not persist its vote
 	}
 	if m.GetType() == raftpb.MsgHeartbeatResp && r.isLeader {
 		r.applyStallDetector.appliedIndexByPeer[m.GetFrom()] = m.GetIndex()
@@ -199,8 +199,8 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		return nil // ignore a response from a member that has since been removed
 	}
 	if m.GetType() == raftpb.MsgAppResp && r.storage.stateMachine.Load().IsLearner(m.GetFrom()) {
-		// Publish the learner's progress here. Its response commits nothing, so it produces no Ready that would
-		// update the status.
+		// Update the published status with the learner's match index now. A learner's response commits
+		// nothing, so Raft produces no Ready that would trigger the update.
 		r.publishStatus()
 	}
 	return err
@@ -235,7 +235,8 @@ func (r *Replica) TransferLeader(to uint64) { r.rawNode.TransferLeader(to) }
 // Campaign starts an election without waiting for the election timeout.
 func (r *Replica) Campaign() error { return r.rawNode.Campaign() }
 
-// Ready proposes the queued commands and returns Raft's next work, or false if there is none.
+// Ready proposes the queued commands, and returns the next batch of WAL appends, committed entries and
+// messages from Raft. It returns false if there is nothing to do.
 func (r *Replica) Ready() (ReadyWork, bool) {
 	firstSeq := r.Proposals.nextSeq
 	r.submitQueuedRequests()
@@ -273,11 +274,12 @@ func (r *Replica) Ready() (ReadyWork, bool) {
 	for _, rs := range rd.ReadStates {
 		r.Reads.confirmRound(rs.RequestCtx, rs.Index)
 	}
-	r.earlyElection.campaign(r) // campaign now if this member has just rejected a candidate with a shorter log
+	r.earlyElection.campaign(r) // campaign immediately if this member has just rejected a candidate whose log is shorter than its own
 	return w, true
 }
 
-// ensureAppend adds an append of the current hard state to w, unless w already has an append.
+// ensureAppend makes sure that w includes a WAL append, by adding one with the current hard state if it has
+// none.
 func (r *Replica) ensureAppend(w *ReadyWork) {
 	if w.Append == nil {
 		w.Append = &AppendBatch{termOrVoteChanged: true, WALWrite: wal.Write{GroupID: r.groupID, HardState: proto.CloneOf(r.rawNode.BasicStatus().HardState)}}
@@ -313,7 +315,7 @@ func (r *Replica) proposeCommands() {
 		}
 		if r.isLeader {
 			r.mayProposeDuringAppend = false
-			break // commands for the next entry accumulate while this one is synced
+			break // propose one entry at a time, so that further commands are batched while it is written to the WAL
 		}
 		r.proposalRetries.sentProbeThisTick = r.proposalRetries.isLeaderUnreachable
 	}
@@ -367,7 +369,8 @@ func (r *Replica) logLeaderChange(to uint64) {
 }
 
 // updateSoftState records this member's Raft role and the current leader. firstSeq is the sequence number of
-// the first proposal made in this call of Ready. That proposal and all later ones went to the new leader.
+// the first proposal made in the current call of Ready; if the leader has changed, all proposals from
+// firstSeq on were sent to the new leader.
 func (r *Replica) updateSoftState(s raft.SoftState, firstSeq uint64) {
 	isLeader := s.RaftState == raft.StateLeader
 	if isLeader && !r.isLeader {
@@ -386,7 +389,7 @@ func (r *Replica) updateSoftState(s raft.SoftState, firstSeq uint64) {
 	r.leaderID = s.Lead
 	r.leaderChangeCount++
 	r.proposalRetries.isLeaderUnreachable, r.proposalRetries.sentProbeThisTick = false, false
-	r.earlyElection.pendingPreVote = nil // the saved pre-vote request was for replacing the previous leader
+	r.earlyElection.pendingPreVote = nil // discard the saved pre-vote request, which was meant to replace the previous leader
 	r.requestReadIndex(true)
 }
 
@@ -434,7 +437,7 @@ func (r *Replica) AppendDone(a *AppendBatch) ([]*raftpb.Message, error) {
 		// Ignore ErrStepPeerNotFound, which Raft returns if this member was the leader and has applied its
 		// own removal since the append started.
 		if err := r.rawNode.Step(m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) {
-			return nil, fmt.Errorf("report a durable append to raft: %w", err)
+			return nil, fmt.Errorf("notify Raft of a completed WAL append: %w", err)
 		}
 	}
 	return out, nil
@@ -451,7 +454,7 @@ func (r *Replica) ApplyDone(a *ApplyBatch, done ApplyResult) error {
 		r.logger.Info("membership changed", "change", c.Kind.String(), "member", formatMemberID(c.Member.ID), "voters", len(cs.GetVoters()))
 	}
 	if err := r.rawNode.Step(a.raftResponse); err != nil {
-		return fmt.Errorf("report applied entries to raft: %w", err)
+		return fmt.Errorf("notify Raft of applied entries: %w", err)
 	}
 	r.appliedTerm = a.Entries[len(a.Entries)-1].GetTerm()
 	r.publishStatus()
@@ -500,8 +503,8 @@ func (r *Replica) publishStatus() {
 		applied = min(applied, match)
 	}
 	r.storage.log.EvictCache(applied)
-	// voters was counted from Raft's configuration rather than the state machine's, because Raft's
-	// configuration decides which entries are committed.
+	// The voter count comes from Raft's configuration, not from the state machine, because Raft's
+	// configuration determines which entries are committed.
 	r.isSoleVoter = voters == 1
 	r.Reads.setSoleVoter(r.isSoleVoter && s.IsLeader() && !r.awaitsFirstCommit() && bs.RaftState == raft.StateLeader, bs.GetCommit())
 }

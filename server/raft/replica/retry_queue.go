@@ -38,8 +38,8 @@ type forwardedRetryEntry struct {
 	expiryTick int
 }
 
-// retryExpiryElectionTimeouts is for how many election timeouts an entry that another member forwarded is
-// kept for a retry.
+// forwardedEntryTTLElectionTimeouts is how long a proposal forwarded by another member is kept for a retry
+// after Raft has dropped it, in election timeouts.
 const retryExpiryElectionTimeouts = 2
 
 func (b *proposalRetryQueue) tick(p *ProposalTracker) {

@@ -22,16 +22,15 @@ func (r *Replica) delayVoteRequests(w *ReadyWork, votes []*raftpb.Message) {
 	w.Append.messagesAfterSync = slices.Concat(w.Append.messagesAfterSync, votes)
 }
 
-// favorLastRemainingVoter makes a removed member vote for the only remaining voter, even if its own log is
-// longer. It does so by returning a copy of the vote request m that claims the longest possible log.
+// favorLastRemainingVoter makes a removed member vote for the only remaining voter, even if the removed
+// member's log is longer. It returns a copy of vote request m that claims the longest possible log.
 //
-// Suppose there were two voters, and this member was the leader and has applied its own removal. The other
-// voter does not know yet that the removal is committed, so it needs this member's vote. Its log has all
-// committed entries, because nothing could be committed without it. This member's log may have additional
-// uncommitted entries, because of which Raft would reject the other voter forever, while this member itself
-// can no longer be elected.
+// This prevents a deadlock when the leader of a two-voter group removes itself. The other voter may not know
+// yet that the removal is committed, so it still needs the removed member's vote. Raft would refuse that vote
+// forever if the removed member has extra uncommitted entries. Granting it is safe, because no entry could be
+// committed without the other voter.
 //
-// Only a removed member does this. Any other member might simply not have applied later membership changes.
+// Only a removed member does this, since any other member might simply be missing later membership changes.
 func (r *Replica) favorLastRemainingVoter(m *raftpb.Message) *raftpb.Message {
 	if m.GetType() != raftpb.MsgVote && m.GetType() != raftpb.MsgPreVote {
 		return m

@@ -72,8 +72,8 @@ func (w *ProposalWaiter) Cancel(r ProposalReply) {
 	}
 }
 
-// OnCancel registers f to be called by Cancel, for a receiver that continues working after it has received
-// its reply. If Cancel was already called, OnCancel calls f immediately.
+// OnCancel registers f to be called if Cancel is called after the proposal's reply was delivered. This lets a
+// receiver stop follow-up work, such as a retry. If that has already happened, OnCancel calls f immediately.
 func (w *ProposalWaiter) OnCancel(f func()) {
 	w.tracker.mu.Lock()
 	w.onCancel = f

@@ -6,9 +6,9 @@ import (
 	"metastore.io/metastore/server/raft/wal"
 )
 
-// ReadyWork is the next batch of work that Raft requests. The driver passes Append to the WAL goroutine and Apply
-// to the apply goroutine, each in order. It sends Messages immediately, because everything they depend on is
-// already durable.
+// ReadyBatch holds the work from one raft.Ready: a WAL append, committed entries to apply, and messages to
+// send. The driver passes Append to the WAL goroutine and Apply to the apply goroutine, each in order. It
+// sends Messages immediately, because everything they depend on is already durable.
 type ReadyWork struct {
 	Messages []*raftpb.Message
 	Append   *AppendBatch

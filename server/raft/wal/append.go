@@ -94,7 +94,7 @@ func maxAppendBytes(writes []Write, smallRecords int) int64 {
 	n := int64(smallRecords+1) * perRecord // the +1 is for the sync mark record that follows the append
 	for i := range writes {
 		w := &writes[i]
-		n += 2 * perRecord // a write needs a reset record and an entries or hard state record
+		n += 2 * perRecord // each write needs at most two records: a log reset, and either entries or a hard state
 		for _, e := range w.Entries {
 			n += entryHeaderBytes + int64(len(e.Data))
 		}
@@ -131,7 +131,7 @@ func (l *Log) addCompactionRecords(groups []*Group) error {
 	for _, g := range groups {
 		at, firstSegment := g.takePendingCompaction()
 		if at.Index <= g.durableState.lastCompacted.Index {
-			continue // a log reset has already removed the entries to compact
+			continue // skip the compaction, because a log reset has already removed these entries
 		}
 		g.firstNeededSegmentSeq = firstSegment
 		g.latestHardState = g.latestHardState.withMinCommitIndex(at.Index)
@@ -172,9 +172,8 @@ func (l *Log) addWriteRecords(g *Group, w *Write) error {
 	return nil
 }
 
-// addRecord adds a record to the append that is being prepared, and applies it to the group's durableState.
-// If withHard is true, the record also carries the group's latest hard state, unless an earlier record
-// already has it.
+// addRecord adds a record to the next WAL write, and applies it to the group's durableState. If withHard is
+// true, the record also carries the group's latest hard state, unless that is already recorded.
 func (l *Log) addRecord(g *Group, c record, withHard bool) error {
 	c.groupID = g.id
 	if withHard && (g.latestHardState != g.durableState.hardState || c.kind == recordHardState) {

@@ -36,13 +36,13 @@ type Group struct {
 
 	mu               sync.RWMutex // guards the fields below; never held across I/O
 	visibleHardState hardState
-	lastCompacted    Position // as readers see it; may be ahead of durableState.lastCompacted
+	lastCompacted    Position // the last compacted entry as readers see it; may not be on disk yet
 	// entryLocations[i] is the location on disk of the entry with index lastCompacted.Index+1+i. Invariant:
 	// no entry is in an earlier segment than its predecessor, because overwriting an entry removes all later
 	// ones.
 	entryLocations []entryLocation
-	// compactedBytes is the total size of the entries up to and including the last compacted one, counted
-	// like entryLocation.cumulativeBytes.
+	// compactedBytes is the cumulative size of the group's entries at the last compacted index; see
+	// entryLocation.cumulativeBytes.
 	compactedBytes int64
 	// entryCache holds the newest entries of the log in memory.
 	entryCache      []*raftpb.Entry
@@ -146,7 +146,8 @@ func (g *Group) publishRecord(c *record, seg *segment, cacheLimit int64) error {
 		g.dropAllEntries(c.logPosition)
 		g.firstNeededSegmentSeq = 0
 	case recordCompact:
-		// Drop the compacted entries, unless Log.Compact has already done so, as it has except during recovery.
+		// Drop the compacted entries. This is needed only during recovery; otherwise Log.Compact has already
+		// dropped them.
 		if c.logPosition.Index > g.lastCompacted.Index {
 			g.dropEntriesThrough(c.logPosition)
 		}
@@ -173,9 +174,9 @@ func (g *Group) publishHardState() {
 	g.visibleHardState = g.latestHardState.withMinCommitIndex(g.lastCompacted.Index)
 }
 
-// initFromCheckpoint allocates empty locations for the entries that a checkpoint record says the group had
-// before the record's segment. It has an effect only in the first segment that recovery replays, because the
-// group's entries are already known in later ones.
+// initFromCheckpoint initializes the group from a checkpoint record during recovery, by allocating an empty
+// location for each entry that was written before the record's segment. It has an effect only in the first
+// segment that is replayed; in later ones those entries are already known.
 func (g *Group) initFromCheckpoint(c *record) {
 	if len(g.entryLocations) == 0 && g.lastCompacted == (Position{}) {
 		g.lastCompacted = c.logPosition
@@ -259,8 +260,8 @@ func (g *Group) dropAllEntries(at Position) {
 	g.entryCache, g.entryCacheBytes = nil, 0
 }
 
-// compact hides the entries up to index from readers. If it returns enqueue as true, the caller must add the
-// group to Log.groupsWithPendingCompaction, so that the next Append records the compaction on disk.
+// compact hides the entries up to index from readers. If enqueue is true, the caller must add the group to
+// Log.groupsWithPendingCompaction, so that the next Append records the compaction on disk.
 func (g *Group) compact(index uint64) (enqueue bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -75,15 +75,15 @@ type Log struct {
 	groupsWithPendingCompaction []*Group
 	firstErr                    error // the first failure, after which the log is unusable
 
-	tornTail    TornTail // set by Open
+	tornTail    TornTail // the incomplete write that Open removed from the end of the WAL, if any
 	groupCommit groupCommit
 
 	// The fields below are owned by the goroutine that runs Open, append or Close.
 
 	segments           []*segment // the segments in use, in order; the last one is written to
 	sparePaths         []string   // paths of reclaimed segment files that are kept for reuse
-	nextAppendNumber   uint64     // appends are numbered consecutively across segments
-	endsWithSyncMark   bool       // true if the WAL ends with a durable sync mark and has nothing to write
+	nextAppendNumber   uint64     // sequence number of the next append; the numbering continues across segments
+	endsWithSyncMark   bool       // true if everything is on disk, and the WAL ends with a synced marker record that says so
 	mayReclaimSegments bool       // true if compactions or resets may have made old segments unnecessary
 	encodeBuf          []byte
 	plannedRecords     []record
@@ -107,7 +107,7 @@ func (l *Log) SizeBytes() int64 { return l.sizeBytes.Load() }
 // TornTail is the position of an incomplete append that the previous process left at the end of the log, and
 // that Open removed. No data is lost, because that Append never returned.
 type TornTail struct {
-	File   string // empty if there was no torn tail
+	File   string // the segment file that held the incomplete write; empty if there was none
 	Offset int64
 }
 
@@ -164,7 +164,7 @@ func (l *Log) Close() error {
 		err = l.flushAndMarkSynced()
 	}
 	err = errors.Join(err, l.closeFiles())
-	_ = l.recordFailure(errClosed) // the log keeps an earlier error, if it has one, instead of errClosed
+	_ = l.recordFailure(errClosed) // reject further writes with errClosed, unless the log has already failed with another error
 	return err
 }
 

@@ -89,7 +89,7 @@ func (l *Log) listSegments() (seqs []uint64, err error) {
 func (l *Log) createEmpty() error {
 	var salt [4]byte
 	if _, err := io.ReadFull(l.opts.SaltSource, salt[:]); err != nil {
-		return fmt.Errorf("generate a salt: %w", err)
+		return fmt.Errorf("generate a random checksum salt for the WAL: %w", err)
 	}
 	l.epochSalt = binary.LittleEndian.Uint32(salt[:])
 	if err := l.opts.FS.SyncDir(filepath.Dir(filepath.Clean(l.opts.Dir))); err != nil {
@@ -164,8 +164,8 @@ func (l *Log) openSegment(seq uint64, first bool, prev *segmentReplayer) (*segme
 		l.epochSalt, l.nextAppendNumber = uint32(h.checksumEpoch>>32), h.firstAppendNumber
 	}
 	if prev != nil && prev.endsWithSyncMark && h.firstAppendNumber == l.nextAppendNumber-1 {
-		// The previous segment ends with an unsynced sync mark, whose append number the next real append
-		// reused.
+		// The previous segment ends with a sync mark (an empty record) that was never synced. The first
+		// append of this segment reused the mark's append number, so step the counter back.
 		l.nextAppendNumber--
 	}
 	if h.seq != seq || h.checksumEpoch != segmentEpoch(l.epochSalt, seq) {

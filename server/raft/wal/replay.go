@@ -111,8 +111,8 @@ func (r *segmentReplayer) repairTornTail() error {
 	if err := r.recordTornTail(torn); err != nil {
 		return err
 	}
-	// Every append takes at least one record header, so the segment's size limits how high an append number
-	// in it can be.
+	// Compute the highest append number that this segment could contain, given that every append takes at
+	// least one record header.
 	highest := torn + uint64(r.seg.sizeBytes/recordHeaderBytes)
 	tornEnd := r.seg.endOffset
 	for at := r.seg.endOffset; ; at += recordAlignBytes {
@@ -137,9 +137,9 @@ func (r *segmentReplayer) repairTornTail() error {
 	}
 }
 
-// recordTornTail stores the position of the incomplete append with number torn in Log.tornTail. It does so
-// only if there is evidence that the append was started: one of its records is valid, or at least has a valid
-// header.
+// recordTornTail saves the position of an incomplete write at the end of the WAL in Log.tornTail. torn is
+// that write's append number. Nothing is saved unless at least one of its records has a valid header, which
+// shows that the write had started.
 func (r *segmentReplayer) recordTornTail(torn uint64) error {
 	started := r.firstInvalidOffset > r.seg.endOffset
 	if !started && r.firstInvalidOffset+recordHeaderBytes <= r.seg.sizeBytes {

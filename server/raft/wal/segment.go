@@ -18,13 +18,13 @@ const (
 
 	// maxSpareFiles is the maximum number of reclaimed segment files that are kept for reuse.
 	maxSpareFiles = 2
-	// These are the thresholds of Group.PinsSegments. It returns true if a group still needs at least
-	// minPinnedSegments old segments, although its entries fill less than 1/sparseGroupFillDivisor of their
-	// space divided by the number of groups.
+	// Thresholds for Group.PinsSegments. A group pins segments if it still needs at least minPinnedSegments
+	// old ones but has few entries in them: less than its equal share of their size, divided by
+	// sparseGroupFillDivisor.
 	minPinnedSegments, sparseGroupFillDivisor = 2, 4
-	// preallocateStepBytes is how far beyond the last record a new segment file is filled with zeros. With a
-	// larger step, fewer fsyncs have to allocate disk blocks. With a smaller step, each of those fsyncs and
-	// the first startup write less.
+	// preallocateStepBytes is how many bytes of a new segment file are preallocated with zeros at a time. A
+	// larger value means that fewer fsyncs have to allocate disk blocks, but makes each of those fsyncs, and
+	// the first startup, slower.
 	preallocateStepBytes = 1 << 20
 	zeroBufferBytes      = 256 << 10
 )

@@ -27,13 +27,13 @@ func (s *groupLogState) applyRecord(c *record) error {
 		next.lastCompacted, next.lastIndex = c.logPosition, c.logPosition.Index
 	case recordCompact:
 		if c.logPosition.Index < s.lastCompacted.Index || c.logPosition.Index > s.lastIndex {
-			return fmt.Errorf("compaction to index %d is outside a log of entries %d to %d", c.logPosition.Index, s.lastCompacted.Index+1, s.lastIndex)
+			return fmt.Errorf("cannot compact to index %d: the log contains entries %d to %d", c.logPosition.Index, s.lastCompacted.Index+1, s.lastIndex)
 		}
 		next.lastCompacted = c.logPosition
 	case recordCheckpoint:
 		next.lastCompacted, next.lastIndex = c.logPosition, c.lastIndex
 		if *s != (groupLogState{}) && next != *s {
-			return fmt.Errorf("the checkpoint has state %+v, but the preceding records result in %+v", next, *s)
+			return fmt.Errorf("the checkpoint record has log state %+v, but replaying the preceding records results in %+v", next, *s)
 		}
 	}
 	next.hardState = next.hardState.withMinCommitIndex(next.lastCompacted.Index)

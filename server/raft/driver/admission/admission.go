@@ -27,7 +27,7 @@ type Response struct {
 	IsLegacyVersion bool
 	// VoterCount is the number of voters in the group, or 0 if the responder did not report it.
 	VoterCount int
-	// Term is the highest term that the responder knows.
+	// Term is the highest Raft term that the responding member has seen.
 	Term uint64
 }
 
@@ -86,21 +86,21 @@ func (d *Decider) Decide() Decision {
 		// rule of those versions, which admit any member that is not known to have started before.
 		return Admitted
 	case empty == len(d.responsesByMember) && empty+1 > d.maxVoterCount/2:
-		// This member and the responders form a majority with empty logs, so a new cluster is bootstrapping.
-		// (The only other explanation cannot be detected: a member with data is down and never reached the
-		// responders.) If any responder had entries, this member might have acknowledged them, and would wait
-		// for a leader instead.
+		// Admit the member, because a new cluster is bootstrapping: this member and those that responded form
+		// a majority, and all have empty logs. If any of them had entries, this member might have
+		// acknowledged them before losing its data, and would have to wait for a leader. One case cannot be
+		// detected: a member that has data, but is down and never reached the others.
 		return Admitted
 	case hasLeader:
-		// A confirmed leader does not know this member to have started, so admitting it is safe. The leader's
-		// entries are stored on a majority that excludes this member, and the leader would know of any entry
-		// that this member had acknowledged in its term.
+		// Admit the member, because a confirmed leader has no record that it ever started. No data can be
+		// lost: the leader's entries are stored on a majority without this member, and the leader would know
+		// if this member had acknowledged any entry in the current term.
 		return Admitted
 	case even && len(d.responsesByMember) >= d.maxVoterCount/2:
-		// With an even number of voters, any two majorities have two voters in common, so one voter may
-		// safely lose its state. Admit the member without a leader, because without its vote none may be
-		// elected. This rule does not apply if the responses disagree on the number of voters: any of the
-		// numbers may be current, and a lagging member may still use an old one.
+		// Admit the member without waiting for a leader, since none may be electable without its vote. This
+		// is safe with an even number of voters: any two majorities then share at least two voters, so one of
+		// them may lose its data. It requires that all responses agree on the number of voters, because a
+		// lagging member may report an outdated number.
 		return Admitted
 	}
 	return Undecided

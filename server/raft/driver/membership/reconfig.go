@@ -39,7 +39,8 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 	}
 	switch kind {
 	case state.AddVoter:
-		// A single member may always add a second one, which cannot have started yet.
+		// A single-member cluster may always add a second member, although the new member has not started
+		// yet.
 		if started < quorumSize(n+1) && (started != 1 || n != 1) {
 			return replica.ErrNotEnoughStartedMembers
 		}
@@ -47,7 +48,7 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 	case state.AddLearner:
 		return checkQuorumForAddition(n, healthy)
 	case state.PromoteLearner:
-		// The +1 is for the learner, which has started, since it has caught up.
+		// Count the learner that is being promoted as started (+1), since it has caught up with the leader.
 		if started+1 < quorumSize(n+1) {
 			return replica.ErrNotEnoughStartedMembers
 		}

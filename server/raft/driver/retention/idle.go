@@ -3,10 +3,10 @@ package retention
 import "time"
 
 const (
-	// A member is idle if it applies less than IdleThresholdBytes of entries in IdleDetectionInterval. An
-	// idle member flushes its engine earlier, so that a restart after a crash has little to replay: after
-	// 1/IdleFlushDivisor of the usual number of bytes, but not before IdleThresholdBytes. Flushing that often
-	// would cost a busy member too much I/O.
+	// A member counts as idle if it applies less than IdleThresholdBytes of entries in IdleDetectionInterval.
+	// An idle member flushes its storage engine sooner, so that a restart after a crash has little to replay:
+	// its flush threshold is divided by IdleFlushDivisor, but is at least IdleThresholdBytes. A busy member
+	// cannot afford the I/O of flushing that often.
 	IdleDetectionInterval = time.Second
 	IdleThresholdBytes    = 1 << 20
 	IdleFlushDivisor      = 8

@@ -120,8 +120,8 @@ func (tr *Tracker) FlushWaitChannel() <-chan struct{} {
 	}
 	if tr.flushDoneCh == nil {
 		tr.flushDoneCh = make(chan struct{})
-		// The flush goroutine may have just decided against a flush, before this waiter existed, so wake it
-		// again.
+		// Wake the flush goroutine again, because it may have skipped a flush just before apply started
+		// waiting for one.
 		tr.wakeFlusher()
 	}
 	return tr.flushDoneCh
@@ -178,8 +178,9 @@ func (tr *Tracker) FlushedIndex() uint64 {
 	return tr.flushedIndex
 }
 
-// While apply is blocked on an engine flush, the Raft log may exceed MaxUnflushedBytes by
-// 1/applyBacklogMarginDivisor of that limit. A normal flush completes before this margin is used up.
+// applyBacklogMarginDivisor sets how far the Raft log may grow beyond MaxUnflushedBytes while apply waits for
+// an engine flush: by MaxUnflushedBytes divided by this value. A normal flush completes before that margin is
+// used up.
 const applyBacklogMarginDivisor = 4
 
 // ApplyBacklogLimit returns the applied index, and the maximum total size of the committed entries that may

@@ -34,8 +34,8 @@ type snapshotTransfer struct {
 	// retryAt is the earliest time at which the next snapshot may be sent.
 	retryAt             time.Time
 	lastAttemptDuration time.Duration
-	// retryRequested is true if Raft asked to send another snapshot before retryAt. That request was not
-	// executed, and Raft waits until it is reported as failed.
+	// retryRequested is true if Raft tried to send another snapshot during the retry backoff. That snapshot
+	// was not sent, and Raft will not try again until it is reported as failed.
 	retryRequested bool
 }
 
@@ -60,7 +60,7 @@ func (tr *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 	case t.state == transferRunning:
 		return false
 	case t.state == transferDone && !t.neededEntriesDropped && match > t.minSnapshotIndex:
-		delete(tr.transfersByMember, id) // the last snapshot succeeded, and the member has fallen behind again
+		delete(tr.transfersByMember, id) // forget the last snapshot transfer, which succeeded; the member has fallen behind again since then
 		return true
 	case t.state == transferDone:
 		t.recordFailure(now)
@@ -127,8 +127,8 @@ func (tr *Tracker) MembersDueForSnapshotRetry(now time.Time) (ids []uint64) {
 	return ids
 }
 
-// LastIndexNotNeededBy returns the highest log index that member id does not need to be sent, because it
-// already has the entry (match is its match index) or because a snapshot covers the entry.
+// LastIndexNotNeededBy returns the index up to which the log can be truncated without affecting follower id.
+// The follower either has those entries already (match is its match index), or gets them in a snapshot.
 func (tr *Tracker) LastIndexNotNeededBy(id, match uint64) uint64 {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -138,18 +138,18 @@ func (tr *Tracker) LastIndexNotNeededBy(id, match uint64) uint64 {
 	return match
 }
 
-// FirstNeededIndex returns the first index that the log must retain: keepFrom, or a lower index if a follower
-// needs the entries after its snapshot. progress holds the followers' match indexes.
+// FirstNeededIndex returns the first index that the Raft log must retain. That is keepFrom, or a lower index
+// if a follower still needs the entries after a snapshot that it was sent.
 //
-// The function fits reports whether there is space to retain all entries after an index. If there is not, the
-// follower is listed in dropped and will need another snapshot. A follower is no longer tracked once
-// isCaughtUp returns true for its match index.
+// progress holds the followers' match indexes. isCaughtUp reports whether a follower with a given match index
+// no longer needs extra entries. fits reports whether there is disk space to retain all entries after an
+// index. Followers whose entries do not fit are returned in dropped, and will need another snapshot.
 func (tr *Tracker) FirstNeededIndex(keepFrom uint64, progress map[uint64]uint64, isCaughtUp, fits func(index uint64) bool) (needed uint64, dropped []uint64) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	needed = keepFrom
 	for id, t := range tr.transfersByMember {
-		match, known := progress[id] // known is false if this member is no longer the leader
+		match, known := progress[id] // the follower's match index is unknown if this member is no longer the leader
 		if t.state == transferDone && (!known || isCaughtUp(match)) {
 			delete(tr.transfersByMember, id)
 			continue
@@ -200,7 +200,8 @@ func (tr *Tracker) RetainsEntriesForSnapshots() bool {
 	return tr.isRetainingForTransfers
 }
 
-// MarkRetainedEntriesDropped records that the entries retained for snapshot transfers are being truncated.
+// MarkRetainedEntriesDropped records that the log is being truncated despite snapshot transfers, so that the
+// followers lose the entries they need after their snapshots.
 func (tr *Tracker) MarkRetainedEntriesDropped() {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
