@@ -152,8 +152,8 @@ func (s *cliSession) printLogs(ctx context.Context, pods []corev1.Pod, o kubeapi
 			s.warnIfError(err)
 			continue
 		}
-		// No line was printed for this pod, so make --follow start from now instead of from lines that
-		// --since or --tail excluded.
+		// If the pod's log had no matching lines, make --follow start from now. Otherwise it would print the
+		// older lines that --since or --tail excluded.
 		if read++; newest[pod.Name].IsZero() {
 			newest[pod.Name] = start
 		}

@@ -50,7 +50,8 @@ func buildMemberTable(f *advice.Facts, wide bool) textTable {
 	t := textTable{row([]string{"MEMBER", "ROLE", "LAG", "SIZE"}, []string{"ID", "VERSION", "NODE", "RESTARTS"}, "STATE")}
 	for _, m := range members {
 		lag, used, restarts := emptyCell, emptyCell, emptyCell
-		// The status has a version, lag and size only for a member that has responded to the operator.
+		// The cluster's status includes a member's version, lag and size only if that member has responded to
+		// the operator.
 		if m.Version != "" {
 			lag, used = fmt.Sprint(m.Lag), formatSize(m.DBSizeBytes)
 		}

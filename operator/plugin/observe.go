@@ -156,8 +156,8 @@ func (s *cliSession) listMemberIDsWithoutPod(ctx context.Context, f *advice.Fact
 	if err := json.Unmarshal(out, &list); err != nil {
 		return nil, fmt.Errorf("parse the member list: %w", err)
 	}
-	// A member that the operator has just added may not be in the status yet, so a member also counts as
-	// having a pod if its peer URL is in the DNS domain of the cluster's pods.
+	// A newly added member may be missing from the status. Assume that it has a pod if its peer URL is in the
+	// DNS domain of the cluster's pods.
 	domain := strings.TrimPrefix(resources.MemberHost(f.Cluster, 0), resources.PodName(f.Cluster.Name, 0))
 	for _, m := range list.Members {
 		id := fmt.Sprintf("%x", m.ID)

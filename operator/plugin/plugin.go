@@ -187,7 +187,7 @@ func (s *cliSession) promptForConfirmation(ctx context.Context, confirmed bool, 
 	fmt.Fprintf(s.Err, "Type %s to continue: ", name)
 	answered := make(chan string, 1)
 	go func() { // reading stdin cannot be canceled, so this goroutine may be left running until the process exits
-		// The error is ignored: without the expected answer, the operation is aborted anyway.
+		// A read error is ignored, because the answer then does not match and the operation is aborted.
 		answer, _ := bufio.NewReader(s.In).ReadString('\n')
 		answered <- answer
 	}()

@@ -88,7 +88,8 @@ func (s *cliSession) restoreCluster(ctx context.Context, name string, o *restore
 	if err := s.checkCanRestore(f); err != nil {
 		return err
 	}
-	// An upper bound on how many revisions the cluster is ahead of the restored data.
+	// revisionsAhead is an upper bound on the difference between the cluster's current revision and the
+	// revision to be restored.
 	revisionsAhead := c.Status.Revision
 	if b := from.backup; b != nil {
 		if f.IsFromOtherCluster(b) && !o.allowForeignCluster {
@@ -125,8 +126,8 @@ func (s *cliSession) restoreKeyspace(ctx context.Context, cluster string, o *res
 	if err != nil {
 		return err
 	}
-	// hostCluster is set if the keyspace's cluster is in the same namespace, because the backups of that
-	// cluster also contain the keyspace and can be restored from.
+	// Backups of the whole cluster also contain this keyspace, so offer them as restore sources if the
+	// cluster is in the same namespace.
 	target, hostCluster := backupTarget{keyspaceName: k.Name}, backupTarget{}
 	if cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace) == k.Namespace {
 		hostCluster.clusterName = k.Spec.ClusterRef.Name

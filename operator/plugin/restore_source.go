@@ -24,8 +24,9 @@ type restoreSource struct {
 	backup *v1alpha1.MetaStoreBackup
 }
 
-// findRestoreSource returns the backup or change archive that the flags select. If they select none, it
-// prints the sources that are available for target and for others, and returns an error.
+// findRestoreSource returns the backup or change archive that the flags select. If the flags select none, it
+// prints the available backups and archives of target and of the additional targets in others, and returns an
+// error.
 func (s *cliSession) findRestoreSource(ctx context.Context, o *restoreFlags, target backupTarget, others ...backupTarget) (*restoreSource, error) {
 	switch {
 	case o.backupName != "":

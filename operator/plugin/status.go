@@ -32,7 +32,7 @@ func (s *cliSession) newStatusCommand() *cobra.Command {
 func (s *cliSession) printStatus(out io.Writer, f *advice.Facts) error {
 	for i, t := range []textTable{buildStatusSummaryTable(f), buildMemberTable(f, false), s.buildFindingTable(advice.Diagnose(f))} {
 		if i > 0 && len(t) > 0 {
-			fmt.Fprintln(out) // a write error can be ignored here, because printing the table then fails too
+			fmt.Fprintln(out) // ignore a write error, because printing the table below reports the same error
 		}
 		if err := t.print(out); err != nil {
 			return err
@@ -49,8 +49,8 @@ func buildStatusSummaryTable(f *advice.Facts) (t textTable) {
 		t.addRow("Upgrade", "not finished: "+upgrade.Message)
 	}
 	t.addRow("Leader", cmp.Or(c.Status.Leader, "none"))
-	// A majority of members on one node is shown only in this summary, not as a problem to fix, because it is
-	// unavoidable on a single-node development cluster.
+	// If one node runs a majority of the members, mention it in the summary but do not list it as a problem,
+	// because it is unavoidable on a single-node development cluster.
 	if spread := f.Condition(v1alpha1.ConditionMembersSpread); spread.Status == metav1.ConditionFalse {
 		t.addRow("Placement", "AT RISK: "+spread.Message)
 	}

@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"github.com/go-logr/logr"
-	_ "k8s.io/client-go/plugin/pkg/client/auth" // for kubeconfigs with an auth-provider
+	_ "k8s.io/client-go/plugin/pkg/client/auth" // register the auth providers, such as OIDC, that a kubeconfig may use
 	"k8s.io/client-go/util/exec"
 	"k8s.io/klog/v2"
 

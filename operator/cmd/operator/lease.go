@@ -21,10 +21,9 @@ import (
 // need different Leases.
 const defaultLeaseName = "metastore-operator.metastore.io"
 
-// dedicatedLeaseLock is the leader election lock of an operator that is configured with a non-default Lease
-// name. During an upgrade, a pod of the previous release may still hold the default Lease. This lock is
-// therefore not acquired while any pod of the same Deployment holds the default Lease, so that the two
-// releases never lead at the same time.
+// dedicatedLeaseLock is the leader election lock for an operator with a custom Lease name. During an upgrade,
+// an older pod of the same Deployment may still hold the default Lease. The lock cannot be acquired until
+// that pod releases the default Lease, so that both pods never lead at the same time.
 type dedicatedLeaseLock struct {
 	resourcelock.Interface
 	defaultLeaseClient coordinationv1client.LeaseInterface
@@ -52,8 +51,8 @@ func newLeaderElectionLock(config *rest.Config, o options) (resourcelock.Interfa
 	return dedicatedLeaseLock{Interface: lock, defaultLeaseClient: client.Leases(namespace), now: time.Now}, nil
 }
 
-// Get implements resourcelock.Interface. It is called before every attempt to acquire the Lease, and fails
-// while a pod of the same Deployment holds the default Lease.
+// Get implements resourcelock.Interface. It returns an error while a pod of the same Deployment holds the
+// default Lease, which keeps this operator from becoming the leader.
 func (l dedicatedLeaseLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	shared, err := l.defaultLeaseClient.Get(ctx, defaultLeaseName, metav1.GetOptions{})
 	// A Forbidden error is ignored, because RBAC may allow access only to the operator's own Lease.

@@ -8,7 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"time"
-	_ "time/tzdata" // for schedules: the image has no files of time zones
+	_ "time/tzdata" // embed the time zone database for backup schedules, because the container image has none
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/go-logr/logr"

@@ -26,8 +26,8 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, o *observedBackup
 		return nil
 	}
 	if d.Action == backup.RemoveBackupJob && o.backup.Status.StartedAt == nil {
-		// Do not delete the Job before status.startedAt is written, or nothing would show that the backup has
-		// run.
+		// Keep the Job until status.startedAt has been written, because until then the Job is the only
+		// evidence that the backup has run.
 		return nil
 	}
 	err := r.executeAction(ctx, o, d.Action)
@@ -73,8 +73,8 @@ func (r *Reconciler) executeAction(ctx context.Context, o *observedBackup, a bac
 		}
 		remainingSeconds := int64(o.plannerState.CreatedAt.Add(o.plannerState.ActiveDeadline).Sub(o.plannerState.Now) / time.Second)
 		job := resources.NewBackupJob(b, o.cluster, o.jobImage, r.UIDPolicy, resources.JobNodeArchitectures(o.cluster, r.ImageArchitectures), o.memberConnection, max(1, remainingSeconds))
-		// Record the applied index only on the first Job, because a recreated Job may reuse the artifact that
-		// the first one wrote.
+		// Annotate only the backup's first Job with the members' applied index. A retry may reuse the data
+		// that the first Job wrote, which a newer index would not describe.
 		if b.Status.StartedAt == nil && o.cluster != nil {
 			job.Annotations = map[string]string{annotationAppliedIndex: strconv.FormatInt(maxAppliedIndex(o.cluster), 10)}
 		}

@@ -110,10 +110,10 @@ func (r *Reconciler) newInputsQuery(o *observedBackup) inputs.BackupPodQuery {
 	return inputs.BackupPodQuery{CachedReader: r.Client, APIReader: r.APIReader, Owner: o.backup, Spec: &o.backup.Spec, SpecFieldPath: "spec", Cluster: o.cluster}
 }
 
-// observeOtherBackups collects the facts that decide whether a deleted backup's artifact may be deleted too:
-// which cluster the artifact came from, and whether another complete backup of the same cluster or keyspace
-// remains. It bypasses the cache, so that if two backups are deleted concurrently, at least one reconcile
-// sees the other deletion.
+// observeOtherBackups determines whether it is safe to delete the stored data of a deleted backup. It finds
+// out which cluster the data came from, and whether another complete backup of the same cluster or keyspace
+// remains. It bypasses the cache, so that concurrent deletions of two backups cannot both assume that the
+// other backup remains.
 func (r *Reconciler) observeOtherBackups(ctx context.Context, o *observedBackup) error {
 	m := o.backup.Status.Manifest
 	if m == nil && o.plannerState.BackupJob != nil && o.plannerState.BackupJob.Result != nil {
@@ -135,12 +135,11 @@ func (r *Reconciler) observeOtherBackups(ctx context.Context, o *observedBackup)
 	return nil
 }
 
-// imageForJob returns the container image for the backup's next Job. A cluster backup uses the cluster's
-// image, and a keyspace backup uses the operator's default image.
-//
-// A Job that deletes the artifact normally uses the image that took the backup. If the Job must first check
-// which cluster the artifact came from, or whether it is complete, it uses the default image, because an
-// older image may lack these checks.
+// imageForJob returns the container image for the backup's next Job:
+//   - A cluster backup uses the cluster's image, and a keyspace backup uses the operator's default image.
+//   - A Job that deletes the stored backup normally uses the image that took the backup. If it must first
+//     verify the backup's origin or completeness, it uses the default image, because older images may lack
+//     these checks.
 func (r *Reconciler) imageForJob(o *observedBackup) string {
 	switch {
 	case o.plannerState.Deleting && (o.plannerState.MayHavePartialOutput || !resources.HasUniqueArtifactPath(o.backup)):

@@ -85,8 +85,9 @@ func (o *observedBackup) setConditions(s *v1alpha1.MetaStoreBackupStatus, d back
 	meta.RemoveStatusCondition(&s.Conditions, absent)
 }
 
-// reportStatusChange emits an event if the reason of the Ready condition has changed in a reconcile that
-// executed no action; an action emits its own event. It also updates the metrics when the backup finishes.
+// reportStatusChange updates the metrics when a backup finishes, and emits an event when the reason of its
+// Ready condition changes. The event is skipped if this reconcile executed an action, which emits its own
+// event.
 func (r *Reconciler) reportStatusChange(o *observedBackup, updated *v1alpha1.MetaStoreBackup, d backup.Decision) {
 	before := meta.FindStatusCondition(o.backup.Status.Conditions, v1alpha1.ConditionReady)
 	after := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)

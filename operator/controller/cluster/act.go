@@ -93,8 +93,8 @@ func (r *Reconciler) applyStatefulSet(ctx context.Context, o *observedCluster, r
 	return r.applyAndTrackReverts(ctx, o, statefulSetKey(o), r.desiredStatefulSet(o, replicas), o.statefulSet.ResourceVersion)
 }
 
-// applyAndTrackReverts updates a Kubernetes object with server-side apply. It records each apply, so that the
-// operator can back off if another client keeps reverting the change.
+// applyAndTrackReverts writes an object with server-side apply, and counts the write. If another client keeps
+// undoing the change, the operator uses that count to back off.
 func (r *Reconciler) applyAndTrackReverts(ctx context.Context, o *observedCluster, name string, desired client.Object, version string) error {
 	if err := kube.ServerSideApply(ctx, r.Client, r.APIReader, desired, version); err != nil {
 		return err

@@ -14,10 +14,9 @@ func (o *observedCluster) needsAdminCA() bool {
 	return o.portUsesTLS(resources.RoleClient) && (o.cluster.Spec.Keyspaces != nil || len(keyspaceDomainsInConfigMap(o.configMap)) > 0)
 }
 
-// adminCAMounted reports whether the members' TLS Secret contains the admin CA (the CA for keyspace
-// administrators), so that their configuration may refer to its files. Once the pod template refers to those
-// files, the result stays true even if the Secret loses them, because repairing the Secret must not restart
-// the members.
+// adminCAMounted reports whether the members' TLS Secret contains the CA for keyspace administrators, so that
+// members can be configured to use it. It also returns true if the pod template already uses that CA, so that
+// a damaged Secret does not change the template and restart the members.
 func (o *observedCluster) adminCAMounted() bool {
 	return !o.tls.publishedCertsByRole[resources.RoleAdmin].IsEmpty() || o.statefulSet != nil && o.statefulSet.Spec.Template.Annotations[resources.AnnotationAdminCA] != ""
 }

@@ -16,20 +16,20 @@ func (o *observedCluster) currentArchitectures() []string {
 	return o.cluster.Status.Architectures
 }
 
-// desiredArchitectures returns the CPU architectures that the StatefulSet should allow for its nodes.
-// Changing them changes the pod template, so a bootstrapped cluster changes them only together with its
-// image, when the pods restart anyway.
+// desiredArchitectures returns the CPU architectures of the nodes on which members may run. Changing the list
+// restarts the pods, so a running cluster changes it only together with its image.
 //
-// A cluster without an architecture constraint gets one only if the operator's --architectures flag is set.
-// Otherwise, rolling back to an older operator would remove the constraint and restart the pods again.
+// An existing cluster that runs on any architecture is restricted only if the operator's --architectures flag
+// is set. An automatic restriction would be removed by a rollback to an older operator, which would restart
+// the pods again.
 func (r *Reconciler) desiredArchitectures(o *observedCluster) []string {
 	if !o.plannerState.Bootstrapped {
 		return resources.ResolveNodeArchitectures(r.ImageArchitectures, o.currentArchitectures(), o.cluster.Spec.PodTemplate)
 	}
-	// A cluster that was recreated on retained volumes is constrained only by an explicit --architectures
-	// flag, because its volumes may be bound to nodes of any architecture. The flag describes only the
-	// operator's default image, so an existing cluster adopts the flag's value only when it switches to a new
-	// image while spec.image is unset.
+	// A bootstrapped cluster adopts the operator's --architectures flag in two cases: when it was just
+	// recreated on retained volumes, and when it switches to a new image while spec.image is unset. The flag
+	// does not describe custom images. Without the flag, a recreated cluster has no constraint, because its
+	// volumes may be bound to nodes of any architecture.
 	isNew := o.statefulSet == nil && o.currentImage() == ""
 	if len(r.ImageArchitectures) > 0 && (isNew || o.cluster.Spec.Image == "" && o.switchesToImage(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o)))) {
 		return r.ImageArchitectures
@@ -50,8 +50,8 @@ func (r *Reconciler) reportedArchitectures(o *observedCluster) []string {
 // switchesToImage reports whether the StatefulSet is about to change from a different image to image.
 func (o *observedCluster) switchesToImage(image string) bool {
 	if o.statefulSet == nil || o.mustKeepPreviousImage() {
-		// A recreated StatefulSet adopts the running pods, so it keeps their image, as does one that awaits a
-		// pre-update backup.
+		// The image does not change while the StatefulSet is being recreated, or while a pre-update backup is
+		// pending.
 		return false
 	}
 	_, previous, recorded := strings.Cut(o.statefulSet.Annotations[annotationImage], " ")

@@ -71,16 +71,16 @@ func (o *observedCluster) fillBackupState() {
 // write in the meantime. These constants limit the repetitions.
 const (
 	maxFinalBackups = 12
-	// maxImmediateFinalBackups is the number of final backups that are taken back to back. Later attempts
-	// wait for finalBackupRetryDelay, because the writes that keep outdating the backup may be lease
-	// expirations, which stop eventually.
+	// maxImmediateFinalBackups is how many times the backup before a cluster's deletion is attempted without
+	// a delay. Later attempts wait for finalBackupRetryDelay, which gives writes such as lease expirations
+	// time to stop.
 	maxImmediateFinalBackups = 3
 	finalBackupRetryDelay    = 10 * time.Minute
 )
 
-// finalBackup returns the state of the latest backup taken because the cluster is being deleted. If clients
-// have written since that backup and another attempt is due, it returns that attempt as a missing backup,
-// which the planner then creates.
+// finalBackup returns the state of the backup that must complete before the cluster is deleted. If clients
+// have written since the last attempt and a retry is due, it reports that the next backup does not exist yet,
+// so that the planner creates it.
 func (o *observedCluster) finalBackup() *plan.RequiredBackup {
 	name := fmt.Sprintf("%s-final-%d", o.cluster.Name, o.cluster.DeletionTimestamp.Unix())
 	newest := o.findBackup(name, backupPurposeDeletion)
@@ -161,9 +161,9 @@ func (o *observedCluster) findBackup(name, purpose string) *plan.RequiredBackup 
 	return out
 }
 
-// annotationWritePosition is set on backups that the operator creates. It records a fingerprint of the
-// members' writes just before the backup, which reveals later writes that do not raise the default keyspace's
-// revision.
+// annotationWritePosition is an annotation on the backups that the operator creates. Its value is a
+// fingerprint of the cluster's write progress just before the backup. The operator compares it with the
+// current fingerprint to detect later writes in any keyspace.
 const annotationWritePosition = "metastore.io/written"
 
 // highestKnownRevision returns the highest revision that clients may have seen. Without quorum, it also

@@ -48,8 +48,8 @@ func mergeAnnotationLists[T metav1.Object](annotation string, objects ...T) []st
 	return out
 }
 
-// AnnotateCompletedRequests adds to the annotations of a patch the list of IDs of completed restores and
-// quorum recoveries.
+// AnnotateCompletedRequests sets the annotation that lists the IDs of completed restores and quorum
+// recoveries. It does nothing if ids is empty.
 func AnnotateCompletedRequests(annotations map[string]any, ids []string) {
 	if len(ids) > 0 {
 		annotations[annotationCompletedRequests] = strings.Join(trimToNewestRequestIDs(ids), " ")
@@ -71,8 +71,8 @@ func pvcLacksRequestIDs(pvc *corev1.PersistentVolumeClaim, ids []string) bool {
 // ID stays the same if the MetaStoreRestore is recreated, and changes with its name, source or target time or
 // revision.
 func RestoreRequestID(r *v1alpha1.MetaStoreRestore) string {
-	// If spec.until is unset, hash only the source, so that the ID matches those that older operators
-	// recorded on PVCs.
+	// Without a point-in-time target (spec.until), hash only spec.source. Older operators computed the ID
+	// that way and stored it on PVCs.
 	var request any = r.Spec.Source
 	if r.Spec.Until != nil {
 		request = []any{r.Spec.Source, r.Spec.Until}
@@ -100,8 +100,8 @@ func IsKeyspaceRestoreRecorded(r *v1alpha1.MetaStoreRestore, pvcs []*corev1.Pers
 	return slices.Contains(mergeAnnotationLists(annotationKeyspaceRestores, pvcs...), keyspaceRestoreID(r))
 }
 
-// RecordKeyspaceRestored sets, in the annotations of a PVC patch, the list of completed keyspace restores:
-// those that pvcs already list, plus r.
+// RecordKeyspaceRestored sets the PVC annotation that lists the completed keyspace restores. The new list
+// contains restore r and every restore that is already listed on pvcs.
 func RecordKeyspaceRestored(annotations map[string]any, r *v1alpha1.MetaStoreRestore, pvcs []*corev1.PersistentVolumeClaim) {
 	ids := mergeAnnotationLists(annotationKeyspaceRestores, pvcs...)
 	if id := keyspaceRestoreID(r); !slices.Contains(ids, id) {
@@ -110,9 +110,9 @@ func RecordKeyspaceRestored(annotations map[string]any, r *v1alpha1.MetaStoreRes
 	annotations[annotationKeyspaceRestores] = joinKeyspaceRestoreIDs(ids)
 }
 
-// copyKeyspaceRestoreIDs adds to the annotations of a PVC patch the completed keyspace restores that the
-// cluster's other PVCs list. Only a new PVC needs this, because each restore is recorded on all PVCs that
-// exist when it completes.
+// copyKeyspaceRestoreIDs prepares the annotation that copies the list of completed keyspace restores from the
+// cluster's other PVCs to the given PVC. Only a new PVC needs this, because each restore is recorded on all
+// existing PVCs.
 func (o *observedCluster) copyKeyspaceRestoreIDs(annotations map[string]any, to *corev1.PersistentVolumeClaim) {
 	if all := joinKeyspaceRestoreIDs(mergeAnnotationLists(annotationKeyspaceRestores, o.sortedPVCs()...)); all != to.Annotations[annotationKeyspaceRestores] {
 		annotations[annotationKeyspaceRestores] = all
@@ -134,16 +134,15 @@ func keyspaceRestoreID(r *v1alpha1.MetaStoreRestore) string {
 // another object.
 const annotationKeyspaceBootstrapped = "metastore.io/begun"
 
-// IsKeyspaceBootstrapped reports whether a keyspace is no longer waiting for its initial restore
-// (spec.bootstrap). An annotation normally records this. A Secret name in the status also proves it, because
-// the clients' Secret is created only after the restore; that covers an object that was replaced without its
-// annotations.
+// IsKeyspaceBootstrapped reports whether a keyspace's initial restore (spec.bootstrap) is complete or not
+// needed. An annotation normally records this. In case the annotation was lost, status.secretName also
+// counts, because the clients' Secret is created only after the restore.
 func IsKeyspaceBootstrapped(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.Spec.Bootstrap == nil || k.Status.SecretName != "" || k.UID != "" && k.Annotations[annotationKeyspaceBootstrapped] == string(k.UID)
 }
 
-// MarkKeyspaceBootstrapped adds to the annotations of a patch for k the mark that its initial restore
-// (spec.bootstrap) is complete or not needed.
+// MarkKeyspaceBootstrapped sets the annotation that marks the initial restore (spec.bootstrap) of keyspace k
+// as complete or not needed.
 func MarkKeyspaceBootstrapped(annotations map[string]any, k *v1alpha1.MetaStoreKeyspace) {
 	annotations[annotationKeyspaceBootstrapped] = string(k.UID)
 }
@@ -171,13 +170,13 @@ func RecoveryApprovalForRestore(r *v1alpha1.MetaStoreRestore) string {
 	return r.Spec.ClusterName + "/restore/" + r.Name
 }
 
-// RecoveryApprovalRequestID returns the ID under which a value of AnnotationRecoverQuorum is recorded on the
-// PVCs as used, so that it cannot approve a second quorum recovery.
+// RecoveryApprovalRequestID converts the value of the annotation that approves a quorum recovery to an ID.
+// The operator stores used IDs on the PVCs, so that one approval cannot trigger a second recovery.
 func RecoveryApprovalRequestID(value string) string { return "recover-quorum=" + value }
 
-// IsQuorumRecoveryApproved reports whether the cluster's AnnotationRecoverQuorum approves forcing a new
-// cluster. The value must start with the cluster's name, to guard against annotating the wrong cluster, and
-// must not be among the completed requests, because each value is valid only once.
+// IsQuorumRecoveryApproved reports whether the user has approved forcing a new cluster by setting
+// AnnotationRecoverQuorum. The value must start with the cluster's name, which guards against annotating the
+// wrong cluster. It must also be unused: requests lists the IDs of the approvals that were already used.
 func IsQuorumRecoveryApproved(c *v1alpha1.MetaStoreCluster, requests []string) bool {
 	value := c.Annotations[v1alpha1.AnnotationRecoverQuorum]
 	return (value == c.Name || strings.HasPrefix(value, c.Name+"/")) && !strings.ContainsAny(value, " \t\r\n") &&

@@ -62,7 +62,7 @@ func (r *Reconciler) computeConditions(o *observedCluster, d plan.Decision, actE
 	}
 	ready := o.readyCondition(d, actErr, available, members, upToDate)
 	if stalled && ready.Status == metav1.ConditionFalse {
-		// Show the cause of the stall in Ready too, because it tells the user what to fix.
+		// Copy the Stalled reason and message to the Ready condition, because they tell the user what to fix.
 		ready = kube.FalseCondition(reason, message)
 	}
 	set(v1alpha1.ConditionReady, ready)

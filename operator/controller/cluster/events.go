@@ -18,7 +18,7 @@ func shouldEmitEvent(d plan.Decision) bool {
 		plan.ProtectPVCFromPruning, plan.AddPVCOwnerRef, plan.RemovePVCOwnerRef, plan.AddPVCFinalizer, plan.RemovePVCFinalizer, plan.AddClusterFinalizer,
 		plan.MarkRestoreStopped, plan.RemoveRecoveryApproval:
 		return false
-	case plan.AddLearner: // a new member gets its event later, when the learner is promoted
+	case plan.AddLearner: // the event for a new member is emitted later, when the learner is promoted to a voter
 		return false
 	case plan.RemoveClusterFinalizer:
 		return d.Operation == v1alpha1.OperationDelete

@@ -48,9 +48,9 @@ func MemberImage(c *v1alpha1.MetaStoreCluster, serverImage string) string {
 	return resources.MemberImage(&c.Spec, fallbackImage(c, c.Status.Image, serverImage))
 }
 
-// fallbackImage returns the image from which the repository or the tag is taken if the spec omits them. If
-// the spec sets neither image nor version, the cluster keeps the default image recorded in its status, so
-// that upgrading to an operator with a different default does not restart members.
+// fallbackImage returns the image that supplies the repository and the tag when the cluster's spec omits
+// them. A cluster that sets neither spec.image nor spec.version stays on status.defaultImage, so that an
+// operator upgrade does not restart its members.
 func fallbackImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) string {
 	switch {
 	case c.Spec.Version != "":
@@ -61,9 +61,8 @@ func fallbackImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) st
 	return cmp.Or(c.Status.DefaultImage, running, serverImage)
 }
 
-// defaultImage returns the image from which the repository or the tag is taken if the cluster's spec omits
-// them. When spec.image is removed, members return to the default image, but never to an older version than
-// they are running.
+// defaultImage returns the image that supplies the repository and the tag when the cluster's spec omits them.
+// If the user removes spec.image, members go back to the default image, but are never downgraded by that.
 func (r *Reconciler) defaultImage(o *observedCluster) string {
 	c := o.cluster
 	image := fallbackImage(c, o.appliedImage(), r.DefaultServerImage)
@@ -108,16 +107,16 @@ func (o *observedCluster) imageChanging() bool {
 	return false
 }
 
-// mustKeepPreviousImage reports whether an image change must be held back from the pod template. That is the
-// case if the spec requires a backup before each update, and members first have to start with the old image
-// so that the backup can be taken, for example after hibernation. If pods fail to start with the old image,
-// the change is not held back.
+// mustKeepPreviousImage reports whether the pod template must keep the old image until the pre-update backup
+// has been taken. This is needed when members have to start before they can be backed up, for example after
+// hibernation. It returns false if pods fail to start with the old image.
 func (o *observedCluster) mustKeepPreviousImage() bool {
 	w, u := &o.plannerState, o.cluster.Spec.Update
 	switch {
 	case u == nil || u.PreUpdateBackup == nil:
 		return false
-	// The StatefulSet was deleted to expand the volumes, and is recreated with its previous image.
+	// If an existing cluster's StatefulSet was deleted, as during a volume expansion, recreate it with the
+	// same image.
 	case o.statefulSet == nil:
 		return o.appliedImage() != ""
 	case w.StatefulSet.PodCreateError != "":

@@ -31,8 +31,8 @@ func (r *Reconciler) observeKeyspaceBackups(ctx context.Context, o *observedClus
 	}
 	for _, k := range all {
 		switch name := client.ObjectKeyFromObject(k).String(); {
-		// Ignore a keyspace from a disallowed namespace, or anyone could block the cluster's deletion by
-		// referencing it.
+		// Ignore a keyspace from a namespace that the cluster does not allow. Otherwise, any user could block
+		// the cluster's deletion by creating a MetaStoreKeyspace that refers to it.
 		case k.Status.Keyspace == "" && !admits(k.Namespace):
 		case k.DeletionTimestamp == nil:
 			out.LiveKeyspaces = append(out.LiveKeyspaces, name)

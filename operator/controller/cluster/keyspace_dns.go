@@ -34,9 +34,8 @@ type keyspaceDNSState struct {
 	objectsToApply, objectsToDelete []client.Object
 	// clientServiceIPs holds the cluster IPs of the client Service, which the keyspace names resolve to.
 	clientServiceIPs []string
-	// resourceVersionBySliceName holds the resource versions of the observed EndpointSlices, by name. They
-	// serve as preconditions when a slice is updated, because its new content is derived from the observed
-	// content.
+	// resourceVersionBySliceName holds the resourceVersion of each observed EndpointSlice. Updates use it for
+	// optimistic locking, because a slice's new content is computed from its observed content.
 	resourceVersionBySliceName map[string]string
 	firstProblemRecorder
 }
@@ -83,8 +82,8 @@ func (r *Reconciler) diffKeyspaceDNSObjects(ctx context.Context, o *observedClus
 	case err != nil:
 		return err
 	case !enabled && (service == nil || !metav1.IsControlledBy(service, o.cluster)):
-		// There are no EndpointSlices to delete either, because the Service is created before them and
-		// deleted after them.
+		// The operator has no keyspace Service to delete. No EndpointSlices remain either, because they are
+		// always deleted before the Service.
 		return nil
 	case enabled && service != nil && !isManagedByOperator(service, o.cluster):
 		k.reportProblem("Service %s already exists and is not managed by the operator, which needs that name for this cluster's "+
@@ -204,7 +203,8 @@ func (r *Reconciler) allowedNamespaceFilter(ctx context.Context, o *observedClus
 		return func(name string) bool {
 			return resources.AllowsNamespace(o.cluster, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}})
 		}, nil
-	// An operator that watches one namespace may not list namespaces, and needs only that one.
+	// A namespace-scoped operator has no permission to list namespaces, so it gets only the namespace that it
+	// watches.
 	case r.WatchNamespace != "":
 		n := &corev1.Namespace{}
 		if err := r.APIReader.Get(ctx, client.ObjectKey{Name: r.WatchNamespace}, n); err != nil {

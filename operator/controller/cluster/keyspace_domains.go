@@ -10,13 +10,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// keyspaceDomains returns the DNS domains to configure on the members, which select a client's keyspace by
-// the host name that the client connects to.
+// keyspaceDomains returns the DNS domains to configure on the members. Members use these domains to select a
+// keyspace from the host name that a client connects to.
 //
-// The domains stay configured when spec.keyspaces is removed, because a keyspace's clients would otherwise be
-// served from the default keyspace. For the same reason, they stay configured if spec.version is rolled back
-// to a version without keyspace support while keyspaces exist, even though members then cannot start with
-// that version.
+// The domains stay configured after spec.keyspaces is removed, because a keyspace's clients would otherwise
+// be served from the default keyspace. For the same reason, they also stay if keyspaces exist and
+// spec.version is rolled back to a version without keyspace support. Members then fail to start with that
+// version.
 func (r *Reconciler) keyspaceDomains(ctx context.Context, o *observedCluster) []string {
 	if r.versionLackingKeyspaceSupport(o) != "" {
 		written := keyspaceDomainsInConfigMap(o.configMap)
@@ -48,8 +48,8 @@ func (r *Reconciler) certificateDNSNames(o *observedCluster, e resources.CertRol
 }
 
 // versionLackingKeyspaceSupport returns a running or desired server version that does not support keyspaces,
-// or "" if there is none. A member with such a version could restart at any time, and would fail to start if
-// its configuration contained the keyspace domains.
+// or "" if there is none. The operator must not enable keyspaces then, because a member with that version
+// would fail on its next restart.
 func (r *Reconciler) versionLackingKeyspaceSupport(o *observedCluster) string {
 	versions := []string{
 		o.oldestMemberVersion(o.cluster.Status.Version), resources.ImageTag(resources.MemberImage(&o.cluster.Spec, r.defaultImage(o))), resources.ImageTag(o.appliedImage()),

@@ -24,8 +24,8 @@ import (
 // reconcileNetworkPolicy, reconcileKeyspaceDNS and reconcileRaftGroups record their results in it.
 type observedCluster struct {
 	now time.Time
-	// reader is the source of the Kubernetes objects: normally the informer caches, but the API server before
-	// a destructive step.
+	// reader reads the Kubernetes objects. It normally uses the informer caches, but reads from the API
+	// server when a destructive step is being confirmed.
 	reader  client.Reader
 	cluster *v1alpha1.MetaStoreCluster
 	// statefulSet runs the members. It is nil if it does not exist.
@@ -35,8 +35,8 @@ type observedCluster struct {
 	podsByOrdinal map[int]*corev1.Pod
 	pvcsByOrdinal map[int]*corev1.PersistentVolumeClaim
 	// bootstrapRestoreRequestID is the ID of the restore (spec.bootstrap) that supplied the cluster's initial
-	// data, or empty if that is unknown. It is derived from the MetaStoreRestore, because older operators did
-	// not record this ID on the PVCs.
+	// data, or empty if it is unknown. The ID is computed from the MetaStoreRestore, because older operators
+	// did not store it on the PVCs.
 	bootstrapRestoreRequestID string
 	memberClient              member.Client
 	memberResponses           member.ClusterView
@@ -147,9 +147,9 @@ func (r *Reconciler) observePVCs(ctx context.Context, o *observedCluster) (err e
 	return err
 }
 
-// recentMemberCountUpperBound returns an upper bound on the number of members that the cluster had recently,
-// which limits how many PVCs are looked up by name. A hibernated cluster has no pods or replicas, but its
-// ConfigMap still lists all members. Without pods and ConfigMap, the bound is MaxMembers.
+// recentMemberCountUpperBound returns how many pod ordinals to check when looking up member PVCs by name. It
+// counts the members in the ConfigMap as well as the pods, because a hibernated cluster has no pods. If
+// neither exists, it returns MaxMembers.
 func (o *observedCluster) recentMemberCountUpperBound() int {
 	if len(o.podsByOrdinal) == 0 && o.configMap == nil {
 		return MaxMembers

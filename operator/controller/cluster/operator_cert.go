@@ -48,8 +48,8 @@ func (r *Reconciler) observeOperatorCert(ctx context.Context, o *observedCluster
 	if err := pki.ValidateKeyPair(existing, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, o.now); err != nil {
 		source := certSource(o.cluster, resources.RoleClient)
 		if source != nil && source.SecretRef != nil && o.cluster.Spec.TLS.Client.OperatorSecretRef == nil {
-			// The invalid certificate is left over from a previous certificate source, and is not needed:
-			// members do not require one now.
+			// Do not report the invalid client certificate. It is left over from an earlier TLS
+			// configuration, and members no longer require the operator to present one.
 			return nil
 		}
 		o.tls.reportProblem("Secret %s, which the operator presents to members, %v", name, err)
@@ -80,8 +80,8 @@ func (o *observedCluster) validOperatorCert(s *corev1.Secret, origin string, exi
 	p := keyPairFromSecret(s)
 	p.CABundle = pki.MergeBundles(o.tls.extraTrustedCAs, o.tls.publishedCertsByRole[resources.RoleClient].CABundle)
 	if s == nil || len(p.CABundle) == 0 {
-		// Keep the existing certificate while the new one, or the members' CA bundle to validate it against,
-		// is missing.
+		// Keep the existing certificate until both the new certificate and the members' CA bundle are
+		// available.
 		return existing
 	}
 	if err := pki.ValidateKeyPair(p, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, o.now); err != nil {

@@ -130,8 +130,8 @@ func (o *observedCluster) isBootstrapped() bool {
 		}
 	}
 	if o.cluster.Spec.Bootstrap != nil {
-		// The ConfigMap is no evidence for a cluster that starts from a restore: it says "existing" even
-		// before the restore succeeds.
+		// Skip the check of initial-cluster-state below. For a cluster that bootstraps from a restore, it is
+		// "existing" even before the restore succeeds.
 		return false
 	}
 	for _, e := range o.existingMemberConfigs() {
@@ -174,8 +174,8 @@ func (r *Reconciler) diffObjects(ctx context.Context, o *observedCluster) error 
 		return err
 	}
 	r.queueIfChanged(o, "Service/", kube.WithAppliedHash(b.PeerService()), peers)
-	// Only the name conflicts found so far block the cluster. Members can run without the client Service and
-	// the other objects that are fetched below.
+	// Report only the name conflicts found so far to the planner, because they keep the members from running.
+	// Conflicts on the objects below, such as the client Service, do not.
 	o.plannerState.NameConflictMessage = o.nameConflictMessage()
 	clients, err := fetchManagedObject(ctx, r, o, "Service", resources.ClientServiceName(name), &corev1.Service{})
 	if err != nil {
@@ -282,7 +282,8 @@ func (o *observedCluster) existingMemberConfigs() []plan.MemberConfig {
 		return nil
 	}
 	var out []plan.MemberConfig
-	// Parse one file per pod ordinal; the ConfigMap has several while different TLS modes are in use.
+	// Parse only one configuration file per member. While the TLS mode is changing, the ConfigMap has one
+	// file per member and mode.
 	seen := map[int]bool{}
 	for _, key := range slices.Sorted(maps.Keys(o.configMap.Data)) {
 		pod, _, _ := strings.Cut(key, ".")
@@ -335,8 +336,8 @@ func statefulSetReplicas(set *appsv1.StatefulSet) int32 {
 	return *set.Spec.Replicas
 }
 
-// lastOperation returns the operation, such as scaling or a rolling restart, that the previous reconcile
-// wrote to status.operation. The planner measures its timeouts from that operation's start time.
+// lastOperation returns the operation in progress, such as scaling or a rolling restart, as recorded in
+// status.operation by the previous reconcile. The planner uses its start time to detect timeouts.
 func (o *observedCluster) lastOperation() plan.ReportedOperation {
 	s := o.cluster.Status.Operation
 	if s == nil {

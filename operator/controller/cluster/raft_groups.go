@@ -40,8 +40,9 @@ type raftGroupBalancer struct {
 	// windowStartSample holds the members' load counters at the start of the current measurement window. It
 	// is nil if no measurement is running.
 	windowStartSample *groups.CounterSample
-	// latestLoad is the latest load measurement, adjusted for the keyspaces that were moved since. It is nil
-	// before a measurement completes, and once it calls for no further change.
+	// latestLoad is the latest measurement of the Raft groups' load, adjusted for the keyspaces that were
+	// moved since. It is nil until a measurement completes, and is reset to nil when no more rebalancing is
+	// needed.
 	latestLoad      *groups.LoadMeasurement
 	groupsChangedAt time.Time
 	// moveFailedByKeyspace holds the names of the keyspaces whose move to another Raft group failed. They are
@@ -110,7 +111,8 @@ func (r *Reconciler) reconcileRaftGroups(ctx context.Context, o *observedCluster
 		ClusterChanging: d.Reason != plan.ReasonFullyReconciled || len(d.BlockingProblems) > 0 || o.upToDateCondition().Status != metav1.ConditionTrue,
 	}
 	if w.MembersMissing || w.ClusterChanging {
-		// Discard the load measurement, because the load may differ once the cluster is stable again.
+		// Discard the load measurement, because the load may be different after the cluster has finished
+		// changing.
 		*g = raftGroupBalancer{clusterUID: g.clusterUID, groupsChangedAt: g.groupsChangedAt}
 	} else if err := r.measureRaftGroupLoad(ctx, o, g); err != nil {
 		o.setRaftGroupsStatus(reasonLoadUnknown, fmt.Sprintf("cannot measure the load on the members: %v", err))
@@ -238,9 +240,9 @@ func (r *Reconciler) recordGroupChangeFailure(ctx context.Context, o *observedCl
 	r.EventRecorder.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
 }
 
-// setRaftGroupsStatus sets the reason and message in status.groups. To avoid needless status updates, it
-// keeps the result of the previous load measurement while the next one runs, and keeps the first error while
-// measurements fail.
+// setRaftGroupsStatus sets the reason and message in status.groups. To avoid needless status updates, it does
+// not replace the result of the last load measurement with "measuring", nor one measurement error with
+// another.
 func (o *observedCluster) setRaftGroupsStatus(reason, message string) {
 	if reason == groups.ReasonMeasuringLoad && groups.IsMeasurementResultReason(o.raftGroupsStatus.Reason) || reason == reasonLoadUnknown && o.raftGroupsStatus.Reason == reason {
 		return

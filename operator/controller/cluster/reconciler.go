@@ -161,8 +161,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		d = plan.Next(o.plannerState)
 	}
 	actErr := r.executeAndRecordStep(ctx, o, d)
-	// The members rejected the step for now, so report a wait instead of a failure, unless the step has its
-	// own failure reason.
+	// The members are not ready for this change yet. Report that the operator is waiting instead of reporting
+	// an error, unless the planner specified a failure reason for the step.
 	if errors.Is(actErr, member.ErrNotReadyForChange) && d.ReasonIfStepFails == "" {
 		d, actErr = o.plannerState.PostponeRejectedStep(d, actErr.Error()), nil
 	}

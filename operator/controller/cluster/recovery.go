@@ -124,10 +124,10 @@ func (o *observedCluster) startQuorumRecoveryPatch(s plan.Step) (map[string]any,
 	return kube.AnnotationPatch(annotationQuorumRecovery, string(text)), nil
 }
 
-// removeRecoveryApproval removes the annotation that approves a quorum recovery, which is valid only once. A
-// GitOps tool may restore the annotation, so its value is first recorded as used on the PVC of a responding
-// member, and later copied to the other PVCs. Apart from finalizers and the status, this annotation is the
-// only part of a MetaStoreCluster that the operator modifies.
+// removeRecoveryApproval removes the single-use annotation with which the user approved a quorum recovery. It
+// first records the annotation's value as used on a member's PVC, so that the approval has no effect if a
+// GitOps tool adds it again. Later steps copy that record to the other PVCs. The operator modifies no other
+// part of a MetaStoreCluster, except for finalizers and the status.
 func (r *Reconciler) removeRecoveryApproval(ctx context.Context, o *observedCluster) error {
 	i := slices.IndexFunc(o.plannerState.Members, func(m plan.Member) bool {
 		return m.Responsive && o.pvcsByOrdinal[m.Ordinal] != nil && !o.plannerState.VolumesByOrdinal[m.Ordinal].Terminating

@@ -19,8 +19,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// FirstMemberOrdinal is the pod ordinal of the member to whose volume a backup is restored. The cluster
-// controller and the restore controller coordinate through an annotation on that member's PVC.
+// FirstMemberOrdinal is the pod ordinal of the member whose volume receives the data of a restore. The
+// cluster controller and the restore controller coordinate through an annotation on that member's PVC.
 const FirstMemberOrdinal = 0
 
 // ReadRestoreMarker parses the annotation that records the progress of a restore on the first member's PVC.
@@ -32,7 +32,7 @@ func ReadRestoreMarker(pvc *corev1.PersistentVolumeClaim) *restore.ProgressMarke
 	}
 	m := &restore.ProgressMarker{}
 	if !ok || json.Unmarshal([]byte(text), m) != nil || m.RestoreUID == "" {
-		return nil // ignore an annotation that is missing or that the operator cannot have written
+		return nil // treat a missing or malformed restore annotation as no restore in progress
 	}
 	return m
 }
@@ -111,9 +111,9 @@ func RestoredClusterToken(c *v1alpha1.MetaStoreCluster, r *v1alpha1.MetaStoreRes
 	return string(c.UID) + "-" + string(r.UID)
 }
 
-// tokenComesFromRestore reports whether a cluster token was assigned by restore r, or by any restore if r is
-// nil. A restore's token consists of two UIDs (see RestoredClusterToken), so it is longer than the token of a
-// cluster that started empty, which is one UID.
+// tokenComesFromRestore reports whether an initial-cluster-token was assigned by restore r, or by any restore
+// if r is nil. The length tells them apart: a restore assigns a token of two UIDs, while a cluster that
+// started empty uses a single UID.
 func tokenComesFromRestore(r *v1alpha1.MetaStoreRestore, token string) bool {
 	if r == nil {
 		return len(token) > len("00000000-0000-0000-0000-000000000000")
@@ -127,12 +127,15 @@ func holdsRestoredData(m *restore.ProgressMarker) bool {
 	return m != nil && (m.Phase == plan.RestoreStarting || m.Phase == plan.RestoreServing)
 }
 
-// clusterToken returns the initial-cluster-token that identifies the members' data. It uses the first of
-// these sources that has a token: a restore that has written its data, the lowest-numbered PVC with a member
-// ID, the first member's PVC or its template, and the ConfigMap. A new cluster uses its UID.
+// clusterToken returns the initial-cluster-token that identifies the members' data. It takes the token from
+// the first of these sources that has one:
+//   - a restore that has written its data
+//   - the lowest-numbered PVC with a member ID
+//   - the first member's PVC, or the volume claim template
+//   - the members' ConfigMap
 //
-// The result is empty if the cluster was recreated on PVCs from an operator version that did not record
-// tokens. Members then skip the token check.
+// A new cluster uses its UID. The result is empty if the cluster was recreated on PVCs from an operator
+// version that did not record tokens. Members then skip the token check.
 func (o *observedCluster) clusterToken() string {
 	first := o.pvcsByOrdinal[FirstMemberOrdinal]
 	if m := ReadRestoreMarker(first); holdsRestoredData(m) {
@@ -149,7 +152,7 @@ func (o *observedCluster) clusterToken() string {
 	}
 	switch {
 	case first != nil && first.DeletionTimestamp == nil && first.CreationTimestamp.Before(&o.cluster.CreationTimestamp):
-		return "" // the PVC predates this MetaStoreCluster, so its data has the unknown token of a deleted cluster
+		return "" // the PVC was left by a deleted MetaStoreCluster, so the initial-cluster-token of its data is unknown
 	case o.configMap != nil:
 		return ClusterTokenInConfigMap(o.configMap)
 	case o.plannerState.Bootstrapped:
@@ -158,7 +161,8 @@ func (o *observedCluster) clusterToken() string {
 	return string(o.cluster.UID)
 }
 
-// firstPVCClusterToken returns the cluster token that the first member's PVC was or will be created with.
+// firstPVCClusterToken returns the initial-cluster-token in the annotations of the first member's PVC. If
+// that PVC is missing or terminating, the token is read from the StatefulSet's volume claim template.
 func (o *observedCluster) firstPVCClusterToken() string {
 	if c := o.pvcsByOrdinal[FirstMemberOrdinal]; c != nil && c.DeletionTimestamp == nil {
 		return c.Annotations[resources.AnnotationClusterToken]
@@ -204,9 +208,9 @@ func (r *Reconciler) acknowledgeRestorePhase(ctx context.Context, o *observedClu
 		return err
 	}
 	if s.MemberID != 0 {
-		// Also record the member ID and the new cluster token on the first member's PVC. Once the restore
-		// annotation is removed, clusterToken reads the token from the first PVC that has a member ID, and
-		// the other PVCs may still have the token from before the restore.
+		// Also record the member ID and the new initial-cluster-token on the first member's PVC. After the
+		// restore, the operator reads the token from the first PVC that has a member ID. That must be this
+		// PVC, because the others may still have the old token.
 		maps.Copy(patch["metadata"].(map[string]any)["annotations"].(map[string]any), memberIdentityAnnotations(o, s, pvc))
 	}
 	return r.patchPVC(ctx, pvc, patch)

@@ -47,10 +47,10 @@ func (r *Reconciler) getUserProvidedSecret(ctx context.Context, o *observedClust
 }
 
 // getManagedSecret returns a Secret that the operator manages, or nil if it does not exist yet. actualName is
-// the name that the Secret has or will have, which is a fallback name if another cluster uses name.
+// normally equal to name, but is a fallback name if another cluster already uses name.
 //
-// If a Secret that the operator does not manage has that name, actualName is empty and a problem is reported.
-// The operator must not adopt that Secret, because it would then be deleted with the cluster.
+// If the name is taken by a Secret that the operator does not manage, actualName is empty and the conflict is
+// added to problems. Adopting that Secret would cause it to be deleted with the cluster.
 func (r *Reconciler) getManagedSecret(ctx context.Context, o *observedCluster, name string, problems *firstProblemRecorder) (s *corev1.Secret, actualName string, err error) {
 	s, actualName, err = kube.GetClusterSecret(ctx, r.APIReader, o.cluster, name)
 	if s == nil || err != nil {
@@ -66,12 +66,13 @@ func (r *Reconciler) getManagedSecret(ctx context.Context, o *observedCluster, n
 	return nil, "", nil
 }
 
-// queueSecretLabelRepair queues a managed Secret to be reapplied if someone has changed its labels. The
-// Secret's data is validated elsewhere; if that queues an update of the same Secret, it replaces this one.
+// queueSecretLabelRepair queues a Secret to be reapplied if someone has changed the labels that the operator
+// set. It leaves the data as it is; an update of the data that is queued later in the same reconcile takes
+// precedence.
 func (r *Reconciler) queueSecretLabelRepair(o *observedCluster, s *corev1.Secret) {
 	data, annotations := kube.OperatorOwnedSecretContent(s)
 	desired := r.newResourceBuilder(o).Secret(s.Name, s.Type, data, s.ResourceVersion)
-	desired.Annotations, desired.OwnerReferences = annotations, nil // queueSecretForApply preserves the existing owners
+	desired.Annotations, desired.OwnerReferences = annotations, nil // queueSecretForApply copies the owner references from the existing Secret
 	o.ownerRefsBySecretName[s.Name] = s.OwnerReferences
 	if kube.FirstUnownedFieldPath(desired, s) != "" {
 		o.queueSecretForApply(desired)

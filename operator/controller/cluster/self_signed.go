@@ -107,9 +107,9 @@ func (r *Reconciler) updateCASecretOwners(ctx context.Context, o *observedCluste
 	}
 }
 
-// selfSignedClientCert returns the client certificate that the operator's own CA has signed, together with
-// the CA bundle that verifies the members. existing is the current client certificate. During a CA rotation,
-// it is reissued only after the members' certificates, because only then do all members trust the new CA.
+// selfSignedClientCert returns a client certificate signed by the operator-generated CA, with the CA bundle
+// that verifies the members. existing is the current client certificate. During a CA rotation, the client
+// certificate is reissued after the members' certificates, so that all members already trust the new CA.
 func (r *Reconciler) selfSignedClientCert(o *observedCluster, existing pki.KeyPair) (pki.KeyPair, error) {
 	members := o.tls.publishedCertsByRole[resources.RoleClient]
 	if members.IsEmpty() || o.tls.caSecret == nil {

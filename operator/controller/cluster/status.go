@@ -84,8 +84,8 @@ func (r *Reconciler) newStatus(o *observedCluster, d plan.Decision, actErr error
 		s.EffectiveTuning = o.effectiveTuning.DeepCopy()
 		s.EffectiveTuning.ConfirmedBy, _ = o.countMembersMatchingTuning()
 	}
-	// Update the revision only with quorum; without it, a member may report a revision that no client has
-	// seen.
+	// Update status.revision only while the cluster has quorum. Otherwise, a member may report a revision
+	// that no client has seen.
 	if o.plannerState.MembershipKnown {
 		s.Revision = max(s.Revision, o.plannerState.HighestRevision)
 	}
@@ -152,7 +152,7 @@ func (o *observedCluster) memberStatuses() []v1alpha1.MemberStatus {
 		row.ID, row.Role, row.Health = formatHexID(uint64(m.ID)), memberRole(m), o.memberHealth(m)
 		row.Name = resources.PodName(o.cluster.Name, m.Ordinal)
 		if m.Ordinal < 0 {
-			continue // skip a member that belongs to no pod of this cluster; a status condition reports it instead
+			continue // skip a member without a matching pod; a status condition reports such members
 		}
 		rows[m.Ordinal] = row
 	}
@@ -193,9 +193,9 @@ func (o *observedCluster) memberHealth(m plan.Member) v1alpha1.Health {
 	return v1alpha1.HealthFalse
 }
 
-// operationStatus returns status.operation, and preserves its start time while the step is unchanged. A
-// defragmentation that failed for lack of disk space is reported as if it had succeeded, because the planner
-// reads this status and would otherwise retry it.
+// operationStatus computes status.operation, and keeps its start time as long as the step stays the same. It
+// does not report a defragmentation as failed if the cause was a lack of disk space, because the planner
+// would then retry the defragmentation.
 func (o *observedCluster) operationStatus(d plan.Decision, actErr error) *v1alpha1.OperationStatus {
 	if d.Operation == "" {
 		return nil

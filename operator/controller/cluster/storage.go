@@ -16,10 +16,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// specWithExpandedVolumeSize returns a copy of the cluster whose spec.storage.size is the size that the
-// volumes were automatically expanded to. The operator never writes the spec, so that size is read from the
-// PVCs and the volume claim template. A PVC larger than autoGrow.maxSize was resized by someone else and is
-// ignored.
+// specWithExpandedVolumeSize returns a copy of the cluster with spec.storage.size set to the volume size
+// after automatic expansion. The operator never modifies the stored spec, so it reads this size from the PVCs
+// and the volume claim template. It ignores a PVC larger than autoGrow.maxSize, which someone else must have
+// resized.
 func (o *observedCluster) specWithExpandedVolumeSize() *v1alpha1.MetaStoreCluster {
 	out := o.cluster.DeepCopy()
 	storage := &out.Spec.Storage
@@ -64,9 +64,8 @@ func (o *observedCluster) claimTemplateDiffers() bool {
 	return false
 }
 
-// fillStorageState adds the members' alarms to the planner's input. During a NOSPACE alarm, it also marks for
-// a restart the pods that still run with a smaller quota than the configured one, because members read the
-// quota only at startup.
+// fillStorageState adds the members' alarms to the planner's input. During a NOSPACE alarm, it also marks the
+// pods that need a restart to pick up a larger quota, because members read the quota only at startup.
 func (o *observedCluster) fillStorageState() {
 	w := &o.plannerState
 	if grow := o.cluster.Spec.Storage.AutoGrow; grow != nil {

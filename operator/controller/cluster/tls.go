@@ -38,16 +38,16 @@ type tlsState struct {
 	// publishedCertsByRole holds the certificates and CA bundles that are currently in the members' TLS
 	// Secret, by role (client, peer or admin).
 	publishedCertsByRole map[resources.CertRole]pki.PublishedKeyPair
-	// extraTrustedCAs holds the PEM-encoded CAs of the configured client certificate source. The operator
-	// trusts them even before they are written to the members' TLS Secret.
+	// extraTrustedCAs holds the PEM-encoded CAs that the spec configures for the client port. The operator
+	// trusts them in addition to the CAs that are already in the members' TLS Secret.
 	extraTrustedCAs []byte
 	// operatorClientCert is the client certificate that the operator presents to members. It is empty if
 	// there is none.
 	operatorClientCert pki.KeyPair
 	// statusMessageByCertName holds the status messages of the cert-manager Certificates, by name.
 	statusMessageByCertName map[string]string
-	// certIssuanceDeadline is the time by which cert-manager should have issued a pending certificate. It
-	// is zero unless problemMessage is about such a certificate.
+	// certIssuanceDeadline is the time by which cert-manager should have issued a pending certificate. It is
+	// set only while the reported TLS problem is such a pending certificate.
 	certIssuanceDeadline time.Time
 	// mountedSecretNeedsUpdate is true if the TLS Secret that members mount must be rewritten.
 	mountedSecretNeedsUpdate bool
@@ -110,8 +110,8 @@ func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
 	}
 	for _, e := range mountedCertRoles {
 		p := publishedCertsFromSecret(t.mountedSecret, e)
-		// The annotation with the time of the last change is missing or invalid; using the current time only
-		// delays a CA rotation.
+		// If the time of the last certificate change is unknown, assume that it is now. At worst, this delays
+		// the next stage of a CA rotation.
 		if !p.IsEmpty() && p.ChangedAt.IsZero() {
 			p.ChangedAt, t.mountedSecretNeedsUpdate = o.now, true
 		}
@@ -125,8 +125,8 @@ func (r *Reconciler) observeTLS(ctx context.Context, o *observedCluster) error {
 		}
 		if source == nil {
 			if !o.portUsesTLS(e) && !t.publishedCertsByRole[e].IsEmpty() {
-				// TLS is disabled on this port in all pods, so remove its certificate from the Secret.
-				// Nothing would renew it.
+				// No pod uses TLS on this port anymore, so remove the port's certificate from the Secret
+				// instead of letting it expire there.
 				t.publishedCertsByRole[e], next[e], t.mountedSecretNeedsUpdate = pki.PublishedKeyPair{}, pki.PublishedKeyPair{}, true
 			}
 			continue

@@ -24,8 +24,9 @@ const (
 	reasonFeatureLevelUnknown = "FeatureLevelUnknown"
 )
 
-// upgradeState is what a reconcile observed about the cluster's feature level, which gates the features of
-// newer server versions. A field with the zero value leaves the corresponding part of the status unchanged.
+// upgradeState holds the cluster's feature level and the UpgradeFinished condition, as observed by one
+// reconcile. The feature level controls which features of newer server versions are enabled. Fields with the
+// zero value are not written to the status.
 type upgradeState struct {
 	featureLevel      uint32
 	finishedCondition metav1.Condition

@@ -33,8 +33,8 @@ const (
 )
 
 // fillExpansionState finds the pods that must be restarted for their volumes to be expanded. An offline
-// expansion keeps a member stopped for minutes, so it is done only if the cluster has at least three voters
-// and keeps quorum, or if the member cannot start anyway because its volume is full.
+// expansion stops a member for minutes. It is therefore allowed only if a cluster of at least three voters
+// keeps its quorum, or if the member is already down because its volume is full.
 func (o *observedCluster) fillExpansionState(timeout time.Duration) {
 	w := &o.plannerState
 	anyFailed := false
@@ -69,14 +69,14 @@ func (o *observedCluster) fillExpansionState(timeout time.Duration) {
 func needsRestartToResize(c *corev1.PersistentVolumeClaim, podCreated, now time.Time, timeout time.Duration) bool {
 	pending, failed := pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending), pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
 	return pending != nil && podCreated.Before(pending.LastTransitionTime.Time) && now.Sub(pending.LastTransitionTime.Time) >= timeout &&
-		// A restart helps only if the volume was in use; the kubelet itself retries the resize after other
-		// errors.
+		// Restarting the pod helps only if the resize failed because the volume was in use. The kubelet
+		// retries after other errors by itself.
 		(failed == nil || resizeRejectedAsInUse(failed))
 }
 
-// needsOfflineExpansion reports whether a volume can be expanded only while no pod uses it, as shown by the
-// CSI driver's error on the PVC. The error is not required if the member is already stopped for the
-// expansion, because Kubernetes may clear it while retrying.
+// needsOfflineExpansion reports whether a volume can be expanded only while no pod uses it. The CSI driver
+// signals this with an error on the PVC. Kubernetes may clear that error while it retries, so the error is
+// not checked once the member has been stopped for the expansion.
 func needsOfflineExpansion(c *corev1.PersistentVolumeClaim, stoppedForExpansion bool) bool {
 	failed := pvcCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
 	return pvcCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending) == nil &&
@@ -116,7 +116,7 @@ func (o *observedCluster) volumeExpansionProblem(c *corev1.PersistentVolumeClaim
 	}
 	failed := pvcCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
 	if failed == nil || pending != nil && resizeRejectedAsInUse(failed) && p.CreatedAt.Before(pending.LastTransitionTime.Time) {
-		// Either the file system resize has not failed, or the pod restart that needsRestartToResize requests
+		// There is no problem to report: the file system resize has not failed, or an upcoming pod restart
 		// will fix it.
 		return ""
 	}

@@ -22,8 +22,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// BackupPodQuery describes the backup or backup schedule for whose pod the PVC, Secrets and member endpoints
-// are looked up.
+// BackupPodQuery is a request to look up what a backup Job or a change archiver needs to run: the destination
+// PVC, the Secrets and the member endpoints.
 type BackupPodQuery struct {
 	// CachedReader reads from the cache, and APIReader directly from the API server.
 	CachedReader, APIReader client.Reader
@@ -44,8 +44,8 @@ type BackupPodQuery struct {
 type BackupPodInputs struct {
 	// StartBlocker is the first reason found why the backup Job or archiver cannot run now, or nil if it can.
 	StartBlocker *backup.Blocker
-	// MemberConnection describes how the pod connects to the members. It is complete only if StartBlocker is
-	// nil.
+	// MemberConnection holds the endpoints and credentials with which the pod connects to the members. It may
+	// be incomplete if the pod cannot start yet.
 	MemberConnection resources.MemberConnection
 	// Keyspace is the keyspace to back up. It is nil if the keyspace does not exist, or if the backup is of a
 	// whole cluster.
@@ -54,10 +54,10 @@ type BackupPodInputs struct {
 	// destination is a bucket.
 	DestinationPVC *corev1.PersistentVolumeClaim
 	// PVCNeedsCreation is true if the destination PVC does not exist and the operator should create it.
-	// PVCDeleted is true if it does not exist and the operator should not.
+	// PVCDeleted is true if the PVC does not exist and the operator is not supposed to create it.
 	PVCNeedsCreation, PVCDeleted bool
-	// SecretsHash changes whenever a password, key or CA changes that the pod reads only at startup, so that
-	// the pod can be restarted.
+	// SecretsHash changes whenever one of the pod's passwords, keys or CAs changes. The pod reads them only
+	// at startup, so a new hash is used to restart it.
 	SecretsHash string
 	// AgeRecipientsHash is a hash of the age recipients, the public keys for which backups are encrypted. It
 	// is set whenever their Secret exists, even if StartBlocker is set.
@@ -79,7 +79,8 @@ func (s BackupPodQuery) ResolveDestinationPVC(ctx context.Context) (BackupPodInp
 	return f.BackupPodInputs, err
 }
 
-// inputResolver accumulates the BackupPodInputs of one BackupPodQuery.
+// inputResolver looks up the PVC, Secrets and member endpoints for one backup Job or change archiver, and
+// collects the results.
 type inputResolver struct {
 	BackupPodQuery
 	BackupPodInputs
@@ -207,8 +208,8 @@ func (f *inputResolver) hashSecretVersion(s *corev1.Secret) {
 	f.mixIntoSecretsHash([]byte(s.ResourceVersion))
 }
 
-// mixIntoSecretsHash mixes content into SecretsHash. The content must not be confidential, because anyone who
-// can read pods sees the hash.
+// mixIntoSecretsHash adds content to the hash that triggers a pod restart when a Secret changes. The content
+// must not be confidential, because anyone who can read pods sees the hash.
 func (f *inputResolver) mixIntoSecretsHash(content []byte) {
 	f.SecretsHash = fmt.Sprintf("%.8x", sha256.Sum256(append([]byte(f.SecretsHash), content...)))
 }

@@ -34,8 +34,8 @@ func (f *inputResolver) resolveKeyspaceConnection(ctx context.Context, name stri
 	if err != nil {
 		return err
 	}
-	// The Secret of a keyspace that is being deleted is not recreated, so a problem with it needs the user's
-	// action.
+	// The operator does not recreate the Secret of a terminating keyspace, so only the user can fix a missing
+	// or invalid Secret.
 	deleting := k.DeletionTimestamp != nil
 	if s != nil && !kube.IsKeyspaceSecret(s, k) {
 		f.recordBlocker(deleting, "KeyspaceNotReady", "Keyspace %s cannot be backed up now: Secret %s does not belong to it", name, s.Name)

@@ -49,10 +49,10 @@ func (f *inputResolver) resolveMemberEndpoints(ctx context.Context) error {
 	return f.resolveCredentials(ctx, secure)
 }
 
-// stableMemberOrdinals returns the pod ordinals of the members that the change archiver connects to. These
-// are the lowest ordinals below spec.replicas, whether or not their pods are running: just enough to include
-// a member of every quorum, but at least three. The list rarely changes, so the archiver does not have to
-// restart when members restart, or when the cluster scales between three and five members.
+// stableMemberOrdinals returns the pod ordinals of the members that the change archiver connects to. It picks
+// the lowest ordinals, whether or not their pods are running: enough to overlap every quorum, and at least
+// three if the cluster has that many. Changing the list restarts the archiver, so it stays the same when
+// members restart or the cluster scales between three and five members.
 func stableMemberOrdinals(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
 	replicas := int(c.Spec.Replicas)
 	for ordinal := range replicas {

@@ -99,8 +99,8 @@ func hasFinalizer(k *v1alpha1.MetaStoreKeyspace) bool {
 func (r *Reconciler) writeSecret(ctx context.Context, o *observedKeyspace) error {
 	if o.secret != nil {
 		adopt := !metav1.IsControlledBy(o.secret, o.keyspaceObject)
-		// Check with the API server first, because the cache may not show yet that the MetaStoreKeyspace is
-		// being deleted.
+		// Before adopting the Secret or updating a terminating one, make sure that the cached
+		// MetaStoreKeyspace is current. The cache may not show yet that it is being deleted.
 		if adopt || o.secret.DeletionTimestamp != nil {
 			if err := r.checkCacheFresh(ctx, o.keyspaceObject); err != nil {
 				return err

@@ -13,9 +13,8 @@ import (
 // Tools such as Velero restore a Secret with its labels and finalizers, but without its owner. The
 // MetaStoreKeyspace adopts such a Secret, so that the certificates of its clients stay valid.
 
-// isSecretOfPreviousObject reports whether the operator wrote a Secret for a deleted MetaStoreKeyspace that
-// had this namespace and name. A Secret without an owner is recognized by its instance label, which holds the
-// keyspace's name in the cluster, a hash of that namespace and name.
+// isSecretOfPreviousObject reports whether s belonged to a deleted MetaStoreKeyspace with the same namespace
+// and name as this one. It checks the owner reference, or the labels if the Secret has no owner.
 func (o *observedKeyspace) isSecretOfPreviousObject(s *corev1.Secret) bool {
 	if owner := metav1.GetControllerOf(s); owner != nil {
 		return owner.Kind == v1alpha1.KindMetaStoreKeyspace && owner.Name == o.keyspaceObject.Name && owner.UID != o.keyspaceObject.UID
@@ -24,9 +23,9 @@ func (o *observedKeyspace) isSecretOfPreviousObject(s *corev1.Secret) bool {
 		s.Labels[kube.LabelInstance] == o.plannerState.Name
 }
 
-// keyspaceTrustsSecretCA reports whether the keyspace trusts the client CA in a Secret, or has no client CA
-// yet. Only such a Secret may be adopted: switching to another CA would lock out the current clients, and
-// could bring back a key that was replaced after a theft.
+// keyspaceTrustsSecretCA reports whether the keyspace trusts the client CA in Secret s, or has no client CA
+// yet. The operator adopts only such Secrets, because switching to another CA would lock out the current
+// clients, and could reinstate a compromised CA key.
 func (o *observedKeyspace) keyspaceTrustsSecretCA(s *corev1.Secret) bool {
 	p := o.plannerState.ObservedKeyspace
 	return p == nil || len(p.Settings.ClientCA) == 0 || keyspace.ReadCredentials(s.Data).HoldsTrustedCAKey(p.Settings.ClientCA, o.now)
@@ -41,7 +40,8 @@ func (o *observedKeyspace) checkSecretOwnership() bool {
 		return true
 	case !o.isSecretOfPreviousObject(s):
 		w.SecretNameConflict = true
-	// The Secret is terminating or its owner is deleted, so wait for the garbage collector to remove it.
+	// The Secret is terminating or its owner was deleted, so wait for the garbage collector to remove the
+	// Secret.
 	case s.DeletionTimestamp != nil || metav1.GetControllerOf(s) != nil:
 		w.OrphanedSecretHasFinalizer = secretHasFinalizer(s)
 		o.recordClusterRejection(false, "SecretLeftOver", "Waiting for Secret %s of a previous object with this name to be deleted", s.Name)

@@ -15,9 +15,9 @@ import (
 )
 
 // observeBootstrapRestore determines whether the keyspace is still waiting for its initial restore
-// (spec.bootstrap), which annotates the MetaStoreKeyspace when it completes. Until then, credentials are
-// written only to a temporary Secret for the restore Job. They stop working once clients get their own
-// Secret.
+// (spec.bootstrap). The restore annotates the MetaStoreKeyspace when it completes. Until then, the operator
+// issues only temporary credentials for the restore Job, which become invalid when the clients' Secret is
+// created.
 func (r *Reconciler) observeBootstrapRestore(ctx context.Context, o *observedKeyspace) error {
 	k := o.keyspaceObject
 	if cluster.IsKeyspaceBootstrapped(k) || k.DeletionTimestamp != nil {

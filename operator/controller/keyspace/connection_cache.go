@@ -13,9 +13,10 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// connectionCache caches the endpoints and credentials of each cluster for RequeueIntervals.WhileWaiting.
-// Without it, every keyspace's reconcile would read its cluster's Secrets, and would wait for its own timeout
-// if the members do not respond. The zero value is ready for concurrent use.
+// connectionCache briefly caches the endpoints and credentials of each cluster, and whether its members are
+// unreachable. Without it, every keyspace's reconcile would read the cluster's Secrets, and would wait for a
+// timeout if the members are down. Entries expire after one polling interval. The zero value is ready for
+// concurrent use.
 type connectionCache struct {
 	mu sync.Mutex
 	// connectionsByCluster holds the cached connection of each cluster. It is guarded by mu, and its values
@@ -71,7 +72,8 @@ func (s *connectionCache) get(c *v1alpha1.MetaStoreCluster, now time.Time) (cach
 	return known, ok && known.clusterUID == c.UID
 }
 
-// put caches a connection, unless the cluster has changed since its lookup started.
+// put caches a cluster's endpoints and credentials, unless the cluster's entry was invalidated while they
+// were being read.
 func (s *connectionCache) put(c *v1alpha1.MetaStoreCluster, next cachedConnection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -21,8 +21,8 @@ import (
 )
 
 // A keyspace can be backed up one final time before it is deleted, and that backup is repeated if clients
-// write in the meantime. These constants limit the repetitions: the first few run back to back, and the
-// others after a delay.
+// write in the meantime. These constants limit the number of attempts, and set the delay between the later
+// ones.
 const (
 	maxFinalBackups          = 12
 	maxImmediateFinalBackups = 3
@@ -33,8 +33,9 @@ const (
 	// backupPurposeDeletion is the value of v1alpha1.LabelPurpose on a backup that is taken before a keyspace
 	// is deleted.
 	backupPurposeDeletion = "deletion"
-	// annotationUsersRevision records on a final backup the keyspace's auth revision just before the backup,
-	// which reveals later changes to users or roles.
+	// annotationUsersRevision is an annotation on the backup taken before a keyspace is deleted. It holds the
+	// keyspace's auth revision just before the backup, so that the operator can detect later changes to users
+	// or roles.
 	annotationUsersRevision = "metastore.io/users-revision"
 )
 
@@ -42,16 +43,17 @@ func wantsFinalBackup(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.Spec.DeletionPolicy == v1alpha1.KeyspaceBackup && k.Spec.DeletionBackup != nil
 }
 
-// observeFinalBackup finds the newest backup that was taken because the keyspace is being deleted. If the
-// keyspace has changed since that backup and another attempt is due, it records that attempt as a missing
-// backup, which the planner then creates.
+// observeFinalBackup finds the backup that must complete before the keyspace is deleted. If the keyspace has
+// changed since the last attempt and a retry is due, it reports that the next backup does not exist yet, so
+// that the planner creates it.
 func (r *Reconciler) observeFinalBackup(ctx context.Context, o *observedKeyspace) error {
 	w := &o.plannerState
 	if !w.Deleting || w.ObservedKeyspace == nil || !wantsFinalBackup(o.keyspaceObject) {
 		return nil
 	}
 	bootstrapped := cluster.IsKeyspaceBootstrapped(o.keyspaceObject)
-	// No backup is needed, because the keyspace is empty and clients never got credentials for it.
+	// Skip the backup before deletion, because the keyspace is empty and clients never got credentials for
+	// it.
 	if !bootstrapped && w.ObservedKeyspace.Revision != 0 && w.ObservedKeyspace.KeyCount == 0 {
 		return nil
 	}

@@ -32,7 +32,7 @@ type observedKeyspace struct {
 	clusterConn cachedConnection
 	// secret is the Secret with the keyspace's client credentials, or nil if it does not exist.
 	secret *corev1.Secret
-	// desiredCredentials is the endpoint and the certificates that secret should contain.
+	// desiredCredentials holds the endpoint and the certificates that the keyspace's Secret should contain.
 	desiredCredentials keyspace.Credentials
 	plannerState       keyspace.State
 }
@@ -97,8 +97,8 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observedKeyspace) er
 	available := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAvailable)
 	o.plannerState.ClusterDeleting = c.DeletionTimestamp != nil
 	switch {
-	// A cluster that is being deleted still serves a keyspace that needs a final backup, because its deletion
-	// waits for that backup.
+	// A terminating cluster keeps serving a keyspace that must be backed up before deletion, because the
+	// cluster's finalizer waits for that backup.
 	case o.plannerState.ClusterDeleting && !(o.plannerState.Deleting && wantsFinalBackup(o.keyspaceObject)):
 		o.recordClusterUnreachable("ClusterDeleting", "MetaStoreCluster %s is being deleted", key)
 	// Do not write to a cluster during its restore: the writes could be lost, or could prevent the restore
@@ -149,9 +149,9 @@ func (r *Reconciler) observeClusterAcceptance(ctx context.Context, o *observedKe
 	return nil
 }
 
-// dnsRoutingBlocker returns why the keyspace's DNS name may not resolve to its cluster, or nil if it does.
-// The cluster's KeyspacesReady condition is briefly False whenever other keyspaces get their DNS names, so an
-// existing keyspace tolerates that for a minute.
+// dnsRoutingBlocker returns the reason why the keyspace's DNS name may not resolve to its cluster, or nil if
+// there is none. For an existing keyspace, it ignores the first minute of KeyspacesReady=False on the
+// cluster, because that condition is briefly False whenever a keyspace is added.
 func (o *observedKeyspace) dnsRoutingBlocker() *keyspace.Blocker {
 	c, key := o.cluster, cluster.ClusterKeyForKeyspace(o.keyspaceObject)
 	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
@@ -247,11 +247,9 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observedKeyspace) (er
 	return nil
 }
 
-// requiresClientCert reports whether the keyspace should accept only clients with a certificate from its own
-// CA.
-//
-// While the members accept both TLS and plaintext, an existing keyspace that requires no certificate stays
-// that way. This lets clients migrate one at a time when TLS is enabled on a cluster.
+// requiresClientCert reports whether the keyspace should accept only clients with a certificate from the
+// keyspace's CA. While the members accept both TLS and plaintext, an existing keyspace does not start to
+// require certificates, so that its clients can migrate to TLS one at a time.
 func (o *observedKeyspace) requiresClientCert() bool {
 	switch o.clusterConn.ClientTLSMode {
 	case v1alpha1.TLSRequired:

@@ -61,9 +61,8 @@ type Reconciler struct {
 	// WatchNamespace is the only namespace that the operator watches; empty for all.
 	WatchNamespace string
 	EventRecorder  events.EventRecorder
-	// RequeueIntervals configures how often keyspaces are polled. WhileWaiting and WhileIdle are longer than
-	// for other controllers, because there may be thousands of keyspaces, and watches report changes to them
-	// and their clusters anyway.
+	// RequeueIntervals configures how often keyspaces are polled. The intervals are longer than for other
+	// controllers, because there may be thousands of keyspaces, and watches report most changes anyway.
 	RequeueIntervals kube.RequeueIntervals
 	// Now returns the current time. Tests replace it.
 	Now func() time.Time

@@ -16,9 +16,9 @@ import (
 // deletion deletes that Secret before the MetaStoreKeyspace, and deleting the namespace deletes both at once.
 // So the Secret has a finalizer for as long as the spec requests such a final backup.
 
-// secretNeedsFinalizer reports whether the credentials Secret should have the finalizer that keeps it for the
-// keyspace's final backup. If the user deletes only the Secret, the finalizer is removed and the Secret is
-// recreated.
+// secretNeedsFinalizer reports whether the credentials Secret needs a finalizer, so that it still exists when
+// the keyspace is backed up before deletion. It returns false if the user deletes only the Secret, which the
+// operator then recreates.
 func (o *observedKeyspace) secretNeedsFinalizer() bool {
 	return wantsFinalBackup(o.keyspaceObject) && o.plannerState.SecretName == resources.KeyspaceSecretName(o.keyspaceObject) &&
 		(o.secret == nil || o.secret.DeletionTimestamp == nil)
@@ -31,7 +31,8 @@ func secretHasFinalizer(s *corev1.Secret) bool {
 // observeSecretFinalizer determines whether the Secret's finalizer has to be added or removed.
 func (r *Reconciler) observeSecretFinalizer(ctx context.Context, o *observedKeyspace) error {
 	w := &o.plannerState
-	// The MetaStoreKeyspace is about to lose its finalizer, so the Secret's finalizer must be removed first.
+	// The MetaStoreKeyspace's finalizer is about to be removed. Remove the finalizer of its Secret before
+	// that, because nothing would remove it afterwards.
 	if w.HasFinalizer && (w.Deleting || !w.DeleteDataWithObject) {
 		s, err := kube.GetOrNil(ctx, r.APIReader, o.keyspaceObject, resources.KeyspaceSecretName(o.keyspaceObject), &corev1.Secret{})
 		if err != nil || s == nil || !secretHasFinalizer(s) {

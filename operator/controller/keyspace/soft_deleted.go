@@ -9,12 +9,13 @@ import (
 	"metastore.io/metastore/operator/controller/kube"
 )
 
-// observeSoftDeletedKeyspace handles a keyspace that was deleted in the cluster but can still be undeleted.
-// If clients expect the old data, it keeps the operator from creating an empty keyspace under the same name.
+// observeSoftDeletedKeyspace checks whether the keyspace was deleted on the server but can still be
+// undeleted. If so, and clients expect the old data, the operator must not create an empty keyspace with the
+// same name.
 //
-// A MetaStoreKeyspace without a status is either new or restored from a backup of Kubernetes objects. A
-// restored one comes with its Secret, which then has no owner. Without such a Secret, the object counts as
-// new, because deleting and recreating it is the documented way to get an empty keyspace.
+// A MetaStoreKeyspace without a status expects the old data only if its Secret exists without an owner, which
+// means that both were restored from a backup of Kubernetes objects. Otherwise it is treated as new, because
+// deleting and recreating the object is the documented way to get an empty keyspace.
 func (r *Reconciler) observeSoftDeletedKeyspace(ctx context.Context, o *observedKeyspace) error {
 	const recoverable = "Keyspace %[1]s was deleted, and can be recovered for a day: metastore keyspace undelete %[1]s; to start with an empty one, "
 	w := &o.plannerState

@@ -31,8 +31,8 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 	s := &updated.Status
 	s.ObservedGeneration = o.keyspaceObject.Generation
 	exists := o.plannerState.ObservedKeyspace != nil && d.Action != keyspace.DeleteKeyspace || d.Action == keyspace.CreateKeyspace && actErr == nil
-	// status.keyspace marks the data as this object's, so it stays unset while the keyspace may hold data
-	// that predates its initial restore.
+	// Setting status.keyspace declares that this object owns the keyspace's data. Leave it unset while the
+	// keyspace may contain data from before its initial restore (spec.bootstrap).
 	if exists && !o.plannerState.HasUnexpectedData() && !o.plannerState.ContentsUnknown() {
 		s.Keyspace = o.plannerState.Name
 		s.SecretName = o.secretNameForStatus()
@@ -66,11 +66,12 @@ func (r *Reconciler) updateStatus(ctx context.Context, o *observedKeyspace, d ke
 	return nil
 }
 
-// secretNameForStatus returns the name of the clients' Secret for the status, or "" if they have none.
+// secretNameForStatus returns status.secretName: the name of the Secret with the keyspace's client
+// credentials, or "" if there is none.
 func (o *observedKeyspace) secretNameForStatus() string {
 	switch w := &o.plannerState; {
-	// With spec.bootstrap, the Secret name is kept despite a conflict, because it also records that the
-	// initial restore has completed.
+	// If another object has the Secret's name, clear status.secretName. A keyspace with spec.bootstrap keeps
+	// the field, because it also shows that the initial restore has completed.
 	case w.SecretNameConflict && o.keyspaceObject.Spec.Bootstrap == nil:
 		return ""
 	case w.SecretNameConflict, w.PendingRestoreBlocker != nil, w.Deleting && !cluster.IsKeyspaceBootstrapped(o.keyspaceObject):

@@ -33,8 +33,8 @@ type ApplyBackoff struct {
 // applyRecord describes the operator's last server-side apply of an object.
 type applyRecord struct {
 	appliedHash string
-	// consecutiveApplyCount is how many times in a row the same desired object was applied. The count
-	// restarts after a pause of 2*maxApplyBackoff.
+	// consecutiveApplyCount is how many times in a row the operator has applied the same desired object. It
+	// is reset if the object was not applied for 2*maxApplyBackoff.
 	consecutiveApplyCount int
 	appliedAt             time.Time
 }
@@ -43,9 +43,9 @@ func backoffKey(cluster client.ObjectKey, name string) string {
 	return cluster.String() + "/" + name
 }
 
-// NeedsApply reports whether a cluster's desired object has to be applied now. name has the form "Kind/name".
-// If the object differs but the operator is backing off because another client keeps reverting it, apply is
-// false and conflict is a message that names that client.
+// NeedsApply reports whether an object differs from its desired state and should be applied now. name has the
+// form "Kind/name". While the operator is backing off because another client keeps reverting the object,
+// apply is false and conflict describes the problem.
 func (c *ApplyBackoff) NeedsApply(cluster client.ObjectKey, name string, desired, live client.Object, now time.Time) (apply bool, conflict string) {
 	switch {
 	case !differsFromLive(desired, live):
@@ -67,8 +67,8 @@ func (c *ApplyBackoff) backoffElapsed(key string, desired client.Object, now tim
 	return !now.Before(last.appliedAt.Add(pause))
 }
 
-// RecordApply records that an object was applied because it differed from its desired state. Repeated applies
-// of the same state lead to a backoff.
+// RecordApply records that the operator has just applied an object. If the same desired object has to be
+// applied again and again, NeedsApply starts to back off.
 func (c *ApplyBackoff) RecordApply(cluster client.ObjectKey, name string, desired client.Object, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 )
 
 // WarnOfInvalidValues emits a Warning event if a value in the spec of o could not be decoded and was dropped.
-// A warning is enough for all kinds except MetaStoreCluster: older CRDs accepted such a value only as a
-// resource request or limit of a backup Job, and running the backup without it is better than not running it.
+// It is used for all kinds except MetaStoreCluster. In those kinds, only a Job's resource requests and limits
+// can be invalid, and running the Job without them is better than not running it.
 func WarnOfInvalidValues(recorder events.EventRecorder, o client.Object) {
 	if err := sanitize.InvalidValuesError(o); err != nil {
 		recorder.Eventf(o, nil, corev1.EventTypeWarning, "InvalidValue", "Decode", "%v; the value is ignored", err)

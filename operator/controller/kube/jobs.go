@@ -27,8 +27,8 @@ func BackupOutcome(b *v1alpha1.MetaStoreBackup) backup.Outcome {
 }
 
 // ObserveJobState returns the state of a backup or restore Job, including the result in its newest pod's
-// termination message, or nil if j is nil. The reader pods is used to list the Job's pods. The uncached
-// reader live is used to find out why a pod was not created or scheduled.
+// termination message. It returns nil if j is nil. The pods argument lists the Job's pods; live reads from
+// the API server to find out why a pod was not created or scheduled.
 func ObserveJobState(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*backup.JobState, error) {
 	if j == nil {
 		return nil, nil

@@ -35,9 +35,10 @@ type RequeueIntervals struct {
 	// AfterStep is the delay before the next reconcile after one that changed something. It lets the informer
 	// caches catch up with the change.
 	AfterStep time.Duration
-	// WhileWaiting is the polling interval while the reconciler is waiting for something.
+	// WhileWaiting is the requeue interval for an object that is waiting for progress, such as a Job
+	// finishing or a pod becoming ready.
 	WhileWaiting time.Duration
-	// WhileIdle is the polling interval while there is nothing to wait for.
+	// WhileIdle is the requeue interval for an object that is not waiting for any progress.
 	WhileIdle time.Duration
 	// InitialErrorBackoff and MaxErrorBackoff bound the exponential backoff after errors.
 	InitialErrorBackoff, MaxErrorBackoff time.Duration
@@ -61,7 +62,8 @@ func IsStaleObservation(err error) bool {
 	return err != nil && (apierrors.IsConflict(err) || errors.Is(err, ErrStaleObservation))
 }
 
-// GetOrNil gets the named object from the namespace of sibling. It returns nil if the object does not exist.
+// GetOrNil gets the named object from the namespace that the object sibling is in. It returns nil if the
+// object does not exist.
 func GetOrNil[T client.Object](ctx context.Context, c client.Reader, sibling client.Object, name string, into T) (T, error) {
 	var zero T
 	err := c.Get(ctx, client.ObjectKey{Namespace: sibling.GetNamespace(), Name: name}, into)

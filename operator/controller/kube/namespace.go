@@ -18,7 +18,7 @@ func IsNamespaceDeleting(ctx context.Context, c client.Client, sibling client.Ob
 	if apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		return true, nil
 	}
-	if apierrors.IsForbidden(err) { // the dry run was rejected for another reason, such as a ResourceQuota
+	if apierrors.IsForbidden(err) { // the dry run was forbidden for a reason other than namespace termination, such as a ResourceQuota
 		return false, nil
 	}
 	return false, err

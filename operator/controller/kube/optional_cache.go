@@ -22,12 +22,9 @@ import (
 // crdPollInterval is how often the operator checks for a CRD that is not installed yet.
 const crdPollInterval = 30 * time.Second
 
-// OptionalKindCache is an informer cache for the kinds that the operator may be unable to list, because it
-// started to watch them only after its first release.
-//
-// If the operator is upgraded without its RBAC rules or CRDs, listing these kinds fails. In the manager's own
-// cache, that would keep the cache from ever syncing, and no controller would start. The methods are safe for
-// concurrent use.
+// OptionalKindCache is a separate informer cache for the kinds that the operator may be unable to list. This
+// happens if the operator is upgraded but its RBAC rules or CRDs are not. In the manager's cache, one such
+// kind would block the initial sync, and no controller would start. The methods are safe for concurrent use.
 type OptionalKindCache struct{ cache cache.Cache }
 
 // NewOptionalKindCache creates the cache and adds it to the manager. For the kinds in managedOnly, it holds

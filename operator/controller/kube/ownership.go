@@ -44,8 +44,8 @@ func parseManagedFieldsEntry(entry metav1.ManagedFieldsEntry) managedFieldSet {
 	return set
 }
 
-// childSet returns the fields nested under one field or list item, given its managedFields key such as
-// "f:spec". ok is false if the set does not contain that key.
+// childSet returns the fields nested under a managedFields key such as "f:spec". ok is false if the set does
+// not contain the key.
 func (s managedFieldSet) childSet(element string) (child managedFieldSet, ok bool) {
 	fields, ok := s[element].(map[string]any)
 	return fields, ok
@@ -165,8 +165,8 @@ func FirstUnownedFieldPath(desired, live client.Object) string {
 		return "metadata.managedFields"
 	}
 	if s, ok := desired.(*discoveryv1.EndpointSlice); ok && len(s.Endpoints) > 1 {
-		// Convert only one of possibly hundreds of endpoints; the list is owned as a whole, so the result is
-		// the same.
+		// Check only the first of possibly hundreds of endpoints. The list is atomic in managedFields, so all
+		// endpoints have the same owner.
 		short := *s
 		short.Endpoints = s.Endpoints[:1]
 		desired = &short

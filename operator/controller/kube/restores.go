@@ -46,8 +46,7 @@ func BackupsNeededByRestores(ctx context.Context, c client.Reader, namespace str
 	}
 	for i := range backups.Items {
 		b := &backups.Items[i]
-		// Match by prefix, because a restore may name an artifact without the backup UID at the end of its
-		// path.
+		// Match by prefix, because a restore's artifact path may omit the trailing backup UID.
 		if slices.ContainsFunc(artifacts, func(name string) bool {
 			return strings.HasPrefix(resources.BackupArtifactPath(b)+"/", name+"/")
 		}) {

@@ -12,9 +12,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// GetClusterSecret returns a Secret that the operator writes for a cluster, or nil if it does not exist. If
-// the name already belongs to another cluster, the Secret uses a fallback name, and keeps that name after the
-// other cluster is gone. actualName is the name that the Secret has or will have.
+// GetClusterSecret returns a Secret that the operator writes for a cluster, or nil if it does not exist.
+// actualName is normally equal to name. If another cluster already uses name, actualName is a fallback name,
+// which stays in use even after the other cluster is deleted.
 func GetClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaStoreCluster, name string) (s *corev1.Secret, actualName string, err error) {
 	first, err := GetOrNil(ctx, live, c, name, &corev1.Secret{})
 	if err != nil || first != nil && !belongsToOtherCluster(first, c) {
@@ -28,12 +28,11 @@ func GetClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaS
 	return second, actualName, err
 }
 
-// IsKeyspaceSecret reports whether the operator wrote a Secret for this particular MetaStoreKeyspace. The
-// Secret's name is not enough, because two MetaStoreKeyspaces may specify the same name.
+// IsKeyspaceSecret reports whether Secret s belongs to MetaStoreKeyspace k. It checks the owner reference,
+// because two MetaStoreKeyspaces may specify the same Secret name.
 //
-// Deleting the MetaStoreKeyspace with --cascade=orphan removes the Secret's owner reference while the
-// keyspace's final backup still needs the Secret. The Secret is then recognized by its finalizer and by the
-// keyspace name in its instance label.
+// Deleting k with --cascade=orphan removes the owner reference while the keyspace's final backup still needs
+// the Secret. In that case, the Secret's finalizer and instance label are checked instead.
 func IsKeyspaceSecret(s *corev1.Secret, k *v1alpha1.MetaStoreKeyspace) bool {
 	if owner := metav1.GetControllerOf(s); owner != nil {
 		return owner.UID == k.UID
@@ -42,10 +41,9 @@ func IsKeyspaceSecret(s *corev1.Secret, k *v1alpha1.MetaStoreKeyspace) bool {
 		s.Labels[LabelInstance] == resources.KeyspaceName(k.Namespace, k.Name)
 }
 
-// belongsToOtherCluster reports whether a Secret belongs to a cluster other than c, according to its owner
-// reference. A Secret that has outlived its cluster or was restored from a backup has no owner, so the
-// cluster name in its instance label is used instead. Other tools may have overwritten that label, so it
-// counts only if the Secret's name is derived from it.
+// belongsToOtherCluster reports whether a Secret belongs to a cluster other than c. It checks the owner
+// reference, or the app.kubernetes.io/instance label if the Secret has no owner, as after a restore from a
+// backup. Other tools may overwrite that label, so it is trusted only if it matches the Secret's name.
 func belongsToOtherCluster(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	owner := metav1.GetControllerOf(o)
 	if owner == nil {

@@ -39,8 +39,8 @@ func takeOverFieldOwnership(ctx context.Context, c client.Client, reader client.
 	}
 	_, hasSpec := live.Object["spec"]
 	if _, applied := live.GetAnnotations()[annotationAppliedHash]; !hasSpec || !applied {
-		// There is no spec to take over, or a takeover was already tried and removed the applied-hash
-		// annotation.
+		// Return the apply error if taking over field ownership cannot help: either the object has no spec,
+		// or an earlier takeover has already been tried, as the missing applied-hash annotation shows.
 		return applyErr
 	}
 	alone := desired.DeepCopyObject().(client.Object)
@@ -53,7 +53,8 @@ func takeOverFieldOwnership(ctx context.Context, c client.Client, reader client.
 	body, err := json.Marshal(map[string]any{"metadata": map[string]any{
 		"resourceVersion": live.GetResourceVersion(),
 		"managedFields":   managedFieldsAfterTakeover(live),
-		// Removing the applied hash makes the next reconcile apply the object again.
+		// Remove the annotation with the hash of the last applied object, so that the next reconcile applies
+		// the object again.
 		"annotations": map[string]any{annotationAppliedHash: nil},
 	}})
 	if err != nil {
@@ -67,8 +68,8 @@ func takeOverFieldOwnership(ctx context.Context, c client.Client, reader client.
 	return fmt.Errorf("%w: %w", ErrStaleObservation, applyErr)
 }
 
-// managedFieldsAfterTakeover returns an object's managedFields with the operator as the owner of the whole
-// spec.
+// managedFieldsAfterTakeover returns a version of the object's managedFields in which the operator owns every
+// field of the spec.
 func managedFieldsAfterTakeover(live *unstructured.Unstructured) []metav1.ManagedFieldsEntry {
 	var others []metav1.ManagedFieldsEntry
 	var specs []managedFieldSet
@@ -97,9 +98,9 @@ func managedFieldsAfterTakeover(live *unstructured.Unstructured) []metav1.Manage
 	})
 }
 
-// fieldSetOfValue returns a managedFields set with all fields of a value, including those without an owner,
-// such as defaults. owners holds the current field managers' sets, which show whether a list is owned per
-// item or as a whole.
+// fieldSetOfValue lists all fields of value in the managedFields format, including defaulted fields that no
+// manager owns. owners holds the field sets of the current managers, and is used to tell atomic lists from
+// lists that are merged per item.
 func fieldSetOfValue(value any, owners []managedFieldSet) map[string]any {
 	out := map[string]any{}
 	if !slices.ContainsFunc(owners, func(s managedFieldSet) bool { return !s.isAtomic() }) {

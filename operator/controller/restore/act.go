@@ -167,10 +167,10 @@ func (r *Reconciler) startJob(ctx context.Context, o *observedRestore, task rest
 	return r.Client.Create(ctx, job, client.FieldOwner(resources.FieldManager))
 }
 
-// podRejectedForLowResources reports whether admission control has rejected the Job's pod, possibly because a
-// LimitRange or policy demands larger resource requests. The Job is then retried with the requests of a
-// member, which that policy must already allow. An exceeded quota does not count, because a larger pod would
-// not fit either; nor does a webhook that did not respond.
+// podRejectedForLowResources reports whether admission control has rejected the Job's pod, possibly because
+// its resource requests are below a required minimum. The operator then retries the Job with the same
+// requests as a member pod. It returns false for an exceeded ResourceQuota or an unreachable webhook, because
+// larger requests would not help.
 func (r *Reconciler) podRejectedForLowResources(ctx context.Context, o *observedRestore, job string) (bool, error) {
 	why, err := kube.DiagnosePodRejection(ctx, r.APIReader, o.restore.Namespace, "Job", job, "its pod", func(string) bool { return true })
 	refused := strings.Contains(why, "forbidden") || strings.Contains(why, "denied the request")

@@ -35,8 +35,8 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (e
 	o.plannerState.Keyspace, o.plannerState.KeyspaceNameConfirmed = f, s.ConfirmKeyspaceName != ""
 	f.RestoreRecorded = slices.Contains(cluster.CompletedRequestIDs(k), cluster.RestoreRequestID(o.restore))
 	o.plannerState.AlreadyApplied = f.RestoreRecorded || f.BootstrapsFromRestore && cluster.IsKeyspaceBootstrapped(k)
-	// Consult the PVCs' list of completed restores only for a non-bootstrap restore, because a recreated
-	// keyspace may repeat its bootstrap.
+	// Check whether the PVCs list this restore as already applied. Skip the check for a keyspace's initial
+	// restore (spec.bootstrap), which must run again if the keyspace is recreated.
 	if !f.BootstrapsFromRestore {
 		if o.memberPVCs, err = r.listMemberPVCs(ctx, cluster.ClusterKeyForKeyspace(k)); err != nil {
 			return err
@@ -52,8 +52,8 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observedRestore) (e
 	}
 	f.ReadyMessage = ready.Message
 	secret := k.Status.SecretName
-	// The keyspace is waiting for this restore: use its temporary Secret, and avoid its Ready message, which
-	// quotes the restore's own.
+	// The keyspace is waiting for this restore, so connect with its temporary bootstrap Secret. Do not copy
+	// the keyspace's Ready message, because that message already quotes the status of this restore.
 	if ready.Reason == v1alpha1.ReasonAwaitingRestore {
 		secret, f.ReadyMessage = resources.BootstrapSecretName(k), "it has no Secret yet"
 	}
@@ -109,8 +109,8 @@ func (r *Reconciler) recordKeyspaceRestore(ctx context.Context, o *observedResto
 	}
 	annotations := map[string]any{}
 	cluster.AnnotateCompletedRequests(annotations, append(cluster.CompletedRequestIDs(o.keyspace), cluster.RestoreRequestID(o.restore)))
-	// Any restore completes the keyspace's bootstrap, so that the restore in spec.bootstrap cannot later
-	// replace this data.
+	// Mark the keyspace as bootstrapped after any restore, so that the restore named in spec.bootstrap cannot
+	// overwrite this data later.
 	if o.keyspace.Spec.Bootstrap != nil {
 		cluster.MarkKeyspaceBootstrapped(annotations, o.keyspace)
 	}

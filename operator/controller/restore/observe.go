@@ -43,8 +43,9 @@ type observedRestore struct {
 	// recoveryWindowEnd is the latest restorable time according to the status of the source backup schedule.
 	// It is nil unless the restore targets the latest point in that schedule's change archive.
 	recoveryWindowEnd *metav1.Time
-	// timeWithRevisionImage is the image of the verification Job if that image accepts a target time together
-	// with a target revision, and otherwise empty.
+	// timeWithRevisionImage is a container image that is known to support restoring to a target time and a
+	// target revision together. It is the verification Job's image if that Job reported such support, and
+	// otherwise empty.
 	timeWithRevisionImage string
 	// keyspace is the MetaStoreKeyspace to restore. It is nil if it does not exist, or if a whole cluster is
 	// restored.
@@ -178,7 +179,7 @@ func (r *Reconciler) observeFirstMemberPVC(ctx context.Context, o *observedResto
 	case m.RestoreUID == string(o.restore.UID):
 		o.plannerState.ProgressMarker = m
 		return r.observeFirstMemberPod(ctx, o)
-	default: // another restore has annotated the PVC, which is a conflict only if that MetaStoreRestore still exists
+	default: // the PVC is annotated by another restore, which blocks this one only if its MetaStoreRestore still exists
 		other, err := kube.GetOrNil(ctx, r.APIReader, o.restore, m.RestoreName, &v1alpha1.MetaStoreRestore{})
 		if err != nil {
 			return err
@@ -186,8 +187,8 @@ func (r *Reconciler) observeFirstMemberPVC(ctx context.Context, o *observedResto
 		switch {
 		case other != nil && string(other.UID) == m.RestoreUID:
 			o.plannerState.ConflictingRestoreName = m.RestoreName
-		// The other restore was deleted midway, so do not wait for the cluster to start: it cannot until it
-		// is restored again.
+		// The other restore was deleted before it finished. The cluster cannot start until it is restored
+		// again, so this restore must not wait for it to start.
 		case o.cluster != nil:
 			o.plannerState.Cluster.RecreatedOnExistingPVCs = false
 		}
@@ -195,8 +196,8 @@ func (r *Reconciler) observeFirstMemberPVC(ctx context.Context, o *observedResto
 	return nil
 }
 
-// observeFirstMemberPod determines when the pod of the restored member got its volumes and network, and
-// whether it has ever been ready.
+// observeFirstMemberPod records when the sandbox of the restored member's pod became ready, and whether the
+// pod has ever been ready.
 func (r *Reconciler) observeFirstMemberPod(ctx context.Context, o *observedRestore) error {
 	if o.cluster == nil || o.plannerState.ProgressMarker.Phase != plan.RestoreStarting {
 		return nil
@@ -304,7 +305,7 @@ func (r *Reconciler) observeJobState(ctx context.Context, o *observedRestore, ta
 	result := observed.Result
 	switch {
 	case result == nil && task == restore.LoadKeyspaceJob && terminal.Type == batchv1.JobComplete:
-		return f, nil // the pod with the result was deleted, but the Job has completed, so the keyspace was restored
+		return f, nil // the Job's pod and its result are gone, but the Job completed, so the keyspace was restored
 	case result == nil:
 		f.Failure = &restore.Failure{Reason: terminal.Reason, Message: fmt.Sprintf("Job %s finished without a result: %s %s", job.Name, terminal.Message, observed.PodProblem)}
 		return f, nil
@@ -320,8 +321,8 @@ func (r *Reconciler) observeJobState(ctx context.Context, o *observedRestore, ta
 	if f.Failure == nil {
 		f.SuccessMessage = result.Message
 	}
-	// If both Jobs report a recovery point, that of RestoreVolumeJob wins, because it is observed after
-	// VerifyBackupJob.
+	// Both the verification Job and the restore Job can report a recovery point. The restore Job is observed
+	// last, so its value takes precedence.
 	if f.Failure == nil && result.RecoveryPoint != nil {
 		o.recoveryPoint = result.RecoveryPoint
 	}

@@ -18,21 +18,19 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// A restore must not run again when a GitOps tool recreates its MetaStoreRestore, so annotations on the PVCs
-// list the restores that were applied. Disaster recovery, however, starts with new PVCs while the old
-// MetaStoreRestores are still in Git. Each applied restore therefore also gets a record in the cluster's
-// data; see member.RestoreRecorder.
+// A restore must not run again when a GitOps tool recreates its MetaStoreRestore. Annotations on the PVCs
+// list the applied restores, but a disaster recovery starts with new PVCs. The operator therefore also
+// records each applied restore in the cluster's data; see member.RestoreRecorder.
 //
-// Clusters without keyspaces get no records, because their only client may expect to own all keys. They need
-// none: an in-place restore raises the cluster's revision, so repeating it would lower the revision, and is
-// rejected with RevisionBehind.
+// Clusters without keyspaces get no such records, because their only client may expect to own all keys. For
+// them, a repeated in-place restore would lower the revision, and is rejected with the reason RevisionBehind.
 
 // restoreRecordCheckInterval is how often the operator checks that a finished restore is still recorded as
 // applied in the cluster's data. A later in-place restore of the cluster may have removed the record.
 const restoreRecordCheckInterval = time.Hour
 
-// keyspaceNameForRestoreRecord returns the keyspace name under which the cluster's data records that restore
-// r was applied. It is "default" for a restore of the whole cluster.
+// keyspaceNameForRestoreRecord returns the keyspace name to store in the record that marks restore r as
+// applied. It is "default" for a restore of the whole cluster.
 func keyspaceNameForRestoreRecord(r *v1alpha1.MetaStoreRestore) string {
 	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
 		return resources.KeyspaceName(r.Namespace, r.Spec.KeyspaceName)
@@ -121,8 +119,8 @@ func (r *Reconciler) writeRestoreRecord(ctx context.Context, c *v1alpha1.MetaSto
 	return r.NewRestoreRecordsClient(conn.Credentials).RecordRestore(ctx, conn.Endpoints, keyspaceNameForRestoreRecord(object), cluster.RestoreRequestID(object))
 }
 
-// modeUsesRestoreRecord reports whether a restore with r's spec.mode is recorded in the cluster's data once
-// it is applied.
+// modeUsesRestoreRecord reports whether restores of this spec.mode write a record into the cluster's data,
+// which prevents them from being applied twice.
 func modeUsesRestoreRecord(r *v1alpha1.MetaStoreRestore) bool {
 	return r.Spec.Mode == v1alpha1.RestoreKeyspace || r.Spec.Mode == v1alpha1.RestoreInPlace
 }

@@ -11,13 +11,12 @@ import (
 	"metastore.io/metastore/operator/plan/restore"
 )
 
-// observeKeyspaceRevisions finds the highest revision of any keyspace before an in-place restore stops the
-// members, so that the restored revisions can be bumped above it. It asks the members, which also know
-// keyspaces without a MetaStoreKeyspace, and reads the MetaStoreKeyspaces, whose status remembers revisions
-// that the members have lost.
+// observeKeyspaceRevisions finds the highest revision of any keyspace before an in-place restore, so that the
+// restored revisions can be bumped above it. It checks both the members and the MetaStoreKeyspaces, because a
+// keyspace may have no MetaStoreKeyspace, and the members may have lost data.
 //
-// It also asks the members whether this restore was already applied. A repeated restore is normally rejected
-// because it would lower the revision, but the larger bump would let it pass that check.
+// It also asks the members whether this restore was already applied. The usual check, which rejects a restore
+// that would lower the revision, cannot detect a repeat after the larger bump.
 func (r *Reconciler) observeKeyspaceRevisions(ctx context.Context, o *observedRestore) error {
 	w := &o.plannerState
 	if w.Mode != v1alpha1.RestoreInPlace || w.Finished || w.ProgressMarker != nil || !w.JobsByKind[restore.VerifyBackupJob].Done || o.cluster == nil || o.cluster.Spec.Keyspaces == nil {

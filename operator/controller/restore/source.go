@@ -95,9 +95,9 @@ func (r *Reconciler) resolveScheduleRef(ctx context.Context, o *observedRestore,
 // schedule reported when the Job was created.
 const annotationRecoveryWindowEnd = "metastore.io/archived-until"
 
-// checkLatestRecoveryPoint fails a restore to the "latest" point if the Job found an earlier point than the
-// backup schedule had already reported as archived. That can happen if the Job's image is older than the
-// archiver's, and can read only the part of the archive that uses an earlier format.
+// checkLatestRecoveryPoint returns a failure if a restore to the latest point would miss changes that the
+// backup schedule reports as archived. This can happen if the Job runs an older image than the archiver and
+// cannot read the newest archive format.
 func checkLatestRecoveryPoint(job *batchv1.Job, found *v1alpha1.Moment) *restore.Failure {
 	stored, err := time.Parse(time.RFC3339, job.Annotations[annotationRecoveryWindowEnd])
 	if err != nil || !found.Time.Time.Before(stored) {
@@ -119,10 +119,10 @@ func (o *observedRestore) setBackupSource(artifact string, spec *v1alpha1.MetaSt
 	}
 }
 
-// sourceAtVerifiedPoint returns the restore's source with the target time fixed to the recovery point that
-// the verification Job checked. The change archive keeps growing, so the user's target ("latest", a time or a
-// revision) could otherwise resolve to a later point. A target revision is left as it is unless image, which
-// runs the Job, is known to accept a time together with a revision.
+// sourceAtVerifiedPoint returns the restore's source, pinned to the point in time that the verification Job
+// checked. Without pinning, a target such as "latest" could move, because the change archive keeps growing. A
+// target revision is pinned only if image, which runs the restore Job, supports specifying both a time and a
+// revision.
 func (o *observedRestore) sourceAtVerifiedPoint(image string) resources.RestoreSource {
 	s := o.backupSource
 	if s.RecoveryTarget != nil && o.recoveryPoint != nil && (s.RecoveryTarget.Revision == nil || o.plannerState.ProgressMarker.TimeWithRevisionImage == image) {

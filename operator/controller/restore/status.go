@@ -93,7 +93,7 @@ func (o *observedRestore) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d re
 	}
 	if d.Outcome == restore.OutcomeInProgress && !stalled {
 		set(v1alpha1.ConditionReconciling, kube.TrueCondition(reason, message))
-	} else { // kstatus would report an object that is both Stalled and Reconciling as in progress
+	} else { // remove Reconciling, because kstatus would treat an object that is both Stalled and Reconciling as in progress
 		meta.RemoveStatusCondition(&s.Conditions, v1alpha1.ConditionReconciling)
 	}
 	if stalled {

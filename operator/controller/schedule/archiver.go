@@ -31,11 +31,10 @@ type observedArchiver struct {
 }
 
 // reconcileArchiver creates, updates or stops the change archiver's Deployment, and returns what to write to
-// the schedule's status. A failure is reported only in the status, because it must not block the scheduled
-// backups.
+// the schedule's status. Errors are reported only in the status, so that they do not block scheduled backups.
 //
-// The controller does not watch Secrets, the cluster or the Deployment. It has to poll the archiver anyway,
-// and reads them on each poll.
+// The controller needs no watches on Secrets, the cluster or the Deployment, because it rereads them each
+// time it polls the archiver.
 func (r *Reconciler) reconcileArchiver(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) archiveStatusReport {
 	if s.Spec.Changes == nil && s.Status.Changes == nil {
 		return archiveStatusReport{}
@@ -48,8 +47,8 @@ func (r *Reconciler) reconcileArchiver(ctx context.Context, s *v1alpha1.MetaStor
 		err = r.executeArchiverAction(ctx, s, a, action, health)
 	}
 	if err != nil && !kube.IsStaleObservation(err) {
-		// The archiver still writes with an outdated destination or encryption and cannot be updated, so plan
-		// again to stop it.
+		// The archiver's Deployment could not be updated. If the archiver still uses an outdated destination
+		// or encryption key, stop it instead.
 		if a.plannerState.OutputConfigOutdated && action != backup.StopArchiver {
 			a.plannerState.StartBlocker = &backup.Blocker{Reason: "ActionFailed", Message: err.Error()}
 			action, health = backup.NextForArchiver(a.plannerState)
@@ -90,8 +89,8 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 	if !w.ArchivingEnabled || w.ScheduleSuspended {
 		return a, nil
 	}
-	// Check the destination before resolving the inputs, so that an outdated archiver is noticed even if that
-	// fails.
+	// Check whether the archiver writes to an outdated destination before looking up its Secrets and PVC, so
+	// that this is detected even if the lookup fails.
 	w.OutputConfigOutdated = w.DeploymentExists && !resources.ArchiverBuilder{Schedule: s}.WritesSameArchiveAs(d)
 	if err := r.observeArchiverInputs(ctx, s, a); err != nil {
 		return a, err
@@ -106,7 +105,8 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 			w.StartBlocker = &backup.Blocker{Reason: "Contested", Message: conflict}
 		}
 	}
-	// The rollout is paused, so the archiver pod still runs with a previous pod template.
+	// Someone has paused the Deployment's rollout, so the archiver pod still runs with an outdated pod
+	// template.
 	if w.DeploymentExists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas {
 		w.OutputConfigOutdated, w.StartBlocker = true, &backup.Blocker{Reason: "RolloutPaused", Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
 	}
@@ -117,9 +117,9 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 	return a, err
 }
 
-// deploymentBelongsToSchedule reports whether a Deployment is the archiver of a schedule. The Deployment has
-// no owner if it was orphaned by a previous schedule with this name, or restored from a backup of Kubernetes
-// objects.
+// deploymentBelongsToSchedule reports whether a Deployment runs the change archiver of schedule s. A
+// Deployment without an owner can qualify too, such as one that was orphaned or was restored from a backup of
+// Kubernetes objects.
 func deploymentBelongsToSchedule(d *appsv1.Deployment, s *v1alpha1.MetaStoreBackupSchedule) bool {
 	if metav1.GetControllerOf(d) != nil {
 		return metav1.IsControlledBy(d, s)
@@ -164,8 +164,8 @@ func (r *Reconciler) observeArchiverInputs(ctx context.Context, s *v1alpha1.Meta
 	return nil
 }
 
-// archiverStopReasons are the problems that not only keep the change archiver from starting, but also stop a
-// running one. Its pod would otherwise keep its PVC mounted and block that PVC's deletion forever.
+// archiverStopReasons lists the problems for which the operator stops a running change archiver. Otherwise,
+// the archiver's pod would keep its PVC mounted and block the PVC's deletion forever.
 var archiverStopReasons = []string{"ClusterMissing", "KeyspaceMissing", "ClaimDeleting"}
 
 // sourceClusterKey returns the key of the cluster whose changes a schedule archives. k is nil unless the
@@ -177,9 +177,9 @@ func sourceClusterKey(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStore
 	return client.ObjectKey{Namespace: cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace), Name: k.Spec.ClusterRef.Name}
 }
 
-// isSourceClusterHibernated reports whether the cluster that a schedule backs up is hibernated. For a
-// schedule of a single keyspace, the cluster is read only if the archiver cannot run, for example because the
-// keyspace is not ready. A cluster that cannot be read counts as not hibernated.
+// isSourceClusterHibernated reports whether the cluster that a schedule backs up is hibernated. It returns
+// false if the cluster cannot be read. If the schedule backs up a single keyspace, its cluster is looked up
+// only when the archiver cannot run.
 func (r *Reconciler) isSourceClusterHibernated(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, c *v1alpha1.MetaStoreCluster, found inputs.BackupPodInputs) bool {
 	if k := found.Keyspace; k != nil && found.StartBlocker != nil {
 		c = &v1alpha1.MetaStoreCluster{}

@@ -164,7 +164,7 @@ func (r *Reconciler) executeAndRecordStep(ctx context.Context, s *v1alpha1.MetaS
 	case backup.RemoveBackup:
 		b := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: d.BackupName, UID: types.UID(d.BackupUID)}}
 		if err = kube.DeleteIfUIDMatches(ctx, r.Client, b); kube.IsStaleObservation(err) {
-			return nil // the observed backup is already gone, and a different one now has its name
+			return nil // the backup was already deleted, and a new backup has taken its name
 		}
 	}
 	if err != nil {

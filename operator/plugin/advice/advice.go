@@ -95,8 +95,8 @@ func (f *Facts) reconcileStateFindings() []Finding {
 	case ready.Reason == plan.ReasonVolumeFull:
 		return []Finding{f.volumeFullFinding(ready.Message, f.currentOperation().Member)}
 	case f.currentOperation().Type != v1alpha1.OperationReplace && f.currentOperation().Type != v1alpha1.OperationRecover && len(f.podFindings()) > 0:
-		// Do not advise waiting while pods are failing; podFindings reports those pods with their own
-		// remedies.
+		// Do not tell the user to wait while pods are failing, because those pods are reported separately
+		// with a fix.
 		return nil
 	case f.awaitsPodDeletion():
 		return []Finding{{
@@ -161,7 +161,8 @@ func (f *Facts) describeClusterFinding(cause string) Finding {
 	return Finding{Cause: cause, Remedy: "Fix the cause. The cluster's events may have more details.", KubectlArgs: []string{"describe", "metastorecluster", f.Cluster.Name}}
 }
 
-// conditionFindings reports the problems that can exist while the cluster is Ready.
+// conditionFindings reports the problems in conditions such as ConfigValid and TLSReady, which can occur even
+// while the cluster is Ready.
 func (f *Facts) conditionFindings() (all []Finding) {
 	for _, conditionType := range []string{
 		v1alpha1.ConditionConfigValid, v1alpha1.ConditionTLSReady, v1alpha1.ConditionAuthReady,

@@ -32,7 +32,8 @@ func (f *Facts) quotaExceededFinding(cause string) Finding {
 	// Do not suggest --quota for an auto-growing volume, because an explicit quota would no longer grow with
 	// the volume.
 	followsVolume := spec.Storage.AutoGrow != nil && spec.Server.QuotaBackendBytes == nil
-	// While the pods are out of date, a larger quota may already be rolling out.
+	// If the pods are out of date, a rolling restart may already be applying a larger quota, so do not
+	// suggest another increase.
 	awaitsRestart := !f.isConditionTrue(v1alpha1.ConditionUpToDate)
 	if tuned == nil || followsVolume || awaitsRestart {
 		return f.editSpecFinding(cause)

@@ -24,7 +24,8 @@ func (f *Facts) quorumLostFinding(cause string) Finding {
 		return f.restoreNeededFinding(cause)
 	case starvedIndex >= 0:
 		return pods[starvedIndex]
-	// Older operators do not report status.lostQuorum, without which no specific remedy can be chosen.
+	// An older operator does not report status.lostQuorum, so there is not enough information to recommend a
+	// specific remedy.
 	case lossIsPermanent && f.Cluster.Status.LostQuorum == nil:
 		return f.describeClusterFinding(cause)
 	case lossIsPermanent && f.BestSurvivingMember() != "" && !f.HasUnreachableMembers():
@@ -68,8 +69,8 @@ func (f *Facts) restoreNeededFinding(cause string) Finding {
 	if i := slices.IndexFunc(backups, func(b v1alpha1.MetaStoreBackup) bool { return !f.IsFromOtherCluster(&b) }); i >= 0 {
 		choose(backups[i].Status.Manifest.CreatedAt.Time, "--backup="+backups[i].Name)
 	} else if len(backups) > 0 {
-		// All backups predate an earlier restore, so let the user choose: the newest may contain the changes
-		// that this restore undid.
+		// All backups were taken before the cluster's last restore. Let the user choose one, because the
+		// newest may contain the unwanted changes that the last restore undid.
 		out.Remedy, out.KubectlArgs = "Choose a backup from before the last restore. This command lists them.", f.pluginCommandArgs("restore")
 	}
 	for _, s := range f.BackupSchedules {

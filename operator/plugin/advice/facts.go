@@ -17,7 +17,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Facts holds the observed state of a cluster and its related objects.
+// Facts holds everything that the plugin has read about a cluster: the MetaStoreCluster, its pods, PVCs,
+// keyspaces and backups, and the operator's Deployments.
 type Facts struct {
 	Cluster    *v1alpha1.MetaStoreCluster
 	MemberPods []corev1.Pod

@@ -24,7 +24,7 @@ func (f *Facts) KeyspaceReadiness(k *v1alpha1.MetaStoreKeyspace) metav1.Conditio
 }
 
 func (f *Facts) keyspaceFindings() (all []Finding) {
-	// While the cluster is unavailable, every keyspace is too, so keyspaces are not reported separately.
+	// Do not report individual keyspaces while the whole cluster is unavailable.
 	if !f.isConditionTrue(v1alpha1.ConditionAvailable) {
 		return nil
 	}

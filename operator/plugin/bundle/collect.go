@@ -211,8 +211,8 @@ func (c *Collector) addObject(ctx context.Context, k kubeapi.UnstructuredResourc
 	case "Node": // omit the node's image list, which reveals the other workloads on the node
 		unstructured.RemoveNestedField(o.Object, "status", "images")
 	case "ConfigMap":
-		// Keep the data only of the members' ConfigMap, because an unrelated ConfigMap could carry the
-		// operator's labels.
+		// Include ConfigMap data only for the members' ConfigMap, because an unrelated ConfigMap could have
+		// the operator's labels.
 		if o.GetName() != resources.ConfigMapName(c.ClusterFacts.Cluster.Name) {
 			delete(o.Object, "data")
 		}

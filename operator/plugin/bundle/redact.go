@@ -34,7 +34,8 @@ var mountArgumentsPattern = regexp.MustCompile(`(?s)(Mounting arguments:|\s-o\s)
 // involvedObject.fieldPath.
 func redactEventMessage(message, fieldPath string) string {
 	if _, container, ok := strings.Cut(fieldPath, "{"); ok && !slices.Contains(metastoreContainerNames, strings.TrimSuffix(container, "}")) {
-		// Redact the whole event of a sidecar container, because it may quote the output of a probe.
+		// Redact the whole message of an event about a sidecar container, because it may contain the output
+		// of a probe.
 		return redactedPlaceholder
 	}
 	return mountArgumentsPattern.ReplaceAllString(message, "${1} "+redactedPlaceholder)
@@ -74,8 +75,8 @@ func isSensitiveField(field string, object map[string]any, name string) bool {
 		return name == "value" && !slices.Contains(safeEnvVars, objectName)
 	case "httpHeaders":
 		return name == "value"
-	// The operator creates no exec probes or hooks, so this command is someone else's and may contain
-	// credentials.
+	// Redact the command of an exec probe or hook. The operator creates none, so a user added it, and it may
+	// contain credentials.
 	case "exec":
 		return true
 	case "containers", "initContainers", "ephemeralContainers", "containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses":

@@ -9,8 +9,8 @@ import (
 // redactedPlaceholder is the placeholder for redacted content.
 const redactedPlaceholder = "REMOVED"
 
-// keyLabelPattern matches the words that precede an etcd key in the server's output. The server prints keys
-// in slow-request logs and in some errors, always as a Go-quoted string after one of these words.
+// keyLabelPattern matches the prefixes, such as "key:", after which the server prints a quoted etcd key in
+// slow-request logs and in some errors.
 const keyLabelPattern = `\b((?:key|range_end|attach):? ?)`
 
 var (
