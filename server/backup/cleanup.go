@@ -23,15 +23,15 @@ func (m *Manifest) commitMarkerName() string {
 	return path.Join(m.Name, m.withAttemptSuffix(commitMarkerFile))
 }
 
-// deleteEarlierAttempts deletes the files left by earlier processes that tried to take this backup. The
-// before argument lists the files that existed before this process wrote its name lock (the file that
-// reserves the backup's name), and own identifies those that MetaStore wrote.
+// deleteFilesOfEarlierAttempts deletes the files left by earlier processes that tried to take this backup.
+// The before argument lists the files that existed before this process locked the backup's name, and own
+// identifies those that MetaStore wrote.
 //
-// A process writes a commit marker file just before it uploads its manifest. The objects of an earlier
-// process that has such a marker are kept, because its manifest may still arrive. An earlier process that
-// writes its marker only later sees this process's name lock and aborts.
+// Each process writes a commit marker file just before it uploads its manifest. If an earlier process has
+// such a marker, its objects are kept, because its manifest may still arrive. If it has none yet, it will see
+// this process's lock and abort.
 //
-// Some object stores return stale listings, so the commit markers are read by name. The manifest is read
+// The commit markers are read by name, because some object stores return stale listings. The manifest is read
 // last, because a process writes its manifest before it deletes its commit marker.
 func (t *backupWriter) deleteEarlierAttempts(ctx context.Context, before []string, own fileOwnership) error {
 	if len(before) == 0 || !own.hasManifestOrMarker {
@@ -64,14 +64,16 @@ func (t *backupWriter) deleteEarlierAttempts(ctx context.Context, before []strin
 	})
 }
 
-// deleteIncompleteBackup deletes this process's files after the backup has failed. If another process of the
-// same Job has completed the backup first, that backup is kept. Nothing is deleted if another process has
-// taken over the name lock (the file that reserves the backup's name), or if the manifest upload may have
-// succeeded or may still arrive.
+// deleteIncompleteBackup cleans up this process's files after a failed backup. It deletes nothing in these
+// cases:
 //
-// The name lock is deleted last, because another cluster may use the name from then on. The lock is kept if
-// delayed requests could still modify objects: a non-empty directory makes the next process choose different
-// object names, which those requests cannot affect.
+//   - Another process of the same Job has completed the backup.
+//   - Another process has taken over the name lock (the file that reserves the backup's name).
+//   - The manifest upload may have succeeded, or may still arrive.
+//
+// The name lock is deleted last, because another cluster may use the name from then on. If delayed requests
+// could still modify objects, the lock is kept. The next process then finds a non-empty directory and chooses
+// different object names, which those requests cannot affect.
 func (t *backupWriter) deleteIncompleteBackup(ctx context.Context) error {
 	if t.nameLockPath == "" || t.manifestMayExist {
 		return nil
@@ -120,5 +122,5 @@ func deleteMatchingObjects(ctx context.Context, s destination.Store, name string
 			}
 		}
 	}
-	return s.AbortUploads(ctx, name, func(file string) bool { return match(file + destination.TempFileInfix + "00000") }) // treat an interrupted upload like a temporary file of the object
+	return s.AbortUploads(ctx, name, func(file string) bool { return match(file + destination.TempFileInfix + "00000") }) // append a temporary file suffix, so that match treats an interrupted upload like a temporary file
 }

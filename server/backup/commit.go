@@ -12,13 +12,13 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// manifestCommitTimeout limits the last step of a backup, which writes the manifest. Kubernetes waits more
-// than five minutes before it replaces a pod on an unresponsive node, so with this timeout the old pod never
-// starts uploading a manifest after its replacement has started.
+// manifestCommitTimeout limits the last step of a backup, which writes the manifest. The timeout is shorter
+// than the five minutes that Kubernetes waits before replacing a pod on an unresponsive node. The old pod
+// therefore never starts a manifest upload after its replacement has started.
 //
-// An upload that started earlier may still arrive late. An object store with conditional writes rejects it.
-// Other object stores accept it, which is safe because deleteEarlierAttempts keeps the objects that the late
-// manifest describes.
+// An upload that started earlier may still arrive late. Object stores with conditional writes reject it.
+// Others accept it, which is safe because deleteFilesOfEarlierAttempts keeps the objects that such a manifest
+// refers to.
 const manifestCommitTimeout = 2 * time.Minute
 
 // commitManifest writes the manifest, which makes the backup visible. From then on, the backup may be the

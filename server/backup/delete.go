@@ -24,7 +24,7 @@ func Delete(ctx context.Context, name string, from destination.Location, cluster
 	if err != nil {
 		return err
 	}
-	if clusterID == "" { // a change archive can span clusters, so it is deleted only if no cluster ID is given
+	if clusterID == "" { // a change archive can contain data of several clusters, so it is deleted only if no cluster ID was specified
 		if err := s.CheckAccess(ctx, true); err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ func deleteBackup(ctx context.Context, s destination.Store, name, clusterID stri
 	if err := deleteMatchingObjects(ctx, s, name, files, own.ownsFile); err != nil {
 		return err
 	}
-	for _, file := range append([]string{manifestFile}, locks...) { // another process may have written a manifest in the meantime
+	for _, file := range append([]string{manifestFile}, locks...) { // delete the manifest too, in case another process has written one in the meantime
 		if err := s.Delete(ctx, path.Join(name, file)); err != nil {
 			return err
 		}
@@ -85,13 +85,12 @@ func deleteBackup(ctx context.Context, s destination.Store, name, clusterID stri
 	return nil
 }
 
-// beginDeletion determines which files belong to the backup. It also returns the backup's name locks, the
-// files with which a cluster reserves the backup's name. It fails with WrongCluster if the files may belong
-// to a cluster other than clusterID.
+// prepareBackupDeletion returns the files that belong to a backup and, separately, the backup's lock files.
+// It fails with WrongCluster if the files may belong to a cluster other than clusterID.
 //
-// For a complete backup, beginDeletion replaces the manifest with a name lock. That hides the backup, but
-// still lists its objects in case the deletion must be retried. If the destination refuses to store the lock,
-// the manifest is kept as that list instead.
+// For a complete backup, it also replaces the manifest with a lock file that lists the same objects. The
+// backup then disappears from listings, but an interrupted deletion can still be retried. If the lock file
+// cannot be written, the manifest is kept.
 func beginDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own fileOwnership, locks []string, err error) {
 	m, manifestErr := readManifest(ctx, s, name, clusterID)
 	switch reason := failure.ReasonOf(manifestErr); {
@@ -121,7 +120,7 @@ func beginDeletion(ctx context.Context, s destination.Store, name, clusterID str
 		own.confirmedObjectNames = append(own.confirmedObjectNames, path.Base(o.name))
 	}
 	lockFileName := nameLockFilePrefix + m.ClusterID
-	content := own.buildMarkerContent("deleted", rand.Text()) // a new ID lets a running backup tell this deletion from an earlier one
+	content := own.buildMarkerContent("deleted", rand.Text()) // the random ID lets a concurrent backup process detect that the lock file has changed
 	err = s.Put(ctx, path.Join(name, lockFileName), bytes.NewReader([]byte(content)), maxManifestBytes)
 	if reason := failure.ReasonOf(err); reason == failure.DestinationFull || reason == failure.AccessDenied {
 		return own, locks, nil

@@ -101,8 +101,9 @@ func (s *dataDirSwap) dataDirExistsError() error {
 	return failure.Errorf(failure.AlreadyExists, "data directory %s already exists; specify --once to replace it", s.dataDir)
 }
 
-// findCompletedRestore returns the record that a completed restore with the same restore ID (--once) left in
-// the data directory, or nil if there is none. Without a restore ID, it fails if the data directory exists.
+// findCompletedRestore checks whether a restore with the same ID (--once) has already created the data
+// directory. It returns that restore's record, or nil. If no ID was specified, it fails if the data directory
+// exists.
 func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 	exists, err := s.dirExists(s.dataDir)
 	if err != nil {
@@ -120,8 +121,8 @@ func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 	if undone, err := s.readRestoreRecord(s.keptRestoredDir); err != nil || undone == nil {
 		return nil, err
 	}
-	// A restore with this ID was undone, and the undo kept the restored data directory. Refuse to restore
-	// again under the same ID, because "backup undo" and "backup finish" could not tell the two runs apart.
+	// A restore with this ID was undone, but its data directory was retained. Reject a new restore with the
+	// same ID, because "backup undo" and "backup finish" could not tell the two directories apart.
 	next := "finish"
 	if !exists {
 		before, err := s.dirExists(s.previousDataDir)
@@ -131,7 +132,7 @@ func (s *dataDirSwap) findCompletedRestore() (*restoreRecord, error) {
 		if !before {
 			return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; use a different --once ID", s.restoreID, s.keptRestoredDir)
 		}
-		next = "undo" // an interrupted undo has to be run again
+		next = "undo" // the undo was interrupted, so tell the user to run it again
 	}
 	return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; run metastore backup "+
 		"%s --data-dir=%s --once=%s first, or use a different --once ID",
@@ -148,15 +149,15 @@ func (s *dataDirSwap) prepareWorkDir() (io.Closer, error) {
 		if err := s.rollBack(); err != nil {
 			return nil, err
 		}
-		if err := s.requireDirsAbsent(s.discardedDataDir, s.keptRestoredDir, s.undoneRestoreDir); err != nil { // "backup undo" and "backup finish" will need these paths
+		if err := s.requireDirsAbsent(s.discardedDataDir, s.keptRestoredDir, s.undoneRestoreDir); err != nil { // these paths must be free, because "backup undo" and "backup finish" rename directories to them
 			return nil, err
 		}
 	}
 	return s.createWorkDir()
 }
 
-// rollBack moves the replaced data directory back, if there is one. It then deletes the restored directories
-// that no client has written to.
+// rollBack reverts a restore by moving the previous data directory back, if there is one. It then deletes the
+// leftover directories of this restore that no client has written to.
 func (s *dataDirSwap) rollBack() error {
 	before, err := s.hasPreviousDataDir()
 	if err == nil && before {

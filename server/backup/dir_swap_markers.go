@@ -14,13 +14,14 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// A directory's name does not show that a restore created it: DIR.old-1 could belong to the user. A restore
-// deletes or moves such a directory only if it contains one of these marker files, or a restore record with
-// this restore's ID.
+// These marker files identify the directories that a restore created or renamed. The name alone is not
+// enough, because a user could have created a directory such as DIR.old-1. A restore moves or deletes a
+// directory only if it contains a marker file, or a restore record with the same restore ID.
 const (
 	// workDirMarkerFile marks the work directory. A running restore holds a lock on this file.
 	workDirMarkerFile = "RESTORING"
-	// replacedMarkerPrefix, followed by the restore ID, marks the data directory that a restore replaces.
+	// replacedDirMarkerPrefix, followed by the restore ID, is the name of the marker file that a restore
+	// writes into the old data directory before replacing it.
 	replacedMarkerPrefix = "REPLACED-"
 )
 
@@ -72,10 +73,9 @@ func (s *dataDirSwap) removeReplacedMarker() error {
 	return nil
 }
 
-// hasPreviousDataDir reports whether the data directory that this restore replaced is at s.previousDataDir,
-// and fails if something else is there. The directory is normally recognized by its marker file. Older
-// versions wrote no marker file, so an unmarked directory is also accepted if the restore record shows that
-// an older version replaced a data directory.
+// hasPreviousDataDir reports whether s.previousDataDir holds the data directory that this restore replaced.
+// It returns an error if the path holds an unrelated directory. The directory is identified by its marker
+// file or, for restores by older versions that wrote no marker, by the restore record.
 func (s *dataDirSwap) hasPreviousDataDir() (bool, error) {
 	if exists, err := s.dirExists(s.previousDataDir); err != nil || !exists {
 		return false, err

@@ -129,7 +129,7 @@ func (e *keyspaceExporter) writeTar(ctx context.Context, w io.Writer, all []*met
 
 // fetchSettings returns the settings of a keyspace, including its CA bundle, which the List response omits.
 func (e *keyspaceExporter) fetchSettings(ctx context.Context, k *metastorepb.Keyspace) (*metastorepb.KeyspaceSettings, error) {
-	if k.ClientCaBytes == 0 { // there is no CA bundle, or an older member included it in the list
+	if k.ClientCaBytes == 0 { // the keyspace has no CA bundle, or an older member already included the bundle in the List response
 		return k.Settings, nil
 	}
 	r, err := e.client.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: k.Name, Serializable: !e.memberHasLeader})

@@ -216,8 +216,7 @@ func (l *keyspaceLoader) extractKeyspace(ctx context.Context, name string) (stri
 const maxKeyspaceNamesInError = 10
 
 // extendedConnectTimeout is the timeout for the second attempt to connect to the keyspace. It is long because
-// the DNS name of a new keyspace may not resolve yet, and because the user would have to recreate a failed
-// restore manually.
+// the DNS name of a new keyspace may take time to resolve, and a failed restore is not retried automatically.
 const extendedConnectTimeout = 30 * time.Second
 
 // connect returns a client for one of the members. If none responds in time, it retries once with a longer
@@ -277,7 +276,8 @@ func (l *keyspaceLoader) replaceKeyspaceContents(ctx context.Context, file strin
 // noSpaceRetryDelay is the delay between two uploads while the members lack the space to receive the file.
 const noSpaceRetryDelay = 10 * time.Second
 
-// uploadSnapshotWithRetry sends the file, and retries for as long as other imports occupy the space that it needs.
+// uploadSnapshotWithRetry uploads the snapshot file to the keyspace. It keeps retrying while the members lack
+// the space for the file because other imports are in progress.
 func (l *keyspaceLoader) uploadSnapshotWithRetry(ctx context.Context, s metastorepb.KeyspacesClient, f io.ReadSeeker, skipHashCheck bool) (*metastorepb.KeyspaceImportResponse, error) {
 	for {
 		done, err := UploadSnapshot(ctx, s, f, &metastorepb.KeyspaceImportRequest{Restore: true, SkipHashCheck: skipHashCheck})

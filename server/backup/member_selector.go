@@ -76,8 +76,8 @@ type sourceMember struct {
 	client           *clientv3.Client
 	status           *pb.StatusResponse
 	metaStoreVersion string
-	// caughtUpRemoteAddr is the remote address of the connection on which waitUntilCaughtUp confirmed that
-	// the member is up to date. It is empty if that check was skipped.
+	// linearizableReadAddr is the address of the member that served the linearizable read in
+	// waitUntilCaughtUp. The snapshot must come from the same address. It is empty if the read was skipped.
 	caughtUpRemoteAddr string
 }
 
@@ -214,7 +214,7 @@ func (c *memberSelector) selectForSnapshot(ctx context.Context) (*sourceMember, 
 				"to back up one member anyway, pass only that member in --endpoints")
 			return nil, errors.Join(err, s.client.Close())
 		}
-		_ = s.client.Close() // the next iteration connects again
+		_ = s.client.Close() // close the connection; the next attempt opens a new one
 		if err := c.backOffAndResetFailures(ctx); err != nil {
 			return nil, err
 		}
@@ -315,7 +315,7 @@ func isAccessDenied(err error) bool {
 // waitUntilCaughtUp waits until the member has applied all writes that were acknowledged before the call.
 func (s *sourceMember) waitUntilCaughtUp(ctx context.Context) error {
 	if s.status.Leader == 0 {
-		return nil // a member without a leader cannot catch up, and selectForSnapshot has accepted that
+		return nil // a member without a leader cannot catch up; selectForSnapshot has already decided to use it anyway
 	}
 	ctx, cancel := context.WithTimeout(ctx, memberStatusTimeout)
 	defer cancel()
@@ -331,9 +331,8 @@ func (s *sourceMember) waitUntilCaughtUp(ctx context.Context) error {
 // openSnapshotStream starts receiving the member's snapshot. If ctx is canceled, reads fail with the
 // cancellation cause.
 //
-// One endpoint can route to several members, as a keyspace's DNS name does. The snapshot must therefore use
-// the connection on which waitUntilCaughtUp succeeded; after a reconnect, it could come from a member that is
-// behind.
+// The snapshot must use the same connection as the linearizable read in waitUntilCaughtUp. An endpoint can
+// resolve to several members, so a new connection could reach one that is lagging.
 func (s *sourceMember) openSnapshotStream(ctx context.Context, file string) (*snapshotStream, error) {
 	stream, err := pb.NewMaintenanceClient(s.client.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{})
 	if err != nil {

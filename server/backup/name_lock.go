@@ -46,7 +46,7 @@ func (t *backupWriter) acquireNameLock(ctx context.Context) error {
 	t.requestsMayBeInFlight = t.previousNameLockContent != ""
 	var own fileOwnership
 	own.addNamesFromMarkerFile(t.previousNameLockContent)
-	next := own // keep the old lock's file names, in case this process dies before deleting those files
+	next := own // carry over the file names from the old lock file, so that they can still be cleaned up if this process crashes
 	if t.requestsMayBeInFlight || len(earlier) > 0 {
 		t.manifest.AttemptID = id
 	} else {
@@ -113,20 +113,21 @@ func (t *backupWriter) checkNoNameConflict(files []string) error {
 	return nil
 }
 
-// readNameLock returns the content of the name lock, or "" if the lock does not exist.
+// readNameLock returns the content of the lock file that reserves the backup's name, or "" if the file does
+// not exist.
 func (t *backupWriter) readNameLock(ctx context.Context) (string, error) {
 	return readMarkerFile(ctx, t.dest, t.nameLockPath)
 }
 
-// holdsNameLock reports whether this process still holds the lock on the backup's name, given the lock file's
-// content. The content must be what this process wrote, or what it tried to overwrite. The latter is accepted
-// because some object stores refuse to overwrite an object, or return the old version for a while.
+// isOwnNameLockContent reports whether the content of the backup's lock file shows that this process still
+// holds the lock. It accepts both the content that this process wrote and the previous content, because some
+// object stores refuse to overwrite an object or serve the old version for a while.
 func (t *backupWriter) holdsNameLock(content string) bool {
 	return content == t.nameLockContent || content != "" && content == t.previousNameLockContent
 }
 
-// checkNameLockHeld returns an error if this process has lost the name lock, because another process is taking, has
-// completed, or has deleted the backup.
+// checkNameLockHeld returns an error if this process no longer holds the lock on the backup's name. That
+// happens when another process starts, completes or deletes the same backup.
 func (t *backupWriter) checkNameLockHeld(ctx context.Context) error {
 	content, err := t.readNameLock(ctx)
 	if err != nil || t.holdsNameLock(content) {
@@ -163,8 +164,8 @@ func (t *backupWriter) writeChecksumFile(ctx context.Context, object, sha256 str
 	return t.dest.Put(ctx, receipt, strings.NewReader(t.nameLockContent), maxManifestBytes)
 }
 
-// eofCheckingReader calls checkAtEOF when r reaches EOF, and returns that call's error instead of EOF. The
-// destination then discards the upload.
+// eofHookReader wraps r and calls onEOF when r reaches EOF. If onEOF fails, Read returns that error instead
+// of io.EOF, which makes the destination discard the upload.
 type eofCheckingReader struct {
 	r          io.Reader
 	checkAtEOF func() error
@@ -180,9 +181,8 @@ func (g *eofCheckingReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// releaseNameLock deletes the lock file that reserves the backup's name. It keeps the lock if an earlier
-// process has left files that only the lock identifies as MetaStore's, so that they can still be deleted
-// later.
+// releaseNameLock deletes the lock file that reserves the backup's name. If files from an earlier attempt
+// remain, it keeps the lock file, because a later cleanup needs the file names listed in it.
 func (t *backupWriter) releaseNameLock(ctx context.Context) error {
 	if t.nameLockPath == "" {
 		return nil
@@ -206,7 +206,7 @@ func (t *backupWriter) releaseNameLock(ctx context.Context) error {
 // a lock file of that cluster, and none of another cluster.
 func checkNameLockOwner(locks []string, clusterID string) error {
 	if len(locks) == 0 {
-		return failure.Errorf(failure.WrongCluster, "cannot determine which cluster wrote these files: there is neither a manifest nor a name lock")
+		return failure.Errorf(failure.WrongCluster, "cannot determine which cluster wrote these files: there is neither a manifest nor a lock file")
 	}
 	for _, file := range locks {
 		if err := failure.CheckClusterID(strings.TrimPrefix(file, nameLockFilePrefix), clusterID); err != nil {

@@ -82,7 +82,8 @@ func (d *digestReader) Read(b []byte) (int, error) {
 }
 
 const (
-	// digestReader.copyTo uses copyBufferCount buffers of copyChunkBytes each.
+	// copyChunkBytes and copyBufferCount are the size and number of the buffers that digestReader.copyTo
+	// uses.
 	copyChunkBytes  = 1 << 20
 	copyBufferCount = 4
 )

@@ -32,19 +32,20 @@ import (
 // therefore also writes a file named checksum-SHA256. Deleting a complete backup needs no such file: it takes
 // the sizes from the manifest, and adds NAME=SIZE lines to its marker file.
 type fileOwnership struct {
-	// hasManifestOrMarker is true if the directory contains a manifest, a name lock or a commit marker.
-	// Otherwise MetaStore owns none of its files.
+	// hasManifestOrMarker is true if the directory contains a manifest, a lock file or a commit marker file.
+	// If it is false, none of the directory's files is treated as part of a backup.
 	hasManifestOrMarker bool
-	// reservedNames holds the file names that the manifest or a marker file lists as reserved for the backup.
-	// Names with a random attempt ID are unique and need no reservation.
+	// reservedFileNames holds the file names that belong to the backup according to its manifest or lock
+	// files. It omits names that contain a random attempt ID, because those cannot collide with a user's
+	// files.
 	reservedNames []string
-	// confirmedObjectNames lists the complete objects with a reserved name that are proven to be MetaStore's
-	// rather than a user's; see confirmReservedObjects.
+	// verifiedOwnedFiles lists the files whose size or SHA-256 shows that MetaStore wrote them, rather than a
+	// user who chose the same file name.
 	confirmedObjectNames []string
 }
 
-// checksumFilePrefix sorts before all object names, so that deleteMatchingObjects, which works in reverse
-// order, deletes checksum files last.
+// checksumFilePrefix starts the name of a file that records an object's SHA-256. The prefix sorts before all
+// object names, so deleteMatchingObjects, which deletes in reverse order, removes these files last.
 const checksumFilePrefix = "checksum-"
 
 var (
@@ -59,15 +60,15 @@ var (
 	tempFileSuffixPattern = regexp.MustCompile(regexp.QuoteMeta(destination.TempFileInfix) + `[0-9]{5,}$`)
 )
 
-// legacyReservedNames lists the file names that are assumed to be reserved by a marker file (a name lock or
-// commit marker) from an older version. Those versions did not list the reserved names in the file.
+// legacyReservedFileNames lists the file names that older MetaStore versions used for a backup. It is the
+// fallback for lock files and commit markers written by those versions, which do not list the backup's files.
 var legacyReservedNames = []string{
 	snapshotFile, snapshotFile + ".zst", snapshotFile + ".age", snapshotFile + ".zst.age",
 	keyspacesFile, keyspacesFile + ".zst", keyspacesFile + ".age", keyspacesFile + ".zst.age", commitMarkerFile,
 }
 
-// readFileOwnership determines which of a backup's files MetaStore wrote, by reading the marker files (name
-// locks and commit markers) among them. It also returns the file names of the name locks.
+// readBackupFileInventory determines which files in a backup's directory MetaStore wrote, by reading the lock
+// files and commit markers that list them. It also returns the names of the lock files.
 func readFileOwnership(ctx context.Context, s destination.Store, name string, files []string) (own fileOwnership, locks []string, err error) {
 	for _, file := range files {
 		isLock := nameLockFilePattern.MatchString(file)
@@ -85,7 +86,8 @@ func readFileOwnership(ctx context.Context, s destination.Store, name string, fi
 	return own, locks, nil
 }
 
-// readMarkerFile returns the content of a name lock or commit marker, or "" if the file does not exist.
+// readMarkerFile returns the content of a backup's lock file or commit marker file, or "" if the file does
+// not exist.
 func readMarkerFile(ctx context.Context, s destination.Store, name string) (string, error) {
 	r, _, err := s.Open(ctx, name)
 	if failure.ReasonOf(err) == failure.NotFound {
@@ -101,8 +103,8 @@ func readMarkerFile(ctx context.Context, s destination.Store, name string) (stri
 	return string(b), nil
 }
 
-// addNamesFromMarkerFile adds the file names that a name lock or commit marker reserves. It returns false if
-// content is malformed.
+// addNamesFromMarkerFile parses the content of a lock file or commit marker, and adds the file names listed
+// there to reservedFileNames. It returns false if the content is malformed.
 func (o *fileOwnership) addNamesFromMarkerFile(content string) bool {
 	first, names, hasNames := strings.Cut(content, "\n")
 	if !markerFirstLinePattern.MatchString(first) {
@@ -116,8 +118,7 @@ func (o *fileOwnership) addNamesFromMarkerFile(content string) bool {
 	return true
 }
 
-// reserveNames records the base names of the given paths as reserved for the backup, and notes that the
-// directory has a manifest or marker file.
+// reserveFileNames adds the base names of the given paths to reservedFileNames, and sets hasManifestOrMarker.
 func (o *fileOwnership) reserveNames(names ...string) {
 	o.hasManifestOrMarker = true
 	for _, name := range names {
@@ -127,8 +128,8 @@ func (o *fileOwnership) reserveNames(names ...string) {
 	}
 }
 
-// confirmReservedObjects checks each file with a reserved name against the size or SHA-256 that MetaStore
-// recorded for it, and adds the matching ones to confirmedObjectNames.
+// verifyOwnershipOfReservedFiles checks whether MetaStore wrote each file in reservedFileNames, by comparing
+// the file with its recorded size or SHA-256. It adds the matching files to verifiedOwnedFiles.
 func (o *fileOwnership) confirmReservedObjects(ctx context.Context, s destination.Store, name string, files []string) error {
 	for _, file := range files {
 		if _, ok := o.attemptIDForFile(file); ok || !slices.Contains(o.reservedNames, file) {
@@ -161,14 +162,14 @@ func formatNameSizeLine(name string, sizeBytes int64) string {
 	return fmt.Sprintf("%s=%d", name, sizeBytes)
 }
 
-// buildMarkerContent returns the content of a new marker file (a name lock or commit marker) that lists all
-// file names reserved so far.
+// buildMarkerContent returns the content for a new lock file or commit marker: a line with owner and id,
+// followed by one line per reserved file name.
 func (o *fileOwnership) buildMarkerContent(owner, id string) string {
 	return owner + " " + id + "\n" + strings.Join(o.reservedNames, "\n") + "\n"
 }
 
-// attemptIDForFile returns the ID of the backup attempt that wrote a complete or partial file. ok is false
-// for a name lock, the manifest, and any file that may belong to the user.
+// attemptIDForFile returns the ID of the backup attempt that wrote a data file or its temporary file. ok is
+// false for lock files, the manifest, and any file that a user may have created.
 func (o *fileOwnership) attemptIDForFile(file string) (attempt string, ok bool) {
 	complete := tempFileSuffixPattern.ReplaceAllString(file, "")
 	m := attemptFilePattern.FindStringSubmatch(complete)
@@ -181,9 +182,9 @@ func (o *fileOwnership) attemptIDForFile(file string) (attempt string, ok bool) 
 	return m[1], m[1] != "" || slices.Contains(o.confirmedObjectNames, file)
 }
 
-// ownsFile reports whether a file is known to have been written by MetaStore. It returns false for the
-// manifest and the lock files, which the caller deletes separately at the end, but true for their temporary
-// files.
+// ownsFile reports whether MetaStore wrote a file, so that it is safe to delete. It returns false for the
+// manifest and the lock files, because the caller must delete those last. Their temporary files are reported
+// as owned.
 func (o *fileOwnership) ownsFile(file string) bool {
 	if complete := tempFileSuffixPattern.ReplaceAllString(file, ""); complete != file && (complete == manifestFile || nameLockFilePattern.MatchString(complete)) {
 		return o.hasManifestOrMarker

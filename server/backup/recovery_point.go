@@ -57,7 +57,7 @@ func addChangeArchiveHint(ctx context.Context, s destination.Store, name string,
 // snapshot files.
 type replayedRecoveryPoint struct {
 	*pitr.ReplayedContents
-	// manifest describes the recovery point as if it were a backup.
+	// manifest is a synthetic backup manifest that describes the data at the recovery point.
 	manifest *Manifest
 }
 
@@ -137,11 +137,11 @@ const replayGCPercent = 50
 // extractRecoveryPoint replays a change archive to a recovery point, and writes the same snapshot files that a backup
 // of that point would contain.
 func extractRecoveryPoint(ctx context.Context, a pitr.Archive, g pitr.RecoveryQuery, clusterID, file, dir string, logger *slog.Logger) (done *RestoreResult, others []keyspaceTarEntry, err error) {
-	if old := debug.SetGCPercent(replayGCPercent); old != replayGCPercent { // of overlapping calls, only the first restores the old value
+	if old := debug.SetGCPercent(replayGCPercent); old != replayGCPercent { // if calls overlap, only the first one resets GOGC to its original value
 		defer debug.SetGCPercent(old)
 	}
-	// The caller builds a data directory next, which also uses memory outside the Go heap. Return the
-	// replay's memory to the OS first, so that the two peaks do not add up.
+	// Return the memory used for the replay to the OS. The caller builds a data directory next, which
+	// allocates memory outside the Go heap, and the two peaks must not add up.
 	defer debug.FreeOSMemory()
 	r, err := replayArchive(ctx, a, g, clusterID, changefeed.ReplayerOptions{TempDir: filepath.Dir(file)}, logger)
 	if err != nil {

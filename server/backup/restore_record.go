@@ -46,9 +46,10 @@ type restoreRecord struct {
 	InitialCounters *etcdsnap.AuthAndLeaseSummary `json:"counters,omitempty"`
 }
 
-// restoreArgs holds the arguments that determine the result of a restore, keyed by their command-line names.
-// A missing argument compares equal to an empty one, so an argument that a future version adds must be empty
-// by default. Credentials are excluded, because they may be rotated between two attempts.
+// restoreArgs maps the name of each command-line argument that affects a restore's result to its value. It is
+// used to check that a retried restore has the same arguments. Credentials are excluded, because they may be
+// rotated between attempts. A missing argument equals an empty one, so any argument added in the future must
+// default to empty.
 type restoreArgs map[string]string
 
 func newRestoreArgs(o RestoreOptions, from destination.Store) restoreArgs {
@@ -94,8 +95,8 @@ func (s *restoreRecord) describeChangedArgs(o RestoreOptions, requested restoreA
 	if first == nil {
 		first = s.inferLegacyArgs(o, requested)
 	}
-	// When the operator retries a restore, it passes the exact recovery point that the first attempt found,
-	// instead of the user's original target. That does not count as a changed argument.
+	// When the operator retries a restore, it replaces the user's target with the exact recovery point that
+	// the first attempt found. Treat those two as the same argument.
 	if m := s.Result.RecoveryPoint; m != nil && m.Time.Equal(o.RecoveryTarget.Time) {
 		if o.RecoveryTarget.Revision == m.Revision || o.RecoveryTarget.Revision == 0 && first["--until-revision"] == "" {
 			first["--until"], first["--until-revision"] = requested["--until"], requested["--until-revision"]
@@ -114,16 +115,16 @@ func (s *restoreRecord) describeChangedArgs(o RestoreOptions, requested restoreA
 	return all
 }
 
-// inferLegacyArgs reconstructs the arguments of a restore that an older version ran, because those versions
-// recorded only the result. Where the result does not contradict a requested argument, the requested value is
-// assumed, so that a restore can be retried after an upgrade.
+// inferLegacyArgs reconstructs the arguments of a restore that an older MetaStore version ran, because those
+// versions recorded only the result. Arguments that cannot be derived from the result are assumed to equal
+// the requested ones, so that a restore can be retried after an upgrade.
 func (s *restoreRecord) inferLegacyArgs(o RestoreOptions, requested restoreArgs) restoreArgs {
 	first, m, until := maps.Clone(requested), s.Result.Manifest, s.Result.RecoveryPoint
 	first["--etcd-snapshot"] = strconv.FormatBool(m == nil)
 	if m == nil {
 		return first
 	}
-	if path.Dir(m.Name) != requested["NAME"] { // NAME may omit the last path element; see findManifest
+	if path.Dir(m.Name) != requested["NAME"] { // the NAME argument may also be the backup's parent directory; see findManifest
 		first["NAME"] = m.Name
 	}
 	first["--bump-revision"] = strconv.FormatInt(s.Result.Revision-max(m.Revision, 1), 10)

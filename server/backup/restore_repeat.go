@@ -11,11 +11,13 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// sourceCheckTimeout limits how long a repeated restore waits for its source to respond.
+// restoreSourceCheckTimeout limits the check, made when a completed restore is run again, of whether the
+// backup has changed since.
 const sourceCheckTimeout = 15 * time.Second
 
-// handleRepeatedRestore returns the result of the completed restore with the same ID. It fails if that restore had
-// different arguments or a different source. The source does not have to be readable any more.
+// handleRepeatedRestore handles a restore whose ID matches one that has already completed, by returning the
+// earlier result. It fails if the arguments or the backup differ from the earlier restore. It succeeds even
+// if the backup can no longer be read.
 func (r *restorer) handleRepeatedRestore(ctx context.Context, first *restoreRecord) (*RestoreResult, error) {
 	if all := first.describeChangedArgs(r.opts, r.args); len(all) > 0 {
 		return nil, failure.Errorf(failure.AlreadyExists, "--once=%s has already restored %s with different arguments: %s; repeat "+
@@ -62,7 +64,7 @@ func (r *restorer) wasSourceReplaced(ctx context.Context, first *restoreRecord) 
 func snapshotFingerprint(source io.Reader, size int64) string {
 	tail, n := make([]byte, sha256.Size), 0
 	if at, ok := source.(io.ReaderAt); ok {
-		n, _ = at.ReadAt(tail, max(size-sha256.Size, 0)) // ignore the error: the restore reports it when it reads the file
+		n, _ = at.ReadAt(tail, max(size-sha256.Size, 0)) // a read error is ignored here, because the restore reports it later when it reads the whole file
 	}
 	return fmt.Sprintf("%d:%x", size, tail[:n])
 }

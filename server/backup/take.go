@@ -36,8 +36,8 @@ type TakeOptions struct {
 	Logger            *slog.Logger
 }
 
-// maxCompactionRetries limits how often a snapshot is retaken because the member compacted its history before
-// it could compute the snapshot's HashKV. After that, the backup is stored without a hash.
+// maxCompactionRetries is how many times a snapshot is retaken if the member compacts the snapshot's revision
+// before computing its hash (HashKV). After that, the backup is stored without a hash.
 const maxCompactionRetries = 2
 
 // Take takes a backup. If a backup with the same name exists, Take fails with AlreadyExists. It then also
@@ -73,10 +73,10 @@ func (t *backupWriter) run(ctx context.Context) (*Manifest, error) {
 	return nil, err
 }
 
-// checkBackupAbsent returns an AlreadyExists error if a backup with this name exists. Like Take, it then also
-// returns that backup's manifest. If one of the backup's objects is missing or the destination does not
-// respond, the error has a different reason, so that the caller retries and may then find the backup
-// complete.
+// checkBackupAbsent returns nil if no backup with this name exists. If a complete backup exists, it returns
+// that backup's manifest and an AlreadyExists error. If completeness cannot be confirmed, because an object
+// is missing or the destination does not respond, the error has a different reason so that the caller
+// retries.
 func (t *backupWriter) checkBackupAbsent(ctx context.Context) (*Manifest, error) {
 	m, err := readManifest(ctx, t.dest, t.opts.BackupName, "")
 	switch failure.ReasonOf(err) {
@@ -111,17 +111,17 @@ type backupWriter struct {
 	// lock is acquired. nameLockContent is what this process writes to that file. previousNameLockContent is
 	// what an earlier process had written to it, or empty.
 	nameLockPath, nameLockContent, previousNameLockContent string
-	// publishedObjectNames lists the objects that this process may have made visible under a name without a
-	// random attempt ID. checksumFileNames lists the files that record those objects' SHA-256, which proves
-	// that they are not a user's files; see writeChecksumFile.
+	// publishedObjectNames lists the objects that this process may have uploaded under a plain name such as
+	// snapshot.db. A user's file could have the same name, so each object's SHA-256 is recorded in a separate
+	// file to identify it during cleanup. checksumFileNames lists those files; see writeChecksumFile.
 	publishedObjectNames, checksumFileNames []string
 	// uploadStarted is set once the destination may contain an incomplete backup.
 	uploadStarted bool
 	// spoolBeforeUpload makes the backup copy each snapshot to a local file before uploading it. It is set
 	// after a member has failed during an upload, and for destinations whose uploads must not stall.
 	spoolBeforeUpload bool
-	// requestsMayBeInFlight is set when a put or delete request from this or an earlier process may still
-	// reach the destination.
+	// requestsMayBeInFlight is true if a put or delete request, sent by this process or an earlier backup
+	// attempt, may still take effect at the destination.
 	requestsMayBeInFlight bool
 	// manifestMayExist is set when the manifest upload may have succeeded or may still arrive.
 	manifestMayExist bool
@@ -174,7 +174,7 @@ func (t *backupWriter) takeBackup(ctx context.Context) error {
 		cleanupErr = errors.Join(cleanupErr, t.dest.Delete(ctx, name))
 	}
 	if err := errors.Join(cleanupErr, t.releaseNameLock(ctx)); err != nil {
-		t.opts.Logger.Warn("could not delete a marker file; the backup is not affected", "error", err)
+		t.opts.Logger.Warn("could not delete the backup's temporary lock or marker files; the backup is not affected", "error", err)
 	}
 	return nil
 }
@@ -223,14 +223,14 @@ func (t *backupWriter) handleMemberFailure(ctx context.Context, s *sourceMember,
 	return nil
 }
 
-// takeSnapshotFrom uploads one member's snapshot and fills in the manifest. If it returns a failure.Error,
-// retrying with another member would not help. If needsHash is true and a compaction keeps the member from
-// computing the snapshot's HashKV, it returns errCompactedDuringSnapshot.
+// takeSnapshotFrom uploads one member's snapshot and fills in the manifest. An error of type failure.Error is
+// permanent: retrying with another member would not help. If needsHash is true, it returns
+// errCompactedDuringSnapshot when the member compacts the snapshot's revision before computing its hash.
 func (t *backupWriter) takeSnapshotFrom(ctx context.Context, s *sourceMember, needsHash bool) (err error) {
 	if err := t.checkMemberClusterID(s); err != nil {
 		return err
 	}
-	if t.nameLockPath == "" { // lock first, so that the member does not hold a snapshot while a slow destination responds
+	if t.nameLockPath == "" { // lock the backup's name before requesting the snapshot, so that a slow destination does not keep the snapshot open
 		t.manifest.ClusterID = s.clusterID()
 		if err := t.acquireNameLock(ctx); err != nil {
 			return err
@@ -254,14 +254,14 @@ func (t *backupWriter) takeSnapshotFrom(ctx context.Context, s *sourceMember, ne
 	t.manifest.RaftIndex, t.manifest.RaftTerm = in.RaftIndex, in.RaftTerm
 	h := t.startHashKV(receiving, s, needsHash, stop)
 	if err = t.spoolIfNeeded(in, file); err == nil && in.spoolFile != nil {
-		err = h.wait() // wait for the hash first: its failure could not abort an upload from a local file
+		err = h.wait() // wait for HashKV before uploading, because a HashKV failure cancels only the member's stream, not a local file read
 	}
 	var o backupObject
 	if err == nil {
 		o, err = t.uploadObject(ctx, snapshotFile, &eofCheckingReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
 	}
 	stop(nil)
-	_ = h.wait() // any error from the hash request has been handled above
+	_ = h.wait() // wait for the HashKV goroutine to exit; its error was handled above
 	t.manifest.KVHash, t.manifest.KeyCount = h.hash, h.keyCount
 	t.manifest.SnapshotBytes, t.manifest.SnapshotSHA256, t.manifest.StoredBytes, t.manifest.StoredSHA256 = o.plainBytes, o.plainSHA256, o.storedBytes, o.storedSHA256
 	return err
@@ -295,7 +295,7 @@ func (t *backupWriter) startHashKV(ctx context.Context, s *sourceMember, needed 
 		defer close(h.done)
 		h.hash, h.keyCount, h.err = s.fetchHashAndKeyCount(ctx, rev, compactRev)
 		if errors.Is(h.err, errCompactedDuringSnapshot) && !needed {
-			t.opts.Logger.Warn("storing the backup without a hash", "reason", h.err)
+			t.opts.Logger.Warn("could not compute the key-value hash; storing the backup without a hash", "reason", h.err)
 			h.err = nil
 		}
 		if h.err != nil {
@@ -336,9 +336,8 @@ func inspectSnapshot(file string, check etcdsnap.HashCheck) (c etcdsnap.Snapshot
 	return c, errors.Join(err, f.Close())
 }
 
-// uploadObject compresses, encrypts and uploads the contents of r, which must not exceed maxBytes. It calls
-// the stop function before it returns. That function must unblock any Read of r that is still waiting for a
-// member.
+// uploadObject compresses, encrypts and uploads the contents of r, which must not exceed maxBytes. Before
+// returning, it calls stop, which must unblock any pending Read on r.
 func (t *backupWriter) uploadObject(ctx context.Context, file string, r io.Reader, maxBytes int64, stop func()) (backupObject, error) {
 	plain := newDigestReader(r)
 	encoded := newEncodingReader(plain, t.opts.Codec.Compression, t.ageRecipients)

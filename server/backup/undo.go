@@ -81,7 +81,8 @@ func (s *dataDirSwap) undoRestore() error {
 	return s.removeRestoredDirIfUnused()
 }
 
-// moveRestoredDirAside renames the restored data directory to s.keptRestoredDir.
+// moveRestoredDirAside renames the restored data directory to s.retainedAfterUndoDir, so that the previous
+// one can be moved back.
 func (s *dataDirSwap) moveRestoredDirAside() error {
 	lock, err := s.lockDataDir()
 	if err != nil {
@@ -91,9 +92,9 @@ func (s *dataDirSwap) moveRestoredDirAside() error {
 	return s.renameDir(s.dataDir, s.keptRestoredDir)
 }
 
-// removeRestoredDirIfUnused deletes the restored data directory if no client has written to it. It runs after the
-// previous directory is back in place, because reading a corrupt or very large data directory may crash the
-// process.
+// removeRestoredDirIfUnmodified deletes the restored data directory during an undo, unless clients have
+// written to it. Checking for writes could crash the process if the directory is corrupt or very large, so
+// this must run after the previous data directory has been moved back.
 func (s *dataDirSwap) removeRestoredDirIfUnused() error {
 	record, err := s.readRestoreRecord(s.keptRestoredDir)
 	if err != nil {
@@ -107,8 +108,8 @@ func (s *dataDirSwap) removeRestoredDirIfUnused() error {
 	return s.removeDirIfRestored(s.undoneRestoreDir)
 }
 
-// describeKeptData returns a message about the restored data directory that an undo kept, or "" if none was
-// kept.
+// describeRetainedRestoredDir returns a message that tells the user where "backup undo" retained the restored
+// data directory and how to delete it. It returns "" if no directory was retained.
 func (s *dataDirSwap) describeKeptData() (string, error) {
 	record, err := s.readRestoreRecord(s.keptRestoredDir)
 	if err != nil || record == nil {
@@ -133,14 +134,14 @@ func (s *dataDirSwap) describeKeptData() (string, error) {
 		return "", err
 	}
 	advice := "to delete it, run metastore backup finish --data-dir=" + s.dataDir + " --once=" + s.restoreID
-	if !old { // "backup finish" would refuse to delete the only data directory
+	if !old { // without a previous data directory, "backup finish" refuses to delete this one, so do not suggest it
 		advice = "there was no data before the restore; delete the directory if it is no longer needed"
 	}
 	return fmt.Sprintf("the restored data is kept in %s (%s) because clients may have written to it; %s", s.keptRestoredDir, humanize.IBytes(uint64(bytes)), advice), nil
 }
 
-// describeForeignFiles returns a message about the user's files that removeDirIfMarked kept, or "" if there are
-// none.
+// describeRetainedUserFiles returns a message that lists the user's files that prevented an old data
+// directory from being deleted, or "" if there are none.
 func (s *dataDirSwap) describeForeignFiles() string {
 	for _, dir := range []string{s.discardedDataDir, s.undoneRestoreDir} {
 		owned, foreign, err := s.splitEntriesByOwner(dir)
@@ -151,7 +152,8 @@ func (s *dataDirSwap) describeForeignFiles() string {
 	return ""
 }
 
-// finishUndoneRestore deletes the restored data directory that an undo kept.
+// removeDirRetainedByUndo deletes the restored data directory that "backup undo" retained because clients may
+// have written to it.
 func (s *dataDirSwap) finishUndoneRestore() error {
 	exists, err := s.dirExists(s.dataDir)
 	if err != nil {
@@ -194,7 +196,7 @@ func (s *dataDirSwap) finishRestore() error {
 		}
 	}
 	_, isDir, err := s.listDir(s.discardedDataDir)
-	if isDir && record.ReplacedDataDir && record.Args == nil { // older versions wrote no marker file; see hasPreviousDataDir
+	if isDir && record.ReplacedDataDir && record.Args == nil { // older versions did not mark the replaced directory, so add the marker file that the deletion requires
 		err = s.createMarkerFile(s.discardedDataDir, s.replacedMarkerName())
 	}
 	if err == nil {
@@ -224,7 +226,7 @@ func mayHaveClientWrites(dir string, record *restoreRecord) bool {
 		return true
 	}
 	for _, k := range r.Keyspaces {
-		if k.Revision > max(k.CompactRevision, 1) { // exact after a revision bump, which compacts; otherwise this may keep unmodified data
+		if k.Revision > max(k.CompactRevision, 1) { // A revision above the compact revision suggests a write. Without --bump-revision, which compacts, this can be a false positive, which only retains the directory.
 			return true
 		}
 	}

@@ -25,7 +25,7 @@ type VerifyOptions struct {
 	Source     destination.Location
 	Codec      CodecOptions
 	// IsEtcdSnapshot means that BackupName is a raw snapshot file from etcd or MetaStore, without a manifest.
-	// It gets the same checks as in a restore.
+	// The file is verified in the same way as during a restore.
 	IsEtcdSnapshot bool
 	// RecoveryTarget selects the recovery point that VerifyArchive verifies.
 	RecoveryTarget pitr.RecoveryTarget
@@ -36,8 +36,9 @@ type VerifyOptions struct {
 	// RunRestoreTest restores the backup, starts a temporary member on it, and compares the member's contents
 	// with the manifest.
 	RunRestoreTest bool
-	// ScratchDir is the directory for temporary files. It defaults to the system's temporary directory. It is
-	// used for a restore test, for a RecoveryTarget, and for a raw snapshot file in a bucket.
+	// ScratchDir is the directory for temporary files, and defaults to the system's temporary directory. It
+	// is needed for a restore test, for replaying a change archive, and for downloading a raw snapshot file
+	// from a bucket.
 	ScratchDir        string
 	ExpectedClusterID string
 	Logger            *slog.Logger

@@ -62,6 +62,6 @@ func runRecoveryPointRestoreTest(ctx context.Context, a pitr.Archive, o VerifyOp
 	if err != nil {
 		return nil, err
 	}
-	v.manifest.KVHash, v.manifest.VerificationMethod = got.kvHash, VerifyByRestoreTest // a replay renumbers the database rows, so there is no earlier hash to compare with
+	v.manifest.KVHash, v.manifest.VerificationMethod = got.kvHash, VerifyByRestoreTest // a replay renumbers the database rows, so there is no expected hash; only the other fields are compared
 	return done, v.compareWithManifest(got)
 }

@@ -29,7 +29,8 @@ const (
 	maxUploadParts  = 9_000
 	// maxRequestAttempts is how many times a request is sent when the network or the object store fails.
 	maxRequestAttempts = 12
-	// maxProbeAttempts is the lower attempt limit for the initial access check, where giving up loses no work.
+	// maxAccessCheckAttempts limits the attempts of the initial access check. It is lower than
+	// maxRequestAttempts, because failing at that stage loses no work.
 	maxProbeAttempts = 4
 	// maxRetryBackoff is the longest delay between two attempts of a request. Together, the attempts last
 	// about a minute, which an overloaded or restarting object store needs to recover.
@@ -50,7 +51,8 @@ type bucketStore struct {
 	// regionClients holds one client for each region that the bucket may be in, in the order in which
 	// CheckAccess tries them.
 	regionClients []*regionClient
-	// activeClient is the client with which CheckAccess succeeded. Until then, it is the last of regionClients.
+	// activeClient is the client for the region in which CheckAccess found the bucket. Before CheckAccess
+	// succeeds, it is the last element of regionClients.
 	activeClient atomic.Pointer[regionClient]
 }
 
@@ -296,14 +298,14 @@ func (b *bucketStore) wrapError(operation string, err error) error {
 	var certErr *tls.CertificateVerificationError
 	switch {
 	case known:
-	case errors.As(err, &classified): // the IAM credentials provider has already assigned a reason
+	case errors.As(err, &classified): // the error comes from the IAM credentials provider and already has a failure reason
 		reason = classified.Reason
 	case response.StatusCode == http.StatusUnauthorized, response.StatusCode == http.StatusForbidden:
 		reason = failure.AccessDenied
 	case response.StatusCode == http.StatusInsufficientStorage:
 		reason = failure.DestinationFull
 	case response.StatusCode == http.StatusConflict, response.StatusCode == http.StatusTooManyRequests, response.StatusCode == http.StatusRequestTimeout:
-		reason = failure.Unreachable // these errors are transient, and an earlier request may still take effect
+		reason = failure.Unreachable // these errors are transient, and the failed request may still take effect later
 	case errors.Is(err, context.Canceled):
 		reason = failure.Failed
 	case errors.As(err, &certErr), errors.As(err, &netErr), response.StatusCode >= 500:

@@ -56,12 +56,14 @@ func (b *bucketStore) ListBackups(ctx context.Context, dir string, visit func(na
 
 // listDirectory calls visit for each key and common prefix directly under a prefix.
 //
-// SeaweedFS (observed in 4.18) reads max-keys + 2 entries of a directory, drops the delete markers among
-// them, and reports the listing as complete unless the page is still full. listDirectory therefore requests
-// the largest page from SeaweedFS, and then continues after the last key with ListObjectVersions, which
-// includes the markers. ListObjectVersions alone is not a substitute: it is much slower, it requires an
-// additional permission, and at a page boundary SeaweedFS skips a key that is a prefix of another. Without
-// that permission, only directories of up to seaweedFSMaxPageSize entries are guaranteed to be listed completely.
+// SeaweedFS (observed in 4.18) can truncate a listing silently: it reads max-keys + 2 entries, drops the
+// delete markers among them, and reports the listing as complete if the page is then not full. As a
+// workaround, listDirectory requests the largest possible page, and continues after the last key with
+// ListObjectVersions, which includes delete markers. If that call is not permitted, listings are guaranteed
+// to be complete only up to seaweedFSMaxPageSize entries.
+//
+// ListObjectVersions is not used for the whole listing because it is much slower and needs an additional
+// permission. Also, at a page boundary SeaweedFS then skips a key that is a prefix of another.
 func (b *bucketStore) listDirectory(ctx context.Context, prefix, startAfter string, visit func(key string) error) error {
 	o, last := minio.ListObjectsOptions{Prefix: prefix, StartAfter: startAfter}, startAfter
 	seaweedFS := b.transport.isSeaweedFS.Load()

@@ -43,8 +43,8 @@ type S3Options struct {
 // name or queries the object store.
 type regionClient struct {
 	region string
-	// client sends all requests except the initial access check, which probeClient sends. probeClient retries
-	// less often, because giving up at that stage loses no work.
+	// client sends all requests except the initial access check, which uses accessCheckClient.
+	// accessCheckClient makes fewer retries, so that a misconfiguration is reported quickly.
 	client, probeClient *minio.Client
 }
 

@@ -11,8 +11,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// These are the file names of a backup. A destination needs to know them to find backups, to write the
-// manifest conditionally, and to find interrupted uploads.
+// These are the names of the files in a backup. Store implementations use them to find backups and
+// interrupted uploads, and to avoid overwriting an existing manifest.
 const (
 	ManifestFile  = "manifest.json"
 	SnapshotFile  = "snapshot.db"

@@ -24,12 +24,12 @@ const (
 	// memberNotReadyDelay is the delay before the archiver polls again after a member has responded that it
 	// has more changes but cannot return any yet.
 	memberNotReadyDelay = 100 * time.Millisecond
-	// pollIdleTimeMultiplier limits the load on the member: after a request, the archiver waits this many times as long
-	// as the request took, up to the poll interval.
+	// pollDelayToLatencyRatio limits the load on the member. After each request, the archiver sleeps for this
+	// multiple of the request's latency, but no longer than the poll interval.
 	pollIdleTimeMultiplier = 4
-	// targetBytesPerPoll is the amount of new changes that the archiver aims to fetch per request; under
-	// heavy writes, it polls more often than maxPollInterval. A busy member reads recent changes twice as
-	// fast, because they are still in its CPU cache.
+	// targetBytesPerPoll is how many bytes of changes the archiver aims to fetch per request. Under heavy
+	// write load, the archiver shortens its poll interval to stay near this size. A member serves such small,
+	// recent batches twice as fast, because they are still in its CPU cache.
 	targetBytesPerPoll = 512 << 10
 	// segmentUploadTimeout limits the upload of a segment. finalUploadTimeout limits the last upload, when
 	// the archiver shuts down.
@@ -37,10 +37,14 @@ const (
 	// segmentFlushThresholdBytes is the amount of buffered changes at which the archiver uploads them without
 	// waiting for FlushInterval to elapse.
 	segmentFlushThresholdBytes = 8 << 20
-	// The archiver starts a new base snapshot ahead of schedule when the data archived since the last one
-	// began exceeds both earlyBaseSnapshotMinBytes and maxChangesToBaseSizeRatio times that snapshot's size.
-	// A restore replays all of that data, so this keeps restore time proportional to the data size, not the
-	// write rate.
+	// These constants trigger a base snapshot (a full copy of all keys) ahead of schedule. That happens when
+	// the data archived since the last base snapshot began exceeds both of these limits:
+	//
+	//   - maxChangesToBaseSizeRatio times the size of that snapshot
+	//   - earlyBaseSnapshotMinBytes
+	//
+	// A restore replays all of that data, so the limits keep the restore time proportional to the database
+	// size rather than the write rate.
 	maxChangesToBaseSizeRatio, earlyBaseSnapshotMinBytes = 16, 4 << 30
 )
 
@@ -76,11 +80,11 @@ type archiverProgress struct {
 	// RestoreDetectedAt is when the archiver last detected that the cluster had been restored, or zero if it
 	// never did.
 	RestoreDetectedAt time.Time `json:"historyBegan,omitzero"`
-	// DataCreatedUnixMillis is when the cluster first started after it was created or restored, according to the
-	// most recent change feed response.
+	// ClusterFirstStartUnixMillis is when the cluster first started after it was created or restored, as last
+	// reported by a member. The archiver uses it to detect that the cluster was restored.
 	DataCreatedUnixMillis int64 `json:"dataSince,omitempty"`
-	// TotalCoveredMillis is how much time the archive has covered with recovery points since its creation. It
-	// never decreases, and excludes outages of the archiver and clock jumps.
+	// ArchivedDurationMillis is the total time for which changes have been archived since the archive was
+	// created. It excludes archiver outages and clock jumps, and never decreases.
 	TotalCoveredMillis int64 `json:"archivedMillis"`
 	// BaseSnapshotStartedAt is when the latest base snapshot (a full copy of all keys) started.
 	BaseSnapshotStartedAt time.Time `json:"roundBegan"`
@@ -115,8 +119,8 @@ type Archiver struct {
 	openSegment segmentInfo
 	// bufferedRecords holds the encoded change feed responses that have not been uploaded yet.
 	bufferedRecords []byte
-	// changedKeyspaceOriginalIDs is the set of keyspaces that appear in bufferedRecords. A keyspace is
-	// identified by the ID that it was created with, which never changes.
+	// changedKeyspaces is the set of keyspaces that have changes in bufferedRecords. The map key is the ID
+	// that the keyspace was created with, which never changes.
 	changedKeyspaceOriginalIDs map[uint32]bool
 	// pendingPack collects recently uploaded small segments, which will be merged into one object (a pack).
 	pendingPack segmentPack
@@ -219,10 +223,10 @@ func (a *Archiver) beginGeneration(ctx context.Context) {
 	a.feedCursor.BeginBaseSnapshot()
 }
 
-// mayHaveBeenRestored reports whether the cluster may have been restored since the last archived response. A
-// new cluster ID shows that, but the ID stays the same when a new cluster is forced or the same backup is
-// restored twice. Those cases are detected because the member reports that its data was created after the
-// last archived response.
+// mayHaveBeenRestored reports whether the cluster may have been restored since the last archived response.
+// Usually a restore changes the cluster ID. The ID stays the same after --force-new-cluster, or if the same
+// backup is restored twice. To detect those cases, it also checks whether the cluster's data was created
+// after the last archived response.
 func (a *Archiver) mayHaveBeenRestored(at time.Time, r *metastorepb.ChangesResponse) bool {
 	return r.ClusterId != a.feedCursor.ClusterID ||
 		a.feedCursor.KeyspaceCount() > 0 && r.DataSince != 0 && r.DataSince != a.DataCreatedUnixMillis && r.DataAgeMillis <= at.Sub(a.lastRecordAt).Milliseconds()
@@ -240,7 +244,7 @@ func (a *Archiver) restartAfterClusterRestore(ctx context.Context, at time.Time,
 	if clusterID == a.feedCursor.ClusterID {
 		a.recordGap("the cluster was restored or a new cluster was forced, with the same cluster ID")
 	}
-	a.config.Logger.Info("starting a new history", "cluster-id", fmt.Sprintf("%x", clusterID))
+	a.config.Logger.Info("detected a new or restored cluster; archiving it from a new base snapshot", "cluster-id", fmt.Sprintf("%x", clusterID))
 	a.feedCursor, a.openSegment.parentID = changefeed.Cursor{ClusterID: clusterID}, 0
 }
 
@@ -256,10 +260,10 @@ func (a *Archiver) pollChanges(ctx context.Context) (delay time.Duration, err er
 	return a.handleResponse(ctx, start, r)
 }
 
-// handleResponse processes the response to a request that was sent at start, and returns the delay before the
-// next request.
+// handleResponse processes a change feed response and returns the delay before the next request. The start
+// argument is when the request was sent.
 func (a *Archiver) handleResponse(ctx context.Context, start time.Time, r *metastorepb.ChangesResponse) (delay time.Duration, err error) {
-	// Round the timestamp up, so that every change in the response was written before it.
+	// Round the timestamp up to the next millisecond, so that it is later than every write in the response.
 	at := a.now().UTC().Truncate(time.Millisecond).Add(time.Millisecond)
 	if a.mayHaveBeenRestored(at, r) {
 		a.restartAfterClusterRestore(ctx, at, r.ClusterId)
@@ -282,15 +286,15 @@ func (a *Archiver) handleResponse(ctx context.Context, start time.Time, r *metas
 	}
 }
 
-// writeRateEstimator estimates how fast changes arrive. It remembers when the last recovery point was
-// archived, and how many bytes had been archived by then.
+// writeRateEstimator estimates the cluster's write rate from the number of bytes archived between two polls.
 type writeRateEstimator struct {
 	lastSampleAt         time.Time
 	lastSampleTotalBytes int64
 }
 
-// nextPollDelay takes a new sample of the total archived bytes, and returns how long the cluster needs to
-// produce another targetBytesPerPoll of changes at the current rate.
+// nextPollDelay returns the estimated time until the cluster has written another targetBytesPerPoll of
+// changes. It measures the write rate from the growth of bytes, the total archived size, since the previous
+// call.
 func (p *writeRateEstimator) nextPollDelay(at time.Time, bytes int64) time.Duration {
 	elapsed, added := min(at.Sub(p.lastSampleAt), time.Minute), bytes-p.lastSampleTotalBytes
 	*p = writeRateEstimator{at, bytes}
@@ -333,7 +337,7 @@ func (a *Archiver) appendResponse(at time.Time, r *metastorepb.ChangesResponse) 
 		a.changedKeyspaceOriginalIDs[k.Position.Origin] = true
 		if k.Beginning == metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP {
 			a.openSegment.hasGapOrKeyspaceDeletion = true
-			a.recordGap("the next changes are no longer available from the members", "keyspace", k.Description.GetName())
+			a.recordGap("changes that were not yet archived are no longer available from the members", "keyspace", k.Description.GetName())
 		}
 	}
 	if r.More || !a.feedCursor.HasAllKeys() {
@@ -346,8 +350,8 @@ func (a *Archiver) appendResponse(at time.Time, r *metastorepb.ChangesResponse) 
 	return nil
 }
 
-// advanceCoveredTime adds the time since the last archived response to TotalCoveredMillis. It adds at most
-// MaxRecoveryPointLag, so that an outage or a clock jump does not count as time covered by the archive.
+// addArchivedDuration adds the time since the last archived response to ArchivedDurationMillis. It adds at
+// most MaxRecoveryPointLag, so that an archiver outage or a clock jump is not counted as archiving time.
 func (a *Archiver) advanceCoveredTime(next time.Time) {
 	if a.lastRecordAt.IsZero() {
 		a.TotalCoveredMillis++

@@ -36,7 +36,7 @@ func (a *Archiver) resumeFromArchive(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if len(all) > 0 || d == head.NewestGeneration { // skip a directory that a failed first upload left empty
+		if len(all) > 0 || d == head.NewestGeneration { // an empty directory is left by a failed first upload, and is skipped
 			return a.resumeGeneration(ctx, d, all)
 		}
 	}
@@ -44,8 +44,8 @@ func (a *Archiver) resumeFromArchive(ctx context.Context) error {
 		return nil
 	}
 	_, err = a.resumeAfterObjects(ctx, []segmentInfo{legacy.newestSegment})
-	a.BaseSnapshotStartedAt = time.Time{} // force a base snapshot, with which the format 2 part must start
-	if legacy.hasFutureSegments {         // do not link to that segment: readers would follow only one of its successors
+	a.BaseSnapshotStartedAt = time.Time{} // force a new base snapshot, because segments in the new format 2 must start with one
+	if legacy.hasFutureSegments {         // The last segment may already have a successor with a future timestamp. Start a new chain, because a restore follows only one successor.
 		a.openSegment.parentID = 0
 	}
 	return err
@@ -54,7 +54,7 @@ func (a *Archiver) resumeFromArchive(ctx context.Context) error {
 // resumeGeneration makes the archiver continue an existing generation (a base snapshot and the changes after
 // it), given its directory and its objects.
 func (a *Archiver) resumeGeneration(ctx context.Context, d generationDir, all []segmentInfo) error {
-	a.TotalCoveredMillis = d.coveredMillisAtStart() // the next generation's directory must sort after d, even if d is unreadable
+	a.TotalCoveredMillis = d.coveredMillisAtStart() // set this first, so that the next directory name sorts after d even if d turns out to be unreadable
 	generations := buildGenerations(all)
 	if len(generations) == 0 {
 		a.recordGap("the base snapshot is missing")
@@ -68,18 +68,17 @@ func (a *Archiver) resumeGeneration(ctx context.Context, d generationDir, all []
 	a.updateGeneration(func(active *activeGeneration) {
 		*active = activeGeneration{
 			dir: d, writtenPacks: slices.DeleteFunc(slices.Clone(r.segments), segmentInfo.isUnpacked), totalCoveredMillis: a.TotalCoveredMillis,
-			hasMissingPack: newestSegment(all).lastRecordAt.After(r.endTime()), // a segment newer than the chain's end means that a link is missing
+			hasMissingPack: newestSegment(all).lastRecordAt.After(r.endTime()), // if a segment is newer than the end of the unbroken chain, an object in between is missing
 		}
 	})
-	// Merge the small recent segments into a pack now. The archiver that uploaded them may still be running,
-	// and may delete them once it has written its own pack.
+	// Merge the small segments into one object of our own now. The archiver process that uploaded them may
+	// still be running, and could delete them at any time.
 	return a.flushPack(ctx)
 }
 
-// resumeAfterObjects rebuilds the change feed positions from the segment headers in the given objects. The
-// first header must list the positions of all keyspaces, because later ones may list only those that changed.
-// If an object is corrupt or has a newer format, resumeAfterObjects records a gap in the archive and returns
-// false.
+// resumeFromSegmentHeaders restores the archiver's position in the change feed from the segment headers in
+// the given objects. The first header must list all keyspaces, because later headers may list only those that
+// changed. If an object is corrupt or has a newer format, it records a gap in the archive and returns false.
 func (a *Archiver) resumeAfterObjects(ctx context.Context, objects []segmentInfo) (resumed bool, err error) {
 	positions := map[uint32]storedFeedPosition{}
 	var last *storedSegment
@@ -108,7 +107,7 @@ func (a *Archiver) resumeAfterObjects(ctx context.Context, objects []segmentInfo
 	})
 	if reason := failure.ReasonOf(err); reason == failure.Corrupt || reason == failure.NewerFormat {
 		a.lastRecordAt = objects[len(objects)-1].lastRecordAt
-		a.recordGap("the last segments cannot be read", "error", err)
+		a.recordGap("the most recently archived segments cannot be read", "error", err)
 		return false, nil
 	}
 	if err != nil {
@@ -119,7 +118,7 @@ func (a *Archiver) resumeAfterObjects(ctx context.Context, objects []segmentInfo
 	for _, p := range positions {
 		a.feedCursor.ResumeKeyspace(&metastorepb.ChangesPosition{Origin: p.KeyspaceOriginalID, Id: p.KeyspaceID, Revision: p.Revision, Sub: p.SubRevision, Sum: p.FirstChangeCRC, Copying: p.BaseSnapshotInProgress}, p.BaseSnapshotComplete)
 	}
-	if last.RecipientsFingerprint != a.recipientsFingerprint() { // force a base snapshot, so that new recovery points do not need the old age key
+	if last.RecipientsFingerprint != a.recipientsFingerprint() { // the encryption key has changed: force a base snapshot, so that restoring newer data does not need the old key
 		a.BaseSnapshotStartedAt = time.Time{}
 	}
 	a.publishStatus()

@@ -21,8 +21,9 @@ type ArchiverStatus struct {
 	NewestPointRevision int64     `json:"revision"`
 	GapCount            int64     `json:"gaps"`
 	LastGapAt           time.Time `json:"lastGap,omitzero"`
-	// BaseSnapshotComplete is true if the archive has a full copy of every keyspace. It is false while a
-	// keyspace is being copied for the first time, or again after changes were lost.
+	// BaseSnapshotComplete is true if the archive has a full copy of every keyspace. It is false while a new
+	// keyspace is being copied, and while a keyspace is being copied again because some of its changes were
+	// lost.
 	BaseSnapshotComplete bool `json:"whole"`
 	// FailureReason and FailureMessage describe the current failure, if any.
 	FailureReason  failure.Reason `json:"reason,omitempty"`

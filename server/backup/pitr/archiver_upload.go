@@ -16,32 +16,34 @@ import (
 )
 
 const (
-	// The archiver merges small segments into one object, a pack, once they number segmentsPerPack or total
-	// packFlushThresholdBytes. A segment of largeSegmentBytes or more goes into a pack immediately, so that
-	// it is not uploaded twice. Even at one segment per second, a day then leaves fewer than 600 small
-	// objects.
+	// These constants control when the archiver merges small segments into one larger object, called a pack.
+	// It merges them once there are segmentsPerPack of them, or once their total size reaches
+	// packFlushThresholdBytes. A segment of at least largeSegmentBytes is written directly as part of a pack,
+	// so that it is not uploaded twice. Even at one segment per second, fewer than 600 small objects remain
+	// per day.
 	segmentsPerPack, packFlushThresholdBytes, largeSegmentBytes = 256, 4 << 20, 1 << 20
-	// checkpointGapBytesPerKeyspace, times the number of keyspaces, is the minimum amount of data archived
-	// between two checkpoints. A checkpoint is a record that lists every keyspace's position, at about 100
-	// bytes each. Checkpoints therefore add at most a fixed fraction to the archive, no matter how many
-	// keyspaces are idle.
+	// checkpointIntervalBytesPerKeyspace sets how often the archiver writes a checkpoint, a record of every
+	// keyspace's position in the change feed. Two checkpoints are at least this many archived bytes apart,
+	// multiplied by the number of keyspaces. A checkpoint takes about 100 bytes per keyspace, so the overhead
+	// stays a small, fixed fraction of the archive.
 	checkpointGapBytesPerKeyspace = 1600
-	// maxPendingDeletions limits the queue of segment batches that are waiting to be deleted because they
-	// were merged into a larger object. If the queue is full, a batch remains in the archive until its
-	// retention period ends.
+	// maxPendingDeletions is the capacity of the queue for deleting segments that have been merged into a
+	// larger object. Each queue entry is one batch of segments. If the queue is full, the batch is not
+	// deleted until it expires.
 	maxPendingDeletions = 16
 )
 
 // segmentPack accumulates recently uploaded small segments until they are rewritten as a single object, a
 // pack.
 type segmentPack struct {
-	// segmentInfo describes the accumulated segments as a whole. It is the zero value if the pack is empty.
+	// segmentInfo describes the merged object that the accumulated segments will form. It is the zero value
+	// while there are no segments.
 	segmentInfo
 	encodedSegments [][]byte
 	sizeBytes       int
-	// uploadedSegments lists the segments that this process uploaded individually, and will delete once it
-	// has written them as a pack. Segments of an earlier archiver process remain until they expire, because
-	// that process may still be running and need them.
+	// uploadedSegments lists the small segments that this process has uploaded, and will delete after merging
+	// them into one object. It excludes segments uploaded by an earlier archiver process, which may still be
+	// running and need them.
 	uploadedSegments []segmentInfo
 }
 
@@ -57,7 +59,8 @@ type activeGeneration struct {
 	dir                generationDir
 	writtenPacks       []segmentInfo
 	totalCoveredMillis int64
-	// hasMissingPack is true if an object in writtenPacks has disappeared from the destination.
+	// hasMissingPack is true if one of the uploaded objects in writtenPacks no longer exists at the
+	// destination.
 	hasMissingPack bool
 }
 
@@ -77,8 +80,8 @@ func (a *Archiver) markPackMissing(dir generationDir) {
 	a.updateGeneration(func(r *activeGeneration) { r.hasMissingPack = r.hasMissingPack || r.dir == dir })
 }
 
-// endGeneration resets a.activeGeneration, and reports whether an object of that generation had disappeared
-// from the destination.
+// endGeneration clears a.activeGeneration, the state of the current base snapshot and its changes. It reports
+// whether any of their uploaded objects had gone missing from the destination.
 func (a *Archiver) endGeneration() (lost bool) {
 	a.updateGeneration(func(r *activeGeneration) { lost, *r = r.hasMissingPack, activeGeneration{} })
 	return lost
@@ -146,7 +149,8 @@ func (a *Archiver) updateBytesSinceCheckpoint(s segmentInfo, bytes int) {
 	}
 }
 
-// flushPack uploads the pending small segments, if any, again as a single object (a pack) that replaces them.
+// flushPack merges the recently uploaded small segments, if there are any, and uploads them as one object (a
+// pack). The individual segments are then queued for deletion.
 func (a *Archiver) flushPack(ctx context.Context) error {
 	if a.pendingPack.id == 0 {
 		return nil
@@ -214,8 +218,8 @@ func (a *Archiver) buildSegmentHeader() *segmentHeader {
 	return h
 }
 
-// recipientsFingerprint returns the value of segmentHeader.RecipientsFingerprint: a short hash of the age
-// recipients, or empty without encryption.
+// recipientsFingerprint returns a short hash of the age recipients (the public encryption keys), or "" if
+// encryption is disabled.
 func (a *Archiver) recipientsFingerprint() string {
 	if len(a.config.AgeRecipients) == 0 {
 		return ""

@@ -15,9 +15,9 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// archiveGeneration is a base snapshot (a full copy of all keys) and the changes after it, as an unbroken
-// chain of objects. The chain continues until the next base snapshot is complete, so consecutive generations
-// overlap, and every recovery point lies in a generation that contains all keys.
+// archiveGeneration is a base snapshot (a full copy of all keys) followed by an unbroken sequence of changes.
+// It is the unit from which a restore reads. A generation extends until the next base snapshot is complete,
+// so consecutive generations overlap and leave no unrecoverable period between them.
 type archiveGeneration struct {
 	segments []segmentInfo
 }
@@ -47,7 +47,7 @@ func (r *archiveGeneration) endTime() time.Time { return r.segments[len(r.segmen
 // predecessor, buildGenerations follows the branch that reaches the latest time.
 func buildGenerations(all []segmentInfo) (generations []*archiveGeneration) {
 	reach, child := map[uint64]time.Time{}, map[uint64]segmentInfo{}
-	for _, s := range slices.Backward(all) { // going backwards visits every segment before its parent
+	for _, s := range slices.Backward(all) { // iterate from newest to oldest, so that each segment is visited before its predecessor
 		if _, hasChild := reach[s.id]; !hasChild {
 			reach[s.id] = s.lastRecordAt
 		}
@@ -76,9 +76,9 @@ func buildGenerations(all []segmentInfo) (generations []*archiveGeneration) {
 // maxClockSkew is how far in the future a timestamp may be before it is attributed to a wrong clock.
 const maxClockSkew = time.Minute
 
-// dropFutureSegments returns the segments whose timestamps are not in the future. continuesInFuture is true
-// if the newest of them has a successor with a future timestamp, or if all segments are in the future. It is
-// then unknown whether the archiver's clock or the local clock is wrong.
+// dropFutureSegments filters out the segments whose timestamps are later than now, allowing for maxClockSkew.
+// continuesInFuture is true if the newest remaining segment is directly followed by a dropped one, or if all
+// segments were dropped. In that case, either the archiver's clock or the local clock is wrong.
 func dropFutureSegments(all []segmentInfo, now time.Time) (past []segmentInfo, continuesInFuture bool) {
 	past = slices.DeleteFunc(slices.Clone(all), func(s segmentInfo) bool { return s.lastRecordAt.Sub(now) > maxClockSkew })
 	if len(past) == 0 {
@@ -100,9 +100,9 @@ type Archive struct {
 // store.
 const readAheadObjectCount = 4
 
-// forEachSegment calls fn for each segment in the objects, in order, until fn returns an error. If that error
-// is errStopIteration, forEachSegment returns nil. It starts downloading objects ahead only after the first
-// one, because most searches need no others.
+// forEachSegment calls fn for each segment in the given objects, in order. It stops at the first error from
+// fn, and returns nil if that error is errStopIteration. Objects are prefetched only from the second one on,
+// because most searches read just one.
 func (a Archive) forEachSegment(ctx context.Context, objects []segmentInfo, fn func(*storedSegment) error) error {
 	type result struct {
 		segments []*storedSegment

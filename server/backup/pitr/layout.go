@@ -53,9 +53,11 @@ type segmentInfo struct {
 	// startsBaseSnapshot is true if a base snapshot starts in this segment, so that a restore needs no
 	// earlier segment. completesBaseSnapshot is true if a base snapshot ends in this segment.
 	startsBaseSnapshot, completesBaseSnapshot bool
-	// hasCheckpoint is true if the segment's first record lists the positions of all keyspaces, so that a
-	// search can start there. hasGapOrKeyspaceDeletion is true if, in this segment, a keyspace is deleted or
-	// some of its changes were lost. Only then can the revision of the keyspace with a given name decrease.
+	// hasCheckpoint is true if the segment's first record lists the change feed positions of all keyspaces,
+	// so that a search can start at this segment.
+	//
+	// hasGapOrKeyspaceDeletion is true if the segment records lost changes or the deletion of a keyspace. In
+	// all other segments, revisions never decrease.
 	hasCheckpoint, hasGapOrKeyspaceDeletion bool
 	// prefetchedContent holds the object's contents if prefetchRecentSegments has downloaded them.
 	prefetchedContent string
@@ -108,12 +110,13 @@ func parseSegmentFileName(file string) (s segmentInfo, ok bool) {
 	return s, errors.Join(errs[:]...) == nil && s.id != 0 && s.fileName() == file
 }
 
-// generationDir is the name of the directory of one generation (a base snapshot and the changes after it).
-// The name starts with the total time that the archive had covered when the generation began
-// (archiverProgress.TotalCoveredMillis), so names sort by age even if the wall clock has jumped.
+// generationDir is the name of the directory that holds one generation (a base snapshot and the changes after
+// it). The name starts with the archiver's total running time (archiverProgress.ArchivedDurationMillis) at
+// the start of the generation. Names therefore sort by age even if the wall clock has jumped.
 type generationDir string
 
-// generationSortKeyDigits is the width of the numeric prefix of a generationDir.
+// generationSortKeyDigits is the length of the zero-padded number that starts a generation's directory name,
+// so that the names sort chronologically.
 const generationSortKeyDigits = 14
 
 var generationDirPattern = regexp.MustCompile(`^[0-9]{14}-[0-9T.]+Z-[0-9a-f]{16}$`)
@@ -124,7 +127,7 @@ func newGenerationDir(archivedMillis int64, first segmentInfo) generationDir {
 
 func (d generationDir) isValid() bool { return generationDirPattern.MatchString(string(d)) }
 
-// sortKey returns the numeric prefix of the name, or "" for the zero value.
+// sortKey returns the numeric prefix of the directory name, or "" if the name is empty.
 func (d generationDir) sortKey() string {
 	key, _, _ := strings.Cut(string(d), "-")
 	return key
@@ -135,12 +138,12 @@ func (d generationDir) coveredMillisAtStart() int64 {
 	return millis
 }
 
-// packsDir returns the directory of the generation's packs (objects of merged segments), relative to the
-// archive.
+// packsDir returns the directory that holds the generation's merged segments. The path is relative to the
+// archive's root.
 func (d generationDir) packsDir() string { return path.Join(archiveDirName, string(d)) }
 
-// recentSegmentsDir returns the directory of the small, not yet merged segments that follow the object with
-// the given ID, relative to the archive.
+// unmergedSegmentsDir returns the directory for the small segments that were uploaded after the object with
+// the given ID and are still waiting to be merged. The path is relative to the archive's root.
 func (d generationDir) recentSegmentsDir(pack uint64) string {
 	return path.Join(d.packsDir(), recentSegmentsDirName, fmt.Sprintf("%016x", pack))
 }

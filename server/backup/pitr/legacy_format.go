@@ -9,25 +9,27 @@ import (
 	"time"
 )
 
-// legacyFormatDirName is the directory of an archive's segments in the old format 1, which stores each
-// segment as a separate object in this one directory and has no checkpoints. Restores read both formats. The
-// archiver continues a format 1 archive in format 2, and deletes the old segments when they expire.
+// legacyFormatDirName is the directory that holds segments in the old archive format 1. That format stores
+// every segment as a separate object in this one directory, and has no checkpoints. Restores can read both
+// formats. The archiver writes only format 2, and deletes format 1 segments when they expire.
 const legacyFormatDirName = "changes"
 
-// legacyReaderFenceID is the ID of the fence, a dummy format 2 object that is stored after the last format 1
-// segment. Versions that support only format 1 fail when they read the fence. Without it, they would miss the
-// newer changes and silently restore the last format 1 segment as the latest recovery point.
+// formatUpgradeMarkerID is the segment ID of a dummy object that marks an archive's upgrade from format 1 to
+// format 2. The marker is stored after the last format 1 segment, and makes MetaStore versions that support
+// only format 1 fail with an error. Without it, those versions would miss the newer changes and silently
+// restore stale data.
 const legacyReaderFenceID = math.MaxUint64
 
 // legacyArchiveSummary summarizes the part of an archive that is in the old format 1. That directory can hold
 // millions of objects, so the full listing is not kept in memory.
 type legacyArchiveSummary struct {
-	// newestSegment is the newest segment whose time is not in the future, or the zero value.
+	// newestSegment is the newest segment, ignoring any with a future timestamp from a wrong clock. It is the
+	// zero value if there is none.
 	newestSegment segmentInfo
-	// hasFutureSegments reports whether any segment has a time in the future.
+	// hasFutureSegments is true if any segment has a future timestamp, which indicates a wrong clock.
 	hasFutureSegments bool
-	// newestFenceSegment is the newest dummy object that stops older versions from reading the archive (see
-	// legacyReaderFenceID), or the zero value.
+	// newestFormatUpgradeMarker is the newest of the dummy objects that make older MetaStore versions reject
+	// the archive (see formatUpgradeMarkerID). It is the zero value if there is none.
 	newestFenceSegment segmentInfo
 	// baseSnapshotBoundaries lists the segments that start or complete a base snapshot, oldest first.
 	baseSnapshotBoundaries []segmentInfo
@@ -37,7 +39,7 @@ func (a Archive) summarizeLegacySegments(ctx context.Context, now time.Time) (f 
 	horizon, newest := now.Add(maxClockSkew).UTC().Format(objectNameTimeFormat), ""
 	err = a.Store.List(ctx, path.Join(a.Name, legacyFormatDirName), "", func(file string, _ bool) error {
 		if file < newest && !strings.HasSuffix(file, "-full.changes") && !strings.HasSuffix(file, "-whole.changes") {
-			return nil // skip irrelevant names unparsed, because parsing would dominate the run time
+			return nil // skip older file names without parsing them, because parsing millions of names is slow
 		}
 		s, ok := parseSegmentFileName(file)
 		s.dir = legacyFormatDirName
@@ -80,14 +82,14 @@ func (f legacyArchiveSummary) forEachBaseSnapshot(fn func(start, completedAt tim
 	}
 }
 
-// writeLegacyReaderFence writes a dummy format 2 object after the newest format 1 segment, unless one is
-// already there. The object makes older versions fail instead of restoring stale data; see
-// legacyReaderFenceID.
+// writeFormatUpgradeMarker writes a dummy object in the new format 2 after the newest format 1 segment,
+// unless one is already there. Older MetaStore versions cannot parse the object, so they fail instead of
+// restoring stale data.
 func (a Archive) writeLegacyReaderFence(ctx context.Context, f legacyArchiveSummary) error {
 	if f.newestSegment.id == 0 || f.newestFenceSegment.parentID == f.newestSegment.id {
 		return nil
 	}
 	at := f.newestSegment.lastRecordAt.Add(time.Millisecond)
-	fence, b := segmentInfo{dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: legacyReaderFenceID, parentID: f.newestSegment.id, startsBaseSnapshot: true}, encodeObject(make([]byte, 4)) // pad the object: older versions check its length before its format
+	fence, b := segmentInfo{dir: legacyFormatDirName, firstRecordAt: at, lastRecordAt: at, id: legacyReaderFenceID, parentID: f.newestSegment.id, startsBaseSnapshot: true}, encodeObject(make([]byte, 4)) // add padding, so that older versions report an unsupported format rather than a truncated object
 	return a.Store.Put(ctx, fence.objectName(a.Name), bytes.NewReader(b), int64(len(b)))
 }

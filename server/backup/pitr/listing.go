@@ -19,10 +19,12 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// archiveHead is the content of head.json, which names the directories of the archive's oldest and newest
-// generation (a base snapshot and the changes after it). Listings start at the oldest one to skip deleted
-// directories, which some object stores list forever and which make others truncate the listing. The newest
-// one shows whether a listing reached the end. A stale or missing head.json does not hide any generation.
+// archiveHeadFile is the content of head.json, which records the directories of the archive's oldest and
+// newest generation (a base snapshot and the changes after it).
+//
+// A listing starts at the oldest directory in order to skip deleted ones: some object stores keep listing
+// those, and others truncate the listing because of them. The newest directory lets a reader detect a
+// truncated listing. The file is only a hint; all generations are found even if it is stale or missing.
 type archiveHead struct {
 	FormatVersion    int           `json:"format"`
 	OldestGeneration generationDir `json:"oldest"`
@@ -94,15 +96,16 @@ func (a Archive) listSegmentsInDir(ctx context.Context, dir string) (all []segme
 	return all, err
 }
 
-// sortSegments sorts archive objects by start time. A pack (an object of merged segments) sorts after the
-// separate copy of its first segment, so that buildGenerations prefers the pack.
+// sortSegments sorts archive objects by start time. If a segment exists both on its own and as the start of a
+// merged object, the merged object sorts last, which makes buildGenerations prefer it.
 func sortSegments(all []segmentInfo) {
 	slices.SortFunc(all, func(a, b segmentInfo) int {
 		return cmp.Or(a.firstRecordAt.Compare(b.firstRecordAt), a.lastRecordAt.Compare(b.lastRecordAt), cmp.Compare(b.dir, a.dir), cmp.Compare(a.id, b.id))
 	})
 }
 
-// parentSegmentIDs returns the IDs of the segments that another segment names as its predecessor.
+// parentSegmentIDs returns the set of parent IDs of the given segments, that is, the IDs of all segments that
+// have a successor.
 func parentSegmentIDs(all []segmentInfo) map[uint64]bool {
 	parents := make(map[uint64]bool, len(all))
 	for _, s := range all {
@@ -111,16 +114,16 @@ func parentSegmentIDs(all []segmentInfo) map[uint64]bool {
 	return parents
 }
 
-// recentSegmentSearchDepth limits the search for small segments that have not been merged into a pack yet.
-// Normally such segments follow only a pack without a successor, but a second archiver may have written that
-// successor. The search therefore also looks after this many of the newest packs, in this many of the newest
-// generations.
+// unmergedSegmentSearchDepth is how many of the newest generations, and how many of the newest merged objects
+// in each, are checked for small segments that have not been merged yet. Normally such segments follow only
+// the last merged object. With two archivers running at once, they can also follow an earlier one.
 const recentSegmentSearchDepth = 3
 
-// addRecentSegments returns a generation's packs (objects of merged segments) together with the small
-// segments that have not been merged yet. The parents argument holds the IDs of the packs that have a
-// successor, and live is true if an archiver may still be writing the generation. The packs are listed again
-// at the end, because the archiver may have merged segments in the meantime.
+// appendUnmergedSegments returns the merged objects (packs) in directory d together with the small segments
+// that have not been merged yet. The parents argument holds the IDs of the packs that have a successor. The
+// live argument is true if an archiver may still be writing to d.
+//
+// The packs are listed again at the end, because the archiver may have merged segments in the meantime.
 func (a Archive) addRecentSegments(ctx context.Context, d generationDir, packs []segmentInfo, parents map[uint64]bool, live bool) ([]segmentInfo, error) {
 	var packsToCheck []uint64
 	known := make(map[uint64]bool, len(packs))
@@ -130,7 +133,7 @@ func (a Archive) addRecentSegments(ctx context.Context, d generationDir, packs [
 		}
 	}
 	var err error
-	if live { // also find segments after a missing object, which prove that it is missing
+	if live { // also list segments whose predecessor is absent, so that the caller can detect the missing object
 		err = a.Store.List(ctx, path.Join(a.Name, d.packsDir(), recentSegmentsDirName), "", func(name string, _ bool) error {
 			if id, err := strconv.ParseUint(name, 16, 64); err == nil && !known[id] {
 				packsToCheck = append(packsToCheck, id)
@@ -211,9 +214,9 @@ func (a Archive) ListObjectNames(ctx context.Context) (names []string, err error
 	return names, err
 }
 
-// prefetchRecentSegments downloads the small segments in the list that have not been merged into a pack yet,
-// a few megabytes at most. Otherwise the archiver could merge and delete them before a long restore reaches
-// them.
+// prefetchUnmergedSegments downloads the listed segments that have not been merged into a larger object yet,
+// which total a few megabytes at most. Otherwise the archiver could merge and delete them before a long
+// restore reads them.
 func (a Archive) prefetchRecentSegments(ctx context.Context, all []segmentInfo) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(2 * readAheadObjectCount)
@@ -229,8 +232,8 @@ func (a Archive) prefetchRecentSegments(ctx context.Context, all []segmentInfo) 
 	return group.Wait()
 }
 
-// maxListAttempts limits how often a reader lists the archive again because the archiver merged and deleted a
-// listed segment before it could be downloaded.
+// maxListAttempts is the maximum number of times that a reader lists the archive. The reader has to list it
+// again if the archiver deletes a listed segment before the reader has downloaded it.
 const maxListAttempts = 5
 
 // loadSegments lists the archive for reading and prefetches the recent segments. If the target time is so

@@ -36,10 +36,13 @@ func (a *Archiver) runPruning(ctx context.Context) {
 	}
 }
 
-// pruneExpiredGenerations deletes the generations (base snapshots and their changes) that only expired
-// recovery points need. A recovery point expires when both conditions hold: it is older than the retention
-// period by the wall clock, and a full retention period of changes has been archived after it. Neither a
-// clock jump nor a stopped archiver can therefore shrink the recovery window.
+// pruneExpiredGenerations deletes the generations (base snapshots and their changes) that contain only
+// expired recovery points. A recovery point expires when both of these hold:
+//
+//   - It is older than the retention period according to the wall clock.
+//   - The archiver has run for a full retention period since recording it.
+//
+// This way, neither a clock jump nor an archiver outage shrinks the recovery window.
 func (a *Archiver) pruneExpiredGenerations(ctx context.Context) error {
 	active := a.currentGeneration()
 	if active.dir == "" {
@@ -80,9 +83,9 @@ func (a *Archiver) pruneExpiredGenerations(ctx context.Context) error {
 	return err
 }
 
-// checkForMissingPacks triggers a new base snapshot if an object that was written since the current one began
-// no longer exists. Listings can be incomplete, so an object counts as missing only if opening it by name
-// also fails.
+// checkForMissingPacks verifies that all objects uploaded since the latest base snapshot started still exist,
+// and triggers a new base snapshot if one is missing. Listings can be incomplete, so an unlisted object
+// counts as missing only if opening it also returns NotFound.
 func (a *Archiver) checkForMissingPacks(ctx context.Context, active activeGeneration) error {
 	packs, err := a.archive.listSegmentsInDir(ctx, active.dir.packsDir())
 	if err != nil {
@@ -109,8 +112,9 @@ func (a *Archiver) checkForMissingPacks(ctx context.Context, active activeGenera
 	return nil
 }
 
-// baseSnapshotTimes returns when a generation's base snapshot started and when it was completed. Both are the
-// times of the last record in the respective object, and both are zero if the base snapshot is incomplete.
+// baseSnapshotTimes returns the start and completion times of the base snapshot in directory d, or two zero
+// times if the snapshot is incomplete. The times are approximate: they are the end times of the objects in
+// which the snapshot starts and completes.
 func (a Archive) baseSnapshotTimes(ctx context.Context, d generationDir) (start, completedAt time.Time, err error) {
 	packs, err := a.listSegmentsInDir(ctx, d.packsDir())
 	if generations := buildGenerations(packs); err == nil && len(generations) > 0 && !generations[0].baseSnapshotEndTime().IsZero() {
@@ -119,9 +123,9 @@ func (a Archive) baseSnapshotTimes(ctx context.Context, d generationDir) (start,
 	return start, completedAt, err
 }
 
-// oldestNeededGeneration returns the index in dirs of the generation that is needed to restore the start of
-// the recovery window, or -1 if there is none. That is the newest generation whose base snapshot was
-// completed before the window starts.
+// oldestNeededGeneration returns the index in dirs of the oldest generation (a base snapshot and its changes)
+// that must be retained. That is the newest one whose base snapshot was completed before the retention period
+// began. It returns -1 if no base snapshot is that old.
 func (a *Archiver) oldestNeededGeneration(ctx context.Context, dirs []generationDir, archivedMillis int64) (int, error) {
 	expiredMillis, expired := archivedMillis-a.config.Retention.Milliseconds(), a.now().Add(-a.config.Retention)
 	for i, d := range slices.Backward(dirs) {
@@ -160,9 +164,9 @@ func (a *Archiver) pruneGeneration(ctx context.Context, d generationDir) (droppe
 	return err == nil, err
 }
 
-// pruneLegacySegments deletes the expired segments in the old format 1, and returns the time of the oldest
-// recovery point left in that format, or zero if there is none. The superseded argument is true if the format
-// 2 part of the archive covers the whole retention period.
+// pruneLegacySegments deletes the expired segments that use the old archive format 1. It returns the time of
+// the oldest recovery point that remains in that format, or zero if there is none. The superseded argument is
+// true if segments in the current format already cover the whole retention period.
 func (a *Archiver) pruneLegacySegments(ctx context.Context, superseded bool, archivedMillis int64) (from time.Time, err error) {
 	legacy, err := a.archive.summarizeLegacySegments(ctx, a.now())
 	if err != nil || legacy.isEmpty() {
@@ -200,7 +204,7 @@ func (a Archive) Delete(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for { // a second pass, after head.json is deleted, finds directories older than those it named
+	for { // repeat after deleting head.json, because listings skip any directories older than those that file records
 		dirs, head, err := a.listGenerations(ctx, "")
 		for i := 0; i < len(dirs) && err == nil; i++ {
 			err = a.deleteGeneration(ctx, dirs[i])
@@ -212,7 +216,7 @@ func (a Archive) Delete(ctx context.Context) error {
 			return err
 		}
 		if head, err = a.readHeadFile(ctx); err != nil || head != (archiveHead{}) {
-			return err // if head.json is back, a running archiver rewrote it, so stop here
+			return err // head.json exists again only if an archiver is still running; stop rather than loop forever
 		}
 	}
 }
@@ -227,7 +231,7 @@ func (a Archive) deleteGeneration(ctx context.Context, d generationDir) error {
 		return nil
 	})
 	for i := 0; i < len(dirs) && err == nil; i++ {
-		var files []string // the list is sorted, so an interrupted deletion leaves no base snapshot with missing changes
+		var files []string // sorted oldest first, so the base snapshot is deleted before its changes and an interrupted deletion leaves no gap
 		files, err = a.Store.ListBackupFiles(ctx, path.Join(a.Name, dirs[i]))
 		for _, file := range files {
 			if _, ok := parseObjectOrTempFileName(file); ok && err == nil {
@@ -238,9 +242,9 @@ func (a Archive) deleteGeneration(ctx context.Context, d generationDir) error {
 	return err
 }
 
-// deleteLegacySegments deletes the format 1 segments for which shouldDelete returns true. The listing is
-// unsorted, so the segments that start a base snapshot are deleted first. An interrupted deletion then cannot
-// leave a base snapshot whose later segments are partly missing.
+// deleteLegacySegments deletes the segments in the old format 1 for which shouldDelete returns true. It first
+// deletes the segments that start a base snapshot, and then the rest in no particular order. An interrupted
+// deletion therefore cannot leave a base snapshot whose later segments are partly missing.
 func (a Archive) deleteLegacySegments(ctx context.Context, legacy legacyArchiveSummary, shouldDelete func(segmentInfo) bool) error {
 	if err := a.deleteSegments(ctx, slices.DeleteFunc(slices.Clone(legacy.baseSnapshotBoundaries), func(s segmentInfo) bool { return !s.startsBaseSnapshot || !shouldDelete(s) })); err != nil {
 		return err
@@ -263,9 +267,9 @@ func (a Archive) deleteSegments(ctx context.Context, objects []segmentInfo) erro
 	return nil
 }
 
-// parseObjectOrTempFileName parses the name of an archive object, or of a temporary file left by its
-// interrupted upload. Such a name contains two random segment IDs, so a file that has one was written by an
-// archiver and not by a user.
+// parseObjectOrTempFileName parses the name of an archive object, or of a temporary file left by an
+// interrupted upload. A valid name contains two random segment IDs, so a user's own file cannot match by
+// accident.
 func parseObjectOrTempFileName(file string) (segmentInfo, bool) {
 	complete, _, _ := strings.Cut(file, destination.TempFileInfix)
 	return parseSegmentFileName(complete)

@@ -25,15 +25,18 @@ type RecoveryTarget struct {
 // IsSet reports whether a target was specified.
 func (u RecoveryTarget) IsSet() bool { return u != RecoveryTarget{} }
 
-// RecoveryPoint is the point in a change archive that a RecoveryTarget resolved to. It includes all writes
-// acknowledged until shortly before Time, and none made after Time. If the target specified a revision, the
-// keyspace named in Keyspace is the exception: it includes exactly the changes up to that revision.
+// RecoveryPoint is a point in time to which a change archive can be restored. It includes all writes
+// acknowledged until shortly before Time, and none made after Time.
+//
+// If the restore requested a revision, the keyspace named by Keyspace is instead restored to exactly that
+// revision.
 type RecoveryPoint struct {
 	Time     time.Time `json:"time"`
 	Keyspace string    `json:"keyspace"`
 	Revision int64     `json:"revision"`
-	// SupportsTimeWithRevision tells the operator that this version accepts --until and --until-revision
-	// together, so the operator can pass Time and Revision to select exactly this recovery point again.
+	// SupportsTimeAndRevisionTarget tells the operator that this MetaStore version accepts --until and
+	// --until-revision together. The operator then passes both when it retries a restore, to select the same
+	// recovery point.
 	SupportsTimeWithRevision bool `json:"pinnable,omitempty"`
 }
 
@@ -58,8 +61,8 @@ type RecoveryQuery struct {
 	keyspaceName string
 	// onlySelectedKeyspace is true if only the queried keyspace has to be restorable at the recovery point.
 	onlySelectedKeyspace bool
-	// clusterID, if not empty, chooses the cluster when the archive contains the target revision from several
-	// clusters, as it can after a restore.
+	// clusterID, if not empty, selects which cluster's data to use if the target revision is ambiguous. After
+	// a restore, one archive can contain the same revision from several clusters.
 	clusterID string
 }
 
@@ -71,13 +74,14 @@ func NewRecoveryQuery(target RecoveryTarget, name string, onlyKeyspace bool) Rec
 	return RecoveryQuery{RecoveryTarget: target, keyspaceName: name, onlySelectedKeyspace: onlyKeyspace, selectKeyspace: func(c *changefeed.Cursor) *changefeed.KeyspaceProgress { return c.KeyspaceByName(name) }}
 }
 
-// PreferArchivedKeyspace returns a query that, if the archive holds a single tenant's keyspace rather than a
-// whole cluster, selects that keyspace regardless of its name.
+// WithSingleKeyspaceAutoSelect returns a copy of the query that ignores the keyspace name if the archive was
+// taken from a single keyspace, and selects that keyspace. For an archive of a whole cluster, the query is
+// unaffected.
 func (g RecoveryQuery) PreferArchivedKeyspace() RecoveryQuery {
 	named := g.selectKeyspace
 	g.selectKeyspace = func(c *changefeed.Cursor) *changefeed.KeyspaceProgress {
-		// Check the keyspace's ID, not the number of keyspaces: an archive of a whole cluster may contain
-		// only the default keyspace for a time, and that must not be mistaken for a tenant's keyspace.
+		// Detect a single-keyspace archive by the keyspace's ID rather than by counting keyspaces. An archive
+		// of a whole cluster can also contain just one keyspace, the default one.
 		if own := c.KeyspaceByOrigin(0); own != nil && own.Position.Id != uint32(state.DefaultKeyspace) {
 			return own
 		}
@@ -86,8 +90,8 @@ func (g RecoveryQuery) PreferArchivedKeyspace() RecoveryQuery {
 	return g
 }
 
-// recoveryPointMatch is a recovery point together with the generation (base snapshot and changes) from which
-// it can be restored.
+// recoveryPointLocation is a recovery point together with the archive generation (a base snapshot and the
+// changes after it) that contains it.
 type recoveryPointMatch struct {
 	RecoveryPoint
 	generation         *archiveGeneration
@@ -126,18 +130,20 @@ func (a Archive) findRecoveryPoint(ctx context.Context, g RecoveryQuery) (*recov
 
 // timeSearchResult is the result of searching one generation for a target time.
 type timeSearchResult struct {
-	// pointBefore and pointAfter are the nearest recovery points on each side of the target time, or nil.
+	// recoveryPointBeforeTarget and recoveryPointAfterTarget are the nearest recovery points on each side of
+	// the target time. Either is nil if none was found.
 	pointBefore, pointAfter *recoveryPointMatch
-	// targetReached is true if pointBefore is close enough to the target time to satisfy the query.
+	// isWithinMaxLag is true if recoveryPointBeforeTarget is at most MaxRecoveryPointLag before the target
+	// time, or if the query asks for the latest point.
 	targetReached bool
 	// startsAfterTarget is true if the searched generation has no recovery point at or before the target
 	// time.
 	startsAfterTarget bool
 }
 
-// searchGenerationByTime looks for the recovery points nearest to the target time in one generation (a base
-// snapshot and the changes after it). If skipLater is true and all of the generation's points are after the
-// target, it returns without finding the first of them.
+// searchGenerationByTime finds the recovery points nearest to the target time in one generation (a base
+// snapshot and the changes after it). If skipLater is true, it returns early when the whole generation is
+// newer than the target time.
 func (a Archive) searchGenerationByTime(ctx context.Context, r *archiveGeneration, g RecoveryQuery, skipLater bool) (s timeSearchResult, err error) {
 	if skipLater && !g.UseLatest && r.segments[0].firstRecordAt.After(g.Time) {
 		return timeSearchResult{startsAfterTarget: true}, nil
@@ -172,10 +178,10 @@ func (a Archive) searchGenerationByTime(ctx context.Context, r *archiveGeneratio
 // findPointByTime returns the newest recovery point at or before the target time.
 func (a Archive) findPointByTime(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointMatch, error) {
 	var before, after *recoveryPointMatch
-	var later *archiveGeneration // a skipped generation whose first point may be the nearest after the target
+	var later *archiveGeneration // a skipped generation that is newer than the target; searched only to suggest a recovery point in the error
 	reached := false
 	for _, r := range slices.Backward(buildGenerations(all)) {
-		if before != nil && !r.endTime().After(before.Time) { // skip an older generation, unless a second archiver extended it further
+		if before != nil && !r.endTime().After(before.Time) { // this generation ends before the best recovery point found so far, so it cannot contain a better one
 			continue
 		}
 		s, err := a.searchGenerationByTime(ctx, r, g, true)
@@ -209,8 +215,8 @@ func (a Archive) findPointByTime(ctx context.Context, all []segmentInfo, g Recov
 	return nil, a.noRecoveryPointError(g, before, after)
 }
 
-// checkGenerationNotTruncated returns an error if a generation ends before the target only because a segment is
-// missing.
+// checkGenerationNotTruncated returns an error if the changes in r end before the recovery target because a
+// segment is missing from the archive.
 func (a Archive) checkGenerationNotTruncated(all []segmentInfo, r *archiveGeneration, g RecoveryQuery) error {
 	if !g.Time.IsZero() && !g.Time.After(r.endTime()) {
 		return nil

@@ -73,7 +73,7 @@ func (r *ReplayedContents) applyRecords(ctx context.Context, a Archive, m *recov
 	return err
 }
 
-// WrapContentsError attaches a failure reason to an error from changefeed.Replayer.
+// WrapReplayError classifies an error from changefeed.Replayer as either corruption or a local I/O failure.
 func WrapContentsError(err error) error {
 	if errors.Is(err, changefeed.ErrCorrupt) {
 		return failure.WithReason(failure.Corrupt, err)

@@ -11,14 +11,14 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// minRevisionBump decides whether a restored cluster may have passed through a target revision before
-// archiving resumed. If its first archived revision is at least this far above the target, it is assumed to
-// have skipped the target, because only --bump-revision causes such a jump.
+// revisionBumpDetectionThreshold is the smallest jump in revisions that is attributed to --bump-revision. If
+// a restored cluster's first archived revision exceeds the target revision by this much, the cluster is
+// assumed to have skipped the target revision rather than reused it.
 const minRevisionBump = 100_000_000
 
-// findPointByRevision returns the last recovery point at which the keyspace had the target revision. After a
-// restore, the same revision can occur again with different contents. Unless the query also has a time,
-// findPointByRevision fails if the revision is ambiguous in that way.
+// findPointByRevision returns the last recovery point at which the keyspace had the target revision. A
+// restored cluster can reuse a revision number for different data. If the target revision is ambiguous for
+// that reason, findPointByRevision fails unless the query also specifies a time.
 func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g RecoveryQuery) (*recoveryPointMatch, error) {
 	var runs, matches []*revisionRange
 	for _, r := range slices.Backward(buildGenerations(all)) {
@@ -27,7 +27,7 @@ func (a Archive) findPointByRevision(ctx context.Context, all []segmentInfo, g R
 		}
 		more, err := a.searchGenerationByRevision(ctx, r, g)
 		if err != nil && len(matches) > 0 {
-			return nil, fmt.Errorf("search older histories for revision %d (to skip the search, add %s): %w", g.Revision, matches[len(matches)-1].formatUntilFlag(), err)
+			return nil, fmt.Errorf("search older parts of the change archive for revision %d (to skip the search, add %s): %w", g.Revision, matches[len(matches)-1].formatUntilFlag(), err)
 		}
 		if err != nil {
 			return nil, err
@@ -64,7 +64,7 @@ func (g RecoveryQuery) rangesContainingRevision(runs []*revisionRange) (matches 
 	})
 	slices.SortStableFunc(runs, func(a, b *revisionRange) int {
 		if g.Time.IsZero() && a.coveredMillisAtPoint != 0 && b.coveredMillisAtPoint != 0 && a.coveredMillisAtPoint != b.coveredMillisAtPoint {
-			return cmp.Compare(a.coveredMillisAtPoint, b.coveredMillisAtPoint) // order by archived time, because the wall clock may have been wrong
+			return cmp.Compare(a.coveredMillisAtPoint, b.coveredMillisAtPoint) // compare the archiver's total running time instead of timestamps, because the wall clock may have been wrong
 		}
 		return a.pointBeforeTarget.Time.Compare(b.pointBeforeTarget.Time)
 	})
@@ -74,9 +74,9 @@ func (g RecoveryQuery) rangesContainingRevision(runs []*revisionRange) (matches 
 	return matches
 }
 
-// sharesRevisionWith reports whether revision rev has the same keyspace contents in u as in an earlier range.
-// That requires that no restore happened between the ranges, and that they either overlap in time or the
-// keyspace stayed at rev between them.
+// hasSameDataAtRevision reports whether revision rev refers to the same data in u and in an earlier revision
+// range. That is the case if the cluster was not restored between the two ranges, and they either overlap in
+// time or the keyspace's revision stayed at rev between them.
 func (u *revisionRange) sharesRevisionWith(earlier *revisionRange, rev int64) bool {
 	previous, current := earlier.endPosition, u.startPosition
 	stayed := previous.Revision == rev && current.Revision == rev && !u.revisionDecreasedAtStart && (previous.Sum == current.Sum || previous.Sum == 0 || current.Sum == 0)
@@ -88,9 +88,9 @@ func (u *revisionRange) formatUntilFlag() string {
 	return fmt.Sprintf("--until=%s (cluster %x)", u.pointBeforeTarget.Time.Format(TargetTimeFormat), u.clusterID)
 }
 
-// checkRevisionUnambiguous returns an error that lists the choices if the target revision occurs in several
-// histories, for example before and after a restore. It also fails if a later history may have passed through
-// the revision while it was not being archived.
+// checkRevisionUnambiguous returns an error if the target revision could refer to different data, for example
+// before and after a cluster restore. The error lists the --until values that resolve the ambiguity. The
+// check also fails if a restored cluster may have reused the revision while the archiver was not running.
 func (a Archive) checkRevisionUnambiguous(g RecoveryQuery, runs, matches []*revisionRange) error {
 	var choices []string
 	for _, m := range matches {
@@ -132,7 +132,7 @@ func (a Archive) revisionNotFoundError(ctx context.Context, runs []*revisionRang
 		return a.noRecoveryPointError(g, before)
 	}
 	after := above.pointAfterTarget
-	if after == nil { // the earlier scan stopped before this range's first recovery point, so scan again
+	if after == nil { // the first scan ended before it reached a recovery point after the target revision, so scan further
 		s := &revisionScan{generationScan: generationScan{RecoveryQuery: g, generation: above.generation}, stopAtPointAfterTarget: true, startObjectIndex: above.scanStartObjectIndex}
 		if err := a.scanObjects(ctx, &s.generationScan, s.startObjectIndex, len(s.generation.segments), s.onCheckpoint, s.onRecord); err != nil {
 			return err

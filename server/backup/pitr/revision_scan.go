@@ -9,42 +9,48 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// revisionHistoryID identifies one history of a keyspace, within which each revision has a single meaning.
-// Restoring the cluster or recreating the keyspace starts a new history, which may reuse revision numbers.
+// revisionHistoryID identifies one timeline of a keyspace, within which revision numbers are unique.
+// Restoring the cluster or recreating the keyspace starts a new timeline, which may reuse revision numbers.
 type revisionHistoryID struct {
 	clusterID uint64
-	// restoreDetectedUnixMillis is archiverProgress.RestoreDetectedAt in Unix milliseconds.
+	// restoreDetectedUnixMillis is when the archiver last detected a cluster restore. It distinguishes
+	// restores that kept the cluster ID.
 	restoreDetectedUnixMillis int64
 	keyspaceOriginalID        uint32
 }
 
-// revisionRange describes a gap-free sequence of changes to the queried keyspace, as observed by a scan.
+// revisionRange is a contiguous range of one keyspace's revisions that was found in the archive.
 type revisionRange struct {
 	revisionHistoryID
 	generation *archiveGeneration
-	// startTime is when the range starts.
+	// startTime is the archive timestamp at which this range of revisions begins.
 	startTime time.Time
 	// startPosition is the keyspace's change feed position at startTime.
 	startPosition *metastorepb.ChangesPosition
-	// scanStartObjectIndex is the index in generation.segments at which the scan that found this range started.
+	// scanStartObjectIndex is the index in generation.segments of the first scanned object. It is kept so
+	// that the scan can be repeated.
 	scanStartObjectIndex int
-	// startsBeforeScan is true if the range began before the first object that was scanned.
-	// revisionDecreasedAtStart is true if the range starts at a revision that the keyspace had already
-	// reached before.
+	// startsBeforeScan is true if this revision range extends back before the first scanned object.
+	//
+	// revisionDecreasedAtStart is true if the range's first revision is not higher than the last revision of
+	// the preceding range, which means that revision numbers were reused.
 	startsBeforeScan, revisionDecreasedAtStart bool
-	// endTime is when the keyspace passed the target revision, or when the range ended if it never did.
+	// endTime is when the keyspace's revision first exceeded the target revision. If it never did, endTime is
+	// the time of the range's last record.
 	endTime time.Time
 	// endPosition is the keyspace's change feed position at endTime.
 	endPosition *metastorepb.ChangesPosition
 	// newestSeenRevision is the newest revision that the scan has seen in the range.
 	newestSeenRevision int64
-	// pointBeforeTarget is the last recovery point at or before the target, or nil. As the scan sees later
-	// changes, it raises the point's revision up to the target revision, because a restore can replay those
-	// changes. pointAfterTarget is the first recovery point after the target, and is needed only if
+	// pointBeforeTarget is the last recovery point at or before the target, or nil. Its Revision is advanced
+	// over the changes that follow it, up to the target revision, because a restore can replay those changes.
+	//
+	// pointAfterTarget is the first recovery point after the target. It is used in error messages if
 	// pointBeforeTarget is nil.
 	pointBeforeTarget, pointAfterTarget *recoveryPointMatch
-	// coveredMillisAtPoint is the total time that the archive had covered at pointBeforeTarget, which orders
-	// recovery points independently of the wall clock. It is 0 for segments in the old format 1.
+	// archivedDurationAtPointMillis is the total time for which the archiver had been running when it
+	// recorded pointBeforeTarget. Unlike a timestamp, it orders recovery points correctly even if the clock
+	// has jumped. It is 0 for archives in the old format 1.
 	coveredMillisAtPoint int64
 }
 
@@ -54,8 +60,9 @@ type revisionScan struct {
 	ranges []*revisionRange
 	// currentRange is the last element of ranges, or nil while the keyspace does not exist.
 	currentRange *revisionRange
-	// revisionMonotonicSince, if not zero, is the time from which the keyspace's revision cannot decrease
-	// within the scanned objects. After that time, the scan stops as soon as it passes the target revision.
+	// monotonicRevisionStartTime is the time after which the keyspace's revision is known never to decrease
+	// in the scanned objects, or zero if unknown. After that time, the scan can stop at the first revision
+	// above the target.
 	revisionMonotonicSince time.Time
 	// stopAtPointAfterTarget makes the scan stop at the first recovery point after the target revision.
 	stopAtPointAfterTarget bool
@@ -99,14 +106,14 @@ func (a Archive) searchGenerationByRevision(ctx context.Context, r *archiveGener
 	return runs, nil
 }
 
-// binarySearchCheckpoints finds where a scan for the target revision should begin. The starts slice holds the
-// indexes of objects that begin with a checkpoint of the keyspaces' revisions. The result is the position in
-// starts of the last checkpoint at or before the target revision, or 0 if there is none.
+// binarySearchCheckpoints finds the last checkpoint (a record of all keyspaces' revisions) at or before the
+// target revision, so that a scan can begin there. The starts slice lists the objects that begin with a
+// checkpoint. The result is an index into starts, and is 0 if all checkpoints are after the target.
 func (a Archive) binarySearchCheckpoints(ctx context.Context, r *archiveGeneration, g RecoveryQuery, starts []int) (int, error) {
 	lo, hi := 0, len(starts)-1
 	for probes := 0; lo < hi; probes++ {
 		i := (lo + hi + 1) / 2
-		switch probes { // try both ends first: the target is usually outside the searched objects
+		switch probes { // probe both ends of the range first, because the target revision usually lies outside it
 		case 0:
 			i = hi
 		case 1:
@@ -128,8 +135,8 @@ func (a Archive) binarySearchCheckpoints(ctx context.Context, r *archiveGenerati
 // isAfterTarget reports whether the query has a target time and at is later than that time.
 func (g RecoveryQuery) isAfterTarget(at time.Time) bool { return !g.Time.IsZero() && at.After(g.Time) }
 
-// onCheckpoint begins the scan's first revision range, at the position that the starting checkpoint records
-// for the queried keyspace.
+// onCheckpoint initializes the scan from the checkpoint at which it starts: it opens the first revision range
+// at the queried keyspace's recorded revision.
 func (s *revisionScan) onCheckpoint() error {
 	if k := s.selectKeyspace(&s.feedCursor); k != nil {
 		since := s.generation.segments[0].firstRecordAt
@@ -174,7 +181,7 @@ func (s *revisionScan) onRecord(at time.Time, r *metastorepb.ChangesResponse) er
 	switch {
 	case point != nil && rev <= s.Revision && !late:
 		u.pointBeforeTarget, u.coveredMillisAtPoint = point, s.currentSegmentHeader.TotalCoveredMillis
-	case u.pointBeforeTarget != nil: // a restore can replay from that point up to any later revision
+	case u.pointBeforeTarget != nil: // a restore can start at pointBeforeTarget and replay changes up to this revision
 		u.pointBeforeTarget.Revision = min(rev, s.Revision)
 	case rev > s.Revision && u.pointAfterTarget == nil:
 		u.pointAfterTarget = point

@@ -20,23 +20,24 @@ func (r *archiveGeneration) scanStartIndexes() []int {
 	return starts
 }
 
-// generationScan follows the keyspaces' change feed positions through consecutive archive objects, without
-// retaining keys or values.
+// generationScan holds the state of a sequential read through an archive's objects. It tracks only each
+// keyspace's change feed position, and discards keys and values.
 type generationScan struct {
 	RecoveryQuery
 	generation *archiveGeneration
 	feedCursor changefeed.Cursor
 	// currentSegmentHeader is the header of the segment being read.
 	currentSegmentHeader *segmentHeader
-	// mayHaveSkippedPoints is true if the objects before the start of the scan may contain recovery points
-	// that satisfy the query.
+	// mayHaveSkippedRecoveryPoints is true if the scan started partway through the generation, so that a
+	// matching recovery point may lie in the earlier, unread objects.
 	mayHaveSkippedPoints bool
 }
 
-// scanObjects reads the objects with indexes [from, to) of s.generation; from must be one of its
-// scanStartIndexes. It first moves s.feedCursor to the checkpoint at the start of that object, and calls
-// onCheckpoint if it is not nil. It then applies each archived response to the cursor and calls fn. Both
-// callbacks may return errStopIteration.
+// scanObjects calls fn for each change feed response in the objects s.generation.segments[from:to], after
+// applying the response to s.feedCursor. The from index must be one returned by scanStartIndexes.
+//
+// Before the first response, it initializes s.feedCursor from the first object's checkpoint, and calls
+// onCheckpoint if that is not nil. Either callback can return errStopIteration to stop the scan.
 func (a Archive) scanObjects(ctx context.Context, s *generationScan, from, to int, onCheckpoint func() error, fn recordVisitor) error {
 	return a.forEachSegment(ctx, s.generation.segments[from:to], func(segment *storedSegment) error {
 		first := s.currentSegmentHeader == nil
@@ -66,9 +67,8 @@ func (a Archive) scanObjects(ctx context.Context, s *generationScan, from, to in
 func (s *generationScan) seekToCheckpoint(object int, checkpoint *metastorepb.ChangesResponse) error {
 	afterBase := object > s.generation.baseSnapshotEndIndex()
 	for _, k := range checkpoint.Keyspaces {
-		// While a new base snapshot is in progress, the checkpoint still marks a keyspace as fully copied,
-		// because the previous base snapshot has its keys. This scan does not read the previous one, so clear
-		// the mark.
+		// While a new base snapshot is in progress, the Copied flag may still refer to the previous base
+		// snapshot. This scan does not read that snapshot, so clear the flag.
 		k.Copied = k.Copied && (afterBase || !k.GetPosition().GetCopying())
 	}
 	if err := s.feedCursor.ApplyResponse(checkpoint); err != nil {
@@ -79,8 +79,8 @@ func (s *generationScan) seekToCheckpoint(object int, checkpoint *metastorepb.Ch
 	return nil
 }
 
-// retryFromEarlierIndex calls try with index i. While try returns again == true, it repeats the call with
-// smaller indexes, doubling the step each time, down to 0.
+// retryWithDecreasingIndex calls try(i), try(i-1), try(i-3) and so on, doubling the step each time. It stops
+// when try returns false or an error, or after try(0).
 func retryFromEarlierIndex(i int, try func(i int) (again bool, err error)) error {
 	for step := 1; ; i, step = max(i-step, 0), 2*step {
 		if again, err := try(i); err != nil || !again || i == 0 {

@@ -43,7 +43,7 @@ const (
 	legacyFormatVersion  = 1
 	segmentFormatVersion = 2
 	recordHeaderBytes    = 8 + 4
-	// MaxSegmentBytes is the largest object or change feed response that is accepted.
+	// MaxSegmentBytes is the maximum size of an archive object or a change feed response.
 	MaxSegmentBytes = 1 << 30
 )
 
@@ -68,8 +68,9 @@ type segmentHeader struct {
 }
 
 // storedFeedPosition is a keyspace's change feed position (metastorepb.ChangesPosition) as stored in a
-// segment header. Headers are not encrypted, so it omits the key at which an unfinished base snapshot
-// continues. After the archiver restarts, the base snapshot of that keyspace therefore starts over.
+// segment header. It omits the key at which an unfinished base snapshot would continue, because headers are
+// not encrypted and must not reveal keys. A restarted archiver therefore copies such a keyspace again from
+// the beginning.
 type storedFeedPosition struct {
 	KeyspaceOriginalID     uint32 `json:"origin"`
 	KeyspaceID             uint32 `json:"id"`
@@ -113,10 +114,11 @@ func appendRecord(records []byte, at time.Time, r *metastorepb.ChangesResponse) 
 // storedSegment is a segment read from an object whose checksum has been verified.
 type storedSegment struct {
 	segmentHeader
-	// info is the parsed form of FileName.
+	// info holds the segment's ID, time range and flags, parsed from its file name.
 	info           segmentInfo
 	encodedRecords []byte
-	// encodedSegment is the segment as encodeSegment produced it. It is nil in format 1.
+	// encodedSegment is the whole serialized segment, including its header. It is nil for segments in the old
+	// format 1.
 	encodedSegment []byte
 }
 
@@ -140,7 +142,8 @@ func fetchObject(ctx context.Context, s destination.Store, name string, object s
 	return b, nil
 }
 
-// readObject returns the segments of an object, at least one. It verifies that they match the object's name.
+// readObject downloads and decodes an archive object, and returns its segments (at least one). It verifies
+// that their IDs and times match those in the object's name.
 func readObject(ctx context.Context, s destination.Store, name string, object segmentInfo) ([]*storedSegment, error) {
 	b, err := fetchObject(ctx, s, name, object)
 	if err != nil {
@@ -152,7 +155,7 @@ func readObject(ctx context.Context, s destination.Store, name string, object se
 		combined = combined.mergeWithNext(one.info)
 	}
 	if err == nil && combined.fileName() != object.fileName() {
-		err = failure.Errorf(failure.Corrupt, "the object was originally stored as %s", combined.fileName())
+		err = failure.Errorf(failure.Corrupt, "the object's name does not match its contents: it was originally stored as %s", combined.fileName())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", object.objectName(name), err)

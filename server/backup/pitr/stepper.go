@@ -38,14 +38,14 @@ func (s ArchiverStepper) BufferedBytes() int { return len(s.bufferedRecords) }
 // Flush uploads the buffered records as a segment.
 func (s ArchiverStepper) Flush(ctx context.Context) error { return s.flushOpenSegment(ctx) }
 
-// ForceCheckpoint makes the archiver write a checkpoint of all keyspace positions at the start of its next
-// pack (an object of merged segments). It also sets the number of segments per pack to packSize.
+// ForceCheckpoint makes the archiver write a checkpoint (a record of all keyspaces' positions) at the next
+// opportunity. It also sets the number of segments that are merged into one object to packSize.
 func (s ArchiverStepper) ForceCheckpoint(packSize int) {
 	s.segmentsPerPack, s.bytesSinceCheckpoint = packSize, packFlushThresholdBytes
 }
 
-// DeleteReplacedSegments deletes the small segments that have been merged into packs, as the pruning
-// goroutine does.
+// DeleteMergedSegments deletes the small segments that have been merged into a larger object. In production,
+// a background goroutine does this.
 func (s ArchiverStepper) DeleteReplacedSegments(ctx context.Context) error {
 	for len(s.replacedSegmentsCh) > 0 {
 		if err := s.archive.deleteSegments(ctx, <-s.replacedSegmentsCh); err != nil {

@@ -71,8 +71,8 @@ func (a Archive) VerifyAll(ctx context.Context) (windows []RecoveryWindow, err e
 	return windows, nil
 }
 
-// checkNoMissingSegments returns an error if a segment is missing between a base snapshot and any segment for which
-// include returns true.
+// checkNoMissingSegments verifies that every segment for which include returns true is linked to a base
+// snapshot by an unbroken chain of segments.
 func (a Archive) checkNoMissingSegments(all []segmentInfo, include func(segmentInfo) bool) error {
 	rooted := map[uint64]bool{}
 	for _, s := range all {

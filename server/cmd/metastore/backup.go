@@ -136,8 +136,8 @@ func (f *backupFlags) reportResult(r *backupResult, err error) error {
 	return nil
 }
 
-// writeResultFile writes the result file in place, because Kubernetes mounts the termination message as an
-// existing file.
+// writeResultFile writes the command's result to --result-file. It overwrites the file rather than renaming a
+// temporary one, because Kubernetes bind-mounts the termination message file.
 func (f *backupFlags) writeResultFile(r *backupResult) error {
 	if f.resultFile == "" {
 		return nil

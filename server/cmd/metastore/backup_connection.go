@@ -38,8 +38,8 @@ func (f *backupFlags) readEnvironment() error {
 	s3.SecretAccessKey = strings.TrimSpace(os.Getenv("AWS_SECRET_ACCESS_KEY"))
 	s3.SessionToken = strings.TrimSpace(os.Getenv("AWS_SESSION_TOKEN"))
 
-	// The password is not trimmed: it may contain whitespace, and the operator sets root's password to the
-	// exact bytes of its Secret. As in etcdctl, a colon is part of the user name if the password is given
+	// Do not trim the password: it may contain whitespace, and the operator sets the root password to the
+	// exact bytes of a Secret. As in etcdctl, --user is not split at a colon if the password is given
 	// separately.
 	m := &f.connection
 	if m.Password = os.Getenv("METASTORE_PASSWORD"); m.Password == "" {

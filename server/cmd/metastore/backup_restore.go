@@ -49,7 +49,8 @@ func (f *backupFlags) newRestoreCommand() *cobra.Command {
 		if markCompacted != (o.RevisionBump > 0) {
 			return nil, usageError(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
 		}
-		// The operator sets the environment variable, because older versions would reject the flag.
+		// The operator passes this setting as an environment variable, because older MetaStore versions would
+		// reject the unknown flag.
 		if v := os.Getenv(maxFeatureLevelEnvVar); v != "" && !fs.Changed(maxFeatureLevelFlag) {
 			if err := fs.Set(maxFeatureLevelFlag, v); err != nil {
 				return nil, usageError(fmt.Errorf("%s: %w", maxFeatureLevelEnvVar, err))

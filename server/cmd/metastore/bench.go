@@ -59,7 +59,7 @@ func newBenchScenarioCommand(s bench.Scenario) *cobra.Command {
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			context.AfterFunc(ctx, stop) // after stop, a second signal terminates the process immediately
+			context.AfterFunc(ctx, stop) // restore default signal handling, so that a second signal terminates the process immediately
 			report, err := bench.Run(ctx, s, c)
 			if report == nil {
 				return err

@@ -57,7 +57,7 @@ func serveDashboard(cmd *cobra.Command, c *connectionFlags, address string, host
 	}
 	defer l.Close()
 	if config.Username == "" {
-		config.DialTimeout = 0 // do not block on connecting: the page reports unreachable members
+		config.DialTimeout = 0 // do not wait for a connection, because the dashboard itself shows which members are unreachable
 	}
 	client, err := clientv3.New(config)
 	if err != nil {

@@ -86,9 +86,9 @@ func localAccessFromConfig(c *config.Config) (localMemberAccess, error) {
 	return a, nil
 }
 
-// isClientCertAccepted reports whether the running member accepts the CA that issued the client certificate.
-// It may not if its configuration has changed since it started. If the member cannot be reached, the result
-// is true, so that the command itself reports the connection error.
+// isClientCertAccepted reports whether the running member trusts the CA that issued the client certificate.
+// The two can disagree if the member's configuration has changed since it started. If the member is
+// unreachable, it returns true and leaves the connection error for the command to report.
 func (a *localMemberAccess) isClientCertAccepted(u url.URL) bool {
 	clientCert, err := tls.LoadX509KeyPair(a.certFile, a.keyFile)
 	trusted, readErr := os.ReadFile(a.caCertFile)
@@ -107,7 +107,7 @@ func (a *localMemberAccess) isClientCertAccepted(u url.URL) bool {
 		},
 	})
 	if err == nil {
-		_ = c.Close() // only the handshake was needed
+		_ = c.Close() // the connection was opened only to test the TLS handshake
 	}
 	return accepted
 }

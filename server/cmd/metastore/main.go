@@ -132,14 +132,14 @@ func runMember(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	if err != nil {
 		return err
 	}
-	defer processors.AutoTuneGOMAXPROCS()() // tune only after startup, which derives some limits from the CPU count
+	defer processors.AutoTuneGOMAXPROCS()() // adjust GOMAXPROCS only after startup, because startup derives some limits from its initial value
 	var notifying sync.WaitGroup
 	notifying.Go(func() {
 		notifySystemd(ctx, n.Ready(), c.Logger)
 		started()
 	})
 	failure := n.Wait(ctx)
-	stop() // after stop, a second signal terminates the process immediately
+	stop() // restore default signal handling, so that a second signal terminates the process immediately
 	notifying.Wait()
 	if errors.Is(failure, context.Canceled) {
 		c.Logger.Info("received signal; shutting down")

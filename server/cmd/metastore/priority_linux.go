@@ -15,8 +15,8 @@ import (
 // container needs the CPU.
 func lowerCPUPriority() error {
 	runtime.GOMAXPROCS(1)
-	// On Linux, the scheduling policy is per thread, and a new thread inherits it from its creator. A thread
-	// that the first pass has not reached yet may create new threads, so a second pass is needed.
+	// On Linux, the scheduling policy is set per thread, and new threads inherit it. Apply the policy to all
+	// threads twice, to catch threads that were created during the first pass.
 	return errors.Join(setIdleSchedulingPolicy(), setIdleSchedulingPolicy())
 }
 

@@ -82,12 +82,13 @@ func New(o Options) (Loggers, error) {
 	return l, nil
 }
 
-// formatPlainDropNotice formats the notice about dropped lines for an output that has no log encoder.
+// formatPlainDropNotice returns a plain-text line that reports how many log lines were dropped.
 func formatPlainDropNotice(dropped int) []byte {
 	return fmt.Appendf(nil, "metastore: %d log lines were dropped\n", dropped)
 }
 
-// newDropNoticeFormatter returns a function that formats the notice about dropped lines as a log entry.
+// newDropNoticeFormatter returns a function that uses encoder to build the log entry reporting how many lines
+// were dropped.
 func newDropNoticeFormatter(encoder zapcore.Encoder) func(dropped int) []byte {
 	return func(dropped int) []byte {
 		e := zapcore.Entry{

@@ -27,7 +27,7 @@ const (
 // methods are safe for concurrent use.
 type queuedOutput struct {
 	w io.Writer
-	// formatDropNotice formats the notice about dropped lines.
+	// formatDropNotice formats the log line that reports how many lines were dropped.
 	formatDropNotice func(dropped int) []byte
 
 	mu          sync.Mutex
@@ -43,14 +43,15 @@ type queuedOutput struct {
 	isDrainingQueue    bool
 	processedLineCount int
 
-	// unreportedDropCount counts the dropped or failed lines for which no notice has been written yet. It is owned by
-	// the drainQueue goroutine.
+	// unreportedDropCount is the number of log lines that were dropped or could not be written, and have not
+	// been reported in the log yet. Only the drainQueue goroutine accesses it.
 	unreportedDropCount int
 }
 
 type queuedLine struct {
 	text []byte
-	// precedingDropCount counts the lines dropped immediately before this one.
+	// precedingDropCount is the number of log lines that were dropped just before this line because the queue
+	// was full.
 	precedingDropCount int
 	done               chan struct{}
 }
@@ -78,9 +79,10 @@ func (o *queuedOutput) WriteExitMessage(text string) {
 	o.enqueue(queuedLine{text: []byte(text), done: make(chan struct{})}, math.MaxInt)
 }
 
-// enqueue queues a line if the queue stays within limitBytes, and reports whether the caller should wait for
-// the line to be written. Once a line has been dropped, the queue must drain to half the limit before it
-// accepts lines again. Otherwise every other line of the log would be a notice about dropped lines.
+// enqueue adds a line to the queue, or drops it if the queue would exceed limitBytes. It reports whether the
+// caller should wait for the line to be written. After a drop, lines are accepted again only once the queue
+// has drained to half the limit. Otherwise the log would alternate between single lines and warnings about
+// dropped lines.
 func (o *queuedOutput) enqueue(l queuedLine, limitBytes int) (wait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -122,8 +124,8 @@ func (o *queuedOutput) drainQueue() {
 	}
 }
 
-// dequeue removes the first queued line. If the queue is empty but lines were dropped, it returns a line
-// without text that carries their count.
+// dequeue removes and returns the oldest queued line. If the queue is empty but lines have been dropped, it
+// returns an entry with no text and only precedingDropCount set.
 func (o *queuedOutput) dequeue() (l queuedLine, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

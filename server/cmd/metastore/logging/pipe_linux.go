@@ -35,9 +35,10 @@ func waitForPipeSpace(w io.Writer, lineBytes int) {
 	}
 }
 
-// fitsIntoPipe reports whether a line can be written without blocking. It assumes that the pipe's pages are
-// only half full, because a write that does not fit into the current page starts a new one. A line that is
-// larger than the pipe is accepted once the pipe is empty.
+// fitsIntoPipe reports whether a line of lineBytes can be written to the pipe fd without blocking. The
+// estimate is conservative: it assumes that the pipe's pages are only half full, because a write that does
+// not fit into the current page starts a new one. For a line larger than the whole pipe, it returns true once
+// the pipe is empty.
 func fitsIntoPipe(fd, lineBytes int) bool {
 	size, err := unix.FcntlInt(uintptr(fd), unix.F_GETPIPE_SZ, 0)
 	if err != nil {

@@ -116,8 +116,9 @@ func (f *Flags) dropDuplicateKeys(n *yaml.Node) {
 	}
 }
 
-// locateSyntaxError returns a message suffix that names the first top-level setting that is not valid YAML on
-// its own. For many errors, the parser does not report a line number.
+// locateSyntaxError finds the first top-level setting in a config file that is not valid YAML, and returns
+// its key and line number as a suffix for an error message. The YAML parser omits the line number from many
+// errors.
 func locateSyntaxError(file []byte) string {
 	var setting []byte
 	first := 0

@@ -26,7 +26,7 @@ func expandScientificNotation(s string) string {
 	return strconv.FormatFloat(n, 'f', 0, 64)
 }
 
-// acceptScientificNotation wraps all integer flags in integerValue.
+// acceptScientificNotation makes all integer flags in fs accept values such as 8.589934592e+09.
 func acceptScientificNotation(fs *pflag.FlagSet) {
 	fs.VisitAll(func(fl *pflag.Flag) {
 		switch fl.Value.Type() {

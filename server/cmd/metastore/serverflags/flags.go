@@ -275,7 +275,7 @@ func logIgnoredFlags(c *config.Config, fs *pflag.FlagSet) {
 			c.Logger.Warn(text)
 		} else if i, ok := ignoredFlags[fl.Name]; ok && fl.Value.String() != fl.DefValue {
 			level := slog.LevelWarn
-			if fl.Name == "wal-dir" { // the user expects the WAL on a separate disk, so a warning is not enough
+			if fl.Name == "wal-dir" { // log an error rather than a warning, because the user expects the WAL to be on a separate disk
 				level = slog.LevelError
 			}
 			c.Logger.Log(context.Background(), level, "--"+fl.Name+" has no effect: "+i.reason, "flag", fl.Name, "value", fl.Value.String())

@@ -23,14 +23,14 @@ var ignoredFlags = map[string]ignoredFlag{
 	"backend-bbolt-freelist-type":       {"", "MetaStore does not use bbolt"},
 	"compaction-batch-limit":            {0, "compaction runs in small steps and yields to writes"},
 	"compaction-sleep-interval":         {time.Duration(0), "compaction runs in small steps and yields to writes"},
-	"discovery-fallback":                {"exit", "etcd supports only this one value"},
+	"discovery-fallback":                {"exit", "etcd supports only the default value of this flag"},
 	"distributed-tracing-address":       {"localhost:4317", "tracing is not implemented"},
 	"distributed-tracing-instance-id":   {"", "tracing is not implemented"},
 	"distributed-tracing-sampling-rate": {0, "tracing is not implemented"},
 	"distributed-tracing-service-name":  {"etcd", "tracing is not implemented"},
-	"downgrade-check-time":              {5 * time.Second, "there is no downgrade monitor"},
+	"downgrade-check-time":              {5 * time.Second, "MetaStore does not periodically check the downgrade status"},
 	"enable-distributed-tracing":        {false, "tracing is not implemented"},
-	"logger":                            {"zap", "etcd supports only this one value"},
+	"logger":                            {"zap", "etcd supports only the default value of this flag"},
 	"max-snapshots":                     {uint(5), "a snapshot is deleted as soon as the next one is durable"},
 	"max-wals":                          {uint(5), "WAL segments are recycled as soon as they are no longer needed"},
 	"memory-mlock":                      {false, "the database is not memory-mapped"},
@@ -80,7 +80,8 @@ func registerIgnoredFlags(fs *pflag.FlagSet) {
 	}
 }
 
-// validateIgnoredFlags rejects the same values of ignored flags that etcd rejects.
+// validateIgnoredFlags validates the etcd flags that MetaStore accepts but ignores, so that a value that etcd
+// would reject is rejected here too.
 func validateIgnoredFlags(fs *pflag.FlagSet) error {
 	var errs []error
 	for name, allowed := range map[string][]string{

@@ -22,8 +22,8 @@ var obsoleteConfigFileKeys = []string{
 // does not.
 var obsoleteValueByKey = map[string]string{"discovery-fallback": "proxy", "logger": "capnslog"}
 
-// experimentalPrefix is the prefix that older etcd releases used for some settings. Those settings have since
-// lost the prefix or become feature gates.
+// experimentalPrefix is the prefix of experimental flags in older etcd releases. Current etcd has either
+// dropped the prefix from those flags or replaced them with feature gates.
 const experimentalPrefix = "experimental-"
 
 var featureGateByKey = map[string]string{
