@@ -32,11 +32,12 @@ const (
 	// admissionPollInterval is how long a new member waits before it asks a peer again whether it may join
 	// Raft.
 	admissionPollInterval = 50 * time.Millisecond
-	// A member that bootstraps a single-member cluster waits for two grace periods, to learn whether other
-	// members of that cluster already exist. Such peers try to connect at least every 50 ms (see package
-	// peer), and once connected they wait for a response. So their connection arrives within
-	// peerConnectGracePeriod after this member starts listening, and their request is read within
-	// peerRequestGracePeriod after this member starts serving peers.
+	// A member that bootstraps a single-member cluster first waits briefly for requests from peers. Such a
+	// request shows that the cluster already exists and that this member has lost its data.
+	//
+	// peerConnectGracePeriod is the minimum wait after the listeners were opened; peers reconnect at least
+	// every 50 ms (see package peer). peerRequestGracePeriod is the minimum wait after the peer server has
+	// started, so that it can read the requests of peers that are already connected.
 	peerConnectGracePeriod = 150 * time.Millisecond
 	peerRequestGracePeriod = 50 * time.Millisecond
 	// admissionLogInterval is how often a new member that is waiting to join Raft logs which peers have not
@@ -45,8 +46,7 @@ const (
 )
 
 // seenPeers records the members that have sent a request to this process, with their peer URLs. A new member
-// sends none of these requests before it participates in Raft, so every recorded member is known to have
-// started.
+// sends such requests only after it has joined Raft, so a recorded member is known to have started.
 type seenPeers struct {
 	mu           sync.Mutex
 	peerURLsByID map[uint64][]string
@@ -78,8 +78,9 @@ func (c *seenPeers) copyPeerURLsByID() map[uint64][]string {
 	return maps.Clone(c.peerURLsByID)
 }
 
-// recordPeerRequest records that a peer has sent a request. On a peer's first request, it also checks that
-// this member knows the peer, unless this member's view of the membership may still be outdated.
+// recordPeerRequest records that a peer has sent a request. For the first request from each peer, it also
+// calls stopIfPeerUnknown to detect data loss, unless this member is still catching up and may not know all
+// members yet.
 func (n *Node) recordPeerRequest(id uint64, urls []string) {
 	if n.seenPeers.add(id, urls) && (n.bootstrapIdentity != nil || n.firstGroupDriver.IsCaughtUp()) {
 		n.stopIfPeerUnknown(id)
@@ -99,19 +100,22 @@ func (n *Node) checkPeersSeenDuringStartup(ctx context.Context) {
 	}
 }
 
-// stopIfPeerUnknown stops this member if a request from an unknown peer shows that it has lost its data.
-// While a member that bootstrapped a single-member cluster is the only member, it knows every member that
-// ever existed, because none can join without it. An unknown peer therefore means that this member has
-// bootstrapped the cluster a second time.
+// stopIfPeerUnknown stops this member if a request from an unknown peer shows that this member has lost its
+// data.
+//
+// The check applies only to a member that bootstrapped a single-member cluster and is still its only member.
+// No peer can have joined such a cluster without this member's knowledge. An unknown peer therefore joined
+// before this member lost its data and bootstrapped again.
 func (n *Node) stopIfPeerUnknown(id uint64) {
 	var dataLossErr error
 	err := n.dataDir.UpdateMetadata(func(marker *datadir.MemberMetadata) error {
 		m := n.firstGroupDriver.Machine()
 		if _, known := m.Member(id); !marker.BootstrappedAlone || known || m.IsMemberRemoved(id) || len(m.Members()) > 1 {
-			return nil // Nothing indicates data loss. A removed peer may have sent its request before it was removed.
+			return nil // Nothing indicates that this member has lost its data. In particular, a removed peer may have sent its request before its removal.
 		}
 		if !marker.IsInitialized {
-			// Failing under the metadata lock ensures that markDataDirInitialized sees the error.
+			// Stop the driver while holding the metadata lock, so that markDataDirInitialized sees the
+			// driver's error and does not mark the directory as initialized.
 			n.firstGroupDriver.Fail(discovery.DataLostError(n.cfg, marker.MemberID))
 			return nil
 		}
@@ -120,7 +124,7 @@ func (n *Node) stopIfPeerUnknown(id uint64) {
 		return nil
 	})
 	if err != nil {
-		n.cfg.Logger.Error("failed to record the data loss in the data directory's marker", "error", err)
+		n.cfg.Logger.Error("failed to record the data loss in the data directory's marker file", "error", err)
 	}
 	if dataLossErr != nil {
 		n.firstGroupDriver.Fail(dataLossErr)
@@ -161,7 +165,7 @@ func (n *Node) waitForPeerRequests(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 	case <-n.firstGroupDriver.Done():
-		// The member was stopped, because a peer's request revealed that it has lost its data.
+		// The Raft driver has stopped, because a peer's request revealed that this member has lost its data.
 	case <-time.After(max(peerRequestGracePeriod, peerConnectGracePeriod-time.Since(n.servers.OpenedAt()))):
 	}
 }
@@ -291,9 +295,9 @@ func (q *firstStartCheck) handleReply(r firstStartReply) (done bool, err error) 
 // member may participate in Raft. from is the ID of the member that the request was sent to.
 func (q *firstStartCheck) recordResponse(from uint64, info peer.ClusterInfo) error {
 	clusterID, self := q.node.bootstrapIdentity.ClusterID, strconv.FormatUint(q.node.bootstrapIdentity.MemberID, 16)
-	// A cluster that was restored from a snapshot with the same initial members and token has a different
-	// cluster ID, but this member still belongs to it. So compare only the part of the IDs that derives from
-	// those settings.
+	// Restoring a cluster from a snapshot changes its ID, but the ID still has a part that depends only on
+	// --initial-cluster and --initial-cluster-token. Compare only that part, so that a restored peer is
+	// recognized as a member of the same cluster.
 	if cluster, err := strconv.ParseUint(info.ClusterID, 16, 64); err != nil || !peer.HaveSameBootstrapConfig(cluster, clusterID) {
 		return fmt.Errorf("the peer belongs to cluster %s, not to %x; all members of a cluster must start with the same "+
 			"--initial-cluster and --initial-cluster-token", info.ClusterID, clusterID)

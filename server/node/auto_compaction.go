@@ -48,15 +48,15 @@ func (n *Node) runAutoCompaction(ctx context.Context) {
 			if r == nil {
 				r = &revisionHistory{nextCheckAt: now.Add(c.SampleInterval())}
 			}
-			// Handle a keyspace slightly early if it is almost due, so that the loop wakes up less often with
-			// thousands of keyspaces.
+			// Check a keyspace slightly early if its check is almost due. This batches the checks, so that
+			// the loop wakes up less often with thousands of keyspaces.
 			if seen[id] = r; now.Add(c.SampleInterval() / 10).After(r.nextCheckAt) {
 				n.compactIfDue(ctx, k, c, r)
 				r.nextCheckAt = now.Add(c.SampleInterval())
 			}
 			wait = min(wait, r.nextCheckAt.Sub(now))
 		}
-		history = seen // This discards the revision history of deleted keyspaces.
+		history = seen // Keep only the histories of the keyspaces seen in this pass, which drops those of deleted keyspaces.
 		timer.Reset(wait)
 		select {
 		case <-ctx.Done():
@@ -108,7 +108,7 @@ func (n *Node) proposeCompaction(ctx context.Context, k keyspaceView, rev int64)
 		n.cfg.Logger.Warn("auto compaction failed; will retry", "keyspace", k.Keyspace().Info().Name, "revision", rev, "error", err)
 		return false
 	}
-	// Only the default keyspace is logged at info level, because there may be thousands of others.
+	// Log at info level only for the default keyspace, because there may be thousands of other keyspaces.
 	level := slog.LevelDebug
 	if k.Keyspace().ID() == state.DefaultKeyspace {
 		level = slog.LevelInfo

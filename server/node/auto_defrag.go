@@ -28,7 +28,8 @@ func (n *Node) runAutoDefrag(ctx context.Context) {
 			continue
 		}
 		done := make(chan error, 1)
-		// If ctx is canceled, this goroutine exits once the storage engines are closed.
+		// Defragment in a goroutine, so that shutdown does not have to wait. The goroutine exits at the
+		// latest when the storage engines are closed.
 		go func() { done <- n.autoDefrag(ctx) }()
 		select {
 		case <-ctx.Done():
@@ -62,8 +63,8 @@ func (n *Node) autoDefrag(ctx context.Context) error {
 }
 
 // needsAutoDefrag reports whether the storage engines hold enough unused space to defragment them. The
-// threshold is a quarter of the quota. Near the quota it is an eighth, because etcd's Prometheus alert for a
-// full database counts unused space too.
+// threshold is a quarter of the quota. It drops to an eighth when the total size nears the quota, because
+// unused space would otherwise trigger etcd's Prometheus alert for a full database.
 //
 // lastTotalBytes is the total size after the previous defragmentation. The total must have grown since then,
 // or another attempt would reclaim nothing.

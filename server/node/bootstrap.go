@@ -45,7 +45,8 @@ func (n *Node) recoverOrBootstrap(ctx context.Context, dialer peer.Dialer) error
 	// Reload the metadata, which initialization or storage recovery may have changed.
 	m = n.dataDir.Metadata()
 	if ready && (m.StartCount == 0 || shouldForceNewCluster(n.cfg, m)) {
-		// The cluster starts anew, after a restore or because a new cluster is forced.
+		// The cluster was just restored from a snapshot or is being forced to a new cluster, so reset its
+		// start time.
 		m.ClusterStartUnixMillis = time.Now().UnixMilli()
 	}
 	if ready && shouldForceNewCluster(n.cfg, m) {
@@ -110,9 +111,9 @@ func (n *Node) initializeDataDir(ctx context.Context, dialer peer.Dialer) error 
 	return n.dataDir.UpdateMetadata(n.storage.MarkInitialized)
 }
 
-// shouldForceNewCluster reports whether this start must force a new cluster. A new value of
-// --force-new-cluster-once has no effect on the first start of a data directory, because the configuration of
-// a new or restored member may still contain the value from an earlier recovery.
+// shouldForceNewCluster reports whether this start must force a new cluster. --force-new-cluster-once is
+// ignored on the first start of a data directory, because a new or restored member may have inherited the
+// flag from an earlier recovery.
 func shouldForceNewCluster(c *config.Config, m datadir.MemberMetadata) bool {
 	newToken := c.ForceNewClusterToken != "" && c.ForceNewClusterToken != m.ForceNewClusterToken
 	return m.ForceNewClusterPending || c.ForceNewCluster || newToken && m.StartCount > 0

@@ -23,8 +23,8 @@ func (n *Node) needsInitialCorruptCheck() bool {
 }
 
 // runInitialCorruptCheck compares this member's data with its peers' before the member joins Raft, if the
-// feature gate is enabled and the member has data. The checks of all keyspaces share unresponsive, so that a
-// peer that is down does not delay each of them.
+// feature gate is enabled and the member has data. Peers that do not respond are recorded in
+// unresponsivePeers, so that later checks need not wait for them again.
 func (n *Node) runInitialCorruptCheck(ctx context.Context, unresponsive corruption.UnresponsivePeers) error {
 	if !n.needsInitialCorruptCheck() {
 		return nil

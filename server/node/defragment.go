@@ -50,8 +50,8 @@ func (n *Node) defragmentAllGroups() error {
 	return n.defragmentIfAboveThreshold(n.firstGroupDriver.Machine().Size(), all...)
 }
 
-// defragmentIfAboveThreshold calls each of the defragmentation functions in all if the unused space in size
-// reaches StartupDefragThresholdMB.
+// defragmentIfAboveThreshold calls the given defragmentation functions if the storage has at least
+// StartupDefragThresholdMB of unused space.
 func (n *Node) defragmentIfAboveThreshold(size engine.SpaceUsage, all ...func() error) error {
 	if n.cfg.StartupDefragThresholdMB == 0 {
 		return nil

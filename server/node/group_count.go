@@ -48,8 +48,8 @@ func (n *Node) addMissingGroups(ctx context.Context) error {
 		return err
 	}
 	for n.missingGroupCount() > 0 {
-		// The command carries the new group's ID, so if a new leader repeats the proposal, no extra group is
-		// added.
+		// Choose the new group's ID here and put it in the proposal. This makes the proposal idempotent if a
+		// new leader repeats it.
 		id := state.FirstGroup + 1
 		if all := n.firstGroupDriver.Machine().AdditionalGroups(); len(all) > 0 {
 			id = all[len(all)-1].ID + 1

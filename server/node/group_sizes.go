@@ -11,11 +11,11 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// groupEngine wraps the storage engine of one Raft group.
+// sizeAggregatingEngine wraps the storage engine of one Raft group. For the first group, its Size method
+// returns the combined size of all groups.
 //
 // The quota, alarms, the Status RPC and metrics need the size of all of a member's data, but they query only
-// the default keyspace, which is in the first Raft group. That group's engine therefore reports the combined
-// size of all groups.
+// the first group's engine.
 type groupEngine struct {
 	engine.Engine
 	// listAdditionalGroups returns the drivers of the other Raft groups. It is nil except in the first
@@ -49,12 +49,13 @@ func (e *groupEngine) Size(rowBytes int64) engine.SpaceUsage {
 	return size
 }
 
-// addEngineSizes returns the combined space usage of two storage engines. On-disk engines share the free
-// space of one volume, so the result has the smaller of their AllowedUnusedBytes instead of the sum.
+// addEngineSizes returns the combined space usage of two storage engines. For on-disk engines, the limit on
+// unused space is the smaller of the two limits rather than their sum, because the engines share one volume.
 func addEngineSizes(a, b engine.SpaceUsage, inMemory bool) engine.SpaceUsage {
 	sum := engine.SpaceUsage{TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes, AllowedUnusedBytes: a.AllowedUnusedBytes + b.AllowedUnusedBytes}
 	if !inMemory && a != (engine.SpaceUsage{}) && b != (engine.SpaceUsage{}) {
-		// The condition excludes a closing engine, which reports all zeros and must not lower the result.
+		// Both sizes are nonzero here. An engine that is closing reports zeros, which would wrongly become
+		// the minimum.
 		sum.AllowedUnusedBytes = min(a.AllowedUnusedBytes, b.AllowedUnusedBytes)
 	}
 	return sum
@@ -118,8 +119,8 @@ func measureGroupSize(h *driver.Driver) groupSize {
 	return groupSize{e.Engine.Size(rows), rows, h}
 }
 
-// GroupStatus returns the status of each Raft group. The first group's engine reports the combined size of
-// all groups, so GroupStatus replaces that with the group's own size.
+// GroupStatus returns the status of each Raft group. It corrects the size of the first group, whose engine
+// reports the combined size of all groups.
 func (k keyspaceRegistry) GroupStatus() []replica.GroupStatus {
 	all := k.Groups.GroupStatus()
 	for i := range all {

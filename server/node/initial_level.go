@@ -38,15 +38,16 @@ func (n *Node) tryRaiseToInitialLevel(ctx context.Context) bool {
 	defer cancel()
 	level, err := n.firstGroupDriver.RaiseToInitialFeatureLevel(ctx)
 	if err == nil {
-		// Record the level that the members agreed on. Otherwise the level would rise without an explicit
-		// upgrade if the initial member with the oldest version were removed later.
+		// Store the feature level that the members agreed on as the limit for automatic raises. Otherwise,
+		// removing the member with the oldest version would later raise the level without an explicit
+		// upgrade.
 		err = n.dataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
 			m.InitialLevel = min(m.InitialLevel, level)
 			return nil
 		})
 	}
 	if err != nil {
-		n.cfg.Logger.Debug("initial feature level not reached yet", "error", err)
+		n.cfg.Logger.Debug("failed to raise the new cluster to its initial feature level; will retry", "error", err)
 		return false
 	}
 	n.cfg.Logger.Info("the members agreed on the initial feature level", "feature-level", level)

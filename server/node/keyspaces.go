@@ -61,12 +61,13 @@ func shouldPurgeEarly(size engine.SpaceUsage, quotaBytes int64, isVolumeFull boo
 	if quotaBytes >= 0 && size.UsedBytes >= threshold {
 		return true
 	}
-	// The total size and the volume's free space reflect a purge only after a delay.
+	// Deleted rows take a while to be reclaimed. Right after a purge the disk usage is therefore still high,
+	// and must not trigger another purge.
 	return sinceLastPurge >= spaceReclaimDelay && (isVolumeFull || quotaBytes >= 0 && size.QuotaUsageBytes() >= threshold)
 }
 
-// anyKeyspacePurged reports whether any soft-deleted keyspace that is listed in before is missing from now.
-// It compares the whole lists, because keyspaces do not always disappear in the order of their deletion.
+// anyKeyspacePurged reports whether a keyspace was purged between two listings of the soft-deleted keyspaces.
+// It compares the whole lists, because keyspaces are not always purged in the order of their deletion.
 func anyKeyspacePurged(before, now []replica.SoftDeletedKeyspace) bool {
 	return slices.ContainsFunc(before, func(b replica.SoftDeletedKeyspace) bool {
 		return !slices.ContainsFunc(now, func(k replica.SoftDeletedKeyspace) bool { return k.ID == b.ID })
@@ -88,14 +89,16 @@ func (n *Node) runKeyspaceCleanup(ctx context.Context) {
 		}
 		before := deleted
 		if deleted = n.raftGroups.SoftDeletedKeyspaces(); anyKeyspacePurged(before, deleted) {
-			lastPurge = time.Now() // A purge by another member also counts as the latest purge.
+			lastPurge = time.Now() // Restart the wait for reclaimed space, even if another member proposed the purge.
 		}
 		if len(deleted) > 0 && n.raftGroups.IsCopyingKeyspace() {
-			// Aborting a running keyspace copy frees space as a purge does, after the same delay.
+			// If space is short, the running keyspace copy is aborted. Its space is reclaimed as slowly as
+			// after a purge, so restart the wait.
 			lastPurge = time.Now()
 		}
 		full := shouldPurgeEarly(n.firstGroupDriver.Machine().Size(), n.resourceBudgets.QuotaBytes(), n.resourceBudgets.CheckFreeSpace(0) != nil, time.Since(lastPurge))
-		// To free space, runQuotaMonitor first aborts running keyspace copies.
+		// Do not purge early while a keyspace is being copied, because runQuotaMonitor frees space by
+		// aborting the copy first.
 		full = full && !n.raftGroups.IsCopyingKeyspace()
 		if _, err := n.raftGroups.PurgeSoftDeleted(ctx, full); err != nil {
 			n.cfg.Logger.Debug("failed to purge a soft-deleted keyspace", "error", err)

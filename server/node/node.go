@@ -30,14 +30,14 @@ import (
 const (
 	// leaderTransferTimeout limits the leadership transfer during shutdown.
 	leaderTransferTimeout = 2 * time.Second
-	// After a stopping leader has transferred its leadership, it keeps running as a follower for
-	// shutdownForwardingHeartbeats heartbeat intervals, so that it can forward in-flight requests to the new
-	// leader.
+	// shutdownForwardingHeartbeatTicks is the number of heartbeat intervals for which a member keeps running
+	// after it has transferred leadership during shutdown. In that time it forwards in-flight requests to the
+	// new leader.
 	shutdownForwardingHeartbeats = 3
 	// requestDrainTimeout is how long Stop waits for in-flight requests.
 	requestDrainTimeout = 2 * time.Second
-	// leaderWaitElectionTimeouts is the number of election timeouts that Start waits for a leader before it serves
-	// clients without one.
+	// maxElectionTimeoutsToAwaitLeader is how long Start waits for a leader, as a multiple of the election
+	// timeout. After that, the member serves clients without a leader.
 	leaderWaitElectionTimeouts = 3
 )
 
@@ -77,7 +77,8 @@ func newNode(c *config.Config) *Node {
 	return &Node{cfg: c, resourceBudgets: sizing.New(c), metrics: metrics.New()}
 }
 
-// attachDataDir takes ownership of a data directory. The storage is not opened yet.
+// attachDataDir stores the locked data directory in the Node and creates its Storage, without opening it.
+// Stop closes the directory.
 func (n *Node) attachDataDir(dir *datadir.Dir) {
 	n.dataDir = dir
 	n.storage = storage.New(dir, storage.Options{Config: n.cfg, ResourceBudgets: n.resourceBudgets, Metrics: n.metrics, RocksDBBudget: rocksdb.NewSharedBudget(), WrapEngineOpener: n.wrapEngineOpener})
@@ -180,11 +181,12 @@ func (n *Node) startFirstGroupDriver(ctx context.Context, dialer peer.Dialer) er
 	n.metrics.RegisterMemberMetrics(member, n.raftGroups, n.cfg.FeatureGates)
 	n.peerTransport = peer.New(peer.Config{
 		ID: member, ClusterID: cluster, AdvertisedPeerURLs: config.URLStrings(n.cfg.AdvertisePeerURLs), Dialer: dialer, Handler: peerHandler{n.raftGroups, n.firstGroupDriver, n}, Logger: n.cfg.Logger, Observer: n.metrics.PeerObserver,
-		// A request from a restored peer may reveal that this member lost its data.
+		// A peer whose cluster was restored from a snapshot has a different cluster ID. Record its request
+		// anyway, because it may reveal that this member has lost its data.
 		OnRestoreMismatch: n.recordPeerRequest,
 	})
 	unresponsive := corruption.UnresponsivePeers{}
-	if n.bootstrapIdentity == nil { // A member that is starting for the first time has no data to check.
+	if n.bootstrapIdentity == nil { // Skip the corruption check on the first start, when the member has no data yet.
 		if err := n.runInitialCorruptCheck(ctx, unresponsive); err != nil {
 			return err
 		}
@@ -206,7 +208,7 @@ func (n *Node) newDriverConfig(id state.GroupID, engines *replica.Engines, m *st
 	groups := 1 + len(n.storage.FirstGroupStateMachine().AdditionalGroups())
 	noVoteTerm := marker.NoVoteThroughTerm
 	if id != state.FirstGroup {
-		noVoteTerm = 0 // The ban on voting applies only to terms of the first group; other groups have their own terms.
+		noVoteTerm = 0 // NoVoteThroughTerm is a term of the first Raft group. It does not apply to other groups, whose terms are independent.
 	}
 	return driver.Config{
 		ID: member, ClusterID: cluster, GroupID: id, Groups: n.raftGroups, IncarnationID: marker.Incarnation(),

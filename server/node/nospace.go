@@ -22,13 +22,14 @@ const quotaCheckInterval = 200 * time.Millisecond
 // volumes. The monitor is also the only quota check that covers all keyspaces of all Raft groups.
 type quotaMonitor struct {
 	quotaBytes int64
-	// rowBytes is the total size of all stored rows at the previous check. The alarm is raised only if this
-	// size has grown, because otherwise there are no writes to reject.
+	// lastRowBytes is the total size of all stored rows at the previous check. The alarm is raised only if
+	// the size has grown since then, because otherwise there are no writes to reject.
 	rowBytes int64
 }
 
-// shouldRaiseAlarm reports whether to raise the NOSPACE alarm. countedBytes is the size that counts toward
-// the quota, and rowBytes is the total size of all rows.
+// shouldRaiseAlarm reports whether to raise the NOSPACE alarm: the data has grown since the last call, it has
+// reached the quota, and the alarm is not active yet. quotaUsageBytes is the size that counts toward the
+// quota, and rowBytes is the total size of all rows.
 func (f *quotaMonitor) shouldRaiseAlarm(countedBytes, rowBytes int64, alarmed bool) bool {
 	grown := rowBytes > f.rowBytes
 	f.rowBytes = rowBytes
@@ -55,8 +56,9 @@ func (n *Node) runQuotaMonitor(ctx context.Context) {
 	}
 }
 
-// mirrorNoSpaceAlarms copies the NOSPACE alarms of the first Raft group to h's group, if this member leads
-// that group. The copy is needed because a keyspace rejects puts based only on the alarms of its own group.
+// mirrorNoSpaceAlarms copies the NOSPACE alarms of the first Raft group to another group, if this member
+// leads that group. Each group needs its own copy, because a keyspace checks only the alarms of its own group
+// before it accepts a put.
 func (n *Node) mirrorNoSpaceAlarms(ctx context.Context, h *driver.Driver) {
 	if !h.Status().IsLeader() {
 		return

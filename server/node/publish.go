@@ -19,7 +19,8 @@ const publishRetryInterval = 100 * time.Millisecond
 func (n *Node) publishMemberAttributes(ctx context.Context) {
 	select {
 	case <-n.firstGroupDriver.CaughtUp():
-		// The member must catch up with the log to know what it has already published.
+		// The member has caught up with the Raft log, so its state shows which attributes it published
+		// earlier.
 	case <-n.firstGroupDriver.Done():
 		return
 	case <-ctx.Done():

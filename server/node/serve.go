@@ -83,6 +83,6 @@ func (n *Node) authOptions() (rpc.AuthOptions, error) {
 	}, nil
 }
 
-// bcryptCostCap bounds the configured bcrypt cost so that it fits in an int. It is higher than any valid
-// cost.
+// bcryptCostCap limits the configured bcrypt cost, so that converting it to int cannot overflow. It is higher
+// than any valid cost, so it does not affect valid settings.
 const bcryptCostCap = 1000

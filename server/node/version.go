@@ -22,14 +22,14 @@ func (n *Node) reconcileClusterVersion(ctx context.Context) {
 	defer tick.Stop()
 	for n.waitForTick(ctx, tick) {
 		m := n.firstGroupDriver.Machine()
-		// Members normally record a new feature level in the data directory while the cluster prepares to raise
-		// it. A member that received the level in a Raft snapshot has not done so, so record it here.
+		// Keep the feature level in the data directory's metadata up to date. It is normally written before
+		// the cluster raises the level, but a member that catches up from a Raft snapshot misses that step.
 		if err := n.storage.RecordFeatureLevel(m.FeatureLevel()); err != nil {
-			n.cfg.Logger.Warn("failed to write the data directory's marker", "error", err)
+			n.cfg.Logger.Warn("failed to write the data directory's marker file", "error", err)
 		}
 		from, to := m.ClusterVersion(), desiredClusterVersion(m)
 		if from == "" || from == to || !n.firstGroupDriver.Status().IsLeader() {
-			continue // There is nothing to do. A new cluster's first version is set by publishMemberAttributes.
+			continue // The version is unchanged, or this member is not the leader, or the cluster has no version yet (publishMemberAttributes sets the first one).
 		}
 		if err := n.setClusterVersion(ctx, to); err != nil {
 			n.cfg.Logger.Warn("failed to update the cluster version; will retry", "from", from, "to", to, "error", err)

@@ -49,7 +49,7 @@ type Config struct {
 	UsesOnlyEtcdSettings bool
 	// InitialCluster has the form "name=url,name=url". It is used only on the first start.
 	InitialCluster         string
-	InitialClusterState    string // "new" or "existing"
+	InitialClusterState    string // InitialClusterState is "new" or "existing".
 	InitialClusterToken    string
 	IsClusterTokenExplicit bool // If true, InitialClusterToken must match the token stored in the data directory.
 	ForceNewCluster        bool
@@ -75,8 +75,8 @@ type Config struct {
 	MaxTxnOps               uint
 	MaxRequestBytes         uint
 	MaxConcurrentStreams    uint32
-	AutoCompactionMode      string // "periodic" or "revision"
-	AutoCompactionRetention string // "0" disables auto compaction
+	AutoCompactionMode      string // AutoCompactionMode is "periodic" or "revision".
+	AutoCompactionRetention string // A retention of "0" disables auto compaction.
 	// CorruptCheckInterval is the interval between corruption checks; 0 disables them. CompactHashCheckInterval is
 	// the interval between checks of compaction hashes, which run only with the CompactHashCheck feature
 	// gate.
@@ -114,12 +114,12 @@ type SecurityConfig struct {
 	// TLS versions below apply to both.
 	ClientTLS, PeerTLS         transport.TLSInfo
 	ClientAutoTLS, PeerAutoTLS bool
-	// AdminCAFile is the CA bundle for administrator certificates. If it is unset, anyone who may administer
-	// the default keyspace is an administrator.
+	// AdminCAFile is the CA bundle that verifies the client certificates of cluster administrators. If it is
+	// unset, every user who may administer the default keyspace is a cluster administrator.
 	AdminCAFile                  string
 	SelfSignedCertValidityYears  uint
 	CipherSuites                 []string
-	TLSMinVersion, TLSMaxVersion string // "TLS1.2", "TLS1.3" or empty
+	TLSMinVersion, TLSMaxVersion string // Each version is "TLS1.2", "TLS1.3", or empty for the default.
 	// CORSOrigins lists the allowed browser origins, and HostWhitelist lists the host names allowed in
 	// non-TLS requests. "*" or an empty list allows all.
 	CORSOrigins, HostWhitelist []string
@@ -208,8 +208,8 @@ func (c *Config) RocksDBMemoryBytes() int64 {
 	return c.RocksDBOptions.BlockCacheBytes + c.RocksDBOptions.WriteBufferBytes*int64(c.RocksDBOptions.MaxWriteBufferNumber)
 }
 
-// EncodedLearnerLimit returns MaxLearners as a membership change (state.MemberChange) stores it: 0 stands for
-// the default limit, and -1 means that no learners are allowed.
+// EncodedLearnerLimit converts MaxLearners to the encoding that state.MemberChange uses, in which 0 means the
+// default limit and -1 means that no learners are allowed.
 func (c *Config) EncodedLearnerLimit() int32 {
 	switch n := c.MaxLearners; n {
 	case state.DefaultMaxLearners:

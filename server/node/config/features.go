@@ -26,7 +26,8 @@ const (
 	txnSharedBufferGate featuregate.Feature = "TxnModeWriteWithSharedBuffer"
 	// This gate has no effect: lease keep-alives never wait for the Raft log.
 	fastLeaseKeepAliveGate featuregate.Feature = "FastLeaseKeepAlive"
-	// This gate has no effect: leases that expire together need only one Raft entry.
+	// This gate has no effect. Lease revocations need no priority, because leases that expire together are
+	// revoked in a single Raft entry.
 	priorityRequestGate featuregate.Feature = "PriorityRequest"
 )
 

@@ -53,9 +53,9 @@ func (c *Config) validateMember() error {
 	return nil
 }
 
-// KeyspaceDomains splits the comma-separated KeyspaceDomain setting. It keeps empty elements so that
-// validation rejects them. An empty element may come from an unset environment variable, and if it were
-// ignored, clients that use the intended domain would be routed to the default keyspace.
+// KeyspaceDomains splits the comma-separated KeyspaceDomain setting. It keeps empty elements, so that
+// validation rejects them. An empty element usually comes from an unset environment variable; ignoring it
+// would silently route that domain's clients to the default keyspace.
 func (c *Config) KeyspaceDomains() (domains []string) {
 	if c.KeyspaceDomain == "" {
 		return nil

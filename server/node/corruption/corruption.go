@@ -177,7 +177,7 @@ func (c *Checker) RunCompactHashCheck(ctx context.Context) error {
 		}
 		if len(hashes) == len(peers)+1 {
 			c.lastVerifiedCompactRev = local.Rev
-			c.log.Debug("compaction hash check", "revision", local.Rev, "members-compared", len(hashes))
+			c.log.Debug("compaction hash check finished", "revision", local.Rev, "members-compared", len(hashes))
 			return nil
 		}
 		// Some member has no hash for this compaction, because it joined later or has not run the compaction

@@ -24,9 +24,9 @@ type KeyspaceView interface {
 	ReadBarrier(ctx context.Context) error
 }
 
-// UnresponsivePeers records, by member ID, the peers that failed to respond to a hash request. A nil error
-// means that the peer has timed out once. A non-nil error means that it is unreachable or has timed out
-// twice, and it is not queried again. A nil map disables the tracking, so every check queries all peers.
+// UnresponsivePeers records, by member ID, the peers that failed to respond to a hash request. After a peer's
+// first timeout, its entry is nil and it gets another chance. After its second timeout, or if it is
+// unreachable, the entry holds the error and the peer is no longer queried. A nil map disables the tracking.
 type UnresponsivePeers map[uint64]error
 
 // Options configures a Checker.
@@ -38,7 +38,8 @@ type Options struct {
 	// UnresponsivePeers, if not nil, is shared by checkers that run sequentially, so that they do not all
 	// wait for the same unresponsive peer.
 	UnresponsivePeers UnresponsivePeers
-	// RequestTimeout is the timeout of an ordinary request. Peers get longer to compute a hash.
+	// RequestTimeout is the timeout of an ordinary client request. The timeout for a peer's hash is a
+	// multiple of it.
 	RequestTimeout time.Duration
 	Logger         *slog.Logger
 }

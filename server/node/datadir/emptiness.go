@@ -26,8 +26,8 @@ func isEngineDir(name string) bool {
 	return err == nil
 }
 
-// entryImpliesDirInUse reports whether a directory that contains an entry with this name counts as non-empty.
-// The lock file, a temporary MARKER file and files such as lost+found do not count.
+// makesDirNonEmpty reports whether a file or subdirectory with this name makes a directory count as
+// non-empty. The lock file, a temporary MARKER file and files such as lost+found do not.
 func entryImpliesDirInUse(name string) bool {
 	return name != lockFileName && name != tempMarkerFileName && !isIgnoredFile(name)
 }
@@ -65,7 +65,7 @@ func (d *Dir) RequireUsedByMember() error {
 // OpenForRestore opens a data directory as the target of a restore. It fails unless RequireEmpty accepts the
 // directory.
 func OpenForRestore(f disk.FS, dir string) (*Dir, error) {
-	if err := RequireEmpty(f, dir); err != nil { // Check before Open, which would create a lock file.
+	if err := RequireEmpty(f, dir); err != nil { // Check that the directory is empty before calling Open, which would create a lock file in it.
 		return nil, err
 	}
 	d, err := Open(f, dir)

@@ -29,9 +29,10 @@ func rejectEtcdDir(f disk.FS, dir string) error {
 		dir, path.Join(dir, etcdSnapDir, placeholderFileName))
 }
 
-// DefaultPath returns NAME.metastore, the data directory to use if --data-dir is not set. It fails if no
-// member has used that directory while etcd's default directory, NAME.etcd, is not empty: the member is then
-// meant to replace etcd and must not start without etcd's data.
+// DefaultPath returns NAME.metastore, the data directory to use if --data-dir is not set.
+//
+// It returns an error if NAME.metastore is unused but etcd's default directory, NAME.etcd, is not empty. In
+// that case the member is replacing etcd and must not start without etcd's data.
 func DefaultPath(f disk.FS, name string) (string, error) {
 	dir, etcdDir := name+".metastore", name+".etcd"
 	if names, err := f.List(dir); err == nil && slices.Contains(names, markerFileName) {
@@ -45,7 +46,7 @@ func DefaultPath(f disk.FS, name string) (string, error) {
 		"restore %s --skip-hash-check --data-dir=%s",
 		shellQuotePath(etcdDir, etcdSnapDir, placeholderFileName), shellQuotePath(dir))
 	if slices.Contains(names, markerFileName) {
-		advice = "it holds data of MetaStore, which --data-dir=" + shellQuotePath(etcdDir) + " serves"
+		advice = "it contains MetaStore data; to use that data, set --data-dir=" + shellQuotePath(etcdDir)
 	}
 	return "", exit.Errorf(exit.WrongDataDir, "--data-dir is not set, and etcd's default data directory %s exists; %s\nTo start empty instead, set --data-dir=%s", etcdDir, advice, shellQuotePath(dir))
 }

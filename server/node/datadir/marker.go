@@ -24,13 +24,14 @@ type MemberMetadata struct {
 	// FeatureLevel is the cluster's feature level. Versions that do not support it refuse to open the directory.
 	FeatureLevel        int    `json:"format"`
 	StorageEngine       string `json:"engine"`
-	ClusterID           string `json:"cluster_id"` // The ID is in hexadecimal.
-	MemberID            string `json:"member_id"`  // The ID is in hexadecimal.
+	ClusterID           string `json:"cluster_id"` // This ID is encoded in hexadecimal.
+	MemberID            string `json:"member_id"`  // This ID is encoded in hexadecimal.
 	InitialClusterToken string `json:"initial_cluster_token"`
 	// StartCount counts this member's starts, and RandomEpoch is a random number chosen once per data
-	// directory. Together they identify one run of the member (see Incarnation), which ensures that proposal
-	// IDs are never reused, even after the member has lost its data. Older versions drop RandomEpoch when
-	// they rewrite the file, in which case the next start chooses a new one.
+	// directory. Together they identify one run of the member (see Incarnation), so that proposal IDs are
+	// never reused, even after the member has lost its data.
+	//
+	// Older versions drop RandomEpoch when they rewrite the file. The next start then chooses a new value.
 	StartCount  uint64 `json:"starts"`
 	RandomEpoch uint32 `json:"epoch,omitempty"`
 	// ClusterStartUnixMillis is when the cluster first started after it was created, restored, or recovered
@@ -38,10 +39,11 @@ type MemberMetadata struct {
 	// detect that the revision history may have been rewritten. Earlier releases drop this field when they
 	// rewrite the file.
 	ClusterStartUnixMillis int64 `json:"since_millis,omitempty"`
-	// InitialLevel is the highest feature level that the cluster may reach without an explicit upgrade. It is
-	// the newest level supported by the version that bootstrapped or restored this directory, or lower if
-	// another initial member runs an older version. A joining member copies it from its peers. Earlier
-	// releases neither write nor preserve this field, and 0 stands for the lowest level.
+	// InitialLevel is the highest feature level to which the cluster is raised automatically; higher levels
+	// need an explicit upgrade. It is the newest level that all initial members supported when the cluster
+	// was bootstrapped or restored. A joining member copies it from its peers.
+	//
+	// Zero means the lowest level. Earlier releases neither write nor preserve this field.
 	InitialLevel state.FeatureLevel `json:"initial_level,omitempty"`
 	// IsInitialized is true once the initial state has been written. If the first start is interrupted before that,
 	// the directory holds no data and is bootstrapped again.
@@ -49,8 +51,8 @@ type MemberMetadata struct {
 	// RestoreInProgress is true while a restore into this directory is incomplete. No member can start on the
 	// directory, but another restore may overwrite it.
 	RestoreInProgress bool `json:"restoring,omitempty"`
-	// ForceNewClusterToken is the latest value of --force-new-cluster-once that was either used to force a new cluster
-	// or already set on the first start.
+	// ForceNewClusterToken is the last value of --force-new-cluster-once that the member has started with.
+	// Only a different value forces a new cluster.
 	ForceNewClusterToken string `json:"forced,omitempty"`
 	// ForceNewClusterPending is true while --force-new-cluster is being applied to a member with several Raft
 	// groups. After a crash at that point, some groups may still list the other members, so the next start
@@ -58,18 +60,17 @@ type MemberMetadata struct {
 	ForceNewClusterPending bool `json:"forcing,omitempty"`
 	// BootstrappedAlone is true if this member bootstrapped a single-member cluster in this directory.
 	BootstrappedAlone bool `json:"alone,omitempty"`
-	// UnknownPeerID is the hexadecimal ID of a member of the same cluster that contacted this member although
-	// this member's state lists only itself. That can happen only if this member lost its data and
-	// bootstrapped again in this directory. The member then refuses to start here unless it forces a new
-	// cluster.
+	// UnknownPeerID records that this member has lost its data and bootstrapped a single-member cluster a
+	// second time. It is the hexadecimal ID of the peer that revealed this, by contacting the member without
+	// being in its member list. While it is set, the member starts only if a new cluster is forced.
 	UnknownPeerID string `json:"stranger_id,omitempty"`
 	// NoVoteThroughTerm is the highest Raft term in which this member must not vote. It is the highest term
 	// that the peers reported on this member's first start: if the member ran before and lost its data, it
 	// may already have voted in those terms. See node/admission.go.
 	NoVoteThroughTerm uint64 `json:"no_vote_term,omitempty"`
-	// EtcdDBPlaceholderID is the ID stored in the placeholder file at etcd's database path, member/snap/db,
-	// or noPlaceholderID if there is no such file. Earlier releases drop this field when they rewrite the
-	// MARKER file.
+	// EtcdDBPlaceholderID is the random ID in member/snap/db, a small file that stands in for etcd's database
+	// so that scripts written for etcd keep working. It is noPlaceholderID if there is no such file. Earlier
+	// releases drop this field when they rewrite the MARKER file.
 	EtcdDBPlaceholderID string `json:"placeholder,omitempty"`
 }
 

@@ -13,7 +13,8 @@ import (
 	"metastore.io/metastore/server/node/exit"
 )
 
-// replacedDataDirName is the subdirectory to which the commands suggested in error messages move old data.
+// replacedDataDirName is the subdirectory for a member's old data. Error messages advise the user to move the
+// data there instead of deleting it.
 const replacedDataDirName = "replaced"
 
 const dataLocationHint = "unlike etcd, MetaStore keeps its data next to member/, not in it"
@@ -63,8 +64,9 @@ func (d *Dir) adviceForCopiedPlaceholder(p *etcdDBPlaceholder) string {
 	return "To serve a snapshot, run metastore snapshot restore with --data-dir=NEW, and then: " + d.replaceDataShellCommand()
 }
 
-// replaceDataShellCommand returns a shell command that replaces this directory's data with that of a restored
-// data directory, which the error messages call NEW.
+// replaceDataShellCommand returns a shell command, for use in error messages, that moves this directory's
+// data aside and moves in the contents of a restored data directory. The command refers to the restored
+// directory as NEW.
 func (d *Dir) replaceDataShellCommand() string {
 	return fmt.Sprintf("%s && mv NEW/* %s", d.moveDataAsideShellCommand(etcdMemberDir), shellQuotePath(d.path))
 }
@@ -77,8 +79,8 @@ func (d *Dir) moveDataAsideShellCommand(extra ...string) string {
 	return fmt.Sprintf("mkdir -p %s && mkdir %s && mv %s %s", shellQuotePath(d.path, replacedDataDirName), aside, d.quotedDataPaths(extra...), aside)
 }
 
-// keepDataShellCommand returns a shell command that rewrites member/snap/db to match the MARKER file, so that
-// the member starts with its existing data.
+// keepDataShellCommand returns a shell command, for use in error messages, that lets the member start with
+// its existing data. The command recreates member/snap/db with the ID that the MARKER file expects.
 func (d *Dir) keepDataShellCommand() string {
 	var steps []string
 	if _, err := d.fs.List(path.Join(d.path, etcdMemberDir)); err == nil {
@@ -90,10 +92,11 @@ func (d *Dir) keepDataShellCommand() string {
 	return strings.Join(steps, " && ")
 }
 
-// replacedDataPath returns the directory to which the suggested shell commands move old data. It is named
-// after id, the ID in the old data's placeholder file. It is inside the data directory, because the parent
-// may be on another volume. It is two levels deep, because rejectUnrecognizedData refuses a data directory
-// that has another one as a direct subdirectory.
+// replacedDataPath returns the path DATA_DIR/replaced/ID, to which error messages advise the user to move old
+// data. id is the ID in the old data's member/snap/db.
+//
+// The path is inside the data directory, because the parent directory may be on another volume. It is two
+// levels deep, because rejectUnrecognizedData refuses a data directory that directly contains another one.
 func (d *Dir) replacedDataPath(id string) string {
 	dir := path.Clean(d.path)
 	if abs, err := filepath.Abs(dir); err == nil {
@@ -102,8 +105,8 @@ func (d *Dir) replacedDataPath(id string) string {
 	return path.Join(dir, replacedDataDirName, fmt.Sprintf("%.8s", cmp.Or(id, noPlaceholderID)))
 }
 
-// quotedDataPaths returns the shell-quoted paths of the MARKER file, the WAL, the storage engine directories,
-// and those entries named in extra that exist.
+// quotedDataPaths returns the shell-quoted paths of the MARKER file, the WAL and the storage engine
+// directories. It also includes the directory entries named in extra, if they exist.
 func (d *Dir) quotedDataPaths(extra ...string) string {
 	names, _ := d.fs.List(d.path) // An error is unlikely, because the caller has just read from this directory.
 	var paths []string

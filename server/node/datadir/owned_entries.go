@@ -7,9 +7,9 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// ClassifyEntries splits the contents of a data directory into owned paths, which a member created and which
-// may be deleted, and foreign entries, which are or contain anything else. Owned paths list children before
-// their parents. All paths are relative to dir, whose MARKER file may be corrupt or missing.
+// ClassifyEntries splits the contents of a data directory into two lists of paths relative to dir. owned
+// lists what a member created, and can therefore be deleted; children come before their parents. foreign
+// lists the top-level entries that are, or contain, anything else. The MARKER file may be corrupt or missing.
 func ClassifyEntries(f disk.FS, dir string) (owned, foreign []string, err error) {
 	names, err := f.List(dir)
 	if err != nil {
@@ -25,8 +25,8 @@ func ClassifyEntries(f disk.FS, dir string) (owned, foreign []string, err error)
 	return owned, foreign, nil
 }
 
-// pathsCreatedByMember returns the paths at or below name that a member created. The result all is true if
-// the member created name and everything in it.
+// pathsCreatedByMember returns the paths at or below name that a member created, and reports whether the
+// member created name and everything in it.
 func (d *Dir) pathsCreatedByMember(name string) (paths []string, all bool) {
 	switch name {
 	case lockFileName, markerFileName, tempMarkerFileName, etcdSnapDir + "/" + placeholderFileName + ".new", AutoTLSDirName + "/client", AutoTLSDirName + "/peer":
@@ -50,8 +50,8 @@ func (d *Dir) pathsCreatedByMember(name string) (paths []string, all bool) {
 	return paths, all
 }
 
-// IsEmptyOrDataDir reports whether the results of ClassifyEntries describe an empty directory or a data
-// directory, which may be corrupt or partly initialized.
+// IsEmptyOrDataDir reports whether a directory is empty or is a member's data directory, even a corrupt or
+// partly initialized one. The arguments are the results of ClassifyEntries for that directory.
 func IsEmptyOrDataDir(owned, foreign []string) bool {
 	has := func(name string) bool { return slices.Contains(owned, name) }
 	hasEngine := slices.ContainsFunc(owned, isEngineDir)

@@ -35,30 +35,32 @@ const (
 
 	maxPlaceholderBytes = 16 << 10
 
-	// noPlaceholderID is the value of MemberMetadata.EtcdDBPlaceholderID if the data directory has no
-	// placeholder at member/snap/db.
+	// noPlaceholderID is stored in MemberMetadata.EtcdDBPlaceholderID to record that the member has not
+	// created the file member/snap/db.
 	noPlaceholderID = "none"
 )
 
 type etcdDBPlaceholder struct {
 	ID string `json:"id"`
-	// PreviousID is the ID that this placeholder had before. The MARKER file is written after the
-	// placeholder, so it still holds PreviousID if the member crashed between the two writes.
+	// PreviousID is the value of ID before this file (member/snap/db) was last rewritten. Each start writes a
+	// new ID to this file and then to the MARKER file. After a crash between the two writes, the MARKER file
+	// matches PreviousID instead of ID.
 	PreviousID string `json:"previous,omitempty"`
 	ClusterID  string `json:"cluster_id,omitempty"`
 	MemberID   string `json:"member_id,omitempty"`
-	// DataDir is the data directory in which the placeholder was written. It is used only in error messages.
+	// DataDir is the absolute path of the data directory in which this file was written. It is used only in
+	// error messages.
 	DataDir string `json:"data_dir,omitempty"`
 }
 
 // errNotPlaceholder means that member/snap/db is not MetaStore's placeholder but some other file, such as a
 // real etcd database.
-var errNotPlaceholder = errors.New("the file is not MetaStore's placeholder")
+var errNotPlaceholder = errors.New("the file is not MetaStore's placeholder for the etcd database")
 
-// matchesMetadata reports whether this is the placeholder that was last written for the data directory that m
-// describes.
+// matchesMetadata reports whether this member/snap/db file is the one that the member last wrote, by
+// comparing its ID with the ID recorded in m.
 func (p *etcdDBPlaceholder) matchesMetadata(m MemberMetadata) bool {
-	if m.EtcdDBPlaceholderID == "" { // An earlier release wrote the MARKER file, or the first start was interrupted.
+	if m.EtcdDBPlaceholderID == "" { // The MARKER file records no ID for member/snap/db, because an earlier release wrote it or the first start was interrupted.
 		return p.ID == "" || p.ClusterID == m.ClusterID && p.MemberID == m.MemberID
 	}
 	return p.ID == m.EtcdDBPlaceholderID || p.PreviousID == m.EtcdDBPlaceholderID

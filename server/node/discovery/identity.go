@@ -21,10 +21,10 @@ type MemberIdentity struct {
 	InitialMembers []state.Member
 	// FeatureLevel is the feature level of the cluster that this member joins.
 	FeatureLevel state.FeatureLevel
-	// InitialLevel is the highest feature level that the cluster may reach without an explicit upgrade; see
+	// InitialFeatureLevel is the highest feature level to which the cluster is raised automatically; see
 	// datadir.MemberMetadata.
 	InitialLevel state.FeatureLevel
-	// ClusterStartUnixMillis is when the cluster that this member joins first started; see
+	// ClusterStartUnixMillis is the start time of the cluster that this member joins; see
 	// datadir.MemberMetadata.
 	ClusterStartUnixMillis int64
 }
@@ -56,7 +56,8 @@ func computeClusterID(ids []uint64) uint64 {
 	return binary.BigEndian.Uint64(sum[:8])
 }
 
-// DetermineIdentity determines this member's identity on its first start.
+// DetermineIdentity returns this member's ID and cluster ID on its first start. It computes them for a new
+// cluster, or asks the other members if this member is joining an existing one.
 func DetermineIdentity(ctx context.Context, c *config.Config, dialer peer.Dialer) (MemberIdentity, error) {
 	initial, others, err := initialPeerURLs(ctx, c)
 	if err != nil {

@@ -43,8 +43,8 @@ func joinExistingCluster(ctx context.Context, c *config.Config, dialer peer.Dial
 	return id, err
 }
 
-// pollClusterInfo queries the other members until handle accepts a response. It stops early if handle returns an
-// exit.Error.
+// pollClusterInfo repeatedly requests the cluster information from the other members and passes each response
+// to handle, until handle returns nil or an exit.Error.
 func pollClusterInfo(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string, handle func(peer.ClusterInfo) error) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
@@ -126,11 +126,12 @@ func findOwnIdentity(c *config.Config, info peer.ClusterInfo) (MemberIdentity, e
 	return MemberIdentity{}, fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add", info.ClusterID, strings.Join(own, ","))
 }
 
-// canRejoinWithoutData reports whether a member that has participated in Raft, but has not published its name
-// yet, may start again with an empty data directory. This is safe for a learner, which never votes. It is
-// also allowed in a cluster of two voters: the other voter has every committed entry, and could not remove
-// this member anyway, because a removal needs both votes. If the leader knows that the member had log
-// entries, the member still stops with replica.ErrDataLost.
+// canRejoinWithoutData reports whether a member may start again with an empty data directory, given that it
+// has participated in Raft but has not published its name yet.
+//
+// A learner may, because it never votes. So may one of exactly two voters: the other voter has every
+// committed entry, and could not remove this member anyway, because a removal needs both votes. Either way,
+// the member still stops with replica.ErrDataLost if the leader knows that it had log entries.
 func canRejoinWithoutData(m peer.MemberInfo, members []peer.MemberInfo) bool {
 	voters := 0
 	for _, other := range members {

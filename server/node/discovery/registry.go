@@ -154,7 +154,7 @@ func (r *registryClient) waitForChange(ctx context.Context, rev int64) error {
 			return nil
 		}
 		if err := resp.Err(); err != nil {
-			return fmt.Errorf("watch the registry: %w", err)
+			return fmt.Errorf("watch the discovery cluster for new members: %w", err)
 		}
 		if len(resp.Events) > 0 {
 			return nil

@@ -15,15 +15,15 @@ import (
 
 // These exit codes tell scripts and administrators which action to take.
 const (
-	Failure       = 1 // any other error
-	InvalidUsage  = 2 // a flag or the config file is not valid
-	DataLost      = 3 // the data directory is empty, but this member has started before
-	WrongDataDir  = 4 // the data directory does not belong to this member
-	VersionTooOld = 5 // the data directory was written by a newer version
-	DataDirLocked = 6 // another process is using the data directory
-	DataCorrupt   = 7 // the stored data is corrupt
-	MemberRemoved = 8 // this member was removed from the cluster
-	DiskFull      = 9 // the data directory's volume is full
+	Failure       = 1 // Failure is the exit code for any error that has no more specific code.
+	InvalidUsage  = 2 // InvalidUsage means that a flag or the config file is not valid.
+	DataLost      = 3 // DataLost means that the data directory is empty although this member has started before.
+	WrongDataDir  = 4 // WrongDataDir means that the data directory does not belong to this member.
+	VersionTooOld = 5 // VersionTooOld means that the data directory was written by a newer version.
+	DataDirLocked = 6 // DataDirLocked means that another process is using the data directory.
+	DataCorrupt   = 7 // DataCorrupt means that the stored data is corrupt.
+	MemberRemoved = 8 // MemberRemoved means that this member was removed from the cluster.
+	DiskFull      = 9 // DiskFull means that the data directory's volume is full.
 )
 
 // Error is an error that carries a process exit code.

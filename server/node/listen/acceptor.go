@@ -86,7 +86,7 @@ func (a *tlsAcceptor) handshake(conn net.Conn) {
 		if a.ctx.Err() == nil {
 			a.onHandshakeFailure(t, err)
 		}
-		_ = t.Close() // The handshake error has already been reported, so a close error adds nothing.
+		_ = t.Close() // The handshake error has already been reported, so ignore any error from closing the connection.
 		return
 	}
 	queue := a.http1Conns
@@ -100,7 +100,7 @@ func (a *tlsAcceptor) handshake(conn net.Conn) {
 func (a *tlsAcceptor) close() {
 	a.closeOnce.Do(func() {
 		a.cancel()
-		_ = a.listener.Close() // The listener may already be closed.
+		_ = a.listener.Close() // Ignore the error, because the listener may already be closed.
 	})
 }
 

@@ -124,7 +124,7 @@ func newServerTLSConfig(info *transport.TLSInfo, adminCAs *caBundle, protos []st
 		// ordinary clients that present a certificate from another CA.
 		adminCAs.verifyAllowedNames = c.VerifyPeerCertificate
 		c.ClientAuth, c.VerifyPeerCertificate = tls.RequestClientCert, nil
-		c.SessionTicketsDisabled = true // A resumed TLS session would reuse the original session's client certificate.
+		c.SessionTicketsDisabled = true // Disable session resumption, because a resumed session would reuse the client certificate of the original session.
 	} else if trusted == nil {
 		if fallbackCAs, err = x509.SystemCertPool(); err != nil {
 			return nil, err

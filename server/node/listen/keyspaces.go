@@ -60,7 +60,8 @@ func withKeyspaceCAs(c *tls.Config, keyspaceCAs func(serverName string) *x509.Ce
 		own := current.Clone()
 		own.GetConfigForClient = nil
 		own.ClientAuth, own.ClientCAs, own.SessionTicketsDisabled = tls.RequireAndVerifyClientCert, pool, true
-		// The member's list of allowed certificate names does not apply to a keyspace's own CAs.
+		// The member's allow list of certificate names does not apply to certificates issued by a keyspace's
+		// own CA.
 		own.VerifyPeerCertificate = nil
 		return own, nil
 	}

@@ -59,8 +59,8 @@ func (ls *listeners) open(c *config.Config) error {
 	return nil
 }
 
-// openEndpoint listens on a URL's address, unless another URL has already opened it: one address may serve
-// both TLS and plaintext.
+// openEndpoint listens on a URL's address, unless a listener for that address is already open. An http and an
+// https URL may share one address.
 func openEndpoint(c *config.Config, all *[]*endpoint, u url.URL) (opened bool, err error) {
 	i := slices.IndexFunc(*all, func(e *endpoint) bool { return e.address == config.ListenAddress(u) })
 	if i < 0 {
@@ -110,7 +110,8 @@ func (ls *listeners) openClientEndpoint(c *config.Config, u url.URL, httpOnly bo
 	return e.limitConnections()
 }
 
-// limitConnections prevents clients from exhausting the file descriptors.
+// limitConnections caps the number of client connections, so that clients cannot exhaust the process's file
+// descriptors.
 func (e *endpoint) limitConnections() error {
 	n, err := runtime.FDLimit()
 	if err != nil {
@@ -136,7 +137,7 @@ func warnIgnoredTLS(c *config.Config, u url.URL) {
 // close closes all listeners, and also the client connections that have not sent anything yet.
 func (ls *listeners) close() {
 	for _, e := range slices.Concat(ls.peerEndpoints, ls.metricsEndpoints, ls.clientEndpoints) {
-		_ = e.listener.Close() // The listener may already be closed.
+		_ = e.listener.Close() // Ignore the error, because the listener may already be closed.
 		if l, ok := e.listener.(*grpcserver.LimitedListener); ok {
 			l.CloseAll()
 		}

@@ -75,9 +75,10 @@ func (s *Servers) ServeErrors() <-chan error { return s.serveErrCh }
 // assigned.
 func (s *Servers) ClientAddress() net.Addr { return s.clientEndpoints[0].listener.Addr() }
 
-// Serve starts serving peers and metrics, and then clients once waitReady returns. keyspacesChanged returns a
-// channel that signals the next change to the keyspaces, after which the RPC server disconnects clients whose
-// certificates are no longer trusted.
+// Serve starts the peer and metrics servers, calls waitReady, and then starts the client servers.
+//
+// keyspacesChanged returns a channel that signals the next change to any keyspace. After each change, clients
+// whose certificates are no longer trusted are disconnected.
 func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged func() <-chan struct{}, waitReady func()) (err error) {
 	if s.tlsConfigs.clientListenerConfig != nil {
 		s.tlsConfigs.clientListenerConfig = withKeyspaceCAs(s.tlsConfigs.clientListenerConfig, api.ClientCAs)
@@ -251,7 +252,7 @@ func (s *Servers) http2Servers() []*grpcserver.Server {
 
 func (s *Servers) closeGateway() {
 	if s.grpcGateway != nil {
-		_ = s.grpcGateway.Close() // Closing the gateway cancels only the requests that it is forwarding.
+		_ = s.grpcGateway.Close() // Ignore the error: closing the gRPC gateway only cancels the requests that it is still forwarding.
 		s.grpcGateway = nil
 	}
 }
@@ -265,7 +266,7 @@ func (s *Servers) Close() {
 	}
 	for _, servers := range [][]*http.Server{s.clientHTTPServers, s.peerHTTPServers} {
 		for _, server := range servers {
-			_ = server.Close() // The server's listeners may already be closed.
+			_ = server.Close() // Ignore the error, because the server's listeners may already be closed.
 		}
 	}
 	for _, a := range s.tlsAcceptors {

@@ -21,7 +21,8 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-// Metrics holds the registry and one observer per instrumented package.
+// Metrics holds a member's Prometheus registry, and the observers through which the WAL, the storage engines,
+// leases, Raft and the peer transport record their metrics.
 type Metrics struct {
 	Registry       *prometheus.Registry
 	WALObserver    wal.Observer
@@ -68,7 +69,7 @@ func newHistogram(name, help string, start float64, buckets int) prometheus.Hist
 func newFileDescriptorMetrics() []prometheus.Collector {
 	gauge := func(name, help string, read func() (uint64, error)) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
-			n, _ := read() // The value is 0 on platforms that do not report it.
+			n, _ := read() // Ignore the error, so that the gauge is 0 on platforms that do not report file descriptor counts.
 			return float64(n)
 		})
 	}

@@ -87,9 +87,9 @@ func (m *peerMetrics) collectors() []prometheus.Collector {
 	return append(append(own, m.snapshotSends.collectors()...), m.snapshotReceives.collectors()...)
 }
 
-// ForPeer returns the observer for one peer. The time series that are updated for every message are looked up
-// once, here. The others are looked up only when they are updated, because a lookup creates the time series
-// and would export it before the first event.
+// ForPeer returns the observer for one peer. It resolves the label values of the per-message metrics once,
+// for speed. The other metrics are resolved on each update, because resolving one here would export a zero
+// time series before its first event.
 func (m *peerMetrics) ForPeer(id uint64) peer.PeerObserver {
 	other := strconv.FormatUint(id, 16)
 	return &peerObserver{

@@ -73,7 +73,7 @@ func (s *ResourceBudgets) RaftLogLimits(groups int) driver.LogLimits {
 // connections and the garbage collector. Without a heap limit, each kind of data uses its default budget.
 const (
 	requestsMemoryDivisor      = 16
-	proposalsMemoryDivisor     = 8 // Proposals include the small requests that the request budget does not count.
+	proposalsMemoryDivisor     = 8 // The proposal budget is larger than the request budget, because it also covers small requests, which the request budget ignores.
 	responsesMemoryDivisor     = 4
 	watchOutboxMemoryDivisor   = 16
 	watchReplayMemoryDivisor   = 16

@@ -19,8 +19,8 @@ func (s *ResourceBudgets) WALHeadroomBytes(logBytes int64) int64 {
 // HasSpaceForIndexCheckpoint reports whether the volume has enough free space for index checkpoints.
 func (s *ResourceBudgets) HasSpaceForIndexCheckpoint() bool { return s.freeBytesBeyondReserve() >= 0 }
 
-// freeBytesBeyondReserve returns the volume's free space beyond reservedFreeBytes. It is negative if less than
-// the reserve is free.
+// freeBytesBeyondReserve returns the volume's free space minus the space that must stay free
+// (reservedFreeBytes). The result can be negative.
 func (s *ResourceBudgets) freeBytesBeyondReserve() int64 {
 	v, err := disk.VolumeOf(s.cfg.DataDir)
 	if err != nil || v.SizeBytes == 0 {
@@ -29,8 +29,8 @@ func (s *ResourceBudgets) freeBytesBeyondReserve() int64 {
 	return v.FreeBytes - volumeSize(v.SizeBytes).reservedFreeBytes(s.cfg.StorageEngine, s.QuotaBytes())
 }
 
-// CheckFreeSpace returns an error if the volume cannot hold this many more bytes of an incoming snapshot in
-// addition to the current data.
+// CheckFreeSpace returns an error if the volume is too full to receive the given number of additional bytes
+// of a Raft snapshot.
 func (s *ResourceBudgets) CheckFreeSpace(bytes int64) error {
 	v, err := disk.VolumeOf(s.cfg.DataDir)
 	if err != nil {

@@ -25,29 +25,33 @@ import (
 const (
 	unflushedWALVolumeDivisor   = 8
 	flushThresholdVolumeDivisor = 32
-	// In-flight requests may total 1/requestsVolumeDivisor of the volume size, and pending proposals
-	// 1/proposalsVolumeDivisor.
+	// These divisors limit in-flight requests and pending proposals to a fraction of the volume size, because
+	// their data is about to be written to the volume.
 	requestsVolumeDivisor   = 32
 	proposalsVolumeDivisor  = 16
 	catchUpWALVolumeDivisor = 32
 	walSegmentVolumeDivisor = 128
 
-	// 1/freeReserveVolumeDivisor of the volume, up to maxFreeReserveBytes, must stay free while a snapshot is received.
+	// While a snapshot is being received, the volume size divided by this value must stay free. The reserve
+	// is capped at maxFreeReserveBytes.
 	freeReserveVolumeDivisor = 16
 	maxFreeReserveBytes      = 64 << 20
 
 	minWALSegmentBytes, maxWALSegmentBytes = 1 << 20, 64 << 20
 	maxFlushOrCatchUpBytes                 = 64 << 20
-	// walRetentionReserveFraction is the fraction of the volume, up to maxWALRetentionReserveBytes, that must
-	// stay free while the WAL retains entries for members that are catching up after a snapshot. A third of
-	// this reserve is for entries that the storage engine has not flushed yet, which are limited to half
-	// their usual size in that state. The engine's flushes and compactions need the rest.
+	// walRetentionReserveFraction is the fraction of the volume that must stay free while the WAL retains
+	// entries for members that are catching up after a snapshot. The reserve is capped at
+	// maxWALRetentionReserveBytes.
+	//
+	// A third of the reserve is for WAL entries that the storage engine has not flushed yet; their limit is
+	// halved while a member catches up. The rest is for the engine's flushes and compactions.
 	walRetentionReserveFraction = 3.0 / 16
 	maxWALRetentionReserveBytes = maxVolumeHeadroomBytes / 2
 	// maxRetainedWALBytes is the maximum size to which the WAL may grow to retain entries for members that
 	// are catching up after a snapshot. A restart has to read all of it.
 	maxRetainedWALBytes = 8 << 30
-	// maxVolumeHeadroomBytes is the maximum space that a volume needs in addition to the data.
+	// maxVolumeHeadroomBytes caps the part of the volume that is set aside for the WAL and temporary files,
+	// and is therefore not available for the quota.
 	maxVolumeHeadroomBytes = 2 << 30
 )
 
@@ -72,8 +76,8 @@ func (v volumeSize) raftLogLimits(groups int) driver.LogLimits {
 	}
 }
 
-// capProposalBudget limits a memory budget for requests or proposals to 1/divisor of the volume size, because
-// their data is about to be written to the volume. A budget of 0 is treated as maxRequestBudgetBytes.
+// capBudgetByVolumeSize limits a memory budget for requests or proposals to 1/divisor of the volume size,
+// because their data is about to be written to the volume. A budget of 0 is treated as maxRequestBudgetBytes.
 func (v volumeSize) capProposalBudget(budget int64, divisor int64) int64 {
 	if v == 0 {
 		return budget
@@ -89,8 +93,9 @@ func (v volumeSize) maxQuotaBytes(engine string) int64 {
 	return int64(v) - min(3*int64(v)/8, maxVolumeHeadroomBytes)
 }
 
-// reservedFreeBytes returns the space that retained WAL entries and index checkpoints must leave free. The memory
-// engine also needs space to write another snapshot file.
+// reservedFreeBytes returns how much of the volume must stay free when the member stores optional data: index
+// checkpoints, and WAL entries retained for lagging members. With the memory engine, it includes space for
+// one more snapshot file.
 func (v volumeSize) reservedFreeBytes(engine string, quota int64) int64 {
 	reserve := min(int64(walRetentionReserveFraction*float64(v)), maxWALRetentionReserveBytes)
 	if engine == config.EngineMemory {

@@ -33,7 +33,8 @@ func (s *Storage) Bootstrap(id discovery.MemberIdentity) error {
 	return s.initRaftLog(state.FirstGroup, state.BootstrapEntry)
 }
 
-// initRaftLog initializes a group's empty Raft log to start after the given entry.
+// initRaftLog initializes a group's empty Raft log, so that its first entry will follow the given index and
+// term.
 func (s *Storage) initRaftLog(id state.GroupID, at mvcc.AppliedEntryID) error {
 	err := s.WAL.Append([]wal.Write{{
 		GroupID:   replica.GroupLog(s.WAL, id).ID(),
@@ -52,7 +53,7 @@ func (s *Storage) Recover() error {
 	m := s.DataDir.Metadata()
 	cluster, _, err := m.ParseClusterAndMemberID()
 	if err != nil {
-		return exit.Errorf(exit.DataCorrupt, "the marker contains invalid IDs: %w", err)
+		return exit.Errorf(exit.DataCorrupt, "the marker file contains an invalid cluster or member ID: %w", err)
 	}
 	if got := s.FirstGroup.initialStateMachine.ClusterID(); got != 0 && got != cluster {
 		return exit.Errorf(exit.WrongDataDir, "the data directory %s is marked as cluster %s, but its engine holds cluster %x", s.opts.Config.DataDir, m.ClusterID, got)
@@ -69,7 +70,7 @@ func (s *Storage) RecordFeatureLevel(l state.FeatureLevel) error {
 	return s.DataDir.UpdateMetadata(func(m *datadir.MemberMetadata) error {
 		if m.FeatureLevel < int(l) {
 			m.FeatureLevel = int(l)
-			if l > m.InitialLevel { // Log only for an upgrade: a new cluster has no older version to roll back to.
+			if l > m.InitialLevel { // Log only if this is an upgrade. A new cluster that reaches its initial feature level has no older version to roll back to.
 				s.opts.Config.Logger.Info("older versions can no longer use this data directory", "format", m.FeatureLevel)
 			}
 		}

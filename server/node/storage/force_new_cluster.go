@@ -121,7 +121,8 @@ func (s *Storage) reconcileKeyspaceCatalog(first *state.Machine, others []*state
 		}
 	}
 	if anyMissed && first.FeatureLevel() < state.FeatureLevelSoftDelete {
-		// Raising the level is safe: no member with an older version remains.
+		// Raising the feature level is safe, because the new cluster has no other member that could run an
+		// older version.
 		if err := s.RecordFeatureLevel(state.MaxSupportedFeatureLevel); err != nil {
 			return err
 		}
@@ -132,8 +133,8 @@ func (s *Storage) reconcileKeyspaceCatalog(first *state.Machine, others []*state
 	return first.ReconcileGroups(others, time.Now())
 }
 
-// findReplacedKeyspace returns the keyspace that was frozen in order to be replaced by the keyspace target,
-// or nil if there is none.
+// findReplacedKeyspace returns the keyspace that the keyspace with ID target is meant to replace, or nil if
+// there is none. Such a keyspace rejects writes until the replacement is complete.
 func findReplacedKeyspace(target state.KeyspaceID, first *state.Machine, others []*state.Machine) *state.Keyspace {
 	for _, m := range append([]*state.Machine{first}, others...) {
 		for _, k := range m.Keyspaces() {
@@ -198,7 +199,8 @@ func removeOtherMembers(m *state.Machine, self uint64) error {
 			continue
 		}
 		if len(m.AdditionalGroups()) > 0 {
-			// With several groups, a member must be marked as leaving before its removal.
+			// In a cluster with several Raft groups, the state machine removes a member only after it has
+			// been marked as leaving.
 			index++
 			entries = append(entries, state.Entry{Index: index, Term: term, Commands: []state.Command{state.NewMemberLeaveCommand(id)}})
 		}

@@ -19,11 +19,12 @@ type GroupStorage struct {
 	stateMachineOwner   StateMachineOwner
 }
 
-// StateMachineOwner runs a Raft group and owns its current state machine.
+// StateMachineOwner provides the current state machine of a running Raft group. The state machine is replaced
+// whenever a Raft snapshot is installed.
 type StateMachineOwner interface{ Machine() *state.Machine }
 
-// SetStateMachineOwner transfers ownership of the state machine to h. Call it before the group's Raft driver
-// starts.
+// SetStateMachineOwner sets the object, normally the group's Raft driver, from which Machine gets the current
+// state machine. Call it before the driver starts.
 func (g *GroupStorage) SetStateMachineOwner(h StateMachineOwner) { g.stateMachineOwner = h }
 
 // Machine returns the current state machine, or nil if it has not been opened.
@@ -43,7 +44,7 @@ func (g *GroupStorage) close() error {
 }
 
 // OpenGroup opens the local data of a Raft group other than the first, or creates the group's initial state.
-// After an error, the group must not be opened again until Close has released what was opened.
+// If it fails, call Close before opening the same group again.
 func (s *Storage) OpenGroup(i state.GroupInfo) (*GroupStorage, error) {
 	g := &GroupStorage{}
 	s.additionalGroups = append(s.additionalGroups, g)
@@ -62,7 +63,7 @@ func (s *Storage) OpenGroup(i state.GroupInfo) (*GroupStorage, error) {
 // state machine.
 func (s *Storage) openGroupEngine(g *GroupStorage, id state.GroupID) (o state.Options, err error) {
 	if err := s.opts.RocksDBBudget.SetShareCount(1 + len(s.FirstGroupStateMachine().AdditionalGroups())); err != nil {
-		s.opts.Config.Logger.Warn("the engines will exceed their memory budget until the next restart", "error", err)
+		s.opts.Config.Logger.Warn("the RocksDB engines will exceed their shared memory budget until the next restart", "error", err)
 	}
 	var e engine.Engine
 	if g.Engines, e, err = replica.OpenEngines(s.DataDir.FS(), s.DataDir.EnginePath(id), s.newEngineOpener(id)); err != nil {

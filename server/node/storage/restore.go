@@ -31,8 +31,8 @@ type RestoreOptions struct {
 	BumpRevision uint64
 	// AdditionalKeyspaces are restored in addition to the default one.
 	AdditionalKeyspaces []RestoredKeyspace
-	// MaxFeatureLevel limits the feature level at which the new cluster starts; 0 is no limit. It has no
-	// effect with AdditionalKeyspaces, which are restored at the newest level.
+	// MaxFeatureLevel limits the feature level at which the new cluster starts; 0 means no limit. It is
+	// ignored if AdditionalKeyspaces is set, in which case the newest level is used.
 	MaxFeatureLevel state.FeatureLevel
 }
 

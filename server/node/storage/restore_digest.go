@@ -12,7 +12,8 @@ import (
 // sum of the per-keyspace hashes, so the order of the keyspaces does not matter.
 type restoreDigest uint64
 
-// addKeyspace adds a keyspace to the digest. content is the etcdsnap.File.CopiedContentDigest of its snapshot.
+// addKeyspace adds a keyspace's ID, name, settings and data to the digest. contentDigest is the hash of the
+// data that was copied from the keyspace's snapshot.
 func (d *restoreDigest) addKeyspace(k state.KeyspaceInfo, content uint64) {
 	s := k.Settings
 	sum := sha256.Sum256(fmt.Appendf(nil, "%d %q %d %d %d %d %x %x",

@@ -17,7 +17,7 @@ type RestoredKeyspace struct {
 	SnapshotPath string
 }
 
-// validateKeyspaceSnapshots checks that all files can be restored.
+// validateKeyspaceSnapshots checks that the snapshot file of each additional keyspace can be restored.
 func (o RestoreOptions) validateKeyspaceSnapshots() error {
 	for _, k := range o.AdditionalKeyspaces {
 		err := o.withKeyspaceSnapshot(k, func(file *etcdsnap.File) error {

@@ -34,18 +34,18 @@ type Options struct {
 	RocksDBBudget *rocksdb.SharedBudget
 	// WrapEngineOpener, if not nil, wraps the default engine opener of a group.
 	WrapEngineOpener func(id state.GroupID, base engine.Opener) engine.Opener
-	// OpenStateMachine, if not nil, is called to open each Raft group's state machine, in place of the
-	// default, which favors a fast start. If it returns both a state machine and an error, Storage.Close
-	// closes that state machine.
+	// OpenStateMachine, if not nil, replaces the default function that opens each Raft group's state machine.
+	// If it returns both a state machine and an error, Storage.Close closes that state machine.
 	OpenStateMachine func(*replica.Engines, state.Options) (*state.Machine, error)
 }
 
-// Storage holds a member's open data. FirstGroupStateMachine, MarkInitialized and RecordFeatureLevel are safe
-// for concurrent use with all other methods.
+// Storage holds a member's open data directory, WAL and storage engines. FirstGroupStateMachine,
+// MarkInitialized and RecordFeatureLevel are safe for concurrent use with all other methods.
 type Storage struct {
 	DataDir *datadir.Dir
 	WAL     *wal.Log
-	// FirstGroup is the first Raft group. It is empty until Open is called.
+	// FirstGroup holds the storage engine and state machine of the first Raft group. Its fields are unset
+	// until Open is called.
 	FirstGroup *GroupStorage
 
 	opts             Options
@@ -81,14 +81,14 @@ func (s *Storage) openWALAndFirstEngine() (e engine.Engine, err error) {
 
 func (s *Storage) openStateMachine(engines *replica.Engines, o state.Options) (*state.Machine, error) {
 	if err := engines.CleanupErr; err != nil {
-		s.opts.Config.Logger.Warn("failed to remove obsolete data; will retry at the next start", "error", err)
+		s.opts.Config.Logger.Warn("failed to remove obsolete storage engine data; will retry at the next start", "error", err)
 	}
 	if s.opts.OpenStateMachine != nil {
 		return s.opts.OpenStateMachine(engines, o)
 	}
 	m, err := engines.OpenStateMachine(o)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open the state: %w", err), o.Engine.Close())
+		return nil, errors.Join(fmt.Errorf("open the state machine: %w", err), o.Engine.Close())
 	}
 	return m, nil
 }

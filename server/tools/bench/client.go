@@ -46,8 +46,8 @@ func (c *Config) dial(ctx context.Context, endpoint string, tls *tls.Config) (rp
 
 type leanClient struct{ *lean.Conn }
 
-// runWorker needs no goroutine per worker: it sends each request from the callback that handles the previous
-// response.
+// runWorker starts the worker's request loop. It needs no goroutine, because each request is sent from the
+// callback that handles the previous response.
 func (c leanClient) runWorker(s *worker, ended func()) {
 	call := &lean.UnaryCall{}
 	next := func() {
@@ -85,8 +85,8 @@ func (s *leanStream) CloseSend() error {
 
 func (s *leanStream) Receive(m proto.Message) error { return s.Stream.Receive(s.ctx, m) }
 
-// grpcClient is a clientv3.Client with all its interceptors. It invokes RPCs on the connection in the same
-// way as clientv3's own methods.
+// grpcClient is an rpcClient that uses etcd's Go client. Its RPCs pass through the same interceptors as those
+// of clientv3's own methods.
 type grpcClient struct {
 	*clientv3.Client
 	conn *grpc.ClientConn

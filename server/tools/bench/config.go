@@ -27,7 +27,7 @@ type Config struct {
 	RequestsPerSecond int // RequestsPerSecond is the target request rate; 0 means unlimited.
 	OperationCount    int64
 	Duration          time.Duration
-	ResponseTimeout   time.Duration // The run is aborted after this long without any response.
+	ResponseTimeout   time.Duration // ResponseTimeout is how long the benchmark waits without receiving any response before it aborts.
 	AllowErrors       bool
 	Seed              uint64
 	ServerPIDs        []int
@@ -62,14 +62,15 @@ type Config struct {
 func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&c.Endpoints, "endpoints", []string{"127.0.0.1:2379"}, "Comma-separated member endpoints; connections are "+
 		"distributed round-robin. https:// enables TLS.")
-	fs.StringVar(&c.KeyspaceHostName, "host-name", "", "Host name that selects a keyspace. Requests still go to --endpoints, with this name as their authority.")
-	fs.StringVar(&c.ClientKind, "client", ClientLean, "Client to use: lean (low CPU overhead) or grpc (etcd's Go client).")
+	fs.StringVar(&c.KeyspaceHostName, "host-name", "", "Host name of the keyspace to benchmark. It is sent as the HTTP/2 "+
+		":authority header; connections still go to --endpoints.")
+	fs.StringVar(&c.ClientKind, "client", ClientLean, "gRPC client implementation: lean (built-in, with low CPU overhead) or grpc (etcd's Go client).")
 	fs.IntVar(&c.ConnectionCount, "connections", 1, "Number of connections.")
 	fs.IntVar(&c.InFlightRequests, "in-flight", 64, "Number of concurrent requests, across all connections.")
 	fs.IntVar(&c.RequestsPerSecond, "rate", 0, "Target requests per second, across all connections; 0 is unlimited. If slow responses delay a "+
 		"request, the delay is included in its latency.")
 	fs.Int64Var(&c.OperationCount, "count", 0, "Number of operations to measure; 0 runs for the whole --duration.")
-	fs.DurationVar(&c.Duration, "duration", 10*time.Second, "How long to measure; with --count, the upper limit.")
+	fs.DurationVar(&c.Duration, "duration", 10*time.Second, "Duration of the measurement. With --count, this is the maximum duration.")
 	fs.DurationVar(&c.ResponseTimeout, "timeout", 30*time.Second, "Abort the run after this long without any response.")
 	fs.BoolVar(&c.AllowErrors, "allow-errors", false, "Exit successfully even if operations fail. Errors are still counted.")
 	fs.Uint64Var(&c.Seed, "seed", 1, "Seed for the random keys, values and request order.")
@@ -115,7 +116,7 @@ func (c *Config) addWatchFlags(fs *pflag.FlagSet) {
 }
 
 func (c *Config) addWatchLagFlags(fs *pflag.FlagSet) {
-	fs.IntVar(&c.WatcherLagRevisions, "behind", 100_000, "Number of revisions that the watcher starts behind.")
+	fs.IntVar(&c.WatcherLagRevisions, "behind", 100_000, "Number of revisions by which the watcher lags behind when it starts.")
 }
 
 func (c *Config) addLeaseFlags(fs *pflag.FlagSet) {
@@ -133,7 +134,8 @@ func invalidFlagError(flag string, value any, allowed string) error {
 	return fmt.Errorf("invalid --%s=%v: must be %s", flag, value, allowed)
 }
 
-// Validate checks all flag values. The settings of flags that the selected scenario does not accept are zero.
+// Validate checks all flag values. Fields whose flags the selected scenario does not register keep their zero
+// value.
 func (c *Config) Validate() error {
 	rangeSize := c.KeysPerRange
 	if c.RangeWholePrefix { // With --whole-prefix, --range-size is ignored and need not be valid.

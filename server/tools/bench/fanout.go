@@ -80,7 +80,8 @@ func (f *watchFanOutScenario) onEvent(w *watcher, e *mvccpb.Event) error {
 func (f *watchFanOutScenario) measure(ctx context.Context, rec *latencyRecorder) ([]ScenarioMetric, error) {
 	err := f.run.runLoop(ctx, f.run.newMeasuredLoop(f, rec), f.run.config.InFlightRequests)
 	if f.run.errorCounter.summaryError() != nil {
-		// A failed write may or may not cause events, so do not wait for them.
+		// A failed write may or may not have produced watch events, so the number of events to wait for is
+		// unknown.
 		return nil, err
 	}
 	return nil, errors.Join(err, f.watches.waitForExpectedEvents(ctx, 0))

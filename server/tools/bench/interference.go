@@ -219,7 +219,8 @@ func (g *watchLagScenario) replayHistory(ctx context.Context, quit chan struct{}
 }
 
 // waitForCatchUp waits until the lagging watcher has caught up or quit is closed, and reports whether to
-// replay the history again. It ignores quit during the first replay, so that at least one replay completes.
+// start another lagging watcher. It ignores quit until one watcher has caught up, so that every run has a
+// result.
 func (g *watchLagScenario) waitForCatchUp(w *watchStreamSet, caughtUp, quit chan struct{}) bool {
 	if g.completedReplayCount == 0 {
 		quit = nil

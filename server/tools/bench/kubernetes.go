@@ -75,7 +75,7 @@ func (k *kubernetesScenario) prepare(ctx context.Context, _ *latencyRecorder) er
 	}
 	everything := &pb.WatchCreateRequest{
 		Key: k.run.dataset.keyPrefix, RangeEnd: k.run.dataset.rangeEnd(), PrevKv: true,
-		// Skip the preload writes, which a lagging member may still be applying.
+		// Start after the writes that created the initial keys, which a lagging member may still be applying.
 		StartRevision: slices.Max(k.run.modRevByKeyIndex) + 1,
 	}
 	for range kubernetesWatcherCount {
@@ -92,7 +92,8 @@ func (k *kubernetesScenario) measure(ctx context.Context, rec *latencyRecorder) 
 	l := k.run.newMeasuredLoop(k, rec)
 	err := k.run.runLoop(ctx, l, k.run.config.InFlightRequests)
 	if k.run.errorCounter.summaryError() != nil {
-		// A failed write may or may not cause events, so do not wait for them.
+		// A failed write may or may not have produced watch events, so the number of events to wait for is
+		// unknown.
 		return nil, err
 	}
 	err = errors.Join(err, k.watches.waitForExpectedEvents(ctx, 0))

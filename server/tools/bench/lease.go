@@ -146,9 +146,9 @@ type leaseExpiryScenario struct {
 	watches          *watchStreamSet
 	targetExpiryTime time.Time // All leases should expire within one second after this time.
 	leaseIDs         []int64
-	// earliestExpiryTimes holds, for each lease, the time before which it must not expire: one TTL after the
-	// grant request was sent. expectedExpiryTimes holds the time from which its expiry counts as late: one
-	// TTL after the grant response arrived.
+	// These slices hold one time per lease. A lease must not expire before its earliest expiry time, which is
+	// one TTL after the grant request was sent. Its expiry latency is measured from its expected expiry time,
+	// which is one TTL after the grant response arrived.
 	earliestExpiryTimes, expectedExpiryTimes []time.Time
 	deletedByKeyIndex                        []bool
 	firstDeletedAt, lastDeletedAt            time.Time
@@ -227,8 +227,8 @@ func (x *leaseExpiryScenario) measure(ctx context.Context, rec *latencyRecorder)
 	}, err
 }
 
-// writeDuringExpiry writes to the keys that have no lease, if there are any. It starts when the first lease
-// can expire, and continues until the loop is stopped.
+// writeDuringExpiry generates write load while the leases expire, on the keys that have no lease. It starts
+// when the first lease can expire, and continues until the write loop is stopped.
 func (x *leaseExpiryScenario) writeDuringExpiry(ctx context.Context, writes *workloadLoop) error {
 	if x.run.config.DistinctKeyCount == x.run.config.LeaseCount {
 		return nil

@@ -41,7 +41,7 @@ type worker struct {
 	rangeEndBuf      []byte
 	workloadState    any // workloadState holds any data that the workload keeps for this worker.
 
-	highestSeenRev   int64 // highestSeenRev is the highest revision in any response to this worker.
+	highestSeenRev   int64 // highestSeenRev is the highest revision that this worker has seen in a response header.
 	requestStartTime time.Time
 	latencyShard     *latencyShard
 }
@@ -107,7 +107,7 @@ func (s *worker) abortLoop(err error) {
 func (s *worker) checkHeaderRevision(h *pb.ResponseHeader, wrote bool) error {
 	switch before := s.highestSeenRev; {
 	case h.GetRevision() <= 0:
-		return newBadResponseError("no revision in the header")
+		return newBadResponseError("the response header contains no revision")
 	case wrote && h.Revision <= before:
 		return newBadResponseError("a write did not increase the revision")
 	case h.Revision < before:

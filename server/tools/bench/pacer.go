@@ -43,7 +43,7 @@ func (s *worker) waitAndPrepareRequest() bool {
 // server hides how long its clients wait.
 func (l *workloadLoop) runPacer(done chan struct{}) {
 	for due := time.Now(); ; due = due.Add(l.pacer.requestInterval) {
-		late := len(l.pacer.idleWorkerCh) == 0 // If no worker is idle now, the wait for one may delay the request.
+		late := len(l.pacer.idleWorkerCh) == 0 // If all workers are busy, the request may be sent later than scheduled.
 		select {
 		case t := <-l.pacer.idleWorkerCh:
 			if due.Before(l.deadline) && !l.stopped.Load() {

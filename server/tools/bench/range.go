@@ -92,9 +92,9 @@ func (g rangeWorkload) checkResponse(s *worker) error {
 	return g.run.checkRangeResponse(s, reply, s.keyIndex, rows, g.keysPerRange)
 }
 
-// checkRangeResponse verifies a range response against the keys that were written before the measurement.
-// first is the index of the first expected key, rows is the expected number of returned keys, and total is
-// the number of keys in the whole range, which determines Count and More.
+// checkRangeResponse verifies a range response against the keys that were written before the measurement. The
+// response must contain returnedKeys keys, starting at the key with index firstIndex. totalKeys is the number
+// of keys in the whole range, which determines Count and More.
 func (r *benchmarkRun) checkRangeResponse(s *worker, reply *pb.RangeResponse, first, rows, total int) error {
 	switch {
 	case reply.Count != int64(total):

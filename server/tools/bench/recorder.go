@@ -103,16 +103,16 @@ func (r *latencyRecorder) closeInterval() IntervalStats {
 	return last
 }
 
-// percentileMicros returns a latency percentile of one kind of operation. It covers only the latencies
-// recorded before the latest call to closeInterval.
+// percentileMicros returns a latency percentile of one kind of operation. It excludes the reporting interval
+// that is still in progress.
 func (r *latencyRecorder) percentileMicros(kind int, percentile float64) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return nanosToMicros(r.totalHistogramByOpKind[kind].ValueAtQuantile(percentile))
 }
 
-// mergedHistogram returns the combined latencies of the operation kinds with indexes in [from, to). It covers
-// only the latencies recorded before the latest call to closeInterval.
+// mergedHistogram returns one histogram with the latencies of the operation kinds whose indexes are in [from,
+// to). It excludes the reporting interval that is still in progress.
 func (r *latencyRecorder) mergedHistogram(from, to int) *hdrhistogram.Histogram {
 	sum := newHistogram()
 	for _, h := range r.totalHistogramByOpKind[from:to] {

@@ -27,7 +27,7 @@ type Report struct {
 	ErrorCountByMessage     map[string]int64 `json:"errors,omitempty"`
 	TotalStats              OperationStats   `json:"total"`
 	// StatsByOpKind has separate statistics for each kind of operation, including the kinds that TotalStats
-	// does not count. A kind is omitted if TotalStats consists of that kind alone.
+	// does not count. If TotalStats covers only one kind, that kind is not repeated here.
 	StatsByOpKind []OperationStats `json:"kinds,omitempty"`
 	// ClientCPUMicrosPerOp is the load generator's own CPU time, divided by the number of operations in
 	// TotalStats.
@@ -152,7 +152,7 @@ func (p *Report) PrintTable(out io.Writer) error {
 	if s := p.ServerUsage; s != nil {
 		line("server CPU", "%.1f µs per operation, %.2f s in total", s.CPUMicrosPerOp, s.CPUSeconds)
 		line("server memory", "%s, peak %s", formatBytes(s.RSSBytes), formatBytes(s.RSSPeakBytes))
-		line("server writes", "%s of dirtied file pages", formatBytes(s.WrittenBytes))
+		line("server writes", "%s written to the page cache", formatBytes(s.WrittenBytes))
 	}
 	for _, f := range p.ScenarioMetrics {
 		line(f.Name, "%.6g %s", f.Value, f.Unit)

@@ -28,10 +28,10 @@ func (s *Scenario) AddFlags(c *Config, fs *pflag.FlagSet) {
 	}
 }
 
-// scenarioRunner is the state of a Scenario during one run.
+// scenarioRunner prepares, measures and cleans up one run of a benchmark scenario.
 type scenarioRunner interface {
-	// operationKinds returns the names of the kinds of operations that the scenario measures, such as "put"
-	// and "get". Only the first totalKinds of them count toward Report.TotalStats.
+	// operationKinds returns the names of the operations that the scenario measures, such as "put" and "get".
+	// The first numKindsInTotal of them are included in Report.TotalStats.
 	operationKinds() (names []string, totalKinds int)
 	prepare(ctx context.Context, rec *latencyRecorder) error
 	// close stops anything that prepare and measure left running.
@@ -46,7 +46,7 @@ func Scenarios() []Scenario {
 	return slices.Concat(kvScenarios(), rangeScenarios(), txnScenarios(), watchScenarios(), interferenceScenarios(), leaseScenarios(), kubernetesScenarios())
 }
 
-// benchmarkRun holds the state shared by all parts of a running benchmark.
+// benchmarkRun holds the configuration, connections, dataset and error counts of a running benchmark.
 type benchmarkRun struct {
 	config        *Config
 	dataset       *dataset
@@ -127,7 +127,7 @@ func (r *benchmarkRun) close() {
 	r.allClients = nil
 	r.mu.Unlock()
 	for _, c := range list {
-		_ = c.Close() // The RPCs on this connection have already reported any errors.
+		_ = c.Close() // Ignore the close error, because the RPCs on this connection have already reported any failure.
 	}
 }
 
@@ -163,7 +163,7 @@ type closedLoopScenario struct {
 	run                    *benchmarkRun
 	workload               workload
 	opKindNames            []string
-	preloadKeyCount        int // This many keys are written before the measurement starts.
+	preloadKeyCount        int // preloadKeyCount is the number of keys to write before the measurement starts.
 	maxOperations          int64
 	keysExclusivePerWorker bool // If true, each worker has keys that no other worker writes.
 	runCustomOperation     func(*worker) error

@@ -29,7 +29,7 @@ func txnScenarios() []Scenario {
 // be at least the number of workers.
 func (r *benchmarkRun) pickExclusiveKey(s *worker, n int) {
 	workers := r.config.InFlightRequests
-	// This worker owns the keys whose index % workers == s.id; own counts them.
+	// A worker owns the keys whose index modulo the number of workers equals its ID. Count those keys.
 	own := (n - s.id + workers - 1) / workers
 	s.keyIndex = s.id + workers*s.rng.IntN(own)
 	s.keyBuf = r.dataset.appendKey(s.keyBuf[:0], s.keyIndex)

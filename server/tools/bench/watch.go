@@ -154,8 +154,8 @@ func (w *watchStreamSet) addExpectedEvents(n int) {
 	w.mu.Unlock()
 }
 
-// waitForExpectedEvents blocks until all expected events have arrived, or until none arrives within the timeout.
-// The first event may take initialDelay longer.
+// waitForExpectedEvents blocks until all expected watch events have arrived. It fails if no event arrives for
+// ResponseTimeout. The timeout for the first event is extended by initialDelay.
 func (w *watchStreamSet) waitForExpectedEvents(ctx context.Context, initialDelay time.Duration) error {
 	timeout := time.NewTimer(initialDelay + w.run.config.ResponseTimeout)
 	defer timeout.Stop()
@@ -165,7 +165,7 @@ func (w *watchStreamSet) waitForExpectedEvents(ctx context.Context, initialDelay
 		w.mu.Unlock()
 		switch {
 		case failure != nil:
-			return nil // The fail method has already added this error to the run's error count.
+			return nil // Do not return the failure: it was added to the run's error count when it occurred.
 		case got > want:
 			return newBadResponseError("received %d events, expected %d", got, want)
 		case got == want:
@@ -190,7 +190,7 @@ func (w *watchStreamSet) close() {
 	}
 	w.readerWaitGroup.Wait()
 	for _, c := range w.clients {
-		_ = c.Close() // The watch stream on this connection has already reported any errors.
+		_ = c.Close() // Ignore the close error, because the watch stream on this connection has already reported any failure.
 	}
 }
 

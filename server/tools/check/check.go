@@ -26,7 +26,7 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// Options configures Run.
+// Options selects the data directory to check and the revision to hash.
 type Options struct {
 	DataDir string
 	// HashRevision is the revision to hash; 0 means the latest. Hashes of two members are comparable only for the
@@ -56,7 +56,8 @@ type Report struct {
 	Content
 	// Keyspaces lists all keyspaces except the default one, sorted by ID.
 	Keyspaces []KeyspaceReport `json:"keyspaces,omitempty"`
-	// OtherRaftGroups lists all Raft groups except the first, which the embedded Log describes.
+	// OtherRaftGroups describes all Raft groups except the first. The first group is described by the
+	// embedded Log field.
 	OtherRaftGroups []RaftGroupReport `json:"groups,omitempty"`
 
 	// Notes lists findings that are unusual but harmless.
@@ -100,9 +101,9 @@ func newDataDirChecker(dataDir string) (*dataDirChecker, error) {
 	return &dataDirChecker{config: &c, scratchDir: scratch, report: &Report{DataDir: c.DataDir}}, nil
 }
 
-// createScratchDir creates a scratch directory in the first of dirs that is writable. A container image with only
-// the binary has no /tmp, but every container has /dev/shm. The directory receives the data of replayed
-// entries and RocksDB's small files.
+// createScratchDir creates a temporary directory in the first of dirs that is writable. It holds the data of
+// replayed entries and RocksDB's small files. There are several candidates because a minimal container image
+// has no /tmp, while every container has /dev/shm.
 func createScratchDir(dirs ...string) (scratch string, err error) {
 	var errs error
 	for _, dir := range dirs {
@@ -183,7 +184,8 @@ func (k *dataDirChecker) openStorage() (err error) {
 	return k.storage.Recover()
 }
 
-// checkEngineWithoutWAL opens the engine after the WAL has failed to open, so that one run reports corruption in both.
+// checkEngineWithoutWAL verifies the storage engine on its own. It is called if the WAL fails to open, so
+// that a single run reports corruption in both.
 func (k *dataDirChecker) checkEngineWithoutWAL() error {
 	if k.storage.WAL != nil {
 		return nil
@@ -196,8 +198,8 @@ func (k *dataDirChecker) checkEngineWithoutWAL() error {
 	return err
 }
 
-// openStateMachine builds the state machine from the engine's rows, and verifies it against the index checkpoint
-// that startup could use instead.
+// openStateMachine rebuilds the state machine and its key index from the engine's rows. It also verifies that
+// the index checkpoint, which a normal start would load instead, matches the rebuilt index.
 func (k *dataDirChecker) openStateMachine(engines *replica.Engines, o state.Options) (*state.Machine, error) {
 	m, err := state.Open(o)
 	if err != nil {

@@ -33,7 +33,8 @@ type KeyspaceReport struct {
 	ID   uint32 `json:"id"`
 	// GroupID is the Raft group that stores the keyspace, or 0 for the first group.
 	GroupID uint32 `json:"group,omitempty"`
-	// ImportInProgress is set if the keyspace's import has not finished. Content is then unset.
+	// ImportInProgress is true if data is still being imported into the keyspace. The embedded Content is
+	// then empty.
 	ImportInProgress bool `json:"importing"`
 	Content
 }
@@ -57,7 +58,8 @@ func checkKeyspaces(firstGroup, m *state.Machine) (all []KeyspaceReport, err err
 		}
 		all = append(all, c)
 	}
-	// These are not reported, but are checked because they can be undeleted.
+	// Soft-deleted keyspaces are left out of the report, but their data is verified, because they can still
+	// be undeleted.
 	for _, k := range m.SoftDeletedKeyspaces() {
 		if !k.HasKeyStore() {
 			continue
@@ -79,7 +81,7 @@ func ReadKeyspaceContent(k *state.Keyspace, rev int64) (c Content, err error) {
 		return c, fmt.Errorf("read the keys: %w", err)
 	}
 	if err := readAllRevisions(kv); err != nil {
-		return c, fmt.Errorf("read the history: %w", err)
+		return c, fmt.Errorf("read the history of revisions: %w", err)
 	}
 	c.HashRevision = c.Revision
 	if rev != 0 {

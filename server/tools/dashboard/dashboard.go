@@ -28,7 +28,8 @@ var pageTemplate = template.Must(template.ParseFS(embeddedAssets, "page.html"))
 
 // Options configures how a dashboard connects to its cluster, and which host names it serves.
 type Options struct {
-	// Client must stay open until Close returns. TLS is the client's TLS configuration, or nil without TLS.
+	// Client is the etcd client for the cluster, and must stay open until Dashboard.Close returns. TLS is the
+	// client's TLS configuration, or nil if TLS is disabled.
 	Client *clientv3.Client
 	TLS    *tls.Config
 	// AllowedHosts lists the values of the Host header that are accepted in addition to localhost and IP addresses.
@@ -124,7 +125,7 @@ func (d *Dashboard) currentPage(ctx context.Context) ([]byte, error) {
 	if time.Now().Before(d.cachedPageExpiresAt) {
 		return d.cachedPage, nil
 	}
-	// Finish even if this browser disconnects: others share the result.
+	// Finish the poll even if this request is canceled, because other requests share its result.
 	now := d.poller.poll(context.WithoutCancel(ctx))
 	var text bytes.Buffer
 	if err := pageTemplate.Execute(&text, buildPageView(now, d.lastPoll)); err != nil {

@@ -33,11 +33,12 @@ type pollResult struct {
 	// others, by URL.
 	statusByMemberID map[uint64]*memberStatus
 	errorByURL       map[string]error
-	// listingMember is the member that provided the groups and keyspaces. It is nil if no member responded.
+	// mostUpToDateStatus is the status of the member with the highest applied index, from which the Raft
+	// groups and keyspaces were listed. It is nil if no member responded.
 	listingMember *memberStatus
 	groups        []*metastorepb.Group
 	keyspaces     []*metastorepb.Keyspace
-	// listErrorMessages describes the data that could not be read, and why.
+	// listErrorMessages holds one error message for each list request that failed.
 	listErrorMessages []string
 }
 
@@ -161,7 +162,7 @@ func (s *clusterPoller) queryMember(ctx context.Context, url string, conn *grpc.
 	case err != nil:
 		return nil, err
 	case r.Header == nil:
-		return nil, errors.New("the response has no header")
+		return nil, errors.New("the Status response has no header")
 	}
 	return &memberStatus{StatusResponse: r, url: url, conn: conn, metrics: m}, nil
 }

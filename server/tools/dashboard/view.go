@@ -16,8 +16,8 @@ import (
 const (
 	// unknownValuePlaceholder is displayed in place of an unavailable value.
 	unknownValuePlaceholder = "–"
-	// maxPollAgeForRate is how old the previous poll may be for request rates to be computed from it. If it
-	// is older, the page shows no rates.
+	// maxPollAgeForRate is the maximum age of the previous poll for computing request rates. If that poll is
+	// older, the page shows no rates.
 	maxPollAgeForRate = time.Minute
 	// quotaWarningPercent is the quota usage at which the page shows a warning.
 	quotaWarningPercent = 80
@@ -44,7 +44,7 @@ type pageView struct {
 
 type memberRow struct {
 	Name, ID, URL, Role string
-	// Complaints holds the errors in the member's own status, excluding alarms.
+	// Complaints holds the errors from the member's Status response, excluding alarms.
 	Complaints []string
 	// Failure explains why the member did not respond. If it is set, the following fields are empty.
 	Failure            string
@@ -59,7 +59,7 @@ type keyspaceRow struct {
 	Use                                                quotaUsage
 }
 
-// quotaUsage is a size relative to its quota.
+// quotaUsage describes how much of a storage quota is used.
 type quotaUsage struct {
 	Text string
 	// Percent is negative if there is no quota.
@@ -240,7 +240,7 @@ func (w pageViewBuilder) buildGroupRows() (rows []groupRow) {
 	}
 	for _, g := range w.currentPoll.groups {
 		row := groupRow{ID: fmt.Sprint(g.Id), Leader: "none", Keyspaces: humanize.Comma(g.Keyspaces), Size: formatSize(g.SizeBytes), Entries: unknownValuePlaceholder}
-		if g.Id == 1 { // Group 1 also holds the default keyspace, which the server does not count.
+		if g.Id == 1 { // Add one for the default keyspace, which is in group 1 but is not included in the server's count.
 			row.Keyspaces = humanize.Comma(g.Keyspaces + 1)
 		}
 		if g.Leader != 0 {

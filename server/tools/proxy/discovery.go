@@ -17,8 +17,8 @@ const clientSRVServiceName = "etcd-client"
 // SRVDiscovery finds endpoints through DNS SRV records. It is disabled if Domain is empty.
 type SRVDiscovery struct {
 	Domain, ServiceName string
-	// SkipEndpointValidation accepts all records. Otherwise each endpoint must present a certificate for Domain that is
-	// signed by a CA in TrustedCAFile.
+	// SkipEndpointValidation accepts all discovered endpoints without connecting to them. Otherwise each
+	// endpoint must present a certificate for Domain that is signed by a CA in TrustedCAFile.
 	SkipEndpointValidation bool
 	TrustedCAFile          string
 }

@@ -33,7 +33,7 @@ type GRPCProxy struct {
 	Discovery SRVDiscovery
 	// Endpoints lists the members to forward to if DNS discovery is disabled or finds none.
 	Endpoints        []string
-	AutoSyncInterval time.Duration // This is how often the member endpoints are refreshed; 0 disables refreshing.
+	AutoSyncInterval time.Duration // AutoSyncInterval is how often the member endpoints are refreshed; 0 disables refreshing.
 	// These settings apply to the proxy's connections to the members.
 	DialKeepAliveTime, DialKeepAliveTimeout     time.Duration
 	PermitWithoutStream                         bool
@@ -48,7 +48,7 @@ type GRPCProxy struct {
 	ListenTLSMinVersion, ListenTLSMaxVersion              string
 	AutoTLS                                               bool
 	SelfSignedCertYears                                   uint
-	// AutoTLS stores its generated certificate in this directory.
+	// AutoTLSCertDir is the directory for the self-signed certificate that is generated if AutoTLS is set.
 	AutoTLSCertDir string
 	// AdvertiseClientURL is the URL of this proxy. So that clients can discover the proxies, each one
 	// registers its URL under the key prefix ResolverPrefix, with a lease of ResolverTTLSeconds.
@@ -162,7 +162,7 @@ func (p *GRPCProxy) serve(ctx context.Context, lg *zap.Logger, l net.Listener, l
 	}
 	h := &httpHandlers{lg: lg, memberClient: client, proxyHealthClient: self, metricsClient: members}
 	httpServer := &http.Server{Handler: h.newClientMux(p.EnablePprof), ReadHeaderTimeout: readHeaderTimeout}
-	defer func() { _ = httpServer.Close() }() // Close aborts the requests that are still in flight.
+	defer func() { _ = httpServer.Close() }() // Closing the server aborts the requests that are still in flight.
 	run(func() error { return httpServer.Serve(httpListener) })
 	if p.MetricsAddr != "" {
 		ml, err := p.listenForMetrics(listenTLS)
@@ -171,7 +171,7 @@ func (p *GRPCProxy) serve(ctx context.Context, lg *zap.Logger, l net.Listener, l
 		}
 		lg.Info("gRPC proxy listening for metrics", zap.String("address", p.MetricsAddr))
 		metrics := &http.Server{Handler: h.newHealthAndMetricsMux(), ReadHeaderTimeout: readHeaderTimeout}
-		defer func() { _ = metrics.Close() }() // Close aborts the requests that are still in flight.
+		defer func() { _ = metrics.Close() }() // Closing the server aborts the requests that are still in flight.
 		run(func() error { return metrics.Serve(crlListener{ml, p.checkCRL, lg}) })
 	}
 	lg.Info("started gRPC proxy", zap.String("address", p.ListenAddr))

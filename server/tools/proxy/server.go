@@ -26,7 +26,8 @@ func (p *GRPCProxy) newGRPCServer(ctx context.Context, lg *zap.Logger, metrics *
 		return nil, err
 	}
 	g := grpc.NewServer(p.serverOptions(lg, metrics)...)
-	// The ignored channels are closed when the proxies stop, which happens when the client is closed.
+	// Each constructor also returns a channel that is closed when that proxy stops. The channels are not
+	// needed, because closing the client stops the proxies.
 	kv, _ := grpcproxy.NewKvProxy(c)
 	watch, _ := grpcproxy.NewWatchProxy(c.Ctx(), lg, c)
 	if p.ResolverPrefix != "" {
@@ -45,10 +46,12 @@ func (p *GRPCProxy) newGRPCServer(ctx context.Context, lg *zap.Logger, metrics *
 	return g, nil
 }
 
-// orderingRetryInterval is the delay between attempts at the initial linearizable read.
+// orderingRetryInterval is the delay between attempts at the linearizable read that initializes the revision
+// ordering check (SerializableOrdering).
 const orderingRetryInterval = time.Second
 
-// addClientLayers adds the layers that the flags enable to the client: read ordering, key namespacing and leasing.
+// wrapClient wraps the client's KV and related interfaces with the features that the flags enable: read
+// ordering, key namespacing and leasing.
 func (p *GRPCProxy) addClientLayers(ctx context.Context, lg *zap.Logger, c *clientv3.Client) error {
 	if p.SerializableOrdering {
 		c.KV = ordering.NewKV(c.KV, ordering.NewOrderViolationSwitchEndpointClosure(c))

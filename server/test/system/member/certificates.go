@@ -19,8 +19,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// ServerOnlyCert is the name for which WriteCerts issues a certificate that is not valid for client
-// authentication.
+// ServerOnlyCertName is a special name for WriteCerts: the certificate with this name is valid only for
+// server authentication.
 const ServerOnlyCert = "for-servers"
 
 // WriteCerts creates a CA and one certificate per name, and returns the directory that holds ca.pem, NAME.pem

@@ -21,7 +21,7 @@ func CheckHashes(t *testing.T, members []*Member) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if rev == 0 { // Use the first member's revision: the members that are read later are at least as far.
+		if rev == 0 { // Compare all members at the first member's revision. The members that are read later have reached at least that revision.
 			rev = r.Header.Revision
 		}
 	}

@@ -11,14 +11,15 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Load is a background write workload. Each writer puts its own keys sequentially, and Load records the last
-// acknowledged value of each key. A write that returns an error may or may not have been applied, so the
-// writer does not retry it and never writes that key again.
+// WriteLoad is a background write workload. Each writer puts its own keys sequentially, and the last
+// acknowledged value of each key is recorded. A write that returns an error may or may not have been applied,
+// so the writer does not retry it and never writes that key again.
 type Load struct {
 	c              *clientv3.Client
 	acked          sync.Map // acked maps each key to its last acknowledged value.
 	unknownOutcome sync.Map // unknownOutcome is the set of keys whose last write returned an error.
-	// Writes counts the acknowledged writes, and Failed counts the writes that returned an error.
+	// AckedWriteCount counts the acknowledged writes, and FailedWriteCount counts the writes that returned an
+	// error.
 	Writes, Failed atomic.Int64
 	wg             sync.WaitGroup
 	stop           context.CancelFunc

@@ -100,11 +100,12 @@ func (m *Member) Start() {
 	m.StartArgs(m.Args())
 }
 
-// StartArgs starts the process with args instead of Args.
+// StartWithArgs starts the process with the given command-line arguments instead of the default ones from
+// Member.Args.
 func (m *Member) StartArgs(args []string) {
 	m.T.Helper()
 	var wrapper []string
-	if m.Cgroup != "" { // A shell joins the cgroup and then execs the server.
+	if m.Cgroup != "" { // To start the server inside the cgroup, run a shell that joins the cgroup and then execs the server.
 		wrapper = []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, m.Cgroup}
 	}
 	if m.Netns != "" {
@@ -112,7 +113,7 @@ func (m *Member) StartArgs(args []string) {
 	}
 	m.cmd = command(append(wrapper, append([]string{cmp.Or(m.Binary, Binary)}, args...)...))
 	if len(wrapper) == 0 {
-		m.cmd.Args[0] = "metastore" // Set the process name even if a test binary acts as the server.
+		m.cmd.Args[0] = "metastore" // Set the process name to "metastore", even if the server is run from a test binary.
 	}
 	m.cmd.Env = append(m.cmd.Env, m.Env...)
 	m.cmd.Stdout, m.cmd.Stderr = m.Output, m.Output
@@ -123,7 +124,7 @@ func (m *Member) StartArgs(args []string) {
 	m.exited = exited
 	cmd := m.cmd
 	go func() {
-		_ = cmd.Wait() // cmd.ProcessState has the exit status.
+		_ = cmd.Wait() // Ignore the error, because the exit status is read from cmd.ProcessState.
 		close(exited)
 	}()
 }
@@ -155,7 +156,7 @@ func (m *Member) Signal(s os.Signal) {
 // Kill sends SIGKILL to the process, if it is running, and waits for it to exit.
 func (m *Member) Kill() {
 	if m.Running() {
-		_ = m.cmd.Process.Kill() // The process may have just exited.
+		_ = m.cmd.Process.Kill() // Ignore the error, because the process may have just exited.
 		<-m.exited
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Tool returns the path of a helper binary in the tool cache, which make populates. If the binary is missing,
-// Tool builds pkg from the Go module in moduleDir.
+// HelperBinaryPath returns the path of a helper binary in the tool cache, which make populates. If the binary
+// is missing, it is built from the package pkg of the Go module in moduleDir.
 func Tool(t *testing.T, moduleDir, pkg string) string {
 	t.Helper()
 	cache := os.Getenv("METASTORE_CACHE")

@@ -56,7 +56,7 @@ func (call *UnaryCall) decodeResponse() error {
 		return err
 	}
 	if n < 0 || n != len(call.responseBody)-messagePrefixBytes {
-		return status.Errorf(codes.Internal, "the response's %d bytes are not exactly one message", len(call.responseBody))
+		return status.Errorf(codes.Internal, "the response body (%d bytes) does not contain exactly one message", len(call.responseBody))
 	}
 	return decodeMessage(call.responseBody[messagePrefixBytes:], call.Reply)
 }

@@ -55,9 +55,10 @@ type Conn struct {
 	ioWaitGroup        sync.WaitGroup
 
 	mu sync.Mutex
-	// writeBuf holds the encoded frames that are waiting for the writer goroutine. flushDeferred is true
-	// while the reader goroutine is processing incoming frames. The reader wakes the writer when it is done,
-	// so no other goroutine needs to.
+	// writeBuf holds the encoded frames that are waiting for the writer goroutine.
+	//
+	// flushDeferred is true while the reader goroutine is processing incoming frames. Other goroutines then
+	// need not wake the writer, because the reader does so when it has finished.
 	writeBuf      []byte
 	flushDeferred bool
 	// closeErr is the reason that the connection accepts no more calls. It is set only once.

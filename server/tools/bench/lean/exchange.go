@@ -36,10 +36,10 @@ type http2Stream struct {
 
 	id                     uint32 // id is the HTTP/2 stream ID, or 0 until the stream is opened.
 	sendWindowBytes        int64  // This is the stream-level flow control window for sending.
-	unsentData             []byte // An open stream with unsent request bytes is in Conn.streamsAwaitingWindow.
+	unsentData             []byte // unsentData holds request bytes that flow control has blocked. While it is not empty, an open stream is listed in Conn.streamsAwaitingWindow.
 	sendClosed             bool   // sendClosed is true if no more request data follows unsentData.
 	sentEndStream          bool
-	bytesSinceWindowUpdate int // This counts the bytes received since the stream's last WINDOW_UPDATE.
+	bytesSinceWindowUpdate int // bytesSinceWindowUpdate counts the bytes received since the stream's last WINDOW_UPDATE.
 	responseStatus         responseStatus
 }
 

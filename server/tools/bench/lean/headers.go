@@ -6,10 +6,11 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// requestHeaderCache caches the HPACK-encoded request headers of each gRPC method. Encoding a method for the
-// first time changes HPACK's dynamic table, which invalidates all cached header blocks. Once the table
-// contains all methods, the blocks no longer change. Blocks must be sent in the order in which they were
-// obtained, so callers must hold Conn.mu.
+// requestHeaderCache caches the HPACK-encoded request headers of each gRPC method.
+//
+// The first request for a method changes HPACK's dynamic table, which invalidates all cached header blocks.
+// Once the table contains all methods, the blocks no longer change. Callers must hold Conn.mu, because the
+// blocks must be sent in the order in which they were encoded.
 type requestHeaderCache struct {
 	hpackEncoder        *hpack.Encoder
 	buffer              bytes.Buffer
@@ -58,8 +59,8 @@ func (h *requestHeaderCache) headerBlockFor(method string) []byte {
 	b := h.buffer.Bytes()
 	switch {
 	case h.hpackEncoder.MaxDynamicTableSize() < initialHPACKTableBytes:
-		// The HPACK dynamic table is so small that entries may be evicted, which would invalidate a cached
-		// header block. So do not cache it.
+		// Do not cache the header block. The HPACK dynamic table is so small that the entries it refers to
+		// may be evicted.
 	case h.encodedMethods[method]:
 		h.headerBlockByMethod[method] = bytes.Clone(b)
 	default:

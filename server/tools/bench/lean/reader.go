@@ -23,7 +23,7 @@ type connReader struct {
 	decodedStatus          responseStatus
 	headerBlockBytes       int
 	headerEndsStream       bool // This is true if the current header block has the END_STREAM flag.
-	bytesSinceWindowUpdate int  // This counts the bytes received since the last connection-level WINDOW_UPDATE.
+	bytesSinceWindowUpdate int  // bytesSinceWindowUpdate counts the bytes received since the last connection-level WINDOW_UPDATE.
 	settingsReceived       bool // This is true once the server's first SETTINGS frame has arrived.
 	// finishedStreams holds the streams that the current frame has completed. Their handlers are notified after mu
 	// is released.
@@ -60,9 +60,8 @@ func (r *connReader) run() {
 	}
 }
 
-// flushIfIdle wakes the writer goroutine to send the queued frames if the next read may block, that is, if
-// the read buffer holds no complete frame. Otherwise the write is delayed, so that more requests can share
-// it.
+// flushIfNoFrameBuffered wakes the writer goroutine if the read buffer holds no complete frame, because the
+// next read may then block. Otherwise it delays the write, so that more requests are batched into it.
 func (r *connReader) flushIfIdle() {
 	if n := r.bufReader.Buffered(); n >= frameHeaderBytes {
 		b, _ := r.bufReader.Peek(3)
@@ -111,7 +110,8 @@ func (r *connReader) handleFrame(f http2.Frame) error {
 	return nil
 }
 
-// finishStream records a stream's result, and lets a waiting stream open in its place.
+// finishStream records a stream's result. If another stream is waiting for the server's limit on concurrent
+// streams, that stream is opened.
 func (r *connReader) finishStream(x *http2Stream, err error) {
 	r.finishedStreams = append(r.finishedStreams, finishedStream{x, err})
 	r.resumeWaitingStreams()

@@ -21,8 +21,8 @@ type Stream struct {
 	stateChangedCh chan struct{} // This channel is signaled when data arrives or the stream finishes.
 	// Conn.mu guards the following fields.
 	recvBuf             []byte
-	consumedBytes       int // Receive has already consumed this many bytes of recvBuf.
-	windowCreditedBytes int // This many bytes of recvBuf have been counted toward a WINDOW_UPDATE.
+	consumedBytes       int // consumedBytes is the length of the prefix of recvBuf that Receive has already decoded.
+	windowCreditedBytes int // windowCreditedBytes is the length of the prefix of recvBuf for which flow control credit has already been released.
 	finished            bool
 	finalErr            error // finalErr is io.EOF if the stream finished successfully.
 }
@@ -105,7 +105,7 @@ func (s *Stream) tryReceive(m proto.Message) (bool, error) {
 		}
 		return true, err
 	}
-	s.releaseRecvWindow(len(s.recvBuf)) // Credit a partial message, or one larger than the window would stall.
+	s.releaseRecvWindow(len(s.recvBuf)) // Return flow control credit for the incomplete message too. Otherwise a message larger than the window could never arrive.
 	switch {
 	case !s.finished:
 		return false, nil
@@ -130,9 +130,9 @@ func (s *Stream) releaseRecvWindow(n int) {
 
 func (s *Stream) onResponseData(b []byte) {
 	if len(s.recvBuf)+len(b) > math.MaxInt32 {
-		return // Drop the data: the server has exceeded every possible flow control window.
+		return // Drop the data, because the server has sent more than the largest possible flow control window allows.
 	}
-	if s.consumedBytes > len(s.recvBuf)/2 { // Discard consumed bytes only once they exceed half, to amortize the copy.
+	if s.consumedBytes > len(s.recvBuf)/2 { // Compact the buffer only when more than half of it has been consumed, to amortize the cost of the copy.
 		s.recvBuf = append(s.recvBuf[:0], s.recvBuf[s.consumedBytes:]...)
 		s.windowCreditedBytes -= s.consumedBytes
 		s.consumedBytes = 0
