@@ -25,8 +25,8 @@ func (a UserSnapshot) name() string { return string(a.user.GetName()) }
 // exist.
 func (s *State) SnapshotUser(name string) UserSnapshot { return UserSnapshot{s.usersByName[name]} }
 
-// IsUserSnapshotCurrent reports whether the user recorded in a still exists and has not changed the password
-// since.
+// IsUserSnapshotCurrent reports whether the user still exists and has the same password as when the
+// UserSnapshot was taken.
 func (s *State) IsUserSnapshotCurrent(a UserSnapshot) bool {
 	if a.user == nil {
 		return false
@@ -187,9 +187,8 @@ func (s *State) CheckTxn(caller Identity, t *pb.TxnRequest, keys LeaseKeysFunc) 
 	return nil
 }
 
-// leaseKeysOncePerLease wraps keys so that it returns a lease's keys only the first time it is called for
-// that lease. This avoids repeating the permission check for each put of a transaction that uses the lease,
-// which would be slow for a lease with many keys.
+// deduplicateLeaseLookups wraps keys so that repeated calls for the same lease return no keys. A transaction
+// with many puts on one lease then checks the permissions for that lease's keys only once.
 func leaseKeysOncePerLease(keys LeaseKeysFunc) LeaseKeysFunc {
 	var seen map[int64]bool // allocated lazily, because few transactions use a lease
 	return func(id int64) [][]byte {

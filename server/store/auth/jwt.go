@@ -30,7 +30,7 @@ func newJWT(options map[string]string) (*JWT, error) {
 	if v := options["ttl"]; v != "" {
 		ttl, err := time.ParseDuration(v)
 		if err != nil {
-			return nil, fmt.Errorf("%w: ttl: %w", ErrInvalidOptions, err)
+			return nil, fmt.Errorf("%w: invalid ttl: %w", ErrInvalidOptions, err)
 		}
 		j.ttl = ttl
 	}

@@ -68,8 +68,8 @@ func mergeKeyRanges(list []keyRange) mergedKeyRanges {
 	return out
 }
 
-// covers reports whether every key of range s is within one of the list's ranges. If s is empty because its
-// end is not after its start, only its start key has to be covered, as in etcd.
+// covers reports whether the list contains every key of range s. As in etcd, an empty or inverted range
+// counts as covered if its start key is.
 func (list mergedKeyRanges) covers(s keyRange) bool {
 	i := sort.Search(len(list), func(i int) bool { return list[i].from > s.from }) - 1
 	if i < 0 || (!list[i].unbounded && list[i].to <= s.from) {
@@ -78,7 +78,8 @@ func (list mergedKeyRanges) covers(s keyRange) bool {
 	return !list[i].endsBefore(s)
 }
 
-// forEachGap calls yield for the ranges that the list does not cover. A nil to is unbounded.
+// forEachUncoveredRange calls yield for each key range that the list does not cover. A nil upper bound means
+// unbounded.
 func (list mergedKeyRanges) forEachGap(yield func(from, to []byte) bool) {
 	from := ""
 	for _, s := range list {

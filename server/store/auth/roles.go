@@ -52,8 +52,8 @@ func (s *State) ReplacePermission(b *engine.Batch, r *pb.AuthRoleGrantPermission
 	})
 }
 
-// grantPermission adds the requested permission to a role. It first passes the role's existing permissions to
-// keep, which returns those to retain.
+// grantPermission adds the requested permission to a role. The keep function selects which of the role's
+// existing permissions are retained.
 func (s *State) grantPermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest, keep func([]*authpb.Permission) []*authpb.Permission) (*State, error) {
 	if r.Perm == nil {
 		return nil, ErrPermissionNotGiven
@@ -70,10 +70,10 @@ func (s *State) grantPermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRe
 	return e.commit(), nil
 }
 
-// withPermission returns a copy of perms in which p is added or replaces the permission for the same range.
-// It mirrors etcd exactly, because clients can see the resulting order: it sorts by start key only, with an
-// unstable sort. Like etcd, it considers only the first permission with p's start key for replacement; see
-// GrantLeavesDuplicate.
+// withPermission returns a copy of perms in which p is added, or replaces the permission for the same range.
+//
+// It reproduces two quirks of etcd that clients can observe. It sorts by start key only, with an unstable
+// sort, and it replaces only the first permission that has p's start key; see GrantWouldDuplicatePermission.
 func withPermission(perms []*authpb.Permission, p *authpb.Permission) []*authpb.Permission {
 	given := &authpb.Permission{PermType: p.PermType, Key: p.Key, RangeEnd: p.RangeEnd}
 	out := slices.Clone(perms)
@@ -90,11 +90,12 @@ func indexOfPermissionWithKey(perms []*authpb.Permission, key []byte) int {
 	return sort.Search(len(perms), func(i int) bool { return bytes.Compare(perms[i].Key, key) >= 0 })
 }
 
-// GrantLeavesDuplicate reports whether GrantPermission would add p next to an existing permission for the
-// same range instead of replacing it, so that the role would keep access that p is meant to remove. This
-// happens if another permission with the same start key sorts first. ReplacePermission avoids the problem,
-// but members that run the first MetaStore release cannot apply that command. While a cluster may have such
-// members, the caller revokes the old permission before granting the new one.
+// GrantWouldDuplicatePermission reports whether GrantPermission would add p to the role without replacing its
+// existing permission for the same range. This happens if another permission with the same start key sorts
+// first. The role would then keep access that p is meant to remove.
+//
+// ReplacePermission does not have this problem, but the first MetaStore release cannot apply it. While
+// members of that release may be in the cluster, the caller revokes the old permission first.
 func (s *State) GrantLeavesDuplicate(role string, p *authpb.Permission) bool {
 	r, ok := s.rolesByName[role]
 	if !ok || p == nil {

@@ -123,7 +123,7 @@ func (s *State) decodeRow(key, value []byte) error {
 		name = name[len(roleRowPrefix):]
 		s.rolesByName[name] = d.readRole(name)
 	default:
-		return errors.New("unknown row name")
+		return errors.New("the row key is not that of a user, a role or the auth status")
 	}
 	return d.checkFullyRead()
 }

@@ -50,9 +50,9 @@ func (t *SimpleTokenStore) NewEmptyWithSameTTL() *SimpleTokenStore {
 	return NewSimpleTokenStore(t.ttl, t.now)
 }
 
-// InheritFrom copies the tokens of another store into t, for example after a keyspace has moved to another
-// Raft group. The tokens in from must be older than every change to t. Nothing is copied if t has been
-// cleared.
+// CopyTokensFrom copies the tokens of another store into t, for example after a keyspace has moved to another
+// Raft group. The copied tokens must have been issued before any change to t. Nothing is copied if t.Clear
+// has been called.
 func (t *SimpleTokenStore) InheritFrom(from *SimpleTokenStore) {
 	from.mu.Lock()
 	all := make(map[string]simpleToken, len(from.entriesByToken))

@@ -29,14 +29,13 @@ const expiredLeaseTTLSeconds = 60
 type Replayer struct {
 	Cursor
 	opts ReplayerOptions
-	// generationByKeyspaceOrigin holds the current set of rows of each retained keyspace. The map key is the
-	// keyspace's origin, the ID that it was created with.
+	// generationByOriginalKeyspaceID holds the current rowGeneration of each retained keyspace, keyed by the
+	// ID that the keyspace was created with.
 	generationByKeyspaceOrigin map[uint32]*rowGeneration
 	lastGenerationID           uint32
 	// keySorter sorts the rows of all keyspaces by key, encoded in the format described in record.go.
 	keySorter externalSorter
-	// compactedRecords holds the rows that remained, sorted by key, when dropObsoleteRows last removed the
-	// superseded and deleted ones from keySorter.
+	// compactedRecords holds the live rows, sorted by key, as of the last call to dropObsoleteRows.
 	compactedRecords       *recordSpool
 	changedSinceCompaction bool
 	// revisionSorter holds the rows of the keyspace that ExportKeyspace last exported, sorted by revision.
@@ -45,8 +44,8 @@ type Replayer struct {
 
 // ReplayerOptions configures what a Replayer retains.
 type ReplayerOptions struct {
-	// ShouldRetainKeyspace reports whether to retain the keys of the keyspace that was created with the ID
-	// origin. If it is nil, all keyspaces are retained.
+	// ShouldRetainKeyspace reports whether to retain the keys of a keyspace, given the ID that the keyspace
+	// was created with. If the function is nil, all keyspaces are retained.
 	ShouldRetainKeyspace func(origin uint32) bool
 	// TempDir is the directory for temporary files, or empty for the system default. No files are created as
 	// long as the data is small enough for the sort buffers.
@@ -56,9 +55,11 @@ type ReplayerOptions struct {
 	TrackSizesOnly bool
 }
 
-// rowGeneration identifies the rows that a keyspace has received since its change feed last restarted with a
-// new full copy of the keys. Each stored row is tagged with its generation's ID, so a restart discards the
-// earlier rows cheaply: the Replayer forgets the ID, and dropObsoleteRows later skips rows with unknown IDs.
+// rowGeneration identifies the set of rows that the Replayer has stored for one keyspace. A new generation
+// begins whenever the keyspace's change feed starts over.
+//
+// Every stored row is tagged with its generation's ID. Discarding an old generation is therefore cheap:
+// dropObsoleteRows later removes the rows whose ID is no longer in use.
 type rowGeneration struct {
 	id uint32
 	// firstRecordOffset is where the generation's rows start in Replayer.compactedRecords. keyCount is the
@@ -97,9 +98,9 @@ func (c *Replayer) ApplyResponse(r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
-// ApplyUpToRevision is like ApplyResponse, but applies only the changes up to revision rev of the keyspace
-// that was created with the ID origin. It reports whether rev was reached. It returns an error if the
-// keyspace's changes have a gap or restart before rev.
+// ApplyUpToRevision is like ApplyResponse, but applies only one keyspace's changes, up to revision rev. It
+// reports whether rev was reached. It returns an error if the response does not continue from the last
+// revision that was applied.
 func (c *Replayer) ApplyUpToRevision(r *metastorepb.ChangesResponse, origin uint32, rev int64) (reached bool, err error) {
 	k := c.KeyspaceByOrigin(origin)
 	for _, changed := range r.Keyspaces {
@@ -107,7 +108,7 @@ func (c *Replayer) ApplyUpToRevision(r *metastorepb.ChangesResponse, origin uint
 			continue
 		}
 		if RestartsStream(changed) || changed.AfterRevision != k.Position.Revision {
-			return false, fmt.Errorf("%w: the changes end at revision %d", ErrCorrupt, k.Position.Revision)
+			return false, fmt.Errorf("%w: the change feed has a gap or restarts after revision %d", ErrCorrupt, k.Position.Revision)
 		}
 		k.Position = proto.CloneOf(k.Position)
 		k.Position.Revision = min(changed.GetPosition().GetRevision(), rev)
@@ -148,9 +149,9 @@ func (c *Replayer) ExportKeyspace(origin uint32) (p etcdsnap.KeyspaceData, err e
 	return p, nil
 }
 
-// compactionSlackBuffers determines when obsolete rows are dropped: once Replayer.keySorter has grown to
-// twice its size after the previous cleanup, plus this many sort buffers. The slack avoids frequent cleanups
-// while there is little data.
+// minSortBuffersBetweenCompactions keeps the Replayer from compacting its rows too often while there is
+// little data. It compacts them when their size exceeds twice the size after the last compaction, plus this
+// many sort buffers.
 const compactionSlackBuffers = 4
 
 func (c *Replayer) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) error {
@@ -206,8 +207,8 @@ func (c *Replayer) dropObsoleteRows() (err error) {
 	return err
 }
 
-// compactedGeneration returns the current rowGeneration of a keyspace, after dropping obsolete rows so that
-// its key count and size are accurate. It returns an empty generation for an unknown keyspace.
+// compactAndGetGeneration drops obsolete rows and then returns the rowGeneration of a keyspace, with an
+// up-to-date key count and size. For an unknown keyspace, it returns an empty one.
 func (c *Replayer) compactedGeneration(origin uint32) (g *rowGeneration, err error) {
 	if c.changedSinceCompaction {
 		err = c.dropObsoleteRows()

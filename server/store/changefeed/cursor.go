@@ -37,8 +37,8 @@ func (c *Cursor) ResumeKeyspace(p *metastorepb.ChangesPosition, complete bool) {
 	c.setKeyspaceProgress(p.Origin, &KeyspaceProgress{Position: p, HasAllKeys: complete})
 }
 
-// setKeyspaceProgress stores k as the progress of the keyspace that was created with the ID origin. If k is
-// nil, the cursor forgets the keyspace.
+// setKeyspaceProgress stores k as the progress of a keyspace, which is identified by the ID that it was
+// created with. If k is nil, the cursor stops tracking the keyspace.
 func (c *Cursor) setKeyspaceProgress(origin uint32, k *KeyspaceProgress) {
 	if previous := c.progressByKeyspaceOrigin[origin]; previous != nil && !previous.HasAllKeys {
 		c.incompleteKeyspaceCount--
@@ -87,12 +87,12 @@ func (c *Cursor) ApplyResponse(r *metastorepb.ChangesResponse) error {
 	}
 	for _, changed := range r.Keyspaces {
 		if changed.Position == nil {
-			return fmt.Errorf("%w: a keyspace has no position", ErrCorrupt)
+			return fmt.Errorf("%w: a keyspace in the response is missing its change feed position", ErrCorrupt)
 		}
 		k := &KeyspaceProgress{Position: changed.Position, Description: changed.Description, HasAllKeys: changed.Copied}
 		if previous := c.progressByKeyspaceOrigin[k.Position.Origin]; previous != nil && !RestartsStream(changed) {
 			if changed.AfterRevision != previous.Position.Revision {
-				return fmt.Errorf("%w: the changes after revision %d follow revision %d", ErrCorrupt, changed.AfterRevision, previous.Position.Revision)
+				return fmt.Errorf("%w: the response continues from revision %d, but the previous response ended at revision %d", ErrCorrupt, changed.AfterRevision, previous.Position.Revision)
 			}
 			k.Description, k.HasAllKeys = cmp.Or(k.Description, previous.Description), k.HasAllKeys || previous.HasAllKeys
 		}
@@ -101,9 +101,9 @@ func (c *Cursor) ApplyResponse(r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
-// CheckpointResponse returns a synthetic response without rows that, when applied to a new cursor, gives it
-// the same positions and keyspace names as this one. It returns nil while the name of a keyspace is unknown,
-// as is the case right after ResumeKeyspace.
+// EncodePositionsAsResponse saves the cursor's positions and keyspace names as a response without rows.
+// Applying that response to a new cursor restores them. It returns nil if the cursor has not received the
+// name of some keyspace yet.
 func (c *Cursor) CheckpointResponse() *metastorepb.ChangesResponse {
 	r := &metastorepb.ChangesResponse{ClusterId: c.ClusterID}
 	for _, k := range c.Keyspaces() {

@@ -34,7 +34,7 @@ const DefaultKeyspaceName = "default"
 
 // ErrCorrupt is wrapped by errors about change feed responses that are malformed or inconsistent with the
 // earlier ones.
-var ErrCorrupt = errors.New("the changes are corrupt")
+var ErrCorrupt = errors.New("the change feed data is corrupt")
 
 // appendRow appends one changed row to rows in the encoding of KeyspaceChanges.Rows: the revision with a
 // deletion flag, the row's length, and the row.

@@ -25,8 +25,8 @@ type KeyspaceSource struct {
 	OriginalID state.KeyspaceID
 	Name       string
 	Settings   state.KeyspaceSettings
-	// Keyspace is nil if the member has not received the keyspace's data yet, or if a Raft snapshot, a move
-	// or a restore has just replaced it. In that case, OriginalID is unreliable.
+	// Keyspace is nil if the keyspace cannot be read right now, because its data has not arrived on this
+	// member yet or is being replaced. OriginalID may be wrong in that case.
 	Keyspace *state.Keyspace
 }
 
@@ -87,8 +87,9 @@ func ReadChanges(sources []KeyspaceSource, r *metastorepb.ChangesRequest, o Read
 			resp.Keyspaces = append(resp.Keyspaces, k.responseChanges)
 		}
 	}
-	// Report the requested keyspaces that match no source as deleted, but only if all sources are available.
-	// A source with a nil Keyspace has an unreliable OriginalID, so it might be one of those keyspaces.
+	// A keyspace that the client requested but that is not in sources has been deleted. Report deletions only
+	// if every source is readable, because an unreadable one may have a wrong OriginalID and would be falsely
+	// reported.
 	if !slices.ContainsFunc(sources, func(s KeyspaceSource) bool { return s.Keyspace == nil }) {
 		resp.Deleted = slices.Sorted(maps.Keys(positions))
 	}
@@ -108,7 +109,7 @@ type keyspaceReader struct {
 	// know the keyspace yet.
 	requestedPosition *metastorepb.ChangesPosition
 	responseChanges   *metastorepb.KeyspaceChanges
-	// reachedLatestRevision is true if responseChanges includes all changes up to the keyspace's latest
+	// reachedLatestRevision is true if the response includes all changes up to the keyspace's latest
 	// revision.
 	reachedLatestRevision bool
 }
@@ -142,7 +143,7 @@ func (k *keyspaceReader) readChanges() error {
 // errHistoryDiverged means that the keyspace's revisions differ from those that the client has read. This
 // happens after --force-new-cluster on a member that was missing some revisions, because their numbers are
 // then reused.
-var errHistoryDiverged = errors.New("changes: the history has diverged")
+var errHistoryDiverged = errors.New("changes: the keyspace's revision history differs from the one that the client has read")
 
 // readFromPosition reads the changes after the requested position, up to revision latest.
 func (k *keyspaceReader) readFromPosition(latest int64) error {
@@ -196,7 +197,8 @@ func (k *keyspaceReader) estimateRowBufferBytes(revisions int64) int {
 var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
 // checksumAtRevision returns the CRC-32C of the first change in revision rev, or 0 if there is none or it has
-// been compacted. Comparing it with the client's ChangesPosition.Sum detects a diverged history.
+// been compacted. A checksum that differs from the client's shows that the client has read a different
+// history.
 func (k *keyspaceReader) checksumAtRevision(rev int64) (sum uint32, err error) {
 	_, err = k.Keyspace.KV().ScanChanges(mvcc.Revision{Main: rev}, rev, func(_ mvcc.Revision, row []byte) bool {
 		sum = crc32.Checksum(row, crc32cTable)
@@ -229,8 +231,8 @@ func (k *keyspaceReader) addLeaseTTLs(rows []byte) error {
 	})
 }
 
-// addKeyspaceDescription adds the keyspace's name, settings, users and roles to the response, unless the hash
-// in the client's position shows that it already has their current version.
+// addKeyspaceDescription adds the keyspace's name, settings, users and roles to the response. It omits them
+// if they match the hash that the client sent, which means that they have not changed.
 func (k *keyspaceReader) addKeyspaceDescription() error {
 	p, users, s := k.responseChanges.Position, k.Keyspace.Auth(), k.Settings
 	p.Id = uint32(k.Keyspace.ID())
@@ -271,11 +273,11 @@ func marshalAll[M proto.Message](all []M) (encoded [][]byte, err error) {
 // keyspace to a client.
 const maxSnapshotKeysPerRange = 256
 
-var errResponseTooLarge = errors.New("changes: the range exceeds the response size")
+var errResponseTooLarge = errors.New("changes: the keys that were read do not fit in the response")
 
-// readBaseSnapshotChunk adds as much of the base snapshot (the full copy of the keyspace's keys) as fits in
-// the response, if the client is still receiving one. The keys are read at the revision that the response's
-// changes reach.
+// readBaseSnapshotChunk adds the next keys of the base snapshot (the full copy of the keyspace) to the
+// response, as many as fit. It reads them at the last revision in the response, and does nothing if the
+// client already has all keys.
 func (k *keyspaceReader) readBaseSnapshotChunk() error {
 	p := k.responseChanges.Position
 	for limit := int64(maxSnapshotKeysPerRange); p.Copying && k.reachedLatestRevision && k.remainingBytes > 0; {

@@ -28,8 +28,8 @@ func appendRecordKey(b []byte, generation uint32, key []byte, sizesOnly bool) []
 	return append(b, key...)
 }
 
-// appendRecordValue appends the value of a sort record for row to b. row must contain key, which is cut out
-// because the record's key already stores it.
+// appendRecordValue encodes row as the value of a sort record and appends it to b. To save space, it omits
+// the bytes of key, which must occur in row.
 func appendRecordValue(b []byte, rev, ttlSeconds int64, row, key []byte, sizesOnly bool) []byte {
 	if b = binary.AppendUvarint(b, uint64(len(row))); sizesOnly {
 		return b

@@ -69,7 +69,8 @@ func (s *externalSorter) mergeIntoSingleRun(keep func(key, value []byte, offset 
 	if err := s.flushBufferToRun(); err != nil {
 		return nil, err
 	}
-	// The merged run gets level -1, which no other run has, so flushBufferToRun never merges it again.
+	// Give the merged run the special merge level -1, which excludes it from the automatic merges in
+	// flushBufferToRun.
 	err := s.replaceRuns(0, -1, func(to *recordSpool) error {
 		return mergeRuns(s.sortedRuns, func(key, value []byte) error {
 			if !keep(key, value, to.sizeBytes) {

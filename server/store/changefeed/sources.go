@@ -6,8 +6,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// KeyspaceCatalog lists a member's keyspaces, except the default one. The methods are documented in
-// rpc.Keyspaces. The member keeps applying Raft entries, so the keyspaces may change between calls.
+// KeyspaceCatalog lists a member's keyspaces, except the default one. The set of keyspaces may change between
+// calls. See rpc.Keyspaces for a description of each method.
 type KeyspaceCatalog interface {
 	Keyspaces() []*state.Keyspace
 	FindKeyspace(name string) *state.Keyspace
@@ -19,8 +19,8 @@ type KeyspaceCatalog interface {
 // linearizable read. k must be servable; see state.Keyspace.IsServable.
 type ReadBarrierFunc func(ctx context.Context, k *state.Keyspace) error
 
-// ListKeyspaceSources returns the default keyspace and all other keyspaces, once the member has applied all
-// their acknowledged writes. The caller must already have waited for that in the default keyspace, as for a
+// ListKeyspaceSources returns all keyspaces, after waiting until this member has applied their acknowledged
+// writes. It does not wait for the default keyspace, for which the caller must already have performed a
 // linearizable read. If catalog is nil, only the default keyspace is returned.
 func ListKeyspaceSources(ctx context.Context, defaultKeyspace *state.Keyspace, catalog KeyspaceCatalog, barrier ReadBarrierFunc) ([]KeyspaceSource, error) {
 	all := []KeyspaceSource{{Name: DefaultKeyspaceName, Keyspace: defaultKeyspace}}
@@ -38,9 +38,9 @@ func ListKeyspaceSources(ctx context.Context, defaultKeyspace *state.Keyspace, c
 		}
 		switch {
 		case catalog.FindKeyspace(i.Name) != k:
-			// A Raft snapshot, a keyspace move or a restore has replaced k since it was listed. Its original
-			// ID may now be wrong, and the read barrier may have waited on a different Raft group, so leave
-			// source.Keyspace nil.
+			// k is stale: a Raft snapshot, a keyspace move or a restore has replaced it since it was listed.
+			// Leave source.Keyspace nil so that it is not read, because both its original ID and the read
+			// barrier may be out of date.
 		case i.Importing:
 			continue
 		case ready && !listed[source.OriginalID]:

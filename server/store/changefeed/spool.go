@@ -31,7 +31,7 @@ type recordSpool struct {
 	needsRemoveOnClose bool
 }
 
-// appendRecord appends a record.
+// appendRecord adds a key-value record to the end of the spool.
 func (s *recordSpool) appendRecord(key, value []byte) error {
 	before := len(s.buffer)
 	s.buffer = binary.AppendUvarint(binary.AppendUvarint(s.buffer, uint64(len(key))), uint64(len(value)))

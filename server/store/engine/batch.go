@@ -30,8 +30,8 @@ type storedOp struct {
 	space Space
 	// isRangeUnbounded is true for a range delete without an upper bound.
 	isRangeUnbounded bool
-	// keyOffset is the offset of the key in Batch.keyValueBuffer. The value or the range end directly follows
-	// the key there, unless the value is in sharedValue.
+	// keyOffset is the offset of the key in Batch.keyValueBuffer. The key is directly followed by the range
+	// end or, unless PutWithoutCopy was used, by the value.
 	keyOffset, keyLen, valueOrRangeEndLen int
 	// sharedValue is the caller's value slice if the operation was added by PutWithoutCopy, and nil
 	// otherwise.

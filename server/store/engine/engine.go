@@ -62,13 +62,13 @@ type Snapshot interface {
 	Close() error
 }
 
-// SpaceUsage describes the space usage of an engine.
+// SpaceUsage reports how many bytes an engine occupies, and how many of them hold live data.
 type SpaceUsage struct {
 	// TotalBytes is the engine's size on disk, or in memory for an in-memory engine. UsedBytes is the part of
 	// TotalBytes that live rows occupy, which is roughly the size after Defragment.
 	TotalBytes, UsedBytes int64
-	// AllowedUnusedBytes is how much unused space the engine may hold without that space counting toward the
-	// quota. The engine eventually reclaims that space by itself.
+	// QuotaExemptUnusedBytes is the maximum amount of allocated but unused space that does not count toward
+	// the quota. The engine eventually reclaims such space without defragmentation.
 	AllowedUnusedBytes int64
 }
 
@@ -112,18 +112,19 @@ type Engine interface {
 	Snapshot() (Snapshot, error)
 	// Flush makes durable every batch for which Apply returned before the call. It does not block writers.
 	Flush() error
-	// FlushOverheadBytes estimates how much Flush writes in addition to the batches applied since the last Flush.
-	// It is 0 for an engine that flushes incrementally. For an engine that rewrites all rows, it is the size
-	// of the last snapshot file.
+	// FlushOverheadBytes estimates how many bytes of unchanged data the next Flush would write again. It is 0
+	// for an engine that flushes only new writes. For an engine that rewrites all rows, it is at most the
+	// size of the last snapshot file.
 	FlushOverheadBytes() int64
 	// InMemory reports whether the engine keeps its rows in memory, in which case caching them is pointless.
 	InMemory() bool
-	// Size returns the engine's space usage, cheaply enough to call on every request. rowBytes is the total
-	// length of the live keys and values in RevisionsSpace. The caller must supply it, because an engine that
-	// removes deleted rows lazily does not know how much of its data is live.
+	// Size returns the engine's space usage. It is cheap enough to call on every request. rowBytes is the
+	// total size of the live rows in RevisionsSpace, which the caller must supply because an engine that
+	// deletes lazily cannot tell live rows from deleted ones.
 	Size(rowBytes int64) SpaceUsage
 	// Defragment returns unused space to the operating system, without blocking reads or writes. rowBytes is
-	// the same as for Size. The error wraps ErrNoSpace if the volume has too little free space.
+	// the total size of the live rows in RevisionsSpace. The error wraps ErrNoSpace if the volume has too
+	// little free space.
 	Defragment(rowBytes int64) error
 	Close() error
 }

@@ -8,9 +8,12 @@ import (
 // keyPrefixBytes is the encoded length of a KeyPrefix.
 const keyPrefixBytes = 4
 
-// Prefixes from FirstKeyspacePrefix upward are keyspace IDs. Each lower prefix is the ID of a Raft group, and
-// is used for that group's metadata (such as its members and applied index) and for its default keyspace.
-// UnreplicatedRowsPrefix is for rows that are local to one member.
+// KeyPrefix values are divided into three ranges:
+//
+//   - A prefix below FirstKeyspacePrefix is a Raft group ID. It is used for the group's metadata and its
+//     default keyspace.
+//   - A prefix from FirstKeyspacePrefix upward is a keyspace ID.
+//   - UnreplicatedRowsPrefix is reserved for rows that are local to one member.
 const (
 	FirstKeyspacePrefix    KeyPrefix = 1 << 16
 	UnreplicatedRowsPrefix KeyPrefix = math.MaxUint32

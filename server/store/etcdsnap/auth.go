@@ -113,7 +113,7 @@ func decodeNamed(name, value []byte, m namedMessage) error {
 		return fmt.Errorf("%q: %w: %w", name, err, engine.ErrCorrupt)
 	}
 	if string(m.GetName()) != string(name) {
-		return fmt.Errorf("%q: the stored name is %q: %w", name, m.GetName(), engine.ErrCorrupt)
+		return fmt.Errorf("the entry for user or role %q contains a different name, %q: %w", name, m.GetName(), engine.ErrCorrupt)
 	}
 	return nil
 }

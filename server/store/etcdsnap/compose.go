@@ -108,8 +108,8 @@ func (p *KeyspaceData) forEachLease(fn func(lease.Lease) error) error {
 	return nil
 }
 
-// forEachKeyBucketRow calls fn for each row with its key in etcd's key bucket, which is the encoded revision.
-// Rows of the same revision get consecutive sub-revisions.
+// forEachKeyBucketRow calls fn for each row in the format of etcd's key bucket, where the key is the encoded
+// revision. Rows of the same revision get consecutive sub-revisions.
 func (p *KeyspaceData) forEachKeyBucketRow(fn func(key, row []byte) error) error {
 	var key []byte
 	var last int64

@@ -8,11 +8,11 @@ import (
 )
 
 // contentDigest identifies the logical content of a file. It is the sum of the hashes of all rows, so it
-// does not depend on the page layout or on how the rows are divided among goroutines. It detects
-// mistakes, not forgery.
+// depends neither on the page layout nor on the order in which rows are read. It is not cryptographically
+// secure.
 //
-// The cluster ID of a restored cluster is derived from it. Members that are restored by different
-// releases form a cluster only as long as the calculation stays the same.
+// The calculation must not change: a restored cluster's ID is derived from it, and members restored by
+// different releases must agree on that ID.
 type contentDigest uint64
 
 func (d *contentDigest) addRow(bucket, key, value []byte) {

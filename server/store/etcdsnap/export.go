@@ -71,8 +71,8 @@ func exportKeys(tx *bbolt.Tx, detach map[string]bool, put func([]mvcc.Row, *engi
 	return put(part, none)
 }
 
-// rowsWithMissingLease finds the live keys that are attached to a lease that is not in the file, and returns
-// the bucket keys of their latest revisions.
+// rowsWithMissingLease finds the live keys whose lease is not in the file. For each, it returns the encoded
+// revision under which the key's latest value is stored in etcd's key bucket.
 func (f *File) rowsWithMissingLease(tx *bbolt.Tx) (map[string]bool, error) {
 	leases, attached := tx.Bucket(leaseBucketName), map[string][]byte{}
 	err := tx.Bucket(keyBucketName).ForEach(func(k, v []byte) error {

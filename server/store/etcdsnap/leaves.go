@@ -149,8 +149,8 @@ func (p boltPage) forEachRow(fn func(key, value []byte) error) error {
 // rowIterator calls fn for each row of a key range, in ascending key order. fn must not retain the slices.
 type rowIterator func(fn func(key, value []byte) error) error
 
-// leafPagesPerIterator controls how a bucket is split for concurrent reading: it gets one additional
-// rowIterator, and so one more goroutine, for each leafPagesPerIterator leaf pages.
+// leafPagesPerGoroutine is how many leaf pages a bucket must have for each additional goroutine that reads
+// it.
 const leafPagesPerIterator = 1 << 10
 
 // splitBucketRows splits the rows of a bucket into up to maxSources consecutive ranges, which can be read

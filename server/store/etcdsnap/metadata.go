@@ -45,7 +45,7 @@ func metaBucketRows(s *state.Snapshot) ([]bucketRow, error) {
 	return puts, nil
 }
 
-// memberJSON is a member as etcd stores it.
+// memberJSON is the JSON form of a cluster member in etcd's members bucket.
 type memberJSON struct {
 	ID         uint64   `json:"id"`
 	PeerURLs   []string `json:"peerURLs"`
@@ -54,7 +54,7 @@ type memberJSON struct {
 	ClientURLs []string `json:"clientURLs,omitempty"`
 }
 
-// downgradeJSON is the downgrade state as etcd stores it.
+// downgradeJSON is the JSON form in which etcd stores whether a downgrade is enabled, and its target version.
 type downgradeJSON struct {
 	TargetVersion string `json:"target-version"`
 	Enabled       bool   `json:"enabled"`

@@ -81,8 +81,8 @@ func (c *engineImporter) forEachCopiedRow(fn func(key, row []byte) error) error 
 	})
 }
 
-// detachLease adds a put to the batch that rewrites the key revision stored under the given engine key
-// without its lease ID.
+// detachKeyFromLease clears the lease ID of the row with the given engine key, and adds the updated row to
+// the batch.
 func (c *engineImporter) detachLease(key []byte) error {
 	row, ok, err := c.engine.Get(engine.RevisionsSpace, key)
 	if err != nil || !ok {

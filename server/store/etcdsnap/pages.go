@@ -49,7 +49,7 @@ const (
 )
 
 var (
-	errCorruptPage = errors.New("the file is corrupt: its pages do not form a database")
+	errCorruptPage = errors.New("the file is corrupt: invalid bbolt page structure")
 	errRowTooLong  = errors.New("the file has a row that is too long")
 )
 
@@ -108,7 +108,7 @@ func (w *pageWalker) validatePage(id uint64, depth int, last *[]byte, inner nest
 		// bbolt never writes an empty non-root leaf, and its cursor may loop forever on one while looking for
 		// the last row.
 		if depth > 0 && p.elementCount() == 0 {
-			return fmt.Errorf("%w: leaf %d is empty", errCorruptPage, id)
+			return fmt.Errorf("%w: leaf page %d is empty", errCorruptPage, id)
 		}
 		return w.validateLeaf(p, last, inner)
 	}
@@ -118,7 +118,7 @@ func (w *pageWalker) validatePage(id uint64, depth int, last *[]byte, inner nest
 	// Limit the size of branch pages, because all branch pages on the path from the root are held in memory
 	// at once.
 	if w.maxRowBytes > 0 && len(p) > maxBranchPageBytes {
-		return fmt.Errorf("%w: branch %d has %d bytes", errCorruptPage, id, len(p))
+		return fmt.Errorf("%w: branch page %d is too large (%d bytes)", errCorruptPage, id, len(p))
 	}
 	for i := range p.elementCount() {
 		at := p.elementOffset(i)
@@ -148,7 +148,7 @@ func (w *pageWalker) readUnvisitedPage(id uint64, old boltPage) (boltPage, error
 		return nil, fmt.Errorf("%w: page %d has the ID %d in its header", errCorruptPage, id, p.uint64At(0))
 	}
 	if w.maxPagesPerLeaf > 0 && pages > w.maxPagesPerLeaf {
-		return nil, fmt.Errorf("%w: a few rows span %d pages", errRowTooLong, pages)
+		return nil, fmt.Errorf("%w: a single bbolt page and its overflow span %d pages", errRowTooLong, pages)
 	}
 	for i := id; i < id+pages; i++ {
 		if w.visitedByPageID[i] {

@@ -170,10 +170,10 @@ func (f *File) openAndVerify(check HashCheck) error {
 	}
 	defer func() { _ = tx.Rollback() }() // rolling back a read-only transaction loses nothing
 	if size := f.db.Info().PageSize; tx.Size() <= 0 || size < minPageBytes || size > maxPageBytes {
-		return fmt.Errorf("%w: invalid size %d or page size %d", errCorruptPage, tx.Size(), f.db.Info().PageSize)
+		return fmt.Errorf("%w: invalid database size %d or page size %d", errCorruptPage, tx.Size(), f.db.Info().PageSize)
 	}
 	if info.Size() < tx.Size() {
-		return fmt.Errorf("the file is truncated: it has %d bytes of %d", info.Size(), tx.Size())
+		return fmt.Errorf("the file is truncated: it has %d bytes, expected %d", info.Size(), tx.Size())
 	}
 	file := pacedFileReader{f}
 	verified, err := verifyHash(file, info.Size(), check)

@@ -14,22 +14,23 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// ResourceRequirements describes the resources that a member needs to hold a file's contents.
+// ResourceRequirements holds the counts and sizes from which a member estimates the memory and disk space
+// needed to import a snapshot file.
 type ResourceRequirements struct {
 	// Revision is the latest MVCC revision in the snapshot.
 	Revision int64
 	// RowCount is the number of key revisions, and TotalRowBytes is their total size.
 	RowCount, TotalRowBytes int64
 	LeaseCount              int
-	// MissingLeaseRowCount is the number of key revisions whose lease is not in the file. An import has to
-	// track such keys, so each may use as much memory as a lease.
+	// MissingLeaseRowCount is the number of key revisions that refer to a lease that is not in the file. An
+	// import tracks these keys in memory, at about the cost of one lease each.
 	MissingLeaseRowCount int
 	// AuthBytes is the estimated memory that the users and roles need; see auth.State.SizeBytes.
 	AuthBytes int
 }
 
 // errAuthLimitReached stops the scan of users and roles early once their size exceeds the caller's limit.
-var errAuthLimitReached = errors.New("enough")
+var errAuthLimitReached = errors.New("users and roles exceed the size limit")
 
 // MeasureRequirements scans the whole file to find the resources that its contents need, keeping only a small
 // part of it in memory. It stops counting users and roles once they exceed maxAuthBytes, so a larger
@@ -75,7 +76,7 @@ func validateRevisionRow(revisionKey, row []byte) (lease.ID, error) {
 	// An empty key is valid: etcdutl snapshot restore --bump-revision writes such a row.
 	if len(kv.Key) == 0 || deleted {
 		if kv.Lease != 0 {
-			return 0, fmt.Errorf("revision %x has a lease, but no live key: %w", revisionKey, engine.ErrCorrupt)
+			return 0, fmt.Errorf("revision %x has a lease, but is a tombstone or has an empty key: %w", revisionKey, engine.ErrCorrupt)
 		}
 		return 0, nil
 	}
@@ -85,7 +86,8 @@ func validateRevisionRow(revisionKey, row []byte) (lease.ID, error) {
 	return lease.ID(kv.Lease), nil
 }
 
-// measureAuthBytes measures the users and roles, and stops once their size exceeds limit.
+// estimateAuthMemoryBytes estimates the memory that the file's users and roles need. It stops early once the
+// estimate exceeds limit.
 func (f *File) measureAuthBytes(tx *bbolt.Tx, limit int) (int, error) {
 	var s auth.StateSizeEstimator
 	size := 0

@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// SnapshotMetadata describes a snapshot file, as returned by ValidateForRestore.
+// SnapshotMetadata holds the revision, compaction state, and Raft index and term of a snapshot file.
 type SnapshotMetadata struct {
 	// Revision is the latest MVCC revision in the snapshot.
 	Revision   int64
@@ -36,7 +36,7 @@ func (f *File) ValidateForRestore(bump uint64) (c SnapshotMetadata, err error) {
 			return err
 		}
 		if bump > uint64(math.MaxInt64-1-c.Revision) {
-			return fmt.Errorf("--bump-revision=%d is not valid: the file's revision is %d, and the sum is too large", bump, c.Revision)
+			return fmt.Errorf("--bump-revision=%d is not valid: adding it to the file's revision %d would overflow", bump, c.Revision)
 		}
 		return nil
 	})
@@ -113,8 +113,8 @@ func readSnapshotMetadata(tx *bbolt.Tx) (SnapshotMetadata, error) {
 	return c, err
 }
 
-// raiseRevisionToLatestRow raises c.Revision to at least the revision encoded in key, which is the last key
-// of etcd's key bucket. key is nil if the bucket is empty.
+// advanceRevisionToLastKey sets c.Revision to the revision encoded in key, if that is higher. key is the last
+// key of etcd's key bucket, or nil if the bucket is empty.
 func (c *SnapshotMetadata) raiseRevisionToLatestRow(key []byte) error {
 	if key == nil {
 		return nil
@@ -142,8 +142,8 @@ func readMetaBucket(tx *bbolt.Tx) (c SnapshotMetadata, err error) {
 	// A finished compaction must also have been scheduled, so never let ScheduledRev be behind FinishedRev,
 	// whatever etcd recorded.
 	c.Compaction.ScheduledRev = max(c.Compaction.ScheduledRev, c.Compaction.FinishedRev)
-	// The store's revision is at least the compact revision, even if compaction has removed all rows of the
-	// newest revisions.
+	// Start from the compact revision. The store's revision is never lower, even if compaction has removed
+	// the rows of the latest revisions.
 	c.Revision = max(c.Compaction.ScheduledRev, 0)
 	return c, nil
 }
@@ -188,7 +188,7 @@ func (c *engineImporter) flushBatchIfFull() error {
 
 func (c *engineImporter) flushBatch() error {
 	if err := c.applyBatch(c.batch); err != nil {
-		return fmt.Errorf("store rows: %w", err)
+		return fmt.Errorf("write rows to the storage engine: %w", err)
 	}
 	c.batch.Reset()
 	return nil
@@ -197,9 +197,8 @@ func (c *engineImporter) flushBatch() error {
 // rowsPerContextCheck is how many rows are copied between checks of the context.
 const rowsPerContextCheck = 10_000
 
-// copyKeys copies the keys and their history into the engine, using all CPUs. If the restore bumps the
-// revision, it adds an empty row at the new revision, as etcdutl does. That row belongs to the empty key,
-// which clients cannot use.
+// copyKeys copies the keys and their history into the engine, using all CPUs. If the restore uses
+// --bump-revision, it also writes a placeholder row with an empty key at the new revision, as etcdutl does.
 func (c *engineImporter) copyKeys(ctx context.Context, sources []rowIterator, bumped bool) error {
 	if bumped {
 		sources = append(sources, func(fn func(k, v []byte) error) error {
@@ -222,7 +221,7 @@ func (c *engineImporter) copyKeys(ctx context.Context, sources []rowIterator, bu
 		}
 	}
 	if err := c.engine.BulkLoad(engine.RevisionsSpace, parts...); err != nil {
-		return fmt.Errorf("store keys: %w", err)
+		return fmt.Errorf("load keys into the storage engine: %w", err)
 	}
 	return nil
 }
@@ -250,10 +249,11 @@ func (c *engineImporter) copyPartition(ctx context.Context, rows rowIterator, so
 	return err
 }
 
-// writeIndexCheckpoint writes the index checkpoint (the saved MVCC key index). If the caller wants none or a
-// compaction is unfinished, it still generates the checkpoint and discards it, because that pass also
-// collects the lease IDs that findMissingLeaseIDs needs. A missing checkpoint only slows down the first
-// start.
+// writeIndexCheckpoint saves the MVCC key index, which speeds up the member's first start.
+//
+// Generating the checkpoint also collects the lease IDs for findMissingLeaseIDs. It is therefore generated
+// and discarded even when it is not saved, which is the case if the caller wants none or a compaction is
+// unfinished.
 func (c *engineImporter) writeIndexCheckpoint() {
 	checkpoint := c.checkpointWriter
 	if to := c.metadata.Compaction; checkpoint == nil || to.ScheduledRev != to.FinishedRev {

@@ -138,7 +138,7 @@ func OpenMaybeCompressed(ctx context.Context, path string, check HashCheck, temp
 	var errs []error
 	for _, dir := range tempDirs {
 		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-			return Open(path, check) // Open reports what is wrong, without blocking on a pipe
+			return Open(path, check) // not a regular file, so let Open return the error
 		}
 		s, err := OpenDecompressingReader(path)
 		if err != nil {

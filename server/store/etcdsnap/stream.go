@@ -22,7 +22,7 @@ const MaxStreamChunkBytes = 32 << 10
 // and the work may pause. It limits the memory needed to write a snapshot.
 const scanStepBytes = 512 << 10
 
-var errViewChangedBetweenScans = errors.New("the rows of an immutable view changed between two scans")
+var errViewChangedBetweenScans = errors.New("the data changed between two scans of the same read-only snapshot")
 
 // Streamer generates an etcd snapshot (a bbolt database) from an immutable view of a member's state, without
 // writing it to disk.
@@ -141,9 +141,9 @@ func (s *Streamer) newDatabaseRows(afterStep func() error) databaseRows {
 	}
 }
 
-// steppedReader splits each scan of an immutable view into scans of about scanStepBytes, and calls afterStep
-// while none of them is open. An open RocksDB scan keeps replaced SST files on disk and blocks closing the
-// engine, so it must never wait for a client.
+// chunkedScanReader splits each scan into shorter scans of about scanChunkBytes, and calls afterChunk between
+// them. afterChunk may block on a client. That must not happen during a scan, because an open RocksDB scan
+// pins obsolete SST files and blocks closing the engine.
 type steppedReader struct {
 	engine.Reader
 	afterStep func() error

@@ -170,7 +170,7 @@ func (p *pageBuilder) removeLastChild() (key []byte, id uint64) {
 }
 
 func (p *pageBuilder) firstKey(level int) []byte {
-	length := 4 // offset of the key length in a branch element
+	length := 4 // the key length field is 4 bytes into a branch element
 	if level == 0 {
 		length = 8
 	}

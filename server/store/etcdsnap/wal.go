@@ -106,9 +106,9 @@ func checkNoWritesAfterIndex(segments []string, index uint64) error {
 	case err != nil:
 		return fmt.Errorf("read etcd's WAL: %w", err)
 	case snapshotIndex > index:
-		return fmt.Errorf("etcd's WAL has a Raft snapshot at index %d, and the database ends at index %d", snapshotIndex, index)
+		return fmt.Errorf("etcd's WAL has a Raft snapshot at index %d, but the database has applied entries only up to index %d", snapshotIndex, index)
 	case len(writes) > 0:
-		return fmt.Errorf("etcd's WAL has %d writes after index %d, where the database ends", len(writes), index)
+		return fmt.Errorf("etcd's WAL has %d writes after index %d, the last index applied to the database", len(writes), index)
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ func scanWAL(d wal.Decoder, index uint64) (writes []uint64, snapshotIndex uint64
 	for {
 		var r walpb.Record
 		if err := d.Decode(&r); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return writes, snapshotIndex, nil // etcd never acknowledged a partially written last record
+			return writes, snapshotIndex, nil // ignore a torn last record, which etcd cannot have acknowledged
 		} else if err != nil {
 			return nil, 0, err
 		}

@@ -158,9 +158,9 @@ func stripPrevKV(ev *mvccpb.Event) *mvccpb.Event {
 	return &mvccpb.Event{Type: ev.Type, Kv: ev.Kv}
 }
 
-// batchMemoryRefCount counts the references to a published batch of events, which are held by Publish and by
-// each stream that has yet to send some of them. The batch's size counts toward Hub.totalUnsentBytes and
-// Hub.hubUnsentBytes until the last reference is released.
+// batchMemoryRefCount is the reference count of a published batch of events. Publish holds a reference, and
+// so does each stream with unsent events from the batch. The batch's size counts as unsent memory until the
+// count drops to zero.
 type batchMemoryRefCount struct {
 	hub       *Hub
 	sizeBytes atomic.Int64

@@ -44,10 +44,9 @@ type Options struct {
 	// MaxReplayStepBytes limits how much history a stream reads at a time for its unsynced watchers. Default:
 	// 128 KiB.
 	MaxReplayStepBytes int
-	// MaxTotalReplayBytes limits the history that all streams together hold in memory for unsynced watchers.
-	// The more streams read history, the less each reads at a time (down to minReplayStepBytes), and the
-	// smaller a revision must be for several streams to load it concurrently; see
-	// largeRevisionThresholdBytes. Default: 128 MiB.
+	// MaxTotalReplayBytes limits the memory that all streams together use for events read from history. It is
+	// divided equally among the streams that are reading, and each gets at least minReplayStepBytes. Default:
+	// 128 MiB.
 	MaxTotalReplayBytes int64
 	// MaxHistoryReaders is the number of streams, across all hubs, that may read history concurrently. The others
 	// block, so that replays cannot starve Raft and requests of CPU. Default: half of the CPUs, at least one.
@@ -61,8 +60,8 @@ type Options struct {
 const (
 	minProgressInterval = 100 * time.Millisecond
 	minReplayStepBytes  = 16 << 10
-	// A batch of revisions that is published together may fill at most 1/maxBatchOutboxDivisor of a stream's
-	// send queue, unless the batch is a single revision.
+	// minBatchesPerOutbox limits the size of a batch of published revisions, so that at least this many
+	// batches fit in a stream's send queue. A single revision may exceed the limit.
 	maxBatchOutboxDivisor = 8
 )
 
@@ -128,12 +127,13 @@ type Hub struct {
 	// replaySuspended is true while unsynced watchers must not read history, which is from SuspendReplay
 	// until the next Reset.
 	replaySuspended bool
-	// watcherIndex holds the watchers that Publish delivers events to: all synced watchers, and those
-	// unsynced watchers that buffer new events in a liveEventBuffer.
+	// watcherIndex holds the watchers that Publish delivers events to: all synced watchers, and the unsynced
+	// watchers that are buffering new events while they catch up.
 	watcherIndex *watcherIndex
 	streams      map[*Stream]struct{}
-	// progressRevByStream maps each stream with a pending progress request to the revision that it must reach.
-	// The response is sent once that revision is published and all the stream's watchers are synced.
+	// progressRevByStream maps each stream with a pending progress request to the store's revision at the
+	// time of the request. The progress response is sent once that revision is published and all the stream's
+	// watchers are synced.
 	progressRevByStream map[*Stream]int64
 	// closedCh is closed by Close.
 	closedCh chan struct{}
@@ -143,9 +143,9 @@ type Hub struct {
 	// hubUnsentBytes is the size of this hub's unsent events. It is included in
 	// sharedHubResources.totalUnsentBytes.
 	hubUnsentBytes atomic.Int64
-	// hubLargeRevisionSem and hubHistoryReaderSem limit this hub's concurrent history reads. A stream
-	// acquires one before the matching global semaphore in sharedHubResources, so that a hub with many
-	// streams cannot crowd out other hubs.
+	// hubLargeRevisionSem and hubHistoryReaderSem are per-hub counterparts of the global semaphores in
+	// sharedHubResources. A stream acquires the per-hub semaphore first, so that a hub with many streams
+	// cannot starve other hubs of history reads.
 	hubLargeRevisionSem, hubHistoryReaderSem semaphore
 	// matchedWatcherGroups holds the watcher groups whose keys match an event in the batch being published.
 	// Publish reuses the slice for each batch.
@@ -159,7 +159,7 @@ type sharedHubResources struct {
 	// replayingStreamCount is the number of streams that hold events read from history in memory.
 	totalUnsentBytes, replayingStreamCount atomic.Int64
 	// largeRevisionSem lets only one stream at a time load a very large revision from history; see
-	// Stream.queueForLargeRevisionSlot. historyReaderSem limits all other concurrent history reads to
+	// Stream.queueForLargeRevisionLock. historyReaderSem limits all other concurrent history reads to
 	// Options.MaxHistoryReaders.
 	largeRevisionSem, historyReaderSem semaphore
 }
@@ -200,7 +200,7 @@ func (h *Hub) Publish(revs []state.RevisionEvents) {
 		return
 	}
 	for len(revs) > 0 && revs[0].Rev <= h.publishedRev {
-		revs = revs[1:] // this revision was part of an installed Raft snapshot
+		revs = revs[1:] // skip it: an installed Raft snapshot already included this revision
 	}
 	for len(revs) > 0 {
 		n := h.nextBatchRevisionCount(revs)
@@ -212,9 +212,9 @@ func (h *Hub) Publish(revs []state.RevisionEvents) {
 	}
 }
 
-// NeedsPrevKV reports whether any synced watcher has requested previous values (prev_kv), so that the
-// publisher can skip reading them otherwise. If such a watcher is created after the call and an event lacks
-// its previous value, the watcher reads that event from history instead.
+// NeedsPrevKV reports whether any synced watcher has requested previous values (prev_kv). If none has, the
+// caller may publish events without them. A watcher that turns out to need a missing previous value reads the
+// event from history.
 func (h *Hub) NeedsPrevKV() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -235,10 +235,9 @@ func (h *Hub) nextBatchRevisionCount(revs []state.RevisionEvents) int {
 	return len(revs)
 }
 
-// isOverOutboxBudget reports whether this hub has used up its share of MaxTotalOutboxBytes, the memory for
-// unsent events. If so, the watchers of streams with unsent events must become unsynced. A hub may use up to
-// eight times the memory that is still free in the budget, and at least 1/1024 of the budget. This way,
-// stalled clients of one keyspace leave memory for the clients of other keyspaces.
+// isOverOutboxBudget reports whether this hub's unsent events use more than its share of MaxTotalOutboxBytes,
+// which all hubs draw from. The share is eight times the memory that is still free, but at least 1/1024 of
+// the total. Because the share shrinks as memory fills up, slow clients of one keyspace cannot use all of it.
 func (h *Hub) isOverOutboxBudget() bool {
 	free := h.opts.MaxTotalOutboxBytes - h.totalUnsentBytes.Load()
 	return h.hubUnsentBytes.Load() > max(8*free, h.opts.MaxTotalOutboxBytes/1024)

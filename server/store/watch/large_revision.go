@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// largeRevisionSlotTimeout is how long a stream may take to send a very large revision to its client. Only
-// one stream at a time may hold such a revision in memory (it holds the "large-revision slot"), so without a
-// timeout, a client that does not read would block all others. The time to read the revision from disk is not
-// counted: if other streams started reading in the meantime, all of them would be slow and would hold their
-// partial results in memory.
+// largeRevisionLockTimeout limits how long a stream may hold the large-revision lock while it sends a very
+// large revision to its client. Without the timeout, one client that stops reading would block every other
+// stream that needs a large revision.
+//
+// The timeout does not cover reading the revision from disk, because concurrent reads would slow each other
+// down and multiply the memory use.
 const largeRevisionSlotTimeout = 10 * time.Second
 
 const (
-	// minLargeRevisionBytes is the lowest threshold above which a revision is too large for several streams
-	// to replay concurrently. It is chosen so that the revision of an ordinary transaction is always below
-	// it.
+	// minLargeRevisionBytes is the lower bound of largeRevisionThresholdBytes. It is high enough that an
+	// ordinary transaction never counts as a large revision, which only one stream at a time may read.
 	minLargeRevisionBytes = 256 << 10
 	maxLargeRevisionBytes = 4 << 20
 )
 
-// largeRevisionThresholdBytes returns the size above which a revision counts as large, which means that only
-// one stream at a time may read it from history. share is the memory that the calling stream may use, which
-// shrinks as more streams read history.
+// largeRevisionThresholdBytes returns the size above which a revision is considered large. To limit memory
+// use, only one stream at a time may read a large revision from history. share is the number of bytes that
+// the calling stream may use for history reads.
 func largeRevisionThresholdBytes(share int64) int {
 	return int(min(max(share, minLargeRevisionBytes), maxLargeRevisionBytes))
 }
@@ -32,12 +32,13 @@ func largeRevisionThresholdBytes(share int64) int {
 // receiving. Waiting streams acquire it in FIFO order.
 type semaphore chan struct{}
 
-// queueForLargeRevisionSlot sets aside the watchers in group that next need the large revision largeRev, and
-// returns the others. Those watchers wait until the stream gets the large-revision slot, a semaphore that
-// lets only one stream at a time hold a large revision in memory. The limit is needed because a revision may
-// delete many keys, and every stream that watches those keys with previous values must read it. The slot
-// rotates among hubs, so that a hub with many streams does not delay the others, and among the streams of
-// each hub. Meanwhile, the stream keeps serving its other watchers.
+// queueForLargeRevisionLock parks the watchers in group that need revision largeRev next, requests the
+// large-revision lock for them, and returns the remaining watchers. The stream keeps serving its other
+// watchers while it waits.
+//
+// The lock lets only one stream at a time hold a large revision in memory. Without it, a revision that
+// deletes many keys would be loaded at once by every stream that watches those keys with prev_kv. Hubs take
+// turns acquiring the lock, so a hub with many streams does not delay the others.
 func (s *Stream) queueForLargeRevisionSlot(ctx context.Context, group []*watcher, largeRev int64) (others []*watcher) {
 	for _, w := range group {
 		if w.nextRev <= largeRev {
@@ -55,11 +56,12 @@ func (s *Stream) queueForLargeRevisionSlot(ctx context.Context, group []*watcher
 	return others
 }
 
-// acquireLargeRevisionSlot waits until this stream is the only one allowed to load a large revision, and then
-// passes Run, through granted, the function that releases this slot. It runs on its own goroutine, so that
-// the stream keeps its place in the queue while Run does other work. If Run is blocked on a client that does
-// not read, acquireLargeRevisionSlot releases the slot after a timeout and closes granted, and Run requests
-// the slot again later.
+// acquireLargeRevisionLock acquires the lock that allows one stream at a time to load a large revision, and
+// sends the unlock function to Run on granted. It runs on its own goroutine, so that Run can keep sending
+// responses.
+//
+// If Run does not receive the function in time, because it is blocked on a slow client, the lock is released
+// and granted is closed. Run then requests the lock again.
 func (s *Stream) acquireLargeRevisionSlot(ctx context.Context, granted chan<- func()) {
 	release, err := s.acquireHubAndGlobalSems(ctx, s.hub.hubLargeRevisionSem, s.hub.sharedHubResources.largeRevisionSem)
 	if err != nil {
@@ -75,9 +77,9 @@ func (s *Stream) acquireLargeRevisionSlot(ctx context.Context, granted chan<- fu
 	}
 }
 
-// replayLargeRevision resumes reading history for the watchers that were waiting for their turn to load a
-// large revision. releaseSlot ends that turn. It is nil if the turn has timed out, in which case the watchers
-// queue again.
+// replayLargeRevision reads history for the watchers that were waiting for the lock that allows one stream at
+// a time to load a large revision. releaseLock releases that lock. It is nil if the stream lost the lock to a
+// timeout, in which case the watchers request it again.
 func (s *Stream) replayLargeRevision(ctx context.Context, releaseSlot func()) {
 	s.unsyncedWatchers = append(s.largeRevisionWaiters, s.unsyncedWatchers...)
 	s.largeRevisionWaiters, s.largeRevisionSlotCh = nil, nil

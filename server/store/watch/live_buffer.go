@@ -1,13 +1,13 @@
 package watch
 
-// liveEventBuffer holds the events that are published for an unsynced watcher while it is still reading
-// earlier revisions from history. Without this buffer, a watcher could become synced only if nothing was
-// published between two of its history reads, which never happens on a busy member with many unsynced
-// watchers.
+// liveEventBuffer holds the events that are published while an unsynced watcher is still reading earlier
+// revisions from history. Without it, a watcher on a busy member might never catch up, because new revisions
+// arrive during every history read.
 //
-// A watcher with a buffer is in the hub's index. All buffers of a stream together have the same limits as the
-// stream's send queue. A buffer that exceeds them is dropped, and the next history read starts a new one.
-// Hub.mu guards the buffers, and callers of all functions in this file must hold it.
+// A watcher with a buffer is in the hub's index. The buffers of one stream together have the same size limits
+// as its send queue. A buffer that exceeds them is discarded, and the next history read starts a new one.
+//
+// Callers of all functions in this file must hold Hub.mu.
 type liveEventBuffer struct {
 	// firstRev is the first revision that the buffer covers. The buffer has all of the watcher's events from
 	// there to Hub.publishedRev.

@@ -20,28 +20,27 @@ const (
 	// reads are throttled to leave CPU for client requests. Watchers that are less far behind catch up at
 	// full speed.
 	replayThrottleLagRevisions = 10_000
-	// minReplayToWriteRatio ensures that throttling never prevents an unsynced watcher from catching up: its
-	// history reads are throttled only while it has read at least this many revisions for each new revision
-	// written.
+	// minReplayRateToWriteRateRatio is how many times faster than the write rate an unsynced watcher must be
+	// reading revisions before its reads may be throttled. This guarantees that a throttled watcher still
+	// catches up.
 	minReplayToWriteRatio = 2
-	// maxDeletePollersPerInterval limits polling by unsynced watchers that wait for a large range delete to
-	// finish writing its tombstones. Up to this many watchers retry once per
-	// state.PendingDeleteRetryInterval. If there are more, each retries less often, so the total cost of
-	// polling stays constant.
+	// maxPendingDeleteRetriesPerInterval limits how often unsynced watchers, in total, retry a history read
+	// that is blocked by an unfinished large range delete. The interval is state.PendingDeleteRetryInterval.
+	// If more watchers are waiting, each one retries less often.
 	maxDeletePollersPerInterval = 100
 )
 
-// replayStep is one read of history for a group of unsynced watchers. It runs on its own goroutine, so that
-// the stream keeps serving its synced watchers while the step waits for the disk or for its turn to read (see
-// Options.MaxHistoryReaders). That goroutine owns the step until it closes doneCh.
+// replayStep is one read of history for a group of unsynced watchers. The read runs on its own goroutine, so
+// that the stream can keep serving its synced watchers. That goroutine owns the struct until it closes
+// doneCh.
 type replayStep struct {
 	watchers       []*watcher
 	historySource  HistorySource
 	fromRev, toRev int64
 	// unsyncedWatcherCount is the number of unsynced watchers in the hub when the step started.
 	unsyncedWatcherCount int
-	// releaseLargeRevisionSlot releases the semaphore that lets only one stream at a time load a large
-	// revision. It is nil if the step does not hold that semaphore.
+	// releaseLargeRevisionLock releases the lock that allows one stream at a time to load a large revision.
+	// It is nil if this history read does not hold the lock.
 	releaseLargeRevisionSlot func()
 	doneCh                   chan struct{}
 
@@ -50,14 +49,14 @@ type replayStep struct {
 	nextRev  int64
 	err      error
 	duration time.Duration
-	// releaseEventMemory returns the step's share of the memory budget for history reads. It is called once
-	// the step's events have been sent or discarded.
+	// releaseEventMemory stops counting this history read against Options.MaxTotalReplayBytes. It is called
+	// once the events have been sent or discarded.
 	releaseEventMemory func()
 }
 
 // beginReplayStep starts a background read of history for some of the stream's unsynced watchers, if any are
-// still behind. The read may load a large revision only if the stream holds the large-revision slot, which
-// admits one stream at a time. releaseSlot releases that slot, and is nil if the stream does not hold it.
+// still behind. releaseLock is non-nil if the stream holds the lock that is required to load a large
+// revision.
 func (s *Stream) beginReplayStep(ctx context.Context, releaseSlot func()) {
 	st := s.planNextReplayStep()
 	if st == nil {
@@ -74,13 +73,12 @@ func (s *Stream) beginReplayStep(ctx context.Context, releaseSlot func()) {
 	}()
 }
 
-// planNextReplayStep selects the watchers for the next read of history: the next unsynced watcher in the
-// queue, and others that are about as far behind. It returns nil if there is nothing to read. Single-key
-// watchers, such as those of locks, are not grouped with range watchers, which may have to wait for their
-// turn to load a large revision.
+// planNextReplayStep selects the watchers for the next history read: the first unsynced watcher in the queue,
+// and others that are about as far behind. It returns nil if there is nothing to read. Single-key watchers
+// are not grouped with range watchers, so that a large revision in the range cannot delay them.
 //
-// It also marks the watchers that have caught up as synced. It does so under the same lock as Publish, so
-// such a watcher has read all earlier events and will receive all later ones.
+// Watchers that have caught up are marked as synced. This happens under the mutex that Publish holds, so they
+// cannot miss an event.
 func (s *Stream) planNextReplayStep() *replayStep {
 	h := s.hub
 	h.mu.Lock()
@@ -115,9 +113,9 @@ func (s *Stream) planNextReplayStep() *replayStep {
 	return &replayStep{watchers: group, historySource: h.historySource, fromRev: group[0].nextRev, toRev: h.publishedRev, unsyncedWatcherCount: h.stats.UnsyncedWatcherCount}
 }
 
-// runReplayStep reads history for a step, after waiting until fewer than Options.MaxHistoryReaders streams
-// are reading. A step that loads a large revision is exempt from that limit, because such steps already run
-// one at a time and would hold up other readers for a long time.
+// runReplayStep performs a history read, after waiting until fewer than Options.MaxHistoryReaders streams are
+// reading. A read of a large revision does not count toward that limit, because only one runs at a time and
+// it would block the other readers for too long.
 func (s *Stream) runReplayStep(ctx context.Context, st *replayStep) {
 	h := s.hub
 	if st.releaseLargeRevisionSlot == nil {
@@ -170,7 +168,7 @@ func (st *replayStep) readHistory(maxBytes, largeBytes int) (int64, error) {
 		return nil
 	})
 	if err == nil && next <= st.fromRev {
-		return 0, fmt.Errorf("watch: history from revision %d did not advance", st.fromRev)
+		return 0, fmt.Errorf("watch: reading history from revision %d made no progress", st.fromRev)
 	}
 	return next, err
 }
@@ -199,7 +197,8 @@ func (s *Stream) finishReplayStep(ctx context.Context, c *streamTimers, send fun
 		}
 	}
 	if errors.Is(st.err, mvcc.ErrRevisionTooLarge) && !replaced {
-		// The revisions before the large one have no matching events, so the watchers can skip them.
+		// Advance the watchers to the revision that was too large to read. The read found no events for them
+		// before that revision.
 		for _, w := range st.watchers {
 			w.nextRev = max(w.nextRev, st.nextRev)
 		}

@@ -29,14 +29,13 @@ func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response)
 		if err := s.sendOutboxItems(items, send); err != nil {
 			return err
 		}
-		// Reading history for the unsynced watchers now cannot reorder their events. Everything that was
-		// queued for them while they were synced has just been sent, because drainOutbox takes over the
-		// queued responses and the newly unsynced watchers atomically.
+		// Start reading history only after the drained responses have been sent. They include every event
+		// that was queued for a watcher before it became unsynced, so its events stay in order.
 		if s.runningReplayStep == nil {
 			select {
 			case releaseSlot := <-s.largeRevisionSlotCh:
-				// A turn to load a large revision is used first, because other streams are waiting for
-				// theirs.
+				// Check for the large-revision lock first: once this stream holds it, other streams are
+				// blocked until it is released.
 				s.replayLargeRevision(ctx, releaseSlot)
 			default:
 				if len(s.unsyncedWatchers) > 0 && !c.isReplayPaused {
@@ -57,7 +56,7 @@ type streamTimers struct {
 	replayPacer   *pace.Pacer
 	// resumeReplayCh fires when a pause between history reads is over. It is nil before the first pause.
 	resumeReplayCh <-chan time.Time
-	isReplayPaused bool // true until resumeReplayCh fires
+	isReplayPaused bool // true while history reads are paused
 }
 
 // pauseReplay delays the stream's next read of history by d.
@@ -66,8 +65,8 @@ func (c *streamTimers) pauseReplay(d time.Duration) {
 }
 
 // waitForWork handles the send loop's next event: a timer firing, a completed history read, newly queued
-// responses, or the stream's turn to load a large revision. It blocks only if idle is true. It returns an
-// error if the stream must terminate.
+// responses, or acquiring the lock for loading a large revision. It blocks only if idle is true. It returns
+// an error if the stream must terminate.
 func (s *Stream) waitForWork(ctx context.Context, c *streamTimers, idle bool, send func(Response) error) error {
 	wake, slotGranted := s.wakeCh, s.largeRevisionSlotCh
 	if !idle {
@@ -193,7 +192,7 @@ func (s *Stream) sendOutboxItem(items []outboxItem, at int, send func(Response) 
 		r.Canceled = it.createErr != nil
 	case canceledItem:
 		r.Canceled = true
-		it.watcher.isDropped = true // discard any events that a history read in progress finds for it
+		it.watcher.isDropped = true // no events may follow the cancel response, even from a running history read
 	}
 	return send(r)
 }

@@ -88,7 +88,7 @@ const (
 	createdItem
 	canceledItem
 	progressItem
-	coalescedItem // an eventsItem whose events are sent with an earlier item
+	coalescedItem // an item whose events were merged into an earlier response
 )
 
 // outboxItem is a response that waits in a stream's outbox (its send queue).
@@ -96,13 +96,12 @@ type outboxItem struct {
 	kind      outboxItemKind
 	watchID   int64
 	rev       int64
-	watcher   *watcher      // the watcher that gets the events, or that was created or canceled
-	events    *SharedEvents // the events of an eventsItem, released after sending
-	createErr error         // why the watcher of a createdItem was rejected, or nil
-	// coalesceEventItems links the queued items of one watcher into a list, which is sent as one response.
-	// nextCoalescedIndex is the queue index of the next item in that list. In the list's first item,
-	// lastCoalescedIndex is the index of the last item, and coalescedItemCount is the number of items after
-	// the first.
+	watcher   *watcher      // the watcher that the response is for
+	events    *SharedEvents // the events to send, if kind is eventsResponseItem
+	createErr error         // the reason why creating the watcher failed, or nil
+	// These fields form a linked list of the queued items that are merged into one response.
+	// nextCoalescedIndex is the queue index of the next item. The other two are set only in the head of the
+	// list: the number of items after the head, and the index of the tail.
 	coalescedItemCount, lastCoalescedIndex, nextCoalescedIndex int
 	// coalescedBytes is the total size of the events that are sent with this item, including those merged
 	// into it.
@@ -137,7 +136,7 @@ type Stream struct {
 	// It is nil if none is waiting.
 	outboxDrainedCh chan struct{}
 	// newlyUnsyncedWatchers holds the watchers that became unsynced since Run last emptied the send queue.
-	// All their earlier events have been sent or are in that queue.
+	// Run starts reading history for them after it has sent the queued responses.
 	newlyUnsyncedWatchers []*watcher
 
 	wakeCh    chan struct{} // signals Run that there may be new work
@@ -154,17 +153,17 @@ type Stream struct {
 	// runningReplayStep is the history read in progress, or nil. Its watchers are not in unsyncedWatchers
 	// meanwhile.
 	runningReplayStep *replayStep
-	// coalesceRound identifies the current run of queued responses within which coalesceEventItems may merge
-	// a watcher's events.
+	// coalesceWindowID numbers the sequences of consecutive event responses in the send queue.
+	// coalesceEventItems merges responses only within one sequence, and increments the number to start the
+	// next.
 	coalesceRound uint64
-	// largeRevisionWaiters holds the unsynced watchers whose next revision is so large that only one stream
-	// at a time may load it. They wait for this stream's turn; see queueForLargeRevisionSlot.
+	// watchersAwaitingLargeRevision holds the unsynced watchers whose next revision is so large that the
+	// stream must acquire a global lock before loading it; see queueForLargeRevisionLock.
 	largeRevisionWaiters []*watcher
-	// largeRevisionSlotCh signals this stream's turn to load a large revision, by delivering the function
-	// that ends the turn. It is nil if no watcher is waiting for a turn.
+	// largeRevisionLockGrantedCh delivers the unlock function once this stream has acquired the lock for
+	// loading a large revision. It is nil if the stream has not requested the lock.
 	largeRevisionSlotCh <-chan func()
-	// slotAcquirerWG tracks the goroutine that runs acquireLargeRevisionSlot, so that Run can wait for it to
-	// exit.
+	// largeRevisionLockWG lets Run wait for the goroutine that runs acquireLargeRevisionLock to exit.
 	slotAcquirerWG sync.WaitGroup
 }
 

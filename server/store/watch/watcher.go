@@ -34,13 +34,13 @@ type watcher struct {
 
 	// state says whether the watcher is synced, unsynced or canceled. It is guarded by Hub.mu.
 	state watcherState
-	// nextRev is the first revision that the watcher still needs. While the watcher is unsynced, the stream's
-	// goroutine owns nextRev. While it is synced, nextRev is guarded by Hub.mu and may be stale, because the
-	// watcher has all events up to Hub.publishedRev.
+	// nextRev is the first revision that the watcher still needs. While the watcher is unsynced, only the
+	// stream's goroutine accesses it. While the watcher is synced, it is guarded by Hub.mu, and is not
+	// advanced as events are delivered.
 	nextRev int64
-	// unsyncedFromRev and unsyncedAtHubRev are the values of nextRev and Hub.publishedRev when the watcher
-	// last became unsynced. They measure how fast the watcher is catching up, and follow the same locking
-	// rules as nextRev.
+	// nextRevAtReplayStart and publishedRevAtReplayStart are the values of nextRev and Hub.publishedRev when
+	// the watcher last became unsynced. They are used to compute how fast the watcher is catching up, and are
+	// synchronized like nextRev.
 	unsyncedFromRev, unsyncedAtHubRev int64
 	// liveBuffer holds the events that are published while the watcher is unsynced and catching up, or is
 	// nil. It is guarded by Hub.mu.
@@ -60,8 +60,8 @@ type watcher struct {
 	// replayedEvents holds the events that the current history read has found for the watcher. The goroutine
 	// of that read owns the field until the read is done.
 	replayedEvents []*mvccpb.Event
-	// coalesceTargetIndex is the index of the queued response into which Stream.coalesceEventItems merges the
-	// watcher's later events. It is valid only while coalesceRound equals Stream.coalesceRound.
+	// coalesceTargetIndex is the position in the send queue of the response into which this watcher's later
+	// events are merged. The position is stale unless coalesceWindowID equals the stream's coalesceWindowID.
 	coalesceRound       uint64
 	coalesceTargetIndex int
 }

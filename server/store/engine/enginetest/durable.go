@@ -156,8 +156,8 @@ func runUntilKilled(t *testing.T, name, dir string, reports int) (flushed uint64
 }
 
 // The crash test's writer process prints a progress report every batchesPerProgressReport batches, and
-// flushes every progressReportsPerFlush reports. The gap between flushes gives an engine that also flushes on
-// its own time to get ahead of the last explicit flush.
+// flushes every progressReportsPerFlush reports. Explicit flushes are infrequent, so that the test also
+// covers an engine's automatic flushes.
 const (
 	batchesPerProgressReport = 500
 	progressReportsPerFlush  = 4

@@ -1,5 +1,5 @@
 // Package enginetest is the conformance test suite for package engine. Every engine must pass Run, and
-// guarantees nothing that Run does not check.
+// callers may rely only on the behavior that Run checks.
 package enginetest
 
 import (

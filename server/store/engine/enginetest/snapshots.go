@@ -62,7 +62,7 @@ func testSnapshotIsImmutable(t *testing.T, o engine.Opener) {
 
 // testCloseDuringASlowScan checks that a slow scan of many rows, such as a backup, does not block Close.
 func testCloseDuringASlowScan(t *testing.T, o engine.Opener) {
-	// The scan must last long enough to tell, even on a slow machine, whether Close waits for it.
+	// Use enough rows that the scan is still running when Close returns, even on a slow machine.
 	const rows = 9000
 	e := openEngineInTempDir(t, o)
 	e.apply(func(b *engine.Batch) {

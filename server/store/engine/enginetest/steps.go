@@ -17,7 +17,7 @@ func testScanStep(t *testing.T, o engine.Opener) {
 	e := openEngineInTempDir(t, o)
 	key := func(i int) string { return fmt.Sprintf("%06d", i) }
 	number := func(key []byte) int {
-		n, _ := strconv.Atoi(string(key)) // an empty key, the start of the scan, yields 0
+		n, _ := strconv.Atoi(string(key)) // the scan starts at an empty key, which parses as 0
 		return n
 	}
 	e.apply(func(b *engine.Batch) {
@@ -25,7 +25,7 @@ func testScanStep(t *testing.T, o engine.Opener) {
 			b.Put(revisionsSpace, []byte(key(i)), []byte("v"))
 		}
 	})
-	pinned, err := e.Snapshot() // makes the engine retain the rows deleted below
+	pinned, err := e.Snapshot() // an open snapshot forces the engine to retain the rows deleted below
 	if err != nil {
 		t.Fatal(err)
 	}

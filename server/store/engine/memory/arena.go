@@ -71,8 +71,8 @@ type arenaChunk struct {
 	baseKeyPrefix    uint32
 	// hasBaseRevision is true once baseMainRevision and baseKeyPrefix have been set.
 	hasBaseRevision bool
-	// isQueuedForEvacuation is true while the chunk is listed in rowArena.sparseChunkIndexes, waiting for its
-	// live rows to be moved out. Only the engine's writer uses this field and the ones below.
+	// isQueuedForCompaction is true while the chunk is listed in rowArena.fragmentedChunkIndexes. Only the
+	// goroutine that writes to the engine uses this field and the ones below.
 	isQueuedForEvacuation bool
 	// usedBytes is the size of all rows written to the chunk, and liveBytes is the size of those that are
 	// still needed. Invariant: 0 <= liveBytes <= usedBytes <= len(data).
@@ -104,7 +104,8 @@ func (h *rowArena) appendRow(key, value []byte) arenaAllocation {
 		previous := h.activeChunkIndex
 		h.activeChunkIndex = h.addChunk(max(size, h.nextChunkBytes()))
 		p.chunkIndex = h.activeChunkIndex
-		// The previous chunk could not be freed while rows were being appended to it, so check it now.
+		// The active chunk is never reclaimed. Now that the previous chunk is no longer active, reclaim it if
+		// it is mostly garbage.
 		h.freeOrQueueSparseChunk(previous)
 	}
 	c := h.chunkAt(p.chunkIndex)
@@ -169,8 +170,8 @@ func (h *rowArena) decodeRowAt(p arenaLocation, buf *revisionKeyBuffer) (key, va
 	return id.encode(buf), b[n:size:size], size
 }
 
-// nextChunkBytes returns the size for the next chunk that the arena allocates. It doubles the arena, within
-// the limits on chunk size.
+// nextChunkBytes returns the size of the next chunk to allocate: the arena's current size, clamped to the
+// minimum and maximum chunk size.
 func (h *rowArena) nextChunkBytes() int {
 	return int(min(max(h.totalBytes.Load(), firstChunkBytes), maxChunkBytes))
 }
@@ -227,8 +228,8 @@ func (h *rowArena) markRowAsGarbage(p arenaLocation, size int) {
 	h.freeOrQueueSparseChunk(p.chunkIndex)
 }
 
-// freeOrQueueSparseChunk frees a chunk that has no live rows. If less than half of the chunk is live, it
-// instead queues the chunk to have its live rows moved out.
+// reclaimChunkIfMostlyGarbage frees a chunk that has no live rows. If less than half of the chunk is live, it
+// queues the chunk for compaction instead.
 func (h *rowArena) freeOrQueueSparseChunk(chunkIndex uint32) {
 	if int(chunkIndex) >= len(*h.chunks.Load()) {
 		return

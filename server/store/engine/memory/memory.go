@@ -80,18 +80,17 @@ type memoryEngine struct {
 	batchAllocations []arenaAllocation
 }
 
-// gcRowsPerApply is the base number of obsolete row versions that each Apply garbage-collects; it collects
-// four more per operation in the batch. That keeps up with the garbage that writes create, without making
-// Apply noticeably slower.
+// gcRowsPerApply is how many obsolete row versions each Apply may garbage-collect, in addition to four for
+// each operation in its batch. This keeps up with writes without noticeably slowing Apply.
 const gcRowsPerApply = 128
 
-// gcMoveBytesPerApply limits how many bytes of live rows each Apply moves out of fragmented arena chunks,
-// because requests are blocked during the move. The size of the batch is added to the limit. Each move frees
-// more memory than it uses, so garbage collection keeps up with puts of any size.
+// maxRelocatedBytesPerApply limits how many bytes of live rows each Apply moves out of fragmented arena
+// chunks, because the move blocks requests. Apply raises the limit by the size of its batch, so that garbage
+// collection keeps up with large puts.
 const gcMoveBytesPerApply = 1 << 20
 
-// maxRetainedAllocations is the largest capacity of memoryEngine.batchAllocations that is kept for the next
-// batch.
+// maxReusableAllocationSliceCap is the largest capacity at which Apply reuses the batchAllocations slice. A
+// larger slice is dropped to free its memory.
 const maxRetainedAllocations = 16 << 10
 
 // Apply writes a batch atomically.
@@ -190,9 +189,9 @@ func (e *memoryEngine) Size(int64) engine.SpaceUsage {
 	return size
 }
 
-// FlushOverheadBytes estimates how many bytes the next Flush would rewrite that are already in the current
-// snapshot file. It excludes new rows: otherwise a flush would never seem worth its cost for an engine that
-// only grows, and a restart would have to replay the whole Raft log.
+// FlushOverheadBytes estimates how much existing data the next Flush would write again: the size of the live
+// rows, capped at the size of the current snapshot file. The cap excludes new rows. If they counted as
+// overhead, the caller would keep postponing the flush of a growing engine.
 func (e *memoryEngine) FlushOverheadBytes() int64 {
 	e.mu.RLock()
 	defer e.mu.RUnlock()

@@ -80,7 +80,7 @@ func (e *memoryEngine) ScanBounded(s engine.Space, from, to []byte, maxRows int,
 func (e *memoryEngine) Snapshot() (engine.Snapshot, error) {
 	s, err := e.openSnapshot()
 	if err != nil {
-		return nil, err // returning the nil pointer s would yield a non-nil interface
+		return nil, err // return a literal nil, because a nil *snapshot would be a non-nil interface
 	}
 	return s, nil
 }

@@ -25,8 +25,8 @@ type revisionKeyBuffer [maxRevisionKeyLen]byte
 type revisionKey struct {
 	mainRevision uint64
 	prefix       uint32
-	// subRevisionAndTombstone is twice the key's sub-revision, plus one for a tombstone (suffix 't'). It is
-	// usually 0.
+	// subRevisionAndTombstone holds the sub-revision shifted left by one bit. The lowest bit is set for a
+	// tombstone.
 	subRevisionAndTombstone uint64
 }
 

@@ -44,9 +44,9 @@ func (s *separatorKey) compare(key *searchKey) int {
 	return bytes.Compare(s.key, key.key)
 }
 
-// interpolateKeyIndex estimates the index of a key among n sorted keys, for interpolation search. low, high
-// and head are bytes 4 to 11 of the first key, the last key and the wanted key, and the keys are assumed to
-// be evenly distributed. The estimate is only the starting point of a search, so it need not be exact.
+// interpolateKeyIndex estimates the index of target among n evenly distributed values from low to high. Each
+// value stands for a key, and consists of bytes 4 to 11 of that key. The estimate is only the starting point
+// of a search, so it need not be exact.
 func interpolateKeyIndex(low, high uint64, n int, head uint64) int {
 	switch {
 	case head <= low:

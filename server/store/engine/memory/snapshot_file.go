@@ -50,7 +50,8 @@ const (
 	blockKindRows    = 1
 	blockKindTrailer = 2
 
-	// targetBlockBytes is the maximum size of a block that has more than one row.
+	// targetBlockBytes is the size limit of a block in the snapshot file. A block exceeds it only if it holds
+	// a single, larger row.
 	targetBlockBytes = 256 << 10
 )
 
@@ -178,7 +179,7 @@ func (d *snapshotFileDecoder) readBlock(fn func(snapshotFileRow)) (done bool, er
 
 func (d *snapshotFileDecoder) decodeRowsBlock(start int64, s engine.Space, rows uint32, fn func(snapshotFileRow)) error {
 	if s >= engine.SpaceCount || s < d.currentSpace {
-		return corruptionError(start, "invalid space %d after space %d", s, d.currentSpace)
+		return corruptionError(start, "a block has key space ID %d, which is unknown or lower than the previous block's ID %d", s, d.currentSpace)
 	}
 	if s != d.currentSpace {
 		d.currentSpace, d.lastKey = s, nil
@@ -249,7 +250,7 @@ func (d *snapshotFileDecoder) verifyTrailer(start int64) error {
 		return corruptionError(start, "the trailer counts %d rows, but the file holds %d", n, d.decodedRowCount)
 	}
 	if binary.LittleEndian.Uint32(d.blockPayload[8:]) != d.fileChecksum {
-		return corruptionError(start, "the blocks do not match the checksum of the trailer")
+		return corruptionError(start, "the file checksum in the trailer does not match the blocks")
 	}
 	if d.remainingBytes != 0 {
 		return corruptionError(d.offset, "%d unexpected bytes follow the trailer", d.remainingBytes)

@@ -46,9 +46,9 @@ func (s *snapshotSet) lowerBound(seq uint64) int {
 	return sort.Search(len(s.refCountsInSeqOrder), func(i int) bool { return s.refCountsInSeqOrder[i].batchSeq >= seq })
 }
 
-// appendOpenSeqs appends the sequence numbers of all open snapshots to dst. Apply uses them to decide which
-// old row versions to keep. The list cannot miss a snapshot, because none can be opened during an Apply. If a
-// snapshot is closed meanwhile, its row versions are only retained slightly longer.
+// appendOpenSeqs appends the sequence numbers of all open snapshots to dst, so that Apply can decide which
+// old row versions to keep. No snapshot can be opened during Apply. One may be closed, but that only delays
+// freeing its row versions.
 func (s *snapshotSet) appendOpenSeqs(dst []uint64) []uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

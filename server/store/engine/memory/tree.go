@@ -133,9 +133,9 @@ func (t *bPlusTree) updateLeafKeyBounds(l *leafNode) {
 	}
 }
 
-// findLeaf returns the only leaf that can contain key. at is the key's probable index in the leaf if the leaf
-// appears to hold consecutive revisions, and -1 otherwise. findLeaf computes the index without reading the
-// leaf, so the CPU can fetch the row at that index without first waiting for the leaf's header.
+// findLeaf returns the leaf whose key range covers key. at is an estimate of the key's index in that leaf, or
+// -1 if there is none. The estimate is computed from the parent node, so the caller can access the row
+// without first taking a cache miss on the leaf's header.
 func (t *bPlusTree) findLeaf(key *searchKey) (l *leafNode, at int) {
 	n := t.root
 	for n.childNodes != nil {

@@ -2,9 +2,9 @@ package memory
 
 import "slices"
 
-// A leaf with fewer than minLeafRows rows, or a node with fewer than minNodeChildren children, is merged with
-// a sibling, so that a tree that loses most of its rows also frees most of its leaves. The thresholds are
-// well below half, so that alternating deletes and inserts do not cause alternating merges and splits.
+// A leaf with fewer than minLeafRows rows, or an inner node with fewer than minNodeChildren children, is
+// merged with a sibling to free memory. The thresholds are well below half of the capacity, so that
+// alternating deletes and inserts do not cause repeated merges and splits.
 const (
 	minLeafRows     = maxLeafRows / 4
 	minNodeChildren = maxNodeChildren / 4
@@ -49,9 +49,9 @@ func (l *leafNode) removeAt(i int) {
 	l.rows[l.rowCount] = rowVersion{}
 }
 
-// mergeLeafIfUnderfull merges the leaf n.childLeaves[i] with a sibling if the leaf has fewer than minLeafRows
-// rows and the merged leaf would be at most three quarters full. An empty leaf is always merged. A sibling
-// exists because every node except the root has several children (see mergeChildIfUnderfull).
+// mergeLeafIfUnderfull merges leaf i of node n with a sibling if it has fewer than minLeafRows rows. Unless
+// the leaf is empty, the merge is skipped if the result would be more than three quarters full. A sibling
+// always exists, because every non-root node has several children.
 func (t *bPlusTree) mergeLeafIfUnderfull(n *innerNode, i int) {
 	if n.childLeaves[i].rowCount >= minLeafRows {
 		return

@@ -11,14 +11,14 @@ type versionedTable struct {
 	// olderVersionsByKey holds the replaced versions of each key that open snapshots may still read, oldest
 	// first. A key is in the map if and only if its latest version has hasOlderVersionsFlag set.
 	olderVersionsByKey map[string][]rowVersion
-	// supersededVersions queues the keys of olderVersionsByKey for garbage collection, in the order in which
-	// their versions were replaced. A key may be queued more often than it has older versions.
+	// supersededVersions is the garbage collection queue for olderVersionsByKey, ordered by when each version
+	// was replaced. It may contain stale entries for versions that were already dropped.
 	supersededVersions supersededVersionQueue
 	// liveRowCount is the number of rows that are not deleted, liveKeyValueBytes is the total length of their
 	// keys and values, and liveArenaBytes is their encoded size in the arena.
 	liveRowCount, liveKeyValueBytes, liveArenaBytes int64
-	// evacuationOffset is where evacuateSparseChunks resumes: the offset of the next row to move out of the
-	// first chunk in arena.sparseChunkIndexes.
+	// chunkCompactionOffset is the offset of the next row to move out of the chunk that
+	// compactFragmentedChunks is emptying.
 	evacuationOffset int
 }
 
@@ -67,7 +67,8 @@ func newVersionedTable() *versionedTable {
 	return &versionedTable{arena: h, latestVersions: newBPlusTree(h), olderVersionsByKey: map[string][]rowVersion{}}
 }
 
-// applyContext describes the batch that is being applied.
+// applyContext holds the sequence numbers that are needed while applying a batch: its own, and those of the
+// open snapshots.
 type applyContext struct {
 	batchSeq uint64
 	// openSnapshotSeqs holds, for each open snapshot, the sequence number of the last batch that it can see.
@@ -140,10 +141,12 @@ func (s *versionedTable) remove(w *applyContext, key []byte) {
 	}
 }
 
-// supersedeVersion retires old, the latest version of a key that is being overwritten or deleted. If an open
-// snapshot can see old, it moves to s.olderVersionsByKey and retained is true; otherwise the caller must mark
-// its bytes as garbage. supersedeVersion also drops the key's older versions that no snapshot can see, and
-// hasOlder reports whether any remain.
+// supersedeVersion handles old, the latest version of a key that is being overwritten or deleted. It saves
+// old in olderVersionsByKey if an open snapshot can see it, and drops the key's earlier versions that no
+// snapshot can see.
+//
+// retained reports whether old was saved; if not, the caller must mark it as garbage. hasOlder reports
+// whether the key has any saved versions left.
 func (s *versionedTable) supersedeVersion(w *applyContext, key []byte, old *rowVersion) (hasOlder, retained bool) {
 	if !old.isTombstone() {
 		var buf revisionKeyBuffer
@@ -167,8 +170,8 @@ func (s *versionedTable) supersedeVersion(w *applyContext, key []byte, old *rowV
 	return s.dropInvisibleVersions(w, key, versions, w.batchSeq), retained
 }
 
-// dropInvisibleVersions drops the older versions of a key that no open snapshot can see, and reports whether
-// any remain. next is the sequence number of the batch that replaced the newest element of versions.
+// dropInvisibleVersions drops those older versions of a key that no open snapshot can see, and reports
+// whether any remain. next is the sequence number of the batch that wrote the key's latest version.
 func (s *versionedTable) dropInvisibleVersions(w *applyContext, key []byte, versions []rowVersion, next uint64) bool {
 	firstRetained := len(versions)
 	for i := len(versions) - 1; i >= 0; i-- {

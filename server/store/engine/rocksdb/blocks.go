@@ -18,7 +18,7 @@ const arenaBlockRetentionTime = 3 * time.Second
 var isBlockReleaseScheduled atomic.Bool
 
 // scheduleArenaBlockRelease starts a timer that frees unused memtable memory, unless the timer is already
-// running. It is called after every write and flush, because either may retire a memtable.
+// running. It is called after every write and flush, because either may cause RocksDB to discard a memtable.
 func scheduleArenaBlockRelease() {
 	if !isBlockReleaseScheduled.Load() && !isBlockReleaseScheduled.Swap(true) {
 		time.AfterFunc(arenaBlockRetentionTime, runArenaBlockRelease)

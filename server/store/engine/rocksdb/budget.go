@@ -87,7 +87,7 @@ func (b *SharedBudget) registerEngine(e *rocksEngine, o Opener, parts int) error
 	if parts == b.shareCount {
 		return nil
 	}
-	// SetShareCount was called while the engine was being opened.
+	// The share count changed while the engine was being opened, so update the engine's limits.
 	return e.applyBudgetShare(o.optionsForShare(b.shareCount))
 }
 
@@ -101,8 +101,8 @@ func (b *SharedBudget) releaseEngine(e *rocksEngine) {
 	}
 }
 
-// applyBudgetShare updates the memtable size and compaction limits of an open engine after its share of the
-// SharedBudget has changed.
+// updateResourceLimits changes the memtable size and compaction limits of an open engine, after its share of
+// the SharedBudget has changed.
 func (e *rocksEngine) applyBudgetShare(o Options, p compactionLimits) error {
 	if !e.callGate.tryEnter() {
 		return nil // the engine is closed

@@ -21,10 +21,11 @@ type compactionLimits struct {
 }
 
 const (
-	// One RocksDB compaction may use 1/compactionVolumeDivisor of the volume for its output files.
+	// volumeToCompactionSizeRatio is the size of the volume divided by the disk space that one RocksDB
+	// compaction may use for its output files.
 	compactionVolumeDivisor = 32
-	// minCompactionBytes is the space that one RocksDB compaction may use even on a tiny volume. A lower
-	// limit would only cause more compactions.
+	// minCompactionBytes is the lower bound on the disk space that one RocksDB compaction may use, however
+	// small the volume is. A lower limit would only cause more compactions.
 	minCompactionBytes = 2 << 20
 )
 

@@ -15,8 +15,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// minDefragReserveBytes is the minimum disk space that defragmentation leaves free. A very small volume uses
-// a lower reserve.
+// minFreeBytesDuringDefrag is the minimum disk space that defragmentation leaves free, except on a very small
+// volume.
 const minDefragReserveBytes = 16 << 20
 
 // noSpaceRecoveryTimeout is how long Defragment waits for RocksDB to accept compactions again after the

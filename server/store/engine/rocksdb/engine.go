@@ -20,7 +20,8 @@ type rocksEngine struct {
 	native         nativeDB
 	// budget holds the memory and disk allowance that this engine shares with the member's other engines.
 	budget *SharedBudget
-	// compactionLimits is replaced whenever this engine's share of the budget changes.
+	// compactionLimits holds the current limits on compaction size. They change when the SharedBudget is
+	// divided among a different number of engines.
 	compactionLimits atomic.Pointer[compactionLimits]
 	// callGate makes Close wait for in-flight calls before it frees the database.
 	callGate inFlightCallGate

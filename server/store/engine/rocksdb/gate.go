@@ -34,7 +34,7 @@ func (g *inFlightCallGate) leave() {
 	if g.callCountAndClosedBit.Add(-1) == gateClosedBit {
 		select {
 		case g.drainedCh <- struct{}{}:
-		default: // drainedCh already holds a signal
+		default: // closeAndWait has already been notified
 		}
 	}
 }

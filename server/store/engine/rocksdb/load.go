@@ -41,7 +41,7 @@ func (e *rocksEngine) BulkLoad(s engine.Space, parts ...engine.LoadPartition) er
 	return nil
 }
 
-// bulkLoad is the state of one call to BulkLoad.
+// bulkLoad coordinates the goroutines that write the SST files of one BulkLoad call.
 type bulkLoad struct {
 	partitionLoaders []*partitionLoader
 	// anyPartitionFailed is set when loading one partition fails, so that the other partitions stop early.
@@ -92,7 +92,7 @@ type partitionLoader struct {
 }
 
 // errOtherPartitionFailed aborts one partition of a bulk load after another partition has failed.
-var errOtherPartitionFailed = errors.New("canceled because another part of the load failed")
+var errOtherPartitionFailed = errors.New("bulk load canceled because another partition failed")
 
 func (l *partitionLoader) loadRows(rows engine.LoadPartition) error {
 	l.pendingRows = make([]byte, 0, loadChunkBytes)

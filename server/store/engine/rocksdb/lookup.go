@@ -95,8 +95,8 @@ func splitValues(all []byte, lens []int64, values [][]byte) (sum int) {
 
 const (
 	// initialIteratorBufferBytes is the size of the first buffer into which getByIterator reads values. Later
-	// buffers are sized from the values seen so far. They are capped at maxIteratorBufferBytes, because a
-	// caller that retains one value keeps its whole buffer alive.
+	// buffers may grow up to maxIteratorBufferBytes. The cap is needed because a caller that retains one
+	// value keeps its whole buffer in memory.
 	initialIteratorBufferBytes = 2 << 10
 	maxIteratorBufferBytes     = 1 << 20
 )

@@ -58,7 +58,7 @@ func checkManifest(dir string) error {
 	name := filepath.Join(dir, string(text[:len(text)-1]))
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: %s names %s, which does not exist", engine.ErrCorrupt, current, name)
+		return fmt.Errorf("%w: %s refers to %s, which does not exist", engine.ErrCorrupt, current, name)
 	}
 	if err != nil {
 		return err

@@ -151,7 +151,7 @@ func newNativeOptions(o Options, p compactionLimits, cache *grocksdb.Cache) (*na
 	}
 	opts, err := grocksdb.GetOptionsFromString(base, text)
 	if err != nil {
-		return nil, fmt.Errorf("options %s: %w", text, err)
+		return nil, fmt.Errorf("parse RocksDB options %s: %w", text, err)
 	}
 	s := &nativeOptions{dbOptions: opts, tableOptions: grocksdb.NewDefaultBlockBasedTableOptions()}
 	s.setTableOptions(o, cache)
@@ -195,8 +195,9 @@ func (s *nativeOptions) setTunableOptions(o Options) {
 	s.dbOptions.SetBytesPerSync(uint64(o.BytesPerSync))
 }
 
-// setBackgroundJobs divides the background jobs as RocksDB does by default, with a quarter for flushes. Each engine
-// runs only one flush at a time (see fixedOptions), but all engines share the thread pool.
+// setBackgroundJobs assigns a quarter of the n background threads to flushes and the rest to compactions, as
+// RocksDB does by default. Several flush threads are useful because all engines share them, although each
+// engine runs only one flush at a time.
 func (s *nativeOptions) setBackgroundJobs(n int) {
 	flushes := max(n/4, 1)
 	s.dbOptions.SetMaxBackgroundJobs(n)

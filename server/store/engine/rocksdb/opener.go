@@ -40,9 +40,9 @@ func (o Opener) withDefaults() (Opener, error) {
 	return o, o.Options.Validate()
 }
 
-// NonModifyingOpener opens a database without modifying it, and verifies all its files. The engine is still
-// writable, so that Raft log entries can be applied, which RocksDB's read-only mode would not allow. All
-// writes go to ScratchDir, which holds symlinks to the immutable SST files and copies of the small files.
+// NonModifyingOpener opens a database and verifies all its files, without modifying its directory. Unlike in
+// RocksDB's read-only mode, the engine accepts writes, so Raft log entries can be applied to it. The writes
+// go to a copy in ScratchDir, which has symlinks in place of the immutable SST files.
 type NonModifyingOpener struct {
 	Opener
 	// ScratchDir is the directory that receives all writes. The caller must remove it. RocksDB's

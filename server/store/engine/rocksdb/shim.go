@@ -34,12 +34,13 @@ func Version() string {
 	return C.GoString(text)
 }
 
-// nativeDB holds the C pointers of the database and its column families, for use with the shim.
+// nativeDB holds the C pointers of the database and its column families, for calls into the C++ wrapper in
+// shim.cc.
 type nativeDB struct {
 	db *C.rocksdb_t
 	// columnFamilies holds the column family of each engine.Space, followed by RocksDB's default column
-	// family. A flush must include all of them, because RocksDB 7.8 aborts if a queued flush has more column
-	// families than the next one.
+	// family. Every flush includes all of them, because RocksDB 7.8 can crash when consecutive flushes cover
+	// different numbers of column families.
 	columnFamilies [engine.SpaceCount + 1]*C.rocksdb_column_family_handle_t
 	writeBarrier   writeBarrier
 }

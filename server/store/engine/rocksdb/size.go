@@ -31,9 +31,9 @@ func (m sizeStats) toSpaceUsage(rowBytes int64) engine.SpaceUsage {
 	return engine.SpaceUsage{
 		TotalBytes: total,
 		UsedBytes:  min(total, m.nonRevisionBytes+int64(float64(rowBytes)*m.compressionRatio)),
-		// Divide by 3, because each byte written occupies disk space three times: in the Raft WAL, in an SST
-		// file, and in another SST file during compaction. The memtables are subtracted because they have yet
-		// to be written to disk.
+		// Unused space is exempt from the quota up to a third of the available disk space, because each byte
+		// is stored up to three times: in the Raft WAL, in an SST file, and in a compaction's output.
+		// Memtables reduce the available space, because they have yet to be flushed.
 		AllowedUnusedBytes: max(m.volumeFreeBytes-m.memtableBytes-m.reservedFreeBytes, 0) / 3,
 	}
 }
@@ -65,7 +65,7 @@ func (c *sizeCache) get() sizeStats {
 	}
 	m, added := c.lastStats, c.bytesSinceMeasurement.Load()
 	m.memtableBytes += added
-	m.volumeFreeBytes -= added // the Raft WAL on the same volume has grown by as much
+	m.volumeFreeBytes -= added // each write also consumed disk space in the Raft WAL
 	return m
 }
 

@@ -51,7 +51,7 @@ func (e *rocksEngine) ScanBounded(s engine.Space, from, to []byte, maxRows int, 
 	}
 }
 
-// boundedScanResult is the result of one call to scanBounded.
+// boundedScanResult says how many rows scanBounded copied, and where the scan continues.
 type boundedScanResult struct {
 	rowCount int
 	// resumeKey is the key at which the scan continues, or nil if the scan is complete.
@@ -61,8 +61,8 @@ type boundedScanResult struct {
 	oversizedRowBytes int
 }
 
-// scanBounded copies rows in [from, to) into buf until buf is full or it has examined maxLooks rows. The
-// examined count that it returns includes the deleted rows that it skipped.
+// scanBounded copies rows in [from, to) into buf until buf is full or it has examined maxRows rows. It also
+// returns the number of rows examined, including the deleted rows that it skipped.
 func (h *nativeDB) scanBounded(s engine.Space, from, to, buf []byte, maxLooks int) (r boundedScanResult, examined int, err error) {
 	toChars := bytesAsCChars(to)
 	if to == nil {

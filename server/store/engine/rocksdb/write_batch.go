@@ -63,11 +63,12 @@ func (w *writeBatchEncoder) encode(b *engine.Batch, rows rowReader) ([]byte, err
 	return w.encodedBatch, err
 }
 
-// deleteRange encodes operation i of the batch, a range delete, as point deletes. RocksDB's range tombstones
-// would slow down every read of their space until a compaction removes them. In addition, RocksDB 7.8
-// iterators that check for range tombstones stop without an error if the next SST file is corrupt
-// (https://github.com/facebook/rocksdb/pull/11782). So this engine writes no range tombstones, and its
-// iterators ignore them; see At in shim.cc.
+// deleteRange encodes operation i of the batch, a range delete, as one point delete per key.
+//
+// It avoids RocksDB's range tombstones for two reasons. They slow down reads until a compaction removes them,
+// and RocksDB 7.8 iterators that check for them can stop silently at a corrupt SST file
+// (https://github.com/facebook/rocksdb/pull/11782). This engine's iterators skip that check; see At in
+// shim.cc.
 func (w *writeBatchEncoder) deleteRange(b *engine.Batch, i int, op engine.Op, rows rowReader) error {
 	one := func(key, _ []byte) (bool, error) {
 		w.appendOp(batchTagDelete, op.Space, key)
