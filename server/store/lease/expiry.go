@@ -172,13 +172,12 @@ func (r *Registry) initialDeadline(e *leaseEntry, now time.Time) time.Time {
 	return r.promotedAt.Add(e.ttl() + r.promotionTTLExtension)
 }
 
-// PollExpired returns expired leases in order of expiry. It stops once they have at least limit attached keys
-// in total, where a lease without keys counts as one key, and returns that total as keys. A lease that is not
-// revoked is reported again after revokeRetryInterval. PollExpired also starts the timers of leases granted
-// since the last call.
+// PollExpired returns expired leases in order of expiry, and the total number of their attached keys. It
+// stops once that total reaches limit; a lease without keys counts as one key. A lease that is not revoked is
+// returned again after revokeRetryInterval.
 //
-// It returns nothing if another call holds the lock, because the calling goroutine also sends Raft heartbeats
-// and must not block.
+// PollExpired also starts the timers of newly granted leases. It returns nothing if the registry is locked,
+// because the calling goroutine also sends Raft heartbeats and must not block.
 func (r *Registry) PollExpired(now time.Time, limit int) (ids []ID, keys int) {
 	if !r.mu.TryLock() {
 		return nil, 0
@@ -208,8 +207,8 @@ func (r *Registry) PollExpired(now time.Time, limit int) (ids []ID, keys int) {
 		expired = append(expired, e)
 		keys += max(1, len(e.attachedKeys))
 	}
-	// Sort the result by deadline. The queue's order is different, because leases that were reported before
-	// are queued by their retry time.
+	// Sort the expired leases by deadline. They may have left the queue in a different order, because a lease
+	// that was already reported as expired is queued by its retry time.
 	slices.SortFunc(expired, func(a, b *leaseEntry) int {
 		return cmp.Or(a.deadline.Compare(b.deadline), cmp.Compare(a.ID, b.ID))
 	})
@@ -220,9 +219,9 @@ func (r *Registry) PollExpired(now time.Time, limit int) (ids []ID, keys int) {
 	return ids, keys
 }
 
-// NextExpiryCheckTime returns when PollExpired should be called next. The time is in the past if some timer has not
-// started. It returns false if there are no leases, if the registry is not the primary, or, like PollExpired,
-// if another call holds the lock.
+// NextExpiryCheckTime returns when PollExpired should be called next. The time is in the past if some lease's
+// timer still has to be started. It returns false if there are no leases, if the registry is not the primary,
+// or if the registry is locked.
 func (r *Registry) NextExpiryCheckTime() (time.Time, bool) {
 	if !r.mu.TryRLock() {
 		return time.Time{}, false

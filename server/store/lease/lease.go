@@ -42,7 +42,7 @@ var (
 // ErrExpired means that a lease has expired but has not been revoked yet, so it and its keys still exist.
 var ErrExpired = errors.New("lease expired")
 
-// Lease is a granted lease.
+// Lease is the replicated state of a lease: its ID and TTL.
 type Lease struct {
 	ID         ID
 	TTLSeconds int64
@@ -59,21 +59,21 @@ type leaseEntry struct {
 
 	// deadline is when the lease expires.
 	deadline time.Time
-	// nextCheckAt is when PollExpired next examines the lease. It is normally the deadline. After a renewal
-	// it is still the previous deadline, and once the lease has been reported as expired it is the time to
-	// report it again.
+	// nextCheckAt is when PollExpired next checks whether the lease has expired. It starts as the deadline,
+	// and a renewal does not update it. Once the lease has been reported as expired, it is the time to report
+	// the lease again.
 	nextCheckAt time.Time
 	// reportedExpired is set once PollExpired has reported the lease as expired.
 	reportedExpired bool
-	// timerPromotionCount is the value of Registry.promotionCount when the lease's expiry timer was started.
-	// If the two differ, the timer dates from an earlier period as leader and is not running.
+	// timerPromotionCount is the value that Registry.promotionCount had when the lease's expiry timer was
+	// started. If the two differ, the timer was started in an earlier leadership term and is no longer valid.
 	timerPromotionCount uint32
 	// heapIndex is the index in Registry.expiryQueue, and listIndex the index in Registry.leaseList.
 	heapIndex, listIndex int32
 }
 
-// ttl returns the TTL as a time.Duration. Adding Promote's extension cannot overflow, because a Duration
-// holds several years more than MaxTTLSeconds.
+// ttl returns the lease's TTL as a time.Duration. The result cannot overflow, even with the extra time that
+// Promote adds, because MaxTTLSeconds is several years below the maximum Duration.
 func (e *leaseEntry) ttl() time.Duration {
 	return time.Duration(min(e.TTLSeconds, MaxTTLSeconds)) * time.Second
 }
@@ -109,17 +109,19 @@ type Registry struct {
 	isPrimary bool
 	// expiryQueue holds every lease whose timer is running.
 	expiryQueue expiryQueue
-	// pendingTimerCount is the number of leases at the start of leaseList whose timers may not have started since
-	// Promote.
+	// pendingTimerCount is the number of leases whose expiry timers may still have to be started after
+	// Promote. These leases are at the start of leaseList.
 	pendingTimerCount int
-	// leasesAwaitingTimer holds newly granted leases whose expiry timers have not started. Grant must not
-	// read the clock, so a later call that is passed the current time, such as PollExpired, starts them.
+	// leasesAwaitingTimer holds newly granted leases whose expiry timers have not started. Grant is part of
+	// the deterministic state machine and must not read the clock, so a later call such as PollExpired starts
+	// the timers.
 	leasesAwaitingTimer map[ID]*leaseEntry
 	// promotedAt is the time of the last Promote call.
 	promotedAt time.Time
 	// promotionTTLExtension is the extra time that the last Promote call gave to every lease.
 	promotionTTLExtension time.Duration
-	// promotionCount counts the calls of Promote.
+	// promotionCount is the number of times that this registry has become the primary, which happens when the
+	// member becomes leader.
 	promotionCount uint32
 }
 

@@ -22,7 +22,7 @@ var (
 	ErrKeyHistoryTooLarge = keyindex.ErrKeyHistoryTooLarge
 
 	errBackgroundWorkPending = errors.New("mvcc: cannot write an index checkpoint during a compaction or a large delete")
-	errBatchNotPublished     = errors.New("mvcc: the index checkpoint includes a write batch that was not applied in time")
+	errBatchNotPublished     = errors.New("mvcc: timed out waiting for the writes included in the index checkpoint to be applied")
 )
 
 // AppliedEntryID identifies the last Raft entry whose effects are in the engine.
@@ -111,7 +111,7 @@ func OpenCheckpoint(e engine.Engine, prefix engine.KeyPrefix, checkpoint io.Read
 	checkpointAt = AppliedEntryID{h.AppliedIndex, h.AppliedTerm}
 	isLater := checkpointAt.Index > applied.Index || checkpointAt.Index == applied.Index && checkpointAt.Term != applied.Term
 	if h.KeyspacePrefix != uint32(prefix) || isLater || c.ScheduledRev != h.CompactRevision || c.FinishedRev != h.CompactRevision {
-		return nil, checkpointAt, fmt.Errorf("%w: it was written for prefix %d at entry %d of term %d, compact revision %d", ErrCheckpointMismatch, h.KeyspacePrefix, checkpointAt.Index, checkpointAt.Term, h.CompactRevision)
+		return nil, checkpointAt, fmt.Errorf("%w: the checkpoint was written for key prefix %d at Raft index %d, term %d, compact revision %d", ErrCheckpointMismatch, h.KeyspacePrefix, checkpointAt.Index, checkpointAt.Term, h.CompactRevision)
 	}
 	if err := CheckNoPendingLargeDeletes(e, prefix); errors.Is(err, ErrDeletePending) {
 		return nil, checkpointAt, fmt.Errorf("%w: %w", ErrCheckpointMismatch, err)
@@ -139,7 +139,8 @@ func OpenCheckpoint(e engine.Engine, prefix engine.KeyPrefix, checkpoint io.Read
 func sortRowsAfterCheckpoint(e engine.Engine, prefix engine.KeyPrefix, rev int64, c CompactionState, maxRows int) (newer *keyindex.RevisionSorter, newest int64, err error) {
 	var kv mvccpb.KeyValue
 	newer, newest = keyindex.NewRevisionSorter(), rev
-	// Revision rev need not have rows if it was compacted or is the revision of an empty store.
+	// The checkpoint's revision may have no rows if it was compacted or is the initial revision of an empty
+	// store.
 	found := rev <= max(c.ScheduledRev, firstRevision)
 	err = e.Scan(engine.RevisionsSpace, appendRevisionPrefix(nil, prefix, rev), engine.PrefixEnd(prefix.NewKey()), func(key, row []byte) (bool, error) {
 		at, err := decodeKeyAndRow(key, row, &kv)
@@ -151,14 +152,14 @@ func sortRowsAfterCheckpoint(e engine.Engine, prefix engine.KeyPrefix, rev int64
 			return true, nil
 		}
 		if maxRows--; maxRows < 0 || newer.SizeBytes() >= maxStartupSortBytes {
-			return false, fmt.Errorf("%w: it ends at revision %d, and too many rows were written since", ErrCheckpointMismatch, rev)
+			return false, fmt.Errorf("%w: the checkpoint is too old: it ends at revision %d, and too many rows were written since", ErrCheckpointMismatch, rev)
 		}
 		newest = at.Main
 		newer.Add(kv.Key, at, kv.CreateRevision, kv.Version, kv.Lease)
 		return true, nil
 	})
 	if err == nil && !found {
-		err = fmt.Errorf("%w: its revision %d is missing from the stored rows", ErrCheckpointMismatch, rev)
+		err = fmt.Errorf("%w: the checkpoint is unusable because its revision %d is missing from the stored rows", ErrCheckpointMismatch, rev)
 	}
 	newer.Finish()
 	return newer, newest, err

@@ -26,8 +26,8 @@ type CompactionState struct {
 	ScheduledRev, FinishedRev int64
 }
 
-// currentRev returns the current revision of a store, given the revision of its last stored row. The result
-// can be higher than that, because the rows of later revisions may have been compacted away.
+// currentRev returns the current revision of a store whose last stored row has the revision last. The result
+// can be higher than last, because compaction may have removed the rows of later revisions.
 func (c CompactionState) currentRev(last int64) int64 {
 	return max(last, c.ScheduledRev, firstRevision)
 }

@@ -73,8 +73,9 @@ type RangeOptions struct {
 	ProtobufFieldTag byte
 	// EncodeBuffer is an optional empty buffer for the encoded result of a single-key read.
 	EncodeBuffer []byte
-	// NonBlockingMaxBytes, if positive, makes the read fail with ErrWouldBlock unless it asks for one
-	// complete key-value pair that is in memory and at most this large.
+	// NonBlockingMaxBytes, if positive, makes the read non-blocking. Such a read succeeds only for a single
+	// key whose key-value pair is in memory and no larger than this limit. Anything else, including a
+	// keys-only or count-only read, fails with ErrWouldBlock.
 	NonBlockingMaxBytes int
 	// ReserveBytes, if set, is called repeatedly during the read with the number of bytes added to the
 	// result. Returning an error aborts the read. No lock is held during the call.

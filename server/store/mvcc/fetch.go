@@ -58,12 +58,12 @@ type pendingKV struct {
 	encodedRow []byte
 }
 
-// releasedRowSentinel replaces a pendingKV's row once the row has been decoded and is no longer needed. It is
-// not nil, because nil means that the row has not been loaded.
+// releasedRowSentinel marks a pendingKV whose encoded row has been decoded and released. It is an empty
+// slice, because nil means that the row has not been loaded yet.
 var releasedRowSentinel = []byte{}
 
-// rowReadPosition identifies a row to load by its revision. batchIndex is the index of the pendingKV that
-// receives the row, within the slice passed to loadRowBatch.
+// rowReadPosition is a row to load from the engine. It holds the row's revision and batchIndex, the index of
+// the pendingKV that receives the row.
 type rowReadPosition struct {
 	mainRev    int64
 	subRev     uint32
@@ -135,7 +135,7 @@ func ReleaseResponseBuffer(buf []byte) {
 func NewResponseBuffer(size int) []byte {
 	b, _ := responseBufferPool.Get().(*[]byte)
 	switch {
-	case b == nil || cap(*b) < size: // add headroom for a slightly larger next response
+	case b == nil || cap(*b) < size: // allocate extra capacity, so that the buffer can be reused for a slightly larger response
 		return make([]byte, 0, max(size, min(size+size/4, responseBufferBytes)))
 	case cap(*b) > 2*size:
 		responseBufferPool.Put(b)
@@ -206,8 +206,8 @@ func (s *Store) loadRows(f *rowFetcher, reserve func(int) error) error {
 			}
 			batchRows = min(max(cmp.Or(f.bytesPerLoadStep, fetchBatchBytes)*n/size, 1), maxFetchBatchRows)
 			if f.bytesPerLoadStep > 0 {
-				// Grow the batch slowly, because rows loaded beyond the caller's size limit are discarded and
-				// read again later.
+				// At most double the batch size, because rows loaded beyond the caller's size limit are
+				// discarded and must be read again later.
 				batchRows = min(batchRows, 2*n)
 			}
 		}
@@ -233,8 +233,8 @@ func totalKVSizeBytes(kvs []*mvccpb.KeyValue) (n int) {
 	return n
 }
 
-// loadRowBatch loads the rows for one batch of key-value pairs. If that takes several engine calls, it calls
-// reserve between them with the size of the rows loaded, and returns the total reserved that way.
+// loadRowBatch loads the rows for one batch of key-value pairs. If it needs several engine calls, it reserves
+// memory for the loaded rows between the calls. It returns the number of bytes reserved.
 func (s *Store) loadRowBatch(f *rowFetcher, batch []pendingKV, reserve func(int) error) (reservedBytes int, err error) {
 	if s.rowCache != nil {
 		if err := s.rowCache.fillFromCache(batch); err != nil {
@@ -344,8 +344,8 @@ func (s *Store) getRows(keys, rows [][]byte, mem *engine.ScratchAllocator) (n in
 	return s.engine.GetMany(engine.RevisionsSpace, keys, rows, mem)
 }
 
-// withRow loads the row of a revision and passes it to the callback, which may retain the row only if mayKeep
-// is set. For nonBlockingMaxBytes, see RangeOptions.NonBlockingMaxBytes.
+// withRow loads the row of a revision and passes it to the callback use. The callback may retain the row only
+// if its mayKeep argument is true. For nonBlockingMaxBytes, see RangeOptions.NonBlockingMaxBytes.
 func (s *Store) withRow(at keyindex.Revision, nonBlockingMaxBytes int, use func(row []byte, mayKeep bool) error) error {
 	tooLong := func(row []byte) bool { return nonBlockingMaxBytes > 0 && len(row) > nonBlockingMaxBytes }
 	if s.rowCache != nil {

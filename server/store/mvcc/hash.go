@@ -101,9 +101,9 @@ func (s *Store) CompactionHashes() []KVHash {
 	return hashes
 }
 
-// recordCompactionHash records the hash of a compaction, evicting the oldest one if necessary. It ignores a
-// compaction to revision 0, because HashKV(0) must hash the latest revision. This differs from etcd, whose
-// HashKV(0) returns the hash of zero rows after such a compaction.
+// recordCompactionHash records the hash computed for a compaction, and evicts the oldest hash if necessary.
+// It ignores a compaction to revision 0, because HashKV(0) must hash the latest revision. etcd differs here:
+// after such a compaction, its HashKV(0) returns the hash of an empty store.
 func (s *Store) recordCompactionHash(c compactionHash) {
 	if c.rev == 0 {
 		return
@@ -122,15 +122,15 @@ func (s *Store) recordCompactionHash(c compactionHash) {
 type kvHasher struct {
 	store      *Store
 	compactRev int64
-	// hashRev is the revision to hash. Rows at or below compactRev are hashed only if they are visible at
-	// visibilityRev. As in etcd, visibilityRev is hashRev if any key is visible at hashRev, and compactRev
-	// otherwise.
+	// hashRev is the revision to hash. visibilityRev decides which compacted rows still count: a row at or
+	// below compactRev is hashed only if a read at visibilityRev would return it. As in etcd, visibilityRev
+	// is hashRev if any key exists at hashRev, and compactRev otherwise.
 	hashRev, visibilityRev int64
-	// visibleKeySearch iterates over the key index to find out whether any key is visible at hashRev.
+	// visibleKeySearch iterates over the key index to find out whether any key exists at revision hashRev.
 	visibleKeySearch     chunkedIndexIterator
 	visibleKeySearchDone bool
 	crc                  uint32
-	// If sweepTargetRev is nonzero, the hasher also computes reclaimableBytes, the size of the rows that a
+	// If targetCompactRev is nonzero, the hasher also computes reclaimableBytes, the size of the rows that a
 	// compaction to that revision will remove.
 	sweepTargetRev, reclaimableBytes int64
 	// nextKey and endKey bound the engine keys that remain to be hashed.
@@ -162,7 +162,8 @@ func (h *kvHasher) hashRows(maxRows int) (done bool, err error) {
 	return h.nextKey == nil, nil
 }
 
-// searchChunkForVisibleKey searches the next chunk of the index for a key that is visible at h.hashRev.
+// searchChunkForVisibleKey checks the next batch of keys in the index for one that exists at revision
+// h.hashRev.
 func (h *kvHasher) searchChunkForVisibleKey() {
 	x, found := h.store.index, false
 	h.store.mu.RLock()
@@ -200,7 +201,7 @@ func (h *kvHasher) hashRow(key, row []byte) error {
 	return nil
 }
 
-// addReclaimableBytes adds a row's size to h.reclaimableBytes if the compaction to h.sweepTargetRev will
+// addReclaimableBytes adds a row's size to h.reclaimableBytes if the compaction to h.targetCompactRev will
 // remove the row.
 func (h *kvHasher) addReclaimableBytes(at keyindex.Revision, key, row []byte) error {
 	var kv mvccpb.KeyValue

@@ -50,8 +50,8 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, filter History
 	if err = h.readRows(from); err == nil {
 		evs, err = h.decodeEvents()
 	}
-	// Check for a concurrent compaction. It raises the compact revision before it removes any row, so if the
-	// start revision is still readable now, the scan missed nothing.
+	// Check whether a compaction ran during the scan. A compaction raises the compact revision before it
+	// removes any row, so if the start revision is still not compacted, the scan missed nothing.
 	if from < s.CompactRev() {
 		return from, ErrCompacted
 	}
@@ -83,12 +83,12 @@ type historyReader struct {
 	// rows holds copies of the matching rows, in revision order.
 	rows      []historyRow
 	rowCopier chunkedByteCopier
-	// sizeBytes is the size of the rows collected so far. loadPrevValues resets it and then counts the size
-	// of the previous values instead.
+	// sizeBytes is the number of bytes read in the current phase of the History call: first the size of the
+	// rows, and then, starting again from 0, the size of the previous values.
 	sizeBytes                  int
 	maxBytes, maxRevisionBytes int
-	// remainingScanCost is how much more the scan may spend on rows that do not match the filter before
-	// History switches to looking up the keys in the index; see history_lookup.go.
+	// remainingScanCost is the remaining budget, in bytes, for scanning rows that do not match the filter.
+	// When it runs out, History switches from scanning to key index lookups; see history_lookup.go.
 	remainingScanCost int
 	// indexLookupFromRev is the revision at which History switched from scanning to index lookups, or 0.
 	indexLookupFromRev int64
@@ -144,8 +144,9 @@ func (h *historyReader) scanRow(key, row []byte) (more bool, err error) {
 	return h.indexLookupFromRev == 0, nil
 }
 
-// stopIfFullBefore reports whether the read must stop before the given row, because maxBytes is reached and
-// the row starts a new revision. If so, it records that revision as the next one to read.
+// stopIfFullBefore reports whether the result is full, so that the read must stop before the row with the
+// given revision. The read stops only between revisions. When it stops, the row's revision is recorded as the
+// next one to read.
 func (h *historyReader) stopIfFullBefore(at Revision) bool {
 	if n := len(h.rows); n == 0 || h.sizeBytes < h.maxBytes || h.rows[n-1].revision.Main == at.Main {
 		return false
@@ -174,8 +175,8 @@ func (h *historyReader) dropRevisionsFrom(main int64) {
 	h.rows = h.rows[:n]
 }
 
-// dropRevisionIfTooLarge reports whether the first n collected rows exceed maxRevisionBytes. If they do, it
-// drops the revision of the last of these rows, and all later revisions, from the result.
+// dropRevisionIfTooLarge reports whether the first n collected rows exceed maxRevisionBytes. If so, it
+// removes the n-th row's revision and all later revisions from the result.
 func (h *historyReader) dropRevisionIfTooLarge(n int) bool {
 	if h.sizeBytes+n*eventOverheadBytes <= h.maxRevisionBytes {
 		return false
@@ -223,7 +224,7 @@ func (h *historyReader) loadPrevValues(slots []eventWithKV) error {
 			return err
 		}
 		if part = maxKeysPerLock; n == 0 {
-			part = 1 // no event was completed, so load a single value next to guarantee progress
+			part = 1 // no event received its previous value; retry with a single event to guarantee progress
 			continue
 		}
 		for ; n > 0; n-- {
@@ -240,8 +241,8 @@ func (h *historyReader) loadPrevValues(slots []eventWithKV) error {
 	return nil
 }
 
-// dropRevisionsAfterRow drops all collected rows whose main revision is later than that of h.rows[i]. It is
-// called repeatedly for a large revision, so it returns in constant time if there is nothing to drop.
+// dropRevisionsAfterRow removes the collected rows whose revision is later than that of h.rows[i]. It takes
+// constant time if there are none, because it may be called many times for one large revision.
 func (h *historyReader) dropRevisionsAfterRow(i int) {
 	main := h.rows[i].revision.Main
 	if h.rows[len(h.rows)-1].revision.Main == main {
@@ -253,9 +254,9 @@ func (h *historyReader) dropRevisionsAfterRow(i int) {
 	h.nextRev, h.rows = h.rows[i].revision.Main, h.rows[:i]
 }
 
-// loadPrevValues fills in the PrevKv of events until about maxBytes are loaded, and returns how many events
-// at the start of slots are complete. The result can be 0, because the values are loaded in the order of
-// their own revisions, not in event order.
+// loadPrevValues fills in the PrevKv of events, and stops after loading about maxBytes. It returns the number
+// of leading events that are complete. That number can be 0 even if values were loaded, because they are
+// loaded in revision order, not in event order.
 func (s *Store) loadPrevValues(slots []eventWithKV, wantsPrev func(key []byte) bool, maxBytes int) (n int, err error) {
 	f := rowFetcherPool.Get().(*rowFetcher)
 	f.rowCopier, f.bytesPerLoadStep = new(chunkedByteCopier), min(maxBytes, fetchBatchBytes)

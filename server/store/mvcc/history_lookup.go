@@ -102,8 +102,9 @@ type indexChangeLookup struct {
 	lenAfterLastTrim int
 }
 
-// collectChunkChanges collects the changes of the first keys in r, and returns the key to resume at. The
-// caller holds Store.mu, so it stops once visited keys and collected changes together reach maxKeysPerLock.
+// collectChunkChanges collects the changes of the first keys in r, and returns the key to resume at. To limit
+// how long the caller holds Store.mu, it stops once the number of visited keys plus collected changes reaches
+// maxKeysPerLock.
 func (l *indexChangeLookup) collectChunkChanges(x *keyindex.Index, r KeyRange) (next []byte, more bool) {
 	keys, before := 0, len(l.changes)
 	x.Ascend(r.From, r.To, func(id keyindex.KeyID, _ bool) bool {
@@ -126,7 +127,7 @@ func (l *indexChangeLookup) collectKeyChanges(x *keyindex.Index, id keyindex.Key
 			return
 		}
 		if at.Main == l.compactRev && x.IsRevisionCompactable(id, at, l.compactRev) {
-			continue // the compaction to this revision may already have removed the row
+			continue // skip the change, because compaction may already have removed its row
 		}
 		l.changes = append(l.changes, at)
 		if i-first >= l.maxChanges {

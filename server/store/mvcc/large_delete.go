@@ -43,13 +43,14 @@ var ErrDeletePending = errors.New("mvcc: a large delete is still in progress")
 type LargeDelete = keyindex.LargeDelete
 
 const (
-	// A delete of at most Writer.maxTombstones/smallDeleteLimitDivisor keys always writes its tombstones at
-	// once, even if the batch is over its limit. Each delete that is left to the background slows down reads
-	// slightly.
+	// smallDeleteLimitDivisor defines a small delete as one of at most
+	// Writer.maxTombstones/smallDeleteLimitDivisor keys. A small delete always writes its tombstones
+	// immediately, even if the batch exceeds maxTombstones, because every unfinished background delete slows
+	// down reads slightly.
 	smallDeleteLimitDivisor = 16
-	// LargeDeleteStep writes extraTombstonesPerWrittenRow additional tombstones for each row that clients
-	// have written since its previous call, up to maxExtraTombstonesPerStep. It can thus keep up with clients
-	// that put and delete continuously.
+	// To keep up with clients that put and delete continuously, LargeDeleteStep writes more tombstones under
+	// write load. It adds extraTombstonesPerWrittenRow tombstones for each row written since its previous
+	// call, up to maxExtraTombstonesPerStep.
 	extraTombstonesPerWrittenRow, maxExtraTombstonesPerStep = 2, 16 << 10
 )
 
@@ -57,7 +58,8 @@ const (
 // tombstones LargeDeleteStep writes. It must be called before the first command.
 func (w *Writer) SetMaxTombstones(maxKeys int) { w.maxTombstones = maxKeys }
 
-// shouldDeferDelete reports whether the tombstones for this many keys are left to LargeDeleteStep.
+// shouldDeferDelete reports whether a delete of this many keys should write its tombstones in the background
+// instead of in the current batch.
 func (w *Writer) shouldDeferDelete(keys int) bool {
 	return w.maxTombstones > 0 && keys > w.maxTombstones/smallDeleteLimitDivisor && w.stagedTombstoneCount+keys > w.maxTombstones
 }
@@ -112,8 +114,8 @@ func (s *Store) writeTombstones(n int) error {
 	}
 	if complete {
 		b.Delete(engine.MetaSpace, deleteIntentKey(s.prefix, d.FirstTombstoneRev))
-		// Force a new record of the store's size, because the last one does not count all tombstones of this
-		// delete.
+		// Rewrite the store's size in the engine, because the last stored size does not include all
+		// tombstones of this delete.
 		s.lastSizeRecord = sizeRecord{}
 		s.maybeStageSizeRecord(b, sizeRecord{rev: s.Rev(), finishedCompactRev: s.finishedCompactRev.Load(), totalRowBytes: s.RowBytes() + addedBytes})
 	}
@@ -161,7 +163,7 @@ func (s *Store) firstPendingDeleteRev(rev int64) int64 {
 func (s *Store) finishLargeDeletes(intents []LargeDelete) error {
 	for _, d := range intents {
 		if keys := s.index.ResumeLargeDelete(d); keys != d.KeyCount {
-			return fmt.Errorf("the large delete at revision %d covers %d keys, but the stored rows have %d: %w", d.FirstTombstoneRev.Main, d.KeyCount, keys, engine.ErrCorrupt)
+			return fmt.Errorf("the unfinished delete at revision %d should cover %d keys, but %d matching keys were found: %w", d.FirstTombstoneRev.Main, d.KeyCount, keys, engine.ErrCorrupt)
 		}
 		s.index.Publish()
 		for s.pendingLargeDeleteCount.Add(1); s.HasPendingDeletes(); {

@@ -6,8 +6,8 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// The index does not list the keys of each lease. They can be found either by scanning the index, or by
-// looking up each key of a list that the caller supplies.
+// The key index does not map leases to keys. There are two ways to find the keys of a lease: scan the index,
+// or look up each key of a list that the caller supplies.
 
 // CountLiveKeys returns the number of live keys in from <= key < to. A nil to is unbounded.
 func (w *Writer) CountLiveKeys(from, to []byte) int64 { return w.store.index.CountLiveKeys(from, to) }
@@ -28,8 +28,8 @@ func (w *Writer) FindKeyWithLease(ranges iter.Seq2[[]byte, []byte], lease int64)
 	return key, found
 }
 
-// IsIndexScanFasterThanLookups reports which way of finding a lease's keys is faster: true for scanning
-// scannedKeys entries of the key index, false for looking up each of the lease's leaseKeys keys.
+// IsIndexScanFasterThanLookups reports whether scanning the key index is the faster way to find a lease's
+// keys. It compares a scan of scannedKeys index entries with leaseKeys individual lookups.
 func (w *Writer) IsIndexScanFasterThanLookups(scannedKeys int64, leaseKeys int) bool {
 	return scannedKeys+w.store.index.LeaseBitmapCost() < int64(leaseKeys)*keyindex.KeyVisitsPerLookup
 }

@@ -76,7 +76,7 @@ func (l *BulkLoadIndexer) StageSizeRecord(b *engine.Batch, c CompactionState) {
 }
 
 // WriteCheckpoint writes the index checkpoint for an engine that has the loaded rows, the compaction state c
-// and the given applied entry. End must have been called on all parts. The checkpoint is usable only if c has
+// and the given applied entry. Finish must have been called on all parts. The checkpoint is usable only if c has
 // no unfinished compaction. The checkpoint's header is written last.
 func (l *BulkLoadIndexer) WriteCheckpoint(w io.WriterAt, applied AppliedEntryID, c CompactionState) error {
 	sorters := make([]*keyindex.RevisionSorter, len(l.parts))

@@ -15,8 +15,8 @@ const maxKeysPerLock = 256
 const (
 	// maxFetchBatchRows is the maximum number of rows loaded from the engine at a time.
 	maxFetchBatchRows = 16 * maxKeysPerLock
-	// A size-limited read first loads firstFetchBatchRows rows. From their size, it estimates how many rows
-	// make up fetchBatchBytes, and then loads that many at a time.
+	// firstFetchBatchRows is the number of rows in the first batch of a read that has a size limit. Their
+	// average size determines how many rows the later batches load, so that each is about fetchBatchBytes.
 	firstFetchBatchRows = 8
 	fetchBatchBytes     = 1 << 20
 	// kvOverheadBytes estimates the size of an encoded mvccpb.KeyValue, excluding its key and value.
@@ -43,8 +43,8 @@ func (s *Store) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 type readView struct {
 	store                  *Store
 	currentRev, compactRev int64
-	// stagingWriter is set for a read inside a write batch, and supplies the rows that are not in the engine
-	// yet. It is nil for all other reads.
+	// stagingWriter is the Writer whose uncommitted changes this read also sees. It is nil for a read outside
+	// of a write batch.
 	stagingWriter *Writer
 	// readBeforeRev, if nonzero, hides all changes at or after this main and sub revision; see ReadPoint.
 	readBeforeRev Revision
@@ -205,7 +205,7 @@ func (v *readView) readRange(f *rowFetcher, res *RangeResult, from, to []byte, r
 		if !more {
 			break
 		}
-		if o.ReserveBytes != nil { // reserving 0 bytes lets the caller abort the read if its client has gone away
+		if o.ReserveBytes != nil { // call ReserveBytes with 0, so that the caller can abort the read if its client has disconnected
 			if err := o.ReserveBytes(0); err != nil {
 				return err
 			}

@@ -35,7 +35,6 @@ func appendRow(dst []byte, kv *mvccpb.KeyValue) []byte {
 	return appendIntField(dst, protoTagLease, kv.Lease)
 }
 
-// lastNBytes returns the last n bytes of b.
 func lastNBytes(b []byte, n int) []byte { return b[len(b)-n : len(b) : len(b)] }
 
 func appendIntField(dst []byte, tag byte, v int64) []byte {

@@ -22,7 +22,8 @@ const (
 	// The row cache holds at most twice as many rows as the store has keys, plus rowCacheHeadroomRows. Any
 	// further rows would mostly be old revisions of overwritten keys.
 	rowCacheHeadroomRows = 1 << 10
-	// maxChunksPerEviction limits the chunks evicted for one new chunk, because eviction blocks readers.
+	// maxChunksPerEviction limits how many chunks the row cache evicts at a time, because eviction blocks
+	// readers.
 	maxChunksPerEviction = 8
 )
 
@@ -41,7 +42,7 @@ type rowCache struct {
 	maxBytes       int
 }
 
-// rowRevision is the revision of a row.
+// rowRevision is the main and sub revision that identify a row in the row cache.
 type rowRevision struct {
 	mainRev int64
 	subRev  uint32

@@ -10,15 +10,16 @@ type rowLocationTable struct {
 	slots         []rowTableSlot
 	rowCount      int
 	hashShiftBits int
-	// loadFactorReduction lowers the maximum load factor by this many 256ths. It differs between the shards
-	// of a shardedRowTable, so that they do not all grow at the same time.
+	// loadFactorReduction lowers the table's maximum load factor, in units of 1/256. Each shard of a
+	// shardedRowTable has a different value, so that the shards do not all grow at the same time.
 	loadFactorReduction int
 	// shardBits is the number of high hash bits that shardedRowTable has already used to select this table.
 	// homeSlotIndex ignores those bits.
 	shardBits int
 }
 
-// rowTableSlot contains no pointers, so the garbage collector does not scan it.
+// rowTableSlot is one entry of a rowLocationTable. It contains no pointers, so the garbage collector does not
+// scan it.
 type rowTableSlot struct {
 	revision rowRevision
 	location cachedRowLocation
@@ -99,7 +100,7 @@ func (t *rowLocationTable) remove(id rowRevision) {
 			break
 		}
 		if (i-t.homeSlotIndex(s.revision))&mask >= i-gap {
-			// This row's probe sequence passes through the gap, so it can move there.
+			// Move this entry into the freed slot, which lies on its probe sequence.
 			t.slots[gap&mask] = *s
 			gap = i
 		}
@@ -108,7 +109,8 @@ func (t *rowLocationTable) remove(id rowRevision) {
 }
 
 const (
-	// maxUnshardedRows is the number of rows beyond which one table is split into rowTableShardCount tables.
+	// maxUnshardedRows is the number of cached rows beyond which a shardedRowTable is split into
+	// rowTableShardCount shards.
 	maxUnshardedRows   = 4 << 10
 	rowTableShardCount = 1 << rowTableShardBits
 	rowTableShardBits  = 6
@@ -121,7 +123,8 @@ type shardedRowTable struct {
 	rowCount int
 }
 
-// shardForRow returns the table for a row. There must be either one table or rowTableShardCount tables.
+// shardForRow returns the shard that holds the given row. The number of shards must be 1 or
+// rowTableShardCount.
 func (t *shardedRowTable) shardForRow(id rowRevision) *rowLocationTable {
 	return &t.shards[id.hash()>>(64-rowTableShardBits)&uint64(len(t.shards)-1)]
 }

@@ -25,8 +25,8 @@ const (
 
 var sizeRecordKeyPrefix = []byte("mvcc/size/")
 
-// RowBytes returns the total size of the keys and values of all rows. In a memory engine, which knows its own
-// size, it is maintained only for stores opened with OpenShared.
+// RowBytes returns the total size of the keys and values of all rows. An in-memory engine tracks its own
+// size, so with such an engine the result is valid only for stores opened with OpenShared.
 func (s *Store) RowBytes() int64 { return s.rowBytes.Load() }
 
 func (s *Store) tracksRowBytes() bool { return s.sharesEngine || !s.engine.InMemory() }
@@ -63,7 +63,7 @@ func (s *Store) loadRowBytes() error {
 	}
 	v, _, err := s.engine.Get(engine.MetaSpace, engine.UnreplicatedRowsPrefix.NewKey(sizeRecordKeyPrefix, s.prefix.NewKey()))
 	if err != nil {
-		return fmt.Errorf("read the size record: %w", err)
+		return fmt.Errorf("read the stored size of the keyspace: %w", err)
 	}
 	n := decodeSizeRecord(v)
 	if n.finishedCompactRev != s.finishedCompactRev.Load() || n.rev > s.Rev() {

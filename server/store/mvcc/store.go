@@ -66,18 +66,19 @@ type Store struct {
 	readerCountByEpoch [2]atomic.Int64
 	readerEpoch        int
 
-	// The apply goroutine owns all remaining fields.
+	// Only the apply goroutine may access this field and the ones below.
 	writer Writer
-	// rowsSinceDeleteStep counts the rows that clients have written since the last LargeDeleteStep, while a
-	// large delete was unfinished. The next step writes more tombstones accordingly.
+	// rowsSinceDeleteStep counts the rows that clients have written since the last LargeDeleteStep call,
+	// while a delete was running in the background. The higher the count, the more tombstones the next call
+	// writes.
 	rowsSinceDeleteStep int
 	// onLeaseDetach is the optional callback set by OnLeaseDetach.
 	onLeaseDetach func(lease int64, key []byte)
 	// activeSweep is the compaction whose rows are being removed, or nil.
 	activeSweep     *compactionSweep
 	compactionStats CompactionStats
-	// compactRevAtOpen is the compact revision when the store was opened. That compaction may have been
-	// interrupted after removing some of its rows.
+	// compactRevAtOpen is the store's compact revision at the time it was opened. The compaction to that
+	// revision may have been interrupted after removing some of its rows.
 	compactRevAtOpen int64
 	// lastSizeRecord is the most recent record of the store's size that was written to the engine; see
 	// size.go.
@@ -129,7 +130,8 @@ func (s *Store) open(c CompactionState) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The latest revision may be a large delete that has not written any tombstone yet.
+	// The store's latest revision may have no rows yet, if it is a delete whose tombstones are written in the
+	// background.
 	for _, d := range intents {
 		last.Main = max(last.Main, d.FirstTombstoneRev.Main)
 	}
@@ -147,9 +149,9 @@ func (s *Store) publishLoadedIndex(rev int64) {
 	s.publishedRev.Store(rev)
 }
 
-// maxStartupSortBytes limits the memory used for sorting rows when the key index is rebuilt at startup.
-// Starting must not need more memory than running, so the limit is about the amount of uncollected garbage
-// that a running member has anyway.
+// maxStartupSortBytes limits the memory used for sorting rows when the key index is rebuilt at startup. It is
+// about the amount of garbage that a running member accumulates between collections, so a member needs no
+// more memory to start than to run.
 const maxStartupSortBytes = 48 << 20
 
 // rebuildIndex builds the index from the stored rows. It sorts as many rows as fit into about sortedBytes of
@@ -159,7 +161,7 @@ func (s *Store) rebuildIndex(sortedBytes int) (last keyindex.Revision, err error
 	var sizeBytes int64
 	prefix := s.prefix.NewKey()
 	var sorter *keyindex.RevisionSorter
-	if !s.sharesEngine { // stores that share an engine are too small to benefit from sorting
+	if !s.sharesEngine { // sorting does not pay off for stores that share an engine, because they are small
 		sorter = keyindex.NewRevisionSorter()
 	}
 	err = s.engine.Scan(engine.RevisionsSpace, prefix, engine.PrefixEnd(prefix), func(key, row []byte) (bool, error) {
@@ -207,7 +209,7 @@ func decodeKeyAndRow(key, row []byte, kv *mvccpb.KeyValue) (keyindex.Revision, e
 	if err := DecodeRow(row, kv); err != nil {
 		return keyindex.Revision{}, fmt.Errorf("revision %d.%d: %w", at.Main, at.Sub, err)
 	}
-	if at.Tombstone { // a deleted key has no lease, whatever an imported row says
+	if at.Tombstone { // ignore the lease field of an imported tombstone, because a deleted key has no lease
 		kv.Lease = 0
 	}
 	return at, nil

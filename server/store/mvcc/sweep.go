@@ -16,20 +16,21 @@ type compactionSweep struct {
 	// olderReaderCount counts the unfinished reads that started before this compaction. No row is removed
 	// until it is 0.
 	olderReaderCount *atomic.Int64
-	// hasher computes the pre-compaction hash for HashKV, and is nil once that is done. The hash is discarded
-	// if the compaction was resumed after a restart, because some rows may already be gone.
+	// hasher computes the hash that HashKV returns for this compaction's revision, and is nil once the hash
+	// is complete. The hash is discarded if the compaction was resumed after a restart, because some rows may
+	// already be gone.
 	hasher *kvHasher
-	// hashScan runs hasher over all rows before any is removed, and is nil afterwards.
+	// hashScan hashes all rows before the compaction removes any. It is nil once the hash is complete.
 	hashScan *BackgroundScan
 	// reclaimableBytes is the size of the rows to remove. The hasher computes it if the store tracks its
 	// size.
 	reclaimableBytes int64
-	// resumeKey is the key at which the next CompactStep continues. Smaller keys that are created in the
-	// meantime need no visit, because all their revisions are above compactRev.
+	// resumeKey is the key at which the next CompactStep continues. Keys that are created before that
+	// position in the meantime can be skipped, because all their revisions are newer than compactRev.
 	resumeKey []byte
-	// resumeKeyRemovedRows counts the old revisions of resumeKey that are already deleted from the engine.
-	// They stay in the key index until the whole key is done, because each removal there copies all of the
-	// key's remaining revisions. No read can request them in the meantime.
+	// resumeKeyRemovedRows is the number of resumeKey's old revisions that this compaction has already
+	// deleted from the engine. They are removed from the key index only when the key is finished, because
+	// each removal copies all remaining revisions of the key. No read can request them in the meantime.
 	resumeKeyRemovedRows int
 	// indexRemovals lists the revisions that the current CompactStep call removes from the key index.
 	indexRemovals []revisionRemoval
@@ -121,8 +122,8 @@ func (s *Store) beginCompactionSweep(offload func(*BackgroundScan)) {
 	}
 }
 
-// pollSweepHash reports whether the hashing that precedes a compaction has finished, and if so records its
-// result.
+// pollCompactionHash reports whether the hash that is computed before a compaction is ready, and if so
+// records it.
 func (s *Store) pollSweepHash(maxRows int) (done bool, err error) {
 	w := s.activeSweep
 	if w.hasher == nil {
@@ -166,8 +167,8 @@ func (s *Store) stageCompactedRowDeletes(b *engine.Batch, maxRows int) (more boo
 	return more
 }
 
-// deleteRows adds the deletion of some of a key's revisions to b: those at the indexes [from, to), where 0 is
-// the key's oldest revision.
+// deleteRows adds deletes for a range of a key's revisions to b. from and to are indexes into the key's
+// revision list, oldest first; to is exclusive.
 func (s *Store) deleteRows(b *engine.Batch, id keyindex.KeyID, from, to int) {
 	var key []byte
 	for i := from; i < to; i++ {

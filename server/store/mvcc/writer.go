@@ -66,7 +66,7 @@ type WriterMemory struct {
 	scratchChanges []keyindex.KeyChange
 	// scratchKV is scratch space for ForEachKey.
 	scratchKV mvccpb.KeyValue
-	// spareRowSlices holds empty slices that later batches reuse as Writer.stagedRows.
+	// spareRowSlices holds empty slices that later write batches reuse for their rows, to avoid allocations.
 	spareRowSlices [][]stagedRow
 	// scratchKey is scratch space for the user key or engine key being written.
 	scratchKey []byte
@@ -268,7 +268,7 @@ func (w *Writer) ForEachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (fo
 	return found
 }
 
-// stagedKV returns the key-value pair that the current batch wrote at the given revision.
+// stagedKV returns the key-value pair that the current, uncommitted write batch wrote at the given revision.
 func (w *Writer) stagedKV(at keyindex.Revision) *mvccpb.KeyValue {
 	i := sort.Search(len(w.stagedRows), func(i int) bool {
 		r := &w.stagedRows[i].revision
@@ -304,7 +304,7 @@ func (w *Writer) EndCommand() (rev int64, evs []*mvccpb.Event, hasPrevs bool) {
 	w.nextSubRev = 0
 	evs = w.events[:len(w.events):len(w.events)]
 	w.buffers.eventBuffer = w.events[len(w.events):]
-	// Start a new buffer if this one is used up, or so large that reusing its remainder would retain too much
+	// Allocate a new event buffer if the current one is full, or is so large that keeping it would waste
 	// memory.
 	if cap(w.buffers.eventBuffer) == 0 || cap(w.events) > maxReusedSliceCap {
 		w.buffers.eventBuffer = make([]*mvccpb.Event, 0, eventPointersPerAlloc)
@@ -336,7 +336,7 @@ func (w *Writer) LoadPrevValues(maxBytes int) (bytes int, err error) {
 	return bytes, nil
 }
 
-var errReadLimit = errors.New("mvcc: read limit reached")
+var errReadLimit = errors.New("mvcc: the read exceeded its size limit")
 
 // Compact makes rev the oldest readable revision. It only records rev in the engine batch; CompactStep
 // removes the compacted rows later, even after a restart.

@@ -61,7 +61,7 @@ func (m *Machine) checkEntries(entries []Entry) error {
 		}
 		for _, c := range e.Commands {
 			if c.Kind < KindPut || c.Kind > maxCommandKind {
-				return fmt.Errorf("entry %d: kind %d: %w", e.Index, c.Kind, ErrUnknownCommand)
+				return fmt.Errorf("entry %d: command kind %d: %w", e.Index, c.Kind, ErrUnknownCommand)
 			}
 		}
 	}
@@ -204,7 +204,7 @@ func (m *Machine) applyBatch(entries []Entry) (ApplyResult, error) {
 	next.cluster = a.cluster
 	m.published.Store(next)
 	out.DefaultKeyspaceEvents, out.DefaultKeyspaceRev, out.DeletedKeyspaces = a.events, a.currentRev, slices.Concat(a.deletedKeyspaces, a.softDeletedKeyspaces)
-	// Let the garbage collector free these before the next batch.
+	// Clear the slices, so that the keyspaces in them can be garbage collected before the next batch.
 	a.keyspaceAppliers, a.createdKeyspaces, a.deletedKeyspaces, a.softDeletedKeyspaces, a.purgedKeyspaces = nil, nil, nil, nil, nil
 	return out, nil
 }
@@ -279,7 +279,8 @@ func (a *applier) resetForBatch(s *batchState, k *Keyspace, skipPrevValues func(
 	}
 }
 
-// forKeyspace returns the applier for a keyspace, or nil if the keyspace cannot accept commands.
+// forKeyspace returns the applier for a keyspace, or nil if the keyspace does not exist, is still being
+// imported or is stored in another Raft group.
 func (a *applier) forKeyspace(id KeyspaceID) *applier {
 	if id == DefaultKeyspace {
 		return a

@@ -60,7 +60,7 @@ func (a *applier) applyAuthCommand(c Command) (proto.Message, error) {
 	case KindRoleRevokePermission:
 		return applyAuthChange(a, c.Body, &pb.AuthRoleRevokePermissionRequest{}, (*auth.State).RevokePermission, &pb.AuthRoleRevokePermissionResponse{Header: a.newResponseHeader()})
 	}
-	return nil, fmt.Errorf("kind %d: %w", c.Kind, ErrUnknownCommand)
+	return nil, fmt.Errorf("command kind %d: %w", c.Kind, ErrUnknownCommand)
 }
 
 // applyAuthChange decodes body into r, applies it to the auth state, and returns resp on success.

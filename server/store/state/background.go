@@ -138,7 +138,7 @@ func (m *Machine) purgeStep(maxRows int, offload func(*BackgroundScan)) error {
 		m.keyspaceIDsToPurge, m.purgeProgress = m.keyspaceIDsToPurge[1:], keyspacePurgeProgress{}
 	}
 	if len(m.keyspaceIDsToPurge) > 0 {
-		m.startPurgeScan(offload) // find the rows for the next step in the meantime
+		m.startPurgeScan(offload) // start finding the rows for the next purge step while this batch is written
 	}
 	if err := m.engine.Apply(b); err != nil {
 		return err

@@ -64,9 +64,9 @@ func BootstrapKeyspaces(e engine.Engine, g GroupID, all []RestoredKeyspace, lowe
 	if lowestRev != 0 {
 		putPreRestoreMaxRev(b, g.Prefix(), lowestRev)
 	}
-	// Record the last keyspace ID only if keyspaces were restored. Otherwise the members negotiate the
-	// feature level at startup and may settle on FeatureLevelInitial, at which older versions reject that
-	// row. Without the row, IDs are allocated from the beginning.
+	// Store the highest allocated keyspace ID only if the backup has keyspaces. A cluster without keyspaces
+	// may start at FeatureLevelInitial and run older versions, which reject that row. If the row is absent,
+	// ID allocation starts from the first ID.
 	if len(all) > 0 {
 		last, err := putRestoredKeyspaces(b, g, all)
 		if err != nil {
@@ -105,10 +105,11 @@ func putRestoredKeyspaces(b *engine.Batch, g GroupID, all []RestoredKeyspace) (l
 	return last, nil
 }
 
-// preRestoreMaxRevRowName names the engine.MetaSpace row that holds the highest revision that clients may
-// have seen before the cluster was restored; new keyspaces start above it. The value is a format version (1
-// B) and the revision (8 B). Older versions ignore the row, so it may exist at any feature level, but
-// applying a command must not depend on it.
+// preRestoreMaxRevRowName is the key of the metadata row that stores the highest revision that clients may
+// have seen before the cluster was restored from a backup. New keyspaces start at a higher revision.
+//
+// The value is a format version (1 B) and the revision (8 B). Older versions ignore the row, so it may exist
+// at any feature level, but the result of a command must not depend on it.
 const preRestoreMaxRevRowName = "restored/revision"
 
 func putPreRestoreMaxRev(b *engine.Batch, prefix engine.KeyPrefix, rev int64) {

@@ -22,9 +22,9 @@ type KeyspaceInfo struct {
 	// Group is the Raft group that stores the keyspace's data. 0 means the same group that stores this
 	// catalog entry.
 	Group GroupID
-	// ReplacesID is set during a keyspace move or an in-place restore (see move.go), which copies data into a
-	// new target keyspace. In the target, it is the ID of the source keyspace to be replaced. In a source
-	// that has already been replaced, it is the source's own ID. Otherwise it is 0.
+	// ReplacesID is the ID of the keyspace that this one will replace when a keyspace move or in-place
+	// restore completes (see move.go). In a keyspace that has already been replaced, it equals the keyspace's
+	// own ID. Otherwise it is 0.
 	ReplacesID KeyspaceID
 	// OriginalID is the ID that the keyspace had before its first move to another Raft group, or 0 if it
 	// never moved.
@@ -32,8 +32,8 @@ type KeyspaceInfo struct {
 	// RaftTermOffset is added to the Raft term in responses, so that clients never see the term decrease
 	// after the keyspace has moved to another Raft group.
 	RaftTermOffset uint64
-	// FrozenForTargetID is nonzero while the keyspace is frozen, meaning that it rejects all commands. The
-	// value is the ID of the keyspace that it is being moved to, or its own ID if it is about to be deleted.
+	// FrozenForTargetID is nonzero while the keyspace is frozen and rejects all writes. During a move, it is
+	// the ID of the target keyspace. Before a deletion, it is the keyspace's own ID.
 	FrozenForTargetID KeyspaceID
 	Settings          KeyspaceSettings
 	// DeletedAtUnixMillis is the time of the soft deletion in Unix milliseconds, or 0 if the keyspace is not deleted.
@@ -156,7 +156,8 @@ type catalogRows struct {
 	keyspaceIDsToPurge []KeyspaceID
 	// deletedByName records the names of deleted keyspaces.
 	deletedByName deletedKeyspacesByName
-	// minPlacementIndex is the stored value of Machine.MinPlacementIndex.
+	// minPlacementIndex is the lowest index of the first Raft group that a keyspace placement command may
+	// carry; see Machine.MinPlacementIndex.
 	minPlacementIndex uint64
 }
 
@@ -228,7 +229,7 @@ func (c *keyspaceCatalog) remove(k *Keyspace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if name := k.Info().Name; c.keyspacesByName[name] == k {
-		// The same batch may have created a new keyspace with this name.
+		// The check above keeps the entry of a new keyspace that has reused the name in the same batch.
 		delete(c.keyspacesByName, name)
 	}
 	if origin := k.Info().OriginalID; c.keyspacesByOriginalID[origin] == k {
@@ -288,8 +289,8 @@ func (m *Machine) KeyspaceByID(id KeyspaceID) *Keyspace {
 // or its settings change.
 func (m *Machine) CatalogChangeCount() uint64 { return m.catalog.changeCount.Load() }
 
-// CatalogAppliedIndex returns a Raft index at or after the latest creation or deletion of a keyspace. It is
-// updated before that change becomes visible to readers.
+// CatalogAppliedIndex returns a Raft index that is at least the index of the latest keyspace creation or
+// deletion. The value is updated before readers can see that creation or deletion.
 func (m *Machine) CatalogAppliedIndex() uint64 { return m.catalogAppliedIndex.Load() }
 
 // IsPermanentlyDeleted reports whether the keyspace once existed and has been deleted permanently.

@@ -56,7 +56,7 @@ func (c *cluster) confState() ConfState {
 func (c *cluster) checkMemberChange(ch MemberChange) error {
 	id := ch.Member.ID
 	if id == 0 && (ch.Kind == AddVoter || ch.Kind == AddLearner) {
-		return fmt.Errorf("member ID 0: %w", ErrMalformedCommand)
+		return fmt.Errorf("cannot add a member with ID 0: %w", ErrMalformedCommand)
 	}
 	if c.isMemberRemoved(id) {
 		return ErrMemberIDRemoved

@@ -251,7 +251,7 @@ func DecodeCommands(data []byte) (origin ProposerID, firstSeq uint64, cmds []Com
 	withKeyspaces, hasNonDefault := d.readCommandsVersion(), false
 	origin = ProposerID{MemberID: d.readUint64(), ProcessIncarnation: d.readUint64()}
 	firstSeq = d.readUvarint()
-	n := d.readListLen(4) // a command is at least four bytes long
+	n := d.readListLen(4) // each encoded command takes at least four bytes
 	if d.err == nil {
 		cmds = make([]Command, n)
 	}

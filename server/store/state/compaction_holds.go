@@ -22,8 +22,8 @@ const (
 // ChangeFeedReader identifies a consumer of a keyspace's change feed, such as an archiver.
 type ChangeFeedReader struct {
 	ID uint64
-	// FollowsAllKeyspaces is set if the reader follows all keyspaces. Such readers count separately toward
-	// maxCompactionHoldReaders, so that a tenant's readers cannot crowd them out.
+	// FollowsAllKeyspaces is set if the reader consumes the changes of all keyspaces. Such readers have their
+	// own maxCompactionHoldReaders limit, so that a tenant's readers cannot use up their slots.
 	FollowsAllKeyspaces bool
 }
 
@@ -32,27 +32,29 @@ type ChangeFeedReader struct {
 type compactionHolds struct {
 	mu          sync.Mutex
 	readerHolds []readerCompactionHold
-	// compactionDelayedSince is when the pending compaction was first delayed. The apply goroutine owns it.
+	// compactionDelayedSince is when the pending compaction first had to wait for a reader. Only the apply
+	// goroutine may access it.
 	compactionDelayedSince time.Time
-	// responseHolds has one hold for each response whose deferred reads may not have started yet, oldest
-	// first. The apply goroutine owns the slice.
+	// responseHolds lists the pending responses that keep compactions from removing old revisions, oldest
+	// first. Only the apply goroutine may access the slice.
 	responseHolds []*responseCompactionHold
 	// activeReadCount counts the DeferredReads.CompleteResponse calls in progress.
 	activeReadCount atomic.Int64
 }
 
-// responseCompactionHold keeps compactions from removing the rows from fromRev on until a response's deferred
-// reads (see DeferredReads) start. The reads never start if the client has gone away, so the hold expires
-// after MaxCompactionDelay, or maxCompactionDelayForResponse after it first delays a compaction, whichever is
-// earlier.
+// responseCompactionHold keeps compactions from removing the revisions at or after fromRev until a request
+// handler starts reading them for its response; see DeferredReads.
+//
+// The handler never reads them if the client has disconnected, so the hold expires after MaxCompactionDelay.
+// If a compaction is waiting, it expires within maxCompactionDelayForResponse.
 type responseCompactionHold struct {
 	fromRev     int64
 	expiresAt   time.Time
 	readStarted atomic.Bool
 }
 
-// addResponseHold delays the compaction of revision from and later ones until a response's deferred reads
-// start.
+// addResponseHold keeps compactions from removing the revisions at or after from, until the request handler
+// starts reading them for its response.
 func (s *compactionHolds) addResponseHold(from int64) *responseCompactionHold {
 	now := time.Now()
 	s.expireResponseHolds(now)
@@ -61,16 +63,16 @@ func (s *compactionHolds) addResponseHold(from int64) *responseCompactionHold {
 	return a
 }
 
-// expireResponseHolds drops the oldest compaction holds whose reads have started or that have timed out. It
-// stops at the first hold that is still in effect.
+// expireResponseHolds stops delaying compactions for responses that have timed out or have started reading.
+// It goes from oldest to newest, and stops at the first response that is still pending.
 func (s *compactionHolds) expireResponseHolds(now time.Time) {
 	for len(s.responseHolds) > 0 && (s.responseHolds[0].readStarted.Load() || !now.Before(s.responseHolds[0].expiresAt)) {
 		s.responseHolds = s.responseHolds[1:]
 	}
 }
 
-// mustWaitForResponse reports whether a compaction to the given revision must wait because a response has yet
-// to read older revisions. It makes each such hold expire within maxCompactionDelayForResponse.
+// mustWaitForResponse reports whether a compaction to the given revision must wait because a pending response
+// still has to read older revisions. It also limits that wait to maxCompactionDelayForResponse.
 func (s *compactionHolds) mustWaitForResponse(to int64, now time.Time) (waits bool) {
 	s.expireResponseHolds(now)
 	limit := now.Add(maxCompactionDelayForResponse)
@@ -86,17 +88,17 @@ func (s *compactionHolds) mustWaitForResponse(to int64, now time.Time) (waits bo
 	return waits
 }
 
-// readerCompactionHold keeps compactions from removing the rows from fromRev on, which a change feed reader
-// has not read yet, until expiresAt.
+// readerCompactionHold keeps compactions from removing the revisions that a change feed reader has not read
+// yet, those at or after fromRev. It lasts until expiresAt.
 type readerCompactionHold struct {
 	reader    ChangeFeedReader
 	fromRev   int64
 	expiresAt time.Time
 }
 
-// HoldCompactionForReader delays compactions on this member from removing the rows at and after fromRev, so
-// that a change feed reader can read them first. Other clients still see those revisions as compacted.
-// Calling it again extends the hold's expiry, unless the hold is already delaying a compaction.
+// HoldCompactionForReader keeps compactions on this member from removing revisions at or after fromRev for a
+// limited time, so that a change feed reader can read them first. Other clients still see those revisions as
+// compacted. Calling it again extends the time limit, unless a compaction is already waiting for the reader.
 func (k *Keyspace) HoldCompactionForReader(reader ChangeFeedReader, fromRev int64, now time.Time) {
 	s := &k.compactionHolds
 	s.mu.Lock()
@@ -129,8 +131,8 @@ func (k *Keyspace) isCompactionDelayed() bool {
 	s, now := &k.compactionHolds, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Check the holds before activeReadCount. CompleteResponse increments the count before it releases its
-	// hold, so this order cannot miss a read that is just starting.
+	// Check the compaction holds before activeReadCount. CompleteResponse increments the count before
+	// releasing its compaction hold, so this order cannot miss a read that is just starting.
 	forResponses := s.mustWaitForResponse(to, now) || s.activeReadCount.Load() > 0
 	if !forResponses && !slices.ContainsFunc(s.readerHolds, func(o readerCompactionHold) bool { return o.fromRev < to && now.Before(o.expiresAt) }) {
 		return false

@@ -20,11 +20,11 @@ const (
 	// defaultReadBudgetBytes is the default of Options.ReadBudgetBytes. Reading this much takes a few
 	// milliseconds.
 	defaultReadBudgetBytes = 2 << 20
-	// minReadStepCostBytes is the least that one step of a range read deducts from the batch's read budget. A
-	// step takes time even if it returns no data, because it may visit many keys.
+	// minReadStepCostBytes is the minimum that each chunk of a range read counts toward
+	// Options.ReadBudgetBytes. Even a chunk that returns no data takes time, because it may visit many keys.
 	minReadStepCostBytes = 16 << 10
-	// kvOverheadBytes is deducted from the batch's read budget for each key-value pair of a range, in
-	// addition to the pair's size.
+	// kvOverheadBytes is the fixed cost per key-value pair that a range read counts toward
+	// Options.ReadBudgetBytes, in addition to the pair's size.
 	kvOverheadBytes = 512
 )
 
@@ -34,18 +34,18 @@ var ErrResponseUnavailable = errors.New("state: cannot read the data for the res
 
 // errReadBudgetExceeded aborts a read that would block the apply goroutine for too long. The read is then
 // done later; see DeferredReads.
-var errReadBudgetExceeded = errors.New("state: the read budget of the batch is exceeded")
+var errReadBudgetExceeded = errors.New("state: this batch of Raft entries has reached its limit on bytes read for responses")
 
-// responseReads tracks the reads that one batch of write commands does to build its responses, for example
-// for prev_kv.
+// responseReadTracker limits and tracks the reads that a batch of write commands needs to build its
+// responses, for example for prev_kv.
 type responseReads struct {
 	// noClientWaiting is set if no client of this member waits for the current entry.
 	noClientWaiting bool
 	// remainingBudgetBytes is how many more bytes the batch may read for responses; see
 	// Options.ReadBudgetBytes.
 	remainingBudgetBytes int
-	// deferredReads holds the reads that the current command has postponed until after Apply. It is nil if
-	// the command's response is complete.
+	// deferredReads holds the reads for the current command's response that were postponed until after Apply.
+	// It is nil if no read was postponed.
 	deferredReads *DeferredReads
 }
 
@@ -56,11 +56,12 @@ type DeferredReads struct {
 	reads    []deferredRead
 	// commandCreatedRevision is set if the command created a revision.
 	commandCreatedRevision bool
-	// compactionHold keeps compactions from removing the rows to be read until CompleteResponse starts.
+	// compactionHold keeps compactions from removing the revisions that the response needs before
+	// CompleteResponse is called.
 	compactionHold *responseCompactionHold
 }
 
-// deferredRead is a range read whose result goes into a response; see setResponseKVs.
+// deferredRead is a range read that Apply has postponed, together with the response that receives its result.
 type deferredRead struct {
 	request   *pb.RangeRequest
 	readPoint mvcc.ReadPoint
@@ -95,8 +96,8 @@ func (u *DeferredReads) CompleteResponse(reserve ReserveBytesFunc) error {
 	return nil
 }
 
-// wrapError returns ErrResponseUnavailable with only the text of err. The command has already been applied,
-// so the client must not get an error code that makes it retry.
+// wrapError returns an ErrResponseUnavailable that includes the text of err but does not wrap it. The command
+// has already been applied, so the client must not receive err's status code, which could make it retry.
 func (u *DeferredReads) wrapError(err error) error {
 	effect := "and nothing was changed"
 	if u.commandCreatedRevision {
@@ -105,7 +106,8 @@ func (u *DeferredReads) wrapError(err error) error {
 	return fmt.Errorf("%w, %s: %s", ErrResponseUnavailable, effect, err)
 }
 
-// memoryReservingReader reports the size of everything it reads to a ReserveBytesFunc.
+// memoryReservingReader wraps a txn.Reader and reserves memory, through a ReserveBytesFunc, for all data that
+// it reads.
 type memoryReservingReader struct {
 	reader       txn.Reader
 	reserveBytes ReserveBytesFunc
@@ -116,9 +118,9 @@ func (g memoryReservingReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc
 	return g.reader.Range(key, end, o)
 }
 
-// readForResponse adds the result of a range read to a response, or defers the read to
-// DeferredReads.CompleteResponse if the batch's budget is used up. It reads nothing if no client waits for
-// the response.
+// readForResponse reads a range and adds the result to a response. If the batch has used up
+// Options.ReadBudgetBytes, it postpones the read to DeferredReads.CompleteResponse. It reads nothing if no
+// client is waiting for the response.
 func (c *writeTxn) readForResponse(r *pb.RangeRequest, into proto.Message) error {
 	a := &c.responseReads
 	if a.noClientWaiting {
@@ -141,14 +143,15 @@ func (c *writeTxn) readForResponse(r *pb.RangeRequest, into proto.Message) error
 	return nil
 }
 
-// budgetedReader reads keys including the batch's uncommitted changes, and deducts the cost of each read from
-// the batch's read budget.
+// byteLimitedReader reads keys, including uncommitted changes, and counts each read toward the batch's limit
+// on bytes read (Options.ReadBudgetBytes).
 type budgetedReader struct{ *writeTxn }
 
 func (c budgetedReader) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
 	a := &c.responseReads
 	if len(end) == 0 {
-		// Read a single key regardless of the budget, because its size is known only afterwards.
+		// A single-key read is exempt from the byte limit, because its size is unknown until it has been
+		// read.
 		res, err := c.kvWriter.Range(key, end, o)
 		for _, kv := range res.KVs {
 			a.remainingBudgetBytes -= len(kv.Key) + len(kv.Value)

@@ -27,7 +27,8 @@ func (m *Machine) Defragment() error {
 
 // compactionSignal lets other goroutines wait until compactions have removed their rows.
 type compactionSignal struct {
-	// compactionPending is the last value passed to setPending. The apply goroutine owns it.
+	// compactionPending is set while a compaction still has rows to remove. Only the apply goroutine may
+	// access it.
 	compactionPending bool
 
 	mu sync.Mutex

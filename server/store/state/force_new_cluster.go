@@ -30,8 +30,9 @@ func (m *Machine) KeyspacesMissingFromCatalog(other *Machine) (missed []*Keyspac
 // group has since undeleted. Some of them may have been deleted again. m must be the machine of FirstGroup.
 func (m *Machine) KeyspacesUndeletedInGroup(other *Machine) (missed []*Keyspace) {
 	if at, _ := m.AppliedIndexAndTerm(); other.MinPlacementIndex() <= at {
-		// The other group has seen no newer catalog than m has. If it has a keyspace that is soft-deleted in
-		// m, it has merely not applied the deletion yet.
+		// The other Raft group is not ahead of m's keyspace catalog, so m cannot have missed an undeletion. A
+		// keyspace that is soft-deleted in m but live in that group is only waiting for the deletion to be
+		// applied there.
 		return nil
 	}
 	for _, k := range m.SoftDeletedKeyspaces() {
@@ -59,10 +60,10 @@ func (m *Machine) ReconcileGroups(others []*Machine, now time.Time) error {
 		}
 	}
 	if err := m.applyWithoutRaft(m.finishMissedImportCommands(others)); err != nil {
-		return fmt.Errorf("open a keyspace whose import is complete in its Raft group: %w", err)
+		return fmt.Errorf("mark finished keyspace imports as complete in the keyspace catalog: %w", err)
 	}
 	if err := m.applyWithoutRaft(m.missedDeletionCommands(others)); err != nil {
-		return fmt.Errorf("delete a keyspace that its Raft group has already deleted: %w", err)
+		return fmt.Errorf("remove deleted keyspaces from the keyspace catalog: %w", err)
 	}
 	softDeletes, err := m.softDeleteMissingKeyspaces(others, now)
 	if err == nil {
@@ -87,9 +88,9 @@ func (m *Machine) ReconcileGroups(others []*Machine, now time.Time) error {
 	return nil
 }
 
-// restartSoftDeleteRetention restarts the retention period of a soft-deleted keyspace. No command does this,
-// so it writes the catalog row directly. Undeleting the keyspace and deleting it again would not work if
-// another keyspace has taken the name.
+// restartSoftDeleteRetention restarts the retention period of a soft-deleted keyspace. There is no Raft
+// command for this, so it writes the catalog row directly. It cannot simply undelete and delete the keyspace
+// again, because another keyspace may have taken the name.
 func (m *Machine) restartSoftDeleteRetention(k *Keyspace, now time.Time) error {
 	i := *k.Info()
 	i.DeletedAtUnixMillis = max(i.DeletedAtUnixMillis, now.UnixMilli())
@@ -123,9 +124,10 @@ func (m *Machine) applyWithoutRaft(commands []Command) error {
 	return nil
 }
 
-// finishMissedImportCommands returns the commands that finish keyspace imports and moves which completed in
-// the keyspace's own Raft group, but not in m's catalog. Without these commands, the import or move would be
-// aborted and the new keyspace deleted, although it may be the only copy by now.
+// commandsForMissedImports returns the commands that mark imports and moves as finished in m's keyspace
+// catalog, if they have already finished in the Raft group that stores the keyspace. Without these commands,
+// the operation would be aborted and the new keyspace deleted, although it may be the only remaining copy of
+// the data.
 func (m *Machine) finishMissedImportCommands(others []*Machine) (commands []Command) {
 	for _, k := range m.Keyspaces() {
 		i, targetGroup := k.Info(), m.machineHostingKeyspace(k, others)
@@ -162,33 +164,35 @@ func (m *Machine) machineHostingKeyspace(k *Keyspace, others []*Machine) *Machin
 	return nil
 }
 
-// isMoveSourceResumed reports whether keyspace id accepted writes again after it had been copied into target
-// for a move or restore. That means that the move or restore was aborted.
+// wasMoveAborted reports whether the move or restore of keyspace id into target was aborted after the data
+// had been copied. That is the case if the source keyspace has since accepted writes or been soft-deleted.
 func (m *Machine) isMoveSourceResumed(id KeyspaceID, target *Keyspace) bool {
 	source := m.KeyspaceByID(id)
 	switch {
 	case source == nil:
-		// A soft deletion aborts a move, whereas a completed move deletes the source permanently.
+		// A completed move deletes the source keyspace permanently, so a soft-deleted source means that the
+		// move was aborted.
 		return m.SoftDeletedKeyspaceByID(id) != nil
 	case source.Info().FrozenForTargetID == target.id:
 		return false
 	case target.group == m.group:
-		// Both keyspaces share a Raft log, in which the source was frozen before the target was opened. The
-		// source is not frozen now, so it must have been unfrozen since.
+		// The source and target keyspaces share a Raft log, in which the source was frozen (made read-only)
+		// before the import into the target finished. The source is writable now, so the move or restore must
+		// have been aborted.
 		return true
 	}
-	// The source may look unfrozen only because this member missed the freeze command. In that case the
-	// target has the newer writes, so compare the revisions.
+	// The source keyspace may look writable only because this member missed the command that froze it. The
+	// source has really accepted new writes only if its revision is higher than the target's.
 	return source.kv != nil && source.kv.Rev() > target.kv.Rev()
 }
 
-// missedDeletionCommands returns the commands that delete keyspaces from m's catalog whose data their own
-// Raft group has already deleted. A group deletes the data only after the catalog entry is deleted, so m must
-// have missed that deletion.
+// commandsForMissedDeletions returns the commands that remove stale entries from m's keyspace catalog. An
+// entry is stale if the Raft group that stored the keyspace has already deleted the data. Data is deleted
+// only after its catalog entry, so m must have missed the deletion of that entry.
 //
-// A keyspace counts as deleted if its group is still purging its rows, or if the group does not have it and
-// has seen a newer catalog than m's. The second case also matches a keyspace that was never created in its
-// group, which has no data to lose.
+// The data counts as deleted if the group is still purging it, or if the group lacks the keyspace and has
+// seen a newer catalog than m's. The second case also matches a keyspace that was never created in its group,
+// which has no data to lose.
 func (m *Machine) missedDeletionCommands(others []*Machine) (commands []Command) {
 	at, _ := m.AppliedIndexAndTerm()
 	for _, k := range slices.Concat(m.Keyspaces(), m.SoftDeletedKeyspaces()) {
@@ -209,8 +213,8 @@ func (m *Machine) missedDeletionCommands(others []*Machine) (commands []Command)
 	return commands
 }
 
-// softDeleteMissingKeyspaces registers in m the keyspaces that other Raft groups store but m's catalog lacks,
-// and returns the commands that soft-delete them.
+// softDeleteMissingKeyspaces finds the keyspaces that other Raft groups store but that are missing from m's
+// keyspace catalog. It adds them to m and returns the commands that soft-delete them.
 func (m *Machine) softDeleteMissingKeyspaces(others []*Machine, now time.Time) (commands []Command, err error) {
 	var missed []*Keyspace
 	for _, o := range others {
@@ -224,8 +228,8 @@ func (m *Machine) softDeleteMissingKeyspaces(others []*Machine, now time.Time) (
 		if err != nil {
 			return nil, err
 		}
-		// Only the soft-delete command needs to find the keyspace, so it is not added to m.catalog, which
-		// clients use.
+		// Add the keyspace only to the map that the soft-delete command uses. Leave it out of m.catalog, so
+		// that clients cannot find it.
 		m.keyspacesByID[k.id] = entry
 		commands = append(commands, NewSoftDeleteKeyspaceCommand(k.id, k.kv.Rev(), now))
 	}
@@ -258,8 +262,9 @@ func (m *Machine) reserveKeyspaceIDsUpTo(last KeyspaceID) error {
 	return nil
 }
 
-// lowerMinPlacementIndex lowers MinPlacementIndex to index. Forcing a new cluster can roll FirstGroup back to
-// that applied index, and this group would otherwise reject new keyspaces as based on a stale catalog.
+// lowerMinPlacementIndex lowers MinPlacementIndex to index. It is needed when forcing a new cluster has
+// rolled the first Raft group back to that index. This group would otherwise reject all commands that create
+// keyspaces as stale.
 func (m *Machine) lowerMinPlacementIndex(index uint64) error {
 	if m.minPlacementIndex.Load() <= index {
 		return nil
@@ -267,7 +272,7 @@ func (m *Machine) lowerMinPlacementIndex(index uint64) error {
 	b := engine.NewBatch()
 	putMinPlacementIndex(b, m.keyPrefix, index)
 	if err := m.engine.Apply(b); err != nil {
-		return fmt.Errorf("reset the minimum index for keyspace placements to index %d of the first Raft group: %w", index, err)
+		return fmt.Errorf("reset the minimum Raft index required of keyspace placement commands to %d: %w", index, err)
 	}
 	m.minPlacementIndex.Store(index)
 	return nil

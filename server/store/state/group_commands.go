@@ -29,8 +29,8 @@ const MaxGroups = 64
 // GroupInfo describes an additional Raft group. It is stored in FirstGroup.
 type GroupInfo struct {
 	ID GroupID
-	// InitialMembers are the members that the group was bootstrapped with; only ID and Learner are set. Any
-	// other member gets the group's state from its leader.
+	// InitialMembers are the members that the Raft group was bootstrapped with; only ID and Learner are set.
+	// Members that join later receive the group's state from its leader.
 	InitialMembers []Member
 }
 

@@ -52,9 +52,8 @@ func (g *groupState) Member(id uint64) (Member, bool) {
 	return c.members[i].Clone(), true
 }
 
-// IsLearner reports whether a member is a non-voter according to the applied state. An ID that is neither a
-// current nor a removed member counts as a learner, because that member must have joined in an entry that is
-// not applied yet.
+// IsLearner reports whether a member is a learner according to the applied state. An unknown ID also counts
+// as a learner, because that member must have been added by an entry that has not been applied yet.
 func (g *groupState) IsLearner(id uint64) bool {
 	c := g.published.Load().cluster
 	i, found := c.findMemberIndex(id)
@@ -72,9 +71,9 @@ func (g *groupState) IsMemberRemoved(id uint64) bool {
 // ConfState returns the Raft configuration.
 func (g *groupState) ConfState() ConfState { return g.published.Load().cluster.confState() }
 
-// CheckMemberChange validates a membership change before it is proposed; Apply validates it again. Unlike
-// Apply, it also rejects a removal if all remaining voters are themselves being removed, because some voter
-// must stay to complete their removal.
+// CheckMemberChange validates a membership change before it is proposed; Apply validates it again.
+// CheckMemberChange has one extra rule: it rejects removing a voter if all other voters are already being
+// removed, because one voter must remain to complete those removals.
 func (g *groupState) CheckMemberChange(ch MemberChange) error {
 	c := g.published.Load().cluster
 	if err := c.checkMemberChange(ch); err != nil || ch.Kind != RemoveMember {

@@ -97,7 +97,7 @@ func (a *applier) importRows(k *Keyspace, d *decoder) error {
 	}
 	imp := a.machine.importersByKeyspace[k.id]
 	if imp == nil {
-		return ErrKeyspaceExists // the keyspace's import has already finished
+		return ErrKeyspaceExists // the import into this keyspace has already finished
 	}
 	prefix := string(k.keyPrefix.NewKey())
 	for _, r := range f.MetadataRows {
@@ -157,8 +157,9 @@ func (a *applier) finishImport(k *Keyspace, d *decoder) error {
 	return nil
 }
 
-// asMalformedImport turns a corruption error into a command error: all members imported the same inconsistent
-// rows, so the failure is deterministic. Any other error remains an engine failure.
+// asMalformedImport converts a corruption error in imported data into ErrMalformedCommand, which fails only
+// the command instead of stopping the member. That is safe because all members imported the same rows and
+// fail in the same way. Other errors are returned unchanged.
 func asMalformedImport(err error) error {
 	if errors.Is(err, engine.ErrCorrupt) {
 		return fmt.Errorf("%w: cannot open the keyspace from the imported data: %v", ErrMalformedCommand, err)

@@ -28,8 +28,8 @@ type Keyspace struct {
 	keyPrefix engine.KeyPrefix
 	kv        *mvcc.Store
 	leases    *lease.Registry
-	// permissionChecksByLease caches whether recent callers may write all keys of a lease, for leases with
-	// many keys. The apply goroutine owns it.
+	// permissionChecksByLease caches, for each lease with many keys, whether recent callers may write all of
+	// its keys. Only the apply goroutine may access it.
 	permissionChecksByLease map[lease.ID][]leasePermissionCheck
 	tokens                  *auth.SimpleTokenStore
 	// authAndAlarms holds the users, roles and alarms that readers see. A batch that changes them replaces
@@ -40,19 +40,20 @@ type Keyspace struct {
 	isDeleted atomic.Bool
 	// compactionPauseCount counts the active PauseCompaction calls.
 	compactionPauseCount atomic.Int32
-	// compactionHolds delays compactions for a limited time; see HoldCompactionForReader.
+	// compactionHolds tracks the readers that temporarily keep compactions from removing old revisions; see
+	// HoldCompactionForReader.
 	compactionHolds compactionHolds
-	// accountedRowBytes is this keyspace's share of groupState.nonDefaultKeyspaceBytes. The apply goroutine owns
-	// it.
+	// accountedRowBytes is the size of this keyspace's rows, as last added to the total in
+	// groupState.nonDefaultKeyspaceBytes. Only the apply goroutine may access it.
 	accountedRowBytes int64
 	// applierIndex is the position of the keyspace's applier in batchState.keyspaceAppliers. It is valid only
-	// if the current batch has commands for the keyspace. The apply goroutine owns it.
+	// if the current batch has commands for the keyspace. Only the apply goroutine may access it.
 	applierIndex int
-	// inBackgroundQueue is set while the keyspace is in Machine.backgroundWorkQueue. The apply goroutine
-	// owns it.
+	// inBackgroundQueue is set while the keyspace is in Machine.backgroundWorkQueue. Only the apply goroutine
+	// may access it.
 	inBackgroundQueue bool
 	// softDeleteIndex is the Raft index at which the keyspace was soft-deleted, or 0 if that has not happened
-	// since startup. The apply goroutine owns it until the soft deletion is visible to readers.
+	// since startup. Until the deletion is visible to readers, only the apply goroutine may access it.
 	softDeleteIndex uint64
 	// undeleteIndex is the Raft index at which the keyspace was undeleted, or 0 if that has not happened
 	// since startup. It is immutable.
@@ -73,8 +74,9 @@ type groupState struct {
 	// Options.FirstGroupMachine.
 	firstGroupMachine func() *Machine
 
-	// published holds the applied index and the membership that readers see. It is replaced only after a
-	// batch's writes are visible, so a reader that sees an applied index also sees its effects.
+	// published holds the applied index and the membership that are visible to readers. It is updated only
+	// after a batch's writes are visible, so a reader that sees an applied index also sees the effects of
+	// that entry.
 	published atomic.Pointer[publishedGroupState]
 	// hasNoSpaceAlarm is set while the default keyspace has the NOSPACE alarm.
 	hasNoSpaceAlarm atomic.Bool

@@ -148,7 +148,7 @@ func (a *applier) deleteKeyspace(k *Keyspace, d *decoder) error {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
-	if k.Info().ReplacesID != 0 { // a move or restore has replaced the keyspace with one that has a new ID
+	if k.Info().ReplacesID != 0 { // the keyspace is the obsolete source of a completed move or restore
 		return ErrKeyspaceNotFound
 	}
 	a.dropKeyspace(k)

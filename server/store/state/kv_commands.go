@@ -165,7 +165,7 @@ func (c *writeTxn) moveKeyBetweenLeases(key []byte, from, to lease.ID) error {
 		// The put is already in the engine batch and cannot be undone, so this failure must stop the member
 		// instead of being returned to the client. Keep only the text of err, so that isCommandError does not
 		// match it.
-		return fmt.Errorf("attach key %q to validated lease %x: %s", key, int64(to), err)
+		return fmt.Errorf("attach key %q to lease %x: %s", key, int64(to), err)
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) er
 		if k.IsDeleted() {
 			return ErrKeyspaceNotFound
 		}
-		// This read only checks whether the engine is closed; any row would do.
+		// This read only detects whether the storage engine has been closed; the value is not used.
 		if _, _, err := k.engine.Get(engine.MetaSpace, rowKey(k.keyPrefix, appliedIndexRowName)); err != nil {
 			return err
 		}

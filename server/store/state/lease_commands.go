@@ -46,7 +46,8 @@ func (a *applier) applyLeaseRevoke(body []byte) (proto.Message, error) {
 	return &pb.LeaseRevokeResponse{Header: a.newResponseHeader()}, nil
 }
 
-// callerAtAuthRevision is a caller together with the auth revision at which its command is applied.
+// callerAtAuthRevision pairs the user who issued a command with the auth revision at which the command is
+// applied.
 type callerAtAuthRevision struct {
 	auth.Identity
 	authRevision uint64
@@ -57,8 +58,8 @@ func (a *applier) currentCaller() callerAtAuthRevision {
 }
 
 const (
-	// maxUncachedLeaseKeys is the number of keys up to which a lease's permission check is repeated for every
-	// key on every request. The result for a lease with more keys is cached.
+	// maxUncachedLeaseKeys is the largest number of keys that a lease can have for its permission check to be
+	// done key by key on every request. For larger leases, the result of the check is cached.
 	maxUncachedLeaseKeys = 64
 	// maxCachedChecksPerLease limits the number of users for whom the result of a lease's permission check is
 	// cached.
@@ -73,8 +74,8 @@ type leasePermissionCheck struct {
 }
 
 // leaseKeysToAuthorize returns the keys of a lease for which the caller's write permission must be checked.
-// For a lease with many keys, checking all of them on every request would stall the apply goroutine. It then
-// returns only one key that the caller may not write, or none if all are writable, and caches that result.
+// Checking every key of a large lease on every request would stall the apply goroutine. For such a lease, the
+// result is therefore cached, and is either one key that the caller may not write or no key at all.
 func (a *applier) leaseKeysToAuthorize(id int64) [][]byte {
 	l := lease.ID(id)
 	if a.leases.KeyCount(l) <= maxUncachedLeaseKeys {

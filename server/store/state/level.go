@@ -137,5 +137,5 @@ func checkStoredFeatureLevel(r engine.Reader, prefix engine.KeyPrefix) error {
 	if l := FeatureLevel(d.readUint32()); d.err == nil && l > MaxSupportedFeatureLevel {
 		return fmt.Errorf("%w (the cluster is at feature level %d, this version supports up to %d)", ErrUnsupportedFeatureLevel, l, MaxSupportedFeatureLevel)
 	}
-	return nil // if the row is malformed, loadState reports that
+	return nil // a malformed row is reported later, by loadState
 }

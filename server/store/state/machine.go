@@ -52,7 +52,7 @@ type CompactionStats struct {
 // goroutine, the apply goroutine. Unless noted otherwise, the other methods may run concurrently and see the
 // published state.
 type Machine struct {
-	// Keyspace is the default keyspace.
+	// The embedded Keyspace is the Raft group's default keyspace.
 	*Keyspace
 	opts Options
 
@@ -72,9 +72,8 @@ type Machine struct {
 	// hasKeyspacesToPurge is set while keyspaceIDsToPurge is not empty.
 	hasKeyspacesToPurge atomic.Bool
 
-	// The apply goroutine owns all remaining fields.
-	//
-	// keyspacesByID holds the non-default keyspaces.
+	// keyspacesByID holds the non-default keyspaces. Only the apply goroutine may access this field and the
+	// ones below.
 	keyspacesByID map[KeyspaceID]*Keyspace
 	// softDeletedByID holds the deleted keyspaces that can still be undeleted.
 	softDeletedByID map[KeyspaceID]*Keyspace
@@ -178,9 +177,9 @@ func (m *Machine) publishCatalog(s *batchState) {
 	}
 	m.catalogAppliedIndex.Store(s.entryIndex)
 	for _, k := range s.createdKeyspaces {
-		// Never let readers see a keyspace that this batch undeleted and then deleted again. A reader could
-		// take it for live at the Raft index of the deletion and propose NewPlaceKeyspaceCommand, which would
-		// undelete it in the Raft group that stores it.
+		// Do not publish a keyspace that this batch has undeleted and then deleted again. A reader that
+		// briefly saw it as live could propose NewPlaceKeyspaceCommand, which would wrongly undelete the
+		// keyspace in the Raft group that stores its data.
 		if k.undeleteIndex == 0 || m.keyspacesByID[k.id] == k {
 			m.catalog.put(k)
 		}

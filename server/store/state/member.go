@@ -61,7 +61,8 @@ type MemberChange struct {
 	MaxLearners int32
 }
 
-// mayAddLearner reports whether the limit allows one more learner.
+// mayAddLearner reports whether c.MaxLearners allows adding a learner to a cluster that has the given number
+// of learners.
 func (c MemberChange) mayAddLearner(learners int) bool {
 	if c.MaxLearners == 0 {
 		return learners < DefaultMaxLearners
@@ -117,7 +118,7 @@ func DecodeMemberChange(data []byte) (MemberChange, error) {
 	c.Member = d.readMember()
 	if limited {
 		if c.MaxLearners = int32(d.readUint32()); d.err == nil && c.MaxLearners == 0 {
-			d.setError("format version 2 requires a nonzero learner limit")
+			d.setError("membership change format version 2 requires a nonzero learner limit")
 		}
 	}
 	if err := d.checkFullyRead(); err != nil {

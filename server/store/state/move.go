@@ -77,8 +77,8 @@ func (m *Machine) ReplacementKeyspace(source KeyspaceID) *Keyspace {
 	return nil
 }
 
-// KeyspaceByOriginalID returns the keyspace whose ID before its first move was origin, or nil. Clients know a
-// keyspace by that ID.
+// KeyspaceByOriginalID returns the keyspace that was created with the ID origin, or nil. A keyspace gets a
+// new ID when it moves to another Raft group, but clients keep using the original one.
 func (m *Machine) KeyspaceByOriginalID(origin KeyspaceID) *Keyspace {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
@@ -96,8 +96,8 @@ func (c *keyspaceCatalog) findByOriginalID(origin KeyspaceID) *Keyspace {
 	return nil
 }
 
-// HasKeyStore reports whether this Raft group has an MVCC store for the keyspace. That includes the old copy
-// of a keyspace that has moved to another group.
+// HasKeyStore reports whether this Raft group stores the keyspace's keys. It is also true for the leftover
+// copy of a keyspace that has moved to another group.
 func (k *Keyspace) HasKeyStore() bool { return k.kv != nil }
 
 func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
@@ -168,16 +168,16 @@ func (a *applier) applyKeyspaceSwitch(body []byte) (proto.Message, error) {
 	}
 	k.catalogEntry.Store(&i)
 	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
-	a.createdKeyspaces = append(a.createdKeyspaces, k) // readers will find the target by name after this batch
+	a.createdKeyspaces = append(a.createdKeyspaces, k) // makes the target keyspace visible under its name when the batch is published
 	if sourceInfo.Group != 0 {
 		a.dropKeyspace(source)
 	} else {
-		// This Raft group stores the source. Keep its rows until all members have had time to learn of the
-		// switch.
+		// The source keyspace is stored in this Raft group. Keep its rows until all members have had time to
+		// learn that the target keyspace has replaced it.
 		replaced := *sourceInfo
 		replaced.ReplacesID = source.id
-		// Publish the target before marking the source as replaced, so that KeyspaceByOriginalID always finds
-		// one of them.
+		// Make the target keyspace visible to readers before marking the source keyspace as replaced, so that
+		// KeyspaceByOriginalID always finds one of the two.
 		a.machine.catalog.put(k)
 		source.catalogEntry.Store(&replaced)
 		putKeyspaceInfo(a.engineBatch, a.keyPrefix, &replaced)
@@ -202,7 +202,8 @@ func (a *applier) freezeKeyspace(body []byte) (proto.Message, error) {
 		i.FrozenForTargetID = target
 	}
 	k.catalogEntry.Store(&i)
-	// Signal the change, because the leader has to unfreeze the keyspace if its move was aborted.
+	// Notify the leader of the catalog change, because it must make the keyspace writable again if the move
+	// was aborted.
 	a.machine.catalog.changeCount.Add(1)
 	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
 	return &pb.StatusResponse{Header: a.newResponseHeader()}, nil
@@ -262,8 +263,8 @@ func (k *Keyspace) CopyMetadataRows(target KeyspaceID, chunkBytes int, put func(
 	if err != nil {
 		return err
 	}
-	// Make the target redo the compaction, because it may have received rows that have since been removed
-	// here.
+	// Mark the compaction as unfinished, so that the target keyspace runs it again. The target may have
+	// copied rows that the source has since compacted away.
 	compacted.FinishedRev = -1
 	b, p := engine.NewBatch(), importChunker{maxChunkBytes: chunkBytes, emitChunk: put}
 	compacted.WriteToBatch(b, keyspaceRowPrefix(k.group, target))

@@ -18,9 +18,11 @@ import (
 // applied index at the time the catalog was read. A group rejects commands with an index below its
 // Machine.MinPlacementIndex, so a removed keyspace cannot reappear.
 
-// NewPlaceKeyspaceCommand returns the command that creates a keyspace in the Raft group that its catalog
-// entry i assigns it to. The parameter at is FirstGroup's applied index when the entry was read. The body is
-// that index (8 bytes), the ID (4 bytes), both big endian, the flags as in a catalog row, and the name.
+// NewPlaceKeyspaceCommand returns the command that creates a keyspace in the Raft group that will store its
+// data. i is the keyspace's catalog entry, and at is FirstGroup's applied index when that entry was read.
+//
+// The body is the index (8 bytes, big endian), the keyspace ID (4 bytes, big endian), the flags as in a
+// catalog row, and the name.
 func NewPlaceKeyspaceCommand(at uint64, i *KeyspaceInfo) Command {
 	b := binary.BigEndian.AppendUint64(nil, at)
 	b = appendUint32ID(b, i.ID)
@@ -42,9 +44,10 @@ func NewRemovePlacementCommand(at uint64, id KeyspaceID) Command {
 	return Command{Kind: KindPlacementRemove, Body: appendUint32ID(binary.BigEndian.AppendUint64(nil, at), id)}
 }
 
-// MinPlacementIndex returns the highest applied index of FirstGroup at which a keyspace of this Raft group
-// was removed, soft-deleted or undeleted. Commands that create or soft-delete a keyspace in this group are
-// rejected as stale if they carry a lower index.
+// MinPlacementIndex returns the index below which this Raft group rejects commands that create or soft-delete
+// a keyspace as stale. Each such command carries the applied index of FirstGroup at which its proposer read
+// the keyspace catalog. The minimum rises whenever a keyspace of this group is removed, soft-deleted or
+// undeleted.
 func (m *Machine) MinPlacementIndex() uint64 { return m.minPlacementIndex.Load() }
 
 func putMinPlacementIndex(b *engine.Batch, prefix engine.KeyPrefix, at uint64) {

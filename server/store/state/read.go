@@ -50,7 +50,8 @@ func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, reserve ReserveBytesFunc, m 
 	if err != nil {
 		return nil, nil, err
 	}
-	// Keep the buffer for the next read. Only non-blocking callers reuse m.
+	// Keep the encoding buffer for the next read. Only callers that do non-blocking reads reuse a
+	// RangeResponseBuffer.
 	if m.NonBlockingMaxBytes > 0 && res.EncodedKVs != nil {
 		m.encodedKV = res.EncodedKVs
 	}
@@ -107,8 +108,9 @@ func (k *Keyspace) ReadTxnWithReserve(t *pb.TxnRequest, reserve ReserveBytesFunc
 	}
 }
 
-// forAttempt returns a ReserveBytesFunc for one attempt of a read that may be retried. It reserves only the bytes
-// by which the attempt exceeds *reserved, the size of the largest attempt so far.
+// forReadAttempt wraps g for one attempt of a read that may be retried, so that retries do not reserve the
+// same memory again. *reserved is the number of bytes that earlier attempts have reserved; only bytes beyond
+// that are passed to g.
 func (g ReserveBytesFunc) forAttempt(reserved *int) ReserveBytesFunc {
 	if g == nil {
 		return nil
@@ -183,7 +185,7 @@ func (k *Keyspace) countKeysInOps(ops []*pb.RequestOp) (n int64) {
 			n += k.EstimateScannedKeys(inner)
 		}
 		r := op.GetRequestRange()
-		if r == nil || r.CountOnly && r.Revision <= 0 { // counting at the latest revision needs no scan
+		if r == nil || r.CountOnly && r.Revision <= 0 { // a count-only request at the latest revision visits no keys
 			continue
 		}
 		keys := k.countKeysInRange(r.Key, r.RangeEnd)
@@ -195,7 +197,8 @@ func (k *Keyspace) countKeysInOps(ops []*pb.RequestOp) (n int64) {
 	return n
 }
 
-// countKeysInRange returns the number of keys in a range. A single-key request counts as 0.
+// countKeysInRange returns the number of keys in a range, to estimate the cost of scanning it. It returns 0
+// for a single key, which needs no scan.
 func (k *Keyspace) countKeysInRange(key, end []byte) int64 {
 	if len(end) == 0 {
 		return 0

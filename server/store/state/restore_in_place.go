@@ -23,7 +23,8 @@ func NewRestoreKeyspaceCommand(id KeyspaceID) Command {
 func (m *Machine) IsRestoreTarget(k *Keyspace) bool {
 	i := k.Info()
 	if i.ReplacesID == 0 || i.ReplacesID == i.ID {
-		// k is either not being restored into, or is an old copy that has already been replaced.
+		// k is not a replacement for another keyspace: it is an ordinary keyspace, or has itself been
+		// replaced.
 		return false
 	}
 	source := m.KeyspaceByID(i.ReplacesID)
@@ -53,8 +54,9 @@ func (a *applier) restoreKeyspace(body []byte) (proto.Message, error) {
 // that revision and the deletion or replacement.
 const RevisionSafetyMargin = 1 << 20
 
-// RevisionBumpChunk returns the final chunk of an import that replaces a keyspace whose clients may have seen
-// revisions up to rev. The chunk marks all those revisions as compacted, which forces the clients to relist.
+// RevisionBumpChunk returns an import chunk that raises the keyspace's revision above rev and marks all
+// earlier revisions as compacted. It is the last chunk of an import that replaces an earlier keyspace, and
+// forces that keyspace's clients to relist.
 func (k *Keyspace) RevisionBumpChunk(rev int64) (ImportChunk, error) {
 	compacted, err := mvcc.ReadCompactionState(k.engine, k.keyPrefix)
 	if err != nil {
@@ -104,7 +106,8 @@ func (n deletedKeyspacesByName) oldest() (oldest deletedKeyspaceRecord) {
 }
 
 // PreRestoreMaxRev returns the highest revision that clients may have seen, in any keyspace, before the
-// cluster was restored from a backup. It returns 0 if the cluster was not restored for existing clients.
+// cluster was restored from a backup. It returns 0 if the cluster was not restored, or was restored without
+// such a revision.
 func (m *Machine) PreRestoreMaxRev() int64 { return m.preRestoreMaxRev }
 
 // LastRevOfDeletedName returns the latest revision of the last keyspace that was deleted under name, or 0 if there was
@@ -123,8 +126,9 @@ func (m *Machine) LastKeyspaceDeletionIndex() uint64 {
 	return m.catalog.lastDeletionIndex
 }
 
-// NewDeleteKeyspaceAtRevCommand returns the command that deletes a keyspace and records its latest revision for
-// Keyspace.RevisionBumpChunk. The body is the ID (4 bytes) and the revision (8 bytes), both big endian.
+// NewDeleteKeyspaceAtRevCommand returns the command that deletes a keyspace and records its latest revision,
+// so that a new keyspace with the same name can start at a higher one. The body is the keyspace ID (4 bytes)
+// and the revision (8 bytes), both big endian.
 func NewDeleteKeyspaceAtRevCommand(id KeyspaceID, rev int64) Command {
 	return Command{Kind: KindKeyspaceDeleteAtRev, Body: binary.BigEndian.AppendUint64(appendUint32ID(nil, id), uint64(rev))}
 }

@@ -173,7 +173,7 @@ func (s *storedState) decodeRow(name, value []byte) error {
 		id.readN(len(memberRowPrefix))
 		m := v.readMember()
 		if id.readUint64() != m.ID {
-			id.setError("the key does not match the stored member ID %x", m.ID)
+			id.setError("the member ID in the row key does not match the stored member ID %x", m.ID)
 		}
 		s.cluster.members = append(s.cluster.members, m)
 	case bytes.HasPrefix(name, []byte(removedMemberRowPrefix)):
@@ -194,7 +194,7 @@ func (s *storedState) decodeRow(name, value []byte) error {
 		id.readN(len(catalogRowPrefix))
 		s.catalog.decodeRow(&id, &v)
 	default:
-		return fmt.Errorf("%w: unknown row name", ErrInvalidEncoding)
+		return fmt.Errorf("%w: the row key does not belong to any known type of metadata", ErrInvalidEncoding)
 	}
 	if err := id.checkFullyRead(); err != nil {
 		return err

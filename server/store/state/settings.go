@@ -10,7 +10,7 @@ import (
 )
 
 // KeyspaceSettings holds the limits and options that administrators set for a keyspace. Each member enforces
-// them locally, so 0 can mean a default that depends on the member. A negative limit means unlimited.
+// them locally. A limit of 0 selects the member's default, and a negative limit means unlimited.
 type KeyspaceSettings struct {
 	// QuotaBytes limits the total size of the keyspace's rows.
 	QuotaBytes int64
@@ -168,6 +168,7 @@ func (a *applier) stageKeyspaceSettings(k *Keyspace, s KeyspaceSettings) {
 	i.Settings = s
 	putKeyspaceInfo(a.engineBatch, a.keyPrefix, &i)
 	k.catalogEntry.Store(&i)
-	// Signal the change, because the new settings may require closing client connections.
+	// Increment the catalog's change counter, because the new settings may require closing client
+	// connections.
 	a.machine.catalog.changeCount.Add(1)
 }

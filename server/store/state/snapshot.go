@@ -24,7 +24,7 @@ type Snapshot struct {
 	Cluster     ClusterMetadata
 }
 
-// ClusterMetadata is the cluster metadata and the alarms in a Snapshot, for callers that export it.
+// ClusterMetadata holds the cluster ID, members, versions and alarms recorded in a Snapshot.
 type ClusterMetadata struct {
 	ID      uint64
 	Version string // empty if not set yet
@@ -44,8 +44,8 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 	}
 	s, err := loadState(view, k.group.Prefix())
 	if err == nil && k.id != DefaultKeyspace {
-		// A tenant may download the snapshot of its keyspace, but must not learn who the cluster's members
-		// are.
+		// Omit the member list: a tenant may download a snapshot of its keyspace, but must not learn the
+		// cluster's membership.
 		s.cluster.members, s.cluster.removedMemberIDs = nil, nil
 		var keyspaceRows *storedState
 		if keyspaceRows, err = loadState(view, k.keyPrefix); err == nil {
@@ -53,7 +53,7 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 		}
 	}
 	if err != nil {
-		_ = view.Close() // the earlier error is the one to report
+		_ = view.Close() // report the original error, not one from Close
 		return nil, err
 	}
 	c := &s.cluster

@@ -23,9 +23,9 @@ import (
 //	undelete    KindKeyspaceUndelete     KindKeyspacePlace
 //	purge       KindKeyspacePurge        KindPlacementRemove
 
-// NewSoftDeleteKeyspaceCommand returns the command that soft-deletes a keyspace. The body is the ID (4 bytes), the
-// latest revision for Keyspace.RevisionBumpChunk (8 bytes) and KeyspaceInfo.DeletedAtUnixMillis (8 bytes),
-// all big endian.
+// NewSoftDeleteKeyspaceCommand returns the command that soft-deletes a keyspace. The body is the keyspace ID
+// (4 bytes), the keyspace's latest revision (8 bytes) and KeyspaceInfo.DeletedAtUnixMillis (8 bytes), all big
+// endian.
 func NewSoftDeleteKeyspaceCommand(id KeyspaceID, rev int64, now time.Time) Command {
 	b := binary.BigEndian.AppendUint64(appendUint32ID(nil, id), uint64(rev))
 	return Command{Kind: KindKeyspaceSoftDelete, Body: binary.BigEndian.AppendUint64(b, uint64(now.UnixMilli()))}
@@ -69,17 +69,17 @@ func (m *Machine) SoftDeletedKeyspaceByID(id KeyspaceID) *Keyspace {
 	return m.catalog.softDeletedByID[id]
 }
 
-// SoftDeleteIndex returns the Raft index at which the keyspace was soft-deleted. Call it only on keyspaces
-// returned by SoftDeletedKeyspaceByID or SoftDeletedKeyspaces. UndeleteIndex returns the index at which the
-// keyspace was undeleted. Both return 0 if that happened before startup.
+// SoftDeleteIndex returns the Raft index at which the keyspace was soft-deleted, or 0 if that was before
+// startup. Call it only on keyspaces returned by SoftDeletedKeyspaceByID or SoftDeletedKeyspaces.
+// UndeleteIndex is the equivalent for an undeletion.
 //
-// Readers see a soft deletion or undeletion slightly before AppliedIndexAndTerm reaches its index. A command
-// that repeats the change in the Raft group that stores the keyspace must therefore carry this index if it is
-// higher than the applied index.
+// Both can briefly be ahead of AppliedIndexAndTerm. A command that forwards the deletion or undeletion to the
+// Raft group that stores the keyspace must therefore carry the higher of the two indexes.
 func (k *Keyspace) SoftDeleteIndex() uint64 { return k.softDeleteIndex }
 func (k *Keyspace) UndeleteIndex() uint64   { return k.undeleteIndex }
 
-// OriginalKeyspaceID returns the ID that a keyspace had before its first move, even if it is soft-deleted.
+// OriginalKeyspaceID returns the ID that a keyspace was created with, before any move to another Raft group
+// changed it. It also works for soft-deleted keyspaces.
 func (m *Machine) OriginalKeyspaceID(id KeyspaceID) KeyspaceID {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
@@ -91,7 +91,8 @@ func (m *Machine) OriginalKeyspaceID(id KeyspaceID) KeyspaceID {
 	return id
 }
 
-// IsLiveOrSoftDeleted reports whether the keyspace whose original ID is origin exists or can be undeleted.
+// IsLiveOrSoftDeleted reports whether the keyspace that was created with the ID origin still exists or can be
+// undeleted.
 func (m *Machine) IsLiveOrSoftDeleted(origin KeyspaceID) bool {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
@@ -106,8 +107,9 @@ func (m *Machine) IsLiveOrSoftDeleted(origin KeyspaceID) bool {
 	return false
 }
 
-// setSoftDeleted publishes the soft-deleted keyspaces. It must run before they are removed from
-// keyspacesByID, so that Machine.IsPermanentlyDeleted always finds them in one of the two maps.
+// setSoftDeleted replaces the set of soft-deleted keyspaces that readers see. Call it before removing those
+// keyspaces from keyspacesByID, so that Machine.IsPermanentlyDeleted always finds each of them in one of the
+// two maps.
 func (c *keyspaceCatalog) setSoftDeleted(all map[KeyspaceID]*Keyspace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -122,7 +124,7 @@ func (a *applier) softDeleteKeyspace(k *Keyspace, d *decoder) error {
 	if err := d.checkCommandFullyRead(); err != nil {
 		return err
 	}
-	if k.Info().ReplacesID != 0 { // a move or restore has replaced the keyspace with one that has a new ID
+	if k.Info().ReplacesID != 0 { // the keyspace is the obsolete source of a completed move or restore
 		return ErrKeyspaceNotFound
 	}
 	a.recordDeletedName(k, rev)
@@ -149,7 +151,8 @@ func (a *applier) softDeletePlacement(body []byte) (proto.Message, error) {
 	case a.machine.group == FirstGroup:
 		return nil, ErrMalformedCommand
 	case at < a.machine.minPlacementIndex.Load():
-		// The command is based on an old catalog, and the keyspace may have been undeleted since.
+		// The command was proposed from an outdated keyspace catalog, and the keyspace may have been
+		// undeleted since.
 		return nil, ErrStalePlacement
 	}
 	if k := a.machine.keyspacesByID[id]; k != nil && a.machine.importersByKeyspace[id] == nil {
@@ -202,10 +205,10 @@ func (a *applier) undeleteKeyspace(d *decoder) error {
 	return nil
 }
 
-// detachDeletedName is called when a keyspace is undeleted under a new name. It keeps the deletion record of
-// the old name, because a new keyspace with that name must still start above the recorded revision. Records
-// are stored by keyspace ID, so it moves the record to an unused ID, where another deletion of the keyspace
-// cannot overwrite it.
+// preserveOldNameRecord preserves the deletion record of a keyspace's old name when the keyspace is undeleted
+// under a new name. A future keyspace with the old name needs the record in order to start at a higher
+// revision. Records are keyed by keyspace ID, so this one is moved to an unused ID, where deleting the
+// keyspace again cannot overwrite it.
 func (a *applier) detachDeletedName(name string, id KeyspaceID) {
 	c := &a.machine.catalog
 	c.mu.Lock()
@@ -231,7 +234,8 @@ func (a *applier) markKeyspaceUndeleted(k *Keyspace, name string) error {
 	}
 	i := *k.Info()
 	i.Name, i.DeletedAtUnixMillis = name, 0
-	// Use a new Keyspace value, because goroutines that still hold k have seen it as deleted.
+	// Create a new Keyspace instead of reusing k, because other goroutines may already have seen k as
+	// deleted.
 	undeleted := &Keyspace{
 		groupState: k.groupState, id: k.id, keyPrefix: k.keyPrefix, kv: k.kv, leases: k.leases, permissionChecksByLease: k.permissionChecksByLease,
 		tokens: k.tokens, accountedRowBytes: k.accountedRowBytes, undeleteIndex: a.entryIndex,

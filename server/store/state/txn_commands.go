@@ -124,7 +124,7 @@ func (c *writeTxn) executeOp(op *pb.RequestOp) (*pb.ResponseOp, error) {
 	case *pb.RequestOp_RequestRange:
 		r := &pb.RangeResponse{Header: c.newResponseHeader()}
 		if err := c.readForResponse(o.RequestRange, r); err != nil {
-			return nil, fmt.Errorf("range in a validated transaction: %s", err)
+			return nil, fmt.Errorf("execute a range request in a transaction: %s", err)
 		}
 		return txn.NewRangeResponseOp(r), nil
 	case *pb.RequestOp_RequestPut:

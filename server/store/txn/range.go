@@ -37,7 +37,7 @@ func Range(from Reader, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 		all := len(kvs)
 		kvs, resp.More = kvs[:r.Limit], true
 		if all > 2*len(kvs) {
-			kvs = cloneKVs(kvs) // copy the results, so that the memory they share with the dropped ones can be freed
+			kvs = cloneKVs(kvs) // copy the remaining key-value pairs, so that the memory they share with the discarded ones can be freed
 		}
 	}
 	resp.Kvs = kvs
@@ -74,9 +74,9 @@ func SortAndStripValues(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.Ke
 	return kvs
 }
 
-// ReadLimit returns how many keys must be read for a range request. That is one more than the request's
-// limit, to find out whether to set RangeResponse.More. It returns 0, meaning all keys, if the result is
-// sorted or filtered afterwards.
+// ReadLimit returns how many keys must be read for a range request. It is the request's limit plus one; the
+// extra key shows whether to set RangeResponse.More. It is 0, meaning all keys, if the result is sorted or
+// filtered afterwards.
 func ReadLimit(r *pb.RangeRequest) int64 {
 	switch {
 	case r.Limit <= 0 || !isDefaultOrder(r.SortTarget, r.SortOrder) || hasRevisionFilter(r):
@@ -87,9 +87,9 @@ func ReadLimit(r *pb.RangeRequest) int64 {
 	return r.Limit + 1
 }
 
-// isDefaultOrder reports whether a range request's limit can be applied while reading in key order. That
-// holds for every sort target if no sort order is given: as in etcd, the limit is then applied in key order,
-// and only the selected key-value pairs are sorted by the target.
+// canLimitInKeyOrder reports whether a range request's limit can be applied while reading in key order. That
+// is true for ascending key order, and for any sort target if no sort order is given. In the second case, as
+// in etcd, the first keys are selected and only those are sorted by the target.
 func isDefaultOrder(t pb.RangeRequest_SortTarget, o pb.RangeRequest_SortOrder) bool {
 	return o == pb.RangeRequest_NONE || (t == pb.RangeRequest_KEY && o == pb.RangeRequest_ASCEND)
 }

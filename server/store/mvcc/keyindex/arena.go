@@ -17,9 +17,10 @@ const (
 	// firstArenaChunkBytes is the size of the first chunk. Chunks double in size up to maxArenaChunkBytes, so that a
 	// small index uses little memory.
 	firstArenaChunkBytes = 2 << 10
-	// A block of at least minStandaloneBlockBytes gets its own Go allocation instead of a part of a chunk. So
-	// does every new block once the arena has maxArenaChunks chunks (8 GiB). The arenaRef of such a block is
-	// standaloneBlockFlag plus its ID in arena.standaloneBlocks.
+	// minStandaloneBlockBytes is the size from which a block is allocated separately on the Go heap instead
+	// of within an arena chunk. Once the arena has maxArenaChunks chunks (8 GiB), all new blocks are
+	// allocated that way. The arenaRef of such a block is standaloneBlockFlag plus the block's ID in
+	// arena.standaloneBlocks.
 	minStandaloneBlockBytes = 16 << 10
 	standaloneBlockFlag     = 1 << 31
 )

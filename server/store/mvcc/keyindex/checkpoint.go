@@ -56,7 +56,8 @@ var (
 
 var crc32cTable = crc32.MakeTable(crc32.Castagnoli)
 
-// CheckpointHeader identifies the state that a checkpoint was taken of.
+// CheckpointHeader is the header of an index checkpoint file. It identifies the keyspace, Raft index and
+// revision at which the checkpoint was taken.
 type CheckpointHeader struct {
 	KeyspacePrefix uint32
 	// AppliedIndex and AppliedTerm identify the last applied Raft entry.
@@ -138,7 +139,7 @@ func (w *checkpointBlockWriter) appendEncodedKeys(part []byte, complete bool) er
 
 func (w *checkpointBlockWriter) checkBlockSize() error {
 	if size := len(w.currentBlock) - blockHeaderBytes; size > maxCheckpointBlockBytes {
-		return fmt.Errorf("%w: it needs %d bytes, the limit is %d", ErrKeyHistoryTooLarge, size, maxCheckpointBlockBytes)
+		return fmt.Errorf("%w: the encoded size is %d bytes, the limit is %d", ErrKeyHistoryTooLarge, size, maxCheckpointBlockBytes)
 	}
 	return nil
 }

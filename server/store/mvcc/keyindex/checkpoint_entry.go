@@ -28,8 +28,8 @@ func (k *checkpointEntry) appendTo(b, last []byte) []byte {
 	return b
 }
 
-// appendWithoutOlderRevs appends the encoded entry to b, up to but excluding the list of older revisions. The
-// parameter older is the length of that list.
+// appendWithoutOlderRevs appends the encoded entry to b, except for the list of older revisions at its end.
+// older is the length of that list.
 func (k *checkpointEntry) appendWithoutOlderRevs(b, last []byte, older int) []byte {
 	shared := commonPrefixLen(last, k.key)
 	b = binary.AppendUvarint(b, uint64(shared))
@@ -53,8 +53,8 @@ func (k *checkpointEntry) appendWithoutOlderRevs(b, last []byte, older int) []by
 	return b
 }
 
-// appendOlderRevision appends one of a key's older revisions to b. The main revision is stored as the
-// difference from newer, the main revision that was encoded just before it.
+// appendOlderRevision appends the encoding of one of a key's older revisions to b. The main revision is
+// delta-encoded against newer, the key's next newer main revision.
 func appendOlderRevision(b []byte, newer int64, at Revision) []byte {
 	b = binary.AppendUvarint(b, uint64(newer-at.Main))
 	sub := uint64(at.Sub) << 1
@@ -151,8 +151,8 @@ func (d *checkpointEntryDecoder) readSubRev() uint32 {
 	return uint32(v)
 }
 
-// readLength reads a length that must not exceed limit. For a list, limit is the number of remaining bytes,
-// because each element takes at least one.
+// readLength reads a length and fails if it exceeds limit. To read a list's length, pass the number of
+// remaining bytes as limit, because each element takes at least one byte.
 func (d *checkpointEntryDecoder) readLength(limit int) int {
 	v := d.readUvarint()
 	if v > uint64(limit) {

@@ -20,13 +20,13 @@ const maxInsertBatchesInFlight = 4
 // keyInsertBatch is a list of stored keys to insert into the tree and the hash table.
 type keyInsertBatch struct {
 	hashedKeys []hashedKey
-	// keyTable is a shallow copy of the index's key table that includes these keys. The inserter can use it
-	// without a lock, because the checkpointReader only appends to the original and never touches these keys'
-	// memory again.
+	// keyTable is a shallow copy of the index's key table that includes the keys of this batch. The
+	// indexInserter can read it without a lock, because the checkpointReader only appends to the original
+	// table and never modifies these keys.
 	keyTable keyTable
 }
 
-// hashedKey is a key and its hash.
+// hashedKey is a key ID together with the hash of the key's bytes.
 type hashedKey struct {
 	id   KeyID
 	hash uint64
@@ -37,7 +37,7 @@ func newIndexInserter(x *Index) *indexInserter {
 		index: x, treeBuilder: treeBuilder{tree: &x.tree},
 		batchCh: make(chan keyInsertBatch, maxInsertBatchesInFlight), recycledSliceCh: make(chan []hashedKey, maxInsertBatchesInFlight), doneCh: make(chan struct{}),
 	}
-	for range maxInsertBatchesInFlight - 1 { // the checkpointReader already holds one slice
+	for range maxInsertBatchesInFlight - 1 { // one fewer, because the checkpointReader starts with a slice of its own
 		l.recycledSliceCh <- nil
 	}
 	go l.run()
@@ -71,7 +71,8 @@ func (l *indexInserter) closeAndWait() {
 // finishTreeAndHashTable completes the tree and the hash table. It must be called after closeAndWait.
 func (l *indexInserter) finishTreeAndHashTable() {
 	l.treeBuilder.buildBranchLevels()
-	// The hash table is too small only if the checkpoint has more than maxPreallocatedKeys keys.
+	// Grow the hash table if necessary. It was presized, so this happens only if the checkpoint has more than
+	// maxPreallocatedKeys keys.
 	for l.index.Len() > int(l.index.hashTable.bucketCount) {
 		l.index.splitBucket()
 	}

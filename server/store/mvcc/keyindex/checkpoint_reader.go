@@ -35,8 +35,8 @@ func wrapErrorWithOffset(offset int64, err error) error {
 	return fmt.Errorf("offset %d: %w", offset, err)
 }
 
-// The hash table is sized for 1/hashTableHeadroomDivisor more keys than the checkpoint has, because startup usually
-// adds some and the table grows slowly.
+// hashTableHeadroomDivisor sizes the hash table when a checkpoint with n keys is loaded: it gets room for
+// n/hashTableHeadroomDivisor extra keys. Startup usually adds some keys, and growing the table is slow.
 const hashTableHeadroomDivisor = 4
 
 // maxPreallocatedKeys limits the number of keys for which memory is preallocated, because the key count in a
@@ -58,8 +58,8 @@ type checkpointReader struct {
 	// pendingLeafKeys buffers the most recently read keys until there are enough for one B+ tree leaf. They
 	// are then stored together, so that they can share a prefix.
 	pendingLeafKeys sortedKeyBuffer
-	// keysToInsert holds the keys that have not been sent to the indexInserter yet. Its last elements are the
-	// keys in pendingLeafKeys, which cannot be sent until their bytes are stored.
+	// keysToInsert holds the keys that have been read but not yet sent to the indexInserter. The keys at its
+	// end are also in pendingLeafKeys, and cannot be sent until their bytes are stored in the key table.
 	keysToInsert []hashedKey
 	inserter     *indexInserter
 }

@@ -8,8 +8,8 @@ import (
 // CheckpointWriter writes a checkpoint of an index incrementally. Between its calls, revisions may be added
 // to the index but not removed.
 type CheckpointWriter struct {
-	// Header identifies the state to write. Revisions after Header.Revision are left out of the checkpoint.
-	// If the index has any, their rows must be replayed when the checkpoint is loaded; see LastRequiredRev.
+	// Header identifies the state that the checkpoint captures. Revisions after Header.Revision are left out,
+	// and must be replayed from their rows when the checkpoint is loaded; see LastRequiredRev.
 	Header CheckpointHeader
 	// LastRequiredRev is the latest revision whose rows must exist when the checkpoint is loaded.
 	LastRequiredRev int64
@@ -27,11 +27,12 @@ type CheckpointWriter struct {
 	// remainingOlderRevCount is the number of revisions of resumeKey that are still to be encoded, if
 	// EncodeNextKeys stopped partway through that key. Otherwise it is 0.
 	remainingOlderRevCount int
-	// lastEncodedMainRev is the main revision encoded last, against which the next one is delta-encoded.
+	// lastEncodedMainRev is the most recently encoded main revision. The next revision is encoded as a delta
+	// from it.
 	lastEncodedMainRev int64
 }
 
-// NewCheckpointWriter returns a writer that starts at the first key.
+// NewCheckpointWriter returns a CheckpointWriter that writes an index checkpoint with the header h to w.
 func NewCheckpointWriter(w io.WriterAt, h CheckpointHeader) *CheckpointWriter {
 	m := &CheckpointWriter{Header: h, output: w, fileOffset: checkpointHeaderBytes}
 	m.blockWriter = newCheckpointBlockWriter(&m.unwrittenBlocks)
@@ -56,8 +57,8 @@ func (m *CheckpointWriter) EncodeNextKeys(x *Index, n int) (more bool) {
 	return more
 }
 
-// encodeKey encodes up to n revisions of a key, newest first, and returns n minus the number that it
-// processed.
+// encodeKey encodes up to n revisions of a key, newest first. It returns how many more revisions the caller
+// may encode within the limit n.
 func (m *CheckpointWriter) encodeKey(x *Index, id KeyID, n int) int {
 	if m.remainingOlderRevCount == 0 {
 		n--
@@ -96,7 +97,8 @@ func (m *CheckpointWriter) WriteEncodedKeys() error {
 	return err
 }
 
-// Finish completes the checkpoint after all keys have been read. It writes the header last.
+// Finish completes the checkpoint after all keys have been encoded. It writes the trailer and then the
+// header.
 func (m *CheckpointWriter) Finish() error {
 	if err := m.blockWriter.writeTrailer(); err != nil {
 		return err
@@ -108,8 +110,9 @@ func (m *CheckpointWriter) Finish() error {
 	return err
 }
 
-// fillEntryAtRevision fills k with the state of a key as of rev, except for its older revisions. It returns
-// the number of revisions that the key had then, or 0 if it did not exist.
+// fillEntryAtRevision fills the checkpoint entry k with the state that a key had at revision rev, but does
+// not set k.olderRevs. It returns the number of revisions that the key had at rev, or 0 if it did not exist
+// yet.
 func (x *Index) fillEntryAtRevision(id KeyID, rev int64, k *checkpointEntry) int {
 	r := x.record(id)
 	n := x.keyTable.countRevisionsUpTo(r, rev)
@@ -124,8 +127,9 @@ func (x *Index) fillEntryAtRevision(id KeyID, rev int64, k *checkpointEntry) int
 			k.createRev, k.version = x.keyTable.createRevAndVersion(r)
 		}
 	case !k.newestRev.Tombstone:
-		// The index knows the create revision and version only for the key's latest revision. These
-		// placeholders are overwritten when that revision is replayed after loading the checkpoint.
+		// The index keeps the create revision and version only for a key's latest revision, which is newer
+		// than this checkpoint. Write dummy values; they are overwritten when the newer revision is replayed
+		// after loading the checkpoint.
 		k.createRev, k.version = k.newestRev.Main, 1
 	}
 	return n

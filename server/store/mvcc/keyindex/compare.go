@@ -16,7 +16,7 @@ func (x *Index) Compare(y *Index) error {
 	x.Ascend(nil, nil, func(id KeyID, live bool) bool {
 		key := x.AppendKey(nil, id)
 		if n == len(ids) || y.Find(key) != ids[n] || !x.isKeyStateEqual(id, y, ids[n]) || live != x.IsLive(id) {
-			err = fmt.Errorf("key %q differs", key)
+			err = fmt.Errorf("key %q differs between the two indexes", key)
 		}
 		n++
 		return err == nil

@@ -17,7 +17,7 @@ const (
 // bits of its hash h.
 func newChainLink(id KeyID, h uint64) uint32 {
 	if id > chainLinkIDMask {
-		panic("mvcc: more than 2^28 keys")
+		panic("mvcc: the key index cannot hold more than 2^28 keys")
 	}
 	return uint32(id) | chainLinkTag(h)
 }
@@ -113,7 +113,7 @@ func (x *Index) splitBucket() {
 	*stay, *move = 0, 0
 }
 
-// removeFromHashTable removes a record from the hash table.
+// removeFromHashTable unlinks a key's record from its hash bucket. h is the hash of the key.
 func (x *Index) removeFromHashTable(id KeyID, h uint64) {
 	at := x.hashTable.chainHeadForHash(h)
 	for KeyID(*at&chainLinkIDMask) != id {

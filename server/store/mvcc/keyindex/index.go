@@ -104,8 +104,8 @@ func (x *Index) CreateRevAndVersion(id KeyID) (created, version int64) {
 // NthRevision returns the i-th revision of a key, counted from the oldest.
 func (x *Index) NthRevision(id KeyID, i int) Revision { return x.keyTable.nthRevision(x.record(id), i) }
 
-// RevisionPositionsSince returns the half-open range [first, end) of the indexes at which NthRevision returns
-// a key's revisions at or after rev.
+// RevisionPositionsSince returns the positions [first, end) of a key's revisions that are at or after rev.
+// Pass the positions to NthRevision to get the revisions.
 func (x *Index) RevisionPositionsSince(id KeyID, rev int64) (first, end int) {
 	r := x.record(id)
 	if r.newestMainRev < rev {
@@ -133,8 +133,8 @@ func (x *Index) VisibleRevision(id KeyID, rev int64) (Revision, bool) {
 	return at, !at.Tombstone
 }
 
-// VisibleRevisionBefore is like VisibleRevision for a read in the middle of a transaction, which sees only
-// the changes before the main and sub revision given by next.
+// VisibleRevisionBefore is like VisibleRevision for a read in the middle of a transaction. Such a read sees
+// only the changes before next, comparing both the main and the sub revision.
 func (x *Index) VisibleRevisionBefore(id KeyID, next Revision) (Revision, bool) {
 	if d := x.pendingDeleteForKey(id); d != nil && d.FirstTombstoneRev.Before(next) {
 		return Revision{}, false
@@ -142,9 +142,10 @@ func (x *Index) VisibleRevisionBefore(id KeyID, next Revision) (Revision, bool) 
 	return x.keyTable.revisionBefore(x.record(id), next)
 }
 
-// CountCompactableRevisions returns how many of a key's oldest revisions a compaction to rev removes. Of the
-// revisions at or below rev, it removes all but the latest, and the latest too if that is a tombstone below
-// rev. As in etcd, a tombstone at exactly rev is kept, so that a watch starting at rev still sees it.
+// CountCompactableRevisions returns how many of a key's oldest revisions a compaction to rev removes. The
+// compaction keeps only the latest revision at or below rev, and removes that one too if it is a tombstone
+// below rev. As in etcd, a tombstone at exactly rev is kept, so that a watch starting at rev still sees the
+// deletion.
 func (x *Index) CountCompactableRevisions(id KeyID, rev int64) int {
 	r := x.record(id)
 	n := x.keyTable.countRevisionsUpTo(r, rev)
@@ -262,8 +263,8 @@ func (x *Index) RestoreRevision(key []byte, at Revision, created, version, lease
 	x.leases.set(id, lease)
 }
 
-// RemoveOldestRevisions removes the n oldest revisions of a key. If n covers all its revisions, it removes
-// the key itself; the key must then be deleted, that is, end with a tombstone.
+// RemoveOldestRevisions removes the n oldest revisions of a key. If no revision is left, it removes the key
+// from the index; that is allowed only if the key's latest revision is a tombstone.
 func (x *Index) RemoveOldestRevisions(id KeyID, n int) {
 	r := x.record(id)
 	if n == x.keyTable.revisionCount(r) {

@@ -19,8 +19,8 @@ const (
 	sharedPrefixHeaderBytes = 8
 )
 
-// keyBlockLen returns the size of the arena block for a key that stores rest bytes itself, plus a reference
-// to a shared prefix if hasPrefix is set.
+// keyBlockLen returns the number of arena bytes needed to store a key with the given suffix length. If
+// hasPrefix is set, that includes a reference to the key's shared prefix.
 func keyBlockLen(rest int, hasPrefix bool) int {
 	n := 1
 	for v := rest << 1; v >= 0x80; v >>= 7 {
@@ -117,7 +117,7 @@ func (t *keyTable) sharedPrefixRef(id KeyID) arenaRef {
 	return p
 }
 
-// appendKey appends the key of a record.
+// appendKey appends the bytes of the key with the given ID to dst.
 func (t *keyTable) appendKey(dst []byte, id KeyID) []byte {
 	prefix, rest := t.prefixAndSuffix(id)
 	return append(append(dst, prefix...), rest...)
@@ -146,8 +146,8 @@ func (t *keyTable) compareKey(id KeyID, key []byte) int {
 	return bytes.Compare(rest, key[n:])
 }
 
-// comparePrefix compares key with the stored key id, like bytes.Compare, but considers only their first
-// bytes. The parameter skip is the number of those bytes; the stored key must be at least that long.
+// comparePrefix compares the first skip bytes of key with those of the stored key id, like bytes.Compare. The
+// stored key must be at least skip bytes long.
 func (t *keyTable) comparePrefix(key []byte, id KeyID, skip int) int {
 	prefix, rest := t.prefixAndSuffix(id)
 	if len(prefix) >= skip {
@@ -182,8 +182,8 @@ func (t *keyTable) commonPrefixLen(id KeyID, key []byte) int {
 	return n
 }
 
-// sharePrefix stores the common prefix of the given keys only once, if that saves memory. skip is the length
-// of the prefix, which all the keys must have.
+// sharePrefix makes the given keys share one copy of their common prefix, if that saves memory. skip is the
+// length of that prefix.
 func (t *keyTable) sharePrefix(ids []KeyID, skip int) {
 	if skip <= sharedPrefixRefBytes {
 		return

@@ -29,8 +29,8 @@ type pendingDelete struct {
 	nextKeyIndex int
 }
 
-// Tombstone describes a tombstone that was added to a key of a large delete. Lease is the lease that the key
-// had.
+// Tombstone describes the tombstone that a LargeDelete added to one key. Lease is the lease that the key was
+// attached to.
 type Tombstone struct {
 	ID       KeyID
 	Revision Revision
@@ -83,12 +83,13 @@ func (x *Index) matchesLease(d *LargeDelete, id KeyID) bool {
 	return d.Lease == 0 || x.leases.get(id) == d.Lease
 }
 
-// wasDeletedBy reports whether d deleted a key. The key must be in d's range and have a revision at or after
-// d.FirstTombstoneRev.
+// wasDeletedBy reports whether the large delete d deleted the key r. The key must be in d's range and have a
+// revision at or after d.FirstTombstoneRev.
 func (x *Index) wasDeletedBy(d *LargeDelete, r *keyRecord) bool {
 	if d.Lease != 0 {
-		// The key's lease at the time is no longer known. But a lease revocation has a revision to itself, so
-		// any change of the key at that revision must be this delete.
+		// The index does not keep past leases, so it cannot tell whether the key was attached to d.Lease. But
+		// a lease revocation is the only change in its revision, so a key that changed at that revision was
+		// deleted by d.
 		n := x.keyTable.countRevisionsUpTo(r, d.FirstTombstoneRev.Main)
 		return n > 0 && x.keyTable.nthRevision(r, n-1).Main == d.FirstTombstoneRev.Main
 	}
@@ -113,8 +114,8 @@ func (x *Index) AddTombstones(dst []Tombstone, n int) (added []Tombstone, oldest
 	d := x.pendingDeletes[0]
 	for end := min(d.nextKeyIndex+n, len(d.keyIDs)); d.nextKeyIndex < end; d.nextKeyIndex++ {
 		if x.record(d.keyIDs[d.nextKeyIndex]).newestRevision().Before(d.FirstTombstoneRev) {
-			// The key has not changed since the delete. Otherwise, a later put has already added its
-			// tombstone.
+			// Add a tombstone only if the key has not changed since the delete. If the key was put again,
+			// that put has already added the tombstone.
 			dst = append(dst, x.addTombstone(d, d.nextKeyIndex))
 		}
 	}
@@ -162,8 +163,8 @@ func (x *Index) pendingDeleteForKey(id KeyID) *pendingDelete {
 	return nil
 }
 
-// markDeletedInSubtree marks keys in a subtree as deleted and returns their number. ids lists the keys in order, and
-// may continue with keys of later subtrees.
+// markDeletedInSubtree marks keys in a subtree as deleted and returns how many it marked. ids lists the keys
+// to mark, in key order, and may end with keys that belong to later subtrees.
 func (t *bPlusTree) markDeletedInSubtree(node uint32, height int, from, to []byte, ids []KeyID) (n int) {
 	if height == 0 {
 		l := t.mutableLeaf(node)

@@ -1,8 +1,8 @@
 package keyindex
 
 const (
-	// keysPerLeasePage is the number of keys per leaseTable page, and the number of bits per word of a
-	// LeaseBitmap.
+	// keysPerLeasePage is the number of keys per page of a leaseTable. It is 64, so that each page
+	// corresponds to one word of a LeaseBitmap.
 	keysPerLeasePage = 64
 	// KeyVisitsPerLookup is approximately how many keys LeaseBitmap.ForEachKey visits in the time of one key
 	// lookup.
@@ -66,8 +66,8 @@ type LeaseBitmap struct {
 	bits []uint64
 }
 
-// LeaseBitmap returns the bitmap of the keys attached to lease. Unlike the leaseTable, the bitmap fits into
-// the CPU cache, which makes a scan in key order four times as fast.
+// LeaseBitmap returns a bitmap of the keys attached to lease. Filtering a key scan with the bitmap is four
+// times as fast as looking up each key's lease, because the bitmap fits into the CPU cache.
 func (x *Index) LeaseBitmap(lease int64) LeaseBitmap {
 	bits := make([]uint64, len(x.leases.pages))
 	for i, page := range x.leases.pages {
@@ -83,8 +83,8 @@ func (x *Index) LeaseBitmap(lease int64) LeaseBitmap {
 	return LeaseBitmap{x, bits}
 }
 
-// LeaseBitmapCost estimates the time needed to build a LeaseBitmap. The unit is the time that
-// LeaseBitmap.ForEachKey takes to visit one key.
+// LeaseBitmapCost estimates the cost of building a LeaseBitmap, expressed as the number of keys that
+// LeaseBitmap.ForEachKey could visit in the same time.
 func (x *Index) LeaseBitmapCost() int64 { return 4 * int64(len(x.leases.pages)) }
 
 // ForEachKey is like Index.ForEachLiveKey, restricted to the keys in the bitmap.

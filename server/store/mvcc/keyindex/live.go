@@ -36,8 +36,8 @@ func (t *bPlusTree) forEachLiveKeyInSubtree(node uint32, height int, from, to []
 }
 
 // forEachLiveChild calls fn for each child of b that overlaps the key range and has non-deleted keys, until
-// fn returns false. Only the first child receives the lower bound and only the last the upper bound; the
-// others receive nil.
+// fn returns false. fn receives from only for the first child and to only for the last child; all other
+// bounds are nil, meaning unbounded.
 func (t *bPlusTree) forEachLiveChild(b *branchNode, from, to []byte, fn func(i int, from, to []byte) bool) (more bool) {
 	i, last := 0, int(b.keyCount)-1
 	if from != nil {
@@ -58,7 +58,7 @@ func (t *bPlusTree) forEachLiveChild(b *branchNode, from, to []byte, fn func(i i
 	return more
 }
 
-// slotMaskForRange returns a bitmask of the leaf's slots that are in the range.
+// slotMaskForRange returns a bitmask of the positions in a leaf whose keys are in from <= key < to.
 func (t *bPlusTree) slotMaskForRange(l *leafNode, from, to []byte) uint64 {
 	i, end := 0, int(l.keyCount)
 	if from != nil {

@@ -8,7 +8,8 @@ import (
 // sortedRunMerger does a k-way merge of the sorted runs of an external sort (see RevisionSorter). It yields
 // each key once, in order, with its revisions from all runs.
 type sortedRunMerger struct {
-	// cursorHeap is a min-heap of the runs by their next key. Among equal keys, the newest run comes first.
+	// cursorHeap is a min-heap of the sorted runs being merged, ordered by their next key. For equal keys,
+	// the run with the newest revisions comes first.
 	cursorHeap   []*sortedRunCursor
 	currentEntry checkpointEntry
 }
@@ -23,7 +24,7 @@ type sortedRunCursor struct {
 	decoder checkpointEntryDecoder
 }
 
-var errCorruptRun = errors.New("mvcc: cannot decode a sorted run of rows")
+var errCorruptRun = errors.New("mvcc: cannot decode sorted revisions while building the key index")
 
 func newSortedRunMerger(runs [][]byte) (*sortedRunMerger, error) {
 	m := &sortedRunMerger{}
@@ -63,7 +64,7 @@ func (m *sortedRunMerger) nextEntry() (*checkpointEntry, error) {
 	return k, nil
 }
 
-// advanceTopCursor moves the run at the top of the heap to its next key.
+// advanceTopCursor advances the cursor at the top of the merge heap to its next key.
 func (m *sortedRunMerger) advanceTopCursor() error {
 	r := m.cursorHeap[0]
 	if len(r.decoder.remaining) == 0 {

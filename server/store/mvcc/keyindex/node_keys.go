@@ -45,9 +45,10 @@ func commonPrefixLen(a, b []byte) int {
 	return i
 }
 
-// searchNode returns the first position in a node whose key is >= key, and whether the two are equal. p is an
-// optional stored prefix (see key_bytes.go) that speeds up the search. If it is nonzero, either it must start
-// with the node's common prefix or that prefix must start with it.
+// searchNode returns the position of the first key in a node that is >= key, and whether the two are equal.
+//
+// p optionally refers to a shared key prefix (see key_bytes.go), which speeds up the search. Either that
+// prefix must start with the common prefix of the node's keys, or vice versa.
 func (t *bPlusTree) searchNode(k *nodeKeys, key []byte, p arenaRef) (int, bool) {
 	n := int(k.keyCount)
 	if n == 0 {
@@ -91,9 +92,9 @@ func (t *bPlusTree) searchNode(k *nodeKeys, key []byte, p arenaRef) (int, bool) 
 	return lo, false
 }
 
-// comparePrefix compares the start of key with the common prefix of a node's keys. If the stored prefix p is
-// long enough, it reads the bytes from there, because p is more likely to be in the CPU cache than any single
-// key.
+// comparePrefix compares the start of key with the common prefix of a node's keys. It reads the common prefix
+// from the shared prefix p if p is long enough, because p is more likely to be in the CPU cache than any
+// single key.
 func (t *bPlusTree) comparePrefix(k *nodeKeys, key []byte, p arenaRef) int {
 	skip := int(k.commonPrefixLen)
 	if p != 0 {
@@ -104,7 +105,7 @@ func (t *bPlusTree) comparePrefix(k *nodeKeys, key []byte, p arenaRef) int {
 	return t.keyTable.comparePrefix(key, k.keyIDs[0], skip)
 }
 
-// replaceSlotKey replaces the key at slot i with one that sorts into the same slot.
+// replaceSlotKey replaces the key at position i of a node with the key id, which must keep the node sorted.
 func (t *bPlusTree) replaceSlotKey(k *nodeKeys, i int, id KeyID) {
 	if k.keyIDs[i] == id {
 		return
@@ -114,8 +115,8 @@ func (t *bPlusTree) replaceSlotKey(k *nodeKeys, i int, id KeyID) {
 	k.keyIDs[i], k.abbreviatedKeys[i] = id, abbreviateKey(key, int(k.commonPrefixLen))
 }
 
-// insertSlot inserts a key at position i of a node that is not full. p is an optional stored prefix, as for
-// searchNode.
+// insertSlot inserts a key at position i of a node that is not full. p optionally refers to a shared key
+// prefix; see searchNode.
 func (t *bPlusTree) insertSlot(k *nodeKeys, i int, id KeyID, key []byte, p arenaRef) {
 	if k.keyCount == 0 {
 		k.commonPrefixLen = int32(len(key))

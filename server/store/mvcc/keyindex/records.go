@@ -33,8 +33,8 @@ type keyRecord struct {
 	keyRef arenaRef
 	// nextInBucket is the link to the next key in the same bucket of the hash table.
 	nextInBucket uint32
-	// historyRef is the arena block with the older revisions, the create revision and the version. It is 0 if
-	// the latest revision created the key and there are no older revisions.
+	// historyRef points to the arena block with the key's older revisions, create revision and version. It is
+	// 0 for a key that has been put only once.
 	historyRef arenaRef
 }
 
@@ -135,8 +135,8 @@ func (t *keyTable) removeOldestRevisions(r *keyRecord, n int) {
 	t.resizeOlderRevisions(r, left, n)
 }
 
-// resizeOlderRevisions resizes a key's list of older revisions to n elements, after dropping as many of the
-// oldest as skip says. It returns the arena block that holds the list, which may have moved.
+// resizeOlderRevisions drops the first skip elements from a key's list of older revisions, and resizes the
+// list to n elements. It returns the list's arena block, which may have been reallocated.
 func (t *keyTable) resizeOlderRevisions(r *keyRecord, n, skip int) []byte {
 	oldBlock := t.historyBlock(r)
 	if oldBlock != nil && len(oldBlock) == historyBlockBytes(n) {

@@ -38,8 +38,8 @@ func (s *RevisionSorter) AddToIndex(x *Index) error {
 			return err
 		}
 		for i := len(k.olderRevs) - 1; i >= 0; i-- {
-			// The create revision, version and lease are placeholders, which adding the newest revision
-			// overwrites.
+			// Pass dummy values for the create revision, version and lease. Restoring the newest revision
+			// below overwrites them.
 			x.RestoreRevision(k.key, k.olderRevs[i], k.olderRevs[i].Main, 1, 0)
 		}
 		x.RestoreRevision(k.key, k.newestRev, k.createRev, k.version, k.lease)
@@ -53,8 +53,8 @@ type sortedIndexBuilder struct {
 	// pendingLeafKeys buffers the most recent keys until there are enough for one B+ tree leaf. They are then
 	// stored together, so that they can share a prefix.
 	pendingLeafKeys sortedKeyBuffer
-	// keyHashes[i] is the hash of the key with the ID i+1. The hashes are kept because the hash table is
-	// filled only at the end, when its size is known.
+	// keyHashes[i] is the hash of the key with ID i+1. The hashes are buffered because the hash table is
+	// built only after the last key, when its size is known.
 	keyHashes []uint64
 }
 

@@ -11,11 +11,11 @@ const (
 	fanout = 64
 	// Two sibling nodes are merged if they have at most maxSlotsToMergeSiblings keys in total.
 	maxSlotsToMergeSiblings = fanout / 2
-	// Instead of being split, a full leaf moves keys into its left sibling if that has at most
+	// A full leaf avoids a split by moving keys into its left sibling, if the sibling has at most
 	// maxSiblingKeysForSpill keys.
 	maxSiblingKeysForSpill = fanout * 3 / 4
-	// slotsForOutOfOrderKeys is the number of slots that such a move leaves free in the left sibling when
-	// keys arrive nearly in order, for keys that arrive late.
+	// slotsForOutOfOrderKeys is the number of slots left free in a leaf when it receives keys from its full
+	// right sibling. They leave room for keys that are inserted slightly out of order.
 	slotsForOutOfOrderKeys = 4
 	// typicalLeafKeys is the number of keys that EstimateKeysInRange assumes for a leaf that it does not
 	// read.
@@ -31,9 +31,10 @@ type leafNode struct {
 	liveKeyMask, publishedLiveKeyMask uint64
 	// lastModifiedBatch is the bPlusTree.batchNumber of the last write batch that modified the leaf.
 	lastModifiedBatch uint64
-	// sharedPrefixRef refers to a stored prefix that some of the leaf's keys share, or is 0. A new key that
-	// starts with the prefix shares it too. Invariant: of this prefix and the keys' common prefix, the longer
-	// starts with the shorter.
+	// sharedPrefixRef points to a key prefix that is stored once and shared by keys of this leaf, or is 0. A
+	// new key that starts with the prefix shares it too.
+	//
+	// Invariant: either this prefix starts with the common prefix of the leaf's keys, or vice versa.
 	sharedPrefixRef arenaRef
 }
 
@@ -88,11 +89,11 @@ func (t *bPlusTree) findChildSlot(b *branchNode, key []byte) int {
 	return i
 }
 
-// publish ends the current write batch, so that counts with publishedOnly include its changes.
+// publish ends the current write batch, which makes its changes visible in the key counts that readers see.
 func (t *bPlusTree) publish() { t.batchNumber++ }
 
-// mutableLeaf returns a leaf for modification. On the first call for that leaf in a write batch, it saves
-// liveKeyMask as publishedLiveKeyMask, so that readers keep seeing the state before the batch.
+// mutableLeaf returns a leaf that the caller may modify. The first call in a write batch saves the leaf's
+// liveKeyMask in publishedLiveKeyMask, so that readers keep seeing the state before the batch.
 func (t *bPlusTree) mutableLeaf(node uint32) *leafNode {
 	l := t.leaves.at(node)
 	if l.lastModifiedBatch != t.batchNumber {
@@ -165,7 +166,8 @@ func (t *bPlusTree) countLiveKeysInSubtree(node uint32, height int, at countVisi
 	return n
 }
 
-// estimateKeysInSubtree estimates the number of keys in from <= key < to under a node; nil is unbounded.
+// estimateKeysInSubtree estimates the number of keys in from <= key < to in the subtree rooted at node. A nil
+// bound is unbounded.
 func (t *bPlusTree) estimateKeysInSubtree(node uint32, height int, from, to []byte) (n int) {
 	if height == 0 {
 		return bits.OnesCount64(t.slotMaskForRange(t.leaves.at(node), from, to))
@@ -199,7 +201,7 @@ func (t *bPlusTree) firstKeyInSubtree(node uint32, height int) KeyID {
 }
 
 // ascend calls fn, in order, for each key in from <= key < to until fn returns false. A nil to is unbounded.
-// Keys are compared with the bounds only in the outermost nodes.
+// Only the nodes at the two ends of the range need key comparisons.
 func (t *bPlusTree) ascend(from, to []byte, fn func(id KeyID, live bool) bool) {
 	if to == nil || bytes.Compare(from, to) < 0 {
 		t.ascendSubtree(t.rootNodeID, t.height, from, to, fn)
@@ -247,8 +249,8 @@ func (t *bPlusTree) ascendLeaf(l *leafNode, from, to []byte, fn func(KeyID, bool
 	return true
 }
 
-// setKeyLive marks a key as live or deleted and updates the counts above it. The key must be in the tree and
-// currently in the opposite state.
+// setKeyLive marks a key as live or deleted, and updates the live key counts of its ancestor nodes. The key
+// must be in the tree and currently in the opposite state.
 func (t *bPlusTree) setKeyLive(key []byte, live bool) {
 	node := t.rootNodeID
 	for h := t.height; h > 0; h-- {

@@ -39,8 +39,8 @@ func (b *treeBuilder) buildBranchLevels() {
 	b.finishLeaf()
 	t := b.tree
 	for len(b.levelNodeIDs) > 1 {
-		// Reuse the slice for the parent level. That is safe, because each write is behind the position that
-		// is read next.
+		// Overwrite the slice in place with the IDs of the parent level. That is safe, because an element is
+		// overwritten only after it has been read.
 		above := b.levelNodeIDs[:0]
 		for rest := b.levelNodeIDs; len(rest) > 0; {
 			n := min(len(rest), fanout)
@@ -55,7 +55,7 @@ func (b *treeBuilder) buildBranchLevels() {
 	}
 }
 
-// fillBranch sets the children of an empty branch. They must have the tree's current height.
+// fillBranch sets the children of an empty branch node. Each child must be a subtree of height t.height.
 func (t *bPlusTree) fillBranch(b *branchNode, children []uint32) {
 	for i, child := range children {
 		b.childNodeIDs[i], b.liveKeyCounts[i], b.keyIDs[i] = child, t.countLiveKeysInSubtree(child, t.height, includeStagedChanges), t.firstKeyInSubtree(child, t.height)

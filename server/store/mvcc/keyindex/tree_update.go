@@ -92,7 +92,7 @@ func (t *bPlusTree) spillToLeftSibling(b *branchNode, i int, key []byte) bool {
 	r.moveTailSlots(n, &rest.nodeKeys)
 	l.appendLiveBits(r)
 	t.appendSiblingKeys(&l.nodeKeys, &r.nodeKeys)
-	t.setLeafPrefix(l, t.firstKeyPrefixRef(l)) // appendSiblingKeys may have changed the common prefix
+	t.setLeafPrefix(l, t.firstKeyPrefixRef(l)) // required, because appendSiblingKeys may have changed the common prefix of the leaf's keys
 	r.nodeKeys, r.liveKeyMask, r.publishedLiveKeyMask = rest.nodeKeys, rest.liveKeyMask, rest.publishedLiveKeyMask
 	t.chooseLeafPrefix(r, r.sharedPrefixRef)
 	t.refreshChildSummary(b, i-1, 0)
@@ -100,8 +100,8 @@ func (t *bPlusTree) spillToLeftSibling(b *branchNode, i int, key []byte) bool {
 	return true
 }
 
-// splitPoint returns how many slots a full node keeps when it is split to insert at slot i. An insert at the
-// end starts a new node, so that ascending keys leave full nodes behind.
+// splitPoint returns how many entries stay in a full node that is split for an insert at position i. An
+// insert at the end moves no entries to the new node, so that inserting ascending keys produces full nodes.
 func splitPoint(i int) int {
 	if i == fanout {
 		return fanout
@@ -124,10 +124,11 @@ func (t *bPlusTree) addKeyToLeaf(l *leafNode, i int, id KeyID, key []byte, live 
 	}
 }
 
-// chooseLeafPrefix sets the shared key prefix for one half of a split leaf. It keeps p, the shared prefix
-// from before the split, if the keys start with it and a longer prefix would save little, because a new
-// prefix means storing all keys again. The keys need not start with p, because p can be longer than the
-// common prefix of the old leaf's keys.
+// chooseLeafPrefix picks the prefix that the keys of a leaf share after the leaf has been split. p is the
+// prefix from before the split, which the keys need not start with.
+//
+// Changing the prefix means rewriting all keys of the leaf. The leaf therefore keeps p if its keys start with
+// p and a longer prefix would save little memory.
 func (t *bPlusTree) chooseLeafPrefix(l *leafNode, p arenaRef) {
 	t.extendCommonPrefix(&l.nodeKeys)
 	skip := int(l.commonPrefixLen)
@@ -166,20 +167,22 @@ func (l *leafNode) removeKeyAt(i int) {
 	l.publishedLiveKeyMask = l.publishedLiveKeyMask&below | l.publishedLiveKeyMask>>1&^below
 }
 
-// moveLiveBitsTo moves the bits at position i and above from l's live key masks to those of the empty leaf r.
+// moveLiveBitsTo moves the live/deleted flags of the keys at position i and above from leaf l to the empty
+// leaf r.
 func (l *leafNode) moveLiveBitsTo(i int, r *leafNode) {
 	r.liveKeyMask, r.publishedLiveKeyMask = l.liveKeyMask>>i, l.publishedLiveKeyMask>>i
 	l.liveKeyMask &= 1<<i - 1
 	l.publishedLiveKeyMask &= 1<<i - 1
 }
 
-// appendLiveBits appends the live key masks of the right sibling r to those of l.
+// appendLiveBits appends the live/deleted flags of the right sibling r to those of leaf l.
 func (l *leafNode) appendLiveBits(r *leafNode) {
 	l.liveKeyMask |= r.liveKeyMask << l.keyCount
 	l.publishedLiveKeyMask |= r.publishedLiveKeyMask << l.keyCount
 }
 
-// insertChild adds a child of the given height at slot i of a branch.
+// insertChild adds a child of the given height at position i of a branch node. If the node had to be split,
+// it returns the new right sibling and true.
 func (t *bPlusTree) insertChild(node uint32, i int, child uint32, height int) (uint32, bool) {
 	b := t.mutableBranch(node)
 	if int(b.keyCount) < fanout {
