@@ -166,9 +166,9 @@ func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest
 	return proposeAuthChange[*pb.AuthRoleDeleteResponse](ctx, s, state.KindRoleDelete, r)
 }
 
-// RoleGrantPermission grants a permission that overrides the role's earlier grants for the same range. While
-// the cluster's feature level is below state.FeatureLevelReplacePermission, members of the first release may
-// be present. They cannot replace a grant, so this can take two proposals: a revoke and then a grant.
+// RoleGrantPermission grants a permission, replacing the role's earlier grants for the same range. Below
+// state.FeatureLevelReplacePermission, the cluster may contain old members that cannot replace a grant. The
+// earlier grant is then revoked in a separate proposal first.
 func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
 	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {

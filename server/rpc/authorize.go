@@ -48,9 +48,9 @@ func (s *Server) identifyUser(ctx context.Context, users *auth.State) (auth.Iden
 	return identity, err
 }
 
-// identifyFromCredentials identifies the caller by its token or client certificate. The auth state in users
-// must have been loaded before this call, so that a concurrent change to users or roles makes the identity's
-// auth revision stale.
+// identifyFromCredentials identifies the caller by its auth token or client certificate. The users argument
+// must be loaded before the call. A concurrent change to users or roles then leaves the identity with an
+// outdated auth revision, which later permission checks reject.
 func (s *Server) identifyFromCredentials(ctx context.Context, users *auth.State) (auth.Identity, error) {
 	if token, ok := tokenFromContext(ctx); ok {
 		return s.identifyByToken(ctx, token)
@@ -85,8 +85,8 @@ func (s *Server) jwtKeyspaceID() uint32 {
 }
 
 // hasAppliedSimpleToken reports whether this member has applied the Raft entry at index, which issued the
-// simple token. If the keyspace has since moved to another Raft group, index refers to the old group's log.
-// The token is therefore also looked up in the keyspace's token table, which moves with the keyspace.
+// simple auth token. It also returns true if the keyspace already knows the token. That covers a keyspace
+// that has moved to another Raft group, where index refers to the old group's log.
 func (s *Server) hasAppliedSimpleToken(token string, index uint64) bool {
 	k := s.backend.Keyspace()
 	if applied, _ := k.AppliedIndexAndTerm(); applied >= index {
@@ -109,8 +109,8 @@ func (s *Server) identifyByToken(ctx context.Context, token string) (auth.Identi
 		return auth.Identity{}, auth.ErrInvalidToken
 	}
 	if !s.hasAppliedSimpleToken(token, index) {
-		// Another member issued the token. Wait until this member has applied that Raft entry, and then look
-		// the token up.
+		// The auth token was issued through another member. Wait until this member has applied the Raft entry
+		// that created it, and then look it up.
 		if err := suspendIfInline(ctx); err != nil {
 			return auth.Identity{}, err
 		}

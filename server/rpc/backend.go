@@ -63,6 +63,7 @@ type Keyspaces interface {
 	admin.KeyspaceCatalog
 	// BackendFor returns the Backend of a keyspace, which must be ready to serve requests.
 	BackendFor(k *state.Keyspace) Backend
-	// LastDeletion returns a value that changes whenever a keyspace is deleted, or 0 if none ever was.
+	// LastDeletion returns the Raft index of the most recent keyspace deletion, or 0 if no keyspace has ever
+	// been deleted.
 	LastDeletion() uint64
 }

@@ -43,8 +43,8 @@ func (s *Server) parseCallMetadata(ctx context.Context, method, kind string) *ca
 	return h
 }
 
-// countAndValidateCall counts an RPC in the request metrics. It rejects the RPC if the client's API version
-// is invalid, or if the client requires a leader and there is none (leader is 0).
+// countAndValidateCall increments the client request metric for an RPC. It returns an error if the client's
+// API version is invalid, or if the client requires a leader and there is none (leader is 0).
 func (h *callMetadata) countAndValidateCall(leader uint64) error {
 	if h.requestCounter == nil {
 		return rpctypes.ErrGRPCInvalidClientAPIVersion

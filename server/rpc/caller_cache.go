@@ -26,9 +26,9 @@ func withCallerCache(ctx context.Context) context.Context {
 	return context.WithValue(ctx, callerCacheContextKey{}, &callerIdentityCache{})
 }
 
-// resolveIdentity takes the result of verifying the caller's token, and returns the identity to use. If the
-// token has expired, or was signed before users or roles changed, resolveIdentity falls back to the cached
-// user, unless that user has since been deleted or has a new password.
+// resolveIdentity returns the identity of a long-running RPC's caller, given the result of verifying its auth
+// token. If the token has expired, or predates a change to users or roles, resolveIdentity falls back to the
+// cached user. The fallback does not apply if that user has since been deleted or has a new password.
 func (c *callerIdentityCache) resolveIdentity(identity auth.Identity, err error, users *auth.State) (auth.Identity, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

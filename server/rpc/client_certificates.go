@@ -19,7 +19,7 @@ import (
 
 // checkClientCert verifies that the keyspace still trusts the caller's certificate. If it does not,
 // checkClientCert closes the connection so that the client reconnects. started must be true if the RPC may
-// already have had an effect; otherwise the client retries the RPC transparently.
+// already have had an effect, which keeps the client from retrying it automatically.
 func (a *tenantAPI) checkClientCert(ctx context.Context, started bool) error {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -36,7 +36,8 @@ func (a *tenantAPI) checkClientCert(ctx context.Context, started bool) error {
 	if err == nil {
 		return nil
 	}
-	// Move to a handler goroutine first, because ForceReconnect needs the handler's context to find the stream.
+	// Continue on a regular handler goroutine, because ForceReconnect only works with a regular handler's
+	// context.
 	if err := suspendIfInline(ctx); err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ var (
 		"the client certificate of this connection is no longer trusted; reconnect")
 )
 
-// adminMethodPrefix is the common prefix of the methods that only cluster administrators may call.
+// adminMethodPrefix is the common prefix of the gRPC methods that only cluster administrators may call.
 const adminMethodPrefix = "/metastore.v1."
 
 // requiresAdminCA reports whether --admin-trusted-ca-file is set and the RPC is one that only cluster
@@ -68,13 +68,14 @@ func (s *Server) identifyClusterAdmin(ctx context.Context, users *auth.State) (a
 		return auth.Identity{}, errCertificateNoLongerTrusted
 	}
 	if client != nil && len(client.PeerCertificates) > 0 && len(client.VerifiedChains) == 0 {
-		grpcserver.ForceReconnect(ctx, true) // the handshake did not verify the certificate, and the client may have a newer one by now
+		grpcserver.ForceReconnect(ctx, true) // force a new TLS handshake: this one did not verify the certificate, which may have been renewed since
 	}
 	return auth.Identity{}, errNotAdministrator
 }
 
-// isClientCARemoved reports whether the CAs of the client's certificate have been removed from the trusted
-// bundle since the TLS handshake. If so, the client may have a newer certificate.
+// isClientCARemoved reports whether every CA that verified the client's certificate has been removed from the
+// trusted bundle since the TLS handshake. If so, the client should reconnect, because it may have a newer
+// certificate by now.
 func (s *Server) isClientCARemoved(client *tls.ConnectionState) bool {
 	for _, chain := range client.VerifiedChains {
 		if s.opts.IsTrustedClientCA == nil || s.opts.IsTrustedClientCA(chain[len(chain)-1]) {

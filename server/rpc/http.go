@@ -57,8 +57,8 @@ func (s *Server) NewGateway(g interface{ Serve(net.Listener) error }) (*httpapi.
 	return httpapi.NewGateway(g, httpapi.GatewayTarget{IgnoresCommonName: s.gatewayIgnoresCommonName}, s.responseMemoryBudget, s.opts.Logger)
 }
 
-// gatewayIgnoresCommonName reports whether an HTTP client presents a certificate whose common name would
-// authenticate it over gRPC. The JSON gateway does not forward that name, so it rejects such requests, as
+// hasCommonNameIdentity reports whether an HTTP client presents a certificate whose common name would
+// authenticate it over gRPC. The JSON gateway cannot forward that identity, so it rejects such requests, as
 // etcd does.
 func (s *Server) gatewayIgnoresCommonName(client *tls.ConnectionState) bool {
 	if client == nil || !s.opts.Auth.ClientCertAuth || !s.backend.Keyspace().Auth().Enabled() {
@@ -117,8 +117,8 @@ func (a *tenantAPI) gatewayTarget(host string) httpapi.GatewayTarget {
 	}
 }
 
-// currentTenantForHost returns the tenantAPI that host routes to now, or the receiver if there is none. The
-// two differ if the keyspace was deleted and recreated.
+// currentTenantForHost looks up the keyspace that host routes to now, and returns a if there is none. The
+// result differs from a if the keyspace was deleted and recreated under the same name.
 func (a *tenantAPI) currentTenantForHost(host string) *tenantAPI {
 	if name, isTenant := a.keyspaceRouter.parseKeyspaceHost(host); isTenant {
 		if now := a.keyspaceRouter.findTenant(name); now != nil {

@@ -20,8 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// inlineSuspendReason says why a handler that ran on the goroutine that reads the connection could not finish
-// there.
+// inlineSuspendReason says what a handler needs to wait for when it returns early to avoid blocking.
 //
 // Waking a goroutine costs more than a put or a get, so small KV requests are served inline: their handlers
 // run on the goroutine that reads the connection, which must never block. Before a handler blocks, it calls
@@ -45,7 +44,7 @@ const (
 
 // errSuspended is returned by a handler that would have to block while it runs on the goroutine that reads
 // the connection. The request is then resumed elsewhere, so clients never see this error.
-var errSuspended = errors.New("rpc: inline handler suspended")
+var errSuspended = errors.New("rpc: handler would block the goroutine that reads the connection")
 
 // inlineCallState is the part of a unaryCall that is used only if the RPC is served inline, that is, on the
 // goroutine that reads the connection.
@@ -53,7 +52,7 @@ type inlineCallState struct {
 	// deferredCall sends the response of an RPC that is served inline. It is nil if the RPC runs on its own
 	// goroutine.
 	deferredCall *grpcserver.DeferredCall
-	// suspendReason says what the handler has to wait for before the RPC can continue.
+	// suspendReason says what the handler needs to wait for, if it returned early to avoid blocking.
 	suspendReason inlineSuspendReason
 	// readBarrierDone is set once the RPC has waited for Backend.ReadBarrier.
 	readBarrierDone bool
@@ -73,15 +72,16 @@ type inlineCallState struct {
 // not block. c may be nil.
 func (c *unaryCall) isInline() bool { return c != nil && c.deferredCall != nil }
 
-// suspend records what the handler would have to wait for, so that the RPC can be resumed later without
-// blocking the connection's reader. The handler must return the resulting error.
+// suspend makes a handler return early instead of blocking the goroutine that reads the connection. It
+// records what the handler needs to wait for, so that the RPC can be resumed later. The handler must return
+// the resulting error.
 func (c *unaryCall) suspend(reason inlineSuspendReason) error {
 	c.suspendReason = reason
 	return errSuspended
 }
 
-// isSuspended reports whether the handler is returning early because it called suspend. The RPC is then
-// resumed later, so the handler must not record metrics yet. c may be nil.
+// isSuspended reports whether the handler is returning early to avoid blocking the goroutine that reads the
+// connection. Such an RPC is resumed later, so the handler must not record metrics yet. c may be nil.
 func (c *unaryCall) isSuspended() bool { return c != nil && c.suspendReason != notSuspended }
 
 // suspendIfInline returns errSuspended if the handler runs on the goroutine that reads the connection. The
@@ -130,7 +130,7 @@ var inlineDecoderByMethod = map[string]inlineDecoder{
 	},
 }
 
-var errTooExpensiveForInline = errors.New("rpc: request is too expensive to serve inline")
+var errTooExpensiveForInline = errors.New("rpc: request is too expensive to handle on the goroutine that reads the connection")
 
 // maxInlineTxnOps is the largest total number of compares and operations in a transaction that is served on
 // the goroutine that reads the connection.
@@ -201,16 +201,16 @@ func (s *Server) newInlineHandler(ctx context.Context, method string, decode inl
 	}
 }
 
-// resumeSuspended schedules the rest of an RPC whose handler returned early to avoid blocking. Afterwards, c
-// belongs to another goroutine.
+// resumeSuspended schedules the continuation of an RPC whose handler returned early to avoid blocking. The
+// caller must not use c afterwards, because another goroutine then owns it.
 func (c *unaryCall) resumeSuspended() {
 	reason := c.suspendReason
 	switch c.suspendReason = notSuspended; reason {
 	case needsReadBarrier:
 		c.server.readBatcher.enqueueRead(c)
 	case needsCommit:
-		// This calls NotifyOnCancel, which is allowed only once per RPC. The read batcher cannot have called it
-		// already, because no handler writes after a read barrier.
+		// proposeInlineWrite calls NotifyOnCancel, which is allowed only once per RPC. The only other caller
+		// is readBatcher, and an RPC that has waited there never proposes a write.
 		c.proposeInlineWrite()
 	default:
 		if !c.continueOnGoroutine(c.serve) {
@@ -219,8 +219,8 @@ func (c *unaryCall) resumeSuspended() {
 	}
 }
 
-// continueOnGoroutine runs rest on a goroutine that may block. It returns false if the client has already
-// canceled the RPC.
+// continueOnGoroutine finishes the RPC by calling the function rest on a separate goroutine, where it may
+// block. It returns false if the client has already canceled the RPC.
 func (c *unaryCall) continueOnGoroutine(rest func() (any, error)) bool {
 	d := c.deferredCall
 	c.deferredCall = nil

@@ -90,7 +90,8 @@ func (s *Server) keyspaceForRead(ctx context.Context, serializable bool) (*state
 		}
 	}
 	k := s.backend.Keyspace()
-	// A keyspace that looks deleted may just have moved to another Raft group. A linearizable read finds out which.
+	// A keyspace also appears deleted after it has moved to another Raft group. Use a linearizable read to
+	// tell a move from a real deletion.
 	if k.IsDeleted() && serializable {
 		return s.keyspaceForRead(ctx, false)
 	}
@@ -135,8 +136,8 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 		return nil, err
 	}
 	defer func() {
-		// Count the transaction only once. A handler that was suspended runs again and counts it then, unless it
-		// only waits for the commit.
+		// Count the transaction exactly once. A handler that returned early to avoid blocking is run again,
+		// and counts it then. The exception is needsCommit, after which the handler is not run again.
 		if c := unaryCallFromContext(ctx); !c.isSuspended() || c.suspendReason == needsCommit {
 			s.storeMetrics.txnCount.Add(1)
 		}

@@ -127,7 +127,8 @@ func (s *leaseServer) enableInlineRenewal(ctx context.Context) {
 // returns errSuspended.
 func (s *leaseServer) renewLease(ctx context.Context, id int64, resp *pb.LeaseKeepAliveResponse, mayBlock bool) (err error) {
 	if s.backend.Keyspace().Auth().Enabled() {
-		// The permission check is too slow for the connection's reader, because it visits every key of the lease.
+		// The permission check visits every key of the lease, which is too slow for the goroutine that reads
+		// the connection.
 		if !mayBlock {
 			return errSuspended
 		}
@@ -137,8 +138,8 @@ func (s *leaseServer) renewLease(ctx context.Context, id int64, resp *pb.LeaseKe
 			return err
 		}
 	}
-	// Read the revision before renewing. A client that sees its lease alive at some revision must not find it
-	// revoked at an earlier one.
+	// Read the revision before renewing. If it were read afterwards, the lease could be revoked in between,
+	// and the response would report it as alive at a revision after its revocation.
 	resp.Header.Revision, resp.ID = s.backend.Keyspace().KV().Rev(), id
 	s.fillResponseHeader(resp.Header)
 	var renewed bool
@@ -214,9 +215,9 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	return resp, nil
 }
 
-// leaseNotFoundResponse returns the LeaseTimeToLive response for a lease that does not exist. The deletion of
-// a lease's keys can become visible slightly after the lease disappears, so a linearizable read ensures that
-// the response's revision includes that deletion.
+// leaseNotFoundResponse returns the LeaseTimeToLive response for a lease that does not exist. A revoked lease
+// can disappear slightly before its keys do. A linearizable read therefore ensures that the keys are also
+// gone at the response's revision.
 func (s *leaseServer) leaseNotFoundResponse(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
 	m, err := s.keyspaceForRead(ctx, false)
 	if err != nil {

@@ -39,9 +39,9 @@ func (s *Server) newSession(ctx context.Context, lease int64) (*concurrency.Sess
 	return session, nil
 }
 
-// revokeSessionLease cleans up after a failed Lock or Campaign by revoking the session's lease, if the server
-// granted that lease itself. The client may have canceled while its key was being written, and other clients
-// would then wait behind that key until the lease expires.
+// revokeSessionLease revokes the session's lease after a failed Lock or Campaign, if the server granted that
+// lease itself. This deletes the lock or election key, which may have been written even though the RPC
+// failed. Other clients would otherwise be blocked until the lease expires.
 func (s *Server) revokeSessionLease(ctx context.Context, session *concurrency.Session, lease int64) {
 	if lease == 0 {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)

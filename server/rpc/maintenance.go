@@ -33,12 +33,12 @@ const (
 	headerMemberID         = "metastore-member"
 	headerMetaStoreVersion = "metastore-version"
 	headerCommitIndex      = "metastore-committed"
-	// These two headers hold the last index and term in the log of the first Raft group. After quorum loss,
-	// the operator compares them to find the most up-to-date member.
+	// These two headers hold the last index and term in the log of the default keyspace's Raft group. After
+	// quorum loss, the operator compares them to find the most up-to-date member.
 	headerLastLogIndex = "metastore-log-index"
 	headerLastLogTerm  = "metastore-log-term"
-	// This header holds the last log index and term of all Raft groups except the first (see
-	// Server.formatGroupLogEnds).
+	// This header holds the last log index and term of every Raft group except the default keyspace's (see
+	// Server.formatGroupLogPositions).
 	headerOtherGroupLogEnds = "metastore-other-logs"
 	headerMemberSettings    = "metastore-settings" // holds Options.MemberSettingsSummary
 	headerFeatureLevel      = "metastore-level"    // holds the cluster's feature level
@@ -61,8 +61,9 @@ func (s *Server) setStatusHeaders(ctx context.Context) {
 		headerLastLogIndex, number(index), headerLastLogTerm, number(term), headerOtherGroupLogEnds, s.formatGroupLogEnds(), headerMemberSettings, s.opts.MemberSettingsSummary, headerWriteFingerprint, s.writeFingerprint()))
 }
 
-// formatGroupLogEnds formats the last log entry of every group except the first as group:term/index. For
-// example, "2:7/31 3:6/40" means that the log of group 2 ends at index 31 in term 7.
+// formatGroupLogPositions formats the last log entry of each Raft group as group:term/index, omitting the
+// default keyspace's group. For example, "2:7/31 3:6/40" means that the log of group 2 ends at index 31 in
+// term 7.
 func (s *Server) formatGroupLogEnds() string {
 	var logs []string
 	if s.keyspaceRouter != nil {
@@ -76,8 +77,8 @@ func (s *Server) formatGroupLogEnds() string {
 }
 
 // writeFingerprint returns a hash that changes with every write to a tenant keyspace and with every change to
-// users or roles. It is needed to detect such changes, because neither raises the revision of the default
-// keyspace.
+// users or roles. Clients cannot detect these changes from the revision in a Status response, which covers
+// only the keys of the default keyspace.
 func (s *Server) writeFingerprint() string {
 	sum := fnv.New64a()
 	add := func(id state.KeyspaceID, revision int64, users uint64) {
@@ -85,8 +86,8 @@ func (s *Server) writeFingerprint() string {
 	}
 	add(0, 0, admin.AuthStateVersion(s.backend.Keyspace()))
 	if s.keyspaceRouter != nil {
-		// A keyspace that was deleted and undeleted is missing from backups taken in between, so a deletion changes
-		// the hash too.
+		// Include keyspace deletions in the hash. Otherwise, deleting and undeleting a keyspace would leave
+		// the hash unchanged, although a backup taken in between lacks that keyspace.
 		if last := s.opts.Keyspaces.LastDeletion(); last > 0 {
 			add(0, int64(last), 0)
 		}

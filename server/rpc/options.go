@@ -32,9 +32,9 @@ type Options struct {
 	//
 	// Messages of up to budget.MaxUnreservedMessageBytes count against neither limit.
 	RequestBudgetBytes, ResponseBudgetBytes int64
-	// MaxWriteResponseBytes is the size limit for the response to a write. It applies only if it exceeds the
-	// limit for reads, which derives from ResponseBudgetBytes. Writes may need more because a client cannot
-	// repeat them with pagination. The default is 256 MiB.
+	// MaxWriteResponseBytes is the size limit for the response to a write. If the limit for read responses,
+	// which derives from ResponseBudgetBytes, is higher, that limit applies instead. Writes may need the
+	// higher limit because, unlike reads, they cannot be retried with pagination. The default is 256 MiB.
 	MaxWriteResponseBytes int64
 	// KeepAliveMinTime is the minimum interval between a client's pings. Clients that ping more often are
 	// disconnected. The default is 5 s.
@@ -56,8 +56,8 @@ type Options struct {
 	// SnapshotUploadDir holds uploaded snapshots during their import. The default is the system's temporary
 	// directory.
 	SnapshotUploadDir string
-	// DataSinceUnixMillis is when the cluster first started after it was created, restored or forced into a
-	// new cluster, or 0 if unknown. The change feed reports it as ChangesResponse.DataSince.
+	// ClusterStartUnixMillis is when the cluster first started after it was created, restored or forced into
+	// a new cluster, or 0 if unknown. The change feed reports it as ChangesResponse.DataSince.
 	DataSinceUnixMillis int64
 	// MemberSettingsSummary describes this member's configuration, and is sent in a header of Status
 	// responses.

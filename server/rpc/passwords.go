@@ -16,9 +16,9 @@ import (
 // about 50 ms, and after a restart all clients authenticate at once. Without a limit, they would starve Raft
 // of CPU.
 type passwordLimiter struct {
-	// memberSemaphore limits the password hashes that run on this member. keyspaceSemaphore limits how many
-	// hashes of this keyspace run or wait for memberSemaphore, so that a burst of logins in one keyspace
-	// barely delays the others.
+	// memberSemaphore limits the concurrent password hash computations on this member. keyspaceSemaphore is
+	// acquired first and limits those of one keyspace, so that a burst of logins in one keyspace barely
+	// delays the others.
 	memberSemaphore, keyspaceSemaphore chan struct{}
 }
 
@@ -32,9 +32,9 @@ func newPasswordLimiter() passwordLimiter {
 	return passwordLimiter{memberSemaphore: make(chan struct{}, n), keyspaceSemaphore: make(chan struct{}, n)}
 }
 
-// newTenantLimiter returns the limiter for a tenant keyspace, which shares the member-wide limit of p. If
-// that limit allows more than one concurrent hash, the tenant may use all but one, so that slow hashes of one
-// tenant cannot block the others.
+// newTenantLimiter returns the password hashing limiter for a tenant keyspace. The tenant shares the
+// member-wide slots of p. If there are several slots, it may use all but one, so that a single tenant cannot
+// block the logins of the others.
 func (p passwordLimiter) newTenantLimiter() passwordLimiter {
 	return passwordLimiter{memberSemaphore: p.memberSemaphore, keyspaceSemaphore: make(chan struct{}, max(cap(p.memberSemaphore)-1, 1))}
 }

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// proposalOverheadBytes approximates what etcd adds to a request before it checks the size limit: a request
-// ID, the caller and the request type.
+// proposalOverheadBytes is added to a request's size before it is checked against the size limit. It
+// approximates the fields that etcd adds to a proposal: a request ID, the caller and the request type.
 const proposalOverheadBytes = 18
 
 // exceedsProposalSizeLimit reports whether a request of the given size exceeds the limit for proposals.
@@ -32,9 +32,11 @@ func (s *Server) propose(ctx context.Context, kind state.CommandKind, r proto.Me
 	return s.proposeAs(ctx, identity, kind, r)
 }
 
-// proposeAs is like propose, for a caller that is already identified. A handler that runs on the goroutine
-// that reads the connection does not wait here and is not called again: the command's response goes straight
-// to the client once it is applied. Such handlers must therefore return that response unchanged.
+// proposeAs is like propose, for a caller that is already identified.
+//
+// If the handler runs on the goroutine that reads the connection, proposeAs returns errSuspended instead of
+// blocking. The response is then sent directly to the client once the command is applied, so such a handler
+// cannot modify it.
 func (s *Server) proposeAs(ctx context.Context, identity auth.Identity, kind state.CommandKind, r proto.Message) (proto.Message, error) {
 	c := unaryCallFromContext(ctx)
 	begin := requestStartTime(c, r)

@@ -59,9 +59,8 @@ func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
 	return rpctypes.ErrGRPCNoSpace
 }
 
-// checkReusedValues returns the total size of the existing values that a request rewrites through
-// ignore_value (see requests.HasIgnoreValuePut). Together, these values must fit both the request size limit and
-// the quota.
+// checkReusedValues returns the total size of the stored values that a request writes again because its puts
+// set ignore_value. It returns an error if they exceed the request size limit or the quota.
 func (s *Server) checkReusedValues(ctx context.Context, identity auth.Identity, r proto.Message) (bytes int, err error) {
 	if !requests.HasIgnoreValuePut(r) {
 		return 0, nil
@@ -75,7 +74,7 @@ func (s *Server) checkReusedValues(ctx context.Context, identity auth.Identity, 
 		txn = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: r.(*pb.PutRequest)}}}}
 	}
 	if users.CheckTxn(identity, txn, newLeaseKeysLookup(k)) != nil {
-		return 0, nil // the request is denied when it is applied; an error here would reveal the size of the values
+		return 0, nil // skip this check: apply will deny the request, and failing here would reveal value sizes to an unauthorized caller
 	}
 	reused, err := requests.SumIgnoreValuesInTxn(k.KV(), txn)
 	if err != nil {

@@ -74,11 +74,12 @@ type rangeStreamer struct {
 	headerRev int64
 }
 
-// readKeys reads up to limit keys from the unsent part of the range, or only counts that part if countOnly is
-// set. Counting at an old revision visits every key, so reads of chunks skip the count.
+// readKeys reads up to limit keys from the part of the range that has not been sent. If countOnly is set, it
+// counts those keys instead. Otherwise no count is computed, because counting at an old revision has to visit
+// every key.
 func (c *rangeStreamer) readKeys(d *budget.Reservation, limit int64, countOnly bool) (*pb.RangeResponse, error) {
-	// Get the keyspace again, because a Raft snapshot may have replaced it since the last chunk. The new
-	// keyspace either still has the revision or reports that it is compacted.
+	// Look up the keyspace for every chunk, because installing a Raft snapshot replaces its state machine.
+	// The new state machine either still has the revision or reports that it is compacted.
 	read := c.server.backend.Keyspace().RangeWithoutCount
 	if countOnly {
 		read = c.server.backend.Keyspace().RangeWithReserve

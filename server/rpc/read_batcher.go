@@ -20,13 +20,13 @@ type readBatcher struct {
 	isServingBatches bool
 }
 
-// readBatch is a set of reads that wait for the same ReadBarrier.
+// readBatch is a set of linearizable reads that share one ReadBarrier call (a ReadIndex round).
 type readBatch struct {
 	reads []*unaryCall
 	// uncanceledReadCount counts the reads that their clients have not canceled.
 	uncanceledReadCount int
-	// cancelReadBarrier aborts the ReadBarrier once all reads are canceled. It is nil until the ReadBarrier starts,
-	// because until then new reads can join the batch.
+	// cancelReadBarrier aborts the batch's ReadBarrier call if all reads in the batch are canceled. It is nil
+	// until that call starts.
 	cancelReadBarrier context.CancelFunc
 }
 
@@ -68,15 +68,15 @@ func (b *readBatcher) enqueueRead(c *unaryCall) {
 	d.NotifyOnCancel(&readCancelListener{b, batch, d})
 }
 
-// readCancelListener handles the cancellation of one read in a batch.
+// readCancelListener ends a linearizable read that its client cancels while the read waits in a readBatch.
 type readCancelListener struct {
 	*readBatcher
 	batch        *readBatch
 	deferredCall *grpcserver.DeferredCall
 }
 
-// OnCancel implements grpcserver.CancelListener. It ends the RPC immediately, because a connection may have
-// only a limited number of canceled RPCs outstanding.
+// OnCancel implements grpcserver.CancelListener. It ends the canceled read without waiting for its batch,
+// because a connection with too many unfinished canceled RPCs starts no new ones.
 func (r *readCancelListener) OnCancel() {
 	r.deferredCall.Respond(nil, context.Canceled)
 	r.mu.Lock()

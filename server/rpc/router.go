@@ -24,8 +24,8 @@ import (
 )
 
 // keyspaceRouter selects the keyspace for an RPC by its host name. With the domain stores.example.org,
-// shop.stores.example.org routes to the keyspace shop. A name inside a domain never routes to the default
-// keyspace, which the router does not manage.
+// shop.stores.example.org routes to the keyspace shop. Only host names outside all configured domains reach
+// the default keyspace.
 type keyspaceRouter struct {
 	defaultServer *Server
 	// keyspaceDomains holds Options.KeyspaceDomains, each with a leading dot. They are sorted longest first,
@@ -56,7 +56,8 @@ func newKeyspaceRouter(s *Server) *keyspaceRouter {
 
 // errAuthoritySNIMismatch rejects an RPC whose :authority selects a different keyspace than the server name of the
 // TLS handshake. HTTP/2 clients may reuse one connection for several host names.
-var errAuthoritySNIMismatch = status.Error(codes.PermissionDenied, "the request addresses a different keyspace than the TLS server name of its connection")
+var errAuthoritySNIMismatch = status.Error(codes.PermissionDenied, "the request's :authority header and the connection's TLS "+
+	"server name refer to different keyspaces")
 
 // keyspaceName returns the name of the keyspace that an RPC addresses. isTenant is false for the default
 // keyspace.
@@ -83,9 +84,9 @@ func (r *keyspaceRouter) checkTLSServerName(name string, isTenant bool, serverNa
 	return nil
 }
 
-// parseKeyspaceHost returns the part of a host name that precedes the keyspace domain. inDomain is false if the host
-// name is outside all domains. The host name may include a port. Unusual spellings of a name inside a domain
-// are accepted so that they do not fall through to the default keyspace.
+// parseKeyspaceHost extracts NAME from a host name of the form NAME.DOMAIN, with an optional port. inDomain
+// is false if the host name is not under any configured keyspace domain. Unusual spellings of a host name
+// under such a domain still count as inDomain, so that they are never routed to the default keyspace.
 func (r *keyspaceRouter) parseKeyspaceHost(host string) (name string, inDomain bool) {
 	host = strings.TrimLeft(host, "[")
 	if i := strings.IndexAny(host, ":]"); i >= 0 {

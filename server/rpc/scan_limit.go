@@ -34,7 +34,8 @@ func (s *Server) checkScanLimit(ctx context.Context, r *pb.TxnRequest) error {
 	if n <= maxScannedKeys {
 		return nil
 	}
-	// The permission check is too slow for the connection's reader, because it visits every key of a lease.
+	// The permission check visits every key of a lease, which is too slow for the goroutine that reads the
+	// connection.
 	if err := suspendIfInline(ctx); err != nil {
 		return err
 	}
@@ -43,12 +44,12 @@ func (s *Server) checkScanLimit(ctx context.Context, r *pb.TxnRequest) error {
 		return rpcerr.ToGRPC(err)
 	}
 	if k.Auth().CheckTxn(identity, r, newLeaseKeysLookup(k)) != nil {
-		return nil // the request is denied when it is applied; an error here would reveal the number of keys
+		return nil // skip this check: apply will deny the request, and failing here would reveal the key count to an unauthorized caller
 	}
 	return status.Errorf(codes.InvalidArgument, "etcdserver: the ranges of a write transaction may cover at most %d keys, but these cover %d", maxScannedKeys, n)
 }
 
-// rateLimitCostBytes returns the size of a request as the keyspace's rate limiter counts it (see
+// rateLimitCostBytes returns the number of bytes that the keyspace's rate limiter charges for a request (see
 // access.Policy.ReserveRequestTokens).
 func (s *Server) rateLimitCostBytes(r proto.Message) int {
 	n := proto.Size(r)

@@ -23,8 +23,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 )
 
-// maxInFlightProposalBytes limits the total size of large proposals handed to the replica at a time. More
-// would not increase write throughput, and would delay small proposals.
+// maxInFlightProposalBytes limits the total size of the large proposals that are submitted to Raft at a time.
+// A higher limit would not increase write throughput, and would delay small proposals.
 const maxInFlightProposalBytes = 16 << 20
 
 // Server serves the clients of one keyspace.

@@ -48,9 +48,9 @@ func (s *maintenanceServer) Snapshot(r *pb.SnapshotRequest, stream grpc.ServerSt
 	})
 }
 
-// sendSnapshot streams a consistent snapshot of the keyspace through send. It first acquires the semaphore
-// slots, which limits concurrent snapshots. That wait may be long, so it then calls recheck to authorize the
-// caller again.
+// sendSnapshot streams a consistent snapshot of the keyspace through send. It first waits for the semaphore
+// in the slots parameter, which limits concurrent snapshots. Permissions may change during that wait, so it
+// then calls recheck to authorize the caller again.
 func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck func() error, send func(chunk []byte, remaining int64) error) error {
 	select {
 	case slots <- struct{}{}:
@@ -128,8 +128,8 @@ func (s *Server) superviseSnapshot(ctx context.Context, stream func(ctx context.
 	}
 }
 
-// totalEngineSize returns the space usage of all storage engines on this member. Only the default keyspace
-// reports that total, so a tenant's Server asks the default keyspace.
+// totalEngineSize returns the space usage of all storage engines on this member. The value is always read
+// from the default keyspace, because other keyspaces do not report it.
 func (s *Server) totalEngineSize() engine.SpaceUsage {
 	if s.tenantAPI != nil {
 		s = s.tenantAPI.keyspaceRouter.defaultServer
@@ -148,7 +148,8 @@ func setSnapshotHeader(ctx context.Context, c etcdsnap.SnapshotMetadata) {
 }
 
 // activityCounter returns a counter that grows with every client message and every applied Raft entry.
-// Background work, such as sending a snapshot, slows down while the counter keeps changing.
+// Background work, such as sending a snapshot, slows down while the counter grows, to leave CPU for client
+// requests.
 func (s *Server) activityCounter() uint64 {
 	return s.codec.ReceivedBytes.Load() + s.backend.Status().AppliedIndex
 }

@@ -8,27 +8,26 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// While a snapshot is being sent, compacted data cannot be reclaimed. Regardless of the quota, a snapshot may
-// retain 1/snapshotRetentionDivisor of the data in use, and at least minSnapshotRetentionBytes. An engine's
-// unused space varies by that much even without a snapshot, and a store that has reached its quota must still
-// be able to send one.
+// While a snapshot is being sent, compacted data cannot be reclaimed. A snapshot may always retain the larger
+// of minSnapshotRetentionBytes and 1/snapshotRetentionDivisor of the data in use, even if the quota is
+// exhausted. This allowance covers the normal variation of the engine's unused space, and lets a full store
+// still be backed up.
 const (
 	snapshotRetentionDivisor  = 32
 	minSnapshotRetentionBytes = 4 << 20
 )
 
-// snapshotRetentionLimit bounds the space that one snapshot keeps from being reclaimed.
+// snapshotRetentionLimit limits how much deleted data one open snapshot may keep from being reclaimed.
 //
-// While a snapshot is open, the storage engine retains the rows that are compacted or purged, in every
-// keyspace of the Raft group. The engine reports them as unused space, which counts toward the quota once it
-// exceeds the engine's spare space. Without a limit, one slow client could therefore raise the NOSPACE alarm
-// for all tenants.
+// While a snapshot is open, the storage engine retains the compacted and purged rows of every keyspace in the
+// Raft group. It reports them as unused space, and unused space beyond a certain allowance counts toward the
+// quota. Without a limit, one slow client could therefore raise the NOSPACE alarm for all tenants.
 //
 // Engines do not report which snapshot retains a row, so the retained space is estimated as the growth of the
 // unused space since the snapshot was opened.
 type snapshotRetentionLimit struct {
-	// quotaBytes is the member's storage quota. If it is negative (no quota), a snapshot may retain little
-	// more than the engine's spare space.
+	// quotaBytes is the member's storage quota, or negative if there is none. Without a quota, a snapshot may
+	// retain little more than the unused space that the engine normally keeps.
 	quotaBytes int64
 	// lowestUnusedBytes is the smallest amount of unused engine space seen since the snapshot was opened.
 	lowestUnusedBytes int64
@@ -38,9 +37,9 @@ func newSnapshotRetentionLimit(quotaBytes int64, size engine.SpaceUsage) *snapsh
 	return &snapshotRetentionLimit{quotaBytes: quotaBytes, lowestUnusedBytes: size.TotalBytes - size.UsedBytes}
 }
 
-// checkRetainedSpace returns an error if the compacted data that the snapshot retains takes up more of the
-// quota than is still free. A single snapshot can thus use half of the free quota. Of several snapshots, the
-// oldest is canceled first.
+// checkRetainedSpace returns an error if the snapshot keeps more compacted data from being reclaimed than
+// there is free quota left. A single snapshot can thus use up to half of the quota that would otherwise be
+// free. If several snapshots are open, the oldest reaches the limit first.
 func (l *snapshotRetentionLimit) checkRetainedSpace(size engine.SpaceUsage) error {
 	reusable := size.TotalBytes - size.UsedBytes
 	l.lowestUnusedBytes = min(l.lowestUnusedBytes, reusable)
@@ -50,6 +49,6 @@ func (l *snapshotRetentionLimit) checkRetainedSpace(size engine.SpaceUsage) erro
 		return nil
 	}
 	return status.Errorf(codes.ResourceExhausted,
-		"snapshot canceled: it retains about %s of compacted data, and the member needs that space; retry, and read the snapshot faster",
+		"snapshot canceled: it keeps about %s of compacted data from being freed, and the member needs that space; retry, and read the snapshot faster",
 		humanize.IBytes(uint64(retained)))
 }

@@ -28,9 +28,9 @@ type tenantAPI struct {
 	keyspaceRouter       *keyspaceRouter
 	serviceByName        map[string]any
 	unaryHandlerByMethod map[string]grpc.UnaryHandler
-	// exportSemaphore limits the concurrent Keyspaces.Export RPCs by which cluster administrators back up
-	// this keyspace. It is separate from the limit on the tenant's own Snapshot RPCs, and allows several
-	// exports so that one backup to slow storage does not block another.
+	// exportSemaphore limits the concurrent Keyspaces.Export RPCs, which cluster administrators use to back
+	// up this keyspace. Several may run at once, so that one backup to slow storage does not block another.
+	// The tenant's own Snapshot RPCs have a separate limit.
 	exportSemaphore chan struct{}
 	// restoreLock is held while the tenant restores the keyspace through this member.
 	restoreLock chan struct{}

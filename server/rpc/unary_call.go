@@ -44,7 +44,8 @@ type unaryCall struct {
 // keeps only this part while it waits to be committed.
 type unaryCallInfo struct {
 	context.Context
-	// server is the Server of the RPC's keyspace, or of the default keyspace until the RPC is routed.
+	// server serves the keyspace that the RPC addresses. Until the RPC has been routed, it is the default
+	// keyspace's Server.
 	server    *Server
 	metadata  *callMetadata
 	request   any
@@ -71,8 +72,9 @@ func (s *Server) unaryInterceptor(ctx context.Context, request any, info *grpc.U
 	return c.finishCall(c.serve())
 }
 
-// serve routes the RPC to its keyspace, runs the admission checks and calls the handler. If the RPC is
-// suspended to avoid blocking the connection's reader, serve is called again to resume it.
+// serve routes the RPC to its keyspace, runs the admission checks and calls the handler. If the RPC cannot
+// finish without blocking the goroutine that reads the connection, serve returns early and is called again
+// later.
 func (c *unaryCall) serve() (any, error) {
 	if !c.passedAdmission {
 		if err := c.routeToKeyspace(); err != nil {
@@ -111,7 +113,8 @@ func (c *unaryCall) checkAdmission() error {
 	if st.IsLearner && !isServedByLearner(c.request) {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	// Without a leader the RPC may wait long, so it needs its own goroutine, which honors the RPC's deadline.
+	// Without a leader, the RPC may wait a long time. Move it to its own goroutine, where its deadline is
+	// enforced.
 	if st.LeaderID == 0 && c.isInline() {
 		return c.suspend(needsGoroutine)
 	}
@@ -131,8 +134,9 @@ func isServedByLearner(req any) bool {
 	return false
 }
 
-// requestStartTime returns the time from which a request's latency is measured. That is the start of the RPC
-// c if the client sent the request, and the current time if the server created it, as it does for locks.
+// requestStartTime returns the time from which a request's latency is measured. For a request from a client,
+// that is when its RPC started. For a request that the server creates itself, such as for a lock, it is the
+// current time.
 func requestStartTime(c *unaryCall, request any) time.Time {
 	if c != nil && c.request == request {
 		return c.startTime
@@ -178,7 +182,7 @@ func responseReservation(ctx context.Context) *budget.Reservation {
 }
 
 // reserveMemoryFunc returns the callback that reserves memory while the response is built. It returns nil if
-// c is nil, or if the RPC runs on the connection's reader, which reads only small values.
+// c is nil, or if the RPC runs on the goroutine that reads the connection, where only small values are read.
 func (c *unaryCall) reserveMemoryFunc() state.ReserveBytesFunc {
 	if c == nil || c.isInline() {
 		return nil
@@ -210,8 +214,8 @@ func (c *unaryCall) finishCall(resp any, err error) (any, error) {
 	return codec.WrapWithReservation(m, c.encodedResponseKVs, &c.responseReservation), nil
 }
 
-// responseBytes returns the response size that is charged against the keyspace's rate limit. That is the
-// reserved memory, or an estimate for the small reads and the writes that reserve none.
+// responseBytes returns the response size that is charged against the keyspace's rate limit. It uses the size
+// of the response's memory reservation, or an estimate if there is no reservation.
 func (c *unaryCall) responseBytes(resp any) int64 {
 	m, ok := resp.(proto.Message)
 	if c.responseReservation.SizeBytes() > 0 || !ok {
@@ -220,8 +224,9 @@ func (c *unaryCall) responseBytes(resp any) int64 {
 	return int64(codec.EstimateResponseBytes(m))
 }
 
-// isReadOnlyRequest reports whether a request reads keys and changes nothing. Only such a request may fail
-// after its handler has succeeded; for a write, the client would wrongly conclude that nothing changed.
+// isReadOnlyRequest reports whether a request only reads keys. The server may replace the successful response
+// of such a request with an error. It must never do so for a write, because the client would wrongly conclude
+// that nothing changed.
 func isReadOnlyRequest(request any) bool {
 	switch r := request.(type) {
 	case *pb.RangeRequest, *metastorepb.ChangesRequest:

@@ -65,8 +65,9 @@ func (w *watchAuthorizer) authorizeResponse(r watch.Response) error {
 			continue // users or roles changed during the check, so check again
 		}
 		if err != nil && r.Watcher.UserData == nil && !r.Created {
-			// The watcher was created while authentication was disabled, and the client's certificate grants no
-			// access. The client may also have a password that does, so make it reconnect.
+			// The watcher was created while authentication was disabled, and the client's certificate alone
+			// grants no access. Make the client reconnect, so that it can log in with a password if it has
+			// one.
 			return errWatchNeedsReauth
 		}
 		if err != nil {

@@ -18,8 +18,9 @@ var (
 	ErrReconnectRequired = status.Error(codes.Unavailable, "the keyspace's client CAs have changed since this connection was established; reconnect")
 )
 
-// CATracker distinguishes the client CAs of keyspaces from those of the members. A TLS handshake verifies a
-// client against one of the two, and later checks need to know which.
+// CATracker records which client CAs have been configured on keyspaces. A TLS handshake verifies a client
+// against either a keyspace's CA bundle or the member's, and later certificate checks use the record to tell
+// which one it was.
 type CATracker struct {
 	// isInMemberCABundle reports whether a CA is in the member's client CA bundle. If the function is nil,
 	// the bundle is treated as empty.
@@ -84,9 +85,10 @@ func (r *Policy) CheckClientCertificate(s *tls.ConnectionState) error {
 	return ErrReconnectRequired
 }
 
-// isMemberCA reports whether root, the CA against which the TLS handshake verified a client, is in the
-// member's own client CA bundle. If no keyspace has ever used root, it can only have come from that bundle.
-// Otherwise the bundle is checked, because a CA can belong to both a keyspace and the member.
+// isInMemberBundle reports whether root, the CA that verified a client in the TLS handshake, is in the
+// member's client CA bundle rather than only in a keyspace's. If no keyspace has ever used root, the
+// handshake must have used the member's bundle. Otherwise that bundle is searched, because both bundles may
+// contain the same CA.
 func (r *Policy) isMemberCA(root *x509.Certificate) bool {
 	if known := r.caTracker.keyspaceCADERSet.Load(); known == nil || !(*known)[string(root.Raw)] {
 		return true

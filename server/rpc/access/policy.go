@@ -22,7 +22,8 @@ import (
 const (
 	// By default, a keyspace's quota is the member's quota divided by defaultQuotaDivisor.
 	defaultQuotaDivisor = 4
-	// defaultRequestsPerSecond and defaultMaxWatchers apply to each member separately.
+	// defaultRequestsPerSecond and defaultMaxWatchers are a keyspace's default rate limit and watcher limit.
+	// Each member enforces them independently.
 	defaultRequestsPerSecond = 2000
 	defaultMaxWatchers       = 10_000
 )
@@ -36,11 +37,11 @@ const (
 	MemoryBytesPerLease = 200
 )
 
-// Policy is a keyspace's settings with defaults filled in, plus the state that enforces them. It is safe for
-// concurrent use.
+// Policy enforces the rate limit and the client CAs of one keyspace. It holds the keyspace's settings, with
+// defaults filled in, and its rate limiters. It is safe for concurrent use.
 type Policy struct {
 	state.KeyspaceSettings
-	// KeyspaceInfo is the catalog entry from which the Policy was created.
+	// KeyspaceInfo holds the ID, name and settings of the keyspace at the time the Policy was created.
 	KeyspaceInfo *state.KeyspaceInfo
 
 	// requestLimiter rate-limits unary RPCs, and streamMessageLimiter rate-limits the messages that clients

@@ -13,8 +13,8 @@ const (
 	// maxThrottleDelay is the longest that a request waits for the rate limiter before it is rejected
 	// instead.
 	maxThrottleDelay = 3 * time.Second
-	// responseBurstSeconds sets the burst size of the rate limiter for large responses: it holds the tokens
-	// of this many seconds, which is 234 MiB at the default rate. That covers the initial list requests of a
+	// responseBurstSeconds is the burst size of the rate limiter for large responses, in seconds of its
+	// refill rate. At the default rate the burst is 234 MiB, which covers the initial list requests of a
 	// starting Kubernetes control plane.
 	responseBurstSeconds = 30
 	// maxRangeThrottleDelay is the longest that a range request is delayed because the keyspace's large
@@ -40,16 +40,18 @@ func (r *Policy) ReserveRequestTokens(sizeBytes int) (tokens int, wait time.Dura
 	return tokens, wait, nil
 }
 
-// tokensForRequest returns the cost of a request. The cost is capped at one second's worth of tokens, because a
-// large request could otherwise never pass a low limit. The keyspace must have a rate limit.
+// tokensForRequest returns how many rate limit tokens a request costs. The cost is capped at one second's
+// worth of tokens, because a low rate limit would otherwise always reject large requests. The keyspace must
+// have a rate limit.
 func (r *Policy) tokensForRequest(sizeBytes int) int {
 	return min(1+sizeBytes/BytesPerRateLimitToken, max(r.requestLimiter.Burst(), int(r.requestLimiter.Limit())))
 }
 
-// ReserveStreamMessageToken takes the rate limit token for a message that a client sent on a stream, and
-// returns how long the message must wait. Each stream has at most one waiting message. Stream messages have
-// their own limiter, because lease keep-alives that queued behind unary requests could let the client's
-// leases expire.
+// ReserveStreamMessageToken takes a rate limit token for a message that a client sent on a stream, and
+// returns how long the message must wait. Each stream has at most one waiting message.
+//
+// Streams have a separate rate limiter. If lease keep-alives had to queue behind unary requests, the client's
+// leases could expire.
 func (r *Policy) ReserveStreamMessageToken() (wait time.Duration) {
 	if r.streamMessageLimiter == nil {
 		return 0

@@ -28,8 +28,8 @@ import (
 const importCPUShare = 0.1
 
 // catalogCheckInterval is how often a running import verifies that this member can still reach the Raft
-// leader. The leader deletes the keyspace of an import whose member seems to be gone, so a disconnected
-// member fails the import before that happens.
+// leader. If it cannot, the import fails early, before the leader concludes that the import was abandoned and
+// deletes the keyspace.
 const catalogCheckInterval = time.Minute
 
 // importCleanupTimeout limits the time spent removing a failed import.
@@ -123,8 +123,8 @@ func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, path string, r
 		return file.MissingLeaseKeyCount(), err
 	}
 	abandonErr := s.abandonImport(ctx, k, r.Restore)
-	// NotFound means that the cluster deleted the keyspace that was being loaded, unless this is a restore and the
-	// original keyspace is gone too.
+	// NotFound usually means that the cluster aborted the import and deleted the incomplete keyspace. The
+	// exception is a restore whose original keyspace was deleted too.
 	if status.Code(err) == codes.NotFound && (!r.Restore || s.opts.Catalog.FindKeyspace(r.Name) != nil) {
 		return 0, errKeyspaceCopyAborted
 	}
@@ -137,17 +137,19 @@ func (s *KeyspacesServer) importSnapshotFile(ctx context.Context, path string, r
 var errKeyspaceCopyAborted = status.Error(codes.Aborted,
 	"the cluster aborted the copy of the keyspace, usually because a member is out of space; see the members' logs for the cause")
 
-// unknownImportOutcomeHint returns advice for an import or restore whose outcome is unknown.
+// unknownImportOutcomeHint returns the advice to add to an error if it is unknown whether an import or
+// restore completed.
 func unknownImportOutcomeHint(restore bool) string {
 	if restore {
-		return "the keyspace may have been restored anyway or may be unchanged; check it before you retry the restore"
+		return "the keyspace may have been restored anyway; check its data before you retry the restore"
 	}
-	return "the import may have completed anyway, or else the keyspace will be deleted soon; check it before you retry the import"
+	return "the import may have completed anyway; if it did not, the incomplete keyspace will be deleted soon; check " +
+		"whether the keyspace exists before you retry the import"
 }
 
-// beginImport creates the keyspace into which the snapshot is loaded. Until end is called, this member is
-// registered as the importer, which keeps the cluster from deleting the incomplete keyspace. For a tenant's
-// restore, beginImport retries while the keyspace is being moved or restored.
+// beginImport creates the keyspace into which the snapshot is loaded. The cluster deletes incomplete
+// keyspaces that no member is importing, so beginImport also marks the import as running until end is called.
+// For a tenant's restore, it retries while the keyspace is being moved or restored.
 func (s *KeyspacesServer) beginImport(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (k *state.Keyspace, end func(), err error) {
 	for since := time.Now(); ; {
 		end = s.opts.Catalog.BeginImport(r.Name)
@@ -157,8 +159,8 @@ func (s *KeyspacesServer) beginImport(ctx context.Context, r *metastorepb.Keyspa
 		if s.tenantRestore == nil || k != nil || !isKeyspaceBusy(err) || time.Since(since) > keyspaceBusyTimeout {
 			return k, end, err
 		}
-		// Unregister while waiting, because the cluster cleans up a stalled restore of this keyspace only if no
-		// member is importing it.
+		// Do not mark the import as running while waiting. The mark would keep the cluster from cleaning up a
+		// stalled earlier restore of this keyspace.
 		end()
 		select {
 		case <-time.After(keyspaceBusyRetryInterval):
@@ -213,7 +215,7 @@ func (s *KeyspacesServer) spoolUploadToFile(stream grpc.ClientStreamingServer[me
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	size := int64(0)
-	ownActivity := uint64(0) // the bytes of this upload, which the pacer must not mistake for other clients' traffic
+	ownActivity := uint64(0) // excluded from the activity count, so that the upload slows down only for other clients
 	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.DefaultServer.ActivityCounter() - ownActivity })
 	for {
 		size += int64(len(r.Blob))
@@ -256,11 +258,13 @@ func (s *KeyspacesServer) checkPasswordHashes(file *etcdsnap.File) error {
 // LoadSnapshot proposes the contents of a snapshot file to the keyspace k in batches, and then opens k to clients. It
 // is the last step of Import.
 func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, file *etcdsnap.File) error {
-	// The Raft entries of this import, which the pacer must not mistake for other clients' traffic.
+	// ownActivity counts the Raft entries of this import. It is subtracted from the activity counter, so that
+	// the import slows down only for other clients' requests.
 	ownActivity := uint64(0)
 	pacer := pace.New(importCPUShare, func() uint64 { return s.opts.DefaultServer.ActivityCounter() - ownActivity })
 	lastCatalogCheck := time.Now()
-	// The settings come from the catalog in the first Raft group, because other groups do not store them.
+	// Read the settings from the cluster-wide keyspace catalog, because the Raft group that holds the
+	// keyspace's data may not store them.
 	settings := s.opts.Catalog.CatalogEntry(k).Settings
 	quota, size, count := access.EffectiveQuotaBytes(settings, s.opts.QuotaBytes), int64(0), 0
 	err := file.ExportRows(state.KeyspacePrefix(k.ID()), func(revisions []mvcc.Row, others *engine.Batch) error {
@@ -285,8 +289,8 @@ func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, f
 		if err := s.proposeImportStep(ctx, k, state.NewImportRowsCommand(k.ID(), f)); err != nil {
 			return err
 		}
-		// The activity counter includes only the first Raft group's entries, and the keyspace may be in another
-		// group.
+		// Count the proposal only if it went through the default keyspace's Raft group, because the activity
+		// counter ignores the entries of other groups.
 		if s.opts.Backend.Status().AppliedIndex > before {
 			ownActivity++
 		}
@@ -318,7 +322,8 @@ func (s *KeyspacesServer) LoadSnapshot(ctx context.Context, k *state.Keyspace, f
 // needs this check, because batches are applied even during a NOSPACE alarm, and other members may be
 // importing concurrently.
 func (s *KeyspacesServer) checkImportSpace(ctx context.Context) error {
-	// An empty put stands in for the batch, because the alarm blocks both.
+	// Check with an empty PutRequest, because the NOSPACE alarm should block an import whenever it blocks
+	// puts.
 	if err := s.opts.DefaultServer.CheckNoSpaceAlarm(ctx, &pb.PutRequest{}); err != nil {
 		return err
 	}
@@ -352,7 +357,7 @@ func (s *KeyspacesServer) proposeImportStep(ctx context.Context, k *state.Keyspa
 func (s *KeyspacesServer) abandonImport(ctx context.Context, k *state.Keyspace, restore bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), importCleanupTimeout)
 	defer cancel()
-	if restore { // the restore may have completed despite the error, so DeleteKeyspace could remove the live keyspace
+	if restore { // do not call DeleteKeyspace: if the restore completed despite the error, k is now the live keyspace
 		return s.opts.Catalog.AbortRestore(ctx, k)
 	}
 	identity, err := s.opts.DefaultServer.IdentifyCaller(ctx)

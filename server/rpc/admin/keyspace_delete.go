@@ -45,8 +45,8 @@ func (s *KeyspacesServer) Delete(ctx context.Context, r *metastorepb.KeyspaceDel
 	case r.Id != 0:
 		return nil, status.Errorf(codes.NotFound, "keyspace %q with ID %d not found", r.Name, r.Id)
 	case r.Now && deleted != nil:
-		// The request may be a retry of a successful delete, so it must not purge an older keyspace of the same
-		// name.
+		// Require the ID before purging a soft-deleted keyspace. Otherwise, retrying a successful delete
+		// would purge an older keyspace that had the same name.
 		return nil, status.Errorf(codes.NotFound, "keyspace %q not found, but a soft-deleted keyspace has that name; to purge it, specify its ID, %d", r.Name, deleted.ID)
 	}
 	if err != nil {

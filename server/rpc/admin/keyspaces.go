@@ -27,7 +27,8 @@ type KeyspacesServer struct {
 	// totalUploadedBytes is the total size of the snapshots that tenants have uploaded to this member for
 	// restores that are still running.
 	totalUploadedBytes *atomic.Int64
-	// tenantRestore is set if a tenant called Import on its own endpoint, and nil for cluster administrators.
+	// tenantRestore holds the state of the RPC if a tenant is restoring its own keyspace. It is nil when
+	// serving cluster administrators.
 	tenantRestore *tenantRestore
 }
 
@@ -52,8 +53,8 @@ func (s *KeyspacesServer) Create(ctx context.Context, r *metastorepb.KeyspaceCre
 	return &metastorepb.KeyspaceCreateResponse{Keyspace: s.keyspaceToProto(k)}, nil
 }
 
-// createKeyspace creates a keyspace. If the cluster's feature level does not support keyspaces yet,
-// createKeyspace raises it first.
+// createKeyspace creates a keyspace. If the cluster's feature level is too low to support keyspaces,
+// createKeyspace first raises the feature level.
 func (s *KeyspacesServer) createKeyspace(ctx context.Context, name string, requested *metastorepb.KeyspaceSettings, importing bool) (*state.Keyspace, error) {
 	if err := state.CheckKeyspaceName(name); err != nil {
 		return nil, rpcerr.ToGRPC(err)
@@ -134,7 +135,8 @@ func (s *KeyspacesServer) Get(ctx context.Context, r *metastorepb.KeyspaceGetReq
 	if err != nil {
 		return nil, err
 	}
-	// The read above covered only the first Raft group, and this member may lag in the keyspace's own group.
+	// The read above waited only for the Raft group that stores the list of keyspaces. The keyspace's data
+	// may be in another Raft group, so wait for that group too.
 	if k.IsServable() && !r.Serializable {
 		b := s.opts.DefaultServer.TenantServerFor(k).Backend()
 		if err := b.ReadBarrier(ctx); err != nil {
@@ -231,7 +233,8 @@ func (s *KeyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace
 		if actual = state.PrevSettingsFromResponse(replaced); actual.Equal(expected) {
 			return nil
 		}
-		// This proposal overwrote a concurrent change, which must be restored even if the client cancels.
+		// The proposal overwrote another client's concurrent settings change. Propose again to put that
+		// change back, even if this client cancels.
 		expected, ctx = settings, context.WithoutCancel(ctx)
 	}
 }
@@ -290,7 +293,7 @@ func (s *KeyspacesServer) keyspaceToProto(k *state.Keyspace) *metastorepb.Keyspa
 func AuthStateVersion(k *state.Keyspace) uint64 {
 	users := k.Auth()
 	revision := 2 * users.Revision()
-	if users.Enabled() { // enabling authentication does not change etcd's auth revision
+	if users.Enabled() { // Include the enabled flag, because enabling authentication does not change the auth revision.
 		revision++
 	}
 	return revision

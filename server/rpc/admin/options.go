@@ -17,7 +17,7 @@ type Options struct {
 	DefaultServer DefaultKeyspaceServer
 	// Backend is the replica of the default keyspace.
 	Backend Backend
-	// Catalog may be nil for the Upgrades service.
+	// Catalog manages the keyspaces. It may be nil if the options are used only for the Upgrades service.
 	Catalog KeyspaceCatalog
 	// QuotaBytes is the storage quota of the member. A negative value disables the quota.
 	QuotaBytes int64
@@ -36,9 +36,11 @@ type DefaultKeyspaceServer interface {
 	IdentifyCaller(ctx context.Context) (auth.Identity, error)
 	// RequireAdmin returns an error unless the caller is a cluster administrator.
 	RequireAdmin(ctx context.Context) error
-	// RequiresAdminCA reports whether the RPC is subject to --admin-trusted-ca-file.
+	// RequiresAdminCA reports whether --admin-trusted-ca-file is set and the RPC in ctx is one that only
+	// cluster administrators may call.
 	RequiresAdminCA(ctx context.Context) bool
-	// WithCallerCache returns a context in which the caller stays identified after its token expires.
+	// WithCallerCache returns a context that caches the caller's identity, so that a long-running RPC stays
+	// authenticated after its auth token expires.
 	WithCallerCache(ctx context.Context) context.Context
 	// CheckPasswordHash rejects a password hash that would be too expensive to verify.
 	CheckPasswordHash(user string, hash []byte) error
@@ -47,10 +49,11 @@ type DefaultKeyspaceServer interface {
 
 	// KeyspaceForRead returns the default keyspace. Unless serializable is set, the read is linearizable.
 	KeyspaceForRead(ctx context.Context, serializable bool) (*state.Keyspace, error)
-	// ProposalResponse converts the result of Backend.Propose into a response, and counts failures.
+	// ProposalResponse converts the result of Backend.Propose into the client's response, and counts a failed
+	// proposal in the metrics.
 	ProposalResponse(result state.CommandResult, err error) (proto.Message, error)
-	// ActivityCounter returns a counter that grows while the member serves requests. Imports slow down while
-	// it keeps changing.
+	// ActivityCounter returns a counter that grows as the member serves requests. An import slows down while
+	// the counter grows, to leave CPU for those requests.
 	ActivityCounter() uint64
 
 	// TenantServerFor returns the API server of a keyspace, which must be ready to serve requests.
@@ -120,8 +123,9 @@ type KeyspaceCatalog interface {
 	PurgeKeyspace(ctx context.Context, id state.KeyspaceID) error
 	// SoftDeletedKeyspaces returns the soft-deleted keyspaces in the order of their deletion.
 	SoftDeletedKeyspaces() []replica.SoftDeletedKeyspace
-	// BeginImport registers this member as the importer of the named keyspace, and must be called before
-	// CreateKeyspace. If the import is incomplete when end is called, the cluster soon deletes the keyspace.
+	// BeginImport marks an import of the named keyspace as running on this member, and must be called before
+	// CreateKeyspace. Calling end removes the mark; if the import is incomplete by then, the cluster soon
+	// deletes the keyspace.
 	BeginImport(name string) (end func())
 	// BeginRestore creates a staging keyspace that will replace the named one. ProposeImport loads the data
 	// into it.

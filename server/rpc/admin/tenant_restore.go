@@ -26,29 +26,32 @@ import (
 // A tenant can restore its keyspace by calling Import on its own endpoint. This requires full permissions in
 // the keyspace, but none in the cluster.
 //
-// All tenants may restore at once, and none of them may fill up the members' volumes. A member therefore
-// accepts one upload per keyspace at a time, an upload may not be much larger than the keyspace's quota, and
-// all uploads together must fit into 90% of the member's quota. Other members accept uploads too, so a
-// restore also fails if the data grows past that mark while the restore is applied.
+// These limits keep concurrent restores from filling the members' disks:
+//   - A member accepts one upload per keyspace at a time.
+//   - An upload may not be much larger than the keyspace's quota.
+//   - All uploads to a member must together fit into 90% of the member's quota.
+//   - A restore also fails if the stored data exceeds 90% of that quota while the snapshot is being loaded,
+//     which uploads to other members can cause.
 
 const (
 	// uploadIdleTimeout is how long a client may pause its upload. Other restores may be queued behind it.
 	uploadIdleTimeout = time.Minute
-	// After uploadRateGracePeriod, an upload must average minUploadBytesPerSecond, because it occupies space that
-	// other uploads may need.
+	// Once an upload has run for uploadRateGracePeriod, it fails if its average rate is below
+	// minUploadBytesPerSecond. A slow upload would occupy disk space that other uploads need.
 	uploadRateGracePeriod   = 10 * time.Minute
 	minUploadBytesPerSecond = 256 << 10
-	// An upload may be maxUploadQuotaFactor times the keyspace's quota plus uploadSizeAllowanceBytes, because an etcd
-	// database file also contains free pages.
+	// An uploaded snapshot may be as large as maxUploadQuotaFactor * (the keyspace's quota) +
+	// uploadSizeAllowanceBytes. The limit exceeds the quota because an etcd database file also contains free
+	// pages.
 	maxUploadQuotaFactor     = 2
 	uploadSizeAllowanceBytes = 64 << 20
-	// keyspaceBusyTimeout is how long a restore waits, retrying every keyspaceBusyRetryInterval, while its keyspace
-	// is being moved or restored through another member. If that member has stopped, the cluster abandons its
-	// restore after five minutes, so a client's retry succeeds within the timeout.
+	// A restore has to wait while its keyspace is being moved, or restored through another member. It retries
+	// every keyspaceBusyRetryInterval for up to keyspaceBusyTimeout. The timeout exceeds the five minutes
+	// after which the cluster aborts the restore of a member that has stopped.
 	keyspaceBusyTimeout, keyspaceBusyRetryInterval = 6 * time.Minute, time.Second
-	// maxSnapshotRevision is the highest revision to which a tenant's restore may raise its keyspace.
-	// Reaching it by writing takes nine years at a million writes per second. The limit is far below the
-	// largest int64 because a high revision affects other tenants: after a cluster restore, new keyspaces
+	// maxSnapshotRevision is the highest revision that a snapshot may have when a tenant restores it. Normal
+	// use would take nine years at a million writes per second to reach it. The limit is far below the
+	// largest int64 because one tenant's revision affects the others: after a cluster restore, new keyspaces
 	// start above the revisions of all existing ones.
 	maxSnapshotRevision = 1 << 48
 )
@@ -79,8 +82,8 @@ func (r *tenantRestore) acquireRestoreLock(ctx context.Context) (end func(), err
 	}, nil
 }
 
-// resolveKeyspaceName sets the name in the first message of an upload to that of the tenant's keyspace. The
-// client may omit the name, but may not name another keyspace, or request an import instead of a restore.
+// resolveKeyspaceName fills in the tenant's keyspace name in the first message of an upload. It returns an
+// error if the message specifies a different keyspace, or requests an import instead of a restore.
 func (r *tenantRestore) resolveKeyspaceName(first *metastorepb.KeyspaceImportRequest) error {
 	name := r.tenant.Backend().Info().Name
 	if !first.Restore {
@@ -93,8 +96,9 @@ func (r *tenantRestore) resolveKeyspaceName(first *metastorepb.KeyspaceImportReq
 	return nil
 }
 
-// freeQuotaBytes returns how much data tenant restores may still add, which can be negative. The last 10% of the
-// quota is reserved for regular writes, so that restores do not trigger the NOSPACE alarm.
+// freeQuotaBytes returns how many more bytes tenants may add by restoring snapshots; the result can be
+// negative. Restores may fill only 90% of the member's quota, so that they do not trigger the NOSPACE alarm
+// and block regular writes.
 func (r *tenantRestore) freeQuotaBytes() int64 {
 	if r.opts.QuotaBytes < 0 {
 		return math.MaxInt64
@@ -109,7 +113,8 @@ func (r *tenantRestore) addUploadedBytes(chunkBytes int) error {
 	if quota := r.tenant.QuotaBytes(); quota >= 0 && r.uploadedBytes > maxUploadQuotaFactor*quota+uploadSizeAllowanceBytes {
 		return status.Errorf(codes.ResourceExhausted, "the snapshot is too large for a keyspace with a quota of %d bytes", quota)
 	}
-	// A restore that is still running may soon free the space of the data it replaces, so a retry can succeed.
+	// If another restore is running, it will soon free the space of the data that it replaces. In that case,
+	// return an error that tells the client to retry.
 	isImporting := func(k *state.Keyspace) bool { return k.Info().Importing }
 	switch free := r.freeQuotaBytes(); {
 	case total <= free:
@@ -153,7 +158,8 @@ func (r *tenantRestore) checkSnapshotRevision(ctx context.Context, rev int64) er
 		return nil
 	}
 	b := r.tenant.Backend()
-	// Catch up first, because the snapshot may come from a member with a higher revision.
+	// Catch up with the leader before reading the current revision, because the snapshot may have been taken
+	// on a member that is ahead of this one.
 	if err := b.ReadBarrier(ctx); err != nil {
 		return rpcerr.ToGRPC(err)
 	}
@@ -183,9 +189,10 @@ func (s *KeyspacesServer) authorizeImport(ctx context.Context) error {
 	return s.opts.DefaultServer.RequireAdmin(ctx)
 }
 
-// importIdentity returns the user of the default keyspace under which the next import step is proposed. A
-// tenant has no such user, so importIdentity checks the tenant's permission in its own keyspace and returns
-// root. While authentication is enabled, the root user always exists and has the root role.
+// importIdentity returns the identity under which the import's Raft commands are proposed. It must be a user
+// of the default keyspace. A tenant is not such a user, so for a tenant's restore, importIdentity checks the
+// tenant's own admin permission and returns root. The root user always exists and has the root role while
+// authentication is enabled.
 func (s *KeyspacesServer) importIdentity(ctx context.Context) (auth.Identity, error) {
 	if s.tenantRestore != nil {
 		return auth.Identity{User: "root"}, s.tenantRestore.tenant.RequireAdmin(ctx)

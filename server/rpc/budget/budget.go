@@ -14,14 +14,15 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// MaxUnreservedMessageBytes is the size up to which a request or response needs no reservation, so that small messages
-// never wait behind large ones.
+// MaxUnreservedMessageBytes is the size of the largest request or response that is exempt from the memory
+// budget. The exemption ensures that small messages never wait behind large ones.
 const MaxUnreservedMessageBytes = 16 << 10
 
 // defaultWaitTimeout is the default for Budget.WaitTimeout.
 const defaultWaitTimeout = 3 * time.Second
 
-// Budget bounds the in-flight bytes of all clients together. It is safe for concurrent use.
+// Budget limits the total memory of the in-flight requests or responses of all clients. It is safe for
+// concurrent use.
 //
 // A connection may hold as much as is free minus a quarter of the limit, and always at least 1/64 of the
 // limit. Connections that never release memory therefore leave some for others. Network switches share their
@@ -33,12 +34,12 @@ const defaultWaitTimeout = 3 * time.Second
 // keyspace.
 //
 // If several large responses were built concurrently, they could exhaust the budget before any of them is
-// complete. Only one RPC at a time may therefore grow its reservation freely; that RPC is said to hold the
-// large-read token. The others may each reserve up to 1/64 of the limit, and 1/8 in total. Of that eighth, a
-// tenant keyspace may use only as much as it leaves free.
+// complete. Only the RPC that holds the single largeResponsePermit may therefore grow its reservation freely.
+// Each other RPC may reserve up to 1/64 of the limit, and together they share a pool of 1/8 of the limit. A
+// tenant keyspace may use only as much of that pool as remains free.
 //
-// The token holder may block because other RPCs of its keyspace hold memory. After a short delay, an RPC of
-// another keyspace may then take the token. Without the delay, many responses would be half built while one
+// The permit holder may block because other RPCs of its keyspace hold memory. After a short delay, an RPC of
+// another keyspace may then take the permit. Without the delay, many responses would be half built while one
 // is being sent, and none could complete.
 type Budget struct {
 	// WaitTimeout is how long an RPC waits for memory. Large responses are built one at a time, so an RPC
@@ -47,8 +48,8 @@ type Budget struct {
 	WaitTimeout time.Duration
 
 	limitBytes int64
-	// activityCounter returns a counter that grows while requests are served. Long reads pause while it keeps
-	// changing. If the function is nil, reads never pause.
+	// activityCounter returns a counter that grows as client requests are served. Long reads slow down while
+	// the counter grows, to leave CPU for those requests. If the function is nil, reads never slow down.
 	activityCounter func() uint64
 
 	mu sync.Mutex
@@ -58,21 +59,22 @@ type Budget struct {
 	bytesByClient map[clientKey]int64
 	// bytesByKeyspace holds the reserved bytes of each keyspace except the default one. It has no zero entries.
 	bytesByKeyspace map[uint32]int64
-	// largeReadToken belongs to the one RPC that may currently build a large response. It is nil if there is
-	// no such RPC.
+	// largeResponsePermit belongs to the one RPC that may currently build a large response. It is nil if
+	// there is no such RPC.
 	largeReadToken *largeReadToken
-	// tokenlessBytes is the memory that RPCs without largeReadToken have reserved after their first reservation.
+	// bytesReservedWithoutPermit is the memory of the responses that are being built without
+	// largeResponsePermit. The first amount that each RPC reserves is not counted.
 	tokenlessBytes int64
-	// tokenlessBytesByKeyspace breaks tokenlessBytes down by keyspace ID.
+	// bytesWithoutPermitByKeyspace breaks bytesReservedWithoutPermit down by keyspace ID.
 	tokenlessBytesByKeyspace map[uint32]int64
 	// waitingBytes is the total memory that blocked RPCs are waiting for. It never exceeds maxWaitingBytes.
 	waitingBytes, maxWaitingBytes int64
 	memoryFreedCh                 chan struct{} // closed when memory is released; nil if no RPC is blocked
 }
 
-// New creates a Budget of limitBytes. Once RPCs are waiting for maxWaitingBytes in total, further RPCs are
-// rejected instead of blocked. activity returns a counter of served requests, and long reads pause while it
-// keeps changing; it may be nil.
+// New creates a Budget of limitBytes. maxWaitingBytes limits the total memory that blocked RPCs may wait for;
+// further RPCs are rejected. activity, which may be nil, returns a counter of served requests. Long reads
+// slow down while that counter grows.
 func New(limitBytes, maxWaitingBytes int64, activity func() uint64) *Budget {
 	return &Budget{
 		limitBytes: limitBytes, maxWaitingBytes: maxWaitingBytes, activityCounter: activity, WaitTimeout: defaultWaitTimeout,
@@ -96,19 +98,19 @@ type clientKey struct {
 	keyspaceID uint32
 }
 
-// largeReadToken is held by the one RPC at a time that may build a large response. Without this limit,
-// several half-built responses could exhaust the budget.
+// largeResponsePermit is the exclusive right to build a large response. Only one RPC holds it at a time,
+// because several half-built responses could otherwise exhaust the memory budget.
 type largeReadToken struct {
 	holderKeyspaceID uint32
-	// preemptibleAfter is the earliest time at which another RPC may take the token.
+	// preemptibleAfter is the earliest time at which another RPC may take the permit from its holder.
 	preemptibleAfter time.Time
-	// isPreemptible is set while the RPC that holds the token is waiting for memory, and an RPC of another
-	// keyspace may take the token from it.
+	// isPreemptible is set if an RPC of another keyspace may take the permit, because its holder is blocked
+	// waiting for memory.
 	isPreemptible bool
 }
 
-// reserveBytes adds n bytes to a reservation, and blocks until that memory is available. It fails immediately
-// if RPCs are already waiting for maxWaitingBytes.
+// reserveBytes adds n bytes to a reservation, and blocks until that memory is available. It fails instead of
+// blocking if the total that blocked RPCs are waiting for would exceed maxWaitingBytes.
 func (b *Budget) reserveBytes(d *Reservation, n int64) error {
 	freed, err := b.tryReserveBytes(d, n, false)
 	if freed == nil {
@@ -138,8 +140,9 @@ func (b *Budget) reserveBytes(d *Reservation, n int64) error {
 	return nil
 }
 
-// tryReserveBytes reserves n bytes if possible. Otherwise, it returns a channel that is closed when the caller
-// should retry. isRetry is false on the first attempt, which is the only one that can fail.
+// tryReserveBytes reserves n bytes if possible. Otherwise, it returns a channel that is closed when the
+// caller should retry. The first attempt (isRetry is false) returns an error if too many bytes are already
+// being waited for; retries never return an error.
 func (b *Budget) tryReserveBytes(d *Reservation, n int64, isRetry bool) (freed <-chan struct{}, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -147,7 +150,8 @@ func (b *Budget) tryReserveBytes(d *Reservation, n int64, isRetry bool) (freed <
 	hasToken := b.holdsLargeReadToken(d)
 	switch {
 	case !b.fitsClientLimits(d.clientKey, n):
-		// If this client has not read an earlier response yet, let another RPC build its large response meanwhile.
+		// The client has not read an earlier response yet, so this RPC must wait for memory. Give up the
+		// permit, so that another RPC can build a large response in the meantime.
 		if hasToken && b.bytesByClient[d.clientKey] > d.heldBytes {
 			b.finishLargeRead(d)
 		}
@@ -187,15 +191,15 @@ func (b *Budget) fitsClientLimits(c clientKey, n int64) bool {
 	return c.keyspaceID == 0 || b.bytesByKeyspace[c.keyspaceID]+n <= max(b.limitBytes/64, free-b.limitBytes/8)
 }
 
-// canReadWithoutToken reports whether an RPC may reserve n more bytes without acquiring largeReadToken, the
-// exclusive right to build a large response. The caller holds mu.
+// canReserveWithoutPermit reports whether an RPC may reserve n more bytes without acquiring
+// largeResponsePermit, the exclusive right to build a large response. The caller holds mu.
 func (b *Budget) canReadWithoutToken(keyspace uint32, n int64) bool {
 	free := b.limitBytes/8 - b.tokenlessBytes
 	return n <= free && (keyspace == 0 || b.tokenlessBytesByKeyspace[keyspace]+n <= free)
 }
 
-// addTokenlessBytes counts n bytes that an RPC reserved without holding largeReadToken, the exclusive right
-// to build a large response. A negative n releases bytes. The caller holds mu.
+// addBytesWithoutPermit counts n bytes that an RPC reserved without holding largeResponsePermit, the
+// exclusive right to build a large response. A negative n releases bytes. The caller holds mu.
 func (b *Budget) addTokenlessBytes(d *Reservation, n int64) {
 	d.tokenlessBytes += n
 	b.tokenlessBytes += n
@@ -216,8 +220,8 @@ func (b *Budget) canTakeLargeReadToken(keyspace uint32) bool {
 	return b.largeReadToken == nil || b.largeReadToken.isPreemptible && b.largeReadToken.holderKeyspaceID != keyspace
 }
 
-// tokenPreemptionTimer returns a channel that fires when a blocked RPC must let other keyspaces take its
-// largeReadToken, the exclusive right to build a large response. It returns nil if d does not hold the token.
+// permitPreemptionTimer returns a channel that fires when the blocked RPC d has held largeResponsePermit so
+// long that another keyspace may take the permit. It returns nil if d does not hold the permit.
 func (b *Budget) tokenPreemptionTimer(d *Reservation) <-chan time.Time {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -227,9 +231,9 @@ func (b *Budget) tokenPreemptionTimer(d *Reservation) <-chan time.Time {
 	return time.After(time.Until(d.largeReadToken.preemptibleAfter))
 }
 
-// allowTokenPreemption lets an RPC of another keyspace take over the exclusive right to build a large
-// response from the blocked RPC d. It does so only if other RPCs of d's keyspace hold memory, so that a
-// keyspace that blocks itself does not block the others.
+// allowPermitPreemption lets an RPC of another keyspace take largeResponsePermit from the blocked RPC d, if
+// other RPCs of d's keyspace hold memory. A keyspace that has used up its own share of the budget thus cannot
+// stall other keyspaces.
 func (b *Budget) allowTokenPreemption(d *Reservation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -239,8 +243,9 @@ func (b *Budget) allowTokenPreemption(d *Reservation) {
 	}
 }
 
-// finishLargeRead records that an RPC has stopped building its response, so that other RPCs may build theirs.
-// It releases largeReadToken if d holds it, and removes d's bytes from tokenlessBytes. The caller holds mu.
+// finishBuildingResponse records that the RPC d has stopped building its response, and wakes the RPCs that
+// wait to build theirs. It releases largeResponsePermit if d holds it, and subtracts d's bytes from
+// bytesReservedWithoutPermit. The caller holds mu.
 func (b *Budget) finishLargeRead(d *Reservation) {
 	if b.holdsLargeReadToken(d) {
 		b.largeReadToken = nil

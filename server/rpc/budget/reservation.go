@@ -34,11 +34,12 @@ type Reservation struct {
 	// pacer pauses a long read in favor of other requests. It is nil until requestedBytes exceeds
 	// pacingThresholdBytes.
 	pacer *pace.Pacer
-	// heldBytes is the memory that this RPC has reserved, and tokenlessBytes is the part of it that is
-	// counted in budget.tokenlessBytes. budget.mu guards both.
+	// heldBytes is the memory that this RPC has reserved. bytesReservedWithoutPermit is the RPC's share of
+	// the Budget field of the same name. budget.mu guards both.
 	heldBytes, tokenlessBytes int64
-	// largeReadToken is the token that this RPC last acquired in order to build a large response. The RPC still
-	// holds it only if it equals budget.largeReadToken. budget.mu guards it.
+	// largeResponsePermit is the last permit to build a large response that this RPC acquired. If it differs
+	// from budget.largeResponsePermit, the RPC has since released or lost the permit. budget.mu guards the
+	// field.
 	largeReadToken *largeReadToken
 }
 
@@ -65,8 +66,8 @@ func (d *Reservation) SizeBytes() int64 { return d.requestedBytes }
 // read stops early. All other errors are gRPC status errors. Grow is a no-op on a nil reservation.
 func (d *Reservation) Grow(sizeBytes int) error { return d.GrowUpTo(0, sizeBytes) }
 
-// GrowUpTo is like Grow, but lets the total reach maxBytes even if that exceeds MaxReservationBytes. The
-// bytes above MaxReservationBytes do not count against the budget until DetachWithSize is called.
+// GrowUpTo is like Grow, but allows the reservation to exceed MaxReservationBytes, up to a total of maxBytes.
+// The excess does not count against the budget until DetachWithSize is called.
 func (d *Reservation) GrowUpTo(maxBytes int64, sizeBytes int) error {
 	if d == nil {
 		return nil
@@ -104,8 +105,8 @@ func (d *Reservation) pauseLongRead() error {
 	return nil
 }
 
-// DetachWithSize moves the reserved bytes into a new reservation of exactly sizeBytes, even if that exceeds the
-// budget, and leaves d empty. The new reservation does not refer to the RPC's context, so it can outlive the
+// DetachWithSize transfers d's memory to a new reservation, and resizes that reservation to sizeBytes even if
+// the budget is then exceeded. The new reservation does not refer to the RPC's context, so it can outlive the
 // handler.
 func (d *Reservation) DetachWithSize(sizeBytes int) *Reservation {
 	d.resolveRemoteAddr()

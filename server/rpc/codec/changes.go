@@ -14,9 +14,9 @@ var (
 	rowsFieldNumber      = (*metastorepb.KeyspaceChanges)(nil).ProtoReflect().Descriptor().Fields().ByName("rows").Number()
 )
 
-// canSendRowsInPlace reports whether the change feed rows of a keyspace can be sent without copying them.
-// Rows that fill only a small part of their buffer are copied, because the memory budget counts their length,
-// and not the capacity that they would keep allocated.
+// canSendRowsWithoutCopy reports whether the encoded changes of a keyspace can be passed to gRPC without
+// copying them. They must be large and fill at least a quarter of their buffer, because the memory budget
+// counts only their length, while the whole buffer stays allocated until they are sent.
 func canSendRowsInPlace(k *metastorepb.KeyspaceChanges) bool {
 	return len(k.Rows) > budget.MaxUnreservedMessageBytes && cap(k.Rows) <= 4*len(k.Rows)
 }
@@ -47,7 +47,8 @@ func (r *largeResponse) marshalChanges(m *metastorepb.ChangesResponse) (out mem.
 		r.reservation.Release()
 		return nil, err
 	}
-	// gRPC calls Put only for large buffers, so count the last buffer only if it is large.
+	// gRPC calls Put only for large buffers. Count this buffer as unsent only if it is large, or the count
+	// would never reach zero.
 	if !mem.IsBelowBufferPoolingThreshold(cap(b)) {
 		r.unsentBufferCount.Add(1)
 	}

@@ -48,8 +48,8 @@ func (e *WatchEventsResponse) ReleaseEvents() {
 	}
 }
 
-// marshal encodes the response for a gRPC server that keeps the buffers until they are sent. It therefore
-// copies the buffer with the header and watch ID, which the next response overwrites.
+// marshal encodes the response for a gRPC server that holds on to the returned buffers until they are sent.
+// The header and watch ID are copied, because their buffer is reused for the next response.
 func (e *WatchEventsResponse) marshal() mem.BufferSlice {
 	parts := e.encodeParts()
 	out := mem.BufferSlice{mem.SliceBuffer(bytes.Clone(parts[0]))}

@@ -33,7 +33,8 @@ func (p EncodedKVs) SizeBytes() (n int) {
 
 // WrapWithReservation returns the value that a handler passes to gRPC as its response. A small response is
 // returned unchanged. A large one is wrapped with its memory reservation, which is released once the response
-// is sent. The call never fails for lack of memory, because a write has already taken effect at this point.
+// is sent. The call succeeds even if the memory budget is exhausted, because the response may be for a write
+// that has already taken effect.
 func WrapWithReservation(m proto.Message, extraKVs EncodedKVs, d *budget.Reservation) any {
 	size := proto.Size(m) + extraKVs.SizeBytes()
 	if size <= budget.MaxUnreservedMessageBytes && len(extraKVs) == 0 {
@@ -47,8 +48,8 @@ func WrapWithReservation(m proto.Message, extraKVs EncodedKVs, d *budget.Reserva
 	return r
 }
 
-// largeResponse is a response with a memory reservation. It also acts as the mem.BufferPool of its buffers,
-// to learn when they are freed.
+// largeResponse is a response together with the memory that is reserved for it. It implements mem.BufferPool
+// so that gRPC notifies it when a buffer has been sent.
 type largeResponse struct {
 	message     proto.Message
 	sizeBytes   int
@@ -118,9 +119,9 @@ func takeEncodedKVs(m proto.Message) []byte {
 	return pairs
 }
 
-// IsSmallResponse reports whether a response is known to be too small to need a memory reservation. It
-// returns false for some small responses, because computing the exact size would take as long as encoding
-// them.
+// IsSmallResponse reports whether a response is certainly small enough to be exempt from the memory budget.
+// It uses a cheap estimate, and so returns false for some small responses; computing the exact size would
+// take as long as encoding the response.
 func IsSmallResponse(m proto.Message) bool {
 	size, ok := tryEstimateResponseBytes(m)
 	return ok && size < budget.MaxUnreservedMessageBytes/2
@@ -134,11 +135,12 @@ func EstimateResponseBytes(m proto.Message) int {
 	return proto.Size(m)
 }
 
-// maxSmallTxnResponses is the largest number of operations in a transaction response that IsSmallResponse inspects.
+// maxSmallTxnResponses is the largest number of operations that a transaction may have for its response to
+// count as small in IsSmallResponse.
 const maxSmallTxnResponses = 16
 
-// tryEstimateResponseBytes cheaply estimates the size of a response. ok is false if the response may hold more than one
-// unencoded key-value pair, or has an unsupported type.
+// tryEstimateResponseBytes estimates the size of a response without iterating over key-value pairs. ok is
+// false if that is not possible, or if the response has an unsupported type.
 func tryEstimateResponseBytes(m proto.Message) (bytes int, ok bool) {
 	switch r := m.(type) {
 	case *pb.LeaseKeepAliveResponse:

@@ -57,16 +57,19 @@ type conn struct {
 	ctx     context.Context // holds the gRPC peer information, and is the parent of all RPC contexts
 	// createdAt is when the connection was accepted.
 	createdAt time.Time
-	// lastReadElapsedNanos is when data last arrived, in nanoseconds since createdAt.
+	// lastReadOffsetNanos is when data last arrived, in nanoseconds since createdAt.
 	lastReadElapsedNanos atomic.Int64
 	usesTLS              bool
 
-	// rawSocket gives the goroutine that reads the connection direct access to the socket. It is nil with
-	// TLS, or if netConn does not expose its file descriptor. Only that goroutine uses it and the next two
-	// fields.
+	// rawSocket gives the reader goroutine direct access to the socket. It is nil with TLS, or if netConn
+	// does not expose its file descriptor. Only the reader goroutine uses rawSocket, canUseRawSocket and
+	// mustFlushBeforeRead.
 	rawSocket *socket
-	// canUseRawSocket is set once netConn has no buffered data left, so that reads can bypass it.
-	// mustFlushBeforeRead is set if the reading goroutine must write out writeBuf before it blocks in a read.
+	// canUseRawSocket is set once netConn has no buffered data left, so that reads can use rawSocket
+	// directly.
+	//
+	// mustFlushBeforeRead is set if the reader goroutine must write writeBuf to the socket before it blocks
+	// in a read.
 	canUseRawSocket, mustFlushBeforeRead bool
 
 	// mu guards the fields below. Methods that use them without locking require the caller to hold mu.
@@ -141,7 +144,7 @@ func (c *conn) serve() {
 	defer c.close()
 	r := newConnReader(c)
 	if err := r.exchangePreface(); err != nil {
-		return // the client may not speak HTTP/2, so send no GOAWAY
+		return // close without GOAWAY, because the client might not be using HTTP/2 at all
 	}
 	c.mu.Lock()
 	c.keepalive.checkTimer = time.AfterFunc(c.server.opts.Keepalive.Time, c.checkKeepalive)
@@ -247,8 +250,8 @@ func recycleWriteBuffer(b *[]byte) {
 	}
 }
 
-// scheduleNextWrite runs after every write, and schedules a worker to write the frames that were queued in the
-// meantime.
+// scheduleNextWrite must be called after every write to the connection. If more frames were queued during
+// that write, it hands them to a worker goroutine.
 func (c *conn) scheduleNextWrite() {
 	c.mu.Lock()
 	c.resumeBlockedSends()
@@ -261,9 +264,9 @@ func (c *conn) scheduleNextWrite() {
 	}
 }
 
-// flushFromReader writes the buffered frames, without blocking, on the goroutine that reads the connection.
-// It is called from within a read, so it does not close the connection on error: Close would wait for that
-// read and deadlock.
+// flushFromReader writes the buffered frames from the reader goroutine, without blocking. It does not close
+// the connection on error: it runs inside a Read call, and Close would deadlock waiting for that call to
+// return.
 func (c *conn) flushFromReader() error {
 	if !c.mustFlushBeforeRead {
 		return nil
@@ -321,9 +324,8 @@ func (c *conn) flushBeforeRead() {
 	}
 }
 
-// resumeBlockedSends sends the data of the streams that were waiting for flow control or for space in the
-// write buffer, as far as both now allow. It then starts the RPCs that were held back because the client had
-// too many unread responses.
+// resumeBlockedSends resumes sending on the streams that were blocked by flow control or by a full write
+// buffer. It then starts any RPCs that were queued because the client had too many unread responses.
 func (c *conn) resumeBlockedSends() {
 	for n := len(c.sendBlockedStreams); n > 0 && c.sendWindowBytes > 0 && c.writeBufLen() < maxWriteBufferBytes; n-- {
 		x := c.sendBlockedStreams[0]

@@ -18,11 +18,12 @@ const (
 	// maxAbandonedHandlers limits the handlers that are still running after the client reset their stream. At
 	// the limit, no new RPC starts.
 	maxAbandonedHandlers = 100
-	// maxConnRequestBytes limits the memory of all requests, from their first byte until their handlers return.
-	// Above half of this limit, large requests are received one at a time.
+	// maxConnRequestBytes limits the total memory of a connection's requests, each counted from its first
+	// byte until its handler returns. Above half of this limit, large requests are received one at a time.
 	maxConnRequestBytes = 64 << 20
-	// maxUnreadResponseBytes limits the finished responses that the client has not read yet. Above it, no new
-	// RPC starts. The largest response is excluded, so that a single large range blocks nothing.
+	// maxUnreadResponseBytes limits the total size of the finished responses that a client has not read yet.
+	// Above the limit, the connection starts no new RPCs. The largest response is not counted, so that a
+	// single large Range response does not block other RPCs.
 	maxUnreadResponseBytes = 16 << 20
 )
 
@@ -32,11 +33,11 @@ type connResourceUsage struct {
 	incompleteRequestCount int
 	abandonedHandlerCount  int
 	requestBytes           int
-	// completeRequestBytes is the part of requestBytes that belongs to complete requests. Their handlers will
-	// free it without further data from the client.
+	// completeRequestBytes is the part of requestBytes that belongs to fully received requests. That memory
+	// is freed when their handlers return, even if the client sends nothing more.
 	completeRequestBytes int
-	// unreadResponseBytes is the size of the finished responses that are still waiting for the client to read
-	// them. unreservedResponseBytes is the part of those bytes that no handler has reserved in the response
+	// unreadResponseBytes is the total size of the finished responses that the client has not read yet.
+	// unbudgetedResponseBytes is the part of that total for which no memory was reserved in the response
 	// memory budget.
 	unreadResponseBytes, unreservedResponseBytes int
 	// sendTimeoutTimer resets the streams whose client has stopped reading the response. It is nil if no
@@ -93,10 +94,10 @@ func (x *stream) markRequestComplete() {
 	x.conn.completeRequestBytes += x.accountedRequestBytes
 }
 
-// canGrantRecvWindow reports whether a stream's receive window may grow by n bytes. Up to
-// streamRecvWindowBytes is always allowed. When memory is short, only one stream at a time gets a larger
-// window. Even that stream waits while fully received requests hold a lot of memory, because their handlers
-// will soon free it.
+// canGrantRecvWindow reports whether a stream's receive window may grow by n bytes. Small increments, up to
+// streamRecvWindowBytes, are always allowed. A larger one is allowed if the connection's requests stay within
+// half of maxConnRequestBytes. Beyond that, only one stream at a time gets a large window, and only once
+// running handlers have freed most of their request memory.
 func (c *conn) canGrantRecvWindow(n int) bool {
 	return n <= streamRecvWindowBytes || c.requestBytes+n <= maxConnRequestBytes/2 || c.largeWindowStreamCount == 0 && c.completeRequestBytes <= maxConnRequestBytes/4
 }
@@ -116,8 +117,9 @@ func (c *conn) extendRecvWindow(x *stream) {
 	}
 }
 
-// resumeStalledRequests sends the WINDOW_UPDATE frames that were withheld for lack of request memory, oldest
-// first, as far as memory is now available.
+// sendWithheldWindowUpdates sends the WINDOW_UPDATE frames that were withheld because the connection's
+// requests used too much memory. It goes from oldest to newest, and stops at the first one for which memory
+// is still lacking.
 func (c *conn) resumeStalledRequests() {
 	for len(c.streamsAwaitingWindow) > 0 {
 		x := c.streamsAwaitingWindow[0]
@@ -189,8 +191,8 @@ func (x *stream) onHandlerReturned() {
 	}
 }
 
-// watchDeadline fails an RPC at its deadline if its handler has not started by then. A running handler is
-// responsible for its own deadline.
+// armDeadlineTimer arranges for the RPC to fail at its deadline if its handler has not started by then. A
+// running handler is responsible for its own deadline.
 func (x *stream) watchDeadline() {
 	if !x.deadline.IsZero() && x.stopDeadlineWatch == nil {
 		x.ensureContext()
@@ -208,8 +210,8 @@ func (x *stream) failOnDeadline() {
 	}
 }
 
-// rejectStream ends an RPC with a status that comes from the transport instead of a handler. For a non-gRPC
-// HTTP request, it resets the stream instead, because such a response has no status trailer and would look
+// rejectStream ends an RPC with an error status from the transport rather than from a handler. A plain HTTP
+// request has its stream reset instead, because it has no status trailer and a truncated response would look
 // complete.
 func (c *conn) rejectStream(x *stream, st *status.Status) {
 	if x.reqHeader.isPlainHTTP {

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// statusForcedReconnect ends the streaming RPCs of a connection that is closed so that its client
-// authenticates again. Clients treat it as if the member had stopped, and continue on a new connection.
+// statusForcedReconnect is the status of streaming RPCs whose connection is closed to make the client
+// authenticate again. Clients treat it as if the member had stopped, and continue on a new connection.
 var statusForcedReconnect = status.New(codes.Unavailable, "the connection was closed because the client must authenticate again")
 
 // reconnectGracePeriod is how long running RPCs may continue after ForceReconnect, before the connection is
@@ -18,10 +18,12 @@ var statusForcedReconnect = status.New(codes.Unavailable, "the connection was cl
 // shorter timeout.
 const reconnectGracePeriod = 15 * time.Second
 
-// ForceReconnect closes the connection of the RPC in ctx, so that the client performs a new handshake against
-// the current CAs. started must be true if the RPC may have had an effect; otherwise the stream is refused,
-// and gRPC clients retry it transparently even if it is a write. ForceReconnect is a no-op for RPCs of
-// another server implementation.
+// ForceReconnect closes the connection of the RPC in ctx, so that the client reconnects and its certificate
+// is verified against the current CAs.
+//
+// started must be true if the RPC may already have had an effect. If it is false, the stream is reset with
+// REFUSED_STREAM, which gRPC clients retry transparently, even for a write. ForceReconnect is a no-op if the
+// RPC is not served by this package.
 func ForceReconnect(ctx context.Context, started bool) {
 	x := streamFromContext(ctx)
 	switch {
@@ -50,8 +52,8 @@ func (s *Server) ForceReconnect(stale func(context.Context) bool) {
 }
 
 // forceReconnect sends GOAWAY and ends the connection's RPCs. Unary RPCs that have started still get their
-// responses, because they may have had an effect and must not be retried. retryable, if not nil, is an RPC
-// that has started but has had no effect.
+// responses, because they may have had an effect and must not be retried. The exception is retryable, if not
+// nil: that RPC is known to have had no effect, and is refused so that the client retries it.
 func (c *conn) forceReconnect(retryable *stream) {
 	c.mu.Lock()
 	if !c.prefaceExchanged {
@@ -72,8 +74,9 @@ func (c *conn) forceReconnect(retryable *stream) {
 		case x.isUnary():
 			continue
 		case x.unsentBytes > 0 && !x.reqHeader.isPlainHTTP:
-			// A message is only partly sent, so send no status. The client would treat a status in the middle
-			// of a message as an internal error, but it retries after the connection closes.
+			// Close the stream without a status, because a message is only partly sent. A status in the
+			// middle of a message would be an internal error for the client, whereas a closed connection
+			// makes it retry.
 			x.closeWithoutSending()
 			c.deleteStream(x)
 		default:

@@ -18,8 +18,9 @@ func (p headerBlockCache) findHeader(block []byte) *requestHeader {
 	return p[string(block)]
 }
 
-// recordDecodedBlock updates the cache, and must be called after every header block that the HPACK decoder
-// has processed. h is the block's parsed header, or nil if that header is not in connReader.lastHeaderByPath.
+// recordDecodedBlock must be called after every header block that the HPACK decoder processes. It caches h,
+// the parsed form of the block, or clears the cache if the block may have changed the HPACK table. h is nil
+// if the header should not be cached.
 func (p headerBlockCache) recordDecodedBlock(block []byte, h *requestHeader, timeout string) {
 	switch {
 	case !hasOnlyIndexedFields(block):

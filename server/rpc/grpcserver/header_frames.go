@@ -18,7 +18,8 @@ func (r *connReader) handleHeaderFragment(id uint32, b []byte, last bool) error 
 	if r.headerBlockBytes += frameHeaderBytes + len(b); r.headerBlockBytes > maxHeaderBytes {
 		return http2.ConnectionError(http2.ErrCodeEnhanceYourCalm)
 	}
-	// Decode the block in one piece, because the HPACK decoder would keep the memory in which it joins fragments.
+	// Collect all fragments and decode the block in one piece. The HPACK decoder could join fragments itself,
+	// but would never free the buffer that it uses for that.
 	if !last || len(r.partialHeaderBlock) > 0 {
 		r.partialHeaderBlock = append(r.partialHeaderBlock, b...)
 		b = r.partialHeaderBlock
@@ -116,8 +117,8 @@ func (r *connReader) lookupOrParseHeader() *requestHeader {
 	return h
 }
 
-// cacheHeader caches a header for the next RPC, unless the header is large or names no known method. If the
-// cache is full, it is cleared first.
+// cacheHeader saves a parsed header for reuse by later RPCs to the same path. Large headers and headers for
+// unknown methods are not cached. If the cache is full, it is cleared first.
 func (r *connReader) cacheHeader(path string, h *requestHeader) {
 	if h.method == nil || h.headerListBytes > maxCachedHeaderBytes/2 {
 		return

@@ -193,7 +193,8 @@ func (w *httpResponseWriter) sendBody(b []byte) error {
 	if w.isHeadRequest {
 		return nil
 	}
-	// Send in chunks, because sendEncodedMessage waits for a slow client only between calls.
+	// Send the body in chunks, so that a slow client blocks the handler before much data is queued.
+	// sendEncodedMessage always queues its whole argument.
 	for chunk := range slices.Chunk(b, maxUnsentBytesPerStream) {
 		if err := w.stream.sendEncodedMessage(mem.BufferSlice{mem.SliceBuffer(slices.Clone(chunk))}); err != nil {
 			return err

@@ -20,19 +20,23 @@ type InlineHandlerFactory func(ctx context.Context) InlineHandler
 // inline handlers concurrently.
 type InlineHandler func(d *DeferredCall, request, dst []byte) (response []byte, o InlineResult)
 
-// InlineResult says what an InlineHandler did with an RPC.
+// InlineResult reports whether a non-blocking handler (InlineHandler) responded to an RPC, will respond
+// later, or left the RPC to the regular handler.
 type InlineResult int
 
 const (
-	// InlineDeclined means that the method's regular handler must serve the RPC.
+	// InlineDeclined means that the non-blocking handler cannot serve the RPC, so the method's regular
+	// handler must.
 	InlineDeclined InlineResult = iota
 	// InlineResponded means that the InlineHandler returned the response.
 	InlineResponded
-	// InlineDeferred means that the response is, or already was, sent through the DeferredCall.
+	// InlineDeferred means that the handler returned no response, and sends it with DeferredCall.Respond
+	// instead.
 	InlineDeferred
 )
 
-// DeferredCall is a unary RPC whose response is sent after its InlineHandler has returned.
+// DeferredCall is a handle on a unary RPC. It lets a non-blocking handler (InlineHandler) return immediately
+// and send the response later, from another goroutine.
 type DeferredCall stream
 
 // RunOnWorker runs f on a worker goroutine, which the server waits for when it stops.
@@ -41,9 +45,9 @@ func (d *DeferredCall) RunOnWorker(f func()) { d.conn.server.workers.submit(work
 // Deadline returns the RPC's deadline, or the zero time if it has none.
 func (d *DeferredCall) Deadline() time.Time { return d.deadline }
 
-// Respond ends the RPC with a response or an error, without blocking on the client. Once both NotifyOnCancel
-// and Respond have been called, d may be recycled for another RPC. Respond may be called a second time only
-// if the RPC's CancelListener has been notified.
+// Respond ends the RPC with a response or an error, without blocking on the client. Call it only once; a
+// second call is allowed only if the RPC's CancelListener has been notified. After both NotifyOnCancel and
+// Respond have been called, d may be reused for another RPC.
 func (d *DeferredCall) Respond(response any, err error) {
 	(*stream)(d).sendUnaryResponse(response, err, false)
 }
@@ -51,13 +55,14 @@ func (d *DeferredCall) Respond(response any, err error) {
 // CancelListener is notified when the client no longer waits for a response. OnCancel is called at most once.
 type CancelListener interface{ OnCancel() }
 
-// NotifyOnCancel arranges for f.OnCancel to be called if the client resets the stream, unless
-// ContinueOnWorker has been called by then. If the RPC has already ended, OnCancel is called immediately.
-// Call NotifyOnCancel at most once, and afterwards use d only to end the RPC.
+// NotifyOnCancel registers f to be notified if the client cancels the RPC. If the RPC has already ended,
+// f.OnCancel is called immediately. f is not notified after ContinueOnWorker has been called. Call
+// NotifyOnCancel at most once, and afterwards use d only to end the RPC.
 func (d *DeferredCall) NotifyOnCancel(f CancelListener) {
 	d.conn.mu.Lock()
 	ended := d.closed && !d.continuedOnWorker
-	// Register f only on an open stream; for a closed one, f is called below and must not be called twice.
+	// Register f only if the stream is still open. If it is closed, f.OnCancel is called directly below, and
+	// registering f could cause a second call.
 	if !d.closed && !d.continuedOnWorker {
 		d.cancelListener = f
 	}
@@ -99,7 +104,8 @@ func (r *connReader) beginInlineCall(x *stream, f *http2.DataFrame) bool {
 	return true
 }
 
-// serveInlineCall runs the RPC's InlineHandler, and falls back to the regular handler if that declines.
+// serveInlineCall runs the RPC's non-blocking handler on the reader goroutine. If that handler declines the
+// RPC, the regular handler is started instead.
 func (r *connReader) serveInlineCall(x *stream) {
 	response, o := x.reqHeader.inlineHandler((*DeferredCall)(x), r.inlineMessage, r.inlineResponseBuf[:0])
 	if o == InlineDeferred {
@@ -141,9 +147,9 @@ func (x *stream) recycle() {
 	}
 }
 
-// ContinueOnWorker runs rest, which may block, on a worker goroutine and ends the RPC with its result. rest
-// receives the same context as a regular handler, and the CancelListener is no longer called. If the client
-// has already reset the stream, ContinueOnWorker ends the RPC and returns false.
+// ContinueOnWorker calls the function rest on a worker goroutine, where it may block, and ends the RPC with
+// its result. rest receives the same context as a regular handler, and the CancelListener is no longer
+// called. If the client has already reset the stream, ContinueOnWorker ends the RPC and returns false.
 func (d *DeferredCall) ContinueOnWorker(rest func(context.Context) (response any, err error)) bool {
 	x, c := (*stream)(d), d.conn
 	c.mu.Lock()

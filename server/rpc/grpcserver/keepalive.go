@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// maxPingStrikes is how many too-early pings a client may send before it is disconnected.
+	// maxPingStrikes is how often a client may violate the minimum ping interval before it is disconnected.
 	maxPingStrikes = 2
 	// minIdlePingInterval is the minimum time that a client must wait between pings on a connection without
 	// streams.
@@ -16,15 +16,15 @@ const (
 
 // keepaliveState tracks the client's pings and the server's own keepalive pings. conn.mu guards it.
 type keepaliveState struct {
-	// pingStrikeCount counts the client's pings that came too early.
+	// pingStrikeCount counts the client's pings that violated the minimum ping interval.
 	pingStrikeCount int
 	// lastClientPingAt is when the client's last ping arrived.
 	lastClientPingAt time.Time
-	// sentDataSinceClientPing is set if the server has sent data since the client's last ping. The next ping then
-	// never counts as too early.
+	// sentDataSinceClientPing is set if the server has sent data since the client's last ping. If so, the
+	// client's next ping is exempt from the minimum ping interval.
 	sentDataSinceClientPing bool
-	// lastServerPingElapsed is when the server last pinged an idle client, relative to conn.createdAt. It is
-	// 0 if the client has sent data since.
+	// lastServerPingOffset is the time of the server's last keepalive ping, as an offset from conn.createdAt.
+	// It is 0 if the client has sent data since that ping.
 	lastServerPingElapsed time.Duration
 	// checkTimer calls checkKeepalive when the next ping or its timeout is due.
 	checkTimer *time.Timer

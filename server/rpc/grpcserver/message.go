@@ -41,13 +41,14 @@ type recvBuffer struct {
 	recvWindowBytes, unreadBytes int
 }
 
-// sizeBytes returns the memory that is charged for the buffer. If the receive window was extended beyond
-// streamRecvWindowBytes, the extension counts too, because the client may send that data at any time.
+// sizeBytes returns how many bytes the buffer counts toward the connection's request memory limit. This
+// includes any receive window granted beyond streamRecvWindowBytes, because the client may send that data at
+// any time.
 func (in *recvBuffer) sizeBytes() int {
 	return cap(in.partialMessage.data) + in.unreadBytes + max(in.recvWindowBytes-streamRecvWindowBytes, 0)
 }
 
-// clear drops all messages once no handler needs them.
+// clear discards all buffered messages.
 func (in *recvBuffer) clear() {
 	in.messages, in.partialMessage, in.unreadBytes, in.recvWindowBytes = nil, encodedMessage{}, 0, 0
 }
@@ -187,8 +188,9 @@ func (x *stream) encodeMessage(m any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(&compressed, uncompressedBufferOwner(data))}, nil
 }
 
-// uncompressedBufferOwner acts as the mem.BufferPool of a compressed message. It frees the uncompressed buffers
-// only once the compressed data has been sent, because their memory reservation must last that long.
+// uncompressedBufferOwner holds the uncompressed buffers of a message that is sent compressed. It implements
+// mem.BufferPool in order to free them once the compressed data has been sent. Freeing them earlier would
+// release the response's memory reservation too soon.
 type uncompressedBufferOwner mem.BufferSlice
 
 // Get implements mem.BufferPool. It is never called.

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// readBufferBytes is the size of a connection's read buffer. It fits several small requests, but no more,
-	// because even an idle connection holds one.
+	// readBufferBytes is the size of a connection's read buffer. It fits several small requests, and is kept
+	// small because idle connections hold one too.
 	readBufferBytes = 4 << 10
 	// maxHeaderBytes limits the header fields of a request, both before and after decoding.
 	maxHeaderBytes = 1 << 20
@@ -55,8 +55,8 @@ type connReader struct {
 	lastHeaderByPath map[string]*requestHeader
 	// cachedHeaderBytes is the total size of the headers in lastHeaderByPath.
 	cachedHeaderBytes int
-	// currentCachedHeader is the entry of lastHeaderByPath that matches the current request, or nil if there
-	// is none.
+	// currentCachedHeader is the cached parsed header that the current request uses, or nil if the request's
+	// header is not in lastHeaderByPath.
 	currentCachedHeader *requestHeader
 	headerBlockCache    headerBlockCache
 	// bytesSinceWindowUpdate is the data received since the last WINDOW_UPDATE for the connection.
@@ -65,10 +65,11 @@ type connReader struct {
 	// watchDeadlines starts their deadline timers once all buffered frames are processed.
 	streamsNeedingDeadline []*stream
 
-	// streamToStart, streamToAbort and streamToServeInline name the RPC that processFrame must start, cancel,
-	// or serve on this goroutine after it releases conn.mu. handleFrame sets them.
+	// handleFrame runs under conn.mu, and records in these fields the work that processFrame must do after
+	// releasing the lock: start an RPC's handler, cancel one, or serve an RPC on this goroutine.
 	streamToStart, streamToAbort, streamToServeInline *stream
-	// inlineMessage is the message to serve for streamToServeInline. It is valid until the next frame is read.
+	// inlineMessage is the received message that the reader goroutine is about to handle itself, on the
+	// stream streamToServeInline. It is valid until the next frame is read.
 	inlineMessage []byte
 	// inlineResponseBuf is a reusable buffer for the responses that are built on this goroutine.
 	inlineResponseBuf []byte
@@ -144,7 +145,8 @@ func (r *connReader) processFrame(f http2.Frame) error {
 	if c.writeBufLen() > pauseReadThresholdBytes {
 		c.waitForWriteBufferSpace()
 	}
-	// A closed connection has already canceled all its RPCs, so it must not start one that nothing would cancel.
+	// Do not start an RPC on a closed connection: closing has already canceled all RPCs, so a new one would
+	// never be canceled.
 	err := net.ErrClosed
 	if !c.closed {
 		err = r.handleFrame(f)
@@ -184,16 +186,16 @@ func (c *conn) waitForWriteBufferSpace() {
 	}
 }
 
-// admitNewCall checks whether the connection's resource limits let the RPC in streamToStart start now. If
-// not, it queues the RPC and clears streamToStart. The caller holds conn.mu.
+// admitNewCall checks the new RPC in r.streamToStart against the connection's resource limits. If they are
+// exceeded, it queues the RPC for later and clears r.streamToStart. The caller holds conn.mu.
 func (r *connReader) admitNewCall() {
 	if r.streamToStart != nil && !r.conn.admitOrQueueRPC(r.streamToStart) {
 		r.streamToStart = nil
 	}
 }
 
-// watchDeadlines arms the deadlines of new RPCs whose requests are still incomplete. It runs only after all
-// buffered frames are processed, because most requests are complete by then.
+// armDeadlineTimers starts the deadline timers of new RPCs whose request has not fully arrived. It runs only
+// after all buffered frames are processed, because most requests are complete by then and need no timer.
 func (r *connReader) watchDeadlines() {
 	for i, x := range r.streamsNeedingDeadline {
 		if x.awaitingRequest {
@@ -339,7 +341,7 @@ func (r *connReader) handleData(f *http2.DataFrame) error {
 	case x == nil && c.isIdleStream(f.StreamID):
 		return http2.ConnectionError(http2.ErrCodeProtocol)
 	case x == nil && (f.StreamID > c.lastStreamID || c.reconnectForced):
-		return nil // the stream was opened or dropped while the connection is closing, so ignore its data
+		return nil // ignore the data: the connection is closing, and the server has ignored or already reset this stream
 	case x == nil || x.recvBuf.receivedEndStream:
 		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeStreamClosed}
 	case x.finalStatus != nil: // the RPC has ended and its response is being sent, so discard further request data
@@ -385,9 +387,9 @@ func (r *connReader) handleData(f *http2.DataFrame) error {
 	return nil
 }
 
-// extractInlineMessage returns the stream message in a frame if the goroutine that reads the connection may
-// respond to it directly (see SetInlineMessageHandler). While earlier responses are unsent, messages go to
-// the RPC's handler instead, because only the handler can wait for a slow client.
+// extractInlineMessage returns the gRPC message in a DATA frame if the reader goroutine may respond to it
+// without waking the RPC's handler (see SetInlineMessageHandler). That is not allowed while earlier responses
+// are unsent, because the reader goroutine must not block on a slow client.
 func (x *stream) extractInlineMessage(f *http2.DataFrame) ([]byte, bool) {
 	if x.inlineMessageHandler == nil || !x.isBlockedInRecvMsg || x.unsentBytes > 0 || f.StreamEnded() {
 		return nil, false

@@ -42,11 +42,12 @@ type Options struct {
 	// InlineFactoryByMethod maps the full names of unary methods to factories of non-blocking handlers, which
 	// run directly on the goroutine that reads the connection.
 	InlineFactoryByMethod map[string]InlineHandlerFactory
-	// MaxInlineRequestBytes is the size of the largest request that is passed to an InlineHandler.
+	// MaxInlineRequestBytes is the size of the largest request that is handled directly on the goroutine that
+	// reads the connection (see InlineHandler).
 	MaxInlineRequestBytes int
-	// MaxUnreservedResponseBytes limits the total size, across all connections, of the responses that clients
-	// have not read yet and that no handler has reserved memory for, such as small ones. Above the limit,
-	// connections with many such responses start no new RPCs.
+	// MaxUnbudgetedResponseBytes limits the total size, over all connections, of the unread responses that
+	// the response memory budget does not count, such as small ones. Above the limit, connections with many
+	// such responses start no new RPCs.
 	MaxUnreservedResponseBytes int64
 	// SendTimeout is how long a client may stop reading the response to a unary RPC or an HTTP request before
 	// the stream is reset, which frees the response's memory for others. The default is one minute.
@@ -57,7 +58,8 @@ type Options struct {
 	StreamInterceptor        grpc.StreamServerInterceptor
 }
 
-// CopyingCodec is implemented by codecs that can encode some messages with fewer copies.
+// FastPathCodec is an optional interface for codecs that can encode some messages with fewer copies than
+// Marshal needs.
 type CopyingCodec interface {
 	// EncodeParts encodes a stream message as byte slices that are sent in order, or returns nil if it does
 	// not support the message type. The first slice must not be modified until SendMsg returns, and the
@@ -89,7 +91,8 @@ type Server struct {
 	httpPanicLogger   *log.Logger
 	workers           workerPool
 	connWaitGroup     sync.WaitGroup // counts the connection goroutines
-	// unreservedResponseBytes is the sum of connResourceUsage.unreservedResponseBytes over all connections.
+	// unbudgetedResponseBytes is the total size, over all connections, of the unread responses that the
+	// response memory budget does not count.
 	unreservedResponseBytes atomic.Int64
 
 	mu         sync.Mutex

@@ -48,13 +48,14 @@ func (x *stream) sendMessageParts(parts [][]byte) error {
 	return x.sendQueuedAndUnlock()
 }
 
-// sendQueuedAndUnlock sends the message that was just queued on the stream, and blocks while too much of the
-// stream's data is unsent. The caller holds conn.mu, and sendQueuedAndUnlock releases it.
+// sendQueuedAndUnlock sends the message that was just queued on the stream. It blocks while the stream has
+// more than maxUnsentBytesPerStream unsent. The caller must hold conn.mu, which is released on return.
 func (x *stream) sendQueuedAndUnlock() error {
 	c := x.conn
 	x.sendUnsentData()
-	// If the handler is replying to a client message, it writes to the connection itself. Otherwise, as for
-	// watch events, more messages usually follow, so a worker goroutine writes them in one batch.
+	// When replying to a client message, write to the connection from this goroutine, for lower latency.
+	// Other messages, such as watch events, usually come in bursts, so let a worker goroutine write them in
+	// one batch.
 	isWriter, hasOtherStreams := x.replyPending && c.tryBecomeWriter(), len(c.streamByID) > 1
 	if x.replyPending = false; !isWriter {
 		c.scheduleWrite()

@@ -11,19 +11,19 @@ import (
 	"github.com/soheilhy/cmux"
 )
 
-// maxReadsPerFlush is how many consecutive socket reads may return data before the queued responses are
-// written.
+// maxReadsPerFlush is the maximum number of consecutive socket reads before the queued responses are written.
+// It keeps a client that sends continuously from delaying its responses.
 const maxReadsPerFlush = 4
 
-// socket lets the goroutine that reads a connection also write to it, which saves waking another goroutine.
-// That goroutine writes the queued responses just before it would block in a read. Its writes are
-// non-blocking, because otherwise client and server could deadlock waiting for each other to read. No other
-// goroutine uses a socket.
+// socket provides direct access to a connection's file descriptor, so that the reader goroutine can also
+// write responses instead of waking another goroutine. The queued responses are written just before a read
+// would block. These writes are non-blocking, because otherwise client and server could deadlock waiting for
+// each other to read. Only the reader goroutine uses a socket.
 type socket struct {
 	rawConn syscall.RawConn
 	// flushResponses writes the queued responses.
 	flushResponses func() error
-	// readsSinceFlush counts the reads since the last flush.
+	// readsSinceFlush counts the socket reads since the queued responses were last written.
 	readsSinceFlush int
 
 	// tryReceiveFunc and trySendFunc cache the method values s.tryReceive and s.trySend, to avoid an
@@ -67,9 +67,9 @@ func (s *socket) Read(b []byte) (int, error) {
 	return s.receivedBytes, err
 }
 
-// tryReceive is the callback for syscall.RawConn.Read. It reads from the socket once, and writes the queued
-// responses if they are due. If no data is available, it returns false, and the Go runtime calls it again
-// once data arrives.
+// tryReceive is the callback for syscall.RawConn.Read. It reads from the socket once. If the read finds no
+// data, or after maxReadsPerFlush reads, it also writes the queued responses. It returns false if no data is
+// available, and the Go runtime then calls it again once data arrives.
 func (s *socket) tryReceive(fd uintptr) bool {
 	s.receivedBytes, s.receiveErr = retryOnEINTR(syscall.Read, fd, s.readBuf)
 	if s.readsSinceFlush++; s.receivedBytes > 0 && s.readsSinceFlush < maxReadsPerFlush {

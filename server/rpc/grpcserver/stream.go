@@ -38,7 +38,8 @@ type stream struct {
 	// conn.mu guards the fields below.
 
 	recvBuf recvBuffer
-	// replyPending is set if the handler has received a message and has not sent one since.
+	// replyPending is set if the handler has received a message and has not sent one since, so its next
+	// message is probably a reply.
 	replyPending bool
 	// inlineMessageHandler responds to messages directly on the goroutine that reads the connection (see
 	// SetInlineMessageHandler). It is used only while isBlockedInRecvMsg is set.
@@ -66,14 +67,14 @@ type stream struct {
 	// set while the handler runs. handlerAbandoned is set if the client reset the stream while the handler
 	// was running.
 	awaitingRequest, handlerRunning, handlerAbandoned bool
-	// stopDeadlineWatch undoes watchDeadline. It is nil if the deadline is not being watched.
+	// stopDeadlineTimer cancels the timer that armDeadlineTimer started. It is nil if there is no such timer.
 	stopDeadlineWatch func() bool
 	// receivedBytes is how much of the request body has arrived.
 	receivedBytes int64
 	// headerFieldBytes is the size of the request's header fields.
 	headerFieldBytes int
-	// accountedRequestBytes is the memory that this RPC has added to conn.requestBytes and, once its request
-	// is complete, to conn.completeRequestBytes.
+	// accountedRequestBytes is this RPC's current share of conn.requestBytes. Once the request has fully
+	// arrived, it is also counted in conn.completeRequestBytes.
 	accountedRequestBytes int
 	// hasLargeRecvWindow is set if the stream's receive window exceeds streamRecvWindowBytes. requestComplete is
 	// set once the whole request has arrived. awaitingWindowUpdate is set while the stream is in
@@ -84,10 +85,11 @@ type stream struct {
 	unsentData   mem.BufferSlice
 	unsentOffset int
 	unsentBytes  int // the number of bytes left to send
-	// lastSendProgressElapsed is when the stream last sent part of unsentData, or else when that data was
-	// queued. It is relative to conn.createdAt, and is used to detect a client that has stopped reading.
+	// lastSendProgressOffset is used to detect a client that has stopped reading. It is the time, as an
+	// offset from conn.createdAt, at which unsentData was queued or last partly sent.
 	lastSendProgressElapsed time.Duration
-	// hasUnreservedResponse is set if the response is counted in connResourceUsage.unreservedResponseBytes.
+	// hasUnbudgetedResponse is set if no memory was reserved for the response in the response memory budget,
+	// so that it counts toward connResourceUsage.unbudgetedResponseBytes instead.
 	hasUnreservedResponse bool
 }
 
@@ -113,9 +115,9 @@ func (x *stream) isUnary() bool {
 	return x.reqHeader.method != nil && x.reqHeader.method.unaryHandler != nil
 }
 
-// needsCompleteRequest reports whether the handler starts only once the request is complete. This applies to
-// unary RPCs, and to HTTP requests with a short body so that a wrong content-length is caught first. HTTP
-// requests with a longer body start when their first data arrives.
+// needsCompleteRequest reports whether the whole request must arrive before the handler starts. This is true
+// for unary RPCs. It is also true for HTTP requests with a short body, so that a wrong content-length is
+// detected before the handler runs.
 func (x *stream) needsCompleteRequest() bool {
 	return x.isUnary() || x.reqHeader.contentLength >= 0 && x.reqHeader.contentLength <= streamRecvWindowBytes
 }
@@ -138,8 +140,9 @@ func (x *stream) run() {
 	x.sendUnaryResponse(response, err, true)
 }
 
-// finalMessage is the last message of an RPC, in one of two forms: borrowedBytes still belongs to the caller,
-// so the stream copies it, while ownedBuffers is handed over to the stream, which frees it.
+// finalMessage is the last response message of an RPC. At most one of its fields is set. The caller keeps
+// ownership of borrowedBytes, so the stream copies them. The stream takes ownership of ownedBuffers and frees
+// them.
 type finalMessage struct {
 	borrowedBytes []byte
 	ownedBuffers  mem.BufferSlice
@@ -148,8 +151,8 @@ type finalMessage struct {
 // responseBufferPool provides the buffers for small responses.
 var responseBufferPool = sync.Pool{New: func() any { return new([]byte) }}
 
-// sendUnaryResponse ends a unary RPC with a response or an error. If mayBlock is set, the calling goroutine may write
-// to the connection itself and so may block on the client.
+// sendUnaryResponse ends a unary RPC with a response or an error. If mayBlock is set, the calling goroutine
+// may write to the connection itself, which blocks if the client is not reading.
 func (x *stream) sendUnaryResponse(response any, err error, mayBlock bool) {
 	if x.cancel != nil { // cancel is nil if the RPC never needed a context
 		defer x.cancel()
@@ -204,8 +207,8 @@ func (x *stream) endRPC(m finalMessage, err error, mayBlock bool) {
 	c := x.conn
 	c.mu.Lock()
 	wasOpen := !x.closed
-	// Once a deferred RPC has registered a CancelListener and has ended, nothing refers to its stream, so the
-	// stream can be recycled.
+	// Recycle the stream if its RPC has just ended and NotifyOnCancel was called earlier. The handler may not
+	// use its DeferredCall after these two steps, so no references to the stream remain.
 	if x.endRPCLocked(m, st); wasOpen && x.closed && x.cancelListener != nil {
 		x.recycle()
 	}
@@ -445,8 +448,8 @@ func (x *stream) closeWithoutSending() {
 	x.updateRequestMemoryUsage()
 }
 
-// cancelHandler cancels the context of an RPC that closeWithoutSending has closed, and notifies its CancelListener.
-// The caller must not hold conn.mu.
+// cancelHandler cancels the context of an RPC whose stream was closed early (see closeWithoutSending), and
+// notifies its CancelListener. The caller must not hold conn.mu.
 func (x *stream) cancelHandler() {
 	x.conn.mu.Lock()
 	listener, unwatch, cancel := x.cancelListener, x.stopDeadlineWatch, x.cancel

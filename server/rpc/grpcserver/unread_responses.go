@@ -8,15 +8,16 @@ import (
 )
 
 const (
-	// maxSmallResponseBytes is the size of the largest response that handlers send without reserving memory
-	// for it in the response budget.
+	// maxSmallResponseBytes is the size of the largest response that is exempt from the response memory
+	// budget.
 	maxSmallResponseBytes = 16<<10 + messagePrefixBytes
-	// unreservedBytesPerConn is how many bytes of small responses a connection may leave unread before
-	// Options.MaxUnreservedResponseBytes applies to it.
+	// unbudgetedBytesAllowedPerConn is how many bytes of small responses a client may always leave unread on
+	// a connection, even if the server-wide limit Options.MaxUnbudgetedResponseBytes is exceeded.
 	unreservedBytesPerConn = 64 << 10
 )
 
-// trackUnreadResponse starts counting the unsent part of a finished response against the connection's limits.
+// trackUnreadResponse adds the unsent bytes of a finished RPC's response to the connection's total of unread
+// responses, which is limited by maxUnreadResponseBytes.
 func (x *stream) trackUnreadResponse() {
 	x.conn.unreadResponseBytes += x.unsentBytes
 	if x.hasUnreservedResponse = x.reqHeader.isPlainHTTP || x.reqHeader.compressor != nil || x.unsentBytes <= maxSmallResponseBytes; x.hasUnreservedResponse {
@@ -39,8 +40,8 @@ func (c *conn) addUnreservedBytes(n int) {
 }
 
 // hasSendTimeout reports whether the stream is reset if its client stops reading for Options.SendTimeout. The
-// timeout applies to responses that clients normally read immediately, and that hold memory which others
-// need. It does not apply to watches, which a client may read at its own pace.
+// timeout frees the memory of responses that clients normally read immediately. It does not apply to watches,
+// which a client may read at its own pace.
 func (x *stream) hasSendTimeout() bool {
 	return x.reqHeader.isPlainHTTP || x.finalStatus != nil && x.isUnary() || slices.Contains(x.conn.server.opts.SendTimeoutStreamMethods, x.reqHeader.method.fullName)
 }

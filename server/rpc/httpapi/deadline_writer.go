@@ -32,7 +32,8 @@ func (w *deadlineWriter) Write(b []byte) (n int, err error) {
 		return w.ResponseWriter.Write(b)
 	}
 	for chunk := range slices.Chunk(b, writeChunkBytes) {
-		// This fails for HTTP/2, where grpcserver enforces the timeout instead.
+		// The error is ignored: SetWriteDeadline is not supported for HTTP/2, where grpcserver enforces the
+		// timeout.
 		_ = w.responseController.SetWriteDeadline(time.Now().Add(w.chunkWriteTimeout))
 		k, err := w.ResponseWriter.Write(chunk)
 		if n += k; err != nil {

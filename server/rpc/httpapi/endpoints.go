@@ -58,7 +58,7 @@ type Endpoints struct {
 	healthyCount, unhealthyCount atomic.Uint64
 }
 
-// New creates the endpoints of a keyspace.
+// New creates the HTTP endpoints (health checks, version and metrics) of a keyspace.
 func New(o Options) *Endpoints { return &Endpoints{opts: o} }
 
 // HTTPHandler serves /health, /livez, /readyz, /version, /metrics and /debug/vars on the client URLs.

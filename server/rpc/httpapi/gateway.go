@@ -43,7 +43,7 @@ type Gateway struct {
 	serveDoneCh       chan struct{} // closed when the gRPC server has stopped serving inProcessListener
 }
 
-// GatewayTarget describes the keyspace that a request addresses.
+// GatewayTarget describes the keyspace to which the JSON gateway forwards a request.
 type GatewayTarget struct {
 	// Host is the host name that routes to the keyspace. It is empty for the default keyspace.
 	Host string
@@ -52,8 +52,8 @@ type GatewayTarget struct {
 	// CheckClientCert returns an error if the keyspace does not trust the client's certificate. If it is nil, all
 	// clients are accepted.
 	CheckClientCert func(*tls.ConnectionState) error
-	// IgnoresCommonName reports whether the client presents a certificate whose common name would
-	// authenticate it over gRPC. The gateway does not forward that name, so it rejects such requests.
+	// HasCommonNameIdentity reports whether the client presents a certificate whose common name would
+	// authenticate it over gRPC. The gateway cannot forward that identity, so it rejects such requests.
 	IgnoresCommonName func(*tls.ConnectionState) bool
 }
 
@@ -138,7 +138,8 @@ func (w websocketLogger) Warnln(v ...any) { w.logger.Warn("websocket", "error", 
 // Debugln discards its input, because debug lines contain client messages, including tokens.
 func (w websocketLogger) Debugln(...any) {}
 
-// gatewayRequestInfo holds the properties of an HTTP request that its gRPC call would otherwise lose.
+// gatewayRequestInfo carries details of an HTTP request, such as its host name, to the gRPC call that the
+// JSON gateway makes for it.
 type gatewayRequestInfo struct {
 	keyspaceHost   string // the host name that selects the keyspace; empty for the default keyspace
 	arrivedOverTLS bool
@@ -156,8 +157,9 @@ type requestInfoKey struct{}
 // headerArrivedOverTLS tells the services that the request reached the gateway over TLS.
 const headerArrivedOverTLS = "metastore-secure"
 
-// errNoRequestInfo rejects a gateway call whose context has no gatewayRequestInfo. Without the keyspace's
-// host name, the call would wrongly reach the default keyspace.
+// errNoRequestInfo is returned if the context of a JSON gateway call lacks its gatewayRequestInfo. That value
+// holds the host name that selects the keyspace, so without it the call would wrongly reach the default
+// keyspace.
 var errNoRequestInfo = status.Error(codes.Internal, "the gateway cannot determine the keyspace of the request")
 
 // forwardRequestInfo prepares the gRPC call for an HTTP request. It checks the client's certificate again,
@@ -190,8 +192,8 @@ func unaryClientInterceptor(ctx context.Context, method string, req, reply any, 
 	if err := next(ctx, method, req, reply, conn, opts...); err != nil {
 		return err
 	}
-	// Reserve memory for the JSON encoding. The amount is capped, so that a response above the reservation
-	// limit is still sent.
+	// Reserve memory for the JSON encoding of the response. Reserve at most maxReservationBytes, so that a
+	// very large response is still sent instead of being rejected.
 	p := ctx.Value(requestInfoKey{}).(gatewayRequestInfo)
 	err = p.responseReservation.Grow(int(min(jsonToProtoSizeFactor*int64(proto.Size(reply.(proto.Message))), p.maxReservationBytes)))
 	if err == nil || method != pb.KV_Range_FullMethodName {

@@ -83,8 +83,8 @@ func CheckAlarm(r *pb.AlarmRequest) error {
 	return nil
 }
 
-// CheckTxn validates a transaction. Its longest list of compares or operations may have maxOps entries. If
-// that list has n entries, the limit for nested transactions is maxOps - n.
+// CheckTxn validates a transaction. Its compare, success and failure lists may each have at most maxOps
+// entries. For nested transactions, the limit is reduced by the length of the longest of these lists.
 func CheckTxn(r *pb.TxnRequest, maxOps int) error {
 	longest := max(len(r.Compare), len(r.Success), len(r.Failure))
 	if longest > maxOps {

@@ -27,12 +27,13 @@ func opHasIgnoreValuePut(op *pb.RequestOp) bool {
 	return HasIgnoreValuePut(op.GetRequestPut()) || HasIgnoreValuePut(op.GetRequestTxn())
 }
 
-// IgnoreValueTotals is the number and total size of the existing values that a request's puts with
-// ignore_value write again.
+// ReusedValueTotals is the number and total size of the stored values that a request writes again because its
+// puts set ignore_value.
 type IgnoreValueTotals struct{ Count, Bytes int }
 
-// SumIgnoreValuesInTxn looks up the existing values that a transaction's puts with ignore_value would write
-// again. It returns the totals for the branch that writes more bytes.
+// SumReusedValuesInTxn returns the number and total size of the stored values that a transaction would write
+// again because its puts set ignore_value. Of the success and failure branches, it counts the one that writes
+// more bytes.
 func SumIgnoreValuesInTxn(kv *mvcc.Store, r *pb.TxnRequest) (IgnoreValueTotals, error) {
 	success, err := sumIgnoreValuesInOps(kv, r.Success)
 	if err != nil {

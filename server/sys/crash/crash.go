@@ -1,16 +1,16 @@
-// Package crash makes a crashed process exit with 134 instead of Go's 2, which is also exit.InvalidUsage.
-// systemd and Kubernetes Jobs do not restart a process that exits with 2.
+// Package crash makes a crashed process exit with status 134 instead of Go's default of 2. Status 2 also
+// means exit.InvalidUsage, so systemd and Kubernetes Jobs do not restart a process that exits with it.
 //
-// With the traceback mode "crash", the Go runtime raises SIGABRT after the traceback. That alone is
-// not enough:
-//   - The kernel ignores default signal actions for PID 1 of a container. The runtime then exits with 2
-//     after all, also for SIGTERM. A fault in a thread that C code has started repeats forever.
-//   - SIGABRT writes a core dump, which holds the stored data and can be as large.
-//   - A panic prints all goroutines, which can rotate its message out of the container's log.
+// The traceback mode "crash" makes the Go runtime raise SIGABRT after the traceback, but three problems
+// remain:
+//   - The kernel ignores default signal actions for PID 1 of a container. The runtime then still exits with
+//     2, also for SIGTERM, and a fault in a thread started by C code repeats forever.
+//   - SIGABRT writes a core dump, which contains the stored data and can be as large as that data.
+//   - A panic prints all goroutines, which can rotate the panic message out of the container's log.
 //
-// The runtime forwards signals to handlers that were installed before it started, see "Go programs that
-// use cgo or SWIG" in os/signal. signals_linux.c installs such handlers in every binary that imports
-// this package. Builds without cgo get only the traceback mode.
+// To solve them, signals_linux.c installs signal handlers in every binary that imports this package. The
+// runtime forwards signals to handlers that were installed before it started; see "Go programs that use cgo
+// or SWIG" in os/signal. Builds without cgo get only the traceback mode.
 package crash
 
 import (

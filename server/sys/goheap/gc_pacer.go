@@ -30,8 +30,8 @@ const (
 	// Below it, they are requested only for the first initialHugePageRegionBytes.
 	minLiveBytesForHugePages = 24 << 20
 	// hugePageRegionBytes is how much of a large heap is backed by huge pages; it equals the default storage
-	// quota. The Go runtime's metadata for a region takes a thousandth of the region's size, so a small heap
-	// uses the smaller initialHugePageRegionBytes.
+	// quota. A small heap uses initialHugePageRegionBytes instead, because the Go runtime allocates about
+	// 0.1% of the region's size for metadata.
 	hugePageRegionBytes, initialHugePageRegionBytes = 2 << 30, 128 << 20
 	// minLimitBytesForHugePages is the smallest heap limit at which huge pages are used. Below it, half-empty
 	// pages would cost more than they save.
@@ -79,7 +79,7 @@ type gcPacer struct {
 	// hugePagesRequested is true once huge pages have been requested for the whole heap.
 	hugePagesRequested bool
 	// memberIsStarting is true while the member loads its data. GOGC stays at 100 or more during that time,
-	// because the heap grows continuously and the only garbage is the requests replayed from the WAL.
+	// because the heap grows continuously and frequent collections would free little memory.
 	memberIsStarting atomic.Bool
 	// forcedGCPending is true while a garbage collection forced by returnMemoryToOS is pending. That
 	// collection does not restart idleTimer.

@@ -22,16 +22,16 @@ import (
 // without "never" in /sys/kernel/mm/transparent_hugepage/enabled.
 func useHugePages(size, limitBytes, liveBytes int64) {
 	if limitBytes > 0 {
-		// Keep the huge page region well below the heap limit. The kernel may merge pages that Go has
-		// released back into huge pages, and Go does not account for that memory, so the process could exceed
-		// its limit. The live heap is subtracted twice, because there may be as much garbage.
+		// Keep the huge page region well below the heap limit. The kernel may merge released pages back into
+		// huge pages without Go noticing, which could push the process over its limit. Subtract twice the
+		// live heap, to allow for an equal amount of garbage.
 		size = min(size, limitBytes/4*3-2*liveBytes)
 	}
 	if limitBytes > 0 && limitBytes < minLimitBytesForHugePages || size <= 0 || !canMapAddressSpace(size) {
 		return
 	}
-	// Allocate the region with a strings.Builder, whose memory Go does not zero. Go may zero a new slice,
-	// which would commit more physical memory than a small container has.
+	// Allocate the region with a strings.Builder, because Go does not zero its memory. Zeroing a slice of
+	// this size would touch every page, and could exceed the memory limit of a small container.
 	var reservation strings.Builder
 	reservation.Grow(int(size))
 	reservation.WriteByte(0) // write one byte, because an empty string has no address to pass to madvise

@@ -9,10 +9,10 @@ const (
 	// minPauseDuration is the shortest pause. Shorter pauses cost more than they help, so they accumulate until they
 	// reach this length.
 	minPauseDuration = time.Millisecond
-	// maxPauseDuration caps a pause, which is otherwise proportional to the duration of the preceding work.
-	// That work may have been slow only because it waited for a disk or a slow client.
+	// maxPauseDuration is the longest pause. Pauses are proportional to the duration of the preceding work,
+	// which would make them needlessly long after work that mostly waited for a disk or a slow client.
 	maxPauseDuration = 20 * time.Millisecond
-	// pacingHoldDuration is how long a Pacer from NewWithHoldPeriod keeps pausing after the last request was
+	// pacingCooldown is how long a Pacer from NewWithCooldown keeps pausing after the last request was
 	// served. It must exceed the time that a request waits for a CPU while background work occupies all of
 	// them.
 	pacingHoldDuration = 50 * time.Millisecond
@@ -20,8 +20,9 @@ const (
 
 var longTaskSignal = make(chan struct{}, 1)
 
-// SignalLongTask signals that a long-running task is active, so that package processors switches from
-// GOMAXPROCS=1 to all CPUs. Pacers call it, and so do long-running tasks that never pause.
+// SignalLongTask announces that a long-running task is active, so that package processors raises GOMAXPROCS
+// from 1 to the number of CPUs. A Pacer calls it automatically; long-running tasks without a Pacer must call
+// it themselves.
 func SignalLongTask() {
 	select {
 	case longTaskSignal <- struct{}{}:
@@ -29,8 +30,8 @@ func SignalLongTask() {
 	}
 }
 
-// LongTaskSignal returns a channel that has a value if SignalLongTask was called since the last receive. The
-// process may have only one receiver.
+// LongTaskSignal returns a channel that is ready to receive if SignalLongTask was called since the last
+// receive. Only one goroutine in the process may receive from it.
 func LongTaskSignal() <-chan struct{} { return longTaskSignal }
 
 // Pacer inserts pauses between units of work. A nil Pacer never pauses. A Pacer is not safe for concurrent
@@ -39,8 +40,8 @@ type Pacer struct {
 	// pauseToWorkRatio is the length of a pause relative to the preceding unit of work.
 	pauseToWorkRatio   float64
 	servedRequestCount func() uint64
-	// lastServedRequestCount is the result of servedRequestCount after the last unit of work. Requests served during a
-	// pause count toward the next unit.
+	// lastServedRequestCount is the value of servedRequestCount after the previous unit of work. A change
+	// since then means that client requests are being served.
 	lastServedRequestCount uint64
 	// holdAfterRequest is how long the Pacer keeps pausing after the last request was served.
 	holdAfterRequest time.Duration
@@ -63,9 +64,9 @@ func New(share float64, served func() uint64) *Pacer {
 	return &Pacer{pauseToWorkRatio: 1/share - 1, servedRequestCount: served, lastServedRequestCount: served(), workStartedAt: time.Now()}
 }
 
-// NewWithHoldPeriod is like New, but the Pacer keeps pausing for a while after the last request was served.
-// It is for work that many clients can start at once. Such work can occupy all CPUs, so that no request
-// completes and the member wrongly appears idle.
+// NewWithCooldown is like New, but the Pacer keeps pausing for a short time after the last request was
+// served. Use it for work that many clients can start at once. Such work can occupy all CPUs so that no
+// request completes, and without the cooldown the member would wrongly appear idle.
 func NewWithHoldPeriod(share float64, served func() uint64) *Pacer {
 	p := New(share, served)
 	p.holdAfterRequest = pacingHoldDuration

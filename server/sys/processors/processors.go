@@ -13,8 +13,8 @@ import (
 const (
 	// sampleInterval is how often the load is sampled and GOMAXPROCS is reconsidered.
 	sampleInterval = 100 * time.Millisecond
-	// maxAvgRunnableGoroutines is the number of goroutines waiting for a CPU, averaged over one
-	// sampleInterval, above which a member uses all CPUs instead of one.
+	// maxAvgRunnableGoroutines is the threshold for switching from one CPU to all CPUs. It applies to the
+	// number of goroutines that are waiting for a CPU, averaged over one sampleInterval.
 	maxAvgRunnableGoroutines = 2.0
 	// cpuSaturationThreshold is the utilization at which one CPU counts as saturated, averaged over half a
 	// second.
@@ -23,8 +23,9 @@ const (
 	// minLowCPUUsageDuration.
 	lowCPUUsageThreshold   = 1.0
 	minLowCPUUsageDuration = time.Second
-	// If a member has to leave GOMAXPROCS=1 again within singleCPUStableDuration, it waits twice as long
-	// before the next attempt, up to maxSingleCPURetryBackoff.
+	// singleCPUStableDuration is how long a switch to GOMAXPROCS=1 must last to count as successful. If the
+	// member has to switch back to all CPUs sooner, the wait before its next attempt doubles, up to
+	// maxSingleCPURetryBackoff.
 	singleCPUStableDuration  = 10 * time.Second
 	maxSingleCPURetryBackoff = time.Minute
 	// maxSingleCPUHeapBytes is the live heap size above which a member always uses all CPUs, because one CPU would
@@ -61,7 +62,7 @@ func runGOMAXPROCSTuner(done <-chan struct{}) {
 		case <-done:
 			return
 		case <-stepped:
-			pace.SignalLongTask() // the receive consumed the signal, so raise it again for readSample to see
+			pace.SignalLongTask() // receiving cleared the long-task signal, so set it again for readSample to see
 		case <-ticker.C:
 		}
 		if was := c.usingSingleCPU; c.observeSample(m.readSample()) != was {

@@ -101,10 +101,11 @@ func (m *FS) SyncCount() int {
 	return m.syncCount
 }
 
-// beginMutatingOp counts an operation that changes the file system, and checks it against the simulated
-// crash. If err is not nil, the crash has already happened, and the caller must do nothing. If crashErr is
-// not nil, the crash happens now: the caller must make its change without syncing it, and then return
-// crashErr.
+// beginMutatingOp counts an operation that changes the file system, and checks whether a simulated crash
+// affects it:
+//   - If err is not nil, the crash happened earlier. The caller must return err without making its change.
+//   - If crashErr is not nil, the crash interrupts this operation. The caller must make its change without
+//     syncing it, and then return crashErr.
 func (m *FS) beginMutatingOp() (crashErr, err error) {
 	if m.crashPointReached {
 		return nil, ErrCrashed

@@ -96,8 +96,8 @@ func (f *fileHandle) SizeBytes() (int64, error) {
 	return int64(len(f.inode.data)), nil
 }
 
-// Sync implements disk.File. If it fails, the written bytes are lost, as on Linux: they
-// can be read until the next crash, but a second sync succeeds without saving them.
+// Sync implements disk.File. A failed sync behaves as on Linux: the unsynced bytes remain readable until the
+// next crash, but never become durable, even if a later sync succeeds.
 func (f *fileHandle) Sync() error {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()

@@ -17,8 +17,8 @@ type inode struct {
 
 	// data and durableData hold a file's current content and its content as of the last sync.
 	data, durableData []byte
-	// dirtySectors holds the sectors that the next sync writes. All other sectors are equal in data and
-	// durableData, unless a sync has failed.
+	// dirtySectors holds the sectors that were modified since the last sync, and that the next sync copies
+	// from data to durableData.
 	dirtySectors map[int64]bool
 	// bitRotMaskByOffset maps byte offsets to the bits that reads return inverted.
 	bitRotMaskByOffset map[int64]byte
