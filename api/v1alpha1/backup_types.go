@@ -174,8 +174,8 @@ type MetaStoreBackupSpec struct {
 
 	BackupSettings `json:",inline"`
 
-	// TTLSecondsAfterFinished is how long a finished MetaStoreBackup is kept. If unset, it is kept forever.
-	// The artifact follows deletionPolicy.
+	// TTLSecondsAfterFinished is how long a finished MetaStoreBackup is kept; forever if unset.
+	// deletionPolicy applies to its data.
 	//
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self >= 0",messageExpression="'ttlSecondsAfterFinished is %s; must be at least 0'.format([self])"
@@ -270,7 +270,7 @@ type BackupManifest struct {
 	//
 	// +optional
 	RaftTerm int64 `json:"raftTerm,omitempty"`
-	// Keys is the number of keys.
+	// Keys is the number of keys in the backup.
 	//
 	// +optional
 	Keys int64 `json:"keys,omitempty"`
@@ -298,7 +298,7 @@ type BackupManifest struct {
 	//
 	// +optional
 	Compression string `json:"compression,omitempty"`
-	// Encryption is age, or empty for none.
+	// Encryption is "age", or empty if unencrypted.
 	//
 	// +optional
 	Encryption string `json:"encryption,omitempty"`

@@ -2,8 +2,8 @@ package v1alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// ConditionChangesCurrent, on a MetaStoreBackupSchedule, is True if the recovery window reaches into the last
-// 30 seconds. It is absent without spec.changes.
+// ConditionChangesCurrent, on a MetaStoreBackupSchedule, is True if the change archive lags by at most 30
+// seconds. It is absent without spec.changes.
 const ConditionChangesCurrent = "ChangesCurrent"
 
 // Defaults for the fields of ChangesSpec.
@@ -98,16 +98,16 @@ type RestoreUntil struct {
 	// +kubebuilder:validation:XValidation:rule="!self.matches('^([0-9]{4}-(02-3|(04|06|09|11)-31)|[0-9]{2}([02468][1235679]|[13579][01345789])-02-29)')",messageExpression="'until.time is %s; that month has no such day'.format([self])"
 	Time string `json:"time,omitempty"`
 
-	// Revision restores the last point at which the keyspace had this revision. After an earlier
-	// restore, a revision can exist in several histories; the restore then fails and lists a time for
-	// each. With time, it is the last such point that is not later than that time.
+	// Revision is the keyspace revision to restore. If it occurred more than once because of an earlier
+	// restore, the restore fails and lists the times; set time as well to select the last occurrence up to
+	// that time.
 	//
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self >= 1",messageExpression="'until.revision is %s; must be at least 1'.format([self])"
 	Revision *int64 `json:"revision,omitempty"`
 
-	// Keyspace is the keyspace that revision refers to, by its name in the cluster. If unset, it is the
-	// default keyspace. Not allowed with mode Keyspace, where revision refers to the source keyspace.
+	// Keyspace is the keyspace that revision refers to, as named in the cluster. Defaults to the default
+	// keyspace. Not allowed with mode Keyspace, which uses the source keyspace.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
@@ -115,15 +115,15 @@ type RestoreUntil struct {
 	Keyspace string `json:"keyspace,omitempty"`
 }
 
-// Moment is a recovery point in a change archive.
+// Moment is a point in time that can be restored from a change archive.
 type Moment struct {
-	// Time is when the cluster had this state.
+	// Time is the timestamp of the recovery point.
 	Time metav1.MicroTime `json:"time"`
 	// Keyspace is the keyspace that revision refers to, by its name in the archive.
 	//
 	// +optional
 	Keyspace string `json:"keyspace,omitempty"`
-	// Revision is the keyspace's revision at that time.
+	// Revision is the keyspace's revision at the recovery point.
 	//
 	// +optional
 	Revision int64 `json:"revision,omitempty"`

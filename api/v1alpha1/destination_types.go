@@ -172,8 +172,8 @@ const (
 
 // BackupEncryption encrypts backups with age.
 type BackupEncryption struct {
-	// SecretRef references a Secret with age keys. Backups need the key recipients, with one age recipient
-	// per line. Restores, and backups with verify RestoreTest, need the key identity.
+	// SecretRef references a Secret with age keys. Backups need its "recipients" entry, with one public key
+	// per line. Restores, and backups with verify RestoreTest, need its "identity" entry.
 	SecretRef SecretRef `json:"secretRef"`
 }
 

@@ -82,7 +82,7 @@ const (
 	NamespacesAll NamespacesFrom = "All"
 )
 
-// AllowedNamespaces selects namespaces.
+// AllowedNamespaces selects where keyspaces may be created.
 //
 // +kubebuilder:validation:XValidation:rule="has(self.selector) == (self.from == 'Selector')",messageExpression="'allowedNamespaces.from is %s and selector is %s; selector must be set if and only if from is Selector'.format([self.from, has(self.selector) ? 'set' : 'not set'])"
 type AllowedNamespaces struct {
@@ -214,8 +214,8 @@ type KeyspaceClusterRef struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=50
 	Name string `json:"name"`
-	// Namespace of the MetaStoreCluster. Defaults to this object's namespace, which the cluster must allow in
-	// spec.keyspaces.allowedNamespaces.
+	// Namespace of the MetaStoreCluster. Defaults to this object's namespace. The cluster must allow this
+	// object's namespace in spec.keyspaces.allowedNamespaces.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
@@ -236,7 +236,7 @@ const (
 	KeyspaceBackup KeyspaceDeletionPolicy = "BackupThenDelete"
 )
 
-// Reasons for a keyspace that is not Ready but can be restored.
+// Reasons of Ready=False that still allow a keyspace restore.
 const (
 	// ReasonAwaitingRestore means that the keyspace is waiting for its bootstrap restore.
 	ReasonAwaitingRestore = "AwaitingRestore"
@@ -256,7 +256,7 @@ type MetaStoreKeyspaceStatus struct {
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
 
-	// Keyspace is the name in the cluster, as shown by `metastore keyspace list`.
+	// Keyspace is the keyspace's name, as in `metastore keyspace list`.
 	//
 	// +optional
 	Keyspace string `json:"keyspace,omitempty"`
@@ -268,7 +268,7 @@ type MetaStoreKeyspaceStatus struct {
 	// +listType=atomic
 	Endpoints []string `json:"endpoints,omitempty"`
 
-	// SecretName is the Secret with the certificates and the first endpoint.
+	// SecretName is the Secret with the client certificates and endpoint.
 	//
 	// +optional
 	SecretName string `json:"secretName,omitempty"`
@@ -278,7 +278,7 @@ type MetaStoreKeyspaceStatus struct {
 	// +optional
 	SizeBytes int64 `json:"sizeBytes,omitempty"`
 
-	// QuotaBytes is the effective quota.
+	// QuotaBytes is the keyspace's effective quota.
 	//
 	// +optional
 	QuotaBytes int64 `json:"quotaBytes,omitempty"`

@@ -34,10 +34,9 @@ type UpdateSpec struct {
 	// +optional
 	PreUpdateBackup *BackupSettings `json:"preUpdateBackup,omitempty"`
 
-	// FinishUpgrade finalizes the upgrade to this version, as shown in status.version, once all members run
-	// it. The cluster then uses that version's features and cannot be rolled back. The field has no effect on
-	// other versions, so it can stay in the manifest: the next upgrade can be rolled back until you change
-	// it.
+	// FinishUpgrade finalizes an upgrade when set to the version that all members run (status.version). This
+	// enables that version's features and prevents a rollback. The field can stay set: a later upgrade is not
+	// finalized until you change it.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxLength=128

@@ -78,18 +78,17 @@ type MetaStoreClusterSpec struct {
 	Replicas int32 `json:"replicas"`
 
 	// Version is the server version, used as the image tag. It can change by one minor version at a time, and
-	// be rolled back until the upgrade is finished. If unset, the cluster keeps its initial version even if
-	// the operator's default changes. If you remove the field, members keep the version if all of them run
-	// it, and otherwise return to the previous one.
+	// be rolled back until the upgrade is finished. If unset, operator upgrades do not change it. Removing
+	// the field during a rollout returns members to the previous version.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxLength=128
 	// +kubebuilder:validation:XValidation:rule="self.matches('^v?[0-9]+[.][0-9]+[.][0-9]+([-.][0-9A-Za-z.-]+)?$')",messageExpression="'version is %s; must be a version such as 1.2.3 or v1.2.3-rc.1'.format([self])"
 	Version string `json:"version,omitempty"`
 
-	// Image is the server image. Defaults to the operator's default. An image without tag or digest takes its
-	// tag from version, or else from the members' current or initial image. If you remove the field, members
-	// return to status.defaultImage, but keep their version if it is newer.
+	// Image is the server image. Without a tag or digest, the tag comes from version, or else from the
+	// members' current or initial image. If unset, status.defaultImage is used, but members are never
+	// downgraded.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxLength=512
@@ -172,7 +171,7 @@ type MetaStoreClusterSpec struct {
 	// +optional
 	Update *UpdateSpec `json:"update,omitempty"`
 
-	// Paused stops all changes by the operator, except to keyspace DNS names. The status is still updated.
+	// Paused stops reconciliation. The status and keyspace DNS names are still updated.
 	//
 	// +optional
 	Paused bool `json:"paused,omitempty"`

@@ -3,9 +3,8 @@ package v1alpha1
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 // AnnotationRecoverQuorum, on a MetaStoreCluster that has lost quorum, approves forcing a new cluster from
-// the most up-to-date surviving member. Its value is the cluster's name. The operator removes it once quorum
-// is restored. Each value is valid only once, because a GitOps tool may restore it; later values are NAME/2,
-// NAME/3 and so on.
+// the most up-to-date surviving member. The operator removes it once quorum is restored. Its value is the
+// cluster's name, then NAME/2, NAME/3 and so on: each works only once, because a GitOps tool may reapply it.
 const AnnotationRecoverQuorum = "metastore.io/recover-quorum"
 
 // RepairMode determines what happens to a member whose data is lost or corrupt.
@@ -78,13 +77,13 @@ type RepairSpec struct {
 
 // LostQuorumStatus summarizes the state of the members while there is no quorum.
 type LostQuorumStatus struct {
-	// Members is the number of members that the cluster had.
+	// Members is the total number of members.
 	Members int32 `json:"members"`
 
 	// Lost is the number of members known to have lost their data.
 	Lost int32 `json:"lost"`
 
-	// Silent is the number of other unresponsive members. They may still have their data.
+	// Silent is the number of members that do not respond but may still have data.
 	Silent int32 `json:"silent"`
 
 	// Survivor is the member that a recovery would force a new cluster from, if there is one.
@@ -97,14 +96,14 @@ type LostQuorumStatus struct {
 type RecoveryStatus struct {
 	// Survivor is the member that the new cluster was forced from.
 	Survivor string `json:"survivor"`
-	// Word is the ID of this recovery in the survivor's configuration and data.
+	// Word is an ID that keeps the survivor from running this recovery twice.
 	Word string `json:"word"`
 	// AllowedBy is what approved the recovery: Annotation or Spec.
 	AllowedBy string `json:"allowedBy"`
-	// StartedAt is when the survivor was chosen.
+	// StartedAt is when the recovery started.
 	StartedAt metav1.Time `json:"startedAt"`
-	// Candidates is the state of each member when the survivor was chosen. The member whose Raft log ends
-	// with the highest term, then index, wins.
+	// Candidates is the state of each member at the start of the recovery. The one with the most up-to-date
+	// Raft log is chosen.
 	//
 	// +optional
 	// +listType=map
@@ -130,7 +129,7 @@ type RecoveryCandidate struct {
 	//
 	// +optional
 	CommittedIndex int64 `json:"committedIndex,omitempty"`
-	// Finding is why the member is permanently lost, or empty if it may come back.
+	// Finding says why the member is lost. Empty if it may come back.
 	//
 	// +optional
 	Finding string `json:"finding,omitempty"`

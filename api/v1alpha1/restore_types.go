@@ -14,8 +14,8 @@ const FinalizerRestore = "metastore.io/restore"
 // second.
 const DefaultRevisionBump = int64(1_000_000_000)
 
-// MetaStoreRestore restores a cluster or keyspace from a backup, once. It ends as Complete or Failed, unless
-// it is waiting for user action.
+// MetaStoreRestore is a one-time restore of a cluster or keyspace from a backup. It ends as Complete or
+// Failed.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:shortName=msr,categories=all
@@ -115,13 +115,13 @@ type MetaStoreRestoreSpec struct {
 	Source *RestoreSource `json:"source,omitempty"`
 
 	// Until is the target of a point-in-time recovery. With source.scheduleRef, it defaults to the latest
-	// recovery point. With source.artifact, it marks the artifact as a change archive.
+	// time. With source.artifact, the artifact must be a change archive.
 	//
 	// +optional
 	Until *RestoreUntil `json:"until,omitempty"`
 
-	// Encryption is required for an encrypted source; its Secret must have the key identity. With
-	// source.backupRef or source.scheduleRef, it defaults to that object's encryption.
+	// Encryption is required for an encrypted source. Its Secret needs an "identity" entry. Defaults to the
+	// encryption of source.backupRef or source.scheduleRef.
 	//
 	// +optional
 	Encryption *BackupEncryption `json:"encryption,omitempty"`
@@ -163,9 +163,9 @@ type MetaStoreRestoreSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self >= 0 && self <= 1000000000000",messageExpression="'revisionBump is %s; must be between 0 and 1000000000000'.format([self])"
 	RevisionBump *int64 `json:"revisionBump,omitempty"`
 
-	// PreRestoreBackup is where the current data is backed up before an InPlace restore. If that backup
-	// fails, the restore does not start. If the source is encrypted, so is this backup, and the Secret also
-	// needs the key recipients.
+	// PreRestoreBackup is where the current data is backed up before an InPlace restore, which waits for that
+	// backup to succeed. With an encrypted source, this backup is encrypted too, and the Secret needs a
+	// "recipients" entry.
 	//
 	// +optional
 	PreRestoreBackup *BackupDestination `json:"preRestoreBackup,omitempty"`
@@ -181,13 +181,13 @@ type RestoreSource struct {
 	BackupRef *BackupRef `json:"backupRef,omitempty"`
 
 	// ScheduleRef is a MetaStoreBackupSchedule with spec.changes in the same namespace. Its change archive is
-	// restored to the point in until.
+	// restored up to spec.until.
 	//
 	// +optional
 	ScheduleRef *ScheduleRef `json:"scheduleRef,omitempty"`
 
-	// Artifact is a stored backup that has no MetaStoreBackup in this namespace. With until, it is a change
-	// archive.
+	// Artifact is a stored backup without a MetaStoreBackup in this namespace, or a change archive if until
+	// is set.
 	//
 	// +optional
 	Artifact *ArtifactSource `json:"artifact,omitempty"`

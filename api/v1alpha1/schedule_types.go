@@ -105,8 +105,8 @@ type MetaStoreBackupScheduleSpec struct {
 	// +optional
 	ConcurrencyPolicy BackupConcurrency `json:"concurrencyPolicy,omitempty"`
 
-	// StartingDeadlineSeconds is how late a backup may start. If unset, there is no limit. Of several missed
-	// backups, only the last is taken.
+	// StartingDeadlineSeconds is how late a backup may start; no limit if unset. If several are missed, only
+	// the last is taken.
 	//
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self >= 10",messageExpression="'startingDeadlineSeconds is %s; must be at least 10'.format([self])"
@@ -149,12 +149,12 @@ type BackupRetention struct {
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self >= 0 && self <= 1000",messageExpression="'retention.daily is %s; must be between 0 and 1000'.format([self])"
 	Daily *int32 `json:"daily,omitempty"`
-	// Weekly is like daily, for weeks starting on Monday.
+	// Weekly is the number of weeks (from Monday) for which the latest backup is kept.
 	//
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self >= 0 && self <= 1000",messageExpression="'retention.weekly is %s; must be between 0 and 1000'.format([self])"
 	Weekly *int32 `json:"weekly,omitempty"`
-	// Monthly is like daily, for months.
+	// Monthly is the number of months for which the latest backup is kept.
 	//
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self >= 0 && self <= 1000",messageExpression="'retention.monthly is %s; must be between 0 and 1000'.format([self])"

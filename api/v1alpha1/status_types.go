@@ -143,14 +143,14 @@ type MetaStoreClusterStatus struct {
 	// +optional
 	Image string `json:"image,omitempty"`
 
-	// DefaultImage is the image used if the spec sets neither version nor image. It starts as the operator's
-	// default, and later is the image of the last spec.version that all members ran.
+	// DefaultImage is used if the spec sets neither version nor image. It is the operator's default at first,
+	// and then the image of the last fully rolled out spec.version.
 	//
 	// +optional
 	DefaultImage string `json:"defaultImage,omitempty"`
 
-	// Architectures lists the node architectures allowed for new pods, unless spec.podTemplate selects some.
-	// If empty, all are allowed.
+	// Architectures lists the CPU architectures that new pods may run on, unless spec.podTemplate overrides
+	// it. Empty allows all.
 	//
 	// +optional
 	// +listType=atomic
@@ -228,7 +228,7 @@ type GroupsStatus struct {
 	//
 	// +optional
 	Reason string `json:"reason,omitempty"`
-	// Message is a human-readable explanation of reason.
+	// Message explains reason in human-readable form.
 	//
 	// +optional
 	Message string `json:"message,omitempty"`
@@ -236,7 +236,7 @@ type GroupsStatus struct {
 	//
 	// +optional
 	LastChange string `json:"lastChange,omitempty"`
-	// LastChangeTime is the time of lastChange.
+	// LastChangeTime is when the groups last changed.
 	//
 	// +optional
 	LastChangeTime *metav1.Time `json:"lastChangeTime,omitempty"`

@@ -147,7 +147,7 @@ type CertManagerIssuer struct {
 	Group string `json:"group,omitempty"`
 }
 
-// SelfSigned has no settings yet.
+// SelfSigned selects an operator-generated CA. It has no fields.
 type SelfSigned struct{}
 
 // SecretRef references a Secret in the same namespace.
@@ -173,8 +173,8 @@ type TLSStatus struct {
 	// +listMapKey=name
 	Certificates []CertificateStatus `json:"certificates,omitempty"`
 
-	// Administrators is true if managing keyspaces requires admin.crt from the members' Secret or a user with
-	// the root role, not just a client certificate.
+	// Administrators is true if managing keyspaces requires the admin certificate (admin.crt in the members'
+	// Secret) or the root role.
 	//
 	// +optional
 	Administrators bool `json:"administrators,omitempty"`

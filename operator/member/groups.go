@@ -32,7 +32,7 @@ var (
 	ErrKeyspaceMoveStarted = fmt.Errorf("%w: this request started the move", ErrKeyspaceMoving)
 )
 
-// RaftGroupAdmin manages the Raft groups of a cluster, as the administrator of the default keyspace.
+// RaftGroupAdmin manages the Raft groups of a cluster. Its requests need cluster administrator permissions.
 type RaftGroupAdmin interface {
 	// FetchLoad returns the members' CPU time and the keyspaces' revisions as cumulative counters, from which
 	// the caller computes rates. endpoints has one entry per member.
@@ -150,8 +150,8 @@ func (e *EtcdClient) MoveKeyspace(ctx context.Context, endpoints []string, name 
 		return nil
 	case codes.DeadlineExceeded:
 		return fmt.Errorf("%w: %w", ErrKeyspaceMoveStarted, err)
-	// FailedPrecondition means that the keyspace is already moving. Unavailable means that it is unknown
-	// whether the move has started.
+	// FailedPrecondition means that the keyspace is already being moved to another Raft group. After
+	// Unavailable, the move may or may not have started, so it is treated as in progress too.
 	case codes.FailedPrecondition, codes.Unavailable:
 		return fmt.Errorf("%w: %w", ErrKeyspaceMoving, err)
 	}
@@ -168,7 +168,7 @@ const (
 
 // scrapeAllCPUUsage scrapes all members concurrently.
 func (e *EtcdClient) scrapeAllCPUUsage(ctx context.Context, endpoints map[ID]string) (map[ID]CPUUsage, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout) // longer than ObserveTimeout, for busy members
+	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout) // use the longer timeout, because a busy member may be slow to serve its metrics
 	defer cancel()
 	transport := &http.Transport{TLSClientConfig: e.credentials.TLS.Clone(), DisableKeepAlives: true}
 	defer transport.CloseIdleConnections()

@@ -27,8 +27,8 @@ var ErrKeyspacesUnsupported = errors.New("this version does not support keyspace
 // MaxClientCABytes is the size limit of a keyspace's client CA bundle, KeyspaceSettings.ClientCA.
 const MaxClientCABytes = metastorepb.MaxClientCABytes
 
-// KeyspaceAdmin manages the keyspaces of a cluster, as the administrator of the default keyspace. All methods are
-// safe for concurrent use.
+// KeyspaceAdmin manages the keyspaces of a cluster. Its requests need cluster administrator permissions. All
+// methods are safe for concurrent use.
 type KeyspaceAdmin interface {
 	// GetKeyspace returns the named keyspace, or else ErrKeyspaceNotFound or ErrKeyspaceDeleted. It requires a
 	// quorum.
@@ -92,7 +92,7 @@ func (s KeyspaceSettings) changedSettingsProto(from KeyspaceSettings) *metastore
 		HistorySeconds:    differing(from.HistoryRetentionSeconds, s.HistoryRetentionSeconds),
 	}
 	if !bytes.Equal(from.ClientCA, s.ClientCA) {
-		out.ClientCa = append([]byte{}, s.ClientCA...) // non-nil even if empty, which removes all CAs
+		out.ClientCa = append([]byte{}, s.ClientCA...) // an empty but non-nil value tells the server to remove all CAs
 	}
 	return out
 }
@@ -218,8 +218,8 @@ func (e *EtcdClient) callKeyspacesService(ctx context.Context, endpoints []strin
 	return err
 }
 
-// callAsAdmin calls MetaStore's own gRPC services. If authentication is enabled and there is no valid cached
-// token, it logs in and retries.
+// callAsAdmin runs call with a gRPC connection for MetaStore's non-etcd services. If authentication is
+// enabled and there is no valid cached token, it logs in as root and retries.
 func (e *EtcdClient) callAsAdmin(ctx context.Context, endpoints []string, call func(context.Context, grpc.ClientConnInterface) error) error {
 	ctx, cancel := context.WithTimeout(ctx, e.options.AdminRequestTimeout)
 	defer cancel()

@@ -27,9 +27,9 @@ func parseAlarms(texts []string) []Alarm {
 	return out
 }
 
-// isFullyCompacted reports whether all history before the current revision is compacted. It asks the member
-// only during a NOSPACE alarm, and otherwise returns false. An inconclusive response also counts as false,
-// because another compaction is harmless.
+// isFullyCompacted reports whether all history before the current revision is compacted. It returns false
+// without asking the member unless a NOSPACE alarm is active. It also returns false if the response is
+// inconclusive, because an unnecessary compaction is harmless.
 func isFullyCompacted(ctx context.Context, c *clientv3.Client, s Status) bool {
 	if !slices.ContainsFunc(s.Alarms, func(a Alarm) bool { return a.Type == AlarmNoSpace }) || s.Revision < 2 {
 		return false
@@ -38,12 +38,12 @@ func isFullyCompacted(ctx context.Context, c *clientv3.Client, s Status) bool {
 	return errors.Is(err, rpctypes.ErrCompacted)
 }
 
-// continuesInBackground reports whether a request merely timed out after it reached the member, which then
-// continues the operation.
+// timedOutAfterReachingMember reports whether err is a timeout of a request that did reach the member. The
+// member then continues the operation in the background.
 func continuesInBackground(ctx context.Context, c *clientv3.Client, err error) bool {
 	timedOut := errors.Is(err, context.DeadlineExceeded) || grpcstatus.Code(err) == codes.DeadlineExceeded
-	// The member has the same deadline as the client, and may fail the RPC first. Such a response proves that
-	// the member was reached, even if gRPC does not report the connection as ready yet.
+	// The gRPC deadline is propagated to the member, which may return DeadlineExceeded before ctx expires
+	// here. Such a response proves that the request reached the member, whatever the connection state is.
 	responded := ctx.Err() == nil
 	return timedOut && (responded || c.ActiveConnection().GetState() == connectivity.Ready)
 }
@@ -72,7 +72,7 @@ func (e *EtcdClient) Defragment(ctx context.Context, endpoint string) error {
 		switch {
 		case continuesInBackground(ctx, c, err):
 			return nil
-		case grpcstatus.Code(err) == codes.ResourceExhausted: // etcd never returns this code for Defragment
+		case grpcstatus.Code(err) == codes.ResourceExhausted: // MetaStore returns this code for a full volume; etcd never returns it for Defragment
 			return fmt.Errorf("%w: %s", ErrVolumeFull, grpcstatus.Convert(err).Message())
 		}
 		return err

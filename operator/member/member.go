@@ -43,7 +43,7 @@ type Member struct {
 	IsLearner  bool
 }
 
-// Status is a member's report about itself.
+// Status is a member's response to the Status RPC, including MetaStore's additional response headers.
 type Status struct {
 	ID        ID
 	ClusterID uint64
@@ -103,7 +103,8 @@ type Alarm struct {
 	MemberID ID
 }
 
-// ClusterView is the result of observing a cluster once.
+// ClusterView is a snapshot of the member list, member statuses and authentication state, as returned by
+// Observe.
 type ClusterView struct {
 	// Members is the member list from a linearizable read, sorted by ID. It is empty if and only if
 	// MemberListErr is set.
@@ -155,8 +156,8 @@ func (v ClusterView) HighestRevision() int64 {
 }
 
 // WriteFingerprint returns an opaque value that changes with every write to a non-default keyspace, and with
-// every change to users and roles. It combines the fingerprints of the responding members, so it also changes
-// if one lags.
+// every change to users and roles. It is computed from all responding members, so it can also change when a
+// lagging member catches up.
 func (v ClusterView) WriteFingerprint() string {
 	var all []string
 	for _, s := range v.StatusByEndpoint {

@@ -14,8 +14,8 @@ import (
 // service.
 const firstFeatureLevel = 1
 
-// UpgradeAdmin reads and raises the feature level of a cluster, as the administrator of the default
-// keyspace.
+// UpgradeAdmin reads and raises the feature level of a cluster. Its requests need cluster administrator
+// permissions.
 type UpgradeAdmin interface {
 	// FeatureLevels returns the cluster's feature level and the newest one that its members support. It fails
 	// unless every member responds.
@@ -25,7 +25,8 @@ type UpgradeAdmin interface {
 	FinishUpgrade(ctx context.Context, endpoints []string) (uint32, error)
 }
 
-// FeatureLevels compares the feature level of a cluster with what its members support.
+// FeatureLevels holds a cluster's current feature level and the highest one that its members support. Like
+// etcd's cluster version, the feature level determines which features are enabled.
 type FeatureLevels struct {
 	// ClusterLevel is the feature level that the cluster runs at, and MaxSupportedLevel the newest level that
 	// any member supports.
@@ -39,7 +40,7 @@ func (e *EtcdClient) FeatureLevels(ctx context.Context, endpoints []string) (Fea
 		r, err = metastorepb.NewUpgradesClient(c).Status(ctx, &metastorepb.UpgradeStatusRequest{})
 		return err
 	})
-	if errors.Is(err, ErrKeyspacesUnsupported) { // callAsAdmin returns this for any unimplemented service
+	if errors.Is(err, ErrKeyspacesUnsupported) { // callAsAdmin returns this error for any unimplemented service, here the Upgrades service
 		return FeatureLevels{ClusterLevel: firstFeatureLevel, MaxSupportedLevel: firstFeatureLevel}, nil
 	}
 	if err != nil {

@@ -204,8 +204,8 @@ func NotAfter(certificate []byte) time.Time {
 	return leaf.NotAfter
 }
 
-// maxExpiryWarningPeriod is how long before its expiry a certificate can be reported as expiring, at the
-// most.
+// maxExpiryWarningPeriod is the longest time before its expiry at which a certificate is reported as expiring
+// soon.
 const maxExpiryWarningPeriod = 14 * 24 * time.Hour
 
 // ExpiresSoon reports whether a certificate is about to expire and its renewal is overdue. Certificates are
@@ -262,7 +262,7 @@ func ValidateKeyPair(p KeyPair, hosts []string, usages []x509.ExtKeyUsage, now t
 	for _, usage := range usages {
 		o := x509.VerifyOptions{Roots: roots, Intermediates: intermediates, CurrentTime: maxTime(now, leaf.NotBefore), KeyUsages: []x509.ExtKeyUsage{usage}}
 		_, err := leaf.Verify(o)
-		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired { // avoid x509's message: its timestamp would change on every reconcile
+		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired { // replace x509's error message, which includes the current time and would change the status on every reconcile
 			return fmt.Errorf("has a CA %q that is valid only from %s to %s; renew it, or check the clocks", e.Cert.Subject.CommonName,
 				e.Cert.NotBefore.UTC().Format(time.RFC3339), e.Cert.NotAfter.UTC().Format(time.RFC3339))
 		}

@@ -16,11 +16,12 @@ type PublishedKeyPair struct {
 	ChangedAt time.Time
 }
 
-// NextRotationStep returns what the members' Secret should hold next, to move one step from the published
-// certificate p toward the desired one, source. Members see a Secret change at different times, so a CA is
-// rotated in three steps, SecretPropagationDelay apart: all members trust both CAs, then all present the new
-// certificate, then all drop the old CA. A new certificate from a CA that is already trusted is used
-// immediately. changed is false if nothing has to be written now.
+// NextRotationStep returns the next content of the members' TLS Secret during a rotation from the current
+// certificate p to the desired one, source. changed is false if nothing has to be written now.
+//
+// Members see a Secret update at different times, so a CA is rotated in three steps, SecretPropagationDelay
+// apart: all members trust both CAs, then all present the new certificate, then all drop the old CA. A new
+// certificate from a CA that is already trusted is used immediately.
 func NextRotationStep(p PublishedKeyPair, source KeyPair, l Lifetimes, now time.Time) (next PublishedKeyPair, changed bool) {
 	next = PublishedKeyPair{KeyPair: p.KeyPair, ChangedAt: now}
 	missing, extra := subtractBundle(source.CABundle, p.CABundle), subtractBundle(p.CABundle, source.CABundle)

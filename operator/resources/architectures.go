@@ -14,11 +14,14 @@ import (
 // pods may run on. It is absent if any architecture is allowed.
 const annotationArchitectures = "metastore.io/architectures"
 
-// ResolveNodeArchitectures returns the CPU architectures of the nodes that the server image can run on. In
-// order of preference, it returns configured (from the operator's flag), current (what the cluster already
-// uses), or the operator's own architecture, since both images are built for the same ones. The operator's
-// own comes last because it would change whenever the operator moves to a node of another architecture. If
-// the user's pod template selects nodes, that fallback is skipped and any architecture is allowed.
+// ResolveNodeArchitectures returns the CPU architectures that the server image can run on. It returns the
+// first of these that is set:
+//   - configured, from the operator's flag;
+//   - current, the architectures that the cluster already uses;
+//   - the operator's own architecture. It comes last because it changes if the operator moves to another kind
+//     of node.
+//
+// If the user's pod template selects nodes, the last fallback is skipped and any architecture is allowed.
 func ResolveNodeArchitectures(configured, current []string, user *v1alpha1.PodTemplateOverlay) []string {
 	switch {
 	case len(configured) > 0:

@@ -128,7 +128,7 @@ func (a ArchiverBuilder) toJobBuilder() JobBuilder {
 		compressionArg(t.Compression), fmt.Sprintf("--every=%ds", everySeconds), fmt.Sprintf("--keep=%dh", 24*keepDays), fmt.Sprintf("--listen=:%d", ArchiverStatusPort),
 	}}
 	members := a.MemberConnection
-	members.ClusterID = "" // do not pin the cluster ID: archiving continues after a restore changes it
+	members.ClusterID = "" // leave the cluster ID unset, so that archiving continues when a restore changes the ID
 	j := JobBuilder{
 		Image: a.Image, UIDPolicy: a.UIDPolicy, NodeArchitectures: a.NodeArchitectures, Resources: t.Resources,
 		Command:     []string{"backup", "follow", ArchivePath(a.Schedule)},
@@ -140,8 +140,9 @@ func (a ArchiverBuilder) toJobBuilder() JobBuilder {
 	return j
 }
 
-// longRunningPodSpec adapts a Job's pod to run indefinitely and report no result. The pod has no scratch
-// directory, because an emptyDir would keep kubectl drain and autoscalers from evicting it.
+// longRunningPodSpec returns the pod spec of a Job, adapted for a Deployment: the pod runs indefinitely and
+// writes no termination message. It has no emptyDir volume, which would keep kubectl drain and autoscalers
+// from evicting it.
 func longRunningPodSpec(j JobBuilder) corev1.PodSpec {
 	pod := j.podSpec()
 	pod.RestartPolicy = corev1.RestartPolicyAlways
@@ -190,11 +191,9 @@ func MountedDestinationPVC(pod *corev1.PodSpec) string {
 	return ""
 }
 
-// ColocateByPVC adds pod affinity that puts a pod on the same node as the other pods that share a PVC. The
-// scheduler does not do this by itself, and on another node the pod would wait for the volume.
-//
-// Each pod carries the label that its affinity selects. So the first pod can run on any node, and a Job does
-// not wait for an archiver that no longer exists.
+// ColocateByPVC adds a label and a pod affinity term that schedule all pods that share a PVC onto the same
+// node. On another node, a pod would wait forever for the volume. The term matches the pod's own label, so
+// the pod can still be scheduled when no other pod uses the PVC.
 func ColocateByPVC(pod *corev1.PodTemplateSpec, pvc string) {
 	label := map[string]string{labelSharedPVC: fmt.Sprintf("%.8x", sha256.Sum256([]byte(pvc)))} // the PVC name may be too long for a label value
 	pod.Labels = mergeMaps(pod.Labels, label)

@@ -16,9 +16,8 @@ const annotationRecipientsHash = "metastore.io/recipients-hash"
 var archiveOutputFlags = []string{"--to", "--s3-endpoint", "--s3-sse", "--s3-sse-kms-key-id", "--age-recipients-file", "--keep"}
 
 // WritesSameArchiveAs reports whether the live Deployment writes the same archive, with the same encryption
-// and retention, as the Deployment that this builder would create. It uses only Schedule and
-// AgeRecipientsHash, so it also works while other inputs for a new Deployment are missing. An unknown
-// AgeRecipientsHash counts as unchanged.
+// and retention, as the desired Deployment. Only the builder's Schedule and AgeRecipientsHash have to be set.
+// An empty AgeRecipientsHash is treated as unchanged.
 func (a ArchiverBuilder) WritesSameArchiveAs(live *appsv1.Deployment) bool {
 	if was := live.Annotations[annotationRecipientsHash]; was != "" && a.AgeRecipientsHash != "" && was != a.AgeRecipientsHash {
 		return false

@@ -32,9 +32,9 @@ type MemberConnection struct {
 	// TLS is disabled. ClientCertSecretName names the Secret with the client certificate to present, and is
 	// empty if there is none.
 	CASecretName, ClientCertSecretName string
-	// UseAdminCert is true if the Job presents the admin certificate from the Secret CASecretName. As soon as
-	// any member requires that certificate, the Job needs it to read all keyspaces. Members that do not trust
-	// it yet reject the Job, which then tries another member.
+	// UseAdminCert is true if the Job authenticates with the admin client certificate from the Secret
+	// CASecretName. Members that require this certificate let the Job read all keyspaces only with it. If a
+	// member does not trust the certificate yet, the Job tries another member.
 	UseAdminCert bool
 	// CACertDataKey is the key under which the Secret CASecretName holds the CA certificate. It defaults to
 	// "client-ca.crt", the key in a cluster's TLS Secret.
@@ -157,9 +157,10 @@ func NewBackupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluste
 	return j.Build()
 }
 
-// NewBackupDeletionJob builds the Job that deletes a backup's artifact. cluster is nil if it no longer
-// exists. If the artifact's path is not unique, the Job deletes the artifact only if it came from this
-// cluster. If incompleteOnly is true, the Job deletes only the leftovers of an unfinished backup.
+// NewBackupDeletionJob builds the Job that deletes a backup's artifact from its destination. cluster is nil
+// if the MetaStoreCluster no longer exists. If other backups could use the same path, the Job first checks
+// that the artifact came from this cluster. If incompleteOnly is true, the Job deletes only the partial files
+// of an unfinished backup.
 func NewBackupDeletionJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, uidPolicy UIDPolicy, architectures []string, incompleteOnly bool) *batchv1.Job {
 	j := newBackupJobBuilder(b, cluster, image, uidPolicy, architectures)
 	j.Name, j.Command = BackupDeletionJobName(b.Name), []string{"backup", "delete", BackupArtifactPath(b)}
@@ -184,13 +185,13 @@ func compressionArg(c v1alpha1.BackupCompression) string {
 // backupInstanceLabel returns the instance label for the pods that back up a cluster or a keyspace.
 func backupInstanceLabel(namespace string, s *v1alpha1.MetaStoreBackupSpec) string {
 	if s.KeyspaceRef != nil {
-		return KeyspaceName(namespace, s.KeyspaceRef.Name) // the keyspace's Secret has the same instance label
+		return KeyspaceName(namespace, s.KeyspaceRef.Name) // use the same instance label as the keyspace's Secret
 	}
 	return s.ClusterRef.Name
 }
 
-// BackupImage returns the image with which to back up a cluster. If cluster is nil, as for a keyspace, it
-// returns serverImage.
+// BackupImage returns the container image for a cluster's backup Jobs, which is the image that its members
+// run. If cluster is nil, as for a keyspace backup, it returns serverImage.
 func BackupImage(cluster *v1alpha1.MetaStoreCluster, serverImage string) string {
 	if cluster == nil {
 		return serverImage

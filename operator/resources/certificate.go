@@ -12,8 +12,8 @@ import (
 var CertManagerCertificateGVK = schema.GroupVersionKind{Group: "cert-manager.io", Version: "v1", Kind: "Certificate"}
 
 // CertManagerCertificateName returns the name of a cluster's cert-manager Certificate, which is also the name
-// of the Secret that cert-manager writes. purpose says which port the certificate is for, or that the
-// operator uses it.
+// of the resulting Secret. purpose distinguishes the certificates for the client port, the peer port and the
+// operator.
 func CertManagerCertificateName(cluster, purpose string) string {
 	return cluster + "-" + purpose + "-cert"
 }

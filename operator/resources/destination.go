@@ -35,7 +35,7 @@ type PodFragment struct {
 	UsesSharedPVC bool
 }
 
-// Merge returns p combined with others.
+// Merge returns a fragment with the arguments, environment variables and volumes of p and all others.
 func (p PodFragment) Merge(others ...PodFragment) PodFragment {
 	for _, o := range others {
 		p.Args, p.Env = append(p.Args, o.Args...), append(p.Env, o.Env...)
@@ -56,7 +56,7 @@ const (
 	// read-only. Otherwise Kubernetes would not adjust the files' ownership and SELinux labels, and the Job
 	// might be unable to read them.
 	AccessRead
-	// AccessReadOnlyVolume is for volumes that can only be attached read-only.
+	// AccessReadOnlyVolume is for Jobs that read from a volume that can only be attached read-only.
 	AccessReadOnlyVolume
 )
 

@@ -34,8 +34,8 @@ func MemberImage(spec *v1alpha1.MetaStoreClusterSpec, serverImage string) string
 	return repository + ":" + tag
 }
 
-// ImageWithMinVersion returns image, with its tag replaced by the version running if the tag is an older
-// version. A tag that is not a semantic version is kept.
+// ImageWithMinVersion returns image with its tag raised to the running version, if the tag is an older
+// semantic version. Otherwise it returns image unchanged.
 func ImageWithMinVersion(image, running string) string {
 	repository, tag, _ := parseImageReference(image)
 	tagVersion, err := version.ParseSemantic(tag)

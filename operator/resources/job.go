@@ -38,8 +38,8 @@ const (
 // with a read-only root file system.
 type JobBuilder struct {
 	Name, Namespace string
-	// InstanceName is the name of the cluster or keyspace that the Job is for, and ComponentLabel the value
-	// of its app.kubernetes.io/component label.
+	// InstanceLabel is the name of the cluster or keyspace that the Job belongs to. ComponentLabel is the
+	// value of the Job's app.kubernetes.io/component label.
 	InstanceName, ComponentLabel string
 	Owner                        metav1.OwnerReference
 	Image                        string

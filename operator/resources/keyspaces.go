@@ -49,7 +49,7 @@ func KeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) []string {
 	}
 	name := KeyspacesServiceName(c.Name)
 	service := name + "." + c.Namespace
-	out := []string{service + ".svc", service + ".svc." + domain, service, name} // a pod's DNS search path resolves each of these
+	out := []string{service + ".svc", service + ".svc." + domain, service, name} // all forms of the Service name that a pod can resolve through its DNS search path
 	for _, extraDomain := range c.Spec.Keyspaces.Domains {
 		if !slices.Contains(out, extraDomain) && !domainContainsMemberNames(c, extraDomain, domain) {
 			out = append(out, extraDomain)
@@ -58,9 +58,8 @@ func KeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) []string {
 	return out
 }
 
-// UnusableKeyspaceDomains returns the entries of spec.keyspaces.domains that KeyspaceDomains omits. These
-// domains contain the members' own DNS names, so requests to a member would be mistaken for requests to a
-// keyspace.
+// UnusableKeyspaceDomains returns the entries of spec.keyspaces.domains that are ignored because a member's
+// own DNS name is inside them. A request to that member would be mistaken for a request to a keyspace.
 func UnusableKeyspaceDomains(c *v1alpha1.MetaStoreCluster, domain string) (out []string) {
 	if c.Spec.Keyspaces == nil {
 		return nil

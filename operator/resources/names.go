@@ -33,10 +33,10 @@ func MemberTLSSecretName(cluster string) string { return cluster + "-tls" }
 // certificates.
 func ClientSecretName(cluster string) string { return cluster + "-client-tls" }
 
-// FallbackSecretName returns the name to use if a Secret's usual name belongs to another cluster. For
-// example, the client Secret of "store" and the member Secret of "store-client" are both named
-// "store-client-tls", so the one created later is named "store.client-tls" or "store-client.tls". Cluster
-// names contain no dots, so fallback names never collide.
+// FallbackSecretName returns an alternative name for a Secret whose usual name is taken by another cluster.
+// For example, the clusters "store" and "store-client" both need a Secret named "store-client-tls". The
+// fallback name has a dot after the cluster name ("store.client-tls"), and is unique because cluster names
+// contain no dots.
 func FallbackSecretName(cluster, name string) string {
 	return cluster + "." + strings.TrimPrefix(name, cluster+"-")
 }

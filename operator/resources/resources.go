@@ -56,7 +56,7 @@ const (
 	labelPartOf    = "app.kubernetes.io/part-of"
 )
 
-// Builder builds the objects of one cluster.
+// Builder builds the Kubernetes objects, such as the StatefulSet and the Services, of one MetaStoreCluster.
 type Builder struct {
 	// cluster is a deep copy, so that built objects never share memory with the caller's object.
 	cluster     *v1alpha1.MetaStoreCluster
@@ -108,16 +108,16 @@ func (b Builder) WithTLSSecretName(secret string) Builder {
 	return b
 }
 
-// WithKeyspaceDomains returns a builder whose members are configured with these keyspace domains, which are
-// usually the cluster's KeyspaceDomains.
+// WithKeyspaceDomains returns a copy of the builder that configures the members to serve keyspaces under
+// these DNS domains; see KeyspaceDomains.
 func (b Builder) WithKeyspaceDomains(domains []string) Builder {
 	b.keyspaceDomains = domains
 	return b
 }
 
-// WithAdminCA returns a builder that knows whether the members' TLS Secret already contains the admin CA and
-// certificate. Members are configured to use them only then, because a server does not start if a configured
-// file is missing.
+// WithAdminCA returns a copy of the builder that records whether the members' TLS Secret contains the admin
+// CA and certificate. The members' configuration refers to these files only if it does, because a server does
+// not start with a missing file.
 func (b Builder) WithAdminCA(mounted bool) Builder {
 	b.hasAdminCA = mounted
 	return b

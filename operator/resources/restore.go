@@ -38,8 +38,8 @@ type RestoreSource struct {
 	// ExpectedClusterID is the hexadecimal ID of the cluster that the backup must come from. If it is empty,
 	// a backup of any cluster is accepted.
 	ExpectedClusterID string
-	// Keyspace selects the keyspace to load from the backup. If it is empty, the keyspace with the same name
-	// as the one being restored is loaded, or else the backup's only keyspace.
+	// Keyspace is the name of the keyspace to load from the backup. It defaults to the name of the target
+	// keyspace or, if the backup has only one keyspace, to that one.
 	Keyspace string
 	// RecoveryTarget is the target of a point-in-time recovery, or nil if the source is not a change archive.
 	RecoveryTarget *v1alpha1.RestoreUntil
@@ -66,8 +66,8 @@ type RestoreJobBuilder struct {
 	UseMemberResourceRequests bool
 }
 
-// RestoreID returns the ID with which a restore's Jobs tag their work on the volume, so that a retried Job
-// does not repeat it.
+// RestoreID returns the ID that a restore's Jobs store on the volume, so that a retried Job can tell that its
+// work is already done.
 func RestoreID(r *v1alpha1.MetaStoreRestore) string { return string(r.UID) }
 
 // ManualFinishRestoreCommand returns the command that a user can run in the first member's pod if the Job
@@ -105,9 +105,9 @@ func (b RestoreJobBuilder) RestoreVolumeJob(name string, s RestoreSource, f Rest
 	}
 	parts := PodFragment{Args: args}
 	if b.Restore.Spec.Mode == v1alpha1.RestoreInPlace {
-		// Cap the restored data at the cluster's current feature level: an in-place restore must not finish
-		// an upgrade, because that is irreversible. An unknown level is treated as level 1. Older server
-		// images ignore the variable.
+		// Pass the cluster's current feature level, so that an in-place restore does not raise it: that would
+		// finalize an upgrade irreversibly. An unknown level is treated as level 1. Older server images
+		// ignore the variable.
 		level := max(b.cluster.Status.FeatureLevel, 1)
 		parts.Env = []corev1.EnvVar{{Name: "METASTORE_MAX_FEATURE_LEVEL", Value: strconv.Itoa(int(level))}}
 	}
@@ -122,9 +122,9 @@ func (b RestoreJobBuilder) RestoreVolumeJob(name string, s RestoreSource, f Rest
 	return job
 }
 
-// affinityForJob adapts the members' affinity for a Job's pod. It removes required pod affinity terms that
-// select member pods but not the Job's pod. With no member running, the scheduler admits only a pod that
-// matches such a term itself, so the Job's pod would stay Pending.
+// affinityForJob returns the members' affinity, adapted for a Job's pod. It removes the required pod affinity
+// terms that match member pods but not the Job's pod. With such a term, the Job's pod would stay Pending
+// whenever no member is running.
 func affinityForJob(user *corev1.Affinity, member, other labels.Set) *corev1.Affinity {
 	if user == nil || user.PodAffinity == nil {
 		return user
@@ -160,9 +160,9 @@ func (b RestoreJobBuilder) FinishRestoreJob(name string, seed *corev1.PodSecurit
 	return job
 }
 
-// matchVolumeSecurityContext lets a pod use the same volume as a running pod, by giving it the same user and
-// group IDs and the same SELinux label. If the running pod's label is unknown, the pod gets a label that
-// works for both.
+// matchVolumeSecurityContext copies the user and group IDs and the SELinux label from a running pod's
+// security context to pod, so that both can use the same volume. If the running pod has no explicit label,
+// pod gets sharedSELinuxLabel.
 func matchVolumeSecurityContext(pod, running *corev1.PodSecurityContext) {
 	if running != nil {
 		pod.RunAsUser, pod.RunAsGroup, pod.FSGroup = running.RunAsUser, running.RunAsGroup, running.FSGroup
@@ -171,7 +171,7 @@ func matchVolumeSecurityContext(pod, running *corev1.PodSecurityContext) {
 		pod.SELinuxOptions, pod.SELinuxChangePolicy = running.SELinuxOptions, running.SELinuxChangePolicy
 		return
 	}
-	recursive := corev1.SELinuxChangePolicyRecursive // labeling by mount option would conflict with the running pod's mount
+	recursive := corev1.SELinuxChangePolicyRecursive // relabel the files, because an SELinux mount option would conflict with the running pod's mount
 	pod.SELinuxOptions, pod.SELinuxChangePolicy = sharedSELinuxLabel(), &recursive
 }
 

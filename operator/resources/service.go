@@ -22,9 +22,8 @@ func (b Builder) ClientService() *corev1.Service {
 // PeerService builds the headless Service that gives each member its DNS name. It also publishes unready
 // members, because they must reach each other to become ready.
 //
-// AKS Automatic rejects two Services with the same selector and port, so this selector has one label fewer
-// than that of the client Service. Adding a label instead would not be safe, because a webhook might
-// overwrite it on the pods.
+// Its selector omits one of the client Service's labels, because AKS Automatic rejects two Services with the
+// same selector and port. An extra label would not be safe, because a webhook might overwrite it on the pods.
 func (b Builder) PeerService() *corev1.Service {
 	selector := SelectorLabels(b.cluster.Name)
 	delete(selector, labelName)

@@ -22,12 +22,13 @@ const (
 	dataDir = dataVolumeMountPath + "/data"
 )
 
-// MemberConfig holds the planner's decisions about how a member starts; see plan.MemberConfig.
+// MemberConfig is the part of a member's startup configuration that depends on the cluster's membership; see
+// plan.MemberConfig.
 type MemberConfig struct {
 	Ordinal int
 	// BootstrapsNewCluster is true if the member bootstraps a new cluster instead of joining the existing one.
 	BootstrapsNewCluster bool
-	// PeerOrdinals are the ordinals in the member's initial cluster, including its own.
+	// PeerOrdinals are the pod ordinals of the members in --initial-cluster, including this member.
 	PeerOrdinals []int
 	// TLSPeerOrdinals are the PeerOrdinals whose peer URL uses TLS.
 	TLSPeerOrdinals []int
@@ -51,13 +52,12 @@ type memberSettings struct {
 	tlsSettings
 }
 
-// sharedSettings are the settings that are the same for all members and independent of the membership.
-// Invariant: they include every setting that a server reads at startup, other than the per-member and TLS
-// settings. They are hashed into AnnotationConfigHash, except for a quota that is derived from the volume
-// size.
+// sharedSettings are the server settings that are the same for all members: everything except the per-member
+// and TLS settings. They are hashed into AnnotationConfigHash, so changing one restarts the members. A quota
+// that is derived from the volume size is left out of the hash.
 //
-// A new field must be omitted while the spec does not set it. Otherwise an operator upgrade would change the
-// hash, and restart every member of every cluster.
+// A new field must be omitted unless the spec sets it. Otherwise an operator upgrade would change the hash,
+// and restart every member of every cluster.
 type sharedSettings struct {
 	DataDir                 string `json:"data-dir"`
 	StorageEngine           string `json:"storage-engine"`
@@ -85,12 +85,11 @@ type rocksdbSettings struct {
 	BytesPerSync                   int64  `json:"rocksdb-bytes-per-sync"`
 }
 
-// ConfigMap builds the ConfigMap that members read at startup. It has one file per pod, so that the
-// membership is never part of a pod spec.
+// ConfigMap builds the ConfigMap that members read at startup. It has one configuration file per pod, so that
+// a membership change does not change the pod template.
 //
-// While TLS is being enabled or disabled, each pod has one file for the builder's TLS modes and one for each
-// entry of inUse. The pod spec names the file to read, so a restarted container keeps the TLS modes of its
-// pod.
+// While TLS is being enabled or disabled, each pod has an additional file for each set of TLS modes in inUse.
+// A restarted container therefore keeps the TLS modes that its pod was created with.
 func (b Builder) ConfigMap(members []MemberConfig, inUse ...v1alpha1.TLSModes) *corev1.ConfigMap {
 	data := make(map[string]string, len(members))
 	for _, modes := range append(inUse, b.tlsModes) {
@@ -174,7 +173,7 @@ func QuotaIsExplicit(spec *v1alpha1.MetaStoreClusterSpec) bool {
 func (b Builder) configHash() string {
 	shared := b.buildSharedSettings()
 	shared.QuotaBackendBytes = 0
-	if QuotaIsExplicit(&b.cluster.Spec) { // hash the spec's value, because the effective quota changes with the volume size
+	if QuotaIsExplicit(&b.cluster.Spec) { // hash only an explicit quota, so that expanding a volume does not restart the members
 		shared.QuotaBackendBytes = b.cluster.Spec.Server.QuotaBackendBytes.Value()
 	}
 	sum := sha256.Sum256([]byte(renderSettingsYAML(struct {

@@ -49,17 +49,17 @@ func (b Builder) topologySpreadConstraints(user *[]corev1.TopologySpreadConstrai
 	return append(out, required)
 }
 
-// requiredSpreadConstraint returns a constraint that limits each node or zone to as many members as the
-// cluster can lose. With fewer topology domains than minDomains, the scheduler measures the skew from zero,
-// so a huge minDomains turns maxSkew into an absolute limit:
+// requiredSpreadConstraint returns a topology spread constraint that puts no more members on one node or zone
+// than the cluster can lose without losing quorum. It sets a huge minDomains, which makes the scheduler treat
+// maxSkew as an absolute limit per domain:
 // https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/
 //
-// Required anti-affinity would not fit five members into three zones. A plain maxSkew of 1 would, but while
-// one zone is down and empty, a recreated pod could not return to the zone that it shares with another
-// member, and that may cost the quorum.
+// Required anti-affinity cannot fit five members into three zones. A plain maxSkew of 1 can, but during a
+// zone outage it keeps a recreated pod from returning to a zone that has another member, which may cost the
+// quorum.
 //
-// The limit also counts the members that a scale-down has yet to remove, or they could not be scheduled after
-// a restart.
+// The limit also counts members that a scale-down has yet to remove, so that they can be scheduled after a
+// restart.
 func (b Builder) requiredSpreadConstraint(replicas int) corev1.TopologySpreadConstraint {
 	key := corev1.LabelHostname
 	if b.cluster.Spec.RequiredSpread == v1alpha1.SpreadZones {

@@ -20,8 +20,8 @@ type CertRole string
 const (
 	RoleClient CertRole = "client"
 	RolePeer   CertRole = "peer"
-	// RoleAdmin is not tied to a port. Clients with a certificate from the admin CA may manage keyspaces, and
-	// the operator presents such a certificate.
+	// RoleAdmin is the role of the client certificate that authorizes keyspace management. The operator uses
+	// such a certificate.
 	RoleAdmin CertRole = "admin"
 )
 
@@ -118,8 +118,7 @@ type tlsSettings struct {
 	ClientCertAuth bool   `json:"client-cert-auth,omitempty"`
 
 	// If AdminTrustedCAFile is set, only clients with a certificate from that CA may manage keyspaces.
-	// ClientCertFile is the certificate that CLI commands present when they are run inside a member's
-	// container.
+	// ClientCertFile is the certificate that CLI commands present inside a member's container.
 	AdminTrustedCAFile string `json:"admin-trusted-ca-file,omitempty"`
 	ClientCertFile     string `json:"client-cert-file,omitempty"`
 	ClientKeyFile      string `json:"client-key-file,omitempty"`
@@ -133,10 +132,10 @@ type tlsSettings struct {
 	PeerSkipClientSANVerify bool `json:"peer-skip-client-san-verification,omitempty"`
 }
 
-// requiresAdminCert reports whether members should require the admin certificate for managing keyspaces. That
-// is the case only if keyspaces are configured, since older versions support neither keyspaces nor this
-// setting, and if client TLS is Required. Until then, the operator connects in plaintext and could not
-// present the certificate.
+// requiresAdminCert reports whether members should require the admin client certificate for keyspace
+// management requests. Keyspaces must be configured, because older server versions do not know this setting.
+// Client TLS must be Required, because in other modes the operator connects in plaintext and cannot present a
+// certificate.
 func (b Builder) requiresAdminCert() bool {
 	return b.hasAdminCA && len(b.keyspaceDomains) > 0 && b.tlsModes.Client == v1alpha1.TLSRequired
 }

@@ -20,9 +20,9 @@ const (
 	PlatformAssignsUIDs
 )
 
-// WithUIDPolicy returns a builder that uses the given policy. If any running pod already has the user and
-// group IDs that the operator would assign, the operator keeps assigning them: the platform has evidently
-// admitted those pods, and a change would restart all members.
+// WithUIDPolicy returns a copy of the builder that uses the given policy for user and group IDs. If a running
+// pod already has the operator's default IDs, the policy is OperatorAssignsUIDs regardless, because the
+// platform accepts those IDs and changing them would restart all members.
 func (b Builder) WithUIDPolicy(uidPolicy UIDPolicy, running ...*corev1.Pod) Builder {
 	b.uidPolicy = uidPolicy
 	own := podSecurityContext(b.securityOverlay(), OperatorAssignsUIDs)

@@ -43,7 +43,7 @@ func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, e
 	var doc struct {
 		Kind         string
 		Spec, Status any
-		Object       json.RawMessage // set only in a watch event
+		Object       json.RawMessage // Object is set only if the document is a watch event.
 	}
 	if err := decodePreservingNumbers(raw, &doc); err != nil {
 		return nil, false, err
@@ -61,7 +61,8 @@ func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, e
 		if value, _ := spec.sanitizeValue(doc.Spec, fieldTypesByJSONName(kind)["spec"], "spec"); spec.changedAnyValue {
 			updates["spec"] = value
 		}
-		// The operator rewrites the status, so a value that is removed from it need not be reported.
+		// Invalid values in the status are removed silently, because the operator overwrites the status
+		// anyway.
 		if value, _ := status.sanitizeValue(doc.Status, fieldTypesByJSONName(kind)["status"], "status"); status.changedAnyValue {
 			updates["status"] = value
 		}
@@ -73,8 +74,9 @@ func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, e
 	return out, true, err
 }
 
-// replaceTopLevelFields applies updates to the top-level fields of a JSON object, and stores the messages in
-// removed in the object's annotationInvalidValue.
+// replaceTopLevelFields returns the JSON object raw with the top-level fields in updates replaced. It also
+// stores the removed messages, which describe invalid values that were dropped, in the annotation
+// annotationInvalidValue.
 func replaceTopLevelFields(raw json.RawMessage, updates map[string]any, removed []string) (json.RawMessage, error) {
 	var doc map[string]any
 	if err := decodePreservingNumbers(raw, &doc); err != nil {

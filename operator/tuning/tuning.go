@@ -41,9 +41,9 @@ const (
 	maxVolumeHeadroomBytes = 2048 * mib
 )
 
-// Derive computes the effective settings for a spec. An error names the field, its value and the allowed
-// range. Even with an error, Derive returns the settings as requested, which may be used only to report them
-// in the status.
+// Derive computes the effective memory settings and quota for a spec. If a setting is out of range, the error
+// names the field, its value and the allowed range. The settings are still returned in that case, but only
+// for reporting in the status.
 func Derive(spec *v1alpha1.MetaStoreClusterSpec) (v1alpha1.EffectiveTuning, error) {
 	limit := memoryLimitBytes(spec)
 	out := v1alpha1.EffectiveTuning{QuotaBackendBytes: effectiveQuotaBytes(spec, limit)}
@@ -129,10 +129,10 @@ func effectiveQuotaBytes(spec *v1alpha1.MetaStoreClusterSpec, limit int64) int64
 	return deriveDefaultQuota(spec, limit, 3)
 }
 
-// deriveDefaultQuota returns the backend quota for a spec that sets none. It is the server's usual 2Gi, but
-// less if needed for the NOSPACE alarm to fire before the disk fills up or the member runs out of memory. On
-// a small volume, and always with storage.autoGrow, the quota is the volume size divided by divisor, usually
-// 3: the WAL needs space, and a defragmentation needs space for a second copy.
+// deriveDefaultQuota returns the backend quota for a spec that sets none. The quota is the volume size
+// divided by divisor (usually 3), which leaves space for the WAL and for the copy that defragmentation
+// writes. It is capped at 2Gi unless storage.autoGrow is set, and at half of the memory limit for the Memory
+// engine.
 func deriveDefaultQuota(spec *v1alpha1.MetaStoreClusterSpec, limit, divisor int64) int64 {
 	q := roundDownToMiB(spec.Storage.Size.Value() / divisor)
 	if spec.Storage.AutoGrow == nil {
@@ -155,9 +155,9 @@ func maxQuotaForVolume(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 	return v - min(3*min(v, 8*maxVolumeHeadroomBytes)/8, maxVolumeHeadroomBytes)
 }
 
-// PreserveLargerDefaultQuota returns the cluster's previous quota instead of the newly derived one, if the
-// previous quota is the larger default of earlier operator versions (half of the volume). Lowering it during
-// an operator upgrade could trigger a NOSPACE alarm.
+// PreserveLargerDefaultQuota returns previous, the cluster's current quota, if it is the larger default of
+// earlier operator versions (half of the volume). Otherwise it returns derived. Lowering the quota during an
+// operator upgrade could trigger a NOSPACE alarm.
 func PreserveLargerDefaultQuota(spec *v1alpha1.MetaStoreClusterSpec, previous, derived int64) int64 {
 	if spec.Server != nil && spec.Server.QuotaBackendBytes != nil || previous <= derived || previous > deriveDefaultQuota(spec, memoryLimitBytes(spec), 2) {
 		return derived

@@ -41,8 +41,8 @@ func (f *FakeCluster) isClientAuthenticated() bool {
 	return !f.auth.enabled || slices.Contains(f.auth.clientPasswords, f.auth.rootPassword)
 }
 
-// enforceAuth adds the authentication state to a view. If the fake members reject the operator's credentials,
-// it replaces all their responses with errors.
+// enforceAuth fills in the authentication state of v. If the fake members reject the operator's credentials,
+// it replaces all member responses in v with errors.
 func (f *FakeCluster) enforceAuth(v member.ClusterView, endpoints []string) member.ClusterView {
 	v.Auth = member.AuthState{IsKnown: v.MemberListErr == nil, Enabled: f.auth.enabled}
 	if f.auth.enabled && f.isClientAuthenticated() {

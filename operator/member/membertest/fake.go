@@ -111,7 +111,7 @@ func (f *FakeCluster) StartServer(pod, volume, peerURL string, seed bool, recove
 	case m == nil || len(f.runningMemberIDByPod) == 0:
 		return ExitOtherError
 	case m.Name != "":
-		return ExitDataDirEmpty // a running member tells the server that it has started before
+		return ExitDataDirEmpty // the member has started before, so its data directory must not be empty
 	case !f.hasQuorum():
 		return ExitOtherError
 	}
@@ -183,7 +183,7 @@ func (f *FakeCluster) SetErrorHook(fn func(call string) error) {
 	f.injectError = fn
 }
 
-// ChangeLog returns the log of the changes to the cluster, in order.
+// ChangeLog returns a description of each change made to the fake cluster, oldest first.
 func (f *FakeCluster) ChangeLog() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -196,7 +196,7 @@ func (s *keyspaceService) Set(_ context.Context, r *metastorepb.KeyspaceSetReque
 	return &metastorepb.KeyspaceSetResponse{}, nil
 }
 
-// List serves only the list of deleted keyspaces, which is empty.
+// List implements only the request for deleted keyspaces, and always returns an empty list.
 func (s *keyspaceService) List(context.Context, *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
 	return &metastorepb.KeyspaceListResponse{}, nil
 }

@@ -2,7 +2,7 @@ package membertest
 
 import "metastore.io/metastore/operator/member"
 
-// preRestoreState holds the data that a restore has replaced.
+// preRestoreState is the fake cluster's state from before a restore, which UndoRestore brings back.
 type preRestoreState struct {
 	clusterID      uint64
 	commitIndex    uint64
@@ -43,7 +43,7 @@ func (f *FakeCluster) UndoRestore(volume string) {
 	f.clusterID, f.commitIndex, f.memberByID = b.clusterID, b.commitIndex, b.memberByID
 	f.memberIDByVolume[volume], f.clusterTokenByVolume[volume] = b.volumeMemberID, b.clusterToken
 	f.auth.enabled, f.auth.rootPassword = b.auth.enabled, b.auth.rootPassword
-	if m := f.memberByID[b.volumeMemberID]; m != nil { // before a restore into a new cluster, the volume held no member
+	if m := f.memberByID[b.volumeMemberID]; m != nil { // nil if the restore created a new cluster, whose volume had no previous member
 		f.recordChange("undo %s", m.Name)
 	}
 }
@@ -56,8 +56,8 @@ func (f *FakeCluster) FinishRestore(volume string) {
 	f.recordChange("finish")
 }
 
-// CheckClusterToken simulates the server's startup check that the configured cluster token matches the one
-// stored on the volume at its first start. It returns the resulting exit code.
+// CheckClusterToken simulates the server's startup check that --initial-cluster-token matches the token
+// stored on the volume, and returns the resulting exit code.
 func (f *FakeCluster) CheckClusterToken(volume, token string) ExitCode {
 	f.mu.Lock()
 	defer f.mu.Unlock()

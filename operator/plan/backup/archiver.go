@@ -66,13 +66,13 @@ type ArchiverState struct {
 	// none. The archiver must stop too, because the restore may need to mount the archiver's PVC on the first
 	// member's node.
 	ActiveRestoreName string
-	// StartBlocker, if not nil, is why the archiver cannot be started or updated now.
-	//
-	// BlockerRequiresStop is true if a running archiver must also be stopped, because its cluster, keyspace
-	// or PVC is gone, or because it would keep backup Jobs from mounting their PVC.
+	// WaitReason explains why the archiver cannot be started or updated yet, and is nil if it can.
+	// MustStopArchiver is true if the same problem also requires stopping a running archiver: its cluster,
+	// keyspace or PVC is gone, or it would keep backup Jobs from mounting their PVC.
 	StartBlocker        *Blocker
 	BlockerRequiresStop bool
-	// DestinationPVCMissing is true if the destination PVC has to be created first.
+	// DestinationPVCMissing is true if the destination PVC does not exist yet and the operator has to create
+	// it.
 	DestinationPVCMissing bool
 	// DeploymentExists is true if the archiver's Deployment exists. DeploymentNeedsApply is true if the
 	// Deployment differs from the desired one.
@@ -83,8 +83,8 @@ type ArchiverState struct {
 	// DeploymentTerminating is true if the Deployment is being deleted. A finalizer may delay the deletion
 	// indefinitely.
 	DeploymentTerminating bool
-	// Progress is the archiver's status response, or nil if the archiver did not respond. If Progress is nil,
-	// PodProblem explains why the pod is not running or responding; it is nil while the pod is starting.
+	// Progress is the status that the archiver reported, or nil if it did not respond. In that case,
+	// PodProblem explains why, unless the pod is just starting.
 	Progress   *ArchiverProgress
 	PodProblem *Blocker
 }
@@ -138,7 +138,7 @@ type ArchiveHealth struct {
 // gap in the archive, which is reported. Continuing could write data that should be encrypted to the
 // destination in plaintext, which cannot be undone.
 func NextForArchiver(w ArchiverState) (ArchiverAction, ArchiveHealth) {
-	if w.DeploymentTerminating && w.Progress != nil { // a terminating Deployment no longer updates its pod
+	if w.DeploymentTerminating && w.Progress != nil { // a terminating Deployment does not roll out changes, so its pod keeps the old settings
 		return "", ArchiveHealth{ArchiveDegraded, "Terminating", "A finalizer is blocking the deletion of the archiver's " +
 			"Deployment, whose pod is still running with its previous settings"}
 	}
@@ -150,7 +150,7 @@ func NextForArchiver(w ArchiverState) (ArchiverAction, ArchiveHealth) {
 	}
 	starting := ArchiveHealth{ArchiveStarting, "Starting", "Starting the archiver pod"}
 	switch {
-	case w.StartBlocker != nil: // do not update the archiver; if it is running, it keeps its current settings
+	case w.StartBlocker != nil: // the archiver cannot be updated now; a running one keeps its current settings
 	case !w.ArchiveListedInStatus:
 		return "", starting
 	case w.DestinationPVCMissing:
@@ -161,7 +161,7 @@ func NextForArchiver(w ArchiverState) (ArchiverAction, ArchiveHealth) {
 	return "", w.archiveHealth(starting)
 }
 
-// stopReason reports whether the archiver must not run, and why.
+// stopReason reports whether the archiver must be stopped, and returns the health status that explains why.
 func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 	switch {
 	case !w.ArchivingEnabled && !w.DeploymentExists:
@@ -185,8 +185,8 @@ func (w *ArchiverState) stopReason() (v ArchiveHealth, stops bool) {
 	return ArchiveHealth{}, false
 }
 
-// startupBlockerReasons lists the values of Blocker.Reason that are normal while a new cluster or keyspace is
-// starting, so that they are not reported as problems.
+// transientStartupReasons lists the values of WaitReason.Reason that are expected while a new cluster or
+// keyspace is starting. They are not reported as problems.
 var startupBlockerReasons = []string{"ClusterNotAvailable", "CertificatesMissing", "KeyspaceNotReady"}
 
 // archiveHealth returns whether the change archive is up to date and, if it is not, the most likely cause.
@@ -197,7 +197,7 @@ func (w *ArchiverState) archiveHealth(starting ArchiveHealth) ArchiveHealth {
 	switch {
 	case current && h == nil:
 		return ArchiveHealth{ArchiveCurrent, "Current", upToDate}
-	case current && h.NeedsUserAction: // until the user acts, the running pod could not be restarted
+	case current && h.NeedsUserAction: // the archiver still works, but could not be restarted until the user fixes the problem
 		return ArchiveHealth{ArchiveDegraded, h.Reason, h.Message + "; the archiver is still running, but cannot be updated or restarted"}
 	case current:
 		return ArchiveHealth{ArchiveCurrent, "Current", upToDate + ", but the archiver cannot be updated now: " + h.Message}
@@ -224,7 +224,7 @@ func degradedHealth(h *Blocker) ArchiveHealth {
 // ApplyToStatus returns the status s, updated with the archiver's progress p. A healthy archive advances
 // every few seconds, so the recovery window is updated only once a minute to limit writes to the API server.
 func (p ArchiverProgress) ApplyToStatus(s v1alpha1.ChangesStatus, state ArchiveState) v1alpha1.ChangesStatus {
-	if !p.LastGapAt.IsZero() { // keep the recorded gaps if a newly started archiver has not read the archive yet
+	if !p.LastGapAt.IsZero() { // a newly started archiver reports no gaps until it has read the archive, so keep the gaps in the status
 		s.Gaps, s.LastGap = p.GapCount, truncateToSecond(p.LastGapAt)
 	}
 	recent := state != ArchiveDegraded && s.From != nil && s.Until != nil && p.WindowEnd.Sub(s.Until.Time).Abs() < statusUpdateInterval

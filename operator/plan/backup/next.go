@@ -49,18 +49,17 @@ func planJobStart(w *State) Decision {
 	return Decision{Action: StartBackupJob, Reason: "Started", Message: "Starting the backup Job"}
 }
 
-// planRunningJob returns the next step while the backup Job, which writes the artifact, exists.
+// planRunningJob returns the next step for a backup whose Job exists.
 //
-// Kubernetes may retry a Job whose first attempt succeeded, if it did not observe that attempt's exit. The
-// retry then reports that the artifact already exists, which counts as success. There is one exception: older
-// operators stored all backups with the same name under the same path. An artifact under such a path that was
-// created before this MetaStoreBackup belongs to another backup.
+// Kubernetes may retry a Job that has in fact succeeded. The retry reports that the artifact already exists,
+// which is treated as success. It is not a success if the artifact predates this MetaStoreBackup and its path
+// is not unique: older operator versions used the same path for all backups with the same name.
 func planRunningJob(w *State) Decision {
 	j, r := w.BackupJob, w.BackupJob.Result
 	switch {
 	case r != nil && r.Reason == ReasonAlreadyExists && r.Manifest != nil && (w.HasUniqueArtifactPath || !r.BackupCreatedAt.Before(w.CreatedAt)),
 		r != nil && r.Succeeded && r.Manifest != nil:
-		if r.Manifest.RaftIndex < w.AppliedIndexAtStart { // older servers may serve a backup from a lagging follower
+		if r.Manifest.RaftIndex < w.AppliedIndexAtStart { // older servers may take the snapshot from a lagging follower, which misses recent writes
 			return failedDecision("Behind", "The backup is missing writes that were acknowledged before it started: it ends at Raft index %d, "+
 				"but the cluster had applied index %d; take another backup",
 				r.Manifest.RaftIndex, w.AppliedIndexAtStart)
@@ -145,9 +144,9 @@ func planFinishedCleanup(w *State) Decision {
 	return Decision{Action: DeleteBackup, Reason: "TTLExpired", Message: fmt.Sprintf("Deleting the backup, which finished more than %s ago", *w.TTLAfterFinished)}
 }
 
-// maxClockSkew is how far the operator's clock may be ahead of the API server's for a deletion to still be
-// recognized as caused by TTL expiry. With a larger skew, it is treated as a manual deletion, which keeps the
-// artifact if no other backup remains.
+// maxClockSkew is the tolerated difference between the operator's and the API server's clocks when checking
+// whether a backup was deleted because its TTL expired. With a larger skew, the deletion is treated as
+// manual, so the artifact is kept if no other backup remains.
 const maxClockSkew = time.Minute
 
 // ttlExpired reports whether the backup has finished and its TTL has expired at the given time.
@@ -250,8 +249,8 @@ func (w *State) awaitArtifactDeletion(why string) Decision {
 	return Decision{Reason: "DeletingArtifact", Message: why, RequeueAt: w.DeletionRequestedAt.Add(w.Timeouts.ArtifactDeletionTimeout)}
 }
 
-// abandonArtifact removes the finalizer without deleting the artifact. A destination that is permanently gone
-// must not block the deletion of a namespace.
+// abandonArtifact removes the MetaStoreBackup's finalizer and leaves the backup data in the destination. This
+// keeps an unreachable destination from blocking namespace deletion forever.
 func (w *State) abandonArtifact(why string) Decision {
 	return Decision{
 		Action: RemoveFinalizer, Reason: "ArtifactLeft", EmitWarningEvent: true,

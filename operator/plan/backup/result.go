@@ -37,8 +37,9 @@ type JobResult struct {
 	// RecoveryPoint is the time and revision that a point-in-time restore selected from a change archive. It
 	// is nil if the source is a regular backup.
 	RecoveryPoint *v1alpha1.Moment
-	// SupportsTimeWithRevision is true if the server version that ran the Job lets a restore specify both a
-	// target time and a target revision. Later Jobs can then be given exactly the same RecoveryPoint.
+	// SupportsTimeAndRevisionTarget is true if the Job's server version accepts a point-in-time recovery
+	// target with both a time and a revision. Later restore Jobs can then be pinned to the same
+	// RecoveryPoint.
 	SupportsTimeWithRevision bool
 }
 
@@ -95,7 +96,7 @@ func ParseJobResult(message string) (*JobResult, error) {
 	if w.Succeeded {
 		r.Reason = ""
 	}
-	if w.Manifest != nil { // the delete command reports no manifest
+	if w.Manifest != nil { // only Jobs that delete a backup report no manifest
 		r.Manifest, r.BackupCreatedAt = w.Manifest.toAPIManifest(), w.Manifest.CreatedAt
 	}
 	if u := w.RecoveryPoint; u != nil {

@@ -45,7 +45,7 @@ type ScheduledBackup struct {
 	// ScheduledAt is the backup's scheduled time, or zero for an on-demand backup.
 	ScheduledAt time.Time
 	Outcome     Outcome
-	// FailureReason is the failure reason of a failed backup.
+	// FailureReason is the condition reason that says why the backup failed.
 	FailureReason string
 	Deleting      bool
 	// ClusterID identifies the cluster that a complete backup was taken from. A cluster that is recreated
@@ -94,8 +94,8 @@ type ScheduleDecision struct {
 	// ScheduledAt is the scheduled time of the backup to create, or zero for an on-demand backup.
 	ScheduledAt     time.Time
 	Reason, Message string
-	// LastScheduledAt, LastHandledBackupNow and LastGapBackupName must be written to the status once the step
-	// has succeeded.
+	// LastScheduledAt, LastHandledBackupNow and LastGapBackupName are the new values of the schedule's status
+	// fields. The controller writes them once Action has succeeded.
 	LastScheduledAt                         time.Time
 	LastHandledBackupNow, LastGapBackupName string
 	// RequeueAt is the latest time for the next reconcile. If it is zero, the next reconcile happens only
@@ -135,8 +135,8 @@ func NextForSchedule(w ScheduleState) ScheduleDecision {
 	return w.planGapBackup(d)
 }
 
-// planGapBackup creates an extra backup after the change archive has missed changes (a gap). Gaps can occur
-// faster than backups finish, so this step has the lowest priority and never replaces a running backup.
+// planBackupAfterArchiveGap creates an extra backup after the change archive has missed some changes. It
+// never replaces a running backup, because gaps can occur faster than backups finish.
 func (w ScheduleState) planGapBackup(d ScheduleDecision) ScheduleDecision {
 	name := w.gapBackupName()
 	if name == "" || name == w.LastGapBackupName {
@@ -152,9 +152,9 @@ func (w ScheduleState) planGapBackup(d ScheduleDecision) ScheduleDecision {
 	return d
 }
 
-// lastScheduledTime returns the scheduled time of the newest backup, according to the status and the backups
-// themselves. Times in the future come from a wrong clock, and are ignored because they would stall the
-// schedule.
+// lastScheduledTime returns the latest scheduled time for which a backup was created, taken from the
+// schedule's status and the existing backups. Future times are ignored: they come from a wrong clock, and
+// would stall the schedule.
 func (w *ScheduleState) lastScheduledTime() time.Time {
 	var last time.Time
 	note := func(t time.Time) {
@@ -250,9 +250,9 @@ func (w *ScheduleState) nextBackupToPrune() (*ScheduledBackup, string) {
 	return nil, ""
 }
 
-// pastBackups returns the backups with the given outcome, newest first, except those dated in the future by a
-// wrong clock. Those are kept until their time has passed, but retention ignores them: otherwise every new
-// backup would look older than they are, and be pruned.
+// backupsNotInFuture returns the backups with the given outcome, newest first. It leaves out backups with a
+// future timestamp, which come from a wrong clock. Otherwise retention would treat every new backup as older
+// than those, and prune it.
 func (w *ScheduleState) pastBackups(o Outcome) []ScheduledBackup {
 	return slices.DeleteFunc(w.backupsNewestFirst(o), func(m ScheduledBackup) bool { return m.retentionTime().After(w.Now) })
 }
@@ -273,22 +273,24 @@ func (w *ScheduleState) backupsNewestFirst(o Outcome) []ScheduledBackup {
 	return out
 }
 
-// If a cluster is recreated under the same name, retention keeps the newest backup of each incarnation.
-// maxRetainedClusters limits this to the most recent incarnations.
+// maxClusterIDsInRetention limits how many cluster IDs retention keeps a backup for. A cluster that is
+// recreated under the same name gets a new ID, and retention keeps the newest backup for each of the most
+// recent IDs.
 const maxRetainedClusters = 4
 
-// retainedBackupNames returns the names of the complete backups that a retention rule keeps. complete must be
-// sorted newest first.
+// retainedBackupNames returns the names of the backups that the retention policy keeps. The complete slice
+// must be sorted newest first.
 //
-// Invariant: the newest backup of the current cluster, and of each of its recent predecessors, is always
-// kept. After a cluster was lost and recreated, that backup is the only copy of its data.
+// The newest backup for each recent cluster ID is always kept. If a cluster was lost and recreated under the
+// same name, that backup is the only copy of the lost cluster's data.
 func (w *ScheduleState) retainedBackupNames(complete []ScheduledBackup) map[string]bool {
 	r, keep := w.Retention, map[string]bool{}
 	last := newestPerCluster(complete)
 	for _, m := range last[:min(len(last), maxRetainedClusters)] {
 		keep[m.Name] = true
 	}
-	// Backups triggered by frequent gaps in the change archive must not displace the backups of earlier days.
+	// Ignore the extra backups taken after gaps in the change archive. They can be frequent, and must not
+	// cause older backups to be pruned.
 	planned := slices.DeleteFunc(slices.Clone(complete), func(m ScheduledBackup) bool { return strings.HasPrefix(m.Name, w.Name+gapBackupNameInfix) })
 	for _, newest := range [][]ScheduledBackup{complete, planned} {
 		for _, m := range newest[:min(len(newest), max(1, r.KeepLast, r.MinKeep))] {
@@ -325,8 +327,8 @@ func newestPerCluster(complete []ScheduledBackup) []ScheduledBackup {
 // Freshness describes whether the newest complete backup is as recent as the schedule requires. A scheduled
 // backup does not count as missing until its deadline has passed.
 type Freshness struct {
-	// BackupExpected is false if no backup is expected, because the schedule is suspended or its first
-	// scheduled time has not come.
+	// BackupExpected is false if the schedule is suspended or its first scheduled time has not come yet.
+	// UpToDate is true if the newest complete backup is as recent as the schedule requires.
 	BackupExpected, UpToDate bool
 	Reason, Message          string
 }
@@ -343,7 +345,7 @@ func CheckFreshness(w ScheduleState) Freshness {
 	complete := w.pastBackups(OutcomeComplete)
 	due := w.Cron.LatestTimeBetween(w.CreatedAt, w.Now)
 	if !due.IsZero() && w.Now.Before(due.Add(w.BackupTimeout)) && (len(complete) == 0 || complete[0].retentionTime().Before(due)) {
-		due = w.Cron.LatestTimeBetween(w.CreatedAt, due.Add(-time.Second)) // the latest backup is not overdue yet, so check the one before it
+		due = w.Cron.LatestTimeBetween(w.CreatedAt, due.Add(-time.Second)) // the latest scheduled backup still has time to finish, so check the previous one
 	}
 	last := newestPerCluster(complete)
 	switch {

@@ -22,9 +22,10 @@ type State struct {
 	CreatedAt time.Time
 	// ActiveDeadline is how long the backup may take, measured from its creation.
 	ActiveDeadline time.Duration
-	// Outcome is the outcome recorded in the status.
+	// Outcome is the final result (Complete or Failed) in the backup's status, or empty if the backup is
+	// unfinished.
 	Outcome Outcome
-	// FinishedAt is when the backup finished.
+	// FinishedAt is when the backup completed or failed.
 	FinishedAt time.Time
 	// TTLAfterFinished is how long a finished backup is kept, or nil to keep it forever.
 	TTLAfterFinished *time.Duration
@@ -37,9 +38,10 @@ type State struct {
 	// is true if the MetaStoreBackup has the finalizer that ensures this.
 	ShouldDeleteArtifact, HasFinalizer bool
 
-	// StartBlocker, if not nil, is why the backup cannot start.
+	// WaitReason explains why the backup Job cannot start yet. It is nil if the Job can start.
 	StartBlocker *Blocker
-	// DestinationPVCMissing is true if the destination PVC has to be created first.
+	// DestinationPVCMissing is true if the destination PVC does not exist yet and the operator has to create
+	// it.
 	DestinationPVCMissing bool
 	// DestinationPVCDeleted is true if the destination PVC, and with it the artifact, no longer exists.
 	DestinationPVCDeleted bool
@@ -47,14 +49,14 @@ type State struct {
 	// OtherBackupRemains is true if the same cluster has another complete backup that is not being deleted.
 	// The controller sets it only before ArtifactDeleteJob is created.
 	OtherBackupRemains bool
-	// MayBelongToOtherCluster is true if the artifact may have been written by a MetaStoreCluster with the
-	// same namespace and name in another Kubernetes cluster. Older operators used the same path for both, and
-	// treated an existing artifact as their own. The controller sets it only before ArtifactDeleteJob is
+	// MayBelongToOtherCluster is true if the artifact may have been written from another Kubernetes cluster.
+	// Older operator versions derived the artifact's path only from object names, so two Kubernetes clusters
+	// that share a destination could use the same path. The field is set only before ArtifactDeleteJob is
 	// created.
 	MayBelongToOtherCluster bool
-	// MayHavePartialOutput is true if the backup Job is gone without a known result, and may have left files
-	// under the backup's unique path. Deleting the MetaStoreBackup removes these files, unless they form a
-	// complete backup.
+	// MayHavePartialOutput is true if the backup Job disappeared without reporting a result, so that it may
+	// have left partial files in the destination. Deleting the MetaStoreBackup removes these files, unless
+	// they form a complete backup.
 	MayHavePartialOutput bool
 
 	// BackupJob writes the artifact, and ArtifactDeleteJob deletes it. Each is nil if the Job does not exist.
@@ -73,9 +75,9 @@ type Timeouts struct {
 	MissingInputTimeout time.Duration
 	// ArtifactDeletionTimeout is how long the deletion of an artifact may take.
 	ArtifactDeletionTimeout time.Duration
-	// BulkDeleteWindow is how long the operator waits before it deletes the artifact of a deleted backup. A
-	// command such as "kubectl delete --all" deletes backups one by one, so only afterwards is it known
-	// whether any other backup remains.
+	// ArtifactDeletionDelay is how long the operator waits before it deletes the stored data of a deleted
+	// MetaStoreBackup. The last remaining backup's data is kept, and with "kubectl delete --all" it takes a
+	// moment to see that all the other backups are being deleted too.
 	BulkDeleteWindow time.Duration
 	// DeadlineGracePeriod is how long after its deadline a Job may take to report its failure.
 	DeadlineGracePeriod time.Duration
@@ -94,11 +96,12 @@ const (
 	OutcomeFailed   Outcome = "Failed"
 )
 
-// Blocker is a reason why a backup or an archiver cannot start.
+// WaitReason explains why a backup Job or an archiver cannot start yet, for example because a Secret is
+// missing.
 type Blocker struct {
 	Reason, Message string
 	// NeedsUserAction is true if an object that the spec references is missing, and only the user can create
-	// it. Other blockers may clear by themselves before the deadline.
+	// it. Other problems may resolve themselves before the backup's deadline.
 	NeedsUserAction bool
 }
 

@@ -113,7 +113,7 @@ func planNoSpaceRecovery(w *State) *Decision {
 		if !m.HistoryCompacted && !w.inSpaceReclaimPhase(reasonCompactingHistory, reasonDefragPending, reasonDefragmenting) {
 			d := stepDecision(opReclaimSpace, m.Ordinal, newStep(CompactHistory, m.Ordinal), reasonCompactingHistory, "member %d uses %d bytes of its %d-byte quota; "+
 				"compacting the revision history (no keys are deleted)", m.Ordinal, m.DBSizeBytes, m.QuotaBytes)
-			d.ReasonIfStepFails = "CompactionFailed" // with this reason in the status, the next reconcile compacts again
+			d.ReasonIfStepFails = "CompactionFailed" // keeps the next reconcile from assuming that the compaction succeeded
 			return d
 		}
 	}
@@ -131,9 +131,8 @@ func planNoSpaceRecovery(w *State) *Decision {
 	return stepDecision(opReclaimSpace, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
 }
 
-// These status reasons record the progress of one cycle of NOSPACE recovery: the revision history is
-// compacted, then each member is defragmented. Keys deleted in the meantime create new history, which the
-// next cycle compacts.
+// Status reasons for the steps of recovering from a NOSPACE alarm: first the revision history is compacted,
+// then each member is defragmented. The next reconcile reads the reason to know which step has been reached.
 const (
 	reasonCompactingHistory = "HistoryKept"
 	reasonDefragPending     = "Fragmented"
@@ -161,7 +160,7 @@ func (m Member) usedBytesNearQuota() bool { return m.DBSizeInUseBytes >= m.Quota
 func (w *State) defragmentNextMember(full []Member) *Decision {
 	o := w.CurrentOperation
 	if (o.Type == opReclaimSpace || o.Type == opGrowStorage) && o.Reason == ReasonNoSpace {
-		return nil // the status shows that compaction and defragmentation have already been tried
+		return nil // earlier reconciles have already compacted and defragmented, without freeing enough space
 	}
 	pending, started := w.inSpaceReclaimPhase(reasonDefragPending), w.inSpaceReclaimPhase(reasonDefragmenting)
 	until := o.StartedAt.Add(w.Limits.DefragmentInterval)
@@ -185,9 +184,8 @@ func (w *State) defragmentNextMember(full []Member) *Decision {
 	return nil
 }
 
-// pendingQuotaIncrease reports whether the quota is about to increase, either because a volume is being
-// expanded or because pods need a restart to pick up a new quota. The planRollingUpdate stage performs those
-// restarts.
+// pendingQuotaIncrease reports whether the backend quota is about to increase, because a volume is being
+// expanded or because the members have yet to restart with a larger quota.
 func (w *State) pendingQuotaIncrease() (d *Decision, pending bool) {
 	for _, m := range w.Members {
 		cause := w.PodsByOrdinal[m.Ordinal].PendingRestartReason
@@ -206,8 +204,9 @@ func (w *State) pendingQuotaIncrease() (d *Decision, pending bool) {
 	return nil, false
 }
 
-// raiseQuota handles a member whose live data is too large for its quota. If the spec allows it, raiseQuota
-// expands the volumes, which also raises the quota. Otherwise it asks the user to act.
+// planQuotaIncrease handles a member whose data exceeds its quota even after compaction and defragmentation.
+// If the spec allows automatic volume expansion, it expands the volumes, which raises the quota. Otherwise it
+// asks the user to act.
 func (w *State) raiseQuota(m Member) *Decision {
 	if next := w.nextAutoGrowBytes(); next > 0 && w.Spec.QuotaScalesWithVolume {
 		return w.expandVolumesTo(m.Ordinal, next, ReasonNoSpace)

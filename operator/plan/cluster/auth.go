@@ -5,7 +5,8 @@ type AuthState struct {
 	// EnabledInSpec is true if the spec enables authentication. PasswordAvailable is true if the root
 	// password could be read from the user's Secret.
 	EnabledInSpec, PasswordAvailable bool
-	// EnabledByOperator is true if the operator has enabled authentication, or was about to.
+	// EnabledByOperator is true if the operator itself has enabled authentication, or has started to enable
+	// it.
 	EnabledByOperator bool
 	// StatusKnown is true if the members have reported their authentication status, and Enabled is that
 	// status.

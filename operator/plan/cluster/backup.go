@@ -53,7 +53,7 @@ func (b *RequiredBackup) describeMissingWrites() string {
 func planClusterFinalizer(w *State) *Decision {
 	desired := w.Spec.BackupThenDelete || w.Spec.DeleteVolumesWithCluster || w.KeyspaceBackups.requireFinalizer(w.HasFinalizer)
 	for _, v := range w.VolumesByOrdinal {
-		desired = desired || v.OwnedByCluster // an older operator version set this owner reference
+		desired = desired || v.OwnedByCluster // a PVC that an older operator version marked as owned also needs the cluster's finalizer
 	}
 	switch {
 	case w.HasFinalizer == desired:

@@ -22,7 +22,7 @@ func (w *State) preventDataLoss(d *stageResult) *stageResult {
 	}
 	limit, yields := time.Duration(0), yieldAlways
 	if _, anyUnhealthy := w.firstUnhealthyMember(-1); anyUnhealthy {
-		limit = w.Limits.MemberStartTimeout // the step may become safe once the unhealthy member recovers
+		limit = w.Limits.MemberStartTimeout // allow time for the unhealthy member to recover, which may make the step safe
 	}
 	if w.Deleting || d.Operation == opRestore || d.Operation == opRecoverQuorum || w.StatefulSet == nil {
 		yields = yieldNever
@@ -35,7 +35,7 @@ func (w *State) preventDataLoss(d *stageResult) *stageResult {
 // they restart anything.
 func reportDataAtRisk(w *State, blocked *[]BlockingProblem) *stageResult {
 	if w.PreviousClusterObjectName != "" {
-		return nil // the PVCs were deleted along with the previous cluster
+		return nil // the PVCs belong to a deleted cluster with the same name, so their deletion is expected
 	}
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		if loss := w.checkDataLoss(newStep(DeletePod, ordinal)); loss != "" {
@@ -50,9 +50,9 @@ func (w *State) DataAtRisk() bool {
 	return slices.ContainsFunc(sortedOrdinals(w.PodsByOrdinal), w.podHoldsLastDataCopy)
 }
 
-// podHoldsLastDataCopy reports whether deleting the pod at ordinal could lose data: its PVC was already
-// deleted and survives only while the pod uses it, and too few other members have a copy. Stages that pick a
-// pod to delete skip such a pod and continue with the others.
+// podHoldsLastDataCopy reports whether deleting the pod at ordinal could lose data. That is the case if its
+// PVC is already deleted, so that the volume disappears with the pod, and too few other members have a copy
+// of the data. Callers skip such a pod when they choose one to delete.
 func (w *State) podHoldsLastDataCopy(ordinal int) bool {
 	return w.checkDataLoss(newStep(DeletePod, ordinal)) != ""
 }
@@ -79,7 +79,7 @@ func (w *State) checkDataLoss(s Step) string {
 		}
 		if slices.Contains(affected, m.Ordinal) {
 			p := w.PodsByOrdinal[m.Ordinal]
-			stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating // no new pod can mount a deleted PVC
+			stoppedForExpansion := p.HasExpansionFinalizer && p.Terminating // the member cannot restart anyway, because a new pod cannot mount its deleted PVC
 			needsDurableCopy = needsDurableCopy || !stoppedForExpansion && dataFailureReason(p, w.VolumesByOrdinal[m.Ordinal]) == ""
 			continue
 		}

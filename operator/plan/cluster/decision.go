@@ -10,8 +10,8 @@ import (
 // Action is the kind of a step. Each action is a single mutating call to Kubernetes or to the members.
 type Action string
 
-// Every action is idempotent. After a crash, the operator observes the cluster again and continues from the
-// observed state.
+// The actions that the planner can request. All are idempotent, so after a crash the operator can observe the
+// cluster again and continue.
 const (
 	// NoAction means that the decision is to wait, or that there is nothing to do.
 	NoAction Action = ""
@@ -95,10 +95,9 @@ const (
 	RemoveRecoveryApproval Action = "DropConfirmation"
 )
 
-// An operation is what the status reports as being in progress: a sequence of steps with one purpose, such as
-// a rolling update. Three operations are not defined in the API package: opReconcileObjects reconciles
-// Kubernetes objects, opAwaitMemberRecovery waits for a member to recover, and opAwaitQuorum waits for
-// quorum.
+// Values of Decision.Operation. An operation is a sequence of steps with one purpose, such as a rolling
+// update, and is shown in the cluster's status. Three values are not defined in the API package:
+// opReconcileObjects (updating Kubernetes objects), opAwaitMemberRecovery and opAwaitQuorum.
 const (
 	opNone                v1alpha1.OperationType = ""
 	opReconcileObjects    v1alpha1.OperationType = "Setup"
@@ -178,25 +177,27 @@ type Decision struct {
 	MemberOrdinal int
 	// Reason is a machine-readable CamelCase word, and Message is its human-readable explanation.
 	Reason, Message string
-	// ReasonIfStepFails is written to the status instead of Reason if the step fails. It is set for steps
-	// such as compaction, where the next reconcile would take Reason in the status as proof that the step
-	// succeeded.
+	// ReasonIfStepFails, if set, is written to the status instead of Reason when the step fails. Some steps,
+	// such as compaction, need it because the next reconcile reads Reason from the status and assumes that
+	// the step succeeded.
 	ReasonIfStepFails string
 	// WaitDeadline is the time after which a wait is overdue and the cluster is reported as stalled. It is
 	// zero if the decision is not a wait.
 	WaitDeadline time.Time
-	// BlockingProblems lists the parts of the spec that cannot be applied. They do not prevent other steps.
+	// SpecProblems lists the parts of the spec that cannot be applied. They are reported in the status, and
+	// Step is executed regardless.
 	BlockingProblems []BlockingProblem
 }
 
-// BlockingProblem is a part of the spec that cannot be applied. Message tells the user how to fix it.
+// SpecProblem describes why a part of the spec cannot be applied, such as a missing storage class. Message
+// tells the user how to fix it.
 type BlockingProblem struct {
 	Reason, Message string
-	// BlocksProgress is true if this problem may be the root cause of whatever else the operator is waiting
-	// for, such as a pod that does not start.
+	// IsLikelyRootCause is true if this problem can explain why the operator is stuck, for example on a pod
+	// that does not start. The Stalled condition then reports this problem instead of the overdue wait.
 	BlocksProgress bool
-	// ToleratedUntil is the time until which the problem is considered normal, and the cluster is not
-	// reported as stalled. It is zero if the user has to intervene immediately.
+	// GracePeriodEnd is the time after which the problem makes the cluster Stalled. If it is zero, the
+	// cluster is reported as Stalled immediately.
 	ToleratedUntil time.Time
 }
 
@@ -286,9 +287,9 @@ func waitDecision(op v1alpha1.OperationType, ordinal int, deadline time.Time, re
 	return d
 }
 
-// waitStartTime returns when a wait with this operation, ordinal and reason was first reported in the status,
-// or the current time if the wait is new. It is used when no other timestamp, such as a pod's creation time,
-// tells when the wait began.
+// waitStartTime returns when the operator began waiting, according to the operation in the cluster's status.
+// If the status shows a different operation, ordinal or reason, the wait is new and the current time is
+// returned.
 func (w *State) waitStartTime(op v1alpha1.OperationType, ordinal int, reason string) time.Time {
 	o := w.CurrentOperation
 	if o.Type == op && o.MemberOrdinal == ordinal && o.Reason == reason && !o.StartedAt.IsZero() {

@@ -14,9 +14,9 @@ func planDeletedPVCReplacement(w *State) *Decision {
 	return nil
 }
 
-// volumeReplacementReason returns the reason why a voter's volume is being replaced, or "" if it is not. Once
-// the PVC is gone, the reason is known only from the current operation in the status. If the status is lost
-// too, the member is repaired like any other member without a volume.
+// volumeReplacementReason returns the reason why a voter's volume is being replaced, or "" if it is not being
+// replaced. If the PVC no longer exists, the reason is read from the operation in the cluster's status. If
+// the status has none, the member is handled by the normal repair of lost volumes.
 func (w *State) volumeReplacementReason(m Member) string {
 	v, ok := w.VolumesByOrdinal[m.Ordinal]
 	op := w.CurrentOperation
@@ -51,9 +51,9 @@ func (w *State) replaceVolume(m Member, reason string) *Decision {
 	return stepDecision(opReplaceMember, m.Ordinal, newStep(DeletePod, m.Ordinal), reason, "%s; deleting its pod to replace the member", describeMemberFailure(m.Ordinal, reason))
 }
 
-// awaitOtherMembersHealthy returns nil if the volume of m may be replaced now. It returns a wait if any
-// member is unhealthy, and a leadership transfer if m is the leader. The except parameter is an ordinal to
-// skip in the health check, or -1.
+// awaitOtherMembersHealthy returns nil if the volume of m may be replaced now. Otherwise it returns a
+// decision to wait for an unhealthy member, or to transfer leadership away from m. The member at ordinal
+// except is left out of the health check; pass -1 to check all members.
 func (w *State) awaitOtherMembersHealthy(m Member, except int) *Decision {
 	if other, ok := w.firstUnhealthyMember(except); ok {
 		return w.waitWithTimeout(opReplaceMember, other.Ordinal, w.Limits.MemberStartTimeout, ReasonMemberUnhealthy,

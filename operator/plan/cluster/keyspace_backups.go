@@ -25,8 +25,9 @@ type KeyspaceBackups struct {
 	ClusterDeletedAt time.Time
 }
 
-// requireFinalizer reports whether the cluster or a PVC needs a finalizer to protect the final backups of
-// keyspaces. has says whether the object has the finalizer now; if listing the keyspaces failed, it keeps it.
+// needsFinalizer reports whether the cluster or a PVC needs a finalizer, so that it is not deleted before the
+// keyspaces have taken their final backups. If the keyspaces could not be listed, an existing finalizer
+// (hasFinalizer) is kept.
 func (k *KeyspaceBackups) requireFinalizer(has bool) bool {
 	return len(k.DeletingKeyspaces)+len(k.LiveKeyspaces) > 0 || k.ListError != "" && has
 }
@@ -55,7 +56,7 @@ func (w *State) awaitKeyspaceBackups() *Decision {
 		return waitDecision(opDeleteCluster, -1, w.Now, ReasonAwaitingKeyspaceBackups,
 			"deletion is blocked because no member is running for the final backup of %s; set spec.deletionPolicy to Retain to keep "+
 				"the PVCs, and recreate the cluster to take the backups; %s", formatKeyspaceList(all), skip)
-	case len(w.PodsByOrdinal) == 0: // no backup is possible, but the PVCs with the keyspaces' data are retained
+	case len(w.PodsByOrdinal) == 0: // without pods no backup can be taken, but the PVCs are retained, so no data is lost
 		return nil
 	case len(k.DeletingKeyspaces) > 0:
 		return w.waitWithTimeout(opDeleteCluster, -1, w.Limits.BackupTimeout, ReasonAwaitingKeyspaceBackups,
@@ -68,7 +69,7 @@ func (w *State) awaitKeyspaceBackups() *Decision {
 			"deletion is blocked because the PVCs hold the data of %s with deletionPolicy BackupThenDelete; delete each such keyspace "+
 				"to take its final backup, or set the cluster's spec.deletionPolicy to Retain; %s", formatKeyspaceList(k.LiveKeyspaces), skip)
 	}
-	return nil // the keyspaces' data remains on the PVCs, or is in the cluster's own final backup
+	return nil // the cluster can be deleted: the keyspaces' data stays on the PVCs or is in the cluster's final backup
 }
 
 // formatKeyspaceList formats keyspace names for a message. It shows only the first name and a count of the

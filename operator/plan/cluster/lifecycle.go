@@ -1,8 +1,9 @@
 package cluster
 
-// planPVCOwnership makes the cluster the owner of its PVCs if they should be deleted with it. It does so only
-// once the cluster is being deleted, because until then the spec can still change, and foreground deletion
-// would delete owned PVCs immediately. planPVCOwnership also protects the PVCs from pruning by Argo CD.
+// planPVCOwnership adds an owner reference to the PVCs if they should be deleted with the cluster, and
+// protects them from pruning by Argo CD. The owner reference is added only once the cluster is being deleted:
+// if it were set earlier, foreground deletion would delete the PVCs immediately, and the deletion policy may
+// still change.
 func planPVCOwnership(w *State) *Decision {
 	own := w.Deleting && w.Spec.DeleteVolumesWithCluster
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {

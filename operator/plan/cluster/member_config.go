@@ -54,7 +54,7 @@ func MemberConfigs(w State) (configs []MemberConfig, ok bool) {
 	return memberConfigsForPeers(peers, tlsPeers), true
 }
 
-// configAsOnlyMember fills in the peers of a member that starts as the cluster's only member.
+// singleMemberConfig returns the startup configuration c, with the member itself as the only peer.
 func (w *State) configAsOnlyMember(c MemberConfig) MemberConfig {
 	c.PeerOrdinals = []int{c.Ordinal}
 	if wantPeerTLS(w) {

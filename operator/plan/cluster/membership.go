@@ -2,13 +2,12 @@ package cluster
 
 import "metastore.io/metastore/api/v1alpha1"
 
-// planOrdinalsWithoutMember handles StatefulSet ordinals that have no member.
+// planVacantOrdinals handles StatefulSet ordinals that have no member. If the highest ordinal is vacant and
+// beyond the desired size, a scale-down is in progress, and the StatefulSet is shrunk.
 //
-// If the highest ordinal has no member and exceeds the desired size, a scale-down is in progress and the
-// StatefulSet is shrunk. At any other ordinal, the member was removed for replacement. Its volume holds the
-// data of an identity that must never rejoin, so the PVC is deleted first, then the pod that still mounts it,
-// and only then is a new member added. Otherwise the old pod could join as the new member with a volume that
-// is about to be deleted.
+// Any other vacant ordinal belonged to a member that was removed for replacement. Its PVC is deleted first,
+// then its pod, and only then is a new member added. Otherwise the old pod could join as the new member with
+// a volume that is about to be deleted.
 func planOrdinalsWithoutMember(w *State) *Decision {
 	highest := w.StatefulSet.Replicas - 1
 	if _, ok := w.memberAt(highest); !ok && highest >= w.Spec.Replicas && highest > 0 {
@@ -149,11 +148,9 @@ func (w *State) advanceLearner(m Member) *Decision {
 	return w.awaitLearner(op, m)
 }
 
-// replaceLearner replaces a learner whose data is unusable. A learner has no vote, so the only precondition
-// is that it has been failing for long enough.
-//
-// A learner that has never started stays in the membership and only gets a new volume, because the data on
-// the volume cannot be its own. (Its pod may still show the previous member's exit code.)
+// replaceLearner replaces a learner whose data is unusable, once the repair grace period has passed. No
+// quorum check is needed, because a learner has no vote. A learner that has never started is not removed from
+// the cluster; it only gets a new volume, because the unusable data was left by a previous member.
 func (w *State) replaceLearner(op v1alpha1.OperationType, m Member, reason string) *Decision {
 	p, v := w.PodsByOrdinal[m.Ordinal], w.VolumesByOrdinal[m.Ordinal]
 	if w.Spec.Repair.ManualOnly {

@@ -2,10 +2,9 @@ package cluster
 
 import "time"
 
-// Next returns the next step for a MetaStoreCluster. It runs the planning stages in priority order, and the
-// first stage that returns a step wins, unless that step would lose data. A stage that only waits for one
-// member may be skipped after its deadline, so that one broken member does not block the steps for the
-// others.
+// Next returns the next step for a MetaStoreCluster. It runs the functions in planningStages in priority
+// order and returns the first decision, unless its step would lose data. Some stages are skipped once their
+// wait is overdue, so that one broken member does not block work on the others.
 func Next(w State) Decision {
 	w.DropOtherClusterResponses()
 	w.postponeOfflineExpansion()
@@ -35,8 +34,9 @@ func Next(w State) Decision {
 	return *fallback
 }
 
-// stageResult is the decision of one planning stage. If the decision is to wait, yieldPolicy determines when
-// lower-priority stages may act in the meantime: never, after the wait's deadline, or always.
+// stageResult is the decision of one planning stage (see planningStages). If the decision is to wait,
+// laterStagePolicy determines when lower-priority stages may run in the meantime: never, after the wait's
+// deadline, or always.
 type stageResult struct {
 	Decision
 	yieldPolicy stageYieldPolicy
@@ -102,7 +102,8 @@ var planningStages = []planningStage{
 	yieldingStage(yieldAlways, reportUnhealthyMember),
 }
 
-// blockingStage wraps f as a planning stage that keeps all lower-priority stages from running while f waits.
+// blockingStage wraps f as a planning stage. While f returns a decision to wait, no lower-priority stage
+// runs.
 func blockingStage(f func(*State) *Decision) planningStage { return yieldingStage(yieldNever, f) }
 
 func yieldingStage(y stageYieldPolicy, f func(*State) *Decision) planningStage {
@@ -137,9 +138,8 @@ func haltIfPaused(w *State) *Decision {
 	return stepDecision(opNone, -1, newStep(NoAction, -1), ReasonPaused, "reconciliation is paused; the operator makes no changes")
 }
 
-// haltIfSpecInvalid blocks membership changes while the spec is invalid, because they would require a new
-// member configuration. Earlier stages still maintain the pods and volumes, and existing members keep their
-// current configuration.
+// haltIfSpecInvalid blocks membership changes while the spec is invalid, because the members' configuration
+// cannot be generated from it. Pods and volumes are still maintained by the higher-priority planning stages.
 func haltIfSpecInvalid(w *State) *Decision {
 	if w.SpecError == "" {
 		return nil

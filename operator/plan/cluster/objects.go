@@ -43,9 +43,9 @@ func planStatefulSet(w *State) *Decision {
 	return nil
 }
 
-// membershipOperation returns the membership change that the status last reported (bootstrap, scaling or
-// replacement), or opReconcileObjects if there is none. It lets the status keep showing that change while the
-// members' ConfigMap is updated for it.
+// membershipOperation returns the membership change (bootstrap, scaling or replacement) that the status
+// currently shows, or opReconcileObjects if there is none. An update of the members' ConfigMap is reported as
+// part of this operation.
 func (w *State) membershipOperation() (op v1alpha1.OperationType, ordinal int) {
 	switch w.CurrentOperation.Type {
 	case opBootstrap, opScaleOut, opScaleIn, opReplaceMember:
@@ -81,9 +81,9 @@ func (w *State) createStatefulSet() *Decision {
 	return stepDecision(opBootstrap, 0, applyStatefulSetStep(n), "SeedMissing", "bootstrapping the cluster with its first member")
 }
 
-// neededReplicas returns the number of replicas that the known members require, in case someone else scaled
-// the StatefulSet down. A learner that has never started is not counted, because planLearnerPromotion creates
-// its pod. A cluster that is not bootstrapped yet needs one replica.
+// neededReplicas returns the number of StatefulSet replicas needed to give every known member a pod, and 1
+// before bootstrap. It is used to undo a scale-down that the operator did not make. A learner that has never
+// started is not counted, because planLearnerPromotion creates its pod.
 func (w *State) neededReplicas() int {
 	n := 0
 	for _, m := range w.Members {
@@ -125,7 +125,7 @@ func planVolumeExpansion(w *State, blocked *[]BlockingProblem) *stageResult {
 			return &stageResult{Decision: *stepDecision(opGrowStorage, ordinal, s, "VolumeTooSmall",
 				"expanding the PVC of member %d from %d to %d bytes", ordinal, v.RequestedBytes, w.Spec.VolumeSizeBytes)}
 		}
-		stuck = stuck || !v.StorageClassDiffers // a storage class change replaces the volume anyway
+		stuck = stuck || !v.StorageClassDiffers // a volume with the wrong storage class will be replaced, so it need not be expanded
 	}
 	if stuck {
 		*blocked = append(*blocked, BlockingProblem{Reason: ReasonVolumeCannotGrow, Message: "spec.storage.size was increased, but the storage " +

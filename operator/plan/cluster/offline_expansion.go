@@ -9,9 +9,9 @@ import (
 // the old one is gone. The operator therefore holds the old pod object with a finalizer, its containers
 // stopped, until the volume has been expanded.
 
-// planPodFinalizerRemoval removes the finalizer that keeps a pod from being recreated during offline volume
-// expansion, once it is no longer needed. This stage runs before deletion, pausing and hibernation are
-// handled, because a pod with a finalizer would block deletion of the namespace forever.
+// planPodFinalizerRemoval removes the operator's finalizer from a pod when it is no longer needed. The
+// finalizer keeps the pod from being recreated during offline volume expansion. This stage also runs for a
+// deleted, paused or hibernated cluster, because a leftover finalizer would block namespace deletion forever.
 func planPodFinalizerRemoval(w *State) *Decision {
 	for _, ordinal := range sortedOrdinals(w.PodsByOrdinal) {
 		p := w.PodsByOrdinal[ordinal]
@@ -27,8 +27,8 @@ func planPodFinalizerRemoval(w *State) *Decision {
 	return nil
 }
 
-// postponeOfflineExpansion clears the pending restart for offline volume expansion from each pod whose member
-// must keep running; see memberMustKeepRunning.
+// postponeOfflineExpansion cancels the restart for offline volume expansion, for this reconcile, of each
+// member that is unsafe to stop; see memberMustKeepRunning.
 func (w *State) postponeOfflineExpansion() {
 	w.PodsByOrdinal = maps.Clone(w.PodsByOrdinal)
 	for ordinal, p := range w.PodsByOrdinal {
@@ -39,12 +39,12 @@ func (w *State) postponeOfflineExpansion() {
 	}
 }
 
-// memberMustKeepRunning reports whether a member must not be stopped for offline volume expansion now: during
-// a restore, a quorum recovery or a StatefulSet recreation, or while it is needed to regain quorum. A member
-// with a full volume cannot contribute to quorum anyway.
+// memberMustKeepRunning reports whether it is unsafe to stop a member for offline volume expansion. That is
+// the case during a restore, a quorum recovery or a recreation of the StatefulSet. It is also the case while
+// the cluster has no quorum and needs this member to regain it, unless the member's volume is full.
 func (w *State) memberMustKeepRunning(ordinal int) bool {
 	if w.ActiveRecovery != nil || w.ActiveRestore != nil || w.StatefulSet == nil || w.StatefulSet.ClaimTemplateDiffers {
-		return true // a recreated StatefulSet would not adopt terminating pods
+		return true // a StatefulSet does not adopt terminating pods, so stop none while it is being recreated
 	}
 	othersUnready := slices.ContainsFunc(sortedOrdinals(w.PodsByOrdinal), func(other int) bool { return other != ordinal && !w.PodsByOrdinal[other].Ready })
 	return !w.MembershipKnown && othersUnready && w.PodsByOrdinal[ordinal].ExitCode != ExitCodeVolumeFull

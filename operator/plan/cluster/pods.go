@@ -102,13 +102,12 @@ func planPodsOnDeletedNodes(w *State) *Decision {
 	return nil
 }
 
-// shouldKeepOldPod reports whether a broken, outdated pod should be left in place for now. That is the case
-// if the pod was once ready, and so may recover on its own, and the pods from the new template have not yet
-// shown that they run.
+// shouldKeepOldPod reports whether to postpone replacing a pod that is both broken and outdated. A pod that
+// was once ready may recover on its own, so it is kept until the pods from the new template are known to run.
+// New pods that fail because of their data are ignored.
 //
-// A new pod that fails because of its data says nothing about the template. If a new pod is unschedulable,
-// only old pods that are running are kept. But if the cause is a topology spread constraint, all are kept:
-// the next pod, whose volume may be bound to the same node, would be unschedulable too.
+// While a new pod is unschedulable, old pods are kept only if they are running. If a topology spread
+// constraint is the cause, all old pods are kept, because their replacements might be unschedulable too.
 func (w *State) shouldKeepOldPod(old Pod) bool {
 	if !old.WasReady {
 		return false

@@ -4,12 +4,13 @@ package cluster
 // a member, and the operator keeps retrying it.
 const ReasonChangePostponed = "ChangePostponed"
 
-// PostponeRejectedStep turns a step that the members have temporarily rejected into a wait. Such rejections
-// are routine: like etcd, the cluster rejects a new member for a few seconds after another one has joined.
-// Every reconcile retries the step, and the deadline makes a persistent rejection visible.
+// PostponeRejectedStep turns a step that the cluster has temporarily rejected into a decision to wait. Such
+// rejections are routine: like etcd, the cluster rejects a new member for a few seconds after another one has
+// joined. Each reconcile retries the step, and the cluster is reported as stalled if it is still rejected at
+// the deadline.
 func (w *State) PostponeRejectedStep(d Decision, rejection string) Decision {
 	limit := w.Limits.MemberStartTimeout
-	if d.Step.Action == PromoteLearner { // the learner may still be catching up in another Raft group
+	if d.Step.Action == PromoteLearner { // promotion fails until the learner has caught up in every Raft group, so wait longer
 		limit = w.Limits.LearnerJoinTimeout
 	}
 	postponed := w.waitWithTimeout(d.Operation, d.MemberOrdinal, limit, ReasonChangePostponed,

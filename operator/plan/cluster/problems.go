@@ -1,7 +1,7 @@
 package cluster
 
-// haltOnNameConflicts blocks all later stages if objects that the operator does not own have names that the
-// cluster needs.
+// haltOnNameConflicts stops reconciliation if the name of an object that the cluster needs is taken by an
+// object that the operator does not own.
 func haltOnNameConflicts(w *State) *Decision {
 	if w.NameConflictMessage == "" {
 		return nil
@@ -20,8 +20,8 @@ func awaitPreviousClusterCleanup(w *State) *Decision {
 		"waiting for Kubernetes to delete %s, which belongs to a previous cluster with the same name", w.PreviousClusterObjectName)
 }
 
-// reportExternalProblems reports problems that only the user can fix. It does not block later stages, and the
-// next reconcile notices when a problem is resolved.
+// reportPodAndPVCProblems reports problems that only the user can fix: a missing storage class, and pods that
+// cannot be created or started. It does not block later planning stages.
 func reportExternalProblems(w *State, blocked *[]BlockingProblem) *stageResult {
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {
 		if v := w.VolumesByOrdinal[ordinal]; v.Unbound && v.StorageClassError != "" && !v.Terminating {

@@ -36,17 +36,19 @@ type QuorumRecovery struct {
 	ID string
 }
 
-// RecoveryCandidate describes a member at the start of a quorum recovery.
+// RecoveryCandidate is a member that a quorum recovery could force a new cluster from, with its observed
+// state.
 type RecoveryCandidate struct {
 	Ordinal    int
 	Responsive bool
 	SurvivorRaftState
-	// MemberLostReason is the reason why the member is permanently lost or cannot restart, or empty if it may
-	// come back.
+	// MemberLostReason explains why the member is permanently lost or cannot restart. It is empty if the
+	// member may come back.
 	MemberLostReason string
 }
 
-// RecoveryCandidates returns every member that the cluster had, ordered by ordinal.
+// RecoveryCandidates returns one candidate for each member that the cluster had before it lost quorum, sorted
+// by ordinal.
 func RecoveryCandidates(w State) []RecoveryCandidate {
 	var out []RecoveryCandidate
 	for ordinal := range w.inferredReplicas() {
@@ -207,8 +209,8 @@ func (w *State) beginQuorumRecovery() *Decision {
 	if len(unreported) > 0 {
 		summary += fmt.Sprintf("; however, members %v run an older version and do not report their logs for other Raft groups", unreported)
 	}
-	// Even with automatic recovery enabled, the user has to approve it if no surviving member is known to
-	// have the newest writes of every Raft group.
+	// Even with automatic quorum recovery enabled, require the user's approval unless one surviving member is
+	// known to have the newest writes of every Raft group.
 	if !w.QuorumRecoveryApproved && (!w.Spec.Repair.AutoRecoverQuorum || len(behind)+len(unreported) > 0) {
 		return w.waitWithTimeout(opAwaitQuorum, -1, 0, ReasonQuorumLost,
 			"quorum is permanently lost because %d of %d members have lost their data; %s; to force a new cluster from it, set the "+
@@ -227,9 +229,9 @@ func (w *State) beginQuorumRecovery() *Decision {
 	return stepDecision(opRecoverQuorum, survivor.Ordinal, s, ReasonQuorumLost, "%s; forcing a new cluster from it", summary)
 }
 
-// usedApprovalMessageSuffix returns text for a status message, which explains that the recover-quorum
-// annotation has no effect because its value already approved an earlier recovery. It returns "" if that is
-// not the case.
+// staleRecoveryApprovalHint returns a suffix for a status message if the value of the recover-quorum
+// annotation was already used for an earlier recovery, and "" otherwise. The suffix tells the user which
+// value to set instead.
 func (w *State) usedApprovalMessageSuffix() string {
 	if !w.RecoveryApprovalUsed {
 		return ""
@@ -265,8 +267,8 @@ func planQuorumRecovery(w *State) *Decision {
 	return stepDecision(opRecoverQuorum, ordinal, newStep(ApplyMemberConfigMap, -1), "PodsGone", "all pods have stopped; configuring member %d to force a new cluster", ordinal)
 }
 
-// quorumIsStable reports whether a majority of the voters responds and will keep its data. A member whose PVC
-// was deleted loses its data when its pod terminates, and the recovery may be terminating that pod right now.
+// quorumIsStable reports whether a majority of the voters is responding. A voter is not counted if its PVC is
+// deleted and its pod is terminating, because it is about to lose its data.
 func (w *State) quorumIsStable() bool {
 	voters, stable := 0, 0
 	for _, m := range w.Members {

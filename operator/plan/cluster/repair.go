@@ -22,8 +22,9 @@ func dataFailureReason(p Pod, v Volume) string {
 	return ""
 }
 
-// startupBlockerReason returns the reason why a member with intact data cannot start, or "". Such a member
-// must not be replaced: it needs time or manual intervention.
+// startFailureReason returns the reason why a member cannot start although its data is intact (a newer data
+// format, a locked data directory or a full volume), or "" if there is none. Such a member must not be
+// replaced.
 func startupBlockerReason(p Pod) string {
 	switch p.ExitCode {
 	case exitCodeDataFormatTooNew:
@@ -94,9 +95,9 @@ func (w *State) replaceVoter(m Member, reason string) *Decision {
 	if until := p.ReadyChangedAt.Add(w.repairGracePeriodFor(reason)); w.Now.Before(until) {
 		return waitDecision(opReplaceMember, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", cause)
 	}
-	// Limit how often a volume is replaced, based on its age. The limit does not apply if the PVC is not
-	// annotated with this member's ID: such a PVC is new because someone deleted the old one, not because of
-	// an earlier repair.
+	// Do not replace a volume that is younger than MinRepairInterval, so that repairs cannot loop. A PVC
+	// without this member's ID is exempt: it is new because someone deleted the old PVC, not because of a
+	// repair.
 	if until := v.CreatedAt.Add(w.Limits.MinRepairInterval); v.MemberID == m.ID && w.Now.Before(until) {
 		return waitDecision(opReplaceMember, m.Ordinal, until, reason, "%s; its volume was created too recently to be replaced again", cause)
 	}

@@ -35,14 +35,14 @@ type ActiveRestore struct {
 // firstMemberOrdinal is the ordinal of the first member, which a restore writes to and which starts alone.
 const firstMemberOrdinal = 0
 
-// runsRestoredData reports whether a restore has reached the point where the first member is starting from
-// the restored data or serving it. The cluster has no other member at that point.
+// isRestoredMemberStartingOrServing reports whether a restore is in progress and has finished writing the
+// first member's volume. That member is then the cluster's only member.
 func (w *State) runsRestoredData() bool {
 	return w.ActiveRestore != nil && (w.ActiveRestore.Phase == RestoreStarting || w.ActiveRestore.Phase == RestoreServing)
 }
 
-// dataUnusableForRollback reports whether a restore is in progress and the data at ordinal is lost or
-// corrupt. Such data may be discarded, because it would be useless for rolling back the restore.
+// isDataBrokenDuringRestore reports whether a restore is in progress and the data of the member at ordinal is
+// lost or corrupt. The restore could not be rolled back to such data, so it may be discarded.
 func (w *State) dataUnusableForRollback(ordinal int) bool {
 	cause := dataFailureReason(w.PodsByOrdinal[ordinal], w.VolumesByOrdinal[ordinal])
 	return w.ActiveRestore != nil && cause != "" && cause != ReasonDataDirMismatch
@@ -77,13 +77,13 @@ func planRestore(w *State) *Decision {
 		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "waiting for restore %s to write the volume of member %d", r.Name, firstMemberOrdinal)
 	case RestoreServing:
 		if _, ok := w.memberAt(firstMemberOrdinal); ok && w.VolumesByOrdinal[firstMemberOrdinal].MemberID == 0 {
-			break // an older operator set this phase without recording the member ID on the PVC, so record it now
+			break // an older operator version did not annotate the PVC with the member ID; do that below
 		}
 		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "the restored member %d is serving; waiting for "+
 			"restore %s to delete the old data", firstMemberOrdinal, r.Name)
 	}
 	if !w.MembershipKnown {
-		return nil // later stages start the member, and awaitRestoredMember waits for it to serve
+		return nil // the member is not serving yet; lower-priority stages create its pod and wait for it
 	}
 	if m, ok := w.memberAt(firstMemberOrdinal); !ok || !m.Responsive || len(w.Members) > 1 {
 		return w.waitWithTimeout(opRestore, firstMemberOrdinal, w.Limits.MemberStartTimeout, ReasonMemberStarting, "the restored member %d is not serving yet, but "+

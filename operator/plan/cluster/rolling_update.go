@@ -19,7 +19,7 @@ func planRollingUpdate(w *State) *Decision {
 		return nil
 	}
 	if _, ok := w.memberAt(w.StatefulSet.Replicas); ok && w.memberStoppedForRemoval(w.StatefulSet.Replicas) {
-		return nil // finish the scale-down first: one pod is already stopped, so stopping another could lose quorum
+		return nil // finish the scale-down first: it has already stopped one pod, and stopping another could lose quorum
 	}
 	m := stale[0]
 	if d := w.awaitPreUpdateBackup(m); d != nil || w.Spec.UsesOnDeleteStrategy {

@@ -36,14 +36,14 @@ type State struct {
 	// ObjectNamesToApply names the owned objects that are missing or out of date, in the order to apply them.
 	// It does not include the StatefulSet and the members' ConfigMap.
 	ObjectNamesToApply []string
-	// NameConflictMessage describes existing objects that the operator does not own, but that have names
-	// which the cluster's own objects need. It is empty if there is no such conflict.
+	// NameConflictMessage describes the objects that the cluster needs but cannot create, because their names
+	// are taken by objects that the operator does not own. It is empty if there is no conflict.
 	NameConflictMessage string
 	// PreviousClusterObjectName is the "Kind/name" of an object that is left over from a deleted cluster with
 	// the same name and awaits garbage collection. It is empty if there is none.
 	PreviousClusterObjectName string
-	// RevertedObjectMessages has one message for each owned object on which someone else keeps reverting the
-	// operator's changes. The operator temporarily stops reapplying these objects.
+	// ObjectConflictMessages has one message for each owned Kubernetes object on which another controller or
+	// user keeps undoing the operator's updates. The operator temporarily stops updating these objects.
 	RevertedObjectMessages []string
 	// ConfigMapDiffers is true if the members' ConfigMap does not match the configuration that MemberConfigs
 	// computes.
@@ -54,8 +54,8 @@ type State struct {
 	// include ordinals beyond StatefulSet.Replicas.
 	PodsByOrdinal    map[int]Pod
 	VolumesByOrdinal map[int]Volume
-	// Bootstrapped is true if there is any evidence that the cluster has ever served. Invariant: once true,
-	// it stays true as long as any volume exists.
+	// Bootstrapped is true if the cluster is known to have served requests at some point. Once true, it stays
+	// true as long as any of the cluster's volumes exists.
 	Bootstrapped bool
 	// MembershipKnown is true if the member list was obtained with a linearizable read, which requires
 	// quorum. Otherwise Members is empty.
@@ -64,8 +64,8 @@ type State struct {
 	// ClusterID is the ID of the cluster that Members belongs to. StatusClusterID is the ID recorded in the
 	// status, or 0 if there is none.
 	ClusterID, StatusClusterID uint64
-	// OtherClusterResponded is true if the operator's requests reached members of another cluster, for
-	// example through a reused pod IP address. See DropOtherClusterResponses.
+	// ClusterIDMismatchDetected is true if the operator's requests reached members of another cluster, for
+	// example through a reused pod IP address. See DiscardResponsesFromOtherClusters.
 	OtherClusterResponded bool
 	// Alarms lists the cluster's active alarms. It is valid only if MembershipKnown is true.
 	Alarms []Alarm
@@ -77,12 +77,12 @@ type State struct {
 	// NextRecoveryApprovalValue is the value that the user has to put in the recover-quorum annotation to
 	// approve a quorum recovery.
 	NextRecoveryApprovalValue string
-	// RecoveryApprovalUsed is true if the current value of the recover-quorum annotation already approved an
-	// earlier quorum recovery.
+	// QuorumRecoveryApprovalUsed is true if the current value of the recover-quorum annotation was already
+	// used to approve an earlier recovery. Each value is valid only once.
 	RecoveryApprovalUsed bool
-	// ActiveRecovery is the quorum recovery in progress, or nil.
+	// ActiveRecovery is the quorum recovery in progress, or nil if there is none.
 	ActiveRecovery *QuorumRecovery
-	// ActiveRestore is the restore in progress, or nil.
+	// ActiveRestore is the restore from a backup that is in progress, or nil if there is none.
 	ActiveRestore *ActiveRestore
 	// BootstrapRestoreError is the failure message of the restore in spec.bootstrap, or empty if it has not
 	// failed.
@@ -90,27 +90,26 @@ type State struct {
 	// HasPreviousClusterData is true if the cluster should bootstrap from a restore, but its volumes hold the
 	// data of a previous cluster with the same name.
 	HasPreviousClusterData bool
-	// DataComesFromRestore is true if the cluster's data comes from a restore. A restore changes the cluster
-	// token (etcd's --initial-cluster-token), so a PVC that records another token holds data from before the
-	// restore.
+	// DataComesFromRestore is true if the cluster was restored from a backup. A restore assigns a new
+	// --initial-cluster-token, so a PVC that is annotated with a different token holds pre-restore data.
 	DataComesFromRestore bool
 	// StorageClassError is a message, with advice, that the storage class in the spec does not exist. It is
 	// empty if the class exists. The controller checks this only when some volume has a different class.
 	StorageClassError string
 	// HighestRevision is the highest key-value revision that a responding member has reported.
 	HighestRevision int64
-	// ConfiguredRecoveryID is the ID of the quorum recovery that the members' ConfigMap currently requests,
-	// or empty if it requests none.
+	// RecoveryIDInConfigMap is the quorum recovery ID in the members' ConfigMap, which tells a member to
+	// force a new cluster. It is empty if the ConfigMap has none.
 	ConfiguredRecoveryID string
 	// HasFinalizer is true if the MetaStoreCluster has the operator's finalizer.
 	HasFinalizer bool
 	// FinalBackup must complete before the cluster is deleted, and PreUpdateBackup before the members get a
 	// new image. Each is nil if no such backup is required.
 	FinalBackup, PreUpdateBackup *RequiredBackup
-	// KeyspaceBackups lists the keyspaces that need the cluster for a final backup.
+	// KeyspaceBackups lists the keyspaces that require a final backup before the cluster can be deleted.
 	KeyspaceBackups KeyspaceBackups
-	// CurrentOperation is the operation that the previous reconcile reported in the status. If the status is
-	// lost, the timeout of the current wait merely starts again.
+	// CurrentOperation is the operation that the previous reconcile wrote to the status. Timeouts are
+	// measured from its start time, so they restart if the status is lost.
 	CurrentOperation ReportedOperation
 }
 
@@ -140,9 +139,10 @@ type Spec struct {
 	BackupThenDelete bool
 }
 
-// RepairPolicy limits which data the planner may discard automatically.
+// RepairPolicy controls when the operator may discard a member's data to repair the cluster without asking
+// the user.
 type RepairPolicy struct {
-	// ManualOnly prevents the planner from discarding any member's data.
+	// ManualOnly disables automatic repair, so that the operator never discards a member's data by itself.
 	ManualOnly bool
 	// GracePeriod overrides Limits.RepairGracePeriod and Limits.NodeOrQuorumLossGracePeriod if it is not 0.
 	GracePeriod time.Duration
@@ -224,7 +224,7 @@ func DefaultLimits() Limits {
 	}
 }
 
-// StatefulSet is the observed StatefulSet.
+// StatefulSet is the observed state of the members' StatefulSet.
 type StatefulSet struct {
 	Replicas int
 	// DiffersFromSpec is true if the StatefulSet does not match the spec, ignoring its replicas and its
@@ -340,8 +340,9 @@ type Volume struct {
 	// ClusterTokenDiffers is true if the cluster token (etcd's --initial-cluster-token) recorded on the PVC
 	// is not the cluster's current token, as is the case after a restore.
 	ClusterTokenDiffers bool
-	// LacksCompletedRequestIDs is true if the PVC's annotations lack some of the completed restores and
-	// quorum recoveries that other PVCs list. These lists keep such a request from being executed twice.
+	// RestoreHistoryIncomplete is true if other PVCs list a completed restore or quorum recovery in their
+	// annotations and this PVC does not. The operator uses these lists to avoid running a restore or recovery
+	// twice.
 	LacksCompletedRequestIDs bool
 }
 
@@ -375,7 +376,7 @@ type Member struct {
 	HistoryCompacted bool
 }
 
-// ReportedOperation is the step or wait that the previous reconcile wrote to the cluster's status.
+// OperationStatus is the operation in progress, as the previous reconcile wrote it to the cluster's status.
 type ReportedOperation struct {
 	Type          v1alpha1.OperationType
 	MemberOrdinal int

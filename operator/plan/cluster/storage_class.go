@@ -31,7 +31,7 @@ func planStorageClassChange(w *State, blocked *[]BlockingProblem) *stageResult {
 // planUnboundPVCDeletion deletes PVCs that have the wrong storage class and were never bound. They hold no
 // data, and their pods would stay Pending forever.
 func planUnboundPVCDeletion(w *State) *Decision {
-	if w.StatefulSet.ClaimTemplateDiffers { // recreated PVCs would get the wrong storage class again
+	if w.StatefulSet.ClaimTemplateDiffers { // wait for the claim template to be updated, or the new PVCs would get the old storage class too
 		return nil
 	}
 	for _, ordinal := range sortedOrdinals(w.VolumesByOrdinal) {

@@ -49,9 +49,9 @@ func tlsModeOrDisabled(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 	return m
 }
 
-// nextTLSMode returns the next mode on the way from the current mode to the desired one: Permissive as soon
-// as certificates are available, and the desired mode once oldModeUnused indicates that no pod or peer URL
-// needs the old mode.
+// nextTLSMode returns the next TLS mode in the transition from the current mode to the desired one. The mode
+// becomes Permissive once the certificates are ready, and changes to the desired mode once no pod or peer URL
+// needs the old mode (oldModeUnused).
 func nextTLSMode(from, desired v1alpha1.TLSMode, certsReady, oldModeUnused bool) v1alpha1.TLSMode {
 	from, desired = tlsModeOrDisabled(from), tlsModeOrDisabled(desired)
 	switch {
@@ -67,9 +67,9 @@ func nextTLSMode(from, desired v1alpha1.TLSMode, certsReady, oldModeUnused bool)
 	return from
 }
 
-// currentTLSModes returns the TLS modes in effect, from which NextTLSModes moves toward the desired ones. A
-// cluster that was never bootstrapped starts with the desired modes. A recreated StatefulSet starts as
-// Permissive if the existing pods, or the peer URLs stored on the volumes, may still need the previous mode.
+// currentTLSModes returns the TLS modes that are in effect. For a cluster that was never bootstrapped, these
+// are the desired modes. If the StatefulSet is missing and existing pods or stored peer URLs may still need
+// another mode, the mode is Permissive.
 func (w *State) currentTLSModes() v1alpha1.TLSModes {
 	if w.StatefulSet != nil {
 		return w.StatefulSet.TLSModes
@@ -116,8 +116,8 @@ func downgradeToPermissive(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 	return v1alpha1.TLSPermissive
 }
 
-// noPodInOppositeTLSMode reports whether no pod runs in the mode opposite to the desired one. The opposite of
-// Required and Permissive is Disabled, and the opposite of Disabled is Required.
+// noPodInOppositeTLSMode reports whether every pod is compatible with the desired TLS mode. If TLS is desired
+// (Required or Permissive), no pod may run in mode Disabled. If it is not, no pod may run in mode Required.
 func (w *State) noPodInOppositeTLSMode(modeOf func(v1alpha1.TLSModes) v1alpha1.TLSMode, desired v1alpha1.TLSMode) bool {
 	other := v1alpha1.TLSDisabled
 	if tlsModeOrDisabled(desired) == v1alpha1.TLSDisabled {

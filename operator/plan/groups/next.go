@@ -20,13 +20,13 @@ const (
 	addGroupCPUThreshold = 0.75
 	// rebalanceCPUThreshold is the utilization below which no keyspaces are moved away from a leader's group.
 	rebalanceCPUThreshold = 0.4
-	// minCPUUtilizationGap is how much lower some member's CPU utilization must be than the busy leader's for
-	// a Raft group to be added. Otherwise all members are busy, and another leader would not help.
+	// minCPUUtilizationDifference is how much less CPU the least loaded member must use than the overloaded
+	// leader before a Raft group is added. If all members are equally busy, another leader would not help.
 	minCPUUtilizationGap = 0.2
-	// A group is considered busy only if writes account for a significant share of its leader's CPU usage,
-	// because a leader that is busy with reads gains nothing from another group. A small write takes up to 60
-	// µs of CPU time, so writeHeavyRatePerCPU accounts for up to a quarter of each CPU in use.
-	// minWriteHeavyRate is the floor for members with very little CPU. Both are in writes per second.
+	// These thresholds, in writes per second, decide whether a leader's CPU load is caused by writes. Another
+	// Raft group does not help a leader that is busy with reads. A small write takes up to 60 µs of CPU
+	// time, so writeHeavyRatePerCPU corresponds to at most a quarter of a CPU. minWriteHeavyRate is the lower
+	// bound for members with very little CPU.
 	writeHeavyRatePerCPU = 4000
 	minWriteHeavyRate    = 500
 	// minVotersToAddGroup is the number of voters that a cluster needs before it gets another Raft group.
@@ -53,8 +53,8 @@ const (
 	reasonLeaderOverloaded  = "LeaderBusy"
 )
 
-// IsMeasurementResultReason reports whether reason says that the load was measured and the Raft groups were
-// left unchanged.
+// IsNoChangeReason reports whether reason is a Decision.Reason that means that the load was measured, and
+// that no Raft group is added and no keyspace is moved.
 func IsMeasurementResultReason(reason string) bool {
 	return slices.Contains([]string{reasonLoadBalanced, reasonEnoughGroups, reasonNoMovableKeyspace, reasonUpgradeUnfinished}, reason)
 }
@@ -146,9 +146,8 @@ func (w *State) planKeyspaceMove(all []groupWithWriteRate) (d Decision, ok bool)
 	}, true
 }
 
-// pickKeyspaceToMove returns the keyspace whose move out of group would best even out the load. gap is the
-// difference between the write rates of the source and target groups. It returns nil if no keyspace can be
-// moved or no move would help.
+// pickKeyspaceToMove returns the keyspace in the given Raft group that is best to move to balance the load,
+// or nil if no move would help. gap is the source group's write rate minus the target group's.
 func (w *State) pickKeyspaceToMove(group uint32, gap float64) (best *KeyspaceLoad) {
 	remainingGap := func(k *KeyspaceLoad) float64 { return math.Abs(gap - 2*k.WritesPerSecond) }
 	for i := range w.Load.Keyspaces {

@@ -22,10 +22,10 @@ type State struct {
 	// MembersMissing is true if a member is missing or not ready. ClusterChanging is true if an upgrade,
 	// restore or other operation is in progress, or the cluster has a problem.
 	MembersMissing, ClusterChanging bool
-	// FreeBytes is how much additional data every member can store.
+	// FreeBytes is the space available for new data on the member with the least free space.
 	FreeBytes int64
-	// Load is the latest load measurement, or nil if none was taken since the cluster last became fully
-	// reconciled.
+	// Load is the latest load measurement. It is nil if none has been taken since the last cluster operation
+	// finished.
 	Load *LoadMeasurement
 	// GroupsChangedAt is when a group was last added or a keyspace moved, or zero if that has not happened
 	// since the operator started.
@@ -68,7 +68,7 @@ type KeyspaceLoad struct {
 	MoveFailed bool
 }
 
-// Action is the kind of a step.
+// Action is the change that a Decision requests: adding a Raft group, moving a keyspace, or none.
 type Action string
 
 const (

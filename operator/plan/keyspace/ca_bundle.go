@@ -23,7 +23,7 @@ func (a Credentials) ClientCABundle(current []byte) (bundle []byte, tooLarge boo
 		return a.TrustedCAs, false
 	}
 	bundle = pki.MergeBundles(a.SigningCA.Cert, a.NextSigningCA.Cert, pki.IntersectBundles(a.TrustedCAs, current))
-	if len(current) <= maxCABundleBytes { // a larger bundle predates the size limit and is not truncated
+	if len(current) <= maxCABundleBytes { // never truncate a bundle that the members accepted before the size limit was introduced
 		bundle = pki.TruncateBundle(bundle, maxCABundleBytes)
 	}
 	return bundle, len(bundle) < len(a.TrustedCAs)

@@ -36,12 +36,13 @@ const clientCertCommonName = "root"
 
 // Credentials is the content of the Secret with which clients connect to a keyspace.
 type Credentials struct {
-	// Endpoint is the URL of the keyspace.
+	// Endpoint is the URL at which clients connect to the keyspace.
 	Endpoint string
 	// ServerCAs is the CA bundle that verifies the members' serving certificates. If client TLS is disabled,
 	// it is empty, and so are all other fields except Endpoint.
 	ServerCAs []byte
-	// SigningCA signs client certificates. NextSigningCA replaces it before it expires.
+	// SigningCA signs client certificates. NextSigningCA is its successor, which takes over before SigningCA
+	// expires.
 	SigningCA, NextSigningCA pki.KeyPair
 	// TrustedCAs is the PEM bundle of all CAs whose client certificates the keyspace accepts.
 	TrustedCAs []byte
@@ -60,11 +61,9 @@ func ReadCredentials(data map[string][]byte) Credentials {
 	}
 }
 
-// MergeIntoSecretData returns a copy of the Secret data with the credentials written into it. Keys that
-// others have added are preserved.
-//
-// ca.crt starts with the CA that ca.key belongs to, because Kamaji signs with the first CA and trusts all of
-// them.
+// MergeIntoSecretData returns a copy of the Secret data with the credentials added. Other keys in the Secret
+// are preserved. The CA that matches ca.key comes first in ca.crt, because Kamaji signs certificates with the
+// first CA in that bundle.
 func (a Credentials) MergeIntoSecretData(data map[string][]byte) map[string][]byte {
 	all := pki.MergeBundles(a.SigningCA.Cert, a.ServerCAs)
 	out := maps.Clone(data)
@@ -90,9 +89,9 @@ func (a Credentials) MatchSecretData(data map[string][]byte) bool {
 	return maps.EqualFunc(a.MergeIntoSecretData(data), data, bytes.Equal)
 }
 
-// HoldsTrustedCAKey reports whether the Secret holds the private key of a CA in trusted, the keyspace's
-// client CA bundle. This proves that the Secret was made for the keyspace. A CA certificate alone would not,
-// because every client has a copy.
+// HoldsTrustedCAKey reports whether the credentials include the private key of a CA in trusted, the
+// keyspace's client CA bundle. This proves that the Secret was created for this keyspace. A matching CA
+// certificate would prove nothing, because certificates are public.
 func (a Credentials) HoldsTrustedCAKey(trusted []byte, now time.Time) bool {
 	return isValidSigningCA(a.SigningCA, now) && pki.IsSignedBy(a.SigningCA.Cert, trusted)
 }

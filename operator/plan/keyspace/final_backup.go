@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// FinalBackup is the final backup of a keyspace that is being deleted.
+// FinalBackup is the observed state of the backup that is taken before a keyspace's data is deleted.
 type FinalBackup struct {
 	Name  string
 	State BackupState
@@ -37,8 +37,9 @@ const (
 	ReasonFinalBackupFailed   = "LastBackupFailed"
 )
 
-// removeSecretFinalizerFirst changes a decision to remove the MetaStoreKeyspace's finalizer, so that the
-// Secret's finalizer is removed first. Once the MetaStoreKeyspace is gone, no reconcile would remove it.
+// removeSecretFinalizerBeforeKeyspaceFinalizer returns d, except that a decision to remove the
+// MetaStoreKeyspace's finalizer is replaced by one to remove the Secret's finalizer, if the Secret still has
+// it. Once the MetaStoreKeyspace is gone, nothing would remove the Secret's finalizer.
 func (w *State) removeSecretFinalizerFirst(d Decision) Decision {
 	if w.SecretHasFinalizer && d.Action == RemoveFinalizer {
 		d.Action = RemoveSecretFinalizer
@@ -46,9 +47,9 @@ func (w *State) removeSecretFinalizerFirst(d Decision) Decision {
 	return d
 }
 
-// warnOfClusterDeletion appends a warning to a message that suggests deletionPolicy Retain, if the cluster is
-// being deleted too. Retain may then not keep the data, because this MetaStoreKeyspace may be all that delays
-// the deletion of the cluster's PVCs.
+// appendClusterDeletionWarning adds a warning to d's message if the message suggests deletionPolicy Retain
+// and the cluster is being deleted too. Retain may not preserve the data then: once this MetaStoreKeyspace is
+// gone, the cluster's PVCs may be deleted.
 func (w *State) warnOfClusterDeletion(d Decision) Decision {
 	if w.ClusterDeleting && w.FinalBackupRequired && d.Reason != ReasonAwaitingFinalBackup {
 		d.Message += "; but the cluster is being deleted too, so Retain keeps the data only if the cluster's volumes are kept: read " +

@@ -12,14 +12,14 @@ func Next(w State) Decision {
 	case !w.DeleteDataWithObject && w.HasFinalizer:
 		return w.removeSecretFinalizerFirst(Decision{Action: RemoveFinalizer, Reason: "DataKept", Message: "Removing the finalizer, so that the data is kept " +
 			"when the MetaStoreKeyspace is deleted"})
-	case w.PendingLimitsUpdate != nil && (w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionBlocker != nil): // a tenant must not evade new limits by blocking its Secret
+	case w.PendingLimitsUpdate != nil && (w.SecretNameConflict || w.SecretNeedsWrite || w.ClusterRejectionBlocker != nil): // apply new limits even if the Secret cannot be written, so that a tenant cannot evade them
 		return Decision{Action: UpdateLimits, Reason: "LimitsDiffer", Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
 	case w.OrphanedSecretHasFinalizer:
 		return Decision{Action: RemoveSecretFinalizer, Reason: "SecretLeftOver", Message: fmt.Sprintf("Removing the finalizer from Secret %s, which "+
 			"belongs to a previous object with this name", w.SecretName)}
 	}
 	blockers := []*Blocker{w.ClusterRejectionBlocker, w.ClusterUnreachableBlocker}
-	if !w.PreviouslyCreated { // without DNS routing, the members may not serve keyspaces yet
+	if !w.PreviouslyCreated { // a new keyspace also waits for DNS routing, without which the members may not serve keyspaces yet
 		blockers = append(blockers, w.DNSRoutingBlocker)
 	}
 	for _, h := range blockers {
@@ -83,7 +83,7 @@ func planActiveKeyspace(w *State) Decision {
 		}
 	case !p.Settings.Equal(w.DesiredSettings):
 		return Decision{Action: UpdateKeyspace, Reason: "SettingsDiffer", Message: fmt.Sprintf("Updating the settings of keyspace %s", w.Name)}
-	case p.HasNoSpaceAlarm && p.SizeBytes < p.QuotaBytes/10*9: // a 10% margin keeps the alarm from recurring at once
+	case p.HasNoSpaceAlarm && p.SizeBytes < p.QuotaBytes/10*9: // disarm only below 90% of the quota, so that the alarm is not raised again immediately
 		return Decision{Action: DisarmNoSpaceAlarm, Reason: "RoomAgain", Message: fmt.Sprintf("Keyspace %s is below its quota again; disarming the NOSPACE alarm", w.Name)}
 	case p.HasNoSpaceAlarm:
 		help := "raise spec.quota, or delete data"
@@ -110,8 +110,8 @@ func planActiveKeyspace(w *State) Decision {
 }
 
 // planDeletion handles a MetaStoreKeyspace that is being deleted: it deletes the keyspace's data and then
-// removes the finalizer. If the cluster has ever served this MetaStoreKeyspace, that applies even if the
-// cluster no longer allows keyspaces from its namespace.
+// removes the finalizer. Data that was created earlier is deleted even if the cluster no longer allows
+// keyspaces from this namespace.
 func planDeletion(w *State) Decision {
 	switch {
 	case !w.HasFinalizer:

@@ -24,8 +24,9 @@ type State struct {
 	// CredentialsMissing is true if the MetaStoreKeyspace has no Secret of its own with client credentials.
 	// The backup Job then cannot connect, so no final backup can be taken.
 	CredentialsMissing bool
-	// SecretHasFinalizer is true if the keyspace's Secret still has the finalizer that keeps it for the final
-	// backup, and that finalizer may be due for removal.
+	// SecretFinalizerNeedsRemoval is true if the MetaStoreKeyspace is about to lose its finalizer and the
+	// keyspace's Secret still has one. The Secret's finalizer keeps the credentials available for the final
+	// backup.
 	SecretHasFinalizer bool
 	// DeleteDataWithObject is true if the keyspace's data should be deleted with the MetaStoreKeyspace.
 	// HasFinalizer is true if the MetaStoreKeyspace has the finalizer that ensures this.
@@ -39,20 +40,21 @@ type State struct {
 	ClusterGone bool
 	// ClusterDeleting is true while the cluster is being deleted, perhaps with its PVCs.
 	ClusterDeleting bool
-	// NeverServedByCluster is true if the cluster's spec does not allow this MetaStoreKeyspace, and the
-	// cluster has never served it. It then owns no data in the cluster, and the members are not queried.
+	// NeverServedByCluster is true if the cluster's spec rejects this MetaStoreKeyspace and its keyspace was
+	// never created. There is then no data to manage, so the operator does not query the members.
 	NeverServedByCluster bool
-	// ClusterUnreachableBlocker, if not nil, is why the members cannot be queried now. The following fields
-	// are valid only if it is nil.
+	// ClusterUnreachableReason explains why the operator cannot query the cluster's members, and is nil if it
+	// can. The fields that describe the keyspace inside the cluster are valid only if it is nil.
 	ClusterUnreachableBlocker *Blocker
-	// ClusterRejectionBlocker, if not nil, explains why the cluster refuses to serve this MetaStoreKeyspace,
-	// for example because its namespace is not allowed.
+	// ClusterRejectionReason explains why the cluster refuses to host this MetaStoreKeyspace, for example
+	// because its namespace is not allowed. It is nil if the cluster accepts it.
 	ClusterRejectionBlocker *Blocker
-	// DNSRoutingBlocker, if not nil, is why clients cannot reach the keyspace by its DNS name.
+	// DNSNotReadyReason explains why clients cannot reach the keyspace by its DNS name. It is nil if they
+	// can.
 	DNSRoutingBlocker *Blocker
-	// PendingRestoreBlocker describes the progress of the restore in spec.bootstrap, or is nil if no such
-	// restore is pending. While it is pending, SecretName names a Secret for the restore Job only, and
-	// clients get no credentials.
+	// RestorePendingReason describes the progress of the restore in spec.bootstrap, and is nil if no such
+	// restore is pending. Until the restore has finished, only its Job gets credentials, in the Secret named
+	// SecretName.
 	PendingRestoreBlocker *Blocker
 	// BootstrapRestoreRunning is true if the restore in spec.bootstrap has started its Job and has not
 	// failed.
@@ -64,25 +66,24 @@ type State struct {
 	// CABundleTooLarge is true if DesiredSettings omits some of the Secret's CAs, because the bundle exceeds
 	// the size limit.
 	CABundleTooLarge bool
-	// DesiredSettings holds the settings that the keyspace should have.
+	// DesiredSettings holds the limits and the client CA bundle that the keyspace should have.
 	DesiredSettings member.KeyspaceSettings
 	// CappedSettingsMessage lists the settings that the cluster's limits have capped, and is empty if there
 	// are none.
 	CappedSettingsMessage string
-	// PendingLimitsUpdate holds the settings that apply the desired limits but keep the keyspace's current
-	// client CA. It is nil if the keyspace already has the desired limits.
+	// PendingLimitsUpdate is the settings update that changes only the keyspace's limits and leaves its
+	// client CA as it is. It is nil if the limits are already up to date.
 	PendingLimitsUpdate *member.KeyspaceSettings
 	// AtMaxQuota is true if DesiredSettings has the largest quota that the cluster allows.
 	AtMaxQuota bool
 	// SecretNameConflict is true if a Secret named SecretName exists and does not belong to this
 	// MetaStoreKeyspace.
 	SecretNameConflict bool
-	// SecretCAUntrusted is true for a special case of SecretNameConflict: the existing Secret was written for
-	// this keyspace, but the keyspace no longer trusts the CA in it.
+	// SecretCAUntrusted is true if the existing Secret was written for this keyspace, but the keyspace no
+	// longer trusts the CA in it. SecretNameConflict is true as well in that case.
 	SecretCAUntrusted bool
-	// OrphanedSecretHasFinalizer is true if the Secret is left over from a deleted MetaStoreKeyspace with the
-	// same name and still has the finalizer. Only the reconciliation of the current MetaStoreKeyspace can
-	// remove it.
+	// OrphanedSecretHasFinalizer is true if the Secret was left behind by a deleted MetaStoreKeyspace with
+	// the same name and still has the operator's finalizer, which this reconcile has to remove.
 	OrphanedSecretHasFinalizer bool
 	// SecretNeedsWrite is true if the Secret has to be created or updated.
 	SecretNeedsWrite bool
@@ -95,9 +96,8 @@ func (w *State) HasUnexpectedData() bool {
 	return w.expectsEmptyKeyspace() && w.ObservedKeyspace.KeyCount > 0
 }
 
-// ContentsUnknown reports whether the keyspace should be empty for the restore in spec.bootstrap, but the
-// members cannot tell yet whether it is. This is the case while the keyspace is being created, moved or
-// imported.
+// IsEmptinessUnknown reports whether the restore in spec.bootstrap needs an empty keyspace, but the members
+// cannot yet tell whether it is empty. That happens while the keyspace is being created, moved or imported.
 func (w *State) ContentsUnknown() bool {
 	return w.expectsEmptyKeyspace() && w.ObservedKeyspace.Revision == 0
 }
@@ -108,10 +108,10 @@ func (w *State) expectsEmptyKeyspace() bool {
 	return w.PendingRestoreBlocker != nil && w.ObservedKeyspace != nil && (!w.PreviouslyCreated || !w.BootstrapRestoreRunning)
 }
 
-// Blocker is a reason why reconciliation cannot make progress now.
+// WaitReason explains why the reconciliation of a keyspace has to wait, as a condition reason and message.
 type Blocker struct {
 	Reason, Message string
-	// NeedsUserAction is true if only the user can resolve the blocker.
+	// NeedsUserAction is true if the problem will not go away until the user fixes it.
 	NeedsUserAction bool
 }
 
@@ -150,7 +150,7 @@ type Decision struct {
 	Reason, Message string
 	// KeyspaceReady is true if clients can use the keyspace and no work is left.
 	KeyspaceReady bool
-	// Stalled is true if progress requires a change by the user.
+	// Stalled is true if the reconciliation cannot continue until the user fixes something.
 	Stalled bool
 	// EmitWarningEvent is true if the Kubernetes event for this decision has the type Warning instead of
 	// Normal.

@@ -27,7 +27,7 @@ func (w *State) forceNewCluster() Decision {
 		return w.waitDecision(v1alpha1.RestoreStepPrepare, w.Timeouts.MemberStartTimeout, "ClusterUnknown", "%s; to force a new cluster without the "+
 			"unreachable members, set the cluster's annotation %s to %s",
 			w.recreatedClusterMessage(), v1alpha1.AnnotationRecoverQuorum, c.NextRecoveryApprovalValue)
-	case !c.QuorumRecoveryApproved && !c.QuorumRecovered && !w.AlreadyApplied: // approve at most one recovery
+	case !c.QuorumRecoveryApproved && !c.QuorumRecovered && !w.AlreadyApplied: // each MetaStoreRestore approves at most one quorum recovery
 		return newDecision(ApproveQuorumRecovery, step, "Confirmed", "Allowing the operator to force a new cluster from the most up-to-date surviving member")
 	}
 	return w.waitDecision(step, w.Timeouts.MemberStartTimeout, "Recovering", "Looking for a surviving member to force a new cluster from: %s", c.ReadyMessage)

@@ -92,7 +92,7 @@ func (w *State) prepareInPlaceRestore(verified JobState) Decision {
 			return *d
 		}
 	}
-	if c.KeyspaceRevisionError != "" && c.Available { // wait only until the timeout, so that a broken cluster can be restored
+	if c.KeyspaceRevisionError != "" && c.Available { // wait for the keyspace revisions, but time out so that a broken cluster can still be restored
 		d := w.waitDecision(step, w.Timeouts.MissingObjectTimeout, "KeyspacesUnknown", "Waiting for the members to report the revisions of their keyspaces: %s", c.KeyspaceRevisionError)
 		if !d.IsWaitOverdue(w.Now) {
 			return d
@@ -152,7 +152,7 @@ func (w *State) checkClusterPreconditions() *Decision {
 			"repeated; to discard all writes since then, create a restore with another name")
 	case w.ConflictingRestoreName != "":
 		return wait(0, "OtherRestore", "Waiting for restore "+w.ConflictingRestoreName+" of the same cluster to finish")
-	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestoreName != "" && !c.HasServed && !w.FirstMemberPVCExists: // a GitOps tool may apply old restores together with the bootstrap restore
+	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestoreName != "" && !c.HasServed && !w.FirstMemberPVCExists: // wait for the bootstrap restore: a GitOps tool may have applied this older restore at the same time
 		return wait(w.Timeouts.MissingObjectTimeout, "OtherRestore", "Waiting for the cluster to be bootstrapped by restore "+c.BootstrapRestoreName+", which spec.bootstrap references; if that "+
 			"restore is gone or has failed, recreate it with mode NewCluster and the backup that you want")
 	case w.Mode == v1alpha1.RestoreNewCluster && w.FirstMemberPVCExists:
@@ -201,7 +201,7 @@ func (w *State) restoreVolume() Decision {
 	const step = v1alpha1.RestoreStepFill
 	filled, d := w.runJob(RestoreVolumeJob, step, "Restoring the backup to the first member's volume")
 	switch {
-	case d != nil && d.Action == StartJob && w.MissingInput != nil: // a required object was deleted after verification
+	case d != nil && d.Action == StartJob && w.MissingInput != nil: // an object that the Job needs, such as a Secret, was deleted after the backup was verified
 		if d := w.waitDecision(step, w.Timeouts.JobPodStartTimeout, w.MissingInput.Reason, "%s", w.MissingInput.Message); !d.IsWaitOverdue(w.Now) {
 			return d
 		}
@@ -222,10 +222,10 @@ func (w *State) restoreVolume() Decision {
 	return out
 }
 
-// awaitRestoredMemberServing waits for the restored member to serve, and rolls the restore back on timeout.
-// It does not roll back if clients may have written to the restored data, perhaps while the operator was
-// down, because only the user may discard such writes. Nor does it roll back while the member has no pod,
-// because the operator then cannot tell whether there were any writes.
+// awaitRestoredMemberServing waits for the restored member to serve clients, and rolls the restore back on
+// timeout. There is no automatic rollback if clients may have written to the restored data, because only the
+// user may discard those writes. That includes the case where the member has no pod, because the operator
+// then cannot rule out writes.
 func (w *State) awaitRestoredMemberServing() Decision {
 	const step = v1alpha1.RestoreStepStart
 	if w.Cluster.FirstMemberHasServed && !w.ProgressMarker.MemberHasServed {
@@ -292,7 +292,7 @@ func (w *State) startRollback(step v1alpha1.RestoreStepName, why Failure) Decisi
 	}
 	d := newDecision(WriteProgressMarker, step, why.Reason, "%s; %s", why.Message, next)
 	d.MarkerPhase, d.RollbackCause = plan.RestoreStopping, &why
-	d.NoClientWrites = w.ProgressMarker.Phase == plan.RestoreStopping || w.ProgressMarker.Phase == plan.RestoreStopped // no member has started from the restored data
+	d.NoClientWrites = w.ProgressMarker.Phase == plan.RestoreStopping || w.ProgressMarker.Phase == plan.RestoreStopped // in these phases no member has run on the restored data, so no client can have written to it
 	return d
 }
 
@@ -399,10 +399,11 @@ func (w *State) planRestoreDeletion() Decision {
 	return w.planClusterRestore()
 }
 
-// keepsRestoredData reports whether deleting the unfinished MetaStoreRestore keeps the restored data instead
-// of rolling back. If the restored member has served, the data is kept if there is no previous data to roll
-// back to, or if the MetaStoreCluster is gone. The data of a new cluster is also kept if the starting member
-// has no pod, because an earlier pod may have served while the operator was down.
+// keepsRestoredDataOnDeletion reports whether the restored data is kept, instead of rolled back, when an
+// unfinished MetaStoreRestore is deleted. The data is kept in these cases:
+//   - The restored member has served clients, and either the cluster is new or the MetaStoreCluster is gone.
+//   - The cluster is new and its first member should be starting but has no pod. An earlier pod may have
+//     served clients while the operator was down.
 func (w *State) keepsRestoredData() bool {
 	c, isNew := w.Cluster, w.Mode == v1alpha1.RestoreNewCluster
 	switch {

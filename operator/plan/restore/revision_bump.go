@@ -1,26 +1,23 @@
 package restore
 
 const (
-	// revisionBumpHeadroom is a safety margin that is added to the revision bump. It covers how far a
-	// keyspace's revision can advance between the operator's last observation and the shutdown of the
-	// members, including the jump of about a million that a restore of the keyspace causes.
+	// revisionBumpHeadroom is a safety margin that is added to the revision bump. It accounts for writes
+	// between the operator's last observation and the shutdown of the members. That includes a keyspace
+	// restore, which advances the keyspace's revision by about a million.
 	revisionBumpHeadroom = 100_000_000
-	// maxKeyspaceRevisionLead caps how much a keyspace's revision can raise the revision bump, beyond what
-	// the default keyspace needs. A tenant can import a keyspace with any revision. Without the cap, that
-	// could overflow the bump, or push revisions so high that spec.revisionBump of a later restore could not
-	// exceed them.
+	// maxExtraRevisionBump limits how far other keyspaces can raise the revision bump above what the default
+	// keyspace needs. A tenant can import a keyspace with an arbitrarily high revision, which could otherwise
+	// overflow the bump or make later restores impossible.
 	maxKeyspaceRevisionLead = 100_000_000_000
 )
 
-// inPlaceRevisionBump returns the amount to add to the restored revisions, so that the revision of no
-// non-default keyspace goes backwards. lead is how many revisions the default keyspace is ahead of the
-// backup.
+// inPlaceRevisionBump returns how much an in-place restore must add to the restored revisions, so that no
+// keyspace's revision goes backwards. lead is the default keyspace's current revision minus its revision in
+// the backup.
 //
-// The revision of each keyspace in the backup is unknown: older Jobs do not report it, and thousands would
-// not fit into a termination message. A bump above the highest current revision is enough for any backup, and
-// also for keyspaces that the backup lacks. That is often more than necessary, so a smaller spec.revisionBump
-// is raised instead of rejected. Clients cannot tell the difference, because all earlier revisions count as
-// compacted.
+// The operator does not know the backup's revision for each keyspace, so the bump is based on the highest
+// current revision of any keyspace, which is always enough. A smaller spec.revisionBump is raised to this
+// value. A larger bump is harmless, because all earlier revisions are marked as compacted anyway.
 func (w *State) inPlaceRevisionBump(lead int64) int64 {
 	if w.Cluster.HighestKeyspaceRevision == 0 {
 		return w.RevisionBump

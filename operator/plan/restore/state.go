@@ -59,7 +59,7 @@ type State struct {
 	// AlreadyApplied is true if this restore was already executed, for example before its MetaStoreRestore
 	// was deleted and recreated. It must then not replace any data or force a new cluster again.
 	AlreadyApplied bool
-	// CurrentStep is the current step in the status.
+	// CurrentStep is the restore step that the MetaStoreRestore's status shows as running.
 	CurrentStep v1alpha1.RestoreStepName
 	// StepStartedAt is when CurrentStep started.
 	StepStartedAt time.Time
@@ -75,8 +75,8 @@ type Timeouts struct {
 	// MemberStartTimeout is how long the restored member may take to start serving before the restore is
 	// rolled back.
 	MemberStartTimeout time.Duration
-	// JobPodStartTimeout is how long a Job's pod may take to start. If the RestoreVolumeJob misses it, the
-	// restore is rolled back, because the members are stopped while they wait for that Job.
+	// JobPodStartTimeout is how long a Job's pod may take to start. If the Job that restores the volume
+	// exceeds it, the restore is rolled back, because the cluster is down while that Job is pending.
 	JobPodStartTimeout time.Duration
 	// JobTimeout is how long one Job may take.
 	JobTimeout time.Duration
@@ -96,10 +96,9 @@ type ClusterState struct {
 	BootstrapRestoreName string
 	// HasServed is true if the cluster has ever served requests.
 	HasServed bool
-	// RecreatedOnExistingPVCs is true if the MetaStoreCluster was recreated over existing PVCs: they are
-	// annotated with member IDs, but the status has never listed a member. Those members may still start with
-	// their data. DataLost is true if too many members are known to have lost their data to ever regain
-	// quorum.
+	// RecreatedOnExistingPVCs is true if the MetaStoreCluster was just recreated and found the PVCs of its
+	// predecessor, whose members may still start with their data. DataLost is true if so many members have
+	// lost their data that quorum cannot be regained.
 	RecreatedOnExistingPVCs, DataLost bool
 	// PVCsTerminating is true if member PVCs are being deleted. They may belong to a previous cluster with
 	// this name.
@@ -140,8 +139,8 @@ type ClusterState struct {
 type KeyspaceState struct {
 	// BootstrapsFromRestore is true if the keyspace's spec.bootstrap references this restore.
 	BootstrapsFromRestore bool
-	// RestoreRecorded is true if the MetaStoreKeyspace lists this restore as applied. The controller records
-	// the restore on the cluster's PVCs before it does so on the MetaStoreKeyspace.
+	// RestoreRecorded is true if the MetaStoreKeyspace records that this restore has been applied. The
+	// cluster's PVCs get the same record first.
 	RestoreRecorded bool
 	// AcceptsConnections is true if a Job can connect to the keyspace.
 	AcceptsConnections bool
@@ -159,7 +158,7 @@ type PreRestoreBackupState struct {
 	Failure *Failure
 }
 
-// Failure is the reason and message for a condition that reports a failure.
+// Failure describes why a restore cannot proceed, as a condition reason and message.
 type Failure struct {
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
@@ -183,10 +182,10 @@ type JobState struct {
 	Done bool
 	// Failure is nil unless the Job has failed permanently.
 	Failure *Failure
-	// SuccessMessage is a note for the user from a successful Job.
+	// SuccessMessage is an optional informational message that the Job reported on success.
 	SuccessMessage string
-	// DataRevision is the revision of the backup for VerifyBackupJob, and otherwise the revision of the
-	// restored data.
+	// DataRevision is the revision that the Job reported: the backup's revision for a VerifyBackupJob, and
+	// the restored data's revision for other Jobs.
 	DataRevision int64
 	// WaitingForPodStart is true if no pod of the Job has started.
 	WaitingForPodStart bool
@@ -208,22 +207,24 @@ type ProgressMarker struct {
 	// RestoreName and RestoreUID are the name and the UID of the MetaStoreRestore.
 	RestoreName string `json:"restore"`
 	RestoreUID  string `json:"uid"`
-	// Phase is the current phase of the restore.
+	// Phase says how far the restore has got in stopping the members and starting the restored one.
 	Phase plan.RestorePhase `json:"phase"`
 	// PhaseStartedAt is when the current phase started.
 	PhaseStartedAt time.Time `json:"phaseAt"`
-	// PreRestoreRevision is the highest revision that was seen before the restore.
+	// PreRestoreRevision is the highest revision that the cluster had reported before the restore.
 	PreRestoreRevision int64 `json:"above,omitempty"`
-	// RevisionBump overrides spec.revisionBump if a larger value is needed to keep the revision of some
-	// keyspace from going backwards. Otherwise it is 0.
+	// RevisionBump, if not 0, is used instead of spec.revisionBump. It is set if the value in the spec is too
+	// small to keep every keyspace's revision from going backwards.
 	RevisionBump int64 `json:"bump,omitempty"`
-	// TimeWithRevisionImage is the image of the verification Job, if that server version lets a point-in-time
-	// restore specify both a target time and a target revision. Otherwise it is empty.
+	// ImageSupportingTimeAndRevisionTarget is the image that verified the backup, if that image accepts a
+	// point-in-time recovery target with both a time and a revision. Otherwise it is empty. Later Jobs with
+	// this image are pinned to the verified recovery point.
 	TimeWithRevisionImage string `json:"pinnableImage,omitempty"`
 	// ClusterToken is the token (etcd's --initial-cluster-token) that gives the restored cluster a new
 	// cluster ID.
 	ClusterToken string `json:"token"`
-	// MemberHasServed is true if the restored member has served, perhaps in a pod that no longer exists.
+	// MemberHasServedClients is true if the restored member has been ready to serve clients at some point,
+	// even if that pod no longer exists.
 	MemberHasServed bool `json:"served,omitempty"`
 	// RollbackCause, if not nil, is why the restore is being rolled back.
 	RollbackCause *Failure `json:"undo,omitempty"`
@@ -255,7 +256,8 @@ const (
 	// WriteProgressMarker writes Decision.MarkerPhase, Decision.RollbackCause and Decision.NoClientWrites to
 	// the ProgressMarker on the first member's PVC.
 	WriteProgressMarker Action = "MarkClaim"
-	// MarkMemberServed records in the ProgressMarker that the restored member has served.
+	// MarkMemberServedClients records in the ProgressMarker that the restored member has started to serve
+	// clients.
 	MarkMemberServed Action = "MarkServed"
 	// RemoveProgressMarker removes the ProgressMarker annotation from the first member's PVC.
 	RemoveProgressMarker Action = "EndMark"
@@ -284,9 +286,11 @@ type Decision struct {
 	JobKind       JobKind
 	MarkerPhase   plan.RestorePhase
 	RollbackCause *Failure
-	// NoClientWrites is copied to the ProgressMarker whenever the marker is written.
+	// NoClientWrites is the value to store in ProgressMarker.NoClientWrites: true if no client has written to
+	// the restored data.
 	NoClientWrites bool
-	// RevisionBump is copied to the ProgressMarker only when the marker is first created.
+	// RevisionBump is the value to store in ProgressMarker.RevisionBump. It is used only when that annotation
+	// is first written.
 	RevisionBump int64
 	// StatusStep is the step to report in the status, or empty if the status does not change.
 	StatusStep v1alpha1.RestoreStepName
